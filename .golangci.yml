@@ -620,8 +620,8 @@ linters:
             - github.com/txsvc/txsvc/internal/rocketmq/remoting$
             - github.com/txsvc/txsvc/internal/routing$
             - github.com/txsvc/txsvc/internal/selector$
-            - github.com/txsvc/txsvc/internal/tools/devstack$
-            - github.com/txsvc/txsvc/internal/tools/verify$
+            - github.com/txsvc/txsvc/internal/devstack$
+            - github.com/txsvc/txsvc/internal/verify$
             - github.com/txsvc/txsvc/internal/traces$
             - github.com/txsvc/txsvc/internal/txn$
             - github.com/txsvc/txsvc/migrations$
@@ -647,7 +647,7 @@ linters:
             - github.com/getkin/kin-openapi/openapi3$
         verify:
           list-mode: strict
-          files: ["**/internal/tools/verify/*.go", "!$test"]
+          files: ["**/internal/verify/*.go", "!$test"]
           allow:
             - $gostd
             - github.com/txsvc/txsvc/internal/pause$
@@ -658,13 +658,13 @@ linters:
             - golang.org/x/sync
         verify-tests:
           list-mode: strict
-          files: ["**/internal/tools/verify/*_test.go"]
+          files: ["**/internal/verify/*_test.go"]
           allow:
             - $gostd
             - github.com/txsvc/txsvc/internal/rocketmq/remoting$
-            - github.com/txsvc/txsvc/internal/tools/devstack$
-            - github.com/txsvc/txsvc/internal/tools/devstack/stacktest$
-            - github.com/txsvc/txsvc/internal/tools/verify$
+            - github.com/txsvc/txsvc/internal/devstack$
+            - github.com/txsvc/txsvc/internal/tools/stacktest$
+            - github.com/txsvc/txsvc/internal/verify$
             - github.com/txsvc/txsvc/migrations$
             - github.com/google/go-cmp
             - github.com/jackc/pgx/v5
@@ -676,9 +676,9 @@ linters:
             - $gostd
             - github.com/txsvc/txsvc/internal/pause$
             - github.com/txsvc/txsvc/internal/rocketmq/remoting$
-            - github.com/txsvc/txsvc/internal/tools/devstack$
+            - github.com/txsvc/txsvc/internal/devstack$
             - github.com/txsvc/txsvc/internal/tools/proxy$
-            - github.com/txsvc/txsvc/internal/tools/verify$
+            - github.com/txsvc/txsvc/internal/verify$
             - github.com/txsvc/txsvc/migrations$
             - github.com/jackc/pgx/v5
             - golang.org/x/sync
@@ -695,7 +695,7 @@ linters:
             - github.com/txsvc/txsvc/internal/tools/faults$
         devstack:
           list-mode: strict
-          files: ["**/internal/tools/devstack/*.go", "!$test"]
+          files: ["**/internal/devstack/*.go", "!$test"]
           allow:
             - $gostd
             - github.com/jackc/pgx/v5
@@ -703,20 +703,20 @@ linters:
             - golang.org/x/sync
         stacktest:
           list-mode: strict
-          files: ["**/internal/tools/devstack/stacktest/*.go", "!$test"]
+          files: ["**/internal/tools/stacktest/*.go", "!$test"]
           allow:
             - $gostd
-            - github.com/txsvc/txsvc/internal/tools/devstack$
+            - github.com/txsvc/txsvc/internal/devstack$
             - github.com/txsvc/txsvc/migrations$
             - github.com/google/uuid
             - github.com/jackc/pgx/v5
         withstack:
           list-mode: strict
-          files: ["**/internal/tools/devstack/withstack/*.go", "!$test"]
+          files: ["**/internal/tools/withstack/*.go", "!$test"]
           allow:
             - $gostd
-            - github.com/txsvc/txsvc/internal/tools/devstack$
-            - github.com/txsvc/txsvc/internal/tools/devstack/stacktest$
+            - github.com/txsvc/txsvc/internal/devstack$
+            - github.com/txsvc/txsvc/internal/tools/stacktest$
         bench:
           list-mode: strict
           files: ["**/internal/tools/bench/*.go", "!$test"]
@@ -726,8 +726,8 @@ linters:
             - github.com/txsvc/txsvc/internal/rocketmq/remoting$
             - github.com/txsvc/txsvc/internal/tools/bench/load$
             - github.com/txsvc/txsvc/internal/tools/bench/usage$
-            - github.com/txsvc/txsvc/internal/tools/devstack$
-            - github.com/txsvc/txsvc/internal/tools/verify$
+            - github.com/txsvc/txsvc/internal/devstack$
+            - github.com/txsvc/txsvc/internal/verify$
             - github.com/txsvc/txsvc/migrations$
             - github.com/jackc/pgx/v5
         bench-handler:
@@ -745,7 +745,7 @@ linters:
           allow:
             - $gostd
             - github.com/txsvc/txsvc/internal/rocketmq/remoting$
-            - github.com/txsvc/txsvc/internal/tools/devstack$
+            - github.com/txsvc/txsvc/internal/devstack$
             - github.com/txsvc/txsvc/producer$
             - github.com/apache/rocketmq-client-go/v2
         bench-profiled:
@@ -810,7 +810,7 @@ linters:
             - github.com/txsvc/txsvc/internal/postgres/published$
             - github.com/txsvc/txsvc/internal/postgres/rows$
             - github.com/txsvc/txsvc/internal/tools/await$
-            - github.com/txsvc/txsvc/internal/tools/devstack/stacktest$
+            - github.com/txsvc/txsvc/internal/tools/stacktest$
             - github.com/txsvc/txsvc/internal/tools/proxy$
             - github.com/txsvc/txsvc/internal/txn$
             - github.com/txsvc/txsvc/migrations$
@@ -874,12 +874,12 @@ linters:
           files: ["**/internal/tools/model/world/*.go", "!$test"]
           allow: [$gostd]
         no-test-helpers:
-          files: ["!**/*_test.go", "!**/internal/tools/await/**", "!**/internal/tools/browser/**", "!**/internal/tools/ca/**", "!**/internal/tools/collector/**", "!**/internal/tools/devstack/**", "!**/internal/tools/e2e/**", "!**/internal/tools/bench/**", "!**/internal/tools/mariadb/**", "!**/internal/tools/pgtest/**"]
+          files: ["!**/*_test.go", "!**/internal/tools/await/**", "!**/internal/tools/browser/**", "!**/internal/tools/ca/**", "!**/internal/tools/collector/**", "!**/internal/tools/stacktest/**", "!**/internal/tools/withstack/**", "!**/internal/tools/e2e/**", "!**/internal/tools/bench/**", "!**/internal/tools/mariadb/**", "!**/internal/tools/pgtest/**"]
           deny:
             - {pkg: testing, desc: test helpers stay out of production code}
             - {pkg: github.com/txsvc/txsvc/internal/tools/await, desc: test helpers stay out of production code}
             - {pkg: github.com/txsvc/txsvc/internal/tools/ca, desc: test helpers stay out of production code}
-            - {pkg: github.com/txsvc/txsvc/internal/tools/devstack/stacktest, desc: test helpers stay out of production code}
+            - {pkg: github.com/txsvc/txsvc/internal/tools/stacktest, desc: test helpers stay out of production code}
             - {pkg: github.com/txsvc/txsvc/internal/tools/pgtest, desc: test helpers stay out of production code}
     forbidigo:
       forbid:
@@ -915,11 +915,11 @@ linters:
         linters: [gosec, noctx, unparam, bodyclose, errorlint, forbidigo]
       - path: _test\.go
         text: unused-parameter
-      - path: internal/tools/devstack/withstack/
+      - path: internal/tools/withstack/
         linters: [noctx] # it ends its child by forwarding signals
-      - path: internal/tools/
+      - path: internal/(tools|devstack)/
         text: G204 # tools start the stack, and programs that they measure or break
-      - path: internal/tools/devstack/
+      - path: internal/(devstack|tools/stacktest|tools/withstack)/
         text: "G(301|302|304|306|702|703)" # it chooses the names and modes of its own files
-      - path: (examples/publish/shop/main|internal/app/app|internal/tools/faults/(cmd|participant)/main|internal/tools/devstack/withstack/main|internal/tools/bench/main|internal/tools/bench/(handler|producers)/main|internal/tools/image/main|internal/tools/devstack/stacktest/.*)\.go
+      - path: (examples/publish/shop/main|internal/app/app|internal/tools/faults/(cmd|participant)/main|internal/tools/withstack/main|internal/tools/bench/main|internal/tools/bench/(handler|producers)/main|internal/tools/image/main|internal/tools/stacktest/.*)\.go
         linters: [forbidigo]

@@ -20,14 +20,14 @@ run: ## run PostgreSQL, RocketMQ and the service on this machine; data is kept i
 
 test: ## run all tests; this also downloads and starts the programs that they need, except Go, Java and Maven
 	@.ci/tools
-	go build -o bin/withstack ./internal/tools/devstack/withstack
+	go build -o bin/withstack ./internal/tools/withstack
 	@PATH="$$(.ci/tools --path):$$PATH" exec bin/withstack .ci/test $(TEST_FLAGS)
 
 model: ## test many interleavings of requests and deliveries, with a database and brokers in memory; MODEL="-from 1 -count 100000" explores more
 	go test -count=1 -v -run 'TestPromises$$' ./internal/tools/model -args $(MODEL)
 
 fuzz: ## run each fuzz target for FUZZTIME; an input that fails is kept in testdata/fuzz; commit it together with the fix
-	go build -o bin/withstack ./internal/tools/devstack/withstack
+	go build -o bin/withstack ./internal/tools/withstack
 	@bin/withstack .ci/fuzz $(FUZZTIME)
 
 faults: ## inject each fault many times under load, and count what consumers see; takes an hour (see docs/faults.md); FAULTS="-each 2" is shorter

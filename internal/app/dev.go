@@ -14,8 +14,8 @@ import (
 
 	"github.com/txsvc/txsvc/internal/access"
 	"github.com/txsvc/txsvc/internal/config"
+	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq"
-	"github.com/txsvc/txsvc/internal/tools/devstack"
 	"github.com/txsvc/txsvc/migrations"
 )
 

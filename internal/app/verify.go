@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/tools/verify"
+	"github.com/txsvc/txsvc/internal/verify"
 )
 
 type verifyCommand struct {

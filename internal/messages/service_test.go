@@ -13,8 +13,8 @@ import (
 	"github.com/txsvc/txsvc/internal/tools/await"
 	"github.com/txsvc/txsvc/internal/txn"
 
-	"github.com/txsvc/txsvc/internal/tools/devstack"
-	"github.com/txsvc/txsvc/internal/tools/devstack/stacktest"
+	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/tools/stacktest"
 )
 
 // TestOneKeyOneQueue: in every mode, a message appears in the queue that the selector picks for its key, and the answer

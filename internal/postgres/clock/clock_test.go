@@ -8,8 +8,8 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/txsvc/txsvc/internal/postgres/clock"
-	"github.com/txsvc/txsvc/internal/tools/devstack/stacktest"
 	"github.com/txsvc/txsvc/internal/tools/pgtest"
+	"github.com/txsvc/txsvc/internal/tools/stacktest"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/tools/devstack"
-	"github.com/txsvc/txsvc/internal/tools/devstack/stacktest"
+	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/tools/stacktest"
 )
 
 // AclClientRPCHook of RocketMQ 5.4.0 has computed the expected signatures.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/tools/await"
-	"github.com/txsvc/txsvc/internal/tools/devstack/stacktest"
+	"github.com/txsvc/txsvc/internal/tools/stacktest"
 )
 
 func TestConfigIsChecked(t *testing.T) {

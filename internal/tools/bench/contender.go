@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/tools/verify"
+	"github.com/txsvc/txsvc/internal/verify"
 )
 
 // contender is a program that changes the database for each HTTP request, and may also send a message.

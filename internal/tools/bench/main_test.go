@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/tools/verify"
+	"github.com/txsvc/txsvc/internal/verify"
 )
 
 // TestShortRun runs the shortest form of the benchmark. It checks that all contenders answer without errors, that all results

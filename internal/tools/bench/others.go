@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/tools/devstack"
+	"github.com/txsvc/txsvc/internal/devstack"
 )
 
 // Versions of the libraries that the contender in Java uses. RocketMQ's client has the broker's version.

@@ -13,9 +13,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/pause"
 	"github.com/txsvc/txsvc/internal/tools/bench/load"
-	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 // unloaded is the fraction of the capacity at which the latency without load is measured.

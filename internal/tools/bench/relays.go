@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/pause"
-	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 // debeziumVersion is that of the engine, of the connector and of the event router.

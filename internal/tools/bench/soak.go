@@ -14,9 +14,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/pause"
 	"github.com/txsvc/txsvc/internal/tools/bench/load"
-	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 // soakPart is the fraction of a contender's capacity that the soak test uses.

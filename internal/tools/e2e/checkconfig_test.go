@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/txsvc/txsvc/internal/tools/devstack/stacktest"
+	"github.com/txsvc/txsvc/internal/tools/stacktest"
 )
 
 // Without a database, check-config reports everything that it can find out alone. With a database, it also checks the rest. Both

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/tools/await"
-	"github.com/txsvc/txsvc/internal/tools/devstack/stacktest"
+	"github.com/txsvc/txsvc/internal/tools/stacktest"
 )
 
 // txsvc runs a command of the binary, and returns its output, with errors at the end.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/txsvc/txsvc/internal/tools/await"
-	"github.com/txsvc/txsvc/internal/tools/devstack/stacktest"
+	"github.com/txsvc/txsvc/internal/tools/stacktest"
 )
 
 // TestCompactedTopic: a topic that keeps only the last message of each key accepts no messages without keys. Clients have to

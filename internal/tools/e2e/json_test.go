@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/txsvc/txsvc/internal/tools/devstack/stacktest"
+	"github.com/txsvc/txsvc/internal/tools/stacktest"
 )
 
 // TestJSON: with --json, standard output is JSON. Commands that are not listed here have tests of their own that read their JSON.

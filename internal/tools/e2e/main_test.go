@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/txsvc/txsvc/internal/tools/devstack/stacktest"
+	"github.com/txsvc/txsvc/internal/tools/stacktest"
 )
 
 func TestMain(m *testing.M) {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
-	"github.com/txsvc/txsvc/internal/tools/devstack/stacktest"
+	"github.com/txsvc/txsvc/internal/tools/stacktest"
 )
 
 // TestOrderTopic: java_hash chooses the same queue as a producer in Java. That also holds for topics whose order configuration

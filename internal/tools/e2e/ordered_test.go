@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/tools/await"
-	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 // countedKinds are ordered kinds whose local transactions get numbers, for each shard key in the order of their COMMITs: each

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/tools/devstack/stacktest"
+	"github.com/txsvc/txsvc/internal/tools/stacktest"
 )
 
 // TestRelease builds the files of a release for this machine, and unpacks the program from the archive and from the container image.

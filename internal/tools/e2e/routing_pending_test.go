@@ -9,8 +9,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
-	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 // pendingRemoved: all replicas are dead, and an operator removes queues for which committed messages still wait. Each message is

@@ -8,9 +8,9 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/tools/await"
-	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 // TestUnreadQueues: a topic has more queues for writing than for reading. No message goes to a queue that no consumer reads, with

@@ -16,8 +16,8 @@ import (
 	"github.com/chromedp/cdproto/page"
 	"github.com/chromedp/chromedp"
 
+	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/tools/browser"
-	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 var screenshots = flag.String("screenshots", "../../../docs/console", "where TestScreenshots writes the pictures of docs/console.md")

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/tools/await"
-	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 const slaveKinds = `

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/tools/await"
-	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 // TestProxyIsNoNameserver: a RocketMQ proxy answers like a name server, and confirms END_TRANSACTION without executing it. While

@@ -17,8 +17,8 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 
+	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/tools/ca"
-	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 func writeFiles(t *testing.T, files map[string][]byte) string {

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/tools/devstack"
-	"github.com/txsvc/txsvc/internal/tools/devstack/stacktest"
+	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/tools/stacktest"
 )
 
 // postOrders posts this number of orders at once. It repeats an order if the broker was too busy. It returns how many answers

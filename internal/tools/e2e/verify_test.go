@@ -15,7 +15,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/tools/await"
-	"github.com/txsvc/txsvc/internal/tools/verify"
+	"github.com/txsvc/txsvc/internal/verify"
 )
 
 // verification is the result of txsvc verify.

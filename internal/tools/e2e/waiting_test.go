@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/tools/await"
-	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 // TestWhatWaitsIsTold: if a broker or the database does not answer, the places where people and alerts look say so: the answers,

@@ -7,8 +7,8 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/pause"
-	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 var brokerFaults = []fault{

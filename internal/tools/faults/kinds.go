@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/txsvc/txsvc/internal/tools/verify"
+	"github.com/txsvc/txsvc/internal/verify"
 )
 
 // tables returns the SQL for one table for each kind in SQL, so that the suite can slow down a single kind.

@@ -6,8 +6,8 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/pause"
-	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 // networkFaults break the network to one server: for one replica or, in a third of the cases, for all.

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/pause"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
-	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 // rootFaults need root, and tools that not every machine has.

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/pause"
-	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 // routeFaults change which brokers the service knows.

@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/pause"
-	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 // standbyFaults begin with a new standby, which is a copy of the primary. Each COMMIT then waits for the standby.

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/tools/verify"
+	"github.com/txsvc/txsvc/internal/verify"
 )
 
 // trial is the load of one round, with its check.

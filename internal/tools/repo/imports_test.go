@@ -12,10 +12,9 @@ import (
 )
 
 const (
-	root     = "../../../"
-	module   = "github.com/txsvc/txsvc"
-	domain   = "internal/txn"
-	commands = "internal/app"
+	root   = "../../../"
+	module = "github.com/txsvc/txsvc"
+	domain = "internal/txn"
 )
 
 // rule is one of depguard's.
@@ -41,7 +40,7 @@ func TestEachPackageHasARule(t *testing.T) {
 	}
 }
 
-// TestToolsStayOutOfTheProduct: only the commands of internal/app may import tools, because they run two of them.
+// TestToolsStayOutOfTheProduct: only tools may import tools.
 func TestToolsStayOutOfTheProduct(t *testing.T) {
 	for dir, r := range read(t) {
 		for _, allowed := range r.Allow {
@@ -49,8 +48,8 @@ func TestToolsStayOutOfTheProduct(t *testing.T) {
 			if isOwn && !strings.HasSuffix(own, "$") {
 				t.Errorf("%s: %q allows packages below it, too: end it with $", dir, allowed)
 			}
-			if strings.HasPrefix(own, "/internal/tools") && !strings.HasPrefix(dir, "internal/tools/") && dir != commands {
-				t.Errorf("%s may import %s: tools are for tests and commands", dir, allowed)
+			if strings.HasPrefix(own, "/internal/tools") && !strings.HasPrefix(dir, "internal/tools/") {
+				t.Errorf("%s may import %s: tools are for tests", dir, allowed)
 			}
 			if dir == domain && isOwn {
 				t.Errorf("%s may import %s: the domain imports nothing of this module", dir, allowed)

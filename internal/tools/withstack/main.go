@@ -1,7 +1,7 @@
 // Command withstack starts a real PostgreSQL and a real RocketMQ, runs a command with their addresses in TXSVC_TEST_STACK, and
 // stops them when the command ends:
 //
-//	go run ./internal/tools/devstack/withstack go test ./...
+//	go run ./internal/tools/withstack go test ./...
 //
 // In this way, all packages of a test run share one stack. withstack exits with the command's exit code.
 package main
@@ -16,8 +16,8 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/txsvc/txsvc/internal/tools/devstack"
-	"github.com/txsvc/txsvc/internal/tools/devstack/stacktest"
+	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/tools/stacktest"
 )
 
 func main() {

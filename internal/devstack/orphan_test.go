@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/tools/await"
-	"github.com/txsvc/txsvc/internal/tools/devstack"
 )
 
 // runAs is a variable that turns this test binary into a program that runs a stack until it is killed.

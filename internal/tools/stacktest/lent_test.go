@@ -3,8 +3,8 @@ package stacktest_test
 import (
 	"testing"
 
-	"github.com/txsvc/txsvc/internal/tools/devstack"
-	"github.com/txsvc/txsvc/internal/tools/devstack/stacktest"
+	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/tools/stacktest"
 )
 
 // After a test has broken a stack, the next test gets it repaired and without the first test's database. If the first test has
