@@ -107,6 +107,9 @@ func appendField[T string | []byte](b []byte, field T) []byte {
 // canonical writes each JSON value in exactly one way: no white space, the fewest escapes in strings, and object members
 // sorted by name. Numbers keep their spelling, so 1.0 differs from 1, because PostgreSQL's jsonb and many readers
 // distinguish them.
+//
+// Package jsontext cannot replace it, because stored fingerprints depend on two differences: this form has no commas between
+// members, and sorts the quoted names as UTF-8, where jsontext sorts the plain names as UTF-16.
 type canonical struct {
 	src     []byte
 	at      int

@@ -185,6 +185,22 @@ const (
 	ResolutionPrepared
 )
 
+// Resolve returns how a half message with the id of this transaction has to end.
+func (t *Transaction) Resolve(h Half) Resolution {
+	switch {
+	case t.State == StateUnknown:
+		return ResolutionUndecided
+	case t.State == StateRolledBack || t.MessageID != h.UniqKey:
+		return ResolutionRollback
+	case t.State == StatePrepared:
+		return ResolutionPrepared
+	case t.Delivery == DeliveryDelivered:
+		return ResolutionDelivered
+	default:
+		return ResolutionCommit
+	}
+}
+
 // Claim is a committed row whose message is not known to be visible, with the lease to deliver it.
 type Claim struct {
 	Lease     Lease

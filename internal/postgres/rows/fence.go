@@ -23,7 +23,7 @@ func (s *Table) Decide(ctx context.Context, m txn.Message, h txn.Half) (txn.Reso
 		return txn.ResolutionUndecided, nil, err
 	}
 	if err == nil && !t.Abandoned {
-		return resolutionOf(t, h), t, nil
+		return t.Resolve(h), t, nil
 	}
 	if !h.StoredAt.IsZero() {
 		if underWay, err := s.producers.UnderWay(ctx, h.UniqKey, h.StoredAt); underWay || err != nil {
@@ -37,22 +37,7 @@ func (s *Table) Decide(ctx context.Context, m txn.Message, h txn.Half) (txn.Reso
 	if err != nil {
 		return txn.ResolutionUndecided, nil, fmt.Errorf("fencing a half message of transaction %s: %w", m.TxID, err)
 	}
-	return resolutionOf(t, h), t, nil
-}
-
-func resolutionOf(t *txn.Transaction, h txn.Half) txn.Resolution {
-	switch {
-	case t.State == txn.StateUnknown:
-		return txn.ResolutionUndecided
-	case t.State == txn.StateRolledBack || t.MessageID != h.UniqKey:
-		return txn.ResolutionRollback
-	case t.State == txn.StatePrepared:
-		return txn.ResolutionPrepared
-	case t.Delivery == txn.DeliveryDelivered:
-		return txn.ResolutionDelivered
-	default:
-		return txn.ResolutionCommit
-	}
+	return t.Resolve(h), t, nil
 }
 
 // IsHeld reports whether a running transaction has written a row with the id. Such a transaction may, for example, wait for

@@ -266,7 +266,7 @@ func (s *Store) Decide(ctx context.Context, m txn.Message, h txn.Half) (txn.Reso
 		return txn.ResolutionUndecided, nil, err
 	}
 	if err == nil && !t.Abandoned {
-		return resolutionOf(t, h), t, nil
+		return t.Resolve(h), t, nil
 	}
 	if !h.StoredAt.IsZero() {
 		if underWay, err := s.UnderWay(ctx, h.UniqKey, h.StoredAt); underWay || err != nil {
@@ -282,20 +282,7 @@ func (s *Store) Decide(ctx context.Context, m txn.Message, h txn.Half) (txn.Reso
 	if t, err = s.Find(ctx, m.TxID); err != nil {
 		return txn.ResolutionUndecided, nil, err
 	}
-	return resolutionOf(t, h), t, nil
-}
-
-func resolutionOf(t *txn.Transaction, h txn.Half) txn.Resolution {
-	switch {
-	case t.State == txn.StateRolledBack || t.MessageID != h.UniqKey:
-		return txn.ResolutionRollback
-	case t.State == txn.StatePrepared:
-		return txn.ResolutionPrepared
-	case t.Delivery == txn.DeliveryDelivered:
-		return txn.ResolutionDelivered
-	default:
-		return txn.ResolutionCommit
-	}
+	return t.Resolve(h), t, nil
 }
 
 // fenceWait is how long a fence waits for a local transaction that holds the lock of the id.
