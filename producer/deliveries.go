@@ -149,7 +149,7 @@ type delivery struct {
 // run tries until the message is visible, or ctx ends.
 func (d *delivery) run(ctx context.Context) {
 	ports := claimed.Ports{
-		Leases: d, Marks: d, History: d, Broker: d.all.mq, Index: d.all.mq, Queues: d, Evidence: d.all.evidence, Wake: func(txn.Waiting) {},
+		Rows: d, History: d, Broker: d.all.mq, Index: d.all.mq, Queues: d, Evidence: d.all.evidence, Wake: func(txn.Waiting) {},
 	}
 	deliverer, _ := claimed.New(ports, d.all.timing, d.all.metrics, d.all.log)
 	for ctx.Err() == nil {
@@ -202,19 +202,19 @@ func (d *delivery) deliver(ctx context.Context, deliverer *claimed.Deliverer) (v
 	return err == nil
 }
 
-// Defer implements claimed.Leases.
+// Defer implements claimed.Rows.
 func (d *delivery) Defer(_ context.Context, _ txn.Lease, wait time.Duration, _ string) error {
 	d.wait = wait
 	return nil
 }
 
-// GiveBack implements claimed.Leases.
+// GiveBack implements claimed.Rows.
 func (d *delivery) GiveBack(_ context.Context, _ []txn.Lease, wait time.Duration, _ string) error {
 	d.wait = wait
 	return nil
 }
 
-// Reroute implements claimed.Leases.
+// Reroute implements claimed.Rows.
 func (d *delivery) Reroute(_ context.Context, _ txn.Lease, route txn.Route, uniqKey, _ string) (bool, error) {
 	d.claim.Message.Queue, d.claim.Message.UniqKey = route.Queue, uniqKey
 	d.claim.Half = txn.Half{UniqKey: uniqKey, Broker: route.Queue.Broker, CommitLogOffset: txn.NoHalf, QueueOffset: txn.NoHalf}
@@ -222,7 +222,7 @@ func (d *delivery) Reroute(_ context.Context, _ txn.Lease, route txn.Route, uniq
 	return true, nil
 }
 
-// MarkDelivered implements claimed.Marks: run knows it from the deliverer.
+// MarkDelivered implements claimed.Rows: run knows it from the deliverer.
 func (*delivery) MarkDelivered(string, time.Time, bool) {}
 
 // Note implements claimed.History.

@@ -40,7 +40,7 @@ func newShop(t *testing.T, nameservers []string, l producer.Listener) *shop {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = s.reader.Close(context.Background()) })
-	await.Success(t, 30*time.Second, func() error { return s.reader.CreateTopic(t.Context(), s.topic, 4) })
+	await.Success(t, 30*time.Second, func() error { return s.reader.Admin().CreateTopic(t.Context(), s.topic, 4) })
 	s.config = producer.Config{NameServers: nameservers, Group: "group-" + s.topic, Listener: l, Logger: slog.New(slog.DiscardHandler)}
 	s.Producer = s.open()
 	return s
@@ -76,12 +76,12 @@ func (s *shop) seen() map[string][]remoting.Message {
 	found := make(map[string][]remoting.Message)
 	for _, q := range route.Queues {
 		for id := range q.Read {
-			end, err := s.reader.MaxOffset(ctx, q.Broker, s.topic, id)
+			end, err := s.reader.Reader().MaxOffset(ctx, q.Broker, s.topic, id)
 			if err != nil {
 				s.t.Fatal(err)
 			}
 			for offset := int64(0); offset < end; {
-				got, err := s.reader.Pull(ctx, q.Broker, "reader", s.topic, id, offset, 1024, 0)
+				got, err := s.reader.Reader().Pull(ctx, q.Broker, "reader", s.topic, id, offset, 1024, 0)
 				if err != nil || got.NextOffset <= offset {
 					s.t.Fatalf("reading queue %d from %d: next %d, %v", id, offset, got.NextOffset, err)
 				}

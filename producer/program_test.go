@@ -106,7 +106,7 @@ func newWorkload(t *testing.T, stack *devstack.Stack, name string, db *sql.DB) *
 	w := &workload{stack: stack, db: db, name: name, open: make(map[string]string)}
 	w.shop = newShop(t, stack.Nameservers(), &listener{execute: says, check: func(*producer.Message) producer.State { return producer.Unknown }})
 	w.topic = "orders"
-	await.Success(t, 30*time.Second, func() error { return w.reader.CreateTopic(t.Context(), w.topic, 8) })
+	await.Success(t, 30*time.Second, func() error { return w.reader.Admin().CreateTopic(t.Context(), w.topic, 8) })
 	for i := range *transactions {
 		id := fmt.Sprintf("%s-%d", name, i)
 		w.open[id] = fmt.Sprintf("%s customer-%d %d", id, i%997, i)

@@ -20,7 +20,7 @@ func TestRemovedQueue(t *testing.T) {
 	began := time.Now()
 	l.execute = func(m *producer.Message, _ any) producer.State {
 		left := remoting.QueueData{Broker: m.Queue.Broker, Read: 2, Write: 2, Perm: remoting.PermRead | remoting.PermWrite}
-		if err := s.reader.ChangeTopic(t.Context(), s.topic, left); err != nil {
+		if err := s.reader.Admin().ChangeTopic(t.Context(), s.topic, left); err != nil {
 			t.Error(err)
 		}
 		await.Success(t, 30*time.Second, func() error { // only long transactions look at the topic again

@@ -103,9 +103,9 @@ func TestGate(t *testing.T) {
 	expired.Expires = time.Now()
 	unread, read := new(access.Keyring), new(access.Keyring)
 	read.Set([]access.Key{valid, expired})
-	gate := access.Gate{Keyrings: []*access.Keyring{read}}
+	authenticator := access.Authenticator{Keyrings: []*access.Keyring{read}}
 	authenticate := func(text string) (string, error) {
-		p, err := gate.Authenticate(context.Background(), text)
+		p, err := authenticator.Authenticate(context.Background(), text)
 		if p != nil {
 			return p.Name, err
 		}
@@ -120,10 +120,10 @@ func TestGate(t *testing.T) {
 	if _, err := authenticate("x"); !errors.Is(err, access.RefusedUnknown) {
 		t.Errorf("got %v, want that it is not known", err)
 	}
-	if gate.Tenanted() {
+	if authenticator.Tenanted() {
 		t.Error("there are tenants, and no key has one")
 	}
-	gate.Keyrings = append(gate.Keyrings, unread)
+	authenticator.Keyrings = append(authenticator.Keyrings, unread)
 	if _, err := authenticate("x"); !errors.Is(err, access.ErrUnavailable) {
 		t.Errorf("got %v, want that nobody knows", err)
 	}
@@ -132,8 +132,8 @@ func TestGate(t *testing.T) {
 	}
 	valid.Tenant = "acme"
 	read.Set([]access.Key{valid})
-	gate.Keyrings = gate.Keyrings[:1]
-	if !gate.Tenanted() {
+	authenticator.Keyrings = authenticator.Keyrings[:1]
+	if !authenticator.Tenanted() {
 		t.Error("a key has a tenant, and there are none")
 	}
 	read.Set(nil)
@@ -151,11 +151,11 @@ func BenchmarkAuthenticate(b *testing.B) {
 	}
 	keyring := new(access.Keyring)
 	keyring.Set(keys)
-	gate := access.Gate{Keyrings: []*access.Keyring{keyring}}
+	authenticator := access.Authenticator{Keyrings: []*access.Keyring{keyring}}
 	b.ReportAllocs()
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
-			if _, err := gate.Authenticate(context.Background(), text); err != nil {
+			if _, err := authenticator.Authenticate(context.Background(), text); err != nil {
 				b.Fatal(err)
 			}
 		}

@@ -88,8 +88,7 @@ func (p *process) generation(plan *plan) (*generation, error) {
 	store := g.store
 	flow := txn.Config{MaxInFlight: p.MaxInFlight, WorkAtOnce: workAtOnce(store.Pool().Config().MaxConns), Timing: timing, Reached: failpoint.Hook()}
 	ports := delivery.Ports{
-		Decisions: store, Begun: store, Gone: store, Halves: store, Prepared: store, Outbox: store, Lines: store, Waiting: store, Pending: store, Rows: store, History: store, Published: store,
-		Stranded: store, Topics: plan.published,
+		Store: store, History: store, Published: store, Stranded: store, Topics: plan.published,
 	}
 	opened, err := p.broker.open(kinds, &flow, &ports, g.registry, log)
 	if err != nil {

@@ -66,23 +66,23 @@ type guard struct {
 // settings; nil: none.
 func (g guarding) open(ctx context.Context, own *access.Keyring, stored *apikeys.Table, log *slog.Logger) (*guard, error) {
 	opened := &guard{access: http.Access{MetricsKey: g.MetricsKey, DocumentKey: g.OpenAPIKey}}
-	gate := new(access.Gate)
+	authenticator := new(access.Authenticator)
 	if own != nil {
-		gate.Keyrings = append(gate.Keyrings, own)
+		authenticator.Keyrings = append(authenticator.Keyrings, own)
 	}
 	if g.APIKeysFile != "" {
 		keyring, files, err := keyfile.Open(g.APIKeysFile, log)
 		if err != nil {
 			return nil, fmt.Errorf("TXSVC_API_KEYS_FILE: %w", err)
 		}
-		gate.Keyrings = append(gate.Keyrings, keyring)
+		authenticator.Keyrings = append(authenticator.Keyrings, keyring)
 		opened.loops = append(opened.loops, files.Run)
 		opened.checks = append(opened.checks, func() http.Check {
 			return degrading("api_keys_file", !files.Broken(), "the file cannot be used as it is now, and the keys that it had before stay valid; the log says why")
 		})
 	}
 	if g.APIKeysDB {
-		gate.Keyrings = append(gate.Keyrings, stored.Keyring())
+		authenticator.Keyrings = append(authenticator.Keyrings, stored.Keyring())
 		opened.loops = append(opened.loops, stored.Run)
 		opened.checks = append(opened.checks, func() http.Check {
 			return degrading("api_keys_database", !stored.Failing(), "the keys in the database cannot be read; those that are known stay valid, and the log says why")
@@ -94,7 +94,7 @@ func (g guarding) open(ctx context.Context, own *access.Keyring, stored *apikeys
 			return nil, err
 		}
 		tokens.Fetch(ctx)
-		gate.Tokens = tokens
+		authenticator.Tokens = tokens
 		opened.loops = append(opened.loops, tokens.Run)
 		opened.checks = append(opened.checks, func() http.Check {
 			return degrading("jwks", !tokens.Failing(), "the keys of tokens cannot be fetched; those that are known stay in use, and the log says why")
@@ -112,7 +112,7 @@ func (g guarding) open(ctx context.Context, own *access.Keyring, stored *apikeys
 		})
 	}
 	if own != nil || g.keyed() {
-		opened.access.Gate, opened.tenants = gate, gate.Tenants
+		opened.access.Authenticator, opened.tenants = authenticator, authenticator.Tenants
 	}
 	return opened, nil
 }

@@ -60,7 +60,7 @@ func newProcess(ctx context.Context, s settings, timing txn.Timing, log *slog.Lo
 	}
 	p.tenants = apikeys.NewTenants(p.db, p.guard.tenants, log)
 	p.guard.access.Anonymous, p.guard.access.Tenants = s.anonymous, p.tenants
-	if p.guard.access.Gate != nil && p.guard.tls == nil && !s.loopback() {
+	if p.guard.access.Authenticator != nil && p.guard.tls == nil && !s.loopback() {
 		log.WarnContext(ctx, "keys come over connections that are not encrypted: others in the network can read them")
 	}
 	registerProgram(p.registry)

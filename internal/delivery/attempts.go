@@ -11,9 +11,8 @@ import (
 // attempts finds out the outcome of attempts whose COMMIT got no answer. It is safe for concurrent use. It only keeps them
 // in memory; after the end of the process, check-backs decide.
 type attempts struct {
-	decisions Decisions
-	begun     Begun
-	claimed   interface {
+	store   Store
+	claimed interface {
 		Rollback(ctx context.Context, h txn.Half)
 	}
 	wake    func(txn.Waiting)
@@ -24,8 +23,8 @@ type attempts struct {
 	byID map[string][]*txn.Attempt // several attempts can have the same id
 }
 
-func newAttempts(decisions Decisions, begun Begun, claimed deliverer, wake func(txn.Waiting), timing txn.Timing, metrics *txn.Metrics) *attempts {
-	return &attempts{decisions: decisions, begun: begun, claimed: claimed, wake: wake, timing: timing, metrics: metrics, byID: make(map[string][]*txn.Attempt)}
+func newAttempts(store Store, claimed deliverer, wake func(txn.Waiting), timing txn.Timing, metrics *txn.Metrics) *attempts {
+	return &attempts{store: store, claimed: claimed, wake: wake, timing: timing, metrics: metrics, byID: make(map[string][]*txn.Attempt)}
 }
 
 func (as *attempts) add(a *txn.Attempt) {
@@ -78,7 +77,7 @@ func (as *attempts) decideAll(ctx context.Context) {
 func (as *attempts) decide(ctx context.Context, a *txn.Attempt) bool {
 	ctx, cancel := context.WithTimeout(ctx, as.timing.CallWithin)
 	defer cancel()
-	resolution, t, err := as.decisions.Decide(ctx, a.Message, a.Half)
+	resolution, t, err := as.store.Decide(ctx, a.Message, a.Half)
 	if err != nil {
 		return false
 	}
@@ -86,16 +85,16 @@ func (as *attempts) decide(ctx context.Context, a *txn.Attempt) bool {
 	case txn.ResolutionUndecided:
 		return true
 	case txn.ResolutionRollback:
-		as.begun.Settle(a.CreatedAt)
+		as.store.Settle(a.CreatedAt)
 		if a.Via != txn.ViaOutbox {
 			as.claimed.Rollback(ctx, a.Half)
 		}
 		as.metrics.Transactions.WithLabelValues(a.Kind.Name, "rolled_back").Inc()
 	case txn.ResolutionPrepared:
-		as.begun.Settle(a.CreatedAt)
+		as.store.Settle(a.CreatedAt)
 		as.metrics.Transactions.WithLabelValues(a.Kind.Name, "prepared").Inc()
 	default: // committed: the row is delivered when its lease ends, or at once if it has none
-		as.begun.HandOver(a.CreatedAt)
+		as.store.HandOver(a.CreatedAt)
 		as.metrics.Transactions.WithLabelValues(a.Kind.Name, "committed").Inc()
 		as.wake(t.Waiting())
 	}

@@ -12,9 +12,7 @@ import (
 
 // checkbacks answers check-backs. It is safe for concurrent use.
 type checkbacks struct {
-	decisions Decisions
-	prepared  Prepared
-	claims    HalfClaims
+	store Store
 	// evidence says for which brokers claims make sense.
 	evidence interface{ KeepsUp(broker string) bool }
 	claimed  deliverer
@@ -56,7 +54,7 @@ func (cb *checkbacks) isOwn(ctx context.Context, m txn.Message, h txn.Half) (boo
 	if m.TxID == "" {
 		return false, nil
 	}
-	return cb.decisions.OwnHalf(ctx, m.TxID, h.UniqKey)
+	return cb.store.OwnHalf(ctx, m.TxID, h.UniqKey)
 }
 
 // leave does not answer a check-back for a foreign half message, so that the broker asks its own service. It logs that.
@@ -69,7 +67,7 @@ func (cb *checkbacks) leave(ctx context.Context, m txn.Message, h txn.Half) {
 }
 
 func (cb *checkbacks) decide(ctx context.Context, m txn.Message, h txn.Half) (said string) {
-	resolution, _, err := cb.decisions.Decide(ctx, m, h)
+	resolution, _, err := cb.store.Decide(ctx, m, h)
 	if err != nil {
 		cb.log.WarnContext(ctx, "check-back not decided; the broker asks again", "id", m.TxID, "error", err)
 		return "unknown"
@@ -81,7 +79,7 @@ func (cb *checkbacks) decide(ctx context.Context, m txn.Message, h txn.Half) (sa
 	case txn.ResolutionCommit:
 		return cb.commit(ctx, m, h)
 	case txn.ResolutionPrepared:
-		if err := cb.prepared.AskSoon(ctx, m.TxID); err != nil {
+		if err := cb.store.AskSoon(ctx, m.TxID); err != nil {
 			cb.log.WarnContext(ctx, "a participant is not asked because of a check-back; it is in its turn", "id", m.TxID, "error", err)
 		}
 		return "prepared"
@@ -97,7 +95,7 @@ func (cb *checkbacks) commit(ctx context.Context, m txn.Message, h txn.Half) (sa
 	if !cb.evidence.KeepsUp(h.Broker) {
 		return "unknown"
 	}
-	claim, ok, err := cb.claims.ClaimOne(ctx, m.TxID, h.UniqKey)
+	claim, ok, err := cb.store.ClaimOne(ctx, m.TxID, h.UniqKey)
 	if err != nil || !ok {
 		return "unknown"
 	}

@@ -36,7 +36,7 @@ import (
 // Service runs all deliveries of a process. It is safe for concurrent use.
 type Service struct {
 	timing       txn.Timing
-	gone         Gone
+	store        Store
 	log          *slog.Logger
 	evidence     *evidence.Evidence
 	prober       *evidence.Prober
@@ -56,7 +56,7 @@ type Service struct {
 
 // New returns a Service and registers its gauges. Only check-backs work while Run is not running.
 func New(ports Ports, timing txn.Timing, metrics *txn.Metrics, reg prometheus.Registerer, log *slog.Logger) *Service {
-	s := &Service{timing: timing, gone: ports.Gone, log: log, evidence: evidence.New(timing)}
+	s := &Service{timing: timing, store: ports.Store, log: log, evidence: evidence.New(timing)}
 	var settles claimed.Evidence = s.evidence
 	if ports.Evidence != nil {
 		settles = ports.Evidence
@@ -66,24 +66,24 @@ func New(ports Ports, timing txn.Timing, metrics *txn.Metrics, reg prometheus.Re
 	}
 	workable := reachable{brokers: ports.Broker, evidence: s.evidence}
 	into := claimed.Ports{
-		Leases: ports.Rows, Marks: ports.Rows, History: ports.History, Broker: ports.Broker, Index: ports.Copies, Queues: ports.Queues, Evidence: settles, Wake: s.Wake,
+		Rows: ports.Store, History: ports.History, Broker: ports.Broker, Index: ports.Copies, Queues: ports.Queues, Evidence: settles, Wake: s.Wake,
 	}
 	if ports.Retired != nil {
 		workable.retired = &retired{Stranded: ports.Stranded, declared: ports.Retired, evidence: s.evidence}
 		into.Retired = workable.retired
-		s.stranded = &stranded{rows: strandedRows{ports.Stranded, ports.Pending}, evidence: s.evidence, timing: timing, log: log}
+		s.stranded = &stranded{rows: ports.Stranded, store: ports.Store, evidence: s.evidence, timing: timing, log: log}
 		reg.MustRegister(s.stranded)
 	}
 	deliverer, recounts := claimed.New(into, timing, metrics, log)
 	s.recounts = recounts
 	s.prober = evidence.NewProber(s.evidence, ports.Broker, ports.Probes, deliverer.Rollback, log)
 	s.availability = groups.NewAvailability(workable, workable, timing)
-	claims := limit(ports.Outbox, ports.Lines, ports.Waiting)
+	claims := limit(ports.Store)
 	s.outbox = outbox.New(outbox.Ports{
-		Claims: claims, Rows: ports.Rows, History: ports.History, Broker: ports.Broker, Queues: ports.Queues,
+		Claims: claims, Rows: ports.Store, History: ports.History, Broker: ports.Broker, Queues: ports.Queues,
 		Availability: s.availability, Claimed: deliverer, Singly: ports.Copies == nil,
 	}, timing, metrics, log)
-	s.lines = lines.New(lines.Ports{Claims: claims, Marks: ports.Rows, Availability: s.availability, Claimed: deliverer, Outbox: s.outbox}, log)
+	s.lines = lines.New(lines.Ports{Rows: claims, Availability: s.availability, Claimed: deliverer, Outbox: s.outbox}, log)
 	ends, sendable := new(publishing.Ends), sendable{s.availability, workable}
 	s.publishing = publishing.New(publishing.Ports{
 		Store: ports.Published, Router: ports.Router, Availability: sendable, Ends: ends, Wake: s.Wake,
@@ -91,11 +91,11 @@ func New(ports Ports, timing txn.Timing, metrics *txn.Metrics, reg prometheus.Re
 			Rows: ends, History: ports.History, Broker: ports.Broker, Queues: ports.Queues, Availability: sendable, Claimed: ends, Singly: ports.Copies == nil,
 		}, timing, metrics, log),
 	}, ports.Topics, timing, log)
-	s.replicas = newReplicas(claims, ports.Waiting, s.outbox, s.lines, s.publishing.Wake, timing, log)
-	s.resolver = &resolver{claims: ports.Halves, brokers: ports.Broker, evidence: workable, claimed: deliverer, timing: timing, log: log}
-	s.checkbacks = &checkbacks{decisions: ports.Decisions, prepared: ports.Prepared, claims: ports.Halves, evidence: s.evidence, claimed: deliverer, history: ports.History, timing: timing, metrics: metrics, log: log}
-	s.attempts = newAttempts(ports.Decisions, ports.Begun, deliverer, s.Wake, timing, metrics)
-	s.pending = newPending(ports.Pending, ports.Broker, s.evidence, timing, log)
+	s.replicas = newReplicas(claims, s.outbox, s.lines, s.publishing.Wake, timing, log)
+	s.resolver = &resolver{store: ports.Store, brokers: ports.Broker, evidence: workable, claimed: deliverer, timing: timing, log: log}
+	s.checkbacks = &checkbacks{store: ports.Store, evidence: s.evidence, claimed: deliverer, history: ports.History, timing: timing, metrics: metrics, log: log}
+	s.attempts = newAttempts(ports.Store, deliverer, s.Wake, timing, metrics)
+	s.pending = newPending(ports.Store, ports.Broker, s.evidence, timing, log)
 	reg.MustRegister(s.pending)
 	return s
 }
@@ -143,7 +143,7 @@ func (s *Service) Run(ctx context.Context) error {
 func (s *Service) adopt(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, s.timing.CallWithin)
 	defer cancel()
-	adopted, err := s.gone.Adopt(ctx)
+	adopted, err := s.store.Adopt(ctx)
 	switch {
 	case err != nil && time.Since(s.warned) > warnEvery:
 		s.warned = time.Now()

@@ -22,6 +22,8 @@ import (
 
 // world replaces all parts that this package connects. It gives the answers that the test wants, and logs the calls.
 type world struct {
+	Store // nil: a part that calls a method which is not below panics
+
 	mu  sync.Mutex
 	log []string
 
@@ -99,6 +101,7 @@ func (w *world) HandOver(time.Time) { w.note("hand over") }
 
 func (w *world) Rollback(_ context.Context, h txn.Half) { w.note("rollback %s", h.UniqKey) }
 
+func (w *world) Probe(context.Context, string) error { return nil }
 func (w *world) KeepsUp(string) bool                 { return !w.behind }
 func (w *world) Claimable(brokers []string) []string { return brokers }
 func (w *world) Brokers() []string                   { return []string{"a", "b"} }
@@ -168,7 +171,7 @@ func TestCheckback(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := tc.world
-			cb := &checkbacks{decisions: w, claims: w, evidence: w, claimed: w, history: w, timing: timing, metrics: metrics(), log: quiet}
+			cb := &checkbacks{store: w, evidence: w, claimed: w, history: w, timing: timing, metrics: metrics(), log: quiet}
 			cb.answer(t.Context(), tc.message, half)
 			w.want(t, tc.log...)
 		})
@@ -225,7 +228,7 @@ func TestAttempts(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := tc.world
-			as := newAttempts(w, w, w, func(at txn.Waiting) { w.Wake(txn.Group{Broker: at.Broker, Topic: at.Topic}) }, timing, metrics())
+			as := newAttempts(w, w, func(at txn.Waiting) { w.Wake(txn.Group{Broker: at.Broker, Topic: at.Topic}) }, timing, metrics())
 			a := attempt("id", "1", tc.via)
 			as.add(a)
 			as.decideAll(t.Context())
@@ -237,7 +240,7 @@ func TestAttempts(t *testing.T) {
 	}
 	t.Run("several with one id", func(t *testing.T) {
 		w := &world{decideErr: errors.New("away")}
-		as := newAttempts(w, w, w, nil, timing, metrics())
+		as := newAttempts(w, w, nil, timing, metrics())
 		first, second := attempt("id", "1", txn.ViaHalf), attempt("id", "2", txn.ViaHalf)
 		as.add(first)
 		as.add(second)
@@ -257,7 +260,7 @@ func TestAttempts(t *testing.T) {
 
 func TestResolverGoesOnWhileClaimsAreFull(t *testing.T) {
 	w := &world{due: []int{claimLimit, claimLimit, 1}}
-	r := &resolver{claims: w, brokers: w, evidence: w, claimed: w, timing: timing, log: quiet}
+	r := &resolver{store: w, brokers: w, evidence: w, claimed: w, timing: timing, log: quiet}
 	r.deliverDue(t.Context())
 	w.want(t, "claim of a b", "claim of a b", "claim of a b")
 	w.claimErr = errors.New("away")
@@ -278,7 +281,7 @@ func beside(t *testing.T, loop func(context.Context)) {
 func TestAnnounce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{}
-		r := newReplicas(w, w, w, w, func() {}, timing, quiet)
+		r := newReplicas(w, w, w, func() {}, timing, quiet)
 		beside(t, r.announce)
 		came := func() { pause.Wake(r.behind); synctest.Wait() }
 		came()
@@ -308,7 +311,7 @@ func TestAnnounce(t *testing.T) {
 func TestSeek(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{groups: []txn.Group{{Broker: "a", Topic: "t"}, {Topic: "u"}}}
-		r := newReplicas(w, w, w, w, func() {}, timing, quiet)
+		r := newReplicas(w, w, w, func() {}, timing, quiet)
 		found := []string{"groups", "wake t on a", "look at the lines of u"}
 		beside(t, r.listen)
 		beside(t, r.seek)

@@ -3,8 +3,6 @@ package delivery
 import (
 	"context"
 
-	"github.com/txsvc/txsvc/internal/delivery/lines"
-	"github.com/txsvc/txsvc/internal/delivery/outbox"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
@@ -13,14 +11,13 @@ const claimsAtOnce = 2
 
 // limited lets only claimsAtOnce statements of outbox and lines run at the same time.
 type limited struct {
-	slots   chan struct{}
-	outbox  outbox.Claims
-	lines   lines.Claims
-	waiting Waiting
+	Store
+
+	slots chan struct{}
 }
 
-func limit(o outbox.Claims, l lines.Claims, waiting Waiting) *limited {
-	return &limited{slots: make(chan struct{}, claimsAtOnce), outbox: o, lines: l, waiting: waiting}
+func limit(store Store) *limited {
+	return &limited{Store: store, slots: make(chan struct{}, claimsAtOnce)}
 }
 
 func (c *limited) enter() (leave func()) {
@@ -31,23 +28,23 @@ func (c *limited) enter() (leave func()) {
 // ClaimOutbox implements outbox.Claims.
 func (c *limited) ClaimOutbox(ctx context.Context, broker, topic string, limit int) ([]txn.Claim, error) {
 	defer c.enter()()
-	return c.outbox.ClaimOutbox(ctx, broker, topic, limit)
+	return c.Store.ClaimOutbox(ctx, broker, topic, limit)
 }
 
-// DueLines implements lines.Claims.
+// DueLines implements lines.Rows.
 func (c *limited) DueLines(ctx context.Context, topic, after string, brokers []string, limit int) (due []string, last string, err error) {
 	defer c.enter()()
-	return c.lines.DueLines(ctx, topic, after, brokers, limit)
+	return c.Store.DueLines(ctx, topic, after, brokers, limit)
 }
 
-// ClaimLines implements lines.Claims.
+// ClaimLines implements lines.Rows.
 func (c *limited) ClaimLines(ctx context.Context, topic string, shardKeys, brokers []string, limit int) ([]txn.Claim, error) {
 	defer c.enter()()
-	return c.lines.ClaimLines(ctx, topic, shardKeys, brokers, limit)
+	return c.Store.ClaimLines(ctx, topic, shardKeys, brokers, limit)
 }
 
-// Groups returns the groups with waiting rows; see Waiting.
+// Groups implements Store.
 func (c *limited) Groups(ctx context.Context) ([]txn.Group, error) {
 	defer c.enter()()
-	return c.waiting.Groups(ctx)
+	return c.Store.Groups(ctx)
 }

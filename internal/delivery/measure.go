@@ -8,6 +8,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/txsvc/txsvc/internal/delivery/evidence"
+	"github.com/txsvc/txsvc/internal/delivery/groups"
 	"github.com/txsvc/txsvc/internal/pause"
 	"github.com/txsvc/txsvc/internal/txn"
 )
@@ -16,10 +18,10 @@ import (
 // knows them. But the age of the oldest row keeps growing, so that an alert on it fires: as far as known, that row is still
 // pending, and there may be others.
 type pending struct {
-	rows    Pending
-	brokers brokers
+	rows    Store
+	brokers evidence.Broker
 	// evidence knows the silent brokers, whose rows get a reason.
-	evidence answering
+	evidence groups.Evidence
 	timing   txn.Timing
 	log      *slog.Logger
 
@@ -44,7 +46,7 @@ var (
 // gaugesEvery is the time between two counts of pending messages.
 const gaugesEvery = 5 * time.Second
 
-func newPending(rows Pending, brokers brokers, evidence answering, timing txn.Timing, log *slog.Logger) *pending {
+func newPending(rows Store, brokers evidence.Broker, evidence groups.Evidence, timing txn.Timing, log *slog.Logger) *pending {
 	return &pending{rows: rows, brokers: brokers, evidence: evidence, timing: timing, log: log, at: time.Now(), never: true}
 }
 

@@ -17,16 +17,7 @@ import (
 // implement several.
 type Ports struct {
 	// In PostgreSQL:
-	Decisions Decisions
-	Begun     Begun
-	Gone      Gone
-	Halves    HalfClaims
-	Prepared  Prepared
-	Outbox    outbox.Claims
-	Lines     lines.Claims
-	Waiting   Waiting
-	Pending   Pending
-	Rows      Rows
+	Store     Store
 	History   claimed.History // nil: no history is kept
 	Published publishing.Store
 	// In RocketMQ:
@@ -47,67 +38,45 @@ type Ports struct {
 	Evidence claimed.Evidence
 }
 
-// Decisions decides how half messages have to end.
-type Decisions interface {
+// Store has the rows of transactions: PostgreSQL in the service, and memory in the model.
+type Store interface {
+	claimed.Rows
+	outbox.Claims
+	outbox.Rows
+	lines.Rows
+
 	// OwnHalf reports whether a half message belongs to this database: one of its processes sent it, or a row names it.
 	OwnHalf(ctx context.Context, id, uniqKey string) (bool, error)
 	// Decide returns how a half message has to end. If no attempt with its id was decided, it puts a fence on the half
 	// message first.
 	Decide(ctx context.Context, m txn.Message, h txn.Half) (txn.Resolution, *txn.Transaction, error)
-}
 
-// Prepared has the prepared transactions, which participants decide.
-type Prepared interface {
-	// AskSoon makes a transaction due now, unless its participant was never asked, or was asked just now.
+	// AskSoon makes a prepared transaction due now, unless its participant was never asked, or was asked just now.
 	AskSoon(ctx context.Context, id string) error
-}
 
-// Begun ends attempts; see txn.Store.
-type Begun interface {
 	// Settle says that no message of an attempt is pending.
 	Settle(began time.Time)
-	// HandOver says that the row of an attempt may have an unconfirmed message.
-	HandOver(began time.Time)
-}
 
-// Gone finds the rows of dead processes.
-type Gone interface {
-	// Adopt makes rows due whose messages are not known to be visible, and returns their number.
+	// Adopt makes the rows of dead processes due whose messages are not known to be visible, and returns their number.
 	Adopt(ctx context.Context) (int64, error)
-}
 
-// HalfClaims leases rows that have a half message.
-type HalfClaims interface {
 	// ClaimDue leases rows of the given brokers that are in no line and have no lease.
 	ClaimDue(ctx context.Context, brokers []string, limit int) ([]txn.Claim, error)
 	// ClaimOne leases the row of the half message, unless somebody works on it, or an earlier row of its line is pending.
 	ClaimOne(ctx context.Context, id, uniqKey string) (txn.Claim, bool, error)
-}
 
-// Waiting finds the groups with waiting rows, for outbox and lines, and carries notifications between replicas.
-type Waiting interface {
 	// Groups returns the topics and brokers with waiting outbox rows, and, without a broker, the topics with lines.
 	Groups(ctx context.Context) ([]txn.Group, error)
 	// Notify wakes all listening replicas, including this one.
 	Notify(ctx context.Context) error
 	// Listen calls woken when a replica has notified, or when a notification may have been missed, until ctx is done.
 	Listen(ctx context.Context, woken func())
-}
 
-// Pending counts the committed messages that are not known to be visible.
-type Pending interface {
-	// Pending returns the counts.
+	// Pending counts the committed messages that are not known to be visible.
 	Pending(ctx context.Context) (txn.Pending, error)
 	// NoteWaiting writes the reason into up to limit pending rows of the broker that do not have it yet, except parked
 	// ones.
 	NoteWaiting(ctx context.Context, broker, reason string, limit int) error
-}
-
-// Rows releases claimed rows, and marks delivered ones.
-type Rows interface {
-	claimed.Leases
-	outbox.Rows
-	lines.Marks
 }
 
 // Broker is the connection to the brokers.
@@ -129,13 +98,3 @@ type forgetful struct{}
 
 // Note implements claimed.History.
 func (forgetful) Note(string, txn.Event) {}
-
-// brokers knows the masters.
-type brokers interface {
-	Brokers() []string
-}
-
-// answering knows which brokers answer.
-type answering interface {
-	Answering(broker string) bool
-}

@@ -13,11 +13,6 @@ import (
 // limits the notifications to twenty per second.
 const announceAfter = 50 * time.Millisecond
 
-// finder finds the groups with waiting rows.
-type finder interface {
-	Groups(ctx context.Context) ([]txn.Group, error)
-}
-
 // outboxWork is the part of the outbox that replicas needs.
 type outboxWork interface {
 	Wake(name txn.Group)
@@ -33,22 +28,21 @@ type lineWork interface {
 // replicas finds waiting rows of other replicas, and asks other replicas for help with rows of this one. It is safe for
 // concurrent use.
 type replicas struct {
-	finder  finder
-	waiting Waiting
-	outbox  outboxWork
-	lines   lineWork
-	woken   func() // called after each notification, because there may be a new published message
-	timing  txn.Timing
-	log     *slog.Logger
+	store  Store
+	outbox outboxWork
+	lines  lineWork
+	woken  func() // called after each notification, because there may be a new published message
+	timing txn.Timing
+	log    *slog.Logger
 
 	notified chan struct{} // another replica asks for help
 	behind   chan struct{} // this process may need help with new rows
 	asked    chan struct{} // somebody has asked for a notification in any case
 }
 
-func newReplicas(f finder, waiting Waiting, outbox outboxWork, lines lineWork, woken func(), timing txn.Timing, log *slog.Logger) *replicas {
+func newReplicas(store Store, outbox outboxWork, lines lineWork, woken func(), timing txn.Timing, log *slog.Logger) *replicas {
 	return &replicas{
-		finder: f, waiting: waiting, outbox: outbox, lines: lines, woken: woken, timing: timing, log: log,
+		store: store, outbox: outbox, lines: lines, woken: woken, timing: timing, log: log,
 		notified: make(chan struct{}, 1), behind: make(chan struct{}, 1), asked: make(chan struct{}, 1),
 	}
 }
@@ -69,7 +63,7 @@ func (r *replicas) seek(ctx context.Context) {
 }
 
 func (r *replicas) find(ctx context.Context) {
-	found, err := r.finder.Groups(ctx)
+	found, err := r.store.Groups(ctx)
 	if err != nil {
 		r.log.DebugContext(ctx, "looking for rows that wait in the outbox or in lines", "error", err)
 		return
@@ -85,7 +79,7 @@ func (r *replicas) find(ctx context.Context) {
 
 // listen receives the requests of other replicas for help.
 func (r *replicas) listen(ctx context.Context) {
-	r.waiting.Listen(ctx, func() {
+	r.store.Listen(ctx, func() {
 		pause.Wake(r.notified)
 		r.woken()
 	})
@@ -113,7 +107,7 @@ func (r *replicas) announce(ctx context.Context) {
 func (r *replicas) notify(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, r.timing.CallWithin)
 	defer cancel()
-	if err := r.waiting.Notify(ctx); err != nil {
+	if err := r.store.Notify(ctx); err != nil {
 		r.log.DebugContext(ctx, "asking other replicas for help; they look by themselves", "error", err)
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/txsvc/txsvc/internal/delivery/evidence"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
@@ -25,8 +26,8 @@ type deliverer interface {
 
 // resolver delivers rows that have a half message and are in no line. Only one goroutine at a time may use it.
 type resolver struct {
-	claims  HalfClaims
-	brokers brokers
+	store   Store
+	brokers evidence.Broker
 	// evidence says for which brokers claims make sense.
 	evidence interface {
 		Claimable(brokers []string) []string
@@ -67,7 +68,7 @@ func (r *resolver) deliverDue(ctx context.Context) {
 func (r *resolver) claim(ctx context.Context, brokers []string) ([]txn.Claim, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.timing.CallWithin)
 	defer cancel()
-	return r.claims.ClaimDue(ctx, brokers, claimLimit)
+	return r.store.ClaimDue(ctx, brokers, claimLimit)
 }
 
 // warnSometimes logs that the database does not answer or has no tables, but not at every attempt.

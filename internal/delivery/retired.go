@@ -102,16 +102,11 @@ func (s sendable) Brokers(topic string) []string {
 	return slices.DeleteFunc(s.Availability.Brokers(topic), s.reachable.isGone)
 }
 
-// strandedRows are the methods that stranded needs.
-type strandedRows struct {
-	Stranded
-	Pending
-}
-
 // stranded finds silent brokers for which messages wait, even if no name server lists them any more. It provides a metric,
 // and a reason for /readyz.
 type stranded struct {
-	rows     strandedRows
+	rows     Stranded
+	store    Store
 	evidence *evidence.Evidence
 	timing   txn.Timing
 	log      *slog.Logger
@@ -144,7 +139,7 @@ func (s *stranded) measure(ctx context.Context) {
 	s.waiting = waiting
 	s.mu.Unlock()
 	for broker := range waiting {
-		if err := s.rows.NoteWaiting(ctx, broker, txn.Silent(broker), noteLimit); err != nil {
+		if err := s.store.NoteWaiting(ctx, broker, txn.Silent(broker), noteLimit); err != nil {
 			s.log.DebugContext(ctx, "noting in rows that their broker does not answer", "broker", broker, "error", err)
 		}
 	}

@@ -15,14 +15,14 @@ import (
 // Access says which requests the API accepts. The zero value accepts every request. If the server demands client
 // certificates, the certificate is the only condition.
 type Access struct {
-	Gate Gate // checks keys; nil: the API has none
+	Authenticator Authenticator // checks keys; nil: the API has none
 	// Anonymous: a request without a key may do everything. A request with a wrong key is still refused.
 	Anonymous bool
 	// MetricsKey: /metrics needs a key with the scope read.
 	MetricsKey bool
 	// DocumentKey: /openapi.yaml needs a key with the scope read, and shows the kinds that this key may use.
 	DocumentKey bool
-	// Tenants remembers tenants whose keys are gone; nil if Gate knows all tenants that ever were.
+	// Tenants remembers tenants whose keys are gone; nil if Authenticator knows all tenants that ever were.
 	Tenants Tenants
 }
 
@@ -32,8 +32,8 @@ type Tenants interface {
 	Ever() (ever, known bool)
 }
 
-// Gate checks keys and tokens; access.Gate implements it.
-type Gate interface {
+// Authenticator checks keys and tokens; access.Authenticator implements it.
+type Authenticator interface {
 	// Authenticate returns the principal of a key or a token. Errors are an access.Refusal or access.ErrUnavailable.
 	Authenticate(ctx context.Context, credential string) (*access.Principal, error)
 	// Tenanted reports whether a principal may have a tenant.
@@ -115,7 +115,7 @@ func (a *api) refuse(w http.ResponseWriter, r *http.Request, err error) {
 // principal returns the sender of the request, or nil where everybody may do everything. Errors are a *challenge or a
 // *txn.Error.
 func (a *Access) principal(r *http.Request) (*access.Principal, error) {
-	if a.Gate == nil {
+	if a.Authenticator == nil {
 		return certified(r), nil
 	}
 	values := r.Header["Authorization"]
@@ -126,7 +126,7 @@ func (a *Access) principal(r *http.Request) (*access.Principal, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, err := a.Gate.Authenticate(r.Context(), credential)
+	p, err := a.Authenticator.Authenticate(r.Context(), credential)
 	if refused, ok := errors.AsType[access.Refusal](err); ok {
 		return nil, invalidToken(string(refused))
 	}

@@ -36,7 +36,7 @@ func setupKeyed(t testing.TB, change ...func(*httpapi.Access)) *keyed {
 	h.keyring.Set(nil)
 	config := h.config()
 	config.Registerer = prometheus.NewRegistry()
-	config.Access.Gate = &access.Gate{Keyrings: []*access.Keyring{h.keyring}}
+	config.Access.Authenticator = &access.Authenticator{Keyrings: []*access.Keyring{h.keyring}}
 	for _, change := range change {
 		change(&config.Access)
 	}
@@ -374,7 +374,7 @@ func TestAnonymous(t *testing.T) {
 
 func TestKeysThatCouldNotBeRead(t *testing.T) {
 	unread := new(access.Keyring)
-	h := setupKeyed(t, func(a *httpapi.Access) { a.Gate = &access.Gate{Keyrings: []*access.Keyring{unread}} })
+	h := setupKeyed(t, func(a *httpapi.Access) { a.Authenticator = &access.Authenticator{Keyrings: []*access.Keyring{unread}} })
 	for _, path := range []string{"/v1/transactions/x", "/v1/kinds"} {
 		a := h.as("Bearer x", "GET", path, "")
 		a.problem(http.StatusServiceUnavailable, "keys_unavailable")
@@ -436,6 +436,6 @@ func BenchmarkSubmitWithKey(b *testing.B) {
 		keys = append(keys, access.Key{Hash: access.HashOf(access.NewKey())})
 	}
 	keyring.Set(keys)
-	config.Access.Gate = &access.Gate{Keyrings: []*access.Keyring{keyring}}
+	config.Access.Authenticator = &access.Authenticator{Keyrings: []*access.Keyring{keyring}}
 	benchmarkSubmit(b, newHandler(b, config), "Bearer "+text)
 }

@@ -119,7 +119,7 @@ func New(config Config) (http.Handler, error) {
 	}
 	a := &api{Config: config, kinds: kinds, duration: newDuration(config.Registerer), panics: newPanics(config.Registerer)}
 	a.documents.make = func(kinds []*txn.Kind) ([]byte, error) {
-		return document(config.OpenAPI, kinds, config.Access.Gate != nil && !config.Access.Anonymous)
+		return document(config.OpenAPI, kinds, config.Access.Authenticator != nil && !config.Access.Anonymous)
 	}
 	a.resultLimits, a.topics = make(map[string]int, len(config.Kinds)), make(map[string]string, len(config.Kinds))
 	for _, kind := range config.Kinds {

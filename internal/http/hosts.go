@@ -28,7 +28,7 @@ type Hosts struct {
 // without being asked.
 func (a *api) allowHosts(next http.Handler) http.Handler {
 	every := !a.Hosts.Loopback && len(a.Hosts.Names) == 0 || slices.Contains(a.Hosts.Names, "*")
-	if every && a.Access.Gate != nil {
+	if every && a.Access.Authenticator != nil {
 		return next
 	}
 	return a.answer(func(w http.ResponseWriter, r *http.Request) error {

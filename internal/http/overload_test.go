@@ -27,7 +27,7 @@ func setupLimited(t testing.TB, overload httpapi.Overload) *keyed {
 	config := h.config()
 	h.registry = prometheus.NewRegistry()
 	config.Registerer, config.Gatherer = h.registry, h.registry
-	config.Access.Gate = &access.Gate{Keyrings: []*access.Keyring{h.keyring}}
+	config.Access.Authenticator = &access.Authenticator{Keyrings: []*access.Keyring{h.keyring}}
 	config.Overload = overload
 	h.handler = newHandler(t, config)
 	return h

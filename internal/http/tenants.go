@@ -20,7 +20,7 @@ func (a *Access) tenanted() bool {
 }
 
 func (a *Access) hadTenants() (ever, known bool) {
-	if a.Gate != nil && a.Gate.Tenanted() {
+	if a.Authenticator != nil && a.Authenticator.Tenanted() {
 		return true, true
 	}
 	if a.Tenants == nil {

@@ -75,7 +75,7 @@ func newFixture(t *testing.T, nameservers []string, spec selector.Spec, change f
 	}
 	t.Cleanup(func() { _ = f.reader.Close(context.Background()) })
 	t.Cleanup(func() { _ = f.client.Close(context.Background()) })
-	if err := f.reader.CreateTopic(ctx, f.topic, queues); err != nil {
+	if err := f.reader.Admin().CreateTopic(ctx, f.topic, queues); err != nil {
 		t.Fatal(err)
 	}
 	s, err := selector.New(spec)
@@ -141,13 +141,13 @@ func (f *fixture) send(r messages.Request) *messages.Receipt {
 // queue reads all messages of a queue.
 func (f *fixture) queue(q txn.Queue) ([]remoting.Message, error) {
 	ctx := context.Background()
-	end, err := f.reader.MaxOffset(ctx, q.Broker, f.topic, q.ID)
+	end, err := f.reader.Reader().MaxOffset(ctx, q.Broker, f.topic, q.ID)
 	if err != nil {
 		return nil, err
 	}
 	var all []remoting.Message
 	for offset := int64(0); offset < end; {
-		got, err := f.reader.Pull(ctx, q.Broker, "reader", f.topic, q.ID, offset, 32, 0)
+		got, err := f.reader.Reader().Pull(ctx, q.Broker, "reader", f.topic, q.ID, offset, 32, 0)
 		if err != nil {
 			return nil, err
 		}

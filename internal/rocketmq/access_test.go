@@ -88,7 +88,7 @@ func accessControlled(t *testing.T, stack *devstack.Stack) *Client {
 	defer admin.Close(context.Background())
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	if err := admin.CreateTopic(ctx, accessTopic, 1); err != nil {
+	if err := admin.Admin().CreateTopic(ctx, accessTopic, 1); err != nil {
 		t.Fatal(err)
 	}
 	c := signedClient(t, stack, "permitted", accessSecret)

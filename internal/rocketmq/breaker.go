@@ -88,12 +88,12 @@ func refusesAll(answer *remoting.BrokerError) bool {
 
 // admit returns an error if the breaker is open. Without a connection it returns nil, because sending will then fail with a
 // better reason.
-func (c *Client) admit(broker string) error {
-	o := c.breakerOf(broker).outage.Load()
+func (s *Sender) admit(broker string) error {
+	o := s.breakerOf(broker).outage.Load()
 	if o == nil || o.try.CompareAndSwap(true, false) {
 		return nil
 	}
-	if _, connected := c.remote.ConnectedSince(broker); !connected {
+	if _, connected := s.remote.ConnectedSince(broker); !connected {
 		return nil
 	}
 	return o.error(broker)
@@ -157,26 +157,26 @@ func (b *breaker) isClosed() bool {
 }
 
 // breakerOf returns the broker's breaker.
-func (c *Client) breakerOf(broker string) *breaker {
-	if b, ok := c.breakers.Load(broker); ok {
+func (s *Sender) breakerOf(broker string) *breaker {
+	if b, ok := s.breakers.Load(broker); ok {
 		return b.(*breaker)
 	}
-	b, _ := c.breakers.LoadOrStore(broker, &breaker{broker: broker, start: time.Now()})
+	b, _ := s.breakers.LoadOrStore(broker, &breaker{broker: broker, start: time.Now()})
 	return b.(*breaker)
 }
 
 // judge returns the error of a message, or nil if the broker stored it with any status. It also informs the broker's breaker.
-func (c *Client) judge(m *txn.Message, sent time.Time, status remoting.SendStatus, err error) error {
-	f := findingOf(time.Since(sent), c.timing.SlowAnswer, status, err)
+func (s *Sender) judge(m *txn.Message, sent time.Time, status remoting.SendStatus, err error) error {
+	f := findingOf(time.Since(sent), s.timing.SlowAnswer, status, err)
 	var why *txn.SendError
 	switch {
 	case err != nil:
-		why = messageError(m.Topic, err, func(answer *remoting.BrokerError) saying { return c.sayingAt(m.Queue.Broker, answer) })
+		why = messageError(m.Topic, err, func(answer *remoting.BrokerError) saying { return s.sayingAt(m.Queue.Broker, answer) })
 	case status != remoting.SendOK:
 		why = storedWith(status, txn.Unsent)
 	}
-	if b := c.breakerOf(m.Queue.Broker); b.observe(sent, f, why) {
-		c.startTrials(b, m, why)
+	if b := s.breakerOf(m.Queue.Broker); b.observe(sent, f, why) {
+		s.startTrials(b, m, why)
 	}
 	if err == nil {
 		return nil
@@ -185,50 +185,46 @@ func (c *Client) judge(m *txn.Message, sent time.Time, status remoting.SendStatu
 }
 
 // startTrials starts to send trials until the breaker closes.
-func (c *Client) startTrials(b *breaker, m *txn.Message, why *txn.SendError) {
-	c.log.WarnContext(c.ctx, "no half messages are sent to the broker until it stores one", "broker", b.broker, "why", why.Answered(), "error", why)
+func (s *Sender) startTrials(b *breaker, m *txn.Message, why *txn.SendError) {
+	s.log.WarnContext(s.ctx, "no half messages are sent to the broker until it stores one", "broker", b.broker, "why", why.Answered(), "error", why)
 	trial := txn.Message{Topic: m.Topic, Queue: m.Queue, Kind: txn.ProbeKind, Body: []byte("{}")}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.ctx.Err() == nil {
-		c.loops.Go(func() { c.tryAgain(b, trial) })
-	}
+	s.background(func() { s.tryAgain(b, trial) })
 }
 
 // tryAgain sends trials until the breaker closes.
-func (c *Client) tryAgain(b *breaker, m txn.Message) {
+func (s *Sender) tryAgain(b *breaker, m txn.Message) {
 	began := time.Now()
-	for wait := firstTrialPause; pause.For(c.ctx, pause.About(wait)) && !b.isClosed(); wait = min(2*wait, maxTrialPause) {
-		if !slices.Contains(c.Brokers(), b.broker) || c.try(b, m) { // a broker that no name server lists gets no more messages
+	for wait := firstTrialPause; pause.For(s.ctx, pause.About(wait)) && !b.isClosed(); wait = min(2*wait, maxTrialPause) {
+		if !slices.Contains(s.Brokers(), b.broker) || s.try(b, m) { // a broker that no name server lists gets no more messages
 			b.close()
 		}
 	}
-	if c.ctx.Err() == nil {
-		c.log.InfoContext(c.ctx, "half messages are sent to the broker again", "broker", b.broker, "after", time.Since(began).Round(time.Millisecond).String())
+	if s.ctx.Err() == nil {
+		s.log.InfoContext(s.ctx, "half messages are sent to the broker again", "broker", b.broker, "after", time.Since(began).Round(time.Millisecond).String())
 	}
 }
 
 // try stores a half message of the service's own, and rolls it back. It returns true if requests may try again. An answer about
 // the topic also counts, because other topics may work.
-func (c *Client) try(b *breaker, m txn.Message) bool {
+func (s *Sender) try(b *breaker, m txn.Message) bool {
 	b.trials.Add(1)
-	ctx, cancel := context.WithTimeout(c.ctx, c.timing.AnswerWithin)
+	ctx, cancel := context.WithTimeout(s.ctx, s.timing.AnswerWithin)
 	defer cancel()
-	m.UniqKey = c.NewUniqKey()
-	half, err := c.storeHalf(ctx, m)
+	m.UniqKey = s.NewUniqKey()
+	half, err := s.storeHalf(ctx, m)
 	if err != nil {
 		answer, ok := errors.AsType[*remoting.BrokerError](err)
 		return ok && !refusesAll(answer) && txn.ReasonOf(err) != txn.ReasonBusy
 	}
-	if err := c.takeBack(ctx, half); err != nil {
-		c.log.DebugContext(ctx, "rollback not confirmed, left to a check-back", "message_id", half.UniqKey, "error", err)
+	if err := s.takeBack(ctx, half); err != nil {
+		s.log.DebugContext(ctx, "rollback not confirmed, left to a check-back", "message_id", half.UniqKey, "error", err)
 	}
 	return true
 }
 
 // Stores returns false while the broker is known to store messages less safely than it is configured to.
-func (c *Client) Stores(broker string) bool {
-	o := c.breakerOf(broker).outage.Load()
+func (s *Sender) Stores(broker string) bool {
+	o := s.breakerOf(broker).outage.Load()
 	return o == nil || !o.slow
 }
 
@@ -240,11 +236,11 @@ type Breaker struct {
 }
 
 // Breakers returns the breakers of all known brokers, sorted by name.
-func (c *Client) Breakers() []Breaker {
-	names := c.Brokers()
+func (s *Sender) Breakers() []Breaker {
+	names := s.Brokers()
 	all := make([]Breaker, len(names))
 	for i, name := range names {
-		b := c.breakerOf(name)
+		b := s.breakerOf(name)
 		all[i] = Breaker{name, b.outage.Load() != nil, b.trials.Load()}
 	}
 	return all

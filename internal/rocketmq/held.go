@@ -131,7 +131,7 @@ func (h *heldAt) readHalves(ctx context.Context) error {
 
 // readGivenUp reads the newest half messages that the broker has given up.
 func (h *heldAt) readGivenUp(ctx context.Context) error {
-	end, err := h.c.remote.MaxOffset(ctx, h.broker, givenUpTopic, 0)
+	end, err := h.c.remote.Reader().MaxOffset(ctx, h.broker, givenUpTopic, 0)
 	if err != nil || end == 0 { // the broker creates the topic when it first needs it
 		return err
 	}
@@ -146,9 +146,9 @@ func (h *heldAt) readGivenUp(ctx context.Context) error {
 
 // scanned returns the offset up to which the broker has processed the queue.
 func (h *heldAt) scanned(ctx context.Context, topic string) (int64, error) {
-	offset, err := h.c.remote.ConsumerOffset(ctx, h.broker, scannerGroup, topic, 0)
+	offset, err := h.c.remote.Reader().ConsumerOffset(ctx, h.broker, scannerGroup, topic, 0)
 	if remoting.IsCode(err, remoting.CodeQueryNotFound) {
-		return h.c.remote.MinOffset(ctx, h.broker, topic, 0)
+		return h.c.remote.Reader().MinOffset(ctx, h.broker, topic, 0)
 	}
 	return offset, err
 }
@@ -156,7 +156,7 @@ func (h *heldAt) scanned(ctx context.Context, topic string) (int64, error) {
 // read calls take for the messages in the topic's only queue, from an offset to the current end, until take returns false. It skips
 // most ended half messages without reading them, because there are many.
 func (h *heldAt) read(ctx context.Context, topic string, from int64, take func(*remoting.Message) bool) error {
-	end, err := h.c.remote.MaxOffset(ctx, h.broker, topic, 0)
+	end, err := h.c.remote.Reader().MaxOffset(ctx, h.broker, topic, 0)
 	if err != nil {
 		return err
 	}
@@ -171,7 +171,7 @@ func (h *heldAt) read(ctx context.Context, topic string, from int64, take func(*
 			h.complete = false
 			return nil
 		}
-		result, err := h.c.remote.Pull(ctx, h.broker, recoveryGroup, topic, 0, from, heldBatch, 0)
+		result, err := h.c.remote.Reader().Pull(ctx, h.broker, recoveryGroup, topic, 0, from, heldBatch, 0)
 		if err != nil {
 			return err
 		}

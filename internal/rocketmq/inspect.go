@@ -18,12 +18,12 @@ type Inspection struct {
 
 // Inspect asks a broker about itself.
 func (c *Client) Inspect(ctx context.Context, broker string) (*Inspection, error) {
-	settings, err := c.remote.BrokerConfig(ctx, broker)
+	settings, err := c.remote.Admin().BrokerConfig(ctx, broker)
 	if err != nil {
 		return nil, questionError(err, "asking for the broker's settings")
 	}
 	asked := time.Now()
-	info, err := c.remote.RuntimeInfo(ctx, broker)
+	info, err := c.remote.Admin().RuntimeInfo(ctx, broker)
 	if err != nil {
 		return nil, questionError(err, "asking for the broker's version")
 	}

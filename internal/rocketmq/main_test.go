@@ -159,7 +159,7 @@ func (f *fixture) createTopic(topic string, queues int) {
 	f.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
-	if err := f.reader.CreateTopic(ctx, topic, queues); err != nil {
+	if err := f.reader.Admin().CreateTopic(ctx, topic, queues); err != nil {
 		f.t.Fatal(err)
 	}
 }
@@ -197,13 +197,13 @@ func (f *fixture) end(h txn.Half, d txn.Decision) {
 func (f *fixture) read(topic string, q txn.Queue) []remoting.Message {
 	f.t.Helper()
 	ctx := context.Background()
-	end, err := f.reader.MaxOffset(ctx, q.Broker, topic, q.ID)
+	end, err := f.reader.Reader().MaxOffset(ctx, q.Broker, topic, q.ID)
 	if err != nil {
 		f.t.Fatal(err)
 	}
 	var all []remoting.Message
 	for offset := int64(0); offset < end; {
-		got, err := f.reader.Pull(ctx, q.Broker, "reader", topic, q.ID, offset, 32, 0)
+		got, err := f.reader.Reader().Pull(ctx, q.Broker, "reader", topic, q.ID, offset, 32, 0)
 		if err != nil {
 			f.t.Fatal(err)
 		}

@@ -119,7 +119,7 @@ type native struct{ remote *remoting.Client }
 
 // SendHalf implements HalfSender.
 func (n native) SendHalf(ctx context.Context, broker string, m *remoting.SendRequest) (remoting.SendResult, error) {
-	return n.remote.Send(ctx, broker, m)
+	return n.remote.Sender().Send(ctx, broker, m)
 }
 
 // Close does nothing: the client closes the connections.

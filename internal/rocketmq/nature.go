@@ -33,7 +33,7 @@ type natures struct {
 
 // natureOf returns the broker's nature. It asks the broker once for each connection. If the broker does not answer, known is
 // false.
-func (c *Client) natureOf(ctx context.Context, broker string) nature {
+func (c *cluster) natureOf(ctx context.Context, broker string) nature {
 	since, connected := c.remote.ConnectedSince(broker)
 	ns := &c.natures
 	ns.mu.Lock()
@@ -45,7 +45,7 @@ func (c *Client) natureOf(ctx context.Context, broker string) nature {
 	answer, _, _ := ns.asking.Do(broker, func() (any, error) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.timing.SettingsWithin)
 		defer cancel()
-		config, err := c.remote.BrokerConfig(ctx, broker)
+		config, err := c.remote.Admin().BrokerConfig(ctx, broker)
 		if err != nil {
 			c.log.DebugContext(ctx, "asking a broker for its configuration", "broker", broker, "error", err)
 		}
@@ -67,7 +67,7 @@ var defaultLevels = strings.Fields("1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m
 
 // levelRefusal returns the error for a delay level that the broker does not have, or nil. The broker would not refuse such a
 // message, but use its last level.
-func (c *Client) levelRefusal(ctx context.Context, m *txn.Message) *txn.SendError {
+func (c *cluster) levelRefusal(ctx context.Context, m *txn.Message) *txn.SendError {
 	levels := defaultLevels
 	if n := c.natureOf(ctx, m.Queue.Broker); n.known && len(n.levels) > 0 {
 		levels = n.levels
@@ -81,7 +81,7 @@ func (c *Client) levelRefusal(ctx context.Context, m *txn.Message) *txn.SendErro
 // sayingAt returns the meaning of a broker's answer. With DLedger, the same answer may mean that the followers did not confirm
 // the message in time. Such a message is in the leader's log, and becomes visible when they confirm. If it is not known whether
 // the broker uses DLedger, sayingAt assumes that it does.
-func (c *Client) sayingAt(broker string, answer *remoting.BrokerError) saying {
+func (c *cluster) sayingAt(broker string, answer *remoting.BrokerError) saying {
 	s := sayingOf(answer)
 	if s.late == (meaning{}) || s.lateBefore != 0 && c.remote.BrokerVersion(broker) >= s.lateBefore {
 		return s

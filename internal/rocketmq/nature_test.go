@@ -74,7 +74,7 @@ func TestMissingTopicStaysMissing(t *testing.T) {
 				if err := send(m); txn.ReasonOf(err) != txn.ReasonNoQueue {
 					t.Errorf("%s: got %v, want that the topic is not there", name, err)
 				}
-				if config, err := f.reader.TopicConfig(t.Context(), m.Queue.Broker, m.Topic); !remoting.IsCode(err, remoting.CodeTopicNotExist) {
+				if config, err := f.reader.Admin().TopicConfig(t.Context(), m.Queue.Broker, m.Topic); !remoting.IsCode(err, remoting.CodeTopicNotExist) {
 					t.Errorf("%s: the broker has created the topic: %+v, %v", name, config, err)
 				}
 			}

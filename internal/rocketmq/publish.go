@@ -10,38 +10,38 @@ import (
 )
 
 // Publish stores one or more messages without a transaction. All must have the same topic and queue; see messages.Broker.
-func (c *Client) Publish(ctx context.Context, list []txn.Message) (txn.SendStatus, error) {
+func (s *Sender) Publish(ctx context.Context, list []txn.Message) (txn.SendStatus, error) {
 	sent := time.Now()
-	result, err := c.publish(ctx, list)
-	if err = c.judge(&list[0], sent, result.Status, err); err != nil {
+	result, err := s.publish(ctx, list)
+	if err = s.judge(&list[0], sent, result.Status, err); err != nil {
 		return "", err
 	}
 	return txn.SendStatus(result.Status.String()), nil
 }
 
-func (c *Client) publish(ctx context.Context, list []txn.Message) (remoting.SendResult, error) {
+func (s *Sender) publish(ctx context.Context, list []txn.Message) (remoting.SendResult, error) {
 	broker := list[0].Queue.Broker
 	if len(list) == 1 {
-		return c.remote.Send(ctx, broker, publishRequest(&list[0]))
+		return s.remote.Sender().Send(ctx, broker, publishRequest(&list[0]))
 	}
-	return c.remote.SendBatch(ctx, broker, batchRequest(list))
+	return s.remote.Sender().SendBatch(ctx, broker, batchRequest(list))
 }
 
 // PublishOneWay hands the messages to the connection. It does not learn whether the broker stores them; see messages.Broker.
-func (c *Client) PublishOneWay(list []txn.Message) error {
+func (s *Sender) PublishOneWay(list []txn.Message) error {
 	broker := list[0].Queue.Broker
 	if len(list) == 1 {
-		return oneWayError(&list[0], c.remote.SendOneWay(broker, publishRequest(&list[0])))
+		return oneWayError(&list[0], s.remote.Sender().SendOneWay(broker, publishRequest(&list[0])))
 	}
-	return oneWayError(&list[0], c.remote.SendBatchOneWay(broker, batchRequest(list)))
+	return oneWayError(&list[0], s.remote.Sender().SendBatchOneWay(broker, batchRequest(list)))
 }
 
 // Size returns how much of the broker's size limit a message uses, in bytes; see messages.Broker. Messages of transactions also
 // have the properties of notesOfCommit.
-func (c *Client) Size(m *txn.Message) int {
+func (s *Sender) Size(m *txn.Message) int {
 	b := batchMessage(m)
 	if m.TxID != "" {
-		b.Properties = append(b.Properties, notesOfCommit(c.remote.Group(), m)...)
+		b.Properties = append(b.Properties, notesOfCommit(s.remote.Group(), m)...)
 	}
 	return b.Size()
 }

@@ -201,7 +201,7 @@ func (f *fixture) halfMessageIsTakenBack(i *inquiries) error {
 	later := f.message(0)
 	request := sendRequest(&later)
 	request.Half = true
-	if _, err := f.client.remote.Send(f.t.Context(), later.Queue.Broker, request); err != nil {
+	if _, err := f.client.remote.Sender().Send(f.t.Context(), later.Queue.Broker, request); err != nil {
 		return err
 	}
 	if err := await.Poll(30*time.Second, func() error { return i.asked(later.UniqKey, 1) }); err != nil {
@@ -218,14 +218,14 @@ func (f *fixture) halfMessageIsTakenBack(i *inquiries) error {
 func (f *fixture) nameServerForgets(told, other string) {
 	f.t.Helper()
 	await.Success(f.t, time.Minute, func() error { // every 10 s, the other broker registers its queues again, possibly too early for this test
-		if err := f.reader.ForgetTopic(f.t.Context(), f.topic); err != nil {
+		if err := f.reader.Admin().ForgetTopic(f.t.Context(), f.topic); err != nil {
 			return err
 		}
 		both := remoting.QueueData{Broker: told, Read: topicQueues, Write: topicQueues, Perm: remoting.PermRead | remoting.PermWrite}
 		changed := both
 		changed.Write++
 		for _, share := range []remoting.QueueData{changed, both} { // a broker tells name servers only what has changed
-			if err := f.reader.ChangeTopic(f.t.Context(), f.topic, share); err != nil {
+			if err := f.reader.Admin().ChangeTopic(f.t.Context(), f.topic, share); err != nil {
 				return err
 			}
 		}

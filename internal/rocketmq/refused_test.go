@@ -19,11 +19,11 @@ func TestEndOfAHalfMessageThatIsGone(t *testing.T) {
 		other := f.message(1)
 		otherHalf := f.sendHalf(other)
 		f.end(otherHalf, txn.DecisionRollback)
-		normal, err := f.reader.Send(t.Context(), other.Queue.Broker, &remoting.SendRequest{Topic: f.newTopic(1), Body: []byte("x")})
+		normal, err := f.reader.Sender().Send(t.Context(), other.Queue.Broker, &remoting.SendRequest{Topic: f.newTopic(1), Body: []byte("x")})
 		if err != nil {
 			t.Fatal(err)
 		}
-		foreign, err := f.reader.Send(t.Context(), other.Queue.Broker, &remoting.SendRequest{Topic: f.newTopic(1), Body: []byte("x"), Half: true})
+		foreign, err := f.reader.Sender().Send(t.Context(), other.Queue.Broker, &remoting.SendRequest{Topic: f.newTopic(1), Body: []byte("x"), Half: true})
 		if err != nil {
 			t.Fatal(err)
 		}

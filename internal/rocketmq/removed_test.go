@@ -49,7 +49,7 @@ func TestEndAfterTheTopicChanged(t *testing.T) {
 				}
 				return err
 			})
-			if _, err := f.reader.Pull(t.Context(), m.Queue.Broker, "reader", f.topic, 3, 0, 32, 0); (err == nil) != tc.readable {
+			if _, err := f.reader.Reader().Pull(t.Context(), m.Queue.Broker, "reader", f.topic, 3, 0, 32, 0); (err == nil) != tc.readable {
 				t.Errorf("a consumer's pull: %v; want it to succeed: %t", err, tc.readable)
 			}
 			await.Success(t, 10*time.Second, func() error { // Removed only asks again when its last answer is a second old
@@ -73,13 +73,13 @@ func TestEndAfterTheTopicChanged(t *testing.T) {
 func (f *fixture) change(share *remoting.QueueData) {
 	f.t.Helper()
 	if share == nil {
-		if err := f.reader.DeleteTopic(f.t.Context(), f.topic); err != nil {
+		if err := f.reader.Admin().DeleteTopic(f.t.Context(), f.topic); err != nil {
 			f.t.Fatal(err)
 		}
 		return
 	}
 	share.Broker = devstack.BrokerName(0)
-	if err := f.reader.ChangeTopic(f.t.Context(), f.topic, *share); err != nil {
+	if err := f.reader.Admin().ChangeTopic(f.t.Context(), f.topic, *share); err != nil {
 		f.t.Fatal(err)
 	}
 }

@@ -98,19 +98,19 @@ func (c *Client) missingRights(ctx context.Context, broker string, topics []stri
 		}
 		resource := "Topic:" + topic
 		// No topic has this queue, so the broker refuses the message, but it checks the right first.
-		_, err := c.remote.Send(ctx, broker, &remoting.SendRequest{Topic: topic, QueueID: math.MaxInt32, Body: []byte("{}")})
+		_, err := c.remote.Sender().Send(ctx, broker, &remoting.SendRequest{Topic: topic, QueueID: math.MaxInt32, Body: []byte("{}")})
 		if remoting.IsForbidden(err) {
 			v.fatal = true
 		}
-		end, endErr := c.remote.MaxOffset(ctx, broker, topic, 0)
-		_, pullErr := c.remote.Pull(ctx, broker, recoveryGroup, topic, 0, end, 1, 0)
+		end, endErr := c.remote.Reader().MaxOffset(ctx, broker, topic, 0)
+		_, pullErr := c.remote.Reader().Pull(ctx, broker, recoveryGroup, topic, 0, end, 1, 0)
 		if err := errors.Join(note("Pub", resource, err), note("Get", resource, endErr), note("Sub", resource, pullErr)); err != nil {
 			return err
 		}
 	}
 	half := c.halfTopicOf(broker)
-	_, queryErr := c.remote.QueryByUniqKey(ctx, broker, half, remoting.UniqKey(), time.Time{}, time.Time{})
-	_, endErr := c.remote.MaxOffset(ctx, broker, half, 0)
+	_, queryErr := c.remote.Reader().QueryByUniqKey(ctx, broker, half, remoting.UniqKey(), time.Time{}, time.Time{})
+	_, endErr := c.remote.Reader().MaxOffset(ctx, broker, half, 0)
 	return errors.Join(note("Sub", "Topic:"+half, queryErr), note("Get", "Topic:"+half, endErr))
 }
 

@@ -6,11 +6,20 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/txn"
 )
+
+// Routes knows the queues of topics.
+type Routes struct {
+	*cluster
+
+	mu     sync.RWMutex
+	queues map[string]queueList // by topic
+}
 
 // queueList has the lists of queues that are computed once from a route.
 type queueList struct {
@@ -23,8 +32,8 @@ type queueList struct {
 // Queues returns the topic's queues that producers can write to and consumers can read, sorted, as the name servers last reported
 // them. The caller must not change the list. As long as the queues stay the same, it is the same slice. The error is a
 // *txn.SendError, with txn.ReasonNoQueue if it is certain that there is no queue.
-func (c *Client) Queues(ctx context.Context, topic string) ([]txn.Queue, error) {
-	known, err := c.listed(ctx, topic)
+func (r *Routes) Queues(ctx context.Context, topic string) ([]txn.Queue, error) {
+	known, err := r.listed(ctx, topic)
 	if err != nil {
 		return nil, err
 	}
@@ -35,16 +44,16 @@ func (c *Client) Queues(ctx context.Context, topic string) ([]txn.Queue, error) 
 }
 
 // JavaQueues returns the list from which producers in Java choose; see routing.Broker. The caller must not change it.
-func (c *Client) JavaQueues(ctx context.Context, topic string) (txn.JavaQueues, error) {
-	known, err := c.listed(ctx, topic)
+func (r *Routes) JavaQueues(ctx context.Context, topic string) (txn.JavaQueues, error) {
+	known, err := r.listed(ctx, topic)
 	if err != nil {
 		return txn.JavaQueues{}, err
 	}
 	return known.java, known.javaErr
 }
 
-func (c *Client) listed(ctx context.Context, topic string) (queueList, error) {
-	route, err := c.remote.Route(ctx, topic)
+func (r *Routes) listed(ctx context.Context, topic string) (queueList, error) {
+	route, err := r.remote.Route(ctx, topic)
 	if err != nil {
 		return queueList{}, routeError(topic, err)
 	}
@@ -52,28 +61,28 @@ func (c *Client) listed(ctx context.Context, topic string) (queueList, error) {
 		return queueList{}, settingsError(nil, "topic %s is a static one (mqadmin updateStaticTopic): its queues have numbers of their own, "+
 			"which no selector knows; create another topic with mqadmin updateTopic", topic)
 	}
-	c.mu.RLock()
-	known := c.queues[topic]
-	c.mu.RUnlock()
+	r.mu.RLock()
+	known := r.queues[topic]
+	r.mu.RUnlock()
 	if known.route != route {
-		known = c.refreshed(topic, route)
+		known = r.refreshed(topic, route)
 	}
 	return known, nil
 }
 
-func (c *Client) refreshed(topic string, route *remoting.Route) queueList {
+func (r *Routes) refreshed(topic string, route *remoting.Route) queueList {
 	list := usable(route)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if before := c.queues[topic].list; slices.Equal(before, list) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if before := r.queues[topic].list; slices.Equal(before, list) {
 		list = before
 	}
 	java, javaErr := javaQueues(route)
-	if before := c.queues[topic].java.Queues; slices.Equal(before, java.Queues) {
+	if before := r.queues[topic].java.Queues; slices.Equal(before, java.Queues) {
 		java.Queues = before
 	}
-	c.queues[topic] = queueList{route, list, java, javaErr}
-	return c.queues[topic]
+	r.queues[topic] = queueList{route, list, java, javaErr}
+	return r.queues[topic]
 }
 
 // javaQueues does the same as MQClientInstance.topicRouteData2TopicPublishInfo. For an order topic, the list comes only from its
@@ -120,8 +129,8 @@ func usable(route *remoting.Route) []txn.Queue {
 }
 
 // Topic returns what the name servers last reported about the topic's brokers. Errors are those of Queues.
-func (c *Client) Topic(ctx context.Context, topic string) (txn.TopicLayout, error) {
-	route, err := c.remote.Route(ctx, topic)
+func (r *Routes) Topic(ctx context.Context, topic string) (txn.TopicLayout, error) {
+	route, err := r.remote.Route(ctx, topic)
 	if err != nil {
 		return txn.TopicLayout{}, routeError(topic, err)
 	}
@@ -135,23 +144,23 @@ func (c *Client) Topic(ctx context.Context, topic string) (txn.TopicLayout, erro
 }
 
 // Refresh asks a name server for the topic's current route.
-func (c *Client) Refresh(ctx context.Context, topic string) error {
-	if _, err := c.remote.RefreshRoute(ctx, topic); err != nil {
+func (r *Routes) Refresh(ctx context.Context, topic string) error {
+	if _, err := r.remote.RefreshRoute(ctx, topic); err != nil {
 		return routeError(topic, err)
 	}
 	return nil
 }
 
 // Readable reports whether consumers read the queue, as far as the client knows without asking; see txn.QueueWatch.
-func (c *Client) Readable(topic string, q txn.Queue) bool {
-	share, ok := shareOf(c.remote.KnownRoute(topic), q.Broker)
+func (r *Routes) Readable(topic string, q txn.Queue) bool {
+	share, ok := shareOf(r.remote.KnownRoute(topic), q.Broker)
 	return ok && q.ID < share.Readable()
 }
 
 // Unread reports whether the client knows the topic's broker, and knows that consumers do not read this queue. It does not ask;
 // see delivery.Queues.
-func (c *Client) Unread(topic string, q txn.Queue) bool {
-	share, ok := shareOf(c.remote.KnownRoute(topic), q.Broker)
+func (r *Routes) Unread(topic string, q txn.Queue) bool {
+	share, ok := shareOf(r.remote.KnownRoute(topic), q.Broker)
 	return ok && q.ID >= share.Readable()
 }
 
@@ -170,8 +179,8 @@ func shareOf(route *remoting.Route, broker string) (remoting.QueueData, bool) {
 // server, unless one has answered recently; without an answer, the last one counts. The broker then has to confirm, because name
 // servers may not list a queue for some time. An error means that nothing is certain: the topic or its broker is missing, or the
 // topic must not be read at the moment.
-func (c *Client) Removed(ctx context.Context, topic string, q txn.Queue) (bool, error) {
-	route, err := c.latest(ctx, topic)
+func (r *Routes) Removed(ctx context.Context, topic string, q txn.Queue) (bool, error) {
+	route, err := r.latest(ctx, topic)
 	if err != nil {
 		return false, routeError(topic, err)
 	}
@@ -182,26 +191,26 @@ func (c *Client) Removed(ctx context.Context, topic string, q txn.Queue) (bool, 
 		case q.ID < share.Read:
 			return false, nil
 		}
-		return c.lacks(ctx, topic, q)
+		return r.lacks(ctx, topic, q)
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.timing.AskRouteWithin)
+	ctx, cancel := context.WithTimeout(ctx, r.timing.AskRouteWithin)
 	defer cancel()
-	masters, err := c.remote.Masters(ctx)
+	masters, err := r.remote.Masters(ctx)
 	if err != nil {
 		return false, questionError(err, "asking for the brokers")
 	}
 	if !slices.Contains(masters, q.Broker) {
 		return false, questionError(errors.New("name servers do not list the broker "+q.Broker), "asking for the brokers")
 	}
-	return c.lacks(ctx, topic, q)
+	return r.lacks(ctx, topic, q)
 }
 
 // lacks asks the broker whether the queue is missing. Brokers older than RocketMQ 5 cannot answer this, so for them the name
 // servers' answer counts.
-func (c *Client) lacks(ctx context.Context, topic string, q txn.Queue) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.timing.AskRouteWithin)
+func (r *Routes) lacks(ctx context.Context, topic string, q txn.Queue) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, r.timing.AskRouteWithin)
 	defer cancel()
-	share, err := c.remote.TopicConfig(ctx, q.Broker, topic)
+	share, err := r.remote.Admin().TopicConfig(ctx, q.Broker, topic)
 	switch {
 	case remoting.IsCode(err, remoting.CodeTopicNotExist), remoting.IsCode(err, remoting.CodeNotSupported):
 		return true, nil
@@ -212,14 +221,14 @@ func (c *Client) lacks(ctx context.Context, topic string, q txn.Queue) (bool, er
 }
 
 // latest returns a recent route. If no name server answers, it returns the last known one.
-func (c *Client) latest(ctx context.Context, topic string) (*remoting.Route, error) {
-	known := c.remote.KnownRoute(topic)
-	if known != nil && (time.Since(known.Fetched) < c.timing.BelieveRoute || c.remote.Status().NameserverErr != nil) {
+func (r *Routes) latest(ctx context.Context, topic string) (*remoting.Route, error) {
+	known := r.remote.KnownRoute(topic)
+	if known != nil && (time.Since(known.Fetched) < r.timing.BelieveRoute || r.remote.Status().NameserverErr != nil) {
 		return known, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.timing.AskRouteWithin)
+	ctx, cancel := context.WithTimeout(ctx, r.timing.AskRouteWithin)
 	defer cancel()
-	route, err := c.remote.RefreshRoute(ctx, topic)
+	route, err := r.remote.RefreshRoute(ctx, topic)
 	if err != nil && known != nil && !remoting.IsCode(err, remoting.CodeTopicNotExist) {
 		return known, nil
 	}

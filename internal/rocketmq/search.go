@@ -100,52 +100,52 @@ func (w *wanted) want(from, to int64) {
 
 // countInQueue counts the copies of a message in the part of its queue that the index may not know. It reads a long part in the
 // background: the error then has txn.ReasonSearching, and the next call continues.
-func (c *Client) countInQueue(ctx context.Context, m txn.Message, since time.Time, indexed bool) (int, error) {
-	in, err := c.unindexed(ctx, m, since, indexed)
+func (ix *Index) countInQueue(ctx context.Context, m txn.Message, since time.Time, indexed bool) (int, error) {
+	in, err := ix.unindexed(ctx, m, since, indexed)
 	if err != nil || in.from >= in.to {
 		return 0, err
 	}
-	return c.searchFor(searchOf{m.Topic, m.Queue}).ask(ctx, c, m.UniqKey, in)
+	return ix.searchFor(searchOf{m.Topic, m.Queue}).ask(ctx, ix, m.UniqKey, in)
 }
 
 // unindexed returns the part of the queue, from the time since on, that the broker's index may not know. These are the messages
 // from before the broker's last start, or all messages if the index does not work.
-func (c *Client) unindexed(ctx context.Context, m txn.Message, since time.Time, indexed bool) (in span, err error) {
+func (ix *Index) unindexed(ctx context.Context, m txn.Message, since time.Time, indexed bool) (in span, err error) {
 	q, started := m.Queue, time.Time{}
 	if indexed {
-		if started, err = c.startOf(ctx, q.Broker); err != nil {
+		if started, err = ix.startOf(ctx, q.Broker); err != nil {
 			return span{}, err
 		}
 	}
 	switch {
 	case started.IsZero():
-		in.to, err = c.remote.MaxOffset(ctx, q.Broker, m.Topic, q.ID)
+		in.to, err = ix.remote.Reader().MaxOffset(ctx, q.Broker, m.Topic, q.ID)
 	case started.Before(since):
 		return span{}, nil
 	default:
-		in.to, err = c.searchFor(searchOf{m.Topic, q}).before(ctx, c, started)
+		in.to, err = ix.searchFor(searchOf{m.Topic, q}).before(ctx, ix, started)
 	}
 	if err != nil || in.to == 0 {
 		return span{}, err
 	}
-	in.from, err = c.remote.SearchOffset(ctx, q.Broker, m.Topic, q.ID, since)
+	in.from, err = ix.remote.Reader().SearchOffset(ctx, q.Broker, m.Topic, q.ID, since)
 	return in, err
 }
 
 // before returns the end of the messages that were in the queue before the broker started. It stays the same as long as the
 // connection.
-func (s *search) before(ctx context.Context, c *Client, started time.Time) (int64, error) {
+func (s *search) before(ctx context.Context, ix *Index, started time.Time) (int64, error) {
 	s.mu.Lock()
 	known := s.old
 	s.mu.Unlock()
 	if known != nil {
 		return *known, nil
 	}
-	old, err := c.remote.SearchOffset(ctx, s.queue.Broker, s.topic, s.queue.ID, started)
+	old, err := ix.remote.Reader().SearchOffset(ctx, s.queue.Broker, s.topic, s.queue.ID, started)
 	if err != nil {
 		return 0, err
 	}
-	end, err := c.remote.MaxOffset(ctx, s.queue.Broker, s.topic, s.queue.ID)
+	end, err := ix.remote.Reader().MaxOffset(ctx, s.queue.Broker, s.topic, s.queue.ID)
 	if err != nil {
 		return 0, err
 	}
@@ -175,21 +175,21 @@ type boot struct {
 
 // startOf returns when the broker started, by the broker's clock, or the zero time if the broker does not say. While the broker
 // has not answered yet, the error has txn.ReasonSearching.
-func (c *Client) startOf(ctx context.Context, broker string) (time.Time, error) {
+func (ix *Index) startOf(ctx context.Context, broker string) (time.Time, error) {
 	ctx, cancel := context.WithTimeout(ctx, searchPatience)
 	defer cancel()
-	connected, _ := c.remote.ConnectedSince(broker)
-	c.boots.mu.Lock()
-	b := c.boots.of[broker]
+	connected, _ := ix.remote.ConnectedSince(broker)
+	ix.boots.mu.Lock()
+	b := ix.boots.of[broker]
 	if b == nil || b.isLost() || !b.connected.Equal(connected) {
 		b = &boot{connected: connected, answered: make(chan struct{})}
-		if !c.background(func() { c.askStart(broker, b) }) {
-			c.boots.mu.Unlock()
+		if !ix.background(func() { ix.askStart(broker, b) }) {
+			ix.boots.mu.Unlock()
 			return time.Time{}, context.Canceled
 		}
-		c.boots.of[broker] = b
+		ix.boots.of[broker] = b
 	}
-	c.boots.mu.Unlock()
+	ix.boots.mu.Unlock()
 	select {
 	case <-b.answered:
 	case <-ctx.Done():
@@ -211,12 +211,12 @@ func (b *boot) isAnswered() bool {
 
 func (b *boot) isLost() bool { return b.isAnswered() && b.lost }
 
-func (c *Client) askStart(broker string, b *boot) {
+func (ix *Index) askStart(broker string, b *boot) {
 	defer close(b.answered)
-	ctx, cancel := context.WithTimeout(c.ctx, startWithin)
+	ctx, cancel := context.WithTimeout(ix.ctx, startWithin)
 	defer cancel()
-	started, err := c.remote.StartedAt(ctx, broker)
-	if now, ok := c.remote.ConnectedSince(broker); !ok || !now.Equal(b.connected) {
+	started, err := ix.remote.Admin().StartedAt(ctx, broker)
+	if now, ok := ix.remote.ConnectedSince(broker); !ok || !now.Equal(b.connected) {
 		b.lost = true // the broker may have restarted since
 		return
 	}
@@ -225,39 +225,28 @@ func (c *Client) askStart(broker string, b *boot) {
 		return
 	}
 	if err != nil {
-		c.log.WarnContext(ctx, "the broker does not tell when it started: queues are read for messages that may have been sent before, which takes longer", "broker", broker, "error", err)
+		ix.log.WarnContext(ctx, "the broker does not tell when it started: queues are read for messages that may have been sent before, which takes longer", "broker", broker, "error", err)
 	}
 	b.started = started
 }
 
-// background runs a function in a goroutine, for which Close waits. It returns false if the client is closed.
-func (c *Client) background(run func()) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.ctx.Err() != nil {
-		return false
-	}
-	c.loops.Go(run)
-	return true
-}
-
 // searchFor returns the search for a queue. It also removes old searches that nobody asks for any more.
-func (c *Client) searchFor(of searchOf) *search {
-	c.searches.mu.Lock()
-	defer c.searches.mu.Unlock()
-	for each, s := range c.searches.of {
+func (ix *Index) searchFor(of searchOf) *search {
+	ix.searches.mu.Lock()
+	defer ix.searches.mu.Unlock()
+	for each, s := range ix.searches.of {
 		if each != of && s.isOver() {
-			delete(c.searches.of, each)
+			delete(ix.searches.of, each)
 		}
 	}
-	s := c.searches.of[of]
-	connected, _ := c.remote.ConnectedSince(of.queue.Broker)
+	s := ix.searches.of[of]
+	connected, _ := ix.remote.ConnectedSince(of.queue.Broker)
 	if s == nil || !s.connected.Equal(connected) {
 		if s != nil {
 			s.giveUp()
 		}
 		s = &search{searchOf: of, connected: connected, wanted: make(map[string]*wanted), read: make(chan struct{})}
-		c.searches.of[of] = s
+		ix.searches.of[of] = s
 	}
 	return s
 }
@@ -286,7 +275,7 @@ func (s *search) forget() {
 }
 
 // ask returns the number of copies of a message in a part of the queue. It waits for searchPatience.
-func (s *search) ask(ctx context.Context, c *Client, uniqKey string, in span) (int, error) {
+func (s *search) ask(ctx context.Context, ix *Index, uniqKey string, in span) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, searchPatience)
 	defer cancel()
 	s.mu.Lock()
@@ -303,7 +292,7 @@ func (s *search) ask(ctx context.Context, c *Client, uniqKey string, in span) (i
 			if tried && s.err != nil {
 				return 0, s.err
 			}
-			if !c.begin(s) {
+			if !ix.begin(s) {
 				return 0, context.Canceled
 			}
 		}
@@ -322,8 +311,8 @@ func (s *search) ask(ctx context.Context, c *Client, uniqKey string, in span) (i
 }
 
 // begin starts to read the queue. It returns false if the client is closed. The caller holds the mutex of the search.
-func (c *Client) begin(s *search) bool {
-	if !c.background(func() { s.run(c) }) {
+func (ix *Index) begin(s *search) bool {
+	if !ix.background(func() { s.run(ix) }) {
 		return false
 	}
 	s.running, s.err = true, nil
@@ -331,13 +320,13 @@ func (c *Client) begin(s *search) bool {
 }
 
 // run reads the queue until all questions are answered.
-func (s *search) run(c *Client) {
+func (s *search) run(ix *Index) {
 	for {
 		part, ok := s.part()
 		if !ok {
 			return
 		}
-		found, err := s.pull(c, part)
+		found, err := s.pull(ix, part)
 		s.mu.Lock()
 		s.note(part, found, err)
 		s.mu.Unlock()
@@ -405,15 +394,15 @@ type place struct {
 }
 
 // pull returns the places of all messages in a part of the queue.
-func (s *search) pull(c *Client, part span) (places []place, err error) {
-	ctx, cancel := context.WithTimeout(c.ctx, c.timing.ReplyWithin)
+func (s *search) pull(ix *Index, part span) (places []place, err error) {
+	ctx, cancel := context.WithTimeout(ix.ctx, ix.timing.ReplyWithin)
 	defer cancel()
 	var mu sync.Mutex
 	g, ctx := errgroup.WithContext(ctx)
 	step := max((part.to-part.from+recoveryPulls-1)/recoveryPulls, recoveryBatch)
 	for from := part.from; from < part.to; from += step {
 		g.Go(func() error {
-			found, err := s.pullSome(ctx, c, span{from, min(from+step, part.to)})
+			found, err := s.pullSome(ctx, ix, span{from, min(from+step, part.to)})
 			mu.Lock()
 			defer mu.Unlock()
 			places = append(places, found...)
@@ -424,9 +413,9 @@ func (s *search) pull(c *Client, part span) (places []place, err error) {
 	return places, err
 }
 
-func (s *search) pullSome(ctx context.Context, c *Client, some span) (places []place, err error) {
+func (s *search) pullSome(ctx context.Context, ix *Index, some span) (places []place, err error) {
 	for next := some.from; next < some.to; {
-		result, err := c.remote.Pull(ctx, s.queue.Broker, recoveryGroup, s.topic, s.queue.ID, next, recoveryBatch, 0)
+		result, err := ix.remote.Reader().Pull(ctx, s.queue.Broker, recoveryGroup, s.topic, s.queue.ID, next, recoveryBatch, 0)
 		if err != nil {
 			return nil, err
 		}

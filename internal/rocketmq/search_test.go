@@ -40,7 +40,7 @@ func (f *fixture) fill(count int) (ids []string) {
 		for range min(count-len(ids), 10_000) {
 			b.Messages = append(b.Messages, remoting.BatchMessage{UniqKey: remoting.UniqKey(), Body: []byte("{}")})
 		}
-		if _, err := f.reader.SendBatch(f.t.Context(), f.message(0).Queue.Broker, b); err != nil {
+		if _, err := f.reader.Sender().SendBatch(f.t.Context(), f.message(0).Queue.Broker, b); err != nil {
 			f.t.Fatal(err)
 		}
 		for i := range b.Messages {
@@ -60,7 +60,7 @@ func TestIndexKnowsBatches(t *testing.T) {
 		m := f.message(0)
 		m.UniqKey = id
 		await.Success(t, 10*time.Second, func() error {
-			found, err := f.client.remote.QueryByUniqKey(t.Context(), m.Queue.Broker, f.topic, id, since, time.Time{})
+			found, err := f.client.remote.Reader().QueryByUniqKey(t.Context(), m.Queue.Broker, f.topic, id, since, time.Time{})
 			if err == nil && len(found) != 1 {
 				err = fmt.Errorf("the index has %d messages with the id %s, want 1", len(found), id)
 			}

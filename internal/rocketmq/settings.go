@@ -33,7 +33,7 @@ type setting struct {
 // Refusals returns the reasons, each with its field, for which the broker would refuse the message or not keep it; see
 // messages.Broker. It asks the broker for the topic's settings from time to time. If the broker does not answer, Refusals returns
 // no reasons.
-func (c *Client) Refusals(ctx context.Context, m *txn.Message) []*txn.SendError {
+func (c *cluster) Refusals(ctx context.Context, m *txn.Message) []*txn.SendError {
 	var wrong []*txn.SendError
 	version := c.remote.BrokerVersion(m.Queue.Broker) // 0: not known yet, because the broker cannot be reached
 	if !m.DeliverAt.IsZero() && version != 0 && version < remoting.VersionTimer {
@@ -50,7 +50,7 @@ func (c *Client) Refusals(ctx context.Context, m *txn.Message) []*txn.SendError 
 	return wrong
 }
 
-func (c *Client) compacted(ctx context.Context, at topicAt) bool {
+func (c *cluster) compacted(ctx context.Context, at topicAt) bool {
 	s := &c.settings
 	s.mu.Lock()
 	known := s.known[at]
@@ -61,7 +61,7 @@ func (c *Client) compacted(ctx context.Context, at topicAt) bool {
 	answer, _, _ := s.asking.Do(at.broker+" "+at.topic, func() (any, error) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.timing.SettingsWithin)
 		defer cancel()
-		config, err := c.remote.TopicConfig(ctx, at.broker, at.topic)
+		config, err := c.remote.Admin().TopicConfig(ctx, at.broker, at.topic)
 		next := setting{config.Compacted(), time.Now().Add(believeSettings)}
 		if err != nil {
 			next = setting{known.compacted, time.Now().Add(believeSilence)}

@@ -67,15 +67,15 @@ func handleAll(ctx context.Context, messages <-chan Tailed, handle func(Tailed) 
 
 func (c *Client) firstOffset(ctx context.Context, topic string, q txn.Queue, fromStart bool) (int64, error) {
 	if fromStart {
-		return c.remote.MinOffset(ctx, q.Broker, topic, q.ID)
+		return c.remote.Reader().MinOffset(ctx, q.Broker, topic, q.ID)
 	}
-	return c.remote.MaxOffset(ctx, q.Broker, topic, q.ID)
+	return c.remote.Reader().MaxOffset(ctx, q.Broker, topic, q.ID)
 }
 
 // tailQueue reads one queue until ctx ends. If the broker is away, it waits.
 func (c *Client) tailQueue(ctx context.Context, topic string, q txn.Queue, offset int64, messages chan<- Tailed) error {
 	for {
-		result, err := c.remote.Pull(ctx, q.Broker, tailGroup, topic, q.ID, offset, tailBatch, tailWait)
+		result, err := c.remote.Reader().Pull(ctx, q.Broker, tailGroup, topic, q.ID, offset, tailBatch, tailWait)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}

@@ -4,19 +4,29 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
+// Index finds out whether messages are visible. It asks the broker's index, and reads the queue where that index has gaps.
+type Index struct {
+	*cluster
+
+	halfTopics sync.Map // by broker: the topic in which the service last found its half messages
+	boots      boots
+	searches   searches
+}
+
 // halfTopic is the topic of half messages that have not been ended. Brokers with transRocksDBEnable=true and
 // transWriteOriginTransHalfEnable=false use RMQ_SYS_ROCKSDB_TRANS_HALF_TOPIC instead.
 const halfTopic = "RMQ_SYS_TRANS_HALF_TOPIC"
 
 // halfTopicOf returns the topic in which the service last found half messages of this broker.
-func (c *Client) halfTopicOf(broker string) string {
-	if topic, ok := c.halfTopics.Load(broker); ok {
+func (ix *Index) halfTopicOf(broker string) string {
+	if topic, ok := ix.halfTopics.Load(broker); ok {
 		return topic.(string) //nolint:forcetypeassert // only strings are stored
 	}
 	return halfTopic
@@ -24,33 +34,33 @@ func (c *Client) halfTopicOf(broker string) string {
 
 // halves returns the copies of a half message that the broker's index knows. If there are none, it looks at the message at the
 // commit-log offset, which shows the topic of the half messages: the broker may use another one since its last restart.
-func (c *Client) halves(ctx context.Context, broker, uniqKey string, at int64, since time.Time) ([]remoting.Message, error) {
-	topic := c.halfTopicOf(broker)
-	found, err := c.remote.QueryByUniqKey(ctx, broker, topic, uniqKey, since, time.Time{})
+func (ix *Index) halves(ctx context.Context, broker, uniqKey string, at int64, since time.Time) ([]remoting.Message, error) {
+	topic := ix.halfTopicOf(broker)
+	found, err := ix.remote.Reader().QueryByUniqKey(ctx, broker, topic, uniqKey, since, time.Time{})
 	if err != nil || len(found) > 0 {
 		return found, err
 	}
-	m, err := c.remote.View(ctx, broker, topic, at)
+	m, err := ix.remote.Reader().View(ctx, broker, topic, at)
 	if remoting.IsCode(err, remoting.CodeSystemError) { // there is no message at this offset, or not yet
 		return nil, nil
 	}
 	if err != nil || m.UniqKey() != uniqKey || m.Topic == topic {
 		return nil, err
 	}
-	c.halfTopics.Store(broker, m.Topic)
-	return c.remote.QueryByUniqKey(ctx, broker, m.Topic, uniqKey, since, time.Time{})
+	ix.halfTopics.Store(broker, m.Topic)
+	return ix.remote.Reader().QueryByUniqKey(ctx, broker, m.Topic, uniqKey, since, time.Time{})
 }
 
 // Reach reports how far the broker has processed a half message; see delivery.Broker. The end of a queue counts only messages
 // that have already reached the queue, and not those that are only in the log.
-func (c *Client) Reach(ctx context.Context, h txn.Half) (txn.Reach, error) {
-	found, err := c.halves(ctx, h.Broker, h.UniqKey, h.CommitLogOffset, time.Time{})
+func (ix *Index) Reach(ctx context.Context, h txn.Half) (txn.Reach, error) {
+	found, err := ix.halves(ctx, h.Broker, h.UniqKey, h.CommitLogOffset, time.Time{})
 	if len(found) > 0 {
 		return txn.ReachIndex, nil
 	}
 	end := int64(0)
 	if err == nil {
-		end, err = c.remote.MaxOffset(ctx, h.Broker, c.halfTopicOf(h.Broker), 0)
+		end, err = ix.remote.Reader().MaxOffset(ctx, h.Broker, ix.halfTopicOf(h.Broker), 0)
 	}
 	switch {
 	case remoting.IsCode(err, remoting.CodeNoPermission):
@@ -69,28 +79,28 @@ func (c *Client) Reach(ctx context.Context, h txn.Half) (txn.Reach, error) {
 // The index may have a hole after a crash: the broker deletes the index file that it was writing, and indexes again only from the
 // commit-log file in which its recovery begins (IndexService.load, CommitLog.recoverAbnormally, messageIndexSafe). So Visible
 // also reads the part of the queue from before the broker's start, or the whole queue if the index may not work.
-func (c *Client) Visible(ctx context.Context, m txn.Message, first int64, since time.Time, indexed bool) (int, error) {
-	copies, err := c.copies(ctx, m, first, since, indexed)
+func (ix *Index) Visible(ctx context.Context, m txn.Message, first int64, since time.Time, indexed bool) (int, error) {
+	copies, err := ix.copies(ctx, m, first, since, indexed)
 	if txn.ReasonOf(err) == txn.ReasonSearching {
 		return 0, err
 	}
 	return copies, questionError(err, "looking whether the message is visible")
 }
 
-func (c *Client) copies(ctx context.Context, m txn.Message, first int64, since time.Time, indexed bool) (int, error) {
-	found, err := c.remote.QueryByUniqKey(ctx, m.Queue.Broker, m.Topic, m.UniqKey, since, time.Time{})
+func (ix *Index) copies(ctx context.Context, m txn.Message, first int64, since time.Time, indexed bool) (int, error) {
+	found, err := ix.remote.Reader().QueryByUniqKey(ctx, m.Queue.Broker, m.Topic, m.UniqKey, since, time.Time{})
 	if err != nil || len(found) > 0 {
 		return len(found), err
 	}
 	if indexed {
-		complete, err := c.indexIsComplete(ctx, m, first, since)
+		complete, err := ix.indexIsComplete(ctx, m, first, since)
 		if err != nil || complete {
 			return 0, err
 		}
 	}
-	copies, err := c.countInQueue(ctx, m, since, indexed)
+	copies, err := ix.countInQueue(ctx, m, since, indexed)
 	if cannotRead(err) {
-		c.log.WarnContext(ctx, "the broker's index may have lost a message that is visible, and its queue cannot be read: it may become visible twice",
+		ix.log.WarnContext(ctx, "the broker's index may have lost a message that is visible, and its queue cannot be read: it may become visible twice",
 			"id", m.TxID, "message_id", m.UniqKey, "group", recoveryGroup, "error", err)
 		return 0, nil
 	}
@@ -107,13 +117,13 @@ func cannotRead(err error) bool {
 
 // indexIsComplete reports whether the index certainly has no hole after since or after the offset first. That is so if the
 // connection is older than since, or if the index has the original copy of the half message.
-func (c *Client) indexIsComplete(ctx context.Context, m txn.Message, first int64, since time.Time) (bool, error) {
-	if at, ok := c.remote.ConnectedSince(m.Queue.Broker); ok && at.Before(since) {
+func (ix *Index) indexIsComplete(ctx context.Context, m txn.Message, first int64, since time.Time) (bool, error) {
+	if at, ok := ix.remote.ConnectedSince(m.Queue.Broker); ok && at.Before(since) {
 		return true, nil
 	}
 	if first < 0 {
 		return false, nil
 	}
-	halves, err := c.halves(ctx, m.Queue.Broker, m.UniqKey, first, since)
+	halves, err := ix.halves(ctx, m.Queue.Broker, m.UniqKey, first, since)
 	return slices.ContainsFunc(halves, func(h remoting.Message) bool { return h.CommitLogOffset == first }), err
 }

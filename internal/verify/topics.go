@@ -148,7 +148,7 @@ func (t *topicReader) starts(ctx context.Context) (list []start, err error) {
 		}
 		list = list[:0]
 		for _, k := range keys {
-			offset, err := t.remote.MaxOffset(ctx, k.broker, k.topic, k.queue)
+			offset, err := t.remote.Reader().MaxOffset(ctx, k.broker, k.topic, k.queue)
 			if err != nil {
 				return fmt.Errorf("asking where queue %s ends: %w", k, err)
 			}
@@ -221,7 +221,7 @@ func (t *topicReader) readQueue(ctx context.Context, k queueKey, q *queueRead, h
 	q.read = false
 	var end int64
 	err := retry(ctx, t.patience, func(ctx context.Context) (err error) {
-		end, err = t.remote.MaxOffset(ctx, k.broker, k.topic, k.queue)
+		end, err = t.remote.Reader().MaxOffset(ctx, k.broker, k.topic, k.queue)
 		return err
 	})
 	if err != nil {
@@ -246,7 +246,7 @@ var errStuck = errors.New("the broker gives nothing out")
 
 func (t *topicReader) pull(ctx context.Context, k queueKey, q *queueRead, handle func(*Message)) error {
 	return retry(ctx, t.patience, func(ctx context.Context) error {
-		result, err := t.remote.Pull(ctx, k.broker, readGroup, k.topic, k.queue, q.next, pullBatch, 0)
+		result, err := t.remote.Reader().Pull(ctx, k.broker, readGroup, k.topic, k.queue, q.next, pullBatch, 0)
 		if err != nil {
 			return err
 		}

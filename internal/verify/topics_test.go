@@ -36,7 +36,7 @@ func newTwoBrokers(t *testing.T, stack *devstack.Stack, topic string) *twoBroker
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = b.mq.Close(context.Background()) })
-	if err := b.mq.CreateTopic(t.Context(), b.topic, testQueues); err != nil {
+	if err := b.mq.Admin().CreateTopic(t.Context(), b.topic, testQueues); err != nil {
 		t.Fatal(err)
 	}
 	return b
@@ -57,7 +57,7 @@ func (b *twoBrokers) send(broker string, queue, count int) {
 	b.t.Helper()
 	for range count {
 		err := retry(b.t.Context(), time.Minute, func(ctx context.Context) error {
-			_, err := b.mq.Send(ctx, broker, &remoting.SendRequest{
+			_, err := b.mq.Sender().Send(ctx, broker, &remoting.SendRequest{
 				Topic: b.topic, QueueID: queue, Body: []byte("x"), Properties: remoting.Properties{{Name: propTxID, Value: fmt.Sprint(b.sent)}},
 			})
 			return err
@@ -172,7 +172,7 @@ func testReadToTheEnds(t *testing.T, b *twoBrokers) {
 	}
 	sending.Wait()
 	change := func(q remoting.QueueData) {
-		if err := b.mq.ChangeTopic(t.Context(), b.topic, q); err != nil {
+		if err := b.mq.Admin().ChangeTopic(t.Context(), b.topic, q); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -177,11 +177,11 @@ func FuzzParse(f *testing.F) {
 // followed is a file of keys in a Kubernetes volume: the file is a link that leads through a linked directory, and an
 // update changes the link of the directory.
 type followed struct {
-	t    *testing.T
-	path string
-	gate access.Gate
-	log  *logged
-	bad  func() bool
+	t             *testing.T
+	path          string
+	authenticator access.Authenticator
+	log           *logged
+	bad           func() bool
 }
 
 type logged struct {
@@ -208,7 +208,7 @@ func follow(t *testing.T, path string) *followed {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.gate.Keyrings, f.bad = []*access.Keyring{keyring}, files.Broken
+	f.authenticator.Keyrings, f.bad = []*access.Keyring{keyring}, files.Broken
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { files.Run(ctx) })
@@ -217,7 +217,7 @@ func follow(t *testing.T, path string) *followed {
 }
 
 func (f *followed) knows(text string) bool {
-	_, err := f.gate.Authenticate(f.t.Context(), text)
+	_, err := f.authenticator.Authenticate(f.t.Context(), text)
 	return err == nil
 }
 

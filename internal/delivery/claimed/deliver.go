@@ -11,8 +11,10 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// Leases releases claimed rows.
-type Leases interface {
+// Rows stores the result of a delivery in its row.
+type Rows interface {
+	// MarkDelivered writes the delivered mark soon; see txn.Store.
+	MarkDelivered(id string, at time.Time, ordered bool)
 	// Defer releases a lease under which nothing is under way, and keeps others from the row for a while.
 	Defer(ctx context.Context, lease txn.Lease, wait time.Duration, reason string) error
 	// GiveBack is like Defer, for leases under which nothing was sent. These claims do not count.
@@ -20,12 +22,6 @@ type Leases interface {
 	// Reroute gives a row another queue and UNIQ_KEY, and releases its lease. From then on, the row has no half message. It
 	// returns false if the lease was lost.
 	Reroute(ctx context.Context, lease txn.Lease, route txn.Route, uniqKey, reason string) (bool, error)
-}
-
-// Marks marks messages as delivered.
-type Marks interface {
-	// MarkDelivered writes the delivered mark soon; see txn.Store.
-	MarkDelivered(id string, at time.Time, ordered bool)
 }
 
 // Broker makes messages visible. Errors are as for txn.Broker.
@@ -63,8 +59,7 @@ type History interface {
 
 // Ports are the interfaces that a Deliverer uses.
 type Ports struct {
-	Leases   Leases
-	Marks    Marks
+	Rows     Rows
 	History  History
 	Broker   Broker
 	Index    Index // nil: nobody can find out whether a message is visible, so a message without an answer is sent again
@@ -124,7 +119,7 @@ func (d *Deliverer) deliver(ctx context.Context, c txn.Claim, path string) (visi
 		d.failed(ctx, c, path, err)
 		return false, err
 	}
-	d.ports.Marks.MarkDelivered(c.Message.TxID, time.Now(), c.Ordered)
+	d.ports.Rows.MarkDelivered(c.Message.TxID, time.Now(), c.Ordered)
 	if !c.Ordered || c.Attempts > 1 { // ordered rows often wait for others, so that is not unusual
 		d.ports.History.Note(c.Message.TxID, txn.Event{Kind: txn.EventDelivered, By: path})
 	}
@@ -188,7 +183,7 @@ func (d *Deliverer) seen(ctx context.Context, c txn.Claim, path string, p proof)
 		return false, true
 	}
 	d.copies.report(ctx, c, n)
-	d.ports.Marks.MarkDelivered(c.Message.TxID, time.Now(), c.Ordered)
+	d.ports.Rows.MarkDelivered(c.Message.TxID, time.Now(), c.Ordered)
 	d.ports.History.Note(c.Message.TxID, txn.Event{Kind: txn.EventDelivered, By: path, Detail: "an earlier attempt had made it visible"})
 	d.metrics.Deliveries.WithLabelValues(path, "found").Inc()
 	d.metrics.QueueMessage(c.Message.Topic, c.Message.Queue)
@@ -210,7 +205,7 @@ func (d *Deliverer) failed(ctx context.Context, c txn.Claim, path string, err er
 
 // postpone releases the lease, and keeps others from the row for a while. The claim counts even if nothing was sent.
 func (d *Deliverer) postpone(ctx context.Context, c txn.Claim, wait time.Duration, reason string) {
-	if err := d.ports.Leases.Defer(context.WithoutCancel(ctx), c.Lease, wait, reason); err != nil {
+	if err := d.ports.Rows.Defer(context.WithoutCancel(ctx), c.Lease, wait, reason); err != nil {
 		d.log.WarnContext(ctx, "giving a claim back; its lease ends by itself", "id", c.Message.TxID, "error", err)
 	}
 }
@@ -235,7 +230,7 @@ func (d *Deliverer) giveBack(ctx context.Context, claims []txn.Claim, wait time.
 	}
 	ctx, cancel := context.WithTimeout(ctx, d.timing.CallWithin)
 	defer cancel()
-	if err := d.ports.Leases.GiveBack(ctx, leases, wait, txn.Why(why)); err != nil {
+	if err := d.ports.Rows.GiveBack(ctx, leases, wait, txn.Why(why)); err != nil {
 		d.log.WarnContext(ctx, "giving claims back; their leases end by themselves", "claims", len(claims), "error", err)
 	}
 }

@@ -85,7 +85,7 @@ func (w *world) NewUniqKey() string { return "fresh" }
 // deliverer returns a Deliverer in the world.
 func (w *world) deliverer() (*Deliverer, *Recounts) {
 	return New(Ports{
-		Leases: w, Marks: w, History: w, Broker: w, Index: w, Queues: w, Evidence: w,
+		Rows: w, History: w, Broker: w, Index: w, Queues: w, Evidence: w,
 		Wake: func(at txn.Waiting) { w.note("wake %s on %s", at.Topic, at.Broker) },
 	}, txn.DefaultTiming(), txn.NewMetrics(instruments.In(prometheus.NewRegistry())), slog.New(slog.DiscardHandler))
 }

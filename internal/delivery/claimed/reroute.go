@@ -46,7 +46,7 @@ func (d *Deliverer) Reroute(ctx context.Context, c txn.Claim, path string) bool 
 	if d.ports.Retired.IsRetired(c.Message.Queue.Broker) {
 		why = goneForGood(c.Message.Queue.Broker)
 	}
-	held, err := d.ports.Leases.Reroute(ctx, c.Lease, route, d.ports.Queues.NewUniqKey(), why)
+	held, err := d.ports.Rows.Reroute(ctx, c.Lease, route, d.ports.Queues.NewUniqKey(), why)
 	if err != nil || !held {
 		d.log.WarnContext(ctx, "giving a message another queue; it is tried again", "id", c.Message.TxID, "error", err)
 		return true

@@ -57,7 +57,7 @@ func (d *Deliverer) LeaveGone(ctx context.Context, claims []txn.Claim, path stri
 	defer cancel()
 	if len(stuck) > 0 {
 		d.log.WarnContext(ctx, "messages of a broker that is gone find no other queue; it is tried again", "messages", len(stuck), "error", why)
-		if err := d.ports.Leases.GiveBack(ctx, stuck, d.timing.LongestBackoff, txn.Why(why)); err != nil {
+		if err := d.ports.Rows.GiveBack(ctx, stuck, d.timing.LongestBackoff, txn.Why(why)); err != nil {
 			d.log.WarnContext(ctx, "giving claims back; their leases end by themselves", "claims", len(stuck), "error", err)
 		}
 	}

@@ -25,18 +25,14 @@ const (
 	path        = "resolver"
 )
 
-// Claims leases lines.
-type Claims interface {
+// Rows has the ordered rows.
+type Rows interface {
 	// DueLines looks at up to limit lines after the given one. It returns the lines whose head is due, and the last line
 	// that it looked at.
 	DueLines(ctx context.Context, topic, after string, brokers []string, limit int) (due []string, last string, err error)
 	// ClaimLines leases the heads of lines and the rows after them, up to limit per line. It returns them line by line, in
 	// order.
 	ClaimLines(ctx context.Context, topic string, shardKeys, brokers []string, limit int) ([]txn.Claim, error)
-}
-
-// Marks writes delivered marks.
-type Marks interface {
 	// FlushMarks returns when all marks are in the table.
 	FlushMarks(ctx context.Context) error
 }
@@ -67,8 +63,7 @@ type Sender interface {
 
 // Ports are the interfaces that Lines uses.
 type Ports struct {
-	Claims       Claims
-	Marks        Marks
+	Rows         Rows
 	Availability Availability
 	Claimed      Claimed
 	Outbox       Sender
@@ -176,7 +171,7 @@ func (l *Lines) step(ctx context.Context, topic string) (more bool) {
 	if len(keys) == 0 {
 		return more
 	}
-	claims, err := l.ports.Claims.ClaimLines(ctx, topic, keys, brokers, max(lineLimit, claimLimit/len(keys)))
+	claims, err := l.ports.Rows.ClaimLines(ctx, topic, keys, brokers, max(lineLimit, claimLimit/len(keys)))
 	if err != nil {
 		l.log.DebugContext(ctx, "claiming lines", "error", err)
 		l.forget(topic)
@@ -186,7 +181,7 @@ func (l *Lines) step(ctx context.Context, topic string) (more bool) {
 		return more
 	}
 	again := l.deliver(context.WithoutCancel(ctx), l.staying(context.WithoutCancel(ctx), claims))
-	if err := l.ports.Marks.FlushMarks(context.WithoutCancel(ctx)); err != nil { // later rows cannot be claimed without the marks
+	if err := l.ports.Rows.FlushMarks(context.WithoutCancel(ctx)); err != nil { // later rows cannot be claimed without the marks
 		l.log.DebugContext(ctx, "marking messages delivered; it is tried again", "error", err)
 		l.forget(topic)
 		return false
@@ -210,7 +205,7 @@ func (l *Lines) next(ctx context.Context, topic string, brokers []string) (keys 
 	if len(keys) > 0 || !look {
 		return keys, more, nil
 	}
-	found, last, err := l.ports.Claims.DueLines(ctx, topic, after, brokers, linesLooked)
+	found, last, err := l.ports.Rows.DueLines(ctx, topic, after, brokers, linesLooked)
 	if err != nil {
 		return nil, false, err
 	}

@@ -116,7 +116,7 @@ func ids(claims []txn.Claim) string {
 }
 
 func newLines(w *world) *Lines {
-	return New(Ports{Claims: w, Marks: w, Availability: w, Claimed: w, Outbox: w}, slog.New(slog.DiscardHandler))
+	return New(Ports{Rows: w, Availability: w, Claimed: w, Outbox: w}, slog.New(slog.DiscardHandler))
 }
 
 // line returns claims of one line for ids of the form "1" (with a half message), "2+" (without), or "3@2" (in queue 2).

@@ -106,9 +106,9 @@ func TestNoChangeIsLost(t *testing.T) {
 func TestKnownKeysStay(t *testing.T) {
 	var log bytes.Buffer
 	table, db := setup(t, slog.New(slog.NewTextHandler(&log, nil)))
-	gate := access.Gate{Keyrings: []*access.Keyring{table.Keyring()}}
+	authenticator := access.Authenticator{Keyrings: []*access.Keyring{table.Keyring()}}
 	authenticate := func() error {
-		_, err := gate.Authenticate(t.Context(), "shop1")
+		_, err := authenticator.Authenticate(t.Context(), "shop1")
 		return err
 	}
 	if err := authenticate(); !errors.Is(err, access.ErrUnavailable) {

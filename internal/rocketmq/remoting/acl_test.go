@@ -54,20 +54,20 @@ func TestBrokerWithAccessControl(t *testing.T) {
 		cfg := Config{Nameservers: stack.Nameservers(), Group: "signed", AccessKey: adminUser, SecretKey: adminKey, Codec: &codec}
 		c := startClient(t, cfg, nil)
 		topic, broker := newTopic(t, c, 1), anyBroker(t, c)
-		sent, err := c.Send(t.Context(), broker, half(topic, 0, "body"))
+		sent, err := c.Sender().Send(t.Context(), broker, half(topic, 0, "body"))
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
 		end(t, c, broker, topic, sent, Commit)
 		assertQueue(t, c, topic, 0, 1)
-		if _, err := c.SendBatch(t.Context(), broker, batchOf(topic, 0, 2)); err != nil {
+		if _, err := c.Sender().SendBatch(t.Context(), broker, batchOf(topic, 0, 2)); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
-		if err := c.SendOneWay(broker, &SendRequest{Topic: topic, Body: []byte("one-way")}); err != nil {
+		if err := c.Sender().SendOneWay(broker, &SendRequest{Topic: topic, Body: []byte("one-way")}); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 		assertQueue(t, c, topic, 0, 4)
-		if _, err := c.QueryByUniqKey(t.Context(), broker, topic, sent.UniqKey, time.Time{}, time.Time{}); err != nil {
+		if _, err := c.Reader().QueryByUniqKey(t.Context(), broker, topic, sent.UniqKey, time.Time{}, time.Time{}); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 		refusedWithout(t, stack, topic, broker)
@@ -88,10 +88,10 @@ func refusedWithout(t *testing.T, stack *devstack.Stack, topic, broker string) {
 		if s := c.Status(); len(s.Brokers) != 1 || s.Brokers[0].Ready() || s.Brokers[0].Err == nil {
 			t.Errorf("key %q: got %+v, want a refused heartbeat", keys[1], s)
 		}
-		if _, err := c.Send(t.Context(), broker, half(topic, 0, "body")); !IsCode(err, CodeNoPermission) {
+		if _, err := c.Sender().Send(t.Context(), broker, half(topic, 0, "body")); !IsCode(err, CodeNoPermission) {
 			t.Errorf("key %q: got %v, want code %d", keys[1], err, CodeNoPermission)
 		}
-		if _, err := c.SendBatch(t.Context(), broker, batchOf(topic, 0, 2)); !IsCode(err, CodeNoPermission) {
+		if _, err := c.Sender().SendBatch(t.Context(), broker, batchOf(topic, 0, 2)); !IsCode(err, CodeNoPermission) {
 			t.Errorf("batch, key %q: got %v, want code %d", keys[1], err, CodeNoPermission)
 		}
 		_ = c.Close(t.Context()) // the broker refuses to unregister it, too

@@ -11,13 +11,19 @@ import (
 	"github.com/txsvc/txsvc/internal/pause"
 )
 
+// Admin changes topics, and reads the settings of topics and brokers.
+type Admin struct{ client *Client }
+
+// Admin returns the Admin that uses the connections of this client.
+func (c *Client) Admin() Admin { return Admin{c} }
+
 // topicPoll is how long CreateTopic waits before it asks the name servers again.
 const topicPoll = 20 * time.Millisecond
 
 // CreateTopic creates or changes a topic, with this number of queues on every master. It waits until the name servers know the
 // new route, or until ctx ends.
-func (c *Client) CreateTopic(ctx context.Context, topic string, queues int) error {
-	masters, err := c.names.fetchMasters(ctx)
+func (a Admin) CreateTopic(ctx context.Context, topic string, queues int) error {
+	masters, err := a.client.names.fetchMasters(ctx)
 	if err != nil {
 		return err
 	}
@@ -26,11 +32,11 @@ func (c *Client) CreateTopic(ctx context.Context, topic string, queues int) erro
 	}
 	req := topicRequest(topic, QueueData{Read: queues, Write: queues, Perm: PermRead | PermWrite})
 	for _, m := range masters {
-		if err := c.callMaster(ctx, m, req); err != nil {
+		if err := a.callMaster(ctx, m, req); err != nil {
 			return err
 		}
 	}
-	return c.awaitRoute(ctx, topic, len(masters), queues)
+	return a.awaitRoute(ctx, topic, len(masters), queues)
 }
 
 func topicRequest(topic string, share QueueData, attributes ...string) *request {
@@ -47,24 +53,24 @@ func topicRequest(topic string, share QueueData, attributes ...string) *request 
 
 // ChangeTopic sets the queues and the permission that one master, share.Broker, has for a topic, and changes attributes, which are like
 // +message.type=FIFO. It does not wait until name servers know.
-func (c *Client) ChangeTopic(ctx context.Context, topic string, share QueueData, attributes ...string) error {
-	_, err := c.callBroker(ctx, share.Broker, topicRequest(topic, share, attributes...), time.Time{})
+func (a Admin) ChangeTopic(ctx context.Context, topic string, share QueueData, attributes ...string) error {
+	_, err := a.client.callBroker(ctx, share.Broker, topicRequest(topic, share, attributes...), time.Time{})
 	return err
 }
 
 // callMaster is callBroker, but first connects to the broker if necessary.
-func (c *Client) callMaster(ctx context.Context, m Master, req *request) error {
-	c.ensureLink(m)
-	if l := (*c.links.Load())[m.Name]; l != nil {
+func (a Admin) callMaster(ctx context.Context, m Master, req *request) error {
+	a.client.ensureLink(m)
+	if l := (*a.client.links.Load())[m.Name]; l != nil {
 		waitFor(ctx, l.settled)
 	}
-	_, err := c.callBroker(ctx, m.Name, req, time.Time{})
+	_, err := a.client.callBroker(ctx, m.Name, req, time.Time{})
 	return err
 }
 
-func (c *Client) awaitRoute(ctx context.Context, topic string, masters, queues int) error {
+func (a Admin) awaitRoute(ctx context.Context, topic string, masters, queues int) error {
 	for {
-		route, err := c.RefreshRoute(ctx, topic)
+		route, err := a.client.RefreshRoute(ctx, topic)
 		if err == nil && len(route.Queues) >= masters && allHave(route, queues) {
 			return nil
 		}
@@ -85,29 +91,29 @@ func allHave(route *Route, queues int) bool {
 }
 
 // DeleteTopic deletes a topic on every master and in the name servers.
-func (c *Client) DeleteTopic(ctx context.Context, topic string) error {
-	masters, err := c.names.fetchMasters(ctx)
+func (a Admin) DeleteTopic(ctx context.Context, topic string) error {
+	masters, err := a.client.names.fetchMasters(ctx)
 	if err != nil {
 		return err
 	}
 	atBroker := &request{op: "delete topic", code: codeDeleteTopic, header: fieldList{{fieldTopic, topic}}}
 	for _, m := range masters {
-		if err := c.callMaster(ctx, m, atBroker); err != nil {
+		if err := a.callMaster(ctx, m, atBroker); err != nil {
 			return err
 		}
 	}
-	c.forgetRoute(topic)
-	return c.ForgetTopic(ctx, topic)
+	a.client.forgetRoute(topic)
+	return a.ForgetTopic(ctx, topic)
 }
 
 // ForgetTopic deletes a topic only in the name servers. The brokers that have it register it again within 60 s.
-func (c *Client) ForgetTopic(ctx context.Context, topic string) error {
-	return c.names.askAll(ctx, &request{op: "forget topic", code: codeForgetTopic, header: fieldList{{fieldTopic, topic}}})
+func (a Admin) ForgetTopic(ctx context.Context, topic string) error {
+	return a.client.names.askAll(ctx, &request{op: "forget topic", code: codeForgetTopic, header: fieldList{{fieldTopic, topic}}})
 }
 
 // BrokerConfig returns a broker's settings by their names in broker.conf.
-func (c *Client) BrokerConfig(ctx context.Context, broker string) (map[string]string, error) {
-	reply, err := c.callBroker(ctx, broker, &request{op: "broker's configuration", code: codeBrokerConfig}, time.Time{})
+func (a Admin) BrokerConfig(ctx context.Context, broker string) (map[string]string, error) {
+	reply, err := a.client.callBroker(ctx, broker, &request{op: "broker's configuration", code: codeBrokerConfig}, time.Time{})
 	if err != nil {
 		return nil, err
 	}
@@ -131,9 +137,9 @@ func (c *TopicConfig) Compacted() bool { return c.Attributes["cleanup.policy"] =
 
 // TopicConfig asks a broker for its own configuration of a topic (GET_TOPIC_CONFIG, since RocketMQ 5.0). If the broker does not
 // have the topic, the error is a BrokerError with CodeTopicNotExist.
-func (c *Client) TopicConfig(ctx context.Context, broker, topic string) (TopicConfig, error) {
+func (a Admin) TopicConfig(ctx context.Context, broker, topic string) (TopicConfig, error) {
 	req := &request{op: "topic's configuration", code: codeTopicConfig, header: fieldList{{fieldTopic, topic}}}
-	reply, err := c.callBroker(ctx, broker, req, time.Time{})
+	reply, err := a.client.callBroker(ctx, broker, req, time.Time{})
 	if err != nil {
 		return TopicConfig{}, err
 	}

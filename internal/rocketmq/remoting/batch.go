@@ -36,30 +36,30 @@ type BatchRequest struct {
 // SendBatch stores the messages on a broker, in their order: all of them or none (SEND_BATCH_MESSAGE). Errors are like those of
 // Send. The result describes the first message. The broker applies its size limit for a message (maxMessageSize) to the sum of
 // their Size.
-func (c *Client) SendBatch(ctx context.Context, broker string, b *BatchRequest) (SendResult, error) {
-	req, err := c.batchRequest(broker, b)
+func (s Sender) SendBatch(ctx context.Context, broker string, b *BatchRequest) (SendResult, error) {
+	req, err := s.batchRequest(broker, b)
 	if err != nil {
 		return SendResult{}, err
 	}
-	return c.send(ctx, broker, b.Topic, b.Messages[0].UniqKey, req, b.WriteBefore)
+	return s.send(ctx, broker, b.Topic, b.Messages[0].UniqKey, req, b.WriteBefore)
 }
 
 // SendBatchOneWay is SendOneWay for a batch.
-func (c *Client) SendBatchOneWay(broker string, b *BatchRequest) error {
-	req, err := c.batchRequest(broker, b)
+func (s Sender) SendBatchOneWay(broker string, b *BatchRequest) error {
+	req, err := s.batchRequest(broker, b)
 	if err != nil {
 		return err
 	}
-	return c.sendOneWay(broker, req, b.WriteBefore)
+	return s.sendOneWay(broker, req, b.WriteBefore)
 }
 
-func (c *Client) batchRequest(broker string, b *BatchRequest) (*request, error) {
+func (s Sender) batchRequest(broker string, b *BatchRequest) (*request, error) {
 	const op = "send batch"
 	if err := b.check(); err != nil {
 		return nil, notSent(op, broker, err)
 	}
 	h := &sendHeader{
-		group: c.cfg.Group, broker: broker, topic: b.Topic, queue: b.QueueID, batch: true, born: bornAt(b.BornAt),
+		group: s.client.cfg.Group, broker: broker, topic: b.Topic, queue: b.QueueID, batch: true, born: bornAt(b.BornAt),
 		properties: Properties{{"WAIT", "true"}}, // properties of the batch itself: the broker answers after it has flushed as configured
 	}
 	return &request{op: op, code: codeSendBatch, header: h, body: b.encode()}, nil

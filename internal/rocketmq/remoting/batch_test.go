@@ -36,11 +36,11 @@ func assertBatch(t *testing.T, want []BatchMessage, got []Message) {
 func TestBatch(t *testing.T) {
 	codecs(t, func(t *testing.T, c *Client) {
 		topic, broker := newTopic(t, c, 4), anyBroker(t, c)
-		if _, err := c.Send(t.Context(), broker, &SendRequest{Topic: topic, QueueID: 2, Body: []byte("before")}); err != nil {
+		if _, err := c.Sender().Send(t.Context(), broker, &SendRequest{Topic: topic, QueueID: 2, Body: []byte("before")}); err != nil {
 			t.Fatal(err)
 		}
 		b := batchOf(topic, 2, 5)
-		sent, err := c.SendBatch(t.Context(), broker, b)
+		sent, err := c.Sender().SendBatch(t.Context(), broker, b)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -60,7 +60,7 @@ func TestOneWaySends(t *testing.T) {
 		read := c.Stats().FramesRead
 		const alone = 10
 		for i := range alone {
-			if err := c.SendOneWay(broker, &SendRequest{Topic: topic, QueueID: 1, Body: []byte("alone"), Flag: int32(i)}); err != nil {
+			if err := c.Sender().SendOneWay(broker, &SendRequest{Topic: topic, QueueID: 1, Body: []byte("alone"), Flag: int32(i)}); err != nil {
 				t.Fatal(err)
 			}
 			if got := assertQueue(t, reader, topic, 1, i+1)[i]; string(got.Body) != "alone" || got.Flag != int32(i) || got.UniqKey() == "" {
@@ -68,7 +68,7 @@ func TestOneWaySends(t *testing.T) {
 			}
 		}
 		b := batchOf(topic, 1, 3)
-		if err := c.SendBatchOneWay(broker, b); err != nil {
+		if err := c.Sender().SendBatchOneWay(broker, b); err != nil {
 			t.Fatal(err)
 		}
 		assertBatch(t, b.Messages, assertQueue(t, reader, topic, 1, alone+3)[alone:])
@@ -86,13 +86,13 @@ func TestBatchIsRefusedWhole(t *testing.T) {
 	for i := range large.Messages {
 		large.Messages[i].Body = make([]byte, 2<<20)
 	}
-	if _, err := c.SendBatch(t.Context(), broker, large); !IsCode(err, CodeSystemError) {
+	if _, err := c.Sender().SendBatch(t.Context(), broker, large); !IsCode(err, CodeSystemError) {
 		t.Errorf("over the broker's limit: got %v, want code %d", err, CodeSystemError)
 	}
-	if _, err := c.SendBatch(t.Context(), broker, batchOf(topic, 9, 2)); !IsCode(err, CodeInvalidParameter) {
+	if _, err := c.Sender().SendBatch(t.Context(), broker, batchOf(topic, 9, 2)); !IsCode(err, CodeInvalidParameter) {
 		t.Errorf("unknown queue: got %v, want code %d", err, CodeInvalidParameter)
 	}
-	if _, err := c.SendBatch(t.Context(), broker, batchOf("nowhere-"+topic, 0, 2)); !IsCode(err, CodeTopicNotExist) {
+	if _, err := c.Sender().SendBatch(t.Context(), broker, batchOf("nowhere-"+topic, 0, 2)); !IsCode(err, CodeTopicNotExist) {
 		t.Errorf("unknown topic: got %v, want code %d", err, CodeTopicNotExist)
 	}
 	assertQueue(t, c, topic, 0, 0)
@@ -106,15 +106,15 @@ func TestLargestBatch(t *testing.T) {
 	b := batchOf(topic, 0, 2)
 	b.Messages[0].Body = nil // so that Size returns the size of the rest
 	b.Messages[0].Body = make([]byte, limit-b.Messages[0].Size()-b.Messages[1].Size())
-	if _, err := c.SendBatch(t.Context(), broker, b); err != nil {
+	if _, err := c.Sender().SendBatch(t.Context(), broker, b); err != nil {
 		t.Fatal(err)
 	}
 	b.Messages[0].Body = append(b.Messages[0].Body, 'x')
-	if _, err := c.SendBatch(t.Context(), broker, b); err == nil {
+	if _, err := c.Sender().SendBatch(t.Context(), broker, b); err == nil {
 		t.Error("one byte more: got no error")
 	}
 	await.Success(t, 30*time.Second, func() error {
-		end, err := c.MaxOffset(t.Context(), broker, topic, 0)
+		end, err := c.Reader().MaxOffset(t.Context(), broker, topic, 0)
 		if err == nil && end != 2 {
 			err = fmt.Errorf("the queue ends at %d, want 2", end)
 		}
@@ -141,17 +141,17 @@ func TestInvalidBatchIsNotSent(t *testing.T) {
 		"separator":       with(func(m *BatchMessage) { m.Properties = Properties{{"a", "b\x02c\x01d"}} }),
 		"long properties": with(func(m *BatchMessage) { m.Properties = Properties{{"a", string(make([]byte, maxProperties-40))}} }),
 	} {
-		if _, err := c.SendBatch(t.Context(), broker, b); !errors.Is(err, ErrNotSent) || !errors.Is(err, ErrInvalid) {
+		if _, err := c.Sender().SendBatch(t.Context(), broker, b); !errors.Is(err, ErrNotSent) || !errors.Is(err, ErrInvalid) {
 			t.Errorf("%s: got %v, want ErrNotSent and ErrInvalid", name, err)
 		}
-		if err := c.SendBatchOneWay(broker, b); !errors.Is(err, ErrNotSent) || !errors.Is(err, ErrInvalid) {
+		if err := c.Sender().SendBatchOneWay(broker, b); !errors.Is(err, ErrNotSent) || !errors.Is(err, ErrInvalid) {
 			t.Errorf("%s, one-way: got %v, want ErrNotSent and ErrInvalid", name, err)
 		}
 	}
-	if err := c.SendOneWay(broker, &SendRequest{Topic: "t"}); !errors.Is(err, ErrInvalid) {
+	if err := c.Sender().SendOneWay(broker, &SendRequest{Topic: "t"}); !errors.Is(err, ErrInvalid) {
 		t.Errorf("one-way without a body: got %v, want ErrInvalid", err)
 	}
-	if err := c.SendOneWay("broker-x", &SendRequest{Topic: "t", Body: []byte("x")}); !errors.Is(err, ErrNotSent) {
+	if err := c.Sender().SendOneWay("broker-x", &SendRequest{Topic: "t", Body: []byte("x")}); !errors.Is(err, ErrNotSent) {
 		t.Errorf("one-way to an unknown broker: got %v, want ErrNotSent", err)
 	}
 }

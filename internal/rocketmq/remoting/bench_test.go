@@ -51,7 +51,7 @@ func benchmarkHalfAndEnd(b *testing.B, c *Client, workers int) {
 }
 
 func halfAndEnd(b *testing.B, c *Client, broker, topic string, queue int, body []byte) error {
-	sent, err := c.Send(b.Context(), broker, &SendRequest{
+	sent, err := c.Sender().Send(b.Context(), broker, &SendRequest{
 		Topic: topic, QueueID: queue, Half: true, Body: body, Properties: Properties{{PropKeys, "k"}, {PropShardingKey, "s"}},
 	})
 	if err != nil {
@@ -59,7 +59,7 @@ func halfAndEnd(b *testing.B, c *Client, broker, topic string, queue int, body [
 	}
 	e := endRequest(topic, sent, Commit)
 	e.WriteBefore = time.Now().Add(5 * time.Second)
-	return c.EndTransaction(b.Context(), broker, e)
+	return c.Sender().EndTransaction(b.Context(), broker, e)
 }
 
 func cpuTime(b *testing.B) time.Duration {

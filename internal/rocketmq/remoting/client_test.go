@@ -38,7 +38,7 @@ func TestThousandCallsAtATime(t *testing.T) {
 				t.Errorf("sending %q: %v", body, err)
 				return
 			}
-			stored, err := c.View(t.Context(), broker, topic, sent.CommitLogOffset)
+			stored, err := c.Reader().View(t.Context(), broker, topic, sent.CommitLogOffset)
 			if err != nil || string(stored.Body) != body || stored.UniqKey() != sent.UniqKey {
 				t.Errorf("stored %q as %s, %v; want %q as %s", stored.Body, stored.UniqKey(), err, body, sent.UniqKey)
 			}
@@ -51,7 +51,7 @@ func TestThousandCallsAtATime(t *testing.T) {
 // time.
 func sendThrottled(t *testing.T, c *Client, broker string, m *SendRequest) (sent SendResult, err error) {
 	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); {
-		sent, err = c.Send(t.Context(), broker, m)
+		sent, err = c.Sender().Send(t.Context(), broker, m)
 		if !IsCode(err, CodeSystemBusy) {
 			return sent, err
 		}
@@ -87,7 +87,7 @@ func TestStartWithoutServers(t *testing.T) {
 	if _, err := c.Route(t.Context(), "topic"); !errors.Is(err, ErrNotSent) {
 		t.Errorf("route: got %v, want ErrNotSent", err)
 	}
-	_, err = c.Send(t.Context(), "broker-a", half("topic", 0, "body"))
+	_, err = c.Sender().Send(t.Context(), "broker-a", half("topic", 0, "body"))
 	if !errors.Is(err, ErrNotSent) || !errors.Is(err, ErrUnknownBroker) {
 		t.Errorf("send: got %v, want ErrNotSent and ErrUnknownBroker", err)
 	}
@@ -112,7 +112,7 @@ func TestRoute(t *testing.T) {
 	if err != nil || len(route.Queues) == 0 || route.Queues[0].Broker != broker || route.Queues[0].Writable() != 3 {
 		t.Fatalf("got %+v, %v", route, err)
 	}
-	if err := other.CreateTopic(t.Context(), topic, 5); err != nil { // more queues than before
+	if err := other.Admin().CreateTopic(t.Context(), topic, 5); err != nil { // more queues than before
 		t.Fatal(err)
 	}
 	await.Success(t, 10*time.Second, func() error { // the first client notices the change without being asked
@@ -128,10 +128,10 @@ func TestDeletedTopicIsForgotten(t *testing.T) {
 	c := newClient(t, nil)
 	topic, broker := newTopic(t, c, 1), anyBroker(t, c)
 	other := newClient(t, nil)
-	if err := other.DeleteTopic(t.Context(), topic); err != nil {
+	if err := other.Admin().DeleteTopic(t.Context(), topic); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.Send(t.Context(), broker, half(topic, 0, "body")); !IsCode(err, CodeTopicNotExist) {
+	if _, err := c.Sender().Send(t.Context(), broker, half(topic, 0, "body")); !IsCode(err, CodeTopicNotExist) {
 		t.Errorf("got %v, want code %d", err, CodeTopicNotExist)
 	}
 	await.Success(t, 10*time.Second, func() error { // long before the regular refresh
@@ -147,7 +147,7 @@ func TestDeletedTopicIsForgotten(t *testing.T) {
 func TestDeletedTopicIsNoticedWithoutTraffic(t *testing.T) {
 	c := newClient(t, func(cfg *Config) { cfg.RefreshEvery = 200 * time.Millisecond })
 	topic := newTopic(t, c, 1)
-	if err := newClient(t, nil).DeleteTopic(t.Context(), topic); err != nil {
+	if err := newClient(t, nil).Admin().DeleteTopic(t.Context(), topic); err != nil {
 		t.Fatal(err)
 	}
 	await.Success(t, 10*time.Second, func() error {
@@ -164,13 +164,13 @@ func TestClosedClient(t *testing.T) {
 	if err := c.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.Send(t.Context(), broker, half(topic, 0, "body")); !errors.Is(err, ErrNotSent) {
+	if _, err := c.Sender().Send(t.Context(), broker, half(topic, 0, "body")); !errors.Is(err, ErrNotSent) {
 		t.Errorf("send: got %v, want ErrNotSent", err)
 	}
 	if _, err := c.RefreshRoute(t.Context(), topic); !errors.Is(err, ErrNotSent) {
 		t.Errorf("route: got %v, want ErrNotSent", err)
 	}
-	if err := c.CreateTopic(t.Context(), topic, 1); err == nil {
+	if err := c.Admin().CreateTopic(t.Context(), topic, 1); err == nil {
 		t.Error("a closed client creates topics")
 	}
 }
@@ -184,7 +184,7 @@ func TestCancelledCallsHarmNobody(t *testing.T) {
 		group.Go(func() {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Duration(i)*20*time.Microsecond)
 			defer cancel()
-			_, err := c.Send(ctx, broker, half(topic, i%4, "cancelled"))
+			_, err := c.Sender().Send(ctx, broker, half(topic, i%4, "cancelled"))
 			if err != nil && errors.Is(err, ErrNotSent) == errors.Is(err, ErrReplyMissing) && !IsCode(err, CodeSystemBusy) {
 				t.Errorf("got %v, want exactly one kind", err)
 			}

@@ -2,6 +2,8 @@
 // transactional messages need (half messages, END_TRANSACTION, heartbeats, check-backs, the index query, routes). It does not
 // know the service's transactions.
 //
+// A [Client] keeps the connections and the routes. Its [Sender], [Reader] and [Admin] make the requests.
+//
 // Callers rely on these promises:
 //
 //   - The error of a call says whether its request can still be executed:

@@ -42,9 +42,9 @@ type EndRequest struct {
 // BrokerError means that nothing was executed. Its code is CodeSystemBusy if the request waited too long in the broker's queue of
 // requests, CodeSystemError if the half message is not at that offset or belongs to another group, and CodeIllegalOperation if
 // the message's own immunity has passed. After ErrReplyMissing the broker may execute it now, later, or never.
-func (c *Client) EndTransaction(ctx context.Context, broker string, e *EndRequest) error {
-	req := &request{op: e.Decision.String(), code: codeEndTransaction, header: &endHeader{c.cfg.Group, broker, e}}
-	_, err := c.callBroker(ctx, broker, req, e.WriteBefore)
+func (s Sender) EndTransaction(ctx context.Context, broker string, e *EndRequest) error {
+	req := &request{op: e.Decision.String(), code: codeEndTransaction, header: &endHeader{s.client.cfg.Group, broker, e}}
+	_, err := s.client.callBroker(ctx, broker, req, e.WriteBefore)
 	return err
 }
 

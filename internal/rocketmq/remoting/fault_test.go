@@ -76,7 +76,7 @@ func checkbackIsAnswered(t *testing.T, cfg Config) {
 	if cb.CommitLogOffset == sent.CommitLogOffset {
 		t.Errorf("asked about the half message itself, not a copy")
 	}
-	if err := c.EndTransaction(t.Context(), broker, answerOf(cb, Commit)); err != nil {
+	if err := c.Sender().EndTransaction(t.Context(), broker, answerOf(cb, Commit)); err != nil {
 		t.Fatal(err)
 	}
 	assertQueue(t, c, topic, 2, 1)
@@ -96,7 +96,7 @@ func checkbackWithoutTraffic(t *testing.T, cfg Config) {
 	asked := make(collector, 100)
 	c := startClient(t, cfg, asked.handle)
 	cb := asked.next(t, sent.UniqKey)
-	if err := c.EndTransaction(t.Context(), broker, answerOf(cb, Rollback)); err != nil {
+	if err := c.Sender().EndTransaction(t.Context(), broker, answerOf(cb, Rollback)); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -145,14 +145,14 @@ func brokerKilled(t *testing.T, cfg Config, stack *devstack.Stack) {
 	pauseBroker(t, c, stack)
 	waiting := make(pending, 1)
 	go func() {
-		_, err := c.Send(context.Background(), broker, half(topic, 0, "killed"))
+		_, err := c.Sender().Send(context.Background(), broker, half(topic, 0, "killed"))
 		waiting <- err
 	}()
 	awaitSent(t, c, broker)
 	stack.Broker(0).Kill()
 	waiting.want(t, ErrReplyMissing)
 	begin := time.Now()
-	_, err := c.Send(t.Context(), broker, half(topic, 0, "down"))
+	_, err := c.Sender().Send(t.Context(), broker, half(topic, 0, "down"))
 	if !errors.Is(err, ErrNotSent) || time.Since(begin) > time.Second {
 		t.Errorf("after %v got %v, want ErrNotSent at once", time.Since(begin), err)
 	}
@@ -162,7 +162,7 @@ func brokerKilled(t *testing.T, cfg Config, stack *devstack.Stack) {
 	restart(t, stack.Broker(0))
 	awaitReady(t, c)
 	cb := asked.next(t, undecided.UniqKey) // the heartbeat after the reconnect makes the broker ask
-	if err := c.EndTransaction(t.Context(), broker, answerOf(cb, Commit)); err != nil {
+	if err := c.Sender().EndTransaction(t.Context(), broker, answerOf(cb, Commit)); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -227,7 +227,7 @@ func brokerPaused(t *testing.T, cfg Config, stack *devstack.Stack) {
 	full := make(chan error, 8)
 	for range cap(full) {
 		go func() {
-			_, err := c.Send(ctx, broker, &SendRequest{Topic: topic, Body: make([]byte, 3<<20)})
+			_, err := c.Sender().Send(ctx, broker, &SendRequest{Topic: topic, Body: make([]byte, 3<<20)})
 			full <- err
 		}()
 	}
@@ -235,7 +235,7 @@ func brokerPaused(t *testing.T, cfg Config, stack *devstack.Stack) {
 	ends := make(pending, 1)
 	e := endRequest(topic, late, Commit)
 	e.WriteBefore = time.Now().Add(300 * time.Millisecond)
-	go func() { ends <- c.EndTransaction(ctx, broker, e) }()
+	go func() { ends <- c.Sender().EndTransaction(ctx, broker, e) }()
 	<-time.After(400 * time.Millisecond) // the broker sleeps until the limit has passed
 	stack.Broker(0).Resume()
 	ends.want(t, ErrNotSent, ErrWriteBefore)
@@ -244,7 +244,7 @@ func brokerPaused(t *testing.T, cfg Config, stack *devstack.Stack) {
 			t.Errorf("large message: %v", err)
 		}
 	}
-	await.Success(t, 10*time.Second, func() error { return c.EndTransaction(ctx, broker, endRequest(topic, early, Commit)) })
+	await.Success(t, 10*time.Second, func() error { return c.Sender().EndTransaction(ctx, broker, endRequest(topic, early, Commit)) })
 	assertQueue(t, c, topic, 1, 1)
 	if got := query(t, c, broker, topic, late.UniqKey, time.Now().Add(-time.Hour)); len(got) != 0 {
 		t.Errorf("the late commit was executed: %+v", got)
@@ -328,7 +328,7 @@ func (c *Client) watchRoute(topic string) (lost chan int, stop func()) {
 func sendHalf(t *testing.T, c *Client, broker, topic string, queue int) (sent SendResult) {
 	t.Helper()
 	await.Success(t, 10*time.Second, func() (err error) {
-		sent, err = c.Send(t.Context(), broker, half(topic, queue, "body"))
+		sent, err = c.Sender().Send(t.Context(), broker, half(topic, queue, "body"))
 		return err
 	})
 	return sent

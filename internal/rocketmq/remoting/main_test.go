@@ -77,7 +77,7 @@ func newTopic(t testing.TB, c *Client, queues int) string {
 	topic := fmt.Sprintf("remoting-%s-%d", UniqKey(), topicCount.Add(1))
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
-	if err := c.CreateTopic(ctx, topic, queues); err != nil {
+	if err := c.Admin().CreateTopic(ctx, topic, queues); err != nil {
 		t.Fatal(err)
 	}
 	return topic

@@ -8,6 +8,12 @@ import (
 	"time"
 )
 
+// Reader looks up messages, and reads queues.
+type Reader struct{ client *Client }
+
+// Reader returns the Reader that uses the connections of this client.
+func (c *Client) Reader() Reader { return Reader{c} }
+
 // Field values that several requests share.
 const (
 	fieldTopic = "topic"
@@ -17,14 +23,14 @@ const (
 // QueryByUniqKey returns the messages with this message id that the broker's index has, and that were stored between begin and
 // end. It returns 32 at most. A zero time sets no limit. No message is no error. A message appears in the index some milliseconds
 // after it was stored.
-func (c *Client) QueryByUniqKey(ctx context.Context, broker, topic, uniqKey string, begin, end time.Time) ([]Message, error) {
-	req := &request{op: "query by message id", code: codeQuery, unsigned: c.unsignedInQueries(broker), header: fieldList{
+func (r Reader) QueryByUniqKey(ctx context.Context, broker, topic, uniqKey string, begin, end time.Time) ([]Message, error) {
+	req := &request{op: "query by message id", code: codeQuery, unsigned: r.unsignedInQueries(broker), header: fieldList{
 		{fieldByUniqKey, "true"},
 		{"beginTimestamp", strconv.FormatInt(millis(begin, 0), 10)},
 		{"endTimestamp", strconv.FormatInt(millis(end, math.MaxInt64), 10)},
 		{"key", uniqKey}, {"maxNum", "32"}, {fieldTopic, topic},
 	}}
-	reply, err := c.callBroker(ctx, broker, req, time.Time{})
+	reply, err := r.client.callBroker(ctx, broker, req, time.Time{})
 	if IsCode(err, CodeQueryNotFound) {
 		return nil, nil
 	}
@@ -43,8 +49,8 @@ const fieldByUniqKey = "_UNIQUE_KEY_QUERY"
 
 // unsignedInQueries returns the field that the broker ignores when it checks the signature of a query. From 5.1.0 on, a broker
 // ignores it only for clients that claim to be older than 4.9.4 (PlainAccessResource.parse).
-func (c *Client) unsignedInQueries(broker string) string {
-	if version := c.BrokerVersion(broker); version != 0 && version < versionSignsQueries {
+func (r Reader) unsignedInQueries(broker string) string {
+	if version := r.client.BrokerVersion(broker); version != 0 && version < versionSignsQueries {
 		return fieldByUniqKey
 	}
 	return ""
@@ -70,11 +76,11 @@ func millis(t time.Time, zero int64) int64 {
 
 // View returns the message at a commit-log offset; a half message has the topic RMQ_SYS_TRANS_HALF_TOPIC. If there is no message,
 // the error is a BrokerError.
-func (c *Client) View(ctx context.Context, broker, topic string, commitLogOffset int64) (Message, error) {
+func (r Reader) View(ctx context.Context, broker, topic string, commitLogOffset int64) (Message, error) {
 	req := &request{op: "view message", code: codeView, header: fieldList{
 		{"offset", strconv.FormatInt(commitLogOffset, 10)}, {fieldTopic, topic},
 	}}
-	reply, err := c.callBroker(ctx, broker, req, time.Time{})
+	reply, err := r.client.callBroker(ctx, broker, req, time.Time{})
 	if err != nil {
 		return Message{}, err
 	}
@@ -83,29 +89,29 @@ func (c *Client) View(ctx context.Context, broker, topic string, commitLogOffset
 }
 
 // MaxOffset returns the offset that the next message of the queue will get.
-func (c *Client) MaxOffset(ctx context.Context, broker, topic string, queueID int) (int64, error) {
-	return c.offset(ctx, broker, "max offset", codeMaxOffset, topic, queueID)
+func (r Reader) MaxOffset(ctx context.Context, broker, topic string, queueID int) (int64, error) {
+	return r.offset(ctx, broker, "max offset", codeMaxOffset, topic, queueID)
 }
 
 // MinOffset returns the offset of the queue's oldest message.
-func (c *Client) MinOffset(ctx context.Context, broker, topic string, queueID int) (int64, error) {
-	return c.offset(ctx, broker, "min offset", codeMinOffset, topic, queueID)
+func (r Reader) MinOffset(ctx context.Context, broker, topic string, queueID int) (int64, error) {
+	return r.offset(ctx, broker, "min offset", codeMinOffset, topic, queueID)
 }
 
 // SearchOffset returns the offset of the first message that was stored at this time or later, by the broker's clock.
-func (c *Client) SearchOffset(ctx context.Context, broker, topic string, queueID int, at time.Time) (int64, error) {
-	return c.offset(ctx, broker, "offset by time", codeSearchOffset, topic, queueID, Field{"timestamp", strconv.FormatInt(at.UnixMilli(), 10)})
+func (r Reader) SearchOffset(ctx context.Context, broker, topic string, queueID int, at time.Time) (int64, error) {
+	return r.offset(ctx, broker, "offset by time", codeSearchOffset, topic, queueID, Field{"timestamp", strconv.FormatInt(at.UnixMilli(), 10)})
 }
 
 // ConsumerOffset returns the offset up to which a group has read a queue. If the broker does not know it, the error is a
 // BrokerError with CodeQueryNotFound.
-func (c *Client) ConsumerOffset(ctx context.Context, broker, group, topic string, queueID int) (int64, error) {
-	return c.offset(ctx, broker, "consumer offset", codeConsumerOffset, topic, queueID, Field{"consumerGroup", group})
+func (r Reader) ConsumerOffset(ctx context.Context, broker, group, topic string, queueID int) (int64, error) {
+	return r.offset(ctx, broker, "consumer offset", codeConsumerOffset, topic, queueID, Field{"consumerGroup", group})
 }
 
-func (c *Client) offset(ctx context.Context, broker, op string, code int, topic string, queueID int, more ...Field) (int64, error) {
+func (r Reader) offset(ctx context.Context, broker, op string, code int, topic string, queueID int, more ...Field) (int64, error) {
 	req := &request{op: op, code: code, header: append(fieldList{{fieldQueue, strconv.Itoa(queueID)}, {fieldTopic, topic}}, more...)}
-	reply, err := c.callBroker(ctx, broker, req, time.Time{})
+	reply, err := r.client.callBroker(ctx, broker, req, time.Time{})
 	if err != nil {
 		return 0, err
 	}
@@ -114,26 +120,6 @@ func (c *Client) offset(ctx context.Context, broker, op string, code int, topic 
 		return 0, fmt.Errorf("%s: %w", op, err)
 	}
 	return offset, nil
-}
-
-// StartedAt returns when the broker's store was started, by the broker's clock (GET_BROKER_RUNTIME_INFO).
-func (c *Client) StartedAt(ctx context.Context, broker string) (time.Time, error) {
-	info, err := c.RuntimeInfo(ctx, broker)
-	if err != nil {
-		return time.Time{}, err
-	}
-	at, err := strconv.ParseInt(info["bootTimestamp"], 10, 64)
-	if err != nil {
-		return time.Time{}, fmt.Errorf("runtime information: the start of the broker: %w", err)
-	}
-	return time.UnixMilli(at), nil
-}
-
-// Ping sends a heartbeat and waits for the answer. The answer also proves that the broker has read all earlier requests on this
-// connection.
-func (c *Client) Ping(ctx context.Context, broker string) error {
-	_, err := c.callBroker(ctx, broker, c.heartbeat, time.Time{})
-	return err
 }
 
 // PullResult is the result of Pull.
@@ -146,7 +132,7 @@ type PullResult struct {
 
 // Pull reads up to limit messages of a queue, beginning at offset. If there is none, it waits for up to wait, in whole
 // milliseconds. It commits no offset for the group, whose name matters only to the broker's access control.
-func (c *Client) Pull(ctx context.Context, broker, group, topic string, queueID int, offset int64, limit int, wait time.Duration) (PullResult, error) {
+func (r Reader) Pull(ctx context.Context, broker, group, topic string, queueID int, offset int64, limit int, wait time.Duration) (PullResult, error) {
 	const subscribed, suspend = 1 << 2, 1 << 1
 	flag := subscribed
 	if wait > 0 {
@@ -159,9 +145,9 @@ func (c *Client) Pull(ctx context.Context, broker, group, topic string, queueID 
 		{"suspendTimeoutMillis", strconv.FormatInt(wait.Milliseconds(), 10)},
 		{"sysFlag", strconv.Itoa(flag)}, {fieldTopic, topic},
 	}}
-	ctx, cancel := context.WithTimeout(ctx, wait+c.cfg.ReplyTimeout)
+	ctx, cancel := context.WithTimeout(ctx, wait+r.client.cfg.ReplyTimeout)
 	defer cancel()
-	reply, err := c.callBroker(ctx, broker, req, time.Time{})
+	reply, err := r.client.callBroker(ctx, broker, req, time.Time{})
 	if err != nil && !IsCode(err, CodePullNotFound) && !IsCode(err, CodePullRetry) && !IsCode(err, CodePullOffsetMoved) {
 		return PullResult{}, err
 	}

@@ -27,7 +27,7 @@ func half(topic string, queue int, body string) *SendRequest {
 func TestHalfMessageIsVisibleAfterCommitOnly(t *testing.T) {
 	codecs(t, func(t *testing.T, c *Client) {
 		topic, broker := newTopic(t, c, 4), anyBroker(t, c)
-		sent, err := c.Send(t.Context(), broker, half(topic, 3, "body"))
+		sent, err := c.Sender().Send(t.Context(), broker, half(topic, 3, "body"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -35,7 +35,7 @@ func TestHalfMessageIsVisibleAfterCommitOnly(t *testing.T) {
 			t.Errorf("got %+v", sent)
 		}
 		assertQueue(t, c, topic, 3, 0)
-		stored, err := c.View(t.Context(), broker, "RMQ_SYS_TRANS_HALF_TOPIC", sent.CommitLogOffset)
+		stored, err := c.Reader().View(t.Context(), broker, "RMQ_SYS_TRANS_HALF_TOPIC", sent.CommitLogOffset)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -59,7 +59,7 @@ func TestHalfMessageIsVisibleAfterCommitOnly(t *testing.T) {
 func TestRolledBackMessageStaysInvisible(t *testing.T) {
 	c := newClient(t, nil)
 	topic, broker := newTopic(t, c, 1), anyBroker(t, c)
-	sent, err := c.Send(t.Context(), broker, half(topic, 0, "body"))
+	sent, err := c.Sender().Send(t.Context(), broker, half(topic, 0, "body"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func TestRolledBackMessageStaysInvisible(t *testing.T) {
 func TestEndIsRefused(t *testing.T) {
 	c := newClient(t, nil)
 	topic, broker := newTopic(t, c, 1), anyBroker(t, c)
-	sent, err := c.Send(t.Context(), broker, half(topic, 0, "body"))
+	sent, err := c.Sender().Send(t.Context(), broker, half(topic, 0, "body"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -80,12 +80,12 @@ func TestEndIsRefused(t *testing.T) {
 	} {
 		e := endRequest(topic, sent, Commit)
 		change(e)
-		if err := c.EndTransaction(t.Context(), broker, e); !IsCode(err, CodeSystemError) {
+		if err := c.Sender().EndTransaction(t.Context(), broker, e); !IsCode(err, CodeSystemError) {
 			t.Errorf("%s: got %v, want code %d", name, err, CodeSystemError)
 		}
 	}
 	other := newClient(t, nil)
-	if err := other.EndTransaction(t.Context(), broker, endRequest(topic, sent, Commit)); !IsCode(err, CodeSystemError) {
+	if err := other.Sender().EndTransaction(t.Context(), broker, endRequest(topic, sent, Commit)); !IsCode(err, CodeSystemError) {
 		t.Errorf("another group: got %v, want code %d", err, CodeSystemError)
 	}
 	assertQueue(t, c, topic, 0, 0)
@@ -96,7 +96,7 @@ func TestNormalMessage(t *testing.T) {
 		topic, broker := newTopic(t, c, 2), anyBroker(t, c)
 		body := bytes.Repeat([]byte{0, 1, 2, 0xff}, 250_000)
 		born := time.Now().Add(-time.Hour).Truncate(time.Millisecond)
-		sent, err := c.Send(t.Context(), broker, &SendRequest{Topic: topic, QueueID: 1, Body: body, Flag: 7, BornAt: born})
+		sent, err := c.Sender().Send(t.Context(), broker, &SendRequest{Topic: topic, QueueID: 1, Body: body, Flag: 7, BornAt: born})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -122,7 +122,7 @@ func TestBrokerRefusesMessage(t *testing.T) {
 		"system topic":  {SendRequest{Topic: "RMQ_SYS_TRANS_HALF_TOPIC", Body: []byte("x")}, CodeNoPermission},
 		"too long":      {SendRequest{Topic: topic, Body: make([]byte, 5<<20)}, CodeMessageIllegal},
 	} {
-		_, err := c.Send(t.Context(), broker, &row.request)
+		_, err := c.Sender().Send(t.Context(), broker, &row.request)
 		if !IsCode(err, row.code) {
 			t.Errorf("%s: got %v, want code %d", name, err, row.code)
 		}
@@ -141,7 +141,7 @@ func TestInvalidMessageIsNotSent(t *testing.T) {
 		"long properties": {Topic: "t", Body: []byte("x"), Properties: Properties{{"a", string(make([]byte, 1<<15))}}},
 		"huge body":       {Topic: "t", Body: make([]byte, maxFrame)},
 	} {
-		_, err := c.Send(t.Context(), broker, &request)
+		_, err := c.Sender().Send(t.Context(), broker, &request)
 		if !errors.Is(err, ErrNotSent) || !errors.Is(err, ErrInvalid) {
 			t.Errorf("%s: got %v, want ErrNotSent and ErrInvalid", name, err)
 		}
@@ -155,7 +155,7 @@ func TestQueryByUniqKey(t *testing.T) {
 	c := newClient(t, nil)
 	topic, broker := newTopic(t, c, 1), anyBroker(t, c)
 	begin := time.Now().Add(-time.Minute)
-	sent, err := c.Send(t.Context(), broker, half(topic, 0, "body"))
+	sent, err := c.Sender().Send(t.Context(), broker, half(topic, 0, "body"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -183,7 +183,7 @@ func TestQueryByUniqKey(t *testing.T) {
 
 func query(t *testing.T, c *Client, broker, topic, uniqKey string, begin time.Time) []Message {
 	t.Helper()
-	got, err := c.QueryByUniqKey(t.Context(), broker, topic, uniqKey, begin, begin.Add(2*time.Hour))
+	got, err := c.Reader().QueryByUniqKey(t.Context(), broker, topic, uniqKey, begin, begin.Add(2*time.Hour))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -198,7 +198,7 @@ func endRequest(topic string, sent SendResult, d Decision) *EndRequest {
 
 func end(t testing.TB, c *Client, broker, topic string, sent SendResult, d Decision) {
 	t.Helper()
-	if err := c.EndTransaction(t.Context(), broker, endRequest(topic, sent, d)); err != nil {
+	if err := c.Sender().EndTransaction(t.Context(), broker, endRequest(topic, sent, d)); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -210,7 +210,7 @@ func assertQueue(t *testing.T, c *Client, topic string, queue, want int) []Messa
 	broker := anyBroker(t, c)
 	var got PullResult
 	await.Success(t, 30*time.Second, func() (err error) {
-		got, err = c.Pull(t.Context(), broker, "remoting-test", topic, queue, 0, 32, 0)
+		got, err = c.Reader().Pull(t.Context(), broker, "remoting-test", topic, queue, 0, 32, 0)
 		if err == nil && len(got.Messages) < want {
 			err = errors.New("message not visible")
 		}
@@ -226,16 +226,16 @@ func TestOffsets(t *testing.T) {
 	c := newClient(t, nil)
 	topic, broker := newTopic(t, c, 1), anyBroker(t, c)
 	for range 3 {
-		if _, err := c.Send(t.Context(), broker, &SendRequest{Topic: topic, Body: []byte("x")}); err != nil {
+		if _, err := c.Sender().Send(t.Context(), broker, &SendRequest{Topic: topic, Body: []byte("x")}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	assertQueue(t, c, topic, 0, 3)
-	maxOffset, err := c.MaxOffset(t.Context(), broker, topic, 0)
+	maxOffset, err := c.Reader().MaxOffset(t.Context(), broker, topic, 0)
 	if err != nil || maxOffset != 3 {
 		t.Errorf("max offset: got %d, %v; want 3", maxOffset, err)
 	}
-	minOffset, err := c.MinOffset(t.Context(), broker, topic, 0)
+	minOffset, err := c.Reader().MinOffset(t.Context(), broker, topic, 0)
 	if err != nil || minOffset != 0 {
 		t.Errorf("min offset: got %d, %v; want 0", minOffset, err)
 	}

@@ -3,13 +3,14 @@ package remoting
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"time"
 )
 
 // RuntimeInfo returns facts about a broker's process (GET_BROKER_RUNTIME_INFO), as names and texts.
-func (c *Client) RuntimeInfo(ctx context.Context, broker string) (map[string]string, error) {
+func (a Admin) RuntimeInfo(ctx context.Context, broker string) (map[string]string, error) {
 	const op = "runtime information"
-	reply, err := c.callBroker(ctx, broker, &request{op: op, code: codeRuntimeInfo}, time.Time{})
+	reply, err := a.client.callBroker(ctx, broker, &request{op: op, code: codeRuntimeInfo}, time.Time{})
 	if err != nil {
 		return nil, err
 	}
@@ -20,4 +21,17 @@ func (c *Client) RuntimeInfo(ctx context.Context, broker string) (map[string]str
 		return nil, fmt.Errorf("%s: %w", op, err)
 	}
 	return info.Table, nil
+}
+
+// StartedAt returns when the broker's store was started, by the broker's clock (GET_BROKER_RUNTIME_INFO).
+func (a Admin) StartedAt(ctx context.Context, broker string) (time.Time, error) {
+	info, err := a.RuntimeInfo(ctx, broker)
+	if err != nil {
+		return time.Time{}, err
+	}
+	at, err := strconv.ParseInt(info["bootTimestamp"], 10, 64)
+	if err != nil {
+		return time.Time{}, fmt.Errorf("runtime information: the start of the broker: %w", err)
+	}
+	return time.UnixMilli(at), nil
 }

@@ -9,6 +9,12 @@ import (
 	"time"
 )
 
+// Sender sends messages, and ends half messages.
+type Sender struct{ client *Client }
+
+// Sender returns the Sender that uses the connections of this client.
+func (c *Client) Sender() Sender { return Sender{c} }
+
 // SendStatus says how safely a broker has stored a message.
 type SendStatus int
 
@@ -71,28 +77,28 @@ type SendResult struct {
 
 // Send stores a message on a broker (SEND_MESSAGE_V2). If the broker refused the message, the error is a BrokerError, and the
 // message is not stored. Otherwise the error is a CallError.
-func (c *Client) Send(ctx context.Context, broker string, m *SendRequest) (SendResult, error) {
-	req, uniqKey, err := c.sendRequest(broker, m)
+func (s Sender) Send(ctx context.Context, broker string, m *SendRequest) (SendResult, error) {
+	req, uniqKey, err := s.sendRequest(broker, m)
 	if err != nil {
 		return SendResult{}, err
 	}
-	return c.send(ctx, broker, m.Topic, uniqKey, req, m.WriteBefore)
+	return s.send(ctx, broker, m.Topic, uniqKey, req, m.WriteBefore)
 }
 
 // SendOneWay hands a message to the connection, and asks for no answer. So the caller never learns whether the broker has stored
 // it. The only error is ErrNotSent: there is no connection, or too many bytes wait for it. WriteBefore applies.
-func (c *Client) SendOneWay(broker string, m *SendRequest) error {
-	req, _, err := c.sendRequest(broker, m)
+func (s Sender) SendOneWay(broker string, m *SendRequest) error {
+	req, _, err := s.sendRequest(broker, m)
 	if err != nil {
 		return err
 	}
-	return c.sendOneWay(broker, req, m.WriteBefore)
+	return s.sendOneWay(broker, req, m.WriteBefore)
 }
 
 // sendRequest returns the request for a message, and the message's UNIQ_KEY.
-func (c *Client) sendRequest(broker string, m *SendRequest) (*request, string, error) {
+func (s Sender) sendRequest(broker string, m *SendRequest) (*request, string, error) {
 	h := &sendHeader{
-		group: c.cfg.Group, broker: broker, topic: m.Topic, queue: m.QueueID, flag: m.Flag, properties: m.Properties,
+		group: s.client.cfg.Group, broker: broker, topic: m.Topic, queue: m.QueueID, flag: m.Flag, properties: m.Properties,
 		uniqKey: m.UniqKey, half: m.Half, born: bornAt(m.BornAt),
 	}
 	if h.uniqKey == "" {
@@ -112,19 +118,19 @@ func bornAt(t time.Time) int64 {
 	return t.UnixMilli()
 }
 
-func (c *Client) send(ctx context.Context, broker, topic, uniqKey string, req *request, writeBefore time.Time) (SendResult, error) {
-	reply, err := c.callBroker(ctx, broker, req, writeBefore)
+func (s Sender) send(ctx context.Context, broker, topic, uniqKey string, req *request, writeBefore time.Time) (SendResult, error) {
+	reply, err := s.client.callBroker(ctx, broker, req, writeBefore)
 	if err != nil && !accepted(&reply) {
-		c.distrust(topic, err)
+		s.client.distrust(topic, err)
 		return SendResult{}, err
 	}
 	return decodeSendResult(req.op, &reply, uniqKey)
 }
 
-func (c *Client) sendOneWay(broker string, req *request, writeBefore time.Time) error {
-	l := (*c.links.Load())[broker]
+func (s Sender) sendOneWay(broker string, req *request, writeBefore time.Time) error {
+	l := (*s.client.links.Load())[broker]
 	if l == nil {
-		c.refreshSoon()
+		s.client.refreshSoon()
 		return notSent(req.op, broker, ErrUnknownBroker)
 	}
 	conn, err := l.conn()

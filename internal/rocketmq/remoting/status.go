@@ -2,6 +2,7 @@ package remoting
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"time"
 )
@@ -94,4 +95,11 @@ func (c *Client) Stats() Stats {
 		FramesRead: c.counters.framesRead.Load(),
 		Checkbacks: c.checkbacks.received.Load(), CheckbacksDropped: c.checkbacks.dropped.Load(),
 	}
+}
+
+// Ping sends a heartbeat and waits for the answer. The answer also proves that the broker has read all earlier requests on this
+// connection.
+func (c *Client) Ping(ctx context.Context, broker string) error {
+	_, err := c.callBroker(ctx, broker, c.heartbeat, time.Time{})
+	return err
 }

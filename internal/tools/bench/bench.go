@@ -183,7 +183,7 @@ func (b *bench) makeTopics(ctx context.Context) (err error) {
 			continue
 		}
 		made[c.topic] = true
-		if err := b.mq.CreateTopic(ctx, c.topic, queues); err != nil {
+		if err := b.mq.Admin().CreateTopic(ctx, c.topic, queues); err != nil {
 			return fmt.Errorf("making the topic %s: %w", c.topic, err)
 		}
 	}

@@ -97,7 +97,7 @@ func (b *bench) preparePublish(ctx context.Context) (err error) {
 		return err
 	}
 	for _, relay := range b.relays() {
-		if err := b.mq.CreateTopic(ctx, relay.topic, queues); err != nil {
+		if err := b.mq.Admin().CreateTopic(ctx, relay.topic, queues); err != nil {
 			return err
 		}
 	}

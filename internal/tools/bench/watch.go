@@ -76,7 +76,7 @@ func (b *bench) use(ctx context.Context, p *process) (u use, err error) {
 // visible returns the number of messages in a topic. All topics of a run are new, so none is older.
 func (b *bench) visible(ctx context.Context, topic string) (sum int, err error) {
 	for queue := range queues {
-		n, err := b.mq.MaxOffset(ctx, b.brokerName, topic, queue)
+		n, err := b.mq.Reader().MaxOffset(ctx, b.brokerName, topic, queue)
 		if err != nil {
 			return 0, fmt.Errorf("asking for the messages of topic %s: %w", topic, err)
 		}

@@ -216,7 +216,7 @@ func TestCheckbackOfForeignHalfMessage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = foreign.Send(t.Context(), route.Queues[0].Broker, &remoting.SendRequest{Topic: e.topic, Half: true, Body: []byte("x")})
+	_, err = foreign.Sender().Send(t.Context(), route.Queues[0].Broker, &remoting.SendRequest{Topic: e.topic, Half: true, Body: []byte("x")})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -440,7 +440,7 @@ func TestExternalAfterTheHalfIsGone(t *testing.T) {
 	const count = 10
 	ids := s.prepareAll("ext", count)
 	await.Success(t, 60*time.Second, func() error {
-		given, err := e.mq.MaxOffset(context.Background(), devstack.BrokerName(0), "TRANS_CHECK_MAX_TIME_TOPIC", 0)
+		given, err := e.mq.Reader().MaxOffset(context.Background(), devstack.BrokerName(0), "TRANS_CHECK_MAX_TIME_TOPIC", 0)
 		if err != nil || given < count {
 			return fmt.Errorf("%d half messages are given up (%v)", given, err)
 		}

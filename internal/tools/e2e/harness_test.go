@@ -120,7 +120,7 @@ func newEnvOn(t *testing.T, databaseURL string, nameservers []string) *env {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = e.mq.Close(context.Background()) })
-	if err := e.mq.CreateTopic(ctx, e.topic, queues); err != nil {
+	if err := e.mq.Admin().CreateTopic(ctx, e.topic, queues); err != nil {
 		t.Fatal(err)
 	}
 	e.config = e.writeConfig(fmt.Sprintf(`
@@ -439,12 +439,12 @@ func (e *env) readTopic() (map[string][]remoting.Message, error) {
 }
 
 func (e *env) readQueue(ctx context.Context, broker string, id int, into map[string][]remoting.Message) error {
-	end, err := e.mq.MaxOffset(ctx, broker, e.topic, id)
+	end, err := e.mq.Reader().MaxOffset(ctx, broker, e.topic, id)
 	if err != nil {
 		return err
 	}
 	for offset := int64(0); offset < end; {
-		result, err := e.mq.Pull(ctx, broker, "reader", e.topic, id, offset, 32, 0)
+		result, err := e.mq.Reader().Pull(ctx, broker, "reader", e.topic, id, offset, 32, 0)
 		if err != nil {
 			return err
 		}

@@ -63,7 +63,7 @@ func newPlay(t *testing.T) *play {
 	e, stack := newLentEnv(t, devstack.Options{BrokerConfig: map[string]string{"maxMessageSize": "65536", "timerWheelEnable": "true"}})
 	p := &play{env: e, stack: stack, limit: 2 * time.Minute, keysFile: filepath.Join(t.TempDir(), "keys.yaml")}
 	for topic, queues := range map[string]int{"wide-": 8, "line-": 1, "missing-": 1} {
-		if err := e.mq.CreateTopic(t.Context(), topic+e.topic, queues); err != nil {
+		if err := e.mq.Admin().CreateTopic(t.Context(), topic+e.topic, queues); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -276,7 +276,7 @@ func (p *play) duplicate() incident {
 		copied := &remoting.SendRequest{
 			Topic: p.topic, QueueID: int(m.QueueID), UniqKey: m.UniqKey(), Body: m.Body, Properties: remoting.Properties{{Name: "TX_ID", Value: "twice"}},
 		}
-		if _, err := p.mq.Send(p.t.Context(), devstack.BrokerName(0), copied); err != nil {
+		if _, err := p.mq.Sender().Send(p.t.Context(), devstack.BrokerName(0), copied); err != nil {
 			p.t.Fatal(err)
 		}
 		p.env.run(`UPDATE txsvc.transactions SET delivery = 'pending', delivered_at = NULL, lease_until = clock_timestamp() - interval '1 minute' WHERE id = 'twice'`)
@@ -294,12 +294,12 @@ func (p *play) duplicate() incident {
 func (p *play) missingTopic() incident {
 	topic := "missing-" + p.topic
 	return incident{"a missing topic", "TxsvcNotReady", func() {
-		if err := p.mq.DeleteTopic(p.t.Context(), topic); err != nil {
+		if err := p.mq.Admin().DeleteTopic(p.t.Context(), topic); err != nil {
 			p.t.Fatal(err)
 		}
 	}, func() {
 		p.s.notReady("topic:" + topic)
-		if err := p.mq.CreateTopic(p.t.Context(), topic, 1); err != nil {
+		if err := p.mq.Admin().CreateTopic(p.t.Context(), topic, 1); err != nil {
 			p.t.Fatal(err)
 		}
 	}}

@@ -80,12 +80,12 @@ func TestIndexIsLost(t *testing.T) {
 // loseIndex kills and starts the broker until its index no longer knows the messages of the topic.
 func (e *env) loseIndex(stack *devstack.Stack) {
 	e.t.Helper()
-	if err := e.mq.CreateTopic(e.t.Context(), e.topic+"-other", 1); err != nil {
+	if err := e.mq.Admin().CreateTopic(e.t.Context(), e.topic+"-other", 1); err != nil {
 		e.t.Fatal(err)
 	}
 	await.Success(e.t, 2*time.Minute, func() error {
 		for range 40 { // more than two files of the commit log, because recovery begins some seconds before the last checkpoint
-			_, err := e.mq.Send(e.t.Context(), "broker-a", &remoting.SendRequest{Topic: e.topic + "-other", Body: make([]byte, 60_000)})
+			_, err := e.mq.Sender().Send(e.t.Context(), "broker-a", &remoting.SendRequest{Topic: e.topic + "-other", Body: make([]byte, 60_000)})
 			if err != nil {
 				return err
 			}
@@ -100,7 +100,7 @@ func (e *env) loseIndex(stack *devstack.Stack) {
 			return errors.New("nothing is visible")
 		}
 		for id, copies := range visible {
-			known, err := e.mq.QueryByUniqKey(e.t.Context(), "broker-a", e.topic, copies[0].UniqKey(), time.Time{}, time.Time{})
+			known, err := e.mq.Reader().QueryByUniqKey(e.t.Context(), "broker-a", e.topic, copies[0].UniqKey(), time.Time{}, time.Time{})
 			if err != nil || len(known) > 0 {
 				return fmt.Errorf("the index knows %s (%v)", id, err)
 			}

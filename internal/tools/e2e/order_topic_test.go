@@ -27,7 +27,7 @@ func TestOrderTopic(t *testing.T) {
 	}
 	// This setting does not affect topics without an order configuration.
 	admin("updateNamesrvConfig", "-k", "orderMessageEnable", "-v", "true")
-	if err := e.mq.CreateTopic(t.Context(), e.topic, 8); err != nil {
+	if err := e.mq.Admin().CreateTopic(t.Context(), e.topic, 8); err != nil {
 		t.Fatal(err)
 	}
 	setOrder := func(conf string) {
@@ -89,7 +89,7 @@ kinds:
 	// Without an order configuration, the list has all queues that can be written. Messages for queues that nobody reads are
 	// refused.
 	admin("updateOrderConf", "-m", "delete", "-t", e.topic)
-	if err := e.mq.ChangeTopic(t.Context(), e.topic, remoting.QueueData{Broker: "broker-a", Read: 7, Write: 8, Perm: remoting.PermRead | remoting.PermWrite}); err != nil {
+	if err := e.mq.Admin().ChangeTopic(t.Context(), e.topic, remoting.QueueData{Broker: "broker-a", Read: 7, Write: 8, Perm: remoting.PermRead | remoting.PermWrite}); err != nil {
 		t.Fatal(err)
 	}
 	since(t, time.Now(), "fewer queues to read", func() error {

@@ -301,7 +301,7 @@ func TestBadTopic(t *testing.T) {
 		})
 	}
 	awaitNone(e.topic, recoverLimit)
-	if err := e.mq.CreateTopic(t.Context(), e.topic+"-never", queues); err != nil {
+	if err := e.mq.Admin().CreateTopic(t.Context(), e.topic+"-never", queues); err != nil {
 		t.Fatal(err)
 	}
 	s.mustPost("/v1/transactions/lost-1/redeliver", "", http.StatusAccepted)

@@ -113,7 +113,7 @@ const opTopic = "RMQ_SYS_TRANS_OP_HALF_TOPIC"
 
 func (e *env) ends() int64 {
 	e.t.Helper()
-	n, err := e.mq.MaxOffset(e.t.Context(), "broker-a", opTopic, 0)
+	n, err := e.mq.Reader().MaxOffset(e.t.Context(), "broker-a", opTopic, 0)
 	if err != nil {
 		e.t.Fatal(err)
 	}
@@ -139,7 +139,7 @@ func (e *env) endedSince(offset int64) map[int64]bool {
 func (e *env) pullAll(topic string, offset, end int64, each func(remoting.Message)) {
 	e.t.Helper()
 	for offset < end {
-		result, err := e.mq.Pull(e.t.Context(), "broker-a", "reader", topic, 0, offset, 32, 0)
+		result, err := e.mq.Reader().Pull(e.t.Context(), "broker-a", "reader", topic, 0, offset, 32, 0)
 		if err != nil {
 			e.t.Fatal(err)
 		}

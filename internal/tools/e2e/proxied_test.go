@@ -27,7 +27,7 @@ func newProxiedEnv(t *testing.T) (*env, *devstack.Proxy) {
 	e := newEnvOn(t, databaseURL, stack.Nameservers())
 	for _, b := range e.mq.Status().Brokers {
 		share := remoting.QueueData{Broker: b.Name, Read: queues, Write: queues, Perm: remoting.PermRead | remoting.PermWrite}
-		await.Success(t, readyTimeout, func() error { return e.mq.ChangeTopic(t.Context(), e.topic, share, "+message.type=FIFO") })
+		await.Success(t, readyTimeout, func() error { return e.mq.Admin().ChangeTopic(t.Context(), e.topic, share, "+message.type=FIFO") })
 	}
 	e.nameservers, e.copies = nil, true
 	return e, proxy
@@ -104,7 +104,7 @@ func (e *env) messagesBehindProxy(s *service) {
 			e.t.Fatalf("%s: got %+v, %v", fields, a, err)
 		}
 		await.Success(e.t, recoverLimit, func() error {
-			found, err := e.mq.QueryByUniqKey(e.t.Context(), a.Queue.Broker, e.topic, a.MessageIDs[0], time.Time{}, time.Time{})
+			found, err := e.mq.Reader().QueryByUniqKey(e.t.Context(), a.Queue.Broker, e.topic, a.MessageIDs[0], time.Time{}, time.Time{})
 			if err != nil || len(found) != 1 || int(found[0].QueueID) != a.Queue.ID {
 				return fmt.Errorf("%s: got %v, %v, want one message in queue %v as answered", fields, found, err, a.Queue)
 			}

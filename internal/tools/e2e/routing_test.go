@@ -93,7 +93,7 @@ func (r *routes) create(t *testing.T, topic string, queues int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), pickUp)
 	defer cancel()
-	if err := r.mq.CreateTopic(ctx, topic, queues); err != nil {
+	if err := r.mq.Admin().CreateTopic(ctx, topic, queues); err != nil {
 		t.Fatal(err)
 	}
 }

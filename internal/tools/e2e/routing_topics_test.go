@@ -127,7 +127,7 @@ func (r *routes) readOnly(t *testing.T) {
 
 func (r *routes) change(t *testing.T, topic string, share remoting.QueueData) {
 	t.Helper()
-	if err := r.mq.ChangeTopic(t.Context(), topic, share); err != nil {
+	if err := r.mq.Admin().ChangeTopic(t.Context(), topic, share); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -224,7 +224,7 @@ func (r *routes) topicDeleted(t *testing.T) {
 	}
 	start := time.Now()
 	for _, topic := range names {
-		if err := r.mq.DeleteTopic(t.Context(), topic); err != nil {
+		if err := r.mq.Admin().DeleteTopic(t.Context(), topic); err != nil {
 			t.Fatal(err)
 		}
 	}

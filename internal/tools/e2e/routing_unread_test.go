@@ -19,7 +19,7 @@ func TestUnreadQueues(t *testing.T) {
 	t.Parallel()
 	const written, readable, each = 8, 4, 16
 	e := newEnv(t)
-	if err := e.mq.CreateTopic(t.Context(), e.topic, written); err != nil {
+	if err := e.mq.Admin().CreateTopic(t.Context(), e.topic, written); err != nil {
 		t.Fatal(err)
 	}
 	kinds := fmt.Sprintf(`
@@ -56,7 +56,7 @@ kinds:
 		t.Fatalf("%d messages wait for queues that are not read (%v), want at least %d", waited, err, each)
 	}
 	share := remoting.QueueData{Broker: devstack.BrokerName(0), Read: readable, Write: written, Perm: remoting.PermRead | remoting.PermWrite}
-	if err := e.mq.ChangeTopic(t.Context(), e.topic, share); err != nil {
+	if err := e.mq.Admin().ChangeTopic(t.Context(), e.topic, share); err != nil {
 		t.Fatal(err)
 	}
 	await.Success(t, pickUp, func() error {
@@ -112,7 +112,7 @@ kinds:
 		return nil
 	})
 	for id := readable; id < written; id++ {
-		if end, err := e.mq.MaxOffset(t.Context(), share.Broker, e.topic, id); err != nil || end != 0 {
+		if end, err := e.mq.Reader().MaxOffset(t.Context(), share.Broker, e.topic, id); err != nil || end != 0 {
 			t.Errorf("queue %d, which no consumer reads, has %d messages (%v)", id, end, err)
 		}
 	}

@@ -15,7 +15,7 @@ func TestSchemathesis(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
 	// The examples in the document use the topic orders. If it exists, some of these messages are really sent.
-	if err := e.mq.CreateTopic(t.Context(), "orders", queues); err != nil {
+	if err := e.mq.Admin().CreateTopic(t.Context(), "orders", queues); err != nil {
 		t.Fatal(err)
 	}
 	// The tool takes names of kinds from GET /v1/kinds. This configuration has only the kind whose messages have an order each.

@@ -31,7 +31,7 @@ func TestScreenshots(t *testing.T) {
 	settings["maxMessageSize"] = "65536"
 	e, _ := newPrivateEnv(t, devstack.Options{BrokerConfig: settings})
 	for topic, queues := range map[string]int{"orders": 8, "invoices": 4} {
-		if err := e.mq.CreateTopic(t.Context(), topic, queues); err != nil {
+		if err := e.mq.Admin().CreateTopic(t.Context(), topic, queues); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -33,7 +33,7 @@ func TestSlaveAway(t *testing.T) {
 	maps.Copy(config, impatient)
 	e, stack := newPrivateEnv(t, devstack.Options{Slaves: true, BrokerConfig: config})
 	e.counted()
-	if err := e.mq.CreateTopic(t.Context(), e.topic+"-plain", queues); err != nil {
+	if err := e.mq.Admin().CreateTopic(t.Context(), e.topic+"-plain", queues); err != nil {
 		t.Fatal(err)
 	}
 	const sql = "INSERT INTO counters (key, n) VALUES (@shard_key, 1) ON CONFLICT (key) DO UPDATE SET n = counters.n + 1 RETURNING n"
@@ -117,7 +117,7 @@ func (s *service) refusedByTheMaster(body string) {
 // halves returns how many half messages the broker has ever stored, including the copies that it stores to ask about them.
 func (e *env) halves() int64 {
 	e.t.Helper()
-	n, err := e.mq.MaxOffset(e.t.Context(), "broker-a", "RMQ_SYS_TRANS_HALF_TOPIC", 0)
+	n, err := e.mq.Reader().MaxOffset(e.t.Context(), "broker-a", "RMQ_SYS_TRANS_HALF_TOPIC", 0)
 	if err != nil {
 		e.t.Fatal(err)
 	}

@@ -206,7 +206,7 @@ func (e *env) sendCopy(id string) {
 		}
 	}
 	broker := e.brokerOf(id)
-	_, err := e.mq.Send(e.t.Context(), broker, &remoting.SendRequest{
+	_, err := e.mq.Sender().Send(e.t.Context(), broker, &remoting.SendRequest{
 		Topic: m.Topic, QueueID: int(m.QueueID), UniqKey: m.UniqKey(), Properties: own, Body: m.Body,
 	})
 	if err != nil {

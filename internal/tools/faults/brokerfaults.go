@@ -135,7 +135,7 @@ func (w *world) offset(ctx context.Context, broker, topic string) int64 {
 	defer cancel()
 	count := int64(0)
 	_ = retry(ctx, 3*time.Second, func() (err error) {
-		count, err = w.mq.MaxOffset(ctx, broker, topic, 0)
+		count, err = w.mq.Reader().MaxOffset(ctx, broker, topic, 0)
 		return err
 	})
 	return count

@@ -38,7 +38,7 @@ func (w *world) crowd(ctx context.Context, messages, rows int) error {
 		for range min(messages-sent, messagesAtOnce) {
 			b.Messages = append(b.Messages, remoting.BatchMessage{UniqKey: remoting.UniqKey(), Body: []byte("{}")})
 		}
-		err := retry(ctx, time.Minute, func() error { _, err := w.mq.SendBatch(ctx, devstack.BrokerName(0), b); return err })
+		err := retry(ctx, time.Minute, func() error { _, err := w.mq.Sender().SendBatch(ctx, devstack.BrokerName(0), b); return err })
 		if err != nil {
 			return fmt.Errorf("filling a queue: %w", err)
 		}

@@ -78,7 +78,7 @@ func quorumLate(r *rand.Rand) event {
 func (w *world) isConfirmedLate(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, leastLate)
 	defer cancel()
-	_, err := w.mq.Send(ctx, groupName, &remoting.SendRequest{Topic: scratchTopic, Body: []byte("is there a quorum?")})
+	_, err := w.mq.Sender().Send(ctx, groupName, &remoting.SendRequest{Topic: scratchTopic, Body: []byte("is there a quorum?")})
 	return err != nil
 }
 

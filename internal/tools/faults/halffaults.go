@@ -101,17 +101,17 @@ func (w *world) refusesFreshHalves(ctx context.Context, broker string) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	for ctx.Err() == nil {
-		if _, err := w.mq.Send(ctx, broker, &remoting.SendRequest{Topic: scratchTopic, Body: make([]byte, 2<<20)}); err != nil {
+		if _, err := w.mq.Sender().Send(ctx, broker, &remoting.SendRequest{Topic: scratchTopic, Body: make([]byte, 2<<20)}); err != nil {
 			pause.For(ctx, 100*time.Millisecond)
 			continue
 		}
-		half, err := w.mq.Send(ctx, broker, &remoting.SendRequest{Topic: scratchTopic, Half: true, Body: []byte("{}")})
+		half, err := w.mq.Sender().Send(ctx, broker, &remoting.SendRequest{Topic: scratchTopic, Half: true, Body: []byte("{}")})
 		if err != nil {
 			continue
 		}
 		refused := false
 		_ = retry(ctx, 2*time.Second, func() error {
-			err := w.mq.EndTransaction(ctx, broker, &remoting.EndRequest{
+			err := w.mq.Sender().EndTransaction(ctx, broker, &remoting.EndRequest{
 				UniqKey: half.UniqKey, CommitLogOffset: half.CommitLogOffset, HalfQueueOffset: half.QueueOffset, Decision: remoting.Rollback,
 			})
 			refused = refused || err != nil && strings.Contains(err.Error(), "Find prepared transaction message failed")

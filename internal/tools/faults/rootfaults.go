@@ -136,6 +136,6 @@ func diskFull(r *rand.Rand) event {
 func (w *world) refusesMessages(ctx context.Context, i int) bool {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	_, err := w.mq.Send(ctx, devstack.BrokerName(i), &remoting.SendRequest{Topic: scratchTopic, Body: []byte("is there room?")})
+	_, err := w.mq.Sender().Send(ctx, devstack.BrokerName(i), &remoting.SendRequest{Topic: scratchTopic, Body: []byte("is there room?")})
 	return err != nil && strings.Contains(err.Error(), "disk")
 }

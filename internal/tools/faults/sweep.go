@@ -138,13 +138,13 @@ func (w *world) count(ctx context.Context, topic string, copies map[string]int) 
 }
 
 func (w *world) countQueue(ctx context.Context, broker, topic string, id int, copies map[string]int) error {
-	end, err := w.mq.MaxOffset(ctx, broker, topic, id)
+	end, err := w.mq.Reader().MaxOffset(ctx, broker, topic, id)
 	if err != nil {
 		return err
 	}
 	const batch = 256
 	for offset := int64(0); offset < end; {
-		result, err := w.mq.Pull(ctx, broker, "faults-reader", topic, id, offset, batch, 0)
+		result, err := w.mq.Reader().Pull(ctx, broker, "faults-reader", topic, id, offset, batch, 0)
 		if err != nil {
 			return err
 		}

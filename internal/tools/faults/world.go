@@ -152,7 +152,7 @@ func (w *world) prepareStack(ctx context.Context) error {
 	}
 	w.atClose(func() { _ = w.mq.Close(context.Background()) })
 	for _, topic := range slices.Concat(topics(), slices.Collect(maps.Keys(publishedTopics)), []string{scratchTopic, externalTopic}) {
-		if err := w.mq.CreateTopic(ctx, topic, queues); err != nil {
+		if err := w.mq.Admin().CreateTopic(ctx, topic, queues); err != nil {
 			return fmt.Errorf("creating topic %s: %w", topic, err)
 		}
 	}

@@ -125,7 +125,7 @@ func TestRealBroker(t *testing.T) {
 	}
 	defer reader.Close(context.Background()) //nolint:errcheck // the test is over
 	topic := "model-" + remoting.UniqKey()
-	if err := reader.CreateTopic(t.Context(), topic, 1); err != nil {
+	if err := reader.Admin().CreateTopic(t.Context(), topic, 1); err != nil {
 		t.Fatal(err)
 	}
 	c, err := rocketmq.New(rocketmq.Config{

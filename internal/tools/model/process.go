@@ -14,8 +14,6 @@ import (
 	"github.com/txsvc/txsvc/internal/delivery"
 	"github.com/txsvc/txsvc/internal/delivery/claimed"
 	"github.com/txsvc/txsvc/internal/delivery/evidence"
-	"github.com/txsvc/txsvc/internal/delivery/lines"
-	"github.com/txsvc/txsvc/internal/delivery/outbox"
 	"github.com/txsvc/txsvc/internal/delivery/participants"
 	"github.com/txsvc/txsvc/internal/instruments"
 	"github.com/txsvc/txsvc/internal/tools/model/broker"
@@ -26,16 +24,8 @@ import (
 // Store has everything that the flow and the deliveries need from a database.
 type Store interface {
 	txn.Store
-	delivery.Decisions
-	delivery.Gone
-	delivery.HalfClaims
-	delivery.Prepared
+	delivery.Store
 	participants.Rows
-	outbox.Claims
-	lines.Claims
-	delivery.Waiting
-	delivery.Pending
-	delivery.Rows
 }
 
 // Broker has everything that they need from the brokers.
@@ -88,8 +78,7 @@ func (m *model) start() *process {
 		log = slog.New(&traced{w: m.w, who: life.Name})
 	}
 	p.deliveries = delivery.New(delivery.Ports{
-		Decisions: with.store, Begun: with.store, Gone: with.store, Halves: with.store, Prepared: with.store, Outbox: with.store, Lines: with.store, Waiting: with.store, Pending: with.store, Rows: with.store,
-		Broker: with.broker, Probes: with.broker, Copies: with.broker, Queues: routing, Evidence: with.evidence,
+		Store: with.store, Broker: with.broker, Probes: with.broker, Copies: with.broker, Queues: routing, Evidence: with.evidence,
 	}, m.timing, metrics(), unregistered{}, log)
 	config := txn.Config{MaxInFlight: 1024, Timing: m.timing}
 	p.service = txn.NewService(config, m.kinds, routing, with.broker, with.store, p.deliveries, metrics(), log)

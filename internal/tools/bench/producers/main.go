@@ -121,7 +121,7 @@ func createTopic(ctx context.Context, nameserver string) error {
 	if err := admin.Start(ctx); err != nil {
 		return err
 	}
-	return admin.CreateTopic(ctx, topic, queues)
+	return admin.Admin().CreateTopic(ctx, topic, queues)
 }
 
 // turn runs the producer's process, whose last line has the number of transactions, their time and the CPU time, both in nanoseconds.

@@ -80,24 +80,24 @@ type Tokens interface {
 	Verify(ctx context.Context, token string) (*Principal, error)
 }
 
-// Gate checks keys and tokens. It is safe for concurrent use.
-type Gate struct {
+// Authenticator checks keys and tokens. It is safe for concurrent use.
+type Authenticator struct {
 	Keyrings []*Keyring
 	Tokens   Tokens   // nil: the service accepts only keys
 	tenants  sync.Map // the tenants of all tokens that were accepted
 }
 
 // Authenticate returns the principal of a key or a token. Errors are a Refusal or ErrUnavailable.
-func (g *Gate) Authenticate(ctx context.Context, credential string) (*Principal, error) {
-	if g.Tokens != nil && strings.Contains(credential, ".") { // only tokens contain dots
-		p, err := g.Tokens.Verify(ctx, credential)
+func (a *Authenticator) Authenticate(ctx context.Context, credential string) (*Principal, error) {
+	if a.Tokens != nil && strings.Contains(credential, ".") { // only tokens contain dots
+		p, err := a.Tokens.Verify(ctx, credential)
 		if err == nil && p.Tenant != "" {
-			g.tenants.LoadOrStore(p.Tenant, nil)
+			a.tenants.LoadOrStore(p.Tenant, nil)
 		}
 		return p, err
 	}
 	hash, unread := HashOf(credential), false
-	for _, keyring := range g.Keyrings {
+	for _, keyring := range a.Keyrings {
 		switch key, ok := keyring.find(hash); {
 		case !ok:
 			unread = true
@@ -114,13 +114,13 @@ func (g *Gate) Authenticate(ctx context.Context, credential string) (*Principal,
 }
 
 // Tenants returns the tenants of all keys, and of all tokens that were accepted. It may contain duplicates.
-func (g *Gate) Tenants() (names []string) {
-	for _, keyring := range g.Keyrings {
+func (a *Authenticator) Tenants() (names []string) {
+	for _, keyring := range a.Keyrings {
 		if now := keyring.keys.Load(); now != nil {
 			names = append(names, now.tenants...)
 		}
 	}
-	g.tenants.Range(func(name, _ any) bool {
+	a.tenants.Range(func(name, _ any) bool {
 		names = append(names, name.(string)) //nolint:forcetypeassert // Authenticate stores nothing else
 		return true
 	})
@@ -128,11 +128,11 @@ func (g *Gate) Tenants() (names []string) {
 }
 
 // Tenanted reports whether a principal may have a tenant. If so, an id with a slash could belong to another tenant.
-func (g *Gate) Tenanted() bool {
-	if g.Tokens != nil {
+func (a *Authenticator) Tenanted() bool {
+	if a.Tokens != nil {
 		return true
 	}
-	for _, keyring := range g.Keyrings {
+	for _, keyring := range a.Keyrings {
 		if now := keyring.keys.Load(); now == nil || len(now.tenants) > 0 {
 			return true
 		}

@@ -1,0 +1,105 @@
+package rocketmq
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/failpoint"
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// Sender sends messages, and ends half messages. It stops sending half messages to a broker that fails; see breaker.
+type Sender struct {
+	*cluster
+
+	half     HalfSender
+	breakers sync.Map // by broker
+}
+
+// NewUniqKey returns a fresh UNIQ_KEY; see txn.Broker.
+func (s *Sender) NewUniqKey() string { return remoting.UniqKey() }
+
+// SendHalf stores one half message; see txn.Broker.
+func (s *Sender) SendHalf(ctx context.Context, m txn.Message) (txn.Half, error) {
+	if err := s.admit(m.Queue.Broker); err != nil {
+		return txn.Half{}, err
+	}
+	return s.storeHalf(ctx, m)
+}
+
+func (s *Sender) storeHalf(ctx context.Context, m txn.Message) (txn.Half, error) {
+	sent := time.Now()
+	result, err := s.half.SendHalf(ctx, m.Queue.Broker, halfRequest(&m))
+	if err = s.judge(&m, sent, result.Status, err); err != nil {
+		return txn.Half{}, err
+	}
+	h := txn.Half{
+		UniqKey: m.UniqKey, Broker: m.Queue.Broker, CommitLogOffset: result.CommitLogOffset, QueueOffset: result.QueueOffset,
+		TransactionID: result.TransactionID,
+	}
+	if result.Status != remoting.SendOK {
+		if err := s.takeBack(ctx, h); err != nil {
+			s.log.InfoContext(ctx, "rollback not confirmed, left to a check-back", "message_id", h.UniqKey, "error", err)
+		}
+		return txn.Half{}, storedWith(result.Status, txn.Unsent)
+	}
+	return h, nil
+}
+
+// takeBack rolls a half message back. It has time of its own, because a broker that waits for its slaves may have used up the
+// caller's.
+func (s *Sender) takeBack(ctx context.Context, h txn.Half) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.timing.TakeBackWithin)
+	defer cancel()
+	return s.End(ctx, h, txn.DecisionRollback, time.Time{})
+}
+
+// End sends END_TRANSACTION; see txn.Broker.
+func (s *Sender) End(ctx context.Context, h txn.Half, d txn.Decision, writeBefore time.Time) error {
+	decision := remoting.Rollback
+	if d == txn.DecisionCommit {
+		decision = remoting.Commit
+	}
+	request := &remoting.EndRequest{
+		UniqKey: h.UniqKey, TransactionID: h.TransactionID, CommitLogOffset: h.CommitLogOffset, HalfQueueOffset: h.QueueOffset,
+		Decision: decision, FromCheckback: h.FromCheck, WriteBefore: writeBefore,
+	}
+	if failpoint.Armed("end-sent") && d == txn.DecisionCommit {
+		s.sendAndDie("end-sent", func() { _ = s.remote.Sender().EndTransaction(ctx, h.Broker, request) })
+	}
+	if h.FromCheck && d == txn.DecisionCommit {
+		if err := s.confirmHalf(ctx, h); err != nil {
+			return err
+		}
+	}
+	return endError(s.remote.Sender().EndTransaction(ctx, h.Broker, request))
+}
+
+// confirmHalf makes sure that the message at the offsets is the right half message. The broker does not compare ids, and after it
+// has lost its store, another message may be there. A request that has just stored its half message does not need this check.
+func (s *Sender) confirmHalf(ctx context.Context, h txn.Half) error {
+	m, err := s.remote.Reader().View(ctx, h.Broker, halfTopic, h.CommitLogOffset)
+	if remoting.IsCode(err, remoting.CodeSystemError) { // there is no message at this offset
+		return halfGone(err)
+	}
+	if err != nil {
+		return questionError(err, "looking for the half message")
+	}
+	if m.UniqKey() != h.UniqKey {
+		return halfGone(errors.New("another message is at the offset of the half message"))
+	}
+	return nil
+}
+
+// sendAndDie sends a request, and kills the process before the reply arrives. Only tests use it.
+func (s *Sender) sendAndDie(point string, send func()) {
+	before := s.remote.Stats().FramesWritten
+	go send()
+	for s.remote.Stats().FramesWritten == before {
+		time.Sleep(time.Millisecond)
+	}
+	failpoint.Hit(point)
+}
