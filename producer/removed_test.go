@@ -44,13 +44,11 @@ func TestRemovedQueue(t *testing.T) {
 	if err := s.Close(ctx); err != nil { // it waits until the message is visible
 		t.Fatal(err)
 	}
+	await.True(t, 30*time.Second, "the broker shows the message that it has confirmed", func() bool { return len(s.seen()) > 0 })
 	found := s.seen()
 	for _, copies := range found {
 		if len(found) != 1 || len(copies) != 1 || string(copies[0].Body) != "moved" || copies[0].Properties.Get("region") != "Köln" {
 			t.Errorf("got %v, want the message once", found)
 		}
-	}
-	if len(found) == 0 {
-		t.Error("no consumer sees the message")
 	}
 }

@@ -216,7 +216,7 @@ func TestExternal(t *testing.T) {
 	}
 	s.mustPost("/v1/transactions", prepare("ext.outbox", "other-body", "9"), http.StatusCreated)
 	s.mustPost("/v1/transactions/other-body/commit?wait=delivered", `{"payload": [1,  2]}`, http.StatusOK)
-	if got := string(e.visible()["other-body"][0].Body); got != "[1,  2]" {
+	if got := string(e.one("other-body").Body); got != "[1,  2]" {
 		t.Errorf("got the body %s, want that of the commit", got)
 	}
 	s.decideByCommand()

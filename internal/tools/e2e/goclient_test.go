@@ -1,14 +1,20 @@
 package e2e
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/http/httptest"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -124,8 +130,9 @@ func TestGoClientThroughCuts(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
 	s := e.start().ready()
-	n := newNetwork(t, strings.TrimPrefix(s.url, "http://"), nil)
-	c := e.newClient("http://"+n.Addr(), patient)
+	balancer := httptest.NewServer(cutting(t, s))
+	defer balancer.Close()
+	c := e.newClient(balancer.URL, patient)
 	const submitters, each = 8, 25
 	var running sync.WaitGroup
 	for i := range submitters {
@@ -137,32 +144,50 @@ func TestGoClientThroughCuts(t *testing.T) {
 			}
 		})
 	}
-	over := make(chan struct{})
-	var cutting sync.WaitGroup
-	cuts := 0
-	cutting.Go(func() {
-		tick := time.NewTicker(15 * time.Millisecond)
-		defer tick.Stop()
-		for ; ; cuts++ {
-			n.set(false, cuts%2 == 0) // in every second round, answers get lost before the connections break
-			select {
-			case <-tick.C:
-				n.Cut()
-			case <-over:
-				n.set(false, false)
-				n.Cut()
-				return
-			}
-		}
-	})
 	running.Wait()
-	close(over)
-	cutting.Wait()
 	if got := e.settle(recoverLimit); got != submitters*each {
-		t.Errorf("got %d committed transactions after %d cuts, want %d", got, cuts, submitters*each)
+		t.Errorf("got %d committed transactions, want %d", got, submitters*each)
 	}
-	if cuts < 10 {
-		t.Errorf("only %d cuts", cuts)
+}
+
+// cutting forwards requests to the service, and breaks the connection of the first four attempts of each: before the service has
+// the request, while it works, before its answer, and within its answer. It counts attempts, because cuts by the clock would let
+// no request through on a slow machine.
+func cutting(t *testing.T, s *service) http.HandlerFunc {
+	var attempts sync.Map // by body
+	return func(w http.ResponseWriter, r *http.Request) {
+		body, err := io.ReadAll(r.Body)
+		counter, _ := attempts.LoadOrStore(string(body), new(atomic.Int32))
+		attempt := counter.(*atomic.Int32).Add(1)
+		if err != nil || attempt == 1 {
+			panic(http.ErrAbortHandler)
+		}
+		request, err := http.NewRequestWithContext(t.Context(), r.Method, s.url+r.RequestURI, bytes.NewReader(body))
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		request.Header = r.Header
+		forwarding := new(http.Client)
+		if attempt == 2 {
+			forwarding.Timeout = 2 * time.Millisecond
+		}
+		response, err := forwarding.Do(request)
+		if err == nil {
+			defer response.Body.Close()
+			body, err = io.ReadAll(response.Body)
+		}
+		if err != nil || attempt <= 3 {
+			panic(http.ErrAbortHandler)
+		}
+		maps.Copy(w.Header(), response.Header)
+		w.WriteHeader(response.StatusCode)
+		if attempt == 4 {
+			_, _ = w.Write(body[:len(body)/2])
+			_ = http.NewResponseController(w).Flush()
+			panic(http.ErrAbortHandler)
+		}
+		_, _ = w.Write(body)
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -220,11 +219,12 @@ func (e *env) done() map[string]int {
 	e.t.Helper()
 	counts := map[string]int{"rows": e.value(`SELECT count(*) FROM txsvc.transactions`), "orders": e.value(`SELECT count(*) FROM orders`), "payments": e.value(`SELECT count(*) FROM payments`)}
 	await.Success(e.t, 10*time.Second, func() error {
-		for id, copies := range e.visible() {
+		visible := e.visible()
+		for id, copies := range visible {
 			counts["messages of "+id] = len(copies)
 		}
-		if len(counts) == 3 {
-			return errors.New("no message is visible yet")
+		if want := e.value(`SELECT count(*) FROM txsvc.transactions WHERE state = 'committed'`); len(visible) < want {
+			return fmt.Errorf("%d messages are visible, want %d", len(visible), want)
 		}
 		return nil
 	})

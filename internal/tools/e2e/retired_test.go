@@ -55,10 +55,8 @@ func TestBrokerRetired(t *testing.T) {
 		g.replicas[0].mustPost("/v1/transactions/"+id+"/commit", `{}`, http.StatusOK)
 	}
 	g.awaitMoved(t)
-	visible, err := g.readTopic()
-	if err != nil {
-		t.Fatal(err)
-	}
+	g.awaitVisible(g.value(`SELECT count(*) FROM txsvc.transactions WHERE state = 'committed' AND broker = 'broker-a'`))
+	visible := g.visible()
 	before := g.assertEachOnce(t, visible)
 	g.assertOrder(t, visible)
 

@@ -60,7 +60,5 @@ kinds:
 	if a.HTTPStatus != http.StatusCreated || a.State != "committed" || a.Replayed {
 		t.Errorf("got %d %s, want a committed transaction that is no replay", a.HTTPStatus, a.Raw)
 	}
-	if got := len(e.visible()["tx-1"]); got != 1 {
-		t.Errorf("the message is visible %d times, want once", got)
-	}
+	e.one("tx-1")
 }
