@@ -152,21 +152,7 @@ func (s *Sender) finish(ctx context.Context, topic string, sent []txn.Publicatio
 // send sends messages. It returns the visible ones, and the ones that have to wait as transactions. All others were not
 // sent, and stay in place.
 func (s *Sender) send(ctx context.Context, taken []txn.Publication, writeBefore time.Time) (sent []txn.Publication, moved []txn.Moved) {
-	claims := make([]txn.Claim, 0, len(taken))
-	for i := range taken {
-		p := &taken[i]
-		switch {
-		case p.Refused != "":
-			moved = append(moved, txn.Moved{Publication: *p, Parked: true, Reason: p.Refused})
-			continue
-		case p.Behind, !s.ports.Availability.IsOpen(txn.Group{Broker: p.Route.Queue.Broker, Topic: p.Message.Topic}):
-			moved = append(moved, txn.Moved{Publication: *p})
-			continue
-		}
-		claims = append(claims, txn.Claim{
-			Lease: txn.Lease{ID: p.Message.TxID, WriteBefore: writeBefore}, Message: p.Message, Outbox: true, Ordered: p.Ordered, CreatedAt: p.CreatedAt, Attempts: 1,
-		})
-	}
+	claims, moved := s.claim(taken, writeBefore)
 	visible := s.ports.Outbox.Send(ctx, claims)
 	ends := s.ports.Ends.take(claims)
 	sent = make([]txn.Publication, 0, len(visible))
@@ -182,6 +168,32 @@ func (s *Sender) send(ctx context.Context, taken []txn.Publication, writeBefore 
 		}
 	}
 	return sent, moved
+}
+
+// claim returns the claims of the messages that can be sent now, and the other messages. The outbox keeps the order only within a
+// queue, so an ordered message can be sent only if all earlier ones of its key are sent with it, to the same queue.
+func (s *Sender) claim(taken []txn.Publication, writeBefore time.Time) (claims []txn.Claim, moved []txn.Moved) {
+	claims = make([]txn.Claim, 0, len(taken))
+	lines := make(map[string]txn.Queue) // the queue of each ordered key; zero after a message that is not sent
+	for i := range taken {
+		p := &taken[i]
+		queue := p.Route.Queue
+		earlier, follows := lines[p.Message.ShardKey]
+		behind := p.Behind || follows && earlier != queue
+		if behind || p.Refused != "" || !s.ports.Availability.IsOpen(txn.Group{Broker: queue.Broker, Topic: p.Message.Topic}) {
+			queue = txn.Queue{}
+			moved = append(moved, txn.Moved{Publication: *p, Parked: p.Refused != "", Reason: p.Refused})
+		} else {
+			claims = append(claims, txn.Claim{
+				Lease: txn.Lease{ID: p.Message.TxID, WriteBefore: writeBefore}, Message: p.Message,
+				Outbox: true, Ordered: p.Ordered, CreatedAt: p.CreatedAt, Attempts: 1,
+			})
+		}
+		if p.Ordered {
+			lines[p.Message.ShardKey] = queue
+		}
+	}
+	return claims, moved
 }
 
 // places returns the places where moved messages wait.

@@ -12,13 +12,15 @@ import (
 // parked, so that other messages of the topic no longer have to pass it.
 const lostAfter = 30 * time.Second
 
-// route chooses the queue of each message by its topic's selector.
+// route chooses the queue of each message by its topic's selector. An ordered message gets none while an earlier one of its key
+// has none.
 func (s *Sender) route(ctx context.Context, topic string, all []txn.Publication) {
 	ctx, cancel := context.WithTimeout(ctx, s.timing.RouteWithin)
 	defer cancel()
 	d, now := s.topics[topic].Destination, time.Now()
 	without := make(map[string]time.Time) // messages without a queue, by id, and since when
 	before := s.lost.swap(topic, without)
+	waits := make(map[string]bool) // ordered keys with such a message
 	for i := range all {
 		p := &all[i]
 		in := txn.SelectorInput{ShardKey: p.Message.ShardKey, Arg: p.SelectorArg, Payload: p.Message.Body}
@@ -27,7 +29,9 @@ func (s *Sender) route(ctx context.Context, topic string, all []txn.Publication)
 			route, err = s.ports.Router.RouteKnown(ctx, d, in)
 		}
 		if err == nil {
-			p.Route, p.Message.Queue = route, route.Queue
+			if !waits[p.Message.ShardKey] {
+				p.Route, p.Message.Queue = route, route.Queue
+			}
 			continue
 		}
 		since, known := before[p.Message.TxID]
@@ -39,7 +43,7 @@ func (s *Sender) route(ctx context.Context, topic string, all []txn.Publication)
 			s.log.WarnContext(ctx, "a published message is parked, because its selector chooses no queue", "id", p.Message.TxID, "topic", topic, "error", err)
 			continue
 		}
-		without[p.Message.TxID] = since
+		without[p.Message.TxID], waits[p.Message.ShardKey] = since, p.Ordered
 	}
 	if len(without) > 0 {
 		s.log.DebugContext(ctx, "published messages wait for a queue", "topic", topic, "messages", len(without))

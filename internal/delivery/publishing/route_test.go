@@ -11,12 +11,17 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// lanes is a Router that has no queue for the key "lost".
+// lanes is a Router that has no queue for the key "lost", and that follows some arguments.
 type lanes struct{}
 
 func (lanes) Route(_ context.Context, _ txn.Destination, in txn.SelectorInput) (txn.Route, error) {
-	if in.ShardKey == "lost" {
+	switch arg := string(in.Arg); {
+	case in.ShardKey == "lost", arg == "lost":
 		return txn.Route{}, txn.BrokerUnavailable(nil, "the lane has no queue")
+	case arg == "wrong":
+		return txn.Route{}, &txn.Error{Code: txn.CodeInvalidRequest}
+	case arg == "elsewhere":
+		return txn.Route{Queue: txn.Queue{Broker: "b", ID: 2}}, nil
 	}
 	return txn.Route{Queue: txn.Queue{Broker: "b", ID: 1}}, nil
 }
