@@ -67,6 +67,8 @@ type Options struct {
 	// RocketMQVersion is the version of name server and brokers, from 4.9 on. It is empty for the pinned version; tests also use
 	// others.
 	RocketMQVersion string
+	// PostgresVersion is the version of PostgreSQL, such as 14.20. It is empty for the pinned version.
+	PostgresVersion string
 
 	// PostgresUser is the unprivileged user that runs PostgreSQL if this process is root. The default is the user nobody.
 	PostgresUser string
@@ -90,7 +92,7 @@ type Stack struct {
 	brokers  []*Process
 	slaves   []*Process
 	groups   []*Group
-	others   []*Process // the proxy, and further name servers
+	others   []*Process // the proxy, the controller, and further name servers
 	proxy    *Proxy     // nil: there is none
 }
 
@@ -126,6 +128,9 @@ func (o Options) withDefaults() (Options, error) {
 	}
 	if o.RocketMQVersion == "" {
 		o.RocketMQVersion = RocketMQVersion
+	}
+	if o.PostgresVersion == "" {
+		o.PostgresVersion = PostgresVersion
 	}
 	if o.Progress == nil {
 		o.Progress = func(string) {}
@@ -202,7 +207,7 @@ func (s *Stack) define(c *cluster) {
 func (s *Stack) startAll(ctx context.Context) error {
 	began := time.Now()
 	warnOfFullDisk(s.opts)
-	s.opts.Progress("starting PostgreSQL " + PostgresVersion + " and RocketMQ " + s.opts.RocketMQVersion)
+	s.opts.Progress("starting PostgreSQL " + s.opts.PostgresVersion + " and RocketMQ " + s.opts.RocketMQVersion)
 	group, ctx := errgroup.WithContext(ctx)
 	for _, p := range s.processes() {
 		group.Go(func() error { return p.Start(ctx) })

@@ -18,7 +18,7 @@ import (
 // groupMembers is the smallest number of processes that can lose one and continue.
 const groupMembers = 3
 
-// Group is a broker whose log DLedger replicates. It has several processes, and they elect one of them to accept messages.
+// Group is a broker whose log is replicated. It has several processes, and one of them is elected to accept messages.
 type Group struct {
 	stack   *Stack
 	name    string
@@ -26,7 +26,7 @@ type Group struct {
 	addrs   []string
 }
 
-// StartGroup starts another broker as a group with this name, and returns when it has a leader. The group ends with the stack.
+// StartGroup starts another broker as a DLedger group of this name, and returns when it has a leader. The group ends with the stack.
 // config has more lines for its broker.conf. Call StartGroup before others use the stack.
 func (s *Stack) StartGroup(ctx context.Context, name string, config map[string]string) (*Group, error) {
 	g := &Group{stack: s, name: name}
@@ -36,25 +36,18 @@ func (s *Stack) StartGroup(ctx context.Context, name string, config map[string]s
 	for i := range groupMembers {
 		port := choose.choose(g.memberName(i), 0, 0, -2, 0, 1, 2)
 		ports = append(ports, port)
-		g.addrs = append(g.addrs, fmt.Sprintf("127.0.0.1:%d", port))
 		peers = append(peers, fmt.Sprintf("n%d-127.0.0.1:%d", i, port+2))
 	}
 	if choose.err != nil {
 		return nil, choose.err
 	}
 	for i := range groupMembers {
-		lines := maps.Clone(s.opts.BrokerConfig)
-		if lines == nil {
-			lines = make(map[string]string)
-		}
-		maps.Copy(lines, map[string]string{
-			"brokerName": name, "brokerRole": "SLAVE", "brokerId": strconv.Itoa(i + 1), // until the group has a leader
+		lines := map[string]string{
+			"brokerRole": "SLAVE", "brokerId": strconv.Itoa(i + 1), // until the group has a leader
 			"enableDLegerCommitLog": "true", "dLegerGroup": name, "dLegerPeers": strings.Join(peers, ";"), "dLegerSelfId": fmt.Sprintf("n%d", i),
-		})
+		}
 		maps.Copy(lines, config)
-		sp := masterOrSlave(s, 0, g.memberName(i), ports[i], lines, nil)
-		sp.ready = func(ctx context.Context) error { return g.ready(ctx, i) }
-		g.members = append(g.members, s.newProcess(sp))
+		g.add(ports[i], lines)
 	}
 	s.groups = append(s.groups, g)
 	var starting errgroup.Group
@@ -65,6 +58,18 @@ func (s *Stack) StartGroup(ctx context.Context, name string, config map[string]s
 		return nil, fmt.Errorf("devstack: %w", err)
 	}
 	return g, nil
+}
+
+// add defines the next process of the group. config has more lines for its broker.conf.
+func (g *Group) add(port int, config map[string]string) *Process {
+	i, lines := len(g.members), map[string]string{"brokerName": g.name}
+	maps.Copy(lines, g.stack.opts.BrokerConfig)
+	maps.Copy(lines, config)
+	sp := masterOrSlave(g.stack, 0, g.memberName(i), port, lines, nil)
+	sp.ready = func(ctx context.Context) error { return g.ready(ctx, i) }
+	g.addrs = append(g.addrs, fmt.Sprintf("127.0.0.1:%d", port))
+	g.members = append(g.members, g.stack.newProcess(sp))
+	return g.members[i]
 }
 
 func (g *Group) memberName(i int) string { return fmt.Sprintf("%s-n%d", g.name, i) }

@@ -18,7 +18,6 @@ const (
 	PostgresVersion = "18.1"
 	RocketMQVersion = "5.4.0"
 
-	postgresArtifact = "18.1.0"
 	// The version of this plugin is also pinned, because Maven's default depends on the version of Maven.
 	copyGoal = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
 )
@@ -40,7 +39,7 @@ func install(ctx context.Context, o Options, java, javaVersion string, owner *ow
 	}
 	inst := &installation{
 		java: java, javaVersion: javaVersion,
-		postgres: filepath.Join(cache, "postgres-"+postgresArtifact+"-"+postgresPlatform()),
+		postgres: filepath.Join(cache, "postgres-"+o.PostgresVersion+".0-"+postgresPlatform()),
 	}
 	rocketmq := filepath.Join(cache, "rocketmq-"+o.RocketMQVersion)
 	if err := installBoth(ctx, o, cache, inst.postgres, rocketmq); err != nil {
@@ -69,8 +68,8 @@ func installBoth(ctx context.Context, o Options, cache, postgres, rocketmq strin
 	}
 	defer lock.Close()
 	if err := once(postgres, func(aside string) error {
-		o.Progress("fetching PostgreSQL " + PostgresVersion + " with Maven")
-		return fetchPostgres(ctx, aside)
+		o.Progress("fetching PostgreSQL " + o.PostgresVersion + " with Maven")
+		return fetchPostgres(ctx, aside, o.PostgresVersion+".0")
 	}); err != nil {
 		return fmt.Errorf("fetching PostgreSQL: %w", err)
 	}
@@ -171,12 +170,12 @@ func fetchRocketMQ(ctx context.Context, dir, version string) error {
 		dependency{group, "rocketmq-tools", version})
 }
 
-func fetchPostgres(ctx context.Context, dir string) error {
+func fetchPostgres(ctx context.Context, dir, version string) error {
 	name := "embedded-postgres-binaries-" + postgresPlatform()
-	if err := copyDependencies(ctx, dir, dependency{"io.zonky.test.postgres", name, postgresArtifact}); err != nil {
+	if err := copyDependencies(ctx, dir, dependency{"io.zonky.test.postgres", name, version}); err != nil {
 		return err
 	}
-	jar := filepath.Join(dir, name+"-"+postgresArtifact+".jar")
+	jar := filepath.Join(dir, name+"-"+version+".jar")
 	if err := unpackPostgres(jar, dir); err != nil {
 		return fmt.Errorf("unpacking it: %w", err)
 	}

@@ -48,10 +48,10 @@ func prepareCluster(ctx context.Context, s *Stack, o *owner) (*cluster, error) {
 	case err != nil:
 		return nil, fmt.Errorf("reading the cluster's version: %w", err)
 	}
-	major, _, _ := strings.Cut(PostgresVersion, ".")
+	major, _, _ := strings.Cut(s.opts.PostgresVersion, ".")
 	if got := strings.TrimSpace(string(version)); got != major {
 		return nil, fmt.Errorf("the cluster in %s was made by PostgreSQL %s, this is %s: remove %s to start afresh",
-			c.data, got, PostgresVersion, s.opts.Dir)
+			c.data, got, s.opts.PostgresVersion, s.opts.Dir)
 	}
 	return c, c.forgetFormerRun()
 }
@@ -95,10 +95,13 @@ func (c *cluster) init(ctx context.Context, s *Stack, home string) error {
 	if err := errors.Join(c.owner.give(secret), c.owner.give(aside)); err != nil {
 		return err
 	}
-	// Many iterations protect weak passwords. This password is random, and each iteration would slow down every new connection.
 	cmd := exec.CommandContext(ctx, filepath.Join(s.install.postgres, "bin", "initdb"),
-		"--pgdata="+aside, "--username="+databaseUser, "--pwfile="+secret, "--auth=scram-sha-256", "--set=scram_iterations=1",
+		"--pgdata="+aside, "--username="+databaseUser, "--pwfile="+secret, "--auth=scram-sha-256",
 		"--encoding=UTF8", "--locale=C", "--no-instructions")
+	if s.opts.PostgresVersion >= "16" { // older versions lack the setting
+		// Many iterations protect weak passwords. This password is random, and each iteration would slow down every new connection.
+		cmd.Args = append(cmd.Args, "--set=scram_iterations=1")
+	}
 	cmd.Dir, cmd.Env = home, postgresEnv()
 	cmd.ExtraFiles = []*os.File{s.dir.children} // makes a later run wait for initdb
 	cmd.WaitDelay = time.Second

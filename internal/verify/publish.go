@@ -1,6 +1,7 @@
 package verify
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -27,6 +28,7 @@ type PublishLoad struct {
 	Duration time.Duration // 0: until Count is reached
 	Keys     int
 	Topics   []string // nil: all topics that the database knows
+	Triggers bool     // some messages come from nested triggers; the sessions need the right to create temporary objects
 }
 
 // PublishReport is the result of the check of published messages. It counts messages.
@@ -149,6 +151,34 @@ func (p *publisher) next() (int, bool) {
 	return p.begun, p.load.Count == 0 || p.begun <= p.load.Count
 }
 
+// triggers lets an insert into one view insert into another one, whose trigger publishes.
+const triggers = `CREATE TEMP VIEW outside AS SELECT '' AS id, '' AS topic, '' AS key, '' AS body;
+	CREATE TEMP VIEW inside AS TABLE outside;
+	CREATE FUNCTION pg_temp.pass() RETURNS trigger LANGUAGE plpgsql AS
+		'BEGIN INSERT INTO inside VALUES (NEW.*) RETURNING id INTO NEW.id; RETURN NEW; END';
+	CREATE FUNCTION pg_temp.publish() RETURNS trigger LANGUAGE plpgsql AS
+		'BEGIN NEW.id := txsvc.publish(NEW.topic, NEW.key, NEW.body); RETURN NEW; END';
+	CREATE TRIGGER pass INSTEAD OF INSERT ON outside FOR EACH ROW EXECUTE FUNCTION pg_temp.pass();
+	CREATE TRIGGER publish INSTEAD OF INSERT ON inside FOR EACH ROW EXECUTE FUNCTION pg_temp.publish()`
+
+// The two ways to publish a message.
+const (
+	publishDirectly  = `SELECT id, clock_timestamp(), pg_current_xact_id()::text FROM txsvc.publish($1, $2, $3::text) AS id`
+	publishByTrigger = `INSERT INTO outside VALUES (NULL, $1, $2, $3) RETURNING id, clock_timestamp(), pg_current_xact_id()::text`
+)
+
+// open returns the connection of a session that publishes.
+func (p *publisher) open(ctx context.Context) (*pgx.Conn, error) {
+	conn, err := p.connect(ctx)
+	if err != nil || !p.load.Triggers {
+		return conn, err
+	}
+	if _, err := conn.Exec(ctx, triggers); err != nil {
+		return nil, errors.Join(err, conn.Close(ctx))
+	}
+	return conn, nil
+}
+
 func (p *publisher) session(ctx context.Context, r *rand.Rand) {
 	whole := context.WithoutCancel(ctx) // a transaction that has begun is also ended
 	var conn *pgx.Conn
@@ -160,8 +190,7 @@ func (p *publisher) session(ctx context.Context, r *rand.Rand) {
 	for ctx.Err() == nil {
 		if conn == nil || conn.IsClosed() {
 			var err error
-			if conn, err = p.connect(ctx); err != nil {
-				conn = nil
+			if conn, err = p.open(ctx); err != nil {
 				pause.For(ctx, 100*time.Millisecond)
 				continue
 			}
@@ -191,11 +220,19 @@ func (p *publisher) transaction(ctx context.Context, conn *pgx.Conn, n int, r *r
 		_ = conn.Close(ctx)
 		return
 	}
-	for i := range 1 + r.IntN(3) {
+	planned := make([]*note, 1+r.IntN(3))
+	for i := range planned {
+		planned[i] = &note{topic: p.names[r.IntN(len(p.names))], key: fmt.Sprint("key-", r.IntN(p.load.Keys))}
+	}
+	// All sessions lock ordered keys in the same order, because each deadlock would stop the load for a second.
+	slices.SortFunc(planned, func(a, b *note) int { return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.key, b.key)) })
+	for i, m := range planned {
 		body := fmt.Sprintf("%s/%d/%d", p.load.Run, n, i)
-		m := &note{topic: p.names[r.IntN(len(p.names))], key: fmt.Sprint("key-", r.IntN(p.load.Keys))}
-		undone := r.IntN(8) == 0
-		if err = p.publish(ctx, tx, m, body, undone); err != nil {
+		sql, undone := publishDirectly, r.IntN(8) == 0
+		if p.load.Triggers && r.IntN(4) == 0 {
+			sql = publishByTrigger
+		}
+		if err = p.publish(ctx, tx, m, sql, body, undone); err != nil {
 			break
 		}
 		p.mu.Lock()
@@ -204,7 +241,7 @@ func (p *publisher) transaction(ctx context.Context, conn *pgx.Conn, n int, r *r
 		notes = append(notes, m)
 	}
 	switch {
-	case err != nil || r.IntN(8) == 0: // after an error, such as a deadlock or a broken connection, this has the same effect
+	case err != nil || r.IntN(8) == 0: // after an error, such as a broken connection, this has the same effect
 		end(noteRolledBack)
 		if tx.Rollback(ctx) != nil {
 			_ = conn.Close(ctx)
@@ -216,13 +253,13 @@ func (p *publisher) transaction(ctx context.Context, conn *pgx.Conn, n int, r *r
 	}
 }
 
-func (p *publisher) publish(ctx context.Context, tx pgx.Tx, m *note, body string, undone bool) error {
+func (p *publisher) publish(ctx context.Context, tx pgx.Tx, m *note, sql, body string, undone bool) error {
 	if undone {
 		if _, err := tx.Exec(ctx, `SAVEPOINT s`); err != nil {
 			return err
 		}
 	}
-	err := tx.QueryRow(ctx, `SELECT id, clock_timestamp(), pg_current_xact_id()::text FROM txsvc.publish($1, $2, $3::text) AS id`, m.topic, m.key, body).Scan(&m.id, &m.at, &m.xid)
+	err := tx.QueryRow(ctx, sql, m.topic, m.key, body).Scan(&m.id, &m.at, &m.xid)
 	if err == nil && undone {
 		m.state = noteRolledBack
 		_, err = tx.Exec(ctx, `ROLLBACK TO s`)
@@ -246,13 +283,17 @@ func (p *publisher) settle(ctx context.Context) error {
 			if err := conn.QueryRow(ctx, `SELECT pg_xact_status($1::text::xid8)`, m.xid).Scan(&status); err != nil {
 				return err
 			}
-			switch status {
-			case "committed":
-				m.state = noteCommitted
-			case "aborted":
-				m.state = noteRolledBack
-			default:
+			if status == "in progress" {
 				return fmt.Errorf("transaction %s is %s", m.xid, status)
+			}
+			// The status cannot say more: after a crash, another transaction may get the number of one that was not on the disk.
+			var stored bool
+			if err := conn.QueryRow(ctx, `SELECT EXISTS (SELECT FROM txsvc.transactions WHERE id = concat(nullif(current_setting('txsvc.tenant', true), '') || '/', $1::text))
+				OR EXISTS (SELECT FROM txsvc.published WHERE uniq_key = $1)`, m.id).Scan(&stored); err != nil {
+				return err
+			}
+			if m.state = noteRolledBack; stored {
+				m.state = noteCommitted
 			}
 		}
 		return nil

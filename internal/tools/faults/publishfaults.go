@@ -13,7 +13,7 @@ import (
 )
 
 var publishFaults = []fault{
-	{name: "publish", about: "sessions publish messages in SQL, with rollbacks and savepoints, while a replica, a broker and PostgreSQL are killed", heavy: true, draw: publish},
+	{name: "publish", about: "sessions publish messages in SQL, with rollbacks, savepoints and nested triggers, while a replica, a broker and PostgreSQL are killed", heavy: true, draw: publish},
 }
 
 // publishedTopics are the topics for messages that are published in SQL. The value says whether the topic is ordered.
@@ -22,7 +22,7 @@ var publishedTopics = map[string]bool{"faults-published": false, "faults-publish
 const (
 	publishSessions = 32
 	// publishAround is how long the sessions publish before the first kill, and after the last repair.
-	publishAround = 3 * time.Second
+	publishAround = 10 * time.Second
 )
 
 // publish kills one part after the other. Then it compares what the sessions have committed with what consumers see.
@@ -48,7 +48,7 @@ func publish(r *rand.Rand) event {
 					topics = append(topics, topic)
 				}
 				stack := verify.Stack{DatabaseURL: w.stack.EitherURL(), Broker: verify.Broker{Nameservers: w.stack.Nameservers()}}
-				load := verify.PublishLoad{Run: fmt.Sprintf("p%x", seed), Seed: seed, Sessions: publishSessions, Duration: time.Hour, Keys: 50, Topics: topics}
+				load := verify.PublishLoad{Run: fmt.Sprintf("p%x", seed), Seed: seed, Sessions: publishSessions, Duration: time.Hour, Keys: 200, Topics: topics, Triggers: true}
 				var err error
 				report, err = verify.Publish(publishing, stack, load, verify.Options{Settle: settleLimit, Linger: 5 * time.Second, Logger: w.log})
 				checked <- err
