@@ -1,6 +1,6 @@
 version: "2"
 run:
-  build-tags: [failpoints, incidents, screenshots]
+  build-tags: [failpoints, incidents, long, screenshots]
 linters:
   default: standard
   enable:
@@ -177,6 +177,7 @@ linters:
             - github.com/txsvc/txsvc/internal/access$
             - github.com/txsvc/txsvc/internal/cursor$
             - github.com/txsvc/txsvc/internal/messages$
+            - github.com/txsvc/txsvc/internal/pause$
             - github.com/txsvc/txsvc/internal/strictjson$
             - github.com/txsvc/txsvc/internal/txn$
             - github.com/go-chi/chi/v5
@@ -187,6 +188,7 @@ linters:
             - github.com/rs/cors
             - github.com/swaggest/swgui
             - github.com/vearutop/statigz
+            - golang.org/x/sys
         access:
           list-mode: strict
           files: ["**/internal/access/*.go", "!$test"]

@@ -77,7 +77,7 @@ const startTimeout = 10 * time.Second
 
 // listen comes first: an address that is taken is found before anything is started.
 func (s server) listen(ctx context.Context) (net.Listener, error) {
-	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", s.Listen)
+	listener, err := http.Listen(ctx, s.Listen)
 	if err != nil {
 		return nil, fmt.Errorf("TXSVC_LISTEN=%s: %w", s.Listen, err)
 	}
@@ -152,7 +152,7 @@ func registerProgram(reg prometheus.Registerer) {
 	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), info)
 }
 
-// workAtOnce is how many transactions may work at once in any case, for so many database connections: enough to use what there is, and few
+// workAtOnce is how many transactions may work at once in any case, for this number of database connections: enough to use what there is, and few
 // enough to be fast. They are more than connections, because half of their time they are at the broker, and under load several share a
 // connection. docs/benchmark.md has what it comes to.
 func workAtOnce(connections int32) int { return max(1, int(connections)*3/2) }

@@ -63,6 +63,14 @@ func NewServer(handler http.Handler, transport Transport, log *slog.Logger, timi
 	return server
 }
 
+// Listen returns a listener for Serve. It is plain TCP, because Go's default of Multipath TCP does not allow the socket filter with
+// which Serve stops.
+func Listen(ctx context.Context, address string) (net.Listener, error) {
+	var config net.ListenConfig
+	config.SetMultipathTCP(false)
+	return config.Listen(ctx, "tcp", address)
+}
+
 // Stop says how a server stops. Both times begin when the context of Serve ends.
 type Stop struct {
 	DrainDelay time.Duration // how long the server goes on accepting connections, so that clients can notice the stop and go elsewhere
@@ -73,6 +81,7 @@ type Stop struct {
 // they should go elsewhere. Then it accepts no more connections, and waits for the requests in flight. At stop.Timeout
 // it cuts off those that still run, and returns an error that says so. It always closes the listener.
 func Serve(ctx context.Context, server *http.Server, listener net.Listener, stop Stop) error {
+	arriving := watchNewcomers(server)
 	served := make(chan error, 1)
 	go func() {
 		if server.TLSConfig != nil {
@@ -95,11 +104,15 @@ func Serve(ctx context.Context, server *http.Server, listener net.Listener, stop
 		return fmt.Errorf("serving on %s: %w", listener.Addr(), err)
 	case <-drained.C:
 	}
+	emptyBacklog(limit, listener)
+	_ = listener.Close()
+	ended := <-served
+	awaitArrival(limit, arriving.none)
 	err := server.Shutdown(limit)
 	if err != nil {
 		err = errors.Join(fmt.Errorf("requests were still running %s after the stop: %w", stop.Timeout, err), server.Close())
 	}
-	if ended := <-served; !errors.Is(ended, http.ErrServerClosed) {
+	if !errors.Is(ended, net.ErrClosed) {
 		err = errors.Join(err, ended)
 	}
 	return err
