@@ -31,6 +31,9 @@ tests:
   - name: TxsvcDegraded
     interval: 1m
     input_series:
+      # Replica b is not ready, and TxsvcNotReady alone says so.
+      - {series: 'txsvc_check_ok{check="database",instance="b:8080",job="txsvc"}', values: '0x65'}
+      - {series: 'txsvc_ready{instance="b:8080",job="txsvc"}', values: '0x65'}
       - {series: 'txsvc_check_ok{check="broker:broker-a",instance="a:8080",job="txsvc"}', values: '1 1 1 1 1 0x60'}
     alert_rule_test:
       - {alertname: TxsvcDegraded, eval_time: 4m}
