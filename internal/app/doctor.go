@@ -18,6 +18,7 @@ import (
 	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/postgres/accepted"
 	"github.com/txsvc/txsvc/internal/postgres/apikeys"
+	"github.com/txsvc/txsvc/internal/postgres/published"
 	"github.com/txsvc/txsvc/internal/rocketmq"
 	"github.com/txsvc/txsvc/internal/routing"
 	"github.com/txsvc/txsvc/internal/txn"
@@ -147,6 +148,10 @@ func (e *examination) examineDatabase(ctx context.Context, db *postgres.DB) {
 		Connecting: facts.Connecting, Pool: facts.Pool, Missing: facts.Missing, ClockAhead: facts.ClockAhead,
 	}).Judge()...)
 	e.examineMigrations(ctx)
+	overdue, _ := published.New(db).Overdue(ctx) // missing tables and rights are reported above
+	for _, topic := range overdue {
+		e.report.Add(doctor.Overdue(topic))
+	}
 	if e.plan == nil {
 		return
 	}

@@ -20,7 +20,7 @@ type Database struct {
 }
 
 // oldestTested is the oldest PostgreSQL with which the service is tested.
-const oldestTested = 15
+const oldestTested = 14
 
 // Judge returns what is wrong with the database, and one good finding with its version.
 func (d *Database) Judge() []Finding {
@@ -30,7 +30,7 @@ func (d *Database) Judge() []Finding {
 		findings = append(findings, Finding{Severity: severity, About: about, Found: found, Why: why, Do: do})
 	}
 	if d.Number < oldestTested*10_000 {
-		add(Warning, "PostgreSQL "+d.Version+" is older than 15", "the service is tested with 15 and newer", "upgrade PostgreSQL")
+		add(Warning, "PostgreSQL "+d.Version+" is older than 14", "the service is tested with 14 and newer", "upgrade PostgreSQL")
 	}
 	if len(d.Missing) > 0 {
 		add(Problem, fmt.Sprintf("the role %s lacks rights: %s", d.Role, strings.Join(d.Missing, ", ")),
@@ -56,6 +56,15 @@ func (d *Database) Judge() []Finding {
 			"under load, requests fail with 503", "raise max_connections, or add pool_max_conns to TXSVC_DATABASE_URL")
 	}
 	return append(findings, Clock(about, d.ClockAhead)...)
+}
+
+// Overdue returns the finding for a topic whose published messages are not being sent.
+func Overdue(topic string) Finding {
+	return Finding{
+		Severity: Problem, About: "topic:" + topic, Found: "messages that were published in SQL have waited for more than a minute",
+		Why: "only a service that has the topic in its configuration sends them",
+		Do:  "add the topic to topics in the configuration, and start the service; if it is there, look at its brokers",
+	}
 }
 
 // Migration is one migration, and whether the database has it.

@@ -84,6 +84,7 @@ func TestParse(t *testing.T) {
 	for text, valid := range map[string]bool{
 		"": true, "reserved": true, "/payload": true, "/payload/": true, "/payload/a~1b/0": true, "/result/x": true, "/item": true, "/shard_key": true,
 		"/": false, "/customer": false, "/payloads/x": false, "/payload/~": false, "/shard_key/x": false,
+		"item/sku": false, "item": true, "eu/north": true,
 	} {
 		if _, err := further.Parse(text); (err == nil) != valid {
 			t.Errorf("%q: got %v, want valid: %t", text, err, valid)

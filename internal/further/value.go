@@ -3,6 +3,7 @@ package further
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"strings"
 
 	"github.com/go-json-experiment/json/jsontext"
@@ -31,10 +32,13 @@ var errRoot = errors.New("a pointer begins with /payload, /result, /item or /sha
 func Parse(text string) (Value, error) {
 	v := Value{text: text}
 	path, isPointer := strings.CutPrefix(text, "/")
+	root, _, below := strings.Cut(path, "/")
 	if !isPointer {
+		if below && (root == rootPayload || root == rootResult || root == rootItem) {
+			return v, fmt.Errorf("looks like a pointer without its first slash: write /%s", text)
+		}
 		return v, nil
 	}
-	root, _, below := strings.Cut(path, "/")
 	switch root {
 	case rootPayload, rootResult, rootItem:
 	case rootShardKey:

@@ -2,6 +2,8 @@ package txn
 
 import (
 	"encoding/json"
+	"slices"
+	"strings"
 	"time"
 )
 
@@ -70,12 +72,16 @@ func (t *Transaction) Whole() (Delivery, time.Time) {
 	return t.Delivery, at
 }
 
-// makeFurther makes the further messages, unless they need the result.
-func (r *Request) makeFurther(kind *Kind) (wrong []FieldError) {
-	if kind.Further == nil || kind.NeedsResult() {
+// makeFurther makes the further messages. If they need the result, it only returns the mistakes in the request.
+func (r *Request) makeFurther(kind *Kind) []FieldError {
+	if kind.Further == nil {
 		return nil
 	}
-	r.Further, wrong = kind.Further.Make(r, nil)
+	made, wrong := kind.Further.Make(r, nil)
+	if kind.NeedsResult() {
+		return slices.DeleteFunc(wrong, func(e FieldError) bool { return strings.HasPrefix(e.Pointer, "/result") })
+	}
+	r.Further = made
 	return wrong
 }
 

@@ -321,3 +321,11 @@ func (m *Messages) Rouse(ctx context.Context, topics []string) error {
 	}
 	return nil
 }
+
+// Overdue returns the topics whose first message has waited for more than a minute, sorted.
+func (m *Messages) Overdue(ctx context.Context) (topics []string, err error) {
+	if err := m.db.Pool().QueryRow(ctx, overdue).Scan(&topics); err != nil {
+		return nil, fmt.Errorf("looking for published messages that wait: %w", err)
+	}
+	return topics, nil
+}

@@ -7,6 +7,9 @@ const (
 	// waiting uses the index to find the first message of each topic.
 	waiting = `SELECT name FROM unnest($1::text[]) AS t (name) WHERE EXISTS (SELECT FROM txsvc.published p WHERE p.topic = t.name)`
 
+	overdue = `SELECT array_agg(name ORDER BY name) FROM txsvc.topics t
+		WHERE (SELECT created_at FROM txsvc.published WHERE topic = t.name ORDER BY n LIMIT 1) < now() - interval '1 minute'`
+
 	// begin takes the topic, unless a process sends its messages. It waits for a process that is just ending, and then sees
 	// the remaining messages.
 	begin = `UPDATE txsvc.senders SET sender = $2 WHERE topic = $1 AND places IS NULL`

@@ -61,9 +61,12 @@ func read(reader *pgconn.ResultReader) (result Result, ok bool) {
 	return result, err == nil
 }
 
-// placed adds the line of the statement in which the server found a mistake.
+// placed adds the server's hint, and the line of the statement in which the server found a mistake.
 func placed(err error, statements string) error {
 	e, ok := errors.AsType[*pgconn.PgError](err)
+	if ok && e.Hint != "" {
+		err = fmt.Errorf("%w. %s", err, e.Hint)
+	}
 	if !ok || e.Position == 0 {
 		return err
 	}

@@ -90,3 +90,15 @@ func TestDoctor(t *testing.T) {
 		})
 	}
 }
+
+// TestDoctorFindsUnsentMessages: messages wait in a topic that no service has any more.
+func TestDoctorFindsUnsentMessages(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	e.run(`INSERT INTO txsvc.topics (name, ordered, selector, line_seed) VALUES ('old', false, 'hash', 0), ('new', false, 'hash', 0);
+		SELECT txsvc.publish(name, 'k', 'body') FROM txsvc.topics;
+		UPDATE txsvc.published SET created_at = now() - interval '1 hour' WHERE topic = 'old'`)
+	if _, got := e.examine(); !has(got, "problem", "topic:old", "have waited") || has(got, "problem", "topic:new", "") {
+		t.Errorf("got %+v, want a problem with the topic old only", got)
+	}
+}

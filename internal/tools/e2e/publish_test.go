@@ -73,10 +73,17 @@ func TestFurtherMessages(t *testing.T) {
     topic: %[1]s
     local: {sql: "select 42 as total"}
     messages: [{topic: %[1]s, shard_key: /result/total, body: /result, tag: sum}]
+  mixed:
+    topic: %[1]s
+    local: {sql: "select 42 as total"}
+    messages: [{topic: %[1]s, shard_key: /payload/customer, body: /result}]
 topics: {%[1]s: {ordered: true}}
 `, e.topic))
 	s := e.start().ready()
 	e.awaitTopic()
+	if a := s.mustPost("/v1/transactions", `{"kind": "mixed", "shard_key": "k", "payload": {}}`, 400); !strings.Contains(a.Raw, "/payload/customer") {
+		t.Errorf("a payload without the shard key of a message: got %s, want the field named", a.Raw)
+	}
 	for kind, want := range map[string][]string{"split": {`{"from": "north"}`, `{"from": "south"}`}, "summed": {`{"total":42}`}} {
 		body := fmt.Sprintf(`{"kind": %[1]q, "id": "%[1]s-1", "shard_key": "k", "payload": {"items": [{"from": "north"}, {"from": "south"}]}}`, kind)
 		s.mustPost("/v1/transactions", body, 201)
@@ -138,6 +145,7 @@ func (e *env) publishNumbered(sessions, each, keys int) int {
 // TestPublishInOrder: messages that are published in SQL and messages of ordered kinds become visible in the order of their
 // commits. There are several replicas, and one dies while it sends.
 func TestPublishInOrder(t *testing.T) {
+	t.Parallel()
 	for _, point := range []string{"", "relay-sent@3", "relay-answered@3"} {
 		t.Run(point, func(t *testing.T) {
 			t.Parallel()
