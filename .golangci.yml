@@ -647,6 +647,8 @@ linters:
           allow:
             - $gostd
             - github.com/getkin/kin-openapi/openapi3$
+            - github.com/getkin/kin-openapi/openapi3filter$
+            - github.com/santhosh-tekuri/jsonschema/v6
         verify:
           list-mode: strict
           files: ["**/internal/verify/*.go", "!$test"]

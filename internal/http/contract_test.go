@@ -77,11 +77,7 @@ func (d *document) check(t testing.TB, r *http.Request, body []byte, a *answer) 
 			t.Errorf("%s %s was carried out, but openapi.yaml does not allow it: %v", r.Method, r.URL, err)
 		}
 	}
-	out := &openapi3filter.ResponseValidationInput{
-		RequestValidationInput: in, Status: a.Code, Header: a.Header(),
-		Body: io.NopCloser(bytes.NewReader(a.Body.Bytes())), Options: options,
-	}
-	if err := openapi3filter.ValidateResponse(context.Background(), out); err != nil {
+	if err := contracts.CheckAnswer(in, a.Code, a.Header(), a.Body.Bytes()); err != nil {
 		t.Errorf("answer to %s %s is not in openapi.yaml: %v\nbody: %s", r.Method, r.URL, err, a.Body)
 	}
 }

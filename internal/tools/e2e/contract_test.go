@@ -1,10 +1,7 @@
 package e2e
 
 import (
-	"bytes"
-	"context"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"sync"
@@ -40,12 +37,8 @@ func checkContract(response *http.Response, body []byte) error {
 	if err != nil {
 		return fmt.Errorf("%s %s is not in openapi.yaml: %w", response.Request.Method, response.Request.URL.Path, err)
 	}
-	err = openapi3filter.ValidateResponse(context.Background(), &openapi3filter.ResponseValidationInput{
-		RequestValidationInput: &openapi3filter.RequestValidationInput{Request: response.Request, PathParams: params, Route: route},
-		Status:                 response.StatusCode, Header: response.Header, Body: io.NopCloser(bytes.NewReader(body)),
-		Options: &openapi3filter.Options{IncludeResponseStatus: true},
-	})
-	if err != nil {
+	request := &openapi3filter.RequestValidationInput{Request: response.Request, PathParams: params, Route: route}
+	if err := contracts.CheckAnswer(request, response.StatusCode, response.Header, body); err != nil {
 		return fmt.Errorf("the answer to %s %s is not as openapi.yaml says: %w", response.Request.Method, response.Request.URL.Path, err)
 	}
 	return nil

@@ -1,0 +1,69 @@
+package contract
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+
+	"github.com/getkin/kin-openapi/openapi3"
+	"github.com/getkin/kin-openapi/openapi3filter"
+	"github.com/santhosh-tekuri/jsonschema/v6"
+)
+
+// CheckAnswer returns an error unless the document allows this answer to the request. It checks JSON bodies itself, because
+// kin-openapi compiles the schema again for each answer, which takes far longer than the request.
+func CheckAnswer(to *openapi3filter.RequestValidationInput, status int, header http.Header, body []byte) error {
+	var media *openapi3.MediaType
+	contentType := header.Get("Content-Type")
+	if response := to.Route.Operation.Responses.Status(status); response != nil && strings.HasSuffix(contentType, "json") {
+		media = response.Value.Content.Get(contentType)
+	}
+	isJSON := media != nil && media.Schema != nil && to.Request.Method != http.MethodHead
+	err := openapi3filter.ValidateResponse(context.Background(), &openapi3filter.ResponseValidationInput{
+		RequestValidationInput: to, Status: status, Header: header, Body: io.NopCloser(bytes.NewReader(body)),
+		Options: &openapi3filter.Options{IncludeResponseStatus: true, ExcludeResponseBody: isJSON},
+	})
+	if err != nil || !isJSON {
+		return err
+	}
+	schema, err := compile(to.Route.Spec, media.Schema)
+	if err != nil {
+		return err
+	}
+	value, err := jsonschema.UnmarshalJSON(bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	return schema.Validate(value)
+}
+
+// compiled has a *jsonschema.Schema for each *openapi3.Schema.
+var compiled sync.Map
+
+func compile(doc *openapi3.T, ref *openapi3.SchemaRef) (*jsonschema.Schema, error) {
+	if known, ok := compiled.Load(ref.Value); ok {
+		return known.(*jsonschema.Schema), nil
+	}
+	text, err := json.Marshal(map[string]any{"allOf": []any{ref}, "components": map[string]any{"schemas": doc.Components.Schemas}})
+	if err != nil {
+		return nil, err
+	}
+	resource, err := jsonschema.UnmarshalJSON(bytes.NewReader(text))
+	if err != nil {
+		return nil, err
+	}
+	compiler := jsonschema.NewCompiler()
+	compiler.AssertFormat()
+	if err := compiler.AddResource("answer.json", resource); err != nil {
+		return nil, err
+	}
+	schema, err := compiler.Compile("answer.json")
+	if err == nil {
+		compiled.Store(ref.Value, schema)
+	}
+	return schema, err
+}
