@@ -101,8 +101,10 @@ func (p *process) generation(plan *plan) (*generation, error) {
 	metrics.Tracer = p.tracer
 	mq, router := g.mq, g.router
 	ports.Queues, ports.Router, ports.Retired = router, router, router
+	var service *txn.Service // it needs the deliveries, and they ask it only after their start
+	ports.LastRequest = func() time.Time { return service.LastRequest() }
 	g.deliveries = delivery.New(ports, timing, metrics, g.registry, log)
-	service := txn.NewService(flow, kinds, router, mq, store, g.deliveries, metrics, log)
+	service = txn.NewService(flow, kinds, router, mq, store, g.deliveries, metrics, log)
 	g.asker = participant.New(plan.endpoints, p.allow, g.registry, log)
 	g.undecided = parties.New(store, service, g.asker, kinds, timing, g.registry, log)
 	g.sender = newMessages(p.settings, plan.topics, router, mq, metrics, g.registry, log)
@@ -113,7 +115,7 @@ func (p *process) generation(plan *plan) (*generation, error) {
 	g.handler, err = http.New(http.Config{
 		Transactions: service, Payloads: store, Records: txn.NewRecords(store, g.deliveries), Cursors: cursor.NewSealer(store.CursorKey), Messages: g.sender, Routes: router, HalfMessages: mq,
 		Readiness: g.ready, Kinds: kinds, Timing: timing, Retention: p.Retention, OpenAPI: p.code.OpenAPI, Gatherer: prometheus.Gatherers{p.registry, g.registry}, Registerer: g.registry,
-		Log: log, Hosts: p.hosts(), Access: p.guard.access, Audit: p.deeds, CORS: p.CORSOrigins, Stopping: p.stopping, Tracer: p.tracer,
+		Log: log, Hosts: p.hosts(), Access: p.guard.access, Audit: p.actions, CORS: p.CORSOrigins, Stopping: p.stopping, Tracer: p.tracer,
 		Overload: http.Overload{Keys: p.limiter, Transactions: unless(mq, "nothing was changed", service.Refusal), Messages: unless(mq, "nothing was sent", g.sender.Refusal)},
 	})
 	if err != nil {

@@ -26,7 +26,7 @@ type process struct {
 	registry    *registry
 	db          *postgres.DB
 	stored      *apikeys.Table
-	deeds       *audit.Records
+	actions     *audit.Records
 	guard       *guard
 	tenants     *apikeys.Tenants
 	limiter     *access.Limiter
@@ -53,7 +53,7 @@ func newProcess(ctx context.Context, s settings, timing txn.Timing, log *slog.Lo
 		p.tracer.Close(ctx)
 		return nil, err
 	}
-	p.stored, p.deeds = apikeys.New(p.db, log), audit.New(p.db, log)
+	p.stored, p.actions = apikeys.New(p.db, log), audit.New(p.db, log)
 	if p.guard, err = s.guarding.open(ctx, s.own, p.stored, log); err != nil {
 		p.close(ctx)
 		return nil, err
@@ -98,7 +98,7 @@ func (p *process) run(ctx context.Context) (stop func()) {
 	}
 	if p.sweeper != nil {
 		loops.Go(func() error { p.sweeper.Run(background); return nil })
-		loops.Go(func() error { p.deeds.Run(background, max(audit.LeastAge, p.Retention)); return nil })
+		loops.Go(func() error { p.actions.Run(background, max(audit.LeastAge, p.Retention)); return nil })
 	}
 	return func() { cancel(); _ = loops.Wait() }
 }

@@ -86,7 +86,7 @@ func New(ports Ports, timing txn.Timing, metrics *txn.Metrics, reg prometheus.Re
 	s.lines = lines.New(lines.Ports{Rows: claims, Availability: s.availability, Claimed: deliverer, Outbox: s.outbox}, log)
 	ends, sendable := new(publishing.Ends), sendable{s.availability, workable}
 	s.publishing = publishing.New(publishing.Ports{
-		Store: ports.Published, Router: ports.Router, Availability: sendable, Ends: ends, Wake: s.Wake,
+		Store: ports.Published, Router: ports.Router, Availability: sendable, Ends: ends, Wake: s.Wake, LastRequest: ports.LastRequest,
 		Outbox: outbox.New(outbox.Ports{
 			Rows: ends, History: ports.History, Broker: ports.Broker, Queues: ports.Queues, Availability: sendable, Claimed: ends, Singly: ports.Copies == nil,
 		}, timing, metrics, log),

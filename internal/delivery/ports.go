@@ -28,8 +28,9 @@ type Ports struct {
 	// Queues knows what happened to queues.
 	Queues Queues
 	Router publishing.Router // of published messages
-	// Topics are the topics to which messages can be published in SQL. Published and Router are only needed for them.
-	Topics []publishing.Topic
+	// Topics are the topics to which messages can be published in SQL. Only they need Published, Router and LastRequest.
+	Topics      []publishing.Topic
+	LastRequest func() time.Time
 	// Retired knows the brokers that operators have declared gone for good, and Stranded the messages that wait for
 	// brokers; nil: no broker is ever retired.
 	Retired  Retired

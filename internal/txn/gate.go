@@ -61,6 +61,7 @@ type Gate struct {
 	looked  time.Time     // last search for stuck requests
 	shut    time.Time     // the gate is shut until then
 	excess  int           // requests refused since the queue became full
+	asked   time.Time     // time of the last call of Enter
 	refused time.Time     // time of the last refusal
 	pause   time.Duration // length of the next time that the gate is shut
 
@@ -151,6 +152,7 @@ func (g *Gate) Refusal() error {
 func (g *Gate) Enter(ctx context.Context, sort *GateSort) (*Pass, error) {
 	g.mu.Lock()
 	p := &Pass{gate: g, sort: sort, begin: time.Now(), index: -1}
+	g.asked = p.begin
 	if err := g.refusal(p.begin); err != nil {
 		g.mu.Unlock()
 		return nil, err
@@ -181,6 +183,13 @@ func (g *Gate) Enter(ctx context.Context, sort *GateSort) (*Pass, error) {
 		return nil, p.err
 	}
 	return p, nil
+}
+
+// Asked returns when the last request arrived.
+func (g *Gate) Asked() time.Time {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.asked
 }
 
 // quit removes a waiting pass. It returns false if the pass was already admitted or refused.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync/atomic"
+	"time"
 )
 
 // Config has the limits of a Service.
@@ -64,6 +65,9 @@ func NewService(config Config, kinds []*Kind, routing Routing, broker Broker, st
 // Refusal returns the error with which Submit would refuse a request right now because too many are in flight, or nil.
 // Callers use it to save themselves work, such as reading a body.
 func (s *Service) Refusal() error { return s.gate.Refusal() }
+
+// LastRequest returns when the last transaction was submitted.
+func (s *Service) LastRequest() time.Time { return s.gate.Asked() }
 
 // Get returns the transaction with the id, with StateUnknown while its outcome is being found out. Errors are *Error.
 func (s *Service) Get(ctx context.Context, id string) (*Transaction, error) {

@@ -17,8 +17,14 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// takeLimit is how many messages are taken at once. Large batches cost brokers least.
-const takeLimit = 4000
+// The budget of the relay. Large batches cost least, but each keeps a core and the broker busy for a tenth of a second. So while
+// this process gets requests, it takes small batches, and rests after each full one for as long as that one took.
+const (
+	takeAlone  = 4000
+	takeBeside = 250
+	aloneAfter = time.Second           // without a request
+	restMost   = 50 * time.Millisecond // a batch that took longer has waited, and not worked
+)
 
 // Store has the published messages.
 type Store interface {
@@ -74,6 +80,8 @@ type Ports struct {
 	Ends         *Ends // replaces the table of transactions in the Outbox
 	// Wake starts the delivery of a pending transaction soon.
 	Wake func(txn.Waiting)
+	// LastRequest returns when this process last got a request.
+	LastRequest func() time.Time
 }
 
 // Sender sends published messages. It is safe for concurrent use.
@@ -117,7 +125,11 @@ func (s *Sender) step(ctx context.Context, topic string) (more bool) {
 		return false
 	}
 	ctx = context.WithoutCancel(ctx) // messages that were taken have to be finished
-	taken, writeBefore, err := s.ports.Store.TakePublished(ctx, topic, takeLimit, func(all []txn.Publication) { s.route(ctx, topic, all) })
+	began, limit := time.Now(), takeAlone
+	if began.Sub(s.ports.LastRequest()) < aloneAfter {
+		limit = takeBeside
+	}
+	taken, writeBefore, err := s.ports.Store.TakePublished(ctx, topic, limit, func(all []txn.Publication) { s.route(ctx, topic, all) })
 	if err != nil {
 		s.log.DebugContext(ctx, "taking published messages", "topic", topic, "error", err)
 		return false
@@ -133,6 +145,9 @@ func (s *Sender) step(ctx context.Context, topic string) (more bool) {
 	}
 	for place := range places(moved) {
 		s.ports.Wake(place)
+	}
+	if limit == takeBeside && len(taken) == limit {
+		pause.For(ctx, min(time.Since(began), restMost))
 	}
 	return len(sent)+len(moved) > 0
 }

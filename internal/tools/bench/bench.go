@@ -228,9 +228,24 @@ func (b *bench) closedLoop(ctx context.Context) error {
 			}
 			say("round %d: %-8s %6.0f/s  p99 %6.1f ms  µs: service %4.0f  postgres %4.0f  broker %4.0f  generator %3.0f  WAL %5.0f B  behind %d  errors %d",
 				round, c.name, t.PerSecond, t.P99, t.Service, t.Postgres, t.Broker, t.Generator, t.WAL, t.Behind, t.Errors)
+			if round > 0 && b.Against != "" && c.kind != "" {
+				if err := b.takeAgainst(ctx, c); err != nil {
+					return fmt.Errorf("%s of %s: %w", c.name, b.Against, err)
+				}
+			}
 		}
 	}
 	return nil
+}
+
+// takeAgainst lets the other build of the service take a turn, with the same tables and topics.
+func (b *bench) takeAgainst(ctx context.Context, c *contender) error {
+	own := b.txsvc
+	defer func() { b.txsvc = own }()
+	b.txsvc = b.Against
+	t, err := b.take(ctx, c, 0, b.Warm)
+	c.against = append(c.against, t)
+	return err
 }
 
 // openLoop measures latency at fractions of the throughput that each contender reached in the closed loop.

@@ -31,6 +31,7 @@ type contender struct {
 
 	answered int // answers 2xx in all turns; the same number of messages has to become visible
 	turns    []turn
+	against  []turn           // of the build that -against names
 	found    *verify.Findings // nil: it was not checked
 }
 

@@ -41,6 +41,7 @@ type options struct {
 	JSON        string        `json:"-"`
 	SVG         string        `json:"-"`
 	Root        string        `json:"-"`
+	Against     string        `json:"-"`
 	Profile     string        `json:"-"`
 	NoVerify    bool          `json:"no_verify,omitempty"`
 	Replicas    int           `json:"replicas"`
@@ -72,11 +73,12 @@ func measure(ctx context.Context, args []string) error {
 	flags.StringVar(&o.JSON, "json", "", "file for the results as JSON")
 	flags.StringVar(&o.SVG, "svg", "", "file for the results as a chart")
 	flags.StringVar(&o.Profile, "profile", "", "file for the service's CPU profile of all measurements in a closed loop; it costs some speed")
+	flags.StringVar(&o.Against, "against", "", "another build of txsvc, such as a release, that takes each turn of the closed loop too")
 	flags.StringVar(&o.Root, "root", ".", "of this repository, for the programs that are built")
 	flags.Float64Var(&o.Overload, "overload", 0, "measure nothing else than what happens at so many times the capacity, for -duration; of sql unless -only says otherwise")
 	flags.IntVar(&o.OverloadConnections, "overload-connections", 1024, "of the generator of -overload")
 	flags.DurationVar(&o.Soak, "soak", 0, "measure nothing else than whether memory, goroutines, files and connections grow under steady load for so long; of sql unless -only says otherwise")
-	flags.IntVar(&o.Backlog, "backlog", 500_000, "messages that wait when the service starts, with -only publish,debezium")
+	flags.IntVar(&o.Backlog, "backlog", 500_000, "messages that wait when the service starts, for the contenders publish and debezium")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
@@ -85,14 +87,23 @@ func measure(ctx context.Context, args []string) error {
 		return measureOverload(ctx, o)
 	case o.Soak > 0:
 		return measureSoak(ctx, o)
-	case len(names(o.Only)) > 0 && !slices.ContainsFunc(names(o.Only), func(name string) bool { return !isRelay(name) }):
+	}
+	chosen := names(o.Only)
+	serving := o
+	serving.Only = strings.Join(slices.DeleteFunc(slices.Clone(chosen), isRelay), ",")
+	if len(chosen) == 0 || serving.Only != "" {
+		r, err := run(ctx, serving)
+		if err != nil {
+			return err
+		}
+		if err := errors.Join(r.write(os.Stdout), r.wrong()); err != nil {
+			return err
+		}
+	}
+	if len(chosen) == 0 || slices.ContainsFunc(chosen, isRelay) {
 		return measurePublish(ctx, o)
 	}
-	r, err := run(ctx, o)
-	if err != nil {
-		return err
-	}
-	return errors.Join(r.write(os.Stdout), r.wrong())
+	return nil
 }
 
 func names(list string) []string {

@@ -101,10 +101,10 @@ func TestOfPlain(t *testing.T) {
 		turns = append(turns, turn{PerSecond: speed / 2, Service: 3000 / speed, Postgres: 1, WAL: 3, P99: 8})
 		plain = append(plain, turn{PerSecond: speed, Service: 1000 / speed, Postgres: 2, WAL: 2, P99: 2})
 	}
-	if got, want := *ofPlain(turns, plain), (quotients{PerSecond: .5, Service: 3, Postgres: .5, WAL: 1.5, P99: 4}); got != want {
+	if got, want := *quotientsOf(turns, plain), (quotients{PerSecond: .5, Service: 3, Postgres: .5, WAL: 1.5, P99: 4}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
-	if got := ofPlain(turns, nil); got != nil {
+	if got := quotientsOf(turns, nil); got != nil {
 		t.Errorf("without plain: got %+v", got)
 	}
 }

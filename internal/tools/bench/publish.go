@@ -40,6 +40,7 @@ type published struct {
 	service       time.Duration   // the service's CPU time for the backlog
 	postgres      time.Duration
 	broker        time.Duration
+	budget        *budget // nil: the relay answers no requests
 }
 
 // measurePublish measures how much time it takes to leave messages in the database with a transaction, and to send them.
@@ -51,7 +52,7 @@ func measurePublish(ctx context.Context, o options) error {
 	}
 	fmt.Printf("%s\n\n", b.machine(ctx))
 	for _, relay := range b.relays() {
-		if !slices.Contains(names(o.Only), relay.name) {
+		if o.Only != "" && !slices.Contains(names(o.Only), relay.name) {
 			continue
 		}
 		r, err := b.publish(ctx, relay)
@@ -69,7 +70,7 @@ func (b *bench) preparePublish(ctx context.Context) (err error) {
 	}
 	b.onClose(func() { _ = os.RemoveAll(b.dir) })
 	b.txsvc, b.kinds = filepath.Join(b.dir, "txsvc"), filepath.Join(b.dir, "topics.yaml")
-	if err := os.WriteFile(b.kinds, []byte("topics: {bench-publish: {}}\n"), 0o600); err != nil {
+	if err := os.WriteFile(b.kinds, []byte(publishKinds), 0o600); err != nil {
 		return fmt.Errorf("writing the topics: %w", err)
 	}
 	service := "./cmd/txsvc"
@@ -101,7 +102,7 @@ func (b *bench) preparePublish(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	return nil
+	return b.mq.Admin().CreateTopic(ctx, "bench-requests", queues)
 }
 
 // publish measures sessions with and without messages, then single messages, and then a backlog. A smaller backlog comes first,
@@ -155,7 +156,10 @@ func (b *bench) publish(ctx context.Context, relay *relay) (r published, err err
 		}
 		say("%d messages in %s", n, r.took.Round(time.Millisecond))
 	}
-	return r, nil
+	if relay.path != "" {
+		r.budget, err = b.measureBudget(ctx, relay, p)
+	}
+	return r, err
 }
 
 // sessions returns how many transactions per second all sessions commit together. Each transaction has the message, unless that is empty.
@@ -256,7 +260,11 @@ func (r *published) write(w io.Writer, relay *relay) {
   COMMIT to visible  %9.1f ms p50, %.1f p90, %.1f p99, one message at a time
   a backlog          %9.0f messages per second, of %d
   CPU per message    %9.1f µs: service %.1f, PostgreSQL %.1f, broker %.1f
-
 `, relay.name, relay.does, r.without, publishSessions, r.with, r.with/r.without, at(.5), at(.9), at(.99), float64(r.messages)/r.took.Seconds(), r.messages,
 		each(r.service+r.postgres+r.broker), each(r.service), each(r.postgres), each(r.broker))
+	if b := r.budget; b != nil {
+		fmt.Fprintf(w, "  beside requests    %9.0f messages per second; p99 of %d requests a second %.1f ms, %.1f times the usual %.1f\n",
+			b.perSecond, budgetRate, milliseconds(b.meanwhile), float64(b.meanwhile)/float64(b.usual), milliseconds(b.usual))
+	}
+	fmt.Fprintln(w)
 }

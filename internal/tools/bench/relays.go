@@ -15,7 +15,7 @@ import (
 // debeziumVersion is that of the engine, of the connector and of the event router.
 const debeziumVersion = "3.7.1.Final"
 
-// relay is a contender that answers no requests: it sends the messages that transactions leave for it in the database.
+// relay is a contender that sends the messages that transactions leave for it in the database.
 type relay struct {
 	*contender
 	message string // SQL that leaves one, with the key $1
@@ -37,9 +37,13 @@ const (
 	messageText = `jsonb_build_object('n', %s, 'customer', %s::text, 'text', 'two of tea, one cup; ring twice')::text`
 )
 
+// publishBacklog publishes $1 messages.
+var publishBacklog = `SELECT count(txsvc.publish('bench-publish', ` + backlogKeys + `, ` + fmt.Sprintf(messageText, "n", backlogKeys) + `)) FROM generate_series(1, $1::int) AS n`
+
 // publishRelay is the service, and txsvc.publish.
 func (b *bench) publishRelay() *relay {
 	r := &relay{contender: &contender{name: "publish", does: "messages that are published in SQL", topic: "bench-publish", start: b.service("native")}}
+	r.path, r.body, r.keys = "/v1/notes", appendNote, defaultKeys
 	r.message = `SELECT txsvc.publish('bench-publish', $1, ` + fmt.Sprintf(messageText, "7", "$1") + `)`
 	r.ready = func(ctx context.Context) error { return b.awaitTrue(ctx, `SELECT EXISTS (SELECT FROM txsvc.topics)`) }
 	r.sentAll = func(ctx context.Context) error {
@@ -47,7 +51,7 @@ func (b *bench) publishRelay() *relay {
 	}
 	r.drain = func(ctx context.Context, p *process, n int, result *published) (*process, error) {
 		p.stop()
-		if err := b.leave(ctx, `SELECT count(txsvc.publish('bench-publish', `+backlogKeys+`, `+fmt.Sprintf(messageText, "n", backlogKeys)+`)) FROM generate_series(1, $1::int) AS n`, n, 10_000); err != nil {
+		if err := b.leave(ctx, publishBacklog, n, 10_000); err != nil {
 			return p, err
 		}
 		before, err := b.visible(ctx, r.topic)

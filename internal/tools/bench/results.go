@@ -41,9 +41,10 @@ type summary struct {
 	Min     float64    `json:"min_per_second"`
 	Max     float64    `json:"max_per_second"`
 	OfPlain *quotients `json:"of_plain,omitempty"` // nil: the plain handler was not measured
+	OfOther *quotients `json:"of_other,omitempty"` // nil: no other build was measured
 }
 
-// quotients compare a contender with the plain handler. Each value is the median of the quotients within the rounds.
+// quotients compare a contender with another program. Each value is the median of the quotients within the rounds.
 type quotients struct {
 	PerSecond float64 `json:"per_second"`
 	Service   float64 `json:"service_us"`
@@ -52,15 +53,15 @@ type quotients struct {
 	P99       float64 `json:"p99_ms"`
 }
 
-// ofPlain compares turns with those of the plain handler. It needs the same number of both, in the order of the rounds.
-func ofPlain(turns, plain []turn) *quotients {
-	if len(plain) != len(turns) {
+// quotientsOf compares turns with those of another program. It needs the same number of both, in the order of the rounds.
+func quotientsOf(turns, others []turn) *quotients {
+	if len(others) != len(turns) {
 		return nil
 	}
 	of := func(value func(turn) float64) float64 {
 		list := make([]float64, len(turns))
 		for i := range turns {
-			if divisor := value(plain[i]); divisor > 0 { // the CPU time of a short turn may be too small to be measured
+			if divisor := value(others[i]); divisor > 0 { // the CPU time of a short turn may be too small to be measured
 				list[i] = value(turns[i]) / divisor
 			}
 		}
@@ -101,10 +102,11 @@ func (r *results) add(list []*contender) {
 	}
 	for _, c := range list {
 		o := outcome{Name: c.name, Does: c.does, Keys: c.keys, Found: c.found, Turns: c.turns, Closed: summarize(c.closed()), ours: c.kind != ""}
-		o.Closed.OfPlain = ofPlain(c.closed(), plain.closed())
+		o.Closed.OfPlain = quotientsOf(c.closed(), plain.closed())
+		o.Closed.OfOther = quotientsOf(c.closed(), c.against)
 		for _, part := range c.parts() {
 			s := summarize(c.at(part))
-			s.OfPlain = ofPlain(c.at(part), plain.at(part))
+			s.OfPlain = quotientsOf(c.at(part), plain.at(part))
 			o.Open = append(o.Open, s)
 		}
 		r.Contenders = append(r.Contenders, o)
@@ -190,14 +192,21 @@ func (r *results) text() string {
 			s.P50, s.P99, s.P999, s.Service, s.Postgres, s.Broker, s.Generator, s.WAL, s.Behind, s.Errors)
 	}
 	_ = w.Flush()
-	if len(r.Contenders) > 0 && r.Contenders[0].Closed.OfPlain != nil {
-		fmt.Fprintf(&b, "\nClosed loop, as multiples of plain: medians of the quotients within each round\n\n")
+	multiples := func(name string, of func(summary) *quotients) {
+		fmt.Fprintf(&b, "\nClosed loop, as multiples of %s: medians of the quotients within each round\n\n", name)
 		fmt.Fprintln(w, "\tper second\tservice µs\tPostgreSQL\tWAL B\tp99\t")
 		for _, c := range r.Contenders {
-			q := c.Closed.OfPlain
-			fmt.Fprintf(w, "%s\t%.2f\t%.2f\t%.2f\t%.2f\t%.2f\t\n", c.Name, q.PerSecond, q.Service, q.Postgres, q.WAL, q.P99)
+			if q := of(c.Closed); q != nil {
+				fmt.Fprintf(w, "%s\t%.2f\t%.2f\t%.2f\t%.2f\t%.2f\t\n", c.Name, q.PerSecond, q.Service, q.Postgres, q.WAL, q.P99)
+			}
 		}
 		_ = w.Flush()
+	}
+	if len(r.Contenders) > 0 && r.Contenders[0].Closed.OfPlain != nil {
+		multiples("plain", func(s summary) *quotients { return s.OfPlain })
+	}
+	if r.Options.Against != "" {
+		multiples(r.Options.Against, func(s summary) *quotients { return s.OfOther })
 	}
 	if len(r.Contenders) > 0 && len(r.Contenders[0].Open) > 0 {
 		fmt.Fprintf(&b, "\nOpen loop, %d rounds: latency in ms from when a request was due\n\n", r.Options.OpenRounds)

@@ -1,0 +1,53 @@
+package publishing
+
+import (
+	"context"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// backlog is a Store in which each batch takes the same time.
+type backlog struct {
+	Store
+	waiting, taken int
+	takes          time.Duration
+}
+
+func (b *backlog) TakePublished(_ context.Context, _ string, limit int, _ func([]txn.Publication)) ([]txn.Publication, time.Time, error) {
+	time.Sleep(b.takes)
+	b.taken = min(limit, b.waiting)
+	return make([]txn.Publication, b.taken), time.Time{}, nil
+}
+
+func (*backlog) FinishPublished(context.Context, string, []txn.Publication, time.Time, []txn.Moved) error {
+	return nil
+}
+
+// TestBudget: only a backlog beside requests is sent in small batches, with a rest after each.
+func TestBudget(t *testing.T) {
+	const short = 10 * time.Millisecond
+	for name, tc := range map[string]struct {
+		waiting      int
+		quiet, takes time.Duration
+		taken        int
+		rest         time.Duration
+	}{
+		"no requests":     {waiting: 9000, quiet: time.Minute, takes: short, taken: 4000},
+		"beside requests": {waiting: 9000, takes: short, taken: 250, rest: short},
+		"no backlog":      {waiting: 5, takes: short, taken: 5},
+		"a slow database": {waiting: 9000, takes: time.Second, taken: 250, rest: 50 * time.Millisecond},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			store, brokers, began := &backlog{waiting: tc.waiting, takes: tc.takes}, new(recovering), time.Now()
+			ports := Ports{Store: store, Availability: brokers, Outbox: brokers, Ends: new(Ends), LastRequest: func() time.Time { return began.Add(-tc.quiet) }}
+			New(ports, nil, txn.DefaultTiming(), slog.New(slog.DiscardHandler)).step(t.Context(), "t")
+			if rest := time.Since(began) - tc.takes; store.taken != tc.taken || rest != tc.rest {
+				t.Errorf("%s: got %d messages and a rest of %s, want %d and %s", name, store.taken, rest, tc.taken, tc.rest)
+			}
+		})
+	}
+}
