@@ -9,7 +9,7 @@ MODEL ?= -count 20000
 FUZZTIME ?= 1m
 
 .DEFAULT_GOAL := help
-.PHONY: help run test model faults lint generate manifests clients bench bench-quick vuln sbom release fuzz tools
+.PHONY: help run test test-quick compat upgrade-test release-test model faults lint generate manifests clients bench bench-quick vuln sbom release fuzz tools
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | sort | column -t -s $$'\t'
@@ -22,6 +22,17 @@ test: ## run all tests; this also downloads and starts the programs that they ne
 	@.ci/tools
 	go build -o bin/withstack ./internal/tools/withstack
 	@PATH="$$(.ci/tools --path):$$PATH" exec bin/withstack .ci/test $(TEST_FLAGS)
+
+test-quick: ## run most tests in under three minutes, with a real stack
+	@.ci/tools
+	go build -o bin/withstack ./internal/tools/withstack
+	@PATH="$$(.ci/tools --path):$$PATH" exec bin/withstack .ci/test-quick
+
+compat: ## try each supported version of PostgreSQL and RocketMQ under faults, and write docs/compatibility.md; COMPAT=4.9.7 runs only the matching cells
+	go test -tags long -count=1 -v -timeout 3h -parallel 2 ./internal/tools/e2e -run 'TestCompatibility/$(COMPAT)' -compat-page "$$PWD/docs/compatibility.md"
+
+upgrade-test: ## upgrade from each released commit under load, and go back
+	go test -tags long -count=1 -v -timeout 30m ./internal/tools/e2e -run 'TestUpgrade$$'
 
 model: ## test many interleavings of requests and deliveries, with a database and brokers in memory; MODEL="-from 1 -count 100000" explores more
 	go test -count=1 -v -run 'TestPromises$$' ./internal/tools/model -args $(MODEL)
@@ -67,6 +78,10 @@ sbom: ## write bin/sbom.json, a CycloneDX list of the modules in the program
 
 release: ## make all that a release has, in dist/: VERSION=v1.2.3
 	.ci/release $(VERSION)
+
+release-test: ## install each artifact of a release in an empty directory, and post an order with it
+	@.ci/tools
+	PATH="$$(.ci/tools --path):$$PATH" go test -tags long -count=1 -v -timeout 30m ./internal/tools/e2e -run 'Test(Release|Install)$$'
 
 tools: ## install the linter
 	go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)

@@ -48,6 +48,9 @@ services:
       NAMESRV_ADDR: namesrv:9876
       JAVA_OPT_EXT: -Xms512m -Xmx512m -Xmn256m
     configs: [{source: broker, target: /etc/rocketmq/broker.conf}]
+    # Name servers give all clients the same address of the broker. This name leads containers here, and the host to its loopback.
+    networks: {default: {aliases: [broker.localhost]}}
+    ports: ["127.0.0.1:10911:10911"]
     volumes: ["broker:/home/rocketmq/store"]
     depends_on:
       namesrv: {condition: service_healthy}
@@ -147,6 +150,8 @@ configs:
       brokerClusterName = DefaultCluster
       brokerName = broker-a
       brokerId = 0
+      brokerIP1 = broker.localhost
+      listenPort = 10911
       brokerRole = ASYNC_MASTER
       flushDiskType = ASYNC_FLUSH
       storePathRootDir = /home/rocketmq/store

@@ -14,7 +14,7 @@ jobs:
         with: {fetch-depth: 0}
       - uses: actions/setup-go@v5
         with: {go-version-file: go.mod}
-      - run: .ci/tools
+      - run: make release-test
       - run: make release VERSION="$GITHUB_REF_NAME"
       - name: publish the files
         env: {GH_TOKEN: "${{ github.token }}"}

@@ -36,7 +36,8 @@ func BrokerName(i int) string { return "broker-" + string(rune('a'+i)) }
 func javaCommandLine(java, classpath, home string, options []string, main ...string) []string {
 	args := []string{java, "-XX:+UseSerialGC", "-XX:-UsePerfData", "-Dtls.server.mode=disabled",
 		"--add-opens=java.base/java.nio=ALL-UNNAMED", "--add-opens=java.base/sun.nio.ch=ALL-UNNAMED",
-		"-Drocketmq.broker.multiPathSplitter=//", // not a comma, which a directory's name may hold
+		"--add-opens=java.base/jdk.internal.ref=ALL-UNNAMED", // RocketMQ 4 needs it to recover from a crash
+		"-Drocketmq.broker.multiPathSplitter=//",             // not a comma, which a directory's name may hold
 		"-Drocketmq.home.dir=" + home, "-Duser.home=" + home, "-Djava.io.tmpdir=" + javaTemp(home)}
 	args = append(append(args, options...), "-cp", classpath)
 	return append(args, main...)

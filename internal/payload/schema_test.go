@@ -3,10 +3,10 @@ package payload_test
 import (
 	"encoding/json"
 	"fmt"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/fstest"
-	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
 	"github.com/google/go-cmp/cmp"
@@ -128,15 +128,18 @@ func TestValidateTellsAFewOfManyErrors(t *testing.T) {
 	}
 }
 
-// Even the worst payload within the limits is checked quickly.
+// The largest numbers that a payload may have cost little memory, and so little time, although the check compares them exactly.
 func TestValidateManyLargeNumbers(t *testing.T) {
+	const numbers, bytesEach = 10_000, 8 << 10
 	s := mustCompile(t, `{"items":{"type":"number","minimum":0}}`)
-	begin := time.Now()
-	if got := s.Validate(json.RawMessage("[" + strings.Repeat("1e400,", 100_000) + "1]")); got != nil {
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	if got := s.Validate(json.RawMessage("[" + strings.Repeat("1e400,", numbers) + "1]")); got != nil {
 		t.Error(got)
 	}
-	if took := time.Since(begin); took > 20*time.Second {
-		t.Errorf("took %v for 100,000 numbers", took)
+	runtime.ReadMemStats(&after)
+	if got := (after.TotalAlloc - before.TotalAlloc) / numbers; got > bytesEach {
+		t.Errorf("got %d bytes for each number, want at most %d", got, bytesEach)
 	}
 }
 

@@ -16,61 +16,23 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-const (
-	accessTopic  = "access"
-	accessSecret = "12345678"
-)
-
-// accounts is a file of access control 1.0 with three accounts: an administrator, a user with the rights that docs/operations.md
-// lists, and a user without the last of them.
-const accounts = `accounts:
-- {accessKey: administrator, secretKey: "12345678", admin: true}
-- {accessKey: permitted, secretKey: "12345678", admin: false, defaultTopicPerm: DENY, defaultGroupPerm: DENY,
-   topicPerms: [access=PUB|SUB, RMQ_SYS_TRANS_HALF_TOPIC=SUB], groupPerms: [txsvc-recovery=SUB]}
-- {accessKey: hindered, secretKey: "12345678", admin: false, defaultTopicPerm: DENY, defaultGroupPerm: DENY,
-   topicPerms: [access=PUB|SUB, RMQ_SYS_TRANS_HALF_TOPIC=SUB], groupPerms: []}
-`
+const accessTopic = "access"
 
 // TestAccessControl: with the documented rights, the client can send a message and find it again, also by the index. Check names
 // missing rights and a wrong secret. The test runs with several versions, because each checks signatures in its own way.
 func TestAccessControl(t *testing.T) {
 	t.Parallel()
+	rights := stacktest.SmallestRights(accessTopic)
+	users := map[string][]stacktest.Right{"permitted": rights, "hindered": rights[:len(rights)-1]}
 	for _, version := range []string{"4.9.7", "5.0.0", "5.1.4"} {
 		t.Run(version, func(t *testing.T) {
-			stack := stacktest.Private(t, devstack.Options{
-				RocketMQVersion: version, BrokerConfig: stacktest.Patient(map[string]string{"aclEnable": "true"}), HomeFiles: map[string]string{"conf/plain_acl.yml": accounts},
-			})
-			accessControlled(t, stack)
+			accessControlled(t, stacktest.Guarded(t, devstack.Options{RocketMQVersion: version}, users))
 		})
 	}
 	t.Run("2.0", func(t *testing.T) {
-		const inner = `{"accessKey":"administrator","secretKey":"` + accessSecret + `"}`
-		stack := stacktest.Private(t, devstack.Options{
-			HomeFiles: map[string]string{"conf/tools.yml": "accessKey: administrator\nsecretKey: \"" + accessSecret + "\"\n"},
-			BrokerConfig: stacktest.Patient(map[string]string{
-				"authenticationEnabled": "true", "authorizationEnabled": "true",
-				"authenticationProvider":               "org.apache.rocketmq.auth.authentication.provider.DefaultAuthenticationProvider",
-				"authenticationMetadataProvider":       "org.apache.rocketmq.auth.authentication.provider.LocalAuthenticationMetadataProvider",
-				"authorizationProvider":                "org.apache.rocketmq.auth.authorization.provider.DefaultAuthorizationProvider",
-				"authorizationMetadataProvider":        "org.apache.rocketmq.auth.authorization.provider.LocalAuthorizationMetadataProvider",
-				"initAuthenticationUser":               `{"username":"administrator","password":"` + accessSecret + `"}`,
-				"innerClientAuthenticationCredentials": inner,
-			}),
-		})
-		admin := func(args ...string) {
-			t.Helper()
-			if out, err := stack.MQAdmin(t.Context(), append(args, "-c", "DefaultCluster")...); err != nil || !strings.Contains(out, "success") {
-				t.Fatalf("mqadmin %v: %v\n%s", args, err, out)
-			}
-		}
-		for _, user := range []string{"permitted", "hindered"} {
-			admin("createUser", "-u", user, "-p", accessSecret, "-t", "Normal")
-			admin("createAcl", "-s", "User:"+user, "-r", "Topic:"+accessTopic, "-a", "Pub,Sub,Get", "-d", "Allow")
-			admin("createAcl", "-s", "User:"+user, "-r", "Topic:"+halfTopic, "-a", "Sub,Get", "-d", "Allow")
-		}
-		admin("createAcl", "-s", "User:permitted", "-r", "Group:"+recoveryGroup, "-a", "Sub", "-d", "Allow")
+		stack := stacktest.Guarded(t, devstack.Options{}, users)
 		c := accessControlled(t, stack)
-		admin("updateUser", "-u", "permitted", "-p", "changed-"+accessSecret)
+		stacktest.Administer(t, stack, "updateUser", "-u", "permitted", "-p", "changed-"+stacktest.Secret)
 		await.Success(t, 30*time.Second, func() error { return wantSignatureRefused(c) })
 	})
 }
@@ -78,7 +40,7 @@ func TestAccessControl(t *testing.T) {
 // accessControlled returns a client whose user has all documented rights.
 func accessControlled(t *testing.T, stack *devstack.Stack) *Client {
 	t.Helper()
-	admin, err := remoting.New(remoting.Config{Nameservers: stack.Nameservers(), Group: "admin", AccessKey: "administrator", SecretKey: accessSecret})
+	admin, err := remoting.New(remoting.Config{Nameservers: stack.Nameservers(), Group: "admin", AccessKey: stacktest.Administrator, SecretKey: stacktest.Secret})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,7 +53,7 @@ func accessControlled(t *testing.T, stack *devstack.Stack) *Client {
 	if err := admin.Admin().CreateTopic(ctx, accessTopic, 1); err != nil {
 		t.Fatal(err)
 	}
-	c := signedClient(t, stack, "permitted", accessSecret)
+	c := signedClient(t, stack, "permitted", stacktest.Secret)
 	if checks := c.rightsChecks(); len(checks) > 0 {
 		t.Errorf("with all rights: got %q", checks[0].Detail)
 	}
@@ -108,7 +70,7 @@ func accessControlled(t *testing.T, stack *devstack.Stack) *Client {
 		}
 		return err
 	})
-	hindered := signedClient(t, stack, "hindered", accessSecret)
+	hindered := signedClient(t, stack, "hindered", stacktest.Secret)
 	if checks := hindered.rightsChecks(); len(checks) != 1 || !checks[0].Degrades || !strings.HasSuffix(checks[0].Detail, "lacks Sub on Group:"+recoveryGroup) {
 		t.Errorf("without the right to read as the group: got %+v", checks)
 	}

@@ -114,13 +114,13 @@ func TestVisibleCountsCopies(t *testing.T) {
 		since := time.Now().Add(-time.Minute)
 		m := f.message(3)
 		h := f.sendHalf(m)
-		if got, err := f.client.Visible(t.Context(), m, -1, since, true); got != 0 || err != nil {
+		if got, err := f.copies(m, -1, since, true); got != 0 || err != nil {
 			t.Errorf("before the commit: got %d, %v, want 0", got, err)
 		}
 		for want := 1; want <= 2; want++ {
 			f.end(h, txn.DecisionCommit)
 			await.Success(t, 10*time.Second, func() error {
-				got, err := f.client.Visible(t.Context(), m, -1, since, true)
+				got, err := f.copies(m, -1, since, true)
 				if err == nil && got < want {
 					return errors.New("not in the index yet")
 				}
@@ -133,13 +133,23 @@ func TestVisibleCountsCopies(t *testing.T) {
 		f.awaitVisible(m.Queue, 2)
 		other := m
 		other.UniqKey = f.client.NewUniqKey()
-		if got, err := f.client.Visible(t.Context(), other, -1, since, true); got != 0 || err != nil {
+		if got, err := f.copies(other, -1, since, true); got != 0 || err != nil {
 			t.Errorf("another message: got %d, %v, want 0", got, err)
 		}
-		if got, err := f.client.Visible(t.Context(), m, -1, time.Now().Add(time.Hour), true); got != 0 || err != nil {
+		if got, err := f.copies(m, -1, time.Now().Add(time.Hour), true); got != 0 || err != nil {
 			t.Errorf("since a time in the future: got %d, %v, want 0", got, err)
 		}
 	})
+}
+
+// copies is Visible, repeated while the client says that it is still searching.
+func (f *fixture) copies(m txn.Message, first int64, since time.Time, indexed bool) (n int, err error) {
+	f.t.Helper()
+	await.True(f.t, time.Minute, "the end of the search", func() bool {
+		n, err = f.client.Visible(f.t.Context(), m, first, since, indexed)
+		return txn.ReasonOf(err) != txn.ReasonSearching
+	})
+	return n, err
 }
 
 // Both transports can send to a topic that they did not know before.
@@ -207,12 +217,12 @@ func TestVisibleWhereTheIndexIsOff(t *testing.T) {
 	if reach, err := f.client.Reach(t.Context(), next); err != nil || reach != txn.ReachNothing {
 		t.Errorf("a half message behind the last: got %d, %v, want nothing", reach, err)
 	}
-	if got, err := f.client.Visible(t.Context(), m, h.CommitLogOffset, since, false); got != 0 || err != nil {
+	if got, err := f.copies(m, h.CommitLogOffset, since, false); got != 0 || err != nil {
 		t.Errorf("before the commit: got %d, %v, want 0", got, err)
 	}
 	f.end(h, txn.DecisionCommit)
 	f.awaitVisible(m.Queue, 1)
-	if got, err := f.client.Visible(t.Context(), m, h.CommitLogOffset, since, false); got != 1 || err != nil {
+	if got, err := f.copies(m, h.CommitLogOffset, since, false); got != 1 || err != nil {
 		t.Errorf("after the commit: got %d, %v, want 1", got, err)
 	}
 }

@@ -43,7 +43,7 @@ func TestEndAfterTheTopicChanged(t *testing.T) {
 			f.change(tc.share)
 			f.end(h, txn.DecisionCommit)
 			await.Success(t, 10*time.Second, func() error { // the index has the message, wherever it is
-				copies, err := f.client.Visible(t.Context(), m, -1, time.Time{}, true)
+				copies, err := f.copies(m, -1, time.Time{}, true)
 				if err == nil && copies != 1 {
 					err = fmt.Errorf("the index has %d copies, want 1", copies)
 				}

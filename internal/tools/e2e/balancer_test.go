@@ -91,6 +91,7 @@ func (l *lockedLog) String() string {
 // TestRollingRestart restarts two replicas behind a real load balancer, one after the other. Meanwhile clients send requests and
 // repeat none. All answers are 201, except refusals that allow another attempt.
 func TestRollingRestart(t *testing.T) {
+	t.Parallel()
 	for _, language := range []string{"haproxy", "nginx"} {
 		t.Run(language, func(t *testing.T) {
 			t.Parallel()

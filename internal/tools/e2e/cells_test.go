@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"cmp"
+	"flag"
 	"fmt"
 	"net/http"
 	"slices"
@@ -13,6 +14,8 @@ import (
 	"github.com/txsvc/txsvc/internal/tools/await"
 	"github.com/txsvc/txsvc/internal/tools/stacktest"
 )
+
+var cellTransactions = flag.Int("cell-transactions", 320, "transactions in TestCells")
 
 // cells is a load balancer that chooses the service by shard key.
 type cells struct {
@@ -36,7 +39,8 @@ func (c *cells) post(t *testing.T, key, n int) {
 // exactly once, and the messages of a key in order.
 func TestCells(t *testing.T) {
 	t.Parallel()
-	const keys, each = 8, 40
+	const keys = 32
+	each := *cellTransactions / keys
 	first := newEnv(t)
 	second := newEnvOn(t, stacktest.NewMigrated(t), stacktest.Shared(t).Nameservers)
 	config := first.writeConfig(fmt.Sprintf(`kinds: {step: {topic: %s, ordered: true, local: {sql: "SELECT 1 AS one"}}}`, first.topic))
@@ -48,12 +52,16 @@ func TestCells(t *testing.T) {
 	}
 
 	var clients sync.WaitGroup
+	moved := make(chan struct{})
 	half := make(chan struct{}, keys)
 	for key := range keys {
 		clients.Go(func() {
 			for n := range each {
 				if n == each/2 {
 					half <- struct{}{}
+				}
+				if n == each-1 { // no client may finish before its key has moved
+					<-moved
 				}
 				balancer.post(t, key, n)
 			}
@@ -64,7 +72,7 @@ func TestCells(t *testing.T) {
 	}
 	balancer.mu.Lock() // waits until running requests have ended, and makes new ones wait
 	await.Success(t, time.Minute, func() error {
-		if n := first.value(`SELECT count(*) FROM txsvc.current WHERE delivery = 'pending' AND right(shard_key, 1) >= '4'`); n > 0 {
+		if n := first.value(`SELECT count(*) FROM txsvc.current WHERE delivery = 'pending' AND substr(shard_key, 5)::int >= 16`); n > 0 {
 			return fmt.Errorf("%d messages of the range are pending", n)
 		}
 		return nil
@@ -73,6 +81,7 @@ func TestCells(t *testing.T) {
 		balancer.of[key] = to
 	}
 	balancer.mu.Unlock()
+	close(moved)
 	clients.Wait()
 
 	first.awaitDelivered()
@@ -103,4 +112,5 @@ func TestCells(t *testing.T) {
 	if n := second.value(`SELECT count(*) FROM txsvc.transactions`); n == 0 {
 		t.Error("the second cell has no transaction")
 	}
+	t.Logf("%d messages are visible, %d of them from the second cell", len(all), second.value(`SELECT count(*) FROM txsvc.transactions`))
 }

@@ -251,6 +251,7 @@ func (s *service) decideByCommand() {
 // TestExternalKilledAt kills the service when requests have reached one point, and checks in the end which messages consumers
 // see.
 func TestExternalKilledAt(t *testing.T) {
+	t.Parallel()
 	withHalf := []string{"half-sent", "prepared", "deciding", "decided", "end-sent", "end-answered"}
 	for kind, points := range map[string][]string{"ext": withHalf, "ext.ordered": withHalf, "ext.outbox": {"prepared", "deciding", "decided"}} {
 		for _, point := range points {

@@ -18,6 +18,7 @@ import (
 var transports = []string{"native", "library"}
 
 func TestOrderGoesAllTheWay(t *testing.T) {
+	t.Parallel()
 	for _, transport := range transports {
 		t.Run(transport, func(t *testing.T) {
 			t.Parallel()

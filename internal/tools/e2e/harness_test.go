@@ -106,21 +106,8 @@ func newEnvOn(t *testing.T, databaseURL string, nameservers []string) *env {
 	e := &env{
 		t: t, databaseURL: databaseURL, nameservers: nameservers, group: "g-" + name, topic: "orders-" + name, transport: "native",
 	}
-	ctx := t.Context()
-	var err error
-	if e.db, err = pgxpool.New(ctx, databaseURL); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(e.db.Close)
-	e.mq, err = remoting.New(remoting.Config{Nameservers: nameservers, Group: "reader-" + name})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := e.mq.Start(ctx); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = e.mq.Close(context.Background()) })
-	if err := e.mq.Admin().CreateTopic(ctx, e.topic, queues); err != nil {
+	e.connect(remoting.Config{})
+	if err := e.mq.Admin().CreateTopic(t.Context(), e.topic, queues); err != nil {
 		t.Fatal(err)
 	}
 	e.config = e.writeConfig(fmt.Sprintf(`
@@ -145,6 +132,26 @@ kinds:
         SELECT pg_advisory_xact_lock(hashtext(@shard_key))
 `, e.topic))
 	return e
+}
+
+// connect opens the connections with which the test itself looks at the database and the brokers.
+func (e *env) connect(reader remoting.Config) {
+	e.t.Helper()
+	t, ctx := e.t, e.t.Context()
+	var err error
+	if e.db, err = pgxpool.New(ctx, e.databaseURL); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(e.db.Close)
+	reader.Nameservers, reader.Group = e.nameservers, "reader-"+e.group
+	e.mq, err = remoting.New(reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := e.mq.Start(ctx); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = e.mq.Close(context.Background()) })
 }
 
 func (e *env) writeConfig(text string) string {
@@ -381,13 +388,21 @@ func (s *service) get(id string) (answer, error) {
 	return read(response)
 }
 
+// read returns the answer, and an error if openapi.yaml does not allow it.
 func read(response *http.Response) (answer, error) {
+	a, err := decode(response)
+	if a.HTTPStatus != 0 {
+		if wrong := checkContract(response, []byte(a.Raw)); wrong != nil {
+			return answer{}, wrong
+		}
+	}
+	return a, err
+}
+
+func decode(response *http.Response) (answer, error) {
 	defer response.Body.Close()
 	body, err := io.ReadAll(response.Body)
 	if err != nil {
-		return answer{}, err
-	}
-	if err := checkContract(response, body); err != nil {
 		return answer{}, err
 	}
 	a := answer{}

@@ -34,6 +34,7 @@ func (s *service) leaveUnmarked(kind string) {
 // TestIndexFallsBehind: messages are visible, but no row says so, and the broker's index is behind by more than a lease. The
 // service must not make them visible again.
 func TestIndexFallsBehind(t *testing.T) {
+	t.Parallel()
 	for _, kind := range []string{"half", "outbox"} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
@@ -60,6 +61,7 @@ func TestIndexFallsBehind(t *testing.T) {
 // TestIndexIsLost: messages are visible, but no row says so, and the broker's index has lost them. The broker was killed, and its
 // recovery began after them. The service must not make them visible again.
 func TestIndexIsLost(t *testing.T) {
+	t.Parallel()
 	for _, kind := range []string{"half", "outbox"} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()

@@ -18,6 +18,7 @@ const (
 // TestKilledAt kills the process with SIGKILL when inFlight transactions have reached one point. It restarts the process, sends
 // no requests, and counts the messages that consumers see.
 func TestKilledAt(t *testing.T) {
+	t.Parallel()
 	native := transports[:1]
 	for _, tc := range []struct {
 		point      string

@@ -3,11 +3,15 @@ package e2e
 import (
 	"bytes"
 	bigendian "encoding/binary"
+	"fmt"
 	"io"
 	"net"
+	"os"
 	"sync"
+	"sync/atomic"
 	"testing"
 
+	"github.com/txsvc/txsvc/internal/tools/await"
 	"github.com/txsvc/txsvc/internal/tools/proxy"
 )
 
@@ -133,4 +137,23 @@ func (e *env) behindNetwork() (broker *network, variable string) {
 		return bytes.ReplaceAll(frame, []byte(addr), []byte(other))
 	})
 	return broker, "TXSVC_NAMESERVERS=" + names.Addr()
+}
+
+// portsTaken counts the ports that freePorts has looked at, so that two tests never get the same one.
+var portsTaken atomic.Int32
+
+// freePorts returns the first of n free ports in a row. They are below the ports of stacks and of outgoing connections.
+func freePorts(t *testing.T, n int) (first int) {
+	await.Success(t, readyTimeout, func() error {
+		first = 11000 + (os.Getpid()+int(portsTaken.Add(int32(n)))-n)%3900
+		for i := range n {
+			l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", first+i))
+			if err != nil {
+				return err
+			}
+			l.Close()
+		}
+		return nil
+	})
+	return first
 }

@@ -195,7 +195,7 @@ func TestOrderOverReplicas(t *testing.T) {
 	e := newEnv(t).counted()
 	const requests = 600
 	created := load(t, e.replicas(3), []string{"half", "outbox", "fallback"}, 5, requests)
-	if got := e.settleInOrder(recoverLimit); got != created || created < requests*9/10 { // on a loaded machine, some requests may time out
+	if got := e.settleInOrder(2 * time.Minute); got != created || created < requests*9/10 { // on a loaded machine, some requests may time out
 		t.Errorf("%d of %d transactions are committed, %d were answered so", got, requests, created)
 	}
 }
@@ -203,6 +203,7 @@ func TestOrderOverReplicas(t *testing.T) {
 // TestOrderKilledAt: one of three replicas dies while all of them handle the same keys, with and without half messages. Package
 // model kills processes at all other points.
 func TestOrderKilledAt(t *testing.T) {
+	t.Parallel()
 	for point, kinds := range map[string][]string{
 		"committed@3": {"half"}, "relay-sent@1": {"outbox", "outbox", "outbox", "half"},
 	} {

@@ -56,6 +56,7 @@ func (s *service) notReady(name string) {
 }
 
 func TestBrokerDown(t *testing.T) {
+	t.Parallel()
 	for _, transport := range transports {
 		t.Run(transport, func(t *testing.T) {
 			t.Parallel()
@@ -296,6 +297,7 @@ kinds:
 }
 
 func TestNameserverByHostName(t *testing.T) {
+	t.Parallel()
 	for _, transport := range transports {
 		t.Run(transport, func(t *testing.T) {
 			t.Parallel()

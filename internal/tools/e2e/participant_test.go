@@ -102,12 +102,7 @@ func openParticipantDB(t *testing.T, driver, dsn string, d participantDB) partic
 
 func freeAddress(t *testing.T) string {
 	t.Helper()
-	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = l.Close() }()
-	return l.Addr().String()
+	return fmt.Sprint("127.0.0.1:", freePorts(t, 1))
 }
 
 // between is a proxy between the participant and the service.

@@ -15,6 +15,7 @@ import (
 // TestBrokerNetwork drops and delays bytes between the service and the broker, under load. Every answer is true, and each
 // committed message is visible once.
 func TestBrokerNetwork(t *testing.T) {
+	t.Parallel()
 	for name, breakIt := range map[string]func(*network){
 		"replies lost": func(n *network) {
 			for range 4 {

@@ -127,7 +127,7 @@ func (e *env) messagesBehindProxy(s *service) {
 	}
 }
 
-// awaitVisible returns when consumers can see so many messages.
+// awaitVisible returns when consumers can see n messages.
 func (e *env) awaitVisible(n int) {
 	e.t.Helper()
 	await.Success(e.t, time.Minute, func() error {

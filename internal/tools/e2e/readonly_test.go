@@ -17,6 +17,7 @@ import (
 // nothing is stored. When the database accepts writes again, the service recovers by itself: it delivers pending messages without
 // a new request, and requests succeed. That also works with the smallest possible pool.
 func TestReadOnlyDatabase(t *testing.T) {
+	t.Parallel()
 	for _, conns := range []int{4, 32} {
 		t.Run(fmt.Sprint(conns, " connections"), func(t *testing.T) {
 			t.Parallel()

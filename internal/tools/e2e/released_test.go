@@ -20,6 +20,17 @@ import (
 	"github.com/txsvc/txsvc/internal/tools/stacktest"
 )
 
+// release is a released commit.
+type release struct {
+	commit   string
+	schema   int
+	external bool // it has external kinds
+	tracks   bool // it understands tracked rows, so it can start beside the current program
+}
+
+// releases are the commits that CONTRIBUTING.md lists.
+var releases = []release{{commit: "30ad591", schema: 20}, {commit: "be1b7a5", schema: 61, external: true, tracks: true}}
+
 // releasedKinds work with the released programs and with the current one. The first %s is the topic.
 const releasedKinds = `
 kinds:
@@ -65,10 +76,8 @@ var releasedRequests = []struct{ name, body, part, other string }{
 // TestReleasedRowsAreRepeated: the current program repeats the answers that a released program has stored, and does nothing
 // again.
 func TestReleasedRowsAreRepeated(t *testing.T) {
-	for _, release := range []struct {
-		commit   string
-		external bool
-	}{{"30ad591", false}, {"be1b7a5", true}} {
+	t.Parallel()
+	for _, release := range releases {
 		t.Run(release.commit, func(t *testing.T) {
 			t.Parallel()
 			program := released(t, release.commit)

@@ -47,6 +47,7 @@ kinds:
 // contains payloads, arguments, results, shard keys, properties, API keys or passwords. The test sends requests that succeed and
 // requests that fail in many ways.
 func TestSecretsStayWhereTheyBelong(t *testing.T) {
+	t.Parallel()
 	for _, transport := range transports {
 		t.Run(transport, func(t *testing.T) {
 			t.Parallel()

@@ -173,13 +173,8 @@ func TestTokensOfAnIssuer(t *testing.T) {
 // without TLS.
 func TestRocketMQOverTLS(t *testing.T) {
 	t.Parallel()
-	issuer := ca.New(t)
-	broker, own := issuer.Issue(t, "broker", "127.0.0.1"), issuer.Issue(t, "txsvc")
-	dir := writeFiles(t, map[string][]byte{"ca": issuer.PEM, "others": ca.New(t).PEM, "cert": broker.Cert, "key": broker.Key, "own-cert": own.Cert, "own-key": own.Key})
-	e, _ := newPrivateEnv(t, devstack.Options{JavaOptions: []string{
-		"-Dtls.server.mode=permissive", "-Dtls.test.mode.enable=false", "-Dtls.server.certPath=" + dir + "/cert", "-Dtls.server.keyPath=" + dir + "/key",
-		"-Dtls.server.need.client.auth=require", "-Dtls.server.authClient=true", "-Dtls.server.trustCertPath=" + dir + "/ca",
-	}})
+	dir, options := brokerTLS(t)
+	e, _ := newPrivateEnv(t, devstack.Options{JavaOptions: options})
 	roots, pair := "TXSVC_ROCKETMQ_TLS_CA="+dir, []string{"TXSVC_ROCKETMQ_TLS_CERT=" + dir + "/own-cert", "TXSVC_ROCKETMQ_TLS_KEY=" + dir + "/own-key"}
 	s := e.start(append(pair, roots+"/ca")...).ready()
 	if a := s.mustPost("/v1/orders", order("o-1", "acme"), http.StatusCreated); a.Delivery != "delivered" {
@@ -187,4 +182,16 @@ func TestRocketMQOverTLS(t *testing.T) {
 	}
 	e.start(roots + "/ca").notReady("nameserver")                    // the service has no certificate
 	e.start(append(pair, roots+"/others")...).notReady("nameserver") // another authority has issued the broker's certificate
+}
+
+// brokerTLS returns a directory with certificates, and the options with which RocketMQ's servers use them.
+func brokerTLS(t *testing.T) (string, []string) {
+	t.Helper()
+	issuer := ca.New(t)
+	broker, own := issuer.Issue(t, "broker", "127.0.0.1"), issuer.Issue(t, "txsvc")
+	dir := writeFiles(t, map[string][]byte{"ca": issuer.PEM, "others": ca.New(t).PEM, "cert": broker.Cert, "key": broker.Key, "own-cert": own.Cert, "own-key": own.Key})
+	return dir, []string{
+		"-Dtls.server.mode=permissive", "-Dtls.test.mode.enable=false", "-Dtls.server.certPath=" + dir + "/cert", "-Dtls.server.keyPath=" + dir + "/key",
+		"-Dtls.server.need.client.auth=require", "-Dtls.server.authClient=true", "-Dtls.server.trustCertPath=" + dir + "/ca",
+	}
 }

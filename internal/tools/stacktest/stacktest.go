@@ -10,6 +10,7 @@
 package stacktest
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -149,7 +150,7 @@ func StartTemporary(ctx context.Context, o devstack.Options) (s *devstack.Stack,
 	if o.JavaOptions == nil {
 		o.JavaOptions = []string{"-XX:TieredStopAtLevel=1"}
 	}
-	o.ClassArchive, o.NoTimers, o.TimerSlack = true, true, timerSlack
+	o.ClassArchive, o.NoTimers, o.TimerSlack = true, true, cmp.Or(o.TimerSlack, timerSlack)
 	s, err = devstack.Start(ctx, o)
 	if err != nil {
 		remove()
