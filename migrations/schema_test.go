@@ -52,7 +52,7 @@ func TestDatabaseWithoutEncoding(t *testing.T) {
 	}
 }
 
-// What got into the schema because nobody named one is told, and can be moved, before anything is changed.
+// Tables that got into the schema because nobody named one are listed, and can be moved, before anything is changed.
 func TestStrays(t *testing.T) {
 	t.Parallel()
 	url := stacktest.NewDatabase(t)

@@ -47,7 +47,7 @@ func newDeliveries(mq *rocketmq.Client, timing txn.Timing, log *slog.Logger) *de
 	return ds
 }
 
-// whileOpen gathers evidence as long as somebody needs it.
+// whileOpen gathers evidence while a delivery is open.
 func (ds *deliveries) whileOpen(gather func(context.Context)) {
 	for pause.For(ds.ctx, ds.timing.ProbeEvery) {
 		ds.mu.Lock()
@@ -65,12 +65,12 @@ func (ds *deliveries) rollBack(ctx context.Context, half txn.Half) {
 	}
 }
 
-// add takes over a message of this producer. What it has sent is executed or dropped when the broker is known to have settled all until free.
+// add takes over a message of this producer. After the time free, a living broker has executed or dropped all earlier requests about it.
 func (ds *deliveries) add(m txn.Message, half txn.Half, began, free time.Time) {
 	ds.start(&delivery{all: ds, claim: txn.Claim{Message: m, Half: half, First: half.CommitLogOffset, CreatedAt: began, FreeSince: free}})
 }
 
-// graceOfOthers is how long after its COMMIT another program may still send what makes the message visible.
+// graceOfOthers is how long after its COMMIT another program may still commit the half message.
 const graceOfOthers = time.Second
 
 // addAsked takes over a message that a broker has asked about. Others of the group may be about to make it visible.
@@ -100,7 +100,7 @@ func (ds *deliveries) start(d *delivery) {
 	})
 }
 
-// renew says whether the half message's delivery is going on. It goes on with the copy that the broker asks about.
+// renew reports whether the half message's delivery is going on. It goes on with the copy that the broker asks about.
 func (ds *deliveries) renew(half txn.Half) bool {
 	ds.mu.Lock()
 	defer ds.mu.Unlock()
@@ -161,7 +161,7 @@ func (d *delivery) run(ctx context.Context) {
 		if d.deliver(ctx, deliverer) {
 			return
 		}
-		if d.wait < 0 { // what was sent may still be executed
+		if d.wait < 0 { // the request may still be executed
 			d.wait = d.all.timing.Lease()
 			d.claim.FreeSince = time.Now().Add(d.wait)
 		}

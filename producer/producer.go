@@ -74,7 +74,7 @@ func New(c Config) (*Producer, error) {
 	p.late.choose = func(ctx context.Context, m txn.Message) (txn.Route, error) {
 		return p.route(ctx, &Message{Topic: m.Topic, Body: m.Body, Properties: m.Properties}, keyed(m.ShardKey), m.ShardKey, "")
 	}
-	var handle rocketmq.CheckbackHandler // without a listener, others of the group are to answer
+	var handle rocketmq.CheckbackHandler // without a listener, other programs of the group have to answer
 	if c.Listener != nil {
 		handle = p.checkback
 	}
@@ -97,7 +97,7 @@ func keyed(shardKey string) Selector {
 	return Hash()
 }
 
-// begin admits a call; end is to be called after it.
+// begin admits a call; the caller must call end afterwards.
 func (p *Producer) begin() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

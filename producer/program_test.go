@@ -137,7 +137,7 @@ func (w *workload) place() {
 	}
 }
 
-// live runs the program once with all open orders. With killAfter, it is killed after so many answers.
+// live runs the program once with all open orders. With killAfter, it is killed after that number of answers.
 func (w *workload) live(killAfter int, killBroker bool) {
 	w.t.Helper()
 	p := w.start()

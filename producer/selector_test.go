@@ -121,7 +121,7 @@ func TestLanesRefused(t *testing.T) {
 	}
 }
 
-// A user's own selector gets the usable queues in order. What it must not do stops the message.
+// A user's own selector gets the usable queues in order. A wrong choice stops the message.
 func TestOwnSelector(t *testing.T) {
 	t.Parallel()
 	s := newShop(t, stacktest.Shared(t).Nameservers, &listener{execute: says})

@@ -10,7 +10,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// State is what is known of a local transaction.
+// State is the outcome of a local transaction.
 type State int
 
 // The states. Unknown leaves the message to a check-back: the broker asks again, some 15 times in 8 minutes with its default settings.
@@ -34,7 +34,7 @@ func (s State) String() string {
 
 // Listener runs local transactions, and knows what became of them. Both methods are called from several goroutines at once.
 type Listener interface {
-	// ExecuteLocalTransaction changes the database, and says whether that is committed. The message has its ID, which belongs into the same
+	// ExecuteLocalTransaction changes the database, and says whether that is committed. The message has its ID, which has to be stored in the same
 	// database transaction. transactionArg is what SendInTransaction was given. Unknown is the answer when COMMIT was sent and not answered.
 	ExecuteLocalTransaction(ctx context.Context, m *Message, transactionArg any) State
 	// CheckLocalTransaction answers a broker that asks what became of a message's transaction, which another program of the group may have
@@ -101,13 +101,13 @@ func (p *Producer) SendInTransaction(ctx context.Context, m *Message, s Selector
 // storeHalf stores a half message. A try whose answer is missing may have left one behind, too: the next one has another ID, so the listener
 // does not know the first one, and its check-back rolls it back.
 func (p *Producer) storeHalf(ctx context.Context, m *Message, s Selector, shardKey string) (stored txn.Message, half txn.Half, err error) {
-	by := time.Now().Add(2 * p.timing.AnswerWithin)
+	deadline := time.Now().Add(2 * p.timing.AnswerWithin)
 	route, err := p.route(ctx, m, s, shardKey, "")
 	if err != nil {
 		return stored, half, err
 	}
 	_, err = txn.SendRouted(route, func(route txn.Route) error {
-		return p.timing.Send(by, func() error {
+		return p.timing.Send(deadline, func() error {
 			asking, cancel := context.WithTimeout(ctx, p.timing.AnswerWithin)
 			defer cancel()
 			stored = m.inner(p.mq.NewUniqKey(), shardKey, route.Queue)
@@ -177,7 +177,7 @@ func (p *Producer) isRead(ctx context.Context, m *txn.Message) bool {
 	return p.mq.Readable(m.Topic, m.Queue)
 }
 
-// sees asks the broker's index whether the message is visible. No is no proof: the commit may be on its way.
+// sees asks the broker's index whether the message is visible. A negative answer proves nothing, because the commit may be on its way.
 func (p *Producer) sees(ctx context.Context, m txn.Message, half txn.Half, began time.Time) bool {
 	ctx, cancel := context.WithTimeout(ctx, p.timing.SettingsWithin)
 	defer cancel()
@@ -196,7 +196,7 @@ func (p *Producer) rollBack(ctx context.Context, half txn.Half) {
 
 // checkback answers a broker that asks about a half message, or leaves the question open: the broker asks again.
 func (p *Producer) checkback(ctx context.Context, m txn.Message, half txn.Half) {
-	if m.TxID == "" && m.Kind == txn.ProbeKind { // of the producer's own: see package evidence
+	if m.TxID == "" && m.Kind == txn.ProbeKind { // a probe of the index: see package evidence
 		p.rollBack(ctx, half)
 		return
 	}

@@ -25,7 +25,7 @@ type Inbox struct {
 	Handle func(ctx context.Context, tx pgx.Tx, m Message) error
 }
 
-// Poison is the error of a message that no repetition mends.
+// Poison is the error of a message that no repetition fixes.
 type Poison struct{ Reason string }
 
 // Error returns the reason.

@@ -9,7 +9,7 @@ import (
 )
 
 // Barrier decides each transaction once, in the participant's own database: its table holds one row for each id, which the local
-// transaction writes with what it changes, or a check writes because there will be no such change. Whoever comes second finds
+// transaction writes with what it changes, or a check writes because there will be no such change. The second one finds
 // the row. It is safe for concurrent use, over any number of processes.
 type Barrier struct {
 	DB *sql.DB

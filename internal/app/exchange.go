@@ -103,7 +103,7 @@ func (x *exchange) renew(ctx context.Context) error {
 		x.taken(file)
 	}
 	added, removed, changed := file.Changes(old.plan.file)
-	x.log.InfoContext(ctx, "the kinds were read anew", "kinds", len(plan.kinds), "added", added, "removed", removed, "changed", changed)
+	x.log.InfoContext(ctx, "the kinds were read again", "kinds", len(plan.kinds), "added", added, "removed", removed, "changed", changed)
 	x.await(old)
 	if err := old.stop(ctx, time.Now()); err != nil {
 		x.log.WarnContext(ctx, "ending what served the kinds from before", "error", err)

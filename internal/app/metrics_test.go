@@ -20,7 +20,7 @@ import (
 
 //go:generate go test . -count=1 -run ^TestMetricsPage$ -update
 
-var update = flag.Bool("update", false, "write docs/metrics.md anew")
+var update = flag.Bool("update", false, "write docs/metrics.md again")
 
 const metricsPage = "../../docs/metrics.md"
 

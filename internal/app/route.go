@@ -111,7 +111,7 @@ type routeShowCommand struct {
 	Arg     string            `placeholder:"JSON" help:"selector_arg of the message, or of all of them."`
 	Payload string            `placeholder:"JSON" help:"Payload, for selectors that look at it."`
 	Header  map[string]string `placeholder:"NAME=VALUE" help:"Headers of the request, for selectors that look at one."`
-	Queues  int               `help:"Do not look at the topic: pretend that it has so many queues on each broker."`
+	Queues  int               `help:"Do not look at the topic: pretend that it has this number of queues on each broker."`
 	Brokers int               `default:"1" help:"With --queues: on how many brokers (broker-a, broker-b, …)."`
 	routeSource
 }

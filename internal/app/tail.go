@@ -15,7 +15,7 @@ import (
 type tailCommand struct {
 	Topic     string `arg:"" help:"The topic."`
 	FromStart bool   `help:"Begin with the oldest message of each queue instead of the next. All queues are read at the same time."`
-	Count     int    `short:"n" help:"Stop after so many messages; 0 goes on."`
+	Count     int    `short:"n" help:"Stop after this number of messages; 0 goes on."`
 	Dir       string `default:".txsvc" help:"Without name servers: the directory of a running txsvc dev."`
 	cluster
 	logging

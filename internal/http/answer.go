@@ -160,8 +160,8 @@ func appendRoute(b []byte, r *txn.Route) []byte {
 	return append(b, '}')
 }
 
-// appendResult appends any result. An error here would hide the outcome of the transaction. jsontext refuses more than
-// 10,000 levels, so a deeper result is appended as PostgreSQL returned it.
+// appendResult appends the result as JSON. It never fails, because the client must learn the outcome in any case: JSON
+// with more than the 10,000 levels of jsontext is copied unchanged.
 func appendResult(b, result []byte) []byte {
 	if result == nil {
 		return append(b, "null"...)

@@ -60,7 +60,7 @@ func (a *api) audited(w http.ResponseWriter, r *http.Request, d access.AuditReco
 	}
 	ctx := context.WithoutCancel(r.Context())
 	if failed := a.Audit.End(ctx, id, outcome(status), status); failed != nil {
-		a.Log.WarnContext(ctx, "a deed was recorded without its outcome", slog.Int64("record", id), slog.Int("status", status), slog.Any("error", failed))
+		a.Log.WarnContext(ctx, "an action was recorded without its outcome", slog.Int64("record", id), slog.Int("status", status), slog.Any("error", failed))
 	}
 	return err
 }
@@ -86,7 +86,7 @@ func (a *api) auditRefusal(w http.ResponseWriter, r *http.Request, err error) {
 	d.Status = answerTo(err).status
 	d.Outcome = outcome(d.Status)
 	if _, failed := a.Audit.Begin(r.Context(), d); failed != nil {
-		a.Log.WarnContext(r.Context(), "a refused deed was not recorded", slog.String("request_id", d.RequestID), slog.Any("error", failed))
+		a.Log.WarnContext(r.Context(), "a refused action was not recorded", slog.String("request_id", d.RequestID), slog.Any("error", failed))
 	}
 }
 

@@ -158,7 +158,7 @@ func TestMisfits(t *testing.T) {
 				add(fmt.Sprint("planner", i), pgtest.Statements(`INSERT INTO entries VALUES ('a', 1)`, m.statement))
 				add(fmt.Sprint("handler", i), pgtest.Each(`INSERT INTO entries VALUES ('a', 1)`, m.statement))
 			}
-			add("mended", pgtest.Statements(`INSERT INTO fits (small) SELECT n FROM (SELECT 77777777777 AS n) AS x`))
+			add("fixed", pgtest.Statements(`INSERT INTO fits (small) SELECT n FROM (SELECT 77777777777 AS n) AS x`))
 		}))
 	for i, m := range misfits {
 		for _, program := range []string{"planner", "handler"} {
@@ -181,7 +181,7 @@ func TestMisfits(t *testing.T) {
 	if n := e.Count("txsvc.transactions") + e.Count("entries"); n != 0 {
 		t.Errorf("got %d rows, want none", n)
 	}
-	a := pgtest.Attempt("mended", "tx-mended", `{}`)
+	a := pgtest.Attempt("fixed", "tx-fixed", `{}`)
 	pgtest.WantFailed(t, e.Store.Run(t.Context(), a), txn.CodeRejected, "smallint out of range")
 	e.Exec(`ALTER TABLE fits ALTER small TYPE bigint`)
 	pgtest.WantKind(t, e.Store.Run(t.Context(), pgtest.SameRequest(a)), txn.OutcomeCommitted)

@@ -114,8 +114,8 @@ func (a Allow) dial(permits controlFunc) func(ctx context.Context, network, addr
 	}
 }
 
-// onlyAllowed accepts only addresses in the list, because a question without TLS should not leave the user's own
-// network.
+// onlyAllowed is a hook of the dialer that refuses addresses outside the list, so that requests without TLS stay in the
+// user's network.
 func (a Allow) onlyAllowed(_, address string, _ syscall.RawConn) error {
 	to, err := netip.ParseAddrPort(address)
 	if err == nil && !a.address(to.Addr()) {

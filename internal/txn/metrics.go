@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// Instruments creates and registers counters, gauges and histograms. Package instruments implements it with Prometheus. The
-// types below are aliases of unnamed interfaces, so that package need not import this one, and programs that only use the
-// other types of this package do not need Prometheus.
+// Instruments creates and registers counters, gauges and histograms. Package instruments implements it with Prometheus.
+// The types below are aliases of unnamed interfaces, so package instruments need not import txn, and users of txn do not
+// depend on Prometheus.
 type Instruments interface {
 	Counter(name, help string) Counter
 	Gauge(name, help string) Gauge

@@ -75,7 +75,7 @@ func (f *Files) look(ctx context.Context) {
 	if err == nil {
 		f.used, f.failed = texts, nil
 		f.broken.Store(false)
-		f.log.InfoContext(ctx, "read anew", "what", f.name)
+		f.log.InfoContext(ctx, "read again", "what", f.name)
 		return
 	}
 	if f.failed != nil && same(texts, f.failed) && !f.broken.Swap(true) {

@@ -254,9 +254,9 @@ func TestFileIsFollowed(t *testing.T) {
 	if err := os.WriteFile(path, good, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	await.True(t, patience, "the mended file", func() bool { return !f.bad() })
+	await.True(t, patience, "the fixed file", func() bool { return !f.bad() })
 	if !f.knows("B") {
-		t.Error("the mended file lost a key")
+		t.Error("the fixed file lost a key")
 	}
 	log := f.log.text()
 	if n := strings.Count(log, "level=ERROR"); n != 1 || !strings.Contains(log, "keys.yaml:7: is not valid YAML") {

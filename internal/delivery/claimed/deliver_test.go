@@ -297,7 +297,7 @@ func TestLeaveGone(t *testing.T) {
 		"move 2 to b:2: broker a was declared gone for good", "wake t on b", "wake t on b",
 	}
 	if diff := cmp.Diff(want, w.log); diff != "" {
-		t.Errorf("deeds (-want +got):\n%s", diff)
+		t.Errorf("actions (-want +got):\n%s", diff)
 	}
 	var suspected dto.Metric
 	if err := d.metrics.DuplicatesSuspected.(prometheus.Counter).Write(&suspected); err != nil || suspected.GetCounter().GetValue() != 1 {

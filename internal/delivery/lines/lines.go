@@ -247,8 +247,8 @@ func (l *Lines) deliver(ctx context.Context, claims []txn.Claim) (again []string
 	return again
 }
 
-// staying moves messages whose brokers are gone for good to other queues. It returns the claims before them in their lines.
-// The later claims are given back, because they have to wait until the moved messages are visible.
+// staying returns the claims that can be delivered now. A message whose broker is gone for good moves to another queue.
+// Later claims of its line are released, because they have to wait for it.
 func (l *Lines) staying(ctx context.Context, claims []txn.Claim) (ready []txn.Claim) {
 	rest := l.ports.Claimed.LeaveGone(ctx, claims, path)
 	if len(rest) == len(claims) {

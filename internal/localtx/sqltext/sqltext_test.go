@@ -34,7 +34,7 @@ func TestParse(t *testing.T) {
 			one(`select ($1::text), ($2::text), ($3::jsonb), ($4::jsonb), ($5::jsonb)`, ID, ShardKey, Payload, LocalArg, SelectorArg)},
 		{"a parameter again", `select @payload->>'a', @id, @payload->>'b'`,
 			one(`select ($1::jsonb)->>'a', ($2::text), ($1::jsonb)->>'b'`, Payload, ID)},
-		{"numbers begin anew", `insert into a values (@shard_key, @id); insert into b values (@id)`, []Statement{
+		{"numbers begin again", `insert into a values (@shard_key, @id); insert into b values (@id)`, []Statement{
 			{Text: `insert into a values (($1::text), ($2::text))`, Args: []string{ShardKey, ID}},
 			{Text: `insert into b values (($1::text))`, Args: []string{ID}},
 		}},

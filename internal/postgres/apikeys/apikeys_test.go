@@ -143,7 +143,7 @@ func TestKnownKeysStay(t *testing.T) {
 		exec(`INSERT INTO txsvc.api_keys SELECT * FROM saved`)
 		exec(`DROP TABLE saved`)
 		if table.Read(t.Context()); table.Failing() || authenticate() != nil {
-			t.Fatalf("after %s was mended: failing %t, and %v", wrong, table.Failing(), authenticate())
+			t.Fatalf("after %s was fixed: failing %t, and %v", wrong, table.Failing(), authenticate())
 		}
 	}
 	if strings.Contains(log.String(), "hunter2") || strings.Contains(log.String(), key("shop", 1).Hash.String()) {

@@ -57,7 +57,7 @@ func (r *Records) Begin(ctx context.Context, d access.AuditRecord) (id int64, er
 		return conn.QueryRow(ctx, begin, d.RequestID, d.Principal, d.Tenant, d.Remote, d.Action, d.Target, filter, d.Reason, d.Outcome, d.Status).Scan(&id)
 	})
 	if err != nil {
-		return 0, fmt.Errorf("recording a deed: %w", err)
+		return 0, fmt.Errorf("recording an action: %w", err)
 	}
 	return id, nil
 }
@@ -67,7 +67,7 @@ func (r *Records) End(ctx context.Context, id int64, outcome access.Outcome, sta
 	ctx, cancel := r.db.Bounded(ctx)
 	defer cancel()
 	if _, err := r.db.Exec(ctx, end, id, outcome, status); err != nil {
-		return fmt.Errorf("recording the outcome of a deed: %w", err)
+		return fmt.Errorf("recording the outcome of an action: %w", err)
 	}
 	return nil
 }
@@ -81,7 +81,7 @@ func (r *Records) List(ctx context.Context, before int64, tenant string, limit i
 	if err != nil {
 		return nil, fmt.Errorf("reading audit records: %w", err)
 	}
-	deeds, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (d access.AuditRecord, err error) {
+	actions, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (d access.AuditRecord, err error) {
 		var filter *string
 		err = row.Scan(&d.ID, &d.At, &d.RequestID, &d.Principal, &d.Tenant, &d.Remote, &d.Action, &d.Target, &filter, &d.Reason, &d.Outcome, &d.Status)
 		if filter != nil {
@@ -92,7 +92,7 @@ func (r *Records) List(ctx context.Context, before int64, tenant string, limit i
 	if err != nil {
 		return nil, fmt.Errorf("reading audit records: %w", err)
 	}
-	return deeds, nil
+	return actions, nil
 }
 
 // Run deletes records older than age, until ctx is done.

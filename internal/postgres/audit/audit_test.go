@@ -44,17 +44,17 @@ func TestRecords(t *testing.T) {
 	}
 	list := func(before int64, tenant string, limit int) []access.AuditRecord {
 		t.Helper()
-		deeds, err := records.List(t.Context(), before, tenant, limit)
+		actions, err := records.List(t.Context(), before, tenant, limit)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for i := range deeds {
-			if time.Since(deeds[i].At).Abs() > time.Minute {
-				t.Errorf("got a record of %s, want one of now", deeds[i].At)
+		for i := range actions {
+			if time.Since(actions[i].At).Abs() > time.Minute {
+				t.Errorf("got a record of %s, want one of now", actions[i].At)
 			}
-			deeds[i].At = time.Time{}
+			actions[i].At = time.Time{}
 		}
-		return deeds
+		return actions
 	}
 	if diff := cmp.Diff([]access.AuditRecord{plain, full}, list(0, "", 10)); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)

@@ -281,8 +281,8 @@ func (s *Producers) due(gone []string) (due []string) {
 	return due
 }
 
-// looked notes a check of a dead process. If it has found rows, the next check comes at once. Otherwise the pauses grow,
-// because a local transaction of the process may still commit, but probably not long after its death.
+// looked schedules the next search for rows of a dead process: at once if this search found some, and otherwise after a
+// growing pause, because a late commit becomes less likely.
 func (s *Producers) looked(prefix string, found int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

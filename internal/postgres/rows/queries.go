@@ -17,8 +17,8 @@ const (
 	$11, $12, $13, $14, $15, $16, $17,
 	$18, $19, $20, $21, clock_timestamp(), clock_timestamp() + $22::interval, $23, $24`
 
-	// replace writes a row in place of an abandoned one. It finds no row if the existing one is decided, or fences this
-	// half message.
+	// replace overwrites the row of an abandoned attempt. It updates nothing if that row is decided, or if its column fenced
+	// bars this half message ($15) from committing.
 	replace = `UPDATE txsvc.transactions SET (` + columns + `, outbox, ordered, line, abandoned) = (` + values + `, $25, $26,
 		CASE WHEN $26 THEN nextval('txsvc.line') END, false) WHERE id = $1 AND abandoned AND NOT ($15 = ANY (coalesce(fenced, '{}')))
 		RETURNING decided_at`

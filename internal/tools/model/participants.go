@@ -35,7 +35,7 @@ func externalKinds(roll *world.Roll) []*txn.Kind {
 // longExpiry is longer than any fault. So the service must learn of a participant's decision before this expiry.
 const longExpiry = time.Minute
 
-// parties are the participants with their own databases. What they have decided there is the truth.
+// parties are the participants with their own databases. Their decisions there are the truth.
 type parties struct {
 	mu    sync.Mutex
 	truth map[string]txn.Decision // their decisions, by id
