@@ -52,6 +52,7 @@ type bench struct {
 	kept           kept
 	list           []*contender
 	profiles       []string // names of files
+	againstURL     string   // the database of the other build
 	closers        []func()
 }
 
@@ -133,6 +134,12 @@ func (b *bench) prepare(ctx context.Context) (err error) {
 	}
 	if err := b.makeTopics(ctx); err != nil {
 		return err
+	}
+	if b.Against != "" {
+		b.NoVerify = true // both builds send to the same topics
+		if err := b.prepareAgainst(ctx); err != nil {
+			return err
+		}
 	}
 	return b.startAudit(ctx)
 }
@@ -236,16 +243,6 @@ func (b *bench) closedLoop(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// takeAgainst lets the other build of the service take a turn, with the same tables and topics.
-func (b *bench) takeAgainst(ctx context.Context, c *contender) error {
-	own := b.txsvc
-	defer func() { b.txsvc = own }()
-	b.txsvc = b.Against
-	t, err := b.take(ctx, c, 0, b.Warm)
-	c.against = append(c.against, t)
-	return err
 }
 
 // openLoop measures latency at fractions of the throughput that each contender reached in the closed loop.

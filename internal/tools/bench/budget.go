@@ -12,7 +12,7 @@ import (
 
 // publishKinds has the topic for published messages, and a kind for the requests beside them.
 const publishKinds = `
-topics: {bench-publish: {}}
+topics: {bench-publish: {}, bench-requests: {}}
 kinds:
   note:
     path: /v1/notes

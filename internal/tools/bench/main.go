@@ -73,7 +73,7 @@ func measure(ctx context.Context, args []string) error {
 	flags.StringVar(&o.JSON, "json", "", "file for the results as JSON")
 	flags.StringVar(&o.SVG, "svg", "", "file for the results as a chart")
 	flags.StringVar(&o.Profile, "profile", "", "file for the service's CPU profile of all measurements in a closed loop; it costs some speed")
-	flags.StringVar(&o.Against, "against", "", "another build of txsvc, such as a release, that takes each turn of the closed loop too")
+	flags.StringVar(&o.Against, "against", "", "another build of txsvc, such as a release, that takes each turn of the closed loop too; implies -no-verify")
 	flags.StringVar(&o.Root, "root", ".", "of this repository, for the programs that are built")
 	flags.Float64Var(&o.Overload, "overload", 0, "measure nothing else than what happens at so many times the capacity, for -duration; of sql unless -only says otherwise")
 	flags.IntVar(&o.OverloadConnections, "overload-connections", 1024, "of the generator of -overload")

@@ -36,6 +36,9 @@ func plainSite(t *testing.T, o devstack.Options) *site { return newSite(t, stack
 func guardedSite(version string) func(*testing.T, devstack.Options) *site {
 	return func(t *testing.T, o devstack.Options) *site {
 		rights := stacktest.SmallestRights(compatTopic)
+		if version != "" {
+			rights = stacktest.WithoutGet(rights)
+		}
 		users := map[string][]stacktest.Right{"permitted": rights}
 		for i := range rights {
 			users[fmt.Sprint("without", i)] = slices.Delete(slices.Clone(rights), i, i+1)
@@ -49,12 +52,15 @@ func guardedSite(version string) func(*testing.T, devstack.Options) *site {
 		s.prepared = func(e *env) {
 			for i, right := range rights {
 				hindered := e.start(as(fmt.Sprint("without", i))...)
-				await.Success(t, readyTimeout, func() error {
+				err := await.Poll(readyTimeout, func() error {
 					if _, text := hindered.page("/readyz"); !strings.Contains(text, fmt.Sprintf(`lacks %s"`, right)) {
 						return fmt.Errorf("without %s: got %s, want /readyz to name only this right", right, text)
 					}
 					return nil
 				})
+				if err != nil {
+					t.Error(err)
+				}
 				hindered.stop()
 			}
 		}

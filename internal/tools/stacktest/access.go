@@ -3,6 +3,7 @@ package stacktest
 import (
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"testing"
 
@@ -22,9 +23,16 @@ func (r Right) String() string { return r.Action + " on " + r.Resource }
 
 // SmallestRights returns the rights that docs/operations.md lists for a service with this topic.
 func SmallestRights(topic string) []Right {
+	const halves = "Topic:RMQ_SYS_TRANS_HALF_TOPIC"
 	return []Right{
-		{"Pub", "Topic:" + topic}, {"Sub", "Topic:" + topic}, {"Sub", "Topic:RMQ_SYS_TRANS_HALF_TOPIC"}, {"Sub", "Group:txsvc-recovery"},
+		{"Pub", "Topic:" + topic}, {"Sub", "Topic:" + topic}, {"Get", "Topic:" + topic}, {"Sub", halves}, {"Get", halves},
+		{"Sub", "Group:txsvc-recovery"},
 	}
+}
+
+// WithoutGet returns the rights that access control 1.0 knows.
+func WithoutGet(rights []Right) []Right {
+	return slices.DeleteFunc(slices.Clone(rights), func(r Right) bool { return r.Action == "Get" })
 }
 
 // Guarded is [Private] with access control, and with users that have only the given rights. Versions of RocketMQ before 5.3 get
@@ -69,6 +77,7 @@ func Administer(tb testing.TB, stack *devstack.Stack, args ...string) {
 func accounts(users map[string][]Right) string {
 	text := fmt.Sprintf("accounts:\n- {accessKey: %s, secretKey: %q, admin: true}\n", Administrator, Secret)
 	for user, rights := range users {
+		rights = WithoutGet(rights)
 		lists := make(map[string][]string)
 		for resource, actions := range byResource(rights) {
 			sort, name, _ := strings.Cut(resource, ":")

@@ -1,0 +1,39 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// prepareAgainst gives the other build a database with its own migrations. On a newer schema it would work, but more slowly.
+func (b *bench) prepareAgainst(ctx context.Context) error {
+	if _, err := b.db.Exec(ctx, `CREATE DATABASE against`); err != nil {
+		return fmt.Errorf("creating a database for %s: %w", b.Against, err)
+	}
+	b.againstURL = strings.Replace(b.databaseURL, "/txsvc?", "/against?", 1)
+	migrate := exec.CommandContext(ctx, b.Against, "migrate", "up", "--example")
+	migrate.Env = []string{"TXSVC_DATABASE_URL=" + b.againstURL}
+	if out, err := migrate.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s migrate up: %w: %s", b.Against, err, out)
+	}
+	db, err := pgx.Connect(ctx, b.againstURL)
+	if err != nil {
+		return fmt.Errorf("connecting to the database of %s: %w", b.Against, err)
+	}
+	return errors.Join(makeTables(ctx, db, b.list), db.Close(ctx))
+}
+
+// takeAgainst lets the other build of the service take a turn.
+func (b *bench) takeAgainst(ctx context.Context, c *contender) error {
+	program, database := b.txsvc, b.databaseURL
+	defer func() { b.txsvc, b.databaseURL = program, database }()
+	b.txsvc, b.databaseURL = b.Against, b.againstURL
+	t, err := b.take(ctx, c, 0, b.Warm)
+	c.against = append(c.against, t)
+	return err
+}
