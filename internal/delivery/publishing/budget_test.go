@@ -27,7 +27,7 @@ func (*backlog) FinishPublished(context.Context, string, []txn.Publication, time
 	return nil
 }
 
-// TestBudget: only a backlog beside requests is sent in small batches, with a rest after each.
+// TestBudget: only a backlog beside requests is sent in small batches, with a rest after each. Without a backlog, messages gather.
 func TestBudget(t *testing.T) {
 	const short = 10 * time.Millisecond
 	for name, tc := range map[string]struct {
@@ -37,9 +37,10 @@ func TestBudget(t *testing.T) {
 		rest         time.Duration
 	}{
 		"no requests":     {waiting: 9000, quiet: time.Minute, takes: short, taken: 4000},
-		"beside requests": {waiting: 9000, takes: short, taken: 250, rest: short},
-		"no backlog":      {waiting: 5, takes: short, taken: 5},
-		"a slow database": {waiting: 9000, takes: time.Second, taken: 250, rest: 50 * time.Millisecond},
+		"beside requests": {waiting: 9000, takes: short, taken: 128, rest: 2 * short},
+		"no backlog":      {waiting: 5, takes: short, taken: 5, rest: 5 * time.Millisecond},
+		"a steady stream": {waiting: 100, takes: short, taken: 100, rest: 20 * time.Millisecond},
+		"a slow database": {waiting: 9000, takes: time.Second, taken: 128, rest: 50 * time.Millisecond},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			store, brokers, began := &backlog{waiting: tc.waiting, takes: tc.takes}, new(recovering), time.Now()

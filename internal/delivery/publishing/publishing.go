@@ -18,12 +18,19 @@ import (
 )
 
 // The budget of the relay. Large batches cost least, but each keeps a core and the broker busy for a tenth of a second. So while
-// this process gets requests, it takes small batches, and rests after each full one for as long as that one took.
+// this process gets requests, it takes small batches, and rests after each full one twice as long as it took.
 const (
 	takeAlone  = 4000
-	takeBeside = 250
+	takeBeside = 128
 	aloneAfter = time.Second           // without a request
-	restMost   = 50 * time.Millisecond // a batch that took longer has waited, and not worked
+	restMost   = 50 * time.Millisecond // a slow batch has mostly waited
+)
+
+// A relay that has caught up lets messages gather, the longer the more there were, because each batch costs two database
+// transactions and a request to each queue.
+const (
+	gatherEach = time.Millisecond
+	gatherMost = 20 * time.Millisecond
 )
 
 // Store has the published messages.
@@ -146,8 +153,10 @@ func (s *Sender) step(ctx context.Context, topic string) (more bool) {
 	for place := range places(moved) {
 		s.ports.Wake(place)
 	}
-	if limit == takeBeside && len(taken) == limit {
-		pause.For(ctx, min(time.Since(began), restMost))
+	if len(taken) < limit {
+		pause.For(ctx, min(time.Duration(len(taken))*gatherEach, gatherMost))
+	} else if limit == takeBeside {
+		pause.For(ctx, min(2*time.Since(began), restMost))
 	}
 	return len(sent)+len(moved) > 0
 }

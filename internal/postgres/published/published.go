@@ -9,6 +9,7 @@
 package published
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -33,19 +34,22 @@ type Messages struct {
 // New returns the published messages of the database.
 func New(db *postgres.DB) *Messages { return &Messages{db: db, self: uuid.NewString()} }
 
-// settings keep PostgreSQL from reading the whole table when its statistics say that the table is empty.
-const settings = `SELECT set_config('enable_seqscan', 'off', true), set_config('plan_cache_mode', 'force_custom_plan', true)`
+// settings make PostgreSQL follow the index, because the table's statistics are always out of date. Then one plan fits all batches.
+const settings = `SELECT set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+	set_config('enable_sort', 'off', true), set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_generic_plan', true)`
 
 // WaitingTopics returns the topics that have messages to send.
 func (m *Messages) WaitingTopics(ctx context.Context, topics []string) ([]string, error) {
 	ctx, cancel := m.db.Bounded(ctx)
 	defer cancel()
-	found, err := m.db.Pool().Query(ctx, waiting, topics)
-	if err != nil {
-		return nil, fmt.Errorf("looking for published messages: %w", err)
-	}
-	names, err := pgx.CollectRows(found, pgx.RowTo[string])
-	if err != nil {
+	var names []string
+	batch := &pgx.Batch{}
+	batch.Queue(settings)
+	batch.Queue(waiting, topics).Query(func(found pgx.Rows) (err error) {
+		names, err = pgx.CollectRows(found, pgx.RowTo[string])
+		return err
+	})
+	if err := m.db.Pool().SendBatch(ctx, batch).Close(); err != nil {
 		return nil, fmt.Errorf("looking for published messages: %w", err)
 	}
 	return names, nil
@@ -139,7 +143,7 @@ func scan(row pgx.CollectableRow) (txn.Publication, error) {
 }
 
 // FinishPublished ends what TakePublished began. The messages in sent are visible, and the ones in moved become
-// transactions. All others stay in place, and were certainly not sent.
+// transactions. All others stay in place, and were certainly not sent. sent must have the order in which they were taken.
 func (m *Messages) FinishPublished(ctx context.Context, topic string, sent []txn.Publication, at time.Time, moved []txn.Moved) error {
 	ctx, cancel := m.db.Bounded(ctx)
 	defer cancel()
@@ -207,6 +211,7 @@ func (r *routes) args() []any {
 
 // queueMoves adds the statement that turns messages into transactions.
 func queueMoves(batch *pgx.Batch, topic string, moved []txn.Moved) {
+	slices.SortFunc(moved, func(a, b txn.Moved) int { return cmp.Compare(a.Place, b.Place) })
 	var r routes
 	sent, parked, reasons := make([]bool, len(moved)), make([]bool, len(moved)), make([]string, len(moved))
 	for i := range moved {

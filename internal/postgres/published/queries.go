@@ -4,8 +4,9 @@ const (
 	// takeBytes bounds the bodies that are taken at once, in bytes. A single body may be larger.
 	takeBytes = 16 << 20
 
-	// waiting uses the index to find the first message of each topic.
-	waiting = `SELECT name FROM unnest($1::text[]) AS t (name) WHERE EXISTS (SELECT FROM txsvc.published p WHERE p.topic = t.name)`
+	// waiting looks for the last message of each topic, because the front of the index has the entries of deleted rows.
+	waiting = `SELECT name FROM unnest($1::text[]) AS t (name)
+		WHERE (SELECT n FROM txsvc.published p WHERE p.topic = t.name ORDER BY n DESC LIMIT 1) IS NOT NULL`
 
 	overdue = `SELECT array_agg(name ORDER BY name) FROM txsvc.topics t
 		WHERE (SELECT created_at FROM txsvc.published WHERE topic = t.name ORDER BY n LIMIT 1) < now() - interval '1 minute'`
@@ -32,41 +33,45 @@ const (
 		WHERE topic = $1 AND sender = $2`
 )
 
-// archive and move turn published messages into rows of txsvc.transactions. Both take the topic, the places, and the routes
-// in the form of txsvc.senders.
+// archive and move turn published messages into rows of txsvc.transactions. Both take the topic, the sorted places, and the
+// routes in the form of txsvc.senders. They have no joins, because with wrong statistics a join reads the whole backlog for each
+// batch.
 const (
-	routed = `unnest($2::bigint[], $3::int[]) AS m (n, i) JOIN unnest($4::text[], $5::int[], $6::text[], $7::text[]) WITH ORDINALITY
-			AS r (broker, queue_id, selector, reason, i) USING (i)`
-
-	// returned has the columns of a deleted row p.
-	returned = `p.n, p.uniq_key, p.id, p.reserved, p.ordered, p.parent, p.tenant, p.shard_key, p.tag, p.keys, p.properties, p.traceparent, p.created_at,
-			r.broker, r.queue_id, r.selector, r.reason`
+	// remove deletes the messages. width_bucket finds the position of each in the arrays by a binary search.
+	remove = `DELETE FROM txsvc.published WHERE topic = $1 AND n = ANY ($2::bigint[]) AND n BETWEEN $2[1] AND $2[cardinality($2)]
+		RETURNING width_bucket(n, $2) AS at, ($3::int[])[width_bucket(n, $2)] AS route,
+			n, uniq_key, id, reserved, ordered, parent, tenant, shard_key, tag, keys, properties, traceparent, created_at`
 
 	// columns are the ones that both queries fill, and values the expressions for them from a row g.
 	columns = `id, kind, state, shard_key, topic, tag, keys, properties, traceparent, broker, queue_id, selector, reason, uniq_key,
 			commit_log_offset, queue_offset, created_at, decided_at, outbox, ordered, line, tenant, parent`
 	values = `coalesce(g.id, g.uniq_key), 'txsvc.publish', 'committed', g.shard_key, $1, coalesce(g.tag, ''), g.keys, g.properties, g.traceparent,
-			g.broker, g.queue_id, g.selector, g.reason, g.uniq_key, -1, -1, g.created_at, g.created_at, true, g.ordered, CASE WHEN g.ordered THEN g.n END, g.tenant, g.parent`
+			($4::text[])[g.route], ($5::int[])[g.route], ($6::text[])[g.route], ($7::text[])[g.route],
+			g.uniq_key, -1, -1, g.created_at, g.created_at, true, g.ordered, CASE WHEN g.ordered THEN g.n END, g.tenant, g.parent`
 
-	// settled has the columns that were still missing in the row of a chosen id.
-	settled = `broker = g.broker, queue_id = g.queue_id, selector = g.selector, reason = g.reason, ordered = g.ordered,
-			line = CASE WHEN g.ordered THEN g.n END, parent = g.parent, traceparent = g.traceparent`
+	// settle fills the columns that were still missing in the row of a chosen id.
+	settle = ` WHERE g.reserved ON CONFLICT (id) DO UPDATE SET broker = excluded.broker, queue_id = excluded.queue_id,
+			selector = excluded.selector, reason = excluded.reason, ordered = excluded.ordered, line = excluded.line,
+			parent = excluded.parent, traceparent = excluded.traceparent`
 
 	// archive keeps visible messages, for those who ask about them.
-	archive = `WITH r AS (SELECT * FROM ` + routed + `),
-		g AS (DELETE FROM txsvc.published p USING r WHERE p.topic = $1 AND p.n = r.n RETURNING ` + returned + `),
-		kept AS (UPDATE txsvc.transactions t SET ` + settled + `, delivery = 'delivered', delivered_at = $8 FROM g WHERE g.reserved AND t.id = g.id)
-		INSERT INTO txsvc.transactions (` + columns + `, delivery, delivered_at) SELECT ` + values + `, 'delivered', $8 FROM g WHERE NOT g.reserved`
+	archive = `WITH g AS (` + remove + `),
+		kept AS (` + insertDelivered + settle + `, delivery = excluded.delivery, delivered_at = excluded.delivered_at)
+		` + insertDelivered + ` WHERE NOT g.reserved`
+	insertDelivered = `INSERT INTO txsvc.transactions (` + columns + `, delivery, delivered_at)
+		SELECT ` + values + `, 'delivered', $8::timestamptz FROM g`
 
-	// move makes messages pending transactions. A message that may have been sent counts as claimed once, and its lease
-	// lasts as long as the broker may still execute the request.
-	move = `WITH r AS (SELECT m.*, w.sent, CASE WHEN w.parked THEN 'infinity' WHEN w.sent THEN (SELECT until FROM txsvc.senders WHERE topic = $1) ELSE clock_timestamp() END AS lease_until, nullif(w.why, '') AS why
-			FROM (SELECT * FROM ` + routed + `) AS m JOIN unnest($2::bigint[], $8::bool[], $9::bool[], $10::text[]) AS w (n, sent, parked, why) USING (n)),
-		g AS (DELETE FROM txsvc.published p USING r WHERE p.topic = $1 AND p.n = r.n RETURNING ` + returned + `, p.body, p.selector_arg, r.sent, r.lease_until, r.why),
-		kept AS (UPDATE txsvc.transactions t SET ` + settled + `, body = g.body, selector_arg = g.selector_arg, lease_until = g.lease_until, attempts = g.sent::int, last_error = g.why
-			FROM g WHERE g.reserved AND t.id = g.id)
-		INSERT INTO txsvc.transactions (` + columns + `, delivery, body, selector_arg, lease_until, attempts, last_error)
-		SELECT ` + values + `, 'pending', g.body, g.selector_arg, g.lease_until, g.sent::int, g.why FROM g WHERE NOT g.reserved`
+	// move makes messages pending transactions. A message that may have been sent ($8) counts as claimed once, and its lease
+	// lasts as long as the broker may still execute the request. $9 says which messages are parked, and $10 why.
+	move = `WITH g AS (` + remove + `, body, selector_arg),
+		kept AS (` + insertPending + settle + `, body = excluded.body, selector_arg = excluded.selector_arg,
+			lease_until = excluded.lease_until, attempts = excluded.attempts, last_error = excluded.last_error)
+		` + insertPending + ` WHERE NOT g.reserved`
+	insertPending = `INSERT INTO txsvc.transactions (` + columns + `, delivery, body, selector_arg, attempts, lease_until, last_error)
+		SELECT ` + values + `, 'pending', g.body, g.selector_arg, ($8::bool[])[g.at]::int,
+			CASE WHEN ($9::bool[])[g.at] THEN 'infinity' WHEN $8[g.at] THEN (SELECT until FROM txsvc.senders WHERE topic = $1)
+				ELSE clock_timestamp() END,
+			nullif(($10::text[])[g.at], '') FROM g`
 
 	// abandoned finds the messages that dead processes were sending.
 	abandoned = `SELECT topic, sender, places, routes, brokers, queues, selectors, reasons FROM txsvc.senders

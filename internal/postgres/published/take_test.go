@@ -1,6 +1,7 @@
 package published_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -209,5 +210,42 @@ func TestWithoutQueue(t *testing.T) {
 	}
 	if n := e.Count(`txsvc.transactions WHERE delivery = 'pending'`); n != 1 {
 		t.Errorf("%d are pending, want 1", n)
+	}
+}
+
+// TestEachKeepsItsRoute: the row of each message gets the queue and the result of that message, with or without a chosen id.
+func TestEachKeepsItsRoute(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	e.Exec(`SELECT txsvc.publish('plain', n::text, 'x', id => CASE WHEN n % 3 = 0 THEN 'own-' || n END) FROM generate_series(0, 6) AS n`)
+	m := take(e, "plain")
+	finish(e, e.Store, "plain", []txn.Publication{m[0], m[1], m[4]},
+		txn.Moved{Publication: m[6], Parked: true, Reason: "large"}, txn.Moved{Publication: m[3], Sent: true}, txn.Moved{Publication: m[2]})
+	got := pgtest.Value[[]string](e, `SELECT array_agg(concat_ws(' ', shard_key, queue_id, delivery, attempts, lease_until = 'infinity', last_error)
+		ORDER BY shard_key) FROM txsvc.transactions`)
+	want := []string{"0 0 delivered 0", "1 1 delivered 0", "2 0 pending 0 f", "3 1 pending 1 f", "4 0 delivered 0", "6 0 pending 0 t large"}
+	if !slices.Equal(got, want) || e.Count(`txsvc.published`) != 1 {
+		t.Errorf("got %q, want %q, and one message left", got, want)
+	}
+}
+
+// TestBatchDoesNotReadTheBacklog: the work for a batch does not grow with the backlog, even if the statistics are those of an
+// empty table.
+func TestBatchDoesNotReadTheBacklog(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	e.Exec(`ALTER TABLE txsvc.published SET (autovacuum_enabled = false); ANALYZE txsvc.published`)
+	for _, messages := range []string{"1", "10000"} {
+		e.Exec(`SELECT count(txsvc.publish('plain', 'k', 'x')) FROM generate_series(1, ` + messages + `)`)
+		if got, err := e.Store.WaitingTopics(t.Context(), []string{"lines", "plain"}); err != nil || !slices.Equal(got, []string{"plain"}) {
+			t.Fatalf("got %v, %v, want plain", got, err)
+		}
+		finish(e, e.Store, "plain", take(e, "plain"))
+	}
+	e.Pool.Reset() // sessions report their statistics when they end
+	const statistics = ` FROM pg_stat_user_tables WHERE relid = 'txsvc.published'::regclass`
+	await.True(t, pgtest.Patience, "statistics", func() bool { return pgtest.Value[int](e, `SELECT n_tup_del`+statistics) == 101 })
+	if got := pgtest.Value[int](e, `SELECT seq_tup_read + idx_tup_fetch`+statistics); got > 1000 {
+		t.Errorf("got %d rows read for 101 messages, want at most 1000", got)
 	}
 }

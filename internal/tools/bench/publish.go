@@ -105,7 +105,7 @@ func (b *bench) preparePublish(ctx context.Context) (err error) {
 	return b.mq.Admin().CreateTopic(ctx, "bench-requests", queues)
 }
 
-// publish measures sessions with and without messages, then single messages, and then a backlog. A smaller backlog comes first,
+// publish measures sessions with and without messages, then a backlog, and then single messages. A smaller backlog comes first,
 // to warm up the broker.
 func (b *bench) publish(ctx context.Context, relay *relay) (r published, err error) {
 	if relay.build != nil {
@@ -144,9 +144,6 @@ func (b *bench) publish(ctx context.Context, relay *relay) (r published, err err
 		}
 	}
 	r.without, r.with = middle(without), middle(with)
-	if r.latency, err = b.single(ctx, relay); err != nil {
-		return r, err
-	}
 	for _, n := range []int{b.Backlog / 4, b.Backlog} {
 		if err := relay.sentAll(ctx); err != nil {
 			return r, err
@@ -155,6 +152,9 @@ func (b *bench) publish(ctx context.Context, relay *relay) (r published, err err
 			return r, err
 		}
 		say("%d messages in %s", n, r.took.Round(time.Millisecond))
+	}
+	if r.latency, err = b.single(ctx, relay); err != nil {
+		return r, err
 	}
 	if relay.path != "" {
 		r.budget, err = b.measureBudget(ctx, relay, p)
