@@ -44,11 +44,11 @@ func NewSelf() *Self {
 	return &Self{first: time.Now().Truncate(time.Microsecond), most: exceptionLimit, wake: make(chan struct{}, 1), tracked: make(map[string]*attempt)}
 }
 
-// Begin registers an attempt, and returns its begin, which is unique in this process. Each attempt has to end with Settle
-// or HandOver.
+// Begin registers an attempt, and returns its start time, which identifies it among the registered ones. Each attempt has to
+// end with Settle or HandOver.
 //
-// If the clock was set back a little, the times continue from the last one. If it was set back by much, the attempt gets
-// the present time and is not registered, because the age of a row must stay about right. Its row is then not tracked.
+// If the clock was set back a little, the times continue from the last one. If it was set back by much, such times would lie
+// far in the future. So the attempt gets the present time and is not registered, and its row is not tracked.
 func (s *Self) Begin() time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()

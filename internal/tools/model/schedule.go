@@ -220,7 +220,7 @@ func (m *model) try(r request, gone time.Duration) (again bool) {
 	}
 }
 
-// submitting is a key in the context of a POST.
+// submitting marks the context.Context of a POST, so that the broken stores of tests can tell a request from a check-back.
 type submitting struct{}
 
 // get lets a client send a GET for a transaction.
