@@ -20,7 +20,7 @@ const archiveFile = "classes.jsa"
 func classArchives(cache, javaVersion, version string) string {
 	first, _, _ := strings.Cut(javaVersion, "\n")
 	name := regexp.MustCompile(`[^0-9A-Za-z.+]+`).ReplaceAllString(first, "-")
-	return filepath.Join(cache, "rocketmq-"+version+"-classes-"+name)
+	return filepath.Join(cache, "rocketmq-"+version+"-archives-"+name)
 }
 
 // archiveOf returns the name of the archive for a main class.
@@ -37,7 +37,9 @@ func archiveClasses(ctx context.Context, o Options, inst *installation, into str
 	}
 	defer dir.close()
 	s := &Stack{opts: o, dir: dir, install: &installation{java: inst.java, classpath: inst.classpath}}
-	s.opts.Brokers, s.opts.Slaves = 1, false
+	// A JVM uses an archive only if its own class path begins with that of the archive. A broker without slaves would add a jar
+	// from its home, which no other broker has. The slave itself is not started.
+	s.opts.Brokers, s.opts.Slaves = 1, true
 	s.opts.JavaOptions = append([]string{"-XX:ArchiveClassesAtExit=" + archiveFile}, o.JavaOptions...)
 	if s.ports, err = dir.choosePorts(s.opts); err != nil {
 		return err
