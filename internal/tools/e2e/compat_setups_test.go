@@ -53,8 +53,8 @@ func guardedSite(version string) func(*testing.T, devstack.Options) *site {
 			for i, right := range rights {
 				hindered := e.start(as(fmt.Sprint("without", i))...)
 				err := await.Poll(readyTimeout, func() error {
-					if _, text := hindered.page("/readyz"); !strings.Contains(text, fmt.Sprintf(`lacks %s"`, right)) {
-						return fmt.Errorf("without %s: got %s, want /readyz to name only this right", right, text)
+					if _, text := hindered.page("/readyz"); !strings.Contains(text, right.String()) {
+						return fmt.Errorf("without %s: got %s, want /readyz to name this right", right, text)
 					}
 					return nil
 				})

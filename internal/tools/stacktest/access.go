@@ -25,14 +25,22 @@ func (r Right) String() string { return r.Action + " on " + r.Resource }
 func SmallestRights(topic string) []Right {
 	const halves = "Topic:RMQ_SYS_TRANS_HALF_TOPIC"
 	return []Right{
-		{"Pub", "Topic:" + topic}, {"Sub", "Topic:" + topic}, {"Get", "Topic:" + topic}, {"Sub", halves}, {"Get", halves},
+		{"Pub", "Topic:" + topic}, {"Sub", "Topic:" + topic}, {"Get", "Topic:" + topic}, {"Get", halves},
 		{"Sub", "Group:txsvc-recovery"},
 	}
 }
 
-// WithoutGet returns the rights that access control 1.0 knows.
-func WithoutGet(rights []Right) []Right {
-	return slices.DeleteFunc(slices.Clone(rights), func(r Right) bool { return r.Action == "Get" })
+// WithoutGet translates rights to access control 1.0, in which Sub includes Get.
+func WithoutGet(rights []Right) (translated []Right) {
+	for _, r := range rights {
+		if r.Action == "Get" {
+			r.Action = "Sub"
+		}
+		if !slices.Contains(translated, r) {
+			translated = append(translated, r)
+		}
+	}
+	return translated
 }
 
 // Guarded is [Private] with access control, and with users that have only the given rights. Versions of RocketMQ before 5.3 get
