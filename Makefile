@@ -23,7 +23,7 @@ test: ## run all tests; this also downloads and starts the programs that they ne
 	go build -o bin/withstack ./internal/tools/withstack
 	@PATH="$$(.ci/tools --path):$$PATH" exec bin/withstack .ci/test $(TEST_FLAGS)
 
-test-quick: ## run most tests in under three minutes, with a real stack
+test-quick: ## run the tests for daily work, with a real stack
 	@.ci/tools
 	go build -o bin/withstack ./internal/tools/withstack
 	@PATH="$$(.ci/tools --path):$$PATH" exec bin/withstack .ci/test-quick
