@@ -42,7 +42,7 @@ export async function halves(main) {
     h('h1', {}, 'Half messages'),
     h('p', {}, 'A broker holds a half message until its transaction commits or rolls back, and asks the service about it now and then.'),
     h('button', { type: 'button', onclick: async () => { main.replaceChildren(); await halves(main); } }, 'Read again'),
-    held.brokers.filter((/** @type {any} */ b) => !b.complete).map((/** @type {any} */ b) => h('p', { class: 'warn' }, `Not all of ${b.broker} is shown: ${b.detail ?? 'it holds too many for one look'}.`)),
+    ...held.brokers.filter((/** @type {any} */ b) => !b.complete).map((/** @type {any} */ b) => h('p', { class: 'warn' }, `Not all of ${b.broker} is shown: ${b.detail ?? 'it holds too many for one look'}.`)),
     h('h2', {}, 'Undecided'),
     asked.length ? list('The brokers ask about these', asked) : h('p', {}, 'No half message waits.'),
     h('h2', {}, 'Given up'),

@@ -56,6 +56,10 @@ kinds:
 	shows := func(text string) chromedp.Action[chromedp.Void] {
 		return chromedp.WaitVisible(chromedp.Search(`//main//*[contains(text(), "` + text + `")]`))
 	}
+	// open returns when the console has removed the page before, because that page may contain the same text.
+	open := func(page string) chromedp.Action[chromedp.Void] {
+		return chromedp.Evaluate[chromedp.Void](`history.pushState(null, "", "#/` + page + `"); dispatchEvent(new Event("hashchange")); undefined`)
+	}
 	do(chromedp.Navigate(s.url+"/console"), shows("Log in"))
 	browser.Accessible(t, ctx, "login")
 	do(chromedp.KeyEvent("wrong"), chromedp.KeyEvent(kb.Enter), chromedp.WaitVisible(chromedp.CSS(`[role=alert]`)),
@@ -66,7 +70,7 @@ kinds:
 			t.Fatal(err)
 		}
 		for page, text := range map[string]string{"overview": "Transactions a second", "queues": e.topic, "transactions": "o-1", "transactions/o-1": "What happened", "half-messages": "Given up"} {
-			do(chromedp.Evaluate[chromedp.Void](`location.hash = "#/`+page+`"; undefined`), shows(text))
+			do(open(page), shows(text))
 			browser.Accessible(t, ctx, page+" in "+colours)
 		}
 	}
@@ -86,7 +90,7 @@ kinds:
 		}
 		t.Fatalf("the focus never comes to %q", text)
 	}
-	do(chromedp.Evaluate[chromedp.Void](`location.hash = "#/transactions?delivery=pending"; undefined`), shows("o-1"))
+	do(open("transactions?delivery=pending"), shows("o-1"))
 	tab("o-1")
 	do(chromedp.KeyEvent(kb.Enter), shows("What happened"), shows("<b>acme</b>"))
 	tab("Redeliver")
@@ -96,7 +100,8 @@ kinds:
 
 	// The broker asks about the half message of a transaction that nobody has decided.
 	await.Success(t, 30*time.Second, func() error {
-		text, err := chromedp.Run(ctx, chromedp.Evaluate[string](`location.hash = location.hash === "#/half-messages" ? "#/half-messages/" : "#/half-messages"; document.body.innerText`))
+		do(open("half-messages"), shows("Given up"))
+		text, err := chromedp.Run(ctx, chromedp.Evaluate[string](`document.body.innerText`))
 		if err != nil || !strings.Contains(text, "p-1") || !strings.Contains(text, "prepared, ") {
 			return fmt.Errorf("the page says %q (%w), want p-1 and what was answered", text, err)
 		}
@@ -107,6 +112,11 @@ kinds:
 	do(chromedp.KeyEvent(kb.Enter), shows("What happened"))
 	tab("Commit")
 	do(chromedp.KeyEvent(kb.Enter), chromedp.WaitVisible(chromedp.CSS(`dialog`)), chromedp.KeyEvent("their database says so"), chromedp.KeyEvent(kb.Enter), shows("it was decided"))
+
+	// A broker that cannot be read is named. The answer is replaced in the page, because other tests use the same broker.
+	do(chromedp.Evaluate[chromedp.Void](`window.fetch = async () =>
+		Response.json({items: [], brokers: [{broker: "broker-b", complete: false, detail: "no answer"}]}); undefined`),
+		open("half-messages"), shows("Not all of broker-b is shown: no answer."))
 
 	var reason string
 	if err := e.db.QueryRow(t.Context(), `SELECT reason FROM txsvc.audit WHERE target = 'o-1'`).Scan(&reason); err != nil || reason != "größer erlaubt" {
