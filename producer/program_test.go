@@ -206,12 +206,14 @@ func (w *workload) start() *program {
 // judge waits until the broker has asked about everything, and compares what consumers see with the database.
 func (w *workload) judge() {
 	w.t.Helper()
-	p := w.start() // somebody has to answer
-	defer func() {
-		_ = p.input.Close()
-		_ = p.cmd.Wait()
-	}()
+	p := w.start() // it answers the check-backs
+	defer p.input.Close()
 	w.awaitQuestions()
+	// After a check-back, the producer waits some seconds for commits of other programs. It ends when the messages are visible.
+	_ = p.input.Close()
+	if err := p.cmd.Wait(); err != nil {
+		w.t.Fatalf("the program: %v", err)
+	}
 	committed := w.committed()
 	queues := w.queues()
 	var copies, ghosts, wrong int
