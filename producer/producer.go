@@ -33,6 +33,7 @@ type Config struct {
 // Producer sends messages to one RocketMQ cluster. It is safe for concurrent use; a program needs one for each producer group.
 type Producer struct {
 	mq       *rocketmq.Client
+	halves   txn.Halves
 	listener Listener
 	timing   txn.Timing
 	log      *slog.Logger
@@ -70,6 +71,7 @@ func New(c Config) (*Producer, error) {
 		return nil, fmt.Errorf("producer: %w", err)
 	}
 	p := &Producer{mq: mq, listener: c.Listener, timing: timing, log: c.Logger, late: newDeliveries(mq, timing, c.Logger)}
+	p.halves = txn.Halves{Broker: mq, Queues: queueWatch{mq.Routes, p.log}, Timing: &p.timing, Metrics: p.late.metrics, Log: p.log}
 	p.topics.Store(&map[string]*topic{})
 	p.late.choose = func(ctx context.Context, m txn.Message) (txn.Route, error) {
 		return p.route(ctx, &Message{Topic: m.Topic, Body: m.Body, Properties: m.Properties}, keyed(m.ShardKey), m.ShardKey, "")
@@ -87,6 +89,18 @@ func New(c Config) (*Producer, error) {
 		return nil, errors.Join(fmt.Errorf("producer: %w", err), p.Close(ctx))
 	}
 	return p, nil
+}
+
+// queueWatch implements txn.QueueWatch.
+type queueWatch struct {
+	*rocketmq.Routes
+	log *slog.Logger
+}
+
+func (w queueWatch) Refresh(ctx context.Context, topic string) {
+	if err := w.Routes.Refresh(ctx, topic); err != nil {
+		w.log.InfoContext(ctx, "asking for a topic's queues again", "topic", topic, "error", err)
+	}
 }
 
 // keyed is the selector of a message whose queue was removed while it waited.

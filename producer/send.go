@@ -2,6 +2,7 @@ package producer
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -28,7 +29,7 @@ func (p *Producer) SendBatch(ctx context.Context, ms []*Message, s Selector, sha
 }
 
 func (p *Producer) send(ctx context.Context, ms []*Message, s Selector, shardKey string) (Result, error) {
-	by := time.Now().Add(2 * p.timing.AnswerWithin)
+	deadline := time.Now().Add(2 * p.timing.AnswerWithin)
 	first := ms[0]
 	route, err := p.route(ctx, first, s, shardKey, "")
 	if err != nil {
@@ -43,13 +44,22 @@ func (p *Producer) send(ctx context.Context, ms []*Message, s Selector, shardKey
 		if err := p.refusal(ctx, &list[0]); err != nil {
 			return err
 		}
-		return p.timing.Send(by, func() (err error) {
+		return p.timing.Send(deadline, func() (err error) {
 			asking, cancel := context.WithTimeout(ctx, p.timing.AnswerWithin)
 			defer cancel()
 			status, err = p.mq.Publish(asking, list)
 			return err
 		}, func(err error) bool { return ctx.Err() == nil && txn.IsUnsent(err) && txn.IsWorthRepeating(err) })
-	}, p.again(ctx, first, s, shardKey, route))
+	}, func(refused error) (txn.Route, error) {
+		asking, cancel := context.WithTimeout(ctx, p.timing.RefreshWithin)
+		defer cancel()
+		p.halves.Queues.Refresh(asking, first.Topic)
+		other, err := p.route(ctx, first, s, shardKey, route.Queue.Broker)
+		if err != nil {
+			return other, errors.Join(refused, err)
+		}
+		return other, nil
+	})
 	if err != nil {
 		return Result{}, sendError(err)
 	}

@@ -98,40 +98,18 @@ func (p *Producer) SendInTransaction(ctx context.Context, m *Message, s Selector
 	return r, err
 }
 
-// storeHalf stores a half message. A try whose answer is missing may have left one behind, too: the next one has another ID, so the listener
-// does not know the first one, and its check-back rolls it back.
 func (p *Producer) storeHalf(ctx context.Context, m *Message, s Selector, shardKey string) (stored txn.Message, half txn.Half, err error) {
 	deadline := time.Now().Add(2 * p.timing.AnswerWithin)
 	route, err := p.route(ctx, m, s, shardKey, "")
 	if err != nil {
 		return stored, half, err
 	}
-	_, err = txn.SendRouted(route, func(route txn.Route) error {
-		return p.timing.Send(deadline, func() error {
-			asking, cancel := context.WithTimeout(ctx, p.timing.AnswerWithin)
-			defer cancel()
-			stored = m.inner(p.mq.NewUniqKey(), shardKey, route.Queue)
-			half, err = p.mq.SendHalf(asking, stored)
-			return err
-		}, func(err error) bool { return ctx.Err() == nil && txn.IsWorthRepeating(err) })
-	}, p.again(ctx, m, s, shardKey, route))
+	stored = m.inner("", shardKey, route.Queue)
+	half, _, err = p.halves.Store(ctx, &stored, route, txn.Storing{
+		Deadline: deadline,
+		Reroute:  func(ctx context.Context) (txn.Route, error) { return p.route(ctx, m, s, shardKey, route.Queue.Broker) },
+	})
 	return stored, half, err
-}
-
-// again picks a queue after a broker did not take the first one.
-func (p *Producer) again(ctx context.Context, m *Message, s Selector, shardKey string, first txn.Route) func(error) (txn.Route, error) {
-	return func(refused error) (txn.Route, error) {
-		asking, cancel := context.WithTimeout(ctx, p.timing.RefreshWithin)
-		defer cancel()
-		if err := p.mq.Refresh(asking, m.Topic); err != nil {
-			p.log.InfoContext(ctx, "asking for a topic's queues again", "topic", m.Topic, "error", err)
-		}
-		route, err := p.route(ctx, m, s, shardKey, first.Queue.Broker)
-		if err != nil {
-			return route, errors.Join(refused, err)
-		}
-		return route, nil
-	}
 }
 
 // ask calls the listener. A panic leaves the state unknown, and is an error.
@@ -145,36 +123,24 @@ func (p *Producer) ask(ctx context.Context, listener func() State) (state State,
 	return listener(), nil
 }
 
-// commit makes the message of a committed transaction visible, and says whether it is. If not, deliveries go on.
-func (p *Producer) commit(ctx context.Context, m txn.Message, half txn.Half, began time.Time) bool {
+// commit makes the message of a committed transaction visible. If it returns false, the delivery goes on in the background.
+func (p *Producer) commit(ctx context.Context, m txn.Message, half txn.Half, began time.Time) (visible bool) {
 	now := time.Now()
-	if now.Sub(began) > p.timing.RefreshAfter && !p.isRead(ctx, &m) {
-		p.late.add(m, half, began, now)
-		return false
-	}
-	ending, cancel := context.WithTimeout(ctx, p.timing.EndWithin)
-	defer cancel()
-	err := p.timing.End(ending, p.mq, half, txn.DecisionCommit, now.Add(p.timing.WriteWithin))
-	if err == nil {
+	leaseEnd := now.Add(p.timing.Lease())
+	err := p.halves.Commit(ctx, txn.Stored{Half: half, Topic: m.Topic, Queue: m.Queue, Since: began}, now.Add(p.timing.WriteWithin), leaseEnd)
+	switch {
+	case err == nil || txn.IsMaybeSent(err) && p.sees(ctx, m, half, began):
 		return true
+	case txn.IsUnsent(err): // the broker will not execute it, so the next try need not wait
+		leaseEnd = now
 	}
-	p.log.WarnContext(ctx, "the commit of a message is not confirmed; it is looked for", "message_id", half.UniqKey, "error", err)
-	if txn.IsMaybeSent(err) && p.sees(ctx, m, half, began) {
-		return true
-	}
-	p.late.add(m, half, began, now.Add(p.timing.Lease()))
+	p.log.WarnContext(ctx, "the commit of a message is not confirmed; delivery goes on", "message_id", half.UniqKey, "error", err)
+	p.late.add(m, half, began, leaseEnd)
 	return false
 }
 
-// isRead says whether consumers read the message's queue. It may have been removed during a long transaction, and the broker would put the message
-// there all the same.
-func (p *Producer) isRead(ctx context.Context, m *txn.Message) bool {
-	ctx, cancel := context.WithTimeout(ctx, p.timing.RefreshWithin)
-	defer cancel()
-	if err := p.mq.Refresh(ctx, m.Topic); err != nil {
-		p.log.InfoContext(ctx, "asking for a topic's queues again", "topic", m.Topic, "error", err)
-	}
-	return p.mq.Readable(m.Topic, m.Queue)
+func (p *Producer) rollBack(ctx context.Context, half txn.Half) {
+	p.halves.RollBack(ctx, half, time.Now().Add(p.timing.AbortWithin))
 }
 
 // sees asks the broker's index whether the message is visible. A negative answer proves nothing, because the commit may be on its way.
@@ -185,18 +151,9 @@ func (p *Producer) sees(ctx context.Context, m txn.Message, half txn.Half, began
 	return err == nil && n > 0
 }
 
-// rollBack tells the broker once that the message never becomes visible. A rollback that is lost costs a check-back.
-func (p *Producer) rollBack(ctx context.Context, half txn.Half) {
-	ctx, cancel := context.WithTimeout(ctx, p.timing.AbortWithin)
-	defer cancel()
-	if err := p.timing.End(ctx, p.mq, half, txn.DecisionRollback, time.Time{}); err != nil {
-		p.log.InfoContext(ctx, "rollback not confirmed; the broker asks again", "message_id", half.UniqKey, "error", err)
-	}
-}
-
 // checkback answers a broker that asks about a half message, or leaves the question open: the broker asks again.
 func (p *Producer) checkback(ctx context.Context, m txn.Message, half txn.Half) {
-	if m.TxID == "" && m.Kind == txn.ProbeKind { // a probe of the index: see package evidence
+	if m.IsProbe() {
 		p.rollBack(ctx, half)
 		return
 	}

@@ -27,7 +27,7 @@ type checkbacks struct {
 func (cb *checkbacks) answer(ctx context.Context, m txn.Message, h txn.Half) {
 	ctx, cancel := context.WithTimeout(ctx, cb.timing.CallWithin)
 	defer cancel()
-	if m.TxID == "" && m.Kind == txn.ProbeKind {
+	if m.IsProbe() {
 		cb.claimed.Rollback(ctx, h)
 		return
 	}

@@ -264,7 +264,7 @@ func (s *Service) deliver(ctx context.Context, a *Attempt, o Outcome, deadline t
 			return left
 		}
 	}
-	err := s.commitHalf(ctx, a, lease, deadline)
+	err := s.halves.Commit(ctx, Stored{Half: a.Half, Topic: a.Kind.Topic, Queue: a.Route.Queue, Since: a.CreatedAt}, lease.WriteBefore, deadline)
 	s.reached("end-answered")
 	if err == nil {
 		return confirmed

@@ -40,8 +40,8 @@ func TestBusyBrokerIsWaitedFor(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := &busyBroker{refuse: tc.refuse, err: tc.err}
-			s := &Service{config: Config{Timing: DefaultTiming()}, broker: b}
-			err := s.sendHalf(t.Context(), &Attempt{Kind: &Kind{}}, time.Now().Add(time.Minute))
+			halves := Halves{Broker: b, Timing: new(DefaultTiming())}
+			_, err := halves.storeInQueue(t.Context(), &Message{}, Storing{Deadline: time.Now().Add(time.Minute)})
 			if (err == nil) != tc.ok || len(b.sent) != tc.attempts {
 				t.Errorf("got %d attempts, error %v; want %d, success %t", len(b.sent), err, tc.attempts, tc.ok)
 			}

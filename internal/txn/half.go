@@ -18,7 +18,7 @@ func (s *Service) prepare(ctx context.Context, a *Attempt, writable bool, deadli
 	}
 	err := error(errSilent)
 	if a.Kind.Fallback != FallbackOutbox || writable && s.deliveries.Alive(a.Route.Queue.Broker) {
-		err = s.sendRouted(ctx, a, deadline)
+		err = s.storeHalf(ctx, a, deadline)
 	}
 	if err == nil || a.Kind.Fallback != FallbackOutbox || CodeOf(err) != CodeBrokerUnavailable {
 		return err
@@ -56,51 +56,22 @@ var errSilent = Errorf(CodeBrokerUnavailable, "the broker does not answer")
 // told to roll it back, because the row names another key.
 func (s *Service) leaveToOutbox(a *Attempt) {
 	a.Via = ViaOutbox
-	a.Message = message(a, s.broker.NewUniqKey())
+	a.Message = message(a, s.halves.Broker.NewUniqKey())
 	a.Half = Half{UniqKey: a.Message.UniqKey, Broker: a.Route.Queue.Broker, CommitLogOffset: NoHalf, QueueOffset: NoHalf}
 }
 
-// sendRouted stores a half message in the attempt's queue. If the queue cannot take it, sendRouted refreshes the topic's
-// queues and tries once more when the selector now picks another queue.
-func (s *Service) sendRouted(ctx context.Context, a *Attempt, deadline time.Time) (err error) {
-	a.Route, err = SendRouted(a.Route, func(route Route) error {
-		a.Route = route
-		return s.sendHalf(ctx, a, deadline)
-	}, func(refused error) (Route, error) {
-		s.refresh(ctx, a.Kind.Topic, deadline)
-		routing, cancel := context.WithDeadline(ctx, deadline)
-		defer cancel()
-		route, err := s.routing.Route(routing, a.Kind.Destination, selectorInput(&a.Request))
-		if err == nil && route.Queue != a.Route.Queue {
-			s.log.WarnContext(ctx, "half message refused, routed again", "id", a.Request.ID, "topic", a.Kind.Topic,
-				"from", a.Route.Queue.String(), "to", route.Queue.String(), "error", refused)
-		}
-		return route, err
+func (s *Service) storeHalf(ctx context.Context, a *Attempt, deadline time.Time) (err error) {
+	a.Message = message(a, "")
+	a.Half, a.Route, err = s.halves.Store(ctx, &a.Message, a.Route, Storing{
+		Deadline: deadline, Hurried: a.Kind.Fallback == FallbackOutbox,
+		Reroute: func(ctx context.Context) (Route, error) {
+			return s.routing.Route(ctx, a.Kind.Destination, selectorInput(&a.Request))
+		},
 	})
 	if err == nil {
 		return nil
 	}
 	return Undone(Coded(err, "no half message could be stored in queue "+a.Route.Queue.String()), nothingChanged)
-}
-
-// sendHalf stores a half message for the attempt, and tries again while that can help and there is time. A try without a
-// reply may leave a half message behind. Each try has its own UNIQ_KEY, so no row ever names the one left behind, and the
-// broker's check-back rolls it back.
-func (s *Service) sendHalf(ctx context.Context, a *Attempt, deadline time.Time) error {
-	timing, began := &s.config.Timing, time.Now()
-	return timing.Send(deadline, func() (err error) {
-		a.Message = message(a, s.broker.NewUniqKey())
-		a.Half, err = s.storeHalf(ctx, a.Message, deadline)
-		return err
-	}, func(err error) bool {
-		return IsWorthRepeating(err) && (a.Kind.Fallback != FallbackOutbox || time.Since(began) <= timing.SlowHalf)
-	})
-}
-
-func (s *Service) storeHalf(ctx context.Context, m Message, deadline time.Time) (Half, error) {
-	ctx, cancel := within(ctx, s.config.Timing.AnswerWithin, deadline)
-	defer cancel()
-	return s.broker.SendHalf(ctx, m)
 }
 
 func message(a *Attempt, uniqKey string) Message {

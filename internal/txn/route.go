@@ -3,7 +3,6 @@ package txn
 import (
 	"context"
 	"encoding/json"
-	"time"
 )
 
 // SelectorInput is what a selector can base its choice on. Only the shard key also gets into the message.
@@ -88,11 +87,4 @@ func (s *Service) route(ctx context.Context, r *submission) (route Route, writab
 
 func selectorInput(r *Request) SelectorInput {
 	return SelectorInput{ShardKey: r.ShardKey, Arg: r.SelectorArg, Payload: r.Payload, Header: r.Header}
-}
-
-// refresh updates the topic's queues from the name servers.
-func (s *Service) refresh(ctx context.Context, topic string, deadline time.Time) {
-	ctx, cancel := within(ctx, s.config.Timing.RefreshWithin, deadline)
-	defer cancel()
-	s.routing.Refresh(ctx, topic)
 }

@@ -27,7 +27,7 @@ type Service struct {
 	config     Config
 	kinds      map[string]boundedKind
 	routing    Routing
-	broker     Broker
+	halves     Halves
 	store      Store
 	deliveries Deliveries
 	metrics    *Metrics
@@ -51,9 +51,10 @@ type boundedKind struct {
 func NewService(config Config, kinds []*Kind, routing Routing, broker Broker, store Store, deliveries Deliveries, metrics *Metrics, log *slog.Logger) *Service {
 	s := &Service{
 		config: config, kinds: make(map[string]boundedKind, len(kinds)),
-		routing: routing, broker: broker, store: store, deliveries: deliveries, metrics: metrics, log: log,
+		routing: routing, store: store, deliveries: deliveries, metrics: metrics, log: log,
 		gate: NewGate(GateConfig{Most: config.MaxInFlight, Least: config.WorkAtOnce, Wait: config.Timing.BeginWithin, What: "transactions"}, metrics.Gate),
 	}
+	s.halves = Halves{Broker: broker, Queues: routing, Timing: &s.config.Timing, Metrics: metrics, Log: log}
 	s.decisions = make(chan struct{}, config.MaxInFlight)
 	for _, kind := range kinds {
 		s.kinds[kind.Name] = boundedKind{kind, config.Timing.Budget(kind), metrics.expect(kind), s.gate.Sort()}

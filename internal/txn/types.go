@@ -82,6 +82,9 @@ type Message struct {
 // the broker that stores them.
 const ProbeKind = "-mark"
 
+// IsProbe reports whether the message only tests its broker; see ProbeKind.
+func (m *Message) IsProbe() bool { return m.TxID == "" && m.Kind == ProbeKind }
+
 // Half identifies one stored half message for END_TRANSACTION. The broker may make further copies when it asks back: all
 // copies share the UniqKey, but their coordinates differ.
 type Half struct {
