@@ -25,25 +25,33 @@ const propTransactionID = "__transactionId__"
 
 // properties returns the properties that half messages and normal ones have in common.
 func properties(m *txn.Message) remoting.Properties {
-	p := make(remoting.Properties, 0, 8+len(m.Properties))
+	return appendProperties(make(remoting.Properties, 0, usualProperties+len(m.Properties)), m)
+}
+
+// usualProperties is room for the properties that the service adds to most messages.
+const usualProperties = 8
+
+func appendProperties(p remoting.Properties, m *txn.Message) remoting.Properties {
 	add := func(name, value string) {
 		if value != "" { // RocketMQ has no empty properties
 			p = append(p, remoting.Property{Name: name, Value: value})
 		}
 	}
-	keys := m.Keys
-	if m.TxID != "" {
-		keys = append([]string{m.TxID}, keys...)
+	keys := strings.Join(m.Keys, " ")
+	if m.TxID != "" && keys != "" {
+		keys = " " + keys
 	}
-	add(remoting.PropKeys, strings.Join(keys, " "))
+	add(remoting.PropKeys, m.TxID+keys)
 	add(remoting.PropTags, m.Tag)
 	add(remoting.PropShardingKey, m.ShardKey)
 	add(propTxID, m.TxID)
 	add(propTxKind, m.Kind)
 	add(propTxParent, m.Parent)
 	add(propTraceparent, m.Traceparent)
-	for _, name := range slices.Sorted(maps.Keys(m.Properties)) {
-		add(name, m.Properties[name])
+	if len(m.Properties) > 0 { // sorting allocates memory even for none
+		for _, name := range slices.Sorted(maps.Keys(m.Properties)) {
+			add(name, m.Properties[name])
+		}
 	}
 	return p
 }

@@ -39,7 +39,8 @@ func (s *Sender) PublishOneWay(list []txn.Message) error {
 // Size returns how much of the broker's size limit a message uses, in bytes; see messages.Broker. Messages of transactions also
 // have the properties of notesOfCommit.
 func (s *Sender) Size(m *txn.Message) int {
-	b := batchMessage(m)
+	var room [usualProperties]remoting.Property
+	b := remoting.BatchMessage{UniqKey: m.UniqKey, Properties: appendProperties(room[:0], m), Body: m.Body}
 	if m.TxID != "" {
 		b.Properties = append(b.Properties, notesOfCommit(s.remote.Group(), m)...)
 	}

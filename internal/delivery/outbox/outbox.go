@@ -217,18 +217,7 @@ func (l *looks) take(name txn.Group) bool {
 // Send makes the messages of claimed rows without half messages visible, each once. It returns the ids of the ones that are
 // known to be visible. Messages of one queue keep their order.
 func (o *Outbox) Send(ctx context.Context, claims []txn.Claim) map[string]bool {
-	lanes := make(map[lane]*sending)
-	var order []*sending
-	for _, c := range o.ports.Claimed.LeaveGone(ctx, claims, path) {
-		at := o.laneOf(&c.Message)
-		s := lanes[at]
-		if s == nil {
-			s = &sending{outbox: o, delivered: make(map[string]bool), stopped: make(map[string]bool)}
-			lanes[at] = s
-			order = append(order, s)
-		}
-		s.claims = append(s.claims, c)
-	}
+	order := o.byLane(o.ports.Claimed.LeaveGone(ctx, claims, path))
 	var g errgroup.Group
 	g.SetLimit(parallel)
 	for _, s := range order {
@@ -236,9 +225,9 @@ func (o *Outbox) Send(ctx context.Context, claims []txn.Claim) map[string]bool {
 	}
 	_ = g.Wait()
 	all := make(map[string]bool, len(claims))
-	var sent []txn.Claim
+	sent := make([]*txn.Claim, 0, len(claims))
 	for _, s := range order {
-		for id := range s.delivered {
+		for _, id := range s.delivered {
 			all[id] = true
 		}
 		sent = append(sent, s.sent...)
@@ -247,7 +236,27 @@ func (o *Outbox) Send(ctx context.Context, claims []txn.Claim) map[string]bool {
 	return all
 }
 
-// lane is what is sent one after the other: the messages of a queue, or, of one that takes them singly, of a part of its shard keys.
+// byLane splits claims into lanes. It counts them first, because claims are large and a growing slice would copy them often.
+func (o *Outbox) byLane(claims []txn.Claim) (order []*sending) {
+	sizes := make(map[lane]int)
+	for i := range claims {
+		sizes[o.laneOf(&claims[i].Message)]++
+	}
+	lanes := make(map[lane]*sending, len(sizes))
+	for i := range claims {
+		at := o.laneOf(&claims[i].Message)
+		s := lanes[at]
+		if s == nil {
+			s = &sending{outbox: o, claims: make([]txn.Claim, 0, sizes[at]), stopped: make(map[string]bool)}
+			lanes[at] = s
+			order = append(order, s)
+		}
+		s.claims = append(s.claims, claims[i])
+	}
+	return order
+}
+
+// lane names messages that are sent one after the other. A queue has one lane, or several by shard key if it takes no batches.
 type lane struct {
 	queue txn.Queue
 	part  uint32
@@ -268,7 +277,7 @@ func (o *Outbox) laneOf(m *txn.Message) lane {
 
 // mark writes the delivered marks before the next claim. In a large backlog, leases could otherwise end before their marks
 // are written.
-func (o *Outbox) mark(ctx context.Context, sent []txn.Claim) {
+func (o *Outbox) mark(ctx context.Context, sent []*txn.Claim) {
 	var ids []string
 	now := time.Now()
 	for _, c := range sent {

@@ -3,6 +3,7 @@ package outbox
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -22,8 +23,8 @@ const (
 type sending struct {
 	outbox    *Outbox
 	claims    []txn.Claim
-	delivered map[string]bool // by id
-	sent      []txn.Claim     // the delivered ones that were sent now
+	delivered []string        // ids
+	sent      []*txn.Claim    // the delivered ones that were sent now
 	stopped   map[string]bool // shard keys of ordered rows with an undelivered message; later rows of these lines have to wait
 	halted    error           // why nothing more can be sent to the queue now; nil: it can
 }
@@ -45,6 +46,9 @@ func (s *sending) name() txn.Group {
 // unsent returns the claims whose messages have to be sent. After the first claim of a row, nothing was sent yet. For later
 // claims, it first finds out whether the message is already visible.
 func (s *sending) unsent(ctx context.Context) (unsent []txn.Claim) {
+	if !slices.ContainsFunc(s.claims, func(c txn.Claim) bool { return c.Attempts > 1 }) {
+		return s.claims
+	}
 	type found struct{ visible, known bool }
 	looks := make([]found, len(s.claims))
 	var g errgroup.Group
@@ -63,7 +67,7 @@ func (s *sending) unsent(ctx context.Context) (unsent []txn.Claim) {
 	for i, c := range s.claims {
 		switch {
 		case looks[i].visible:
-			s.delivered[c.Message.TxID] = true
+			s.delivered = append(s.delivered, c.Message.TxID)
 		case !looks[i].known:
 			s.stop(c)
 		case s.isStopped(c):
@@ -89,8 +93,8 @@ func (s *sending) isStopped(c txn.Claim) bool { return c.Ordered && s.stopped[c.
 func (s *sending) batches(claims []txn.Claim) func(yield func([]txn.Claim) bool) {
 	return func(yield func([]txn.Claim) bool) {
 		start, size := 0, 0
-		for i, c := range claims {
-			n := s.outbox.ports.Broker.Size(&c.Message)
+		for i := range claims {
+			n := s.outbox.ports.Broker.Size(&claims[i].Message)
 			if i > start && (size+n > batchBytes || i-start == batchCount || s.outbox.ports.Singly) {
 				if !yield(claims[start:i]) {
 					return
@@ -141,6 +145,9 @@ func (s *sending) sendable(ctx context.Context, claims []txn.Claim) (rest []txn.
 	if len(claims) > 0 && (s.halted != nil || isLate(claims)) {
 		s.giveBack(ctx, claims)
 		return nil
+	}
+	if len(s.stopped) == 0 {
+		return claims
 	}
 	var behind []txn.Claim
 	for _, c := range claims {
@@ -215,13 +222,14 @@ func (s *sending) transmit(ctx context.Context, claims []txn.Claim) error {
 }
 
 func (s *sending) done(claims []txn.Claim) {
-	s.sent = append(s.sent, claims...)
-	for _, c := range claims {
-		s.delivered[c.Message.TxID] = true
+	for i := range claims {
+		c := &claims[i]
+		s.sent = append(s.sent, c)
+		s.delivered = append(s.delivered, c.Message.TxID)
 		s.outbox.metrics.Delivered(path, c.Message.Topic, c.Message.Queue)
 		if c.Attempts > 1 {
 			s.outbox.ports.History.Note(c.Message.TxID, txn.Event{Kind: txn.EventDelivered, By: path})
-			s.outbox.ports.Claimed.Recount(c)
+			s.outbox.ports.Claimed.Recount(*c)
 		}
 	}
 }

@@ -72,25 +72,27 @@ func (b *BatchRequest) check() error {
 	}
 	for i := range b.Messages {
 		m := &b.Messages[i]
-		single := SendRequest{Topic: b.Topic, QueueID: b.QueueID, Body: m.Body, Properties: m.properties()}
+		single := SendRequest{Topic: b.Topic, QueueID: b.QueueID, Body: m.Body, Properties: m.Properties}
 		if err := single.check(); err != nil {
 			return fmt.Errorf("message %d of the batch: %w", i, err)
 		}
-		if m.UniqKey == "" {
+		if m.UniqKey == "" || hasSeparator(m.UniqKey) {
 			return fmt.Errorf("%w: message %d of the batch has no id", ErrInvalid, i)
+		}
+		if size := m.propertiesSize(); size > maxProperties {
+			return fmt.Errorf("message %d of the batch: %w: properties of %d bytes", i, ErrInvalid, size)
 		}
 	}
 	return nil
 }
 
-func (m *BatchMessage) properties() Properties {
-	return append(m.Properties[:len(m.Properties):len(m.Properties)], Property{PropUniqKey, m.UniqKey})
-}
-
 // Size returns how many bytes the message takes in a batch.
-func (m *BatchMessage) Size() int {
-	size := batchMessageFixed + len(m.Body)
-	for _, p := range m.properties() {
+func (m *BatchMessage) Size() int { return batchMessageFixed + len(m.Body) + m.propertiesSize() }
+
+// propertiesSize includes the message id, which is sent as the last property.
+func (m *BatchMessage) propertiesSize() int {
+	size := len(PropUniqKey) + len(m.UniqKey) + 2
+	for _, p := range m.Properties {
 		size += len(p.Name) + len(p.Value) + 2
 	}
 	return size
@@ -111,9 +113,9 @@ func (b *BatchRequest) encode() []byte {
 		w.buf = binary.BigEndian.AppendUint32(w.buf, uint32(m.Flag))
 		w.buf = binary.BigEndian.AppendUint32(w.buf, uint32(len(m.Body)))
 		w.buf = append(w.buf, m.Body...)
-		text := m.properties().Encode()
-		w.buf = binary.BigEndian.AppendUint16(w.buf, uint16(len(text)))
-		w.buf = append(w.buf, text...)
+		w.buf = binary.BigEndian.AppendUint16(w.buf, uint16(m.propertiesSize()))
+		w.buf = m.Properties.appendTo(w.buf)
+		w.buf = Properties{{PropUniqKey, m.UniqKey}}.appendTo(w.buf)
 	}
 	return w.buf
 }

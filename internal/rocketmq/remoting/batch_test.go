@@ -26,9 +26,9 @@ func batchOf(topic string, queue, n int) *BatchRequest {
 func assertBatch(t *testing.T, want []BatchMessage, got []Message) {
 	t.Helper()
 	for i, w := range want {
-		g := got[i]
-		if !bytes.Equal(g.Body, w.Body) || g.Flag != w.Flag || !slices.Equal(g.Properties, w.properties()) {
-			t.Errorf("message %d: got %q, flag %d, %q; want %q, %d, %q", i, g.Body, g.Flag, g.Properties, w.Body, w.Flag, w.properties())
+		g, properties := got[i], slices.Concat(w.Properties, Properties{{PropUniqKey, w.UniqKey}})
+		if !bytes.Equal(g.Body, w.Body) || g.Flag != w.Flag || !slices.Equal(g.Properties, properties) {
+			t.Errorf("message %d: got %q, flag %d, %q; want %q, %d, %q", i, g.Body, g.Flag, g.Properties, w.Body, w.Flag, properties)
 		}
 	}
 }

@@ -66,15 +66,14 @@ func hasSeparator(s string) bool {
 }
 
 // Encode returns the properties in the format of the protocol: name \x01 value \x02 and so on.
-func (p Properties) Encode() string {
-	var b strings.Builder
+func (p Properties) Encode() string { return string(p.appendTo(nil)) }
+
+func (p Properties) appendTo(b []byte) []byte {
 	for i := range p {
-		b.WriteString(p[i].Name)
-		b.WriteByte(1)
-		b.WriteString(p[i].Value)
-		b.WriteByte(2)
+		b = append(append(b, p[i].Name...), 1)
+		b = append(append(b, p[i].Value...), 2)
 	}
-	return b.String()
+	return b
 }
 
 // ParseProperties reads the format of Encode. Like RocketMQ, it skips parts that are not a name and a value, and the last
