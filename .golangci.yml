@@ -381,6 +381,7 @@ linters:
           files: ["**/internal/postgres/published/*.go", "!$test"]
           allow:
             - $gostd
+            - github.com/txsvc/txsvc/internal/failpoint$
             - github.com/txsvc/txsvc/internal/postgres$
             - github.com/txsvc/txsvc/internal/postgres/rows$
             - github.com/txsvc/txsvc/internal/txn$

@@ -89,6 +89,14 @@ func (r *Runner[Name]) work(ctx context.Context, name Name, g *group) {
 	}
 }
 
+// IsRunning reports whether a step of the group is running.
+func (r *Runner[Name]) IsRunning(name Name) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	g := r.groups[name]
+	return g != nil && g.running
+}
+
 // Idle reports whether no step is running.
 func (r *Runner[Name]) Idle() bool {
 	r.mu.Lock()

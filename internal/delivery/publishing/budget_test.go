@@ -23,6 +23,10 @@ func (b *backlog) TakePublished(_ context.Context, _ string, limit int, _ func([
 	return make([]txn.Publication, b.taken), time.Time{}, nil
 }
 
+func (*backlog) ArchivePublished(context.Context, string, []txn.Publication, time.Time) error {
+	return nil
+}
+
 func (*backlog) FinishPublished(context.Context, string, []txn.Publication, time.Time, []txn.Moved) error {
 	return nil
 }
@@ -50,5 +54,20 @@ func TestBudget(t *testing.T) {
 				t.Errorf("%s: got %d messages and a rest of %s, want %d and %s", name, store.taken, rest, tc.taken, tc.rest)
 			}
 		})
+	}
+}
+
+// TestVacuumAfterBacklog: the relay asks for a vacuum when it has caught up, and not before.
+func TestVacuumAfterBacklog(t *testing.T) {
+	store, brokers := &backlog{waiting: partSize}, new(recovering)
+	ports := Ports{Store: store, Availability: brokers, Outbox: brokers, Ends: new(Ends), LastRequest: time.Now}
+	s := New(ports, nil, txn.DefaultTiming(), slog.New(slog.DiscardHandler))
+	s.removed.Store(vacuumAfter - 1)
+	s.step(t.Context(), "t")
+	during := len(s.littered)
+	store.waiting = 0
+	s.step(t.Context(), "t")
+	if after := len(s.littered); during != 0 || after != 1 {
+		t.Errorf("got %d requests during the backlog and %d after it, want 0 and 1", during, after)
 	}
 }

@@ -36,6 +36,7 @@ func (s *Sender) Run(ctx context.Context) {
 		}
 	}
 	all.Go(func() { s.adopt(ctx) })
+	all.Go(func() { s.vacuum(ctx) })
 	s.look(ctx)
 }
 
@@ -65,7 +66,12 @@ func (s *Sender) look(ctx context.Context) {
 	dozing, notified := false, false
 	var asked time.Time
 	for ctx.Err() == nil {
-		found, err := s.ports.Store.WaitingTopics(ctx, s.names)
+		resting := slices.DeleteFunc(slices.Clone(s.names), s.runner.IsRunning) // a running topic finds its own messages
+		if len(resting) == 0 {
+			pause.For(ctx, lookBusy)
+			continue
+		}
+		found, err := s.ports.Store.WaitingTopics(ctx, resting)
 		if err != nil {
 			s.log.DebugContext(ctx, "looking for published messages", "error", err)
 			pause.For(ctx, lookIdle)

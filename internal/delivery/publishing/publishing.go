@@ -45,6 +45,10 @@ type Store interface {
 	// returns the messages that have a queue. This process may send them until writeBefore. It returns none while another
 	// process sends.
 	TakePublished(ctx context.Context, topic string, limit int, route func([]txn.Publication)) (taken []txn.Publication, writeBefore time.Time, err error)
+	// ArchivePublished stores that some of the taken messages are visible, while others are still being sent.
+	ArchivePublished(ctx context.Context, topic string, sent []txn.Publication, at time.Time) error
+	// VacuumPublished frees the space of sent messages, if this process has the right to.
+	VacuumPublished(ctx context.Context) error
 	// FinishPublished ends what TakePublished began. Messages that are neither in sent nor in moved were certainly not
 	// sent, and stay in place.
 	FinishPublished(ctx context.Context, topic string, sent []txn.Publication, at time.Time, moved []txn.Moved) error
@@ -103,6 +107,8 @@ type Sender struct {
 	woken    chan struct{}
 	worked   atomic.Int64 // when messages were last taken, in Unix nanoseconds
 	lost     lost
+	removed  atomic.Int64  // messages since the last vacuum
+	littered chan struct{} // asks for a vacuum
 }
 
 // Topic is a topic to which messages can be published.
@@ -113,7 +119,10 @@ type Topic struct {
 
 // New returns a Sender for the topics. Messages are only sent while Run is running.
 func New(ports Ports, topics []Topic, timing txn.Timing, log *slog.Logger) *Sender {
-	s := &Sender{ports: ports, topics: make(map[string]Topic, len(topics)), timing: timing, log: log, woken: make(chan struct{}, 1)}
+	s := &Sender{
+		ports: ports, topics: make(map[string]Topic, len(topics)), timing: timing, log: log,
+		woken: make(chan struct{}, 1), littered: make(chan struct{}, 1),
+	}
 	for _, t := range topics {
 		s.topics[t.Declared.Name] = t
 		s.names = append(s.names, t.Declared.Name)
@@ -142,15 +151,18 @@ func (s *Sender) step(ctx context.Context, topic string) (more bool) {
 		return false
 	}
 	if len(taken) == 0 {
+		s.noteRemoved(0, true)
 		return false
 	}
 	s.worked.Store(time.Now().UnixNano())
-	sent, moved := s.send(ctx, taken, writeBefore)
-	if err := s.finish(ctx, topic, sent, moved, writeBefore); err != nil {
+	r := s.sendInParts(ctx, topic, taken, writeBefore)
+	if err := s.finish(ctx, topic, r.sent, r.moved, writeBefore); err != nil {
 		s.log.WarnContext(ctx, "noting which published messages are visible; they are looked for", "topic", topic, "messages", len(taken), "error", err)
 		return false
 	}
-	for place := range places(moved) {
+	removed := r.archived + len(r.sent) + len(r.moved)
+	s.noteRemoved(removed, len(taken) < limit)
+	for place := range places(r.moved) {
 		s.ports.Wake(place)
 	}
 	if len(taken) < limit {
@@ -158,7 +170,7 @@ func (s *Sender) step(ctx context.Context, topic string) (more bool) {
 	} else if limit == takeBeside {
 		pause.For(ctx, min(2*time.Since(began), restMost))
 	}
-	return len(sent)+len(moved) > 0
+	return removed > 0
 }
 
 // finish stores the results. While the database does not answer, it tries again until other processes may take over.
@@ -171,66 +183,4 @@ func (s *Sender) finish(ctx context.Context, topic string, sent []txn.Publicatio
 		}
 		pause.For(ctx, s.timing.FirstBackoff)
 	}
-}
-
-// send sends messages. It returns the visible ones, and the ones that have to wait as transactions. All others were not
-// sent, and stay in place.
-func (s *Sender) send(ctx context.Context, taken []txn.Publication, writeBefore time.Time) (sent []txn.Publication, moved []txn.Moved) {
-	claims, moved := s.claim(taken, writeBefore)
-	visible := s.ports.Outbox.Send(ctx, claims)
-	ends := s.ports.Ends.take(claims)
-	sent = make([]txn.Publication, 0, len(visible))
-	for i := range taken {
-		p := &taken[i]
-		switch end := ends[p.Message.TxID]; {
-		case visible[p.Message.TxID]:
-			sent = append(sent, *p)
-		case end.tried && !end.known: // the broker may have it
-			moved = append(moved, txn.Moved{Publication: *p, Sent: true})
-		case end.parked:
-			moved = append(moved, txn.Moved{Publication: *p, Parked: true, Reason: end.reason})
-		}
-	}
-	return sent, moved
-}
-
-// claim returns the claims of the messages that can be sent now, and the other messages. The outbox keeps the order only within a
-// queue, so an ordered message can be sent only if all earlier ones of its key are sent with it, to the same queue.
-func (s *Sender) claim(taken []txn.Publication, writeBefore time.Time) (claims []txn.Claim, moved []txn.Moved) {
-	claims = make([]txn.Claim, 0, len(taken))
-	lines := make(map[string]txn.Queue) // the queue of each ordered key; zero after a message that is not sent
-	for i := range taken {
-		p := &taken[i]
-		queue := p.Route.Queue
-		earlier, follows := lines[p.Message.ShardKey]
-		behind := p.Behind || follows && earlier != queue
-		if behind || p.Refused != "" || !s.ports.Availability.IsOpen(txn.Group{Broker: queue.Broker, Topic: p.Message.Topic}) {
-			queue = txn.Queue{}
-			moved = append(moved, txn.Moved{Publication: *p, Parked: p.Refused != "", Reason: p.Refused})
-		} else {
-			claims = append(claims, txn.Claim{
-				Lease: txn.Lease{ID: p.Message.TxID, WriteBefore: writeBefore}, Message: p.Message,
-				Outbox: true, Ordered: p.Ordered, CreatedAt: p.CreatedAt, Attempts: 1,
-			})
-		}
-		if p.Ordered {
-			lines[p.Message.ShardKey] = queue
-		}
-	}
-	return claims, moved
-}
-
-// places returns the places where moved messages wait.
-func places(moved []txn.Moved) map[txn.Waiting]struct{} {
-	all := make(map[txn.Waiting]struct{})
-	for i := range moved {
-		if m := &moved[i]; !m.Parked && !m.Sent {
-			w := txn.Waiting{Topic: m.Message.Topic, Broker: m.Route.Queue.Broker, Ordered: m.Ordered}
-			if m.Ordered {
-				w.ShardKey = m.Message.ShardKey
-			}
-			all[w] = struct{}{}
-		}
-	}
-	return all
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/txsvc/txsvc/internal/failpoint"
 	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/postgres/rows"
 	"github.com/txsvc/txsvc/internal/txn"
@@ -72,20 +73,15 @@ func (m *Messages) TakePublished(ctx context.Context, topic string, limit int, r
 		batch.Queue(begin, topic, m.self)
 		batch.Queue(first, topic, limit, takeBytes)
 		results := conn.SendBatch(ctx, batch)
-		if taken, err = readTaken(results); err != nil {
+		if taken, err = readTaken(results, topic, limit); err != nil {
 			return errors.Join(err, results.Close())
 		}
 		if err := results.Close(); err != nil {
 			return err
 		}
 		route(taken)
-		chosen := taken[:0]
-		for _, p := range taken {
-			if p.Route.Queue.Broker != "" || p.Refused != "" {
-				chosen = append(chosen, p)
-			}
-		}
-		if taken = chosen; len(taken) == 0 {
+		taken = slices.DeleteFunc(taken, func(p txn.Publication) bool { return p.Route.Queue.Broker == "" && p.Refused == "" })
+		if len(taken) == 0 {
 			return errNothing
 		}
 		writeBefore = time.Now().Add(m.db.Timing().WriteWithin)
@@ -104,7 +100,7 @@ func (m *Messages) TakePublished(ctx context.Context, topic string, limit int, r
 	return taken, writeBefore, nil
 }
 
-func readTaken(results pgx.BatchResults) ([]txn.Publication, error) {
+func readTaken(results pgx.BatchResults, topic string, limit int) ([]txn.Publication, error) {
 	for range 2 { // BEGIN, settings
 		if _, err := results.Exec(); err != nil {
 			return nil, err
@@ -121,25 +117,77 @@ func readTaken(results pgx.BatchResults) ([]txn.Publication, error) {
 	if err != nil {
 		return nil, err
 	}
-	taken, err := pgx.CollectRows(found, scan)
+	taken, err := scanTaken(found, topic, limit)
 	if err == nil && len(taken) == 0 {
 		err = errNothing
 	}
 	return taken, err
 }
 
-// scan reads the columns of the query first.
-func scan(row pgx.CollectableRow) (txn.Publication, error) {
-	p := txn.Publication{}
+// fewMessages is the size of a batch above which the batch is expected to be full.
+const fewMessages = 256
+
+// scanTaken reads the rows of the query first.
+func scanTaken(found pgx.Rows, topic string, limit int) (taken []txn.Publication, err error) {
+	p := txn.Publication{Message: txn.Message{Topic: topic, Kind: txn.PublishKind}}
 	m := &p.Message
-	var properties []byte
-	err := row.Scan(&m.Topic, &p.Place, &m.UniqKey, &m.TxID, &m.Parent, &m.ShardKey, &m.Tag, &m.Keys, &properties, &m.Traceparent, &p.SelectorArg, &m.Body,
-		&p.CreatedAt, &p.Ordered, &p.Behind)
-	if err == nil && properties != nil {
-		err = json.Unmarshal(properties, &m.Properties)
+	var properties, selectorArg []byte
+	columns := []any{
+		&p.Place, &m.UniqKey, &m.TxID, &m.Parent, &m.ShardKey, &m.Tag, &m.Keys, &properties, &m.Traceparent, &selectorArg, &m.Body,
+		&p.CreatedAt, &p.Ordered, &p.Behind,
 	}
-	m.Kind = txn.PublishKind
-	return p, err
+	_, err = pgx.ForEachRow(found, columns, func() error {
+		m.TxID, p.SelectorArg = cmp.Or(m.TxID, m.UniqKey), selectorArg
+		if properties != nil {
+			if err := json.Unmarshal(properties, &m.Properties); err != nil {
+				return err
+			}
+		}
+		if len(taken) == fewMessages {
+			taken = slices.Grow(taken, limit-fewMessages)
+		}
+		taken = append(taken, p)
+		m.Keys, m.Properties, m.Body, selectorArg = nil, nil, nil, nil // the next row must not share their memory
+		return nil
+	})
+	return taken, err
+}
+
+// ArchivePublished stores that some of the taken messages are visible, while others are still being sent. sent must have the order
+// in which they were taken. It does not wait for the disk, because txsvc.senders names the messages until FinishPublished.
+func (m *Messages) ArchivePublished(ctx context.Context, topic string, sent []txn.Publication, at time.Time) error {
+	ctx, cancel := m.db.Bounded(ctx)
+	defer cancel()
+	batch := &pgx.Batch{}
+	batch.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`)
+	batch.Queue(settings)
+	batch.Queue(`SET LOCAL synchronous_commit TO off`)
+	queueArchive(batch, topic, sent, at)
+	batch.Queue(`COMMIT`)
+	if err := m.db.Write(ctx, func(conn *pgx.Conn) error { return conn.SendBatch(ctx, batch).Close() }); err != nil {
+		return fmt.Errorf("archiving published messages of topic %s: %w", topic, err)
+	}
+	failpoint.Hit("relay-archived")
+	return nil
+}
+
+func queueArchive(batch *pgx.Batch, topic string, sent []txn.Publication, at time.Time) {
+	batch.Queue(archive, slices.Concat([]any{topic}, routesOf(sent).args(), []any{rows.Stamp(at)})...)
+}
+
+// VacuumPublished frees the space of sent messages. It does nothing if the role lacks the right, or if another vacuum is running.
+func (m *Messages) VacuumPublished(ctx context.Context) error {
+	ctx, cancel := m.db.Bounded(ctx)
+	defer cancel()
+	var allowed bool
+	err := m.db.Pool().QueryRow(ctx, mayVacuum).Scan(&allowed)
+	if err == nil && allowed {
+		_, err = m.db.Pool().Exec(ctx, vacuum)
+	}
+	if err != nil {
+		return fmt.Errorf("vacuuming published messages: %w", err)
+	}
+	return nil
 }
 
 // FinishPublished ends what TakePublished began. The messages in sent are visible, and the ones in moved become
@@ -154,8 +202,7 @@ func (m *Messages) FinishPublished(ctx context.Context, topic string, sent []txn
 		batch.Queue(`SET LOCAL synchronous_commit TO off`)
 	}
 	if len(sent) > 0 {
-		r := routesOf(sent)
-		batch.Queue(archive, slices.Concat([]any{topic}, r.args(), []any{rows.Stamp(at)})...)
+		queueArchive(batch, topic, sent, at)
 	}
 	if len(moved) > 0 {
 		queueMoves(batch, topic, moved)
@@ -275,62 +322,4 @@ func adopt(ctx context.Context, tx pgx.Tx) (adopted int64, err error) {
 		adopted += tag.RowsAffected()
 	}
 	return adopted, nil
-}
-
-// DeclaredTopics returns the declared topics among the names, with the settings of the process that declared them last.
-func (m *Messages) DeclaredTopics(ctx context.Context, names []string) ([]txn.DeclaredTopic, error) {
-	ctx, cancel := m.db.Bounded(ctx)
-	defer cancel()
-	found, err := m.db.Pool().Query(ctx, `SELECT name, ordered, selector FROM txsvc.topics WHERE name = ANY ($1) ORDER BY name`, names)
-	if err != nil {
-		return nil, fmt.Errorf("reading which topics messages can be published to: %w", err)
-	}
-	topics, err := pgx.CollectRows(found, pgx.RowToStructByPos[txn.DeclaredTopic])
-	if err != nil {
-		return nil, fmt.Errorf("reading which topics messages can be published to: %w", err)
-	}
-	return topics, nil
-}
-
-// Declare stores the topics to which messages can be published, with the selectors that this process uses for them.
-func (m *Messages) Declare(ctx context.Context, topics []txn.DeclaredTopic) error {
-	ctx, cancel := m.db.Bounded(ctx)
-	defer cancel()
-	batch := &pgx.Batch{}
-	for _, t := range topics {
-		batch.Queue(declare, t.Name, t.Ordered, t.Selector, rows.LineSeed(t.Name))
-	}
-	if err := m.db.Pool().SendBatch(ctx, batch).Close(); err != nil {
-		return fmt.Errorf("saying which topics messages can be published to: %w", err)
-	}
-	return nil
-}
-
-// Doze turns on notifications for each message that is published to one of the topics. It returns false if that does not
-// work for all of them.
-func (m *Messages) Doze(ctx context.Context, topics []string) (notified bool, err error) {
-	ctx, cancel := m.db.Bounded(ctx)
-	defer cancel()
-	if err := m.db.Pool().QueryRow(ctx, doze, topics).Scan(&notified); err != nil {
-		return false, fmt.Errorf("asking for notifications of published messages: %w", err)
-	}
-	return notified, nil
-}
-
-// Rouse turns the notifications off again.
-func (m *Messages) Rouse(ctx context.Context, topics []string) error {
-	ctx, cancel := m.db.Bounded(ctx)
-	defer cancel()
-	if _, err := m.db.Pool().Exec(ctx, rouse, topics); err != nil {
-		return fmt.Errorf("ending notifications of published messages: %w", err)
-	}
-	return nil
-}
-
-// Overdue returns the topics whose first message has waited for more than a minute, sorted.
-func (m *Messages) Overdue(ctx context.Context) (topics []string, err error) {
-	if err := m.db.Pool().QueryRow(ctx, overdue).Scan(&topics); err != nil {
-		return nil, fmt.Errorf("looking for published messages that wait: %w", err)
-	}
-	return topics, nil
 }

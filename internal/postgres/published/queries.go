@@ -16,17 +16,22 @@ const (
 	begin = `UPDATE txsvc.senders SET sender = $2 WHERE topic = $1 AND places IS NULL`
 
 	// first reads the messages at the front of a topic.
-	first = `SELECT topic, n, uniq_key, coalesce(id, uniq_key), coalesce(parent, ''), shard_key, coalesce(tag, ''), keys, properties, coalesce(traceparent, ''),
+	first = `SELECT n, uniq_key, coalesce(id, ''), coalesce(parent, ''), shard_key, coalesce(tag, ''), keys, properties, coalesce(traceparent, ''),
 			selector_arg, body, created_at, ordered, behind
 		FROM (SELECT p.*, p.ordered AND EXISTS (SELECT FROM txsvc.transactions t WHERE t.topic = p.topic AND t.shard_key = p.shard_key AND t.ordered
 					AND t.delivery = 'pending' AND t.line < p.n) AS behind,
-				sum(octet_length(p.body)) OVER (ORDER BY p.n) - octet_length(p.body) AS before
+				sum(octet_length(p.body)) OVER (ORDER BY p.n ROWS UNBOUNDED PRECEDING) - octet_length(p.body) AS before
 			FROM (SELECT * FROM txsvc.published WHERE topic = $1 ORDER BY n LIMIT $2) AS p) AS p
 		WHERE before < $3 ORDER BY n`
 
 	// note stores what the process is about to send, and until when the broker may execute it.
 	note = `UPDATE txsvc.senders SET until = clock_timestamp() + $2::interval, places = $3, routes = $4, brokers = $5, queues = $6, selectors = $7, reasons = $8
 		WHERE topic = $1`
+
+	// vacuum does not shorten the table's file, because that would lock out publishers.
+	vacuum    = `VACUUM (SKIP_LOCKED, TRUNCATE false, INDEX_CLEANUP true, PARALLEL 0) txsvc.published`
+	mayVacuum = `SELECT CASE WHEN current_setting('server_version_num')::int >= 170000 THEN has_table_privilege(oid, 'MAINTAIN')
+		ELSE pg_has_role(relowner, 'USAGE') END FROM pg_class WHERE oid = 'txsvc.published'::regclass`
 
 	// end stores that nothing of the topic is being sent, unless another process has taken over.
 	end = `UPDATE txsvc.senders SET places = NULL, routes = NULL, brokers = NULL, queues = NULL, selectors = NULL, reasons = NULL

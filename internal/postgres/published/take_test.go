@@ -1,6 +1,7 @@
 package published_test
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -247,5 +248,33 @@ func TestBatchDoesNotReadTheBacklog(t *testing.T) {
 	await.True(t, pgtest.Patience, "statistics", func() bool { return pgtest.Value[int](e, `SELECT n_tup_del`+statistics) == 101 })
 	if got := pgtest.Value[int](e, `SELECT seq_tup_read + idx_tup_fetch`+statistics); got > 1000 {
 		t.Errorf("got %d rows read for 101 messages, want at most 1000", got)
+	}
+}
+
+// TestVacuum: the owner of the table vacuums it.
+func TestVacuum(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	await.True(t, pgtest.Patience, "a vacuum is counted", func() bool {
+		if err := e.Store.VacuumPublished(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		return pgtest.Value[int](e, `SELECT pg_stat_get_vacuum_count('txsvc.published'::regclass)`) > 0
+	})
+}
+
+// TestEachKeepsItsFields: no message of a batch gets fields of the one before it.
+func TestEachKeepsItsFields(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	publish(e, `'plain', 'k', '1', keys => '{a}', properties => '{"p": "1"}', selector_arg => '1', id => 'chosen'`)
+	second := publish(e, `'plain', 'k', '2', keys => '{b}', properties => '{"q": "2"}', selector_arg => '2'`)
+	third := publish(e, `'plain', 'k', '3'`)
+	var got []string
+	for _, p := range take(e, "plain") {
+		got = append(got, fmt.Sprintf("%s %s %v %v %q", p.Message.TxID, p.Message.Body, p.Message.Keys, p.Message.Properties, string(p.SelectorArg)))
+	}
+	if want := []string{`chosen 1 [a] map[p:1] "1"`, second + ` 2 [b] map[q:2] "2"`, third + ` 3 [] map[] ""`}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

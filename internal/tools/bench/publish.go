@@ -105,8 +105,8 @@ func (b *bench) preparePublish(ctx context.Context) (err error) {
 	return b.mq.Admin().CreateTopic(ctx, "bench-requests", queues)
 }
 
-// publish measures sessions with and without messages, then a backlog, and then single messages. A smaller backlog comes first,
-// to warm up the broker.
+// publish measures sessions with and without messages, then a backlog, and then single messages. The backlog is sent twice,
+// and the first time only warms up the JVMs.
 func (b *bench) publish(ctx context.Context, relay *relay) (r published, err error) {
 	if relay.build != nil {
 		if err := relay.build(ctx); err != nil {
@@ -144,14 +144,14 @@ func (b *bench) publish(ctx context.Context, relay *relay) (r published, err err
 		}
 	}
 	r.without, r.with = middle(without), middle(with)
-	for _, n := range []int{b.Backlog / 4, b.Backlog} {
+	for range 2 {
 		if err := relay.sentAll(ctx); err != nil {
 			return r, err
 		}
-		if p, err = relay.drain(ctx, p, n, &r); err != nil {
+		if p, err = relay.drain(ctx, p, b.Backlog, &r); err != nil {
 			return r, err
 		}
-		say("%d messages in %s", n, r.took.Round(time.Millisecond))
+		say("%d messages in %s", b.Backlog, r.took.Round(time.Millisecond))
 	}
 	if r.latency, err = b.single(ctx, relay); err != nil {
 		return r, err

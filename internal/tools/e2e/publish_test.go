@@ -193,3 +193,22 @@ func TestVerifyPublish(t *testing.T) {
 		t.Errorf("a run that loses messages: got\n%s", out)
 	}
 }
+
+// TestPublishBacklogKilled: the service dies after it has archived the first part of a large batch, while it sends later parts.
+// Each message becomes visible once, and in the order of its key.
+func TestPublishBacklogKilled(t *testing.T) {
+	t.Parallel()
+	const backlog = 2500
+	e := newEnv(t).counted().publishing(true)
+	s := e.start("TXSVC_FAILPOINT=relay-archived").ready()
+	e.awaitTopic()
+	if _, err := e.db.Exec(t.Context(), fmt.Sprintf(`%s; INSERT INTO numbers
+		SELECT txsvc.publish('%s', 'key-' || n %% 50, 'x'), n FROM generate_series(1, %d) AS n`, createNumbers, e.topic, backlog)); err != nil {
+		t.Fatal(err)
+	}
+	s.awaitDeath()
+	e.start().ready()
+	if got := e.settleInOrder(2 * time.Minute); got != backlog {
+		t.Errorf("got %d messages, want %d", got, backlog)
+	}
+}

@@ -1,0 +1,110 @@
+package publishing
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// partSize is the number of messages that are sent at once.
+const partSize = 1000
+
+// results says what has happened to a batch. Its other messages were not sent, and stay in place.
+type results struct {
+	archived int               // visible, and the database knows it
+	sent     []txn.Publication // visible, in the order in which they were taken
+	moved    []txn.Moved
+}
+
+// sendInParts sends a batch. The database archives each part while the broker stores the next one. The first part with a message
+// that is not visible ends the batch, so that no later message of the same key overtakes it.
+func (s *Sender) sendInParts(ctx context.Context, topic string, taken []txn.Publication, writeBefore time.Time) (r results) {
+	parts := slices.Collect(slices.Chunk(taken, partSize))
+	failures := make([]error, len(parts))
+	var archiving sync.WaitGroup
+	for i, part := range parts {
+		sent, moved := s.send(ctx, part, writeBefore)
+		if len(parts) == 1 || len(sent) < len(part) {
+			r.sent, r.moved, parts = sent, moved, parts[:i]
+			break
+		}
+		archiving.Go(func() { failures[i] = s.ports.Store.ArchivePublished(ctx, topic, part, time.Now()) })
+	}
+	archiving.Wait()
+	for i, part := range slices.Backward(parts) {
+		if failures[i] != nil { // finish tries again, and reports its own error
+			r.sent = slices.Concat(part, r.sent)
+		} else {
+			r.archived += len(part)
+		}
+	}
+	return r
+}
+
+// send sends messages. It returns the visible ones, and the ones that have to wait as transactions. All others were not
+// sent, and stay in place.
+func (s *Sender) send(ctx context.Context, taken []txn.Publication, writeBefore time.Time) (sent []txn.Publication, moved []txn.Moved) {
+	claims, moved := s.claim(taken, writeBefore)
+	visible := s.ports.Outbox.Send(ctx, claims)
+	if len(visible) == len(taken) {
+		return taken, nil
+	}
+	ends := s.ports.Ends.take(claims)
+	sent = make([]txn.Publication, 0, len(visible))
+	for i := range taken {
+		p := &taken[i]
+		switch end := ends[p.Message.TxID]; {
+		case visible[p.Message.TxID]:
+			sent = append(sent, *p)
+		case end.tried && !end.known: // the broker may have it
+			moved = append(moved, txn.Moved{Publication: *p, Sent: true})
+		case end.parked:
+			moved = append(moved, txn.Moved{Publication: *p, Parked: true, Reason: end.reason})
+		}
+	}
+	return sent, moved
+}
+
+// claim returns the claims of the messages that can be sent now, and the other messages. The outbox keeps the order only within a
+// queue, so an ordered message can be sent only if all earlier ones of its key are sent with it, to the same queue.
+func (s *Sender) claim(taken []txn.Publication, writeBefore time.Time) (claims []txn.Claim, moved []txn.Moved) {
+	claims = make([]txn.Claim, 0, len(taken))
+	lines := make(map[string]txn.Queue) // the queue of each ordered key; zero after a message that is not sent
+	for i := range taken {
+		p := &taken[i]
+		queue := p.Route.Queue
+		earlier, follows := lines[p.Message.ShardKey]
+		behind := p.Behind || follows && earlier != queue
+		if behind || p.Refused != "" || !s.ports.Availability.IsOpen(txn.Group{Broker: queue.Broker, Topic: p.Message.Topic}) {
+			queue = txn.Queue{}
+			moved = append(moved, txn.Moved{Publication: *p, Parked: p.Refused != "", Reason: p.Refused})
+		} else {
+			claims = append(claims, txn.Claim{
+				Lease: txn.Lease{ID: p.Message.TxID, WriteBefore: writeBefore}, Message: p.Message,
+				Outbox: true, Ordered: p.Ordered, CreatedAt: p.CreatedAt, Attempts: 1,
+			})
+		}
+		if p.Ordered {
+			lines[p.Message.ShardKey] = queue
+		}
+	}
+	return claims, moved
+}
+
+// places returns the places where moved messages wait.
+func places(moved []txn.Moved) map[txn.Waiting]struct{} {
+	all := make(map[txn.Waiting]struct{})
+	for i := range moved {
+		if m := &moved[i]; !m.Parked && !m.Sent {
+			w := txn.Waiting{Topic: m.Message.Topic, Broker: m.Route.Queue.Broker, Ordered: m.Ordered}
+			if m.Ordered {
+				w.ShardKey = m.Message.ShardKey
+			}
+			all[w] = struct{}{}
+		}
+	}
+	return all
+}

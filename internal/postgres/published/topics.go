@@ -1,0 +1,69 @@
+package published
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/txsvc/txsvc/internal/postgres/rows"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// DeclaredTopics returns the declared topics among the names, with the settings of the process that declared them last.
+func (m *Messages) DeclaredTopics(ctx context.Context, names []string) ([]txn.DeclaredTopic, error) {
+	ctx, cancel := m.db.Bounded(ctx)
+	defer cancel()
+	found, err := m.db.Pool().Query(ctx, `SELECT name, ordered, selector FROM txsvc.topics WHERE name = ANY ($1) ORDER BY name`, names)
+	if err != nil {
+		return nil, fmt.Errorf("reading which topics messages can be published to: %w", err)
+	}
+	topics, err := pgx.CollectRows(found, pgx.RowToStructByPos[txn.DeclaredTopic])
+	if err != nil {
+		return nil, fmt.Errorf("reading which topics messages can be published to: %w", err)
+	}
+	return topics, nil
+}
+
+// Declare stores the topics to which messages can be published, with the selectors that this process uses for them.
+func (m *Messages) Declare(ctx context.Context, topics []txn.DeclaredTopic) error {
+	ctx, cancel := m.db.Bounded(ctx)
+	defer cancel()
+	batch := &pgx.Batch{}
+	for _, t := range topics {
+		batch.Queue(declare, t.Name, t.Ordered, t.Selector, rows.LineSeed(t.Name))
+	}
+	if err := m.db.Pool().SendBatch(ctx, batch).Close(); err != nil {
+		return fmt.Errorf("saying which topics messages can be published to: %w", err)
+	}
+	return nil
+}
+
+// Doze turns on notifications for each message that is published to one of the topics. It returns false if that does not
+// work for all of them.
+func (m *Messages) Doze(ctx context.Context, topics []string) (notified bool, err error) {
+	ctx, cancel := m.db.Bounded(ctx)
+	defer cancel()
+	if err := m.db.Pool().QueryRow(ctx, doze, topics).Scan(&notified); err != nil {
+		return false, fmt.Errorf("asking for notifications of published messages: %w", err)
+	}
+	return notified, nil
+}
+
+// Rouse turns the notifications off again.
+func (m *Messages) Rouse(ctx context.Context, topics []string) error {
+	ctx, cancel := m.db.Bounded(ctx)
+	defer cancel()
+	if _, err := m.db.Pool().Exec(ctx, rouse, topics); err != nil {
+		return fmt.Errorf("ending notifications of published messages: %w", err)
+	}
+	return nil
+}
+
+// Overdue returns the topics whose first message has waited for more than a minute, sorted.
+func (m *Messages) Overdue(ctx context.Context) (topics []string, err error) {
+	if err := m.db.Pool().QueryRow(ctx, overdue).Scan(&topics); err != nil {
+		return nil, fmt.Errorf("looking for published messages that wait: %w", err)
+	}
+	return topics, nil
+}
