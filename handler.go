@@ -30,7 +30,7 @@ type Input struct {
 	Payload     json.RawMessage // as it was sent; the body of the message
 	LocalArg    json.RawMessage // for the local transaction only; nil when not given
 	SelectorArg json.RawMessage // nil when not given
-	Parsed      any             // what Schema.Parse made of the payload; nil without it
+	Parsed      any             // the result of Schema.Parse; nil if the schema has no Parse
 }
 
 // Plan is what a handler does in its transaction: either Statements, or Run. The service adds its own row to the same

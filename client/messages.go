@@ -56,7 +56,7 @@ const (
 // Receipt is the answer to messages.
 type Receipt struct {
 	Status     Status   `json:"status"`
-	Advice     string   `json:"advice"` // what a status that is not StatusSendOK means
+	Advice     string   `json:"advice"` // explains any status other than StatusSendOK
 	Mode       Mode     `json:"mode"`
 	Topic      string   `json:"topic"`
 	ShardKey   string   `json:"shard_key"`

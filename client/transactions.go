@@ -73,7 +73,7 @@ type Transaction struct {
 	Queue     *Queue          `json:"queue"`
 	MessageID string          `json:"message_id"` // RocketMQ's, of the client's side (UNIQ_KEY)
 	Route     *Route          `json:"route"`
-	Result    json.RawMessage `json:"result"` // what the local transaction returned; null where it returned nothing, and in lists
+	Result    json.RawMessage `json:"result"` // the result of the local transaction; null if there is none, and in lists
 	// Payload is the message's body. Only [Client.Get] returns it, and only for keys with the scope read:payload; else
 	// it is nil. It is null if the service no longer keeps it.
 	Payload     json.RawMessage      `json:"payload"`
@@ -84,7 +84,7 @@ type Transaction struct {
 	ExpiresAt   time.Time            `json:"expires_at"` // a prepared transaction is rolled back then
 	Messages    []TransactionMessage `json:"messages"`   // all messages, the transaction's own first; nil if it has only one
 	Replayed    bool                 `json:"replayed"`   // the answer repeats an earlier one
-	History     []Event              `json:"history"`    // what happened beyond the usual, oldest first; of [Client.Get] only
+	History     []Event              `json:"history"`    // unusual events, oldest first; only [Client.Get] fills it
 }
 
 // TransactionMessage is one of several messages of a transaction.
@@ -103,7 +103,7 @@ type TransactionMessage struct {
 type Event struct {
 	At     time.Time `json:"at"`
 	Event  string    `json:"event"`  // what happened, such as "parked"; openapi.yaml has the words, and there may be further ones
-	By     string    `json:"by"`     // the part of the service, or the name of the key of who has asked for it
+	By     string    `json:"by"`     // the part of the service, or the name of the API key, that caused the event
 	Detail string    `json:"detail"` // for people
 }
 
@@ -133,7 +133,7 @@ const (
 	ReasonAbandoned      = "abandoned"        // nothing was changed, and the id may be used again
 	ReasonDelayed        = "delayed"          // the service goes on trying to deliver the message
 	ReasonUndeliverable  = "undeliverable"    // the broker refuses the message, until [Client.Redeliver]
-	ReasonUndecided      = "undecided"        // prepared: what its participant said last
+	ReasonUndecided      = "undecided"        // the transaction is prepared; the text is its participant's last answer
 	ReasonResultTooLarge = "result_too_large" // committed, and its result does not fit into an answer
 )
 

@@ -17,8 +17,8 @@ type Roles struct {
 	Tables    string // a schema with tables of kinds: the service may read and change them
 }
 
-// Grants returns the statements that create the roles, where they are missing, and give each the rights that it needs. An administrator of
-// the database runs them, before or after the first migration, and again whenever something was changed by hand. They set no passwords.
+// Grants returns statements that create missing roles and grant each its rights. A database administrator can run them before or
+// after the first migration, and repeat them at any time. They set no passwords.
 func Grants(r Roles) (string, error) {
 	if r.Owner == "" || r.Service == "" {
 		return "", errors.New("both the owner and the service need a role")

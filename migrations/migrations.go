@@ -44,14 +44,14 @@ type Status struct {
 	Applied bool
 }
 
-// Up applies the missing migrations of the sets. Several may call it at once: one works, the others wait for it. It waits
-// for a lock on a table only for so long that others can wait behind it, tries again for two minutes, and then says who
-// holds the lock.
+// Up applies the missing migrations of the sets. If several processes call it at once, one works and the others wait. Up waits
+// only briefly for a table's lock, because other sessions queue behind it. It tries again for two minutes, and then returns an
+// error that names the lock's holders.
 func Up(ctx context.Context, url string, sets ...Set) error {
 	return UpTelling(ctx, url, func(string) {}, sets...)
 }
 
-// UpTelling is Up, and calls tell with the reason when it waits, and with what a migration could not do.
+// UpTelling is like Up, and calls tell with each reason for waiting and each warning of a migration.
 func UpTelling(ctx context.Context, url string, tell func(string), sets ...Set) error {
 	return exclusively(ctx, url, tell, func(db *sql.DB) error {
 		if err := checkEncoding(ctx, db); err != nil {
@@ -74,12 +74,12 @@ func UpTelling(ctx context.Context, url string, tell func(string), sets ...Set) 
 	})
 }
 
-// errEncoding: PostgreSQL converts nothing there, so that clients of other encodings store bytes that are no text for the service, and
-// JSON cannot have escapes.
+// errEncoding refuses SQL_ASCII. With it, PostgreSQL does not convert text, so other clients can store bytes that are not UTF-8,
+// and Unicode escapes in JSON fail.
 var errEncoding = errors.New("the database's encoding is SQL_ASCII, in which PostgreSQL does not know the characters of a text: " +
 	"create the database with ENCODING 'UTF8' TEMPLATE template0")
 
-// checkEncoding refuses a database that has no characters, unless it has the service's tables already.
+// checkEncoding refuses a database with the encoding SQL_ASCII, unless it already has the service's tables.
 func checkEncoding(ctx context.Context, db *sql.DB) error {
 	var unsuitable bool
 	err := db.QueryRowContext(ctx, `SELECT current_setting('server_encoding') = 'SQL_ASCII' AND to_regclass('txsvc.transactions') IS NULL`).Scan(&unsuitable)
@@ -111,7 +111,7 @@ func Down(ctx context.Context, url string, tell func(string), set Set) error {
 	})
 }
 
-// List returns all migrations of the sets, oldest first. It changes nothing: an operator who may only read can call it.
+// List returns all migrations of the sets, oldest first. It changes nothing, so it needs only the right to read.
 func List(ctx context.Context, url string, sets ...Set) ([]Status, error) {
 	db, err := open(url, func(string) {})
 	if err != nil {
@@ -140,7 +140,7 @@ func appliedVersions(ctx context.Context, db *sql.DB, set Set) (map[int64]bool, 
 	if err := db.QueryRowContext(ctx, `SELECT to_regclass($1) IS NOT NULL`, set.table()).Scan(&exists); err != nil || !exists {
 		return nil, err
 	}
-	rows, err := db.QueryContext(ctx, `SELECT version_id FROM `+set.table()+` WHERE is_applied`) //nolint:gosec // one of two names
+	rows, err := db.QueryContext(ctx, `SELECT version_id FROM `+set.table()+` WHERE is_applied`) //nolint:gosec // the table's name is not user input
 	if err != nil {
 		return nil, err
 	}
@@ -159,9 +159,8 @@ func appliedVersions(ctx context.Context, db *sql.DB, set Set) (map[int64]bool, 
 // table is the table in which goose notes the applied migrations of the set.
 func (s Set) table() string { return "txsvc.migrations_" + string(s) }
 
-// open returns a handle for the URL, without the pool's parameters that it may have, and without the time limit for
-// statements that the user may have: a large table takes long to change. A connection that is used again has no setting left
-// of a migration that failed. tell is called with warnings of migrations.
+// open returns a handle for migrations. It ignores pool parameters in the URL, and turns off the user's statement timeout,
+// because large tables take long to change. Connections are reset before they are reused. tell gets the warnings of migrations.
 func open(url string, tell func(string)) (*sql.DB, error) {
 	config, err := pgurl.Parse(url)
 	if err != nil {
@@ -182,10 +181,10 @@ func open(url string, tell func(string)) (*sql.DB, error) {
 	})), nil
 }
 
-// errPooler: the lock that keeps migrations apart belongs to a session, and so do the limits of their statements.
+// errPooler refuses connection poolers, because migrations need a lock and settings that belong to one session.
 var errPooler = errors.New("a connection pooler stands before the database: migrate through a direct connection to PostgreSQL")
 
-// refusePooler compares the server's session with the one that the connection was given when it began.
+// refusePooler detects a pooler by comparing the session's process id with the one from the connection's handshake.
 func refusePooler(ctx context.Context, conn *pgx.Conn) error {
 	var pid uint32
 	if err := conn.QueryRow(ctx, `SELECT pg_backend_pid()`, pgx.QueryExecModeSimpleProtocol).Scan(&pid); err != nil {
@@ -197,9 +196,9 @@ func refusePooler(ctx context.Context, conn *pgx.Conn) error {
 	return nil
 }
 
-// exclusively calls do while it holds a lock in the database, with the schema of the version tables in place. The lock ends
-// with its connection, so nothing that dies leaves it behind. One that waits for it asks again and again: a statement that
-// waited would have a snapshot, for whose end CREATE INDEX CONCURRENTLY waits in the one that works.
+// exclusively calls do under an advisory lock, after creating the schema for the version tables. The lock ends with its
+// connection, so a crash cannot leave it behind. It polls for the lock: a waiting statement would hold a snapshot, and so block
+// the holder's CREATE INDEX CONCURRENTLY.
 func exclusively(ctx context.Context, url string, tell func(string), do func(*sql.DB) error) error {
 	db, err := open(url, tell)
 	if err != nil {
@@ -207,7 +206,7 @@ func exclusively(ctx context.Context, url string, tell func(string), do func(*sq
 	}
 	defer db.Close()
 	conn, err := db.Conn(ctx)
-	if e, ok := errors.AsType[*pgconn.PgError](err); ok && e.Code == "08P01" { // PgBouncer takes no settings that it does not know
+	if e, ok := errors.AsType[*pgconn.PgError](err); ok && e.Code == "08P01" { // PgBouncer refuses unknown startup parameters
 		err = errPooler
 	}
 	if err != nil {

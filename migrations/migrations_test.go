@@ -69,7 +69,7 @@ func TestUpInParallel(t *testing.T) {
 	}
 }
 
-// One who waits for the lock gives up with its context, and a lock whose holder is gone is free.
+// Up stops waiting for the migration lock when its context ends, and gets the lock when the holder disconnects.
 func TestUpWaitsForTheLock(t *testing.T) {
 	url := stacktest.NewDatabase(t)
 	holder := connect(t, url)

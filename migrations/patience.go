@@ -14,20 +14,19 @@ import (
 )
 
 const (
-	// lockTimeout is how long a statement waits for a lock on a table, and so how long all others wait that come to that
-	// table meanwhile: they queue behind it. It is longer than PostgreSQL's deadlock_timeout (1 s), after which an
-	// autovacuum that is in the way is cancelled.
+	// lockTimeout is how long a statement waits for a table's lock. Other sessions queue behind it for that time. It is longer
+	// than PostgreSQL's deadlock_timeout (1 s), after which a blocking autovacuum is cancelled.
 	lockTimeout = 1500 * time.Millisecond
-	// lockPause is for those others.
+	// lockPause is the pause between two attempts, in which the blocked sessions can work.
 	lockPause = time.Second
-	// lockPatience bounds the attempts at what is locked.
+	// lockPatience limits the total time for all attempts.
 	lockPatience = 2 * time.Minute
-	// statusTimeout bounds the question who holds a lock.
+	// statusTimeout limits the query for the holders of a lock.
 	statusTimeout = 5 * time.Second
 )
 
-// patiently calls do until it gets its locks, and gives up after lockPatience, or with ctx, saying who holds them. What a
-// failed attempt did is either taken back or can be done again.
+// patiently calls do until it gets its locks. After lockPatience, or when ctx ends, it returns an error that names the holders.
+// do must be safe to repeat.
 func patiently(ctx context.Context, db *sql.DB, tell func(string), do func() error) error {
 	began, who := time.Now(), ""
 	for {
@@ -48,15 +47,14 @@ func patiently(ctx context.Context, db *sql.DB, tell func(string), do func() err
 	}
 }
 
-// locked tells an attempt that did not get a lock from one that fails whenever it is made.
+// locked reports whether an attempt failed only because it did not get a lock.
 func locked(err error) bool {
 	pgErr, ok := errors.AsType[*pgconn.PgError](err)
 	return ok && (pgErr.Code == "55P03" || pgErr.Code == "40P01") // lock_not_available, deadlock_detected
 }
 
-// holders names the sessions that can have been in the way, because they hold a lock on a table for longer than an attempt
-// waits. The oldest transaction comes first: it was in the way, while a younger one may have waited behind the attempt. Their
-// statements are not told, because these may hold anything.
+// holders describes the sessions that have held a table's lock for longer than lockTimeout. The oldest comes first, because
+// younger ones may only have waited behind the migration. Their statements are left out, because they may contain secrets.
 func holders(ctx context.Context, db *sql.DB) string {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), statusTimeout)
 	defer cancel()

@@ -18,11 +18,11 @@ import (
 	"github.com/txsvc/txsvc/migrations"
 )
 
-// limit bounds the waiting for what must come.
+// limit is the longest wait for an expected event.
 const limit = 60 * time.Second
 
-// A transaction that has read the table, and stays open, keeps a migration from changing it: writers go on meanwhile, and
-// the migration is done when the reader has ended.
+// An open transaction that has read the table delays a migration. Writers keep working meanwhile, and the migration finishes
+// after the reader.
 func TestUpBesideAReader(t *testing.T) {
 	t.Parallel()
 	url := stacktest.NewDatabase(t)
@@ -64,7 +64,7 @@ func TestUpBesideAReader(t *testing.T) {
 	}
 }
 
-// A migration that gets no lock gives up, says who holds it, the longest first, and can be done later, whatever it left.
+// A migration that gets no lock gives up and names the holders, the oldest first. It succeeds when it is run again.
 func TestUpGivesUp(t *testing.T) {
 	t.Parallel()
 	url := stacktest.NewDatabase(t)
@@ -80,13 +80,13 @@ func TestUpGivesUp(t *testing.T) {
 		}
 	}
 	exec(connect(t, url),
-		`CREATE INDEX transactions_due ON txsvc.transactions (kind)`, // as if making it had failed
+		`CREATE INDEX transactions_due ON txsvc.transactions (kind)`, // as if an earlier attempt had failed halfway
 		`UPDATE pg_index SET indisvalid = false WHERE indexrelid = 'txsvc.transactions_due'::regclass`)
 	readers := make([]*pgx.Conn, 5)
 	for i := range readers {
 		readers[i] = connect(t, url)
 	}
-	var oldest []string // which are not the first, nor the last, to connect
+	var oldest []string // these sessions connect neither first nor last
 	for _, i := range []int{2, 0, 4, 1, 3} {
 		exec(readers[i], `BEGIN`, `SELECT count(*) FROM txsvc.transactions`)
 		oldest = append(oldest, fmt.Sprintf("session %d, idle in transaction, its transaction is open for ", readers[i].PgConn().PID()))
@@ -116,8 +116,8 @@ func TestUpGivesUp(t *testing.T) {
 	}
 }
 
-// No migration makes or drops an index of a table that was there before while others wait for it, and none that works
-// without a transaction forgets to bound its waiting again.
+// Migrations create and drop indexes of existing tables only CONCURRENTLY. Migrations without a transaction restore lock_timeout
+// at their end.
 func TestMigrationsAreMadeBesideWriters(t *testing.T) {
 	t.Parallel()
 	index := regexp.MustCompile(`(?i)\b(?:CREATE (?:UNIQUE )?|DROP |RE)INDEX (CONCURRENTLY)?[^;]*?(?: ON |IF EXISTS |; *$)(?:ONLY )?([\w.]+)`)

@@ -10,13 +10,12 @@ import (
 	"strings"
 )
 
-// The service's own schema is in nobody's search path: a table that somebody creates without naming a schema would end up
-// beside the service's own, and a query that names none would read those. It comes into the path of a user of the same
-// name, by "$user", so that user's default in this database is the path without "$user". Sessions of the service take
-// care of themselves (localtx).
+// The service's schema must stay out of users' search paths, or their unqualified tables would be created in it. A user with the
+// same name as the schema has it in the path through "$user", so migrations remove "$user" from that user's default path in this
+// database. Package localtx sets the path of the service's own sessions.
 
-// StraysError is returned by Up for a database in which somebody's own objects got into the service's schema, where those
-// who look for them by their names alone would no longer find them.
+// StraysError means that the service's schema contains objects of the user. Up refuses to continue, because it would take the
+// schema out of the search path, and unqualified names would no longer find them.
 type StraysError struct {
 	Moves []string // the statements that move them to the schema public
 }
@@ -27,8 +26,7 @@ func (e *StraysError) Error() string {
 		";\nand migrate again. The version before finds them there as well"
 }
 
-// MoveStrays moves to the schema public what got into the service's schema because the URL's user has the schema's name, and
-// returns the statements that it ran.
+// MoveStrays moves the objects of a [StraysError] to the schema public, and returns the statements that it ran.
 func MoveStrays(ctx context.Context, url string) (moves []string, err error) {
 	err = exclusively(ctx, url, func(string) {}, func(db *sql.DB) error {
 		if moves, err = strays(ctx, db); err != nil {
@@ -44,7 +42,7 @@ func MoveStrays(ctx context.Context, url string) (moves []string, err error) {
 	return moves, err
 }
 
-// leavePath takes the schema out of the user's default path, where it came in by the user's name.
+// leavePath removes "$user" from the user's default path, if it stands for the service's schema.
 func leavePath(ctx context.Context, db *sql.DB) error {
 	path, inPath, err := pathWithoutUser(ctx, db)
 	if err != nil || !inPath {
@@ -68,8 +66,8 @@ func leavePath(ctx context.Context, db *sql.DB) error {
 	return nil
 }
 
-// pathWithoutUser returns the session's path without "$user", and whether that brought the service's schema into it. A path
-// that the URL sets is somebody's express wish.
+// pathWithoutUser returns the session's search path without "$user", and whether "$user" stood for the service's schema. It
+// leaves a path from the URL alone, because that was chosen on purpose.
 func pathWithoutUser(ctx context.Context, db *sql.DB) (path string, inPath bool, err error) {
 	err = db.QueryRowContext(ctx, `SELECT coalesce(string_agg(m[1], ', ' ORDER BY n) FILTER (WHERE m[1] NOT IN ('"$user"', '$user')), ''''''),
 			current_user = 'txsvc' AND bool_or(m[1] IN ('"$user"', '$user')) AND (SELECT source <> 'client' FROM pg_settings WHERE name = 'search_path')
@@ -80,8 +78,7 @@ func pathWithoutUser(ctx context.Context, db *sql.DB) (path string, inPath bool,
 	return path, inPath, nil
 }
 
-// strays returns the statements that move what is in the service's schema and not the service's, when its user's name
-// brought it there.
+// strays returns statements that move the user's objects out of the service's schema.
 func strays(ctx context.Context, db *sql.DB) ([]string, error) {
 	if _, inPath, err := pathWithoutUser(ctx, db); err != nil || !inPath {
 		return nil, err
@@ -90,7 +87,7 @@ func strays(ctx context.Context, db *sql.DB) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Sequences of a table's columns go with it, types of rows and arrays with theirs, and what extensions made with those.
+	// Owned sequences, row types, array types and members of extensions move together with their owners.
 	rows, err := db.QueryContext(ctx, `WITH own AS (SELECT regexp_split_to_table($1, ' ') AS name),
 			member AS (SELECT classid, objid FROM pg_depend WHERE deptype IN ('a', 'e', 'i'))
 		SELECT format('ALTER TABLE txsvc.%I SET SCHEMA public', relname) FROM pg_class c
@@ -121,7 +118,7 @@ func strays(ctx context.Context, db *sql.DB) ([]string, error) {
 
 var created = regexp.MustCompile(`(?i)\bCREATE (?:OR REPLACE )?(?:UNLOGGED )?(?:TABLE|SEQUENCE|VIEW|FUNCTION|PROCEDURE|TYPE|DOMAIN) (?:IF NOT EXISTS )?txsvc\.(\w+)`)
 
-// ownNames are the names of all that the migrations create in the service's schema.
+// ownNames returns the names of all objects that migrations create in the service's schema.
 func ownNames() ([]string, error) {
 	var names []string
 	for _, set := range []Set{Core, Example} {

@@ -52,7 +52,7 @@ func TestDatabaseWithoutEncoding(t *testing.T) {
 	}
 }
 
-// Tables that got into the schema because nobody named one are listed, and can be moved, before anything is changed.
+// Tables that were created in the service's schema by accident are listed and can be moved, before any migration runs.
 func TestStrays(t *testing.T) {
 	t.Parallel()
 	url := stacktest.NewDatabase(t)
@@ -97,7 +97,7 @@ func TestStrays(t *testing.T) {
 	}
 }
 
-// All that the migrations make is known as the service's own.
+// No object that a migration creates is mistaken for a user's.
 func TestOwnIsNotStray(t *testing.T) {
 	t.Parallel()
 	url := stacktest.NewDatabase(t)

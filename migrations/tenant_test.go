@@ -10,7 +10,7 @@ import (
 	"github.com/txsvc/txsvc/migrations"
 )
 
-// The view keeps what the migrations before made of it. Rows that are there, and those of the version before, have no tenant.
+// The migration keeps the view's earlier columns. Existing rows, and rows that the previous version writes, have no tenant.
 func TestTenantColumn(t *testing.T) {
 	const write = `INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker, queue_id, selector, reason, uniq_key,
 		commit_log_offset, queue_offset, created_at) VALUES ($1, 'k', 'committed', 'delivered', 's', 't', '', 'b', 0, '', '', '', 0, 0, now())`

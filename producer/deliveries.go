@@ -14,12 +14,12 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// maxLate is how many deliveries go on at once. More are left to later check-backs.
+// maxLate limits the deliveries in the background. Further messages wait for a later check-back.
 const maxLate = 4096
 
-// deliveries make messages of committed transactions visible whose commit is not confirmed: it had no answer, or the program that would have
-// sent it died. Each first waits until nothing that was sent before can still be executed, because every commit of a half message makes one
-// more copy. The parts that find that out, and that deliver, are those of the service; here, a row and its lease are in memory.
+// deliveries finishes committed transactions whose message is not known to be visible, because the broker's reply was lost or the
+// sender died. Every commit of a half message makes another copy, so a delivery first waits until the broker can no longer
+// execute earlier requests. It uses the service's packages evidence and claimed, with rows and leases in memory.
 type deliveries struct {
 	mq       *rocketmq.Client
 	evidence *evidence.Evidence
@@ -35,7 +35,7 @@ type deliveries struct {
 
 	mu   sync.Mutex
 	open map[string]*delivery // by the id of the half message
-	idle chan struct{}        // closed when there is none; nil: nobody waits
+	idle chan struct{}        // closed when the last delivery ends; nil unless close is waiting
 }
 
 func newDeliveries(mq *rocketmq.Client, timing txn.Timing, log *slog.Logger) *deliveries {
@@ -100,7 +100,7 @@ func (ds *deliveries) start(d *delivery) {
 	})
 }
 
-// renew reports whether the half message's delivery is going on. It goes on with the copy that the broker asks about.
+// renew passes the half message of a check-back to its running delivery. It returns false if there is none.
 func (ds *deliveries) renew(half txn.Half) bool {
 	ds.mu.Lock()
 	defer ds.mu.Unlock()
@@ -134,16 +134,16 @@ func (ds *deliveries) close(ctx context.Context) (err error) {
 	return err
 }
 
-// delivery is one message that is to become visible. It stands for the row, with its lease, that the service has in its database.
+// delivery is the state of one message. It replaces the row and the lease that the service has in its database.
 type delivery struct {
 	all    *deliveries
 	claim  txn.Claim
-	asked  bool      // a broker has asked: there may be a visible copy, and then this one is rolled back
-	copied *txn.Half // the copy that a broker asked about since; guarded by deliveries.mu
+	asked  bool      // the half message is from a check-back, so it is rolled back if a copy is visible already
+	copied *txn.Half // the half message of a newer check-back; guarded by deliveries.mu
 
 	wait  time.Duration // until the next try
 	moved bool          // the message goes to another queue, without a half message
-	sent  bool          // it may be there
+	sent  bool          // the moved message may already be stored
 }
 
 // run tries until the message is visible, or ctx ends.
@@ -169,7 +169,7 @@ func (d *delivery) run(ctx context.Context) {
 	}
 }
 
-// takeCopy lets the delivery end the copy that a broker asked about last.
+// takeCopy switches to the half message of the latest check-back.
 func (d *delivery) takeCopy() {
 	d.all.mu.Lock()
 	defer d.all.mu.Unlock()
@@ -244,7 +244,7 @@ func (d *delivery) Choose(ctx context.Context, m txn.Message) (txn.Route, error)
 // NewUniqKey implements claimed.Queues.
 func (d *delivery) NewUniqKey() string { return d.all.mq.NewUniqKey() }
 
-// nothing makes instruments that nobody reads.
+// nothing implements txn.Instruments, and discards all metrics.
 type nothing struct{}
 
 func (nothing) Counter(string, string) txn.Counter                            { return nothing{} }

@@ -1,9 +1,9 @@
-// Package producer sends RocketMQ messages to the queue that a selector picks by a business key: messages of transactions, and all others.
+// Package producer sends transactional and normal RocketMQ messages to the queue that a selector picks by a business key.
 //
-// A message of a transaction becomes visible if and only if your local transaction commits. [Producer.SendInTransaction] stores it where
-// no consumer sees it, as a half message, in the queue that the selector picked. Then it calls your [Listener], and ends the half message by
-// what the listener returns. When the program dies in between, the broker asks a program of the same producer group what became of the
-// transaction: a check-back.
+// A transactional message becomes visible if and only if your local transaction commits. [Producer.SendInTransaction] first
+// stores it as a half message, which consumers cannot see. Then it calls your [Listener], and commits or rolls back the half
+// message as the listener says. If the program dies in between, the broker asks a program of the same producer group for the
+// outcome. This question is called a check-back.
 //
 //	p, err := producer.New(producer.Config{NameServers: []string{"127.0.0.1:9876"}, Group: "shop", Listener: orders})
 //	…
@@ -18,7 +18,7 @@
 //
 // # Copies
 //
-// A broker makes one more visible copy for every commit of the same half message. So a commit whose reply was lost is not repeated at once:
-// the producer finds out whether the message is visible, and commits again only when the first commit cannot be executed any more. All
-// copies have the same message ID. Where a broker loses its message index in a crash, a copy is possible.
+// A broker makes another visible copy for every commit of the same half message. So after a lost reply, the producer waits until
+// the first commit can no longer be executed, and commits again only if the message is not visible. A copy is still possible if a
+// broker loses its message index in a crash. All copies have the same message ID.
 package producer

@@ -7,21 +7,21 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// The errors of messages: errors.Is finds one of the first three in each error of a send.
+// Each error of a send wraps ErrNotSent, ErrMaybeSent or ErrRefused. Test for them with errors.Is.
 var (
 	// ErrNotSent means that no consumer sees the message, now or later. The same call may succeed another time.
 	ErrNotSent = errors.New("the message was not sent")
-	// ErrMaybeSent means that the broker may have the message, because its answer is missing. The same call may make a second one. A message of a
-	// transaction never has this error.
+	// ErrMaybeSent means that the broker did not answer, and may have stored the message. Repeating the call may make a
+	// duplicate. SendInTransaction never returns it.
 	ErrMaybeSent = errors.New("the message may have been sent")
-	// ErrRefused means that this message is never taken: something in it is wrong.
+	// ErrRefused means that the message is invalid, so trying again cannot help.
 	ErrRefused = errors.New("the message is refused")
 
-	// ErrClosed is the cause where Close was called before.
+	// ErrClosed means that Close was already called.
 	ErrClosed = errors.New("the producer is closed")
 )
 
-// sendError says what became of a message that was not accepted.
+// sendError wraps an error in ErrNotSent, ErrMaybeSent or ErrRefused.
 func sendError(err error) error {
 	kind := ErrNotSent
 	switch {

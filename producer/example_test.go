@@ -20,7 +20,7 @@ func (p payments) ExecuteLocalTransaction(ctx context.Context, m *producer.Messa
 	}
 	defer func() { _ = tx.Rollback() }()
 	if _, err := tx.ExecContext(ctx, `insert into message_outcomes (message_id, committed) values ($1, true)`, m.ID); err != nil {
-		return producer.Rollback // also when a check has written the row
+		return producer.Rollback // the insert also fails if a check-back has written the row first
 	}
 	if _, err := tx.ExecContext(ctx, `insert into payments (amount) values ($1)`, amount); err != nil {
 		return producer.Rollback
@@ -91,7 +91,7 @@ func ExampleLanes() {
 	// Output: broker-a:3 broker-a:0
 }
 
-// A selector of your own looks at the queues, the message and the key alone, so that all programs pick the same.
+// Your own selector should use only the queues, the message and the key, so that all programs pick the same queue.
 func ExampleSelectorFunc() {
 	byChecksum := producer.SelectorFunc(func(queues []producer.Queue, _ *producer.Message, shardKey string) (producer.Queue, error) {
 		return queues[crc32.ChecksumIEEE([]byte(shardKey))%uint32(len(queues))], nil

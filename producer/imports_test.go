@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// Programs that use the package are spared the service's database, its HTTP server and its metrics.
+// The package must not depend on a database driver, an HTTP server or Prometheus.
 func TestImports(t *testing.T) {
 	out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", ".").Output()
 	if err != nil {

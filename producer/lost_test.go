@@ -39,7 +39,7 @@ func TestLostCommit(t *testing.T) {
 				t.Fatalf("got %+v, %v, want it committed and not known to be visible", r, err)
 			}
 			wire.losing(lost).Store(false)
-			wire.broker.Cut() // what comes after a lost frame is no use
+			wire.broker.Cut() // the stream cannot be parsed after lost bytes
 			ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 			defer cancel()
 			if err := p.Close(ctx); err != nil { // it waits until the message is visible
@@ -53,7 +53,7 @@ func TestLostCommit(t *testing.T) {
 // network stands between a producer and the servers: the name server's answers lead to the broker's proxy.
 type network struct {
 	nameserver, broker *proxy.Proxy[*wire]
-	requests, replies  atomic.Bool // of the broker are lost
+	requests, replies  atomic.Bool // true: the broker's requests or replies are dropped
 }
 
 func (n *network) losing(what string) *atomic.Bool {
@@ -115,7 +115,7 @@ func (w *wire) both(requests, replies func() error) {
 	all.Wait()
 }
 
-// lossy copies what does not come while bytes are lost.
+// lossy copies bytes, and drops them while losing is set.
 func lossy(to io.Writer, from io.Reader, losing *atomic.Bool) func() error {
 	return func() error {
 		buffer := make([]byte, 64<<10)
@@ -134,7 +134,7 @@ func lossy(to io.Writer, from io.Reader, losing *atomic.Bool) func() error {
 	}
 }
 
-// replaced copies frames with another address in them.
+// replaced copies frames, and replaces an address in them.
 func replaced(to io.Writer, from io.Reader, address, by string) error {
 	for {
 		var lengths [8]byte // of the frame behind its first four bytes, and of the header

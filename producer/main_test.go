@@ -20,12 +20,12 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(stacktest.With(m)) }
 
-// shop is a producer with its topic, and a look at the broker from beside.
+// shop is a producer with its topic, and a separate client that reads the topic.
 type shop struct {
 	*producer.Producer
 	t      *testing.T
 	config producer.Config
-	reader *remoting.Client // of another group: sees what consumers see
+	reader *remoting.Client // belongs to another group, so it gets no check-backs
 	topic  string
 }
 
@@ -57,7 +57,7 @@ func (s *shop) open() *producer.Producer {
 	return p
 }
 
-// message is one with everything that a message of a transaction can have.
+// message returns a message with all fields that transactions allow.
 func (s *shop) message(body string) *producer.Message {
 	return &producer.Message{
 		Topic: s.topic, Tag: "created", Keys: []string{"order-1", "größe-2"}, Body: []byte(body),

@@ -8,22 +8,22 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// Message is what consumers get.
+// Message is a RocketMQ message. Topic and Body are required.
 type Message struct {
 	Topic      string
 	Tag        string
-	Keys       []string // to find the message by; no key has a space
+	Keys       []string // for looking the message up; keys must not contain spaces
 	Properties map[string]string
 	Body       []byte
 
-	// DelayLevel is one of the broker's delay levels, from 1 on; 0: none. DeliverAt is the time from which on consumers see the message; zero:
-	// at once. A message has one of them at most, and one of a transaction or a batch has neither.
+	// DelayLevel is one of the broker's delay levels, starting at 1. DeliverAt is the time at which the message becomes visible.
+	// Set at most one of them, and neither for a transaction or a batch.
 	DelayLevel int
 	DeliverAt  time.Time
 
-	// These are set on the messages that a Listener gets, and ignored on those that are sent.
+	// The producer sets these fields for a Listener, and ignores them when it sends.
 	ID       string // RocketMQ's message id, of 32 hexadecimal digits; all copies of the message have it
-	ShardKey string // that the queue was picked by
+	ShardKey string // the key that the selector used
 	Queue    Queue
 }
 
@@ -36,7 +36,7 @@ type Queue struct {
 // String returns the form broker:id.
 func (q Queue) String() string { return q.Broker + ":" + strconv.Itoa(q.ID) }
 
-// traceparent is a property that the service sets by itself, and that users of this package set.
+// traceparent is reserved in the service, but users of this package may set it.
 const traceparent = "traceparent"
 
 // check returns why the message cannot be sent.

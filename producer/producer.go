@@ -20,7 +20,7 @@ type Config struct {
 	// Group is the producer group. All programs of a group must be able to answer for one another's transactions, because brokers ask any
 	// of them.
 	Group string
-	// Listener runs local transactions, and knows what became of them. A producer without one sends no messages of transactions.
+	// Listener runs local transactions and answers check-backs. Only SendInTransaction needs it.
 	Listener Listener
 
 	AccessKey string // with SecretKey: requests are signed, for brokers with access control
@@ -50,8 +50,8 @@ type Producer struct {
 // startWithin is how long New waits for servers that do not answer.
 const startWithin = 5 * time.Second
 
-// New returns a Producer that is connected to all brokers that answer, and is asked about transactions from now on. Others are connected as
-// soon as they answer, so it is no error when there is none yet.
+// New returns a Producer that is connected to all reachable brokers, and answers check-backs from now on. It connects to the
+// other brokers in the background, so it succeeds even if none is reachable yet.
 func New(c Config) (*Producer, error) {
 	if len(c.NameServers) == 0 || c.Group == "" {
 		return nil, errors.New("producer: name servers and a producer group are required")
@@ -127,8 +127,8 @@ func (p *Producer) begin() error {
 
 func (p *Producer) end() { p.calls.Done() }
 
-// Close takes no more messages, waits until calls under way have returned and committed messages are visible, and disconnects. ctx bounds the
-// waiting. Then brokers ask other programs of the group about what is left, or this one after its next start; the error says how much that is.
+// Close refuses new messages, waits until running calls have returned and committed messages are visible, and disconnects. If ctx
+// ends first, the error says how many messages are left. Any program of the group delivers them after a check-back.
 func (p *Producer) Close(ctx context.Context) error {
 	p.mu.Lock()
 	first := !p.closed

@@ -30,8 +30,8 @@ var transactions = flag.Int("transactions", 3000, "orders that TestProgram place
 
 const example = "../examples/producer"
 
-// TestProgram runs examples/producer, a program in a module of its own, and kills it and the broker while it works. Each order that is in the
-// database has a message, no other has one, and all are in the queues of their customers. It runs before the parallel tests, which then get its
+// TestProgram runs examples/producer, which is a separate module, and kills it and the broker under load. Exactly the orders in
+// the database have a message, each in its customer's queue. The test runs before the parallel ones, so that they can reuse its
 // stack.
 func TestProgram(t *testing.T) {
 	binary := filepath.Join(t.TempDir(), "program")
@@ -88,7 +88,7 @@ func openExample(t *testing.T, driver, dsn string) *sql.DB {
 	return db
 }
 
-// workload are the orders that clients ask for until they are answered.
+// workload repeats orders until the program has answered all of them.
 type workload struct {
 	*shop
 	stack  *devstack.Stack
@@ -114,7 +114,7 @@ func newWorkload(t *testing.T, stack *devstack.Stack, name string, db *sql.DB) *
 	return w
 }
 
-// lives is how often the program starts before it may end by itself: it is killed in each but the last, and the broker in the second.
+// lives is the number of runs of the program. It is killed in all but the last, and the broker is killed in the second.
 const lives = 4
 
 // place starts the program until all orders are answered.
@@ -255,8 +255,7 @@ func (w *workload) judge() {
 	}
 }
 
-// awaitQuestions leaves a half message undecided until the broker has asked about it so often that it has asked about all older ones, and got
-// answers.
+// awaitQuestions waits for three check-backs of a new half message. By then, the broker has asked about all older ones.
 func (w *workload) awaitQuestions() {
 	w.t.Helper()
 	r, err := w.SendInTransaction(w.t.Context(), w.message("{}"), producer.Hash(), "k", producer.Unknown)

@@ -23,7 +23,7 @@ func TestRemovedQueue(t *testing.T) {
 		if err := s.reader.Admin().ChangeTopic(t.Context(), s.topic, left); err != nil {
 			t.Error(err)
 		}
-		await.Success(t, 30*time.Second, func() error { // only long transactions look at the topic again
+		await.Success(t, 30*time.Second, func() error { // only long transactions refresh the topic's queues
 			route, err := s.reader.RefreshRoute(t.Context(), s.topic)
 			if err == nil && (route.Queues[0].Read != 2 || time.Since(began) < 2*time.Second) {
 				err = errors.New("the topic has not changed yet")

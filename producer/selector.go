@@ -11,11 +11,11 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// Selector picks the queue of a message. The shipped ones pick the queues that the service txsvc picks. Without a selector, queues take turns,
-// as they do with RocketMQ's own producers in Java and Go.
+// Selector picks the queue of a message. The shipped selectors pick the same queues as the service txsvc. With a nil Selector,
+// queues take turns, as in RocketMQ's own producers.
 type Selector interface {
-	// Select returns one of the queues. They are those that can be written and that consumers read, at least one, sorted by broker and
-	// id; so all programs choose from the same list. Select must be safe for concurrent use, and must not change the message.
+	// Select returns one of the queues. The list has all queues that are writable and readable, at least one. It is sorted by
+	// broker and id, so it is the same in all programs. Select must be safe for concurrent use, and must not change the message.
 	Select(queues []Queue, m *Message, shardKey string) (Queue, error)
 }
 
@@ -49,10 +49,9 @@ func InQueue(q Queue) Selector {
 	})
 }
 
-// LaneOptions are named sets of queues, and the rules by which messages go there. The fields are those of the service's selector lanes;
-// docs/routing.md explains them.
+// LaneOptions define named sets of queues, and rules that assign messages to them. docs/routing.md explains the fields.
 type LaneOptions struct {
-	// By is what names the lane: "shard_key", "property:NAME", or "payload:/json/pointer" of a body that is JSON.
+	// By is the source of the lane's name: "shard_key", "property:NAME", or "payload:/json/pointer" for a JSON body.
 	By    string
 	Lanes []Lane
 	// Within picks the queue within the lane: Hash, JavaHash, Consistent or RoundRobin; nil: Hash.
@@ -62,11 +61,11 @@ type LaneOptions struct {
 // Lane is one set of queues.
 type Lane struct {
 	Name string // "default" takes what no other lane takes
-	// Queues are the lane's own. Without a broker, an id stands for the queues of all brokers that have it.
+	// Queues belong to the lane. A Queue without a Broker means the queue with this id on every broker.
 	Queues []Queue
 	// Match has values, and prefixes that end in *. Nil: the lane's own name.
 	Match []string
-	// Share is the percentage of the shard keys that no value names which go here.
+	// Share is this lane's percentage of the shard keys that match no lane.
 	Share float64
 }
 
@@ -97,8 +96,8 @@ func Lanes(o LaneOptions) (Selector, error) {
 	return lanes{inner, within == selector.TypeJavaHash}, nil
 }
 
-// shipped is a type of the service's selectors. Each topic of a producer has one of each, because they remember their results for a
-// list of queues.
+// shipped names one of the service's selectors. Each topic gets its own instance, because selectors cache results for their list
+// of queues.
 type shipped string
 
 func (s shipped) new() txn.Selector {
@@ -204,7 +203,7 @@ func (p *Producer) route(ctx context.Context, m *Message, s Selector, shardKey, 
 	return route, err
 }
 
-// own asks a user's own selector, which gets a list of its own.
+// own calls a user's selector, with a copy of the queues so that it cannot change them.
 func own(s Selector, live []txn.Queue, m *Message, shardKey string) (route txn.Route, err error) {
 	defer func() {
 		if cause := recover(); cause != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/txsvc/txsvc/producer"
 )
 
-// The queues are those that a producer in Java picks with SelectMessageQueueByHash.
+// JavaHash picks the same queues as Java's SelectMessageQueueByHash.
 func TestJavaHashEqualsJava(t *testing.T) {
 	t.Parallel()
 	stack := stacktest.Shared(t)

@@ -9,14 +9,14 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// Send sends a message without a transaction to the queue that the selector picks, and waits for the broker's answer. Messages of one key are in
-// order when each is sent after the answer to the one before.
+// Send sends a normal message to the queue that the selector picks, and waits for the broker's answer. To keep the messages of a
+// key in order, send each after the previous call has returned.
 func (p *Producer) Send(ctx context.Context, m *Message, s Selector, shardKey string) (Result, error) {
 	return p.SendBatch(ctx, []*Message{m}, s, shardKey)
 }
 
-// SendBatch sends messages of one topic to one queue, in their order: all of them or none. The selector sees the first one. The result is that of
-// the first one.
+// SendBatch stores messages of one topic in one queue, in their order, all or none. The selector and the result refer to the
+// first message.
 func (p *Producer) SendBatch(ctx context.Context, ms []*Message, s Selector, shardKey string) (Result, error) {
 	if err := checkBatch(ms); err != nil {
 		return Result{}, err
@@ -66,8 +66,8 @@ func (p *Producer) send(ctx context.Context, ms []*Message, s Selector, shardKey
 	return Result{Queue: Queue(route.Queue), MessageID: list[0].UniqKey, Visible: !first.isDelayed(), Status: string(status)}, nil
 }
 
-// SendAsync is Send without waiting: done is called once, from another goroutine, when the outcome is known. Messages that are under way at the
-// same time may change places. Close waits for done.
+// SendAsync is like Send, but returns at once. Another goroutine calls done with the outcome, and Close waits for that call.
+// Concurrent messages may arrive in any order.
 func (p *Producer) SendAsync(ctx context.Context, m *Message, s Selector, shardKey string, done func(Result, error)) error {
 	if err := checkBatch([]*Message{m}); err != nil {
 		return err
@@ -82,7 +82,7 @@ func (p *Producer) SendAsync(ctx context.Context, m *Message, s Selector, shardK
 	return nil
 }
 
-// SendOneWay hands the message to the connection. Nobody learns whether the broker stores it.
+// SendOneWay queues the message for writing, and asks for no answer. The message may be lost without an error.
 func (p *Producer) SendOneWay(ctx context.Context, m *Message, s Selector, shardKey string) error {
 	if err := checkBatch([]*Message{m}); err != nil {
 		return err
@@ -110,7 +110,7 @@ func (p *Producer) list(ms []*Message, shardKey string, q txn.Queue) []txn.Messa
 	return list
 }
 
-// refusal asks for what a broker would take and not do: to delay a message in a way that it does not know.
+// refusal returns an error for a delay that the broker would accept but not apply.
 func (p *Producer) refusal(ctx context.Context, m *txn.Message) error {
 	if m.DelayLevel == 0 && m.DeliverAt.IsZero() {
 		return nil

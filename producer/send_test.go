@@ -73,7 +73,7 @@ func TestSorts(t *testing.T) {
 	})
 }
 
-// Messages are refused if a broker would accept them and not do as they say.
+// A message is refused if the broker would accept it but ignore some of its fields.
 func TestSendRefusals(t *testing.T) {
 	t.Parallel()
 	s := newShop(t, stacktest.Shared(t).Nameservers, nil)

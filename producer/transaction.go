@@ -32,13 +32,13 @@ func (s State) String() string {
 	}
 }
 
-// Listener runs local transactions, and knows what became of them. Both methods are called from several goroutines at once.
+// Listener runs local transactions and answers check-backs. Both methods must be safe for concurrent use.
 type Listener interface {
-	// ExecuteLocalTransaction changes the database, and says whether that is committed. The message has its ID, which has to be stored in the same
-	// database transaction. transactionArg is what SendInTransaction was given. Unknown is the answer when COMMIT was sent and not answered.
+	// ExecuteLocalTransaction changes the database, and returns the outcome. It has to store m.ID in the same database
+	// transaction. transactionArg comes from SendInTransaction. Return Unknown if COMMIT was sent but not answered.
 	ExecuteLocalTransaction(ctx context.Context, m *Message, transactionArg any) State
-	// CheckLocalTransaction answers a broker that asks what became of a message's transaction, which another program of the group may have
-	// run. Rollback is final: the transaction must not commit any more. ctx ends after 30 seconds.
+	// CheckLocalTransaction returns the outcome of a message's transaction, which another program of the group may have run.
+	// After Rollback, the transaction must never commit. ctx ends after 30 seconds.
 	CheckLocalTransaction(ctx context.Context, m *Message) State
 }
 
@@ -47,10 +47,10 @@ type Result struct {
 	Queue     Queue
 	MessageID string // RocketMQ's message id
 
-	// State is what the listener said of the transaction; Unknown for messages without one.
+	// State is the listener's answer. It is Unknown for messages without a transaction.
 	State State
-	// Visible reports whether the broker has confirmed that consumers can see the message. With Commit, a message that is not visible yet
-	// becomes visible: the producer takes care of it, and after its end a check-back does.
+	// Visible reports whether the broker has confirmed that consumers can see the message. If it is false after Commit, the
+	// producer delivers the message in the background, or a check-back does after a crash.
 	Visible bool
 	// Status is the broker's answer to a message without a transaction, like SEND_OK. FLUSH_DISK_TIMEOUT, FLUSH_SLAVE_TIMEOUT and
 	// SLAVE_NOT_AVAILABLE mean that it is stored, less safely than the broker is configured to.
@@ -60,9 +60,9 @@ type Result struct {
 // checkWithin bounds a listener's answer to a check-back: the broker has asked again by then.
 const checkWithin = 30 * time.Second
 
-// SendInTransaction stores the message unseen in the queue that the selector picks, runs the listener's local transaction, and makes the
-// message visible if that commits. A nil selector lets queues take turns. An error means that no consumer sees the message, and that the
-// listener was not called. The one exception is a panic in the listener: State is Unknown then, and the broker is going to ask.
+// SendInTransaction stores a half message in the queue that the selector picks, runs the listener's local transaction, and makes
+// the message visible if that commits. A nil selector lets queues take turns. After an error, the listener was not called and no
+// consumer sees the message. The one exception is a panic in the listener: State is then Unknown, and a check-back decides.
 func (p *Producer) SendInTransaction(ctx context.Context, m *Message, s Selector, shardKey string, transactionArg any) (Result, error) {
 	if p.listener == nil {
 		return Result{}, errors.New("producer: Config.Listener is required for messages of transactions")
@@ -80,7 +80,7 @@ func (p *Producer) SendInTransaction(ctx context.Context, m *Message, s Selector
 	began := time.Now()
 	stored, half, err := p.storeHalf(ctx, m, s, shardKey)
 	if err != nil {
-		return Result{}, fmt.Errorf("%w: %w", ErrNotSent, err) // also where a half message may be stored: a check-back rolls that back
+		return Result{}, fmt.Errorf("%w: %w", ErrNotSent, err) // if a half message was stored after all, a check-back rolls it back
 	}
 	p.running.Store(half.UniqKey, nil)
 	defer p.running.Delete(half.UniqKey)

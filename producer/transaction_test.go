@@ -88,7 +88,8 @@ func TestCheckbacks(t *testing.T) {
 	}
 }
 
-// A program that starts again answers for the one before, before it sends anything; many questions at once, and after panics, too.
+// A restarted program answers check-backs before it has sent anything. It answers many at once, and survives panics of the
+// listener.
 func testRestart(t *testing.T, nameservers []string) {
 	var started atomic.Bool
 	const transactions = 40

@@ -13,7 +13,7 @@ import (
 
 // Message is a message that the service has published.
 type Message struct {
-	TxID     string // the transaction's id, or the message's where it has none: all copies of a message have it
+	TxID     string // the transaction's id, or else the message's; the same in all copies of a message
 	ShardKey string
 	Body     []byte
 }
@@ -25,7 +25,7 @@ type Inbox struct {
 	Handle func(ctx context.Context, tx pgx.Tx, m Message) error
 }
 
-// Poison is the error of a message that no repetition fixes.
+// Poison is an error that the message itself causes, so trying again cannot help.
 type Poison struct{ Reason string }
 
 // Error returns the reason.
@@ -55,8 +55,8 @@ func (i *Inbox) Receive(ctx context.Context, m Message) error {
 	})
 }
 
-// Retry deals with the messages that were set aside, in their order, and returns how many. It leaves a message that still cannot be
-// dealt with, and those of its key behind it. Messages may be received meanwhile.
+// Retry handles the messages that were set aside, in their order, and returns how many succeeded. A message that fails again
+// stays aside, together with the later messages of its key. Retry may run while new messages arrive.
 func (i *Inbox) Retry(ctx context.Context) (done int, err error) {
 	for {
 		n, err := i.retry(ctx)
@@ -66,7 +66,7 @@ func (i *Inbox) Retry(ctx context.Context) (done int, err error) {
 	}
 }
 
-// retry is Retry for the messages that are there now.
+// retry makes one pass over the messages that are set aside.
 func (i *Inbox) retry(ctx context.Context) (done int, err error) {
 	rows, err := i.DB.Query(ctx, `select tx_id, shard_key, body from inbox_aside order by place`)
 	if err != nil {
@@ -110,8 +110,8 @@ func setAside(ctx context.Context, tx pgx.Tx, m Message, reason string) error {
 	return err
 }
 
-// poison says whether an error is about the message: a Poison, or a value or a constraint that PostgreSQL objects to. All others,
-// such as a database that is away, pass.
+// poison reports whether the message itself caused the error: a Poison, an invalid value or a violated constraint. Other errors,
+// such as an unreachable database, are temporary.
 func poison(err error) (reason string, is bool) {
 	if p, ok := errors.AsType[*Poison](err); ok {
 		return p.Reason, true

@@ -1,8 +1,8 @@
 // Command consumer-inbox consumes orders, each once, in the order of their keys.
 //
-// RocketMQ delivers each message at least once: a consumer that dies between its COMMIT and its acknowledgement gets the
-// message again. So the consumer notes the transaction's id in its own database, in the transaction of what it makes of the
-// message. Inbox has the pattern; Orders is an example of what a consumer does.
+// RocketMQ delivers each message at least once: a consumer that dies between its COMMIT and its acknowledgement gets the message
+// again. So the consumer stores the transaction's id in the same database transaction as its own changes. Inbox implements this
+// pattern, and Orders is an example of a consumer that uses it.
 //
 // Usage: consumer-inbox NAMESERVERS TOPIC GROUP DATABASE-URL [retry]
 package main
@@ -50,7 +50,7 @@ func run(ctx context.Context, args []string) error {
 		fmt.Printf("%d messages were dealt with\n", n)
 		return err
 	}
-	rlog.SetLogLevel("error") // warnings have the bodies of messages
+	rlog.SetLogLevel("error") // the library's warnings contain message bodies
 	c, err := rocketmq.NewPushConsumer(
 		consumer.WithGroupName(group), consumer.WithInstance(instance()), consumer.WithNsResolver(primitive.NewPassthroughResolver(nameservers)),
 		consumer.WithConsumeFromWhere(consumer.ConsumeFromFirstOffset),
@@ -62,7 +62,7 @@ func run(ctx context.Context, args []string) error {
 	}
 	err = c.Subscribe(topic, consumer.MessageSelector{}, func(ctx context.Context, messages ...*primitive.MessageExt) (consumer.ConsumeResult, error) {
 		for _, m := range messages {
-			// Messages without a transaction have no TX_ID, and an id of their own.
+			// Messages without a transaction have no TX_ID, so their message id is used.
 			message := Message{TxID: cmp.Or(m.GetProperty("TX_ID"), m.MsgId), ShardKey: m.GetShardingKey(), Body: m.Body}
 			if err := inbox.Receive(ctx, message); err != nil {
 				log.Printf("%s is tried again: %v", message.TxID, err)
@@ -81,6 +81,6 @@ func run(ctx context.Context, args []string) error {
 	return c.Shutdown()
 }
 
-// instance tells the consumers of a group on one host apart. A consumer that is started again has to have its old name: the
-// broker keeps the queues of one that died for a minute, and gives them back at once to the same.
+// instance names this consumer among the ones of its group on this host. Keep the name across restarts: the broker reserves a
+// dead consumer's queues for a minute, but returns them at once to a consumer with the same name.
 func instance() string { return cmp.Or(os.Getenv("INSTANCE"), "0") }

@@ -31,7 +31,7 @@ func TestGeo(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for key, want := range map[string]string{ // region, or what the error has
+	for key, want := range map[string]string{ // the region, or a part of the error's text
 		"eu-1": "eu", "eu-2": "eu", "us-1": "us", "asia-1": "/shard_key: must begin with", "mars-1": "the region mars",
 	} {
 		queues := []txsvc.Queue{{Broker: "a", ID: 0}, {Broker: "a", ID: 1}, {Broker: "a", ID: 2}}

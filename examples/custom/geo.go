@@ -16,7 +16,7 @@ type Geo struct {
 	regions map[string][]int // ids of queues, by region
 }
 
-// NewGeo reads the options and says what is wrong with them.
+// NewGeo reads and checks the options.
 func NewGeo(options txsvc.Options) (txsvc.Selector, error) {
 	var o struct {
 		Regions map[string][]int `yaml:"regions"`
@@ -37,7 +37,7 @@ func NewGeo(options txsvc.Options) (txsvc.Selector, error) {
 	return Geo{o.Regions}, nil
 }
 
-// ByShardKey is true: Select looks at nothing else.
+// ByShardKey returns true, because Select uses only the shard key.
 func (Geo) ByShardKey() bool { return true }
 
 // Select picks one of the region's queues by a hash of the key.

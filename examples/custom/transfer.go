@@ -31,7 +31,7 @@ func (Transfer) Plan(in txsvc.Input) (txsvc.Plan, error) {
 	return txsvc.Plan{Run: func(ctx context.Context, tx pgx.Tx) (any, error) { return t.run(ctx, tx, in.ShardKey) }}, nil
 }
 
-// run may be called again, after a deadlock for example: it changes nothing but what tx can roll back.
+// run may be called again, for example after a deadlock, so it makes all changes through tx.
 func (t transfer) run(ctx context.Context, tx pgx.Tx, from string) (any, error) {
 	var balance int64
 	err := tx.QueryRow(ctx, `SELECT balance FROM accounts WHERE id = $1 FOR UPDATE`, from).Scan(&balance)

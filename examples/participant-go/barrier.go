@@ -8,15 +8,14 @@ import (
 	"time"
 )
 
-// Barrier decides each transaction once, in the participant's own database: its table holds one row for each id, which the local
-// transaction writes with what it changes, or a check writes because there will be no such change. The second one finds
-// the row. It is safe for concurrent use, over any number of processes.
+// Barrier decides each transaction once, in the participant's own database. Its table has one row per id. The local transaction
+// and a check both try to insert this row, and the first one wins. It is safe for concurrent use by any number of processes.
 type Barrier struct {
 	DB *sql.DB
-	// Grace is how long after it was prepared a transaction is left undecided for which nothing is in the database: it may be
-	// about to begin.
+	// Grace is the time after prepare in which a check does not roll back a transaction without a row, because the local
+	// transaction may be about to begin.
 	Grace time.Duration
-	// Numbered says that parameters are $1 and $2, as PostgreSQL has them, and not ?, as MariaDB and MySQL do.
+	// Numbered selects PostgreSQL's placeholders ($1, $2) instead of MySQL's (?).
 	Numbered bool
 }
 
@@ -30,15 +29,15 @@ const (
 	unknown    = "unknown"
 )
 
-// Commit runs the work in a local transaction that takes the id. ErrRolledBack, or any error of work, says that nothing was
-// changed; an error of COMMIT itself leaves that open, and a check finds out.
+// Commit runs the work in a local transaction that also inserts the id's row. After ErrRolledBack or an error of work, nothing
+// has changed. After an error of COMMIT, the outcome is unknown until a check finds it.
 func (b *Barrier) Commit(ctx context.Context, id string, work func(tx *sql.Tx) error) error {
 	tx, err := b.DB.BeginTx(ctx, nil)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = tx.Rollback() }() // without effect after Commit
-	// First, so that a check waits for this transaction instead of deciding against it.
+	// Insert the row first, so that a check waits for this transaction instead of rolling it back.
 	taken, err := b.take(ctx, tx, id, committed)
 	if err != nil {
 		return err
@@ -56,8 +55,7 @@ func (b *Barrier) Commit(ctx context.Context, id string, work func(tx *sql.Tx) e
 	return tx.Commit()
 }
 
-// Check says what became of a transaction. One that has left no trace, and has had its time, is decided now: it can never be
-// committed here any more.
+// Check returns the outcome of a transaction. If the transaction has no row and its time is over, Check rolls it back for good.
 func (b *Barrier) Check(ctx context.Context, id string, preparedAt time.Time) (string, error) {
 	outcome, err := b.outcome(ctx, b.DB, id)
 	if err != nil || outcome != unknown {
@@ -69,10 +67,10 @@ func (b *Barrier) Check(ctx context.Context, id string, preparedAt time.Time) (s
 	return b.RollBack(ctx, id)
 }
 
-// RollBack sees to it that the transaction is never committed here, and returns its outcome: another one may have committed it
-// before. Without it, a repeated request could still commit what was told to be rolled back.
+// RollBack prevents any later commit of the transaction, for example by a repeated request. It returns the outcome, because
+// another request may have committed first.
 func (b *Barrier) RollBack(ctx context.Context, id string) (outcome string, err error) {
-	// A local transaction that is under way holds the key: this waits for its end, or for the end of the context.
+	// A running local transaction locks the id's row, so this insert waits until that transaction or the context ends.
 	taken, err := b.take(ctx, b.DB, id, rolledBack)
 	if err != nil {
 		return unknown, err

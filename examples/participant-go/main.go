@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	_ "github.com/go-sql-driver/mysql" // a driver of database/sql, as the next
+	_ "github.com/go-sql-driver/mysql" // registers a driver for database/sql
 	_ "github.com/jackc/pgx/v5/stdlib"
 	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
 )

@@ -39,7 +39,7 @@ func (p *participant) pay(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	ctx := r.Context()
-	// 1. Prepare: the message is stored, and nobody sees it.
+	// 1. Prepare: the broker stores the message, but consumers cannot see it yet.
 	state, err := p.txsvc.prepare(ctx, pay)
 	if err != nil {
 		http.Error(w, "not prepared; try again with the same id", http.StatusServiceUnavailable)
@@ -49,7 +49,7 @@ func (p *participant) pay(w http.ResponseWriter, r *http.Request) {
 		answer(w, http.StatusOK, state)
 		return
 	}
-	// 2. Commit here, or see to it that nobody does.
+	// 2. Commit the local transaction. If that fails, prevent any later commit.
 	outcome := committed
 	err = p.barrier.Commit(ctx, pay.ID, func(tx *sql.Tx) error { return p.withdraw(ctx, tx, pay) })
 	if errors.Is(err, errNoFunds) || errors.Is(err, ErrRolledBack) {
@@ -60,7 +60,7 @@ func (p *participant) pay(w http.ResponseWriter, r *http.Request) {
 		answer(w, http.StatusAccepted, unknown) // perhaps committed: a check finds out
 		return
 	}
-	// 3. Tell. The decision is made already; where this does not arrive, a check says so.
+	// 3. Report the decision. If the report is lost, the service asks for it later.
 	decision, status := "commit", http.StatusCreated
 	if outcome == rolledBack {
 		decision, status = "rollback", http.StatusConflict
@@ -121,7 +121,7 @@ func answer(w http.ResponseWriter, status int, state string) {
 	_ = json.NewEncoder(w).Encode(map[string]string{"state": state})
 }
 
-// coordinator is txsvc.
+// coordinator is a client of txsvc.
 type coordinator struct{ url, key string }
 
 // prepare returns the state of the transaction.

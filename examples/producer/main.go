@@ -1,5 +1,5 @@
-// Command producer places orders in a database of its own, MariaDB, MySQL or PostgreSQL, and publishes each to RocketMQ if and only if it is
-// committed. It reads orders from its input, one a line: id, customer and amount. A line may be repeated.
+// Command producer stores orders in MariaDB, MySQL or PostgreSQL, and publishes each to RocketMQ if and only if it is committed.
+// Each line of its input is an order: id, customer and amount. Repeating a line does no harm.
 //
 // It is configured by the environment: DATABASE (postgres://… or mysql://…) and NAMESERVER (host:port).
 package main
@@ -16,13 +16,13 @@ import (
 	"sync"
 	"time"
 
-	_ "github.com/go-sql-driver/mysql" // a driver of database/sql, as the next
+	_ "github.com/go-sql-driver/mysql" // registers a driver for database/sql
 	_ "github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/txsvc/txsvc/producer"
 )
 
-const atOnce = 32 // orders
+const atOnce = 32 // orders that are placed at the same time
 
 func main() {
 	if err := run(); err != nil {
@@ -36,7 +36,7 @@ func run() (err error) {
 		return err
 	}
 	defer func() { _ = shop.outcomes.DB.Close() }()
-	// From here on, brokers ask what became of the transactions of a program that died.
+	// From now on, the program also answers check-backs for programs of its group that have died.
 	shop.producer, err = producer.New(producer.Config{NameServers: []string{os.Getenv("NAMESERVER")}, Group: "shop", Listener: shop})
 	if err != nil {
 		return err
@@ -67,7 +67,7 @@ func run() (err error) {
 	return errors.Join(lines.Err(), shop.producer.Close(closing))
 }
 
-// open returns the database with its way of writing parameters.
+// open connects to the database, and chooses the placeholders for its SQL.
 func open(url string) (*Outcomes, error) {
 	driver, dsn := "pgx", url
 	if rest, ok := strings.CutPrefix(url, "mysql://"); ok { // user:password@tcp(host:port)/database

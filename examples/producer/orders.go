@@ -11,14 +11,14 @@ import (
 	"github.com/txsvc/txsvc/producer"
 )
 
-// Order is what a customer asks for. Its id comes from the client, which repeats the request when it got no answer.
+// Order is a customer's order. The client chooses its id, so that it can repeat a request that got no answer.
 type Order struct {
 	ID       string `json:"id"`
 	Customer string `json:"customer"`
 	Amount   int64  `json:"amount"`
 }
 
-// ErrRepeated says that the order is there already. Its first message is visible, or becomes so.
+// ErrRepeated means that the order already exists. The first request's message is visible, or will be.
 var ErrRepeated = errors.New("the order was placed before")
 
 // Shop places orders, each with a message for the other services.
@@ -33,8 +33,8 @@ type placing struct {
 	err   error // why it was not placed
 }
 
-// Place inserts the order and publishes it, both or neither, and returns the queue of its message. After an error other than ErrRepeated, the
-// order may or may not be there; the same call says so.
+// Place inserts the order and publishes it, both or neither, and returns the queue of its message. After an error other than
+// ErrRepeated, the order may or may not exist. Repeat the call to find out.
 func (s *Shop) Place(ctx context.Context, o Order) (producer.Queue, error) {
 	body, err := json.Marshal(o)
 	if err != nil {
@@ -71,7 +71,7 @@ func (s *Shop) CheckLocalTransaction(ctx context.Context, m *producer.Message) p
 	return state
 }
 
-// said is one line for the client.
+// said formats the answer to an order.
 func said(o Order, q producer.Queue, err error) string {
 	switch {
 	case errors.Is(err, ErrRepeated):

@@ -10,26 +10,26 @@ import (
 	"github.com/txsvc/txsvc/producer"
 )
 
-// Outcomes keeps, in the database of the business data, which transactions of messages have committed. Each message has one row at most: the
-// local transaction writes it with what it changes, or a check writes it because there will be no such change. The second one finds the
-// row. So a check never says "rollback" of a transaction that commits later. Outcomes is safe for concurrent use, over any number of processes.
+// Outcomes records in the business database whether the transaction of each message has committed. The local transaction and a
+// check-back both try to insert the message's row, and the first one wins. So a transaction cannot commit after a check-back was
+// answered with "rollback". Outcomes is safe for concurrent use by any number of processes.
 type Outcomes struct {
 	DB *sql.DB
-	// Numbered says that parameters are $1 and $2, as PostgreSQL has them, and not ?, as MariaDB and MySQL do.
+	// Numbered selects PostgreSQL's placeholders ($1, $2) instead of MySQL's (?).
 	Numbered bool
 }
 
 // ErrRolledBack says that a check has decided against the transaction, because it took too long.
 var ErrRolledBack = errors.New("the transaction was rolled back meanwhile")
 
-// Run does the work in a transaction that belongs to the message, and returns what became of it. The error says why it did not commit.
+// Run does the work in a database transaction for the message, and returns the outcome. The error says why it did not commit.
 func (o *Outcomes) Run(ctx context.Context, messageID string, work func(tx *sql.Tx) error) (producer.State, error) {
 	tx, err := o.DB.BeginTx(ctx, nil)
 	if err != nil {
 		return producer.Rollback, err
 	}
 	defer func() { _ = tx.Rollback() }() // without effect after Commit
-	// First, so that a check waits for this transaction instead of deciding against it.
+	// Insert the row first, so that a check waits for this transaction instead of rolling it back.
 	taken, err := o.take(ctx, tx, messageID, true)
 	if err == nil && !taken {
 		err = ErrRolledBack
@@ -49,7 +49,7 @@ func (o *Outcomes) Run(ctx context.Context, messageID string, work func(tx *sql.
 // checkWithin is how long a check waits for a transaction that is still running. The broker asks again.
 const checkWithin = 5 * time.Second
 
-// Check says what became of the message's transaction. One that has left no row can never commit after this.
+// Check returns the outcome of the message's transaction. If there is no row yet, the transaction can never commit afterwards.
 func (o *Outcomes) Check(ctx context.Context, messageID string) (producer.State, error) {
 	ctx, cancel := context.WithTimeout(ctx, checkWithin)
 	defer cancel()
@@ -79,7 +79,7 @@ func (o *Outcomes) take(ctx context.Context, db execer, messageID string, commit
 	return o.insert(ctx, db, `message_outcomes (message_id, committed) values (?, ?)`, messageID, committed)
 }
 
-// insert is false when a row with this key is there.
+// insert returns false if a row with the same key exists.
 func (o *Outcomes) insert(ctx context.Context, db execer, row string, args ...any) (bool, error) {
 	query := `insert ignore into ` + row
 	if o.Numbered {

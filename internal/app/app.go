@@ -33,8 +33,7 @@ type Handler struct {
 	Schema  txn.Schema // of payloads, for kinds whose configuration gives none; nil: any JSON
 }
 
-// Main runs the command that the arguments of the process name, and ends the process. An error of the code comes before
-// everything else.
+// Main runs the command that the process's arguments name, and exits. If err is not nil, Main only reports it.
 func Main(code Code, err error) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	unused := collectLess()
@@ -58,16 +57,16 @@ func exitCode(err error) int {
 	return 1
 }
 
-// The collector's settings, where the environment (GOGC, GOMEMLIMIT) does not say. The live heap is a few megabytes, so that
-// the default would collect it many times a second. So there are bytes that are counted as live and take no memory, because
-// nobody writes them: the heap may always grow by as much before it is collected. A larger GOGC would do the same to a small
-// heap, and would multiply a large one, of thousands of requests or of large bodies.
+// These settings of the garbage collector apply unless GOGC or GOMEMLIMIT is set. The live heap has only a few megabytes, so by
+// default Go would collect many times a second. A ballast of unusedHeap bytes delays each collection, and takes no physical
+// memory because it is never written. A larger GOGC would have the same effect on a small heap, but would also multiply a large
+// one.
 const (
 	unusedHeap  = 32 << 20 // bytes
 	memoryLimit = 1 << 30  // bytes; near it the heap is collected as often as it has to be
 )
 
-// collectLess sets the collector. The result has to stay alive as long as the process works.
+// collectLess configures the garbage collector. The caller has to keep the returned ballast alive.
 func collectLess() (unused []byte) {
 	if os.Getenv("GOGC") == "" {
 		unused = make([]byte, unusedHeap)
@@ -100,13 +99,13 @@ type commands struct {
 // output is where commands print.
 type output struct {
 	stdout, stderr io.Writer
-	json           bool // for programs
+	json           bool // print JSON instead of text
 }
 
-// tell prints a remark, apart from the output of the command.
+// tell prints a remark to standard error.
 func (o output) tell(text string) { fmt.Fprintln(o.stderr, "txsvc:", text) }
 
-// exit is what kong panics with in order to leave early (--help).
+// exit is the value of the panic that ends kong's parsing early, for example after --help.
 type exit int
 
 func run(ctx context.Context, code Code, args []string, stdout, stderr io.Writer) (err error) {

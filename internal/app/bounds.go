@@ -7,7 +7,7 @@ import (
 	"github.com/txsvc/txsvc/internal/access"
 )
 
-// bounding are the settings that say how much is taken on.
+// bounding has the settings that limit the load.
 type bounding struct {
 	MaxInFlight       int    `env:"TXSVC_MAX_IN_FLIGHT" default:"1024" help:"Transactions in flight at once; more are answered 503, and fewer when more come than can be served."`
 	MaxInFlightPerKey int    `env:"TXSVC_MAX_IN_FLIGHT_PER_KEY" default:"0" help:"Requests that one key may have in flight, unless it has a limit of its own; more are answered 429. 0: no limit."`
@@ -34,6 +34,6 @@ func (b bounding) validate() error {
 
 // limiter counts the requests of keys.
 func (b bounding) limiter() *access.Limiter {
-	rate, _ := access.ParseRate(b.RatePerKey) // validate has looked
+	rate, _ := access.ParseRate(b.RatePerKey) // validate has checked the format
 	return access.NewLimiter(access.Limits{MaxInFlight: b.MaxInFlightPerKey, Rate: rate})
 }

@@ -27,7 +27,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// The requests to which a brokerWithOneAnswer says something else (RequestCode of RocketMQ).
+// These are the requests that a brokerWithOneAnswer supports (RequestCode in RocketMQ).
 const (
 	requestConfig    = 26
 	requestHeartbeat = 34
@@ -105,7 +105,7 @@ func (b *brokerWithOneAnswer) answer(in io.Reader, out io.Writer) error {
 	return err
 }
 
-// untouched is what of the database a request needs that ends before its local transaction; undone, what of the deliveries.
+// untouched and undone replace the database and the deliveries, for requests that end before their local transaction.
 type untouched struct{ txn.Store }
 
 func (untouched) Begin() time.Time { return time.Now() }
@@ -160,8 +160,8 @@ func apiOver(t *testing.T, b *brokerWithOneAnswer) nethttp.Handler {
 	return handler
 }
 
-// TestBrokerAnswersOverHTTP: what brokers say, in their own words, and what becomes of it through all layers: the status, the
-// code and the pointer that the client of a message sees, and those that the client of a transaction sees.
+// TestBrokerAnswersOverHTTP sends real answers of brokers through all layers. It checks the status, the code and the pointer that
+// clients get, for a message and for a transaction.
 func TestBrokerAnswersOverHTTP(t *testing.T) {
 	t.Parallel()
 	const unavailable, invalid, large, unconfirmed = "503 broker_unavailable", "400 invalid_request", "413 payload_too_large", "504 unconfirmed"

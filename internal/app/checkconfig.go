@@ -104,7 +104,7 @@ func (c *checkConfigCommand) printJSON(w io.Writer, kinds []*txn.Kind, odd []con
 	return writeJSON(w, map[string]any{"kinds": list, "warnings": warnings, "not_checked": c.unchecked(kinds)})
 }
 
-// prepare has the database read the statements of all kinds, and returns all that it says against them.
+// prepare lets the database check the statements of all kinds, and returns all its errors.
 func (c *checkConfigCommand) prepare(ctx context.Context, out output, file *config.File, programs map[string]task.Program) error {
 	if c.Database.url != "" {
 		c.DatabaseURL = c.Database.url
@@ -138,7 +138,7 @@ func (c *checkConfigCommand) askForTopics(ctx context.Context, out output, file 
 	})
 }
 
-// mistakesInSQL is what the database has against the statements of all kinds. It runs none of them.
+// mistakesInSQL lets the database check the statements of all kinds, without running them.
 func mistakesInSQL(ctx context.Context, databaseURL string, file *config.File, programs map[string]task.Program) (problems []config.Problem, err error) {
 	db, err := openDatabase(ctx, databaseURL, txn.DefaultTiming(), slog.New(slog.DiscardHandler))
 	if err != nil {

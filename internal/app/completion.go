@@ -14,8 +14,8 @@ type completionCommand struct {
 	Shell string `arg:"" enum:"bash,zsh,fish" help:"bash, zsh or fish."`
 }
 
-// completing is the first argument with which the scripts ask this program for words. It is no command, so that nothing else of the
-// command line is read, and no warning printed.
+// completing is the first argument with which completion scripts call this program. It is handled before the command line is
+// parsed, so that no warning is printed.
 const completing = "__complete"
 
 // Run prints the script that completes this program's command line.
@@ -33,8 +33,8 @@ func (c *completionCommand) Run(out output) error {
 	return err
 }
 
-// The scripts pass the words before the cursor on, and get one word a line, each with a tab and its description. Where there is none, the shell
-// completes the names of files.
+// Each script passes the words before the cursor, and gets lines with a word, a tab and a description. If it gets none, the shell
+// completes file names.
 var completionScripts = map[string]string{
 	"bash": `# To use it in this shell:  source <({program} completion bash)
 _{function}() {
@@ -83,8 +83,7 @@ complete -c {program} -f -a '(__{function}_complete)'
 `,
 }
 
-// complete returns what can stand for the last of the words, each with a tab and its description; nothing for what is free, such as ids
-// and files.
+// complete returns the candidates for the last word, each with a tab and its description. Ids and file names have no candidates.
 func complete(model *kong.Application, words []string) []string {
 	words = joined(words)
 	current := words[len(words)-1]
@@ -158,7 +157,7 @@ func addEnum(value *kong.Value, add func(word, help string)) {
 	}
 }
 
-// ending returns the command that runs when the command line ends at the node.
+// ending returns the command that runs if the command line ends at this node: the node itself, or its default command.
 func ending(node *kong.Node) *kong.Node {
 	if node.DefaultCmd != nil {
 		return node.DefaultCmd

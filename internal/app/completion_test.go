@@ -24,9 +24,9 @@ func TestComplete(t *testing.T) {
 		"tx list --url ":               "",
 		"tx get order-1 ":              "",
 		"serve --log-format ":          "json text",
-		"serve --log-format = j":       "json", // as bash has it
+		"serve --log-format = j":       "json", // bash splits words at the equals sign
 		"serve --log-format =":         "json text",
-		"route --k":                    "--kind --key", // of its default command
+		"route --k":                    "--kind --key", // the flags of its default command
 		"completion ":                  "bash zsh fish",
 		"completion bash ":             "",
 		"nosuch ":                      "",

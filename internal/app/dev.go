@@ -36,7 +36,7 @@ const (
 
 // Run starts PostgreSQL and RocketMQ, creates tables and topics, and serves until a signal comes.
 func (c *devCommand) Run(ctx context.Context, code Code, out output) (err error) {
-	c.DrainDelay = 0 // nothing sends requests here that could go elsewhere
+	c.DrainDelay = 0 // there is no load balancer to wait for
 	if err := c.server.validate(true); err != nil {
 		return err
 	}
@@ -79,7 +79,7 @@ func (c *devCommand) Run(ctx context.Context, code Code, out output) (err error)
 	if err != nil {
 		return err
 	}
-	if err := c.forget(); err != nil { // a run that was killed may have left it
+	if err := c.forget(); err != nil { // a killed run may have left its file of settings
 		return errors.Join(err, stack.Stop(starting))
 	}
 	defer func() {
@@ -100,7 +100,7 @@ func (c *devCommand) Run(ctx context.Context, code Code, out output) (err error)
 	if err != nil {
 		return err
 	}
-	for _, m := range mistakes { // its tables may come later
+	for _, m := range mistakes { // only warnings, because the user may create the tables later
 		progress("warning: " + file.Name + ":" + m.String())
 	}
 	if c.Config != "" {
@@ -138,7 +138,7 @@ func (c *devCommand) key() (string, *access.Keyring, error) {
 			return "", nil, err
 		}
 		text = []byte(access.NewKey() + "\n")
-		err = os.WriteFile(path, text, 0o600) //nolint:gosec // as above
+		err = os.WriteFile(path, text, 0o600) //nolint:gosec // the user has chosen the directory
 	}
 	if err != nil {
 		return "", nil, err
@@ -170,7 +170,7 @@ func (c *devCommand) prepare(ctx context.Context, s settings, progress func(stri
 	return c.createTopics(ctx, s.cluster, s.file)
 }
 
-// createTopics creates those of the file that are missing.
+// createTopics creates the configured topics that do not exist yet.
 func (c *devCommand) createTopics(ctx context.Context, to cluster, file *config.File) error {
 	admin := broker{to, producer{Group: "txsvc-admin"}}
 	mq, err := rocketmq.New(admin.config(slog.New(slog.DiscardHandler)))

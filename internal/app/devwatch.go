@@ -9,14 +9,14 @@ import (
 	"github.com/txsvc/txsvc/internal/config"
 )
 
-// lookEvery is how often txsvc dev looks whether the file of kinds has changed.
+// lookEvery is the pause between two polls of the configuration file.
 const lookEvery = 500 * time.Millisecond
 
-// watch returns a channel that gets a value when the file of kinds has changed and has then stayed the same for one look, because editors
-// write in several steps.
+// watch returns a channel that reports changes of the configuration file. It waits until two polls see the same content, because
+// editors write in several steps.
 func (c *devCommand) watch(ctx context.Context) <-chan os.Signal {
 	changes := make(chan os.Signal, 1)
-	used, _ := digestOf(c.Config) // what was read a moment ago
+	used, _ := digestOf(c.Config) // the content that the service has just loaded
 	go func() {
 		ticker := time.NewTicker(lookEvery)
 		defer ticker.Stop()
@@ -30,8 +30,8 @@ func (c *devCommand) watch(ctx context.Context) <-chan os.Signal {
 			if err == nil && now == before && now != used {
 				used = now
 				select {
-				case changes <- syscall.SIGHUP: // as serve is told
-				default: // it will read what is there then
+				case changes <- syscall.SIGHUP: // the same signal that makes serve reload
+				default: // a reload is already due, and will read the latest content
 				}
 			}
 			before = now

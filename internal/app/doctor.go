@@ -32,8 +32,8 @@ type doctorCommand struct {
 	server
 }
 
-// Run looks at all that serve would need, and prints what it found. It goes on behind everything that does not work. The settings are
-// those of serve.
+// Run checks everything that serve needs, with the same settings, and prints the findings. A failed check does not stop the
+// others.
 func (c *doctorCommand) Run(ctx context.Context, code Code, out output) error {
 	e := examination{doctorCommand: c, code: code, log: slog.New(slog.DiscardHandler)}
 	doing := out.progress()
@@ -130,7 +130,7 @@ func (e *examination) readKinds() {
 	}
 }
 
-// patience bounds the questions to one server.
+// patience limits the time for all requests to one server.
 const patience = 15 * time.Second
 
 func (e *examination) examineDatabase(ctx context.Context, db *postgres.DB) {
@@ -205,8 +205,8 @@ func (onlyReading) AcceptFirst(_ context.Context, _ string, queues []txn.Queue, 
 	return txn.AcceptedQueues{Queues: queues, Selector: selector}, nil
 }
 
-// examineBrokers asks name servers and brokers, in a producer group of its own: it is never asked about half messages. db is nil when its
-// settings cannot be used.
+// examineBrokers checks name servers and brokers. It uses a separate producer group, so that it gets no check-backs. db is nil if
+// the database's settings are invalid.
 func (e *examination) examineBrokers(ctx context.Context, db *postgres.DB) {
 	ctx, cancel := context.WithTimeout(ctx, 2*patience)
 	defer cancel()
@@ -235,7 +235,7 @@ func (e *examination) examineBrokers(ctx context.Context, db *postgres.DB) {
 	e.examineDependencies(ctx, db, mq, topics)
 	for _, broker := range mq.Brokers() {
 		if !mq.Answers(broker) {
-			continue // that is said already
+			continue // an earlier finding reports this
 		}
 		facts, err := mq.Inspect(ctx, broker)
 		if err != nil {
@@ -257,7 +257,7 @@ func (e *examination) topics() []string {
 	return topicsOf(e.plan.file)
 }
 
-// examineProxy asks the proxy that stands in for brokers. It does not tell their settings.
+// examineProxy checks the proxy. The brokers' settings cannot be read through it.
 func (e *examination) examineProxy(ctx context.Context, db *postgres.DB) {
 	mq, err := e.broker.proxied(e.log)
 	if !e.passes("settings", err) {
@@ -265,11 +265,11 @@ func (e *examination) examineProxy(ctx context.Context, db *postgres.DB) {
 	}
 	defer func() { _ = mq.Close(ctx) }()
 	topics := e.topics()
-	_ = mq.Start(ctx, topics, nil) // what does not answer is found below
+	_ = mq.Start(ctx, topics, nil) // the checks below report servers that do not answer
 	e.examineDependencies(ctx, db, mq, topics)
 }
 
-// examineDependencies asks what /readyz asks.
+// examineDependencies runs the checks of /readyz.
 func (e *examination) examineDependencies(ctx context.Context, db *postgres.DB, mq messaging, topics []string) {
 	if db == nil || e.plan == nil {
 		for _, c := range mq.Check(ctx, topics) {
@@ -285,18 +285,18 @@ func (e *examination) examineDependencies(ctx context.Context, db *postgres.DB, 
 	}
 }
 
-// judge adds a check, unless an earlier finding has its reason already, or says more.
+// judge adds the finding for a check, unless an earlier finding already covers it.
 func (e *examination) judge(c http.Check) {
 	switch sort, _, _ := strings.Cut(c.Name, ":"); {
 	case sort == "database" && (c.OK || e.report.Tells(doctor.Problem, "database", "migrations")):
-	case sort == "broker" && c.OK && c.Detail == "": // it tells more about itself
+	case sort == "broker" && c.OK && c.Detail == "": // the finding with the broker's version covers this
 	case (sort == "broker" || sort == "topic") && !c.OK && e.report.Tells(doctor.Problem, "nameserver"):
 	default:
 		e.report.Add(doctor.Check{Name: c.Name, OK: c.OK, Degrades: c.Degrades, Detail: c.Detail}.Judge())
 	}
 }
 
-// onOneLine returns the error's lines, each once, as one: pgx tries each address of a server twice.
+// onOneLine joins the distinct lines of an error. Lines repeat because pgx tries each address twice.
 func onOneLine(err error) string {
 	var lines []string
 	for line := range strings.Lines(err.Error()) {

@@ -13,7 +13,7 @@ import (
 	"github.com/txsvc/txsvc/internal/nearest"
 )
 
-// lists reads settings that are lists: "a, b" is the same as "a,b", and nothing between two commas is no entry.
+// lists parses settings that are lists. It ignores spaces around commas, and empty entries.
 var lists = kong.TypeMapper(reflect.TypeFor[[]string](), kong.MapperFunc(func(ctx *kong.DecodeContext, target reflect.Value) error {
 	var text string
 	if err := ctx.Scan.PopValueInto("list", &text); err != nil {
@@ -33,10 +33,11 @@ var lists = kong.TypeMapper(reflect.TypeFor[[]string](), kong.MapperFunc(func(ct
 
 const ownPrefix = "TXSVC_"
 
-// others are variables with the service's prefix that are no settings: Kubernetes makes some for a Service with the name txsvc.
+// others matches variables that begin with TXSVC_ but are not settings. Kubernetes creates some for a Service named txsvc.
 var others = regexp.MustCompile(`^TXSVC_(.*_)?(SERVICE_HOST|SERVICE_PORT(_.*)?|PORT(_\d+_(TCP|UDP|SCTP)(_.*)?)?)$|^TXSVC_(TEST_.*|FAILPOINT.*)$`)
 
-// oddVariables says which variables of the environment look like settings and are none. Their values are not told.
+// oddVariables returns a warning for each variable that looks like a setting but is not one. Warnings omit the value, which may
+// be a secret.
 func oddVariables(model *kong.Application, environ []string) (odd []string) {
 	var known []string
 	_ = kong.Visit(model, func(node kong.Visitable, next kong.Next) error {
@@ -47,7 +48,7 @@ func oddVariables(model *kong.Application, environ []string) (odd []string) {
 		}
 		return next(nil)
 	})
-	kinds := sync.OnceValue(func() string { // they can name variables for secrets
+	kinds := sync.OnceValue(func() string { // kinds can name variables that hold secrets
 		text, _ := os.ReadFile(os.Getenv("TXSVC_CONFIG")) //nolint:gosec // the operator names it
 		return string(text)
 	})

@@ -46,7 +46,7 @@ func TestLists(t *testing.T) {
 	}
 }
 
-// A misspelt setting is told with the name that is meant, and without its value.
+// The warning about a misspelt setting suggests the right name, and omits the value.
 func TestOddVariables(t *testing.T) {
 	var c commands
 	parser, err := kong.New(&c, lists)

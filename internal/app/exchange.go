@@ -11,12 +11,12 @@ import (
 	"github.com/txsvc/txsvc/internal/http"
 )
 
-// exchange gives each request to the generation that is current when it comes. The request stays there, and so with the kind that it has
-// begun with.
+// exchange passes each request to the current generation. The request ends there, even if the configuration is reloaded
+// meanwhile.
 type exchange struct {
 	*process
-	longest time.Duration // that the server gives an answer
-	closed  chan struct{} // when the server waits for no request any more
+	longest time.Duration // the longest time that the server allows for an answer
+	closed  chan struct{} // closed when the server has stopped waiting for requests
 
 	mu  sync.RWMutex
 	now *generation
@@ -36,10 +36,10 @@ func (x *exchange) ServeHTTP(w nethttp.ResponseWriter, r *nethttp.Request) {
 	g.handler.ServeHTTP(w, r)
 }
 
-// refusal says whether the file of kinds could not be used when it was read last.
+// refusal is true if the last reload of the configuration failed.
 type refusal struct{ atomic.Bool }
 
-// check is one of /readyz, while there is something to say.
+// check reports a refused configuration in /readyz.
 func (r *refusal) check() []http.Check {
 	if !r.Load() {
 		return nil
@@ -47,7 +47,7 @@ func (r *refusal) check() []http.Check {
 	return []http.Check{degrading("kinds", false, "the changed file of kinds is not used, and the kinds from before are served; the log says why")}
 }
 
-// follow reads the kinds again whenever that is asked for, until ctx is done. The channel is closed when it has ended.
+// follow reloads the configuration on each signal, until ctx is done. Then it closes the returned channel.
 func (x *exchange) follow(ctx context.Context) <-chan struct{} {
 	ended := make(chan struct{})
 	go func() {
@@ -69,7 +69,7 @@ func (x *exchange) follow(ctx context.Context) <-chan struct{} {
 	return ended
 }
 
-// renew takes what the file of kinds says now: all of it, or nothing with an error.
+// renew reloads the configuration file. After an error, the old configuration stays in use.
 func (x *exchange) renew(ctx context.Context) error {
 	file, err := x.reread(ctx)
 	if err != nil {
@@ -85,7 +85,7 @@ func (x *exchange) renew(ctx context.Context) error {
 	for _, odd := range file.Warnings {
 		x.log.WarnContext(ctx, "odd in the configuration", "place", odd.String())
 	}
-	old := x.now // nobody else changes it
+	old := x.now // only renew changes it
 	next, err := x.generation(plan)
 	if err != nil {
 		return err
@@ -111,7 +111,7 @@ func (x *exchange) renew(ctx context.Context) error {
 	return nil
 }
 
-// await returns when the generation has no request in flight any more, or the server has given them up.
+// await waits until the generation's requests have ended, or the server has stopped waiting for them.
 func (x *exchange) await(g *generation) {
 	done := make(chan struct{})
 	go func() { g.requests.Wait(); close(done) }()
@@ -121,7 +121,7 @@ func (x *exchange) await(g *generation) {
 	}
 }
 
-// stop ends the current generation, when following has ended. The server has stopped; that was asked for at the time.
+// stop waits for follow to end, and then stops the current generation. The HTTP server must have stopped already.
 func (x *exchange) stop(ctx context.Context, following <-chan struct{}, began time.Time) error {
 	close(x.closed)
 	<-following

@@ -39,7 +39,7 @@ func (r *records) String() string {
 	return r.text.String()
 }
 
-// unconnected are the settings of a service whose database and brokers are away. It serves what needs neither.
+// unconnected returns settings for a service that can reach neither its database nor its brokers.
 func unconnected(file *config.File) settings {
 	return settings{
 		code: Code{Handlers: map[string]Handler{"orders": {}}}, file: file, database: database{"postgres://nobody@127.0.0.1:1/none"},
@@ -48,7 +48,8 @@ func unconnected(file *config.File) settings {
 	}
 }
 
-// TestExchange: a changed file is taken as a whole, or refused with the reason, and then the kinds from before stay. (TestReload does it under load.)
+// TestExchange: a changed file is either used completely, or refused with a reason while the old kinds stay. TestReload checks
+// the same under load.
 func TestExchange(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "kinds.yaml")

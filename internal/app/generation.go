@@ -26,15 +26,15 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// generation is all of a service that depends on its kinds, with connections of its own to the brokers. When the kinds change, a new
-// generation takes the requests, and the old one ends as a replica does that stops. To the database and the brokers the two are two replicas, so
-// every promise that holds while replicas are exchanged holds here, too.
+// generation has the parts of a service that depend on its kinds, including the connections to brokers. After a reload, a new
+// generation takes the requests, and the old one stops. The database and the brokers see them as two replicas, so a reload keeps
+// the same promises as a rolling restart.
 type generation struct {
 	*process
 	plan     *plan
 	registry *registry
 	handler  nethttp.Handler
-	requests sync.WaitGroup // that this generation has begun
+	requests sync.WaitGroup // the requests in flight
 
 	store      *store
 	mq         *client
@@ -51,14 +51,14 @@ type generation struct {
 	stopBackground context.CancelFunc
 }
 
-// client is a generation's client of RocketMQ. The ids of its messages begin differently from those of other generations, because the
-// database keeps track of messages by how their ids begin (txn.ProducerOf).
+// client is a generation's RocketMQ client. Each generation has its own prefix for message ids, because the database tracks
+// messages by this prefix (txn.ProducerOf).
 type client struct {
 	messaging
-	own string // in place of the constant that all ids of the process have; empty: that one, for the first generation
+	own string // replaces the process's random part in message ids; empty for the first generation
 }
 
-// The constant of the process in an id, as remoting.UniqKey makes it: behind address and process id.
+// These offsets delimit the process's random part in an id from remoting.UniqKey.
 const ownBegins, ownEnds = 12, 20
 
 // NewUniqKey implements txn.Broker.
@@ -80,7 +80,7 @@ func (p *process) ownClient(mq messaging) *client {
 	return &client{mq, strings.ToUpper(hex.EncodeToString(own))}
 }
 
-// generation makes a generation, which connects to nothing before it is started. It has to be closed, or stopped once it was started.
+// generation builds a generation without connecting it. Call stop if it was started, and close otherwise.
 func (p *process) generation(plan *plan) (*generation, error) {
 	g := &generation{process: p, plan: plan, registry: newRegistry()}
 	log, timing, kinds := p.log, p.timing, plan.kinds
@@ -101,7 +101,7 @@ func (p *process) generation(plan *plan) (*generation, error) {
 	metrics.Tracer = p.tracer
 	mq, router := g.mq, g.router
 	ports.Queues, ports.Router, ports.Retired = router, router, router
-	var service *txn.Service // it needs the deliveries, and they ask it only after their start
+	var service *txn.Service // set below, because the service and the deliveries refer to each other
 	ports.LastRequest = func() time.Time { return service.LastRequest() }
 	g.deliveries = delivery.New(ports, timing, metrics, g.registry, log)
 	service = txn.NewService(flow, kinds, router, mq, store, g.deliveries, metrics, log)
@@ -124,7 +124,7 @@ func (p *process) generation(plan *plan) (*generation, error) {
 	return g, nil
 }
 
-// start connects to the brokers, as long as ctx allows, and begins the work in the background, which goes on until stop.
+// start connects to the brokers, and starts the background work. ctx limits only the time to connect.
 func (g *generation) start(ctx context.Context) error {
 	_ = g.store.Register(ctx, txn.ProducerOf(g.mq.NewUniqKey())) // before there are half messages; KeepTrack tries again
 	_ = g.places.Look(ctx)                                       // before there are ordered messages; Run tries again
@@ -149,11 +149,11 @@ func (g *generation) start(ctx context.Context) error {
 	return nil
 }
 
-// closeWithin bounds what a generation still tells brokers when it ends.
+// closeWithin limits the time in which a stopping generation unregisters from the brokers.
 const closeWithin = 5 * time.Second
 
-// stop sends the messages that wait in memory, unregisters from the brokers, and writes the last delivered marks. No request is in flight any
-// more. The stop has begun at the time.
+// stop sends the messages that wait in memory, unregisters from the brokers, and writes the last delivered marks. All requests
+// must have ended. The time argument is when the stop began.
 func (g *generation) stop(ctx context.Context, began time.Time) error {
 	ctx = context.WithoutCancel(ctx)
 	g.drain(ctx, g.sender, g.log, began)

@@ -15,7 +15,7 @@ import (
 	"github.com/txsvc/txsvc/internal/postgres/apikeys"
 )
 
-// guarding are the settings that say whose requests are answered.
+// guarding has the settings for authentication.
 type guarding struct {
 	APIKeysFile string `name:"api-keys-file" env:"TXSVC_API_KEYS_FILE" placeholder:"FILE" help:"API keys: their hashes, and what each may do; see txsvc keys. It is read again when it changes."`
 	APIKeysDB   bool   `name:"api-keys-database" env:"TXSVC_API_KEYS_DATABASE" help:"API keys are in the database, too; see txsvc keys --database."`
@@ -52,18 +52,17 @@ func (g guarding) validate() error {
 	return g.certificates().Validate()
 }
 
-// guard knows whose requests are answered. It follows the sources of keys.
+// guard authenticates requests, and reloads keys when they change.
 type guard struct {
 	access http.Access
 	tls    *tls.Config         // nil: requests do not come over TLS
 	checks []func() http.Check // for /readyz
 	loops  []func(ctx context.Context)
-	// tenants are those of the keys and tokens; nil: there are none.
+	// tenants returns the tenants that keys and tokens name; nil: there are none.
 	tenants func() []string
 }
 
-// open reads the keys. stored are those in the database, which are read when it can be reached. own are keys besides those of the
-// settings; nil: none.
+// open loads the API keys. The keys in stored are read as soon as the database answers. own has additional keys, or is nil.
 func (g guarding) open(ctx context.Context, own *access.Keyring, stored *apikeys.Table, log *slog.Logger) (*guard, error) {
 	opened := &guard{access: http.Access{MetricsKey: g.MetricsKey, DocumentKey: g.OpenAPIKey}}
 	authenticator := new(access.Authenticator)
@@ -117,7 +116,7 @@ func (g guarding) open(ctx context.Context, own *access.Keyring, stored *apikeys
 	return opened, nil
 }
 
-// degrading is a check that never makes the service not ready.
+// degrading returns a check whose failure only degrades the service.
 func degrading(name string, ok bool, otherwise string) http.Check {
 	if ok {
 		return http.Check{Name: name, OK: true}
@@ -125,7 +124,7 @@ func degrading(name string, ok bool, otherwise string) http.Check {
 	return http.Check{Name: name, Detail: otherwise, Degrades: true}
 }
 
-// errOpen says how an address that others can reach can be served.
+// errOpen refuses an unprotected public address, and names the settings that would allow it.
 func errOpen(listen string) error {
 	return errors.New("TXSVC_LISTEN: " + listen + ` can be reached by others, and no keys are configured. Make a key, and serve with it:
 

@@ -25,7 +25,7 @@ type keysCommand struct {
 	Revoke keysRevoke `cmd:"" help:"End the keys of a name."`
 }
 
-// keyStore is where keys are.
+// keyStore has the flags that say where keys are stored.
 type keyStore struct {
 	File       string `env:"TXSVC_API_KEYS_FILE" placeholder:"FILE" help:"The file of keys; new makes it."`
 	InDatabase bool   `name:"database" env:"TXSVC_API_KEYS_DATABASE" help:"The keys in the database, and not those in a file."`
@@ -137,7 +137,7 @@ func expiryJSON(k access.Key) *time.Time {
 	return &k.Expires
 }
 
-// key is what the flags say.
+// key returns the key that the flags describe.
 func (c *keysNew) key(now time.Time) (access.Key, error) {
 	k := access.Key{Principal: access.Principal{Name: c.Name, Tenant: c.Tenant, Kinds: c.Kind, Topics: c.Topic}, Created: now.UTC().Truncate(time.Second)}
 	for _, scope := range c.Scope {
@@ -258,7 +258,7 @@ func (c *keysList) Run(ctx context.Context, out output) error {
 	return w.Flush()
 }
 
-// limits are those of the key's own.
+// limits describes the key's own limits.
 func (k *keyJSON) limits() string {
 	var limits []string
 	if k.MaxInFlight != nil {
@@ -284,7 +284,7 @@ type keysRevoke struct {
 	Old  bool   `help:"All of this name but the newest: the end of a rotation."`
 }
 
-// Run ends keys.
+// Run revokes keys.
 func (c *keysRevoke) Run(ctx context.Context, out output) error {
 	if err := c.validate(); err != nil {
 		return err

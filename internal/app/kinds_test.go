@@ -8,7 +8,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// Ordered kinds keep their queues unless the configuration says otherwise; what it says holds for the selector it is in.
+// Ordered kinds keep their queues by default. An explicit on_change applies only to the selector in which it stands.
 func TestOnChangeIsSettled(t *testing.T) {
 	for _, tt := range []struct {
 		given   txn.OnChange

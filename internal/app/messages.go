@@ -11,17 +11,17 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// messagesAtOnce is how many requests may wait for the answers of brokers at once in any case.
+// messagesAtOnce is the number of message requests that may always run at once.
 const messagesAtOnce = 32
 
-// newMessages makes what sends messages without a transaction.
+// newMessages returns the service for messages without a transaction.
 func newMessages(s settings, topics map[string]txn.Destination, router messages.Router, broker messages.Broker, metrics *txn.Metrics, reg prometheus.Registerer, log *slog.Logger) *messages.Service {
 	limits := messages.DefaultConfig()
 	limits.MaxInFlight, limits.WorkAtOnce = s.MaxInFlight, messagesAtOnce
 	return messages.New(limits, topics, router, broker, reg, metrics.QueueMessages, log)
 }
 
-// minDrain is how long a stop waits for messages of mode async at least, also when the requests took all its time.
+// minDrain is the least time that a stop allows for async messages, even if requests have used up the stop's timeout.
 const minDrain = 5 * time.Second
 
 // drain waits for the accepted messages, as long as the stop allows.

@@ -17,14 +17,14 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// messaging is RocketMQ, as its name servers show it, or a proxy.
+// messaging is a connection to RocketMQ, through name servers or through a proxy.
 type messaging interface {
 	txn.Broker
 	delivery.Broker
 	messages.Broker
 	routing.Broker
 	http.HalfMessages
-	// Start connects. Check-backs go to handle, where there are half messages.
+	// Start connects. handle gets the check-backs, if the connection supports half messages.
 	Start(ctx context.Context, topics []string, handle rocketmq.CheckbackHandler) error
 	Close(ctx context.Context) error
 	Check(ctx context.Context, topics []string) []rocketmq.Check
@@ -45,8 +45,8 @@ func (c cluster) proxied(log *slog.Logger) (*rocketmq.Proxied, error) {
 	return rocketmq.NewProxied(proxy.New(c.Proxy, conn), timing, log), nil
 }
 
-// open returns the connection that the settings name. Behind a proxy, the ports of deliveries stay without those that look for messages,
-// the kinds lose their half messages, and the flow of transactions asks what a proxy refuses.
+// open connects to name servers or to a proxy, as configured. Behind a proxy, deliveries cannot look messages up, kinds use the
+// outbox instead of half messages, and requests are checked against the proxy's limits before they commit.
 func (b broker) open(kinds []*txn.Kind, flow *txn.Config, ports *delivery.Ports, registry prometheus.Registerer, log *slog.Logger) (messaging, error) {
 	if b.Proxy == "" {
 		mq, err := rocketmq.New(b.config(log))

@@ -37,7 +37,7 @@ This page is made from the program by ` + "`make generate`" + `.
 |---|---|---|---|---|
 `
 
-// TestMetricsPage holds docs/metrics.md against all metrics that a service registers.
+// TestMetricsPage compares docs/metrics.md with the metrics that a service registers.
 func TestMetricsPage(t *testing.T) {
 	t.Parallel()
 	file, err := config.Dev()
@@ -78,7 +78,7 @@ func TestMetricsPage(t *testing.T) {
 	}
 }
 
-// described is how client_golang writes a metric's description, which it does not tell otherwise.
+// described parses the text form of a prometheus.Desc, which has no accessors.
 var described = regexp.MustCompile(`^Desc\{fqName: ("(?:[^"\\]|\\.)*"), help: ("(?:[^"\\]|\\.)*"),.* constLabels: \{(.*)\}, variableLabels: \{(.*)\}\}$`)
 
 // describe returns a row for each metric of a collector.
@@ -136,7 +136,7 @@ func typeOf(t *testing.T, c prometheus.Collector, name string) string {
 			return "histogram"
 		}
 	}
-	if strings.HasSuffix(name, "_total") { // collectors of ours keep to this rule of Prometheus
+	if strings.HasSuffix(name, "_total") { // by Prometheus's convention, such names are counters
 		return "counter"
 	}
 	return "gauge"

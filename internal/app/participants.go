@@ -26,8 +26,8 @@ func (p participants) allow() (participant.Allow, error) {
 	return allow, nil
 }
 
-// endpoints returns where the participants of the external kinds are asked, by kind. missing are secrets that are not there: a service
-// cannot start without them, but the file that names them may be checked elsewhere.
+// endpoints returns the participant of each external kind, by kind. It reports missing secrets separately, because check-config
+// may run on a machine that does not have them.
 func (p participants) endpoints(file *config.File) (endpoints map[string]participant.Endpoint, missing []config.Problem, err error) {
 	allow, err := p.allow()
 	if err != nil {

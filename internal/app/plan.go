@@ -9,7 +9,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// plan is all that a service takes from a file of kinds. It was checked as a whole.
+// plan has the checked contents of a configuration file, ready for a service.
 type plan struct {
 	file      *config.File
 	kinds     []*txn.Kind // sorted by name

@@ -9,13 +9,13 @@ import (
 	"unicode/utf8"
 )
 
-// Texts of others reach the terminal: of messages, rows, answers and errors. Control characters in them could move its cursor, change its
-// title, or show another line than there is.
+// Commands print text from messages, rows, answers and errors. Control characters in such text could move the terminal's cursor,
+// change its title, or fake a line.
 
-// steers reports whether a terminal obeys the character, or shows others in another order because of it.
+// steers reports whether a character is a control character, or changes the direction of text.
 func steers(r rune) bool { return unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r) }
 
-// printable is a text of others on one line.
+// printable makes untrusted text safe for one line of a terminal.
 func printable[T ~string | ~[]byte](text T) string {
 	if !utf8.ValidString(string(text)) {
 		return fmt.Sprintf("(%d bytes)", len(text))
@@ -51,8 +51,7 @@ func writeJSON(w io.Writer, value any) error {
 	return writeRawJSON(w, text)
 }
 
-// writeRawJSON prints JSON that was read elsewhere, and escapes what a terminal would obey. The value stays the same, because such
-// characters are only in strings.
+// writeRawJSON prints JSON with all control characters escaped. The value stays the same, because they can only occur in strings.
 func writeRawJSON(w io.Writer, text []byte) error {
 	var b strings.Builder
 	for _, r := range string(text) {

@@ -14,7 +14,7 @@ import (
 // hostile has characters that move the cursor, change the title, begin a line, or turn the order of characters around.
 const hostile = "a\x1b[2J\x07\u009b31m\u202eb\r\n\tc\x7f"
 
-// TestNothingSteersTheTerminal: each field of what others have written is cleaned, for people and in JSON.
+// TestNothingSteersTheTerminal: no control character from users' data is printed, as text or as JSON.
 func TestNothingSteersTheTerminal(t *testing.T) {
 	t.Parallel()
 	message := rocketmq.Tailed{StoredAt: time.Now(), Properties: map[string]string{hostile: hostile}, Message: txn.Message{

@@ -18,7 +18,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// process is all of a service that stays when its kinds change: the database, keys and certificates, and their metrics.
+// process has the parts of a service that survive a reload: the database, keys, certificates, and their metrics.
 type process struct {
 	settings
 	timing      txn.Timing
@@ -34,9 +34,9 @@ type process struct {
 	stopping    <-chan struct{}
 	connections *http.Connections // of clients
 	tracer      *traces.Tracer
-	served      atomic.Bool        // there was a generation
+	served      atomic.Bool        // the first generation has been built
 	sweeper     *retention.Sweeper // nil: transactions are kept for ever
-	refusal     refusal            // of changed kinds
+	refusal     refusal            // whether the last reload failed
 }
 
 // newProcess reads keys and certificates. It does not connect to anything but the issuer of tokens.
@@ -72,7 +72,7 @@ func newProcess(ctx context.Context, s settings, timing txn.Timing, log *slog.Lo
 	return p, nil
 }
 
-// close ends what nothing uses any more.
+// close releases the shared parts, after the last generation has stopped.
 func (p *process) close(ctx context.Context) {
 	p.tracer.Close(ctx)
 	p.db.Close()
@@ -89,7 +89,7 @@ func (p *process) begin(ctx context.Context, first *generation) error {
 	return first.start(ctx)
 }
 
-// run follows keys, certificates and tenants until stop is called, which returns when all has ended.
+// run reloads keys, certificates and tenants in the background. stop ends that, and waits for it.
 func (p *process) run(ctx context.Context) (stop func()) {
 	background, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var loops errgroup.Group

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// A line of progress never stays beside what is printed after it, and there is none where nobody sees it.
+// Later output erases the progress line, and only terminals get one.
 func TestProgress(t *testing.T) {
 	t.Parallel()
 	var screen bytes.Buffer

@@ -19,20 +19,20 @@ type dependencies struct {
 	db     *postgres.DB
 	mq     messaging
 	router *routing.Router
-	spared bool // there are kinds that go on without half messages
+	spared bool // some kinds work without half messages
 }
 
-// spares reports whether some kinds go on without half messages.
+// spares reports whether some kinds work without half messages.
 func spares(kinds []*txn.Kind) bool {
 	return slices.ContainsFunc(kinds, func(k *txn.Kind) bool { return k.Via == txn.ViaOutbox || k.Fallback == txn.FallbackOutbox })
 }
 
-// check asks all of them. One broker of several that is away only degrades the service: keys of its queues are
-// sent to others, or refused, as their selectors say. So does one that stores no half messages, where kinds go on without. The retired
-// brokers are those that were declared gone for good.
+// check checks all dependencies. If one of several brokers is away, the service is only degraded: selectors move or refuse the
+// keys of its queues. A broker that stores no half messages also only degrades it, if some kinds work without them. retired names
+// the brokers that operators have declared gone for good.
 func (d dependencies) check(ctx context.Context, retired []string) []http.Check {
 	standbys := make(chan []http.Check, 1)
-	go func() { standbys <- d.standbys(ctx) }() // it takes long when they are away
+	go func() { standbys <- d.standbys(ctx) }() // in parallel, because it is slow while standbys are away
 	db := http.Check{Name: "database", OK: true}
 	if err := d.db.Check(ctx); err != nil {
 		db.OK, db.Detail = false, err.Error()
@@ -66,7 +66,7 @@ func (d dependencies) check(ctx context.Context, retired []string) []http.Check 
 	return checks
 }
 
-// standbys is a check only where COMMIT waits for standbys.
+// standbys returns a check of the synchronous standbys, if the database has any.
 func (d dependencies) standbys(ctx context.Context) []http.Check {
 	waits, err := d.db.Confirming(ctx)
 	switch {
@@ -91,7 +91,7 @@ func toCheck(name string, err error, detail string, degrades bool) http.Check {
 	return check
 }
 
-// readiness is what /readyz asks: the dependencies, and what the process itself knows.
+// readiness answers /readyz, from the dependencies and from the state of the process.
 type readiness struct {
 	dependencies
 	deliveries *delivery.Service
@@ -112,7 +112,7 @@ func (r readiness) Ready(ctx context.Context) []http.Check {
 	return checks
 }
 
-// logMissing says at the start what /readyz would say.
+// logMissing logs the failed checks of /readyz at the start.
 func (r readiness) logMissing(ctx context.Context, log *slog.Logger) {
 	for _, c := range r.Ready(ctx) {
 		if !c.OK {

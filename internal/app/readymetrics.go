@@ -10,14 +10,14 @@ import (
 	"github.com/txsvc/txsvc/internal/http"
 )
 
-// readyEvery is how often the metrics ask what /readyz would say.
+// readyEvery is the pause between two readiness checks for the metrics.
 const readyEvery = 5 * time.Second
 
-// readyMetrics shows the checks of /readyz as metrics. It asks at its own times, because a scrape must not wait for a
-// dependency that does not answer.
+// readyMetrics exports the checks of /readyz. It runs them in the background, because a scrape must not wait for a silent
+// dependency.
 type readyMetrics struct {
 	readiness http.Readiness
-	within    time.Duration // as /readyz
+	within    time.Duration // the same time limit as in /readyz
 	stopping  <-chan struct{}
 
 	mu     sync.Mutex
@@ -47,7 +47,7 @@ func (m *readyMetrics) ask(ctx context.Context) {
 	limit, cancel := context.WithTimeout(ctx, m.within)
 	defer cancel()
 	checks := m.readiness.Ready(limit)
-	if ctx.Err() != nil { // they say so because of it
+	if ctx.Err() != nil { // the checks failed only because the service stops
 		return
 	}
 	m.mu.Lock()

@@ -4,7 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// registry is a Prometheus registry that also remembers its collectors, of which docs/metrics.md is made.
+// registry is a Prometheus registry that remembers its collectors, so that docs/metrics.md can be generated from them.
 type registry struct {
 	*prometheus.Registry
 	collectors []prometheus.Collector

@@ -38,7 +38,7 @@ type routeCommand struct {
 	Back   routeBackCommand   `cmd:"" help:"Use the queues of a broker again that was declared gone, and came back after all."`
 }
 
-// routeSource is where the commands learn of selectors and queues.
+// routeSource has the flags that tell the route commands where to find selectors and queues.
 type routeSource struct {
 	Config string `env:"TXSVC_CONFIG" placeholder:"FILE" help:"YAML file of kinds and topics; without one, that of a running txsvc dev."`
 	Dir    string `default:".txsvc" help:"Without name servers: the directory of a running txsvc dev."`
@@ -50,7 +50,7 @@ type routeSource struct {
 // complete fills in the settings of a running txsvc dev.
 func (s *routeSource) complete(ctx context.Context, out output) error {
 	if s.LogLevel == "info" {
-		s.LogLevel = "warn" // for people
+		s.LogLevel = "warn" // keep the terminal quiet
 	}
 	return ofDev{cluster: &s.cluster, databaseURL: &s.DatabaseURL, config: &s.Config}.complete(ctx, out, s.Dir)
 }
@@ -149,7 +149,7 @@ func (c *routeShowCommand) validate() error {
 	return nil
 }
 
-// destination returns the selector that is meant.
+// destination returns the topic and selector that the flags name.
 func (c *routeShowCommand) destination(code Code) (txn.Destination, error) {
 	plain, kinds, err := c.destinations(code, c.Topic)
 	if err != nil || c.Kind == "" {
@@ -202,7 +202,7 @@ func (c *routeShowCommand) list(ctx context.Context, out output, d txn.Destinati
 	return queues, err
 }
 
-// told returns an error for people at a terminal, without its code.
+// told returns the error's text without its API code, for a terminal.
 func told(err error) error {
 	if words := txn.WordsOf(err); words != "" {
 		return errors.New(words)
@@ -241,7 +241,7 @@ func (c *routeShowCommand) one(out output, d txn.Destination, queues []txn.Queue
 	return err
 }
 
-// spread counts keys, one per line; empty lines are none.
+// spread counts the keys per queue. It reads one key per line, and skips empty lines.
 func (c *routeShowCommand) spread(r io.Reader, out output, d txn.Destination, queues []txn.Queue) error {
 	s, in := routing.NewSpread(queues, d.Selector), c.input("")
 	lines := bufio.NewScanner(r)

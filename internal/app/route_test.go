@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// route runs txsvc route for a topic that nobody has, and returns what it prints.
+// route runs txsvc route for a topic that does not exist, and returns the output.
 func route(t *testing.T, stdin string, args ...string) (string, error) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "kinds.yaml")

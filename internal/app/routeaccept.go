@@ -69,7 +69,7 @@ func (c *routeAcceptCommand) present(ctx context.Context, mq topics) ([]txn.Queu
 	return queues, nil
 }
 
-// refusing returns the destinations that choose from accepted lists, by whose they are.
+// refusing returns the destinations with on_change: refuse, by a description of their messages.
 func refusing(plain txn.Destination, kinds []*txn.Kind) map[string]txn.Destination {
 	found := make(map[string]txn.Destination)
 	if plain.OnChange == txn.OnChangeRefuse {
@@ -99,7 +99,7 @@ func orderedSelector(ctx context.Context, mq topics, users map[string]txn.Destin
 	return "", nil
 }
 
-// change is what route accept shows: the accepted list of a topic, and the one that takes its place.
+// change has a topic's accepted queues before and after txsvc route accept.
 type change struct {
 	Topic  string    `json:"topic"`
 	Before list      `json:"before"`
@@ -126,7 +126,7 @@ type queueJSON struct {
 type moves struct {
 	Of       string   `json:"of"`
 	Selector string   `json:"selector"`
-	Share    *float64 `json:"share"` // null: it cannot be told
+	Share    *float64 `json:"share"` // null: unknown
 }
 
 type takenNow struct {
@@ -143,7 +143,7 @@ func newList(version int64, queues []txn.Queue, selector string) list {
 	return l
 }
 
-// reselects reports whether another selector chose for ordered messages before.
+// reselects reports whether the selector of ordered messages has changed.
 func (c *change) reselects() bool {
 	return c.After.Selector != "" && c.Before.Selector != "" && c.After.Selector != c.Before.Selector
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// retirement is what the commands gone and back have in common.
+// retirement has the flags that the commands gone and back share.
 type retirement struct {
 	Broker string `arg:"" help:"The broker's name."`
 	Reason string `required:"" placeholder:"TEXT" help:"Why, for the audit record."`
@@ -40,7 +40,7 @@ func (c *retirement) send(ctx context.Context, out output, as string) ([]byte, e
 	return c.askWith(ctx, http.MethodPost, "/v1/brokers/"+url.PathEscape(c.Broker)+"/"+as, http.Header{"Content-Type": {"application/json"}}, bytes.NewReader(body))
 }
 
-// Run has the messages of a broker that never comes back sent to other queues.
+// Run declares a broker gone for good, so that its messages go to other queues.
 func (c *routeGoneCommand) Run(ctx context.Context, out output) error {
 	answer, err := c.send(ctx, out, "gone")
 	if err != nil || out.json {
@@ -81,7 +81,7 @@ func (c *routeGoneCommand) Run(ctx context.Context, out output) error {
 	return nil
 }
 
-// Run has the queues of a broker used again that was declared gone.
+// Run puts a broker that was declared gone back into use.
 func (c *routeBackCommand) Run(ctx context.Context, out output) error {
 	answer, err := c.send(ctx, out, "back")
 	if err != nil || out.json {

@@ -12,10 +12,10 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// even is the probability below which a spread is not put down to chance.
+// even is the p-value below which a spread counts as uneven.
 const even = 0.01
 
-// printRouteJSON prints what POST /v1/routes/preview answers.
+// printRouteJSON prints a route in the format of POST /v1/routes/preview.
 func printRouteJSON(w io.Writer, topic string, route txn.Route, queues int) error {
 	var lane *string
 	if route.Lane != "" {
@@ -27,7 +27,7 @@ func printRouteJSON(w io.Writer, topic string, route txn.Route, queues int) erro
 	})
 }
 
-// printSpread prints a table with a histogram per lane, and says what to think of it.
+// printSpread prints a histogram for each lane, and says whether the spread is even.
 func printSpread(w io.Writer, d routing.Distribution) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d keys\n", d.Keys)

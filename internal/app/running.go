@@ -20,12 +20,12 @@ import (
 	"github.com/txsvc/txsvc/internal/config"
 )
 
-// A running txsvc dev leaves in its directory how to reach what runs, and which kinds it serves: for other commands, and for
-// shells (`. .txsvc/env`). The database's password and a key are in it.
+// While txsvc dev runs, a file in its directory has its addresses and the path of its kinds. Other commands read the file, and so
+// can shells (`. .txsvc/env`). It contains the database's password and an API key.
 
 const (
 	devFile   = "env"
-	devConfig = "shipped" // the directory of the shipped kinds, where those are served
+	devConfig = "shipped" // the directory for a copy of the shipped kinds
 	devDigest = "TXSVC_DEV_CONFIG_SHA256"
 )
 
@@ -71,16 +71,16 @@ func digestOf(path string) (string, error) {
 	return hex.EncodeToString(sum[:]), err
 }
 
-// ofDev are the settings that a command takes from a running txsvc dev; those that it does not need are nil.
+// ofDev points to the settings that a command takes from a running txsvc dev. Unneeded ones are nil.
 type ofDev struct {
 	cluster             *cluster
 	databaseURL, config *string
 	urls                *[]string
-	apiKey              *secret // that of urls
+	apiKey              *secret // the key for the service at urls
 }
 
-// complete fills in the missing settings when a txsvc dev runs in the directory, and says so. It does nothing when name servers are
-// given, or a database to a command without name servers, because another stack is meant then.
+// complete fills in missing settings from a txsvc dev that runs in the directory, and tells the user. It does nothing if the user
+// has chosen another stack, by giving name servers, or by giving a database to a command that needs no name servers.
 func (o ofDev) complete(ctx context.Context, out output, dir string) error {
 	if o.cluster != nil && (len(o.cluster.Nameservers) > 0 || o.cluster.Proxy != "") || o.cluster == nil && *o.databaseURL != "" {
 		return nil
@@ -127,8 +127,8 @@ func (o ofDev) complete(ctx context.Context, out output, dir string) error {
 	return nil
 }
 
-// readDevEnv returns the settings in the file of a txsvc dev; none when there is no such file. Keys and payloads go where the file says, so
-// it has to be the user's own, and its service on this machine.
+// readDevEnv returns the settings of a running txsvc dev, or none if its file is missing. Commands send keys and payloads to the
+// addresses in the file, so the file must belong to the user and name a service on this machine.
 func readDevEnv(dir string) (map[string]string, error) {
 	path := filepath.Join(dir, devFile)
 	file, err := os.Open(path) //nolint:gosec // the directory is the user's own choice

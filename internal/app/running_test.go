@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// The address of verify comes from what was said most expressly.
+// The command verify takes the service's address from the most explicit source.
 func TestVerifyFindsTheService(t *testing.T) {
 	t.Parallel()
 	service := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
@@ -52,7 +52,7 @@ func TestVerifyFindsTheService(t *testing.T) {
 	}
 }
 
-// TestKeysStayWithTheirService: the URL of a txsvc dev gets the key of that, and a file that others may have written names no URL.
+// TestKeysStayWithTheirService: the key of a txsvc dev is sent only to its URL, and a file that other users can write is ignored.
 func TestKeysStayWithTheirService(t *testing.T) {
 	t.Parallel()
 	const here = "http://127.0.0.1:8080"

@@ -63,19 +63,19 @@ type settings struct {
 	broker
 	server
 	file *config.File
-	// changes has a value whenever the file of kinds is to be read again, which reread does; nil: never.
+	// changes signals that reread should be called; nil: the configuration is never reloaded.
 	changes <-chan os.Signal
 	reread  func(ctx context.Context) (*config.File, error)
-	taken   func(file *config.File) // is called when what was read again is served; nil: nobody has to know
-	// own are keys besides those that are configured; nil: none. With anonymous, a request needs none.
+	taken   func(file *config.File) // called after each successful reload; may be nil
+	// own has keys in addition to the configured ones, or is nil. If anonymous is set, requests need no key.
 	own       *access.Keyring
 	anonymous bool
 }
 
-// startTimeout bounds the first attempt to reach all dependencies. The service starts without those that it cannot reach, and goes on trying.
+// startTimeout limits the first attempt to reach the dependencies. After it, the service starts anyway and keeps trying.
 const startTimeout = 10 * time.Second
 
-// listen comes first: an address that is taken is found before anything is started.
+// listen runs before anything else starts, so that an address in use is reported at once.
 func (s server) listen(ctx context.Context) (net.Listener, error) {
 	listener, err := http.Listen(ctx, s.Listen)
 	if err != nil {
@@ -133,7 +133,8 @@ func serve(ctx context.Context, listener net.Listener, s settings, log *slog.Log
 	return err
 }
 
-// unless returns the refusal of a request, and refuses all while a configured name server is none. undone is what clients can rely on.
+// unless returns a function that says why a request is refused. It refuses all requests while a configured name server turns out
+// to be another sort of server. undone tells clients that the request had no effect.
 func unless(mq messaging, undone string, refusal func() error) func() error {
 	return func() error {
 		if err := mq.Misconfigured(); err != nil {
@@ -152,7 +153,7 @@ func registerProgram(reg prometheus.Registerer) {
 	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), info)
 }
 
-// workAtOnce is how many transactions may work at once in any case, for this number of database connections: enough to use what there is, and few
-// enough to be fast. They are more than connections, because half of their time they are at the broker, and under load several share a
-// connection. docs/benchmark.md has what it comes to.
+// workAtOnce returns how many transactions may always run at once. That is more than there are database connections, because
+// transactions spend half of their time at the broker, and share connections under load. docs/benchmark.md shows how the number
+// trades throughput for latency.
 func workAtOnce(connections int32) int { return max(1, int(connections)*3/2) }

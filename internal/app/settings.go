@@ -32,7 +32,7 @@ func (d database) validate() error {
 	return nil
 }
 
-// cluster is how RocketMQ is reached.
+// cluster has the settings for connections to RocketMQ.
 type cluster struct {
 	Nameservers []string `env:"TXSVC_NAMESERVERS" placeholder:"HOST:PORT" help:"RocketMQ name servers, comma-separated."`
 	Proxy       string   `env:"TXSVC_PROXY" placeholder:"HOST:PORT" help:"gRPC address of a RocketMQ 5 proxy, instead of name servers, for clusters that show nothing else (docs/proxy.md)."`
@@ -43,13 +43,13 @@ type cluster struct {
 	TLSPrivate  string   `name:"rocketmq-tls-key" env:"TXSVC_ROCKETMQ_TLS_KEY" placeholder:"FILE" help:"Private key of that certificate, in PEM."`
 }
 
-// producer is how half messages are sent.
+// producer has the settings for sending half messages.
 type producer struct {
 	Group     string `env:"TXSVC_ROCKETMQ_GROUP" default:"txsvc" help:"Producer group, of this service alone."`
 	Transport string `env:"TXSVC_ROCKETMQ_TRANSPORT" default:"native" enum:"native,library" help:"How half messages are sent: native or library."`
 }
 
-// broker is all that the service needs to know of RocketMQ.
+// broker has all RocketMQ settings of the service.
 type broker struct {
 	cluster
 	producer
@@ -89,7 +89,7 @@ func isAddress(s string) bool {
 	return err == nil && number == nil && !strings.ContainsAny(host, "\"' /")
 }
 
-// tls has the settings of connections to RocketMQ. The files are read for each, so that new certificates are used.
+// tls returns the TLS settings for RocketMQ. They are read again for each connection, so that renewed certificates are used.
 func (c cluster) tls() func() (*tls.Config, error) {
 	if c.TLSRoots == "" {
 		return nil
@@ -133,7 +133,7 @@ func (secret) String() string { return "(secret)" }
 // LogValue hides the value.
 func (secret) LogValue() slog.Value { return slog.StringValue("(secret)") }
 
-// server is what serve and dev have in common.
+// server has the settings that serve and dev share.
 type server struct {
 	Listen          string        `env:"TXSVC_LISTEN" default:"127.0.0.1:8080" help:"Address to listen on. One that is not loopback needs keys, or TXSVC_INSECURE=1."`
 	AllowedHosts    []string      `env:"TXSVC_ALLOWED_HOSTS" placeholder:"HOST[:PORT]" help:"Names that requests may be addressed to, and origins whose pages may send them, beside localhost and IP addresses; checked where they are given, and on loopback; * allows all."`
@@ -149,7 +149,7 @@ type server struct {
 	logging
 }
 
-// validate checks the settings. keyed: requests need a key, whatever these settings say.
+// validate checks the settings. keyed means that the caller provides API keys itself.
 func (s server) validate(keyed bool) error {
 	if err := s.bounding.validate(); err != nil {
 		return err
@@ -190,7 +190,7 @@ func (s server) hosts() http.Hosts {
 
 // loopback reports whether only this machine can send requests.
 func (s server) loopback() bool {
-	host, _, _ := net.SplitHostPort(s.Listen) // validate has looked
+	host, _, _ := net.SplitHostPort(s.Listen) // validate has checked the format
 	return loopback(host)
 }
 
@@ -202,7 +202,7 @@ func loopback(host string) bool {
 	return ip != nil && ip.IsLoopback()
 }
 
-// logging is how every command logs: to standard error.
+// logging has the settings of the log, which goes to standard error.
 type logging struct {
 	LogLevel  string `env:"TXSVC_LOG_LEVEL" default:"info" enum:"debug,info,warn,error" help:"debug, info, warn or error."`
 	LogFormat string `env:"TXSVC_LOG_FORMAT" default:"json" enum:"json,text" help:"json or text."`
@@ -211,7 +211,7 @@ type logging struct {
 // logger returns the command's logger.
 func (l logging) logger(w io.Writer) *slog.Logger {
 	var level slog.Level
-	_ = level.UnmarshalText([]byte(strings.ToUpper(l.LogLevel))) // an enum of the command line
+	_ = level.UnmarshalText([]byte(strings.ToUpper(l.LogLevel))) // the command line accepts only valid levels
 	options := &slog.HandlerOptions{Level: level}
 	if l.LogFormat == "text" {
 		return slog.New(slog.NewTextHandler(w, options))

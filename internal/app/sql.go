@@ -49,7 +49,7 @@ func (c *sqlCommand) statements() (string, error) {
 	}
 }
 
-// printResult writes the rows of one statement, or what it did.
+// printResult prints the rows of a statement, or its command tag.
 func printResult(out output, r shell.Result) error {
 	w := out.stdout
 	if out.json {

@@ -21,7 +21,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// store is PostgreSQL, wired: the flow, the deliveries, the router and /readyz each take of it what they need.
+// store joins the PostgreSQL adapters for requests, deliveries, the router and /readyz.
 type store struct {
 	*postgres.DB
 	*rows.Table

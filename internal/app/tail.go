@@ -27,7 +27,7 @@ func (c *tailCommand) Run(ctx context.Context, out output) error {
 		return err
 	}
 	if c.LogLevel == "info" {
-		c.LogLevel = "warn" // for people
+		c.LogLevel = "warn" // keep the terminal quiet
 	}
 	return c.cluster.connected(ctx, c.Dir, "txsvc-tail", c.logger(out.stderr), func(mq *rocketmq.Client) error {
 		return c.print(ctx, mq, out)
@@ -44,7 +44,7 @@ type topics interface {
 	Topic(ctx context.Context, topic string) (txn.TopicLayout, error)
 }
 
-// ask calls do with who knows the topics' queues.
+// ask calls do with a connection that knows the topics' queues.
 func (c cluster) ask(ctx context.Context, dir, group string, log *slog.Logger, do func(topics) error) error {
 	if c.Proxy == "" {
 		return c.connected(ctx, dir, group, log, func(mq *rocketmq.Client) error { return do(mq) })
@@ -60,8 +60,8 @@ func (c cluster) ask(ctx context.Context, dir, group string, log *slog.Logger, d
 	return do(mq)
 }
 
-// connected calls do with a client that has asked the name servers. The group is one of its own: it is never asked about
-// half messages. dir is where a txsvc dev was looked for.
+// connected calls do with a connected client. The group must differ from the service's, so that the client gets no check-backs.
+// dir is the directory in which the command looked for a txsvc dev.
 func (c cluster) connected(ctx context.Context, dir, group string, log *slog.Logger, do func(*rocketmq.Client) error) error {
 	if err := c.validate(); err != nil {
 		return fmt.Errorf("%w; no txsvc dev runs in %s", err, dir)

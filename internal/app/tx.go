@@ -32,8 +32,8 @@ type remote struct {
 
 const askedWithin = 30 * time.Second
 
-// complete takes the missing settings from a txsvc dev that runs in the directory, and says so. Its key goes with its URL: another one
-// is for another service.
+// complete fills in missing settings from a txsvc dev that runs in the directory, and tells the user. It uses that service's key
+// only with that service's URL.
 func (r *remote) complete(out output) error {
 	if r.URL != "" {
 		return nil
@@ -61,7 +61,7 @@ func (r *remote) askWith(ctx context.Context, method, path string, header http.H
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(r.URL, "/")+path, content)
 	if err != nil {
-		return nil, errors.New("--url is not the URL of a service") // the error repeats it, and a password may be in it
+		return nil, errors.New("--url is not the URL of a service") // the parser's error would quote the URL, which may contain a password
 	}
 	request.Header = header
 	if r.APIKey != "" {
@@ -125,7 +125,7 @@ func (c *txRedeliver) Run(ctx context.Context, out output) error {
 	return printTransaction(out, body)
 }
 
-// printTransaction writes a line for each field that is set, and for each event; or what the service answers, as JSON.
+// printTransaction prints a line for each field and event, or the service's answer as JSON.
 func printTransaction(out output, transaction []byte) error {
 	if out.json {
 		return writeRawJSON(out.stdout, transaction)
@@ -154,7 +154,7 @@ type member struct {
 	value json.RawMessage
 }
 
-// members returns those of a JSON object, in its order.
+// members returns the members of a JSON object, in their order.
 func members(object []byte) (list []member, err error) {
 	decoder := json.NewDecoder(bytes.NewReader(object))
 	_, err = decoder.Token()

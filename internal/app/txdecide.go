@@ -11,7 +11,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// deciding is what the commands commit and rollback have in common.
+// deciding has the flags that the commands commit and rollback share.
 type deciding struct {
 	ID     string `arg:"" help:"Its id; with a key that operates for all tenants, tenant/id."`
 	Reason string `required:"" placeholder:"TEXT" help:"Why, for the audit record."`
@@ -32,7 +32,7 @@ func (c *txRollback) Run(ctx context.Context, out output) error {
 	return c.decide(ctx, out, txn.DecisionRollback)
 }
 
-// decide acts as an operator, because there is a reason: the service records who did it.
+// decide sends the decision with a reason, so the service records it as an operator's action.
 func (c *deciding) decide(ctx context.Context, out output, decision txn.Decision) error {
 	if c.Reason == "" {
 		return errors.New("--reason is empty: say why, for the audit record")

@@ -50,7 +50,7 @@ type verifyCommand struct {
 	logging
 }
 
-// verdict is an error that ends the process with a code of its own.
+// verdict is an error with an exit code.
 type verdict struct {
 	error
 	code int
@@ -128,7 +128,7 @@ func (c *verifyCommand) run(ctx context.Context, out output) (*verify.Report, er
 		return nil, err
 	}
 	if c.LogFormat == "json" && !out.json {
-		c.LogFormat = "text" // for people
+		c.LogFormat = "text" // easier to read in a terminal
 	}
 	doing := out.progress()
 	defer doing.done()
@@ -229,7 +229,7 @@ func (c *verifyCommand) complete(ctx context.Context, out output) error {
 	return ofDev{cluster: &c.cluster, databaseURL: &c.DatabaseURL, urls: &c.URL, apiKey: &c.APIKey}.complete(ctx, out, c.Dir)
 }
 
-// stack is what to check.
+// stack returns the addresses of the installation to check.
 func (c *verifyCommand) stack() (verify.Stack, error) {
 	if err := c.cluster.validate(); err != nil {
 		return verify.Stack{}, fmt.Errorf("%w; no txsvc dev runs in %s", err, c.Dir)
@@ -276,7 +276,7 @@ func (c *verifyCommand) load() (verify.Load, error) {
 	return load, err
 }
 
-// kinds are those that flags name.
+// kinds returns the kinds that the flags name.
 func (c *verifyCommand) kinds() ([]verify.KindLoad, error) {
 	byName := make(map[string]*verify.KindLoad)
 	of := func(name string) *verify.KindLoad {

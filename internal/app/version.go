@@ -22,7 +22,7 @@ var release = ""
 
 const module = "github.com/txsvc/txsvc"
 
-// version is the release, or what the Go toolchain knows of the build.
+// version returns the release, or else the version in Go's build information.
 func version() string {
 	if release != "" {
 		return release

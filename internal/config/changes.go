@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// Changes returns the kinds and topics that this file has and an earlier one had not, those that only the earlier one had, and those about
-// which they say something else, sorted, by names such as kinds.order.create. A change of a schema in another file is one of its kind.
+// Changes compares this file with an earlier one. It returns the added, removed and changed kinds and topics, sorted, by names
+// such as kinds.order.create. A kind also counts as changed when its schema file has changed.
 func (file *File) Changes(earlier *File) (added, removed, changed []string) {
 	added, removed, changed = []string{}, []string{}, []string{} // logs show them as lists
 	for _, name := range slices.Sorted(maps.Keys(file.Source)) {

@@ -29,7 +29,7 @@ type File struct {
 	Kinds  map[string]Kind  // by name; at least one, unless there are topics
 	Topics map[string]Topic // by name; if the file declares none, the topics that kinds name
 
-	Source map[string]string // what the file says about each kind and topic, by names such as kinds.order.create
+	Source map[string]string // the text of each kind and topic, by names such as kinds.order.create
 
 	Warnings []Problem // allowed, but probably not intended; in the order of the file
 }

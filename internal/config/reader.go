@@ -109,7 +109,7 @@ type entry struct {
 	field
 }
 
-// entries returns the entries of a mapping in the order of the file. It is false after noting that the value is no mapping.
+// entries returns the entries of a mapping in the order of the file. For any other value, it records a mistake and returns false.
 func (r *reader) entries(f field) ([]entry, bool) {
 	mapping, ok := f.mapping()
 	if !ok {

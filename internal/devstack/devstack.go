@@ -50,9 +50,9 @@ type Options struct {
 	JavaOptions    []string          // more JVM options for name server and brokers
 	HomeFiles      map[string]string // files for the home directory of each RocketMQ process and of mqadmin, by their path there
 
-	// NoTimers turns off what brokers need for messages with a delivery time, and most of what they need for consumers that pop.
-	// They then start with half the CPU time, and need a quarter less while they are idle. Such brokers refuse messages with a
-	// delivery time. They also cannot delete topics, because RocketMQ then looks for the timers.
+	// NoTimers turns off the brokers' timer store, and most of their support for pop consumers. They then start with half the CPU
+	// time, and need a quarter less while they are idle. Such brokers refuse messages with a delivery time. They also cannot
+	// delete topics, because RocketMQ then looks for the timers.
 	NoTimers bool
 
 	// ClassArchive starts RocketMQ from an archive of its classes. The first such start creates the archive in the cache, and

@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// Broker is what a broker tells about itself.
+// Broker has the facts that a broker reports about itself.
 type Broker struct {
 	Name     string
 	Version  string            // such as "5.4.0"; empty: unknown
 	Settings map[string]string // by their names in broker.conf
 }
 
-// rule finds one setting of a broker that weakens something.
+// rule recognizes a broker setting that weakens a guarantee.
 type rule struct {
 	severity Severity
 	weakens  func(b *Broker) bool
@@ -120,7 +120,7 @@ func (b *Broker) replicates() bool {
 	}
 }
 
-// Judge returns what is wrong with the broker's settings, and one good finding with its version.
+// Judge returns the problems in the broker's settings, and a finding with its version.
 func (b *Broker) Judge(ahead time.Duration) []Finding {
 	about := "broker:" + b.Name
 	version := b.Version

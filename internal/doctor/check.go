@@ -6,7 +6,7 @@ import "strings"
 type Check struct {
 	Name     string // such as "topic:orders"
 	OK       bool
-	Degrades bool // most requests are served all the same
+	Degrades bool // most requests still succeed
 	Detail   string
 }
 

@@ -8,7 +8,7 @@ import (
 // The service asks brokers for messages by time, and allows for this difference between any two clocks. See docs/guarantees.md.
 const (
 	mostOffset  = 10 * time.Minute
-	largeOffset = 30 * time.Second // clocks that something keeps right do not differ by as much
+	largeOffset = 30 * time.Second // synchronized clocks differ much less
 )
 
 // Clock judges by how much a server's clock is ahead of this machine's.

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Database is what PostgreSQL tells about itself and the service's role.
+// Database has the facts that PostgreSQL reports about itself and the service's role.
 type Database struct {
 	Version    string            // such as "18.1"
 	Number     int               // such as 180001
@@ -22,7 +22,7 @@ type Database struct {
 // oldestTested is the oldest PostgreSQL with which the service is tested.
 const oldestTested = 14
 
-// Judge returns what is wrong with the database, and one good finding with its version.
+// Judge returns the problems of the database, and a finding with its version.
 func (d *Database) Judge() []Finding {
 	const about = "database"
 	findings := []Finding{{Severity: OK, About: about, Found: fmt.Sprintf("PostgreSQL %s, role %s", d.Version, d.Role)}}

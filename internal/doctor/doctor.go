@@ -1,5 +1,5 @@
-// Package doctor judges what an installation tells about itself: what weakens a promise of the service or keeps it from working, why that
-// matters, and what to do. It asks nobody itself.
+// Package doctor finds problems in facts about an installation. Each finding names the problem, its effect and its fix. The
+// caller collects the facts; this package opens no connections.
 package doctor
 
 import (
@@ -27,7 +27,7 @@ const (
 	exitProblem = 3
 )
 
-// Finding is one thing that was looked at.
+// Finding is the result of one check.
 type Finding struct {
 	Severity Severity `json:"severity"`
 	About    string   `json:"about"` // such as "database" or "broker:broker-a"
@@ -44,7 +44,7 @@ type Report struct {
 // Add appends findings.
 func (r *Report) Add(findings ...Finding) { r.Findings = append(r.Findings, findings...) }
 
-// Good adds that something is as it should be.
+// Good adds a finding without a problem.
 func (r *Report) Good(about, found string) { r.Add(Finding{Severity: OK, About: about, Found: found}) }
 
 // Count returns the number of findings with the severity.
@@ -57,7 +57,7 @@ func (r *Report) Count(s Severity) (n int) {
 	return n
 }
 
-// Tells reports whether there is a finding with the severity about one of these.
+// Tells reports whether the report has a finding with this severity about any of the subjects.
 func (r *Report) Tells(s Severity, about ...string) bool {
 	return slices.ContainsFunc(r.Findings, func(f Finding) bool { return f.Severity == s && slices.Contains(about, f.About) })
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// safe are settings with which a broker weakens nothing.
+// safe returns broker settings without any problem, with the given changes.
 func safe(changes map[string]string) map[string]string {
 	settings := map[string]string{
 		"flushDiskType": "SYNC_FLUSH", "brokerRole": "SYNC_MASTER", "inSyncReplicas": "2", "autoCreateTopicEnable": "false", "messageIndexEnable": "true",
@@ -27,7 +27,7 @@ func TestBrokerSettings(t *testing.T) {
 	type settings = map[string]string
 	for name, tc := range map[string]struct {
 		changes settings
-		want    []string // severities with what the finding names
+		want    []string // the severity and subject of each finding
 	}{
 		"safe":                             {nil, nil},
 		"defaults":                         {settings{"flushDiskType": "ASYNC_FLUSH", "brokerRole": "ASYNC_MASTER", "inSyncReplicas": "1"}, []string{"warning flushDiskType=ASYNC_FLUSH", "note brokerRole=ASYNC_MASTER"}},

@@ -76,7 +76,7 @@ func (a *api) auditRefusal(w http.ResponseWriter, r *http.Request, err error) {
 		return
 	}
 	if p := access.Of(r.Context()); p != nil {
-		end, full := a.recordings.Begin(&access.Principal{Name: p.Name, Tenant: p.Tenant}, access.UseOther) // a principal without limits, because those of its key are about requests
+		end, full := a.recordings.Begin(&access.Principal{Name: p.Name, Tenant: p.Tenant}, access.UseOther) // without the key's limits, which apply to requests and not to records
 		if full != nil {
 			return
 		}

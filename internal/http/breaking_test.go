@@ -23,7 +23,7 @@ func breaks(t *testing.T, before, after string) string {
 	if err == nil {
 		return ""
 	}
-	if exit, ok := err.(*exec.ExitError); !ok || exit.ExitCode() != 1 { //nolint:errorlint // what Cmd returns
+	if exit, ok := err.(*exec.ExitError); !ok || exit.ExitCode() != 1 { //nolint:errorlint // Cmd returns this error unwrapped
 		t.Fatalf("oasdiff: %v: %s", err, out)
 	}
 	return string(out)

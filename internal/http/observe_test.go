@@ -152,8 +152,8 @@ func TestClientThatHungUp(t *testing.T) {
 	}
 }
 
-// TestClientThatHasItsAnswer: a refusal is sent before the whole request is read, and clients may hang up as soon as
-// they have it. That is no 499.
+// TestClientThatHasItsAnswer: a refusal is sent before the whole request is read, and clients may hang up as soon as they have
+// it. The log must show the refusal, and not status 499.
 func TestClientThatHasItsAnswer(t *testing.T) {
 	h := setup(t)
 	ctx, hangUp := context.WithCancel(t.Context())

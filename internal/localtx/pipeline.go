@@ -47,7 +47,7 @@ func (c convoy) pipeline(ctx context.Context, all convoy, within time.Duration) 
 	}
 	all.queueAhead(batch)
 	results := c[0].conn.SendBatch(ctx, batch)
-	defer results.Close() //nolint:errcheck // its error is that of a reply that was read, or comes after COMMIT's and does not matter
+	defer results.Close() //nolint:errcheck // an error here was already seen in a reply, or came after COMMIT
 	for i, r := range c {
 		if err := r.read(results, begun[i]); err != nil {
 			return i, err
@@ -120,8 +120,8 @@ func (r *run) readRow(results pgx.BatchResults) (err error) {
 	return err
 }
 
-// read reads the replies in order: first those to BEGIN and settings, whose number is begun, then the one to the locks on
-// lines, if there are any.
+// read reads the replies in order. The first begun replies belong to BEGIN and the settings. If the transaction locks lines, the
+// reply to that follows.
 func (r *run) read(results pgx.BatchResults, begun int) error {
 	for range begun {
 		if _, err := results.Exec(); err != nil {

@@ -56,7 +56,7 @@ type confirmer struct {
 	conn   *pgx.Conn       // used only by the goroutine that writes; nil: not connected
 	// doubted says that the last known COMMIT was not confirmed.
 	doubted atomic.Bool
-	told    atomic.Bool // the log says so
+	told    atomic.Bool // a warning has been logged
 
 	mu        sync.Mutex
 	now, next *confirmation // the write under way, and the next one

@@ -17,8 +17,8 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// Proxied is a cluster that shows nothing but a RocketMQ 5 proxy. It does what [Client] does, with these exceptions: there are no half
-// messages, and nobody can look whether a message is visible. It is safe for concurrent use.
+// Proxied reaches a cluster through a RocketMQ 5 proxy. Unlike [Client], it has no half messages, and cannot find out whether a
+// message is visible. It is safe for concurrent use.
 type Proxied struct {
 	remote *proxy.Client
 	log    *slog.Logger
@@ -26,14 +26,14 @@ type Proxied struct {
 	loops  sync.WaitGroup
 	stop   context.CancelFunc
 	asking singleflight.Group // for routes, by topic
-	oneWay chan struct{}      // has an element for each message that nobody waits for
+	oneWay chan struct{}      // has an element for each one-way message under way
 
 	mu     sync.RWMutex
 	routes map[string]*proxiedRoute // by topic
-	silent error                    // why the proxy did not answer last; nil: it did
+	silent error                    // the error of the last request to the proxy; nil: it answered
 }
 
-// oneWayMost is how many messages that nobody waits for are under way at once.
+// oneWayMost limits the number of one-way messages under way.
 const oneWayMost = 1024
 
 // NewProxied returns a client that asks the proxy; Start begins to follow the topics.
@@ -81,10 +81,10 @@ func (p *Proxied) note(err error) {
 	p.silent = err
 }
 
-// Misconfigured implements the same as that of Client: a proxy is what it should be.
+// Misconfigured returns nil. Only [Client] can mistake another server for a name server.
 func (*Proxied) Misconfigured() error { return nil }
 
-// Check looks at the proxy, and at the topics.
+// Check checks the proxy and the topics.
 func (p *Proxied) Check(ctx context.Context, topics []string) []Check {
 	p.mu.RLock()
 	silent := p.silent
@@ -108,7 +108,7 @@ func (*Proxied) End(context.Context, txn.Half, txn.Decision, time.Time) error {
 	return halfGone(errors.New("behind a proxy there are no half messages"))
 }
 
-// Held returns no half messages: a proxy does not show those that were stored without it.
+// Held returns no half messages, because a proxy cannot list them.
 func (p *Proxied) Held(context.Context) (held txn.HeldHalves) {
 	for _, broker := range p.Brokers() {
 		held.Brokers = append(held.Brokers, txn.HalfLook{Broker: broker, Detail: "behind a proxy, half messages cannot be read"})
@@ -128,8 +128,8 @@ func (p *Proxied) Send(ctx context.Context, m txn.Message, writeBefore time.Time
 	return err
 }
 
-// SendBatch implements delivery.Broker. A proxy picks the queue of a batch by itself, so the messages go one by one. After an error of
-// a later one it is open which are visible.
+// SendBatch implements delivery.Broker. It sends the messages one by one, because a proxy would choose the queue of a batch
+// itself. If a later message fails, the error says that the batch may be stored.
 func (p *Proxied) SendBatch(ctx context.Context, messages []txn.Message, writeBefore time.Time) error {
 	for i := range messages {
 		if err := p.Send(ctx, messages[i], writeBefore); err != nil {
@@ -152,7 +152,7 @@ func (p *Proxied) Publish(ctx context.Context, list []txn.Message) (txn.SendStat
 	return txn.SendStatus(worst.String()), nil
 }
 
-// after is the error of several messages, of which some were stored before it.
+// after adapts the error of a batch whose first messages are already stored.
 func after(stored int, err error) error {
 	e, ok := errors.AsType[*txn.SendError](err)
 	if stored == 0 || !ok {

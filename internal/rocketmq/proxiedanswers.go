@@ -36,7 +36,7 @@ func proxiedMessage(m *txn.Message, group string) *proxy.Message {
 	return to
 }
 
-// Refusals implements messages.Broker: what a proxy refuses, and brokers take.
+// Refusals implements messages.Broker. It checks the limits that proxies have and brokers do not.
 func (p *Proxied) Refusals(_ context.Context, m *txn.Message) (wrong []*txn.SendError) {
 	refuse := func(field, words string) { wrong = append(wrong, invalidField(field, words)) }
 	known := p.known(m.Topic)
@@ -90,12 +90,12 @@ func storedAs(err error) (remoting.SendStatus, bool) {
 	return remoting.SendOK, false
 }
 
-// proxyAnswers are what a proxy's answers to a message mean. Other codes from 40000 to 40099 refuse the message for good, and any other
-// answer leaves open whether it is stored.
+// proxyAnswers maps a proxy's status codes to their meaning. Other codes from 40000 to 40099 refuse the message for good. After
+// any other answer, the message may be stored.
 var proxyAnswers = map[proxy.Code]struct {
 	means meaning
 	name  string
-	text  string // as in saying
+	text  string // see the type saying
 }{
 	proxy.CodeIllegalTopic:       {queueGone, "ILLEGAL_TOPIC", textNoTopic},
 	proxy.CodeTopicNotFound:      {queueGone, "TOPIC_NOT_FOUND", textNoTopic},
@@ -111,7 +111,7 @@ var proxyAnswers = map[proxy.Code]struct {
 	proxy.CodeProxyTimeout:       {maybeStored, "PROXY_TIMEOUT", ""},
 }
 
-// notConnected is a part of what a proxy says when it could not reach the broker.
+// notConnected appears in a proxy's answer when it could not reach the broker.
 const notConnected = "RemotingConnectException"
 
 // proxiedError is the error of a message that the proxy did not confirm.

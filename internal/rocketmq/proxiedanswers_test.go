@@ -9,7 +9,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// TestProxiedError: only what certainly was not stored may be sent again without a trace.
+// TestProxiedError: an error counts as "unsent" only if the message was certainly not stored.
 func TestProxiedError(t *testing.T) {
 	answered := func(code proxy.Code, message string) error { return &proxy.StatusError{Code: code, Message: message} }
 	for name, tc := range map[string]struct {

@@ -147,7 +147,7 @@ func (p *Proxied) Topic(ctx context.Context, topic string) (txn.TopicLayout, err
 	return layout, nil
 }
 
-// Brokers implements delivery.Broker: those of all known topics.
+// Brokers implements delivery.Broker. It returns the brokers of all known topics.
 func (p *Proxied) Brokers() (names []string) {
 	p.mu.RLock()
 	defer p.mu.RUnlock()

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// tracesPerSecond bounds what traces cost: BenchmarkTraced says what one takes.
+// tracesPerSecond limits the CPU time for tracing. BenchmarkTraced measures one trace.
 const tracesPerSecond = 200
 
 // limit counts the traces of the present second. It may let a few more through when many begin at once.

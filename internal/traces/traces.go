@@ -1,5 +1,5 @@
-// Package traces sends spans to a collector of OpenTelemetry. Its settings are OpenTelemetry's standard variables, and without an endpoint
-// there it does nothing.
+// Package traces sends spans to an OpenTelemetry collector. It reads OpenTelemetry's standard variables, and does nothing unless
+// they name an endpoint.
 package traces
 
 import (
@@ -61,7 +61,7 @@ func wanted() bool {
 		(exporter == "otlp" || os.Getenv("OTEL_EXPORTER_OTLP_ENDPOINT")+os.Getenv("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT") != "")
 }
 
-// newExporter returns the exporter for the protocol. Endpoint, headers, certificates and the rest it reads from the environment itself.
+// newExporter returns the exporter for the configured protocol. The exporter reads all other variables itself.
 func newExporter(ctx context.Context) (sdk.SpanExporter, error) {
 	if e := os.Getenv("OTEL_TRACES_EXPORTER"); e != "" && e != "otlp" {
 		return nil, fmt.Errorf("OTEL_TRACES_EXPORTER=%s: only otlp and none are supported", e)
@@ -86,18 +86,18 @@ func newExporter(ctx context.Context) (sdk.SpanExporter, error) {
 	return exporter, nil
 }
 
-// Close sends what waits.
+// Close sends the remaining spans.
 func (t *Tracer) Close(ctx context.Context) {
 	if t.provider == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeWithin)
 	defer cancel()
-	_ = t.provider.Shutdown(ctx) // it has told the error handler
+	_ = t.provider.Shutdown(ctx) // errors go to OpenTelemetry's error handler
 }
 
-// Request begins the span of a request that carries a trace context, which may be empty. The spans of its steps belong to the context that
-// it returns. end is nil when the request is not traced.
+// Request starts the span of a request, below the client's trace context if there is one. Steps have to use the returned context.
+// end is nil if the request is not traced.
 func (t *Tracer) Request(ctx context.Context, method, traceparent string) (_ context.Context, end func(route string, status int)) {
 	if t.provider == nil || !t.limit.hasRoom() {
 		return ctx, nil
@@ -136,7 +136,7 @@ func (t *Tracer) Step(ctx context.Context, m *txn.Message, step string, began ti
 	}
 }
 
-// Later notes what was done for a message without its request; see txn.Tracer.
+// Later records work on a message after its request has ended; see txn.Tracer.
 func (t *Tracer) Later(m *txn.Message, step string, began time.Time, err error) {
 	if t.provider != nil && m.Traceparent != "" && t.limit.hasRoom() {
 		t.limit.take()
@@ -156,7 +156,8 @@ func (t *Tracer) note(ctx context.Context, m *txn.Message, step string, began ti
 	span.End()
 }
 
-// reason is the code of an error, or why a broker did not take a message. Other texts may repeat what was sent.
+// reason returns the error's code, or the reason of a broker's refusal. The error's text is left out, because it may quote the
+// payload.
 func reason(err error) string {
 	if _, ok := errors.AsType[*txn.Error](err); !ok {
 		if _, ok := errors.AsType[*txn.SendError](err); ok {

@@ -36,7 +36,7 @@ func open(t testing.TB) *traces.Tracer {
 
 const clients = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 
-// TestSpans: a request's span continues the client's trace, its steps belong to it, and so does what is done for its message later.
+// TestSpans: a request's span continues the client's trace, and contains its steps and the later work on its message.
 func TestSpans(t *testing.T) {
 	r := receive(t)
 	t.Setenv("OTEL_SERVICE_NAME", "shop")
@@ -67,8 +67,8 @@ func TestSpans(t *testing.T) {
 	}
 }
 
-// TestUntraced: without an endpoint, with the SDK disabled, and when the sampler says no, requests have no span, and messages carry what the client
-// has sent.
+// TestUntraced: requests have no span if there is no endpoint, the SDK is disabled, or the sampler drops them. Their messages
+// still carry the client's trace context.
 func TestUntraced(t *testing.T) {
 	for name, variables := range map[string][]string{
 		"no endpoint": {"OTEL_EXPORTER_OTLP_ENDPOINT", ""}, "disabled": {"OTEL_SDK_DISABLED", "true"}, "no exporter": {"OTEL_TRACES_EXPORTER", "none"},
@@ -91,7 +91,7 @@ func TestUntraced(t *testing.T) {
 	}
 }
 
-// TestVariables: a value that is not supported is told at the start.
+// TestVariables: an unsupported value is an error at the start.
 func TestVariables(t *testing.T) {
 	for name, value := range map[string]string{"OTEL_EXPORTER_OTLP_PROTOCOL": "http/json", "OTEL_TRACES_EXPORTER": "zipkin"} {
 		t.Run(name, func(t *testing.T) {
@@ -104,7 +104,7 @@ func TestVariables(t *testing.T) {
 	}
 }
 
-// TestLimit: no more than a number of requests is traced each second, because each costs time.
+// TestLimit: the number of traces per second is limited.
 func TestLimit(t *testing.T) {
 	receive(t)
 	tracer := open(t)
@@ -120,7 +120,7 @@ func TestLimit(t *testing.T) {
 	}
 }
 
-// BenchmarkTraced is what a traced request costs, with the sending of its spans; BenchmarkUntraced is the cost where nothing is traced.
+// BenchmarkTraced measures a traced request, including the export of its spans. Compare it with BenchmarkUntraced.
 func BenchmarkTraced(b *testing.B) {
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) }))
 	b.Cleanup(server.Close)
@@ -150,7 +150,7 @@ func benchmark(b *testing.B, tracer *traces.Tracer) {
 	}
 }
 
-// processor is the processor time that this process has used. Other processes do not change it, as they do with the time on the clock.
+// processor returns the CPU time of this process. Unlike elapsed time, it does not depend on other processes.
 func processor(b *testing.B) time.Duration {
 	b.Helper()
 	var used syscall.Rusage

@@ -88,7 +88,7 @@ type Pass struct {
 	sort   *GateSort
 	begin  time.Time
 	index  int           // in Gate.counted; -1: not counted
-	odd    bool          // the request waited for something else than capacity, so its time is no measure
+	odd    bool          // the request waited for something other than capacity, so its time is left out of the average
 	opened chan struct{} // closed when a waiting request is admitted or refused
 	err    error         // why the request was refused
 }

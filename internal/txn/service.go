@@ -15,7 +15,8 @@ type Config struct {
 	// transaction waits.
 	WorkAtOnce int
 	Timing     Timing
-	// Refusals returns why brokers are known to refuse a message for good, which would be too late after the commit; nil: they are not asked.
+	// Refusals returns the reasons why brokers would never accept a message, so that the request fails before its commit. It may
+	// be nil.
 	Refusals func(ctx context.Context, m *Message) []*SendError
 	// Reached is called with the name of each point that an attempt reaches, so that tests can stop the process there; nil
 	// in production builds.

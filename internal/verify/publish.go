@@ -138,7 +138,7 @@ func (p *publisher) drive(ctx context.Context) {
 	}
 	var wg sync.WaitGroup
 	for session := range p.load.Sessions {
-		wg.Go(func() { p.session(ctx, rand.New(rand.NewPCG(p.load.Seed, uint64(session)))) }) //nolint:gosec // a load is no secret
+		wg.Go(func() { p.session(ctx, rand.New(rand.NewPCG(p.load.Seed, uint64(session)))) }) //nolint:gosec // test data needs no secure random numbers
 	}
 	wg.Wait()
 }

@@ -84,7 +84,7 @@ BEGIN
 END $$;
 -- +goose StatementEnd
 
--- Returns the mistakes in fields that few messages have. txsvc.publish calls it only for those messages.
+-- Raises an error for mistakes in optional fields. txsvc.publish calls it only for messages that have such fields.
 -- +goose StatementBegin
 CREATE FUNCTION txsvc.check_labels(shard_key text, body bytea, tag text, keys text[], properties jsonb, id text) RETURNS void
 LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp AS $$
@@ -175,7 +175,7 @@ RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
     known record;
 BEGIN
-    -- A fence of a half message with this id gives way: what it has fenced stays fenced.
+    -- The new row replaces an abandoned row with this id. Half messages that the old row has fenced stay fenced.
     INSERT INTO txsvc.transactions AS t (id, kind, state, delivery, tenant, topic, shard_key, tag, keys, properties, fingerprint, broker, queue_id, selector, reason,
             uniq_key, commit_log_offset, queue_offset, created_at, decided_at, outbox)
         VALUES (message, 'txsvc.publish', 'committed', 'pending', reserve.owner, reserve.topic, reserve.shard_key, coalesce(reserve.tag, ''), reserve.keys, reserve.properties,
@@ -212,7 +212,7 @@ DECLARE
     at       timestamptz := clock_timestamp();
     utc      timestamp := at AT TIME ZONE 'UTC';
     made     text;
-    message  text; -- the id, where it is another one than made
+    message  text; -- the id, if it differs from made
     owner    text := nullif(current_setting('txsvc.tenant', true), '');
 BEGIN
     SELECT t.ordered, t.asleep, t.line_seed, t.origin INTO in_order, notifies, seed, origin FROM txsvc.topics t WHERE t.name = topic;
@@ -234,8 +234,8 @@ BEGIN
         PERFORM pg_advisory_xact_lock(txsvc.line_lock(seed, shard_key));
     END IF;
     place := nextval('txsvc.line');
-    -- In the form of RocketMQ's message ids, from which its tools read the time: ten bytes of origin, four of milliseconds since the month
-    -- began, and two that count. The place makes it unique in this database, and is read off it (published.PlaceOf).
+    -- The id has RocketMQ's format, because its tools read the time from it: a prefix of ten bytes, four bytes of milliseconds
+    -- since the month began, and a counter of two. The place is spread over prefix and counter, and makes the id unique.
     made := upper(encode(origin || int4send((place >> 16)::integer)
         || substring(int8send(((date_part('epoch', utc - date_trunc('month', utc)) * 1000)::bigint << 16) | (place & 65535)) FROM 3), 'hex'));
     IF id IS NOT NULL OR owner IS NOT NULL THEN

@@ -21,7 +21,7 @@ func placeOrder(ctx context.Context, db *pgx.Conn, id, customer string, total in
 			return err
 		}
 		if total < 0 {
-			return errNegative // neither the order nor its message is there
+			return errNegative // rolls back both the order and its message
 		}
 		return nil
 	})

@@ -9,7 +9,7 @@ import (
 	"github.com/txsvc/txsvc/internal/pause"
 )
 
-// The pauses between two looks at the table. One look costs about 0.1 ms of CPU time.
+// These are the pauses between two polls of the table. One poll costs about 0.1 ms of CPU time.
 const (
 	lookBusy  = 4 * time.Millisecond   // while messages come
 	lookIdle  = 250 * time.Millisecond // while publishers send notifications

@@ -12,7 +12,7 @@ import (
 // partSize is the number of messages that are sent at once.
 const partSize = 1000
 
-// results says what has happened to a batch. Its other messages were not sent, and stay in place.
+// results are the outcomes of a batch. Its other messages were not sent, and stay in place.
 type results struct {
 	archived int               // visible, and the database knows it
 	sent     []txn.Publication // visible, in the order in which they were taken

@@ -30,7 +30,8 @@ const (
 	trackLimit = 200_000
 	wroteLimit = 1000 // watermarks that may have been written
 	handLimit  = 1000 // rows handed over per statement
-	// The pause before the next look at a dead process is a fraction of the time since the first look, within these bounds.
+	// These bound the pause between two searches for rows of a dead process. The pause grows with the time since the first
+	// search.
 	firstLook, lastLook = time.Second, 10 * time.Minute
 	lookPart            = 8
 )

@@ -59,7 +59,7 @@ const (
 			selector = excluded.selector, reason = excluded.reason, ordered = excluded.ordered, line = excluded.line,
 			parent = excluded.parent, traceparent = excluded.traceparent`
 
-	// archive keeps visible messages, for those who ask about them.
+	// archive keeps a row for each visible message, so that GET and lists can show it.
 	archive = `WITH g AS (` + remove + `),
 		kept AS (` + insertDelivered + settle + `, delivery = excluded.delivery, delivered_at = excluded.delivered_at)
 		` + insertDelivered + ` WHERE NOT g.reserved`

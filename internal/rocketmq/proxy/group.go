@@ -12,9 +12,9 @@ import (
 // maxGroup is how many bytes a message group may have: less than maxMessageGroupSize of a proxy.
 const maxGroup = 63
 
-// GroupFor returns the group with which a proxy puts a message into the queue at a place among all that can be written. It is the key
-// itself where that leads there, or else the key with a number behind it. A key that no group may have is replaced by its hash. So one
-// key and one place always have the same group, and other keys have others.
+// GroupFor returns a message group that the proxy hashes to the given place among the writable queues. It tries the key itself,
+// and then the key with a growing number. A key that is not a valid group is replaced by its hash. The same key and place always
+// give the same group, and different keys give different groups.
 func GroupFor(key string, place, of int) string {
 	if key != "" && isGroup(key) && bucket(key, of) == place {
 		return key
@@ -23,7 +23,7 @@ func GroupFor(key string, place, of int) string {
 		sum := sha256.Sum256([]byte(key))
 		key = base64.RawURLEncoding.EncodeToString(sum[:18])
 	}
-	for n := 0; ; n++ { // every place comes, each as often as any other
+	for n := 0; ; n++ { // ends soon, because all places are equally likely
 		if group := key + "~" + strconv.Itoa(n); bucket(group, of) == place {
 			return group
 		}
@@ -34,7 +34,7 @@ func isGroup(s string) bool {
 	return len(s) <= maxGroup && strings.TrimSpace(s) != "" && IsPlain(s)
 }
 
-// IsPlain says whether a text has no control characters: a proxy refuses those in all texts but the body.
+// IsPlain reports whether a text is free of control characters. A proxy allows them only in the body.
 func IsPlain(s string) bool { return !strings.ContainsFunc(s, unicode.IsControl) }
 
 // bucket returns the place that a proxy picks for a group (SendMessageActivity): consistentHash of Google's Guava, of Java's hashCode.

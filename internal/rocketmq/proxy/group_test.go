@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestBucket compares the place of a group with that at which a proxy of RocketMQ 5.4.0 put its messages, among eight queues.
+// TestBucket compares bucket with the queues that a proxy of RocketMQ 5.4.0 chose among eight.
 func TestBucket(t *testing.T) {
 	for group, want := range map[string]int{"a": 0, "b": 5, "customer-7": 7, "kß": 5} {
 		if got := bucket(group, 8); got != want {
@@ -15,7 +15,7 @@ func TestBucket(t *testing.T) {
 	}
 }
 
-// TestGroupFor: each key reaches each place, always with the same group, which no other key has and a proxy takes.
+// TestGroupFor: for each key and place, the group is valid, stable and unique.
 func TestGroupFor(t *testing.T) {
 	seen := make(map[string]string)
 	for _, key := range []string{"", " ", "customer-7", "customer-8", "a\tb", strings.Repeat("ü", 100), strings.Repeat("x", 60), strings.Repeat("x", 61)} {

@@ -166,10 +166,10 @@ func (r *Route) addTypes(packed []byte, number int64) error {
 
 func resource(name string) record { return record{}.text(2, name) }
 
-// endpointsOf returns the Endpoints that a question for a route has to name: those of the proxy itself.
+// endpointsOf returns the proxy's own address as Endpoints, which each route query has to contain.
 func endpointsOf(address string) record {
 	const schemeIPv4, schemeIPv6, schemeName = 1, 2, 3
-	host, port, _ := net.SplitHostPort(address) // New has looked
+	host, port, _ := net.SplitHostPort(address) // the address was checked when the connection was made
 	number, _ := strconv.Atoi(port)
 	scheme := int64(schemeName)
 	if ip := net.ParseIP(host); ip != nil {

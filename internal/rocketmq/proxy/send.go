@@ -19,8 +19,8 @@ type Message struct {
 	DeliverAt  time.Time // zero: at once
 }
 
-// Send stores one message. A [StatusError] says how the proxy has answered, and [ErrNotSent] that nothing was sent. After any other error
-// the message may be stored, or may still be.
+// Send stores one message. A [StatusError] has the proxy's answer, and [ErrNotSent] means that nothing was sent. After any other
+// error, the message may be stored now or later.
 func (c *Client) Send(ctx context.Context, m *Message) error {
 	answer, err := c.conn.Call(ctx, methodSend, record{}.part(1, m.record()))
 	if err != nil {
@@ -28,7 +28,7 @@ func (c *Client) Send(ctx context.Context, m *Message) error {
 	}
 	answered, status := false, error(nil)
 	err = read(answer, func(field uint64, bytes []byte, _ int64) error {
-		if field == 1 { // of one message the whole answer has the same status as its entry
+		if field == 1 { // with a single message, the answer's overall status is the message's
 			answered, status = true, readStatus(bytes)
 		}
 		return nil

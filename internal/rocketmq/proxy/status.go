@@ -38,7 +38,7 @@ const (
 // ErrNotSent says that not one byte of a request has reached the proxy.
 var ErrNotSent = errors.New("not sent")
 
-// StatusError is an answer of the proxy that is no success.
+// StatusError is a proxy's answer with a status other than OK.
 type StatusError struct {
 	Code    Code
 	Message string // may hold addresses

@@ -15,7 +15,7 @@ const (
 // clientProducer is ClientType.PRODUCER.
 const clientProducer = 1
 
-// record is a message of the protocol as it is written. Fields that are empty are left out, as protocol buffers have it.
+// record is an encoded protocol buffers message. As usual in that format, empty fields are left out.
 type record []byte
 
 // The ways in which protocol buffers write a field.
@@ -39,10 +39,10 @@ func (r record) number(field uint64, value int64) record {
 	if value == 0 {
 		return r
 	}
-	return binary.AppendUvarint(r.tag(field, wireVarint), uint64(value)) //nolint:gosec // as protocol buffers have it
+	return binary.AppendUvarint(r.tag(field, wireVarint), uint64(value)) //nolint:gosec // protocol buffers use two's complement
 }
 
-// part adds bytes, or a message within this one, also an empty one.
+// part adds bytes or a nested message, even if empty.
 func (r record) part(field uint64, value []byte) record {
 	return append(binary.AppendUvarint(r.tag(field, wireBytes), uint64(len(value))), value...)
 }
@@ -86,7 +86,7 @@ func read(message []byte, take func(field uint64, bytes []byte, number int64) er
 			bytes = rest[:size:size]
 		}
 		message = rest[size:]
-		if err := take(tag>>3, bytes, int64(number)); err != nil { //nolint:gosec // as protocol buffers have it
+		if err := take(tag>>3, bytes, int64(number)); err != nil { //nolint:gosec // protocol buffers use two's complement
 			return err
 		}
 	}

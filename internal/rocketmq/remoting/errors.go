@@ -57,7 +57,7 @@ func notSent(op, addr string, cause error) error {
 	return &CallError{Op: op, Addr: addr, Kind: ErrNotSent, Cause: cause}
 }
 
-// BrokerError is an answer that is no success: the broker or name server has read the request and refused it.
+// BrokerError means that a broker or name server has read the request and refused it.
 type BrokerError struct {
 	Op     string
 	Addr   string

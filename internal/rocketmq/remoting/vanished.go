@@ -61,7 +61,7 @@ func missing(known, route *Route) []QueueData {
 	return list
 }
 
-// stillThere returns those missing queues in which the client still believes.
+// stillThere returns the queues that name servers have stopped listing, but that the client still uses.
 func (c *Client) stillThere(topic string, vanished []QueueData, masters []Master) []QueueData {
 	var kept []QueueData
 	for _, q := range vanished {

@@ -226,7 +226,7 @@ func (b *bench) single(ctx context.Context, relay *relay) (took []time.Duration,
 	return took, ctx.Err()
 }
 
-// follow returns when n messages of a backlog are visible, more than before, and notes what that took.
+// follow waits until n more messages than before are visible, and records the time and CPU time in r.
 func (b *bench) follow(ctx context.Context, relay *relay, p *process, before, n int, r *published) error {
 	first, err := b.use(ctx, p)
 	if err != nil {

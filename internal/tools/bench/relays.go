@@ -27,13 +27,13 @@ type relay struct {
 
 func isRelay(name string) bool { return name == "publish" || name == "debezium" }
 
-// relays are all of them, in the order of the output.
+// relays returns all relays, in the order of the output.
 func (b *bench) relays() []*relay { return []*relay{b.publishRelay(), b.debeziumRelay()} }
 
 const (
 	// backlogKeys spreads a backlog over as many keys as the sessions have.
 	backlogKeys = `('customer-' || n % 10000)`
-	// messageText is the body of a message with the number and the key that are put in.
+	// messageText is SQL for a message's body, with placeholders for its number and its key.
 	messageText = `jsonb_build_object('n', %s, 'customer', %s::text, 'text', 'two of tea, one cup; ring twice')::text`
 )
 
@@ -66,8 +66,8 @@ func (b *bench) publishRelay() *relay {
 	return r
 }
 
-// debeziumRelay is Debezium's engine with an outbox table. Its process stays, because it gets faster for as long as a minute, and gets the
-// backlog in one transaction, which it sees at the COMMIT.
+// debeziumRelay is Debezium's engine with an outbox table. It is not restarted for a backlog, because its JVM needs a minute to
+// warm up. Instead, one COMMIT releases the whole backlog.
 func (b *bench) debeziumRelay() *relay {
 	classpath := ""
 	r := &relay{contender: &contender{
@@ -126,7 +126,7 @@ func (b *bench) startDebezium(address, classpath string) (command, error) {
 	}}, nil
 }
 
-// awaitTrue returns when the query says so.
+// awaitTrue waits until the query returns true.
 func (b *bench) awaitTrue(ctx context.Context, query string) error {
 	for is := false; !is; pause.For(ctx, 20*time.Millisecond) {
 		if err := b.db.QueryRow(ctx, query).Scan(&is); err != nil {
@@ -136,7 +136,7 @@ func (b *bench) awaitTrue(ctx context.Context, query string) error {
 	return nil
 }
 
-// leave leaves n messages in the database, each transaction as many as it says.
+// leave stores n messages in the database, in transactions of the given size.
 func (b *bench) leave(ctx context.Context, sql string, n, each int) error {
 	say("publishing %d messages", n)
 	for left := n; left > 0; left -= each {

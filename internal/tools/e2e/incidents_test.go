@@ -26,8 +26,8 @@ import (
 
 var asShipped = flag.Bool("as-shipped", false, "TestIncidents waits as long as the shipped alerts do: some two hours")
 
-// TestIncidents plays incidents on a real stack: the alert of each fires, its section in docs/alerts.md leads to the end, and then it is
-// silent. The alerts are those that ship, with shorter times.
+// TestIncidents plays incidents on a real stack. Each one fires its alert, the steps in docs/alerts.md fix it, and the alert
+// ends. The test uses the shipped alerts with shorter times.
 //
 //	go test ./internal/tools/e2e -tags incidents -run TestIncidents -v
 func TestIncidents(t *testing.T) {
@@ -43,15 +43,15 @@ func TestIncidents(t *testing.T) {
 type play struct {
 	*env
 	s          *service
-	keyed      *service // another replica, which wants keys
+	keyed      *service // another replica, which requires API keys
 	keysFile   string
 	stack      *devstack.Stack
 	prometheus string
 	limit      time.Duration // until an alert has to fire, or to end
-	answers    atomic.Bool   // the participant does
+	answers    atomic.Bool   // whether the participant answers
 }
 
-// incident is what somebody on call lives through. end does what docs/alerts.md says in the section of the alert.
+// incident is a failure that fires an alert. end follows the alert's section in docs/alerts.md.
 type incident struct {
 	name, alert string
 	begin, end  func()
@@ -195,7 +195,7 @@ func (p *play) stuckKey() incident {
 	}, func() { p.s.awaitDelivery("behind") }}
 }
 
-// skew: one shard key has nearly all messages, until it is a finer one.
+// skew: one shard key has nearly all messages, until the client uses more specific keys.
 func (p *play) skew() incident {
 	var finer atomic.Bool
 	return incident{"skew", "TxsvcQueueSkew", func() {
@@ -212,7 +212,7 @@ func (p *play) skew() incident {
 	}, func() { finer.Store(true) }}
 }
 
-// expiredKey: a client goes on with a key that has expired, until it gets a new one.
+// expiredKey: a client keeps using an expired key until it gets a new one.
 func (p *play) expiredKey() incident {
 	var key atomic.Value
 	key.Store(newKey(p.t, p.keysFile, "shop", "--scope", "submit", "--expires", "1m"))
@@ -244,10 +244,10 @@ func (p *play) hungParticipant() incident {
 	}}
 }
 
-// retentionBehind: a session that somebody forgot holds a row that is to be deleted.
+// retentionBehind: a forgotten session locks a row that retention has to delete.
 func (p *play) retentionBehind() incident {
 	var held pgx.Tx
-	sweep := func() { p.env.run(`UPDATE txsvc.retention SET next_at = clock_timestamp()`) } // the next one would come within an hour
+	sweep := func() { p.env.run(`UPDATE txsvc.retention SET next_at = clock_timestamp()`) } // the next regular sweep may be an hour away
 	return incident{"retention behind", "TxsvcRetentionBehind", func() {
 		p.submit("busy", "old", "k", `{}`)
 		p.s.awaitDelivery("old")
@@ -316,7 +316,7 @@ func (p *play) readOnly() incident {
 	}}
 }
 
-// brokerAway: what is committed meanwhile waits for the broker.
+// brokerAway: committed messages wait for a broker that is away.
 func (p *play) brokerAway() incident {
 	return incident{"a broker away", "TxsvcMessagesStranded", func() {
 		p.stack.Broker(0).Kill()

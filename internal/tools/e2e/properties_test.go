@@ -59,7 +59,7 @@ func oddLabels() []labels {
 	}
 }
 
-// TestPropertiesSurvive: what a client gives is what consumers see, whichever way it went.
+// TestPropertiesSurvive: consumers get the client's properties unchanged, on each path of delivery.
 func TestPropertiesSurvive(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
@@ -89,7 +89,7 @@ func TestPropertiesSurvive(t *testing.T) {
 	}
 }
 
-// filtered is a subscription, and which of the messages it is to get: those whose tag and properties match.
+// filtered is a subscription, with a predicate for the messages that it should get.
 type filtered struct {
 	name, expression string
 	match            func(l labels) bool
@@ -105,8 +105,8 @@ func amount(l labels) int {
 	return n
 }
 
-// filters are for both clients where these do different things. rocketmq-client-go takes the hash of a tag over its bytes,
-// the broker over its UTF-16 units: it does not find tags that are not ASCII.
+// filters lists the subscriptions, and the clients that try each. rocketmq-client-go cannot filter by tags outside ASCII, because
+// it hashes a tag's bytes while the broker hashes its UTF-16 units.
 var filters = []filtered{
 	{"all", "*", func(labels) bool { return true }, "both"},
 	{"tag", "created", func(l labels) bool { return l.Tag == "created" }, "both"},
@@ -122,7 +122,7 @@ var filters = []filtered{
 	{"emoji", "sql:mood = '🚚' OR region = '東京'", func(l labels) bool { return l.Properties["mood"] == "🚚" || l.Properties["region"] == "東京" }, "both"},
 }
 
-// TestFilters: consumers' tag and SQL92 filters match what was sent, of transactions and of messages in every way.
+// TestFilters: consumers' tag and SQL92 filters work for transactions, and for messages in each mode.
 func TestFilters(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
@@ -155,7 +155,7 @@ func TestFilters(t *testing.T) {
 	}
 }
 
-// sendEveryWay sends messages with the labels, that of a transaction first, and returns their ids.
+// sendEveryWay sends a transaction and then a message in each mode, all with these labels, and returns their ids.
 func (e *env) sendEveryWay(s *service, l labels) []string {
 	e.t.Helper()
 	key := "k-" + l.Tag
@@ -177,8 +177,8 @@ func (e *env) sendEveryWay(s *service, l labels) []string {
 	return ids
 }
 
-// assertFiltered waits until the consumer has got what its filter matches. One that got too much is seen as well: the
-// consumer of everything has got all messages by then, and this one is given time to get what it should.
+// assertFiltered waits until the consumer has exactly the messages that its filter matches. The unfiltered consumer has received
+// everything by then, so extra messages would show, too.
 func assertFiltered(t *testing.T, b *inbox, s subscription, sent map[string]labels, match func(l labels) bool) {
 	t.Helper()
 	want := make(map[string]bool)

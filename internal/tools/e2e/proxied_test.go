@@ -33,8 +33,8 @@ func newProxiedEnv(t *testing.T) (*env, *devstack.Proxy) {
 	return e, proxy
 }
 
-// TestBehindProxy: half kinds, outbox kinds, and what is published in SQL reach consumers through a proxy, in their order and in the queue
-// that was chosen, while a replica and the proxy are killed.
+// TestBehindProxy: messages of half kinds, of outbox kinds and from SQL reach consumers through a proxy, in order and in the
+// chosen queue, while a replica and the proxy are killed.
 func TestBehindProxy(t *testing.T) {
 	t.Parallel()
 	e, proxy := newProxiedEnv(t)

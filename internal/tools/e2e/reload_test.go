@@ -12,8 +12,8 @@ import (
 	"github.com/txsvc/txsvc/internal/tools/await"
 )
 
-// TestReload exchanges the kinds under load, several times. No request fails, a request keeps the kind that it has begun with, all messages
-// are visible once and in order, and a file that cannot be used changes nothing.
+// TestReload changes the kinds several times under load. No request fails, and each one ends with the kind that it began with.
+// All messages are visible once and in order. An invalid file changes nothing.
 func TestReload(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t).counted()

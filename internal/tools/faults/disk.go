@@ -16,7 +16,7 @@ type smallDisk struct{ path string }
 
 const (
 	diskSize   = 8 << 30
-	ballast    = 2 << 30         // with it, a few per cent of the disk are more than a broker writes between two looks at its disk
+	ballast    = 2 << 30         // makes the disk so large that a broker cannot fill its last few per cent between two checks
 	diskSource = "txsvc-faults-" // followed by the process id, so that a later run recognizes the disks of killed ones
 )
 

@@ -17,7 +17,7 @@ const (
 	domain = "internal/txn"
 )
 
-// rule is one of depguard's.
+// rule is a rule of the linter depguard.
 type rule struct {
 	ListMode string   `yaml:"list-mode"`
 	Files    []string `yaml:"files"`

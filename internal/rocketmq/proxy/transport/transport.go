@@ -1,5 +1,5 @@
-// Package transport carries requests to a RocketMQ 5 proxy over gRPC. It stands apart from package proxy, so that programs that send through
-// brokers do not contain gRPC.
+// Package transport carries requests to a RocketMQ 5 proxy over gRPC. It is separate from package proxy, so that programs without
+// a proxy do not depend on gRPC.
 package transport
 
 import (
@@ -42,7 +42,7 @@ func (c Config) connect(ctx context.Context, address string) (net.Conn, error) {
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
-	settings.ServerName, _, _ = net.SplitHostPort(c.Address) // New has looked
+	settings.ServerName, _, _ = net.SplitHostPort(c.Address) // New has checked the address
 	settings.NextProtos = []string{"h2"}
 	secured := tls.Client(conn, settings)
 	if err := secured.HandshakeContext(ctx); err != nil {
@@ -83,14 +83,14 @@ func (c *Conn) Call(ctx context.Context, method string, request []byte) (answer 
 	switch {
 	case err == nil:
 		return answer, nil
-	case to.Addr == nil: // no connection was given the request
+	case to.Addr == nil: // the request never got a connection
 		return nil, fmt.Errorf("%w: %w", proxy.ErrNotSent, err)
 	default:
 		return nil, fmt.Errorf("asking the proxy: %w", err)
 	}
 }
 
-// signed adds the headers that a proxy wants, and the signature by which it knows who asks.
+// signed adds the headers that a proxy requires, and the signature of the access key.
 func (c *Conn) signed(ctx context.Context) context.Context {
 	ctx = metadata.AppendToOutgoingContext(ctx,
 		"x-mq-client-id", c.config.ClientID, "x-mq-language", "GO", "x-mq-client-version", "5.0.0", "x-mq-protocol", "v2")

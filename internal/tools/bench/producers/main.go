@@ -1,6 +1,6 @@
-// Command producers measures the producers of transactional messages beside one another: package producer, the TransactionProducer of
-// rocketmq-client-go, and Java's TransactionMQProducer. They take turns within one run, each in a process of its own, with one real RocketMQ. The
-// local transactions do nothing, so what remains is the cost of the messages. It runs on Linux only.
+// Command producers compares three producers of transactional messages: package producer, the TransactionProducer of
+// rocketmq-client-go, and Java's TransactionMQProducer. They take turns on one real RocketMQ, each in its own process. The local
+// transactions do nothing, so only the messages are measured. It runs on Linux only.
 //
 //	go run ./internal/tools/bench/producers
 package main
@@ -60,11 +60,11 @@ func run(ctx context.Context) error {
 	return measure(ctx, &o)
 }
 
-// contender is one producer, and what its turns have shown.
+// contender is a producer with its results.
 type contender struct {
 	name string
 	args []string
-	// perSecond are transactions, and cost the CPU time of the process for one of them.
+	// perSecond has the transactions per second of each turn, and cost the CPU time per transaction.
 	perSecond []float64
 	cost      []time.Duration
 }
