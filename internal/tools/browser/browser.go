@@ -21,7 +21,9 @@ const limit = 5 * time.Minute
 // Start starts Chromium, which ends with the test.
 func Start(t *testing.T) context.Context {
 	t.Helper()
-	options := append(slices.Clone(chromedp.DefaultExecAllocatorOptions[:]), chromedp.UserDataDir(t.TempDir()))
+	// The profile is not in t.TempDir, because Chromium's child processes write to it after the browser has ended. chromedp ends
+	// them before it removes a directory of its own.
+	options := slices.Clone(chromedp.DefaultExecAllocatorOptions[:])
 	if os.Getuid() == 0 {
 		options = append(options, chromedp.NoSandbox)
 	}

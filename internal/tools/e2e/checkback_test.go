@@ -81,6 +81,19 @@ func (s *service) metric(prefix string) float64 {
 	return sumOf(s.t, text, prefix)
 }
 
+// awaitMetric waits until a metric has at least this value, and returns the value. The service may count an event after others
+// can see its effect.
+func (s *service) awaitMetric(prefix string, least float64) (got float64) {
+	s.t.Helper()
+	await.Success(s.t, readyTimeout, func() error {
+		if got = s.metric(prefix); got < least {
+			return fmt.Errorf("%s: got %v, want %v", prefix, got, least)
+		}
+		return nil
+	})
+	return got
+}
+
 // sumOf returns the sum of all samples in a page of metrics whose name and labels begin with prefix.
 func sumOf(t testing.TB, text, prefix string) float64 {
 	t.Helper()

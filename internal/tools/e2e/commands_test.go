@@ -328,6 +328,7 @@ func TestTx(t *testing.T) {
 	for i := range 3 {
 		s.mustPost("/v1/orders", order(fmt.Sprint("tx-", i), "acme"), http.StatusCreated)
 	}
+	e.awaitDelivered() // the second replica learns of deliveries only from the database
 	file := filepath.Join(t.TempDir(), "keys.yaml")
 	key := newKey(t, file, "oncall", "--scope", "read,operate")
 	env := []string{"TXSVC_URL=" + e.start("TXSVC_API_KEYS_FILE="+file).ready().url, "TXSVC_API_KEY=" + key}

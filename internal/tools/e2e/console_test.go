@@ -18,6 +18,13 @@ import (
 	"github.com/txsvc/txsvc/internal/tools/browser"
 )
 
+// holdOverview waits for the overview's next request, and never answers it. Otherwise the page would replace its elements while
+// axe-core checks them.
+const holdOverview = `new Promise((held) => {
+	const real = window.fetch;
+	window.fetch = () => { window.fetch = real; held(true); return new Promise(() => {}); };
+})`
+
 // TestConsole uses the console like a person on call, and only with the keyboard: it logs in, looks at the state, finds a message
 // that the broker refuses, and asks for another attempt. axe-core checks each page in light and dark colours.
 func TestConsole(t *testing.T) {
@@ -40,6 +47,7 @@ kinds:
 			t.Fatalf("got %s (%v), want a transaction", a.Raw, err)
 		}
 	}
+	e.awaitDelivered() // otherwise a late delivered mark could undo the change below
 	// This is the row of a message that the broker has refused.
 	if _, err := e.db.Exec(t.Context(), `UPDATE txsvc.transactions SET delivery = 'pending', outbox = true, lease_until = 'infinity', last_error = 'too large' WHERE id = 'o-1'`); err != nil {
 		t.Fatal(err)
@@ -71,6 +79,11 @@ kinds:
 		}
 		for page, text := range map[string]string{"overview": "Transactions a second", "queues": e.topic, "transactions": "o-1", "transactions/o-1": "What happened", "half-messages": "Given up"} {
 			do(open(page), shows(text))
+			if page == "overview" {
+				if _, err := chromedp.Run(ctx, chromedp.Evaluate[bool](holdOverview, chromedp.EvalAwaitPromise)); err != nil {
+					t.Fatal(err)
+				}
+			}
 			browser.Accessible(t, ctx, page+" in "+colours)
 		}
 	}

@@ -367,7 +367,7 @@ func TestExternalIsAsked(t *testing.T) {
 	if got := e.settleExternal(60 * time.Second); got != 12 {
 		t.Errorf("%d transactions are committed, want 12", got)
 	}
-	if got := s.metric(`txsvc_decisions_total{by="check",decision="commit",kind="ext"}`); got != 12 {
+	if got := s.awaitMetric(`txsvc_decisions_total{by="check",decision="commit",kind="ext"}`, 12); got != 12 {
 		t.Errorf("%v commits were counted by check, want 12", got)
 	}
 }
@@ -408,17 +408,17 @@ func TestExternalExpires(t *testing.T) {
 	p := newParty(t)
 	e.external(p.URL, "check_after: 1h, expires_after: 3s")
 	s := e.startExternal()
-	ids := append(s.prepareAll("ext.alone", 10), s.prepareAll("ext", 10)...)
 	p.decide("committed", "ext-7") // the last question before the expiry finds out
+	ids := append(s.prepareAll("ext.alone", 10), s.prepareAll("ext", 10)...)
 	// This transaction has its own times instead of those of its kind: the service asks about it much earlier, and it expires
 	// much later than all others.
 	own := strings.Replace(prepare("ext", "own", "k"), "{", `{"check_after": "1s", "expires_after": "1h", `, 1)
+	p.decide("committed", "own")
 	a := s.mustPost("/v1/transactions", own, http.StatusCreated)
 	if left := time.Until(a.ExpiresAt); left < 58*time.Minute || left > time.Hour+time.Minute {
 		t.Errorf("it expires in %s, want an hour", left)
 	}
 	s.mustPost("/v1/transactions", strings.Replace(own, "1h", "2h", 1), http.StatusUnprocessableEntity)
-	p.decide("committed", "own")
 	if got := e.settleExternal(20 * time.Second); got != 2 {
 		t.Errorf("%d transactions are committed, want 2", got)
 	}
@@ -457,7 +457,7 @@ func TestExternalAfterTheHalfIsGone(t *testing.T) {
 	if got := e.settleExternal(recoverLimit); got != count {
 		t.Errorf("%d transactions are committed, want %d", got, count)
 	}
-	if got := strings.Count(s.log.String(), "sending the stored body"); got != count/2 {
+	if got := s.awaitLog("sending the stored body", count/2); got != count/2 {
 		t.Errorf("%d stored bodies were sent, want %d", got, count/2)
 	}
 }

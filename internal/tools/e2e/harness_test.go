@@ -239,6 +239,19 @@ func (e *env) start(extra ...string) *service {
 
 func tail(s string, n int) string { return s[max(0, len(s)-n):] }
 
+// awaitLog waits until the log has the text at least this often, and returns how often. A record can arrive after the answer or the
+// row that it is about.
+func (s *service) awaitLog(text string, least int) (got int) {
+	s.t.Helper()
+	await.Success(s.t, readyTimeout, func() error {
+		if got = strings.Count(s.log.String(), text); got < least {
+			return fmt.Errorf("got %q %d times in the log, want %d", text, got, least)
+		}
+		return nil
+	})
+	return got
+}
+
 // ready waits until /readyz answers 200.
 func (s *service) ready() *service {
 	s.t.Helper()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -42,7 +41,7 @@ func TestHalfMessageGone(t *testing.T) {
 	if got := e.settle(recoverLimit); got != count {
 		t.Errorf("%d transactions are committed, want %d", got, count)
 	}
-	if got := strings.Count(s.log.String(), "sending the stored body"); got != count {
+	if got := s.awaitLog("sending the stored body", count); got != count {
 		t.Errorf("%d stored bodies were sent, want %d", got, count)
 	}
 	for id, copies := range e.visible() {

@@ -289,11 +289,14 @@ func (e *env) whileStuck(replicas []*service, turn int, do func()) (created int)
 		}
 		return nil
 	})
-	var waiting int
-	if err := e.db.QueryRow(e.t.Context(), `SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()
+	await.Success(e.t, 10*time.Second, func() error { // the first request of a replica may still be sending its half message
+		var waiting int
+		if err := e.db.QueryRow(e.t.Context(), `SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()
 		AND application_name = 'txsvc' AND wait_event_type = 'Lock'`).Scan(&waiting); err != nil || waiting != 2 {
-		e.t.Errorf("%d connections wait for the stuck key, want one of each replica (%v)", waiting, err)
-	}
+			return fmt.Errorf("%d connections wait for the stuck key, want one of each replica (%w)", waiting, err)
+		}
+		return nil
+	})
 	do()
 	release()
 	wg.Wait()

@@ -66,6 +66,7 @@ func TestPanics(t *testing.T) {
 			t.Errorf("%+v: got %s (%v), want no row", p, got.Raw, err)
 		}
 	}
+	await.True(t, readyTimeout, "the half messages in their queue", func() bool { return len(e.halvesSince(halvesFrom)) >= 3 })
 	halves := e.halvesSince(halvesFrom)
 	if len(halves) != 3 { // the fourth panic, in the selector, comes before the half message
 		t.Errorf("got %d half messages, want 3", len(halves))

@@ -204,11 +204,11 @@ kinds:
 	defer front.Close()
 
 	var participant *exec.Cmd
-	start := func() {
+	start := func(within time.Duration) {
 		participant = exec.Command(command[0], command[1:]...) //nolint:gosec // the example
-		listen, database, grace := address, db.goURL, "1s"
+		listen, database, grace := address, db.goURL, within.String()
 		if language == "java" {
-			listen, database, grace = port, db.javaURL, "1000"
+			listen, database, grace = port, db.javaURL, fmt.Sprint(within.Milliseconds())
 		}
 		participant.Env = append(os.Environ(), "LISTEN="+listen, "DATABASE="+database, "TXSVC_URL="+front.URL, "WEBHOOK_SECRET="+webhookSecret, "GRACE="+grace)
 		participant.Stderr = t.Output()
@@ -227,7 +227,7 @@ kinds:
 		_ = participant.Process.Kill()
 		_ = participant.Wait()
 	}
-	start()
+	start(time.Hour) // a new process begins its first payment slowly, and no check may roll it back meanwhile
 	defer func() { kill() }()
 	pay := func(id string, amount int) (status int, state string) {
 		r, err := http.NewRequestWithContext(context.WithoutCancel(t.Context()), http.MethodPost, "http://"+address+"/payments",
@@ -307,7 +307,7 @@ kinds:
 	b.mu.Lock()
 	clear(b.onPath)
 	b.mu.Unlock()
-	start()
+	start(time.Second)
 	becomes("dies", "committed")
 
 	// The participant begins only after a check has already decided (null compensation), so its commit is too late.

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/internal/tools/await"
 	"github.com/txsvc/txsvc/internal/tools/refusals"
 )
 
@@ -41,6 +42,7 @@ func TestRefused(t *testing.T) {
 	}
 	// The same checks do find a good request.
 	s.mustPost("/v1/orders", order("", "k"), http.StatusCreated)
+	await.True(t, readyTimeout, "the half message in its queue", func() bool { return len(e.halvesSince(from)) > 0 })
 	if got := len(e.halvesSince(from)); got != 1 {
 		t.Errorf("got %d half messages after a good request, want 1", got)
 	}

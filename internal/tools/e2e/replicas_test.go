@@ -91,7 +91,7 @@ func TestPausedReplica(t *testing.T) {
 		}
 		return nil
 	})
-	if got := other.metric(`txsvc_deliveries_total{path="resolver",result="delivered"`); got != load {
+	if got := other.awaitMetric(`txsvc_deliveries_total{path="resolver",result="delivered"`, load); got != load {
 		t.Errorf("the other replica delivered %v, want %d", got, load)
 	}
 	pausing.signal(contSignal)

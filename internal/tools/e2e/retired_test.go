@@ -232,7 +232,7 @@ func (g *retired) assertOrder(t *testing.T, visible map[string][]remoting.Messag
 func (g *retired) awaitCheckbacks(t *testing.T) {
 	t.Helper()
 	last, since := -1.0, time.Now()
-	await.True(t, time.Minute, "end of the check-backs", func() bool {
+	await.True(t, time.Minute, "check-backs, and their end", func() bool {
 		sum := 0.0
 		for _, s := range g.replicas {
 			sum += s.metric("txsvc_checkbacks_total")
@@ -240,11 +240,8 @@ func (g *retired) awaitCheckbacks(t *testing.T) {
 		if sum != last {
 			last, since = sum, time.Now()
 		}
-		return time.Since(since) > 8*time.Second
+		return sum > 0 && time.Since(since) > 8*time.Second
 	})
-	if last == 0 {
-		t.Error("the broker has asked about no half message")
-	}
 }
 
 // assertNoGhosts reads both brokers, and checks that the service has suspected each second copy.

@@ -33,19 +33,19 @@ func (r *routes) accepted(t *testing.T, before map[string]queue) {
 	for _, s := range r.replicas {
 		go func() {
 			var all []sighting
-			for {
+			for last := false; !last; {
+				select {
+				case <-stop:
+					last = true // one more round, so that each key is seen with the new list
+				default:
+				}
 				for _, key := range watched {
 					began := time.Now()
 					a := s.send("keepgrow", key)
 					all = append(all, sighting{key, a.Queue, began, time.Now()})
 				}
-				select {
-				case <-stop:
-					seen <- all
-					return
-				default:
-				}
 			}
+			seen <- all
 		}()
 	}
 	start := time.Now()

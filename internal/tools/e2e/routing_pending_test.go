@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 
 	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/internal/tools/await"
 )
 
 // pendingRemoved: all replicas are dead, and an operator removes queues for which committed messages still wait. Each message is
@@ -69,6 +69,10 @@ func (r *routes) pendingRemoved(t *testing.T) {
 		for i := range 2 {
 			r.change(t, topic, remoting.QueueData{Broker: devstack.BrokerName(i), Read: left, Write: left, Perm: remoting.PermRead | remoting.PermWrite})
 		}
+		await.True(t, pickUp, "fewer queues at the name server", func() bool {
+			route, err := r.mq.RefreshRoute(t.Context(), topic)
+			return err == nil && len(route.Queues) == 2 && route.Queues[0].Read == left && route.Queues[1].Read == left
+		})
 	}
 	s := r.start().ready()
 	r.replicas = []*service{s}
@@ -76,7 +80,7 @@ func (r *routes) pendingRemoved(t *testing.T) {
 	if n := count(fmt.Sprintf(`queue_id >= %d`, left)); n != 0 {
 		t.Errorf("%d rows still name a queue that was removed", n)
 	}
-	if got := strings.Count(s.log.String(), "the queue of a message that waits was removed"); got != removed {
+	if got := s.awaitLog("the queue of a message that waits was removed", removed); got != removed {
 		t.Errorf("%d messages are told to have got another queue, want %d", got, removed)
 	}
 	got := 0.0

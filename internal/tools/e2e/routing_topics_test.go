@@ -4,7 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -136,6 +138,7 @@ func (r *routes) change(t *testing.T, topic string, share remoting.QueueData) {
 // reading. Under load, no message is lost and no request fails.
 func (r *routes) queuesRemoved(t *testing.T) {
 	stop, stopped := make(chan struct{}), make(chan struct{})
+	round := make(chan struct{}) // ready between two rounds of requests
 	sent := 0
 	go func() {
 		defer close(stopped)
@@ -149,6 +152,7 @@ func (r *routes) queuesRemoved(t *testing.T) {
 			select {
 			case <-stop:
 				return
+			case round <- struct{}{}:
 			default:
 			}
 		}
@@ -167,6 +171,7 @@ func (r *routes) queuesRemoved(t *testing.T) {
 		}
 		return nil
 	})
+	<-round // requests that chose among the old queues have their rows now
 	// First, everything that was routed before the change has to be delivered. After that, the queues to be removed get no more
 	// messages.
 	await.Success(t, recoverLimit, func() error {
@@ -179,7 +184,20 @@ func (r *routes) queuesRemoved(t *testing.T) {
 		return err
 	})
 	found := make(map[string][]queue)
-	await.Success(t, 10*time.Second, func() error { clear(found); return r.read("shrink", found) })
+	await.Success(t, 10*time.Second, func() error { // a message reaches its queue a moment after the broker's answer
+		clear(found)
+		if err := r.read("shrink", found); err != nil {
+			return err
+		}
+		var missing int
+		err := r.db.QueryRow(t.Context(), `SELECT count(*) FROM txsvc.transactions
+			WHERE state = 'committed' AND topic = 'shrink' AND queue_id >= $1 AND NOT id = ANY ($2)`,
+			left, slices.AppendSeq([]string{}, maps.Keys(found))).Scan(&missing)
+		if err == nil && missing > 0 {
+			err = fmt.Errorf("%d messages are not visible in the queues that go", missing)
+		}
+		return err
+	})
 	start = time.Now()
 	for i := range 2 {
 		r.change(t, "shrink", remoting.QueueData{Broker: devstack.BrokerName(i), Read: left, Write: left, Perm: both})

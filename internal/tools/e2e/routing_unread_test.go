@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"strings"
 	"sync"
 	"testing"
 
@@ -116,7 +115,7 @@ kinds:
 			t.Errorf("queue %d, which no consumer reads, has %d messages (%v)", id, end, err)
 		}
 	}
-	if got := strings.Count(s.log.String(), "the queue of a message that waits was removed, or is not read any more"); got != waited {
+	if got := s.awaitLog("the queue of a message that waits was removed, or is not read any more", waited); got != waited {
 		t.Errorf("%d messages are told to have got another queue, want %d", got, waited)
 	}
 }

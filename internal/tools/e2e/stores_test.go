@@ -91,7 +91,7 @@ func TestMessageIndexIsOff(t *testing.T) {
 		t.Errorf("%d transactions are committed, want 20 at least", got)
 	}
 	s.degraded("delivery:broker-a", "messageIndexEnable")
-	if got := strings.Count(s.log.String(), "index does not know what is in its queues"); got != 1 {
+	if got := s.awaitLog("index does not know what is in its queues", 1); got != 1 {
 		t.Errorf("it was told %d times, want once", got)
 	}
 	stack.Broker(0).Kill()

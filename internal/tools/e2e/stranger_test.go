@@ -32,10 +32,10 @@ kinds:
 			e.transport, e.nameservers = transport, nameservers
 			s := e.start()
 			s.refusesAll(e.topic, name)
+			s.stop() // the log is complete only now
 			if log := s.log.String(); !strings.Contains(log, `"level":"ERROR"`) || !strings.Contains(log, "RocketMQ proxy") || !strings.Contains(log, proxy) {
 				t.Errorf("%s: the log does not say which server is a proxy: %s", name, log)
 			}
-			s.stop()
 		}
 	}
 

@@ -78,9 +78,7 @@ func TestCertificatesOfClients(t *testing.T) {
 			t.Errorf("a page of %s: got %d, want %d", origin, response.StatusCode, want)
 		}
 	}
-	if !strings.Contains(s.log.String(), `"principal":"shop"`) {
-		t.Error("the log does not say who asked")
-	}
+	s.awaitLog(`"principal":"shop"`, 1)
 	s.stop()
 
 	file := filepath.Join(dir, "keys.yaml")
@@ -164,9 +162,7 @@ func TestTokensOfAnIssuer(t *testing.T) {
 			t.Error("the log has a token or a key")
 		}
 	}
-	if !strings.Contains(s.log.String(), `"principal":"web"`) {
-		t.Error("the log does not say who asked")
-	}
+	s.awaitLog(`"principal":"web"`, 1)
 }
 
 // TestRocketMQOverTLS: a name server and a broker demand a certificate from clients with TLS. RocketMQ's own tools connect

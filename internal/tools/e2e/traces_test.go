@@ -40,6 +40,7 @@ kinds:
 		}
 		return nil
 	})
+	e.awaitDelivered() // otherwise a late delivered mark could undo the change below
 	// The row is like that of a process that died before the broker confirmed the message.
 	if _, err := e.db.Exec(t.Context(), `UPDATE txsvc.transactions SET delivery = 'pending', lease_until = now() WHERE id = 'o-1'`); err != nil {
 		t.Fatal(err)

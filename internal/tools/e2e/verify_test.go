@@ -143,6 +143,7 @@ func (e *env) sabotage(urls []string, journal, run string) {
 	e.t.Helper()
 	rows := e.oldest(run, 4)
 	e.sendCopy(rows[0])
+	await.True(e.t, readyTimeout, "the copy in its queue", func() bool { return len(e.visible()[rows[0]]) > 1 })
 	v := e.verify(urls, "--check-only", "--journal", journal)
 	v.want(e.t, 1, 0, 1, 0, 0, 0)
 	if f := v.report.Findings; len(f) != 1 || f[0].Class != verify.Doubled || f[0].ID != rows[0] || len(f[0].History) < 2 {
@@ -226,8 +227,8 @@ func (e *env) brokerOf(id string) (broker string) {
 func TestVerifyWhileReplicasDie(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
-	steady, dying := e.start().ready(), e.start().ready()
-	address := "TXSVC_LISTEN=" + strings.TrimPrefix(dying.url, "http://")
+	address := "TXSVC_LISTEN=" + freeAddress(t) // the kernel could give a port of its own choice to others during a restart
+	steady, dying := e.start().ready(), e.start(address).ready()
 	running := e.startVerify([]string{steady.url, dying.url}, "--duration=10m", "--keys=20", "--seed=2", "--concurrency=16", "--request-timeout=5s")
 	underLoad := func() {
 		await.Success(t, time.Minute, func() error {
@@ -304,10 +305,11 @@ func TestVerifyWithoutDatabase(t *testing.T) {
 		t.Errorf("got rows from %q, notes %q", v.report.Rows, v.report.Notes)
 	}
 
-	before := s.metric(`txsvc_transactions_total`)
+	const rows = `SELECT count(*) FROM txsvc.transactions` // like the report, this counts a repeated request once
+	before := e.value(rows)
 	running := e.startVerify([]string{s.url}, "--duration=1h")
 	await.Success(t, time.Minute, func() error {
-		if s.metric(`txsvc_transactions_total`) < before+200 {
+		if e.value(rows) < before+200 {
 			return errors.New("not yet under load")
 		}
 		return nil
