@@ -34,7 +34,9 @@ func TestSubmitRepeats(t *testing.T) {
 			t.Parallel()
 			s := serve(t, first, first, committed)
 			retry := quick
-			retry.AttemptTimeout = 300 * time.Millisecond
+			if name == "no answer" {
+				retry.AttemptTimeout = time.Second
+			}
 			c := newClient(t, s.URL, client.WithRetry(retry))
 			got, err := c.Submit(t.Context(), order)
 			if err != nil || got.State != client.StateCommitted {
@@ -200,7 +202,9 @@ func TestSendRepeatsOnlyWhatWasNotSent(t *testing.T) {
 			t.Parallel()
 			s := serve(t, tc.first, answer(201, `{"status": "SEND_OK"}`))
 			retry := quick
-			retry.AttemptTimeout = 300 * time.Millisecond
+			if name == "no answer" {
+				retry.AttemptTimeout = time.Second
+			}
 			c := newClient(t, s.URL, client.WithRetry(retry))
 			got, err := c.Send(t.Context(), client.MessageRequest{Topic: "t", ShardKey: "k", Message: client.Message{Body: "b"}})
 			if n := len(s.requests()); n != tc.attempts || (err == nil) != (n == 2) {

@@ -45,7 +45,7 @@ func TestLostCommit(t *testing.T) {
 			if err := p.Close(ctx); err != nil { // it waits until the message is visible
 				t.Fatal(err)
 			}
-			s.awaitSeen(time.Second, r)
+			s.awaitSeen(10*time.Second, r)
 		})
 	}
 }

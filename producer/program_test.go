@@ -208,12 +208,16 @@ func (w *workload) judge() {
 	w.t.Helper()
 	p := w.start() // it answers the check-backs
 	defer p.input.Close()
+	if _, err := p.input.WriteString("hello\n"); err != nil || !p.output.Scan() { // it reads its input after it has connected
+		w.t.Fatalf("the program does not answer: %v", err)
+	}
 	w.awaitQuestions()
 	// After a check-back, the producer waits some seconds for commits of other programs. It ends when the messages are visible.
 	_ = p.input.Close()
 	if err := p.cmd.Wait(); err != nil {
 		w.t.Fatalf("the program: %v", err)
 	}
+	w.awaitQueued()
 	committed := w.committed()
 	queues := w.queues()
 	var copies, ghosts, wrong int
@@ -258,12 +262,23 @@ func (w *workload) judge() {
 // awaitQuestions waits for three check-backs of a new half message. By then, the broker has asked about all older ones.
 func (w *workload) awaitQuestions() {
 	w.t.Helper()
-	r, err := w.SendInTransaction(w.t.Context(), w.message("{}"), producer.Hash(), "k", producer.Unknown)
+	var r producer.Result
+	await.Success(w.t, time.Minute, func() (err error) { // this producer may still be reconnecting to the restarted broker
+		r, err = w.SendInTransaction(w.t.Context(), w.message("{}"), producer.Hash(), "k", producer.Unknown)
+		return err
+	})
+	l := w.config.Listener.(*listener)
+	await.True(w.t, 3*time.Minute, "the broker asks", func() bool { return l.timesAsked(r.MessageID) >= 3 })
+}
+
+// awaitQueued waits until all confirmed messages are in their queues. The broker fills its queues in the order of its log, so it
+// is enough to wait for one more message.
+func (w *workload) awaitQueued() {
+	r, err := w.Send(w.t.Context(), w.message("{}"), nil, "")
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	l := w.config.Listener.(*listener)
-	await.True(w.t, 3*time.Minute, "the broker asks", func() bool { return l.timesAsked(r.MessageID) >= 3 })
+	await.True(w.t, time.Minute, "the last message", func() bool { return len(w.seen()[r.MessageID]) > 0 })
 }
 
 func (w *workload) committed() map[string]bool {

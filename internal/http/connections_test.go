@@ -51,8 +51,10 @@ func TestConnectionsAreBounded(t *testing.T) {
 	}
 	s := serveHarness(t, h, 3)
 	idle, longer := s.dial(t), s.dial(t)
-	exchange(t, longer, getHealth)
-	exchange(t, idle, getHealth)
+	for i, conn := range []net.Conn{longer, idle} { // the server notes that a connection is idle some time after the answer
+		exchange(t, conn, getHealth)
+		await.True(t, 10*time.Second, "an idle connection", func() bool { return s.idled.Load() > int64(i) })
+	}
 	busy := s.dial(t)
 	answered := make(chan int, 3)
 	go func() { answered <- exchange(t, busy, postRaw("", order)) }()

@@ -14,6 +14,7 @@ import (
 	"os"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -28,6 +29,7 @@ import (
 type served struct {
 	*harness
 	address string
+	idled   *atomic.Int64 // how often a connection has become idle after an answer
 }
 
 // setupMany is setup for tests with many requests at once.
@@ -55,6 +57,13 @@ func serveHarness(t testing.TB, h *harness, most int, change ...func(*txn.Timing
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	server := httpapi.NewServer(h.handler, transport, slog.New(slog.DiscardHandler), timing, shippedKinds())
+	idled, note := new(atomic.Int64), server.ConnState
+	server.ConnState = func(conn net.Conn, state http.ConnState) {
+		note(conn, state)
+		if state == http.StateIdle {
+			idled.Add(1)
+		}
+	}
 	ended := make(chan error, 1)
 	go func() {
 		ended <- httpapi.Serve(ctx, server, transport.Connections.Listener(listener), httpapi.Stop{Timeout: time.Minute})
@@ -65,7 +74,7 @@ func serveHarness(t testing.TB, h *harness, most int, change ...func(*txn.Timing
 			t.Errorf("the server: %v", err)
 		}
 	})
-	return &served{h, listener.Addr().String()}
+	return &served{h, listener.Addr().String(), idled}
 }
 
 func (s *served) dial(t testing.TB) net.Conn {

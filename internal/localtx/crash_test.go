@@ -50,6 +50,10 @@ func newCrashing(t *testing.T, timing txn.Timing) *crashing {
 // stopWriter stops the process that writes the log without a COMMIT. It is killed with the server.
 func (c *crashing) stopWriter() {
 	c.T.Helper()
+	// The writer may start after the first session, and must not be stopped while it holds the lock of the log.
+	await.True(c.T, pgtest.Patience, "an idle writer of the log", func() bool {
+		return c.Count(`pg_stat_activity WHERE backend_type = 'walwriter' AND wait_event_type = 'Activity'`) == 1
+	})
 	pid := pgtest.Value[int](c.Env, `SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'`)
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 		c.T.Fatal(err)

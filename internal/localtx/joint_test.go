@@ -27,6 +27,14 @@ func newJoint(t *testing.T, opts ...pgtest.Option) *pgtest.Env {
 	}, opts...)...)
 }
 
+// unhurried gives the statements of a convoy more time. On a busy machine, a statement can miss the default limit. Its
+// transaction is then repeated alone, which changes the number of runs and round trips.
+func unhurried() pgtest.Option {
+	timing := txn.DefaultTiming()
+	timing.JointWithin = time.Second
+	return pgtest.WithTiming(timing)
+}
+
 func look(t *testing.T, s *pgtest.Store) {
 	t.Helper()
 	if err := s.Residue.Look(t.Context()); err != nil {
@@ -66,7 +74,7 @@ func mixed(prefix string) []*txn.Attempt {
 func TestJoint(t *testing.T) {
 	t.Parallel()
 	p := pgtest.NewProxy(t)
-	e := newJoint(t, pgtest.WithURL(func(url string) string { return p.Through(url) + "&pool_max_conns=1" }))
+	e := newJoint(t, unhurried(), pgtest.WithURL(func(url string) string { return p.Through(url) + "&pool_max_conns=1" }))
 	together(t, e, mixed("warm-")...) // prepares their statements
 	e.Store.ForgetHabits()            // their preparation took long
 	before := p.Requests()
@@ -128,7 +136,7 @@ func TestJointFails(t *testing.T) {
 					return `SELECT CASE WHEN currval('run') = 1 THEN ` + then + ` END`
 				}
 				const raise = `CREATE FUNCTION raise(state text) RETURNS int LANGUAGE plpgsql AS $$ BEGIN RAISE EXCEPTION 'no' USING ERRCODE = state; END $$`
-				e := newJoint(t, pgtest.WithTables(tables+`; CREATE SEQUENCE run; CREATE SEQUENCE ends MAXVALUE 2; CREATE TABLE runs (id text, n int); `+pgtest.LateGate+`; `+raise),
+				e := newJoint(t, unhurried(), pgtest.WithTables(tables+`; CREATE SEQUENCE run; CREATE SEQUENCE ends MAXVALUE 2; CREATE TABLE runs (id text, n int); `+pgtest.LateGate+`; `+raise),
 					pgtest.WithPrograms(func(add func(string, task.Program)) {
 						for kind, then := range map[string]string{
 							"rejected": `SELECT raise('P0001')`, "not now": `SELECT @id::text::int AS n`, "taken": `SELECT 1 AS n`, "fails": `SELECT nextval('ends') + nextval('ends') + nextval('ends') AS n`,
@@ -175,7 +183,7 @@ func TestJointReplyLost(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			p := pgtest.NewProxy(t)
-			e := newJoint(t, pgtest.WithURL(func(url string) string { return p.Through(url) + "&pool_max_conns=4" }))
+			e := newJoint(t, unhurried(), pgtest.WithURL(func(url string) string { return p.Through(url) + "&pool_max_conns=4" }))
 			e.Commit(mixed("warm-")...)
 			p.Plan(tt.act)
 			p.Strike()
@@ -247,7 +255,7 @@ const django = `CREATE TABLE customers (id text PRIMARY KEY);
 func TestDjangoSharesRoundTrips(t *testing.T) {
 	t.Parallel()
 	p := pgtest.NewProxy(t)
-	e := newJoint(t, pgtest.WithURL(func(url string) string { return p.Through(url) + "&pool_max_conns=1" }), pgtest.WithTables(tables+`; `+django),
+	e := newJoint(t, unhurried(), pgtest.WithURL(func(url string) string { return p.Through(url) + "&pool_max_conns=1" }), pgtest.WithTables(tables+`; `+django),
 		pgtest.WithProgram("buy", pgtest.SQL(t, `INSERT INTO purchases VALUES (@id, @shard_key);
 			INSERT INTO customers VALUES (@shard_key) RETURNING (SELECT version FROM versions WHERE id = @id) AS version, pg_current_xact_id()::text AS xid`)),
 		pgtest.WithProgram("work", pgtest.SQL(t, `SELECT set_config('app.job', @id, true), pg_advisory_xact_lock(7), pg_try_advisory_xact_lock(8);
@@ -279,7 +287,7 @@ func TestDjangoSharesRoundTrips(t *testing.T) {
 func TestJointTimeouts(t *testing.T) {
 	t.Parallel()
 	p := pgtest.NewProxy(t)
-	e := newJoint(t, pgtest.WithURL(func(url string) string { return p.Through(url) + "&pool_max_conns=1" }))
+	e := newJoint(t, unhurried(), pgtest.WithURL(func(url string) string { return p.Through(url) + "&pool_max_conns=1" }))
 	for _, want := range []int{0, 2} { // the first time, statements are prepared
 		e.Store.ForgetHabits()
 		before, prefix := p.Requests(), fmt.Sprint(want)
@@ -363,7 +371,7 @@ func TestCommitThatWaits(t *testing.T) {
 // Slow kinds run alone. Kinds that are often refused still run in convoys.
 func TestWhoRunsApart(t *testing.T) {
 	t.Parallel()
-	e := newJoint(t, pgtest.WithProgram("slow", pgtest.SQL(t, `SELECT pg_sleep(0.01)`)))
+	e := newJoint(t, unhurried(), pgtest.WithProgram("slow", pgtest.SQL(t, `SELECT pg_sleep(0.01)`)))
 	for i := 0; !e.Store.RunsApart("slow"); i++ {
 		if i == 10 {
 			t.Fatal("they still go together")

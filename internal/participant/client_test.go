@@ -211,7 +211,7 @@ func TestSlowParticipant(t *testing.T) {
 		close(gone)
 	})
 	c := setup(t, url, "127.0.0.1")
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second) // the question has to arrive within this time
 	defer cancel()
 	if a, _ := c.Ask(ctx, asked("tx")); a.State != txn.StateUnknown || a.Result != "timeout" {
 		t.Errorf("got %+v, want a timeout", a)

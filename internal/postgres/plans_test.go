@@ -99,7 +99,7 @@ func TestNothingReadsTheWholeTable(t *testing.T) {
 // read returns how many rows of the table all sessions have read.
 func read(e *pgtest.Env) int {
 	e.T.Helper()
-	conns := e.Pool.AcquireAllIdle(e.T.Context())
+	conns := append(e.Pool.AcquireAllIdle(e.T.Context()), e.Side.AcquireAllIdle(e.T.Context())...)
 	for _, conn := range conns { // each session reports its reads when it is asked to
 		if _, err := conn.Exec(e.T.Context(), `SELECT pg_stat_force_next_flush()`); err != nil {
 			e.T.Fatal(err)

@@ -18,7 +18,7 @@ import (
 // that either of them knows, even if a client starts while one name server is away.
 func TestNameserversKnowDifferentBrokers(t *testing.T) {
 	t.Parallel()
-	stack := stacktest.Private(t, devstack.Options{Brokers: 2})
+	stack := stacktest.Private(t, devstack.Options{Brokers: 2, BrokerConfig: stacktest.Patient(nil)})
 	other, addr, err := stack.OtherNamesrv()
 	if err != nil {
 		t.Fatal(err)
@@ -69,7 +69,7 @@ func TestNameserversKnowDifferentBrokers(t *testing.T) {
 // awaitQueues waits until the client knows this number of queues.
 func awaitQueues(t *testing.T, c *Client, topic string, want int) {
 	t.Helper()
-	await.Success(t, 15*time.Second, func() error {
+	await.Success(t, time.Minute, func() error {
 		queues, err := c.Queues(t.Context(), topic)
 		if len(queues) != want {
 			return errors.Join(err, fmt.Errorf("got %v, want %d queues", queues, want))

@@ -176,7 +176,7 @@ func TestPublishToBrokersWithOtherSettings(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			tc.config["timerWheelEnable"], tc.config["maxMessageSize"] = "false", "65536"
-			stack := stacktest.Private(t, devstack.Options{BrokerConfig: tc.config})
+			stack := stacktest.Private(t, devstack.Options{BrokerConfig: stacktest.Patient(tc.config)})
 			f := newFixture(t, stack.Nameservers(), transportNative, nil)
 			stored := f.publishUntil(tc.want, f.plain(0))
 			stored += 2 * f.publishUntil(tc.want, f.plain(0), f.plain(0))

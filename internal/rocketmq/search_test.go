@@ -32,9 +32,17 @@ func TestWithout(t *testing.T) {
 	}
 }
 
-// fill sends this number of messages to the first queue, in batches, and returns their ids.
+// fill sends this number of messages to the first queue, in batches, and returns their ids when the queue has them all.
 func (f *fixture) fill(count int) (ids []string) {
 	f.t.Helper()
+	end := func() int64 {
+		offset, err := f.reader.Reader().MaxOffset(f.t.Context(), f.message(0).Queue.Broker, f.topic, 0)
+		if err != nil {
+			f.t.Fatal(err)
+		}
+		return offset
+	}
+	want := end() + int64(count)
 	for len(ids) < count {
 		b := &remoting.BatchRequest{Topic: f.topic}
 		for range min(count-len(ids), 10_000) {
@@ -47,6 +55,7 @@ func (f *fixture) fill(count int) (ids []string) {
 			ids = append(ids, b.Messages[i].UniqKey)
 		}
 	}
+	await.True(f.t, time.Minute, "the messages in their queue", func() bool { return end() >= want })
 	return ids
 }
 

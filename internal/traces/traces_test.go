@@ -109,14 +109,14 @@ func TestLimit(t *testing.T) {
 	receive(t)
 	tracer := open(t)
 	defer tracer.Close(t.Context())
-	traced := 0
-	for began := time.Now(); time.Since(began) < 100*time.Millisecond; {
+	traced, began := 0, time.Now()
+	for range 5000 {
 		if _, end := tracer.Request(t.Context(), "POST", ""); end != nil {
 			traced++
 		}
 	}
-	if traced < 100 || traced > 400 { // a second may end meanwhile
-		t.Errorf("got %d traces in 0.1 s, want 200", traced)
+	if seconds := int(time.Now().Unix()-began.Unix()) + 1; traced < 200 || traced > 200*seconds {
+		t.Errorf("got %d traces in %d seconds of the clock, want 200 and at most 200 in each", traced, seconds)
 	}
 }
 

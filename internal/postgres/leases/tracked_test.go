@@ -86,9 +86,10 @@ func TestClaimOneOfTrackedRow(t *testing.T) {
 	if _, ok, err := other.ClaimOne(t.Context(), "tx-1", a.Half.UniqKey); ok || err != nil {
 		t.Fatalf("the row was claimed during its first lease: %t, %v", ok, err)
 	}
+	decided := time.Now().Add(-time.Second)
 	e.Exec(`UPDATE txsvc.transactions SET decided_at = now() - interval '1 s'`)
 	c, ok, err := other.ClaimOne(t.Context(), "tx-1", a.Half.UniqKey)
-	if !ok || err != nil || c.Lease.Epoch != o.Lease.Epoch+1 || time.Since(c.FreeSince) > time.Second {
+	if !ok || err != nil || c.Lease.Epoch != o.Lease.Epoch+1 || c.FreeSince.Before(decided) {
 		t.Fatalf("got the claim %+v, %t, %v", c, ok, err)
 	}
 	if _, held, err := e.Store.Renew(t.Context(), o.Lease); held || err != nil {

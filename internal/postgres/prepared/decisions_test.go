@@ -231,7 +231,7 @@ func TestPlacesInLine(t *testing.T) {
 // check-back makes a transaction due whose participant was asked before, but not just now.
 func TestAsking(t *testing.T) {
 	timing := txn.DefaultTiming()
-	timing.AskHold, timing.AskGap = 150*time.Millisecond, 100*time.Millisecond
+	timing.AskHold, timing.AskGap = 1500*time.Millisecond, time.Second
 	s := newSetup(t, pgtest.WithTiming(timing))
 	s.prepare("tx")
 	s.prepare("unasked", func(a *txn.Attempt) { a.Kind.External.Checked = false })

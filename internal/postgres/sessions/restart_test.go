@@ -33,6 +33,7 @@ func TestServerRestarts(t *testing.T) {
 		}
 		return outcomes
 	}
+	e.Connected(2) // convoys may need only one connection
 	for _, o := range run(8, "before-") {
 		pgtest.WantKind(t, o, txn.OutcomeCommitted)
 	}

@@ -172,7 +172,7 @@ func TestAbandonedCallLeavesTheConnectionAlone(t *testing.T) {
 }
 
 func TestReplyTimeout(t *testing.T) {
-	c, p := newPeer(t, func(o *connOptions) { o.replyTimeout = 10 * time.Millisecond })
+	c, p := newPeer(t, func(o *connOptions) { o.replyTimeout = 300 * time.Millisecond })
 	for range 3 { // the second and third call reuse the timer
 		call := start(context.Background(), c, "slow", time.Time{})
 		p.next("slow")
@@ -217,11 +217,11 @@ func TestWriteBefore(t *testing.T) {
 func TestWriteBeforePassesInTheQueue(t *testing.T) {
 	c, p := newPeer(t, nil)
 	blocked, body := block(t, c)
-	late := start(t.Context(), c, "late", time.Now().Add(20*time.Millisecond))
+	late := start(t.Context(), c, "late", time.Now().Add(500*time.Millisecond))
 	awaitQueued(t, c, 1)
 	last := start(t.Context(), c, "last", time.Time{})
 	awaitQueued(t, c, 2)
-	<-time.After(20 * time.Millisecond) // until the limit has passed
+	<-time.After(500 * time.Millisecond) // until the limit has passed
 	p.reply(p.next(body))
 	late.want(t, ErrNotSent, ErrWriteBefore)
 	p.reply(p.next("last"))

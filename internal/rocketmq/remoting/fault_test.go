@@ -289,7 +289,7 @@ func nameserverKilled(t *testing.T, cfg Config, stack *devstack.Stack) {
 	watched, stop := c.watchRoute(topic)
 	restart(t, stack.Namesrv())
 	await.Success(t, 10*time.Second, func() error { return c.Status().NameserverErr })
-	await.Success(t, 10*time.Second, func() error { // the broker has registered
+	await.Success(t, time.Minute, func() error { // the broker registers every 10 s
 		masters, err := c.names.fetchMasters(t.Context())
 		if err == nil && len(masters) == 0 {
 			err = errors.New("the name server knows no broker")
