@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"time"
 )
 
 // childrenOf returns the processes whose parent is pid, from /proc.
@@ -39,4 +40,17 @@ func statusOf(pid int) (state string, parent int) {
 	}
 	parent, _ = strconv.Atoi(string(fields[1]))
 	return string(fields[0]), parent
+}
+
+// awaitStopped waits until SIGSTOP has reached all threads of a process, because on a busy machine some run on for a while. It
+// gives up after a second, in case another caller has resumed the process.
+func awaitStopped(pid int) {
+	deadline := time.Now().Add(time.Second)
+	threads, _ := os.ReadDir(filepath.Join("/proc", strconv.Itoa(pid), "task")) // a process that has ended has none
+	for _, thread := range threads {
+		id, _ := strconv.Atoi(thread.Name())
+		for state, _ := statusOf(id); (state == "R" || state == "S") && time.Now().Before(deadline); state, _ = statusOf(id) {
+			time.Sleep(time.Millisecond)
+		}
+	}
 }

@@ -271,7 +271,9 @@ func (p *Process) announceEnd() *running {
 // answer.
 func (p *Process) Pause() {
 	if r := p.current(); r != nil {
-		p.pause(r)
+		for _, pid := range append(p.pause(r), r.cmd.Process.Pid) {
+			awaitStopped(pid)
+		}
 	}
 }
 
