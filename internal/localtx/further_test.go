@@ -11,6 +11,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/further"
 	"github.com/txsvc/txsvc/internal/localtx/task"
+	"github.com/txsvc/txsvc/internal/tools/await"
 	"github.com/txsvc/txsvc/internal/tools/pgtest"
 	"github.com/txsvc/txsvc/internal/txn"
 )
@@ -166,6 +167,10 @@ func TestFurtherMessagesAndLocks(t *testing.T) {
 		pgtest.WantKind(t, pgtest.Wait(t, "the first", first), txn.OutcomeCommitted)
 		pgtest.WantKind(t, pgtest.Wait(t, "the second", second), txn.OutcomeCommitted)
 	}
+	e.Pool.Reset() // sessions report their statistics when they end
+	await.True(t, pgtest.Patience, "the statistics of all transactions", func() bool {
+		return pgtest.Value[int](e, `SELECT pg_stat_get_tuples_inserted('txsvc.published'::regclass)::int`) >= 20*2*3
+	})
 	if n := pgtest.Value[int](e, `SELECT deadlocks::int FROM pg_stat_database WHERE datname = current_database()`); n > 0 {
 		t.Errorf("got %d deadlocks", n)
 	}

@@ -427,14 +427,11 @@ func TestTLSIsChecked(t *testing.T) {
 // TestNoProxy: the client ignores the proxy of the environment, because a proxy would look up the address and guard
 // could not check it.
 func TestNoProxy(t *testing.T) {
-	proxy := serve(t, func(http.ResponseWriter, *http.Request) { t.Error("the proxy was asked") })
-	t.Setenv("HTTP_PROXY", proxy)
-	t.Setenv("HTTPS_PROXY", proxy)
-	c := setup(t, "http://10.255.255.1:9", "10.0.0.0/8")
-	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-	defer cancel()
-	if a, _ := c.Ask(ctx, asked("tx")); a.State != txn.StateUnknown {
-		t.Errorf("got %+v, want unknown", a)
+	c := setup(t, serve(t, http.NotFound), "127.0.0.0/8")
+	for _, client := range []*http.Client{c.plain, c.secure} {
+		if transport, ok := client.Transport.(*http.Transport); !ok || transport.Proxy != nil {
+			t.Errorf("got a %T that may use a proxy, want none", client.Transport)
+		}
 	}
 }
 

@@ -139,9 +139,12 @@ func TestCheckbacksGoToTheLivingMember(t *testing.T) {
 		if err := leaving.Close(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		for range 6 {
-			m := f.message(0)
-			f.sendHalf(m)
+		sent := make([]txn.Message, 6)
+		for i := range sent {
+			sent[i] = f.message(0)
+			f.sendHalf(sent[i])
+		}
+		for _, m := range sent {
 			stayed.await(t, m.UniqKey, 1)
 			if got := len(left.of(m.UniqKey)); got != 0 {
 				t.Errorf("the closed client was asked %d times", got)

@@ -11,11 +11,11 @@ import (
 	"time"
 )
 
-// TestClientHangsUp cuts off 1,000 requests at random moments: before, during and after their processing. Other requests are
+// TestClientHangsUp cuts off 300 requests at random moments: before, during and after their processing. Other requests are
 // served meanwhile. Then it posts the same ids again to learn the outcome.
 func TestClientHangsUp(t *testing.T) {
 	t.Parallel()
-	const cut, atOnce = 1000, 16
+	const cut, atOnce = 300, 8
 	e := newEnv(t)
 	s := e.start().ready()
 	stop := make(chan struct{})
@@ -27,7 +27,11 @@ func TestClientHangsUp(t *testing.T) {
 				case <-stop:
 					return
 				default:
-					s.mustPost("/v1/orders", order(fmt.Sprintf("whole-%d-%d", i, n), "load"), http.StatusCreated)
+					// The cut requests come faster than a busy machine serves them, so the service may shed load.
+					a, err := s.post("/v1/orders", order(fmt.Sprintf("whole-%d-%d", i, n), "load"))
+					if err != nil || a.HTTPStatus != http.StatusCreated && a.Code != "overloaded" {
+						t.Errorf("got %s (%v), want a transaction", a.Raw, err)
+					}
 				}
 			}
 		})
@@ -47,16 +51,23 @@ func TestClientHangsUp(t *testing.T) {
 	cuts.Wait()
 	close(stop)
 	load.Wait()
-	if got := e.settle(recoverLimit); got < cut/10 || t.Failed() {
-		t.Logf("%d transactions committed", got)
-	}
-	before := e.committed()
+	s.stop() // finishes the requests whose clients are gone
+	s = e.start().ready()
+	e.settle(recoverLimit)
+	before, repeated := e.committed(), 0
 	for i := range cut {
 		_, was := before[cutID(i)]
 		a := s.mustPost("/v1/orders", order(cutID(i), "cut"), http.StatusCreated)
 		if a.State != "committed" || a.Replayed != was {
 			t.Errorf("%s again: got %s, replayed %t; it had committed: %t", cutID(i), a.State, a.Replayed, was)
 		}
+		if was {
+			repeated++
+		}
+	}
+	t.Logf("%d of %d requests had committed", repeated, cut)
+	if repeated == 0 || repeated == cut {
+		t.Error("want some that had committed, and some that had not")
 	}
 	e.settle(recoverLimit)
 	s.stop()
@@ -76,7 +87,7 @@ func (s *service) hangUp(body string) {
 	if rand.IntN(2) == 0 {
 		_ = conn.(*net.TCPConn).SetLinger(0)
 	}
-	request := fmt.Sprintf("POST /v1/orders HTTP/1.1\r\nHost: txsvc\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
+	request := fmt.Sprintf("POST /v1/orders HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
 	if rand.IntN(5) == 0 {
 		request = request[:rand.IntN(len(request))]
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/tools/await"
+	"github.com/txsvc/txsvc/internal/tools/stacktest"
 )
 
 // startDying starts a replica that dies when messages of this kind are visible, but not marked yet.
@@ -35,26 +36,36 @@ func (s *service) leaveUnmarked(kind string) {
 // service must not make them visible again.
 func TestIndexFallsBehind(t *testing.T) {
 	t.Parallel()
-	for _, kind := range []string{"half", "outbox"} {
-		t.Run(kind, func(t *testing.T) {
-			t.Parallel()
-			e, stack := newLentEnv(t, devstack.Options{})
-			e.counted()
-			dying := e.startDying(kind)
-			resume, err := stack.Broker(0).PauseThread(devstack.IndexThread)
-			if err != nil {
-				t.Fatal(err)
-			}
-			resume = sync.OnceFunc(resume)
-			defer resume()
-			dying.leaveUnmarked(kind)
-			e.start().ready()
-			time.Sleep(20 * time.Second) // the outage: longer than a lease and all other waits
-			resume()
-			if got := e.settleInOrder(recoverLimit); got == 0 {
-				t.Error("nothing was committed")
-			}
-		})
+	half, stack := newLentEnv(t, devstack.Options{})
+	envs, dying := half.withOutbox(), make(map[string]*service)
+	for kind, e := range envs {
+		dying[kind] = e.startDying(kind)
+	}
+	resume, err := stack.Broker(0).PauseThread(devstack.IndexThread)
+	if err != nil {
+		t.Fatal(err)
+	}
+	resume = sync.OnceFunc(resume)
+	defer resume()
+	for kind, e := range envs {
+		dying[kind].leaveUnmarked(kind)
+		e.start().ready()
+	}
+	time.Sleep(20 * time.Second) // the outage: longer than a lease and all other waits
+	resume()
+	settleEach(envs)
+}
+
+// withOutbox returns this environment for half messages, and another one on the same brokers for the outbox.
+func (e *env) withOutbox() map[string]*env {
+	return map[string]*env{"half": e.counted(), "outbox": newEnvOn(e.t, stacktest.NewMigrated(e.t), e.nameservers).counted()}
+}
+
+func settleEach(envs map[string]*env) {
+	for kind, e := range envs {
+		if got := e.settleInOrder(recoverLimit); got == 0 {
+			e.t.Errorf("%s: nothing was committed", kind)
+		}
 	}
 }
 
@@ -62,25 +73,22 @@ func TestIndexFallsBehind(t *testing.T) {
 // recovery began after them. The service must not make them visible again.
 func TestIndexIsLost(t *testing.T) {
 	t.Parallel()
-	for _, kind := range []string{"half", "outbox"} {
-		t.Run(kind, func(t *testing.T) {
-			t.Parallel()
-			e, stack := newPrivateEnv(t, devstack.Options{BrokerConfig: map[string]string{
-				"mappedFileSizeCommitLog": "1048576", "flushConsumeQueueThoroughInterval": "1000",
-			}})
-			e.counted()
-			e.startDying(kind).leaveUnmarked(kind)
-			e.loseIndex(stack)
-			e.start().ready()
-			if got := e.settleInOrder(recoverLimit); got == 0 {
-				t.Error("nothing was committed")
-			}
-		})
+	half, stack := newPrivateEnv(t, devstack.Options{BrokerConfig: stacktest.Patient(map[string]string{
+		"mappedFileSizeCommitLog": "1048576", "flushConsumeQueueThoroughInterval": "1000",
+	})})
+	envs := half.withOutbox()
+	for kind, e := range envs {
+		e.startDying(kind).leaveUnmarked(kind)
 	}
+	half.loseIndex(stack, envs["outbox"])
+	for _, e := range envs {
+		e.start().ready()
+	}
+	settleEach(envs)
 }
 
-// loseIndex kills and starts the broker until its index no longer knows the messages of the topic.
-func (e *env) loseIndex(stack *devstack.Stack) {
+// loseIndex kills and starts the broker until its index no longer knows the messages of both environments.
+func (e *env) loseIndex(stack *devstack.Stack, other *env) {
 	e.t.Helper()
 	if err := e.mq.Admin().CreateTopic(e.t.Context(), e.topic+"-other", 1); err != nil {
 		e.t.Fatal(err)
@@ -97,16 +105,21 @@ func (e *env) loseIndex(stack *devstack.Stack) {
 		if err := stack.Broker(0).Start(e.t.Context()); err != nil {
 			return err
 		}
-		visible := e.visible()
-		if len(visible) == 0 {
-			return errors.New("nothing is visible")
-		}
-		for id, copies := range visible {
-			known, err := e.mq.Reader().QueryByUniqKey(e.t.Context(), "broker-a", e.topic, copies[0].UniqKey(), time.Time{}, time.Time{})
-			if err != nil || len(known) > 0 {
-				return fmt.Errorf("the index knows %s (%v)", id, err)
-			}
-		}
-		return nil
+		return errors.Join(e.forgotten(), other.forgotten())
 	})
+}
+
+// forgotten returns an error unless messages are visible, and the index knows none of them.
+func (e *env) forgotten() error {
+	visible := e.visible()
+	if len(visible) == 0 {
+		return errors.New("nothing is visible")
+	}
+	for id, copies := range visible {
+		known, err := e.mq.Reader().QueryByUniqKey(e.t.Context(), "broker-a", e.topic, copies[0].UniqKey(), time.Time{}, time.Time{})
+		if err != nil || len(known) > 0 {
+			return fmt.Errorf("the index knows %s (%v)", id, err)
+		}
+	}
+	return nil
 }
