@@ -171,6 +171,10 @@ func (p *Producer) checkback(ctx context.Context, m txn.Message, half txn.Half) 
 	case Rollback:
 		p.rollBack(ctx, half)
 	case Commit:
+		if p.sees(ctx, m, half, half.StoredAt) { // the commit crossed the broker's scan, which made this copy
+			p.rollBack(ctx, half)
+			return
+		}
 		p.late.addAsked(m, half)
 	case Unknown:
 	}
