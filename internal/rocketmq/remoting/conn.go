@@ -58,6 +58,7 @@ type call struct {
 	done   chan struct{} // capacity 1
 	timer  *time.Timer   // nil or stopped
 	opaque int32
+	code   int  // of the request
 	taken  bool // the writer has taken the frame; guarded by conn.mu
 	reply  Frame
 	kind   error // with cause: the error, if there is no reply
@@ -210,7 +211,7 @@ func (c *conn) enqueue(req *request, writeBefore time.Time) (*call, error) {
 		return nil, nil
 	}
 	ca := callPool.Get().(*call)
-	ca.opaque = opaque
+	ca.opaque, ca.code = opaque, req.code
 	c.pending[opaque] = ca
 	return ca, nil
 }
@@ -254,7 +255,8 @@ func (ca *call) fail(kind, cause error) {
 }
 
 func (c *conn) readLoop() {
-	in := newFrameReader(c.socket)
+	var sizes replySizes
+	in := newFrameReader(gathering(c.socket, func() int { return c.expected(&sizes) }))
 	for {
 		frame, err := in.next()
 		if err != nil {
@@ -267,6 +269,9 @@ func (c *conn) readLoop() {
 			continue
 		}
 		if ca := c.take(frame.Opaque); ca != nil {
+			if size := sizes.of(ca.code); size != nil {
+				*size = in.size
+			}
 			ca.reply = frame
 			ca.done <- struct{}{}
 		}

@@ -71,6 +71,7 @@ type frameReader struct {
 	r      *bufio.Reader
 	header []byte // reused
 	word   [8]byte
+	size   int // of the latest frame, in bytes
 }
 
 func newFrameReader(r io.Reader) *frameReader {
@@ -87,6 +88,7 @@ func (fr *frameReader) next() (Frame, error) {
 	if err != nil {
 		return Frame{}, err
 	}
+	fr.size = len(fr.word) + headerLen + bodyLen
 	if cap(fr.header) < headerLen {
 		fr.header = make([]byte, headerLen)
 	}

@@ -15,13 +15,19 @@ func ackTimeoutControl(d time.Duration) func(network, address string, c syscall.
 		return nil
 	}
 	return func(_, _ string, c syscall.RawConn) error {
-		var failed error
-		err := c.Control(func(fd uintptr) {
-			failed = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, tcpUserTimeout, int(d.Milliseconds()))
-		})
-		if err != nil {
-			return err
-		}
-		return failed
+		return setOption(c, syscall.IPPROTO_TCP, tcpUserTimeout, int(d.Milliseconds()))
 	}
+}
+
+// setLowWater makes the kernel wake a reader only when this number of bytes has arrived, or the connection has ended.
+func setLowWater(c syscall.RawConn, bytes int) error {
+	return setOption(c, syscall.SOL_SOCKET, syscall.SO_RCVLOWAT, bytes)
+}
+
+func setOption(c syscall.RawConn, level, option, value int) error {
+	var failed error
+	if err := c.Control(func(fd uintptr) { failed = syscall.SetsockoptInt(int(fd), level, option, value) }); err != nil {
+		return err
+	}
+	return failed
 }

@@ -3,6 +3,7 @@
 package remoting
 
 import (
+	"errors"
 	"syscall"
 	"time"
 )
@@ -11,3 +12,5 @@ import (
 func ackTimeoutControl(time.Duration) func(network, address string, c syscall.RawConn) error {
 	return nil
 }
+
+func setLowWater(syscall.RawConn, int) error { return errors.ErrUnsupported }
