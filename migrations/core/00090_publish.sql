@@ -30,6 +30,8 @@ CREATE TABLE txsvc.senders (
     selectors text[],
     reasons   text[]
 );
+-- The arrays live for milliseconds, so compressing them would only cost time.
+ALTER TABLE txsvc.senders ALTER places SET STORAGE EXTERNAL, ALTER routes SET STORAGE EXTERNAL;
 ALTER TABLE txsvc.senders SET (fillfactor = 50, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 1000);
 
 -- Published messages that still have to be sent. When a message is visible, its row is deleted, and a row in

@@ -62,7 +62,6 @@ func (s *Sender) declare(ctx context.Context) error {
 
 // look finds topics with messages.
 func (s *Sender) look(ctx context.Context) {
-	s.worked.Store(time.Now().UnixNano())
 	dozing, notified := false, false
 	var asked time.Time
 	for ctx.Err() == nil {
