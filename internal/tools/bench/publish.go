@@ -105,8 +105,8 @@ func (b *bench) preparePublish(ctx context.Context) (err error) {
 	return b.mq.Admin().CreateTopic(ctx, "bench-requests", queues)
 }
 
-// publish measures sessions with and without messages, then a backlog, and then single messages. The backlog is sent twice,
-// and the first time only warms up the JVMs.
+// publish measures sessions with and without messages, then a backlog, and then single messages. Only the last of several
+// backlogs counts, because the JVMs compile during the first ones.
 func (b *bench) publish(ctx context.Context, relay *relay) (r published, err error) {
 	if relay.build != nil {
 		if err := relay.build(ctx); err != nil {
@@ -144,7 +144,7 @@ func (b *bench) publish(ctx context.Context, relay *relay) (r published, err err
 		}
 	}
 	r.without, r.with = middle(without), middle(with)
-	for range 2 {
+	for range 1 + b.Rounds {
 		if err := relay.sentAll(ctx); err != nil {
 			return r, err
 		}

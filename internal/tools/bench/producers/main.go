@@ -96,6 +96,11 @@ func measure(ctx context.Context, o *options) error {
 		nameserver, topic, fmt.Sprint(atOnce), fmt.Sprint(o.warm.Milliseconds()), fmt.Sprint(o.duration.Milliseconds()),
 	}}
 	all := []*contender{inGo(nameOwn), inGo(nameLibrary), java}
+	for _, name := range []string{nameLibrary, nameOwn} { // these turns do not count, because the broker's JVM is still compiling
+		if err := inGo(name).turn(ctx); err != nil {
+			return fmt.Errorf("warming up the broker: %w", err)
+		}
+	}
 	for range o.rounds {
 		for _, c := range all {
 			if err := c.turn(ctx); err != nil {
