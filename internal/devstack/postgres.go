@@ -102,6 +102,9 @@ func (c *cluster) init(ctx context.Context, s *Stack, home string) error {
 		// Many iterations protect weak passwords. This password is random, and each iteration would slow down every new connection.
 		cmd.Args = append(cmd.Args, "--set=scram_iterations=1")
 	}
+	if s.opts.PostgresConfig["fsync"] == "off" {
+		cmd.Args = append(cmd.Args, "--no-sync")
+	}
 	cmd.Dir, cmd.Env = home, postgresEnv()
 	cmd.ExtraFiles = []*os.File{s.dir.children} // makes a later run wait for initdb
 	cmd.WaitDelay = time.Second

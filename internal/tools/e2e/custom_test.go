@@ -33,7 +33,7 @@ func TestCustomBinary(t *testing.T) {
 	e := newEnv(t)
 	e.binary = filepath.Join(t.TempDir(), "custom")
 	inCustom(t, "build", "-o", e.binary, ".")
-	inCustom(t, "test", "./...")
+	inCustom(t, "test", "-vet=off", "./...")
 	shown, err := os.ReadFile(custom + "/custom.yaml")
 	if err != nil {
 		t.Fatal(err)

@@ -88,14 +88,17 @@ func (s *service) hangUp(body string) {
 		_ = conn.(*net.TCPConn).SetLinger(0)
 	}
 	request := fmt.Sprintf("POST /v1/orders HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
-	if rand.IntN(5) == 0 {
+	pause := rand.N(30 * time.Millisecond)
+	switch rand.IntN(5) {
+	case 0:
 		request = request[:rand.IntN(len(request))]
+	case 1: // until the answer begins, so that some requests commit on the slowest machine, too
+		pause = recoverLimit
 	}
 	if _, err := conn.Write([]byte(request)); err != nil {
 		s.t.Error(err)
 		return
 	}
-	pause := time.Duration(rand.Int64N(int64(30 * time.Millisecond)))
 	_ = conn.SetReadDeadline(time.Now().Add(pause))
 	_, _ = conn.Read(make([]byte, 1)) // the answer may arrive before the pause ends
 }
