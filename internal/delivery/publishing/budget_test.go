@@ -40,7 +40,7 @@ func TestBudget(t *testing.T) {
 		taken        int
 		rest         time.Duration
 	}{
-		"no requests":     {waiting: 9000, quiet: time.Minute, takes: short, taken: 4000},
+		"no requests":     {waiting: 9000, quiet: time.Minute, takes: short, taken: 8000},
 		"beside requests": {waiting: 9000, takes: short, taken: 128, rest: 2 * short},
 		"no backlog":      {waiting: 5, takes: short, taken: 5, rest: 5 * time.Millisecond},
 		"a steady stream": {waiting: 100, takes: short, taken: 100, rest: 20 * time.Millisecond},

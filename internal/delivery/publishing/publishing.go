@@ -17,10 +17,10 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// The budget of the relay. Large batches cost least, but each keeps a core and the broker busy for a tenth of a second. So while
+// The budget of the relay. Large batches cost least, but each keeps two cores busy for a fifth of a second. So while
 // this process gets requests, it takes small batches, and rests after each full one twice as long as it took.
 const (
-	takeAlone  = 4000
+	takeAlone  = 8000
 	takeBeside = 128
 	aloneAfter = time.Second           // without a request
 	restMost   = 50 * time.Millisecond // a slow batch has mostly waited
