@@ -3,13 +3,10 @@ package verify
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -31,21 +28,6 @@ type PublishLoad struct {
 	Triggers bool     // some messages come from nested triggers; the sessions need the right to create temporary objects
 }
 
-// PublishReport is the result of the check of published messages. It counts messages.
-type PublishReport struct {
-	Verdict    string   `json:"verdict"`
-	Committed  int      `json:"committed"`
-	RolledBack int      `json:"rolled_back"` // rolled back with their transactions, or to a savepoint
-	Visible    int      `json:"visible"`
-	Lost       int      `json:"lost"`
-	Doubled    int      `json:"doubled"` // extra copies
-	Ghosts     int      `json:"ghosts"`
-	WrongQueue int      `json:"wrong_queue"`
-	Inversions int      `json:"inversions"` // in ordered topics
-	Findings   []string `json:"findings"`   // the first ones
-	Unproven   []string `json:"unproven"`
-}
-
 // note is what a session knows about one message.
 type note struct {
 	id, topic, key string
@@ -53,6 +35,7 @@ type note struct {
 	xid            string    // of its transaction
 	state          noteState
 	copies         int
+	queue          string // in which consumers saw it
 }
 
 type noteState int
@@ -265,149 +248,4 @@ func (p *publisher) publish(ctx context.Context, tx pgx.Tx, m *note, sql, body s
 		_, err = tx.Exec(ctx, `ROLLBACK TO s`)
 	}
 	return err
-}
-
-// settle finds out the outcome of transactions for which the database did not answer COMMIT.
-func (p *publisher) settle(ctx context.Context) error {
-	return retry(ctx, p.options.Settle, func(ctx context.Context) error {
-		conn, err := p.connect(ctx)
-		if err != nil {
-			return err
-		}
-		defer func() { _ = conn.Close(ctx) }()
-		for _, m := range p.notes {
-			if m.state != noteUnknown {
-				continue
-			}
-			var status string
-			if err := conn.QueryRow(ctx, `SELECT pg_xact_status($1::text::xid8)`, m.xid).Scan(&status); err != nil {
-				return err
-			}
-			if status == "in progress" {
-				return fmt.Errorf("transaction %s is %s", m.xid, status)
-			}
-			// The status cannot say more: after a crash, another transaction may get the number of one that was not on the disk.
-			var stored bool
-			if err := conn.QueryRow(ctx, `SELECT EXISTS (SELECT FROM txsvc.transactions WHERE id = concat(nullif(current_setting('txsvc.tenant', true), '') || '/', $1::text))
-				OR EXISTS (SELECT FROM txsvc.published WHERE uniq_key = $1)`, m.id).Scan(&stored); err != nil {
-				return err
-			}
-			if m.state = noteRolledBack; stored {
-				m.state = noteCommitted
-			}
-		}
-		return nil
-	})
-}
-
-// check reads the topics until all committed messages are visible, and once more after the time in which copies may come.
-func (p *publisher) check(ctx context.Context, topics *topicReader) (*PublishReport, error) {
-	r := &PublishReport{}
-	if err := p.settle(ctx); err != nil {
-		return nil, fmt.Errorf("finding out what was committed: %w", err)
-	}
-	for _, m := range p.notes {
-		if m.state == noteCommitted {
-			r.Committed++
-		} else {
-			r.RolledBack++
-		}
-	}
-	last, queues := make(map[string]*note), make(map[string]string) // by topic and key
-	see := func(seen *Message) {
-		body := string(seen.Body)
-		if !strings.HasPrefix(body, p.load.Run+"/") {
-			return
-		}
-		r.Visible++
-		m := p.notes[body]
-		switch {
-		case m == nil || m.state != noteCommitted || m.id != seen.ID:
-			r.Ghosts++
-			r.find("ghost: %s is visible as %s, and was not committed", body, seen.ID)
-			return
-		case m.copies > 0:
-			r.Doubled++
-			r.find("doubled: %s (%s)", body, m.id)
-		}
-		m.copies++
-		line := m.topic + " " + m.key
-		if queue, ok := queues[line]; ok && queue != seen.Queue {
-			r.WrongQueue++
-			r.find("wrong queue: %s of %s is in %s, others of its key in %s", m.id, line, seen.Queue, queue)
-		}
-		queues[line] = seen.Queue
-		if before := last[line]; p.ordered[m.topic] && before != nil && m.copies == 1 && m.at.Before(before.at) {
-			r.Inversions++
-			r.find("inversion: %s of %s is visible behind %s", m.id, line, before.id)
-		}
-		last[line] = m
-	}
-	for until := time.Now().Add(p.options.Settle); ; pause.For(ctx, time.Second) {
-		if err := topics.read(ctx, see); err != nil {
-			r.Unproven = append(r.Unproven, err.Error())
-			break
-		}
-		if r.Visible-r.Ghosts-r.Doubled >= r.Committed || time.Now().After(until) {
-			break
-		}
-	}
-	pause.For(ctx, p.options.Linger)
-	if err := topics.read(ctx, see); err != nil {
-		r.Unproven = append(r.Unproven, err.Error())
-	}
-	for body, m := range p.notes {
-		if m.state == noteCommitted && m.copies == 0 {
-			r.Lost++
-			r.find("lost: %s (%s) of topic %s", body, m.id, m.topic)
-		}
-	}
-	r.conclude()
-	return r, nil
-}
-
-const findingsKept = 20
-
-func (r *PublishReport) find(format string, args ...any) {
-	if len(r.Findings) < findingsKept {
-		r.Findings = append(r.Findings, fmt.Sprintf(format, args...))
-	}
-}
-
-// conclude sets the verdict.
-func (r *PublishReport) conclude() {
-	r.Unproven = slices.Compact(r.Unproven)
-	switch {
-	case r.Lost+r.Doubled+r.Ghosts+r.WrongQueue+r.Inversions > 0:
-		r.Verdict = Violated
-	case len(r.Unproven) > 0 || r.Committed == 0:
-		r.Verdict = Unproved
-	default:
-		r.Verdict = Proved
-	}
-}
-
-// ExitCode returns 0 for proved, 1 for violated, and 2 for unproved.
-func (r *PublishReport) ExitCode() int { return (&Report{Verdict: r.Verdict}).ExitCode() }
-
-// WriteText writes the report for people.
-func (r *PublishReport) WriteText(w io.Writer) error {
-	_, err := fmt.Fprintf(w, "%s\n\npublished in SQL  %d messages committed, %d rolled back\nvisible           %d\nwrong             %s\n", r.Verdict, r.Committed, r.RolledBack, r.Visible, r.counts())
-	for _, line := range append(slices.Clone(r.Findings), r.Unproven...) {
-		if err == nil {
-			_, err = fmt.Fprintf(w, "  %s\n", line)
-		}
-	}
-	return err
-}
-
-func (r *PublishReport) counts() string {
-	return fmt.Sprintf("%d lost, %d doubled, %d ghosts, %d in a wrong queue, %d inversions", r.Lost, r.Doubled, r.Ghosts, r.WrongQueue, r.Inversions)
-}
-
-// WriteJSON writes the report as JSON.
-func (r *PublishReport) WriteJSON(w io.Writer) error {
-	encoder := json.NewEncoder(w)
-	encoder.SetIndent("", "  ")
-	return encoder.Encode(r)
 }

@@ -171,10 +171,15 @@ func TestPublishInOrder(t *testing.T) {
 	}
 }
 
-// TestVerifyPublish: txsvc verify --publish proves a correct run, and finds a message that was never sent.
+// TestVerifyPublish: txsvc verify --publish proves a correct run, also if the selector spreads a key over queues. It finds lost
+// and misrouted messages.
 func TestVerifyPublish(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t).publishing(true)
+	e := newEnv(t)
+	if err := e.mq.Admin().CreateTopic(t.Context(), e.topic+"-spread", queues); err != nil {
+		t.Fatal(err)
+	}
+	e.config = e.writeConfig(fmt.Sprintf("topics: {%[1]s: {ordered: true}, %[1]s-spread: {selector: {type: round_robin}}}\n", e.topic))
 	e.start().ready()
 	e.awaitTopic()
 	verified := func() string {
@@ -185,12 +190,14 @@ func TestVerifyPublish(t *testing.T) {
 	if out := verified(); !strings.Contains("\n"+out, "\nproved\n") || !strings.Contains(out, "0 lost, 0 doubled, 0 ghosts, 0 in a wrong queue, 0 inversions") {
 		t.Errorf("an honest run: got\n%s", out)
 	}
-	if _, err := e.db.Exec(t.Context(), `CREATE FUNCTION lose() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN CASE WHEN NEW.n % 50 > 0 THEN NEW END; END';
-		CREATE TRIGGER lose BEFORE INSERT ON txsvc.published FOR EACH ROW EXECUTE FUNCTION lose()`); err != nil {
+	if _, err := e.db.Exec(t.Context(), `CREATE FUNCTION lose() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN CASE WHEN NEW.n % 30 > 0 THEN NEW END; END';
+		CREATE TRIGGER lose BEFORE INSERT ON txsvc.published FOR EACH ROW EXECUTE FUNCTION lose();
+		CREATE FUNCTION misroute() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.queue_id := 99; RETURN NEW; END';
+		CREATE TRIGGER misroute BEFORE INSERT ON txsvc.transactions FOR EACH ROW EXECUTE FUNCTION misroute()`); err != nil {
 		t.Fatal(err)
 	}
-	if out := verified(); !strings.Contains("\n"+out, "\nviolated\n") || !strings.Contains(out, "lost: ") {
-		t.Errorf("a run that loses messages: got\n%s", out)
+	if out := verified(); !strings.Contains("\n"+out, "\nviolated\n") || !strings.Contains(out, "lost: ") || !strings.Contains(out, "row names broker-a:99") {
+		t.Errorf("a run that loses and misroutes messages: got\n%s", out)
 	}
 }
 
