@@ -106,6 +106,7 @@ linters:
             - github.com/txsvc/txsvc/internal/delivery/groups$
             - github.com/txsvc/txsvc/internal/pause$
             - github.com/txsvc/txsvc/internal/txn$
+            - golang.org/x/sync/errgroup
         delivery-participants:
           list-mode: strict
           files: ["**/internal/delivery/participants/*.go", "!$test"]
@@ -384,6 +385,7 @@ linters:
             - github.com/txsvc/txsvc/internal/failpoint$
             - github.com/txsvc/txsvc/internal/postgres$
             - github.com/txsvc/txsvc/internal/postgres/rows$
+            - github.com/txsvc/txsvc/internal/postgres/sessions$
             - github.com/txsvc/txsvc/internal/txn$
             - github.com/google/uuid
             - github.com/jackc/pgx/v5

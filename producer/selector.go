@@ -203,6 +203,15 @@ func (p *Producer) route(ctx context.Context, m *Message, s Selector, shardKey, 
 	return route, err
 }
 
+// reroute picks a queue after the first one has refused the message.
+func (p *Producer) reroute(ctx context.Context, m *Message, s Selector, shardKey string, first txn.Route, refused error) (txn.Route, error) {
+	route, err := p.route(ctx, m, s, shardKey, first.Queue.Broker)
+	if err != nil {
+		return route, errors.Join(refused, err)
+	}
+	return route, nil
+}
+
 // own calls a user's selector, with a copy of the queues so that it cannot change them.
 func own(s Selector, live []txn.Queue, m *Message, shardKey string) (route txn.Route, err error) {
 	defer func() {

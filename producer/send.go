@@ -2,7 +2,6 @@ package producer
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -54,11 +53,7 @@ func (p *Producer) send(ctx context.Context, ms []*Message, s Selector, shardKey
 		asking, cancel := context.WithTimeout(ctx, p.timing.RefreshWithin)
 		defer cancel()
 		p.halves.Queues.Refresh(asking, first.Topic)
-		other, err := p.route(ctx, first, s, shardKey, route.Queue.Broker)
-		if err != nil {
-			return other, errors.Join(refused, err)
-		}
-		return other, nil
+		return p.reroute(ctx, first, s, shardKey, route, refused)
 	})
 	if err != nil {
 		return Result{}, sendError(err)

@@ -107,7 +107,9 @@ func (p *Producer) storeHalf(ctx context.Context, m *Message, s Selector, shardK
 	stored = m.inner("", shardKey, route.Queue)
 	half, _, err = p.halves.Store(ctx, &stored, route, txn.Storing{
 		Deadline: deadline,
-		Reroute:  func(ctx context.Context) (txn.Route, error) { return p.route(ctx, m, s, shardKey, route.Queue.Broker) },
+		Reroute: func(ctx context.Context, refused error) (txn.Route, error) {
+			return p.reroute(ctx, m, s, shardKey, route, refused)
+		},
 	})
 	return stored, half, err
 }

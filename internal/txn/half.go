@@ -64,7 +64,7 @@ func (s *Service) storeHalf(ctx context.Context, a *Attempt, deadline time.Time)
 	a.Message = message(a, "")
 	a.Half, a.Route, err = s.halves.Store(ctx, &a.Message, a.Route, Storing{
 		Deadline: deadline, Hurried: a.Kind.Fallback == FallbackOutbox,
-		Reroute: func(ctx context.Context) (Route, error) {
+		Reroute: func(ctx context.Context, _ error) (Route, error) {
 			return s.routing.Route(ctx, a.Kind.Destination, selectorInput(&a.Request))
 		},
 	})

@@ -23,7 +23,7 @@ type Storing struct {
 	// Hurried means that the caller has another way to send the message, so a slow try is not repeated.
 	Hurried bool
 	// Reroute asks the selector again, after the queue has refused the message and the topic's queues were refreshed.
-	Reroute func(ctx context.Context) (Route, error)
+	Reroute func(ctx context.Context, refused error) (Route, error)
 }
 
 // Store stores a half message in the queue of the route, and sets the UniqKey and Queue of m. If the queue cannot take the message
@@ -37,7 +37,7 @@ func (hs *Halves) Store(ctx context.Context, m *Message, route Route, s Storing)
 		hs.refresh(ctx, m.Topic, s.Deadline)
 		routing, cancel := context.WithDeadline(ctx, s.Deadline)
 		defer cancel()
-		other, err := s.Reroute(routing)
+		other, err := s.Reroute(routing, refused)
 		if err == nil && other.Queue != m.Queue {
 			hs.Log.WarnContext(ctx, "half message refused, routed again", "id", m.TxID, "topic", m.Topic,
 				"from", m.Queue.String(), "to", other.Queue.String(), "error", refused)

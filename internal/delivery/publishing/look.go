@@ -62,7 +62,7 @@ func (s *Sender) declare(ctx context.Context) error {
 
 // look finds topics with messages.
 func (s *Sender) look(ctx context.Context) {
-	dozing, notified := false, false
+	dozing, notified := true, false // an earlier process may have left notifications on
 	var asked time.Time
 	for ctx.Err() == nil {
 		resting := slices.DeleteFunc(slices.Clone(s.names), s.runner.IsRunning) // a running topic finds its own messages
@@ -80,14 +80,15 @@ func (s *Sender) look(ctx context.Context) {
 			s.runner.Wake(topic)
 		}
 		idle := time.Since(time.Unix(0, s.worked.Load()))
+		busy := len(found) > 0 || len(resting) < len(s.names)
 		switch {
-		case dozing && len(found) > 0:
+		case dozing && busy:
 			dozing, notified = false, false
 			s.worked.Store(time.Now().UnixNano())
 			if err := s.ports.Store.Rouse(ctx, s.names); err != nil {
 				s.log.DebugContext(ctx, "ending notifications", "error", err)
 			}
-		case !notified && idle > dozeAfter && time.Since(asked) > dozeAfter && len(found) == 0:
+		case !notified && idle > dozeAfter && time.Since(asked) > dozeAfter && !busy:
 			asked = time.Now() // tried again later, because other processes may have been sending
 			if notified, err = s.ports.Store.Doze(ctx, s.names); err == nil {
 				dozing = true

@@ -53,7 +53,7 @@ func TestNoOvertaking(t *testing.T) {
 			}
 			s.route(t.Context(), "t", all)
 			taken := slices.DeleteFunc(all, func(p txn.Publication) bool { return p.Route.Queue.Broker == "" && p.Refused == "" })
-			sent, _ := s.send(t.Context(), taken, time.Time{})
+			sent := s.sendInParts(t.Context(), "t", taken, time.Time{}).sent
 			var got []string
 			for _, p := range sent {
 				got = append(got, p.Message.TxID)

@@ -161,7 +161,7 @@ func (s *Sender) step(ctx context.Context, topic string) (more bool) {
 		return false
 	}
 	removed := r.archived + len(r.sent) + len(r.moved)
-	s.noteRemoved(removed, len(taken) < limit)
+	s.noteRemoved(removed, len(taken) < min(limit, partSize))
 	for place := range places(r.moved) {
 		s.ports.Wake(place)
 	}

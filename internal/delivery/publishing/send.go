@@ -3,14 +3,17 @@ package publishing
 import (
 	"context"
 	"slices"
-	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// partSize is the number of messages that are sent at once.
-const partSize = 1000
+const (
+	partSize       = 1000 // messages that are sent at once
+	archivesAtOnce = 2    // for each topic; each takes a database connection
+)
 
 // results are the outcomes of a batch. Its other messages were not sent, and stay in place.
 type results struct {
@@ -19,38 +22,47 @@ type results struct {
 	moved    []txn.Moved
 }
 
-// sendInParts sends a batch. The database archives each part while the broker stores the next one. The first part with a message
-// that is not visible ends the batch, so that no later message of the same key overtakes it.
+// sendInParts sends a batch. The database archives each part while the broker stores the next one. The batch ends when a message
+// fails at the broker, so that no later message of the same key overtakes it.
 func (s *Sender) sendInParts(ctx context.Context, topic string, taken []txn.Publication, writeBefore time.Time) (r results) {
+	lines := make(map[string]txn.Queue)
+	if len(taken) <= partSize {
+		r.sent, r.moved, _ = s.send(ctx, taken, lines, writeBefore)
+		return r
+	}
 	parts := slices.Collect(slices.Chunk(taken, partSize))
-	failures := make([]error, len(parts))
-	var archiving sync.WaitGroup
+	left := make([][]txn.Publication, len(parts)) // visible and not archived; finish tries again, and reports its own error
+	var archiving errgroup.Group
+	archiving.SetLimit(archivesAtOnce)
 	for i, part := range parts {
-		sent, moved := s.send(ctx, part, writeBefore)
-		if len(parts) == 1 || len(sent) < len(part) {
-			r.sent, r.moved, parts = sent, moved, parts[:i]
+		sent, moved, failed := s.send(ctx, part, lines, writeBefore)
+		r.archived, r.moved = r.archived+len(sent), append(r.moved, moved...)
+		now := time.Now()
+		archiving.Go(func() error {
+			if len(sent) > 0 && s.ports.Store.ArchivePublished(ctx, topic, sent, now) != nil {
+				left[i] = sent
+			}
+			return nil
+		})
+		if failed {
 			break
 		}
-		archiving.Go(func() { failures[i] = s.ports.Store.ArchivePublished(ctx, topic, part, time.Now()) })
 	}
-	archiving.Wait()
-	for i, part := range slices.Backward(parts) {
-		if failures[i] != nil { // finish tries again, and reports its own error
-			r.sent = slices.Concat(part, r.sent)
-		} else {
-			r.archived += len(part)
-		}
-	}
+	_ = archiving.Wait()
+	r.sent = slices.Concat(left...)
+	r.archived -= len(r.sent)
 	return r
 }
 
 // send sends messages. It returns the visible ones, and the ones that have to wait as transactions. All others were not
-// sent, and stay in place.
-func (s *Sender) send(ctx context.Context, taken []txn.Publication, writeBefore time.Time) (sent []txn.Publication, moved []txn.Moved) {
-	claims, moved := s.claim(taken, writeBefore)
+// sent, and stay in place. failed means that a message was tried and is not known to be visible.
+func (s *Sender) send(ctx context.Context, taken []txn.Publication, lines map[string]txn.Queue, writeBefore time.Time) (
+	sent []txn.Publication, moved []txn.Moved, failed bool,
+) {
+	claims, moved := s.claim(taken, lines, writeBefore)
 	visible := s.ports.Outbox.Send(ctx, claims)
 	if len(visible) == len(taken) {
-		return taken, nil
+		return taken, nil, false
 	}
 	ends := s.ports.Ends.take(claims)
 	sent = make([]txn.Publication, 0, len(visible))
@@ -65,14 +77,14 @@ func (s *Sender) send(ctx context.Context, taken []txn.Publication, writeBefore 
 			moved = append(moved, txn.Moved{Publication: *p, Parked: true, Reason: end.reason})
 		}
 	}
-	return sent, moved
+	return sent, moved, len(sent) < len(claims)
 }
 
 // claim returns the claims of the messages that can be sent now, and the other messages. The outbox keeps the order only within a
-// queue, so an ordered message can be sent only if all earlier ones of its key are sent with it, to the same queue.
-func (s *Sender) claim(taken []txn.Publication, writeBefore time.Time) (claims []txn.Claim, moved []txn.Moved) {
+// queue, so an ordered message can be sent only if all earlier ones of its key are sent with it, to the same queue. lines has the
+// queue of each ordered key in the batch so far, or the zero queue after a message that is not sent.
+func (s *Sender) claim(taken []txn.Publication, lines map[string]txn.Queue, writeBefore time.Time) (claims []txn.Claim, moved []txn.Moved) {
 	claims = make([]txn.Claim, 0, len(taken))
-	lines := make(map[string]txn.Queue) // the queue of each ordered key; zero after a message that is not sent
 	for i := range taken {
 		p := &taken[i]
 		queue := p.Route.Queue

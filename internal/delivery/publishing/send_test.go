@@ -42,15 +42,19 @@ func TestParts(t *testing.T) {
 		want    counts
 	}{
 		"nothing fails":      {failing{}, counts{offered: 2500, archived: 2500}},
-		"the broker fails":   {failing{unanswered: "1500"}, counts{offered: 2000, archived: 1000, sent: 999, moved: 1}},
+		"the broker fails":   {failing{unanswered: "1500"}, counts{offered: 2000, archived: 1999, moved: 1}},
 		"the database fails": {failing{unarchived: "1000"}, counts{offered: 2500, archived: 1500, sent: 1000}},
-		"both fail":          {failing{unanswered: "2400", unarchived: "0"}, counts{offered: 2500, archived: 1000, sent: 1499, moved: 1}},
+		"a key has to wait":  {failing{recovering: recovering{closedFor: 1}}, counts{offered: 2475, archived: 2475, moved: 25}},
+		"both fail":          {failing{unanswered: "2400", unarchived: "0"}, counts{offered: 2500, archived: 1499, sent: 1000, moved: 1}},
 	} {
 		f := &tc.failing
 		s := New(Ports{Store: f, Availability: f, Outbox: f, Ends: new(Ends)}, nil, txn.DefaultTiming(), slog.New(slog.DiscardHandler))
 		taken := make([]txn.Publication, 2500)
 		for i := range taken {
-			taken[i].Place, taken[i].Message.TxID = int64(i), strconv.Itoa(i)
+			taken[i] = txn.Publication{
+				Place: int64(i), Ordered: true, Route: txn.Route{Queue: txn.Queue{Broker: "b"}},
+				Message: txn.Message{TxID: strconv.Itoa(i), ShardKey: strconv.Itoa(i % 100)},
+			}
 		}
 		r := s.sendInParts(t.Context(), "t", taken, time.Time{})
 		if got := (counts{f.offered, r.archived, len(r.sent), len(r.moved)}); got != tc.want {

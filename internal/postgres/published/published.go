@@ -177,7 +177,7 @@ func queueArchive(batch *pgx.Batch, topic string, sent []txn.Publication, at tim
 
 // VacuumPublished frees the space of sent messages. It does nothing if the role lacks the right, or if another vacuum is running.
 func (m *Messages) VacuumPublished(ctx context.Context) error {
-	ctx, cancel := m.db.Bounded(ctx)
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	var allowed bool
 	err := m.db.Pool().QueryRow(ctx, mayVacuum).Scan(&allowed)

@@ -5,8 +5,10 @@ import (
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/txsvc/txsvc/internal/postgres/rows"
+	"github.com/txsvc/txsvc/internal/postgres/sessions"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
@@ -44,7 +46,13 @@ func (m *Messages) Declare(ctx context.Context, topics []txn.DeclaredTopic) erro
 func (m *Messages) Doze(ctx context.Context, topics []string) (notified bool, err error) {
 	ctx, cancel := m.db.Bounded(ctx)
 	defer cancel()
-	if err := m.db.Pool().QueryRow(ctx, doze, topics).Scan(&notified); err != nil {
+	err = m.db.Pool().AcquireFunc(ctx, func(conn *pgxpool.Conn) error {
+		if sessions.Of(conn.Conn()).Pooled() { // behind a pooler, this process cannot listen
+			return nil
+		}
+		return conn.QueryRow(ctx, doze, topics).Scan(&notified)
+	})
+	if err != nil {
 		return false, fmt.Errorf("asking for notifications of published messages: %w", err)
 	}
 	return notified, nil
