@@ -20,7 +20,7 @@ func TestEndAfterTheTopicChanged(t *testing.T) {
 	for name, tc := range map[string]struct {
 		share            *remoting.QueueData // nil: the topic is deleted
 		readable         bool                // consumers can read the message
-		removed, unknown bool                // the results of Removed
+		removed, unknown bool                // whether Removed returns true, and whether it returns an error
 	}{
 		"fewer queues to write": {&remoting.QueueData{Read: 4, Write: 2, Perm: both}, true, false, false},
 		"read-only":             {&remoting.QueueData{Read: 4, Write: 4, Perm: remoting.PermRead}, true, false, false},

@@ -16,18 +16,18 @@ import (
 )
 
 const (
-	lookForBrokers = time.Second      // pause between two looks for new connections
-	tryRightsAgain = 30 * time.Second // pause before the next test where a right was missing
+	lookForBrokers = time.Second      // interval between checks for new broker connections
+	tryRightsAgain = 30 * time.Second // wait before testing a broker again at which a right was missing
 )
 
-// rights has the missing rights of the service's user, by broker. Without these tests, most of them would only show after a
-// crash.
+// rights records which access rights the service's RocketMQ user lacks, by broker. The client tests them in advance, because most
+// are only needed to recover from a crash.
 type rights struct {
 	mu sync.Mutex
 	of map[string]verdict
 }
 
-// verdict is the result of the tests on one connection.
+// verdict is the result of testing the access rights on one broker connection.
 type verdict struct {
 	since   time.Time // when the connection was made
 	tested  time.Time

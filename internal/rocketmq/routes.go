@@ -151,14 +151,14 @@ func (r *Routes) Refresh(ctx context.Context, topic string) error {
 	return nil
 }
 
-// Readable reports whether consumers read the queue, as far as the client knows without asking; see txn.QueueWatch.
+// Readable reports whether consumers read the queue, according to the cached route; see txn.QueueWatch.
 func (r *Routes) Readable(topic string, q txn.Queue) bool {
 	share, ok := shareOf(r.remote.KnownRoute(topic), q.Broker)
 	return ok && q.ID < share.Readable()
 }
 
-// Unread reports whether the client knows the topic's broker, and knows that consumers do not read this queue. It does not ask;
-// see delivery.Queues.
+// Unread reports whether the cached route lists the queue's broker, and shows that consumers do not read the queue; see
+// delivery.Queues.
 func (r *Routes) Unread(topic string, q txn.Queue) bool {
 	share, ok := shareOf(r.remote.KnownRoute(topic), q.Broker)
 	return ok && q.ID >= share.Readable()

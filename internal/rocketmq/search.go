@@ -21,15 +21,16 @@ const (
 	// at the same time.
 	recoveryBatch = 32
 	recoveryPulls = 8
-	// searchPart is the number of messages that are read before the search checks again who is asking.
+	// searchPart is the number of messages that a search reads before it checks again which offsets callers still need.
 	searchPart = recoveryPulls * 8 * recoveryBatch
 	// searchPatience is how long a caller waits for a search. Longer searches go on in the background, and the caller asks again
 	// later.
 	searchPatience = 300 * time.Millisecond
-	// searchKept is how long a search and its results are kept after the last question. It is longer than any pause between two
-	// attempts.
+	// searchKept is how long a search keeps the result for a message after a caller last asked for it. It is longer than any
+	// pause between two delivery attempts.
 	searchKept = time.Minute
-	// startWithin is long, because a busy broker goes through its files for this answer.
+	// startWithin is the timeout for asking a broker when it started. It is long, because a busy broker goes through its files
+	// for this answer.
 	startWithin = 30 * time.Second
 )
 
@@ -45,8 +46,8 @@ type searches struct {
 }
 
 // search reads a queue to find the UNIQ_KEYs that callers ask for. When a process or a broker comes back, many messages are asked
-// for at once, so each message of the queue is read once for all of them. The search remembers the questions, and not the
-// messages that it has read, so its memory does not grow with the queue.
+// for at once, so each message of the queue is read once for all of them. The search remembers only the wanted UNIQ_KEYs, so its
+// memory does not grow with the queue.
 type search struct {
 	searchOf
 	connected time.Time // when the connection was made; after a crash, the broker may have other messages at the same offsets
@@ -54,7 +55,7 @@ type search struct {
 	mu      sync.Mutex
 	wanted  map[string]*wanted
 	next    int64
-	old     *int64 // the result of before; nil: not known
+	old     *int64 // cached result of search.before; nil: not known yet
 	running bool
 	err     error         // of the last part that was read
 	read    chan struct{} // closed after each part
@@ -63,9 +64,9 @@ type search struct {
 // wanted is a message that callers ask for.
 type wanted struct {
 	copies int
-	from   int64  // the beginning of the offsets that were asked for
-	to     int64  // their end
-	gaps   []span // the parts of them that were not read yet
+	from   int64  // first offset of the range to search
+	to     int64  // end of that range, exclusive
+	gaps   []span // parts of the range that were not read yet
 	asked  time.Time
 }
 
@@ -132,8 +133,8 @@ func (ix *Index) unindexed(ctx context.Context, m txn.Message, since time.Time, 
 	return in, err
 }
 
-// before returns the end of the messages that were in the queue before the broker started. It stays the same as long as the
-// connection.
+// before returns the offset at which the queue ended when the broker started. The offset can be cached as long as the connection
+// lasts.
 func (s *search) before(ctx context.Context, ix *Index, started time.Time) (int64, error) {
 	s.mu.Lock()
 	known := s.old
@@ -149,7 +150,7 @@ func (s *search) before(ctx context.Context, ix *Index, started time.Time) (int6
 	if err != nil {
 		return 0, err
 	}
-	if old >= end-1 { // if no message is that late, older brokers return the offset of the last one
+	if old >= end-1 { // if no message is newer than the start, older brokers return the last message's offset
 		return end, nil
 	}
 	s.mu.Lock()
@@ -165,7 +166,7 @@ type boots struct {
 	of map[string]*boot
 }
 
-// boot is one question to a broker, whose answer all callers share, because a busy broker takes long to answer.
+// boot is one request for a broker's start time. All callers share it, because a busy broker takes long to answer.
 type boot struct {
 	connected time.Time
 	answered  chan struct{} // closed when the other fields are set
@@ -251,7 +252,7 @@ func (ix *Index) searchFor(of searchOf) *search {
 	return s
 }
 
-// giveUp drops all questions, so that the search ends.
+// giveUp forgets all wanted messages, so that the search ends.
 func (s *search) giveUp() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -274,7 +275,8 @@ func (s *search) forget() {
 	}
 }
 
-// ask returns the number of copies of a message in a part of the queue. It waits for searchPatience.
+// ask returns the number of copies of a message in a part of the queue. If that takes longer than searchPatience, the error has
+// txn.ReasonSearching, and the search continues in the background.
 func (s *search) ask(ctx context.Context, ix *Index, uniqKey string, in span) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, searchPatience)
 	defer cancel()
@@ -319,7 +321,7 @@ func (ix *Index) begin(s *search) bool {
 	return true
 }
 
-// run reads the queue until all questions are answered.
+// run reads the queue until no wanted message has unread offsets, or a read fails.
 func (s *search) run(ix *Index) {
 	for {
 		part, ok := s.part()

@@ -92,7 +92,7 @@ func TestLongQueue(t *testing.T) {
 		m.UniqKey = id
 		return m
 	}
-	await.Success(t, time.Minute, func() error { // once for each broker
+	await.Success(t, time.Minute, func() error { // the client has to learn the broker's start time first
 		_, err := c.startOf(t.Context(), f.message(0).Queue.Broker)
 		return err
 	})
@@ -138,7 +138,7 @@ func TestLongQueue(t *testing.T) {
 	})
 }
 
-// TestStartIsAskedOnce: the client asks a slow broker only once when it started, even if many messages are looked for in the
+// TestStartIsAskedOnce: the client asks a slow broker for its start time only once, even if many messages are looked for in the
 // meantime, and no caller waits for the answer.
 func TestStartIsAskedOnce(t *testing.T) {
 	t.Parallel()

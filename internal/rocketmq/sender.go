@@ -49,8 +49,8 @@ func (s *Sender) storeHalf(ctx context.Context, m txn.Message) (txn.Half, error)
 	return h, nil
 }
 
-// takeBack rolls a half message back. It has time of its own, because a broker that waits for its slaves may have used up the
-// caller's.
+// takeBack rolls a half message back. It has its own timeout, because a broker that waits for its slaves may have used up the
+// time of ctx.
 func (s *Sender) takeBack(ctx context.Context, h txn.Half) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.timing.TakeBackWithin)
 	defer cancel()

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	believeSettings = 30 * time.Second // how long an answer about a topic is valid
-	believeSilence  = time.Second      // pause after a broker that did not answer
+	believeSettings = 30 * time.Second // how long a topic's settings are cached
+	believeSilence  = time.Second      // wait before asking for the settings again after an error
 )
 
 // settings caches the brokers' settings for topics.

@@ -51,8 +51,8 @@ func (ix *Index) halves(ctx context.Context, broker, uniqKey string, at int64, s
 	return ix.remote.Reader().QueryByUniqKey(ctx, broker, m.Topic, uniqKey, since, time.Time{})
 }
 
-// Reach reports how far the broker has processed a half message; see delivery.Broker. The end of a queue counts only messages
-// that have already reached the queue, and not those that are only in the log.
+// Reach reports how far the broker has processed a half message; see delivery.Broker. If the index lacks the message, Reach
+// compares its offset with the end of the queue of half messages. That end excludes messages that are only in the commit log.
 func (ix *Index) Reach(ctx context.Context, h txn.Half) (txn.Reach, error) {
 	found, err := ix.halves(ctx, h.Broker, h.UniqKey, h.CommitLogOffset, time.Time{})
 	if len(found) > 0 {
@@ -115,8 +115,9 @@ func cannotRead(err error) bool {
 	}, answer.Code)
 }
 
-// indexIsComplete reports whether the index certainly has no hole after since or after the offset first. That is so if the
-// connection is older than since, or if the index has the original copy of the half message.
+// indexIsComplete reports whether the index certainly has no hole where the message could be. That is so if the broker has been
+// connected from before the time since, or if the index has the original half message. The argument first is the commit-log
+// offset of that half message, or negative if there is none to check.
 func (ix *Index) indexIsComplete(ctx context.Context, m txn.Message, first int64, since time.Time) (bool, error) {
 	if at, ok := ix.remote.ConnectedSince(m.Queue.Broker); ok && at.Before(since) {
 		return true, nil

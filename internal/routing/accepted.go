@@ -8,7 +8,8 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// acceptedOf returns the topic's accepted list, for a destination whose selector is the accepted one.
+// acceptedOf returns the topic's accepted queues. For ordered messages, it fails unless the destination's selector is accepted
+// and in effect; see acceptance.guard.
 func (r *Router) acceptedOf(ctx context.Context, v *view, d txn.Destination, live []txn.Queue, order string) (*acceptance, error) {
 	selector := OrderedSelector(d, order)
 	a, err := r.acceptedList(ctx, v, live, selector)
@@ -76,7 +77,8 @@ func unknownLists(topic string, err error) error {
 	return txn.DatabaseUnavailable(err, "the database did not tell which queues of topic %s are accepted (on_change: refuse)", topic)
 }
 
-// complete refuses to record a list while a broker of the topic is missing, because it would become the accepted list.
+// complete returns an error if the topic has no live queue, or one of its brokers is missing. Such a partial list must not become
+// the accepted list.
 func (r *Router) complete(ctx context.Context, topic string, live []txn.Queue) error {
 	if len(live) == 0 {
 		return txn.BrokerUnavailable(nil, "topic %s has no queue that can be used, and no accepted list (on_change: refuse)", topic)
@@ -103,7 +105,7 @@ func (r *Router) adopt(ctx context.Context, v *view, list txn.AcceptedQueues) *a
 		if !v.accepted.CompareAndSwap(known, next) {
 			continue
 		}
-		if known == nil && list.Pause <= 0 { // nothing has changed, because this process has read its first list
+		if known == nil && list.Pause <= 0 { // the first list that this process reads is no change to log
 			return next
 		}
 		r.log.InfoContext(ctx, "accepted queues of a topic have changed", "topic", v.topic, "version", list.Version,
@@ -112,7 +114,7 @@ func (r *Router) adopt(ctx context.Context, v *view, list txn.AcceptedQueues) *a
 	}
 }
 
-// poll reads the accepted lists, and adopts them.
+// poll reloads the accepted lists and the retired brokers from the database.
 func (r *Router) poll(ctx context.Context) {
 	// The retired brokers are read first and set last. So a router that knows of a retirement also knows the lists that
 	// were accepted with it.

@@ -20,7 +20,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// told has the answers of the name servers, which the test sets.
+// told is a fake Broker that reports the queues and absent brokers which the test sets.
 type told struct {
 	Broker
 	mu     sync.Mutex

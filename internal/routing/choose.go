@@ -71,7 +71,7 @@ func (r *Router) Choose(ctx context.Context, m txn.Message) (txn.Route, error) {
 	}, nil
 }
 
-// destinationOf returns the destination of messages like this one.
+// destinationOf returns the destination of the message's kind, or, for a published message, that of its topic.
 func (r *Router) destinationOf(m *txn.Message) (txn.Destination, bool) {
 	if kind := r.kinds[m.Kind]; kind != nil && kind.Topic == m.Topic {
 		return kind.Destination, true

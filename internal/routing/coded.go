@@ -6,7 +6,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// codedBroker gives the broker's errors their codes for clients, because many of them reach clients unchanged.
+// codedBroker adds API error codes to the errors of a Broker, because many of them reach clients unchanged.
 type codedBroker struct{ Broker }
 
 const unasked = "the topic's queues are not known"

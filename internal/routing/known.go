@@ -6,7 +6,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// remember stores the live queues, unless there are none.
+// remember stores the live queues for RouteKnown. The caller passes no empty list.
 func (v *view) remember(live []txn.Queue) {
 	if last := v.last.Load(); last == nil || !same(*last, live) {
 		kept := live

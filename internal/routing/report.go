@@ -53,7 +53,7 @@ func (r *Router) TopicQueues(ctx context.Context, topic string) (txn.TopicQueues
 	var accepted []txn.Queue
 	if v.refuses {
 		a, err := r.acceptedList(ctx, v, live, "")
-		if err != nil && txn.CodeOf(err) != txn.CodeBrokerUnavailable { // there is no list then
+		if err != nil && txn.CodeOf(err) != txn.CodeBrokerUnavailable { // this code only means that no list is accepted yet
 			return txn.TopicQueues{}, err
 		}
 		if a != nil {
@@ -159,7 +159,7 @@ func (r *Router) javaHealth(ctx context.Context, v *view, h Health) Health {
 		return h.with(detail(err))
 	}
 	gone := without(java.Queues, live.queues)
-	if len(gone) == 0 || v.refuses && java.Order == "" { // the accepted list is used, and its reason is already there
+	if len(gone) == 0 || v.refuses && java.Order == "" { // with an accepted list, Router.health has already reported the missing queues
 		return h
 	}
 	return h.with(fmt.Sprintf("producers in Java choose among %s, of which %s cannot be used now", Describe(java.Queues), Describe(gone)))
@@ -217,7 +217,7 @@ func (r *Router) healthOf(a *acceptance, live []txn.Queue, remaps bool, changed 
 	return h
 }
 
-// changedText is empty when the live queues have not changed since the start.
+// changedText says when the live queues last changed, for /readyz. It is empty if they have not changed since the start.
 func changedText(seen *sighting, now time.Time) string {
 	if seen == nil || seen.changedAt.IsZero() {
 		return ""

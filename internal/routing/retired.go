@@ -11,14 +11,14 @@ import (
 
 // Retirements stores the brokers that operators have declared gone for good, and counts the messages that wait for them.
 type Retirements interface {
-	// RetiredBrokers returns their names, sorted.
+	// RetiredBrokers returns the names of the retired brokers, sorted.
 	RetiredBrokers(ctx context.Context) ([]string, error)
 	// Naming returns the accepted lists that contain queues of the broker.
 	Naming(ctx context.Context, broker string) (map[string]txn.AcceptedQueues, error)
 	// Retire declares a broker gone for good and accepts the lists, all or nothing. It returns an error if another list was
 	// accepted meanwhile.
 	Retire(ctx context.Context, r txn.Retirement, lists []txn.RetiredTopic) error
-	// Restore revokes that. It returns false if the broker was not retired.
+	// Restore undoes the retirement of a broker. It returns false if the broker was not retired.
 	Restore(ctx context.Context, broker string) (bool, error)
 	// WaitingFor counts the messages and transactions that wait for a broker.
 	WaitingFor(ctx context.Context, broker string) (txn.Stranded, error)

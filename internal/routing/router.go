@@ -26,7 +26,7 @@ type Broker interface {
 	JavaQueues(ctx context.Context, topic string) (txn.JavaQueues, error)
 	// Topic returns the topic's brokers, as name servers know them. Errors are like those of Queues.
 	Topic(ctx context.Context, topic string) (txn.TopicLayout, error)
-	// Refresh asks a name server now.
+	// Refresh fetches the topic's route from a name server now.
 	Refresh(ctx context.Context, topic string) error
 	// Answers reports, from memory, whether the broker is connected and has answered lately. Lists reports whether the
 	// broker is known at all.
@@ -109,7 +109,7 @@ func (r *Router) add(topic string, d txn.Destination) {
 	if v == nil {
 		v = &view{topic: topic}
 		r.views[topic] = v
-		r.changes.WithLabelValues(topic) // from the start, so that the first increase is seen
+		r.changes.WithLabelValues(topic) // export the counter at 0, so that Prometheus sees its first increase
 	}
 	v.java = v.java || d.Java
 	v.remaps = v.remaps || d.OnChange != txn.OnChangeRefuse
@@ -128,7 +128,7 @@ func (r *Router) Route(ctx context.Context, d txn.Destination, in txn.SelectorIn
 	return route, err
 }
 
-// route also returns the size of the list from which the selector chose.
+// route is like Route, and also returns the number of queues from which the selector chose.
 func (r *Router) route(ctx context.Context, d txn.Destination, in txn.SelectorInput) (txn.Route, int, error) {
 	v := r.views[d.Topic]
 	if v == nil {
@@ -177,7 +177,7 @@ func (r *Router) choose(ctx context.Context, v *view, d txn.Destination, in txn.
 	return accepted.choose(d.Selector, in, time.Now())
 }
 
-// look returns the topic's live queues, and notices changes.
+// look returns the topic's live queues without those of retired brokers. It logs and counts each change of the list.
 func (r *Router) look(ctx context.Context, v *view) ([]txn.Queue, error) {
 	live, err := r.broker.Queues(ctx, v.topic)
 	if txn.ReasonOf(err) == txn.ReasonSettings {
@@ -186,7 +186,7 @@ func (r *Router) look(ctx context.Context, v *view) ([]txn.Queue, error) {
 		v.unfit.Store(nil)
 	}
 	if err != nil && txn.ReasonOf(err) != txn.ReasonNoQueue {
-		return nil, err // without a list, there is no change
+		return nil, err // the queues are unknown, which does not count as a change
 	}
 	if live = r.withoutRetired(live); err == nil && len(live) == 0 {
 		err = txn.Coded(&txn.SendError{Outcome: txn.Unsent, Reason: txn.ReasonNoQueue,
@@ -212,7 +212,7 @@ func (r *Router) Refresh(ctx context.Context, topic string) {
 // Readable implements txn.QueueWatch.
 func (r *Router) Readable(topic string, q txn.Queue) bool { return r.broker.Readable(topic, q) }
 
-// Run watches the lists until ctx is done.
+// Run keeps the live queues, the accepted queues and the retired brokers up to date until ctx is done.
 func (r *Router) Run(ctx context.Context) error {
 	watch, poll := time.NewTicker(watchEvery), time.NewTicker(r.config.Timing.AcceptedEvery)
 	defer watch.Stop()
@@ -230,7 +230,7 @@ func (r *Router) Run(ctx context.Context) error {
 	}
 }
 
-// watch also notices changes of topics without messages.
+// watch checks the live queues of all topics, so that changes show even without traffic. It updates the gauge of missing queues.
 func (r *Router) watch(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, r.config.Timing.AcceptedWithin)
 	defer cancel()
@@ -240,7 +240,7 @@ func (r *Router) watch(ctx context.Context) {
 		switch accepted := v.accepted.Load(); {
 		case accepted == nil:
 		case err != nil && txn.ReasonOf(err) != txn.ReasonNoQueue:
-			r.missing.DeleteLabelValues(topic) // unknown now
+			r.missing.DeleteLabelValues(topic) // the number of missing queues is unknown now
 		default:
 			r.missing.WithLabelValues(topic).Set(float64(len(without(accepted.now(time.Now()), live))))
 		}

@@ -37,7 +37,7 @@ func (s byChance) Select(queues []txn.Queue, _ txn.SelectorInput) (txn.Route, er
 	return txn.Route{Queue: queues[s.random.IntN(len(queues))]}, nil
 }
 
-// TestEvenSpreadIsToldFromAnUnevenOne: a share of p of all even spreads looks uneven, and a hot key is noticed.
+// TestEvenSpreadIsToldFromAnUnevenOne: about 5 % of random spreads have P < 0.05, as they should, and a hot key is noticed.
 func TestEvenSpreadIsToldFromAnUnevenOne(t *testing.T) {
 	s := byChance{rand.New(rand.NewPCG(1, 2))}
 	uneven := 0

@@ -21,7 +21,7 @@ type view struct {
 	unfit           atomic.Pointer[error] // why the topic's settings allow no message, whatever its queue
 }
 
-// sighting is a list of live queues, with the time of the change to it.
+// sighting is a list of live queues, with the time at which it replaced the previous list.
 type sighting struct {
 	queues    []txn.Queue
 	changedAt time.Time // zero for the first list
@@ -49,18 +49,19 @@ func (v *view) notice(queues []txn.Queue, now time.Time) (before []txn.Queue, ch
 	}
 }
 
-// same is fast if both are the same slice.
+// same reports whether two lists are equal. It is fast if both are the same slice.
 func same(a, b []txn.Queue) bool {
 	return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0] || slices.Equal(a, b))
 }
 
-// acceptance is the accepted list of a topic, as this process has read it.
+// acceptance is the accepted list of a topic, as this process has read it. A new list takes effect after a pause, in which all
+// replicas learn of it.
 type acceptance struct {
 	txn.AcceptedQueues
 	from time.Time // end of the pause, on this process's clock
 }
 
-// now returns the list in use.
+// now returns the list in effect: the previous one during the pause, then the new one.
 func (a *acceptance) now(now time.Time) []txn.Queue {
 	if a.pausing(now) {
 		return a.Previous

@@ -87,7 +87,7 @@ func TestPauseRefusesWhatMoves(t *testing.T) {
 			}
 		default:
 			moved++
-			e, ok := err.(*txn.Error) //nolint:errorlint // the very type
+			e, ok := err.(*txn.Error) //nolint:errorlint // the error must not be wrapped
 			if !ok || e.Code != txn.CodeBrokerUnavailable || e.RetryAfter != 20*time.Second || !strings.Contains(e.Detail, old.Queue.String()) {
 				t.Fatalf("a key that moves: got %v, %v", got, err)
 			}

@@ -14,8 +14,8 @@ import (
 // manyKeys is the number of keys with which shares are measured.
 const manyKeys = 25_000
 
-// sigmas is the allowed distance of a measured share from the expected one. A correct hash exceeds it once in 1.7
-// million, and the keys are the same in each run.
+// sigmas is how many standard deviations a measured share may differ from the expected one. A correct hash exceeds that once in
+// 1.7 million cases, and the keys are the same in each run.
 const sigmas = 5
 
 func sequentialKeys() []string {
@@ -26,7 +26,7 @@ func sequentialKeys() []string {
 	return keys
 }
 
-// wantShare checks a count of successes in n trials.
+// wantShare fails the test unless got of n is the fraction want, within sigmas standard deviations.
 func wantShare(t *testing.T, what string, got, n int, want float64) {
 	t.Helper()
 	deviation := math.Sqrt(float64(n) * want * (1 - want))

@@ -66,8 +66,8 @@ func counts(t *testing.T, s txn.Selector, queues []txn.Queue, keys []string) []i
 	return n
 }
 
-// Random keys must be spread like dice rolls. With numbered keys, no queue may get much more than its share, although a
-// hash may spread them more evenly than dice. Java's hash fails this test, and cannot be changed.
+// Random keys must be spread like dice rolls. With numbered keys, no queue may get much more than its share, although a hash may
+// spread them more evenly than dice. java_hash is exempt from that limit, because it has to match Java's uneven hash.
 func TestDistribution(t *testing.T) {
 	random, numbered := randomKeys(), sequentialKeys()
 	for _, name := range []string{TypeHash, TypeJavaHash, TypeConsistent, TypeRoundRobin} {
@@ -93,7 +93,7 @@ func TestDistribution(t *testing.T) {
 	}
 }
 
-// canaries returns lanes with one share.
+// canaries returns a spec with a default lane, and a canary lane that gets this percentage of the keys.
 func canaries(share float64, within string) Spec {
 	return Spec{Type: TypeLanes, Lanes: &Lanes{By: "selector_arg", Within: Spec{Type: within}, Lanes: []Lane{
 		{Name: "canary", Queues: ids(0, 1, 2, 3), Share: share}, {Name: "default", Queues: ids(4, 5, 6, 7)},

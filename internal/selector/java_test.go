@@ -122,7 +122,8 @@ func encodeCases(cases []javaCase) io.Reader {
 	return bytes.NewReader(in)
 }
 
-// compareWithJava also checks that the keys include the cases in which implementations usually differ.
+// compareWithJava checks that java_hash picks the same queues as Java did, and that the keys include the cases in which
+// implementations usually differ.
 func compareWithJava(t *testing.T, cases []javaCase, answers []javaAnswer) {
 	t.Helper()
 	s := mustNew(t, TypeJavaHash)

@@ -17,10 +17,10 @@ func SplitsKeys(s txn.Selector) string {
 	return ""
 }
 
-// SplitsKeys returns the reason for round_robin.
+// SplitsKeys says that round_robin does not keep a shard key in one queue.
 func (*roundRobin) SplitsKeys() string { return "round_robin does not" }
 
-// SplitsKeys returns the reason for queue.
+// SplitsKeys says that the selector of type queue ignores the shard key.
 func (named) SplitsKeys() string { return "queue goes by selector_arg" }
 
 // SplitsKeys returns "" only if the key alone chooses both the lane and the queue in it.

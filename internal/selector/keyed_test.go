@@ -23,7 +23,7 @@ func lanesBy(by string, within Spec) Spec {
 	}}}
 }
 
-// everywhere has lanes that can be inside those of lanesBy.
+// everywhere returns a spec whose lanes have all four queues, so that it can be nested in each lane of lanesBy.
 func everywhere(by string) Spec {
 	all := []QueueRef{{ID: 0}, {ID: 1}, {ID: 2}, {ID: 3}}
 	return Spec{Type: TypeLanes, Lanes: &Lanes{By: by, Lanes: []Lane{{Name: "other", Queues: all}, {Name: "default", Queues: all}}}}

@@ -28,13 +28,13 @@ type prefixes struct {
 	rules  map[string]*rule
 }
 
-// share is a range of the shard keys' points. It begins where the one before it ends.
+// share is the range of hash values (see lanes.point) whose shard keys go to one lane. It begins where the previous share ends.
 type share struct {
 	end  uint64
 	rule *rule
 }
 
-// rule leads to a lane.
+// rule is one way to reach a lane: an exact value, a prefix, a share or the default.
 type rule struct {
 	lane    *lane
 	reasons joined
@@ -172,8 +172,8 @@ func (l *lanes) match(text string) *rule {
 	return nil
 }
 
-// point returns the shard key's point, from 0 to shareUnits. It is independent of the hash that picks the queue, because
-// otherwise the keys of a canary would only use a few of its queues.
+// point hashes the shard key to a number below shareUnits, which decides the key's share. This hash is independent of the one
+// that picks the queue, because otherwise the keys of a canary lane would only use a few of its queues.
 func (l *lanes) point(key string) uint64 {
 	point, _ := bits.Mul64(mix64(fnv1a64(key)^l.seed), shareUnits)
 	return point
@@ -220,8 +220,8 @@ func (l *lane) queues(list []txn.Queue) []txn.Queue {
 	})
 }
 
-// refused adds the lane's name to an error of its selector. It also corrects the pointer if that selector saw only a part
-// of selector_arg.
+// refused adds the lane's name to an error of its selector. It also corrects the error's JSON Pointers if that selector saw only
+// a part of selector_arg.
 func (l *lane) refused(err error, from source) error {
 	e, ok := errors.AsType[*txn.Error](err)
 	if !ok || e.Code == txn.CodeInternal {

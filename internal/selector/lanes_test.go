@@ -23,7 +23,7 @@ func shop(by string, within string) Spec {
 	}}}
 }
 
-// Two shard keys. The first test checks their comments.
+// Shard keys outside and inside the canary lane's share. TestSharesOfTheKnownKeys checks that they are.
 const (
 	stableKey = "stable-1"  // outside a share of 5 %
 	canaryKey = "canary-16" // inside it
@@ -111,7 +111,7 @@ func TestLanes(t *testing.T) {
 	}
 }
 
-// laneQueues returns the queues of a lane in a simple way.
+// laneQueues returns the queues of a lane. It is a naive reference for lane.queues.
 func laneQueues(queues []txn.Queue, spec *Lanes, name string) []txn.Queue {
 	var own []txn.Queue
 	for _, lane := range spec.Lanes {

@@ -22,7 +22,7 @@ type source struct {
 	pointer *jsonpointer.Pointer
 }
 
-// parseSource parses the option by.
+// parseSource parses the option "by"; see Lanes.By.
 func parseSource(by string) (source, error) {
 	kind, name, _ := strings.Cut(by, ":")
 	switch {
@@ -60,7 +60,7 @@ type value struct {
 	json  []byte // from JSON, without quotes and escapes
 }
 
-// read returns the value, and the input for the selector within the lane.
+// read returns the value by which the request names its lane, and the input for the selector within the lane.
 func (s source) read(in txn.SelectorInput) (value, txn.SelectorInput, error) {
 	switch {
 	case s.key:
@@ -131,7 +131,7 @@ func (s source) fromJSON(v jsontext.Value, message string) (value, error) {
 	}
 }
 
-// wrong returns an error about the field that names the lane. A header has no pointer, so the message names it.
+// wrong returns an error about the field that names the lane. A header has no JSON Pointer, so the error's text names the header.
 func (s source) wrong(message string) error {
 	switch {
 	case s.key:
@@ -145,7 +145,7 @@ func (s source) wrong(message string) error {
 	}
 }
 
-// parseLaneArg parses the long form of a selector_arg that names a lane.
+// parseLaneArg parses a selector_arg of the form {"lane": …, "arg": …}.
 func parseLaneArg(arg jsontext.Value) (lane, inner jsontext.Value, err error) {
 	reader := jsontext.NewDecoder(bytes.NewBuffer(arg))
 	if _, err := reader.ReadToken(); err != nil {

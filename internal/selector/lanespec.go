@@ -29,8 +29,8 @@ type Lane struct {
 	Queues []QueueRef
 	// Match has exact values, and prefixes that end with *. nil: the lane's own name; empty: none.
 	Match []string
-	// Share is the percentage of the remaining shard keys that go to this lane, with at most four decimals. Keys of
-	// messages that name a lane do not count.
+	// Share is the percentage of shard keys that go to this lane, with at most four decimals. It applies only to messages that
+	// match no lane by value or prefix.
 	Share float64
 }
 
@@ -78,7 +78,7 @@ func (l *Lane) rules() []string {
 // shareUnit is the smallest share, in per cent.
 const (
 	shareUnit  = 0.0001
-	shareUnits = 1_000_000 // in 100 %
+	shareUnits = 1_000_000 // number of shareUnit in 100 %
 )
 
 func (l *Lane) units() int { return int(math.Round(l.Share / shareUnit)) }
@@ -88,7 +88,7 @@ var laneName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 // laneCheck collects the mistakes in lanes.
 type laneCheck struct {
 	wrong   []*OptionError
-	matches map[string]string // rule to the lane that has it
+	matches map[string]string // the lane's name, by exact value or prefix
 	names   map[string]bool
 	units   int
 }
@@ -123,7 +123,7 @@ func (l *Lanes) check() []*OptionError {
 	return c.wrong
 }
 
-// at returns the pointer to a member of an object.
+// at returns the JSON Pointer to a member of an object.
 func at(pointer, member string) string {
 	return string(jsontext.Pointer(pointer).AppendToken(member))
 }
@@ -157,7 +157,7 @@ func (c *laneCheck) queues(at string, lane *Lane) {
 	}
 }
 
-// match also checks the lane's own name, which is the only rule of a lane without others.
+// match checks the exact values and prefixes of a lane. Without Match, the lane's name is its only value.
 func (c *laneCheck) match(at string, lane *Lane) {
 	if lane.Name == LaneDefault && lane.Match != nil {
 		c.add(at+"/match", "the default lane takes what no other lane takes: it has no match")

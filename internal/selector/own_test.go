@@ -103,7 +103,7 @@ func TestOwnSelectors(t *testing.T) {
 }
 
 func TestRegistryRefuses(t *testing.T) {
-	nothing := func(Decode) (txn.Selector, error) { return nil, nil } //nolint:nilnil // the mistake
+	nothing := func(Decode) (txn.Selector, error) { return nil, nil } //nolint:nilnil // the factory is broken on purpose
 	for _, tt := range []struct {
 		r    map[string]Factory
 		spec Spec

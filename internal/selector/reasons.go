@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 )
 
-// reasons caches the reason for each queue of a list, to save the formatting for each message.
+// reasons caches the text of Route.Reason for each queue of a list, so that it is not formatted for each message.
 type reasons struct {
 	format string // has verbs for the number of queues and the chosen index
 	texts  atomic.Pointer[map[int][]string]

@@ -11,7 +11,7 @@ import (
 // accepted queues.
 const keptLists = 4
 
-// recent caches the results for the last few lists of queues. No list is empty.
+// recent caches one computed value for each of the last few lists of queues. The lists must not be empty.
 type recent[T any] struct {
 	lists atomic.Pointer[[]listed[T]] // newest first; the slice is replaced, and never changed
 }

@@ -47,7 +47,7 @@ type Registry struct{ types map[string]selectorType }
 
 // selectorType makes selectors of one type.
 type selectorType struct {
-	// build makes a selector that is inside depth lanes.
+	// build makes a selector. depth is the number of lanes selectors around it.
 	build func(r Registry, spec Spec, depth int) (txn.Selector, []*OptionError)
 	own   bool // a user's own type, which reads its options itself
 }
@@ -139,7 +139,7 @@ func OptionErrors(err error) []*OptionError {
 	if err == nil {
 		return nil
 	}
-	if many, ok := err.(interface{ Unwrap() []error }); ok { //nolint:errorlint // the outermost one
+	if many, ok := err.(interface{ Unwrap() []error }); ok { //nolint:errorlint // only the outermost error is split here
 		var list []*OptionError
 		for _, one := range many.Unwrap() {
 			list = append(list, OptionErrors(one)...)
@@ -161,7 +161,7 @@ func join(wrong []*OptionError) error {
 	return errors.Join(list...)
 }
 
-// beneath adds a prefix to the pointers of mistakes.
+// beneath returns copies of the errors with the prefix before their JSON Pointers.
 func beneath(prefix string, wrong []*OptionError) []*OptionError {
 	list := make([]*OptionError, len(wrong))
 	for i, e := range wrong {

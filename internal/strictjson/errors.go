@@ -16,7 +16,7 @@ import (
 // Fault is a kind of mistake in JSON.
 type Fault int
 
-// The faults.
+// The values of Error.Fault.
 const (
 	Empty       Fault = iota + 1 // there is no value
 	NoJSON                       // the grammar is broken
@@ -74,7 +74,7 @@ var habits = []struct{ begins, why string }{
 	{"undefined", "JSON has no undefined, only null"}, {"None", "JSON has no None, only null"}, {"True", "JSON has true in small letters"}, {"False", "JSON has false in small letters"},
 }
 
-// habit names the cause of a mistake that many make, for the end of a message; empty for all others.
+// habit returns a hint to append to the error message if rest begins with a common mistake, and otherwise "".
 func habit(rest []byte) string {
 	for _, h := range habits {
 		if bytes.HasPrefix(rest, []byte(h.begins)) {
@@ -89,7 +89,8 @@ func habit(rest []byte) string {
 	return ""
 }
 
-// isUTF16 looks at the first character, which is ASCII in JSON.
+// isUTF16 guesses whether the text is UTF-16: it then begins with a byte order mark, or with an ASCII character that has a zero
+// byte.
 func (r *Reader) isUTF16() bool {
 	return len(r.data) > 1 && (r.data[0] == 0 || r.data[1] == 0 || r.data[0] >= 0xfe && r.data[1] >= 0xfe)
 }

@@ -51,8 +51,8 @@ func (r *Reader) Close() {
 	}
 }
 
-// Kind returns the first byte of the next value: {, [, ", t, f or n, and 0 for every number. At the end of an object or
-// array it returns } or ]. If nothing can be read, it returns the byte 0.
+// Kind returns the first byte of the next value: {, [, ", t, f or n, and the digit '0' for every number. At the end of an object
+// or array it returns } or ]. If nothing can be read, it returns the byte 0.
 func (r *Reader) Kind() byte { return byte(r.json.PeekKind()) }
 
 // Pointer returns the JSON Pointer (RFC 6901) of the value or name that was read last.
@@ -99,7 +99,7 @@ func (r *Reader) Text() ([]byte, bool, error) {
 	return text, true, nil
 }
 
-// Raw reads any value, and returns it as a part of the original text. Check applies the limits to it.
+// Raw reads any value, and returns it as a part of the original text. It does not apply the limits: call Check for that.
 func (r *Reader) Raw() (json.RawMessage, error) {
 	value, err := r.json.ReadValue()
 	if err != nil {

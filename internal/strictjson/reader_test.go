@@ -109,7 +109,7 @@ func readWhole(text string) error {
 	return nil
 }
 
-// A Reader knows its place, and the results of Raw stay valid after Close.
+// A Reader reports the JSON Pointer of each value, and the results of Raw stay valid after Close.
 func TestReader(t *testing.T) {
 	text := []byte(`{"skipped":{"x":[]},"not text":1,"t\"ext":"\u00e9","raw": {"a" : 1} }`)
 	r := strictjson.Open(text)
@@ -147,7 +147,7 @@ func TestReader(t *testing.T) {
 	if want := []string{"skipped at /skipped", "not text at /not text", `t"ext at /t"ext`, "é", "raw at /raw"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	if _, err := ordered.Decode([]byte(strings.Repeat(" ", len(text)) + "1")); err != nil { // probably with the same Reader
+	if _, err := ordered.Decode([]byte(strings.Repeat(" ", len(text)) + "1")); err != nil { // probably reuses the closed Reader from the pool
 		t.Fatal(err)
 	}
 	if string(raw) != `{"a" : 1}` || cap(raw) != len(raw) {

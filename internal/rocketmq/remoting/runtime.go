@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// RuntimeInfo returns facts about a broker's process (GET_BROKER_RUNTIME_INFO), as names and texts.
+// RuntimeInfo returns a broker's runtime statistics as key-value pairs (GET_BROKER_RUNTIME_INFO).
 func (a Admin) RuntimeInfo(ctx context.Context, broker string) (map[string]string, error) {
 	const op = "runtime information"
 	reply, err := a.client.callBroker(ctx, broker, &request{op: op, code: codeRuntimeInfo}, time.Time{})

@@ -60,7 +60,7 @@ type SendRequest struct {
 	Half        bool      // send it as a half message
 	Flag        int32     // for applications; RocketMQ does not use it
 	BornAt      time.Time // zero: now
-	WriteBefore time.Time // see the package comment; zero: no limit
+	WriteBefore time.Time // deadline for writing to the socket, see the package comment; zero: none
 }
 
 // SendResult says where and how safely a broker has stored a message.

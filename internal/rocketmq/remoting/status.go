@@ -9,10 +9,10 @@ import (
 
 // Status is the state of all servers at one moment.
 type Status struct {
-	NameserverErr error     // of the last request; nil if one name server answered
+	NameserverErr error     // error of the last request to the name servers; nil if one answered
 	NameserverAt  time.Time // when a name server last answered
-	// Silent are the name servers that do not answer while others do. Disagreement says what some name servers miss and others
-	// know.
+	// Silent lists the name servers that do not answer while others do. Disagreement describes the brokers that some name servers
+	// list and others do not.
 	Silent, Disagreement []string
 	Brokers              []BrokerStatus
 }
@@ -79,16 +79,16 @@ func (l *link) status() BrokerStatus {
 	}
 }
 
-// Stats has counters, which start at 0 with the client.
+// Stats counts a client's traffic since the client was created.
 type Stats struct {
 	FramesWritten     int64
-	Writes            int64 // system calls for these frames; concurrent calls share them
+	Writes            int64 // system calls that wrote frames; one can write several
 	FramesRead        int64
 	Checkbacks        int64
 	CheckbacksDropped int64
 }
 
-// Stats returns the current values.
+// Stats returns the current values of the client's counters.
 func (c *Client) Stats() Stats {
 	return Stats{
 		FramesWritten: c.counters.framesWritten.Load(), Writes: c.counters.writes.Load(),

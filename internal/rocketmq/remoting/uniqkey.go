@@ -27,7 +27,7 @@ func UniqKey() string {
 	}
 }
 
-// uniqKeys is created once, at first use.
+// uniqKeys returns the process's only generator of message ids.
 var uniqKeys = sync.OnceValue(func() *uniqKeyGenerator {
 	g := &uniqKeyGenerator{}
 	copy(g.prefix[:4], localIPv4())

@@ -12,7 +12,7 @@ import (
 // register every 30 s, and at least every 60 s.
 const trustVanished = 2 * time.Minute
 
-// share is one broker's share of a topic.
+// share identifies the queues of one topic on one broker.
 type share struct{ topic, broker string }
 
 // askRoute asks the name servers for a route, and adds queues that a name server cannot know yet because it has just started.
@@ -86,7 +86,7 @@ func (c *Client) vanishedFor(s share) time.Duration {
 	return time.Since(since)
 }
 
-// seen resets that time for every share in the route.
+// seen resets vanishedFor for every broker that the route lists.
 func (c *Client) seen(topic string, route *Route) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -28,7 +28,7 @@ type queuedFrame struct {
 	writeBefore time.Time
 }
 
-// add encodes a frame and appends it. It lends its buffer to w for that.
+// add encodes a request as a frame at the end of the batch. w writes directly into the batch's buffer.
 func (b *batch) add(w *fieldWriter, req *request, f queuedFrame) error {
 	w.buf = b.buf
 	err := appendFrame(w, f.opaque, req)

@@ -19,7 +19,7 @@ func Success(tb testing.TB, limit time.Duration, check func() error) {
 	}
 }
 
-// True calls holds until it returns true. When the limit is over, the test fails, and the message contains what.
+// True polls the condition until it is true. When the limit is over, the test fails with "waiting for: " + what.
 func True(tb testing.TB, limit time.Duration, what string, holds func() bool) {
 	tb.Helper()
 	Success(tb, limit, func() error {

@@ -10,7 +10,8 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// prepareAgainst gives the other build a database with its own migrations. On a newer schema it would work, but more slowly.
+// prepareAgainst gives the build that -against names a database with that build's own migrations. On a newer schema it would
+// work, but more slowly.
 func (b *bench) prepareAgainst(ctx context.Context) error {
 	if _, err := b.db.Exec(ctx, `CREATE DATABASE against`); err != nil {
 		return fmt.Errorf("creating a database for %s: %w", b.Against, err)
@@ -28,7 +29,7 @@ func (b *bench) prepareAgainst(ctx context.Context) error {
 	return errors.Join(makeTables(ctx, db, b.list), db.Close(ctx))
 }
 
-// takeAgainst lets the other build of the service take a turn.
+// takeAgainst measures the contender once with the build that -against names.
 func (b *bench) takeAgainst(ctx context.Context, c *contender) error {
 	program, database := b.txsvc, b.databaseURL
 	defer func() { b.txsvc, b.databaseURL = program, database }()

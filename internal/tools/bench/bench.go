@@ -26,10 +26,10 @@ var kinds []byte
 // queues is the number of queues of each topic.
 const queues = 8
 
-// settle is how long the benchmark waits at the end for pending rows.
+// settle is how long the final verification waits for pending rows to be delivered.
 const settle = 2 * time.Minute
 
-// postgresConfig avoids checkpoints during measurements. Each turn begins with one.
+// postgresConfig avoids checkpoints during measurements. bench.take forces a checkpoint before each measurement instead.
 var postgresConfig = map[string]string{"max_wal_size": "16GB", "checkpoint_timeout": "1h"}
 
 // javaOptions gives the broker a young generation that is large enough for the load, as docs/operations.md recommends.
@@ -52,7 +52,7 @@ type bench struct {
 	kept           kept
 	list           []*contender
 	profiles       []string // names of files
-	againstURL     string   // the database of the other build
+	againstURL     string   // the database of the build that -against names
 	closers        []func()
 }
 
@@ -89,7 +89,7 @@ func (b *bench) close() {
 	}
 }
 
-// endAll stops the contenders that stay between their turns.
+// endAll stops the contenders whose processes keep running between measurements.
 func (b *bench) endAll() {
 	for _, c := range b.list {
 		if c.running != nil {

@@ -20,13 +20,13 @@ kinds:
     local: {sql: "INSERT INTO bench.publish_notes (customer, text) VALUES (@shard_key, @payload->>'text')"}
 `
 
-// budgetRate is the number of requests per second beside a backlog.
+// budgetRate is the number of requests per second that are posted while the service sends a backlog of published messages.
 const budgetRate = 500
 
 // budget shows how much a backlog slows down requests.
 type budget struct {
-	usual, meanwhile time.Duration // p99 of requests
-	perSecond        float64       // messages of the backlog
+	usual, meanwhile time.Duration // p99 latency of requests before and while the backlog is sent
+	perSecond        float64       // rate at which the backlog's messages became visible
 }
 
 // measureBudget posts requests at a fixed rate, first alone, and then until a backlog is sent. One COMMIT releases the whole
@@ -57,7 +57,7 @@ func (b *bench) measureBudget(ctx context.Context, relay *relay, p *process) (*b
 		})
 		posted <- err
 	}()
-	pause.For(ctx, 4*b.Cold) // the broker compiles its code for half messages
+	pause.For(ctx, 4*b.Cold) // warm-up for the JIT compiler of the broker's JVM
 	warm := time.Now()
 	pause.For(ctx, 2*b.Duration)
 	released := time.Now()

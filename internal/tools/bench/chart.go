@@ -35,7 +35,6 @@ func (s *svg) bar(x, y, width, height float64, colour, title string) {
 	fmt.Fprintln(s, "</title></rect>")
 }
 
-// chart draws the results.
 func (r *results) chart() string {
 	s := new(svg)
 	height := top + lineHeight*len(r.Contenders) + 34
@@ -68,7 +67,7 @@ func (s *svg) head(x float64, title string, legend ...sign) {
 	}
 }
 
-// scale returns the number of pixels for one unit.
+// scale returns the pixels per unit at which the largest value fills a column of the chart.
 func scale(most float64) float64 {
 	if most <= 0 {
 		return 0

@@ -9,7 +9,8 @@ import (
 	"github.com/txsvc/txsvc/internal/verify"
 )
 
-// contender is a program that changes the database for each HTTP request, and may also send a message.
+// contender is one of the programs that the benchmark compares. It changes the database for each HTTP request, and may also send
+// a message.
 type contender struct {
 	name, does string
 	path       string // of its endpoint
@@ -18,20 +19,20 @@ type contender struct {
 	table      string // has the business changes; its column id has the id of the transaction
 	tables     string // SQL that creates more tables
 	topic      string // of its messages; empty: it sends none
-	kind       string // in the service; empty: it is another program
+	kind       string // the txsvc kind that it uses; empty: the contender is not txsvc
 	ordered    bool
 
 	build func(ctx context.Context) error // prepares what this contender needs in addition to the service; nil: nothing
 	// start returns the command that serves requests at an address.
 	start func(address string) (command, error)
-	// stays: the process runs from its first turn to the end of the benchmark, because it gets faster for up to a minute.
+	// stays keeps the process running between measurements, for example because a JVM needs up to a minute to warm up.
 	stays   bool
 	warm    time.Duration // the shortest warm-up before its first turn
 	running *process
 
 	answered int // answers 2xx in all turns; the same number of messages has to become visible
 	turns    []turn
-	against  []turn           // of the build that -against names
+	against  []turn           // measurements of the build that -against names
 	found    *verify.Findings // nil: it was not checked
 }
 
@@ -42,7 +43,7 @@ type command struct {
 
 const defaultKeys = 10_000
 
-// appendNote appends a request with a note, which all contenders use except those for orders.
+// appendNote appends the body of the n-th request, which inserts a note. All contenders use it except those for orders.
 func appendNote(b []byte, n, keys int) []byte {
 	customer := int64(n * 7919 % keys)
 	b = append(b, `{"shard_key":"customer-`...)

@@ -63,7 +63,7 @@ func (m machine) String() string {
 }
 
 func read(file string) string {
-	text, _ := os.ReadFile(file) //nolint:gosec // of the system
+	text, _ := os.ReadFile(file) //nolint:gosec // callers pass fixed paths in /proc
 	return string(text)
 }
 

@@ -93,7 +93,8 @@ func checkXML(t *testing.T, file string) {
 	}
 }
 
-// TestOfPlain: the quotients are computed within each round, so a machine that gets slower does not change them.
+// TestOfPlain: the ratios to the plain handler are computed within each round, so a machine that gets slower does not change
+// them.
 func TestOfPlain(t *testing.T) {
 	t.Parallel()
 	var turns, plain []turn

@@ -21,7 +21,7 @@ import (
 // unloaded is the fraction of the capacity at which the latency without load is measured.
 const unloaded = 0.25
 
-// The limits for -overload.
+// A run with -overload fails if a contender misses one of these limits.
 const (
 	overloadP99     = 5.0 // p99 of accepted requests, as a multiple of the p99 without load
 	overloadGoodput = 0.9 // accepted requests per second, as a fraction of the capacity

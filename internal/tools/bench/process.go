@@ -93,7 +93,7 @@ func (b *bench) serveOne(ctx context.Context, c *contender) (*process, error) {
 	return p, nil
 }
 
-// stop stops the process and its further replicas in order. After 20 s it kills them.
+// stop sends SIGTERM to each replica in turn, and kills a replica that has not exited after stopWithin.
 func (p *process) stop() {
 	for _, one := range p.beside {
 		one.stop()

@@ -33,7 +33,7 @@ const (
 
 // published has the results for messages that are published in SQL.
 type published struct {
-	without, with float64         // transactions per second
+	without, with float64         // transactions per second without and with a message
 	latency       []time.Duration // from the answer to COMMIT until the message is visible, sorted
 	messages      int             // in the backlog
 	took          time.Duration   // until all messages of the backlog were visible
@@ -43,7 +43,8 @@ type published struct {
 	budget        *budget // nil: the relay answers no requests
 }
 
-// measurePublish measures how much time it takes to leave messages in the database with a transaction, and to send them.
+// measurePublish measures, for each relay, the cost of storing a message in a database transaction, and how fast stored messages
+// are sent.
 func measurePublish(ctx context.Context, o options) error {
 	b := &bench{options: o, brokerName: devstack.BrokerName(0)}
 	defer b.close()
@@ -162,7 +163,8 @@ func (b *bench) publish(ctx context.Context, relay *relay) (r published, err err
 	return r, err
 }
 
-// sessions returns how many transactions per second all sessions commit together. Each transaction has the message, unless that is empty.
+// sessions returns how many transactions per second publishSessions connections commit together. message is the SQL with which
+// each transaction publishes a message; empty: none.
 func (b *bench) sessions(ctx context.Context, message string) (perSecond float64, err error) {
 	if _, err := b.db.Exec(ctx, "checkpoint"); err != nil {
 		return 0, fmt.Errorf("checkpoint: %w", err)
@@ -226,7 +228,7 @@ func (b *bench) single(ctx context.Context, relay *relay) (took []time.Duration,
 	return took, ctx.Err()
 }
 
-// follow waits until n more messages than before are visible, and records the time and CPU time in r.
+// follow waits until the topic has before+n visible messages, and records the time and CPU time in r.
 func (b *bench) follow(ctx context.Context, relay *relay, p *process, before, n int, r *published) error {
 	first, err := b.use(ctx, p)
 	if err != nil {

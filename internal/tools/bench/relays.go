@@ -18,10 +18,10 @@ const debeziumVersion = "3.7.1.Final"
 // relay is a contender that sends the messages that transactions leave for it in the database.
 type relay struct {
 	*contender
-	message string // SQL that leaves one, with the key $1
+	message string // SQL that stores one message with the shard key $1
 	ready   func(ctx context.Context) error
 	sentAll func(ctx context.Context) error // returns when no message waits
-	// drain makes a backlog, and has the contender send it. It returns the process that runs then.
+	// drain stores n messages, and measures how fast the contender sends them. It may restart p, and returns the running process.
 	drain func(ctx context.Context, p *process, n int, r *published) (*process, error)
 }
 
@@ -31,7 +31,7 @@ func isRelay(name string) bool { return name == "publish" || name == "debezium" 
 func (b *bench) relays() []*relay { return []*relay{b.publishRelay(), b.debeziumRelay()} }
 
 const (
-	// backlogKeys spreads a backlog over as many keys as the sessions have.
+	// backlogKeys is SQL for the shard key of the n-th message of a backlog. It yields defaultKeys different keys.
 	backlogKeys = `('customer-' || n % 10000)`
 	// messageText is SQL for a message's body, with placeholders for its number and its key.
 	messageText = `jsonb_build_object('n', %s, 'customer', %s::text, 'text', 'two of tea, one cup; ring twice')::text`
@@ -40,7 +40,7 @@ const (
 // publishBacklog publishes $1 messages.
 var publishBacklog = `SELECT count(txsvc.publish('bench-publish', ` + backlogKeys + `, ` + fmt.Sprintf(messageText, "n", backlogKeys) + `)) FROM generate_series(1, $1::int) AS n`
 
-// publishRelay is the service, and txsvc.publish.
+// publishRelay returns the relay in which transactions call txsvc.publish, and the service sends the messages.
 func (b *bench) publishRelay() *relay {
 	r := &relay{contender: &contender{name: "publish", does: "messages that are published in SQL", topic: "bench-publish", start: b.service("native")}}
 	r.path, r.body, r.keys = "/v1/notes", appendNote, defaultKeys

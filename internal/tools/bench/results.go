@@ -35,7 +35,7 @@ type outcome struct {
 	ours bool // it is the service, and not another program
 }
 
-// summary has the medians of all turns of one sort.
+// summary has the medians of a contender's measurements under the same load.
 type summary struct {
 	turn
 	Min     float64    `json:"min_per_second"`
@@ -168,12 +168,12 @@ func (r *results) write(out io.Writer) error {
 		if err != nil {
 			return fmt.Errorf("encoding the results: %w", err)
 		}
-		if err := os.WriteFile(r.Options.JSON, append(text, '\n'), 0o644); err != nil { //nolint:gosec // for everybody
+		if err := os.WriteFile(r.Options.JSON, append(text, '\n'), 0o644); err != nil { //nolint:gosec // the results are not secret
 			return fmt.Errorf("writing the results: %w", err)
 		}
 	}
 	if r.Options.SVG != "" {
-		if err := os.WriteFile(r.Options.SVG, []byte(r.chart()), 0o644); err != nil { //nolint:gosec // for everybody
+		if err := os.WriteFile(r.Options.SVG, []byte(r.chart()), 0o644); err != nil { //nolint:gosec // the chart is not secret
 			return fmt.Errorf("writing the chart: %w", err)
 		}
 	}

@@ -25,8 +25,8 @@ const soakPart = 0.5
 // soakEvery is the pause between two looks at the metrics.
 const soakEvery = time.Second
 
-// growing are the metrics that must not grow. In the second half of the test, each may grow by a tenth of its mean plus slack,
-// which is the need of one more request or one more cache.
+// growing lists the metrics that would show a leak. In the second half of the test, each may grow by a tenth of its mean plus
+// slack, which allows for one more request or one more cache.
 var growing = []struct {
 	metric string
 	slack  float64

@@ -14,7 +14,7 @@ func TestWhatGrowsIsFound(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 2))
 	for name, tc := range map[string]struct {
-		leak  float64 // goroutines between two looks
+		leak  float64 // goroutines leaked per sample
 		wrong string
 	}{
 		"steady": {0, ""},
@@ -43,7 +43,7 @@ func TestWhatGrowsIsFound(t *testing.T) {
 	}
 }
 
-// TestShortOverloadAndSoak runs the shortest form of both. It ignores their limits, which are for quiet machines.
+// TestShortOverloadAndSoak runs -overload and -soak briefly. It ignores their limits, which are for quiet machines.
 func TestShortOverloadAndSoak(t *testing.T) {
 	o := options{
 		Only: "sql", Duration: time.Second, Warm: 100 * time.Millisecond, Connections: 8, Root: "../../..",

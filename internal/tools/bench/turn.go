@@ -9,7 +9,7 @@ import (
 	"github.com/txsvc/txsvc/internal/tools/bench/load"
 )
 
-// turn is a measurement of one contender. Its times are per transaction, and so per answer 2xx.
+// turn is one measurement of one contender. CPU times and WAL bytes are per transaction, that is, per 2xx answer.
 type turn struct {
 	Part        float64  `json:"part,omitempty"` // fraction of the contender's throughput in the closed loop; 0: this is the closed loop
 	Rate        float64  `json:"rate,omitempty"` // requests per second in an open loop
@@ -32,8 +32,8 @@ type turn struct {
 // grace is how much longer the load lasts than the measurement, so that all connections are busy until the end.
 const grace = 200 * time.Millisecond
 
-// openConnections is how many times more connections an open loop may use than a closed one. The more requests a server holds,
-// the fewer wait in the generator. Both waits count.
+// openConnections is how many times more connections an open loop may use than a closed one. With more connections, requests wait
+// in the server instead of the load generator. Both waits count as latency.
 const openConnections = 4
 
 // take measures a contender. It starts the contender if it is not running.
@@ -122,7 +122,7 @@ func (b *bench) evaluate(c *contender, rate float64, result *load.Result, s *spa
 		WAL: float64(s.end.wal-s.begin.wal) / float64(w.Count), Errors: result.Failed, FirstErrors: result.Reasons,
 	}
 	if c.topic != "" {
-		// visible also includes messages of requests that were answered after the end.
+		// c.answered also counts the answers that arrived after the measurement ended, so subtract them.
 		after := result.Between(s.end.at, s.end.at.Add(time.Hour)).Count
 		t.Behind = max(0, c.answered-after-s.visible)
 	}

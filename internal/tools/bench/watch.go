@@ -10,21 +10,21 @@ import (
 	"github.com/txsvc/txsvc/internal/tools/bench/usage"
 )
 
-// use has the CPU time that was used and the WAL that was written until one moment.
+// use is a snapshot of the CPU time used and the WAL bytes written so far.
 type use struct {
 	at                                   time.Time
 	service, postgres, broker, generator time.Duration
 	wal                                  int64
 }
 
-// span has the values at the beginning and at the end of a measurement.
+// span has the snapshots from the beginning and the end of a measurement.
 type span struct {
 	begin, end use
 	visible    int // visible messages of the contender's topic at the end
 	err        error
 }
 
-// watch reads these values after the warm-up and at the end of the measurement.
+// watch takes a snapshot after the warm-up and one at the end of the measurement, in the background.
 func (b *bench) watch(ctx context.Context, c *contender, p *process, warm time.Duration) <-chan span {
 	watched := make(chan span, 1)
 	go func() {
@@ -73,7 +73,7 @@ func (b *bench) use(ctx context.Context, p *process) (u use, err error) {
 	return u, nil
 }
 
-// visible returns the number of messages in a topic. All topics of a run are new, so none is older.
+// visible returns the number of messages in a topic. Each run creates its topics, so all messages are from this run.
 func (b *bench) visible(ctx context.Context, topic string) (sum int, err error) {
 	for queue := range queues {
 		n, err := b.mq.Reader().MaxOffset(ctx, b.brokerName, topic, queue)
@@ -85,7 +85,7 @@ func (b *bench) visible(ctx context.Context, topic string) (sum int, err error) 
 	return sum, nil
 }
 
-// drainWithin is how long drain waits.
+// drainWithin is how long drain waits for messages to become visible before it fails.
 const drainWithin = 2 * time.Minute
 
 // drain waits until every answered transaction has a visible message, so that no contender is still working during the next one's

@@ -43,7 +43,7 @@ func (a *Authority) Pool() *x509.CertPool {
 	return pool
 }
 
-// Issue creates a certificate with this common name. Clients can use it, and servers at these IP addresses.
+// Issue creates a certificate with this common name. It is valid for a client, and for a server at these IP addresses.
 func (a *Authority) Issue(tb testing.TB, name string, ips ...string) Pair {
 	tb.Helper()
 	template := &x509.Certificate{

@@ -62,7 +62,7 @@ func (c *Collector) receive(r *http.Request) error {
 	return nil
 }
 
-// Resource returns the sender's description of itself.
+// Resource returns the OpenTelemetry resource of the received traces as text. It describes the sending service.
 func (c *Collector) Resource() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -5,8 +5,8 @@ import (
 	"github.com/getkin/kin-openapi/openapi3"
 )
 
-// Load returns the document. It corrects the schema {}, which allows any JSON: if another schema refers to it, the library would
-// not accept null, as in OpenAPI 3.0.
+// Load parses an OpenAPI document. It makes the schema {}, which allows any JSON, accept null: where another schema refers to it,
+// kin-openapi would refuse null, as in OpenAPI 3.0.
 func Load(text []byte) (*openapi3.T, error) {
 	doc, err := openapi3.NewLoader().LoadFromData(text)
 	if err != nil {

@@ -16,8 +16,8 @@ import (
 	"github.com/txsvc/txsvc/internal/access"
 )
 
-// asked has the columns of the matrix: the name of the client, and the fields of its key in the file of keys. Keys that name no
-// tenant belong to acme.
+// asked has the columns of accessMatrix: the name of a client, and the fields of its API key in the file of keys. Keys without a
+// tenant field belong to the tenant acme.
 var asked = []struct{ name, fields string }{
 	{"no key", ""},
 	{"expired", "scopes: [submit, read, 'read:payload', send, operate], expires: 2020-01-01T00:00:00Z"},
@@ -33,9 +33,9 @@ var asked = []struct{ name, fields string }{
 	{"no tenant", "scopes: [submit, read, 'read:payload', send, operate], tenant: ''"},
 }
 
-// accessMatrix has a line for each route, and more if the content of the request matters. The statuses are in the order of asked.
-// {id} and the other placeholders stand for values of acme; a key without a tenant uses the full id. Lines with closed are for a
-// service with TXSVC_METRICS_KEY=1 and TXSVC_OPENAPI_KEY=1.
+// accessMatrix has a line for each route, and more if the content of the request matters. want has one HTTP status for each entry
+// of the variable asked. {id} and the other placeholders stand for values of the tenant acme; a key without a tenant uses the
+// full id. Lines with closed=true are for a service with TXSVC_METRICS_KEY=1 and TXSVC_OPENAPI_KEY=1.
 var accessMatrix = []struct {
 	route, path, body string
 	closed            bool
@@ -207,8 +207,8 @@ func (s *service) ask(key, route, body string, headers ...string) (status int, t
 	return response.StatusCode, string(read)
 }
 
-// TestRefusalsAreBounded: refused requests count towards the rate of their key. A key can cause only few audit records of them,
-// with short reasons.
+// TestRefusalsAreBounded: refused requests count towards the rate limit of their API key. They cause a limited number of audit
+// records, whose reasons are truncated.
 func TestRefusalsAreBounded(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)

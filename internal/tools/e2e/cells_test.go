@@ -17,7 +17,7 @@ import (
 
 var cellTransactions = flag.Int("cell-transactions", 320, "transactions in TestCells")
 
-// cells is a load balancer that chooses the service by shard key.
+// cells is a load balancer that chooses a cell by shard key. A cell is a service with its own database and producer group.
 type cells struct {
 	mu sync.RWMutex     // read-locked during each request
 	of map[int]*service // by key

@@ -46,7 +46,7 @@ func slow(id, shardKey string) string {
 	return fmt.Sprintf(`{"kind": "slow", "id": %q, "shard_key": %q, "payload": {}}`, id, shardKey)
 }
 
-// hold takes the lock for which slow waits. release gives it back.
+// hold takes the advisory lock that blocks transactions of the kind "slow" with this shard key, until release is called.
 func (e *env) hold(shardKey string) (release func()) {
 	e.t.Helper()
 	tx, err := e.db.Begin(context.Background())
@@ -165,8 +165,8 @@ func (e *env) visibleOnce(id string, s *service) {
 	}
 }
 
-// TestOrphanedHalfMessage: the process dies after it has stored a half message. Then the same id is posted again. The check-backs
-// about the first half message find another one in the row.
+// TestOrphanedHalfMessage: the process dies after it has stored a half message. Then the same id is posted again. The row names
+// the second half message, so the check-back about the first is answered "rollback".
 func TestOrphanedHalfMessage(t *testing.T) {
 	t.Parallel()
 	e := newImpatientEnv(t)

@@ -212,7 +212,7 @@ func (b *inbox) Write(p []byte) (int, error) {
 	}
 }
 
-// add stores the message in one line.
+// add decodes one line of the consumers' output, and stores its message.
 func (b *inbox) add(fields []string) error {
 	const own = 10 // the number of fields before the properties
 	if len(fields) < own || len(fields)%2 != 0 {

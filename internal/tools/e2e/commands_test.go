@@ -277,7 +277,7 @@ func untilPrinted(t *testing.T, command, text string) string {
 	return printed.String()
 }
 
-// startDev runs txsvc dev until the test ends, and returns the address that it says it serves on, and all that it has said until then.
+// startDev runs txsvc dev until the test ends. It returns the address that the command prints, and the output up to that point.
 func startDev(t *testing.T, path, dir string, args ...string) (address, said string) {
 	t.Helper()
 	cmd := exec.Command(path, append([]string{"dev", "--dir", dir, "--listen", "127.0.0.1:0"}, args...)...)
@@ -320,7 +320,7 @@ func startDev(t *testing.T, path, dir string, args ...string) (address, said str
 	return "", ""
 }
 
-// TestTx: the commands that ask a running service.
+// TestTx runs the txsvc tx commands against a running service.
 func TestTx(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)

@@ -14,8 +14,8 @@ import (
 
 var compatFile = flag.String("compat-page", "", "the page whose tables get the results of TestCompatibility")
 
-// compatPage writes results into the tables of docs/compatibility.md. Cells that did not run keep their results, so that a
-// single one can be run again.
+// compatPage writes results into the tables of docs/compatibility.md. A table cell whose subtest did not run keeps its result, so
+// that a single subtest can be run again.
 type compatPage struct {
 	mu    sync.Mutex
 	lines []string

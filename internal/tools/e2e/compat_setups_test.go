@@ -32,7 +32,8 @@ var brokerSetups = []struct {
 
 func plainSite(t *testing.T, o devstack.Options) *site { return newSite(t, stacktest.Private(t, o)) }
 
-// guardedSite gives the service the smallest rights. Before the load, it takes each right away, and /readyz has to name that one.
+// guardedSite starts a broker with access control, and gives the service only the rights that it needs. Before the load, it takes
+// each right away in turn, and /readyz has to name the missing one.
 func guardedSite(version string) func(*testing.T, devstack.Options) *site {
 	return func(t *testing.T, o devstack.Options) *site {
 		rights := stacktest.SmallestRights(compatTopic)
@@ -109,7 +110,7 @@ func controllerSite(t *testing.T, o devstack.Options) *site {
 	return s.electing(t, group)
 }
 
-// electing lets the site lose the leader of a group. The load can go on only after an election.
+// electing makes s.strike kill the leader of a group of brokers. The load can go on only after an election.
 func (s *site) electing(t *testing.T, group *devstack.Group) *site {
 	s.prepared = func(e *env) { await.Success(t, time.Minute, func() error { return group.HaveTopics(e.topic) }) }
 	s.strike = func() {

@@ -52,7 +52,7 @@ func TestCompatibility(t *testing.T) {
 		})
 	}
 	for _, setup := range brokerSetups {
-		run(setup.name, setup.about, 0, devstack.Options{TimerSlack: 50 * time.Microsecond}, setup.start) // replication polls
+		run(setup.name, setup.about, 0, devstack.Options{TimerSlack: 50 * time.Microsecond}, setup.start) // replication polls, so late timers would slow it down
 	}
 	for _, mq := range rocketMQVersions {
 		for column, pg := range postgresVersions {
@@ -61,14 +61,14 @@ func TestCompatibility(t *testing.T) {
 	}
 }
 
-// site is a running stack, and the way to use it.
+// site is a running stack, with the settings and hooks that the test needs for its setup of brokers.
 type site struct {
 	stack    *devstack.Stack
-	broker   string        // has the topic
-	reader   verify.Broker // for the check
-	settings []string      // of the service
+	broker   string        // name of the broker that gets the topic
+	reader   verify.Broker // how package verify connects to the broker
+	settings []string      // environment variables of the service
 	prepared func(*env)    // runs when the topic exists
-	strike   func()        // breaks the broker, and repairs it
+	strike   func()        // causes a broker failure from which the stack recovers
 }
 
 func newSite(t *testing.T, stack *devstack.Stack) *site {
@@ -162,7 +162,7 @@ func (s *site) try(t *testing.T) uint64 {
 	return report.Committed
 }
 
-// countCommitted retries, because the database may have restarted.
+// countCommitted returns the number of committed rows. It retries, because the database may have restarted.
 func (e *env) countCommitted() (n int) {
 	await.Success(e.t, readyTimeout, func() error {
 		return e.db.QueryRow(e.t.Context(), `SELECT count(*) FROM txsvc.transactions WHERE state = 'committed'`).Scan(&n)

@@ -47,7 +47,7 @@ func TestComposeRuns(t *testing.T) {
 	}
 }
 
-// containers runs the services of Compose without an engine.
+// containers runs the services of docker-compose.yml as local processes, without Docker.
 type containers struct {
 	t       *testing.T
 	project *types.Project
@@ -80,7 +80,7 @@ func newContainers(t *testing.T) *containers {
 			c.write(mount.Target, text)
 		}
 	}
-	// The image of RocketMQ has these scripts.
+	// Write stand-ins for the scripts in RocketMQ's image.
 	c.write("namesrv.conf", "bindAddress=127.0.0.1\nlistenPort="+port(4))
 	for script, main := range map[string]string{
 		"mqnamesrv": "namesrv.NamesrvStartup -c namesrv.conf", "mqbroker": "broker.BrokerStartup", "mqadmin": "tools.command.MQAdminStartup",

@@ -48,7 +48,7 @@ kinds:
 		}
 	}
 	e.awaitDelivered() // otherwise a late delivered mark could undo the change below
-	// This is the row of a message that the broker has refused.
+	// Make the row look as if the broker had refused its message for good.
 	if _, err := e.db.Exec(t.Context(), `UPDATE txsvc.transactions SET delivery = 'pending', outbox = true, lease_until = 'infinity', last_error = 'too large' WHERE id = 'o-1'`); err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +64,7 @@ kinds:
 	shows := func(text string) chromedp.Action[chromedp.Void] {
 		return chromedp.WaitVisible(chromedp.Search(`//main//*[contains(text(), "` + text + `")]`))
 	}
-	// open returns when the console has removed the page before, because that page may contain the same text.
+	// open goes to a page of the console. It returns when the previous page is removed, because that may contain the same text.
 	open := func(page string) chromedp.Action[chromedp.Void] {
 		return chromedp.Evaluate[chromedp.Void](`history.pushState(null, "", "#/` + page + `"); dispatchEvent(new Event("hashchange")); undefined`)
 	}
@@ -126,7 +126,8 @@ kinds:
 	tab("Commit")
 	do(chromedp.KeyEvent(kb.Enter), chromedp.WaitVisible(chromedp.CSS(`dialog`)), chromedp.KeyEvent("their database says so"), chromedp.KeyEvent(kb.Enter), shows("it was decided"))
 
-	// A broker that cannot be read is named. The answer is replaced in the page, because other tests use the same broker.
+	// The console names a broker that cannot be read. The API's answer is faked in the browser, because other tests use the same
+	// broker.
 	do(chromedp.Evaluate[chromedp.Void](`window.fetch = async () =>
 		Response.json({items: [], brokers: [{broker: "broker-b", complete: false, detail: "no answer"}]}); undefined`),
 		open("half-messages"), shows("Not all of broker-b is shown: no answer."))

@@ -13,7 +13,7 @@ import (
 	contracts "github.com/txsvc/txsvc/internal/tools/contract"
 )
 
-// contract is openapi.yaml. It accepts any server address.
+// contract returns a router that finds a request's operation in openapi.yaml, whatever the server's address.
 var contract = sync.OnceValues(func() (routers.Router, error) {
 	text, err := os.ReadFile("../../../openapi.yaml")
 	if err != nil {

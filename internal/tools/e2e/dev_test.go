@@ -98,7 +98,7 @@ kinds:
 	}
 	changed := strings.Replace(kinds, "java_hash", "hash", 1) + "  more: {topic: orders, local: {sql: select 1}}\n"
 	write(changed)
-	await.Success(t, readyTimeout, func() error { // without a restart
+	await.Success(t, readyTimeout, func() error { // the changed file takes effect without a restart
 		out, err = txsvc(t, nil, "route", "orders", "--key", "k", "--dir", dir)
 		if err != nil || !strings.Contains(out, "selector  hash") {
 			return fmt.Errorf("route with a changed file: got %s (%w), want the new selector", out, err)
@@ -112,7 +112,7 @@ kinds:
 	}
 }
 
-// A mistake in the file is reported before anything starts.
+// txsvc dev reports a mistake in the file of kinds before it starts the stack.
 func TestDevReadsItsFileFirst(t *testing.T) {
 	t.Parallel()
 	config, dir := filepath.Join(t.TempDir(), "kinds.yaml"), filepath.Join(t.TempDir(), "new")

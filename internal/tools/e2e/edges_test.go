@@ -20,8 +20,8 @@ var oddIDs = []string{
 	"=", "*", "{id}", "[x]", "|", "^", "`", `"`, `"quoted"`, "'", "<x>", "@", "$", "~", "!", "redeliver", "a/redeliver",
 }
 
-// TestEveryIDCanBeFollowed: the Location of every id that is accepted leads to its transaction, for clients that normalize
-// URLs each in their own way; an id of which that cannot be is refused.
+// TestEveryIDCanBeFollowed: the Location header of every accepted id leads to its transaction, however the client normalizes
+// URLs. The ids "." and ".." cannot survive that, and are refused.
 func TestEveryIDCanBeFollowed(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
@@ -95,7 +95,7 @@ func (s *service) do(request *http.Request) (answer, error) {
 	return read(response)
 }
 
-// TestEdges: what the real server does with headers and bodies.
+// TestEdges sends unusual headers and bodies to the real server.
 func TestEdges(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
@@ -187,7 +187,8 @@ func TestEdges(t *testing.T) {
 	e.settle(recoverLimit)
 }
 
-// TestOneRequestInOtherWords: the same JSON values are the same request, whoever wrote its row; other values are not.
+// TestOneRequestInOtherWords: bodies with the same JSON values count as the same request, however they are spelled and whichever
+// comes first. Bodies with other values do not.
 func TestOneRequestInOtherWords(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
@@ -212,7 +213,7 @@ kinds:
 	}
 	results := make(chan string, 2*len(words))
 	var all sync.WaitGroup
-	for range 2 { // all at once, and each twice: one of the two is executed
+	for range 2 { // send each body twice, all at once: one request is executed, the others are replays
 		for _, body := range words {
 			all.Go(func() {
 				a, err := s.post("/v1/orders", body)
@@ -236,7 +237,7 @@ kinds:
 	if a := s.mustPost("/v1/orders", other, http.StatusUnprocessableEntity); a.Code != "idempotency_mismatch" {
 		t.Errorf("got code %s, want idempotency_mismatch: numbers are compared by their text", a.Code)
 	}
-	// Null and absent are one to the local transaction as well.
+	// The local transaction gets SQL NULL both for a JSON null and for a missing field.
 	for _, args := range []string{``, `"selector_arg": null, "local_arg": null, `} {
 		a := s.mustPost("/v1/transactions", `{"kind": "arguments", "id": "a", `+args+`"shard_key": "k", "payload": 1}`, http.StatusCreated)
 		if string(a.Result) != `{"selector":true,"local":true}` || a.Replayed != (args != "") {

@@ -21,12 +21,11 @@ import (
 	"github.com/txsvc/txsvc/internal/tools/await"
 )
 
-// party is another service with its own database. It decides about transactions of external kinds, and answers questions about
-// them.
+// party is a fake participant. It answers the service's questions with the decisions that the test sets.
 type party struct {
 	*httptest.Server
 	mu    sync.Mutex
-	truth map[string]string // its decisions by id; it does not know other transactions yet
+	truth map[string]string // decisions by id; for other ids it answers "unknown"
 	asked map[string]int
 	late  string // the payload in its answers; empty: none
 }
@@ -67,7 +66,7 @@ func (p *party) decide(state string, ids ...string) {
 
 const testSecret = "TEST_SECRET=whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
 
-// external configures kinds about which the party decides. ext has these settings.
+// external configures several external kinds. The kind "ext" gets url as its check_url, and the given settings.
 func (e *env) external(url, settings string) {
 	e.config = e.writeConfig(fmt.Sprintf(`
 kinds:
@@ -248,8 +247,8 @@ func (s *service) decideByCommand() {
 	}
 }
 
-// TestExternalKilledAt kills the service when requests have reached one point, and checks in the end which messages consumers
-// see.
+// TestExternalKilledAt kills the service at each failpoint of an external transaction, and checks in the end which messages
+// consumers see.
 func TestExternalKilledAt(t *testing.T) {
 	t.Parallel()
 	withHalf := []string{"half-sent", "prepared", "deciding", "decided", "end-sent", "end-answered"}
@@ -408,7 +407,7 @@ func TestExternalExpires(t *testing.T) {
 	p := newParty(t)
 	e.external(p.URL, "check_after: 1h, expires_after: 3s")
 	s := e.startExternal()
-	p.decide("committed", "ext-7") // the last question before the expiry finds out
+	p.decide("committed", "ext-7") // the service learns this from its last question before the expiry
 	ids := append(s.prepareAll("ext.alone", 10), s.prepareAll("ext", 10)...)
 	// This transaction has its own times instead of those of its kind: the service asks about it much earlier, and it expires
 	// much later than all others.

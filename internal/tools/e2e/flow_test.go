@@ -14,7 +14,7 @@ import (
 	"github.com/txsvc/txsvc/internal/tools/await"
 )
 
-// transports lists the transports. Both have to pass the same tests.
+// transports are the values of TXSVC_ROCKETMQ_TRANSPORT. Both have to pass the same tests.
 var transports = []string{"native", "library"}
 
 func TestOrderGoesAllTheWay(t *testing.T) {

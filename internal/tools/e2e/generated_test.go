@@ -34,8 +34,8 @@ var generators = map[string]string{
 		java -cp "out:$JARS/*" OrderKt`,
 }
 
-// TestClientsOfOwnKinds generates clients from the document of a running service. The schemas of its kinds have two drafts, and
-// parts with the same names. Each client has to compile, and posts a typed order.
+// TestClientsOfOwnKinds generates clients from the OpenAPI document of a running service. Its kinds use two drafts of JSON
+// Schema, and definitions with the same names. Each client has to compile, and posts a typed order.
 func TestClientsOfOwnKinds(t *testing.T) {
 	t.Parallel()
 	programs, err := filepath.Abs("testdata/generated")

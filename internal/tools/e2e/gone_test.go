@@ -87,11 +87,10 @@ func median(samples []usage) usage {
 	}
 }
 
-// claimsLive is more memory than the messages need that the outbox claims at once, however many wait.
+// claimsLive is an upper bound, in bytes, on the heap for the messages that the outbox claims at once, however many wait.
 const claimsLive = 48 << 20
 
-// bounded checks that the number of goroutines has not grown, except for the connections of clients. There may be as many as
-// there were requests in flight.
+// bounded checks that goroutines have not leaked. It allows four more for each request in flight at the peak, plus 100.
 func (u usage) bounded(t *testing.T, before usage, samples []usage) {
 	t.Helper()
 	most := 0.0
@@ -103,7 +102,7 @@ func (u usage) bounded(t *testing.T, before usage, samples []usage) {
 	}
 }
 
-// large returns a request of a counted kind with a large payload.
+// large returns a request with a large payload, for one of countedKinds.
 func large(kind, id, key string) string {
 	return fmt.Sprintf(`{"kind": %q, "id": %q, "shard_key": %q, "payload": {"id": %[2]q, "filling": %q}}`, kind, id, key, strings.Repeat("x", *goneSize))
 }
@@ -116,8 +115,8 @@ type loss struct {
 	samples     []usage // during the outage
 }
 
-// loseWhileBusy posts requests of these kinds in turn, and makes the dependency fail. It returns when the dependency has to come
-// back. The requests continue.
+// loseWhileBusy posts requests of these kinds in turn, and begins the outage of p. It returns when it is time for the caller to
+// end the outage. The requests continue.
 func (s *service) loseWhileBusy(how outage, p *devstack.Process, kinds ...string) *loss {
 	s.t.Helper()
 	w := &loss{began: time.Now()}
@@ -250,8 +249,8 @@ func TestDatabaseGone(t *testing.T) {
 	}
 }
 
-// requestLimit is longer than a request of the counted kinds may take: the half message, the timeout of the local transaction,
-// and the time to find out the outcome of a COMMIT.
+// requestLimit is longer than a request of countedKinds may take: the half message, the timeout of the local transaction, and the
+// time to find out the outcome of a COMMIT.
 const requestLimit = 25 * time.Second
 
 // firstCreated waits for a request that was sent after this time and answered 201. It returns when that request was sent.

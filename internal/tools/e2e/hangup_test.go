@@ -92,7 +92,7 @@ func (s *service) hangUp(body string) {
 	switch rand.IntN(5) {
 	case 0:
 		request = request[:rand.IntN(len(request))]
-	case 1: // until the answer begins, so that some requests commit on the slowest machine, too
+	case 1: // wait for the answer's first byte, so that some requests commit even on a slow machine
 		pause = recoverLimit
 	}
 	if _, err := conn.Write([]byte(request)); err != nil {

@@ -56,7 +56,7 @@ var binary = sync.OnceValues(func() (string, error) {
 })
 
 // build builds a program without the race detector, which would double the service's CPU time. The packages' own tests and the
-// fault suite use it.
+// fault suite look for races.
 func build(path string, args ...string) error {
 	all := []string{"build", "-race=false", "-o", path}
 	if out, err := exec.Command("go", append(all, args...)...).CombinedOutput(); err != nil {
@@ -287,7 +287,7 @@ func (s *service) signal(sig syscall.Signal) {
 	}
 }
 
-// stands returns an error until every thread has stopped. On a loaded machine, some threads run on for a while after the signal.
+// stands returns an error until SIGSTOP has stopped every thread. On a loaded machine, some threads run on for a while.
 func (s *service) stands() error {
 	stats, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", s.cmd.Process.Pid))
 	if err != nil {
@@ -383,7 +383,7 @@ func (s *service) posting(body string) <-chan answer {
 	return done
 }
 
-// post sends a POST. Only a failed connection is an error.
+// post sends a POST. A failed connection or an answer that openapi.yaml does not allow is an error; a 4xx or 5xx status is not.
 func (s *service) post(path, body string) (answer, error) {
 	client := &http.Client{Timeout: 40 * time.Second}
 	response, err := client.Post(s.url+path, "application/json", strings.NewReader(body))

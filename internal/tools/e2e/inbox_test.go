@@ -72,7 +72,7 @@ func (e *env) consumeInto(t *testing.T, s *service, name, binary string, program
 	}
 	args := program(t, database)
 	start := func() *exec.Cmd {
-		cmd := exec.Command(args[0], args[1:]...) //nolint:gosec // the example
+		cmd := exec.Command(args[0], args[1:]...) //nolint:gosec // runs the example consumer
 		cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
@@ -118,7 +118,7 @@ func (e *env) consumeInto(t *testing.T, s *service, name, binary string, program
 		consumer = start()
 	}
 	post("c0", each, 600_000) // the table does not allow this amount
-	post("c0", each+1, 100)   // comes after it, with the same key
+	post("c0", each+1, 100)   // has to wait behind the failing order of its key
 	post("c1", each, 100)
 	// Messages without a transaction have no TX_ID. Each of them counts, and one that is no order does not block the others.
 	plain := func(customer, items string) {

@@ -47,7 +47,7 @@ type play struct {
 	keysFile   string
 	stack      *devstack.Stack
 	prometheus string
-	limit      time.Duration // until an alert has to fire, or to end
+	limit      time.Duration // how long to wait for an alert to fire or to end
 	answers    atomic.Bool   // whether the participant answers
 }
 
@@ -94,7 +94,7 @@ kinds:
 	return p
 }
 
-// rules returns the name of a file with the shipped rules, whose times are shorter unless the flag says otherwise.
+// rules returns the name of a file with the shipped alert rules. Their durations are shortened unless -as-shipped is set.
 func (p *play) rules() string {
 	p.t.Helper()
 	text, err := os.ReadFile("../../../deploy/prometheus/rules.yml")
@@ -153,7 +153,7 @@ func (p *play) submit(kind, id, key, payload string) {
 	p.s.mustPost("/v1/transactions", fmt.Sprintf(`{"kind": %q, "id": %q, "shard_key": %q, "payload": %s}`, kind, id, key, payload), http.StatusCreated)
 }
 
-// each calls do now and then until the test ends.
+// each calls the function in the background, with this pause before each call, until the test ends.
 func (p *play) each(pause time.Duration, do func(n int)) {
 	stop, done := make(chan struct{}), make(chan struct{})
 	p.t.Cleanup(func() { close(stop); <-done })
@@ -217,7 +217,7 @@ func (p *play) expiredKey() incident {
 	var key atomic.Value
 	key.Store(newKey(p.t, p.keysFile, "shop", "--scope", "submit", "--expires", "1m"))
 	text, err := os.ReadFile(p.keysFile)
-	if err == nil { // the minute is over
+	if err == nil { // backdate the key instead of waiting for it to expire
 		text = regexp.MustCompile(`(created|expires): 2.*`).ReplaceAll(text, []byte("$1: 2026-01-01T00:00:00Z"))
 		err = os.WriteFile(p.keysFile, text, 0o600)
 	}

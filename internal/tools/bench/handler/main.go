@@ -78,7 +78,6 @@ func serve(ctx context.Context, args []string, address, databaseURL string) erro
 	return nil
 }
 
-// request is the body of a request.
 type request struct {
 	ShardKey string          `json:"shard_key"`
 	Payload  json.RawMessage `json:"payload"`
@@ -155,5 +154,5 @@ func insertOrder(r *http.Request, pool *pgxpool.Pool) ([]byte, error) {
 	if err := pool.SendBatch(context.WithoutCancel(r.Context()), batch).Close(); err != nil {
 		return nil, err
 	}
-	return plan.Result.(json.RawMessage), nil //nolint:forcetypeassert // as the handler makes it
+	return plan.Result.(json.RawMessage), nil //nolint:forcetypeassert // the orders handler always returns this type
 }

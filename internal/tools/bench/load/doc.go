@@ -27,8 +27,8 @@ type Options struct {
 	Duration time.Duration // from the first request to the last
 	// Append appends the n-th request, counted from 0, including its header. It is never called concurrently.
 	Append func(b []byte, n int) []byte
-	// Answer gets the status and the body of each answer; nil: nobody does. The body is valid only during the call. Answer runs
-	// on the generator's thread, so it has to be fast.
+	// Answer, if not nil, gets the status and the body of each answer. The body is valid only during the call. Answer runs on the
+	// generator's thread, so it has to be fast.
 	Answer func(status int, body []byte)
 }
 
@@ -50,7 +50,7 @@ type Sample struct {
 	Latency uint32 // µs from when the request was due until the answer
 }
 
-// Window has the answers in one part of a load.
+// Window has the number and the latencies of the answers in one time span of a load.
 type Window struct {
 	Count     int
 	Elapsed   time.Duration

@@ -36,10 +36,10 @@ type connection struct {
 	have int
 }
 
-// generator is a load while it runs.
+// generator holds the state of one call of Run.
 type generator struct {
 	Options
-	ctx     context.Context //nolint:containedctx // of this one run
+	ctx     context.Context //nolint:containedctx // a generator lives for one call of Run
 	servers []unix.Sockaddr
 	epoll   int
 	timer   int

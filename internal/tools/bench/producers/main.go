@@ -24,7 +24,7 @@ import (
 const (
 	topic  = "bench-producers"
 	queues = 8
-	// atOnce are the transactions under way.
+	// atOnce is the number of concurrent transactions.
 	atOnce = 32
 )
 
@@ -131,7 +131,7 @@ func createTopic(ctx context.Context, nameserver string) error {
 
 // turn runs the producer's process, whose last line has the number of transactions, their time and the CPU time, both in nanoseconds.
 func (c *contender) turn(ctx context.Context) error {
-	cmd := exec.CommandContext(ctx, c.args[0], c.args[1:]...) //nolint:gosec // its own arguments
+	cmd := exec.CommandContext(ctx, c.args[0], c.args[1:]...) //nolint:gosec // this program builds the arguments itself
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
 	if err != nil {

@@ -110,7 +110,7 @@ func openLibrary(o *options) (func(ctx context.Context, key string) error, func(
 	}, func() { _ = p.Shutdown() }, nil
 }
 
-// libraryCommits is the same for rocketmq-client-go.
+// libraryCommits is a listener for rocketmq-client-go whose transactions do nothing.
 type libraryCommits struct{}
 
 func (libraryCommits) ExecuteLocalTransaction(*primitive.Message) primitive.LocalTransactionState {

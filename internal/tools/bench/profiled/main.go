@@ -13,6 +13,6 @@ import (
 )
 
 func main() {
-	go func() { log.Println(http.ListenAndServe(os.Getenv("PROFILE_LISTEN"), nil)) }() //nolint:gosec // as above
+	go func() { log.Println(http.ListenAndServe(os.Getenv("PROFILE_LISTEN"), nil)) }() //nolint:gosec // only the benchmark connects, on loopback
 	txsvc.Main(txsvc.WithHandler("orders", orders.Handler{}))
 }

@@ -42,7 +42,7 @@ func Tree(pid int) (time.Duration, error) {
 
 // times returns the CPU time of a process, and that of its children that have ended.
 func times(pid int) (own, ended time.Duration, err error) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid)) //nolint:gosec // of a number
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid)) //nolint:gosec // only a number varies in the path
 	if err != nil {
 		return 0, 0, fmt.Errorf("reading the CPU time of a process: %w", err)
 	}
@@ -63,7 +63,7 @@ func times(pid int) (own, ended time.Duration, err error) {
 
 // running returns the CPU time of the main thread of a process.
 func running(pid int) (time.Duration, error) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/schedstat", pid)) //nolint:gosec // of a number
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/schedstat", pid)) //nolint:gosec // only a number varies in the path
 	if err != nil {
 		return 0, err
 	}
@@ -79,7 +79,7 @@ func children(pid int) (list []int, err error) {
 		return nil, err
 	}
 	for _, file := range files {
-		text, err := os.ReadFile(file) //nolint:gosec // as found
+		text, err := os.ReadFile(file) //nolint:gosec // the path comes from the Glob above
 		if err != nil {
 			return nil, fmt.Errorf("reading the children of a process: %w", err)
 		}
