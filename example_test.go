@@ -33,7 +33,7 @@ func (Booking) Plan(in txsvc.Input) (txsvc.Plan, error) {
 	}, nil
 }
 
-// Bookings of a room go to the queue of the room's floor.
+// This example registers a handler and tests it.
 func Example() {
 	// A main function calls txsvc.Main with this option; the configuration then says local: {handler: booking}.
 	_ = txsvc.WithHandler("booking", Booking{})
@@ -74,7 +74,7 @@ type byFloor struct{ queues map[string]int }
 
 func newByFloor(options txsvc.Options) (txsvc.Selector, error) {
 	var o struct {
-		Floors map[string]int `yaml:"floors"` // to ids of queues
+		Floors map[string]int `yaml:"floors"` // the queue id of each floor
 	}
 	if err := options.Decode(&o); err != nil {
 		return nil, err
@@ -103,7 +103,7 @@ func (s byFloor) Select(queues []txsvc.Queue, in txsvc.SelectorInput) (txsvc.Cho
 	return txsvc.Choice{}, txsvc.NoQueue("the topic has no queue %d now", id)
 }
 
-// A type of selectors reads its options when the service starts.
+// A custom selector reads its options when the service starts.
 func ExampleWithSelector() {
 	// The configuration then says selector: {type: by_floor, floors: {"1": 0, "2": 1}}.
 	_ = txsvc.WithSelector("by_floor", newByFloor)
@@ -124,7 +124,7 @@ func ExampleWithSelector() {
 	// :0  broker_unavailable: the topic has no queue 7 now
 }
 
-// An error in the options names its place; the service adds line and column.
+// The error names the wrong option by a JSON Pointer; the service adds its line and column in the configuration file.
 func ExampleOptionErrorf() {
 	_, err := newByFloor(txsvc.ParseOptions(`floors: {"1": -1}`))
 	fmt.Println(err)

@@ -15,17 +15,17 @@ import (
 
 // Handler is a local transaction in Go.
 //
-// Plan returns the work for a request. It does not use the database, and must be safe for concurrent use. An error ends
-// the transaction before anything is changed: a [Rejection] is answered 422, and stored unless it says otherwise;
-// [Invalid] is answered 400; any other error is answered 500 and logged.
+// Plan returns the work for a request. It does not use the database, and must be safe for concurrent use. An error ends the
+// transaction before anything is changed: a [Rejection] is answered 422, and stored unless it has NotNow set; [Invalid] is
+// answered 400; any other error is answered 500 and logged.
 type Handler interface {
 	Plan(in Input) (Plan, error)
 }
 
 // Input is the part of a request that a local transaction sees.
 type Input struct {
-	ID          string          // of the transaction; unique, and the TX_ID of the message; a tenant's begins with its name and a slash
-	Tenant      string          // of the client; empty: it has none
+	ID          string          // the transaction's unique id, and the message's TX_ID; "tenant/id" if there is a tenant
+	Tenant      string          // the client's tenant; empty: none
 	ShardKey    string          // routes the message
 	Payload     json.RawMessage // as it was sent; the body of the message
 	LocalArg    json.RawMessage // for the local transaction only; nil when not given
@@ -88,10 +88,9 @@ type Schema struct {
 	// JSON is a JSON Schema, by default of draft 2020-12. Clients can read it.
 	JSON []byte
 
-	// Parse may be nil. It saves reading a payload twice: the service calls it before it checks the payload against
-	// JSON. If Parse returns a value and true, the service skips that check, and Plan gets the value as Input.Parsed.
-	// Parse must return false for each payload that JSON refuses; it may return false for others, too. It must be safe
-	// for concurrent use.
+	// Parse is optional, and saves reading a payload twice: the service calls it before it checks the payload against the schema.
+	// If Parse returns a value and true, the service skips that check, and Plan gets the value as Input.Parsed. Parse must return
+	// false for each payload that the schema refuses; it may return false for others, too. It must be safe for concurrent use.
 	Parse func(payload json.RawMessage) (value any, ok bool)
 }
 

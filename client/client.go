@@ -31,7 +31,7 @@ type Client struct {
 // Option changes how a [Client] works.
 type Option func(*Client) error
 
-// WithKey makes the client send a key, or a JSON Web Token, with each request.
+// WithKey makes the client send an API key, or a JSON Web Token, with each request.
 func WithKey(key string) Option {
 	return func(c *Client) error {
 		if key == "" {
@@ -97,7 +97,7 @@ func New(baseURL string, options ...Option) (*Client, error) {
 // to reconnect.
 func newTransport() http.RoundTripper {
 	shared, ok := http.DefaultTransport.(*http.Transport)
-	if !ok { // the program has put another one there
+	if !ok { // the program has replaced Go's default transport
 		return http.DefaultTransport
 	}
 	own := shared.Clone()

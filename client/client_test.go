@@ -271,7 +271,7 @@ func TestKeysAreNeverShown(t *testing.T) {
 		fmt.Fprintf(&shown, "%v %+v %#v", err, err, err)
 		log.Info("m", "client", c, "err", err)
 	}
-	fmt.Fprintf(&shown, "%v %+v %#v %+v", c, c, c, *c) //nolint:govet // a copy shows its fields
+	fmt.Fprintf(&shown, "%v %+v %#v %+v", c, c, c, *c) //nolint:govet // copied on purpose: fmt prints the fields of a Client value
 	if strings.Contains(shown.String(), "hunter2") {
 		t.Errorf("the key is shown: %s", &shown)
 	}

@@ -12,7 +12,7 @@ import (
 // Decision has the optional fields of a decision about a prepared transaction.
 type Decision struct {
 	Result  json.RawMessage `json:"result,omitempty"`  // the result of the local transaction, which GET returns
-	Payload json.RawMessage `json:"payload,omitempty"` // of a commit of a kind with delivery: outbox: the message's body, byte for byte, in place of the request's
+	Payload json.RawMessage `json:"payload,omitempty"` // replaces the message's body, byte for byte; only for Commit, and for kinds with delivery: outbox
 	// Reason says why an operator decides in the participant's place. Only keys with the scope operate may send it.
 	Reason string `json:"reason,omitempty"`
 }

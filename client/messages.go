@@ -13,17 +13,17 @@ type Mode string
 
 // The modes.
 const (
-	ModeSync   Mode = "sync"   // the broker has stored it
-	ModeAsync  Mode = "async"  // it waits in the memory of the service, and is sent in the background
-	ModeOneway Mode = "oneway" // it was handed to a connection, and nobody learns more
+	ModeSync   Mode = "sync"   // until the broker has stored the messages
+	ModeAsync  Mode = "async"  // until the service has the messages in memory; it sends them in the background
+	ModeOneway Mode = "oneway" // until the messages are handed to a connection; the broker does not confirm them
 )
 
-// Message has the fields that each message of a batch has for itself: Body or BodyBase64, and the words by which
+// Message is the content of one message, alone or in a batch: Body or BodyBase64, and the tag, keys and properties by which
 // consumers find it.
 type Message struct {
 	// Body is any value that encodes as JSON, or a json.RawMessage, whose bytes stay as they are.
 	Body       any               `json:"body,omitempty"`
-	BodyBase64 []byte            `json:"body_base64,omitempty"` // any bytes, instead of Body; they are encoded here
+	BodyBase64 []byte            `json:"body_base64,omitempty"` // raw bytes, instead of Body; the client encodes them as Base64
 	Tag        string            `json:"tag,omitempty"`
 	Keys       []string          `json:"keys,omitempty"`
 	Properties map[string]string `json:"properties,omitempty"`
@@ -50,10 +50,10 @@ const (
 	StatusFlushDiskTimeout  Status = "FLUSH_DISK_TIMEOUT"
 	StatusFlushSlaveTimeout Status = "FLUSH_SLAVE_TIMEOUT"
 	StatusSlaveNotAvailable Status = "SLAVE_NOT_AVAILABLE"
-	StatusAccepted          Status = "ACCEPTED" // with ModeAsync and ModeOneway: nobody knows yet
+	StatusAccepted          Status = "ACCEPTED" // with ModeAsync and ModeOneway: the broker has not confirmed them
 )
 
-// Receipt is the answer to messages.
+// Receipt is the service's answer to [Client.Send].
 type Receipt struct {
 	Status     Status   `json:"status"`
 	Advice     string   `json:"advice"` // explains any status other than StatusSendOK

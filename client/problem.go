@@ -23,7 +23,7 @@ const (
 	CodeConflict             Code = "conflict"               // the same id is still running, or the transaction is in another state
 	CodePayloadTooLarge      Code = "payload_too_large"      //
 	CodeUnsupportedMediaType Code = "unsupported_media_type" //
-	CodeRejected             Code = "rejected"               // the business refused; see Problem.Final
+	CodeRejected             Code = "rejected"               // a business rule refused the request; see Problem.Final
 	CodeIdempotencyMismatch  Code = "idempotency_mismatch"   // the id was used for another request
 	CodeOverloaded           Code = "overloaded"             // nothing was changed
 	CodeBrokerUnavailable    Code = "broker_unavailable"     // nothing was changed
@@ -40,8 +40,8 @@ func (c Code) Error() string { return string(c) }
 type Problem struct {
 	Type   string `json:"type"`
 	Title  string `json:"title"`
-	Status int    `json:"status"` // of HTTP
-	Detail string `json:"detail"` // for people
+	Status int    `json:"status"` // the HTTP status code
+	Detail string `json:"detail"` // a human-readable explanation
 	// Code is empty if the answer is from a proxy in front of the service.
 	Code      Code         `json:"code"`
 	RequestID string       `json:"request_id"` // the service's log has it, too
@@ -50,9 +50,9 @@ type Problem struct {
 	// Final belongs to CodeRejected. If it is true, the service has stored the rejection and repeats it for this id. If
 	// it is false, the client may try the same id again.
 	Final         bool     `json:"final"`
-	State         State    `json:"state"` // with CodeConflict: how the transaction was decided before; empty: that is not why
+	State         State    `json:"state"` // with CodeConflict: the earlier decision; empty if the conflict has another cause
 	TransactionID string   `json:"transaction_id"`
-	MessageIDs    []string `json:"message_ids"` // with CodeUnconfirmed: of the messages that may be stored
+	MessageIDs    []string `json:"message_ids"` // with CodeUnconfirmed: the messages that the broker may have stored
 
 	// RetryAfter is how long the service asks the client to wait before the next attempt; 0 if it did not say.
 	RetryAfter time.Duration `json:"-"`

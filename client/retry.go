@@ -60,7 +60,7 @@ func (r Retry) do(ctx context.Context, again func(error) bool, try func() error)
 			if p.RetryAfter > r.MaxWait {
 				return attempts, err
 			}
-			pause += p.RetryAfter // plus the random pause, because other clients were told the same time
+			pause += p.RetryAfter // added to the random pause, so that clients with the same Retry-After do not retry together
 		}
 		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < pause {
 			return attempts, fmt.Errorf("%w; no time is left for another attempt: %w", err, context.DeadlineExceeded)
@@ -76,7 +76,7 @@ func (r Retry) do(ctx context.Context, again func(error) bool, try func() error)
 	}
 }
 
-// idempotent decides about requests that are safe to repeat: it reports whether another attempt may succeed.
+// idempotent is the retry rule for requests that are safe to repeat: it reports whether another attempt may succeed.
 func idempotent(err error) bool {
 	var p *Problem
 	if !errors.As(err, &p) {
@@ -86,8 +86,8 @@ func idempotent(err error) bool {
 		http.StatusGatewayTimeout}, p.Status)
 }
 
-// undone decides about requests that must not run twice: it reports whether this one certainly did not run, because the
-// service says so or could not be reached. A 503 without a code is from a proxy, and the service may have the request.
+// undone is the retry rule for requests that must not run twice: it reports whether the request certainly did not run, because
+// the service says so or could not be reached. A 503 without a code is from a proxy, which may have forwarded the request.
 func undone(err error) bool {
 	var p *Problem
 	if !errors.As(err, &p) {

@@ -248,7 +248,7 @@ func TestContextBoundsAttempts(t *testing.T) {
 	cancelled, stop := context.WithCancel(t.Context())
 	pausing := serve(t, func(w http.ResponseWriter, r *http.Request) {
 		problem(503, "overloaded", "Retry-After", "4")(w, r)
-		time.AfterFunc(500*time.Millisecond, stop) // in the pause
+		time.AfterFunc(500*time.Millisecond, stop) // cancels the context while the client waits to retry
 	})
 	start = time.Now()
 	if _, err := newClient(t, pausing.URL).Submit(cancelled, order); !errors.Is(err, context.Canceled) || !errors.Is(err, client.CodeOverloaded) || time.Since(start) > 3*time.Second {

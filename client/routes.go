@@ -6,14 +6,14 @@ import (
 	"net/http"
 )
 
-// RouteQuery has the values by which a selector chooses. Set either Kind or Topic.
+// RouteQuery has the values by which a selector chooses a queue. Set either Kind or Topic.
 type RouteQuery struct {
 	Kind        string            `json:"kind,omitempty"`
 	Topic       string            `json:"topic,omitempty"`
 	ShardKey    string            `json:"shard_key"`
 	SelectorArg any               `json:"selector_arg,omitempty"`
 	Payload     any               `json:"payload,omitempty"`
-	Headers     map[string]string `json:"headers,omitempty"` // of the request that would send it
+	Headers     map[string]string `json:"headers,omitempty"` // HTTP headers, for selectors that read them
 }
 
 // RoutePreview is the queue that a message would go to, and why.
@@ -22,8 +22,8 @@ type RoutePreview struct {
 	Queue    Queue  `json:"queue"`
 	Lane     string `json:"lane"`
 	Selector string `json:"selector"`
-	Reason   string `json:"reason"` // for people
-	Queues   int    `json:"queues"` // how many there are to choose from
+	Reason   string `json:"reason"` // why this queue was chosen, in human-readable form
+	Queues   int    `json:"queues"` // the number of queues to choose from
 }
 
 // Preview asks which queue a message would go to now. Nothing is sent.
@@ -35,7 +35,7 @@ func (c *Client) Preview(ctx context.Context, q RouteQuery) (*RoutePreview, erro
 	return ask[RoutePreview](ctx, c, idempotent, request{method: http.MethodPost, path: "/v1/routes/preview", body: body})
 }
 
-// Kind is a configured kind.
+// Kind is a named sort of transaction, as the service's configuration declares it.
 type Kind struct {
 	Name        string          `json:"name"`
 	Path        string          `json:"path"` // its own endpoint; may be empty

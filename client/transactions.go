@@ -24,7 +24,7 @@ type TransactionRequest struct {
 	Payload any `json:"payload,omitempty"`
 	// ID lets you repeat the request even after this process has died. If it is empty, [Client.Submit] makes a UUIDv7.
 	ID          string            `json:"id,omitempty"`
-	SelectorArg any               `json:"selector_arg,omitempty"` // second argument of the selector
+	SelectorArg any               `json:"selector_arg,omitempty"` // input for the selector, in addition to the shard key
 	LocalArg    any               `json:"local_arg,omitempty"`    // only for the local transaction
 	Tag         string            `json:"tag,omitempty"`
 	Keys        []string          `json:"keys,omitempty"`
@@ -47,7 +47,7 @@ const (
 	StatePrepared   State = "prepared"    // an external participant has not decided
 	StateCommitted  State = "committed"   //
 	StateRolledBack State = "rolled_back" //
-	StateUnknown    State = "unknown"     // the service is finding out
+	StateUnknown    State = "unknown"     // the service does not know yet whether the transaction committed
 )
 
 // Delivery is the state of the message.
@@ -63,7 +63,7 @@ const (
 // Transaction is what the service knows about a transaction. Unknown and unset fields are empty, zero or nil.
 type Transaction struct {
 	ID        string          `json:"id"`
-	Tenant    string          `json:"tenant"` // of the key with which it was posted; empty: none
+	Tenant    string          `json:"tenant"` // the tenant of the API key that posted the transaction; empty: none
 	Kind      string          `json:"kind"`
 	State     State           `json:"state"`
 	Delivery  Delivery        `json:"delivery"`
@@ -71,7 +71,7 @@ type Transaction struct {
 	Topic     string          `json:"topic"`
 	Tag       string          `json:"tag"`
 	Queue     *Queue          `json:"queue"`
-	MessageID string          `json:"message_id"` // RocketMQ's, of the client's side (UNIQ_KEY)
+	MessageID string          `json:"message_id"` // the message's UNIQ_KEY in RocketMQ
 	Route     *Route          `json:"route"`
 	Result    json.RawMessage `json:"result"` // the result of the local transaction; null if there is none, and in lists
 	// Payload is the message's body. Only [Client.Get] returns it, and only for keys with the scope read:payload; else
@@ -102,9 +102,9 @@ type TransactionMessage struct {
 // Event is one entry of a transaction's history.
 type Event struct {
 	At     time.Time `json:"at"`
-	Event  string    `json:"event"`  // what happened, such as "parked"; openapi.yaml has the words, and there may be further ones
+	Event  string    `json:"event"`  // what happened, such as "parked"; openapi.yaml lists the values, but expect others
 	By     string    `json:"by"`     // the part of the service, or the name of the API key, that caused the event
-	Detail string    `json:"detail"` // for people
+	Detail string    `json:"detail"` // a human-readable explanation
 }
 
 // Queue is one queue of a topic.
@@ -117,7 +117,7 @@ type Queue struct {
 type Route struct {
 	Selector string `json:"selector"`
 	Lane     string `json:"lane"`
-	Reason   string `json:"reason"` // for people
+	Reason   string `json:"reason"` // a human-readable explanation
 }
 
 // TransactionError says why a transaction was rolled back, or why its message is not visible yet.
@@ -129,17 +129,17 @@ type TransactionError struct {
 
 // The codes of a [TransactionError].
 const (
-	ReasonRejected       = "rejected"         // the same id gets the same answer
+	ReasonRejected       = "rejected"         // a business rule refused the request; the same id gets the same answer
 	ReasonAbandoned      = "abandoned"        // nothing was changed, and the id may be used again
 	ReasonDelayed        = "delayed"          // the service goes on trying to deliver the message
-	ReasonUndeliverable  = "undeliverable"    // the broker refuses the message, until [Client.Redeliver]
-	ReasonUndecided      = "undecided"        // the transaction is prepared; the text is its participant's last answer
+	ReasonUndeliverable  = "undeliverable"    // the broker refuses the message; only [Client.Redeliver] tries it again
+	ReasonUndecided      = "undecided"        // the transaction is prepared; Message is its participant's last answer
 	ReasonResultTooLarge = "result_too_large" // committed, and its result does not fit into an answer
 )
 
 // SubmitError is the error of [Client.Submit]. It wraps the last [Problem], or the last error of the connection.
 type SubmitError struct {
-	ID       string // of the transaction: Submit may be called with it again
+	ID       string // the transaction's id; use it to call Submit again
 	Attempts int
 	// Unknown is true if the transaction has possibly committed, or still may. To find out, call [Client.Get], or
 	// Submit with the same id. If Unknown is false, nothing was changed.
@@ -246,7 +246,7 @@ func unknown(before bool, err error) bool {
 
 // pathOf returns the path of a transaction.
 func pathOf(id string) (string, error) {
-	if id == "" || id == "." || id == ".." { // which would be the paths of other things
+	if id == "" || id == "." || id == ".." { // in a URL, these would lead to another endpoint
 		return "", fmt.Errorf("client: %q is not an id of a transaction", id)
 	}
 	return "/v1/transactions/" + url.PathEscape(id), nil
@@ -291,7 +291,7 @@ type Filter struct {
 	State                       State
 	Delivery                    Delivery
 	CreatedAfter, CreatedBefore time.Time // exclusive
-	Limit                       int       // transactions of one page, up to 200
+	Limit                       int       // the page size, up to 200
 }
 
 // Page is one page of a list.

@@ -5,18 +5,18 @@ import "time"
 // Outcome says how an action ended.
 type Outcome string
 
-// The outcomes. A record stays at OutcomeBegun if nobody could record the end. The action may have been done.
+// The outcomes. A record stays at OutcomeBegun if the service could not record the end; the action may still have happened.
 const (
 	OutcomeBegun   Outcome = "begun"
 	OutcomeDone    Outcome = "done"
-	OutcomeRefused Outcome = "refused" // by a rule: the status is below 500
+	OutcomeRefused Outcome = "refused" // the answer had a 4xx status
 	OutcomeFailed  Outcome = "failed"
 )
 
 // AuditRecord describes a request that changed something, or tried to, and needed the scope operate. It contains no
 // payload.
 type AuditRecord struct {
-	ID        int64 // of the record; later records have larger ids
+	ID        int64 // later records have larger ids
 	At        time.Time
 	RequestID string
 	Principal string // the principal's name; empty: the service has no keys
@@ -27,5 +27,5 @@ type AuditRecord struct {
 	Filter    []byte // JSON: which transactions the request was about, if not a single one; nil: none
 	Reason    string // given by the client; empty: none
 	Outcome   Outcome
-	Status    int // of the answer; 0: not recorded
+	Status    int // the answer's HTTP status; 0: not recorded
 }

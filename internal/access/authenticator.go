@@ -23,8 +23,8 @@ const (
 	RefusedExpired Refusal = "the key has expired"
 )
 
-// ErrUnavailable means that nobody can say whether a key is valid, because the keys, or the public keys for tokens,
-// could not be read since the start.
+// ErrUnavailable means that a credential cannot be checked, because the service has not yet been able to read the API keys, or
+// the public keys for tokens.
 var ErrUnavailable = errors.New("the keys could not be read yet")
 
 // Keyring has the keys of one source, such as the file of keys. It is safe for concurrent use, and a lookup takes no

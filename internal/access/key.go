@@ -23,7 +23,7 @@ const (
 	checksumLength = 6
 )
 
-// NewKey returns a new key.
+// NewKey returns a new random API key.
 func NewKey() string {
 	var secret [32]byte
 	_, _ = rand.Read(secret[:]) // never fails

@@ -74,16 +74,16 @@ type Use int
 
 // The sorts of requests.
 const (
-	UseOther Use = iota // reads
+	UseOther Use = iota // all other requests, such as reads
 	UseBegin            // begins a transaction, or sends messages
-	UseFree             // finishes something that has begun; it has no limit
+	UseFree             // decides a prepared transaction; never limited
 )
 
 // Exceeded is the error for a request that exceeds a limit.
 type Exceeded struct {
-	Rate       bool // false: it is the limit of requests in flight
+	Rate       bool // true: the rate was exceeded; false: the limit of requests in flight
 	Limit      string
-	RetryAfter time.Duration // when there will be room again, if that is known
+	RetryAfter time.Duration // how long until the rate allows another request; 0 if Rate is false
 }
 
 // Error returns a text for the client.
@@ -94,9 +94,8 @@ func (e *Exceeded) Error() string {
 	return "this key has " + e.Limit + " requests in flight, which is as many as it may"
 }
 
-// Limiter counts the requests of principals. It is safe for concurrent use. It forgets a principal that was idle for
-// long enough to have its whole rate again, so its memory does not grow with the number of principals that ever sent
-// something.
+// Limiter enforces the limits of principals. It is safe for concurrent use. It forgets idle principals once their token bucket is
+// full again, so its memory does not grow with the number of principals that ever sent a request.
 type Limiter struct {
 	defaults Limits
 	mu       sync.Mutex
@@ -192,7 +191,7 @@ func (l *Limiter) counts(a account, limits Limits, now time.Time) *counts {
 	return c
 }
 
-// sweep removes accounts without requests in flight whose whole rate is available again.
+// sweep removes accounts that have no requests in flight and a full token bucket.
 func (l *Limiter) sweep(now time.Time) {
 	for a, c := range l.accounts {
 		if c.inFlight == 0 && (c.tokens == nil || c.tokens.TokensAt(now) >= float64(c.tokens.Burst())) {

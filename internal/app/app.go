@@ -20,7 +20,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// Code is the part of a program that the binary adds to the commands.
+// Code has the compiled-in parts that a binary passes to the commands.
 type Code struct {
 	OpenAPI   []byte             // openapi.yaml
 	Handlers  map[string]Handler // local transactions in Go that a configuration can name
@@ -30,7 +30,7 @@ type Code struct {
 // Handler is a local transaction in Go.
 type Handler struct {
 	Program task.Program
-	Schema  txn.Schema // of payloads, for kinds whose configuration gives none; nil: any JSON
+	Schema  txn.Schema // checks payloads, unless the kind configures its own schema; nil: any JSON
 }
 
 // Main runs the command that the process's arguments name, and exits. If err is not nil, Main only reports it.
@@ -49,7 +49,7 @@ func Main(code Code, err error) {
 	}
 }
 
-// exitCode is 1, except for the codes of txsvc verify and doctor.
+// exitCode returns 1, unless the error has its own code, as errors of txsvc verify and txsvc doctor do.
 func exitCode(err error) int {
 	if v, ok := errors.AsType[verdict](err); ok {
 		return v.code

@@ -32,7 +32,7 @@ func (b bounding) validate() error {
 	return nil
 }
 
-// limiter counts the requests of keys.
+// limiter returns a limiter with the configured default limits per API key.
 func (b bounding) limiter() *access.Limiter {
 	rate, _ := access.ParseRate(b.RatePerKey) // validate has checked the format
 	return access.NewLimiter(access.Limits{MaxInFlight: b.MaxInFlightPerKey, Rate: rate})

@@ -36,15 +36,15 @@ const (
 	requestSend      = 310
 )
 
-// brokerWithOneAnswer is a name server and a broker with the topic "notes", and one answer to all messages.
+// brokerWithOneAnswer is a fake name server and broker with the topic "notes". It gives the same answer to every message.
 type brokerWithOneAnswer struct {
 	listener net.Listener
-	code     int // -1: none
+	code     int // the response code for messages; -1: the broker does not answer them
 	remark   string
 	fields   map[string]string
 	away     bool // the broker's address leads nowhere
 	dledger  bool // DLedger replicates the broker's log
-	version  int  // of RocketMQ; 0: 5.3.1
+	version  int  // RocketMQ's version code; 0: 5.3.1
 }
 
 func (b *brokerWithOneAnswer) serve() {
@@ -116,7 +116,7 @@ type undone struct{ txn.Deliveries }
 func (undone) Find(string) *txn.Attempt { return nil }
 func (undone) Alive(string) bool        { return true }
 
-// apiOver makes all layers between HTTP and the wire.
+// apiOver starts the fake broker, and returns an HTTP API that reaches it through the real RocketMQ client.
 func apiOver(t *testing.T, b *brokerWithOneAnswer) nethttp.Handler {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")

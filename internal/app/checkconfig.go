@@ -27,7 +27,7 @@ type checkConfigCommand struct {
 	Dir string `default:".txsvc" help:"With --database or --topics, and without an address: the directory of a running txsvc dev."`
 }
 
-// onDatabase is a flag that may have a value.
+// onDatabase is the flag --database, which stands alone or has a URL as its value.
 type onDatabase struct {
 	asked bool
 	url   string
@@ -162,7 +162,7 @@ func mistakesInSQL(ctx context.Context, databaseURL string, file *config.File, p
 	return problems, nil
 }
 
-// unchecked names the parts in which there may still be a mistake.
+// unchecked describes the checks that this run has left out, for the user.
 func (c *checkConfigCommand) unchecked(kinds []*txn.Kind) []string {
 	var what []string
 	if !c.Topics {

@@ -87,7 +87,7 @@ complete -c {program} -f -a '(__{function}_complete)'
 func complete(model *kong.Application, words []string) []string {
 	words = joined(words)
 	current := words[len(words)-1]
-	node, value, at := model.Node, (*kong.Flag)(nil), 0 // the command so far; the flag whose value comes next; the number of its arguments
+	node, value, at := model.Node, (*kong.Flag)(nil), 0 // the command so far; the flag whose value comes next; the command's argument count
 	for _, word := range words[:len(words)-1] {
 		switch name, _, valued := strings.Cut(word, "="); {
 		case value != nil:

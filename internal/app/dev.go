@@ -126,10 +126,10 @@ func (c *devCommand) Run(ctx context.Context, code Code, out output) (err error)
 	})
 }
 
-// devKey is the file, in the directory, of the key that a txsvc dev makes for itself.
+// devKey is the name of the file in --dir that holds the API key of txsvc dev.
 const devKey = "key"
 
-// key returns the key of this directory, which is made by the first start.
+// key returns the API key in the file devKey, and a keyring that gives it all scopes. It creates the file if there is none.
 func (c *devCommand) key() (string, *access.Keyring, error) {
 	path := filepath.Join(c.Dir, devKey)
 	text, err := os.ReadFile(path) //nolint:gosec // the directory is the user's own choice
@@ -183,7 +183,7 @@ func (c *devCommand) createTopics(ctx context.Context, to cluster, file *config.
 	}
 	for _, topic := range topicsOf(file) {
 		if _, err := mq.Queues(ctx, topic); err == nil {
-			continue // it exists since an earlier run
+			continue // an earlier run has created the topic
 		}
 		if err := mq.CreateTopic(ctx, topic, c.Queues); err != nil {
 			return fmt.Errorf("creating topic %s: %w", topic, err)
@@ -192,7 +192,8 @@ func (c *devCommand) createTopics(ctx context.Context, to cluster, file *config.
 	return nil
 }
 
-// welcome prints commands to try: with the shipped order where it is served, else with the topic of the first kind.
+// welcome prints commands to try. They use the shipped kind order.create if it is configured, and otherwise the first topic by
+// name.
 func (c *devCommand) welcome(w io.Writer, addr string, s settings, key string) {
 	topic := topicsOf(s.file)[0]
 	order, shipped := s.file.Kinds["order.create"]

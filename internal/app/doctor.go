@@ -48,7 +48,7 @@ func (c *doctorCommand) Run(ctx context.Context, code Code, out output) error {
 	return nil
 }
 
-// examination is one run of the command.
+// examination is one run of txsvc doctor.
 type examination struct {
 	*doctorCommand
 	code   Code
@@ -169,7 +169,7 @@ func (e *examination) examineDatabase(ctx context.Context, db *postgres.DB) {
 
 func (e *examination) examineMigrations(ctx context.Context) {
 	list, err := migrations.List(ctx, e.DatabaseURL, migrations.Core)
-	if err != nil { // such as a connection pooler
+	if err != nil { // for example, behind a connection pooler
 		e.report.Add(doctor.Finding{Severity: doctor.Note, About: "migrations", Found: "they cannot be listed: " + onOneLine(err)})
 		return
 	}
@@ -180,7 +180,7 @@ func (e *examination) examineMigrations(ctx context.Context) {
 	e.report.Add(doctor.Migrations(all))
 }
 
-// examineKeys reads keys, tokens' keys and certificates as serve does.
+// examineKeys loads the API keys, the token issuer's public keys and the TLS certificates, as serve does.
 func (e *examination) examineKeys(ctx context.Context, db *postgres.DB) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -197,10 +197,10 @@ func (e *examination) examineKeys(ctx context.Context, db *postgres.DB) {
 	}
 }
 
-// onlyReading is the database of a router that records nothing.
+// onlyReading keeps the router of txsvc doctor from storing accepted queues.
 type onlyReading struct{ *accepted.Lists }
 
-// AcceptFirst implements routing.Store: the list is used, and the service records it when it starts.
+// AcceptFirst implements routing.Store. It returns the queues as accepted without storing them, which is left to the service.
 func (onlyReading) AcceptFirst(_ context.Context, _ string, queues []txn.Queue, selector string) (txn.AcceptedQueues, error) {
 	return txn.AcceptedQueues{Queues: queues, Selector: selector}, nil
 }
@@ -249,7 +249,7 @@ func (e *examination) examineBrokers(ctx context.Context, db *postgres.DB) {
 	}
 }
 
-// topics returns the topics of the kinds; none: the file cannot be used.
+// topics returns the configured topics, or nil if the file of kinds cannot be used.
 func (e *examination) topics() []string {
 	if e.plan == nil {
 		return nil

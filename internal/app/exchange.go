@@ -11,8 +11,8 @@ import (
 	"github.com/txsvc/txsvc/internal/http"
 )
 
-// exchange passes each request to the current generation. The request ends there, even if the configuration is reloaded
-// meanwhile.
+// exchange passes each request to the current [generation]. That generation finishes the request, even if the configuration is
+// reloaded meanwhile.
 type exchange struct {
 	*process
 	longest time.Duration // the longest time that the server allows for an answer
@@ -85,7 +85,7 @@ func (x *exchange) renew(ctx context.Context) error {
 	for _, odd := range file.Warnings {
 		x.log.WarnContext(ctx, "odd in the configuration", "place", odd.String())
 	}
-	old := x.now // only renew changes it
+	old := x.now // no lock needed: only renew writes x.now
 	next, err := x.generation(plan)
 	if err != nil {
 		return err

@@ -70,7 +70,7 @@ func (c *client) NewUniqKey() string {
 	return key[:ownBegins] + c.own + key[ownEnds:]
 }
 
-// ownClient wraps the client of a generation. The first one of a process keeps its ids.
+// ownClient gives a generation's client a new random prefix for message ids. The first generation uses the process's prefix.
 func (p *process) ownClient(mq messaging) *client {
 	if !p.served.Swap(true) {
 		return &client{messaging: mq}
@@ -126,15 +126,15 @@ func (p *process) generation(plan *plan) (*generation, error) {
 
 // start connects to the brokers, and starts the background work. ctx limits only the time to connect.
 func (g *generation) start(ctx context.Context) error {
-	_ = g.store.Register(ctx, txn.ProducerOf(g.mq.NewUniqKey())) // before there are half messages; KeepTrack tries again
-	_ = g.places.Look(ctx)                                       // before there are ordered messages; Run tries again
+	_ = g.store.Register(ctx, txn.ProducerOf(g.mq.NewUniqKey())) // must precede the first half message; KeepTrack retries
+	_ = g.places.Look(ctx)                                       // must precede the first ordered message; places.Run retries
 	err := g.mq.Start(ctx, g.router.Topics(), g.deliveries.Checkback)
 	g.ready.logMissing(ctx, g.log)
 	if err != nil {
 		return errors.Join(err, g.close(context.WithoutCancel(ctx)))
 	}
 	background, stopBackground := context.WithCancel(context.WithoutCancel(ctx))
-	tracking, stopTracking := context.WithCancel(context.WithoutCancel(ctx)) // until the last delivery has ended
+	tracking, stopTracking := context.WithCancel(context.WithoutCancel(ctx)) // cancelled only after the last delivery has ended
 	g.stopBackground = stopBackground
 	g.loops.Go(func() error { defer stopTracking(); return g.deliveries.Run(background) })
 	g.loops.Go(func() error { return g.router.Run(background) })

@@ -91,7 +91,7 @@ type keysNew struct {
 	Rotate   bool     `help:"Make a second key of this name, which may do the same as the first. Both are valid until keys revoke --old."`
 }
 
-// Run makes a key.
+// Run creates an API key, stores its hash, and prints the key.
 func (c *keysNew) Run(ctx context.Context, out output) error {
 	if err := c.validate(); err != nil {
 		return err
@@ -201,7 +201,7 @@ func parseValidity(text string) (time.Duration, error) {
 
 type keysList struct{ keyStore }
 
-// keyJSON is a key as keys list --json prints it. Of the hash there is only enough to tell keys apart.
+// keyJSON is a key as txsvc keys list --json prints it. Hash is only a prefix, long enough to tell keys apart.
 type keyJSON struct {
 	Name    string         `json:"name"`
 	Hash    string         `json:"hash_prefix"`

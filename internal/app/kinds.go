@@ -109,7 +109,7 @@ func destinations(published []publishing.Topic) []txn.Destination {
 	return all
 }
 
-// retainedBodies returns the names of the kinds whose bodies stay in their rows.
+// retainedBodies returns the names of the kinds whose message bodies stay in their rows after delivery.
 func retainedBodies(kinds []*txn.Kind) []string {
 	var names []string
 	for _, kind := range kinds {

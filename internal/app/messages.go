@@ -11,7 +11,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// messagesAtOnce is the number of message requests that may always run at once.
+// messagesAtOnce is how many requests to POST /v1/messages can always run at once. Further ones may wait; see txn.Gate.
 const messagesAtOnce = 32
 
 // newMessages returns the service for messages without a transaction.
@@ -24,7 +24,8 @@ func newMessages(s settings, topics map[string]txn.Destination, router messages.
 // minDrain is the least time that a stop allows for async messages, even if requests have used up the stop's timeout.
 const minDrain = 5 * time.Second
 
-// drain waits for the accepted messages, as long as the stop allows.
+// drain waits until the async messages are sent. Its time limit is the rest of ShutdownTimeout, but at least minDrain. Messages
+// that are unsent then are lost.
 func (s settings) drain(ctx context.Context, sender *messages.Service, log *slog.Logger, began time.Time) {
 	limit, cancel := context.WithTimeout(ctx, max(minDrain, s.ShutdownTimeout-time.Since(began)))
 	defer cancel()

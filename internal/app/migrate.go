@@ -16,7 +16,7 @@ type migrateCommand struct {
 	Grants migrateGrants `cmd:"" help:"Print the statements that create database roles with the smallest rights, or run them."`
 }
 
-// exampleSet adds the tables of the shipped kinds.
+// exampleSet has the flags that choose the database, and whether the tables of the shipped kinds are migrated, too.
 type exampleSet struct {
 	database
 	Example bool `env:"TXSVC_MIGRATE_EXAMPLE" help:"Also the tables of the shipped kinds: orders, order_items, payments."`
@@ -104,7 +104,7 @@ type migrateGrants struct {
 	Apply     bool   `help:"Run the statements in the database of TXSVC_DATABASE_URL, whose user has to be an administrator."`
 }
 
-// Run prints the statements, or runs them.
+// Run prints the SQL that grants the database roles their rights. With --apply, it runs the SQL.
 func (c *migrateGrants) Run(ctx context.Context, out output) error {
 	roles := migrations.Roles{Owner: c.Owner, Service: c.Service, Publisher: c.Publisher, Tables: c.Tables}
 	if !c.Apply {

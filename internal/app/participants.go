@@ -13,7 +13,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// participants says which services may be asked about their transactions.
+// participants has the setting that limits which hosts a check_url may reach.
 type participants struct {
 	CheckURLAllow []string `name:"check-url-allow" env:"TXSVC_CHECK_URL_ALLOW" placeholder:"HOST" help:"Hosts, addresses and address ranges that check_url may reach beyond public ones, and without TLS, comma-separated."`
 }
@@ -71,7 +71,7 @@ func problemAt(place config.Place, message string) config.Problem {
 	return config.Problem{Line: place.Line, Column: place.Column, Path: place.Path, Message: message}
 }
 
-// secretOf returns the text of a kind's secrets, or why it is not there.
+// secretOf reads the secrets that sign questions to a participant. If they cannot be read, missing says why.
 func secretOf(file *config.File, external *config.External) (text, missing string) {
 	if external.SecretEnv != "" {
 		if text = os.Getenv(external.SecretEnv); text == "" {

@@ -15,7 +15,7 @@ type plan struct {
 	kinds     []*txn.Kind // sorted by name
 	programs  map[string]task.Program
 	endpoints map[string]participant.Endpoint
-	topics    map[string]txn.Destination // of messages without a transaction
+	topics    map[string]txn.Destination // where messages without a transaction go, by topic
 	published []publishing.Topic
 }
 

@@ -51,11 +51,11 @@ func writeJSON(w io.Writer, value any) error {
 	return writeRawJSON(w, text)
 }
 
-// writeRawJSON prints JSON with all control characters escaped. The value stays the same, because they can only occur in strings.
+// writeRawJSON prints JSON with control characters escaped. They can only occur in strings, so the decoded value stays the same.
 func writeRawJSON(w io.Writer, text []byte) error {
 	var b strings.Builder
 	for _, r := range string(text) {
-		if steers(r) && r > '~' { // JSON escapes the others itself, or has them as white space between values
+		if steers(r) && r > '~' { // ASCII control characters below the space are escaped already, or are white space
 			fmt.Fprintf(&b, `\u%04x`, r)
 		} else {
 			b.WriteRune(r)

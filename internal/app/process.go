@@ -32,7 +32,7 @@ type process struct {
 	limiter     *access.Limiter
 	allow       participant.Allow
 	stopping    <-chan struct{}
-	connections *http.Connections // of clients
+	connections *http.Connections // the open connections of HTTP clients
 	tracer      *traces.Tracer
 	served      atomic.Bool        // the first generation has been built
 	sweeper     *retention.Sweeper // nil: transactions are kept for ever
@@ -78,7 +78,7 @@ func (p *process) close(ctx context.Context) {
 	p.db.Close()
 }
 
-// begin starts the first generation, with the keys that the database has.
+// begin reads the API keys from the database, if it is configured to hold any, and starts the first generation.
 func (p *process) begin(ctx context.Context, first *generation) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()

@@ -33,7 +33,7 @@ func isTerminal(w io.Writer) bool {
 	return err == nil && info.Mode()&os.ModeCharDevice != 0
 }
 
-// show replaces the line.
+// show replaces the progress line.
 func (p *progress) show(format string, args ...any) {
 	if !p.terminal {
 		return
@@ -44,7 +44,7 @@ func (p *progress) show(format string, args ...any) {
 	fmt.Fprintf(p.w, clearLine+format, args...)
 }
 
-// done removes the line.
+// done erases the progress line.
 func (p *progress) done() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -58,7 +58,7 @@ func (p *progress) clear() {
 	}
 }
 
-// Write prints something else in the place of the line.
+// Write erases the progress line, and then prints text.
 func (p *progress) Write(text []byte) (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

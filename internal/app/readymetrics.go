@@ -30,7 +30,7 @@ var (
 	descCheck = prometheus.NewDesc("txsvc_check_ok", "1 while a check of /readyz is ok, else 0, also where it only degrades the service.", []string{"check"}, nil)
 )
 
-// run asks until ctx is done.
+// run repeats the readiness checks every readyEvery until ctx is done.
 func (m *readyMetrics) run(ctx context.Context) {
 	ticker := time.NewTicker(readyEvery)
 	defer ticker.Stop()

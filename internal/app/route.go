@@ -88,12 +88,12 @@ func (s *routeSource) destinations(code Code, topic string) (plain txn.Destinati
 	return plain, kinds, nil
 }
 
-// connected calls do with a client that has asked the name servers.
+// connected calls do with a client that can list the queues of topics.
 func (s *routeSource) connected(ctx context.Context, out output, do func(topics) error) error {
 	return s.cluster.ask(ctx, s.Dir, "txsvc-route", s.logger(out.stderr), do)
 }
 
-// withAccepted calls do with the accepted lists of the database.
+// withAccepted opens the database, and calls do with its store of accepted queues.
 func (s *routeSource) withAccepted(ctx context.Context, out output, do func(*accepted.Lists) error) error {
 	db, err := openDatabase(ctx, s.DatabaseURL, txn.DefaultTiming(), s.logger(out.stderr))
 	if err != nil {

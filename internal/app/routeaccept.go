@@ -22,7 +22,7 @@ type routeAcceptCommand struct {
 	routeSource
 }
 
-// Run shows the accepted and the present queues, and accepts the present ones.
+// Run shows the accepted and the live queues of a topic, and accepts the live ones.
 func (c *routeAcceptCommand) Run(ctx context.Context, code Code, out output) error {
 	if err := c.complete(ctx, out); err != nil {
 		return err
@@ -53,7 +53,7 @@ func (c *routeAcceptCommand) Run(ctx context.Context, code Code, out output) err
 	})
 }
 
-// present returns the queues that the topic has now, when no broker of it is known to be away.
+// present returns the topic's live queues. It fails if one of the topic's brokers has no master now.
 func (c *routeAcceptCommand) present(ctx context.Context, mq topics) ([]txn.Queue, error) {
 	queues, err := mq.Queues(ctx, c.Topic)
 	if err != nil {
@@ -69,7 +69,8 @@ func (c *routeAcceptCommand) present(ctx context.Context, mq topics) ([]txn.Queu
 	return queues, nil
 }
 
-// refusing returns the destinations with on_change: refuse, by a description of their messages.
+// refusing returns the destinations with on_change: refuse. The map's keys are labels for the output, such as "kind
+// order.create".
 func refusing(plain txn.Destination, kinds []*txn.Kind) map[string]txn.Destination {
 	found := make(map[string]txn.Destination)
 	if plain.OnChange == txn.OnChangeRefuse {
@@ -114,7 +115,7 @@ type list struct {
 	Version  int64       `json:"version,omitempty"`
 	Queues   []txn.Queue `json:"-"`
 	Listed   []queueJSON `json:"queues"`
-	Selector string      `json:"selector,omitempty"` // of ordered messages
+	Selector string      `json:"selector,omitempty"` // the selector of the topic's ordered messages
 }
 
 type queueJSON struct {
@@ -122,7 +123,7 @@ type queueJSON struct {
 	ID     int    `json:"id"`
 }
 
-// moves says how many keys of a kind, or of messages without one, get another queue.
+// moves says which share of the shard keys gets another queue, for one kind or for messages without a kind.
 type moves struct {
 	Of       string   `json:"of"`
 	Selector string   `json:"selector"`
@@ -214,7 +215,7 @@ func (c *change) printTaken(w io.Writer) {
 	}
 }
 
-// sampleKeys is the number of made-up keys that represent the future ones.
+// sampleKeys is the number of made-up shard keys from which movesOf estimates the share that changes its queue.
 const sampleKeys = 10_000
 
 func movesOf(users map[string]txn.Destination, before, after []txn.Queue) []moves {

@@ -56,7 +56,7 @@ func (c *devCommand) tellOthers(s settings, addr net.Addr, key string) error {
 	return os.WriteFile(filepath.Join(c.Dir, devFile), []byte(text.String()), 0o600)
 }
 
-// forget removes the file.
+// forget removes devFile, so that other commands no longer find this txsvc dev.
 func (c *devCommand) forget() error {
 	err := os.Remove(filepath.Join(c.Dir, devFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -133,7 +133,7 @@ func readDevEnv(dir string) (map[string]string, error) {
 	path := filepath.Join(dir, devFile)
 	file, err := os.Open(path) //nolint:gosec // the directory is the user's own choice
 	if err != nil {
-		return nil, nil //nolint:nilnil,nilerr // nothing runs here, or not for this user
+		return nil, nil //nolint:nilnil,nilerr // no txsvc dev runs in dir, or it is another user's
 	}
 	defer file.Close()
 	info, err := file.Stat()

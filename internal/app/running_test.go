@@ -27,7 +27,7 @@ func TestVerifyFindsTheService(t *testing.T) {
 		dir, listen string
 		urls        []string
 		nameservers []string
-		want        []string // URLs, and the database's
+		want        []string // the service's URLs, and the database's URL
 		says        string
 	}{
 		"dev":             {running, "", nil, nil, []string{service.URL, "postgres://it's"}, "using the txsvc dev that runs in " + running},

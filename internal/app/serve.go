@@ -133,8 +133,8 @@ func serve(ctx context.Context, listener net.Listener, s settings, log *slog.Log
 	return err
 }
 
-// unless returns a function that says why a request is refused. It refuses all requests while a configured name server turns out
-// to be another sort of server. undone tells clients that the request had no effect.
+// unless wraps refusal, which says why a request is refused. The result also refuses all requests while a configured name server
+// turns out to be another sort of server. undone is the text that tells clients that the request had no effect.
 func unless(mq messaging, undone string, refusal func() error) func() error {
 	return func() error {
 		if err := mq.Misconfigured(); err != nil {
@@ -144,7 +144,7 @@ func unless(mq messaging, undone string, refusal func() error) func() error {
 	}
 }
 
-// registerProgram registers the metrics of the program itself.
+// registerProgram registers the metrics of the Go runtime, the process and the build.
 func registerProgram(reg prometheus.Registerer) {
 	info := prometheus.NewGauge(prometheus.GaugeOpts{
 		Name: "txsvc_build_info", Help: "Always 1; the version is a label.", ConstLabels: prometheus.Labels{"version": version()},

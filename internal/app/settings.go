@@ -20,7 +20,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// database is the setting that more than one command needs.
+// database has the PostgreSQL URL. Commands that need it embed this type.
 type database struct {
 	DatabaseURL string `env:"TXSVC_DATABASE_URL" placeholder:"URL" help:"PostgreSQL URL."`
 }
@@ -124,7 +124,7 @@ const (
 	transportLibrary = "library"
 )
 
-// secret does not print itself.
+// secret is a string that fmt and slog print as "(secret)".
 type secret string
 
 // String hides the value.

@@ -39,7 +39,7 @@ type store struct {
 	clock   *clock.Watch
 }
 
-// newStore returns a store on the database. The bodies of messages of the kinds in retains stay in their rows.
+// newStore returns a store on the database. retains names the kinds whose message bodies stay in their rows after delivery.
 func newStore(db *postgres.DB, programs map[string]task.Program, retains []string, log *slog.Logger) *store {
 	self := producers.NewSelf()
 	known := producers.New(db, self, log)

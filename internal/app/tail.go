@@ -34,10 +34,10 @@ func (c *tailCommand) Run(ctx context.Context, out output) error {
 	})
 }
 
-// errProxyShowsNothing is the error of commands that read topics or compare them.
+// errProxyShowsNothing is the error of commands that must read from brokers directly, when TXSVC_PROXY is set.
 var errProxyShowsNothing = errors.New("TXSVC_PROXY: this command reads from brokers, which a proxy does not show: it needs TXSVC_NAMESERVERS")
 
-// topics know the queues of topics: name servers, or a proxy.
+// topics looks up the queues of topics, through name servers or a RocketMQ proxy.
 type topics interface {
 	Queues(ctx context.Context, topic string) ([]txn.Queue, error)
 	JavaQueues(ctx context.Context, topic string) (txn.JavaQueues, error)

@@ -50,7 +50,7 @@ func (r *remote) complete(out output) error {
 	return nil
 }
 
-// ask returns the body of a successful answer.
+// ask sends a request to the service, and returns the body of a successful answer.
 func (r *remote) ask(ctx context.Context, method, path string, header http.Header) ([]byte, error) {
 	return r.askWith(ctx, method, path, header, http.NoBody)
 }
@@ -109,7 +109,7 @@ type txRedeliver struct {
 	remote
 }
 
-// Run asks for one more attempt, and shows the transaction.
+// Run asks the service to try a parked message again, and shows the transaction.
 func (c *txRedeliver) Run(ctx context.Context, out output) error {
 	if err := c.complete(out); err != nil {
 		return err
@@ -173,7 +173,7 @@ func members(object []byte) (list []member, err error) {
 	return list, nil
 }
 
-// plain is a JSON value as people read it; nothing for null.
+// plain formats a JSON value for a terminal: a string loses its quotes, and null becomes "".
 func plain(value json.RawMessage) string {
 	var text *string
 	if json.Unmarshal(value, &text) != nil {

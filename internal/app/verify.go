@@ -62,7 +62,8 @@ const (
 	progressEvery = 5 * time.Second
 )
 
-// Run drives a load, checks it, and prints the report. The first signal ends the load; the posted transactions are checked.
+// Run posts test transactions, checks them, and prints the report. The first signal only stops the posting; the transactions
+// posted so far are still checked.
 func (c *verifyCommand) Run(ctx context.Context, out output) error {
 	if c.Publish {
 		report, err := c.publish(ctx, out)
@@ -72,7 +73,7 @@ func (c *verifyCommand) Run(ctx context.Context, out output) error {
 	return c.report(out, report, err, func() string { return report.Verdict })
 }
 
-// report prints a report, or the error that there was instead.
+// report prints the report, unless err is set. Its error carries the exit code. said returns the report's verdict.
 func (c *verifyCommand) report(out output, report interface {
 	WriteText(w io.Writer) error
 	WriteJSON(w io.Writer) error
@@ -107,7 +108,7 @@ func (c *verifyCommand) publish(ctx context.Context, out output) (*verify.Publis
 	if err != nil {
 		return nil, err
 	}
-	load, err := c.load() // for its defaults
+	load, err := c.load() // --publish shares flags and defaults with the HTTP load
 	if err != nil {
 		return nil, err
 	}
@@ -153,7 +154,8 @@ func (c *verifyCommand) run(ctx context.Context, out output) (*verify.Report, er
 	return report, nil
 }
 
-// drive posts the load, or opens the journal of one. The first error is of the load; the posted transactions can still be checked.
+// drive posts the test transactions, or with --check-only opens the journal file of an earlier run. The first error means that
+// posting ended early, and the run can still be checked. The second means that there is no run.
 func (c *verifyCommand) drive(ctx context.Context, stack verify.Stack, options verify.Options, doing *progress) (*verify.Run, error, error) { //nolint:revive // two errors
 	if c.CheckOnly {
 		if c.Journal == "" {
@@ -185,7 +187,7 @@ func (c *verifyCommand) drive(ctx context.Context, stack verify.Stack, options v
 	return run, err, nil
 }
 
-// showProgress is tellProgress for a terminal.
+// showProgress updates the terminal's progress line every second, until done is closed.
 func showProgress(run *verify.Run, count int, done <-chan struct{}, doing *progress) {
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()

@@ -32,7 +32,7 @@ func version() string {
 		return "unknown"
 	}
 	version := info.Main.Version
-	if info.Main.Path != module { // a user's binary
+	if info.Main.Path != module { // txsvc is a dependency of a user's binary
 		i := slices.IndexFunc(info.Deps, func(m *debug.Module) bool { return m.Path == module })
 		if i < 0 {
 			return "unknown"

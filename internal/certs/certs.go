@@ -1,5 +1,5 @@
-// Package certs loads TLS certificates: those of the service, whose files it follows, and those for connections to
-// RocketMQ. Of this module, it imports only watch.
+// Package certs loads TLS certificates: those of the service, which it reloads when their files change, and those for connections
+// to RocketMQ. Of this module, it imports only watch.
 package certs
 
 import (
@@ -33,8 +33,8 @@ func (f Files) Validate() error {
 	return nil
 }
 
-// Open returns the TLS configuration of a server. While the returned Files runs, new connections use the current files.
-// If these are broken, the last good ones stay in use.
+// Open returns the TLS configuration of a server. While the returned watcher runs, new connections use the current files. If
+// these are broken, the last good ones stay in use.
 func Open(files Files, log *slog.Logger) (*tls.Config, *watch.Files, error) {
 	var current atomic.Pointer[tls.Config]
 	paths := []string{files.Cert, files.Key}
@@ -76,7 +76,7 @@ func load(files Files, texts [][]byte) (*tls.Config, error) {
 func Client(roots, cert, key string) (*tls.Config, error) {
 	text, err := os.ReadFile(roots) //nolint:gosec // the operator names it
 	if err != nil {
-		return nil, err //nolint:wrapcheck // it names the file
+		return nil, err //nolint:wrapcheck // the error already names the file
 	}
 	config := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: x509.NewCertPool()}
 	if !config.RootCAs.AppendCertsFromPEM(text) {

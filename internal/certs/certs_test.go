@@ -28,7 +28,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const patience = 20 * time.Second
 
-// served is a server that follows the files of its certificates.
+// served is a TLS server that reloads its certificates when their files change.
 type served struct {
 	t     *testing.T
 	dir   string

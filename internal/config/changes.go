@@ -9,7 +9,7 @@ import (
 // Changes compares this file with an earlier one. It returns the added, removed and changed kinds and topics, sorted, by names
 // such as kinds.order.create. A kind also counts as changed when its schema file has changed.
 func (file *File) Changes(earlier *File) (added, removed, changed []string) {
-	added, removed, changed = []string{}, []string{}, []string{} // logs show them as lists
+	added, removed, changed = []string{}, []string{}, []string{} // not nil, so that JSON logs show [] instead of null
 	for _, name := range slices.Sorted(maps.Keys(file.Source)) {
 		before, ok := earlier.Source[name]
 		if !ok {

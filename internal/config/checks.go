@@ -69,7 +69,7 @@ func checkTag(tag string) string {
 	return ""
 }
 
-// checkMessage returns the reason why a message cannot be shown to clients, or "".
+// checkMessage returns the reason why the text of a rejection cannot be shown to clients, or "".
 func checkMessage(text string) string {
 	if len(text) > maxMessage || strings.ContainsFunc(text, unicode.IsControl) {
 		return "a message is one line of at most 500 bytes"

@@ -46,7 +46,7 @@ type Kind struct {
 type Local struct {
 	External *External           // nil: the local transaction is not in another service
 	Handler  string              // the name of a handler in the binary
-	Place    Place               // of the handler's name, for errors
+	Place    Place               // where the handler's name is in the file, for errors
 	SQL      []sqltext.Statement // in order; nil when there is no SQL
 	SQLOptions
 
@@ -57,10 +57,10 @@ type Local struct {
 
 // SQLOptions are the options of a local transaction in SQL.
 type SQLOptions struct {
-	Isolation   string                     // in the words of SQL; empty: the database's default
+	Isolation   string                     // the level as SQL spells it; empty: the database's default
 	LockTimeout time.Duration              // 0: the database's setting
-	Checks      map[int]txn.Rejection      // the refusals of checks, by the number of the statement
-	Answers     map[string]sqlstate.Answer // by SQLSTATE or its class
+	Checks      map[int]txn.Rejection      // the rejection if a check query returns no row, by its index in Local.SQL
+	Answers     map[string]sqlstate.Answer // how errors of PostgreSQL are answered, by SQLSTATE or its class
 	PublicHints bool
 }
 
@@ -68,9 +68,9 @@ type SQLOptions struct {
 type External struct {
 	CheckURL   string // empty: the service does not ask
 	URLPlace   Place
-	SecretEnv  string // an environment variable or a file has the secrets
-	SecretFile string // relative to the directory of the configuration
-	Place      Place  // of the secret
+	SecretEnv  string // the environment variable with the secrets that sign questions
+	SecretFile string // a file instead of SecretEnv, relative to the directory of the configuration
+	Place      Place  // where the field secret is in the file, for errors
 }
 
 // Place is a place in the file, for errors that are found after reading.

@@ -568,7 +568,7 @@ func TestDev(t *testing.T) {
 	}
 }
 
-// No text makes the reader panic, and every mistake has a place.
+// No input makes Parse panic, and every mistake has a line and a column.
 func FuzzParse(f *testing.F) {
 	f.Add(everything)
 	f.Add(kind("local:\n  sql: |\n    select @x"))
@@ -580,7 +580,7 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-// assertPlaces fails the test if a mistake has no place.
+// assertPlaces fails the test if a mistake lacks its position in the file.
 func assertPlaces(t *testing.T, err error) {
 	t.Helper()
 	if err == nil {

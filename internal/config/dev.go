@@ -14,7 +14,7 @@ var dev embed.FS
 // DevName is the name of the shipped configuration.
 const DevName = "dev.yaml"
 
-// Dev returns the configuration that ships with the binary. It serves txsvc dev, and as an example.
+// Dev returns the example configuration that ships with the binary. txsvc dev uses it by default.
 func Dev() (*File, error) {
 	text, err := dev.ReadFile(DevName)
 	if err != nil {

@@ -267,8 +267,8 @@ func (r *reader) external(f field, kind *Kind) *External {
 	return &e
 }
 
-// secret reads where the secrets for questions are. The configuration must not contain them, because many people read,
-// copy and commit it.
+// secret reads which environment variable or file has the secrets that sign questions to a participant. The configuration must
+// not contain the secrets themselves, because many people read, copy and commit it.
 func (r *reader) secret(f field, e *External) {
 	e.Place = placeOf(f)
 	if _, isMapping := f.mapping(); !isMapping {
@@ -343,8 +343,8 @@ func (r *sqlReader) statements(f field) {
 	}
 }
 
-// check reads a check: a query that has to return a row, and the refusal if it returns none. Like an error of RAISE,
-// the refusal is final unless the kind says otherwise.
+// check reads {check: QUERY, message: TEXT}: a query that has to return a row, and the rejection if it returns none. Like an
+// error of RAISE, the rejection is final by default.
 func (r *sqlReader) check(f field) {
 	entries, ok := r.entries(f)
 	if !ok {
@@ -393,9 +393,8 @@ func (r *reader) sqlProblem(f field, text string, err error) {
 	r.problem(f, "%v", err)
 }
 
-// placeInSQL returns where a place in the SQL is in the file. It is exact in blocks that are not folded, because
-// folding changes the lines, and in quoted texts without escapes. Otherwise it returns the beginning of the text, and
-// false.
+// placeInSQL converts a line and column in the SQL to a position in the YAML file. The result is exact in YAML blocks that are
+// not folded, and in quoted strings without escapes. Otherwise it is the beginning of the SQL, and exact is false.
 func (r *reader) placeInSQL(f field, text string, line, column int) (place Place, exact bool) {
 	if block, isBlock := f.node.(*ast.LiteralNode); isBlock {
 		number := block.Start.Position.Line + line

@@ -43,7 +43,7 @@ func (r *reader) message(f field) txn.MessageRule {
 	if !ok {
 		return rule
 	}
-	var values []field // values that may contain a pointer
+	var values []field // values that may be a JSON Pointer
 	value := func(f field) string {
 		values = append(values, f)
 		return r.checked(f, func(text string) string { return wrongIn(further.Parse(text)) })
@@ -94,7 +94,7 @@ func wrongIn(_ further.Value, err error) string {
 	return ""
 }
 
-// checkEach returns the mistake in the value of each, or an empty text.
+// checkEach returns the mistake in the field "each" of a message rule, or "".
 func checkEach(text string) string {
 	v, err := further.Parse(text)
 	if err != nil || !v.IsPointer() || v.OfItem() || text == "/shard_key" {
@@ -103,7 +103,7 @@ func checkEach(text string) string {
 	return ""
 }
 
-// checkTexts refuses texts that a message cannot have. Values from pointers are checked with each request.
+// checkTexts checks the literal values of a message rule. Values that come from JSON Pointers are checked with each request.
 func (r *reader) checkTexts(f field, rule txn.MessageRule) {
 	text := func(value string) string {
 		if v, _ := further.Parse(value); v.IsPointer() {

@@ -14,8 +14,8 @@ import (
 // YAML reads some texts differently than their authors mean them, and reports no error. This file finds those that
 // would change what a kind does.
 
-// lookalike describes the first character of a short text that looks like another one. It returns the end of a message,
-// or "".
+// lookalike describes the first character of a short text that looks like another one, such as a no-break space. It returns a
+// suffix for an error message, or "".
 func lookalike(text string) string {
 	const short = 200
 	if len(text) > short {
@@ -87,7 +87,7 @@ func (r *reader) swallowed(f field, text string, start int) bool {
 	return false
 }
 
-// operator matches the operators of JSON that YAML reads as the beginning of a comment.
+// operator matches PostgreSQL's JSON operators that YAML reads as the beginning of a comment.
 var operator = regexp.MustCompile(`\s(#>>?|#-)`)
 
 // cutSQL finds a statement without quotes that YAML has cut off at the operator #>, because it looks like a comment.

@@ -24,11 +24,11 @@ type reader struct {
 	text     string
 	dir      fs.FS
 	types    selector.Registry
-	paths    map[string]string // the paths of kinds, with the kind that has each
+	paths    map[string]string // the kind that uses each URL path
 	named    []entry           // the topics that kinds name
 	ordered  []entry           // the ordered kinds, with the field that makes them ordered
-	inOrder  []entry           // the ordered topics, likewise
-	holding  []entry           // the external kinds that hold their keys, likewise
+	inOrder  []entry           // the ordered topics, with the field that makes them ordered
+	holding  []entry           // the external kinds with hold_key: true, with that field
 	problems []Problem
 	warnings []Problem
 }
@@ -128,7 +128,7 @@ func (r *reader) entries(f field) ([]entry, bool) {
 	return list, true
 }
 
-// mismatch notes that the value is not of the kind that it should be, or has a tag of YAML that is not used here.
+// mismatch notes that the value has the wrong type, or an unsupported YAML tag.
 func (r *reader) mismatch(f field, want string) {
 	switch f.node.(type) {
 	case *ast.AliasNode: // the mistake is noted already
@@ -139,7 +139,7 @@ func (r *reader) mismatch(f field, want string) {
 	}
 }
 
-// mapping returns the value when it is one.
+// mapping returns the value as a YAML mapping, or false if it is something else.
 func (f field) mapping() (ast.MapNode, bool) {
 	switch n := f.node.(type) {
 	case *ast.MappingNode:
@@ -191,7 +191,7 @@ func (r *reader) string(f field) string {
 	return text
 }
 
-// checked returns a text, after noting the mistake that check finds in it.
+// checked reads a string, and notes a mistake if check returns a message for it.
 func (r *reader) checked(f field, check func(string) string) string {
 	text := r.string(f)
 	if text == "" {
@@ -254,7 +254,7 @@ func (r *reader) size(f field, least, most int) int {
 	return size
 }
 
-// choice returns one of the words, the first of which is the default.
+// choice reads a string that must be one of words. The first word is the default.
 func choice[T ~string](r *reader, f field, words ...T) T {
 	text := T(r.string(f))
 	switch {

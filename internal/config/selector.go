@@ -35,8 +35,8 @@ func (r *reader) selector(f field) selector.Spec {
 	return spec
 }
 
-// spec reads one mapping. Only the outermost one may have on_change. It reads the type first, and ignores all other
-// fields if the type is unknown. It returns false if the options cannot be checked.
+// spec reads one selector. Selectors can be nested, and only the outermost may have on_change. If the type is unknown, spec
+// ignores all other fields. It returns false if the options cannot be checked.
 func (r *reader) spec(f field, outermost bool) (selector.Spec, bool) {
 	entries, ok := r.entries(f)
 	if !ok {
@@ -62,7 +62,7 @@ func (r *reader) spec(f field, outermost bool) (selector.Spec, bool) {
 		entries = slices.DeleteFunc(entries, func(e entry) bool { return known[e.name] == nil })
 	case spec.Type == selector.TypeLanes:
 		spec.Lanes = new(selector.Lanes)
-		known["by"] = func(f field) { spec.Lanes.By = cmp.Or(r.string(f), "selector_arg") } // any text will do, because the mistake is noted already
+		known["by"] = func(f field) { spec.Lanes.By = cmp.Or(r.string(f), "selector_arg") } // r.string has noted an empty value; the fallback avoids a second error
 		known["lanes"] = func(f field) { spec.Lanes.Lanes = r.lanes(f) }
 		known["within"] = func(f field) { spec.Lanes.Within = r.within(f) }
 	case !exists:
@@ -72,7 +72,7 @@ func (r *reader) spec(f field, outermost bool) (selector.Spec, bool) {
 	return spec, len(r.problems) == before || spec.Options == nil
 }
 
-// within reads the selector within lanes: the name of a type, or a whole selector.
+// within reads the selector that picks a queue inside a lane: the name of a type, or a whole selector.
 func (r *reader) within(f field) selector.Spec {
 	if _, ok := f.mapping(); ok {
 		spec, _ := r.spec(f, false)
@@ -165,7 +165,7 @@ func (r *reader) options(f field, known map[string]func(field)) selector.Decode 
 	return func(into any) error { return yaml.NodeToValue(node, into, yaml.Strict()) }
 }
 
-// plain notes YAML syntax that options must not use.
+// plain notes anchors, aliases and tags that are left in a selector's options as mistakes.
 type plain struct {
 	r    *reader
 	path string
@@ -181,13 +181,13 @@ func (p plain) Visit(node ast.Node) ast.Visitor {
 	return p
 }
 
-// option notes a mistake that a selector found in its options. If a mistake at the same place is noted already, it is
-// the same one.
+// option notes a mistake that a selector found in its options. It skips the mistake as a duplicate if r.problems[before:] already
+// has one for that option.
 func (r *reader) option(f field, wrong *selector.OptionError, before int) {
 	path, line, column := r.locate(f, wrong.Pointer)
 	message := wrong.Err.Error()
 	if at, ok := errors.AsType[yaml.Error](wrong.Err); ok && at.GetToken() != nil {
-		// The library's own text also shows the surrounding lines of the file.
+		// Use only the position and the message, because the YAML library's full text also quotes lines of the file.
 		line, column = at.GetToken().Position.Line, at.GetToken().Position.Column
 		message = strings.TrimSuffix(message, at.Error()) + decodeMessage(at)
 	}
@@ -197,7 +197,7 @@ func (r *reader) option(f field, wrong *selector.OptionError, before int) {
 	}
 }
 
-// decodeMessage returns the message without Go's names for types.
+// decodeMessage returns the message of a YAML error. For a type mismatch, it names only the wanted and the given type.
 func decodeMessage(err yaml.Error) string {
 	if mismatch, ok := errors.AsType[*yaml.TypeError](err); ok {
 		return fmt.Sprintf("must be %s, not %s", mismatch.DstType, mismatch.SrcType)
@@ -230,7 +230,7 @@ func (r *reader) locate(f field, pointer string) (path string, line, column int)
 	return f.path, line, column
 }
 
-// step goes to a member or an element, and returns the node whose position stands for it.
+// step follows one token of a JSON Pointer into a mapping or a list. key is the node at which errors about next are reported.
 func step(f field, token string) (next field, key ast.Node, ok bool) {
 	if mapping, isMapping := f.mapping(); isMapping {
 		for iter := mapping.MapRange(); iter.Next(); {

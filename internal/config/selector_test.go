@@ -12,7 +12,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// topic returns a file with one kind, and the topic t with the selector, which begins in line 7, column 5.
+// topic returns a file with one kind, and the topic t with the selector spec, which begins in line 9, column 7.
 func topic(spec string) string {
 	return kind("tag: x") + "topics:\n  t:\n    selector:\n      " + strings.ReplaceAll(strings.TrimSpace(spec), "\n", "\n      ") + "\n"
 }
@@ -140,7 +140,7 @@ func TestParseRefusesSelectors(t *testing.T) {
 	}
 }
 
-// ownTypes are selectors of users: by_weight has options, and strange ignores them.
+// ownTypes has custom selector types for the tests. The type "by_weight" reads options, and "strange" ignores them.
 var ownTypes = registry(map[string]selector.Factory{
 	"by_weight": func(options selector.Decode) (txn.Selector, error) {
 		var o struct {
@@ -253,7 +253,7 @@ func assertMistakes(t *testing.T, err error, spec, want string) {
 	}
 }
 
-// No selector makes the reader panic, or the library that decodes options; and every mistake has a place.
+// No selector's configuration makes Parse or the YAML library panic, and every mistake has a line and a column.
 func FuzzParseSelector(f *testing.F) {
 	f.Add("type: lanes\nby: payload:/a\nlanes: {a: {queues: [0, 'b:1'], share: 5.5, match: ['x*']}}\nwithin: {type: by_weight, weights: {a: 1}}")
 	f.Add("type: by_weight\nweights: {a: 1, ? [b] : 2}\nnested: {depth: 0x1F}")

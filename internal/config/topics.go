@@ -39,7 +39,7 @@ func (r *reader) checkOrder(file *File) {
 		}
 	}
 	type choice struct{ of, text string }
-	first := make(map[string]choice) // the first choice for each topic
+	first := make(map[string]choice) // by topic: the first ordered selector, which all others must equal
 	for _, e := range r.inOrder {
 		topic := file.Topics[e.name]
 		if text, ok := r.orderedText(e.field, topic.Selector); ok {
@@ -61,8 +61,8 @@ func (r *reader) checkOrder(file *File) {
 	}
 }
 
-// orderedText returns a text that is equal for equal selectors. It returns false if the selector is wrong or splits
-// keys; the mistake is then noted.
+// orderedText returns a text that is equal for equal selectors. It returns false if the selector is invalid, or may send one
+// shard key to several queues; the mistake is then noted.
 func (r *reader) orderedText(f field, spec selector.Spec) (string, bool) {
 	s, err := r.types.New(spec)
 	if err != nil {
@@ -76,7 +76,7 @@ func (r *reader) orderedText(f field, spec selector.Spec) (string, bool) {
 	return text + string(cmp.Or(spec.OnChange, txn.OnChangeRefuse)), err == nil // an error is noted already, too
 }
 
-// settleSelectors gives every kind its selector, and every topic that only a kind names its entry.
+// settleSelectors gives each kind without a selector that of its topic. It adds undeclared topics with the default selector.
 func (file *File) settleSelectors() {
 	settled := func(name string) Topic {
 		topic, ok := file.Topics[name]

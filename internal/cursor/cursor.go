@@ -53,7 +53,7 @@ const (
 
 var encoding = base64.RawURLEncoding
 
-// Seal returns a cursor for a position in the list that request describes. The only errors are those of the key.
+// Seal returns a cursor for a position in the list that request describes. It fails only if the encryption key is unavailable.
 func (s *Sealer) Seal(ctx context.Context, request string, at Position) (string, error) {
 	key, err := s.key(ctx)
 	if err != nil {
@@ -68,10 +68,10 @@ func (s *Sealer) Seal(ctx context.Context, request string, at Position) (string,
 	binary.BigEndian.PutUint64(plain[digestSize:], uint64(at.At.UnixMicro()))
 	plain = append(plain, at.ID...)
 	plain = append(plain, make([]byte, idBlock-len(at.ID)%idBlock)...)
-	return encoding.EncodeToString(box.Seal([]byte{version}, nil, plain, []byte{version})), nil //nolint:gosec // the box makes a random nonce itself
+	return encoding.EncodeToString(box.Seal([]byte{version}, nil, plain, []byte{version})), nil //nolint:gosec // this AEAD generates a random nonce itself
 }
 
-// Open returns the position of a cursor. The error is ErrForeign, ErrOther, or that of the key.
+// Open returns the position of a cursor. The error is ErrForeign, ErrOther, or one from loading the encryption key.
 func (s *Sealer) Open(ctx context.Context, request, text string) (Position, error) {
 	key, err := s.key(ctx)
 	if err != nil {
@@ -110,7 +110,7 @@ func (s *Sealer) Open(ctx context.Context, request, text string) (Position, erro
 	return Position{At: time.UnixMicro(at).UTC(), ID: string(bytes.TrimRight(plain[idAt:], "\x00"))}, nil
 }
 
-// boxOf derives a separate key for encryption, because the stored key also signs.
+// boxOf returns the cipher for cursors. It derives a separate key, because the stored key is also the HMAC key of signed cursors.
 func boxOf(key []byte) (cipher.AEAD, error) {
 	derived, err := hkdf.Key(sha256.New, key, nil, "txsvc cursor", 32)
 	if err != nil {

@@ -36,7 +36,7 @@ func TestCursorComesBack(t *testing.T) {
 	}
 }
 
-// Every other text is refused, even if it differs in a single bit, or if lenient decoders would read the same bytes.
+// An altered cursor is refused, even if it differs in a single bit, or if lenient decoders would read the same bytes.
 func TestCursorIsNotForged(t *testing.T) {
 	s := keyed("k")
 	text, err := s.Seal(t.Context(), "", place)

@@ -13,7 +13,7 @@ import (
 // checkbacks answers check-backs. It is safe for concurrent use.
 type checkbacks struct {
 	store Store
-	// evidence says for which brokers claims make sense.
+	// evidence says whether the evidence about a broker is recent enough to claim its rows.
 	evidence interface{ KeepsUp(broker string) bool }
 	claimed  deliverer
 	history  claimed.History
@@ -57,7 +57,8 @@ func (cb *checkbacks) isOwn(ctx context.Context, m txn.Message, h txn.Half) (boo
 	return cb.store.OwnHalf(ctx, m.TxID, h.UniqKey)
 }
 
-// leave does not answer a check-back for a foreign half message, so that the broker asks its own service. It logs that.
+// leave counts and logs a check-back for another service's half message. It sends no answer, so the broker asks again and may
+// reach that service.
 func (cb *checkbacks) leave(ctx context.Context, m txn.Message, h txn.Half) {
 	cb.metrics.Checkbacks.WithLabelValues("", "foreign").Inc()
 	if cb.foreign.note() {
@@ -106,16 +107,16 @@ func (cb *checkbacks) commit(ctx context.Context, m txn.Message, h txn.Half) (sa
 	return "commit"
 }
 
-// foreignFor is how long a foreign half message degrades the service.
+// foreignFor is how long /readyz reports the service as degraded after a check-back for another service's half message.
 const foreignFor = 10 * time.Minute
 
-// foreign remembers that brokers have asked about foreign half messages.
+// foreign remembers when a broker last asked about another service's half message.
 type foreign struct {
 	mu           sync.Mutex
 	last, warned time.Time
 }
 
-// note notes one more. It returns true if that should be logged, which is not every time.
+// note records a check-back for another service's half message, and reports whether to log it: at most once per foreignFor.
 func (f *foreign) note() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -11,7 +11,7 @@ type Degraded struct {
 	Detail string // safe to show to anybody: no secret, no payload
 }
 
-// Degraded returns the present reasons, sorted by name.
+// Degraded returns the reasons why deliveries are degraded now, sorted by name.
 func (s *Service) Degraded() []Degraded {
 	var list []Degraded
 	brokers := s.evidence.Degraded()

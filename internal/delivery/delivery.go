@@ -54,7 +54,7 @@ type Service struct {
 	warned       time.Time // last warning about a failed adoption; used by one goroutine only
 }
 
-// New returns a Service and registers its gauges. Only check-backs work while Run is not running.
+// New returns a Service and registers its gauges. It answers check-backs at once; all other work needs Run.
 func New(ports Ports, timing txn.Timing, metrics *txn.Metrics, reg prometheus.Registerer, log *slog.Logger) *Service {
 	s := &Service{timing: timing, store: ports.Store, log: log, evidence: evidence.New(timing)}
 	var settles claimed.Evidence = s.evidence
@@ -100,7 +100,8 @@ func New(ports Ports, timing txn.Timing, metrics *txn.Metrics, reg prometheus.Re
 	return s
 }
 
-// Run works until ctx is done. It finishes claims under way; otherwise their leases end by themselves.
+// Run runs all background loops until ctx is done, and waits for the deliveries under way. The lease of an unfinished delivery
+// expires by itself.
 func (s *Service) Run(ctx context.Context) error {
 	var g errgroup.Group
 	every := func(interval time.Duration, do func(context.Context)) {
@@ -139,7 +140,7 @@ func (s *Service) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// adopt makes rows of dead processes due.
+// adopt makes the tracked rows of dead processes pending, unless their messages are known to be visible.
 func (s *Service) adopt(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, s.timing.CallWithin)
 	defer cancel()
@@ -169,12 +170,13 @@ func (s *Service) Find(id string) *txn.Attempt { return s.attempts.find(id) }
 // Alive returns false for a broker that is known not to answer; see txn.Deliveries.
 func (s *Service) Alive(broker string) bool { return s.evidence.Answering(broker) }
 
-// Takes reports whether Relay is likely to accept rows of this place now.
+// Takes reports whether Relay is likely to accept rows for w's topic and broker now.
 func (s *Service) Takes(w txn.Waiting) bool {
 	return s.outbox.Takes(txn.Group{Broker: w.Broker, Topic: w.Topic})
 }
 
-// Relay delivers a row from memory that this process has just committed; see txn.Deliveries.
+// Relay passes a row that this process has just committed straight to the outbox, in memory. If it returns false, it has done
+// nothing; see txn.Deliveries.
 func (s *Service) Relay(c txn.Claim) bool { return s.outbox.Relay(c) }
 
 // Wake starts the delivery of a committed row soon; see txn.Deliveries.

@@ -22,7 +22,7 @@ import (
 
 // world replaces all parts that this package connects. It gives the answers that the test wants, and logs the calls.
 type world struct {
-	Store // nil: a part that calls a method which is not below panics
+	Store // left nil, so calling a method that world does not define panics
 
 	mu  sync.Mutex
 	log []string
@@ -366,7 +366,7 @@ func TestPending(t *testing.T) {
 		time.Sleep(gaugesEvery)
 		synctest.Wait()
 		want(0, 0, 0, 0)
-		w.counts(txn.Pending{}, errors.New("away")) // there may be new rows since
+		w.counts(txn.Pending{}, errors.New("away")) // rows may have become pending since the last count, so the age grows
 		time.Sleep(gaugesEvery)
 		synctest.Wait()
 		want(gaugesEvery.Seconds(), 1)

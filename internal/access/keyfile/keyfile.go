@@ -18,8 +18,8 @@ import (
 	"github.com/txsvc/txsvc/internal/watch"
 )
 
-// Open reads the keys of the file. While the returned Files runs, the keyring follows changes of the file. Open fails
-// if the file is missing or broken.
+// Open reads the keys of the file. Run the returned watcher to reload the keyring when the file changes. Open fails if the file
+// is missing or broken.
 func Open(path string, log *slog.Logger) (*access.Keyring, *watch.Files, error) {
 	keyring := new(access.Keyring)
 	files, err := watch.Open("the file of API keys", []string{path}, func(texts [][]byte) error {
@@ -113,7 +113,7 @@ func replace(path, text string) (err error) {
 }
 
 func syncDir(path string) error {
-	dir, err := os.Open(path) //nolint:gosec // of a file that the operator names
+	dir, err := os.Open(path) //nolint:gosec // the operator chooses the path
 	if err != nil {
 		return err
 	}

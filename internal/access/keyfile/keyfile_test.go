@@ -154,7 +154,7 @@ func TestMistakesAreNamed(t *testing.T) {
 	}
 }
 
-// FuzzParse: each text is a list of valid keys, or an error with its line.
+// FuzzParse: for any input, Parse returns either valid keys or an error with a line number.
 func FuzzParse(f *testing.F) {
 	hash := access.HashOf("a").String()
 	f.Add("keys:\n- {name: n, hash: " + hash + ", scopes: [read, 'read:payload'], kinds: [a], tenant: t, rate: '1/s,burst=2', max_in_flight: 3, expires: 2030-01-31T12:00:00Z}\n")

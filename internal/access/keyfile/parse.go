@@ -138,7 +138,7 @@ func (p *reader) key(n ast.Node, at string) error {
 	return nil
 }
 
-// text reads a scalar. It returns what is wrong with it, or "".
+// text reads a scalar into to. It returns a description of the mistake, or "".
 func text(n ast.Node, to *string) (wrong string) {
 	switch n.(type) {
 	case *ast.StringNode, *ast.IntegerNode, *ast.FloatNode, *ast.BoolNode: // a hash can look like a number

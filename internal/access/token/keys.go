@@ -25,7 +25,7 @@ import (
 
 const (
 	refreshEvery = 5 * time.Minute  // a key that the issuer has withdrawn stays valid for up to this time
-	refreshAgain = 10 * time.Second // after a failure, and at least between two fetches because of unknown keys
+	refreshAgain = 10 * time.Second // the pause after a failed fetch, and before an unknown key may cause another fetch
 	fetchWithin  = 5 * time.Second
 	maxKeySet    = 1 << 20 // bytes
 	minRSA       = 2048    // bits
@@ -33,7 +33,7 @@ const (
 
 // Config says which tokens are valid.
 type Config struct {
-	URL      string // of the issuer's public keys, a JSON Web Key Set; https, except on loopback
+	URL      string // where the issuer publishes its JSON Web Key Set; https, except on loopback
 	Issuer   string // the required value of the claim iss
 	Audience string // the required value of the claim aud
 	// Client fetches the keys. If it is nil, a client with the system's certificates does.
@@ -112,7 +112,7 @@ func (v *Verifier) Run(ctx context.Context) {
 	}
 }
 
-// Fetch fetches the keys. Failing and the log say whether that worked.
+// Fetch downloads the issuer's public keys. A failure is logged, and makes [Verifier.Failing] return true.
 func (v *Verifier) Fetch(ctx context.Context) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -122,8 +122,8 @@ func (v *Verifier) Fetch(ctx context.Context) {
 // Failing reports whether the last attempt to fetch the keys failed. Keys of an earlier fetch stay in use.
 func (v *Verifier) Failing() bool { return v.failing.Load() || v.keys.Load() == nil }
 
-// key returns the public key that the header names. An unknown key may be new, so key fetches the keys again. Between
-// two such fetches there are some seconds, because anybody can send tokens with invented names of keys.
+// key returns the public key that the header names. An unknown key may be new, so it causes a fetch, but at most once per
+// refreshAgain: anybody can send tokens with invented key ids.
 func (v *Verifier) key(ctx context.Context, header jose.Header) (any, error) {
 	keys := v.keys.Load()
 	if keys == nil {

@@ -50,7 +50,7 @@ type words struct {
 	list  []string
 }
 
-// UnmarshalJSON refuses null, because a limit that is present must not be read as "no limit".
+// UnmarshalJSON refuses null, because a claim such as "txsvc_kinds": null must not be read as "all kinds".
 func (w *words) UnmarshalJSON(b []byte) error {
 	w.given = true
 	var text *string
@@ -154,8 +154,8 @@ func (v *Verifier) check(c *jwt.Claims) error {
 	}
 }
 
-// principal returns the principal that the claims describe. It ignores scopes of other services, which many tokens
-// have. It refuses limits that it does not understand.
+// principal returns the principal that the claims describe. It ignores scopes of other services, which many tokens have. It
+// refuses a list of kinds or topics that is empty or invalid.
 func principal(c *claims) (*access.Principal, error) {
 	p := &access.Principal{Name: c.Subject, Kinds: c.Kinds.list, Topics: c.Topics.list, Expires: c.Expiry.Time()}
 	if access.CheckName(p.Name) != nil {

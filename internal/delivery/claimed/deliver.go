@@ -15,9 +15,10 @@ import (
 type Rows interface {
 	// MarkDelivered writes the delivered mark soon; see txn.Store.
 	MarkDelivered(id string, at time.Time, ordered bool)
-	// Defer releases a lease under which nothing is under way, and keeps others from the row for a while.
+	// Defer releases a lease, and keeps the row from being claimed during wait. The holder must have sent nothing that the broker
+	// could still execute.
 	Defer(ctx context.Context, lease txn.Lease, wait time.Duration, reason string) error
-	// GiveBack is like Defer, for leases under which nothing was sent. These claims do not count.
+	// GiveBack is like Defer, for leases under which nothing was sent. These claims do not count in the rows' attempts.
 	GiveBack(ctx context.Context, leases []txn.Lease, wait time.Duration, reason string) error
 	// Reroute gives a row another queue and UNIQ_KEY, and releases its lease. From then on, the row has no half message. It
 	// returns false if the lease was lost.
@@ -28,7 +29,8 @@ type Rows interface {
 type Broker interface {
 	// End ends a half message; see txn.Broker.
 	End(ctx context.Context, h txn.Half, d txn.Decision, writeBefore time.Time) error
-	// Send sends the message as a normal one, with its UNIQ_KEY, to its queue. The frame is not written after writeBefore.
+	// Send sends the message as a normal one, with its UNIQ_KEY, to its queue. The request is not written to the connection after
+	// writeBefore.
 	Send(ctx context.Context, m txn.Message, writeBefore time.Time) error
 }
 
@@ -41,13 +43,13 @@ type Index interface {
 	Visible(ctx context.Context, m txn.Message, first int64, since time.Time, indexed bool) (int, error)
 }
 
-// Evidence knows whether the requests of earlier holders are settled.
+// Evidence knows whether the requests that earlier holders of a lease sent to a broker are settled: executed or dropped.
 type Evidence interface {
 	// Settled returns how long to wait until every request that reached the broker before the given time is settled: either
 	// its message can be found, or the broker has dropped it. 0: all are settled. indexed says whether the broker's index
 	// shows visible messages; otherwise queues have to be read.
 	Settled(broker, topic string, before time.Time) (wait time.Duration, indexed bool)
-	// Indexed returns the same value, without asking for more evidence.
+	// Indexed returns the result "indexed" of Settled. Unlike Settled, it causes no index probes.
 	Indexed(broker string) bool
 }
 
@@ -62,7 +64,7 @@ type Ports struct {
 	Rows     Rows
 	History  History
 	Broker   Broker
-	Index    Index // nil: nobody can find out whether a message is visible, so a message without an answer is sent again
+	Index    Index // nil: messages cannot be looked up, so an unconfirmed message is sent again
 	Queues   Queues
 	Evidence Evidence
 	Retired  Retired // nil: no broker is retired
@@ -91,8 +93,8 @@ func New(ports Ports, timing txn.Timing, metrics *txn.Metrics, log *slog.Logger)
 	return &Deliverer{ports: ports, timing: timing, copies: c, recounts: recounts, metrics: metrics, log: log}, recounts
 }
 
-// Deliver makes the message of a claimed row with a half message visible, and reports whether it is known to be. If not, it
-// releases the lease, unless the broker may still execute its request. path is a label of metrics.
+// Deliver makes the half message of a claimed row visible, and reports whether that is confirmed. If not, Deliver releases the
+// lease, unless the broker may still execute the request. path names the caller in metrics and history, such as "resolver".
 func (d *Deliverer) Deliver(ctx context.Context, c txn.Claim, path string) bool {
 	began := time.Now()
 	visible, err := d.deliver(ctx, c, path)
@@ -120,7 +122,7 @@ func (d *Deliverer) deliver(ctx context.Context, c txn.Claim, path string) (visi
 		return false, err
 	}
 	d.ports.Rows.MarkDelivered(c.Message.TxID, time.Now(), c.Ordered)
-	if !c.Ordered || c.Attempts > 1 { // ordered rows often wait for others, so that is not unusual
+	if !c.Ordered || c.Attempts > 1 { // no event for an ordered row's first claim, because waiting in a line is normal
 		d.ports.History.Note(c.Message.TxID, txn.Event{Kind: txn.EventDelivered, By: path})
 	}
 	d.Recount(c)
@@ -148,7 +150,7 @@ type proof struct {
 
 // settled reports whether the requests of earlier holders are settled. If not, it releases the lease.
 func (d *Deliverer) settled(ctx context.Context, c txn.Claim) (p proof, settled bool) {
-	if d.ports.Index == nil { // there is nothing to wait for but the end of the lease
+	if d.ports.Index == nil { // no lookup will follow, so there is no evidence to wait for
 		return proof{}, true
 	}
 	goal := d.goals.of(c, c.FreeSince.Add(-d.timing.Quiet()))
@@ -160,7 +162,8 @@ func (d *Deliverer) settled(ctx context.Context, c txn.Claim) (p proof, settled 
 	return proof{goal, indexed}, wait == 0
 }
 
-// seen looks for a message that an earlier holder may have made visible. If that fails, it releases the lease.
+// seen looks for a message that an earlier holder may have made visible, and marks the row delivered if it finds one. If the
+// search fails or is unfinished, known is false, and the caller must not use the claim any more.
 func (d *Deliverer) seen(ctx context.Context, c txn.Claim, path string, p proof) (visible, known bool) {
 	if d.ports.Index == nil {
 		if !c.Unsent {
@@ -190,7 +193,8 @@ func (d *Deliverer) seen(ctx context.Context, c txn.Claim, path string, p proof)
 	return true, true
 }
 
-// failed releases the lease. If the broker may still execute the request, it does not, and the lease has to end by itself.
+// failed records a failed delivery, and releases the lease. If the broker may still execute the request, the lease is left to
+// expire instead.
 func (d *Deliverer) failed(ctx context.Context, c txn.Claim, path string, err error) {
 	d.log.WarnContext(ctx, "delivery not confirmed; it is tried again", "id", c.Message.TxID, "attempts", c.Attempts, "error", err)
 	if txn.IsMaybeSent(err) {
@@ -203,7 +207,8 @@ func (d *Deliverer) failed(ctx context.Context, c txn.Claim, path string, err er
 	d.postpone(ctx, c, d.backOff(c.Attempts), txn.Why(err))
 }
 
-// postpone releases the lease, and keeps others from the row for a while. The claim counts even if nothing was sent.
+// postpone releases the lease, and keeps the row from being claimed during wait. The claim counts in the row's attempts, even if
+// nothing was sent.
 func (d *Deliverer) postpone(ctx context.Context, c txn.Claim, wait time.Duration, reason string) {
 	if err := d.ports.Rows.Defer(context.WithoutCancel(ctx), c.Lease, wait, reason); err != nil {
 		d.log.WarnContext(ctx, "giving a claim back; its lease ends by itself", "id", c.Message.TxID, "error", err)
@@ -215,8 +220,8 @@ func (d *Deliverer) backOff(attempts int) time.Duration {
 	return min(d.timing.FirstBackoff<<min(max(attempts-1, 0), 10), d.timing.LongestBackoff)
 }
 
-// GiveBack releases rows under whose leases nothing was sent, so that others can deliver them. These claims do not count.
-// why is the error that kept this process from sending, or nil.
+// GiveBack releases rows under whose leases nothing was sent, so that others can deliver them. These claims do not count in the
+// rows' attempts. why is the error that kept this process from sending, or nil.
 func (d *Deliverer) GiveBack(ctx context.Context, claims []txn.Claim, why error) {
 	if len(claims) > 0 {
 		d.giveBack(ctx, claims, 0, why)
@@ -235,7 +240,7 @@ func (d *Deliverer) giveBack(ctx context.Context, claims []txn.Claim, wait time.
 	}
 }
 
-// Recount schedules a count of the message's copies, some time after its delivery.
+// Recount schedules a count of the message's copies after Timing.RecountAfter, to detect duplicates.
 func (d *Deliverer) Recount(c txn.Claim) {
 	if d.ports.Index != nil {
 		d.recounts.add(c)

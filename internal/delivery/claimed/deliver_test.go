@@ -21,7 +21,7 @@ import (
 type world struct {
 	log []string
 
-	wait              time.Duration // until all requests are settled
+	wait              time.Duration // the wait that Settled returns
 	indexed           bool
 	copies            int
 	visible, end      error
@@ -82,7 +82,7 @@ func (w *world) Choose(context.Context, txn.Message) (txn.Route, error) {
 
 func (w *world) NewUniqKey() string { return "fresh" }
 
-// deliverer returns a Deliverer in the world.
+// deliverer returns a Deliverer that uses w as its database and broker.
 func (w *world) deliverer() (*Deliverer, *Recounts) {
 	return New(Ports{
 		Rows: w, History: w, Broker: w, Index: w, Queues: w, Evidence: w,
@@ -196,7 +196,7 @@ func TestEvidenceReachesBehindTheLease(t *testing.T) {
 	}
 }
 
-// asked is evidence that also notes the questions.
+// asked is a fake Evidence that records the time passed to Settled, and never makes a claim wait.
 type asked struct {
 	*world
 	before *time.Time

@@ -19,8 +19,8 @@ func (l lagging) Settled(_, _ string, before time.Time) (time.Duration, bool) {
 	return max(0, time.Until(before.Add(l.lag))), true
 }
 
-// TestEvidenceThatAlwaysLags: each new claim of a row moves the end of its last lease. The row must still be delivered,
-// although the evidence lags more than the quiet part of a lease.
+// TestEvidenceThatAlwaysLags: each new claim of a row moves the end of its last lease. The row must still be delivered, although
+// the evidence lags by more than Timing.Quiet.
 func TestEvidenceThatAlwaysLags(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		timing := txn.DefaultTiming()

@@ -9,7 +9,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// recountsKept bounds the memory for recounts. After a long outage, further deliveries are not counted.
+// recountsKept is the most recounts that wait in memory. Deliveries beyond it, as after a long outage, get no recount.
 const recountsKept = 10_000
 
 // copies counts the visible copies of messages.
@@ -47,7 +47,7 @@ type recount struct {
 	due   time.Time
 }
 
-// add adds a claim. The body is dropped, because the search in the index does not need it.
+// add schedules a recount for the claim. The body is dropped, because the search in the index does not need it.
 func (rs *Recounts) add(c txn.Claim) {
 	c.Message.Body = nil
 	rs.mu.Lock()

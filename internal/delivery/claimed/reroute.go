@@ -21,8 +21,8 @@ type Queues interface {
 // released. If the queue exists, Reroute returns false and keeps the lease. It has to be called before a half message is
 // ended, because the broker makes half messages visible even in removed queues, where no consumer finds them.
 //
-// The row gets another UNIQ_KEY. So its old half message now belongs to a losing attempt, which each check-back rolls back,
-// and a copy in the removed queue is not taken for the new message.
+// The row gets another UNIQ_KEY. It then no longer names its old half message, so check-backs roll that one back, and a copy in
+// the removed queue is not taken for the new message.
 func (d *Deliverer) Reroute(ctx context.Context, c txn.Claim, path string) bool {
 	removed, err := d.ports.Queues.Removed(ctx, c.Message.Topic, c.Message.Queue)
 	if err == nil && !removed {

@@ -12,8 +12,8 @@ type Retired interface {
 	IsRetired(broker string) bool
 	// IsGone reports whether the broker was declared gone and does not answer.
 	IsGone(broker string) bool
-	// MoveAll gives claimed rows other queues and releases their leases, like Leases.Reroute. It returns the ids of the
-	// rows whose leases were not lost.
+	// MoveAll gives claimed rows other queues and releases their leases, like Rows.Reroute. It returns the ids of the rows whose
+	// leases were not lost.
 	MoveAll(ctx context.Context, moves []txn.Move) (map[string]bool, error)
 }
 

@@ -1,7 +1,7 @@
-// Package evidence finds out whether requests to a broker are settled. A request is settled when the broker has executed it
-// and its message can be found, or when the broker has dropped it for good. For each broker, the package knows a time: all
-// requests that reached the broker's host earlier are settled. If earlier holders may have sent something for a row, it is
-// delivered only after that.
+// Package evidence finds out whether requests to a broker are settled. A request is settled when the broker has executed it and
+// its message can be found, or when the broker has dropped it for good. For each broker, the package knows a time: all requests
+// that reached the broker's host earlier are settled. A row is delivered only after the requests of all earlier holders of its
+// lease are settled.
 //
 // A stopped broker leaves requests unread in its sockets, and executes them when it wakes up. If it answers a probe, it is
 // awake and reads its sockets. A request that it has read waits at most BrokerQueue, because BrokerFastFailure drops older
@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	// answeringFor is after how many unanswered probes a broker no longer counts as answering.
+	// answeringFor is the number of unanswered probes after which a broker no longer counts as answering.
 	answeringFor = 4
 	// probesKept is how many answered probes are kept per broker.
 	probesKept = 128
@@ -38,7 +38,7 @@ type Evidence struct {
 // broker has the evidence about one broker. The mutex of Evidence guards it.
 type broker struct {
 	timing *txn.Timing
-	asked  time.Time // first probe
+	asked  time.Time // when the first probe was sent
 	probes []probe   // answered ones, oldest first
 	index  index
 }
@@ -80,8 +80,8 @@ func (e *Evidence) add(name string, sent, answered time.Time) {
 	b.probes = append(b.probes, probe{sent, answered})
 }
 
-// Answering reports whether the broker has answered one of its last probes. A new broker counts as answering until it has
-// missed that many.
+// Answering reports whether the broker has answered one of its last answeringFor probes. A new broker counts as answering until
+// it has missed that many.
 func (e *Evidence) Answering(name string) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -92,7 +92,7 @@ func (e *Evidence) Answering(name string) bool {
 	return b.asked.IsZero() || now.Sub(b.asked) < answeringFor*e.timing.ProbeEvery
 }
 
-// Answers reports whether the broker has certainly answered one of its last probes.
+// Answers is like Answering, but returns false for a new broker that has not answered any probe yet.
 func (e *Evidence) Answers(name string) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -144,8 +144,8 @@ func (b *broker) upTo(now time.Time) (upTo time.Time) {
 	return upTo
 }
 
-// KeepsUp reports whether the evidence is recent enough to claim rows of the broker. With older evidence, claims would only
-// be given back. A broker about which nobody has asked keeps up, because the first claim has to ask.
+// KeepsUp reports whether the evidence is recent enough to claim rows of the broker. With older evidence, claims would only be
+// given back. It also returns true while no index probes are wanted, because it takes a claim's call of Settled to start them.
 func (e *Evidence) KeepsUp(name string) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -156,8 +156,8 @@ func (b *broker) keepsUp(now time.Time) bool {
 	return !b.index.isWanted(now) || now.Sub(b.upTo(now)) <= b.index.lag()
 }
 
-// Claimable returns the brokers that keep up, have answered lately, and have answered a first probe long enough ago to
-// settle anything.
+// Claimable returns the brokers whose rows can be claimed: KeepsUp and Answers are true, and a probe was answered at least
+// Timing.Settled ago.
 func (e *Evidence) Claimable(names []string) (claimable []string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -99,8 +99,8 @@ func TestSettledWhenIndexed(t *testing.T) {
 	}
 }
 
-// TestIndexIsSilent: if index probes are in their queue but never in the index, the queues settle requests instead, and the
-// service is degraded. That ends when the index works again.
+// TestIndexIsSilent: if index probes are in their queue but never in the index, the service reads queues instead of the index,
+// and is degraded. That ends when the index works again.
 func TestIndexIsSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := New(timing)
@@ -114,7 +114,7 @@ func TestIndexIsSilent(t *testing.T) {
 		e.addIndexProbe("broker-a", p)
 		e.queuedIndexProbe("broker-a", p)
 		sleepUntil(late + 2000)
-		e.queuedIndexProbe("broker-a", p) // the first call counts
+		e.queuedIndexProbe("broker-a", p) // a repeated call does not restart IndexPatience
 		patience := int(timing.IndexPatience.Milliseconds())
 		sleepUntil(late + patience - 1)
 		if e.indexIsSilent("broker-a") || isSettled(e, "broker-a", 1000) {
@@ -137,8 +137,8 @@ func TestIndexIsSilent(t *testing.T) {
 	})
 }
 
-// TestStuck: the service is degraded while rows wait for evidence longer than usual. That ends when a row need not wait, or
-// when nobody has asked for long.
+// TestStuck: the service is degraded while rows wait for evidence longer than Timing.EvidenceStuck. That ends when a row need not
+// wait, or when Settled has not been called for that long.
 func TestStuck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		minute := int(timing.EvidenceStuck.Milliseconds())
@@ -171,8 +171,8 @@ func TestStuck(t *testing.T) {
 	})
 }
 
-// TestIndexProbes: index probes are sent one after the other to brokers about which somebody asks. A probe that is found
-// also stands for all earlier ones.
+// TestIndexProbes: after a call of Settled, index probes are sent to that broker one after the other. A probe that is found also
+// stands for all earlier ones.
 func TestIndexProbes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := New(timing)
@@ -217,7 +217,7 @@ func TestIndexProbes(t *testing.T) {
 	})
 }
 
-// TestKeepsUp: once somebody has asked about a broker, its rows are only claimed while its evidence is recent enough.
+// TestKeepsUp: after a call of Settled for a broker, its rows are only claimed while its evidence is recent enough.
 func TestKeepsUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		settles := int(timing.Settled().Milliseconds())
@@ -232,7 +232,7 @@ func TestKeepsUp(t *testing.T) {
 		keepsUp(1000, true)
 		e.add("broker-a", at(1000), at(1001))
 		sleepUntil(1001 + settles)
-		e.Settled("broker-a", "t", at(900)) // somebody asks
+		e.Settled("broker-a", "t", at(900)) // from now on, the age of the evidence matters
 		keepsUp(1001+settles, false)
 		e.foundIndexProbe("broker-a", indexProbe{before: at(1000 + settles)})
 		keepsUp(1001+settles, false)
@@ -255,7 +255,7 @@ func TestKeepsUp(t *testing.T) {
 		}
 		keepsUp(late-1, true)
 		keepsUp(late, false)                                         // the evidence is too old
-		keepsUp(late-1+int(timing.IndexWanted.Milliseconds()), true) // nobody asks any more
+		keepsUp(late-1+int(timing.IndexWanted.Milliseconds()), true) // IndexWanted has passed since the last call of Settled
 	})
 }
 
@@ -299,10 +299,10 @@ func TestAnswering(t *testing.T) {
 				t.Errorf("at %d ms: got %t, want %t", now, got, want)
 			}
 		}
-		answers(10_000, true) // never asked
+		answers(10_000, true) // no probe was sent yet
 		e.asking("broker-a")
 		sleepUntil(10_500)
-		e.asking("broker-a") // the first call counts
+		e.asking("broker-a") // a repeated call does not extend the time to answer
 		answers(10_000+within-1, true)
 		answers(10_000+within, false)
 		e.add("broker-a", at(15_000), at(15_000))

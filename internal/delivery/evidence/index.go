@@ -10,20 +10,20 @@ import (
 const (
 	// indexProbesKept is the largest number of index probes under way per broker.
 	indexProbesKept = 64
-	// lookAgainEvery is the time between two checks of a failed index while nobody asks for evidence.
+	// lookAgainEvery is the time between two checks of a failed index while Settled is not called.
 	lookAgainEvery = 20 * time.Second
 )
 
-// index says how far a broker's message index has come, as shown by index probes. An index probe is a half message that is
-// rolled back at once, so no consumer sees it, but the index contains it like any other. Probes are sent only while
-// somebody waits for evidence. If the index fails, they are also sent for some seconds in each half minute, to notice when
-// it works again.
+// index says how far a broker's message index has come, as shown by index probes. An index probe is a half message that is rolled
+// back at once, so no consumer sees it, but the index contains it like any other. Index probes are sent only for
+// Timing.IndexWanted after a call of Settled. If the index fails, they also start every lookAgainEvery, to notice when it works
+// again.
 type index struct {
 	timing  *txn.Timing
-	wanted  time.Time // the index is followed for IndexWanted after this
-	asked   time.Time // last question
-	waiting time.Time // since when all questions had to wait; zero: the last one had not
-	topic   string    // topic of the last question, so the broker has it
+	wanted  time.Time // index probes are sent for Timing.IndexWanted after this time
+	asked   time.Time // when Settled was last called
+	waiting time.Time // since when every call of Settled has returned a wait; zero: the last call did not
+	topic   string    // where index probes go: the topic of the last call of Settled
 	open    []indexProbe
 	found   time.Time // everything sent before this time is in the index
 	queued  time.Time // everything sent before this time is in its queue
@@ -54,7 +54,7 @@ func (x *index) isWanted(now time.Time) bool {
 	return !x.wanted.IsZero() && now.Sub(x.wanted) < x.timing.IndexWanted
 }
 
-// want notes a question.
+// want records a call of Settled, which keeps index probes going.
 func (x *index) want(now time.Time) {
 	if now.Sub(x.asked) > x.timing.EvidenceStuck {
 		x.waiting = time.Time{}
@@ -62,7 +62,7 @@ func (x *index) want(now time.Time) {
 	x.asked, x.wanted = now, now
 }
 
-// isStuck reports whether questions have had to wait for too long.
+// isStuck reports whether Settled is still being called, and has returned only waits for longer than Timing.EvidenceStuck.
 func (x *index) isStuck(now time.Time) bool {
 	return !x.waiting.IsZero() && now.Sub(x.waiting) > x.timing.EvidenceStuck && now.Sub(x.asked) <= x.timing.EvidenceStuck
 }
@@ -109,8 +109,8 @@ func (e *Evidence) addIndexProbe(name string, another indexProbe) {
 	x.open = append(x.open, another)
 }
 
-// openIndexProbes returns the index probes that have to be looked for. There are none if nobody asks about the broker any
-// more.
+// openIndexProbes returns the index probes that were not found in the index yet. It drops them all once Timing.IndexWanted has
+// run out.
 func (e *Evidence) openIndexProbes(name string) []indexProbe {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -23,8 +23,8 @@ type Index interface {
 	NewUniqKey() string
 	// SendHalf stores a half message; see txn.Broker.
 	SendHalf(ctx context.Context, m txn.Message) (txn.Half, error)
-	// Reach reports how far a half message has come in the parts that the broker fills from its log, even after the half
-	// message was ended. If the broker answers without this information, the error has txn.ReasonNotTold.
+	// Reach reports whether the broker has added a half message from its commit log to its queue and its index, even after the
+	// half message was ended. If the broker answers without this information, the error has txn.ReasonNotTold.
 	Reach(ctx context.Context, h txn.Half) (txn.Reach, error)
 }
 
@@ -65,7 +65,7 @@ func (p *Prober) eachBroker(ctx context.Context, limit time.Duration, do func(ct
 	all.Wait()
 }
 
-// FollowIndexes looks for index probes, and sends a new one to each broker about which somebody asks.
+// FollowIndexes looks for the index probes sent so far, and sends a new one to each broker for which evidence is wanted.
 func (p *Prober) FollowIndexes(ctx context.Context) {
 	p.eachBroker(ctx, p.evidence.timing.CallWithin, func(ctx context.Context, broker string) {
 		err := p.followIndex(ctx, broker)
@@ -104,7 +104,7 @@ func (p *Prober) followIndex(ctx context.Context, broker string) error {
 	return p.findIndexProbes(ctx, broker)
 }
 
-// findIndexProbes checks how far the open index probes have come.
+// findIndexProbes asks the broker whether the outstanding index probes are in their queue or in the index yet.
 func (p *Prober) findIndexProbes(ctx context.Context, broker string) error {
 	for _, probe := range p.evidence.openIndexProbes(broker) {
 		reach, err := p.index.Reach(ctx, probe.half)

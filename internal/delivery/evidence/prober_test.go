@@ -18,7 +18,7 @@ type cluster struct {
 	reachErr   error
 	sendErr    error
 	sent, back []txn.Half
-	message    txn.Message // the last one
+	message    txn.Message // the last index probe that was sent
 }
 
 func (c *cluster) Brokers() []string { return []string{"broker-b", "broker-a"} }
@@ -59,7 +59,7 @@ func TestProbesSettle(t *testing.T) {
 		p := c.prober(e)
 		start := time.Now()
 		round := func() {
-			p.Probe(t.Context()) // the silent broker uses up its whole time
+			p.Probe(t.Context()) // takes until the timeout, because broker-b never answers
 			p.FollowIndexes(t.Context())
 		}
 		wait := time.Duration(1)
@@ -82,7 +82,7 @@ func TestProbesSettle(t *testing.T) {
 	})
 }
 
-// TestFollowIndexes: the fate of an index probe decides where the service looks for messages.
+// TestFollowIndexes: the broker's answers about an index probe decide whether messages are looked up in the index or in queues.
 func TestFollowIndexes(t *testing.T) {
 	notTold := &txn.SendError{Outcome: txn.Unsent, Reason: txn.ReasonNotTold}
 	noQueue := &txn.SendError{Outcome: txn.Unsent, Reason: txn.ReasonNoQueue}
@@ -114,7 +114,8 @@ func TestFollowIndexes(t *testing.T) {
 	}
 }
 
-// TestAnIndexThatDidNotTell: a failed index is checked at intervals, even if nobody asks, to notice when it works again.
+// TestAnIndexThatDidNotTell: a failed index is checked at intervals, even without calls of Settled, to notice when it works
+// again.
 func TestAnIndexThatDidNotTell(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e, c := New(timing), &cluster{reachErr: &txn.SendError{Outcome: txn.Unsent, Reason: txn.ReasonNotTold}}

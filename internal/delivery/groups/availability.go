@@ -57,15 +57,15 @@ func (g *Availability) IsOpen(name txn.Group) bool {
 	return p == nil || time.Now().After(p.until)
 }
 
-// Brokers returns the brokers that are open for the topic.
+// Brokers returns the brokers for which IsOpen is true with this topic.
 func (g *Availability) Brokers(topic string) []string {
 	return slices.DeleteFunc(slices.Clone(g.brokers.Brokers()), func(broker string) bool {
 		return !g.IsOpen(txn.Group{Broker: broker, Topic: topic})
 	})
 }
 
-// BackOff pauses the topic on the broker, and returns for how long. Each failure makes the next pause longer, except a busy
-// broker.
+// BackOff pauses the topic on the broker, and returns for how long. Each failure makes the next pause longer, unless the broker
+// was only busy.
 func (g *Availability) BackOff(name txn.Group, busy bool) time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()

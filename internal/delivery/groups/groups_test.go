@@ -86,7 +86,7 @@ type steps struct {
 	mu      sync.Mutex
 	log     []string
 	running map[string]int
-	held    map[string]chan bool // each value ends one step, and says whether there is more
+	held    map[string]chan bool // by group: each value ends one step, and becomes its result
 }
 
 func (s *steps) step(_ context.Context, name string) bool {
@@ -150,9 +150,9 @@ func TestAGroupIsWorkedOnAlone(t *testing.T) {
 			t.Error("idle while a is worked on")
 		}
 		s.held["a"] <- false
-		s.want(t, "a") // it was woken during its first step
+		s.want(t, "a") // runs again, because the group was woken during its first step
 		s.held["a"] <- true
-		s.want(t, "a") // its step has returned true
+		s.want(t, "a") // runs again, because the last step returned true
 		s.held["a"] <- false
 		s.want(t)
 		if !r.Idle() || len(r.groups) > 0 {

@@ -1,5 +1,5 @@
-// Package groups schedules the work on groups of rows. A group is either one topic on one broker, or all lines of one
-// topic. Runner works on each group independently, and Availability knows for which groups work makes sense now.
+// Package groups schedules the work on groups of rows. A group is either one topic on one broker, or all lines of one topic.
+// Runner works on each group independently, and Availability knows for which groups messages can be sent now.
 package groups
 
 import (
@@ -75,7 +75,7 @@ func (r *Runner[Name]) start(ctx context.Context) {
 func (r *Runner[Name]) work(ctx context.Context, name Name, g *group) {
 	for more := true; more && ctx.Err() == nil; {
 		r.mu.Lock()
-		g.due = false // before the step, because the step sees everything up to now
+		g.due = false // cleared before the step, so that a Wake during the step is not lost
 		r.mu.Unlock()
 		more = r.step(ctx, name)
 	}

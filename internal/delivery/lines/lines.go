@@ -19,7 +19,7 @@ const (
 	claimLimit  = 500    // rows per claim, if there are few lines
 	linesAtOnce = 100    // lines per claim
 	lineLimit   = 100    // rows of one line per claim, if there are many lines
-	linesLooked = 500    // lines per look
+	linesLooked = 500    // lines that one call of DueLines scans
 	linesKnown  = 10_000 // lines of a topic that are kept in memory
 	parallel    = 32     // lines under way at the same time
 	path        = "resolver"
@@ -27,13 +27,13 @@ const (
 
 // Rows has the ordered rows.
 type Rows interface {
-	// DueLines looks at up to limit lines after the given one. It returns the lines whose head is due, and the last line
-	// that it looked at.
+	// DueLines scans up to limit lines, starting behind the shard key "after". It returns the shard keys of the lines whose first
+	// row is due, and last, at which the next call continues. last is empty when the scan is complete.
 	DueLines(ctx context.Context, topic, after string, brokers []string, limit int) (due []string, last string, err error)
 	// ClaimLines leases the heads of lines and the rows after them, up to limit per line. It returns them line by line, in
 	// order.
 	ClaimLines(ctx context.Context, topic string, shardKeys, brokers []string, limit int) ([]txn.Claim, error)
-	// FlushMarks returns when all marks are in the table.
+	// FlushMarks returns when all delivered marks are written to the database.
 	FlushMarks(ctx context.Context) error
 }
 
@@ -45,7 +45,7 @@ type Availability interface {
 
 // Claimed delivers single claimed rows.
 type Claimed interface {
-	// Deliver makes the message of a row with a half message visible, and reports whether it is known to be.
+	// Deliver makes the half message of a claimed row visible, and reports whether that is confirmed.
 	Deliver(ctx context.Context, c txn.Claim, path string) bool
 	// LeaveGone moves claims whose broker is gone for good to other queues, releases their leases, and returns the other
 	// claims.
@@ -56,7 +56,7 @@ type Claimed interface {
 
 // Sender delivers claimed rows without half messages.
 type Sender interface {
-	// Send makes messages visible, and returns the ids of the ones that are known to be. Messages of one queue keep their
+	// Send makes messages visible, and returns the ids of those for which that is confirmed. Messages of one queue keep their
 	// order.
 	Send(ctx context.Context, claims []txn.Claim) map[string]bool
 }
@@ -82,8 +82,8 @@ type Lines struct {
 // topic has the known lines of one topic. The mutex of Lines guards it.
 type topic struct {
 	keys  map[string]struct{} // shard keys of lines that may have pending rows
-	look  bool                // other lines may have pending rows, so all have to be looked at
-	after string              // last line of the previous look
+	look  bool                // keys may be incomplete, so the database has to be scanned with DueLines
+	after string              // the shard key after which the scan continues
 }
 
 // New returns Lines. Rows are only claimed while Run is running.
@@ -93,7 +93,7 @@ func New(ports Ports, log *slog.Logger) *Lines {
 	return l
 }
 
-// Wake says that a line may have pending rows.
+// Wake schedules the delivery of one line, which may have pending rows.
 func (l *Lines) Wake(topic, shardKey string) {
 	l.mu.Lock()
 	l.topic(topic).know(shardKey)
@@ -101,7 +101,7 @@ func (l *Lines) Wake(topic, shardKey string) {
 	l.runner.Wake(topic)
 }
 
-// Look says that some line of the topic may have pending rows.
+// Look schedules a scan of all lines of the topic for pending rows.
 func (l *Lines) Look(topic string) {
 	l.mu.Lock()
 	l.topic(topic).look = true
@@ -125,7 +125,7 @@ func (l *Lines) topic(name string) *topic {
 	return t
 }
 
-// know adds a line with pending rows. If there are too many lines, it only notes that there are others.
+// know adds a line with pending rows. If linesKnown lines are in memory already, it requests a scan of the database instead.
 func (t *topic) know(shardKey string) {
 	if len(t.keys) >= linesKnown {
 		t.look = true
@@ -134,7 +134,7 @@ func (t *topic) know(shardKey string) {
 	t.keys[shardKey] = struct{}{}
 }
 
-// take removes up to linesAtOnce of the known lines.
+// take removes up to linesAtOnce of the known lines, and returns their shard keys.
 func (t *topic) take() (keys []string) {
 	for key := range t.keys {
 		if len(keys) == linesAtOnce {
@@ -148,7 +148,7 @@ func (t *topic) take() (keys []string) {
 
 func (t *topic) more() bool { return t.look || len(t.keys) > 0 }
 
-// forget drops the known lines of the topic. The next look finds them again.
+// forget drops the known lines of the topic. The scan after the next call of Look finds them again.
 func (l *Lines) forget(topic string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -194,8 +194,8 @@ func (l *Lines) step(ctx context.Context, topic string) (more bool) {
 	return true
 }
 
-// next returns lines that may have pending rows: known ones, or else the result of a look. more says whether there may be
-// others.
+// next returns the shard keys of lines that may have pending rows: from memory, or else from a scan of the database, if one was
+// requested. more says whether there may be others.
 func (l *Lines) next(ctx context.Context, topic string, brokers []string) (keys []string, more bool, err error) {
 	l.mu.Lock()
 	t := l.topic(topic)
@@ -292,8 +292,9 @@ func alike(line []txn.Claim) []txn.Claim {
 	return line[:n]
 }
 
-// deliverParts delivers parts of different lines at the same time. It sends rows without half messages together, queue by
-// queue, and each other part in its own order. The result says which parts were delivered completely.
+// deliverParts delivers parts of different lines at the same time; a part is a result of [alike]. Rows without half messages are
+// sent together, queue by queue. The half messages of a part are ended in order. The result says which parts were delivered
+// completely.
 func (l *Lines) deliverParts(ctx context.Context, parts [][]txn.Claim) []bool {
 	delivered := make([]bool, len(parts))
 	var bodies []txn.Claim

@@ -139,7 +139,7 @@ func TestDeliver(t *testing.T) {
 		stuck string
 		lines [][]txn.Claim
 		again []string
-		log   []string // of one line: in order; of several lines: sorted
+		log   []string // the expected calls: in order for one line, sorted for several
 	}{
 		"half messages in their order": {"", [][]txn.Claim{line("k", "1", "2", "3")}, []string{"k"}, []string{"end 1", "end 2", "end 3"}},
 		"what is stuck stops its line": {"2", [][]txn.Claim{line("k", "1", "2", "3", "4+")}, nil,
@@ -173,7 +173,7 @@ func TestDeliver(t *testing.T) {
 	}
 }
 
-// TestLateLine: claims that are too late for their leases are given back.
+// TestLateLine: claims whose Lease.WriteBefore has passed are given back unsent.
 func TestLateLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{slow: txn.DefaultTiming().WriteWithin/2 + 1}
@@ -248,8 +248,8 @@ func TestStep(t *testing.T) {
 	}
 }
 
-// TestMarksThatAreNotWritten: nothing more is claimed, because without the marks, later rows would not become the heads of
-// their lines.
+// TestMarksThatAreNotWritten: after FlushMarks fails, nothing more is claimed, because without the delivered marks, later rows
+// would not become the heads of their lines.
 func TestMarksThatAreNotWritten(t *testing.T) {
 	w := &world{lines: make(map[string][]txn.Claim), flushErr: errors.New("away")}
 	log := run(t, w, func(l *Lines) {
@@ -267,7 +267,7 @@ func TestMarksThatAreNotWritten(t *testing.T) {
 	}
 }
 
-// TestManyLines: looks go through all lines, some hundreds at a time, and no claim takes too many rows.
+// TestManyLines: a scan goes through all lines, linesLooked at a time, and no claim takes too many rows.
 func TestManyLines(t *testing.T) {
 	w := &world{lines: make(map[string][]txn.Claim)}
 	for i := range linesLooked + linesAtOnce/2 {
@@ -289,7 +289,7 @@ func TestManyLines(t *testing.T) {
 	}
 }
 
-// TestTooManyLinesToKnow: lines beyond linesKnown are found by a look.
+// TestTooManyLinesToKnow: lines beyond linesKnown are left to a scan of the database.
 func TestTooManyLinesToKnow(t *testing.T) {
 	top := &topic{keys: make(map[string]struct{})}
 	for i := range linesKnown {
