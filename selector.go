@@ -83,7 +83,7 @@ func OptionErrorf(pointer, format string, args ...any) error {
 // or /shard_key.
 type FieldError struct {
 	Pointer string
-	Message string // must not repeat the value
+	Message string // what is wrong; must not quote the field's value
 }
 
 // Invalid returns the error with which a handler or a selector refuses wrong fields. The client gets a 400 with the
@@ -122,10 +122,10 @@ type chooser struct {
 	byKey    bool
 }
 
-// Name returns "": the service uses the name of the type.
+// Name returns "", because the service uses the name that was given to WithSelector.
 func (chooser) Name() string { return "" }
 
-// ByShardKey implements txn.Selector.
+// ByShardKey tells package selector whether ordered kinds may use this selector.
 func (c chooser) ByShardKey() bool { return c.byKey }
 
 // Select implements txn.Selector.

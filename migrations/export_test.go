@@ -9,7 +9,7 @@ import (
 // Files are the migrations.
 func Files() embed.FS { return files }
 
-// UpTo is Up for one set and no further than a version.
+// UpTo applies the migrations of one set up to and including the version.
 func UpTo(ctx context.Context, url string, set Set, version int64) error {
 	return exclusively(ctx, url, func(string) {}, func(db *sql.DB) error {
 		provider, err := newProvider(db, set)

@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// Roles are the database roles of an installation. An empty name leaves its part out.
+// Roles are the database roles of an installation. Owner and Service are required; Publisher and Tables may be empty.
 type Roles struct {
 	Owner     string // runs the migrations, and owns the schema txsvc
 	Service   string // the service connects with it

@@ -235,7 +235,7 @@ func exclusively(ctx context.Context, url string, tell func(string), do func(*sq
 	return do(db)
 }
 
-// askAgain is the time between two attempts at the lock that keeps migrations apart.
+// askAgain is the pause between two tries to get the advisory lock that lets only one process migrate.
 const askAgain = 100 * time.Millisecond
 
 func newProvider(db *sql.DB, set Set) (*goose.Provider, error) {

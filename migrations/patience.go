@@ -25,8 +25,8 @@ const (
 	statusTimeout = 5 * time.Second
 )
 
-// patiently calls do until it gets its locks. After lockPatience, or when ctx ends, it returns an error that names the holders.
-// do must be safe to repeat.
+// patiently repeats the callback while it fails to get a lock, so the callback must be safe to repeat. After lockPatience, or
+// when ctx ends, patiently returns an error that names the lock's holders.
 func patiently(ctx context.Context, db *sql.DB, tell func(string), do func() error) error {
 	began, who := time.Now(), ""
 	for {

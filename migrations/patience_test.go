@@ -86,7 +86,7 @@ func TestUpGivesUp(t *testing.T) {
 	for i := range readers {
 		readers[i] = connect(t, url)
 	}
-	var oldest []string // these sessions connect neither first nor last
+	var oldest []string // by the age of the transaction, which on purpose is not the order of connecting
 	for _, i := range []int{2, 0, 4, 1, 3} {
 		exec(readers[i], `BEGIN`, `SELECT count(*) FROM txsvc.transactions`)
 		oldest = append(oldest, fmt.Sprintf("session %d, idle in transaction, its transaction is open for ", readers[i].PgConn().PID()))
@@ -151,7 +151,7 @@ func TestMigrationsAreMadeBesideWriters(t *testing.T) {
 	}
 }
 
-// load writes rows as version 1 does, from four sessions, until stop is called.
+// load writes rows that fit version 1 of the schema, from four sessions, until stop is called.
 func load(t *testing.T, url string) (written *atomic.Int64, stop func() error) {
 	t.Helper()
 	written = new(atomic.Int64)

@@ -20,7 +20,7 @@ type StraysError struct {
 	Moves []string // the statements that move them to the schema public
 }
 
-// Error names the statements.
+// Error tells the user which statements move the objects.
 func (e *StraysError) Error() string {
 	return "the schema txsvc is the service's own, and holds what is not: run\n  " + strings.Join(e.Moves, ";\n  ") +
 		";\nand migrate again. The version before finds them there as well"

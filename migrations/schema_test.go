@@ -12,7 +12,7 @@ import (
 	"github.com/txsvc/txsvc/migrations"
 )
 
-// The tests' user has the name of the schema, so that "$user" brings it into the path.
+// Up removes "$user" from the search path. The tests connect as txsvc, so "$user" stands for the service's schema.
 func TestSchemaLeavesTheSearchPath(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ name, path, want string }{
@@ -39,7 +39,7 @@ func TestSchemaLeavesTheSearchPath(t *testing.T) {
 	}
 }
 
-// A database without an encoding is refused before anything is made in it.
+// A database with the encoding SQL_ASCII is refused, and so is a read-only one.
 func TestDatabaseWithoutEncoding(t *testing.T) {
 	t.Parallel()
 	err := migrations.Up(t.Context(), stacktest.NewDatabaseLike(t, "encoding 'SQL_ASCII' locale 'C'"), migrations.Core)

@@ -10,7 +10,8 @@ import (
 	"github.com/txsvc/txsvc/migrations"
 )
 
-// The migration keeps the view's earlier columns. Existing rows, and rows that the previous version writes, have no tenant.
+// The migration that adds tenants keeps the earlier columns of the view txsvc.current. Existing rows, and rows that the previous
+// version writes, have no tenant.
 func TestTenantColumn(t *testing.T) {
 	const write = `INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker, queue_id, selector, reason, uniq_key,
 		commit_log_offset, queue_offset, created_at) VALUES ($1, 'k', 'committed', 'delivered', 's', 't', '', 'b', 0, '', '', '', 0, 0, now())`

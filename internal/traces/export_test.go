@@ -2,5 +2,5 @@ package traces
 
 import "math"
 
-// Unlimited lets each request be traced.
+// Unlimited removes the limit on traces per second.
 func (t *Tracer) Unlimited() { t.limit.most = math.MaxInt64 }

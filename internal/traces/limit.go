@@ -11,7 +11,7 @@ const tracesPerSecond = 200
 // limit counts the traces of the present second. It may let a few more through when many begin at once.
 type limit struct {
 	most   int64
-	second atomic.Int64 // of Unix time
+	second atomic.Int64 // the second being counted, in Unix time
 	taken  atomic.Int64
 }
 

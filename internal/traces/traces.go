@@ -35,7 +35,7 @@ type Tracer struct {
 	limit    limit
 }
 
-// New returns a Tracer that follows the environment. It fails when a variable has a value that is not supported.
+// New returns a Tracer that is configured by the OTEL_* environment variables. It fails if one has an unsupported value.
 func New(ctx context.Context, version string, log *slog.Logger) (*Tracer, error) {
 	if !wanted() {
 		return &Tracer{}, nil
@@ -129,7 +129,7 @@ func (t *Tracer) Traceparent(ctx context.Context) string {
 	return "00-" + c.TraceID().String() + "-" + c.SpanID().String() + "-01"
 }
 
-// Step notes a step of the request of ctx; see txn.Tracer.
+// Step records a span for one step of the request in ctx, if that request is traced; see txn.Tracer.
 func (t *Tracer) Step(ctx context.Context, m *txn.Message, step string, began time.Time, err error) {
 	if t.provider != nil && trace.SpanContextFromContext(ctx).IsSampled() {
 		t.note(ctx, m, step, began, err)
@@ -167,7 +167,7 @@ func reason(err error) string {
 	return string(txn.CodeOf(err))
 }
 
-// remote returns a context whose spans continue the trace context.
+// remote returns a context whose spans continue the trace that traceparent, a W3C trace context, names.
 func remote(ctx context.Context, traceparent string) context.Context {
 	if traceparent == "" {
 		return ctx

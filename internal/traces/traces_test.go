@@ -17,7 +17,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// receive starts a collector, and lets the environment name it.
+// receive starts a collector and sets it as the endpoint for traces.
 func receive(t testing.TB) *collector.Collector {
 	t.Helper()
 	c := collector.Start(t)

@@ -6,10 +6,11 @@ import (
 	"time"
 )
 
-// errLeft is the answer for a follower whose leader's client hung up before anything was done.
+// errLeft is the answer for a follower whose leader's client hung up before anything was done; see the type flight.
 var errLeft = IDBusy(nil, "a request with the same id was given up by its client; nothing was changed, try again")
 
-// follow waits until the deadline for the answer of the request that leads the flight, and returns the same answer.
+// follow waits until the deadline for f, the running request with the same id. It returns the answer of f, or an error if the two
+// requests differ in content.
 func (s *Service) follow(ctx context.Context, f *flight, r *submission, deadline time.Time) (*Transaction, error) {
 	timeout := time.NewTimer(time.Until(deadline))
 	defer timeout.Stop()
@@ -57,7 +58,7 @@ func answerAgain(t *Transaction, fingerprint Fingerprint) (*Transaction, error) 
 	return t, nil
 }
 
-// again repeats the error that an earlier request got. Only a final error is marked as repeated.
+// again returns the error of an earlier request for a repeated one. It sets Replayed only if the error is final.
 func again(err error) error {
 	e, ok := errors.AsType[*Error](err)
 	if !ok || !e.Final {

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// answered is the answer to a request, with its time.
+// answered is the answer to a request, and how long it took.
 type answered struct {
 	t    *Transaction
 	err  error
@@ -28,8 +28,8 @@ func (w *world) inBackgroundOf(ctx context.Context, r Request) <-chan answered {
 	return c
 }
 
-// TestFollowersShareTheAnswer: followers get the leader's answer, even if the leader needs its whole time, which is more
-// than the kind's timeout and a half message take.
+// TestFollowersShareTheAnswer: requests with the id of a running request (followers) get the answer of that request (the leader),
+// even if the leader uses its whole time budget.
 func TestFollowersShareTheAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -81,7 +81,7 @@ func TestFollowerLeads(t *testing.T) {
 		hold  func(w *world) // makes the leader wait at some point
 		after time.Duration  // when the leader's client hangs up
 		code  Code           // of the follower's answer; empty: committed
-		halfs int            // half messages that were sent
+		halfs int            // number of half messages sent
 	}{
 		"while an earlier answer is looked for": {func(w *world) {
 			w.find = func(ctx context.Context, _ string) (*Transaction, error) { w.find = nil; return nil, untilGone(ctx) }
@@ -153,7 +153,8 @@ func TestFollowerLeads(t *testing.T) {
 	}
 }
 
-// TestFollowerLeadsForItself: a follower with other content does not learn of a request that was given up.
+// TestFollowerLeadsForItself: if the leader's client hangs up, a follower with different content runs its own transaction and
+// gets no mismatch error.
 func TestFollowerLeadsForItself(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -212,7 +213,8 @@ func TestRepeatedRequestLearnsAnUnknownOutcome(t *testing.T) {
 	}
 }
 
-// TestUnknownOutcomeIsNobodyElses: another request with the id is told to wait, and Get returns what is known.
+// TestUnknownOutcomeIsNobodyElses: while an outcome is unknown, a different request with the same id is told to try again, and
+// Get returns what is known.
 func TestUnknownOutcomeIsNobodyElses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)

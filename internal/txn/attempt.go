@@ -8,8 +8,8 @@ import (
 	"github.com/google/uuid"
 )
 
-// This file is the flow of a request, from top to bottom: validate, replay, turn, route, half, local, finish. Each stage has
-// the time that the earlier ones and Timing leave it; see Budget.
+// This file has the stages of a request, from top to bottom: validate, replay, turn, route, half, local, finish. Budget sets
+// their deadlines.
 
 // Submit runs one transaction. It returns when the outcome is known, or with StateUnknown when the outcome cannot be found
 // out in time. Once a half message is sent, Submit ignores the cancellation of ctx, because a client that hangs up must not
@@ -20,7 +20,7 @@ func (s *Service) Submit(ctx context.Context, r Request) (*Transaction, error) {
 	if !ok {
 		return nil, Errorf(CodeUnknownKind, "no kind has the name %q", r.Kind)
 	}
-	kind, said := known.kind, r // without defaults, because the configuration may change them
+	kind, said := known.kind, r // a copy without defaults: the fingerprint must not change with the configuration
 	if r.Tag == "" {
 		r.Tag = kind.Tag
 	}
@@ -132,8 +132,8 @@ func (s *Service) replay(ctx context.Context, r *submission) (*Transaction, erro
 	}
 }
 
-// attempt is one try at a request whose id has no answer yet. If the process dies after any of these steps, a check-back or
-// the resolver finishes the work by the row: see the diagram in doc.go.
+// attempt is one try at a request whose id has no answer yet. If the process dies after any step, a check-back or the resolver
+// reads the row and finishes the work: see the diagram in doc.go.
 func (s *Service) attempt(ctx context.Context, r *submission) (*Transaction, error) {
 	// Turn: one request of an ordered shard key works at a time.
 	if r.kind.Ordered && (!r.kind.IsExternal() || r.kind.External.HoldsKey) { // other external kinds take their turn when they are decided
@@ -180,7 +180,7 @@ func (s *Service) attempt(ctx context.Context, r *submission) (*Transaction, err
 	s.metrics.Tracer.Step(ctx, &a.Message, "local transaction", stored, outcome.Err)
 	local := observe(r.metrics.local, stored)
 
-	// Finish: the half message is ended and the client answered, both by the row.
+	// Finish: the row decides how the half message ends and what the client is told.
 	t, err := s.finish(ctx, r, a, outcome)
 	observe(r.metrics.end, local)
 	return t, err
@@ -194,8 +194,8 @@ func (s *Service) run(ctx context.Context, a *Attempt) Outcome {
 	return s.store.Run(ctx, a)
 }
 
-// finish acts on the outcome of the local transaction. Only this function decides how the half message of a request ends:
-// commit if the row is committed, rollback if the row can never be committed, and no END_TRANSACTION while that is open.
+// finish acts on the outcome of the local transaction. Only this function decides how the half message of a request ends: commit
+// if the row is committed, rollback if the row can never be committed, and no END_TRANSACTION while neither is certain.
 func (s *Service) finish(ctx context.Context, r *submission, a *Attempt, o Outcome) (t *Transaction, err error) {
 	deadline := r.deadlines.end
 	switch o.Kind {
@@ -207,7 +207,7 @@ func (s *Service) finish(ctx context.Context, r *submission, a *Attempt, o Outco
 			s.store.HandOver(a.CreatedAt)
 		case relayed:
 		case confirmed:
-			t.Delivery, t.DeliveredAt = DeliveryDelivered, time.Now().UTC().Truncate(time.Microsecond) // as the row keeps it
+			t.Delivery, t.DeliveredAt = DeliveryDelivered, time.Now().UTC().Truncate(time.Microsecond) // PostgreSQL stores microseconds
 			s.store.MarkDelivered(t.ID, t.DeliveredAt, a.Kind.Ordered)
 			s.store.Settle(a.CreatedAt)
 			s.metrics.Delivered("half", t.Topic, t.Route.Queue)
@@ -215,7 +215,7 @@ func (s *Service) finish(ctx context.Context, r *submission, a *Attempt, o Outco
 	case OutcomePrepared:
 		s.reached("prepared")
 		t = o.Transaction
-		s.store.Settle(a.CreatedAt) // the row itself has the state of its message
+		s.store.Settle(a.CreatedAt) // a prepared row is explicit, so this process need not track it
 	case OutcomeRejected:
 		s.abort(ctx, a, deadline)
 		err = rejected(o.Transaction)
@@ -240,8 +240,8 @@ func (s *Service) finish(ctx context.Context, r *submission, a *Attempt, o Outco
 type delivering int
 
 const (
-	left      delivering = iota // to the resolver, which begins when the lease ends or is released
-	relayed                     // to the outbox of this process
+	left      delivering = iota // the message is left to the resolver, which begins when the lease ends or is released
+	relayed                     // the outbox of this process sends the message from memory
 	confirmed                   // the broker says that the message is visible
 )
 

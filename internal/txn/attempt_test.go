@@ -27,7 +27,7 @@ var replyLost = &SendError{Outcome: MaybeSent, Reason: ReasonSilent}
 
 func unsent(why SendReason) error { return &SendError{Outcome: Unsent, Reason: why} }
 
-// hang is a port that never answers.
+// hang blocks until ctx ends, like a server that never answers.
 func hang(ctx context.Context) error {
 	<-ctx.Done()
 	return ctx.Err()
@@ -49,7 +49,7 @@ func TestCommitIsEndedAndMarked(t *testing.T) {
 }
 
 // TestWhatTheHalfMessageIsTold: the half message is committed if the row is committed, rolled back if the row can never be
-// committed, and left alone while that is open.
+// committed, and left alone while neither is certain.
 func TestWhatTheHalfMessageIsTold(t *testing.T) {
 	refused := &Transaction{ID: "tx-1", State: StateRolledBack, Rejection: &Rejection{Message: "no"}}
 	for name, tc := range map[string]struct {
@@ -83,7 +83,7 @@ func TestWhatTheHalfMessageIsTold(t *testing.T) {
 func TestEndThatIsNotConfirmed(t *testing.T) {
 	for name, tc := range map[string]struct {
 		err  error
-		gone bool // the queue
+		gone bool // the message's queue was removed
 		more []string
 	}{
 		"reply lost":   {err: replyLost, more: []string{"commit key-1", "reached end-answered"}},
@@ -385,8 +385,8 @@ func TestNoStageOutlastsItsTime(t *testing.T) {
 	}
 }
 
-// TestLocalTransactionHasItsRuns: the local transaction can use the time that earlier stages leave, and the last stage
-// still has its own.
+// TestLocalTransactionHasItsRuns: the deadline leaves time for all runs of the local transaction, and no run begins that could
+// not end in time.
 func TestLocalTransactionHasItsRuns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)

@@ -12,7 +12,7 @@ import (
 	"github.com/txsvc/txsvc/internal/instruments"
 )
 
-// BenchmarkSubmit measures the flow alone, for a request of the usual size. Its ports cost nothing.
+// BenchmarkSubmit measures Submit for a request of the usual size. Routing, broker and store are fakes that return at once.
 func BenchmarkSubmit(b *testing.B) {
 	kind := &Kind{Name: "order.create", Destination: Destination{Topic: "orders"}, Timeout: 5 * time.Second}
 	service := NewService(Config{MaxInFlight: 1, Timing: DefaultTiming()}, []*Kind{kind}, free{}, free{}, free{}, nobody{},
@@ -27,7 +27,7 @@ func BenchmarkSubmit(b *testing.B) {
 	}
 }
 
-// free implements the ports that an ordinary request uses.
+// free is a fake Routing, Broker and Store whose methods return at once. It has only those that an ordinary request calls.
 type free struct {
 	Routing
 	Store

@@ -10,10 +10,10 @@ import (
 	"strconv"
 )
 
-// Rows of schema 20 have a hash of the request's bytes instead of a Fingerprint. The two differ in length, so the length
-// tells which one a row has.
+// Rows that were written at version 20 of the database schema have a hash of the request's raw bytes instead of a Fingerprint.
+// The length tells which one a row has.
 
-// isByteHash reports whether f is such a hash of bytes.
+// isByteHash reports whether f is a hash of raw bytes, as byteHash computes it.
 func (f Fingerprint) isByteHash() bool { return len(f) == sha256.Size }
 
 // byteHashFor returns the hash to compare with that of t. The client may have left out a value or written its default; if

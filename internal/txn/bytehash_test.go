@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestByteHash: a row of schema 20 belongs to its request, even if the repeated request writes missing values in another
-// way.
+// TestByteHash: a repeated request matches a row from version 20 of the database schema, even if it spells out defaults or leaves
+// out nulls.
 func TestByteHash(t *testing.T) {
 	kind := &Kind{Name: "k", Tag: "created"}
 	stored := Request{Kind: "k", ShardKey: "s", Payload: json.RawMessage(`{"a": 1}`), SelectorArg: json.RawMessage("null")}

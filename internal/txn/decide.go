@@ -38,7 +38,7 @@ func (a Author) sees(t *Transaction) bool { return a.Sees == nil || a.Sees(t) }
 type CheckAnswer struct {
 	State  State  // StateCommitted, StateRolledBack, or StateUnknown, after which the participant is asked again
 	Result string // committed, rolled_back, unknown, or what went wrong: the label of a metric
-	Why    string // for people; empty for a decision
+	Why    string // why there is no decision, for people; empty if there is one
 	// Payload, with StateCommitted, replaces the request's payload as the message's body, for kinds that allow it. nil: no
 	// replacement.
 	Payload json.RawMessage
@@ -47,7 +47,7 @@ type CheckAnswer struct {
 // MaxDecisions is how many transactions one request may decide.
 const MaxDecisions = 1000
 
-// Deciding is a decision about one transaction.
+// Deciding is a request to commit or roll back one prepared transaction.
 type Deciding struct {
 	ID       string
 	Decision Decision
@@ -244,7 +244,7 @@ func (s *Service) secondDecision(ctx context.Context, who Author, d *Deciding) D
 	}
 }
 
-// firstWaitLook is the pause before the first look whether a message is visible. The pauses double, up to lastWaitLook.
+// The shortest and the longest pause between two polls of awaitDelivered. Each pause is twice the previous one.
 const (
 	firstWaitLook = 20 * time.Millisecond
 	lastWaitLook  = 250 * time.Millisecond
@@ -277,7 +277,8 @@ func (s *Service) awaitDelivered(ctx context.Context, answers []DecisionAnswer, 
 	}
 }
 
-// DecideOne decides one transaction for the service itself.
+// DecideOne is Decide for one transaction, after its expiry or a participant's answer to a question. It returns nil, too, if the
+// transaction is already decided or does not exist.
 func (s *Service) DecideOne(ctx context.Context, decider Decider, d Deciding) error {
 	err := s.Decide(ctx, Author{By: decider}, false, d)[0].Err
 	if e, ok := errors.AsType[*Error](err); ok && (e.Code == CodeConflict || e.Code == CodeNotFound) {

@@ -150,7 +150,7 @@ func TestAuthor(t *testing.T) {
 	w.prepared("external", "mine")
 	w.prepared("external-outbox", "other")
 	who := Author{By: ByAPI, Sees: func(t *Transaction) bool { return t.Kind == "external" && t.Topic == "orders" }}
-	for range 2 { // the second time they are decided
+	for range 2 { // the second round repeats the decisions
 		answers := w.service.Decide(t.Context(), who, false, Deciding{ID: "mine", Decision: DecisionCommit}, Deciding{ID: "other", Decision: DecisionCommit})
 		wantAnswer(t, answers[0], StateCommitted, DeliveryDelivered)
 		if CodeOf(answers[1].Err) != CodeNotFound {
@@ -160,8 +160,8 @@ func TestAuthor(t *testing.T) {
 	}
 }
 
-// TestDecisionWithoutAnswer: if the database did not answer, the decision may be taken. The answer says so, and the request
-// can be repeated.
+// TestDecisionWithoutAnswer: if the database did not answer, the decision may have been stored. The answer says so, and the
+// request can be repeated.
 func TestDecisionWithoutAnswer(t *testing.T) {
 	w := newWorld(t)
 	w.prepared("external", "tx")

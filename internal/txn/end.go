@@ -21,7 +21,7 @@ func (s *Service) awaitHead(ctx context.Context, t *Transaction, deadline time.T
 	return s.store.AwaitHead(ctx, t)
 }
 
-// renew extends a lease whose time to write has passed, and reports whether this process still holds the lease.
+// renew extends a lease whose WriteBefore has passed, and reports whether this process still holds the lease.
 func (s *Service) renew(ctx context.Context, lease Lease, deadline time.Time) (Lease, bool) {
 	ctx, cancel := within(ctx, s.config.Timing.LeaseWithin, deadline)
 	defer cancel()

@@ -74,8 +74,8 @@ func Errorf(code Code, format string, args ...any) *Error {
 	return &Error{Code: code, Detail: fmt.Sprintf(format, args...)}
 }
 
-// Refused returns an error for a rejection that is not stored, so the client may try the id again. The cause is for the
-// log; it is set when neither schema nor tables have foreseen the refusal.
+// Refused returns an error for a rejection that is not stored, so the client may try the id again. cause is for the log; it is
+// nil if the kind refused the request on purpose.
 func Refused(r *Rejection, cause error) *Error {
 	detail := r.Detail()
 	if cause != nil { // without a cause, the text is the kind's own, and clients may show it unchanged
@@ -123,8 +123,7 @@ func DatabaseUnavailable(cause error, format string, args ...any) *Error {
 	return &Error{Code: CodeDatabaseUnavailable, Detail: fmt.Sprintf(format, args...), RetryAfter: RetryAfter, Cause: cause}
 }
 
-// IDBusy returns the error for an id that another request is working on. This state passes, so the error says when to try
-// again.
+// IDBusy returns the error for an id that another request is working on. The error tells the client to try again soon.
 func IDBusy(cause error, detail string) *Error {
 	return &Error{Code: CodeConflict, Detail: detail, RetryAfter: RetrySoon, Cause: cause}
 }

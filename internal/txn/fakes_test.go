@@ -15,8 +15,8 @@ import (
 	"github.com/txsvc/txsvc/internal/instruments"
 )
 
-// world has fakes for all ports of a Service. Each port calls its function, or behaves as usual if the function is nil, and
-// notes the call.
+// world fakes all dependencies of a Service. A test overrides a method by setting its function field. The method notes returns
+// the recorded calls.
 type world struct {
 	t       *testing.T
 	service *Service
@@ -39,7 +39,7 @@ type world struct {
 
 	mu        sync.Mutex
 	log       []string
-	open      map[time.Time]string // attempts by their begin, with how each ended; "" while it is under way
+	open      map[time.Time]string // how each attempt ended, by its start time; "" while it is under way
 	rows      map[string]*Transaction
 	undecided map[string]*Attempt
 	keys      int
@@ -72,7 +72,7 @@ func (w *world) note(what string) {
 	w.log = append(w.log, what)
 }
 
-// notes returns the notes and clears them.
+// notes returns the calls that were recorded since it was last called.
 func (w *world) notes() []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -97,7 +97,7 @@ func requestOf(kind, id string) Request {
 
 func (w *world) budget(kind string) Budget { return w.service.kinds[kind].budget }
 
-// The ports.
+// The methods below implement the dependencies of a Service.
 
 func (w *world) Route(ctx context.Context, _ Destination, _ SelectorInput) (Route, error) {
 	if w.route != nil {
@@ -239,7 +239,8 @@ func (w *world) settle(id string) {
 	a.Decided()
 }
 
-// handover is the world as Deliveries, because the methods Find of Deliveries and Store differ.
+// handover lets world implement Deliveries. It is a separate type because Deliveries.Find and Store.Find have different
+// signatures.
 type handover struct{ *world }
 
 func (h handover) Find(id string) *Attempt {

@@ -17,7 +17,7 @@ import (
 // canonical form, in which null and default values equal missing fields; see canonical.
 type Fingerprint []byte
 
-// same reports whether both belong to the same request.
+// same reports whether the fingerprints are equal. A nil fingerprint equals none.
 func (f Fingerprint) same(other Fingerprint) bool { return f != nil && bytes.Equal(f, other) }
 
 // fingerprintLength is the length of a Fingerprint in bytes. 16 are enough, because only the owner of an id could gain from
@@ -86,10 +86,10 @@ func (r *Request) appendFields(b []byte, c *canonical, tag string, selectorArg, 
 		b = appendField(b, name)
 		b = appendField(b, r.Properties[name])
 	}
-	if r.Tenant != "" { // names and values come in pairs, so a single field cannot be one of them
+	if r.Tenant != "" { // properties come in pairs, so this single field cannot be mistaken for one
 		b = appendField(b, r.Tenant)
 	}
-	if r.ExpiresAfter != 0 || r.CheckAfter != 0 { // one or three fields after the pairs mean these times
+	if r.ExpiresAfter != 0 || r.CheckAfter != 0 { // always three fields after the pairs, with the tenant: still an odd number
 		if r.Tenant == "" {
 			b = appendField(b, "")
 		}
@@ -134,7 +134,7 @@ func (c *canonical) free() {
 	}
 }
 
-// raw appends JSON unchanged. nil and empty differ.
+// raw appends JSON unchanged. It encodes nil differently from an empty value.
 func (*canonical) raw(b, raw []byte) []byte {
 	if raw == nil {
 		return binary.BigEndian.AppendUint64(b, ^uint64(0))
@@ -151,7 +151,7 @@ func (c *canonical) value(b, raw []byte) []byte {
 	start := len(b)
 	c.src, c.at, c.odd, c.members = raw, 0, false, c.members[:0]
 	c.out = b
-	c.out = append(c.out, 0, 0, 0, 0, 0, 0, 0, 0) // for the length
+	c.out = append(c.out, 0, 0, 0, 0, 0, 0, 0, 0) // placeholder for the length
 	c.any()
 	if c.space(); c.odd || c.at != len(c.src) {
 		return c.raw(c.out[:start], raw)
@@ -185,7 +185,7 @@ func (c *canonical) any() {
 	}
 }
 
-// take copies the byte b, which must come next.
+// take copies the next byte if it is b. Otherwise it marks the input as invalid JSON.
 func (c *canonical) take(b byte) {
 	if c.space() != b {
 		c.odd, c.at = true, len(c.src)

@@ -201,7 +201,7 @@ func randomText(r *rand.Rand) string {
 	return []string{"", "a", "b", "ab", "é", "\"", "\\", "/", "\n", "😀", "\u2028", ",", "{"}[r.IntN(13)]
 }
 
-// write writes the value in one of the many ways that clients use.
+// write encodes v as JSON with random white space, escapes and order of members.
 func write(r *rand.Rand, v any) []byte {
 	space := func() string { return []string{"", "", " ", "\n\t"}[r.IntN(4)] }
 	var b strings.Builder

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// flight is a request with a client's id that this process is working on. The fields after done may be read only once done
-// is closed.
+// flight is the work of this process on one id that a client has chosen. The first request with the id, the leader, does the
+// work. Later ones, the followers, wait for its answer. Followers may read the fields below done only after done is closed.
 type flight struct {
 	deadline    time.Time // the leader's deadline
 	done        chan struct{}
@@ -37,7 +37,7 @@ func (f *flights) join(id string, deadline time.Time) (*flight, bool) {
 	return f.byID[id], true
 }
 
-// land gives the outcome to the followers.
+// land ends the flight and gives the leader's answer to the followers.
 func (f *flights) land(id string, landed *flight, t *Transaction, err error) {
 	f.mu.Lock()
 	delete(f.byID, id)

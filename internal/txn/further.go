@@ -45,7 +45,7 @@ type MessageRules interface {
 
 // Further describes a further message of a committed transaction.
 type Further struct {
-	ID            string // see FullID
+	ID            string // the full id; see FullID
 	Topic         string
 	ShardKey      string
 	Tag           string
@@ -72,7 +72,8 @@ func (t *Transaction) Whole() (Delivery, time.Time) {
 	return t.Delivery, at
 }
 
-// makeFurther makes the further messages. If they need the result, it only returns the mistakes in the request.
+// makeFurther sets r.Further by the kind's rules and returns the mistakes in the request. If the rules need the result of the
+// local transaction, it only returns the mistakes.
 func (r *Request) makeFurther(kind *Kind) []FieldError {
 	if kind.Further == nil {
 		return nil

@@ -13,25 +13,25 @@ const (
 	gateEnough     = 20                     // fewest requests in a window that allow a change
 	gateRoomy      = 2.0                    // the limit may rise while requests take less than this multiple of their time without load
 	gateCrowded    = 3.0                    // the limit falls when they take more than this multiple
-	gateSlow       = 10.0                   // a single request counts with this multiple at most, because a few may wait for a lock
+	gateSlow       = 10.0                   // cap on the multiple of one request, so that a few lock waits do not skew the average
 	gateStep       = 8                      // each change of the limit is this fraction of it: an eighth
-	gateDrift      = 1.0001                 // growth per window of the time without load, so that a service under constant load slowly forgets old values
+	gateDrift      = 1.0001                 // factor by which GateSort.usual may grow per window under load, so that old values fade
 	gateLook       = 20 * time.Millisecond  // pause between two searches for stuck requests while others wait
 	gateStuck      = 8                      // a request counts as stuck after this multiple of the recent average,
-	gateStuckAt    = 100 * time.Millisecond // but not before this time
+	gateStuckAt    = 100 * time.Millisecond // lowest age at which a request counts as stuck
 	gateFirst      = time.Second            // age at which a request counts as stuck while there is no average yet
-	gateQueue      = 8                      // this multiple of the limit may wait
-	gateTrialQueue = 1                      // the same during a trial, after the gate was shut
-	gateQueueIn    = 0.25                   // the same while the gate is shut
+	gateQueue      = 8                      // size of the queue, as a multiple of the limit
+	gateTrialQueue = 1                      // replaces gateQueue during a trial: after a shut gate has opened again
+	gateQueueIn    = 0.25                   // replaces gateQueue while the gate is shut
 	gateCalm       = time.Second            // the gate forgets earlier pauses after this time without a refusal
-	gatePause      = time.Second            // first pause of a shut gate; it doubles
-	gatePauses     = 16 * time.Second       // longest pause
+	gatePause      = time.Second            // how long the gate stays shut the first time; it doubles
+	gatePauses     = 16 * time.Second       // longest time for which the gate stays shut
 )
 
 // GateConfig has the limits of a Gate.
 type GateConfig struct {
-	Most  int           // requests inside and waiting, together, at most
-	Least int           // this number may always work at once; 0: the same as Most, so that no request waits
+	Most  int           // upper bound on admitted and waiting requests together
+	Least int           // requests that may always work at once; 0: the same as Most, so that no request waits
 	Wait  time.Duration // longest wait of a request
 	What  string        // plural noun for the refused requests, used in error messages
 }
@@ -57,7 +57,7 @@ type Gate struct {
 	counted []*Pass       // passes that count towards the limit
 	inside  int           // all passes that have not left, counted or not
 	waiting []*Pass       // in the order in which they came
-	looks   bool          // a call of look is scheduled
+	looks   bool          // the timer that calls Gate.look is running
 	looked  time.Time     // last search for stuck requests
 	shut    time.Time     // the gate is shut until then
 	excess  int           // requests refused since the queue became full
@@ -65,7 +65,7 @@ type Gate struct {
 	refused time.Time     // time of the last refusal
 	pause   time.Duration // length of the next time that the gate is shut
 
-	// The current window.
+	// The current window: the period of measurements that ends with the next adjustment of the limit.
 	since time.Time
 	peak  int  // highest number of counted passes
 	short bool // a request had to wait
@@ -76,7 +76,7 @@ type Gate struct {
 type GateSort struct {
 	usual   float64 // seconds that a request takes without load; 0: not known
 	lately  float64 // recent average in seconds
-	ratios  float64 // sum over the window of each request's time divided by usual
+	ratios  float64 // sum over the window of each request's time divided by the time without load
 	sum     float64 // sum of the times in the window, in seconds
 	samples int     // number of requests in the window
 	odd     int     // samples that are not in ratios
@@ -88,7 +88,7 @@ type Pass struct {
 	sort   *GateSort
 	begin  time.Time
 	index  int           // in Gate.counted; -1: not counted
-	odd    bool          // the request waited for something other than capacity, so its time is left out of the average
+	odd    bool          // the request waited for something other than capacity, so it is left out of GateSort.ratios
 	opened chan struct{} // closed when a waiting request is admitted or refused
 	err    error         // why the request was refused
 }
@@ -211,7 +211,7 @@ func (g *Gate) refusal(now time.Time) error {
 	}
 	isShut := now.Before(g.shut)
 	places := gateQueue * int(g.limit)
-	if g.pause > gatePause { // a trial after a pause: if it fails, all waiting requests become slow
+	if g.pause > gatePause { // just reopened: keep the queue short, in case the overload goes on
 		places = gateTrialQueue * int(g.limit)
 	}
 	if isShut {
@@ -227,7 +227,7 @@ func (g *Gate) refusal(now time.Time) error {
 		}
 		return nil
 	case !isShut:
-		if g.excess++; g.excess > places || g.pause > gatePause { // more than a burst
+		if g.excess++; g.excess > places || g.pause > gatePause { // the overload lasts longer than a burst
 			g.close(now)
 		}
 	}
@@ -258,7 +258,6 @@ func (g *Gate) refuse(why gateReason, now time.Time) error {
 	return &Error{Code: CodeOverloaded, Detail: "more " + g.config.What + " come, or are in flight, than this service takes on; nothing was changed", RetryAfter: RetrySoon}
 }
 
-// admit lets a pass in.
 func (g *Gate) admit(p *Pass) {
 	p.begin = time.Now()
 	g.inside++
@@ -313,7 +312,7 @@ func (p *Pass) Leave(measure bool) {
 	g.admitWaiting()
 }
 
-// Aside stops counting a request until Back, because it waits for another request. A nil Pass never counts.
+// Aside stops counting the request towards the limit until Back. Call it before waiting for another request. p may be nil.
 func (p *Pass) Aside() {
 	if p == nil {
 		return
@@ -374,8 +373,8 @@ func (g *Gate) adjust(now time.Time) {
 	g.since, g.peak, g.short = now, len(g.counted), len(g.waiting) > 0
 }
 
-// learn updates the times at the end of a window. Without load, the usual time follows the mean. Under load, it falls only
-// when requests are faster than it.
+// learn updates s.usual and s.lately at the end of a window. Without load (calm), s.usual follows the window's mean. Under load,
+// it may fall towards the mean, but rises only by gateDrift.
 func (s *GateSort) learn(calm bool) {
 	if s.samples == 0 {
 		return
@@ -393,7 +392,7 @@ func (s *GateSort) learn(calm bool) {
 	s.ratios, s.sum, s.samples, s.odd = 0, 0, 0, 0
 }
 
-// lookSoon schedules a call of look, unless there is one already.
+// lookSoon schedules a call of g.look, unless one is already scheduled.
 func (g *Gate) lookSoon() {
 	if !g.looks {
 		g.looks = true

@@ -174,7 +174,7 @@ func TestStuckOnesHoldUpNoOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, s := newTestGate(1024, 32)
 		b := newBackend(16, 5*time.Millisecond)
-		closedLoop(t, g, s, b.serve, 8, time.Second) // so that the usual time is known
+		closedLoop(t, g, s, b.serve, 8, time.Second) // lets the gate learn how long requests take without load
 		var stuck, others *tally
 		var both sync.WaitGroup
 		both.Go(func() { stuck = openLoop(t, g, s, func() { time.Sleep(9 * time.Second) }, 100, 5*time.Second) })

@@ -46,14 +46,16 @@ func (s *Service) refused(ctx context.Context, m *Message) error {
 	return Invalid(wrong...)
 }
 
-// fallbackWarn is the shortest time between two warnings, in seconds, so that an outage does not log a line per request.
+// fallbackWarn is the shortest time between two warnings about a fallback to the outbox, in seconds, so that an outage does not
+// log a line per request.
 const fallbackWarn = 30
 
-// errSilent replaces the timeout of a half message to a broker that is known to be silent.
+// errSilent is the logged cause of a fallback for which no half message was tried, because the broker is known not to answer or
+// the queue is not writable.
 var errSilent = Errorf(CodeBrokerUnavailable, "the broker does not answer")
 
-// leaveToOutbox gives the attempt a new UNIQ_KEY. If a half message was stored after all, the broker asks about it and is
-// told to roll it back, because the row names another key.
+// leaveToOutbox switches the attempt to the outbox, with a new UNIQ_KEY. If a half message was stored after all, its check-back
+// is answered "rollback", because the row names another UNIQ_KEY.
 func (s *Service) leaveToOutbox(a *Attempt) {
 	a.Via = ViaOutbox
 	a.Message = message(a, s.halves.Broker.NewUniqKey())

@@ -17,7 +17,7 @@ type Halves struct {
 	Log     *slog.Logger
 }
 
-// Storing has the limits of [Halves.Store].
+// Storing has the options of [Halves.Store].
 type Storing struct {
 	Deadline time.Time
 	// Hurried means that the caller has another way to send the message, so a slow try is not repeated.
@@ -47,8 +47,8 @@ func (hs *Halves) Store(ctx context.Context, m *Message, route Route, s Storing)
 	return half, used, err
 }
 
-// storeInQueue tries again while that can help and there is time. A try without a reply may leave a half message behind. Each try
-// has its own UNIQ_KEY, so no database ever names the one left behind, and the broker's check-back rolls it back.
+// storeInQueue stores the half message in m.Queue, and retries while that can help and there is time. A try without a reply may
+// leave a half message behind. Each try has its own UNIQ_KEY, so no row names that half message, and a check-back rolls it back.
 func (hs *Halves) storeInQueue(ctx context.Context, m *Message, s Storing) (half Half, err error) {
 	began := time.Now()
 	err = hs.Timing.Send(s.Deadline, func() (err error) {

@@ -22,8 +22,7 @@ type Kind struct {
 	Options
 }
 
-// Bounds of External. A transaction that is open for more than a month, or a participant that is asked more than once a
-// second, is a typing error.
+// Bounds of the durations in External. A value outside them is most likely a typo.
 const (
 	LeastExpiresAfter = time.Second
 	MostExpiresAfter  = 30 * 24 * time.Hour
@@ -33,8 +32,8 @@ const (
 
 // External has the settings of an external kind, whose local transaction belongs to another service, the participant.
 type External struct {
-	ExpiresAfter time.Duration // then an undecided transaction is rolled back
-	Checked      bool          // the participant can be asked
+	ExpiresAfter time.Duration // an undecided transaction is rolled back after this time
+	Checked      bool          // the participant has a check_url for questions
 	CheckAfter   time.Duration // time until the first question
 	CheckEvery   time.Duration // time until the next question; it grows with each one
 	// HoldsKey: only one transaction per topic and shard key is prepared at a time. So messages become visible in the order
@@ -56,7 +55,7 @@ type Options struct {
 	// larger result is refused, and nothing is committed.
 	ResultLimit int `json:"result_limit"`
 
-	Messages []MessageRule `json:"messages"` // the rules of Further
+	Messages []MessageRule `json:"messages"` // the rules from which Kind.Further is built
 }
 
 // DefaultOptions are the options of a kind that sets none.
@@ -96,7 +95,7 @@ const (
 // Via says how the message of a transaction reaches the broker.
 type Via string
 
-// The ways of a message.
+// The ways in which a message reaches the broker.
 const (
 	// ViaHalf: a half message is stored before the local transaction and ended after it.
 	ViaHalf Via = "half"

@@ -15,7 +15,7 @@ type Labels struct {
 // key. at is the JSON Pointer of the object with the labels. CheckShardKey checks the shard key itself, because the key may
 // be in another object.
 func (l *Labels) Check(at, shardKey string) []FieldError {
-	if _, tooMany := l.size(at, len(shardKey), " and shard key"); tooMany != nil { // reported alone, because it bounds the other checks
+	if _, tooMany := l.size(at, len(shardKey), " and shard key"); tooMany != nil { // first, to limit the work of the other checks
 		return []FieldError{*tooMany}
 	}
 	var errs fieldErrors
@@ -36,8 +36,8 @@ func (l *Labels) check(errs *fieldErrors, at string) {
 	checkProperties(errs, at+"/properties", l.Properties)
 }
 
-// size returns how many bytes the labels and the others take among a message's properties. If a message cannot hold that,
-// the error points to the field that takes most.
+// size returns the bytes that the labels and some other fields take among a message's properties. The last two arguments are the
+// size of those fields, and their names for the error text. If the sum is too large, the error points to the largest field.
 func (l *Labels) size(at string, others int, names string) (int, *FieldError) {
 	keys, named := 0, 0
 	for _, key := range l.Keys {

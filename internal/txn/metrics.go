@@ -40,7 +40,8 @@ type (
 	}
 )
 
-// Metrics are the instruments of requests and deliveries. Labels never hold ids or keys.
+// Metrics are the instruments of requests and deliveries. The comments on the fields list the labels, which never hold ids or
+// keys.
 type Metrics struct {
 	Transactions        Counters  // kind, outcome
 	Stage               Observers // kind, stage; seconds
@@ -96,7 +97,7 @@ func NewMetrics(in Instruments) *Metrics {
 		Tracer:              untraced{},
 		delivered:           make(map[string]Counter), queues: make(map[topicQueue]Counter),
 	}
-	// These series exist from the start; see expect.
+	// Create these series now, because rate() does not see the first event of a new series.
 	m.Checkbacks.WithLabelValues("", "foreign") // "foreign": the kind is not configured here
 	for path, results := range map[string][]string{
 		"half": {"delivered", "unconfirmed"}, "checkback": deliveryResults, "resolver": deliveryResults, "relay": deliveryResults,

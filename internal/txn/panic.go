@@ -15,7 +15,7 @@ type Panic struct {
 // The parts of the program that can panic.
 const (
 	PanicHandler  = "handler"  // a local transaction in Go
-	PanicSelector = "selector" // one of users' own code
+	PanicSelector = "selector" // a selector that a user wrote in Go
 	PanicService  = "service"  // anything else that works on a request
 )
 

@@ -26,18 +26,18 @@ type Store interface {
 	// Run runs the local transaction of the attempt and writes its row. It returns only when the outcome is known, or
 	// cannot be found out. It ignores the cancellation of ctx, which only carries values.
 	Run(ctx context.Context, a *Attempt) Outcome
-	// Begin registers an attempt and returns the creation time of its row, which is unique in this process. After the
-	// attempt, Settle says that none of its messages is pending, and HandOver that its row may have an unconfirmed message.
-	// Neither waits. Settle after HandOver has no effect.
+	// Begin registers an attempt and returns the creation time of its row, which is unique in this process. The caller ends the
+	// attempt by passing that time to Settle, if no message is left to track, or to HandOver, if the row may have an unconfirmed
+	// message. Neither blocks. Settle after HandOver has no effect.
 	Begin() time.Time
 	Settle(began time.Time)
 	HandOver(began time.Time)
 	// Renew extends the lease of a row that Run committed, if this process still holds it.
 	Renew(ctx context.Context, lease Lease) (Lease, bool, error)
-	// Release gives a lease back early. The holder must have nothing under way.
+	// Release gives a lease back early. No request of the holder may still be under way to the broker.
 	Release(ctx context.Context, lease Lease) error
-	// AwaitHead returns true when no earlier row of an ordered transaction's line is pending any more. It returns false
-	// when that may take longer, or when ctx is done.
+	// AwaitHead waits until no earlier row of an ordered transaction's line is pending, and then returns true. It returns false
+	// if the wait may be long, or when ctx is done.
 	AwaitHead(ctx context.Context, t *Transaction) bool
 	// MarkDelivered notes that the broker confirmed the message. It returns at once: marks are written in batches, but Find
 	// and Run of this process see them at once. The marks of ordered rows are written without delay, because later rows
@@ -141,12 +141,12 @@ type Undecided interface {
 	Find(id string) *Attempt
 }
 
-// Deliveries finish what a request leaves open.
+// Deliveries work in the background: they find out unknown outcomes, and deliver the messages that requests did not.
 type Deliveries interface {
 	Undecided
 	// Alive returns false for a broker that is known not to answer now.
 	Alive(broker string) bool
-	// Takes reports whether Relay is likely to accept rows of this place now.
+	// Takes reports whether Relay is likely to accept rows for the topic and broker of w now.
 	Takes(w Waiting) bool
 	// Relay delivers a tracked row without a half message, which this process has just committed, and ends its attempt. If
 	// it returns false, it has done nothing.
@@ -166,7 +166,7 @@ type Waiting struct {
 	Ordered  bool
 }
 
-// Resolution says how a half message has to end, by the row of its transaction.
+// Resolution says how a half message has to end, according to the row of its transaction.
 type Resolution int
 
 // The resolutions of a half message.
@@ -222,7 +222,7 @@ type Move struct {
 	Lease   Lease
 	To      Route
 	UniqKey string
-	Why     string // for users
+	Why     string // the reason for the move, for users
 }
 
 // Pending counts the committed messages that are not known to be visible.

@@ -12,17 +12,16 @@ const PublishKind = "txsvc.publish"
 // Publication is a message that was published in SQL and committed, and still has to be sent.
 type Publication struct {
 	Message     Message // the queue is in Route
-	Place       int64   // in its topic; for an ordered message, also in its line
+	Place       int64   // number in txsvc.published; it orders the messages of a topic, and of a line
 	Ordered     bool
-	Behind      bool            // an earlier message of its line is already a row among the transactions
+	Behind      bool            // an earlier message of its line was moved to txsvc.transactions; see Moved
 	SelectorArg json.RawMessage // nil: none
 	CreatedAt   time.Time
 	Route       Route  // empty until a queue is chosen
 	Refused     string // why the selector can pick no queue until somebody changes the configuration; empty: it can
 }
 
-// Moved is a publication that could not be sent at once. It becomes a row among the transactions and is delivered like
-// theirs.
+// Moved is a publication that could not be sent at once. It becomes a row in txsvc.transactions and is delivered from there.
 type Moved struct {
 	Publication
 	Sent   bool   // the message may be visible, so look for it before sending it again

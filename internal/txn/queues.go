@@ -34,7 +34,7 @@ func (b BrokerLayout) Unread() string {
 // AcceptedQueues is the list of queues from which selectors with OnChangeRefuse choose. All replicas use the same list.
 type AcceptedQueues struct {
 	Queues     []Queue // sorted
-	Version    int64   // counts the acceptances of the topic, from 1
+	Version    int64   // 1 for the topic's first accepted list, and one more for each later list
 	AcceptedAt time.Time
 	// Previous is the list before. It is in use until Pause is over. During the pause, keys that move to another queue are
 	// refused, so that no two replicas send one key to different queues at the same time.
@@ -77,7 +77,7 @@ type RetiredTopic struct {
 // JavaQueues is the queue list of a topic as RocketMQ's Java client builds it, in its order.
 type JavaQueues struct {
 	Queues []Queue
-	Order  string // the topic's orderTopicConf, from which alone the list is built; empty: there is none
+	Order  string // the topic's orderTopicConf; if it is not empty, it alone determines Queues
 }
 
 // RouteQuery asks where a message would go. Exactly one of Kind and Topic is given.
@@ -98,7 +98,7 @@ type TopicQueues struct {
 	Topic      string
 	Selector   string
 	OnChange   OnChange
-	Kinds      []KindRouting // that use the topic, by name
+	Kinds      []KindRouting // the kinds that use the topic, sorted by name
 	Queues     []QueueState  // sorted
 	ChangedAt  time.Time     // when the live queues last changed; zero: not since this process started
 	Version    int64         // of the accepted list; 0: there is none

@@ -10,7 +10,7 @@ type Filter struct {
 	Kind, Topic, ShardKey string
 	State                 State    // as stored in rows, so never StateUnknown
 	Delivery              Delivery // as it is known now
-	// Transactions created after the first time and before the second; zero: no bound.
+	// CreatedAfter and CreatedBefore bound the time of creation; zero: no bound.
 	CreatedAfter, CreatedBefore time.Time
 	// Tenant selects the owner. nil: everybody; empty: transactions without a tenant.
 	Tenant *string
@@ -40,7 +40,7 @@ const (
 	EventCheckback   EventKind = "checkback"            // a check-back was answered; the detail is the answer
 	EventFailed      EventKind = "delivery_failed"      // a delivery failed; the message was certainly not sent
 	EventUnconfirmed EventKind = "delivery_unconfirmed" // the broker may have executed a delivery
-	EventDelivered   EventKind = "delivered"            // not by the request itself, or not at the first try
+	EventDelivered   EventKind = "delivered"            // delivered in the background, or after a failed try
 	EventRerouted    EventKind = "rerouted"             // the message moved to another queue
 	EventParked      EventKind = "parked"               // the broker refuses the message for good
 	EventRedelivered EventKind = "redelivered"          // somebody asked for one more try
@@ -60,7 +60,7 @@ type Event struct {
 // Redelivery asks for one more delivery attempt for many parked messages.
 type Redelivery struct {
 	Filter Filter // State and Delivery are ignored: only messages of committed transactions are parked
-	Limit  int    // messages, at least 1
+	Limit  int    // largest number of messages to redeliver; at least 1
 	DryRun bool   // only count the messages
 	By     string // who asks; empty: nobody
 	Reason string // for the history
@@ -69,7 +69,7 @@ type Redelivery struct {
 // Redelivered is the result of a Redelivery.
 type Redelivered struct {
 	IDs  []string // oldest first
-	More bool     // there are more than the limit
+	More bool     // more parked messages match than Limit allows
 }
 
 // RecordStore is the part of PostgreSQL that Records need.

@@ -5,7 +5,7 @@ import "errors"
 // SendOutcome says what a failed request to the broker may have done.
 type SendOutcome int
 
-// The outcomes of such a request.
+// The outcomes of a failed request to the broker.
 const (
 	// Unsent: the broker has not executed the request and never will. A second try may succeed.
 	Unsent SendOutcome = iota + 1
@@ -23,7 +23,7 @@ func (o SendOutcome) String() string {
 // SendReason says why a request to the broker failed.
 type SendReason int
 
-// The reasons, each followed by its outcome.
+// The reasons. Each comment ends with the SendOutcome that goes with the reason.
 const (
 	// ReasonUnreachable: not one byte of the request reached the broker, or no name server knows where to send it. Unsent.
 	ReasonUnreachable SendReason = iota + 1
@@ -44,12 +44,12 @@ const (
 	ReasonSuspended
 	// ReasonHalfGone: the broker does not have the half message, or no longer has it. Unsent.
 	ReasonHalfGone
-	// ReasonUnanswered: a question, which changes nothing, got no answer. Unsent.
+	// ReasonUnanswered: a read-only query got no answer. Unsent.
 	ReasonUnanswered
-	// ReasonNotTold: the broker answered a question without the wanted information, for example because a permission is
-	// missing. Unsent.
+	// ReasonNotTold: the broker answered a query without the wanted information, for example because a permission is missing.
+	// Unsent.
 	ReasonNotTold
-	// ReasonSearching: the search for a message is still running. The same question gets its result soon. Unsent.
+	// ReasonSearching: the search for a message is still running. Repeat the query soon to get the result. Unsent.
 	ReasonSearching
 	// ReasonInvalid: the broker takes no message of this form. RefusedForGood.
 	ReasonInvalid
@@ -67,8 +67,8 @@ const (
 	FieldDelayLevel = "delay_level"
 )
 
-// SendError is the error of a request to the broker: a message, the end of a half message, or a question. Package rocketmq
-// makes all of them; Coded turns them into errors for clients.
+// SendError is the error of a request to the broker: a message, an END_TRANSACTION, or a read-only query. Coded turns it into an
+// error for clients.
 type SendError struct {
 	Outcome SendOutcome
 	Reason  SendReason
@@ -214,11 +214,11 @@ func Coded(err error, failed string) error {
 	}
 }
 
-// nothingChanged is true for every request whose local transaction has not begun.
+// nothingChanged is added to the errors of requests whose local transaction has not begun.
 const nothingChanged = "nothing was changed"
 
-// Undone adds a promise to the error of an unavailable broker or database. The adapter cannot know that nothing was done
-// yet.
+// Undone appends a text such as "nothing was changed" to the error of an unavailable broker or database, and returns other errors
+// unchanged. The code that made the error cannot know how far the request had come.
 func Undone(err error, undone string) error {
 	e, ok := errors.AsType[*Error](err)
 	if !ok || e.Code != CodeBrokerUnavailable && e.Code != CodeDatabaseUnavailable {

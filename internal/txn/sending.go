@@ -2,8 +2,8 @@ package txn
 
 import "time"
 
-// SendRouted sends to the queue of a route, and returns the route that it used. If the broker does not have the queue, or
-// cannot be reached, again looks for the present route. SendRouted then tries once more if that route has another queue.
+// SendRouted sends to the queue of a route, and returns the route that it used. If the broker does not have the queue or cannot
+// be reached, SendRouted gets a new route from the callback, and tries once more if that route has another queue.
 func SendRouted(route Route, send func(Route) error, again func(refused error) (Route, error)) (Route, error) {
 	err := send(route)
 	if !QueueMayBeGone(err) {

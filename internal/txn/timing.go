@@ -17,16 +17,16 @@ type Timing struct {
 	WriteWithin  time.Duration // from the lease's start until the frame is written or dropped
 	ArriveWithin time.Duration // from the write until the broker's host has acknowledged it, or the connection is given up (TCP_USER_TIMEOUT)
 	BrokerQueue  time.Duration // waitTimeMillsInTransactionQueue: the broker drops requests that waited longer in its queue
-	Slack        time.Duration // for clocks and scheduling
+	Slack        time.Duration // margin for clock drift and scheduling delays
 
-	// The limits of a request's stages, in their order.
+	// The limits of a request's stages, in their order. A field whose name ends in Within is a timeout.
 	BeginWithin     time.Duration // wait for other requests to end when many are in flight
 	UndecidedWithin time.Duration // wait of a repeated request for the outcome of the first one
 	RouteWithin     time.Duration // to find a queue of a topic that is not known yet
 	RefreshWithin   time.Duration // to refresh a topic's queues
-	RefreshAfter    time.Duration // age of an attempt from which on its topic is refreshed before the message becomes visible
+	RefreshAfter    time.Duration // an attempt older than this refreshes its topic's queues before it commits the half message
 	AnswerWithin    time.Duration // for the broker's answer to a message that it has to store
-	SlowAnswer      time.Duration // an answer that takes longer counts against its broker
+	SlowAnswer      time.Duration // the broker's breaker counts an answer that takes longer as slow
 	TakeBackWithin  time.Duration // for the broker's answer to the rollback of a half message that was not stored safely
 	HalfTries       int           // number of half messages tried for one request, and of tries of a message that was certainly not sent
 	SlowHalf        time.Duration // if half messages took longer than this, a kind with a fallback stops trying
@@ -36,7 +36,7 @@ type Timing struct {
 	LocalMost       time.Duration
 	LocalDefault    time.Duration // timeout of a kind that sets none
 	LocalRuns       int           // most runs of a local transaction after serialization failures and deadlocks
-	JointWithin     time.Duration // for one statement of local transactions that share a round trip; after that, each runs alone
+	JointWithin     time.Duration // for one statement in a convoy; after a timeout, the local transactions run alone
 	RerunPause      time.Duration // half of the longest pause before the second run; it doubles
 	HangWithin      time.Duration // after a kind's timeout, the service waits this much longer for the database server
 	ConfirmWithin   time.Duration // for the standbys to confirm what was read
@@ -74,19 +74,19 @@ type Timing struct {
 	PingAfter         time.Duration // idle time after which a connection is tested before use
 	PingWithin        time.Duration
 	IdleInTransaction time.Duration // how long an open transaction may be idle
-	FenceWithin       time.Duration // how long a fence waits for the local transaction that holds the key of the id
+	FenceWithin       time.Duration // how long a fence waits for a running local transaction with the same id
 	ConfirmWrite      time.Duration // for one write that asks standbys for a confirmation
 
 	// The connections to brokers and name servers.
 	DialWithin     time.Duration
 	ReplyWithin    time.Duration // for calls whose caller sets no limit
 	BrokerReplica  time.Duration // slaveTimeout: after this time, a broker answers although its slave has not confirmed the message
-	BelieveRoute   time.Duration // age up to which a route is trusted when a message depends on it
+	BelieveRoute   time.Duration // age up to which a topic's cached route is used to check a message's queue
 	AskRouteWithin time.Duration // for the answer of a name server or broker about one queue
 
 	// The accepted lists of queues.
-	AcceptedEvery  time.Duration // interval at which each replica reads them
-	AcceptedWithin time.Duration // for one query about them
+	AcceptedEvery  time.Duration // interval at which each replica reads the lists
+	AcceptedWithin time.Duration // for one query about the lists
 	AcceptPause    time.Duration // shortest time for which moving keys are refused, until all replicas know the new list
 
 	// Deliveries that their requests did not finish.
@@ -96,7 +96,7 @@ type Timing struct {
 	LongestBackoff time.Duration
 	SearchPause    time.Duration // pause of a row while its message is searched in a long queue
 	TopicBackoff   time.Duration // longest pause of a topic on a broker that refuses its messages
-	RecountAfter   time.Duration // time until the copies of a message are counted that was delivered in another's place
+	RecountAfter   time.Duration // delay before a message that was taken over from another lease holder is checked for duplicates
 
 	// Evidence of what happened to requests of earlier lease holders.
 	ProbeEvery      time.Duration // interval at which each broker is asked for a sign of life
@@ -104,7 +104,7 @@ type Timing struct {
 	IndexProbeEvery time.Duration // if an index probe is not found within this time, another one is sent
 	IndexPatience   time.Duration // how long an index probe may be in its queue and not in the index
 	IndexBlind      time.Duration // assumed lag of a broker's queues behind its log when it cannot be measured
-	IndexWanted     time.Duration // how long a broker's index is followed after somebody asked for it
+	IndexWanted     time.Duration // how long a broker's index is probed after a delivery last needed it
 	EvidenceLag     time.Duration // rows of a broker are claimed only while its evidence is newer than this
 	EvidenceWait    time.Duration // longest pause of a row before the evidence of its broker is checked again
 	EvidenceStuck   time.Duration // after this wait for evidence, the service reports the rows as stuck
@@ -120,32 +120,32 @@ const (
 // DefaultTiming fits brokers and databases with their default settings.
 func DefaultTiming() Timing {
 	return Timing{
-		WriteWithin:  1500 * time.Millisecond, // a busy process needs less between the answer to COMMIT and the socket
+		WriteWithin:  1500 * time.Millisecond, // even a busy process gets from COMMIT to the socket faster
 		ArriveWithin: 3 * time.Second,         // a lost packet is sent again several times within this time
 		BrokerQueue:  3 * time.Second,         // the broker's default
 		Slack:        time.Second,
 
 		BeginWithin:     2 * time.Second,        // longer than a burst lasts; under overload, requests still wait at most this long
-		UndecidedWithin: 2 * time.Second,        // the time in which the first request looks for its own outcome
-		RouteWithin:     5 * time.Second,        // one name server that does not answer, and another one
+		UndecidedWithin: 2 * time.Second,        // as long as the first request looks for its own outcome (SettleWithin)
+		RouteWithin:     5 * time.Second,        // enough to time out on one name server and ask another
 		RefreshWithin:   500 * time.Millisecond, // short, because a half message or a running lease waits meanwhile
 		RefreshAfter:    time.Second,            // lists in memory are refreshed only every few seconds
 		AnswerWithin:    3500 * time.Millisecond,
 		SlowAnswer:      time.Second,
 		TakeBackWithin:  time.Second,
 		HalfTries:       2,
-		SlowHalf:        time.Second, // the kind has a fallback, and the client waits
+		SlowHalf:        time.Second, // short, because the client waits and the outbox can take the message
 		BusyPause:       100 * time.Millisecond,
-		BusyPauses:      4, // 0.75 s on average, 1.5 s at most: by then a cold broker takes more
+		BusyPauses:      4, // 0.75 s on average, 1.5 s at most: enough for a broker to warm up
 		LocalLeast:      time.Millisecond,
 		LocalMost:       time.Minute, // a local transaction holds its row's key and a connection for this time
 		LocalDefault:    5 * time.Second,
 		LocalRuns:       6,
-		JointWithin:     100 * time.Millisecond, // others wait for it; less than the second in which PostgreSQL detects a deadlock
+		JointWithin:     100 * time.Millisecond, // the whole convoy waits; less than the second in which PostgreSQL detects a deadlock
 		RerunPause:      4 * time.Millisecond,
-		HangWithin:      2 * time.Second, // a living server's own statement_timeout comes first
+		HangWithin:      2 * time.Second, // lets the server's statement_timeout fire first, if the server is alive
 		ConfirmWithin:   2 * time.Second,
-		SettleWithin:    2 * time.Second, // a broken connection, and a new one
+		SettleWithin:    2 * time.Second, // enough to replace a broken connection
 		HeadWithin:      500 * time.Millisecond,
 		KeyWithin:       2 * time.Second,
 		EndWithin:       2 * time.Second,
@@ -154,9 +154,9 @@ func DefaultTiming() Timing {
 		AbortWithin:     time.Second,            // an unconfirmed rollback is repeated after a check-back
 		LeaseWithin:     2 * time.Second,        // a lease that is not released ends by itself
 
-		DeliveredWithin: 10 * time.Second, // a lost lease, and the evidence for the next holder
+		DeliveredWithin: 10 * time.Second, // enough for a lease to expire and for the next holder to get evidence
 		AnswerCheck:     5 * time.Second,
-		AskHold:         20 * time.Second, // one question, and one decision in a slow database
+		AskHold:         20 * time.Second, // enough for one question and one decision in a slow database
 		AskGap:          5 * time.Second,
 		AskEvery:        time.Second,
 		ExpireOthers:    10 * time.Minute, // processes that have the kind ask their participant first
@@ -194,7 +194,7 @@ func DefaultTiming() Timing {
 		LongestBackoff: 30 * time.Second,
 		SearchPause:    time.Second,
 		TopicBackoff:   time.Minute,
-		RecountAfter:   30 * time.Second, // a message that a network or a stopped process holds back longer is not counted
+		RecountAfter:   30 * time.Second, // a duplicate that arrives even later is not counted
 
 		ProbeEvery:      500 * time.Millisecond,
 		ProbeMargin:     200 * time.Millisecond,
@@ -218,15 +218,15 @@ func (t Timing) Lease() time.Duration {
 // Quiet is the time before the end of a lease in which no frame of its holder can reach the broker any more.
 func (t Timing) Quiet() time.Duration { return t.BrokerQueue + t.Slack }
 
-// Settled is the time after a broker's sign of life by which the broker has executed or dropped every request that reached
-// it before the question.
+// Settled is how long to wait after a broker has answered a probe. By then, the broker has executed or dropped every request that
+// reached it before the probe.
 func (t Timing) Settled() time.Duration { return t.BrokerQueue + t.ProbeMargin }
 
 // BusyPausesMost is the longest total wait for a busy broker.
 func (t Timing) BusyPausesMost() time.Duration { return doubled(t.BusyPause, t.BusyPauses) }
 
-// Busy returns the pause before the next try at a broker that was busy before times in a row. ok is false when there were
-// enough tries.
+// Busy returns a random pause before the next try at a busy broker. The argument is the number of pauses so far; ok is false once
+// that number reaches BusyPauses.
 func (t *Timing) Busy(before int) (pause time.Duration, ok bool) {
 	if before >= t.BusyPauses {
 		return 0, false
@@ -281,9 +281,8 @@ func (t Timing) Budget(kind *Kind) Budget {
 	b := Budget{
 		Replay: t.UndecidedWithin + t.StatementWithin,
 		Route:  t.RouteWithin,
-		// A run may wait for a connection as long as it may run. Each run has the kind's whole timeout, because PostgreSQL
-		// needs a second to detect a deadlock. Before that, the request may wait for a shared round trip and run in it
-		// without success.
+		// The request may first wait for a convoy and fail in it, and may wait for a connection for the kind's timeout. Each run
+		// then has the whole timeout, because PostgreSQL needs a second to detect a deadlock.
 		Runs:    2*t.JointWithin + kind.Timeout + time.Duration(t.LocalRuns)*kind.Timeout + t.RerunPausesMost(),
 		Outcome: t.HangWithin + t.ConfirmWithin + t.StatementWithin,
 		End:     max(t.HeadWithin+t.LeaseWithin+t.RefreshWithin+t.EndWithin+t.LeaseWithin, t.AbortWithin),
@@ -333,12 +332,12 @@ func (t Timing) Longest(kinds []*Kind) time.Duration {
 	return longest
 }
 
-// FollowSlack is how long a follower waits after the deadline of its leader. A follower that gave up earlier would report a
-// request as running that is about to be answered.
+// FollowSlack is how long a request waits for a running one with the same id beyond that one's deadline. Without it, the client
+// could be told "still running" just before the answer is ready.
 func (t Timing) FollowSlack() time.Duration { return t.AnswerSlack / 2 }
 
-// AnswerBy is the time from the header of an HTTP request to the end of its answer. It includes the arrival of the body,
-// the wait at the gate, and the longest request or one that follows it.
+// AnswerBy is the longest time from the header of an HTTP request to the end of its answer. It covers the arrival of the body,
+// the wait at the Gate, the longest request, and FollowSlack.
 func (t Timing) AnswerBy(kinds []*Kind) time.Duration {
 	return t.BodyWithin + t.BeginWithin + t.Longest(kinds) + t.AnswerSlack
 }

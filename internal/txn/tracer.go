@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Tracer records how long the steps of traced requests and messages take. For others, its methods cost almost nothing.
+// Tracer records how long the steps of traced requests and messages take. For untraced ones, its methods cost almost nothing.
 type Tracer interface {
 	// Step records a step of the request in ctx, from began until now. err says why the step failed; nil: it succeeded. m
 	// is empty while there is no message yet.

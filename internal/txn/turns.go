@@ -21,8 +21,8 @@ type turns struct {
 	waiting map[turnKey][]chan struct{} // waiting requests; a key with an entry is held, even if the entry is empty
 }
 
-// take returns when it is the caller's turn; the caller must then call pass. It fails after the timeout, or at once if too
-// many requests wait. A waiting request is set aside, because it needs no capacity.
+// take returns when it is the caller's turn; the caller must then call t.pass. It fails after the timeout, or at once if too many
+// requests wait. A waiting request does not count towards the limit of the Gate.
 func (t *turns) take(ctx context.Context, key turnKey, timeout time.Duration, waits *Pass) error {
 	turn, err := t.join(key)
 	if err != nil || turn == nil {
@@ -46,7 +46,7 @@ func (t *turns) take(ctx context.Context, key turnKey, timeout time.Duration, wa
 	if t.quit(key, turn) {
 		return err
 	}
-	return nil // the turn came at the same moment
+	return nil // the turn came just as the wait ended
 }
 
 // join takes the turn and returns nil if the key is free. Otherwise it returns a channel that is closed when the turn
@@ -72,7 +72,7 @@ func (t *turns) join(key turnKey) (turn chan struct{}, err error) {
 	return nil, nil
 }
 
-// quit gives up a place in the queue, unless its turn has come.
+// quit removes a waiting request. It returns false if the request already has the turn.
 func (t *turns) quit(key turnKey, turn chan struct{}) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

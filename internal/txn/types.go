@@ -67,7 +67,7 @@ type Message struct {
 	Keys        []string // additional keys, after the transaction id
 	ShardKey    string
 	TxID        string
-	Parent      string // the transaction that the message belongs to, if TxID is not that transaction
+	Parent      string // id of the transaction that a further message belongs to; otherwise empty
 	Kind        string
 	Properties  map[string]string // set by the user
 	Traceparent string            // W3C trace context, empty when not traced
@@ -85,15 +85,15 @@ const ProbeKind = "-mark"
 // IsProbe reports whether the message only tests its broker; see ProbeKind.
 func (m *Message) IsProbe() bool { return m.TxID == "" && m.Kind == ProbeKind }
 
-// Half identifies one stored half message for END_TRANSACTION. The broker may make further copies when it asks back: all
-// copies share the UniqKey, but their coordinates differ.
+// Half identifies one stored half message for END_TRANSACTION. The broker may store further copies for check-backs: all copies
+// share the UniqKey, but their offsets differ.
 type Half struct {
 	UniqKey         string
 	Broker          string
 	CommitLogOffset int64 // of this copy, in bytes
 	QueueOffset     int64 // of this copy in the half queue, counted in messages
 	TransactionID   string
-	FromCheck       bool // the coordinates came with a check-back
+	FromCheck       bool // the offsets came with a check-back
 	// StoredAt is when the process sent the half message, on that process's clock, in milliseconds. It is set only in a
 	// check-back.
 	StoredAt time.Time
@@ -113,7 +113,7 @@ type Reach int
 const (
 	ReachNothing Reach = iota
 	ReachQueue         // in its queue
-	ReachIndex         // and in the message index
+	ReachIndex         // in its queue and in the broker's index
 )
 
 // Decision is the decision of an END_TRANSACTION.
@@ -145,7 +145,7 @@ func (r *Rejection) Error() string { return r.Message }
 
 // Transaction is the row, as clients see it.
 type Transaction struct {
-	ID         string // the full one; see FullID
+	ID         string // the full id; see FullID
 	Tenant     string // the owner; empty: there is none, or the row is abandoned and does not know it
 	Kind       string
 	State      State

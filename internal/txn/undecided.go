@@ -20,5 +20,5 @@ type HeldHalves struct {
 type HalfLook struct {
 	Broker   string
 	Complete bool   // all of them were read
-	Detail   string // why not; empty: there were too many for one look
+	Detail   string // why Complete is false; empty: there were too many to read in one call
 }

@@ -25,7 +25,8 @@ const (
 
 	// ownPropertiesSize is an upper bound, in bytes, of the properties that the service adds.
 	ownPropertiesSize = 2048
-	// maxLateBody bounds bodies that arrive after the properties, so it leaves room for any properties.
+	// maxLateBody bounds a body that is not the request's payload, such as a result or the payload of a decision. It leaves room
+	// for the largest possible properties.
 	maxLateBody = MaxMessageSize - MaxPropertiesSize - ownPropertiesSize
 )
 
@@ -38,7 +39,7 @@ func (f *fieldErrors) add(pointer, format string, args ...any) {
 
 // validate makes all checks that need neither the broker nor the database.
 func (r *Request) validate(kind *Kind) error {
-	if err := r.checkSize(kind); err != nil { // first, because it bounds the other checks
+	if err := r.checkSize(kind); err != nil { // first, to limit the work of the other checks
 		return err
 	}
 	var errs fieldErrors

@@ -78,7 +78,8 @@ func TestRoomForWhatIsAdded(t *testing.T) {
 	}
 }
 
-// TestTimesOfOneRequest: only requests for external kinds may set these times, within the same bounds as the kinds.
+// TestTimesOfOneRequest: only requests for external kinds may set expires_after and check_after, within the same bounds as the
+// kinds.
 func TestTimesOfOneRequest(t *testing.T) {
 	alone := Kind{Local: LocalExternal}
 	asked := Kind{Local: LocalExternal, External: External{Checked: true}}

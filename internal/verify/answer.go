@@ -33,7 +33,7 @@ const (
 	NotSent                              // no connection could be made
 	Broken                               // the connection broke before the answer was whole
 	TimedOut                             // no answer in time
-	HungUp                               // the client left, as planned
+	HungUp                               // the client hung up on purpose
 	Malformed                            // the answer breaks the contract
 	classes             = int(iota) + 1
 )
@@ -75,7 +75,7 @@ type Answer struct {
 	Queue     string   // "broker:id"; empty: none
 	MessageID [16]byte // zero: none
 	Content   uint64   // hash of everything that must be the same in all answers about a transaction; 0: none
-	Said      *saying  // the texts behind Content; nil: none
+	Said      *saying  // the values that Content is the hash of; nil: none
 	Detail    string   // for people: why the service refused or failed; not stored
 }
 
@@ -179,7 +179,7 @@ var ofCodes = map[string]Class{
 	"broker_unavailable": BrokerUnavailable, "database_unavailable": DatabaseUnavailable, "internal": Internal, "not_found": NotFound,
 }
 
-// ofStatuses lists the statuses that each code can have.
+// ofStatuses lists the HTTP statuses that the contract allows for each class of error.
 var ofStatuses = map[Class][]uint16{
 	Rejected: {422}, Mismatch: {422}, Conflict: {409}, Refused: {400, 404, 405, 413, 415, 422}, Overloaded: {429, 503},
 	BrokerUnavailable: {503}, DatabaseUnavailable: {503}, Internal: {500}, NotFound: {404},
@@ -238,7 +238,7 @@ func rejectionSaid(message string, r *rejection) *saying {
 	return s
 }
 
-// hashOf returns the FNV-1a 64 hash of the texts. A byte that UTF-8 does not have ends each text. The result is never 0.
+// hashOf returns the FNV-1a 64 hash of the texts, each followed by 0xff, which never occurs in UTF-8. The result is never 0.
 func hashOf(texts ...string) uint64 {
 	h := fnv.New64a()
 	for _, text := range texts {

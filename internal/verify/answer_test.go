@@ -149,7 +149,7 @@ func TestTargets(t *testing.T) {
 	if seen["http://a:1"] != 10 || seen["http://b:2"] != 10 || seen["https://c"] != 10 {
 		t.Errorf("got %v, want 10 each", seen)
 	}
-	targets.now()[1].busy.Store(3) // a third of 9 is its share
+	targets.now()[1].busy.Store(3) // the limit per replica: a concurrency of 9, divided by 3 replicas
 	for range 30 {
 		if got := targets.pick().url; got == "http://b:2" {
 			t.Error("the busy one is picked")

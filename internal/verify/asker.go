@@ -125,7 +125,7 @@ func (a *asker) pending(ctx context.Context) (int, error) {
 			failed = err
 			continue
 		}
-		if metric(text, "txsvc_delivery_reading_failed") > 0 { // the service could not count them itself
+		if metric(text, "txsvc_delivery_reading_failed") > 0 { // the service could not count its pending rows
 			failed = errNotCounted
 			continue
 		}

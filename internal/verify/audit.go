@@ -35,7 +35,7 @@ type Audit struct {
 type auditedKind struct {
 	Audited
 	seen map[string]*sighting // by id
-	last map[string]int64     // line of the last visible message, by shard key
+	last map[string]int64     // place in the line of the last visible message, by shard key
 }
 
 // sighting has the observations about one transaction.
@@ -57,8 +57,8 @@ type Findings struct {
 	Examples  []string       // the first violations
 }
 
-// StartAudit notes the ends of the topics. Call it before the load. The ids of rows have to begin with the time, like those that
-// the service chooses, or the table has to be empty.
+// StartAudit records the end offsets of the topics' queues. Call it before the load. The audit finds its rows by id, so ids must
+// be UUIDs of version 7, as the service generates them, or the table must be empty.
 func StartAudit(ctx context.Context, stack Stack, settle time.Duration, sorts ...Audited) (*Audit, error) {
 	a := &Audit{sorts: sorts, settle: settle, kinds: map[string]*auditedKind{}, byKind: map[string]*auditedKind{}}
 	var topics []string
@@ -188,7 +188,7 @@ func (k *auditedKind) message(m *Message) {
 	}
 }
 
-// judge compares the observations.
+// judge counts the kind's transactions and their violations.
 func (k *auditedKind) judge() *Findings {
 	f := &Findings{Classes: map[string]int{}}
 	find := func(id, class string) {

@@ -14,7 +14,7 @@ type checker struct {
 	plan    *plan
 	journal *journal
 	found   *findings
-	// wrong describes the wrong content of the first such transactions.
+	// wrong has details of content that differs, by transaction number, for up to mostRemembered transactions.
 	wrong map[uint32]string
 	// rows has the content of the first rows that differ from an answer.
 	rows map[uint32]*saying
@@ -133,7 +133,7 @@ func (c *checker) differs(n uint32, f *fact, row *saying, what string) {
 	c.remember(n, "answer and row differ in "+what)
 }
 
-// expect records content that differs from what was sent.
+// expect flags transaction n as having wrong content if got differs from want.
 func (c *checker) expect(n uint32, f *fact, what, got, want string) {
 	if got != want {
 		f.flags |= wrongContent
@@ -153,7 +153,7 @@ func (c *checker) remember(n uint32, detail string) {
 	}
 }
 
-// message records a message. Each message has to come once, and the messages of a queue in their order.
+// message records a visible message. The caller must pass each copy once, and the messages of a queue in their order.
 func (c *checker) message(m *Message) {
 	n, ok := c.plan.number(m.transactionID())
 	if !ok {
@@ -240,8 +240,8 @@ func (c *checker) isHalfDone(n uint32, f *fact) bool {
 	return c.kinds[c.plan.transaction(n).kind].table != "" && f.flags.has(rowCommitted) != f.flags.has(changed)
 }
 
-// suspects returns the transactions that look lost, pending or like ghosts. Their rows or messages may have appeared after they
-// were read, so the caller looks again.
+// suspects returns the transactions that are pending, committed without a message, or visible without a committed row. The caller
+// reads these again, because the row or message may have appeared since.
 func (c *checker) suspects() (list []uint32) {
 	c.journal.facts.each(func(n uint32, f *fact) {
 		if f.flags.has(rowCommitted) != (f.copies > 0) || f.flags.has(rowPending) {

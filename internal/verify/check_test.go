@@ -288,7 +288,7 @@ func TestEachFaultIsFound(t *testing.T) {
 	}
 }
 
-// broken gives the victim a true answer, and changes its message.
+// broken returns a test case in which the transaction numbered victim gets a correct answer, but its message is changed.
 func broken(change func(*Message)) func(*scene) {
 	return func(s *scene) {
 		s.say(victim, s.committed(victim))

@@ -22,7 +22,7 @@ type client struct {
 }
 
 func newClient(p *plan, header http.Header, timeout time.Duration, concurrency int) *client {
-	idle := 4*concurrency + 16 // for two replicas at once, and for GETs
+	idle := 4*concurrency + 16 // room for duplicate requests and for GETs
 	transport := &http.Transport{
 		Proxy: http.ProxyFromEnvironment, DialContext: (&net.Dialer{Timeout: 5 * time.Second}).DialContext,
 		MaxIdleConnsPerHost: idle, IdleConnTimeout: time.Minute, DisableCompression: true, TLSHandshakeTimeout: 5 * time.Second,
@@ -50,7 +50,7 @@ func (c *client) post(ctx context.Context, to *target, t transaction, purpose Pu
 	if err != nil {
 		return Answer{Class: NotSent, Purpose: purpose, Detail: err.Error()}
 	}
-	request.GetBody = nil // without it, net/http cannot repeat the request
+	request.GetBody = nil // keeps net/http from repeating the request by itself
 	request.Header.Set("Content-Type", "application/json")
 	if turn&2 != 0 {
 		request.Header.Set("Idempotency-Key", id)

@@ -65,7 +65,8 @@ func (d *driver) failure() error {
 	return nil
 }
 
-// workers posts transactions until it reaches the number last, or until the time or ctx ends.
+// workers posts the transactions with numbers below last, Concurrency at a time. It stops early at the given time, if that is not
+// zero, or when ctx ends.
 func (d *driver) workers(ctx context.Context, last uint32, until time.Time) {
 	var group sync.WaitGroup
 	begin, first := time.Now(), d.next.Load()
@@ -85,7 +86,7 @@ func (d *driver) workers(ctx context.Context, last uint32, until time.Time) {
 	d.next.Store(min(d.next.Load(), last))
 }
 
-// due waits until it is the transaction's turn, if there is a rate.
+// due waits until Load.Rate allows the transaction with this index to start. It returns false if ctx ends during the wait.
 func (d *driver) due(ctx context.Context, begin time.Time, index uint32) bool {
 	if d.load.Rate == 0 {
 		return true
@@ -189,7 +190,7 @@ func (d *driver) target() *target {
 	return to
 }
 
-// ask sends one GET. Its answer counts like any other.
+// ask sends one GET for the transaction, and records the request and its answer in the journal.
 func (d *driver) ask(ctx context.Context, t transaction) Answer {
 	to := d.target()
 	clock := d.journal.sent(t.n, Get, to.index)
@@ -198,7 +199,7 @@ func (d *driver) ask(ctx context.Context, t transaction) Answer {
 	return a
 }
 
-// note stops the load if the service refuses a request as wrong, because all others would be wrong, too.
+// note stops the load after a malformed answer, or if the service refuses a request as invalid: later requests would fail, too.
 func (d *driver) note(t transaction, a *Answer) {
 	if a.Class != Refused && a.Class != Malformed {
 		return

@@ -4,16 +4,16 @@ package verify
 // millions.
 type fact struct {
 	messageID uint64 // hash of the message id in the first answer "committed"
-	content   uint64 // of the first such answer, or of the first rejection
+	content   uint64 // Answer.Content of the first answer "committed" or "rejected"
 	key       uint64 // hash of the first visible message's id
 	offset    int64  // of the first visible message in its queue
 	stored    int64  // when the broker stored it, in Unix milliseconds; 0: not known
-	line      int64  // of the row
-	sent      uint32 // clock of the first request
-	committed uint32 // clock of the first answer "committed"; 0: none
+	line      int64  // the row's place in its line
+	sent      uint32 // journal.clock at the first request; that clock counts requests and answers
+	committed uint32 // journal.clock at the first answer "committed"; 0: none
 	flags     flags
-	queue     uint16 // named in answers; an index
-	seen      uint16 // queue of the first visible message; an index
+	queue     uint16 // queue that the answers name, later that of the row; an index into journal.names
+	seen      uint16 // queue of the first visible message; an index into journal.names
 	copies    uint8
 	open      uint8 // requests without an answer
 	did       uint8 // answers which say that their own request has committed
@@ -42,7 +42,7 @@ const (
 	rowRejected
 	rowAbandoned
 	rowPending
-	rowUnknown   // only GET was possible, and it answered "unknown"
+	rowUnknown   // the row was read with GET, which answered "unknown"
 	askedUnknown // the last GET still answered "unknown"
 	askedGone    // the last GET answered that the transaction never committed
 	rowDiffers   // the row differs from an answer
@@ -110,7 +110,8 @@ func (f *fact) request(purpose Purpose, clock uint32) {
 	addSaturated(&f.open)
 }
 
-// answer records the answer to the request that was sent at clock sent. docs/verify.md explains the same rules.
+// answer records an answer. clock and sent are the values of journal.clock at the answer and at its request. docs/verify.md
+// explains the rules.
 func (f *fact) answer(a *Answer, queue uint16, clock, sent uint32) {
 	if a.Purpose == Post && f.open > 0 {
 		f.open--
@@ -143,8 +144,7 @@ func (f *fact) answer(a *Answer, queue uint16, clock, sent uint32) {
 	}
 }
 
-// mayHaveCommitted reports whether the request may have committed after this answer: the service did not know, or its answer did
-// not arrive.
+// mayHaveCommitted reports whether an answer of this class leaves it open whether the request has committed.
 func mayHaveCommitted(c Class) bool {
 	switch c {
 	case Unknown, Prepared, Conflict, Internal, OtherStatus, Broken, TimedOut, HungUp, Malformed:

@@ -16,7 +16,7 @@ const (
 	Inversion    = "inversion"     // only ordered kinds: messages are visible in another order than they were committed in
 	Unsent       = "unsent"        // committed or visible with an id of this run that the load has not sent
 
-	FalseCommitted     = "committed_without_row"           // answered "committed", but the row is not
+	FalseCommitted     = "committed_without_row"           // answered "committed", but there is no committed row
 	FalseDiffers       = "answer_differs_from_row"         // queue, message id, result or times differ between answer and row
 	FalseRejected      = "rejected_but_committed"          // answered 422 rejected, but the row is committed
 	FalseNotKept       = "rejection_not_kept"              // answered 422 rejected, but no row says so
@@ -51,7 +51,7 @@ type Finding struct {
 	n uint32
 }
 
-// shownPerClass is how many examples of each class a report has. It counts all violations.
+// shownPerClass is how many examples of each class a report shows. The report's counts include all violations.
 const shownPerClass = 10
 
 // findings counts violations, and keeps the first examples of each class.

@@ -69,7 +69,7 @@ func (d *difference) add(content uint64, s *saying) {
 	}
 }
 
-// describe names the fields in which the finding's two sides differ, with both values.
+// describe names the fields in which the first answer differs from the row or from a later answer, with both values.
 func (d *difference) describe(class string, row *saying) string {
 	var list []string
 	switch {

@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// The journal is a file with a first line that identifies it, a header, and events. The header is a JSON object after its length.
-// Each event comes after its length in one byte. Numbers are unsigned varints. Times are microseconds since the event before. If
-// the machine died, a file may end within an event. The reader then uses everything before it.
+// journalMagic is the first line of a journal file. A JSON header and the events follow, each prefixed with its length, which is
+// one byte for an event. Numbers are unsigned varints. Times are microseconds since the previous event. After a crash, the file
+// may end within an event; the reader then uses the complete ones.
 const journalMagic = "txsvc verify journal 1\n"
 
 // header is the beginning of a journal. It has everything that a later check needs.
@@ -35,7 +35,7 @@ type header struct {
 	Lines        bool      `json:"lines"`  // the database stores the lines of ordered kinds
 }
 
-// start is the end of one queue before the first request.
+// start is the end offset of one queue before the first request. The check reads the queue from there.
 type start struct {
 	Topic  string `json:"topic"`
 	Broker string `json:"broker"`
@@ -43,7 +43,7 @@ type start struct {
 	Offset int64  `json:"offset"`
 }
 
-// Types of events.
+// Types of events, each with the fields that it stores. "number" alone is the number of a transaction.
 const (
 	eventSent    = iota + 1 // number, purpose, target
 	eventAnswer             // number, clocks since the request, class, purpose, status, bits, target, latency, queue, message id, content, saying
@@ -51,8 +51,8 @@ const (
 	eventTarget             // URL; it gets the next index
 	eventGaveUp             // number
 	eventEnd                // the load ended
-	eventSuspect            // number of copies that the service has counted since the last such event
-	eventText               // a text of answers, which gets the next index from 1 on; 0 is the empty text
+	eventSuspect            // duplicates that the service has suspected since the previous eventSuspect
+	eventText               // a string that answers refer to by index; indexes count from 1, and 0 is the empty string
 )
 
 const maxEvent = 255
@@ -108,7 +108,7 @@ func createJournal(path string, h *header) (*journal, error) {
 	return j, j.w.Flush()
 }
 
-// sent records a request before it is sent, and returns its clock.
+// sent records a request before it is sent. It returns j.clock, the count of requests and answers so far, which orders them.
 func (j *journal) sent(n uint32, purpose Purpose, target int) uint32 {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -125,7 +125,7 @@ func (j *journal) applySent(n uint32, purpose Purpose) {
 	j.tally.Requests[purpose]++
 }
 
-// answered records the answer to the request that was sent at clock sent.
+// answered records an answer. The argument sent is the value that j.sent returned for the request.
 func (j *journal) answered(n uint32, a *Answer, sent uint32) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -147,7 +147,7 @@ func (j *journal) answered(n uint32, a *Answer, sent uint32) {
 	})
 }
 
-// said returns the last part of an answer's event. It first writes an event for each text that is new.
+// said encodes s as the last part of an eventAnswer. It first writes an eventText for each text that is new.
 func (j *journal) said(s *saying) (b []byte) {
 	if s == nil || j.w == nil {
 		return nil
@@ -201,7 +201,7 @@ func (j *journal) queue(name string) uint16 {
 	return i
 }
 
-// target records a base URL. Its index must be the next one.
+// target records a base URL. It does nothing unless index is the next unused one.
 func (j *journal) target(index int, url string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -153,7 +153,7 @@ func TestNoJournal(t *testing.T) {
 	}
 }
 
-// TestMemoryPerTransaction: a whole check, with its order, needs at most 200 bytes of memory for each transaction.
+// TestMemoryPerTransaction: a whole check, including that of the messages' order, needs at most 200 bytes per transaction.
 func TestMemoryPerTransaction(t *testing.T) {
 	const count, limit = 50_000, 200
 	before := heap()

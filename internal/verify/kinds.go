@@ -27,7 +27,7 @@ var shipped = map[string]KindLoad{
 	"payment.capture": {
 		Table:   "public.payments",
 		Payload: `{"order_id": "{{anchor}}", "amount_minor": 1{{n}}, "currency": "EUR"}`,
-		// The only possible refusal is that of a foreign key, and it is not final.
+		// No Rejected payload: only a foreign key can refuse a payment, and that rejection is not final.
 	},
 }
 
@@ -83,8 +83,8 @@ type servedKind struct {
 	Body    string  `json:"body"`
 }
 
-// chooseKinds combines the kinds of the service with the wanted ones, sorted by name. With all, it adds the kinds that nobody
-// named. leftOut has the kinds for which no payload is known.
+// chooseKinds combines the kinds of the service with the wanted ones, sorted by name. If all is true, it adds the service's other
+// kinds. leftOut has the kinds for which no payload is known.
 func chooseKinds(served []servedKind, wanted []KindLoad, all bool) (kinds []Kind, leftOut []string, err error) {
 	byName, named := make(map[string]servedKind, len(served)), make(map[string]bool, len(wanted))
 	for _, s := range served {

@@ -22,16 +22,16 @@ type Load struct {
 
 	Kinds        []KindLoad
 	AllKinds     bool   // adds all other kinds for which a payload is known; also the default if Kinds is empty
-	Keys         int    // 1000
-	Distribution string // Uniform
+	Keys         int    // number of shard keys; default: 1000
+	Distribution string // of the shard keys; default: Uniform
 
 	Count       int           // number of transactions; 0: as many as Duration allows
 	Duration    time.Duration // 0: until Count is reached
 	Rate        float64       // transactions per second; 0: as fast as Concurrency allows
-	Concurrency int           // transactions at the same time; 32
+	Concurrency int           // transactions at the same time; default: 32
 
-	RequestTimeout time.Duration // for one request; 15 s
-	RetryFor       time.Duration // a transaction without a final answer is given up after this time; 2 min
+	RequestTimeout time.Duration // for one request; default: 15 s
+	RetryFor       time.Duration // a transaction without a final answer is given up after this time; default: 2 min
 
 	Shares Shares
 }
@@ -40,15 +40,15 @@ type Load struct {
 // {{anchor_key}}, {{pad:N}}; see docs/verify.md.
 type KindLoad struct {
 	Name        string
-	Weight      int    // 1
+	Weight      int    // frequency relative to the other kinds; default: 1
 	Payload     string // template; shipped kinds have a default
 	Rejected    string // template of a payload that the local transaction refuses; empty: no transaction is refused
 	SelectorArg string // template of selector_arg; empty: none
 	Table       string // the business table, with the transaction's id in its column id; shipped kinds have a default
-	Ordered     bool   // for services that do not report it
+	Ordered     bool   // treat the kind as ordered, even if GET /v1/kinds does not say so
 }
 
-// Shares are the parts of the transactions, from 0 to 1, that behave like unusual clients.
+// Shares are the fractions of all transactions, from 0 to 1, in which the client does something unusual.
 type Shares struct {
 	Duplicate float64 `json:"duplicate"` // the same request goes to two replicas at once
 	Mismatch  float64 `json:"mismatch"`  // a different request with the same id follows, and gets a 422

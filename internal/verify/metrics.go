@@ -14,7 +14,7 @@ import (
 	"github.com/txsvc/txsvc/internal/pause"
 )
 
-// suspectsMetric counts copies that the service itself suspects.
+// suspectsMetric counts the duplicate messages that the service itself suspects.
 const (
 	suspectsMetric = "txsvc_duplicates_suspected_total"
 	inFlightMetric = "txsvc_in_flight"
@@ -22,8 +22,8 @@ const (
 	scrapeTimeout  = 3 * time.Second
 )
 
-// scraper follows a counter of all replicas, even if they restart. The sum is a lower bound, because the scraper misses what a
-// replica counts between the last scrape and its death.
+// scraper adds up suspectsMetric over all replicas, even if they restart. The sum is a lower bound, because the scraper misses
+// what a replica counts between the last scrape and its death.
 type scraper struct {
 	client  *client
 	targets *targets

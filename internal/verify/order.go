@@ -139,8 +139,8 @@ func (c *checker) byLine(places []place, bad map[uint32]string) (all bool) {
 	return all
 }
 
-// byAnswers finds messages in the wrong order: they were sent after the answer to another transaction, but come before its
-// message.
+// byAnswers finds messages that come before that of another transaction, although their request was sent after that transaction
+// was answered "committed".
 func (c *checker) byAnswers(places []place, bad map[uint32]string) {
 	earliest, holder := uint32(math.MaxUint32), uint32(0)
 	for i := len(places) - 1; i >= 0; i-- {

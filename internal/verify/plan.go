@@ -20,7 +20,7 @@ type plan struct {
 	anchor  int       // index of these orders' kind
 	prefix  string    // of all ids
 
-	weights []int     // running sums
+	weights []int     // running sums of the kinds' weights
 	cdf     []float64 // cumulative distribution of the keys; nil: uniform
 }
 
@@ -40,7 +40,7 @@ const (
 // transaction is what the plan has computed for one number.
 type transaction struct {
 	n    uint32
-	kind uint8 // index
+	kind uint8 // index into plan.kinds
 	key  uint32
 	play play
 	dice uint64 // random bits for all other choices
@@ -214,8 +214,8 @@ func (p *plan) property(t transaction) string {
 	return ""
 }
 
-// body returns the body of the request. With other, the request differs from the transaction's own one, but only in local_arg,
-// which is not a part of the message. withKind and withID say whether the body has the kind and the id.
+// body returns the body of the request. If other is true, the request differs from the transaction's own one, but only in
+// local_arg, which is not a part of the message. withKind and withID say whether the body has the kind and the id.
 func (p *plan) body(t transaction, other, withKind, withID bool) []byte {
 	k, b := &p.kinds[t.kind], make([]byte, 0, 512)
 	field := func(name, value string) {

@@ -71,7 +71,7 @@ func TestShares(t *testing.T) {
 		plays[tx.play]++
 		kinds[tx.kind]++
 	}
-	// The kind k.two has no payload for rejections, so a quarter of these transactions are sent plainly.
+	// The kind k.two, a quarter of the load, has no payload for rejections, so it uses playPlain in place of playRejected.
 	for i, want := range []float64{0.1, 0.05, 0.2, 0.0375, 0.1, 0.1, 0.4125} {
 		if got := float64(plays[i]) / count; got < want*0.85 || got > want*1.15 {
 			t.Errorf("play %d: got a share of %.3f, want about %.3f", i, got, want)

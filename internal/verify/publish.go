@@ -32,7 +32,7 @@ type PublishLoad struct {
 type note struct {
 	id, topic, key string
 	at             time.Time // by the database's clock, while the session held the lock of an ordered key
-	xid            string    // of its transaction
+	xid            string    // PostgreSQL's id of the publishing transaction
 	state          noteState
 	copies         int
 	queue          string // in which consumers saw it
@@ -134,7 +134,7 @@ func (p *publisher) next() (int, bool) {
 	return p.begun, p.load.Count == 0 || p.begun <= p.load.Count
 }
 
-// triggers lets an insert into one view insert into another one, whose trigger publishes.
+// triggers is SQL that sets up nested triggers: an insert into the view "outside" inserts into "inside", whose trigger publishes.
 const triggers = `CREATE TEMP VIEW outside AS SELECT '' AS id, '' AS topic, '' AS key, '' AS body;
 	CREATE TEMP VIEW inside AS TABLE outside;
 	CREATE FUNCTION pg_temp.pass() RETURNS trigger LANGUAGE plpgsql AS
@@ -163,7 +163,7 @@ func (p *publisher) open(ctx context.Context) (*pgx.Conn, error) {
 }
 
 func (p *publisher) session(ctx context.Context, r *rand.Rand) {
-	whole := context.WithoutCancel(ctx) // a transaction that has begun is also ended
+	whole := context.WithoutCancel(ctx) // lets a running transaction finish after ctx ends
 	var conn *pgx.Conn
 	defer func() {
 		if conn != nil {
@@ -188,7 +188,7 @@ func (p *publisher) session(ctx context.Context, r *rand.Rand) {
 	}
 }
 
-// transaction publishes up to three messages. Some transactions are rolled back, and in others only some messages.
+// transaction publishes up to three messages. At random, it rolls back the whole transaction, or single messages to a savepoint.
 func (p *publisher) transaction(ctx context.Context, conn *pgx.Conn, n int, r *rand.Rand) {
 	var notes []*note
 	end := func(state noteState) {
@@ -224,7 +224,7 @@ func (p *publisher) transaction(ctx context.Context, conn *pgx.Conn, n int, r *r
 		notes = append(notes, m)
 	}
 	switch {
-	case err != nil || r.IntN(8) == 0: // after an error, such as a broken connection, this has the same effect
+	case err != nil || r.IntN(8) == 0: // roll back after an error, and one in eight transactions on purpose
 		end(noteRolledBack)
 		if tx.Rollback(ctx) != nil {
 			_ = conn.Close(ctx)

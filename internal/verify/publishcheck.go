@@ -26,7 +26,7 @@ type PublishReport struct {
 	Ghosts     int      `json:"ghosts"`
 	WrongQueue int      `json:"wrong_queue"`
 	Inversions int      `json:"inversions"` // in ordered topics
-	Findings   []string `json:"findings"`   // the first ones
+	Findings   []string `json:"findings"`   // examples: the first violations
 	Unproven   []string `json:"unproven"`
 }
 
@@ -49,7 +49,8 @@ func (p *publisher) settle(ctx context.Context) error {
 			if status == "in progress" {
 				return fmt.Errorf("transaction %s is %s", m.xid, status)
 			}
-			// The status cannot say more: after a crash, another transaction may get the number of one that was not on the disk.
+			// Look for the message itself, because the status may be another transaction's: after a crash, PostgreSQL may reuse
+			// an xid that had not reached the disk.
 			var stored bool
 			if err := conn.QueryRow(ctx, `SELECT EXISTS (SELECT FROM txsvc.transactions WHERE id = concat(nullif(current_setting('txsvc.tenant', true), '') || '/', $1::text))
 				OR EXISTS (SELECT FROM txsvc.published WHERE uniq_key = $1)`, m.id).Scan(&stored); err != nil {
@@ -63,7 +64,8 @@ func (p *publisher) settle(ctx context.Context) error {
 	})
 }
 
-// check reads the topics until all committed messages are visible, and once more after the time in which copies may come.
+// check reads the topics until all committed messages are visible or Options.Settle has passed, and once more after
+// Options.Linger, to catch late duplicates.
 func (p *publisher) check(ctx context.Context, topics *topicReader) (*PublishReport, error) {
 	r := &PublishReport{}
 	if err := p.settle(ctx); err != nil {
@@ -96,7 +98,7 @@ func (p *publisher) check(ctx context.Context, topics *topicReader) (*PublishRep
 		m.copies, m.queue = m.copies+1, seen.Queue
 		line := m.topic + " " + m.key
 		switch before := last[line]; {
-		case !p.ordered[m.topic] || before == nil: // keys of other topics may move, for example while a broker is away
+		case !p.ordered[m.topic] || before == nil: // keys of unordered topics may change queues, for example while a broker is away
 		case before.queue != m.queue:
 			r.WrongQueue++
 			r.find("wrong queue: %s of %s is in %s, others of its key in %s", m.id, line, m.queue, before.queue)

@@ -16,21 +16,21 @@ type event struct {
 	at     time.Time
 	number uint32
 	answer Answer
-	clocks uint32 // for an answer: the clocks since its request
+	clocks uint32 // for an answer: how far journal.clock has advanced since its request
 	queue  uint16
 	name   string
 	said   *heard
 	count  uint64
 }
 
-// heard is a saying in the form in which the file stores it.
+// heard is the type saying as the journal's file stores it: with indexes in place of texts.
 type heard struct {
 	texts            [sayTexts]uint64
 	created, decided int64
 	result           string
 }
 
-// with replaces the indexes of texts by the texts, which earlier events have.
+// with converts h back by looking up its indexes in texts, the strings of all eventText events so far.
 func (h *heard) with(texts []string) *saying {
 	s := &saying{created: h.created, decided: h.decided, result: h.result}
 	for i, text := range h.texts {
@@ -76,7 +76,7 @@ func readJournal(path string, begin func(*header) error, handle func(*event)) (w
 	}
 }
 
-// fields reads values from the beginning of an event.
+// fields decodes the values of an event, one after another.
 type fields struct {
 	b   []byte
 	bad bool

@@ -41,8 +41,8 @@ type Report struct {
 	// LeftBehind counts extra copies on retired brokers. The service has announced that they are possible, so they are no
 	// violation.
 	LeftBehind uint64 `json:"left_behind"`
-	// Suspected is the number of copies that the service itself has counted during the run (txsvc_duplicates_suspected_total). It
-	// is nil if the metrics could not be read.
+	// Suspected is the number of duplicates that the service itself has suspected during the run
+	// (txsvc_duplicates_suspected_total). It is nil if the metrics could not be read.
 	Suspected *uint64 `json:"suspected_duplicates"`
 
 	Findings []Finding `json:"findings"`
@@ -69,7 +69,7 @@ type KindReport struct {
 	Visible    uint64  `json:"visible"`
 	Inversions uint64  `json:"inversions"`
 	Violations uint64  `json:"violations"` // of all classes
-	P50        float64 `json:"p50_ms"`     // of requests with the answer 201
+	P50        float64 `json:"p50_ms"`     // median latency of requests with the answer 201
 	P95        float64 `json:"p95_ms"`
 	P99        float64 `json:"p99_ms"`
 	Max        float64 `json:"max_ms"`
@@ -140,7 +140,7 @@ func (r *Report) answers(t *tally) {
 		r.Answers[purposeKeys[p]] = byClass
 	}
 	if t.Replayed > 0 {
-		r.Answers[purposeKeys[Post]]["replayed"] = t.Replayed // they also count as committed
+		r.Answers[purposeKeys[Post]]["replayed"] = t.Replayed // replayed answers are also counted in their own class
 	}
 }
 

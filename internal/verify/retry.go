@@ -13,8 +13,8 @@ const (
 	longestPause = 2 * time.Second
 )
 
-// retry calls try until it succeeds, or until ctx or the limit ends. It returns the last error from within the limit, because a
-// later one would only say that the time is over.
+// retry calls try until it succeeds, ctx ends or limit has passed. It returns the last error from before the deadline, because a
+// later one would only report the timeout.
 func retry(ctx context.Context, limit time.Duration, try func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -37,7 +37,7 @@ type Row struct {
 	Result     []byte // JSON, or nil
 	Rejected   bool
 	RejectHash uint64
-	Rejection  *saying // the text behind the hash
+	Rejection  *saying // the texts that RejectHash is the hash of
 	CreatedAt  time.Time
 	DecidedAt  *time.Time
 	Line       *int64
@@ -58,7 +58,7 @@ type rowSource interface {
 // database reads the service's table. It has its own statements, so that it does not repeat mistakes of the service.
 type database struct {
 	pool        *pgxpool.Pool
-	first, last string // the ids of the run are from first on, and before last
+	first, last string // the run's ids sort between these bounds
 	columns     string
 	table       string // the table or view that also has the state of the messages
 	lines       bool
@@ -84,7 +84,7 @@ func openDatabase(ctx context.Context, url, prefix string, patience time.Duratio
 	if err != nil {
 		return nil, fmt.Errorf("preparing the connection to the database: %w", err)
 	}
-	// The prefix ends in "-", and "." is the next character after it.
+	// The prefix ends in "-", and "." follows "-" in ASCII, so the range holds exactly the ids with the prefix.
 	d := &database{pool: pool, first: prefix, last: prefix[:len(prefix)-1] + ".", columns: rowColumns, patience: patience}
 	if err := retry(ctx, startLimit, d.look); err != nil {
 		pool.Close()
@@ -200,7 +200,7 @@ func scanRow(rows pgx.Rows) (*Row, error) {
 	return r, nil
 }
 
-// clip shortens a message in the same way as the service's answers do.
+// clip shortens the message of a rejection in the same way as the service's answers do.
 func clip(message string) string {
 	const most = 1024
 	if len(message) <= most {
@@ -212,7 +212,7 @@ func clip(message string) string {
 func (d *database) pending(ctx context.Context) (n int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	// The first condition is that of the partial index. Few rows in this index belong to the run.
+	// The condition delivery = 'pending' lets PostgreSQL use the partial index of pending rows.
 	sql := `SELECT count(*) FROM txsvc.transactions WHERE delivery = 'pending' AND id > $1 COLLATE "C" AND id < $2 COLLATE "C"`
 	if d.tracked {
 		sql = `SELECT (` + sql + `) + (SELECT count(*) FROM txsvc.producers p JOIN txsvc.transactions t
@@ -268,7 +268,7 @@ func (r *Row) queue() string { return queueName(r.Broker, r.QueueID) }
 
 func queueName(broker string, id int) string { return broker + ":" + strconv.Itoa(id) }
 
-// said returns the content that answers about the transaction also have.
+// said returns the fields of the row that answers must agree with.
 func (r *Row) said() *saying {
 	s := &saying{created: r.CreatedAt.UnixMicro(), texts: [sayTexts]string{
 		sayKind: r.Kind, sayShardKey: r.ShardKey, sayTopic: r.Topic, sayTag: r.Tag, saySelector: r.Selector, sayLane: r.Lane, sayReason: r.Reason,
@@ -280,5 +280,5 @@ func (r *Row) said() *saying {
 	return s
 }
 
-// content returns the hash of that content.
+// content returns the hash to compare with Answer.Content.
 func (r *Row) content() uint64 { return r.said().hash() }

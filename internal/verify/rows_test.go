@@ -105,7 +105,7 @@ func tableOfChanges(t *testing.T, conn *pgx.Conn, d *database, p *plan) {
 	}
 }
 
-// dropLine changes the table to that of a version without lines.
+// dropLine drops the column "line", which older versions of the schema do not have.
 func dropLine(t *testing.T, conn *pgx.Conn) {
 	t.Helper()
 	if _, err := conn.Exec(t.Context(), `ALTER TABLE txsvc.transactions DROP COLUMN line CASCADE`); err != nil {

@@ -17,7 +17,7 @@ import (
 	"github.com/txsvc/txsvc/internal/pause"
 )
 
-// Stack is the stack to check.
+// Stack has the addresses of the service, the database and the RocketMQ to check.
 type Stack struct {
 	URLs        []string    // base URLs of the replicas
 	Header      http.Header // added to each request, for example with a key
@@ -30,9 +30,10 @@ type Options struct {
 	// Journal is the file to write. It must not exist. If it is empty, the journal is a temporary file, which Close removes
 	// unless KeepJournal was called.
 	Journal string
-	// Settle is how long the check waits for anything that does not answer or does not end. The default is 2 min.
+	// Settle limits each wait of the check: for pending rows, for requests in flight, and for a database, broker or replica that
+	// does not answer. Run.Check then goes on, and reports what it could not compare as unproven. The default is 2 min.
 	Settle time.Duration
-	// Linger is the time between the last answer and the reading of the topics. Copies can come late, because brokers with
+	// Linger is the time between the last answer and the reading of the topics. Duplicates can appear late, because brokers with
 	// default settings send check-backs after 6 to 36 s.
 	Linger time.Duration
 	// Logger logs the progress; nil: no log.
@@ -194,7 +195,8 @@ func (r *Run) connect(ctx context.Context) (err error) {
 	return err
 }
 
-// lookAtTables removes the business tables of shipped kinds that do not exist. A table that the user has named must exist.
+// lookAtTables checks that the kinds' business tables exist. A missing one is an error, unless it is the default of a shipped
+// kind: that table is left out of the comparison.
 func (r *Run) lookAtTables(ctx context.Context) error {
 	for i := range r.plan.kinds {
 		k := &r.plan.kinds[i]
@@ -259,9 +261,9 @@ func (r *Run) Journal() string { return r.path }
 // SetURLs replaces the base URLs of the replicas. It may be called during a load.
 func (r *Run) SetURLs(urls []string) error { return r.targets.set(urls) }
 
-// Progress is the progress of a load.
+// Progress counts what a load has done so far.
 type Progress struct {
-	Done      uint32 // transactions
+	Done      uint32 // finished transactions
 	Requests  uint64
 	Committed uint64 // answers "committed"
 	Failed    uint64 // requests without an answer, or with a 5xx
@@ -286,7 +288,7 @@ func (r *Run) Progress() Progress {
 	return p
 }
 
-// flushEvery is the longest part of a journal that is lost if this process dies.
+// flushEvery is the interval at which the journal is flushed. If this process dies, only the events since then are lost.
 const flushEvery = time.Second
 
 // Load posts transactions until the load's count or duration is reached, or ctx ends. Then it finishes those that have begun. An
@@ -300,7 +302,7 @@ func (r *Run) Load(ctx context.Context) error {
 	go func() {
 		defer close(flushed)
 		for pause.For(background, flushEvery) {
-			_ = r.journal.flush() // the journal keeps the error
+			_ = r.journal.flush() // the final flush returns the same error
 		}
 	}()
 	begin, cpu := time.Now(), cpuTime()

@@ -9,7 +9,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-// The texts of a saying, in the order of textNames.
+// Indexes into saying.texts, in the order of textNames.
 const (
 	sayKind = iota
 	sayShardKey
@@ -18,7 +18,7 @@ const (
 	saySelector
 	sayLane
 	sayReason
-	sayMessage // the next three belong to a rejection
+	sayMessage // this text and the next two belong to a rejection
 	saySQLState
 	sayConstraint
 	sayTexts

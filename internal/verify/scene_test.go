@@ -21,7 +21,7 @@ type scene struct {
 
 const (
 	sceneSize = 40
-	victim    = sceneSize - 1 // the transaction that a test breaks; it is the last one, so that its order is right
+	victim    = sceneSize - 1 // the transaction that a test breaks; the last one, so that answering it last causes no inversion
 	bystander = 30
 )
 
@@ -167,7 +167,8 @@ func (s *scene) want(want map[string]uint64) *checker {
 	return c
 }
 
-// moveAway answers the victim as pending, and then sends its message to another broker. The first broker shows it, too.
+// moveAway acts as if the broker of the transaction numbered victim was retired: the answer says "pending", and the message is
+// then visible on both the old and a new broker.
 func (s *scene) moveAway(why string) {
 	a := s.committed(victim)
 	a.Delivered = false

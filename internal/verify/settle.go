@@ -54,10 +54,10 @@ func (e *examination) note(format string, args ...any) {
 	e.report.Notes = append(e.report.Notes, fmt.Sprintf(format, args...))
 }
 
-// pollEvery is the pause between two looks at the stack.
+// pollEvery is the pause between two polls while the check waits for rows or messages.
 const pollEvery = 250 * time.Millisecond
 
-// settle waits until no row is pending and no replica that answers has a request in flight.
+// settle waits until no row is pending and no replica that answers has a request in flight, for Options.Settle at most.
 func (e *examination) settle(ctx context.Context) {
 	r := e.run
 	begin := time.Now()
@@ -87,7 +87,7 @@ func (e *examination) busy(ctx context.Context) bool {
 	return !idle
 }
 
-// linger waits for copies that may come late.
+// linger waits until Options.Linger after the last answer, so that late duplicates are seen.
 func (e *examination) linger(ctx context.Context) {
 	r := e.run
 	wait := time.Until(r.last.Add(r.options.Linger))
@@ -98,10 +98,11 @@ func (e *examination) linger(ctx context.Context) {
 	pause.For(ctx, wait)
 }
 
-// sample is the number of decided transactions for which the check sends a GET. It sends one for each undecided transaction.
+// sample is roughly how many transactions the check reads again with GET, besides all those without a final answer.
 const sample = 200
 
-// ask sends a last GET for each transaction without a final answer, and for some others. Their answers count like all others.
+// ask sends a last GET for each transaction without a final answer, and for a sample of the others. The answers are judged like
+// those of the load.
 func (e *examination) ask(ctx context.Context) {
 	r := e.run
 	if r.targets == nil {

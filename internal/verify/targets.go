@@ -10,7 +10,7 @@ import (
 
 // targets has the base URLs of the replicas, and chooses one for each request.
 type targets struct {
-	share int // a replica with this number of requests in flight is skipped
+	share int // the load's concurrency, which pick divides evenly among the replicas
 	next  atomic.Uint64
 
 	mu   sync.Mutex
@@ -74,8 +74,8 @@ func (t *targets) now() []*target {
 	return t.list
 }
 
-// pick returns the replicas in turn. It skips a replica that has more than its share of the requests in flight, because it may be
-// stopped. If all have, it skips none.
+// pick returns the replicas in turn. It skips a replica that already has its share of the requests in flight, because that
+// replica may hang. If all replicas have their share, it skips none.
 func (t *targets) pick() *target {
 	list := t.now()
 	first := int(t.next.Add(1) % uint64(len(list)))

@@ -26,9 +26,9 @@ const maxPad = 4 << 20
 
 // template is a text that is split at its placeholders.
 type template struct {
-	text  []string // one more than names
+	text  []string // the literal parts around the placeholders: len(names)+1 of them
 	names []string
-	pads  []string // the values of the pad names; empty for others
+	pads  []string // for each name: the padding if it is {{pad:N}}, otherwise empty
 }
 
 var placeholder = regexp.MustCompile(`\{\{\s*([a-z_]+(?::[0-9]+)?)\s*\}\}`)

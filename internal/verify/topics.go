@@ -29,7 +29,7 @@ type Message struct {
 	Tag        string
 	Keys       string // separated by spaces, as in RocketMQ
 	MessageID  string // UNIQ_KEY
-	Property   string // a property that only some requests have
+	Property   string // value of the property "verify", which only some requests set
 	Body       []byte
 	Unreadable bool // this program cannot decompress the body
 }
@@ -139,7 +139,7 @@ func (t *topicReader) list(ctx context.Context) ([]queueKey, error) {
 	return keys, nil
 }
 
-// starts returns the current ends of all queues.
+// starts returns the current end offsets of all queues, from which the check later starts to read.
 func (t *topicReader) starts(ctx context.Context) (list []start, err error) {
 	err = retry(ctx, startLimit, func(ctx context.Context) error {
 		keys, err := t.list(ctx)

@@ -107,7 +107,7 @@ func (c *collected) take(m *Message) {
 	c.offsets[m.Queue] = m.Offset
 }
 
-// want checks that each message from the first to the last came exactly once.
+// want checks that each message with an id from first to last-1 came exactly once.
 func (c *collected) want(t *testing.T, first, last int) {
 	t.Helper()
 	var want []string

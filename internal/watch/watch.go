@@ -1,4 +1,4 @@
-// Package watch reloads files that others change while the service runs. Of this module, it imports only pause.
+// Package watch reloads files that change while the service runs. Of this module, it imports only package pause.
 package watch
 
 import (
@@ -32,9 +32,9 @@ type Files struct {
 	broken atomic.Bool
 }
 
-// Open reads the files and passes their texts to use. It fails if a file cannot be read or if use returns an error. Run
-// calls use again after each change, and never twice at once. The name describes the files in logs. The errors of use
-// may be logged, so they must not contain secrets.
+// Open reads the files and passes their texts to the callback use. It fails if a file cannot be read or the callback fails. Run
+// calls the callback after each change, never concurrently. Its errors may be logged, so they must not contain secrets. name
+// describes the files in logs.
 func Open(name string, paths []string, use func(texts [][]byte) error, log *slog.Logger) (*Files, error) {
 	f := &Files{name: name, paths: paths, use: use, log: log}
 	texts, err := f.read()

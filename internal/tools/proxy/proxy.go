@@ -17,7 +17,7 @@ type Link interface {
 	Cut()
 }
 
-// Hooks are the functions that make a proxy different from others. Only Open is required.
+// Hooks let a test decide how the proxy treats connections. Only Open, which makes the Link of a new connection, is required.
 type Hooks[L Link] struct {
 	Open   func(client, server net.Conn) L
 	Admit  func() bool    // decides whether a new connection is accepted; nil: all are
@@ -25,7 +25,7 @@ type Hooks[L Link] struct {
 	Dialer net.Dialer     // connects to the server
 }
 
-// Proxy is between clients and one server.
+// Proxy accepts connections from clients and links each of them to one server.
 type Proxy[L Link] struct {
 	hooks    Hooks[L]
 	listener net.Listener

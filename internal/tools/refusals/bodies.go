@@ -119,7 +119,7 @@ func (t *table) transactions() {
 		{"payload with a name twice", `{"shard_key":"acme","payload":{"a":{"b":1,"b":2}}}`, "/payload/a/b", "is given more than once"},
 		{"payload nested too deep", `{"shard_key":"acme","payload":` + nested(129) + `}`, "/payload" + strings.Repeat("/0", 128), "is nested more than 128 levels deep"},
 	}...)
-	place := "/payload" + strings.Repeat("/0", 508) // longer pointers are cut after a name
+	place := "/payload" + strings.Repeat("/0", 508) // the service shortens longer pointers to whole segments
 	t.add(Case{
 		Name: "payload nested beyond all measure", Path: "/v1/orders", Body: `{"shard_key":"acme","payload":` + nested(20_000) + `}`,
 		Errors: []Field{{place, "is nested more than 128 levels deep"}}, Detail: "/payload" + strings.Repeat("/0", 508) + "…",
@@ -128,7 +128,7 @@ func (t *table) transactions() {
 
 const notDelayed = "is not possible here: the message of a transaction becomes visible when that is committed; send a delayed one with POST /v1/messages"
 
-// kinds adds mistakes in the kind.
+// kinds adds mistakes in the field "kind".
 func (t *table) kinds() {
 	t.edge(t.orders(), mistake{"kind beside the path", `{%s,"kind":"order.create"}`, "/kind", "is given by the path here and must be left out"})
 	t.edge(endpoint{t.notes().path, `"shard_key":"acme","payload":1`}, []mistake{
@@ -146,7 +146,7 @@ func (t *table) kinds() {
 	}
 }
 
-// severalAtOnce adds requests with several mistakes. The answer lists all of them, up to the first one in the syntax.
+// severalAtOnce adds requests with several mistakes. The answer lists all mistakes up to the first JSON syntax error.
 func (t *table) severalAtOnce() {
 	t.add(Case{
 		Name: "five mistakes", Path: "/v1/transactions", Body: `{"shard_key":1,"keys":[1,"a",2],"x":{},"payload":tru}`,

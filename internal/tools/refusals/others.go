@@ -95,7 +95,7 @@ func (t *table) messages() {
 	}...)
 }
 
-// batches adds wrong batches.
+// batches adds invalid batches for POST /v1/messages.
 func (t *table) batches() {
 	const once = "is given once, beside batch: all messages of a batch go to one queue"
 	const own = "cannot be given with batch: each of its messages has its own"

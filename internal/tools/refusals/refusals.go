@@ -157,18 +157,17 @@ kinds:
 `, topic)
 }
 
-// table collects the cases.
 type table struct {
 	topic string
 	cases []Case
 }
 
-// endpoint accepts JSON. good has the valid fields of a body.
+// endpoint is a path that accepts JSON. good has valid fields for its body, as JSON without the braces.
 type endpoint struct{ path, good string }
 
 func (t *table) orders() endpoint { return endpoint{"/v1/orders", `"shard_key":"acme","payload":{ }`} }
 
-// notes is an endpoint for mistakes that the domain finds. This kind accepts any payload.
+// notes returns the endpoint of the kind "note". That kind accepts any payload, so its schema adds no errors to a case.
 func (t *table) notes() endpoint {
 	return endpoint{"/v1/transactions", `"kind":"note","shard_key":"acme","payload":{ }`}
 }
@@ -181,11 +180,11 @@ func (t *table) previewing() endpoint {
 	return endpoint{"/v1/routes/preview", `"kind":"note","shard_key":"acme"`}
 }
 
-// mistake is a body with one mistake. In the body, %s stands for the valid fields of the endpoint. « stands for nothing: it marks
-// the byte whose position replaces « in the message.
+// mistake is a body with one mistake, and the expected error. In body, %s stands for the valid fields of the endpoint, and «
+// marks a position and is not sent. In message, « stands for that position in bytes.
 type mistake struct{ name, body, pointer, message string }
 
-// edge adds bodies that are refused because of their form. deep adds bodies that are refused because of their meaning.
+// edge adds bodies that the HTTP layer refuses because of their form. deep adds bodies that are refused later; see Case.Deep.
 func (t *table) edge(at endpoint, list ...mistake) { t.refused(at, false, list) }
 func (t *table) deep(at endpoint, list ...mistake) { t.refused(at, true, list) }
 

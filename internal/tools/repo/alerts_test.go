@@ -51,7 +51,7 @@ func TestAlertsNameMetrics(t *testing.T) {
 	code := sources(t, ".go")
 	for _, name := range regexp.MustCompile(`\btxsvc_\w+`).FindAllString(string(rules), -1) {
 		name = regexp.MustCompile(`_(bucket|count|sum)$`).ReplaceAllString(name, "")
-		part := regexp.MustCompile(`^txsvc_(messages_)?`).ReplaceAllString(name, "") // some names are put together
+		part := regexp.MustCompile(`^txsvc_(messages_)?`).ReplaceAllString(name, "") // the code may add the prefix separately
 		if !regexp.MustCompile(`"(txsvc_)?(messages_)?` + part + `"`).MatchString(code) {
 			t.Errorf("an alert asks for %s, which the code does not have", name)
 		}

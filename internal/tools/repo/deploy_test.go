@@ -11,7 +11,7 @@ import (
 
 const chart = root + "deploy/helm/txsvc"
 
-// render returns what Helm makes of the chart.
+// render returns the manifests that "helm template" generates from the chart.
 func render(t *testing.T, args ...string) []byte {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "helm", append([]string{"template", "txsvc", chart, "--values", root + "deploy/kubernetes/values.yaml"}, args...)...)

@@ -16,7 +16,7 @@ const (
 	Secret        = "12345678"
 )
 
-// Right is one action on one resource, in the words of access control 2.0: Pub on Topic:orders, for example.
+// Right is one action on one resource, as RocketMQ's access control 2.0 names them: Pub on Topic:orders, for example.
 type Right struct{ Action, Resource string }
 
 func (r Right) String() string { return r.Action + " on " + r.Resource }

@@ -13,7 +13,7 @@ import (
 	"github.com/txsvc/txsvc/migrations"
 )
 
-// lendable is a stack that one test after another may break.
+// lendable is a stack that [Lent] gives to one test at a time.
 type lendable struct {
 	options string
 	stack   *devstack.Stack

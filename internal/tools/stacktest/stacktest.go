@@ -118,9 +118,8 @@ func attachOrStart(ctx context.Context) (*Stack, error) {
 	return &s, nil
 }
 
-// Patient returns broker settings with which messages wait for 2.5 s before the broker refuses them as busy. The default is 0.2
-// s, which a machine sometimes exceeds if it runs several tests at once. Clients give up after 3 s. Tests that need another
-// answer than "busy" use these settings. The argument has more settings, or is nil.
+// Patient returns broker settings that let a message wait 2.5 s before the broker refuses it as busy, plus the given settings,
+// which may be nil. The default of 0.2 s is too short when several tests run at once, and clients give up after 3 s.
 func Patient(settings map[string]string) map[string]string {
 	all := map[string]string{"waitTimeMillsInSendQueue": "2500"}
 	maps.Copy(all, settings)
@@ -159,7 +158,7 @@ func StartTemporary(ctx context.Context, o devstack.Options) (s *devstack.Stack,
 	return s, func() { s.Kill(); remove() }, nil
 }
 
-// timerSlack delays the timers of brokers. Most brokers of tests are idle, and this leaves the CPU to the others.
+// timerSlack is how late the kernel may fire the timers of brokers. Idle brokers then wake up less often and use less CPU.
 const timerSlack = 10 * time.Millisecond
 
 // Private starts a stack for one test, which may break it. The stack ends with the test.
@@ -189,8 +188,8 @@ func NewDatabaseLike(tb testing.TB, options string, settings ...string) string {
 	return newDatabase(tb, "template0 "+options, settings...)
 }
 
-// migrated is the database that NewMigrated copies. It is empty before the first use. settings are those that migrations make for
-// the user's sessions, because CREATE DATABASE does not copy them.
+// migrated is the database that NewMigrated copies; name is empty before the first use. settings are the session defaults that
+// the migrations set for the user. They are kept here because CREATE DATABASE does not copy them.
 var migrated struct {
 	sync.Mutex
 	name, stackURL string

@@ -69,7 +69,7 @@ func TestNewDatabase(t *testing.T) {
 	}
 }
 
-// connect opens a connection that is closed only after the test's own cleanups, and so after the database was dropped.
+// connect opens a connection and never closes it, so it is still open when the test's database is dropped.
 func connect(t *testing.T, url string) *pgx.Conn {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)

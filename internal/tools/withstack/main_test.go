@@ -15,7 +15,7 @@ import (
 	"github.com/txsvc/txsvc/internal/tools/stacktest"
 )
 
-// actAsMain is a variable that turns this test binary into the command.
+// actAsMain is the environment variable that makes this test binary run main instead of the tests.
 const actAsMain = "WITHSTACK_TEST_MAIN"
 
 func TestMain(m *testing.M) {
