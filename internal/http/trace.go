@@ -9,9 +9,8 @@ import (
 // traceparentLength is the length of a version 00 header: 2 + 32 + 16 + 2 hex digits and three dashes.
 const traceparentLength = 55
 
-// traceparent returns the request's trace context (W3C Trace Context, section 3.2), or "" if there is none or it is not
-// valid, because the specification says to ignore a broken one. Of a later version, it returns the part that version 00
-// has, too.
+// traceparent returns the request's trace context (W3C Trace Context, section 3.2). It returns "" if the header is missing or
+// invalid, because the specification says to ignore a broken one. A header of a later version is cut to the fields of version 00.
 func traceparent(header http.Header) string {
 	values := header["Traceparent"]
 	if len(values) != 1 || len(values[0]) < traceparentLength {
@@ -45,11 +44,12 @@ type Tracer interface {
 	// Request starts the span of a request. traceparent is the client's trace context, or empty. The request must continue with the
 	// returned context. end is nil if the request is not traced.
 	Request(ctx context.Context, method, traceparent string) (_ context.Context, end func(route string, status int))
-	// Traceparent returns the trace context for the request's messages; empty: they get the client's.
+	// Traceparent returns the trace context for the request's messages. If it returns "", the messages get the client's trace
+	// context.
 	Traceparent(ctx context.Context) string
 }
 
-// trace starts the span of a POST request. Other requests change nothing, and most of them are probes.
+// trace starts the span of a POST request. Other requests get no span: they change nothing, and most of them are health checks.
 func (a *api) trace(r *http.Request, rec *recorder) *http.Request {
 	if a.Tracer == nil || r.Method != http.MethodPost {
 		return r

@@ -54,7 +54,7 @@ func arrayIndex(name string) int {
 	return i
 }
 
-// walker reads JSON. Walkers are reused, because a new decoder costs mostly allocations.
+// walker is a JSON decoder with its input. Walkers are pooled to save the allocations of a new decoder.
 type walker struct {
 	json   jsontext.Decoder
 	buffer bytes.Buffer

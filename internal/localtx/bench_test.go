@@ -20,8 +20,8 @@ var serial atomic.Int64
 // inFlight is how many transactions the benchmarks run at once.
 const inFlight = 32
 
-// BenchmarkRun compares the local transaction of an order, including its row, with the same inserts alone. Each takes one
-// round trip. "marked" also writes that the message was delivered. Compare the rates:
+// BenchmarkRun compares an order's inserts alone ("bare") with its whole local transaction, including the row ("run"). Each takes
+// one round trip. "marked" also writes the delivered mark. Compare the rates:
 //
 // \tgo test -run '^$' -bench Run -count 5 ./internal/localtx
 func BenchmarkRun(b *testing.B) {
@@ -35,7 +35,7 @@ func BenchmarkRun(b *testing.B) {
 }
 
 func benchmark(b *testing.B, e *pgtest.Env, one func(e *pgtest.Env, id string) error) {
-	b.SetParallelism(inFlight / 2) // times GOMAXPROCS, which is 2 where this was measured
+	b.SetParallelism(inFlight / 2) // SetParallelism multiplies by GOMAXPROCS, which is assumed to be 2
 	prefix := fmt.Sprint("tx-", serial.Add(1), "-")
 	b.ResetTimer()
 	b.RunParallel(func(pb *testing.PB) {

@@ -17,15 +17,15 @@ import (
 // A convoy is what one connection sends to the server in one round trip: usually one local transaction, and several under
 // load. Each of them has its own database transaction.
 //
-// Only the last COMMIT of a convoy waits for the disk and the standbys. They write in the order of the COMMITs, so the last
-// one confirms all. Until it is answered, or a later write is, the earlier transactions may already be visible to others,
-// but a crash of the server takes them back.
+// Only the last COMMIT of a convoy waits for the disk and the standbys. Both receive commits in order, so the reply to the last
+// COMMIT confirms all. Until that reply, or the reply to a later write, other sessions may already see the earlier transactions,
+// but a crash of the server can still undo them.
 type convoy []*run
 
 var errUnread = errors.New("the replies to the local transactions behind one that ended by itself were not read")
 
-// do runs the convoy. Its error applies to all runs without an error of their own, and to the confirmation of the committed
-// ones.
+// do runs the convoy. The returned error applies to every run without an error of its own. For a run that has committed, the
+// error means that the commit may not be durable.
 func (c convoy) do(ctx context.Context) error {
 	if c[0].inSteps {
 		return c[0].learn(c[0].steps(ctx))
@@ -61,7 +61,8 @@ func (c convoy) do(ctx context.Context) error {
 	}
 }
 
-// learn returns the error of a run. It wraps errRules if the error shows how the statements can succeed.
+// learn returns err, wrapped in errRules if it reveals that a table has rules (CREATE RULE). The transaction is then repeated
+// with its statements one by one; see task.Apart.
 func (r *run) learn(err error) error {
 	if e, ok := errors.AsType[*pgconn.PgError](err); ok && r.task.Apart.Learn(e) {
 		return fmt.Errorf("%w: %w", errRules, err)
@@ -69,8 +70,8 @@ func (r *run) learn(err error) error {
 	return err
 }
 
-// confirm makes one more write when the last local transaction has failed, because no COMMIT has waited for the disk and
-// the standbys.
+// confirm makes the convoy's commits durable with one more write. This is needed when the last local transaction has failed,
+// because only its COMMIT would have waited for the disk and the standbys.
 func (c convoy) confirm(ctx context.Context) error {
 	for _, r := range c {
 		if r.committed {
@@ -84,12 +85,12 @@ func (c convoy) confirm(ctx context.Context) error {
 	return nil
 }
 
-// within is the time limit of each statement in a convoy, so that the whole convoy takes no longer than one request may. It
-// is halved until that holds, so there are only a few different texts to prepare.
+// within returns a time limit for each statement, such that the whole convoy fits into the timeout of one request. The limit is
+// part of the SQL text; finding it by halving leaves only a few different texts to prepare.
 func (c convoy) within() time.Duration {
 	statements := 0
 	for _, r := range c {
-		statements += len(r.task.Statements) + 2 // and the lock of a line, and the row
+		statements += len(r.task.Statements) + 2 // plus one to lock the lines and one to write the row
 	}
 	within := c[0].runner.timing.JointWithin
 	for time.Duration(statements)*within > c[0].attempt.Kind.Timeout {

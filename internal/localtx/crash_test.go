@@ -14,14 +14,16 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// crashing is an environment on its own server, which writes its log only for COMMITs that wait for that.
+// crashing is an environment with its own PostgreSQL, whose WAL writer is stopped. A crash therefore loses the last commits that
+// did not wait for the disk.
 type crashing struct {
 	*pgtest.Env
 	server *devstack.Server
 	open   func() // lets the transactions continue that wait at their COMMIT
 }
 
-// late adds programs whose COMMIT waits for a gate. "refused" fails there.
+// late adds two programs whose COMMIT waits while the test locks the table gate. Then "late" commits, and "refused" violates a
+// constraint.
 func late(add func(string, task.Program)) {
 	add("late", pgtest.Statements(`INSERT INTO late VALUES (1)`))
 	add("refused", pgtest.Statements(`INSERT INTO late VALUES (-1)`))
@@ -33,7 +35,7 @@ func patient(timing txn.Timing) pgtest.Option {
 	return pgtest.WithTiming(timing)
 }
 
-// attempt returns an attempt with the same patience.
+// attempt returns an attempt whose timeout is long enough to wait for the gate.
 func attempt(kind, id string) *txn.Attempt {
 	return pgtest.Attempt(kind, id, pgtest.Order, pgtest.Patience)
 }
@@ -47,7 +49,8 @@ func newCrashing(t *testing.T, timing txn.Timing) *crashing {
 	return c
 }
 
-// stopWriter stops the process that writes the log without a COMMIT. It is killed with the server.
+// stopWriter suspends PostgreSQL's WAL writer, which flushes the log in the background. The writer is never resumed; it dies with
+// the server.
 func (c *crashing) stopWriter() {
 	c.T.Helper()
 	// The writer may start after the first session, and must not be stopped while it holds the lock of the log.
@@ -141,7 +144,7 @@ func TestWhatOthersReadLasts(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := newCrashing(t, pgtest.Quick) // so that the row can be claimed
+			c := newCrashing(t, pgtest.Quick) // short leases, so that the row can be claimed
 			first, second := attempt("orders", "first"), attempt("late", "second")
 			outcomes := c.between(first, second)
 			await.True(t, pgtest.Patience, "the end of its lease", func() bool {
@@ -182,8 +185,8 @@ func TestAnsweredConvoysLast(t *testing.T) {
 	}
 }
 
-// The last transaction of a convoy is refused at its COMMIT. The write that replaces this COMMIT gets lost, or its reply
-// does.
+// The last transaction of a convoy is refused at its COMMIT, and the connection breaks before or after the extra write of
+// convoy.confirm. Both requests must still get their true outcomes.
 func TestConnectionDiesAfterAConvoy(t *testing.T) {
 	t.Parallel()
 	for name, act := range map[string]pgtest.Action{"before the write": pgtest.CutBefore, "after it": pgtest.CutAfter} {

@@ -16,7 +16,7 @@ import (
 func TestDatabaseDefaults(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
-		options, stranger string // a character that the encoding lacks
+		options, stranger string // options of CREATE DATABASE, and a character that the encoding lacks
 		settings          []string
 	}{
 		"LATIN1":             {"encoding 'LATIN1' locale 'C'", "€", nil},

@@ -19,8 +19,8 @@ type ending struct {
 	kind      endKind
 	err       error          // with endFailed: the answer to the client; otherwise the cause
 	rejection *txn.Rejection // with endRejected
-	// looks, with endFailed: another attempt with the id may have committed and caused the failure. The row comes last, so
-	// this attempt can meet the changes of the other one before it meets its row.
+	// looks is set, with endFailed, if the Runner has to look for the row of another attempt with the same id. The row is written
+	// last, so this attempt can fail on the other attempt's changes before it notices that the id is taken.
 	looks bool
 	late  bool // with endFailed: a statement took too long, perhaps because it waited for another attempt with the id
 }
@@ -58,7 +58,7 @@ type failure struct {
 	sent phase // the last phase that was sent; in a pipeline, it is ahead of at
 	lost bool  // the connection broke
 
-	rules sqlstate.Rules // the kind's
+	rules sqlstate.Rules // the kind's own answers to SQLSTATEs
 }
 
 // Errors that this package itself makes to end a run.
@@ -73,7 +73,7 @@ var (
 	errAborted      = errors.New("the handler passed over an error of PostgreSQL, which had aborted the transaction")
 )
 
-// ending returns the end of a failed run, with the answer to the client. Only this function judges failed runs.
+// ending classifies a failed run, and picks the answer to the client. All failed runs go through this function.
 func (f failure) ending() ending {
 	e := f.judge()
 	e.looks = e.kind == endFailed && f.at >= phaseBody && !f.lost
@@ -124,7 +124,7 @@ func (f failure) judge() ending {
 // stateNoTopic is the SQLSTATE with which txsvc.publish refuses a topic that the database does not know.
 const stateNoTopic = "TX020"
 
-// refused is the end of a transaction that a business rule refused.
+// refused returns the ending of a run that a business rule refused. A NotNow refusal counts as a failure, so it is not stored.
 func refused(r *txn.Rejection) ending {
 	if r.NotNow {
 		return ending{kind: endFailed, err: txn.Refused(r, nil)}
@@ -141,8 +141,8 @@ func panicked(err error) *txn.Error {
 	return &txn.Error{Code: txn.CodeInternal, Detail: detailFailed, Cause: err}
 }
 
-// unknown reports whether the COMMIT may have succeeded. If PostgreSQL reports an error for a statement before COMMIT, it
-// has not, because the server then skips everything up to Sync, including COMMIT.
+// unknown reports whether the COMMIT may have succeeded. An error that PostgreSQL reports for an earlier statement rules that
+// out, because the server then skips the rest of the round trip, including COMMIT.
 func (f failure) unknown(e *pgconn.PgError) bool {
 	_, unsent := errors.AsType[pgx.ErrPreprocessingBatch](f.err)
 	switch {
@@ -177,7 +177,8 @@ func unavailable(cause error, detail string) *txn.Error {
 	return txn.DatabaseUnavailable(cause, "%s", detail)
 }
 
-// noAnswer is the error when the database did not take a statement. It gives the reason if it is known.
+// noAnswer returns the client's error for a database that did not answer. If cause has a more precise reason, the client gets
+// that reason.
 func noAnswer(cause error) *txn.Error {
 	if told, ok := errors.AsType[*txn.Error](cause); ok && told.Code == txn.CodeDatabaseUnavailable {
 		return unavailable(cause, told.Detail+"; nothing was changed")
@@ -212,7 +213,7 @@ func (f failure) fault(e *pgconn.PgError) *txn.Error {
 	case e != nil && sqlstate.Outage(e), e == nil && f.lost && !unencodable(f.err):
 		return unavailable(f.err, detailBroke)
 	case e != nil:
-		return &txn.Error{Code: txn.CodeInternal, Detail: detailFailed, Cause: sqlstate.Redacted(e)} // also if a handler wrapped the error
+		return &txn.Error{Code: txn.CodeInternal, Detail: detailFailed, Cause: sqlstate.Redacted(e)} // e, not f.err, whose text may quote a value
 	default:
 		return &txn.Error{Code: txn.CodeInternal, Detail: detailFailed, Cause: f.err}
 	}

@@ -30,7 +30,7 @@ func (s *Runner) Held() int {
 	return len(s.joint.waiting)
 }
 
-// RunsApart reports whether local transactions of the kind run alone for some time.
+// RunsApart reports whether the kind is currently excluded from convoys.
 func (s *Runner) RunsApart(kind string) bool {
 	s.joint.mu.Lock()
 	defer s.joint.mu.Unlock()

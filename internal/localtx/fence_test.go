@@ -29,7 +29,7 @@ func TestFence(t *testing.T) {
 		for range 2 {
 			pgtest.WantFailed(t, e.Store.Run(t.Context(), first), txn.CodeDatabaseUnavailable, "given up")
 		}
-		second := pgtest.SameRequest(first) // orphaned, too
+		second := pgtest.SameRequest(first) // a second attempt, which gets fenced, too
 		resolution, _ := e.Decide(second)
 		pgtest.WantResolution(t, resolution, txn.ResolutionRollback)
 		pgtest.WantFailed(t, e.Store.Run(t.Context(), second), txn.CodeDatabaseUnavailable, "given up")
@@ -60,7 +60,7 @@ func TestFence(t *testing.T) {
 	}
 }
 
-// wantReplacedRow: apart from the fences, the row looks as if its attempt had been the first.
+// wantReplacedRow checks that a row which replaced a fence equals an ordinary row, except for the column fenced.
 func wantReplacedRow(e *pgtest.Env, a *txn.Attempt, o *txn.Transaction) {
 	e.T.Helper()
 	e.Exec(`UPDATE txsvc.transactions SET fenced = NULL WHERE id = $1`, a.Request.ID)
@@ -85,7 +85,7 @@ func TestFenceAndRejection(t *testing.T) {
 	}
 }
 
-// The fence comes first. The local transaction waits for it, and fails.
+// If a check-back is just writing the fence, the local transaction waits for it, and then fails.
 func TestRunWaitsForTheFence(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t)
@@ -99,7 +99,7 @@ func TestRunWaitsForTheFence(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer tx.Rollback(context.Background()) //nolint:errcheck // committed below
-		// The statement that Decide writes, stopped before its COMMIT.
+		// Write the fence as Decide does, but do not commit yet.
 		if _, err := tx.Exec(t.Context(), `INSERT INTO txsvc.transactions (id, kind, state, delivery, abandoned, fenced, shard_key, topic, tag,
 				broker, queue_id, selector, reason, uniq_key, commit_log_offset, queue_offset, created_at, decided_at)
 			VALUES ($1, 'orders', 'rolled_back', 'none', true, ARRAY[$2::text], '', '', '', 'broker-a', 0, '', '', $2, 1, 1, now(), now())

@@ -18,14 +18,14 @@ import (
 // those that its own SQL publishes with txsvc.publish. All of them name the transaction as their parent, and are published
 // after the row is written.
 
-// publishing is the text that shows that a statement publishes messages itself.
+// publishing is the function name by which a statement that publishes messages is recognized.
 const publishing = "txsvc.publish"
 
 const (
 	// parentIs sets the parent for txsvc.publish. It takes the id, the tenant and the trace context.
 	parentIs = `SELECT set_config('txsvc.parent', $1, true), set_config('txsvc.tenant', $2, true), set_config('txsvc.traceparent', $3, true)`
 
-	// publish publishes several messages at once.
+	// publish calls txsvc.publish for several messages. Each parameter is an array with one element per message.
 	publish = `SELECT txsvc.publish(m.topic, m.shard_key, m.body, m.tag, string_to_array(m.keys, ' '), m.properties::jsonb, m.selector_arg::jsonb)
 		FROM unnest($1::text[], $2::text[], $3::bytea[], $4::text[], $5::text[], $6::text[], $7::text[]) AS m (topic, shard_key, body, tag, keys, properties, selector_arg)`
 )
@@ -56,13 +56,13 @@ func linesOf(a *txn.Attempt, further []txn.FurtherMessage) []int64 {
 	return slices.Compact(lines)
 }
 
-// parentText is parentIs with its values in the text.
+// parentText returns the statement parentIs with literals in place of its parameters.
 func (r *run) parentText() string {
 	q := &r.attempt.Request
 	return strings.NewReplacer("$1", rows.Literal(q.ID), "$2", rows.Literal(q.Tenant), "$3", rows.Literal(q.Traceparent)).Replace(parentIs)
 }
 
-// makeFurther makes the further messages that need the result.
+// makeFurther builds the further messages that depend on the result of the local transaction.
 func (r *run) makeFurther(result json.RawMessage) error {
 	if !r.attempt.Kind.NeedsResult() {
 		return nil
@@ -113,7 +113,7 @@ func (r *run) readFurther(results pgx.BatchResults) error {
 	return err
 }
 
-// publishArgs returns the arguments of publish.
+// publishArgs converts the messages into the array parameters of the statement publish.
 func publishArgs(all []txn.FurtherMessage) ([]any, error) {
 	n := len(all)
 	topics, shardKeys, bodies := make([]string, n), make([]string, n), make([][]byte, n)

@@ -77,7 +77,7 @@ type failedRow struct{ err error }
 func (r failedRow) Scan(...any) error { return r.err }
 
 type failedBatch struct {
-	pgx.BatchResults // nil
+	pgx.BatchResults // always nil
 	err              error
 }
 

@@ -21,10 +21,10 @@ import (
 // wait, and one of them leads next. So without load, no request waits. There is more than one leader when more requests
 // wait than fit into one convoy, or when a leader takes long.
 //
-// A request cannot notice this, because it has the same database transaction that it would have alone. A local transaction
-// takes part only if its statements are known in advance, leave nothing in the session, and do not touch the limits that a
-// convoy sets (residue.Watcher.Shares). Kinds that set the isolation level take no part, so that others see their changes
-// only when these are durable. Kinds with their own lock timeout take no part either, because a convoy sets one.
+// Sharing does not change a request's result, because the request keeps its own database transaction. A local transaction takes
+// part only if its statements are known in advance, leave nothing in the session, and do not touch the settings that a convoy
+// makes (residue.Watcher.Shares). Kinds that set the isolation level run alone, so that other sessions see their changes only
+// when these are durable. So do kinds with their own lock timeout, because a convoy sets one.
 type joint struct {
 	runner *Runner
 
@@ -37,20 +37,20 @@ type joint struct {
 const (
 	jointMost = 32                    // most local transactions in a convoy
 	jointLead = 10 * time.Millisecond // after this time, the next leader starts without waiting for the current one
-	// jointPace is the most time that each local transaction may take, from row to row. Slower ones gain more from running
-	// in parallel.
+	// A convoy counts as slow if its local transactions take longer than jointPace on average. Such transactions gain more from
+	// running in parallel.
 	jointPace = time.Millisecond
-	jointSlow = 8 // after this number of slow convoys in a row, a kind runs apart; fewer may be the fault of a busy processor
+	jointSlow = 8 // after this many slow convoys in a row, a kind runs alone jointRest times; fewer may be due to a busy CPU
 	jointRest = 1000
 	// jointBody is the largest body of a message in a convoy, in bytes, because a convoy is sent as a whole.
 	jointBody = 16 << 10
 )
 
-// habit is what a Runner has learned about the local transactions of a kind.
+// habit records how well a kind has done in convoys; see joint.learn.
 type habit struct {
-	most  int // how many may share a round trip
+	most  int // current limit on the size of a convoy with this kind
 	slow  int // how many convoys in a row were slow
-	apart int // how many still run alone before the next try together
+	apart int // number of local transactions that must run alone before the kind joins convoys again
 }
 
 // member is a local transaction that takes part in a convoy or waits for one.
@@ -62,7 +62,7 @@ type member struct {
 	ending  ending
 }
 
-// takes reports whether a local transaction can take part.
+// takes reports whether a local transaction may join a convoy.
 func (j *joint) takes(a *txn.Attempt, w task.Task) bool {
 	if w.Handle != nil || w.Apart.Needed() || w.Begin != task.Begin || w.LockTimeout > 0 || len(a.Message.Body) > jointBody || a.Kind.NeedsResult() ||
 		a.Kind.Timeout < j.runner.timing.JointWithin || failpoint.Armed("local") {
@@ -139,7 +139,8 @@ func (j *joint) lead(ctx context.Context, members []*member) {
 
 var errLeader = errors.New("the request that ran this local transaction with its own has panicked")
 
-// runTogether runs the local transactions of the members in a convoy. Without a connection, the members get no runs.
+// runTogether runs the members' local transactions in a convoy, and sets each member's run and ending. If it gets no connection,
+// run stays nil.
 func (s *Runner) runTogether(ctx context.Context, members []*member) {
 	conn, err := s.acquire(ctx, members[0].attempt.Kind.Timeout)
 	if err != nil {
@@ -154,7 +155,7 @@ func (s *Runner) runTogether(ctx context.Context, members []*member) {
 		all[i] = m.run
 	}
 	endings := slices.Repeat([]ending{{kind: endApart}}, len(all))
-	if slices.ContainsFunc(all, func(r *run) bool { return r.inSteps }) { // only the session knows that
+	if slices.ContainsFunc(all, func(r *run) bool { return r.inSteps }) { // not known earlier: depends on the session's isolation level
 		conn.Release()
 		<-s.slots
 	} else {
@@ -165,8 +166,8 @@ func (s *Runner) runTogether(ctx context.Context, members []*member) {
 	}
 }
 
-// take returns the members of the next convoy: the first one, which no longer waits, and others. All have the same timeout,
-// because it bounds the wait for a connection and for a silent database. The caller holds the mutex.
+// take returns the members of the next convoy: first, its leader, and members that it removes from j.waiting. All have the same
+// timeout, because that bounds the wait for a connection and for a silent database. The caller holds the mutex.
 func (j *joint) take(first *member) []*member {
 	together, most := []*member{first}, j.habit(first).most
 	j.waiting = slices.DeleteFunc(j.waiting, func(m *member) bool {
@@ -225,7 +226,7 @@ type cost int
 
 const (
 	costNone cost = iota
-	costTrip      // a round trip
+	costTrip      // the members after it need another round trip
 	costRun       // it has to be repeated alone, and may have held up the others
 )
 
@@ -240,7 +241,8 @@ func (e ending) cost() cost {
 	}
 }
 
-// pass makes the longest waiting member the next leader, unless there are leaders enough.
+// pass hands the lead to the member that has waited longest. It appoints nobody if another leader is active and the waiting
+// members would not fill a convoy.
 func (j *joint) pass() {
 	j.mu.Lock()
 	defer j.mu.Unlock()

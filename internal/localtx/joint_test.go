@@ -18,7 +18,7 @@ import (
 
 const tables = notes + `; ` + counters + `; CREATE TABLE positive (id text PRIMARY KEY, n int CHECK (n > 0))`
 
-// newJoint is an environment whose local transactions can share a round trip, and have done so once.
+// newJoint returns an environment for tests of convoys. It adds the kinds "sql" and "positive" to those of counting.
 func newJoint(t *testing.T, opts ...pgtest.Option) *pgtest.Env {
 	t.Helper()
 	return counting(t, append([]pgtest.Option{
@@ -76,7 +76,7 @@ func TestJoint(t *testing.T) {
 	p := pgtest.NewProxy(t)
 	e := newJoint(t, unhurried(), pgtest.WithURL(func(url string) string { return p.Through(url) + "&pool_max_conns=1" }))
 	together(t, e, mixed("warm-")...) // prepares their statements
-	e.Store.ForgetHabits()            // their preparation took long
+	e.Store.ForgetHabits()            // the warm-up may have counted as a slow convoy
 	before := p.Requests()
 	attempts := mixed("tx-")
 	outcomes := together(t, e, attempts...)
@@ -132,7 +132,7 @@ func TestJointFails(t *testing.T) {
 			t.Run(fmt.Sprint(name, " ", place), func(t *testing.T) {
 				t.Parallel()
 				runs := `INSERT INTO runs VALUES (@id, nextval('run'))`
-				once := func(then string) string { // only in the first run
+				once := func(then string) string { // SQL that evaluates the expression only in the first run
 					return `SELECT CASE WHEN currval('run') = 1 THEN ` + then + ` END`
 				}
 				const raise = `CREATE FUNCTION raise(state text) RETURNS int LANGUAGE plpgsql AS $$ BEGIN RAISE EXCEPTION 'no' USING ERRCODE = state; END $$`
@@ -300,7 +300,8 @@ func TestJointTimeouts(t *testing.T) {
 	}
 }
 
-// Transactions that together take longer than one may alone are repeated alone, before the service gives up the database.
+// If a convoy would exceed the timeout of one request, its transactions are repeated alone and commit. The service must not
+// mistake the delay for a hanging database.
 func TestJointTakesLong(t *testing.T) {
 	t.Parallel()
 	steady := slices.Repeat([]string{`SELECT pg_sleep(0.05)`}, 20)
@@ -319,7 +320,7 @@ func TestJointTakesLong(t *testing.T) {
 func TestJointsThatLockEachOther(t *testing.T) {
 	t.Parallel()
 	timing := txn.DefaultTiming()
-	timing.JointWithin = 700 * time.Millisecond // PostgreSQL waits longer before it looks for a deadlock
+	timing.JointWithin = 700 * time.Millisecond // less than the second after which PostgreSQL looks for deadlocks
 	counts := pgtest.WithProgram("counts", pgtest.SQL(t, strings.ReplaceAll(count, "@shard_key", "@payload->>'key'")))
 	e := newJoint(t, pgtest.WithTiming(timing), counts)
 	other := *e
@@ -344,7 +345,7 @@ func TestJointsThatLockEachOther(t *testing.T) {
 	}
 }
 
-// counted counts a key that is not the shard key, so the attempts run together in the order of their ids.
+// counted returns an attempt that increments the counter named key, and so locks that counter's row.
 func counted(id, key string) *txn.Attempt {
 	return pgtest.Attempt("counts", id, fmt.Sprintf(`{"key": %q}`, key))
 }

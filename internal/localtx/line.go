@@ -11,9 +11,10 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// Ordered transactions with the same topic and shard key form a line. Each takes an advisory lock on the line before it
-// gets its place, and holds the lock until others see its COMMIT. So places are in the order of the COMMITs. The earlier
-// rows are read after the COMMIT, when no earlier place can be taken any more, and a delivered row stays delivered.
+// Ordered transactions with the same topic and shard key form a line. Each takes an advisory lock on the line before it gets its
+// place, and holds the lock until its COMMIT is visible. So places are in the order of the COMMITs. After its COMMIT, a request
+// checks whether earlier rows of the line are pending. A "no" stays true, because no earlier place can be taken any more, and a
+// delivered row stays delivered.
 //
 // At isolation levels with one snapshot per transaction, the lock has to come before the snapshot, or the transaction would
 // not see the changes of those for which it waited. There, the session takes the lock before BEGIN.
@@ -31,7 +32,7 @@ func (r *run) queueLock(batch *pgx.Batch) {
 	}
 }
 
-// lockLine takes the same lock for a transaction that runs in steps.
+// lockLine locks the lines of a run that takes several round trips, unless lockSession applies.
 func (r *run) lockLine(ctx context.Context, tx pgx.Tx) error {
 	if len(r.lines) == 0 || r.locksSession() {
 		return nil
@@ -41,12 +42,13 @@ func (r *run) lockLine(ctx context.Context, tx pgx.Tx) error {
 	return err
 }
 
-// locksSession reports whether the session takes the lock and holds it until its reset.
+// locksSession reports whether the line has to be locked before BEGIN, because the transaction uses a single snapshot. The
+// session then holds the lock until it is reset.
 func (r *run) locksSession() bool {
 	return r.attempt.Kind.Ordered && (r.task.Snapshot || r.task.Begin == task.Begin && r.session.Snapshot())
 }
 
-// lockSession takes the lock for the session, if the transaction's snapshot has to come later.
+// lockSession locks the line before BEGIN, if locksSession requires that. It fails behind a connection pooler.
 func (r *run) lockSession(ctx context.Context) error {
 	if !r.locksSession() {
 		return nil
@@ -70,8 +72,8 @@ func (c convoy) asking() (runs []*run) {
 	return runs
 }
 
-// queueAhead adds a query to the round trip, after the last COMMIT, for the earlier rows of these runs. Sequential scans
-// are off, because a plan from the time when the table was small would read the whole table.
+// queueAhead adds a query after the last COMMIT, which finds the pending rows ahead of each run of c.asking in its line.
+// Sequential scans are off, because a plan from the time when the table was small would read the whole table.
 func (c convoy) queueAhead(batch *pgx.Batch) {
 	runs := c.asking()
 	if len(runs) == 0 {
@@ -87,7 +89,8 @@ func (c convoy) queueAhead(batch *pgx.Batch) {
 	batch.Queue(`COMMIT`)
 }
 
-// readAhead reads the replies to queueAhead. Errors here do not matter, because the transaction is committed.
+// readAhead reads the replies to queueAhead, and sets run.head. It ignores errors, because the transactions are committed; head
+// then stays false.
 func (c convoy) readAhead(results pgx.BatchResults) {
 	runs := c.asking()
 	if len(runs) == 0 {

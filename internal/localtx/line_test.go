@@ -31,7 +31,8 @@ func ordered(kind, id, key string) *txn.Attempt {
 	return a
 }
 
-// counting is an environment with two kinds that count their transactions by key: one in SQL, one in steps.
+// counting returns an environment with two kinds that count their transactions by shard key: "counted" in SQL, and "steps" as a
+// handler.
 func counting(t testing.TB, opts ...pgtest.Option) *pgtest.Env {
 	t.Helper()
 	steps := pgtest.Handler(func(ctx context.Context, tx pgx.Tx, in task.Input) (any, error) {
@@ -146,7 +147,8 @@ func TestLinesAtTheDefaultIsolation(t *testing.T) {
 	}
 }
 
-// Only the first pending row of a line is its head. Marks of this process count before they are in the table.
+// Only the first pending row of a line is its head. This process's delivered marks count even before they are written to the
+// table.
 func TestHeadOfALine(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"counted", "steps"} {
@@ -156,7 +158,7 @@ func TestHeadOfALine(t *testing.T) {
 			if got := []bool{o[0].Head, o[1].Head, o[2].Head}; !slices.Equal(got, []bool{true, false, true}) {
 				t.Errorf("heads: got %v, want the first of each key", got)
 			}
-			e.Store.MarkDelivered("a1", time.Now(), true) // no marker runs
+			e.Store.MarkDelivered("a1", time.Now(), true) // stays in memory: this test does not write delivered marks
 			if e.Store.AwaitHead(t.Context(), o[1].Transaction) != true {
 				t.Error("the second waits, although the first is marked")
 			}
@@ -192,7 +194,7 @@ func TestAwaitTurn(t *testing.T) {
 	if !pgtest.Wait(t, "turn", done) {
 		t.Error("its turn did not come")
 	}
-	// A row without a holder does not hold up others.
+	// If nobody holds a lease on the earlier row, AwaitHead returns false instead of waiting.
 	e.Exec(`UPDATE txsvc.transactions SET delivery = 'pending', lease_until = now() WHERE id = $1`, "a1")
 	if pgtest.Wait(t, "end of the wait", await()) {
 		t.Error("its turn came before the one before it")

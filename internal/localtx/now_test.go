@@ -15,8 +15,8 @@ import (
 const docs = `CREATE TABLE docs (id text PRIMARY KEY, n int NOT NULL DEFAULT 0, created_at timestamptz NOT NULL DEFAULT now(), updated_at timestamptz NOT NULL DEFAULT now());
 	INSERT INTO docs SELECT 'doc-' || n FROM generate_series(0, 7) AS n`
 
-// Columns with now() distinguish versions of a row under load as they do without it: by their value, as an optimistic lock,
-// and to tell whether a row is new.
+// Each transaction gets its own now(), even in a convoy. So a timestamp column still tells versions of a row apart, works as an
+// optimistic lock, and shows whether a row is new.
 func TestNowUnderLoad(t *testing.T) {
 	t.Parallel()
 	const clients, each = 32, 30

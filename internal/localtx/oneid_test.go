@@ -31,8 +31,8 @@ func TestIDTaken(t *testing.T) {
 	}
 }
 
-// The row of a local transaction meets that of a running one with the same id. It waits, and then finds the id taken, or
-// replaces the other.
+// An attempt waits for a running attempt with the same id. It then finds the id taken, or commits if the first attempt has
+// failed.
 func TestIDRunning(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
@@ -56,7 +56,7 @@ func TestIDRunning(t *testing.T) {
 			a := pgtest.Wait(t, "first outcome", first)
 			b := pgtest.Wait(t, "second outcome", second)
 			if tt.want == txn.OutcomeTaken && b.Kind == txn.OutcomeCommitted && a.Kind == txn.OutcomeTaken {
-				return // the refusal is stored after the key is free, so the other one may come first
+				return // a refusal is stored only after the rollback, so the second attempt may commit in between
 			}
 			pgtest.WantKind(t, b, tt.want)
 			if n := e.Count("txsvc.transactions"); n != 1 {
@@ -79,7 +79,8 @@ func TestIDRunningTooLong(t *testing.T) {
 	pgtest.WantKind(t, pgtest.Wait(t, "first outcome", first), txn.OutcomeCommitted)
 }
 
-// The other attempt is at COMMIT. A statement of this one waits for its changes, before the row does.
+// The first attempt hangs in COMMIT. A second one with the same id times out on a lock in the kind's own table, before it writes
+// its row. It must get a conflict, whereas another id gets a plain timeout.
 func TestIDAtCommitTooLong(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t, pgtest.WithTables(pgtest.LateGate+`; CREATE TABLE once (id text PRIMARY KEY)`),

@@ -11,9 +11,8 @@ import (
 	"github.com/txsvc/txsvc/internal/postgres/rows"
 )
 
-// pipeline runs local transactions whose statements are known in advance in one round trip. c is the rest of the convoy
-// all, and within is the time limit of each statement. n is the number of committed transactions; an error belongs to the
-// next one.
+// pipeline sends the runs of c in one round trip. The parameter all is the whole convoy, and c the part that has yet to run;
+// within is the time limit of each statement. n is the number of committed runs, and an error belongs to c[n].
 func (c convoy) pipeline(ctx context.Context, all convoy, within time.Duration) (n int, err error) {
 	batch := &pgx.Batch{}
 	begun := make([]int, len(c)) // number of replies to BEGIN and settings
@@ -68,8 +67,8 @@ func (r *run) limits() (settings []string) {
 	return settings
 }
 
-// jointLimits returns these limits for a convoy. statement_timeout does not bound deferred triggers, but lock_timeout
-// bounds their waits for locks. Only the last COMMIT waits for the disk and the standbys.
+// jointLimits returns the statement that sets the time limits of a transaction in a convoy. statement_timeout does not bound
+// deferred triggers, but lock_timeout bounds their waits for locks. Only the last COMMIT waits for the disk and the standbys.
 func (r *run) jointLimits(within time.Duration, last bool) string {
 	ms := max(within.Milliseconds(), 1)
 	text := fmt.Sprintf(`SELECT set_config('statement_timeout', '%d', true), set_config('lock_timeout', '%d', true)`, ms, 2*ms)
@@ -79,7 +78,8 @@ func (r *run) jointLimits(within time.Duration, last bool) string {
 	return text + r.session.LocalSettings()
 }
 
-// queueBody adds the statements of the kind and the row. If the last statement has the result, the row is part of it.
+// queueBody adds the kind's statements and the insert of the row. If the kind's last statement returns the result, the insert is
+// merged into that statement.
 func (r *run) queueBody(batch *pgx.Batch) error {
 	own := r.task.Statements
 	if r.task.Last == nil {
@@ -120,8 +120,8 @@ func (r *run) readRow(results pgx.BatchResults) (err error) {
 	return err
 }
 
-// read reads the replies in order. The first begun replies belong to BEGIN and the settings. If the transaction locks lines, the
-// reply to that follows.
+// read reads the replies to one run, in the order in which pipeline queued the statements. begun is the number of replies to
+// BEGIN and the settings.
 func (r *run) read(results pgx.BatchResults, begun int) error {
 	for range begun {
 		if _, err := results.Exec(); err != nil {

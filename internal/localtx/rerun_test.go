@@ -49,7 +49,7 @@ func (c *runCounter) next(id string) int {
 	return c.runs[id]
 }
 
-// The victim of a deadlock runs again, with its half message. PostgreSQL looks for deadlocks only after a second, and later
+// The victim of a deadlock runs again, and keeps its half message. PostgreSQL looks for deadlocks only after a second, and later
 // on a busy machine, so the kind's timeout must be longer.
 func TestDeadlock(t *testing.T) {
 	t.Parallel()
@@ -72,7 +72,7 @@ func TestDeadlock(t *testing.T) {
 	}
 }
 
-// Deadlocks in SQL come by chance. Many transactions that take locks in two orders all commit.
+// Many SQL transactions lock two rows in opposite orders, so some deadlock by chance. All must commit in the end.
 func TestDeadlocksInSQL(t *testing.T) {
 	t.Parallel()
 	lock := func(name string) task.Template {
@@ -185,12 +185,12 @@ func TestSchemaChange(t *testing.T) {
 func TestColumnChangesType(t *testing.T) {
 	t.Parallel()
 	order := statements(t, sqlstate.Rules{}, `INSERT INTO ord VALUES (@id, 1, 'good') RETURNING n`)
-	order.LockTimeout = pgtest.Patience // so that each request has a database transaction of its own
+	order.LockTimeout = pgtest.Patience // rules out convoys, so that each request uses its own session
 	e := pgtest.New(t, pgtest.WithTables(`CREATE TYPE mood AS ENUM ('good'); CREATE TABLE ord (id text, n int, m mood);
 		CREATE FUNCTION next() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.n := NEW.n + 1; IF NEW.m = 'good' THEN RETURN NEW; END IF; RETURN NULL; END $$;
 		CREATE TRIGGER next BEFORE INSERT ON ord FOR EACH ROW EXECUTE FUNCTION next()`),
 		pgtest.WithProgram("order", order))
-	const sessions = 12 // more than the runs of a request
+	const sessions = 12 // more stale sessions than one request could use up by running again
 	for change, ddl := range []string{
 		``,
 		`ALTER TABLE ord ALTER n TYPE bigint`,

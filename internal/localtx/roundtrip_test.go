@@ -28,7 +28,7 @@ func TestRunTakesOneRoundTrip(t *testing.T) {
 	}{
 		{"orders", 5 * time.Second, 1}, {"orders", 3 * time.Second, 1}, {"sql", 5 * time.Second, 1}, {"sql", 7 * time.Second, 1},
 		{"kept", 5 * time.Second, 1}, {"serializable", 5 * time.Second, 1},
-		{"handler", 5 * time.Second, 3}, {"handler", 3 * time.Second, 3}, // BEGIN, insert, row and COMMIT
+		{"handler", 5 * time.Second, 3}, {"handler", 3 * time.Second, 3}, // 1: BEGIN, 2: the handler's insert, 3: row and COMMIT
 	} {
 		var got int
 		for i := range 3 { // the first two prepare the statements, on one connection

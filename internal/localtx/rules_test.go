@@ -14,7 +14,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// statements returns a local transaction in SQL with rules, like one from a configuration.
+// statements returns an SQL program with the given answers to SQLSTATEs, as the file of kinds would declare it.
 func statements(t *testing.T, rules sqlstate.Rules, texts ...string) task.SQL {
 	t.Helper()
 	p, err := task.ParseSQL(strings.Join(texts, ";\n"))
@@ -25,7 +25,7 @@ func statements(t *testing.T, rules sqlstate.Rules, texts ...string) task.SQL {
 	return p
 }
 
-// checked returns a local transaction whose first statements are checks.
+// checked returns an SQL program in which the statements numbered in checks must return a row; see task.NewChecked.
 func checked(t *testing.T, checks map[int]txn.Rejection, texts ...string) task.SQL {
 	t.Helper()
 	parsed, err := sqltext.Parse(strings.Join(texts, ";\n"))
@@ -49,7 +49,7 @@ func wantNotNow(e *pgtest.Env, a *txn.Attempt, o txn.Outcome) *txn.Error {
 	return err
 }
 
-// The row for a foreign key may still be on its way: the same id commits once that row exists.
+// A foreign key violation is not final: the same id commits once the referenced row exists.
 func TestForeignKeyIsNotNow(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t, pgtest.WithTables(accounts), pgtest.WithPrograms(func(add func(string, task.Program)) {
@@ -218,7 +218,7 @@ func TestLockTimeout(t *testing.T) {
 		retried.LockTimeout = p.LockTimeout
 		e := pgtest.New(t, pgtest.WithTables(accounts), pgtest.WithProgram("kind", p), pgtest.WithProgram("not now", retried),
 			pgtest.WithProgram("shows", statements(t, sqlstate.Rules{}, `SELECT current_setting('lock_timeout') AS now`)))
-		if steps { // the row replaces a fence
+		if steps { // a fence on the id makes the statements run one by one
 			e.Decide(pgtest.Attempt("kind", "tx-1", `{}`))
 		}
 		release := e.Lock(`SELECT FROM accounts FOR UPDATE`)
@@ -267,7 +267,8 @@ func TestCalls(t *testing.T) {
 	}
 }
 
-// PostgreSQL does not let a WITH change a table with rules, so such statements run without the service's SQL.
+// PostgreSQL does not let a WITH change a table with rules (CREATE RULE), so the service runs such statements without wrapping
+// them in a WITH.
 func TestTablesWithRules(t *testing.T) {
 	t.Parallel()
 	full := txn.Rejection{Message: "the log is full"}

@@ -19,7 +19,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// run is one run of a local transaction.
+// run is one execution of a local transaction, from BEGIN to COMMIT or failure. An attempt may need several runs.
 type run struct {
 	runner  *Runner
 	attempt *txn.Attempt
@@ -38,7 +38,7 @@ type run struct {
 
 	at, sent  phase
 	committed bool  // COMMIT was answered
-	err       error // of this run, if it failed in a convoy; nil: the convoy's error applies, if there is one
+	err       error // this run's own failure in a convoy; nil: the convoy's error applies, if there is one
 	row       *txn.Transaction
 	lease     txn.Lease
 	tracked   bool // the process tracks its message
@@ -47,8 +47,8 @@ type run struct {
 
 func newRun(s *Runner, conn *pgxpool.Conn, a *txn.Attempt, w task.Task, replaces bool) *run {
 	r := &run{runner: s, attempt: a, task: w, conn: conn, session: sessions.Of(conn.Conn()), replaces: replaces}
-	// These cannot run in a pipeline: one that replaces a row has to stop if that row is gone, and the lock of a session
-	// has to be committed before BEGIN.
+	// Some runs need several round trips (inSteps). For example, a run that replaces an abandoned row has to stop if that row is
+	// gone, and a session-level lock has to be taken before BEGIN.
 	r.apart = w.Apart.Needed()
 	r.further = furtherOf(a, w)
 	r.publishing, r.lines = r.publishes(), linesOf(a, r.further)
@@ -72,8 +72,8 @@ func (r *run) leaves() residue.Residue {
 	return most
 }
 
-// doSafely runs do and sends its error to done. If a handler's code panics while a value is encoded, or ends the goroutine,
-// the state of the connection is unknown, so doSafely closes it.
+// doSafely calls c.do and sends its error to done. If a handler's code panics while a value is encoded, or ends the goroutine,
+// the state of the connection is unknown, so doSafely closes the connection.
 func (c convoy) doSafely(ctx context.Context, done chan<- error) {
 	err := error(&txn.Panic{In: txn.PanicHandler, Value: "it has ended its goroutine"})
 	defer func() {
@@ -96,13 +96,15 @@ func (r *run) prepare(result json.RawMessage) {
 	r.startLease(now)
 }
 
-// insert returns the row as a part of the last statement. first is the number of its first parameter.
+// insert decides whether the row is tracked, and returns the SQL and the arguments that insert it. Its parameters are numbered
+// from first.
 func (r *run) insert(first int) (rows.Insert, error) {
 	r.tracked = !r.attempt.Kind.Ordered && (r.attempt.Via != txn.ViaOutbox || r.attempt.Relay) && r.runner.tracked.Track(r.attempt.CreatedAt, r.attempt.Request.ID)
 	return rows.InsertOf(r.attempt, first, r.tracked, r.firstLease())
 }
 
-// firstLease is zero for a row without a half message, so that the outbox can send its message at once.
+// firstLease returns how long the request's own lease on the new row lasts. It is zero for a row without a half message, so that
+// the outbox can send the message at once.
 func (r *run) firstLease() time.Duration {
 	if r.attempt.Via == txn.ViaOutbox {
 		return 0
@@ -118,7 +120,7 @@ func (r *run) startLease(now time.Time) {
 // certainly changed nothing.
 func (r *run) statementTimeout() int64 { return max(r.attempt.Kind.Timeout.Milliseconds(), 1) }
 
-// timeoutOf returns the statement that sets this limit. The text is the same for all transactions of a kind, so it is
+// timeoutOf returns the statement that sets statement_timeout to d. The text is the same for all transactions of a kind, so it is
 // prepared only once.
 func (r *run) timeoutOf(d time.Duration) string {
 	ms := max(d.Milliseconds(), 1)
@@ -137,7 +139,7 @@ func (r *run) lockTimeout() string {
 // on COMMIT may be running, and the service must not cancel it.
 func (r *run) queueCommit(batch *pgx.Batch) {
 	r.reset.QueueCommit(batch)
-	r.session.TakeUnconfirmed() // clears a mark that an earlier COMMIT may have left
+	r.session.TakeUnconfirmed() // forget whether an earlier COMMIT of this session was unconfirmed
 	r.session.CommitStarts()
 	r.sent = phaseCommit
 }

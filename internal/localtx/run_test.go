@@ -86,7 +86,7 @@ func wantRow(e *pgtest.Env, a *txn.Attempt, o *txn.Transaction) {
 		"broker": "broker-a", "queue_id": int32(a.Route.Queue.ID), "selector": "hash", "reason": a.Route.Reason,
 		"uniq_key": a.Half.UniqKey, "commit_log_offset": a.Half.CommitLogOffset, "queue_offset": a.Half.QueueOffset,
 		"body": string(a.Request.Payload), "rejection": nil, "created_at": o.CreatedAt, "decided_at": o.DecidedAt, "delivered_at": nil, "expires_at": nil,
-		"lease_epoch": int64(1), "attempts": int32(0), "last_error": nil, "lease": int32(8), // and a half
+		"lease_epoch": int64(1), "attempts": int32(0), "last_error": nil, "lease": int32(8), // 8.5 s, rounded down
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		e.T.Errorf("%s: row (-want +got):\n%s", a.Kind.Name, diff)

@@ -30,7 +30,7 @@ type Runner struct {
 	programs map[string]task.Program // by kind
 	timing   txn.Timing
 	lease    time.Duration
-	slots    chan struct{} // one for each running local transaction
+	slots    chan struct{} // semaphore for the connections that local transactions may use; see the function slots
 	joint    *joint
 
 	closing context.Context
@@ -38,8 +38,8 @@ type Runner struct {
 	left    sync.WaitGroup // goroutines that still wait for a COMMIT after its request was answered
 }
 
-// New returns a Runner of the kinds' programs. The watcher should be running: before its first look, every session is reset
-// after each transaction.
+// New returns a Runner for the programs, which are keyed by kind. The caller should run the watcher: until it has searched the
+// database's code, every session is reset after each transaction.
 func New(db *postgres.DB, table *rows.Table, tracked *producers.Self, watcher *residue.Watcher, programs map[string]task.Program) *Runner {
 	closing, cancel := context.WithCancel(context.Background())
 	s := &Runner{
@@ -146,7 +146,8 @@ func (s *Runner) refuse(ctx context.Context, a *txn.Attempt, rejection *txn.Reje
 	}
 }
 
-// taken returns the outcome for an id that has a row. An abandoned row does not count.
+// taken reads the id's existing row, and returns it with OutcomeTaken. If the row is only a fence, the outcome is a failure and
+// abandoned is true.
 func (s *Runner) taken(ctx context.Context, a *txn.Attempt) (o txn.Outcome, abandoned bool) {
 	t, err := s.rows.Find(ctx, a.Request.ID)
 	switch {
@@ -159,7 +160,8 @@ func (s *Runner) taken(ctx context.Context, a *txn.Attempt) (o txn.Outcome, aban
 	}
 }
 
-// settle tries at once to find out whether a transaction was committed whose COMMIT got no answer.
+// settle finds the outcome of a run whose COMMIT may have succeeded. Like a check-back, it reads the row, and writes a fence if
+// there is none.
 func (s *Runner) settle(ctx context.Context, r *run, cause error) txn.Outcome {
 	ctx, cancel := context.WithTimeout(ctx, s.timing.SettleWithin)
 	defer cancel()
@@ -229,7 +231,7 @@ func (s *Runner) commitWaits(ctx context.Context, session *sessions.Session) boo
 		return false
 	}
 	waits, err := s.db.Confirming(ctx)
-	if err == nil && !waits { // other writes are confirmed, so the delay has another cause than COMMIT
+	if err == nil && !waits { // the database answers and needs no standby, so COMMIT is not waiting for one
 		session.CommitEnded()
 	}
 	return err != nil
@@ -238,9 +240,9 @@ func (s *Runner) commitWaits(ctx context.Context, session *sessions.Session) boo
 // commitLook is the interval at which the service checks whether a COMMIT is still worth waiting for.
 const commitLook = time.Second
 
-// waitOn waits for COMMIT after the request was answered "unknown". Meanwhile it occupies its connection and its slot, so
-// that the number of waiting transactions stays bounded. If a later write was confirmed, and COMMIT still gets no answer,
-// the connection is dead.
+// waitOn keeps waiting for COMMIT after the request was answered "unknown". It holds on to the connection and the slot, so that
+// the number of waiting transactions stays bounded. If a later write is confirmed and COMMIT still gets no answer, waitOn gives
+// the connection up as dead.
 func (s *Runner) waitOn(ctx context.Context, r *run, done <-chan error, giveUp context.CancelFunc) {
 	defer giveUp()
 	ctx, cancel := context.WithCancel(ctx)
@@ -270,7 +272,7 @@ func (s *Runner) waitOn(ctx context.Context, r *run, done <-chan error, giveUp c
 
 var errAllInUse = errors.New("all connections for local transactions are in use")
 
-// unconnected is the end of a run that got no connection.
+// unconnected returns the ending of a run that got no connection.
 func unconnected(err error) ending {
 	if errors.Is(err, errAllInUse) {
 		return ending{kind: endFailed, err: unavailable(err, detailAllInUse)}
@@ -278,7 +280,7 @@ func unconnected(err error) ending {
 	return ending{kind: endFailed, err: noAnswer(err)}
 }
 
-// acquire takes a slot and returns a connection.
+// acquire waits up to timeout for room in s.slots and for a connection. The caller must give both back; see release.
 func (s *Runner) acquire(ctx context.Context, timeout time.Duration) (*pgxpool.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -295,11 +297,11 @@ func (s *Runner) acquire(ctx context.Context, timeout time.Duration) (*pgxpool.C
 	return conn, nil
 }
 
-// release returns the connection and the slot.
+// release returns the connection to the pool and frees its place in s.slots. If err is not nil, it rolls back first.
 func (s *Runner) release(ctx context.Context, r *run, err error) {
 	defer func() { <-s.slots }()
 	if conn := r.conn.Conn(); conn.IsClosed() {
-		// pgx would wait for the answer of a server that it did not manage to cancel, and might still try to cancel it.
+		// Close the socket, too. Otherwise pgx would keep waiting for the server, and might still try to cancel the statement.
 		_ = conn.PgConn().Conn().Close()
 	} else {
 		r.session.CommitEnded()

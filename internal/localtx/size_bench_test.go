@@ -38,7 +38,7 @@ func BenchmarkTableSize(b *testing.B) {
 
 func benchmarkSize(b *testing.B, random bool) {
 	small, large := pgtest.New(b), pgtest.New(b)
-	filler, err := pgxpool.New(b.Context(), large.URL) // its statements may take long
+	filler, err := pgxpool.New(b.Context(), large.URL) // a pool without the service's statement timeout
 	if err != nil {
 		b.Fatal(err)
 	}

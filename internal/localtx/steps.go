@@ -39,9 +39,8 @@ func (r *run) steps(ctx context.Context) error {
 // enter notes that the run has sent this phase and waits for the reply.
 func (r *run) enter(p phase) { r.at, r.sent = p, p }
 
-// beginSteps returns BEGIN with the limits of the transaction, as one text. If the client falls silent, the idle limit ends
-// the session as soon as the client itself would have given up, because check-backs and further attempts wait for the id's
-// key.
+// beginSteps returns BEGIN and the transaction's time limits as one text. If this process falls silent, the idle limit makes
+// PostgreSQL end the session. Otherwise the open transaction could block check-backs and other attempts with the same id.
 func (r *run) beginSteps() string {
 	idle := r.attempt.Kind.Timeout + r.runner.timing.HangWithin
 	begin := fmt.Sprintf(`%s; SET LOCAL statement_timeout = %d; SET LOCAL idle_in_transaction_session_timeout = %d`,
@@ -99,8 +98,8 @@ func (r *run) checkBody(err error) error {
 	return err
 }
 
-// finish writes the row with the result, and commits. Both share a round trip, unless the row replaces an abandoned one,
-// because that one may be gone.
+// finish writes the row with the result, and commits, in one round trip. Replacing an abandoned row takes an extra round trip,
+// because COMMIT must not be sent if that row is gone.
 func (r *run) finish(ctx context.Context, result json.RawMessage) error {
 	r.prepare(result)
 	if err := r.makeFurther(result); err != nil {
@@ -126,7 +125,7 @@ func (r *run) finish(ctx context.Context, result json.RawMessage) error {
 	convoy{r}.queueAhead(batch)
 	results := r.conn.SendBatch(ctx, batch)
 	err := r.readFinish(results)
-	_ = results.Close() // see pipeline
+	_ = results.Close() // an error here was already seen in a reply, or came after COMMIT
 	return err
 }
 
@@ -148,7 +147,7 @@ func (r *run) readFinish(results pgx.BatchResults) (err error) {
 
 // replace writes the row in place of an abandoned one.
 func (r *run) replace(ctx context.Context) error {
-	r.runner.tracked.Explicit(r.attempt.CreatedAt) // the row was going to be tracked, as no earlier row was known
+	r.runner.tracked.Explicit(r.attempt.CreatedAt) // an earlier run may have begun tracking, but a replacing row is explicit
 	sql, args, err := rows.Replace(r.attempt, r.row, r.firstLease())
 	if err != nil {
 		return err

@@ -14,7 +14,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// broken is a store behind a proxy, with warm connections, and with attempts whose next request ends in COMMIT.
+// broken is an environment behind a proxy that can disturb the round trip with COMMIT.
 type broken struct {
 	*pgtest.Env
 	proxy *pgtest.Proxy
@@ -24,7 +24,7 @@ func newBroken(t *testing.T) broken {
 	t.Helper()
 	p := pgtest.NewProxy(t)
 	b := broken{proxy: p}
-	// When the handler returns, its last request before COMMIT is finished. The network breaks at this point.
+	// The first round trip after the handler returns contains COMMIT, so the handler arms the proxy.
 	late := pgtest.Handler(func(ctx context.Context, tx pgx.Tx, in task.Input) (any, error) {
 		result, err := noteHandler(ctx, tx, in)
 		if in.ID != "warm" {
@@ -109,7 +109,7 @@ func TestOutcomeUnknown(t *testing.T) {
 				if resolution, _, err := b.Store.Decide(ctx, a.Message, a.Half); err == nil {
 					t.Errorf("Decide without the network: got %v", resolution)
 				}
-				b.proxy.Heal() // the server's side stays open: its own limits end the session
+				b.proxy.Heal() // the old session stays open on the server until its timeouts end it
 				await.True(t, pgtest.Patience, "resolution", func() bool {
 					resolution, _, err := b.Store.Decide(t.Context(), a.Message, a.Half)
 					return err == nil && resolution == tt.want

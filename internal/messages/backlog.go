@@ -156,7 +156,7 @@ func (b *backlogs) send(j *job) (txn.SendStatus, error) {
 	}
 }
 
-// finish reports the outcome in metrics and log.
+// finish reports the job's outcome in metrics and log, and frees its room in the backlogs.
 func (b *backlogs) finish(j *job, status txn.SendStatus, err error) {
 	result := outcome(status, err)
 	if errors.Is(err, context.Canceled) && result == statusNotSent {

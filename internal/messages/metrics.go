@@ -52,7 +52,8 @@ func newMetrics(reg prometheus.Registerer, queues txn.Counters) *metrics {
 	return m
 }
 
-// expect creates the series whose increase triggers an alert, so that their first event is seen, and sets the limits.
+// expect creates the series that alerts watch at zero, because Prometheus would otherwise miss their first increase. It also sets
+// the gauges of the backlog limits.
 func (m *metrics) expect(topics []string, config Config) {
 	for _, topic := range topics {
 		for _, status := range []string{statusUnconfirmed, statusNotSent, statusRefused, statusDropped} {
@@ -63,7 +64,7 @@ func (m *metrics) expect(topics []string, config Config) {
 	m.waitingBytesLimit.Set(float64(config.MaxWaitingBytes))
 }
 
-// count counts messages by their outcome. Stored messages are visible, unless they are delayed.
+// count counts messages by status. Stored messages without a delay are visible, so it also counts them by queue.
 func (m *metrics) count(mode Mode, list []txn.Message, status string, stored bool) {
 	first := &list[0]
 	n := float64(len(list))

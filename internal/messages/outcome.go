@@ -20,7 +20,7 @@ var advices = map[txn.SendStatus]string{
 
 func advice(status txn.SendStatus) string { return advices[status] }
 
-// outcome returns the label for the outcome of messages.
+// outcome returns the value of the metric label status for the result of a send.
 func outcome(status txn.SendStatus, err error) string {
 	switch {
 	case err == nil:
@@ -46,7 +46,7 @@ func coded(err error, list []txn.Message) error {
 	return txn.Undone(txn.Coded(err, "the broker did not take this for queue "+list[0].Queue.String()), nothingSent)
 }
 
-// nothingSent is true for every error without MessageIDs.
+// nothingSent is added to the text of errors after which the messages are certainly not stored.
 const nothingSent = "nothing was sent"
 
 func overloaded(detail string) error {

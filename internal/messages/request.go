@@ -24,8 +24,7 @@ const (
 	// MaxBatch is the largest number of messages in a batch. The broker stores a batch under one lock, so a larger one
 	// would delay others.
 	MaxBatch = 1000
-	// MaxDelayLevel is higher than the level of any broker. The real levels are a setting of the broker; see
-	// Broker.Refusals.
+	// MaxDelayLevel is only a sanity limit. Each broker configures its own delay levels, which Broker.Refusals checks.
 	MaxDelayLevel = 1000
 	// MaxDelay is how far in the future a message can be delivered. It is the broker's default timerMaxDelaySec.
 	MaxDelay = 72 * time.Hour

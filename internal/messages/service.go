@@ -44,8 +44,8 @@ type Router interface {
 // Config has the limits of a Service.
 type Config struct {
 	MaxInFlight int // requests in flight; more are answered "overloaded"
-	// WorkAtOnce is how many requests may always work at once; more may have to wait for a moment, see txn.Gate. 0: no
-	// request waits.
+	// WorkAtOnce is the number of concurrent requests that are always admitted at once. Further ones may wait for a moment; see
+	// txn.Gate. With 0, no request waits.
 	WorkAtOnce      int
 	MaxWaiting      int // messages of mode async in memory; more are answered "overloaded"
 	MaxWaitingBytes int // the same, in bytes
@@ -66,7 +66,7 @@ type Service struct {
 	broker   Broker
 	metrics  *metrics
 	gate     *txn.Gate
-	sort     *txn.GateSort // for requests that wait for the broker
+	sort     *txn.GateSort // the gate's group for requests that wait for the broker
 	backlogs *backlogs
 }
 
@@ -275,6 +275,6 @@ func (s *Service) oneWay(list []txn.Message) error {
 	return nil
 }
 
-// Close accepts no more messages of mode async, and waits until the others are sent or ctx ends. Messages that still wait
-// then are lost, and the error says how many.
+// Close refuses new async messages, and waits until the accepted ones are sent or ctx ends. Messages that still wait then are
+// lost, and the error says how many.
 func (s *Service) Close(ctx context.Context) error { return s.backlogs.drain(ctx) }

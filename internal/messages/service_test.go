@@ -149,11 +149,11 @@ func TestAsyncKeepsOrder(t *testing.T) {
 	}
 }
 
-// TestBrokerStopped breaks its own stack. It checks what clients learn while the broker does not answer, which messages are
-// accepted, and what happens to them.
+// TestBrokerStopped suspends the broker of a private stack. It checks what clients learn while the broker does not answer, which
+// messages are accepted, and what happens to them.
 func TestBrokerStopped(t *testing.T) {
 	t.Parallel()
-	stack := stacktest.Private(t, devstack.Options{BrokerConfig: stacktest.Patient(nil)}) // otherwise it may drop old requests
+	stack := stacktest.Private(t, devstack.Options{BrokerConfig: stacktest.Patient(nil)}) // or the broker may refuse waiting requests as busy
 	f := newFixture(t, stack.Nameservers(), selector.Spec{Type: selector.TypeRoundRobin}, func(c *messages.Config) {
 		c.Timing.AnswerWithin, c.MaxWaiting, c.MaxWaitingBytes, c.MaxInFlight = 2*time.Second, 100, 1<<20, 8
 	})

@@ -25,7 +25,7 @@ import (
 // that runs from the start of every program.
 func TestMain(m *testing.M) { goleak.VerifyTestMain(stacktest.With(m), goleak.IgnoreCurrent()) }
 
-// router picks from the present queues.
+// router picks from the live queues.
 type router struct{ client *rocketmq.Client }
 
 func (r router) Route(ctx context.Context, d txn.Destination, in txn.SelectorInput) (txn.Route, error) {
@@ -94,7 +94,6 @@ func newFixture(t *testing.T, nameservers []string, spec selector.Spec, change f
 
 func (f *fixture) router() router { return router{f.client} }
 
-// serviceWith makes a service with another router.
 func (f *fixture) serviceWith(r messages.Router, reg prometheus.Registerer) *messages.Service {
 	topics := map[string]txn.Destination{f.topic: {Topic: f.topic, Selector: f.selector}, "other": {Topic: "other", Selector: f.selector}}
 	s := messages.New(f.config, topics, r, f.client, reg, f.counted, slog.New(slog.DiscardHandler))

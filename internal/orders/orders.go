@@ -28,7 +28,7 @@ type Order struct {
 type Item struct {
 	SKU         string   `json:"sku"`
 	Quantity    Integer  `json:"quantity"`
-	AmountMinor *Integer `json:"amount_minor"` // of one piece
+	AmountMinor *Integer `json:"amount_minor"` // price per unit
 }
 
 // Integer is a whole number in any form that JSON Schema accepts as an integer, such as 2, 2.0 and 2e0.
@@ -76,7 +76,7 @@ const (
 // has the id of the transaction.
 func (Handler) Plan(in txsvc.Input) (txsvc.Plan, error) {
 	order, parsed := in.Parsed.(*Order)
-	if !parsed { // the configuration has replaced the schema, and may allow more
+	if !parsed { // the kind has its own schema, so parse has not run
 		order = new(Order)
 		if err := json.Unmarshal(in.Payload, order); err != nil {
 			return txsvc.Plan{}, fmt.Errorf("decoding an order that was checked: %w", err)
@@ -85,7 +85,7 @@ func (Handler) Plan(in txsvc.Input) (txsvc.Plan, error) {
 	skus, quantities, amounts := make([]string, len(order.Items)), make([]int64, len(order.Items)), make([]int64, len(order.Items))
 	var total int64
 	for i, item := range order.Items {
-		if item.AmountMinor == nil { // only possible with a schema of the configuration
+		if item.AmountMinor == nil { // only possible if the kind has its own schema
 			return txsvc.Plan{}, txsvc.Invalid(txsvc.FieldError{Pointer: fmt.Sprintf("/payload/items/%d/amount_minor", i), Message: "is required"})
 		}
 		skus[i], quantities[i], amounts[i] = item.SKU, int64(item.Quantity), int64(*item.AmountMinor)

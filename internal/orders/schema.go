@@ -18,8 +18,8 @@ var schema []byte
 // that exists already.
 func (Handler) Schema() txsvc.Schema { return txsvc.Schema{JSON: schema, Parse: parse} }
 
-// parse reads an order. It returns false for every order that the schema refuses. The schema then finds all mistakes,
-// which costs ten times as much.
+// parse is the fast path for valid orders. It returns false for every order that the schema refuses. The service then validates
+// against the schema, which lists all mistakes but costs ten times as much.
 func parse(payload stdjson.RawMessage) (any, bool) {
 	order := new(Order)
 	if json.Unmarshal(payload, order) != nil || len(order.Items) == 0 {

@@ -97,8 +97,8 @@ func (a Allow) guard() *ssrf.Guardian {
 	return ssrf.New(ssrf.WithAnyPort(), ssrf.WithAllowedV4Prefixes(v4...), ssrf.WithAllowedV6Prefixes(v6...))
 }
 
-// dial connects to a host whose name is in the list, or to an address that permits accepts. It checks the address after
-// the name was looked up, just before it connects, so that a name cannot change its address in between.
+// dial returns a dial function that connects to any host whose name is in the list. For other hosts, the hook permits checks the
+// resolved address just before connecting, so that DNS cannot change the address after the check.
 func (a Allow) dial(permits controlFunc) func(ctx context.Context, network, address string) (net.Conn, error) {
 	free := &net.Dialer{Timeout: dialWithin}
 	guarded := &net.Dialer{Timeout: dialWithin, Control: permits}

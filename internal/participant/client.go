@@ -25,8 +25,8 @@ import (
 )
 
 const (
-	maxAnswer = 4 << 10 // of an answer without its payload, in bytes
-	perHost   = 8       // questions at the same time
+	maxAnswer = 4 << 10 // size limit of an answer without its payload, in bytes
+	perHost   = 8       // limit on concurrent questions to one host
 	// After this number of failures in a row, the service does not ask a host for some time. Then it sends one question
 	// to find out whether the host works again.
 	failures = 5
@@ -154,7 +154,7 @@ func unknown(result, why string) txn.CheckAnswer {
 
 // question is the body of a request to a participant.
 type question struct {
-	ID         string    `json:"id"` // the id that the participant gave it
+	ID         string    `json:"id"` // the transaction's id as the participant knows it, without the tenant
 	Tenant     string    `json:"tenant,omitempty"`
 	Kind       string    `json:"kind"`
 	ShardKey   string    `json:"shard_key"`
@@ -203,7 +203,7 @@ func (c *Client) ask(ctx context.Context, e Endpoint, p txn.Prepared) (a txn.Che
 	return a, false
 }
 
-// request returns a signed question. If another process sends the same question again, it has the same id.
+// request returns a signed question. Its header webhook-id stays the same if another process repeats the question.
 func (e Endpoint) request(ctx context.Context, p txn.Prepared, now time.Time) (*http.Request, error) {
 	body, err := json.Marshal(question{txn.ClientID(p.Tenant, p.ID), p.Tenant, p.Kind, p.ShardKey, p.PreparedAt.UTC(), p.Asked})
 	if err != nil {

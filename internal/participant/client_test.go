@@ -145,7 +145,7 @@ func TestLatePayload(t *testing.T) {
 	}
 }
 
-// TestAnswers: every behaviour of a participant leads to one of the three results.
+// TestAnswers: whatever a participant does, the result is committed, rolled back or unknown.
 func TestAnswers(t *testing.T) {
 	answer := func(status int, contentType, body string) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
@@ -254,7 +254,7 @@ func TestHostThatFails(t *testing.T) {
 func TestQuestionsAtOnce(t *testing.T) {
 	var now, most atomic.Int64
 	open := make(chan struct{})
-	full := sync.OnceFunc(func() { close(open) }) // later, more questions may be under way again
+	full := sync.OnceFunc(func() { close(open) }) // only once, because the count may reach perHost again
 	url := serve(t, func(w http.ResponseWriter, _ *http.Request) {
 		n := now.Add(1)
 		for old := most.Load(); n > old && !most.CompareAndSwap(old, n); old = most.Load() {
@@ -311,7 +311,7 @@ func TestAddresses(t *testing.T) {
 	for text, want := range map[string]bool{
 		"https://127.0.0.1": true, "http://127.0.0.1:80/x": true, "http://127.0.0.2": false, "https://127.0.0.2": false, "http://10.9.9.9": true, "https://[fd00::1]": true,
 		"https://11.0.0.1": true, "http://11.0.0.1": false, "http://inside.example": true, "https://INSIDE.example./x": true, "https://other.example": true,
-		"http://other.example": true, // its address has to be in the list
+		"http://other.example": true, // accepted here; dial checks its address against the list
 		"ftp://inside.example": false, "https://": false, "https://u:p@inside.example": false, "https://inside.example/#x": false, "::": false, "/x": false,
 	} {
 		if _, err := a.CheckURL(text); (err == nil) != want {

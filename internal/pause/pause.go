@@ -1,4 +1,4 @@
-// Package pause lets a goroutine sleep until its context ends.
+// Package pause lets a goroutine sleep for a time, and wake early when its context ends.
 package pause
 
 import (

@@ -17,7 +17,7 @@ var tree = strictjson.Builder[map[string]any]{
 	Number: func(text json.Number) (any, error) { return text, nil },
 }
 
-// decode returns the value of a payload or of a schema file. If the JSON is broken, the error says only that.
+// decode returns the value of a payload or of a schema file. A syntax error is reported as "is not valid JSON", without details.
 func decode(text []byte) (any, *strictjson.Error) {
 	value, err := tree.Decode(text)
 	if err == nil {

@@ -68,8 +68,8 @@ func gather(causes []*jsonschema.ValidationError) []txn.FieldError {
 	return list
 }
 
-// alternatives returns the errors of the alternative whose type matches the value, if there is exactly one. Errors of
-// the others would only confuse.
+// alternatives explains a failed anyOf or oneOf. If exactly one alternative has the value's type, it returns that alternative's
+// errors. Otherwise it returns one general error.
 func alternatives(e *jsonschema.ValidationError) []txn.FieldError {
 	var near []*jsonschema.ValidationError
 	for _, cause := range e.Causes {

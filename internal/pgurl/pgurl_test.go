@@ -14,7 +14,7 @@ func TestParse(t *testing.T) {
 	}
 }
 
-// The password is always hunter2, or, where it is a number, 987654.
+// The error says what is wrong with the URL, and never contains the password (hunter2 or 987654).
 func TestParseSaysWhy(t *testing.T) {
 	for url, want := range map[string]string{
 		"mysql://u:hunter2@h/x":                                       "it does not begin with postgres:// or postgresql://",

@@ -21,8 +21,8 @@ var (
 	errNoPermission = errors.New("the database does not let the service's user change its tables")
 )
 
-// queryTables needs the same as a writer, because of FOR UPDATE: the permission, and a transaction that may write. It names
-// the newest function and tables of the schema, so it fails if a migration is missing.
+// queryTables reads no rows, but its FOR UPDATE fails without write permission or on a read-only server. It names the newest
+// function and tables of the schema, so it also fails if a migration is missing.
 const queryTables = `SELECT line, fingerprint FROM txsvc.transactions
 	WHERE 'txsvc.refuse_result(integer,integer)'::regprocedure IS NOT NULL AND 'txsvc.audit'::regclass IS NOT NULL
 		AND 'txsvc.tenants'::regclass IS NOT NULL AND 'txsvc.prepared_holds'::regclass IS NOT NULL LIMIT 0 FOR UPDATE`

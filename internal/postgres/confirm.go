@@ -30,15 +30,15 @@ var ErrUnconfirmed = errors.New("no standby has confirmed the commit")
 // WaitsForStandbys is an SQL expression that is true if COMMIT waits for standbys.
 const WaitsForStandbys = `current_setting('synchronous_standby_names') <> '' AND current_setting('synchronous_commit') NOT IN ('off', 'local')`
 
-// MayNotLast is an SQL expression. It is false if everything that the statement sees is on the disk, and COMMIT waits for
-// no standbys.
+// MayNotLast is an SQL expression that is true if rows which the statement sees may not be durable yet: a part of the write-ahead
+// log is not on the disk, or COMMIT waits for standbys.
 const MayNotLast = `(` + WaitsForStandbys + ` OR pg_current_wal_flush_lsn() < pg_current_wal_insert_lsn())`
 
-// Flush writes an empty message to the log, and so waits for the disk and the standbys like a COMMIT. A transaction that
-// writes nothing to the log would not wait.
+// Flush is SQL that writes an empty record to the write-ahead log, and so waits for the disk and the standbys like a COMMIT. A
+// transaction that writes nothing to that log would not wait.
 const Flush = `SELECT pg_logical_emit_message(true, 'txsvc', '')::text`
 
-// askConfirmation does the same, but only if there is something to wait for.
+// askConfirmation is like Flush, but writes only if MayNotLast is true. Its first column is WaitsForStandbys.
 const askConfirmation = `SELECT ` + WaitsForStandbys + `, CASE WHEN ` + MayNotLast + ` THEN pg_logical_emit_message(true, 'txsvc', '') IS NOT NULL END`
 
 // Confirming returns when everything that was read before the call is as durable as a COMMIT, unless the server has crashed
@@ -52,7 +52,7 @@ type confirmer struct {
 	pool   *pgxpool.Pool // only for its settings
 	timing txn.Timing
 	log    *slog.Logger
-	ctx    context.Context // until the database is closed
+	ctx    context.Context // ends when the database is closed
 	conn   *pgx.Conn       // used only by the goroutine that writes; nil: not connected
 	// doubted says that the last known COMMIT was not confirmed.
 	doubted atomic.Bool
@@ -90,8 +90,8 @@ func (c *confirmer) await(ctx context.Context) (waits bool, err error) {
 	return true, ErrUnconfirmed
 }
 
-// join returns the next write to begin. It returns nil if the write under way already takes so long that waiting for the
-// next one is useless.
+// join returns the confirmation that the caller has to wait for, and starts it if none is running. It returns nil if the running
+// one has already exceeded ConfirmWithin, because waiting for the next would be useless.
 func (c *confirmer) join() *confirmation {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -48,8 +48,8 @@ func (db *DB) Pool() *pgxpool.Pool { return db.pool }
 // Timing returns the durations that were given to Open.
 func (db *DB) Timing() txn.Timing { return db.timing }
 
-// Bounded sets the time limit for statements on the service's own tables, because the contexts of their callers may have
-// none.
+// Bounded returns ctx with the timeout for statements on the service's own tables, because a caller's context may have no
+// deadline.
 func (db *DB) Bounded(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, db.timing.StatementWithin)
 }
@@ -58,7 +58,7 @@ func (db *DB) Bounded(ctx context.Context) (context.Context, context.CancelFunc)
 // they are done and confirmed by the standbys. If ctx ends, the wait for the standbys is cancelled. That does no harm,
 // because the caller then does not rely on the effect, and others who read it ask for their own confirmation.
 func (db *DB) Write(ctx context.Context, do func(conn *pgx.Conn) error) error {
-	if db.confirms.doubted.Load() { // each try would leave changes behind that nobody relies on
+	if db.confirms.doubted.Load() { // wait for the standbys first, or each failed Write would leave unconfirmed changes
 		if _, err := db.confirms.await(ctx); err != nil {
 			return err
 		}
@@ -69,7 +69,7 @@ func (db *DB) Write(ctx context.Context, do func(conn *pgx.Conn) error) error {
 	}
 	defer conn.Release()
 	session := sessions.Of(conn.Conn())
-	session.TakeUnconfirmed() // clears a mark that an earlier COMMIT may have left
+	session.TakeUnconfirmed() // forget whether an earlier COMMIT of this session was unconfirmed
 	err = do(conn.Conn())
 	if err == nil && session.TakeUnconfirmed() {
 		err = ErrUnconfirmed
@@ -110,7 +110,8 @@ func (db *DB) ExecByIndex(ctx context.Context, sql string, args ...any) (tag pgc
 	return tag, err
 }
 
-// ByIndex runs such statements in one transaction. Nothing may rely on their effect, because they are not confirmed.
+// ByIndex calls do in a transaction with sequential scans turned off. Unlike Write, it does not check that the standbys have
+// confirmed the commit, so nothing may rely on the changes.
 func (db *DB) ByIndex(ctx context.Context, do func(tx pgx.Tx) error) error {
 	return pgx.BeginFunc(ctx, db.pool, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, byIndex); err != nil {

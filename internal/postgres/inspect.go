@@ -15,7 +15,7 @@ type Inspection struct {
 	Settings   map[string]string // the settings that inspectServer names
 	Role       string
 	Superuser  bool
-	Connecting int      // connections that the server allows to users
+	Connecting int      // max_connections, less those reserved for superusers
 	Pool       int      // connections that this process may open
 	Missing    []string // privileges that the role lacks in the schema txsvc, such as "UPDATE on transactions"
 	ClockAhead time.Duration
@@ -43,7 +43,7 @@ const inspectRights = `WITH needed AS (
 	SELECT 'EXECUTE on ' || p.proname FROM pg_proc p WHERE p.pronamespace = to_regnamespace('txsvc') AND NOT has_function_privilege(p.oid, 'EXECUTE')
 	ORDER BY 1`
 
-// Inspect reads all this from the database. It changes nothing.
+// Inspect reads the server's version, settings and clock, and the role's privileges. It changes nothing.
 func (db *DB) Inspect(ctx context.Context) (*Inspection, error) {
 	i := &Inspection{Pool: int(db.pool.Config().MaxConns)}
 	if err := db.pool.QueryRow(ctx, inspectServer).Scan(&i.Version, &i.Number, &i.Role, &i.Superuser, &i.Connecting, &i.Settings); err != nil {

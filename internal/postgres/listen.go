@@ -23,7 +23,7 @@ func (db *DB) Notify(ctx context.Context) error {
 	return nil
 }
 
-// errPooled: behind a pooler, the session that listens would be given to another client.
+// errPooled means that LISTEN cannot work, because a connection pooler would give the listening session to another client.
 var errPooled = errors.New("behind a connection pooler")
 
 // Listen calls woken when a replica has notified, or when a notification may have been missed, until ctx is done. It has

@@ -13,7 +13,7 @@ import (
 // this size completely, it also would for ten million rows, because all costs grow alike.
 const many = 50_000
 
-// insertMany inserts tracked rows of a dead process, in random order of created_at. All but the last 20 are visible.
+// insertMany inserts $1 tracked rows in random order of created_at. $2 is the UNIQ_KEY prefix of their process.
 const insertMany = `INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker, queue_id, selector, reason,
 		uniq_key, commit_log_offset, queue_offset, created_at, decided_at)
 	SELECT 'old-' || n, 'orders', 'committed', 'tracked', 'k' || n % 1000, 't', '', 'broker-a', 0, '', '', $2 || to_char(n, 'FM000000000000'), 1, 1,
@@ -23,7 +23,8 @@ const insertMany = `INSERT INTO txsvc.transactions (id, kind, state, delivery, s
 // memory.
 const smallCache = `DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET effective_cache_size = 1', current_database()); END $$`
 
-// statistics has right and wrong statistics of the table.
+// statistics has SQL to run before and after the table is filled, which gives PostgreSQL's planner right or misleading
+// statistics.
 var statistics = map[string]struct{ before, after string }{
 	"right":                       {``, `ANALYZE txsvc.transactions`},
 	"of a small table":            {`ANALYZE txsvc.transactions`, ``},
@@ -100,7 +101,7 @@ func TestNothingReadsTheWholeTable(t *testing.T) {
 func read(e *pgtest.Env) int {
 	e.T.Helper()
 	conns := append(e.Pool.AcquireAllIdle(e.T.Context()), e.Side.AcquireAllIdle(e.T.Context())...)
-	for _, conn := range conns { // each session reports its reads when it is asked to
+	for _, conn := range conns { // make each session flush its statistics now
 		if _, err := conn.Exec(e.T.Context(), `SELECT pg_stat_force_next_flush()`); err != nil {
 			e.T.Fatal(err)
 		}

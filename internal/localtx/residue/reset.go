@@ -16,7 +16,7 @@ type Reset struct {
 	residue Residue
 	db      *postgres.DB
 	session *sessions.Session
-	dblink  string // SQL that lists its open connections; empty: dblink is not installed
+	dblink  string // SQL that lists the session's open dblink connections; empty: dblink is not installed
 	when    when
 	dirty   bool // the reset was not enough, so the session has to be closed
 }
@@ -31,7 +31,8 @@ const (
 	apart       // after COMMIT, in a separate round trip
 )
 
-// After returns the reset for a transaction whose own statements can leave the residue own in the session.
+// After returns the reset that the session needs after a transaction. The parameter own is the residue that the transaction's
+// statements can leave; After also allows for code stored in the database.
 func (s *Watcher) After(session *sessions.Session, own Residue) Reset {
 	stored := s.stored.get()
 	r := Reset{residue: max(stored.leaves, own), db: s.db, session: session, dblink: stored.dblink, when: after}
@@ -50,8 +51,8 @@ func (s *Watcher) After(session *sessions.Session, own Residue) Reset {
 
 const resetAll = `RESET ALL`
 
-// resetPooled is the reset that a transaction makes itself, because the pooler then gives its session to another client.
-// There is no search for other leftovers, because the service could not close the session.
+// resetPooled resets a session behind a connection pooler. It runs before COMMIT, because the pooler then gives the session to
+// another client. It does not look for other leftovers, because the service could not close the session anyway.
 var resetPooled = []string{resetAll, `UNLISTEN *`, `CLOSE ALL`, `DISCARD TEMP`}
 
 // inspect returns a query that releases the session's locks and restores the service's own settings. The last column says
@@ -151,8 +152,8 @@ func (r *Reset) Rollback(ctx context.Context, conn *pgxpool.Conn) {
 	}
 }
 
-// clean runs the statements in begin and resets the session, or closes it if something is left. ROLLBACK alone is not
-// enough: locks of the session, for example, survive it.
+// clean resets the session, and closes it if something is left. begin is SQL to run first: a ROLLBACK, or "". ROLLBACK alone is
+// not enough, because session-level locks, for example, survive it.
 func (r *Reset) clean(ctx context.Context, conn *pgx.Conn, begin string) {
 	ctx, cancel := context.WithTimeout(ctx, r.db.Timing().HangWithin)
 	defer cancel()

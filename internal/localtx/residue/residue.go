@@ -23,7 +23,7 @@ type Residue int
 const (
 	None  Residue = iota
 	State         // settings, a role, locks of the session
-	Any           // everything that SQL can leave or hide
+	Any           // also temporary objects, cursors, LISTEN, and whatever else SQL can leave
 )
 
 // Watcher knows what statements and the code in the database can leave in a session. It is safe for concurrent use.
@@ -43,9 +43,8 @@ func New(db *postgres.DB, log *slog.Logger) *Watcher {
 // Of returns what a statement itself can leave in its session.
 func (s *Watcher) Of(sql string) Residue { return s.leavings.of(sql).leaves }
 
-// Shares reports whether a statement may share a round trip with the statements of other requests. It may not if it leaves
-// something for the next one, or if it touches the limits of a shared round trip. If code in the database does so, no
-// statement may.
+// Shares reports whether a statement may run in a convoy. It may not if it leaves residue, or if it touches the timeouts or
+// synchronous_commit, which a convoy sets. If any code stored in the database does either, no statement may.
 func (s *Watcher) Shares(sql string) bool {
 	return s.stored.get() == found{} && s.leavings.of(sql) == found{}
 }
@@ -81,15 +80,16 @@ func leaves(sql string) Residue {
 	}
 }
 
-// found is the result of a look at a statement or at the code in the database. The zero value means plain code.
+// found is the result of searching a statement, or the code in the database. The zero value means that the code needs no reset
+// and may run in a convoy.
 type found struct {
 	leaves Residue
-	limits bool   // the code touches the limits of statements
+	limits bool   // the code matches the pattern limits
 	dblink string // SQL that lists the open connections of dblink; empty: it is not installed
 }
 
-// leavings caches the result for each statement, because a Planner mostly repeats the same ones. It is safe for concurrent
-// use.
+// leavings caches the search result for each statement text, because a Planner mostly repeats the same statements. It is safe for
+// concurrent use.
 type leavings struct {
 	mu    sync.RWMutex
 	known map[string]found
@@ -114,9 +114,8 @@ func (l *leavings) of(sql string) found {
 }
 
 // storedCode searches all code in the database except PostgreSQL's own and the service's, whose functions leave nothing. It
-// searches function bodies as text, if their language allows that, and expressions as trees, in which functions are
-// numbers. The second column says whether the code touches the limits of statements. The third is SQL that lists the open
-// connections of dblink, if it is installed.
+// searches function bodies as text, if their language allows that, and expressions as parse trees, which name functions by OID.
+// Its three columns are the fields of the type found.
 const storedCode = `WITH calls AS (SELECT ':(funcid|opfuncid) (' || string_agg(oid::text, '|') || ') ' AS lasting
 	FROM pg_catalog.pg_proc WHERE oid < 16384 AND proname ~ '` + stateNames + `|` + anyNames + `'),
 functions AS (SELECT p.oid, l.lanname AS language, to_jsonb(p)->>'prosqlbody' AS tree, p.prosrc AS source,
@@ -144,7 +143,8 @@ FROM calls`
 
 const (
 	lookEvery = 10 * time.Second
-	// lookShare bounds the search in a database with much code: it takes at most one part in lookShare of the time.
+	// The pause after a search lasts at least lookShare times as long as the search, to bound the load on a database with much
+	// code.
 	lookShare = 100
 )
 
@@ -160,7 +160,7 @@ func (s *stored) get() found {
 	return s.known
 }
 
-// set replaces the result, and reports whether sessions may contain more than the old one said.
+// set stores f, and reports whether f allows more residue than the previous result. If so, earlier resets may have missed some.
 func (s *stored) set(f found) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -180,8 +180,8 @@ func (s *Watcher) Run(ctx context.Context) {
 	}
 }
 
-// Look searches the code once. If new code can leave something in a session, it may have run since the last look, so all
-// sessions are closed once.
+// Look searches the code in the database once. If it finds new code that can leave residue, it closes all sessions of the pool,
+// because that code may already have run in them.
 func (s *Watcher) Look(ctx context.Context) error {
 	ctx, cancel := s.db.Bounded(ctx)
 	defer cancel()

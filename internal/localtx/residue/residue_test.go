@@ -50,7 +50,7 @@ func TestSessionsAreClean(t *testing.T) {
 	}
 }
 
-// Connections of dblink are closed if dblink is installed, even while it is being dropped.
+// A dblink connection does not outlive the transaction that opened it. Transactions still commit after the extension is dropped.
 func TestConnectionsOfDblink(t *testing.T) {
 	t.Parallel()
 	var url string
@@ -69,7 +69,7 @@ func TestConnectionsOfDblink(t *testing.T) {
 	pgtest.WantKind(t, e.Store.Run(t.Context(), pgtest.Attempt("other", "tx-3", pgtest.Order)), txn.OutcomeCommitted)
 }
 
-// A temporary table that ends with its transaction does not cost a session.
+// A temporary table with ON COMMIT DROP does not make the service close the session.
 func TestTemporaryTableThatIsDropped(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t, pgtest.WithURL(func(url string) string { return url + "&pool_max_conns=1" }),
@@ -118,7 +118,7 @@ func TestPlainStatementsNeedNoReset(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// A setting of this test shows whether there was a reset.
+	// keep sets app.tenant in the pool's only session. If the value is gone later, the session was reset.
 	keep := func() {
 		t.Helper()
 		if _, err := e.Pool.Exec(t.Context(), `SET app.tenant = 'kept'`); err != nil {

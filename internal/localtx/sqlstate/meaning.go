@@ -24,7 +24,7 @@ const (
 // meanings maps the SQLSTATEs of PostgreSQL 18 (appendix A of its manual), or their classes, to their meanings. A full
 // SQLSTATE takes precedence over its class. [meaningOf] handles the few errors whose SQLSTATE is not enough.
 var meanings = map[string]meaning{
-	"00": mistake, "01": mistake, "02": mistake, "03": mistake, // no errors: only a function can raise them
+	"00": mistake, "01": mistake, "02": mistake, "03": mistake, // success and warnings: they are errors only if a function raises them
 	"08": outage,
 	"09": missing, // contrib's refint: a foreign key by triggers
 	"0A": mistake, "0B": mistake, "0F": mistake, "0L": mistake, "0P": mistake, "0Z": mistake,
@@ -80,11 +80,11 @@ func meaningOf(e *pgconn.PgError) meaning {
 		return m
 	case raised(e):
 		return rule
-	case e.Code[:min(2, len(e.Code))] == "23" && (ownRow(e) || e.SchemaName == "pg_catalog"): // two sessions create the same object
+	case e.Code[:min(2, len(e.Code))] == "23" && (ownRow(e) || e.SchemaName == "pg_catalog"): // pg_catalog: two sessions create the same object
 		return mistake
 	case m == rule && e.Code[:2] == "23" && e.ConstraintName == "": // no partition for the row
 		return value
-	case e.Code == "42501" && e.Routine == "ExecWithCheckOptions": // a policy, not a missing privilege
+	case e.Code == "42501" && e.Routine == "ExecWithCheckOptions": // a row security policy refused; no privilege is missing
 		return rule
 	case e.Position == 0 && readers[e.Code] != nil && readers[e.Code].MatchString(e.Routine):
 		return value

@@ -10,15 +10,15 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// Misfit reports whether the statements do not work with a value. PostgreSQL does not say whether the value came from the
-// request or from the database, so this is no business decision, and is not stored.
+// Misfit reports whether a statement failed on a value that it cannot use, such as a number out of range. PostgreSQL does not say
+// whether the value came from the request or from the database, so the rejection is not final.
 func Misfit(e *pgconn.PgError) bool { return meaningOf(e) == value }
 
 // Unstorable reports whether the database's encoding lacks a character. Only the request can contain such a character, so
 // this also applies to the service's own row.
 func Unstorable(e *pgconn.PgError) bool { return e.Code == "22P05" }
 
-// MisfitError is the answer for such a value: 422, not final.
+// MisfitError returns the answer to an error for which Misfit is true: 422, not final.
 func MisfitError(e *pgconn.PgError) *txn.Error {
 	message := e.Message
 	if quotes(e) {
@@ -55,8 +55,8 @@ func misfitMessage(e *pgconn.PgError) string {
 	return message
 }
 
-// safe has the messages that only name a type, a function, an index or a sequence. Clients see the groups. Most other
-// messages about values quote the value, and are not shown.
+// safe matches the parts of messages that only name a type, a function, an index or a sequence. Clients see only the capture
+// groups. Most other messages about values quote the value, and are not shown.
 var safe = []*regexp.Regexp{
 	regexp.MustCompile(`^(invalid input syntax for type [a-z][a-z0-9 ]*(?:\[\])?)(?:: |$)`),
 	regexp.MustCompile(`^(invalid input value for enum [^":]+)(?:: |$)`),

@@ -27,7 +27,7 @@ const (
 type Rules struct {
 	Answers     map[string]Answer // by SQLSTATE, or by its first two characters
 	PublicHints bool              // clients may see the HINT of a refusal
-	Checks      []txn.Rejection   // by the number in the check's statement
+	Checks      []txn.Rejection   // the refusal of each check (a query that must return a row), indexed as in RefuseCheck
 }
 
 // reserved has the SQLSTATEs and classes whose answers a kind cannot change, because they are about the connection, the
@@ -81,8 +81,8 @@ func (r Rules) failedCheck(e *pgconn.PgError) *txn.Rejection {
 	return nil
 }
 
-// Refusal returns the refusal for an error, or nil if the error has another answer. NotNow says whether the refusal is not
-// stored. The error must come from the kind's statements or from COMMIT.
+// Refusal returns the refusal for an error, or nil if the error has another answer. The refusal is final unless its NotNow is
+// set. The error must come from the kind's statements or from COMMIT.
 func (r Rules) Refusal(e *pgconn.PgError) *txn.Rejection {
 	if check := r.failedCheck(e); check != nil {
 		return check

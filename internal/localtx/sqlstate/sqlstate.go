@@ -4,7 +4,7 @@ package sqlstate
 
 import "github.com/jackc/pgx/v5/pgconn"
 
-// resultRefused is the SQLSTATE with which the function txsvc.refuse_result ends a transaction.
+// resultRefused is the SQLSTATE with which the function txsvc.refuse_result ends a transaction whose result is too large.
 const resultRefused = "TX013"
 
 // Taken reports whether the id of a transaction already has a row.

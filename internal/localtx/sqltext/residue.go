@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// xactLock is the advice for a lock of the session.
+// xactLock is appended to the error about a session-level advisory lock.
 const xactLock = "; use pg_advisory_xact_lock, whose lock ends with the transaction"
 
 // lasting has the functions whose effect outlasts the transaction, each with its message.
@@ -53,7 +53,7 @@ func function(text string, t token) string {
 	}
 }
 
-// argument returns the tokens of the n-th argument, counted from 0, of the parenthesis with which the tokens begin.
+// argument returns the tokens of a call's n-th argument, counted from 0. tokens must begin with the call's opening parenthesis.
 func argument(text string, tokens []token, n int) (found []string) {
 	depth := 0
 	for _, t := range tokens {
@@ -97,7 +97,7 @@ func wordsOutside(text string, tokens []token) (words []string) {
 	return words
 }
 
-// residueOf finds statements that leave something in the session by their own definition.
+// residueOf returns the reason to refuse a statement that leaves a temporary object or a cursor in the session, or "".
 func residueOf(words []string) string {
 	if len(words) == 0 {
 		return ""
@@ -124,7 +124,7 @@ func isRelation(word string) bool { return word == "TABLE" || word == "VIEW" || 
 
 func isTemporary(word string) bool { return word == "TEMP" || word == "TEMPORARY" }
 
-// follow reports whether the row of words occurs in words without a gap.
+// follow reports whether row is a contiguous part of words.
 func follow(words []string, row ...string) bool {
 	for i := range words {
 		if i+len(row) <= len(words) && slices.Equal(words[i:i+len(row)], row) {

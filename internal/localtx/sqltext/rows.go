@@ -7,8 +7,8 @@ import (
 
 // Query is a statement that returns rows, split so that it fits into the WITH of another statement.
 type Query struct {
-	With string // its own WITH with all queries, without a comma at the end; empty: it has none
-	Main string // the rest
+	With string // the statement's own WITH clause, without a trailing comma; empty: it has none
+	Main string // the statement after its WITH clause
 
 	Changes bool // Main itself changes rows, so PostgreSQL always executes it completely
 }
@@ -57,7 +57,7 @@ func upper(text string, t token) string {
 // mains are the words with which the statement after a WITH can begin.
 var mains = []string{"SELECT", "VALUES", "TABLE", "INSERT", "UPDATE", "DELETE", "MERGE"}
 
-// changing are the ones that change rows.
+// changing are the first words of statements that change rows.
 var changing = []string{"INSERT", "UPDATE", "DELETE", "MERGE"}
 
 // mainOf returns the index of the token at which the main statement begins: the first token, or the one after the queries

@@ -35,7 +35,7 @@ type scanner struct {
 	at    int
 	last  token
 	notes [][2]int // comments that go to the end of their line, as offsets
-	bound bool     // the text is a finished statement with positional parameters
+	bound bool     // accept $1, $2, …, as in a Statement.Text
 }
 
 func errorAt(text string, offset int, format string, args ...any) *Error {
@@ -200,7 +200,8 @@ func (s *scanner) escaped() error {
 	return s.errorAt(begin, "this ' is not closed")
 }
 
-// continued skips white space with a line break, and line comments, if a quote follows. Otherwise it does not move.
+// continued reports whether a string literal goes on after a line break. If so, it skips the white space and line comments before
+// the next quote; otherwise it does not move.
 func (s *scanner) continued() bool {
 	behind := s.at
 	for comment := s.atLineComment(); comment || isSpace(s.peek(0)); comment = s.atLineComment() {

@@ -98,9 +98,8 @@ func Comments(sql string) []string {
 	return comments
 }
 
-// Locate translates a character of a statement's Text into the line and column, as in an Error, of the text given to Parse.
-// Statements count from 0, characters from 1, as in PostgreSQL. For a character outside of the text, it returns the place
-// where the statement begins.
+// Locate maps a position in a Statement.Text back to the line and column in sql, the text given to Parse. Statements count from
+// 0; characters count from 1, as in PostgreSQL. For a position outside the text, it returns where the statement begins.
 func Locate(sql string, statement, character int) (line, column int) {
 	p, err := parse(sql)
 	if err != nil || statement >= len(p.statements) {
@@ -146,14 +145,14 @@ func checkEncoding(sql string) error {
 type parser struct {
 	scanner    scanner
 	statements []Statement
-	origins    [][]origin // of each statement's tokens
+	origins    [][]origin // for each statement, the origins of its tokens
 	current    draft
 }
 
 // origin says where a token of a statement's Text comes from.
 type origin struct {
-	text, source int  // offsets
-	param        bool // the token is longer in Text than in the source
+	text, source int  // byte offsets in Statement.Text and in the text given to Parse
+	param        bool // the token is a parameter, so it was rewritten in Text
 }
 
 // draft is the statement that is being read.
@@ -163,7 +162,7 @@ type draft struct {
 	args   []string
 	begin  int      // offset of the first token
 	end    int      // offset after the last token
-	tokens int      // how many there are
+	tokens int      // number of tokens so far
 	all    []token  // tokens of the source
 	lead   string   // first token in upper case, if it is a word
 	words  []string // the words outside of parentheses, in upper case

@@ -11,9 +11,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// Apart knows whether the statements of a kind have to run one by one, without the SQL that the service puts around them.
-// PostgreSQL does not allow two sorts of statements in a WITH: changes of a table with rules, and a CALL, whose INOUT
-// parameters form a row. Only a run shows either.
+// Apart records whether a kind's statements have to run one by one, without the WITH in which the service wraps them. PostgreSQL
+// allows two sorts of statements only outside a WITH: a change of a table with rules (CREATE RULE), and a CALL that returns INOUT
+// parameters. The SQL text reveals neither, so Apart learns from earlier runs.
 type Apart struct {
 	calls  bool        // the last statement is a CALL
 	silent atomic.Bool // the CALL returns no row
@@ -23,7 +23,8 @@ type Apart struct {
 // Needed reports whether the statements have to run one by one, as far as earlier runs have shown.
 func (a *Apart) Needed() bool { return a != nil && (a.ruled.Load() || a.calls && !a.silent.Load()) }
 
-// Learn reports whether the statements failed because a table has rules, so that they can succeed one by one.
+// Learn records an error that is due to a table with rules. It returns true for the first such error, and the caller should then
+// run the statements one by one.
 func (a *Apart) Learn(e *pgconn.PgError) bool {
 	return a != nil && e.Code == "0A000" && e.Routine == "RewriteQuery" && !a.ruled.Swap(true)
 }

@@ -18,9 +18,9 @@ type Mistake struct {
 	Message   string
 }
 
-// Prepare lets PostgreSQL check the statements of an SQL kind in a session like the service's, without running them. It
-// checks names, types and grammar of queries and changes of rows, and only the grammar of other statements. The error is
-// about the database, not about a statement.
+// Prepare lets PostgreSQL check the statements of an SQL kind in a session like the service's, without running them. For queries
+// and changes of rows, it checks names, types and grammar; for other statements, only the grammar. Wrong statements are returned
+// as mistakes; an error means that the check itself failed.
 func Prepare(ctx context.Context, db *postgres.DB, program SQL) ([]Mistake, error) {
 	conn, err := db.Pool().Acquire(ctx)
 	if err != nil {
@@ -54,7 +54,7 @@ func Prepare(ctx context.Context, db *postgres.DB, program SQL) ([]Mistake, erro
 	if len(mistakes) > 0 {
 		return mistakes, nil
 	}
-	// Check them again with the SQL that the service puts around them.
+	// Check the statements again, wrapped as the service will run them.
 	for n, s := range program.Statements {
 		around := s.Text
 		switch {
@@ -68,7 +68,7 @@ func Prepare(ctx context.Context, db *postgres.DB, program SQL) ([]Mistake, erro
 		}
 	}
 	for i := range mistakes {
-		mistakes[i].Character = 0 // the position counts in the longer text
+		mistakes[i].Character = 0 // PostgreSQL's position refers to the wrapped text, not the user's
 	}
 	return mistakes, nil
 }

@@ -69,5 +69,5 @@ type SQL struct {
 type Template struct {
 	Text string // with $1, $2, … in the order of Args, cast to text or jsonb
 	Args []string
-	Own  string // of a check: its query without the SQL that Text puts around it; otherwise empty
+	Own  string // for a check (see NewChecked), the query before it was wrapped into Text; otherwise empty
 }

@@ -24,9 +24,9 @@ func ParseSQL(text string) (SQL, error) {
 // object, or null if that statement returns no row.
 func NewSQL(statements []sqltext.Statement) SQL { return NewChecked(statements, nil) }
 
-// NewChecked is NewSQL with checks. The keys of checks are the numbers of their statements, the values their refusals. A
-// check that returns no row ends the transaction with its refusal. A statement that cannot return rows cannot be a check.
-// If the last statement is a check, there is no result.
+// NewChecked is NewSQL with checks. A check is a query that must return a row, or else the transaction is refused. checks maps
+// the index of each such statement to its refusal. A statement that cannot return rows cannot be a check. If the last statement
+// is a check, there is no result.
 func NewChecked(statements []sqltext.Statement, checks map[int]txn.Rejection) SQL {
 	var p SQL
 	for n, s := range statements {
@@ -64,11 +64,11 @@ func within(q sqltext.Query, name string) string {
 // Last is the last statement of a local transaction, whose first row is the result. Only this type puts SQL around the
 // statement.
 //
-// The statement becomes a query in a WITH. It has to be executed completely: PostgreSQL does that for a query that changes
-// data, and for others, the count reads all rows. Only the first row becomes JSON. The queries of the statement's own WITH
-// move to the same level, because PostgreSQL allows changes of data only there.
+// The statement becomes a query in a WITH, and has to be executed completely. PostgreSQL does that by itself if the query changes
+// data; otherwise an added count(*) forces it. Only the first row becomes JSON. The queries of the statement's own WITH move to
+// the top level, because PostgreSQL allows changes of data only there.
 type Last struct {
-	with   string // everything before the result
+	with   string // the WITH clause that wraps the statement
 	result string // SQL expression; its extra parameter is the largest size of the result, in bytes
 	args   int    // number of the statement's own arguments
 	alone  string
@@ -100,14 +100,15 @@ func lastOf(s sqltext.Statement) *Last {
 	return l
 }
 
-// First is the number of the first free parameter. The one before it is the largest size of the result, in bytes.
+// First returns the number of the first SQL parameter that the row's insert may use. Before it come the statement's own
+// parameters, and then the size limit of the result.
 func (l *Last) First() int { return l.args + 2 }
 
-// Alone returns the statement that only returns the result.
+// Alone returns SQL that runs the statement and selects its result, without inserting the transaction's row.
 func (l *Last) Alone() string { return l.alone }
 
-// Into returns the statement that also inserts the row of the transaction with the result. It returns the result and the
-// time of the decision.
+// Into returns SQL that runs the statement and inserts the transaction's row with the result. The SQL returns the result and
+// decided_at.
 func (l *Last) Into(row *rows.Text) string {
 	if known, ok := l.into.Load(row); ok {
 		return known.(string) //nolint:forcetypeassert // the map holds nothing else

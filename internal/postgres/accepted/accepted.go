@@ -19,7 +19,7 @@ const columns = `topic, queues, version, accepted_at, previous, in_use_from - cl
 const (
 	find = `SELECT ` + columns + ` FROM txsvc.topic_queues WHERE topic = ANY ($1)`
 
-	// acceptFirst also adds the selector to a list from a release that did not record selectors.
+	// acceptFirst inserts a topic's first list. If the topic has a list already, it only fills in a missing selector.
 	acceptFirst = `INSERT INTO txsvc.topic_queues AS t (topic, queues, selector) VALUES ($1, $2, nullif($3, ''))
 		ON CONFLICT (topic) DO UPDATE SET selector = EXCLUDED.selector WHERE t.selector IS NULL AND EXCLUDED.selector IS NOT NULL`
 
@@ -96,7 +96,8 @@ func (s *Lists) Accept(ctx context.Context, topic string, queues []txn.Queue, se
 	return list, nil
 }
 
-// otherVersion returns the error of accept after it has not replaced the given version.
+// otherVersion explains why the statement accept did not replace the expected version: err if the database failed, otherwise
+// ErrOtherVersion.
 func otherVersion(err error) error {
 	if err == nil || errors.Is(err, pgx.ErrNoRows) {
 		return ErrOtherVersion

@@ -53,7 +53,8 @@ func (t *Table) Run(ctx context.Context) {
 	}
 }
 
-// Read reads the keys once. Failing and the log report an error.
+// Read reloads the keyring from the database. After an error, it keeps the old keys, and reports the error through Failing and
+// the log.
 func (t *Table) Read(ctx context.Context) {
 	keys, err := t.List(ctx)
 	switch {

@@ -47,7 +47,7 @@ func (t *Tenants) Ever() (ever, known bool) {
 	return false, false
 }
 
-// Run updates until ctx is done, and then records any new tenants.
+// Run calls Update every few seconds until ctx is done, and once more if tenants are still unrecorded.
 func (t *Tenants) Run(ctx context.Context) {
 	for pause.For(ctx, readEvery) {
 		t.Update(ctx)

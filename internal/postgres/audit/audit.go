@@ -24,7 +24,7 @@ const (
 			coalesce(reason, ''), outcome, coalesce(status, 0)
 		FROM txsvc.audit WHERE ($1 = 0 OR id < $1) AND ($2 = '' OR tenant = $2) ORDER BY id DESC LIMIT $3`
 
-	// forget only looks at the oldest records, so it needs no index on the time.
+	// forget deletes the expired records among the $2 with the lowest ids, so it needs no index on the time.
 	forget = `DELETE FROM txsvc.audit WHERE id IN (SELECT id FROM txsvc.audit ORDER BY id LIMIT $2) AND at < clock_timestamp() - $1::interval`
 )
 

@@ -92,7 +92,7 @@ func TestOldRecordsAreForgotten(t *testing.T) {
 			break
 		}
 	}
-	if got, want := fmt.Sprint(steps), "[1000 340 0]"; got != want { // records of 3,500 hours, of which 90 days stay
+	if got, want := fmt.Sprint(steps), "[1000 340 0]"; got != want { // 3,500 hourly records, of which 2,160 (90 days) stay
 		t.Errorf("got the steps %s, want %s", got, want)
 	}
 	var left int

@@ -3,11 +3,9 @@
 // at any moment:
 //
 //  1. If it is set back, stored times may lie too far in the future. Watch corrects them, so that nothing waits for as long
-//
-// as the clock was ahead.
+//     as the clock was ahead.
 //  2. If it is set ahead, leases seem to have ended long ago although their holders are still working. Watch knows when the
-//
-// clock was last set, and no lease counts as ended for longer than that.
+//     clock was last set, and no lease counts as ended for longer than that.
 package clock
 
 import (
@@ -24,9 +22,9 @@ import (
 )
 
 const (
-	// lookEvery is the longest time for which wrong times stay.
+	// lookEvery is the interval at which Run reads the clock and corrects stored times.
 	lookEvery = 2 * time.Second
-	// tolerance is the smallest change that counts as a step. Drift and corrections by NTP stay below it.
+	// tolerance is how far the clock may jump before it counts as set. Drift and corrections by NTP stay below it.
 	tolerance = time.Second
 	batch     = 5000 // rows per statement
 )
@@ -43,7 +41,7 @@ type Watch struct {
 	steady time.Time
 }
 
-// New returns a Watch that assumes that the clock was not set after the time since. A new process cannot know of any change
+// New returns a Watch. The parameter since is the first value of SteadySince: a new process cannot know whether the clock was set
 // before its own start.
 func New(db *postgres.DB, since time.Time, log *slog.Logger) *Watch {
 	return &Watch{db: db, log: log, start: time.Now(), steady: since}
@@ -93,7 +91,8 @@ func (w *Watch) repair(ctx context.Context, r repair) (int64, error) {
 	return tag.RowsAffected(), err
 }
 
-// Observe compares the database's time now with this process's clock. asked is when the process sent the question.
+// Observe detects whether the database's clock was set. now is a reading of that clock, and asked is when this process sent the
+// query for it.
 func (w *Watch) Observe(now, asked time.Time) {
 	received := time.Now()
 	ahead := now.Sub(w.start.Round(0)) - received.Sub(w.start) // the second difference uses the monotonic clock
@@ -107,7 +106,8 @@ func (w *Watch) Observe(now, asked time.Time) {
 	w.known, w.ahead = true, ahead
 }
 
-// SteadySince returns since when, on this process's clock, the database's clock was not set.
+// SteadySince returns when Watch last noticed that the database's clock was set, or else the time given to New. The result is on
+// this process's clock.
 func (w *Watch) SteadySince() time.Time {
 	w.mu.Lock()
 	defer w.mu.Unlock()

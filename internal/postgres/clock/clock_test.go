@@ -65,8 +65,7 @@ func TestSetBack(t *testing.T) {
 	}
 }
 
-// TestSteadySince: the next question to the database notices a step of its clock in either direction. Drift does not count
-// as a step.
+// TestSteadySince: Observe notices a jump of the database's clock in either direction, and ignores drift.
 func TestSteadySince(t *testing.T) {
 	t.Parallel()
 	began := time.Now().Add(-time.Hour)

@@ -11,9 +11,9 @@ type repair struct {
 	args []any
 }
 
-// repairs returns the statements. They use now(), because PostgreSQL uses no index for a comparison with clock_timestamp().
-// A corrected lease lasts a whole lease from now, because the clock may have been set a moment ago, and somebody may hold
-// the row. Parked rows have an infinite lease and keep it.
+// repairs returns one repair for each sort of stored time. The statements use now(), because PostgreSQL uses no index for a
+// comparison with clock_timestamp(). A corrected lease gets its full duration from now, because the clock may have been set a
+// moment ago, and somebody may hold the row. Parked rows have an infinite lease and keep it.
 func repairs(timing txn.Timing) []repair {
 	lease := timing.Lease()
 	return []repair{

@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// kept is how many events of a transaction are kept: the newest ones. After a batch, there may be a few more until the
-	// next one.
+	// kept is how many of a transaction's newest events are kept. A batch may leave a few more, which the next write for that
+	// transaction deletes.
 	kept = 100
 	// noteLimit bounds the events in memory while the database does not answer. Further ones are lost.
 	noteLimit = 10_000
@@ -30,8 +30,8 @@ const (
 	noteFinish = 5 * time.Second // bounds the last write when the process stops
 )
 
-// Noting returns SQL to append to a WITH. It notes an event for each row of the query named from, which must have the
-// column id. by and detail are SQL expressions and may be NULL.
+// Noting returns SQL to append to a WITH clause. The SQL inserts an event for each row of an earlier query of that clause. The
+// parameter from names this query, which must have the column id. by and detail are SQL expressions and may be NULL.
 func Noting(from string, event txn.EventKind, by, detail string) string {
 	return `, noted AS (
 		INSERT INTO txsvc.history (transaction_id, event, by, detail) SELECT id, '` + string(event) + `', ` + by + `, ` + detail + ` FROM ` + from + ` RETURNING transaction_id)` + trimming
@@ -43,8 +43,8 @@ var trimming = fmt.Sprintf(`, trimmed AS (
 			SELECT o.n FROM txsvc.history o WHERE o.transaction_id = noted.transaction_id ORDER BY o.n DESC OFFSET %d LIMIT 1))`, kept-1)
 
 var (
-	// note skips events of transactions without a row, because nothing would ever delete such events. The lock on the row
-	// keeps retention from deleting the row meanwhile.
+	// note inserts a batch of events. It skips events of transactions without a row, because nothing would ever delete such
+	// events. The lock on the row keeps retention from deleting the row meanwhile.
 	note = `WITH noted AS (
 		INSERT INTO txsvc.history (transaction_id, at, event, by, detail)
 		SELECT t.id, e.at, e.event, nullif(e.by, ''), nullif(e.detail, '')

@@ -51,7 +51,7 @@ func flush(e *pgtest.Env) {
 	}
 }
 
-// The history has the change of a row at once, and nothing that was not done.
+// A statement that changes a row records its event at once. A statement without effect records none.
 func TestStatementsNote(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t)

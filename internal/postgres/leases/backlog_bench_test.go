@@ -12,7 +12,7 @@ import (
 
 var tableRows = flag.Int("rows", 1_000_000, "rows of the backlog in BenchmarkBacklog")
 
-// BenchmarkBacklog measures a claim and its marks while a backlog of the given size is drained:
+// BenchmarkBacklog measures claiming rows and marking them delivered while many rows are pending:
 //
 // \tgo test -run '^$' -bench Backlog -benchtime 1x ./internal/postgres/leases -rows 1000000
 func BenchmarkBacklog(b *testing.B) {
@@ -24,7 +24,7 @@ func BenchmarkBacklog(b *testing.B) {
 	} {
 		b.Run(name, func(b *testing.B) {
 			e := setup(b)
-			for done := 0; done < shape.keys; done += max(1, shape.keys/20) { // in parts, because a statement may take 5 s
+			for done := 0; done < shape.keys; done += max(1, shape.keys/20) { // in parts, because statements time out after 5 s
 				e.Exec(insertPending, shape.rows, done, min(done+max(1, shape.keys/20), shape.keys), shape.ordered)
 			}
 			e.Exec(`ANALYZE txsvc.transactions`)

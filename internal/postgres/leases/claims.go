@@ -13,17 +13,17 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// Claims takes leases on due rows, and finds out where there are any. It is safe for concurrent use.
+// Claims finds and leases due rows: pending rows whose lease or pause has ended. It is safe for concurrent use.
 type Claims struct {
 	db    *postgres.DB
 	clock *clock.Watch
 }
 
-// NewClaims returns the claims of a database whose clock is watched. The database's timing says how long a lease lasts.
+// NewClaims returns the Claims of a database. clock must watch the same database, whose Timing says how long a lease lasts.
 func NewClaims(db *postgres.DB, clock *clock.Watch) *Claims { return &Claims{db, clock} }
 
-// ClaimDue leases up to limit committed rows of the brokers that have a half message and are in no line. It skips rows that
-// somebody works on. The rows that are due for longest come first.
+// ClaimDue leases up to limit due rows that belong to the brokers, have a half message and are in no line. It skips rows that are
+// leased or locked. The rows that have been due longest come first.
 func (s *Claims) ClaimDue(ctx context.Context, brokers []string, limit int) ([]txn.Claim, error) {
 	return s.claim(ctx, claimDue, pgx.NamedArgs{"brokers": brokers, "limit": limit})
 }
@@ -77,7 +77,8 @@ func (s *Claims) claim(ctx context.Context, query string, args pgx.NamedArgs) ([
 		return nil, nil
 	}
 	s.clock.Observe(now, start)
-	// If the clock was set ahead, leases end too early, and a lease may have begun just before that.
+	// Setting the database's clock ahead ends leases while their holders still work. So no row counts as free until a full lease
+	// after the clock was last set.
 	free := s.clock.SteadySince().Add(s.db.Timing().Lease())
 	for i := range claims {
 		c := &claims[i]
@@ -108,8 +109,8 @@ func scanClaim(row pgx.CollectableRow, now *time.Time) (txn.Claim, error) {
 		}
 	}
 	c.Half.UniqKey, c.Half.Broker = m.UniqKey, m.Queue.Broker
-	// For a check-back, the broker accepts END_TRANSACTION at any time. Otherwise it refuses one that comes later than the
-	// message's immunity (604).
+	// Send END_TRANSACTION as if it answered a check-back. Otherwise the broker refuses it (code 604) once the message's immunity
+	// has passed.
 	c.Half.FromCheck = true
 	c.Lease.ID = m.TxID
 	c.FreeSince = time.Now().Add(-freeFor)
@@ -142,8 +143,8 @@ func (s *Claims) DueLines(ctx context.Context, topic, after string, brokers []st
 	return due, last, nil
 }
 
-// Groups returns the places of pending rows that are in a line or have no half message: the topic for lines, and the broker
-// and topic for other rows.
+// Groups returns the groups that have pending rows: a topic for rows in lines, and a broker and topic for other rows without a
+// half message.
 func (s *Claims) Groups(ctx context.Context) ([]txn.Group, error) {
 	ctx, cancel := s.db.Bounded(ctx)
 	defer cancel()

@@ -45,7 +45,7 @@ func TestClaimLines(t *testing.T) {
 	}
 }
 
-// A row that somebody else has locked for a moment ends its line: no later row is claimed.
+// ClaimLines stops at a row that another session has locked, and claims no later row of that line.
 func TestClaimLinesStopsAtALockedRow(t *testing.T) {
 	t.Parallel()
 	e := setup(t)

@@ -19,8 +19,8 @@ type Leases struct {
 	tracked *producers.Self
 }
 
-// New returns the leases of a database, whose timing says how long they last. When a lease ends here, its row is no longer
-// tracked.
+// New returns the Leases of a database, whose Timing says how long a lease lasts. Renewing or ending the lease of a tracked row
+// hands the row over.
 func New(db *postgres.DB, tracked *producers.Self) *Leases { return &Leases{db, tracked} }
 
 // Renew extends a lease that has not ended yet; see txn.Store.
@@ -32,14 +32,14 @@ func (s *Leases) Renew(ctx context.Context, lease txn.Lease) (txn.Lease, bool, e
 	if err != nil {
 		return lease, false, fmt.Errorf("renewing the lease on transaction %s: %w", lease.ID, err)
 	}
-	if tag.RowsAffected() == 1 { // otherwise it may still be tracked
+	if tag.RowsAffected() == 1 { // only a successful renewal has made the row explicit
 		s.tracked.HandOverRow(lease.ID)
 	}
 	lease.WriteBefore = start.Add(s.db.Timing().WriteWithin)
 	return lease, tag.RowsAffected() == 1, nil
 }
 
-// over ends the tracking of rows whose leases should have ended, even if the statement for that has failed.
+// over hands over the tracked rows among ids. Callers use it after they have tried to end the leases, even if that failed.
 func (s *Leases) over(ids ...string) {
 	for _, id := range ids {
 		s.tracked.HandOverRow(id)
@@ -80,8 +80,8 @@ func (s *Leases) GiveBack(ctx context.Context, leases []txn.Lease, pause time.Du
 	return nil
 }
 
-// Park gives a lease back, and keeps everybody from claiming the row until an operator asks for it. The holder must have
-// nothing under way.
+// Park gives a lease back, and keeps everybody from claiming the row until an operator asks for it. The holder must have sent
+// nothing that the broker could still execute.
 func (s *Leases) Park(ctx context.Context, lease txn.Lease, reason string) error {
 	ctx, cancel := s.db.Bounded(ctx)
 	defer cancel()
@@ -93,8 +93,9 @@ func (s *Leases) Park(ctx context.Context, lease txn.Lease, reason string) error
 	return nil
 }
 
-// Reroute gives a pending row another queue and ends the lease. The row is then sent like one without a half message, with
-// the new UNIQ_KEY. It returns false if the lease was lost. The holder must have nothing under way.
+// Reroute gives a pending row another queue and ends the lease. The row is then sent like one without a half message, with the
+// new UNIQ_KEY. Reroute returns false if the lease was lost. The holder must have sent nothing that the broker could still
+// execute.
 func (s *Leases) Reroute(ctx context.Context, lease txn.Lease, route txn.Route, uniqKey, reason string) (bool, error) {
 	ctx, cancel := s.db.Bounded(ctx)
 	defer cancel()
@@ -158,7 +159,7 @@ func (s *Leases) Waiting(ctx context.Context) (map[string]int64, error) {
 	return counts, nil
 }
 
-// NoteWaiting writes the reason into up to limit pending rows of the broker that do not have it yet.
+// NoteWaiting sets the pending reason of up to limit rows that wait for the broker and do not have this reason yet.
 func (s *Leases) NoteWaiting(ctx context.Context, broker, reason string, limit int) error {
 	ctx, cancel := s.db.Bounded(ctx)
 	defer cancel()

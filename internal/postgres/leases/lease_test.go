@@ -39,7 +39,7 @@ func TestClaimDueAfterTheLease(t *testing.T) {
 	if !c.CreatedAt.Equal(e.Find("tx-1").CreatedAt) || c.Lease.WriteBefore.After(claimed.Add(pgtest.Quick.WriteWithin)) {
 		t.Errorf("created %s, write before %s", c.CreatedAt, c.Lease.WriteBefore)
 	}
-	// Both clocks are those of this machine, so the lease seems to end when it really did, or slightly later.
+	// The test and PostgreSQL share a clock, so FreeSince is the real end of the lease, or slightly later.
 	if c.FreeSince.Before(leaseEnd.Add(-time.Millisecond)) || c.FreeSince.After(claimed) || c.FreeSince.Before(committed) {
 		t.Errorf("free since %s; the lease ended at %s, claimed at %s", c.FreeSince, leaseEnd, claimed)
 	}

@@ -40,7 +40,7 @@ func TestOutboxRowIsDueAtOnce(t *testing.T) {
 	if got := e.claimOutbox("topic-orders", 10); len(got) > 0 {
 		t.Error("claimed twice")
 	}
-	// If a half message was stored after all, it belongs to the losing attempt.
+	// A check-back for another attempt's half message with the same id is answered "rollback".
 	lost := pgtest.SameRequest(a)
 	resolution, _ := e.Decide(lost)
 	pgtest.WantResolution(t, resolution, txn.ResolutionRollback)
@@ -67,10 +67,10 @@ func TestClaimOutboxIsBoundedInBytes(t *testing.T) {
 	t.Parallel()
 	e := setup(t)
 	e.Exec(insertPending, 4, 0, 1, false)
-	for i, mib := range []int{5, 5, 9, 9} { // one by one, because a statement may take 5 s
+	for i, mib := range []int{5, 5, 9, 9} { // one by one, because statements time out after 5 s
 		e.Exec(`UPDATE txsvc.transactions SET body = repeat('x', $2::int << 20)::bytea WHERE id = $1`, fmt.Sprint("o1-", i+1), mib)
 	}
-	for _, want := range []int{2, 1, 1, 0} { // 5 MiB twice, because the second one begins within the first 8 MiB; then 9 and 9
+	for _, want := range []int{2, 1, 1, 0} { // rows per claim: 5+5 MiB (the second begins below the 8 MiB limit), 9, 9, none
 		if got := e.claimOutbox("t", 100); len(got) != want {
 			t.Errorf("got %s, want %d rows", inOrder(got), want)
 		}
@@ -148,7 +148,7 @@ func TestGiveBackAndPark(t *testing.T) {
 	}
 }
 
-// Statements about a few rows do not read a large backlog, even without statistics of the table.
+// Statements about a few rows do not scan all pending rows, even without statistics of the table.
 func TestBacklogIsNotRead(t *testing.T) {
 	t.Parallel()
 	const n = 20_000

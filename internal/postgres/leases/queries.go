@@ -23,8 +23,8 @@ const takeDue = `, claimed AS (
 		body, created_at, lease_epoch, attempts, clock_timestamp() - due_at, outbox, ordered, line, unsent, clock_timestamp()
 	FROM claimed ORDER BY `
 
-// margin covers the time between two clock readings of one statement. If a row became free before its first lease could
-// end, all its holders released it before they sent anything.
+// takeDue reports a row as unsent if it became free before its first lease would have expired, because holders release a row
+// early only if they have sent nothing. margin allows for decided_at and lease_until coming from two clock readings.
 const margin = `interval '1 second'`
 
 // The orders in which claims are returned.
@@ -89,7 +89,8 @@ const dueLines = `WITH RECURSIVE heads AS (
 	)
 	SELECT shard_key, lease_until <= now() AND broker = ANY (@brokers) FROM heads LIMIT @limit`
 
-// groups finds the brokers and topics of outbox rows, and the topics of lines, in the same way.
+// groups finds the brokers and topics of outbox rows, and the topics of lines. Like dueLines, it jumps from one value to the next
+// instead of reading all rows.
 const groups = `WITH RECURSIVE pairs AS (
 		(SELECT broker, topic FROM txsvc.transactions WHERE delivery = 'pending' AND outbox AND NOT ordered ORDER BY broker, topic LIMIT 1)
 	UNION ALL
@@ -104,12 +105,12 @@ const groups = `WITH RECURSIVE pairs AS (
 	)
 	SELECT broker, topic FROM pairs UNION ALL SELECT '', topic FROM topics`
 
-// The first lease of a tracked row began with its decision. When a lease's holder changes the row, the row becomes
-// explicitly pending, and is no longer tracked.
+// SQL fragments that cover both pending and tracked rows. A tracked row has no lease_until; its first lease begins at decided_at.
+// When the holder changes a tracked row, the row becomes explicitly pending.
 const (
 	held  = `delivery IN ('pending', '` + producers.Delivery + `')`
 	until = `coalesce(lease_until, decided_at + @lease::interval)`
-	// counted counts the first holder of a tracked row as a claim.
+	// counted sets attempts to 1 for a tracked row, so that its first lease counts as a claim.
 	counted = `attempts = CASE delivery WHEN '` + producers.Delivery + `' THEN 1 ELSE attempts END`
 )
 
@@ -122,8 +123,8 @@ var (
 			last_error = nullif($4, '')
 		WHERE id = $1 AND lease_epoch = $2 AND ` + held
 
-	// giveBack is deferRow for many rows. A claim under which nothing was sent does not count. No index matches the
-	// condition on delivery, so PostgreSQL finds the rows by their ids; see markDelivered in package rows.
+	// giveBack is deferRow for many rows. It also takes the claim out of attempts, because nothing was sent. Appending an empty
+	// string to delivery rules out indexes on that column, so PostgreSQL finds the rows by id; see markDelivered in package rows.
 	giveBack = `UPDATE txsvc.transactions t SET delivery = 'pending', lease_until = clock_timestamp() + $3::interval, attempts = greatest(t.attempts - 1, 0),
 			last_error = coalesce(nullif($4, ''), t.last_error)
 		FROM unnest($1::text[], $2::bigint[]) AS l (id, epoch)
@@ -133,7 +134,7 @@ var (
 		UPDATE txsvc.transactions SET delivery = 'pending', ` + counted + `, lease_until = 'infinity', last_error = $3
 		WHERE id = $1 AND lease_epoch = $2 AND ` + held + ` RETURNING id)` + history.Noting("parked", txn.EventParked, "NULL", "$3") + ` SELECT`
 
-	// reroute returns the row if it got another queue.
+	// reroute moves a row to another queue, and returns its id unless the lease was lost.
 	reroute = `WITH rerouted AS (
 		UPDATE txsvc.transactions
 		SET delivery = 'pending', broker = @broker, queue_id = @queue_id, selector = @selector, reason = @reason, uniq_key = @uniq_key,
@@ -156,7 +157,7 @@ var (
 // waiting counts the rows that wait for each broker, without parked ones.
 const waiting = `SELECT broker, count(*) FROM txsvc.transactions WHERE delivery = 'pending' AND lease_until < 'infinity' GROUP BY broker`
 
-// noteWaiting skips rows that somebody works on.
+// noteWaiting sets the pending reason of a broker's rows. It skips parked rows, and rows that another session has locked.
 const noteWaiting = `UPDATE txsvc.transactions SET last_error = $2 WHERE id IN (
 		SELECT id FROM txsvc.transactions WHERE delivery = 'pending' AND broker = $1 AND last_error IS DISTINCT FROM $2 AND lease_until <> 'infinity'
 		ORDER BY lease_until LIMIT $3 FOR UPDATE SKIP LOCKED) AND delivery = 'pending'`

@@ -43,7 +43,7 @@ func TestReroute(t *testing.T) {
 	}
 }
 
-// TestMoveAll does the same for many rows, including tracked ones. It skips rows whose lease was lost.
+// TestMoveAll: MoveAll reroutes several rows at once, and skips rows whose lease was lost.
 func TestMoveAll(t *testing.T) {
 	t.Parallel()
 	e := setup(t)

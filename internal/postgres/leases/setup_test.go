@@ -17,7 +17,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(stacktest.With(m))
 }
 
-// env is the database of one test, with claims for it.
+// env is the database of one test, with helpers that insert and claim rows.
 type env struct{ *pgtest.Env }
 
 func setup(t testing.TB, opts ...pgtest.Option) env {
@@ -27,7 +27,7 @@ func setup(t testing.TB, opts ...pgtest.Option) env {
 
 var brokers = []string{"broker-a"}
 
-// insertPending inserts pending rows: $1 rows for each of the keys from $2 to $3, without $2.
+// insertPending inserts $1 pending rows for each of the shard keys numbered $2+1 to $3. $4 says whether the rows are ordered.
 const insertPending = `INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker, queue_id, selector, reason,
 		uniq_key, commit_log_offset, queue_offset, body, created_at, decided_at, lease_until, outbox, ordered, line)
 	SELECT CASE WHEN $4 THEN 'k' ELSE 'o' END || k || '-' || n, 'orders', 'committed', 'pending', 'k' || k, 't', '', 'broker-a', 0, '', '', k || '-' || n, -1, -1, '{}',

@@ -74,8 +74,8 @@ func TestLeaseOfTrackedRow(t *testing.T) {
 	}
 }
 
-// A tracked row can be claimed when its first lease has ended; then it is explicitly pending. If the first holder gets a
-// late reply, this still leads to a mark.
+// A tracked row can be claimed when its first lease has ended; then it is explicitly pending. If the broker's reply reaches the
+// first holder after that, the holder still writes a delivered mark.
 func TestClaimOneOfTrackedRow(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t, pgtest.WithTiming(pgtest.Quick))

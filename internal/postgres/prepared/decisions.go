@@ -82,7 +82,8 @@ const (
 	lastKeyLook  = 160 * time.Millisecond
 )
 
-// awaitKey waits until the key is free, and returns false if that takes too long.
+// awaitKey polls until no prepared transaction holds the shard key. It returns false if the key is not free by giveUp, or on an
+// error.
 func (s *Decisions) awaitKey(ctx context.Context, key int64, giveUp time.Time) bool {
 	for look := firstKeyLook; time.Now().Add(look).Before(giveUp); look = min(2*look, lastKeyLook) {
 		if !pause.For(ctx, look) {
@@ -128,7 +129,8 @@ func (s *Decisions) taken(ctx context.Context, a *txn.Attempt) txn.Outcome {
 	}
 }
 
-// settle finds out at once, with a fence, whether the row was written.
+// settle finds the outcome of a Prepare whose write may have succeeded. Like a check-back, it reads the row, and writes a fence
+// if there is none.
 func (s *Decisions) settle(ctx context.Context, a *txn.Attempt, cause error) txn.Outcome {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.db.Timing().SettleWithin)
 	defer cancel()
@@ -176,7 +178,7 @@ func (s *Decisions) TakeDecisions(ctx context.Context, choices []txn.Choice) (de
 	batch := &pgx.Batch{}
 	locks := lines(choices)
 	if len(locks) > 0 {
-		batch.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`) // the statement has to see the row as it is after the wait
+		batch.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`) // decide must see changes committed during the wait for the locks
 		batch.Queue(rows.TakeLines, locks)
 	}
 	before := batch.Len()
@@ -248,8 +250,8 @@ func scanDecided(row pgx.CollectableRow) (d txn.Decided, err error) {
 	if result != nil {
 		t.Result = json.RawMessage(*result)
 	}
-	// For a check-back, the broker accepts END_TRANSACTION at any time. Otherwise it refuses one that comes later than the
-	// message's immunity (604).
+	// Send END_TRANSACTION as if it answered a check-back. Otherwise the broker refuses it (code 604) once the message's immunity
+	// has passed.
 	d.Half.UniqKey, d.Half.Broker, d.Half.FromCheck = t.MessageID, t.Route.Queue.Broker, true
 	d.Transaction, d.Lease.ID = t, t.ID
 	return d, nil
@@ -260,7 +262,8 @@ func (s *Decisions) ClaimPrepared(ctx context.Context, kind string, limit int) (
 	return s.claim(ctx, claimKnown, kind, limit, s.db.Timing().AskHold)
 }
 
-// ClaimOthers claims transactions of all other kinds that have expired some time ago; see participants.Rows.
+// ClaimOthers claims prepared transactions whose kind is not in kinds, and that expired at least Timing.ExpireOthers ago; see
+// participants.Rows.
 func (s *Decisions) ClaimOthers(ctx context.Context, kinds []string, limit int) ([]txn.Prepared, error) {
 	return s.claim(ctx, claimOthers, kinds, limit, s.db.Timing().AskHold, s.db.Timing().ExpireOthers)
 }
@@ -282,7 +285,8 @@ func (s *Decisions) claim(ctx context.Context, query string, args ...any) ([]txn
 	return claimed, nil
 }
 
-// PostponePrepared stores the answer to a question, and the time of the next look; see participants.Rows.
+// PostponePrepared stores the participant's answer, and makes the transaction due again after the pause, or at its expiry if that
+// is earlier; see participants.Rows.
 func (s *Decisions) PostponePrepared(ctx context.Context, id string, pause time.Duration, answer string, asked bool) error {
 	ctx, cancel := s.db.Bounded(ctx)
 	defer cancel()
@@ -292,7 +296,7 @@ func (s *Decisions) PostponePrepared(ctx context.Context, id string, pause time.
 	return nil
 }
 
-// AskSoon makes a prepared transaction due now, unless its participant was never asked, or was asked just now.
+// AskSoon makes a prepared transaction due now, unless its participant was never asked, or was asked within Timing.AskGap.
 func (s *Decisions) AskSoon(ctx context.Context, id string) error {
 	ctx, cancel := s.db.Bounded(ctx)
 	defer cancel()

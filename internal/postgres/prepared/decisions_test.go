@@ -74,7 +74,7 @@ func (s setup) decide(decision txn.Decision, expired bool, ids ...string) (map[s
 	return byID, err
 }
 
-// deciders has a decider that needs an expired row (true), and one that does not.
+// deciders maps the parameter expired of decide to the author of the decision.
 var deciders = map[bool]txn.Decider{false: txn.ByAPI, true: txn.ByExpiry}
 
 func TestPreparedAndCommitted(t *testing.T) {
@@ -227,8 +227,8 @@ func TestPlacesInLine(t *testing.T) {
 	}
 }
 
-// TestAsking: each due transaction is given to one process at a time, and to another one if that process has died. A
-// check-back makes a transaction due whose participant was asked before, but not just now.
+// TestAsking: each due transaction is given to one process at a time, and to another one if that process has died. A check-back
+// makes a transaction due only if its participant was asked before, at least AskGap ago.
 func TestAsking(t *testing.T) {
 	timing := txn.DefaultTiming()
 	timing.AskHold, timing.AskGap = 1500*time.Millisecond, time.Second
@@ -269,7 +269,7 @@ func TestAsking(t *testing.T) {
 	soon("tx")
 	want("while another process asks", claim())
 	await := time.NewTimer(timing.AskHold)
-	<-await.C // the holder's time is on the database's clock
+	<-await.C // a real wait, because the claim expires by the database's clock
 	want("when the other process has died", claim(), "tx 2 false")
 	if err := s.Store.PostponePrepared(t.Context(), "tx", time.Hour, "does not know", true); err != nil {
 		t.Fatal(err)
@@ -283,13 +283,13 @@ func TestAsking(t *testing.T) {
 	}
 	want("postponed", claim())
 	await.Reset(timing.AskGap)
-	<-await.C // as above
+	<-await.C // AskGap runs on the database's clock, too
 	soon("tx")
 	want("a check-back after a question", claim(), "tx 3 false")
 	s.Exec(`UPDATE txsvc.prepared SET expires_at = clock_timestamp(), due_at = clock_timestamp()`)
 	want("expired", claim(), "tx 4 true", "unasked 1 true")
 	s.prepare("another kind", func(a *txn.Attempt) { a.Kind.Name = "another" })
-	counts, err := s.Store.CountPrepared(t.Context(), 1000*time.Hour) // a fifth of their own time is less
+	counts, err := s.Store.CountPrepared(t.Context(), 1000*time.Hour) // capped at a fifth of each transaction's lifetime
 	for i := range counts {
 		if age := counts[i].Oldest; age <= 0 || age > time.Minute {
 			t.Errorf("got the age %s", age)
@@ -312,7 +312,7 @@ func TestAsking(t *testing.T) {
 	}
 }
 
-// races is the number of raced transactions.
+// races is the number of transactions in TestOneDecision.
 const races = 1200
 
 // TestOneDecision: two processes decide the same transactions in all ways at once: requests, batches, the expiry,
@@ -420,8 +420,8 @@ func (s setup) race(store *pgtest.Store, won func(map[string]txn.Decided, string
 	won(byID, how)
 }
 
-// TestHeldKey: if a kind holds its keys, the next transaction of a key is prepared once the previous one is decided. It is
-// refused if that takes long.
+// TestHeldKey: with hold_key, the next transaction of a shard key is prepared only once the previous one is decided. It is
+// refused if the wait exceeds KeyWithin.
 func TestHeldKey(t *testing.T) {
 	timing := txn.DefaultTiming()
 	timing.KeyWithin = 300 * time.Millisecond
