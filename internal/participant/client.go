@@ -203,7 +203,7 @@ func (c *Client) ask(ctx context.Context, e Endpoint, p txn.Prepared) (a txn.Che
 	return a, false
 }
 
-// request returns a signed question. Its header webhook-id stays the same if another process repeats the question.
+// request returns a signed question. Its header webhook-id depends only on the transaction's id and the question's number.
 func (e Endpoint) request(ctx context.Context, p txn.Prepared, now time.Time) (*http.Request, error) {
 	body, err := json.Marshal(question{txn.ClientID(p.Tenant, p.ID), p.Tenant, p.Kind, p.ShardKey, p.PreparedAt.UTC(), p.Asked})
 	if err != nil {
