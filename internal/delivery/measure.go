@@ -20,7 +20,7 @@ import (
 type pending struct {
 	rows    Store
 	brokers evidence.Broker
-	// evidence knows the silent brokers, whose rows get a reason.
+	// evidence knows which brokers do not answer; see noteSilent.
 	evidence groups.Evidence
 	timing   txn.Timing
 	log      *slog.Logger
@@ -92,11 +92,11 @@ func (m *pending) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// noteLimit is the number of rows into which a reason is written at once.
+// noteLimit is the largest number of rows of one broker that get a pending reason in one call of noteSilent.
 const noteLimit = 500
 
-// noteSilent writes a reason into the pending rows of silent brokers. Nobody claims these rows, so nobody else would write
-// it.
+// noteSilent writes a pending reason into the rows of brokers that do not answer. Nobody claims these rows, so no delivery would
+// write the reason.
 func (m *pending) noteSilent(ctx context.Context) {
 	for _, broker := range m.brokers.Brokers() {
 		if m.evidence.Answering(broker) {
@@ -108,8 +108,8 @@ func (m *pending) noteSilent(ctx context.Context) {
 	}
 }
 
-// measureAll counts every gaugesEvery, but for at most a twentieth of the time, because a large backlog takes long to
-// count. After a failure, the next count comes sooner.
+// measureAll counts the pending rows every gaugesEvery until ctx is done. After a slow, successful count it waits longer, so that
+// counting takes at most a twentieth of the time.
 func (m *pending) measureAll(ctx context.Context) {
 	for ctx.Err() == nil {
 		start := time.Now()

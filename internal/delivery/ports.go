@@ -22,13 +22,15 @@ type Ports struct {
 	Published publishing.Store
 	// In RocketMQ:
 	Broker Broker
-	// Probes and Copies are nil behind a proxy, which takes one message at a time, and finds none again.
+	// Probes and Copies search a broker's index. They are nil behind a RocketMQ proxy, which accepts no batches and cannot look
+	// messages up.
 	Probes evidence.Index
 	Copies claimed.Index
-	// Queues knows what happened to queues.
+	// Queues knows which queues were removed, or are no longer read.
 	Queues Queues
-	Router publishing.Router // of published messages
-	// Topics are the topics to which messages can be published in SQL. Only they need Published, Router and LastRequest.
+	Router publishing.Router // picks the queues of published messages
+	// Topics are the topics to which messages can be published in SQL. If there are none, Published, Router and LastRequest may
+	// be nil.
 	Topics      []publishing.Topic
 	LastRequest func() time.Time
 	// Retired knows the brokers that operators have declared gone for good, and Stranded the messages that wait for
@@ -39,7 +41,7 @@ type Ports struct {
 	Evidence claimed.Evidence
 }
 
-// Store has the rows of transactions: PostgreSQL in the service, and memory in the model.
+// Store has the rows of transactions. The service keeps them in PostgreSQL, and simulation tests keep them in memory.
 type Store interface {
 	claimed.Rows
 	outbox.Claims
@@ -55,10 +57,10 @@ type Store interface {
 	// AskSoon makes a prepared transaction due now, unless its participant was never asked, or was asked just now.
 	AskSoon(ctx context.Context, id string) error
 
-	// Settle says that no message of an attempt is pending.
+	// Settle notes that the attempt that began at this time has no pending message; see txn.Store.
 	Settle(began time.Time)
 
-	// Adopt makes the rows of dead processes due whose messages are not known to be visible, and returns their number.
+	// Adopt finds rows of dead processes whose messages are not known to be visible, makes them due, and returns their number.
 	Adopt(ctx context.Context) (int64, error)
 
 	// ClaimDue leases rows of the given brokers that are in no line and have no lease.
@@ -66,7 +68,8 @@ type Store interface {
 	// ClaimOne leases the row of the half message, unless somebody works on it, or an earlier row of its line is pending.
 	ClaimOne(ctx context.Context, id, uniqKey string) (txn.Claim, bool, error)
 
-	// Groups returns the topics and brokers with waiting outbox rows, and, without a broker, the topics with lines.
+	// Groups returns a group for each topic and broker with waiting outbox rows, and a group with an empty Broker for each topic
+	// with lines.
 	Groups(ctx context.Context) ([]txn.Group, error)
 	// Notify wakes all listening replicas, including this one.
 	Notify(ctx context.Context) error
@@ -88,7 +91,7 @@ type Broker interface {
 	outbox.Broker
 }
 
-// Queues knows what happened to the queues of rows.
+// Queues knows which queues were removed, or are no longer read.
 type Queues interface {
 	claimed.Queues
 	outbox.Queues

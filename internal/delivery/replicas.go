@@ -13,13 +13,13 @@ import (
 // limits the notifications to twenty per second.
 const announceAfter = 50 * time.Millisecond
 
-// outboxWork is the part of the outbox that replicas needs.
+// outboxWork has the methods of the outbox that the type replicas calls.
 type outboxWork interface {
 	Wake(name txn.Group)
 	Idle() bool
 }
 
-// lineWork is the part of the lines that replicas needs.
+// lineWork has the methods of package lines that the type replicas calls.
 type lineWork interface {
 	Look(topic string)
 	Idle() bool
@@ -37,7 +37,7 @@ type replicas struct {
 
 	notified chan struct{} // another replica asks for help
 	behind   chan struct{} // this process may need help with new rows
-	asked    chan struct{} // somebody has asked for a notification in any case
+	asked    chan struct{} // makes announce notify the replicas at once, even if this one keeps up
 }
 
 func newReplicas(store Store, outbox outboxWork, lines lineWork, woken func(), timing txn.Timing, log *slog.Logger) *replicas {

@@ -28,7 +28,7 @@ type deliverer interface {
 type resolver struct {
 	store   Store
 	brokers evidence.Broker
-	// evidence says for which brokers claims make sense.
+	// evidence picks the brokers whose rows can be claimed now.
 	evidence interface {
 		Claimable(brokers []string) []string
 	}
@@ -71,7 +71,7 @@ func (r *resolver) claim(ctx context.Context, brokers []string) ([]txn.Claim, er
 	return r.store.ClaimDue(ctx, brokers, claimLimit)
 }
 
-// warnSometimes logs that the database does not answer or has no tables, but not at every attempt.
+// warnSometimes logs that the database does not answer or has no tables, at most once per warnEvery.
 func (r *resolver) warnSometimes(ctx context.Context, err error) {
 	if time.Since(r.warned) < warnEvery {
 		return

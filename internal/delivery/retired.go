@@ -19,7 +19,7 @@ import (
 
 // Retired knows the brokers that operators have declared gone for good.
 type Retired interface {
-	// RetiredBrokers returns their names, from memory.
+	// RetiredBrokers returns the names of the retired brokers without a database query.
 	RetiredBrokers() []string
 }
 
@@ -31,7 +31,8 @@ type Stranded interface {
 	Waiting(ctx context.Context) (map[string]int64, error)
 }
 
-// retired knows which brokers are retired, and which of these do not answer. Rows of the latter are claimed and moved.
+// retired knows which brokers are retired. A retired broker that does not answer is "gone": its rows are claimed and moved to
+// other queues.
 type retired struct {
 	Stranded
 
@@ -85,7 +86,8 @@ func (r reachable) Answering(broker string) bool {
 
 func (r reachable) isGone(broker string) bool { return r.retired != nil && r.retired.IsGone(broker) }
 
-// sendable is the Availability for messages without rows. These cannot be moved, so it excludes brokers that are gone for good.
+// sendable is the Availability for published messages. Unlike rows, they cannot be moved to another queue, so sendable excludes
+// brokers that are gone for good.
 type sendable struct {
 	*groups.Availability
 
@@ -102,8 +104,8 @@ func (s sendable) Brokers(topic string) []string {
 	return slices.DeleteFunc(s.Availability.Brokers(topic), s.reachable.isGone)
 }
 
-// stranded finds silent brokers for which messages wait, even if no name server lists them any more. It provides a metric,
-// and a reason for /readyz.
+// stranded finds brokers that do not answer while messages wait for them, even if no name server lists them any more. It provides
+// a metric, and a degraded reason for /readyz.
 type stranded struct {
 	rows     Stranded
 	store    Store
@@ -117,7 +119,7 @@ type stranded struct {
 
 var descStranded = prometheus.NewDesc("txsvc_delivery_stranded", "Committed messages that wait for a broker that does not answer.", []string{"broker"}, nil)
 
-// measureAll counts until ctx is done, and writes the reason into the waiting rows.
+// measureAll counts the stranded messages periodically until ctx is done, and writes a pending reason into their rows.
 func (s *stranded) measureAll(ctx context.Context) {
 	for ctx.Err() == nil {
 		start := time.Now()

@@ -12,7 +12,7 @@ import (
 type Artifact struct{ Group, Name, Version string }
 
 // Classpath returns the Java class path of the artifacts and their run-time dependencies. The first call makes Maven download
-// them into the directory name of the user's cache. Each set of artifacts needs its own name.
+// them into the user's cache. name is their subdirectory there, and must differ for each set of artifacts.
 func Classpath(ctx context.Context, name string, progress func(step string), artifacts ...Artifact) (string, error) {
 	cache, err := cacheDir("", nil)
 	if err != nil {

@@ -27,8 +27,8 @@ func lives(pid int) bool {
 	return state != "" && state != "Z"
 }
 
-// statusOf returns the state and the parent, which are the first fields behind the command's name. The name is in parentheses,
-// and may contain any character (proc_pid_stat(5)). The state is empty for a process that has ended.
+// statusOf reads the state and the parent of a process from /proc. They follow the command's name, which is in parentheses and
+// may contain any character (proc_pid_stat(5)). The state is empty for a process that has ended.
 func statusOf(pid int) (state string, parent int) {
 	stat, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(pid), "stat"))
 	if err != nil {

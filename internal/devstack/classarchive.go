@@ -27,7 +27,7 @@ func classArchives(cache, javaVersion, version string) string {
 func archiveOf(main string) string { return main + ".jsa" }
 
 // archiveClasses runs a name server and a broker once, and keeps the archives that their JVMs write when they end. Both have to
-// end in order, which takes 15 s.
+// shut down gracefully, which takes 15 s.
 func archiveClasses(ctx context.Context, o Options, inst *installation, into string) error {
 	home := filepath.Join(into, "run")
 	defer os.RemoveAll(home)
@@ -37,8 +37,8 @@ func archiveClasses(ctx context.Context, o Options, inst *installation, into str
 	}
 	defer dir.close()
 	s := &Stack{opts: o, dir: dir, install: &installation{java: inst.java, classpath: inst.classpath}}
-	// A JVM uses an archive only if its own class path begins with that of the archive. A broker without slaves would add a jar
-	// from its home, which no other broker has. The slave itself is not started.
+	// A JVM uses an archive only if its own class path begins with that of the archive. Setting Slaves keeps noReplicationJar,
+	// whose path differs for each broker, out of the class path. The slave itself is not started.
 	s.opts.Brokers, s.opts.Slaves = 1, true
 	s.opts.JavaOptions = append([]string{"-XX:ArchiveClassesAtExit=" + archiveFile}, o.JavaOptions...)
 	if s.ports, err = dir.choosePorts(s.opts); err != nil {
@@ -46,7 +46,7 @@ func archiveClasses(ctx context.Context, o Options, inst *installation, into str
 	}
 	s.namesrv = s.newProcess(namesrvSpec(s))
 	s.brokers = []*Process{s.newProcess(brokerSpec(s, 0, nil))}
-	s.brokers[0].spec.settled = nil // the archive is written when the JVM itself has ended
+	s.brokers[0].spec.settled = nil // do not kill the JVM early: it writes the archive when it exits
 	defer s.killRocketMQ()
 	var starting errgroup.Group
 	for _, p := range []*Process{s.namesrv, s.brokers[0]} {

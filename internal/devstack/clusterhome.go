@@ -9,16 +9,16 @@ import (
 	"strings"
 )
 
-// awayPattern matches the directories of clusters that are outside of their stack's directory. The file ownerFile in each of them
-// names the stack's directory.
+// A PostgreSQL cluster (data directory) that cannot be in its stack's directory is in awayParent, under a name that matches
+// awayPattern. Its file ownerFile has the path of the stack's directory.
 const (
 	awayParent  = "/var/lib/txsvc" // not /var/tmp, because systems remove old files there
 	awayPattern = "postgres-*"
 	ownerFile   = "belongs-to"
 )
 
-// clusterHome returns the directory of the cluster. It is Dir/postgres or, if the cluster's owner cannot reach Dir, the target of
-// that link; see the package comment.
+// clusterHome returns the directory of the PostgreSQL cluster: Dir/postgres or, if the cluster's owner cannot reach Dir, a
+// directory in awayParent to which Dir/postgres links; see the package comment.
 func clusterHome(d *stateDir, o *owner) (string, error) {
 	link := d.join("postgres")
 	if o == nil {
@@ -63,7 +63,7 @@ func moveAway(d *stateDir, link string, o *owner) (string, error) {
 	return home, os.WriteFile(filepath.Join(home, ownerFile), []byte(d.path), 0o600)
 }
 
-// updateOwnerFile updates the file if the stack's directory was moved.
+// updateOwnerFile writes dir into the cluster's ownerFile, because the stack's directory may have been moved.
 func updateOwnerFile(home, dir string) error {
 	path := filepath.Join(home, ownerFile)
 	if !exists(path) { // the cluster is in the stack's directory

@@ -228,7 +228,7 @@ func (s *Stack) processes() []*Process {
 	return slices.Concat(all, s.brokers, s.slaves, s.members(), s.others)
 }
 
-// members returns the processes of all groups.
+// members returns the processes of all replicated brokers; see [Group].
 func (s *Stack) members() (all []*Process) {
 	for _, g := range s.groups {
 		all = append(all, g.members...)
@@ -262,9 +262,9 @@ func (s *Stack) Heal(ctx context.Context) error {
 	return nil
 }
 
-// Stop ends the stack in order: PostgreSQL writes a checkpoint, and the brokers close their stores, which takes about 12 s. When
-// ctx ends earlier, Stop kills the remaining processes. That loses no message and no committed row, but the consumer offsets of
-// the last 5 s. The data stays in Dir.
+// Stop shuts the stack down gracefully: PostgreSQL writes a checkpoint, and the brokers close their stores, which takes about 12
+// s. When ctx ends earlier, Stop kills the remaining processes. That loses the consumer offsets of the last 5 s, but no message
+// and no committed row. The data stays in Dir.
 func (s *Stack) Stop(ctx context.Context) error {
 	group := new(errgroup.Group)
 	for _, p := range slices.Concat(s.servers(), s.brokers, s.slaves, s.members(), s.others) {
@@ -316,5 +316,5 @@ func (s *Stack) Broker(i int) *Process { return s.brokers[i] }
 // SYNC_MASTER with inSyncReplicas=2. After its start a slave may need 15 s to find its master and copy messages.
 func (s *Stack) Slave(i int) *Process { return s.slaves[i] }
 
-// Dir returns the stack's directory. The logs are in its directory log.
+// Dir returns the stack's directory. The logs are in its subdirectory "log".
 func (s *Stack) Dir() string { return s.opts.Dir }

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// groupMembers is the smallest number of processes that can lose one and continue.
+// groupMembers is the size of a DLedger group: the smallest that still has a majority after it loses one process.
 const groupMembers = 3
 
 // Group is a broker whose log is replicated. It has several processes, and one of them is elected to accept messages.
@@ -91,8 +91,8 @@ func (g *Group) Member(i int) *Process { return g.members[i] }
 // Addr returns the address at which the i-th process accepts clients.
 func (g *Group) Addr(i int) string { return g.addrs[i] }
 
-// HaveTopics returns nil if all processes know the topics. Followers copy topics from their leader every few seconds. If one is
-// elected before that, it does not have them.
+// HaveTopics returns nil if all processes know the topics. Followers copy topics from their leader only every few seconds, so a
+// follower that is elected too early lacks new topics.
 func (g *Group) HaveTopics(topics ...string) error {
 	for i := range g.members {
 		known, err := os.ReadFile(filepath.Join(g.members[i].spec.dir, "store", "config", "topics.json"))
@@ -108,7 +108,7 @@ func (g *Group) HaveTopics(topics ...string) error {
 	return nil
 }
 
-// Leader returns the number of the process that accepts messages, as far as the name server knows.
+// Leader returns the index of the member that accepts messages, as far as the name server knows.
 func (g *Group) Leader(ctx context.Context) (int, error) {
 	info, err := clusterInfo(ctx, g.stack.Nameservers()[0])
 	if err != nil {

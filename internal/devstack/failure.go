@@ -38,7 +38,7 @@ func (p *Process) said() string {
 	return logSince(p.spec.log, r.logFrom)
 }
 
-// logSince returns the log file from an offset on, without useless lines.
+// logSince returns the log file from an offset on, without the lines that match logbackStatus.
 func logSince(path string, offset int64) string {
 	f, err := os.Open(path)
 	if err != nil {

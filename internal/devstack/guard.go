@@ -9,8 +9,8 @@ import (
 	"syscall"
 )
 
-// waitForGo is a shell script with which each child begins. When a line arrives, it replaces itself by the real program. If its
-// parent dies before that, it ends.
+// waitForGo is a shell script with which each child begins. It waits for a line on standard input, which launch writes once the
+// guard is ready, and then executes the real program. If the parent dies before that, the script ends.
 const waitForGo = `read -r go || exit 1; exec "$@" </dev/null`
 
 // guardScript ends process $1 when its own standard input closes without a line. It sends signal $2 at once, signal $3 after 5 s,
@@ -37,7 +37,7 @@ done 2>/dev/null
 // guard ends a child when this process dies; see the package comment.
 type guard struct {
 	cmd  *exec.Cmd
-	line *os.File // this end of the pipe exists only in this process
+	line *os.File // write end of the guard's standard input; only this process has it
 }
 
 // newGuard starts a guard for the process pid. lock is a locked file. The guard keeps it locked as long as it lives, so that a

@@ -47,7 +47,7 @@ func within(t *testing.T, d time.Duration) context.Context {
 	return ctx
 }
 
-// tempDir is like t.TempDir, but allows that a dying process still writes to the directory.
+// tempDir is like t.TempDir, but ignores a failed cleanup, because a dying process may still write to the directory.
 func tempDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "devstack-test-")
@@ -100,7 +100,7 @@ func send(t *testing.T, s *devstack.Stack, args ...string) (printed string) {
 // ask sends RocketMQ one request without fields and returns the body of the reply.
 func ask(addr string, code int) (string, error) { return askWithin(time.Minute, addr, code) }
 
-// askWithin sends a request without using the package's own code.
+// askWithin is ask with a time limit. It encodes the request itself, to be independent of the code under test.
 func askWithin(limit time.Duration, addr string, code int) (string, error) {
 	conn, err := net.DialTimeout("tcp", addr, limit)
 	if err != nil {

@@ -13,12 +13,12 @@ import (
 	"time"
 )
 
-// The pinned versions.
+// The versions that a stack runs unless its Options name others.
 const (
 	PostgresVersion = "18.1"
 	RocketMQVersion = "5.4.0"
 
-	// The version of this plugin is also pinned, because Maven's default depends on the version of Maven.
+	// copyGoal pins the version of the Maven plugin, because the default depends on the version of Maven.
 	copyGoal = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
 )
 
@@ -26,9 +26,9 @@ const (
 type installation struct {
 	java        string
 	javaVersion string // the output of java -version
-	postgres    string // has bin, lib and share
+	postgres    string // directory with PostgreSQL's bin, lib and share
 	classpath   string
-	archives    string // has the class archives; empty: there are none
+	archives    string // directory of the class archives; empty: there are none
 }
 
 // install puts the binaries into the cache, once for all stacks of a user.
@@ -210,7 +210,7 @@ func copyDependencies(ctx context.Context, dir string, deps ...dependency) error
 	defer os.Remove(pom)
 	cmd := exec.CommandContext(ctx, mvn, "-q", "-B", "-f", pom, copyGoal,
 		"-DincludeScope=runtime", "-DoutputDirectory="+dir)
-	cmd.WaitDelay = time.Second // after a cancel, its children may still hold the pipe
+	cmd.WaitDelay = time.Second // after a cancel, Maven's children may still hold the output pipe
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w:\n%s", strings.Join(cmd.Args, " "), err, lastLines(string(out)))
 	}

@@ -14,7 +14,7 @@ import (
 
 const oldestJava = 17
 
-// Hints for missing tools. Each becomes a part of an error with one line.
+// Installation hints for the errors about missing tools. Each must fit into a one-line error.
 const (
 	installJava = "install openjdk-17-jre-headless (Debian, Ubuntu), java-17-openjdk-headless (Fedora), " +
 		"openjdk@17 (Homebrew) or newer, and have java in PATH or JAVA_HOME set"

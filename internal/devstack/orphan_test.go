@@ -18,12 +18,12 @@ import (
 	"github.com/txsvc/txsvc/internal/tools/await"
 )
 
-// runAs is a variable that turns this test binary into a program that runs a stack until it is killed.
+// runAs is an environment variable that turns this test binary into a program that runs a stack until it is killed.
 const runAs = "DEVSTACK_TEST_OPTIONS"
 
 type anotherOptions struct{ Dir, CacheDir string }
 
-// report is the output of that program when its stack is ready.
+// report is what runStack prints when its stack is ready.
 type report struct {
 	URL         string
 	Nameservers []string
@@ -56,7 +56,7 @@ func runStack(options string) error {
 	select {} // until killed
 }
 
-// another is another process that runs a stack.
+// another is a second process of this test binary, which runs a stack; see runAs.
 type another struct {
 	report
 	cmd *osexec.Cmd
@@ -167,7 +167,7 @@ func TestRootInAPrivateDirectory(t *testing.T) {
 		t.Log("not root: the stack runs as ourselves, which the other tests show")
 		return
 	}
-	private := tempDir(t) // 0700
+	private := tempDir(t) // mode 0700: only root can enter it
 	o := fast(filepath.Join(private, "state"))
 	o.DatabaseOnly = true
 	s := startStack(t, o)
@@ -193,12 +193,12 @@ func TestRootInAPrivateDirectory(t *testing.T) {
 	}
 	o.Dir = moved
 	s = startStack(t, o)
-	devstack.RemoveAbandoned() // it has to notice that the directory was moved
+	devstack.RemoveAbandoned() // must keep the cluster: the stack's directory was moved, not deleted
 	if got := mustQuery[int](t, s.DatabaseURL(), "select n from kept"); got != 42 {
 		t.Errorf("got %d, want 42", got)
 	}
 	s.Kill()
-	if err := os.RemoveAll(private); err != nil { // it is a temporary directory, so it cannot be an unmounted disk
+	if err := os.RemoveAll(private); err != nil { // below os.TempDir, RemoveAbandoned does not suspect an unmounted disk
 		t.Fatal(err)
 	}
 	devstack.RemoveAbandoned()

@@ -16,7 +16,8 @@ type owner struct {
 	uid, gid uint32
 }
 
-// clusterOwner returns nil if this process is not root. PostgreSQL then runs as the same user.
+// clusterOwner looks up the user that runs PostgreSQL. It returns nil if this process is not root: PostgreSQL then runs as the
+// current user.
 func clusterOwner(name string) (*owner, error) {
 	if os.Geteuid() != 0 {
 		return nil, nil
@@ -46,7 +47,7 @@ func (o *owner) credential() *syscall.Credential {
 	return &syscall.Credential{Uid: o.uid, Gid: o.gid}
 }
 
-// give changes the owner of path.
+// give makes o the owner of path. It does nothing if o is nil.
 func (o *owner) give(path string) error {
 	if o == nil {
 		return nil

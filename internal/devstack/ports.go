@@ -69,7 +69,7 @@ func (d *stateDir) keepPorts(p ports) error {
 
 type portChooser struct {
 	used map[int]bool
-	err  error // the first one
+	err  error // the first error of choose
 }
 
 // choose returns a port p for which p plus each of the offsets is free.

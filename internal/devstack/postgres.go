@@ -56,8 +56,8 @@ func prepareCluster(ctx context.Context, s *Stack, o *owner) (*cluster, error) {
 	return c, c.forgetFormerRun()
 }
 
-// forgetFormerRun removes the pid file of a PostgreSQL that was killed. The locks of the run prove that none is left. The number
-// in the file may belong to another process by now, and PostgreSQL would then refuse to start.
+// forgetFormerRun removes the pid file of a PostgreSQL that was killed. That is safe, because the locks of stateDir prove that no
+// earlier server still runs. The pid in the file may belong to another process by now, and PostgreSQL would then refuse to start.
 func (c *cluster) forgetFormerRun() error {
 	err := os.Remove(filepath.Join(c.data, "postmaster.pid"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -156,7 +156,7 @@ func (s *Stack) databaseURL(port int, database string) string {
 	return u.String()
 }
 
-// postgresReady runs a query. The first time, it also creates the database txsvc.
+// postgresReady returns nil if the server answers a query. It also creates the database txsvc if that is missing.
 func (s *Stack) postgresReady(ctx context.Context, port int) error {
 	conn, err := pgx.Connect(ctx, s.databaseURL(port, "postgres"))
 	if err != nil {

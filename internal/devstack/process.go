@@ -21,7 +21,7 @@ type spec struct {
 	args      []string
 	dir       string
 	env       []string
-	owner     *owner // nil: the same user
+	owner     *owner // the user that runs the process; nil: the current user
 	log       string // the file for stdout and stderr
 	orderly   syscall.Signal
 	immediate syscall.Signal
@@ -33,7 +33,8 @@ type spec struct {
 	// ready returns nil when the process serves requests. After an error it is called again, until the process or the context of
 	// the start has ended.
 	ready func(ctx context.Context) error
-	// settled reports that nobody has to wait any longer for an orderly stop.
+	// settled reports whether a stopping process has saved its data, so that Stop may kill it. If settled is nil, Stop waits for
+	// the process to exit.
 	settled func() bool
 }
 
@@ -188,8 +189,8 @@ func (p *Process) Done() <-chan struct{} {
 	return p.run.done
 }
 
-// Stop ends the process in order, and waits for it. When ctx ends first, or after 30 s, Stop kills the process and returns an
-// error. Stopping a stopped process is no error.
+// Stop shuts the process down gracefully, and waits for it. When ctx ends first, or after 30 s, Stop kills the process and
+// returns an error. If the process has already ended, Stop does nothing.
 func (p *Process) Stop(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, stopLimit)
 	defer cancel()
@@ -229,8 +230,8 @@ func (p *Process) end(ctx context.Context, sig syscall.Signal) error {
 	}
 }
 
-// Kill ends the process with SIGKILL, and waits for it. For PostgreSQL, that includes all sessions. If the process is stopped,
-// Kill does nothing.
+// Kill ends the process with SIGKILL, and waits for it. For PostgreSQL, that includes all sessions. If the process has already
+// ended, Kill does nothing.
 func (p *Process) Kill() {
 	r := p.announceEnd()
 	if r == nil {

@@ -11,7 +11,7 @@ import (
 	"syscall"
 )
 
-// Proxy is a RocketMQ 5 proxy before the brokers.
+// Proxy is a RocketMQ 5 proxy in front of the brokers.
 type Proxy struct {
 	*Process
 	Remoting string // address of the port for older clients

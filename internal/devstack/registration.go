@@ -41,10 +41,10 @@ func (s *Stack) brokerReady(ctx context.Context, p *Process, name, addr string) 
 		_ = s.remind(ctx, addr) // if this fails, the broker still registers within 10 s
 		return err
 	}
-	// A broker can return its configuration without any work. For its runtime info it would go through its timers. On a busy
-	// machine that takes longer than the reply is waited for, and each repeated question would slow the broker down further.
+	// Ask for the configuration, which costs the broker nothing. A request for its runtime info would make it scan its timers. On
+	// a busy machine that takes longer than replyWithin, and each retry would slow the broker down further.
 	_, err := request(ctx, addr, codeBrokerConfig, "")
-	if refused := new(refusal); errors.As(err, &refused) { // the broker has access control
+	if refused := new(refusal); errors.As(err, &refused) { // a broker with access control refuses the request, but is up
 		return nil
 	}
 	return err

@@ -9,15 +9,15 @@ import (
 	"time"
 )
 
-// noReplication is the compiled java/NoReplication.java. A broker of RocketMQ 5 uses this class if a jar in its class path names
-// it.
+// noReplication is the compiled java/NoReplication.java. It keeps a broker from opening its port for slaves, which would listen
+// on all interfaces. A broker of RocketMQ 5 uses the class if a jar in its class path names it.
 //
 //go:embed java/NoReplication.class
 var noReplication []byte
 
 const noReplicationJar = "noreplication.jar"
 
-// writeNoReplication writes a jar with this class into a broker's home.
+// writeNoReplication writes a jar with the class noReplication into a broker's home.
 func writeNoReplication(home string) error {
 	var jar bytes.Buffer
 	w := zip.NewWriter(&jar)

@@ -126,8 +126,8 @@ func aNamesrvSpec(s *Stack, name string, port int) spec {
 		})
 }
 
-// OtherNamesrv returns a second name server and its address. It runs from its Start on, and ends with the stack. A broker
-// registers with it if its namesrvAddr names it; see [Stack.ReconfigureBroker]. Call OtherNamesrv only once.
+// OtherNamesrv returns a second name server and its address. The caller has to start it, and it ends with the stack. A broker
+// registers there if the address is in the broker's namesrvAddr; see [Stack.ReconfigureBroker]. Call OtherNamesrv only once.
 func (s *Stack) OtherNamesrv() (*Process, string, error) {
 	c := portChooser{used: map[int]bool{}}
 	port := c.choose("the other name server", 0, 0, 0)
@@ -200,7 +200,8 @@ func masterOrSlave(s *Stack, i int, name string, port int, lines map[string]stri
 	sp.ready = func(ctx context.Context) error {
 		return s.brokerReady(ctx, process(), BrokerName(i), fmt.Sprintf("127.0.0.1:%d", port))
 	}
-	// The broker removes this file when its store is closed. After that it only waits 3 s for a client thread.
+	// The broker removes the file "abort" when its store is closed. After that it only waits 3 s for a client thread, so it can
+	// be killed.
 	sp.settled = func() bool {
 		_, err := os.Stat(filepath.Join(store, "abort"))
 		return errors.Is(err, fs.ErrNotExist)

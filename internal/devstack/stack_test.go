@@ -93,7 +93,7 @@ func exec(t *testing.T, url, sql string) {
 	}
 }
 
-// stop stops the stack in order, and checks that no process is left.
+// stop shuts the stack down gracefully, and checks that no process is left.
 func stop(t *testing.T, s *devstack.Stack) {
 	t.Helper()
 	parts := []*devstack.Process{s.Postgres(), s.Namesrv(), s.Broker(0)}
@@ -268,9 +268,9 @@ func breakNamesrv(t *testing.T, s *devstack.Stack) {
 	}
 }
 
-// awaitAddress waits until the name server knows the broker at this address or, if addr is empty, no longer knows the broker. A
-// name server forgets brokers in a thread of its own. And if a broker is too slow to answer while a name server starts, the start
-// does not wait for it, but the broker registers within 10 s.
+// awaitAddress waits until the name server knows broker-a at addr or, if addr is empty, no longer knows it. Both can take a
+// while: a name server forgets brokers in the background, and a broker that was slow during the name server's start registers up
+// to 10 s later.
 func awaitAddress(t *testing.T, s *devstack.Stack, addr string) {
 	t.Helper()
 	await.True(t, time.Minute, fmt.Sprintf("the name server has the address %q for broker-a", addr), func() bool {
@@ -285,7 +285,7 @@ func TestSeveralBrokersAndStacks(t *testing.T) {
 	o.BrokerConfig = map[string]string{"transactionCheckInterval": "1000"}
 	s := startStack(t, o)
 	odd := tempDir(t)
-	if err := os.Chmod(odd, 0o755); err != nil { // the database user of a root process must be able to enter it
+	if err := os.Chmod(odd, 0o755); err != nil { // if the test runs as root, PostgreSQL's user has to enter the directory
 		t.Fatal(err)
 	}
 	other := startStack(t, fast(filepath.Join(odd, "with spaces, ü and \\")))
@@ -310,8 +310,8 @@ func TestSeveralBrokersAndStacks(t *testing.T) {
 	reconfigure(t, s, known["broker-b"])
 }
 
-// assertClassArchive checks that the JVM has mapped the archive of its classes. It ignores archives that another version of Java
-// has written.
+// assertClassArchive checks that each JVM has mapped its class archive. A JVM ignores an archive that another version of Java has
+// written.
 func assertClassArchive(t *testing.T, processes ...*devstack.Process) {
 	t.Helper()
 	for _, p := range processes {

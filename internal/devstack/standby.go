@@ -29,8 +29,8 @@ const StandbyName = "standby"
 // Server returns the first database server of the stack.
 func (s *Stack) Server() *Server { return s.server }
 
-// Standby returns a second database server with its own port. It runs from [Server.Follow] on, and ends with the stack. Call
-// Standby only once.
+// Standby returns a second database server with its own port. [Server.Follow] starts it, and it ends with the stack. Call Standby
+// only once.
 func (s *Stack) Standby() (*Server, error) {
 	c := portChooser{used: map[int]bool{}}
 	v := &Server{stack: s, port: c.choose("the standby", 0, 0, 0)}
@@ -74,8 +74,8 @@ func (v *Server) Follow(ctx context.Context, primary *Server) error {
 	return v.Start(ctx)
 }
 
-// copyFrom copies the other server like pg_basebackup, which the artifact does not have. The slot keeps the log from the
-// beginning of the copy on.
+// copyFrom copies the primary like pg_basebackup, which the downloaded binaries lack. A replication slot makes the primary keep
+// its WAL from the beginning of the copy on.
 func (v *Server) copyFrom(ctx context.Context, conn *pgx.Conn, primary *Server) error {
 	if err := os.RemoveAll(v.cluster.data); err != nil {
 		return err
@@ -151,7 +151,7 @@ func (c *cluster) copyTree(from string) error {
 func copyFile(from, to string) error {
 	in, err := os.Open(from)
 	if errors.Is(err, fs.ErrNotExist) {
-		return os.WriteFile(to, nil, 0o600) // replaying the log will delete this file
+		return os.WriteFile(to, nil, 0o600) // replaying the WAL will delete this file
 	}
 	if err != nil {
 		return err
@@ -182,7 +182,7 @@ func (v *Server) Promote(ctx context.Context) error {
 	return nil
 }
 
-// WaitForStandby says whether each COMMIT on the server has to wait for the standby.
+// WaitForStandby sets whether each COMMIT on the server has to wait for the standby.
 func (v *Server) WaitForStandby(ctx context.Context, wait bool) error {
 	conn, err := pgx.Connect(ctx, v.stack.databaseURL(v.port, "postgres"))
 	if err != nil {

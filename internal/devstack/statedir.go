@@ -30,7 +30,7 @@ type stateDir struct {
 func openStateDir(ctx context.Context, path string, progress func(string)) (*stateDir, error) {
 	for _, private := range []string{"log", "rocketmq"} { // the brokers' stores and logs may contain payloads
 		dir := filepath.Join(path, private)
-		if err := errors.Join(os.MkdirAll(dir, 0o700), os.Chmod(dir, 0o700)); err != nil { // an old one may be open to others
+		if err := errors.Join(os.MkdirAll(dir, 0o700), os.Chmod(dir, 0o700)); err != nil { // an existing directory may have wider permissions
 			return nil, fmt.Errorf("making the state directory: %w", err)
 		}
 	}
@@ -114,7 +114,7 @@ func tryLock(f *os.File, how int) error {
 	return syscall.Flock(int(f.Fd()), how|syscall.LOCK_NB)
 }
 
-// awaitLock takes the lock as soon as it is free. If it has to wait, it first calls waiting.
+// awaitLock takes the lock as soon as it is free. If the lock is busy, it calls the function waiting once.
 func awaitLock(ctx context.Context, f *os.File, how int, waiting func()) error {
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()

@@ -60,7 +60,7 @@ func threadNamed(pid int, name string) (int, error) {
 	return 0, fmt.Errorf("process %d has no thread %s", pid, name)
 }
 
-// stopWaiting stops the thread within a system call.
+// stopWaiting stops the thread with ptrace, and tries again until it catches the thread within a system call.
 func stopWaiting(pid, tid int) error {
 	for range 1000 {
 		if err := syscall.PtraceAttach(tid); err != nil {

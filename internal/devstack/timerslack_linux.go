@@ -17,6 +17,6 @@ func withTimerSlack(slack time.Duration, start func() error) error {
 		_, _, _ = syscall.RawSyscall(syscall.SYS_PRCTL, prSetTimerslack, uintptr(nanoseconds), 0) // if this fails, timers are exact
 	}
 	set(slack.Nanoseconds())
-	defer set(0) // the default
+	defer set(0) // 0 restores the thread's default slack
 	return start()
 }

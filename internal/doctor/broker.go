@@ -17,7 +17,7 @@ type Broker struct {
 type rule struct {
 	severity Severity
 	weakens  func(b *Broker) bool
-	found    string // with the setting's value as %s
+	found    string // format of Finding.Found; %s is the setting's value
 	setting  string
 	why, do  string
 }
@@ -103,7 +103,8 @@ func below(setting string, least int) func(*Broker) bool {
 	return func(b *Broker) bool { n, err := strconv.Atoi(b.Settings[setting]); return err == nil && n < least }
 }
 
-// knowsReplicas is false before RocketMQ 5, where a SYNC_MASTER always waits for a slave.
+// knowsReplicas reports whether the broker has the setting inSyncReplicas. Before RocketMQ 5 it does not, and a SYNC_MASTER
+// always waits for a slave.
 func (b *Broker) knowsReplicas() bool { return b.Settings["inSyncReplicas"] != "" }
 
 // replicates reports whether a message is on a second broker when it is confirmed.
@@ -120,7 +121,8 @@ func (b *Broker) replicates() bool {
 	}
 }
 
-// Judge returns the problems in the broker's settings, and a finding with its version.
+// Judge returns a finding with the broker's version, and the problems of its settings and its clock. ahead is how far that clock
+// is ahead of this machine's.
 func (b *Broker) Judge(ahead time.Duration) []Finding {
 	about := "broker:" + b.Name
 	version := b.Version

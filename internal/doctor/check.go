@@ -6,11 +6,11 @@ import "strings"
 type Check struct {
 	Name     string // such as "topic:orders"
 	OK       bool
-	Degrades bool // most requests still succeed
+	Degrades bool // most requests succeed even if the check fails
 	Detail   string
 }
 
-// advice has the reason and the remedy of checks, by the part of their names before the colon.
+// advice says why a failed check matters and how to fix it. The key is the check's name up to the colon.
 var advice = map[string]struct{ why, do string }{
 	"database": {
 		"every request needs the database, and gets 503 until it works",

@@ -5,13 +5,14 @@ import (
 	"time"
 )
 
-// The service asks brokers for messages by time, and allows for this difference between any two clocks. See docs/guarantees.md.
+// The service searches brokers for messages by time, and allows any two clocks to differ by mostOffset. See docs/guarantees.md.
 const (
 	mostOffset  = 10 * time.Minute
-	largeOffset = 30 * time.Second // synchronized clocks differ much less
+	largeOffset = 30 * time.Second // gets a warning, because synchronized clocks differ much less
 )
 
-// Clock judges by how much a server's clock is ahead of this machine's.
+// Clock returns a finding if a server's clock differs too much from this machine's. about names the server, and ahead is negative
+// if its clock is behind.
 func Clock(about string, ahead time.Duration) []Finding {
 	direction, size := "ahead of", ahead
 	if ahead < 0 {

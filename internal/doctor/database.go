@@ -9,7 +9,7 @@ import (
 // Database has the facts that PostgreSQL reports about itself and the service's role.
 type Database struct {
 	Version    string            // such as "18.1"
-	Number     int               // such as 180001
+	Number     int               // the version as a number, such as 180001
 	Settings   map[string]string // by their names in postgresql.conf
 	Role       string
 	Superuser  bool

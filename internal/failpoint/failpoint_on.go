@@ -30,7 +30,7 @@ func parse(spec string) (string, int64) {
 	return name, n
 }
 
-// Hit blocks if the point is armed. The last expected hit kills the process.
+// Hit blocks for ever if TXSVC_FAILPOINT names the point. The call that reaches the configured count kills the process.
 func Hit(name string) {
 	if !Armed(name) {
 		return

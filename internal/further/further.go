@@ -1,4 +1,5 @@
-// Package further creates the further messages of transactions. The rules are in the configuration of a kind, in messages.
+// Package further creates the further messages of a transaction: those that it has beside its own. The rules for them are under
+// the key "messages" in the configuration of a kind.
 package further
 
 import (
@@ -24,7 +25,7 @@ type Rules struct {
 type rule struct {
 	topic    string
 	ordered  bool
-	each     *Value // the array; nil: the rule creates one message
+	each     *Value // points to an array that gives one message per element; nil: one message
 	shardKey Value
 	tag      Value
 	keys     []Value
@@ -82,7 +83,7 @@ type maker struct {
 	wrong []txn.FieldError
 }
 
-// mostWrong limits the list of mistakes, because all elements of an array can have the same mistake.
+// mostWrong limits the number of field errors, because all elements of an array can have the same one.
 const mostWrong = 20
 
 func (m *maker) add(pointer, format string, args ...any) {
@@ -117,7 +118,7 @@ func (m *maker) rule(r *rule) {
 	m.item, m.at = nil, ""
 }
 
-// message creates one message. It reports each mistake at the pointer where the value comes from.
+// message creates one message. Each field error has the JSON Pointer from which the invalid value came.
 func (m *maker) message(r *rule) {
 	from := map[string]*Value{"/shard_key": &r.shardKey, "/tag": &r.tag, "/body": &r.body}
 	made := txn.FurtherMessage{Topic: r.topic, Ordered: r.ordered, ShardKey: m.text(&r.shardKey), Body: m.body(&r.body)}

@@ -19,10 +19,10 @@ const (
 	rootShardKey = "shard_key"
 )
 
-// Value is a value in a rule: a text, or a JSON Pointer to the value.
+// Value is a field of a rule, such as its tag: either a literal text, or a JSON Pointer such as /payload/customer.
 type Value struct {
 	text    string
-	root    string               // the document; empty: the value is a text
+	root    string               // one of the root constants; empty: the value is a literal text
 	pointer *jsonpointer.Pointer // within the document; nil: the whole document
 }
 
@@ -72,7 +72,8 @@ type documents struct {
 	found           map[*Value]jsontext.Value
 }
 
-// find returns the value at a pointer, or an empty value if there is none. It remembers values that are the same for all elements.
+// find returns the value at a pointer, or an empty value if there is none. It caches values from the payload and the result,
+// because they are the same for all elements of a rule's array.
 func (d *documents) find(v *Value) jsontext.Value {
 	document := d.item
 	switch v.root {
@@ -99,7 +100,7 @@ func (d *documents) find(v *Value) jsontext.Value {
 	return found
 }
 
-// pointer returns the place of a value in the request or the result, for messages about mistakes.
+// pointer returns the JSON Pointer of a value for a field error, with /item replaced by the pointer of the current element.
 func (d *documents) pointer(v *Value) string {
 	if v.root == rootItem {
 		return d.at + strings.TrimPrefix(v.text, "/"+rootItem)

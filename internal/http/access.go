@@ -12,8 +12,8 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// Access says which requests the API accepts. The zero value accepts every request. If the server demands client
-// certificates, the certificate is the only condition.
+// Access says which requests the API accepts. The zero value accepts every request, though the TLS server may still demand a
+// client certificate.
 type Access struct {
 	Authenticator Authenticator // checks keys; nil: the API has none
 	// Anonymous: a request without a key may do everything. A request with a wrong key is still refused.
@@ -43,7 +43,7 @@ type Authenticator interface {
 // open marks a route that needs no scope.
 const open access.Scope = ""
 
-// readIf returns the scope of a route that is open unless a setting closes it.
+// readIf returns the scope read if closed is set, and otherwise the constant open.
 func readIf(closed bool) access.Scope {
 	if closed {
 		return access.ScopeRead
@@ -54,9 +54,9 @@ func readIf(closed bool) access.Scope {
 // maxCredential is the length of the longest key or token that the API checks, in bytes.
 const maxCredential = 8 << 10
 
-// handle adapts the handler of a route that needs the scope. It answers before it reads the body if the key is not
-// valid, lacks the scope or exceeds one of its limits, or if the service has no room. Such an answer depends on the key
-// and the route alone, so it tells nothing about transactions.
+// handle wraps the handler of a route that needs the scope. It refuses a request before reading the body if the key is not valid,
+// lacks the scope or exceeds one of its limits, or if the service is overloaded. Such an answer reveals nothing about
+// transactions. The optional load selects the limits that apply.
 func (a *api) handle(scope access.Scope, h handler, of ...load) http.HandlerFunc {
 	if scope == open {
 		return a.answer(h)
@@ -64,7 +64,7 @@ func (a *api) handle(scope access.Scope, h handler, of ...load) http.HandlerFunc
 	return a.handleAny(h, []access.Scope{scope}, of...)
 }
 
-// handleAny is handle for a route that accepts any of several scopes. The handler finds out which one the request
+// handleAny is like handle, for a route that accepts any of several scopes. h itself has to check which of them the request
 // needs.
 func (a *api) handleAny(h handler, scopes []access.Scope, of ...load) http.HandlerFunc {
 	answer := a.answer(h)
@@ -80,7 +80,7 @@ func (a *api) handleAny(h handler, scopes []access.Scope, of ...load) http.Handl
 		if p != nil {
 			r = r.WithContext(access.With(r.Context(), p))
 		}
-		end, err := a.count(r.Context(), p, of) // before the scope check, because refusals cost something, too
+		end, err := a.count(r.Context(), p, of) // before the scope check, so that forbidden requests count against the limits
 		if err != nil {
 			a.refuse(w, r, err)
 			return
@@ -120,7 +120,7 @@ func (a *Access) principal(r *http.Request) (*access.Principal, error) {
 	}
 	values := r.Header["Authorization"]
 	if len(values) == 0 && a.Anonymous {
-		return nil, nil //nolint:nilnil // everybody
+		return nil, nil //nolint:nilnil // a nil principal may do everything
 	}
 	credential, err := bearer(values)
 	if err != nil {

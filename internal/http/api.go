@@ -100,14 +100,14 @@ type api struct {
 	bodies   bodies
 	refusals refusals
 	holder   holder
-	// recordings limits how many refused requests are recorded.
+	// recordings limits the audit records of refused requests; see recordedRefusals.
 	recordings *access.Limiter
 	refused    *prometheus.CounterVec
 	loads      struct{ transactions, messages load }
 	documents  documents
-	// resultLimits are the largest results of the kinds, in bytes.
+	// resultLimits has the size of the largest allowed result in bytes, by kind name.
 	resultLimits map[string]int
-	topics       map[string]string // the topics of the kinds
+	topics       map[string]string // by kind name
 }
 
 // New returns the handler of the whole API. It fails if the path of a kind cannot be served. Like

@@ -32,7 +32,7 @@ type Audit interface {
 	List(ctx context.Context, before int64, tenant string, limit int) ([]access.AuditRecord, error)
 }
 
-// maxReason is the length of the longest reason, in bytes.
+// maxReason is the largest length of the header X-Audit-Reason, in bytes.
 const maxReason = 500
 
 // headerReason is the header in which clients say why they ask for an action.
@@ -40,9 +40,9 @@ const headerReason = "X-Audit-Reason"
 
 var errNotRecorded = txn.DatabaseUnavailable(nil, "the audit record could not be written, so nothing was done")
 
-// audited runs an action between the two parts of its audit record. If the record cannot be written, the action does
-// not run. status is that of a successful answer. d names what the action is about, and audited adds what the request
-// says. A reason in d wins over the one in the header.
+// audited writes an audit record, runs the action, and adds the outcome to the record. If the record cannot be written, the
+// action does not run. status is the HTTP status to record on success. d names the action's target, and auditRecordOf fills in
+// the rest. A reason in d wins over the one in the header.
 func (a *api) audited(w http.ResponseWriter, r *http.Request, d access.AuditRecord, status int, action func() error) error {
 	reason := r.Header.Get(headerReason)
 	if len(reason) > maxReason {
@@ -65,8 +65,8 @@ func (a *api) audited(w http.ResponseWriter, r *http.Request, d access.AuditReco
 	return err
 }
 
-// recordedRefusals limits the records that one principal can cause by requests that it may not send. The log has all of
-// them.
+// recordedRefusals limits the audit records that one principal can cause by forbidden requests. The log still has every such
+// request.
 var recordedRefusals = access.Limits{Rate: access.Rate{PerSecond: 1. / 60, Burst: 30}}
 
 // auditRefusal records that a request for an action was refused. If the record cannot be written, the request is
@@ -93,7 +93,7 @@ func (a *api) auditRefusal(w http.ResponseWriter, r *http.Request, err error) {
 // auditRecordOf adds the data of the request to d.
 func auditRecordOf(w http.ResponseWriter, r *http.Request, d access.AuditRecord) access.AuditRecord {
 	d.Action, d.Outcome = r.Method+" "+chi.RouteContext(r.Context()).RoutePattern(), access.OutcomeBegun
-	d.RequestID = w.Header().Get("X-Request-Id") // observe has set it
+	d.RequestID = w.Header().Get("X-Request-Id") // set by the middleware api.observe
 	if p := access.Of(r.Context()); p != nil {
 		d.Principal, d.Tenant = p.Name, p.Tenant
 	}
@@ -103,7 +103,7 @@ func auditRecordOf(w http.ResponseWriter, r *http.Request, d access.AuditRecord)
 	}
 	if d.Reason == "" {
 		d.Reason = r.Header.Get(headerReason)
-		d.Reason = d.Reason[:min(len(d.Reason), maxReason)] // too long a reason is an error of its own; this is for requests that were refused for another one
+		d.Reason = d.Reason[:min(len(d.Reason), maxReason)] // api.audited rejects a longer reason, but auditRefusal does not
 	}
 	d.Target, d.Reason = text(d.Target), text(d.Reason)
 	return d

@@ -28,13 +28,13 @@ const firstRead = 64 << 10
 // database, so the process needs several times as much memory.
 const maxBodies = 128 << 20
 
-// bodies counts the bytes that maxBodies limits.
+// bodies counts the bytes that all requests together have reserved, to enforce maxBodies.
 type bodies struct {
 	held   atomic.Int64
 	within time.Duration // how long a body may take to arrive
 }
 
-// registerBodies exports the bytes and their limit as metrics.
+// registerBodies exports the reserved bytes and maxBodies as metrics.
 func registerBodies(reg prometheus.Registerer, b *bodies) {
 	limit := prometheus.NewGauge(prometheus.GaugeOpts{
 		Name: "txsvc_bodies_bytes_limit", Help: "What the bodies of all requests may take beyond their first 64 KiB each; more are refused as overloaded.",
@@ -45,7 +45,7 @@ func registerBodies(reg prometheus.Registerer, b *bodies) {
 	}, func() float64 { return float64(b.held.Load()) }))
 }
 
-// bodyShare counts the bytes that one request uses.
+// bodyShare counts the bytes of maxBodies that one request has reserved.
 type bodyShare struct {
 	of   *bodies
 	held int64
@@ -66,7 +66,7 @@ func (s *bodyShare) growByResult(bytes int) error {
 	return nil
 }
 
-// free returns all that the request has reserved.
+// free releases all bytes that the request has reserved.
 func (s *bodyShare) free() { s.of.held.Add(-s.held) }
 
 // readBody returns the body of a JSON request, and decompresses it if necessary. Its memory is not reused, because the
@@ -95,7 +95,7 @@ func readBody(w http.ResponseWriter, r *http.Request, share *bodyShare) ([]byte,
 		body, length = inflated, -1
 	}
 	data, err := readAll(body, length, share)
-	_ = conn.SetReadDeadline(time.Time{}) // net/http needs it open to notice that the client hangs up
+	_ = conn.SetReadDeadline(time.Time{}) // clears the deadline: net/http keeps reading to notice that the client hangs up
 	for _, known := range []error{errBodies, errBodyTooLarge} {
 		if errors.Is(err, known) {
 			return nil, known
@@ -136,7 +136,7 @@ func discardBody(w http.ResponseWriter, r *http.Request, within time.Duration, l
 	_, _ = io.CopyN(io.Discard, r.Body, limit) // the answer is sent, so an error changes nothing
 }
 
-// errBodies refuses a large body or result while others use all the memory for them.
+// errBodies refuses a large body or result that would exceed maxBodies.
 var errBodies = &txn.Error{
 	Code: txn.CodeOverloaded, Detail: "the bodies and results of the requests in flight are as large as this service takes on", RetryAfter: txn.RetrySoon,
 }
@@ -149,7 +149,8 @@ func invalidBody(message string, cause error) error {
 	return err
 }
 
-// readAll is io.ReadAll with an expected length, which is negative if it is not known.
+// readAll is like io.ReadAll, but reserves memory beyond firstRead in share. length is the expected length, or negative if it is
+// not known.
 func readAll(body io.Reader, length int64, share *bodyShare) ([]byte, error) {
 	if length < 0 || length > firstRead {
 		length = firstRead
@@ -158,7 +159,7 @@ func readAll(body io.Reader, length int64, share *bodyShare) ([]byte, error) {
 	for {
 		n, err := body.Read(data[len(data):cap(data)])
 		data = data[:len(data)+n]
-		if err == io.EOF { //nolint:errorlint // as io.ReadAll: io.Reader's contract
+		if err == io.EOF { //nolint:errorlint // io.Reader returns io.EOF unwrapped
 			return data, nil
 		}
 		if err != nil {

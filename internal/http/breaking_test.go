@@ -29,8 +29,8 @@ func breaks(t *testing.T, before, after string) string {
 	return string(out)
 }
 
-// withoutAnyOfAnything returns a copy of the document in which "any JSON" has no keyword at all, because oasdiff
-// believes that this differs from {} and null.
+// withoutAnyOfAnything copies the document without "anyOf: [{}, {type: 'null'}]", and returns the copy's path. A schema allows
+// any JSON with or without that line, but oasdiff reports a difference.
 func withoutAnyOfAnything(t *testing.T, document string) string {
 	t.Helper()
 	text, err := os.ReadFile(document)

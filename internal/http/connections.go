@@ -29,8 +29,8 @@ type Connections struct {
 	change chan struct{} // gets a value when a connection ends or becomes idle
 }
 
-// NewConnections returns a limit for one server, and registers its metrics. A new connection may wait for idleFor
-// before its first request.
+// NewConnections returns a connection limit for one server, and registers its metrics. idleFor is how long a new connection may
+// stay open before its first request.
 func NewConnections(most int, idleFor time.Duration, reg prometheus.Registerer) *Connections {
 	c := &Connections{most: most, idleFor: idleFor, idle: list.New(), change: make(chan struct{}, 1)}
 	c.evicted = prometheus.NewCounter(prometheus.CounterOpts{
@@ -57,8 +57,8 @@ type boundListener struct {
 	closed chan struct{}
 }
 
-// connection is a connection that counts towards the limit. It embeds a TCP connection, because net/http looks for one
-// when it closes only one side.
+// connection is a connection that counts towards the limit. It embeds *net.TCPConn, because net/http looks for the method
+// CloseWrite.
 type connection struct {
 	*net.TCPConn
 	of   *Connections
@@ -70,9 +70,9 @@ type connection struct {
 	handshakes bool          // the TLS handshake is not over
 }
 
-// SetReadDeadline starts the time for a TLS handshake, or for the header of the first request, when its first byte
-// arrives, and not when the connection opens. TLS may already have read a part of the header with the end of the
-// handshake. Those bytes do not count, so the connection is treated as idle until more arrive.
+// SetReadDeadline extends the deadline by idleFor while no byte has arrived. Read then starts the timeout for the TLS handshake,
+// or for the first request's header, at the first byte. Header bytes that TLS has read together with the end of the handshake do
+// not count, so the connection is treated as idle until more arrive.
 func (c *connection) SetReadDeadline(t time.Time) error {
 	if t.IsZero() && c.handshakes { // net/http resets the deadline after the handshake
 		c.handshakes, c.began = false, false
@@ -100,7 +100,7 @@ func (l *boundListener) Accept() (net.Conn, error) {
 		return nil, err //nolint:wrapcheck // only passed on
 	}
 	tcp, ok := conn.(*net.TCPConn)
-	if !ok { // not a listener of this service
+	if !ok { // the service listens only on TCP; other connections are not counted
 		return conn, nil
 	}
 	for !l.of.take() {

@@ -65,10 +65,10 @@ func TestConnectionsAreBounded(t *testing.T) {
 	if got := exchange(t, fourth, getHealth); got != http.StatusOK {
 		t.Errorf("got %d, want 200", got)
 	}
-	if n, err := longer.Read(make([]byte, 1)); err != io.EOF { //nolint:errorlint // io.Reader's contract
+	if n, err := longer.Read(make([]byte, 1)); err != io.EOF { //nolint:errorlint // io.Reader returns io.EOF unwrapped
 		t.Errorf("the longest idle connection: got %d bytes and %v, want its end", n, err)
 	}
-	// The next two do the same, and keep their places with long requests.
+	// Two more connections replace the idle ones, and stay busy with long requests.
 	for range 2 {
 		conn := s.dial(t)
 		go func() { answered <- exchange(t, conn, postRaw("", order)); _ = conn.Close() }()
@@ -84,7 +84,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 	select {
 	case <-got:
 		t.Error("a fourth connection was served")
-	case <-time.After(100 * time.Millisecond): // no event shows that something does not happen
+	case <-time.After(100 * time.Millisecond): // a fixed wait, because no event shows that the connection is still waiting
 	}
 	close(release)
 	for range 3 {
@@ -97,9 +97,8 @@ func TestConnectionsAreBounded(t *testing.T) {
 	}
 }
 
-// TestUnusedConnections: a connection without a first request is kept as long as an idle one, because a client's pool
-// may hold it. From its first byte on, the header has its short time. When there is no room, the unused connection is
-// closed first.
+// TestUnusedConnections: a connection without a first request is kept as long as an idle one, because a client's pool may hold
+// it. Timing.HeaderWithin applies only from the first byte on. At the connection limit, the unused connection is closed first.
 func TestUnusedConnections(t *testing.T) {
 	authority := ca.New(t)
 	certificate := authority.Issue(t, "server", "127.0.0.1").Certificate(t)
@@ -111,7 +110,7 @@ func TestUnusedConnections(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := serveHarness(t, setup(t), 2, func(timing *txn.Timing, transport *httpapi.Transport) {
-				timing.HeaderWithin = 2 * time.Second // a busy machine may need a part of it to send a header
+				timing.HeaderWithin = 2 * time.Second // generous, because a busy machine may be slow to send a header
 				change(timing, transport)
 			})
 			dial := func() net.Conn {
@@ -132,10 +131,10 @@ func TestUnusedConnections(t *testing.T) {
 			if _, err := io.Copy(io.Discard, slow); err != nil {
 				t.Fatalf("what is not whole: got %v, want the connection's end", err)
 			}
-			if got := exchange(t, unused, getHealth); got != http.StatusOK { // this connection is older than the other one
+			if got := exchange(t, unused, getHealth); got != http.StatusOK { // still open, although it is older than the connection that timed out
 				t.Errorf("a connection's first request: got %d, want 200", got)
 			}
-			_ = unused.Close() // the server notes that it is idle some time after the answer
+			_ = unused.Close() // left open, it would become idle at an unknown time and disturb the next steps
 			await.True(t, 10*time.Second, "the end of the connection", func() bool { return s.gauge(t, "txsvc_connections") == 0 })
 			for range 2 {
 				unused = dial()

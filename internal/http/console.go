@@ -15,8 +15,8 @@ import (
 //go:embed console
 var consoleFiles embed.FS
 
-// consolePolicy allows the page to use the files and the API of this service, and nothing else. Because of Trusted
-// Types, a script cannot turn text into markup.
+// consolePolicy is the Content-Security-Policy of /console. It allows only the files and the API of this service. Because of
+// Trusted Types, a script cannot turn text into markup.
 const consolePolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; " +
 	"form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 

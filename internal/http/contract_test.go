@@ -82,7 +82,7 @@ func (d *document) check(t testing.TB, r *http.Request, body []byte, a *answer) 
 	}
 }
 
-// checkUnmatched checks answers outside of all operations: they must be errors.
+// checkUnmatched checks the answer to a request that matches no operation of openapi.yaml: it must be a 404 or 405 problem.
 func (d *document) checkUnmatched(t testing.TB, a *answer) {
 	t.Helper()
 	p := a.problem(a.Code, map[int]string{404: "not_found", 405: "method_not_allowed"}[a.Code])
@@ -145,8 +145,8 @@ func TestEveryOperationDescribesItsAnswers(t *testing.T) {
 	}
 }
 
-// TestPatternOfTags compares the document's pattern with the service, for all short texts of the characters that
-// matter.
+// TestPatternOfTags checks that the patterns in openapi.yaml accept the same tags as the service, for all short combinations of a
+// few characters.
 func TestPatternOfTags(t *testing.T) {
 	for _, name := range []string{"Tag", "MessageTag"} {
 		pattern := regexp.MustCompile(contract().Components.Schemas[name].Value.Pattern)

@@ -27,7 +27,7 @@ func (a *api) decide(decision txn.Decision) handler {
 		share := &bodyShare{of: &a.bodies}
 		defer share.free()
 		d := decidingRequest{Deciding: txn.Deciding{ID: id, Decision: decision}}
-		if r.ContentLength != 0 { // the body is optional, because all its fields are
+		if r.ContentLength != 0 { // the body is optional, because it has no required field
 			data, err := readBody(w, r, share)
 			if err != nil {
 				return err
@@ -42,7 +42,7 @@ func (a *api) decide(decision txn.Decision) handler {
 		by, scope, who := txn.ByAPI, access.ScopeSubmit, access.Of(r.Context())
 		if d.reason != "" {
 			by, scope = txn.ByOperator, access.ScopeOperate
-		} else if !who.May(scope) { // so the key has the scope operate
+		} else if !who.May(scope) { // handleAny accepted the key, so it has the scope operate
 			return txn.Invalid(txn.FieldError{Pointer: "/reason", Message: "is required, because the key has the scope operate and not submit: it decides in the participant's place"})
 		}
 		if !who.May(scope) {
@@ -68,8 +68,8 @@ func (a *api) decide(decision txn.Decision) handler {
 	}
 }
 
-// author describes who decides. Transactions that the request's principal may not see do not exist for this author.
-// Only operators decide about transactions of another tenant, because they give a reason and leave a record.
+// author describes who decides, and which transactions that principal may decide about. Only operators decide about transactions
+// of another tenant, because they give a reason and leave an audit record.
 func (a *api) author(r *http.Request, by txn.Decider) txn.Author {
 	own := access.Of(r.Context()).OwnTenant()
 	return txn.Author{By: by, Sees: func(t *txn.Transaction) bool {

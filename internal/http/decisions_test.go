@@ -15,7 +15,8 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// decisions returns an API whose transactions decide as their ids say. asked returns the decisions that reached them.
+// decisions returns an API whose fake service fails decisions about the ids "nobody", "late" and "away", and accepts all others.
+// asked returns the decisions that the fake has received since the last call.
 func decisions(t *testing.T) (h *harness, asked func() []string) {
 	h = setup(t)
 	var notes []string
@@ -129,7 +130,8 @@ func TestDecisionsAreRefused(t *testing.T) {
 	}
 }
 
-// TestPreparedIsAnswered: the answer about a prepared transaction has its expiry and the last word of its participant.
+// TestPreparedIsAnswered: the answer about a prepared transaction has its expiry and the result of the last question to its
+// participant.
 func TestPreparedIsAnswered(t *testing.T) {
 	h := setup(t)
 	prepared := delivered(txn.Request{ID: "tx", Kind: "order.create", ShardKey: "acme"})

@@ -16,8 +16,8 @@ const maxFieldErrors = 32
 // maxKindLength is the length of the longest name of a kind, in bytes. It is limited because answers repeat the name.
 const maxKindLength = 255
 
-// decoder reads one transaction request. It is strict: unknown fields, fields that are given twice, values of the wrong
-// type and text after the object are errors that name their place. The domain checks the values themselves.
+// decoder reads one transaction request. It is strict: unknown fields, fields that are given twice, values of the wrong type and
+// text after the object are errors, each with a JSON Pointer. Package txn checks the values themselves.
 type decoder struct {
 	json    *strictjson.Reader
 	kind    string // from the path; "" if the body has to name it
@@ -135,7 +135,6 @@ func (d *decoder) id() error {
 	return err
 }
 
-// string reads a JSON string.
 func (d *decoder) string(to *string) error {
 	text, ok, err := d.json.Text()
 	if err != nil {

@@ -15,8 +15,8 @@ import (
 //go:embed docs
 var docsPage embed.FS
 
-// docsPolicy allows the page to use what this service serves, and nothing else. Swagger UI sets styles in its markup
-// and contains images.
+// docsPolicy is the Content-Security-Policy of /docs. It allows only files of this service, and the inline styles and data:
+// images that Swagger UI needs.
 const docsPolicy = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 

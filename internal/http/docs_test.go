@@ -38,7 +38,7 @@ func TestDocsPage(t *testing.T) {
 			if e.Response.Status >= http.StatusBadRequest {
 				said = append(said, fmt.Sprintf("%s: %d", e.Response.URL, e.Response.Status))
 			}
-		case *log.EventEntryAdded: // browsers report here what the policy forbids
+		case *log.EventEntryAdded: // browsers report violations of the Content-Security-Policy here
 			said = append(said, e.Entry.Text)
 		case *runtime.EventExceptionThrown:
 			said = append(said, e.ExceptionDetails.Text)
@@ -86,7 +86,7 @@ func TestDocsPage(t *testing.T) {
 	}
 }
 
-// If the document needs a key, the page asks for one.
+// If /openapi.yaml needs an API key, the page /docs asks for one.
 func TestDocsPageWithKey(t *testing.T) {
 	h := setupKeyed(t, func(a *httpapi.Access) { a.DocumentKey = true })
 	key := strings.TrimPrefix(h.scoped(access.ScopeRead), "Bearer ")

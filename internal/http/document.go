@@ -15,8 +15,8 @@ import (
 // in its place.
 const samplePath = "/v1/orders"
 
-// document returns openapi.yaml with the kinds of this instance in place of the sample. Each kind has its path, the
-// fields that it accepts, and the schema of its payload. Without keys, no operation asks for one.
+// document returns openapi.yaml with the kinds of this instance in place of samplePath. Each kind has its path, the fields that
+// it accepts, and the schema of its payload. If keys is false, the document demands no API key.
 func document(contract []byte, kinds []*txn.Kind, keys bool) ([]byte, error) {
 	var doc yaml.MapSlice
 	if err := yaml.UnmarshalWithOptions(contract, &doc, yaml.UseOrderedMap()); err != nil {
@@ -35,7 +35,7 @@ func document(contract []byte, kinds []*txn.Kind, keys bool) ([]byte, error) {
 	}
 	post, _ := get(paths[sample].Value, "post").(yaml.MapSlice)
 	made := newComponents(schemas)
-	names := make(map[*txn.Kind]string, len(kinds)) // of the payloads; reserved first, because names of their parts could be equal
+	names := make(map[*txn.Kind]string, len(kinds)) // component names of payloads; reserved first, so that no subschema takes one
 	for _, kind := range kinds {
 		if kind.Schema != nil {
 			names[kind] = made.reserve("payload." + kind.Name)
@@ -68,7 +68,7 @@ func document(contract []byte, kinds []*txn.Kind, keys bool) ([]byte, error) {
 func requestOf(shared yaml.MapSlice, kind *txn.Kind, payload string) yaml.MapSlice {
 	request := slices.Clone(shared)
 	set(request, "description", "One transaction of the kind "+kind.Name+".")
-	set(request, "properties", slices.Clone(get(shared, "properties").(yaml.MapSlice))) //nolint:forcetypeassert // it is in openapi.yaml
+	set(request, "properties", slices.Clone(get(shared, "properties").(yaml.MapSlice))) //nolint:forcetypeassert // KindRequest in openapi.yaml has properties
 	if !kind.IsExternal() {
 		dropProperties(request, "expires_after")
 	}
@@ -80,14 +80,13 @@ func requestOf(shared yaml.MapSlice, kind *txn.Kind, payload string) yaml.MapSli
 	return request
 }
 
-// dropProperties removes properties from a schema.
 func dropProperties(schema any, names ...string) {
 	object, _ := schema.(yaml.MapSlice)
 	properties, _ := get(object, "properties").(yaml.MapSlice)
 	set(object, "properties", slices.DeleteFunc(properties, func(item yaml.MapItem) bool { return slices.Contains(names, fmt.Sprint(item.Key)) }))
 }
 
-// operation turns the sample's operation into that of a kind.
+// operation returns a copy of the POST operation of samplePath, adapted to a kind.
 func operation(sample yaml.MapSlice, kind *txn.Kind, request string) yaml.MapSlice {
 	media := yaml.MapSlice{{Key: "schema", Value: ref(request)}}
 	if example := exampleOf(kind); example != nil {

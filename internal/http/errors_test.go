@@ -146,7 +146,7 @@ func TestPanicsAreCounted(t *testing.T) {
 func TestPanicAfterTheHeader(t *testing.T) {
 	h := setup(t)
 	defer func() {
-		if got := recover(); got != http.ErrAbortHandler { //nolint:errorlint // net/http compares it so
+		if got := recover(); got != http.ErrAbortHandler { //nolint:errorlint // net/http also compares it with ==
 			t.Errorf("got panic %v, want http.ErrAbortHandler", got)
 		}
 		if records := h.records(); len(records) != 1 || records[0]["status"] != float64(500) || records[0]["level"] != "ERROR" {

@@ -43,7 +43,7 @@ func setFilter(f *txn.Filter, name, value string) (wrong string) {
 	return ""
 }
 
-// choose sets to to the value, and returns an error text unless the value is one of the words.
+// choose stores value in *to. It returns an error text unless value is one of words.
 func choose[W ~string](to *W, value string, words ...W) (wrong string) {
 	if *to = W(value); slices.Contains(words, *to) {
 		return ""
@@ -55,11 +55,11 @@ func choose[W ~string](to *W, value string, words ...W) (wrong string) {
 	return "must be one of " + strings.Join(list, ", ")
 }
 
-// rfc3339 matches the format of RFC 3339. Package time also accepts an hour of one digit and a comma.
+// rfc3339 matches the format of RFC 3339. Package time alone is too lenient: it accepts a one-digit hour and a decimal comma.
 var rfc3339 = regexp.MustCompile(`^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$`)
 
-// setTime sets a time. It moves the first instant of year 1 by a nanosecond, because the zero value means that the
-// filter is not set.
+// setTime parses value into *to, and returns an error text or "". It moves the first instant of year 1 by a nanosecond, because
+// the zero time means that the filter is not set.
 func setTime(to *time.Time, value string) (wrong string) {
 	if err := to.UnmarshalText([]byte(value)); err != nil || !rfc3339.MatchString(value) {
 		wrong = "must be a time as in RFC 3339, like 2030-01-31T12:00:00Z"

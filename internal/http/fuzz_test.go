@@ -19,8 +19,8 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// FuzzBody: each body is carried out or refused with the place of the mistake; none is answered 500. Other readers of
-// JSON accept a body that is carried out, and the payload reaches the flow unchanged.
+// FuzzBody: each body is accepted, or refused with a JSON Pointer to the mistake; none is answered 500. An accepted body is also
+// valid for other JSON parsers, and its payload reaches Submit unchanged.
 func FuzzBody(f *testing.F) {
 	for _, seed := range []string{
 		`{"kind":"order.create","shard_key":"acme","payload":{"a":[1.0e5,null]}}`,
@@ -148,8 +148,8 @@ func FuzzPreview(f *testing.F) {
 	})
 }
 
-// FuzzHeaders: a header is read as its specification says, or refused, or ignored; none is answered 500. If an
-// Idempotency-Key begins with a quote, its text has only one other spelling: the one without quotes.
+// FuzzHeaders: a header is read as its specification says, or refused, or ignored; none is answered 500. If an accepted
+// Idempotency-Key is quoted, quoting the id again gives exactly that header value.
 func FuzzHeaders(f *testing.F) {
 	const trace = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 	f.Add("k-1", trace, "application/json", "req-1")
@@ -193,8 +193,8 @@ func checkHeaders(t *testing.T, r txn.Request, key string, trace *regexp.Regexp)
 	}
 }
 
-// FuzzPath: whatever path and method are asked for, the contract allows the answer. Only ids that a transaction can
-// have are looked up, and only the one in the path.
+// FuzzPath: openapi.yaml allows the answer to any path and method. The API looks up only the id in the path, and only if a
+// transaction can have that id.
 func FuzzPath(f *testing.F) {
 	for _, seed := range []string{"/v1/transactions/a%2Fb", "/v1/transactions/a/redeliver", "/v1/topics/t/queues", "//", "/v1/%2e%2e/x", "/docs/x", "/v1/transactions/%zz"} {
 		f.Add("GET", seed)
@@ -277,7 +277,7 @@ func FuzzOperations(f *testing.F) {
 		f.Add(uint8(i), []byte(body))
 	}
 	h := setup(f)
-	var done []string // the actions that were carried out, with their mistakes
+	var done []string // one entry per action carried out: its arguments if they are invalid, else ""
 	h.flow.decide = func(_ txn.Author, _ bool, d txn.Deciding) txn.DecisionAnswer {
 		wrong := ""
 		if d.ID == "" || d.Decision != txn.DecisionCommit && d.Decision != txn.DecisionRollback || d.Result != nil && !json.Valid(d.Result) {

@@ -30,7 +30,7 @@ func isGzip(header http.Header) (bool, error) {
 	}
 }
 
-// inflater decompresses a body. It stops at the first byte beyond the limit.
+// inflater decompresses a body. It stops at the first decompressed byte beyond maxBody.
 type inflater struct {
 	body  *bufio.Reader
 	watch failing
@@ -46,7 +46,7 @@ type failing struct {
 }
 
 func (f *failing) Read(p []byte) (n int, err error) {
-	if n, err = f.Reader.Read(p); err != nil && err != io.EOF { //nolint:errorlint // io.Reader's contract
+	if n, err = f.Reader.Read(p); err != nil && err != io.EOF { //nolint:errorlint // io.Reader returns io.EOF unwrapped
 		f.err = err
 	}
 	return n, err
@@ -79,7 +79,7 @@ func (i *inflater) Read(p []byte) (int, error) {
 		if err := i.gzip.Reset(i.body); err != nil {
 			return 0, i.because()
 		}
-		i.gzip.Multistream(false) // each further member of a few bytes would cost as much as kilobytes of data
+		i.gzip.Multistream(false) // one gzip member only: many tiny ones would each cost as much as kilobytes of data
 	}
 	n, err := i.gzip.Read(p)
 	if i.left -= n; i.left < 0 {
@@ -88,10 +88,10 @@ func (i *inflater) Read(p []byte) (int, error) {
 	switch {
 	case err == nil:
 		return n, nil
-	case err != io.EOF: //nolint:errorlint // io.Reader's contract
+	case err != io.EOF: //nolint:errorlint // io.Reader returns io.EOF unwrapped
 		return n, i.because()
 	}
-	if _, err := i.body.ReadByte(); err != io.EOF { //nolint:errorlint // the same
+	if _, err := i.body.ReadByte(); err != io.EOF { //nolint:errorlint // io.Reader returns io.EOF unwrapped
 		return n, i.because()
 	}
 	return n, io.EOF

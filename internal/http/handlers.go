@@ -19,7 +19,7 @@ import (
 // handler answers a request. If it returns an error, it must not have written anything.
 type handler func(w http.ResponseWriter, r *http.Request) error
 
-// answer adapts a handler. It is the only place where errors of handlers become answers.
+// answer turns a handler into an http.HandlerFunc. It is the only place where errors of handlers become answers.
 func (a *api) answer(h handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if err := h(w, r); err != nil {
@@ -76,7 +76,8 @@ func (a *api) submit(name string) handler {
 	}
 }
 
-// takeIdempotencyKey takes the id from the header Idempotency-Key. It returns true if the body has no id.
+// takeIdempotencyKey sets r.ID from the header Idempotency-Key if the body has no id, and reports whether it did. If both have an
+// id, the two must be equal.
 func takeIdempotencyKey(r *txn.Request, header http.Header) (bool, error) {
 	keys, given := header["Idempotency-Key"]
 	if !given {
@@ -124,8 +125,8 @@ func unquote(value string) (text string, ok bool) {
 	return "", false
 }
 
-// blameHeader changes errors about the id so that they name the header. It copies the error, because other requests may
-// share it.
+// blameHeader changes errors about the id so that they name the header Idempotency-Key. It copies the error, because other
+// requests may share it.
 func blameHeader(err error) error {
 	e, ok := errors.AsType[*txn.Error](err)
 	if !ok || e.Code != txn.CodeInvalidRequest {
@@ -183,7 +184,7 @@ func (a *api) redeliver(w http.ResponseWriter, r *http.Request) error {
 		if wrong != nil {
 			return wrong
 		}
-		if own != "" || restricted(r.Context()) { // a transaction that the principal may not see does not exist for it
+		if own != "" || restricted(r.Context()) { // answers 404 if the principal may not see the transaction
 			if _, err := a.find(r.Context(), id); err != nil {
 				return err
 			}
@@ -240,7 +241,7 @@ func (a *api) health(w http.ResponseWriter, _ *http.Request) error {
 	return nil
 }
 
-// readyJSON is the answer of /readyz. With status 503 it has the same form, and is no problem document, because probes
+// readyJSON is the answer of /readyz. With status 503 it has the same form, and is no problem document, because monitoring tools
 // look for the name of the dependency.
 type readyJSON struct {
 	Status string  `json:"status"`
@@ -268,9 +269,9 @@ func (a *api) ready(w http.ResponseWriter, r *http.Request) error {
 	return writeJSON(w, status, typeJSON, answer)
 }
 
-// takesRequests answers the checks of load balancers. It fails only while the service stops. If a broker or the
-// database is away, it is away for all replicas, and the service itself knows best which requests it can still serve.
-// Until the start is complete, /balancerz gets no answer at all.
+// takesRequests answers /balancerz, the check of load balancers. It fails only while the service stops. If a broker or the
+// database is down, it is down for all replicas, and the service itself knows best which requests it can still serve. Until the
+// start is complete, /balancerz gets no answer at all.
 func (a *api) takesRequests(w http.ResponseWriter, _ *http.Request) error {
 	if a.stopping() {
 		write(w, http.StatusServiceUnavailable, typeJSON, []byte(`{"status":"stopping"}`))

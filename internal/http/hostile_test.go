@@ -32,14 +32,15 @@ type served struct {
 	idled   *atomic.Int64 // how often a connection has become idle after an answer
 }
 
-// setupMany is setup for tests with many requests at once.
+// setupMany is like setup, but does not record requests, so that tests can send many concurrently.
 func setupMany(t testing.TB) *harness {
 	h := setup(t)
 	h.flow.submit = func(_ context.Context, r txn.Request) (*txn.Transaction, error) { return delivered(r), nil }
 	return h
 }
 
-// serveHarness serves until the test ends. Each change may adjust the timing and the transport.
+// serveHarness serves h on a local port until the test ends. most is the connection limit. Each change may adjust the timing and
+// the transport.
 func serveHarness(t testing.TB, h *harness, most int, change ...func(*txn.Timing, *httpapi.Transport)) *served {
 	t.Helper()
 	timing, transport := txn.DefaultTiming(), httpapi.Transport{}

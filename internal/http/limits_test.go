@@ -105,12 +105,12 @@ func TestBodyThatEndsEarly(t *testing.T) {
 	}
 }
 
-// TestManyLargeBodies: while large bodies use all the memory for them, one more is refused, and a small one is not.
-// Afterwards there is room again.
+// TestManyLargeBodies: while large bodies use up maxBodies, another large one is refused, and a small one is not. Afterwards
+// large bodies are accepted again.
 func TestManyLargeBodies(t *testing.T) {
 	h := setup(t)
 	release := make(chan struct{})
-	const requests = 28 // 140 MiB
+	const requests = 28 // 140 MiB in all, which exceeds maxBodies
 	arrived := make(chan bool, requests)
 	var refused atomic.Int32
 	var wg sync.WaitGroup
@@ -126,7 +126,7 @@ func TestManyLargeBodies(t *testing.T) {
 			w := httptest.NewRecorder()
 			h.handler.ServeHTTP(w, r)
 			switch w.Code {
-			case http.StatusBadRequest: // the service has read all of it, and it is no JSON
+			case http.StatusBadRequest: // the service has read the whole body, which is not JSON
 			case http.StatusServiceUnavailable:
 				refused.Add(1)
 				if !strings.Contains(w.Body.String(), `"code":"overloaded"`) || w.Header().Get("Retry-After") == "" {
@@ -244,7 +244,7 @@ func TestManyLargeResults(t *testing.T) {
 		}
 		return delivered(r), nil
 	}
-	const all = 32 // 32 of 4 MiB are 128 MiB
+	const all = 32 // 32 results of 4 MiB use up maxBodies
 	body := func(kind, key string) string {
 		return fmt.Sprintf(`{"kind":%q,"shard_key":%q,"payload":1}`, kind, key)
 	}
@@ -270,7 +270,7 @@ func TestManyLargeResults(t *testing.T) {
 	h.get("/v1/transactions/large").want(http.StatusOK)
 }
 
-// An answer has its result, however deep that is. If the result is too large to be read, the answer says so.
+// An answer has its result, however deeply that is nested. If the result is too large to be read, the answer says so.
 func TestResultsOfEarlierVersions(t *testing.T) {
 	h := setup(t)
 	deep := strings.Repeat(`{"result":null,"a":[`, 20_000) + strings.Repeat(`]}`, 20_000)

@@ -21,8 +21,8 @@ import (
 
 // Records lists transactions and their history; txn.Records implements it. Errors are *txn.Error.
 type Records interface {
-	// List returns a page of up to limit transactions, newest first. The page begins behind the position after (nil:
-	// with the newest transaction).
+	// List returns a page of up to limit transactions, newest first. The argument after is where the previous page ended, or nil
+	// for the first page.
 	List(ctx context.Context, f txn.Filter, limit int, after *txn.Position) (txn.Page, error)
 	// History returns a transaction's history, oldest event first. It is never nil.
 	History(ctx context.Context, id string) ([]txn.Event, error)
@@ -38,7 +38,7 @@ type Cursors interface {
 	Open(ctx context.Context, request, text string) (cursor.Position, error)
 }
 
-// The sizes of pages.
+// The default and the largest number of transactions in a page.
 const (
 	defaultLimit = 50
 	maxLimit     = 200
@@ -89,7 +89,7 @@ func (a *api) list(w http.ResponseWriter, r *http.Request) error {
 
 func noCursors(err error) error { return txn.DatabaseUnavailable(err, "the database did not answer") }
 
-// bound returns what a cursor is valid for: the filter and the tenant.
+// bound encodes the filter and the tenant as a text. A cursor is valid only for requests with the same text.
 func (q *listRequest) bound() string {
 	f := &q.filter
 	tenant := "everybody's" // no tenant can have this name

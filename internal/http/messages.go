@@ -70,8 +70,8 @@ func (a *api) send(w http.ResponseWriter, r *http.Request) error {
 type messageDecoder struct {
 	decoder
 	request messages.Request
-	single  messages.Message // the message in the fields at the top
-	given   []string         // the fields at the top that are present
+	single  messages.Message // the message in the top-level fields, for a request without a batch
+	given   []string         // names of the top-level fields that are present
 	bodies  int              // how many of body and body_base64 the current message has
 	batched int              // the number of messages in the batch
 }
@@ -93,7 +93,8 @@ func decodeMessages(data []byte) (messages.Request, error) {
 	return d.request, nil
 }
 
-// settle turns the fields at the top into a message, unless the request has a batch.
+// settle completes the request after all fields are read. It checks the batch or, without one, uses the top-level fields as the
+// only message.
 func (d *messageDecoder) settle() {
 	if !d.request.Batch {
 		d.request.Messages = []messages.Message{d.single}
@@ -133,7 +134,7 @@ func (d *messageDecoder) field() error {
 	}
 }
 
-// mode reads the mode. It refuses an empty one, which would mean sync.
+// mode reads the mode. It refuses an empty string, which would otherwise be taken for the default, sync.
 func (d *messageDecoder) mode() error {
 	wrong := len(d.wrong)
 	err := d.string((*string)(&d.request.Mode))
@@ -205,8 +206,7 @@ func (d *messageDecoder) element() error {
 	return err
 }
 
-// messageField reads a field of a message. A single message has its fields at the top, a message of a batch in an
-// object of its own.
+// messageField reads a field of a message: a top-level field for a single message, or a field of an element of the batch.
 func (d *messageDecoder) messageField(name string, m *messages.Message) error {
 	switch name {
 	case "body":

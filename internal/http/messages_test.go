@@ -16,7 +16,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// sender stands in for messages.Service. Each test says what it does.
+// sender is a fake messages.Service. It records requests, and returns the receipt or the error that the test has set.
 type sender struct {
 	requests []messages.Request
 	receipt  messages.Receipt // the answer; mode, status and topic are filled in if they are empty

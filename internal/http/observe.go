@@ -160,7 +160,7 @@ func (a *api) record(r *http.Request, rec *recorder, took time.Duration) {
 	}
 	refused, ok := errors.AsType[*txn.Error](rec.err)
 	unforeseen := ok && refused.Code == txn.CodeRejected && !refused.Final && refused.Cause != nil
-	if unforeseen { // neither the schema nor the tables expect this value, so somebody should look
+	if unforeseen { // the kind did not reject this on purpose, so an operator should look
 		level = slog.LevelWarn
 	}
 	if !a.Log.Enabled(r.Context(), level) {

@@ -31,8 +31,8 @@ func TestReadiness(t *testing.T) {
 	wantBody(t, h.get("/readyz").want(http.StatusServiceUnavailable),
 		`{"status":"not_ready","checks":[{"name":"postgresql","ok":true,"detail":""},{"name":"topic:orders","ok":false,"detail":"the topic orders does not exist"}]}`)
 
-	// A check that only degrades the service is shown, and the service stays ready. It does not hide a check that does
-	// more harm.
+	// A failed check that only degrades the service is shown, and the service stays ready. If an essential check fails too, the
+	// service is not ready.
 	h.checks[1] = httpapi.Check{Name: "broker:b", Detail: "does not answer", Degrades: true}
 	wantBody(t, h.get("/readyz").want(http.StatusOK),
 		`{"status":"degraded","checks":[{"name":"postgresql","ok":true,"detail":""},{"name":"broker:b","ok":false,"detail":"does not answer"}]}`)

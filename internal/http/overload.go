@@ -19,17 +19,18 @@ import (
 // nothing.
 type Overload struct {
 	Keys *access.Limiter // the limits of each key; nil: keys have none
-	// Transactions and Messages return the error for one more request of this sort, or nil if there is room.
+	// Transactions and Messages return an error if the service cannot take another transaction, or another request to send
+	// messages.
 	Transactions, Messages func() error
 }
 
 // load says which limits apply to a route. The zero value is for routes that only read.
 type load struct {
 	use  access.Use
-	full func() error // returns an error if there is no room; nil: there always is
+	full func() error // returns an error if the service is overloaded; nil: no such check
 }
 
-// first returns the load of a route, or the zero value.
+// first returns the optional load argument of api.handle, or the zero value.
 func first(of []load) (route load) {
 	if len(of) > 0 {
 		route = of[0]
@@ -106,8 +107,8 @@ func isRefusal(err error, status int) bool {
 }
 
 const (
-	// holdFor is the shortest time for which a refusal is held. The longest is twice as long, and the time is random,
-	// so that the clients do not all come back together.
+	// holdFor is the shortest delay of a refusal that holder delays. The delay is random, up to twice as long, so that the
+	// clients do not all come back together.
 	holdFor = 500 * time.Millisecond
 	// maxPrompt is the number of refusals that are answered at once even if no request was accepted in between.
 	maxPrompt = 1000
@@ -120,7 +121,7 @@ const (
 // every promptCost accepted requests, and delays the others. The limit of connections also limits the delayed answers.
 // The zero value is ready to use.
 type holder struct {
-	owed atomic.Int64 // accepted requests that have yet to come, promptCost for each refusal that was answered at once
+	owed atomic.Int64 // a debt: each undelayed refusal adds promptCost, and each accepted request pays off 1
 }
 
 // served counts an accepted request.

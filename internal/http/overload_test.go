@@ -45,7 +45,7 @@ func TestLimitsOfKeys(t *testing.T) {
 		for _, path := range []string{"/v1/orders", "/v1/transactions", "/v1/messages"} {
 			a := h.as(shop, http.MethodPost, path, "{ no JSON, and not looked at")
 			p := a.problem(http.StatusTooManyRequests, "overloaded")
-			wantHeader(t, a, "Retry-After", "3") // a new token takes 2.5 s
+			wantHeader(t, a, "Retry-After", "3") // at 0.4 requests a second, the next one is allowed in 2.5 s
 			if want := "this key has sent more requests than its rate of 24/m,burst=2 allows"; p.Detail != want {
 				t.Errorf("got %q, want %q", p.Detail, want)
 			}
@@ -136,7 +136,7 @@ func TestNoRoomNoBody(t *testing.T) {
 			t.Fatalf("got %s %s, want 503 overloaded", response.Status, text)
 		}
 		if expect == "" {
-			_, _ = io.WriteString(conn, order) // the server still reads it after the refusal
+			_, _ = io.WriteString(conn, order) // the server still reads the body after the refusal
 		}
 	}
 	for _, path := range []string{"/healthz", "/v1/transactions/x", "/v1/kinds", "/metrics"} {
@@ -146,7 +146,8 @@ func TestNoRoomNoBody(t *testing.T) {
 	h.post("/v1/orders", order).want(http.StatusCreated)
 }
 
-// TestRefusalsAreHeld: clients that repeat a refused request at once are slowed down, and accepted requests end that.
+// TestRefusalsAreHeld: after a thousand refusals in a row, further ones are delayed. Every four accepted requests allow one more
+// refusal without a delay.
 func TestRefusalsAreHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var full atomic.Bool

@@ -10,14 +10,14 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// codeMethodNotAllowed is the only code that the domain does not have, because it is about HTTP.
+// codeMethodNotAllowed is the only problem code that package txn does not define, because it is about HTTP.
 const codeMethodNotAllowed txn.Code = "method_not_allowed"
 
-// answer is the HTTP form of a code.
+// answer has the HTTP status and the problem title for an error code.
 type answer struct {
 	status int
 	title  string
-	code   txn.Code // the code that clients see; empty: the same one
+	code   txn.Code // the code that clients see; empty: the error's own code
 }
 
 // answers is the only table that gives codes their status. openapi.yaml lists the codes that clients see. In the answer
@@ -55,9 +55,9 @@ type problemJSON struct {
 	Errors    []fieldErrorJSON `json:"errors,omitempty"`
 	Rejection *rejectionJSON   `json:"rejection,omitempty"`
 	Final     *bool            `json:"final,omitempty"` // only with the code rejected
-	// State is the decision that stands already; only with the code conflict.
+	// State is the state that an earlier decision gave the transaction. It is set only with the code conflict.
 	State txn.State `json:"state,omitempty"`
-	// TransactionID is the id of the row that has the same outcome.
+	// TransactionID is set if a row stores this outcome, so that a client that gave no id can read the transaction.
 	TransactionID string `json:"transaction_id,omitempty"`
 	// MessageIDs are the ids of messages that the broker may have stored.
 	MessageIDs []string `json:"message_ids,omitempty"`
@@ -156,7 +156,8 @@ func clip(text string) string {
 	return strings.ToValidUTF8(text[:maxRepeated], "") + "…"
 }
 
-// shorten returns the pointer, or the pointer of the nearest enclosing value that is short enough.
+// shorten cuts a JSON Pointer to at most maxRepeated bytes. It removes whole segments, so the result points to an enclosing
+// value.
 func shorten(pointer string) string {
 	for len(pointer) > maxRepeated {
 		pointer = pointer[:strings.LastIndexByte(pointer, '/')]

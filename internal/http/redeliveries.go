@@ -140,7 +140,7 @@ func (d *redeliveryDecoder) redeliveryField() error {
 	}
 }
 
-// checked reads a string. set uses it, and returns what is wrong with it, or "".
+// checked reads a string and passes it to set. If set returns a message, that message becomes a field error.
 func (d *redeliveryDecoder) checked(set func(value string) (wrong string)) error {
 	var value string
 	wrong := len(d.wrong)
@@ -182,7 +182,7 @@ func (d *redeliveryDecoder) limit() error {
 	n, err := strconv.ParseFloat(string(raw), 64) // JSON Schema and JavaScript treat 3.0 as an integer
 	if err != nil || n != math.Trunc(n) || n < 1 || n > maxRedeliveries {
 		d.addHere("must be a whole number from 1 to %d", maxRedeliveries)
-		return nil //nolint:nilerr // it is told as a mistake in the field
+		return nil //nolint:nilerr // addHere has reported it as a field error
 	}
 	d.q.Limit = int(n)
 	return nil

@@ -10,8 +10,8 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// TestRefused: each malformed request gets its exact answer, and reaches nothing behind the API. Package e2e sends the
-// same requests to the real program, and also those that only its kinds, topics and queues show to be wrong.
+// TestRefused: each malformed request gets its exact answer, and reaches nothing behind the API. Cases marked Deep need real
+// kinds, topics and queues, so they are left to package e2e, which sends all cases to the real program.
 func TestRefused(t *testing.T) {
 	for _, c := range refusals.All("orders") {
 		if c.Deep {
@@ -28,7 +28,7 @@ func TestRefused(t *testing.T) {
 			if err := c.Check(a.Code, a.Header(), a.Body.Bytes()); err != nil {
 				t.Error(err)
 			}
-			encodings := "" // only answers about a wrong encoding have the header
+			encodings := "" // only answers about a wrong encoding have the header Accept-Encoding
 			if c.Header.Get("Content-Encoding") != "" {
 				encodings = "gzip, identity"
 			}

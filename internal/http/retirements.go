@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// retirePause is how long requests are refused whose shard key changes its queue, because the accepted lists lose
-	// the queues of the retired broker.
+	// retirePause is how long the service refuses shard keys that move to another queue when a broker is retired. The pause keeps
+	// two replicas from sending one key to different queues.
 	retirePause     = 30 * time.Second
 	maxBrokerLength = 255
 )

@@ -75,7 +75,7 @@ func decodePreview(data []byte) (txn.RouteQuery, error) {
 	return d.query, nil
 }
 
-// complete checks the fields together: some exclude others.
+// complete checks that exactly one of kind and topic is given, and that the shard key is valid.
 func (d *previewDecoder) complete() {
 	switch {
 	case d.query.Kind == "" && d.query.Topic == "":
@@ -205,7 +205,7 @@ func encodeTopic(t *txn.TopicQueues) topicJSON {
 		out.Queues = append(out.Queues, state)
 	}
 	if t.Version > 0 {
-		// Rounded up, because 0 means that the new list is in use already.
+		// Rounded up, because 0 means that the accepted queues are in use already.
 		pause := (t.Pause + time.Millisecond - 1).Milliseconds()
 		out.Accepted = &acceptedJSON{Version: t.Version, At: instant(t.AcceptedAt), PauseMS: pause}
 	}

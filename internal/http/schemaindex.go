@@ -38,12 +38,12 @@ func draftOf(schema any, around int) int {
 	}
 }
 
-// place is a schema within a document.
+// place is a schema or subschema, with its position in a JSON Schema document.
 type place struct {
 	schema any
 	at     string   // JSON Pointer from the root
-	label  string   // the end of its component's name, after that of the kind
-	typed  bool     // it describes a value of its own; false: it adds to the schema around it
+	label  string   // last part of its name if it becomes an OpenAPI component
+	typed  bool     // it is directly below a keyword of ofValues
 	base   *url.URL // the URL that its references are relative to
 	draft  int
 }
@@ -107,7 +107,7 @@ func (x *schemaIndex) identify(p *place, schema yaml.MapSlice) {
 	}
 }
 
-// resolve returns the schema that a reference in from means.
+// resolve returns the target of the reference "to", which occurs in the schema "from".
 func (x *schemaIndex) resolve(from *place, to string) (*place, error) {
 	target, err := from.base.Parse(to)
 	if err != nil {
@@ -167,7 +167,8 @@ func labelOf(name string) string {
 	return name
 }
 
-// The keywords that contain schemas. Schemas below the keywords in ofValues describe a value of their own.
+// The keywords that contain subschemas: a single one, a list, or a map by name. A subschema below a keyword of ofValues describes
+// a whole value, and so may become a type in a generated client. Others, as below allOf, only add constraints.
 var (
 	ofValues  = []string{"items", "additionalItems", "additionalProperties", "properties", "patternProperties", "prefixItems", "oneOf", "anyOf", "$defs", "definitions"}
 	oneSchema = []string{"items", "additionalItems", "additionalProperties", "unevaluatedProperties", "unevaluatedItems", "contains", "propertyNames", "not", "if", "then", "else", "contentSchema"}
@@ -175,8 +176,8 @@ var (
 	byName    = []string{"properties", "patternProperties", "dependentSchemas", "dependencies", "$defs", "definitions"}
 )
 
-// mapParts returns a copy of the schema in which visit has replaced each schema that it contains. visit gets the
-// pointer of the part, its name or keyword, and whether it describes a value of its own.
+// mapParts returns a copy of the schema in which each direct subschema is replaced by the result of visit. visit gets the
+// subschema's JSON Pointer, its name or keyword, the subschema, and whether its keyword is in ofValues.
 func mapParts(schema yaml.MapSlice, at string, visit func(at, label string, part any, typed bool) any) yaml.MapSlice {
 	result := slices.Clone(schema)
 	for i, member := range schema {
@@ -197,7 +198,7 @@ func mapParts(schema yaml.MapSlice, at string, visit func(at, label string, part
 				parts := slices.Clone(value)
 				for j, part := range value {
 					name, _ := part.Key.(string)
-					if _, isNames := part.Value.([]any); !isNames { // a list of names, in dependencies
+					if _, isNames := part.Value.([]any); !isNames { // skips the lists of property names that "dependencies" may have
 						parts[j].Value = visit(string(jsontext.Pointer(within).AppendToken(name)), name, part.Value, typed)
 					}
 				}

@@ -14,7 +14,7 @@ import (
 // clients make one type from each component, and few of them can follow a reference into the middle of another schema.
 type components struct {
 	schemas yaml.MapSlice
-	taken   map[string]bool // names that are in use, reduced by plain
+	taken   map[string]bool // names in use, as the function plain returns them
 }
 
 func newComponents(schemas yaml.MapSlice) *components {
@@ -36,7 +36,7 @@ func plain(name string) string {
 	}, strings.ToLower(name))
 }
 
-// reserve returns the name. If another component already uses it, it adds a number.
+// reserve marks a component name as used, and returns it. If the name is taken, reserve appends a number.
 func (c *components) reserve(name string) string {
 	free := name
 	for n := 2; c.taken[plain(free)]; n++ {
@@ -73,7 +73,7 @@ func (c *components) lift(name string, document json.RawMessage) {
 type lifting struct {
 	*components
 	*schemaIndex
-	root   string            // the component of the whole schema
+	root   string            // name of the component for the whole schema
 	names  map[*place]string // the components that exist already
 	failed error
 }
@@ -91,7 +91,7 @@ func (l *lifting) refer(p *place) yaml.MapSlice {
 	name, made := l.names[p]
 	if !made {
 		name = l.reserve(l.root + "." + p.label)
-		l.names[p] = name // noted before it is written, because the schema may refer to itself
+		l.names[p] = name // set before the call of write, because the schema may refer to itself
 		at := len(l.schemas)
 		l.add(name, nil)
 		l.schemas[at].Value = l.write(p)
@@ -99,8 +99,8 @@ func (l *lifting) refer(p *place) yaml.MapSlice {
 	return ref(name)
 }
 
-// part writes a schema that is a part of another one. Objects and enumerations become components, because generators
-// would otherwise invent names for them, which collide.
+// part converts a subschema. Objects and enumerations become references to components, because client generators would otherwise
+// invent names for them, which collide.
 func (l *lifting) part(p *place) any {
 	schema, _ := p.schema.(yaml.MapSlice)
 	_, refers := get(schema, "$ref").(string)
@@ -163,8 +163,8 @@ func described(written, schema yaml.MapSlice) yaml.MapSlice {
 	return written
 }
 
-// typed adds the type to a list of values, because generators need it to recognize an enumeration. A constant becomes a
-// list of one value.
+// typed adds "type" to a schema with "enum", because client generators need both to recognize an enumeration. A "const" becomes
+// an "enum" with one value.
 func typed(schema yaml.MapSlice) yaml.MapSlice {
 	for i, member := range schema {
 		if member.Key == "const" {

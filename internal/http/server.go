@@ -33,9 +33,8 @@ type Transport struct {
 	Connections *Connections // the limit that the listener has; nil: none
 }
 
-// NewServer returns a server for the handler. An answer may take as long as the longest request of the kinds.
-// ReadTimeout is just as long: when it ends, net/http stops watching for the client to hang up, and the request would
-// look cancelled.
+// NewServer returns a server for the handler. WriteTimeout allows for a request of the slowest kind. ReadTimeout is just as long:
+// when it ends, net/http stops watching for the client to hang up, and the request would look cancelled.
 func NewServer(handler http.Handler, transport Transport, log *slog.Logger, timing txn.Timing, kinds []*txn.Kind) *http.Server {
 	var protocols http.Protocols
 	protocols.SetHTTP1(true)
@@ -63,8 +62,8 @@ func NewServer(handler http.Handler, transport Transport, log *slog.Logger, timi
 	return server
 }
 
-// Listen returns a listener for Serve. It is plain TCP, because Go's default of Multipath TCP does not allow the socket filter with
-// which Serve stops.
+// Listen returns a listener for Serve. It is plain TCP, because Go's default of Multipath TCP does not allow the socket filter
+// with which Serve keeps new connections out while it stops; see emptyBacklog.
 func Listen(ctx context.Context, address string) (net.Listener, error) {
 	var config net.ListenConfig
 	config.SetMultipathTCP(false)

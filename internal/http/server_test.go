@@ -16,12 +16,12 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// running is a server that can hold one request.
+// running is a server whose one request blocks until the test lets it finish.
 type running struct {
 	url     string
 	stop    context.CancelFunc
 	served  chan error
-	entered chan struct{} // closed when the request has reached the flow
+	entered chan struct{} // closed when the request has reached Submit
 	finish  chan struct{} // the test closes it to let the request finish
 }
 

@@ -25,7 +25,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// transactions stands in for txn.Service. Each test says what it does.
+// transactions is a fake txn.Service. Each test sets the functions that it needs.
 type transactions struct {
 	submit func(context.Context, txn.Request) (*txn.Transaction, error)
 	get    func(context.Context, string) (*txn.Transaction, error)
@@ -121,7 +121,7 @@ func shippedKinds() []*txn.Kind {
 	}
 }
 
-// harness is an API whose surroundings the test controls. serve checks all requests and answers against openapi.yaml.
+// harness is an API with fake dependencies. Its method serve checks all requests and answers against openapi.yaml.
 type harness struct {
 	t        testing.TB
 	handler  http.Handler
@@ -134,7 +134,7 @@ type harness struct {
 	checks   []httpapi.Check
 	registry *prometheus.Registry
 	log      *lockedBuffer
-	requests []txn.Request // requests that reached the flow
+	requests []txn.Request // requests that reached Submit
 	audit    records
 }
 

@@ -10,8 +10,8 @@ import (
 	"github.com/txsvc/txsvc/internal/pause"
 )
 
-// A stopping server waits for clients that have just connected, at most for arriveWithin. It looks every arriveEvery, which is
-// longer than a TCP handshake with a balancer takes.
+// A stopping server waits for clients that have just connected, at most for arriveWithin. It polls at the interval arriveEvery,
+// which is longer than a TCP handshake with a load balancer takes.
 const (
 	arriveWithin = 2 * time.Second
 	arriveEvery  = 20 * time.Millisecond
@@ -23,7 +23,7 @@ type newcomers struct {
 	conns sync.Map
 }
 
-// watchNewcomers must be called before the server starts.
+// watchNewcomers hooks into server.ConnState to keep track of new connections. Call it before the server starts.
 func watchNewcomers(server *http.Server) *newcomers {
 	n, next := new(newcomers), server.ConnState
 	server.ConnState = func(conn net.Conn, state http.ConnState) {

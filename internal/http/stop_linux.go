@@ -38,7 +38,7 @@ func emptyBacklog(ctx context.Context, listener net.Listener) {
 		}
 		awaitArrival(ctx, func() bool {
 			info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
-			return err != nil || info.Unacked == 0 // of a listener, this field is the length of the backlog
+			return err != nil || info.Unacked == 0 // for a listener, Unacked counts the connections that wait for Accept
 		})
 	})
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// Clients use ids of their own. Below this package, a transaction of a tenant has a full id, which begins with the
-// tenant; see txn.FullID. The owner of a row is in its column tenant, and must not be read from the id: rows from
-// before there were tenants may have ids with a slash.
+// Clients use ids without a tenant. In the packages that this one calls, a tenant's transaction has its full id, tenant/id; see
+// txn.FullID. The owner of a row is in its column tenant, and must not be read from the id: rows from before there were tenants
+// may have ids with a slash.
 
 // tenanted reports whether a tenant exists or ever existed. It returns true as long as that is not known.
 func (a *Access) tenanted() bool {
@@ -81,8 +81,8 @@ func (a *api) knows(ctx context.Context, t *txn.Transaction) bool {
 	return sees(ctx, t)
 }
 
-// tenantOf returns the owner of a transaction. An abandoned row has no tenant, so it is read from the id: while there
-// are tenants, only they can begin transactions whose id has a slash.
+// tenantOf returns the owner of a transaction. An abandoned row (a fence) stores no tenant, so the owner is read from the id.
+// That is safe: once there are tenants, only they can begin transactions whose id has a slash.
 func (a *api) tenantOf(t *txn.Transaction) string {
 	if t.Abandoned && a.Access.tenanted() {
 		if tenant, _, ok := strings.Cut(t.ID, "/"); ok {

@@ -15,7 +15,7 @@ import (
 
 const kindOfTests = `"kind":"order.create","shard_key":"acme","payload":{}`
 
-// The flow gets the client's id and the tenant. Answers have only the client's id, and never the full one.
+// Submit gets the client's id and the tenant. Answers have only the client's id, and never the full one.
 func TestTenantsSeeTheirOwnIDs(t *testing.T) {
 	h := setupKeyed(t)
 	acme := h.key(access.Principal{Tenant: "acme", Scopes: access.Scopes()})
@@ -218,7 +218,7 @@ func TestRowsOfTenants(t *testing.T) {
 	}
 }
 
-// remembered has the results of Tenants.Ever.
+// remembered is a fake Tenants whose method Ever returns these two values.
 type remembered [2]bool
 
 func (r remembered) Ever() (ever, known bool) { return r[0], r[1] }
@@ -235,7 +235,7 @@ func TestTenantsThatEnded(t *testing.T) {
 	}
 }
 
-// TestDocumentByRights: if the document needs a key, it shows the kinds that the key may use.
+// TestDocumentByRights: if /openapi.yaml needs a key, it shows only the kinds that the key may use.
 func TestDocumentByRights(t *testing.T) {
 	h := setupKeyed(t, func(a *httpapi.Access) { a.DocumentKey = true })
 	h.as("", "GET", "/openapi.yaml", "").want(http.StatusUnauthorized)

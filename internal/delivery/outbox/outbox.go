@@ -18,8 +18,8 @@ import (
 
 const (
 	claimLimit = 500     // rows per claim
-	parallel   = 32      // queues, and searches for earlier copies, under way at the same time
-	path       = "relay" // the metrics' label
+	parallel   = 32      // limit on concurrent sends, and on concurrent searches for earlier copies
+	path       = "relay" // value of the label "path" in metrics
 )
 
 // Claims leases rows.
@@ -32,12 +32,12 @@ type Claims interface {
 type Rows interface {
 	// MarkAll writes the delivered marks, and returns when the table has them.
 	MarkAll(ctx context.Context, ids []string, at time.Time) error
-	// MarkDelivered writes one mark soon; see txn.Store.
+	// MarkDelivered returns at once, and writes one delivered mark later; see txn.Store.
 	MarkDelivered(id string, at time.Time, ordered bool)
-	// HandOver makes a tracked row pending, so that another part delivers it, and has no effect on other rows; see
-	// txn.Store.
+	// HandOver makes the tracked row of the attempt that began at this time pending, so that the row can be claimed. It has no
+	// effect on other rows; see txn.Store.
 	HandOver(began time.Time)
-	// Park releases a lease, and keeps everybody from the row until an operator asks for it.
+	// Park releases a lease, and prevents further claims of the row until an operator asks for a redelivery.
 	Park(ctx context.Context, lease txn.Lease, reason string) error
 }
 
@@ -49,7 +49,8 @@ type History interface {
 
 // Broker sends messages. Errors are as for txn.Broker.
 type Broker interface {
-	// Send sends the message as a normal one, with its UNIQ_KEY, to its queue. The frame is not written after writeBefore.
+	// Send sends the message as a normal one, with its UNIQ_KEY, to its queue. It does not write the request to the connection
+	// after writeBefore.
 	Send(ctx context.Context, m txn.Message, writeBefore time.Time) error
 	// SendBatch sends several messages of one topic and queue. They become visible in their order, all or none.
 	SendBatch(ctx context.Context, messages []txn.Message, writeBefore time.Time) error
@@ -69,7 +70,7 @@ type Availability interface {
 	IsOpen(name txn.Group) bool
 	// BackOff pauses the topic on the broker, and returns for how long.
 	BackOff(name txn.Group, busy bool) time.Duration
-	// Reopen ends the pause.
+	// Reopen ends the pause that BackOff began.
 	Reopen(name txn.Group)
 }
 
@@ -78,15 +79,15 @@ type Claimed interface {
 	// LeaveGone moves claims whose broker is gone for good to other queues, releases their leases, and returns the other
 	// claims.
 	LeaveGone(ctx context.Context, claims []txn.Claim, path string) (rest []txn.Claim)
-	// Look finds out whether an earlier holder has made the message visible. If that is not known yet, it releases the
-	// lease.
+	// Look finds out whether an earlier holder of the lease has made the message visible. If that is not known yet, Look releases
+	// the lease.
 	Look(ctx context.Context, c txn.Claim, path string) (visible, known bool)
 	// Reroute moves a row to another queue if its own was removed, and releases the lease. It returns false if the queue
 	// exists.
 	Reroute(ctx context.Context, c txn.Claim, path string) bool
-	// GiveBack releases leases under which nothing was sent. why is the error that prevented it, or nil.
+	// GiveBack releases leases under which nothing was sent. why is the error that prevented sending, or nil.
 	GiveBack(ctx context.Context, claims []txn.Claim, why error)
-	// Recount schedules a count of the message's copies, some time after its delivery.
+	// Recount schedules a count of the message's copies some time after its delivery, to detect duplicates.
 	Recount(c txn.Claim)
 }
 
@@ -99,7 +100,8 @@ type Ports struct {
 	Queues       Queues
 	Availability Availability
 	Claimed      Claimed
-	// Singly: the broker takes a message at a time. Then several messages of a queue are under way at once, but one of each shard key.
+	// Singly is set if the broker accepts no batches. Several messages of a queue are then sent concurrently, but only one per
+	// shard key.
 	Singly bool
 }
 
@@ -121,7 +123,7 @@ func New(ports Ports, timing txn.Timing, metrics *txn.Metrics, log *slog.Logger)
 	return o
 }
 
-// Wake says that rows of a topic wait for a broker.
+// Wake tells the Outbox that the database has rows of the group to claim.
 func (o *Outbox) Wake(name txn.Group) {
 	o.looks.add(name)
 	o.runner.Wake(name)
@@ -132,7 +134,8 @@ func (o *Outbox) Takes(name txn.Group) bool {
 	return o.ports.Availability.IsOpen(name) && o.relay.hasRoom()
 }
 
-// Relay delivers a tracked row from memory that this process has just committed. If it returns false, it has done nothing.
+// Relay queues a tracked row that this process has just committed, to be sent from memory. If it returns false, it has done
+// nothing.
 func (o *Outbox) Relay(c txn.Claim) bool {
 	name := txn.Group{Broker: c.Message.Queue.Broker, Topic: c.Message.Topic}
 	if !o.ports.Availability.IsOpen(name) || !o.relay.add(name, c) {
@@ -152,7 +155,8 @@ func (o *Outbox) Run(ctx context.Context) {
 	o.ports.Claimed.GiveBack(context.WithoutCancel(ctx), o.relay.close(), nil)
 }
 
-// sweep gives back rows that wait in memory if their group is not open, or if they have waited for too long.
+// sweep gives back rows that wait in memory if their broker does not accept their topic now, or if the WriteBefore of their lease
+// has passed.
 func (o *Outbox) sweep(ctx context.Context) {
 	for pause.For(ctx, sweepEvery) {
 		for part := range slices.Chunk(o.relay.sweep(o.ports.Availability.IsOpen), claimLimit) {
@@ -256,13 +260,14 @@ func (o *Outbox) byLane(claims []txn.Claim) (order []*sending) {
 	return order
 }
 
-// lane names messages that are sent one after the other. A queue has one lane, or several by shard key if it takes no batches.
+// lane identifies messages that are sent one after the other; it is unrelated to a selector's lane. A queue has one lane, or
+// several by shard key if the broker accepts no batches.
 type lane struct {
 	queue txn.Queue
 	part  uint32
 }
 
-// singleLanes is how many lanes a queue has that takes messages singly.
+// singleLanes is the number of lanes per queue if Ports.Singly is set.
 const singleLanes = 8
 
 func (o *Outbox) laneOf(m *txn.Message) lane {
@@ -275,8 +280,8 @@ func (o *Outbox) laneOf(m *txn.Message) lane {
 	return at
 }
 
-// mark writes the delivered marks before the next claim. In a large backlog, leases could otherwise end before their marks
-// are written.
+// mark writes the delivered marks before the next claim. When many rows wait, leases could otherwise end before their marks are
+// written.
 func (o *Outbox) mark(ctx context.Context, sent []*txn.Claim) {
 	var ids []string
 	now := time.Now()

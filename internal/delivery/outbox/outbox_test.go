@@ -28,9 +28,9 @@ type world struct {
 
 	waiting  []txn.Claim
 	poison   map[string]bool // ids that the broker refuses, together with their batch
-	sendErrs []error         // of the next sends; nil: stored
+	sendErrs []error         // results of the next sends; nil: the message is stored
 	seen     map[string]bool // ids of messages that are already visible
-	unknown  map[string]bool // ids for which that cannot be found out
+	unknown  map[string]bool // ids for which Look cannot tell whether the message is visible
 	unread   bool            // consumers do not read the queues
 	stays    map[string]bool // ids whose queue exists, so that Reroute returns false
 	markErr  error           // error of MarkAll
@@ -258,7 +258,7 @@ func TestSend(t *testing.T) {
 	}
 }
 
-// TestLateLeases: claims that are too late for their leases are given back, and the broker is not paused for that.
+// TestLateLeases: claims whose WriteBefore has passed are given back, and the broker is not paused for that.
 func TestLateLeases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{slow: txn.DefaultTiming().WriteWithin + 1, sizes: map[string]int{"1": batchBytes}}
@@ -326,7 +326,7 @@ func TestBatches(t *testing.T) {
 	})
 }
 
-// TestRunGoesOnUntilNothingIsLeft: a group is claimed until a claim returns nothing, but not while it is closed.
+// TestRunGoesOnUntilNothingIsLeft: Run claims rows of a group until none is left, but not while the broker accepts no messages.
 func TestRunGoesOnUntilNothingIsLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{waiting: claims("1")}
@@ -404,7 +404,7 @@ func TestRelayGivesBack(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := &world{}
 				o := w.outbox()
-				for _, c := range tracked("1", "2") { // no step takes them
+				for _, c := range tracked("1", "2") { // bypasses Relay, so that nothing wakes the Outbox to send the rows
 					if !o.relay.add(txn.Group{Broker: "a", Topic: "t"}, c) {
 						t.Fatal("not taken")
 					}

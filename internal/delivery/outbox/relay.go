@@ -79,7 +79,7 @@ func (r *relay) cut(name txn.Group, n int) []txn.Claim {
 	return all[:n:n]
 }
 
-// sweep removes all rows of groups that are not open, and rows whose time to write has passed.
+// sweep removes and returns all rows of groups for which isOpen is false, and rows whose WriteBefore has passed.
 func (r *relay) sweep(isOpen func(txn.Group) bool) (swept []txn.Claim) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -23,10 +23,10 @@ const (
 type sending struct {
 	outbox    *Outbox
 	claims    []txn.Claim
-	delivered []string        // ids
-	sent      []*txn.Claim    // the delivered ones that were sent now
+	delivered []string        // ids of the messages that are known to be visible
+	sent      []*txn.Claim    // delivered claims, except those that an earlier lease holder had sent
 	stopped   map[string]bool // shard keys of ordered rows with an undelivered message; later rows of these lines have to wait
-	halted    error           // why nothing more can be sent to the queue now; nil: it can
+	halted    error           // the error that stopped all sending to the queue; nil: none
 }
 
 func (s *sending) run(ctx context.Context) {
@@ -43,8 +43,8 @@ func (s *sending) name() txn.Group {
 	return txn.Group{Broker: m.Queue.Broker, Topic: m.Topic}
 }
 
-// unsent returns the claims whose messages have to be sent. After the first claim of a row, nothing was sent yet. For later
-// claims, it first finds out whether the message is already visible.
+// unsent returns the claims whose messages have to be sent. If a row was claimed before, unsent first finds out whether its
+// message is already visible.
 func (s *sending) unsent(ctx context.Context) (unsent []txn.Claim) {
 	if !slices.ContainsFunc(s.claims, func(c txn.Claim) bool { return c.Attempts > 1 }) {
 		return s.claims
@@ -89,7 +89,7 @@ func (s *sending) stop(c txn.Claim) {
 
 func (s *sending) isStopped(c txn.Claim) bool { return c.Ordered && s.stopped[c.Message.ShardKey] }
 
-// batches splits claims into batches.
+// batches splits claims into batches within batchBytes and batchCount, or into single messages if Ports.Singly is set.
 func (s *sending) batches(claims []txn.Claim) func(yield func([]txn.Claim) bool) {
 	return func(yield func([]txn.Claim) bool) {
 		start, size := 0, 0
@@ -161,8 +161,7 @@ func (s *sending) sendable(ctx context.Context, claims []txn.Claim) (rest []txn.
 	return rest
 }
 
-// isLate reports whether the time to write has passed for one of the claims. That is the fault of this process, not of the
-// broker.
+// isLate reports whether the WriteBefore of any claim has passed. That is the fault of this process, not of the broker.
 func isLate(claims []txn.Claim) bool { return time.Now().After(writeBefore(claims)) }
 
 // writeBefore is the earliest WriteBefore of the leases, because a batch is written as a whole.
@@ -192,7 +191,7 @@ func (s *sending) reroute(ctx context.Context, claims []txn.Claim) bool {
 	for i, c := range claims {
 		if !s.outbox.ports.Claimed.Reroute(ctx, c, path) {
 			if i > 0 { // meanwhile, the queue has come back
-				s.giveBack(ctx, claims[i:]) // which holds back later batches of their lines, too
+				s.giveBack(ctx, claims[i:]) // also holds back later rows of the same lines
 			}
 			return i > 0
 		}
@@ -206,7 +205,7 @@ func (s *sending) transmit(ctx context.Context, claims []txn.Claim) error {
 	defer cancel()
 	broker, before := s.outbox.ports.Broker, writeBefore(claims)
 	if len(claims) == 1 {
-		if size := broker.Size(&claims[0].Message); size > txn.MaxMessageSize { // the broker might close the connection
+		if size := broker.Size(&claims[0].Message); size > txn.MaxMessageSize { // not sent, because the broker might close the connection
 			return &txn.SendError{
 				Outcome: txn.RefusedForGood, Reason: txn.ReasonTooLarge,
 				Words: fmt.Sprintf("body and properties have %d bytes, the broker accepts %d", size, txn.MaxMessageSize),

@@ -17,7 +17,7 @@ var (
 	descOldest   = prometheus.NewDesc("txsvc_prepared_oldest_seconds", "Age of the oldest of txsvc_prepared; absent while that cannot be read.", []string{"kind"}, nil)
 )
 
-// gauges shows the last counts. It shows nothing while the counts are unknown.
+// gauges exports the latest counts of prepared transactions as metrics. It exports nothing while the counts are unknown.
 type gauges struct {
 	kinds []*txn.Kind
 
@@ -65,7 +65,8 @@ func (g *gauges) set(counts []txn.PreparedCount, err error) {
 	}
 }
 
-// measure counts every few seconds, but for at most a twentieth of the time.
+// measure counts the prepared transactions every gaugesEvery. After a slow count it waits longer, so that counting takes at most
+// a twentieth of the time.
 func (p *Participants) measure(ctx context.Context) {
 	for ctx.Err() == nil {
 		start := time.Now()

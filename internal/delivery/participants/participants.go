@@ -26,13 +26,13 @@ import (
 type Rows interface {
 	// ClaimPrepared claims up to limit due transactions of the kind for the time Timing.AskHold.
 	ClaimPrepared(ctx context.Context, kind string, limit int) ([]txn.Prepared, error)
-	// ClaimOthers claims transactions of all kinds except the given ones that have expired some time ago.
+	// ClaimOthers claims transactions whose kind is not in kinds, once they have been expired for Timing.ExpireOthers.
 	ClaimOthers(ctx context.Context, kinds []string, limit int) ([]txn.Prepared, error)
-	// PostponePrepared sets the time of the next look, which is the expiry at the latest, and stores the answer. asked says
-	// whether a question was sent.
+	// PostponePrepared makes the transaction due again after pause, or at its expiry if that is earlier, and stores the
+	// participant's answer. asked says whether a question was sent.
 	PostponePrepared(ctx context.Context, id string, pause time.Duration, answer string, asked bool) error
-	// CountPrepared counts the prepared transactions of each kind that has any. A transaction counts as expiring when at
-	// most a fifth of its own time is left, and no more than soon.
+	// CountPrepared counts the prepared transactions of each kind that has any. A transaction counts as expiring when the time
+	// until its expiry is at most a fifth of its lifetime, and at most the duration soon.
 	CountPrepared(ctx context.Context, soon time.Duration) ([]txn.PreparedCount, error)
 }
 
@@ -49,7 +49,7 @@ type Asker interface {
 }
 
 const (
-	perKind = 8 // questions at the same time
+	perKind = 8 // limit on concurrent questions for one kind
 	// mostPauses is the largest factor by which the pause between two questions grows beyond CheckEvery.
 	mostPauses  = 10
 	gaugesEvery = 5 * time.Second
@@ -84,7 +84,8 @@ func New(rows Rows, decider Decider, asker Asker, kinds []*txn.Kind, timing txn.
 	return p
 }
 
-// Run works until ctx is done. It finishes questions under way; if it cannot, another process asks later.
+// Run asks participants and rolls back expired transactions until ctx is done. It still carries out answers that have arrived by
+// then. Another process repeats the interrupted questions.
 func (p *Participants) Run(ctx context.Context) {
 	var loops sync.WaitGroup
 	names := make([]string, 0, len(p.kinds))
@@ -101,7 +102,7 @@ func (p *Participants) Run(ctx context.Context) {
 	loops.Wait()
 }
 
-// loop claims due transactions while there is room, and works on them.
+// loop claims due transactions and calls work for each, at most perKind at a time, until ctx is done.
 func (p *Participants) loop(ctx context.Context, claim func(limit int) ([]txn.Prepared, error), work func(txn.Prepared)) {
 	var under sync.WaitGroup
 	defer under.Wait()
@@ -147,7 +148,7 @@ func (p *Participants) look(ctx context.Context, kind *txn.Kind, t txn.Prepared)
 		p.expire(ctx, t)
 	default:
 		if err := p.rows.PostponePrepared(ctx, t.ID, p.pauseAfter(kind, t, answer), answer.Why, asked); err != nil {
-			p.warn(ctx, err) // it is due again when its claim ends
+			p.warn(ctx, err) // the transaction is due again when its claim ends
 		}
 	}
 }
@@ -157,14 +158,14 @@ func (p *Participants) look(ctx context.Context, kind *txn.Kind, t txn.Prepared)
 // id, so that transactions which were prepared together are not always asked about together.
 func (p *Participants) pauseAfter(kind *txn.Kind, t txn.Prepared, answer txn.CheckAnswer) time.Duration {
 	if !kind.External.Checked {
-		return kind.External.ExpiresAfter // the row expires earlier
+		return kind.External.ExpiresAfter // nobody to ask; PostponePrepared shortens this pause to the expiry
 	}
 	span := kind.External.CheckEvery
 	if answer.Result != string(txn.StateUnknown) {
 		span *= time.Duration(min(max(t.Asked, 1), mostPauses))
 	}
 	h := fnv.New32a()
-	_, _ = fmt.Fprint(h, t.Asked, t.ID) // it never fails
+	_, _ = fmt.Fprint(h, t.Asked, t.ID) // writing to a hash never fails
 	return span/2 + span*time.Duration(h.Sum32()%1024)/1024
 }
 
@@ -172,8 +173,8 @@ func (p *Participants) expire(ctx context.Context, t txn.Prepared) {
 	_ = p.decide(context.WithoutCancel(ctx), txn.ByExpiry, t, txn.Deciding{Decision: txn.DecisionRollback})
 }
 
-// commit commits a transaction that its participant has committed. If the participant's payload cannot be sent, it is asked
-// again, because the payload may be fixed meanwhile. When the transaction expires, the prepared payload is sent instead.
+// commit commits a transaction that its participant has committed. If the payload in the answer cannot be sent, the participant
+// is asked again later, and may have fixed it by then. When the transaction expires, the prepared payload is sent instead.
 func (p *Participants) commit(ctx context.Context, kind *txn.Kind, t txn.Prepared, answer txn.CheckAnswer) {
 	wrong := p.decide(ctx, txn.ByCheck, t, txn.Deciding{Decision: txn.DecisionCommit, Payload: answer.Payload})
 	if wrong == nil {
@@ -190,7 +191,7 @@ func (p *Participants) commit(ctx context.Context, kind *txn.Kind, t txn.Prepare
 	}
 }
 
-// decide only returns an error if the decision itself is invalid.
+// decide carries out a decision. It returns an error only if the decision itself is invalid, and logs other failures.
 func (p *Participants) decide(ctx context.Context, decider txn.Decider, t txn.Prepared, d txn.Deciding) *txn.Error {
 	d.ID = t.ID
 	err := p.decider.DecideOne(ctx, decider, d)
@@ -198,14 +199,14 @@ func (p *Participants) decide(ctx context.Context, decider txn.Decider, t txn.Pr
 		return wrong
 	}
 	if err != nil {
-		p.warn(ctx, err) // it is due again when its claim ends
+		p.warn(ctx, err) // the transaction is due again when its claim ends
 		return nil
 	}
 	p.log.InfoContext(ctx, "prepared transaction decided", "id", t.ID, "kind", t.Kind, "decision", d.Decision, "by", decider, "asked", t.Asked)
 	return nil
 }
 
-// warn logs a failure, but not every time.
+// warn logs a failure, at most once per warnEvery.
 func (p *Participants) warn(ctx context.Context, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -20,7 +20,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// world is a fake table with participants and a service. It logs what Participants do, and when.
+// world is a fake Rows, Asker and Decider. It logs the calls of Participants with their times.
 type world struct {
 	t      *testing.T
 	start  time.Time
@@ -29,12 +29,12 @@ type world struct {
 	mu      sync.Mutex
 	rows    map[string]*row
 	log     []string
-	answers map[string]txn.State // answers of participants; all others are silent
+	answers map[string]txn.State // by transaction id; other questions get no answer
 	invalid map[string]bool      // participants whose payloads cannot be sent
 	slow    map[string]time.Duration
 	closed  bool // the participant's host has failed lately
 	away    bool // the database does not answer
-	under   int  // questions under way now, and their highest number
+	under   int  // questions under way now; the field most has the peak
 	most    int
 }
 
