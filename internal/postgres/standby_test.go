@@ -69,7 +69,7 @@ func TestNothingIsActedOnBeforeStandbysConfirmIt(t *testing.T) {
 	pgtest.WantKind(t, pgtest.Wait(t, "outcome", outcome), txn.OutcomeUnknown)
 	p.wantUnconfirmed(cancelled)
 
-	// A claim does not count if its own wait was cancelled.
+	// A claim does not count if its own wait for the standby was cancelled.
 	other := p.Another()
 	claimed := make(chan bool, 1)
 	go func() {
@@ -83,11 +83,11 @@ func TestNothingIsActedOnBeforeStandbysConfirmIt(t *testing.T) {
 		t.Error("claimed, and not confirmed")
 	}
 
-	// The request gives up, but not the server.
+	// The request times out, but its COMMIT keeps waiting on the server.
 	left := pgtest.Attempt("orders", "left", pgtest.Order, 2*time.Second)
 	pgtest.WantKind(t, p.Store.Run(t.Context(), left), txn.OutcomeUnknown)
 	p.awaitConfirming(false)
-	// The server does not give up either when the process stops.
+	// The COMMIT also keeps waiting when the process stops.
 	stopping := p.Another()
 	stop := pgtest.Attempt("orders", "stop", pgtest.Order, 2*time.Second)
 	pgtest.WantKind(t, stopping.Run(t.Context(), stop), txn.OutcomeUnknown)
@@ -112,7 +112,7 @@ func TestNothingIsActedOnBeforeStandbysConfirmIt(t *testing.T) {
 		pgtest.WantResolution(t, resolution, txn.ResolutionCommit)
 	}
 
-	// When the standby takes over, only its own data counts.
+	// After the standby takes over, only the transactions that reached it count as committed.
 	p.standby.Kill()
 	lost := pgtest.Attempt("orders", "lost", pgtest.Order, 2*time.Second)
 	pgtest.WantKind(t, p.Store.Run(t.Context(), lost), txn.OutcomeUnknown)
@@ -141,7 +141,7 @@ func TestNothingIsActedOnBeforeStandbysConfirmIt(t *testing.T) {
 	}
 }
 
-// wantUnconfirmed reads an unconfirmed row in all ways on which somebody might act.
+// wantUnconfirmed checks that a committed row which no standby has confirmed is not reported as committed, however it is read.
 func (p standbyEnv) wantUnconfirmed(a *txn.Attempt) {
 	p.T.Helper()
 	ctx, id := p.T.Context(), a.Request.ID

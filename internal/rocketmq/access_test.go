@@ -37,7 +37,8 @@ func TestAccessControl(t *testing.T) {
 	})
 }
 
-// accessControlled returns a client whose user has all documented rights.
+// accessControlled tests clients with all documented rights, with one right missing, and with a wrong secret. It returns the
+// client with all rights.
 func accessControlled(t *testing.T, stack *devstack.Stack) *Client {
 	t.Helper()
 	admin, err := remoting.New(remoting.Config{Nameservers: stack.Nameservers(), Group: "admin", AccessKey: stacktest.Administrator, SecretKey: stacktest.Secret})

@@ -17,23 +17,24 @@ var (
 	maybeStored = meaning{txn.MaybeSent, txn.ReasonFailed} // the broker failed, or its answer is unknown; it may have stored the message before that
 	notStored   = meaning{txn.Unsent, txn.ReasonFailed}    // the service can send the message again
 	busy        = meaning{txn.Unsent, txn.ReasonBusy}      // the service can send the message again after a pause
-	busyOrLate  = meaning{txn.MaybeSent, txn.ReasonBusy}   // the answer is the same for a busy log and for followers that confirm late
+	busyOrLate  = meaning{txn.MaybeSent, txn.ReasonBusy}   // the broker was busy, or has stored the message and its DLedger followers confirm late
 	queueGone   = meaning{txn.Unsent, txn.ReasonNoQueue}   // the topic or the queue does not exist, or must not be written now
 	excluded    = meaning{txn.Unsent, txn.ReasonSettings}  // the broker refuses all such messages until somebody changes its settings or permissions
 	tooLarge    = meaning{txn.RefusedForGood, txn.ReasonTooLarge}
 	invalid     = meaning{txn.RefusedForGood, txn.ReasonInvalid}
 )
 
-// saying is one possible answer of a broker. text is safe to show to everybody; %s in it stands for the topic.
+// saying is one possible answer of a broker, with its meaning. text is safe to show to API clients; %s in it stands for the
+// topic.
 type saying struct {
 	code   int
-	remark string // a part of the remark; empty: any remark
+	remark string // a substring of the remark, the broker's error text; empty: any remark
 	means  meaning
 	field  string // the field that is not valid
 	text   string
-	// late replaces means for brokers whose log DLedger replicates: there, the same answer can mean that a quorum confirmed late
-	// (DLedgerCommitLog). Zero: means is right for them, too. lateBefore is the first version in which late no longer applies; 0:
-	// it always does.
+	// late is the meaning for brokers that replicate with DLedger, RocketMQ's Raft log. There, the same answer can mean that a
+	// quorum confirmed too late (DLedgerCommitLog). If late is zero, the field means applies to these brokers, too. lateBefore is
+	// the first broker version in which late no longer applies; 0: it always does.
 	late       meaning
 	lateBefore int
 }
@@ -73,7 +74,7 @@ var sayings = []saying{
 	{code: remoting.CodeFlowControl, means: busy},
 	{code: remoting.CodeNotSupported, means: notStored},
 	{code: remoting.CodeServiceUnavailable, means: notStored},
-	{code: remoting.CodeSlaveNotAvailable, means: notStored}, // an answer without coordinates; with them, this is a status of a stored message
+	{code: remoting.CodeSlaveNotAvailable, means: notStored}, // only without the message's offsets; with them, the message is stored and this code is its status
 	{code: remoting.CodeNoPermission, remark: "sending transaction message is forbidden", means: excluded, text: "the broker takes no half messages (rejectTransactionMessage)"},
 	{code: remoting.CodeNoPermission, remark: "AclException", means: excluded, text: textNotPermitted},
 	{code: remoting.CodeNoPermission, remark: "has no permission to access", means: excluded, text: textNotPermitted}, // access control 2.0

@@ -17,7 +17,7 @@ func TestAnswers(t *testing.T) {
 		outcome txn.SendOutcome
 		reason  txn.SendReason
 		field   string
-		words   string // a part of the words for everybody; empty: there are none
+		words   string // a substring of the error's text for users; empty: it has no such text
 	}{
 		"compacted topic":     {13, "Required message key is missing", txn.RefusedForGood, txn.ReasonInvalid, "keys", "cleanup.policy=COMPACTION"},
 		"size":                {13, "the message is illegal, maybe msg body or properties length not matched. msg body length limit 4194304B, msg properties length limit 32KB.", txn.RefusedForGood, txn.ReasonTooLarge, "", "larger than it accepts"},

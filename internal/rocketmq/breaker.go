@@ -18,7 +18,7 @@ import (
 const (
 	// refusalsInRow is the number of consecutive refusals after which the breaker opens.
 	refusalsInRow = 3
-	// The shortest and the longest pause between two trials.
+	// The shortest and the longest pause between two trials: half messages that test whether a broker stores messages again.
 	firstTrialPause = 100 * time.Millisecond
 	maxTrialPause   = 2 * time.Second
 )
@@ -43,8 +43,8 @@ type breaker struct {
 type outage struct {
 	since time.Time
 	why   string
-	slow  bool        // messages take long or may have been stored; this also concerns normal ones
-	try   atomic.Bool // one more request may try its half message
+	slow  bool        // opened by tellsSlow, which affects normal messages as well as half messages
+	try   atomic.Bool // lets one more request through after the breaker has opened
 }
 
 // finding is what the result of one message says about its broker.
@@ -53,7 +53,7 @@ type finding int
 const (
 	tellsNothing finding = iota
 	tellsStored
-	tellsRefused // at once, and for a reason that is not the message or the topic
+	tellsRefused // the broker refused, for a reason that applies to all messages and topics
 	tellsSlow    // the answer took long, and the message may not be stored as safely as configured
 )
 
@@ -148,7 +148,8 @@ func (b *breaker) close() {
 	b.outage.Store(nil)
 }
 
-// isClosed reports whether the breaker is closed. If so, the goroutine with the trials must end.
+// isClosed reports whether the breaker is closed. If so, it also records that the trials have ended, so the caller must stop
+// sending them.
 func (b *breaker) isClosed() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -204,8 +205,8 @@ func (s *Sender) tryAgain(b *breaker, m txn.Message) {
 	}
 }
 
-// try stores a half message of the service's own, and rolls it back. It returns true if requests may try again. An answer about
-// the topic also counts, because other topics may work.
+// try sends one trial: it stores a half message of the service's own, and rolls it back. It returns true if the breaker may
+// close. That includes a refusal that concerns only the topic, because other topics may work.
 func (s *Sender) try(b *breaker, m txn.Message) bool {
 	b.trials.Add(1)
 	ctx, cancel := context.WithTimeout(s.ctx, s.timing.AnswerWithin)

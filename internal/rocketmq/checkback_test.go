@@ -73,8 +73,8 @@ func eachImpatient(t *testing.T, test func(t *testing.T, f *fixture, i *inquirie
 	}
 }
 
-// The broker sends check-backs about each half message that has not been ended, again and again. Each is about another copy,
-// whose coordinates end the half message.
+// The broker repeats its check-back until a half message is ended. Each check-back is about a new copy of the half message, and
+// END_TRANSACTION works with that copy's offsets.
 func TestCheckback(t *testing.T) {
 	eachImpatient(t, func(t *testing.T, f *fixture, i *inquiries) {
 		const halves = 12
@@ -114,7 +114,8 @@ func TestCheckback(t *testing.T) {
 	})
 }
 
-// The broker does not ask about a half message that has been ended. The test knows that when the broker asks about a later one.
+// The broker does not ask about a half message that has been ended. A check-back about a later half message shows that the test
+// has waited long enough.
 func TestNoCheckbackAfterTheEnd(t *testing.T) {
 	eachImpatient(t, func(t *testing.T, f *fixture, i *inquiries) {
 		committed, rolledBack, open := f.message(0), f.message(1), f.message(2)

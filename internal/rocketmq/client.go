@@ -9,27 +9,27 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// Config has the settings of a client. All of them are required, except those for keys, TLS and the logger.
+// Config has the settings of a client. Nameservers, Group and Timing are required.
 type Config struct {
 	Nameservers []string // host:port
 	Group       string   // producer group; nobody else may use it
 	AccessKey   string
 	SecretKey   string
-	TLS         func() (*tls.Config, error) // for each new connection, without the server's name; nil: no TLS
+	TLS         func() (*tls.Config, error) // called for each new connection; the client sets ServerName; nil: no TLS
 	Timing      txn.Timing
 	Logger      *slog.Logger
 	// Halves returns the sender of half messages; nil: package remoting sends them. Any other sender ignores TLS.
 	Halves func(remote *remoting.Client) HalfSender
 }
 
-// HalfSender stores half messages, and returns their coordinates and the broker's status. It returns errors of package remoting.
+// HalfSender stores half messages, and returns their offsets and the broker's status. It returns errors of package remoting.
 type HalfSender interface {
 	SendHalf(ctx context.Context, broker string, m *remoting.SendRequest) (remoting.SendResult, error)
 	Close()
 }
 
-// Client is the service's connection to a RocketMQ cluster. It joins three parts, which share only the connections. It is safe
-// for concurrent use.
+// Client is the service's connection to a RocketMQ cluster. It joins Sender, Routes and Index, which share only the connections.
+// It is safe for concurrent use.
 type Client struct {
 	*cluster
 	*Sender
@@ -84,7 +84,7 @@ func (c *Client) Start(ctx context.Context, topics []string, handle CheckbackHan
 			c.log.WarnContext(ctx, "topic has no route yet", "topic", topic, "error", err)
 		}
 	}
-	if handle == nil { // only a running service needs the rights that are tested here
+	if handle == nil { // the caller is not the service, so it does not need the access rights tested below
 		return nil
 	}
 	c.testRights(ctx, topics)

@@ -19,7 +19,7 @@ type cluster struct {
 	settings settings
 	natures  natures
 
-	ctx     context.Context // ends with stop
+	ctx     context.Context // cancelled by the method stop
 	cancel  context.CancelFunc
 	closing sync.Mutex // keeps loops from starting while ctx ends
 	loops   sync.WaitGroup

@@ -15,7 +15,8 @@ import (
 
 // Only this file turns errors of connections, and of rocketmq-client-go, into a txn.SendError.
 
-// messageError returns the error for a message that was not accepted. The function of returns the meaning of a broker's answer.
+// messageError returns the error for a message that was not accepted. The last argument looks up the meaning of a broker's
+// answer.
 func messageError(topic string, err error, of func(*remoting.BrokerError) saying) *txn.SendError {
 	answer, answered := errors.AsType[*remoting.BrokerError](err)
 	switch {
@@ -56,9 +57,9 @@ func storedWith(status remoting.SendStatus, outcome txn.SendOutcome) *txn.SendEr
 	}
 }
 
-// goneRemarks are remarks of the broker (EndTransactionProcessor) when it finds another message, or none, in the place of the
-// half message. The half message is then deleted, or the broker has lost its disk. For a message without a producer group, the
-// broker's check itself fails.
+// goneRemarks are the broker's error texts (EndTransactionProcessor) when it finds another message, or none, at the offset of a
+// half message. That happens after it has deleted the half message or lost its disk. The last text is from an exception, which
+// the broker throws if the other message has no producer group.
 var goneRemarks = []string{
 	"Find prepared transaction message failed", "The transaction state table offset wrong", "The commit log offset wrong",
 	"The producer group wrong", "EndTransactionProcessor.checkPrepareMessage(",
@@ -103,8 +104,8 @@ func callError(err error) *txn.SendError {
 	return &txn.SendError{Outcome: txn.MaybeSent, Reason: txn.ReasonSilent, Cause: err}
 }
 
-// questionError returns the error for a question, which asking describes. A question changes nothing, so the error is the same
-// whether or not the broker answered.
+// questionError returns the error for a read-only request; the argument asking describes the request. Such a request changes
+// nothing, so outcome and reason are the same whether or not the broker answered.
 func questionError(err error, asking string) error {
 	if err == nil {
 		return nil
@@ -150,7 +151,7 @@ var statusMeanings = map[remoting.SendStatus]string{
 	remoting.FlushSlaveTimeout: "no slave confirmed it in time",
 }
 
-// answerWords returns the part of a broker's answer that everybody may see; see txn.SendError.
+// answerWords returns the part of a broker's answer that is safe to show to API clients; see txn.SendError.
 func answerWords(answer *remoting.BrokerError) string {
 	name := codeNames[answer.Code]
 	if name == "" {
@@ -165,15 +166,15 @@ func answerWords(answer *remoting.BrokerError) string {
 const maxRemark = 200 // bytes
 
 var (
-	// Behind the name of an exception, Java may repeat what was sent.
+	// The text after the name of a Java exception may quote the request, so it is removed.
 	exceptionText = regexp.MustCompile(`([\w$.]*(?:Exception|Error)\b).*`)
 	userText      = regexp.MustCompile(`\bUser:\S+`) // access control 2.0 puts the access key here
 	addressText   = regexp.MustCompile(`\[[[:xdigit:].]*:[[:xdigit:].:]*\](?::\d+)?|(broker)\[[^\[\]]*\]|/?\d{1,3}(?:\.\d{1,3}){3}(?::\d+)?`)
 	restOfRemark  = regexp.MustCompile(`(?s)[\r\n].*`)
 )
 
-// remark returns the part of a broker's remark that everybody may see: the first line without addresses, and only the name of an
-// exception.
+// remark returns the part of a broker's error text that is safe to show to API clients: the first line without addresses and
+// access keys, and only the name of an exception.
 func remark(text string) string {
 	text = restOfRemark.ReplaceAllString(text, "")
 	text = exceptionText.ReplaceAllString(text, "$1")

@@ -8,7 +8,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// TestWordsOfABroker: the part of a remark for everybody is short, and has no address and nothing that was sent.
+// TestWordsOfABroker: API clients get a short form of a broker's error text, without addresses or parts of the request.
 func TestWordsOfABroker(t *testing.T) {
 	for _, tc := range []struct {
 		code         int

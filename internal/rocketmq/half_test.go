@@ -59,7 +59,7 @@ func TestCommittedHalfMessage(t *testing.T) {
 		}
 		want := consumerProperties(m)
 		f.addBrokersOwn(want)
-		want["TRAN_MSG"] = "true" // the broker leaves it
+		want["TRAN_MSG"] = "true" // the broker keeps this property when it commits
 		if diff := cmp.Diff(want, propertyMap(got)); diff != "" {
 			t.Errorf("properties (-want +got):\n%s", diff)
 		}
@@ -162,7 +162,8 @@ func TestFirstUseOfATopic(t *testing.T) {
 	})
 }
 
-// When a topic gets more queues, all of them can be used at once, even by the library, which refreshes routes only every 30 s.
+// When a topic gets more queues, all of them can be used at once, even by rocketmq-client-go, which refreshes routes only every
+// 30 s.
 func TestQueueThatCameLater(t *testing.T) {
 	eachTransport(t, func(t *testing.T, f *fixture) {
 		f.end(f.sendHalf(f.message(0)), txn.DecisionRollback) // from now on, the library knows the route

@@ -30,16 +30,17 @@ const (
 	// heldMost is the largest number of half messages that Held returns for a broker. It is also the limit for those that the broker
 	// has given up.
 	heldMost = 100
-	// heldPulls is the largest number of requests for each queue. Each request reads up to 32 messages.
+	// heldPulls is the largest number of pull requests for each queue. Each reads up to heldBatch messages. If that is not
+	// enough, the result is reported as incomplete.
 	heldPulls = 512
 	heldBatch = 32
-	// stillAtWork is the age up to which Held ignores half messages without a check-back. They probably belong to running requests, and
-	// the broker writes its notes up to 3 s late (transactionOpBatchInterval).
+	// stillAtWork is the age up to which Held ignores half messages without a check-back. They probably belong to running
+	// requests, and the broker records an END_TRANSACTION up to 3 s late (transactionOpBatchInterval).
 	stillAtWork = 10 * time.Second
 )
 
-// Held returns the half messages of the producer group that are neither committed nor rolled back. If there are very many, it reads
-// only some of them.
+// Held returns the half messages of the producer group that are neither committed nor rolled back. It limits what it reads from
+// each broker (heldMost, heldPulls), so the result may be incomplete.
 func (c *Client) Held(ctx context.Context) txn.HeldHalves {
 	brokers := c.Brokers()
 	looks, found := make([]txn.HalfLook, len(brokers)), make([][]txn.HeldHalf, len(brokers))
@@ -188,7 +189,8 @@ func (h *heldAt) read(ctx context.Context, topic string, from int64, take func(*
 	}
 }
 
-// held returns a half message as it was sent. It returns false for half messages of other groups, and for probes.
+// held returns a half message with its original topic and queue, without its body. It returns false for half messages of other
+// groups, and for the service's own index probes and trials.
 func (h *heldAt) held(m *remoting.Message) (txn.HeldHalf, bool) {
 	p := m.Properties
 	if p.Get(remoting.PropGroup) != h.c.group || p.Get(propTxKind) == txn.ProbeKind {

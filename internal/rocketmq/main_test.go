@@ -21,7 +21,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// TestMain looks for leaked goroutines. It ignores two sorts of rocketmq-client-go. One belongs to a cache, and runs in every
+// TestMain looks for leaked goroutines, but ignores those of rocketmq-client-go. One belongs to a cache, and runs in every
 // program that imports the library. The others belong to its clients, and run under WithRecover: some of them sleep for 10 s
 // before they notice that their client was shut down, and nothing wakes them.
 func TestMain(m *testing.M) {
@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 		goleak.IgnoreAnyFunction("github.com/apache/rocketmq-client-go/v2/primitive.WithRecover"))
 }
 
-// runner also stops the stack with the impatient broker.
+// runner runs the tests, and then stops the shared stack whose broker sends check-backs early.
 type runner struct{ tests stacktest.Runner }
 
 func (r runner) Run() int {

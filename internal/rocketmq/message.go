@@ -48,7 +48,7 @@ func appendProperties(p remoting.Properties, m *txn.Message) remoting.Properties
 	add(propTxKind, m.Kind)
 	add(propTxParent, m.Parent)
 	add(propTraceparent, m.Traceparent)
-	if len(m.Properties) > 0 { // sorting allocates memory even for none
+	if len(m.Properties) > 0 { // sorting allocates even for an empty map
 		for _, name := range slices.Sorted(maps.Keys(m.Properties)) {
 			add(name, m.Properties[name])
 		}
@@ -77,8 +77,7 @@ func sendRequest(m *txn.Message) *remoting.SendRequest {
 	}
 }
 
-// stored turns a message from a broker into a txn.Message. It has no properties of the user, because nothing tells them apart
-// from the others.
+// stored turns a message from a broker into a txn.Message. It leaves Properties empty; the function users extracts them.
 func stored(broker string, m *remoting.Message) txn.Message {
 	p := m.Properties
 	read := txn.Message{

@@ -24,15 +24,15 @@ type nature struct {
 	asked   time.Time
 }
 
-// natures caches the natures of brokers.
+// natures caches the startup settings of brokers, by broker name.
 type natures struct {
 	asking singleflight.Group
 	mu     sync.Mutex
 	of     map[string]nature
 }
 
-// natureOf returns the broker's nature. It asks the broker once for each connection. If the broker does not answer, known is
-// false.
+// natureOf returns the broker's startup settings. It asks the broker once for each connection. If the broker does not answer, the
+// field known is false.
 func (c *cluster) natureOf(ctx context.Context, broker string) nature {
 	since, connected := c.remote.ConnectedSince(broker)
 	ns := &c.natures

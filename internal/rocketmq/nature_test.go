@@ -66,7 +66,7 @@ func TestMissingTopicStaysMissing(t *testing.T) {
 					if err := f.client.Probe(t.Context(), m.Queue.Broker); err != nil {
 						return err
 					}
-					return &txn.SendError{Reason: txn.ReasonNoQueue} // the error has no words for everybody
+					return &txn.SendError{Reason: txn.ReasonNoQueue} // a one-way send gets no answer, so return the error that the loop expects
 				},
 			} {
 				m := f.message(0)

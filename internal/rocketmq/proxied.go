@@ -25,7 +25,7 @@ type Proxied struct {
 	timing txn.Timing
 	loops  sync.WaitGroup
 	stop   context.CancelFunc
-	asking singleflight.Group // for routes, by topic
+	asking singleflight.Group // merges concurrent route queries for one topic
 	oneWay chan struct{}      // has an element for each one-way message under way
 
 	mu     sync.RWMutex
@@ -36,12 +36,12 @@ type Proxied struct {
 // oneWayMost limits the number of one-way messages under way.
 const oneWayMost = 1024
 
-// NewProxied returns a client that asks the proxy; Start begins to follow the topics.
+// NewProxied returns a client that works through the proxy. Call Start to load the routes.
 func NewProxied(remote *proxy.Client, timing txn.Timing, log *slog.Logger) *Proxied {
 	return &Proxied{remote: remote, log: log, timing: timing, stop: func() {}, oneWay: make(chan struct{}, oneWayMost), routes: make(map[string]*proxiedRoute)}
 }
 
-// Start asks for the topics' queues, and follows them until Close. There are no check-backs.
+// Start loads the routes of the topics, and refreshes them until Close. It ignores the handler, because there are no check-backs.
 func (p *Proxied) Start(ctx context.Context, topics []string, _ CheckbackHandler) error {
 	for _, topic := range topics {
 		if err := p.Refresh(ctx, topic); err != nil {
@@ -64,7 +64,8 @@ func (p *Proxied) Close(context.Context) error {
 // NewUniqKey returns a fresh UNIQ_KEY; see txn.Broker.
 func (*Proxied) NewUniqKey() string { return remoting.UniqKey() }
 
-// Probe asks the proxy for a sign of life; see delivery.Broker. A broker that is away shows when a message is sent there.
+// Probe asks the proxy for a sign of life; see delivery.Broker. It does not test the broker: only a failed send shows that a
+// broker is down.
 func (p *Proxied) Probe(ctx context.Context, _ string) error {
 	err := p.remote.Ping(ctx)
 	p.note(err)
@@ -97,13 +98,14 @@ func (p *Proxied) Check(ctx context.Context, topics []string) []Check {
 	return checks
 }
 
-// SendHalf implements txn.Broker. A proxy answers the end of a half message before the broker has executed it, so an end that is lost
-// would look like one that is not.
+// SendHalf implements txn.Broker, and always fails. A proxy confirms END_TRANSACTION before the broker has executed it, so the
+// service could not notice a lost commit.
 func (*Proxied) SendHalf(context.Context, txn.Message) (txn.Half, error) {
 	return txn.Half{}, settingsError(nil, "behind a proxy there are no half messages")
 }
 
-// End implements txn.Broker. A half message was stored when the service still reached the brokers; its message is sent as a normal one.
+// End implements txn.Broker. It always reports the half message as gone, so that the service sends a normal message instead. Such
+// a half message dates from when the service reached the brokers directly.
 func (*Proxied) End(context.Context, txn.Half, txn.Decision, time.Time) error {
 	return halfGone(errors.New("behind a proxy there are no half messages"))
 }
@@ -116,7 +118,8 @@ func (p *Proxied) Held(context.Context) (held txn.HeldHalves) {
 	return held
 }
 
-// Send implements delivery.Broker. The caller's time is shorter than the rest of a lease, so nothing is written after its end.
+// Send implements delivery.Broker. It checks writeBefore only at the start. That is enough, because the caller's ctx ends before
+// its lease does.
 func (p *Proxied) Send(ctx context.Context, m txn.Message, writeBefore time.Time) error {
 	if !writeBefore.IsZero() && time.Now().After(writeBefore) {
 		return callError(fmt.Errorf("%w: it is too late", remoting.ErrNotSent))
@@ -139,7 +142,8 @@ func (p *Proxied) SendBatch(ctx context.Context, messages []txn.Message, writeBe
 	return nil
 }
 
-// Publish implements messages.Broker, with messages one by one as in SendBatch. The status is the worst of them.
+// Publish implements messages.Broker. It sends the messages one by one, like SendBatch, and returns the first status other than
+// SEND_OK, if there is one.
 func (p *Proxied) Publish(ctx context.Context, list []txn.Message) (txn.SendStatus, error) {
 	worst := remoting.SendOK
 	for i := range list {
@@ -152,7 +156,7 @@ func (p *Proxied) Publish(ctx context.Context, list []txn.Message) (txn.SendStat
 	return txn.SendStatus(worst.String()), nil
 }
 
-// after adapts the error of a batch whose first messages are already stored.
+// after changes the outcome of a batch's error to txn.MaybeSent if some of its messages are already stored.
 func after(stored int, err error) error {
 	e, ok := errors.AsType[*txn.SendError](err)
 	if stored == 0 || !ok {

@@ -130,7 +130,7 @@ func proxiedError(m *txn.Message, err error) *txn.SendError {
 		known.means = invalid
 	case strings.Contains(answer.Message, notConnected):
 		known.means = notStored
-	default: // the broker's own words, without their code
+	default: // the proxy passes on the broker's error text, but not its code
 		s := sayingOf(&remoting.BrokerError{Code: remoting.CodeSystemError, Remark: answer.Message})
 		if known.means = s.means; s.late != (meaning{}) {
 			known.means = s.late

@@ -12,17 +12,17 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// proxiedRouteEvery is the time between two questions for a topic's queues.
+// proxiedRouteEvery is the time between two refreshes of a topic's route.
 const proxiedRouteEvery = 5 * time.Second
 
 // proxiedRoute is a topic as a proxy shows it. It is never changed.
 type proxiedRoute struct {
 	*proxy.Route
-	queues []txn.Queue // that can be written and are read, sorted
+	queues []txn.Queue // the queues that are both writable and readable, sorted
 	at     time.Time
 }
 
-// follow asks for the topics' queues again and again, until ctx is done.
+// follow refreshes the routes of the topics every proxiedRouteEvery, until ctx is done.
 func (p *Proxied) follow(ctx context.Context, topics []string) {
 	for pause.For(ctx, proxiedRouteEvery) {
 		for _, topic := range topics {
@@ -33,7 +33,7 @@ func (p *Proxied) follow(ctx context.Context, topics []string) {
 	}
 }
 
-// Refresh asks the proxy for the topic's queues now. When it does not answer, they stay as they were.
+// Refresh asks the proxy for the topic's queues now. If the proxy does not answer, the cached route stays.
 func (p *Proxied) Refresh(ctx context.Context, topic string) error {
 	_, err, _ := p.asking.Do(topic, func() (any, error) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), p.timing.ReplyWithin)
@@ -74,14 +74,14 @@ func newProxiedRoute(route *proxy.Route, before *proxiedRoute) *proxiedRoute {
 	return next
 }
 
-// known returns the topic as the proxy showed it last, or nil.
+// known returns the topic's cached route, or nil.
 func (p *Proxied) known(topic string) *proxiedRoute {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	return p.routes[topic]
 }
 
-// listed returns the topic, and asks for it when it is not known yet.
+// listed returns the topic's route, and asks the proxy if none is cached.
 func (p *Proxied) listed(ctx context.Context, topic string) (*proxiedRoute, error) {
 	if known := p.known(topic); known != nil {
 		return known, nil
@@ -93,7 +93,8 @@ func (p *Proxied) listed(ctx context.Context, topic string) (*proxiedRoute, erro
 	return nil, err
 }
 
-// Queues implements routing.Broker. A topic of another type lets the proxy pick the queue, or takes half messages only.
+// Queues implements routing.Broker. It fails unless the topic takes FIFO or DELAY messages: in a NORMAL topic the proxy picks the
+// queue, and a TRANSACTION topic takes only half messages.
 func (p *Proxied) Queues(ctx context.Context, topic string) ([]txn.Queue, error) {
 	known, err := p.listed(ctx, topic)
 	switch {
@@ -116,7 +117,8 @@ func typeOf(r *proxiedRoute) string {
 	return r.Types[0].String()
 }
 
-// JavaQueues implements routing.Broker. A proxy does not show the list of an order topic.
+// JavaQueues implements routing.Broker. It ignores a fixed list of queues in the name servers (orderTopicConf), because a proxy
+// does not show that list.
 func (p *Proxied) JavaQueues(ctx context.Context, topic string) (txn.JavaQueues, error) {
 	known, err := p.listed(ctx, topic)
 	if err != nil {
@@ -163,7 +165,7 @@ func (p *Proxied) Brokers() (names []string) {
 // Lists implements routing.Broker.
 func (p *Proxied) Lists(broker string) bool { return slices.Contains(p.Brokers(), broker) }
 
-// Answers implements routing.Broker: the proxy answers, and lists the broker.
+// Answers implements routing.Broker. It reports whether the proxy answered its last request and lists the broker.
 func (p *Proxied) Answers(broker string) bool {
 	p.mu.RLock()
 	silent := p.silent
@@ -171,7 +173,7 @@ func (p *Proxied) Answers(broker string) bool {
 	return silent == nil && p.Lists(broker)
 }
 
-// Stores implements delivery.Broker.
+// Stores implements delivery.Broker. It is always true, because Proxied has no breakers.
 func (*Proxied) Stores(string) bool { return true }
 
 // Readable implements txn.QueueWatch.
@@ -198,7 +200,8 @@ func (p *Proxied) shareOf(topic, broker string) (proxy.Share, bool) {
 	return known.Brokers[i], true
 }
 
-// Removed implements delivery.Queues. A proxy does not say whether a broker that it does not list is away or gone.
+// Removed implements delivery.Queues. If a proxy does not list a broker, it does not say whether the broker is only down or
+// removed for good.
 func (p *Proxied) Removed(ctx context.Context, topic string, q txn.Queue) (bool, error) {
 	if known := p.known(topic); known == nil || time.Since(known.at) > p.timing.BelieveRoute {
 		if err := p.Refresh(ctx, topic); err != nil {

@@ -230,8 +230,8 @@ func (f *fixture) awaitOpenBreaker(why string, slow bool) {
 	})
 }
 
-// publishUntil publishes messages until the broker answers with this status, and returns how many it took. A flush may finish
-// before the broker checks its limit.
+// publishUntil publishes the list until the broker answers with this status, and returns the number of tries. One try may not be
+// enough, because the broker's disk flush can finish before its timeout is checked.
 func (f *fixture) publishUntil(want txn.SendStatus, list ...txn.Message) int {
 	f.t.Helper()
 	for n := 1; n <= 100; n++ {

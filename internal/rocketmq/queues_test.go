@@ -141,7 +141,8 @@ func testNoNameserver(t *testing.T, transport transport, nameserver string) {
 	}
 }
 
-// strict brokers answer SEND_OK only after a slave has confirmed the message, and have no slave.
+// strict returns the options for two brokers that never answer SEND_OK: they wait for a slave to confirm each message, and have
+// no slave.
 func strict() devstack.Options {
 	config := map[string]string{"brokerRole": "SYNC_MASTER", "inSyncReplicas": "2", "slaveTimeout": "300"}
 	maps.Copy(config, checksSoon)

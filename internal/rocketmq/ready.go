@@ -16,8 +16,8 @@ type Check struct {
 	Name   string
 	Err    error
 	Detail string
-	Half   bool // with Err: the broker answers, but stores no half messages
-	// Degrades: something is wrong, which Detail describes, but all requests still work. Err is then nil.
+	Half   bool // Err only means that the broker stores no half messages; it still answers
+	// Degrades means that requests still work despite a problem, which Detail describes. Err is then nil.
 	Degrades bool
 }
 
@@ -67,7 +67,7 @@ func (c *Client) Check(ctx context.Context, topics []string) []Check {
 	for _, topic := range slices.Compact(slices.Sorted(slices.Values(topics))) {
 		check := Check{Name: "topic:" + topic}
 		queues, err := c.Queues(ctx, topic)
-		if away && remoting.IsCode(err, remoting.CodeTopicNotExist) { // name servers forget the topics of such a broker
+		if away && remoting.IsCode(err, remoting.CodeTopicNotExist) { // name servers forget the topics of a broker that is down
 			err = noQueue(err, textNoTopic+", or its broker is away", topic)
 		}
 		if err != nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// After a broker has lost its disk, an END_TRANSACTION may name a place with no message, with another one, or in the middle of
-// one.
+// After a broker has lost its disk, the offset in an END_TRANSACTION may point at no message, at another message, or into the
+// middle of one.
 func TestEndOfAHalfMessageThatIsGone(t *testing.T) {
 	eachTransport(t, func(t *testing.T, f *fixture) {
 		h := f.sendHalf(f.message(0))

@@ -6,9 +6,9 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// prepare writes the row of an attempt, and its entry in txsvc.prepared. It can replace an abandoned row that does not
-// fence this half message, but no other row. The last parameters are the time until the expiry, the time until the first
-// look, and the shard key that the transaction holds. A unique index lets only one transaction hold a key.
+// prepare writes the row of an attempt, and its entry in txsvc.prepared. It can replace an abandoned row that does not fence this
+// half message, but no other row. $22 is the time until the expiry, $23 the time until the row is first due, and $24 stands for
+// the shard key that the transaction holds (hold_key). A unique index lets only one transaction hold a key.
 const prepare = `WITH made AS (
 		INSERT INTO txsvc.transactions AS t (` + rows.PreparedColumns + `, expires_at) VALUES (` + rows.PreparedValues + `, clock_timestamp() + $22::interval)
 		ON CONFLICT (id) DO UPDATE SET (` + rows.PreparedColumns + `, expires_at, decided_at, abandoned) = (` + rows.PreparedValues + `, clock_timestamp() + $22::interval, NULL, false)
@@ -45,9 +45,9 @@ var decide = `WITH asked AS MATERIALIZED (
 	SELECT id, tenant, kind, state, delivery, shard_key, topic, tag, broker, queue_id, selector, reason, uniq_key,
 		commit_log_offset, queue_offset, result, created_at, decided_at, ordered, outbox, lease_epoch FROM decided`
 
-// claim takes due rows, and keeps other processes from them for a time. claimKnown is for one kind. claimOthers is for all
-// kinds but the given ones, and only takes rows that have expired some time ago. PostgreSQL uses an index for a comparison
-// with now(), but not with clock_timestamp().
+// claim takes due rows, and makes them due again after $3, so that other processes skip them until then. claimKnown is for one
+// kind. claimOthers is for all kinds but the given ones, and only takes rows that expired at least $4 ago. PostgreSQL uses an
+// index for a comparison with now(), but not with clock_timestamp().
 const (
 	claimKnown  = `WITH due AS MATERIALIZED (SELECT id FROM txsvc.prepared WHERE kind = $1 AND due_at <= now()` + claim
 	claimOthers = `WITH due AS MATERIALIZED (SELECT id FROM txsvc.prepared WHERE kind <> ALL ($1) AND due_at <= now() AND expires_at <= clock_timestamp() - $4::interval` + claim
@@ -60,15 +60,15 @@ const (
 		FROM taken p JOIN txsvc.transactions t ON t.id = p.id WHERE t.state = 'prepared'`
 )
 
-// postpone sets the time of the next look, but not beyond the expiry. The last parameter says whether the participant was
-// asked.
+// postpone makes a row due again after $2, or at its expiry if that is earlier. $4 says whether the participant was asked; if
+// not, the claim does not count as a question.
 var postpone = `WITH postponed AS (UPDATE txsvc.prepared SET due_at = least(clock_timestamp() + $2::interval, greatest(expires_at, clock_timestamp())), answer = $3,
 		asked = CASE WHEN $4 THEN asked ELSE greatest(asked - 1, 0) END
 	WHERE id = $1 RETURNING id, asked > 0 AND $4 AS was_asked),
 	told AS (SELECT id FROM postponed WHERE was_asked)` + history.Noting("told", txn.EventAsked, "NULL", "$3") + ` SELECT`
 
-// askSoon makes a row due if its participant was asked before, but not just now. It does not bring the first question
-// forward, because the participant may need the time until then, however early a broker sends a check-back.
+// askSoon makes a row due if its participant was last asked more than $2 ago. It does not bring the first question forward,
+// because the participant may need the time until then, however early a broker sends a check-back.
 const askSoon = `UPDATE txsvc.prepared SET due_at = clock_timestamp()
 	WHERE id = $1 AND due_at > clock_timestamp() AND asked_at < clock_timestamp() - $2::interval`
 

@@ -1,11 +1,11 @@
 // Package producers keeps track of the messages that running processes send, so that the service writes each row only once,
 // and need not mark it delivered.
 //
-// A process is identified by its prefix, the first digits of its UNIQ_KEYs. Each of its attempts has its own begin, which
-// its row stores as created_at. The process knows in memory which attempts are under way. Now and then it writes a single
-// watermark: all its tracked rows that began earlier have visible messages. So a tracked row counts as delivered if it
-// began before the watermark of its process. Next to the watermark, the process writes when each message became visible,
-// with many messages in one row.
+// A process is identified by its prefix, the first digits of its UNIQ_KEYs. Each of its attempts has a unique start time, which
+// the row stores as created_at. The process knows in memory which attempts are under way. Now and then it writes a single
+// watermark: all its tracked rows that began earlier have visible messages. So a tracked row counts as delivered if it began
+// before the watermark of its process. The same write, called a flush, stores in txsvc.visible when each message became visible,
+// with many messages in one entry.
 //
 // A slow attempt does not hold the watermark back for long. It becomes an exception: each watermark that has passed the
 // attempt names it, until the attempt ends.

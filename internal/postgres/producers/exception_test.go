@@ -51,7 +51,7 @@ func confirmed(t *testing.T, s *pgtest.Store, id string) *txn.Attempt {
 	return a
 }
 
-// wantDeliveries checks what a process, and the view, report about messages.
+// wantDeliveries checks the deliveries that the store s and the view txsvc.current report, by transaction id.
 func wantDeliveries(t *testing.T, e *pgtest.Env, s *pgtest.Store, what string, pending int, want map[string]txn.Delivery) {
 	t.Helper()
 	for id, want := range want {
@@ -159,7 +159,8 @@ func TestExceptionEnds(t *testing.T) {
 	}
 }
 
-// A dead process leaves its exceptions, and the rows after its watermark. It is remembered until all of them are adopted.
+// A dead process leaves its exceptions, and the rows after its watermark. Its entry in txsvc.producers stays until all of these
+// rows are adopted.
 func TestAdoptExceptions(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t, pgtest.WithTiming(pgtest.Quick))
@@ -205,8 +206,8 @@ func TestAdoptExceptions(t *testing.T) {
 	wantDeliveries(t, e, other, "forgotten", 2, map[string]txn.Delivery{"slow": txn.DeliveryPending, "visible": txn.DeliveryDelivered})
 }
 
-// The database has lost the end of an exception, so it still names it, while the process believes that the exception has
-// ended.
+// The database has lost the flush that ended an exception. So the stored watermark still names the exception, while the process
+// believes that it has ended.
 func TestLostEndOfAnException(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(e *pgtest.Env, a *txn.Attempt){
@@ -255,7 +256,7 @@ func TestLostException(t *testing.T) {
 	wantDeliveries(t, e, other, "found again", 1, map[string]txn.Delivery{"slow": txn.DeliveryPending, "later": txn.DeliveryDelivered})
 }
 
-// With more slow attempts than exceptions, later messages wait for the first of the other slow attempts.
+// With more slow attempts than a process may have exceptions, the first attempt beyond that limit holds the watermark back.
 func TestMoreThanTheExceptions(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t)
@@ -281,8 +282,8 @@ func TestMoreThanTheExceptions(t *testing.T) {
 	wantDeliveries(t, e, other, "one less", 0, map[string]txn.Delivery{"later": txn.DeliveryDelivered})
 }
 
-// The previous release only knows visible_before, so it reports all messages from the first exception on as pending. This
-// release understands what the previous one writes and adopts. The migration back loses nothing.
+// A release without exceptions only reads visible_before, so it reports all messages from the first exception on as pending. The
+// current code understands that release's watermarks and adoptions. The down migration loses nothing.
 func TestExceptionsBesideTheVersionBefore(t *testing.T) {
 	t.Parallel()
 	const (

@@ -7,12 +7,12 @@ import (
 )
 
 const (
-	// failingFor is how long watermarks may fail before that is worth a warning. A database that restarts takes less.
+	// failingFor is how long writes of the watermark may fail before a warning is logged. A database restart takes less.
 	failingFor = 5 * time.Second
 	warnEvery  = time.Minute
 )
 
-// failing logs when watermarks have failed for long, and when they succeed again.
+// failing logs when writes of the watermark have failed for failingFor, and when they succeed again.
 type failing struct {
 	log    *slog.Logger
 	since  time.Time // the first failure after the last success; zero: the last flush succeeded
@@ -20,7 +20,7 @@ type failing struct {
 	told   bool      // there was a warning about the present failures
 }
 
-// note takes the result of a flush.
+// note records the result of a flush, and logs a warning or the recovery if one is due.
 func (f *failing) note(ctx context.Context, err error) {
 	now := time.Now()
 	if err == nil {

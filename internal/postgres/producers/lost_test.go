@@ -34,8 +34,8 @@ func registered(t *testing.T) *pgtest.Env {
 	return e
 }
 
-// If the database has lost its last commits, it has also lost the handovers in them, while this process believes in them.
-// No later watermark may pass such a row.
+// A database that loses its last commits also loses the handovers in them, while the process assumes that they are stored. Later
+// watermarks must not make these rows count as delivered.
 func TestDatabaseLosesTheLastCommits(t *testing.T) {
 	t.Parallel()
 	for name, leave := range map[string]func(e *pgtest.Env, a *txn.Attempt){
@@ -72,7 +72,7 @@ func TestDatabaseLosesTheLastCommits(t *testing.T) {
 			}
 			e.Exec(`UPDATE txsvc.transactions SET lease_until = now()`)
 			claims, err := e.Store.ClaimDue(t.Context(), []string{"broker-a"}, 10)
-			if err != nil || len(claims) != 2 { // tx-2 as well, because nothing is known of it any more
+			if err != nil || len(claims) != 2 { // tx-2 as well, because the database no longer knows that its message is visible
 				t.Errorf("claimed: got %d, %v, want both", len(claims), err)
 			}
 		})

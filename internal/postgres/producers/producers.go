@@ -37,60 +37,62 @@ type look struct {
 
 // Database has the database operations of Producers. Each method is one transaction, and sets its own time limit.
 type Database interface {
-	// Write writes a watermark. tracks says whether all processes on the database understand tracked rows. After an error,
-	// the watermark may or may not be written, even later. But after ErrLost, it certainly was not, and everything else
-	// was.
+	// Write writes a watermark. tracks says whether all processes on the database understand tracked rows. After an error, the
+	// write may have happened, or may still happen. After ErrLost, the watermark is certainly not stored, but w.HandOver, w.Times
+	// and w.Late are.
 	Write(ctx context.Context, prefix string, w Watermark) (tracks bool, err error)
 	// Last returns the stored VisibleBefore; zero: there is none.
 	Last(ctx context.Context, prefix string) (time.Time, error)
-	// HandOverSince makes the tracked rows of a process pending that began from one time to another. It handles a limited
-	// number, and returns how many.
+	// HandOverSince hands over the tracked rows of a process that began in [from, to). It returns their number, which is limited,
+	// so call it until it returns 0.
 	HandOverSince(ctx context.Context, prefix string, from, to time.Time) (int64, error)
-	// Forget deletes processes that have been silent for very long and left no rows, except this one.
+	// Forget deletes processes that have written no watermark for 30 days and left no rows to adopt. It keeps the process with
+	// the given prefix.
 	Forget(ctx context.Context, prefix string) error
 	// OwnHalf reports whether the process is known, or the row of the id names the half message.
 	OwnHalf(ctx context.Context, prefix, id, uniqKey string) (bool, error)
-	// UnderWay reports whether a process may still work on an attempt that began at the given time or before. It is false
-	// if the process has been silent for a lease.
+	// UnderWay reports whether a process may still work on an attempt that began at the given time or before. It is false if the
+	// process has written no watermark for the length of a lease.
 	UnderWay(ctx context.Context, prefix string, by time.Time) (bool, error)
-	// Silent returns the processes that have been silent for a lease and may have left rows.
+	// Silent returns the processes that have written no watermark for the length of a lease, and may have left rows to adopt.
 	Silent(ctx context.Context) (prefixes []string, err error)
 	// Adopt makes rows pending that a dead process has left: tracked rows older than a lease that its watermark has not
 	// passed, and its exceptions. It handles a limited number, and returns how many.
 	Adopt(ctx context.Context, prefix string) (adopted int64, err error)
 }
 
-// Watermark is what one flush writes about a process, completely or not at all. Its times are begins of the process's
-// attempts.
+// Watermark is what one flush writes about a process, in one database transaction. Its time bounds refer to the start times of
+// the process's attempts (created_at).
 type Watermark struct {
 	// PassedBefore is the watermark: all tracked rows that began before it are visible, except HandOver and Exceptions.
 	PassedBefore time.Time
 	// Exceptions are attempts under way that the watermark has passed, oldest first. There are few, and usually none.
 	Exceptions    []time.Time
-	VisibleBefore time.Time // the first exception, or the watermark
+	VisibleBefore time.Time // the oldest exception, or PassedBefore if there is none
 	SettledBefore time.Time // no attempt that began before it is under way
 	Ceiling       time.Time // no tracked row begins at or after it until the next flush; it grows with each flush
 	HandOver      []string  // ids of tracked rows that become pending
 	Times         []byte    // when messages became visible, see VisibleAt; empty: nothing is known
 	Late          []Late    // exceptions of earlier watermarks that are now visible
-	// After has the ceilings of earlier flushes. One of them has to be in the database; empty: none has to.
+	// After has the ceilings of earlier flushes. Write returns ErrLost unless the database has one of them. If After is empty,
+	// Write does not check.
 	After []time.Time
-	// Durable: Write waits until the log is on the disk. Otherwise a crash can lose the watermark, which does not make
-	// anything else untrue.
+	// Durable makes Write wait until PostgreSQL's write-ahead log is on disk. Otherwise a crash can lose the watermark, which is
+	// safe, because the previous one is still true.
 	Durable bool
 }
 
 // Late is a tracked row that was an exception, with the time when its message became visible.
 type Late struct{ CreatedAt, VisibleAt time.Time }
 
-// ErrLost says that the database has lost the previous watermark, and with it everything that was written later. Its server
-// was restarted, or another server has taken over without the end of the log.
+// ErrLost says that the database has lost the previous watermark, and with it everything that was written later. Its server was
+// restarted, or a standby has taken over that lacked the last commits.
 var ErrLost = errors.New("the last watermark is not in the database any more")
 
 // New returns the Producers of the database.
 func New(db *postgres.DB, self *Self, log *slog.Logger) *Producers { return On(In(db), self, log) }
 
-// In returns the Database in PostgreSQL.
+// In returns the implementation of Database that runs SQL on db.
 func In(db *postgres.DB) Database { return table{db} }
 
 // On is New for another implementation of Database.
@@ -127,7 +129,7 @@ func (s *Producers) KeepTrack(ctx context.Context) {
 		switch {
 		case err != nil:
 			next = flushRetry
-		case s.isBehind(): // so that attempts which hold the watermark back become exceptions
+		case s.isBehind(): // flush again soon, so that attempts which hold the watermark back become exceptions
 			next = exceptionAge
 		}
 		if ctx.Err() == nil {
@@ -145,7 +147,7 @@ func (s *Producers) Flush(ctx context.Context) error {
 	return s.flush(ctx, false)
 }
 
-// finish writes the last watermark. If no attempt is under way, others have nothing to look for later.
+// finish writes the last watermark. If no attempt is under way, that leaves other processes no rows to adopt.
 func (s *Producers) finish(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, flushFinish)
 	defer cancel()
@@ -233,9 +235,9 @@ func (s *Producers) isSelf(uniqKey string) bool {
 	return prefix != nil && *prefix == txn.ProducerOf(uniqKey)
 }
 
-// UnderWay reports whether the attempt that stored a half message may still be under way, so that it is too early for a
-// fence. storedAt is on the clock of the attempt's process. UnderWay is false for a process that has been silent for a
-// lease.
+// UnderWay reports whether the attempt that stored a half message may still be under way, so that it is too early for a fence.
+// storedAt is on the clock of the attempt's process. UnderWay is false for another process that has written no watermark for the
+// length of a lease.
 func (s *Producers) UnderWay(ctx context.Context, uniqKey string, storedAt time.Time) (bool, error) {
 	storedAt = storedAt.Add(time.Millisecond) // the message only has milliseconds
 	if s.isSelf(uniqKey) {

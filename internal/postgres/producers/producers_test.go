@@ -47,7 +47,7 @@ func TestOwnHalf(t *testing.T) {
 	own(false, "", "", "no message of ours")
 }
 
-// If the database has lost a process, the process registers again by itself.
+// If a process has no entry in txsvc.producers, it registers again by itself.
 func TestRegistrationComesBack(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t)
@@ -68,7 +68,7 @@ func TestRegistrationComesBack(t *testing.T) {
 	}
 }
 
-// An abandoned flush may be executed after later ones. It must not lower any value.
+// The database may execute a flush that timed out after later flushes. The late flush must not lower any stored time.
 func TestLateFlush(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t)
@@ -107,7 +107,7 @@ func TestLateFlush(t *testing.T) {
 	want("the last one", 45, 35, 45)
 }
 
-// A process is not forgotten before its rows are adopted, because without it they would count as visible.
+// Forget keeps a process until its rows are adopted, because tracked rows of an unknown process count as delivered.
 func TestForgetKeepsWhatIsLeft(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t)

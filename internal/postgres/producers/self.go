@@ -13,14 +13,14 @@ import (
 // registered.
 type Self struct {
 	first time.Time     // no attempt began earlier
-	most  int           // highest number of exceptions
-	wake  chan struct{} // a message was delivered, or a row has to be handed over
+	most  int           // limit on the number of exceptions
+	wake  chan struct{} // asks for a flush: a message was delivered, or a row has to be handed over
 
 	mu       sync.Mutex
 	last     int64               // created_at of the newest attempt, in microseconds
-	attempts []*attempt          // attempts under way, and visible ones that are not written yet; sorted by created, which is unique
-	tracked  map[string]*attempt // the ones with tracked rows, by id
-	hand     []*attempt          // the ones that have to be handed over
+	attempts []*attempt          // under way, or visible but not yet flushed; sorted by created, which is unique
+	tracked  map[string]*attempt // attempts with tracked rows, by transaction id
+	hand     []*attempt          // attempts that wait to be handed over
 	// tracks says whether rows may be tracked. They must begin before the ceiling, and not before mark, unless they are
 	// exceptions. mark is the latest watermark that was written, or may have been.
 	tracks, stopped bool
@@ -47,7 +47,7 @@ func NewSelf() *Self {
 // Begin registers an attempt, and returns its start time, which identifies it among the registered ones. Each attempt has to
 // end with Settle or HandOver.
 //
-// If the clock was set back a little, the times continue from the last one. If it was set back by much, such times would lie
+// If the clock was set back by up to a second, start times continue from the last one. After a larger step, such times would lie
 // far in the future. So the attempt gets the present time and is not registered, and its row is not tracked.
 func (s *Self) Begin() time.Time {
 	s.mu.Lock()
@@ -136,9 +136,9 @@ func (s *Self) HandOver(began time.Time) {
 	s.handOver(s.find(began))
 }
 
-// HandOverRow does the same by id, and ignores rows that are not tracked. It is also for rows that have just become
-// explicitly pending or delivered. If the database loses its last commits, it may lose that change, but a handover is
-// written in the same transaction as the watermark that relies on it.
+// HandOverRow is HandOver by transaction id. It ignores rows that this process does not track. Call it also for a row that has
+// just become explicitly pending or delivered: a database crash could undo that change alone, whereas a handover is written in
+// the same transaction as the watermark that relies on it.
 func (s *Self) HandOverRow(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -158,9 +158,9 @@ func (s *Self) handOver(a *attempt) {
 	}
 }
 
-// Delivered notes when the message of a tracked row became visible. It returns false if the row may be explicitly pending,
-// and so needs a mark: this process does not track it, or has handed it over, or its first lease has ended, so that others
-// may have claimed it.
+// Delivered notes when the message of a tracked row became visible. It returns false if the row may be explicitly pending, and so
+// needs a delivered mark: this process does not track the row, or has handed it over, or its first lease has ended, so that
+// another process may have claimed it.
 func (s *Self) Delivered(id string, at time.Time, lease time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -175,8 +175,8 @@ func (s *Self) Delivered(id string, at time.Time, lease time.Duration) bool {
 	return at.Before(fromMicros(a.created).Add(lease))
 }
 
-// VisibleAt returns when the message of a tracked row became visible, if that is not written yet. Otherwise it returns
-// zero.
+// VisibleAt returns when the message of a tracked row became visible. It returns zero if this process does not know, or has
+// already flushed that time to the database.
 func (s *Self) VisibleAt(id string) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -199,7 +199,7 @@ func (s *Self) AllVisible() map[string]time.Time {
 	return visible
 }
 
-// oldest returns the begin of the oldest attempt under way, or the present.
+// oldest returns the start time of the oldest attempt under way, or the present if there is none, in microseconds.
 func (s *Self) oldest() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -217,7 +217,7 @@ type snapshot struct {
 	visible, passed, settled, ceiling int64 // see Watermark
 	hand                              []*attempt
 	exceptions                        []time.Time
-	times                             []byte     // of messages that have become visible; empty: none
+	times                             []byte     // when messages became visible, see appendTimes; empty: none did
 	late                              []*attempt // exceptions that have become visible
 }
 
@@ -273,9 +273,9 @@ func (s *Self) snapshot() snapshot {
 	return w
 }
 
-// hold decides how an attempt under way affects the watermark. A young attempt holds it back, and an old one becomes an
-// exception. An attempt that has not written its row for long does neither, and its row is not tracked any more. The
-// attempts come in the order of their begins, so the exceptions are the oldest ones. An attempt stays an exception as long
+// hold decides how an attempt under way affects the watermark. The attempt holds it back until exceptionAge, and then becomes an
+// exception, if the limit allows. An attempt that is still untracked after the duration patience does neither, so its row will be
+// explicit. snapshot passes the attempts oldest first, so the oldest become the exceptions. An attempt stays an exception as long
 // as it may write a tracked row. The caller holds the mutex.
 func (s *Self) hold(w *snapshot, a *attempt) {
 	age := w.now - a.created
@@ -304,7 +304,7 @@ func (s *Self) written(w snapshot, tracks bool) {
 		}
 	}
 	s.hand = slices.Clone(s.hand[len(w.hand):])
-	for _, a := range w.late { // only these: others that became visible later are named as exceptions in the database
+	for _, a := range w.late { // exceptions that became visible after the snapshot stay, because the database still names them
 		a.excepted = false
 	}
 	s.behind = false

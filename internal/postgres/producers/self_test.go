@@ -16,11 +16,11 @@ import (
 	"github.com/txsvc/txsvc/internal/postgres/producers"
 )
 
-// flushes is a database that stores what is written.
+// flushes is a fake Database that keeps the last watermark written.
 type flushes struct {
 	producers.Database
 	last producers.Watermark
-	err  error       // of the next Write, which is executed nevertheless
+	err  error       // returned by the next Write, which still stores its watermark
 	down atomic.Bool // no Write is executed
 }
 
@@ -89,8 +89,8 @@ func TestHandedOverForGood(t *testing.T) {
 	}
 }
 
-// An attempt that will not write a tracked row does not hold back the last watermark. Nobody would look for visible
-// messages after that watermark.
+// When a process stops, an attempt without a tracked row does not hold back the last watermark. Otherwise later messages would
+// not count as visible.
 func TestLastWatermark(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, f := tracking(t)
@@ -106,7 +106,7 @@ func TestLastWatermark(t *testing.T) {
 	})
 }
 
-// If a tracked row is under way when the process ends, others look for it.
+// If a tracked row is under way when the process ends, the last watermark leaves it for other processes to adopt.
 func TestLastWatermarkLeavesSomething(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, f := tracking(t)
@@ -123,14 +123,14 @@ func TestLastWatermarkLeavesSomething(t *testing.T) {
 	})
 }
 
-// Each flush differs from the previous one, even while an attempt holds the watermark back. So a database that has lost a
-// flush is noticed, with the handovers in it.
+// Each flush has a higher ceiling than the previous one, even while an attempt holds the watermark back. So the process notices
+// when the database has lost a flush, and the handovers in it.
 func TestFlushesAreToldApart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, f := tracking(t)
 		track(t, p, "tx-1")
 		var before producers.Watermark
-		for range 3 { // at one moment
+		for range 3 { // the fake clock does not move between these flushes
 			flush(t, p)
 			if !f.last.Ceiling.After(before.Ceiling) || !before.Ceiling.IsZero() && !slices.Contains(f.last.After, before.Ceiling) {
 				t.Errorf("after a flush with the ceiling %s: got %+v", before.Ceiling, f.last)
@@ -140,7 +140,8 @@ func TestFlushesAreToldApart(t *testing.T) {
 	})
 }
 
-// Messages behind a slow attempt are passed as soon as the attempt becomes an exception, even if no other attempt comes.
+// The watermark passes the messages behind a slow attempt as soon as the attempt becomes an exception, even if no other attempt
+// comes.
 func TestBehindAnException(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, f := tracking(t)
@@ -151,7 +152,7 @@ func TestBehindAnException(t *testing.T) {
 		slow := track(t, p, "tx-1")
 		began := track(t, p, "tx-2")
 		p.Delivered("tx-2", time.Now(), time.Minute)
-		time.Sleep(250 * time.Millisecond) // an idle process pauses longer
+		time.Sleep(250 * time.Millisecond) // longer than exceptionAge, but shorter than idleEvery
 		synctest.Wait()
 		if !f.last.PassedBefore.After(began) || !slices.Equal(f.last.Exceptions, []time.Time{slow}) {
 			t.Errorf("got %+v, want a watermark after %s", f.last, began)

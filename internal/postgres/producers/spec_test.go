@@ -28,7 +28,8 @@ func begin(t *testing.T, s *Self, id string) time.Time {
 	return began
 }
 
-// A row is tracked only between the mark and the ceiling, if all processes understand tracked rows, and once per id.
+// A row is tracked only if it began between the watermark and the ceiling, all processes understand tracked rows, and no other
+// attempt with its id is tracked.
 func TestTrack(t *testing.T) {
 	for name, row := range map[string]struct {
 		before func(s *Self) time.Time
@@ -130,9 +131,9 @@ func TestEnds(t *testing.T) {
 	at := time.Now
 	for name, row := range map[string]struct {
 		end     func(s *Self, began time.Time)
-		holds   bool // the watermark does not pass it
+		holds   bool // the attempt holds the watermark back
 		hand    bool // it is handed over
-		logged  bool // the time of its message is written
+		logged  bool // the flush stores when its message became visible
 		settled bool // its half message may be fenced
 	}{
 		"under way":                          {end: func(*Self, time.Time) {}, holds: true},
@@ -193,7 +194,7 @@ func TestException(t *testing.T) {
 		age       time.Duration
 		end       func(s *Self, began time.Time)
 		exception bool // the attempt is an exception
-		late      bool // the time of its message has its own entry
+		late      bool // the time when its message became visible gets its own entry in txsvc.visible
 	}{
 		"young":         {exceptionAge - time.Millisecond, func(*Self, time.Time) {}, false, false},
 		"under way":     {exceptionAge, func(*Self, time.Time) {}, true, false},
@@ -222,7 +223,7 @@ func TestException(t *testing.T) {
 				}
 				row.end(s, began)
 				w := s.snapshot()
-				s.Delivered("tx-1", time.Now(), lease) // if it did not end before, this is too late for the snapshot
+				s.Delivered("tx-1", time.Now(), lease) // too late for the snapshot; matters only if the attempt has not ended yet
 				s.written(w, true)
 				if got := slices.Contains(w.exceptions, began); got != row.exception || len(w.exceptions) > 1 {
 					t.Errorf("exceptions: got %v, want %s among them: %t", w.exceptions, began, row.exception)
@@ -264,7 +265,8 @@ func TestManyExceptions(t *testing.T) {
 	})
 }
 
-// If a message became visible late, somebody may have claimed its row meanwhile, so the row needs a mark as well.
+// If a message became visible after the first lease, another process may have claimed its row, so the row needs a delivered mark
+// as well.
 func TestDeliveredLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := NewSelf()
@@ -283,7 +285,7 @@ func TestDeliveredLate(t *testing.T) {
 	})
 }
 
-// While the database takes no watermark, ended attempts do not stay in memory.
+// Ended attempts do not pile up in memory while no flush succeeds.
 func TestMemoryWithoutFlushes(t *testing.T) {
 	t.Parallel()
 	s := NewSelf()
@@ -300,12 +302,12 @@ func TestMemoryWithoutFlushes(t *testing.T) {
 	}
 }
 
-// After the last flush, others have nothing to look for, unless a tracked row is under way, or is visible but not before
-// the watermark.
+// The last flush leaves other processes nothing to adopt, unless a tracked row is under way, or is visible but not before the
+// watermark.
 func TestLastFlush(t *testing.T) {
 	for name, row := range map[string]struct {
 		before func(s *Self)
-		want   bool // there is something to look for
+		want   bool // other processes have to look for rows to adopt
 	}{
 		"nothing":             {func(*Self) {}, false},
 		"an explicit attempt": {func(s *Self) { s.Begin() }, false},
@@ -333,13 +335,12 @@ func TestLastFlush(t *testing.T) {
 	}
 }
 
-// After a large step back of the clock, created_at is still about right, each attempt has its own begin, and other attempts
-// continue.
+// After a large step back of the clock, created_at is still about right, start times stay unique, and other attempts continue.
 func TestClockSetBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := NewSelf()
 		flushed(s)
-		early := s.Begin() // a time that comes again
+		early := s.Begin() // the clock shows this time again after its step back
 		s.last += time.Hour.Microseconds()
 		begun := s.Begin()
 		if age := time.Since(begun); age < -time.Second || age > time.Second || begun.Equal(early) {
@@ -356,7 +357,7 @@ func TestClockSetBack(t *testing.T) {
 	})
 }
 
-// Each attempt has its own begin, even if many begin in the same microsecond.
+// Start times are unique, even if many attempts begin in the same microsecond.
 func TestBegin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := NewSelf()
@@ -381,7 +382,7 @@ type spec struct {
 	passed                    int64
 	exceptions                []time.Time
 	most                      int
-	logs                      map[int64][]byte    // by the column before
+	logs                      map[int64][]byte    // entries of txsvc.visible, by their column "before"
 	late                      map[int64]time.Time // when messages of former exceptions became visible, by created
 }
 
@@ -414,7 +415,7 @@ func (d *spec) isVisible(r *specRow) bool {
 	return r.created < d.passed && !slices.Contains(d.exceptions, fromMicros(r.created))
 }
 
-// loggedAt finds a time like the SQL expression Times.
+// loggedAt returns when a row's message became visible. It picks the entry as the SQL expression Times does.
 func (d *spec) loggedAt(created int64) time.Time {
 	if at, ok := d.late[created]; ok {
 		return at
@@ -428,7 +429,8 @@ func (d *spec) loggedAt(created int64) time.Time {
 	return VisibleAt(d.logs[first], fromMicros(created))
 }
 
-// check compares the database with the truth, also for the case that the process dies at this moment.
+// check compares what the model's watermark claims with the real state of each row. The claims must hold even if the process dies
+// now.
 func (d *spec) check(open map[string]time.Time) error {
 	for id, r := range d.rows {
 		switch {
@@ -469,7 +471,7 @@ func randomly(t *testing.T, seed uint64) {
 	s.most = 1 + random.IntN(10)
 	d.most = s.most
 	open := make(map[string]time.Time) // attempts under way
-	var late []snapshot                // abandoned flushes that may be executed later
+	var late []snapshot                // flushes that timed out, and that the database may still execute
 	pick := func(written bool) (string, bool) {
 		for id := range open { // in a random order
 			if (d.rows[id] != nil) == written {
@@ -478,7 +480,7 @@ func randomly(t *testing.T, seed uint64) {
 		}
 		return "", false
 	}
-	flushing := false // one at a time
+	flushing := false // only one flush runs at a time
 	var act func(n int)
 	act = func(n int) {
 		switch random.IntN(12) {
@@ -571,7 +573,7 @@ func randomly(t *testing.T, seed uint64) {
 	}
 }
 
-// VisibleAt finds exactly what was appended, and other bytes do no harm.
+// VisibleAt finds exactly the times that appendTimes has written, and does not panic on arbitrary bytes.
 func FuzzVisibleAt(f *testing.F) {
 	f.Add([]byte{1, 2, 3, 4, 5, 6, 7, 8}, int64(1_700_000_000_000_000))
 	f.Fuzz(func(t *testing.T, steps []byte, start int64) {
@@ -582,7 +584,7 @@ func FuzzVisibleAt(f *testing.F) {
 		before, created := int64(0), start
 		for i, step := range steps {
 			created += int64(step) + 1
-			want[created] = created + int64(step)*1000 - int64(i)*100 // negative, too, because the clock may be set back
+			want[created] = created + int64(step)*1000 - int64(i)*100 // sometimes before created, because the clock may be set back
 			times = appendTimes(times, before, created, want[created])
 			before = created
 		}

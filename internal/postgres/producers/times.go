@@ -6,29 +6,31 @@ import (
 )
 
 const (
-	// flushEvery is how long a confirmed delivery waits for others before it is written.
+	// flushEvery is how long a flush waits after a delivery, so that it covers further deliveries, too.
 	flushEvery = 25 * time.Millisecond
-	// idleEvery is the interval of signs of life while a process delivers nothing.
+	// idleEvery is the interval of flushes while a process delivers nothing. They show other processes that it is alive.
 	idleEvery  = 500 * time.Millisecond
 	flushRetry = 250 * time.Millisecond
 	// flushFinish bounds the last flush when the process stops.
 	flushFinish = 5 * time.Second
-	// ahead is how long after a flush rows can be tracked. It is longer than a flush usually takes, but short, because
-	// others have to search all rows of that time after the process has died.
+	// ahead is how far the ceiling lies after its flush. It is longer than a flush usually takes, but short, because other
+	// processes have to search all rows up to the ceiling if this one dies.
 	ahead = 2 * time.Second
-	// patience is how long an attempt without a row holds the watermark back, or is an exception.
+	// patience is how long an attempt without a tracked row holds the watermark back, or is an exception. If the watermark then
+	// passes the attempt, its row is explicit.
 	patience = time.Second
-	// exceptionAge is the age at which an attempt becomes an exception instead of holding the watermark back. Most attempts
-	// take less, because each exception costs a row of txsvc.visible.
+	// exceptionAge is the age at which an attempt becomes an exception instead of holding the watermark back. It is chosen to be
+	// longer than most attempts take, because each exception costs a row of txsvc.visible.
 	exceptionAge   = 200 * time.Millisecond
 	exceptionLimit = 64 // most exceptions of a process; further old attempts hold the watermark back
 	// setBack is the largest step back of the clock after which rows are still tracked.
 	setBack = time.Second
-	// known is how long a silent process is remembered. Brokers stop asking about its half messages earlier.
+	// known is how long a process stays in txsvc.producers after its last watermark. Brokers stop sending check-backs about its
+	// half messages before that.
 	known = 30 * 24 * time.Hour
 	// trackLimit bounds the attempts in memory. Beyond it, rows are not tracked.
 	trackLimit = 200_000
-	wroteLimit = 1000 // watermarks that may have been written
+	wroteLimit = 1000 // most ceilings of unconfirmed flushes that a process remembers
 	handLimit  = 1000 // rows handed over per statement
 	// These bound the pause between two searches for rows of a dead process. The pause grows with the time since the first
 	// search.
@@ -41,8 +43,9 @@ func micros(t time.Time) int64 { return t.UnixMicro() }
 
 func fromMicros(us int64) time.Time { return time.UnixMicro(us).UTC() }
 
-// appendTimes appends the time when the message of a row became visible. It writes two varints in microseconds: the row's
-// begin, relative to the previous row (for the first one, to 1970), and the time from there until the message was visible.
+// appendTimes appends the time when the message of a row became visible. It writes two varints in microseconds: the row's start
+// time, relative to that of the previous row (before; 0 for the first row), and the time from there until the message was
+// visible.
 func appendTimes(b []byte, before, created, visible int64) []byte {
 	return binary.AppendVarint(binary.AppendUvarint(b, uint64(created-before)), visible-created)
 }

@@ -117,7 +117,7 @@ func TestHandOver(t *testing.T) {
 	}
 }
 
-// A row that replaces a fence is explicit and gets a mark, even if its attempt was going to be tracked.
+// A row that replaces a fence is explicit and gets a delivered mark, even if its attempt was going to be tracked.
 func TestReplacedRowIsMarked(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t)
@@ -195,7 +195,7 @@ func TestAdopt(t *testing.T) {
 	}
 }
 
-// A local transaction of a dead process may commit after the first look. A later look finds its row.
+// A local transaction of a dead process may commit after the first call of Adopt. A later call finds its row.
 func TestAdoptLateRow(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t, pgtest.WithTiming(pgtest.Quick))

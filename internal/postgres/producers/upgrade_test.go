@@ -36,8 +36,8 @@ func downTo(t *testing.T, e *pgtest.Env, query string) {
 	}
 }
 
-// While a process of that release is known, rows are written in the form that it understands. Afterwards they are tracked,
-// and the migration back loses none of them.
+// While a process of a release without tracked rows is registered, all rows are explicit, so that it understands them. Afterwards
+// rows are tracked, and the down migration loses none of them.
 func TestUpgradeWithoutPause(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t)
@@ -75,7 +75,7 @@ func TestUpgradeWithoutPause(t *testing.T) {
 	want("visible", "tracked")
 	e.Store.MarkDelivered("visible", time.Now(), false)
 	flushed(t, e.Store)
-	e.Exec(oldRegister, old) // it was only stopped, and not upgraded
+	e.Exec(oldRegister, old) // the old process is back: it was only stopped, not upgraded
 	e.Store.Tracked(t, "beside-old-again")
 	want("beside-old-again", "pending")
 	e.Exec(`UPDATE txsvc.producers SET seen_at = now() - interval '12 minutes' WHERE prefix = $1`, old)

@@ -21,7 +21,7 @@ const (
 	stepBlocks = 256
 	// stepPause is the shortest time between two steps of a process, which therefore reads at most 20 MiB per second.
 	stepPause = 100 * time.Millisecond
-	// The pause between two sweeps is a fraction of the age, within these bounds.
+	// The pause between two sweeps of the table is the retention divided by restPart, within these bounds.
 	minRest, maxRest = time.Minute, time.Hour
 	restPart         = 100
 	// fenceAge is the youngest age at which an abandoned row is deleted. The row fences half messages that were answered
@@ -36,18 +36,19 @@ const (
 )
 
 const (
-	// settings: COMMIT need not wait for the disk, because a step that a crash forgets is simply repeated. Each step gets a
-	// new plan that never reads the whole table; a plan from the time when the table was small would do that until the
-	// table's statistics are updated.
+	// settings begins each step. COMMIT need not wait for the disk, because a step that a crash undoes is simply repeated. Each
+	// step is planned again, because a cached plan from when the table was small would read the whole table until its statistics
+	// are updated.
 	settings = `SET LOCAL synchronous_commit TO off; SET LOCAL plan_cache_mode TO force_custom_plan; SET LOCAL enable_seqscan TO off`
 
-	// position also accepts a time beyond the longest pause ($1), because the clock must have been ahead when it was
-	// written.
+	// position locks the sweep's position, and returns the next block and the table's size in blocks. It returns no row if no
+	// step is due, or another replica has the lock. A next_at beyond the longest pause ($1) counts as due, because the clock must
+	// have been ahead when it was written.
 	position = `SELECT block, pg_relation_size('txsvc.transactions') / current_setting('block_size')::bigint
 		FROM txsvc.retention WHERE next_at <= clock_timestamp() OR next_at > clock_timestamp() + $1::interval FOR UPDATE SKIP LOCKED`
 
-	// remove skips rows that somebody works on; the next sweep takes them. Its parameters are the first block, the one
-	// after the last, the age, and the age of abandoned rows. The history of a row is deleted with it.
+	// remove deletes the old rows in the blocks [$1, $2), with their history. $3 is the retention, and $4 that of abandoned rows.
+	// It skips locked rows; the next sweep takes them.
 	remove = `WITH removed AS (DELETE FROM txsvc.transactions WHERE ctid = ANY (ARRAY(
 		SELECT ctid FROM txsvc.transactions t
 		WHERE ctid >= $1::tid AND ctid < $2::tid AND delivery <> 'pending' AND state <> 'prepared'
@@ -57,8 +58,8 @@ const (
 		forgotten AS (DELETE FROM txsvc.history h USING removed WHERE h.transaction_id = removed.id)
 		SELECT FROM removed`
 
-	// forget deletes entries of txsvc.visible whose rows a sweep has deleted. It goes from process to process, and deletes
-	// a limited number. The rows of an entry began before it, and were decided at most a day later.
+	// forget deletes up to 5,000 entries of txsvc.visible whose rows a sweep has deleted, process by process. It waits one more
+	// day, because an entry's time bounds when its rows began, and they may have been decided up to a day later.
 	forget = `WITH RECURSIVE p AS (
 			(SELECT producer FROM txsvc.visible ORDER BY producer LIMIT 1)
 		UNION ALL
@@ -68,8 +69,8 @@ const (
 				WHERE v.producer = p.producer AND v.before < clock_timestamp() - $1::interval - interval '1 day' ORDER BY v.before LIMIT 5000) AS v
 			LIMIT 5000))`
 
-	// oldest only looks at the oldest rows. It skips rows that wait for somebody, because they may have any age, and other
-	// alerts are for them.
+	// oldest returns the age in seconds of the oldest decision among the 1,000 oldest rows. It skips pending, prepared and
+	// abandoned rows, because they may outlast the retention; other alerts cover rows that wait.
 	oldest = `SELECT coalesce(extract(epoch FROM clock_timestamp() - min(decided_at)), 0)::float8
 		FROM (SELECT decided_at, delivery, state, abandoned FROM txsvc.transactions ORDER BY created_at LIMIT 1000) AS t
 		WHERE delivery <> 'pending' AND state <> 'prepared' AND NOT abandoned`

@@ -119,7 +119,7 @@ func TestRetentionDeletesWhatIsOldAndDone(t *testing.T) {
 	}
 }
 
-// The times of messages are deleted after their rows, for all processes.
+// A sweep deletes the entries of txsvc.visible once their rows are past the retention, for all processes.
 func TestRetentionForgetsTimes(t *testing.T) {
 	e := setup(t)
 	e.exec(`INSERT INTO txsvc.visible SELECT 'producer-' || p, now() - n * interval '1 day', '' FROM generate_series(1, 3) AS p, generate_series(0, 20) AS n`)
@@ -225,7 +225,7 @@ func TestRetentionReadsOnlyItsBlocks(t *testing.T) {
 	e.exec(insertOld, 2000)
 	e.exec(`SELECT pg_stat_reset_single_table_counters('txsvc.transactions'::regclass); UPDATE txsvc.retention SET next_at = now()`)
 	e.sweep(r)
-	await.True(t, patience, "statistics of the deletes", func() bool { // a connection reports within some seconds
+	await.True(t, patience, "statistics of the deletes", func() bool { // a session reports its statistics some seconds late
 		var sequential, deleted int64
 		if err := e.side.QueryRow(t.Context(), `SELECT seq_scan, n_tup_del FROM pg_stat_user_tables
 			WHERE schemaname = 'txsvc' AND relname = 'transactions'`).Scan(&sequential, &deleted); err != nil {

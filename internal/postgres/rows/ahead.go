@@ -30,8 +30,8 @@ func lineHash(topic, shardKey string) int64 {
 
 // Before says whether earlier rows of the line are pending.
 type Before struct {
-	Free bool // no earlier row is pending, as far as this process knows by its marks
-	Soon bool // requests still work on all earlier rows
+	Free bool // no earlier row is pending, counting delivered marks that this process has not written yet
+	Soon bool // requests are still delivering all earlier pending rows, so a short wait is worthwhile
 }
 
 // AheadOf returns the arguments of the query Ahead for ordered rows.
@@ -63,7 +63,8 @@ func (s *Table) ReadAhead(found pgx.Rows, n int) ([]Before, error) {
 	return all, err
 }
 
-// AwaitHead waits until no earlier row of the line is pending; see txn.Store.
+// AwaitHead waits until no earlier row of the line is pending, and then returns true. It returns false after an error, when ctx
+// ends, or if no request is delivering one of those rows; see txn.Store.
 func (s *Table) AwaitHead(ctx context.Context, t *txn.Transaction) bool {
 	for look := firstLook; ; look = min(look*3/2, lastLook) {
 		found, err := s.db.Pool().Query(ctx, Ahead, append([]any{pgx.QueryExecModeCacheDescribe}, AheadOf(t)...)...)

@@ -10,10 +10,10 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// WalkRows sets how many rows one walk may read.
+// WalkRows sets how many rows List may read for one page.
 func (s *Table) WalkRows(n int) { s.walkRows = n }
 
-// WalkFor sets how long one walk may take.
+// WalkFor sets how long List may search for one page.
 func (s *Table) WalkFor(d time.Duration) { s.walkFor = d }
 
 // Plan returns PostgreSQL's plan for a page of the list.
@@ -25,7 +25,7 @@ func (s *Table) Plan(ctx context.Context, f txn.Filter, limit int, after *txn.Po
 	return s.explain(ctx, text, args)
 }
 
-// PlanPending returns its plan for the count of pending rows.
+// PlanPending returns PostgreSQL's plan for the count of pending rows.
 func (s *Table) PlanPending(ctx context.Context) (string, error) {
 	return s.explain(ctx, countPending, pgx.NamedArgs{})
 }

@@ -60,7 +60,7 @@ func (s *Table) IsHeld(ctx context.Context, id string) bool {
 	return isLocked(err)
 }
 
-// isLocked reports whether a running transaction holds the key of the id.
+// isLocked reports whether err is a lock timeout, which here means that a running transaction has written a row with the id.
 func isLocked(err error) bool {
 	pgErr, ok := errors.AsType[*pgconn.PgError](err)
 	return ok && pgErr.Code == "55P03" // lock_not_available

@@ -41,8 +41,8 @@ func TestDecideByTheRow(t *testing.T) {
 	pgtest.WantResolution(t, resolution, txn.ResolutionPrepared)
 }
 
-// While a local transaction with a written row commits, a check-back soon gets the answer that nothing is decided. Then the
-// transaction commits.
+// While a local transaction has written its row and is stuck in COMMIT, Decide soon answers "undecided". The transaction can
+// still commit afterwards.
 func TestDecideWhileRunning(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t, pgtest.WithTables(pgtest.LateGate), pgtest.WithProgram("handler", pgtest.Each(`INSERT INTO late VALUES (1)`)), pgtest.WithProgram("planner", pgtest.Statements(`INSERT INTO late VALUES (1)`)))
@@ -105,7 +105,7 @@ func TestDecideWithoutDatabase(t *testing.T) {
 	}
 }
 
-// If an existing row fences another half message, it stays as long as a new fence would.
+// When an abandoned row fences a second half message, its decided_at is reset, so retention keeps it as long as a new fence.
 func TestFenceIsDecidedAgain(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t)

@@ -12,7 +12,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// TableName is the name of the table.
+// TableName is the name of the table of transactions, with its schema.
 const TableName = `txsvc.transactions`
 
 // Insert is the row of a committed attempt, as a part of a statement, with its arguments. A local transaction writes the
@@ -27,7 +27,7 @@ type Text struct {
 	Columns, Values string
 	// Times are further columns whose values are evaluated last, because that is when the transaction is decided.
 	Times, TimeValues string
-	alone, withResult string // as complete statements
+	alone, withResult string // the complete INSERT statement, without and with a result
 }
 
 // shape has everything that changes the text of an Insert. There are only a few shapes, so each statement is prepared once.
@@ -40,11 +40,11 @@ type shape struct {
 	tenant           bool // there is a tenant
 }
 
-var known sync.Map // of shape, to *Text
+var known sync.Map // caches the *Text of each shape
 
-// InsertOf returns the Insert of an attempt. first is the number of its first parameter. A row that is not tracked gets the
-// lease. Columns that are usually NULL, and values that are the same for all rows of a kind, are no parameters, because
-// each parameter costs every transaction time.
+// InsertOf returns the Insert of an attempt. first is the number of its first SQL parameter. A row that is not tracked gets the
+// lease. Each parameter slows every transaction down, so the Insert leaves out unused columns, and has literals for values that
+// all rows of a kind share.
 func InsertOf(a *txn.Attempt, first int, tracked bool, lease time.Duration) (Insert, error) {
 	s := shape{
 		kind: a.Kind.Name, topic: a.Kind.Topic, tag: a.Request.Tag, first: first, tracked: tracked,
@@ -133,7 +133,7 @@ func (s shape) text() *Text {
 	return t
 }
 
-// Literal returns a string constant in SQL.
+// Literal quotes s as an SQL string constant, for either value of standard_conforming_strings.
 func Literal(s string) string {
 	if strings.Contains(s, `\`) {
 		return "E'" + strings.ReplaceAll(strings.ReplaceAll(s, `\`, `\\`), "'", "''") + "'"

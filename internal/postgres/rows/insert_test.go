@@ -7,8 +7,8 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// Values that are the same for all rows of a kind are part of the statement's text. They may contain any character, and the
-// database may have any setting for reading them.
+// Values that all rows of a kind share are literals in the statement. They may contain any character, whether
+// standard_conforming_strings is on or off.
 func TestInsertLiterals(t *testing.T) {
 	t.Parallel()
 	const odd = `it's \' or \\'' $1 -- ` + "\n" + `E'é`

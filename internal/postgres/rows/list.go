@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// mostWalked and longestWalk bound the work for one page. The next page continues from there.
+	// mostWalked and longestWalk bound the rows read and the time spent for one page. The next page continues where the search
+	// stopped.
 	mostWalked  = 20_000
 	longestWalk = time.Second
 )
@@ -49,11 +50,12 @@ const (
 	within = `t.created_at > @after AND t.created_at < @before
 		AND (@id::text IS NULL OR t.created_at <= @at AND (t.created_at, t.id) < (@at, @id))`
 
-	// uncommitted is a condition that has its own index.
+	// uncommitted narrows walkAll to rows that are not committed, which have their own index.
 	uncommitted = ` AND t.state <> 'committed'`
 
-	// matches is the filter. An abandoned row has no tenant, because the broker only knows the full id. @visible has the
-	// ids of messages that this process knows to be visible although their rows do not say so yet.
+	// matches is the SQL condition for a txn.Filter. An abandoned row has no tenant, because the broker only knows the full id,
+	// so the id's prefix is compared instead. @visible has the ids of messages that this process knows to be visible although
+	// their rows do not say so yet.
 	matches = `((@kind::text IS NULL OR t.kind = @kind) AND (@topic::text IS NULL OR t.topic = @topic)
 		AND (@shard_key::text IS NULL OR t.shard_key = @shard_key) AND (@state::text IS NULL OR t.state = @state)
 		AND (@tenant::text IS NULL OR CASE WHEN t.tenant IS NOT NULL OR NOT t.abandoned THEN coalesce(t.tenant, '') = @tenant
@@ -73,7 +75,7 @@ const (
 func (s *Table) List(ctx context.Context, f txn.Filter, limit int, after *txn.Position) (txn.Page, error) {
 	ctx, cancel := s.db.Bounded(ctx)
 	defer cancel()
-	known := s.marks.all() // before the rows are read; see Find
+	known := s.marks.all() // read before the rows, because a mark may be written and dropped from memory meanwhile
 	text, args, err := s.listing(ctx, f, limit, after)
 	if err != nil {
 		return txn.Page{}, err
@@ -148,7 +150,7 @@ func filterArgs(f txn.Filter) pgx.NamedArgs {
 	}
 }
 
-// orAll returns NULL for an empty list, which means all.
+// orAll turns an empty list into NULL, which the filter treats as "match all".
 func orAll(names []string) []string {
 	if len(names) == 0 {
 		return nil
@@ -189,7 +191,7 @@ func readPage(rows pgx.Rows, limit int, keep func(*txn.Transaction) bool) (page 
 	return page, doubtful, rows.Err()
 }
 
-// CursorKey returns the key that signs the cursors of lists. All replicas use the same one.
+// CursorKey returns the secret key for the cursors of lists. It is stored in the database, so all replicas use the same one.
 func (s *Table) CursorKey(ctx context.Context) ([]byte, error) {
 	if key := s.cursorKey.Load(); key != nil {
 		return *key, nil

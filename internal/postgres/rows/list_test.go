@@ -15,7 +15,8 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// The processes of the tracked rows. All rows of living from before 2026 are visible; the other process is forgotten.
+// The prefixes of the two processes that own the tracked rows. The first has its watermark at newYear. The second has no entry in
+// txsvc.producers, so all its tracked rows count as delivered.
 const (
 	living = "0A0000010001FFFF0001"
 	gone   = "0A0000010001FFFF0002"
@@ -31,10 +32,10 @@ type listed struct {
 	delivery                            string // value of the column
 	created                             time.Time
 	abandoned                           bool
-	marked                              bool // this process has a mark for it
+	marked                              bool // the store has a delivered mark for the row in memory
 }
 
-// known returns what is known of the message.
+// known returns the delivery that List should report for the row.
 func (r listed) known() txn.Delivery {
 	switch {
 	case r.marked:
@@ -75,7 +76,7 @@ func anyRow(r *rand.Rand, n int) listed {
 	return row
 }
 
-// put inserts the rows, and registers the living process with its ceiling.
+// put inserts the rows, and registers the process with the prefix "living", with its watermark at newYear.
 func put(e *pgtest.Env, rows []listed) {
 	e.T.Helper()
 	e.Exec(`INSERT INTO txsvc.producers (prefix, format, visible_before, settled_before, ceiling) VALUES ($1, 2, $2, $2, $2::timestamptz + interval '1 hour')
@@ -136,7 +137,7 @@ func says(items []*txn.Transaction) string {
 	return b.String()
 }
 
-// reference builds the list from all rows in a simple way.
+// reference returns the expected list, by sorting and filtering all rows in memory.
 func reference(rows []listed, f txn.Filter) string {
 	rows = slices.Clone(rows)
 	slices.SortFunc(rows, func(a, b listed) int {
@@ -154,7 +155,7 @@ func reference(rows []listed, f txn.Filter) string {
 			(f.CreatedAfter.IsZero() || r.created.After(f.CreatedAfter)) && (f.CreatedBefore.IsZero() || r.created.Before(f.CreatedBefore)) {
 			tenant := r.tenant
 			if r.abandoned && f.Tenant == nil {
-				tenant = "" // the row does not contain it
+				tenant = "" // an abandoned row stores no tenant
 			}
 			items = append(items, &txn.Transaction{
 				Tenant: tenant, ID: r.id, Kind: r.kind, State: r.state, Delivery: r.known(), ShardKey: r.shardKey, Topic: r.topic, CreatedAt: r.created, Abandoned: r.abandoned,
@@ -200,7 +201,7 @@ func TestListIsTheReference(t *testing.T) {
 		rows[i] = anyRow(r, i)
 	}
 	put(e, rows)
-	other := make([]listed, len(rows)) // without marks, as other processes know them
+	other := make([]listed, len(rows)) // the rows as another process sees them: without the delivered marks in memory
 	for i, row := range rows {
 		row.marked = false
 		other[i] = row
@@ -348,7 +349,7 @@ func TestListReadsNoWholeTable(t *testing.T) {
 			$2::timestamptz - (60000 - n) * interval '1 s', now(), CASE WHEN n % 1000 = 8 THEN timestamptz 'infinity' END
 		FROM generate_series(1, 60000) AS n`, living, newYear)
 	e.Exec(`ANALYZE txsvc.transactions`)
-	if plan, err := e.Store.PlanPending(t.Context()); err != nil || strings.Contains(plan, "Seq Scan on transactions") { // without statistics of producers
+	if plan, err := e.Store.PlanPending(t.Context()); err != nil || strings.Contains(plan, "Seq Scan on transactions") { // txsvc.producers has not been analyzed
 		t.Errorf("count of what is pending: got the plan\n%s, %v", plan, err)
 	}
 	for name, f := range map[string]txn.Filter{
@@ -373,7 +374,7 @@ func TestListReadsNoWholeTable(t *testing.T) {
 	}
 }
 
-// parked inserts the parked rows "p-<first>" … "p-<last>", each a second younger than the previous one, in lines or not.
+// parked inserts the parked rows "p-<first>" … "p-<last>", each a second younger than the previous one. Every fifth is ordered.
 func parked(e *pgtest.Env, first, last int) {
 	e.T.Helper()
 	e.Exec(`INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker, queue_id, selector, reason, uniq_key,
@@ -440,7 +441,7 @@ func TestRedeliverMany(t *testing.T) {
 	}
 }
 
-// Concurrent requests share the rows, and skip a row that somebody else makes due meanwhile.
+// Concurrent calls of RedeliverMany split the parked rows among themselves: each skips the rows that another one makes due.
 func TestRedeliverManyAtOnce(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t)

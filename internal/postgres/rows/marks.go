@@ -18,7 +18,7 @@ import (
 
 const (
 	markBatch = 1000    // marks per statement
-	markLimit = 100_000 // marks in memory while the database does not answer; the resolver finds out about the others
+	markLimit = 100_000 // marks in memory; further ones are dropped, and the resolver checks their messages again
 )
 
 // Marks writes delivered marks into rows whose messages are visible, many in one statement. If a mark is lost, the service
@@ -29,7 +29,7 @@ type Marks struct {
 	tracked *producers.Self
 	log     *slog.Logger
 	wake    chan struct{}
-	hurry   chan struct{} // like wake, but others wait for the mark
+	hurry   chan struct{} // like wake, for the mark of an ordered row, which later rows of its line may wait for
 	retains []string      // kinds whose rows keep their bodies
 
 	writing sync.Mutex // one flush at a time; the next one takes the marks that arrive meanwhile
@@ -112,7 +112,7 @@ func (m *Marks) Write(ctx context.Context) {
 	}
 }
 
-// gather waits for more marks, but only briefly if others wait for one of them.
+// gather waits for more marks to join the batch: for markEvery, or for markSoon once an ordered row is marked.
 func (m *Marks) gather(ctx context.Context) {
 	timer := time.NewTimer(markEvery)
 	defer timer.Stop()
@@ -148,7 +148,7 @@ func (m *Marks) forget(ids []string) {
 // mark is the time when a message was confirmed to be visible; the zero value means no mark.
 type mark struct{ at time.Time }
 
-// of returns the mark of an id, unless the row is known to have it.
+// of returns the mark that this process has in memory for an id. A mark leaves the memory once it is in the database.
 func (m *Marks) of(id string) mark {
 	if at := m.tracked.VisibleAt(id); !at.IsZero() {
 		return mark{at}

@@ -21,7 +21,7 @@ func pendingRows(e *pgtest.Env, first, last int) {
 
 func TestMarkIsSeenAtOnce(t *testing.T) {
 	t.Parallel()
-	e := pgtest.New(t) // no marker runs
+	e := pgtest.New(t) // Marks.Write does not run, so marks stay in memory
 	a := e.CommitOrders("tx-1")[0]
 	at := time.Now()
 	e.Store.MarkDelivered("tx-1", at, false)
@@ -67,13 +67,13 @@ func TestMarkKeepsBodies(t *testing.T) {
 	}
 }
 
-// Marks are written in batches. Once a mark was visible, it stays visible.
+// Marks are written in batches. A message that was reported as delivered is never reported as pending again.
 func TestManyMarks(t *testing.T) {
 	t.Parallel()
 	const n = 5000
 	e := pgtest.New(t)
 	pendingRows(e, 1, n)
-	written := func() int64 { // all writes so far, by all sessions of this database
+	written := func() int64 { // the number of database transactions that have written marks
 		return pgtest.Value[int64](e, `SELECT count(DISTINCT xmin::text) FROM txsvc.transactions WHERE delivery = 'delivered'`)
 	}
 	e.Marking()
@@ -172,7 +172,7 @@ func TestGrownTableIsNotRead(t *testing.T) {
 	work := func(from, to int) {
 		for i := from; i < to; i++ {
 			e.Store.MarkDelivered(fmt.Sprint("tx-", i), time.Now(), false)
-			written := fmt.Sprintf(`txsvc.transactions WHERE id = 'tx-%d' AND delivery = 'pending'`, i) // planned again each time
+			written := fmt.Sprintf(`txsvc.transactions WHERE id = 'tx-%d' AND delivery = 'pending'`, i) // the id is in the text, so that this query uses no cached plan
 			await.True(t, pgtest.Patience, "mark", func() bool { return e.Count(written) == 0 })
 			if _, err := e.Store.ClaimDue(t.Context(), []string{"broker-a"}, 1); err != nil {
 				t.Fatal(err)

@@ -29,9 +29,9 @@ const (
 const refuse = `INSERT INTO txsvc.transactions (` + columns + `) VALUES (` + values + `) ON CONFLICT (id) DO UPDATE SET (` + columns + `, abandoned) = (` + values + `, false)
 	WHERE transactions.abandoned RETURNING decided_at`
 
-// fence prevents the local transaction of a half message from committing: either it takes the key of the id first, or it
-// finds the key taken. If both come at the same time, the database makes the second one wait. Each further half message
-// renews decided_at of an abandoned row, because retention deletes the row by that age.
+// fence prevents the local transaction of a half message from committing. Both insert a row with the same primary key, so the
+// first one wins, and the second waits for its outcome. Fencing another half message of the id resets decided_at of the abandoned
+// row, because retention deletes the row by that age.
 var fence = `WITH fenced AS (
 	INSERT INTO txsvc.transactions (id, kind, state, delivery, abandoned, fenced, shard_key, topic, tag,
 		broker, queue_id, selector, reason, uniq_key, commit_log_offset, queue_offset, created_at, decided_at)
@@ -41,8 +41,8 @@ var fence = `WITH fenced AS (
 	WHERE transactions.abandoned AND NOT ($3 = ANY (coalesce(transactions.fenced, '{}'))) RETURNING id)` +
 	history.Noting("fenced", txn.EventFenced, "NULL", "$3") + ` SELECT`
 
-// find reads the columns for scan. $2 is the largest possible result. Rows of earlier releases can have larger ones. find
-// returns only their size, because reading them would take several times as much memory.
+// find reads the columns for scan. $2 is the size limit of a result, in bytes. Rows of earlier releases can have larger results.
+// find returns only their size, because reading one would take several times its size in memory.
 const find = `SELECT ` + foundBefore + `, keys, properties, ` + foundQueue + `,
 		CASE WHEN octet_length(result::text) <= $2 THEN result END, CASE WHEN octet_length(result::text) > $2 THEN octet_length(result::text) ELSE 0 END,
 		rejection, coalesce(last_error, ''), ` + foundAfter + `
@@ -76,9 +76,9 @@ const countPending = `SELECT count(*), count(*) FILTER (WHERE lease_until = 'inf
 		UNION ALL SELECT NULL, t.decided_at FROM ` + producers.Unsettled + `
 		UNION ALL SELECT NULL, created_at FROM txsvc.published WHERE NOT reserved) AS r`
 
-// Parked messages without a queue go back to txsvc.published, to their old place in the line, so that their queue is chosen
-// again. Their row stays, like that of a message with a chosen id. routedAgain still sees the row as it was before dueAgain
-// changed it.
+// These are the parts of a redelivery. dueAgain makes a parked row due. routedAgain puts a published message that never got a
+// queue (unrouted) back at its old place in txsvc.published, so that a queue is chosen again. Its row stays, as it does when the
+// publisher chose the id. routedAgain still sees the row as it was before dueAgain changed it.
 const (
 	unrouted = `(t.kind = '` + txn.PublishKind + `' AND t.broker = '')`
 
@@ -93,8 +93,9 @@ const (
 		FROM txsvc.transactions t JOIN asked USING (id) WHERE ` + unrouted + `)`
 )
 
-// redeliver takes the id, and who asks. It includes the further messages of the transaction. When a message is parked, no
-// request for it can be under way. So its row counts as never claimed, and nobody looks for the message again.
+// redeliver makes the parked messages of transaction $1 due, including its further messages. $2 says who asked, for the history.
+// No send of a parked message can be under way, so the row counts as never claimed, and the next lease holder does not search the
+// broker for the message.
 var redeliver = `WITH asked AS (
 		UPDATE txsvc.transactions t SET ` + dueAgain + `
 		WHERE id = ANY (ARRAY(SELECT $1 UNION ALL SELECT f->>'ID' FROM json_array_elements(txsvc.further_of($1)) AS f)) AND delivery = 'pending' AND lease_until = 'infinity' RETURNING id)` + routedAgain + history.Noting("asked", txn.EventRedelivered, "nullif($2, '')", "NULL") + ` SELECT`
@@ -113,7 +114,7 @@ var redeliverMany = `WITH due AS MATERIALIZED (
 		RETURNING t.id, t.created_at, t.topic, t.broker, t.shard_key, t.ordered)` + routedAgain + history.Noting("asked", txn.EventRedelivered, "nullif(@by, '')", "nullif(@reason, '')") + `
 	SELECT id, topic, broker, shard_key, ordered, (SELECT count(*) FROM due) > @limit FROM asked ORDER BY created_at, id`
 
-// countParked returns the same rows without changing them.
+// countParked returns the rows that redeliverMany would make due, without changing them.
 const countParked = `SELECT t.id, t.topic, t.broker, t.shard_key, t.ordered, count(*) OVER () > @limit FROM (
 		SELECT t.id, t.created_at, t.topic, t.broker, t.shard_key, t.ordered FROM txsvc.transactions t
 		WHERE ` + parked + ` AND ` + matches + ` AND t.created_at > @after AND t.created_at < @before ORDER BY t.created_at, t.id LIMIT @limit + 1) AS t
@@ -140,7 +141,7 @@ const parkedAhead = `SELECT EXISTS (SELECT FROM txsvc.transactions WHERE topic =
 const aheadLimit = 8
 
 const (
-	// markSettings: a mark need not wait for the disk. The other settings keep PostgreSQL from reusing a plan that was made
+	// markSettings lets marks commit without waiting for the disk. It also keeps PostgreSQL from reusing a plan that was made
 	// while the table was small, and that reads the whole table.
 	markSettings = `SELECT set_config('synchronous_commit', 'off', true), set_config('plan_cache_mode', 'force_custom_plan', true),
 		set_config('enable_seqscan', 'off', true)`

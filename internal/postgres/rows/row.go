@@ -26,7 +26,8 @@ func Of(a *txn.Attempt, state txn.State, decidedAt time.Time) *txn.Transaction {
 	return t
 }
 
-// Stamp rounds a time to PostgreSQL's precision, so that an answer and its repetition are equal.
+// Stamp truncates a time to PostgreSQL's precision, so that the first answer to a request has the same times as later answers,
+// which are read from the row.
 func Stamp(t time.Time) time.Time { return t.UTC().Truncate(time.Microsecond) }
 
 // rowValues returns the arguments of replace and refuse. Only a row with a message to deliver gets the lease.
@@ -89,7 +90,8 @@ func JSON(raw json.RawMessage) any {
 	return string(raw)
 }
 
-// scan reads the columns of find, and more after them. doubtful says that a crash may still undo the row.
+// scan reads the columns of the query find, and any further columns into more. doubtful says that a crash of the database may
+// still undo the row.
 func scan(row pgx.Row, more ...any) (t *txn.Transaction, doubtful bool, err error) {
 	t = new(txn.Transaction)
 	var result *string

@@ -20,8 +20,8 @@ type Table struct {
 	db        *postgres.DB
 	marks     *Marks
 	producers *producers.Producers
-	walkRows  int                    // see List
-	walkFor   time.Duration          // see List
+	walkRows  int                    // most rows that List reads for one page
+	walkFor   time.Duration          // longest time that List searches for one page
 	cursorKey atomic.Pointer[[]byte] // nil: not read yet
 }
 
@@ -30,8 +30,9 @@ func New(db *postgres.DB, marks *Marks, producers *producers.Producers) *Table {
 	return &Table{db: db, marks: marks, producers: producers, walkRows: mostWalked, walkFor: longestWalk}
 }
 
-// Find returns the row with the id, or txn.ErrNotFound. A crash may still undo a new row. If the row is not confirmed in
-// time, it has the state txn.StateUnknown, and no fields that depend on the outcome.
+// Find returns the row with the id, or txn.ErrNotFound. A crash of the database may still undo a new row, so Find waits until the
+// row is durable. If that is not confirmed in time, the row has the state txn.StateUnknown, and no fields that depend on the
+// outcome.
 func (s *Table) Find(ctx context.Context, id string) (*txn.Transaction, error) {
 	ctx, cancel := s.db.Bounded(ctx)
 	defer cancel()
@@ -56,7 +57,7 @@ func (s *Table) Find(ctx context.Context, id string) (*txn.Transaction, error) {
 	return t, nil
 }
 
-// read is Find for callers that do not need the reason why a row waits.
+// read is Find without the extra queries for the pending reason.
 func (s *Table) read(ctx context.Context, id string) (*txn.Transaction, error) {
 	// Marks are read before and after the row, because a mark may be written and forgotten in between.
 	before := s.marks.of(id)
@@ -77,9 +78,9 @@ func (s *Table) read(ctx context.Context, id string) (*txn.Transaction, error) {
 	return t, nil
 }
 
-// confirm waits until the doubtful rows in read are durable, and replaces the others by transactions with an unknown
-// outcome. doubtful has their indexes. After a crash, the server would still confirm a later write, so confirm also checks
-// that the rows still exist.
+// confirm waits until the rows of read at the indexes in doubtful are durable. A row that it cannot confirm gets an unknown
+// outcome. The proof is that a later write is confirmed. That would also succeed after a crash that lost the rows, so confirm
+// then checks that they still exist.
 func (s *Table) confirm(ctx context.Context, read []*txn.Transaction, doubtful ...int) {
 	ids, began := make([]string, len(doubtful)), make([]time.Time, len(doubtful))
 	for n, i := range doubtful {

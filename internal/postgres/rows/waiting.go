@@ -21,7 +21,7 @@ const (
 	// waitingColumns are the columns of txsvc.published that scanWaiting reads.
 	waitingColumns = `coalesce(p.id, p.uniq_key), coalesce(p.tenant, ''), p.shard_key, p.topic, coalesce(p.tag, ''), p.keys, p.properties, p.uniq_key, p.created_at, p.ordered`
 
-	// findWaiting searches by the place, because the table has no index on ids.
+	// findWaiting searches by the message's place (see placeOf), because txsvc.published has no index on ids.
 	findWaiting = `SELECT ` + waitingColumns + ` FROM txsvc.topics t JOIN txsvc.published p ON p.topic = t.name AND p.n = $1
 		WHERE coalesce(p.id, p.uniq_key) = $2`
 

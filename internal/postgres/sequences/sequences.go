@@ -20,7 +20,7 @@ import (
 const (
 	// lookEvery is the interval of the checks, because another server can take over while the service runs.
 	lookEvery = 2 * time.Second
-	// raiseWithin is the time limit. Reading the places of a large backlog takes long.
+	// raiseWithin is the time limit for raising the sequences. With many pending rows, finding the highest place in line is slow.
 	raiseWithin = time.Minute
 )
 
@@ -33,8 +33,8 @@ var all = []sequence{
 	{"txsvc.line", `SELECT true`, `SELECT greatest((SELECT max(line) FROM txsvc.transactions WHERE delivery = 'pending' AND ordered),
 		(SELECT max(n) FROM txsvc.published))`},
 	{"txsvc.audit_id_seq", `SELECT true`, `SELECT max(id) FROM txsvc.audit`},
-	// No index begins with this column. If the sequence is behind, almost every row has a higher number, so the first rows
-	// show it.
+	// No index of txsvc.history begins with n, so max(n) is slow. If the sequence is behind, almost every row has a higher
+	// number, so a sample of rows shows that.
 	{"txsvc.history_n_seq", `SELECT EXISTS (SELECT FROM (SELECT n FROM txsvc.history LIMIT 10000) AS h WHERE n > s.last_value)`, `SELECT max(n) FROM txsvc.history`},
 	{"txsvc.migrations_core_id_seq", `SELECT true`, `SELECT max(id) FROM txsvc.migrations_core`},
 }
@@ -46,7 +46,8 @@ const (
 	// raisers is an advisory lock, so that one process at a time raises sequences. The number has no meaning.
 	raisers = `SELECT pg_advisory_xact_lock(7041776029514)`
 
-	// raise leaves a gap, because others may take numbers between the look at the sequence and its change.
+	// raise sets a sequence that is behind to a million above the highest number in use. The gap is for numbers that other
+	// sessions take while the statement runs.
 	raise = `SELECT setval('%[1]s', h.n + 1000000) FROM %[1]s AS s, LATERAL (SELECT (%[3]s) AS n WHERE (%[2]s)) AS h
 		WHERE h.n > s.last_value OR h.n = s.last_value AND NOT s.is_called`
 
@@ -57,8 +58,8 @@ const (
 type Keeper struct {
 	db     *postgres.DB
 	log    *slog.Logger
-	raised bool  // they were raised since the start
-	last   int64 // the last place in line that was seen
+	raised bool  // this Keeper has raised the sequences at least once
+	last   int64 // value of the sequence txsvc.line at the last check
 }
 
 // New returns the Keeper of a database.
@@ -74,7 +75,7 @@ func (k *Keeper) Run(ctx context.Context) {
 	}
 }
 
-// Look raises the sequences at the first call, and whenever the places in line have gone back.
+// Look raises the sequences at the first call, and whenever the sequence txsvc.line is lower than at the previous call.
 func (k *Keeper) Look(ctx context.Context) error {
 	now, err := k.place(ctx)
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Silent reports whether nothing has arrived on an idle connection: neither its end, nor the message with which a server
-// ends it. It does not wait, and leaves the data unread. It returns false if it cannot look.
+// Silent reports whether nothing has arrived on an idle connection: neither EOF, nor the error with which a server ends a
+// session. It does not block, and leaves the data unread. It returns false if it cannot peek at the socket.
 func Silent(conn net.Conn) bool {
 	if secured, ok := conn.(*tls.Conn); ok {
 		conn = secured.NetConn()

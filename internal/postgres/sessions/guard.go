@@ -38,9 +38,9 @@ func PlansStale(e *pgconn.PgError) bool {
 	return false
 }
 
-// guard only admits sessions to the pool that can write. It refuses sessions of a standby or a read-only database, sessions
-// that PostgreSQL has reported as read-only, and sessions of another server than the newest one. A session never changes in
-// this respect, so a wrong one has to be closed.
+// guard keeps only sessions that can write in the pool. It refuses new sessions of a standby or a read-only database, and closes
+// sessions that turn out to be read-only, because they do not recover. When a new session reaches a different server, as after a
+// failover, it closes all older sessions.
 type guard struct {
 	mu        sync.Mutex
 	pool      *pgxpool.Pool // nil until it is made
@@ -84,8 +84,8 @@ func (g *guard) watch(pool *pgxpool.Pool) {
 	g.pool = pool
 }
 
-// beforeConnect repeats a recent refusal, which saves the server and the caller a connection. It also adapts the connection
-// to a pooler.
+// beforeConnect fails without connecting if a session was refused within refusalHolds. Otherwise it adapts the connection to a
+// pooler, if there is one, and applies protectCommits.
 func (g *guard) beforeConnect(ctx context.Context, config *pgx.ConnConfig) error {
 	g.mu.Lock()
 	fresh, refused := time.Since(g.refusedAt) < refusalHolds, g.refused
@@ -101,7 +101,8 @@ func (g *guard) beforeConnect(ctx context.Context, config *pgx.ConnConfig) error
 	return err
 }
 
-// usable does not ask the server: since version 14, PostgreSQL reports both settings when they change.
+// usable reports whether a session is neither stale nor read-only. It needs no query: since version 14, PostgreSQL reports both
+// settings when they change.
 func usable(_ context.Context, conn *pgx.Conn) (bool, error) {
 	c := conn.PgConn()
 	return !sessionOf(c).stale && c.ParameterStatus("in_hot_standby") != "on" && c.ParameterStatus("default_transaction_read_only") != "on", nil
@@ -127,7 +128,7 @@ func (g *guard) validate(ctx context.Context, conn *pgconn.PgConn) error {
 	}
 	direct := string(row[3]) == strconv.FormatUint(uint64(conn.PID()), 10)
 	g.mu.Lock()
-	if !direct && g.way != wayPooled { // there is a pooler since the last check
+	if !direct && g.way != wayPooled { // a pooler has appeared since the last check
 		g.way = wayUnknown
 		g.mu.Unlock()
 		return txn.DatabaseUnavailable(nil, "the database is behind a connection pooler now")
@@ -150,7 +151,7 @@ func (g *guard) refuse(why error) error {
 	return err
 }
 
-// closeSometimes calls closeAll at intervals, because many sessions may fail one after the other.
+// closeSometimes calls closeAll at most once per resetEvery, because many sessions may fail one after the other.
 func (g *guard) closeSometimes() {
 	g.mu.Lock()
 	recent := time.Since(g.resetAt) < resetEvery

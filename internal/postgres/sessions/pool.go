@@ -27,8 +27,8 @@ func NewPool(ctx context.Context, url string, timing txn.Timing) (*pgxpool.Pool,
 	config.MaxConnIdleTime = maxConnIdle
 	config.MaxConnLifetime = maxConnLife
 	config.MaxConnLifetimeJitter = maxConnLifeJitter
-	// A connection needs no ping if it was used a moment ago and has been silent since. So the service notices that a
-	// server is gone before it sends anything, while it is still certain that nothing was changed.
+	// Ping a connection before use if it has been idle for long, or if anything has arrived on it. So the service notices that a
+	// server is gone before it sends a statement, while it is still certain that nothing was changed.
 	config.ShouldPing = func(_ context.Context, p pgxpool.ShouldPingParams) bool {
 		return p.IdleDuration > timing.PingAfter || !Silent(p.Conn.PgConn().Conn())
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// If a crash of the server could undo a commit, a message might stay without its transaction.
+// Sessions never run with synchronous_commit off. Otherwise a crash of the server could undo a commit whose message is visible.
 func TestCommitsAreDurable(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t)

@@ -38,7 +38,7 @@ func pgbouncer(t *testing.T, database, mode string, settings ...string) string {
 	}
 	_, port, _ := net.SplitHostPort(listener.Addr().String())
 	_ = listener.Close()
-	dir, err := os.MkdirTemp("", "txsvc-pgbouncer-") // because only root can read t.TempDir
+	dir, err := os.MkdirTemp("", "txsvc-pgbouncer-") // not t.TempDir, which PgBouncer cannot read when it runs as the user nobody
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -81,7 +81,7 @@ func pgbouncer(t *testing.T, database, mode string, settings ...string) string {
 	return u.String()
 }
 
-// tenants is a kind that leaves a setting and a lock in its session, and fails if it finds a setting.
+// tenants is a statement that fails if an earlier transaction has left the setting app.tenant in the session.
 const tenants = `DO $$ BEGIN IF coalesce(current_setting('app.tenant', true), '') <> '' THEN RAISE 'met a tenant'; END IF; END $$`
 
 // The service detects PgBouncer in any configuration, and works with each pool mode that can work.

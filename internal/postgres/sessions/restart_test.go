@@ -33,7 +33,7 @@ func TestServerRestarts(t *testing.T) {
 		}
 		return outcomes
 	}
-	e.Connected(2) // convoys may need only one connection
+	e.Connected(2) // open two connections, because the convoys below may open only one
 	for _, o := range run(8, "before-") {
 		pgtest.WantKind(t, o, txn.OutcomeCommitted)
 	}
@@ -59,7 +59,7 @@ func TestServerRestarts(t *testing.T) {
 	}
 	pgtest.WantKind(t, e.Store.Run(t.Context(), a), txn.OutcomeCommitted)
 
-	// The same again, with connections that nobody has used since.
+	// Restart the server again, this time without using the connections while it is down.
 	if err := stack.Postgres().StopImmediate(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -75,8 +75,8 @@ func TestServerRestarts(t *testing.T) {
 	leadElsewhere(t, stack.DatabaseURL())
 }
 
-// leadElsewhere: when the address leads to another server, the pool closes the sessions of the old one, which may still
-// run, as soon as the first new session begins.
+// leadElsewhere checks a failover: the database's address now leads to another server, while the old one still runs. The pool
+// must close the old sessions as soon as the first new session begins.
 func leadElsewhere(t *testing.T, other string) {
 	t.Helper()
 	first := stacktest.NewDatabase(t)

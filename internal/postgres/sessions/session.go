@@ -18,8 +18,8 @@ import (
 
 // Session is what the service knows about one session of the server.
 type Session struct {
-	stale bool // it must not be used again
-	// commits: the COMMIT of a local transaction may have been sent, so the service must not cancel it any more.
+	stale bool // the session has refused a write or has invalid plans, so it must not be used again
+	// commits is true while the COMMIT of a local transaction may be running, which the service must not cancel.
 	commits     atomic.Bool
 	unconfirmed bool // a COMMIT ended before the standbys had confirmed it
 	pooled      bool
@@ -48,17 +48,18 @@ func (s *Session) Pooled() bool { return s.pooled }
 // Snapshot reports whether transactions have a single snapshot by default, taken at the first statement.
 func (s *Session) Snapshot() bool { return s.snapshot }
 
-// OwnSettings restores the session's own settings after RESET ALL. It returns further columns for a query, each with a
-// comma in front.
+// OwnSettings returns SQL that restores the service's settings of this session after RESET ALL: calls of set_config, each with a
+// comma in front, to append to a SELECT list.
 func (s *Session) OwnSettings() string { return s.own }
 
-// LocalSettings sets, for one transaction, the settings that a pooled session cannot keep. It has the form of OwnSettings.
+// LocalSettings returns SQL that applies, for one transaction, the settings that a pooled session cannot keep. It has the form of
+// OwnSettings.
 func (s *Session) LocalSettings() string { return s.local }
 
 // CommitStarts says that the COMMIT of a local transaction is about to be sent. From then on, pgx does not cancel it.
 func (s *Session) CommitStarts() { s.commits.Store(true) }
 
-// CommitEnded revokes CommitStarts.
+// CommitEnded says that the COMMIT is over, so pgx may cancel statements again.
 func (s *Session) CommitEnded() { s.commits.Store(false) }
 
 // CommitRuns reports whether a COMMIT may be running.
@@ -109,8 +110,8 @@ func protectCommits(config *pgx.ConnConfig) {
 // transaction a crash can undo. Warnings are turned on, because PostgreSQL sends one when COMMIT did not wait for the
 // standbys.
 //
-// The search path is the user's default without the service's own schema. "$user" would add that schema if the user had its
-// name. But a kind that names the table transactions means a table of the business.
+// The search path is the user's default without the schema txsvc, and without "$user" if the user is called txsvc. So SQL of a
+// kind that names a table "transactions" gets the application's table, not the service's.
 const beginSession = `WITH path AS (
 	SELECT current_setting('search_path') AS had, coalesce(string_agg(m[1], ', ' ORDER BY n), '') AS has
 	FROM regexp_matches(current_setting('search_path'), '("(?:[^"]|"")*"|[^,"\s]+)', 'g') WITH ORDINALITY AS element (m, n)
@@ -121,7 +122,8 @@ SELECT CASE WHEN has <> had THEN set_config('search_path', has, false) END,
 	current_setting('default_transaction_isolation') IN ('repeatable read', 'serializable')
 FROM path`
 
-// saysNotDurable is the error behind a pooler, where the service cannot change the setting for a session.
+// saysNotDurable is the error text if synchronous_commit is off behind a pooler, where the service cannot turn it on for a
+// session.
 const saysNotDurable = "synchronous_commit is off for the service's user, and cannot be set through a connection pooler: ALTER ROLE … SET synchronous_commit = on"
 
 func prepareSession(ctx context.Context, conn *pgx.Conn) error {

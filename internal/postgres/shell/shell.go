@@ -16,7 +16,7 @@ import (
 // Result is what one statement returned.
 type Result struct {
 	Columns []string    // empty: the statement returns no rows
-	Rows    [][]*string // nil is null
+	Rows    [][]*string // nil stands for NULL
 	Done    string      // PostgreSQL's command tag, such as "INSERT 0 1"
 }
 
@@ -35,7 +35,7 @@ func Run(ctx context.Context, url, statements string, show func(Result) error) e
 	results := conn.PgConn().Exec(ctx, statements)
 	var shown error
 	for results.NextResult() && shown == nil {
-		if result, ok := read(results.ResultReader()); ok { // otherwise Close returns the error
+		if result, ok := read(results.ResultReader()); ok { // a failed statement shows nothing; results.Close returns its error
 			shown = show(result)
 		}
 	}

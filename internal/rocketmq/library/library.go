@@ -27,25 +27,25 @@ import (
 // noCompression is larger than any body that a broker accepts, so that the library never compresses one.
 const noCompression = 1 << 30
 
-// Config has the settings of a Sender; the keys may be empty.
+// Config has the settings of a Sender. AccessKey and SecretKey may be empty.
 type Config struct {
 	Nameservers  []string // host:port
-	Group        string   // of the half messages
+	Group        string   // producer group of the half messages
 	AccessKey    string
 	SecretKey    string
 	AnswerWithin time.Duration // limit for the broker's answer to a message
 }
 
 // Sender sends half messages through rocketmq-client-go. The library's normal producer can store a half message: the properties
-// mark it as one, and the result has its coordinates. A producer uses only the name server that answers first, which may not know
-// all brokers. So each name server has its own producer, and if one does not know the broker, the next one sends the message.
+// mark it as one, and the result has its offsets. A producer uses only the name server that answers first, which may not know all
+// brokers. So each name server has its own producer, and if one does not know the broker, the next one sends the message.
 type Sender struct {
 	config    Config
 	producers []*libraryProducer
 	knows     sync.Map // by broker: the index of the producer that knows it
 }
 
-// New returns a Sender. It asks the client which of the addresses are not name servers.
+// New returns a Sender. It skips the addresses in c.Nameservers that remote has found not to be name servers.
 func New(c Config, remote *remoting.Client) *Sender {
 	silence()
 	isStranger := func(name string) bool {
@@ -127,8 +127,7 @@ func (l *Sender) SendHalf(ctx context.Context, broker string, m *remoting.SendRe
 				failed = fmt.Errorf("%w: %w", remoting.ErrNotSent, err)
 				continue
 			}
-			// Without the request's context, because a context that ends during the write breaks the connection that all sends
-			// share.
+			// Do not pass ctx: a context that ends during the write breaks the connection that all sends share.
 			result, err := p.SendSync(context.Background(), message)
 			if err == nil {
 				l.knows.Store(broker, at)

@@ -5,19 +5,20 @@ import (
 	"errors"
 )
 
-// Conn carries requests to a proxy; package transport has one. Its error is ErrNotSent when nothing was sent.
+// Conn carries requests to a proxy; package transport implements it. Call returns an error that wraps ErrNotSent if nothing was
+// sent.
 type Conn interface {
 	Call(ctx context.Context, method string, request []byte) (answer []byte, err error)
 	Close() error
 }
 
-// Client asks a proxy. It is safe for concurrent use.
+// Client queries routes and sends messages through a proxy. It is safe for concurrent use.
 type Client struct {
 	conn      Conn
 	endpoints record
 }
 
-// New returns a client of the proxy at an address, host:port, to which the connection leads.
+// New returns a client that uses conn. address is the proxy's host:port, which route queries have to contain.
 func New(address string, conn Conn) *Client { return &Client{conn, endpointsOf(address)} }
 
 // Close ends the connection.

@@ -12,9 +12,10 @@ import (
 // maxGroup is how many bytes a message group may have: less than maxMessageGroupSize of a proxy.
 const maxGroup = 63
 
-// GroupFor returns a message group that the proxy hashes to the given place among the writable queues. It tries the key itself,
-// and then the key with a growing number. A key that is not a valid group is replaced by its hash. The same key and place always
-// give the same group, and different keys give different groups.
+// GroupFor returns a message group that the proxy hashes to the wanted queue. The two numbers are the queue's index and the count
+// of writable queues, as [Route.Place] returns them. GroupFor tries the key itself, and then the key with a growing number. A key
+// that is not a valid group is replaced by its hash. The same arguments always give the same group, and different keys give
+// different groups.
 func GroupFor(key string, place, of int) string {
 	if key != "" && isGroup(key) && bucket(key, of) == place {
 		return key
@@ -37,7 +38,8 @@ func isGroup(s string) bool {
 // IsPlain reports whether a text is free of control characters. A proxy allows them only in the body.
 func IsPlain(s string) bool { return !strings.ContainsFunc(s, unicode.IsControl) }
 
-// bucket returns the place that a proxy picks for a group (SendMessageActivity): consistentHash of Google's Guava, of Java's hashCode.
+// bucket returns the index of the queue that a proxy picks for a message group (SendMessageActivity). It applies Guava's
+// consistentHash to Java's hashCode of the group.
 func bucket(group string, of int) int {
 	var hash int32
 	for _, unit := range utf16.Encode([]rune(group)) {

@@ -11,10 +11,10 @@ import (
 // MessageType is the type of a message. A topic takes one type, or all.
 type MessageType int
 
-// The types.
+// The message types, with their numbers in the protocol.
 const (
-	TypeNormal      MessageType = 1 // without a group: the proxy picks any queue
-	TypeFIFO        MessageType = 2 // with a group
+	TypeNormal      MessageType = 1 // without a message group: the proxy picks any queue
+	TypeFIFO        MessageType = 2 // with a message group, whose hash picks the queue
 	TypeDelay       MessageType = 3 // with a time of delivery
 	TypeTransaction MessageType = 4
 )
@@ -50,8 +50,8 @@ type Share struct {
 // Takes reports whether the topic takes messages of the type.
 func (r *Route) Takes(t MessageType) bool { return slices.Contains(r.Types, t) }
 
-// Place returns the place of a queue among all that can be written, and their number; -1: it cannot be written. A proxy counts them in
-// the order of the brokers' names.
+// Place returns the index of a queue among the topic's writable queues, and their count. The index is -1 if the queue is not
+// writable. Like a proxy, Place orders the queues by broker name.
 func (r *Route) Place(broker string, id int) (place, of int) {
 	place = -1
 	for _, s := range r.Brokers {
@@ -63,7 +63,7 @@ func (r *Route) Place(broker string, id int) (place, of int) {
 	return place, of
 }
 
-// Route asks for a topic's queues. A topic that is not there has a [StatusError] with [CodeTopicNotFound].
+// Route asks for a topic's queues. If the topic does not exist, the error is a [StatusError] with [CodeTopicNotFound].
 func (c *Client) Route(ctx context.Context, topic string) (*Route, error) {
 	answer, err := c.conn.Call(ctx, methodRoute, record{}.part(1, resource(topic)).part(2, c.endpoints))
 	if err != nil {
@@ -106,7 +106,8 @@ const (
 	permissionReadWrite = 4
 )
 
-// addQueue reads a MessageQueue. A proxy numbers queues by their permission, so they are only counted.
+// addQueue decodes a MessageQueue, and counts it in its broker's Share. It ignores the queue's id, because a proxy numbers queues
+// by their permission.
 func (r *Route) addQueue(shares map[string]*Share, message []byte) error {
 	var permission int64
 	var broker string

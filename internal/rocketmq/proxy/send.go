@@ -10,7 +10,7 @@ import (
 type Message struct {
 	Topic      string
 	UniqKey    string
-	Group      string // which picks the queue; see GroupFor
+	Group      string // message group, whose hash picks the queue; see GroupFor
 	Tag        string
 	Keys       []string
 	Properties map[string]string
@@ -39,7 +39,7 @@ func (c *Client) Send(ctx context.Context, m *Message) error {
 	return errorsFirst(err, status)
 }
 
-// record returns the message as the protocol has it.
+// record encodes the message as protocol buffers.
 func (m *Message) record() record {
 	system := record{}.text(1, m.Tag)
 	for _, key := range m.Keys {

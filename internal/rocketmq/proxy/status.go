@@ -41,7 +41,7 @@ var ErrNotSent = errors.New("not sent")
 // StatusError is a proxy's answer with a status other than OK.
 type StatusError struct {
 	Code    Code
-	Message string // may hold addresses
+	Message string // the proxy's error text, which may contain internal network addresses
 }
 
 // Error returns code and message, for the log.

@@ -18,7 +18,7 @@ const clientProducer = 1
 // record is an encoded protocol buffers message. As usual in that format, empty fields are left out.
 type record []byte
 
-// The ways in which protocol buffers write a field.
+// The wire types of protocol buffers.
 const (
 	wireVarint  = 0
 	wireFixed64 = 1
@@ -58,7 +58,7 @@ func varint(message []byte) (number uint64, rest []byte, err error) {
 	return number, message[n:], nil
 }
 
-// read calls take for each field of a message: with its bytes, or with its number.
+// read calls take for each field of an encoded message. The field's value is in bytes or in number, depending on its wire type.
 func read(message []byte, take func(field uint64, bytes []byte, number int64) error) error {
 	for len(message) > 0 {
 		tag, rest, err := varint(message)

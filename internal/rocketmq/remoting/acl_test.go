@@ -94,6 +94,6 @@ func refusedWithout(t *testing.T, stack *devstack.Stack, topic, broker string) {
 		if _, err := c.Sender().SendBatch(t.Context(), broker, batchOf(topic, 0, 2)); !IsCode(err, CodeNoPermission) {
 			t.Errorf("batch, key %q: got %v, want code %d", keys[1], err, CodeNoPermission)
 		}
-		_ = c.Close(t.Context()) // the broker refuses to unregister it, too
+		_ = c.Close(t.Context()) // fails, because the broker also refuses the request to unregister
 	}
 }

@@ -51,8 +51,8 @@ func topicRequest(topic string, share QueueData, attributes ...string) *request 
 	return &request{op: "create topic", code: codeUpdateTopic, header: header}
 }
 
-// ChangeTopic sets the queues and the permission that one master, share.Broker, has for a topic, and changes attributes, which are like
-// +message.type=FIFO. It does not wait until name servers know.
+// ChangeTopic sets the queues and the permission that one master, share.Broker, has for a topic. It also applies attribute
+// changes, such as "+message.type=FIFO". It does not wait until the name servers know the new route.
 func (a Admin) ChangeTopic(ctx context.Context, topic string, share QueueData, attributes ...string) error {
 	_, err := a.client.callBroker(ctx, share.Broker, topicRequest(topic, share, attributes...), time.Time{})
 	return err

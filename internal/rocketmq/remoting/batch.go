@@ -30,7 +30,7 @@ type BatchRequest struct {
 	QueueID     int
 	Messages    []BatchMessage
 	BornAt      time.Time // zero: now
-	WriteBefore time.Time // see the package comment; zero: no limit
+	WriteBefore time.Time // the request is never written after this time; zero: no limit
 }
 
 // SendBatch stores the messages on a broker, in their order: all of them or none (SEND_BATCH_MESSAGE). Errors are like those of

@@ -19,7 +19,7 @@ type Checkback struct {
 	Addr            string
 	Topic           string // the message's own topic, and not that of half messages
 	Group           string
-	UniqKey         string // all copies have the same
+	UniqKey         string // the same for all copies of the half message
 	TransactionID   string
 	OffsetMsgID     string // of the copy
 	CommitLogOffset int64  // of the copy

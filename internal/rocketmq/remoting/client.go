@@ -25,20 +25,20 @@ type Config struct {
 	ClientID    string   // unique per process; default address@pid#random
 	AccessKey   string   // with both keys, requests are signed
 	SecretKey   string
-	// TLS returns the settings for a new connection, without the server's name. If it is nil, connections are not encrypted.
+	// TLS returns the settings for a new connection; the client sets ServerName. If TLS is nil, connections are not encrypted.
 	TLS    func() (*tls.Config, error)
 	Codec  *Codec // for the headers of requests; default CodecBinary
 	Logger *slog.Logger
 
-	DialTimeout     time.Duration // toolPatience
-	ReplyTimeout    time.Duration // for calls whose context has no deadline; toolPatience
-	WriteTimeout    time.Duration // a connection that accepts no bytes for this time is closed; toolPatience
-	AckTimeout      time.Duration // TCP_USER_TIMEOUT, on Linux; toolPatience
-	RefreshEvery    time.Duration // how often routes and the list of brokers are refreshed; 10 s
-	HeartbeatEvery  time.Duration // 10 s
-	MaxQueuedBytes  int           // bytes that may wait to be written on one connection; 64 MiB
-	CheckbackLimit  int           // check-backs that are handled at the same time; 16
-	CheckbackQueued int           // waiting check-backs; further ones are dropped, because the broker asks again; 4096
+	DialTimeout     time.Duration // default 5 s
+	ReplyTimeout    time.Duration // for calls whose context has no deadline; default 5 s
+	WriteTimeout    time.Duration // a connection that accepts no bytes for this time is closed; default 5 s
+	AckTimeout      time.Duration // TCP_USER_TIMEOUT, on Linux; default 5 s
+	RefreshEvery    time.Duration // how often routes and the list of brokers are refreshed; default 10 s
+	HeartbeatEvery  time.Duration // default 10 s
+	MaxQueuedBytes  int           // bytes that may wait to be written on one connection; default 64 MiB
+	CheckbackLimit  int           // check-backs that are handled at the same time; default 16
+	CheckbackQueued int           // waiting check-backs; further ones are dropped, as the broker asks again; default 4096
 }
 
 // toolPatience is the default of all timeouts, for tools and tests. The service sets each timeout itself, because its promises
@@ -96,10 +96,10 @@ type Client struct {
 	refresh chan struct{}
 
 	fetching singleflight.Group
-	routes   atomic.Pointer[map[string]*Route] // replaced, never changed
-	links    atomic.Pointer[map[string]*link]  // by the broker's name; replaced, never changed
+	routes   atomic.Pointer[map[string]*Route] // by topic; copy-on-write
+	links    atomic.Pointer[map[string]*link]  // by broker name; copy-on-write
 	mu       sync.Mutex                        // guards the replacement of routes and links, and the fields below
-	vanished map[share]time.Time               // since when name servers have not listed a broker's share of a topic
+	vanished map[share]time.Time               // since when name servers have not listed a topic's queues on a broker
 	started  bool
 	closed   bool
 }

@@ -227,11 +227,11 @@ func TestMQAdminFindsUs(t *testing.T) {
 	}
 }
 
-// In front of the real name server, three others never answer.
+// The client works although three name servers that never answer are listed before the real one.
 func TestSilentNameserversAreLeftBehind(t *testing.T) {
 	var silent []string
 	for range 3 {
-		listener, err := net.Listen("tcp", "127.0.0.1:0") // only the kernel accepts
+		listener, err := net.Listen("tcp", "127.0.0.1:0") // connecting succeeds, but nothing ever reads or answers
 		if err != nil {
 			t.Fatal(err)
 		}

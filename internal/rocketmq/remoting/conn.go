@@ -20,8 +20,8 @@ type connOptions struct {
 	dialTimeout  time.Duration
 	replyTimeout time.Duration // for calls whose context has no deadline
 	writeTimeout time.Duration // the connection is closed if the socket accepts no bytes for this time
-	ackTimeout   time.Duration // the same for the TCP acknowledgements of the peer
-	maxQueued    int           // bytes
+	ackTimeout   time.Duration // the connection is closed if sent bytes get no TCP acknowledgement for this time
+	maxQueued    int           // most bytes that may wait to be written
 	// onRequest handles requests that the peer sends. The goroutine that reads the connection calls it, so it must not block.
 	onRequest func(c *conn, f Frame)
 	counters  *counters
@@ -33,8 +33,8 @@ type counters struct {
 }
 
 // conn is one connection to a broker or name server, which any number of concurrent calls share. One goroutine writes all waiting
-// frames at once. Another one reads, and matches each reply to its call by the opaque. A broken conn stays broken, and callers
-// dial a new one.
+// frames at once. Another one reads, and matches each reply to its call by the request id, which RocketMQ calls "opaque". A
+// broken conn stays broken, and callers dial a new one.
 type conn struct {
 	broker string // the broker's name; empty for name servers
 	addr   string
@@ -61,7 +61,7 @@ type call struct {
 	code   int  // of the request
 	taken  bool // the writer has taken the frame; guarded by conn.mu
 	reply  Frame
-	kind   error // with cause: the error, if there is no reply
+	kind   error // ErrNotSent or ErrReplyMissing if there is no reply; cause says why
 	cause  error
 }
 
@@ -216,7 +216,7 @@ func (c *conn) enqueue(req *request, writeBefore time.Time) (*call, error) {
 	return ca, nil
 }
 
-// nextOpaque returns a number that no pending call uses.
+// nextOpaque returns a request id that no pending call uses.
 func (c *conn) nextOpaque() int32 {
 	for {
 		c.opaque = (c.opaque + 1) & 0x7fffffff

@@ -16,15 +16,14 @@ import (
 	"github.com/txsvc/txsvc/internal/tools/await"
 )
 
-// peer is the other end of a connection. The test controls it, and makes it do things at moments that a real broker cannot be
-// forced to choose.
+// peer is a fake broker at the other end of a connection. Unlike with a real broker, the test decides when it reads and replies.
 type peer struct {
 	t      *testing.T
 	socket *net.TCPConn
 	in     *frameReader
 }
 
-// newPeer connects the two ends. The kernel's buffers are small.
+// newPeer returns a connection and its peer. The socket buffers are small, so that a test can fill them.
 func newPeer(t *testing.T, change func(*connOptions)) (*conn, *peer) {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -221,7 +220,7 @@ func TestWriteBeforePassesInTheQueue(t *testing.T) {
 	awaitQueued(t, c, 1)
 	last := start(t.Context(), c, "last", time.Time{})
 	awaitQueued(t, c, 2)
-	<-time.After(500 * time.Millisecond) // until the limit has passed
+	<-time.After(500 * time.Millisecond) // until writeBefore has passed
 	p.reply(p.next(body))
 	late.want(t, ErrNotSent, ErrWriteBefore)
 	p.reply(p.next("last"))
@@ -240,7 +239,7 @@ func TestWriteBeforePassesWhileWriting(t *testing.T) {
 	awaitQueued(t, c, 2)
 	last := start(t.Context(), c, "last", time.Time{})
 	awaitQueued(t, c, 3)
-	p.reply(p.next(body)) // the writer now has the other three
+	p.reply(p.next(body)) // the writer now takes the three queued frames as one batch
 	late.want(t, ErrNotSent, ErrWriteBefore)
 	p.reply(p.next("2" + body))
 	p.reply(p.next("last"))

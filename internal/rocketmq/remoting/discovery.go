@@ -10,7 +10,7 @@ import (
 	"github.com/txsvc/txsvc/internal/pause"
 )
 
-// Limits of discovery.
+// Intervals for refreshing the brokers and routes from the name servers.
 const (
 	retryDiscovery    = time.Second            // after no name server has answered, and before a silent one is asked again
 	retryDisagreement = 2 * time.Second        // while the name servers know different brokers
@@ -116,7 +116,7 @@ func (c *Client) RefreshRoute(ctx context.Context, topic string) (*Route, error)
 }
 
 // distrust is called when a broker refuses a topic or queue that it should have. It triggers a refresh of the route. If the
-// broker does not know the topic, the client also stops believing in queues that the name servers do not list.
+// broker does not know the topic, that refresh also drops cached queues that the name servers no longer list.
 func (c *Client) distrust(topic string, err error) {
 	switch {
 	case IsCode(err, CodeTopicNotExist):
@@ -159,8 +159,8 @@ func (c *Client) forgetRoute(topic string) {
 	c.routes.Store(&routes)
 }
 
-// syncLinks connects to new masters. It drops a master that has been neither listed nor connected for a long time. An empty list
-// drops none, because a name server that has just started returns one.
+// syncLinks connects to new masters. It drops a master that is disconnected and has not been listed for forgetBroker. Missing
+// from one list is not enough, because a name server that has just started lists no brokers.
 func (c *Client) syncLinks(masters []Master) {
 	for _, m := range masters {
 		c.ensureLink(m)
@@ -175,8 +175,8 @@ func (c *Client) syncLinks(masters []Master) {
 }
 
 // ensureLink makes sure that there is a link to the master, with the right address. If the name servers give several addresses,
-// the master has moved and not all of them know it yet. A connected link then stays as it is, and another one tries the next
-// address.
+// the master has moved and not all of them know it yet. A link that is connected to one of these addresses then stays; any other
+// link is replaced by one to a different address.
 func (c *Client) ensureLink(m Master) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -32,16 +32,17 @@ type EndRequest struct {
 	HalfQueueOffset int64
 	Decision        Decision
 	FromCheckback   bool
-	WriteBefore     time.Time // see the package comment; zero: no limit
+	WriteBefore     time.Time // the request is never written after this time; zero: no limit
 }
 
 // EndTransaction ends a half message and waits for the answer. A nil error means that the broker has executed the request, and a
 // committed message is in its queue.
 //
-// The broker does not remember decisions. Every further commit, even one after a rollback, makes another visible copy. A
-// BrokerError means that nothing was executed. Its code is CodeSystemBusy if the request waited too long in the broker's queue of
-// requests, CodeSystemError if the half message is not at that offset or belongs to another group, and CodeIllegalOperation if
-// the message's own immunity has passed. After ErrReplyMissing the broker may execute it now, later, or never.
+// The broker does not remember decisions. Every further commit, even one after a rollback, makes another visible copy. The code
+// of a BrokerError is CodeSystemBusy if the request waited too long in the broker's queue of requests, CodeSystemError if the
+// half message is not at that offset or belongs to another group, and CodeIllegalOperation if the message's own immunity has
+// passed. In these cases nothing was executed; other causes of CodeSystemError leave that open. After ErrReplyMissing the broker
+// may execute the request now, later, or never.
 func (s Sender) EndTransaction(ctx context.Context, broker string, e *EndRequest) error {
 	req := &request{op: e.Decision.String(), code: codeEndTransaction, header: &endHeader{s.client.cfg.Group, broker, e}}
 	_, err := s.client.callBroker(ctx, broker, req, e.WriteBefore)

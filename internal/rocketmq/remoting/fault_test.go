@@ -85,7 +85,7 @@ func checkbackIsAnswered(t *testing.T, cfg Config) {
 	}
 }
 
-// A process was killed and started again, and sends no message. The broker still asks it, because its heartbeat is enough.
+// A restarted client gets check-backs even if it sends no message, because its heartbeat registers it with the broker.
 func checkbackWithoutTraffic(t *testing.T, cfg Config) {
 	before := startClient(t, cfg, nil)
 	topic, broker := newTopic(t, before, 1), anyBroker(t, before)
@@ -236,7 +236,7 @@ func brokerPaused(t *testing.T, cfg Config, stack *devstack.Stack) {
 	e := endRequest(topic, late, Commit)
 	e.WriteBefore = time.Now().Add(300 * time.Millisecond)
 	go func() { ends <- c.Sender().EndTransaction(ctx, broker, e) }()
-	<-time.After(400 * time.Millisecond) // the broker sleeps until the limit has passed
+	<-time.After(400 * time.Millisecond) // the broker stays paused until WriteBefore has passed
 	stack.Broker(0).Resume()
 	ends.want(t, ErrNotSent, ErrWriteBefore)
 	for range cap(full) {

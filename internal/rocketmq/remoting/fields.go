@@ -84,7 +84,7 @@ func (w *fieldWriter) text(s string) {
 	w.buf = appendJSONText(w.buf, s)
 }
 
-// fieldList is a header with finished values.
+// fieldList is a header whose values are already strings.
 type fieldList []Field
 
 func (l fieldList) appendFields(w *fieldWriter) {

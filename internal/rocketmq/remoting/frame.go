@@ -69,7 +69,7 @@ func (f *Frame) isOneWay() bool { return f.Flag&flagOneWay != 0 }
 // frameReader reads the frames of one connection. Only one goroutine may use it.
 type frameReader struct {
 	r      *bufio.Reader
-	header []byte // reused
+	header []byte // buffer that all frames reuse
 	word   [8]byte
 	size   int // of the latest frame, in bytes
 }
@@ -146,7 +146,7 @@ type request struct {
 	// unsigned is a field that the peer ignores when it checks the signature; empty: none.
 	unsigned string
 	flag     int32
-	opaque   int32 // only of a reply; the connection chooses that of a request
+	opaque   int32 // in a reply, the id of the peer's request; the connection chooses the id of a request
 }
 
 // header has the named values of a request.

@@ -221,7 +221,7 @@ func addRecorded(f *testing.F) {
 	}
 }
 
-// FuzzReplies: for any answer of a broker or name server, the readers of replies and check-backs return at most an error.
+// FuzzReplies: the decoders of replies and check-backs never panic, whatever a broker or name server sends.
 func FuzzReplies(f *testing.F) {
 	addRecorded(f)
 	from := &conn{broker: "broker-a", addr: "127.0.0.1:10911"}

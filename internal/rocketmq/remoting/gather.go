@@ -14,10 +14,10 @@ import (
 // A broker writes each reply by itself, and waking up for one costs more than handling it. So while many messages are under way,
 // the kernel wakes the reader only when most of their replies have arrived. With few messages, no reply waits.
 const (
-	gatherFrom   = 8                // unanswered requests
-	gatherMost   = 64               // replies for one wake-up
+	gatherFrom   = 8                // with fewer unanswered requests, each reply is read at once
+	gatherMost   = 64               // most replies that one wake-up waits for
 	gatherWithin = time.Millisecond // the longest time that a reply waits for others
-	gatherStep   = 512              // bytes; rounding saves system calls
+	gatherStep   = 512              // the low-water mark is a multiple of this many bytes, which saves system calls
 )
 
 // gatherer reads a socket with a changing low-water mark (SO_RCVLOWAT).
@@ -43,7 +43,7 @@ func gathering(socket net.Conn, expected func() int) io.Reader {
 }
 
 func (g *gatherer) Read(p []byte) (int, error) {
-	runtime.Gosched() // callers that have just got a reply may send their next request
+	runtime.Gosched() // yield first, so that callers that have just got a reply can send their next request
 	if mark := g.expected() / gatherStep * gatherStep; mark > 0 {
 		if n, err := g.read(p, mark, time.Now().Add(gatherWithin)); !errors.Is(err, os.ErrDeadlineExceeded) {
 			return n, err
@@ -52,7 +52,7 @@ func (g *gatherer) Read(p []byte) (int, error) {
 	return g.read(p, 1, time.Time{})
 }
 
-// read returns at once if any bytes have arrived. The mark only delays the wake-up.
+// read returns at once if any bytes have arrived. Otherwise it sleeps until mark bytes are there, or until the deadline.
 func (g *gatherer) read(p []byte, mark int, deadline time.Time) (int, error) {
 	if mark != g.mark {
 		if err := setLowWater(g.raw, mark); err != nil {

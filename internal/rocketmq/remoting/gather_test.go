@@ -33,7 +33,7 @@ func TestGatherGivesUp(t *testing.T) {
 	}
 }
 
-// TestExpected: replies wait only for many other sends and ends.
+// TestExpected: the reader waits for several replies only if at least gatherFrom single sends or END_TRANSACTIONs are unanswered.
 func TestExpected(t *testing.T) {
 	for _, tc := range []struct{ code, calls, want int }{
 		{codeSendV2, 7, 0}, {codeSendV2, 8, 2400}, {codeEndTransaction, 1000, 6400}, {codeSendBatch, 20, 0},

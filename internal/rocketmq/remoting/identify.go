@@ -40,7 +40,8 @@ func identify(ctx context.Context, c *conn) error {
 	return ErrProxy
 }
 
-// identified records the result for an address. An address without an answer may still be that of a name server.
+// identified records whether the server at addr is a Stranger; err is the result of connecting and of identify. A server that did
+// not answer is none, because it may still be a name server.
 func (n *nameservers) identified(addr string, err error) {
 	if !errors.Is(err, ErrProxy) && !errors.Is(err, ErrNotNameserver) {
 		err = nil
@@ -69,8 +70,8 @@ func (n *nameservers) list() []Stranger {
 // Strangers returns the configured servers that have turned out to be no name servers.
 func (c *Client) Strangers() []Stranger { return c.names.list() }
 
-// identifyLoop connects to all name servers, including those that are not asked because another one answers. It checks each new
-// connection, and so also finds a proxy that has replaced a name server. It closes first after the first round.
+// identifyLoop keeps connecting to all name servers, whether or not requests need them. It checks each new connection, and so
+// also finds a proxy that has replaced a name server. It closes its channel after the first round.
 func (c *Client) identifyLoop(first chan<- struct{}) {
 	var before []Stranger
 	for {

@@ -125,7 +125,7 @@ func (l *link) awaitBeat(ctx context.Context, c *conn, beat *call) error {
 	return err
 }
 
-// note records the result of an attempt. It logs a failure only if it differs from the one before.
+// note records the result of a connection attempt or heartbeat. It logs a failure only if it differs from the one before.
 func (l *link) note(ctx context.Context, err error) {
 	l.mu.Lock()
 	before := l.lastErr

@@ -12,8 +12,7 @@ import (
 	"time"
 )
 
-// retryDown is how long the client does not wait for a name server that has failed. In the meantime, reviveLoop asks whether it
-// is back.
+// retryDown is how long requests skip a name server that has failed. In the meantime, reviveLoop asks whether it is back.
 const retryDown = 10 * time.Second
 
 // nameservers asks all name servers and combines their answers, because each knows only the brokers that have registered with it.
@@ -33,7 +32,7 @@ type nameservers struct {
 	lastErr error
 	closed  bool
 
-	strangers atomic.Pointer[[]Stranger] // replaced with mu held, never changed
+	strangers atomic.Pointer[[]Stranger] // copy-on-write, with mu held
 }
 
 func newNameservers(addrs []string, opts *connOptions, timeout time.Duration) *nameservers {
@@ -49,9 +48,9 @@ type told struct {
 	body []byte
 }
 
-// ask sends a request to all name servers at once, and returns the successful answers, at least one. It skips those that have
-// just failed. The request may be sent again, so it must be safe to repeat. If no answer is a success, the error is a refusal
-// rather than a failed connection, because a name server that has just started knows no topics yet.
+// ask sends a request to all name servers at once, and returns the successful answers, at least one. It skips servers that have
+// just failed. The request may be sent again, so it must be safe to repeat. One server's refusal does not fail the call, because
+// a name server that has just started knows no topics yet. If none succeeds, ask prefers a refusal to a connection error.
 func (n *nameservers) ask(ctx context.Context, req *request) ([]told, error) {
 	up := n.up()
 	answers, refused, failed := n.askThese(ctx, up, req)
@@ -233,7 +232,7 @@ func (n *nameservers) disagreement() []string {
 	list := slices.Clone(n.lacks[""])
 	for _, topic := range slices.Sorted(maps.Keys(n.lacks)) {
 		for _, text := range n.lacks[topic] {
-			if !slices.Contains(n.lacks[""], text) { // a broker that is not listed has no topics there either
+			if !slices.Contains(n.lacks[""], text) { // a broker that is missing altogether is not reported again for each topic
 				list = append(list, text+" for topic "+topic)
 			}
 		}
@@ -247,7 +246,6 @@ func (n *nameservers) unreachable(err error) {
 	n.lastErr = err
 }
 
-// close closes all connections.
 func (n *nameservers) close() {
 	n.mu.Lock()
 	n.closed = true

@@ -17,7 +17,7 @@ const (
 	PropRealQueue   = "REAL_QID"
 	PropCheckTimes  = "TRANSACTION_CHECK_TIMES"
 	PropImmunity    = "CHECK_IMMUNITY_TIME_IN_SECONDS"
-	PropDelay       = "DELAY"            // the number of the level
+	PropDelay       = "DELAY"            // the delay level, counted from 1
 	PropDeliverAt   = "TIMER_DELIVER_MS" // milliseconds since 1970
 )
 

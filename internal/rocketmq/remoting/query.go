@@ -14,15 +14,15 @@ type Reader struct{ client *Client }
 // Reader returns the Reader that uses the connections of this client.
 func (c *Client) Reader() Reader { return Reader{c} }
 
-// Field values that several requests share.
+// Names of header fields that several requests share.
 const (
 	fieldTopic = "topic"
 	fieldQueue = "queueId"
 )
 
-// QueryByUniqKey returns the messages with this message id that the broker's index has, and that were stored between begin and
-// end. It returns 32 at most. A zero time sets no limit. No message is no error. A message appears in the index some milliseconds
-// after it was stored.
+// QueryByUniqKey returns up to 32 messages with this message id that the broker's index has, and that were stored between begin
+// and end. A zero time sets no limit. An empty result is not an error. A message appears in the index some milliseconds after it
+// was stored.
 func (r Reader) QueryByUniqKey(ctx context.Context, broker, topic, uniqKey string, begin, end time.Time) ([]Message, error) {
 	req := &request{op: "query by message id", code: codeQuery, unsigned: r.unsignedInQueries(broker), header: fieldList{
 		{fieldByUniqKey, "true"},

@@ -37,7 +37,7 @@ type QueueData struct {
 	Write  int
 	Perm   int
 
-	Others []string // different addresses from other name servers
+	Others []string // other addresses of the master, if the name servers disagree
 }
 
 // Writable returns the number of queues that producers can write to.
@@ -63,7 +63,7 @@ func (q QueueData) Usable() int { return min(q.Writable(), q.Readable()) }
 type Master struct {
 	Cluster, Name, Addr string
 
-	Others []string // different addresses from other name servers
+	Others []string // other addresses of the master, if the name servers disagree
 }
 
 // routeJSON is TopicRouteData of RocketMQ.

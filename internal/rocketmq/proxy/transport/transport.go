@@ -22,13 +22,13 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
 )
 
-// Config are a client's settings. Address, ClientID and Dialer are required.
+// Config has the settings of a Conn. Address, ClientID and Dialer are required.
 type Config struct {
 	Address   string // host:port of the proxy's gRPC server
 	ClientID  string
 	AccessKey string
 	SecretKey string
-	TLS       func() (*tls.Config, error) // of each new connection, without a server's name; nil: none
+	TLS       func() (*tls.Config, error) // called for each new connection; Conn sets ServerName; nil: no TLS
 	Dialer    *net.Dialer
 }
 
