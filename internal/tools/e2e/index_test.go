@@ -13,13 +13,13 @@ import (
 	"github.com/txsvc/txsvc/internal/tools/stacktest"
 )
 
-// startDying starts a replica that dies when messages of this kind are visible, but not marked yet.
+// startDying starts a replica that dies when messages of this kind are visible, but before their rows say so.
 func (e *env) startDying(kind string) *service {
 	e.t.Helper()
 	return e.start("TXSVC_FAILPOINT=" + map[string]string{"half": "end-answered@10", "outbox": "relay-answered@1"}[kind]).ready()
 }
 
-// leaveUnmarked posts the transactions that make the replica die.
+// leaveUnmarked posts transactions until a replica from startDying dies. That leaves visible messages whose rows are pending.
 func (s *service) leaveUnmarked(kind string) {
 	s.t.Helper()
 	var wg sync.WaitGroup
@@ -51,7 +51,7 @@ func TestIndexFallsBehind(t *testing.T) {
 		dying[kind].leaveUnmarked(kind)
 		e.start().ready()
 	}
-	time.Sleep(20 * time.Second) // the outage: longer than a lease and all other waits
+	time.Sleep(20 * time.Second) // the index stays paused for longer than a lease and all other waits of the service
 	resume()
 	settleEach(envs)
 }
@@ -69,8 +69,8 @@ func settleEach(envs map[string]*env) {
 	}
 }
 
-// TestIndexIsLost: messages are visible, but no row says so, and the broker's index has lost them. The broker was killed, and its
-// recovery began after them. The service must not make them visible again.
+// TestIndexIsLost: messages are visible, but no row says so, and the broker's index has lost them. The broker was killed, and
+// rebuilt its index only from a later point in the commit log. The service must not make the messages visible again.
 func TestIndexIsLost(t *testing.T) {
 	t.Parallel()
 	half, stack := newPrivateEnv(t, devstack.Options{BrokerConfig: stacktest.Patient(map[string]string{

@@ -15,7 +15,7 @@ import (
 	"github.com/txsvc/txsvc/internal/tools/await"
 )
 
-// newKey creates a key like an operator. Standard output has only the key.
+// newKey adds an API key to the file with the txsvc command, and returns the key. Standard output must contain nothing else.
 func newKey(t *testing.T, file, name string, flags ...string) string {
 	t.Helper()
 	return newKeyIn(t, nil, name, append(flags, "--file", file)...)

@@ -11,19 +11,19 @@ import (
 )
 
 const (
-	inFlight     = 25               // transactions that have reached the point when the process dies
-	recoverLimit = 25 * time.Second // after the restarted service is ready, and without any requests
+	inFlight     = 25               // transactions that have reached the failpoint when the process dies
+	recoverLimit = 25 * time.Second // how long a restarted, ready service may take to deliver all messages, without new requests
 )
 
-// TestKilledAt kills the process with SIGKILL when inFlight transactions have reached one point. It restarts the process, sends
-// no requests, and counts the messages that consumers see.
+// TestKilledAt kills the process with SIGKILL when inFlight transactions have reached a failpoint, a named place in the code. The
+// test restarts the process, sends no requests, and counts the messages that consumers see.
 func TestKilledAt(t *testing.T) {
 	t.Parallel()
 	native := transports[:1]
 	for _, tc := range []struct {
 		point      string
 		committed  bool     // the transactions at this point have committed
-		transports []string // the library only sends half messages, so later points need one transport
+		transports []string // the transport "library" only sends half messages, so later points test "native" alone
 	}{
 		{"half-sent", false, transports},
 		{"local", false, native},

@@ -10,7 +10,7 @@ import (
 	"github.com/txsvc/txsvc/internal/tools/await"
 )
 
-// lanesConfig has a kind for each place from which a lane can be read. All of them use the topic of the test, which has four
+// lanesConfig has a kind for each part of a request that can select the lane. All kinds use the test's topic, which has four
 // queues.
 const lanesConfig = `
 topics:

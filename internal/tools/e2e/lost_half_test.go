@@ -12,7 +12,7 @@ import (
 	"github.com/txsvc/txsvc/internal/tools/await"
 )
 
-// dieCommitted leaves this number of committed transactions whose half messages nobody has ended.
+// dieCommitted starts a replica that dies after it has committed count transactions, and before it ends their half messages.
 func (e *env) dieCommitted(count int) {
 	e.t.Helper()
 	s := e.start(fmt.Sprintf("TXSVC_FAILPOINT=committed@%d", count)).ready()
@@ -33,7 +33,7 @@ func TestHalfMessageGone(t *testing.T) {
 	e := newEnv(t)
 	const count = 10
 	e.dieCommitted(count)
-	// After a broker has lost its store, there is no message at the offsets in the rows. Other offsets have the same effect.
+	// Point the rows at offsets without a message. To the service, this looks like a broker that has lost its store.
 	if _, err := e.db.Exec(context.Background(), `UPDATE txsvc.transactions SET commit_log_offset = commit_log_offset + 1000000000000`); err != nil {
 		t.Fatal(err)
 	}
@@ -77,7 +77,8 @@ func TestHalfMessageReplaced(t *testing.T) {
 	}
 }
 
-// TestHalfMessageDiscarded: no service is running until the broker stops asking about the half messages.
+// TestHalfMessageDiscarded: the broker gives up its check-backs while no replica runs. The committed messages must still be
+// delivered.
 func TestHalfMessageDiscarded(t *testing.T) {
 	t.Parallel()
 	once := maps.Clone(impatient)
@@ -85,7 +86,7 @@ func TestHalfMessageDiscarded(t *testing.T) {
 	e, _ := newPrivateEnv(t, devstack.Options{BrokerConfig: once})
 	const count = 10
 	e.dieCommitted(count)
-	await.Success(t, 60*time.Second, func() error { // to this topic, the broker moves half messages about which it no longer asks
+	await.Success(t, 60*time.Second, func() error { // the broker moves half messages to this topic when it gives up its check-backs
 		given, err := e.mq.Reader().MaxOffset(context.Background(), devstack.BrokerName(0), "TRANS_CHECK_MAX_TIME_TOPIC", 0)
 		if err != nil || given < count {
 			return fmt.Errorf("%d half messages are given up (%v)", given, err)

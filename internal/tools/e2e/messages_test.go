@@ -20,7 +20,7 @@ import (
 // receipt is an answer of POST /v1/messages.
 type receipt struct {
 	HTTPStatus int
-	Status     any      `json:"status"` // problem documents have a number here
+	Status     any      `json:"status"` // a string, or the HTTP status as a number in error answers
 	Mode       string   `json:"mode"`
 	Queue      queue    `json:"queue"`
 	MessageIDs []string `json:"message_ids"`
@@ -29,7 +29,7 @@ type receipt struct {
 	Raw        string   `json:"-"`
 }
 
-// send posts a request for messages to the topic of the test. Only a failed connection is an error.
+// send posts to /v1/messages for the test's topic. fields has more members of the JSON body. An HTTP error status is no error.
 func (e *env) send(s *service, key, fields string) (receipt, error) {
 	a, err := s.post("/v1/messages", fmt.Sprintf(`{"topic": %q, "shard_key": %q, %s}`, e.topic, key, fields))
 	if err != nil {

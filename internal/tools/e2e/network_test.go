@@ -23,7 +23,7 @@ type network struct {
 
 	mu      sync.Mutex
 	changed sync.Cond
-	held    bool // hold everything back until it is false again
+	held    bool // hold back all bytes, in both directions
 	deaf    bool // drop replies
 }
 
@@ -105,7 +105,7 @@ func readBytes(r io.Reader) ([]byte, error) {
 	return piece[:k], err
 }
 
-// readReply reads a whole frame of RocketMQ's protocol if replies are replaced.
+// readReply reads the server's next bytes. If n.reply is set, it reads a whole RocketMQ frame and passes it through n.reply.
 func (n *network) readReply(r io.Reader) ([]byte, error) {
 	if n.reply == nil {
 		return readBytes(r)
@@ -119,8 +119,8 @@ func (n *network) readReply(r io.Reader) ([]byte, error) {
 	return n.reply(append(frame, rest...)), err
 }
 
-// behindNetwork returns a network in front of the broker. With the returned variable, a service uses it: a proxy of the name
-// server replaces the broker's address.
+// behindNetwork puts a proxy in front of the broker, and returns it with an environment variable that makes a service use it. The
+// variable points to a proxy of the name server, which replaces the broker's address in its replies.
 func (e *env) behindNetwork() (broker *network, variable string) {
 	e.t.Helper()
 	route, err := e.mq.RefreshRoute(e.t.Context(), e.topic)

@@ -13,8 +13,9 @@ import (
 	"github.com/txsvc/txsvc/internal/tools/stacktest"
 )
 
-// TestOrderTopic: java_hash chooses the same queue as a producer in Java. That also holds for topics whose order configuration
-// names fewer queues than there are or a queue that cannot be used, and for topics with queues that nobody reads.
+// TestOrderTopic: java_hash chooses the same queue as a producer in Java. That also holds if the topic's order configuration (a
+// list of queues on the name server, set by updateOrderConf) names fewer queues than there are or a queue that cannot be used,
+// and for topics with queues that nobody reads.
 func TestOrderTopic(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
@@ -86,14 +87,14 @@ kinds:
 		t.Errorf("%d of %d keys are refused, want those of broker-z", refused, len(keys))
 	}
 
-	// Without an order configuration, the list has all queues that can be written. Messages for queues that nobody reads are
+	// Without an order configuration, java_hash chooses among all writable queues. Messages for queues that nobody reads are
 	// refused.
 	admin("updateOrderConf", "-m", "delete", "-t", e.topic)
 	if err := e.mq.Admin().ChangeTopic(t.Context(), e.topic, remoting.QueueData{Broker: "broker-a", Read: 7, Write: 8, Perm: remoting.PermRead | remoting.PermWrite}); err != nil {
 		t.Fatal(err)
 	}
 	since(t, time.Now(), "fewer queues to read", func() error {
-		a, err := s.post("/v1/messages", fmt.Sprintf(`{"topic": %q, "shard_key": "7", "body": 1}`, e.topic)) // "7".hashCode() is 55
+		a, err := s.post("/v1/messages", fmt.Sprintf(`{"topic": %q, "shard_key": "7", "body": 1}`, e.topic)) // "7".hashCode() is 55, which selects queue 7 of 8
 		if err == nil && (a.HTTPStatus != http.StatusServiceUnavailable || !strings.Contains(a.Detail, "queue broker-a:7 of topic "+e.topic+", which producers in Java choose")) {
 			err = fmt.Errorf("got %d %s", a.HTTPStatus, a.Raw)
 		}

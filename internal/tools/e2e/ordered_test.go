@@ -17,8 +17,8 @@ import (
 	"github.com/txsvc/txsvc/internal/tools/await"
 )
 
-// countedKinds are ordered kinds whose local transactions get numbers, for each shard key in the order of their COMMITs: each
-// holds the lock of its key's counter until it commits. The last kind waits for a lock that a test can hold.
+// countedKinds are kinds whose local transactions increment a counter for their shard key. Each holds the counter's lock until it
+// commits, so the numbers show the order of the COMMITs. The kind "held" first waits for a lock that a test can hold.
 const countedKinds = `
 kinds:
   half: {topic: %[1]s, ordered: true, local: {sql: "%[2]s"}}
@@ -34,10 +34,10 @@ kinds:
 
 const countSQL = `INSERT INTO counters VALUES (@shard_key, 1) ON CONFLICT (key) DO UPDATE SET n = counters.n + 1 RETURNING n`
 
-// createNumbers creates the table in which published messages get their numbers.
+// createNumbers creates the table that records each published message's sequence number, for settleInOrder.
 const createNumbers = `CREATE TABLE IF NOT EXISTS numbers (id text PRIMARY KEY, n int NOT NULL)`
 
-// counted configures the counted kinds and creates their tables.
+// counted configures countedKinds and creates their tables.
 func (e *env) counted() *env {
 	e.t.Helper()
 	if _, err := e.db.Exec(context.Background(), `CREATE TABLE counters (key text PRIMARY KEY, n int NOT NULL); `+createNumbers); err != nil {
@@ -47,7 +47,7 @@ func (e *env) counted() *env {
 	return e
 }
 
-// numbered returns a request of a counted kind.
+// numbered returns the body of a request for one of countedKinds.
 func numbered(kind, id, key string) string {
 	return fmt.Sprintf(`{"kind": %q, "id": %q, "shard_key": %q, "payload": {"id": %q}}`, kind, id, key, id)
 }
@@ -63,7 +63,7 @@ func load(t *testing.T, replicas []*service, kinds []string, keys, requests int)
 	return created
 }
 
-// timedLoad is load that also returns the durations, sorted.
+// timedLoad is like load, and also returns the durations of the requests, sorted.
 func timedLoad(t *testing.T, replicas []*service, kinds []string, keys, requests int) (created int, took []time.Duration) {
 	t.Helper()
 	var wg sync.WaitGroup
@@ -120,7 +120,7 @@ func (e *env) settleInOrder(limit time.Duration) int {
 		ordered bool
 	}
 	rows := make(map[string]row)
-	if _, err := e.db.Exec(context.Background(), createNumbers); err != nil { // it exists only if somebody has published
+	if _, err := e.db.Exec(context.Background(), createNumbers); err != nil { // the query below needs the table even if nothing was published
 		e.t.Fatal(err)
 	}
 	found, err := e.db.Query(context.Background(), `SELECT id, shard_key, coalesce((result->>'n')::int, numbers.n), ordered
@@ -281,7 +281,7 @@ func (e *env) whileStuck(replicas []*service, turn int, do func()) (created int)
 			answers[a.HTTPStatus]++
 		})
 	}
-	await.Success(e.t, 15*time.Second, func() error { // 65 wait at each replica, and 15 are refused
+	await.Success(e.t, 15*time.Second, func() error { // of each replica's 80 requests, 65 wait and 15 are refused
 		mu.Lock()
 		defer mu.Unlock()
 		if got := answers[http.StatusTooManyRequests]; got != 30 {

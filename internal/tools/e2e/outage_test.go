@@ -15,8 +15,8 @@ import (
 	"github.com/txsvc/txsvc/internal/tools/stacktest"
 )
 
-// newLentEnv returns an environment on a stack that this test may break. Tests with the same options use one stack after each
-// other, so most tests use no options or only the settings of impatient.
+// newLentEnv returns an environment on a stack that this test may break. Tests with equal options take turns on one stack. To
+// keep the number of stacks small, pass no options or only BrokerConfig: impatient.
 func newLentEnv(t *testing.T, o devstack.Options) (*env, *devstack.Stack) {
 	t.Helper()
 	stack, url := stacktest.Lent(t, o)
@@ -30,7 +30,7 @@ func newPrivateEnv(t *testing.T, o devstack.Options) (*env, *devstack.Stack) {
 	return newEnvMigrating(t, stack.DatabaseURL(), stack.Nameservers()), stack
 }
 
-// unavailable posts an order, and expects 503 with this code and Retry-After.
+// unavailable posts an order, and expects 503 with this error code.
 func (s *service) unavailable(body, code string) {
 	s.t.Helper()
 	a := s.mustPost("/v1/orders", body, http.StatusServiceUnavailable)
@@ -74,7 +74,7 @@ func TestBrokerDown(t *testing.T) {
 				t.Fatal(err)
 			}
 			s.ready()
-			await.Success(t, 20*time.Second, func() error { // the library needs some time to connect again
+			await.Success(t, 20*time.Second, func() error { // rocketmq-client-go needs some time to connect again
 				a, err := s.post("/v1/orders", order("order-1", "k"))
 				if err != nil || a.HTTPStatus != http.StatusCreated {
 					return fmt.Errorf("%d %s (%v)", a.HTTPStatus, a.Raw, err)
@@ -260,7 +260,7 @@ func TestDatabaseDiesUnderLoad(t *testing.T) {
 	for i := range load { // every id can be posted again, and gets a true answer
 		id := fmt.Sprint("order-", i)
 		_, was := committed[id]
-		await.Success(t, 30*time.Second, func() error { // the answer says so while the service is still finding out the outcome
+		await.Success(t, 30*time.Second, func() error { // the answer is "unknown" until the service has found out the outcome
 			a, err := s.post("/v1/orders", order(id, "k"))
 			switch {
 			case err != nil:

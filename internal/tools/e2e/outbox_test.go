@@ -30,7 +30,7 @@ func (s *service) awaitDelivery(id string) answer {
 	return a
 }
 
-// one returns the transaction's only message.
+// one waits until the transaction has exactly one visible message, and returns the message.
 func (e *env) one(id string) remoting.Message {
 	e.t.Helper()
 	var found []remoting.Message
@@ -188,7 +188,7 @@ func TestUndeliverable(t *testing.T) {
 		})
 	}
 	var wg sync.WaitGroup
-	for c := range 8 { // some of them are in one batch with the large ones
+	for c := range 8 { // some of these messages share a batch with the oversized ones
 		wg.Go(func() {
 			for i := range 5 {
 				post([]string{"line", "free"}[i%2], fmt.Sprint("small-", c*5+i), fmt.Sprint("k-", i), 10)

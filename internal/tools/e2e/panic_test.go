@@ -71,7 +71,7 @@ func TestPanics(t *testing.T) {
 	if len(halves) != 3 { // the fourth panic, in the selector, comes before the half message
 		t.Errorf("got %d half messages, want 3", len(halves))
 	}
-	await.Success(t, 20*time.Second, func() error { // the broker records many ends at once
+	await.Success(t, 20*time.Second, func() error { // the broker records ended half messages in batches, after a delay
 		ended := e.endedSince(endsFrom)
 		for _, half := range halves {
 			if !ended[half.QueueOffset] {
@@ -121,7 +121,7 @@ func (e *env) ends() int64 {
 	return n
 }
 
-// endedSince returns the offsets of the half messages that have ended since ends returned this offset.
+// endedSince returns the queue offsets of the half messages that have ended since an earlier call of e.ends returned offset.
 func (e *env) endedSince(offset int64) map[int64]bool {
 	e.t.Helper()
 	ended := make(map[int64]bool)
@@ -136,7 +136,7 @@ func (e *env) endedSince(offset int64) map[int64]bool {
 	return ended
 }
 
-// pullAll reads a part of the first queue of a topic.
+// pullAll calls each for the messages in queue 0 of the topic on broker-a, from offset until it has reached end.
 func (e *env) pullAll(topic string, offset, end int64, each func(remoting.Message)) {
 	e.t.Helper()
 	for offset < end {

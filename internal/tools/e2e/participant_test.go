@@ -269,7 +269,7 @@ kinds:
 	status, state = pay("PAID", 5)
 	want("an id that differs in its case alone", status, state, http.StatusCreated, "committed")
 
-	// The same request is repeated and finds enough money, before the first one has told that there was not enough.
+	// A payment fails for lack of money. Before its rollback reaches the service, the request is repeated and finds enough money.
 	const telling = "/v1/transactions/too-much/rollback"
 	b.mu.Lock()
 	b.onPath[telling] = func() {
@@ -310,14 +310,14 @@ kinds:
 	start(time.Second)
 	becomes("dies", "committed")
 
-	// The participant begins only after a check has already decided (null compensation), so its commit is too late.
+	// The participant begins its work only after it has answered the service's question with a rollback, so it must not commit.
 	b.mu.Lock()
 	b.onAnswer["late"] = func() { becomes("late", "rolled_back") }
 	b.mu.Unlock()
 	status, state = pay("late", 20)
 	want("a payment that begins too late", status, state, http.StatusConflict, "rolled_back")
 
-	// The service asks while the participant works. The check must not decide against it.
+	// The service asks while the participant's transaction is running. The question must not cause a rollback.
 	locked, err := db.BeginTx(t.Context(), nil)
 	if err != nil {
 		t.Fatal(err)

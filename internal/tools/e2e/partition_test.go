@@ -40,7 +40,7 @@ func TestBrokerNetwork(t *testing.T) {
 	} {
 		for _, transport := range transports {
 			if transport == "library" && name == "held and cut" {
-				continue // the library sends only half messages, and "replies lost" breaks their connection anyway
+				continue // rocketmq-client-go sends only half messages, and "replies lost" breaks their connection anyway
 			}
 			t.Run(name+"/"+transport, func(t *testing.T) {
 				t.Parallel()
@@ -70,7 +70,8 @@ func TestBrokerNetwork(t *testing.T) {
 	}
 }
 
-// load posts orders with this number of clients until finish is called. finish returns the ids by their answers.
+// load posts orders with this number of clients until finish is called. finish returns the ids that got 201, and those that got
+// 503.
 func (s *service) load(clients int) (finish func() (created, refused []string)) {
 	var wg sync.WaitGroup
 	var mu sync.Mutex

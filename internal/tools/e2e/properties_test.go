@@ -17,7 +17,6 @@ import (
 	"github.com/txsvc/txsvc/internal/tools/await"
 )
 
-// labels has a message's tag and properties.
 type labels struct {
 	Tag        string            `json:"tag,omitempty"`
 	Properties map[string]string `json:"properties,omitempty"`
@@ -96,7 +95,7 @@ type filtered struct {
 	clients          string // go, java or both
 }
 
-// amount is the property as a number; -1 when it is none.
+// amount returns the property "amount" as a number, or -1 if it is missing or not a number.
 func amount(l labels) int {
 	n, err := strconv.Atoi(l.Properties["amount"])
 	if err != nil {
@@ -177,8 +176,8 @@ func (e *env) sendEveryWay(s *service, l labels) []string {
 	return ids
 }
 
-// assertFiltered waits until the consumer has exactly the messages that its filter matches. The unfiltered consumer has received
-// everything by then, so extra messages would show, too.
+// assertFiltered waits until the consumer has as many messages as its filter matches, and checks that they are the right ones.
+// The unfiltered consumer has received everything by then, so extra messages would show, too.
 func assertFiltered(t *testing.T, b *inbox, s subscription, sent map[string]labels, match func(l labels) bool) {
 	t.Helper()
 	want := make(map[string]bool)

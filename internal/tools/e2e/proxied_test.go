@@ -16,7 +16,8 @@ import (
 	"github.com/txsvc/txsvc/internal/tools/stacktest"
 )
 
-// newProxiedEnv makes an environment whose service reaches RocketMQ through a proxy only. Tests read the brokers themselves.
+// newProxiedEnv returns an environment whose service reaches the brokers only through a RocketMQ proxy. The test itself reads
+// from the brokers directly.
 func newProxiedEnv(t *testing.T) (*env, *devstack.Proxy) {
 	t.Helper()
 	stack, databaseURL := stacktest.Lent(t, devstack.Options{Brokers: 2})
@@ -33,8 +34,8 @@ func newProxiedEnv(t *testing.T) (*env, *devstack.Proxy) {
 	return e, proxy
 }
 
-// TestBehindProxy: messages of half kinds, of outbox kinds and from SQL reach consumers through a proxy, in order and in the
-// chosen queue, while a replica and the proxy are killed.
+// TestBehindProxy: half messages, outbox messages and published messages reach consumers through a RocketMQ proxy, in order and
+// in the chosen queue, while a replica and the proxy are killed.
 func TestBehindProxy(t *testing.T) {
 	t.Parallel()
 	e, proxy := newProxiedEnv(t)

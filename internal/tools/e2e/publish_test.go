@@ -18,7 +18,7 @@ func (e *env) publishing(ordered bool) *env {
 	return e
 }
 
-// awaitTopic waits until messages can be published.
+// awaitTopic waits until the service has added the test's topic to txsvc.topics, so that txsvc.publish accepts it.
 func (e *env) awaitTopic() {
 	e.t.Helper()
 	await.True(e.t, recoverLimit, "the topic is declared", func() bool {
@@ -106,8 +106,8 @@ topics: {%[1]s: {ordered: true}}
 	}
 }
 
-// publishNumbered opens sessions that publish messages for these keys. Each transaction gives its message the next number of its
-// key. The counted kinds use the same numbers. Some transactions roll back. It returns how many have committed.
+// publishNumbered publishes messages from several sessions, and returns how many have committed; some roll back on purpose. Each
+// message gets the next number of its shard key, from the counters that countedKinds use.
 func (e *env) publishNumbered(sessions, each, keys int) int {
 	e.t.Helper()
 	var committed atomic.Int64
@@ -115,7 +115,7 @@ func (e *env) publishNumbered(sessions, each, keys int) int {
 	for session := range sessions {
 		wg.Go(func() {
 			for i := range each {
-				// As in transactions of kinds, the lock of the line comes first.
+				// Lock the line before the counter, in the same order as the local transactions of ordered kinds.
 				end, id := "COMMIT", "NULL"
 				if i%7 == 3 {
 					end = "ROLLBACK"

@@ -78,8 +78,8 @@ kinds:
 	})
 }
 
-// TestWhatIsTooLargeIsNotTakenOn: the service checks depth, numbers and the size of results before it commits. It can still
-// answer with larger ones that an earlier version has committed.
+// TestWhatIsTooLargeIsNotTakenOn: before it commits, the service refuses JSON that is nested too deeply, numbers with too many
+// digits, and results that are too large. It still returns oversized results that an earlier version has committed.
 func TestWhatIsTooLargeIsNotTakenOn(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)

@@ -40,7 +40,7 @@ func TestRefused(t *testing.T) {
 	if visible := e.visible(); len(visible) > 0 {
 		t.Errorf("got %d visible messages, want none", len(visible))
 	}
-	// The same checks do find a good request.
+	// A valid request does leave a half message, which shows that the checks above can fail.
 	s.mustPost("/v1/orders", order("", "k"), http.StatusCreated)
 	await.True(t, readyTimeout, "the half message in its queue", func() bool { return len(e.halvesSince(from)) > 0 })
 	if got := len(e.halvesSince(from)); got != 1 {
@@ -49,8 +49,8 @@ func TestRefused(t *testing.T) {
 	e.settle(recoverLimit)
 }
 
-// halvesSince returns all half messages for transactions in the test's topic that the broker has stored since halves returned
-// this offset, including those that have ended.
+// halvesSince returns the half messages of transactions in the test's topic, including ended ones, that the broker has stored
+// since an earlier call of e.halves returned offset.
 func (e *env) halvesSince(offset int64) []remoting.Message {
 	e.t.Helper()
 	var found []remoting.Message

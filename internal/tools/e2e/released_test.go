@@ -61,7 +61,7 @@ const releasedExternal = `  elsewhere:
     local: {external: {expires_after: 1h}}
 `
 
-// releasedRequests has requests of all sorts. Replacing part by other in the body makes a different request.
+// releasedRequests has requests of all sorts. Replacing .part with .other in .body gives a different request with the same id.
 var releasedRequests = []struct{ name, body, part, other string }{
 	{"committed", `{"kind": "order.create", "id": "plain", "shard_key": "a", "payload": {"customer": "a", "currency": "EUR", "items": [{"sku": "tea", "quantity": 2, "amount_minor": 450}]}}`, `450`, `451`},
 	{"committed, with the kind's own tag", `{"kind": "order.create", "id": "tagged", "tag": "created", "shard_key": "a", "payload": {"customer": "a", "currency": "EUR", "items": [{"sku": "tea", "quantity": 1, "amount_minor": 1}]}}`, `"tag": "created"`, `"tag": "other"`},
@@ -169,7 +169,7 @@ func released(t *testing.T, commit string) string {
 	return program
 }
 
-// migrate migrates the database with this program, like its users.
+// migrate runs `migrate up --example` with the given txsvc binary.
 func (e *env) migrate(program string) {
 	e.t.Helper()
 	up := exec.Command(program, "migrate", "up", "--example")

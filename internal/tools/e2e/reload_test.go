@@ -12,8 +12,8 @@ import (
 	"github.com/txsvc/txsvc/internal/tools/await"
 )
 
-// TestReload changes the kinds several times under load. No request fails, and each one ends with the kind that it began with.
-// All messages are visible once and in order. An invalid file changes nothing.
+// TestReload changes the kinds several times under load. No request fails, and each keeps the definition that its kind had when
+// the request began. All messages are visible once and in order. An invalid file changes nothing.
 func TestReload(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t).counted()

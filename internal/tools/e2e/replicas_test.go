@@ -81,7 +81,7 @@ func TestPausedReplica(t *testing.T) {
 		return nil
 	})
 	pausing.signal(stopSignal)
-	release() // the first one commits in the database while its client is paused, and then the others
+	release() // the waiting local transactions now commit one by one, while their replica is paused
 	await.Success(t, recoverLimit, func() error {
 		var pending, delivered int
 		err := e.db.QueryRow(t.Context(), `SELECT count(*) FILTER (WHERE delivery = 'pending'), count(*) FILTER (WHERE delivery = 'delivered')

@@ -34,9 +34,9 @@ type retired struct {
 	replicas []*service
 }
 
-// TestBrokerRetired: a broker dies under load and does not come back. One command sends its messages to other queues, in the
-// order of each key. Later the broker does come back, and asks about its half messages. It must not show any message that it did
-// not show before, and there must be no more copies than the service has suspected.
+// TestBrokerRetired: a broker dies under load. An operator retires it, which sends its pending messages to other queues, in the
+// order of each key. Later the broker comes back and sends check-backs. They must not make any more messages visible, and the
+// service must have reported each duplicate as suspected.
 func TestBrokerRetired(t *testing.T) {
 	t.Parallel()
 	stack := stacktest.Private(t, devstack.Options{Brokers: 2, BrokerConfig: stacktest.Patient(map[string]string{
@@ -86,7 +86,7 @@ func TestBrokerRetired(t *testing.T) {
 	})
 }
 
-// killUnderLoad kills the second broker while transactions of all kinds run. They continue for a moment.
+// killUnderLoad posts transactions for four seconds, and kills the second broker after two.
 func (g *retired) killUnderLoad(t *testing.T) {
 	t.Helper()
 	stop := make(chan struct{})
@@ -111,7 +111,8 @@ func (g *retired) killUnderLoad(t *testing.T) {
 	clients.Wait()
 }
 
-// assertLeadsToCommand checks that /readyz, the metric and the rows name the command for this case.
+// assertLeadsToCommand checks that /readyz and the pending rows point an operator to `txsvc route gone`, and that the metrics
+// count stranded messages.
 func (g *retired) assertLeadsToCommand(t *testing.T) {
 	t.Helper()
 	const command = "txsvc route gone broker-b"
@@ -165,8 +166,8 @@ func (g *retired) awaitMoved(t *testing.T) {
 	})
 }
 
-// assertEachOnce checks that the first broker has each message whose row names it exactly once, and no others. It returns their
-// ids.
+// assertEachOnce checks that broker-a has one copy of each message whose row names that broker, and no other messages. It returns
+// the ids of all committed transactions.
 func (g *retired) assertEachOnce(t *testing.T, visible map[string][]remoting.Message) map[string]bool {
 	t.Helper()
 	rows, err := g.db.Query(t.Context(), `SELECT id, queue_id, broker = 'broker-a' FROM txsvc.transactions WHERE state = 'committed'`)
@@ -217,7 +218,7 @@ func (g *retired) assertOrder(t *testing.T, visible map[string][]remoting.Messag
 			t.Fatal(err)
 		}
 		if len(visible[id]) == 0 {
-			continue // already reported
+			continue // assertEachOnce reports missing messages
 		}
 		m := visible[id][0]
 		if before, ok := last[key]; ok && (before.QueueID != m.QueueID || before.QueueOffset >= m.QueueOffset) {
@@ -227,8 +228,8 @@ func (g *retired) assertOrder(t *testing.T, visible map[string][]remoting.Messag
 	}
 }
 
-// awaitCheckbacks waits until the broker that has come back stops asking. That is so if the service has not answered a check-back
-// for several rounds.
+// awaitCheckbacks waits until the restarted broker stops sending check-backs, that is, until txsvc_checkbacks_total stops
+// growing.
 func (g *retired) awaitCheckbacks(t *testing.T) {
 	t.Helper()
 	last, since := -1.0, time.Now()
@@ -244,7 +245,7 @@ func (g *retired) awaitCheckbacks(t *testing.T) {
 	})
 }
 
-// assertNoGhosts reads both brokers, and checks that the service has suspected each second copy.
+// assertNoGhosts reads both brokers, and checks that the service has reported each duplicate message as suspected.
 func (g *retired) assertNoGhosts(t *testing.T, committed map[string]bool) {
 	t.Helper()
 	visible, err := g.readTopic()

@@ -13,7 +13,7 @@ import (
 	"github.com/txsvc/txsvc/internal/tools/await"
 )
 
-// sighting says to which queue a replica sent a key, at some time between two moments.
+// sighting records the queue that a replica chose for a key, and when the request began and ended.
 type sighting struct {
 	key          string
 	queue        queue // without a broker: the request was refused
@@ -36,7 +36,7 @@ func (r *routes) accepted(t *testing.T, before map[string]queue) {
 			for last := false; !last; {
 				select {
 				case <-stop:
-					last = true // one more round, so that each key is seen with the new list
+					last = true // one more round, so that each key is also routed with the newly accepted queues
 				default:
 				}
 				for _, key := range watched {
@@ -61,7 +61,7 @@ func (r *routes) accepted(t *testing.T, before map[string]queue) {
 		return nil
 	})
 	after := r.previews(t, r.replicas[0], "keepgrow", watched)
-	await.Success(t, pickUp, func() error { // the last sighting of each key has to be with the new list
+	await.Success(t, pickUp, func() error { // the last sighting of each key has to use the newly accepted queues
 		for _, key := range watched {
 			if p := r.replicas[1].preview("keepgrow", key); p.Queue != after[key] {
 				return fmt.Errorf("%s: replicas disagree", key)

@@ -20,7 +20,7 @@ func (r *routes) brokerKilled(t *testing.T) {
 	start := time.Now()
 	r.stack.Broker(1).Kill()
 	refused := 0
-	for _, a := range r.sendAll("move", all) { // at once, because only a failed send shows that the broker is dead
+	for _, a := range r.sendAll("move", all) { // send without waiting, because only a failed send shows that the broker is dead
 		if a.HTTPStatus != http.StatusCreated {
 			refused++
 			if a.Code != "broker_unavailable" {
@@ -28,7 +28,7 @@ func (r *routes) brokerKilled(t *testing.T) {
 			}
 		}
 	}
-	if refused > len(all)/10 { // name servers may need a moment
+	if refused > len(all)/10 { // a few may fail until the name servers drop the broker
 		t.Errorf("%d of %d requests were refused: those of the broker's keys did not go to the other", refused, len(all))
 	}
 	t.Logf("%d of %d requests were refused in the first %s", refused, len(all), time.Since(start).Round(time.Millisecond))
@@ -122,7 +122,7 @@ func (r *routes) assertKept(t *testing.T, before map[string]queue) {
 	}
 }
 
-// assertDegraded checks that /readyz answers 200 and mentions the topic.
+// assertDegraded checks that /readyz answers 200 with the status "degraded", and that the answer contains detail.
 func (s *service) assertDegraded(t *testing.T, detail string) {
 	t.Helper()
 	response, err := http.Get(s.url + "/readyz")

@@ -29,7 +29,7 @@ func (r *routes) pendingRemoved(t *testing.T) {
 		for _, topic := range topics {
 			for _, key := range keys(each / 2) {
 				body := fmt.Sprintf(`{"kind": %q, "id": "%[1]s-%[2]s-%[3]d", "shard_key": %[2]q, "payload": {}}`, topic, key, i)
-				wg.Go(func() { // until the process dies; a busy machine answers 503 at first
+				wg.Go(func() { // repeat until the process dies, because a busy machine answers 503 at first
 					for {
 						if _, err := s.post("/v1/transactions", body); err != nil {
 							return
@@ -44,7 +44,7 @@ func (r *routes) pendingRemoved(t *testing.T) {
 		s.awaitDeath()
 	}
 	found := make(map[string][]queue)
-	for _, topic := range topics { // the outbox has already sent some messages without a half message, and a few of their marks are lost
+	for _, topic := range topics { // some outbox messages are visible already, even if their rows still say pending
 		if err := r.read(topic, found); err != nil {
 			t.Fatal(err)
 		}

@@ -21,8 +21,9 @@ import (
 // pickUp is how long the service may take to notice that a topic has changed.
 const pickUp = 30 * time.Second
 
-// routes is a stack with two brokers and two replicas, one for each transport. Each of its topics has a kind with the same name.
-// Names that begin with "keep" are those whose selector refuses keys that would move (on_change: refuse).
+// routes is a stack with two brokers and two replicas: one with the native RocketMQ client, one with rocketmq-client-go. Each
+// topic has a kind of the same name. If the name begins with "keep", the selector refuses keys that would move (on_change:
+// refuse).
 type routes struct {
 	*env
 	stack    *devstack.Stack
@@ -33,7 +34,7 @@ type routes struct {
 	seen map[string]queue // ids that were found in the right queue before that queue was removed
 }
 
-// saw records messages in queues that will be removed.
+// saw records messages in queues that will be removed, so that r.settled does not miss them afterwards.
 func (r *routes) saw(found map[string][]queue) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -166,7 +167,7 @@ func (r *routes) sendAll(topic string, keys []string) map[string]answer {
 	return answers
 }
 
-// since waits until check succeeds, and logs how long it took to notice the change.
+// since waits until check succeeds, and logs the time since start. The test fails if that time exceeds pickUp.
 func since(t *testing.T, start time.Time, what string, check func() error) {
 	t.Helper()
 	await.Success(t, pickUp-time.Since(start), check)
@@ -250,7 +251,7 @@ func (r *routes) read(topic string, into map[string][]queue) error {
 	}
 	for id, copies := range found {
 		for _, m := range copies {
-			// The address of the store shows which broker it is.
+			// A message has only the address of its broker, so look up the name.
 			into[id] = append(into[id], queue{r.brokerAt(m.StoreHost.String()), int(m.QueueID)})
 		}
 	}

@@ -60,8 +60,8 @@ func (s *service) topic(t *testing.T, name string) (state topicState) {
 	return state
 }
 
-// queuesAdded: a selector that remaps uses new queues at once. One that refuses uses them only after an operator has accepted
-// them.
+// queuesAdded: a selector that lets keys move uses new queues at once. A selector with on_change: refuse uses them only after an
+// operator has accepted them.
 func (r *routes) queuesAdded(t *testing.T) {
 	all := keys(100)
 	before := r.previews(t, r.replicas[0], "keepgrow", all)
@@ -138,7 +138,7 @@ func (r *routes) change(t *testing.T, topic string, share remoting.QueueData) {
 // reading. Under load, no message is lost and no request fails.
 func (r *routes) queuesRemoved(t *testing.T) {
 	stop, stopped := make(chan struct{}), make(chan struct{})
-	round := make(chan struct{}) // ready between two rounds of requests
+	round := make(chan struct{}) // a receive waits until the current round of requests is answered
 	sent := 0
 	go func() {
 		defer close(stopped)
@@ -246,9 +246,9 @@ func (r *routes) topicDeleted(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	r.saw(found) // and then deleted together with the topic
+	r.saw(found) // these messages are deleted together with their topic
 	for topic, why := range map[string]string{"gone": "topic gone does not exist", "keepgone": "cannot be used now"} {
-		for i := range 5 { // from the first request on, because the broker refuses it
+		for i := range 5 { // even the first request fails, because the broker refuses its half message
 			if a := r.replicas[0].send(topic, fmt.Sprint(i)); a.HTTPStatus != http.StatusServiceUnavailable || !strings.Contains(a.Detail, why) {
 				t.Errorf("%s: got %d %s, want 503 with %q", topic, a.HTTPStatus, a.Raw, why)
 			}

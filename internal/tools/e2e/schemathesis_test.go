@@ -9,16 +9,16 @@ import (
 	"testing"
 )
 
-// TestSchemathesis runs a public tool that makes requests from the served document, follows its links, and checks the answers. It
-// uses all checks of the tool, and a key. The seed is fixed, so that each run is the same and a failure can be repeated.
+// TestSchemathesis runs the API fuzzer Schemathesis with all its checks and an API key. The fuzzer generates requests from
+// /openapi.yaml, follows the links there, and checks the answers. The seed is fixed, so that a failure can be repeated.
 func TestSchemathesis(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
-	// The examples in the document use the topic orders. If it exists, some of these messages are really sent.
+	// The examples in openapi.yaml use the topic "orders". Create it, so that some of their messages are really sent.
 	if err := e.mq.Admin().CreateTopic(t.Context(), "orders", queues); err != nil {
 		t.Fatal(err)
 	}
-	// The tool takes names of kinds from GET /v1/kinds. This configuration has only the kind whose messages have an order each.
+	// Schemathesis takes names of kinds from GET /v1/kinds. Offer only order.create, so that each transaction writes an order.
 	e.config = e.writeConfig(fmt.Sprintf(`
 topics:
   orders: {selector: {type: hash}}

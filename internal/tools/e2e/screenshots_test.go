@@ -22,7 +22,8 @@ import (
 
 var screenshots = flag.String("screenshots", "../../../docs/console", "where TestScreenshots writes the pictures of docs/console.md")
 
-// TestScreenshots makes the pictures of the documentation, of a service at work: go test ./internal/tools/e2e -tags screenshots -run TestScreenshots
+// TestScreenshots takes the documentation's screenshots of the console, with a service under load. Run it with `go test
+// ./internal/tools/e2e -tags screenshots -run TestScreenshots`.
 func TestScreenshots(t *testing.T) {
 	if err := os.MkdirAll(*screenshots, 0o755); err != nil { //nolint:gosec // pictures are for everybody
 		t.Fatal(err)
@@ -55,7 +56,7 @@ kinds:
 			case <-stop:
 				return
 			case <-time.After(20 * time.Millisecond):
-				_, _ = s.post("/v1/orders", order(fmt.Sprint("order-", 4711+n), fmt.Sprint("customer-", n*n%97))) // the pictures show what failed
+				_, _ = s.post("/v1/orders", order(fmt.Sprint("order-", 4711+n), fmt.Sprint("customer-", n*n%97))) // failures would show in the screenshots
 			}
 		}
 	}()
@@ -73,7 +74,7 @@ kinds:
 	} {
 		do(chromedp.Evaluate[chromedp.Void](`location.hash = "#/`+shown.path+`"; undefined`), chromedp.WaitVisible(chromedp.Search(`//main//*[contains(text(), "`+shown.text+`")]`)))
 		if name == "overview" {
-			do(chromedp.Sleep(20 * time.Second)) // the line of the throughput needs points
+			do(chromedp.Sleep(20 * time.Second)) // let the throughput chart collect data points
 		}
 		for _, colours := range []string{"light", "dark"} {
 			feature := &emulation.MediaFeature{Name: "prefers-color-scheme", Value: colours}

@@ -41,7 +41,7 @@ func fenced(t *testing.T, page, language string) (blocks []string) {
 	return blocks
 }
 
-// serveKey starts a service, and returns a key for everything that clients do.
+// serveKey starts a service, and returns it with an API key that has the scopes submit, read and send.
 func (e *env) serveKey() (s *service, key string) {
 	e.t.Helper()
 	file := filepath.Join(e.t.TempDir(), "keys.yaml")

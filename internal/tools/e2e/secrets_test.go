@@ -14,7 +14,7 @@ import (
 	"github.com/txsvc/txsvc/internal/tools/await"
 )
 
-// planted has secret values by their names.
+// planted maps a description to a secret value that the test gives to the service, and that must not leak.
 type planted map[string]string
 
 func (p planted) in(text string) (found []string) {
@@ -26,7 +26,8 @@ func (p planted) in(text string) (found []string) {
 	return found
 }
 
-// secretKinds has local transactions with those errors in which PostgreSQL repeats values: DETAIL, failed conversions, and RAISE.
+// secretKinds includes local transactions that fail with errors in which PostgreSQL quotes values: DETAIL, failed conversions,
+// and RAISE.
 const secretKinds = `
 topics:
   %[1]s: {}
@@ -111,7 +112,7 @@ func TestSecretsStayWhereTheyBelong(t *testing.T) {
 	}
 }
 
-// secretive sends requests that contain all the secrets, and searches for them.
+// secretive sends requests that contain the secrets, and searches the service's output for leaks.
 type secretive struct {
 	*service
 	env     *env
@@ -120,14 +121,14 @@ type secretive struct {
 	posts   int
 }
 
-// everything sends requests that succeed while all servers work. If not, requests that need both the broker and the database have
-// to be answered with this status.
+// everything sends valid requests of each sort. status is the expected answer to a transaction that needs both the broker and the
+// database.
 func (s *secretive) everything(status int) {
 	s.t.Helper()
 	for _, kind := range []string{"note", "later"} {
 		want := status
 		if status != http.StatusCreated && kind == "later" {
-			want = 0 // the answer depends on the database alone
+			want = 0 // accept any status, because an outbox kind also succeeds without the broker
 		}
 		s.post(kind, "", ``, want)
 	}
@@ -207,7 +208,7 @@ func (s *secretive) do(method, path, body string, status int) string {
 	if err != nil || status != 0 && response.StatusCode != status {
 		s.t.Errorf("%s %s %s: got %d %s (%v), want %d", method, path, body, response.StatusCode, answer, err, status)
 	}
-	if found := s.secrets.in(string(answer)); response.StatusCode >= 400 && len(found) > 0 && !strings.Contains(body, `"raises"`) { // a RAISE is for the client
+	if found := s.secrets.in(string(answer)); response.StatusCode >= 400 && len(found) > 0 && !strings.Contains(body, `"raises"`) { // the text of a RAISE is meant for the client
 		s.t.Errorf("%s %s %s: the answer tells %v: %s", method, path, body, found, answer)
 	}
 	return string(answer)
@@ -233,7 +234,7 @@ func (s *secretive) look() {
 	}
 }
 
-// tried returns an error until the row says why the broker has not stored the message.
+// tried returns an error until the row's last_error records a failed delivery. It fails the test if that text contains a secret.
 func (s *secretive) tried(id string) error {
 	var why string
 	if err := s.env.db.QueryRow(s.t.Context(), `SELECT coalesce(last_error, '') FROM txsvc.transactions WHERE id = $1`, id).Scan(&why); err != nil || why == "" {

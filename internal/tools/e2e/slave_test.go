@@ -24,9 +24,9 @@ kinds:
 const fallbackKind = `  fallback: {topic: %[1]s, fallback: outbox, local: {sql: "%[2]s"}}
 `
 
-// TestSlaveAway: a master waits for its slave, which is away. It still answers, but does not store messages as safely as
+// TestSlaveAway: a master waits for its slave, which is down. The master still answers, but does not store messages as safely as
 // configured. Kinds with a fallback stop using half messages at once. Other kinds are refused with the broker's reason. Only the
-// service itself tries again from time to time.
+// breaker sends a trial half message from time to time.
 func TestSlaveAway(t *testing.T) {
 	t.Parallel()
 	config := map[string]string{"brokerRole": "SYNC_MASTER", "inSyncReplicas": "2", "minInSyncReplicas": "2"}
@@ -42,7 +42,7 @@ func TestSlaveAway(t *testing.T) {
 	}
 	e.config = kinds(fallbackKind)
 	s := e.start()
-	await.Success(t, time.Minute, func() error { // the slave has found its master
+	await.Success(t, time.Minute, func() error { // wait until the slave has connected to its master
 		if a, err := s.post("/v1/transactions", numbered("refused", "refused-0", "k")); err != nil || a.Delivery != "delivered" {
 			return fmt.Errorf("got %s (%v)", a.Raw, err)
 		}
@@ -52,7 +52,7 @@ func TestSlaveAway(t *testing.T) {
 	created := 1 + load(t, []*service{s}, []string{"refused", "fallback"}, 10, 50)
 
 	stack.Slave(0).Kill()
-	created += load(t, []*service{s}, []string{"fallback"}, 10, 24) // only the first requests wait, all at the same time
+	created += load(t, []*service{s}, []string{"fallback"}, 10, 24) // these requests wait for the slave, and open the breaker
 	trials, fallbacks := s.metric("txsvc_broker_breaker_trials_total"), s.metric("txsvc_fallbacks_total")
 	before := e.halves()
 	const without = 400
@@ -64,7 +64,7 @@ func TestSlaveAway(t *testing.T) {
 	}
 	tried := 0
 	e.pullAll("RMQ_SYS_TRANS_HALF_TOPIC", before, e.halves(), func(m remoting.Message) {
-		if m.Properties.Get(remoting.PropCheckTimes) == "" { // the broker has stored the others again, to ask about them
+		if m.Properties.Get(remoting.PropCheckTimes) == "" { // skip the copies that the broker stores for check-backs
 			tried++
 		}
 	})
@@ -82,7 +82,7 @@ func TestSlaveAway(t *testing.T) {
 	}
 
 	e.config = kinds("")
-	strict := e.start() // all its kinds need half messages
+	strict := e.start() // this replica has no kind with a fallback
 	strict.refusedByTheMaster(`{"kind": "refused", "id": "away-2", "shard_key": "k", "payload": {}}`)
 	strict.notReady("FLUSH_SLAVE_TIMEOUT")
 

@@ -181,7 +181,8 @@ func saysUnknown(id string, replicas ...*service) bool {
 	})
 }
 
-// cancelCommits cancels waiting sessions, as operators do, and returns when others can see the row.
+// cancelCommits cancels the COMMITs that wait for the standby, as an operator might. It returns when other sessions can see the
+// row with this id.
 func (e *env) cancelCommits(id string) {
 	e.t.Helper()
 	n := 0

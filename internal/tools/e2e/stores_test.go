@@ -34,8 +34,9 @@ func (s *service) degraded(name, detail string) {
 // rocksDBHalves makes a broker store half messages in RocksDB, in a separate topic.
 var rocksDBHalves = map[string]string{"transRocksDBEnable": "true", "transWriteOriginTransHalfEnable": "false"}
 
-// TestHalfMessagesInRocksDB: a killed process leaves half messages that nobody has ended, visible messages whose rows do not say
-// so, and orphans. Each message is delivered once. This store sends check-backs without making copies.
+// TestHalfMessagesInRocksDB: killed processes leave committed half messages that nobody has ended, visible messages whose rows do
+// not say so, and half messages without a row. Each committed message is delivered once. With RocksDB, the broker does not copy a
+// half message for a check-back.
 func TestHalfMessagesInRocksDB(t *testing.T) {
 	t.Parallel()
 	config := stacktest.Patient(impatient)
@@ -59,7 +60,7 @@ func TestHalfMessagesInRocksDB(t *testing.T) {
 		}
 		return nil
 	})
-	// The broker loses some ends that it has not recorded yet, and asks again about messages that are already visible.
+	// The killed broker forgets its latest END_TRANSACTIONs, and sends check-backs about messages that are already visible.
 	stack.Broker(0).Kill()
 	if err := stack.Broker(0).Start(t.Context()); err != nil {
 		t.Fatal(err)

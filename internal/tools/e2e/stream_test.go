@@ -109,7 +109,7 @@ func (s *stream) between(from, to time.Time) answersSeen {
 	return list
 }
 
-// answersSeen are sorted by their durations.
+// answersSeen is a list of answers, fastest first.
 type answersSeen []timedAnswer
 
 // count returns the number of answers with this status.

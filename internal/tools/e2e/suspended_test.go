@@ -10,8 +10,8 @@ import (
 	"github.com/txsvc/txsvc/internal/tools/await"
 )
 
-// TestSuspendedInCommit: a replica is paused during its COMMIT, until another replica has delivered the message. When it
-// continues, it has no reply to the COMMIT any more. Its answer is still true: this request has committed.
+// TestSuspendedInCommit: a replica is paused during its COMMIT, until another replica has delivered the message. When the paused
+// replica continues, its wait for the COMMIT's reply may time out. It must still answer that this request has committed.
 func TestSuspendedInCommit(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
@@ -56,7 +56,7 @@ kinds:
 	})
 	stopped.signal(contSignal)
 	a := <-answered
-	// Whether the answer knows about the delivery depends on whether a reply to the COMMIT was waiting.
+	// a.Delivery is not checked: it depends on whether the replica could still read the reply to its COMMIT.
 	if a.HTTPStatus != http.StatusCreated || a.State != "committed" || a.Replayed {
 		t.Errorf("got %d %s, want a committed transaction that is no replay", a.HTTPStatus, a.Raw)
 	}

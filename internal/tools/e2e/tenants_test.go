@@ -61,7 +61,7 @@ kinds:
 // longTenant is the longest valid name of a tenant.
 var longTenant = strings.Repeat("t", 63)
 
-// tenantClient is a client with a key. tenant is the tenant of the key.
+// tenantClient sends requests with one API key, which belongs to tenant.
 type tenantClient struct {
 	t           testing.TB
 	url         string
@@ -69,7 +69,7 @@ type tenantClient struct {
 	keys        string // the file of keys
 }
 
-// said is an answer without any changes.
+// said is a raw HTTP response.
 type said struct {
 	status int
 	header http.Header
@@ -88,7 +88,7 @@ func (c *tenantClient) do(method, path, body string, headers ...string) said {
 	}
 	request.Header.Set("Authorization", "Bearer "+c.key)
 	request.Header.Set("Content-Type", "application/json")
-	request.Header.Set("X-Request-Id", "r") // otherwise each answer would have another id
+	request.Header.Set("X-Request-Id", "r") // a fixed request id, so that answers can be compared byte for byte
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		c.t.Fatal(err)
@@ -488,8 +488,8 @@ func TestTenantsNeverMeet(t *testing.T) {
 	})
 }
 
-// TestTenantsFence: the process dies with the half message of a tenant. The fence belongs to the tenant, although the half
-// message does not name the tenant, and the next attempt replaces it.
+// TestTenantsFence: the process dies after it has sent the half message of a tenant's transaction. The fence belongs to the
+// tenant, although the half message does not name the tenant. The next attempt replaces the fence.
 func TestTenantsFence(t *testing.T) {
 	t.Parallel()
 	e := newImpatientEnv(t)
@@ -532,7 +532,7 @@ func TestTenantsFence(t *testing.T) {
 	}
 }
 
-// TestTenantsBegin: a service without tenants gets some. An old id with a slash still belongs to nobody.
+// TestTenantsBegin: a service that ran without tenants gets some. An old id such as "acme/n-1" does not pass to the tenant acme.
 func TestTenantsBegin(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
@@ -560,7 +560,7 @@ func TestTenantsBegin(t *testing.T) {
 	decide := func(name, id string) said {
 		return clients[name].do(http.MethodPost, "/v1/transactions/"+url.PathEscape(id)+"/commit", "")
 	}
-	for range 2 { // while it is prepared, and after the decision
+	for range 2 { // once while the transaction is prepared, and once after its decision
 		if a := decide("acme", "p-1"); a.status != http.StatusNotFound {
 			t.Errorf("the tenant of this name decides about a prepared one: got %s", a.body)
 		}

@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// TestToolsAreNamed runs the beginning of `make test` on a machine without tools and without a network.
+// TestToolsAreNamed: if .ci/tools, the first step of `make test`, cannot fetch the programs that tests need, its error names
+// them.
 func TestToolsAreNamed(t *testing.T) {
 	t.Parallel()
 	bin, home := t.TempDir(), t.TempDir()

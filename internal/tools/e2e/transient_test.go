@@ -38,9 +38,9 @@ func (s *service) postOrders(prefix string, count int) (delivered int) {
 	return delivered
 }
 
-// TestTransientStorePool: for a moment, the broker cannot read a half message that it has just stored. The answers still say
-// delivered, and refused transactions are rolled back at once. There may be exceptions if the machine stands still for more than
-// a second.
+// TestTransientStorePool: with transientStorePoolEnable, the broker cannot read a half message for a moment after storing it. The
+// answers still say delivered, and refused transactions are rolled back at once, unless the machine stalls for more than a
+// second.
 func TestTransientStorePool(t *testing.T) {
 	t.Parallel()
 	e, _ := newPrivateEnv(t, devstack.Options{BrokerConfig: stacktest.Patient(map[string]string{

@@ -73,7 +73,7 @@ type stored struct {
 	request string
 }
 
-// load posts transactions of all counted kinds until stop is called.
+// load posts transactions of countedKinds until stop is called.
 func (f *fleet) load() (stop func()) {
 	ctx, cancel := context.WithTimeout(f.t.Context(), 10*time.Minute)
 	var clients sync.WaitGroup
@@ -93,7 +93,8 @@ func (f *fleet) load() (stop func()) {
 	return func() { cancel(); clients.Wait() }
 }
 
-// post returns an error if the client has to repeat the request.
+// post sends the request and records the answer. It returns an error only for 503 with Retry-After, so that the caller repeats
+// the request. Other failures fail the test.
 func (f *fleet) post(request string) error {
 	f.balancer.RLock()
 	defer f.balancer.RUnlock()
@@ -182,7 +183,8 @@ func (f *fleet) restart(to release, program string) {
 	f.running = f.replicas(len(f.running))
 }
 
-// migrateDown repeats `txsvc migrate down`, which takes one step, and refuses some steps while replicas may be running.
+// migrateDown repeats `txsvc migrate down` until the schema has this version. The command undoes one migration at a time, and
+// refuses some while replicas may be running.
 func (f *fleet) migrateDown(schema int) {
 	await.Success(f.t, 2*time.Minute, func() error {
 		out, err := txsvc(f.t, []string{"TXSVC_DATABASE_URL=" + f.databaseURL}, "migrate", "down")

@@ -96,7 +96,8 @@ func (v *verification) want(t *testing.T, code int, lost, doubled, ghosts, unsen
 	}
 }
 
-// verifyCount is small, but large enough that each behaviour of clients occurs dozens of times.
+// verifyCount is the number of transactions in a run. Each simulated client behaviour, such as hanging up, occurs dozens of
+// times.
 const verifyCount = 1000
 
 // TestVerify proves a correct run on two replicas. Then the test breaks several things by hand, and verify has to find each of
@@ -138,7 +139,7 @@ func TestVerify(t *testing.T) {
 	e.sabotage(urls, journal, r.Run)
 }
 
-// sabotage breaks one thing after another.
+// sabotage corrupts the messages and rows of a finished run, and checks that txsvc verify finds each corruption.
 func (e *env) sabotage(urls []string, journal, run string) {
 	e.t.Helper()
 	rows := e.oldest(run, 4)
@@ -227,7 +228,7 @@ func (e *env) brokerOf(id string) (broker string) {
 func TestVerifyWhileReplicasDie(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
-	address := "TXSVC_LISTEN=" + freeAddress(t) // the kernel could give a port of its own choice to others during a restart
+	address := "TXSVC_LISTEN=" + freeAddress(t) // a port from :0 could go to another process during a restart
 	steady, dying := e.start().ready(), e.start(address).ready()
 	running := e.startVerify([]string{steady.url, dying.url}, "--duration=10m", "--keys=20", "--seed=2", "--concurrency=16", "--request-timeout=5s")
 	underLoad := func() {

@@ -15,8 +15,8 @@ import (
 	"github.com/txsvc/txsvc/internal/tools/await"
 )
 
-// TestWhatWaitsIsTold: if a broker or the database does not answer, the places where people and alerts look say so: the answers,
-// the rows, and the metrics. These metrics exist from the start, and do not freeze.
+// TestWhatWaitsIsTold: if a broker or the database does not answer, the answers, the rows and the metrics say so. These metrics
+// exist from the start, and do not keep stale values during the outage.
 func TestWhatWaitsIsTold(t *testing.T) {
 	t.Parallel()
 	e, stack := newLentEnv(t, devstack.Options{BrokerConfig: impatient})
@@ -30,7 +30,7 @@ kinds:
 	s := e.start().ready()
 	s.mustPost("/v1/orders", order("before", "k"), http.StatusCreated)
 	e.settle(recoverLimit)
-	s.kill() // its row has the route, and nothing changes from now on
+	s.kill() // the accepted queues are stored by now, so the restarted service must not log a change
 	s = e.start().ready()
 	if log := s.log.String(); strings.Contains(log, "accepted queues") || strings.Contains(log, `"before":"none"`) {
 		t.Errorf("the log tells of queues that have not changed:\n%s", log)
@@ -103,7 +103,8 @@ groups:
 		return nil
 	})
 	wantSample(`txsvc_delivery_pending`, strconv.Itoa(posted))
-	// The database is away: the counts vanish, the age grows, and the alerts fire.
+	// The database is down: the gauges of pending and parked messages vanish, the oldest message's age grows, and the alerts
+	// fire.
 	if err := stack.Postgres().StopImmediate(t.Context()); err != nil {
 		t.Fatal(err)
 	}

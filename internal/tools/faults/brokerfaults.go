@@ -91,7 +91,7 @@ func checkbackStorm(r *rand.Rand) event {
 // givenUp is the topic to which a broker moves half messages when it stops asking about them.
 const givenUp = "TRANS_CHECK_MAX_TIME_TOPIC"
 
-// discard separates all replicas from the broker until it stops asking about their half messages.
+// discard cuts all replicas off from a broker for long enough that the broker gives up its check-backs about their half messages.
 func discard(r *rand.Rand) event {
 	i, held, vanishes := r.IntN(brokerCount), between(r, 6*time.Second, 9*time.Second), r.IntN(2) == 0
 	name := devstack.BrokerName(i)

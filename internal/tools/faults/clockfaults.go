@@ -16,7 +16,8 @@ var clockFaults = []fault{
 	{name: "database-clock", about: "the database's clock is 30 or 200 s ahead from a restart on, and jumps back under load", heavy: true, draw: databaseClock},
 }
 
-// databaseClock restarts the database with a clock that a file sets. Later it corrects the clock while the server runs.
+// databaseClock restarts PostgreSQL with a clock that is ahead, using libfaketime. Later it sets the clock back while the server
+// runs.
 func databaseClock(r *rand.Rand) event {
 	ahead, held := time.Duration(oneOf(r, 30, 200, 200))*time.Second, between(r, 4*time.Second, 12*time.Second)
 	return event{
@@ -51,7 +52,8 @@ func databaseClock(r *rand.Rand) event {
 	}
 }
 
-// setClock replaces a file of libfaketime in one step, because every process of the server reads it each time it needs the clock.
+// setClock writes the clock offset to the file that libfaketime reads. It replaces the file atomically, because PostgreSQL's
+// processes read it each time they need the clock.
 func setClock(path string, ahead time.Duration) error {
 	if err := os.WriteFile(path+".new", fmt.Appendf(nil, "+%d\n", int(ahead.Seconds())), 0o644); err != nil { //nolint:gosec // the server's user reads it
 		return err

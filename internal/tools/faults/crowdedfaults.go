@@ -25,7 +25,7 @@ const insertCrowd = `INSERT INTO txsvc.transactions (id, kind, state, delivery, 
 	SELECT 'crowd-' || n, 'crowd', 'committed', 'tracked', 'k' || n % 100000, 'crowd', '', 'broker-a', 0, '', '', 'FFFFFFFFFFFFFFFFFFFF' || to_char(n, 'FM000000000000'), 1, 1,
 		now() - interval '1 day' * random(), now() - interval '1 day' FROM generate_series($1::int, $2::int) AS n`
 
-// crowd fills one queue and the table with data that does not belong to the load.
+// crowd fills one queue and txsvc.transactions with unrelated messages and rows, so that a recovery has much data to search.
 func (w *world) crowd(ctx context.Context, messages, rows int) error {
 	const rowsAtOnce, messagesAtOnce = 250_000, 20_000
 	for first := 1; first <= rows; first += rowsAtOnce {
@@ -47,7 +47,8 @@ func (w *world) crowd(ctx context.Context, messages, rows int) error {
 	return nil
 }
 
-// crowdedLimit is how long the fault waits for the messages that the crash has left. Other faults may slow them down.
+// crowdedLimit is how long awaitAdopted waits for the delivery of messages that were pending at the crash. Other faults may delay
+// it.
 const crowdedLimit = 2 * time.Minute
 
 func crowdedCrash(r *rand.Rand) event {

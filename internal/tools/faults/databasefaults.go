@@ -57,8 +57,9 @@ func postgresCrash(*rand.Rand) event {
 	}
 }
 
-// If COMMIT waits for a standby that does not exist, it has written its record but not answered. A session that is ended at that
-// moment has committed, and its client does not know. Other sessions are ended at random moments, most of them before COMMIT.
+// Statements that terminate sessions. After awaitStandby, each COMMIT writes its record and then waits for a standby that does
+// not exist. endWaiting terminates these sessions: they have committed, and their clients do not know. endRandom terminates
+// sessions at random moments, most of them before COMMIT.
 const (
 	awaitStandby = `ALTER SYSTEM SET synchronous_standby_names = 'nobody'`
 	noStandby    = `ALTER SYSTEM RESET synchronous_standby_names`
@@ -96,7 +97,8 @@ func sessionInCommit(r *rand.Rand) event {
 	}
 }
 
-// endSessions runs the statement repeatedly.
+// endSessions terminates database sessions with the statement (endWaiting or endRandom), and returns their number. One execution
+// hits only the sessions that are busy at that moment, so it is repeated every 20 ms for the duration held.
 func endSessions(ctx context.Context, db *pgxpool.Pool, statement string, held time.Duration) (ended int, err error) {
 	for until := time.Now().Add(held); time.Now().Before(until) && ctx.Err() == nil; {
 		n := 0
@@ -109,7 +111,8 @@ func endSessions(ctx context.Context, db *pgxpool.Pool, statement string, held t
 	return ended, nil
 }
 
-// databaseReadOnly looks like a failover after which clients first reach the standby. Sessions that are not ended can go on writing.
+// databaseReadOnly makes new sessions read-only, and terminates all or half of the service's sessions; the rest can go on
+// writing. This imitates a failover after which clients first reach the standby.
 func databaseReadOnly(r *rand.Rand) event {
 	held, share := between(r, 500*time.Millisecond, 5*time.Second), oneOf(r, 1, 1, 0.5)
 	return event{
@@ -143,7 +146,8 @@ func (w *world) alterDatabase(ctx context.Context, change string) error {
 	})
 }
 
-// slowFor is longer than transactionTimeOut, and shorter than the kind's timeout.
+// slowFor is how long slowLocal locks the table. It exceeds the broker's transactionTimeOut, so check-backs arrive, but not the
+// kind's timeout, so the transactions still commit.
 const slowFor = 10 * time.Second
 
 // slowLocal locks the table of the slow kind. Its local transactions wait for the table, and then all of them commit.

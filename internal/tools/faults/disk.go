@@ -16,8 +16,8 @@ type smallDisk struct{ path string }
 
 const (
 	diskSize   = 8 << 30
-	ballast    = 2 << 30         // makes the disk so large that a broker cannot fill its last few per cent between two checks
-	diskSource = "txsvc-faults-" // followed by the process id, so that a later run recognizes the disks of killed ones
+	ballast    = 2 << 30         // size of a filler file; with it, a few per cent of the disk are more than a broker writes between two disk checks
+	diskSource = "txsvc-faults-" // prefix of the mount's source; the process id follows, for unmountStale
 )
 
 // mountSmallDisk creates a small disk and mounts it at the path.
@@ -73,7 +73,8 @@ func unmountStale(ctx context.Context) {
 	}
 }
 
-// isStale reports whether the name belongs to another run whose process is gone.
+// isStale reports whether a mount or an nftables table was left by a run whose process is gone. pid is the process id taken from
+// name. If both are equal, the name lacks the suite's prefix.
 func isStale(pid, name string) bool {
 	if pid == name {
 		return false

@@ -116,7 +116,8 @@ func (p *party) kill() {
 	p.cmd = nil
 }
 
-// decisions returns the participant's decisions by id, and the mistakes that it has found.
+// decisions reads the participant's file. It returns the decisions by id, and the service's wrong answers that the participant
+// noted.
 func (p *party) decisions() (decided map[string]string, found []string, err error) {
 	file, err := os.Open(p.file)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -142,7 +143,7 @@ func (p *party) decisions() (decided map[string]string, found []string, err erro
 // sweepExternal waits until everything is decided and delivered. Then it compares the participant's database with the service's
 // rows and the topic.
 func (w *world) sweepExternal(ctx context.Context, s *Sweep, result *Result) error {
-	w.party.signal(syscall.SIGTERM) // stops its load; it still answers questions
+	w.party.signal(syscall.SIGTERM) // the participant begins no more transactions, but still answers questions
 	err := retry(ctx, settleLimit, func() error {
 		var open int
 		err := w.db.QueryRow(ctx, `SELECT count(*) FROM txsvc.current WHERE kind LIKE 'external%' AND (state = 'prepared' OR delivery = 'pending')`).Scan(&open)

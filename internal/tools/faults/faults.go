@@ -8,27 +8,27 @@ import (
 	"time"
 )
 
-// fault is a kind of fault.
+// fault is one way to break the system, such as killing a broker. Its draw function picks random parameters for one injection.
 type fault struct {
 	name  string
 	about string
 	root  bool // needs root and Linux
-	heavy bool // needs more of the machine than other tests leave, or a program that few machines have; TestShort leaves it out
+	heavy bool // needs an idle machine or an uncommon program; TestShort leaves it out
 	draw  func(r *rand.Rand) event
 }
 
-// event is a fault with its parameters.
+// event is one injection of a fault, with its parameters.
 type event struct {
 	fault  string
-	detail string        // the parameters, for people
-	holds  []string      // reserved parts of the world: no other event may touch them at the same time
+	detail string        // the parameters as text, for logs and reports
+	holds  []string      // the servers, replicas and links that no other event may touch meanwhile
 	length time.Duration // the expected duration, for the plan
-	// run injects the fault, waits, and repairs what it has broken, even if ctx ends. proof describes an observation that proves
-	// the fault.
+	// run injects the fault, waits, and repairs what it has broken, even if ctx ends. proof describes an observed effect, such as
+	// "3 sessions ended", or is empty if none was observed.
 	run func(ctx context.Context, w *world) (proof string, err error)
 }
 
-// faults has all faults. They may use only the random numbers of the plan.
+// faults lists all faults. Each must take its random numbers from the generator passed to draw, so that a seed repeats a plan.
 var faults = slices.Concat(replicaFaults, brokerFaults, routeFaults, halfFaults, databaseFaults, standbyFaults, networkFaults, groupFaults, participantFaults, clockFaults, crowdedFaults, publishFaults, rootFaults)
 
 func faultNamed(name string) (fault, bool) {
@@ -47,7 +47,7 @@ func between(r *rand.Rand, low, high time.Duration) time.Duration {
 
 func oneOf[T any](r *rand.Rand, list ...T) T { return list[r.IntN(len(list))] }
 
-// The names for parts of the world.
+// These functions name the replicas, brokers and links for event.holds.
 func partReplica(i int) string         { return fmt.Sprintf("replica-%d", i) }
 func partBroker(i int) string          { return fmt.Sprintf("broker-%d", i) }
 func partLink(i int, to string) string { return fmt.Sprintf("replica-%d to %s", i, to) }

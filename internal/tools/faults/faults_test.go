@@ -27,7 +27,7 @@ func TestShort(t *testing.T) {
 			names = append(names, f.Name)
 		}
 	}
-	o := Options{ // with this seed, the lanes have few pauses
+	o := Options{ // with this seed, faults rarely wait for each other
 		Seed: 33, PerFault: 1, Faults: names, Round: time.Hour, Rate: 25, External: 16, Concurrency: 96, Messages: 20_000, Rows: 50_000, Race: true, Dir: dir,
 		Log: slog.New(slog.NewTextHandler(logTo{t}, nil)),
 	}
@@ -118,7 +118,7 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-// An event waits while another one has reserved the same part of the world. Events that need other parts can overtake it.
+// An event waits while another one has reserved a server, replica or link that it needs. Other events can overtake it.
 func TestSchedule(t *testing.T) {
 	t.Parallel()
 	on := func(fault string, holds ...string) planned { return planned{event: event{fault: fault, holds: holds}} }

@@ -12,7 +12,8 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 )
 
-// groupFaults concern a third broker, whose log DLedger replicates. It is started only if the plan has one of these faults.
+// groupFaults break a third broker, which is replicated with DLedger, RocketMQ's Raft log. That broker is started only if the
+// plan has one of these faults.
 var groupFaults = []fault{
 	{name: "quorum-late", about: "both followers of a replicated broker stand still, 3 to 8 s: what its leader stores is confirmed late", heavy: true, draw: quorumLate},
 	{name: "election", about: "the leader of a replicated broker stands still until another one is elected", heavy: true, draw: election},
@@ -74,7 +75,8 @@ func quorumLate(r *rand.Rand) event {
 	}
 }
 
-// isConfirmedLate sends a message of its own, and reports whether the leader could not confirm it while its followers are paused.
+// isConfirmedLate sends a test message while the followers are paused, and reports whether the leader fails to confirm it within
+// leastLate.
 func (w *world) isConfirmedLate(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, leastLate)
 	defer cancel()
@@ -82,8 +84,8 @@ func (w *world) isConfirmedLate(ctx context.Context) bool {
 	return err != nil
 }
 
-// election pauses the leader and does not kill it. After a kill, RocketMQ loses messages from the queues of the restarted
-// process; see docs/faults.md.
+// election pauses the replicated broker's leader until another one is elected. It does not kill the leader, because RocketMQ then
+// loses messages from the queues of the restarted process; see docs/faults.md.
 func election(r *rand.Rand) event {
 	held := between(r, 0, 4*time.Second)
 	return event{

@@ -29,8 +29,8 @@ var halfFaults = []fault{
 // rocksDBTopic is the topic of half messages in RocksDB.
 const rocksDBTopic = "RMQ_SYS_ROCKSDB_TRANS_HALF_TOPIC"
 
-// rocksDBHalves also kills the broker while both stores have half messages. Half messages in the store that is no longer used can
-// still be ended, but the broker does not ask about them.
+// rocksDBHalves switches a broker to storing half messages in RocksDB, kills and restarts a replica, and switches back. Each
+// switch kills the broker. Half messages in the store that is no longer used can still be ended, but get no check-backs.
 func rocksDBHalves(r *rand.Rand) event {
 	i, victim, held := r.IntN(brokerCount), r.IntN(replicaCount), between(r, 4*time.Second, 8*time.Second)
 	config := map[string]string{"transRocksDBEnable": "true", "transWriteOriginTransHalfEnable": "false"}
@@ -60,9 +60,9 @@ func rocksDBHalves(r *rand.Rand) event {
 	}
 }
 
-// transientStorePool stops the broker in order afterwards. If the broker were killed, it would lose messages that it has
-// confirmed but not yet written to its file, and no client could know. It always uses the first broker, because it fills a file
-// of the broker's log, and the second broker's disk may be small.
+// transientStorePool runs a broker that buffers messages in memory, and so cannot read a new half message for a moment.
+// Afterwards the broker is stopped gracefully: a kill would lose confirmed messages from the buffer, and no client could know.
+// The fault always uses the first broker, because it fills a commit log file, and the second broker's disk may be small.
 func transientStorePool(r *rand.Rand) event {
 	i, held := 0, between(r, 4*time.Second, 10*time.Second)
 	return event{
@@ -72,7 +72,7 @@ func transientStorePool(r *rand.Rand) event {
 			broker.Kill()
 			w.stack.ReconfigureBroker(i, map[string]string{
 				"transientStorePoolEnable": "true", "transientStorePoolSize": "3",
-				"commitIntervalCommitLog": "500", "commitCommitLogThoroughInterval": "500", // default 200: too fast for a busy machine
+				"commitIntervalCommitLog": "500", "commitCommitLogThoroughInterval": "500", // the default of 200 ms is too short to observe on a busy machine
 			}, nil)
 			err := startProcess(broker)
 			refused := false
@@ -95,8 +95,8 @@ func transientStorePool(r *rand.Rand) event {
 	}
 }
 
-// refusesFreshHalves first fills the current file of the broker's log, because the broker still writes that file in the old way.
-// Then it stores a half message of its own in the next file, and reports whether the broker refuses to end it.
+// refusesFreshHalves reports whether the broker refuses to end a half message that it has just stored. It first fills the current
+// commit log file, because the broker uses the transient store pool only for new files.
 func (w *world) refusesFreshHalves(ctx context.Context, broker string) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
@@ -189,7 +189,8 @@ func (r *replica) checkbacks(ctx context.Context) (foreign, answered int) {
 	return foreign, answered
 }
 
-// newForeign returns a service with the same kinds and the same group, but without proxies and with another database.
+// newForeign returns a service with the same kinds and producer group as the replicas, but without proxies and with another
+// database.
 func (w *world) newForeign(ctx context.Context, binary, config string) (*replica, error) {
 	conn, err := pgx.Connect(ctx, w.stack.DatabaseURL())
 	if err != nil {
@@ -207,7 +208,7 @@ func (w *world) newForeign(ctx context.Context, binary, config string) (*replica
 	if err = migrations.Up(ctx, database.String(), migrations.Core); err != nil {
 		return nil, err
 	}
-	// The URL has both servers, because they swap roles, and one of them accepts writes.
+	// The URL lists the primary and the standby, because a failover swaps their roles.
 	database.Host = fmt.Sprintf("127.0.0.1:%d,127.0.0.1:%d", w.primary.Port(), w.standby.Port())
 	query := database.Query()
 	query.Set("target_session_attrs", "read-write")

@@ -8,7 +8,7 @@ import (
 	"github.com/txsvc/txsvc/internal/verify"
 )
 
-// tables returns the SQL for one table for each kind in SQL, so that the suite can slow down a single kind.
+// tables returns the DDL that gives each SQL kind its own table, so that locking a table slows down only one kind.
 func tables() string {
 	var b strings.Builder
 	for _, k := range kinds {
@@ -23,7 +23,7 @@ func tables() string {
 type kind struct {
 	name   string
 	topic  string
-	table  string // for kinds in SQL; empty: the kind uses the shipped handler
+	table  string // the table of an SQL kind; empty: the kind uses the built-in handler "orders"
 	more   string // more lines for its configuration
 	weight int
 }
@@ -68,7 +68,7 @@ func configuration() string {
 		if k.table == "" {
 			b.WriteString("    path: /v1/orders\n    tag: created\n    local: {handler: orders}\n")
 		} else {
-			// The local transactions take some time, so that every fault hits some of them between half message and end.
+			// The local transactions sleep, so that every fault hits some of them between the half message and END_TRANSACTION.
 			fmt.Fprintf(&b, "    local:\n      sql: |\n        SELECT pg_sleep(0.04 * random());\n        INSERT INTO public.%s (id, shard_key, n)\n"+
 				"        VALUES (@id, @shard_key, (@payload->>'n')::bigint) RETURNING n\n", k.table)
 		}

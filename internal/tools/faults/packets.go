@@ -25,7 +25,7 @@ func nft(ctx context.Context, script string) error {
 	return nil
 }
 
-// losePackets drops packets to the port, from the port, or both, until the table of the fault is deleted.
+// losePackets creates an nftables table that drops loopback packets to the port, from the port, or both. findPackets undoes it.
 func losePackets(ctx context.Context, table, port string, requests, replies bool) error {
 	script := fmt.Sprintf("table inet %s {\nchain lose {\ntype filter hook input priority 0; policy accept;\n", table)
 	if requests {
@@ -37,7 +37,7 @@ func losePackets(ctx context.Context, table, port string, requests, replies bool
 	return nft(ctx, script+"}\n}\n")
 }
 
-// findPackets deletes the table, so that packets arrive again.
+// findPackets deletes the nftables table of losePackets, so that packets arrive again.
 func findPackets(ctx context.Context, table string) error {
 	return nft(ctx, "delete table inet "+table+"\n")
 }

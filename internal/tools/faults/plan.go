@@ -40,7 +40,7 @@ func hash(text string) uint64 {
 	return h.Sum64()
 }
 
-// cutRounds begins a new round when the events of the current one take this long together.
+// cutRounds splits the events into rounds. A round is full when its events and their pauses add up to length.
 func cutRounds(all []planned, length time.Duration) [][]planned {
 	var rounds [][]planned
 	var round []planned
@@ -57,8 +57,7 @@ func cutRounds(all []planned, length time.Duration) [][]planned {
 	return rounds
 }
 
-// schedule returns the events of a round in their order. It skips events that need a part of the world which another event has
-// reserved.
+// schedule hands out the events of a round in order. It postpones an event while another one has reserved any of its holds.
 type schedule struct {
 	left []planned
 	held map[string]bool

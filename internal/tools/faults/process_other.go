@@ -4,5 +4,5 @@ package faults
 
 import "syscall"
 
-// endsWithUs cannot do that on this system. If the suite is killed, its replicas go on running.
+// endsWithUs only gives a replica its own process group. Unlike on Linux, replicas go on running if the suite is killed.
 func endsWithUs() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }

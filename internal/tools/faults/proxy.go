@@ -195,7 +195,7 @@ func (c *pair) read(from net.Conn, buffer []byte, replies bool) ([]byte, error) 
 	return buffer[:n], err
 }
 
-// maxFrame is larger than any frame, in bytes.
+// maxFrame is the size limit of a RocketMQ frame in readFrame, in bytes. Real frames are smaller.
 const maxFrame = 64 << 20
 
 // readFrame reads a frame (length, length of the header, header, body), and replaces its body.
@@ -248,7 +248,7 @@ func (w *writer) write(piece []byte, slowly bool) bool {
 	if slowly {
 		d.due = d.due.Add(slowBy)
 	}
-	if d.due.Before(w.last) { // pieces before it are slower
+	if d.due.Before(w.last) { // do not overtake earlier pieces that are still delayed
 		d.due = w.last
 	}
 	w.last = d.due

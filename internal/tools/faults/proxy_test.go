@@ -109,7 +109,7 @@ func TestProxyLosesReplies(t *testing.T) {
 	}
 }
 
-// Bytes never arrive after they have vanished. The end of a connection arrives only when the network is repaired.
+// Bytes that a link drops in the mode vanish never arrive. The server sees a closed connection only after the link is repaired.
 func TestProxyLosesRequests(t *testing.T) {
 	t.Parallel()
 	s, p, dial := through(t)

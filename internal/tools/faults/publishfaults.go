@@ -25,7 +25,8 @@ const (
 	publishAround = 10 * time.Second
 )
 
-// publish kills one part after the other. Then it compares what the sessions have committed with what consumers see.
+// publish kills a replica, a broker and PostgreSQL in random order, while sessions call txsvc.publish. Then it compares the
+// committed messages with those that consumers see.
 func publish(r *rand.Rand) event {
 	kills := []event{replicaKill(r), brokerKill(r), postgresImmediate(r)}
 	r.Shuffle(len(kills), func(i, j int) { kills[i], kills[j] = kills[j], kills[i] })

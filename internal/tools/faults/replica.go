@@ -25,12 +25,12 @@ type replica struct {
 	env    []string
 	log    string // name of its log file
 	links  map[string]*link
-	hidden atomic.Pointer[string] // the broker that the other name server hides at the moment
+	hidden atomic.Pointer[string] // the broker that linkOther currently removes from the name server's replies
 
 	mu   sync.Mutex
 	cmd  *exec.Cmd
 	done chan struct{}
-	ends []string // descriptions of unexpected ends
+	ends []string // descriptions of unexpected exits
 	want bool     // the process should be running
 }
 
@@ -102,7 +102,7 @@ func (r *replica) launch(extra []string) error {
 	return nil
 }
 
-// reap records an unexpected end, such as a panic, a data race, or a service that gives up.
+// reap waits for the process, and records its exit if that was unexpected: a panic, a data race, or a service that gives up.
 func (r *replica) reap(cmd *exec.Cmd, done chan struct{}) {
 	_ = cmd.Wait()
 	r.mu.Lock()
@@ -113,7 +113,7 @@ func (r *replica) reap(cmd *exec.Cmd, done chan struct{}) {
 	close(done)
 }
 
-// unasked returns the unexpected ends since the last call.
+// unasked returns descriptions of the process's unexpected exits since the last call.
 func (r *replica) unasked() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -166,7 +166,7 @@ func (r *replica) kill() {
 	}
 }
 
-// stopLimit is longer than the slowest request.
+// stopLimit is how long a replica may take to exit after SIGTERM. It is longer than the slowest request.
 const stopLimit = 60 * time.Second
 
 // stop ends the process with SIGTERM, like an operator.

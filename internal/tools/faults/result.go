@@ -13,7 +13,7 @@ import (
 type Counts struct {
 	Posted       int `json:"posted"` // transactions; each is repeated until its answer is final
 	Committed    int `json:"committed"`
-	Visible      int `json:"visible"` // messages
+	Visible      int `json:"visible"` // messages that consumers see
 	Unknown      int `json:"unknown"` // transactions that were answered "unknown" at some time
 	Lost         int `json:"lost"`
 	Doubled      int `json:"doubled"`
@@ -51,14 +51,14 @@ type Happened struct {
 	Round  int           `json:"round"`
 	Fault  string        `json:"fault"`
 	Detail string        `json:"detail"`
-	Proof  string        `json:"proof,omitempty"` // an observation that proves the fault
+	Proof  string        `json:"proof,omitempty"` // an observed effect of the fault; empty if there was none
 	Began  time.Time     `json:"began"`
 	Took   time.Duration `json:"took_ns"`
 	Posted int           `json:"posted"` // transactions that began during the fault
 }
 
-// Row is the line of a fault in the table. Faults overlap, and each check is about a whole round. So the counts are those of all
-// rounds with this fault, except Posted, which counts transactions during the fault.
+// Row sums up one fault for the table that [Result.Print] writes. Faults overlap, and each check covers a whole round, so Rounds
+// adds up all rounds with this fault. Posted counts only the transactions that began during the fault.
 type Row struct {
 	Fault  string        `json:"fault"`
 	Count  int           `json:"count"`
@@ -126,7 +126,7 @@ func (r *Result) add(number int, round []planned, counts Counts, findings []stri
 	}
 }
 
-// Print writes the table.
+// Print writes the result as a table with one line for each fault.
 func (r *Result) Print(w io.Writer) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(t, "fault\tcount\tproved\tseconds\tposted during\tcommitted\tvisible\tlost\tdoubled\tghost\twrong queue\tinversions\tfalse answers\tother\t")

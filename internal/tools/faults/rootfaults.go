@@ -109,7 +109,8 @@ func diskFull(r *rand.Rand) event {
 	return event{
 		detail: fmt.Sprintf("%s, refusing for %s", devstack.BrokerName(smallBroker), held), holds: []string{partBroker(smallBroker)}, length: held + 15*time.Second,
 		run: func(ctx context.Context, w *world) (string, error) {
-			// The other 3 per cent are room for the messages until the broker checks its disk.
+			// Fill the disk to 3 per cent above the broker's limit. The rest is room for messages until the broker checks its
+			// disk.
 			if err := w.disk.leave(ctx, 100-refusesAt-3); err != nil {
 				return "", err
 			}

@@ -62,8 +62,8 @@ func ask(ctx context.Context, url, body string) ([]byte, error) {
 	return answer, err
 }
 
-// brokerGone kills a broker under load, and retires it, so that its messages go to the other broker. When nothing waits for the
-// dead broker any more, it starts again.
+// brokerGone kills a broker under load, and retires it, so that its messages go to the other broker. The dead broker is restarted
+// when no message waits for it any more.
 func brokerGone(r *rand.Rand) event {
 	i, before := r.IntN(brokerCount), between(r, time.Second, 5*time.Second)
 	name := devstack.BrokerName(i)
@@ -108,8 +108,8 @@ func brokerGone(r *rand.Rand) event {
 // broker's master.
 const linkOther = "other name server"
 
-// hide removes a broker's master from an answer. Name servers list no queues for a broker without a master. addr is the address
-// that the proxy has put into the answer.
+// hide turns a broker's master (id 0) into a slave (id 9) in a name server's reply, so that the broker has no usable queues. addr
+// is the master's address as the proxy has rewritten it.
 func hide(body []byte, addr string) []byte {
 	for _, quote := range []string{`"`, ``} {
 		body = bytes.ReplaceAll(body, []byte(quote+`0`+quote+`:"`+addr+`"`), []byte(quote+`9`+quote+`:"`+addr+`"`))
@@ -117,7 +117,8 @@ func hide(body []byte, addr string) []byte {
 	return body
 }
 
-// agreeLimit is longer than the time for which a replica keeps a route.
+// agreeLimit is how long the replicas may take to choose the same queues again. It is longer than a replica caches a topic's
+// route.
 const agreeLimit = 20 * time.Second
 
 // nameserversDisagree hides a broker in the answers of the second name server, and restarts a replica that cannot reach the first

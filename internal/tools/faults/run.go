@@ -30,11 +30,12 @@ type Options struct {
 	Race        bool   // build the service with the race detector
 	Binary      string // the service, built with the tag failpoints; empty: the run builds it
 
-	Dir string // directory for everything; it is kept if there are findings
+	Dir string // directory for the servers' data, logs and reports; it is kept if the run finds violations
 	Log *slog.Logger
 }
 
-// Fault describes a fault for people.
+// Fault describes a fault that the suite can inject. Root faults need root and Linux. Heavy ones need an idle machine or an
+// uncommon program.
 type Fault struct {
 	Name, About string
 	Root, Heavy bool
@@ -90,8 +91,8 @@ func (o *Options) leaveOut(ctx context.Context) (reasons []string) {
 	return reasons
 }
 
-// Run makes a plan, injects the faults, and checks each round. The result has all findings. An error means that the run itself
-// has failed.
+// Run makes a plan, injects the faults, and checks each round. Violations are in Result.Findings. An error means that the run
+// itself has failed.
 func Run(ctx context.Context, o Options) (*Result, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
@@ -159,7 +160,7 @@ func (w *world) round(ctx context.Context, o Options, number int, round []planne
 // calm is how long the load continues after everything is repaired.
 const calm = 2 * time.Second
 
-// inject runs the events in their lanes. If one fails, the round ends.
+// inject runs the round's events, up to three at once. If one fails, the round ends.
 func (w *world) inject(ctx context.Context, number int, round []planned, t *trial, result *Result) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -78,8 +78,8 @@ func (w *world) addStandby(ctx context.Context) error {
 	})
 }
 
-// waitUnconfirmed counts the COMMITs that wait for the standby. If they are cancelled, other sessions see their rows although no
-// standby has them.
+// waitUnconfirmed counts the COMMITs that wait for the standby, for the duration away. If cancelled is true, it cancels some of
+// them, so that other sessions see rows that no standby has.
 func (w *world) waitUnconfirmed(ctx context.Context, away time.Duration, cancelled bool) (proof string, err error) {
 	statement := `SELECT count(*), 0 FROM pg_stat_activity WHERE wait_event = 'SyncRep'`
 	if cancelled {

@@ -22,12 +22,12 @@ type Sweep struct {
 	Torn      int `json:"torn"`     // a business row without a committed transaction, or the other way round
 }
 
-// String is for people.
+// String returns the counts as one line of text.
 func (s Sweep) String() string {
 	return fmt.Sprintf("committed %d, and %d by the participant, visible %d, lost %d, doubled %d, ghost %d, torn %d", s.Committed, s.External, s.Visible, s.Lost, s.Doubled, s.Ghost, s.Torn)
 }
 
-// sweepLimit is long enough to read a million messages.
+// sweepLimit is the timeout of the final count. It is long enough to read a million messages.
 const sweepLimit = 10 * time.Minute
 
 func (w *world) sweep(ctx context.Context, result *Result) error {
@@ -60,7 +60,7 @@ func (w *world) sweep(ctx context.Context, result *Result) error {
 	return nil
 }
 
-// leaveNamed ignores the second copies of messages if the service has said that the first one may be on a retired broker.
+// leaveNamed counts a message at most once if its history warns that a retired broker may have made it visible already.
 func (w *world) leaveNamed(ctx context.Context, copies map[string]int) error {
 	rows, err := w.db.Query(ctx, `SELECT DISTINCT transaction_id FROM txsvc.history WHERE event = 'rerouted' AND detail LIKE '%it may have made the message visible before'`)
 	if err != nil {
@@ -152,7 +152,7 @@ func (w *world) countQueue(ctx context.Context, broker, topic string, id int, co
 			return errors.New("a queue ends before its end")
 		}
 		for _, m := range result.Messages {
-			if id := m.Properties.Get("TX_ID"); id != "" { // the messages of crowd have no id
+			if id := m.Properties.Get("TX_ID"); id != "" { // the filler messages from w.crowd have no TX_ID
 				copies[id]++
 			}
 		}

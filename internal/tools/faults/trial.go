@@ -14,7 +14,8 @@ import (
 // trial is the load of one round, with its check.
 type trial struct{ run *verify.Run }
 
-// settleLimit is how long a check waits for one thing. Messages that wait for a broker's restart take longest.
+// settleLimit limits each wait of the suite for the service to catch up, for example to deliver all pending messages. Messages
+// that wait for a broker's restart take longest.
 const settleLimit = 2 * time.Minute
 
 func newTrial(ctx context.Context, w *world, o Options, number int) (*trial, error) {
@@ -22,7 +23,7 @@ func newTrial(ctx context.Context, w *world, o Options, number int) (*trial, err
 		URLs: w.urls(), DatabaseURL: w.stack.EitherURL(), Broker: verify.Broker{Nameservers: w.stack.Nameservers()},
 	}
 	load := verify.Load{
-		Run: fmt.Sprintf("s%dr%d", o.Seed, number), Seed: o.Seed + uint64(number), Kinds: loads(), Keys: keyCount, Duration: time.Hour, // until it is stopped
+		Run: fmt.Sprintf("s%dr%d", o.Seed, number), Seed: o.Seed + uint64(number), Kinds: loads(), Keys: keyCount, Duration: time.Hour, // the round cancels the load earlier
 		Rate: o.Rate, Concurrency: o.Concurrency, RequestTimeout: 15 * time.Second, RetryFor: retryFor, Shares: verify.DefaultShares(),
 	}
 	journal := filepath.Join(w.dir, fmt.Sprintf("round-%d.journal", number))
@@ -33,7 +34,7 @@ func newTrial(ctx context.Context, w *world, o Options, number int) (*trial, err
 	return &trial{run}, nil
 }
 
-// keyCount is small, so that several transactions of each key run at the same time.
+// keyCount is the number of shard keys in the load. It is small, so that transactions with the same key overlap.
 const keyCount = 500
 
 // retryFor is how long a client repeats a request. It is short, because otherwise all clients would soon wait for the broken
@@ -44,7 +45,8 @@ func (t *trial) load(ctx context.Context) error { return t.run.Load(ctx) }
 
 func (t *trial) posted() int { return int(t.run.Progress().Done) }
 
-// warm returns nil when the load is running. The orders to which others refer must be committed before the first fault.
+// warm returns an error until warmAfter transactions are done. Orders that later transactions refer to must be committed before
+// the first fault.
 func (t *trial) warm() error {
 	if done := t.posted(); done < warmAfter {
 		return fmt.Errorf("%d transactions are done", done)
@@ -54,7 +56,8 @@ func (t *trial) warm() error {
 
 const warmAfter = 150
 
-// check checks the round and closes the run. The journal is kept if there are findings.
+// check verifies the round, closes the verify.Run, and returns the counts and the violations. After a violation, the run's
+// journal file is kept.
 func (t *trial) check(ctx context.Context) (Counts, []string, error) {
 	report, err := t.run.Check(ctx)
 	if err != nil {

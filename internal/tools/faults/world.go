@@ -288,7 +288,7 @@ func (w *world) urls() []string {
 	return urls
 }
 
-// unasked returns the unexpected ends of replicas. They are findings.
+// unasked returns descriptions of all unexpected exits of replicas since the last call. Each counts as a violation.
 func (w *world) unasked() []string {
 	var ends []string
 	for _, r := range slices.Concat(w.replicas, []*replica{w.foreign}) {
@@ -297,11 +297,12 @@ func (w *world) unasked() []string {
 	return ends
 }
 
-// restartLimit is long enough for a busy machine on which the name server is also away.
+// restartLimit is how long a server may take to start, stop or elect a leader. It allows for a busy machine on which the name
+// server is down, too.
 const restartLimit = 6 * time.Minute
 
-// startBroker starts the broker even if the suite is interrupted, because the check must not see a stack that is only half
-// repaired. Everything that starts a part again does the same.
+// startBroker starts the broker even if the suite is interrupted, because the round's check needs all servers. All other restarts
+// ignore interrupts for the same reason.
 func (w *world) startBroker(i int) error { return startProcess(w.stack.Broker(i)) }
 
 func startProcess(p *devstack.Process) error {

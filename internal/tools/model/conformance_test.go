@@ -21,7 +21,7 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(stacktest.With(m).Run()) }
 
-// commits lists what a broker is told about one half message, and how many copies are visible afterwards.
+// commits lists sequences of END_TRANSACTIONs for one half message, and how many copies are visible afterwards.
 var commits = []struct {
 	name      string
 	decisions []txn.Decision

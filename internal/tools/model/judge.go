@@ -109,7 +109,8 @@ func (j *judge) decided(id string, d txn.Decision, a txn.DecisionAnswer) {
 	}
 }
 
-// honoured checks that the rows follow the participants' decisions, if the service could learn of them before the expiry.
+// honoured checks that no row is still prepared, and that the rows follow the participants' decisions. The second check needs
+// long to be true: only with longExpiry is the service sure to learn a decision in time.
 func (j *judge) honoured(rows []database.Row, parties *parties, long bool) {
 	parties.mu.Lock()
 	defer parties.mu.Unlock()
@@ -216,7 +217,7 @@ func (j *judge) answered(r *request, t *txn.Transaction, err error) {
 	}
 }
 
-// claims checks that an answer claims nothing that is not true.
+// claims checks an answer against the actual outcome o, which is nil if the transaction has not committed.
 func (j *judge) claims(id string, t *txn.Transaction, o *outcome) {
 	if t.State == txn.StateCommitted && o == nil {
 		j.fault("truthful", "%s is called committed, and is not", id)
@@ -282,7 +283,7 @@ func answerText(t *txn.Transaction, err error) string {
 
 func sameFingerprint(a, b txn.Fingerprint) bool { return string(a) == string(b) }
 
-// end checks the final state, after everything has come to rest.
+// end checks the final state of a schedule, and returns all broken promises.
 func (j *judge) end(rows []database.Row, undecided int, waited time.Duration) []string {
 	j.mu.Lock()
 	defer j.mu.Unlock()

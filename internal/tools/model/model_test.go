@@ -60,8 +60,8 @@ func TestPromises(t *testing.T) {
 		float64(committed.Load())/n, time.Duration(took.Load()).Seconds()/n)
 }
 
-// repeat prints the schedule of a seed. It runs the schedule several times, until a promise is broken; see
-// TestSeedRepeatsItsSchedule.
+// repeat prints the trace of a seed. It tries up to 20 times to get a broken promise, because a few seeds do not repeat exactly;
+// see TestSeedRepeatsItsSchedule.
 func repeat(t *testing.T, seed uint64) {
 	var r Result
 	for try := 0; try < 20 && len(r.Violations) == 0; try++ {

@@ -15,7 +15,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// rows and brokers are embedded by mutants, which replace some of their methods.
+// The types rows and brokers wrap the fakes. A mutant embeds one of them, and overrides methods to add its bug.
 type (
 	rows    struct{ *database.Store }
 	brokers struct{ *broker.Client }
@@ -97,7 +97,7 @@ func processes(change func(db producers.Database) producers.Database) mutant {
 
 func breaks(what func(b *database.Broken)) mutant {
 	return func(m *model, s *database.Store, c *broker.Client) parts {
-		if m.started == 1 { // later processes start while the others read the field
+		if m.started == 1 { // set the bug only once: a later write would race with the running processes
 			what(m.database.Break())
 		}
 		return parts{store: s, broker: c}
@@ -138,14 +138,14 @@ func (s unfenced) Decide(ctx context.Context, m txn.Message, h txn.Half) (txn.Re
 	return s.rows.Decide(ctx, m, h)
 }
 
-// settled claims to have all evidence at once.
+// settled skips the wait for evidence: it always says that no request of an earlier lease holder can still be executed.
 type settled struct{}
 
 func (settled) Settled(string, string, time.Time) (time.Duration, bool) { return 0, true }
 
 func (settled) Indexed(string) bool { return true }
 
-// blind never finds a message.
+// blind reports every message as not visible.
 type blind struct{ brokers }
 
 func (b blind) Visible(ctx context.Context, m txn.Message, first int64, since time.Time, indexed bool) (int, error) {
@@ -164,7 +164,7 @@ func (b hasty) Send(ctx context.Context, m txn.Message, writeBefore time.Time) e
 	return broker.NotSent(b.brokers.Send(ctx, m, writeBefore))
 }
 
-// late ignores writeBefore, and so may write after the process was stopped for a while.
+// late ignores writeBefore, so a process that was paused may send to the broker after its lease has ended.
 type late struct{ brokers }
 
 func (b late) End(ctx context.Context, h txn.Half, d txn.Decision, _ time.Time) error {
@@ -192,7 +192,7 @@ func (b early) End(ctx context.Context, h txn.Half, d txn.Decision, writeBefore 
 	return b.brokers.End(ctx, h, d, writeBefore)
 }
 
-// forgetful treats every request with a known id as a repetition.
+// forgetful treats every request with a known id as a repetition, even if the content differs.
 type forgetful struct {
 	rows
 }
@@ -290,7 +290,7 @@ func (s pushy) Run(ctx context.Context, a *txn.Attempt) txn.Outcome {
 	return o
 }
 
-// rushed says that all messages from before a flush are visible.
+// rushed advances the watermark without waiting for attempts that are still running.
 type rushed struct{ producers.Database }
 
 func (r rushed) Write(ctx context.Context, prefix string, w producers.Watermark) (bool, error) {
@@ -320,7 +320,7 @@ type careless struct{ rows }
 
 func (s careless) HandOver(began time.Time) { s.Settle(began) }
 
-// once does not look again for late rows of a dead process.
+// once adopts the rows of a dead process only once, and so misses rows that commit later.
 type once struct {
 	producers.Database
 	looked map[string]bool
@@ -337,7 +337,7 @@ func (o once) Silent(ctx context.Context) (gone []string, err error) {
 	return gone, err
 }
 
-// sure ignores that an answer is missing.
+// sure treats a watermark as written although the database did not answer.
 type sure struct{ producers.Database }
 
 func (s sure) Write(ctx context.Context, prefix string, w producers.Watermark) (bool, error) {
@@ -347,7 +347,7 @@ func (s sure) Write(ctx context.Context, prefix string, w producers.Watermark) (
 	return true, nil
 }
 
-// quick does not wait for the disk, and does not check whether the last flush still exists.
+// quick writes watermarks without waiting for the disk, and without checking that the previous one has survived.
 type quick struct{ producers.Database }
 
 func (q quick) Write(ctx context.Context, prefix string, w producers.Watermark) (bool, error) {
@@ -355,10 +355,10 @@ func (q quick) Write(ctx context.Context, prefix string, w producers.Watermark) 
 	return q.Database.Write(ctx, prefix, w)
 }
 
-// forgets treats a row as explicit because it has tried to make it explicit.
+// forgets stops tracking a row after Renew, even if Renew has failed to make the row explicit.
 type forgets struct {
 	rows
-	began *sync.Map // by id
+	began *sync.Map // Attempt.CreatedAt by transaction id
 }
 
 func (s forgets) Run(ctx context.Context, a *txn.Attempt) txn.Outcome {

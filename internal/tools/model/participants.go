@@ -10,8 +10,8 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// externalKinds returns kinds about which participants decide. The service asks some of these participants. Others tell their
-// decisions themselves, or never.
+// externalKinds returns the external kinds of a schedule. The service asks the participants of some kinds. For the others, it
+// learns a decision only if the participant sends it.
 func externalKinds(roll *world.Roll) []*txn.Kind {
 	destination := txn.Destination{Topic: topic, Selector: byKey{}}
 	expires := []time.Duration{roll.Within(5 * time.Second), longExpiry}[roll.Below(2)]
@@ -35,12 +35,12 @@ func externalKinds(roll *world.Roll) []*txn.Kind {
 // longExpiry is longer than any fault. So the service must learn of a participant's decision before this expiry.
 const longExpiry = time.Minute
 
-// parties are the participants with their own databases. Their decisions there are the truth.
+// parties stands for the participants' own databases. The service's rows have to agree with the decisions here.
 type parties struct {
 	mu    sync.Mutex
 	truth map[string]txn.Decision // their decisions, by id
-	taken map[string]bool         // ids that take has returned true for
-	foes  map[string]bool         // ids about which somebody else decides, too
+	taken map[string]bool         // ids for which a participant has been started
+	foes  map[string]bool         // ids for which a second client sends a competing decision
 }
 
 func newParties() *parties {
@@ -67,7 +67,7 @@ func (m *model) participate(id string) {
 		decision = txn.DecisionRollback
 	}
 	at := roll.Within([]time.Duration{10 * time.Millisecond, 2 * time.Second, 8 * time.Second}[roll.Below(3)])
-	others := []string{id, "t0", "t1"} // a batch, which may contain transactions of others
+	others := []string{id, "t0", "t1"} // the batch for the competing decision, which may hit other transactions, too
 	if disputed {
 		m.parties.mu.Lock()
 		for _, other := range others {

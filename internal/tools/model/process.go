@@ -21,14 +21,14 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// Store has everything that the flow and the deliveries need from a database.
+// Store combines the interfaces through which the service's code uses the database.
 type Store interface {
 	txn.Store
 	delivery.Store
 	participants.Rows
 }
 
-// Broker has everything that they need from the brokers.
+// Broker combines the interfaces through which the service's code uses the brokers.
 type Broker interface {
 	txn.Broker
 	delivery.Broker
@@ -91,7 +91,7 @@ func (m *model) start() *process {
 		go asking.Run(ctx)
 	}
 	go func() {
-		_ = rows.Register(ctx, prefix) // KeepTrack tries again
+		_ = rows.Register(ctx, prefix) // after an error, KeepTrack registers again
 		rows.KeepTrack(ctx)
 	}()
 	m.w.Trace(life.Name, "starts")

@@ -14,12 +14,12 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// Result is the result of one schedule.
+// Result is the result of one schedule, which is the simulated run of one seed.
 type Result struct {
 	Violations []string // broken promises
 	Trace      []string
-	Committed  int           // transactions
-	Took       time.Duration // in the model's time
+	Committed  int           // number of committed transactions
+	Took       time.Duration // in simulated time
 }
 
 // mutant returns the parts of a process, with a bug in one of them.
@@ -40,26 +40,25 @@ type model struct {
 	parties  *parties
 
 	mu        sync.Mutex
-	processes []*process // a restarted process has the place of the killed one
+	processes []*process // a restarted process takes the index of the killed one
 	requests  sync.WaitGroup
 	begun     int
 }
 
 const topic = "orders"
 
-// timing returns shorter times than those of the service, in similar proportions, and longer pauses between polls. Schedules then
-// take less time.
+// timing returns shorter timeouts than the service's defaults, in similar proportions, and longer pauses between polls, so that
+// schedules run faster.
 func timing() txn.Timing {
 	t := txn.DefaultTiming()
 	t.WriteWithin, t.ArriveWithin, t.BrokerQueue = 700*time.Millisecond, time.Second, time.Second
-	t.BusyPause = 1 // nearly no pause, because its length comes from the service's own random numbers
+	t.BusyPause = 1 // 1 ns, because the service randomizes this pause without the seed
 	t.PollEvery = 500 * time.Millisecond
 	t.IndexProbeEvery, t.IndexPatience = 2*time.Second, 2*time.Second
 	return t
 }
 
-// kinds returns kinds with and without half messages, with and without order, and with local transactions in one round trip or in
-// steps.
+// kinds returns kinds with and without half messages, ordered or not, and with local transactions of one or several round trips.
 func kinds() []*txn.Kind {
 	destination := txn.Destination{Topic: topic, Selector: byKey{}}
 	kind := func(name string, with func(k *txn.Kind)) *txn.Kind {
@@ -115,7 +114,7 @@ func explore(seed uint64, traced bool, mutated mutant) Result {
 	return m.rest()
 }
 
-// request is a POST.
+// request is a simulated POST of a transaction.
 type request struct {
 	number    string
 	sender    string // the client that sends it, possibly several times
@@ -126,7 +125,7 @@ type request struct {
 	mayDiffer bool // another request may have the same id and a different content
 }
 
-// ask lets clients send their requests.
+// ask schedules the clients' requests for up to five transactions.
 func (m *model) ask() {
 	keys := 1 + m.roll.Below(2)
 	kind := m.kinds[m.roll.Below(len(m.kinds))]
@@ -179,7 +178,8 @@ func (m *model) send(r request, at time.Duration) {
 	})
 }
 
-// try sends a request to one of the processes, and reports whether it makes sense to repeat it.
+// try sends a request to a random process, and reports whether the client should repeat it. If gone is positive, the client hangs
+// up after that time.
 func (m *model) try(r request, gone time.Duration) (again bool) {
 	m.mu.Lock()
 	m.begun++
@@ -245,7 +245,7 @@ func (m *model) get(id string, at time.Duration) {
 	})
 }
 
-// some returns one of the processes.
+// some picks a random process for the client's next request.
 func (m *model) some(client string) *process {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -306,7 +306,7 @@ func (m *model) kill(place int, after time.Duration) {
 	m.processes[place] = m.start()
 }
 
-// end stops a process in order. Work that it cannot finish within the time is lost.
+// end shuts a process down gracefully, like SIGTERM. Work that the process cannot finish in the given time is lost.
 func (m *model) end(place int, within time.Duration) {
 	p := m.processAt(place)
 	if p.life.IsDead() {
@@ -336,7 +336,7 @@ func (m *model) crashDatabase(after time.Duration) {
 	m.database.Restart()
 }
 
-// How long rest waits, in the model's time.
+// The simulated times of model.rest: when it ends the faults, when it gives up waiting, and how often it polls.
 const (
 	calmAfter = 15 * time.Second
 	patience  = 3 * time.Minute
@@ -361,7 +361,7 @@ func (m *model) rest() Result {
 		p.stop()
 	}
 	m.w.End()
-	time.Sleep(time.Minute) // lets everything that is still running end
+	time.Sleep(time.Minute) // let the remaining goroutines return
 	return Result{Violations: violations, Trace: m.w.Lines(), Committed: len(m.judge.committed), Took: took}
 }
 

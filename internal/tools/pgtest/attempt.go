@@ -17,7 +17,7 @@ var serial atomic.Int64
 // Order is a payload for the kind "orders".
 const Order = `{"customer":"acme","currency":"EUR","items":[{"sku":"pen","quantity":3,"amount_minor":150},{"sku":"ink","quantity":1,"amount_minor":900}]}`
 
-// Attempt returns a new attempt with its own half message. The kind's timeout is 5 s, unless there is another argument.
+// Attempt returns a new attempt with its own half message. The optional last argument replaces the kind's timeout of 5 s.
 func Attempt(kind, id, payload string, timeouts ...time.Duration) *txn.Attempt {
 	n := serial.Add(1)
 	queue := txn.Queue{Broker: "broker-a", ID: int(n % 8)}
@@ -45,7 +45,7 @@ func Attempt(kind, id, payload string, timeouts ...time.Duration) *txn.Attempt {
 	return a
 }
 
-// Tracking registers the store as a new process, so that its rows are tracked.
+// Tracking registers the store as a new process, so that its rows are tracked. It returns the prefix of the process's UNIQ_KEYs.
 func (s *Store) Tracking(t testing.TB) (prefix string) {
 	t.Helper()
 	s.prefix = fmt.Sprintf("0A0000010001%08X", serial.Add(1))
@@ -94,7 +94,8 @@ func Outbox(a *txn.Attempt) *txn.Attempt {
 	return a
 }
 
-// Wait returns the next value from the channel. If there is none in time, the test fails, and the message contains what.
+// Wait returns the next value from the channel, or fails the test after [Patience]. The argument what names the value in the
+// failure.
 func Wait[V any](t testing.TB, what string, from <-chan V) V {
 	t.Helper()
 	select {
@@ -114,7 +115,7 @@ func WantKind(t testing.TB, o txn.Outcome, want txn.OutcomeKind) {
 	}
 }
 
-// OutcomeNames has the words for outcomes.
+// OutcomeNames has the names of the outcomes, for failure messages.
 var OutcomeNames = map[txn.OutcomeKind]string{
 	txn.OutcomeCommitted: "committed", txn.OutcomeRejected: "rejected", txn.OutcomeTaken: "taken",
 	txn.OutcomeFailed: "failed", txn.OutcomeUnknown: "unknown", txn.OutcomePrepared: "prepared",

@@ -33,10 +33,10 @@ import (
 	"github.com/txsvc/txsvc/migrations"
 )
 
-// Patience is how long a test waits for an event that has to come.
+// Patience is how long a test waits for an expected event before it fails.
 const Patience = 20 * time.Second
 
-// Quick has times so short that leases end while a test waits.
+// Quick is a txn.Timing with leases so short that a test can wait for them to end.
 var Quick = func() txn.Timing {
 	t := txn.DefaultTiming()
 	t.WriteWithin, t.ArriveWithin, t.BrokerQueue, t.Slack = 50*time.Millisecond, 50*time.Millisecond, 50*time.Millisecond, 50*time.Millisecond
@@ -67,12 +67,12 @@ type options struct {
 // WithTiming replaces the store's default times.
 func WithTiming(timing txn.Timing) Option { return func(o *options) { o.timing = timing } }
 
-// WithProgram adds a kind.
+// WithProgram adds a kind whose local transaction is p.
 func WithProgram(kind string, p task.Program) Option {
 	return func(o *options) { o.programs[kind] = p }
 }
 
-// WithPrograms adds many kinds.
+// WithPrograms adds several kinds. The function all calls add once for each.
 func WithPrograms(all func(add func(kind string, p task.Program))) Option {
 	return func(o *options) { all(func(kind string, p task.Program) { o.programs[kind] = p }) }
 }
@@ -124,7 +124,7 @@ func newMigrated(t testing.TB, url string, opts []Option) *Env {
 	return e
 }
 
-// Store combines all packages on one database, like in one process of the service.
+// Store combines the packages below internal/postgres and localtx on one database, as one replica does.
 type Store struct {
 	*postgres.DB
 	*rows.Table
@@ -140,7 +140,7 @@ type Store struct {
 	Residue *residue.Watcher
 	Clock   *clock.Watch
 
-	prefix string // see Tracking
+	prefix string // prefix of this process's UNIQ_KEYs; set by Tracking
 }
 
 // Another returns a second store on the same database, like that of another replica. It ignores options that change the database.
@@ -173,7 +173,7 @@ func newStore(t testing.TB, url string, o options) *Store {
 	return s
 }
 
-// Close closes the store. A test may also call it before its end.
+// Close closes the store. The test's cleanup calls it, but a test may call it earlier.
 func (s *Store) Close() {
 	s.Runner.Close()
 	s.DB.Close()
@@ -251,7 +251,7 @@ func (e *Env) Decide(a *txn.Attempt) (txn.Resolution, *txn.Transaction) {
 	return resolution, t
 }
 
-// Fenced returns the half messages that the row fences.
+// Fenced returns the UNIQ_KEYs of the half messages that the row with this id fences.
 func (e *Env) Fenced(id string) []string {
 	e.T.Helper()
 	return Value[[]string](e, `SELECT coalesce(fenced, '{}') FROM txsvc.transactions WHERE id = $1`, id)

@@ -71,12 +71,12 @@ func SQL(t testing.TB, text string) task.SQL {
 	return p
 }
 
-// Gate creates a table with one row. A test locks the row to stop other transactions there.
+// Gate is SQL that creates the table "gate" with one row. A test locks the row to block the transactions that need it.
 const Gate = `CREATE TABLE gate (n int CHECK (n >= 0)); INSERT INTO gate VALUES (0)`
 
-// LateGate creates Gate and a second table. A transaction that inserts into the second table waits for the gate during COMMIT,
-// when the service's row is already written. Then the value of n decides: -1 violates a constraint of the gate, 0 divides by
-// zero, and null does nothing.
+// LateGate is [Gate] plus the table "late". A transaction that inserts into "late" waits for the gate's row during COMMIT, when
+// the service's row is already written. Then the inserted n decides: -1 violates a constraint, 0 divides by zero, and null lets
+// the transaction commit.
 const LateGate = Gate + `; CREATE TABLE late (n int);
 	CREATE FUNCTION wait_late() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
 		PERFORM FROM gate FOR UPDATE;

@@ -23,7 +23,7 @@ type Proxy struct {
 	action  Action
 	planned Action        // the action that Strike will start
 	struck  chan struct{} // see Struck
-	held    func()        // delivers what Hold holds
+	held    func()        // sends the request that the action Hold has kept back
 	replied chan struct{} // closed when the server has answered the held request
 	silent  bool
 	down    bool
@@ -33,7 +33,7 @@ type Proxy struct {
 // Action is what the proxy does with the next request.
 type Action int
 
-// The actions.
+// The ways in which the proxy can break the network; see [Proxy.Plan].
 const (
 	nothing   Action = iota
 	CutBefore        // the connection breaks before the request arrives
@@ -42,7 +42,7 @@ const (
 	Hold             // the proxy holds the request until Release, and nothing else passes
 )
 
-// NewProxy returns a proxy. Through starts it.
+// NewProxy returns a proxy that does not listen until [Proxy.Through] is called.
 func NewProxy(t testing.TB) *Proxy {
 	return &Proxy{t: t, struck: make(chan struct{}), replied: make(chan struct{})}
 }
@@ -101,7 +101,7 @@ func (p *Proxy) Requests() int {
 	return p.syncs
 }
 
-// Heal repairs the network. It closes silent connections on the client's side.
+// Heal lets traffic pass again after Mute or Hold. It closes the client's side of all open connections.
 func (p *Proxy) Heal() {
 	p.mu.Lock()
 	p.silent = false
@@ -118,7 +118,7 @@ func (p *Proxy) Release() {
 	Wait(p.t, "answer to the request that was held", p.replied)
 }
 
-// Plan chooses the action for Strike.
+// Plan chooses an action. It has no effect until [Proxy.Strike] is called.
 func (p *Proxy) Plan(a Action) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -133,7 +133,7 @@ func (p *Proxy) Strike() {
 	p.action, p.planned = p.planned, nothing
 }
 
-// Struck returns a channel that is closed after the planned action.
+// Struck returns a channel that is closed when a request triggers the planned action.
 func (p *Proxy) Struck() <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -178,7 +178,7 @@ type link struct {
 	kept  bool // do not tell the server that the client is gone
 }
 
-// Carry passes requests and replies on. A silent connection whose sides have both closed it lasts until it is cut.
+// Carry forwards requests and replies until the connection is cut. During Mute or Hold, closing both ends does not cut it.
 func (l *link) Carry() {
 	var wg sync.WaitGroup
 	wg.Go(l.requests)

@@ -1,6 +1,6 @@
-// Command participant is another service for the fault suite. Its database is a file, and it makes transactions of external
-// kinds. It writes each decision to the file and flushes it to the disk before it tells the service. It never tells some of its
-// decisions, and it may be killed before it tells others. The service then has to ask.
+// Command participant is the fault suite's participant: it makes transactions of external kinds, with a file as its database. It
+// flushes each decision to the file before it tells txsvc. It withholds some decisions on purpose, and may be killed before it
+// tells others. txsvc then has to ask.
 package main
 
 import (
@@ -88,7 +88,7 @@ func (d *decisions) decide(id, what string) string {
 	return what
 }
 
-// note records a mistake of the service.
+// note records a wrong answer of txsvc in the file, for the suite to report.
 func (d *decisions) note(id, what string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -119,8 +119,8 @@ type party struct {
 	at map[string]bool // ids of transactions that this process is running
 }
 
-// check answers the service's question about a transaction. If this process does not know it, the process that began it has died.
-// The transaction is then rolled back, first in the participant's own database.
+// check answers txsvc's question about a transaction. If the transaction is undecided and not running here, the process that
+// began it has died. check then stores a rollback before it answers.
 func (p *party) check(w http.ResponseWriter, r *http.Request) {
 	var q struct{ ID string }
 	if err := json.NewDecoder(r.Body).Decode(&q); err != nil || r.Header.Get("Webhook-Signature") == "" {
@@ -177,7 +177,7 @@ func (p *party) load(ctx context.Context, pace time.Duration) {
 
 var kinds = []string{"external", "external.outbox", "external.ordered"}
 
-// transaction makes one transaction, in the way in which a careful service does it.
+// transaction prepares one transaction at txsvc, stores a decision in the file, and usually tells txsvc the decision.
 func (p *party) transaction(ctx context.Context, id string) {
 	ctx = context.WithoutCancel(ctx)
 	p.begin(id)
@@ -205,7 +205,7 @@ func (p *party) transaction(ctx context.Context, id string) {
 	}
 }
 
-// repeat sends the request to one replica after another until done returns true, or for 20 s.
+// repeat sends the request to random replicas until done returns true. After 20 s, it gives up and returns status 0.
 func (p *party) repeat(ctx context.Context, path, body string, done func(status int, state string) bool) (status int, state string) {
 	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); time.Sleep(rand.N(400 * time.Millisecond)) {
 		status, state = p.post(ctx, p.urls[rand.IntN(len(p.urls))]+path, body)

@@ -24,13 +24,14 @@ type Client struct {
 	made    atomic.Int64
 }
 
-// usual is the longest time that a frame needs if there is no fault.
+// usual is the longest network delay of a request or a reply if there is no fault.
 const usual = 2 * time.Millisecond
 
 // NewUniqKey returns a fresh UNIQ_KEY.
 func (c *Client) NewUniqKey() string { return c.prefix + pad(strconv.FormatInt(c.made.Add(1), 10), 12) }
 
-// question is exchange for requests that change nothing. Without an answer, the error therefore says that nothing was done.
+// question calls c.exchange for a read-only request. Such a request changes nothing, so a missing reply is not reported as "maybe
+// sent".
 func (c *Client) question(ctx context.Context, to, what, about string, execute func(b *broker) (answer, error)) (answer, error) {
 	a, err := c.exchange(ctx, to, what, about, time.Time{}, execute)
 	if txn.IsMaybeSent(err) {
@@ -115,7 +116,8 @@ func (c *Client) exchange(ctx context.Context, to, what, about string, writeBefo
 	return answer{}, replyMissing(to)
 }
 
-// atOnce handles most requests, without a new goroutine. It returns false if the broker was stopped in the meantime.
+// atOnce executes a request in the caller's goroutine, which is the fast path for most requests. If the broker was paused in the
+// meantime, nothing is executed and ok is false.
 func (c *Client) atOnce(b *broker, cut chan struct{}, what string, way, back time.Duration, execute func(b *broker) (answer, error)) (a answer, err error, ok bool) { //nolint:revive,staticcheck // ok comes last
 	time.Sleep(way)
 	c.cluster.mu.Lock()
@@ -150,7 +152,6 @@ func (c *Client) missing(ctx context.Context, to, what string, cut <-chan struct
 	return replyMissing(to)
 }
 
-// answer is the answer of a broker.
 type answer struct {
 	half  txn.Half
 	count int
@@ -168,7 +169,7 @@ type frame struct {
 	b           *broker
 	cut         chan struct{} // closed when the broker goes down
 	queue, back time.Duration
-	wake        time.Duration // how long a broker that was stopped needs until it executes the request
+	wake        time.Duration // delay between the end of a broker's pause and the execution of the request
 	execute     func(b *broker) (answer, error)
 	replies     chan<- reply
 }
@@ -233,12 +234,12 @@ func (c *Client) End(ctx context.Context, h txn.Half, d txn.Decision, writeBefor
 	return err
 }
 
-// Send sends a normal message; see delivery.
+// Send sends a message that becomes visible without END_TRANSACTION.
 func (c *Client) Send(ctx context.Context, m txn.Message, writeBefore time.Time) error {
 	return c.SendBatch(ctx, []txn.Message{m}, writeBefore)
 }
 
-// SendBatch sends several messages of one queue; see delivery.
+// SendBatch is like Send for several messages of one queue.
 func (c *Client) SendBatch(ctx context.Context, messages []txn.Message, writeBefore time.Time) error {
 	messages = slices.Clone(messages)
 	q := messages[0].Queue
@@ -297,7 +298,7 @@ func (c *Client) Probe(ctx context.Context, name string) error {
 	return err
 }
 
-// Reach reports how far the broker has processed a half message; see delivery.
+// Reach reports how far the broker has come with indexing a half message; see txn.Reach.
 func (c *Client) Reach(ctx context.Context, h txn.Half) (txn.Reach, error) {
 	a, err := c.question(ctx, h.Broker, "reach", "", func(b *broker) (answer, error) {
 		for _, entry := range b.halves {

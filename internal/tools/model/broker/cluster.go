@@ -12,34 +12,35 @@ import (
 
 // Config has the settings of a cluster's brokers.
 type Config struct {
-	Timing    txn.Timing // has the longest times for a frame on its way and in a broker's queue of requests
+	Timing    txn.Timing // limits how long a request is on the network, and how long it waits in a broker
 	Brokers   []string
 	Queues    int           // queues of the topic on each broker
-	CheckFrom time.Duration // transactionTimeOut
-	CheckEach time.Duration // transactionCheckInterval
-	CheckMax  int           // transactionCheckMax
-	OpBatch   time.Duration // transactionOpBatchInterval: how long the scanner may miss that a half message was ended
+	CheckFrom time.Duration // transactionTimeOut: the age at which a half message gets its first check-back
+	CheckEach time.Duration // transactionCheckInterval: the time between check-backs
+	CheckMax  int           // transactionCheckMax: check-backs until the broker gives a half message up
+	OpBatch   time.Duration // transactionOpBatchInterval: how long an ended half message may still get check-backs
 	IndexLag  time.Duration // the longest time by which the index is behind the log
 	NoIndex   bool          // messageIndexEnable=false
-	Faults    float64       // the share of frames with a fault
+	Faults    float64       // the share of requests that are delayed, get lost or lose their reply, from 0 to 1
 }
 
 // Copy is a message that consumers can see.
 type Copy struct {
 	UniqKey, TxID string
 	Queue         txn.Queue
-	Removed       bool // the topic no longer had this queue when the message was written
+	Removed       bool // the queue had been removed for longer than Unnoticed when the message was written
 	place
 }
 
-// place is a position in a broker's log. queued and indexed say when the queue and the index know it.
+// place is the position of an entry in a broker's commit log, with the times when the entry appears in its queue and in the
+// index.
 type place struct {
 	offset          int64
 	stored          time.Time
 	queued, indexed time.Time
 }
 
-// Watch is called for each event, at the moment when it happens.
+// Watch is notified at the moment when a message becomes visible or a half message is ended.
 type Watch interface {
 	Visible(c Copy)
 	Ended(h txn.Half, m txn.Message, d txn.Decision)
@@ -80,7 +81,7 @@ type half struct {
 	sent   time.Time // by the producer's clock, in milliseconds
 	checks int
 	done   bool      // it was ended, given up, or replaced by a copy
-	doneAt time.Time // when the scanner learns that
+	doneAt time.Time // when Cluster.scan notices done, and stops sending check-backs
 	gone   bool      // the broker has lost it
 }
 
@@ -233,9 +234,9 @@ func (c *Cluster) FallBehind(name string, by time.Duration) {
 	c.brokers[name].behind = by
 }
 
-// Crash kills a broker. Everything that it has answered is kept. It loses the ends of half messages that it had not written to
-// its operation queue yet, and the index file that it was writing. It indexes again from the place where its recovery begins.
-// Crash returns false if the broker was down.
+// Crash kills a broker. Confirmed messages survive. The broker forgets which half messages it has ended most recently (see
+// Config.OpBatch), and loses the index file that it was writing. It indexes again only from the offset where its recovery begins.
+// Crash returns false if the broker was already down.
 func (c *Cluster) Crash(name string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -297,7 +298,7 @@ func (c *Cluster) Remove(q txn.Queue) {
 // notice; see the assumptions in docs/guarantees.md.
 const Unnoticed = 5 * time.Second
 
-// isUnread reports whether consumers miss messages in this queue, and the service could know that.
+// isUnread reports whether the queue was removed so long ago that the service should have noticed.
 func (c *Cluster) isUnread(q txn.Queue) bool {
 	at, ok := c.removed[q]
 	return ok && time.Since(at) > Unnoticed

@@ -14,15 +14,15 @@ import (
 // Config has the settings of a database.
 type Config struct {
 	Timing txn.Timing
-	Skew   time.Duration // how far its clock is ahead
+	Skew   time.Duration // how far the database's clock is ahead of the service's
 	Faults float64       // the share of statements with a fault
 	Local  time.Duration // the longest time of a local transaction, without waiting for locks
 	Slow   float64       // the share of local transactions that take as long as their timeout, or longer
-	Old    time.Duration // how long there may be a process that does not know tracked rows
+	Old    time.Duration // for this long after the start, a replica of an older version keeps the others from tracking rows
 }
 
-// Watch is called for each event, at the moment when it happens. Delivered is called for explicit rows that are marked, and for
-// tracked ones that the watermark has passed.
+// Watch is notified at the moment when a row changes. Delivered is called when an explicit row gets its delivered mark, or when
+// the watermark passes a tracked row.
 type Watch interface {
 	Committed(r Row)
 	Delivered(r Row)
@@ -47,22 +47,22 @@ type Broken struct {
 	Doubt      bool // the service relies on rows that a crash can still undo
 }
 
-// Row is a row of the table. A tracked row says that its message is pending, but the watermark of its process may say that it is
-// visible.
+// Row is a row of txsvc.transactions. A tracked row always says that its message is pending, even if the watermark of its process
+// says that the message is visible.
 type Row struct {
 	txn.Transaction
 	Tracked  bool
 	Message  txn.Message
-	Half     txn.Half // of the attempt; with Outbox it is NoHalf
+	Half     txn.Half // the attempt's half message; if Outbox is set, its offsets are txn.NoHalf
 	Fenced   []string
 	Outbox   bool
 	Line     int64
 	Epoch    int64
 	Attempts int
-	DueAt    time.Time // of a prepared row: when somebody looks at it next, when its participant was last asked, and how many times
-	AskedAt  time.Time
-	Asked    int
-	Lease    time.Time // its end by the database's clock; zero: none. A tracked row has the lease of its process
+	DueAt    time.Time // when a prepared row can next be claimed, to ask its participant or to expire it
+	AskedAt  time.Time // when the participant was last asked
+	Asked    int       // how many times the participant was asked
+	Lease    time.Time // when the lease ends, by the database's clock; zero: none. A tracked row is leased to its process
 }
 
 // Database is the server. It is safe for concurrent use.
@@ -77,9 +77,9 @@ type Database struct {
 	place     int64
 	era       *era
 	down      bool
-	producers map[string]producer // by prefix
+	producers map[string]producer // by the prefix of the process's UNIQ_KEYs
 	listeners map[*Store]func()
-	unflushed []func() // functions that undo what no later COMMIT has flushed to the disk
+	unflushed []func() // undo functions for writes that are not on the disk yet; Crash calls them
 	early     []Row    // rows that others can see before they are on the disk
 }
 
@@ -90,7 +90,7 @@ type era struct {
 	lines map[string]*lock // by topic and shard key
 }
 
-// lock is a lock that somebody holds. The waiting ones get it in their order.
+// lock is a held lock with its waiters, which get it in the order of their arrival.
 type lock struct{ waiting []chan struct{} }
 
 func newEra() *era {
@@ -114,13 +114,13 @@ var (
 	errFenced  = errors.New("the id's row cannot be replaced")
 )
 
-// Break returns the bugs of the database. Change them before the database is used.
+// Break returns the switches that turn on deliberate bugs. Set them before the database is used.
 func (d *Database) Break() *Broken { return &d.broken }
 
 // now returns the time of the database's clock, like clock_timestamp.
 func (d *Database) now() time.Time { return time.Now().Add(d.config.Skew) }
 
-// take waits for a lock.
+// take acquires the lock for the key. It returns errTimeout after the duration wait, or errCrashed if the server crashes.
 func (d *Database) take(e *era, locks map[string]*lock, key string, wait time.Duration) error {
 	d.mu.Lock()
 	select {
@@ -157,7 +157,7 @@ func (d *Database) take(e *era, locks map[string]*lock, key string, wait time.Du
 	return errTimeout
 }
 
-// release gives a lock to the next one that waits. The caller holds the mutex.
+// release passes the lock to its first waiter, or frees it. The caller holds the mutex.
 func release(locks map[string]*lock, key string) {
 	held := locks[key]
 	if len(held.waiting) == 0 {
@@ -216,7 +216,7 @@ func (d *Database) sorted() []*Row {
 	return rows
 }
 
-// pending reports whether an explicit row has a pending message. held also includes tracked rows.
+// pending reports whether the row is explicit and its message is pending. Row.held is the same, but includes tracked rows.
 func (r *Row) pending() bool { return r.held() && !r.Tracked }
 
 func (r *Row) held() bool { return r.Delivery == txn.DeliveryPending }
@@ -224,7 +224,7 @@ func (r *Row) held() bool { return r.Delivery == txn.DeliveryPending }
 // due reports whether a pending row can be delivered. The caller holds the mutex.
 func (d *Database) due(r *Row) bool { return r.pending() && d.free(r) }
 
-// free reports whether nobody holds the row's lease. The caller holds the mutex.
+// free reports whether the row is pending, not parked, and not leased. The caller holds the mutex.
 func (d *Database) free(r *Row) bool {
 	return r.held() && !r.Parked && (d.broken.Lease || !r.Lease.After(d.now()))
 }

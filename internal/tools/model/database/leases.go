@@ -49,14 +49,14 @@ func (s *Store) Release(ctx context.Context, lease txn.Lease) error {
 	return s.Defer(ctx, lease, 0, "")
 }
 
-// Defer gives a lease back, and makes everybody wait before they can claim the row again; see delivery.
+// Defer gives a lease back. Nobody can claim the row again until wait has passed.
 func (s *Store) Defer(ctx context.Context, lease txn.Lease, wait time.Duration, reason string) error {
 	_, err := statement(ctx, s, "defer", lease.ID, s.held(lease, func(r *Row) { r.Lease, r.PendingReason = s.d.now().Add(wait), reason }))
 	s.over(lease)
 	return err
 }
 
-// GiveBack is Defer for leases with which nothing was sent; see delivery.
+// GiveBack is like Defer for leases under which nothing was sent. Their claims do not count in Row.Attempts.
 func (s *Store) GiveBack(ctx context.Context, leases []txn.Lease, wait time.Duration, reason string) error {
 	leases = slices.Clone(leases)
 	_, err := statement(ctx, s, "give back", leases[0].ID, func() struct{} {
@@ -72,14 +72,14 @@ func (s *Store) GiveBack(ctx context.Context, leases []txn.Lease, wait time.Dura
 	return err
 }
 
-// Park excludes the row from all claims until Redeliver; see delivery.
+// Park excludes the row from all claims until Redeliver is called.
 func (s *Store) Park(ctx context.Context, lease txn.Lease, reason string) error {
 	_, err := statement(ctx, s, "park", lease.ID, s.held(lease, func(r *Row) { r.Parked, r.PendingReason = true, reason }))
 	s.over(lease)
 	return err
 }
 
-// Reroute gives a pending row another queue and UNIQ_KEY; see delivery.
+// Reroute gives a pending row another queue and UNIQ_KEY, and moves it to the outbox.
 func (s *Store) Reroute(ctx context.Context, lease txn.Lease, route txn.Route, uniqKey, reason string) (bool, error) {
 	ok, err := statement(ctx, s, "reroute", lease.ID, s.held(lease, func(r *Row) {
 		r.Route, r.MessageID, r.Outbox, r.Attempts, r.Lease, r.PendingReason = route, uniqKey, true, 0, s.d.now(), reason
@@ -91,14 +91,14 @@ func (s *Store) Reroute(ctx context.Context, lease txn.Lease, route txn.Route, u
 	return ok, err
 }
 
-// over ends the tracking of rows whose leases the caller has given up.
+// over hands over the tracked rows whose leases the caller has given up.
 func (s *Store) over(leases ...txn.Lease) {
 	for _, lease := range leases {
 		s.HandOverRow(lease.ID)
 	}
 }
 
-// claimed is the result of a claim's statement for one row.
+// claimed is one claimed row, with the time since its previous lease ended.
 type claimed struct {
 	claim   txn.Claim
 	freeFor time.Duration
@@ -157,7 +157,7 @@ func (d *Database) where(holds func(r *Row) bool) (rows []*Row) {
 	return rows
 }
 
-// ClaimDue leases rows that have a half message and are in no line; see delivery.
+// ClaimDue leases rows that have a half message and are in no line; see delivery.Store.
 func (s *Store) ClaimDue(ctx context.Context, brokers []string, limit int) ([]txn.Claim, error) {
 	return s.claim(ctx, "due", func() []*Row {
 		return byDue(s.d.where(func(r *Row) bool {
@@ -166,7 +166,8 @@ func (s *Store) ClaimDue(ctx context.Context, brokers []string, limit int) ([]tx
 	})
 }
 
-// ClaimOne leases the row of the half message, unless somebody holds it or a row before it in the line; see delivery.
+// ClaimOne leases the row of the half message, unless the row is leased or an earlier row of its line is pending; see
+// delivery.Store.
 func (s *Store) ClaimOne(ctx context.Context, id, uniqKey string) (txn.Claim, bool, error) {
 	claims, err := s.claim(ctx, id, func() []*Row {
 		return s.d.where(func(r *Row) bool {
@@ -179,7 +180,7 @@ func (s *Store) ClaimOne(ctx context.Context, id, uniqKey string) (txn.Claim, bo
 	return claims[0], true, nil
 }
 
-// ClaimOutbox leases rows that have no half message and are in no line; see delivery.
+// ClaimOutbox leases rows that have no half message and are in no line; see delivery.Store.
 func (s *Store) ClaimOutbox(ctx context.Context, broker, topic string, limit int) ([]txn.Claim, error) {
 	return s.claim(ctx, "outbox "+broker, func() []*Row {
 		return byDue(s.d.where(func(r *Row) bool {
@@ -195,7 +196,7 @@ func (d *Database) lineOf(topic, shardKey string) []*Row {
 	return rows
 }
 
-// ClaimLines leases the first rows of lines, without gaps; see delivery.
+// ClaimLines leases the first rows of each line, up to the first row that cannot be claimed; see delivery.Store.
 func (s *Store) ClaimLines(ctx context.Context, topic string, shardKeys, brokers []string, limit int) ([]txn.Claim, error) {
 	keys := slices.Clone(shardKeys)
 	slices.Sort(keys)
@@ -214,7 +215,7 @@ func (s *Store) ClaimLines(ctx context.Context, topic string, shardKeys, brokers
 	})
 }
 
-// DueLines finds lines with rows that can be claimed; see delivery.
+// DueLines finds lines with rows that can be claimed; see delivery.Store.
 func (s *Store) DueLines(ctx context.Context, topic, after string, brokers []string, limit int) ([]string, string, error) {
 	type looked struct {
 		due  []string
@@ -254,7 +255,7 @@ func sortedKeys[V any](m map[string]V) []string {
 	return keys
 }
 
-// Groups returns the groups that have pending rows; see delivery.
+// Groups returns the groups that have pending rows; see delivery.Store.
 func (s *Store) Groups(ctx context.Context) ([]txn.Group, error) {
 	return statement(ctx, s, "groups", "", func() (groups []txn.Group) {
 		for _, r := range s.d.rows {

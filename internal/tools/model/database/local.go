@@ -20,7 +20,7 @@ type session struct {
 	inLine  bool
 }
 
-// last says how a local transaction writes its row at the end.
+// last has the options for a local transaction's last statement, which writes the row.
 type last struct {
 	reopens bool // it replaces an abandoned row
 	tracked bool
@@ -76,8 +76,8 @@ func (s *session) write(l last) error {
 	return nil
 }
 
-// commit makes the row visible to others, and returns when it is on the disk. If several local transactions share a round trip, others
-// can see the row, and get its locks, before it is on the disk.
+// commit makes the row visible to other sessions, and returns when the row is on the disk. In a convoy, other sessions can see
+// the row, and get its locks, before it is on the disk.
 func (s *session) commit(w work) error {
 	if w.shares {
 		if err := s.publish(); err != nil {
@@ -173,7 +173,7 @@ func outbox(a *txn.Attempt) bool { return a.Via == txn.ViaOutbox }
 type work struct {
 	arrives, takes, commits, back time.Duration
 	refuses                       bool
-	shares                        bool // it shares a round trip with others, and only the last COMMIT waits for the disk
+	shares                        bool // the transaction is in a convoy, where only the last COMMIT waits for the disk
 }
 
 // Refused is a payload that the local transaction refuses for a business reason.
@@ -194,7 +194,7 @@ func (d *Database) workOf(a *txn.Attempt, roll *world.Roll) work {
 	return w
 }
 
-// body stands for the statements of the kind. The kind's timeout limits their time.
+// body simulates the kind's own statements by waiting, at most for the kind's timeout.
 func (s *session) body(w work) error {
 	takes := min(w.takes, s.a.Kind.Timeout)
 	timer := time.NewTimer(takes)

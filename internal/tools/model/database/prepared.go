@@ -91,7 +91,8 @@ func (d *Database) entry(r *Row) txn.Prepared {
 	}
 }
 
-// TakeDecisions decides rows; see txn.Store. It holds the locks of their ids and lines until others can see the result.
+// TakeDecisions commits or rolls back prepared rows; see txn.Store. It holds the locks of their ids and lines until other
+// sessions can see the result.
 func (s *Store) TakeDecisions(ctx context.Context, choices []txn.Choice) ([]txn.Decided, error) {
 	if len(choices) == 0 {
 		return nil, nil
@@ -219,17 +220,17 @@ func (s *Store) claimPrepared(ctx context.Context, about string, limit int, due 
 	})
 }
 
-// ClaimPrepared claims prepared rows of a kind; see participants.
+// ClaimPrepared claims prepared rows of a kind; see participants.Rows.
 func (s *Store) ClaimPrepared(ctx context.Context, kind string, limit int) ([]txn.Prepared, error) {
 	return s.claimPrepared(ctx, kind, limit, func(r *Row) bool { return r.Kind == kind })
 }
 
-// ClaimOthers claims prepared rows of kinds that are not in the list; see participants.
+// ClaimOthers claims expired prepared rows of kinds that are not in the list; see participants.Rows.
 func (s *Store) ClaimOthers(ctx context.Context, kinds []string, limit int) ([]txn.Prepared, error) {
 	return s.claimPrepared(ctx, "others", limit, func(r *Row) bool { return !slices.Contains(kinds, r.Kind) && s.d.entry(r).Expired })
 }
 
-// PostponePrepared makes a row due at a later time; see participants.
+// PostponePrepared makes a prepared row due after the pause, or at its expiry if that is earlier; see participants.Rows.
 func (s *Store) PostponePrepared(ctx context.Context, id string, pause time.Duration, answer string, _ bool) error {
 	_, err := statement(ctx, s, "postpone", id, func() struct{} {
 		if r := s.d.rows[id]; r != nil && r.prepared() {
@@ -243,12 +244,12 @@ func (s *Store) PostponePrepared(ctx context.Context, id string, pause time.Dura
 	return err
 }
 
-// CountPrepared counts prepared rows; see participants.
+// CountPrepared implements participants.Rows. The fake returns no counts.
 func (s *Store) CountPrepared(context.Context, time.Duration) ([]txn.PreparedCount, error) {
 	return nil, nil
 }
 
-// AskSoon makes a row due at once if its participant was already asked some time ago; see delivery.
+// AskSoon makes a prepared row due at once if its participant was last asked more than Timing.AskGap ago; see delivery.Store.
 func (s *Store) AskSoon(ctx context.Context, id string) error {
 	_, err := statement(ctx, s, "ask soon", id, func() struct{} {
 		if r := s.d.rows[id]; r != nil && r.prepared() && !r.AskedAt.IsZero() && r.AskedAt.Before(s.d.now().Add(-s.d.config.Timing.AskGap)) {

@@ -11,20 +11,20 @@ import (
 
 // producer is the entry of a process that uses the database.
 type producer struct {
-	format                    int // 1: the process does not know tracked rows
+	format                    int // 1: an older version without tracked rows; 2: the current version
 	seen                      time.Time
 	visible, settled, ceiling time.Time // see producers.Watermark
 	passed                    time.Time
 	exceptions                []time.Time
 }
 
-// sees reports whether the message of a tracked row is visible, according to its process. Processes of the previous version read
-// only the first part.
+// sees reports whether the message of a tracked row is visible, according to the watermark of its process. Processes of the
+// previous version compare only with p.visible.
 func (p *producer) sees(r *Row) bool {
 	return r.CreatedAt.Before(p.visible) || r.CreatedAt.Before(p.passed) && !slices.ContainsFunc(p.exceptions, r.CreatedAt.Equal)
 }
 
-// oldSeen is how long the others take a process into account that does not know tracked rows, after it was last seen.
+// oldSeen is how long a process of format 1 keeps all others from tracking rows, after it was last seen.
 const oldSeen = 11 * time.Minute
 
 // isVisible reports whether the message of a tracked row is visible. The caller holds the mutex.
@@ -69,7 +69,8 @@ func (t table) Write(ctx context.Context, prefix string, w producers.Watermark) 
 	return did.tracks, err
 }
 
-// write executes a flush. The caller holds the mutex.
+// write stores a process's watermark, and hands over the rows that it names. lost reports that the previous watermark is no
+// longer in the database; the new one is then not stored. The caller holds the mutex.
 func (d *Database) write(prefix string, w producers.Watermark) (lost bool) {
 	before, known := d.producers[prefix]
 	undo := []func(){func() {
@@ -112,7 +113,7 @@ func (d *Database) write(prefix string, w producers.Watermark) (lost bool) {
 	return lost
 }
 
-// allTrack reports whether all processes know tracked rows. The caller holds the mutex.
+// allTrack reports whether all recently seen processes support tracked rows. The caller holds the mutex.
 func (d *Database) allTrack() bool {
 	for _, p := range d.producers {
 		if p.format < 2 && p.seen.After(d.now().Add(-oldSeen)) {
@@ -169,7 +170,7 @@ func (d *Database) trackedBy(prefix string) []*Row {
 	return d.where(func(r *Row) bool { return r.Tracked && txn.ProducerOf(r.MessageID) == prefix })
 }
 
-// Forget implements producers.Database. It does nothing, because no schedule is long enough for it.
+// Forget implements producers.Database. It does nothing, because no simulated process is silent for long enough to be deleted.
 func (table) Forget(context.Context, string) error { return nil }
 
 // OwnHalf implements producers.Database.

@@ -16,8 +16,8 @@ const (
 	settleTimeout = 2 * time.Second
 )
 
-// Steps is the Local of a kind whose client takes part in each step, like a Go handler. If the client is gone, nobody sends
-// COMMIT.
+// Steps is the value of txn.Kind.Local for a local transaction with several round trips, like that of a Go handler. If the
+// process dies in between, nobody sends COMMIT.
 const Steps = "handler"
 
 // Run runs the local transaction of the attempt; see txn.Store.
@@ -29,7 +29,7 @@ func (s *Store) Run(ctx context.Context, a *txn.Attempt) txn.Outcome {
 	return o
 }
 
-// ran is the server's answer.
+// ran is the server's reply to a local transaction.
 type ran struct {
 	row  Row
 	head bool
@@ -48,7 +48,7 @@ func (s *Store) runOnce(ctx context.Context, a *txn.Attempt, reopens bool) (o tx
 	begun := time.Now()
 	answers, cut := make(chan ran, 1), make(chan struct{})
 	defer close(cut)
-	commit := make(chan last, 1) // in steps, the client sends its row and COMMIT
+	commit := make(chan last, 1) // with Steps, the client sends its row and COMMIT in a second round trip
 	e := s.era()
 	w := s.d.workOf(a, roll)
 	sent := a.Kind.Local != Steps && !reopens
@@ -69,7 +69,7 @@ func (s *Store) runOnce(ctx context.Context, a *txn.Attempt, reopens bool) (o tx
 		var answer ran
 		select {
 		case answer = <-answers:
-			if !sent && answer.err == nil { // the body is complete, so the client sends COMMIT
+			if !sent && answer.err == nil { // the kind's statements have run, so the client sends COMMIT
 				if !s.life.Pass(a.Request.ID) {
 					return unavailable(away()), false
 				}
@@ -104,7 +104,7 @@ func (s *Store) era() *era {
 	return s.d.era
 }
 
-// last decides how an attempt writes its row.
+// last decides whether the attempt's row is tracked. A row that replaces a fence (reopens) is always explicit.
 func (s *Store) last(a *txn.Attempt, reopens bool) last {
 	if reopens {
 		s.Explicit(a.CreatedAt)
@@ -116,7 +116,7 @@ func (s *Store) last(a *txn.Attempt, reopens bool) last {
 func (s *Store) serve(a *txn.Attempt, inSteps bool, w work, cut <-chan struct{}, commit <-chan last, answers chan<- ran) {
 	t, err := s.d.open(a)
 	if err != nil {
-		return // the client notices that the era has ended, or gives up
+		return // the server is down; the client notices the crash, or gives up
 	}
 	if err = t.begin(); err == nil {
 		err = t.body(w)
@@ -156,7 +156,8 @@ func (s *Store) answer(answers chan<- ran, r ran, back time.Duration) {
 	}
 }
 
-// await waits some time for the client's row and COMMIT.
+// await tells the client that the kind's statements have run, and writes the row when the client sends it with COMMIT. It returns
+// errTimeout if the client is gone or idle for too long.
 func (s *session) await(w work, cut <-chan struct{}, commit <-chan last, answers chan<- ran, client *world.Life) error {
 	time.Sleep(w.back)
 	answers <- ran{}

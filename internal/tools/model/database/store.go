@@ -35,7 +35,7 @@ func (d *Database) Connect(life *world.Life) *Store {
 	return s
 }
 
-// Through lets a test put something between the process and the table of processes. Call it before the Store is used.
+// Through wraps the store's producers.Database, so that a test can inject bugs. Call it before the Store is used.
 func (s *Store) Through(change func(producers.Database) producers.Database) {
 	s.Producers = producers.On(change(table{s}), producers.NewSelf(), slog.New(slog.DiscardHandler))
 }
@@ -46,9 +46,9 @@ var errAway = errors.New("the database did not answer")
 
 func away() error { return errAway }
 
-// statement executes one statement at one moment, while it holds the database's mutex. An error means that the statement may not
-// have been executed, or may still be executed later. So execute must not write to variables of the caller, and uses its result
-// instead.
+// statement simulates one atomic SQL statement: it calls execute under the database's mutex, with random delays and faults. After
+// an error, execute may have run, may run later, or may never run. So execute must return its result, and not write to the
+// caller's variables.
 func statement[T any](ctx context.Context, s *Store, what, about string, execute func() T) (T, error) {
 	var none T
 	if !s.life.Pass(what + about) {
@@ -151,7 +151,7 @@ func (s *Store) Find(ctx context.Context, id string) (*txn.Transaction, error) {
 	before := s.markOf(id)
 	found, err := statement(ctx, s, "find", id, func() *txn.Transaction {
 		if s.d.isEarly(id) && !s.d.broken.Doubt {
-			s.d.forced() // a write of its own, which the service waits for
+			s.d.forced() // the real store waits for a write of its own here, which flushes the row to the disk
 		}
 		if r := s.d.rows[id]; r != nil {
 			t := s.d.read(r)
@@ -213,7 +213,7 @@ func (s *Store) flushSoon() {
 	}
 }
 
-// FlushMarks returns when all earlier marks are in the table.
+// FlushMarks writes the delivered marks that are still in memory to the table.
 func (s *Store) FlushMarks(ctx context.Context) error {
 	s.mu.Lock()
 	marks := maps.Clone(s.marks)
@@ -259,7 +259,7 @@ func (s *Store) writeMarks(ctx context.Context, marks map[string]time.Time) erro
 	return err
 }
 
-// Decide returns the resolution for a half message. If no attempt with its id was decided, it writes a fence; see delivery.
+// Decide returns the resolution for a half message. If no attempt with its id was decided, it writes a fence; see delivery.Store.
 func (s *Store) Decide(ctx context.Context, m txn.Message, h txn.Half) (txn.Resolution, *txn.Transaction, error) {
 	t, err := s.Find(ctx, m.TxID)
 	if err != nil && !errors.Is(err, txn.ErrNotFound) {
@@ -330,7 +330,7 @@ func (s *Store) Pending(ctx context.Context) (txn.Pending, error) {
 	})
 }
 
-// NoteWaiting records why messages for the broker wait; see delivery.
+// NoteWaiting sets the pending reason of the broker's pending rows that have none and are not parked.
 func (s *Store) NoteWaiting(ctx context.Context, broker, reason string, _ int) error {
 	_, err := statement(ctx, s, "note", broker, func() struct{} {
 		for _, r := range s.d.rows {

@@ -8,11 +8,11 @@ import (
 	"time"
 )
 
-// World has the random numbers and the time of one schedule.
+// World has the random numbers and the time of one schedule, which is the simulated run of one seed.
 //
-// Each decision has a name (who, what, about what) and a number, which counts the decisions with that name. Its random numbers
-// depend on these and the seed alone. So they do not depend on the order in which Go runs the goroutines of one moment, and a
-// seed always gives the same schedule. World is safe for concurrent use.
+// Each random choice has a name (the arguments of [World.Roll]) and a number, which counts the choices with that name. Its result
+// depends on these and the seed alone, and not on the order in which Go runs the goroutines of one moment. So a seed always gives
+// the same choices. World is safe for concurrent use.
 type World struct {
 	seed   uint64
 	start  time.Time
@@ -33,7 +33,7 @@ func New(seed uint64, traced bool) *World {
 	return &World{seed: seed, start: time.Now(), over: make(chan struct{}), traced: traced, rolls: make(map[name]uint64)}
 }
 
-// Roll returns the random numbers for the next decision with this name.
+// Roll returns the generator for the next random choice with this name, for example a process, an operation and a transaction id.
 func (w *World) Roll(who, what, about string) *Roll {
 	key := name{who, what, about}
 	w.mu.Lock()
@@ -69,7 +69,7 @@ func (w *World) Ended() bool {
 	}
 }
 
-// After calls do later, even if the process that has sent it is killed in the meantime.
+// After calls do in a new goroutine after d, even if the calling process is killed in the meantime.
 func (w *World) After(d time.Duration, do func()) {
 	w.flight.Add(1)
 	time.AfterFunc(d, func() {
@@ -78,7 +78,7 @@ func (w *World) After(d time.Duration, do func()) {
 	})
 }
 
-// InFlight returns the number of functions of After that have not ended.
+// InFlight returns how many functions passed to [World.After] are still waiting or running.
 func (w *World) InFlight() int64 { return w.flight.Load() }
 
 // Tracing reports whether the trace is kept. If not, callers need not prepare the arguments of Trace.
@@ -121,7 +121,7 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// Roll has the random numbers for one decision and its consequences.
+// Roll is a deterministic random number generator for one simulated operation.
 type Roll struct{ state uint64 }
 
 func mix(z uint64) uint64 {
@@ -141,7 +141,7 @@ func (r *Roll) Chance(share float64) bool { return float64(r.next()>>11)/(1<<53)
 // Below returns a number from 0 to n-1.
 func (r *Roll) Below(n int) int { return int(r.next() % uint64(n)) }
 
-// Within returns a duration below the limit, in nanoseconds, so that two events rarely happen at the same moment by accident.
+// Within returns a random duration below the limit. It has nanosecond resolution, so that two events rarely coincide.
 func (r *Roll) Within(limit time.Duration) time.Duration {
 	return time.Duration(r.next() % uint64(max(limit, 1)))
 }
