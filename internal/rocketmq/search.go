@@ -57,6 +57,7 @@ type search struct {
 	next    int64
 	old     *int64 // cached result of search.before; nil: not known yet
 	running bool
+	began   time.Time     // when the search last started to run
 	err     error         // of the last part that was read
 	read    chan struct{} // closed after each part
 }
@@ -275,13 +276,16 @@ func (s *search) forget() {
 	}
 }
 
-// ask returns the number of copies of a message in a part of the queue. If that takes longer than searchPatience, the error has
-// txn.ReasonSearching, and the search continues in the background.
+// ask returns the number of copies of a message in a part of the queue. It waits until the search has run for searchPatience. So
+// further questions join a long search at once, and share its pass through the queue.
 func (s *search) ask(ctx context.Context, ix *Index, uniqKey string, in span) (int, error) {
-	ctx, cancel := context.WithTimeout(ctx, searchPatience)
-	defer cancel()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if !s.running {
+		s.began = time.Now()
+	}
+	ctx, cancel := context.WithDeadline(ctx, s.began.Add(searchPatience))
+	defer cancel()
 	w := s.wanted[uniqKey]
 	if w == nil {
 		w = &wanted{}

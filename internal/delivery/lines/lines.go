@@ -18,7 +18,7 @@ import (
 const (
 	claimLimit  = 500    // rows per claim, if there are few lines
 	linesAtOnce = 100    // lines per claim
-	lineLimit   = 100    // rows of one line per claim, if there are many lines
+	lineLimit   = 20     // rows of one line per claim, if there are many lines; larger claims use up the time to write
 	linesLooked = 500    // lines that one call of DueLines scans
 	linesKnown  = 10_000 // lines of a topic that are kept in memory
 	parallel    = 32     // lines under way at the same time

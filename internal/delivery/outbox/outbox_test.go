@@ -35,6 +35,7 @@ type world struct {
 	stays    map[string]bool // ids whose queue exists, so that Reroute returns false
 	markErr  error           // error of MarkAll
 	slow     time.Duration   // time of each send
+	looking  time.Duration   // time of each Look
 	sizes    map[string]int  // sizes of messages; 100 by default
 	closed   bool            // no broker accepts messages
 }
@@ -132,6 +133,7 @@ func (w *world) BackOff(name txn.Group, busy bool) time.Duration {
 func (w *world) Reopen(txn.Group) { w.note("reopen") }
 
 func (w *world) Look(_ context.Context, c txn.Claim, _ string) (visible, known bool) {
+	time.Sleep(w.looking)
 	return w.seen[c.Message.TxID], !w.unknown[c.Message.TxID]
 }
 
@@ -488,4 +490,24 @@ func TestRelayIsBounded(t *testing.T) {
 	if o.Takes(name) {
 		t.Error("takes for a group that is not open")
 	}
+}
+
+// TestManyInDoubt: if there is no time to look for all messages of a claim, the first ones are sent, and the others given back.
+func TestManyInDoubt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var all []txn.Claim
+		for i := range 1000 {
+			all = append(all, claims(fmt.Sprint(i, "*/k"))...)
+		}
+		w := &world{looking: 400 * time.Millisecond} // three rounds of 32 fit into the time to write
+		sent := w.outbox().Send(t.Context(), all)
+		if len(sent) != 96 || !sent["0"] || !sent["95"] {
+			t.Errorf("got %d messages sent, want the first 96", len(sent))
+		}
+		for _, rest := range [][]txn.Claim{all[96:128], all[128:]} {
+			if !slices.Contains(w.log, "give "+ids(rest)+" back: <nil>") {
+				t.Errorf("the %d messages from %s on were not given back", len(rest), rest[0].Lease.ID)
+			}
+		}
+	})
 }

@@ -29,9 +29,18 @@ type sending struct {
 	halted    error           // the error that stopped all sending to the queue; nil: none
 }
 
+// run looks for earlier copies of a few messages, sends these, and goes on with the next few. Looking for all of them first could
+// use up the time to write, in each claim again, so that none would ever be sent.
 func (s *sending) run(ctx context.Context) {
-	for batch := range s.batches(s.unsent(ctx)) {
-		s.send(ctx, batch)
+	for rest := s.claims; len(rest) > 0; {
+		n := lookedForTogether(rest)
+		for batch := range s.batches(s.unsent(ctx, rest[:n])) {
+			s.send(ctx, batch)
+		}
+		if rest = rest[n:]; len(rest) > 0 && (s.halted != nil || isLate(rest)) {
+			s.giveBack(ctx, rest)
+			break
+		}
 	}
 	if s.halted == nil && len(s.delivered) > 0 {
 		s.outbox.ports.Availability.Reopen(s.name())
@@ -45,15 +54,14 @@ func (s *sending) name() txn.Group {
 
 // unsent returns the claims whose messages have to be sent. If a row was claimed before, unsent first finds out whether its
 // message is already visible.
-func (s *sending) unsent(ctx context.Context) (unsent []txn.Claim) {
-	if !slices.ContainsFunc(s.claims, func(c txn.Claim) bool { return c.Attempts > 1 }) {
-		return s.claims
+func (s *sending) unsent(ctx context.Context, claims []txn.Claim) (unsent []txn.Claim) {
+	if !slices.ContainsFunc(claims, func(c txn.Claim) bool { return c.Attempts > 1 }) {
+		return claims
 	}
 	type found struct{ visible, known bool }
-	looks := make([]found, len(s.claims))
+	looks := make([]found, len(claims))
 	var g errgroup.Group
-	g.SetLimit(parallel)
-	for i, c := range s.claims {
+	for i, c := range claims {
 		looks[i].known = true
 		if c.Attempts > 1 {
 			g.Go(func() error {
@@ -64,7 +72,7 @@ func (s *sending) unsent(ctx context.Context) (unsent []txn.Claim) {
 	}
 	_ = g.Wait()
 	var behind []txn.Claim
-	for i, c := range s.claims {
+	for i, c := range claims {
 		switch {
 		case looks[i].visible:
 			s.delivered = append(s.delivered, c.Message.TxID)
@@ -78,6 +86,20 @@ func (s *sending) unsent(ctx context.Context) (unsent []txn.Claim) {
 	}
 	s.outbox.ports.Claimed.GiveBack(ctx, behind, nil)
 	return unsent
+}
+
+// lookedForTogether returns how many of the first claims need no more searches than may run in parallel.
+func lookedForTogether(claims []txn.Claim) int {
+	searches := 0
+	for i := range claims {
+		if claims[i].Attempts > 1 {
+			searches++
+		}
+		if searches > parallel {
+			return i
+		}
+	}
+	return len(claims)
 }
 
 // stop holds back all later rows in the line of an ordered claim.
