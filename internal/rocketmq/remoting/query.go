@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"time"
 )
@@ -56,11 +57,13 @@ func (r Reader) unsignedInQueries(broker string) string {
 	return ""
 }
 
-// withUniqKey removes messages with other ids, because the index searches by hash.
+// withUniqKey removes messages with other ids, because the index searches by hash. It also removes repeated entries: the
+// index has two for a message whose id is also one of its keys.
 func withUniqKey(messages []Message, topic, uniqKey string) []Message {
 	kept := messages[:0]
 	for i := range messages {
-		if messages[i].Topic == topic && messages[i].UniqKey() == uniqKey {
+		repeated := slices.ContainsFunc(kept, func(m Message) bool { return m.CommitLogOffset == messages[i].CommitLogOffset })
+		if !repeated && messages[i].Topic == topic && messages[i].UniqKey() == uniqKey {
 			kept = append(kept, messages[i])
 		}
 	}

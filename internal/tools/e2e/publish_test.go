@@ -52,6 +52,12 @@ func TestPublish(t *testing.T) {
 	if string(m.Body) != `{"a":  1}` {
 		t.Errorf("got the body %s", m.Body)
 	}
+	await.Success(t, recoverLimit, func() error { // the id is also a key, so the broker's index has two entries for one copy
+		if found, err := e.mq.Reader().QueryByUniqKey(t.Context(), "broker-a", e.topic, id, time.Time{}, time.Time{}); err != nil || len(found) != 1 {
+			return fmt.Errorf("got %d copies by the index (%v), want 1", len(found), err)
+		}
+		return nil
+	})
 	a := s.awaitDelivery(id)
 	if a.State != "committed" || a.Queue.ID != int(m.QueueID) || a.MessageID != id {
 		t.Errorf("got %s, for a message in queue %d", a.Raw, m.QueueID)
