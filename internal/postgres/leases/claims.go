@@ -96,7 +96,7 @@ func scanClaim(row pgx.CollectableRow, now *time.Time) (txn.Claim, error) {
 	var freeFor time.Duration
 	m := &c.Message
 	var properties []byte
-	err := row.Scan(&m.TxID, &m.Kind, &m.ShardKey, &m.Topic, &m.Tag, &m.Keys, &properties, &m.Traceparent,
+	err := row.Scan(&m.TxID, &m.Parent, &m.Kind, &m.ShardKey, &m.Topic, &m.Tag, &m.Keys, &properties, &m.Traceparent,
 		&m.Queue.Broker, &m.Queue.ID, &m.UniqKey, &c.Half.CommitLogOffset, &c.Half.QueueOffset, &m.Body, &c.CreatedAt,
 		&c.Lease.Epoch, &c.Attempts, &freeFor, &c.Outbox, &c.Ordered, &c.Line, &c.Unsent, now)
 	if err != nil {

@@ -14,12 +14,12 @@ const takeDue = `, claimed AS (
 		UPDATE txsvc.transactions t
 		SET delivery = 'pending', lease_until = clock_timestamp() + @lease::interval, lease_epoch = t.lease_epoch + 1, attempts = t.attempts + 1
 		FROM due WHERE t.id = due.id
-		RETURNING t.id, t.kind, t.shard_key, t.topic, t.tag, t.keys, t.properties, coalesce(t.traceparent, '') AS traceparent,
+		RETURNING t.id, coalesce(t.parent, '') AS parent, t.kind, t.shard_key, t.topic, t.tag, t.keys, t.properties, coalesce(t.traceparent, '') AS traceparent,
 			t.broker, t.queue_id, t.uniq_key, t.commit_log_offset, t.queue_offset,
 			coalesce(t.body, convert_to(coalesce(t.result::text, 'null'), 'UTF8')) AS body, t.created_at, t.lease_epoch, t.attempts,
 			due.lease_until AS due_at, t.outbox, t.ordered, coalesce(t.line, 0) AS line,
 			t.outbox AND t.attempts = 1 OR due.lease_until < t.decided_at + @lease::interval - ` + margin + ` AS unsent)
-	SELECT id, kind, shard_key, topic, tag, keys, properties, traceparent, broker, queue_id, uniq_key, commit_log_offset, queue_offset,
+	SELECT id, parent, kind, shard_key, topic, tag, keys, properties, traceparent, broker, queue_id, uniq_key, commit_log_offset, queue_offset,
 		body, created_at, lease_epoch, attempts, clock_timestamp() - due_at, outbox, ordered, line, unsent, clock_timestamp()
 	FROM claimed ORDER BY `
 

@@ -79,6 +79,7 @@ func TestAdopted(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t, pgtest.WithTiming(pgtest.Quick))
 	ids := []string{publish(e, `'plain', 'k', '1', tag => 't'`), publish(e, `'plain', 'k', '2', id => 'chosen'`)}
+	e.Exec(`UPDATE txsvc.published SET parent = 'order-1'`)
 	take(e, "plain")
 	later := publish(e, `'plain', 'k', '3'`)
 	other := e.Another(pgtest.WithTiming(pgtest.Quick))
@@ -98,7 +99,8 @@ func TestAdopted(t *testing.T) {
 		t.Fatalf("got %d claims, want those of %v", len(claims), ids)
 	}
 	for _, c := range claims {
-		if c.Attempts != 2 || c.Message.Queue.Broker != "broker-a" || len(c.Message.Body) != 1 || c.Message.Kind != txn.PublishKind {
+		if c.Attempts != 2 || c.Message.Queue.Broker != "broker-a" || len(c.Message.Body) != 1 || c.Message.Kind != txn.PublishKind ||
+			c.Message.Parent != "order-1" {
 			t.Errorf("got the claim %+v", c)
 		}
 	}
