@@ -42,7 +42,7 @@ type verifyCommand struct {
 	RetryFor       time.Duration `default:"2m" help:"How long one transaction is tried before it is left undecided."`
 	Plain          bool          `help:"Post plainly: no duplicates, hang-ups, rejected and other odd requests."`
 
-	Settle    time.Duration `default:"2m" help:"How long what does not answer, or is pending, is waited for."`
+	Settle    time.Duration `default:"2m" help:"How long to wait for silent servers and pending messages."`
 	Linger    time.Duration `default:"40s" help:"How long after the last answer the topics are read: copies may come that late."`
 	Journal   string        `placeholder:"FILE" help:"Keep the journal of all answers in this file."`
 	Publish   bool          `help:"Publish messages in SQL, in place of posting transactions, to all topics that the database knows."`
