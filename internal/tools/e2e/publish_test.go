@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/tools/await"
 )
 
@@ -223,5 +224,30 @@ func TestPublishBacklogKilled(t *testing.T) {
 	e.start().ready()
 	if got := e.settleInOrder(2 * time.Minute); got != backlog {
 		t.Errorf("got %d messages, want %d", got, backlog)
+	}
+}
+
+// TestPublishManyInDoubt: a service died with a large batch of an ordered topic, and the broker has restarted since. So each
+// message has to be looked for in its queue, which takes longer than a lease allows for all of them. All are delivered anyway.
+func TestPublishManyInDoubt(t *testing.T) {
+	t.Parallel()
+	const earlier, inDoubt = 500, 4000
+	e, stack := newLentEnv(t, devstack.Options{})
+	s := e.counted().publishing(true).start().ready()
+	e.awaitTopic()
+	const publish = `%s; INSERT INTO numbers SELECT txsvc.publish('%s', '%s' || n %% 40, 'x'), n FROM generate_series(1, %d) AS n`
+	e.run(fmt.Sprintf(publish, createNumbers, e.topic, "earlier-", earlier))
+	await.True(t, recoverLimit, "the earlier messages are visible", func() bool { return len(e.visible()) == earlier })
+	s.stop()
+	e.run(fmt.Sprintf(publish, createNumbers, e.topic, "key-", inDoubt))
+	e.run(`UPDATE txsvc.senders SET sender = 'dead', until = now(), brokers = '{broker-a}', queues = '{0}', selectors = '{hash}', reasons = '{""}',
+		(places, routes) = (SELECT array_agg(n ORDER BY n), array_agg(1) FROM txsvc.published)`)
+	stack.Broker(0).Kill()
+	if err := stack.Broker(0).Start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	e.start().ready()
+	if got := e.settleInOrder(5 * time.Minute); got != earlier+inDoubt {
+		t.Errorf("got %d messages, want %d", got, earlier+inDoubt)
 	}
 }
