@@ -100,7 +100,8 @@ func (d *documents) find(v *Value) jsontext.Value {
 	return found
 }
 
-// pointer returns the JSON Pointer of a value for a field error, with /item replaced by the pointer of the current element.
+// pointer returns the JSON Pointer of a value for a field error. In a rule that makes one message per element of an array, /item
+// means the current element, so /item/sku becomes /payload/items/2/sku, for example.
 func (d *documents) pointer(v *Value) string {
 	if v.root == rootItem {
 		return d.at + strings.TrimPrefix(v.text, "/"+rootItem)

@@ -41,8 +41,9 @@ const Flush = `SELECT pg_logical_emit_message(true, 'txsvc', '')::text`
 // askConfirmation is like Flush, but writes only if MayNotLast is true. Its first column is WaitsForStandbys.
 const askConfirmation = `SELECT ` + WaitsForStandbys + `, CASE WHEN ` + MayNotLast + ` THEN pg_logical_emit_message(true, 'txsvc', '') IS NOT NULL END`
 
-// Confirming returns when everything that was read before the call is as durable as a COMMIT, unless the server has crashed
-// meanwhile. waits says whether COMMIT waits for standbys. The error is ErrUnconfirmed, or an error of the database.
+// Confirming waits until all rows that were read before the call are durable. A row can be readable earlier, if its COMMIT did
+// not wait for the disk or for the standbys. Confirming does not detect a crash of the server since the read. waits says whether
+// COMMIT waits for standbys. The error is ErrUnconfirmed if they do not answer in time, or an error of the database.
 func (db *DB) Confirming(ctx context.Context) (waits bool, err error) { return db.confirms.await(ctx) }
 
 // confirmer finds out whether the rows that were read are durable. Concurrent callers share one write, which begins after
