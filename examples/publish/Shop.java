@@ -21,7 +21,7 @@ class Shop {
             }
             db.commit();
         } catch (SQLException | RuntimeException e) {
-            db.rollback(); // neither the order nor its message is there
+            db.rollback(); // rolls back both the order and its message
             throw e;
         }
     }

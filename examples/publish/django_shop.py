@@ -36,7 +36,7 @@ def place_order(id, customer, total):
         Order.objects.create(id=id, customer=customer, total=total)
         publish("orders", customer, {"order": id})
         if total < 0:
-            raise ValueError("an order is not negative")  # neither the order nor its message is there
+            raise ValueError("an order is not negative")  # rolls back both the order and its message
 
 
 place_order("django", "customer-7", 900)

@@ -29,7 +29,7 @@ def place_order(id, customer, total):
         session.add(Order(id=id, customer=customer, total=total))
         publish(session, "orders", customer, {"order": id})
         if total < 0:
-            raise ValueError("an order is not negative")  # neither the order nor its message is there
+            raise ValueError("an order is not negative")  # rolls back both the order and its message
 
 
 place_order("sqlalchemy", "customer-7", 900)
