@@ -66,8 +66,10 @@ func TestHistory(t *testing.T) {
 	t.Parallel()
 	e := newImpatientEnv(t)
 	s := e.start().ready()
+	// This broker asks so soon that it may not have recorded the commit yet.
+	unusual := func(event string) bool { return !strings.HasPrefix(event, "checkback ") }
 	s.mustPost("/v1/orders", order("usual", "k"), http.StatusCreated)
-	if got := s.history("usual"); len(got) != 0 {
+	if got := s.history("usual"); slices.ContainsFunc(got, unusual) {
 		t.Errorf("the history of a transaction that went well is %q", got)
 	}
 	s.stop()
@@ -89,7 +91,7 @@ func TestHistory(t *testing.T) {
 		}
 		return nil
 	})
-	if got := s.history("usual"); len(got) != 0 {
+	if got := s.history("usual"); slices.ContainsFunc(got, unusual) {
 		t.Errorf("the history of a transaction that went well is %q", got)
 	}
 	e.settle(recoverLimit)
