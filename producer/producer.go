@@ -62,6 +62,7 @@ func New(c Config) (*Producer, error) {
 	timing := txn.DefaultTiming()
 	inner := rocketmq.Config{
 		Nameservers: c.NameServers, Group: c.Group, AccessKey: c.AccessKey, SecretKey: c.SecretKey, Timing: timing, Logger: c.Logger,
+		GatherReplies: true,
 	}
 	if c.TLS != nil {
 		inner.TLS = func() (*tls.Config, error) { return c.TLS.Clone(), nil }

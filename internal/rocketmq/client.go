@@ -20,6 +20,8 @@ type Config struct {
 	Logger      *slog.Logger
 	// Halves returns the sender of half messages; nil: package remoting sends them. Any other sender ignores TLS.
 	Halves func(remote *remoting.Client) HalfSender
+	// GatherReplies is passed on to [remoting.Config].
+	GatherReplies bool
 }
 
 // HalfSender stores half messages, and returns their offsets and the broker's status. It returns errors of package remoting.
@@ -48,6 +50,7 @@ func New(c Config) (*Client, error) {
 	remote, err := remoting.New(remoting.Config{
 		Nameservers: c.Nameservers, Group: c.Group, AccessKey: c.AccessKey, SecretKey: c.SecretKey, TLS: c.TLS, Logger: c.Logger,
 		DialTimeout: c.Timing.DialWithin, ReplyTimeout: c.Timing.ReplyWithin, WriteTimeout: c.Timing.ArriveWithin, AckTimeout: c.Timing.ArriveWithin,
+		GatherReplies: c.GatherReplies,
 	})
 	if err != nil {
 		return nil, err

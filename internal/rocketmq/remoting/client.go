@@ -39,6 +39,9 @@ type Config struct {
 	MaxQueuedBytes  int           // bytes that may wait to be written on one connection; default 64 MiB
 	CheckbackLimit  int           // check-backs that are handled at the same time; default 16
 	CheckbackQueued int           // waiting check-backs; further ones are dropped, as the broker asks again; default 4096
+	// GatherReplies lets a reply wait up to a millisecond for others while many messages are under way. That saves CPU time in a
+	// program that mostly sends. The service gains nothing by it.
+	GatherReplies bool
 }
 
 // toolPatience is the default of all timeouts, for tools and tests. The service sets each timeout itself, because its promises
@@ -114,7 +117,7 @@ func New(cfg Config) (*Client, error) {
 	c.checkbacks = newCheckbacks(cfg.CheckbackLimit, cfg.CheckbackQueued, cfg.Logger)
 	c.opts = &connOptions{
 		codec: *cfg.Codec, dialTimeout: cfg.DialTimeout, replyTimeout: cfg.ReplyTimeout, writeTimeout: cfg.WriteTimeout, ackTimeout: cfg.AckTimeout,
-		maxQueued: cfg.MaxQueuedBytes, onRequest: c.onRequest, counters: &c.counters, tls: cfg.TLS,
+		maxQueued: cfg.MaxQueuedBytes, gather: cfg.GatherReplies, onRequest: c.onRequest, counters: &c.counters, tls: cfg.TLS,
 	}
 	if cfg.AccessKey != "" {
 		c.opts.credentials = &credentials{accessKey: cfg.AccessKey, secretKey: cfg.SecretKey}

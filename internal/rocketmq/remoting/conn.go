@@ -22,6 +22,7 @@ type connOptions struct {
 	writeTimeout time.Duration // the connection is closed if the socket accepts no bytes for this time
 	ackTimeout   time.Duration // the connection is closed if sent bytes get no TCP acknowledgement for this time
 	maxQueued    int           // most bytes that may wait to be written
+	gather       bool          // see Config.GatherReplies
 	// onRequest handles requests that the peer sends. The goroutine that reads the connection calls it, so it must not block.
 	onRequest func(c *conn, f Frame)
 	counters  *counters
@@ -256,7 +257,11 @@ func (ca *call) fail(kind, cause error) {
 
 func (c *conn) readLoop() {
 	var sizes replySizes
-	in := newFrameReader(gathering(c.socket, func() int { return c.expected(&sizes) }))
+	var replies io.Reader = c.socket
+	if c.opts.gather {
+		replies = gathering(c.socket, func() int { return c.expected(&sizes) })
+	}
+	in := newFrameReader(replies)
 	for {
 		frame, err := in.next()
 		if err != nil {
