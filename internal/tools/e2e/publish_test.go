@@ -228,7 +228,7 @@ func TestPublishBacklogKilled(t *testing.T) {
 }
 
 // TestPublishManyInDoubt: a service died with a large batch of an ordered topic, and the broker has restarted since. So each
-// message has to be looked for in its queue, which takes longer than a lease allows for all of them. All are delivered anyway.
+// message has to be looked for before it is sent. All become visible once, and in order.
 func TestPublishManyInDoubt(t *testing.T) {
 	t.Parallel()
 	const earlier, inDoubt = 500, 4000
