@@ -91,9 +91,13 @@ func TestPausedReplica(t *testing.T) {
 		}
 		return nil
 	})
-	if got := other.awaitMetric(`txsvc_deliveries_total{path="resolver",result="delivered"`, load); got != load {
-		t.Errorf("the other replica delivered %v, want %d", got, load)
-	}
+	await.Success(t, recoverLimit, func() error { // the broker's regular check-back may come before the resolver
+		const delivered = `txsvc_deliveries_total{path=%q,result="delivered"`
+		if got := other.metric(fmt.Sprintf(delivered, "resolver")) + other.metric(fmt.Sprintf(delivered, "checkback")); got != load {
+			return fmt.Errorf("the other replica delivered %v, want %d", got, load)
+		}
+		return nil
+	})
 	pausing.signal(contSignal)
 	wg.Wait()
 	for id, copies := range e.visible() {
