@@ -82,7 +82,7 @@ func (a *api) knows(ctx context.Context, t *txn.Transaction) bool {
 }
 
 // tenantOf returns the owner of a transaction. An abandoned row (a fence) stores no tenant, so the owner is read from the id.
-// That is safe: once there are tenants, only they can begin transactions whose id has a slash.
+// The id is reliable: once there are tenants, only they can begin transactions whose id has a slash.
 func (a *api) tenantOf(t *txn.Transaction) string {
 	if t.Abandoned && a.Access.tenanted() {
 		if tenant, _, ok := strings.Cut(t.ID, "/"); ok {
