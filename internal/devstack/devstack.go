@@ -55,6 +55,10 @@ type Options struct {
 	// delete topics, because RocketMQ then looks for the timers.
 	NoTimers bool
 
+	// WholeChecksums makes the brokers' checksums cover properties, too. Otherwise a broker that is killed while it writes can keep a
+	// message that lacks some. Use it only from the first start in Dir on, because brokers drop messages without such a checksum.
+	WholeChecksums bool
+
 	// ClassArchive starts RocketMQ from an archive of its classes. The first such start creates the archive in the cache, and
 	// takes 15 s longer. All later ones need half the CPU time.
 	ClassArchive bool

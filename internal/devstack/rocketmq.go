@@ -195,6 +195,9 @@ func masterOrSlave(s *Stack, i int, name string, port int, lines map[string]stri
 	if s.opts.NoTimers {
 		config["timerWheelEnable"], config["reviveQueueNum"] = "false", "1"
 	}
+	if s.opts.WholeChecksums && lines["enableDLegerCommitLog"] != "true" { // DLedger has its own
+		config["enabledAppendPropCRC"], config["forceVerifyPropCRC"] = "true", "true"
+	}
 	maps.Copy(config, lines)
 	sp := rocketmqSpec(s, name, brokerMain, []string{"-Xms64m", "-Xmx512m"}, config)
 	sp.ready = func(ctx context.Context) error {

@@ -58,6 +58,21 @@ var rules = []rule{
 		"when its disk is lost, so are messages that no slave had copied", "set brokerRole=SYNC_MASTER and inSyncReplicas=2, if that must not happen",
 	},
 	{
+		Note, func(b *Broker) bool {
+			return b.Settings["forceVerifyPropCRC"] == "false" && b.Settings["enableDLegerCommitLog"] != "true"
+		},
+		"after a crash, it checks only the bodies of messages (forceVerifyPropCRC=%s)", "forceVerifyPropCRC",
+		"if it is killed while it writes a message, consumers can get that message without some properties, and then once more",
+		"read \"Torn messages\" in docs/guarantees.md first: on a store with older messages, forceVerifyPropCRC=true drops them",
+	},
+	{
+		Problem, func(b *Broker) bool {
+			return b.Settings["forceVerifyPropCRC"] == "true" && b.Settings["enabledAppendPropCRC"] == "false"
+		},
+		"it demands checksums that it does not write (enabledAppendPropCRC=%s)", "enabledAppendPropCRC",
+		"its next start drops confirmed messages", "set forceVerifyPropCRC=false before the broker starts again",
+	},
+	{
 		Warning, is("autoCreateTopicEnable", "true"), "it creates missing topics by itself (autoCreateTopicEnable=%s)", "autoCreateTopicEnable",
 		"another producer's first message creates a topic with a number of queues that nobody chose, and keys move when it is corrected", "set autoCreateTopicEnable=false, and create topics with mqadmin updateTopic",
 	},

@@ -15,6 +15,7 @@ func safe(changes map[string]string) map[string]string {
 		"transactionCheckMax": "15", "transactionTimeOut": "6000", "fileReservedTime": "72", "maxMessageSize": "4194304", "timerWheelEnable": "true",
 		"transientStorePoolEnable": "false", "waitTimeMillsInTransactionQueue": "3000", "brokerFastFailureEnable": "true", "rejectTransactionMessage": "false",
 		"enableDLegerCommitLog": "false", "enableControllerMode": "false", "allAckInSyncStateSet": "false",
+		"enabledAppendPropCRC": "true", "forceVerifyPropCRC": "true",
 	}
 	for name, value := range changes {
 		settings[name] = value
@@ -36,6 +37,9 @@ func TestBrokerSettings(t *testing.T) {
 		"neither disk nor slave":           {settings{"inSyncReplicas": "1", "flushDiskType": "ASYNC_FLUSH"}, []string{"warning flushDiskType=ASYNC_FLUSH", "warning inSyncReplicas=1"}},
 		"RocketMQ 4 waits for a slave":     {settings{"inSyncReplicas": "", "flushDiskType": "ASYNC_FLUSH"}, nil},
 		"DLedger":                          {settings{"enableDLegerCommitLog": "true", "brokerRole": "ASYNC_MASTER", "flushDiskType": "ASYNC_FLUSH"}, []string{"note brokerRole"}},
+		"checks only bodies":               {settings{"enabledAppendPropCRC": "false", "forceVerifyPropCRC": "false"}, []string{"note forceVerifyPropCRC=false"}},
+		"DLedger checks by itself":         {settings{"enableDLegerCommitLog": "true", "forceVerifyPropCRC": "false"}, nil},
+		"demands missing checksums":        {settings{"enabledAppendPropCRC": "false"}, []string{"problem enabledAppendPropCRC=false"}},
 		"memory only":                      {settings{"transientStorePoolEnable": "true"}, []string{"problem transientStorePoolEnable"}},
 		"late ends":                        {settings{"waitTimeMillsInTransactionQueue": "3001"}, []string{"problem waitTimeMillsInTransactionQueue=3001"}},
 		"never refuses":                    {settings{"brokerFastFailureEnable": "false"}, []string{"problem brokerFastFailureEnable"}},
