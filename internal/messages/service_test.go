@@ -153,7 +153,7 @@ func TestAsyncKeepsOrder(t *testing.T) {
 // messages are accepted, and what happens to them.
 func TestBrokerStopped(t *testing.T) {
 	t.Parallel()
-	stack := stacktest.Private(t, devstack.Options{BrokerConfig: stacktest.Patient(nil)}) // or the broker may refuse waiting requests as busy
+	stack := stacktest.Private(t, devstack.Options{})
 	f := newFixture(t, stack.Nameservers(), selector.Spec{Type: selector.TypeRoundRobin}, func(c *messages.Config) {
 		c.Timing.AnswerWithin, c.MaxWaiting, c.MaxWaitingBytes, c.MaxInFlight = 2*time.Second, 100, 1<<20, 8
 	})

@@ -202,7 +202,7 @@ func TestProbe(t *testing.T) {
 // uses the queue of half messages, and Visible reads the message's own queue.
 func TestVisibleWhereTheIndexIsOff(t *testing.T) {
 	t.Parallel()
-	stack := stacktest.Private(t, devstack.Options{BrokerConfig: stacktest.Patient(map[string]string{"messageIndexEnable": "false"})})
+	stack := stacktest.Private(t, devstack.Options{BrokerConfig: map[string]string{"messageIndexEnable": "false"}})
 	f := newFixture(t, stack.Nameservers(), transportNative, nil)
 	since := time.Now()
 	m := f.message(0)

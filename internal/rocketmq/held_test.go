@@ -13,7 +13,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// TestHeld: among many half messages, Held finds the two that nobody has ended, and the number of their check-backs. After six
+// TestHeld: among many half messages, Held finds the two that nobody has ended, and the number of their check-backs. After twelve
 // check-backs, the broker gives up. Held does not return half messages of other groups.
 func TestHeld(t *testing.T) {
 	t.Parallel()
@@ -34,7 +34,7 @@ func TestHeld(t *testing.T) {
 	for _, stage := range []struct {
 		checks  int
 		givenUp bool
-	}{{1, false}, {6, true}} {
+	}{{1, false}, {12, true}} {
 		var got txn.HeldHalves
 		await.Success(t, time.Minute, func() error {
 			got = f.client.Held(t.Context())

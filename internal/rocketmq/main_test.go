@@ -40,10 +40,10 @@ func (r runner) Run() int {
 
 // checksSoon makes a broker send the first check-back after 4 s, and then one each second. The broker records ends in batches,
 // and asks about a half message whose end it has not recorded yet. The 4 s are what a busy machine may need for that.
-// The broker gives up after six check-backs.
-var checksSoon = stacktest.Patient(map[string]string{
-	"transactionTimeOut": "4000", "transactionCheckInterval": "1000", "transactionOpBatchInterval": "200", "transactionCheckMax": "6",
-})
+// The broker gives up after twelve check-backs. Each second of a message's immunity counts as one.
+var checksSoon = map[string]string{
+	"transactionTimeOut": "4000", "transactionCheckInterval": "1000", "transactionOpBatchInterval": "200", "transactionCheckMax": "12",
+}
 
 // impatient is a stack whose broker has the settings of checksSoon. It starts when the first test needs it, and all tests share
 // it.

@@ -18,7 +18,7 @@ import (
 // that either of them knows, even if a client starts while one name server is away.
 func TestNameserversKnowDifferentBrokers(t *testing.T) {
 	t.Parallel()
-	stack := stacktest.Private(t, devstack.Options{Brokers: 2, BrokerConfig: stacktest.Patient(nil)})
+	stack := stacktest.Private(t, devstack.Options{Brokers: 2})
 	other, addr, err := stack.OtherNamesrv()
 	if err != nil {
 		t.Fatal(err)

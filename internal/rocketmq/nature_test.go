@@ -28,7 +28,7 @@ func TestDelayLevelsOfTheBroker(t *testing.T) {
 		"nineteen":   {levels, 19, "must be a level from 1 to 19: " + levels},
 	} {
 		t.Run(name, func(t *testing.T) {
-			stack := stacktest.Private(t, devstack.Options{BrokerConfig: stacktest.Patient(map[string]string{"messageDelayLevel": tc.levels})})
+			stack := stacktest.Private(t, devstack.Options{BrokerConfig: map[string]string{"messageDelayLevel": tc.levels}})
 			f := newFixture(t, stack.Nameservers(), transportNative, nil)
 			m := f.plain(0)
 			m.DelayLevel = tc.last
@@ -49,7 +49,7 @@ func TestDelayLevelsOfTheBroker(t *testing.T) {
 // because a topic that was deleted would come back with other queues.
 func TestMissingTopicStaysMissing(t *testing.T) {
 	t.Parallel()
-	stack := stacktest.Private(t, devstack.Options{BrokerConfig: stacktest.Patient(map[string]string{"autoCreateTopicEnable": "true"})})
+	stack := stacktest.Private(t, devstack.Options{BrokerConfig: map[string]string{"autoCreateTopicEnable": "true"}})
 	for _, transport := range transports {
 		t.Run(string(transport), func(t *testing.T) {
 			f := newFixture(t, stack.Nameservers(), transport, nil)
@@ -86,7 +86,7 @@ func TestMissingTopicStaysMissing(t *testing.T) {
 // in its log, so the client must not say that it is not stored. When the followers continue, the message becomes visible.
 func TestLateQuorum(t *testing.T) {
 	t.Parallel()
-	stack := stacktest.Private(t, devstack.Options{BrokerConfig: stacktest.Patient(nil)})
+	stack := stacktest.Private(t, devstack.Options{})
 	group, err := stack.StartGroup(t.Context(), "replicated", nil)
 	if err != nil {
 		t.Fatal(err)

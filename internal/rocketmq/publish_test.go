@@ -176,7 +176,7 @@ func TestPublishToBrokersWithOtherSettings(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			tc.config["timerWheelEnable"], tc.config["maxMessageSize"] = "false", "65536"
-			stack := stacktest.Private(t, devstack.Options{BrokerConfig: stacktest.Patient(tc.config)})
+			stack := stacktest.Private(t, devstack.Options{BrokerConfig: tc.config})
 			f := newFixture(t, stack.Nameservers(), transportNative, nil)
 			stored := f.publishUntil(tc.want, f.plain(0))
 			stored += 2 * f.publishUntil(tc.want, f.plain(0), f.plain(0))
@@ -264,7 +264,7 @@ func TestSize(t *testing.T) {
 // written never is.
 func TestPublishToAStoppedBroker(t *testing.T) {
 	t.Parallel()
-	stack := stacktest.Private(t, devstack.Options{BrokerConfig: stacktest.Patient(nil)}) // without these settings, the broker may drop waiting requests when it wakes up
+	stack := stacktest.Private(t, devstack.Options{})
 	f := newFixture(t, stack.Nameservers(), transportNative, nil)
 	f.publish(f.plain(0))
 	stack.Broker(0).Pause()

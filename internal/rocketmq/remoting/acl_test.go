@@ -36,7 +36,7 @@ const (
 
 func aclConfig() map[string]string {
 	inner := `{"accessKey":"` + adminUser + `","secretKey":"` + adminKey + `"}`
-	return stacktest.Patient(map[string]string{
+	return map[string]string{
 		"authenticationEnabled":                "true",
 		"authenticationProvider":               "org.apache.rocketmq.auth.authentication.provider.DefaultAuthenticationProvider",
 		"authenticationMetadataProvider":       "org.apache.rocketmq.auth.authentication.provider.LocalAuthenticationMetadataProvider",
@@ -45,7 +45,7 @@ func aclConfig() map[string]string {
 		"authorizationMetadataProvider":        "org.apache.rocketmq.auth.authorization.provider.LocalAuthorizationMetadataProvider",
 		"initAuthenticationUser":               `{"username":"` + adminUser + `","password":"` + adminKey + `"}`,
 		"innerClientAuthenticationCredentials": inner,
-	})
+	}
 }
 
 func TestBrokerWithAccessControl(t *testing.T) {

@@ -15,9 +15,9 @@ import (
 
 // eager returns settings with which a broker sends the first check-back after about two seconds.
 func eager() devstack.Options {
-	return devstack.Options{BrokerConfig: stacktest.Patient(map[string]string{
+	return devstack.Options{BrokerConfig: map[string]string{
 		"transactionTimeOut": "1000", "transactionCheckInterval": "1000", "transactionCheckMax": "100",
-	})}
+	}}
 }
 
 // collector is a check-back handler that collects check-backs.

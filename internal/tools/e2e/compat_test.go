@@ -5,6 +5,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -14,7 +15,6 @@ import (
 	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/tools/await"
-	"github.com/txsvc/txsvc/internal/tools/stacktest"
 	"github.com/txsvc/txsvc/internal/verify"
 	"github.com/txsvc/txsvc/migrations"
 )
@@ -46,7 +46,7 @@ func TestCompatibility(t *testing.T) {
 			t.Parallel()
 			var committed uint64
 			defer func() { page.note(t, row, column, committed) }()
-			o.BrokerConfig = stacktest.Patient(impatient)
+			o.BrokerConfig = maps.Clone(impatient)
 			o.BrokerConfig["transactionCheckMax"] = "1000"
 			committed = start(t, o).try(t)
 		})

@@ -223,7 +223,11 @@ func (e *env) start(extra ...string) *service {
 	e.t.Cleanup(func() {
 		s.kill()
 		if e.t.Failed() {
-			e.t.Logf("log of the service:\n%s", tail(s.log.String(), 6000))
+			size := 1200 // long logs bury the other failures of a run
+			if testing.Verbose() {
+				size = 8000
+			}
+			e.t.Logf("log of the service:\n%s", tail(s.log.String(), size))
 		}
 	})
 	select {

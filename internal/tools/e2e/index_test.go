@@ -73,9 +73,9 @@ func settleEach(envs map[string]*env) {
 // rebuilt its index only from a later point in the commit log. The service must not make the messages visible again.
 func TestIndexIsLost(t *testing.T) {
 	t.Parallel()
-	half, stack := newPrivateEnv(t, devstack.Options{BrokerConfig: stacktest.Patient(map[string]string{
+	half, stack := newPrivateEnv(t, devstack.Options{BrokerConfig: map[string]string{
 		"mappedFileSizeCommitLog": "1048576", "flushConsumeQueueThoroughInterval": "1000",
-	})})
+	}})
 	envs := half.withOutbox()
 	for kind, e := range envs {
 		e.startDying(kind).leaveUnmarked(kind)

@@ -39,9 +39,9 @@ type retired struct {
 // service must have reported each duplicate as suspected.
 func TestBrokerRetired(t *testing.T) {
 	t.Parallel()
-	stack := stacktest.Private(t, devstack.Options{Brokers: 2, BrokerConfig: stacktest.Patient(map[string]string{
+	stack := stacktest.Private(t, devstack.Options{Brokers: 2, BrokerConfig: map[string]string{
 		"transactionTimeOut": "3000", "transactionCheckInterval": "1000", "transactionCheckMax": "1000",
-	})})
+	}})
 	g := &retired{env: newEnvMigrating(t, stack.DatabaseURL(), stack.Nameservers()), stack: stack}
 	g.config = g.writeConfig(fmt.Sprintf(retiredKinds, g.topic))
 	for range 2 {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/tools/await"
-	"github.com/txsvc/txsvc/internal/tools/stacktest"
 )
 
 // degraded waits until /readyz answers 200 with a failed check of this name and detail.
@@ -39,7 +38,7 @@ var rocksDBHalves = map[string]string{"transRocksDBEnable": "true", "transWriteO
 // half message for a check-back.
 func TestHalfMessagesInRocksDB(t *testing.T) {
 	t.Parallel()
-	config := stacktest.Patient(impatient)
+	config := maps.Clone(impatient)
 	maps.Copy(config, rocksDBHalves)
 	e, stack := newPrivateEnv(t, devstack.Options{BrokerConfig: config})
 	for _, point := range []string{"committed", "end-answered", "half-sent"} {
@@ -81,7 +80,7 @@ func TestHalfMessagesInRocksDB(t *testing.T) {
 // reports the missing index until it is back.
 func TestMessageIndexIsOff(t *testing.T) {
 	t.Parallel()
-	e, stack := newPrivateEnv(t, devstack.Options{BrokerConfig: stacktest.Patient(map[string]string{"messageIndexEnable": "false"})})
+	e, stack := newPrivateEnv(t, devstack.Options{BrokerConfig: map[string]string{"messageIndexEnable": "false"}})
 	for _, point := range []string{"committed", "end-answered"} {
 		dying := e.start("TXSVC_FAILPOINT=" + point + "@10").ready()
 		dying.postOrders(point+"-", 10)

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/devstack"
-	"github.com/txsvc/txsvc/internal/tools/stacktest"
 )
 
 // postOrders posts this number of orders at once. It repeats an order if the broker was too busy. It returns how many answers
@@ -43,9 +42,9 @@ func (s *service) postOrders(prefix string, count int) (delivered int) {
 // second.
 func TestTransientStorePool(t *testing.T) {
 	t.Parallel()
-	e, _ := newPrivateEnv(t, devstack.Options{BrokerConfig: stacktest.Patient(map[string]string{
+	e, _ := newPrivateEnv(t, devstack.Options{BrokerConfig: map[string]string{
 		"transientStorePoolEnable": "true", "transientStorePoolSize": "3", "mappedFileSizeCommitLog": "16777216",
-	})})
+	}})
 	s := e.start().ready()
 	const count = 20
 	delivered := 0

@@ -47,7 +47,7 @@ func WithoutGet(rights []Right) (translated []Right) {
 // access control 1.0, and the others 2.0.
 func Guarded(tb testing.TB, o devstack.Options, users map[string][]Right) *devstack.Stack {
 	tb.Helper()
-	o.BrokerConfig = Patient(o.BrokerConfig)
+	o.BrokerConfig = merged(brokerDefaults, o.BrokerConfig) // a copy, which is changed below
 	if o.RocketMQVersion != "" && o.RocketMQVersion < "5.3" {
 		o.BrokerConfig["aclEnable"], o.HomeFiles = "true", map[string]string{"conf/plain_acl.yml": accounts(users)}
 		return Private(tb, o)

@@ -70,7 +70,7 @@ func takeLent(tb testing.TB, options string, o devstack.Options) lendable {
 	lent.Unlock()
 	ctx, cancel := context.WithTimeout(tb.Context(), startLimit)
 	defer cancel()
-	s, release, err := StartTemporary(ctx, o)
+	s, release, err := StartTemporary(ctx, killable(o))
 	if err != nil {
 		tb.Fatal(err)
 	}

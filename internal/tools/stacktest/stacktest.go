@@ -118,17 +118,33 @@ func attachOrStart(ctx context.Context) (*Stack, error) {
 	return &s, nil
 }
 
-// Patient returns broker settings that let a message wait 2.5 s before the broker refuses it as busy, plus the given settings,
-// which may be nil. The default of 0.2 s is too short when several tests run at once, and clients give up after 3 s.
-func Patient(settings map[string]string) map[string]string {
-	all := map[string]string{"waitTimeMillsInSendQueue": "2500"}
+// SharedOptions are the options of the stack that tests share. Its broker also delivers messages at a given time.
+func SharedOptions() devstack.Options {
+	return devstack.Options{
+		BrokerConfig: map[string]string{"timerWheelEnable": "true"},
+		// Several tests run at once, each with several replicas, and a replica opens more than 32 connections under load.
+		PostgresConfig: map[string]string{"max_connections": "1000"},
+	}
+}
+
+var (
+	postgresDefaults = map[string]string{"fsync": "off", "full_page_writes": "off"}
+	// A message may wait 2.5 s before the broker refuses it as busy. RocketMQ's 0.2 s are too short when several tests run at once,
+	// and clients give up after 3 s.
+	brokerDefaults = map[string]string{"waitTimeMillsInSendQueue": "2500"}
+)
+
+// merged returns a copy of the defaults, overridden by the settings.
+func merged(defaults, settings map[string]string) map[string]string {
+	all := maps.Clone(defaults)
 	maps.Copy(all, settings)
 	return all
 }
 
-// SharedOptions are the options of the stack that tests share. Its broker also delivers messages at a given time.
-func SharedOptions() devstack.Options {
-	return devstack.Options{BrokerConfig: Patient(map[string]string{"timerWheelEnable": "true"})}
+// killable returns the options for a stack whose brokers a test may kill. Other versions than the pinned one keep their defaults.
+func killable(o devstack.Options) devstack.Options {
+	o.WholeChecksums = o.RocketMQVersion == ""
+	return o
 }
 
 // StartTemporary starts a stack for tests. To save time, it does not sync to disk, uses a light JIT compiler, and turns off the
@@ -143,9 +159,7 @@ func StartTemporary(ctx context.Context, o devstack.Options) (s *devstack.Stack,
 		dir := o.Dir
 		remove = func() { _ = os.RemoveAll(dir) }
 	}
-	if o.PostgresConfig == nil {
-		o.PostgresConfig = map[string]string{"fsync": "off", "full_page_writes": "off"}
-	}
+	o.PostgresConfig, o.BrokerConfig = merged(postgresDefaults, o.PostgresConfig), merged(brokerDefaults, o.BrokerConfig)
 	if o.JavaOptions == nil {
 		o.JavaOptions = []string{"-XX:TieredStopAtLevel=1"}
 	}
@@ -166,7 +180,7 @@ func Private(tb testing.TB, o devstack.Options) *devstack.Stack {
 	tb.Helper()
 	ctx, cancel := context.WithTimeout(tb.Context(), startLimit)
 	defer cancel()
-	s, release, err := StartTemporary(ctx, o)
+	s, release, err := StartTemporary(ctx, killable(o))
 	if err != nil {
 		tb.Fatal(err)
 	}
