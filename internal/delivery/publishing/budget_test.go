@@ -23,6 +23,10 @@ func (b *backlog) TakePublished(_ context.Context, _ string, limit int, _ func([
 	return make([]txn.Publication, b.taken), time.Time{}, nil
 }
 
+func (*backlog) TakeMorePublished(context.Context, string, int, []txn.Publication, func([]txn.Publication)) ([]txn.Publication, time.Time, error) {
+	return nil, time.Time{}, nil
+}
+
 func (*backlog) ArchivePublished(context.Context, string, []txn.Publication, time.Time) error {
 	return nil
 }
@@ -40,7 +44,7 @@ func TestBudget(t *testing.T) {
 		taken        int
 		rest         time.Duration
 	}{
-		"no requests":     {waiting: 9000, quiet: time.Minute, takes: short, taken: 8000},
+		"no requests":     {waiting: 9000, quiet: time.Minute, takes: short, taken: takeAlone},
 		"beside requests": {waiting: 9000, takes: short, taken: 128, rest: 2 * short},
 		"no backlog":      {waiting: 5, takes: short, taken: 5, rest: 5 * time.Millisecond},
 		"a steady stream": {waiting: 100, takes: short, taken: 100, rest: 20 * time.Millisecond},

@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
 )
@@ -53,9 +52,10 @@ func TestNoOvertaking(t *testing.T) {
 			}
 			s.route(t.Context(), "t", all)
 			taken := slices.DeleteFunc(all, func(p txn.Publication) bool { return p.Route.Queue.Broker == "" && p.Refused == "" })
-			sent := s.sendInParts(t.Context(), "t", taken, time.Time{}).sent
+			a := newArchive(nil, "t")
+			s.sendInParts(t.Context(), &batch{taken: taken}, a)
 			var got []string
-			for _, p := range sent {
+			for _, p := range a.end() {
 				got = append(got, p.Message.TxID)
 			}
 			if !slices.Equal(got, tc.want) {

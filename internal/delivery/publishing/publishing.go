@@ -45,6 +45,10 @@ type Store interface {
 	// returns the messages that have a queue. This process may send them until writeBefore. It returns none while another
 	// process sends.
 	TakePublished(ctx context.Context, topic string, limit int, route func([]txn.Publication)) (taken []txn.Publication, writeBefore time.Time, err error)
+	// TakeMorePublished takes further messages, after all that this process has taken have become visible. unarchived has those for
+	// which ArchivePublished has not succeeded yet. It returns none if another process has taken over.
+	TakeMorePublished(ctx context.Context, topic string, limit int, unarchived []txn.Publication, route func([]txn.Publication)) (
+		taken []txn.Publication, writeBefore time.Time, err error)
 	// ArchivePublished stores that some of the taken messages are visible, while others are still being sent.
 	ArchivePublished(ctx context.Context, topic string, sent []txn.Publication, at time.Time) error
 	// VacuumPublished frees the space of sent messages, if this process has the right to.
@@ -135,16 +139,21 @@ func New(ports Ports, topics []Topic, timing txn.Timing, log *slog.Logger) *Send
 // Wake says that there may be new messages.
 func (s *Sender) Wake() { pause.Wake(s.woken) }
 
+// limit returns how many messages the budget allows in the next batch.
+func (s *Sender) limit() int {
+	if time.Since(s.ports.LastRequest()) < aloneAfter {
+		return takeBeside
+	}
+	return takeAlone
+}
+
 // step sends the first messages of a topic, and reports whether there may be more.
-func (s *Sender) step(ctx context.Context, topic string) (more bool) {
+func (s *Sender) step(running context.Context, topic string) (more bool) {
 	if len(s.ports.Availability.Brokers(topic)) == 0 {
 		return false
 	}
-	ctx = context.WithoutCancel(ctx) // messages that were taken have to be finished
-	began, limit := time.Now(), takeAlone
-	if began.Sub(s.ports.LastRequest()) < aloneAfter {
-		limit = takeBeside
-	}
+	ctx := context.WithoutCancel(running) // messages that were taken have to be finished
+	began, limit := time.Now(), s.limit()
 	taken, writeBefore, err := s.ports.Store.TakePublished(ctx, topic, limit, func(all []txn.Publication) { s.route(ctx, topic, all) })
 	if err != nil {
 		s.log.DebugContext(ctx, "taking published messages", "topic", topic, "error", err)
@@ -154,23 +163,44 @@ func (s *Sender) step(ctx context.Context, topic string) (more bool) {
 		s.noteRemoved(0, true)
 		return false
 	}
-	s.worked.Store(time.Now().UnixNano())
-	r := s.sendInParts(ctx, topic, taken, writeBefore)
-	if err := s.finish(ctx, topic, r.sent, r.moved, writeBefore); err != nil {
-		s.log.WarnContext(ctx, "noting which published messages are visible; they are looked for", "topic", topic, "messages", len(taken), "error", err)
+	a := newArchive(s.ports.Store, topic)
+	last, removed := s.drain(running, &batch{taken: taken, writeBefore: writeBefore}, a)
+	if err := s.finish(ctx, topic, a.end(), last.moved, last.writeBefore); err != nil {
+		s.log.WarnContext(ctx, "noting which published messages are visible; they are looked for", "topic", topic, "messages", len(last.taken), "error", err)
 		return false
 	}
-	removed := r.archived + len(r.sent) + len(r.moved)
-	s.noteRemoved(removed, len(taken) < min(limit, partSize))
-	for place := range places(r.moved) {
+	s.noteRemoved(removed, len(last.taken) < min(limit, partSize))
+	for place := range places(last.moved) {
 		s.ports.Wake(place)
 	}
-	if len(taken) < limit {
-		pause.For(ctx, min(time.Duration(len(taken))*gatherEach, gatherMost))
+	if len(last.taken) < limit {
+		pause.For(ctx, min(time.Duration(len(last.taken))*gatherEach, gatherMost))
 	} else if limit == takeBeside {
 		pause.For(ctx, min(2*time.Since(began), restMost))
 	}
 	return removed > 0
+}
+
+// drain sends a batch. After each full one without a failure, it takes the next while the archive still works. It returns the last
+// batch, and how many messages of all batches leave the table.
+func (s *Sender) drain(running context.Context, b *batch, a *archive) (last *batch, removed int) {
+	ctx := context.WithoutCancel(running)
+	for {
+		s.worked.Store(time.Now().UnixNano())
+		s.sendInParts(ctx, b, a)
+		removed += b.visible + len(b.moved)
+		if b.visible < takeAlone || s.limit() < takeAlone || a.failed.Load() || running.Err() != nil {
+			return b, removed
+		}
+		taken, writeBefore, err := s.ports.Store.TakeMorePublished(ctx, a.topic, takeAlone, a.unstored(), func(all []txn.Publication) { s.route(ctx, a.topic, all) })
+		if err != nil {
+			s.log.DebugContext(ctx, "taking more published messages", "topic", a.topic, "error", err)
+		}
+		if len(taken) == 0 {
+			return b, removed
+		}
+		b = &batch{taken: taken, writeBefore: writeBefore}
+	}
 }
 
 // finish stores the results. While the database does not answer, it tries again until other processes may take over.

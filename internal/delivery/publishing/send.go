@@ -5,53 +5,36 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-const (
-	partSize       = 1000 // messages that are sent at once
-	archivesAtOnce = 2    // for each topic; each takes a database connection
-)
+// partSize is the number of messages that are sent at once.
+const partSize = 1000
 
-// results are the outcomes of a batch. Its other messages were not sent, and stay in place.
-type results struct {
-	archived int               // visible, and the database knows it
-	sent     []txn.Publication // visible, in the order in which they were taken
-	moved    []txn.Moved
+// batch has messages that were taken together, and their outcomes. Those that are neither visible nor moved stay in place.
+type batch struct {
+	taken       []txn.Publication
+	writeBefore time.Time
+	visible     int
+	moved       []txn.Moved
 }
 
-// sendInParts sends a batch. The database archives each part while the broker stores the next one. The batch ends when a message
-// fails at the broker, so that no later message of the same key overtakes it.
-func (s *Sender) sendInParts(ctx context.Context, topic string, taken []txn.Publication, writeBefore time.Time) (r results) {
+// sendInParts sends a batch, and hands the visible messages to the archive. The batch ends when a message fails at the broker, so
+// that no later message of the same key overtakes it.
+func (s *Sender) sendInParts(ctx context.Context, b *batch, a *archive) {
 	lines := make(map[string]txn.Queue)
-	if len(taken) <= partSize {
-		r.sent, r.moved, _ = s.send(ctx, taken, lines, writeBefore)
-		return r
-	}
-	parts := slices.Collect(slices.Chunk(taken, partSize))
-	left := make([][]txn.Publication, len(parts)) // visible and not archived; finish tries again, and reports its own error
-	var archiving errgroup.Group
-	archiving.SetLimit(archivesAtOnce)
-	for i, part := range parts {
-		sent, moved, failed := s.send(ctx, part, lines, writeBefore)
-		r.archived, r.moved = r.archived+len(sent), append(r.moved, moved...)
-		now := time.Now()
-		archiving.Go(func() error {
-			if len(sent) > 0 && s.ports.Store.ArchivePublished(ctx, topic, sent, now) != nil {
-				left[i] = sent
-			}
-			return nil
-		})
+	for part := range slices.Chunk(b.taken, partSize) {
+		sent, moved, failed := s.send(ctx, part, lines, b.writeBefore)
+		b.visible, b.moved = b.visible+len(sent), append(b.moved, moved...)
+		if len(b.taken) > partSize {
+			a.start(ctx, sent)
+		} else {
+			a.keep(sent) // saves a database transaction
+		}
 		if failed {
-			break
+			return
 		}
 	}
-	_ = archiving.Wait()
-	r.sent = slices.Concat(left...)
-	r.archived -= len(r.sent)
-	return r
 }
 
 // send sends messages. It returns the visible ones, and the ones that have to wait as transactions. All others were not

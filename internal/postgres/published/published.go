@@ -63,6 +63,23 @@ var errNothing = errors.New("nothing to do")
 // the messages that have got a queue or can never get one. This process may send them until writeBefore. It returns none
 // while another process sends.
 func (m *Messages) TakePublished(ctx context.Context, topic string, limit int, route func([]txn.Publication)) (taken []txn.Publication, writeBefore time.Time, err error) {
+	return m.take(ctx, begin, topic, limit, nil, route)
+}
+
+// TakeMorePublished takes further messages, after all that this process has taken have become visible. unarchived has those for
+// which ArchivePublished has not succeeded yet: it passes them over, and txsvc.senders goes on naming them. It returns none if another
+// process has taken over.
+func (m *Messages) TakeMorePublished(ctx context.Context, topic string, limit int, unarchived []txn.Publication, route func([]txn.Publication)) (
+	taken []txn.Publication, writeBefore time.Time, err error,
+) {
+	defer failpoint.Hit("relay-took-more")
+	return m.take(ctx, resume, topic, limit, unarchived, route)
+}
+
+// take takes messages if the statement lock gets the topic's row in txsvc.senders.
+func (m *Messages) take(ctx context.Context, lock, topic string, limit int, unarchived []txn.Publication, route func([]txn.Publication)) (
+	taken []txn.Publication, writeBefore time.Time, err error,
+) {
 	ctx, cancel := m.db.Bounded(ctx)
 	defer cancel()
 	err = m.db.Write(ctx, func(conn *pgx.Conn) error {
@@ -70,8 +87,8 @@ func (m *Messages) TakePublished(ctx context.Context, topic string, limit int, r
 		batch := &pgx.Batch{}
 		batch.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`) // the messages have to be read after the topic is taken
 		batch.Queue(settings)
-		batch.Queue(begin, topic, m.self)
-		batch.Queue(first, topic, limit, takeBytes)
+		batch.Queue(lock, topic, m.self)
+		batch.Queue(first, topic, limit, takeBytes, routesOf(unarchived).places)
 		results := conn.SendBatch(ctx, batch)
 		if taken, err = readTaken(results, topic, limit); err != nil {
 			return errors.Join(err, results.Close())
@@ -86,7 +103,7 @@ func (m *Messages) TakePublished(ctx context.Context, topic string, limit int, r
 		}
 		writeBefore = time.Now().Add(m.db.Timing().WriteWithin)
 		batch = &pgx.Batch{}
-		r := routesOf(taken)
+		r := routesOf(unarchived, taken)
 		batch.Queue(note, append([]any{topic, m.db.Timing().Lease()}, r.args()...)...)
 		batch.Queue(`COMMIT`)
 		return conn.SendBatch(ctx, batch).Close()
@@ -153,15 +170,14 @@ func scanTaken(found pgx.Rows, topic string, limit int) (taken []txn.Publication
 	return taken, err
 }
 
-// ArchivePublished stores that some of the taken messages are visible, while others are still being sent. sent must have the order
-// in which they were taken. It does not wait for the disk, because txsvc.senders names the messages until FinishPublished.
+// ArchivePublished stores that some of the taken messages are visible, while others are still being sent. It waits for the disk,
+// because txsvc.senders soon stops naming the messages. If a crash brought their rows back, they would be sent again.
 func (m *Messages) ArchivePublished(ctx context.Context, topic string, sent []txn.Publication, at time.Time) error {
 	ctx, cancel := m.db.Bounded(ctx)
 	defer cancel()
 	batch := &pgx.Batch{}
 	batch.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`)
 	batch.Queue(settings)
-	batch.Queue(`SET LOCAL synchronous_commit TO off`)
 	queueArchive(batch, topic, sent, at)
 	batch.Queue(`COMMIT`)
 	if err := m.db.Write(ctx, func(conn *pgx.Conn) error { return conn.SendBatch(ctx, batch).Close() }); err != nil {
@@ -191,7 +207,7 @@ func (m *Messages) VacuumPublished(ctx context.Context) error {
 }
 
 // FinishPublished ends what TakePublished began. The messages in sent are visible, and the ones in moved become
-// transactions. All others stay in place, and were certainly not sent. sent must have the order in which they were taken.
+// transactions. All others stay in place, and were certainly not sent.
 func (m *Messages) FinishPublished(ctx context.Context, topic string, sent []txn.Publication, at time.Time, moved []txn.Moved) error {
 	ctx, cancel := m.db.Bounded(ctx)
 	defer cancel()
@@ -214,46 +230,6 @@ func (m *Messages) FinishPublished(ctx context.Context, topic string, sent []txn
 		return fmt.Errorf("noting that published messages of topic %s are sent: %w", topic, err)
 	}
 	return nil
-}
-
-// routes are messages with their queues, in the form of txsvc.senders.
-type routes struct {
-	places  []int64
-	numbers []int32 // number of each message's route, from 1
-	known   map[txn.Route]int32
-
-	brokers            []string
-	queues             []int32
-	selectors, reasons []string
-}
-
-func routesOf(all []txn.Publication) *routes {
-	r := &routes{places: make([]int64, 0, len(all)), numbers: make([]int32, 0, len(all))}
-	for i := range all {
-		r.add(&all[i])
-	}
-	return r
-}
-
-func (r *routes) add(p *txn.Publication) {
-	number, ok := r.known[p.Route]
-	if !ok {
-		if r.known == nil {
-			r.known = make(map[txn.Route]int32)
-		}
-		r.brokers = append(r.brokers, p.Route.Queue.Broker)
-		r.queues = append(r.queues, int32(p.Route.Queue.ID)) //nolint:gosec // a queue's id is that small
-		r.selectors = append(r.selectors, rows.SelectorText(p.Route))
-		r.reasons = append(r.reasons, p.Route.Reason)
-		number = int32(len(r.brokers)) //nolint:gosec // there are few
-		r.known[p.Route] = number
-	}
-	r.places = append(r.places, p.Place)
-	r.numbers = append(r.numbers, number)
-}
-
-func (r *routes) args() []any {
-	return []any{r.places, r.numbers, r.brokers, r.queues, r.selectors, r.reasons}
 }
 
 // queueMoves adds the statement that turns messages into transactions.

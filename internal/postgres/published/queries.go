@@ -15,13 +15,18 @@ const (
 	// the remaining messages.
 	begin = `UPDATE txsvc.senders SET sender = $2 WHERE topic = $1 AND places IS NULL`
 
-	// first reads the messages at the front of a topic.
+	// resume locks the topic's row, if this process still sends its messages.
+	resume = `SELECT FROM txsvc.senders WHERE topic = $1 AND sender = $2 AND places IS NOT NULL FOR NO KEY UPDATE`
+
+	// first reads the messages at the front of a topic, except those at the sorted places $4. It cannot begin behind these places,
+	// because a late COMMIT may have added an earlier one.
 	first = `SELECT n, uniq_key, coalesce(id, ''), coalesce(parent, ''), shard_key, coalesce(tag, ''), keys, properties, coalesce(traceparent, ''),
 			selector_arg, body, created_at, ordered, behind
 		FROM (SELECT p.*, p.ordered AND EXISTS (SELECT FROM txsvc.transactions t WHERE t.topic = p.topic AND t.shard_key = p.shard_key AND t.ordered
 					AND t.delivery = 'pending' AND t.line < p.n) AS behind,
 				sum(octet_length(p.body)) OVER (ORDER BY p.n ROWS UNBOUNDED PRECEDING) - octet_length(p.body) AS before
-			FROM (SELECT * FROM txsvc.published WHERE topic = $1 ORDER BY n LIMIT $2) AS p) AS p
+			FROM (SELECT * FROM txsvc.published WHERE topic = $1 AND n IS DISTINCT FROM ($4::bigint[])[width_bucket(n, $4::bigint[])]
+				ORDER BY n LIMIT $2) AS p) AS p
 		WHERE before < $3 ORDER BY n`
 
 	// note stores what the process is about to send, and until when the broker may execute it.

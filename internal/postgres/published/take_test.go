@@ -1,6 +1,7 @@
 package published_test
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -278,5 +279,41 @@ func TestEachKeepsItsFields(t *testing.T) {
 	}
 	if want := []string{`chosen 1 [a] map[p:1] "1"`, second + ` 2 [b] map[q:2] "2"`, third + ` 3 [] map[] ""`}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// TestTakeMore: a process takes no message twice, and finds one that has committed late. If it dies, its unarchived messages are
+// adopted with the new ones. From then on it gets nothing.
+func TestTakeMore(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	long, err := e.Side.Begin(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := long.Exec(t.Context(), `SELECT txsvc.publish('lines', 'l', 'late')`); err != nil {
+		t.Fatal(err)
+	}
+	publish(e, `'lines', 'k', 'archived'`)
+	unarchived := publish(e, `'lines', 'k', 'unarchived'`)
+	taken := take(e, "lines")
+	if err := errors.Join(long.Commit(t.Context()), e.Store.ArchivePublished(t.Context(), "lines", taken[:1], time.Now())); err != nil {
+		t.Fatal(err)
+	}
+	publish(e, `'lines', 'l', 'next'`)
+	more, _, err := e.Store.TakeMorePublished(t.Context(), "lines", 10, taken[1:], toFirstQueue)
+	if got, want := bodies(more), []string{"late", "next"}; err != nil || !slices.Equal(got, want) {
+		t.Errorf("got %q, %v, want %q", got, err, want)
+	}
+	publish(e, `'lines', 'm', 'last'`)
+	e.Exec(`UPDATE txsvc.senders SET until = now() - interval '1 second'`)
+	if got, err := e.Another().AdoptPublished(t.Context()); err != nil || got != 3 {
+		t.Errorf("got %d adopted messages, %v, want 3", got, err)
+	}
+	if got, want := e.Find(unarchived).Route.Queue, taken[1].Route.Queue; got != want {
+		t.Errorf("got the queue %v for the unarchived message, want %v", got, want)
+	}
+	if more, _, err := e.Store.TakeMorePublished(t.Context(), "lines", 10, nil, toFirstQueue); err != nil || len(more) > 0 {
+		t.Errorf("got %q, %v, want nothing after another process has taken over", bodies(more), err)
 	}
 }

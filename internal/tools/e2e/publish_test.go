@@ -208,25 +208,6 @@ func TestVerifyPublish(t *testing.T) {
 	}
 }
 
-// TestPublishBacklogKilled: the service dies after it has archived the first part of a large batch, while it sends later parts.
-// Each message becomes visible once, and in the order of its key.
-func TestPublishBacklogKilled(t *testing.T) {
-	t.Parallel()
-	const backlog = 2500
-	e := newEnv(t).counted().publishing(true)
-	s := e.start("TXSVC_FAILPOINT=relay-archived").ready()
-	e.awaitTopic()
-	if _, err := e.db.Exec(t.Context(), fmt.Sprintf(`%s; INSERT INTO numbers
-		SELECT txsvc.publish('%s', 'key-' || n %% 50, 'x'), n FROM generate_series(1, %d) AS n`, createNumbers, e.topic, backlog)); err != nil {
-		t.Fatal(err)
-	}
-	s.awaitDeath()
-	e.start().ready()
-	if got := e.settleInOrder(2 * time.Minute); got != backlog {
-		t.Errorf("got %d messages, want %d", got, backlog)
-	}
-}
-
 // TestPublishManyInDoubt: a service died with a large batch of an ordered topic, and the broker has restarted since. So each
 // message has to be looked for before it is sent. All become visible once, and in order.
 func TestPublishManyInDoubt(t *testing.T) {
@@ -249,5 +230,34 @@ func TestPublishManyInDoubt(t *testing.T) {
 	e.start().ready()
 	if got := e.settleInOrder(5 * time.Minute); got != earlier+inDoubt {
 		t.Errorf("got %d messages, want %d", got, earlier+inDoubt)
+	}
+}
+
+// TestPublishBacklogKilled: the service dies in a backlog, after it has archived the first part of a batch, or taken the second batch.
+// Each message becomes visible once, and in the order of its key.
+func TestPublishBacklogKilled(t *testing.T) {
+	t.Parallel()
+	for point, backlog := range map[string]int{"relay-archived": 2500, "relay-took-more": 8100} {
+		t.Run(point, func(t *testing.T) {
+			e := newEnv(t).counted().publishing(true)
+			s := e.start("TXSVC_FAILPOINT=" + point).ready()
+			e.awaitTopic()
+			// A slow machine may not send a whole batch in time, and then takes no second one. So publish until the service dies.
+			published := 0
+			for alive := true; alive && published < 5*backlog; published += backlog {
+				e.run(fmt.Sprintf(`%s; INSERT INTO numbers SELECT txsvc.publish('%s', 'key-' || n %% 50, 'x'), n FROM generate_series(%d, %d) AS n`,
+					createNumbers, e.topic, published+1, published+backlog))
+				select {
+				case <-s.done:
+					alive = false
+				case <-time.After(10 * time.Second):
+				}
+			}
+			s.awaitDeath()
+			e.start().ready()
+			if got := e.settleInOrder(3 * time.Minute); got != published {
+				t.Errorf("got %d messages, want %d", got, published)
+			}
+		})
 	}
 }

@@ -1,0 +1,36 @@
+package published_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/tools/await"
+	"github.com/txsvc/txsvc/internal/tools/pgtest"
+	"github.com/txsvc/txsvc/internal/tools/stacktest"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// TestServerDiesAfterArchiving: PostgreSQL is killed in the middle of a batch, and is back in time for its end. An archived message
+// must not be taken again.
+func TestServerDiesAfterArchiving(t *testing.T) {
+	t.Parallel()
+	// With this delay, only a COMMIT that waits for the disk writes the log.
+	stack := stacktest.Private(t, devstack.Options{DatabaseOnly: true, PostgresConfig: map[string]string{"wal_writer_delay": "10s"}})
+	e := pgtest.NewAt(t, stack.DatabaseURL())
+	if err := e.Store.Declare(t.Context(), []txn.DeclaredTopic{{Name: "plain", Selector: "hash"}}); err != nil {
+		t.Fatal(err)
+	}
+	publish(e, `'plain', 'k', 'visible'`)
+	if err := e.Store.ArchivePublished(t.Context(), "plain", take(e, "plain"), time.Now()); err != nil {
+		t.Fatal(err)
+	}
+	stack.Server().Kill()
+	if err := stack.Server().Start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	await.Success(t, pgtest.Patience, func() error { return e.Store.FinishPublished(t.Context(), "plain", nil, time.Now(), nil) })
+	if again, _, err := e.Another().TakePublished(t.Context(), "plain", 10, toFirstQueue); err != nil || len(again) > 0 {
+		t.Errorf("got %q, %v, want nothing to send", bodies(again), err)
+	}
+}
