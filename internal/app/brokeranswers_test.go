@@ -127,7 +127,10 @@ func apiOver(t *testing.T, b *brokerWithOneAnswer) nethttp.Handler {
 	b.listener = listener
 	go b.serve()
 	timing, log, registry := txn.DefaultTiming(), slog.New(slog.DiscardHandler), prometheus.NewRegistry()
-	timing.BusyPause, timing.AnswerWithin = time.Millisecond, 200*time.Millisecond
+	timing.BusyPause = time.Millisecond
+	if b.code < 0 { // only this broker never answers
+		timing.AnswerWithin = 200 * time.Millisecond
+	}
 	mq, err := rocketmq.New(rocketmq.Config{
 		Nameservers: []string{listener.Addr().String()}, Group: "g", Timing: timing, Logger: log,
 	})

@@ -79,7 +79,8 @@ func removeAbandoned() {
 	homes, _ := filepath.Glob(filepath.Join(awayParent, awayPattern)) // the pattern is well-formed
 	for _, home := range homes {
 		dir, err := os.ReadFile(filepath.Join(home, ownerFile))
-		if err != nil || !exists(filepath.Dir(string(dir))) && !strings.HasPrefix(string(dir), os.TempDir()+"/") {
+		// The file is empty while another process writes it.
+		if err != nil || len(dir) == 0 || !exists(filepath.Dir(string(dir))) && !strings.HasPrefix(string(dir), os.TempDir()+"/") {
 			continue
 		}
 		if target, _ := os.Readlink(filepath.Join(string(dir), "postgres")); target != home {

@@ -191,8 +191,16 @@ func TestRootInAPrivateDirectory(t *testing.T) {
 	if err := os.Rename(o.Dir, moved); err != nil {
 		t.Fatal(err)
 	}
+	// Other tests start stacks, which remove abandoned clusters. The link protects this one until its next start.
+	old := o.Dir
+	if err := os.Symlink(moved, old); err != nil {
+		t.Fatal(err)
+	}
 	o.Dir = moved
 	s = startStack(t, o)
+	if err := os.Remove(old); err != nil {
+		t.Fatal(err)
+	}
 	devstack.RemoveAbandoned() // must keep the cluster: the stack's directory was moved, not deleted
 	if got := mustQuery[int](t, s.DatabaseURL(), "select n from kept"); got != 42 {
 		t.Errorf("got %d, want 42", got)

@@ -103,13 +103,14 @@ func TestIDAtCommitTooLong(t *testing.T) {
 func TestOneIDInParallel(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t, pgtest.WithTables(notes), pgtest.WithProgram("handler", noteHandler), pgtest.WithProgram("sql", noteSQL))
+	e.Connected(32)
 	for i, kind := range []string{"orders", "handler", "sql"} {
 		id := "tx-" + kind
 		outcomes := make([]txn.Outcome, 50)
 		attempts := make([]*txn.Attempt, len(outcomes))
 		var wg sync.WaitGroup
 		for j := range outcomes {
-			attempts[j] = pgtest.Attempt(kind, id, pgtest.Order)
+			attempts[j] = pgtest.Attempt(kind, id, pgtest.Order, time.Minute)
 			wg.Go(func() { outcomes[j] = e.Store.Run(context.Background(), attempts[j]) })
 		}
 		wg.Wait()

@@ -126,8 +126,8 @@ func TestSerializationFailure(t *testing.T) {
 	}
 	pgtest.WantKind(t, a, txn.OutcomeCommitted)
 	pgtest.WantKind(t, b, txn.OutcomeRejected)
-	if n := runs.runs["tx-1"] + runs.runs["tx-2"]; n != 3 {
-		t.Errorf("got %d runs of the two, want 3", n)
+	if n := runs.runs["tx-1"] + runs.runs["tx-2"]; n < 3 { // the loser may run again before the winner's COMMIT is visible
+		t.Errorf("got %d runs of the two, want 3 or more", n)
 	}
 }
 

@@ -72,7 +72,7 @@ func (t transport) config(nameservers []string, group string) Config {
 	c := Config{Nameservers: nameservers, Group: group, Timing: txn.DefaultTiming(), Logger: slog.New(slog.DiscardHandler)}
 	if t == transportLibrary {
 		c.Halves = func(remote *remoting.Client) HalfSender {
-			return library.New(library.Config{Nameservers: nameservers, Group: group, AnswerWithin: c.Timing.AnswerWithin}, remote)
+			return library.New(library.Config{Nameservers: nameservers, Group: group, AnswerWithin: c.Timing.ReplyWithin}, remote)
 		}
 	}
 	return c

@@ -76,6 +76,10 @@ func (f *fixture) change(share *remoting.QueueData) {
 		if err := f.reader.Admin().DeleteTopic(f.t.Context(), f.topic); err != nil {
 			f.t.Fatal(err)
 		}
+		f.newTopic(1) // waits for a registration of the broker that may still have the topic
+		if err := f.reader.Admin().ForgetTopic(f.t.Context(), f.topic); err != nil {
+			f.t.Fatal(err)
+		}
 		return
 	}
 	share.Broker = devstack.BrokerName(0)

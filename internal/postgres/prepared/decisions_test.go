@@ -438,7 +438,9 @@ func TestHeldKey(t *testing.T) {
 		t.Errorf("got %d rows of a transaction that was refused", n)
 	}
 	done := make(chan txn.Outcome, 1)
-	go func() { done <- s.Store.Prepare(context.Background(), attempt("second", "key")) }()
+	timing.KeyWithin = pgtest.Patience
+	patient := s.Another(pgtest.WithTiming(timing))
+	go func() { done <- patient.Prepare(context.Background(), attempt("second", "key")) }()
 	s.take(txn.DecisionCommit, "first")
 	pgtest.WantKind(t, pgtest.Wait(t, "outcome", done), txn.OutcomePrepared)
 }

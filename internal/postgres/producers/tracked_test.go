@@ -169,7 +169,7 @@ func TestAdopt(t *testing.T) {
 		t.Fatalf("got the claims %+v, %v", claims, err)
 	}
 	// Many rows at once, with one beyond the ceiling, and one of another process.
-	e.Exec(`UPDATE txsvc.producers SET ceiling = visible_before + interval '1 minute' WHERE prefix = $1`, prefix)
+	e.Exec(`UPDATE txsvc.producers SET ceiling = visible_before + interval '1 minute', passed_before = visible_before, exceptions = NULL WHERE prefix = $1`, prefix)
 	copies := func(id, changes string) {
 		t.Helper()
 		e.Exec(fmt.Sprintf(`INSERT INTO txsvc.transactions SELECT (jsonb_populate_record(t, jsonb_build_object('id', %s,

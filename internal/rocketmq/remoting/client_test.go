@@ -124,13 +124,24 @@ func TestRoute(t *testing.T) {
 	})
 }
 
+// deleteTopic deletes a topic with another client. A registration that the broker has begun would bring the topic back to the name
+// server, so it is removed there again after the registration of a new topic.
+func deleteTopic(t *testing.T, topic string) {
+	t.Helper()
+	c := newClient(t, nil)
+	if err := c.Admin().DeleteTopic(t.Context(), topic); err != nil {
+		t.Fatal(err)
+	}
+	newTopic(t, c, 1)
+	if err := c.Admin().ForgetTopic(t.Context(), topic); err != nil {
+		t.Fatal(err)
+	}
+}
+
 func TestDeletedTopicIsForgotten(t *testing.T) {
 	c := newClient(t, nil)
 	topic, broker := newTopic(t, c, 1), anyBroker(t, c)
-	other := newClient(t, nil)
-	if err := other.Admin().DeleteTopic(t.Context(), topic); err != nil {
-		t.Fatal(err)
-	}
+	deleteTopic(t, topic)
 	if _, err := c.Sender().Send(t.Context(), broker, half(topic, 0, "body")); !IsCode(err, CodeTopicNotExist) {
 		t.Errorf("got %v, want code %d", err, CodeTopicNotExist)
 	}
@@ -147,9 +158,7 @@ func TestDeletedTopicIsForgotten(t *testing.T) {
 func TestDeletedTopicIsNoticedWithoutTraffic(t *testing.T) {
 	c := newClient(t, func(cfg *Config) { cfg.RefreshEvery = 200 * time.Millisecond })
 	topic := newTopic(t, c, 1)
-	if err := newClient(t, nil).Admin().DeleteTopic(t.Context(), topic); err != nil {
-		t.Fatal(err)
-	}
+	deleteTopic(t, topic)
 	await.Success(t, 10*time.Second, func() error {
 		if route := (*c.routes.Load())[topic]; route != nil {
 			return fmt.Errorf("still kept: %+v", route)

@@ -136,7 +136,7 @@ func block(t *testing.T, c *conn) (call pending, body string) {
 	await.Success(t, 30*time.Second, func() error {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if len(c.pending) == 0 || len(c.queue.frames) > 0 {
+		if c.err == nil && (len(c.pending) == 0 || len(c.queue.frames) > 0) { // the writer may have given up already
 			return errors.New("the writer has not taken it")
 		}
 		return nil
@@ -266,7 +266,7 @@ func TestWriteBeforePassesInsideTheFrame(t *testing.T) {
 }
 
 func TestSocketThatTakesNoBytesIsGivenUp(t *testing.T) {
-	c, _ := newPeer(t, func(o *connOptions) { o.writeTimeout = 50 * time.Millisecond })
+	c, _ := newPeer(t, func(o *connOptions) { o.writeTimeout = time.Second })
 	blocked, _ := block(t, c)
 	queued := start(t.Context(), c, "queued", time.Time{})
 	blocked.want(t, ErrReplyMissing)

@@ -21,7 +21,7 @@ import (
 func TestShortRun(t *testing.T) {
 	dir := t.TempDir()
 	o := options{
-		Only: "plain,sql,outbox", Rounds: 1, Duration: time.Second, Warm: 100 * time.Millisecond, Connections: 8,
+		Only: "plain,sql,outbox", Rounds: 1, Duration: 2 * time.Second, Warm: 100 * time.Millisecond, Cold: 2 * time.Second, Connections: 8,
 		Rates: "0.5", OpenRounds: 1, Root: "../../..", JSON: filepath.Join(dir, "bench.json"), SVG: filepath.Join(dir, "bench.svg"),
 	}
 	r, err := run(t.Context(), o)

@@ -18,9 +18,10 @@ import (
 	"github.com/txsvc/txsvc/internal/tools/stacktest"
 )
 
-// impatient has settings with which a broker sends check-backs after one or two seconds.
+// impatient has settings with which a broker sends check-backs after one or two seconds. The default of 15 check-backs would run out
+// while a test waits for the lease of a dead process.
 var impatient = map[string]string{
-	"transactionTimeOut": "1000", "transactionCheckInterval": "1000", "transactionOpBatchInterval": "200",
+	"transactionTimeOut": "1000", "transactionCheckInterval": "1000", "transactionOpBatchInterval": "200", "transactionCheckMax": "90",
 }
 
 // impatientStack is the stack that all tests of check-backs share.

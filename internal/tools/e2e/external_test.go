@@ -258,6 +258,10 @@ func TestExternalKilledAt(t *testing.T) {
 				t.Parallel()
 				e := newEnv(t)
 				e.external(newParty(t).URL, "expires_after: 1h")
+				inFlight := inFlight
+				if kind == "ext.ordered" && strings.HasPrefix(point, "end-") {
+					inFlight = 2 // more would wait for new connections, miss Timing.HeadWithin, and rightly be answered "pending"
+				}
 				posts := point == "half-sent" || point == "prepared"
 				if !posts {
 					s := e.startExternal()

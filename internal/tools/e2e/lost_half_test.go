@@ -37,7 +37,8 @@ func TestHalfMessageGone(t *testing.T) {
 	if _, err := e.db.Exec(context.Background(), `UPDATE txsvc.transactions SET commit_log_offset = commit_log_offset + 1000000000000`); err != nil {
 		t.Fatal(err)
 	}
-	s := e.start().ready()
+	// A broker without the half messages sends no check-backs. This one still has them, so the replica uses another group.
+	s := e.start("TXSVC_ROCKETMQ_GROUP=" + e.group + "-unasked").ready()
 	if got := e.settle(recoverLimit); got != count {
 		t.Errorf("%d transactions are committed, want %d", got, count)
 	}

@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -15,6 +16,7 @@ import (
 	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/tools/await"
+	"github.com/txsvc/txsvc/internal/txn"
 )
 
 // awaitDelivery waits until the transaction is delivered.
@@ -159,9 +161,8 @@ func TestFallback(t *testing.T) {
 
 	stack.Broker(0).Pause()
 	created += load(t, replicas[:1], []string{"fallback"}, 40, 40)
-	start := time.Now()
-	if got := load(t, replicas[:1], []string{"fallback"}, 40, 40); got != 40 || time.Since(start) > 3*time.Second {
-		t.Errorf("%d of 40 requests were answered 201, in %s; the broker is known to be silent", got, time.Since(start))
+	if got, took := timedLoad(t, replicas[:1], []string{"fallback"}, 40, 40); got != 40 || slices.Max(took) >= txn.DefaultTiming().AnswerWithin {
+		t.Errorf("%d of 40 requests were answered 201, in %s; the broker is known to be silent", got, took)
 	}
 	created += 40
 	stack.Broker(0).Resume()

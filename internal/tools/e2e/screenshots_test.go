@@ -29,7 +29,7 @@ func TestScreenshots(t *testing.T) {
 		t.Fatal(err)
 	}
 	settings := maps.Clone(impatient)
-	settings["maxMessageSize"] = "65536"
+	settings["maxMessageSize"], settings["transactionCheckMax"] = "65536", "15"
 	e, _ := newPrivateEnv(t, devstack.Options{BrokerConfig: settings})
 	for topic, queues := range map[string]int{"orders": 8, "invoices": 4} {
 		if err := e.mq.Admin().CreateTopic(t.Context(), topic, queues); err != nil {

@@ -29,7 +29,7 @@ const fallbackKind = `  fallback: {topic: %[1]s, fallback: outbox, local: {sql: 
 // breaker sends a trial half message from time to time.
 func TestSlaveAway(t *testing.T) {
 	t.Parallel()
-	config := map[string]string{"brokerRole": "SYNC_MASTER", "inSyncReplicas": "2", "minInSyncReplicas": "2"}
+	config := map[string]string{"brokerRole": "SYNC_MASTER", "inSyncReplicas": "2", "minInSyncReplicas": "2", "slaveTimeout": "2000"}
 	maps.Copy(config, impatient)
 	e, stack := newPrivateEnv(t, devstack.Options{Slaves: true, BrokerConfig: config})
 	e.counted()

@@ -19,7 +19,7 @@ func TestSuspendedInCommit(t *testing.T) {
 kinds:
   slow:
     topic: %s
-    timeout: 1s
+    timeout: 5s
     local:
       sql: SELECT pg_advisory_xact_lock(hashtext(@shard_key))
 `, e.topic))

@@ -71,7 +71,7 @@ kinds:
 		return fmt.Errorf("got %d spans and no check-back", len(c.Spans()))
 	})
 	for _, span := range c.Spans() {
-		if text := span.String(); strings.Contains(text, "secret") || strings.Contains(text, "tea") {
+		if text := strings.ReplaceAll(span.String(), e.topic, ""); strings.Contains(text, "secret") || strings.Contains(text, "tea") {
 			t.Errorf("a span holds a key or a payload: %s", text)
 		}
 	}

@@ -19,6 +19,18 @@ func post(b []byte, n int) []byte {
 	return fmt.Appendf(b, "POST / HTTP/1.1\r\nHost: test\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
 }
 
+// upTo returns a context, and a function for Options.Append that ends it after this number of requests.
+func upTo(t *testing.T, requests int) (context.Context, func([]byte, int) []byte) {
+	ctx, cancel := context.WithCancel(t.Context())
+	t.Cleanup(cancel)
+	return ctx, func(b []byte, n int) []byte {
+		if requests--; requests == 0 {
+			cancel()
+		}
+		return post(b, n)
+	}
+}
+
 func serve(t *testing.T, handle http.HandlerFunc) string {
 	t.Helper()
 	server := httptest.NewServer(handle)
@@ -41,7 +53,8 @@ func TestClosedLoopCountsAllAnswers(t *testing.T) {
 		_, _ = w.Write(body)
 	})
 	seen, failed := map[string]bool{}, 0
-	r, err := Run(t.Context(), Options{Address: address, Connections: 4, Duration: 300 * time.Millisecond, Append: post, Answer: func(status int, body []byte) {
+	ctx, next := upTo(t, 50)
+	r, err := Run(ctx, Options{Address: address, Connections: 4, Duration: time.Minute, Append: next, Answer: func(status int, body []byte) {
 		if status == http.StatusCreated {
 			seen[string(body)] = true
 		} else {
@@ -105,7 +118,8 @@ func TestDropSendsNothingLate(t *testing.T) {
 		time.Sleep(3 * time.Millisecond) // several requests become due in this time
 		w.WriteHeader(http.StatusCreated)
 	})
-	r, err := Run(t.Context(), Options{Address: address, Connections: 1, Rate: 2000, Drop: true, Duration: 300 * time.Millisecond, Append: post})
+	ctx, next := upTo(t, 50)
+	r, err := Run(ctx, Options{Address: address, Connections: 1, Rate: 2000, Drop: true, Duration: time.Minute, Append: next})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -128,7 +142,8 @@ func TestBrokenConnectionsAreFailuresAndMadeAnew(t *testing.T) {
 		}
 		w.WriteHeader(http.StatusCreated)
 	})
-	r, err := Run(t.Context(), Options{Address: address, Connections: 2, Duration: 200 * time.Millisecond, Append: post})
+	ctx, next := upTo(t, 50)
+	r, err := Run(ctx, Options{Address: address, Connections: 2, Duration: time.Minute, Append: next})
 	if err != nil {
 		t.Fatal(err)
 	}
