@@ -19,7 +19,7 @@ CREATE TABLE txsvc.topics (
 -- txsvc.topics, which each txsvc.publish reads.
 CREATE TABLE txsvc.senders (
     topic     text COLLATE "C" PRIMARY KEY,
-    sender    text,
+    sender    text, -- a token that changes whenever sending begins or ends
     until     timestamptz, -- after this time, no broker can execute anything that the process has sent
     -- The places of the messages (null: the process is sending nothing), and for each the number of its route in the arrays
     -- below.
@@ -175,26 +175,36 @@ CREATE FUNCTION txsvc.reserve(message text, uniq_key text, owner text, topic tex
 RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 #variable_conflict use_column
 DECLARE
-    known record;
+    known  record;
+    chosen text := substr(message, coalesce(length(owner) + 2, 1)); -- without the tenant
 BEGIN
-    -- The new row replaces an abandoned row with this id. Half messages that the old row has fenced stay fenced.
-    INSERT INTO txsvc.transactions AS t (id, kind, state, delivery, tenant, topic, shard_key, tag, keys, properties, fingerprint, broker, queue_id, selector, reason,
-            uniq_key, commit_log_offset, queue_offset, created_at, decided_at, outbox)
-        VALUES (message, 'txsvc.publish', 'committed', 'pending', reserve.owner, reserve.topic, reserve.shard_key, coalesce(reserve.tag, ''), reserve.keys, reserve.properties,
-            reserve.content, '', -1, '', '', reserve.uniq_key, -1, -1, reserve.at, reserve.at, true)
-        ON CONFLICT (id) DO UPDATE SET kind = excluded.kind, state = excluded.state, delivery = excluded.delivery, tenant = excluded.tenant, topic = excluded.topic,
-            shard_key = excluded.shard_key, tag = excluded.tag, keys = excluded.keys, properties = excluded.properties, fingerprint = excluded.fingerprint,
-            broker = '', queue_id = -1, uniq_key = excluded.uniq_key, commit_log_offset = -1, queue_offset = -1, created_at = excluded.created_at,
-            decided_at = excluded.decided_at, outbox = true, abandoned = false
-        WHERE t.abandoned;
-    IF FOUND THEN
-        RETURN true;
+    -- A generated id has no row here while its message waits, so it is recognized by its beginning.
+    IF length(chosen) = 32 AND EXISTS (SELECT FROM txsvc.topics t WHERE upper(encode(t.origin, 'hex')) = left(chosen, 12)) THEN
+        RAISE EXCEPTION 'txsvc.publish: id was generated for another message' USING ERRCODE = 'TX028';
     END IF;
-    SELECT t.kind, t.fingerprint INTO known FROM txsvc.transactions t WHERE t.id = message;
-    IF known.kind = 'txsvc.publish' AND known.fingerprint = content THEN
-        RETURN false;
-    END IF;
-    RAISE EXCEPTION 'txsvc.publish: id belongs to another message or transaction already' USING ERRCODE = 'TX028';
+    -- ON CONFLICT DO UPDATE would lock the row of a repeated message until the caller ends, and so hold up its whole topic.
+    LOOP
+        INSERT INTO txsvc.transactions (id, kind, state, delivery, tenant, topic, shard_key, tag, keys, properties, fingerprint, broker, queue_id, selector, reason,
+                uniq_key, commit_log_offset, queue_offset, created_at, decided_at, outbox)
+            VALUES (message, 'txsvc.publish', 'committed', 'pending', reserve.owner, reserve.topic, reserve.shard_key, coalesce(reserve.tag, ''), reserve.keys,
+                reserve.properties, reserve.content, '', -1, '', '', reserve.uniq_key, -1, -1, reserve.at, reserve.at, true)
+            ON CONFLICT (id) DO NOTHING;
+        EXIT WHEN FOUND;
+        -- The message replaces an abandoned row with this id. Half messages that the old row has fenced stay fenced.
+        UPDATE txsvc.transactions t SET kind = 'txsvc.publish', state = 'committed', delivery = 'pending', tenant = reserve.owner, topic = reserve.topic,
+                shard_key = reserve.shard_key, tag = coalesce(reserve.tag, ''), keys = reserve.keys, properties = reserve.properties, fingerprint = reserve.content,
+                broker = '', queue_id = -1, uniq_key = reserve.uniq_key, commit_log_offset = -1, queue_offset = -1, created_at = reserve.at,
+                decided_at = reserve.at, outbox = true, abandoned = false
+            WHERE t.id = message AND t.abandoned;
+        EXIT WHEN FOUND;
+        SELECT t.kind, t.fingerprint INTO known FROM txsvc.transactions t WHERE t.id = message;
+        CONTINUE WHEN NOT FOUND; -- retention has just removed the row
+        IF known.kind = 'txsvc.publish' AND known.fingerprint = content THEN
+            RETURN false;
+        END IF;
+        RAISE EXCEPTION 'txsvc.publish: id belongs to another message or transaction already' USING ERRCODE = 'TX028';
+    END LOOP;
+    RETURN true;
 END $$;
 -- +goose StatementEnd
 

@@ -69,6 +69,8 @@ type Router interface {
 	Route(ctx context.Context, d txn.Destination, in txn.SelectorInput) (txn.Route, error)
 	// RouteKnown is like Route, but uses the last known queues.
 	RouteKnown(ctx context.Context, d txn.Destination, in txn.SelectorInput) (txn.Route, error)
+	// Unread reports, from memory, whether consumers are known not to read the queue now.
+	Unread(topic string, q txn.Queue) bool
 }
 
 // Availability knows where messages can be sent now.

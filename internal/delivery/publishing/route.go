@@ -23,11 +23,7 @@ func (s *Sender) route(ctx context.Context, topic string, all []txn.Publication)
 	waits := make(map[string]bool) // ordered keys with such a message
 	for i := range all {
 		p := &all[i]
-		in := txn.SelectorInput{ShardKey: p.Message.ShardKey, Arg: p.SelectorArg, Payload: p.Message.Body}
-		route, err := s.ports.Router.Route(ctx, d, in)
-		if txn.CodeOf(err) == txn.CodeBrokerUnavailable { // like a message of a kind, it waits for the last known queue
-			route, err = s.ports.Router.RouteKnown(ctx, d, in)
-		}
+		route, err := s.choose(ctx, d, p)
 		if err == nil {
 			if !waits[p.Message.ShardKey] {
 				p.Route, p.Message.Queue = route, route.Queue
@@ -48,6 +44,21 @@ func (s *Sender) route(ctx context.Context, topic string, all []txn.Publication)
 	if len(without) > 0 {
 		s.log.DebugContext(ctx, "published messages wait for a queue", "topic", topic, "messages", len(without))
 	}
+}
+
+// choose asks the selector. Like a message of a kind, p waits for the last known queue if its broker is away. A queue that was removed
+// is no choice: p would fail there in each batch, and hold up the other queues.
+func (s *Sender) choose(ctx context.Context, d txn.Destination, p *txn.Publication) (txn.Route, error) {
+	in := txn.SelectorInput{ShardKey: p.Message.ShardKey, Arg: p.SelectorArg, Payload: p.Message.Body}
+	route, unavailable := s.ports.Router.Route(ctx, d, in)
+	if txn.CodeOf(unavailable) != txn.CodeBrokerUnavailable {
+		return route, unavailable
+	}
+	route, err := s.ports.Router.RouteKnown(ctx, d, in)
+	if err == nil && s.ports.Router.Unread(d.Topic, route.Queue) {
+		return txn.Route{}, unavailable
+	}
+	return route, err
 }
 
 // lost has the messages for which the selector found no queue, by topic. The zero value is ready.

@@ -54,3 +54,5 @@ func TestLostMessage(t *testing.T) {
 		}
 	})
 }
+
+func (lanes) Unread(string, txn.Queue) bool { return false }

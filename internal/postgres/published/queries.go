@@ -11,14 +11,14 @@ const (
 	overdue = `SELECT array_agg(name ORDER BY name) FROM txsvc.topics t
 		WHERE (SELECT created_at FROM txsvc.published WHERE topic = t.name ORDER BY n LIMIT 1) < now() - interval '1 minute'`
 
-	// begin takes the topic, unless a process sends its messages. It waits for a process that is just ending, and then sees
-	// the remaining messages.
-	begin = `UPDATE txsvc.senders SET sender = $2 WHERE topic = $1 AND places IS NULL`
+	// available is true for the topic's row in txsvc.senders if nothing is being sent and $2 is empty, or if $2 is the sender's token.
+	available = `txsvc.senders WHERE topic = $1 AND CASE WHEN places IS NULL THEN $2::text = '' ELSE sender = $2 END`
 
-	// resume locks the topic's row, if this process still sends its messages.
-	resume = `SELECT FROM txsvc.senders WHERE topic = $1 AND sender = $2 AND places IS NOT NULL FOR NO KEY UPDATE`
+	// observe returns the token of an available topic. The token changes whenever sending begins or ends. No lock is taken, because
+	// a paused process would hold it.
+	observe = `SELECT coalesce(sender, '') FROM ` + available
 
-	// first reads the messages at the front of a topic, except those at the sorted places $4. It cannot begin behind these places,
+	// first reads the messages at the front of an available topic, except those at the sorted places $4. It cannot begin behind these places,
 	// because a late COMMIT may have added an earlier one.
 	first = `SELECT n, uniq_key, coalesce(id, ''), coalesce(parent, ''), shard_key, coalesce(tag, ''), keys, properties, coalesce(traceparent, ''),
 			selector_arg, body, created_at, ordered, behind
@@ -26,20 +26,21 @@ const (
 					AND t.delivery = 'pending' AND t.line < p.n) AS behind,
 				sum(octet_length(p.body)) OVER (ORDER BY p.n ROWS UNBOUNDED PRECEDING) - octet_length(p.body) AS before
 			FROM (SELECT * FROM txsvc.published WHERE topic = $1 AND n IS DISTINCT FROM ($4::bigint[])[width_bucket(n, $4::bigint[])]
-				ORDER BY n LIMIT $2) AS p) AS p
+				AND EXISTS (SELECT FROM ` + available + `) ORDER BY n LIMIT $5) AS p) AS p
 		WHERE before < $3 ORDER BY n`
 
-	// note stores what the process is about to send, and until when the broker may execute it.
-	note = `UPDATE txsvc.senders SET until = clock_timestamp() + $2::interval, places = $3, routes = $4, brokers = $5, queues = $6, selectors = $7, reasons = $8
-		WHERE topic = $1`
+	// note stores what the process is about to send, and until when the broker may execute it. It does nothing unless
+	// the token is still $9.
+	note = `UPDATE txsvc.senders SET until = clock_timestamp() + $2::interval, places = $3, routes = $4, brokers = $5, queues = $6, selectors = $7, reasons = $8,
+		sender = $10 WHERE topic = $1 AND coalesce(sender, '') = $9`
 
 	// vacuum does not shorten the table's file, because that would lock out publishers.
 	vacuum    = `VACUUM (SKIP_LOCKED, TRUNCATE false, INDEX_CLEANUP true, PARALLEL 0) txsvc.published`
 	mayVacuum = `SELECT CASE WHEN current_setting('server_version_num')::int >= 170000 THEN has_table_privilege(oid, 'MAINTAIN')
 		ELSE pg_has_role(relowner, 'USAGE') END FROM pg_class WHERE oid = 'txsvc.published'::regclass`
 
-	// end stores that nothing of the topic is being sent, unless another process has taken over.
-	end = `UPDATE txsvc.senders SET places = NULL, routes = NULL, brokers = NULL, queues = NULL, selectors = NULL, reasons = NULL
+	// end stores that nothing of the topic is being sent, if the token is still $2.
+	end = `UPDATE txsvc.senders SET sender = gen_random_uuid(), places = NULL, routes = NULL, brokers = NULL, queues = NULL, selectors = NULL, reasons = NULL
 		WHERE topic = $1 AND sender = $2`
 )
 
@@ -47,9 +48,9 @@ const (
 // routes in the form of txsvc.senders. They have no joins, because with wrong statistics a join reads the whole backlog for each
 // batch.
 const (
-	// remove deletes the messages. width_bucket finds the position of each in the arrays by a binary search.
-	remove = `DELETE FROM txsvc.published WHERE topic = $1 AND n = ANY ($2::bigint[]) AND n BETWEEN $2[1] AND $2[cardinality($2)]
-		RETURNING width_bucket(n, $2) AS at, ($3::int[])[width_bucket(n, $2)] AS route,
+	// remove deletes the messages, and removed returns them. width_bucket finds the position of each in the arrays by a binary search.
+	remove  = `DELETE FROM txsvc.published WHERE topic = $1 AND n = ANY ($2::bigint[]) AND n BETWEEN $2[1] AND $2[cardinality($2)]`
+	removed = ` RETURNING width_bucket(n, $2) AS at, ($3::int[])[width_bucket(n, $2)] AS route,
 			n, uniq_key, id, reserved, ordered, parent, tenant, shard_key, tag, keys, properties, traceparent, created_at`
 
 	// columns are the ones that both queries fill, and values the expressions for them from a row g.
@@ -65,15 +66,17 @@ const (
 			parent = excluded.parent, traceparent = excluded.traceparent`
 
 	// archive keeps a row for each visible message, so that GET and lists can show it.
-	archive = `WITH g AS (` + remove + `),
+	archive = `WITH g AS (` + remove + removed + `),
 		kept AS (` + insertDelivered + settle + `, delivery = excluded.delivery, delivered_at = excluded.delivered_at)
 		` + insertDelivered + ` WHERE NOT g.reserved`
 	insertDelivered = `INSERT INTO txsvc.transactions (` + columns + `, delivery, delivered_at)
 		SELECT ` + values + `, 'delivered', $8::timestamptz FROM g`
 
 	// move makes messages pending transactions. A message that may have been sent ($8) counts as claimed once, and its lease
-	// lasts as long as the broker may still execute the request. $9 says which messages are parked, and $10 why.
-	move = `WITH g AS (` + remove + `, body, selector_arg),
+	// lasts as long as the broker may still execute the request. $9 says which messages are parked, and $10 why. It does
+	// nothing unless the token is still $11, because another process may be sending the messages by then.
+	move = `WITH g AS (` + remove + `
+			AND EXISTS (SELECT FROM txsvc.senders WHERE topic = $1 AND sender = $11 FOR NO KEY UPDATE)` + removed + `, body, selector_arg),
 		kept AS (` + insertPending + settle + `, body = excluded.body, selector_arg = excluded.selector_arg,
 			lease_until = excluded.lease_until, attempts = excluded.attempts, last_error = excluded.last_error)
 		` + insertPending + ` WHERE NOT g.reserved`
@@ -83,11 +86,19 @@ const (
 				ELSE clock_timestamp() END,
 			nullif(($10::text[])[g.at], '') FROM g`
 
-	// abandoned finds the messages that dead processes were sending.
-	abandoned = `SELECT topic, sender, places, routes, brokers, queues, selectors, reasons FROM txsvc.senders
-		WHERE places IS NOT NULL AND until < clock_timestamp() FOR UPDATE SKIP LOCKED`
+	// rename gives messages another id if a transaction has taken the one that was generated for them. That happens when a consumer
+	// posts a message's TX_ID as an id before the message is archived.
+	rename = `UPDATE txsvc.published p SET id = coalesce(p.id, p.uniq_key) || '~' || gen_random_uuid()
+		WHERE topic = $1 AND n = ANY ((SELECT places FROM txsvc.senders WHERE topic = $1)::bigint[]) AND NOT reserved
+			AND (SELECT true FROM txsvc.transactions t WHERE t.id = coalesce(p.id, p.uniq_key))`
 
-	anyAbandoned = `SELECT EXISTS (SELECT FROM txsvc.senders WHERE places IS NOT NULL AND until < clock_timestamp())`
+	// abandonedTopics finds the topics that dead processes were sending, and abandoned the messages of one.
+	abandonedTopics = `SELECT array_agg(topic) FROM txsvc.senders WHERE places IS NOT NULL AND until < clock_timestamp()`
+	abandoned       = `SELECT sender, places, routes, brokers, queues, selectors, reasons FROM txsvc.senders
+		WHERE topic = $1 AND places IS NOT NULL AND until < clock_timestamp() FOR UPDATE SKIP LOCKED`
+
+	// unlockAfter ends the transaction of a process that stands still for $1 milliseconds.
+	unlockAfter = `SELECT set_config('idle_in_transaction_session_timeout', $1::bigint::text, true)`
 
 	// declare adds the topic, and only updates its row if something differs.
 	declare = `WITH sender AS (INSERT INTO txsvc.senders (topic) VALUES ($1) ON CONFLICT DO NOTHING)

@@ -56,3 +56,15 @@ func (r *routes) add(p *txn.Publication) {
 func (r *routes) args() []any {
 	return []any{r.places, r.numbers, r.brokers, r.queues, r.selectors, r.reasons}
 }
+
+// dropUnrouted removes the messages that their selector has refused. They were certainly not sent.
+func (r *routes) dropUnrouted() {
+	kept := 0
+	for i, number := range r.numbers {
+		if r.brokers[number-1] != "" {
+			r.places[kept], r.numbers[kept] = r.places[i], number
+			kept++
+		}
+	}
+	r.places, r.numbers = r.places[:kept], r.numbers[:kept]
+}

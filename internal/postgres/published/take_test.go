@@ -306,10 +306,7 @@ func TestTakeMore(t *testing.T) {
 		t.Errorf("got %q, %v, want %q", got, err, want)
 	}
 	publish(e, `'lines', 'm', 'last'`)
-	e.Exec(`UPDATE txsvc.senders SET until = now() - interval '1 second'`)
-	if got, err := e.Another().AdoptPublished(t.Context()); err != nil || got != 3 {
-		t.Errorf("got %d adopted messages, %v, want 3", got, err)
-	}
+	adopt(e, 3)
 	if got, want := e.Find(unarchived).Route.Queue, taken[1].Route.Queue; got != want {
 		t.Errorf("got the queue %v for the unarchived message, want %v", got, want)
 	}

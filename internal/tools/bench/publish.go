@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +23,7 @@ import (
 
 const (
 	publishSessions = 16
+	coldBacklogs    = 2 // do not count, because the JVMs still compile
 	// publishSingle is the number of messages that are published one by one to measure the latency. publishGap is the pause
 	// between two of them.
 	publishSingle = 200
@@ -106,8 +108,8 @@ func (b *bench) preparePublish(ctx context.Context) (err error) {
 	return b.mq.Admin().CreateTopic(ctx, "bench-requests", queues)
 }
 
-// publish measures sessions with and without messages, then a backlog, and then single messages. Only the last of several
-// backlogs counts, because the JVMs compile during the first ones.
+// publish measures sessions with and without messages, then a backlog, and then single messages. The backlog with the
+// median time counts.
 func (b *bench) publish(ctx context.Context, relay *relay) (r published, err error) {
 	if relay.build != nil {
 		if err := relay.build(ctx); err != nil {
@@ -145,15 +147,19 @@ func (b *bench) publish(ctx context.Context, relay *relay) (r published, err err
 		}
 	}
 	r.without, r.with = middle(without), middle(with)
-	for range 1 + b.Rounds {
+	var drains []published
+	for range coldBacklogs + b.Rounds {
 		if err := relay.sentAll(ctx); err != nil {
 			return r, err
 		}
 		if p, err = relay.drain(ctx, p, b.Backlog, &r); err != nil {
 			return r, err
 		}
-		say("%d messages in %s", b.Backlog, r.took.Round(time.Millisecond))
+		say("%d messages in %s, with %s of CPU time", r.messages, r.took.Round(time.Millisecond), (r.service + r.postgres + r.broker).Round(time.Millisecond))
+		drains = append(drains, r)
 	}
+	warm := slices.SortedFunc(slices.Values(drains[coldBacklogs:]), func(a, b published) int { return cmp.Compare(a.took, b.took) })
+	r = warm[len(warm)/2]
 	if r.latency, err = b.single(ctx, relay); err != nil {
 		return r, err
 	}

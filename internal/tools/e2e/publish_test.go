@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/tools/await"
 )
 
@@ -258,5 +259,38 @@ func killInBacklog(t *testing.T, point string, backlog int) {
 	e.start().ready()
 	if got := e.settleInOrder(3 * time.Minute); got != published {
 		t.Errorf("got %d messages, want %d", got, published)
+	}
+}
+
+// TestPublishToRemovedQueue: the selector keeps a key in a queue that was removed. Many messages of that key do not hold up a later
+// one for another queue, and are delivered when their queue is back.
+func TestPublishToRemovedQueue(t *testing.T) {
+	t.Parallel()
+	const waiting = 1100 // more than the relay sends at once
+	e := newEnv(t).counted()
+	e.config = e.writeConfig(fmt.Sprintf("topics: {%s: {ordered: true, selector: {type: hash, on_change: refuse}}}\n", e.topic))
+	s := e.start().ready()
+	e.awaitTopic()
+	publish := func(key string, from, to int) {
+		e.run(fmt.Sprintf(`%s; INSERT INTO numbers SELECT txsvc.publish('%s', %s, 'x', id => 'm' || n), n FROM generate_series(%d, %d) AS n`,
+			createNumbers, e.topic, key, from, to))
+	}
+	resize := func(n int) {
+		share := remoting.QueueData{Broker: "broker-a", Read: n, Write: n, Perm: remoting.PermRead | remoting.PermWrite}
+		if err := e.mq.Admin().ChangeTopic(t.Context(), e.topic, share); err != nil {
+			t.Fatal(err)
+		}
+	}
+	const keyOf = `(SELECT min(shard_key) FROM txsvc.transactions WHERE queue_id = %d)`
+	publish(`'key-' || n`, 1, 20)
+	e.settleInOrder(time.Minute)
+	resize(queues - 1)
+	s.awaitLog("the queues of a topic have changed", 1)
+	publish(fmt.Sprintf(keyOf, queues-1), 21, 20+waiting)
+	publish(fmt.Sprintf(keyOf, 0), 9999, 9999)
+	s.awaitDelivery("m9999")
+	resize(queues)
+	if got := e.settleInOrder(2 * time.Minute); got != 21+waiting {
+		t.Errorf("got %d messages, want %d", got, 21+waiting)
 	}
 }

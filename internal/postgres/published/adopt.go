@@ -1,0 +1,61 @@
+package published
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// AdoptPublished takes over the messages that dead processes were sending, and makes them pending transactions, because
+// they may be visible. It returns how many. A topic that fails does not hold up the others.
+func (m *Messages) AdoptPublished(ctx context.Context) (adopted int64, err error) {
+	asking, cancel := m.db.Bounded(ctx)
+	defer cancel()
+	var topics []string
+	if err := m.db.Pool().QueryRow(asking, abandonedTopics).Scan(&topics); err != nil {
+		return 0, fmt.Errorf("looking for published messages of a process that is gone: %w", err)
+	}
+	for _, topic := range topics {
+		var n int64
+		failed := m.writeRows(ctx, topic, func(ctx context.Context, conn *pgx.Conn) error {
+			return pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{IsoLevel: pgx.ReadCommitted}, func(tx pgx.Tx) (err error) {
+				n, err = m.adopt(ctx, tx, topic)
+				return err
+			})
+		})
+		if failed != nil {
+			err = errors.Join(err, fmt.Errorf("taking over published messages of topic %s: %w", topic, failed))
+			continue
+		}
+		adopted += n
+	}
+	return adopted, err
+}
+
+func (m *Messages) adopt(ctx context.Context, tx pgx.Tx, topic string) (adopted int64, err error) {
+	if _, err := tx.Exec(ctx, unlockAfter, m.db.Timing().StatementWithin.Milliseconds()); err != nil {
+		return 0, err
+	}
+	var token string
+	var r routes
+	err = tx.QueryRow(ctx, abandoned, topic).Scan(&token, &r.places, &r.numbers, &r.brokers, &r.queues, &r.selectors, &r.reasons)
+	if errors.Is(err, pgx.ErrNoRows) { // another process has adopted them
+		return 0, nil
+	}
+	if err != nil {
+		return 0, err
+	}
+	r.dropUnrouted()
+	n := len(r.places)
+	args := slices.Concat([]any{topic}, r.args(), []any{slices.Repeat([]bool{true}, n), make([]bool, n), make([]string, n), token})
+	batch := &pgx.Batch{}
+	batch.Queue(settings)
+	batch.Queue(move, args...).Exec(func(tag pgconn.CommandTag) error { adopted = tag.RowsAffected(); return nil })
+	batch.Queue(end, topic, token)
+	err = tx.SendBatch(ctx, batch).Close()
+	return adopted, err
+}

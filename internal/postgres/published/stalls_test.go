@@ -1,0 +1,109 @@
+package published_test
+
+import (
+	"errors"
+	"slices"
+	"testing"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/txsvc/txsvc/internal/tools/pgtest"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// adopt ends all leases, and lets another process take over.
+func adopt(e *pgtest.Env, want int64) {
+	e.T.Helper()
+	e.Exec(`UPDATE txsvc.senders SET until = now() - interval '1 second'`)
+	if got, err := e.Another().AdoptPublished(e.T.Context()); err != nil || got != want {
+		e.T.Fatalf("got %d adopted messages, %v, want %d", got, err, want)
+	}
+}
+
+// TestPausedWhileTaking: a process stands still after it has read messages. Another one sends them meanwhile, and the first gets none.
+func TestPausedWhileTaking(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	id := publish(e, `'plain', 'k', '1'`)
+	got, _, err := e.Another().TakePublished(t.Context(), "plain", 10, func(all []txn.Publication) {
+		toFirstQueue(all)
+		finish(e, e.Store, "plain", take(e, "plain"))
+	})
+	if delivery := e.Find(id).Delivery; err != nil || len(got) > 0 || delivery != txn.DeliveryDelivered {
+		t.Errorf("got %q, %v and the delivery %s, want nothing and a delivered message", bodies(got), err, delivery)
+	}
+}
+
+// TestEachBatchHasAToken: the end of a batch can reach the database after its repetition. It must not match the next batch.
+func TestEachBatchHasAToken(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	var tokens [2]string
+	for i := range tokens {
+		publish(e, `'plain', 'k', '1'`)
+		taken := take(e, "plain")
+		tokens[i] = pgtest.Value[string](e, `SELECT sender FROM txsvc.senders WHERE topic = 'plain'`)
+		finish(e, e.Store, "plain", taken)
+	}
+	if tokens[0] == tokens[1] {
+		t.Errorf("got the token %s for two batches", tokens[0])
+	}
+}
+
+// TestRefusedIsNotAdopted: a process is taken for dead before it parks a message without a queue. The next process gets that message again.
+func TestRefusedIsNotAdopted(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	publish(e, `'lines', 'k', 'refused'`)
+	publish(e, `'lines', 'l', 'routed'`)
+	taken, _, err := e.Store.TakePublished(t.Context(), "lines", 10, func(all []txn.Publication) {
+		toFirstQueue(all[1:])
+		all[0].Refused = "no queue"
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	adopt(e, 1)
+	finish(e, e.Store, "lines", nil, txn.Moved{Publication: taken[0], Parked: true}) // too late to count
+	if got, want := bodies(take(e, "lines")), []string{"refused"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// TestGeneratedIDIsReused: somebody uses a message's id before the message is archived. txsvc.publish refuses that. A transaction
+// keeps the id, and the message gets a row with a longer one.
+func TestGeneratedIDIsReused(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	for _, delivery := range []string{"delivered", "pending"} {
+		id := publish(e, `'plain', 'k', '1'`)
+		taken := take(e, "plain")
+		e.CommitOrders(id)
+		if delivery == "delivered" {
+			finish(e, e.Store, "plain", taken)
+		} else {
+			adopt(e, 1)
+		}
+		if got := e.Count(`txsvc.transactions WHERE id LIKE $1 || '~%' AND uniq_key = $1 AND delivery = $2`, id, delivery); got != 1 {
+			t.Errorf("got %d %s rows of the message, want 1", got, delivery)
+		}
+	}
+	_, err := e.Side.Exec(t.Context(), `SELECT txsvc.publish('lines', 'k', '2', id => txsvc.publish('plain', 'k', '1'))`)
+	if refused, ok := errors.AsType[*pgconn.PgError](err); !ok || refused.Code != "TX028" {
+		t.Errorf("got %v, want TX028", err)
+	}
+}
+
+// TestRepeatedInALongTransaction: a transaction that repeats a message and stays open does not hold up the topic.
+func TestRepeatedInALongTransaction(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	const message = `'plain', 'k', '1', id => 'chosen'`
+	publish(e, message)
+	release := e.Lock(`SELECT txsvc.publish(` + message + `)`)
+	defer release()
+	finish(e, e.Store, "plain", take(e, "plain"))
+	if got := e.Find("chosen").Delivery; got != txn.DeliveryDelivered {
+		t.Errorf("got the delivery %s, want delivered", got)
+	}
+}

@@ -1,0 +1,129 @@
+package published
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/txsvc/txsvc/internal/failpoint"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// errNothing ends a transaction without work.
+var errNothing = errors.New("nothing to do")
+
+// TakePublished takes up to limit messages from the front of the topic, and calls route to choose their queues. It returns
+// the messages that have got a queue or can never get one. This process may send them until writeBefore. It returns none
+// while another process sends.
+func (m *Messages) TakePublished(ctx context.Context, topic string, limit int, route func([]txn.Publication)) (taken []txn.Publication, writeBefore time.Time, err error) {
+	return m.take(ctx, "", topic, limit, nil, route)
+}
+
+// TakeMorePublished takes further messages, after all that this process has taken have become visible. unarchived has those for
+// which ArchivePublished has not succeeded yet: it passes them over, and txsvc.senders goes on naming them. It returns none if another
+// process has taken over.
+func (m *Messages) TakeMorePublished(ctx context.Context, topic string, limit int, unarchived []txn.Publication, route func([]txn.Publication)) (
+	taken []txn.Publication, writeBefore time.Time, err error,
+) {
+	defer failpoint.Hit("relay-took-more")
+	return m.take(ctx, m.token(topic), topic, limit, unarchived, route)
+}
+
+// take takes messages under the token that this process holds. Without one, the topic has to be free.
+func (m *Messages) take(ctx context.Context, held, topic string, limit int, unarchived []txn.Publication, route func([]txn.Publication)) (
+	taken []txn.Publication, writeBefore time.Time, err error,
+) {
+	ctx, cancel := m.db.Bounded(ctx)
+	defer cancel()
+	token := cmp.Or(held, uuid.NewString())
+	err = m.db.Write(ctx, func(conn *pgx.Conn) error {
+		var observed string
+		if observed, taken, err = read(ctx, conn, held, topic, limit, unarchived); err != nil {
+			return err
+		}
+		route(taken)
+		taken = slices.DeleteFunc(taken, func(p txn.Publication) bool { return p.Route.Queue.Broker == "" && p.Refused == "" })
+		if len(taken) == 0 {
+			return errNothing
+		}
+		writeBefore = time.Now().Add(m.db.Timing().WriteWithin)
+		args := slices.Concat([]any{topic, m.db.Timing().Lease()}, routesOf(unarchived, taken).args(), []any{observed, token})
+		noted := false
+		batch := &pgx.Batch{}
+		batch.Queue(note, args...).Exec(func(tag pgconn.CommandTag) error { noted = tag.RowsAffected() > 0; return nil })
+		batch.Queue(`COMMIT`)
+		if err := conn.SendBatch(ctx, batch).Close(); err != nil || noted {
+			return err
+		}
+		return errNothing // another process was faster
+	})
+	if errors.Is(err, errNothing) {
+		return nil, time.Time{}, nil
+	}
+	if err != nil {
+		return nil, time.Time{}, fmt.Errorf("taking published messages of topic %s: %w", topic, err)
+	}
+	m.tokens.Store(topic, token)
+	return taken, writeBefore, nil
+}
+
+// read begins a transaction, and returns the topic's token and then its first messages. While the token stays the same, no other
+// process has sent them.
+func read(ctx context.Context, conn *pgx.Conn, held, topic string, limit int, except []txn.Publication) (token string, found []txn.Publication, err error) {
+	var tokens []string
+	batch := &pgx.Batch{}
+	batch.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`)
+	batch.Queue(settings)
+	batch.Queue(observe, topic, held).Query(func(rows pgx.Rows) (err error) {
+		tokens, err = pgx.CollectRows(rows, pgx.RowTo[string])
+		return err
+	})
+	batch.Queue(first, topic, held, takeBytes, routesOf(except).places, limit).Query(func(rows pgx.Rows) (err error) {
+		found, err = scanTaken(rows, topic, limit)
+		return err
+	})
+	if err := conn.SendBatch(ctx, batch).Close(); err != nil {
+		return "", nil, err
+	}
+	if len(tokens) == 0 || len(found) == 0 {
+		return "", nil, errNothing
+	}
+	return tokens[0], found, nil
+}
+
+// fewMessages is the size of a batch above which the batch is expected to be full.
+const fewMessages = 256
+
+// scanTaken reads the rows of the query first.
+func scanTaken(found pgx.Rows, topic string, limit int) (taken []txn.Publication, err error) {
+	p := txn.Publication{Message: txn.Message{Topic: topic, Kind: txn.PublishKind}}
+	m := &p.Message
+	var properties, selectorArg []byte
+	columns := []any{
+		&p.Place, &m.UniqKey, &m.TxID, &m.Parent, &m.ShardKey, &m.Tag, &m.Keys, &properties, &m.Traceparent, &selectorArg, &m.Body,
+		&p.CreatedAt, &p.Ordered, &p.Behind,
+	}
+	_, err = pgx.ForEachRow(found, columns, func() error {
+		m.TxID, p.SelectorArg = cmp.Or(m.TxID, m.UniqKey), selectorArg
+		if properties != nil {
+			if err := json.Unmarshal(properties, &m.Properties); err != nil {
+				return err
+			}
+		}
+		if len(taken) == fewMessages {
+			taken = slices.Grow(taken, limit-fewMessages)
+		}
+		taken = append(taken, p)
+		m.Keys, m.Properties, m.Body, selectorArg = nil, nil, nil, nil // the next row must not share their memory
+		return nil
+	})
+	return taken, err
+}
