@@ -97,7 +97,8 @@ func (db *DB) Exec(ctx context.Context, sql string, args ...any) (tag pgconn.Com
 
 // byIndex keeps PostgreSQL from reading the whole table in this transaction, which would take minutes for a large one. Its
 // planner would choose that if the plan was made while the table was small, or for values that it does not know yet.
-const byIndex = `SELECT set_config('plan_cache_mode', 'force_custom_plan', true), set_config('enable_seqscan', 'off', true)`
+const byIndex = `SELECT set_config('plan_cache_mode', 'force_custom_plan', true), set_config('enable_seqscan', 'off', true),
+	set_config('jit', 'off', true)` // before PostgreSQL 18, a sequential scan that remains looks costly enough to compile
 
 // ExecByIndex is like Exec, for a statement that should find its rows by an index.
 func (db *DB) ExecByIndex(ctx context.Context, sql string, args ...any) (tag pgconn.CommandTag, err error) {

@@ -55,7 +55,7 @@ func (s *Sender) choose(ctx context.Context, d txn.Destination, p *txn.Publicati
 		return route, unavailable
 	}
 	route, err := s.ports.Router.RouteKnown(ctx, d, in)
-	if err == nil && s.ports.Router.Unread(d.Topic, route.Queue) {
+	if err == nil && s.ports.Router.Unread(d.Topic, route.Queue) && s.ports.Availability.IsOpen(txn.Group{Broker: route.Queue.Broker, Topic: d.Topic}) {
 		return txn.Route{}, unavailable
 	}
 	return route, err

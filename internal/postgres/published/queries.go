@@ -18,15 +18,20 @@ const (
 	// a paused process would hold it.
 	observe = `SELECT coalesce(sender, '') FROM ` + available
 
-	// first reads the messages at the front of an available topic, except those at the sorted places $4. It cannot begin behind these places,
-	// because a late COMMIT may have added an earlier one.
-	first = `SELECT n, uniq_key, coalesce(id, ''), coalesce(parent, ''), shard_key, coalesce(tag, ''), keys, properties, coalesce(traceparent, ''),
-			selector_arg, body, created_at, ordered, behind
-		FROM (SELECT p.*, p.ordered AND EXISTS (SELECT FROM txsvc.transactions t WHERE t.topic = p.topic AND t.shard_key = p.shard_key AND t.ordered
-					AND t.delivery = 'pending' AND t.line < p.n) AS behind,
-				sum(octet_length(p.body)) OVER (ORDER BY p.n ROWS UNBOUNDED PRECEDING) - octet_length(p.body) AS before
-			FROM (SELECT * FROM txsvc.published WHERE topic = $1 AND n IS DISTINCT FROM ($4::bigint[])[width_bucket(n, $4::bigint[])]
-				AND EXISTS (SELECT FROM ` + available + `) ORDER BY n LIMIT $5) AS p) AS p
+	// front has the first $5 messages of an available topic, except those at the sorted places $4. It cannot begin behind these
+	// places, because a late COMMIT may have added an earlier one.
+	front = `txsvc.published p WHERE topic = $1 AND n IS DISTINCT FROM ($4::bigint[])[width_bucket(n, $4::bigint[])]
+		AND EXISTS (SELECT FROM ` + available + `) ORDER BY n LIMIT $5`
+	frontColumns = `n, uniq_key, coalesce(id, ''), coalesce(parent, ''), shard_key, coalesce(tag, ''), keys, properties, coalesce(traceparent, ''),
+		selector_arg, created_at, ordered, ordered AND EXISTS (SELECT FROM txsvc.transactions t
+			WHERE t.topic = p.topic AND t.shard_key = p.shard_key AND t.ordered AND t.delivery = 'pending' AND t.line < p.n)`
+
+	// firstSmall reads the front, without the bodies that have more than their share of $3 bytes.
+	firstSmall = `SELECT ` + frontColumns + `, CASE WHEN octet_length(body) <= $3::bigint / $5::bigint THEN body END FROM ` + front
+	// first reads the front until the bodies have $3 bytes together. The running sum doubles the cost of each row.
+	first = `SELECT ` + frontColumns + `, body
+		FROM (SELECT *, sum(octet_length(body)) OVER (ORDER BY n ROWS UNBOUNDED PRECEDING) - octet_length(body) AS before
+			FROM (SELECT * FROM ` + front + `) AS p) AS p
 		WHERE before < $3 ORDER BY n`
 
 	// note stores what the process is about to send, and until when the broker may execute it. It does nothing unless

@@ -86,11 +86,18 @@ func read(ctx context.Context, conn *pgx.Conn, held, topic string, limit int, ex
 		tokens, err = pgx.CollectRows(rows, pgx.RowTo[string])
 		return err
 	})
-	batch.Queue(first, topic, held, takeBytes, routesOf(except).places, limit).Query(func(rows pgx.Rows) (err error) {
-		found, err = scanTaken(rows, topic, limit)
-		return err
-	})
-	if err := conn.SendBatch(ctx, batch).Close(); err != nil {
+	fetch := func(batch *pgx.Batch, query string) error {
+		batch.Queue(query, topic, held, takeBytes, routesOf(except).places, limit).Query(func(rows pgx.Rows) (err error) {
+			found, err = scanTaken(rows, topic, limit)
+			return err
+		})
+		return conn.SendBatch(ctx, batch).Close()
+	}
+	err = fetch(batch, firstSmall)
+	if err == nil && slices.ContainsFunc(found, func(p txn.Publication) bool { return p.Message.Body == nil }) {
+		err = fetch(&pgx.Batch{}, first)
+	}
+	if err != nil {
 		return "", nil, err
 	}
 	if len(tokens) == 0 || len(found) == 0 {
@@ -102,14 +109,14 @@ func read(ctx context.Context, conn *pgx.Conn, held, topic string, limit int, ex
 // fewMessages is the size of a batch above which the batch is expected to be full.
 const fewMessages = 256
 
-// scanTaken reads the rows of the query first.
+// scanTaken reads the rows of first and firstSmall.
 func scanTaken(found pgx.Rows, topic string, limit int) (taken []txn.Publication, err error) {
 	p := txn.Publication{Message: txn.Message{Topic: topic, Kind: txn.PublishKind}}
 	m := &p.Message
 	var properties, selectorArg []byte
 	columns := []any{
-		&p.Place, &m.UniqKey, &m.TxID, &m.Parent, &m.ShardKey, &m.Tag, &m.Keys, &properties, &m.Traceparent, &selectorArg, &m.Body,
-		&p.CreatedAt, &p.Ordered, &p.Behind,
+		&p.Place, &m.UniqKey, &m.TxID, &m.Parent, &m.ShardKey, &m.Tag, &m.Keys, &properties, &m.Traceparent, &selectorArg,
+		&p.CreatedAt, &p.Ordered, &p.Behind, &m.Body,
 	}
 	_, err = pgx.ForEachRow(found, columns, func() error {
 		m.TxID, p.SelectorArg = cmp.Or(m.TxID, m.UniqKey), selectorArg

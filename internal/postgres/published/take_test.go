@@ -314,3 +314,35 @@ func TestTakeMore(t *testing.T) {
 		t.Errorf("got %q, %v, want nothing after another process has taken over", bodies(more), err)
 	}
 }
+
+// TestBacklogIsEstimated: the gauges show the size of a large backlog roughly, and its age and a small rest exactly.
+func TestBacklogIsEstimated(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	e.Exec(`INSERT INTO txsvc.published (topic, n, uniq_key, reserved, ordered, shard_key, body, created_at)
+		SELECT 'plain', n, n, false, false, 'k', repeat('x', 200)::bytea, now() - interval '1 hour' FROM generate_series(1, 40000) AS n`)
+	// The bounds are seven standard deviations of the sample away.
+	if got, err := e.Store.Pending(t.Context()); err != nil || got.Count < 28_000 || got.Count > 52_000 || got.Oldest < time.Hour {
+		t.Errorf("got %+v, %v, want about 40,000 messages that are an hour old", got, err)
+	}
+	e.Exec(`DELETE FROM txsvc.published WHERE n > 9999`)
+	if got, err := e.Store.Pending(t.Context()); err != nil || got.Count != 9999 {
+		t.Errorf("got %+v, %v, want 9999 messages", got, err)
+	}
+}
+
+// TestLargeBodies: a batch has whole bodies, and ends with the one that reaches 16 MiB.
+func TestLargeBodies(t *testing.T) {
+	t.Parallel()
+	const large = 4_000_000
+	e := newEnv(t)
+	publish(e, `'plain', 'k', 'x'`)
+	e.Exec(`SELECT txsvc.publish('plain', 'k', repeat('x', $1)) FROM generate_series(1, 6)`, large)
+	var got []int
+	for _, p := range take(e, "plain") {
+		got = append(got, len(p.Message.Body))
+	}
+	if want := []int{1, large, large, large, large, large}; !slices.Equal(got, want) {
+		t.Errorf("got bodies of %v bytes, want %v", got, want)
+	}
+}

@@ -69,12 +69,20 @@ const stillThere = `SELECT coalesce(array_agg(t.id), '{}') FROM unnest($1::text[
 // lastAnswer is the last answer of a row's participant.
 const lastAnswer = `(SELECT a.answer FROM txsvc.prepared a WHERE a.id = t.id)`
 
-// countPending reads all pending rows, including tracked ones that are not visible yet.
-const countPending = `SELECT count(*), count(*) FILTER (WHERE lease_until = 'infinity'),
-		greatest(extract(epoch FROM clock_timestamp() - min(decided_at)), 0)::float8
+// countPending reads all pending rows, including tracked ones that are not visible yet. Of published messages it reads only the first
+// 10,000 of each topic, and estimates a larger backlog from 400 pages. Reading all of it would slow down requests.
+const countPending = `WITH front AS (
+		SELECT sum(unreserved) AS counted, max(seen) = 10000 AS cut, min(oldest) AS oldest
+		FROM (SELECT name FROM txsvc.topics UNION SELECT topic FROM txsvc.senders) AS t, LATERAL (
+			SELECT count(*) AS seen, count(*) FILTER (WHERE NOT reserved) AS unreserved, min(created_at) AS oldest
+			FROM (SELECT reserved, created_at FROM txsvc.published WHERE topic = t.name ORDER BY n LIMIT 10000) AS p) AS p),
+	sample AS (SELECT 400.0 / greatest(400, pg_relation_size('txsvc.published') / current_setting('block_size')::int) AS share)
+	SELECT count(*) + (SELECT greatest(0, counted, CASE WHEN cut THEN
+				(SELECT count(*) FROM txsvc.published TABLESAMPLE SYSTEM (100 * share) WHERE NOT reserved) / share END)::bigint FROM front, sample),
+		count(*) FILTER (WHERE lease_until = 'infinity'),
+		greatest(extract(epoch FROM clock_timestamp() - least(min(decided_at), (SELECT oldest FROM front))), 0)::float8
 	FROM (SELECT lease_until, decided_at FROM txsvc.transactions WHERE delivery = 'pending'
-		UNION ALL SELECT NULL, t.decided_at FROM ` + producers.Unsettled + `
-		UNION ALL SELECT NULL, created_at FROM txsvc.published WHERE NOT reserved) AS r`
+		UNION ALL SELECT NULL, t.decided_at FROM ` + producers.Unsettled + `) AS r`
 
 // These are the parts of a redelivery. dueAgain makes a parked row due. routedAgain puts a published message that never got a
 // queue (unrouted) back at its old place in txsvc.published, so that a queue is chosen again. Its row stays, as it does when the

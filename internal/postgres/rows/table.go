@@ -141,13 +141,19 @@ func (s *Table) Refuse(ctx context.Context, a *txn.Attempt, rejection *txn.Rejec
 	return t, nil
 }
 
-// Pending counts the committed rows whose messages are not known to be visible. It reads all of them.
+// Pending counts the committed rows whose messages are not known to be visible. A large backlog of published messages is estimated.
 func (s *Table) Pending(ctx context.Context) (txn.Pending, error) {
 	ctx, cancel := s.db.Bounded(ctx)
 	defer cancel()
 	var p txn.Pending
 	var oldest float64
-	if err := s.db.ByIndex(ctx, func(tx pgx.Tx) error { return tx.QueryRow(ctx, countPending).Scan(&p.Count, &p.Parked, &oldest) }); err != nil {
+	err := s.db.ByIndex(ctx, func(tx pgx.Tx) error {
+		if _, err := tx.Exec(ctx, `SET LOCAL enable_sort TO off`); err != nil { // or PostgreSQL sorts a whole backlog to find its front
+			return err
+		}
+		return tx.QueryRow(ctx, countPending).Scan(&p.Count, &p.Parked, &oldest)
+	})
+	if err != nil {
 		return p, fmt.Errorf("counting pending deliveries: %w", err)
 	}
 	p.Oldest = time.Duration(oldest * float64(time.Second))
