@@ -14,7 +14,7 @@ import (
 // These limits count parts of one topic.
 const (
 	archivesAtOnce = 2 // each takes a database connection
-	archivesBehind = 4 // sending may be this far ahead, so that the database has work while the next batch is taken
+	archivesBehind = 3 // sending may be this far ahead, so that the database has work while the next batch is taken
 )
 
 // archive stores in the background which messages of a topic are visible. Only one goroutine may call its methods.

@@ -8,8 +8,8 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// partSize is the number of messages that are sent at once.
-const partSize = 1000
+// partSize is the number of messages that are sent at once. With eight queues, each gets one full request.
+const partSize = 2000
 
 // batch has messages that were taken together, and their outcomes. Those that are neither visible nor moved stay in place.
 type batch struct {

@@ -83,7 +83,7 @@ func (b *bench) preparePublish(ctx context.Context) (err error) {
 	if err := b.build(ctx, b.Root, b.txsvc, service); err != nil {
 		return err
 	}
-	if err := b.startStack(ctx, map[string]string{"wal_level": "logical"}); err != nil {
+	if err := b.startStack(ctx, map[string]string{"wal_level": "logical", "min_wal_size": "4GB"}); err != nil {
 		return err
 	}
 	if err := migrations.Up(ctx, b.databaseURL, migrations.Core); err != nil {

@@ -138,6 +138,10 @@ func (b *bench) awaitTrue(ctx context.Context, query string) error {
 
 // leave stores n messages in the database, in transactions of the given size.
 func (b *bench) leave(ctx context.Context, sql string, n, each int) error {
+	// A server that has run for a while reuses the files of its log. A new one creates each file, and all commits wait meanwhile.
+	if _, err := b.db.Exec(ctx, "checkpoint"); err != nil {
+		return fmt.Errorf("checkpoint: %w", err)
+	}
 	say("publishing %d messages", n)
 	for left := n; left > 0; left -= each {
 		if _, err := b.db.Exec(ctx, sql, min(left, each)); err != nil {

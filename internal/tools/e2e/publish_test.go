@@ -266,7 +266,7 @@ func killInBacklog(t *testing.T, point string, backlog int) {
 // one for another queue, and are delivered when their queue is back.
 func TestPublishToRemovedQueue(t *testing.T) {
 	t.Parallel()
-	const waiting = 1100 // more than the relay sends at once
+	const waiting = 2100 // more than the relay sends at once
 	e := newEnv(t).counted()
 	e.config = e.writeConfig(fmt.Sprintf("topics: {%s: {ordered: true, selector: {type: hash, on_change: refuse}}}\n", e.topic))
 	s := e.start().ready()
