@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +14,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/pause"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/migrations"
@@ -23,7 +21,6 @@ import (
 
 const (
 	publishSessions = 16
-	coldBacklogs    = 2 // do not count, because the JVMs still compile
 	// publishSingle is the number of messages that are published one by one to measure the latency. publishGap is the pause
 	// between two of them.
 	publishSingle = 200
@@ -45,29 +42,7 @@ type published struct {
 	budget        *budget // nil: the relay answers no requests
 }
 
-// measurePublish measures, for each relay, the cost of storing a message in a database transaction, and how fast stored messages
-// are sent.
-func measurePublish(ctx context.Context, o options) error {
-	b := &bench{options: o, brokerName: devstack.BrokerName(0)}
-	defer b.close()
-	if err := b.preparePublish(ctx); err != nil {
-		return err
-	}
-	fmt.Printf("%s\n\n", b.machine(ctx))
-	for _, relay := range b.relays() {
-		if o.Only != "" && !slices.Contains(names(o.Only), relay.name) {
-			continue
-		}
-		r, err := b.publish(ctx, relay)
-		if err != nil {
-			return err
-		}
-		r.write(os.Stdout, relay)
-	}
-	return nil
-}
-
-func (b *bench) preparePublish(ctx context.Context) (err error) {
+func (b *bench) preparePublish(ctx context.Context, topic string) (err error) {
 	if b.dir, err = os.MkdirTemp("", "txsvc-bench-*"); err != nil {
 		return fmt.Errorf("making a directory: %w", err)
 	}
@@ -100,73 +75,10 @@ func (b *bench) preparePublish(ctx context.Context) (err error) {
 	if err := b.mq.Start(ctx); err != nil {
 		return err
 	}
-	for _, relay := range b.relays() {
-		if err := b.mq.Admin().CreateTopic(ctx, relay.topic, queues); err != nil {
-			return err
-		}
+	if err := b.mq.Admin().CreateTopic(ctx, topic, queues); err != nil {
+		return err
 	}
 	return b.mq.Admin().CreateTopic(ctx, "bench-requests", queues)
-}
-
-// publish measures sessions with and without messages, then a backlog, and then single messages. The backlog with the
-// median time counts.
-func (b *bench) publish(ctx context.Context, relay *relay) (r published, err error) {
-	if relay.build != nil {
-		if err := relay.build(ctx); err != nil {
-			return r, err
-		}
-	}
-	p, err := b.serve(ctx, relay.contender)
-	if err != nil {
-		return r, err
-	}
-	defer func() { p.stop() }()
-	if err := relay.ready(ctx); err != nil {
-		return r, err
-	}
-	var without, with []float64
-	for round := range b.Rounds { // alternately, because the speed of a machine changes over time
-		for i := range 2 {
-			message := ""
-			if (round+i)%2 == 0 {
-				message = relay.message
-			}
-			rate, err := b.sessions(ctx, message)
-			if err != nil {
-				return r, err
-			}
-			say("round %d: %6.0f transactions per second, publishing: %t", round+1, rate, message != "")
-			if message != "" {
-				with = append(with, rate)
-			} else {
-				without = append(without, rate)
-			}
-			if err := relay.sentAll(ctx); err != nil {
-				return r, err
-			}
-		}
-	}
-	r.without, r.with = middle(without), middle(with)
-	var drains []published
-	for range coldBacklogs + b.Rounds {
-		if err := relay.sentAll(ctx); err != nil {
-			return r, err
-		}
-		if p, err = relay.drain(ctx, p, b.Backlog, &r); err != nil {
-			return r, err
-		}
-		say("%d messages in %s, with %s of CPU time", r.messages, r.took.Round(time.Millisecond), (r.service + r.postgres + r.broker).Round(time.Millisecond))
-		drains = append(drains, r)
-	}
-	warm := slices.SortedFunc(slices.Values(drains[coldBacklogs:]), func(a, b published) int { return cmp.Compare(a.took, b.took) })
-	r = warm[len(warm)/2]
-	if r.latency, err = b.single(ctx, relay); err != nil {
-		return r, err
-	}
-	if relay.path != "" {
-		r.budget, err = b.measureBudget(ctx, relay, p)
-	}
-	return r, err
 }
 
 // sessions returns how many transactions per second publishSessions connections commit together. message is the SQL with which

@@ -27,9 +27,6 @@ type relay struct {
 
 func isRelay(name string) bool { return name == "publish" || name == "debezium" }
 
-// relays returns all relays, in the order of the output.
-func (b *bench) relays() []*relay { return []*relay{b.publishRelay(), b.debeziumRelay()} }
-
 const (
 	// backlogKeys is SQL for the shard key of the n-th message of a backlog. It yields defaultKeys different keys.
 	backlogKeys = `('customer-' || n % 10000)`
