@@ -34,7 +34,7 @@ type pending struct {
 
 var (
 	descPending = prometheus.NewDesc("txsvc_delivery_pending",
-		"Committed transactions whose message is not known to be visible; absent while that cannot be read.", nil, nil)
+		"Committed transactions whose message is not known to be visible, with an estimate for a large backlog of published messages; absent while that cannot be read.", nil, nil)
 	descParked = prometheus.NewDesc("txsvc_delivery_parked",
 		"Those of txsvc_delivery_pending that are not tried again until an operator asks for it; absent while that cannot be read.", nil, nil)
 	descOldest = prometheus.NewDesc("txsvc_delivery_oldest_pending_seconds",

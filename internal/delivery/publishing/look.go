@@ -121,10 +121,10 @@ func (s *Sender) wait(ctx context.Context, dozing, notified bool) {
 func (s *Sender) adopt(ctx context.Context) {
 	for pause.For(ctx, adoptEvery) {
 		adopted, err := s.ports.Store.AdoptPublished(ctx)
-		switch {
-		case err != nil:
+		if err != nil {
 			s.log.DebugContext(ctx, "looking for published messages that a process was sending that is gone", "error", err)
-		case adopted > 0:
+		}
+		if adopted > 0 {
 			s.log.InfoContext(ctx, "published messages that a process was sending that is gone are looked for", "messages", adopted)
 		}
 	}

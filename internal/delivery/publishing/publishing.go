@@ -71,6 +71,8 @@ type Router interface {
 	RouteKnown(ctx context.Context, d txn.Destination, in txn.SelectorInput) (txn.Route, error)
 	// Unread reports, from memory, whether consumers are known not to read the queue now.
 	Unread(topic string, q txn.Queue) bool
+	// Removed reports whether the topic no longer has the queue. A topic that is only closed for reading still has its queues.
+	Removed(ctx context.Context, topic string, q txn.Queue) (bool, error)
 }
 
 // Availability knows where messages can be sent now.

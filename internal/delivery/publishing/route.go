@@ -1,6 +1,7 @@
 package publishing
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -18,56 +19,63 @@ func (s *Sender) route(ctx context.Context, topic string, all []txn.Publication)
 	ctx, cancel := context.WithTimeout(ctx, s.timing.RouteWithin)
 	defer cancel()
 	d, now := s.topics[topic].Destination, time.Now()
-	without := make(map[string]time.Time) // messages without a queue, by id, and since when
+	// Times are kept by reason, not by message, because more messages may lack a queue than a batch holds.
+	without := make(map[string]time.Time)
+	removed := make(map[txn.Queue]bool)
 	before := s.lost.swap(topic, without)
-	waits := make(map[string]bool) // ordered keys with such a message
+	waits := make(map[string]bool) // ordered keys with a message that has no queue
 	for i := range all {
 		p := &all[i]
-		route, err := s.choose(ctx, d, p)
+		route, err := s.choose(ctx, d, p, removed)
 		if err == nil {
 			if !waits[p.Message.ShardKey] {
 				p.Route, p.Message.Queue = route, route.Queue
 			}
 			continue
 		}
-		since, known := before[p.Message.TxID]
-		if !known {
-			since = now
-		}
-		if txn.CodeOf(err) == txn.CodeInvalidRequest || ctx.Err() == nil && now.Sub(since) > lostAfter {
-			p.Refused = "the selector chooses no queue: " + txn.Why(err)
+		why := txn.Why(err)
+		without[why] = cmp.Or(before[why], now)
+		if txn.CodeOf(err) == txn.CodeInvalidRequest || ctx.Err() == nil && min(now.Sub(without[why]), now.Sub(p.CreatedAt)) > lostAfter {
+			p.Refused = "the selector chooses no queue: " + why
 			s.log.WarnContext(ctx, "a published message is parked, because its selector chooses no queue", "id", p.Message.TxID, "topic", topic, "error", err)
 			continue
 		}
-		without[p.Message.TxID], waits[p.Message.ShardKey] = since, p.Ordered
+		waits[p.Message.ShardKey] = p.Ordered
 	}
-	if len(without) > 0 {
-		s.log.DebugContext(ctx, "published messages wait for a queue", "topic", topic, "messages", len(without))
+	if len(waits) > 0 {
+		s.log.DebugContext(ctx, "published messages wait for a queue", "topic", topic, "keys", len(waits))
 	}
 }
 
 // choose asks the selector. Like a message of a kind, p waits for the last known queue if its broker is away. A queue that was removed
-// is no choice: p would fail there in each batch, and hold up the other queues.
-func (s *Sender) choose(ctx context.Context, d txn.Destination, p *txn.Publication) (txn.Route, error) {
+// is no choice: p would fail there in each batch, and hold up the other queues. removed remembers answers about queues.
+func (s *Sender) choose(ctx context.Context, d txn.Destination, p *txn.Publication, removed map[txn.Queue]bool) (txn.Route, error) {
 	in := txn.SelectorInput{ShardKey: p.Message.ShardKey, Arg: p.SelectorArg, Payload: p.Message.Body}
 	route, unavailable := s.ports.Router.Route(ctx, d, in)
 	if txn.CodeOf(unavailable) != txn.CodeBrokerUnavailable {
 		return route, unavailable
 	}
 	route, err := s.ports.Router.RouteKnown(ctx, d, in)
-	if err == nil && s.ports.Router.Unread(d.Topic, route.Queue) && s.ports.Availability.IsOpen(txn.Group{Broker: route.Queue.Broker, Topic: d.Topic}) {
+	if err != nil || !s.ports.Availability.IsOpen(txn.Group{Broker: route.Queue.Broker, Topic: d.Topic}) {
+		return route, err
+	}
+	if _, asked := removed[route.Queue]; !asked && s.ports.Router.Unread(d.Topic, route.Queue) {
+		gone, err := s.ports.Router.Removed(ctx, d.Topic, route.Queue)
+		removed[route.Queue] = gone && err == nil
+	}
+	if removed[route.Queue] {
 		return txn.Route{}, unavailable
 	}
-	return route, err
+	return route, nil
 }
 
-// lost has the messages for which the selector found no queue, by topic. The zero value is ready.
+// lost has, by topic, the reasons why the selector finds no queue, and since when. The zero value is ready.
 type lost struct {
 	mu      sync.Mutex
 	byTopic map[string]map[string]time.Time
 }
 
-// swap replaces the lost messages of a topic, and returns the previous ones.
+// swap replaces the reasons of a topic, and returns the previous ones.
 func (l *lost) swap(topic string, next map[string]time.Time) (before map[string]time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

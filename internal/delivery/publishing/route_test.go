@@ -56,3 +56,23 @@ func TestLostMessage(t *testing.T) {
 }
 
 func (lanes) Unread(string, txn.Queue) bool { return false }
+
+func (lanes) Removed(context.Context, string, txn.Queue) (bool, error) { return false, nil }
+
+// TestManyLostMessages: when a lane has had no queue for long, its old messages in later batches are parked at once. New ones wait.
+func TestManyLostMessages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, began := New(Ports{Router: lanes{}}, nil, txn.DefaultTiming(), slog.New(slog.DiscardHandler)), time.Now()
+		parks := func(id string, created time.Time) bool {
+			all := []txn.Publication{{CreatedAt: created, Message: txn.Message{TxID: id, ShardKey: "lost"}}}
+			s.route(t.Context(), "t", all)
+			return all[0].Refused != ""
+		}
+		early := parks("1", began)
+		time.Sleep(lostAfter + 1)
+		got := [...]bool{early, parks("1", began), parks("2", began), parks("3", time.Now())}
+		if want := [...]bool{false, true, true, false}; got != want {
+			t.Errorf("parked: got %v, want %v", got, want)
+		}
+	})
+}

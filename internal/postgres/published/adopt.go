@@ -37,7 +37,7 @@ func (m *Messages) AdoptPublished(ctx context.Context) (adopted int64, err error
 }
 
 func (m *Messages) adopt(ctx context.Context, tx pgx.Tx, topic string) (adopted int64, err error) {
-	if _, err := tx.Exec(ctx, unlockAfter, m.db.Timing().StatementWithin.Milliseconds()); err != nil {
+	if _, err := tx.Exec(ctx, settings+unlockAfter, m.db.Timing().StatementWithin.Milliseconds()); err != nil {
 		return 0, err
 	}
 	var token string
@@ -53,7 +53,6 @@ func (m *Messages) adopt(ctx context.Context, tx pgx.Tx, topic string) (adopted 
 	n := len(r.places)
 	args := slices.Concat([]any{topic}, r.args(), []any{slices.Repeat([]bool{true}, n), make([]bool, n), make([]string, n), token})
 	batch := &pgx.Batch{}
-	batch.Queue(settings)
 	batch.Queue(move, args...).Exec(func(tag pgconn.CommandTag) error { adopted = tag.RowsAffected(); return nil })
 	batch.Queue(end, topic, token)
 	err = tx.SendBatch(ctx, batch).Close()

@@ -109,13 +109,14 @@ func (m *Messages) FinishPublished(ctx context.Context, topic string, sent []txn
 		batch.Queue(settings)
 		if len(moved) == 0 { // after a crash that forgets this, another process takes over and looks for the messages
 			batch.Queue(`SET LOCAL synchronous_commit TO off`)
-		} else {
-			queueMoves(batch, topic, m.token(topic), moved)
 		}
-		batch.Queue(end, topic, m.token(topic)) // before the archive, so that locks are taken in the same order as in adopt
 		if len(sent) > 0 {
 			queueArchive(batch, topic, sent, at)
 		}
+		if len(moved) > 0 {
+			queueMoves(batch, topic, m.token(topic), moved)
+		}
+		batch.Queue(end, topic, m.token(topic)) // last, so that the topic is not locked while large arrays travel
 		batch.Queue(`COMMIT`)
 		return conn.SendBatch(ctx, batch).Close()
 	})

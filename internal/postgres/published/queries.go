@@ -102,8 +102,8 @@ const (
 	abandoned       = `SELECT sender, places, routes, brokers, queues, selectors, reasons FROM txsvc.senders
 		WHERE topic = $1 AND places IS NOT NULL AND until < clock_timestamp() FOR UPDATE SKIP LOCKED`
 
-	// unlockAfter ends the transaction of a process that stands still for $1 milliseconds.
-	unlockAfter = `SELECT set_config('idle_in_transaction_session_timeout', $1::bigint::text, true)`
+	// unlockAfter, appended to settings, ends the transaction of a process that stands still for $1 milliseconds.
+	unlockAfter = `, set_config('idle_in_transaction_session_timeout', $1::bigint::text, true)`
 
 	// declare adds the topic, and only updates its row if something differs.
 	declare = `WITH sender AS (INSERT INTO txsvc.senders (topic) VALUES ($1) ON CONFLICT DO NOTHING)
