@@ -30,10 +30,7 @@ func measurePublish(ctx context.Context, o options) error {
 	var runs []*relayRun
 	defer func() {
 		for _, r := range runs {
-			if r.process != nil {
-				r.process.stop()
-			}
-			r.bench.close()
+			r.close()
 		}
 	}()
 	for _, relayOf := range []func(*bench) *relay{(*bench).publishRelay, (*bench).debeziumRelay} {
@@ -54,7 +51,22 @@ func measurePublish(ctx context.Context, o options) error {
 		return err
 	}
 	fmt.Printf("%s\n\n", runs[0].bench.machine(ctx))
-	return inTurns(ctx, runs, 1, (*relayRun).report)
+	// Debezium reports first and then ends, because it polls each millisecond, and latency is to be that of an idle machine.
+	for i, r := range slices.Backward(runs) {
+		if err := inTurns(ctx, runs[i:], 1, (*relayRun).report); err != nil {
+			return err
+		}
+		r.close()
+		runs = runs[:i]
+	}
+	return nil
+}
+
+func (r *relayRun) close() {
+	if r.process != nil {
+		r.process.stop()
+	}
+	r.bench.close()
 }
 
 func inTurns(ctx context.Context, runs []*relayRun, rounds int, turn func(*relayRun, context.Context) error) error {
