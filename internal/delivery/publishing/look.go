@@ -11,7 +11,8 @@ import (
 
 // These are the pauses between two polls of the table. One poll costs about 0.1 ms of CPU time.
 const (
-	lookBusy  = 4 * time.Millisecond   // while messages come
+	lookHot   = 2 * time.Millisecond   // for a second after a message
+	lookBusy  = 4 * time.Millisecond   // from then on, until dozeAfter
 	lookIdle  = 250 * time.Millisecond // while publishers send notifications
 	lookAlone = 20 * time.Millisecond  // while they do not
 	// dozeAfter is how long no message may come before publishers are asked for notifications.
@@ -107,6 +108,8 @@ func (s *Sender) wait(ctx context.Context, dozing, notified bool) {
 		wait = lookIdle
 	case dozing:
 		wait = lookAlone
+	case time.Since(time.Unix(0, s.worked.Load())) < time.Second:
+		wait = lookHot
 	}
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
