@@ -124,26 +124,39 @@ func (b *bench) sessions(ctx context.Context, message string) (perSecond float64
 	return float64(committed.Load()) / b.Duration.Seconds(), err
 }
 
-// single returns, for single messages, the times from the answer to COMMIT until the message is visible.
+// single returns, for single messages, the times from the answer to COMMIT until the message is visible. All have the same key, so
+// that only one queue has to be watched: asking all of them takes milliseconds.
 func (b *bench) single(ctx context.Context, relay *relay) (took []time.Duration, err error) {
-	before, err := b.visible(ctx, relay.topic)
-	if err != nil {
-		return nil, err
+	ends := make(map[int]int64) // of the queues that the next message may go to
+	for queue := range queues {
+		if ends[queue], err = b.mq.Reader().MaxOffset(ctx, b.brokerName, relay.topic, queue); err != nil {
+			return nil, err
+		}
 	}
-	for n := 1; n <= publishSingle && pause.For(ctx, publishGap); n++ {
-		if _, err := b.db.Exec(ctx, relay.message, fmt.Sprint("customer-", n)); err != nil {
+	for len(took) < publishSingle && pause.For(ctx, publishGap) {
+		if _, err := b.db.Exec(ctx, relay.message, "customer-1"); err != nil {
 			return nil, fmt.Errorf("publishing: %w", err)
 		}
 		start := time.Now()
-		for visible := before; visible < before+n; {
-			if visible, err = b.visible(ctx, relay.topic); err != nil {
-				return nil, err
-			}
+		if ends, err = b.awaitGrowth(ctx, relay.topic, ends); err != nil {
+			return nil, err
 		}
 		took = append(took, time.Since(start))
 	}
 	slices.Sort(took)
 	return took, ctx.Err()
+}
+
+// awaitGrowth waits until one of the queues has grown beyond its end, and returns that queue with its new end.
+func (b *bench) awaitGrowth(ctx context.Context, topic string, ends map[int]int64) (map[int]int64, error) {
+	for {
+		for queue, before := range ends {
+			end, err := b.mq.Reader().MaxOffset(ctx, b.brokerName, topic, queue)
+			if err != nil || end > before {
+				return map[int]int64{queue: end}, err
+			}
+		}
+	}
 }
 
 // follow waits until the topic has before+n visible messages, and records the time and CPU time in r.
