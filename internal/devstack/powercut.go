@@ -1,0 +1,105 @@
+package devstack
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+)
+
+// A record of the commit log begins with its size and a magic number. A filler takes the end of a file that has no room for the
+// next record.
+const (
+	recordHeader = 8
+	fillerMagic  = 0xcbd43194
+)
+
+// logFile is one file of a broker's commit log. Its name is the offset of its first byte.
+type logFile struct {
+	path  string
+	first int64
+}
+
+func (s *Stack) logFiles(i int) ([]logFile, error) {
+	dir := s.dir.join("rocketmq", BrokerName(i), "store", "commitlog")
+	entries, err := os.ReadDir(dir)
+	if errors.Is(err, os.ErrNotExist) { // the broker has stored nothing yet
+		return nil, nil
+	}
+	files := make([]logFile, len(entries))
+	for n, entry := range entries {
+		files[n].path = filepath.Join(dir, entry.Name())
+		if files[n].first, err = strconv.ParseInt(entry.Name(), 10, 64); err != nil {
+			break
+		}
+	}
+	return files, err
+}
+
+// records calls visit with each record of the file and its offset in the commit log.
+func (f logFile) records(visit func(offset int64, record []byte)) error {
+	data, err := os.ReadFile(f.path)
+	for at := 0; at+recordHeader <= len(data); {
+		size := int(binary.BigEndian.Uint32(data[at:]))
+		if size < recordHeader || at+size > len(data) || binary.BigEndian.Uint32(data[at+4:]) == fillerMagic {
+			break
+		}
+		visit(f.first+int64(at), data[at:at+size])
+		at += size
+	}
+	return err
+}
+
+// LogEnd returns the offset behind the last message in the commit log of the i-th broker. The broker may be running.
+func (s *Stack) LogEnd(i int) (end int64, err error) {
+	files, err := s.logFiles(i)
+	for n := len(files) - 1; err == nil && n >= 0 && end == 0; n-- { // the broker creates the next file before it needs it
+		err = files[n].records(func(offset int64, record []byte) { end = offset + int64(len(record)) })
+	}
+	if err != nil {
+		return 0, fmt.Errorf("devstack: reading the commit log: %w", err)
+	}
+	return end, nil
+}
+
+// CutLog kills the i-th broker and zeroes its commit log, as a power cut does that comes before the log is on the disk. The cut
+// begins with the message that contains the offset. CutLog returns the lost messages in the broker's own encoding. The caller
+// starts the broker again.
+func (s *Stack) CutLog(i int, offset int64) (lost []byte, err error) {
+	s.Broker(i).Kill()
+	files, err := s.logFiles(i)
+	for n := 0; err == nil && n < len(files); n++ {
+		if n+1 < len(files) && files[n+1].first <= offset {
+			continue
+		}
+		var part []byte
+		part, err = files[n].cut(offset)
+		lost = append(lost, part...)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("devstack: cutting the commit log: %w", err)
+	}
+	return lost, nil
+}
+
+// cut zeroes the records of the file that end behind the offset, and returns them.
+func (f logFile) cut(offset int64) (lost []byte, err error) {
+	kept := int64(0)
+	err = f.records(func(at int64, record []byte) {
+		if end := at + int64(len(record)); end <= offset {
+			kept = end - f.first
+		} else {
+			lost = append(lost, record...)
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	info, err := os.Stat(f.path)
+	if err != nil {
+		return nil, err
+	}
+	return lost, errors.Join(os.Truncate(f.path, kept), os.Truncate(f.path, info.Size()))
+}
