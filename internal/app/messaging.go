@@ -64,6 +64,9 @@ func (b broker) open(kinds []*txn.Kind, flow *txn.Config, ports *delivery.Ports,
 	for _, kind := range kinds {
 		kind.Via, kind.Fallback = txn.ViaOutbox, txn.FallbackReject
 	}
+	for i := range ports.Topics {
+		ports.Topics[i].Declared.Proxied = true
+	}
 	ports.Broker, flow.Refusals = mq, mq.Refusals
 	return mq, nil
 }

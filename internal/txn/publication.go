@@ -34,4 +34,5 @@ type DeclaredTopic struct {
 	Name     string
 	Ordered  bool
 	Selector string // as text, like in the configuration
+	Proxied  bool   // its messages go through a proxy, so txsvc.publish applies the limits of proxies
 }

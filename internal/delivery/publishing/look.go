@@ -55,7 +55,8 @@ func (s *Sender) declare(ctx context.Context) error {
 	for _, before := range known {
 		if own := s.topics[before.Name].Declared; own != before {
 			s.log.WarnContext(ctx, "a topic has other settings than in the service that started before: all that share it need the same, because any of them sends what is published",
-				"topic", own.Name, "selector", own.Selector, "selector_before", before.Selector, "ordered", own.Ordered, "ordered_before", before.Ordered)
+				"topic", own.Name, "selector", own.Selector, "selector_before", before.Selector, "ordered", own.Ordered, "ordered_before", before.Ordered,
+				"proxied", own.Proxied, "proxied_before", before.Proxied)
 		}
 	}
 	return nil

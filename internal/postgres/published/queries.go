@@ -107,16 +107,17 @@ const (
 
 	// declare adds the topic, and only updates its row if something differs.
 	declare = `WITH sender AS (INSERT INTO txsvc.senders (topic) VALUES ($1) ON CONFLICT DO NOTHING)
-		INSERT INTO txsvc.topics AS t (name, ordered, selector, line_seed) VALUES ($1, $2, $3, $4)
-		ON CONFLICT (name) DO UPDATE SET ordered = excluded.ordered, selector = excluded.selector, declared_at = excluded.declared_at
-		WHERE (t.ordered, t.selector) <> (excluded.ordered, excluded.selector)`
+		INSERT INTO txsvc.topics AS t (name, ordered, selector, line_seed, proxied) VALUES ($1, $2, $3, $4, $5)
+		ON CONFLICT (name) DO UPDATE SET ordered = excluded.ordered, selector = excluded.selector, proxied = excluded.proxied, declared_at = excluded.declared_at
+		WHERE (t.ordered, t.selector, t.proxied) <> (excluded.ordered, excluded.selector, excluded.proxied)`
 
 	// doze turns on notifications for topics without recent deliveries. It returns false if PostgreSQL allows prepared
-	// transactions, because PREPARE TRANSACTION fails after a notification.
+	// transactions, because txsvc.publish sends no notifications then: PREPARE TRANSACTION would fail.
 	doze = `WITH dozing AS (
 			UPDATE txsvc.topics SET asleep = true WHERE name = ANY ($1) AND NOT asleep AND current_setting('max_prepared_transactions') = '0'
 				AND EXISTS (SELECT FROM txsvc.senders s WHERE s.topic = name AND coalesce(s.until, '-infinity') < clock_timestamp()) RETURNING name)
-		SELECT count(*) = cardinality($1) FROM (SELECT name FROM dozing UNION SELECT name FROM txsvc.topics WHERE name = ANY ($1) AND asleep) AS t`
+		SELECT count(*) = cardinality($1) AND current_setting('max_prepared_transactions') = '0'
+		FROM (SELECT name FROM dozing UNION SELECT name FROM txsvc.topics WHERE name = ANY ($1) AND asleep) AS t`
 
 	rouse = `UPDATE txsvc.topics SET asleep = false WHERE name = ANY ($1) AND asleep`
 )

@@ -16,7 +16,7 @@ import (
 func (m *Messages) DeclaredTopics(ctx context.Context, names []string) ([]txn.DeclaredTopic, error) {
 	ctx, cancel := m.db.Bounded(ctx)
 	defer cancel()
-	found, err := m.db.Pool().Query(ctx, `SELECT name, ordered, selector FROM txsvc.topics WHERE name = ANY ($1) ORDER BY name`, names)
+	found, err := m.db.Pool().Query(ctx, `SELECT name, ordered, selector, proxied FROM txsvc.topics WHERE name = ANY ($1) ORDER BY name`, names)
 	if err != nil {
 		return nil, fmt.Errorf("reading which topics messages can be published to: %w", err)
 	}
@@ -33,7 +33,7 @@ func (m *Messages) Declare(ctx context.Context, topics []txn.DeclaredTopic) erro
 	defer cancel()
 	batch := &pgx.Batch{}
 	for _, t := range topics {
-		batch.Queue(declare, t.Name, t.Ordered, t.Selector, rows.LineSeed(t.Name))
+		batch.Queue(declare, t.Name, t.Ordered, t.Selector, rows.LineSeed(t.Name), t.Proxied)
 	}
 	if err := m.db.Pool().SendBatch(ctx, batch).Close(); err != nil {
 		return fmt.Errorf("saying which topics messages can be published to: %w", err)
