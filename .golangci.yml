@@ -855,6 +855,7 @@ linters:
             - github.com/txsvc/txsvc/internal/delivery/lines$
             - github.com/txsvc/txsvc/internal/delivery/outbox$
             - github.com/txsvc/txsvc/internal/delivery/participants$
+            - github.com/txsvc/txsvc/internal/delivery/publishing$
             - github.com/txsvc/txsvc/internal/instruments$
             - github.com/txsvc/txsvc/internal/tools/model/broker$
             - github.com/txsvc/txsvc/internal/tools/model/database$

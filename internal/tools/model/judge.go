@@ -139,6 +139,17 @@ func (j *judge) Delivered(r database.Row) {
 	}
 }
 
+// Routed implements database.Watch.
+func (j *judge) Routed(r database.Row) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	o := j.committed[r.ID]
+	if o.visible > 0 && o.queue != r.Route.Queue {
+		j.fault("routed", "the message of %s is in queue %s, the row says %s", r.ID, o.queue, r.Route.Queue)
+	}
+	o.queue = r.Route.Queue
+}
+
 // Rerouted implements database.Watch.
 func (j *judge) Rerouted(r database.Row) {
 	j.mu.Lock()

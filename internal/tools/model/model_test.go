@@ -12,8 +12,6 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-
-	"github.com/txsvc/txsvc/internal/tools/model/world"
 )
 
 var (
@@ -21,12 +19,18 @@ var (
 	fromFlag  = flag.Uint64("from", 1, "the first seed")
 	countFlag = flag.Uint64("count", schedules, "how many schedules are explored")
 	extFlag   = flag.Bool("external", false, "of these, explore only those in which participants decide: about a quarter")
+	pubFlag   = flag.Bool("published", false, "of these, explore only those in which programs publish in SQL: about a fifth")
 )
 
 // run explores the schedule of a seed in a new synctest bubble.
 func run(t *testing.T, seed uint64, traced bool, m mutant) (r Result) {
 	synctest.Test(t, func(*testing.T) { r = explore(seed, traced, m) })
 	return r
+}
+
+func has(seed uint64, f feature) bool {
+	_, ok := f.in(seed)
+	return ok
 }
 
 func TestPromises(t *testing.T) {
@@ -41,7 +45,7 @@ func TestPromises(t *testing.T) {
 	for range 2 {
 		workers.Go(func() {
 			for seed := uint64(next.Add(1)); seed < *fromFlag+*countFlag && !t.Failed(); seed = uint64(next.Add(1)) {
-				if _, decide := participantsDecide(world.New(seed, false)); *extFlag && !decide {
+				if *extFlag && !has(seed, external) || *pubFlag && !has(seed, published) {
 					continue
 				}
 				r := run(t, seed, false, nil)

@@ -21,13 +21,15 @@ type (
 	brokers struct{ *broker.Client }
 )
 
-// mutants are services with one bug each, and the promise that the bug breaks. The model has to find all of them. Otherwise it
-// would prove nothing.
-var mutants = []struct {
+// bug is a service with one bug, and the promise that the bug breaks.
+type bug struct {
 	name, breaks string
 	from         uint64 // the first seed that is tried
 	mutant       mutant
-}{
+}
+
+// The model has to find all mutants. Otherwise it would prove nothing.
+var mutants = []bug{
 	{"rolls back without a fence", "final", 400, store(func(s rows) Store { return unfenced{s} })},
 	{"lets a fenced attempt take the row", "final", 3100, breaks(func(b *database.Broken) { b.Fence = true })},
 	{"claims what another holds", "once", 1, breaks(func(b *database.Broken) { b.Lease = true })},
@@ -76,6 +78,17 @@ var mutants = []struct {
 	{"forgets a row whose lease was not renewed", "nothing lost", 3000, store(func(s rows) Store { return forgets{s, new(sync.Map)} })},
 }
 
+// featureMutants can only be found by schedules with a feature, so no others are tried.
+var featureMutants = map[feature][]bug{
+	published: {
+		{"takes published messages that another process has taken", "once", 1, breaks(func(b *database.Broken) { b.Token = true })},
+		{"sends again what a dead process was sending", "once", 1, breaks(func(b *database.Broken) { b.Unsent = true })},
+		{"lets rows overtake published messages", "ordered", 1, breaks(func(b *database.Broken) { b.Overtake = true })},
+		{"lets published messages overtake rows", "ordered", 1, store(func(s rows) Store { return overtaking{s} })},
+		{"archives published messages that got no answer", "truthful", 1, store(func(s rows) Store { return archiving{s} })},
+	},
+}
+
 func store(change func(s rows) Store) mutant {
 	return func(_ *model, s *database.Store, c *broker.Client) parts {
 		return parts{store: change(rows{s}), broker: c}
@@ -109,19 +122,30 @@ const within = 5000
 
 func TestMutantsAreFound(t *testing.T) {
 	for _, m := range mutants {
-		t.Run(m.name, func(t *testing.T) {
-			t.Parallel()
-			for seed := m.from; seed < m.from+within; seed++ {
-				r := run(t, seed, false, m.mutant)
-				i := slices.IndexFunc(r.Violations, func(v string) bool { return strings.HasPrefix(v, m.breaks+":") })
-				if i >= 0 {
-					t.Logf("found after %d schedules, by seed %d: %s", seed-m.from+1, seed, r.Violations[i])
-					return
-				}
-			}
-			t.Errorf("not found in %d schedules", within)
-		})
+		t.Run(m.name, func(t *testing.T) { find(t, m, func(uint64) bool { return true }) })
 	}
+	for f, list := range featureMutants {
+		for _, m := range list {
+			t.Run(m.name, func(t *testing.T) { find(t, m, func(seed uint64) bool { return has(seed, f) }) })
+		}
+	}
+}
+
+// find explores the schedules that suit the mutant, until one of them breaks its promise.
+func find(t *testing.T, m bug, suits func(seed uint64) bool) {
+	t.Parallel()
+	for seed, tried := m.from, 0; tried < within; seed++ {
+		if !suits(seed) {
+			continue
+		}
+		tried++
+		r := run(t, seed, false, m.mutant)
+		if i := slices.IndexFunc(r.Violations, func(v string) bool { return strings.HasPrefix(v, m.breaks+":") }); i >= 0 {
+			t.Logf("found after %d schedules, by seed %d: %s", tried, seed, r.Violations[i])
+			return
+		}
+	}
+	t.Errorf("not found in %d schedules", within)
 }
 
 // unfenced answers "rollback" for an id without a row, and writes no fence.
@@ -372,4 +396,27 @@ func (s forgets) Renew(ctx context.Context, lease txn.Lease) (txn.Lease, bool, e
 		s.Settle(began.(time.Time))
 	}
 	return lease, held, err
+}
+
+// overtaking sends published messages without waiting for the pending rows of their line.
+type overtaking struct{ rows }
+
+func (s overtaking) TakePublished(ctx context.Context, topic string, limit int, route func([]txn.Publication)) ([]txn.Publication, time.Time, error) {
+	taken, writeBefore, err := s.rows.TakePublished(ctx, topic, limit, route)
+	for i := range taken {
+		taken[i].Behind = false
+	}
+	return taken, writeBefore, err
+}
+
+// archiving treats published messages that may have been sent as visible.
+type archiving struct{ rows }
+
+func (s archiving) FinishPublished(ctx context.Context, topic string, sent []txn.Publication, at time.Time, moved []txn.Moved) error {
+	for _, m := range moved {
+		if m.Sent {
+			sent = append(slices.Clip(sent), m.Publication)
+		}
+	}
+	return s.rows.FinishPublished(ctx, topic, sent, at, moved)
 }

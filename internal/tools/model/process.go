@@ -15,6 +15,7 @@ import (
 	"github.com/txsvc/txsvc/internal/delivery/claimed"
 	"github.com/txsvc/txsvc/internal/delivery/evidence"
 	"github.com/txsvc/txsvc/internal/delivery/participants"
+	"github.com/txsvc/txsvc/internal/delivery/publishing"
 	"github.com/txsvc/txsvc/internal/instruments"
 	"github.com/txsvc/txsvc/internal/tools/model/broker"
 	"github.com/txsvc/txsvc/internal/tools/model/world"
@@ -26,6 +27,7 @@ type Store interface {
 	txn.Store
 	delivery.Store
 	participants.Rows
+	publishing.Store
 }
 
 // Broker combines the interfaces through which the service's code uses the brokers.
@@ -79,6 +81,7 @@ func (m *model) start() *process {
 	}
 	p.deliveries = delivery.New(delivery.Ports{
 		Store: with.store, Broker: with.broker, Probes: with.broker, Copies: with.broker, Queues: routing, Evidence: with.evidence,
+		Published: with.store, Router: routing, Topics: m.topics, LastRequest: time.Now,
 	}, m.timing, metrics(), unregistered{}, log)
 	config := txn.Config{MaxInFlight: 1024, Timing: m.timing}
 	p.service = txn.NewService(config, m.kinds, routing, with.broker, with.store, p.deliveries, metrics(), log)

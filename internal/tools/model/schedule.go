@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/delivery/publishing"
 	"github.com/txsvc/txsvc/internal/tools/model/broker"
 	"github.com/txsvc/txsvc/internal/tools/model/database"
 	"github.com/txsvc/txsvc/internal/tools/model/world"
@@ -31,6 +32,7 @@ type model struct {
 	roll     *world.Roll
 	timing   txn.Timing
 	kinds    []*txn.Kind
+	topics   []publishing.Topic // for txsvc.publish
 	cluster  *broker.Cluster
 	database *database.Database
 	judge    *judge
@@ -76,11 +78,21 @@ func kinds() []*txn.Kind {
 	}
 }
 
-// participantsDecide reports whether this schedule has external kinds, and returns their random numbers. These are separate from
-// all others, so that they do not change the schedules without external kinds.
-func participantsDecide(w *world.World) (*world.Roll, bool) {
-	roll := w.Roll("external", "", "")
-	return roll, roll.Chance(.25)
+// feature is something that only a share of the schedules has. A schedule can have several.
+type feature string
+
+const (
+	external  feature = "external"  // participants decide about external kinds
+	published feature = "published" // other programs publish in SQL, beside the requests
+)
+
+var shares = map[feature]float64{external: .25, published: .2}
+
+// in reports whether the schedule of a seed has the feature, and returns the feature's random numbers. These are separate from
+// all others, so that they do not change the schedules without the feature.
+func (f feature) in(seed uint64) (*world.Roll, bool) {
+	roll := world.New(seed, false).Roll(string(f), "", "")
+	return roll, roll.Chance(shares[f])
 }
 
 // explore runs the schedule of a seed. The caller has to be in a synctest bubble.
@@ -88,8 +100,12 @@ func explore(seed uint64, traced bool, mutated mutant) Result {
 	w := world.New(seed, traced)
 	roll := w.Roll("schedule", "", "")
 	m := &model{w: w, roll: roll, timing: timing(), kinds: kinds(), judge: newJudge(w), mutant: mutated, parties: newParties()}
-	if external, decide := participantsDecide(w); decide {
-		m.kinds = externalKinds(external)
+	if own, ok := external.in(seed); ok {
+		m.kinds = externalKinds(own)
+	}
+	publishers, publishes := published.in(seed)
+	if publishes {
+		m.topics = publishedTopics(publishers)
 	}
 	if roll.Chance(.1) {
 		m.timing = txn.DefaultTiming()
@@ -110,6 +126,9 @@ func explore(seed uint64, traced bool, mutated mutant) Result {
 		m.processes = append(m.processes, m.start())
 	}
 	m.ask()
+	if publishes {
+		m.publish(publishers)
+	}
 	m.breakThings(brokers)
 	return m.rest()
 }

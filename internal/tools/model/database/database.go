@@ -26,6 +26,7 @@ type Config struct {
 type Watch interface {
 	Committed(r Row)
 	Delivered(r Row)
+	Routed(r Row) // a published message is about to be sent to r.Route, or gets a row with it
 	Rerouted(r Row)
 	RolledBack(r Row) // a prepared row was rolled back
 }
@@ -45,10 +46,13 @@ type Broken struct {
 	Mark       bool // rows are tracked although the watermark has passed them
 	Exceptions bool // the exceptions of a dead process are not adopted
 	Doubt      bool // the service relies on rows that a crash can still undo
+	Token      bool // published messages are taken although another process has taken some since they were read
+	Unsent     bool // the published messages that a dead process was sending count as not sent
+	Overtake   bool // ordered rows do not wait for published messages
 }
 
-// Row is a row of txsvc.transactions. A tracked row always says that its message is pending, even if the watermark of its process
-// says that the message is visible.
+// Row is a row of txsvc.transactions or txsvc.published. A tracked row always says that its message is pending, even if the
+// watermark of its process says that the message is visible.
 type Row struct {
 	txn.Transaction
 	Tracked  bool
@@ -81,6 +85,12 @@ type Database struct {
 	listeners map[*Store]func()
 	unflushed []func() // undo functions for writes that are not on the disk yet; Crash calls them
 	early     []Row    // rows that others can see before they are on the disk
+
+	topics    map[string]txn.DeclaredTopic
+	published map[int64]*Row // txsvc.published, by place, which is in Row.Line
+	senders   map[string]sender
+	token     int64         // the last token of a sender
+	changed   chan struct{} // closed and replaced when published or senders change
 }
 
 // era is the time between two crashes. Locks end with it.
@@ -97,11 +107,21 @@ func newEra() *era {
 	return &era{over: make(chan struct{}), keys: make(map[string]*lock), lines: make(map[string]*lock)}
 }
 
+func (e *era) isOver() bool {
+	select {
+	case <-e.over:
+		return true
+	default:
+		return false
+	}
+}
+
 // New returns an empty database.
 func New(w *world.World, config Config, watch Watch) *Database {
 	d := &Database{
 		w: w, config: config, watch: watch, rows: make(map[string]*Row), era: newEra(),
 		producers: make(map[string]producer), listeners: make(map[*Store]func()),
+		topics: make(map[string]txn.DeclaredTopic), published: make(map[int64]*Row), senders: make(map[string]sender), changed: make(chan struct{}),
 	}
 	d.producers["old"] = producer{format: 1, seen: d.now().Add(config.Old - oldSeen)}
 	return d
@@ -123,11 +143,9 @@ func (d *Database) now() time.Time { return time.Now().Add(d.config.Skew) }
 // take acquires the lock for the key. It returns errTimeout after the duration wait, or errCrashed if the server crashes.
 func (d *Database) take(e *era, locks map[string]*lock, key string, wait time.Duration) error {
 	d.mu.Lock()
-	select {
-	case <-e.over:
+	if e.isOver() {
 		d.mu.Unlock()
 		return errCrashed
-	default:
 	}
 	held := locks[key]
 	if held == nil {
@@ -193,7 +211,7 @@ func (d *Database) Restart() {
 	d.w.Trace("database", "starts again")
 }
 
-// Rows returns all rows, sorted by id, with the state of their messages.
+// Rows returns all transactions, sorted by id, with the state of their messages, and then the published messages that wait.
 func (d *Database) Rows() []Row {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -202,6 +220,11 @@ func (d *Database) Rows() []Row {
 		row := *r
 		row.Transaction = d.read(r)
 		rows = append(rows, row)
+	}
+	for _, topic := range sortedKeys(d.topics) {
+		for _, r := range d.publishedIn(topic) {
+			rows = append(rows, *r)
+		}
 	}
 	return rows
 }
@@ -229,11 +252,19 @@ func (d *Database) free(r *Row) bool {
 	return r.held() && !r.Parked && (d.broken.Lease || !r.Lease.After(d.now()))
 }
 
-// ahead returns the pending rows that are before this one in its line.
+// ahead returns the pending rows and the published messages that are before this row in its line.
 func (d *Database) ahead(r *Row) (before []*Row) {
-	for _, other := range d.rows {
+	add := func(other *Row) {
 		if other.Ordered && other.pending() && other.Topic == r.Topic && other.ShardKey == r.ShardKey && other.Line < r.Line {
 			before = append(before, other)
+		}
+	}
+	for _, other := range d.rows {
+		add(other)
+	}
+	if !d.broken.Overtake {
+		for _, other := range d.published {
+			add(other)
 		}
 	}
 	slices.SortFunc(before, func(a, b *Row) int { return int(a.Line - b.Line) })

@@ -204,7 +204,7 @@ func (s *Store) ClaimLines(ctx context.Context, topic string, shardKeys, brokers
 		for _, key := range keys {
 			line := s.d.lineOf(topic, key)
 			for _, r := range line[:min(len(line), limit)] {
-				if s.d.due(r) && slices.Contains(brokers, r.Route.Queue.Broker) {
+				if s.d.due(r) && slices.Contains(brokers, r.Route.Queue.Broker) && !slices.ContainsFunc(s.d.ahead(r), s.d.isPublished) {
 					rows = append(rows, r)
 				} else if !s.d.broken.Gaps {
 					break

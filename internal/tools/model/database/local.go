@@ -98,7 +98,7 @@ func (s *session) commit(w work) error {
 	}
 	s.d.mu.Lock()
 	defer s.d.mu.Unlock()
-	if s.isOver() {
+	if s.e.isOver() {
 		return errCrashed
 	}
 	s.d.forced()
@@ -109,7 +109,7 @@ func (s *session) commit(w work) error {
 func (s *session) publish() error {
 	s.d.mu.Lock()
 	defer s.d.mu.Unlock()
-	if s.isOver() {
+	if s.e.isOver() {
 		return errCrashed
 	}
 	row, before := s.row, s.d.rows[s.row.ID]
@@ -122,15 +122,6 @@ func (s *session) publish() error {
 	})
 	s.end()
 	return nil
-}
-
-func (s *session) isOver() bool {
-	select {
-	case <-s.e.over:
-		return true
-	default:
-		return false
-	}
 }
 
 // abort rolls the transaction back.

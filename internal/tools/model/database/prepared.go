@@ -186,11 +186,10 @@ func (d *Database) decidable(r *Row) bool {
 func (d *Database) applyDecisions(e *era, rows []*Row) (decided []txn.Decided, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	select {
-	case <-e.over:
+	if e.isOver() {
 		return nil, errCrashed
-	default:
 	}
+	d.forced() // first, so that the watch learns of commits in their order
 	for _, row := range rows {
 		d.rows[row.ID] = row
 		if row.State == txn.StateCommitted {
@@ -203,7 +202,6 @@ func (d *Database) applyDecisions(e *era, rows []*Row) (decided []txn.Decided, e
 		half.FromCheck = true
 		decided = append(decided, txn.Decided{Transaction: &t, Half: half, Outbox: row.Outbox, Lease: txn.Lease{ID: row.ID, Epoch: row.Epoch}})
 	}
-	d.forced()
 	return decided, nil
 }
 

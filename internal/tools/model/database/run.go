@@ -282,7 +282,7 @@ func (s *Store) AwaitHead(ctx context.Context, t *txn.Transaction) bool {
 			if r := s.d.rows[t.ID]; r != nil {
 				for _, other := range s.d.ahead(r) {
 					l.ids = append(l.ids, other.ID)
-					l.soon = l.soon && other.Attempts == 0 && other.Lease.After(s.d.now())
+					l.soon = l.soon && (s.d.isPublished(other) || other.Attempts == 0 && other.Lease.After(s.d.now()))
 				}
 			}
 			return l

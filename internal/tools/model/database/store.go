@@ -22,15 +22,18 @@ type Store struct {
 	d    *Database
 	w    *world.World
 	life *world.Life
+	// polled is Database.changed as it was at the last call of WaitingTopics. Only one goroutine uses it.
+	polled chan struct{}
 
 	mu       sync.Mutex
 	marks    map[string]time.Time
 	flushing bool
+	tokens   map[string]int64 // by topic: the token under which this process has last taken published messages
 }
 
 // Connect returns the connections of a new process. Its rows are tracked only while KeepTrack runs.
 func (d *Database) Connect(life *world.Life) *Store {
-	s := &Store{d: d, w: d.w, life: life, marks: make(map[string]time.Time)}
+	s := &Store{d: d, w: d.w, life: life, marks: make(map[string]time.Time), tokens: make(map[string]int64)}
 	s.Through(func(db producers.Database) producers.Database { return db })
 	return s
 }

@@ -1,0 +1,254 @@
+package database
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// sender is a topic's row in txsvc.senders.
+type sender struct {
+	token  int64               // changes whenever sending begins or ends
+	until  time.Time           // after this time, no broker can execute anything that the process has sent
+	routes map[int64]txn.Route // of the messages that are being sent, by place; nil: the topic is free
+}
+
+// changePublished makes a change of txsvc.published and txsvc.senders, which a crash undoes until it is on the disk. The change
+// must replace rows of these tables, not modify them. The caller holds the mutex.
+func (d *Database) changePublished(change func()) {
+	published, senders := maps.Clone(d.published), maps.Clone(d.senders)
+	d.unflushed = append(d.unflushed, func() { d.published, d.senders = published, senders })
+	change()
+	close(d.changed)
+	d.changed = make(chan struct{})
+}
+
+// publishedIn returns the topic's rows in txsvc.published, by place. The caller holds the mutex.
+func (d *Database) publishedIn(topic string) (rows []*Row) {
+	for _, place := range slices.Sorted(maps.Keys(d.published)) {
+		if r := d.published[place]; r.Topic == topic {
+			rows = append(rows, r)
+		}
+	}
+	return rows
+}
+
+// isPublished reports whether the row is still in txsvc.published. The caller holds the mutex.
+func (d *Database) isPublished(r *Row) bool { return d.published[r.Line] == r }
+
+// DeclaredTopics implements publishing.Store.
+func (s *Store) DeclaredTopics(ctx context.Context, names []string) ([]txn.DeclaredTopic, error) {
+	return statement(ctx, s, "declared", "", func() (topics []txn.DeclaredTopic) {
+		for _, name := range names {
+			if t, ok := s.d.topics[name]; ok {
+				topics = append(topics, t)
+			}
+		}
+		return topics
+	})
+}
+
+// Declare implements publishing.Store.
+func (s *Store) Declare(ctx context.Context, topics []txn.DeclaredTopic) error {
+	_, err := statement(ctx, s, "declare", "", func() struct{} {
+		for _, t := range topics {
+			s.d.topics[t.Name] = t
+		}
+		return struct{}{}
+	})
+	return err
+}
+
+// WaitingTopics implements publishing.Store. The service polls every few milliseconds, which would take most of the model's CPU
+// time. So a poll is slow while the tables are the same as at the process's previous poll.
+func (s *Store) WaitingTopics(ctx context.Context, topics []string) ([]string, error) {
+	timer := time.NewTimer(s.w.Roll(s.life.Name, "polls", "").Within(2 * s.d.config.Timing.PollEvery))
+	defer timer.Stop()
+	if s.polled != nil {
+		select {
+		case <-s.polled:
+		case <-timer.C:
+		}
+	}
+	s.d.mu.Lock()
+	s.polled = s.d.changed
+	s.d.mu.Unlock()
+	return statement(ctx, s, "waiting", "", func() []string {
+		return slices.DeleteFunc(slices.Clone(topics), func(topic string) bool { return len(s.d.publishedIn(topic)) == 0 })
+	})
+}
+
+// TakePublished implements publishing.Store. Some batches are cut short, as if their bodies were large.
+func (s *Store) TakePublished(ctx context.Context, topic string, limit int, route func([]txn.Publication)) ([]txn.Publication, time.Time, error) {
+	limit = []int{1, 2, limit, limit}[s.w.Roll(s.life.Name, "takes", topic).Below(4)]
+	read, err := statement(ctx, s, "front", topic, func() front { return s.d.front(topic, limit) })
+	if err != nil || len(read.taken) == 0 {
+		return nil, time.Time{}, err
+	}
+	route(read.taken)
+	taken := slices.DeleteFunc(read.taken, func(p txn.Publication) bool { return p.Route.Queue.Broker == "" && p.Refused == "" })
+	if len(taken) == 0 {
+		return nil, time.Time{}, nil
+	}
+	routes := make(map[int64]txn.Route)
+	for _, p := range taken {
+		routes[p.Place] = p.Route
+	}
+	writeBefore := time.Now().Add(s.d.config.Timing.WriteWithin)
+	token, err := statement(ctx, s, "take", topic, func() int64 { return s.d.note(topic, read, routes) })
+	if token == 0 {
+		return nil, time.Time{}, err
+	}
+	s.w.Trace(s.life.Name, "takes %d published messages from %s on", len(taken), taken[0].Message.TxID)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.tokens[topic] = token
+	return taken, writeBefore, nil
+}
+
+// front has the first messages of a free topic, and the token under which they were read.
+type front struct {
+	taken []txn.Publication
+	token int64
+	era   *era
+}
+
+func (d *Database) front(topic string, limit int) front {
+	f := front{token: d.senders[topic].token, era: d.era}
+	if d.senders[topic].routes != nil {
+		return f
+	}
+	rows := d.publishedIn(topic)
+	for _, r := range rows[:min(len(rows), limit)] {
+		behind := r.Ordered && slices.ContainsFunc(d.ahead(r), func(other *Row) bool { return !d.isPublished(other) })
+		f.taken = append(f.taken, txn.Publication{Message: r.Message, Place: r.Line, Ordered: r.Ordered, Behind: behind, CreatedAt: r.CreatedAt})
+	}
+	return f
+}
+
+// note stores what a process is about to send, and returns its token. It returns 0 if another process was faster, or if a crash
+// has ended the transaction that read the messages.
+func (d *Database) note(topic string, read front, routes map[int64]txn.Route) (token int64) {
+	if read.era.isOver() || d.senders[topic].token != read.token && !d.broken.Token {
+		return 0
+	}
+	d.token++
+	d.changePublished(func() {
+		d.senders[topic] = sender{token: d.token, until: d.now().Add(d.config.Timing.Lease()), routes: routes}
+	})
+	d.forced()
+	for _, r := range d.publishedIn(topic) {
+		if route, ok := routes[r.Line]; ok {
+			d.watch.Routed(routed(r, route))
+		}
+	}
+	return d.token
+}
+
+func routed(published *Row, route txn.Route) Row {
+	r := *published
+	r.Route, r.Message.Queue = route, route.Queue
+	r.Half = txn.Half{UniqKey: r.MessageID, Broker: route.Queue.Broker, CommitLogOffset: txn.NoHalf, QueueOffset: txn.NoHalf}
+	return r
+}
+
+// FinishPublished implements publishing.Store. Like the real one, it waits for the disk only if messages are moved.
+func (s *Store) FinishPublished(ctx context.Context, topic string, sent []txn.Publication, at time.Time, moved []txn.Moved) error {
+	s.mu.Lock()
+	token := s.tokens[topic]
+	s.mu.Unlock()
+	_, err := statement(ctx, s, "finish", topic, func() struct{} {
+		s.d.changePublished(func() {
+			for _, p := range sent {
+				if r := s.d.leave(p.Place, p.Route); r != nil {
+					r.Delivery, r.DeliveredAt = txn.DeliveryDelivered, at
+					s.d.watch.Delivered(*r)
+				}
+			}
+			if s.d.senders[topic].token == token {
+				s.d.endSending(topic, moved)
+			}
+		})
+		if len(moved) > 0 {
+			s.d.forced()
+		}
+		return struct{}{}
+	})
+	return err
+}
+
+// leave turns a published message into a pending row of txsvc.transactions. It returns nil if the message has left already.
+func (d *Database) leave(place int64, route txn.Route) *Row {
+	published := d.published[place]
+	if published == nil {
+		return nil
+	}
+	r := routed(published, route)
+	delete(d.published, place)
+	d.rows[r.ID] = &r
+	d.unflushed = append(d.unflushed, func() { delete(d.rows, r.ID) })
+	d.watch.Routed(r)
+	return &r
+}
+
+// endSending makes the moved messages pending transactions, and frees the topic.
+func (d *Database) endSending(topic string, moved []txn.Moved) {
+	for _, m := range moved {
+		r := d.leave(m.Place, m.Route)
+		if r == nil {
+			continue
+		}
+		r.Lease, r.Parked, r.PendingReason = d.now(), m.Parked, m.Reason
+		if m.Sent {
+			r.Lease, r.Attempts = d.senders[topic].until, 1
+		}
+		d.w.Trace("database", "%s becomes a pending row; it may have been sent: %t", r.ID, m.Sent)
+	}
+	d.token++
+	d.senders[topic] = sender{token: d.token}
+}
+
+// AdoptPublished implements publishing.Store.
+func (s *Store) AdoptPublished(ctx context.Context) (int64, error) {
+	d := s.d
+	return statement(ctx, s, "adopt published", "", func() (adopted int64) {
+		for _, topic := range sortedKeys(d.senders) {
+			left := d.senders[topic]
+			if left.routes == nil || !left.until.Before(d.now()) {
+				continue
+			}
+			var moved []txn.Moved
+			for _, r := range d.publishedIn(topic) {
+				if route := left.routes[r.Line]; route.Queue.Broker != "" {
+					moved = append(moved, txn.Moved{Publication: txn.Publication{Place: r.Line, Route: route}, Sent: !d.broken.Unsent})
+				}
+			}
+			d.changePublished(func() { d.endSending(topic, moved) })
+			d.forced()
+			adopted += int64(len(moved))
+		}
+		return adopted
+	})
+}
+
+// TakeMorePublished implements publishing.Store. It is only called for batches of thousands of messages, which no schedule has.
+func (*Store) TakeMorePublished(context.Context, string, int, []txn.Publication, func([]txn.Publication)) ([]txn.Publication, time.Time, error) {
+	panic("the model has no large batches")
+}
+
+// ArchivePublished implements publishing.Store; see TakeMorePublished.
+func (*Store) ArchivePublished(context.Context, string, []txn.Publication, time.Time) error {
+	panic("the model has no large batches")
+}
+
+// VacuumPublished implements publishing.Store. The fake has no space to free.
+func (*Store) VacuumPublished(context.Context) error { return nil }
+
+// Doze implements publishing.Store. Publishers send no notifications, as behind a pooler.
+func (*Store) Doze(context.Context, []string) (bool, error) { return false, nil }
+
+// Rouse implements publishing.Store; see Doze.
+func (*Store) Rouse(context.Context, []string) error { return nil }
