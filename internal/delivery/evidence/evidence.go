@@ -110,7 +110,6 @@ func (e *Evidence) Settled(name, topic string, before time.Time) (wait time.Dura
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	b, now := e.of(name), time.Now()
-	followed := b.index.isWanted(now)
 	b.index.want(now)
 	b.index.topic = topic
 	upTo := b.upTo(now)
@@ -121,8 +120,8 @@ func (e *Evidence) Settled(name, topic string, before time.Time) (wait time.Dura
 	case b.index.waiting.IsZero():
 		b.index.waiting = now
 	}
-	if upTo.IsZero() || !followed {
-		return 2 * e.timing.ProbeEvery, false // by then, the first index probe is found
+	if first := 2 * e.timing.ProbeEvery; upTo.IsZero() || now.Sub(b.index.begun) < first {
+		return first, false // by then, the first index probe is found
 	}
 	return min(before.Sub(upTo)+e.timing.ProbeEvery, e.timing.EvidenceWait), false
 }

@@ -238,6 +238,7 @@ func TestKeepsUp(t *testing.T) {
 		keepsUp(1001+settles, false)
 		e.foundIndexProbe("broker-a", indexProbe{before: at(1001 + settles)})
 		keepsUp(1100+settles, true)
+		time.Sleep(2 * timing.ProbeEvery) // see TestShortWaitWhileProbesBegin
 		wait := func(before int) time.Duration {
 			got, _ := e.Settled("broker-a", "t", at(before))
 			return got
@@ -319,4 +320,24 @@ func TestOldProbesAreForgotten(t *testing.T) {
 	if got := len(e.of("broker-a").probes); got != probesKept {
 		t.Errorf("%d probes are kept, want %d", got, probesKept)
 	}
+}
+
+// TestShortWaitWhileProbesBegin: old evidence does not say how far the index is behind. If any row of a claim waited long because
+// of it, three replicas could take turns forever, each with evidence that has become old since its last turn.
+func TestShortWaitWhileProbesBegin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := New(timing)
+		e.add("broker-a", at(1001), at(1002))
+		e.foundIndexProbe("broker-a", indexProbe{before: at(5000)})
+		sleepUntil(60_000)
+		for row := range 2 {
+			if got, _ := e.Settled("broker-a", "t", at(55_000)); got != 2*timing.ProbeEvery {
+				t.Errorf("row %d: got a wait of %v, want %v", row, got, 2*timing.ProbeEvery)
+			}
+		}
+		time.Sleep(2 * timing.ProbeEvery)
+		if got, _ := e.Settled("broker-a", "t", at(55_000)); got != timing.EvidenceWait {
+			t.Errorf("the index is behind: got a wait of %v, want %v", got, timing.EvidenceWait)
+		}
+	})
 }

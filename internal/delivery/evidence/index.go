@@ -21,6 +21,7 @@ const (
 type index struct {
 	timing  *txn.Timing
 	wanted  time.Time // index probes are sent for Timing.IndexWanted after this time
+	begun   time.Time // since when index probes have been wanted without a break
 	asked   time.Time // when Settled was last called
 	waiting time.Time // since when every call of Settled has returned a wait; zero: the last call did not
 	topic   string    // where index probes go: the topic of the last call of Settled
@@ -59,7 +60,15 @@ func (x *index) want(now time.Time) {
 	if now.Sub(x.asked) > x.timing.EvidenceStuck {
 		x.waiting = time.Time{}
 	}
-	x.asked, x.wanted = now, now
+	x.asked = now
+	x.keepProbing(now)
+}
+
+func (x *index) keepProbing(now time.Time) {
+	if !x.isWanted(now) {
+		x.begun = now
+	}
+	x.wanted = now
 }
 
 // isStuck reports whether Settled is still being called, and has returned only waits for longer than Timing.EvidenceStuck.
@@ -93,7 +102,7 @@ func (e *Evidence) wantsIndexProbe(name string) (topic string, ok bool) {
 	defer e.mu.Unlock()
 	x, now := &e.of(name).index, time.Now()
 	if x.source != byIndex && now.Sub(x.wanted) > lookAgainEvery {
-		x.wanted = now
+		x.keepProbing(now)
 	}
 	last := len(x.open) - 1
 	return x.topic, x.isWanted(now) && (last < 0 || now.Sub(x.open[last].before) >= x.timing.IndexProbeEvery)
