@@ -22,6 +22,7 @@ import (
 	"github.com/txsvc/txsvc/internal/messages"
 	"github.com/txsvc/txsvc/internal/participant"
 	"github.com/txsvc/txsvc/internal/postgres/sequences"
+	"github.com/txsvc/txsvc/internal/rocketmq"
 	"github.com/txsvc/txsvc/internal/routing"
 	"github.com/txsvc/txsvc/internal/txn"
 )
@@ -97,6 +98,9 @@ func (p *process) generation(plan *plan) (*generation, error) {
 	}
 	g.mq = p.ownClient(opened)
 	g.router = routing.New(plan.routes(timing), g.mq, g.store, g.registry, log)
+	if proxied, ok := opened.(*rocketmq.Proxied); ok {
+		proxied.Expect(g.router.Accepted)
+	}
 	metrics := txn.NewMetrics(instruments.In(g.registry))
 	metrics.Tracer = p.tracer
 	mq, router := g.mq, g.router

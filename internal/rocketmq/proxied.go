@@ -28,9 +28,11 @@ type Proxied struct {
 	asking singleflight.Group // merges concurrent route queries for one topic
 	oneWay chan struct{}      // has an element for each one-way message under way
 
-	mu     sync.RWMutex
-	routes map[string]*proxiedRoute // by topic
-	silent error                    // the error of the last request to the proxy; nil: it answered
+	mu       sync.RWMutex
+	accepted func(topic string) []txn.Queue // see Expect
+	down     map[string]time.Time           // by broker: when the proxy last failed to connect to it
+	routes   map[string]*proxiedRoute       // by topic
+	silent   error                          // the error of the last request to the proxy; nil: it answered
 }
 
 // oneWayMost limits the number of one-way messages under way.
@@ -38,7 +40,10 @@ const oneWayMost = 1024
 
 // NewProxied returns a client that works through the proxy. Call Start to load the routes.
 func NewProxied(remote *proxy.Client, timing txn.Timing, log *slog.Logger) *Proxied {
-	return &Proxied{remote: remote, log: log, timing: timing, stop: func() {}, oneWay: make(chan struct{}, oneWayMost), routes: make(map[string]*proxiedRoute)}
+	return &Proxied{
+		remote: remote, log: log, timing: timing, stop: func() {}, oneWay: make(chan struct{}, oneWayMost),
+		accepted: func(string) []txn.Queue { return nil }, down: make(map[string]time.Time), routes: make(map[string]*proxiedRoute),
+	}
 }
 
 // Start loads the routes of the topics, and refreshes them until Close. It ignores the handler, because there are no check-backs.
@@ -91,6 +96,11 @@ func (p *Proxied) Check(ctx context.Context, topics []string) []Check {
 	silent := p.silent
 	p.mu.RUnlock()
 	checks := []Check{{Name: "proxy", Err: silent}}
+	for _, broker := range p.Brokers() {
+		if !p.Stores(broker) {
+			checks = append(checks, Check{Name: "broker:" + broker, Degrades: true, Detail: "the proxy could not connect to the broker lately, so its messages wait"})
+		}
+	}
 	for _, topic := range slices.Compact(slices.Sorted(slices.Values(topics))) {
 		queues, err := p.Queues(ctx, topic)
 		checks = append(checks, Check{Name: "topic:" + topic, Err: err, Detail: fmt.Sprintf("%d queues", len(queues))})
@@ -118,40 +128,36 @@ func (p *Proxied) Held(context.Context) (held txn.HeldHalves) {
 	return held
 }
 
-// Send implements delivery.Broker. It checks writeBefore only at the start. That is enough, because the caller's ctx ends before
-// its lease does.
+// Send implements delivery.Broker.
 func (p *Proxied) Send(ctx context.Context, m txn.Message, writeBefore time.Time) error {
-	if !writeBefore.IsZero() && time.Now().After(writeBefore) {
-		return callError(fmt.Errorf("%w: it is too late", remoting.ErrNotSent))
-	}
-	status, err := p.send(ctx, &m)
-	if err == nil && status != remoting.SendOK {
-		return storedWith(status, txn.MaybeSent)
-	}
-	return err
+	return p.SendBatch(ctx, []txn.Message{m}, writeBefore)
 }
 
-// SendBatch implements delivery.Broker. It sends the messages one by one, because a proxy would choose the queue of a batch
-// itself. If a later message fails, the error says that the batch may be stored.
+// SendBatch implements delivery.Broker. If a later message fails, the error says that the batch may be stored. It checks
+// writeBefore only at the start of each message. That is enough, because the caller's ctx ends before its lease does.
 func (p *Proxied) SendBatch(ctx context.Context, messages []txn.Message, writeBefore time.Time) error {
-	for i := range messages {
-		if err := p.Send(ctx, messages[i], writeBefore); err != nil {
-			return after(i, err)
+	return p.sendAll(ctx, messages, func(m *txn.Message, group string) error {
+		if !writeBefore.IsZero() && time.Now().After(writeBefore) {
+			return callError(fmt.Errorf("%w: it is too late", remoting.ErrNotSent))
 		}
-	}
-	return nil
+		status, err := p.send(ctx, m, group)
+		if err == nil && status != remoting.SendOK {
+			return storedWith(status, txn.MaybeSent)
+		}
+		return err
+	})
 }
 
-// Publish implements messages.Broker. It sends the messages one by one, like SendBatch, and returns the first status other than
-// SEND_OK, if there is one.
+// Publish implements messages.Broker. It returns the first status other than SEND_OK, if there is one.
 func (p *Proxied) Publish(ctx context.Context, list []txn.Message) (txn.SendStatus, error) {
 	worst := remoting.SendOK
-	for i := range list {
-		status, err := p.send(ctx, &list[i])
-		if err != nil {
-			return "", after(i, err)
-		}
+	err := p.sendAll(ctx, list, func(m *txn.Message, group string) error {
+		status, err := p.send(ctx, m, group)
 		worst = cmp.Or(worst, status)
+		return err
+	})
+	if err != nil {
+		return "", err
 	}
 	return txn.SendStatus(worst.String()), nil
 }
@@ -191,22 +197,17 @@ func (*Proxied) Size(m *txn.Message) int {
 	return b.Size()
 }
 
-func (p *Proxied) send(ctx context.Context, m *txn.Message) (remoting.SendStatus, error) {
-	known, err := p.listed(ctx, m.Topic)
-	if err != nil {
-		return remoting.SendOK, err
-	}
-	place, of := known.Place(m.Queue.Broker, m.Queue.ID)
-	if place < 0 {
-		return remoting.SendOK, noQueue(nil, "queue %s of the topic cannot be written now", m.Queue)
-	}
-	err = p.remote.Send(ctx, proxiedMessage(m, proxy.GroupFor(m.ShardKey, place, of)))
+func (p *Proxied) send(ctx context.Context, m *txn.Message, group string) (remoting.SendStatus, error) {
+	err := p.remote.Send(ctx, proxiedMessage(m, group))
 	p.note(err)
 	if err == nil {
 		return remoting.SendOK, nil
 	}
 	if status, stored := storedAs(err); stored {
 		return status, nil
+	}
+	if brokerIsDown(err) {
+		p.noteDown(ctx, m)
 	}
 	return remoting.SendOK, proxiedError(m, err)
 }

@@ -114,6 +114,12 @@ var proxyAnswers = map[proxy.Code]struct {
 // notConnected appears in a proxy's answer when it could not reach the broker.
 const notConnected = "RemotingConnectException"
 
+// brokerIsDown reports whether the proxy answered that it cannot connect to the broker.
+func brokerIsDown(err error) bool {
+	answer, answered := errors.AsType[*proxy.StatusError](err)
+	return answered && strings.Contains(answer.Message, notConnected)
+}
+
 // proxiedError is the error of a message that the proxy did not confirm.
 func proxiedError(m *txn.Message, err error) *txn.SendError {
 	answer, answered := errors.AsType[*proxy.StatusError](err)
@@ -128,7 +134,7 @@ func proxiedError(m *txn.Message, err error) *txn.SendError {
 	case ok:
 	case answer.Code/100 == 400:
 		known.means = invalid
-	case strings.Contains(answer.Message, notConnected):
+	case brokerIsDown(err):
 		known.means = notStored
 	default: // the proxy passes on the broker's error text, but not its code
 		s := sayingOf(&remoting.BrokerError{Code: remoting.CodeSystemError, Remark: answer.Message})

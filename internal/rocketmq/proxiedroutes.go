@@ -13,13 +13,15 @@ import (
 )
 
 // proxiedRouteEvery is the time between two refreshes of a topic's route.
-const proxiedRouteEvery = 5 * time.Second
+const proxiedRouteEvery = 2 * time.Second
 
 // proxiedRoute is a topic as a proxy shows it. It is never changed.
 type proxiedRoute struct {
 	*proxy.Route
-	queues []txn.Queue // the queues that are both writable and readable, sorted
-	at     time.Time
+	queues  []txn.Queue   // the queues that are both writable and readable, sorted
+	away    []proxy.Share // the last shares of brokers that had writable queues, and have none now
+	at      time.Time     // when the query for this route began
+	watched time.Time     // since when queries have followed one another within watchGap
 }
 
 // follow refreshes the routes of the topics every proxiedRouteEvery, until ctx is done.
@@ -33,24 +35,15 @@ func (p *Proxied) follow(ctx context.Context, topics []string) {
 	}
 }
 
-// Refresh asks the proxy for the topic's queues now. If the proxy does not answer, the cached route stays.
+// Refresh asks the proxy for the topic's queues now. If the proxy does not answer, or fails, the cached route stays.
 func (p *Proxied) Refresh(ctx context.Context, topic string) error {
-	_, err, _ := p.asking.Do(topic, func() (any, error) {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), p.timing.ReplyWithin)
-		defer cancel()
-		route, err := p.remote.Route(ctx, topic)
-		p.note(err)
-		_, answered := errors.AsType[*proxy.StatusError](err)
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		switch {
-		case err == nil:
-			p.routes[topic] = newProxiedRoute(route, p.routes[topic])
-		case answered:
-			delete(p.routes, topic)
-		}
-		return nil, err
-	})
+	var err error
+	select {
+	case answer := <-p.asking.DoChan(topic, func() (any, error) { return nil, p.fetch(context.WithoutCancel(ctx), topic) }):
+		err = answer.Err
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
 	if e, ok := errors.AsType[*proxy.StatusError](err); ok && e.Code == proxy.CodeTopicNotFound {
 		return noQueue(err, textNoTopic, topic)
 	}
@@ -60,18 +53,53 @@ func (p *Proxied) Refresh(ctx context.Context, topic string) error {
 	return nil
 }
 
-func newProxiedRoute(route *proxy.Route, before *proxiedRoute) *proxiedRoute {
-	next := &proxiedRoute{Route: route, at: time.Now()}
+// fetch asks the proxy for a route and stores it.
+func (p *Proxied) fetch(ctx context.Context, topic string) error {
+	ctx, cancel := context.WithTimeout(ctx, p.timing.ReplyWithin)
+	defer cancel()
+	began := time.Now()
+	route, err := p.remote.Route(ctx, topic)
+	p.note(err)
+	answer, answered := errors.AsType[*proxy.StatusError](err)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case err == nil:
+		p.routes[topic] = newProxiedRoute(route, p.routes[topic], began)
+	case answered && answer.Code < proxy.CodeTooManyRequests: // the topic is missing or forbidden
+		delete(p.routes, topic)
+	}
+	return err
+}
+
+func newProxiedRoute(route *proxy.Route, before *proxiedRoute, at time.Time) *proxiedRoute {
+	next := &proxiedRoute{Route: route, at: at, watched: at}
 	for _, s := range route.Brokers {
 		for id := range min(s.Readable, s.Writable) {
 			next.queues = append(next.queues, txn.Queue{Broker: s.Broker, ID: id})
 		}
 	}
 	slices.SortFunc(next.queues, txn.Queue.Compare)
-	if before != nil && slices.Equal(before.queues, next.queues) {
+	if before == nil {
+		return next
+	}
+	if slices.Equal(before.queues, next.queues) {
 		next.queues = before.queues
 	}
+	if at.Sub(before.at) < watchGap {
+		next.watched = before.watched
+	}
+	if route.Takes(proxy.TypeUnspecified) { // a proxy also says this when the broker that it has asked for the type is down
+		route.Types = before.Types
+	}
+	next.away = slices.DeleteFunc(slices.Concat(before.away, before.Brokers), func(s proxy.Share) bool { return s.Writable == 0 || next.writes(s.Broker) })
 	return next
+}
+
+// writes reports whether the broker has writable queues.
+func (r *proxiedRoute) writes(broker string) bool {
+	_, writable := r.Place(broker, 0)
+	return writable
 }
 
 // known returns the topic's cached route, or nil.
@@ -112,7 +140,7 @@ func (p *Proxied) Queues(ctx context.Context, topic string) ([]txn.Queue, error)
 
 func typeOf(r *proxiedRoute) string {
 	if len(r.Types) == 0 {
-		return proxy.MessageType(0).String()
+		return proxy.TypeUnspecified.String()
 	}
 	return r.Types[0].String()
 }
@@ -142,7 +170,7 @@ func (p *Proxied) Topic(ctx context.Context, topic string) (txn.TopicLayout, err
 	if err != nil {
 		return txn.TopicLayout{}, err
 	}
-	var layout txn.TopicLayout
+	layout := txn.TopicLayout{Absent: known.Absent}
 	for _, s := range known.Brokers {
 		layout.Brokers = append(layout.Brokers, txn.BrokerLayout{Broker: s.Broker, Read: s.Readable, Write: s.Writable, Writable: s.Writable, Readable: s.Readable})
 	}
@@ -172,9 +200,6 @@ func (p *Proxied) Answers(broker string) bool {
 	p.mu.RUnlock()
 	return silent == nil && p.Lists(broker)
 }
-
-// Stores implements delivery.Broker. It is always true, because Proxied has no breakers.
-func (*Proxied) Stores(string) bool { return true }
 
 // Readable implements txn.QueueWatch.
 func (p *Proxied) Readable(topic string, q txn.Queue) bool {
@@ -211,6 +236,9 @@ func (p *Proxied) Removed(ctx context.Context, topic string, q txn.Queue) (bool,
 	s, ok := p.shareOf(topic, q.Broker)
 	if !ok {
 		return false, questionError(fmt.Errorf("the proxy does not list the broker %s", q.Broker), "asking for the brokers")
+	}
+	if s.Readable == 0 {
+		return false, settingsError(nil, "consumers must not read topic %s on broker %s now", topic, q.Broker)
 	}
 	return q.ID >= s.Readable, nil
 }

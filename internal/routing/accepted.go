@@ -8,6 +8,14 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
+// Accepted returns the topic's accepted queues from memory, or nil. The caller must not change the list.
+func (r *Router) Accepted(topic string) []txn.Queue {
+	if v := r.views[topic]; v != nil && v.accepted.Load() != nil {
+		return v.accepted.Load().Queues
+	}
+	return nil
+}
+
 // acceptedOf returns the topic's accepted queues. For ordered messages, it fails unless the destination's selector is accepted
 // and in effect; see acceptance.guard.
 func (r *Router) acceptedOf(ctx context.Context, v *view, d txn.Destination, live []txn.Queue, order string) (*acceptance, error) {

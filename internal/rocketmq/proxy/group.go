@@ -3,6 +3,7 @@ package proxy
 import (
 	"crypto/sha256"
 	"encoding/base64"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode"
@@ -12,21 +13,55 @@ import (
 // maxGroup is how many bytes a message group may have: less than maxMessageGroupSize of a proxy.
 const maxGroup = 63
 
-// GroupFor returns a message group that the proxy hashes to the wanted queue. The two numbers are the queue's index and the count
-// of writable queues, as [Route.Place] returns them. GroupFor tries the key itself, and then the key with a growing number. A key
+// maxTries limits the average number of groups that [GroupFor] tries, which then takes a few milliseconds.
+const maxTries = 1 << 16
+
+// Place is the index of a queue among a topic's writable queues, and the count of these.
+type Place struct{ Index, Of int }
+
+// Gets reports whether a proxy sends the messages of the group to this place.
+func (p Place) Gets(group string) bool { return bucket(javaHash(0, group), p.Of) == p.Index }
+
+// Fit reports whether [GroupFor] can find one group for all places. When the count of queues grows, a proxy's hash either keeps a
+// group's index, or moves the group to one of the added indexes.
+func Fit(places ...Place) bool {
+	counts := make(map[int]int, len(places)) // the largest count for each index
+	for _, p := range places {
+		for _, more := range places {
+			if more.Of >= p.Of && more.Index != p.Index && more.Index < p.Of {
+				return false
+			}
+		}
+		counts[p.Index] = max(counts[p.Index], p.Of)
+	}
+	tries := 1
+	for _, count := range counts {
+		if tries *= count; tries > maxTries {
+			return len(counts) == 1
+		}
+	}
+	return true
+}
+
+// GroupFor returns a message group that the proxy hashes to the wanted queue. The places are those that the queue has in each
+// route that the proxy may use, and they must [Fit]. GroupFor tries the key itself, and then the key with a growing number. A key
 // that is not a valid group is replaced by its hash. The same arguments always give the same group, and different keys give
 // different groups.
-func GroupFor(key string, place, of int) string {
-	if key != "" && isGroup(key) && bucket(key, of) == place {
+func GroupFor(key string, places ...Place) string {
+	leads := func(hash int32) bool {
+		return !slices.ContainsFunc(places, func(p Place) bool { return bucket(hash, p.Of) != p.Index })
+	}
+	if key != "" && isGroup(key) && leads(javaHash(0, key)) {
 		return key
 	}
-	if !isGroup(key + "~123456") {
+	if !isGroup(key + "~1234567") {
 		sum := sha256.Sum256([]byte(key))
 		key = base64.RawURLEncoding.EncodeToString(sum[:18])
 	}
+	prefix := javaHash(0, key+"~")
 	for n := 0; ; n++ { // ends soon, because all places are equally likely
-		if group := key + "~" + strconv.Itoa(n); bucket(group, of) == place {
-			return group
+		if number := strconv.Itoa(n); leads(javaHash(prefix, number)) {
+			return key + "~" + number
 		}
 	}
 }
@@ -38,13 +73,17 @@ func isGroup(s string) bool {
 // IsPlain reports whether a text is free of control characters. A proxy allows them only in the body.
 func IsPlain(s string) bool { return !strings.ContainsFunc(s, unicode.IsControl) }
 
-// bucket returns the index of the queue that a proxy picks for a message group (SendMessageActivity). It applies Guava's
-// consistentHash to Java's hashCode of the group.
-func bucket(group string, of int) int {
-	var hash int32
-	for _, unit := range utf16.Encode([]rune(group)) {
+// javaHash continues Java's hashCode of a string, whose start has the given hash, with more text.
+func javaHash(hash int32, text string) int32 {
+	for _, unit := range utf16.Encode([]rune(text)) {
 		hash = 31*hash + int32(unit)
 	}
+	return hash
+}
+
+// bucket returns the index of the queue that a proxy picks for the hash of a message group (SendMessageActivity). It is Guava's
+// consistentHash.
+func bucket(hash int32, of int) int {
 	state, candidate := uint64(int64(hash)), 0 //nolint:gosec // as Java widens an int
 	for {
 		state = 2862933555777941757*state + 1

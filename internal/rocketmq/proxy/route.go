@@ -13,6 +13,7 @@ type MessageType int
 
 // The message types, with their numbers in the protocol.
 const (
+	TypeUnspecified MessageType = 0 // the topic has no type, or the proxy does not know it
 	TypeNormal      MessageType = 1 // without a message group: the proxy picks any queue
 	TypeFIFO        MessageType = 2 // with a message group, whose hash picks the queue
 	TypeDelay       MessageType = 3 // with a time of delivery
@@ -37,7 +38,8 @@ func (t MessageType) String() string {
 
 // Route has a topic's queues.
 type Route struct {
-	Brokers []Share // sorted by name
+	Brokers []Share  // the brokers that have a master, sorted by name
+	Absent  []string // the brokers that have only slaves, sorted
 	Types   []MessageType
 }
 
@@ -50,18 +52,27 @@ type Share struct {
 // Takes reports whether the topic takes messages of the type.
 func (r *Route) Takes(t MessageType) bool { return slices.Contains(r.Types, t) }
 
-// Place returns the index of a queue among the topic's writable queues, and their count. The index is -1 if the queue is not
-// writable. Like a proxy, Place orders the queues by broker name.
-func (r *Route) Place(broker string, id int) (place, of int) {
-	place = -1
+// Place returns where a queue stands among the topic's writable queues, and false if the queue is not writable. Like a proxy, Place
+// orders the queues by broker name.
+func (r *Route) Place(broker string, id int) (place Place, writable bool) {
 	for _, s := range r.Brokers {
 		if s.Broker == broker && id < s.Writable {
-			place = of + id
+			place.Index, writable = place.Of+id, true
 		}
-		of += s.Writable
+		place.Of += s.Writable
 	}
-	return place, of
+	return place, writable
 }
+
+// With returns the route that the proxy would have if a broker had this share. An empty share stands for a broker that is away.
+func (r *Route) With(share Share) *Route {
+	brokers := slices.DeleteFunc(slices.Clone(r.Brokers), func(s Share) bool { return s.Broker == share.Broker })
+	brokers = append(brokers, share)
+	slices.SortFunc(brokers, byName)
+	return &Route{Brokers: brokers, Types: r.Types}
+}
+
+func byName(a, b Share) int { return strings.Compare(a.Broker, b.Broker) }
 
 // Route asks for a topic's queues. If the topic does not exist, the error is a [StatusError] with [CodeTopicNotFound].
 func (c *Client) Route(ctx context.Context, topic string) (*Route, error) {
@@ -86,7 +97,9 @@ func (c *Client) Route(ctx context.Context, topic string) (*Route, error) {
 	for _, s := range shares {
 		route.Brokers = append(route.Brokers, *s)
 	}
-	slices.SortFunc(route.Brokers, func(a, b Share) int { return strings.Compare(a.Broker, b.Broker) })
+	slices.SortFunc(route.Brokers, byName)
+	slices.Sort(route.Absent)
+	route.Absent = slices.DeleteFunc(slices.Compact(route.Absent), func(broker string) bool { return shares[broker] != nil })
 	return route, nil
 }
 
@@ -106,19 +119,26 @@ const (
 	permissionReadWrite = 4
 )
 
+// masterID is the id of the master in its broker group.
+const masterID = 0
+
 // addQueue decodes a MessageQueue, and counts it in its broker's Share. It ignores the queue's id, because a proxy numbers queues
-// by their permission.
+// by their permission. A proxy lists each queue once for every member of a broker group, and sends only to the master
+// (RouteActivity, MessageQueueSelector). So a slave's queue only adds the broker's name to Absent.
 func (r *Route) addQueue(shares map[string]*Share, message []byte) error {
-	var permission int64
+	var permission, member int64
 	var broker string
 	err := read(message, func(field uint64, bytes []byte, number int64) error {
 		switch field {
 		case 3:
 			permission = number
 		case 4:
-			return read(bytes, func(field uint64, bytes []byte, _ int64) error {
-				if field == 1 {
+			return read(bytes, func(field uint64, bytes []byte, number int64) error {
+				switch field {
+				case 1:
 					broker = string(bytes)
+				case 2:
+					member = number
 				}
 				return nil
 			})
@@ -129,6 +149,10 @@ func (r *Route) addQueue(shares map[string]*Share, message []byte) error {
 	})
 	if err != nil {
 		return err
+	}
+	if member != masterID {
+		r.Absent = append(r.Absent, broker)
+		return nil
 	}
 	s := shares[broker]
 	if s == nil {

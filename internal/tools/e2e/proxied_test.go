@@ -21,6 +21,11 @@ import (
 func newProxiedEnv(t *testing.T) (*env, *devstack.Proxy) {
 	t.Helper()
 	stack, databaseURL := stacktest.Lent(t, devstack.Options{Brokers: 2})
+	return newProxiedEnvOn(t, stack, databaseURL)
+}
+
+func newProxiedEnvOn(t *testing.T, stack *devstack.Stack, databaseURL string) (*env, *devstack.Proxy) {
+	t.Helper()
 	proxy, err := stack.StartProxy(t.Context())
 	if err != nil {
 		t.Fatal(err)

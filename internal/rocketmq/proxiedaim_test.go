@@ -1,0 +1,130 @@
+package rocketmq
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/pause"
+	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// scriptedProxy is a proxy whose route changes at moments that a test cannot choose with a real one. Each broker has four queues.
+// A broker's name is one letter.
+type scriptedProxy struct {
+	listed string // the brokers of the route
+	down   string // the brokers to which the proxy cannot connect
+	next   string // replaces listed just before the next message; empty: no change
+	stored []txn.Queue
+}
+
+func (s *scriptedProxy) Close() error { return nil }
+
+func (s *scriptedProxy) Call(ctx context.Context, method string, request []byte) ([]byte, error) {
+	pause.For(ctx, time.Millisecond)
+	number := func(field, n int) []byte { return binary.AppendUvarint([]byte{byte(field << 3)}, uint64(n)) }
+	part := func(field int, parts ...[]byte) []byte {
+		value := slices.Concat(parts...)
+		return append(binary.AppendUvarint([]byte{byte(field<<3 | 2)}, uint64(len(value))), value...)
+	}
+	answer := part(1, number(1, int(proxy.CodeOK)))
+	if strings.HasSuffix(method, "QueryRoute") {
+		for _, broker := range []byte(s.listed) {
+			answer = append(answer, bytes.Repeat(part(2, number(3, 4), part(4, part(1, []byte{broker})), number(5, int(proxy.TypeFIFO))), 4)...)
+		}
+		return answer, nil
+	}
+	if s.next != "" {
+		s.listed, s.next = s.next, ""
+	}
+	group := string(request[bytes.LastIndex(request, []byte("key")) : len(request)-2]) // only the empty body follows the group
+	place := proxy.Place{Of: 4 * len(s.listed)}
+	for !place.Gets(group) {
+		place.Index++
+	}
+	q := txn.Queue{Broker: s.listed[place.Index/4:][:1], ID: place.Index % 4}
+	if strings.Contains(s.down, q.Broker) {
+		return part(1, number(1, 50001), part(2, []byte(notConnected))), nil
+	}
+	s.stored = append(s.stored, q)
+	return answer, nil
+}
+
+func (s *scriptedProxy) client(accepted string) *Proxied {
+	p := NewProxied(proxy.New("proxy:8081", s), txn.DefaultTiming(), slog.New(slog.DiscardHandler))
+	p.Expect(func(string) (queues []txn.Queue) {
+		for i := range 4 * len(accepted) {
+			queues = append(queues, txn.Queue{Broker: accepted[i/4:][:1], ID: i % 4})
+		}
+		return queues
+	})
+	return p
+}
+
+func keyed(key int, q txn.Queue) txn.Message {
+	return txn.Message{Topic: "t", ShardKey: fmt.Sprint("key-", key), Queue: q}
+}
+
+// TestRouteChangesUnderMessage: the proxy's route changes between the client's query and its message. The message is in its queue,
+// or waits, or counts as unconfirmed.
+func TestRouteChangesUnderMessage(t *testing.T) {
+	for name, tc := range map[string]struct {
+		accepted, before, after, to string
+		want                        txn.SendOutcome // 0: stored in its queue
+	}{
+		"the second broker goes":                  {"ab", "ab", "a", "a", 0},
+		"the first broker goes":                   {"ab", "ab", "b", "b", 0},
+		"a broker that was never seen comes back": {"ab", "b", "ab", "b", 0},
+		"the first of three goes, to the last":    {"abc", "abc", "bc", "c", 0},
+		"the first of three comes back":           {"abc", "bc", "abc", "b", txn.Unsent},
+		"the first of three goes, to the second":  {"abc", "abc", "bc", "b", txn.MaybeSent},
+		"the message's own broker goes":           {"ab", "ab", "a", "b", txn.MaybeSent},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				for key := range 32 {
+					remote, q := &scriptedProxy{listed: tc.before, next: tc.after}, txn.Queue{Broker: tc.to, ID: key % 4}
+					err := remote.client(tc.accepted).Send(t.Context(), keyed(key, q), time.Time{})
+					if ok := map[txn.SendOutcome]bool{
+						0:             err == nil && slices.Equal(remote.stored, []txn.Queue{q}),
+						txn.Unsent:    txn.IsUnsent(err) && len(remote.stored) == 0,
+						txn.MaybeSent: txn.IsMaybeSent(err),
+					}[tc.want]; !ok {
+						t.Fatalf("to %v: got %v, stored in %v, want outcome %d", q, err, remote.stored, tc.want)
+					}
+				}
+			})
+		})
+	}
+}
+
+// TestNoRetryWhileProxyMayDropBroker: after the proxy has failed to connect to a broker, that broker's messages wait until the
+// proxy has reloaded its route. Messages of the other broker go on.
+func TestNoRetryWhileProxyMayDropBroker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		remote := &scriptedProxy{listed: "ab", down: "a"}
+		p, a, b := remote.client("ab"), txn.Queue{Broker: "a"}, txn.Queue{Broker: "b"}
+		for range 2 {
+			if err := p.Send(t.Context(), keyed(1, a), time.Time{}); !txn.IsUnsent(err) {
+				t.Fatalf("got %v, want the message unsent", err)
+			}
+			remote.next = "b"
+		}
+		if err := p.Send(t.Context(), keyed(2, b), time.Time{}); err != nil {
+			t.Fatal(err)
+		}
+		remote.listed, remote.down = "ab", ""
+		pause.For(t.Context(), downFor)
+		if err := p.Send(t.Context(), keyed(1, a), time.Time{}); err != nil || !slices.Equal(remote.stored, []txn.Queue{b, a}) {
+			t.Errorf("got %v, stored in %v, want %v and %v", err, remote.stored, b, a)
+		}
+	})
+}
