@@ -74,9 +74,11 @@ func (cb *checkbacks) decide(ctx context.Context, m txn.Message, h txn.Half) (sa
 		return "unknown"
 	}
 	switch resolution {
-	case txn.ResolutionRollback, txn.ResolutionDelivered:
+	case txn.ResolutionRollback:
 		cb.claimed.Rollback(ctx, h)
 		return "rollback"
+	case txn.ResolutionDelivered:
+		return cb.delivered(ctx, m, h)
 	case txn.ResolutionCommit:
 		return cb.commit(ctx, m, h)
 	case txn.ResolutionPrepared:
@@ -90,8 +92,8 @@ func (cb *checkbacks) decide(ctx context.Context, m txn.Message, h txn.Half) (sa
 }
 
 // commit delivers the message through a claim, and ends the copy that the broker has asked about. It leaves the copy alone
-// if somebody else holds the row, or if the broker's evidence is too old. The next check-back then finds that the message
-// is delivered.
+// if somebody else holds the row, or if the broker's evidence is too old. The next check-back then finds the message in its
+// queue.
 func (cb *checkbacks) commit(ctx context.Context, m txn.Message, h txn.Half) (said string) {
 	if !cb.evidence.KeepsUp(h.Broker) {
 		return "unknown"
@@ -105,6 +107,25 @@ func (cb *checkbacks) commit(ctx context.Context, m txn.Message, h txn.Half) (sa
 		return "unknown"
 	}
 	return "commit"
+}
+
+// delivered answers about a message whose row says that it is visible. Usually the commit has crossed the broker's scan. But a
+// broker does not wait for its disk when it commits, so a power cut can take the message and leave the half message. Therefore the
+// copy is rolled back only if the message is found. Otherwise the row becomes pending again, and its next holder looks with evidence.
+func (cb *checkbacks) delivered(ctx context.Context, m txn.Message, h txn.Half) (said string) {
+	found, err := cb.claimed.Finds(ctx, txn.Claim{Message: m, Half: h, First: txn.NoHalf, CreatedAt: h.StoredAt})
+	if found {
+		cb.claimed.Rollback(ctx, h)
+		return "rollback"
+	}
+	if err == nil || txn.ReasonOf(err) == txn.ReasonSearching {
+		cb.log.WarnContext(ctx, "the broker asks about a delivered message and does not show it; the message is pending again", "id", m.TxID, "message_id", h.UniqKey)
+		err = cb.store.Reopen(ctx, m, "the broker does not show the message that it had confirmed")
+	}
+	if err != nil {
+		cb.log.WarnContext(ctx, "check-back not decided; the broker asks again", "id", m.TxID, "error", err)
+	}
+	return "unknown"
 }
 
 // foreignFor is how long /readyz reports the service as degraded after a check-back for another service's half message.

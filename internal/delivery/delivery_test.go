@@ -34,6 +34,8 @@ type world struct {
 	behind     bool // the evidence is too old
 	held       bool // somebody else has the row's lease
 	stuck      bool // the message cannot be delivered
+	lost       bool // the broker does not show the message
+	findErr    error
 	due        []int
 	claimErr   error
 	groups     []txn.Group
@@ -46,6 +48,15 @@ type world struct {
 }
 
 func (w *world) LeaveGone(_ context.Context, claims []txn.Claim, _ string) []txn.Claim { return claims }
+
+func (w *world) Finds(context.Context, txn.Claim) (bool, error) {
+	return !w.lost && w.findErr == nil, w.findErr
+}
+
+func (w *world) Reopen(_ context.Context, m txn.Message, _ string) error {
+	w.note("reopen %s", m.TxID)
+	return nil
+}
 
 func (w *world) note(format string, args ...any) {
 	w.mu.Lock()
@@ -159,15 +170,18 @@ func TestCheckback(t *testing.T) {
 		"committed: the copy that was asked about is ended": {&world{own: true, resolution: txn.ResolutionCommit}, ours, []string{decide, claim, deliver, said + "commit"}},
 		"committed, and held by somebody":                   {&world{own: true, resolution: txn.ResolutionCommit, held: true}, ours, []string{decide, claim, said + "unknown"}},
 		"committed, and too little is known of the broker":  {&world{own: true, resolution: txn.ResolutionCommit, behind: true}, ours, []string{decide, said + "unknown"}},
-		"rolled back":                          {&world{own: true, resolution: txn.ResolutionRollback}, ours, []string{decide, rollback, said + "rollback"}},
-		"delivered: a copy too many":           {&world{own: true, resolution: txn.ResolutionDelivered}, ours, []string{decide, rollback, said + "rollback"}},
-		"not decided":                          {&world{own: true}, ours, []string{decide, said + "unknown"}},
-		"the database is away":                 {&world{own: true, resolution: txn.ResolutionRollback, decideErr: errors.New("away")}, ours, []string{decide, said + "unknown"}},
-		"it is not known whose it is":          {&world{own: true, ownErr: errors.New("away")}, ours, []string{said + "unknown"}},
-		"another service's":                    {&world{}, ours, nil},
-		"an index probe":                       {&world{}, txn.Message{Kind: txn.ProbeKind}, []string{rollback}},
-		"a transaction's that calls itself so": {&world{}, txn.Message{TxID: "1", Kind: txn.ProbeKind}, nil},
-		"no transaction's":                     {&world{own: true}, txn.Message{Kind: "k"}, nil},
+		"rolled back":                            {&world{own: true, resolution: txn.ResolutionRollback}, ours, []string{decide, rollback, said + "rollback"}},
+		"delivered: a copy too many":             {&world{own: true, resolution: txn.ResolutionDelivered}, ours, []string{decide, rollback, said + "rollback"}},
+		"delivered, and lost by the broker":      {&world{own: true, resolution: txn.ResolutionDelivered, lost: true}, ours, []string{decide, "reopen 1", said + "unknown"}},
+		"delivered, and the queue is being read": {&world{own: true, resolution: txn.ResolutionDelivered, findErr: &txn.SendError{Reason: txn.ReasonSearching}}, ours, []string{decide, "reopen 1", said + "unknown"}},
+		"delivered, and the broker is silent":    {&world{own: true, resolution: txn.ResolutionDelivered, findErr: errors.New("silent")}, ours, []string{decide, said + "unknown"}},
+		"not decided":                            {&world{own: true}, ours, []string{decide, said + "unknown"}},
+		"the database is away":                   {&world{own: true, resolution: txn.ResolutionRollback, decideErr: errors.New("away")}, ours, []string{decide, said + "unknown"}},
+		"it is not known whose it is":            {&world{own: true, ownErr: errors.New("away")}, ours, []string{said + "unknown"}},
+		"another service's":                      {&world{}, ours, nil},
+		"an index probe":                         {&world{}, txn.Message{Kind: txn.ProbeKind}, []string{rollback}},
+		"a transaction's that calls itself so":   {&world{}, txn.Message{TxID: "1", Kind: txn.ProbeKind}, nil},
+		"no transaction's":                       {&world{own: true}, txn.Message{Kind: "k"}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := tc.world

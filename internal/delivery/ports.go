@@ -54,6 +54,10 @@ type Store interface {
 	// message first.
 	Decide(ctx context.Context, m txn.Message, h txn.Half) (txn.Resolution, *txn.Transaction, error)
 
+	// Reopen makes the delivered row of the message pending again, with the message's body. Nobody can claim the row for the length
+	// of a lease. Other rows stay as they are.
+	Reopen(ctx context.Context, m txn.Message, reason string) error
+
 	// AskSoon makes a prepared transaction due now, unless its participant was never asked, or was asked just now.
 	AskSoon(ctx context.Context, id string) error
 

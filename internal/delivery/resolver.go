@@ -20,6 +20,7 @@ const (
 // deliverer delivers one claimed row with a half message.
 type deliverer interface {
 	Deliver(ctx context.Context, c txn.Claim, path string) bool
+	Finds(ctx context.Context, c txn.Claim) (bool, error)
 	LeaveGone(ctx context.Context, claims []txn.Claim, path string) (rest []txn.Claim)
 	Rollback(ctx context.Context, h txn.Half)
 }

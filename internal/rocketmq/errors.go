@@ -69,9 +69,14 @@ var goneRemarks = []string{
 // refuses the end, or if it has no such half message. After other answers, that is not certain.
 func endError(err error) error {
 	answer, answered := errors.AsType[*remoting.BrokerError](err)
+	unconfirmed, unsent := errors.AsType[*remoting.UnconfirmedError](err)
 	switch {
 	case err == nil:
 		return nil
+	case errors.Is(err, remoting.ErrNoMessage):
+		return halfGone(err)
+	case unsent:
+		return questionError(unconfirmed.Cause, "looking for the half message")
 	case !answered:
 		return callError(err)
 	}

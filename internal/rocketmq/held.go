@@ -114,11 +114,11 @@ func (h *heldAt) readEnded(ctx context.Context) error {
 }
 
 func (h *heldAt) readHalves(ctx context.Context) error {
-	from, err := h.scanned(ctx, halfTopic)
+	from, err := h.scanned(ctx, remoting.HalfTopic)
 	if err != nil {
 		return err
 	}
-	return h.read(ctx, halfTopic, from, func(m *remoting.Message) bool {
+	return h.read(ctx, remoting.HalfTopic, from, func(m *remoting.Message) bool {
 		first, err := strconv.ParseInt(m.Properties.Get(propFirstOffset), 10, 64)
 		if h.ended[m.QueueOffset] || err == nil && h.ended[first] {
 			return true
@@ -162,7 +162,7 @@ func (h *heldAt) read(ctx context.Context, topic string, from int64, take func(*
 		return err
 	}
 	for pulls := 0; ; pulls++ {
-		for topic == halfTopic && h.ended[from] {
+		for topic == remoting.HalfTopic && h.ended[from] {
 			from++
 		}
 		if from >= end {

@@ -110,7 +110,7 @@ func checkback(cb *remoting.Checkback) (txn.Message, txn.Half) {
 	m.UniqKey, m.Properties = cb.UniqKey, users(cb.Message.Properties)
 	h := txn.Half{
 		UniqKey: cb.UniqKey, Broker: cb.Broker, CommitLogOffset: cb.CommitLogOffset, QueueOffset: cb.HalfQueueOffset,
-		TransactionID: cb.TransactionID, FromCheck: true, StoredAt: time.UnixMilli(cb.Message.BornAt),
+		TransactionID: cb.TransactionID, Connection: cb.Connection, FromCheck: true, StoredAt: time.UnixMilli(cb.Message.BornAt),
 	}
 	return m, h
 }

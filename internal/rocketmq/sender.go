@@ -2,7 +2,6 @@ package rocketmq
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -38,7 +37,7 @@ func (s *Sender) storeHalf(ctx context.Context, m txn.Message) (txn.Half, error)
 	}
 	h := txn.Half{
 		UniqKey: m.UniqKey, Broker: m.Queue.Broker, CommitLogOffset: result.CommitLogOffset, QueueOffset: result.QueueOffset,
-		TransactionID: result.TransactionID,
+		TransactionID: result.TransactionID, Connection: result.Connection,
 	}
 	if result.Status != remoting.SendOK {
 		if err := s.takeBack(ctx, h); err != nil {
@@ -65,33 +64,12 @@ func (s *Sender) End(ctx context.Context, h txn.Half, d txn.Decision, writeBefor
 	}
 	request := &remoting.EndRequest{
 		UniqKey: h.UniqKey, TransactionID: h.TransactionID, CommitLogOffset: h.CommitLogOffset, HalfQueueOffset: h.QueueOffset,
-		Decision: decision, FromCheckback: h.FromCheck, WriteBefore: writeBefore,
+		Connection: h.Connection, Decision: decision, FromCheckback: h.FromCheck, WriteBefore: writeBefore,
 	}
 	if failpoint.Armed("end-sent") && d == txn.DecisionCommit {
 		s.sendAndDie("end-sent", func() { _ = s.remote.Sender().EndTransaction(ctx, h.Broker, request) })
 	}
-	if h.FromCheck && d == txn.DecisionCommit {
-		if err := s.confirmHalf(ctx, h); err != nil {
-			return err
-		}
-	}
 	return endError(s.remote.Sender().EndTransaction(ctx, h.Broker, request))
-}
-
-// confirmHalf makes sure that the message at the offsets is the right half message. The broker does not compare ids, and after it
-// has lost its store, another message may be there. A request that has just stored its half message does not need this check.
-func (s *Sender) confirmHalf(ctx context.Context, h txn.Half) error {
-	m, err := s.remote.Reader().View(ctx, h.Broker, halfTopic, h.CommitLogOffset)
-	if remoting.IsCode(err, remoting.CodeSystemError) { // there is no message at this offset
-		return halfGone(err)
-	}
-	if err != nil {
-		return questionError(err, "looking for the half message")
-	}
-	if m.UniqKey() != h.UniqKey {
-		return halfGone(errors.New("another message is at the offset of the half message"))
-	}
-	return nil
 }
 
 // sendAndDie sends a request, and kills the process before the reply arrives. Only tests use it.

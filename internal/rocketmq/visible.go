@@ -20,16 +20,12 @@ type Index struct {
 	searches   searches
 }
 
-// halfTopic is the topic of half messages that have not been ended. Brokers with transRocksDBEnable=true and
-// transWriteOriginTransHalfEnable=false use RMQ_SYS_ROCKSDB_TRANS_HALF_TOPIC instead.
-const halfTopic = "RMQ_SYS_TRANS_HALF_TOPIC"
-
 // halfTopicOf returns the topic in which the service last found half messages of this broker.
 func (ix *Index) halfTopicOf(broker string) string {
 	if topic, ok := ix.halfTopics.Load(broker); ok {
 		return topic.(string) //nolint:forcetypeassert // only strings are stored
 	}
-	return halfTopic
+	return remoting.HalfTopic
 }
 
 // halves returns the copies of a half message that the broker's index knows. If there are none, it looks at the message at the
@@ -41,7 +37,7 @@ func (ix *Index) halves(ctx context.Context, broker, uniqKey string, at int64, s
 		return found, err
 	}
 	m, err := ix.remote.Reader().View(ctx, broker, topic, at)
-	if remoting.IsCode(err, remoting.CodeSystemError) { // there is no message at this offset, or not yet
+	if errors.Is(err, remoting.ErrNoMessage) {
 		return nil, nil
 	}
 	if err != nil || m.UniqKey() != uniqKey || m.Topic == topic {

@@ -179,7 +179,8 @@ const (
 	// ResolutionCommit: the local transaction is committed, and the message is not known to be visible. Only the holder of
 	// the row's lease may end the half message.
 	ResolutionCommit
-	// ResolutionDelivered: the message is already visible. This half message is an extra copy and is rolled back.
+	// ResolutionDelivered: the broker has confirmed the message. If the broker still has the message, this half message is an extra
+	// copy and is rolled back.
 	ResolutionDelivered
 	// ResolutionPrepared: the participant has not decided. The half message is not ended, and the broker asks again.
 	ResolutionPrepared

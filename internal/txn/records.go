@@ -43,7 +43,7 @@ const (
 	EventDelivered   EventKind = "delivered"            // delivered in the background, or after a failed try
 	EventRerouted    EventKind = "rerouted"             // the message moved to another queue
 	EventParked      EventKind = "parked"               // the broker refuses the message for good
-	EventRedelivered EventKind = "redelivered"          // somebody asked for one more try
+	EventRedelivered EventKind = "redelivered"          // somebody asked for one more try, or the broker has lost the message
 	EventAsked       EventKind = "asked"                // its participant was asked; the detail is the answer, or why there is none
 	EventDecided     EventKind = "decided"              // a prepared transaction was decided; by says who decided, the detail how
 	EventFenced      EventKind = "fenced"               // an attempt can never commit any more; the detail is the id of its message

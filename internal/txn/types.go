@@ -94,6 +94,9 @@ type Half struct {
 	QueueOffset     int64 // of this copy in the half queue, counted in messages
 	TransactionID   string
 	FromCheck       bool // the offsets came with a check-back
+	// Connection identifies the connection over which the offsets came; 0: they came from a row. Offsets are valid only in the run
+	// of the broker that gave them, so over any other connection, Broker.End reads the half message first.
+	Connection uint64
 	// StoredAt is when the process sent the half message, on that process's clock, in milliseconds. It is set only in a
 	// check-back.
 	StoredAt time.Time

@@ -142,6 +142,13 @@ func (d *Deliverer) Look(ctx context.Context, c txn.Claim, path string) (visible
 	return d.seen(ctx, c, path, p)
 }
 
+// Finds reports whether the broker shows the message now. It waits for no evidence, so false does not prove that the message is
+// missing.
+func (d *Deliverer) Finds(ctx context.Context, c txn.Claim) (bool, error) {
+	n, err := d.copies.count(ctx, c, d.ports.Evidence.Indexed(c.Half.Broker))
+	return n > 0, err
+}
+
 // proof is the evidence that the requests of earlier holders are settled.
 type proof struct {
 	goal    time.Time // requests before this time are settled

@@ -142,6 +142,17 @@ func (s *Leases) MoveAll(ctx context.Context, moves []txn.Move) (map[string]bool
 	return moved, nil
 }
 
+// Reopen makes the delivered row of the message pending again; see delivery.Store.
+func (s *Leases) Reopen(ctx context.Context, m txn.Message, reason string) error {
+	ctx, cancel := s.db.Bounded(ctx)
+	defer cancel()
+	_, err := s.db.Exec(ctx, reopen, pgx.NamedArgs{"id": m.TxID, "uniq_key": m.UniqKey, "body": m.Body, "reason": reason, "lease": s.db.Timing().Lease()})
+	if err != nil {
+		return fmt.Errorf("making transaction %s pending again: %w", m.TxID, err)
+	}
+	return nil
+}
+
 // Waiting counts the committed messages that wait for each broker, except parked ones.
 func (s *Leases) Waiting(ctx context.Context) (map[string]int64, error) {
 	ctx, cancel := s.db.Bounded(ctx)

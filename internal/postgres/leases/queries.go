@@ -154,6 +154,15 @@ var (
 		RETURNING t.id, t.last_error)` + history.Noting("rerouted", txn.EventRerouted, "NULL", "last_error") + ` SELECT id FROM rerouted`
 )
 
+// reopen makes a delivered row pending again. The new lease has no holder: it only outlasts the requests of the last holder, so
+// that the next one looks for their results.
+var reopen = `WITH reopened AS (
+		UPDATE txsvc.transactions
+		SET delivery = 'pending', delivered_at = NULL, body = coalesce(body, @body), last_error = @reason,
+			lease_until = clock_timestamp() + @lease::interval, lease_epoch = lease_epoch + 1, attempts = 1
+		WHERE id = @id AND uniq_key = @uniq_key AND delivery IN ('delivered', '` + producers.Delivery + `')
+		RETURNING id)` + history.Noting("reopened", txn.EventRedelivered, "'checkback'", "@reason") + ` SELECT`
+
 // waiting counts the rows that wait for each broker, without parked ones.
 const waiting = `SELECT broker, count(*) FROM txsvc.transactions WHERE delivery = 'pending' AND lease_until < 'infinity' GROUP BY broker`
 

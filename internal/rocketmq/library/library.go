@@ -4,7 +4,6 @@ package library
 
 import (
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"net"
@@ -41,6 +40,7 @@ type Config struct {
 // brokers. So each name server has its own producer, and if one does not know the broker, the next one sends the message.
 type Sender struct {
 	config    Config
+	remote    *remoting.Client
 	producers []*libraryProducer
 	knows     sync.Map // by broker: the index of the producer that knows it
 }
@@ -51,7 +51,7 @@ func New(c Config, remote *remoting.Client) *Sender {
 	isStranger := func(name string) bool {
 		return slices.ContainsFunc(remote.Strangers(), func(s remoting.Stranger) bool { return s.Addr == name })
 	}
-	l := &Sender{config: c}
+	l := &Sender{config: c, remote: remote}
 	for _, name := range c.Nameservers {
 		l.producers = append(l.producers, &libraryProducer{config: c, nameservers: &hostNames{names: []string{name}, isStranger: isStranger}})
 	}
@@ -105,7 +105,19 @@ func (chosenQueue) Select(m *primitive.Message, _ []*primitive.MessageQueue, _ s
 }
 
 // SendHalf stores a half message on the broker. It returns the same errors as remoting.Client.Send.
+//
+// The library has its own connections, and package remoting ends the half message. If remoting's connection to the same process
+// is older than the half message, the offsets are valid as long as that connection lasts.
 func (l *Sender) SendHalf(ctx context.Context, broker string, m *remoting.SendRequest) (remoting.SendResult, error) {
+	connection, peer := l.remote.Connection(broker)
+	result, err := l.send(ctx, broker, m)
+	if err == nil && result.StoreHost.String() == peer {
+		result.Connection = connection
+	}
+	return result, err
+}
+
+func (l *Sender) send(ctx context.Context, broker string, m *remoting.SendRequest) (remoting.SendResult, error) {
 	message := primitive.NewMessage(m.Topic, m.Body)
 	message.Queue = &primitive.MessageQueue{Topic: m.Topic, BrokerName: broker, QueueId: m.QueueID}
 	for _, p := range m.Properties {
@@ -190,20 +202,13 @@ var libraryStatus = map[primitive.SendStatus]remoting.SendStatus{
 
 func libraryResult(r *primitive.SendResult) (remoting.SendResult, error) {
 	status, ok := libraryStatus[r.Status]
-	if !ok || len(r.OffsetMsgID) < 16 {
+	host, offset, err := remoting.ParseOffsetMsgID(r.OffsetMsgID)
+	if !ok || err != nil {
 		return remoting.SendResult{}, fmt.Errorf("%w: status %d, message id %q", remoting.ErrReplyMissing, r.Status, r.OffsetMsgID)
-	}
-	raw, err := hex.DecodeString(r.OffsetMsgID[len(r.OffsetMsgID)-16:])
-	if err != nil {
-		return remoting.SendResult{}, fmt.Errorf("%w: message id: %w", remoting.ErrReplyMissing, err)
-	}
-	var offset int64
-	for _, b := range raw {
-		offset = offset<<8 | int64(b)
 	}
 	return remoting.SendResult{
 		Status: status, UniqKey: r.MsgID, OffsetMsgID: r.OffsetMsgID, TransactionID: r.TransactionID,
-		QueueID: r.MessageQueue.QueueId, QueueOffset: r.QueueOffset, CommitLogOffset: offset,
+		QueueID: r.MessageQueue.QueueId, QueueOffset: r.QueueOffset, CommitLogOffset: offset, StoreHost: host,
 	}, nil
 }
 

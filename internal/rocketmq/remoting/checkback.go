@@ -24,6 +24,7 @@ type Checkback struct {
 	OffsetMsgID     string // of the copy
 	CommitLogOffset int64  // of the copy
 	HalfQueueOffset int64  // of the copy; the protocol calls it tranStateTableOffset
+	Connection      uint64 // over which the offsets came; see EndRequest
 	Times           int    // the number of earlier check-backs; 0 if the broker does not say
 	Message         Message
 }
@@ -56,7 +57,7 @@ func decodeCheckback(conn *conn, f *Frame) (Checkback, error) {
 		return Checkback{}, err
 	}
 	cb := Checkback{
-		Broker: conn.broker, Addr: conn.addr, Topic: m.Topic, Group: m.Properties.Get(PropGroup),
+		Broker: conn.broker, Addr: conn.addr, Connection: conn.id, Topic: m.Topic, Group: m.Properties.Get(PropGroup),
 		UniqKey: m.UniqKey(), TransactionID: f.Get("transactionId"), OffsetMsgID: f.Get("offsetMsgId"), Message: m,
 	}
 	if cb.CommitLogOffset, err = strconv.ParseInt(f.Get("commitLogOffset"), 10, 64); err != nil {

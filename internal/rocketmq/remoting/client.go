@@ -243,14 +243,23 @@ func callConn(ctx context.Context, conn *conn, req *request, writeBefore time.Ti
 
 // callBroker is callConn for the broker with this name.
 func (c *Client) callBroker(ctx context.Context, broker string, req *request, writeBefore time.Time) (Frame, error) {
+	conn, err := c.connTo(broker, req.op)
+	if err != nil {
+		return Frame{}, err
+	}
+	return callConn(ctx, conn, req, writeBefore)
+}
+
+// connTo returns the current connection to the broker. op names the request in the error.
+func (c *Client) connTo(broker, op string) (*conn, error) {
 	l := (*c.links.Load())[broker]
 	if l == nil {
 		c.refreshSoon()
-		return Frame{}, notSent(req.op, broker, ErrUnknownBroker)
+		return nil, notSent(op, broker, ErrUnknownBroker)
 	}
 	conn, err := l.conn()
 	if err != nil {
-		return Frame{}, notSent(req.op, l.addr, err)
+		return nil, notSent(op, l.addr, err)
 	}
-	return callConn(ctx, conn, req, writeBefore)
+	return conn, nil
 }

@@ -37,6 +37,7 @@ type counters struct {
 // frames at once. Another one reads, and matches each reply to its call by the request id, which RocketMQ calls "opaque". A
 // broken conn stays broken, and callers dial a new one.
 type conn struct {
+	id     uint64 // unique in this process, and not 0
 	broker string // the broker's name; empty for name servers
 	addr   string
 	socket net.Conn
@@ -106,10 +107,13 @@ func encrypt(ctx context.Context, socket net.Conn, addr string, opts *connOption
 	return nil, err
 }
 
+// connections counts the connections of this process.
+var connections atomic.Uint64
+
 // newConn starts the two goroutines of a connection.
 func newConn(broker, addr string, socket net.Conn, opts *connOptions) *conn {
 	c := &conn{
-		broker: broker, addr: addr, socket: socket, opts: opts,
+		id: connections.Add(1), broker: broker, addr: addr, socket: socket, opts: opts,
 		broken: make(chan struct{}), pending: make(map[int32]*call), encoder: fieldWriter{codec: opts.codec},
 	}
 	c.wake.L = &c.mu

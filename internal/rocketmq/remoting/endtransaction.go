@@ -2,8 +2,14 @@ package remoting
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"time"
 )
+
+// HalfTopic is the topic of half messages. Brokers with transRocksDBEnable=true and transWriteOriginTransHalfEnable=false use
+// RMQ_SYS_ROCKSDB_TRANS_HALF_TOPIC instead.
+const HalfTopic = "RMQ_SYS_TRANS_HALF_TOPIC"
 
 // Decision is how a half message ends.
 type Decision int
@@ -30,9 +36,12 @@ type EndRequest struct {
 	TransactionID   string // empty: the UniqKey
 	CommitLogOffset int64
 	HalfQueueOffset int64
-	Decision        Decision
-	FromCheckback   bool
-	WriteBefore     time.Time // the request is never written after this time; zero: no limit
+	// Connection is the connection over which the offsets came; 0: it is not known. A broker that has lost the end of its log gives
+	// the same offsets out again, and compares no ids. So over any other connection, the half message is read first.
+	Connection    uint64
+	Decision      Decision
+	FromCheckback bool
+	WriteBefore   time.Time // the request is never written after this time; zero: no limit
 }
 
 // EndTransaction ends a half message and waits for the answer. A nil error means that the broker has executed the request, and a
@@ -45,8 +54,48 @@ type EndRequest struct {
 // may execute the request now, later, or never.
 func (s Sender) EndTransaction(ctx context.Context, broker string, e *EndRequest) error {
 	req := &request{op: e.Decision.String(), code: codeEndTransaction, header: &endHeader{s.client.cfg.Group, broker, e}}
-	_, err := s.client.callBroker(ctx, broker, req, e.WriteBefore)
+	conn, err := s.client.connTo(broker, req.op)
+	if err != nil {
+		return err
+	}
+	if conn.id != e.Connection {
+		if e.Decision == Rollback && e.FromCheckback && e.Connection != 0 {
+			// The reason may be a visible message, which the broker may have lost since. The broker asks again.
+			return notSent(req.op, conn.addr, errors.New("the check-back came over another connection"))
+		}
+		if err := confirmHalf(ctx, conn, e); err != nil {
+			return &UnconfirmedError{Cause: err}
+		}
+	}
+	_, err = callConn(ctx, conn, req, e.WriteBefore)
 	return err
+}
+
+// UnconfirmedError means that END_TRANSACTION was not sent, because the half message could not be read at its offsets. If the broker
+// does not have it there, the cause is [ErrNoMessage].
+type UnconfirmedError struct{ Cause error }
+
+func (e *UnconfirmedError) Error() string { return "looking for the half message: " + e.Cause.Error() }
+
+// Unwrap returns the cause.
+func (e *UnconfirmedError) Unwrap() error { return e.Cause }
+
+func confirmHalf(ctx context.Context, conn *conn, e *EndRequest) error {
+	m, err := view(ctx, conn, HalfTopic, e.CommitLogOffset)
+	if err == nil && (m.UniqKey() != e.UniqKey || m.QueueOffset != e.HalfQueueOffset || m.Properties.Get(PropPrepared) == "") {
+		return fmt.Errorf("%w: another message is there", ErrNoMessage)
+	}
+	return err
+}
+
+// Connection returns the current connection to the broker for [EndRequest], and the address of its peer. Without a connection, it
+// returns 0.
+func (c *Client) Connection(broker string) (id uint64, peer string) {
+	conn, err := c.connTo(broker, "")
+	if err != nil {
+		return 0, ""
+	}
+	return conn.id, conn.socket.RemoteAddr().String()
 }
 
 // endHeader is EndTransactionRequestHeader of RocketMQ.

@@ -33,6 +33,8 @@ var (
 	ErrQueueFull = errors.New("write queue is full")
 	// ErrInvalid means that the protocol cannot express the request.
 	ErrInvalid = errors.New("invalid request")
+	// ErrNoMessage means that the broker does not have the wanted message at an offset, or not yet.
+	ErrNoMessage = errors.New("no such message at the offset")
 	// ErrFrame means that the peer sent bytes that are not a frame.
 	ErrFrame = errors.New("malformed frame")
 )

@@ -43,7 +43,7 @@ func (c collector) next(t *testing.T, uniqKey string) Checkback {
 func answerOf(cb Checkback, d Decision) *EndRequest {
 	return &EndRequest{
 		Topic: cb.Topic, UniqKey: cb.UniqKey, CommitLogOffset: cb.CommitLogOffset, HalfQueueOffset: cb.HalfQueueOffset,
-		Decision: d, FromCheckback: true,
+		Decision: d, FromCheckback: true, Connection: cb.Connection,
 	}
 }
 

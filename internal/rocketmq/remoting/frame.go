@@ -22,7 +22,10 @@ const (
 const (
 	maxFrame  = 32 << 20 // of everything after the length, in bytes
 	maxHeader = 1 << 20
-	maxFields = 1 << 12
+	// maxSkipped limits replies whose body is skipped. A broker returns up to a whole file of its log when it is asked for an offset
+	// at which no message begins.
+	maxSkipped = 1<<30 + maxHeader
+	maxFields  = 1 << 12
 )
 
 // Bits of a frame's flag.
@@ -72,6 +75,7 @@ type frameReader struct {
 	header []byte // buffer that all frames reuse
 	word   [8]byte
 	size   int // of the latest frame, in bytes
+	skip   int // bytes of the latest frame that were not read
 }
 
 func newFrameReader(r io.Reader) *frameReader {
@@ -81,6 +85,10 @@ func newFrameReader(r io.Reader) *frameReader {
 // next reads one frame, which stays valid after later calls. After an error, the stream cannot be used any more. io.EOF means
 // that the stream ended between two frames.
 func (fr *frameReader) next() (Frame, error) {
+	if _, err := fr.r.Discard(fr.skip); err != nil {
+		return Frame{}, truncated(err)
+	}
+	fr.skip = 0
 	if _, err := io.ReadFull(fr.r, fr.word[:]); err != nil {
 		return Frame{}, err
 	}
@@ -100,6 +108,14 @@ func (fr *frameReader) next() (Frame, error) {
 	if err != nil || bodyLen == 0 {
 		return frame, err
 	}
+	if bodyLen > maxFrame {
+		if !frame.isReply() {
+			return Frame{}, fmt.Errorf("%w: a request of %d bytes", ErrFrame, fr.size)
+		}
+		fr.skip = bodyLen
+		frame.Code, frame.Remark = CodeSystemError, "the answer is too large"
+		return frame, nil
+	}
 	frame.Body = make([]byte, bodyLen)
 	_, err = io.ReadFull(fr.r, frame.Body)
 	return frame, truncated(err)
@@ -110,7 +126,7 @@ func parsePrefix(word [8]byte) (codec Codec, headerLen, bodyLen int, err error) 
 	length := binary.BigEndian.Uint32(word[:4])
 	mark := binary.BigEndian.Uint32(word[4:])
 	headerLen = int(mark & 0xffffff)
-	if length < 4 || length > maxFrame {
+	if length < 4 || length > maxSkipped {
 		return 0, 0, 0, fmt.Errorf("%w: length %d", ErrFrame, length)
 	}
 	if headerLen > maxHeader || headerLen > int(length)-4 {

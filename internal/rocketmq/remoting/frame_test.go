@@ -132,7 +132,8 @@ func TestMalformedFramesAreRefused(t *testing.T) {
 	}
 	for name, b := range map[string][]byte{
 		"length below the prefix": frame(3, 0, ""),
-		"length above the limit":  frame(maxFrame+1, 0, ""),
+		"length above the limit":  frame(maxSkipped+1, 0, ""),
+		"too long a request":      frame(2*maxFrame, 2, "{}"),
 		"length negative":         frame(1<<31, 0, ""),
 		"header beyond the frame": frame(10, 7, "{}xxxx"),
 		"header above the limit":  frame(maxFrame, maxHeader+1, ""),
@@ -299,4 +300,20 @@ func FuzzJSONHeader(f *testing.F) {
 			t.Errorf("%q (-encoding/json +fast):\n%s", s, diff)
 		}
 	})
+}
+
+// An answer above the limit fails its own request at once, and the next frame is read.
+func TestTooLargeAnswerIsSkipped(t *testing.T) {
+	const header = `{"code":0,"flag":1,"opaque":7}`
+	answer := func(body int) []byte {
+		b := binary.BigEndian.AppendUint32(nil, uint32(4+len(header)+body))
+		return append(append(binary.BigEndian.AppendUint32(b, uint32(len(header))), header...), make([]byte, body)...)
+	}
+	in := newFrameReader(bytes.NewReader(append(answer(maxFrame+1), answer(3)...)))
+	if got, err := in.next(); err != nil || got.Code != CodeSystemError || got.Opaque != 7 || got.Body != nil {
+		t.Errorf("got code %d for request %d with %d bytes, %v; want a failure of request 7", got.Code, got.Opaque, len(got.Body), err)
+	}
+	if got, err := in.next(); err != nil || got.Code != CodeSuccess || len(got.Body) != 3 {
+		t.Errorf("the next frame: got %+v, %v, want success with 3 bytes", got, err)
+	}
 }

@@ -63,8 +63,8 @@ func (m *Message) OffsetMsgID() string {
 	return strings.ToUpper(hex.EncodeToString(b))
 }
 
-// parseOffsetMsgID is the inverse of OffsetMsgID.
-func parseOffsetMsgID(id string) (host netip.AddrPort, offset int64, err error) {
+// ParseOffsetMsgID is the inverse of OffsetMsgID.
+func ParseOffsetMsgID(id string) (host netip.AddrPort, offset int64, err error) {
 	var raw [16 + 4 + 8]byte
 	n := len(id) / 2
 	if n != 4+4+8 && n != len(raw) {

@@ -46,7 +46,7 @@ func TestRecordedCheckback(t *testing.T) {
 		if cb.Broker != "broker-a" || cb.Addr != "h:1" || cb.Topic != "recorded" || cb.Group != "recorder" || cb.Times != 1 {
 			t.Errorf("%s: got %+v", dir, cb)
 		}
-		host, offset, err := parseOffsetMsgID(cb.OffsetMsgID)
+		host, offset, err := ParseOffsetMsgID(cb.OffsetMsgID)
 		if err != nil || offset != cb.CommitLogOffset || host != cb.Message.StoreHost {
 			t.Errorf("%s: message id %s says %v at %d, %v; got %+v", dir, cb.OffsetMsgID, host, offset, err, cb)
 		}

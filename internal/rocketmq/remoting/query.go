@@ -77,18 +77,32 @@ func millis(t time.Time, zero int64) int64 {
 	return t.UnixMilli()
 }
 
-// View returns the message at a commit-log offset; a half message has the topic RMQ_SYS_TRANS_HALF_TOPIC. If there is no message,
-// the error is a BrokerError.
+// View returns the message at a commit-log offset; a half message has the topic [HalfTopic]. If no message begins there, the error
+// is [ErrNoMessage].
 func (r Reader) View(ctx context.Context, broker, topic string, commitLogOffset int64) (Message, error) {
-	req := &request{op: "view message", code: codeView, header: fieldList{
-		{"offset", strconv.FormatInt(commitLogOffset, 10)}, {fieldTopic, topic},
-	}}
-	reply, err := r.client.callBroker(ctx, broker, req, time.Time{})
+	conn, err := r.client.connTo(broker, "view message")
 	if err != nil {
 		return Message{}, err
 	}
-	m, _, err := decodeMessage(reply.Body)
-	return m, err
+	return view(ctx, conn, topic, commitLogOffset)
+}
+
+func view(ctx context.Context, conn *conn, topic string, commitLogOffset int64) (m Message, err error) {
+	req := &request{op: "view message", code: codeView, header: fieldList{
+		{"offset", strconv.FormatInt(commitLogOffset, 10)}, {fieldTopic, topic},
+	}}
+	reply, err := callConn(ctx, conn, req, time.Time{})
+	switch {
+	case err == nil:
+		// For an offset inside a message, the broker takes the bytes there for a size, and returns as many bytes.
+		m, _, err = decodeMessage(reply.Body)
+	case !IsCode(err, CodeSystemError):
+		return Message{}, err
+	}
+	if err != nil {
+		return Message{}, fmt.Errorf("%w: %w", ErrNoMessage, err)
+	}
+	return m, nil
 }
 
 // MaxOffset returns the offset that the next message of the queue will get.

@@ -91,6 +91,33 @@ func TestEndIsRefused(t *testing.T) {
 	assertQueue(t, c, topic, 0, 0)
 }
 
+// Offsets that came over another connection end nothing but their own half message, wherever they point.
+func TestEndOverAnotherConnection(t *testing.T) {
+	c := newClient(t, nil)
+	topic, broker := newTopic(t, c, 1), anyBroker(t, c)
+	sent, err := c.Sender().Send(t.Context(), broker, half(topic, 0, "\x00\x00\x00\x20 looks like the size of a message"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	sent.Connection = 0
+	const body = 88 // the offset of a message's body, with IPv4 addresses
+	for name, change := range map[string]func(e *EndRequest){
+		"another half message":      func(e *EndRequest) { e.UniqKey = UniqKey() },
+		"the middle of a message":   func(e *EndRequest) { e.CommitLogOffset += body },
+		"beyond the end of the log": func(e *EndRequest) { e.CommitLogOffset += 1 << 40 },
+	} {
+		for _, d := range []Decision{Commit, Rollback} {
+			e := endRequest(topic, sent, d)
+			change(e)
+			if err := c.Sender().EndTransaction(t.Context(), broker, e); !errors.Is(err, ErrNoMessage) {
+				t.Errorf("%s of %s: got %v, want %v", d, name, err, ErrNoMessage)
+			}
+		}
+	}
+	end(t, c, broker, topic, sent, Commit)
+	assertQueue(t, c, topic, 0, 1)
+}
+
 func TestNormalMessage(t *testing.T) {
 	codecs(t, func(t *testing.T, c *Client) {
 		topic, broker := newTopic(t, c, 2), anyBroker(t, c)
@@ -193,6 +220,7 @@ func query(t *testing.T, c *Client, broker, topic, uniqKey string, begin time.Ti
 func endRequest(topic string, sent SendResult, d Decision) *EndRequest {
 	return &EndRequest{
 		Topic: topic, UniqKey: sent.UniqKey, CommitLogOffset: sent.CommitLogOffset, HalfQueueOffset: sent.QueueOffset, Decision: d,
+		Connection: sent.Connection,
 	}
 }
 

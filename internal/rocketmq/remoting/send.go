@@ -73,6 +73,7 @@ type SendResult struct {
 	QueueOffset     int64 // for a half message, the offset in the queue of half messages
 	CommitLogOffset int64
 	StoreHost       netip.AddrPort
+	Connection      uint64 // over which the offsets came; see EndRequest
 }
 
 // Send stores a message on a broker (SEND_MESSAGE_V2). If the broker refused the message, the error is a BrokerError, and the
@@ -119,23 +120,24 @@ func bornAt(t time.Time) int64 {
 }
 
 func (s Sender) send(ctx context.Context, broker, topic, uniqKey string, req *request, writeBefore time.Time) (SendResult, error) {
-	reply, err := s.client.callBroker(ctx, broker, req, writeBefore)
+	var reply Frame
+	conn, err := s.client.connTo(broker, req.op)
+	if err == nil {
+		reply, err = callConn(ctx, conn, req, writeBefore)
+	}
 	if err != nil && !accepted(&reply) {
 		s.client.distrust(topic, err)
 		return SendResult{}, err
 	}
-	return decodeSendResult(req.op, &reply, uniqKey)
+	result, err := decodeSendResult(req.op, &reply, uniqKey)
+	result.Connection = conn.id
+	return result, err
 }
 
 func (s Sender) sendOneWay(broker string, req *request, writeBefore time.Time) error {
-	l := (*s.client.links.Load())[broker]
-	if l == nil {
-		s.client.refreshSoon()
-		return notSent(req.op, broker, ErrUnknownBroker)
-	}
-	conn, err := l.conn()
+	conn, err := s.client.connTo(broker, req.op)
 	if err != nil {
-		return notSent(req.op, l.addr, err)
+		return err
 	}
 	return conn.oneWay(req, writeBefore)
 }
@@ -166,7 +168,7 @@ func decodeSendResult(op string, reply *Frame, uniqKey string) (SendResult, erro
 	}
 	var err error
 	result.OffsetMsgID, _, _ = strings.Cut(result.OffsetMsgID, ",") // for a batch, the id of its first message
-	if result.StoreHost, result.CommitLogOffset, err = parseOffsetMsgID(result.OffsetMsgID); err != nil {
+	if result.StoreHost, result.CommitLogOffset, err = ParseOffsetMsgID(result.OffsetMsgID); err != nil {
 		return SendResult{}, &CallError{Op: op, Kind: ErrReplyMissing, Cause: err}
 	}
 	if result.QueueID, err = strconv.Atoi(reply.Get("queueId")); err != nil {

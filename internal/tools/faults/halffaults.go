@@ -113,6 +113,7 @@ func (w *world) refusesFreshHalves(ctx context.Context, broker string) bool {
 		_ = retry(ctx, 2*time.Second, func() error {
 			err := w.mq.Sender().EndTransaction(ctx, broker, &remoting.EndRequest{
 				UniqKey: half.UniqKey, CommitLogOffset: half.CommitLogOffset, HalfQueueOffset: half.QueueOffset, Decision: remoting.Rollback,
+				Connection: half.Connection,
 			})
 			refused = refused || err != nil && strings.Contains(err.Error(), "Find prepared transaction message failed")
 			return err

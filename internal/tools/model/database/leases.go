@@ -91,6 +91,19 @@ func (s *Store) Reroute(ctx context.Context, lease txn.Lease, route txn.Route, u
 	return ok, err
 }
 
+// Reopen makes the delivered row of the message pending again; see delivery.Store.
+func (s *Store) Reopen(ctx context.Context, m txn.Message, reason string) error {
+	_, err := statement(ctx, s, "reopen", m.TxID, func() struct{} {
+		if r := s.d.rows[m.TxID]; r != nil && r.MessageID == m.UniqKey && (r.Tracked || r.Delivery == txn.DeliveryDelivered) {
+			r.Tracked, r.Delivery, r.DeliveredAt, r.PendingReason = false, txn.DeliveryPending, time.Time{}, reason
+			r.Lease, r.Epoch, r.Attempts = s.d.now().Add(s.d.config.Timing.Lease()), r.Epoch+1, 1
+			s.d.forced()
+		}
+		return struct{}{}
+	})
+	return err
+}
+
 // over hands over the tracked rows whose leases the caller has given up.
 func (s *Store) over(leases ...txn.Lease) {
 	for _, lease := range leases {
