@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/delivery/claimed"
 	"github.com/txsvc/txsvc/internal/delivery/evidence"
 	"github.com/txsvc/txsvc/internal/pause"
 	"github.com/txsvc/txsvc/internal/rocketmq"
@@ -17,14 +16,13 @@ import (
 // maxLate limits the deliveries in the background. Further messages wait for a later check-back.
 const maxLate = 4096
 
-// deliveries finishes committed transactions whose message is not known to be visible, because the broker's reply was lost or the
-// sender died. Every commit of a half message makes another copy, so a delivery first waits until the broker can no longer
-// execute earlier requests. It uses the service's packages evidence and claimed, with rows and leases in memory.
+// deliveries runs a delivery for each committed transaction whose message is not known to be visible, because the broker's reply
+// was lost or the sender died. It gathers evidence for them, as the service does.
 type deliveries struct {
 	mq       *rocketmq.Client
 	evidence *evidence.Evidence
 	prober   *evidence.Prober
-	metrics  *txn.Metrics
+	owner    string // names this producer in its claims
 	timing   txn.Timing
 	log      *slog.Logger
 	choose   func(ctx context.Context, m txn.Message) (txn.Route, error) // another queue, when a message's own was removed
@@ -39,7 +37,7 @@ type deliveries struct {
 }
 
 func newDeliveries(mq *rocketmq.Client, timing txn.Timing, log *slog.Logger) *deliveries {
-	ds := &deliveries{mq: mq, evidence: evidence.New(timing), metrics: txn.NewMetrics(nothing{}), timing: timing, log: log, open: make(map[string]*delivery)}
+	ds := &deliveries{mq: mq, evidence: evidence.New(timing), owner: mq.NewUniqKey(), timing: timing, log: log, open: make(map[string]*delivery)}
 	ds.prober = evidence.NewProber(ds.evidence, mq, mq, ds.rollBack, log)
 	ds.ctx, ds.cancel = context.WithCancel(context.Background())
 	ds.loops.Go(func() { ds.whileOpen(ds.prober.Probe) })
@@ -65,27 +63,16 @@ func (ds *deliveries) rollBack(ctx context.Context, half txn.Half) {
 	}
 }
 
-// add takes over a message of this producer. After the time free, a living broker has executed or dropped all earlier requests about it.
-func (ds *deliveries) add(m txn.Message, half txn.Half, began, free time.Time) {
-	ds.start(&delivery{all: ds, claim: txn.Claim{Message: m, Half: half, First: half.CommitLogOffset, CreatedAt: began, FreeSince: free}})
-}
-
-// graceOfOthers is how long after its COMMIT another program may still commit the half message.
-const graceOfOthers = time.Second
-
-// addAsked takes over a message that a broker has asked about. Others of the group may be about to make it visible.
-func (ds *deliveries) addAsked(m txn.Message, half txn.Half) {
-	ds.start(&delivery{all: ds, asked: true, claim: txn.Claim{
-		Message: m, Half: half, First: txn.NoHalf, CreatedAt: half.StoredAt, FreeSince: time.Now().Add(ds.timing.Quiet() + graceOfOthers),
-	}})
-}
-
-func (ds *deliveries) start(d *delivery) {
-	id := d.claim.Half.UniqKey
+// start runs a delivery in the background. It returns false if there are too many, or the producer is closed.
+func (ds *deliveries) start(d *delivery) bool {
+	id := d.message.UniqKey
 	ds.mu.Lock()
 	defer ds.mu.Unlock()
-	if ds.ctx.Err() != nil || len(ds.open) >= maxLate || ds.open[id] != nil {
-		return
+	if ds.open[id] != nil {
+		return true
+	}
+	if ds.ctx.Err() != nil || len(ds.open) >= maxLate {
+		return false
 	}
 	ds.open[id] = d
 	ds.loops.Go(func() {
@@ -98,6 +85,7 @@ func (ds *deliveries) start(d *delivery) {
 			ds.idle = nil
 		}
 	})
+	return true
 }
 
 // renew passes the half message of a check-back to its running delivery. It returns false if there is none.
@@ -134,115 +122,18 @@ func (ds *deliveries) close(ctx context.Context) (err error) {
 	return err
 }
 
-// delivery is the state of one message. It replaces the row and the lease that the service has in its database.
-type delivery struct {
-	all    *deliveries
-	claim  txn.Claim
-	asked  bool      // the half message is from a check-back, so it is rolled back if a copy is visible already
-	copied *txn.Half // the half message of a newer check-back; guarded by deliveries.mu
-
-	wait  time.Duration // until the next try
-	moved bool          // the message goes to another queue, without a half message
-	sent  bool          // the moved message may already be stored
-}
-
-// run tries until the message is visible, or ctx ends.
-func (d *delivery) run(ctx context.Context) {
-	ports := claimed.Ports{
-		Rows: d, History: d, Broker: d.all.mq, Index: d.all.mq, Queues: d, Evidence: d.all.evidence, Wake: func(txn.Waiting) {},
+// queueOf returns the queue of a message that waits: its own, or another one if its own was removed.
+func (ds *deliveries) queueOf(ctx context.Context, m txn.Message) (txn.Queue, error) {
+	removed, err := ds.mq.Removed(ctx, m.Topic, m.Queue)
+	if err != nil && ds.mq.Readable(m.Topic, m.Queue) { // name servers are away, and the queue was there when they last answered
+		return m.Queue, nil
 	}
-	deliverer, _ := claimed.New(ports, d.all.timing, d.all.metrics, d.all.log)
-	for ctx.Err() == nil {
-		d.claim.Attempts++
-		d.claim.Lease.Epoch++
-		d.claim.Lease.WriteBefore = time.Now().Add(d.all.timing.WriteWithin)
-		d.takeCopy()
-		d.wait = -1
-		if d.deliver(ctx, deliverer) {
-			return
-		}
-		if d.wait < 0 { // the request may still be executed
-			d.wait = d.all.timing.Lease()
-			d.claim.FreeSince = time.Now().Add(d.wait)
-		}
-		pause.For(ctx, d.wait)
+	if err != nil || !removed {
+		return m.Queue, err
 	}
+	route, err := ds.choose(ctx, m)
+	return route.Queue, err
 }
-
-// takeCopy switches to the half message of the latest check-back.
-func (d *delivery) takeCopy() {
-	d.all.mu.Lock()
-	defer d.all.mu.Unlock()
-	if d.copied != nil && !d.moved {
-		d.claim.Half, d.asked = *d.copied, true
-	}
-	d.copied = nil
-}
-
-func (d *delivery) deliver(ctx context.Context, deliverer *claimed.Deliverer) (visible bool) {
-	const path = "checkback"
-	if d.asked || d.moved && d.sent {
-		visible, known := deliverer.Look(ctx, d.claim, path)
-		if visible && !d.moved {
-			deliverer.Rollback(ctx, d.claim.Half)
-		}
-		if visible || !known {
-			return visible
-		}
-	}
-	if !d.moved {
-		return deliverer.Deliver(ctx, d.claim, path)
-	}
-	ctx, cancel := context.WithTimeout(ctx, d.all.timing.CallWithin)
-	defer cancel()
-	err := d.all.mq.Send(ctx, d.claim.Message, d.claim.Lease.WriteBefore)
-	if d.sent = d.sent || txn.IsMaybeSent(err); err != nil && !txn.IsMaybeSent(err) {
-		d.wait = d.all.timing.FirstBackoff
-	}
-	return err == nil
-}
-
-// Defer implements claimed.Rows.
-func (d *delivery) Defer(_ context.Context, _ txn.Lease, wait time.Duration, _ string) error {
-	d.wait = wait
-	return nil
-}
-
-// GiveBack implements claimed.Rows.
-func (d *delivery) GiveBack(_ context.Context, _ []txn.Lease, wait time.Duration, _ string) error {
-	d.wait = wait
-	return nil
-}
-
-// Reroute implements claimed.Rows.
-func (d *delivery) Reroute(_ context.Context, _ txn.Lease, route txn.Route, uniqKey, _ string) (bool, error) {
-	d.claim.Message.Queue, d.claim.Message.UniqKey = route.Queue, uniqKey
-	d.claim.Half = txn.Half{UniqKey: uniqKey, Broker: route.Queue.Broker, CommitLogOffset: txn.NoHalf, QueueOffset: txn.NoHalf}
-	d.claim.Outbox, d.claim.First, d.moved, d.wait = true, txn.NoHalf, true, 0
-	return true, nil
-}
-
-// MarkDelivered implements claimed.Rows: run knows it from the deliverer.
-func (*delivery) MarkDelivered(string, time.Time, bool) {}
-
-// Note implements claimed.History.
-func (*delivery) Note(string, txn.Event) {}
-
-// Removed implements claimed.Queues.
-func (d *delivery) Removed(ctx context.Context, topic string, q txn.Queue) (bool, error) {
-	if d.all.mq.Readable(topic, q) {
-		return false, nil
-	}
-	return d.all.mq.Removed(ctx, topic, q)
-}
-
-// Choose implements claimed.Queues.
-func (d *delivery) Choose(ctx context.Context, m txn.Message) (txn.Route, error) {
-	return d.all.choose(ctx, m)
-}
-
-// NewUniqKey implements claimed.Queues.
-func (d *delivery) NewUniqKey() string { return d.all.mq.NewUniqKey() }
 
 // nothing implements txn.Instruments, and discards all metrics.
 type nothing struct{}

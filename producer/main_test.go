@@ -12,6 +12,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/tools/await"
 	"github.com/txsvc/txsvc/internal/tools/stacktest"
@@ -152,4 +153,33 @@ func (l *listener) timesAsked(id string) int {
 func says(_ *producer.Message, arg any) producer.State {
 	state, _ := arg.(producer.State)
 	return state
+}
+
+// commits answers every check-back with Commit.
+func commits(*producer.Message) producer.State { return producer.Commit }
+
+// finish closes the producers, which wait for their deliveries. It returns when the broker's queues show all that they have sent.
+func (s *shop) finish(producers ...*producer.Producer) {
+	s.t.Helper()
+	ctx, cancel := context.WithTimeout(s.t.Context(), 2*time.Minute)
+	defer cancel()
+	for _, p := range producers {
+		if err := p.Close(ctx); err != nil {
+			s.t.Fatal(err)
+		}
+	}
+	// One thread fills the queues in the order of the log, so a new half message comes last.
+	broker := devstack.BrokerName(0)
+	var last remoting.SendResult
+	await.Success(s.t, time.Minute, func() (err error) {
+		last, err = s.reader.Sender().Send(ctx, broker, &remoting.SendRequest{Topic: s.topic, Half: true, Body: []byte("last")})
+		return err
+	})
+	await.True(s.t, time.Minute, "the queues have followed the log", func() bool {
+		end, err := s.reader.Reader().MaxOffset(ctx, broker, remoting.HalfTopic, 0)
+		return err == nil && end > last.QueueOffset
+	})
+	_ = s.reader.Sender().EndTransaction(ctx, broker, &remoting.EndRequest{
+		UniqKey: last.UniqKey, CommitLogOffset: last.CommitLogOffset, HalfQueueOffset: last.QueueOffset, Decision: remoting.Rollback,
+	})
 }

@@ -2,13 +2,15 @@ package producer
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// Message is a RocketMQ message. Topic and Body are required.
+// Message is a RocketMQ message. Topic and Body are required. The caller may reuse it as soon as a send has returned.
 type Message struct {
 	Topic      string
 	Tag        string
@@ -61,6 +63,13 @@ func (m *Message) check() error {
 
 func (m *Message) isDelayed() bool { return m.DelayLevel > 0 || !m.DeliverAt.IsZero() }
 
+// clone returns a copy that shares no memory with the caller's message.
+func (m *Message) clone() *Message {
+	own := *m
+	own.Keys, own.Properties, own.Body = slices.Clone(m.Keys), maps.Clone(m.Properties), slices.Clone(m.Body)
+	return &own
+}
+
 // inner returns the message as the packages of the service know it.
 func (m *Message) inner(id, shardKey string, q txn.Queue) txn.Message {
 	return txn.Message{
@@ -71,9 +80,9 @@ func (m *Message) inner(id, shardKey string, q txn.Queue) txn.Message {
 
 // outer returns the message of a check-back as a Listener knows it.
 func outer(m *txn.Message) *Message {
-	own := &Message{
+	own := (&Message{
 		Topic: m.Topic, Tag: m.Tag, Keys: m.Keys, Properties: m.Properties, Body: m.Body, ID: m.UniqKey, ShardKey: m.ShardKey, Queue: Queue(m.Queue),
-	}
+	}).clone()
 	if m.Traceparent != "" {
 		own.Properties[traceparent] = m.Traceparent
 	}

@@ -1,6 +1,7 @@
 package producer
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -72,10 +73,10 @@ func New(c Config) (*Producer, error) {
 		return nil, fmt.Errorf("producer: %w", err)
 	}
 	p := &Producer{mq: mq, listener: c.Listener, timing: timing, log: c.Logger, late: newDeliveries(mq, timing, c.Logger)}
-	p.halves = txn.Halves{Broker: mq, Queues: queueWatch{mq.Routes, p.log}, Timing: &p.timing, Metrics: p.late.metrics, Log: p.log}
+	p.halves = txn.Halves{Broker: mq, Queues: queueWatch{mq.Routes, p.log}, Timing: &p.timing, Metrics: txn.NewMetrics(nothing{}), Log: p.log}
 	p.topics.Store(&map[string]*topic{})
 	p.late.choose = func(ctx context.Context, m txn.Message) (txn.Route, error) {
-		return p.route(ctx, &Message{Topic: m.Topic, Body: m.Body, Properties: m.Properties}, keyed(m.ShardKey), m.ShardKey, "")
+		return p.route(ctx, &Message{Topic: m.Topic}, Hash(), cmp.Or(m.ShardKey, m.UniqKey), "") // all programs pick the same queue
 	}
 	var handle rocketmq.CheckbackHandler // without a listener, other programs of the group have to answer
 	if c.Listener != nil {
@@ -88,6 +89,9 @@ func New(c Config) (*Producer, error) {
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("producer: %w", err), p.Close(ctx))
+	}
+	if c.Listener != nil {
+		p.late.loops.Go(func() { p.recoverGivenUp(p.late.ctx) })
 	}
 	return p, nil
 }
@@ -102,14 +106,6 @@ func (w queueWatch) Refresh(ctx context.Context, topic string) {
 	if err := w.Routes.Refresh(ctx, topic); err != nil {
 		w.log.InfoContext(ctx, "asking for a topic's queues again", "topic", topic, "error", err)
 	}
-}
-
-// keyed is the selector of a message whose queue was removed while it waited.
-func keyed(shardKey string) Selector {
-	if shardKey == "" {
-		return nil
-	}
-	return Hash()
 }
 
 // begin admits a call; the caller must call end afterwards.

@@ -1,54 +1,85 @@
 package producer_test
 
 import (
-	"context"
 	"errors"
 	"testing"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/tools/await"
 	"github.com/txsvc/txsvc/internal/tools/stacktest"
 	"github.com/txsvc/txsvc/producer"
 )
 
-// A message whose queue is removed during its transaction goes to another one, where consumers see it.
+// A message whose queue is removed during its transaction goes to another one, where consumers see it. It has the id of the result,
+// and the content that it had when it was sent.
 func TestRemovedQueue(t *testing.T) {
 	t.Parallel()
-	l := &listener{check: func(*producer.Message) producer.State { return producer.Commit }}
+	l := &listener{check: commits}
 	s := newShop(t, stacktest.Shared(t).Nameservers, l)
-	began := time.Now()
-	l.execute = func(m *producer.Message, _ any) producer.State {
-		left := remoting.QueueData{Broker: m.Queue.Broker, Read: 2, Write: 2, Perm: remoting.PermRead | remoting.PermWrite}
-		if err := s.reader.Admin().ChangeTopic(t.Context(), s.topic, left); err != nil {
-			t.Error(err)
-		}
-		await.Success(t, 30*time.Second, func() error { // only long transactions refresh the topic's queues
-			route, err := s.reader.RefreshRoute(t.Context(), s.topic)
-			if err == nil && (route.Queues[0].Read != 2 || time.Since(began) < 2*time.Second) {
-				err = errors.New("the topic has not changed yet")
-			}
-			return err
-		})
+	l.execute = func(*producer.Message, any) producer.State {
+		s.removeQueues()
 		return producer.Commit
 	}
-	last := producer.SelectorFunc(func(queues []producer.Queue, _ *producer.Message, _ string) (producer.Queue, error) {
-		return queues[len(queues)-1], nil
-	})
-	r, err := s.SendInTransaction(t.Context(), s.message("moved"), last, "k", nil)
+	m := s.message("order-1")
+	r, err := s.SendInTransaction(t.Context(), m, lastQueue, "k", nil)
 	if err != nil || r.State != producer.Commit || r.Visible || r.Queue.ID != 3 {
 		t.Fatalf("got %+v, %v, want it committed in queue 3 and not visible", r, err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-	defer cancel()
-	if err := s.Close(ctx); err != nil { // it waits until the message is visible
-		t.Fatal(err)
+	copy(m.Body, "order-2")
+	m.Keys[0], m.Properties["region"] = "order-2", "Bonn"
+	s.finish(s.Producer)
+	got := s.only(r)
+	if string(got.Body) != "order-1" || got.Properties.Get("region") != "Köln" || got.Properties.Get("KEYS") != "order-1 größe-2" {
+		t.Errorf("got %s with %v, want the message as it was sent", got.Body, got.Properties)
 	}
-	await.True(t, 30*time.Second, "the broker shows the message that it has confirmed", func() bool { return len(s.seen()) > 0 })
-	found := s.seen()
-	for _, copies := range found {
-		if len(found) != 1 || len(copies) != 1 || string(copies[0].Body) != "moved" || copies[0].Properties.Get("region") != "Köln" {
-			t.Errorf("got %v, want the message once", found)
+}
+
+// The broker asks another program about a message whose sender has not moved it out of a removed queue yet.
+func testRemovedWhileAsked(t *testing.T, nameservers []string) {
+	l := &listener{check: commits}
+	s := newShop(t, nameservers, l)
+	other := s.open()
+	l.execute = func(m *producer.Message, _ any) producer.State {
+		s.removeQueues()
+		await.True(t, time.Minute, "the broker asks the other program", func() bool { return l.timesAsked(m.ID) > 0 })
+		return producer.Commit
+	}
+	r, err := s.SendInTransaction(t.Context(), s.message("moved"), lastQueue, "", nil)
+	if err != nil || r.State != producer.Commit {
+		t.Fatalf("got %+v, %v, want it committed", r, err)
+	}
+	s.finish(s.Producer, other)
+	s.only(r)
+}
+
+var lastQueue = producer.SelectorFunc(func(queues []producer.Queue, _ *producer.Message, _ string) (producer.Queue, error) {
+	return queues[len(queues)-1], nil
+})
+
+// removeQueues leaves two of the topic's four queues. It takes two seconds, because only long transactions refresh the queues.
+func (s *shop) removeQueues() {
+	began := time.Now()
+	left := remoting.QueueData{Broker: devstack.BrokerName(0), Read: 2, Write: 2, Perm: remoting.PermRead | remoting.PermWrite}
+	if err := s.reader.Admin().ChangeTopic(s.t.Context(), s.topic, left); err != nil {
+		s.t.Error(err)
+	}
+	await.Success(s.t, 30*time.Second, func() error {
+		route, err := s.reader.RefreshRoute(s.t.Context(), s.topic)
+		if err == nil && (route.Queues[0].Read != 2 || time.Since(began) < 2*time.Second) {
+			err = errors.New("the topic has not changed yet")
 		}
+		return err
+	})
+}
+
+// only checks that consumers see the message of the result once, in any queue, and nothing else. It returns the message.
+func (s *shop) only(r producer.Result) remoting.Message {
+	s.t.Helper()
+	found := s.seen()
+	if len(found) != 1 || len(found[r.MessageID]) != 1 {
+		s.t.Fatalf("got %v, want one message with the id %s", found, r.MessageID)
 	}
+	return found[r.MessageID][0]
 }

@@ -70,6 +70,7 @@ func (p *Producer) SendAsync(ctx context.Context, m *Message, s Selector, shardK
 	if err := p.begin(); err != nil {
 		return err
 	}
+	m = m.clone()
 	go func() {
 		defer p.end()
 		done(p.send(ctx, []*Message{m}, s, shardKey))

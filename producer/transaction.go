@@ -57,9 +57,6 @@ type Result struct {
 	Status string
 }
 
-// checkWithin bounds a listener's answer to a check-back: the broker has asked again by then.
-const checkWithin = 30 * time.Second
-
 // SendInTransaction stores a half message in the queue that the selector picks, runs the listener's local transaction, and makes
 // the message visible if that commits. A nil selector lets queues take turns. After an error, the listener was not called and no
 // consumer sees the message. The one exception is a panic in the listener: State is then Unknown, and a check-back decides.
@@ -77,8 +74,8 @@ func (p *Producer) SendInTransaction(ctx context.Context, m *Message, s Selector
 		return Result{}, err
 	}
 	defer p.end()
-	began := time.Now()
-	stored, half, err := p.storeHalf(ctx, m, s, shardKey)
+	began, kept := time.Now(), m.clone() // the delivery may outlast this call, and the listener may change its message
+	stored, half, err := p.storeHalf(ctx, kept, s, shardKey)
 	if err != nil {
 		return Result{}, fmt.Errorf("%w: %w", ErrNotSent, err) // if a half message was stored after all, a check-back rolls it back
 	}
@@ -127,17 +124,30 @@ func (p *Producer) ask(ctx context.Context, listener func() State) (state State,
 
 // commit makes the message of a committed transaction visible. If it returns false, the delivery goes on in the background.
 func (p *Producer) commit(ctx context.Context, m txn.Message, half txn.Half, began time.Time) (visible bool) {
-	now := time.Now()
-	leaseEnd := now.Add(p.timing.Lease())
-	err := p.halves.Commit(ctx, txn.Stored{Half: half, Topic: m.Topic, Queue: m.Queue, Since: began}, now.Add(p.timing.WriteWithin), leaseEnd)
-	switch {
-	case err == nil || txn.IsMaybeSent(err) && p.sees(ctx, m, half, began):
+	var err error
+	writeBefore := began.Add(p.timing.WriteWithin)
+	if time.Since(began) > p.timing.RefreshAfter { // the broker may have asked another program meanwhile
+		if p.sees(ctx, m, half.CommitLogOffset, began) {
+			return true
+		}
+		err = errWaiting
+		if p.late.evidence.Indexed(half.Broker) {
+			writeBefore, err = p.late.newDelivery(m, half, began).claim(ctx)
+		}
+	}
+	if err == nil {
+		stored := txn.Stored{Half: half, Topic: m.Topic, Queue: m.Queue, Since: began}
+		err = p.halves.Commit(ctx, stored, writeBefore, time.Now().Add(p.timing.Lease()))
+	}
+	if err == nil || txn.IsMaybeSent(err) && p.sees(ctx, m, half.CommitLogOffset, began) {
 		return true
-	case txn.IsUnsent(err): // the broker will not execute it, so the next try need not wait
-		leaseEnd = now
 	}
 	p.log.WarnContext(ctx, "the commit of a message is not confirmed; delivery goes on", "message_id", half.UniqKey, "error", err)
-	p.late.add(m, half, began, leaseEnd)
+	d := p.late.newDelivery(m, half, began)
+	if txn.IsMaybeSent(err) {
+		d.free = d.free.Add(p.timing.Lease())
+	}
+	p.late.start(d)
 	return false
 }
 
@@ -146,38 +156,9 @@ func (p *Producer) rollBack(ctx context.Context, half txn.Half) {
 }
 
 // sees asks the broker's index whether the message is visible. A negative answer proves nothing, because the commit may be on its way.
-func (p *Producer) sees(ctx context.Context, m txn.Message, half txn.Half, began time.Time) bool {
+func (p *Producer) sees(ctx context.Context, m txn.Message, first int64, began time.Time) bool {
 	ctx, cancel := context.WithTimeout(ctx, p.timing.SettingsWithin)
 	defer cancel()
-	n, err := p.mq.Visible(ctx, m, half.CommitLogOffset, began.Add(-p.timing.ClockSkew), true)
+	n, err := p.mq.Visible(ctx, m, first, began.Add(-p.timing.ClockSkew), true)
 	return err == nil && n > 0
-}
-
-// checkback answers a broker that asks about a half message, or leaves the question open: the broker asks again.
-func (p *Producer) checkback(ctx context.Context, m txn.Message, half txn.Half) {
-	if m.IsProbe() {
-		p.rollBack(ctx, half)
-		return
-	}
-	if _, ok := p.running.Load(half.UniqKey); ok {
-		return
-	}
-	if p.late.renew(half) {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, checkWithin)
-	defer cancel()
-	state, _ := p.ask(ctx, func() State { return p.listener.CheckLocalTransaction(ctx, outer(&m)) })
-	p.log.InfoContext(ctx, "check-back answered", "message_id", half.UniqKey, "answer", state.String())
-	switch state {
-	case Rollback:
-		p.rollBack(ctx, half)
-	case Commit:
-		if p.sees(ctx, m, half, half.StoredAt) { // the commit crossed the broker's scan, which made this copy
-			p.rollBack(ctx, half)
-			return
-		}
-		p.late.addAsked(m, half)
-	case Unknown:
-	}
 }

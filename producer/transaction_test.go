@@ -82,7 +82,10 @@ var asksSoon = devstack.Options{BrokerConfig: map[string]string{
 func TestCheckbacks(t *testing.T) {
 	t.Parallel()
 	stack, _ := stacktest.Lent(t, asksSoon)
-	for name, test := range map[string]func(*testing.T, []string){"after a restart": testRestart, "while the transaction runs": testSlowTransaction} {
+	for name, test := range map[string]func(*testing.T, []string){
+		"after a restart": testRestart, "while the transaction runs": testSlowTransaction, "after a listener that returns late": testLateListener,
+		"of several programs": testSeveralPrograms, "about a removed queue": testRemovedWhileAsked,
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			test(t, stack.Nameservers())

@@ -192,13 +192,11 @@ func (h *heldAt) read(ctx context.Context, topic string, from int64, take func(*
 // held returns a half message with its original topic and queue, without its body. It returns false for half messages of other
 // groups, and for the service's own index probes and trials.
 func (h *heldAt) held(m *remoting.Message) (txn.HeldHalf, bool) {
-	p := m.Properties
-	if p.Get(remoting.PropGroup) != h.c.group || p.Get(propTxKind) == txn.ProbeKind {
+	if !h.c.ownsHalf(m) {
 		return txn.HeldHalf{}, false
 	}
-	half := txn.HeldHalf{Message: stored(h.broker, m), StoredAt: time.UnixMilli(m.BornAt)}
-	half.Message.Body, half.Message.Topic = nil, p.Get(remoting.PropRealTopic)
-	half.Message.Queue.ID, _ = strconv.Atoi(p.Get(remoting.PropRealQueue))
-	half.Checks, _ = strconv.Atoi(p.Get(remoting.PropCheckTimes))
+	half := txn.HeldHalf{Message: storedHalf(h.broker, m), StoredAt: time.UnixMilli(m.BornAt)}
+	half.Message.Body, half.Message.Properties = nil, nil
+	half.Checks, _ = strconv.Atoi(m.Properties.Get(remoting.PropCheckTimes))
 	return half, true
 }

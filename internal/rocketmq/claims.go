@@ -1,0 +1,70 @@
+package rocketmq
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/pause"
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// Programs without a common table of leases claim a message in its broker's log. A claim is a half message that is rolled back at
+// once, like an index probe. All claims on a message have the same UNIQ_KEY, and their body names their owner. The index follows
+// the log, so a program that finds its own claim there also finds all earlier ones.
+
+// NoRival is the offset that stands for "no claim of another owner".
+const NoRival = -1
+
+// claimPause is the first pause before the index is asked again for a new claim; it doubles.
+const claimPause = 2 * time.Millisecond
+
+func claimKey(m *txn.Message) string { return "CLAIM" + m.UniqKey }
+
+// Rival returns the commit-log offset of the newest claim of another owner on the message, as far as the broker's index has come.
+func (c *Client) Rival(ctx context.Context, m txn.Message, owner string) (int64, error) {
+	claims, err := c.remote.Reader().QueryByUniqKey(ctx, m.Queue.Broker, c.halfTopicOf(m.Queue.Broker), claimKey(&m), time.Time{}, time.Time{})
+	return newestRival(claims, owner), questionError(err, "looking for claims on the message")
+}
+
+// Claim stores a claim on the message, and returns the offset of the newest claim of another owner before it. After an error, the
+// owner must not rely on the claim.
+func (c *Client) Claim(ctx context.Context, m txn.Message, owner string) (rival int64, err error) {
+	own, err := c.SendHalf(ctx, txn.Message{
+		Topic: m.Topic, Queue: txn.Queue{Broker: m.Queue.Broker}, Kind: txn.ProbeKind, UniqKey: claimKey(&m), Body: []byte(owner),
+	})
+	if err != nil {
+		return NoRival, err
+	}
+	_ = c.takeBack(ctx, own) // if this fails, a check-back rolls the claim back
+	for wait := claimPause; ; wait *= 2 {
+		claims, err := c.halves(ctx, own.Broker, own.UniqKey, own.CommitLogOffset, time.Time{})
+		if err != nil {
+			return NoRival, questionError(err, "looking for claims on the message")
+		}
+		earlier, indexed := claims[:0], false
+		for _, claim := range claims {
+			indexed = indexed || claim.CommitLogOffset == own.CommitLogOffset
+			if claim.CommitLogOffset < own.CommitLogOffset {
+				earlier = append(earlier, claim)
+			}
+		}
+		if indexed {
+			return newestRival(earlier, owner), nil
+		}
+		if !pause.For(ctx, wait) {
+			return NoRival, questionError(errors.New("the broker's index does not show it"), "claiming the message")
+		}
+	}
+}
+
+func newestRival(claims []remoting.Message, owner string) int64 {
+	newest := int64(NoRival)
+	for i := range claims {
+		if string(claims[i].Body) != owner {
+			newest = max(newest, claims[i].CommitLogOffset)
+		}
+	}
+	return newest
+}

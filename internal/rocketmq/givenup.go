@@ -1,0 +1,58 @@
+package rocketmq
+
+import (
+	"context"
+	"strconv"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// GivenUpCursor is a reader's place among the half messages that one broker has given up. The zero value is their beginning.
+type GivenUpCursor struct {
+	connection uint64 // offsets are valid only in one run of the broker
+	offset     int64
+}
+
+// ReadGivenUp calls take for each half message of the producer group that the broker has given up after transactionCheckMax
+// check-backs, from the cursor on. take also gets the time at which the half message was sent. The cursor stays before the first
+// message for which take returns false, so that the next call repeats it.
+func (c *Client) ReadGivenUp(ctx context.Context, broker string, cursor *GivenUpCursor, take func(m txn.Message, sent time.Time) bool) error {
+	const asking = "reading the half messages that the broker has given up"
+	if connection, _ := c.remote.Connection(broker); connection != cursor.connection {
+		*cursor = GivenUpCursor{connection: connection}
+	}
+	end, err := c.remote.Reader().MaxOffset(ctx, broker, givenUpTopic, 0)
+	if err != nil {
+		return questionError(err, asking)
+	}
+	for from, allTaken := cursor.offset, true; from < end; {
+		result, err := c.remote.Reader().Pull(ctx, broker, recoveryGroup, givenUpTopic, 0, from, heldBatch, 0)
+		if err != nil || result.NextOffset <= from {
+			return questionError(err, asking)
+		}
+		for i := range result.Messages {
+			if half := &result.Messages[i]; c.ownsHalf(half) {
+				allTaken = take(storedHalf(broker, half), time.UnixMilli(half.BornAt)) && allTaken
+			}
+		}
+		if from = result.NextOffset; allTaken {
+			cursor.offset = from
+		}
+	}
+	return nil
+}
+
+// ownsHalf reports whether a half message belongs to a transaction of the producer group. Probes do not.
+func (c *Client) ownsHalf(m *remoting.Message) bool {
+	return m.Properties.Get(remoting.PropGroup) == c.group && m.Properties.Get(propTxKind) != txn.ProbeKind
+}
+
+// storedHalf returns a half message from one of the broker's own topics, with its original topic and queue.
+func storedHalf(broker string, half *remoting.Message) txn.Message {
+	m := stored(broker, half)
+	m.Topic, m.Properties = half.Properties.Get(remoting.PropRealTopic), users(half.Properties)
+	m.Queue.ID, _ = strconv.Atoi(half.Properties.Get(remoting.PropRealQueue))
+	return m
+}

@@ -1,0 +1,82 @@
+package producer
+
+import (
+	"context"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/pause"
+	"github.com/txsvc/txsvc/internal/rocketmq"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+const (
+	// checkWithin bounds a listener's answer to a check-back: the broker has asked again by then.
+	checkWithin = 30 * time.Second
+	// givenUpEvery is the interval at which brokers are asked for half messages that they have given up.
+	givenUpEvery = 30 * time.Second
+)
+
+// checkback answers a broker that asks about a half message, or leaves the question open: the broker asks again.
+func (p *Producer) checkback(ctx context.Context, m txn.Message, half txn.Half) {
+	if m.IsProbe() {
+		p.rollBack(ctx, half)
+		return
+	}
+	if p.late.renew(half) {
+		return
+	}
+	if p.resolve(ctx, m, half) == needless {
+		p.rollBack(ctx, half)
+	}
+}
+
+// resolution is the result of asking the listener about a half message.
+type resolution int
+
+const (
+	undecided  resolution = iota // the question has to be asked again
+	needless                     // the transaction is rolled back, or its message is visible
+	delivering                   // a delivery has taken the message over
+)
+
+// resolve asks the listener about a half message, and starts a delivery if the transaction has committed.
+func (p *Producer) resolve(ctx context.Context, m txn.Message, half txn.Half) resolution {
+	if _, running := p.running.Load(half.UniqKey); running {
+		return undecided
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkWithin)
+	defer cancel()
+	state, _ := p.ask(ctx, func() State { return p.listener.CheckLocalTransaction(ctx, outer(&m)) })
+	p.log.InfoContext(ctx, "check-back answered", "message_id", half.UniqKey, "answer", state.String())
+	switch {
+	case state == Rollback, state == Commit && p.sees(ctx, m, txn.NoHalf, half.StoredAt): // a commit can cross the broker's scan
+		return needless
+	case state != Commit:
+		return undecided
+	}
+	d := p.late.newDelivery(m, half, half.StoredAt)
+	d.free = d.free.Add(p.timing.Lease()) // the sender may be committing without a claim
+	if !p.late.start(d) {
+		return undecided
+	}
+	return delivering
+}
+
+// recoverGivenUp resolves the half messages that brokers have given up, because no program of the group answered their check-backs
+// in time. It runs until ctx ends.
+func (p *Producer) recoverGivenUp(ctx context.Context) {
+	cursors, failing := make(map[string]rocketmq.GivenUpCursor), make(map[string]bool)
+	for again := true; again; again = pause.For(ctx, givenUpEvery) {
+		for _, broker := range p.mq.Brokers() {
+			cursor := cursors[broker]
+			err := p.mq.ReadGivenUp(ctx, broker, &cursor, func(m txn.Message, sent time.Time) bool {
+				half := txn.Half{UniqKey: m.UniqKey, Broker: broker, CommitLogOffset: txn.NoHalf, QueueOffset: txn.NoHalf, StoredAt: sent}
+				return p.resolve(ctx, m, half) != undecided
+			})
+			if err != nil && !failing[broker] && ctx.Err() == nil {
+				p.log.WarnContext(ctx, "half messages that the broker has given up cannot be recovered now", "broker", broker, "error", err)
+			}
+			cursors[broker], failing[broker] = cursor, err != nil
+		}
+	}
+}

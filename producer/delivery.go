@@ -1,0 +1,153 @@
+package producer
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/pause"
+	"github.com/txsvc/txsvc/internal/rocketmq"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// delivery makes the message of one committed transaction visible, once. Every commit of a half message makes another copy, and
+// several programs of the group may work on the same message. So each try has three steps:
+//
+//  1. Wait until the broker has executed or dropped all earlier requests about the message, and look for the message.
+//  2. Claim the message in the broker's log. A claim of another program sends the delivery back to step 1.
+//  3. Commit the half message, or send the body, within Timing.WriteWithin of the claim.
+//
+// Only the sender of a half message may commit without a claim, within Timing.WriteWithin of sending it.
+type delivery struct {
+	all     *deliveries
+	message txn.Message
+	half    txn.Half  // its offsets are txn.NoHalf if the broker has given it up
+	first   int64     // commit-log offset of the half message's first copy, or txn.NoHalf
+	began   time.Time // when the half message was sent
+	copied  *txn.Half // the half message of a newer check-back; guarded by deliveries.mu
+
+	free  time.Time // when the lease of the last known request ends
+	rival int64     // the newest claim of another program that free allows for
+}
+
+// errWaiting means that a delivery waits for earlier requests, which is no failure.
+var errWaiting = errors.New("earlier requests about the message may still be executed")
+
+// run tries until the message is visible, or ctx ends.
+func (d *delivery) run(ctx context.Context) {
+	timing := &d.all.timing
+	for backoff := timing.FirstBackoff; ; {
+		d.takeCopy()
+		err := d.try(ctx)
+		wait := timing.ProbeEvery
+		switch {
+		case err == nil:
+			return
+		case !errors.Is(err, errWaiting) && txn.ReasonOf(err) != txn.ReasonSearching:
+			d.all.log.WarnContext(ctx, "delivery not confirmed; it is tried again", "message_id", d.message.UniqKey, "error", err)
+			wait, backoff = backoff, min(2*backoff, timing.LongestBackoff)
+		}
+		if !pause.For(ctx, wait) {
+			return
+		}
+	}
+}
+
+// takeCopy switches to the half message of the latest check-back.
+func (d *delivery) takeCopy() {
+	d.all.mu.Lock()
+	defer d.all.mu.Unlock()
+	if d.copied != nil {
+		d.half, d.copied = *d.copied, nil
+	}
+}
+
+func (d *delivery) try(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, d.all.timing.Lease())
+	defer cancel()
+	visible, err := d.look(ctx, d.message)
+	target := d.message
+	if err == nil && !visible {
+		target.Queue, err = d.all.queueOf(ctx, d.message)
+	}
+	if err == nil && target.Queue != d.message.Queue {
+		visible, err = d.look(ctx, target)
+	}
+	if err != nil {
+		return err
+	}
+	if !visible {
+		if ended, err := d.send(ctx, target); ended || err != nil {
+			return err
+		}
+	}
+	if d.half.CommitLogOffset != txn.NoHalf {
+		d.all.rollBack(ctx, d.half)
+	}
+	return nil
+}
+
+// look reports whether the message is visible on the broker of its queue.
+func (d *delivery) look(ctx context.Context, m txn.Message) (visible bool, err error) {
+	timing := &d.all.timing
+	wait, indexed := d.all.evidence.Settled(m.Queue.Broker, m.Topic, d.free.Add(-timing.Quiet()))
+	if wait > 0 {
+		return false, errWaiting
+	}
+	first := d.first
+	if m.Queue.Broker != d.half.Broker {
+		first = txn.NoHalf
+	}
+	n, err := d.all.mq.Visible(ctx, m, first, d.began.Add(-timing.ClockSkew), indexed)
+	return n > 0, err
+}
+
+// send makes the message visible in the queue of target, and reports whether that has ended the half message. The message keeps
+// its id in any queue, because the listener and other programs know it by that.
+func (d *delivery) send(ctx context.Context, target txn.Message) (ended bool, err error) {
+	writeBefore, err := d.claim(ctx)
+	if err != nil {
+		return false, err
+	}
+	ended = target.Queue == d.message.Queue && d.half.CommitLogOffset != txn.NoHalf
+	if ended {
+		err = d.all.mq.End(ctx, d.half, txn.DecisionCommit, writeBefore)
+		ended = txn.ReasonOf(err) != txn.ReasonHalfGone
+	}
+	if !ended {
+		err = d.all.mq.Send(ctx, target, writeBefore)
+	}
+	if txn.IsMaybeSent(err) {
+		d.free = time.Now().Add(d.all.timing.Lease())
+	}
+	return ended, err
+}
+
+// claim gets the right to write one request before the returned time. Without the broker's index, programs cannot see one
+// another's claims, and claim grants the right unasked.
+func (d *delivery) claim(ctx context.Context) (writeBefore time.Time, err error) {
+	timing := &d.all.timing
+	if !d.all.evidence.Indexed(d.half.Broker) {
+		return time.Now().Add(timing.WriteWithin), nil
+	}
+	rival, err := d.all.mq.Rival(ctx, d.message, d.all.owner) // asked first, because a losing claim would delay the winner
+	if err == nil && rival == d.rival {
+		writeBefore = time.Now().Add(timing.WriteWithin)
+		claiming, cancel := context.WithDeadline(ctx, writeBefore)
+		defer cancel()
+		rival, err = d.all.mq.Claim(claiming, d.message, d.all.owner)
+	}
+	if err == nil && rival != d.rival {
+		d.rival, d.free, err = rival, time.Now().Add(timing.Lease()), errWaiting
+	}
+	return writeBefore, err
+}
+
+// newDelivery returns the delivery of a message about which no request is under way, except those of programs with a claim.
+func (ds *deliveries) newDelivery(m txn.Message, half txn.Half, began time.Time) *delivery {
+	d := &delivery{all: ds, message: m, half: half, first: half.CommitLogOffset, began: began, free: time.Now(), rival: rocketmq.NoRival}
+	if half.FromCheck {
+		d.first = txn.NoHalf
+	}
+	return d
+}
