@@ -563,7 +563,6 @@ linters:
           files: ["**/producer/*.go", "!$test"]
           allow:
             - $gostd
-            - github.com/txsvc/txsvc/internal/delivery/claimed$
             - github.com/txsvc/txsvc/internal/delivery/evidence$
             - github.com/txsvc/txsvc/internal/pause$
             - github.com/txsvc/txsvc/internal/rocketmq$

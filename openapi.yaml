@@ -1855,14 +1855,15 @@ components:
             `unknown` or `prepared`, after which it asks again. `fenced`: the message of an attempt, which `detail` names, can never become visible any
             more. `delivery_failed`: an attempt to deliver the message failed, and it was not sent. `delivery_unconfirmed`: the broker did
             not answer one, and may have executed it. `delivered`: by the service itself, or not at the first attempt. `rerouted`: the message
-            got another queue. `parked`: the broker refuses it for good. `redelivered`: somebody asked for one more attempt. `asked`: a participant was
+            got another queue. `parked`: the broker refuses it for good. `redelivered`: somebody asked for one more attempt, or a
+            check-back showed that the broker has lost the message. `asked`: a participant was
             asked, and `detail` says what came of it. `decided`: a prepared transaction was, `detail` says how. Further ones may come.
           examples: [checkback, asked, decided, fenced, delivery_failed, delivery_unconfirmed, delivered, rerouted, parked, redelivered]
         by:
           type: [string, 'null']
           description: |
             The part of the service, as the label `path` of `txsvc_deliveries_total` has it; of `redelivered`, the name of the key that was
-            used; of `decided`, who decided: `api`, `operator`, `check` or `expiry`.
+            used, or `checkback`; of `decided`, who decided: `api`, `operator`, `check` or `expiry`.
         detail:
           type: [string, 'null']
           description: For people. It has nothing of the payload.
