@@ -1496,10 +1496,10 @@ components:
     Tag:
       type: [string, 'null']
       description: |
-        RocketMQ tag, by which consumers filter, instead of the kind's own. At most 127 bytes; without `||`, spaces at its
+        RocketMQ tag, by which consumers filter, instead of the kind's own. At most 127 bytes; without `||`, ASCII spaces at its
         ends, and the characters U+0000 to U+0002; not `*`.
       maxLength: 127
-      pattern: "^(\\||[^*|\\x00-\\x02\\t-\\r \\x85\\xA0\u1680\u2000-\u200A\u2028\u2029\u202F\u205F\u3000]|\\|[^|\\x00-\\x02\\t-\\r \\x85\\xA0\u1680\u2000-\u200A\u2028\u2029\u202F\u205F\u3000]|[^|\\x00-\\x02\\t-\\r \\x85\\xA0\u1680\u2000-\u200A\u2028\u2029\u202F\u205F\u3000]\\||\\|[^|\\x00-\\x02]\\||([^|\\x00-\\x02\\t-\\r \\x85\\xA0\u1680\u2000-\u200A\u2028\u2029\u202F\u205F\u3000]|\\|[^|\\x00-\\x02])\\|?([^|\\x00-\\x02]\\|?)*([^|\\x00-\\x02\\t-\\r \\x85\\xA0\u1680\u2000-\u200A\u2028\u2029\u202F\u205F\u3000]|[^|\\x00-\\x02]\\|))?$"
+      pattern: "^(\\||[^*|\\x00-\\x02\\t-\\r ]|\\|[^|\\x00-\\x02\\t-\\r ]|[^|\\x00-\\x02\\t-\\r ]\\||\\|[^|\\x00-\\x02]\\||([^|\\x00-\\x02\\t-\\r ]|\\|[^|\\x00-\\x02])\\|?([^|\\x00-\\x02]\\|?)*([^|\\x00-\\x02\\t-\\r ]|[^|\\x00-\\x02]\\|))?$"
       example: created
     Keys:
       type: [array, 'null']
@@ -1630,10 +1630,10 @@ components:
     MessageTag:
       type: [string, 'null']
       description: |
-        RocketMQ tag, by which consumers filter. At most 127 bytes; without `||`, spaces at its ends, and the characters U+0000
+        RocketMQ tag, by which consumers filter. At most 127 bytes; without `||`, ASCII spaces at its ends, and the characters U+0000
         to U+0002; not `*`. Tag filters of rocketmq-client-go do not match tags that are not ASCII.
       maxLength: 127
-      pattern: "^(\\||[^*|\\x00-\\x02\\t-\\r \\x85\\xA0\u1680\u2000-\u200A\u2028\u2029\u202F\u205F\u3000]|\\|[^|\\x00-\\x02\\t-\\r \\x85\\xA0\u1680\u2000-\u200A\u2028\u2029\u202F\u205F\u3000]|[^|\\x00-\\x02\\t-\\r \\x85\\xA0\u1680\u2000-\u200A\u2028\u2029\u202F\u205F\u3000]\\||\\|[^|\\x00-\\x02]\\||([^|\\x00-\\x02\\t-\\r \\x85\\xA0\u1680\u2000-\u200A\u2028\u2029\u202F\u205F\u3000]|\\|[^|\\x00-\\x02])\\|?([^|\\x00-\\x02]\\|?)*([^|\\x00-\\x02\\t-\\r \\x85\\xA0\u1680\u2000-\u200A\u2028\u2029\u202F\u205F\u3000]|[^|\\x00-\\x02]\\|))?$"
+      pattern: "^(\\||[^*|\\x00-\\x02\\t-\\r ]|\\|[^|\\x00-\\x02\\t-\\r ]|[^|\\x00-\\x02\\t-\\r ]\\||\\|[^|\\x00-\\x02]\\||([^|\\x00-\\x02\\t-\\r ]|\\|[^|\\x00-\\x02])\\|?([^|\\x00-\\x02]\\|?)*([^|\\x00-\\x02\\t-\\r ]|[^|\\x00-\\x02]\\|))?$"
       example: packed
     MessageKeys:
       type: [array, 'null']

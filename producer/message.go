@@ -1,6 +1,7 @@
 package producer
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -41,22 +42,60 @@ func (q Queue) String() string { return q.Broker + ":" + strconv.Itoa(q.ID) }
 // traceparent is reserved in the service, but users of this package may set it.
 const traceparent = "traceparent"
 
+// check returns why the messages cannot be sent together.
+func (p *Producer) check(ctx context.Context, shardKey string, ms ...*Message) error {
+	if len(ms) == 0 {
+		return refused("the batch has no message")
+	}
+	size := len(ms[0].Body)
+	if len(ms) > 1 {
+		size = 0
+		for _, m := range ms {
+			inner := m.inner(anyID, shardKey, txn.Queue{})
+			size += p.mq.Size(&inner)
+		}
+	}
+	maxBody := txn.MaxMessageSize
+	if size > maxBody { // only a broker with another setting than the default takes it
+		maxBody = p.mq.MaxBody(ctx)
+	}
+	for i, m := range ms {
+		err := m.check(shardKey, txn.OfLibrary(m.Topic, p.group, maxBody))
+		switch {
+		case err != nil:
+		case m.Topic != ms[0].Topic:
+			err = refused("its topic is another one than that of the first message")
+		case len(ms) > 1 && m.isDelayed():
+			err = refused("RocketMQ cannot delay a message of a batch")
+		}
+		if err != nil && len(ms) > 1 {
+			return fmt.Errorf("message %d of the batch: %w", i, err)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if size > maxBody {
+		return refused("the batch has %d bytes with its properties, the broker accepts %d", size, maxBody)
+	}
+	return nil
+}
+
+// anyID is as long as a message id.
+const anyID = "00000000000000000000000000000000"
+
 // check returns why the message cannot be sent.
-func (m *Message) check() error {
-	switch {
-	case m.Topic == "":
-		return refused("the message has no topic")
-	case len(m.Body) == 0:
-		return refused("the message has no body: RocketMQ takes none without")
+func (m *Message) check(shardKey string, limits txn.Limits) error {
+	inner := m.inner("", shardKey, txn.Queue{})
+	switch v := inner.Check(limits); {
+	case v.TooLarge():
+		return refused("the body has %d bytes, the broker accepts %d", v.Size, v.Most)
+	case len(v.Wrong) > 0:
+		return refused("%s: %s", v.Wrong[0].Pointer[1:], v.Wrong[0].Message)
 	case m.DelayLevel < 0:
 		return refused("the delay level is negative")
 	case m.DelayLevel > 0 && !m.DeliverAt.IsZero():
 		return refused("the message has both a delay level and a time of delivery")
-	}
-	for name := range m.Properties {
-		if txn.IsReserved(name) && name != traceparent {
-			return refused("the property %s belongs to RocketMQ or txsvc", name)
-		}
 	}
 	return nil
 }
@@ -72,9 +111,15 @@ func (m *Message) clone() *Message {
 
 // inner returns the message as the packages of the service know it.
 func (m *Message) inner(id, shardKey string, q txn.Queue) txn.Message {
+	properties := m.Properties
+	trace, traced := properties[traceparent]
+	if traced {
+		properties = maps.Clone(properties)
+		delete(properties, traceparent)
+	}
 	return txn.Message{
-		UniqKey: id, Topic: m.Topic, Tag: m.Tag, Keys: m.Keys, ShardKey: shardKey, Properties: m.Properties, Body: m.Body, Queue: q,
-		DelayLevel: m.DelayLevel, DeliverAt: m.DeliverAt,
+		UniqKey: id, Topic: m.Topic, Tag: m.Tag, Keys: m.Keys, ShardKey: shardKey, Properties: properties, Body: m.Body, Queue: q,
+		Traceparent: trace, DelayLevel: m.DelayLevel, DeliverAt: m.DeliverAt,
 	}
 }
 

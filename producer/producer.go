@@ -35,6 +35,7 @@ type Config struct {
 type Producer struct {
 	mq       *rocketmq.Client
 	halves   txn.Halves
+	group    string
 	listener Listener
 	timing   txn.Timing
 	log      *slog.Logger
@@ -72,7 +73,7 @@ func New(c Config) (*Producer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("producer: %w", err)
 	}
-	p := &Producer{mq: mq, listener: c.Listener, timing: timing, log: c.Logger, late: newDeliveries(mq, timing, c.Logger)}
+	p := &Producer{mq: mq, group: c.Group, listener: c.Listener, timing: timing, log: c.Logger, late: newDeliveries(mq, timing, c.Logger)}
 	p.halves = txn.Halves{Broker: mq, Queues: queueWatch{mq.Routes, p.log}, Timing: &p.timing, Metrics: txn.NewMetrics(nothing{}), Log: p.log}
 	p.topics.Store(&map[string]*topic{})
 	p.late.choose = func(ctx context.Context, m txn.Message) (txn.Route, error) {

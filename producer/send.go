@@ -2,7 +2,6 @@ package producer
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
@@ -17,7 +16,7 @@ func (p *Producer) Send(ctx context.Context, m *Message, s Selector, shardKey st
 // SendBatch stores messages of one topic in one queue, in their order, all or none. The selector and the result refer to the
 // first message.
 func (p *Producer) SendBatch(ctx context.Context, ms []*Message, s Selector, shardKey string) (Result, error) {
-	if err := checkBatch(ms); err != nil {
+	if err := p.check(ctx, shardKey, ms...); err != nil {
 		return Result{}, err
 	}
 	if err := p.begin(); err != nil {
@@ -40,7 +39,7 @@ func (p *Producer) send(ctx context.Context, ms []*Message, s Selector, shardKey
 		for i := range list {
 			list[i].Queue = route.Queue
 		}
-		if err := p.refusal(ctx, &list[0]); err != nil {
+		if err := p.refusal(ctx, list); err != nil {
 			return err
 		}
 		return p.timing.Send(deadline, func() (err error) {
@@ -64,7 +63,7 @@ func (p *Producer) send(ctx context.Context, ms []*Message, s Selector, shardKey
 // SendAsync is like Send, but returns at once. Another goroutine calls done with the outcome, and Close waits for that call.
 // Concurrent messages may arrive in any order.
 func (p *Producer) SendAsync(ctx context.Context, m *Message, s Selector, shardKey string, done func(Result, error)) error {
-	if err := checkBatch([]*Message{m}); err != nil {
+	if err := p.check(ctx, shardKey, m); err != nil {
 		return err
 	}
 	if err := p.begin(); err != nil {
@@ -80,7 +79,7 @@ func (p *Producer) SendAsync(ctx context.Context, m *Message, s Selector, shardK
 
 // SendOneWay queues the message for writing, and asks for no answer. The message may be lost without an error.
 func (p *Producer) SendOneWay(ctx context.Context, m *Message, s Selector, shardKey string) error {
-	if err := checkBatch([]*Message{m}); err != nil {
+	if err := p.check(ctx, shardKey, m); err != nil {
 		return err
 	}
 	if err := p.begin(); err != nil {
@@ -92,7 +91,7 @@ func (p *Producer) SendOneWay(ctx context.Context, m *Message, s Selector, shard
 		return sendError(err)
 	}
 	list := p.list([]*Message{m}, shardKey, route.Queue)
-	if err := p.refusal(ctx, &list[0]); err != nil {
+	if err := p.refusal(ctx, list); err != nil {
 		return sendError(err)
 	}
 	return sendError(p.mq.PublishOneWay(list))
@@ -106,35 +105,11 @@ func (p *Producer) list(ms []*Message, shardKey string, q txn.Queue) []txn.Messa
 	return list
 }
 
-// refusal returns an error for a delay that the broker would accept but not apply.
-func (p *Producer) refusal(ctx context.Context, m *txn.Message) error {
-	if m.DelayLevel == 0 && m.DeliverAt.IsZero() {
-		return nil
-	}
-	for _, err := range p.mq.Refusals(ctx, m) {
-		return refused("%s %s", err.Field, err.Words)
-	}
-	return nil
-}
-
-func checkBatch(ms []*Message) error {
-	if len(ms) == 0 {
-		return refused("the batch has no message")
-	}
-	for i, m := range ms {
-		err := m.check()
-		switch {
-		case err != nil:
-		case m.Topic != ms[0].Topic:
-			err = refused("its topic is another one than that of the first message")
-		case len(ms) > 1 && m.isDelayed():
-			err = refused("RocketMQ cannot delay a message of a batch")
-		}
-		if err != nil && len(ms) > 1 {
-			return fmt.Errorf("message %d of the batch: %w", i, err)
-		}
-		if err != nil {
-			return err
+// refusal returns an error for messages that the broker would accept, but not delay or not keep.
+func (p *Producer) refusal(ctx context.Context, list []txn.Message) error {
+	for i := range list {
+		for _, err := range p.mq.Refusals(ctx, &list[i]) {
+			return refused("%s %s", err.Field, err.Words)
 		}
 	}
 	return nil

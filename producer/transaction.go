@@ -64,7 +64,7 @@ func (p *Producer) SendInTransaction(ctx context.Context, m *Message, s Selector
 	if p.listener == nil {
 		return Result{}, errors.New("producer: Config.Listener is required for messages of transactions")
 	}
-	if err := m.check(); err != nil {
+	if err := p.check(ctx, shardKey, m); err != nil {
 		return Result{}, err
 	}
 	if m.isDelayed() {
@@ -76,6 +76,9 @@ func (p *Producer) SendInTransaction(ctx context.Context, m *Message, s Selector
 	defer p.end()
 	began, kept := time.Now(), m.clone() // the delivery may outlast this call, and the listener may change its message
 	stored, half, err := p.storeHalf(ctx, kept, s, shardKey)
+	if txn.IsRefusedForGood(err) {
+		return Result{}, sendError(err)
+	}
 	if err != nil {
 		return Result{}, fmt.Errorf("%w: %w", ErrNotSent, err) // if a half message was stored after all, a check-back rolls it back
 	}

@@ -84,7 +84,7 @@ func TestCheckbacks(t *testing.T) {
 	stack, _ := stacktest.Lent(t, asksSoon)
 	for name, test := range map[string]func(*testing.T, []string){
 		"after a restart": testRestart, "while the transaction runs": testSlowTransaction, "after a listener that returns late": testLateListener,
-		"of several programs": testSeveralPrograms, "about a removed queue": testRemovedWhileAsked,
+		"of several programs": testSeveralPrograms, "about a removed queue": testRemovedWhileAsked, "of the largest message": testLargest,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -17,7 +17,7 @@ const messagesAtOnce = 32
 // newMessages returns the service for messages without a transaction.
 func newMessages(s settings, topics map[string]txn.Destination, router messages.Router, broker messages.Broker, metrics *txn.Metrics, reg prometheus.Registerer, log *slog.Logger) *messages.Service {
 	limits := messages.DefaultConfig()
-	limits.MaxInFlight, limits.WorkAtOnce = s.MaxInFlight, messagesAtOnce
+	limits.MaxInFlight, limits.WorkAtOnce, limits.Proxied = s.MaxInFlight, messagesAtOnce, s.Proxy != ""
 	return messages.New(limits, topics, router, broker, reg, metrics.QueueMessages, log)
 }
 

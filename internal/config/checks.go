@@ -2,7 +2,6 @@ package config
 
 import (
 	"regexp"
-	"slices"
 	"strings"
 	"unicode"
 
@@ -10,10 +9,9 @@ import (
 )
 
 var (
-	kindName  = regexp.MustCompile(`^[a-z0-9]+([._-][a-z0-9]+)*$`)
-	topicName = regexp.MustCompile(`^[%|a-zA-Z0-9_-]+$`)
-	variable  = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
-	endpoint  = regexp.MustCompile(`^/v1(/[A-Za-z0-9][A-Za-z0-9._~-]*)+$`)
+	kindName = regexp.MustCompile(`^[a-z0-9]+([._-][a-z0-9]+)*$`)
+	variable = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
+	endpoint = regexp.MustCompile(`^/v1(/[A-Za-z0-9][A-Za-z0-9._~-]*)+$`)
 )
 
 const maxName = 100
@@ -29,42 +27,10 @@ func checkKindName(name string) string {
 	return ""
 }
 
-// systemTopics are topics that RocketMQ itself uses (TopicValidator of 5.x).
-var systemTopics = []string{
-	"TBW102", "SCHEDULE_TOPIC_XXXX", "BenchmarkTest", "TRANS_CHECK_MAX_TIME_TOPIC", "SELF_TEST_TOPIC", "OFFSET_MOVED_EVENT",
-	"CHECKPOINT_TOPIC",
-}
-
-// systemPrefixes are prefixes of topics that brokers create for themselves. %LMQ% is for light message queues.
-var systemPrefixes = []string{"%RETRY%", "%DLQ%", "%LMQ%"}
-
-// checkTopic returns the reason why a kind's messages cannot go to the topic, or "". The rules for characters and
-// length are those of RocketMQ's TopicValidator.
-func checkTopic(name string) string {
-	if len(name) > 127 || !topicName.MatchString(name) {
-		return "the name of a topic has at most 127 letters, digits and the characters % | _ -"
-	}
-	if slices.Contains(systemTopics, name) || strings.HasPrefix(strings.ToUpper(name), "RMQ_SYS_") {
-		return "this topic is RocketMQ's own"
-	}
-	for _, prefix := range systemPrefixes {
-		if strings.HasPrefix(name, prefix) {
-			return "topics that begin with " + prefix + " are RocketMQ's own"
-		}
-	}
-	return ""
-}
-
-// checkTag returns the reason why consumers could not subscribe to the tag, or "". Requests have the same rules; see
-// package txn.
+// checkTag returns the first mistake in a tag, or "".
 func checkTag(tag string) string {
-	switch {
-	case len(tag) > 127:
-		return "a tag has at most 127 bytes"
-	case strings.Contains(tag, "||"), strings.TrimSpace(tag) != tag, tag == "*":
-		return "a tag must not contain ||, begin or end with a space, or be *: consumers could not subscribe to it"
-	case strings.ContainsAny(tag, "\x00\x01\x02"):
-		return "a tag must not contain the characters U+0000, U+0001 or U+0002"
+	if wrong := txn.CheckTag(tag); len(wrong) > 0 {
+		return "a tag " + wrong[0].Message
 	}
 	return ""
 }

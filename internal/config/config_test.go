@@ -356,7 +356,7 @@ func TestParseRefuses(t *testing.T) {
 		{"tag with bars", kind("tag: a||b"), "3:10: kinds.a.b.tag: " + tagForm},
 		{"tag with a space", kind("tag: ' a'"), "3:10: kinds.a.b.tag: " + tagForm},
 		{"tag is a star", kind("tag: '*'"), "3:10: kinds.a.b.tag: " + tagForm},
-		{"long tag", kind("tag: " + long(128)), "3:10: kinds.a.b.tag: a tag has at most 127 bytes"},
+		{"long tag", kind("tag: " + long(128)), "3:10: kinds.a.b.tag: a tag has 128 bytes, at most 127 are allowed"},
 		{"tag with a separator", kind(`tag: "a\x01b"`), "3:10: kinds.a.b.tag: a tag must not contain the characters U+0000, U+0001 or U+0002"},
 		{"no schema file", kind("schema: schemas/none.json"), "3:13: kinds.a.b.schema: reading the schema: open schemas/none.json: file does not exist"},
 		{"schema outside", kind("schema: ../order.json"), `3:13: kinds.a.b.schema: "../order.json" is not a path below the directory`},

@@ -143,7 +143,7 @@ func (r *reader) kind(e entry) Kind {
 // topicOf reads the name of a kind's topic. checkDeclared later checks the valid ones.
 func (r *reader) topicOf(f field) string {
 	before := len(r.problems)
-	name := r.checked(f, checkTopic)
+	name := r.checked(f, txn.CheckTopic)
 	if len(r.problems) == before {
 		r.named = append(r.named, entry{name: name, field: f})
 	}

@@ -122,7 +122,7 @@ func (r *reader) checkTexts(f field, rule txn.MessageRule) {
 	for name, value := range rule.Properties {
 		m.Labels.Properties[name] = text(value)
 	}
-	for _, wrong := range m.Check() {
+	for _, wrong := range m.Check(nil) {
 		r.problem(f, "%s: %s", wrong.Pointer[1:], wrong.Message)
 	}
 }

@@ -11,7 +11,7 @@ import (
 func (r *reader) topics(f field, file *File) bool {
 	topics, ok := r.entries(f)
 	for _, e := range topics {
-		if wrong := checkTopic(e.name); wrong != "" {
+		if wrong := txn.CheckTopic(e.name); wrong != "" {
 			r.keyProblem(e, "%s", wrong)
 		}
 		topic := Topic{Name: e.name, Selector: selector.Spec{Type: selector.Default}}

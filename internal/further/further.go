@@ -69,7 +69,7 @@ func (r *Rules) FromResult() bool { return r.fromResult }
 
 // Make implements txn.MessageRules.
 func (r *Rules) Make(request *txn.Request, result json.RawMessage) ([]txn.FurtherMessage, []txn.FieldError) {
-	m := maker{documents: documents{payload: request.Payload, result: result, shardKey: request.ShardKey}}
+	m := maker{request: request, documents: documents{payload: request.Payload, result: result, shardKey: request.ShardKey}}
 	for i := range r.rules {
 		m.rule(&r.rules[i])
 	}
@@ -79,8 +79,9 @@ func (r *Rules) Make(request *txn.Request, result json.RawMessage) ([]txn.Furthe
 // maker creates the messages for one request.
 type maker struct {
 	documents
-	made  []txn.FurtherMessage
-	wrong []txn.FieldError
+	request *txn.Request
+	made    []txn.FurtherMessage
+	wrong   []txn.FieldError
 }
 
 // mostWrong limits the number of field errors, because all elements of an array can have the same one.
@@ -138,7 +139,7 @@ func (m *maker) message(r *rule) {
 			made.Labels.Properties[name] = text
 		}
 	}
-	for _, wrong := range made.Check() {
+	for _, wrong := range made.Check(m.request) {
 		pointer := "/payload"
 		if v, ok := from[wrong.Pointer]; ok && v.root != "" {
 			pointer = m.pointer(v)

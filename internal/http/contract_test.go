@@ -154,8 +154,7 @@ func TestPatternOfTags(t *testing.T) {
 		for range 4 {
 			var longer []string
 			for _, text := range texts {
-				labels := txn.Labels{Tag: text}
-				if got, want := pattern.MatchString(text), len(labels.Check("", "")) == 0; got != want {
+				if got, want := pattern.MatchString(text), len(txn.CheckTag(text)) == 0; got != want {
 					t.Fatalf("%s: %q is allowed: %t, want %t", name, text, got, want)
 				}
 				for _, r := range "a|* \n\x01\u0085\u00a0\u2028\u3000\ufeff" {

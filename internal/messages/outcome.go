@@ -6,9 +6,10 @@ import (
 
 // The advice to clients for every answer except SEND_OK.
 const (
-	adviceAsync  = "It waits in this process's memory and is sent in the background: it is lost if the process dies before. Metrics and log tell the outcome."
-	adviceOneWay = "It was handed to the connection, and nobody learns whether it was stored. Messages that are sent one-way may overtake each other."
-	adviceStored = " It is stored and visible to consumers: sending it again makes a second one, so do that only if a second one is harmless and a lost one is not."
+	adviceAsync    = "It waits in this process's memory and is sent in the background: it is lost if the process dies before. Metrics and log tell the outcome."
+	adviceOneWay   = "It was handed to the connection, and nobody learns whether it was stored. Messages that are sent one-way may overtake each other."
+	adviceAnswered = "It is stored. The service waited for the proxy, because proxies differ in the longest delay that they allow."
+	adviceStored   = " It is stored and visible to consumers: sending it again makes a second one, so do that only if a second one is harmless and a lost one is not."
 )
 
 var advices = map[txn.SendStatus]string{

@@ -80,11 +80,20 @@ func (r *Request) check(now time.Time) error {
 		add("/batch", "has %d messages, at most %d are allowed: send the others as another batch", n, MaxBatch)
 	}
 	for i := range r.Messages {
-		m := &r.Messages[i]
-		if len(m.Body) == 0 {
-			add(r.at(i)+"/body", "body or body_base64 is required and must not be empty: RocketMQ has no empty messages")
+		m := r.message(i)
+		v := m.Check(txn.AtOnce())
+		if v.TooLarge() && !r.Batch { // checkBatch says more about a batch
+			return txn.Errorf(txn.CodePayloadTooLarge, "body and properties have %d bytes, the broker accepts %d", v.Size, v.Most)
 		}
-		errs = append(errs, m.Check(r.at(i), r.ShardKey)...)
+		for _, wrong := range v.Wrong {
+			switch wrong.Pointer {
+			case "/shard_key": // belongs to the request, and is reported once
+			case "/body":
+				add(r.at(i)+"/body", "body or body_base64 is required and %s", wrong.Message)
+			default:
+				add(r.at(i)+wrong.Pointer, "%s", wrong.Message)
+			}
+		}
 	}
 	r.checkDelay(now, add)
 	if len(errs) > 0 {
@@ -108,21 +117,28 @@ func (r *Request) checkDelay(now time.Time, add func(pointer, format string, arg
 	}
 }
 
+// message returns the i-th message, without its id and its queue.
+func (r *Request) message(i int) txn.Message {
+	m := &r.Messages[i]
+	return txn.Message{
+		Topic: r.Topic, Tag: m.Tag, Keys: m.Keys, ShardKey: r.ShardKey, Properties: m.Properties,
+		Traceparent: r.Traceparent, Body: m.Body, DelayLevel: r.DelayLevel, DeliverAt: r.DeliverAt,
+	}
+}
+
 // list returns the messages, without their queue.
 func (r *Request) list(newUniqKey func() string) []txn.Message {
 	list := make([]txn.Message, len(r.Messages))
-	for i := range r.Messages {
-		m := &r.Messages[i]
-		list[i] = txn.Message{
-			UniqKey: newUniqKey(), Topic: r.Topic, Tag: m.Tag, Keys: m.Keys, ShardKey: r.ShardKey, Properties: m.Properties,
-			Traceparent: r.Traceparent, Body: m.Body, DelayLevel: r.DelayLevel, DeliverAt: r.DeliverAt,
-		}
+	for i := range list {
+		list[i] = r.message(i)
+		list[i].UniqKey = newUniqKey()
 	}
 	return list
 }
 
-// checkSize refuses a request that is too large for the broker. For a batch, the error says how many messages would fit.
-func (r *Request) checkSize(list []txn.Message, size func(m *txn.Message) int) (total int, err error) {
+// checkBatch returns the size of the messages, and refuses a batch that is too large for the broker. The error says how many
+// messages would fit.
+func (r *Request) checkBatch(list []txn.Message, size func(m *txn.Message) int) (total int, err error) {
 	fit := 0
 	for i := range list {
 		total += size(&list[i])
@@ -130,16 +146,12 @@ func (r *Request) checkSize(list []txn.Message, size func(m *txn.Message) int) (
 			fit = i + 1
 		}
 	}
-	switch {
-	case fit == len(list):
+	if !r.Batch || fit == len(list) {
 		return total, nil
-	case !r.Batch:
-		return total, txn.Errorf(txn.CodePayloadTooLarge, "body and properties have %d bytes, the broker accepts %d", total, txn.MaxMessageSize)
-	default:
-		return total, txn.Errorf(txn.CodePayloadTooLarge,
-			"the %d messages have %d bytes with their properties, the broker accepts %d at once: the first %d would fit; it is not split, since a batch is stored whole or not at all",
-			len(list), total, txn.MaxMessageSize, fit)
 	}
+	return total, txn.Errorf(txn.CodePayloadTooLarge,
+		"the %d messages have %d bytes with their properties, the broker accepts %d at once: the first %d would fit; it is not split, since a batch is stored whole or not at all",
+		len(list), total, txn.MaxMessageSize, fit)
 }
 
 // topicError is the error for a missing or unknown topic. It lists the configured topics.

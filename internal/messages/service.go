@@ -47,8 +47,9 @@ type Config struct {
 	// WorkAtOnce is the number of concurrent requests that are always admitted at once. Further ones may wait for a moment; see
 	// txn.Gate. With 0, no request waits.
 	WorkAtOnce      int
-	MaxWaiting      int // messages of mode async in memory; more are answered "overloaded"
-	MaxWaitingBytes int // the same, in bytes
+	MaxWaiting      int  // messages of mode async in memory; more are answered "overloaded"
+	MaxWaitingBytes int  // the same, in bytes
+	Proxied         bool // the messages go through a proxy
 	Timing          txn.Timing
 }
 
@@ -109,7 +110,7 @@ func (s *Service) Send(ctx context.Context, r Request) (*Receipt, error) {
 		return nil, err
 	}
 	list := r.list(s.broker.NewUniqKey)
-	size, err := r.checkSize(list, s.broker.Size)
+	size, err := r.checkBatch(list, s.broker.Size)
 	if err != nil {
 		return nil, err
 	}
@@ -131,11 +132,15 @@ func (s *Service) Send(ctx context.Context, r Request) (*Receipt, error) {
 		return nil, err
 	}
 	receipt := &Receipt{Mode: r.Mode, Topic: r.Topic, ShardKey: r.ShardKey, Route: route, MessageIDs: ids(list)}
-	switch r.Mode {
-	case ModeAsync:
+	switch {
+	case r.Mode != ModeSync && s.config.Proxied && time.Until(r.DeliverAt) > txn.ProxyDelay:
+		// Only its answer tells whether this proxy allows such a delay, and nobody could report a refusal later.
+		err = s.sync(ctx, d, &r, receipt, list, deadline.Add(budget.Half))
+		receipt.Status, receipt.Advice = statusAccepted, adviceAnswered
+	case r.Mode == ModeAsync:
 		receipt.Status, receipt.Advice = statusAccepted, adviceAsync
 		err = s.backlogs.add(list, size)
-	case ModeOneWay:
+	case r.Mode == ModeOneWay:
 		receipt.Status, receipt.Advice = statusAccepted, adviceOneWay
 		err = s.oneWay(list)
 	default:

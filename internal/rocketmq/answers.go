@@ -45,6 +45,8 @@ const (
 	textNotPermitted = "the broker does not permit writing to topic %s"
 	textSignature    = "the broker refused the signature: the service's access key or secret key is not the one that the broker knows"
 	textTooLarge     = "the broker refused the message: payload or properties are larger than it accepts"
+	textNoTimer      = "the broker does not deliver at a given time: its timerWheelEnable is off"
+	textTooFarAhead  = "is further ahead than the broker accepts (timerMaxDelaySec)"
 	textKeyMissing   = "at least one key is required: the topic is compacted (cleanup.policy=COMPACTION), and RocketMQ keeps the last message of each key"
 )
 
@@ -53,12 +55,12 @@ const (
 // remark tells apart.
 var sayings = []saying{
 	{code: remoting.CodeMessageIllegal, remark: "message key is missing", means: invalid, field: txn.FieldKeys, text: textKeyMissing},
-	{code: remoting.CodeMessageIllegal, remark: "timer message illegal", means: invalid, field: txn.FieldDeliverAt, text: "is further ahead than the broker accepts (timerMaxDelaySec)"},
+	{code: remoting.CodeMessageIllegal, remark: "timer message illegal", means: invalid, field: txn.FieldDeliverAt, text: textTooFarAhead},
 	{code: remoting.CodeMessageIllegal, remark: "length not matched", means: tooLarge, text: textTooLarge},
 	{code: remoting.CodeMessageIllegal, remark: "must be less", means: tooLarge, text: textTooLarge},
 	{code: remoting.CodeMessageIllegal, means: invalid, text: "the broker refused the message as illegal"},
 
-	{code: remoting.CodeSystemError, remark: "timer message is not enabled", means: invalid, field: txn.FieldDeliverAt, text: "the broker does not deliver at a given time: its timerWheelEnable is off"},
+	{code: remoting.CodeSystemError, remark: "timer message is not enabled", means: invalid, field: txn.FieldDeliverAt, text: textNoTimer},
 	{code: remoting.CodeSystemError, remark: "timer message is under flow control", means: busy},
 	{code: remoting.CodeSystemError, remark: "size exceeded", means: tooLarge, text: "the broker refused the batch: it is larger than it accepts (maxMessageSize)"},
 	{code: remoting.CodeSystemError, remark: "in-sync replicas not enough", means: notStored, late: maybeStored},

@@ -29,8 +29,8 @@ func TestPropertiesOfEachVersion(t *testing.T) {
 			t.Fatalf("%s has the constants %q", version, names)
 		}
 		for _, name := range names {
-			labels := txn.Labels{Properties: map[string]string{name: "1"}}
-			if !slices.Contains(others, name) && len(labels.Check("", "k")) == 0 {
+			m := txn.Message{ShardKey: "k", Body: []byte("x"), Properties: map[string]string{name: "1"}}
+			if !slices.Contains(others, name) && len(m.Check(txn.AtOnce()).Wrong) == 0 {
 				t.Errorf("%s of version %s is accepted as a user's property", name, version)
 			}
 		}

@@ -46,8 +46,10 @@ func appendProperties(p remoting.Properties, m *txn.Message) remoting.Properties
 	add(remoting.PropShardingKey, m.ShardKey)
 	add(propTxID, m.TxID)
 	add(propTxKind, m.Kind)
-	add(propTxParent, m.Parent)
-	add(propTraceparent, m.Traceparent)
+	if !txn.HasSeparator(m.Parent) { // rows of earlier releases may have any parent and any trace context
+		add(propTxParent, m.Parent)
+	}
+	add(propTraceparent, m.Trace())
 	if len(m.Properties) > 0 { // sorting allocates even for an empty map
 		for _, name := range slices.Sorted(maps.Keys(m.Properties)) {
 			add(name, m.Properties[name])

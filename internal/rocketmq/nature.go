@@ -16,12 +16,14 @@ import (
 // nature has facts from a broker's configuration. A broker reads these settings only when it starts, so they are valid as long as
 // the connection.
 type nature struct {
-	since   time.Time // when the connection was made
-	known   bool      // false: the broker did not answer, and will be asked again
-	dledger bool      // DLedger replicates the broker's log
-	levels  []string  // the delays of its delay levels, beginning with level 1
-	rocksDB bool      // the broker stores half messages only in RocksDB
-	asked   time.Time
+	since    time.Time     // when the connection was made
+	known    bool          // false: the broker did not answer, and will be asked again
+	dledger  bool          // DLedger replicates the broker's log
+	levels   []string      // the delays of its delay levels, beginning with level 1
+	rocksDB  bool          // the broker stores half messages only in RocksDB
+	noTimer  bool          // the broker refuses messages with a time of delivery
+	maxDelay time.Duration // how far ahead this time may be; 0: not known
+	asked    time.Time
 }
 
 // natures caches the startup settings of brokers, by broker name.
@@ -54,6 +56,8 @@ func (c *cluster) natureOf(ctx context.Context, broker string) nature {
 			levels: strings.Fields(config["messageDelayLevel"]), asked: time.Now(),
 			rocksDB: config["transRocksDBEnable"] == "true" && config["transWriteOriginTransHalfEnable"] == "false",
 		}
+		next.noTimer = config["timerWheelEnable"] == "false"
+		next.maxDelay, _ = time.ParseDuration(config["timerMaxDelaySec"] + "s")
 		ns.mu.Lock()
 		defer ns.mu.Unlock()
 		ns.of[broker] = next
@@ -76,6 +80,22 @@ func (c *cluster) levelRefusal(ctx context.Context, m *txn.Message) *txn.SendErr
 		return nil
 	}
 	return invalidField(txn.FieldDelayLevel, fmt.Sprintf("must be a level from 1 to %d: %s", len(levels), strings.Join(levels, " ")))
+}
+
+// timeRefusal returns the error for a time of delivery that the broker refuses, or nil. Senders that do not wait for the broker
+// could not report its answer.
+func (c *cluster) timeRefusal(ctx context.Context, m *txn.Message) *txn.SendError {
+	version := c.remote.BrokerVersion(m.Queue.Broker) // 0: not known yet, because the broker cannot be reached
+	if version != 0 && version < remoting.VersionTimer {
+		return invalidField(txn.FieldDeliverAt, "the broker's RocketMQ is older than 5.0 and cannot deliver at a given time: use delay_level")
+	}
+	switch n := c.natureOf(ctx, m.Queue.Broker); {
+	case n.noTimer:
+		return invalidField(txn.FieldDeliverAt, textNoTimer)
+	case n.maxDelay > 0 && time.Until(m.DeliverAt) > n.maxDelay:
+		return invalidField(txn.FieldDeliverAt, textTooFarAhead)
+	}
+	return nil
 }
 
 // sayingAt returns the meaning of a broker's answer. With DLedger, the same answer may mean that the followers did not confirm

@@ -12,12 +12,6 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// Limits of a proxy (ProxyConfig): of all user properties, tag and keys of a message together.
-const (
-	proxyPropertyBytes = 16 << 10
-	proxyProperties    = 128
-)
-
 // proxiedMessage returns a message as it goes to the proxy, which sets RocketMQ's own properties itself.
 func proxiedMessage(m *txn.Message, group string) *proxy.Message {
 	to := &proxy.Message{
@@ -29,6 +23,10 @@ func proxiedMessage(m *txn.Message, group string) *proxy.Message {
 			to.Keys = strings.Fields(p.Value)
 		case remoting.PropTags:
 			to.Tag = p.Value
+		case propTraceparent:
+			if m.TraceFitsProxy() {
+				to.Properties[p.Name] = p.Value
+			}
 		default:
 			to.Properties[p.Name] = p.Value
 		}
@@ -49,28 +47,8 @@ func (p *Proxied) Refusals(_ context.Context, m *txn.Message) (wrong []*txn.Send
 	case !delayed && !known.Takes(proxy.TypeFIFO):
 		refuse(txn.FieldDeliverAt, "is required: the topic has the type DELAY, and behind a proxy takes delayed messages only")
 	}
-	to := proxiedMessage(m, "")
-	if strings.Contains(to.Tag, "|") || !proxy.IsPlain(to.Tag) {
-		refuse(txn.FieldTag, "must have neither | nor control characters behind a proxy")
-	}
-	if !proxy.IsPlain(m.ShardKey) {
-		refuse(txn.FieldShardKey, "must not have control characters behind a proxy")
-	}
-	size := len(to.Tag)
-	for _, key := range to.Keys {
-		size += len(key)
-		if !proxy.IsPlain(key) {
-			refuse(txn.FieldKeys, "must not have control characters behind a proxy")
-		}
-	}
-	for name, value := range to.Properties {
-		size += len(name) + len(value)
-		if name != remoting.PropShardingKey && !proxy.IsPlain(name+value) {
-			refuse(txn.FieldProperties, "must not have control characters behind a proxy")
-		}
-	}
-	if size > proxyPropertyBytes || len(to.Properties) > proxyProperties {
-		refuse(txn.FieldProperties, "are too many: a proxy takes "+strconv.Itoa(proxyProperties)+" properties, and "+strconv.Itoa(proxyPropertyBytes)+" bytes of them, tag and keys")
+	for _, mistake := range m.CheckProxied() {
+		refuse(mistake.Pointer[1:], mistake.Message)
 	}
 	return wrong
 }
@@ -130,12 +108,18 @@ func proxiedError(m *txn.Message, err error) *txn.SendError {
 		return &txn.SendError{Outcome: txn.MaybeSent, Reason: txn.ReasonSilent, Cause: err}
 	}
 	known, ok := proxyAnswers[answer.Code]
-	switch {
+	field := ""
+	switch refusal, refused := refusalIn(answer.Message); {
+	case answer.Code == proxy.CodeIllegalDeliveryTime:
+		known.means, known.name, field = invalid, "ILLEGAL_DELIVERY_TIME", txn.FieldDeliverAt
+		known.text = "is further ahead than the proxy accepts (maxDelayTimeMills, one day by default)"
 	case ok:
 	case answer.Code/100 == 400:
 		known.means = invalid
 	case brokerIsDown(err):
 		known.means = notStored
+	case refused:
+		known.means, known.text, field = refusal.means, refusal.text, refusal.field
 	default: // the proxy passes on the broker's error text, but not its code
 		s := sayingOf(&remoting.BrokerError{Code: remoting.CodeSystemError, Remark: answer.Message})
 		if known.means = s.means; s.late != (meaning{}) {
@@ -148,7 +132,19 @@ func proxiedError(m *txn.Message, err error) *txn.SendError {
 	if said := remark(answer.Message); said != "" {
 		known.name += " (" + said + ")"
 	}
-	return &txn.SendError{
-		Outcome: known.means.outcome, Reason: known.means.reason, Words: strings.Replace(known.text, "%s", m.Topic, 1), Answer: known.name, Cause: err,
+	words := strings.Replace(known.text, "%s", m.Topic, 1)
+	if words == "" && known.means == invalid {
+		words = "the proxy refused the message: " + known.name
 	}
+	return &txn.SendError{Outcome: known.means.outcome, Reason: known.means.reason, Field: field, Words: words, Answer: known.name, Cause: err}
+}
+
+// refusalIn finds a broker's final refusal in the error text that a proxy passes on.
+func refusalIn(text string) (saying, bool) {
+	for _, s := range sayings {
+		if s.means.outcome == txn.RefusedForGood && s.remark != "" && strings.Contains(text, s.remark) {
+			return s, true
+		}
+	}
+	return saying{}, false
 }

@@ -2,6 +2,7 @@ package rocketmq
 
 import (
 	"context"
+	"strconv"
 	"sync"
 	"time"
 
@@ -35,16 +36,17 @@ type setting struct {
 // no reasons.
 func (c *cluster) Refusals(ctx context.Context, m *txn.Message) []*txn.SendError {
 	var wrong []*txn.SendError
-	version := c.remote.BrokerVersion(m.Queue.Broker) // 0: not known yet, because the broker cannot be reached
-	if !m.DeliverAt.IsZero() && version != 0 && version < remoting.VersionTimer {
-		wrong = append(wrong, invalidField(txn.FieldDeliverAt, "the broker's RocketMQ is older than 5.0 and cannot deliver at a given time: use delay_level"))
+	if !m.DeliverAt.IsZero() {
+		if refusal := c.timeRefusal(ctx, m); refusal != nil {
+			wrong = append(wrong, refusal)
+		}
 	}
 	if m.DelayLevel > 0 {
 		if refusal := c.levelRefusal(ctx, m); refusal != nil {
 			wrong = append(wrong, refusal)
 		}
 	}
-	if len(m.Keys) == 0 && m.TxID == "" && version >= remoting.VersionTimer && c.compacted(ctx, topicAt{m.Queue.Broker, m.Topic}) {
+	if len(m.Keys) == 0 && m.TxID == "" && c.remote.BrokerVersion(m.Queue.Broker) >= remoting.VersionTimer && c.compacted(ctx, topicAt{m.Queue.Broker, m.Topic}) {
 		wrong = append(wrong, invalidField(txn.FieldKeys, textKeyMissing))
 	}
 	return wrong
@@ -72,4 +74,21 @@ func (c *cluster) compacted(ctx context.Context, at topicAt) bool {
 		return next.compacted, nil
 	})
 	return answer.(bool) //nolint:forcetypeassert // the function above returns nothing else
+}
+
+// MaxBody returns the size of the largest body that any broker takes, in bytes. It asks the brokers each time, because the setting
+// can change while they run. For a broker that does not tell, it returns the limit of the protocol.
+func (c *cluster) MaxBody(ctx context.Context) int {
+	ctx, cancel := context.WithTimeout(ctx, c.timing.SettingsWithin)
+	defer cancel()
+	most := txn.MaxMessageSize
+	for _, broker := range c.Brokers() {
+		config, err := c.remote.Admin().BrokerConfig(ctx, broker)
+		size, wrong := strconv.Atoi(config["maxMessageSize"])
+		if err != nil || wrong != nil {
+			return remoting.MaxBody
+		}
+		most = max(most, size)
+	}
+	return min(most, remoting.MaxBody)
 }

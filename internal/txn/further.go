@@ -2,6 +2,7 @@ package txn
 
 import (
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -86,15 +87,20 @@ func (r *Request) makeFurther(kind *Kind) []FieldError {
 	return wrong
 }
 
-// Check returns the mistakes in a message, with pointers such as /shard_key, /tag or /body.
-func (m *FurtherMessage) Check() []FieldError {
-	errs := fieldErrors(m.Labels.Check("", m.ShardKey))
-	checkShardKey(&errs, m.ShardKey)
-	switch size := len(m.Body) + len(m.ShardKey); {
-	case size == len(m.ShardKey):
-		errs.add("/body", "must not be empty: RocketMQ has no empty messages")
-	case size > maxLateBody:
-		errs.add("/body", "has %d bytes, at most %d are allowed", len(m.Body), maxLateBody)
+// Check returns the mistakes in a further message of a request, with pointers such as /shard_key, /tag or /body. The request is
+// nil if it is not known.
+func (m *FurtherMessage) Check(of *Request) []FieldError {
+	sent := Message{ShardKey: m.ShardKey, Tag: m.Labels.Tag, Keys: m.Labels.Keys, Properties: m.Labels.Properties, Body: m.Body}
+	v := sent.Check(AfterCommit())
+	switch {
+	case v.TooLarge():
+		return []FieldError{{"/body", fmt.Sprintf("has %d bytes with its properties, at most %d are allowed", v.Size, v.Most)}}
+	case len(v.Wrong) > 0 || of == nil || !of.Proxied:
+		return v.Wrong
 	}
-	return errs
+	sent.TxID, sent.Kind, sent.Parent = FullID(of.Tenant, anyUniqKey), PublishKind, of.ID
+	return sent.CheckProxied()
 }
+
+// anyUniqKey is as long as the id that txsvc.publish generates.
+const anyUniqKey = "00000000000000000000000000000000"

@@ -10,7 +10,7 @@ import (
 func (s *Service) prepare(ctx context.Context, a *Attempt, writable bool, deadline time.Time) error {
 	if a.Kind.Via == ViaOutbox {
 		s.leaveToOutbox(a)
-		if err := s.refused(ctx, &a.Message); err != nil {
+		if err := s.refused(ctx, a); err != nil {
 			return err
 		}
 		a.Relay = !a.Kind.Ordered && s.deliveries.Takes(a.waiting())
@@ -31,14 +31,19 @@ func (s *Service) prepare(ctx context.Context, a *Attempt, writable bool, deadli
 	return nil
 }
 
-// refused returns the error of a message that the outbox could never send, or nil.
-func (s *Service) refused(ctx context.Context, m *Message) error {
+// refused returns the error of an attempt with a message that the proxy would never take, or nil. It runs after the replay,
+// because a request that was accepted without a proxy must get the same answer behind one.
+func (s *Service) refused(ctx context.Context, a *Attempt) error {
 	if s.config.Refusals == nil {
 		return nil
 	}
 	var wrong []FieldError
-	for _, refusal := range s.config.Refusals(ctx, m) {
+	for _, refusal := range s.config.Refusals(ctx, &a.Message) {
 		wrong = append(wrong, refusal.Invalid(""))
+	}
+	a.Request.Proxied = true
+	if len(wrong) == 0 {
+		wrong = a.Request.makeFurther(a.Kind)
 	}
 	if len(wrong) == 0 {
 		return nil

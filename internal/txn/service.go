@@ -15,8 +15,8 @@ type Config struct {
 	// transaction waits.
 	WorkAtOnce int
 	Timing     Timing
-	// Refusals returns the reasons why brokers would never accept a message, so that the request fails before its commit. It may
-	// be nil.
+	// Refusals returns the reasons why the proxy would never accept a message, so that the request fails before its commit. It is
+	// nil if there is no proxy.
 	Refusals func(ctx context.Context, m *Message) []*SendError
 	// Reached is called with the name of each point that an attempt reaches, so that tests can stop the process there; nil
 	// in production builds.

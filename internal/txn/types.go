@@ -210,6 +210,7 @@ type Request struct {
 	Header      func(name string) string // reads the HTTP request, for selectors; nil: there is none
 	Parsed      any                      // the result of the kind's Parser; nil without one
 	Further     []FurtherMessage         // made by the kind's rules from the payload
+	Proxied     bool                     // its messages go through a proxy; set together with the full id
 }
 
 // FullID is the id of a transaction everywhere except in the API. Tenants share tables and topics, so ids of different

@@ -3,31 +3,7 @@ package txn
 import (
 	"encoding/json"
 	"fmt"
-	"maps"
-	"slices"
-	"strconv"
-	"strings"
 	"time"
-	"unicode/utf8"
-
-	"github.com/go-json-experiment/json/jsontext"
-)
-
-// Limits of a request. MaxMessageSize is the broker's default maxMessageSize; the body and the properties together stay
-// below it. MaxPropertiesSize is the limit of the broker's message format (a signed 16-bit length), less the properties
-// that the service adds. MaxIDLength is for the id as the client knows it.
-const (
-	MaxIDLength       = 255
-	MaxFullIDLength   = MaxIDLength + 1 + 63 // with a tenant
-	MaxShardKeyLength = 255
-	MaxMessageSize    = 4 << 20
-	MaxPropertiesSize = 32767 - ownPropertiesSize
-
-	// ownPropertiesSize is an upper bound, in bytes, of the properties that the service adds.
-	ownPropertiesSize = 2048
-	// maxLateBody bounds a body that is not the request's payload, such as a result or the payload of a decision. It leaves room
-	// for the largest possible properties.
-	maxLateBody = MaxMessageSize - MaxPropertiesSize - ownPropertiesSize
 )
 
 // fieldErrors collects the mistakes in a request.
@@ -39,16 +15,10 @@ func (f *fieldErrors) add(pointer, format string, args ...any) {
 
 // validate makes all checks that need neither the broker nor the database.
 func (r *Request) validate(kind *Kind) error {
-	if err := r.checkSize(kind); err != nil { // first, to limit the work of the other checks
+	errs, err := r.checkMessage(kind)
+	if err != nil {
 		return err
 	}
-	var errs fieldErrors
-	checkID(&errs, r.ID)
-	checkShardKey(&errs, r.ShardKey)
-	if len(r.Payload) == 0 {
-		errs.add("/payload", "is required")
-	}
-	r.labels().check(&errs, "")
 	r.checkTimes(&errs, kind)
 	if len(errs) > 0 {
 		return Invalid(errs...)
@@ -61,6 +31,25 @@ func (r *Request) validate(kind *Kind) error {
 		return Invalid(wrong...)
 	}
 	return nil
+}
+
+// checkMessage returns the mistakes in the request's own message, or the error for a message that is too large.
+func (r *Request) checkMessage(kind *Kind) (fieldErrors, error) {
+	limits, who := AtOnce(), "the broker accepts"
+	if kind.Via == ViaOutbox || kind.Fallback == FallbackOutbox {
+		limits, who = AfterCommit(), "this kind accepts"
+	}
+	m := Message{TxID: r.ID, Kind: r.Kind, ShardKey: r.ShardKey, Tag: r.Tag, Keys: r.Keys, Properties: r.Properties, Body: r.Payload}
+	v := m.Check(limits)
+	if v.TooLarge() {
+		return nil, Errorf(CodePayloadTooLarge, "payload and properties have %d bytes, %s %d", v.Size, who, v.Most)
+	}
+	for i := range v.Wrong {
+		if v.Wrong[i].Pointer == "/body" {
+			v.Wrong[i] = FieldError{Pointer: "/payload", Message: "is required"}
+		}
+	}
+	return v.Wrong, nil
 }
 
 func (r *Request) checkPayload(kind *Kind) []FieldError {
@@ -108,92 +97,3 @@ func checkPayload(kind *Kind, payload json.RawMessage) []FieldError {
 	}
 	return wrong
 }
-
-func checkID(errs *fieldErrors, id string) {
-	if len(id) > MaxIDLength {
-		errs.add("/id", "has %d characters, at most %d are allowed", len(id), MaxIDLength)
-	}
-	if id == "." || id == ".." {
-		errs.add("/id", "must not be . or ..: clients take these out of a path (RFC 3986, section 5.2.4), and could not ask for the transaction")
-	}
-	for i := range len(id) {
-		if id[i] <= ' ' || id[i] > '~' {
-			errs.add("/id", "must be printable ASCII without spaces; character %d is not", i+1)
-			return
-		}
-	}
-}
-
-func checkShardKey(errs *fieldErrors, key string) {
-	if key == "" {
-		errs.add("/shard_key", "is required and must not be empty")
-		return
-	}
-	if n := utf8.RuneCountInString(key); n > MaxShardKeyLength {
-		errs.add("/shard_key", "has %d characters, at most %d are allowed", n, MaxShardKeyLength)
-	}
-	checkText(errs, "/shard_key", key)
-}
-
-func checkTag(errs *fieldErrors, pointer, tag string) {
-	if len(tag) > 127 {
-		errs.add(pointer, "has %d bytes, at most 127 are allowed", len(tag))
-	}
-	if strings.Contains(tag, "||") || strings.TrimSpace(tag) != tag || tag == "*" {
-		errs.add(pointer, "must not contain ||, begin or end with a space, or be *: consumers could not subscribe to it")
-	}
-	checkText(errs, pointer, tag)
-}
-
-func checkKeys(errs *fieldErrors, within string, keys []string) {
-	for i, key := range keys {
-		pointer := within + "/" + strconv.Itoa(i)
-		if key == "" || strings.ContainsAny(key, " \t\r\n") {
-			errs.add(pointer, "must not be empty or contain spaces: RocketMQ separates keys with them")
-		}
-		checkText(errs, pointer, key)
-	}
-}
-
-func checkProperties(errs *fieldErrors, within string, properties map[string]string) {
-	for _, name := range slices.Sorted(maps.Keys(properties)) {
-		pointer := string(jsontext.Pointer(within).AppendToken(name))
-		switch {
-		case name == "":
-			errs.add(pointer, "a property needs a name")
-		case reserved(name) != "":
-			errs.add(pointer, "the name %s is reserved: %s", name, reserved(name))
-		case properties[name] == "":
-			errs.add(pointer, "must not be empty: RocketMQ drops properties without a value")
-		}
-		checkText(errs, pointer, name)
-		checkText(errs, pointer, properties[name])
-	}
-}
-
-// checkText refuses characters that a RocketMQ property cannot hold (\x01 and \x02 are its separators) or that PostgreSQL's
-// text cannot hold (\x00).
-func checkText(errs *fieldErrors, pointer, text string) {
-	if strings.ContainsAny(text, "\x00\x01\x02") {
-		errs.add(pointer, "must not contain the characters U+0000, U+0001 or U+0002")
-	}
-}
-
-// checkSize refuses requests that are too large for the broker. The broker itself would refuse a half message in time, but
-// a message that is sent after the commit could never be delivered.
-func (r *Request) checkSize(kind *Kind) error {
-	properties, tooMany := r.labels().size("", len(FullID(r.Tenant, r.ID))+len(r.ShardKey), ", id and shard key")
-	if tooMany != nil {
-		return Invalid(*tooMany)
-	}
-	most, who := MaxMessageSize, "the broker accepts"
-	if kind.Via == ViaOutbox || kind.Fallback == FallbackOutbox {
-		most, who = MaxMessageSize-ownPropertiesSize, "this kind accepts"
-	}
-	if size := len(r.Payload) + properties; size > most {
-		return Errorf(CodePayloadTooLarge, "payload and properties have %d bytes, %s %d", size, who, most)
-	}
-	return nil
-}
-
-func (r *Request) labels() *Labels { return &Labels{r.Tag, r.Keys, r.Properties} }

@@ -215,11 +215,6 @@ func TestSend(t *testing.T) {
 				"send 1 2 3 4 to a:1", "send 1 2 to a:1", "send 1 to a:1", "park 1: too large", "send 2 to a:1",
 				"give 3 back: <nil>", "send 4 to a:1", "reopen", "mark all 2 4",
 			}},
-		"too large for any broker: not sent": {&world{sizes: map[string]int{"1": txn.MaxMessageSize + 1}}, []string{"1", "2"}, []string{"2"},
-			[]string{
-				fmt.Sprintf("park 1: body and properties have %d bytes, the broker accepts %d", txn.MaxMessageSize+1, txn.MaxMessageSize),
-				"send 2 to a:1", "reopen", "mark all 2",
-			}},
 		"not sent: all are given back": {&world{sendErrs: []error{unsent}}, []string{"1", "2"}, nil,
 			[]string{"send 1 2 to a:1", "back off t on a, busy: false", "give 1 2 back: not sent", "delivery_failed of 1", "delivery_failed of 2"}},
 		"busy": {&world{sendErrs: []error{busy}}, []string{"1"}, nil,

@@ -2,7 +2,6 @@ package outbox
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -227,12 +226,6 @@ func (s *sending) transmit(ctx context.Context, claims []txn.Claim) error {
 	defer cancel()
 	broker, before := s.outbox.ports.Broker, writeBefore(claims)
 	if len(claims) == 1 {
-		if size := broker.Size(&claims[0].Message); size > txn.MaxMessageSize { // not sent, because the broker might close the connection
-			return &txn.SendError{
-				Outcome: txn.RefusedForGood, Reason: txn.ReasonTooLarge,
-				Words: fmt.Sprintf("body and properties have %d bytes, the broker accepts %d", size, txn.MaxMessageSize),
-			}
-		}
 		return broker.Send(ctx, claims[0].Message, before)
 	}
 	messages := make([]txn.Message, len(claims))

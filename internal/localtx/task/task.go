@@ -88,7 +88,7 @@ func checkFurther(all []txn.FurtherMessage) error {
 		return fmt.Errorf("the handler adds %d messages, at most %d are allowed", len(all), txn.MostFurther)
 	}
 	for i := range all {
-		if wrong := all[i].Check(); len(wrong) > 0 {
+		if wrong := all[i].Check(nil); len(wrong) > 0 {
 			return fmt.Errorf("message %d that the handler adds: %s %s", i, wrong[0].Pointer, wrong[0].Message)
 		}
 	}

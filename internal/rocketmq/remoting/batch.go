@@ -73,7 +73,7 @@ func (b *BatchRequest) check() error {
 	for i := range b.Messages {
 		m := &b.Messages[i]
 		single := SendRequest{Topic: b.Topic, QueueID: b.QueueID, Body: m.Body, Properties: m.Properties}
-		if err := single.check(); err != nil {
+		if err := single.check(""); err != nil {
 			return fmt.Errorf("message %d of the batch: %w", i, err)
 		}
 		if m.UniqKey == "" || hasSeparator(m.UniqKey) {

@@ -28,6 +28,13 @@ const (
 	maxFields  = 1 << 12
 )
 
+// maxSent is the largest frame that RocketMQ reads, with its length, in bytes (NettyDecoder). After a larger one it closes the
+// connection, and all other requests on it fail.
+const maxSent = 16 << 20
+
+// MaxBody is the largest body of a request that fits into a frame with any header.
+const MaxBody = maxSent - 8 - maxHeader
+
 // Bits of a frame's flag.
 const (
 	flagReply  = 1 << 0
@@ -179,7 +186,7 @@ func appendFrame(w *fieldWriter, opaque int32, req *request) error {
 	}
 	headerLen := len(w.buf) - start - 8
 	length := 4 + headerLen + len(req.body)
-	if headerLen > maxHeader || length > maxFrame {
+	if headerLen > maxHeader || 4+length > maxSent {
 		w.buf = w.buf[:start]
 		return fmt.Errorf("%w: frame of %d bytes, %d of them header", ErrInvalid, length, headerLen)
 	}

@@ -196,7 +196,7 @@ func TestPropertiesSurviveTheRoundTrip(t *testing.T) {
 		want := Properties(rapid.SliceOf(rapid.Custom(func(t *rapid.T) Property {
 			return Property{text.Draw(t, "name"), text.Draw(t, "value")}
 		})).Draw(t, "properties"))
-		if err := want.check(); err != nil {
+		if err := want.check(0); err != nil {
 			t.Fatal(err)
 		}
 		got := ParseProperties(want.Encode())

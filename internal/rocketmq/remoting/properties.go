@@ -21,9 +21,12 @@ const (
 	PropDeliverAt   = "TIMER_DELIVER_MS" // milliseconds since 1970
 )
 
-// maxProperties is the largest length of all properties, in bytes. The broker stores it as a signed 16-bit number, and itself
-// adds about 100 bytes to a half message.
+// maxProperties is the largest length of all properties, in bytes. The broker stores it as a signed 16-bit number.
 const maxProperties = 1<<15 - 1
+
+// halfRoom is the room, in bytes, for the properties that the client and the broker add to a half message and its copies, without
+// the names of topic and producer group. If a copy does not fit, the broker stops its check-backs for all producer groups.
+const halfRoom = 400
 
 // Property is one property of a message.
 type Property struct{ Name, Value string }
@@ -43,9 +46,9 @@ func (p Properties) Get(name string) string {
 }
 
 // check returns the reason why p cannot be sent. RocketMQ silently drops a property with an empty name or value, and a separator
-// inside would end it early.
-func (p Properties) check() error {
-	size := 0
+// inside would end it early. added is the size of the properties that are added later.
+func (p Properties) check(added int) error {
+	size := added
 	for i := range p {
 		if p[i].Name == "" || p[i].Value == "" {
 			return fmt.Errorf("%w: property %q is empty", ErrInvalid, p[i].Name)

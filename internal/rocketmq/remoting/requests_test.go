@@ -166,7 +166,7 @@ func TestInvalidMessageIsNotSent(t *testing.T) {
 		"empty property":  {Topic: "t", Body: []byte("x"), Properties: Properties{{"a", ""}}},
 		"separator":       {Topic: "t", Body: []byte("x"), Properties: Properties{{"a", "b\x02c\x01d"}}},
 		"long properties": {Topic: "t", Body: []byte("x"), Properties: Properties{{"a", string(make([]byte, 1<<15))}}},
-		"huge body":       {Topic: "t", Body: make([]byte, maxFrame)},
+		"huge body":       {Topic: "t", Body: make([]byte, maxSent)},
 	} {
 		_, err := c.Sender().Send(t.Context(), broker, &request)
 		if !errors.Is(err, ErrNotSent) || !errors.Is(err, ErrInvalid) {

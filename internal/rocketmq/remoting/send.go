@@ -106,7 +106,7 @@ func (s Sender) sendRequest(broker string, m *SendRequest) (*request, string, er
 		h.uniqKey = UniqKey()
 	}
 	req := &request{op: "send", code: codeSendV2, header: h, body: m.Body}
-	if err := m.check(); err != nil {
+	if err := m.check(h.group); err != nil {
 		return nil, "", notSent(req.op, broker, err)
 	}
 	return req, h.uniqKey, nil
@@ -144,12 +144,15 @@ func (s Sender) sendOneWay(broker string, req *request, writeBefore time.Time) e
 
 // check refuses messages that the protocol cannot express. It also refuses empty bodies, because a broker fails on them without a
 // proper answer.
-func (m *SendRequest) check() error {
+func (m *SendRequest) check(group string) error {
 	if m.Topic == "" || len(m.Topic) > 127 || len(m.Body) == 0 || m.QueueID < 0 {
 		return fmt.Errorf("%w: topic of %d bytes, queue %d, body of %d bytes",
 			ErrInvalid, len(m.Topic), m.QueueID, len(m.Body))
 	}
-	return m.Properties.check()
+	if m.Half {
+		return m.Properties.check(halfRoom + len(m.Topic) + len(group))
+	}
+	return m.Properties.check(0)
 }
 
 // accepted reports whether the reply means that the message is stored.

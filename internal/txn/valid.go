@@ -1,0 +1,369 @@
+package txn
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/go-json-experiment/json/jsontext"
+)
+
+// This file defines a valid message for every way in. The SQL function txsvc.publish repeats the rules, because it runs without
+// the service, and TestPublishAgrees compares the two.
+
+// Limits of a message. MaxMessageSize is the broker's default maxMessageSize. MaxPropertiesSize bounds labels, id and shard key
+// together. MaxIDLength is for the id as the client knows it.
+const (
+	MaxIDLength       = 255
+	MaxFullIDLength   = MaxIDLength + 1 + 63 // with a tenant
+	MaxShardKeyLength = 255
+	MaxMessageSize    = 4 << 20
+	MaxPropertiesSize = storedPropertiesSize - ownPropertiesSize
+
+	maxTagSize   = 127
+	maxTopicSize = 127
+	maxTraceSize = 255
+	// storedPropertiesSize is the limit of the broker's message format, a signed 16-bit length. A broker adds properties to each
+	// copy of a half message. If a copy does not fit, the broker stops its check-backs for all producer groups.
+	storedPropertiesSize = 32767
+	// brokerPropertiesSize is an upper bound, in bytes, of the properties that the connection and the broker add, without the
+	// names of topic and producer group. About 200 bytes of it are for the name of the cluster.
+	brokerPropertiesSize = 512
+	// ownPropertiesSize is an upper bound, in bytes, of all properties that are added to a message of the service.
+	ownPropertiesSize = 2048
+	// maxLateBody bounds a body that is not the request's payload, such as a result or the payload of a decision. It leaves room
+	// for the largest possible properties.
+	maxLateBody = MaxMessageSize - storedPropertiesSize
+)
+
+// Default limits of a proxy (ProxyConfig). The size is that of all properties, the tag and the keys together.
+const (
+	ProxyDelay          = 24 * time.Hour // how far in the future a message can be delivered
+	proxyPropertiesSize = 16 << 10
+	proxyProperties     = 128
+)
+
+// Labels are the parts of a message, other than its body, that a client may give.
+type Labels struct {
+	Tag        string
+	Keys       []string
+	Properties map[string]string
+}
+
+// Limits are the bounds that differ between the ways in.
+type Limits struct {
+	properties int // bytes of labels, id and shard key
+	size       int // bytes of the body, and in the service also of the properties
+	// library turns off the rules that only the service needs, for its tables and its API. The rules of RocketMQ remain.
+	library bool
+}
+
+// AtOnce returns the limits of a message that the service sends before it answers.
+func AtOnce() Limits { return Limits{properties: MaxPropertiesSize, size: MaxMessageSize} }
+
+// AfterCommit returns the limits of a message that the service sends after its transaction has committed. Such a message fits
+// into MaxMessageSize with all added properties, because nobody could be told of a refusal.
+func AfterCommit() Limits {
+	return Limits{properties: MaxPropertiesSize, size: MaxMessageSize - ownPropertiesSize}
+}
+
+// OfLibrary returns the limits of package producer, for brokers that take bodies of maxBody bytes.
+func OfLibrary(topic, group string, maxBody int) Limits {
+	return Limits{properties: storedPropertiesSize - brokerPropertiesSize - len(topic) - len(group), size: maxBody, library: true}
+}
+
+// Verdict is the result of [Message.Check]. The zero value means that the message is valid.
+type Verdict struct {
+	Wrong []FieldError // with pointers such as /shard_key, /keys/1 or /body
+	// Size and Most are set if the message is too large: its size and the limit, in bytes. Wrong is empty then.
+	Size, Most int
+}
+
+// TooLarge reports whether the message is larger than the limit.
+func (v *Verdict) TooLarge() bool { return v.Size > v.Most }
+
+// Check returns the mistakes in a message. TxID must be the id as the client chose it, without a tenant, and empty if the id is
+// generated. A bad trace context is no mistake; see [Message.Trace]. The service's topics are checked with its configuration.
+func (m *Message) Check(l Limits) Verdict {
+	size, tooMany := m.propertiesSize(l) // first, to limit the work of the other checks
+	if tooMany != nil {
+		return Verdict{Wrong: []FieldError{*tooMany}}
+	}
+	if l.library {
+		size = 0 // brokers apply their limit to the body alone
+	}
+	if size += len(m.Body); size > l.size {
+		return Verdict{Size: size, Most: l.size}
+	}
+	c := checker{library: l.library}
+	if l.library {
+		if wrong := checkSendable(m.Topic); wrong != "" {
+			c.add("/topic", "%s", wrong)
+		}
+	}
+	c.id(m.TxID)
+	c.shardKey(m.ShardKey)
+	if len(m.Body) == 0 {
+		c.add("/body", "must not be empty: RocketMQ has no empty messages")
+	}
+	c.tag(m.Tag)
+	c.keys(m.Keys)
+	c.properties(m.Properties)
+	c.text("/parent", m.Parent)
+	return Verdict{Wrong: c.fieldErrors}
+}
+
+// propertiesSize returns the bytes that labels, id and shard key take among the properties. If they are too many, the error
+// points to the largest field.
+func (m *Message) propertiesSize(l Limits) (int, *FieldError) {
+	keys, named := 0, 0
+	for _, key := range m.Keys {
+		keys += storedSize(key) + 1
+	}
+	for name, value := range m.Properties {
+		named += storedSize(name) + storedSize(value) + 2
+	}
+	longParent := max(0, len(m.Parent)-MaxFullIDLength) // ownPropertiesSize has room for the id of a transaction
+	size := len(m.TxID) + storedSize(m.ShardKey) + storedSize(m.Tag) + keys + named + longParent
+	if l.library {
+		size += len(m.Trace()) // ownPropertiesSize has room for it, and brokerPropertiesSize has not
+	}
+	if size <= l.properties {
+		return size, nil
+	}
+	pointer, id := "/properties", ""
+	if keys > named {
+		pointer = "/keys"
+	}
+	if m.Kind != "" {
+		id = ", id"
+	}
+	return size, &FieldError{pointer, fmt.Sprintf("properties, keys, tag%s and shard key have %d bytes together, at most %d are allowed", id, size, l.properties)}
+}
+
+// storedSize returns the most bytes that a broker stores for a text. It replaces bytes that are not UTF-8 with U+FFFD, which has three.
+func storedSize(text string) int {
+	if utf8.ValidString(text) {
+		return len(text)
+	}
+	return len(string([]rune(text)))
+}
+
+// Trace returns the trace context that the message carries. It is empty if Traceparent is too long or is not printable ASCII,
+// because a bad trace context must never stop a message.
+func (m *Message) Trace() string {
+	if len(m.Traceparent) > maxTraceSize || strings.ContainsFunc(m.Traceparent, func(r rune) bool { return r < ' ' || r > '~' }) {
+		return ""
+	}
+	return m.Traceparent
+}
+
+// CheckProxied returns the reasons for which a proxy refuses a message that brokers take. TxID must be the full id.
+func (m *Message) CheckProxied() []FieldError {
+	const plain = "must not have control characters behind a proxy"
+	var errs fieldErrors
+	if strings.Contains(m.Tag, "|") || hasControl(m.Tag) || m.Tag != "" && strings.TrimFunc(m.Tag, isJavaSpace) == "" {
+		errs.add("/tag", "must have neither | nor control characters behind a proxy, and not only spaces")
+	}
+	if hasControl(m.ShardKey) {
+		errs.add("/shard_key", plain)
+	}
+	if slices.ContainsFunc(m.Keys, hasControl) {
+		errs.add("/keys", plain)
+	}
+	for name, value := range m.Properties {
+		if hasControl(name) || hasControl(value) {
+			errs.add("/properties", plain)
+			break
+		}
+	}
+	if hasControl(m.Parent) {
+		errs.add("/parent", plain)
+	}
+	if !m.fitsProxy("") {
+		errs.add("/properties", "are too many: a proxy takes %d properties, and %d bytes of them, tag and keys", proxyProperties, proxyPropertiesSize)
+	}
+	return errs
+}
+
+// TraceFitsProxy reports whether a proxy has room for the trace context. If not, the message goes without it.
+func (m *Message) TraceFitsProxy() bool { return m.fitsProxy(m.Trace()) }
+
+// fitsProxy counts the properties as a proxy does, with those that the service adds.
+func (m *Message) fitsProxy(trace string) bool {
+	count, size := 0, len(m.Tag)+len(m.TxID) // the id is also the first key
+	add := func(name, value string) {
+		if value != "" {
+			count, size = count+1, size+len(name)+len(value)
+		}
+	}
+	add("SHARDING_KEY", m.ShardKey)
+	add("TX_ID", m.TxID)
+	add("TX_KIND", m.Kind)
+	add("TX_PARENT", m.Parent)
+	add("traceparent", trace)
+	for name, value := range m.Properties {
+		add(name, value)
+	}
+	for _, key := range m.Keys {
+		size += len(key)
+	}
+	return count <= proxyProperties && size <= proxyPropertiesSize
+}
+
+func hasControl(text string) bool { return strings.ContainsFunc(text, unicode.IsControl) }
+
+// isJavaSpace is Java's Character.isWhitespace without the control characters. Java 8 also counts U+180E.
+func isJavaSpace(r rune) bool {
+	return r == '\u180e' || unicode.Is(unicode.Z, r) && r != '\u00a0' && r != '\u2007' && r != '\u202f'
+}
+
+// CheckShardKey returns the mistakes in a shard key at /shard_key.
+func CheckShardKey(key string) []FieldError {
+	var c checker
+	c.shardKey(key)
+	return c.fieldErrors
+}
+
+// CheckTag returns the mistakes in a tag at /tag.
+func CheckTag(tag string) []FieldError {
+	var c checker
+	c.tag(tag)
+	return c.fieldErrors
+}
+
+// checker collects the mistakes in the fields of a message.
+type checker struct {
+	fieldErrors
+	library bool // see Limits
+}
+
+func (c *checker) id(id string) {
+	if len(id) > MaxIDLength {
+		c.add("/id", "has %d characters, at most %d are allowed", len(id), MaxIDLength)
+	}
+	if id == "." || id == ".." {
+		c.add("/id", "must not be . or ..: clients take these out of a path (RFC 3986, section 5.2.4), and could not ask for the transaction")
+	}
+	for i := range len(id) {
+		if id[i] <= ' ' || id[i] > '~' {
+			c.add("/id", "must be printable ASCII without spaces; character %d is not", i+1)
+			return
+		}
+	}
+}
+
+func (c *checker) shardKey(key string) {
+	switch n := utf8.RuneCountInString(key); {
+	case c.library:
+	case n == 0:
+		c.add("/shard_key", "is required and must not be empty")
+	case n > MaxShardKeyLength:
+		c.add("/shard_key", "has %d characters, at most %d are allowed", n, MaxShardKeyLength)
+	}
+	c.text("/shard_key", key)
+}
+
+// tag refuses only ASCII spaces at the ends, because RocketMQ trims no others from the tags of a subscription.
+func (c *checker) tag(tag string) {
+	if !c.library && len(tag) > maxTagSize {
+		c.add("/tag", "has %d bytes, at most %d are allowed", len(tag), maxTagSize)
+	}
+	if !c.library && (strings.Contains(tag, "||") || strings.Trim(tag, " \t\n\v\f\r") != tag || tag == "*") {
+		c.add("/tag", "must not contain ||, begin or end with a space, or be *: consumers could not subscribe to it")
+	}
+	c.text("/tag", tag)
+}
+
+func (c *checker) keys(keys []string) {
+	for i, key := range keys {
+		pointer := "/keys/" + strconv.Itoa(i)
+		if !c.library && (key == "" || strings.ContainsAny(key, " \t\r\n")) {
+			c.add(pointer, "must not be empty or contain spaces: RocketMQ separates keys with them")
+		}
+		c.text(pointer, key)
+	}
+}
+
+func (c *checker) properties(properties map[string]string) {
+	if len(properties) == 0 { // sorting allocates even for an empty map
+		return
+	}
+	for _, name := range slices.Sorted(maps.Keys(properties)) {
+		pointer, value := string(jsontext.Pointer("/properties").AppendToken(name)), properties[name]
+		switch {
+		case reserved(name) != "":
+			c.add(pointer, "the name %s is reserved: %s", name, reserved(name))
+		case c.library && value == "":
+			continue // the property is not sent
+		case name == "":
+			c.add(pointer, "a property needs a name")
+		case value == "":
+			c.add(pointer, "must not be empty: RocketMQ drops properties without a value")
+		}
+		c.text(pointer, name)
+		c.text(pointer, value)
+	}
+}
+
+// text refuses the separators of RocketMQ's properties. In the service it also refuses \x00, which PostgreSQL's text cannot hold.
+func (c *checker) text(pointer, text string) {
+	switch {
+	case c.library && HasSeparator(text):
+		c.add(pointer, "must not contain the characters U+0001 or U+0002")
+	case !c.library && strings.ContainsAny(text, "\x00\x01\x02"):
+		c.add(pointer, "must not contain the characters U+0000, U+0001 or U+0002")
+	}
+}
+
+// HasSeparator reports whether a text has one of the characters that separate the properties of a message.
+func HasSeparator(text string) bool { return strings.ContainsAny(text, "\x01\x02") }
+
+// The rules for topics are those of RocketMQ's TopicValidator.
+var (
+	// closedTopics take no messages from producers.
+	closedTopics = []string{
+		"SCHEDULE_TOPIC_XXXX", "RMQ_SYS_TRANS_HALF_TOPIC", "RMQ_SYS_TRANS_OP_HALF_TOPIC", "TRANS_CHECK_MAX_TIME_TOPIC", "SELF_TEST_TOPIC", "OFFSET_MOVED_EVENT",
+	}
+	// systemTopics take messages, but RocketMQ itself uses them.
+	systemTopics = []string{"TBW102", "BenchmarkTest", "CHECKPOINT_TOPIC"}
+	// systemPrefixes are prefixes of topics that brokers create for themselves. %LMQ% is for light message queues.
+	systemPrefixes = []string{"%RETRY%", "%DLQ%", "%LMQ%"}
+)
+
+const (
+	topicCharacters = "%|_-0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
+	ownTopic        = "this topic is RocketMQ's own"
+)
+
+// checkSendable returns the reason why no producer can send to the topic, or "".
+func checkSendable(name string) string {
+	switch {
+	case name == "" || len(name) > maxTopicSize || strings.Trim(name, topicCharacters) != "":
+		return "the name of a topic has at most 127 letters, digits and the characters % | _ -"
+	case slices.Contains(closedTopics, name):
+		return ownTopic
+	}
+	return ""
+}
+
+// CheckTopic returns the reason why the service cannot have the topic, or "".
+func CheckTopic(name string) string {
+	if wrong := checkSendable(name); wrong != "" {
+		return wrong
+	}
+	if slices.Contains(systemTopics, name) || strings.HasPrefix(strings.ToUpper(name), "RMQ_SYS_") {
+		return ownTopic
+	}
+	for _, prefix := range systemPrefixes {
+		if strings.HasPrefix(name, prefix) {
+			return "topics that begin with " + prefix + " are RocketMQ's own"
+		}
+	}
+	return ""
+}
