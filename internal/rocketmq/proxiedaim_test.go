@@ -2,6 +2,7 @@ package rocketmq
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -24,9 +25,17 @@ type scriptedProxy struct {
 	down   string // the brokers to which the proxy cannot connect
 	next   string // replaces listed just before the next message; empty: no change
 	stored []txn.Queue
+
+	successor *scriptedProxy // gets new connections; nil: this proxy does
+	opened    int            // number of new connections
 }
 
 func (s *scriptedProxy) Close() error { return nil }
+
+func (s *scriptedProxy) Another() (proxy.Conn, error) {
+	s.opened++
+	return cmp.Or(s.successor, s), nil
+}
 
 func (s *scriptedProxy) Call(ctx context.Context, method string, request []byte) ([]byte, error) {
 	pause.For(ctx, time.Millisecond)
@@ -36,6 +45,9 @@ func (s *scriptedProxy) Call(ctx context.Context, method string, request []byte)
 		return append(binary.AppendUvarint([]byte{byte(field<<3 | 2)}, uint64(len(value))), value...)
 	}
 	answer := part(1, number(1, int(proxy.CodeOK)))
+	if s.listed == "" {
+		return part(1, number(1, int(proxy.CodeTopicNotFound))), nil
+	}
 	if strings.HasSuffix(method, "QueryRoute") {
 		for _, broker := range []byte(s.listed) {
 			answer = append(answer, bytes.Repeat(part(2, number(3, 4), part(4, part(1, []byte{broker})), number(5, int(proxy.TypeFIFO))), 4)...)
@@ -125,6 +137,25 @@ func TestNoRetryWhileProxyMayDropBroker(t *testing.T) {
 		pause.For(t.Context(), downFor)
 		if err := p.Send(t.Context(), keyed(1, a), time.Time{}); err != nil || !slices.Equal(remote.stored, []txn.Queue{b, a}) {
 			t.Errorf("got %v, stored in %v, want %v and %v", err, remote.stored, b, a)
+		}
+	})
+}
+
+// TestNameLeadsToNewProxy: a proxy has lost its brokers. The client tries one new connection in 5 s, and moves to the first one
+// whose proxy knows the topic.
+func TestNameLeadsToNewProxy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		old := &scriptedProxy{}
+		p, m := old.client(""), keyed(1, txn.Queue{Broker: "a"})
+		for range 100 {
+			if err := p.Send(t.Context(), m, time.Time{}); txn.ReasonOf(err) != txn.ReasonNoQueue || old.opened != 1 {
+				t.Fatalf("got %v after %d new connections, want a missing topic after 1", err, old.opened)
+			}
+		}
+		old.successor = &scriptedProxy{listed: "a"}
+		pause.For(t.Context(), 5*time.Second)
+		if err := p.Send(t.Context(), m, time.Time{}); err != nil || len(old.successor.stored) != 1 {
+			t.Errorf("got %v, and %v at the new proxy, want one message there", err, old.successor.stored)
 		}
 	})
 }

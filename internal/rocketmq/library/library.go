@@ -65,16 +65,24 @@ type libraryProducer struct {
 
 	mu       sync.Mutex
 	producer rocketmq.Producer // created when it is first needed
+	replaced rocketmq.Producer // the previous producer, which finishes its messages; nil: none
+	renewed  time.Time         // when renew last started a producer
+	closed   bool
 }
 
-// started returns the producer, and starts it if necessary. Its group differs from the group of the half messages (property
-// PGROUP). Otherwise brokers would send check-backs to the library, which would never answer them.
-func (l *libraryProducer) started() (rocketmq.Producer, error) {
+// started returns the producer, and starts it if necessary.
+func (l *libraryProducer) started() (p rocketmq.Producer, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.producer != nil {
-		return l.producer, nil
+	if l.producer == nil {
+		l.producer, err = l.start()
 	}
+	return l.producer, err
+}
+
+// start starts a producer. Its group differs from the group of the half messages (property PGROUP). Otherwise brokers would send
+// check-backs to the library, which would never answer them.
+func (l *libraryProducer) start() (rocketmq.Producer, error) {
 	p, err := rocketmq.NewProducer(
 		producer.WithGroupName(l.config.Group+"-library"),
 		producer.WithInstanceName(remoting.UniqKey()),
@@ -92,8 +100,44 @@ func (l *libraryProducer) started() (rocketmq.Producer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("starting rocketmq-client-go: %w", errors.Join(err, l.nameservers.err()))
 	}
-	l.producer = p
 	return p, nil
+}
+
+// renewEvery is the shortest time between two new producers for one name server.
+const renewEvery = 5 * time.Second
+
+// renew sends the message with a new producer, at most once in renewEvery, and keeps that producer if the broker stores the
+// message. The library cannot be told to look the name server up again, or to connect again.
+func (l *libraryProducer) renew(message *primitive.Message) (*primitive.SendResult, error) {
+	l.mu.Lock()
+	due := time.Since(l.renewed) >= renewEvery
+	if due {
+		l.renewed = time.Now()
+	}
+	l.mu.Unlock()
+	if !due {
+		return nil, remoting.ErrNotSent
+	}
+	p, err := l.start()
+	if err != nil {
+		return nil, errors.Join(remoting.ErrNotSent, err)
+	}
+	result, err := p.SendSync(context.Background(), message)
+	if err != nil {
+		_ = p.Shutdown()
+		return nil, libraryError(err)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.closed {
+		_ = p.Shutdown()
+		return result, nil
+	}
+	if old := l.producer; old != nil {
+		time.AfterFunc(l.config.AnswerWithin, func() { _ = old.Shutdown() })
+	}
+	l.producer, l.replaced = p, l.producer
+	return result, nil
 }
 
 // chosenQueue returns the queue that the message names. It ignores the library's own list, which is up to 30 s old. If the topic
@@ -126,6 +170,33 @@ func (l *Sender) send(ctx context.Context, broker string, m *remoting.SendReques
 	message.WithProperty(remoting.PropUniqKey, m.UniqKey)
 	message.WithProperty(remoting.PropPrepared, "true")
 	message.WithProperty(remoting.PropGroup, l.config.Group)
+	result, err := l.sendKnown(ctx, broker, message)
+	if _, connected := l.remote.ConnectedSince(broker); !connected || !isUnsent(err) {
+		return result, err
+	}
+	// The broker is there, so the library has old routes, or asks a name server that has lost its brokers.
+	for at, p := range l.producers {
+		if ctx.Err() != nil {
+			break
+		}
+		stored, failed := p.renew(message)
+		if failed == nil {
+			l.knows.Store(broker, at)
+			return libraryResult(stored)
+		}
+		if !isUnsent(failed) {
+			return remoting.SendResult{}, failed
+		}
+	}
+	return result, err
+}
+
+func isUnsent(err error) bool {
+	return errors.Is(err, remoting.ErrNotSent) || errors.Is(err, remoting.ErrNoRoute)
+}
+
+// sendKnown sends the message with the first producer that knows the broker.
+func (l *Sender) sendKnown(ctx context.Context, broker string, message *primitive.Message) (remoting.SendResult, error) {
 	first := 0
 	if known, ok := l.knows.Load(broker); ok {
 		first = known.(int) //nolint:forcetypeassert // only numbers are stored
@@ -222,8 +293,11 @@ func (l *Sender) Close() {
 func (l *libraryProducer) close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.producer != nil {
-		_ = l.producer.Shutdown()
+	l.closed = true
+	for _, p := range []rocketmq.Producer{l.producer, l.replaced} {
+		if p != nil {
+			_ = p.Shutdown() // a second call does nothing
+		}
 	}
 }
 

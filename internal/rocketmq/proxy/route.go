@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"errors"
 	"net"
 	"slices"
 	"strconv"
@@ -74,9 +75,27 @@ func (r *Route) With(share Share) *Route {
 
 func byName(a, b Share) int { return strings.Compare(a.Broker, b.Broker) }
 
-// Route asks for a topic's queues. If the topic does not exist, the error is a [StatusError] with [CodeTopicNotFound].
+// Route asks for a topic's queues. If the proxy does not know the topic, Route also asks on a new connection. If the topic does not
+// exist, the error is a [StatusError] with [CodeTopicNotFound].
 func (c *Client) Route(ctx context.Context, topic string) (*Route, error) {
-	answer, err := c.conn.Call(ctx, methodRoute, record{}.part(1, resource(topic)).part(2, c.endpoints))
+	request := record{}.part(1, resource(topic)).part(2, c.endpoints)
+	route, err := readRoute(c.call(ctx, methodRoute, request))
+	if status, ok := errors.AsType[*StatusError](err); !ok || status.Code != CodeTopicNotFound {
+		return route, err
+	}
+	if c.renew(func(next Conn) bool {
+		ctx, cancel := context.WithTimeout(ctx, renewWithin)
+		defer cancel()
+		route, _ = readRoute(next.Call(ctx, methodRoute, request))
+		return route != nil
+	}) {
+		return route, nil
+	}
+	return nil, err
+}
+
+// readRoute decodes the result of a route query.
+func readRoute(answer []byte, err error) (*Route, error) {
 	if err != nil {
 		return nil, err
 	}

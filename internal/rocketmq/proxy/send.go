@@ -22,7 +22,7 @@ type Message struct {
 // Send stores one message. A [StatusError] has the proxy's answer, and [ErrNotSent] means that nothing was sent. After any other
 // error, the message may be stored now or later.
 func (c *Client) Send(ctx context.Context, m *Message) error {
-	answer, err := c.conn.Call(ctx, methodSend, record{}.part(1, m.record()))
+	answer, err := c.call(ctx, methodSend, record{}.part(1, m.record()))
 	if err != nil {
 		return err
 	}

@@ -63,6 +63,9 @@ func (c *Client) refreshAll() error {
 	ctx, cancel := context.WithTimeout(c.ctx, c.cfg.ReplyTimeout)
 	defer cancel()
 	masters, err := c.names.fetchMasters(ctx)
+	if err == nil && c.missesBroker(masters) && c.names.renewAll(ctx) {
+		masters, err = c.names.fetchMasters(ctx)
+	}
 	if err != nil {
 		return err
 	}
@@ -73,6 +76,16 @@ func (c *Client) refreshAll() error {
 		}
 	}
 	return nil
+}
+
+// missesBroker reports whether the list of masters is empty, or lacks a broker that the client knows.
+func (c *Client) missesBroker(masters []Master) bool {
+	for name := range *c.links.Load() {
+		if !slices.ContainsFunc(masters, func(m Master) bool { return m.Name == name }) {
+			return true
+		}
+	}
+	return len(masters) == 0
 }
 
 // Route returns the queues of a topic and their brokers. The client keeps routes in memory and refreshes them in the background.

@@ -15,6 +15,10 @@ import (
 // retryDown is how long requests skip a name server that has failed. In the meantime, reviveLoop asks whether it is back.
 const retryDown = 10 * time.Second
 
+// renewEvery is the shortest time between two replacements of a working connection to a name server. It limits the connections
+// that a missing topic causes.
+const renewEvery = 5 * time.Second
+
 // nameservers asks all name servers and combines their answers, because each knows only the brokers that have registered with it.
 // A name server may miss brokers if it has just started, or if their settings do not name it. Connections are opened when needed,
 // and reused.
@@ -26,6 +30,7 @@ type nameservers struct {
 	mu      sync.Mutex
 	conns   map[string]*conn
 	dialing map[string]chan struct{}
+	renewed map[string]time.Time // when renew last opened a connection
 	down    map[string]time.Time // the name servers that do not answer, and when they last failed
 	lacks   map[string][]string  // by topic, or "" for the list of brokers: what a name server misses and another one knows
 	lastOK  time.Time
@@ -38,7 +43,7 @@ type nameservers struct {
 func newNameservers(addrs []string, opts *connOptions, timeout time.Duration) *nameservers {
 	return &nameservers{
 		addrs: addrs, opts: opts, timeout: timeout, conns: make(map[string]*conn), dialing: make(map[string]chan struct{}),
-		down: make(map[string]time.Time), lacks: make(map[string][]string),
+		renewed: make(map[string]time.Time), down: make(map[string]time.Time), lacks: make(map[string][]string),
 	}
 }
 
@@ -104,6 +109,7 @@ func (n *nameservers) askAll(ctx context.Context, req *request) error {
 	return failed
 }
 
+// askOne asks one name server. If that server does not know a topic, askOne asks again on a new connection; see renew.
 func (n *nameservers) askOne(ctx context.Context, addr string, req *request) (Frame, error) {
 	ctx, cancel := context.WithTimeout(ctx, n.timeout)
 	defer cancel()
@@ -111,7 +117,56 @@ func (n *nameservers) askOne(ctx context.Context, addr string, req *request) (Fr
 	if err != nil {
 		return Frame{}, notSent(req.op, addr, err)
 	}
-	return c.call(ctx, req, time.Time{})
+	reply, err := c.call(ctx, req, time.Time{})
+	if err == nil && reply.Code == CodeTopicNotExist {
+		n.renew(ctx, addr)
+	} else if err == nil {
+		return reply, nil
+	}
+	n.mu.Lock()
+	next := n.conns[addr]
+	n.mu.Unlock()
+	if next == nil || next == c {
+		return reply, err
+	}
+	return next.call(ctx, req, time.Time{}) // renew has replaced c, for this caller or another one
+}
+
+// renew replaces the connection to addr, at most once in renewEvery, and reports whether it did. The address may lead to a new
+// name server by now, while the old one runs on without its brokers. If no new connection can be made, the old one stays.
+func (n *nameservers) renew(ctx context.Context, addr string) bool {
+	ctx, cancel := context.WithTimeout(ctx, n.timeout/2) // leave the caller time to go on with the old connection
+	defer cancel()
+	n.mu.Lock()
+	dialing := n.dialing[addr]
+	due := dialing == nil && n.conns[addr] != nil && time.Since(n.renewed[addr]) >= renewEvery
+	if due {
+		n.renewed[addr], n.dialing[addr] = time.Now(), make(chan struct{})
+	}
+	n.mu.Unlock()
+	if dialing != nil {
+		waitFor(ctx, dialing)
+	}
+	if !due {
+		return false
+	}
+	_, err := n.dial(ctx, addr)
+	return err == nil
+}
+
+// renewAll calls renew for the name servers that answer, and reports whether a connection was replaced.
+func (n *nameservers) renewAll(ctx context.Context) bool {
+	var renewed atomic.Bool
+	var all sync.WaitGroup
+	for _, addr := range n.up() {
+		all.Go(func() {
+			if n.renew(ctx, addr) {
+				renewed.Store(true)
+			}
+		})
+	}
+	all.Wait()
+	return renewed.Load()
 }
 
 // conn returns an open connection to addr. If there is none, one caller opens it, and the others wait.
@@ -140,7 +195,7 @@ func (n *nameservers) conn(ctx context.Context, addr string) (*conn, error) {
 	}
 }
 
-// dial connects to a server, and checks that it is a name server.
+// dial connects to a server, and checks that it is a name server. If a server answers, dial ends the previous connection.
 func (n *nameservers) dial(ctx context.Context, addr string) (*conn, error) {
 	c, err := dial(ctx, "", addr, n.opts)
 	if err == nil {
@@ -153,6 +208,10 @@ func (n *nameservers) dial(ctx context.Context, addr string) (*conn, error) {
 	defer n.mu.Unlock()
 	close(n.dialing[addr])
 	delete(n.dialing, addr)
+	if old := n.conns[addr]; old != nil && (err == nil || errors.Is(err, ErrProxy) || errors.Is(err, ErrNotNameserver)) {
+		go old.close()
+		delete(n.conns, addr)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -61,6 +61,8 @@ func TestBehindProxy(t *testing.T) {
 	e.awaitVisible(300)
 	replicas[0].kill()
 	proxy.Kill()
+	replicas[1].reload() // it keeps the known queues
+	replicas[1].mustPost("/v1/transactions", numbered("unordered", "reloaded", "key"), http.StatusCreated)
 	if err := proxy.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}

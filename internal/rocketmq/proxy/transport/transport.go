@@ -15,11 +15,17 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
 	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
+)
+
+const (
+	maxBackoff    = 2 * time.Second  // between attempts to connect; gRPC would wait up to 2 minutes
+	connectWithin = 20 * time.Second // the default of gRPC
 )
 
 // Config has the settings of a Conn. Address, ClientID and Dialer are required.
@@ -62,16 +68,23 @@ func New(c Config) (*Conn, error) {
 	if _, _, err := net.SplitHostPort(c.Address); err != nil {
 		return nil, fmt.Errorf("the proxy's address: %w", err)
 	}
+	pauses := backoff.DefaultConfig
+	pauses.MaxDelay = maxBackoff
 	options := []grpc.DialOption{
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: pauses, MinConnectTimeout: connectWithin}),
 		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDisableServiceConfig(), grpc.WithNoProxy(),
 		grpc.WithDefaultCallOptions(grpc.ForceCodec(codec{})), grpc.WithContextDialer(c.connect),
 	}
-	conn, err := grpc.NewClient("dns:///"+c.Address, options...)
+	// With passthrough, the dialer looks the name up for each connection. The resolver of gRPC does that once in 30 s at most.
+	conn, err := grpc.NewClient("passthrough:///"+c.Address, options...)
 	if err != nil {
 		return nil, fmt.Errorf("the proxy's address: %w", err)
 	}
 	return &Conn{c, conn}, nil
 }
+
+// Another implements proxy.Conn.
+func (c *Conn) Another() (proxy.Conn, error) { return New(c.config) }
 
 // Close ends the connection.
 func (c *Conn) Close() error { return c.conn.Close() }
