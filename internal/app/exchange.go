@@ -75,7 +75,7 @@ func (x *exchange) renew(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	plan, err := x.code.plan(file, x.participants, x.timing)
+	plan, err := x.planFor(file, x.timing)
 	if err != nil {
 		return err
 	}
@@ -90,6 +90,7 @@ func (x *exchange) renew(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	next.router.Inherit(old.router)
 	x.refusal.Store(false)
 	starting, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()

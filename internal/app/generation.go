@@ -22,20 +22,19 @@ import (
 	"github.com/txsvc/txsvc/internal/messages"
 	"github.com/txsvc/txsvc/internal/participant"
 	"github.com/txsvc/txsvc/internal/postgres/sequences"
-	"github.com/txsvc/txsvc/internal/rocketmq"
 	"github.com/txsvc/txsvc/internal/routing"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// generation has the parts of a service that depend on its kinds, including the connections to brokers. After a reload, a new
-// generation takes the requests, and the old one stops. The database and the brokers see them as two replicas, so a reload keeps
-// the same promises as a rolling restart.
+// generation has the parts of a service that depend on its kinds. After a reload, a new generation takes the requests, and the
+// old one stops. The database sees them as two replicas, so a reload keeps the same promises as a rolling restart.
 type generation struct {
 	*process
-	plan     *plan
-	registry *registry
-	handler  nethttp.Handler
-	requests sync.WaitGroup // the requests in flight
+	plan       *plan
+	registry   *registry
+	handler    nethttp.Handler
+	requests   sync.WaitGroup // the requests in flight
+	checkbacks sync.WaitGroup // the check-backs that are being answered
 
 	store      *store
 	mq         *client
@@ -91,16 +90,9 @@ func (p *process) generation(plan *plan) (*generation, error) {
 	ports := delivery.Ports{
 		Store: store, History: store, Published: store, Stranded: store, Topics: plan.published,
 	}
-	opened, err := p.broker.open(kinds, &flow, &ports, g.registry, log)
-	if err != nil {
-		g.store.Close()
-		return nil, err
-	}
-	g.mq = p.ownClient(opened)
+	g.adapt(&flow, &ports)
+	g.mq = p.ownClient(p.connection.messaging)
 	g.router = routing.New(plan.routes(timing), g.mq, g.store, g.registry, log)
-	if proxied, ok := opened.(*rocketmq.Proxied); ok {
-		proxied.Expect(g.router.Accepted)
-	}
 	metrics := txn.NewMetrics(instruments.In(g.registry))
 	metrics.Tracer = p.tracer
 	mq, router := g.mq, g.router
@@ -116,6 +108,7 @@ func (p *process) generation(plan *plan) (*generation, error) {
 	g.ready = readiness{dependencies{store.DB, mq, router, spares(kinds)}, g.deliveries, p.guard.checks, &p.refusal}
 	g.readyShown = &readyMetrics{readiness: g.ready, within: timing.ReadyWithin, stopping: p.stopping}
 	g.registry.MustRegister(g.readyShown)
+	var err error
 	g.handler, err = http.New(http.Config{
 		Transactions: service, Payloads: store, Records: txn.NewRecords(store, g.deliveries), Cursors: cursor.NewSealer(store.CursorKey), Messages: g.sender, Routes: router, HalfMessages: mq,
 		Readiness: g.ready, Kinds: kinds, Timing: timing, Retention: p.Retention, OpenAPI: p.code.OpenAPI, Gatherer: prometheus.Gatherers{p.registry, g.registry}, Registerer: g.registry,
@@ -132,7 +125,7 @@ func (p *process) generation(plan *plan) (*generation, error) {
 func (g *generation) start(ctx context.Context) error {
 	_ = g.store.Register(ctx, txn.ProducerOf(g.mq.NewUniqKey())) // must precede the first half message; KeepTrack retries
 	_ = g.places.Look(ctx)                                       // must precede the first ordered message; places.Run retries
-	err := g.mq.Start(ctx, g.router.Topics(), g.deliveries.Checkback)
+	err := g.connection.join(ctx, g)
 	g.ready.logMissing(ctx, g.log)
 	if err != nil {
 		return errors.Join(err, g.close(context.WithoutCancel(ctx)))
@@ -156,7 +149,7 @@ func (g *generation) start(ctx context.Context) error {
 // closeWithin limits the time in which a stopping generation unregisters from the brokers.
 const closeWithin = 5 * time.Second
 
-// stop sends the messages that wait in memory, unregisters from the brokers, and writes the last delivered marks. All requests
+// stop sends the messages that wait in memory, leaves the connection, and writes the last delivered marks. All requests
 // must have ended. The time argument is when the stop began.
 func (g *generation) stop(ctx context.Context, began time.Time) error {
 	ctx = context.WithoutCancel(ctx)
@@ -168,7 +161,7 @@ func (g *generation) stop(ctx context.Context, began time.Time) error {
 func (g *generation) close(ctx context.Context) error {
 	closing, cancel := context.WithTimeout(ctx, closeWithin)
 	defer cancel()
-	err := errors.Join(g.mq.Close(closing), g.loops.Wait())
+	err := errors.Join(g.connection.leave(closing, g), g.loops.Wait())
 	g.asker.Close()
 	g.store.Close()
 	return err

@@ -4,8 +4,6 @@ import (
 	"context"
 	"log/slog"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/txsvc/txsvc/internal/delivery"
 	"github.com/txsvc/txsvc/internal/http"
 	"github.com/txsvc/txsvc/internal/messages"
@@ -26,6 +24,8 @@ type messaging interface {
 	http.HalfMessages
 	// Start connects. handle gets the check-backs, if the connection supports half messages.
 	Start(ctx context.Context, topics []string, handle rocketmq.CheckbackHandler) error
+	// Follow replaces the topics of Start.
+	Follow(ctx context.Context, topics []string)
 	Close(ctx context.Context) error
 	Check(ctx context.Context, topics []string) []rocketmq.Check
 	// Misconfigured returns why no request may be accepted, or nil.
@@ -45,28 +45,22 @@ func (c cluster) proxied(log *slog.Logger) (*rocketmq.Proxied, error) {
 	return rocketmq.NewProxied(proxy.New(c.Proxy, conn), timing, log), nil
 }
 
-// open connects to name servers or to a proxy, as configured. Behind a proxy, deliveries cannot look messages up, kinds use the
-// outbox instead of half messages, and requests are checked against the proxy's limits before they commit.
-func (b broker) open(kinds []*txn.Kind, flow *txn.Config, ports *delivery.Ports, registry prometheus.Registerer, log *slog.Logger) (messaging, error) {
+// open returns a client of the name servers or of the proxy, as configured.
+func (b broker) open(log *slog.Logger) (messaging, error) {
 	if b.Proxy == "" {
-		mq, err := rocketmq.New(b.config(log))
-		if err != nil {
-			return nil, err
-		}
-		registry.MustRegister(newBrokerMetrics(mq))
+		return rocketmq.New(b.config(log))
+	}
+	return b.proxied(log)
+}
+
+// adapt sets up a generation for its sort of client. Behind a proxy, deliveries cannot look messages up, and requests are
+// checked against the proxy's limits before they commit.
+func (g *generation) adapt(flow *txn.Config, ports *delivery.Ports) {
+	switch mq := g.connection.messaging.(type) {
+	case *rocketmq.Client:
+		g.registry.MustRegister(newBrokerMetrics(mq))
 		ports.Broker, ports.Probes, ports.Copies = mq, mq, mq
-		return mq, nil
+	case *rocketmq.Proxied:
+		ports.Broker, flow.Refusals = mq, mq.Refusals
 	}
-	mq, err := b.proxied(log)
-	if err != nil {
-		return nil, err
-	}
-	for _, kind := range kinds {
-		kind.Via, kind.Fallback = txn.ViaOutbox, txn.FallbackReject
-	}
-	for i := range ports.Topics {
-		ports.Topics[i].Declared.Proxied = true
-	}
-	ports.Broker, flow.Refusals = mq, mq.Refusals
-	return mq, nil
 }

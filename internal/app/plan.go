@@ -40,6 +40,21 @@ func (c Code) plan(file *config.File, asked participants, timing txn.Timing) (*p
 	return p, nil
 }
 
+// planFor returns the plan that a service with these settings runs. Behind a proxy, all kinds use the outbox.
+func (s *settings) planFor(file *config.File, timing txn.Timing) (*plan, error) {
+	p, err := s.code.plan(file, s.participants, timing)
+	if err != nil || s.Proxy == "" {
+		return p, err
+	}
+	for _, kind := range p.kinds {
+		kind.Via, kind.Fallback = txn.ViaOutbox, txn.FallbackReject
+	}
+	for i := range p.published {
+		p.published[i].Declared.Proxied = true
+	}
+	return p, nil
+}
+
 func (p *plan) routes(timing txn.Timing) routing.Config {
 	return routing.Config{Topics: p.topics, Kinds: p.kinds, Published: destinations(p.published), Timing: timing}
 }

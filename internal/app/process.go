@@ -18,13 +18,14 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// process has the parts of a service that survive a reload: the database, keys, certificates, and their metrics.
+// process has the parts of a service that survive a reload: the database, the RocketMQ client, keys, certificates, and their metrics.
 type process struct {
 	settings
 	timing      txn.Timing
 	log         *slog.Logger
 	registry    *registry
 	db          *postgres.DB
+	connection  *connection
 	stored      *apikeys.Table
 	actions     *audit.Records
 	guard       *guard
@@ -58,6 +59,12 @@ func newProcess(ctx context.Context, s settings, timing txn.Timing, log *slog.Lo
 		p.close(ctx)
 		return nil, err
 	}
+	mq, err := s.broker.open(log)
+	if err != nil {
+		p.close(ctx)
+		return nil, err
+	}
+	p.connection = &connection{messaging: mq}
 	p.tenants = apikeys.NewTenants(p.db, p.guard.tenants, log)
 	p.guard.access.Anonymous, p.guard.access.Tenants = s.anonymous, p.tenants
 	if p.guard.access.Authenticator != nil && p.guard.tls == nil && !s.loopback() {

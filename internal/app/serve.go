@@ -93,7 +93,7 @@ func serve(ctx context.Context, listener net.Listener, s settings, log *slog.Log
 		log.WarnContext(ctx, "odd in the configuration", "place", odd.String())
 	}
 	timing := txn.DefaultTiming()
-	plan, err := s.code.plan(s.file, s.participants, timing)
+	plan, err := s.planFor(s.file, timing)
 	if err != nil {
 		return err
 	}

@@ -82,17 +82,28 @@ func (c *Client) Start(ctx context.Context, topics []string, handle CheckbackHan
 	if err := c.remote.Start(ctx); err != nil {
 		return err
 	}
+	if handle == nil { // the caller is not the service, so it does not need the access rights that Follow tests
+		c.loadRoutes(ctx, topics)
+		return nil
+	}
+	c.Follow(ctx, topics)
+	c.background(c.followRights)
+	return nil
+}
+
+// Follow replaces the topics of Start. It loads the routes that are not known yet, and tests the access rights again.
+func (c *Client) Follow(ctx context.Context, topics []string) {
+	c.loadRoutes(ctx, topics)
+	c.rights.follow(topics)
+	c.testRights(ctx)
+}
+
+func (c *Client) loadRoutes(ctx context.Context, topics []string) {
 	for _, topic := range topics {
 		if _, err := c.remote.Route(ctx, topic); err != nil {
 			c.log.WarnContext(ctx, "topic has no route yet", "topic", topic, "error", err)
 		}
 	}
-	if handle == nil { // the caller is not the service, so it does not need the access rights tested below
-		return nil
-	}
-	c.testRights(ctx, topics)
-	c.background(func() { c.followRights(topics) })
-	return nil
 }
 
 // Close unregisters from all brokers and closes the connections.

@@ -29,6 +29,7 @@ type Proxied struct {
 	oneWay chan struct{}      // has an element for each one-way message under way
 
 	mu       sync.RWMutex
+	topics   []string                       // whose routes are refreshed
 	accepted func(topic string) []txn.Queue // see Expect
 	down     map[string]time.Time           // by broker: when the proxy last failed to connect to it
 	routes   map[string]*proxiedRoute       // by topic
@@ -48,15 +49,23 @@ func NewProxied(remote *proxy.Client, timing txn.Timing, log *slog.Logger) *Prox
 
 // Start loads the routes of the topics, and refreshes them until Close. It ignores the handler, because there are no check-backs.
 func (p *Proxied) Start(ctx context.Context, topics []string, _ CheckbackHandler) error {
+	p.Follow(ctx, topics)
+	following, stop := context.WithCancel(context.WithoutCancel(ctx))
+	p.stop = stop
+	p.loops.Go(func() { p.follow(following) })
+	return nil
+}
+
+// Follow replaces the topics of Start, and loads the routes that are not known yet.
+func (p *Proxied) Follow(ctx context.Context, topics []string) {
+	p.mu.Lock()
+	p.topics = topics
+	p.mu.Unlock()
 	for _, topic := range topics {
-		if err := p.Refresh(ctx, topic); err != nil {
+		if _, err := p.listed(ctx, topic); err != nil {
 			p.log.WarnContext(ctx, "topic has no route yet", "topic", topic, "error", err)
 		}
 	}
-	following, stop := context.WithCancel(context.WithoutCancel(ctx))
-	p.stop = stop
-	p.loops.Go(func() { p.follow(following, topics) })
-	return nil
 }
 
 // Close ends the connection.

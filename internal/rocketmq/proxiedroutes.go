@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -24,10 +25,14 @@ type proxiedRoute struct {
 	watched time.Time     // since when queries have followed one another within watchGap
 }
 
-// follow refreshes the routes of the topics every proxiedRouteEvery, until ctx is done.
-func (p *Proxied) follow(ctx context.Context, topics []string) {
+// follow refreshes the routes of the configured topics, and all other known ones, every proxiedRouteEvery, until ctx is done.
+func (p *Proxied) follow(ctx context.Context) {
 	for pause.For(ctx, proxiedRouteEvery) {
-		for _, topic := range topics {
+		p.mu.RLock()
+		topics := slices.AppendSeq(slices.Clone(p.topics), maps.Keys(p.routes))
+		p.mu.RUnlock()
+		slices.Sort(topics)
+		for _, topic := range slices.Compact(topics) {
 			if err := p.Refresh(ctx, topic); err != nil {
 				p.log.DebugContext(ctx, "asking the proxy for a topic's queues", "topic", topic, "error", err)
 			}

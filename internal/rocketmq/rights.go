@@ -23,8 +23,17 @@ const (
 // rights records which access rights the service's RocketMQ user lacks, by broker. The client tests them in advance, because most
 // are only needed to recover from a crash.
 type rights struct {
-	mu sync.Mutex
-	of map[string]verdict
+	mu      sync.Mutex
+	of      map[string]verdict
+	topics  []string
+	changed time.Time // when the topics were set; older verdicts are tested again
+}
+
+// follow sets the topics on which the rights are tested.
+func (r *rights) follow(topics []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.topics, r.changed = topics, time.Now()
 }
 
 // verdict is the result of testing the access rights on one broker connection.
@@ -36,23 +45,24 @@ type verdict struct {
 }
 
 // followRights tests the rights on each new connection, and again where one was missing.
-func (c *Client) followRights(topics []string) {
+func (c *Client) followRights() {
 	for pause.For(c.ctx, lookForBrokers) {
-		c.testRights(c.ctx, topics)
+		c.testRights(c.ctx)
 	}
 }
 
-func (c *Client) testRights(ctx context.Context, topics []string) {
+func (c *Client) testRights(ctx context.Context) {
 	for _, broker := range c.remote.Status().Brokers {
 		since, connected := c.remote.ConnectedSince(broker.Name)
 		c.rights.mu.Lock()
-		v := c.rights.of[broker.Name]
+		v, topics, now := c.rights.of[broker.Name], c.rights.topics, time.Now()
+		valid := v.since.Equal(since) && !v.tested.Before(c.rights.changed)
 		c.rights.mu.Unlock()
-		if !connected || !broker.Ready() || v.since.Equal(since) && (len(v.missing) == 0 || time.Since(v.tested) < tryRightsAgain) {
+		if !connected || !broker.Ready() || valid && (len(v.missing) == 0 || time.Since(v.tested) < tryRightsAgain) {
 			continue
 		}
 		before := v.missing
-		v = verdict{since: since, tested: time.Now()}
+		v = verdict{since: since, tested: now}
 		if err := c.missingRights(ctx, broker.Name, topics, &v); err != nil {
 			c.log.DebugContext(ctx, "testing the rights at a broker", "broker", broker.Name, "error", err)
 			continue

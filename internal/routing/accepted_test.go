@@ -249,3 +249,27 @@ func TestAnotherSelector(t *testing.T) {
 		t.Errorf("without ordered kinds: got %+v, %v, want the selector as it was", list, err)
 	}
 }
+
+// TestInherit: after a reload, a router chooses the same queues as before, although neither the database nor a name server tells it
+// anything.
+func TestInherit(t *testing.T) {
+	t.Parallel()
+	store, in := &cutOff{Lists: newStore(t)}, txn.SelectorInput{ShardKey: "key"}
+	old, _, d := replica(t, store, []txn.Queue{{Broker: "a"}, {Broker: "a", ID: 1}})
+	want, err := old.Route(t.Context(), d, in)
+	if err != nil {
+		t.Fatal(err)
+	}
+	old.setRetired(t.Context(), []string{"b"})
+	store.down.Store(true)
+	next, _, _ := replica(t, store, nil)
+	next.Inherit(old)
+	for _, d.OnChange = range []txn.OnChange{txn.OnChangeRefuse, txn.OnChangeRemap} {
+		if got, err := next.RouteKnown(t.Context(), d, in); err != nil || got.Queue != want.Queue {
+			t.Errorf("%s: got %v, %v, want %v", d.OnChange, got.Queue, err, want.Queue)
+		}
+	}
+	if !next.isRetired("b") {
+		t.Error("got broker b in use, want it retired")
+	}
+}

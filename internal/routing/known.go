@@ -34,3 +34,21 @@ func (r *Router) RouteKnown(ctx context.Context, d txn.Destination, in txn.Selec
 	}
 	return d.Selector.Select(*last, in)
 }
+
+// Inherit takes over what the router of an earlier configuration knows: the retired brokers, and the live and accepted queues of the
+// topics that both have. Name servers or the database may be away, so r could not find that out. Call Inherit before r is used.
+func (r *Router) Inherit(old *Router) {
+	r.retired.Store(old.retired.Load())
+	for topic, v := range r.views {
+		known := old.views[topic]
+		if known == nil {
+			continue
+		}
+		v.live.Store(known.live.Load())
+		v.last.Store(known.last.Load())
+		v.unfit.Store(known.unfit.Load())
+		if v.refuses { // otherwise nothing would keep the list up to date
+			v.accepted.Store(known.accepted.Load())
+		}
+	}
+}

@@ -77,7 +77,7 @@ func TestBrokersRestartBehindProxy(t *testing.T) {
 	if err := e.db.QueryRow(t.Context(), `SELECT sum(n) FROM counters`).Scan(&committed); err != nil {
 		t.Fatal(err)
 	}
-	e.awaitVisible(3 * committed)
+	await.True(t, 3*time.Minute, "all messages that have waited", func() bool { return len(e.visible()) >= 3*committed })
 	e.checkQueues()
 	e.checkNumbers()
 }
