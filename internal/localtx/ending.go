@@ -90,7 +90,7 @@ func (f failure) judge() ending {
 		return ending{kind: endUnknown, err: f.err}
 	case isPanic(f.err):
 		return ending{kind: endFailed, err: panicked(f.err)}
-	case rejects:
+	case rejects && mayRefuse(rejection, e):
 		return refused(rejection)
 	case isOwn:
 		return ending{kind: endFailed, err: own}
@@ -106,11 +106,11 @@ func (f failure) judge() ending {
 		return ending{kind: endTaken, err: errFenced}
 	case f.rules.Again(e):
 		return ending{kind: endAgain, err: f.err}
-	case business && f.rules.Refusal(e) != nil:
+	case business && mayRefuse(f.rules.Refusal(e), e):
 		return refused(f.rules.Refusal(e))
 	case business && f.rules.Fails(e):
 		return ending{kind: endFailed, err: f.fault(e)}
-	case f.at == phaseFurther && e.Code == stateNoTopic:
+	case sqlstate.Undeclared(e):
 		return ending{kind: endFailed, err: unavailable(f.err, detailUndeclared)}
 	case sqlstate.Timeout(e):
 		return ending{kind: endFailed, err: f.timedOut(), late: f.at == phaseBody}
@@ -121,8 +121,11 @@ func (f failure) judge() ending {
 	}
 }
 
-// stateNoTopic is the SQLSTATE with which txsvc.publish refuses a topic that the database does not know.
-const stateNoTopic = "TX020"
+// mayRefuse reports whether there is a refusal, and it may be the answer to a run in which PostgreSQL has reported e, or nil. An error
+// of the service itself is never stored, because the same request has to succeed when the service works again.
+func mayRefuse(r *txn.Rejection, e *pgconn.PgError) bool {
+	return r != nil && (r.NotNow || e == nil || !sqlstate.OfService(e) && !postgres.TablesMissing(e))
+}
 
 // refused returns the ending of a run that a business rule refused. A NotNow refusal counts as a failure, so it is not stored.
 func refused(r *txn.Rejection) ending {
@@ -169,7 +172,7 @@ const (
 	detailRunning    = "a request with the same id is still running"
 	detailGivenUp    = "the transaction took so long that it was given up; nothing was changed"
 	detailNotSerial  = "the local transaction kept failing, as it may when others change the same rows; nothing was changed"
-	detailUndeclared = "the database does not know a topic yet to which the transaction publishes, as in the first moment after a start; nothing was changed"
+	detailUndeclared = "the database does not know a topic yet to which the transaction publishes: a service has to have it in its configuration; nothing was changed"
 	detailNotStored  = "the local transaction refused, and the database did not keep its answer; nothing was changed"
 )
 

@@ -29,6 +29,8 @@ func TestEnding(t *testing.T) {
 	ownRow := func(e *pgconn.PgError) {
 		e.SchemaName, e.TableName, e.ConstraintName = "txsvc", "transactions", "transactions_pkey"
 	}
+	publish := func(e *pgconn.PgError) { e.Routine, e.Message = "exec_stmt_raise", "txsvc.publish: m" }
+	published := func(e *pgconn.PgError) { e.SchemaName, e.TableName = "txsvc", "published" }
 	unsent := pgx.ErrPreprocessingBatch{}
 	broken := fmt.Errorf("read: %w", io.ErrUnexpectedEOF)
 	overdue := fmt.Errorf("%w: %w", errOverdue, broken)
@@ -74,6 +76,13 @@ func TestEnding(t *testing.T) {
 		{"statement_timeout at the row", reported("57014"), phaseRow, phaseCommit, false, endFailed, txn.CodeConflict},
 		{"statement_timeout in the line", reported("57014"), phaseLine, phaseCommit, false, endFailed, txn.CodeOverloaded},
 		{"read-only", reported("25006"), phaseRow, phaseCommit, false, endFailed, txn.CodeDatabaseUnavailable},
+
+		{"undeclared topic", reported("TX020", publish), phaseBody, phaseCommit, false, endFailed, txn.CodeDatabaseUnavailable},
+		{"undeclared topic in a deferred trigger", reported("TX020", publish), phaseCommit, phaseCommit, false, endFailed, txn.CodeDatabaseUnavailable},
+		{"undeclared topic, and the program refuses", errors.Join(reported("TX020", publish), &txn.Rejection{}), phaseBody, phaseBody, false, endFailed, txn.CodeDatabaseUnavailable},
+		{"publishing while read-only", reported("25006", publish), phaseBody, phaseCommit, false, endFailed, txn.CodeDatabaseUnavailable},
+		{"publishing an invalid message", reported("TX022", publish), phaseBody, phaseCommit, false, endFailed, txn.CodeRejected},
+		{"place of a published message taken", reported("23505", named, published), phaseBody, phaseCommit, false, endFailed, txn.CodeInternal},
 
 		{"refused by the program", &txn.Rejection{Message: "no"}, phaseBody, phaseBody, false, endRejected, ""},
 		{"answered by the program", txn.Errorf(txn.CodeConflict, "no"), phaseBody, phaseBody, false, endFailed, txn.CodeConflict},

@@ -78,9 +78,15 @@ func meaningOf(e *pgconn.PgError) meaning {
 		return value
 	case m == rerun: // even if RAISE gave this SQLSTATE
 		return m
+	case OfService(e) && m == outage: // txsvc.publish in a read-only transaction
+		return m
+	case OfService(e):
+		return mistake
+	case ofPublish(e): // an invalid argument, which no rule of the business has judged
+		return value
 	case raised(e):
 		return rule
-	case e.Code[:min(2, len(e.Code))] == "23" && (ownRow(e) || e.SchemaName == "pg_catalog"): // pg_catalog: two sessions create the same object
+	case e.Code[:min(2, len(e.Code))] == "23" && e.SchemaName == "pg_catalog": // two sessions create the same object
 		return mistake
 	case m == rule && e.Code[:2] == "23" && e.ConstraintName == "": // no partition for the row
 		return value

@@ -2,7 +2,12 @@
 // another run, and which words may a client see.
 package sqlstate
 
-import "github.com/jackc/pgx/v5/pgconn"
+import (
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
 
 // resultRefused is the SQLSTATE with which the function txsvc.refuse_result ends a transaction whose result is too large.
 const resultRefused = "TX013"
@@ -11,6 +16,36 @@ const resultRefused = "TX013"
 func Taken(e *pgconn.PgError) bool { return e.Code == "23505" && ownRow(e) }
 
 func ownRow(e *pgconn.PgError) bool { return e.SchemaName == "txsvc" && e.TableName == "transactions" }
+
+// noTopic is the SQLSTATE with which txsvc.publish refuses a topic that the database does not know.
+const noTopic = "TX020"
+
+// Undeclared reports whether txsvc.publish has refused a topic that no service has declared, or not yet.
+func Undeclared(e *pgconn.PgError) bool { return e.Code == noTopic }
+
+// ofPublish reports whether txsvc.publish has raised the error.
+func ofPublish(e *pgconn.PgError) bool {
+	return raised(e) && strings.HasPrefix(e.Message, "txsvc.publish: ")
+}
+
+// ownTables are the service's tables that a local transaction writes, by itself or through txsvc.publish.
+var ownTables = []string{"transactions", "published", "tenants"}
+
+// OfService reports whether the error describes the state of the service or its tables, and not the request. Such an error is never
+// a final refusal, whatever the kind's rules say.
+func OfService(e *pgconn.PgError) bool {
+	switch {
+	case Undeclared(e):
+		return true
+	case ofPublish(e):
+		return !strings.HasPrefix(e.Code, "TX")
+	case strings.HasPrefix(e.Code, "23"):
+		return e.SchemaName == "txsvc" && slices.Contains(ownTables, e.TableName)
+	case e.Code == "42501": // the message names the function without its schema
+		return !raised(e) && (strings.HasSuffix(e.Message, " txsvc") || strings.HasSuffix(e.Message, " publish"))
+	}
+	return false
+}
 
 // Again reports whether the transaction may succeed if it runs once more: after a serialization failure or a deadlock, or
 // when a schema change made prepared statements invalid, because the next run prepares them again.
