@@ -36,7 +36,7 @@ type Sealer struct {
 }
 
 // NewSealer returns a Sealer. key returns a key of 32 bytes, which must be the same in all replicas. The Sealer calls
-// it for each cursor, so it should cache the key.
+// it for each cursor.
 func NewSealer(key func(context.Context) ([]byte, error)) *Sealer { return &Sealer{key} }
 
 // A cursor is a version byte, followed by data that AES-256-GCM has encrypted with a random nonce: a digest of the

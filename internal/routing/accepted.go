@@ -135,9 +135,10 @@ func (r *Router) poll(ctx context.Context) {
 
 func (r *Router) pollLists(ctx context.Context) {
 	var topics []string
+	before := make(map[string]*acceptance)
 	for _, topic := range r.Topics() {
-		if r.views[topic].refuses {
-			topics = append(topics, topic)
+		if v := r.views[topic]; v.refuses {
+			topics, before[topic] = append(topics, topic), v.accepted.Load()
 		}
 	}
 	if len(topics) == 0 {
@@ -150,7 +151,38 @@ func (r *Router) pollLists(ctx context.Context) {
 		r.log.DebugContext(ctx, "reading the accepted queues; it is tried again", "error", err)
 		return
 	}
-	for topic, list := range lists {
-		r.adopt(ctx, r.views[topic], list)
+	for topic, known := range before {
+		list, stored := lists[topic]
+		switch v := r.views[topic]; {
+		case known != nil && !stored:
+			r.restoreList(ctx, v, known)
+		case known != nil && list.Version <= known.Version && !list.AcceptedAt.Equal(known.AcceptedAt):
+			r.replaceLost(ctx, v, known, list)
+		case stored:
+			r.adopt(ctx, v, list)
+		}
+	}
+}
+
+// restoreList records a list again that the database has lost, so that its keys keep their queues in replicas that start later. A first
+// list has no pause, so restoreList waits for the end of one.
+func (r *Router) restoreList(ctx context.Context, v *view, known *acceptance) {
+	if known.pausing(time.Now()) {
+		return
+	}
+	list, err := r.store.AcceptFirst(ctx, v.topic, known.Queues, known.Selector)
+	if err != nil || len(list.Queues) == 0 {
+		r.log.DebugContext(ctx, "recording the accepted queues again; it is tried again", "topic", v.topic, "error", err)
+		return
+	}
+	r.replaceLost(ctx, v, known, list)
+}
+
+// replaceLost uses the database's list in place of one that the database has lost. Versions begin again after a reset, so adopt would
+// take this list and later ones for old.
+func (r *Router) replaceLost(ctx context.Context, v *view, lost *acceptance, list txn.AcceptedQueues) {
+	if v.accepted.CompareAndSwap(lost, &acceptance{AcceptedQueues: list, from: time.Now().Add(list.Pause)}) {
+		r.log.WarnContext(ctx, "the database had lost the accepted queues of a topic, as after a reset", "topic", v.topic, "version", list.Version,
+			"queues", Describe(list.Queues), "before", Describe(lost.Queues))
 	}
 }

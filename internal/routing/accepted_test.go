@@ -273,3 +273,33 @@ func TestInherit(t *testing.T) {
 		t.Error("got broker b in use, want it retired")
 	}
 }
+
+// TestListsAfterReset: a replica records its list again when the database has lost it, although it sees other queues by now. All replicas
+// follow later changes, although the versions have begun again.
+func TestListsAfterReset(t *testing.T) {
+	t.Parallel()
+	store, known := &cutOff{Lists: newStore(t)}, list("a", 0)
+	for version := range int64(3) {
+		if _, err := store.Accept(t.Context(), "orders", known, "hash", version, 0); err != nil {
+			t.Fatal(err)
+		}
+	}
+	first, _, _ := replica(t, store, list("b", 0))
+	second, _, _ := replica(t, store, list("b", 0))
+	want := func(queues []txn.Queue) {
+		t.Helper()
+		for _, r := range []*Router{first, second} {
+			r.poll(t.Context())
+			if got := r.views["orders"].accepted.Load(); !same(got.Queues, queues) || got.Selector != "hash" {
+				t.Errorf("got %+v, want %v with its selector", got, queues)
+			}
+		}
+	}
+	want(known)
+	store.Lists = newStore(t)
+	want(known)
+	if _, err := store.Accept(t.Context(), "orders", list("b", 0), "", 1, 0); err != nil {
+		t.Fatal(err)
+	}
+	want(list("b", 0))
+}

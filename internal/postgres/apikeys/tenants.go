@@ -15,7 +15,8 @@ import (
 const (
 	remember = `INSERT INTO txsvc.tenants (name) SELECT unnest($1::text[]) ON CONFLICT DO NOTHING`
 
-	anyTenant = `SELECT EXISTS (SELECT FROM txsvc.tenants)`
+	// anyTenant also counts how many of the given tenants the table has.
+	anyTenant = `SELECT EXISTS (SELECT FROM txsvc.tenants), (SELECT count(*) FROM txsvc.tenants WHERE name = ANY ($1))`
 )
 
 // Tenants remembers whether there ever was a tenant, because transactions keep their tenant after its last key has expired.
@@ -87,8 +88,14 @@ func (t *Tenants) update(ctx context.Context) error {
 		clear(t.pending)
 	}
 	var ever bool
-	if err := t.db.Pool().QueryRow(ctx, anyTenant).Scan(&ever); err != nil {
+	var kept int
+	if err := t.db.Pool().QueryRow(ctx, anyTenant, slices.Collect(maps.Keys(t.recorded))).Scan(&ever, &kept); err != nil {
 		return fmt.Errorf("reading the tenants: %w", err)
+	}
+	if kept < len(t.recorded) { // the database has lost rows, as after a reset
+		clear(t.recorded)
+		t.collect()
+		return t.update(ctx)
 	}
 	t.ever.Store(&ever)
 	return nil

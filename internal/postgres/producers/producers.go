@@ -203,6 +203,9 @@ func (s *Producers) recover(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if since.IsZero() { // the row of this process is gone, as after a reset
+		since = time.Now().Add(-recheck)
+	}
 	if since.Before(s.first) {
 		since = s.first
 	}

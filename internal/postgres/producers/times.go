@@ -28,6 +28,9 @@ const (
 	// known is how long a process stays in txsvc.producers after its last watermark. Brokers stop sending check-backs about its
 	// half messages before that.
 	known = 30 * 24 * time.Hour
+	// recheck is how far back rows are handed over when the row of their process is gone. Older rows have outlived a deletion of
+	// that row, because a crash would have lost them, too. Their messages would be sent again if the broker no longer has them.
+	recheck = time.Minute
 	// trackLimit bounds the attempts in memory. Beyond it, rows are not tracked.
 	trackLimit = 200_000
 	wroteLimit = 1000 // most ceilings of unconfirmed flushes that a process remembers

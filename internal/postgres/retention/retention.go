@@ -76,6 +76,9 @@ const (
 		WHERE delivery <> 'pending' AND state <> 'prepared' AND NOT abandoned`
 
 	move = `UPDATE txsvc.retention SET block = $1, next_at = clock_timestamp() + $2::interval`
+
+	// restore writes the sweep's position again if its row was deleted.
+	restore = `INSERT INTO txsvc.retention SELECT WHERE NOT EXISTS (SELECT FROM txsvc.retention) ON CONFLICT DO NOTHING`
 )
 
 // Sweeper deletes transactions older than an age, unless they have a message that is not known to be visible. It walks
@@ -166,10 +169,10 @@ func (s *Sweeper) Step(ctx context.Context) (stepped bool, deleted int64, err er
 		_, err = tx.Exec(ctx, move, next, rest)
 		return err
 	})
-	switch {
-	case errors.Is(err, pgx.ErrNoRows):
-		return false, 0, nil
-	case err != nil:
+	if errors.Is(err, pgx.ErrNoRows) {
+		_, err = s.db.Pool().Exec(ctx, restore)
+	}
+	if err != nil {
 		return false, 0, fmt.Errorf("deleting old transactions: %w", err)
 	}
 	return stepped, deleted, nil

@@ -2,6 +2,7 @@ package rows
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -191,17 +192,21 @@ func readPage(rows pgx.Rows, limit int, keep func(*txn.Transaction) bool) (page 
 	return page, doubtful, rows.Err()
 }
 
-// CursorKey returns the secret key for the cursors of lists. It is stored in the database, so all replicas use the same one.
-func (s *Table) CursorKey(ctx context.Context) ([]byte, error) {
-	if key := s.cursorKey.Load(); key != nil {
-		return *key, nil
-	}
+// CursorKey returns the secret key for the cursors of lists. It is stored in the database, so all replicas use the same one. It is read
+// each time, because a reset of the database replaces it, and it is made again if its row was deleted.
+func (s *Table) CursorKey(ctx context.Context) (key []byte, err error) {
 	ctx, cancel := s.db.Bounded(ctx)
 	defer cancel()
-	var key []byte
-	if err := s.db.Pool().QueryRow(ctx, `SELECT key FROM txsvc.cursor_key`).Scan(&key); err != nil {
+	err = s.db.Pool().QueryRow(ctx, `SELECT key FROM txsvc.cursor_key`).Scan(&key)
+	if errors.Is(err, pgx.ErrNoRows) {
+		err = s.db.Pool().QueryRow(ctx, newCursorKey).Scan(&key)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("reading the key of cursors: %w", err)
 	}
-	s.cursorKey.Store(&key)
 	return key, nil
 }
+
+// newCursorKey makes a key as the migration does. It returns the key of another replica, if that was faster.
+const newCursorKey = `INSERT INTO txsvc.cursor_key AS k (key) VALUES (sha256(convert_to(gen_random_uuid()::text || gen_random_uuid()::text, 'UTF8')))
+	ON CONFLICT (only_row) DO UPDATE SET key = k.key RETURNING key`

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -20,9 +19,8 @@ type Table struct {
 	db        *postgres.DB
 	marks     *Marks
 	producers *producers.Producers
-	walkRows  int                    // most rows that List reads for one page
-	walkFor   time.Duration          // longest time that List searches for one page
-	cursorKey atomic.Pointer[[]byte] // nil: not read yet
+	walkRows  int           // most rows that List reads for one page
+	walkFor   time.Duration // longest time that List searches for one page
 }
 
 // New returns the table of the database. Its answers include marks that are not written yet.
