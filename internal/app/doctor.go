@@ -152,6 +152,9 @@ func (e *examination) examineDatabase(ctx context.Context, db *postgres.DB) {
 	for _, topic := range overdue {
 		e.report.Add(doctor.Overdue(topic))
 	}
+	if found := parked(ctx, db); found != "" {
+		e.report.Add(doctor.Parked(found))
+	}
 	if e.plan == nil {
 		return
 	}

@@ -125,6 +125,7 @@ func (p *process) generation(plan *plan) (*generation, error) {
 func (g *generation) start(ctx context.Context) error {
 	_ = g.store.Register(ctx, txn.ProducerOf(g.mq.NewUniqKey())) // must precede the first half message; KeepTrack retries
 	_ = g.places.Look(ctx)                                       // must precede the first ordered message; places.Run retries
+	_ = g.deliveries.Declare(ctx)                                // must precede the first request; deliveries.Run retries
 	err := g.connection.join(ctx, g)
 	g.ready.logMissing(ctx, g.log)
 	if err != nil {
@@ -137,6 +138,7 @@ func (g *generation) start(ctx context.Context) error {
 	g.loops.Go(func() error { return g.router.Run(background) })
 	for _, loop := range []func(context.Context){
 		g.undecided.Run, g.readyShown.run, g.store.Marks.Write, g.store.residue.Run, g.store.clock.Run, g.places.Run,
+		func(ctx context.Context) { g.store.Unpark(ctx, g.log) },
 	} {
 		g.loops.Go(func() error { loop(background); return nil })
 	}

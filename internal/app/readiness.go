@@ -4,11 +4,13 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/txsvc/txsvc/internal/delivery"
 	"github.com/txsvc/txsvc/internal/http"
 	"github.com/txsvc/txsvc/internal/postgres"
+	"github.com/txsvc/txsvc/internal/postgres/rows"
 	"github.com/txsvc/txsvc/internal/rocketmq"
 	"github.com/txsvc/txsvc/internal/routing"
 	"github.com/txsvc/txsvc/internal/txn"
@@ -27,7 +29,7 @@ func spares(kinds []*txn.Kind) bool {
 	return slices.ContainsFunc(kinds, func(k *txn.Kind) bool { return k.Via == txn.ViaOutbox || k.Fallback == txn.FallbackOutbox })
 }
 
-// check checks all dependencies. If one of several brokers is away, the service is only degraded: selectors move or refuse the
+// check checks all dependencies, the database first. If one of several brokers is away, the service is only degraded: selectors move or refuse the
 // keys of its queues. A broker that stores no half messages also only degrades it, if some kinds work without them. retired names
 // the brokers that operators have declared gone for good.
 func (d dependencies) check(ctx context.Context, retired []string) []http.Check {
@@ -101,7 +103,12 @@ type readiness struct {
 
 // Ready implements http.Readiness.
 func (r readiness) Ready(ctx context.Context) []http.Check {
+	stored := make(chan []http.Check, 1)
+	go func() { stored <- r.stored(ctx) }() // in parallel, because a silent broker can use up the time
 	checks := r.check(ctx, r.router.RetiredBrokers())
+	if s := <-stored; checks[0].OK { // otherwise the check of the database has the reason
+		checks = append(checks, s...)
+	}
 	for _, check := range r.guard {
 		checks = append(checks, check())
 	}
@@ -110,6 +117,30 @@ func (r readiness) Ready(ctx context.Context) []http.Check {
 		checks = append(checks, http.Check{Name: d.Name, Detail: d.Detail, Degrades: true})
 	}
 	return checks
+}
+
+// stored returns the failed checks of the rows in the service's tables.
+func (r readiness) stored(ctx context.Context) (checks []http.Check) {
+	if !r.deliveries.IsDeclared(ctx) {
+		checks = append(checks, http.Check{Name: "declared", Detail: "the database does not have all topics yet, so txsvc.publish refuses them; the service declares them by itself"})
+	}
+	if found := parked(ctx, r.db); found != "" {
+		checks = append(checks, degrading("parked", false, found))
+	}
+	return checks
+}
+
+// parked returns a sentence about the parked messages. It is empty if there are none, or the database does not tell.
+func parked(ctx context.Context, db *postgres.DB) string {
+	const what = "committed messages are parked until an operator asks for a redelivery: "
+	switch n, _ := rows.CountParked(ctx, db); n {
+	case 0:
+		return ""
+	case rows.ParkedLimit:
+		return what + strconv.Itoa(n) + " or more"
+	default:
+		return what + strconv.Itoa(n)
+	}
 }
 
 // logMissing logs the failed checks of /readyz at the start.

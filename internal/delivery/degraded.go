@@ -21,6 +21,10 @@ func (s *Service) Degraded() []Degraded {
 	if s.stranded != nil {
 		list = append(list, s.stranded.degraded()...)
 	}
+	stalled := s.publishing.Stalled()
+	for _, topic := range slices.Sorted(maps.Keys(stalled)) {
+		list = append(list, Degraded{Name: "published:" + topic, Detail: "published messages wait for a queue, and are sent when they have one: " + stalled[topic]})
+	}
 	if s.checkbacks.foreign.isRecent() {
 		list = append(list, Degraded{Name: "producer_group", Detail: "brokers ask about half messages of another service or database, which uses the " +
 			"same producer group: some of ours are asked of it, and decided late; give each its own TXSVC_ROCKETMQ_GROUP"})

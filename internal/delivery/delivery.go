@@ -155,6 +155,12 @@ func (s *Service) adopt(ctx context.Context) {
 	}
 }
 
+// Declare stores the topics in the database, so that txsvc.publish accepts them. After an error, Run tries again.
+func (s *Service) Declare(ctx context.Context) error { return s.publishing.Declare(ctx) }
+
+// IsDeclared reports whether txsvc.publish accepts all topics of this process now.
+func (s *Service) IsDeclared(ctx context.Context) bool { return s.publishing.IsDeclared(ctx) }
+
 // Checkback answers a broker's check-back about one copy of a half message. It may also leave the check-back unanswered,
 // and then the broker asks again.
 func (s *Service) Checkback(ctx context.Context, m txn.Message, h txn.Half) {

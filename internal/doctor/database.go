@@ -62,8 +62,17 @@ func (d *Database) Judge() []Finding {
 func Overdue(topic string) Finding {
 	return Finding{
 		Severity: Problem, About: "topic:" + topic, Found: "messages that were published in SQL have waited for more than a minute",
-		Why: "only a service that has the topic in its configuration sends them",
-		Do:  "add the topic to topics in the configuration, and start the service; if it is there, look at its brokers",
+		Why: "only a service that has the topic in its configuration sends them, and only when they have a queue",
+		Do:  "add the topic to topics in the configuration, and start the service; if it is there, /readyz of the service has the reason",
+	}
+}
+
+// Parked returns the finding for parked messages. found says how many there are.
+func Parked(found string) Finding {
+	return Finding{
+		Severity: Problem, About: "parked", Found: found,
+		Why: "consumers do not see them, nor later messages of their keys in ordered kinds and topics",
+		Do:  "txsvc tx list --delivery pending lists them, and txsvc tx get ID has the reason; remove the cause, and run txsvc tx redeliver ID",
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/go-json-experiment/json"
@@ -85,7 +86,11 @@ func byReference(queues []txn.Queue, arg jsontext.Value) (txn.Queue, error) {
 			return queue, nil
 		}
 	}
-	return txn.Queue{}, invalid("", "there is no usable queue %s", want)
+	missing := txn.Invalid(txn.FieldError{Pointer: argPointer, Message: "there is no usable queue " + want.String()})
+	if !slices.ContainsFunc(queues, func(q txn.Queue) bool { return q.Broker == want.Broker }) {
+		missing.Cause = txn.ErrBrokerAbsent
+	}
+	return txn.Queue{}, missing
 }
 
 func parseReference(arg jsontext.Value) (txn.Queue, error) {

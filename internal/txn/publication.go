@@ -19,6 +19,7 @@ type Publication struct {
 	CreatedAt   time.Time
 	Route       Route  // empty until a queue is chosen
 	Refused     string // why the selector can pick no queue until somebody changes the configuration; empty: it can
+	Waits       bool   // it has no queue now, but later messages of other keys may get one
 }
 
 // Moved is a publication that could not be sent at once. It becomes a row in txsvc.transactions and is delivered from there.

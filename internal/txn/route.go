@@ -3,6 +3,7 @@ package txn
 import (
 	"context"
 	"encoding/json"
+	"errors"
 )
 
 // SelectorInput is what a selector can base its choice on. Only the shard key also gets into the message.
@@ -20,6 +21,10 @@ type Selector interface {
 	Name() string
 	Select(queues []Queue, in SelectorInput) (Route, error)
 }
+
+// ErrBrokerAbsent is the cause of a selector's refusal when selector_arg names a broker without usable queues. The broker may only be
+// away, so a message that is already committed waits for it.
+var ErrBrokerAbsent = errors.New("the named broker has no usable queue")
 
 // OnChange says what happens to shard keys whose queue would change because the topic's queues have changed.
 type OnChange string

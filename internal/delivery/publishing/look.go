@@ -17,10 +17,8 @@ const (
 	lookAlone = 20 * time.Millisecond  // while they do not
 	// dozeAfter is how long no message may come before publishers are asked for notifications.
 	dozeAfter = 10 * time.Second
-	// adoptEvery is the pause between two searches for messages of dead processes, and declareEvery the pause between two
-	// attempts to declare the topics.
-	adoptEvery   = time.Second
-	declareEvery = time.Second
+	// adoptEvery is the pause between two searches for messages of dead processes.
+	adoptEvery = time.Second
 )
 
 // Run sends messages until ctx is done. It finishes messages under way.
@@ -31,35 +29,10 @@ func (s *Sender) Run(ctx context.Context) {
 	var all sync.WaitGroup
 	defer all.Wait()
 	all.Go(func() { s.runner.Run(ctx) })
-	for s.declare(ctx) != nil {
-		if !pause.For(ctx, declareEvery) {
-			return
-		}
-	}
+	all.Go(func() { s.keepDeclared(ctx) })
 	all.Go(func() { s.adopt(ctx) })
 	all.Go(func() { s.vacuum(ctx) })
 	s.look(ctx)
-}
-
-func (s *Sender) declare(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, s.timing.StatementWithin)
-	defer cancel()
-	known, err := s.ports.Store.DeclaredTopics(ctx, s.names)
-	if err == nil {
-		err = s.ports.Store.Declare(ctx, s.declared)
-	}
-	if err != nil {
-		s.log.DebugContext(ctx, "declaring topics; it is tried again", "error", err)
-		return err
-	}
-	for _, before := range known {
-		if own := s.topics[before.Name].Declared; own != before {
-			s.log.WarnContext(ctx, "a topic has other settings than in the service that started before: all that share it need the same, because any of them sends what is published",
-				"topic", own.Name, "selector", own.Selector, "selector_before", before.Selector, "ordered", own.Ordered, "ordered_before", before.Ordered,
-				"proxied", own.Proxied, "proxied_before", before.Proxied)
-		}
-	}
-	return nil
 }
 
 // look finds topics with messages.

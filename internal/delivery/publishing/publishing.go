@@ -33,6 +33,9 @@ const (
 	gatherMost = 20 * time.Millisecond
 )
 
+// closedRest is the pause after a batch of a topic that has no queue.
+const closedRest = time.Second
+
 // Store has the published messages.
 type Store interface {
 	// DeclaredTopics returns the declared topics among the names, with the settings of the process that declared them last.
@@ -43,7 +46,7 @@ type Store interface {
 	WaitingTopics(ctx context.Context, topics []string) ([]string, error)
 	// TakePublished takes up to limit messages from the front of the topic, and calls route to choose their queues. It
 	// returns the messages that have a queue. This process may send them until writeBefore. It returns none while another
-	// process sends.
+	// process sends. Later calls pass over messages that route has marked with Waits, and retry them now and then.
 	TakePublished(ctx context.Context, topic string, limit int, route func([]txn.Publication)) (taken []txn.Publication, writeBefore time.Time, err error)
 	// TakeMorePublished takes further messages, after all that this process has taken have become visible. unarchived has those for
 	// which ArchivePublished has not succeeded yet. It returns none if another process has taken over.
@@ -114,9 +117,11 @@ type Sender struct {
 	runner   *groups.Runner[string]
 	woken    chan struct{}
 	worked   atomic.Int64 // when messages were last taken, in Unix nanoseconds
-	lost     lost
+	stalls   stalls
 	removed  atomic.Int64  // messages since the last vacuum
 	littered chan struct{} // asks for a vacuum
+
+	everDeclared atomic.Bool // Declare has succeeded once
 }
 
 // Topic is a topic to which messages can be published.
@@ -157,14 +162,17 @@ func (s *Sender) step(running context.Context, topic string) (more bool) {
 		return false
 	}
 	ctx := context.WithoutCancel(running) // messages that were taken have to be finished
-	began, limit := time.Now(), s.limit()
-	taken, writeBefore, err := s.ports.Store.TakePublished(ctx, topic, limit, func(all []txn.Publication) { s.route(ctx, topic, all) })
+	began, limit, open := time.Now(), s.limit(), true
+	taken, writeBefore, err := s.ports.Store.TakePublished(ctx, topic, limit, func(all []txn.Publication) { open = s.route(ctx, topic, all) })
 	if err != nil {
 		s.log.DebugContext(ctx, "taking published messages", "topic", topic, "error", err)
 		return false
 	}
 	if len(taken) == 0 {
 		s.noteRemoved(0, true)
+		if !open {
+			pause.For(running, closedRest)
+		}
 		return false
 	}
 	a := newArchive(s.ports.Store, topic)

@@ -1,50 +1,68 @@
 package publishing
 
 import (
-	"cmp"
 	"context"
-	"sync"
-	"time"
+	"errors"
 
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// lostAfter is how long a message waits if its selector finds no queue although the topic accepts messages. Then it is
-// parked, so that other messages of the topic no longer have to pass it.
-const lostAfter = 30 * time.Second
-
 // route chooses the queue of each message by its topic's selector. An ordered message gets none while an earlier one of its key
-// has none.
-func (s *Sender) route(ctx context.Context, topic string, all []txn.Publication) {
+// has none. A message is refused only if the selector finds the message itself invalid; after any other error, it waits. route returns
+// false if the whole topic has no queue now.
+func (s *Sender) route(ctx context.Context, topic string, all []txn.Publication) (open bool) {
 	ctx, cancel := context.WithTimeout(ctx, s.timing.RouteWithin)
 	defer cancel()
-	d, now := s.topics[topic].Destination, time.Now()
-	// Times are kept by reason, not by message, because more messages may lack a queue than a batch holds.
-	without := make(map[string]time.Time)
+	defer s.stalls.end(topic, all)
+	d := s.topics[topic].Destination
+	selector := &watched{Selector: d.Selector}
+	d.Selector = selector
 	removed := make(map[txn.Queue]bool)
-	before := s.lost.swap(topic, without)
-	waits := make(map[string]bool) // ordered keys with a message that has no queue
+	waits := make(map[string]bool) // keys with a message that has no queue; true if the key is ordered
 	for i := range all {
 		p := &all[i]
+		if p.Waits = waits[p.Message.ShardKey]; p.Waits {
+			continue
+		}
+		selector.asked = false
 		route, err := s.choose(ctx, d, p, removed)
-		if err == nil {
-			if !waits[p.Message.ShardKey] {
-				p.Route, p.Message.Queue = route, route.Queue
-			}
+		switch {
+		case err == nil:
+			p.Route, p.Message.Queue = route, route.Queue
 			continue
-		}
-		why := txn.Why(err)
-		without[why] = cmp.Or(before[why], now)
-		if txn.CodeOf(err) == txn.CodeInvalidRequest || ctx.Err() == nil && min(now.Sub(without[why]), now.Sub(p.CreatedAt)) > lostAfter {
-			p.Refused = "the selector chooses no queue: " + why
-			s.log.WarnContext(ctx, "a published message is parked, because its selector chooses no queue", "id", p.Message.TxID, "topic", topic, "error", err)
+		case txn.CodeOf(err) == txn.CodeInvalidRequest && !errors.Is(err, txn.ErrBrokerAbsent):
+			p.Refused = "the selector refuses the message: " + txn.Why(err)
+			s.log.WarnContext(ctx, "a published message is parked, because its selector refuses it", "id", p.Message.TxID, "topic", topic, "error", err)
 			continue
+		case len(waits) == 0 && s.stalls.note(topic, p.Place, stallReason(err)):
+			s.log.WarnContext(ctx, "published messages wait for a queue; they are tried again", "topic", topic, "error", err)
 		}
-		waits[p.Message.ShardKey] = p.Ordered
+		if !selector.asked { // the error is not about this message, so the rest would get it, too
+			return i > 0
+		}
+		p.Waits, waits[p.Message.ShardKey] = true, p.Ordered
 	}
-	if len(waits) > 0 {
-		s.log.DebugContext(ctx, "published messages wait for a queue", "topic", topic, "keys", len(waits))
+	return true
+}
+
+// stallReason returns the reason for /readyz. The text of an invalid message may quote its selector_arg.
+func stallReason(err error) string {
+	if errors.Is(err, txn.ErrBrokerAbsent) {
+		return txn.ErrBrokerAbsent.Error()
 	}
+	return txn.Why(err)
+}
+
+// watched is a selector that notes whether the router has asked it.
+type watched struct {
+	txn.Selector
+	asked bool
+}
+
+// Select implements txn.Selector.
+func (w *watched) Select(queues []txn.Queue, in txn.SelectorInput) (txn.Route, error) {
+	w.asked = true
+	return w.Selector.Select(queues, in)
 }
 
 // choose asks the selector. Like a message of a kind, p waits for the last known queue if its broker is away. A queue that was removed
@@ -56,8 +74,11 @@ func (s *Sender) choose(ctx context.Context, d txn.Destination, p *txn.Publicati
 		return route, unavailable
 	}
 	route, err := s.ports.Router.RouteKnown(ctx, d, in)
-	if err != nil || !s.ports.Availability.IsOpen(txn.Group{Broker: route.Queue.Broker, Topic: d.Topic}) {
-		return route, err
+	if err != nil { // the last known queues may be out of date, so they are no reason to refuse a message
+		return txn.Route{}, unavailable
+	}
+	if !s.ports.Availability.IsOpen(txn.Group{Broker: route.Queue.Broker, Topic: d.Topic}) {
+		return route, nil
 	}
 	if _, asked := removed[route.Queue]; !asked && s.ports.Router.Unread(d.Topic, route.Queue) {
 		gone, err := s.ports.Router.Removed(ctx, d.Topic, route.Queue)
@@ -67,21 +88,4 @@ func (s *Sender) choose(ctx context.Context, d txn.Destination, p *txn.Publicati
 		return txn.Route{}, unavailable
 	}
 	return route, nil
-}
-
-// lost has, by topic, the reasons why the selector finds no queue, and since when. The zero value is ready.
-type lost struct {
-	mu      sync.Mutex
-	byTopic map[string]map[string]time.Time
-}
-
-// swap replaces the reasons of a topic, and returns the previous ones.
-func (l *lost) swap(topic string, next map[string]time.Time) (before map[string]time.Time) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.byTopic == nil {
-		l.byTopic = make(map[string]map[string]time.Time)
-	}
-	before, l.byTopic[topic] = l.byTopic[topic], next
-	return before
 }

@@ -3,7 +3,7 @@ package publishing
 import (
 	"context"
 	"log/slog"
-	"strings"
+	"maps"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,7 +14,13 @@ import (
 // lanes is a Router that has no queue for the key "lost", and that follows some arguments.
 type lanes struct{}
 
-func (lanes) Route(_ context.Context, _ txn.Destination, in txn.SelectorInput) (txn.Route, error) {
+func (lanes) Route(_ context.Context, d txn.Destination, in txn.SelectorInput) (txn.Route, error) {
+	if string(in.Arg) == "no topic" {
+		return txn.Route{}, txn.BrokerUnavailable(nil, "the topic does not exist")
+	}
+	if w, ok := d.Selector.(*watched); ok {
+		w.asked = true
+	}
 	switch arg := string(in.Arg); {
 	case in.ShardKey == "lost", arg == "lost":
 		return txn.Route{}, txn.BrokerUnavailable(nil, "the lane has no queue")
@@ -30,49 +36,35 @@ func (l lanes) RouteKnown(ctx context.Context, d txn.Destination, in txn.Selecto
 	return l.Route(ctx, d, in)
 }
 
-// TestLostMessage: a message without a queue does not delay others. If it still has none after a while, it is parked with
-// the reason.
-func TestLostMessage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := New(Ports{Router: lanes{}}, []Topic{{Declared: txn.DeclaredTopic{Name: "t"}}}, txn.DefaultTiming(), slog.New(slog.DiscardHandler))
-		look := func() (lost txn.Publication) {
-			all := []txn.Publication{{Ordered: true, Message: txn.Message{TxID: "1", ShardKey: "lost"}}, {Ordered: true, Message: txn.Message{TxID: "2", ShardKey: "k"}}}
-			s.route(t.Context(), "t", all)
-			if got := all[1].Route.Queue.Broker; got != "b" {
-				t.Errorf("the other message: got the broker %q, want b", got)
-			}
-			return all[0]
-		}
-		for range 2 {
-			if p := look(); p.Refused != "" || p.Route.Queue.Broker != "" {
-				t.Errorf("at first: got %+v, want it to wait", p)
-			}
-		}
-		time.Sleep(lostAfter + 1)
-		if p := look(); !strings.Contains(p.Refused, "the lane has no queue") {
-			t.Errorf("later: got the reason %q", p.Refused)
-		}
-	})
-}
-
 func (lanes) Unread(string, txn.Queue) bool { return false }
 
 func (lanes) Removed(context.Context, string, txn.Queue) (bool, error) { return false, nil }
 
-// TestManyLostMessages: when a lane has had no queue for long, its old messages in later batches are parked at once. New ones wait.
-func TestManyLostMessages(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s, began := New(Ports{Router: lanes{}}, nil, txn.DefaultTiming(), slog.New(slog.DiscardHandler)), time.Now()
-		parks := func(id string, created time.Time) bool {
-			all := []txn.Publication{{CreatedAt: created, Message: txn.Message{TxID: id, ShardKey: "lost"}}}
-			s.route(t.Context(), "t", all)
-			return all[0].Refused != ""
-		}
-		early := parks("1", began)
-		time.Sleep(lostAfter + 1)
-		got := [...]bool{early, parks("1", began), parks("2", began), parks("3", time.Now())}
-		if want := [...]bool{false, true, true, false}; got != want {
-			t.Errorf("parked: got %v, want %v", got, want)
-		}
-	})
+// TestWithoutQueue: a message without a queue is never parked, and the topic shows the reason until the message has one. Other messages go
+// on, unless the whole topic has no queue.
+func TestWithoutQueue(t *testing.T) {
+	for arg, tc := range map[string]struct {
+		open bool
+		why  string
+	}{"lost": {true, "the lane has no queue"}, "no topic": {false, "the topic does not exist"}} {
+		synctest.Test(t, func(t *testing.T) {
+			s, began := New(Ports{Router: lanes{}}, nil, txn.DefaultTiming(), slog.New(slog.DiscardHandler)), time.Now()
+			for range 3 {
+				all := []txn.Publication{{Place: 1, CreatedAt: began, SelectorArg: []byte(arg)}, {Place: 2, CreatedAt: began}}
+				open := s.route(t.Context(), "t", all)
+				if open != tc.open || all[0].Refused != "" || all[0].Waits != tc.open || (all[1].Route.Queue.Broker != "") != tc.open {
+					t.Errorf("%s: got open %t and %+v, want open %t and a first message that waits", arg, open, all, tc.open)
+				}
+				if got, want := s.Stalled(), map[string]string{"t": tc.why}; !maps.Equal(got, want) {
+					t.Errorf("%s: got the stalls %v, want %v", arg, got, want)
+				}
+				time.Sleep(time.Hour)
+			}
+			s.route(t.Context(), "t", []txn.Publication{{Place: 1, SelectorArg: []byte(arg)}})
+			s.route(t.Context(), "t", []txn.Publication{{Place: 1}})
+			if got := s.Stalled(); len(got) > 0 {
+				t.Errorf("%s: got the stalls %v after the message has a queue", arg, got)
+			}
+		})
+	}
 }

@@ -4,8 +4,7 @@
 //
 // A process takes the first messages of a topic. Before it sends any, it notes which messages it sends to which queues, so
 // that others know what may already be visible if it dies. Meanwhile no other process takes messages of this topic. So
-// single messages need no leases, and nobody has to remember a position in the table, which a late COMMIT could fall
-// behind.
+// single messages need no leases, and no position in the table is stored, which a late COMMIT could fall behind.
 package published
 
 import (
@@ -31,7 +30,8 @@ type Messages struct {
 	db *postgres.DB
 	// tokens has, by topic, the token in txsvc.senders under which this process has last taken messages. Each TakePublished makes a
 	// new one, so that a FinishPublished that arrives late cannot release the next batch.
-	tokens sync.Map
+	tokens  sync.Map
+	waiters waiters
 }
 
 // New returns the published messages of the database.
@@ -54,8 +54,15 @@ func (m *Messages) WaitingTopics(ctx context.Context, topics []string) ([]string
 	var names []string
 	batch := &pgx.Batch{}
 	batch.Queue(settings)
-	batch.Queue(waiting, topics).Query(func(found pgx.Rows) (err error) {
-		names, err = pgx.CollectRows(found, pgx.RowTo[string])
+	batch.Queue(waiting, topics).Query(func(found pgx.Rows) error {
+		var topic string
+		var newest int64
+		_, err := pgx.ForEachRow(found, []any{&topic, &newest}, func() error {
+			if m.waiters.hasWork(topic, newest) {
+				names = append(names, topic)
+			}
+			return nil
+		})
 		return err
 	})
 	if err := m.db.Pool().SendBatch(ctx, batch).Close(); err != nil {

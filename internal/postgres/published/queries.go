@@ -5,8 +5,8 @@ const (
 	takeBytes = 16 << 20
 
 	// waiting looks for the last message of each topic, because the front of the index has the entries of deleted rows.
-	waiting = `SELECT name FROM unnest($1::text[]) AS t (name)
-		WHERE (SELECT n FROM txsvc.published p WHERE p.topic = t.name ORDER BY n DESC LIMIT 1) IS NOT NULL`
+	waiting = `SELECT name, newest.n FROM unnest($1::text[]) AS t (name),
+		LATERAL (SELECT n FROM txsvc.published p WHERE p.topic = t.name ORDER BY n DESC LIMIT 1) AS newest`
 
 	overdue = `SELECT array_agg(name ORDER BY name) FROM txsvc.topics t
 		WHERE (SELECT created_at FROM txsvc.published WHERE topic = t.name ORDER BY n LIMIT 1) < now() - interval '1 minute'`
@@ -18,13 +18,18 @@ const (
 	// a paused process would hold it.
 	observe = `SELECT coalesce(sender, '') FROM ` + available
 
-	// front has the first $5 messages of an available topic, except those at the sorted places $4. It cannot begin behind these
-	// places, because a late COMMIT may have added an earlier one.
-	front = `txsvc.published p WHERE topic = $1 AND n IS DISTINCT FROM ($4::bigint[])[width_bucket(n, $4::bigint[])]
+	// front has the first $5 messages of an available topic behind the place $6, except those at the sorted places $4. It cannot begin
+	// behind these places, because a late COMMIT may have added an earlier one.
+	front = `txsvc.published p WHERE topic = $1 AND n > $6 AND n IS DISTINCT FROM ($4::bigint[])[width_bucket(n, $4::bigint[])]
 		AND EXISTS (SELECT FROM ` + available + `) ORDER BY n LIMIT $5`
 	frontColumns = `n, uniq_key, coalesce(id, ''), coalesce(parent, ''), shard_key, coalesce(tag, ''), keys, properties, coalesce(traceparent, ''),
 		selector_arg, created_at, ordered, ordered AND EXISTS (SELECT FROM txsvc.transactions t
-			WHERE t.topic = p.topic AND t.shard_key = p.shard_key AND t.ordered AND t.delivery = 'pending' AND t.line < p.n)`
+			WHERE t.topic = p.topic AND t.shard_key = p.shard_key AND t.ordered AND t.delivery = 'pending' AND t.line < p.n), ` + follows
+
+	// follows is true for an ordered message p if the first message of its key is before the batch. The form of the subquery
+	// leaves only the index on lines.
+	follows = `$6::bigint > 0 AND ordered AND (SELECT q.n FROM txsvc.published q WHERE q.topic = p.topic AND q.shard_key >= p.shard_key AND q.ordered
+			ORDER BY q.shard_key, q.n LIMIT 1) <= $6`
 
 	// firstSmall reads the front, without the bodies that have more than their share of $3 bytes.
 	firstSmall = `SELECT ` + frontColumns + `, CASE WHEN octet_length(body) <= $3::bigint / $5::bigint THEN body END FROM ` + front

@@ -22,7 +22,7 @@ var errNothing = errors.New("nothing to do")
 
 // TakePublished takes up to limit messages from the front of the topic, and calls route to choose their queues. It returns
 // the messages that have got a queue or can never get one. This process may send them until writeBefore. It returns none
-// while another process sends.
+// while another process sends. Later calls pass over messages that route has marked with Waits, and retry them now and then.
 func (m *Messages) TakePublished(ctx context.Context, topic string, limit int, route func([]txn.Publication)) (taken []txn.Publication, writeBefore time.Time, err error) {
 	return m.take(ctx, "", topic, limit, nil, route)
 }
@@ -46,11 +46,13 @@ func (m *Messages) take(ctx context.Context, held, topic string, limit int, unar
 	token := cmp.Or(held, uuid.NewString())
 	err = m.db.Write(ctx, func(conn *pgx.Conn) error {
 		var observed string
-		if observed, taken, err = read(ctx, conn, held, topic, limit, unarchived); err != nil {
+		began, o := time.Now(), outcome{after: m.waiters.after(topic)}
+		if observed, taken, err = read(ctx, conn, held, topic, o.after, limit, unarchived); err != nil {
 			return err
 		}
-		route(taken)
-		taken = slices.DeleteFunc(taken, func(p txn.Publication) bool { return p.Route.Queue.Broker == "" && p.Refused == "" })
+		taken = o.route(taken, route)
+		o.took = time.Since(began)
+		m.waiters.note(topic, o)
 		if len(taken) == 0 {
 			return errNothing
 		}
@@ -75,9 +77,28 @@ func (m *Messages) take(ctx context.Context, held, topic string, limit int, unar
 	return taken, writeBefore, nil
 }
 
-// read begins a transaction, and returns the topic's token and then its first messages. While the token stays the same, no other
+// route lets choose pick the queues of a batch, and fills in the outcome. It returns the messages that have a queue or are refused.
+func (o *outcome) route(all []txn.Publication, choose func([]txn.Publication)) []txn.Publication {
+	waits := func(p txn.Publication) bool {
+		if p.Waits {
+			o.lastWaiter = max(o.lastWaiter, p.Place)
+		}
+		return p.Waits
+	}
+	if len(all) > 0 {
+		o.end = all[len(all)-1].Place
+	}
+	if all = slices.DeleteFunc(all, waits); len(all) > 0 { // these follow an earlier message of their key
+		choose(all)
+	}
+	all = slices.DeleteFunc(all, func(p txn.Publication) bool { return waits(p) || p.Route.Queue.Broker == "" && p.Refused == "" })
+	o.routed = len(all) > 0
+	return all
+}
+
+// read begins a transaction, and returns the topic's token and then its first messages behind a place. While the token stays the same, no other
 // process has sent them.
-func read(ctx context.Context, conn *pgx.Conn, held, topic string, limit int, except []txn.Publication) (token string, found []txn.Publication, err error) {
+func read(ctx context.Context, conn *pgx.Conn, held, topic string, after int64, limit int, except []txn.Publication) (token string, found []txn.Publication, err error) {
 	var tokens []string
 	batch := &pgx.Batch{}
 	batch.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`)
@@ -87,7 +108,7 @@ func read(ctx context.Context, conn *pgx.Conn, held, topic string, limit int, ex
 		return err
 	})
 	fetch := func(batch *pgx.Batch, query string) error {
-		batch.Queue(query, topic, held, takeBytes, routesOf(except).places, limit).Query(func(rows pgx.Rows) (err error) {
+		batch.Queue(query, topic, held, takeBytes, routesOf(except).places, limit, after).Query(func(rows pgx.Rows) (err error) {
 			found, err = scanTaken(rows, topic, limit)
 			return err
 		})
@@ -100,7 +121,7 @@ func read(ctx context.Context, conn *pgx.Conn, held, topic string, limit int, ex
 	if err != nil {
 		return "", nil, err
 	}
-	if len(tokens) == 0 || len(found) == 0 {
+	if len(tokens) == 0 {
 		return "", nil, errNothing
 	}
 	return tokens[0], found, nil
@@ -116,7 +137,7 @@ func scanTaken(found pgx.Rows, topic string, limit int) (taken []txn.Publication
 	var properties, selectorArg []byte
 	columns := []any{
 		&p.Place, &m.UniqKey, &m.TxID, &m.Parent, &m.ShardKey, &m.Tag, &m.Keys, &properties, &m.Traceparent, &selectorArg,
-		&p.CreatedAt, &p.Ordered, &p.Behind, &m.Body,
+		&p.CreatedAt, &p.Ordered, &p.Behind, &p.Waits, &m.Body,
 	}
 	_, err = pgx.ForEachRow(found, columns, func() error {
 		m.TxID, p.SelectorArg = cmp.Or(m.TxID, m.UniqKey), selectorArg

@@ -12,11 +12,13 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// DeclaredTopics returns the declared topics among the names, with the settings of the process that declared them last.
+// DeclaredTopics returns the declared topics among the names, with the settings of the process that declared them last. A topic
+// without its row in txsvc.senders counts as undeclared, because nobody can send its messages.
 func (m *Messages) DeclaredTopics(ctx context.Context, names []string) ([]txn.DeclaredTopic, error) {
 	ctx, cancel := m.db.Bounded(ctx)
 	defer cancel()
-	found, err := m.db.Pool().Query(ctx, `SELECT name, ordered, selector, proxied FROM txsvc.topics WHERE name = ANY ($1) ORDER BY name`, names)
+	found, err := m.db.Pool().Query(ctx, `SELECT name, ordered, selector, proxied FROM txsvc.topics JOIN txsvc.senders ON topic = name
+		WHERE name = ANY ($1) ORDER BY name`, names)
 	if err != nil {
 		return nil, fmt.Errorf("reading which topics messages can be published to: %w", err)
 	}

@@ -98,7 +98,7 @@ const (
 		INSERT INTO txsvc.published (topic, n, uniq_key, id, reserved, ordered, parent, tenant, shard_key, tag, keys, properties, traceparent, selector_arg, body, created_at)
 		SELECT t.topic, coalesce(t.line, nextval('txsvc.line')), t.uniq_key, t.id, true, t.ordered, t.parent, t.tenant, t.shard_key, nullif(t.tag, ''), t.keys, t.properties,
 			t.traceparent, t.selector_arg, t.body, t.created_at
-		FROM txsvc.transactions t JOIN asked USING (id) WHERE ` + unrouted + `)`
+		FROM txsvc.transactions t JOIN asked USING (id) WHERE ` + unrouted + ` ORDER BY t.created_at)`
 )
 
 // redeliver makes the parked messages of transaction $1 due, including its further messages. $2 says who asked, for the history.

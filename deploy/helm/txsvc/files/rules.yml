@@ -27,7 +27,7 @@ groups:
           summary: '{{ $labels.instance }} serves no requests'
           runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcnotready
       - alert: TxsvcDegraded
-        expr: 'txsvc_check_ok{check!~"delivery:.*"} == 0 unless ignoring (check) txsvc_ready == 0'
+        expr: 'txsvc_check_ok{check!~"delivery:.*|parked"} == 0 unless ignoring (check) txsvc_ready == 0'
         for: 5m
         labels: {severity: ticket}
         annotations:

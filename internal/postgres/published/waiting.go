@@ -1,0 +1,81 @@
+package published
+
+import (
+	"sync"
+	"time"
+)
+
+const (
+	// retryEvery is the pause between two passes over the messages that wait for a queue.
+	retryEvery = time.Second
+	// retryRest is the pause after a batch in which all messages still wait, as a multiple of the batch's time.
+	retryRest = 4
+)
+
+// waiters remembers where the messages are for which the selector finds no queue now. They stay in txsvc.published, and may fill
+// many batches. So batches begin behind them, and now and then a batch retries the next part of them. That retry also finds
+// messages that a late COMMIT has added among them. It is safe for concurrent use. The zero value is ready.
+type waiters struct {
+	mu      sync.Mutex
+	byTopic map[string]waitingPart
+}
+
+// waitingPart is the front of a topic, up to its last message that waits. The zero value means that no message waits.
+type waitingPart struct {
+	last    int64     // place of the last message that waits
+	retried int64     // place behind which the next retry begins
+	due     time.Time // of the next retry
+}
+
+// after returns the place behind which the next batch of the topic begins.
+func (w *waiters) after(topic string) int64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	part := w.byTopic[topic]
+	if time.Now().Before(part.due) {
+		return part.last
+	}
+	return part.retried
+}
+
+// hasWork reports whether a batch is worth reading, given the place of the topic's newest message.
+func (w *waiters) hasWork(topic string, newest int64) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	part := w.byTopic[topic]
+	return newest > part.last || !time.Now().Before(part.due)
+}
+
+// outcome describes a batch after its queues were chosen.
+type outcome struct {
+	after      int64 // the batch began behind this place
+	end        int64 // place of its last message; 0: it was empty
+	lastWaiter int64 // place of its last message that waits; 0: there is none
+	routed     bool  // at least one message goes on
+	took       time.Duration
+}
+
+// note moves the places of a topic on after a batch.
+func (w *waiters) note(topic string, o outcome) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if o.after == 0 && o.lastWaiter == 0 {
+		delete(w.byTopic, topic)
+		return
+	}
+	part, now := w.byTopic[topic], time.Now()
+	switch {
+	case o.after != part.retried: // no retry
+	case o.end == 0 || o.end >= part.last:
+		part.retried, part.due = 0, now.Add(max(retryEvery, retryRest*o.took))
+	case o.routed:
+		part.retried, part.due = o.end, now.Add(o.took)
+	default:
+		part.retried, part.due = o.end, now.Add(retryRest*o.took)
+	}
+	part.last = max(part.last, o.lastWaiter)
+	if w.byTopic == nil {
+		w.byTopic = make(map[string]waitingPart)
+	}
+	w.byTopic[topic] = part
+}
