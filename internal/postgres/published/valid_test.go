@@ -201,8 +201,8 @@ func (g generator) addProperties(c *call) {
 	case 2:
 		g.nearLimit(c, 1<<15, func(n int) { c.Properties["long"] = strings.Repeat("ü", n/2) + strings.Repeat("a", n%2) })
 	case 3:
-		keys := slices.Clip(c.Keys)
-		g.nearLimit(c, 1<<15, func(n int) { c.Keys = append(keys, strings.Repeat("a", n)) })
+		keys := c.Keys
+		g.nearLimit(c, 1<<15, func(n int) { c.Keys = slices.Concat(keys, []string{strings.Repeat("a", n)}) })
 	}
 }
 
