@@ -54,7 +54,7 @@ func topicRequest(topic string, share QueueData, attributes ...string) *request 
 // ChangeTopic sets the queues and the permission that one master, share.Broker, has for a topic. It also applies attribute
 // changes, such as "+message.type=FIFO". It does not wait until the name servers know the new route.
 func (a Admin) ChangeTopic(ctx context.Context, topic string, share QueueData, attributes ...string) error {
-	_, err := a.client.callBroker(ctx, share.Broker, topicRequest(topic, share, attributes...), time.Time{})
+	_, err := a.client.callBroker(ctx, share.Broker, topicRequest(topic, share, attributes...))
 	return err
 }
 
@@ -64,7 +64,7 @@ func (a Admin) callMaster(ctx context.Context, m Master, req *request) error {
 	if l := (*a.client.links.Load())[m.Name]; l != nil {
 		waitFor(ctx, l.settled)
 	}
-	_, err := a.client.callBroker(ctx, m.Name, req, time.Time{})
+	_, err := a.client.callBroker(ctx, m.Name, req)
 	return err
 }
 
@@ -113,7 +113,7 @@ func (a Admin) ForgetTopic(ctx context.Context, topic string) error {
 
 // BrokerConfig returns a broker's settings by their names in broker.conf.
 func (a Admin) BrokerConfig(ctx context.Context, broker string) (map[string]string, error) {
-	reply, err := a.client.callBroker(ctx, broker, &request{op: "broker's configuration", code: codeBrokerConfig}, time.Time{})
+	reply, err := a.client.callBroker(ctx, broker, &request{op: "broker's configuration", code: codeBrokerConfig})
 	if err != nil {
 		return nil, err
 	}
@@ -139,7 +139,7 @@ func (c *TopicConfig) Compacted() bool { return c.Attributes["cleanup.policy"] =
 // have the topic, the error is a BrokerError with CodeTopicNotExist.
 func (a Admin) TopicConfig(ctx context.Context, broker, topic string) (TopicConfig, error) {
 	req := &request{op: "topic's configuration", code: codeTopicConfig, header: fieldList{{fieldTopic, topic}}}
-	reply, err := a.client.callBroker(ctx, broker, req, time.Time{})
+	reply, err := a.client.callBroker(ctx, broker, req)
 	if err != nil {
 		return TopicConfig{}, err
 	}

@@ -242,12 +242,12 @@ func callConn(ctx context.Context, conn *conn, req *request, writeBefore time.Ti
 }
 
 // callBroker is callConn for the broker with this name.
-func (c *Client) callBroker(ctx context.Context, broker string, req *request, writeBefore time.Time) (Frame, error) {
+func (c *Client) callBroker(ctx context.Context, broker string, req *request) (Frame, error) {
 	conn, err := c.connTo(broker, req.op)
 	if err != nil {
 		return Frame{}, err
 	}
-	return callConn(ctx, conn, req, writeBefore)
+	return callConn(ctx, conn, req, time.Time{})
 }
 
 // connTo returns the current connection to the broker. op names the request in the error.

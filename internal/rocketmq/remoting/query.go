@@ -31,7 +31,7 @@ func (r Reader) QueryByUniqKey(ctx context.Context, broker, topic, uniqKey strin
 		{"endTimestamp", strconv.FormatInt(millis(end, math.MaxInt64), 10)},
 		{"key", uniqKey}, {"maxNum", "32"}, {fieldTopic, topic},
 	}}
-	reply, err := r.client.callBroker(ctx, broker, req, time.Time{})
+	reply, err := r.client.callBroker(ctx, broker, req)
 	if IsCode(err, CodeQueryNotFound) {
 		return nil, nil
 	}
@@ -128,7 +128,7 @@ func (r Reader) ConsumerOffset(ctx context.Context, broker, group, topic string,
 
 func (r Reader) offset(ctx context.Context, broker, op string, code int, topic string, queueID int, more ...Field) (int64, error) {
 	req := &request{op: op, code: code, header: append(fieldList{{fieldQueue, strconv.Itoa(queueID)}, {fieldTopic, topic}}, more...)}
-	reply, err := r.client.callBroker(ctx, broker, req, time.Time{})
+	reply, err := r.client.callBroker(ctx, broker, req)
 	if err != nil {
 		return 0, err
 	}
@@ -164,7 +164,7 @@ func (r Reader) Pull(ctx context.Context, broker, group, topic string, queueID i
 	}}
 	ctx, cancel := context.WithTimeout(ctx, wait+r.client.cfg.ReplyTimeout)
 	defer cancel()
-	reply, err := r.client.callBroker(ctx, broker, req, time.Time{})
+	reply, err := r.client.callBroker(ctx, broker, req)
 	if err != nil && !IsCode(err, CodePullNotFound) && !IsCode(err, CodePullRetry) && !IsCode(err, CodePullOffsetMoved) {
 		return PullResult{}, err
 	}

@@ -10,7 +10,7 @@ import (
 // RuntimeInfo returns a broker's runtime statistics as key-value pairs (GET_BROKER_RUNTIME_INFO).
 func (a Admin) RuntimeInfo(ctx context.Context, broker string) (map[string]string, error) {
 	const op = "runtime information"
-	reply, err := a.client.callBroker(ctx, broker, &request{op: op, code: codeRuntimeInfo}, time.Time{})
+	reply, err := a.client.callBroker(ctx, broker, &request{op: op, code: codeRuntimeInfo})
 	if err != nil {
 		return nil, err
 	}

@@ -100,6 +100,6 @@ func (c *Client) Stats() Stats {
 // Ping sends a heartbeat and waits for the answer. The answer also proves that the broker has read all earlier requests on this
 // connection.
 func (c *Client) Ping(ctx context.Context, broker string) error {
-	_, err := c.callBroker(ctx, broker, c.heartbeat, time.Time{})
+	_, err := c.callBroker(ctx, broker, c.heartbeat)
 	return err
 }
