@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
@@ -34,7 +35,17 @@ type outcome struct {
 	visible, lost     int // copies; lost counts those in queues that had been removed
 	rerouted          bool
 	fingerprint       txn.Fingerprint
+	confirmed         bool // a broker has told a process that the message is visible
+	cut               bool // a power cut has taken a copy
+	traceless         bool // the broker has nothing to ask about since that cut, and no copy has followed
 }
+
+// wasVisible reports whether the service may act as if the message were visible. It cannot know that a power cut has taken a
+// confirmed message.
+func (o *outcome) wasVisible() bool { return o.visible > 0 || o.cut && o.confirmed }
+
+// isExcused reports whether the service had no way to notice the loss of the message.
+func (o *outcome) isExcused() bool { return o.confirmed && o.traceless }
 
 func newJudge(w *world.World) *judge {
 	return &judge{
@@ -134,7 +145,7 @@ func (j *judge) honoured(rows []database.Row, parties *parties, long bool) {
 func (j *judge) Delivered(r database.Row) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if o := j.committed[r.ID]; o == nil || o.visible == 0 {
+	if o := j.committed[r.ID]; o == nil || !o.wasVisible() {
 		j.fault("truthful", "the row of %s says \"delivered\", and no consumer sees the message", r.ID)
 	}
 }
@@ -158,6 +169,7 @@ func (j *judge) Rerouted(r database.Row) {
 	j.w.Trace("database", "%s goes to %s as %s", r.ID, r.Route.Queue, r.MessageID)
 	delete(j.byKey, o.uniqKey)
 	o.uniqKey, o.queue, o.rerouted = r.MessageID, r.Route.Queue, true
+	o.confirmed = o.confirmed && o.visible > 0
 	j.byKey[o.uniqKey] = o
 }
 
@@ -165,13 +177,13 @@ func (j *judge) Rerouted(r database.Row) {
 func (j *judge) Ended(h txn.Half, m txn.Message, d txn.Decision) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.w.Trace(h.Broker, "executes %s of %s, %s at %d", d, m.TxID, h.UniqKey, h.QueueOffset)
+	j.w.Trace(h.Broker, "executes %s of %s, %s at %d", d, m.TxID, m.UniqKey, h.QueueOffset)
 	if d != txn.DecisionRollback {
 		return
 	}
-	j.rolledBack[h.UniqKey] = true
-	if o := j.byKey[h.UniqKey]; o != nil && o.visible == 0 {
-		j.fault("final", "half message %s of %s is rolled back, and the row that names it is committed and not visible", h.UniqKey, m.TxID)
+	j.rolledBack[m.UniqKey] = true
+	if o := j.byKey[m.UniqKey]; o != nil && o.visible == 0 {
+		j.fault("final", "half message %s of %s is rolled back, and the row that names it is committed and not visible", m.UniqKey, m.TxID)
 	}
 }
 
@@ -183,7 +195,7 @@ func (j *judge) Visible(c broker.Copy) {
 	o := j.committed[c.TxID]
 	switch {
 	case o == nil:
-		j.fault("atomic", "a message of %s is visible, and nothing is committed", c.TxID)
+		j.fault("atomic", "a message of %s is visible, and nothing is committed", cmp.Or(c.TxID, "an index probe"))
 		return
 	case c.Removed:
 		o.lost++
@@ -194,6 +206,7 @@ func (j *judge) Visible(c broker.Copy) {
 		j.fault("routed", "the message of %s is in queue %s, the row says %s", c.TxID, c.Queue, o.queue)
 	}
 	o.visible++
+	o.traceless = false
 	if o.visible > 1 && !o.rerouted {
 		j.fault("once", "the message of %s is visible %d times", c.TxID, o.visible)
 	}
@@ -201,9 +214,29 @@ func (j *judge) Visible(c broker.Copy) {
 		if before == o {
 			break
 		}
-		if before.visible == 0 {
+		if !before.wasVisible() {
 			j.fault("ordered", "%s is visible before %s, which was committed first", o.id, before.id)
 		}
+	}
+}
+
+// Confirmed implements broker.Watch.
+func (j *judge) Confirmed(m txn.Message) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if o := j.committed[m.TxID]; o != nil {
+		o.confirmed = true
+	}
+}
+
+// Cut implements broker.Watch.
+func (j *judge) Cut(c broker.Copy, asks bool) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.w.Trace(c.Queue.Broker, "loses %s as %s; it will ask about the half message: %t", c.TxID, c.UniqKey, asks)
+	if o := j.committed[c.TxID]; o != nil && !c.Removed {
+		o.visible--
+		o.cut, o.traceless = true, !asks
 	}
 }
 
@@ -234,7 +267,7 @@ func (j *judge) claims(id string, t *txn.Transaction, o *outcome) {
 		j.fault("truthful", "%s is called committed, and is not", id)
 		return
 	}
-	if t.Delivery == txn.DeliveryDelivered && o.visible+o.lost == 0 {
+	if t.Delivery == txn.DeliveryDelivered && !o.wasVisible() && o.lost == 0 {
 		j.fault("truthful", "%s is called delivered, and no consumer sees it", id)
 	}
 	if t.State == txn.StateCommitted && t.Route.Queue != o.queue && !o.rerouted {
@@ -304,7 +337,7 @@ func (j *judge) end(rows []database.Row, undecided int, waited time.Duration) []
 		}
 	}
 	for _, id := range sortedKeys(j.committed) {
-		if o := j.committed[id]; o.visible == 0 && (!o.rerouted || o.lost == 0) {
+		if o := j.committed[id]; o.visible == 0 && (!o.rerouted || o.lost == 0) && !o.isExcused() {
 			j.fault("nothing lost", "%s is committed, and no consumer sees it", id)
 		}
 	}

@@ -20,6 +20,7 @@ var (
 	countFlag = flag.Uint64("count", schedules, "how many schedules are explored")
 	extFlag   = flag.Bool("external", false, "of these, explore only those in which participants decide: about a quarter")
 	pubFlag   = flag.Bool("published", false, "of these, explore only those in which programs publish in SQL: about a fifth")
+	cutFlag   = flag.Bool("cuts", false, "of these, explore only those in which a broker loses the end of its log: about a fifth")
 )
 
 // run explores the schedule of a seed in a new synctest bubble.
@@ -45,7 +46,7 @@ func TestPromises(t *testing.T) {
 	for range 2 {
 		workers.Go(func() {
 			for seed := uint64(next.Add(1)); seed < *fromFlag+*countFlag && !t.Failed(); seed = uint64(next.Add(1)) {
-				if *extFlag && !has(seed, external) || *pubFlag && !has(seed, published) {
+				if *extFlag && !has(seed, external) || *pubFlag && !has(seed, published) || *cutFlag && !has(seed, powerCuts) {
 					continue
 				}
 				r := run(t, seed, false, nil)

@@ -34,21 +34,21 @@ var mutants = []bug{
 	{"lets a fenced attempt take the row", "final", 3100, breaks(func(b *database.Broken) { b.Fence = true })},
 	{"claims what another holds", "once", 1, breaks(func(b *database.Broken) { b.Lease = true })},
 	{"gives requests no lease", "once", 4600, breaks(func(b *database.Broken) { b.FirstLease = true })},
-	{"takes all for settled", "once", 400, func(_ *model, s *database.Store, c *broker.Client) parts { return parts{s, c, settled{}} }},
+	{"takes all for settled", "once", 480, func(_ *model, s *database.Store, c *broker.Client) parts { return parts{s, c, settled{}} }},
 	{"does not look whether a message is visible", "once", 1, mq(func(b brokers) Broker { return blind{b} })},
 	{"takes a missing reply for a request that was not sent", "once", 1, mq(func(b brokers) Broker { return hasty{b} })},
-	{"writes when its lease is over", "once", 900, mq(func(b brokers) Broker { return late{b} })},
+	{"writes when its lease is over", "once", 1090, mq(func(b brokers) Broker { return late{b} })},
 	{"marks a message delivered before the answer to END_TRANSACTION", "truthful", 1, func(_ *model, s *database.Store, c *broker.Client) parts {
 		return parts{store: s, broker: early{brokers{c}, s}}
 	}},
 	{"compares no fingerprints", "idempotent", 1, store(func(s rows) Store { return forgetful{s} })},
 	{"calls an unknown COMMIT committed", "truthful", 1, store(func(s rows) Store { return hopeful{s} })},
-	{"aborts after an unknown COMMIT", "final", 500, store(func(s rows) Store { return rash{s} })},
+	{"aborts after an unknown COMMIT", "final", 580, store(func(s rows) Store { return rash{s} })},
 	{"rolls back what is committed", "final", 1, store(func(s rows) Store { return confused{s} })},
 	{"takes each row for the head of its line", "ordered", 200, store(func(s rows) Store { return pushy{s} })},
 	{"claims lines with gaps", "ordered", 1, breaks(func(b *database.Broken) { b.Gaps = true })},
-	{"answers check-backs out of order", "ordered", 900, breaks(func(b *database.Broken) { b.Ahead = true })},
-	{"takes places in line without a lock", "ordered", 1000, breaks(func(b *database.Broken) { b.LineLock = true })},
+	{"answers check-backs out of order", "ordered", 980, breaks(func(b *database.Broken) { b.Ahead = true })},
+	{"takes places in line without a lock", "ordered", 1080, breaks(func(b *database.Broken) { b.LineLock = true })},
 
 	{"believes rows that a crash can take back", "truthful", 1, breaks(func(b *database.Broken) { b.Doubt = true })},
 
@@ -59,15 +59,15 @@ var mutants = []bug{
 
 	{"does not wait for attempts under way with its watermark", "truthful", 1, processes(func(db producers.Database) producers.Database { return rushed{db} })},
 	{"settles what it has to hand over", "nothing lost", 1, store(func(s rows) Store { return careless{s} })},
-	{"adopts before a lease has passed", "once", 1700, breaks(func(b *database.Broken) { b.Adopt = true })},
-	{"looks once for what a process left", "nothing lost", 1, processes(func(db producers.Database) producers.Database {
+	{"adopts before a lease has passed", "once", 4240, breaks(func(b *database.Broken) { b.Adopt = true })},
+	{"looks once for what a process left", "nothing lost", 520, processes(func(db producers.Database) producers.Database {
 		return once{db, make(map[string]bool)}
 	})},
-	{"tracks rows beyond the ceiling", "truthful", 1, breaks(func(b *database.Broken) { b.Ceiling = true })},
+	{"tracks rows beyond the ceiling", "truthful", 90, breaks(func(b *database.Broken) { b.Ceiling = true })},
 	{"tracks rows that the watermark has passed", "truthful", 1, breaks(func(b *database.Broken) { b.Mark = true })},
-	{"takes a flush without an answer for written", "nothing lost", 1, processes(func(db producers.Database) producers.Database { return sure{db} })},
-	{"passes what a crash has undone", "nothing lost", 1, processes(func(db producers.Database) producers.Database { return quick{db} })},
-	{"adopts no exceptions", "nothing lost", 1, breaks(func(b *database.Broken) { b.Exceptions = true })},
+	{"takes a flush without an answer for written", "nothing lost", 160, processes(func(db producers.Database) producers.Database { return sure{db} })},
+	{"passes what a crash has undone", "nothing lost", 310, processes(func(db producers.Database) producers.Database { return quick{db} })},
+	{"adopts no exceptions", "nothing lost", 520, breaks(func(b *database.Broken) { b.Exceptions = true })},
 	{"passes attempts that take long", "truthful", 1, processes(func(db producers.Database) producers.Database {
 		return passing{db, func(time.Time) bool { return true }}
 	})},
@@ -75,7 +75,7 @@ var mutants = []bug{
 		named := make(map[time.Time]bool)
 		return passing{db, func(began time.Time) bool { before := named[began]; named[began] = true; return before }}
 	})},
-	{"forgets a row whose lease was not renewed", "nothing lost", 3000, store(func(s rows) Store { return forgets{s, new(sync.Map)} })},
+	{"forgets a row whose lease was not renewed", "nothing lost", 3070, store(func(s rows) Store { return forgets{s, new(sync.Map)} })},
 }
 
 // featureMutants can only be found by schedules with a feature, so no others are tried.
@@ -86,6 +86,11 @@ var featureMutants = map[feature][]bug{
 		{"lets rows overtake published messages", "ordered", 1, breaks(func(b *database.Broken) { b.Overtake = true })},
 		{"lets published messages overtake rows", "ordered", 1, store(func(s rows) Store { return overtaking{s} })},
 		{"archives published messages that got no answer", "truthful", 1, store(func(s rows) Store { return archiving{s} })},
+	},
+	powerCuts: {
+		{"commits whatever is at its offsets", "atomic", 1, credulous},
+		{"rolls back whatever is at its offsets", "final", 1090, credulous},
+		{"rolls back because the row says delivered", "nothing lost", 1, store(func(s rows) Store { return complacent{s} })},
 	},
 }
 
@@ -106,6 +111,12 @@ func processes(change func(db producers.Database) producers.Database) mutant {
 		s.Through(change)
 		return parts{store: s, broker: c}
 	}
+}
+
+// credulous trusts the offsets of a half message after the broker has started again.
+func credulous(_ *model, s *database.Store, c *broker.Client) parts {
+	c.Credulous = true
+	return parts{store: s, broker: c}
 }
 
 func breaks(what func(b *database.Broken)) mutant {
@@ -419,4 +430,15 @@ func (s archiving) FinishPublished(ctx context.Context, topic string, sent []txn
 		}
 	}
 	return s.rows.FinishPublished(ctx, topic, sent, at, moved)
+}
+
+// complacent answers "rollback" about a delivered row, without looking for the message.
+type complacent struct{ rows }
+
+func (s complacent) Decide(ctx context.Context, m txn.Message, h txn.Half) (txn.Resolution, *txn.Transaction, error) {
+	r, t, err := s.rows.Decide(ctx, m, h)
+	if r == txn.ResolutionDelivered {
+		r = txn.ResolutionRollback
+	}
+	return r, t, err
 }

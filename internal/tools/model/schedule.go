@@ -82,11 +82,12 @@ func kinds() []*txn.Kind {
 type feature string
 
 const (
-	external  feature = "external"  // participants decide about external kinds
-	published feature = "published" // other programs publish in SQL, beside the requests
+	external  feature = "external"   // participants decide about external kinds
+	published feature = "published"  // other programs publish in SQL, beside the requests
+	powerCuts feature = "power cuts" // brokers lose the end of their logs
 )
 
-var shares = map[feature]float64{external: .25, published: .2}
+var shares = map[feature]float64{external: .25, published: .2, powerCuts: .2}
 
 // in reports whether the schedule of a seed has the feature, and returns the feature's random numbers. These are separate from
 // all others, so that they do not change the schedules without the feature.
@@ -113,15 +114,20 @@ func explore(seed uint64, traced bool, mutated mutant) Result {
 	}
 	faults := []float64{0, .02, .1, .3}[roll.Below(4)]
 	brokers := []string{"a", "b"}[:1+roll.Below(2)]
+	cuts, cutsPower := powerCuts.in(seed)
 	m.cluster = broker.New(w, broker.Config{
 		Timing: m.timing, Brokers: brokers, Queues: 2, CheckFrom: roll.Between(500*time.Millisecond, 3*time.Second), CheckEach: roll.Between(300*time.Millisecond, 1500*time.Millisecond),
 		CheckMax: 1 + roll.Below(6), OpBatch: roll.Within(2 * time.Second), IndexLag: roll.Within(50 * time.Millisecond),
-		NoIndex: roll.Chance(.03), Faults: faults,
+		NoIndex: roll.Chance(.03), SyncFlush: cuts.Chance(.5), Faults: faults,
 	}, m.judge)
-	m.database = database.New(w, database.Config{
+	config := database.Config{
 		Timing: m.timing, Skew: roll.Between(-5*time.Minute, 5*time.Minute), Faults: faults / 2, Local: roll.Within(30 * time.Millisecond),
 		Slow: []float64{0, .1, .3}[roll.Below(3)], Old: max(0, roll.Between(-4*time.Second, time.Second)),
-	}, m.judge)
+	}
+	if cutsPower && cuts.Chance(.5) {
+		config.Slow = .6 // so that local transactions outlast the cut
+	}
+	m.database = database.New(w, config, m.judge)
 	for range 1 + roll.Below(3) {
 		m.processes = append(m.processes, m.start())
 	}
@@ -129,7 +135,10 @@ func explore(seed uint64, traced bool, mutated mutant) Result {
 	if publishes {
 		m.publish(publishers)
 	}
-	m.breakThings(brokers)
+	if cutsPower {
+		m.cutPower(cuts, brokers)
+	}
+	m.breakThings(brokers, cutsPower)
 	return m.rest()
 }
 
@@ -271,8 +280,9 @@ func (m *model) some(client string) *process {
 	return m.processes[m.w.Roll(client, "asks", "").Below(len(m.processes))]
 }
 
-// breakThings injects up to three faults, for some seconds each.
-func (m *model) breakThings(brokers []string) {
+// breakThings injects up to three faults, for some seconds each. With cutsPower, a broker loses half messages only to power
+// cuts, so that the judge knows which of the lost messages the broker asks about.
+func (m *model) breakThings(brokers []string, cutsPower bool) {
 	for range m.roll.Below(4) {
 		at := m.roll.Within(3 * time.Second)
 		long := m.roll.Within([]time.Duration{time.Second, 12 * time.Second}[m.roll.Below(2)])
@@ -289,7 +299,14 @@ func (m *model) breakThings(brokers []string) {
 			func() { m.crash(target, long) },
 			func() { m.cluster.FallBehind(target, long); m.w.Trace(target, "has its index %v behind", long) },
 			func() { m.crashDatabase(long / 4) },
-			func() { m.cluster.LoseHalves(target); m.w.Trace(target, "loses its half messages") },
+			func() {
+				if cutsPower {
+					m.powerCut(target, long)
+					return
+				}
+				m.cluster.LoseHalves(target)
+				m.w.Trace(target, "loses its half messages")
+			},
 			func() { m.remove(txn.Queue{Broker: target, ID: 1}, 6*time.Second+long) },
 		}[m.roll.Below(10)]
 		m.w.After(at, do)

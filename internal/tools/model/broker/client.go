@@ -16,12 +16,16 @@ import (
 type Client struct {
 	// Checkback is called in a new goroutine when a broker asks about a half message.
 	Checkback func(m txn.Message, h txn.Half)
+	// Credulous is a bug for tests: End trusts offsets on any connection. It reads the half message only before a commit with offsets
+	// from a row or a check-back.
+	Credulous bool
 
 	cluster *Cluster
 	w       *world.World
 	life    *world.Life
 	prefix  string
 	made    atomic.Int64
+	breaks  map[string]uint64 // by broker: how often the connection has broken; the cluster's mutex guards it
 }
 
 // usual is the longest network delay of a request or a reply if there is no fault.
@@ -33,16 +37,22 @@ func (c *Client) NewUniqKey() string { return c.prefix + pad(strconv.FormatInt(c
 // question calls c.exchange for a read-only request. Such a request changes nothing, so a missing reply is not reported as "maybe
 // sent".
 func (c *Client) question(ctx context.Context, to, what, about string, execute func(b *broker) (answer, error)) (answer, error) {
-	a, err := c.exchange(ctx, to, what, about, time.Time{}, execute)
+	a, err := c.exchange(ctx, to, what, about, bounds{}, execute)
 	if txn.IsMaybeSent(err) {
 		err = unanswered(to)
 	}
 	return a, err
 }
 
+// bounds say when a request must not be written any more.
+type bounds struct {
+	writeBefore time.Time // zero: no limit
+	over        uint64    // the only connection that may be used; 0: any
+}
+
 // exchange sends a request and returns the broker's answer. The broker executes the request while it holds the cluster's mutex.
 // By then, the caller may have given up or be dead.
-func (c *Client) exchange(ctx context.Context, to, what, about string, writeBefore time.Time, execute func(b *broker) (answer, error)) (answer, error) {
+func (c *Client) exchange(ctx context.Context, to, what, about string, only bounds, execute func(b *broker) (answer, error)) (answer, error) {
 	cl := c.cluster
 	roll := c.w.Roll(c.life.Name, what, about+to)
 	faulty := cl.faulty(roll)
@@ -56,12 +66,12 @@ func (c *Client) exchange(ctx context.Context, to, what, about string, writeBefo
 		c.w.Trace(c.life.Name, "is stopped for %v before %s %s", long, what, about)
 		c.life.Stop(long)
 	}
-	if !c.life.Pass(what) || !written || ctx.Err() != nil || !writeBefore.IsZero() && time.Now().After(writeBefore) {
+	if !c.life.Pass(what) || !written || ctx.Err() != nil || !only.writeBefore.IsZero() && time.Now().After(only.writeBefore) {
 		return answer{}, notSent(to)
 	}
 	cl.mu.Lock()
 	b := cl.brokers[to]
-	if b == nil || b.down {
+	if b == nil || b.down || only.over != 0 && only.over != c.connection(b) {
 		cl.mu.Unlock()
 		return answer{}, notSent(to)
 	}
@@ -81,6 +91,9 @@ func (c *Client) exchange(ctx context.Context, to, what, about string, writeBefo
 	case !faulty:
 	case fate == 0: // the request gets lost together with its connection
 		c.w.Trace(c.life.Name, "%s %s: the frame is lost", what, about)
+		cl.mu.Lock()
+		c.breaks[to]++
+		cl.mu.Unlock()
 		return answer{}, c.missing(ctx, to, what, cut, roll.Between(usual, cl.config.Timing.ArriveWithin))
 	case fate == 1: // the broker executes the request, and its answer gets lost
 		c.w.Trace(c.life.Name, "%s %s: the reply will be lost", what, about)
@@ -153,9 +166,10 @@ func (c *Client) missing(ctx context.Context, to, what string, cut <-chan struct
 }
 
 type answer struct {
-	half  txn.Half
-	count int
-	reach txn.Reach
+	half    txn.Half
+	message txn.Message
+	count   int
+	reach   txn.Reach
 }
 
 type reply struct {
@@ -208,30 +222,18 @@ func (f *frame) reply(r reply) {
 // SendHalf stores a half message; see txn.Broker.
 func (c *Client) SendHalf(ctx context.Context, m txn.Message) (txn.Half, error) {
 	sent := time.Now().Truncate(time.Millisecond)
-	a, err := c.exchange(ctx, m.Queue.Broker, "half", m.TxID, time.Time{}, func(b *broker) (answer, error) {
+	a, err := c.exchange(ctx, m.Queue.Broker, "half", m.TxID, bounds{}, func(b *broker) (answer, error) {
 		if m.TxID != "" && c.cluster.closed[m.Queue] {
 			return answer{}, noQueue(m.Queue)
 		}
-		return answer{half: c.cluster.storeHalf(b, m, sent)}, nil
+		h := c.cluster.storeHalf(b, m, sent)
+		h.Connection = c.connection(b)
+		return answer{half: h}, nil
 	})
 	if c.w.Tracing() && m.TxID != "" {
 		c.w.Trace(c.life.Name, "SendHalf %s %s to %s: %v", m.TxID, m.UniqKey, m.Queue, err)
 	}
 	return a.half, err
-}
-
-// End sends END_TRANSACTION; see txn.Broker.
-func (c *Client) End(ctx context.Context, h txn.Half, d txn.Decision, writeBefore time.Time) error {
-	_, err := c.exchange(ctx, h.Broker, "end", h.UniqKey, writeBefore, func(b *broker) (answer, error) {
-		if !c.cluster.end(b, h, d) {
-			return answer{}, halfGone(h)
-		}
-		return answer{}, nil
-	})
-	if c.w.Tracing() {
-		c.w.Trace(c.life.Name, "End %s %s: %v", h.UniqKey, d, err)
-	}
-	return err
 }
 
 // Send sends a message that becomes visible without END_TRANSACTION.
@@ -243,17 +245,21 @@ func (c *Client) Send(ctx context.Context, m txn.Message, writeBefore time.Time)
 func (c *Client) SendBatch(ctx context.Context, messages []txn.Message, writeBefore time.Time) error {
 	messages = slices.Clone(messages)
 	q := messages[0].Queue
-	_, err := c.exchange(ctx, q.Broker, "send", messages[0].TxID, writeBefore, func(b *broker) (answer, error) {
+	_, err := c.exchange(ctx, q.Broker, "send", messages[0].TxID, bounds{writeBefore: writeBefore}, func(b *broker) (answer, error) {
 		if c.cluster.closed[q] {
 			return answer{}, noQueue(q)
 		}
 		for _, m := range messages {
 			c.cluster.show(b, m)
 		}
+		c.cluster.sync(b)
 		return answer{}, nil
 	})
-	if c.w.Tracing() {
-		for _, m := range messages {
+	for _, m := range messages {
+		if err == nil {
+			c.cluster.watch.Confirmed(m)
+		}
+		if c.w.Tracing() {
 			c.w.Trace(c.life.Name, "Send %s %s to %s: %v", m.TxID, m.UniqKey, q, err)
 		}
 	}
@@ -280,12 +286,17 @@ func (c *Client) Visible(ctx context.Context, m txn.Message, first int64, _ time
 				inQueue++
 			}
 		}
-		complete := slices.ContainsFunc(b.halves, func(h *half) bool { return h.offset == first && c.cluster.isIndexed(b, h.place) })
+		complete := slices.ContainsFunc(b.halves, func(h *half) bool {
+			return h.offset == first && h.message.UniqKey == m.UniqKey && c.cluster.isIndexed(b, h.place)
+		})
 		if inIndex > 0 || indexed && complete {
 			return answer{count: inIndex}, nil
 		}
 		return answer{count: inQueue}, nil
 	})
+	if a.count > 0 {
+		c.cluster.watch.Confirmed(m)
+	}
 	if c.w.Tracing() {
 		c.w.Trace(c.life.Name, "Visible %s %s (by the index: %t): %d, %v", m.TxID, m.UniqKey, indexed, a.count, err)
 	}
@@ -298,19 +309,19 @@ func (c *Client) Probe(ctx context.Context, name string) error {
 	return err
 }
 
-// Reach reports how far the broker has come with indexing a half message; see txn.Reach.
+// Reach reports how far the broker has come with indexing a half message; see txn.Reach. The index is asked by UNIQ_KEY, but the
+// queue only by its length, so another half message can stand in for one that a power cut has taken.
 func (c *Client) Reach(ctx context.Context, h txn.Half) (txn.Reach, error) {
 	a, err := c.question(ctx, h.Broker, "reach", "", func(b *broker) (answer, error) {
-		for _, entry := range b.halves {
-			if entry.offset != h.CommitLogOffset || entry.gone {
-				continue
-			}
-			switch {
-			case c.cluster.isIndexed(b, entry.place):
-				return answer{reach: txn.ReachIndex}, nil
-			case !entry.queued.After(time.Now()):
-				return answer{reach: txn.ReachQueue}, nil
-			}
+		if h.QueueOffset >= int64(len(b.halves)) {
+			return answer{}, nil
+		}
+		switch entry := b.halves[h.QueueOffset]; {
+		case entry.gone:
+		case entry.message.UniqKey == h.UniqKey && c.cluster.isIndexed(b, entry.place):
+			return answer{reach: txn.ReachIndex}, nil
+		case !entry.queued.After(time.Now()):
+			return answer{reach: txn.ReachQueue}, nil
 		}
 		return answer{}, nil
 	})

@@ -21,6 +21,7 @@ type Config struct {
 	OpBatch   time.Duration // transactionOpBatchInterval: how long an ended half message may still get check-backs
 	IndexLag  time.Duration // the longest time by which the index is behind the log
 	NoIndex   bool          // messageIndexEnable=false
+	SyncFlush bool          // flushDiskType=SYNC_FLUSH
 	Faults    float64       // the share of requests that are delayed, get lost or lose their reply, from 0 to 1
 }
 
@@ -40,10 +41,18 @@ type place struct {
 	queued, indexed time.Time
 }
 
-// Watch is notified at the moment when a message becomes visible or a half message is ended.
+// entrySize is the size of every entry in a commit log, so that lost offsets are likely to be used again.
+const entrySize = 100
+
+// Watch is notified of each event at the moment when it happens.
 type Watch interface {
 	Visible(c Copy)
+	// Ended is called when END_TRANSACTION is executed. m is the half message at the offsets of h, whichever that is.
 	Ended(h txn.Half, m txn.Message, d txn.Decision)
+	// Confirmed is called when a process learns from a broker that the message is visible.
+	Confirmed(m txn.Message)
+	// Cut is called for each message that a power cut takes. asks says whether the broker will ask about its half message.
+	Cut(c Copy, asks bool)
 }
 
 // Cluster has all brokers. It is safe for concurrent use.
@@ -69,7 +78,12 @@ type broker struct {
 	offset  int64
 	halves  []*half // the queue of half messages
 	copies  []*Copy
-	last    place // the last position in the log
+	last    place     // the last position in the log
+	changes uint64    // how often the broker has gone down or started
+	flushed time.Time // no power cut takes what was stored until this time
+	// owed has the UNIQ_KEYs of messages that a power cut has taken while their half messages stayed. The broker does not give these
+	// half messages up: a real one asks for eight minutes, which is longer than any fault of a schedule.
+	owed map[string]bool
 }
 
 // half is an entry in the queue of half messages: a half message or a copy of one.
@@ -89,7 +103,7 @@ type half struct {
 func New(w *world.World, config Config, watch Watch) *Cluster {
 	c := &Cluster{w: w, config: config, watch: watch, brokers: make(map[string]*broker), closed: make(map[txn.Queue]bool), removed: make(map[txn.Queue]time.Time)}
 	for _, name := range config.Brokers {
-		c.brokers[name] = &broker{name: name, cut: make(chan struct{})}
+		c.brokers[name] = &broker{name: name, cut: make(chan struct{}), owed: make(map[string]bool)}
 	}
 	for _, name := range config.Brokers {
 		go c.scan(name)
@@ -100,7 +114,7 @@ func New(w *world.World, config Config, watch Watch) *Cluster {
 // append adds an entry to the log. The caller holds the mutex.
 func (c *Cluster) append(b *broker) place {
 	now := time.Now()
-	b.offset += 100
+	b.offset += entrySize
 	p := place{offset: b.offset, stored: now}
 	lag := c.w.Roll(b.name, "lag", "").Within(c.config.IndexLag)
 	if !c.w.IsCalm() {
@@ -122,18 +136,23 @@ func later(a, b time.Time) time.Time {
 func (c *Cluster) storeHalf(b *broker, m txn.Message, sent time.Time) txn.Half {
 	p := c.append(b)
 	b.halves = append(b.halves, &half{message: m, place: p, first: p.offset, born: p.stored, sent: sent})
+	c.sync(b)
 	return txn.Half{UniqKey: m.UniqKey, Broker: b.name, CommitLogOffset: p.offset, QueueOffset: int64(len(b.halves) - 1), TransactionID: m.UniqKey}
 }
 
-// end executes END_TRANSACTION, even if it was executed before. It returns false if the half message is not there.
-func (c *Cluster) end(b *broker, h txn.Half, d txn.Decision) bool {
+// halfAt returns the half message at the offsets of h, or nil. Like END_TRANSACTION, it compares no ids.
+func (b *broker) halfAt(h txn.Half) *half {
 	if h.QueueOffset < 0 || h.QueueOffset >= int64(len(b.halves)) {
-		return false
+		return nil
 	}
-	entry := b.halves[h.QueueOffset]
-	if entry.gone || entry.offset != h.CommitLogOffset {
-		return false
+	if entry := b.halves[h.QueueOffset]; !entry.gone && entry.offset == h.CommitLogOffset {
+		return entry
 	}
+	return nil
+}
+
+// end executes END_TRANSACTION, even if it was executed before.
+func (c *Cluster) end(b *broker, entry *half, h txn.Half, d txn.Decision) {
 	if entry.message.TxID != "" {
 		c.watch.Ended(h, entry.message, d)
 	}
@@ -143,7 +162,6 @@ func (c *Cluster) end(b *broker, h txn.Half, d txn.Decision) bool {
 	if !entry.done {
 		entry.done, entry.doneAt = true, time.Now().Add(c.w.Roll(b.name, "op", h.UniqKey).Within(c.config.OpBatch))
 	}
-	return true
 }
 
 // show makes a message visible.
@@ -173,7 +191,7 @@ func (c *Cluster) check(b *broker, entry *half, now time.Time) {
 		return
 	}
 	entry.done, entry.doneAt = true, now
-	if entry.checks >= c.config.CheckMax {
+	if entry.checks >= c.config.CheckMax && !b.owed[entry.message.UniqKey] {
 		c.w.Trace(b.name, "gives half message %s of %s up", entry.message.UniqKey, entry.message.TxID)
 		return
 	}
@@ -189,6 +207,7 @@ func (c *Cluster) check(b *broker, entry *half, now time.Time) {
 		return
 	}
 	client := live[roll.Below(len(live))]
+	h.Connection = client.connection(b)
 	c.w.After(roll.Within(5*time.Millisecond), func() {
 		if client.life.Pass(h.UniqKey) && client.Checkback != nil {
 			c.w.Trace(client.life.Name, "is asked about half message %s of %s", h.UniqKey, entry.message.TxID)
@@ -240,19 +259,25 @@ func (c *Cluster) FallBehind(name string, by time.Duration) {
 func (c *Cluster) Crash(name string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	b, now := c.brokers[name], time.Now()
+	b := c.brokers[name]
 	if b.down {
 		return false
 	}
+	c.crash(b, time.Now())
+	return true
+}
+
+// crash kills a broker whose log is complete up to the time kept. The caller holds the mutex.
+func (c *Cluster) crash(b *broker, kept time.Time) {
 	b.down = true
+	b.changes++
 	close(b.cut)
 	for _, entry := range b.halves {
-		if entry.done && entry.doneAt.After(now) {
+		if entry.done && entry.doneAt.After(kept) {
 			entry.done = false
 		}
 	}
-	b.hole = int64(c.w.Roll(name, "hole", "").Below(int(b.offset) + 200))
-	return true
+	b.hole = int64(c.w.Roll(b.name, "hole", "").Below(int(b.offset) + 2*entrySize))
 }
 
 // LoseHalves makes a broker lose its half messages for good.
@@ -264,19 +289,16 @@ func (c *Cluster) LoseHalves(name string) {
 	}
 }
 
-// Restart starts a broker again after a crash.
+// Restart starts a broker again after a crash. New entries reach queues and index late at first. Old entries do not, because a
+// broker indexes the recovered part of its log before it accepts connections (DefaultMessageStore.recover).
 func (c *Cluster) Restart(name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	b := c.brokers[name]
 	b.down, b.cut, b.stopped = false, make(chan struct{}), time.Time{}
+	b.changes++
 	recovered := time.Now().Add(c.w.Roll(name, "recovery", "").Within(2 * time.Second))
 	b.last.queued, b.last.indexed = later(recovered, b.last.queued), later(recovered, b.last.indexed)
-	for _, shown := range b.copies {
-		if shown.offset >= b.hole {
-			shown.indexed = later(recovered, shown.indexed)
-		}
-	}
 	c.w.Trace(name, "starts again")
 }
 
@@ -327,7 +349,7 @@ func (c *Cluster) Queues() (readable, writable []txn.Queue) {
 func (c *Cluster) Connect(life *world.Life, number int) *Client {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	client := &Client{cluster: c, w: c.w, life: life, prefix: pad(strconv.Itoa(number), 20)}
+	client := &Client{cluster: c, w: c.w, life: life, prefix: pad(strconv.Itoa(number), 20), breaks: make(map[string]uint64)}
 	c.clients = append(c.clients, client)
 	return client
 }

@@ -151,6 +151,7 @@ func rowOf(a *txn.Attempt, state txn.State) Row {
 		},
 		Message: a.Message, Half: a.Half, Outbox: outbox(a), Epoch: 1,
 	}
+	r.Half.Connection = 0 // a row does not store it
 	if state == txn.StateCommitted {
 		r.Delivery = txn.DeliveryPending
 		r.Result = a.Request.Payload
