@@ -29,7 +29,11 @@ type release struct {
 }
 
 // releases are the commits that CONTRIBUTING.md lists.
-var releases = []release{{commit: "30ad591", schema: 20}, {commit: "be1b7a5", schema: 61, external: true, tracks: true}}
+var releases = []release{
+	{commit: "30ad591", schema: 20},
+	{commit: "be1b7a5", schema: 61, external: true, tracks: true},
+	{commit: "37de344", schema: 101, external: true, tracks: true},
+}
 
 // releasedKinds work with the released programs and with the current one. The first %s is the topic.
 const releasedKinds = `

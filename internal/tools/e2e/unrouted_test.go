@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 )
 
@@ -41,6 +42,26 @@ func TestPublishBeforeTopic(t *testing.T) {
 	}
 	if got := e.settleInOrder(time.Minute); got != 40 {
 		t.Errorf("got %d messages, want 40", got)
+	}
+	s.awaitReadiness(http.StatusOK, `"status":"ready"`)
+}
+
+// TestPublishWhileBrokerIsAway: the service starts while the only broker is away, so it knows no queue. Old messages are not parked, and
+// become visible by themselves and in order when the broker is back.
+func TestPublishWhileBrokerIsAway(t *testing.T) {
+	t.Parallel()
+	e, stack := newLentEnv(t, devstack.Options{})
+	e.publishing(true).start().ready().stop()
+	stack.Broker(0).Kill()
+	e.publishRange(`'key-' || n % 3`, 1, 20, "")
+	e.run(`UPDATE txsvc.published SET created_at = created_at - interval '1 hour'`)
+	s := e.start()
+	s.awaitReadiness(http.StatusServiceUnavailable, `"name":"published:`+e.topic+`","ok":false`)
+	if err := stack.Broker(0).Start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if got := e.settleInOrder(time.Minute); got != 20 {
+		t.Errorf("got %d messages, want 20", got)
 	}
 	s.awaitReadiness(http.StatusOK, `"status":"ready"`)
 }
