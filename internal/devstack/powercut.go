@@ -1,9 +1,11 @@
 package devstack
 
 import (
+	"bufio"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -78,6 +80,9 @@ func (s *Stack) CutLog(i int, offset int64) (lost []byte, err error) {
 		part, err = files[n].cut(offset)
 		lost = append(lost, part...)
 	}
+	if err == nil {
+		err = s.cutQueues(i, offset)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("devstack: cutting the commit log: %w", err)
 	}
@@ -102,4 +107,40 @@ func (f logFile) cut(offset int64) (lost []byte, err error) {
 		return nil, err
 	}
 	return lost, errors.Join(os.Truncate(f.path, kept), os.Truncate(f.path, info.Size()))
+}
+
+// cutQueues zeroes the entries of the consume queues whose messages end behind the offset. The broker ignores them at its next
+// start, but leaves them in the files. At the start after that, it takes those that it has not overwritten for valid, and gives
+// consumers whatever bytes stand at their offsets by then.
+func (s *Stack) cutQueues(i int, offset int64) error {
+	paths, err := filepath.Glob(s.dir.join("rocketmq", BrokerName(i), "store", "consumequeue", "*", "*", "*"))
+	for _, path := range paths {
+		err = errors.Join(err, cutQueue(path, offset))
+	}
+	return err
+}
+
+func cutQueue(path string, offset int64) error {
+	f, err := os.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	var entry, zero [20]byte // the offset of a message, its size, and the hash of its tag
+	for at, entries := int64(0), bufio.NewReader(f); ; at += int64(len(entry)) {
+		if _, err := io.ReadFull(entries, entry[:]); errors.Is(err, io.EOF) || entry == zero {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		if int64(binary.BigEndian.Uint64(entry[:]))+int64(binary.BigEndian.Uint32(entry[8:])) <= offset {
+			continue
+		}
+		if at == 0 { // the broker takes the first entry of a file for valid, even if it is zero
+			return os.Remove(path)
+		}
+		if _, err := f.WriteAt(zero[:], at); err != nil {
+			return err
+		}
+	}
 }

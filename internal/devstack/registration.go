@@ -16,6 +16,7 @@ import (
 const (
 	codeUpdateBrokerConfig = 25
 	codeBrokerConfig       = 26
+	codeRoute              = 105
 	codeClusterInfo        = 106
 )
 
@@ -109,9 +110,14 @@ func clusterInfo(ctx context.Context, nameserver string) (string, error) {
 // replyWithin is how long a caller waits for a reply before it asks again. A server that is just starting may drop a request.
 const replyWithin = 5 * time.Second
 
-// request sends a request without fields, and returns the body of the reply. A frame has the length of the rest, the length of
-// the header, the header as JSON, and the body.
+// request sends a request without fields, and returns the body of the reply.
 func request(ctx context.Context, addr string, code int, body string) (string, error) {
+	return requestWith(ctx, addr, code, "{}", body)
+}
+
+// requestWith is like request, with fields as a JSON object. A frame has the length of the rest, the length of the header, the
+// header as JSON, and the body.
+func requestWith(ctx context.Context, addr string, code int, fields, body string) (string, error) {
 	var d net.Dialer
 	conn, err := d.DialContext(ctx, "tcp", addr)
 	if err != nil {
@@ -125,7 +131,7 @@ func request(ctx context.Context, addr string, code int, body string) (string, e
 	if err := conn.SetDeadline(deadline); err != nil {
 		return "", err
 	}
-	header := fmt.Appendf(nil, `{"code":%d,"language":"GO","version":0,"opaque":1,"flag":0}`, code)
+	header := fmt.Appendf(nil, `{"code":%d,"language":"GO","version":0,"opaque":1,"flag":0,"extFields":%s}`, code, fields)
 	frame := binary.BigEndian.AppendUint32(nil, uint32(4+len(header)+len(body)))
 	frame = binary.BigEndian.AppendUint32(frame, uint32(len(header)))
 	frame = append(append(frame, header...), body...)
