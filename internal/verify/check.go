@@ -14,6 +14,7 @@ type checker struct {
 	plan    *plan
 	journal *journal
 	found   *findings
+	excuses Excuses
 	// wrong has details of content that differs, by transaction number, for up to mostRemembered transactions.
 	wrong map[uint32]string
 	// rows has the content of the first rows that differ from an answer.
@@ -25,7 +26,10 @@ type checker struct {
 	maybe    bool // not all queues could be read, so a missing message may still be visible
 	rowsOnly bool // not all rows could be read, so a missing row may exist
 	unproved struct{ lost, ghosts, answers uint64 }
-	left     uint64 // extra copies on retired brokers, which the service has announced as possible
+	left     uint64         // extra copies on retired brokers, which the service has announced as possible
+	cut      uint64         // missing messages that Excuses.CutOff names
+	again    uint64         // extra copies that Excuses.SentAgain and Excuses.Strayed allow
+	strays   map[uint32]int // copies in other queues that Excuses.Strayed has allowed so far
 	kinds    []kindCount
 }
 
@@ -41,7 +45,7 @@ type kindCount struct {
 func newChecker(p *plan, j *journal) *checker {
 	c := &checker{
 		plan: p, journal: j, found: newFindings(), wrong: make(map[uint32]string), rows: make(map[uint32]*saying),
-		results: make(map[uint32]uint64), bodies: make(map[uint32]uint64), kinds: make([]kindCount, len(p.kinds)),
+		results: make(map[uint32]uint64), bodies: make(map[uint32]uint64), strays: make(map[uint32]int), kinds: make([]kindCount, len(p.kinds)),
 	}
 	for i := range p.kinds {
 		c.kinds[i].ordered = p.kinds[i].Ordered
@@ -169,6 +173,11 @@ func (c *checker) message(m *Message) {
 		c.left++
 		return
 	}
+	if queue != f.queue && hashOf(string(key[:])) == f.messageID && c.strays[n] < c.excuses.strayed(c.plan.id(n)) {
+		c.strays[n]++
+		c.again++
+		return
+	}
 	if addSaturated(&f.copies); f.copies == 1 {
 		f.seen, f.offset, f.stored, f.key = queue, m.Offset, m.StoredAt, hashOf(string(key[:]))
 	} else if f.seen != queue || f.key != hashOf(string(key[:])) {
@@ -244,11 +253,16 @@ func (c *checker) isHalfDone(n uint32, f *fact) bool {
 // reads these again, because the row or message may have appeared since.
 func (c *checker) suspects() (list []uint32) {
 	c.journal.facts.each(func(n uint32, f *fact) {
-		if f.flags.has(rowCommitted) != (f.copies > 0) || f.flags.has(rowPending) {
+		if f.flags.has(rowCommitted) != (f.copies > 0) && !c.missingByCut(n, f) || f.flags.has(rowPending) {
 			list = append(list, n)
 		}
 	})
 	return list
+}
+
+// missingByCut reports whether a committed transaction has no message because a broker has lost the end of its log.
+func (c *checker) missingByCut(n uint32, f *fact) bool {
+	return f.flags.has(rowCommitted) && f.copies == 0 && c.excuses.cutOff(c.plan.id(n))
 }
 
 // judge judges all transactions. Call it once, after all rows and messages.
@@ -282,6 +296,8 @@ func (c *checker) count(t transaction, f *fact) {
 func (c *checker) judgeMessages(n uint32, f *fact, t transaction) {
 	committed := f.flags.has(rowCommitted)
 	switch {
+	case c.missingByCut(n, f):
+		c.cut++
 	case committed && f.copies == 0 && c.maybe:
 		c.unproved.lost++
 	case committed && f.copies == 0:
@@ -292,7 +308,7 @@ func (c *checker) judgeMessages(n uint32, f *fact, t transaction) {
 		c.find(Ghost, n, "a message is visible, no committed row: "+c.describe(f))
 	}
 	if f.copies > 1 {
-		c.findMany(Doubled, uint64(f.copies-1), n, fmt.Sprintf("%d copies are visible: %s", f.copies, c.describe(f)))
+		c.judgeCopies(n, f)
 	}
 	switch {
 	case !c.isHalfDone(n, f):
@@ -304,6 +320,14 @@ func (c *checker) judgeMessages(n uint32, f *fact, t transaction) {
 	c.judgeContent(n, f, t)
 	if f.sent == 0 {
 		c.find(Unsent, n, "the journal has no request with this id: "+c.describe(f))
+	}
+}
+
+func (c *checker) judgeCopies(n uint32, f *fact) {
+	extra := uint64(f.copies - 1)
+	allowed := min(extra, uint64(c.excuses.sentAgain(c.plan.id(n))))
+	if c.again += allowed; extra > allowed {
+		c.findMany(Doubled, extra-allowed, n, fmt.Sprintf("%d copies are visible: %s", f.copies, c.describe(f)))
 	}
 }
 

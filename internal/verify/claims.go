@@ -35,7 +35,7 @@ func (c *checker) judgeAnswers(n uint32, f *fact, t transaction) {
 		{is.has(saidRejected) && committed, FalseRejected, "an answer said 422 rejected"},
 		{is.has(saidRejected) && !committed && !is.has(rowRejected), FalseNotKept, "an answer said 422 rejected"},
 		{committed && f.did == 0 && f.perhaps == 0 && f.open == 0, FalseNothing, "every request was answered that it has changed nothing"},
-		{is.has(saidDelivered) && f.copies == 0, FalseDelivered, "an answer said delivered"},
+		{is.has(saidDelivered) && f.copies == 0 && !c.missingByCut(n, f), FalseDelivered, "an answer said delivered"},
 		{is.any(differentAnswer|differentQueue|differentMessage) || is.has(saidCommitted|saidRejected), FalseContradiction, contradiction(is)},
 		{f.did > 1, FalseTwice, "more than one answer said committed without \"replayed\""},
 		{is.has(goneAfterCommit), FalseGone, "a GET found nothing after an answer had said committed"},

@@ -20,6 +20,7 @@ type driver struct {
 	targets *targets
 	journal *journal
 	latency []*histogram // by kind
+	begin   func(kind string) (ended func())
 
 	next    atomic.Uint32 // number of the next transaction
 	ended   atomic.Uint32
@@ -101,6 +102,7 @@ func (d *driver) due(ctx context.Context, begin time.Time, index uint32) bool {
 // transact sends a transaction in the way that the plan has chosen for it.
 func (d *driver) transact(ctx context.Context, n uint32) {
 	t := d.plan.transaction(n)
+	defer d.begin(d.plan.kinds[t.kind].Name)()
 	switch t.play {
 	case playDuplicate:
 		var group sync.WaitGroup

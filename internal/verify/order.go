@@ -42,7 +42,7 @@ func (c *checker) places() []place {
 		topics[i] = int32(slices.IndexFunc(c.plan.kinds, func(k Kind) bool { return k.Topic == c.plan.kinds[i].Topic }))
 	}
 	c.journal.facts.each(func(n uint32, f *fact) {
-		if f.flags.has(rowCommitted) && f.copies > 0 {
+		if f.flags.has(rowCommitted) && f.copies > 0 && !c.excuses.cutOff(c.plan.id(n)) {
 			t := c.plan.transaction(n)
 			list = append(list, place{topics[t.kind], t.key, n, t.kind, f.seen, f.offset})
 		}

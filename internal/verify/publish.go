@@ -8,13 +8,18 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/txsvc/txsvc/internal/pause"
 	"github.com/txsvc/txsvc/internal/pgurl"
 )
+
+// Published is the kind of messages that are published in SQL.
+const Published = "txsvc.publish"
 
 // PublishLoad describes sessions that publish messages in SQL with txsvc.publish.
 type PublishLoad struct {
@@ -26,22 +31,28 @@ type PublishLoad struct {
 	Keys     int
 	Topics   []string // nil: all topics that the database knows
 	Triggers bool     // some messages come from nested triggers; the sessions need the right to create temporary objects
+	// OpenFor is how long a transaction stays open after it has published, on average. It limits the rate of a session.
+	OpenFor time.Duration
+	// KeysMove says that brokers may be declared gone, so that an ordered key may continue in another queue.
+	KeysMove bool
 }
 
 // note is what a session knows about one message.
 type note struct {
 	id, topic, key string
-	at             time.Time // by the database's clock, while the session held the lock of an ordered key
-	xid            string    // PostgreSQL's id of the publishing transaction
+	turn           int64  // from publisher.turns, taken while the session held the lock of an ordered key
+	xid            string // PostgreSQL's id of the publishing transaction
 	state          noteState
 	copies         int
-	queue          string // in which consumers saw it
+	queue          string // in which consumers saw the first copy
+	offset, stored int64  // of the first copy: its place in that queue, and the broker's time in Unix milliseconds
+	mayBeTwice     bool   // its broker was declared gone, and the service has announced a possible copy there
 }
 
 type noteState int
 
 const (
-	noteUnknown    noteState = iota // the database did not answer COMMIT
+	noteUnknown    noteState = iota // the database did not answer COMMIT, or no standby has confirmed it
 	noteCommitted                   // the message has to become visible
 	noteRolledBack                  // the message must not become visible
 )
@@ -53,6 +64,7 @@ type publisher struct {
 	options Options
 	ordered map[string]bool // by topic
 	names   []string
+	turns   atomic.Int64 // orders messages without a clock, because clocks may jump
 
 	mu    sync.Mutex
 	notes map[string]*note // by body
@@ -87,8 +99,17 @@ func (p *publisher) connect(ctx context.Context) (*pgx.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	config.ConnConfig.OnNotice = func(conn *pgconn.PgConn, notice *pgconn.Notice) {
+		if notice.SeverityUnlocalized == "WARNING" {
+			conn.CustomData()[warned] = true
+		}
+	}
 	return pgx.ConnectConfig(ctx, config.ConnConfig)
 }
+
+// warned marks a connection that has got a warning. If its wait for a standby is cancelled, COMMIT succeeds with a warning, and
+// a failover can still undo the transaction.
+const warned = "warned"
 
 func (p *publisher) readTopics(ctx context.Context) error {
 	conn, err := p.connect(ctx)
@@ -146,8 +167,8 @@ const triggers = `CREATE TEMP VIEW outside AS SELECT '' AS id, '' AS topic, '' A
 
 // The two ways to publish a message.
 const (
-	publishDirectly  = `SELECT id, clock_timestamp(), pg_current_xact_id()::text FROM txsvc.publish($1, $2, $3::text) AS id`
-	publishByTrigger = `INSERT INTO outside VALUES (NULL, $1, $2, $3) RETURNING id, clock_timestamp(), pg_current_xact_id()::text`
+	publishDirectly  = `SELECT id, pg_current_xact_id()::text FROM txsvc.publish($1, $2, $3::text) AS id`
+	publishByTrigger = `INSERT INTO outside VALUES (NULL, $1, $2, $3) RETURNING id, pg_current_xact_id()::text`
 )
 
 // open returns the connection of a session that publishes.
@@ -222,6 +243,10 @@ func (p *publisher) transaction(ctx context.Context, conn *pgx.Conn, n int, r *r
 		p.notes[body] = m
 		p.mu.Unlock()
 		notes = append(notes, m)
+		defer p.options.begin(Published)()
+	}
+	if err == nil && p.load.OpenFor > 0 {
+		pause.For(ctx, pause.About(p.load.OpenFor))
 	}
 	switch {
 	case err != nil || r.IntN(8) == 0: // roll back after an error, and one in eight transactions on purpose
@@ -229,7 +254,7 @@ func (p *publisher) transaction(ctx context.Context, conn *pgx.Conn, n int, r *r
 		if tx.Rollback(ctx) != nil {
 			_ = conn.Close(ctx)
 		}
-	case tx.Commit(ctx) == nil:
+	case tx.Commit(ctx) == nil && conn.PgConn().CustomData()[warned] == nil:
 		end(noteCommitted)
 	default:
 		_ = conn.Close(ctx)
@@ -242,7 +267,8 @@ func (p *publisher) publish(ctx context.Context, tx pgx.Tx, m *note, sql, body s
 			return err
 		}
 	}
-	err := tx.QueryRow(ctx, sql, m.topic, m.key, body).Scan(&m.id, &m.at, &m.xid)
+	err := tx.QueryRow(ctx, sql, m.topic, m.key, body).Scan(&m.id, &m.xid)
+	m.turn = p.turns.Add(1)
 	if err == nil && undone {
 		m.state = noteRolledBack
 		_, err = tx.Exec(ctx, `ROLLBACK TO s`)

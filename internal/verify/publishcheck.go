@@ -1,6 +1,7 @@
 package verify
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -25,10 +26,15 @@ type PublishReport struct {
 	Doubled    int      `json:"doubled"` // extra copies
 	Ghosts     int      `json:"ghosts"`
 	WrongQueue int      `json:"wrong_queue"`
-	Inversions int      `json:"inversions"` // in ordered topics
-	Findings   []string `json:"findings"`   // examples: the first violations
+	Inversions int      `json:"inversions"`            // in ordered topics
+	CutOff     int      `json:"cut_off,omitempty"`     // missing messages that [Excuses] name; no violation
+	LeftBehind int      `json:"left_behind,omitempty"` // extra copies on retired brokers, which the service has announced; no violation
+	Findings   []string `json:"findings"`              // examples: the first violations
 	Unproven   []string `json:"unproven"`
 }
+
+// xactStatus returns the status of a transaction. After a crash or a failover, the server may not have reached its id yet.
+const xactStatus = `SELECT CASE WHEN $1::text::xid8 < pg_current_xact_id() THEN pg_xact_status($1::text::xid8) ELSE 'aborted' END`
 
 // settle finds out the outcome of transactions for which the database did not answer COMMIT.
 func (p *publisher) settle(ctx context.Context) error {
@@ -43,7 +49,7 @@ func (p *publisher) settle(ctx context.Context) error {
 				continue
 			}
 			var status string
-			if err := conn.QueryRow(ctx, `SELECT pg_xact_status($1::text::xid8)`, m.xid).Scan(&status); err != nil {
+			if err := conn.QueryRow(ctx, xactStatus, m.xid).Scan(&status); err != nil {
 				return err
 			}
 			if status == "in progress" {
@@ -78,42 +84,13 @@ func (p *publisher) check(ctx context.Context, topics *topicReader) (*PublishRep
 			r.RolledBack++
 		}
 	}
-	last := make(map[string]*note) // by topic and key
-	see := func(seen *Message) {
-		body := string(seen.Body)
-		if !strings.HasPrefix(body, p.load.Run+"/") {
-			return
-		}
-		r.Visible++
-		m := p.notes[body]
-		switch {
-		case m == nil || m.state != noteCommitted || m.id != seen.ID:
-			r.Ghosts++
-			r.find("ghost: %s is visible as %s, and was not committed", body, seen.ID)
-			return
-		case m.copies > 0:
-			r.Doubled++
-			r.find("doubled: %s (%s)", body, m.id)
-		}
-		m.copies, m.queue = m.copies+1, seen.Queue
-		line := m.topic + " " + m.key
-		switch before := last[line]; {
-		case !p.ordered[m.topic] || before == nil: // keys of unordered topics may change queues, for example while a broker is away
-		case before.queue != m.queue:
-			r.WrongQueue++
-			r.find("wrong queue: %s of %s is in %s, others of its key in %s", m.id, line, m.queue, before.queue)
-		case m.copies == 1 && m.at.Before(before.at):
-			r.Inversions++
-			r.find("inversion: %s of %s is visible behind %s", m.id, line, before.id)
-		}
-		last[line] = m
-	}
+	see := func(seen *Message) { p.see(r, seen) }
 	for until := time.Now().Add(p.options.Settle); ; pause.For(ctx, time.Second) {
 		if err := topics.read(ctx, see); err != nil {
 			r.Unproven = append(r.Unproven, err.Error())
 			break
 		}
-		if r.Visible-r.Ghosts-r.Doubled >= r.Committed || time.Now().After(until) {
+		if !p.awaitsMessages() || time.Now().After(until) {
 			break
 		}
 	}
@@ -121,17 +98,111 @@ func (p *publisher) check(ctx context.Context, topics *topicReader) (*PublishRep
 	if err := topics.read(ctx, see); err != nil {
 		r.Unproven = append(r.Unproven, err.Error())
 	}
-	for body, m := range p.notes {
-		if m.state == noteCommitted && m.copies == 0 {
-			r.Lost++
-			r.find("lost: %s (%s) of topic %s", body, m.id, m.topic)
-		}
+	if err := p.readAnnounced(ctx); err != nil {
+		r.Unproven = append(r.Unproven, "reading which copies the service has announced: "+err.Error())
 	}
+	p.judgeCopies(r)
+	p.judgeOrder(r)
 	if err := p.compareQueues(ctx, r); err != nil {
 		r.Unproven = append(r.Unproven, "comparing queues with rows: "+err.Error())
 	}
 	r.conclude()
 	return r, nil
+}
+
+// see records a visible message.
+func (p *publisher) see(r *PublishReport, seen *Message) {
+	body := string(seen.Body)
+	if !strings.HasPrefix(body, p.load.Run+"/") {
+		return
+	}
+	r.Visible++
+	m := p.notes[body]
+	if m == nil || m.state != noteCommitted || m.id != seen.ID {
+		r.Ghosts++
+		r.find("ghost: %s is visible as %s, and was not committed", body, seen.ID)
+		return
+	}
+	if m.copies++; m.copies == 1 {
+		m.queue, m.offset, m.stored = seen.Queue, seen.Offset, seen.StoredAt
+	}
+}
+
+// awaitsMessages reports whether a committed message has yet to become visible.
+func (p *publisher) awaitsMessages() bool {
+	for _, m := range p.notes {
+		if m.state == noteCommitted && m.copies == 0 && !p.options.Excuses.cutOff(m.id) {
+			return true
+		}
+	}
+	return false
+}
+
+// readAnnounced marks the messages of which a retired broker may have a copy, according to the service.
+func (p *publisher) readAnnounced(ctx context.Context) error {
+	if !p.load.KeysMove {
+		return nil
+	}
+	announced := make(map[string]bool)
+	err := retry(ctx, p.options.Settle, func(ctx context.Context) error {
+		conn, err := p.connect(ctx)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = conn.Close(ctx) }()
+		var id string
+		rows, _ := conn.Query(ctx, `SELECT transaction_id FROM txsvc.history WHERE event = 'rerouted' AND detail LIKE '%may have made the message visible%'`)
+		_, err = pgx.ForEachRow(rows, []any{&id}, func() error { announced[id] = true; return nil }) // it also returns the error of Query
+		return err
+	})
+	for _, m := range p.notes {
+		m.mayBeTwice = announced[m.id]
+	}
+	return err
+}
+
+// judgeCopies finds committed messages that are not visible exactly once.
+func (p *publisher) judgeCopies(r *PublishReport) {
+	for body, m := range p.notes {
+		switch {
+		case m.state != noteCommitted || m.copies == 1:
+		case m.copies == 0 && p.options.Excuses.cutOff(m.id):
+			r.CutOff++
+		case m.copies == 0:
+			r.Lost++
+			r.find("lost: %s (%s) of topic %s", body, m.id, m.topic)
+		case m.copies == 2 && m.mayBeTwice:
+			r.LeftBehind++
+		default:
+			r.Doubled += m.copies - 1
+			r.find("doubled: %s (%s)", body, m.id)
+		}
+	}
+}
+
+// judgeOrder compares each message of an ordered key with the one that was committed before it. It leaves out unordered topics,
+// whose keys may change queues, for example while a broker is away.
+func (p *publisher) judgeOrder(r *PublishReport) {
+	var list []*note
+	for _, m := range p.notes {
+		if p.ordered[m.topic] && m.copies > 0 && !m.mayBeTwice && !p.options.Excuses.cutOff(m.id) {
+			list = append(list, m)
+		}
+	}
+	slices.SortFunc(list, func(a, b *note) int {
+		return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.key, b.key), cmp.Compare(a.turn, b.turn))
+	})
+	for i := 1; i < len(list); i++ {
+		switch before, m := list[i-1], list[i]; {
+		case before.topic != m.topic || before.key != m.key:
+		case before.queue != m.queue && !p.load.KeysMove:
+			r.WrongQueue++
+			r.find("wrong queue: %s of %s %s is in %s, others of its key in %s", m.id, m.topic, m.key, m.queue, before.queue)
+		case before.queue == m.queue && before.offset > m.offset, before.queue != m.queue && before.stored > m.stored:
+			r.Inversions++
+			r.find("inversion: %s of %s %s is visible behind %s", before.id, m.topic, m.key, m.id)
+		}
+	}
 }
 
 // chosenQueues returns the queue that the service has recorded for each delivered message.
@@ -142,7 +213,7 @@ const chosenQueues = `SELECT m.id, t.broker || ':' || t.queue_id FROM unnest($1:
 func (p *publisher) compareQueues(ctx context.Context, r *PublishReport) error {
 	open := make(map[string]string) // the queue in which consumers saw the message, by id
 	for _, m := range p.notes {
-		if m.copies > 0 {
+		if m.copies > 0 && !m.mayBeTwice {
 			open[m.id] = m.queue
 		}
 	}

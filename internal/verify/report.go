@@ -41,6 +41,9 @@ type Report struct {
 	// LeftBehind counts extra copies on retired brokers. The service has announced that they are possible, so they are no
 	// violation.
 	LeftBehind uint64 `json:"left_behind"`
+	// CutOff counts missing messages, and SentAgain extra copies, that [Excuses] name. They are no violations.
+	CutOff    uint64 `json:"cut_off,omitempty"`
+	SentAgain uint64 `json:"sent_again,omitempty"`
 	// Suspected is the number of duplicates that the service itself has suspected during the run
 	// (txsvc_duplicates_suspected_total). It is nil if the metrics could not be read.
 	Suspected *uint64 `json:"suspected_duplicates"`
@@ -104,7 +107,7 @@ var purposeKeys = []string{"post", "other", "get"}
 func (r *Report) fill(c *checker) {
 	counts := c.found.counts
 	r.Lost, r.Doubled, r.Ghosts = counts[Lost], counts[Doubled], counts[Ghost]
-	r.HalfDone, r.LeftBehind = counts[HalfDone], c.left
+	r.HalfDone, r.LeftBehind, r.CutOff, r.SentAgain = counts[HalfDone], c.left, c.cut, c.again
 	r.WrongQueue, r.WrongContent, r.Inversions, r.Unsent = counts[WrongQueue], counts[WrongContent], counts[Inversion], counts[Unsent]
 	r.FalseAnswers, r.FalseBy = c.found.falseAnswers(), make(map[string]uint64, len(falseClasses))
 	for _, class := range falseClasses {

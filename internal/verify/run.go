@@ -38,6 +38,18 @@ type Options struct {
 	Linger time.Duration
 	// Logger logs the progress; nil: no log.
 	Logger *slog.Logger
+	// Begun is called when the load begins a transaction of the kind, or has published a message (the kind is then [Published]).
+	// The load calls ended when it has finished or given up that work. Begun may be nil.
+	Begun func(kind string) (ended func())
+	// Excuses are for programs that cause faults.
+	Excuses Excuses
+}
+
+func (o *Options) begin(kind string) (ended func()) {
+	if o.Begun == nil {
+		return func() {}
+	}
+	return o.Begun(kind)
 }
 
 // Run is a load and its check.
@@ -132,7 +144,7 @@ func (r *Run) begin(ctx context.Context) (err error) {
 	r.temp = r.options.Journal == ""
 	r.scraper = &scraper{client: r.client, targets: r.targets, journal: r.journal, last: make(map[string]float64)}
 	r.scraper.look(ctx)
-	r.driver = &driver{plan: r.plan, load: &r.load, client: r.client, targets: r.targets, journal: r.journal, latency: r.latency}
+	r.driver = &driver{plan: r.plan, load: &r.load, client: r.client, targets: r.targets, journal: r.journal, latency: r.latency, begin: r.options.begin}
 	return nil
 }
 

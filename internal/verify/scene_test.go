@@ -16,6 +16,7 @@ type scene struct {
 	journal *journal
 	rows    []*Row
 	msgs    []*Message
+	excuses Excuses
 	changes []string // ids in the kind's business table; nil: there is no table
 }
 
@@ -134,6 +135,7 @@ func rejected() Answer { return Answer{Class: Rejected, Status: 422, Content: 77
 // judge returns the number of violations by class.
 func (s *scene) judge() (map[string]uint64, *checker) {
 	c := newChecker(s.plan, s.journal)
+	c.excuses = s.excuses
 	for _, r := range s.rows {
 		if r != nil {
 			c.row(r)

@@ -31,6 +31,7 @@ func (r *Run) Check(ctx context.Context) (*Report, error) {
 		run: r, checker: newChecker(r.plan, r.journal),
 		report: &Report{Run: r.header.Run, Seed: r.header.Seed, Started: r.header.Started.UTC(), Rows: "database", Unproven: []string{}, Notes: []string{}},
 	}
+	e.checker.excuses = r.options.Excuses
 	if e.source = r.db; r.db == nil {
 		e.source, e.report.Rows = &asker{r}, "get"
 	}
