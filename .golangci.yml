@@ -693,6 +693,15 @@ linters:
           files: ["**/internal/tools/faults/participant/*.go", "!$test"]
           allow:
             - $gostd
+        faults-shop:
+          list-mode: strict
+          files: ["**/internal/tools/faults/shop/*.go", "!$test"]
+          allow:
+            - $gostd
+            - github.com/txsvc/txsvc/internal/failpoint$
+            - github.com/txsvc/txsvc/internal/pause$
+            - github.com/txsvc/txsvc/producer$
+            - github.com/jackc/pgx/v5
         faults-cmd:
           list-mode: strict
           files: ["**/internal/tools/faults/cmd/*.go", "!$test"]
@@ -928,5 +937,5 @@ linters:
         text: G204 # tools start the stack, and programs that they measure or break
       - path: internal/(devstack|tools/stacktest|tools/withstack)/
         text: "G(301|302|304|306|702|703)" # it chooses the names and modes of its own files
-      - path: (examples/publish/shop/main|internal/app/app|internal/tools/faults/(cmd|participant)/main|internal/tools/withstack/main|internal/tools/bench/main|internal/tools/bench/(handler|producers)/main|internal/tools/image/main|internal/tools/stacktest/.*)\.go
+      - path: (examples/publish/shop/main|internal/app/app|internal/tools/faults/(cmd|participant|shop)/main|internal/tools/withstack/main|internal/tools/bench/main|internal/tools/bench/(handler|producers)/main|internal/tools/image/main|internal/tools/stacktest/.*)\.go
         linters: [forbidigo]

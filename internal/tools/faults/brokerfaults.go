@@ -17,7 +17,7 @@ var brokerFaults = []fault{
 	{name: "broker-pause-30s", about: "the same, 30 s", draw: brokerPause(30 * time.Second)},
 	{name: "nameserver-restart", about: "SIGKILL of the name server, and its restart", draw: nameserverRestart},
 	{name: "checkback-storm", about: "a broker that asks back about every half message after 1 s, each second", draw: checkbackStorm},
-	{name: "discard", about: "a broker that asks once, after 1 s, while no answer comes through: it gives the half messages up", draw: discard},
+	{name: "discard", about: "a broker that asks once, after 1 s, while no answer comes through: it gives the half messages up", proves: true, draw: discard},
 }
 
 func brokerKill(r *rand.Rand) event {
@@ -26,7 +26,7 @@ func brokerKill(r *rand.Rand) event {
 		detail: fmt.Sprintf("%s, down for %s", devstack.BrokerName(i), down), holds: []string{partBroker(i)}, length: down + 5*time.Second,
 		run: func(ctx context.Context, w *world) (string, error) {
 			w.stack.Broker(i).Kill()
-			pause.For(ctx, down)
+			hold(ctx, down)
 			return "", w.startBroker(i)
 		},
 	}
@@ -39,7 +39,7 @@ func brokerPause(stopped time.Duration) func(r *rand.Rand) event {
 			detail: devstack.BrokerName(i), holds: []string{partBroker(i)}, length: stopped,
 			run: func(ctx context.Context, w *world) (string, error) {
 				w.stack.Broker(i).Pause()
-				pause.For(ctx, stopped)
+				hold(ctx, stopped)
 				w.stack.Broker(i).Resume()
 				return "", nil
 			},
@@ -54,7 +54,7 @@ func nameserverRestart(r *rand.Rand) event {
 		detail: fmt.Sprintf("down for %s", away), holds: []string{partNameserver}, length: away + 3*time.Second,
 		run: func(ctx context.Context, w *world) (string, error) {
 			w.stack.Namesrv().Kill()
-			pause.For(ctx, away)
+			hold(ctx, away)
 			return "", startProcess(w.stack.Namesrv())
 		},
 	}
@@ -99,7 +99,7 @@ func discard(r *rand.Rand) event {
 	if vanishes {
 		how = "requests vanish"
 	}
-	holds := append(eachReplica(func(replica int) string { return partLink(replica, name) }), partBroker(i))
+	holds := append(eachLink(name), partBroker(i))
 	return event{
 		detail: fmt.Sprintf("%s, %s for %s", name, how, held), holds: holds, length: held + 12*time.Second,
 		run: func(ctx context.Context, w *world) (string, error) {
@@ -107,8 +107,9 @@ func discard(r *rand.Rand) event {
 			err := w.reconfigured(i, impatient("1"), nil, func() error {
 				before = w.offset(ctx, name, givenUp)
 				pause.For(ctx, 2*time.Second)
-				for _, replica := range w.replicas {
-					if link := replica.links[name]; vanishes {
+				links := w.links(name, allReplicas...)
+				for _, link := range links {
+					if vanishes {
 						link.set(vanish, pass)
 					} else {
 						link.refuse()
@@ -116,9 +117,7 @@ func discard(r *rand.Rand) event {
 				}
 				pause.For(ctx, held)
 				given = w.offset(ctx, name, givenUp) - before
-				for _, replica := range w.replicas {
-					replica.links[name].heal()
-				}
+				each(links, (*link).heal)
 				return nil
 			})
 			if given <= 0 {

@@ -13,7 +13,7 @@ import (
 )
 
 var clockFaults = []fault{
-	{name: "database-clock", about: "the database's clock is 30 or 200 s ahead from a restart on, and jumps back under load", heavy: true, draw: databaseClock},
+	{name: "database-clock", about: "the database's clock is 30 or 200 s ahead from a restart on, and jumps back under load", proves: true, heavy: true, draw: databaseClock},
 }
 
 // databaseClock restarts PostgreSQL with a clock that is ahead, using libfaketime. Later it sets the clock back while the server

@@ -2,7 +2,6 @@ package faults
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"time"
@@ -13,11 +12,14 @@ import (
 )
 
 var crowdedFaults = []fault{
-	{name: "crowded-crash", about: "SIGKILL of all replicas while a queue holds very many messages and the table very many rows", heavy: true, draw: crowdedCrash},
+	{name: "crowded-crash", about: "SIGKILL of all replicas while a queue holds very many messages and the table very many rows", proves: true, heavy: true, draw: crowdedCrash},
 }
 
 // crowdedTopic is the topic of an outbox kind. After a crash, the service has to search its queue for messages.
 const crowdedTopic = "faults-outbox"
+
+// crowdBody is the body of the messages that fill the queue. No other message in the topics of the loads has it.
+const crowdBody = "{}"
 
 // insertCrowd inserts rows that were delivered long ago, in a random order of their times.
 const insertCrowd = `INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker, queue_id, selector, reason,
@@ -36,7 +38,7 @@ func (w *world) crowd(ctx context.Context, messages, rows int) error {
 	for sent := 0; sent < messages; sent += messagesAtOnce {
 		b := &remoting.BatchRequest{Topic: crowdedTopic}
 		for range min(messages-sent, messagesAtOnce) {
-			b.Messages = append(b.Messages, remoting.BatchMessage{UniqKey: remoting.UniqKey(), Body: []byte("{}")})
+			b.Messages = append(b.Messages, remoting.BatchMessage{UniqKey: remoting.UniqKey(), Body: []byte(crowdBody)})
 		}
 		err := retry(ctx, time.Minute, func() error { _, err := w.mq.Sender().SendBatch(ctx, devstack.BrokerName(0), b); return err })
 		if err != nil {
@@ -54,19 +56,13 @@ const crowdedLimit = 2 * time.Minute
 func crowdedCrash(r *rand.Rand) event {
 	down := between(r, 0, 3*time.Second)
 	return event{
-		detail: fmt.Sprintf("down for %s", down), holds: eachReplica(partReplica), length: down + 15*time.Second,
+		detail: fmt.Sprintf("down for %s", down), holds: append(eachReplica(partReplica), partBeside), length: down + 15*time.Second,
 		run: func(ctx context.Context, w *world) (string, error) {
-			for _, r := range w.replicas {
-				r.kill()
-			}
+			struck := append(w.beside(), w.replicas...)
+			each(struck, (*replica).kill)
 			killed := time.Now()
-			pause.For(ctx, down)
-			whole := context.WithoutCancel(ctx)
-			var err error
-			for _, r := range w.replicas {
-				err = errors.Join(err, r.start(whole))
-			}
-			if err != nil {
+			hold(ctx, down)
+			if err := startAll(ctx, struck); err != nil {
 				return "", err
 			}
 			started := time.Now()

@@ -17,9 +17,8 @@ import (
 var databaseFaults = []fault{
 	{name: "postgres-immediate", about: "pg_ctl stop -m immediate, and the restart with recovery", draw: postgresImmediate},
 	{name: "postgres-crash", about: "SIGKILL of one session: PostgreSQL ends all others and recovers", draw: postgresCrash},
-	{name: "session-in-commit", about: "sessions ended within COMMIT, before they say that it is done", draw: sessionInCommit},
-	{name: "database-read-only", about: "the database takes no writes, and all or some of the sessions are ended", draw: databaseReadOnly},
-	{name: "slow-local", about: "local transactions of 10 s, beyond transactionTimeOut", draw: slowLocal},
+	{name: "session-in-commit", about: "sessions ended within COMMIT, before they say that it is done", proves: true, draw: sessionInCommit},
+	{name: "database-read-only", about: "the database takes no writes, and all or some of the sessions are ended", proves: true, draw: databaseReadOnly},
 }
 
 func postgresImmediate(r *rand.Rand) event {
@@ -30,7 +29,7 @@ func postgresImmediate(r *rand.Rand) event {
 			if err := w.primary.StopImmediate(context.WithoutCancel(ctx)); err != nil {
 				return "", err
 			}
-			pause.For(ctx, down)
+			hold(ctx, down)
 			return "", startProcess(w.primary.Process)
 		},
 	}
@@ -51,7 +50,7 @@ func postgresCrash(*rand.Rand) event {
 			if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 				return "", fmt.Errorf("killing a session: %w", err)
 			}
-			pause.For(ctx, time.Second)
+			hold(ctx, time.Second)
 			return "", retry(ctx, restartLimit, func() error { _, err := w.db.Exec(ctx, "SELECT 1"); return err })
 		},
 	}
@@ -76,7 +75,7 @@ func sessionInCommit(r *rand.Rand) event {
 		detail, statement = fmt.Sprintf("sessions that have written their COMMIT, for %s", held), endWaiting
 	}
 	// The fault needs requests that reach the database, so it reserves all links to the database.
-	holds := append(eachReplica(func(i int) string { return partLink(i, linkDatabase) }), partDatabase)
+	holds := append(eachLink(linkDatabase), partDatabase)
 	return event{
 		detail: detail, holds: holds, length: 3 * time.Second,
 		run: func(ctx context.Context, w *world) (string, error) {
@@ -100,7 +99,10 @@ func sessionInCommit(r *rand.Rand) event {
 // endSessions terminates database sessions with the statement (endWaiting or endRandom), and returns their number. One execution
 // hits only the sessions that are busy at that moment, so it is repeated every 20 ms for the duration held.
 func endSessions(ctx context.Context, db *pgxpool.Pool, statement string, held time.Duration) (ended int, err error) {
-	for until := time.Now().Add(held); time.Now().Before(until) && ctx.Err() == nil; {
+	holding, release := context.WithCancel(ctx)
+	defer release()
+	go func() { hold(holding, held); release() }()
+	for holding.Err() == nil {
 		n := 0
 		if err = db.QueryRow(ctx, statement).Scan(&n); err != nil && !errors.Is(err, context.Canceled) {
 			return ended, fmt.Errorf("ending sessions: %w", err)
@@ -111,7 +113,7 @@ func endSessions(ctx context.Context, db *pgxpool.Pool, statement string, held t
 	return ended, nil
 }
 
-// databaseReadOnly makes new sessions read-only, and terminates all or half of the service's sessions; the rest can go on
+// databaseReadOnly makes new sessions read-only, and terminates all or half of the sessions of services and loads; the rest can go on
 // writing. This imitates a failover after which clients first reach the standby.
 func databaseReadOnly(r *rand.Rand) event {
 	held, share := between(r, 500*time.Millisecond, 5*time.Second), oneOf(r, 1, 1, 0.5)
@@ -123,9 +125,9 @@ func databaseReadOnly(r *rand.Rand) event {
 			}
 			ended := 0
 			err := w.db.QueryRow(ctx, `SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity
-				WHERE application_name = 'txsvc' AND datname = current_database() AND random() < $1`, share).Scan(&ended)
+				WHERE application_name IN ('txsvc', $2) AND datname IN (current_database(), $3) AND random() < $1`, share, loadName, proxiedDatabase).Scan(&ended)
 			if err == nil {
-				pause.For(ctx, held)
+				hold(ctx, held)
 			}
 			err = errors.Join(err, w.alterDatabase(context.WithoutCancel(ctx), `RESET default_transaction_read_only`))
 			if ended == 0 {
@@ -136,52 +138,12 @@ func databaseReadOnly(r *rand.Rand) event {
 	}
 }
 
-// alterDatabase changes a setting of the database, even while the database is read-only.
+// alterDatabase changes a setting of the databases of both services, even while they are read-only.
 func (w *world) alterDatabase(ctx context.Context, change string) error {
 	return retry(ctx, 10*time.Second, func() error {
 		return pgx.BeginTxFunc(ctx, w.db, pgx.TxOptions{AccessMode: pgx.ReadWrite}, func(tx pgx.Tx) error {
-			_, err := tx.Exec(ctx, `DO $$ BEGIN EXECUTE format('ALTER DATABASE %I ', current_database()) || '`+change+`'; END $$`)
+			_, err := tx.Exec(ctx, "ALTER DATABASE txsvc "+change+"; ALTER DATABASE "+proxiedDatabase+" "+change)
 			return err
 		})
 	})
-}
-
-// slowFor is how long slowLocal locks the table. It exceeds the broker's transactionTimeOut, so check-backs arrive, but not the
-// kind's timeout, so the transactions still commit.
-const slowFor = 10 * time.Second
-
-// slowLocal locks the table of the slow kind. Its local transactions wait for the table, and then all of them commit.
-func slowLocal(*rand.Rand) event {
-	return event{
-		detail: slowFor.String(), holds: []string{partSlowTable, partDatabase}, length: slowFor,
-		run: func(ctx context.Context, w *world) (string, error) {
-			free, err := w.lockSlowTable(ctx)
-			if err != nil {
-				return "", err
-			}
-			defer free()
-			pause.For(ctx, slowFor)
-			waiting := 0
-			if err := w.db.QueryRow(context.WithoutCancel(ctx), `SELECT count(*) FROM pg_locks WHERE relation = 'public.faults_slow'::regclass AND NOT granted`).
-				Scan(&waiting); err != nil || waiting == 0 {
-				return "", err
-			}
-			return plural(waiting, "local transactions") + " waited", nil
-		},
-	}
-}
-
-// lockSlowTable makes the local transactions of the slow kind wait until free is called. Until then, their half messages are
-// undecided.
-func (w *world) lockSlowTable(ctx context.Context) (free func(), err error) {
-	tx, err := w.db.Begin(ctx)
-	if err != nil {
-		return nil, err
-	}
-	free = func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }
-	if _, err := tx.Exec(ctx, `LOCK TABLE public.faults_slow IN SHARE ROW EXCLUSIVE MODE`); err != nil {
-		free()
-		return nil, err
-	}
-	return free, nil
 }

@@ -1,6 +1,7 @@
-// Package faults is the fault suite. It runs replicas of the real service on a real PostgreSQL and two real brokers, puts load on
-// them, and injects one fault after the other, up to three at once. Then package verify compares what has committed with what
-// consumers see. This package has the faults, and the plan that derives them from a seed.
+// Package faults is the fault suite. It runs replicas of the real service on a real PostgreSQL and two real brokers, sends messages
+// in each [Way], and injects one fault after the other, up to three at once. After each round, package verify compares what has
+// committed with what consumers see, and a [Sweep] does so once more at the end. This package has the faults, the plan that derives
+// them from a seed, and the table that shows which ways each fault has met.
 //
 // # World
 //

@@ -13,10 +13,6 @@ import (
 	"strings"
 	"syscall"
 	"time"
-
-	"github.com/jackc/pgx/v5"
-
-	"github.com/txsvc/txsvc/internal/pause"
 )
 
 // A separate process, the participant, makes the transactions of external kinds. It runs beside the load through all rounds, and
@@ -31,9 +27,9 @@ const (
 var participantFaults = []fault{
 	{name: "participant-kill", about: "SIGKILL of the service that decides about external transactions, and its restart", draw: participantKill},
 	{name: "participant-pause", about: "SIGSTOP and SIGCONT of it, 1 to 15 s", draw: participantPause},
-	{name: "die-prepared", about: "SIGKILL with external transactions prepared, before the answers", draw: dieAt("prepared")},
-	{name: "die-deciding", about: "SIGKILL before the statement that decides", draw: dieAt("deciding")},
-	{name: "die-decided", about: "SIGKILL after it, before END_TRANSACTION", draw: dieAt("decided")},
+	{name: "die-prepared", about: "SIGKILL with external transactions prepared, before the answers", proves: true, draw: dieAt("prepared")},
+	{name: "die-deciding", about: "SIGKILL before the statement that decides", proves: true, draw: dieAt("deciding")},
+	{name: "die-decided", about: "SIGKILL after it, before END_TRANSACTION", proves: true, draw: dieAt("decided")},
 }
 
 func participantKill(r *rand.Rand) event {
@@ -41,8 +37,9 @@ func participantKill(r *rand.Rand) event {
 	return event{
 		detail: fmt.Sprintf("down for %s", down), holds: []string{partParty}, length: down + time.Second,
 		run: func(ctx context.Context, w *world) (string, error) {
+			w.tallies[External].awaitUnderWay(ctx)
 			w.party.kill()
-			pause.For(ctx, down)
+			hold(ctx, down)
 			return "", w.party.start()
 		},
 	}
@@ -53,8 +50,9 @@ func participantPause(r *rand.Rand) event {
 	return event{
 		detail: stopped.String(), holds: []string{partParty}, length: stopped,
 		run: func(ctx context.Context, w *world) (string, error) {
+			w.tallies[External].awaitUnderWay(ctx)
 			w.party.signal(syscall.SIGSTOP)
-			pause.For(ctx, stopped)
+			hold(ctx, stopped)
 			w.party.signal(syscall.SIGCONT)
 			return "", nil
 		},
@@ -76,11 +74,12 @@ type party struct {
 	binary, listen, file, log string
 	urls                      []string
 	rate                      float64 // transactions per second
+	marks                     *tally  // takes its output
 	cmd                       *exec.Cmd
 }
 
 func (w *world) newParty(ctx context.Context, rate float64) (*party, error) {
-	p := &party{rate: rate, binary: filepath.Join(w.dir, "participant"), file: filepath.Join(w.dir, "participant.db"), log: filepath.Join(w.dir, "participant.log")}
+	p := &party{rate: rate, marks: w.tallies[External], binary: filepath.Join(w.dir, "participant"), file: filepath.Join(w.dir, "participant.db"), log: filepath.Join(w.dir, "participant.log")}
 	out, err := exec.CommandContext(ctx, "go", "build", "-o", p.binary, "github.com/txsvc/txsvc/internal/tools/faults/participant").CombinedOutput() //nolint:gosec // a path of the suite's own
 	if err != nil {
 		return nil, fmt.Errorf("building the participant: %w\n%s", err, out)
@@ -97,7 +96,7 @@ func (p *party) start() error {
 	defer log.Close()
 	p.cmd = exec.CommandContext(context.Background(), p.binary)
 	p.cmd.Env = append(os.Environ(), "PARTICIPANT_LISTEN="+p.listen, "PARTICIPANT_FILE="+p.file, fmt.Sprint("PARTICIPANT_RATE=", p.rate), "PARTICIPANT_URLS="+strings.Join(p.urls, ","))
-	p.cmd.Stdout, p.cmd.Stderr = log, log
+	p.cmd.Stdout, p.cmd.Stderr = p.marks, log
 	p.cmd.SysProcAttr = endsWithUs()
 	return p.cmd.Start()
 }
@@ -112,6 +111,7 @@ func (p *party) kill() {
 	p.signal(syscall.SIGKILL)
 	if p.cmd != nil {
 		_ = p.cmd.Wait()
+		p.marks.endAll()
 	}
 	p.cmd = nil
 }
@@ -138,72 +138,4 @@ func (p *party) decisions() (decided map[string]string, found []string, err erro
 		}
 	}
 	return decided, found, lines.Err()
-}
-
-// sweepExternal waits until everything is decided and delivered. Then it compares the participant's database with the service's
-// rows and the topic.
-func (w *world) sweepExternal(ctx context.Context, s *Sweep, result *Result) error {
-	w.party.signal(syscall.SIGTERM) // the participant begins no more transactions, but still answers questions
-	err := retry(ctx, settleLimit, func() error {
-		var open int
-		err := w.db.QueryRow(ctx, `SELECT count(*) FROM txsvc.current WHERE kind LIKE 'external%' AND (state = 'prepared' OR delivery = 'pending')`).Scan(&open)
-		if err == nil && open > 0 {
-			err = fmt.Errorf("%d transactions of external kinds are prepared or pending", open)
-		}
-		return err
-	})
-	if err != nil {
-		result.find("sweep: %v after %s", err, settleLimit)
-	}
-	decided, found, err := w.party.decisions()
-	if err != nil {
-		return err
-	}
-	for _, what := range found {
-		result.find("%s", what)
-	}
-	copies := make(map[string]int)
-	if err := w.count(ctx, externalTopic, copies); err != nil {
-		return fmt.Errorf("reading topic %s: %w", externalTopic, err)
-	}
-	if err := w.leaveNamed(ctx, copies); err != nil {
-		return err
-	}
-	states := make(map[string]string)
-	rows, err := w.db.Query(ctx, `SELECT id, state FROM txsvc.transactions WHERE kind LIKE 'external%'`)
-	if err != nil {
-		return err
-	}
-	var id, state string
-	if _, err = pgx.ForEachRow(rows, []any{&id, &state}, func() error { states[id] = state; return nil }); err != nil {
-		return err
-	}
-	for id, what := range decided {
-		n := copies[id]
-		delete(copies, id)
-		s.Visible += n
-		committed := states[id] == "committed"
-		if committed {
-			s.External++
-		}
-		switch {
-		case committed != (what == "commit"):
-			s.Torn++
-			result.find("sweep: the participant decided %s of %s, and the row is %q", what, id, states[id])
-		case committed && n == 0:
-			s.Lost++
-			result.find("sweep: %s has committed and is not visible", id)
-		case committed && n > 1:
-			s.Doubled++
-			result.find("sweep: %s is visible %d times", id, n)
-		case !committed && n > 0:
-			s.Ghost++
-			result.find("sweep: %s is visible %d times, and its participant rolled it back", id, n)
-		}
-	}
-	for id, n := range copies {
-		s.Ghost++
-		result.find("sweep: %s is visible %d times, and its participant decided nothing", id, n)
-	}
-	return nil
 }

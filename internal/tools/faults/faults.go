@@ -10,11 +10,12 @@ import (
 
 // fault is one way to break the system, such as killing a broker. Its draw function picks random parameters for one injection.
 type fault struct {
-	name  string
-	about string
-	root  bool // needs root and Linux
-	heavy bool // needs an idle machine or an uncommon program; TestShort leaves it out
-	draw  func(r *rand.Rand) event
+	name   string
+	about  string
+	root   bool // needs root and Linux
+	heavy  bool // needs an idle machine or an uncommon program; TestShort leaves it out
+	proves bool // its events return a proof if they see the fault strike
+	draw   func(r *rand.Rand) event
 }
 
 // event is one injection of a fault, with its parameters.
@@ -29,7 +30,7 @@ type event struct {
 }
 
 // faults lists all faults. Each must take its random numbers from the generator passed to draw, so that a seed repeats a plan.
-var faults = slices.Concat(replicaFaults, brokerFaults, routeFaults, halfFaults, databaseFaults, standbyFaults, networkFaults, groupFaults, participantFaults, clockFaults, crowdedFaults, publishFaults, rootFaults)
+var faults = slices.Concat(replicaFaults, brokerFaults, cutFaults, proxiedFaults, routeFaults, halfFaults, databaseFaults, slowFaults, standbyFaults, networkFaults, groupFaults, participantFaults, clockFaults, crowdedFaults, publishFaults, rootFaults)
 
 func faultNamed(name string) (fault, bool) {
 	i := slices.IndexFunc(faults, func(f fault) bool { return f.name == name })
@@ -59,8 +60,26 @@ func eachReplica(part func(i int) string) []string {
 	return parts
 }
 
+// partBesideLink names the links of the shop and of the replica behind the proxy. That replica has one link for all brokers.
+func partBesideLink(to string) string {
+	if to != linkDatabase && to != linkNameserver {
+		to = "brokers"
+	}
+	return partBeside + " to " + to
+}
+
+// eachLink names the links of all processes to one server.
+func eachLink(to string) []string { return linkParts(to, allReplicas...) }
+
+func each[T any](list []T, do func(T)) {
+	for _, element := range list {
+		do(element)
+	}
+}
+
 const (
 	partNameserver = "name server"
 	partDatabase   = "database"
-	partSlowTable  = "slow table"
+	partGates      = "gates"
+	partBeside     = "shop and proxied replica"
 )

@@ -15,7 +15,8 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // TestShort injects each fault once, except those that need root or a machine of their own. Up to three run at a time, against
-// three replicas with the race detector. There must be no findings. `make faults` runs the long form.
+// three replicas with the race detector. There must be no findings, so each way has run under each fault that can touch
+// it. `make faults` runs the long form.
 func TestShort(t *testing.T) {
 	dir, err := os.MkdirTemp("", "txsvc-faults-")
 	if err != nil {
@@ -28,7 +29,7 @@ func TestShort(t *testing.T) {
 		}
 	}
 	o := Options{ // with this seed, faults rarely wait for each other
-		Seed: 33, PerFault: 1, Faults: names, Round: time.Hour, Rate: 25, External: 16, Concurrency: 96, Messages: 20_000, Rows: 50_000, Race: true, Dir: dir,
+		Seed: 207, PerFault: 1, Faults: names, Round: time.Hour, Rate: 25, External: 16, Concurrency: 96, Messages: 20_000, Rows: 50_000, Race: true, Dir: dir,
 		Log: slog.New(slog.NewTextHandler(logTo{t}, nil)),
 	}
 	result, err := Run(t.Context(), o)
@@ -45,6 +46,9 @@ func TestShort(t *testing.T) {
 	for _, row := range result.Rows {
 		if row.Count != 1 {
 			t.Errorf("%s was injected %d times, want once", row.Fault, row.Count)
+		}
+		if row.Provable && row.Proved == 0 {
+			t.Errorf("%s was not seen to strike, although it was repeated %d times", row.Fault, row.Repeats)
 		}
 	}
 	if got := result.Total.Committed; got < 1000 {

@@ -15,8 +15,8 @@ import (
 // groupFaults break a third broker, which is replicated with DLedger, RocketMQ's Raft log. That broker is started only if the
 // plan has one of these faults.
 var groupFaults = []fault{
-	{name: "quorum-late", about: "both followers of a replicated broker stand still, 3 to 8 s: what its leader stores is confirmed late", heavy: true, draw: quorumLate},
-	{name: "election", about: "the leader of a replicated broker stands still until another one is elected", heavy: true, draw: election},
+	{name: "quorum-late", about: "both followers of a replicated broker stand still, 3 to 8 s: what its leader stores is confirmed late", proves: true, heavy: true, draw: quorumLate},
+	{name: "election", about: "the leader of a replicated broker stands still until another one is elected", proves: true, heavy: true, draw: election},
 }
 
 const partGroup = "replicated broker"

@@ -3,6 +3,7 @@ package faults
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -21,9 +22,9 @@ import (
 
 // halfFaults change how brokers store half messages, or which service gets the check-backs.
 var halfFaults = []fault{
-	{name: "rocksdb-halves", about: "a broker that keeps half messages in RocksDB, while a replica is killed and started again", draw: rocksDBHalves},
-	{name: "transient-store-pool", about: "a broker that cannot read half messages back for a moment", draw: transientStorePool},
-	{name: "shared-group", about: "another service, with another database, in the same producer group, while a broker asks back each second", draw: sharedGroup},
+	{name: "rocksdb-halves", about: "a broker that keeps half messages in RocksDB, while a replica is killed and started again", proves: true, draw: rocksDBHalves},
+	{name: "transient-store-pool", about: "a broker that cannot read half messages back for a moment", proves: true, draw: transientStorePool},
+	{name: "shared-group", about: "another service, with another database, in the same producer group, while a broker asks back each second", proves: true, draw: sharedGroup},
 }
 
 // rocksDBTopic is the topic of half messages in RocksDB.
@@ -31,6 +32,7 @@ const rocksDBTopic = "RMQ_SYS_ROCKSDB_TRANS_HALF_TOPIC"
 
 // rocksDBHalves switches a broker to storing half messages in RocksDB, kills and restarts a replica, and switches back. Each
 // switch kills the broker. Half messages in the store that is no longer used can still be ended, but get no check-backs.
+// The shop depends on check-backs after a kill or an unanswered COMMIT, so it has neither during this fault.
 func rocksDBHalves(r *rand.Rand) event {
 	i, victim, held := r.IntN(brokerCount), r.IntN(replicaCount), between(r, 4*time.Second, 8*time.Second)
 	config := map[string]string{"transRocksDBEnable": "true", "transWriteOriginTransHalfEnable": "false"}
@@ -40,7 +42,7 @@ func rocksDBHalves(r *rand.Rand) event {
 	name := devstack.BrokerName(i)
 	return event{
 		detail: fmt.Sprintf("%s, %s, replica-%d, asking after %s ms", name, held, victim, config["transactionTimeOut"]),
-		holds:  []string{partBroker(i), partReplica(victim)}, length: held + 14*time.Second,
+		holds:  []string{partBroker(i), partReplica(victim), partBeside, partDatabase, partBesideLink(linkDatabase)}, length: held + 14*time.Second,
 		run: func(ctx context.Context, w *world) (string, error) {
 			stored := int64(0)
 			err := w.reconfigured(i, config, nil, func() error {
@@ -52,6 +54,7 @@ func rocksDBHalves(r *rand.Rand) event {
 				stored = w.offset(ctx, name, rocksDBTopic) - before
 				return err
 			})
+			err = errors.Join(err, w.drainShop(ctx))
 			if stored <= 0 {
 				return "", err
 			}
@@ -131,7 +134,7 @@ func (w *world) refusesFreshHalves(ctx context.Context, broker string) bool {
 func sharedGroup(r *rand.Rand) event {
 	i, held := r.IntN(brokerCount), between(r, 8*time.Second, 12*time.Second)
 	return event{
-		detail: fmt.Sprintf("%s, %s", devstack.BrokerName(i), held), holds: []string{partBroker(i), partSlowTable, partDatabase}, length: held + 14*time.Second,
+		detail: fmt.Sprintf("%s, %s", devstack.BrokerName(i), held), holds: []string{partBroker(i), partGates, partDatabase}, length: held + 14*time.Second,
 		run: func(ctx context.Context, w *world) (string, error) {
 			asked := 0
 			err := w.reconfigured(i, impatient("1000"), nil, func() error {
@@ -139,7 +142,7 @@ func sharedGroup(r *rand.Rand) event {
 					return err
 				}
 				defer w.foreign.kill()
-				free, err := w.lockSlowTable(ctx)
+				free, err := w.closeGates(ctx)
 				if err != nil {
 					return err
 				}
@@ -214,7 +217,7 @@ func (w *world) newForeign(ctx context.Context, binary, config string) (*replica
 	query := database.Query()
 	query.Set("target_session_attrs", "read-write")
 	database.RawQuery = query.Encode()
-	r := &replica{index: replicaCount, name: "foreign", binary: binary, log: filepath.Join(w.dir, "foreign.log")}
+	r := &replica{name: "foreign", binary: binary, log: filepath.Join(w.dir, "foreign.log")}
 	if r.listen, err = freePort(ctx); err != nil {
 		return nil, err
 	}

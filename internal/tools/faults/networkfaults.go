@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/devstack"
-	"github.com/txsvc/txsvc/internal/pause"
 )
 
-// networkFaults break the network to one server: for one replica or, in a third of the cases, for all.
+// networkFaults break the network to one server: for one replica or, in a third of the cases, for all. They always break it for the
+// processes beside the replicas.
 var networkFaults = func() []fault {
 	var list []fault
 	for _, to := range []string{"broker", "database"} {
@@ -47,10 +47,7 @@ func drawReplicas(r *rand.Rand) (list []int, name string) {
 		i := r.IntN(replicaCount)
 		return []int{i}, fmt.Sprintf("replica-%d", i)
 	}
-	for i := range replicaCount {
-		list = append(list, i)
-	}
-	return list, "all replicas"
+	return allReplicas, "all replicas"
 }
 
 // drawLink returns the name of a link. If there are several servers of this sort, it chooses one at random.
@@ -67,28 +64,44 @@ func drawLink(r *rand.Rand, to string) string {
 
 func breakLink(r *rand.Rand, to string, b breakage) event {
 	replicas, name := drawReplicas(r)
-	link, held := drawLink(r, to), between(r, b.low, b.high)
-	var holds []string
-	for _, i := range replicas {
-		holds = append(holds, partLink(i, link))
-	}
+	server, held := drawLink(r, to), between(r, b.low, b.high)
 	return event{
-		detail: fmt.Sprintf("%s to %s, %s, %s", name, link, b.name, held), holds: holds, length: held,
+		detail: fmt.Sprintf("%s to %s, %s, %s", name, server, b.name, held), holds: linkParts(server, replicas...), length: held,
 		run: func(ctx context.Context, w *world) (string, error) {
-			for _, i := range replicas {
-				b.do(w.replicas[i].links[link])
-				if link == linkNameserver { // both links lead to the same name server
-					b.do(w.replicas[i].links[linkOther])
-				}
+			links := w.links(server, replicas...)
+			if server == linkNameserver { // both links lead to the same name server
+				links = append(links, w.links(linkOther, replicas...)...)
 			}
-			pause.For(ctx, held)
-			for _, i := range replicas {
-				w.replicas[i].links[link].heal()
-				if link == linkNameserver {
-					w.replicas[i].links[linkOther].heal()
-				}
-			}
+			each(links, b.do)
+			hold(ctx, held)
+			each(links, (*link).heal)
 			return "", nil
 		},
 	}
+}
+
+// allReplicas are the numbers of all replicas.
+var allReplicas = []int{0, 1, 2}
+
+// links returns the links to a server: those of the given replicas, and those of the processes beside the replicas.
+func (w *world) links(to string, replicas ...int) (links []*link) {
+	processes := w.beside()
+	for _, i := range replicas {
+		processes = append(processes, w.replicas[i])
+	}
+	for _, r := range processes {
+		if l := r.links[to]; l != nil {
+			links = append(links, l)
+		}
+	}
+	return links
+}
+
+// linkParts names the links that [world.links] returns, for event.holds.
+func linkParts(to string, replicas ...int) []string {
+	parts := []string{partBesideLink(to)}
+	for _, i := range replicas {
+		parts = append(parts, partLink(i, to))
+	}
+	return parts
 }

@@ -13,11 +13,27 @@ import (
 )
 
 var publishFaults = []fault{
-	{name: "publish", about: "sessions publish messages in SQL, with rollbacks, savepoints and nested triggers, while a replica, a broker and PostgreSQL are killed", heavy: true, draw: publish},
+	{name: "publish", about: "32 more sessions publish in SQL as fast as they can, while a replica, a broker and PostgreSQL are killed", proves: true, heavy: true, draw: publish},
 }
 
-// publishedTopics are the topics for messages that are published in SQL. The value says whether the topic is ordered.
-var publishedTopics = map[string]bool{"faults-published": false, "faults-published-ordered": true}
+// publishedTopics are the topics for messages that are published in SQL. The second one is ordered.
+var publishedTopics = []string{"faults-published", "faults-published-ordered"}
+
+// loadName is the application_name of the sessions that publish, and of the shop.
+const loadName = "faults-load"
+
+func publishLoad(run string, seed uint64, sessions int) verify.PublishLoad {
+	return verify.PublishLoad{Run: run, Seed: seed, Sessions: sessions, Duration: time.Hour, Keys: 200, Topics: publishedTopics, Triggers: true}
+}
+
+// publish lets sessions publish until ctx ends, and then compares their messages with those that consumers see.
+func (w *world) publish(ctx context.Context, load verify.PublishLoad) publishResult {
+	load.KeysMove = w.retires
+	options := w.verifyOptions()
+	options.Settle *= 3 // this check waits once, from the end of the load on; that of requests begins later, and waits twice
+	report, err := verify.Publish(ctx, w.verifyStack(nil, w.stack.EitherURL()+"&application_name="+loadName), load, options)
+	return publishResult{report, err}
+}
 
 const (
 	publishSessions = 32
@@ -31,7 +47,8 @@ func publish(r *rand.Rand) event {
 	kills := []event{replicaKill(r), brokerKill(r), postgresImmediate(r)}
 	r.Shuffle(len(kills), func(i, j int) { kills[i], kills[j] = kills[j], kills[i] })
 	seed := r.Uint64()
-	var details, holds []string
+	var details []string
+	holds := append(eachBroker(), partNameserver) // the sessions begin and end by reading all queues
 	length := 2 * publishAround
 	for _, k := range kills {
 		details, holds, length = append(details, k.detail), append(holds, k.holds...), length+k.length
@@ -44,15 +61,9 @@ func publish(r *rand.Rand) event {
 			var report *verify.PublishReport
 			checked := make(chan error, 1)
 			go func() {
-				var topics []string
-				for topic := range publishedTopics {
-					topics = append(topics, topic)
-				}
-				stack := verify.Stack{DatabaseURL: w.stack.EitherURL(), Broker: verify.Broker{Nameservers: w.stack.Nameservers()}}
-				load := verify.PublishLoad{Run: fmt.Sprintf("p%x", seed), Seed: seed, Sessions: publishSessions, Duration: time.Hour, Keys: 200, Topics: topics, Triggers: true}
-				var err error
-				report, err = verify.Publish(publishing, stack, load, verify.Options{Settle: settleLimit, Linger: 5 * time.Second, Logger: w.log})
-				checked <- err
+				published := w.publish(publishing, publishLoad(fmt.Sprintf("p%x", seed), seed, publishSessions))
+				report = published.report
+				checked <- published.err
 			}()
 			wait := time.NewTimer(publishAround)
 			defer wait.Stop()

@@ -14,16 +14,18 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
-// replica is a process of the service with its own port and its own proxies.
+// replica is a process of the service, or the shop, with its own port and its own links.
 type replica struct {
-	index  int
 	name   string
 	binary string
 	listen string
 	env    []string
 	log    string // name of its log file
+	marks  *tally // takes the output of the shop; nil for the service
 	links  map[string]*link
 	hidden atomic.Pointer[string] // the broker that linkOther currently removes from the name server's replies
 
@@ -55,7 +57,7 @@ func (r *replica) start(ctx context.Context, extra ...string) error {
 	ctx, cancel := context.WithTimeout(ctx, startLimit)
 	defer cancel()
 	for {
-		err := r.serves(ctx)
+		err := r.answers(ctx, "/healthz")
 		if err == nil {
 			return nil
 		}
@@ -93,6 +95,9 @@ func (r *replica) launch(extra []string) error {
 	cmd := exec.CommandContext(context.Background(), "nice", "-n", "8", r.binary, "serve")
 	cmd.Env = append(append(os.Environ(), r.env...), extra...)
 	cmd.Stdout, cmd.Stderr = log, log
+	if r.marks != nil {
+		cmd.Stdout = r.marks
+	}
 	cmd.SysProcAttr = endsWithUs()
 	if err := cmd.Start(); err != nil {
 		return err
@@ -105,6 +110,9 @@ func (r *replica) launch(extra []string) error {
 // reap waits for the process, and records its exit if that was unexpected: a panic, a data race, or a service that gives up.
 func (r *replica) reap(cmd *exec.Cmd, done chan struct{}) {
 	_ = cmd.Wait()
+	if r.marks != nil {
+		r.marks.endAll()
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.want {
@@ -122,10 +130,11 @@ func (r *replica) unasked() []string {
 	return ends
 }
 
-func (r *replica) serves(ctx context.Context) error {
+// answers returns nil if the process answers a GET of the path with 200.
+func (r *replica) answers(ctx context.Context, path string) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, r.url()+"/healthz", http.NoBody)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, r.url()+path, http.NoBody)
 	if err != nil {
 		return err
 	}
@@ -135,7 +144,7 @@ func (r *replica) serves(ctx context.Context) error {
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return fmt.Errorf("/healthz: %d", response.StatusCode)
+		return fmt.Errorf("%s: %d", path, response.StatusCode)
 	}
 	return nil
 }
@@ -164,6 +173,15 @@ func (r *replica) kill() {
 	if done := r.ended(); done != nil {
 		<-done
 	}
+}
+
+// startAll starts the processes at the same time, even if the suite is interrupted.
+func startAll(ctx context.Context, list []*replica) error {
+	var starting errgroup.Group
+	for _, r := range list {
+		starting.Go(func() error { return r.start(context.WithoutCancel(ctx)) })
+	}
+	return starting.Wait()
 }
 
 // stopLimit is how long a replica may take to exit after SIGTERM. It is longer than the slowest request.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"sync"
 	"text/tabwriter"
 	"time"
@@ -18,6 +19,8 @@ type Counts struct {
 	Lost         int `json:"lost"`
 	Doubled      int `json:"doubled"`
 	LeftBehind   int `json:"left_behind"` // extra copies on a retired broker, which the service has announced as possible
+	CutOff       int `json:"cut_off"`     // missing messages that were visible in a part of the log that a broker has lost
+	SentAgain    int `json:"sent_again"`  // extra copies that the service behind the proxy has announced
 	Ghost        int `json:"ghost"`
 	WrongQueue   int `json:"wrong_queue"`
 	Inversions   int `json:"inversions"`
@@ -33,6 +36,8 @@ func (c *Counts) add(o Counts) {
 	c.Lost += o.Lost
 	c.Doubled += o.Doubled
 	c.LeftBehind += o.LeftBehind
+	c.CutOff += o.CutOff
+	c.SentAgain += o.SentAgain
 	c.Ghost += o.Ghost
 	c.WrongQueue += o.WrongQueue
 	c.Inversions += o.Inversions
@@ -42,8 +47,8 @@ func (c *Counts) add(o Counts) {
 
 // String returns the counts for logs.
 func (c Counts) String() string {
-	return fmt.Sprintf("posted %d committed %d visible %d unknown %d lost %d doubled %d ghost %d wrong_queue %d inversions %d false_answers %d other %d",
-		c.Posted, c.Committed, c.Visible, c.Unknown, c.Lost, c.Doubled, c.Ghost, c.WrongQueue, c.Inversions, c.FalseAnswers, c.Other)
+	return fmt.Sprintf("posted %d committed %d visible %d unknown %d cut_off %d lost %d doubled %d ghost %d wrong_queue %d inversions %d false_answers %d other %d",
+		c.Posted, c.Committed, c.Visible, c.Unknown, c.CutOff, c.Lost, c.Doubled, c.Ghost, c.WrongQueue, c.Inversions, c.FalseAnswers, c.Other)
 }
 
 // Happened is a fault that was injected.
@@ -51,45 +56,56 @@ type Happened struct {
 	Round  int           `json:"round"`
 	Fault  string        `json:"fault"`
 	Detail string        `json:"detail"`
-	Proof  string        `json:"proof,omitempty"` // an observed effect of the fault; empty if there was none
+	Proof  string        `json:"proof,omitempty"`  // an observed effect of the fault; empty if there was none
+	Repeat bool          `json:"repeat,omitempty"` // the injection before had no proof, or left a cell empty
 	Began  time.Time     `json:"began"`
 	Took   time.Duration `json:"took_ns"`
 	Posted int           `json:"posted"` // transactions that began during the fault
+	Ways   map[Way]int   `json:"ways"`   // messages that were under way during the fault, for each way that it can touch
 }
 
 // Row sums up one fault for the table that [Result.Print] writes. Faults overlap, and each check covers a whole round, so Rounds
 // adds up all rounds with this fault. Posted counts only the transactions that began during the fault.
 type Row struct {
-	Fault  string        `json:"fault"`
-	Count  int           `json:"count"`
-	Proved int           `json:"proved"`
-	Took   time.Duration `json:"took_ns"`
-	Posted int           `json:"posted"`
-	Rounds Counts        `json:"of_its_rounds"`
-	rounds map[int]bool
+	Fault    string        `json:"fault"`
+	Count    int           `json:"count"`    // planned injections
+	Repeats  int           `json:"repeats"`  // further injections
+	Provable bool          `json:"provable"` // the suite can see this fault strike
+	Proved   int           `json:"proved"`
+	Ways     map[Way]int   `json:"ways"` // the fault's line in the table of faults against ways
+	Took     time.Duration `json:"took_ns"`
+	Posted   int           `json:"posted"`
+	Rounds   Counts        `json:"of_its_rounds"`
+	rounds   map[int]bool
 }
 
 // Result is the result of a run.
 type Result struct {
-	Seed     uint64        `json:"seed"`
-	Command  string        `json:"command"`
-	Began    time.Time     `json:"began"`
-	Took     time.Duration `json:"took_ns"`
-	Dir      string        `json:"dir"`
-	Rounds   int           `json:"rounds"`
-	LeftOut  []string      `json:"left_out"` // faults that are not possible on this machine
-	Rows     []*Row        `json:"faults"`
-	Total    Counts        `json:"total"`
-	Sweep    Sweep         `json:"sweep"`
-	Findings []string      `json:"findings"`
-	Happened []Happened    `json:"happened"`
+	Seed     uint64             `json:"seed"`
+	Command  string             `json:"command"`
+	Began    time.Time          `json:"began"`
+	Took     time.Duration      `json:"took_ns"`
+	Dir      string             `json:"dir"`
+	Rounds   int                `json:"rounds"`
+	LeftOut  []string           `json:"left_out"` // faults that are not possible on this machine
+	Rows     []*Row             `json:"faults"`
+	Total    Counts             `json:"total"`
+	Sweep    Sweep              `json:"sweep"`
+	Ways     map[Way]*WayResult `json:"ways"`
+	Findings []string           `json:"findings"`
+	Happened []Happened         `json:"happened"`
 
 	mu sync.Mutex
 }
 
 func (r *Result) faults(names []string) {
 	for _, name := range names {
-		r.Rows = append(r.Rows, &Row{Fault: name, rounds: make(map[int]bool)})
+		f, _ := faultNamed(name)
+		r.Rows = append(r.Rows, &Row{Fault: name, Provable: f.proves, Ways: make(map[Way]int), rounds: make(map[int]bool)})
+	}
+	r.Ways = make(map[Way]*WayResult)
+	for _, way := range ways {
+		r.Ways[way] = new(WayResult)
 	}
 }
 
@@ -97,55 +113,80 @@ func (r *Result) row(name string) *Row {
 	return r.Rows[slices.IndexFunc(r.Rows, func(row *Row) bool { return row.Fault == name })]
 }
 
-func (r *Result) happened(h Happened) {
+func (r *Result) find(format string, args ...any) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.Findings = append(r.Findings, fmt.Sprintf(format, args...))
+}
+
+// happened records an injection. It reports whether the fault now has its proof, and has met all ways that it can touch.
+func (r *Result) happened(h Happened) (shown bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.Happened = append(r.Happened, h)
 	row := r.row(h.Fault)
-	row.Count++
+	if h.Repeat {
+		row.Repeats++
+	} else {
+		row.Count++
+	}
 	if h.Proof != "" {
 		row.Proved++
 	}
 	row.Took += h.Took
 	row.Posted += h.Posted
+	for way, n := range h.Ways {
+		row.Ways[way] += n
+	}
+	return (row.Proved > 0 || !row.Provable) && len(unreached(row.Ways)) == 0
 }
 
-func (r *Result) add(number int, round []planned, counts Counts, findings []string) {
+func (r *Result) add(number int, round []planned, v *verdict) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.Rounds++
-	r.Total.add(counts)
+	r.Total.add(v.counts)
+	for way, n := range v.found {
+		r.Ways[way].RoundFindings += n
+	}
 	for _, e := range round {
 		if row := r.row(e.fault); !row.rounds[number] {
 			row.rounds[number] = true
-			row.Rounds.add(counts)
+			row.Rounds.add(v.counts)
 		}
 	}
-	for _, finding := range findings {
+	for _, finding := range v.findings {
 		r.Findings = append(r.Findings, fmt.Sprintf("round %d: %s", number, finding))
 	}
 }
 
-// Print writes the result as a table with one line for each fault.
+// Print writes the result as two tables with one line for each fault: the counts of its rounds, and the ways that it has met.
 func (r *Result) Print(w io.Writer) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(t, "fault\tcount\tproved\tseconds\tposted during\tcommitted\tvisible\tlost\tdoubled\tghost\twrong queue\tinversions\tfalse answers\tother\t")
-	line := func(name string, count, proved int, took time.Duration, posted int, c Counts) {
-		fmt.Fprintf(t, "%s\t%d\t%d\t%.0f\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t\n", name, count, proved, took.Seconds(), posted,
-			c.Committed, c.Visible, c.Lost, c.Doubled, c.Ghost, c.WrongQueue, c.Inversions, c.FalseAnswers, c.Other)
+	fmt.Fprintln(t, "fault\tcount\tproved\tseconds\tposted during\tcommitted\tvisible\tcut off\tlost\tdoubled\tghost\twrong queue\tinversions\tfalse answers\tother\t")
+	line := func(name string, count int, proved string, took time.Duration, posted int, c Counts) {
+		fmt.Fprintf(t, "%s\t%d\t%s\t%.0f\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t\n", name, count, proved, took.Seconds(), posted,
+			c.Committed, c.Visible, c.CutOff, c.Lost, c.Doubled, c.Ghost, c.WrongQueue, c.Inversions, c.FalseAnswers, c.Other)
 	}
 	all, proved := 0, 0
 	for _, row := range r.Rows {
-		line(row.Fault, row.Count, row.Proved, row.Took, row.Posted, row.Rounds)
-		all, proved = all+row.Count, proved+row.Proved
+		shown := "-"
+		if row.Provable {
+			shown = strconv.Itoa(row.Proved)
+		}
+		line(row.Fault, row.Count+row.Repeats, shown, row.Took, row.Posted, row.Rounds)
+		all, proved = all+row.Count+row.Repeats, proved+row.Proved
 	}
-	line("all", all, proved, r.Took, r.Total.Posted, r.Total)
+	line("all", all, strconv.Itoa(proved), r.Took, r.Total.Posted, r.Total)
 	if err := t.Flush(); err != nil {
+		return err
+	}
+	fmt.Fprintln(w)
+	if err := r.printWays(w); err != nil {
 		return err
 	}
 	fmt.Fprintf(w, "\nseed %d, %d rounds, %s, %.0f transactions/s; answered unknown meanwhile: %d; named copies on brokers that were declared gone: %d\n", r.Seed, r.Rounds,
 		r.Took.Round(time.Second), float64(r.Total.Posted)/max(r.Took.Seconds(), 1), r.Total.Unknown, r.Total.LeftBehind)
-	fmt.Fprintf(w, "read once more at the end: %s\n", r.Sweep)
 	for _, reason := range r.LeftOut {
 		fmt.Fprintf(w, "left out: %s\n", reason)
 	}

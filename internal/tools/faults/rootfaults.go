@@ -20,8 +20,8 @@ var rootFaults = []fault{
 	{name: "packets-broker", about: "packets to or from a broker are dropped by the kernel: connections are half-open", root: true, draw: losePacketsTo("broker")},
 	{name: "packets-database", about: "the same with the database", root: true, draw: losePacketsTo("database")},
 	{name: "clock-skew", about: "a broker whose clock is up to 5 min wrong", root: true, draw: clockSkew},
-	{name: "index-behind", about: "a broker that stores and does not index: what it has made visible nobody finds yet, 1 to 20 s", root: true, draw: indexBehind},
-	{name: "disk-full", about: "a broker whose disk is so full that it refuses messages", root: true, draw: diskFull},
+	{name: "index-behind", about: "a broker that stores and does not index: what it has made visible nobody finds yet, 1 to 20 s", proves: true, root: true, draw: indexBehind},
+	{name: "disk-full", about: "a broker whose disk is so full that it refuses messages", proves: true, root: true, draw: diskFull},
 }
 
 func losePacketsTo(to string) func(r *rand.Rand) event {
@@ -31,18 +31,18 @@ func losePacketsTo(to string) func(r *rand.Rand) event {
 		requests, replies := which != 1, which != 0
 		return event{
 			detail: fmt.Sprintf("replica-%d to %s, %s, %s", i, link, []string{"requests", "replies", "both"}[which], held),
-			holds:  []string{partLink(i, link)}, length: held,
-			run: func(ctx context.Context, w *world) (string, error) {
-				_, port, err := net.SplitHostPort(w.replicas[i].links[link].addr())
-				if err != nil {
-					return "", err
+			holds:  linkParts(link, i), length: held,
+			run: func(ctx context.Context, w *world) (_ string, failed error) {
+				for _, l := range w.links(link, i) {
+					_, port, _ := net.SplitHostPort(l.addr()) // a listener's address has a port
+					table := tableName() + "_" + port
+					if err := losePackets(ctx, table, port, requests, replies); err != nil {
+						return "", err
+					}
+					defer func() { failed = errors.Join(failed, findPackets(ctx, table)) }()
 				}
-				table := tableName() + "_" + port
-				if err := losePackets(ctx, table, port, requests, replies); err != nil {
-					return "", err
-				}
-				pause.For(ctx, held)
-				return "", findPackets(ctx, table)
+				hold(ctx, held)
+				return "", nil
 			},
 		}
 	}
@@ -85,7 +85,7 @@ func indexBehind(r *rand.Rand) event {
 				return "", err
 			}
 			defer resume()
-			pause.For(ctx, held)
+			hold(ctx, held)
 			return "its thread stood", nil
 		},
 	}

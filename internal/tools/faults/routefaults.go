@@ -8,6 +8,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -17,8 +18,8 @@ import (
 
 // routeFaults change which brokers the service knows.
 var routeFaults = []fault{
-	{name: "broker-gone", about: "SIGKILL of a broker that is then declared gone for good, and comes back after all", heavy: true, draw: brokerGone},
-	{name: "nameservers-disagree", about: "one of two name servers does not know a broker, and a replica starts while the other one is away", draw: nameserversDisagree},
+	{name: "broker-gone", about: "SIGKILL of a broker that is then declared gone for good, and comes back after all", proves: true, heavy: true, draw: brokerGone},
+	{name: "nameservers-disagree", about: "one of two name servers does not know a broker, and a replica starts while the other one is away", proves: true, draw: nameserversDisagree},
 }
 
 func eachBroker() (parts []string) {
@@ -43,7 +44,11 @@ func (w *world) operate(ctx context.Context, path string) (answer []byte, err er
 }
 
 func ask(ctx context.Context, url, body string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	return askWithin(ctx, 10*time.Second, url, body)
+}
+
+func askWithin(ctx context.Context, limit time.Duration, url, body string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, strings.NewReader(body))
 	if err != nil {
@@ -134,7 +139,7 @@ func nameserversDisagree(r *rand.Rand) event {
 		detail: fmt.Sprintf("%s is hidden, replica-%d starts, %s", name, replica, away), holds: append(holds, partNameserver), length: away + 12*time.Second,
 		run: func(ctx context.Context, w *world) (proof string, err error) {
 			whole := context.WithoutCancel(ctx)
-			for _, r := range w.replicas {
+			for _, r := range append(slices.Clone(w.replicas), w.shop) {
 				r.hidden.Store(&name)
 				defer r.hidden.Store(nil)
 			}

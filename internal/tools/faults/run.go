@@ -34,6 +34,16 @@ type Options struct {
 	Log *slog.Logger
 }
 
+// besideRate returns the number of messages per second of each smaller load: the sessions that publish, the shop, and the requests
+// behind the proxy.
+func (o *Options) besideRate() float64 {
+	const share, least, unlimited = 8, 5, 100
+	if o.Rate == 0 {
+		return unlimited
+	}
+	return max(o.Rate/share, least)
+}
+
 // Fault describes a fault that the suite can inject. Root faults need root and Linux. Heavy ones need an idle machine or an
 // uncommon program.
 type Fault struct {
@@ -123,6 +133,9 @@ func Run(ctx context.Context, o Options) (*Result, error) {
 	if err == nil {
 		err = w.sweep(context.WithoutCancel(ctx), result)
 	}
+	if err == nil && ctx.Err() == nil {
+		result.judgeTable()
+	}
 	result.Took = time.Since(result.Began)
 	return result, err
 }
@@ -146,14 +159,14 @@ func (w *world) round(ctx context.Context, o Options, number int, round []planne
 		return fmt.Errorf("round %d: %w", number, err)
 	}
 	w.party.signal(syscall.SIGSTOP) // the check waits until nothing is pending, so the participant must stop
-	counts, findings, err := trial.check(context.WithoutCancel(ctx))
+	v, err := trial.check(context.WithoutCancel(ctx))
 	w.party.signal(syscall.SIGCONT)
 	if err != nil {
 		return fmt.Errorf("round %d: %w", number, err)
 	}
-	findings = append(findings, w.unasked()...)
-	result.add(number, round, counts, findings)
-	w.log.InfoContext(ctx, "round checked", "number", number, "counts", counts.String(), "findings", len(findings))
+	v.findings = append(v.findings, w.unasked()...)
+	result.add(number, round, v)
+	w.log.InfoContext(ctx, "round checked", "number", number, "counts", v.counts.String(), "findings", len(v.findings))
 	return nil
 }
 
@@ -196,18 +209,25 @@ func (w *world) inject(ctx context.Context, number int, round []planned, t *tria
 	return nil
 }
 
+// mostRepeats is how often an event is repeated while its fault lacks a proof, or has an empty cell. The other lanes can keep the
+// load from it.
+const mostRepeats = 3
+
 func (w *world) happen(ctx context.Context, number int, e planned, t *trial, result *Result) error {
-	if pause.For(ctx, e.quiet); ctx.Err() != nil {
-		return nil //nolint:nilerr // the run was ended, which is no error of this event
+	for repeat := 0; repeat <= mostRepeats && pause.For(ctx, e.quiet); repeat++ {
+		began, posted, watch := time.Now(), t.posted(), w.watch(e.fault)
+		w.log.InfoContext(ctx, "fault", "round", number, "fault", e.fault, "detail", e.detail, "repeat", repeat)
+		proof, err := e.run(context.WithValue(ctx, watchKey{}, watch), w)
+		if err != nil {
+			return err
+		}
+		took := time.Since(began).Round(100 * time.Millisecond)
+		w.log.InfoContext(ctx, "healed", "round", number, "fault", e.fault, "took", took.String(), "proof", proof)
+		h := Happened{Round: number, Fault: e.fault, Detail: e.detail, Proof: proof, Repeat: repeat > 0, Began: began.UTC(), Took: took, Posted: t.posted() - posted, Ways: watch.cells()}
+		if result.happened(h) {
+			break
+		}
+		w.watch(e.fault).await(ctx, settleLimit) // another fault may still keep a load from running
 	}
-	began, posted := time.Now(), t.posted()
-	w.log.InfoContext(ctx, "fault", "round", number, "fault", e.fault, "detail", e.detail)
-	proof, err := e.run(ctx, w)
-	if err != nil {
-		return err
-	}
-	took := time.Since(began).Round(100 * time.Millisecond)
-	w.log.InfoContext(ctx, "healed", "round", number, "fault", e.fault, "took", took.String(), "proof", proof)
-	result.happened(Happened{Round: number, Fault: e.fault, Detail: e.detail, Proof: proof, Began: began.UTC(), Took: took, Posted: t.posted() - posted})
 	return nil
 }

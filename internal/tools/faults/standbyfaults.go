@@ -15,8 +15,8 @@ import (
 
 // standbyFaults begin with a new standby, which is a copy of the primary. Each COMMIT then waits for the standby.
 var standbyFaults = []fault{
-	{name: "standby-lost", about: "the synchronous standby is away for a while, and sessions that wait for it are cancelled", draw: standbyLost},
-	{name: "standby-promoted", about: "the same, and then the server dies and the standby takes over", draw: standbyPromoted},
+	{name: "standby-lost", about: "the synchronous standby is away for a while, and sessions that wait for it are cancelled", proves: true, draw: standbyLost},
+	{name: "standby-promoted", about: "the same, and then the server dies and the standby takes over", proves: true, draw: standbyPromoted},
 }
 
 func standbyLost(r *rand.Rand) event     { return loseStandby(r, false) }
@@ -31,7 +31,7 @@ func loseStandby(r *rand.Rand, promoted bool) event {
 	if cancelled {
 		detail += ", COMMITs cancelled"
 	}
-	holds := append(eachReplica(func(i int) string { return partLink(i, linkDatabase) }), partDatabase)
+	holds := append(eachLink(linkDatabase), partDatabase)
 	return event{
 		detail: detail, holds: holds, length: away + 5*time.Second,
 		run: func(ctx context.Context, w *world) (proof string, err error) {
@@ -111,8 +111,8 @@ func (w *world) failOver(ctx context.Context) error {
 		return err
 	}
 	w.primary, w.standby = w.standby, w.primary
-	for _, r := range w.replicas {
-		r.links[linkDatabase].retarget(net.JoinHostPort("127.0.0.1", strconv.Itoa(w.primary.Port())))
+	for _, l := range w.links(linkDatabase, allReplicas...) {
+		l.retarget(net.JoinHostPort("127.0.0.1", strconv.Itoa(w.primary.Port())))
 	}
 	return nil
 }

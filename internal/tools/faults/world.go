@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -28,36 +27,58 @@ const (
 	brokerCount  = 2
 	queues       = 4 // of each topic on each broker
 	group        = "faults"
+	readerGroup  = "faults-reader" // of the suite itself
 )
 
 // world has the servers and the replicas. It reaches the servers without the proxies.
 type world struct {
-	dir      string
-	stack    *devstack.Stack
-	group    *devstack.Group  // the replicated broker; nil if the plan has no fault for it
-	disk     *smallDisk       // the disk of the second broker; nil if it is not possible or not needed
-	primary  *devstack.Server // the database server that accepts writes
-	standby  *devstack.Server // runs only during the faults of standbys
-	replicas []*replica
-	party    *party   // the participant of external transactions
-	foreign  *replica // another service in the same producer group; runs only during sharedGroup
-	db       *pgxpool.Pool
-	mq       *remoting.Client
-	log      *slog.Logger
-	closers  []func()
+	dir         string
+	stack       *devstack.Stack
+	group       *devstack.Group   // the replicated broker; nil if the plan has no fault for it
+	disk        *smallDisk        // the disk of the second broker; nil if it is not possible or not needed
+	primary     *devstack.Server  // the database server that accepts writes
+	standby     *devstack.Server  // runs only during the faults of standbys
+	proxy       *devstack.Proxy   // RocketMQ's proxy, in front of all brokers
+	slave       *devstack.Process // runs only during slaveComesAndGoes
+	standIn     *devstack.Process // runs only during slaveTakesOver; nil if the plan does not have that fault
+	standInAddr string
+	replicas    []*replica
+	shop        *replica // the program with package producer
+	proxied     *replica // the replica of another service, behind RocketMQ's proxy
+	party       *party   // the participant of external transactions
+	foreign     *replica // another service in the same producer group; runs only during sharedGroup
+	db          *pgxpool.Pool
+	proxiedDB   *pgxpool.Pool
+	mq          *remoting.Client
+	tallies     map[Way]*tally
+	cuts        cuts
+	retires     bool // the plan declares brokers gone
+	log         *slog.Logger
+	closers     []func()
 }
 
 // newWorld builds the service and starts everything. After an error, nothing is running.
 func newWorld(ctx context.Context, o Options) (_ *world, err error) {
-	w := &world{dir: o.Dir, log: o.Log}
+	w := &world{dir: o.Dir, log: o.Log, tallies: make(map[Way]*tally), retires: o.needs("broker-gone")}
+	for _, way := range ways {
+		w.tallies[way] = new(tally)
+	}
 	defer func() {
 		if err != nil {
 			w.close()
 		}
 	}()
-	var binary string
+	binary, shop := o.Binary, ""
 	var prepare errgroup.Group
-	prepare.Go(func() (err error) { binary, err = build(ctx, o); return err })
+	prepare.Go(func() (err error) {
+		if binary == "" {
+			binary, err = build(ctx, o, "cmd/txsvc")
+		}
+		if err == nil {
+			shop, err = build(ctx, o, "internal/tools/faults/shop")
+		}
+		return err
+	})
 	prepare.Go(func() error { return w.startStack(ctx, o) })
 	if err = prepare.Wait(); err != nil {
 		return nil, err
@@ -70,7 +91,7 @@ func newWorld(ctx context.Context, o Options) (_ *world, err error) {
 			return nil, err
 		}
 	}
-	return w, w.startReplicas(ctx, binary, o.External)
+	return w, w.startReplicas(ctx, o, binary, shop)
 }
 
 func (w *world) close() {
@@ -82,19 +103,16 @@ func (w *world) close() {
 
 func (w *world) atClose(f func()) { w.closers = append(w.closers, f) }
 
-// build builds the service with failpoints, and returns the path of the binary.
-func build(ctx context.Context, o Options) (string, error) {
-	if o.Binary != "" {
-		return o.Binary, nil
-	}
-	path := filepath.Join(o.Dir, "txsvc")
+// build builds a command of this module with failpoints, and returns the path of the binary.
+func build(ctx context.Context, o Options, command string) (string, error) {
+	path := filepath.Join(o.Dir, filepath.Base(command))
 	args := []string{"build", "-tags", "failpoints", "-o", path}
 	if o.Race {
 		args = append(args, "-race")
 	}
-	out, err := exec.CommandContext(ctx, "go", append(args, "github.com/txsvc/txsvc/cmd/txsvc")...).CombinedOutput()
+	out, err := exec.CommandContext(ctx, "go", append(args, "github.com/txsvc/txsvc/"+command)...).CombinedOutput()
 	if err != nil {
-		return "", fmt.Errorf("building the service: %w\n%s", err, out)
+		return "", fmt.Errorf("building %s: %w\n%s", command, err, out)
 	}
 	return path, nil
 }
@@ -127,6 +145,17 @@ func (w *world) startStack(ctx context.Context, o Options) error {
 			return err
 		}
 	}
+	if w.proxy, err = w.stack.StartProxy(ctx); err != nil {
+		return err
+	}
+	if w.slave, err = w.stack.IdleSlave(slaveOf); err != nil {
+		return err
+	}
+	if o.needs("slave-takes-over") {
+		if w.standIn, w.standInAddr, err = w.stack.StandIn(takenOver); err != nil {
+			return err
+		}
+	}
 	w.primary = w.stack.Server()
 	w.standby, err = w.stack.Standby()
 	return err
@@ -137,35 +166,53 @@ func (w *world) prepareStack(ctx context.Context) error {
 		return err
 	}
 	var err error
-	if w.db, err = pgxpool.New(ctx, w.stack.EitherURL()); err != nil {
+	if w.db, err = w.openPool(ctx, w.stack.EitherURL(), tables(kinds)+shopTables); err != nil {
 		return err
 	}
-	w.atClose(w.db.Close)
-	if _, err = w.db.Exec(ctx, tables()); err != nil {
-		return fmt.Errorf("creating the tables of the kinds: %w", err)
-	}
-	if w.mq, err = remoting.New(remoting.Config{Nameservers: w.stack.Nameservers(), Group: "faults-reader"}); err != nil {
-		return err
-	}
-	if err = w.mq.Start(ctx); err != nil {
+	if w.mq, err = w.connect(ctx, readerGroup); err != nil {
 		return err
 	}
 	w.atClose(func() { _ = w.mq.Close(context.Background()) })
-	for _, topic := range slices.Concat(topics(), slices.Collect(maps.Keys(publishedTopics)), []string{scratchTopic, externalTopic}) {
+	for _, topic := range append(slices.Collect(maps.Keys(topics())), shopTopic, proxiedTopic, scratchTopic) {
 		if err := w.mq.Admin().CreateTopic(ctx, topic, queues); err != nil {
 			return fmt.Errorf("creating topic %s: %w", topic, err)
 		}
 	}
+	if err := w.prepareProxied(ctx); err != nil {
+		return fmt.Errorf("preparing the service behind the proxy: %w", err)
+	}
 	if w.group == nil {
 		return nil
 	}
-	return retry(ctx, restartLimit, func() error { return w.group.HaveTopics(externalTopic, scratchTopic) })
+	return retry(ctx, restartLimit, func() error { return w.group.HaveTopics(proxiedTopic, scratchTopic) })
 }
 
-func (w *world) startReplicas(ctx context.Context, binary string, external float64) error {
+// openPool connects to a database, and creates the business tables there.
+func (w *world) openPool(ctx context.Context, url, tables string) (*pgxpool.Pool, error) {
+	db, err := pgxpool.New(ctx, url)
+	if err != nil {
+		return nil, err
+	}
+	w.atClose(db.Close)
+	if _, err = db.Exec(ctx, tables); err != nil {
+		return nil, fmt.Errorf("creating the business tables: %w", err)
+	}
+	return db, nil
+}
+
+// connect returns a client of the brokers in the producer group.
+func (w *world) connect(ctx context.Context, group string) (*remoting.Client, error) {
+	c, err := remoting.New(remoting.Config{Nameservers: w.stack.Nameservers(), Group: group, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		return nil, err
+	}
+	return c, c.Start(ctx)
+}
+
+func (w *world) startReplicas(ctx context.Context, o Options, binary, shop string) error {
 	config := filepath.Join(w.dir, "kinds.yaml")
 	var err error
-	if w.party, err = w.newParty(ctx, external); err != nil {
+	if w.party, err = w.newParty(ctx, o.External); err != nil {
 		return err
 	}
 	w.atClose(w.party.kill)
@@ -176,26 +223,33 @@ func (w *world) startReplicas(ctx context.Context, binary string, external float
 	if err != nil {
 		return err
 	}
-	// All replicas get their ports before the first one starts. A new process holds every open socket for an instant, and that
+	// All processes get their ports before the first one starts. A new process holds every open socket for an instant, and that
 	// may be the socket with which freePort tests a port.
 	for i := range replicaCount {
-		r, err := w.newReplica(ctx, i, binary, config, brokers)
+		r, err := w.newReplica(ctx, partReplica(i), binary, config, brokers)
 		if err != nil {
 			return err
 		}
 		w.replicas = append(w.replicas, r)
-		w.atClose(r.kill)
+	}
+	if w.shop, err = w.newShop(ctx, shop, o.besideRate(), brokers); err != nil {
+		return err
+	}
+	if w.proxied, err = w.newProxied(ctx, binary); err != nil {
+		return err
 	}
 	if w.foreign, err = w.newForeign(ctx, binary, config); err != nil {
 		return err
 	}
-	w.atClose(w.foreign.kill)
-	var g errgroup.Group
-	for _, r := range w.replicas {
-		g.Go(func() error { return r.start(ctx) })
-	}
-	if err := g.Wait(); err != nil {
+	all := append(w.beside(), w.replicas...)
+	w.atClose(func() { each(all, (*replica).kill); w.foreign.kill() })
+	if err := startAll(ctx, all); err != nil {
 		return err
+	}
+	for _, r := range all {
+		if err := retry(ctx, settleLimit, func() error { return r.answers(ctx, "/readyz") }); err != nil {
+			return fmt.Errorf("%s is not ready: %w", r.name, err)
+		}
 	}
 	w.party.urls = w.urls()
 	return w.party.start()
@@ -203,7 +257,7 @@ func (w *world) startReplicas(ctx context.Context, binary string, external float
 
 // brokerAddresses returns the real addresses of the brokers by name.
 func (w *world) brokerAddresses(ctx context.Context) (map[string]string, error) {
-	route, err := w.mq.RefreshRoute(ctx, topics()[0])
+	route, err := w.mq.RefreshRoute(ctx, scratchTopic)
 	if err != nil {
 		return nil, err
 	}
@@ -216,16 +270,36 @@ func (w *world) brokerAddresses(ctx context.Context) (map[string]string, error) 
 		return nil, fmt.Errorf("the name server knows %d brokers, want %d", len(addresses), brokerCount)
 	}
 	maps.Copy(addresses, w.groupLinks())
+	if w.standIn != nil {
+		addresses[linkStandIn] = w.standInAddr
+	}
 	return addresses, nil
 }
 
-// newReplica returns a replica with a proxy for each server. The proxy of the name server replaces the brokers' addresses by
-// those of their proxies.
-func (w *world) newReplica(ctx context.Context, i int, binary, config string, brokers map[string]string) (*replica, error) {
-	r := &replica{index: i, name: fmt.Sprintf("replica-%d", i), binary: binary, links: make(map[string]*link)}
-	r.log = filepath.Join(w.dir, r.name+".log")
-	var err error
+// newProcess returns a process with a port and a link to the database.
+func (w *world) newProcess(ctx context.Context, name, binary string) (r *replica, err error) {
+	r = &replica{name: name, binary: binary, log: filepath.Join(w.dir, name+".log"), links: make(map[string]*link)}
 	if r.listen, err = freePort(ctx); err != nil {
+		return nil, err
+	}
+	r.env = []string{"TXSVC_DRAIN_DELAY=1s", "TXSVC_LISTEN=" + r.listen, "GORACE=halt_on_error=1"}
+	r.links[linkDatabase], err = w.newLink(ctx, w.databaseAddr(), nil)
+	return r, err
+}
+
+// databaseAddr returns the address of the first database server.
+func (w *world) databaseAddr() string { return fmt.Sprint("127.0.0.1:", w.stack.Server().Port()) }
+
+// databaseURL returns the URL of the database behind the link.
+func (w *world) databaseURL(l *link) string {
+	return strings.Replace(w.stack.DatabaseURL(), w.databaseAddr(), l.addr(), 1) + "&pool_max_conns=24"
+}
+
+// newReplica returns a replica with a link to each server. The link to the name server replaces the brokers' addresses by those of
+// their links.
+func (w *world) newReplica(ctx context.Context, name, binary, config string, brokers map[string]string) (*replica, error) {
+	r, err := w.newProcess(ctx, name, binary)
+	if err != nil {
 		return nil, err
 	}
 	var replacements [][2][]byte
@@ -253,22 +327,10 @@ func (w *world) newReplica(ctx context.Context, i int, binary, config string, br
 	if err != nil {
 		return nil, err
 	}
-	database, err := url.Parse(w.stack.DatabaseURL())
-	if err != nil {
-		return nil, err
-	}
-	if r.links[linkDatabase], err = w.newLink(ctx, database.Host, nil); err != nil {
-		return nil, err
-	}
-	database.Host = r.links[linkDatabase].addr()
-	query := database.Query()
-	query.Set("pool_max_conns", "24")
-	database.RawQuery = query.Encode()
-	r.env = []string{
-		"TXSVC_DRAIN_DELAY=1s",
-		"TXSVC_LISTEN=" + r.listen, "TXSVC_DATABASE_URL=" + database.String(), "TXSVC_NAMESERVERS=" + r.links[linkNameserver].addr() + "," + r.links[linkOther].addr(),
-		"TXSVC_ROCKETMQ_GROUP=" + group, "TXSVC_CONFIG=" + config, "GORACE=halt_on_error=1", externalSecret, "TXSVC_CHECK_URL_ALLOW=127.0.0.1",
-	}
+	r.env = append(r.env,
+		"TXSVC_DATABASE_URL="+w.databaseURL(r.links[linkDatabase]), "TXSVC_NAMESERVERS="+r.links[linkNameserver].addr()+","+r.links[linkOther].addr(),
+		"TXSVC_ROCKETMQ_GROUP="+group, "TXSVC_CONFIG="+config, externalSecret, "TXSVC_CHECK_URL_ALLOW=127.0.0.1",
+	)
 	return r, nil
 }
 
@@ -291,7 +353,7 @@ func (w *world) urls() []string {
 // unasked returns descriptions of all unexpected exits of replicas since the last call. Each counts as a violation.
 func (w *world) unasked() []string {
 	var ends []string
-	for _, r := range slices.Concat(w.replicas, []*replica{w.foreign}) {
+	for _, r := range slices.Concat(w.replicas, w.beside(), []*replica{w.foreign}) {
 		ends = append(ends, r.unasked()...)
 	}
 	return ends

@@ -28,7 +28,7 @@ func main() {
 	}
 }
 
-var errFound = errors.New("something was lost, doubled, invented, misrouted, out of order or untrue")
+var errFound = errors.New("something was lost, doubled, invented, misrouted, out of order or untrue, or a cell of the table is empty")
 
 func run(ctx context.Context, args []string) error {
 	o := faults.Options{}

@@ -1,6 +1,6 @@
 // Command participant is the fault suite's participant: it makes transactions of external kinds, with a file as its database. It
 // flushes each decision to the file before it tells txsvc. It withholds some decisions on purpose, and may be killed before it
-// tells others. txsvc then has to ask.
+// tells others. txsvc then has to ask. It writes "+" to its output when it begins a transaction, and "-" when that is done.
 package main
 
 import (
@@ -180,6 +180,8 @@ var kinds = []string{"external", "external.outbox", "external.ordered"}
 // transaction prepares one transaction at txsvc, stores a decision in the file, and usually tells txsvc the decision.
 func (p *party) transaction(ctx context.Context, id string) {
 	ctx = context.WithoutCancel(ctx)
+	fmt.Print("+")
+	defer fmt.Print("-")
 	p.begin(id)
 	defer p.end(id)
 	body := fmt.Sprintf(`{"kind": %q, "id": %q, "shard_key": "key-%d", "payload": {"id": %q}}`, kinds[rand.IntN(len(kinds))], id, rand.IntN(50), id)
