@@ -16,6 +16,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/access"
 	"github.com/txsvc/txsvc/internal/config"
+	"github.com/txsvc/txsvc/internal/failpoint"
 	"github.com/txsvc/txsvc/internal/http"
 	"github.com/txsvc/txsvc/internal/txn"
 )
@@ -92,7 +93,7 @@ func serve(ctx context.Context, listener net.Listener, s settings, log *slog.Log
 	for _, odd := range s.file.Warnings {
 		log.WarnContext(ctx, "odd in the configuration", "place", odd.String())
 	}
-	timing := txn.DefaultTiming()
+	timing := failpoint.Tune(txn.DefaultTiming())
 	plan, err := s.planFor(s.file, timing)
 	if err != nil {
 		return err

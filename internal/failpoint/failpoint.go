@@ -12,3 +12,6 @@ func Hook() func(string) { return nil }
 
 // Armed always returns false in this build, so that the compiler removes the code behind it.
 func Armed(string) bool { return false }
+
+// Tune leaves the durations as they are in this build.
+func Tune[T any](timing T) T { return timing }

@@ -5,10 +5,12 @@ package failpoint
 
 import (
 	"os"
+	"reflect"
 	"strconv"
 	"strings"
 	"sync/atomic"
 	"syscall"
+	"time"
 )
 
 // TXSVC_FAILPOINT has the form "name@count". The first count goroutines that reach the point block there, and the last
@@ -46,3 +48,17 @@ func Hook() func(string) { return Hit }
 
 // Armed reports whether the process is to die at the named point.
 func Armed(name string) bool { return name == point }
+
+// Tune returns a struct of durations with the changes in TXSVC_TEST_TIMING, which has the form "Field=2s,Other=50ms".
+func Tune[T any](timing T) T {
+	for change := range strings.FieldsFuncSeq(os.Getenv("TXSVC_TEST_TIMING"), func(r rune) bool { return r == ',' }) {
+		name, text, _ := strings.Cut(change, "=")
+		value, err := time.ParseDuration(text)
+		field := reflect.ValueOf(&timing).Elem().FieldByName(name)
+		if err != nil || !field.IsValid() {
+			panic("TXSVC_TEST_TIMING: " + change + " is not Field=duration")
+		}
+		field.SetInt(int64(value))
+	}
+	return timing
+}

@@ -101,6 +101,7 @@ func TestSerializationFailure(t *testing.T) {
 	t.Parallel()
 	var both sync.WaitGroup
 	both.Add(2)
+	firstEnded := make(chan struct{})
 	var runs runCounter
 	onCall := pgtest.Handler(func(ctx context.Context, tx pgx.Tx, in task.Input) (any, error) {
 		run := runs.next(in.ID)
@@ -112,6 +113,9 @@ func TestSerializationFailure(t *testing.T) {
 			both.Done()
 			both.Wait()
 		}
+		if in.ID == "tx-2" {
+			<-firstEnded
+		}
 		if others > 0 {
 			return nil, &txn.Rejection{Message: "somebody is on call already"}
 		}
@@ -120,14 +124,12 @@ func TestSerializationFailure(t *testing.T) {
 	})
 	e := pgtest.New(t, pgtest.WithTables(notes), pgtest.WithProgram("on call", pgtest.Isolated(onCall, pgx.Serializable)))
 	first, second := e.InBackground(pgtest.Attempt("on call", "tx-1", `{}`)), e.InBackground(pgtest.Attempt("on call", "tx-2", `{}`))
-	a, b := pgtest.Wait(t, "first outcome", first), pgtest.Wait(t, "second outcome", second)
-	if a.Kind > b.Kind {
-		a, b = b, a
-	}
-	pgtest.WantKind(t, a, txn.OutcomeCommitted)
-	pgtest.WantKind(t, b, txn.OutcomeRejected)
-	if n := runs.runs["tx-1"] + runs.runs["tx-2"]; n < 3 { // the loser may run again before the winner's COMMIT is visible
-		t.Errorf("got %d runs of the two, want 3 or more", n)
+	winner := pgtest.Wait(t, "first outcome", first)
+	close(firstEnded)
+	pgtest.WantKind(t, winner, txn.OutcomeCommitted)
+	pgtest.WantKind(t, pgtest.Wait(t, "second outcome", second), txn.OutcomeRejected)
+	if n := runs.runs["tx-1"] + runs.runs["tx-2"]; n != 3 {
+		t.Errorf("got %d runs of the two, want 3", n)
 	}
 }
 

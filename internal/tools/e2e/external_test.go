@@ -258,17 +258,14 @@ func TestExternalKilledAt(t *testing.T) {
 				t.Parallel()
 				e := newEnv(t)
 				e.external(newParty(t).URL, "expires_after: 1h")
-				inFlight := inFlight
-				if kind == "ext.ordered" && strings.HasPrefix(point, "end-") {
-					inFlight = 2 // more would wait for new connections, miss Timing.HeadWithin, and rightly be answered "pending"
-				}
 				posts := point == "half-sent" || point == "prepared"
 				if !posts {
 					s := e.startExternal()
 					s.prepareAll(kind, inFlight)
 					s.stop()
 				}
-				s := e.startExternal(fmt.Sprintf("TXSVC_FAILPOINT=%s@%d", point, inFlight))
+				// On a busy machine, ordered requests would wait too long for connections, and be answered "pending" before the point.
+				s := e.startExternal(fmt.Sprintf("TXSVC_FAILPOINT=%s@%d", point, inFlight), "TXSVC_TEST_TIMING=HeadWithin=8s,LeaseWithin=4s")
 				var wg sync.WaitGroup
 				for i := range inFlight {
 					id := fmt.Sprint(kind, "-", i)
@@ -294,7 +291,11 @@ func TestExternalKilledAt(t *testing.T) {
 						return nil
 					})
 				case "prepared", "deciding":
-					for id, state := range e.states() {
+					states := e.states()
+					if len(states) != inFlight {
+						t.Errorf("got %d rows, want %d", len(states), inFlight)
+					}
+					for id, state := range states {
 						if state != "prepared none" {
 							t.Errorf("%s is %s, want it prepared", id, state)
 						}

@@ -34,7 +34,11 @@ func TestKilledAt(t *testing.T) {
 		for _, transport := range tc.transports {
 			t.Run(tc.point+"/"+transport, func(t *testing.T) {
 				t.Parallel()
-				e := newEnv(t)
+				open := newEnv
+				if !tc.committed { // only a check-back ends these half messages
+					open = newImpatientEnv
+				}
+				e := open(t)
 				e.transport = transport
 				s := e.start(fmt.Sprintf("TXSVC_FAILPOINT=%s@%d", tc.point, inFlight)).ready()
 				var wg sync.WaitGroup
@@ -58,6 +62,10 @@ func TestKilledAt(t *testing.T) {
 					return nil
 				})
 				restarted := e.start().ready()
+				if !tc.committed {
+					await.True(t, time.Minute, "check-backs have fenced all half messages", func() bool { return len(e.states()) == inFlight })
+					restarted.awaitMetric(`txsvc_checkbacks_total{answer="rollback"`, inFlight)
+				}
 				if got := e.settle(recoverLimit); got != want {
 					t.Errorf("got %d committed transactions, want %d", got, want)
 				}

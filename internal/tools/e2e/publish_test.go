@@ -169,6 +169,9 @@ func TestPublishInOrder(t *testing.T) {
 			wg.Go(func() { created = load(t, replicas, []string{"half", "outbox"}, 5, 200) })
 			wg.Go(func() { published = e.publishNumbered(4, 100, 5) })
 			wg.Wait()
+			if point != "" {
+				replicas[2].awaitDeath()
+			}
 			if got := e.settleInOrder(time.Minute); got < created+published {
 				t.Errorf("%d transactions are committed, %d and %d were answered so", got, created, published)
 			}
