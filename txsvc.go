@@ -55,8 +55,9 @@ import (
 	_ "embed"
 	"fmt"
 
-	"github.com/txsvc/txsvc/internal/app"
+	"github.com/txsvc/txsvc/internal/cli"
 	"github.com/txsvc/txsvc/internal/selector"
+	"github.com/txsvc/txsvc/internal/server"
 )
 
 //go:embed openapi.yaml
@@ -65,27 +66,27 @@ var openAPI []byte
 // Main is all that a main function has to call. It runs the command that the process's arguments name, until the
 // command ends or the process gets SIGINT or SIGTERM. Then it ends the process: with status 0, or with 1 after it has
 // printed an error. The command verify has further statuses.
-func Main(options ...Option) { app.Main(codeOf(options)) }
+func Main(options ...Option) { cli.Main(codeOf(options)) }
 
 // Option adds code to the program; see [WithHandler] and [WithSelector].
 type Option func(*code) error
 
 // code collects the handlers and selectors of all options.
 type code struct {
-	handlers  map[string]app.Handler
+	handlers  map[string]server.Handler
 	selectors map[string]selector.Factory
 }
 
 // codeOf applies the options. A wrong option ends the program before it reads its arguments.
-func codeOf(options []Option) (app.Code, error) {
-	c := code{make(map[string]app.Handler), make(map[string]selector.Factory)}
+func codeOf(options []Option) (server.Code, error) {
+	c := code{make(map[string]server.Handler), make(map[string]selector.Factory)}
 	for _, add := range options {
 		if err := add(&c); err != nil {
-			return app.Code{}, err
+			return server.Code{}, err
 		}
 	}
 	types, err := selector.NewRegistry(c.selectors)
-	return app.Code{OpenAPI: openAPI, Handlers: c.handlers, Selectors: types}, err
+	return server.Code{OpenAPI: openAPI, Handlers: c.handlers, Selectors: types}, err
 }
 
 // WithHandler adds a local transaction in Go. The configuration refers to it as local: {handler: NAME}. Two handlers
@@ -105,7 +106,7 @@ func WithHandler(name string, h Handler) Option {
 		if err != nil {
 			return fmt.Errorf("the handler %q: %w", name, err)
 		}
-		c.handlers[name] = app.Handler{Program: program{h}, Schema: schema}
+		c.handlers[name] = server.Handler{Program: program{h}, Schema: schema}
 		return nil
 	}
 }

@@ -15,18 +15,9 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/txsvc/txsvc/internal/localtx"
-	"github.com/txsvc/txsvc/internal/localtx/residue"
 	"github.com/txsvc/txsvc/internal/localtx/task"
 	"github.com/txsvc/txsvc/internal/postgres"
-	"github.com/txsvc/txsvc/internal/postgres/accepted"
-	"github.com/txsvc/txsvc/internal/postgres/clock"
-	"github.com/txsvc/txsvc/internal/postgres/history"
-	"github.com/txsvc/txsvc/internal/postgres/leases"
-	"github.com/txsvc/txsvc/internal/postgres/prepared"
-	"github.com/txsvc/txsvc/internal/postgres/producers"
-	"github.com/txsvc/txsvc/internal/postgres/published"
-	"github.com/txsvc/txsvc/internal/postgres/rows"
+	"github.com/txsvc/txsvc/internal/server/store"
 	"github.com/txsvc/txsvc/internal/tools/await"
 	"github.com/txsvc/txsvc/internal/tools/stacktest"
 	"github.com/txsvc/txsvc/internal/txn"
@@ -124,21 +115,9 @@ func newMigrated(t testing.TB, url string, opts []Option) *Env {
 	return e
 }
 
-// Store combines the packages below internal/postgres and localtx on one database, as one replica does.
+// Store is the store of one replica.
 type Store struct {
-	*postgres.DB
-	*rows.Table
-	*rows.Marks
-	*leases.Claims
-	*leases.Leases
-	*producers.Producers
-	*history.Log
-	*accepted.Lists
-	*localtx.Runner
-	*prepared.Decisions
-	*published.Messages
-	Residue *residue.Watcher
-	Clock   *clock.Watch
+	*store.Store
 
 	prefix string // prefix of this process's UNIQ_KEYs; set by Tracking
 }
@@ -156,18 +135,11 @@ func newStore(t testing.TB, url string, o options) *Store {
 	if err != nil {
 		t.Fatal(err)
 	}
-	self := producers.NewSelf()
-	known := producers.New(db, self, log)
-	marks := rows.NewMarks(db, self, o.keepsBody, log)
-	table, watcher, watch := rows.New(db, marks, known), residue.New(db, log), clock.New(db, time.Now().AddDate(-1, 0, 0), log)
+	s := &Store{Store: store.New(db, o.programs, o.keepsBody, time.Now().AddDate(-1, 0, 0), log)}
 	if !o.unlooked {
-		if err := watcher.Look(t.Context()); err != nil {
+		if err := s.Residue.Look(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-	}
-	s := &Store{
-		DB: db, Table: table, Decisions: prepared.New(db, table), Marks: marks, Claims: leases.NewClaims(db, watch), Leases: leases.New(db, self), Producers: known,
-		Log: history.New(db, log), Lists: accepted.New(db), Runner: localtx.New(db, table, self, watcher, o.programs), Messages: published.New(db), Residue: watcher, Clock: watch,
 	}
 	t.Cleanup(s.Close)
 	return s
@@ -175,7 +147,7 @@ func newStore(t testing.TB, url string, o options) *Store {
 
 // Close closes the store. The test's cleanup calls it, but a test may call it earlier.
 func (s *Store) Close() {
-	s.Runner.Close()
+	s.Store.Close()
 	s.DB.Close()
 }
 

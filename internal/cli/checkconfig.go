@@ -1,0 +1,192 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/txsvc/txsvc/internal/server"
+
+	"github.com/alecthomas/kong"
+
+	"github.com/txsvc/txsvc/internal/config"
+	"github.com/txsvc/txsvc/internal/localtx/task"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+type checkConfigCommand struct {
+	Config     string     `env:"TXSVC_CONFIG" placeholder:"FILE" help:"YAML file of kinds and topics."`
+	File       string     `arg:"" optional:"" help:"The file, in place of --config."`
+	OnDatabase onDatabase `name:"database" help:"Let the database read each statement, without running any: TXSVC_DATABASE_URL, or --database=URL."`
+	Topics     bool       `help:"Ask the name servers whether the topics exist and can be used: TXSVC_NAMESERVERS."`
+	server.Database
+	server.Cluster
+	server.Participants
+	Dir string `default:".txsvc" help:"With --database or --topics, and without an address: the directory of a running txsvc dev."`
+}
+
+// onDatabase is the flag --database, which stands alone or has a URL as its value.
+type onDatabase struct {
+	asked bool
+	url   string
+}
+
+// IsBool lets the flag stand alone.
+func (onDatabase) IsBool() bool { return true }
+
+// Decode reads the flag.
+func (d *onDatabase) Decode(ctx *kong.DecodeContext) error {
+	d.asked = true
+	if ctx.Scan.Peek().Type != kong.FlagValueToken {
+		return nil
+	}
+	return ctx.Scan.PopValueInto("URL", &d.url)
+}
+
+// Run reads the file as serve does, lists its kinds, and names the parts that it did not check.
+func (c *checkConfigCommand) Run(ctx context.Context, code server.Code, out output) error {
+	if c.File != "" {
+		c.Config = c.File
+	}
+	if c.Config == "" {
+		return errors.New("no file given: name it, or set TXSVC_CONFIG")
+	}
+	file, err := config.Load(c.Config, code.Selectors)
+	if err != nil {
+		return err
+	}
+	kinds, programs, err := code.Kinds(file)
+	if err != nil {
+		return err
+	}
+	_, missing, err := c.Endpoints(file)
+	if err != nil {
+		return err
+	}
+	for _, odd := range append(file.Warnings, missing...) {
+		fmt.Fprintf(out.stderr, "warning: %s:%s\n", file.Name, odd)
+	}
+	if c.OnDatabase.asked {
+		if err := c.prepare(ctx, out, file, programs); err != nil {
+			return err
+		}
+	}
+	if c.Topics {
+		if err := c.askForTopics(ctx, out, file); err != nil {
+			return err
+		}
+	}
+	if out.json {
+		return c.printJSON(out.stdout, kinds, append(file.Warnings, missing...))
+	}
+	w := tabwriter.NewWriter(out.stdout, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "KIND\tTOPIC\tLOCAL\tSELECTOR\tTIMEOUT\tPATH")
+	for _, k := range kinds {
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", k.Name, k.Topic, k.Local, k.Selector.Name(), k.Timeout, orDash(k.Path))
+	}
+	if err := w.Flush(); err != nil {
+		return err
+	}
+	_, err = fmt.Fprintln(out.stdout, "not checked: "+strings.Join(c.unchecked(kinds), ", "))
+	return err
+}
+
+func (c *checkConfigCommand) printJSON(w io.Writer, kinds []*txn.Kind, odd []config.Problem) error {
+	list, warnings := make([]map[string]string, len(kinds)), make([]string, len(odd))
+	for i, k := range kinds {
+		list[i] = map[string]string{"name": k.Name, "topic": k.Topic, "local": string(k.Local), "selector": k.Selector.Name(), "timeout": k.Timeout.String(), "path": k.Path}
+	}
+	for i, o := range odd {
+		warnings[i] = o.String()
+	}
+	return writeJSON(w, map[string]any{"kinds": list, "warnings": warnings, "not_checked": c.unchecked(kinds)})
+}
+
+// prepare lets the database check the statements of all kinds, and returns all its errors.
+func (c *checkConfigCommand) prepare(ctx context.Context, out output, file *config.File, programs map[string]task.Program) error {
+	if c.OnDatabase.url != "" {
+		c.DatabaseURL = c.OnDatabase.url
+	}
+	if err := (ofDev{databaseURL: &c.DatabaseURL}).complete(ctx, out, c.Dir); err != nil {
+		return err
+	}
+	if err := c.Database.Check(); err != nil {
+		return err
+	}
+	problems, err := mistakesInSQL(ctx, c.DatabaseURL, file, programs)
+	if err != nil {
+		return err
+	}
+	return file.Errors(problems)
+}
+
+// askForTopics returns an error that names each topic to which no message can be sent, and why.
+func (c *checkConfigCommand) askForTopics(ctx context.Context, out output, file *config.File) error {
+	if err := (ofDev{cluster: &c.Cluster}).complete(ctx, out, c.Dir); err != nil {
+		return err
+	}
+	return withTopics(ctx, c.Cluster, c.Dir, "txsvc-check", slog.New(slog.DiscardHandler), func(mq topics) error {
+		var wrong []error
+		for _, topic := range server.TopicsOf(file) {
+			if _, err := mq.Queues(ctx, topic); err != nil {
+				wrong = append(wrong, told(err))
+			}
+		}
+		return errors.Join(wrong...)
+	})
+}
+
+// mistakesInSQL lets the database check the statements of all kinds, without running them.
+func mistakesInSQL(ctx context.Context, databaseURL string, file *config.File, programs map[string]task.Program) (problems []config.Problem, err error) {
+	db, err := server.OpenDatabase(ctx, databaseURL, txn.DefaultTiming(), slog.New(slog.DiscardHandler))
+	if err != nil {
+		return nil, err
+	}
+	defer db.Close()
+	for name, program := range programs {
+		statements, ok := program.(task.SQL)
+		if !ok {
+			continue
+		}
+		mistakes, err := task.Prepare(ctx, db, statements)
+		if err != nil {
+			return nil, fmt.Errorf("kind %s: %w", name, err)
+		}
+		for _, m := range mistakes {
+			at := file.Kinds[name].Local.PlaceInSQL(m.Statement, m.Character)
+			problems = append(problems, config.Problem{Line: at.Line, Column: at.Column, Path: at.Path, Message: m.Message})
+		}
+	}
+	return problems, nil
+}
+
+// unchecked describes the checks that this run has left out, for the user.
+func (c *checkConfigCommand) unchecked(kinds []*txn.Kind) []string {
+	var what []string
+	if !c.Topics {
+		what = append(what, "whether the topics exist and can be used (--topics asks the name servers)")
+	}
+	sql, handlers := 0, 0
+	for _, k := range kinds {
+		switch k.Local {
+		case txn.LocalSQL:
+			sql++
+		case txn.LocalHandler:
+			handlers++
+		}
+	}
+	if handlers > 0 {
+		what = append(what, "handlers in Go")
+	}
+	if sql > 0 && !c.OnDatabase.asked {
+		what = append(what, "whether the database takes the statements (--database asks it)")
+	}
+	if sql > 0 && c.OnDatabase.asked {
+		what = append(what, "permissions, and, of statements that do not query or change rows, names")
+	}
+	return what
+}

@@ -1,0 +1,135 @@
+// Package cli has the commands of the program: it reads flags and environment, prints results, and handles signals. Only the
+// module's root package imports it.
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"runtime"
+	"runtime/debug"
+	"syscall"
+
+	"github.com/txsvc/txsvc/internal/server"
+
+	"github.com/alecthomas/kong"
+)
+
+// Main runs the command that the process's arguments name, and exits. If err is not nil, Main only reports it.
+func Main(code server.Code, err error) {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	unused := collectLess()
+	context.AfterFunc(ctx, stop) // a second signal ends the process at once
+	if err == nil {
+		err = run(ctx, code, os.Args[1:], os.Stdout, os.Stderr)
+	}
+	stop()
+	runtime.KeepAlive(unused)
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "txsvc:", printableLines(err.Error()))
+		os.Exit(exitCode(err))
+	}
+}
+
+// exitCode returns 1, unless the error has its own code, as errors of txsvc verify and txsvc doctor do.
+func exitCode(err error) int {
+	if v, ok := errors.AsType[verdict](err); ok {
+		return v.code
+	}
+	return 1
+}
+
+// These settings of the garbage collector apply unless GOGC or GOMEMLIMIT is set. The live heap has only a few megabytes, so by
+// default Go would collect many times a second. A ballast of unusedHeap bytes delays each collection, and takes no physical
+// memory because it is never written. A larger GOGC would have the same effect on a small heap, but would also multiply a large
+// one.
+const (
+	unusedHeap  = 32 << 20 // bytes
+	memoryLimit = 1 << 30  // bytes; near it the heap is collected as often as it has to be
+)
+
+// collectLess configures the garbage collector. The caller has to keep the returned ballast alive.
+func collectLess() (unused []byte) {
+	if os.Getenv("GOGC") == "" {
+		unused = make([]byte, unusedHeap)
+	}
+	if os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(memoryLimit)
+	}
+	return unused
+}
+
+// commands is the command line. Flags override the environment.
+type commands struct {
+	JSON bool `name:"json" help:"Print JSON, for programs: one value, or one on each line where they come one by one."`
+
+	Serve       serveCommand       `cmd:"" help:"Serve the HTTP API."`
+	Dev         devCommand         `cmd:"" help:"Run everything on this machine: a real PostgreSQL, a real RocketMQ, and the service with the shipped kinds."`
+	Migrate     migrateCommand     `cmd:"" help:"Create or change the tables of the service."`
+	CheckConfig checkConfigCommand `cmd:"" help:"Check a configuration of kinds and topics, and its SQL on a database if asked to."`
+	Doctor      doctorCommand      `cmd:"" help:"Look at all that serve needs, with its settings, and say what is wrong, why it matters, and what to do."`
+	Keys        keysCommand        `cmd:"" help:"Make, list and revoke API keys."`
+	Verify      verifyCommand      `cmd:"" help:"Post transactions to a running stack, and prove that none is lost, doubled or misplaced, and that no answer was untrue."`
+	Route       routeCommand       `cmd:"" help:"Show which queue keys go to, or accept a topic's changed queues."`
+	Tx          txCommand          `cmd:"" help:"Show and list transactions, and let parked messages be tried again."`
+	Tail        tailCommand        `cmd:"" help:"Print the messages of a topic as they arrive."`
+	SQL         sqlCommand         `cmd:"" name:"sql" help:"Run SQL statements in the database of TXSVC_DATABASE_URL, or of a running txsvc dev."`
+	Completion  completionCommand  `cmd:"" help:"Print a script that completes the command line in a shell."`
+	Version     versionCommand     `cmd:"" help:"Print the version."`
+}
+
+// output is where commands print.
+type output struct {
+	stdout, stderr io.Writer
+	json           bool // print JSON instead of text
+}
+
+// tell prints a remark to standard error.
+func (o output) tell(text string) { fmt.Fprintln(o.stderr, "txsvc:", text) }
+
+// exit is the value of the panic that ends kong's parsing early, for example after --help.
+type exit int
+
+func run(ctx context.Context, code server.Code, args []string, stdout, stderr io.Writer) (err error) {
+	defer func() {
+		switch left := recover().(type) {
+		case nil:
+		case exit:
+			if left != 0 {
+				err = errors.New("see --help")
+			}
+		default:
+			panic(left)
+		}
+	}()
+	var c commands
+	parser, err := kong.New(&c, kong.Name("txsvc"),
+		kong.Description("One HTTP transaction: a PostgreSQL change and a RocketMQ message, in the queue that the shard key decides."),
+		kong.UsageOnError(), lists, kong.Writers(stdout, stderr), kong.Exit(func(code int) { panic(exit(code)) }),
+		kong.BindTo(ctx, (*context.Context)(nil)), kong.Bind(code))
+	if err != nil {
+		return err
+	}
+	if len(args) > 0 && args[0] == completing {
+		for _, word := range complete(parser.Model, args[1:]) {
+			fmt.Fprintln(stdout, word)
+		}
+		return nil
+	}
+	command, err := parser.Parse(args)
+	if err != nil {
+		return err
+	}
+	out := output{stdout, stderr, c.JSON}
+	for _, odd := range oddVariables(parser.Model, os.Environ()) {
+		if command.Command() == "serve" {
+			c.Serve.Logger(stderr).WarnContext(ctx, "odd in the environment", "variable", odd)
+		} else {
+			out.tell("warning: " + odd)
+		}
+	}
+	return command.Run(out)
+}

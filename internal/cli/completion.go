@@ -1,0 +1,191 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/alecthomas/kong"
+)
+
+type completionCommand struct {
+	Shell string `arg:"" enum:"bash,zsh,fish" help:"bash, zsh or fish."`
+}
+
+// completing is the first argument with which completion scripts call this program. It is handled before the command line is
+// parsed, so that no warning is printed.
+const completing = "__complete"
+
+// Run prints the script that completes this program's command line.
+func (c *completionCommand) Run(out output) error {
+	program := filepath.Base(os.Args[0])
+	if !regexp.MustCompile(`^[A-Za-z0-9_.-]+$`).MatchString(program) {
+		program = "txsvc"
+	}
+	function := regexp.MustCompile(`\W`).ReplaceAllString(program, "_")
+	script := strings.NewReplacer("{program}", program, "{function}", function, "{completing}", completing).Replace(completionScripts[c.Shell])
+	if out.json {
+		return writeJSON(out.stdout, map[string]string{"script": script})
+	}
+	_, err := fmt.Fprint(out.stdout, script)
+	return err
+}
+
+// Each script passes the words before the cursor, and gets lines with a word, a tab and a description. If it gets none, the shell
+// completes file names.
+var completionScripts = map[string]string{
+	"bash": `# To use it in this shell:  source <({program} completion bash)
+_{function}() {
+    local word description
+    COMPREPLY=()
+    while IFS=$'\t' read -r word description; do
+        COMPREPLY+=("$word")
+    done < <("${COMP_WORDS[0]}" {completing} "${COMP_WORDS[@]:1:COMP_CWORD}" 2>/dev/null)
+}
+complete -o default -F _{function} {program}
+`,
+	"zsh": `#compdef {program}
+# To use it in this shell, after compinit:  source <({program} completion zsh)
+_{function}() {
+    local line
+    local -a found
+    for line in "${(@f)$("${words[1]}" {completing} "${(@)words[2,CURRENT]}" 2>/dev/null)}"; do
+        [[ -n $line ]] && found+=("${${line%%$'\t'*}//:/\\:}:${line#*$'\t'}")
+    done
+    if (( ${#found} )); then
+        _describe {program} found
+    else
+        _files
+    fi
+}
+if [[ ${funcstack[1]} == _{function} ]]; then
+    _{function} "$@"
+else
+    compdef _{function} {program}
+fi
+`,
+	"fish": `# To use it in this shell:  {program} completion fish | source
+function __{function}_complete
+    set -l before (commandline -opc)
+    set -l program $before[1]
+    set -e before[1]
+    set -l current (commandline -ct)
+    set -l found ($program {completing} $before "$current" 2>/dev/null)
+    if set -q found[1]
+        printf '%s\n' $found
+    else
+        __fish_complete_path "$current"
+    end
+end
+complete -c {program} -f -a '(__{function}_complete)'
+`,
+}
+
+// complete returns the candidates for the last word, each with a tab and its description. Ids and file names have no candidates.
+func complete(model *kong.Application, words []string) []string {
+	words = joined(words)
+	current := words[len(words)-1]
+	node, value, at := model.Node, (*kong.Flag)(nil), 0 // the command so far; the flag whose value comes next; the command's argument count
+	for _, word := range words[:len(words)-1] {
+		switch name, _, valued := strings.Cut(word, "="); {
+		case value != nil:
+			value = nil
+		case strings.HasPrefix(word, "-"):
+			if flag := flagOf(node, name); flag != nil && !valued && !flag.IsBool() && !flag.IsCounter() {
+				value = flag
+			}
+		default:
+			if child := childOf(node, word); child != nil {
+				node, at = child, 0
+			} else {
+				at++
+			}
+		}
+	}
+	var found []string
+	add := func(word, help string) {
+		if strings.HasPrefix(word, current) {
+			found = append(found, word+"\t"+firstLine(help))
+		}
+	}
+	switch {
+	case value != nil:
+		addEnum(value.Value, add)
+	case strings.HasPrefix(current, "-"):
+		for _, group := range ending(node).AllFlags(true) {
+			for _, flag := range group {
+				add("--"+flag.Name, flag.Help)
+			}
+		}
+	default:
+		for _, child := range node.Children {
+			if at == 0 && !child.Hidden && child.Type == kong.CommandNode {
+				add(child.Name, child.Help)
+			}
+		}
+		if at < len(node.Positional) {
+			addEnum(node.Positional[at], add)
+		}
+	}
+	return found
+}
+
+// joined takes out the equals signs between flags and their values, which bash hands over as words of their own.
+func joined(words []string) []string {
+	kept := make([]string, 0, len(words)+1)
+	for i, word := range words {
+		if word != "=" {
+			kept = append(kept, word)
+		} else if i == len(words)-1 {
+			kept = append(kept, "")
+		}
+	}
+	if len(kept) == 0 {
+		return []string{""}
+	}
+	return kept
+}
+
+func addEnum(value *kong.Value, add func(word, help string)) {
+	if value.Enum == "" {
+		return
+	}
+	for _, choice := range value.EnumSlice() {
+		add(choice, "")
+	}
+}
+
+// ending returns the command that runs if the command line ends at this node: the node itself, or its default command.
+func ending(node *kong.Node) *kong.Node {
+	if node.DefaultCmd != nil {
+		return node.DefaultCmd
+	}
+	return node
+}
+
+func flagOf(node *kong.Node, name string) *kong.Flag {
+	for _, group := range ending(node).AllFlags(false) {
+		for _, flag := range group {
+			if "--"+flag.Name == name || flag.Short != 0 && "-"+string(flag.Short) == name {
+				return flag
+			}
+		}
+	}
+	return nil
+}
+
+func childOf(node *kong.Node, name string) *kong.Node {
+	for _, child := range node.Children {
+		if child.Type == kong.CommandNode && child.Name == name {
+			return child
+		}
+	}
+	return nil
+}
+
+func firstLine(text string) string {
+	line, _, _ := strings.Cut(text, "\n")
+	return line
+}

@@ -1,0 +1,223 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/server"
+
+	"github.com/txsvc/txsvc/internal/access"
+	"github.com/txsvc/txsvc/internal/config"
+	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/rocketmq"
+	"github.com/txsvc/txsvc/migrations"
+)
+
+type devCommand struct {
+	Dir          string `default:".txsvc" help:"Where PostgreSQL and RocketMQ keep their data."`
+	PostgresPort int    `help:"0: a free one, kept between runs."`
+	NamesrvPort  int    `help:"0: a free one, kept between runs."`
+	BrokerPort   int    `help:"0: a free one, kept between runs."`
+	Queues       int    `default:"8" help:"Queues of the topics that are created."`
+	server.Options
+	server.Producer
+}
+
+const (
+	devStartTimeout = 5 * time.Minute // the first start fetches 110 MB
+	devStopTimeout  = time.Minute     // a broker on a busy machine takes long to write its files
+)
+
+// Run starts PostgreSQL and RocketMQ, creates tables and topics, and serves until a signal comes.
+func (c *devCommand) Run(ctx context.Context, code server.Code, out output) (err error) {
+	c.DrainDelay = 0 // there is no load balancer to wait for
+	if err := c.Options.Check(true); err != nil {
+		return err
+	}
+	if c.TLSCert != "" {
+		return errors.New("txsvc dev serves without TLS: unset TXSVC_TLS_CERT")
+	}
+	file, err := c.file(code)
+	if err != nil {
+		return err
+	}
+	_, programs, err := code.Kinds(file)
+	if err != nil {
+		return err
+	}
+	if _, err := c.AllEndpoints(file); err != nil {
+		return err
+	}
+	listener, err := c.Listener(ctx)
+	if err != nil {
+		return err
+	}
+	defer listener.Close()
+	key, own, err := c.key()
+	if err != nil {
+		return err
+	}
+	log := c.Logger(out.stderr)
+	progress := func(step string) {
+		if out.json {
+			_ = writeJSON(out.stdout, map[string]string{"step": step})
+			return
+		}
+		fmt.Fprintln(out.stdout, "txsvc dev:", step)
+	}
+	starting, cancel := context.WithTimeout(ctx, devStartTimeout)
+	defer cancel()
+	stack, err := devstack.Start(starting, devstack.Options{
+		Dir: c.Dir, PostgresPort: c.PostgresPort, NamesrvPort: c.NamesrvPort, BrokerPort: c.BrokerPort, Progress: progress, Logger: log,
+	})
+	if err != nil {
+		return err
+	}
+	if err := c.forget(); err != nil { // a killed run may have left its file of settings
+		return errors.Join(err, stack.Stop(starting))
+	}
+	defer func() {
+		progress("stopping PostgreSQL and RocketMQ; the broker takes about ten seconds")
+		stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), devStopTimeout)
+		defer cancel()
+		err = errors.Join(err, c.forget(), stack.Stop(stopping))
+	}()
+	s := server.Settings{
+		Code: code, Database: server.Database{DatabaseURL: stack.DatabaseURL()}, Broker: server.Broker{Cluster: server.Cluster{Nameservers: stack.Nameservers()}, Producer: c.Producer}, Options: c.Options,
+		File: file, Own: own, Anonymous: c.Loopback() || c.Insecure,
+	}
+	progress("creating tables and topics")
+	if err := c.prepare(starting, s, progress); err != nil {
+		return err
+	}
+	mistakes, err := mistakesInSQL(starting, s.DatabaseURL, file, programs)
+	if err != nil {
+		return err
+	}
+	for _, m := range mistakes { // only warnings, because the user may create the tables later
+		progress("warning: " + file.Name + ":" + m.String())
+	}
+	if c.Config != "" {
+		s.Changes = c.watch(ctx)
+		s.Reread = func(ctx context.Context) (*config.File, error) { return c.again(ctx, code, s.Cluster) }
+		s.Taken = func(file *config.File) {
+			s.File = file
+			progress("serving the changed kinds of " + file.Name)
+			if err := c.tellOthers(s, listener.Addr(), key); err != nil {
+				log.ErrorContext(ctx, "other commands cannot be told what runs", "error", err)
+			}
+		}
+	}
+	return server.Serve(ctx, listener, s, log, func() {
+		if err := c.tellOthers(s, listener.Addr(), key); err != nil {
+			log.ErrorContext(ctx, "other commands cannot be told what runs", "error", err)
+		}
+		if out.json {
+			_ = writeJSON(out.stdout, map[string]string{"url": baseURL(listener.Addr().String()), "settings": filepath.Join(c.Dir, devFile)})
+			return
+		}
+		c.welcome(out.stdout, listener.Addr().String(), s, key)
+	})
+}
+
+// devKey is the name of the file in --dir that holds the API key of txsvc dev.
+const devKey = "key"
+
+// key returns the API key in the file devKey, and a keyring that gives it all scopes. It creates the file if there is none.
+func (c *devCommand) key() (string, *access.Keyring, error) {
+	path := filepath.Join(c.Dir, devKey)
+	text, err := os.ReadFile(path) //nolint:gosec // the directory is the user's own choice
+	if errors.Is(err, fs.ErrNotExist) {
+		if err := os.MkdirAll(c.Dir, 0o700); err != nil {
+			return "", nil, err
+		}
+		text = []byte(access.NewKey() + "\n")
+		err = os.WriteFile(path, text, 0o600) //nolint:gosec // the user has chosen the directory
+	}
+	if err != nil {
+		return "", nil, err
+	}
+	key, own := strings.TrimSpace(string(text)), new(access.Keyring)
+	own.Set([]access.Key{{Principal: access.Principal{Name: "dev", Scopes: access.Scopes()}, Hash: access.HashOf(key)}})
+	return key, own, nil
+}
+
+func (c *devCommand) file(code server.Code) (*config.File, error) {
+	if c.Config != "" {
+		return config.Load(c.Config, code.Selectors)
+	}
+	return config.Dev()
+}
+
+// prepare creates the tables and topics of the kinds.
+func (c *devCommand) prepare(ctx context.Context, s server.Settings, progress func(string)) error {
+	moves, err := migrations.MoveStrays(ctx, s.DatabaseURL)
+	for _, move := range moves {
+		progress(move + " (where kinds look for it: txsvc is the service's own)")
+	}
+	if err != nil {
+		return err
+	}
+	if err := migrations.Up(ctx, s.DatabaseURL, migrations.Core, migrations.Example); err != nil {
+		return err
+	}
+	return c.createTopics(ctx, s.Cluster, s.File)
+}
+
+// createTopics creates the configured topics that do not exist yet.
+func (c *devCommand) createTopics(ctx context.Context, to server.Cluster, file *config.File) error {
+	admin := server.Broker{Cluster: to, Producer: server.Producer{Group: "txsvc-admin"}}
+	mq, err := rocketmq.New(admin.ClientConfig(slog.New(slog.DiscardHandler)))
+	if err != nil {
+		return err
+	}
+	defer func() { _ = mq.Close(context.WithoutCancel(ctx)) }()
+	if err := mq.Start(ctx, nil, nil); err != nil {
+		return err
+	}
+	for _, topic := range server.TopicsOf(file) {
+		if _, err := mq.Queues(ctx, topic); err == nil {
+			continue // an earlier run has created the topic
+		}
+		if err := mq.CreateTopic(ctx, topic, c.Queues); err != nil {
+			return fmt.Errorf("creating topic %s: %w", topic, err)
+		}
+	}
+	return nil
+}
+
+// welcome prints commands to try. They use the shipped kind order.create if it is configured, and otherwise the first topic by
+// name.
+func (c *devCommand) welcome(w io.Writer, addr string, s server.Settings, key string) {
+	topic := server.TopicsOf(s.File)[0]
+	order, shipped := s.File.Kinds["order.create"]
+	if shipped = shipped && order.Path == "/v1/orders" && order.Local.Handler == "orders"; shipped {
+		topic = order.Topic
+	}
+	dir := ""
+	if c.Dir != ".txsvc" {
+		dir = " --dir " + c.Dir
+	}
+	fmt.Fprintf(w, "txsvc dev: ready on http://%s\n\nThis is its key, which it keeps in %s:\n\n  export TXSVC_API_KEY=%s\n\nIn another terminal, watch the topic:\n\n  %s tail %s%s\n",
+		addr, filepath.Join(c.Dir, devKey), key, os.Args[0], topic, dir)
+	if shipped {
+		fmt.Fprintf(w, `
+and post an order:
+
+  curl -s http://%s/v1/orders -H "Authorization: Bearer %s" -H 'Content-Type: application/json' -d '{
+    "shard_key": "customer-7",
+    "payload": {"customer": "customer-7", "currency": "EUR",
+                "items": [{"sku": "tea", "quantity": 2, "amount_minor": 450}]}}'
+`, addr, key)
+	}
+	env := filepath.Join(c.Dir, devFile)
+	fmt.Fprintf(w, "\nFor psql and others: . %s; psql \"$TXSVC_DATABASE_URL\". Ctrl-C stops everything; the data is kept.\n", env)
+}

@@ -1,0 +1,313 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/server"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/txsvc/txsvc/internal/config"
+	"github.com/txsvc/txsvc/internal/doctor"
+	"github.com/txsvc/txsvc/internal/http"
+	"github.com/txsvc/txsvc/internal/postgres"
+	"github.com/txsvc/txsvc/internal/postgres/accepted"
+	"github.com/txsvc/txsvc/internal/postgres/apikeys"
+	"github.com/txsvc/txsvc/internal/postgres/published"
+	"github.com/txsvc/txsvc/internal/rocketmq"
+	"github.com/txsvc/txsvc/internal/routing"
+	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/migrations"
+)
+
+type doctorCommand struct {
+	Dir string `default:".txsvc" help:"Without name servers: the directory of a running txsvc dev."`
+	server.Database
+	server.Broker
+	server.Options
+}
+
+// Run checks everything that serve needs, with the same settings, and prints the findings. A failed check does not stop the
+// others.
+func (c *doctorCommand) Run(ctx context.Context, code server.Code, out output) error {
+	e := examination{doctorCommand: c, code: code, log: slog.New(slog.DiscardHandler)}
+	doing := out.progress()
+	e.examine(ctx, out, doing)
+	doing.done()
+	if err := e.print(out); err != nil {
+		return err
+	}
+	if code := e.report.ExitCode(); code != 0 {
+		return verdict{errors.New("doctor: " + e.report.Summary()), code}
+	}
+	return nil
+}
+
+// examination is one run of txsvc doctor.
+type examination struct {
+	*doctorCommand
+	code   server.Code
+	log    *slog.Logger
+	report doctor.Report
+	plan   *server.Plan // nil: the file of kinds cannot be used
+}
+
+func (e *examination) print(out output) error {
+	if out.json {
+		text, err := json.MarshalIndent(&e.report, "", "  ")
+		if err != nil {
+			return err
+		}
+		return writeRawJSON(out.stdout, text)
+	}
+	var text strings.Builder
+	if err := e.report.WriteText(&text); err != nil {
+		return err
+	}
+	_, err := fmt.Fprint(out.stdout, printableLines(text.String()))
+	return err
+}
+
+func (e *examination) examine(ctx context.Context, out output, doing *progress) {
+	dev := ofDev{cluster: &e.Cluster, databaseURL: &e.DatabaseURL, config: &e.Config}
+	if err := dev.complete(ctx, out, e.Dir); err != nil {
+		e.report.Add(doctor.Finding{Severity: doctor.Warning, About: "settings", Found: err.Error(), Why: "the kinds are not looked at", Do: "name their file with --config"})
+	}
+	e.passes("settings", e.Options.Check(false))
+	e.readKinds()
+	var db *postgres.DB
+	if e.passes("settings", e.Database.Check()) {
+		var err error
+		if db, err = server.OpenDatabase(ctx, e.DatabaseURL, txn.DefaultTiming(), e.log); e.passes("settings", err) {
+			defer db.Close()
+			doing.show("asking the database")
+			e.examineDatabase(ctx, db)
+			e.examineKeys(ctx, db)
+		}
+	}
+	if e.passes("settings", e.Broker.Check()) {
+		doing.show("asking name servers and brokers")
+		e.examineBrokers(ctx, db)
+	}
+}
+
+// passes reports whether err is nil. Otherwise it adds a finding, because serve does not start with such an error.
+func (e *examination) passes(about string, err error) bool {
+	if err != nil {
+		do := "correct it; docs/configuration.md has all settings"
+		if about == "kinds" {
+			do = "correct the file; docs/kinds.md has its options"
+		}
+		e.report.Add(doctor.Finding{Severity: doctor.Problem, About: about, Found: err.Error(), Why: "txsvc serve does not start with this", Do: do})
+	}
+	return err == nil
+}
+
+// readKinds reads the file of kinds as serve does.
+func (e *examination) readKinds() {
+	const about = "kinds"
+	if e.Config == "" {
+		e.passes("settings", errNoConfig)
+		return
+	}
+	file, err := config.Load(e.Config, e.code.Selectors)
+	if !e.passes(about, err) {
+		return
+	}
+	for _, odd := range file.Warnings {
+		e.report.Add(doctor.Finding{
+			Severity: doctor.Warning, About: about, Found: file.Name + ":" + odd.String(),
+			Why: "the service starts, and may do something else than you mean", Do: "correct the file; docs/kinds.md has its options",
+		})
+	}
+	if e.plan, err = e.code.Plan(file, e.Participants, txn.DefaultTiming()); e.passes(about, err) {
+		e.report.Good(about, fmt.Sprintf("%s has %d", file.Name, len(e.plan.Kinds)))
+	}
+}
+
+// patience limits the time for all requests to one server.
+const patience = 15 * time.Second
+
+func (e *examination) examineDatabase(ctx context.Context, db *postgres.DB) {
+	const about = "database"
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	facts, err := db.Inspect(ctx)
+	if err != nil {
+		failed := doctor.Check{Name: about, Detail: onOneLine(err)}
+		e.report.Add(failed.Judge())
+		return
+	}
+	e.report.Add((&doctor.Database{
+		Version: facts.Version, Number: facts.Number, Settings: facts.Settings, Role: facts.Role, Superuser: facts.Superuser,
+		Connecting: facts.Connecting, Pool: facts.Pool, Missing: facts.Missing, ClockAhead: facts.ClockAhead,
+	}).Judge()...)
+	e.examineMigrations(ctx)
+	overdue, _ := published.New(db).Overdue(ctx) // missing tables and rights are reported above
+	for _, topic := range overdue {
+		e.report.Add(doctor.Overdue(topic))
+	}
+	if found := server.Parked(ctx, db); found != "" {
+		e.report.Add(doctor.Parked(found))
+	}
+	if e.plan == nil {
+		return
+	}
+	mistakes, err := mistakesInSQL(ctx, e.DatabaseURL, e.plan.File, e.plan.Programs)
+	if err != nil {
+		e.report.Add(doctor.Finding{Severity: doctor.Note, About: "kinds", Found: "the database was not asked about their statements: " + onOneLine(err)})
+	}
+	for _, m := range mistakes {
+		e.report.Add(doctor.Finding{
+			Severity: doctor.Problem, About: "kinds", Found: e.plan.File.Name + ":" + m.String(),
+			Why: "requests of this kind get 500", Do: "correct the statement, or create what it names",
+		})
+	}
+}
+
+func (e *examination) examineMigrations(ctx context.Context) {
+	list, err := migrations.List(ctx, e.DatabaseURL, migrations.Core)
+	if err != nil { // for example, behind a connection pooler
+		e.report.Add(doctor.Finding{Severity: doctor.Note, About: "migrations", Found: "they cannot be listed: " + onOneLine(err)})
+		return
+	}
+	all := make([]doctor.Migration, len(list))
+	for i, m := range list {
+		all[i] = doctor.Migration{File: m.File, Applied: m.Applied}
+	}
+	e.report.Add(doctor.Migrations(all))
+}
+
+// examineKeys loads the API keys, the token issuer's public keys and the TLS certificates, as serve does.
+func (e *examination) examineKeys(ctx context.Context, db *postgres.DB) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	stored := apikeys.New(db, e.log)
+	if e.APIKeysDB {
+		stored.Read(ctx)
+	}
+	guard, err := e.Guarding.Open(ctx, nil, stored, e.log)
+	if !e.passes("settings", err) {
+		return
+	}
+	for _, check := range guard.Checks {
+		e.judge(check())
+	}
+}
+
+// onlyReading keeps the router of txsvc doctor from storing accepted queues.
+type onlyReading struct{ *accepted.Lists }
+
+// AcceptFirst implements routing.Store. It returns the queues as accepted without storing them, which is left to the service.
+func (onlyReading) AcceptFirst(_ context.Context, _ string, queues []txn.Queue, selector string) (txn.AcceptedQueues, error) {
+	return txn.AcceptedQueues{Queues: queues, Selector: selector}, nil
+}
+
+// examineBrokers checks name servers and brokers. It uses a separate producer group, so that it gets no check-backs. db is nil if
+// the database's settings are invalid.
+func (e *examination) examineBrokers(ctx context.Context, db *postgres.DB) {
+	ctx, cancel := context.WithTimeout(ctx, 2*patience)
+	defer cancel()
+	if e.Broker.Proxy != "" {
+		e.examineProxy(ctx, db)
+		return
+	}
+	b := e.Broker
+	b.Group, b.Transport = "txsvc-doctor", server.TransportNative
+	mq, err := rocketmq.New(b.ClientConfig(e.log))
+	if !e.passes("settings", err) {
+		return
+	}
+	defer func() {
+		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+		defer cancel()
+		_ = mq.Close(closing)
+	}()
+	topics := e.topics()
+	starting, started := context.WithTimeout(ctx, server.StartTimeout)
+	err = mq.Start(starting, topics, func(context.Context, txn.Message, txn.Half) {})
+	started()
+	if !e.passes("nameserver", err) {
+		return
+	}
+	e.examineDependencies(ctx, db, mq, topics)
+	for _, broker := range mq.Brokers() {
+		if !mq.Answers(broker) {
+			continue // an earlier finding reports this
+		}
+		facts, err := mq.Inspect(ctx, broker)
+		if err != nil {
+			e.report.Add(doctor.Finding{
+				Severity: doctor.Note, About: "broker:" + broker, Found: "it does not tell its settings: " + told(err).Error(),
+				Why: "settings that weaken a guarantee are not found", Do: "run the command again, with the access key of an administrator where the broker refuses",
+			})
+			continue
+		}
+		e.report.Add((&doctor.Broker{Name: broker, Version: facts.Version, Settings: facts.Settings}).Judge(facts.ClockAhead)...)
+	}
+}
+
+// topics returns the configured topics, or nil if the file of kinds cannot be used.
+func (e *examination) topics() []string {
+	if e.plan == nil {
+		return nil
+	}
+	return server.TopicsOf(e.plan.File)
+}
+
+// examineProxy checks the proxy. The brokers' settings cannot be read through it.
+func (e *examination) examineProxy(ctx context.Context, db *postgres.DB) {
+	mq, err := e.Broker.Proxied(e.log)
+	if !e.passes("settings", err) {
+		return
+	}
+	defer func() { _ = mq.Close(ctx) }()
+	topics := e.topics()
+	_ = mq.Start(ctx, topics, nil) // the checks below report servers that do not answer
+	e.examineDependencies(ctx, db, mq, topics)
+}
+
+// examineDependencies runs the checks of /readyz.
+func (e *examination) examineDependencies(ctx context.Context, db *postgres.DB, mq server.Messaging, topics []string) {
+	if db == nil || e.plan == nil {
+		for _, c := range mq.Check(ctx, topics) {
+			e.judge(server.ToCheck(c.Name, c.Err, c.Detail, false))
+		}
+		return
+	}
+	lists := accepted.New(db)
+	retired, _ := lists.RetiredBrokers(ctx) // an error is found by the check of the database
+	router := routing.New(e.plan.Routes(txn.DefaultTiming()), mq, onlyReading{lists}, prometheus.NewRegistry(), e.log)
+	for _, check := range server.NewDependencies(db, mq, router, e.plan.Kinds).Check(ctx, retired) {
+		e.judge(check)
+	}
+}
+
+// judge adds the finding for a check, unless an earlier finding already covers it.
+func (e *examination) judge(c http.Check) {
+	switch sort, _, _ := strings.Cut(c.Name, ":"); {
+	case sort == "database" && (c.OK || e.report.Tells(doctor.Problem, "database", "migrations")):
+	case sort == "broker" && c.OK && c.Detail == "": // the finding with the broker's version covers this
+	case (sort == "broker" || sort == "topic") && !c.OK && e.report.Tells(doctor.Problem, "nameserver"):
+	default:
+		e.report.Add(doctor.Check{Name: c.Name, OK: c.OK, Degrades: c.Degrades, Detail: c.Detail}.Judge())
+	}
+}
+
+// onOneLine joins the distinct lines of an error. Lines repeat because pgx tries each address twice.
+func onOneLine(err error) string {
+	var lines []string
+	for line := range strings.Lines(err.Error()) {
+		if line = strings.TrimSpace(line); !slices.Contains(lines, line) {
+			lines = append(lines, line)
+		}
+	}
+	return strings.Join(lines, " ")
+}

@@ -1,0 +1,308 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/server"
+
+	"github.com/txsvc/txsvc/internal/access"
+	"github.com/txsvc/txsvc/internal/access/keyfile"
+	"github.com/txsvc/txsvc/internal/postgres/apikeys"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+type keysCommand struct {
+	New    keysNew    `cmd:"" help:"Make a key, and print it: the only time that it is shown."`
+	List   keysList   `cmd:"" help:"List the keys."`
+	Revoke keysRevoke `cmd:"" help:"End the keys of a name."`
+}
+
+// keyStore has the flags that say where keys are stored.
+type keyStore struct {
+	File       string `env:"TXSVC_API_KEYS_FILE" placeholder:"FILE" help:"The file of keys; new makes it."`
+	InDatabase bool   `name:"database" env:"TXSVC_API_KEYS_DATABASE" help:"The keys in the database, and not those in a file."`
+	server.Database
+}
+
+func (s keyStore) validate() error {
+	switch {
+	case s.InDatabase:
+		return s.Database.Check()
+	case s.File == "":
+		return errors.New("--file or TXSVC_API_KEYS_FILE is needed: the file of keys; or --database")
+	default:
+		return nil
+	}
+}
+
+func (s keyStore) String() string {
+	if s.InDatabase {
+		return "the database"
+	}
+	return s.File
+}
+
+func (s keyStore) list(ctx context.Context) (keys []access.Key, err error) {
+	if !s.InDatabase {
+		return keyfile.List(s.File)
+	}
+	err = s.inDatabase(ctx, func(table *apikeys.Table) error {
+		keys, err = table.List(ctx)
+		return err
+	})
+	return keys, err
+}
+
+func (s keyStore) change(ctx context.Context, change func([]access.Key) ([]access.Key, error)) error {
+	if !s.InDatabase {
+		return keyfile.Change(s.File, change)
+	}
+	return s.inDatabase(ctx, func(table *apikeys.Table) error { return table.Change(ctx, change) })
+}
+
+func (s keyStore) inDatabase(ctx context.Context, do func(*apikeys.Table) error) error {
+	log := slog.New(slog.DiscardHandler)
+	db, err := server.OpenDatabase(ctx, s.DatabaseURL, txn.DefaultTiming(), log)
+	if err != nil {
+		return err
+	}
+	defer db.Close()
+	return do(apikeys.New(db, log))
+}
+
+type keysNew struct {
+	keyStore
+	Name     string   `required:"" help:"Name of the key, for logs and audit records."`
+	Scope    []string `help:"What it may do: submit, read, read:payload, send or operate. Repeatable."`
+	Kind     []string `help:"A kind that it may use; default: all. Repeatable. Messages without a transaction (scope send) have no kind: --topic limits them."`
+	Topic    []string `help:"A topic that it may use; default: all. Repeatable."`
+	Tenant   string   `help:"Owner of its transactions, whose ids are apart from those of others."`
+	Expires  string   `placeholder:"TIME" help:"How long it is valid, e.g. 90d or 12h; default: until it is revoked."`
+	InFlight *int     `name:"max-in-flight" placeholder:"N" help:"How many requests it may have in flight; default: TXSVC_MAX_IN_FLIGHT_PER_KEY; 0: no limit."`
+	Rate     string   `placeholder:"RATE" help:"How many requests it may send, e.g. 100/s or 100/s,burst=200; default: TXSVC_RATE_PER_KEY; 0: no limit."`
+	Rotate   bool     `help:"Make a second key of this name, which may do the same as the first. Both are valid until keys revoke --old."`
+}
+
+// Run creates an API key, stores its hash, and prints the key.
+func (c *keysNew) Run(ctx context.Context, out output) error {
+	if err := c.validate(); err != nil {
+		return err
+	}
+	k, err := c.key(time.Now())
+	if err != nil {
+		return err
+	}
+	text := access.NewKey()
+	k.Hash = access.HashOf(text)
+	err = c.change(ctx, func(keys []access.Key) (changed []access.Key, err error) {
+		changed, k, err = access.Add(keys, k, c.Rotate, k.Created)
+		return changed, err
+	})
+	if err != nil {
+		return err
+	}
+	show := func() error { _, err := fmt.Fprintln(out.stdout, text); return err }
+	if out.json {
+		show = func() error {
+			return writeJSON(out.stdout, map[string]any{"key": text, "name": k.Name, "scopes": k.Scopes, "expires": expiryJSON(k)})
+		}
+	}
+	if err := show(); err != nil {
+		return fmt.Errorf("the key %s was made and could not be printed, so revoke it: %w", k.Name, err)
+	}
+	said := fmt.Sprintf("the key %s (%s) is in %s; it is shown only here", k.Name, words(k.Scopes), c.keyStore)
+	if c.InDatabase {
+		said += ". Services take it that have TXSVC_API_KEYS_DATABASE=1"
+	}
+	if slices.Contains(k.Scopes, access.ScopeSend) && len(k.Kinds) > 0 && len(k.Topics) == 0 {
+		said += ". It may send messages without a transaction to every topic, because these have no kind: --topic limits them"
+	}
+	out.tell(said)
+	return nil
+}
+
+// expiryJSON is null for a key that does not expire.
+func expiryJSON(k access.Key) *time.Time {
+	if k.Expires.IsZero() {
+		return nil
+	}
+	return &k.Expires
+}
+
+// key returns the key that the flags describe.
+func (c *keysNew) key(now time.Time) (access.Key, error) {
+	k := access.Key{Principal: access.Principal{Name: c.Name, Tenant: c.Tenant, Kinds: c.Kind, Topics: c.Topic}, Created: now.UTC().Truncate(time.Second)}
+	for _, scope := range c.Scope {
+		k.Scopes = append(k.Scopes, access.Scope(scope))
+	}
+	if c.InDatabase && (c.InFlight != nil || c.Rate != "") {
+		return k, errors.New("--max-in-flight and --rate: keys in the database have the limits of all keys, TXSVC_MAX_IN_FLIGHT_PER_KEY and TXSVC_RATE_PER_KEY; only keys in a file have limits of their own")
+	}
+	if c.InFlight != nil {
+		if *c.InFlight < 0 {
+			return k, errors.New("--max-in-flight must be at least 0")
+		}
+		k.MaxInFlight = c.InFlight
+	}
+	if c.Rate != "" {
+		rate, err := access.ParseRate(c.Rate)
+		if err != nil {
+			return k, fmt.Errorf("--rate: %q %w", c.Rate, err)
+		}
+		k.Rate = &rate
+	}
+	if c.Expires != "" {
+		valid, err := parseValidity(c.Expires)
+		if err != nil {
+			return k, err
+		}
+		k.Expires = k.Created.Add(valid)
+	}
+	if c.Rotate {
+		if len(c.Scope)+len(c.Kind)+len(c.Topic)+len(c.Tenant)+len(c.Rate) > 0 || c.InFlight != nil {
+			return k, errors.New("--rotate makes a key that may do the same as the one before: leave --scope, --kind, --topic, --tenant, --max-in-flight and --rate out")
+		}
+		return k, nil
+	}
+	if problem, ok := errors.AsType[*access.Problem](k.Check()); ok {
+		return k, fmt.Errorf("--%s %s", strings.TrimSuffix(problem.Field, "s"), problem.Message)
+	}
+	return k, nil
+}
+
+const maxValidity = 100 * 365 * 24 * time.Hour
+
+// parseValidity reads a time like 90d, 2w or 12h.
+func parseValidity(text string) (time.Duration, error) {
+	d, err := time.ParseDuration(text)
+	for unit, length := range map[string]time.Duration{"d": 24 * time.Hour, "w": 7 * 24 * time.Hour} {
+		if digits, found := strings.CutSuffix(text, unit); found {
+			var n int
+			n, err = strconv.Atoi(digits)
+			d = time.Duration(min(max(n, 0), 100_000)) * length
+		}
+	}
+	if err != nil {
+		return 0, fmt.Errorf("--expires: %q is not a time like 90d, 2w or 12h", text)
+	}
+	if d < time.Minute || d > maxValidity {
+		return 0, errors.New("--expires must be from 1m to 36500d")
+	}
+	return d, nil
+}
+
+type keysList struct{ keyStore }
+
+// keyJSON is a key as txsvc keys list --json prints it. Hash is only a prefix, long enough to tell keys apart.
+type keyJSON struct {
+	Name    string         `json:"name"`
+	Hash    string         `json:"hash_prefix"`
+	Scopes  []access.Scope `json:"scopes"`
+	Kinds   []string       `json:"kinds"`
+	Topics  []string       `json:"topics"`
+	Tenant  string         `json:"tenant,omitempty"`
+	Created time.Time      `json:"created,omitzero"`
+	Expires time.Time      `json:"expires,omitzero"`
+	Expired bool           `json:"expired"`
+
+	MaxInFlight *int   `json:"max_in_flight,omitempty"`
+	Rate        string `json:"rate,omitempty"`
+}
+
+// Run lists the keys.
+func (c *keysList) Run(ctx context.Context, out output) error {
+	if err := c.validate(); err != nil {
+		return err
+	}
+	keys, err := c.list(ctx)
+	if err != nil {
+		return err
+	}
+	list := make([]keyJSON, 0, len(keys))
+	for _, k := range keys {
+		item := keyJSON{
+			Name: k.Name, Hash: k.Hash.String()[:8], Scopes: k.Scopes, Kinds: k.Kinds, Topics: k.Topics, Tenant: k.Tenant,
+			Created: k.Created, Expires: k.Expires, Expired: !k.Valid(time.Now()), MaxInFlight: k.MaxInFlight,
+		}
+		if k.Rate != nil {
+			item.Rate = k.Rate.String()
+		}
+		list = append(list, item)
+	}
+	if out.json {
+		encoder := json.NewEncoder(out.stdout)
+		encoder.SetIndent("", "  ")
+		return encoder.Encode(list)
+	}
+	w := tabwriter.NewWriter(out.stdout, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "NAME\tHASH\tSCOPES\tKINDS\tTOPICS\tTENANT\tLIMITS\tCREATED\tEXPIRES")
+	for _, k := range list {
+		expires := "never"
+		if !k.Expires.IsZero() {
+			expires = k.Expires.Format(time.RFC3339)
+		}
+		if k.Expired {
+			expires += " (expired)"
+		}
+		fmt.Fprintf(w, "%s\t%s…\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", k.Name, k.Hash, words(k.Scopes), cmp.Or(words(k.Kinds), "all"), cmp.Or(words(k.Topics), "all"),
+			cmp.Or(k.Tenant, "-"), k.limits(), k.Created.Format(time.RFC3339), expires)
+	}
+	return w.Flush()
+}
+
+// limits describes the key's own limits.
+func (k *keyJSON) limits() string {
+	var limits []string
+	if k.MaxInFlight != nil {
+		limits = append(limits, fmt.Sprintf("%d in flight", *k.MaxInFlight))
+	}
+	if k.Rate != "" {
+		limits = append(limits, k.Rate)
+	}
+	return cmp.Or(strings.Join(limits, ", "), "-")
+}
+
+func words[T ~string](list []T) string {
+	texts := make([]string, len(list))
+	for i, word := range list {
+		texts[i] = string(word)
+	}
+	return strings.Join(texts, ",")
+}
+
+type keysRevoke struct {
+	keyStore
+	Name string `arg:"" help:"Name of the keys."`
+	Old  bool   `help:"All of this name but the newest: the end of a rotation."`
+}
+
+// Run revokes keys.
+func (c *keysRevoke) Run(ctx context.Context, out output) error {
+	if err := c.validate(); err != nil {
+		return err
+	}
+	ended := 0
+	err := c.change(ctx, func(keys []access.Key) ([]access.Key, error) {
+		rest, err := access.Revoke(keys, c.Name, c.Old)
+		ended = len(keys) - len(rest)
+		return rest, err
+	})
+	if err != nil {
+		return err
+	}
+	if out.json {
+		return writeJSON(out.stdout, map[string]any{"name": c.Name, "removed": ended})
+	}
+	out.tell(fmt.Sprintf("%d key(s) of the name %s removed from %s", ended, c.Name, c.keyStore))
+	return nil
+}

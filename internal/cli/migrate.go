@@ -1,0 +1,131 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"text/tabwriter"
+
+	"github.com/txsvc/txsvc/internal/server"
+
+	"github.com/txsvc/txsvc/migrations"
+)
+
+type migrateCommand struct {
+	Up     migrateUp     `cmd:"" help:"Apply what is missing."`
+	Down   migrateDown   `cmd:"" help:"Take the newest migration back. Its data is lost."`
+	Status migrateStatus `cmd:"" help:"List the migrations."`
+	Grants migrateGrants `cmd:"" help:"Print the statements that create database roles with the smallest rights, or run them."`
+}
+
+// exampleSet has the flags that choose the database, and whether the tables of the shipped kinds are migrated, too.
+type exampleSet struct {
+	server.Database
+	Example bool `env:"TXSVC_MIGRATE_EXAMPLE" help:"Also the tables of the shipped kinds: orders, order_items, payments."`
+}
+
+func (e exampleSet) sets() []migrations.Set {
+	if e.Example {
+		return []migrations.Set{migrations.Core, migrations.Example}
+	}
+	return []migrations.Set{migrations.Core}
+}
+
+type migrateUp struct{ exampleSet }
+
+// Run applies the missing migrations.
+func (c *migrateUp) Run(ctx context.Context, out output) error {
+	if err := c.Check(); err != nil {
+		return err
+	}
+	doing := out.progress()
+	doing.show("applying what is missing; a large table takes long")
+	err := migrations.UpTelling(ctx, c.DatabaseURL, output{stderr: doing}.tell, c.sets()...)
+	doing.done()
+	if err != nil {
+		return err
+	}
+	return (&migrateStatus{c.exampleSet}).Run(ctx, out)
+}
+
+type migrateDown struct{ exampleSet }
+
+// Run takes back the newest migration: of the example set with --example, else of the core.
+func (c *migrateDown) Run(ctx context.Context, out output) error {
+	if err := c.Check(); err != nil {
+		return err
+	}
+	sets := c.sets()
+	if err := migrations.Down(ctx, c.DatabaseURL, out.tell, sets[len(sets)-1]); err != nil {
+		return err
+	}
+	return (&migrateStatus{c.exampleSet}).Run(ctx, out)
+}
+
+type migrateStatus struct{ exampleSet }
+
+// Run lists the migrations.
+func (c *migrateStatus) Run(ctx context.Context, out output) error {
+	if err := c.Check(); err != nil {
+		return err
+	}
+	list, err := migrations.List(ctx, c.DatabaseURL, c.sets()...)
+	if err != nil {
+		return err
+	}
+	if out.json {
+		return printMigrations(out.stdout, list)
+	}
+	w := tabwriter.NewWriter(out.stdout, 0, 0, 2, ' ', 0)
+	for _, m := range list {
+		state := "missing"
+		if m.Applied {
+			state = "applied"
+		}
+		fmt.Fprintf(w, "%s\t%d\t%s\t%s\n", m.Set, m.Version, m.File, state)
+	}
+	return w.Flush()
+}
+
+// printMigrations prints one JSON object for each migration.
+func printMigrations(w io.Writer, list []migrations.Status) error {
+	for _, m := range list {
+		if err := writeJSON(w, map[string]any{"set": m.Set, "version": m.Version, "file": m.File, "applied": m.Applied}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+type migrateGrants struct {
+	server.Database
+	Owner     string `required:"" placeholder:"ROLE" help:"Role that runs the migrations, and owns the service's tables."`
+	Service   string `required:"" placeholder:"ROLE" help:"Role that the service connects with."`
+	Publisher string `placeholder:"ROLE" help:"Role of programs that publish from SQL."`
+	Tables    string `placeholder:"SCHEMA" help:"Schema with the tables of your kinds, which the service may read and change then."`
+	Apply     bool   `help:"Run the statements in the database of TXSVC_DATABASE_URL, whose user has to be an administrator."`
+}
+
+// Run prints the SQL that grants the database roles their rights. With --apply, it runs the SQL.
+func (c *migrateGrants) Run(ctx context.Context, out output) error {
+	roles := migrations.Roles{Owner: c.Owner, Service: c.Service, Publisher: c.Publisher, Tables: c.Tables}
+	if !c.Apply {
+		text, err := migrations.Grants(roles)
+		switch {
+		case err != nil:
+			return err
+		case out.json:
+			return writeJSON(out.stdout, map[string]any{"statements": text, "applied": false})
+		default:
+			_, err = fmt.Fprint(out.stdout, text)
+			return err
+		}
+	}
+	if err := c.Check(); err != nil {
+		return err
+	}
+	if err := migrations.Grant(ctx, c.DatabaseURL, roles); err != nil || !out.json {
+		return err
+	}
+	return writeJSON(out.stdout, map[string]any{"applied": true})
+}

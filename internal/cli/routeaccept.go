@@ -1,0 +1,241 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/server"
+
+	"github.com/txsvc/txsvc/internal/postgres/accepted"
+	"github.com/txsvc/txsvc/internal/routing"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+type routeAcceptCommand struct {
+	Topic  string        `arg:"" help:"The topic."`
+	Pause  time.Duration `default:"30s" help:"How long keys that move are refused before they go to their new queues; at least 10s."`
+	DryRun bool          `help:"Only show what would change."`
+	routeSource
+}
+
+// Run shows the accepted and the live queues of a topic, and accepts the live ones.
+func (c *routeAcceptCommand) Run(ctx context.Context, code server.Code, out output) error {
+	if err := c.complete(ctx, out); err != nil {
+		return err
+	}
+	if leastPause := txn.DefaultTiming().AcceptPause; c.Pause < leastPause {
+		return fmt.Errorf("--pause %s is shorter than replicas take to learn of it: give at least %s", c.Pause, leastPause)
+	}
+	plain, kinds, err := c.destinations(code, c.Topic)
+	if err != nil {
+		return err
+	}
+	if err := c.Database.Check(); err != nil {
+		return err
+	}
+	return c.connected(ctx, out, func(mq topics) error {
+		queues, err := c.present(ctx, mq)
+		if err != nil {
+			return err
+		}
+		users := refusing(plain, kinds)
+		selector, err := orderedSelector(ctx, mq, users)
+		if err != nil {
+			return err
+		}
+		return c.withAccepted(ctx, out, func(store *accepted.Lists) error {
+			return c.accept(ctx, out, store, users, queues, selector)
+		})
+	})
+}
+
+// present returns the topic's live queues. It fails if one of the topic's brokers has no master now.
+func (c *routeAcceptCommand) present(ctx context.Context, mq topics) ([]txn.Queue, error) {
+	queues, err := mq.Queues(ctx, c.Topic)
+	if err != nil {
+		return nil, told(err)
+	}
+	layout, err := mq.Topic(ctx, c.Topic)
+	if err != nil {
+		return nil, told(err)
+	}
+	if len(layout.Absent) > 0 {
+		return nil, fmt.Errorf("topic %s has queues on brokers that have no master now: %s", c.Topic, strings.Join(layout.Absent, ", "))
+	}
+	return queues, nil
+}
+
+// refusing returns the destinations with on_change: refuse. The map's keys are labels for the output, such as "kind
+// order.create".
+func refusing(plain txn.Destination, kinds []*txn.Kind) map[string]txn.Destination {
+	found := make(map[string]txn.Destination)
+	if plain.OnChange == txn.OnChangeRefuse {
+		found["messages without a kind"] = plain
+	}
+	for _, k := range kinds {
+		if k.OnChange == txn.OnChangeRefuse {
+			found["kind "+k.Name] = k.Destination
+		}
+	}
+	return found
+}
+
+// orderedSelector returns the selector of ordered messages as text. All ordered kinds of a topic share it. It is empty when
+// there are none.
+func orderedSelector(ctx context.Context, mq topics, users map[string]txn.Destination) (string, error) {
+	for _, d := range users {
+		if d.OrderedSelector == "" {
+			continue
+		}
+		if !d.Java {
+			return routing.OrderedSelector(d, ""), nil
+		}
+		java, err := mq.JavaQueues(ctx, d.Topic)
+		return routing.OrderedSelector(d, java.Order), told(err)
+	}
+	return "", nil
+}
+
+// change has a topic's accepted queues before and after txsvc route accept.
+type change struct {
+	Topic  string    `json:"topic"`
+	Before list      `json:"before"`
+	After  list      `json:"after"`
+	Used   bool      `json:"used"` // a selector has on_change: refuse
+	Moves  []moves   `json:"moves"`
+	Change bool      `json:"changes"`
+	Taken  *takenNow `json:"accepted"` // null: nothing was accepted, because nothing changes or with --dry-run
+}
+
+type list struct {
+	Version  int64       `json:"version,omitempty"`
+	Queues   []txn.Queue `json:"-"`
+	Listed   []queueJSON `json:"queues"`
+	Selector string      `json:"selector,omitempty"` // the selector of the topic's ordered messages
+}
+
+type queueJSON struct {
+	Broker string `json:"broker"`
+	ID     int    `json:"id"`
+}
+
+// moves says which share of the shard keys gets another queue, for one kind or for messages without a kind.
+type moves struct {
+	Of       string   `json:"of"`
+	Selector string   `json:"selector"`
+	Share    *float64 `json:"share"` // null: unknown
+}
+
+type takenNow struct {
+	Version int64         `json:"version"`
+	Pause   time.Duration `json:"-"`
+	Seconds float64       `json:"in_use_in_seconds"`
+}
+
+func newList(version int64, queues []txn.Queue, selector string) list {
+	l := list{Version: version, Queues: queues, Selector: selector, Listed: make([]queueJSON, len(queues))}
+	for i, q := range queues {
+		l.Listed[i] = queueJSON{q.Broker, q.ID}
+	}
+	return l
+}
+
+// reselects reports whether the selector of ordered messages has changed.
+func (c *change) reselects() bool {
+	return c.After.Selector != "" && c.Before.Selector != "" && c.After.Selector != c.Before.Selector
+}
+
+func (c *routeAcceptCommand) accept(ctx context.Context, out output, store *accepted.Lists, users map[string]txn.Destination, queues []txn.Queue, selector string) error {
+	lists, err := store.AcceptedQueues(ctx, []string{c.Topic})
+	if err != nil {
+		return err
+	}
+	before := lists[c.Topic]
+	shown := change{
+		Topic: c.Topic, Before: newList(before.Version, before.Queues, before.Selector), After: newList(0, queues, selector), Used: len(users) > 0, Moves: []moves{},
+	}
+	shown.Change = !slices.Equal(before.Queues, queues) || shown.reselects()
+	if shown.Change && !shown.reselects() {
+		shown.Moves = movesOf(users, before.Queues, queues)
+	}
+	if !out.json {
+		shown.print(out.stdout)
+	}
+	if shown.Change && !c.DryRun {
+		taken, err := store.Accept(ctx, c.Topic, queues, selector, before.Version, c.Pause)
+		if errors.Is(err, accepted.ErrOtherVersion) {
+			return fmt.Errorf("%w: run the command again, and look at what it shows", err)
+		}
+		if err != nil {
+			return err
+		}
+		shown.Taken = &takenNow{taken.Version, taken.Pause, taken.Pause.Seconds()}
+	}
+	if out.json {
+		return writeJSON(out.stdout, shown)
+	}
+	shown.printTaken(out.stdout)
+	return nil
+}
+
+func (c *change) print(w io.Writer) {
+	fmt.Fprintf(w, "topic   %s\nbefore  %s (version %d)\nafter   %s\n", c.Topic, routing.Describe(c.Before.Queues), c.Before.Version, routing.Describe(c.After.Queues))
+	if !c.Used {
+		fmt.Fprintln(w, "no selector of the topic has on_change: refuse: the list is kept, and not used")
+	}
+	switch {
+	case c.reselects():
+		fmt.Fprintf(w, "selector of ordered messages\n  before  %s\n  after   %s\n", c.Before.Selector, c.After.Selector)
+		fmt.Fprintln(w, "moves   keys of ordered kinds, how many cannot be told: another selector chose before")
+	case !c.Change:
+		fmt.Fprintln(w, "nothing changes")
+	}
+	for _, m := range c.Moves {
+		if m.Share != nil {
+			fmt.Fprintf(w, "moves   %.1f %% of keys, of %s (%s, %d made-up keys)\n", 100**m.Share, m.Of, m.Selector, sampleKeys)
+		} else {
+			fmt.Fprintf(w, "moves   keys of %s, how many cannot be told: %s does not choose by the key alone\n", m.Of, m.Selector)
+		}
+	}
+}
+
+func (c *change) printTaken(w io.Writer) {
+	switch t := c.Taken; {
+	case t == nil:
+	case t.Pause > 0 && c.reselects():
+		fmt.Fprintf(w, "accepted as version %d; in use in %s, ordered messages of the topic are refused until then\n", t.Version, t.Pause.Round(time.Second))
+	case t.Pause > 0:
+		fmt.Fprintf(w, "accepted as version %d; in use in %s, keys that move are refused until then\n", t.Version, t.Pause.Round(time.Second))
+	default:
+		fmt.Fprintf(w, "accepted as version %d\n", t.Version)
+	}
+}
+
+// sampleKeys is the number of made-up shard keys from which movesOf estimates the share that changes its queue.
+const sampleKeys = 10_000
+
+func movesOf(users map[string]txn.Destination, before, after []txn.Queue) []moves {
+	all := []moves{}
+	if len(before) == 0 {
+		return all
+	}
+	keys := make([]string, sampleKeys)
+	for i := range keys {
+		keys[i] = fmt.Sprintf("key-%d", i)
+	}
+	for _, name := range slices.Sorted(maps.Keys(users)) {
+		s := users[name].Selector
+		m := moves{Of: name, Selector: s.Name()}
+		if share, ok := routing.Moved(s, before, after, keys); ok {
+			m.Share = &share
+		}
+		all = append(all, m)
+	}
+	return all
+}

@@ -1,0 +1,100 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+
+	"github.com/txsvc/txsvc/internal/routing"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// retirement has the flags that the commands gone and back share.
+type retirement struct {
+	Broker string `arg:"" help:"The broker's name."`
+	Reason string `required:"" placeholder:"TEXT" help:"Why, for the audit record."`
+	DryRun bool   `help:"Only show what would be done."`
+	remote
+}
+
+type routeGoneCommand struct{ retirement }
+
+type routeBackCommand struct{ retirement }
+
+func (c *retirement) send(ctx context.Context, out output, as string) ([]byte, error) {
+	if c.Reason == "" {
+		return nil, errors.New("--reason is empty: say why, for the audit record")
+	}
+	if err := c.complete(out); err != nil {
+		return nil, err
+	}
+	body, err := json.Marshal(map[string]any{"reason": c.Reason, "dry_run": c.DryRun})
+	if err != nil {
+		return nil, err
+	}
+	return c.askWith(ctx, http.MethodPost, "/v1/brokers/"+url.PathEscape(c.Broker)+"/"+as, http.Header{"Content-Type": {"application/json"}}, bytes.NewReader(body))
+}
+
+// Run declares a broker gone for good, so that its messages go to other queues.
+func (c *routeGoneCommand) Run(ctx context.Context, out output) error {
+	answer, err := c.send(ctx, out, "gone")
+	if err != nil || out.json {
+		return printAnswer(out.stdout, answer, err)
+	}
+	var told struct {
+		Messages     int64
+		MaybeVisible int64 `json:"maybe_visible"`
+		Prepared     int64
+		Topics       []struct {
+			Topic   string
+			Version int64
+			Queues  []struct {
+				Broker string
+				ID     int
+			}
+		}
+	}
+	if err := json.Unmarshal(answer, &told); err != nil {
+		return fmt.Errorf("reading the answer: %w", err)
+	}
+	fmt.Fprintf(out.stdout, "messages  %d wait for %s, and go to other queues\n", told.Messages, c.Broker)
+	fmt.Fprintf(out.stdout, "copies    %d of them at most: %s did not answer whether it had made them visible\n", told.MaybeVisible, c.Broker)
+	if told.Prepared > 0 {
+		fmt.Fprintf(out.stdout, "prepared  %d transactions are not decided yet; their messages follow them\n", told.Prepared)
+	}
+	for _, t := range told.Topics {
+		var queues []txn.Queue
+		for _, q := range t.Queues {
+			queues = append(queues, txn.Queue{Broker: q.Broker, ID: q.ID})
+		}
+		if len(queues) == 0 {
+			fmt.Fprintf(out.stdout, "topic     %s has no other queue: create it on another broker, then txsvc route accept %s\n", t.Topic, t.Topic)
+			continue
+		}
+		fmt.Fprintf(out.stdout, "topic     %s: accepted are %s (version %d), and keys that move are refused for 30s\n", t.Topic, routing.Describe(queues), t.Version)
+	}
+	return nil
+}
+
+// Run puts a broker that was declared gone back into use.
+func (c *routeBackCommand) Run(ctx context.Context, out output) error {
+	answer, err := c.send(ctx, out, "back")
+	if err != nil || out.json {
+		return printAnswer(out.stdout, answer, err)
+	}
+	_, err = fmt.Fprintf(out.stdout, "the queues of %s are used again; topics with accepted lists need txsvc route accept\n", c.Broker)
+	return err
+}
+
+func printAnswer(w io.Writer, answer []byte, err error) error {
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(w, "%s\n", answer)
+	return err
+}

@@ -1,0 +1,132 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/server"
+
+	"github.com/txsvc/txsvc/internal/rocketmq"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+type tailCommand struct {
+	Topic     string `arg:"" help:"The topic."`
+	FromStart bool   `help:"Begin with the oldest message of each queue instead of the next. All queues are read at the same time."`
+	Count     int    `short:"n" help:"Stop after this number of messages; 0 goes on."`
+	Dir       string `default:".txsvc" help:"Without name servers: the directory of a running txsvc dev."`
+	server.Cluster
+	server.Logging
+}
+
+// Run prints messages until a signal comes.
+func (c *tailCommand) Run(ctx context.Context, out output) error {
+	if err := (ofDev{cluster: &c.Cluster}).complete(ctx, out, c.Dir); err != nil {
+		return err
+	}
+	if c.LogLevel == "info" {
+		c.LogLevel = "warn" // keep the terminal quiet
+	}
+	return withClient(ctx, c.Cluster, c.Dir, "txsvc-tail", c.Logger(out.stderr), func(mq *rocketmq.Client) error {
+		return c.print(ctx, mq, out)
+	})
+}
+
+// errProxyShowsNothing is the error of commands that must read from brokers directly, when TXSVC_PROXY is set.
+var errProxyShowsNothing = errors.New("TXSVC_PROXY: this command reads from brokers, which a proxy does not show: it needs TXSVC_NAMESERVERS")
+
+// topics looks up the queues of topics, through name servers or a RocketMQ proxy.
+type topics interface {
+	Queues(ctx context.Context, topic string) ([]txn.Queue, error)
+	JavaQueues(ctx context.Context, topic string) (txn.JavaQueues, error)
+	Topic(ctx context.Context, topic string) (txn.TopicLayout, error)
+}
+
+// withTopics calls do with a connection that knows the topics' queues.
+func withTopics(ctx context.Context, c server.Cluster, dir, group string, log *slog.Logger, do func(topics) error) error {
+	if c.Proxy == "" {
+		return withClient(ctx, c, dir, group, log, func(mq *rocketmq.Client) error { return do(mq) })
+	}
+	if err := c.Check(); err != nil {
+		return err
+	}
+	mq, err := c.Proxied(log)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = mq.Close(ctx) }()
+	return do(mq)
+}
+
+// withClient calls do with a connected client. The group must differ from the service's, so that the client gets no check-backs.
+// dir is the directory in which the command looked for a txsvc dev.
+func withClient(ctx context.Context, c server.Cluster, dir, group string, log *slog.Logger, do func(*rocketmq.Client) error) error {
+	if err := c.Check(); err != nil {
+		return fmt.Errorf("%w; no txsvc dev runs in %s", err, dir)
+	}
+	if c.Proxy != "" {
+		return errProxyShowsNothing
+	}
+	b := server.Broker{Cluster: c, Producer: server.Producer{Group: group}}
+	mq, err := rocketmq.New(b.ClientConfig(log))
+	if err != nil {
+		return err
+	}
+	defer func() {
+		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+		defer cancel()
+		_ = mq.Close(closing)
+	}()
+	startCtx, cancel := context.WithTimeout(ctx, server.StartTimeout)
+	err = mq.Start(startCtx, nil, nil)
+	cancel()
+	if err != nil {
+		return err
+	}
+	return do(mq)
+}
+
+func (c *tailCommand) print(ctx context.Context, mq *rocketmq.Client, out output) error {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	printed := 0
+	return mq.Tail(ctx, c.Topic, c.FromStart, func(m rocketmq.Tailed) error {
+		write := printLine
+		if out.json {
+			write = printJSON
+		}
+		if err := write(out.stdout, m); err != nil {
+			return err
+		}
+		if printed++; printed == c.Count {
+			stop()
+		}
+		return nil
+	})
+}
+
+func printLine(w io.Writer, m rocketmq.Tailed) error {
+	_, err := fmt.Fprintf(w, "%s  %s  offset %d  shard_key %s  id %s  tag %s  %s\n", m.StoredAt.UTC().Format("15:04:05.000"),
+		printable(m.Message.Queue.String()), m.Offset, orDash(m.Message.ShardKey), orDash(m.Message.TxID), orDash(m.Message.Tag), printable(m.Message.Body))
+	return err
+}
+
+func orDash(s string) string {
+	if s == "" {
+		return "-"
+	}
+	return printable(s)
+}
+
+func printJSON(w io.Writer, m rocketmq.Tailed) error {
+	line := map[string]any{
+		"stored_at": m.StoredAt.UTC(), "broker": m.Message.Queue.Broker, "queue": m.Message.Queue.ID, "offset": m.Offset,
+		"shard_key": m.Message.ShardKey, "id": m.Message.TxID, "kind": m.Message.Kind, "tag": m.Message.Tag,
+		"keys": m.Message.Keys, "properties": m.Properties, "message_id": m.Message.UniqKey, "body": string(m.Message.Body),
+	}
+	return writeJSON(w, line)
+}

@@ -1,0 +1,273 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/server"
+)
+
+type txCommand struct {
+	Get       txGet       `cmd:"" help:"Show a transaction, and what happened to it."`
+	List      txList      `cmd:"" help:"List transactions, newest first."`
+	Redeliver txRedeliver `cmd:"" help:"Let a message that the broker refused for good be tried once more."`
+	Commit    txCommit    `cmd:"" help:"Commit a prepared transaction in the place of its participant: its message becomes visible."`
+	Rollback  txRollback  `cmd:"" help:"Roll a prepared transaction back in the place of its participant: its message never becomes visible."`
+}
+
+// remote is a running service that a command asks over HTTP.
+type remote struct {
+	URL    string        `name:"url" env:"TXSVC_URL" placeholder:"URL" help:"Base URL of the service; default: of a running txsvc dev."`
+	APIKey server.Secret `name:"api-key" env:"TXSVC_API_KEY" placeholder:"KEY" help:"API key of the requests."`
+	Dir    string        `default:".txsvc" help:"Without a URL: the directory of a running txsvc dev."`
+}
+
+const askedWithin = 30 * time.Second
+
+// complete fills in missing settings from a txsvc dev that runs in the directory, and tells the user. It uses that service's key
+// only with that service's URL.
+func (r *remote) complete(out output) error {
+	if r.URL != "" {
+		return nil
+	}
+	env, err := readDevEnv(r.Dir)
+	if err != nil {
+		return fmt.Errorf("--url or TXSVC_URL is needed: where the service is; %w", err)
+	}
+	if r.URL = env["TXSVC_URL"]; r.URL == "" {
+		return fmt.Errorf("--url or TXSVC_URL is needed: where the service is; no txsvc dev runs in %s", r.Dir)
+	}
+	r.APIKey = server.Secret(env["TXSVC_API_KEY"])
+	out.tell("using the txsvc dev that runs in " + r.Dir)
+	return nil
+}
+
+// ask sends a request to the service, and returns the body of a successful answer.
+func (r *remote) ask(ctx context.Context, method, path string, header http.Header) ([]byte, error) {
+	return r.askWith(ctx, method, path, header, http.NoBody)
+}
+
+// askWith is ask with a body.
+func (r *remote) askWith(ctx context.Context, method, path string, header http.Header, content io.Reader) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, askedWithin)
+	defer cancel()
+	request, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(r.URL, "/")+path, content)
+	if err != nil {
+		return nil, errors.New("--url is not the URL of a service") // the parser's error would quote the URL, which may contain a password
+	}
+	request.Header = header
+	if r.APIKey != "" {
+		request.Header.Set("Authorization", "Bearer "+string(r.APIKey))
+	}
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if err != nil {
+		return nil, fmt.Errorf("reading the answer: %w", err)
+	}
+	if response.StatusCode >= http.StatusMultipleChoices {
+		var problem struct{ Code, Detail string }
+		if err := json.Unmarshal(body, &problem); err != nil || problem.Code == "" {
+			return nil, fmt.Errorf("the answer is %s, and not of a txsvc", response.Status)
+		}
+		return nil, fmt.Errorf("%s: %s", problem.Code, problem.Detail)
+	}
+	return body, nil
+}
+
+type txGet struct {
+	ID string `arg:"" help:"Its id; with a key that operates for all tenants, tenant/id."`
+	remote
+}
+
+// Run shows a transaction.
+func (c *txGet) Run(ctx context.Context, out output) error {
+	if err := c.complete(out); err != nil {
+		return err
+	}
+	body, err := c.ask(ctx, http.MethodGet, "/v1/transactions/"+url.PathEscape(c.ID), http.Header{})
+	if err != nil {
+		return err
+	}
+	return printTransaction(out, body)
+}
+
+type txRedeliver struct {
+	ID     string `arg:"" help:"Its id."`
+	Reason string `help:"Why, for the audit record."`
+	remote
+}
+
+// Run asks the service to try a parked message again, and shows the transaction.
+func (c *txRedeliver) Run(ctx context.Context, out output) error {
+	if err := c.complete(out); err != nil {
+		return err
+	}
+	header := http.Header{}
+	if c.Reason != "" {
+		header.Set("X-Audit-Reason", c.Reason)
+	}
+	body, err := c.ask(ctx, http.MethodPost, "/v1/transactions/"+url.PathEscape(c.ID)+"/redeliver", header)
+	if err != nil {
+		return err
+	}
+	return printTransaction(out, body)
+}
+
+// printTransaction prints a line for each field and event, or the service's answer as JSON.
+func printTransaction(out output, transaction []byte) error {
+	if out.json {
+		return writeRawJSON(out.stdout, transaction)
+	}
+	fields, err := members(transaction)
+	if err != nil {
+		return err
+	}
+	table := tabwriter.NewWriter(out.stdout, 0, 0, 2, ' ', 0)
+	for _, f := range fields {
+		var events []json.RawMessage
+		if f.name != "history" || json.Unmarshal(f.value, &events) != nil {
+			events = []json.RawMessage{f.value}
+		}
+		for _, value := range events {
+			if text := plain(value); text != "" {
+				fmt.Fprintf(table, "%s\t%s\n", printable(f.name), text)
+			}
+		}
+	}
+	return table.Flush()
+}
+
+type member struct {
+	name  string
+	value json.RawMessage
+}
+
+// members returns the members of a JSON object, in their order.
+func members(object []byte) (list []member, err error) {
+	decoder := json.NewDecoder(bytes.NewReader(object))
+	_, err = decoder.Token()
+	for err == nil && decoder.More() {
+		var name json.Token
+		if name, err = decoder.Token(); err != nil {
+			break
+		}
+		m := member{name: fmt.Sprint(name)}
+		err = decoder.Decode(&m.value)
+		list = append(list, m)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("reading the answer: %w", err)
+	}
+	return list, nil
+}
+
+// plain formats a JSON value for a terminal: a string loses its quotes, and null becomes "".
+func plain(value json.RawMessage) string {
+	var text *string
+	if json.Unmarshal(value, &text) != nil {
+		return printable(value)
+	}
+	if text == nil {
+		return ""
+	}
+	return printable(*text)
+}
+
+type txList struct {
+	Kind     string `help:"Of this kind."`
+	State    string `help:"prepared, committed or rolled_back."`
+	Delivery string `help:"none, pending or delivered."`
+	Topic    string `help:"Whose message goes to this topic."`
+	ShardKey string `help:"With this shard key."`
+	After    string `placeholder:"TIME" help:"That began later than this, e.g. 2030-01-31T12:00:00Z."`
+	Before   string `placeholder:"TIME" help:"That began earlier than this."`
+	Limit    int    `short:"n" default:"50" help:"How many at most; 0: all."`
+	remote
+}
+
+const largestPage = 200
+
+// Run lists transactions, page by page.
+func (c *txList) Run(ctx context.Context, out output) error {
+	if c.Limit < 0 {
+		return errors.New("--limit must be at least 0")
+	}
+	if err := c.complete(out); err != nil {
+		return err
+	}
+	query := url.Values{}
+	for name, value := range map[string]string{
+		"kind": c.Kind, "state": c.State, "delivery": c.Delivery, "topic": c.Topic, "shard_key": c.ShardKey, "created_after": c.After, "created_before": c.Before,
+	} {
+		if value != "" {
+			query.Set(name, value)
+		}
+	}
+	for left, first := c.Limit, !out.json; ; first = false {
+		size := largestPage
+		if c.Limit > 0 {
+			size = min(left, largestPage)
+		}
+		query.Set("limit", strconv.Itoa(size))
+		body, err := c.ask(ctx, http.MethodGet, "/v1/transactions?"+query.Encode(), http.Header{})
+		if err != nil {
+			return err
+		}
+		var page struct {
+			Items []json.RawMessage
+			Next  string `json:"next_cursor"`
+		}
+		if err := json.Unmarshal(body, &page); err != nil {
+			return fmt.Errorf("reading the answer: %w", err)
+		}
+		if first {
+			fmt.Fprintf(out.stdout, lineOfList, "CREATED", "STATE", "DELIVERY", "KIND", "SHARD KEY", "ID")
+		}
+		for _, item := range page.Items {
+			if err := printListed(out, item); err != nil {
+				return err
+			}
+		}
+		left -= len(page.Items)
+		if page.Next == "" || c.Limit > 0 && left <= 0 {
+			return nil
+		}
+		query.Set("cursor", page.Next)
+	}
+}
+
+const lineOfList = "%-27s  %-11s  %-9s  %-20s  %-20s  %s\n"
+
+// printListed prints one transaction of a list.
+func printListed(out output, item []byte) error {
+	if out.json {
+		return writeRawJSON(out.stdout, item)
+	}
+	var t struct {
+		ID, Tenant, Kind, State, Delivery string
+		ShardKey                          string `json:"shard_key"`
+		CreatedAt                         string `json:"created_at"`
+	}
+	if err := json.Unmarshal(item, &t); err != nil {
+		return fmt.Errorf("reading the answer: %w", err)
+	}
+	if t.Tenant != "" {
+		t.ID += " of " + t.Tenant
+	}
+	_, err := fmt.Fprintf(out.stdout, lineOfList, printable(t.CreatedAt), printable(t.State), printable(t.Delivery), printable(t.Kind), printable(t.ShardKey), printable(t.ID))
+	return err
+}

@@ -1,0 +1,53 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"net/url"
+
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// deciding has the flags that the commands commit and rollback share.
+type deciding struct {
+	ID     string `arg:"" help:"Its id; with a key that operates for all tenants, tenant/id."`
+	Reason string `required:"" placeholder:"TEXT" help:"Why, for the audit record."`
+	remote
+}
+
+type txCommit struct{ deciding }
+
+type txRollback struct{ deciding }
+
+// Run commits the transaction, and shows it.
+func (c *txCommit) Run(ctx context.Context, out output) error {
+	return c.decide(ctx, out, txn.DecisionCommit)
+}
+
+// Run rolls the transaction back, and shows it.
+func (c *txRollback) Run(ctx context.Context, out output) error {
+	return c.decide(ctx, out, txn.DecisionRollback)
+}
+
+// decide sends the decision with a reason, so the service records it as an operator's action.
+func (c *deciding) decide(ctx context.Context, out output, decision txn.Decision) error {
+	if c.Reason == "" {
+		return errors.New("--reason is empty: say why, for the audit record")
+	}
+	if err := c.complete(out); err != nil {
+		return err
+	}
+	body, err := json.Marshal(map[string]string{"reason": c.Reason})
+	if err != nil {
+		return err
+	}
+	header := http.Header{"Content-Type": {"application/json"}}
+	answer, err := c.askWith(ctx, http.MethodPost, "/v1/transactions/"+url.PathEscape(c.ID)+"/"+string(decision), header, bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	return printTransaction(out, answer)
+}

@@ -1,0 +1,171 @@
+package server
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	nethttp "net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/txsvc/txsvc/internal/cursor"
+	"github.com/txsvc/txsvc/internal/delivery"
+	parties "github.com/txsvc/txsvc/internal/delivery/participants"
+	"github.com/txsvc/txsvc/internal/failpoint"
+	"github.com/txsvc/txsvc/internal/http"
+	"github.com/txsvc/txsvc/internal/instruments"
+	"github.com/txsvc/txsvc/internal/messages"
+	"github.com/txsvc/txsvc/internal/participant"
+	"github.com/txsvc/txsvc/internal/postgres/sequences"
+	"github.com/txsvc/txsvc/internal/routing"
+	"github.com/txsvc/txsvc/internal/server/store"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// generation has the parts of a service that depend on its kinds. After a reload, a new generation takes the requests, and the
+// old one stops. The database sees them as two replicas, so a reload keeps the same promises as a rolling restart.
+type generation struct {
+	*process
+	plan       *Plan
+	registry   *registry
+	handler    nethttp.Handler
+	requests   sync.WaitGroup // the requests in flight
+	checkbacks sync.WaitGroup // the check-backs that are being answered
+
+	store      *store.Store
+	mq         *client
+	router     *routing.Router
+	deliveries *delivery.Service
+	asker      *participant.Client
+	undecided  *parties.Participants
+	sender     *messages.Service
+	places     *sequences.Keeper
+	ready      readiness
+	readyShown *readyMetrics
+
+	loops          errgroup.Group
+	stopBackground context.CancelFunc
+}
+
+// client is a generation's RocketMQ client. Each generation has its own prefix for message ids, because the database tracks
+// messages by this prefix (txn.ProducerOf).
+type client struct {
+	Messaging
+	own string // replaces the process's random part in message ids; empty for the first generation
+}
+
+// These offsets delimit the process's random part in an id from remoting.UniqKey.
+const ownBegins, ownEnds = 12, 20
+
+// NewUniqKey implements txn.Broker.
+func (c *client) NewUniqKey() string {
+	key := c.Messaging.NewUniqKey()
+	if c.own == "" {
+		return key
+	}
+	return key[:ownBegins] + c.own + key[ownEnds:]
+}
+
+// ownClient gives a generation's client a new random prefix for message ids. The first generation uses the process's prefix.
+func (p *process) ownClient(mq Messaging) *client {
+	if !p.served.Swap(true) {
+		return &client{Messaging: mq}
+	}
+	own := make([]byte, (ownEnds-ownBegins)/2)
+	_, _ = rand.Read(own) // never fails
+	return &client{mq, strings.ToUpper(hex.EncodeToString(own))}
+}
+
+// generation builds a generation without connecting it. Call stop if it was started, and close otherwise.
+func (p *process) generation(plan *Plan) (*generation, error) {
+	g := &generation{process: p, plan: plan, registry: newRegistry()}
+	log, timing, kinds := p.log, p.timing, plan.Kinds
+	g.store = store.New(p.db, plan.Programs, retainedBodies(kinds), time.Now(), log)
+	store := g.store
+	flow := txn.Config{MaxInFlight: p.MaxInFlight, WorkAtOnce: workAtOnce(store.Pool().Config().MaxConns), Timing: timing, Reached: failpoint.Hook()}
+	ports := delivery.Ports{
+		Store: store, History: store, Published: store, Stranded: store, Topics: plan.published,
+	}
+	g.adapt(&flow, &ports)
+	g.mq = p.ownClient(p.connection.Messaging)
+	g.router = routing.New(plan.Routes(timing), g.mq, g.store, g.registry, log)
+	metrics := txn.NewMetrics(instruments.In(g.registry))
+	metrics.Tracer = p.tracer
+	mq, router := g.mq, g.router
+	ports.Queues, ports.Router, ports.Retired = router, router, router
+	var service *txn.Service // set below, because the service and the deliveries refer to each other
+	ports.LastRequest = func() time.Time { return service.LastRequest() }
+	g.deliveries = delivery.New(ports, timing, metrics, g.registry, log)
+	service = txn.NewService(flow, kinds, router, mq, store, g.deliveries, metrics, log)
+	g.asker = participant.New(plan.endpoints, p.allow, g.registry, log)
+	g.undecided = parties.New(store, service, g.asker, kinds, timing, g.registry, log)
+	g.sender = newMessages(p.Settings, plan.topics, router, mq, metrics, g.registry, log)
+	g.places = sequences.New(store.DB, log)
+	g.ready = readiness{NewDependencies(store.DB, mq, router, kinds), g.deliveries, p.guard.Checks, &p.refusal}
+	g.readyShown = &readyMetrics{readiness: g.ready, within: timing.ReadyWithin, stopping: p.stopping}
+	g.registry.MustRegister(g.readyShown)
+	var err error
+	g.handler, err = http.New(http.Config{
+		Transactions: service, Payloads: store, Records: txn.NewRecords(store, g.deliveries), Cursors: cursor.NewSealer(store.CursorKey), Messages: g.sender, Routes: router, HalfMessages: mq,
+		Readiness: g.ready, Kinds: kinds, Timing: timing, Retention: p.Retention, OpenAPI: p.Code.OpenAPI, Gatherer: prometheus.Gatherers{p.registry, g.registry}, Registerer: g.registry,
+		Log: log, Hosts: p.hosts(), Access: p.guard.access, Audit: p.actions, CORS: p.CORSOrigins, Stopping: p.stopping, Tracer: p.tracer,
+		Overload: http.Overload{Keys: p.limiter, Transactions: unless(mq, "nothing was changed", service.Refusal), Messages: unless(mq, "nothing was sent", g.sender.Refusal)},
+	})
+	if err != nil {
+		return nil, errors.Join(err, g.close(context.Background()))
+	}
+	return g, nil
+}
+
+// start connects to the brokers, and starts the background work. ctx limits only the time to connect.
+func (g *generation) start(ctx context.Context) error {
+	_ = g.store.Register(ctx, txn.ProducerOf(g.mq.NewUniqKey())) // must precede the first half message; KeepTrack retries
+	_ = g.places.Look(ctx)                                       // must precede the first ordered message; places.Run retries
+	_ = g.deliveries.Declare(ctx)                                // must precede the first request; deliveries.Run retries
+	err := g.connection.join(ctx, g)
+	g.ready.logMissing(ctx, g.log)
+	if err != nil {
+		return errors.Join(err, g.close(context.WithoutCancel(ctx)))
+	}
+	background, stopBackground := context.WithCancel(context.WithoutCancel(ctx))
+	tracking, stopTracking := context.WithCancel(context.WithoutCancel(ctx)) // cancelled only after the last delivery has ended
+	g.stopBackground = stopBackground
+	g.loops.Go(func() error { defer stopTracking(); return g.deliveries.Run(background) })
+	g.loops.Go(func() error { return g.router.Run(background) })
+	for _, loop := range []func(context.Context){
+		g.undecided.Run, g.readyShown.run, g.store.Marks.Write, g.store.Residue.Run, g.store.Clock.Run, g.places.Run,
+		func(ctx context.Context) { g.store.Unpark(ctx, g.log) },
+	} {
+		g.loops.Go(func() error { loop(background); return nil })
+	}
+	for _, loop := range []func(context.Context){g.store.KeepTrack, g.store.Log.Write} {
+		g.loops.Go(func() error { loop(tracking); return nil })
+	}
+	return nil
+}
+
+// closeWithin limits the time in which a stopping generation unregisters from the brokers.
+const closeWithin = 5 * time.Second
+
+// stop sends the messages that wait in memory, leaves the connection, and writes the last delivered marks. All requests
+// must have ended. The time argument is when the stop began.
+func (g *generation) stop(ctx context.Context, began time.Time) error {
+	ctx = context.WithoutCancel(ctx)
+	g.drain(ctx, g.sender, g.log, began)
+	g.stopBackground()
+	return g.close(ctx)
+}
+
+func (g *generation) close(ctx context.Context) error {
+	closing, cancel := context.WithTimeout(ctx, closeWithin)
+	defer cancel()
+	err := errors.Join(g.connection.leave(closing, g), g.loops.Wait())
+	g.asker.Close()
+	g.store.Close()
+	return err
+}

@@ -1,0 +1,137 @@
+package server
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+
+	"github.com/txsvc/txsvc/internal/access"
+	"github.com/txsvc/txsvc/internal/access/keyfile"
+	"github.com/txsvc/txsvc/internal/access/token"
+	"github.com/txsvc/txsvc/internal/certs"
+	"github.com/txsvc/txsvc/internal/http"
+	"github.com/txsvc/txsvc/internal/postgres/apikeys"
+)
+
+// Guarding has the settings for authentication.
+type Guarding struct {
+	APIKeysFile string `name:"api-keys-file" env:"TXSVC_API_KEYS_FILE" placeholder:"FILE" help:"API keys: their hashes, and what each may do; see txsvc keys. It is read again when it changes."`
+	APIKeysDB   bool   `name:"api-keys-database" env:"TXSVC_API_KEYS_DATABASE" help:"API keys are in the database, too; see txsvc keys --database."`
+	JWKSURL     string `name:"jwks-url" env:"TXSVC_JWKS_URL" placeholder:"URL" help:"Public keys of the issuer of tokens (JSON Web Key Set)."`
+	JWTIssuer   string `name:"jwt-issuer" env:"TXSVC_JWT_ISSUER" placeholder:"ISS" help:"What the claim iss of tokens has to be."`
+	JWTAudience string `name:"jwt-audience" env:"TXSVC_JWT_AUDIENCE" placeholder:"AUD" help:"What the claim aud of tokens has to have."`
+	TLSCert     string `name:"tls-cert" env:"TXSVC_TLS_CERT" placeholder:"FILE" help:"Certificate, and those between it and the root, in PEM: requests come over TLS. The files are read again when they change."`
+	TLSKey      string `name:"tls-key" env:"TXSVC_TLS_KEY" placeholder:"FILE" help:"Private key of the certificate, in PEM."`
+	TLSClientCA string `name:"tls-client-ca" env:"TXSVC_TLS_CLIENT_CA" placeholder:"FILE" help:"Roots of clients' certificates, in PEM: each client needs one."`
+	MetricsKey  bool   `env:"TXSVC_METRICS_KEY" help:"/metrics needs a key with the scope read, where there are keys."`
+	OpenAPIKey  bool   `name:"openapi-key" env:"TXSVC_OPENAPI_KEY" help:"/openapi.yaml needs a key with the scope read, and has the kinds that the key may use."`
+}
+
+// keyed reports whether requests need a key or a token.
+func (g Guarding) keyed() bool { return g.APIKeysFile != "" || g.APIKeysDB || g.JWKSURL != "" }
+
+func (g Guarding) tokens() token.Config {
+	return token.Config{URL: g.JWKSURL, Issuer: g.JWTIssuer, Audience: g.JWTAudience}
+}
+
+func (g Guarding) certificates() certs.Files {
+	return certs.Files{Cert: g.TLSCert, Key: g.TLSKey, ClientCA: g.TLSClientCA}
+}
+
+func (g Guarding) validate() error {
+	if g.JWKSURL == "" && g.JWTIssuer+g.JWTAudience != "" {
+		return errors.New("TXSVC_JWT_ISSUER and TXSVC_JWT_AUDIENCE need TXSVC_JWKS_URL: the keys with which tokens are signed")
+	}
+	if g.JWKSURL != "" {
+		if err := g.tokens().Validate(); err != nil {
+			return fmt.Errorf("TXSVC_JWKS_URL, TXSVC_JWT_ISSUER, TXSVC_JWT_AUDIENCE: %w", err)
+		}
+	}
+	return g.certificates().Validate()
+}
+
+// guard authenticates requests, and reloads keys when they change.
+type guard struct {
+	access http.Access
+	tls    *tls.Config         // nil: requests do not come over TLS
+	Checks []func() http.Check // for /readyz
+	loops  []func(ctx context.Context)
+	// tenants returns the tenants that keys and tokens name; nil: there are none.
+	tenants func() []string
+}
+
+// Open loads the API keys. The keys in stored are read as soon as the database answers. own has additional keys, or is nil.
+func (g Guarding) Open(ctx context.Context, own *access.Keyring, stored *apikeys.Table, log *slog.Logger) (*guard, error) {
+	opened := &guard{access: http.Access{MetricsKey: g.MetricsKey, DocumentKey: g.OpenAPIKey}}
+	authenticator := new(access.Authenticator)
+	if own != nil {
+		authenticator.Keyrings = append(authenticator.Keyrings, own)
+	}
+	if g.APIKeysFile != "" {
+		keyring, files, err := keyfile.Open(g.APIKeysFile, log)
+		if err != nil {
+			return nil, fmt.Errorf("TXSVC_API_KEYS_FILE: %w", err)
+		}
+		authenticator.Keyrings = append(authenticator.Keyrings, keyring)
+		opened.loops = append(opened.loops, files.Run)
+		opened.Checks = append(opened.Checks, func() http.Check {
+			return degrading("api_keys_file", !files.Broken(), "the file cannot be used as it is now, and the keys that it had before stay valid; the log says why")
+		})
+	}
+	if g.APIKeysDB {
+		authenticator.Keyrings = append(authenticator.Keyrings, stored.Keyring())
+		opened.loops = append(opened.loops, stored.Run)
+		opened.Checks = append(opened.Checks, func() http.Check {
+			return degrading("api_keys_database", !stored.Failing(), "the keys in the database cannot be read; those that are known stay valid, and the log says why")
+		})
+	}
+	if g.JWKSURL != "" {
+		tokens, err := token.New(g.tokens(), log)
+		if err != nil {
+			return nil, err
+		}
+		tokens.Fetch(ctx)
+		authenticator.Tokens = tokens
+		opened.loops = append(opened.loops, tokens.Run)
+		opened.Checks = append(opened.Checks, func() http.Check {
+			return degrading("jwks", !tokens.Failing(), "the keys of tokens cannot be fetched; those that are known stay in use, and the log says why")
+		})
+	}
+	if g.TLSCert != "" {
+		config, files, err := certs.Open(g.certificates(), log)
+		if err != nil {
+			return nil, fmt.Errorf("TXSVC_TLS_CERT, TXSVC_TLS_KEY, TXSVC_TLS_CLIENT_CA: %w", err)
+		}
+		opened.tls = config
+		opened.loops = append(opened.loops, files.Run)
+		opened.Checks = append(opened.Checks, func() http.Check {
+			return degrading("tls", !files.Broken(), "the files of the certificate cannot be used as they are now, and what they had before stays in use; the log says why")
+		})
+	}
+	if own != nil || g.keyed() {
+		opened.access.Authenticator, opened.tenants = authenticator, authenticator.Tenants
+	}
+	return opened, nil
+}
+
+// degrading returns a check whose failure only degrades the service.
+func degrading(name string, ok bool, otherwise string) http.Check {
+	if ok {
+		return http.Check{Name: name, OK: true}
+	}
+	return http.Check{Name: name, Detail: otherwise, Degrades: true}
+}
+
+// errOpen refuses an unprotected public address, and names the settings that would allow it.
+func errOpen(listen string) error {
+	return errors.New("TXSVC_LISTEN: " + listen + ` can be reached by others, and no keys are configured. Make a key, and serve with it:
+
+  export TXSVC_API_KEYS_FILE=keys.yaml
+  txsvc keys new --name my-client --scope submit --scope read
+
+or serve everybody who can reach this address:
+
+  export TXSVC_INSECURE=1`)
+}

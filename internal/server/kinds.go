@@ -1,0 +1,137 @@
+package server
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/txsvc/txsvc/internal/config"
+	"github.com/txsvc/txsvc/internal/delivery/publishing"
+	"github.com/txsvc/txsvc/internal/further"
+	"github.com/txsvc/txsvc/internal/localtx/task"
+	"github.com/txsvc/txsvc/internal/selector"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// Kinds makes the kinds of the configuration, sorted by name, and their local transactions.
+func (c Code) Kinds(file *config.File) ([]*txn.Kind, map[string]task.Program, error) {
+	kinds, programs := make([]*txn.Kind, 0, len(file.Kinds)), make(map[string]task.Program, len(file.Kinds))
+	for _, name := range slices.Sorted(maps.Keys(file.Kinds)) {
+		k := file.Kinds[name]
+		kind := k.Kind
+		var err error
+		if kind.Destination, err = c.Destination(k.Topic, k.Selector, k.Ordered); err != nil {
+			return nil, nil, fmt.Errorf("kind %s: %w", name, err)
+		}
+		switch {
+		case k.Local.External != nil:
+			kind.Local = txn.LocalExternal
+		case k.Local.Handler == "":
+			kind.Local, programs[name] = txn.LocalSQL, sqlProgram(&k.Local)
+		default:
+			kind.Local = txn.LocalHandler
+			handler, ok := c.Handlers[k.Local.Handler]
+			if !ok {
+				return nil, nil, file.ErrorAt(k.Local.Place, fmt.Sprintf("no handler has the name %q; this binary has %v",
+					k.Local.Handler, slices.Sorted(maps.Keys(c.Handlers))))
+			}
+			programs[name] = handler.Program
+			if kind.Schema == nil {
+				kind.Schema = handler.Schema
+			}
+		}
+		if len(kind.Messages) > 0 {
+			if kind.Further, err = further.New(kind.Messages, func(topic string) bool { return file.Topics[topic].Ordered }); err != nil {
+				return nil, nil, fmt.Errorf("kind %s: %w", name, err)
+			}
+		}
+		kinds = append(kinds, &kind)
+	}
+	return kinds, programs, nil
+}
+
+func sqlProgram(local *config.Local) task.SQL {
+	p := task.NewChecked(local.SQL, local.Checks)
+	p.Isolation, p.LockTimeout = local.Isolation, local.LockTimeout
+	p.Rules.Answers, p.Rules.PublicHints = local.Answers, local.PublicHints
+	return p
+}
+
+// Destination makes a destination with its selector. Where the configuration gives no on_change, keys of ordered kinds are refused when
+// their queue would change, because their order would break; other keys move.
+func (c Code) Destination(topic string, spec selector.Spec, ordered bool) (txn.Destination, error) {
+	s, err := c.Selectors.New(spec)
+	if err != nil {
+		return txn.Destination{}, fmt.Errorf("the selector of topic %s: %w", topic, err)
+	}
+	onChange := spec.OnChange
+	switch {
+	case onChange != "":
+	case ordered:
+		onChange = txn.OnChangeRefuse
+	default:
+		onChange = txn.OnChangeRemap
+	}
+	d := txn.Destination{Topic: topic, Selector: s, OnChange: onChange, Java: spec.Type == selector.TypeJavaHash}
+	if ordered {
+		d.Selector = selector.ByKey(s)
+		if d.OrderedSelector, err = spec.Text(); err != nil {
+			return d, fmt.Errorf("the selector of topic %s: %w", topic, err)
+		}
+	}
+	return d, nil
+}
+
+// Topics makes the destinations of messages that belong to no kind.
+func (c Code) Topics(file *config.File) (map[string]txn.Destination, error) {
+	topics := make(map[string]txn.Destination, len(file.Topics))
+	for name, topic := range file.Topics {
+		to, err := c.Destination(name, topic.Selector, false)
+		if err != nil {
+			return nil, err
+		}
+		topics[name] = to
+	}
+	return topics, nil
+}
+
+// published makes the topics to which messages can be published in SQL, sorted by name.
+func (c Code) published(file *config.File) ([]publishing.Topic, error) {
+	topics := make([]publishing.Topic, 0, len(file.Topics))
+	for _, name := range slices.Sorted(maps.Keys(file.Topics)) {
+		topic := file.Topics[name]
+		d, err := c.Destination(name, topic.Selector, topic.Ordered)
+		if err != nil {
+			return nil, err
+		}
+		text, err := topic.Selector.Text()
+		if err != nil {
+			return nil, fmt.Errorf("the selector of topic %s: %w", name, err)
+		}
+		topics = append(topics, publishing.Topic{Destination: d, Declared: txn.DeclaredTopic{Name: name, Ordered: topic.Ordered, Selector: text}})
+	}
+	return topics, nil
+}
+
+// destinations returns where messages go that are published in SQL.
+func destinations(published []publishing.Topic) []txn.Destination {
+	all := make([]txn.Destination, len(published))
+	for i := range published {
+		all[i] = published[i].Destination
+	}
+	return all
+}
+
+// retainedBodies returns the names of the kinds whose message bodies stay in their rows after delivery.
+func retainedBodies(kinds []*txn.Kind) []string {
+	var names []string
+	for _, kind := range kinds {
+		if kind.RetainBody {
+			names = append(names, kind.Name)
+		}
+	}
+	return names
+}
+
+// TopicsOf returns the names of all topics that messages can go to, sorted.
+func TopicsOf(file *config.File) []string { return slices.Sorted(maps.Keys(file.Topics)) }

@@ -1,0 +1,66 @@
+package server
+
+import (
+	"context"
+	"log/slog"
+
+	"github.com/txsvc/txsvc/internal/delivery"
+	"github.com/txsvc/txsvc/internal/http"
+	"github.com/txsvc/txsvc/internal/messages"
+	"github.com/txsvc/txsvc/internal/rocketmq"
+	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
+	"github.com/txsvc/txsvc/internal/rocketmq/proxy/transport"
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/internal/routing"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// Messaging is a connection to RocketMQ, through name servers or through a proxy.
+type Messaging interface {
+	txn.Broker
+	delivery.Broker
+	messages.Broker
+	routing.Broker
+	http.HalfMessages
+	// Start connects. handle gets the check-backs, if the connection supports half messages.
+	Start(ctx context.Context, topics []string, handle rocketmq.CheckbackHandler) error
+	// Follow replaces the topics of Start.
+	Follow(ctx context.Context, topics []string)
+	Close(ctx context.Context) error
+	Check(ctx context.Context, topics []string) []rocketmq.Check
+	// Misconfigured returns why no request may be accepted, or nil.
+	Misconfigured() error
+}
+
+// Proxied returns a client of the proxy that the settings name.
+func (c Cluster) Proxied(log *slog.Logger) (*rocketmq.Proxied, error) {
+	timing := txn.DefaultTiming()
+	conn, err := transport.New(transport.Config{
+		Address: c.Proxy, ClientID: "txsvc@" + remoting.UniqKey(), AccessKey: c.AccessKey, SecretKey: string(c.SecretKey), TLS: c.TLS(),
+		Dialer: remoting.NewDialer(timing.DialWithin, timing.ArriveWithin),
+	})
+	if err != nil {
+		return nil, err
+	}
+	return rocketmq.NewProxied(proxy.New(c.Proxy, conn), timing, log), nil
+}
+
+// open returns a client of the name servers or of the proxy, as configured.
+func (b Broker) open(log *slog.Logger) (Messaging, error) {
+	if b.Proxy == "" {
+		return rocketmq.New(b.ClientConfig(log))
+	}
+	return b.Proxied(log)
+}
+
+// adapt sets up a generation for its sort of client. Behind a proxy, deliveries cannot look messages up, and requests are
+// checked against the proxy's limits before they commit.
+func (g *generation) adapt(flow *txn.Config, ports *delivery.Ports) {
+	switch mq := g.connection.Messaging.(type) {
+	case *rocketmq.Client:
+		g.registry.MustRegister(newBrokerMetrics(mq))
+		ports.Broker, ports.Probes, ports.Copies = mq, mq, mq
+	case *rocketmq.Proxied:
+		ports.Broker, flow.Refusals = mq, mq.Refusals
+	}
+}

@@ -1,0 +1,153 @@
+package server
+
+import (
+	"flag"
+	"fmt"
+	"log/slog"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
+
+	"github.com/txsvc/txsvc/internal/config"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+//go:generate go test . -count=1 -run ^TestMetricsPage$ -update
+
+var update = flag.Bool("update", false, "write docs/metrics.md again")
+
+const metricsPage = "../../docs/metrics.md"
+
+const metricsIntro = `# Metrics
+
+` + "`/metrics`" + ` serves these to Prometheus, besides those of Go (` + "`go_…`" + `) and of the process (` + "`process_…`" + `). [alerts.md](alerts.md) says which of them need somebody, and
+[deploy/grafana/txsvc.json](../deploy/grafana/txsvc.json) shows them. Labels never hold ids, shard keys or payloads.
+
+A counter that is about kinds begins at 0 when [the kinds are changed](operations.md#changing-kinds-without-a-restart), as after a restart.
+
+This page is made from the program by ` + "`make generate`" + `.
+
+| metric | type | labels | unit | meaning |
+|---|---|---|---|---|
+`
+
+// TestMetricsPage compares docs/metrics.md with the metrics that a service registers.
+func TestMetricsPage(t *testing.T) {
+	t.Parallel()
+	file, err := config.Dev()
+	if err != nil {
+		t.Fatal(err)
+	}
+	log, timing := slog.New(slog.DiscardHandler), txn.DefaultTiming()
+	s := unconnected(file)
+	plan, err := s.Code.Plan(file, s.Participants, timing)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p, err := newProcess(t.Context(), s, timing, log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer p.close(t.Context())
+	g, err := p.generation(plan)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = g.close(t.Context()) }()
+	var rows []string
+	for _, collector := range slices.Concat(p.registry.collectors, g.registry.collectors) {
+		rows = append(rows, describe(t, collector)...)
+	}
+	slices.SortFunc(rows, func(a, b string) int {
+		return strings.Compare(strings.ReplaceAll(a, "`", ""), strings.ReplaceAll(b, "`", ""))
+	})
+	want := metricsIntro + strings.Join(rows, "")
+	if *update {
+		if err := os.WriteFile(metricsPage, []byte(want), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got, err := os.ReadFile(metricsPage); err != nil || string(got) != want {
+		t.Errorf("docs/metrics.md is not what the metrics are now (%v): run make generate", err)
+	}
+}
+
+// described parses the text form of a prometheus.Desc, which has no accessors.
+var described = regexp.MustCompile(`^Desc\{fqName: ("(?:[^"\\]|\\.)*"), help: ("(?:[^"\\]|\\.)*"),.* constLabels: \{(.*)\}, variableLabels: \{(.*)\}\}$`)
+
+// describe returns a row for each metric of a collector.
+func describe(t *testing.T, c prometheus.Collector) (rows []string) {
+	t.Helper()
+	descriptions := make(chan *prometheus.Desc)
+	go func() { c.Describe(descriptions); close(descriptions) }()
+	for d := range descriptions {
+		parts := described.FindStringSubmatch(d.String())
+		if parts == nil {
+			t.Fatalf("got the description %s, want one like %s", d, described)
+		}
+		name, _ := strconv.Unquote(parts[1])
+		help, _ := strconv.Unquote(parts[2])
+		if strings.HasPrefix(name, "go_") || strings.HasPrefix(name, "process_") {
+			continue
+		}
+		var labels []string
+		for label := range strings.SplitSeq(parts[4], ",") {
+			if label != "" {
+				labels = append(labels, "`"+label+"`")
+			}
+		}
+		for label := range strings.SplitSeq(parts[3], ",") {
+			if label, _, ok := strings.Cut(label, "="); ok {
+				labels = append(labels, "`"+label+"`")
+			}
+		}
+		if help == "" {
+			t.Errorf("%s has no help", name)
+		}
+		rows = append(rows, fmt.Sprintf("| `%s` | %s | %s | %s | %s |\n", name, typeOf(t, c, name), strings.Join(labels, ", "), unitOf(name), strings.ReplaceAll(help, "|", `\|`)))
+	}
+	return rows
+}
+
+func typeOf(t *testing.T, c prometheus.Collector, name string) string {
+	t.Helper()
+	switch c := c.(type) {
+	case *prometheus.CounterVec:
+		return "counter"
+	case *prometheus.GaugeVec:
+		return "gauge"
+	case *prometheus.HistogramVec:
+		return "histogram"
+	case prometheus.Metric:
+		var sample dto.Metric
+		if err := c.Write(&sample); err != nil {
+			t.Fatal(err)
+		}
+		switch {
+		case sample.Counter != nil:
+			return "counter"
+		case sample.Histogram != nil:
+			return "histogram"
+		}
+	}
+	if strings.HasSuffix(name, "_total") { // by Prometheus's convention, such names are counters
+		return "counter"
+	}
+	return "gauge"
+}
+
+func unitOf(name string) string {
+	name = strings.TrimSuffix(strings.TrimSuffix(name, "_total"), "_limit")
+	for _, unit := range []string{"seconds", "bytes"} {
+		if strings.HasSuffix(name, "_"+unit) {
+			return unit
+		}
+	}
+	return ""
+}

@@ -1,0 +1,91 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/txsvc/txsvc/internal/config"
+	"github.com/txsvc/txsvc/internal/participant"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// Participants has the setting that limits which hosts a check_url may reach.
+type Participants struct {
+	CheckURLAllow []string `name:"check-url-allow" env:"TXSVC_CHECK_URL_ALLOW" placeholder:"HOST" help:"Hosts, addresses and address ranges that check_url may reach beyond public ones, and without TLS, comma-separated."`
+}
+
+func (p Participants) allow() (participant.Allow, error) {
+	allow, err := participant.ParseAllow(p.CheckURLAllow)
+	if err != nil {
+		return allow, fmt.Errorf("TXSVC_CHECK_URL_ALLOW: %w", err)
+	}
+	return allow, nil
+}
+
+// Endpoints returns the participant of each external kind, by kind. It reports missing secrets separately, because check-config
+// may run on a machine that does not have them.
+func (p Participants) Endpoints(file *config.File) (endpoints map[string]participant.Endpoint, missing []config.Problem, err error) {
+	allow, err := p.allow()
+	if err != nil {
+		return nil, nil, err
+	}
+	endpoints = make(map[string]participant.Endpoint)
+	var wrong []config.Problem
+	for _, name := range slices.Sorted(maps.Keys(file.Kinds)) {
+		external := file.Kinds[name].Local.External
+		if external == nil || external.CheckURL == "" {
+			continue
+		}
+		u, err := allow.CheckURL(external.CheckURL)
+		if err != nil {
+			wrong = append(wrong, problemAt(external.URLPlace, err.Error()))
+			continue
+		}
+		text, why := secretOf(file, external)
+		if why != "" {
+			missing = append(missing, problemAt(external.Place, why))
+			continue
+		}
+		secrets, err := participant.ParseSecrets(text)
+		if err != nil {
+			wrong = append(wrong, problemAt(external.Place, err.Error()))
+		}
+		kind := file.Kinds[name].Kind
+		kind.Local = txn.LocalExternal
+		endpoints[name] = participant.Endpoint{URL: u, Secrets: secrets, MostPayload: kind.LateBodyBytes()}
+	}
+	return endpoints, missing, file.Errors(wrong)
+}
+
+// AllEndpoints is endpoints for a service that is to start: a missing secret is an error.
+func (p Participants) AllEndpoints(file *config.File) (map[string]participant.Endpoint, error) {
+	endpoints, missing, err := p.Endpoints(file)
+	return endpoints, errors.Join(err, file.Errors(missing))
+}
+
+func problemAt(place config.Place, message string) config.Problem {
+	return config.Problem{Line: place.Line, Column: place.Column, Path: place.Path, Message: message}
+}
+
+// secretOf reads the secrets that sign questions to a participant. If they cannot be read, missing says why.
+func secretOf(file *config.File, external *config.External) (text, missing string) {
+	if external.SecretEnv != "" {
+		if text = os.Getenv(external.SecretEnv); text == "" {
+			return "", "the environment variable " + external.SecretEnv + " is not set"
+		}
+		return text, ""
+	}
+	path := external.SecretFile
+	if !filepath.IsAbs(path) {
+		path = filepath.Join(filepath.Dir(file.Name), path)
+	}
+	content, err := os.ReadFile(path) //nolint:gosec // the operator names it
+	if err != nil {
+		return "", fmt.Sprintf("cannot be read: %v", err)
+	}
+	return string(content), ""
+}

@@ -1,0 +1,62 @@
+package server
+
+import (
+	"github.com/txsvc/txsvc/internal/config"
+	"github.com/txsvc/txsvc/internal/delivery/publishing"
+	"github.com/txsvc/txsvc/internal/localtx/task"
+	"github.com/txsvc/txsvc/internal/participant"
+	"github.com/txsvc/txsvc/internal/routing"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// Plan has the checked contents of a configuration file, ready for a service.
+type Plan struct {
+	File      *config.File
+	Kinds     []*txn.Kind // sorted by name
+	Programs  map[string]task.Program
+	endpoints map[string]participant.Endpoint
+	topics    map[string]txn.Destination // where messages without a transaction go, by topic
+	published []publishing.Topic
+}
+
+// Plan checks a configuration file, and returns its contents.
+func (c Code) Plan(file *config.File, asked Participants, timing txn.Timing) (*Plan, error) {
+	p := &Plan{File: file}
+	var err error
+	if p.Kinds, p.Programs, err = c.Kinds(file); err != nil {
+		return nil, err
+	}
+	if p.endpoints, err = asked.AllEndpoints(file); err != nil {
+		return nil, err
+	}
+	if err := timing.Validate(p.Kinds); err != nil {
+		return nil, err
+	}
+	if p.topics, err = c.Topics(file); err != nil {
+		return nil, err
+	}
+	if p.published, err = c.published(file); err != nil {
+		return nil, err
+	}
+	return p, nil
+}
+
+// planFor returns the plan that a service with these settings runs. Behind a proxy, all kinds use the outbox.
+func (s *Settings) planFor(file *config.File, timing txn.Timing) (*Plan, error) {
+	p, err := s.Code.Plan(file, s.Participants, timing)
+	if err != nil || s.Proxy == "" {
+		return p, err
+	}
+	for _, kind := range p.Kinds {
+		kind.Via, kind.Fallback = txn.ViaOutbox, txn.FallbackReject
+	}
+	for i := range p.published {
+		p.published[i].Declared.Proxied = true
+	}
+	return p, nil
+}
+
+// Routes returns the settings of the router.
+func (p *Plan) Routes(timing txn.Timing) routing.Config {
+	return routing.Config{Topics: p.topics, Kinds: p.Kinds, Published: destinations(p.published), Timing: timing}
+}

@@ -1,0 +1,111 @@
+package server
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/txsvc/txsvc/internal/access"
+	"github.com/txsvc/txsvc/internal/http"
+	"github.com/txsvc/txsvc/internal/participant"
+	"github.com/txsvc/txsvc/internal/postgres"
+	"github.com/txsvc/txsvc/internal/postgres/apikeys"
+	"github.com/txsvc/txsvc/internal/postgres/audit"
+	"github.com/txsvc/txsvc/internal/postgres/retention"
+	"github.com/txsvc/txsvc/internal/traces"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// process has the parts of a service that survive a reload: the database, the RocketMQ client, keys, certificates, and their metrics.
+type process struct {
+	Settings
+	timing      txn.Timing
+	log         *slog.Logger
+	registry    *registry
+	db          *postgres.DB
+	connection  *connection
+	stored      *apikeys.Table
+	actions     *audit.Records
+	guard       *guard
+	tenants     *apikeys.Tenants
+	limiter     *access.Limiter
+	allow       participant.Allow
+	stopping    <-chan struct{}
+	connections *http.Connections // the open connections of HTTP clients
+	tracer      *traces.Tracer
+	served      atomic.Bool        // the first generation has been built
+	sweeper     *retention.Sweeper // nil: transactions are kept for ever
+	refusal     refusal            // whether the last reload failed
+}
+
+// newProcess reads keys and certificates. It does not connect to anything but the issuer of tokens.
+func newProcess(ctx context.Context, s Settings, timing txn.Timing, log *slog.Logger) (*process, error) {
+	allow, err := s.allow()
+	if err != nil {
+		return nil, err
+	}
+	p := &process{Settings: s, timing: timing, log: log, registry: newRegistry(), limiter: s.limiter(), allow: allow, stopping: ctx.Done()}
+	if p.tracer, err = traces.New(ctx, Version(), log); err != nil {
+		return nil, err
+	}
+	if p.db, err = OpenDatabase(ctx, s.DatabaseURL, timing, log); err != nil {
+		p.tracer.Close(ctx)
+		return nil, err
+	}
+	p.stored, p.actions = apikeys.New(p.db, log), audit.New(p.db, log)
+	if p.guard, err = s.Guarding.Open(ctx, s.Own, p.stored, log); err != nil {
+		p.close(ctx)
+		return nil, err
+	}
+	mq, err := s.Broker.open(log)
+	if err != nil {
+		p.close(ctx)
+		return nil, err
+	}
+	p.connection = &connection{Messaging: mq}
+	p.tenants = apikeys.NewTenants(p.db, p.guard.tenants, log)
+	p.guard.access.Anonymous, p.guard.access.Tenants = s.Anonymous, p.tenants
+	if p.guard.access.Authenticator != nil && p.guard.tls == nil && !s.Loopback() {
+		log.WarnContext(ctx, "keys come over connections that are not encrypted: others in the network can read them")
+	}
+	registerProgram(p.registry)
+	p.registry.MustRegister(p.db.Collector())
+	p.connections = http.NewConnections(s.MaxConnections, timing.IdleWithin, p.registry)
+	if p.Retention > 0 {
+		p.sweeper = retention.New(p.db, p.Retention, p.registry, log)
+	}
+	return p, nil
+}
+
+// close releases the shared parts, after the last generation has stopped.
+func (p *process) close(ctx context.Context) {
+	p.tracer.Close(ctx)
+	p.db.Close()
+}
+
+// begin reads the API keys from the database, if it is configured to hold any, and starts the first generation.
+func (p *process) begin(ctx context.Context, first *generation) error {
+	ctx, cancel := context.WithTimeout(ctx, StartTimeout)
+	defer cancel()
+	if p.APIKeysDB {
+		p.stored.Read(ctx)
+	}
+	p.tenants.Update(ctx)
+	return first.start(ctx)
+}
+
+// run reloads keys, certificates and tenants in the background. stop ends that, and waits for it.
+func (p *process) run(ctx context.Context) (stop func()) {
+	background, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	var loops errgroup.Group
+	for _, loop := range append(p.guard.loops, p.tenants.Run) {
+		loops.Go(func() error { loop(background); return nil })
+	}
+	if p.sweeper != nil {
+		loops.Go(func() error { p.sweeper.Run(background); return nil })
+		loops.Go(func() error { p.actions.Run(background, max(audit.LeastAge, p.Retention)); return nil })
+	}
+	return func() { cancel(); _ = loops.Wait() }
+}

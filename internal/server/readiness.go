@@ -1,0 +1,155 @@
+package server
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/txsvc/txsvc/internal/delivery"
+	"github.com/txsvc/txsvc/internal/http"
+	"github.com/txsvc/txsvc/internal/postgres"
+	"github.com/txsvc/txsvc/internal/postgres/rows"
+	"github.com/txsvc/txsvc/internal/rocketmq"
+	"github.com/txsvc/txsvc/internal/routing"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// Dependencies are the servers that requests need. /readyz and txsvc doctor ask them in the same way.
+type Dependencies struct {
+	db         *postgres.DB
+	mq         Messaging
+	router     *routing.Router
+	usesOutbox bool // some kinds work without half messages
+}
+
+// NewDependencies returns the dependencies of the kinds.
+func NewDependencies(db *postgres.DB, mq Messaging, router *routing.Router, kinds []*txn.Kind) Dependencies {
+	usesOutbox := slices.ContainsFunc(kinds, func(k *txn.Kind) bool { return k.Via == txn.ViaOutbox || k.Fallback == txn.FallbackOutbox })
+	return Dependencies{db, mq, router, usesOutbox}
+}
+
+// Check checks all dependencies, the database first. If one of several brokers is away, the service is only degraded: selectors move or refuse the
+// keys of its queues. A broker that stores no half messages also only degrades it, if some kinds work without them. retired names
+// the brokers that operators have declared gone for good.
+func (d Dependencies) Check(ctx context.Context, retired []string) []http.Check {
+	standbys := make(chan []http.Check, 1)
+	go func() { standbys <- d.standbys(ctx) }() // in parallel, because it is slow while standbys are away
+	db := http.Check{Name: "database", OK: true}
+	if err := d.db.Check(ctx); err != nil {
+		db.OK, db.Detail = false, err.Error()
+	}
+	brokers := d.mq.Check(ctx, nil)
+	others := slices.ContainsFunc(brokers, func(c rocketmq.Check) bool { return c.Err == nil && isBroker(c) })
+	checks := []http.Check{db}
+	if s := <-standbys; db.OK {
+		checks = append(checks, s...)
+	}
+	for _, c := range brokers {
+		name, _ := strings.CutPrefix(c.Name, "broker:")
+		if slices.Contains(retired, name) {
+			checks = append(checks, degrading(c.Name, c.Err != nil, "it was declared gone for good, and answers: no message is sent there until txsvc route back "+name))
+			continue
+		}
+		if c.Degrades {
+			checks = append(checks, degrading(c.Name, false, c.Detail))
+			continue
+		}
+		checks = append(checks, ToCheck(c.Name, c.Err, c.Detail, isBroker(c) && (others || c.Half && d.usesOutbox)))
+	}
+	for _, topic := range d.router.Topics() {
+		h := d.router.Health(ctx, topic)
+		checks = append(checks, ToCheck("topic:"+topic, h.Err, h.Detail, false))
+		if h.Err == nil && h.Degraded {
+			last := &checks[len(checks)-1]
+			last.OK, last.Degrades = false, true
+		}
+	}
+	return checks
+}
+
+// standbys returns a check of the synchronous standbys, if the database has any.
+func (d Dependencies) standbys(ctx context.Context) []http.Check {
+	waits, err := d.db.Confirming(ctx)
+	switch {
+	case err != nil:
+		return []http.Check{{Name: "standbys", Detail: "no synchronous standby confirms what is committed"}}
+	case waits:
+		return []http.Check{{Name: "standbys", OK: true, Detail: "commits are confirmed"}}
+	default:
+		return nil
+	}
+}
+
+func isBroker(c rocketmq.Check) bool { return strings.HasPrefix(c.Name, "broker") }
+
+// ToCheck returns the result of one check. With degrades, an error only degrades the service.
+func ToCheck(name string, err error, detail string, degrades bool) http.Check {
+	check := http.Check{Name: name, OK: err == nil, Detail: detail, Degrades: err != nil && degrades}
+	if words := txn.WordsOf(err); words != "" {
+		check.Detail = words
+	} else if err != nil {
+		check.Detail = "does not answer"
+	}
+	return check
+}
+
+// readiness answers /readyz, from the dependencies and from the state of the process.
+type readiness struct {
+	Dependencies
+	deliveries *delivery.Service
+	guard      []func() http.Check
+	kinds      *refusal
+}
+
+// Ready implements http.Readiness.
+func (r readiness) Ready(ctx context.Context) []http.Check {
+	stored := make(chan []http.Check, 1)
+	go func() { stored <- r.stored(ctx) }() // in parallel, because a silent broker can use up the time
+	checks := r.Check(ctx, r.router.RetiredBrokers())
+	if s := <-stored; checks[0].OK { // otherwise the check of the database has the reason
+		checks = append(checks, s...)
+	}
+	for _, check := range r.guard {
+		checks = append(checks, check())
+	}
+	checks = append(checks, r.kinds.check()...)
+	for _, d := range r.deliveries.Degraded() {
+		checks = append(checks, http.Check{Name: d.Name, Detail: d.Detail, Degrades: true})
+	}
+	return checks
+}
+
+// stored returns the failed checks of the rows in the service's tables.
+func (r readiness) stored(ctx context.Context) (checks []http.Check) {
+	if !r.deliveries.IsDeclared(ctx) {
+		checks = append(checks, http.Check{Name: "declared", Detail: "the database does not have all topics yet, so txsvc.publish refuses them; the service declares them by itself"})
+	}
+	if found := Parked(ctx, r.db); found != "" {
+		checks = append(checks, degrading("parked", false, found))
+	}
+	return checks
+}
+
+// Parked returns a sentence about the parked messages. It is empty if there are none, or the database does not tell.
+func Parked(ctx context.Context, db *postgres.DB) string {
+	const what = "committed messages are parked until an operator asks for a redelivery: "
+	switch n, _ := rows.CountParked(ctx, db); n {
+	case 0:
+		return ""
+	case rows.ParkedLimit:
+		return what + strconv.Itoa(n) + " or more"
+	default:
+		return what + strconv.Itoa(n)
+	}
+}
+
+// logMissing logs the failed checks of /readyz at the start.
+func (r readiness) logMissing(ctx context.Context, log *slog.Logger) {
+	for _, c := range r.Ready(ctx) {
+		if !c.OK {
+			log.WarnContext(ctx, "not ready yet", "dependency", c.Name, "detail", c.Detail)
+		}
+	}
+}

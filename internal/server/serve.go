@@ -1,0 +1,124 @@
+// Package server wires the other packages into a running service: its settings, its start and stop, the reload of its
+// configuration, and its readiness.
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+
+	"github.com/txsvc/txsvc/internal/access"
+	"github.com/txsvc/txsvc/internal/config"
+	"github.com/txsvc/txsvc/internal/failpoint"
+	"github.com/txsvc/txsvc/internal/http"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// Settings is all that a running service needs to know.
+type Settings struct {
+	Code Code
+	Database
+	Broker
+	Options
+	File *config.File
+	// Changes signals that reread should be called; nil: the configuration is never reloaded.
+	Changes <-chan os.Signal
+	Reread  func(ctx context.Context) (*config.File, error)
+	Taken   func(file *config.File) // called after each successful reload; may be nil
+	// Own has keys in addition to the configured ones, or is nil. If anonymous is set, requests need no key.
+	Own       *access.Keyring
+	Anonymous bool
+}
+
+// StartTimeout limits the first attempt to reach the dependencies. After it, the service starts anyway and keeps trying.
+const StartTimeout = 10 * time.Second
+
+// Listener opens the port. It is called before anything else starts, so that an address in use is reported at once.
+func (s Options) Listener(ctx context.Context) (net.Listener, error) {
+	listener, err := http.Listen(ctx, s.Listen)
+	if err != nil {
+		return nil, fmt.Errorf("TXSVC_LISTEN=%s: %w", s.Listen, err)
+	}
+	return listener, nil
+}
+
+// Serve runs the service until ctx is done, and then stops it in an order that loses nothing: accept no requests, finish those
+// in flight, send the messages that wait in memory, unregister from the brokers, write the last delivered marks.
+// started is called when requests are accepted. The listener is closed in any case.
+func Serve(ctx context.Context, listener net.Listener, s Settings, log *slog.Logger, started func()) error {
+	defer listener.Close()
+	for _, odd := range s.File.Warnings {
+		log.WarnContext(ctx, "odd in the configuration", "place", odd.String())
+	}
+	timing := failpoint.Tune(txn.DefaultTiming())
+	plan, err := s.planFor(s.File, timing)
+	if err != nil {
+		return err
+	}
+	p, err := newProcess(ctx, s, timing, log)
+	if err != nil {
+		return err
+	}
+	defer p.close(ctx)
+	first, err := p.generation(plan)
+	if err != nil {
+		return err
+	}
+	if err := p.begin(ctx, first); err != nil {
+		return err
+	}
+	log.InfoContext(ctx, "serving", "address", listener.Addr().String(), "kinds", len(plan.Kinds), "version", Version())
+	if started != nil {
+		started()
+	}
+	stopRunning := p.run(ctx)
+	exchange := newExchange(p, first)
+	exchanged := exchange.follow(ctx)
+	stopping := make(chan time.Time, 1)
+	context.AfterFunc(ctx, func() {
+		stopping <- time.Now()
+		log.InfoContext(ctx, "stopping", "listener_closes_in", s.DrainDelay.String(), "requests_end_within", s.ShutdownTimeout.String())
+	})
+	transport := http.Transport{TLS: p.guard.tls, H2C: s.H2C, Connections: p.connections}
+	err = http.Serve(ctx, http.NewServer(exchange, transport, log, timing, plan.Kinds), transport.Connections.Listener(listener), http.Stop{DrainDelay: s.DrainDelay, Timeout: s.ShutdownTimeout})
+	began := time.Now()
+	if ctx.Err() != nil {
+		began = <-stopping
+	}
+	err = errors.Join(err, exchange.stop(ctx, exchanged, began))
+	stopRunning()
+	log.InfoContext(ctx, "stopped")
+	return err
+}
+
+// unless wraps refusal, which says why a request is refused. The result also refuses all requests while a configured name server
+// turns out to be another sort of server. undone is the text that tells clients that the request had no effect.
+func unless(mq Messaging, undone string, refusal func() error) func() error {
+	return func() error {
+		if err := mq.Misconfigured(); err != nil {
+			return txn.Undone(txn.Coded(err, "the service is not configured"), undone)
+		}
+		return refusal()
+	}
+}
+
+// registerProgram registers the metrics of the Go runtime, the process and the build.
+func registerProgram(reg prometheus.Registerer) {
+	info := prometheus.NewGauge(prometheus.GaugeOpts{
+		Name: "txsvc_build_info", Help: "Always 1; the version is a label.", ConstLabels: prometheus.Labels{"version": Version()},
+	})
+	info.Set(1)
+	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), info)
+}
+
+// workAtOnce returns how many transactions may always run at once. That is more than there are database connections, because
+// transactions spend half of their time at the broker, and share connections under load. docs/benchmark.md shows how the number
+// trades throughput for latency.
+func workAtOnce(connections int32) int { return max(1, int(connections)*3/2) }

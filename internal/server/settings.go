@@ -1,0 +1,237 @@
+package server
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/certs"
+	"github.com/txsvc/txsvc/internal/http"
+	"github.com/txsvc/txsvc/internal/postgres"
+	"github.com/txsvc/txsvc/internal/rocketmq"
+	"github.com/txsvc/txsvc/internal/rocketmq/library"
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// Database has the PostgreSQL URL. Commands that need it embed this type.
+type Database struct {
+	DatabaseURL string `env:"TXSVC_DATABASE_URL" placeholder:"URL" help:"PostgreSQL URL."`
+}
+
+// Check returns an error if the URL is missing. A method named Validate would be called by the parser of the command line, before
+// commands have taken missing settings from txsvc dev.
+func (d Database) Check() error {
+	if d.DatabaseURL == "" {
+		return errors.New("TXSVC_DATABASE_URL is not set: it names the PostgreSQL database, e.g. postgres://user@host/db")
+	}
+	return nil
+}
+
+// Cluster has the settings for connections to RocketMQ.
+type Cluster struct {
+	Nameservers []string `env:"TXSVC_NAMESERVERS" placeholder:"HOST:PORT" help:"RocketMQ name servers, comma-separated."`
+	Proxy       string   `env:"TXSVC_PROXY" placeholder:"HOST:PORT" help:"gRPC address of a RocketMQ 5 proxy, instead of name servers, for clusters that show nothing else (docs/proxy.md)."`
+	AccessKey   string   `env:"TXSVC_ROCKETMQ_ACCESS_KEY" placeholder:"KEY" help:"Access key of the broker's access control."`
+	SecretKey   Secret   `env:"TXSVC_ROCKETMQ_SECRET_KEY" placeholder:"KEY" help:"Secret key of the broker's access control."`
+	TLSRoots    string   `name:"rocketmq-tls-ca" env:"TXSVC_ROCKETMQ_TLS_CA" placeholder:"FILE" help:"Roots of the certificates of name servers and brokers, in PEM: they are reached over TLS."`
+	TLSPair     string   `name:"rocketmq-tls-cert" env:"TXSVC_ROCKETMQ_TLS_CERT" placeholder:"FILE" help:"Certificate that is shown to them, in PEM."`
+	TLSPrivate  string   `name:"rocketmq-tls-key" env:"TXSVC_ROCKETMQ_TLS_KEY" placeholder:"FILE" help:"Private key of that certificate, in PEM."`
+}
+
+// Producer has the settings for sending half messages.
+type Producer struct {
+	Group     string `env:"TXSVC_ROCKETMQ_GROUP" default:"txsvc" help:"Producer group, of this service alone."`
+	Transport string `env:"TXSVC_ROCKETMQ_TRANSPORT" default:"native" enum:"native,library" help:"How half messages are sent: native or library."`
+}
+
+// Broker has all RocketMQ settings of the service.
+type Broker struct {
+	Cluster
+	Producer
+}
+
+// Check returns an error if settings are missing or contradict one another.
+func (c Cluster) Check() error {
+	switch {
+	case len(c.Nameservers) > 0 && c.Proxy != "":
+		return errors.New("TXSVC_NAMESERVERS and TXSVC_PROXY exclude each other: with name servers, the service reaches the brokers and promises more")
+	case c.Proxy != "" && !isAddress(c.Proxy):
+		return fmt.Errorf("TXSVC_PROXY: %q is not host:port", c.Proxy)
+	case c.Proxy == "" && len(c.Nameservers) == 0:
+		return errors.New("TXSVC_NAMESERVERS is not set: it names RocketMQ's name servers, e.g. 127.0.0.1:9876")
+	}
+	for _, ns := range c.Nameservers {
+		if !isAddress(ns) {
+			return fmt.Errorf("TXSVC_NAMESERVERS: %q is not host:port", ns)
+		}
+	}
+	if (c.AccessKey == "") != (c.SecretKey == "") {
+		return errors.New("TXSVC_ROCKETMQ_ACCESS_KEY and TXSVC_ROCKETMQ_SECRET_KEY come together")
+	}
+	if (c.TLSPair == "") != (c.TLSPrivate == "") || c.TLSPair != "" && c.TLSRoots == "" {
+		return errors.New("TXSVC_ROCKETMQ_TLS_CERT and TXSVC_ROCKETMQ_TLS_KEY come together, and need TXSVC_ROCKETMQ_TLS_CA")
+	}
+	if c.TLSRoots != "" {
+		if _, err := c.TLS()(); err != nil {
+			return fmt.Errorf("TXSVC_ROCKETMQ_TLS_CA, _CERT and _KEY: %w", err)
+		}
+	}
+	return nil
+}
+
+func isAddress(s string) bool {
+	host, port, err := net.SplitHostPort(s)
+	_, number := strconv.ParseUint(port, 10, 16)
+	return err == nil && number == nil && !strings.ContainsAny(host, "\"' /")
+}
+
+// TLS returns the TLS settings for RocketMQ. They are read again for each connection, so that renewed certificates are used.
+func (c Cluster) TLS() func() (*tls.Config, error) {
+	if c.TLSRoots == "" {
+		return nil
+	}
+	return func() (*tls.Config, error) { return certs.Client(c.TLSRoots, c.TLSPair, c.TLSPrivate) }
+}
+
+// Check returns an error if settings are missing or contradict one another.
+func (b Broker) Check() error {
+	if b.TLSRoots != "" && b.Transport == transportLibrary {
+		return errors.New("TXSVC_ROCKETMQ_TLS_CA needs TXSVC_ROCKETMQ_TRANSPORT=native: the library does not check certificates")
+	}
+	return b.Cluster.Check()
+}
+
+// ClientConfig returns the settings of a client that reaches brokers through name servers.
+func (b Broker) ClientConfig(log *slog.Logger) rocketmq.Config {
+	c := rocketmq.Config{
+		Nameservers: b.Nameservers, Group: b.Group, AccessKey: b.AccessKey, SecretKey: string(b.SecretKey), TLS: b.TLS(),
+		Timing: txn.DefaultTiming(), Logger: log,
+	}
+	if b.Transport == transportLibrary {
+		own := library.Config{
+			Nameservers: c.Nameservers, Group: c.Group, AccessKey: c.AccessKey, SecretKey: c.SecretKey, AnswerWithin: c.Timing.AnswerWithin,
+		}
+		c.Halves = func(remote *remoting.Client) rocketmq.HalfSender { return library.New(own, remote) }
+	}
+	return c
+}
+
+// The ways to send half messages: by package remoting, or through rocketmq-client-go.
+const (
+	TransportNative  = "native"
+	transportLibrary = "library"
+)
+
+// Secret is a string that fmt and slog print as "(secret)".
+type Secret string
+
+// String hides the value.
+func (Secret) String() string { return "(secret)" }
+
+// LogValue hides the value.
+func (Secret) LogValue() slog.Value { return slog.StringValue("(secret)") }
+
+// Options has the settings that serve and dev share.
+type Options struct {
+	Listen          string        `env:"TXSVC_LISTEN" default:"127.0.0.1:8080" help:"Address to listen on. One that is not loopback needs keys, or TXSVC_INSECURE=1."`
+	AllowedHosts    []string      `env:"TXSVC_ALLOWED_HOSTS" placeholder:"HOST[:PORT]" help:"Names that requests may be addressed to, and origins whose pages may send them, beside localhost and IP addresses; checked where they are given, and on loopback; * allows all."`
+	CORSOrigins     []string      `name:"cors-origins" env:"TXSVC_CORS_ORIGINS" placeholder:"ORIGIN" help:"Origins whose pages may send requests from a browser, e.g. https://console.example.com; comma-separated; each is taken literally."`
+	Insecure        bool          `env:"TXSVC_INSECURE" help:"Serve without keys on an address that others can reach."`
+	Config          string        `env:"TXSVC_CONFIG" placeholder:"FILE" help:"YAML file of kinds and topics."`
+	ShutdownTimeout time.Duration `env:"TXSVC_SHUTDOWN_TIMEOUT" default:"25s" help:"How long after its begin a stop waits for requests in flight."`
+	DrainDelay      time.Duration `env:"TXSVC_DRAIN_DELAY" default:"5s" help:"How long requests are still taken after a stop has begun and /readyz fails; a part of the time that the stop has."`
+	Retention       time.Duration `env:"TXSVC_RETENTION" default:"168h" help:"How long transactions are kept once their message is visible, and their ids refused for other requests; 0 keeps them for ever."`
+	Guarding
+	bounding
+	Participants
+	Logging
+}
+
+// Check checks the settings. keyed means that the caller provides API keys itself.
+func (s Options) Check(keyed bool) error {
+	if err := s.bounding.validate(); err != nil {
+		return err
+	}
+	if s.DrainDelay < 0 || s.DrainDelay > 0 && s.DrainDelay >= s.ShutdownTimeout {
+		return fmt.Errorf("TXSVC_DRAIN_DELAY=%s must be shorter than TXSVC_SHUTDOWN_TIMEOUT=%s, of which it is a part, or 0", s.DrainDelay, s.ShutdownTimeout)
+	}
+	if s.Retention != 0 && s.Retention < time.Minute {
+		return errors.New("TXSVC_RETENTION must be at least 1m, or 0 to keep transactions for ever")
+	}
+	for _, name := range s.AllowedHosts {
+		if name == "" || strings.ContainsAny(name, "/ \t@") {
+			return fmt.Errorf("TXSVC_ALLOWED_HOSTS: %q is not a host, host:port or *", name)
+		}
+	}
+	for _, origin := range s.CORSOrigins {
+		if u, err := url.Parse(origin); err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Host == "" || origin != u.Scheme+"://"+u.Host || strings.Contains(origin, "*") {
+			return fmt.Errorf("TXSVC_CORS_ORIGINS: %q is not an origin like https://console.example.com or http://localhost:3000, without a path and without *", origin)
+		}
+	}
+	host, _, err := net.SplitHostPort(s.Listen)
+	if err != nil {
+		return fmt.Errorf("TXSVC_LISTEN: %q is not host:port", s.Listen)
+	}
+	if err := s.Guarding.validate(); err != nil {
+		return err
+	}
+	if !s.Insecure && !Loopback(host) && !keyed && !s.keyed() && s.TLSClientCA == "" {
+		return errOpen(s.Listen)
+	}
+	return nil
+}
+
+// hosts are the names that requests may be addressed to.
+func (s Options) hosts() http.Hosts {
+	return http.Hosts{Names: s.AllowedHosts, Loopback: s.Loopback()}
+}
+
+// Loopback reports whether only this machine can send requests.
+func (s Options) Loopback() bool {
+	host, _, _ := net.SplitHostPort(s.Listen) // validate has checked the format
+	return Loopback(host)
+}
+
+// Loopback reports whether the host is this machine alone.
+func Loopback(host string) bool {
+	if host == "localhost" {
+		return true
+	}
+	ip := net.ParseIP(host)
+	return ip != nil && ip.IsLoopback()
+}
+
+// Logging has the settings of the log, which goes to standard error.
+type Logging struct {
+	LogLevel  string `env:"TXSVC_LOG_LEVEL" default:"info" enum:"debug,info,warn,error" help:"debug, info, warn or error."`
+	LogFormat string `env:"TXSVC_LOG_FORMAT" default:"json" enum:"json,text" help:"json or text."`
+}
+
+// Logger returns the command's logger.
+func (l Logging) Logger(w io.Writer) *slog.Logger {
+	var level slog.Level
+	_ = level.UnmarshalText([]byte(strings.ToUpper(l.LogLevel))) // the command line accepts only valid levels
+	options := &slog.HandlerOptions{Level: level}
+	if l.LogFormat == "text" {
+		return slog.New(slog.NewTextHandler(w, options))
+	}
+	return slog.New(slog.NewJSONHandler(w, options))
+}
+
+// OpenDatabase connects to the database of TXSVC_DATABASE_URL.
+func OpenDatabase(ctx context.Context, url string, timing txn.Timing, log *slog.Logger) (*postgres.DB, error) {
+	db, err := postgres.Open(ctx, url, timing, log)
+	if err != nil {
+		return nil, fmt.Errorf("TXSVC_DATABASE_URL: %w", err)
+	}
+	return db, nil
+}

@@ -1,0 +1,55 @@
+// Package store joins the PostgreSQL adapters into the store of one replica.
+package store
+
+import (
+	"log/slog"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/localtx"
+	"github.com/txsvc/txsvc/internal/localtx/residue"
+	"github.com/txsvc/txsvc/internal/localtx/task"
+	"github.com/txsvc/txsvc/internal/postgres"
+	"github.com/txsvc/txsvc/internal/postgres/accepted"
+	"github.com/txsvc/txsvc/internal/postgres/clock"
+	"github.com/txsvc/txsvc/internal/postgres/history"
+	"github.com/txsvc/txsvc/internal/postgres/leases"
+	"github.com/txsvc/txsvc/internal/postgres/prepared"
+	"github.com/txsvc/txsvc/internal/postgres/producers"
+	"github.com/txsvc/txsvc/internal/postgres/published"
+	"github.com/txsvc/txsvc/internal/postgres/rows"
+)
+
+// Store joins the PostgreSQL adapters for requests, deliveries, the router and /readyz.
+type Store struct {
+	*postgres.DB
+	*rows.Table
+	*rows.Marks
+	*leases.Claims
+	*leases.Leases
+	*producers.Producers
+	*history.Log
+	*accepted.Lists
+	*localtx.Runner
+	*prepared.Decisions
+	*published.Messages
+
+	Residue *residue.Watcher
+	Clock   *clock.Watch
+}
+
+// New returns a store on the database. retains names the kinds whose message bodies stay in their rows after delivery.
+// started is the time since which the store watches the database's clock.
+func New(db *postgres.DB, programs map[string]task.Program, retains []string, started time.Time, log *slog.Logger) *Store {
+	self := producers.NewSelf()
+	known := producers.New(db, self, log)
+	marks := rows.NewMarks(db, self, retains, log)
+	table := rows.New(db, marks, known)
+	watcher, watch := residue.New(db, log), clock.New(db, started, log)
+	return &Store{
+		DB: db, Table: table, Decisions: prepared.New(db, table), Marks: marks, Claims: leases.NewClaims(db, watch), Leases: leases.New(db, self), Producers: known,
+		Log: history.New(db, log), Lists: accepted.New(db), Runner: localtx.New(db, table, self, watcher, programs), Messages: published.New(db), Residue: watcher, Clock: watch,
+	}
+}
+
+// Close ends the local transactions that are left. The database stays open.
+func (s *Store) Close() { s.Runner.Close() }
