@@ -20,34 +20,34 @@ run: ## run PostgreSQL, RocketMQ and the service on this machine; data is kept i
 
 test: ## run all tests; this also downloads and starts the programs that they need, except Go, Java and Maven
 	@.ci/tools
-	go build -o bin/withstack ./internal/tools/withstack
+	go build -o bin/withstack ./test/harness/withstack
 	@PATH="$$(.ci/tools --path):$$PATH" exec bin/withstack .ci/test $(TEST_FLAGS)
 
 test-quick: ## run the tests for daily work, with a real stack
 	@.ci/tools
-	go build -o bin/withstack ./internal/tools/withstack
+	go build -o bin/withstack ./test/harness/withstack
 	@PATH="$$(.ci/tools --path):$$PATH" exec bin/withstack .ci/test-quick
 
 compat: ## try each supported version of PostgreSQL and RocketMQ under faults, and write docs/compatibility.md; COMPAT=4.9.7 runs only the matching cells
-	go test -tags long -count=1 -v -timeout 3h -parallel 2 ./internal/tools/e2e -run 'TestCompatibility/$(COMPAT)' -compat-page "$$PWD/docs/compatibility.md"
+	go test -tags long -count=1 -v -timeout 3h -parallel 2 ./test/e2e -run 'TestCompatibility/$(COMPAT)' -compat-page "$$PWD/docs/compatibility.md"
 
 upgrade-test: ## upgrade from each released commit under load, and go back
-	go test -tags long -count=1 -v -timeout 30m ./internal/tools/e2e -run 'TestUpgrade$$'
+	go test -tags long -count=1 -v -timeout 30m ./test/e2e -run 'TestUpgrade$$'
 
 model: ## test many interleavings of requests and deliveries, with a database and brokers in memory; MODEL="-from 1 -count 100000" explores more
-	go test -count=1 -v -run 'TestPromises$$' ./internal/tools/model -args $(MODEL)
+	go test -count=1 -v -run 'TestPromises$$' ./test/model -args $(MODEL)
 
 fuzz: ## run each fuzz target for FUZZTIME; an input that fails is kept in testdata/fuzz; commit it together with the fix
-	go build -o bin/withstack ./internal/tools/withstack
+	go build -o bin/withstack ./test/harness/withstack
 	@bin/withstack .ci/fuzz $(FUZZTIME)
 
 faults: ## inject each fault many times under load, and count what consumers see; takes an hour (see docs/faults.md); FAULTS="-each 2" is shorter
-	go build -o bin/faults ./internal/tools/faults/cmd
+	go build -o bin/faults ./test/faults/cmd
 	@exec bin/faults $(FAULTS)
 
 lint: ## run gofmt and golangci-lint, which includes vet
 	@test -z "$$(gofmt -l .)" || { gofmt -l . | sed 's/$$/: not formatted (gofmt)/'; exit 1; }
-	go vet ./internal/failpoint # golangci-lint checks only its files for the tag failpoints
+	go vet ./internal/util/failpoint # golangci-lint checks only its files for the tag failpoints
 	golangci-lint run ./...
 
 generate: ## generate all generated files again
@@ -62,11 +62,11 @@ clients: ## generate the clients for TypeScript and Python from openapi.yaml; ne
 	cd clients/python && python3 -m venv .venv && .venv/bin/pip install --quiet --requirement requirements.txt && PATH="$$PWD/.venv/bin:$$PATH" ./generate
 
 bench: ## compare the service with handlers that send no messages (see docs/benchmark.md); BENCH="-only plain,sql" measures less
-	go build -o bin/bench ./internal/tools/bench
+	go build -o bin/bench ./test/bench
 	@exec bin/bench -json bin/bench.json -svg bin/bench.svg $(BENCH)
 
 bench-quick: ## the same in three minutes, with fewer contenders and shorter turns
-	go build -o bin/bench ./internal/tools/bench
+	go build -o bin/bench ./test/bench
 	@exec bin/bench -only plain,sql,go,ordered,outbox -rounds 3 -duration 2s -warm 1s -cold 3s -rates 0.5 -open-rounds 1 -linger 5s $(BENCH)
 
 vuln: ## check dependencies for known vulnerabilities (needs the Internet)
@@ -81,7 +81,7 @@ release: ## make all that a release has, in dist/: VERSION=v1.2.3
 
 release-test: ## install each artifact of a release in an empty directory, and post an order with it
 	@.ci/tools
-	PATH="$$(.ci/tools --path):$$PATH" go test -tags long -count=1 -v -timeout 30m ./internal/tools/e2e -run 'Test(Release|Install)$$'
+	PATH="$$(.ci/tools --path):$$PATH" go test -tags long -count=1 -v -timeout 30m ./test/e2e -run 'Test(Release|Install)$$'
 
 tools: ## install the linter
 	go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)

@@ -9,8 +9,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/txsvc/txsvc/internal/localtx/task"
-	"github.com/txsvc/txsvc/internal/payload"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/txn/payload"
 )
 
 // Handler is a local transaction in Go.

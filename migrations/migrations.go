@@ -20,8 +20,8 @@ import (
 	"github.com/pressly/goose/v3"
 	"github.com/pressly/goose/v3/database"
 
-	"github.com/txsvc/txsvc/internal/pause"
-	"github.com/txsvc/txsvc/internal/pgurl"
+	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/internal/util/pgurl"
 )
 
 //go:embed core/*.sql example/*.sql

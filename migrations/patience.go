@@ -10,7 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/txsvc/txsvc/internal/pause"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 const (

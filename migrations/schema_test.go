@@ -8,8 +8,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/txsvc/txsvc/internal/tools/stacktest"
 	"github.com/txsvc/txsvc/migrations"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // Up removes "$user" from the search path. The tests connect as txsvc, so "$user" stands for the service's schema.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/txsvc/txsvc/internal/tools/stacktest"
 	"github.com/txsvc/txsvc/migrations"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // The migration that adds tenants keeps the earlier columns of the view txsvc.current. Existing rows, and rows that the previous

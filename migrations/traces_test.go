@@ -3,8 +3,8 @@ package migrations_test
 import (
 	"testing"
 
-	"github.com/txsvc/txsvc/internal/tools/stacktest"
 	"github.com/txsvc/txsvc/migrations"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // Messages that were parked for a bad trace context are due after the migration. Other parked messages stay parked.

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/delivery/evidence"
-	"github.com/txsvc/txsvc/internal/pause"
 	"github.com/txsvc/txsvc/internal/rocketmq"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // maxLate limits the deliveries in the background. Further messages wait for a later check-back.

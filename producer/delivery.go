@@ -5,9 +5,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/pause"
 	"github.com/txsvc/txsvc/internal/rocketmq"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // delivery makes the message of one committed transaction visible, once. Every commit of a half message makes another copy, and

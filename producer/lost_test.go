@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/tools/proxy"
-	"github.com/txsvc/txsvc/internal/tools/stacktest"
 	"github.com/txsvc/txsvc/producer"
+	"github.com/txsvc/txsvc/test/harness/proxy"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // A commit whose request or reply is lost makes the message visible exactly once.

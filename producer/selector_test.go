@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/selector"
-	"github.com/txsvc/txsvc/internal/tools/stacktest"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/producer"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // JavaHash picks the same queues as Java's SelectMessageQueueByHash.
@@ -29,7 +29,7 @@ func TestJavaHashEqualsJava(t *testing.T) {
 	defer cancel()
 	java := exec.CommandContext(ctx, "java", append([]string{
 		"-XX:TieredStopAtLevel=1", "-Dfile.encoding=UTF-8", "-Dsun.jnu.encoding=UTF-8", "-cp", stack.Classpath,
-		"../internal/tools/e2e/testdata/OrderProducer.java", strings.Join(stack.Nameservers, ";"), s.topic,
+		"../test/e2e/testdata/OrderProducer.java", strings.Join(stack.Nameservers, ";"), s.topic,
 	}, keys...)...)
 	java.Env = append(java.Environ(), "HOME="+t.TempDir(), "LC_ALL=C.UTF-8") // where the client writes its log
 	out, err := java.CombinedOutput()

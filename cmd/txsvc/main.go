@@ -3,7 +3,7 @@ package main
 
 import (
 	"github.com/txsvc/txsvc"
-	"github.com/txsvc/txsvc/internal/orders"
+	"github.com/txsvc/txsvc/internal/localtx/orders"
 )
 
 func main() { txsvc.Main(txsvc.WithHandler("orders", orders.Handler{})) }

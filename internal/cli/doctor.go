@@ -14,8 +14,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/txsvc/txsvc/internal/cli/doctor"
 	"github.com/txsvc/txsvc/internal/config"
-	"github.com/txsvc/txsvc/internal/doctor"
 	"github.com/txsvc/txsvc/internal/http"
 	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/postgres/accepted"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"github.com/txsvc/txsvc/internal/nearest"
+	"github.com/txsvc/txsvc/internal/util/nearest"
 )
 
 // lists parses settings that are lists. It ignores spaces around commas, and empty entries.

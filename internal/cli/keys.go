@@ -15,8 +15,8 @@ import (
 
 	"github.com/txsvc/txsvc/internal/server"
 
-	"github.com/txsvc/txsvc/internal/access"
-	"github.com/txsvc/txsvc/internal/access/keyfile"
+	"github.com/txsvc/txsvc/internal/auth/access"
+	"github.com/txsvc/txsvc/internal/auth/keyfile"
 	"github.com/txsvc/txsvc/internal/postgres/apikeys"
 	"github.com/txsvc/txsvc/internal/txn"
 )

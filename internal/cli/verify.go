@@ -13,7 +13,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/server"
 
-	"github.com/txsvc/txsvc/internal/verify"
+	"github.com/txsvc/txsvc/internal/cli/verify"
 )
 
 type verifyCommand struct {

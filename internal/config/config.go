@@ -18,9 +18,9 @@ import (
 
 	"github.com/txsvc/txsvc/internal/localtx/sqlstate"
 	"github.com/txsvc/txsvc/internal/localtx/sqltext"
-	"github.com/txsvc/txsvc/internal/plaintext"
 	"github.com/txsvc/txsvc/internal/selector"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/plaintext"
 )
 
 // File is a configuration file that was read.

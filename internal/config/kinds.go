@@ -13,9 +13,9 @@ import (
 
 	"github.com/txsvc/txsvc/internal/localtx/sqlstate"
 	"github.com/txsvc/txsvc/internal/localtx/sqltext"
-	"github.com/txsvc/txsvc/internal/nearest"
-	"github.com/txsvc/txsvc/internal/payload"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/txn/payload"
+	"github.com/txsvc/txsvc/internal/util/nearest"
 )
 
 // timing has the default and the limits of a kind's timeout.

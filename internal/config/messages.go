@@ -6,8 +6,8 @@ import (
 
 	"github.com/goccy/go-yaml/ast"
 
-	"github.com/txsvc/txsvc/internal/further"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/txn/further"
 )
 
 // messages reads the rules for the further messages of a kind.

@@ -8,7 +8,7 @@ import (
 	"github.com/goccy/go-yaml/token"
 
 	"github.com/txsvc/txsvc/internal/localtx/sqltext"
-	"github.com/txsvc/txsvc/internal/plaintext"
+	"github.com/txsvc/txsvc/internal/util/plaintext"
 )
 
 // YAML reads some texts differently than their authors mean them, and reports no error. This file finds those that

@@ -29,8 +29,8 @@ import (
 	"github.com/txsvc/txsvc/internal/delivery/lines"
 	"github.com/txsvc/txsvc/internal/delivery/outbox"
 	"github.com/txsvc/txsvc/internal/delivery/publishing"
-	"github.com/txsvc/txsvc/internal/pause"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // Service runs all deliveries of a process. It is safe for concurrent use.

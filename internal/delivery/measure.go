@@ -10,8 +10,8 @@ import (
 
 	"github.com/txsvc/txsvc/internal/delivery/evidence"
 	"github.com/txsvc/txsvc/internal/delivery/groups"
-	"github.com/txsvc/txsvc/internal/pause"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // pending counts the pending rows for the metrics. While the database cannot be read, the counts are absent, because nobody

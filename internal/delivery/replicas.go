@@ -5,8 +5,8 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/pause"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // announceAfter is how long this process tries to deliver new rows alone before it asks other replicas for help. It also

@@ -13,8 +13,8 @@ import (
 
 	"github.com/txsvc/txsvc/internal/delivery/evidence"
 	"github.com/txsvc/txsvc/internal/delivery/groups"
-	"github.com/txsvc/txsvc/internal/pause"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // Retired knows the brokers that operators have declared gone for good.

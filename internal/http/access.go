@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/txsvc/txsvc/internal/access"
+	"github.com/txsvc/txsvc/internal/auth/access"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 

@@ -19,7 +19,7 @@ import (
 	"github.com/go-chi/chi/v5"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/txsvc/txsvc/internal/access"
+	"github.com/txsvc/txsvc/internal/auth/access"
 	httpapi "github.com/txsvc/txsvc/internal/http"
 	"github.com/txsvc/txsvc/internal/txn"
 )

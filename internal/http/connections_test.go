@@ -19,9 +19,9 @@ import (
 	"golang.org/x/net/http2/hpack"
 
 	httpapi "github.com/txsvc/txsvc/internal/http"
-	"github.com/txsvc/txsvc/internal/tools/await"
-	"github.com/txsvc/txsvc/internal/tools/ca"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/ca"
 )
 
 const getHealth = "GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n"

@@ -19,8 +19,8 @@ import (
 	"github.com/getkin/kin-openapi/routers/gorillamux"
 	"github.com/go-chi/chi/v5"
 
-	contracts "github.com/txsvc/txsvc/internal/tools/contract"
 	"github.com/txsvc/txsvc/internal/txn"
+	contracts "github.com/txsvc/txsvc/test/harness/contract"
 )
 
 // document is openapi.yaml with functions that check requests and answers against it.

@@ -8,9 +8,9 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/txsvc/txsvc/internal/access"
-	"github.com/txsvc/txsvc/internal/strictjson"
+	"github.com/txsvc/txsvc/internal/auth/access"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/strictjson"
 )
 
 // decide answers a request to commit or roll back one prepared transaction.

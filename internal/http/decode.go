@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/strictjson"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/strictjson"
 )
 
 // maxFieldErrors is the largest number of mistakes that one answer lists.

@@ -14,9 +14,9 @@ import (
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
 
-	"github.com/txsvc/txsvc/internal/access"
+	"github.com/txsvc/txsvc/internal/auth/access"
 	httpapi "github.com/txsvc/txsvc/internal/http"
-	"github.com/txsvc/txsvc/internal/tools/browser"
+	"github.com/txsvc/txsvc/test/harness/browser"
 )
 
 // In a real browser, the page shows every operation, loads nothing from other servers, and logs no error.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/goccy/go-yaml"
 
-	"github.com/txsvc/txsvc/internal/strictjson"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/strictjson"
 )
 
 // samplePath is the example of a kind's own path in openapi.yaml. The served document has the real paths of the kinds

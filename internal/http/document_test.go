@@ -14,9 +14,9 @@ import (
 	"github.com/getkin/kin-openapi/routers/gorillamux"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/txsvc/txsvc/internal/payload"
-	contracts "github.com/txsvc/txsvc/internal/tools/contract"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/txn/payload"
+	contracts "github.com/txsvc/txsvc/test/harness/contract"
 )
 
 // schemasOfOthers are schema files that refer to one another and to parts of themselves.
@@ -40,7 +40,7 @@ func TestOpenAPIHasTheKinds(t *testing.T) {
 		}
 		return s
 	}
-	orderSchema, err := payload.Compile(os.DirFS("../orders"), "order.json")
+	orderSchema, err := payload.Compile(os.DirFS("../localtx/orders"), "order.json")
 	if err != nil {
 		t.Fatal(err)
 	}

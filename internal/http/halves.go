@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/txsvc/txsvc/internal/access"
+	"github.com/txsvc/txsvc/internal/auth/access"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 

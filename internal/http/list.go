@@ -14,9 +14,9 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/txsvc/txsvc/internal/access"
-	"github.com/txsvc/txsvc/internal/cursor"
+	"github.com/txsvc/txsvc/internal/auth/access"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/cursor"
 )
 
 // Records lists transactions and their history; txn.Records implements it. Errors are *txn.Error.

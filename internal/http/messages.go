@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/messages"
-	"github.com/txsvc/txsvc/internal/strictjson"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/strictjson"
 )
 
 // Messages sends messages without a transaction; messages.Service implements it.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/txsvc/txsvc/internal/access"
+	"github.com/txsvc/txsvc/internal/auth/access"
 	httpapi "github.com/txsvc/txsvc/internal/http"
 	"github.com/txsvc/txsvc/internal/txn"
 )

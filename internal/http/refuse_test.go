@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/txsvc/txsvc/internal/tools/refusals"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/refusals"
 )
 
 // TestRefused: each malformed request gets its exact answer, and reaches nothing behind the API. Cases marked Deep need real

@@ -11,9 +11,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/txsvc/txsvc/internal/payload"
-	contracts "github.com/txsvc/txsvc/internal/tools/contract"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/txn/payload"
+	contracts "github.com/txsvc/txsvc/test/harness/contract"
 )
 
 // serveSchemas returns the document of an instance that has one kind for each schema.

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	httpapi "github.com/txsvc/txsvc/internal/http"
-	"github.com/txsvc/txsvc/internal/tools/await"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/await"
 )
 
 // running is a server whose one request blocks until the test lets it finish.

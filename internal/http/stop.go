@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/pause"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // A stopping server waits for clients that have just connected, at most for arriveWithin. It polls at the interval arriveEvery,

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	httpapi "github.com/txsvc/txsvc/internal/http"
-	"github.com/txsvc/txsvc/internal/tools/await"
+	"github.com/txsvc/txsvc/test/harness/await"
 )
 
 // TestStopAnswersEachConnection: clients open a connection for each request while the server stops, as nginx does. Each connection

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/txsvc/txsvc/internal/access"
+	"github.com/txsvc/txsvc/internal/auth/access"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 

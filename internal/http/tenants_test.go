@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/txsvc/txsvc/internal/access"
+	"github.com/txsvc/txsvc/internal/auth/access"
 	httpapi "github.com/txsvc/txsvc/internal/http"
 	"github.com/txsvc/txsvc/internal/txn"
 )

@@ -6,12 +6,12 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/localtx/task"
-	"github.com/txsvc/txsvc/internal/tools/await"
-	"github.com/txsvc/txsvc/internal/tools/pgtest"
-	"github.com/txsvc/txsvc/internal/tools/stacktest"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/pgtest"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // crashing is an environment with its own PostgreSQL, whose WAL writer is stopped. A crash therefore loses the last commits that

@@ -6,9 +6,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/txsvc/txsvc/internal/localtx/sqlstate"
-	"github.com/txsvc/txsvc/internal/tools/pgtest"
-	"github.com/txsvc/txsvc/internal/tools/stacktest"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/pgtest"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // Databases and users can have defaults that change how a text, an escape or a time is read. The service's sessions must

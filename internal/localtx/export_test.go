@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/tools/await"
+	"github.com/txsvc/txsvc/test/harness/await"
 )
 
 // Hold waits until no convoy runs, and starts none until release is called. Then the waiting local transactions share a

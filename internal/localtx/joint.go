@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/failpoint"
 	"github.com/txsvc/txsvc/internal/localtx/task"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/failpoint"
 )
 
 // joint lets the local transactions of several requests share a round trip, each in its own database transaction; see

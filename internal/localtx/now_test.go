@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/tools/pgtest"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
 const docs = `CREATE TABLE docs (id text PRIMARY KEY, n int NOT NULL DEFAULT 0, created_at timestamptz NOT NULL DEFAULT now(), updated_at timestamptz NOT NULL DEFAULT now());

@@ -11,8 +11,8 @@ import (
 
 	"github.com/txsvc/txsvc/internal/localtx/sqlstate"
 	"github.com/txsvc/txsvc/internal/localtx/task"
-	"github.com/txsvc/txsvc/internal/tools/pgtest"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
 const pair = `CREATE TABLE pair (name text PRIMARY KEY, n int NOT NULL); INSERT INTO pair VALUES ('a', 0), ('b', 0)`

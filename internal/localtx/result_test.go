@@ -14,8 +14,8 @@ import (
 
 	"github.com/txsvc/txsvc/internal/localtx/sqlstate"
 	"github.com/txsvc/txsvc/internal/localtx/task"
-	"github.com/txsvc/txsvc/internal/tools/pgtest"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
 // A result larger than the kind's limit is refused and nothing is committed, for every sort of local transaction. The

@@ -10,8 +10,8 @@ import (
 	"github.com/txsvc/txsvc/internal/localtx/sqlstate"
 	"github.com/txsvc/txsvc/internal/localtx/sqltext"
 	"github.com/txsvc/txsvc/internal/localtx/task"
-	"github.com/txsvc/txsvc/internal/tools/pgtest"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
 // statements returns an SQL program with the given answers to SQLSTATEs, as the file of kinds would declare it.

@@ -11,7 +11,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/txsvc/txsvc/internal/tools/pgtest"
+	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
 var tableRows = flag.Int("rows", 1_000_000, "rows of the large table in BenchmarkTableSize")

@@ -9,9 +9,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/txsvc/txsvc/internal/failpoint"
 	"github.com/txsvc/txsvc/internal/localtx/task"
 	"github.com/txsvc/txsvc/internal/postgres/rows"
+	"github.com/txsvc/txsvc/internal/util/failpoint"
 )
 
 // steps runs a local transaction in several round trips.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/txsvc/txsvc/internal/instruments"
 	"github.com/txsvc/txsvc/internal/messages"
+	"github.com/txsvc/txsvc/internal/telemetry/instruments"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 

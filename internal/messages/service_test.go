@@ -10,11 +10,11 @@ import (
 
 	"github.com/txsvc/txsvc/internal/messages"
 	"github.com/txsvc/txsvc/internal/selector"
-	"github.com/txsvc/txsvc/internal/tools/await"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/await"
 
-	"github.com/txsvc/txsvc/internal/devstack"
-	"github.com/txsvc/txsvc/internal/tools/stacktest"
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // TestOneKeyOneQueue: in every mode, a message appears in the queue that the selector picks for its key, and the answer

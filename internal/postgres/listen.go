@@ -7,8 +7,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/txsvc/txsvc/internal/pause"
 	"github.com/txsvc/txsvc/internal/postgres/sessions"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // channel is the LISTEN channel on which replicas tell one another that a message waits for delivery.

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/postgres/producers"
-	"github.com/txsvc/txsvc/internal/tools/pgtest"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
 // many is the number of delivered rows next to the few that the statements need. If PostgreSQL chooses to read a table of

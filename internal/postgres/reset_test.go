@@ -9,7 +9,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/postgres/apikeys"
 	"github.com/txsvc/txsvc/internal/postgres/retention"
-	"github.com/txsvc/txsvc/internal/tools/pgtest"
+	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
 // TestDeletedRowsAreRestored: the rows that the service keeps for itself come back, and all replicas use the same key of cursors.

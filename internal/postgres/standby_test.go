@@ -6,11 +6,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/devstack"
-	"github.com/txsvc/txsvc/internal/tools/await"
-	"github.com/txsvc/txsvc/internal/tools/pgtest"
-	"github.com/txsvc/txsvc/internal/tools/stacktest"
+	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/pgtest"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // standbyEnv is a store on a database with a synchronous standby.

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/pause"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // Programs without a common table of leases claim a message in its broker's log. A claim is a half message that is rolled back at

@@ -13,12 +13,12 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/library"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
-	"github.com/txsvc/txsvc/internal/tools/await"
-	"github.com/txsvc/txsvc/internal/tools/stacktest"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // TestMain looks for leaked goroutines, but ignores those of rocketmq-client-go. One belongs to a cache, and runs in every

@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/failpoint"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/failpoint"
 )
 
 // SendBatch sends several messages to one queue; see delivery.Broker.

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/pause"
 	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // This file gets a message into its queue, although a proxy picks the queue by a route that can change at any time, and does not

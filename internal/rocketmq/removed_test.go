@@ -5,11 +5,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
-	"github.com/txsvc/txsvc/internal/tools/await"
-	"github.com/txsvc/txsvc/internal/tools/stacktest"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // TestEndAfterTheTopicChanged checks an assumption of package routing against the broker: it makes a committed half message

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/tools/proxy"
-	"github.com/txsvc/txsvc/internal/tools/stacktest"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/proxy"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // pipe is a connection through a proxy that only copies bytes.

@@ -5,9 +5,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/failpoint"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/failpoint"
 )
 
 // Sender sends messages, and ends half messages. It stops sending half messages to a broker that fails; see breaker.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/txsvc/txsvc/internal/jsonpointer"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/jsonpointer"
 )
 
 // byShardKey chooses the lane by the shard key, so that all messages of a key go to one lane.

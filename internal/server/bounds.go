@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/txsvc/txsvc/internal/access"
+	"github.com/txsvc/txsvc/internal/auth/access"
 )
 
 // bounding has the settings that limit the load.

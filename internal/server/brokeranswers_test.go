@@ -19,11 +19,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/txsvc/txsvc/internal/http"
-	"github.com/txsvc/txsvc/internal/instruments"
 	"github.com/txsvc/txsvc/internal/messages"
 	"github.com/txsvc/txsvc/internal/rocketmq"
 	"github.com/txsvc/txsvc/internal/routing"
 	"github.com/txsvc/txsvc/internal/selector"
+	"github.com/txsvc/txsvc/internal/telemetry/instruments"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 

@@ -18,7 +18,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/config"
 	"github.com/txsvc/txsvc/internal/selector"
-	"github.com/txsvc/txsvc/internal/tools/await"
+	"github.com/txsvc/txsvc/test/harness/await"
 )
 
 // records is a log that several goroutines write.

@@ -13,18 +13,18 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/txsvc/txsvc/internal/cursor"
 	"github.com/txsvc/txsvc/internal/delivery"
 	parties "github.com/txsvc/txsvc/internal/delivery/participants"
-	"github.com/txsvc/txsvc/internal/failpoint"
 	"github.com/txsvc/txsvc/internal/http"
-	"github.com/txsvc/txsvc/internal/instruments"
 	"github.com/txsvc/txsvc/internal/messages"
 	"github.com/txsvc/txsvc/internal/participant"
 	"github.com/txsvc/txsvc/internal/postgres/sequences"
 	"github.com/txsvc/txsvc/internal/routing"
 	"github.com/txsvc/txsvc/internal/server/store"
+	"github.com/txsvc/txsvc/internal/telemetry/instruments"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/cursor"
+	"github.com/txsvc/txsvc/internal/util/failpoint"
 )
 
 // generation has the parts of a service that depend on its kinds. After a reload, a new generation takes the requests, and the

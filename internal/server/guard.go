@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"log/slog"
 
-	"github.com/txsvc/txsvc/internal/access"
-	"github.com/txsvc/txsvc/internal/access/keyfile"
-	"github.com/txsvc/txsvc/internal/access/token"
-	"github.com/txsvc/txsvc/internal/certs"
+	"github.com/txsvc/txsvc/internal/auth/access"
+	"github.com/txsvc/txsvc/internal/auth/certs"
+	"github.com/txsvc/txsvc/internal/auth/keyfile"
+	"github.com/txsvc/txsvc/internal/auth/token"
 	"github.com/txsvc/txsvc/internal/http"
 	"github.com/txsvc/txsvc/internal/postgres/apikeys"
 )

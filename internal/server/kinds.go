@@ -7,10 +7,10 @@ import (
 
 	"github.com/txsvc/txsvc/internal/config"
 	"github.com/txsvc/txsvc/internal/delivery/publishing"
-	"github.com/txsvc/txsvc/internal/further"
 	"github.com/txsvc/txsvc/internal/localtx/task"
 	"github.com/txsvc/txsvc/internal/selector"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/txn/further"
 )
 
 // Kinds makes the kinds of the configuration, sorted by name, and their local transactions.

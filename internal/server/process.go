@@ -7,14 +7,14 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/txsvc/txsvc/internal/access"
+	"github.com/txsvc/txsvc/internal/auth/access"
 	"github.com/txsvc/txsvc/internal/http"
 	"github.com/txsvc/txsvc/internal/participant"
 	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/postgres/apikeys"
 	"github.com/txsvc/txsvc/internal/postgres/audit"
 	"github.com/txsvc/txsvc/internal/postgres/retention"
-	"github.com/txsvc/txsvc/internal/traces"
+	"github.com/txsvc/txsvc/internal/telemetry/traces"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 

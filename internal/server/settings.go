@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/certs"
+	"github.com/txsvc/txsvc/internal/auth/certs"
 	"github.com/txsvc/txsvc/internal/http"
 	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/rocketmq"

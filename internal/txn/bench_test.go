@@ -9,7 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/txsvc/txsvc/internal/instruments"
+	"github.com/txsvc/txsvc/internal/telemetry/instruments"
 )
 
 // BenchmarkSubmit measures Submit for a request of the usual size. Routing, broker and store are fakes that return at once.

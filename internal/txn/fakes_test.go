@@ -12,7 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/txsvc/txsvc/internal/instruments"
+	"github.com/txsvc/txsvc/internal/telemetry/instruments"
 )
 
 // world fakes all dependencies of a Service. A test overrides a method by setting its function field. The method notes returns

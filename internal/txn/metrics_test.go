@@ -6,7 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/txsvc/txsvc/internal/instruments"
+	"github.com/txsvc/txsvc/internal/telemetry/instruments"
 )
 
 // seriesOf counts the series of each metric like Prometheus: a histogram has one per bucket, its sum and its count.

@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 
-	"github.com/txsvc/txsvc/internal/instruments"
+	"github.com/txsvc/txsvc/internal/telemetry/instruments"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/txsvc/txsvc/internal/instruments"
+	"github.com/txsvc/txsvc/internal/telemetry/instruments"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/pause"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // declareEvery is the pause between two checks that the database still has the topics.

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/pause"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // These are the pauses between two polls of the table. One poll costs about 0.1 ms of CPU time.

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/delivery/groups"
-	"github.com/txsvc/txsvc/internal/pause"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // The budget of the relay. Large batches cost least, but each keeps two cores busy for a fifth of a second. So while

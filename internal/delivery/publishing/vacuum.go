@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/pause"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // Each batch has to pass the index entries of all messages that were sent since the last vacuum. Autovacuum comes once a minute at

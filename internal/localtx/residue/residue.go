@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/pause"
 	"github.com/txsvc/txsvc/internal/postgres"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // Residue says what may be left in a session. Each value includes the smaller ones.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/txsvc/txsvc/internal/tools/stacktest"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 func TestMain(m *testing.M) { stacktest.With(m).Run() }

@@ -3,7 +3,7 @@ package sqltext
 import (
 	"slices"
 
-	"github.com/txsvc/txsvc/internal/nearest"
+	"github.com/txsvc/txsvc/internal/util/nearest"
 )
 
 // commands are the first words of PostgreSQL's statements (version 18).

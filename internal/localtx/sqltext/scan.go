@@ -5,7 +5,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/txsvc/txsvc/internal/plaintext"
+	"github.com/txsvc/txsvc/internal/util/plaintext"
 )
 
 // kind is the sort of a token, as far as splitting and parameters need it.

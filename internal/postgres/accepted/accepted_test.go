@@ -12,8 +12,8 @@ import (
 
 	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/postgres/accepted"
-	"github.com/txsvc/txsvc/internal/tools/stacktest"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 func TestMain(m *testing.M) {

@@ -11,9 +11,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/txsvc/txsvc/internal/access"
-	"github.com/txsvc/txsvc/internal/pause"
+	"github.com/txsvc/txsvc/internal/auth/access"
 	"github.com/txsvc/txsvc/internal/postgres"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // readEvery is the interval at which the keys are read. A revoked key stays valid for up to this time.

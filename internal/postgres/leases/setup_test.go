@@ -8,9 +8,9 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/txsvc/txsvc/internal/tools/pgtest"
-	"github.com/txsvc/txsvc/internal/tools/stacktest"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/pgtest"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 func TestMain(m *testing.M) {

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/tools/pgtest"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
 // When the holder of a tracked row's first lease changes the row, the row becomes explicitly pending, and the watermark of

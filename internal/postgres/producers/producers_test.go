@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/postgres/producers"
-	"github.com/txsvc/txsvc/internal/tools/pgtest"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
 // Every process recognizes a half message as the service's own if its process has registered, or if a row names it.

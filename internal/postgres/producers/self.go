@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/pause"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // Self tracks the attempts of this process in memory. It is safe for concurrent use. No row is tracked until the process is

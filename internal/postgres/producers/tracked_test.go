@@ -11,9 +11,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/txsvc/txsvc/internal/postgres/retention"
-	"github.com/txsvc/txsvc/internal/tools/await"
-	"github.com/txsvc/txsvc/internal/tools/pgtest"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
 // delivery returns the column delivery of a row.

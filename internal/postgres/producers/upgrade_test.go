@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/tools/pgtest"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/migrations"
+	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
 // The statements of the last release without tracked rows: it registers every ten minutes, writes a row, and claims one.

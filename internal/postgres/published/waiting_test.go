@@ -4,9 +4,9 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/txsvc/txsvc/internal/tools/await"
-	"github.com/txsvc/txsvc/internal/tools/pgtest"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
 // TestWaitersArePassed: messages without a queue fill several batches. They hold up only their own key, also when its later messages

@@ -16,10 +16,10 @@ import (
 
 	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/postgres/retention"
-	"github.com/txsvc/txsvc/internal/tools/await"
-	"github.com/txsvc/txsvc/internal/tools/pgtest"
-	"github.com/txsvc/txsvc/internal/tools/stacktest"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/pgtest"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 const week = 7 * 24 * time.Hour

@@ -3,8 +3,8 @@ package rows_test
 import (
 	"testing"
 
-	"github.com/txsvc/txsvc/internal/tools/pgtest"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
 // Values that all rows of a kind share are literals in the statement. They may contain any character, whether

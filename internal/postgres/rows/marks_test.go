@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/tools/await"
-	"github.com/txsvc/txsvc/internal/tools/pgtest"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
 // pendingRows inserts committed rows "tx-<first>" … "tx-<last>".

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/txsvc/txsvc/internal/tools/pgtest"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
 func TestRunFindsNothing(t *testing.T) {

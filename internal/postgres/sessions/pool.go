@@ -8,8 +8,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/txsvc/txsvc/internal/pgurl"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/pgurl"
 )
 
 // defaultMaxConns is the pool's size if the URL does not set pool_max_conns.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/txsvc/txsvc/internal/localtx/task"
 	"github.com/txsvc/txsvc/internal/postgres"
-	"github.com/txsvc/txsvc/internal/tools/pgtest"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
 // Sessions never run with synchronous_commit off. Otherwise a crash of the server could undo a commit whose message is visible.

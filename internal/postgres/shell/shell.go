@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/txsvc/txsvc/internal/pgurl"
+	"github.com/txsvc/txsvc/internal/util/pgurl"
 )
 
 // Result is what one statement returned.

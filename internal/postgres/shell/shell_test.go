@@ -7,7 +7,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/txsvc/txsvc/internal/postgres/shell"
-	"github.com/txsvc/txsvc/internal/tools/stacktest"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(stacktest.With(m)) }

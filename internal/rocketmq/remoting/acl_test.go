@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/devstack"
-	"github.com/txsvc/txsvc/internal/tools/stacktest"
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // AclClientRPCHook of RocketMQ 5.4.0 has computed the expected signatures.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/pause"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // Admin changes topics, and reads the settings of topics and brokers.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/tools/await"
+	"github.com/txsvc/txsvc/test/harness/await"
 )
 
 // batchOf returns a batch of n messages, each with every field that a message can have.

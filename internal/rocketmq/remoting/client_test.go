@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/tools/await"
-	"github.com/txsvc/txsvc/internal/tools/stacktest"
+	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 func TestConfigIsChecked(t *testing.T) {

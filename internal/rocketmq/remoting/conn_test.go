@@ -13,7 +13,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/txsvc/txsvc/internal/tools/await"
+	"github.com/txsvc/txsvc/test/harness/await"
 )
 
 // peer is a fake broker at the other end of a connection. Unlike with a real broker, the test decides when it reads and replies.

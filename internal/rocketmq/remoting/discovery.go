@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/pause"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // Intervals for refreshing the brokers and routes from the name servers.

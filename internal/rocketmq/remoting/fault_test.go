@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/devstack"
-	"github.com/txsvc/txsvc/internal/tools/await"
-	"github.com/txsvc/txsvc/internal/tools/stacktest"
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // eager returns settings with which a broker sends the first check-back after about two seconds.

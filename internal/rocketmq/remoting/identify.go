@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/pause"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // Errors for an address in Config.Nameservers that belongs to another kind of server.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/tools/await"
+	"github.com/txsvc/txsvc/test/harness/await"
 )
 
 // A connection without answers to its heartbeats is replaced, because a device on the way may drop everything that is sent.

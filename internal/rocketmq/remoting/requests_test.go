@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/tools/await"
+	"github.com/txsvc/txsvc/test/harness/await"
 )
 
 func codecs(t *testing.T, test func(t *testing.T, c *Client)) {

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/tools/stacktest"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 func TestUniqKeysAreUnique(t *testing.T) {

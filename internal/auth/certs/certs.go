@@ -1,0 +1,94 @@
+// Package certs loads TLS certificates: those of the service, which it reloads when their files change, and those for connections
+// to RocketMQ. Of this module, it imports only watch.
+package certs
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"sync/atomic"
+
+	"github.com/txsvc/txsvc/internal/util/watch"
+)
+
+// Files are the names of PEM files.
+type Files struct {
+	Cert string // the certificate, followed by those between it and the root
+	Key  string // its private key
+	// ClientCA has the roots of the clients' certificates. If it is empty, clients need no certificate.
+	ClientCA string
+}
+
+// Validate returns an error if a setting is missing.
+func (f Files) Validate() error {
+	if (f.Cert == "") != (f.Key == "") {
+		return errors.New("TXSVC_TLS_CERT and TXSVC_TLS_KEY come together")
+	}
+	if f.ClientCA != "" && f.Cert == "" {
+		return errors.New("TXSVC_TLS_CLIENT_CA needs TXSVC_TLS_CERT and TXSVC_TLS_KEY: clients show certificates over TLS only")
+	}
+	return nil
+}
+
+// Open returns the TLS configuration of a server. While the returned watcher runs, new connections use the current files. If
+// these are broken, the last good ones stay in use.
+func Open(files Files, log *slog.Logger) (*tls.Config, *watch.Files, error) {
+	var current atomic.Pointer[tls.Config]
+	paths := []string{files.Cert, files.Key}
+	if files.ClientCA != "" {
+		paths = append(paths, files.ClientCA)
+	}
+	watched, err := watch.Open("the TLS certificate", paths, func(texts [][]byte) error {
+		config, err := load(files, texts)
+		if err == nil {
+			current.Store(config)
+		}
+		return err
+	}, log)
+	if err != nil {
+		return nil, nil, err
+	}
+	config := current.Load().Clone()
+	config.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) { return current.Load(), nil }
+	return config, watched, nil
+}
+
+func load(files Files, texts [][]byte) (*tls.Config, error) {
+	pair, err := tls.X509KeyPair(texts[0], texts[1])
+	if err != nil {
+		return nil, fmt.Errorf("%s and %s: %w", files.Cert, files.Key, err)
+	}
+	config := &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{pair}, NextProtos: []string{"h2", "http/1.1"}}
+	if files.ClientCA != "" {
+		config.ClientAuth, config.ClientCAs = tls.RequireAndVerifyClientCert, x509.NewCertPool()
+		if !config.ClientCAs.AppendCertsFromPEM(texts[2]) {
+			return nil, fmt.Errorf("%s: has no certificate", files.ClientCA)
+		}
+	}
+	return config, nil
+}
+
+// Client returns the TLS configuration for connections to servers whose certificates are issued by the authorities in
+// the file roots. cert and key name the client's own certificate, or are empty.
+func Client(roots, cert, key string) (*tls.Config, error) {
+	text, err := os.ReadFile(roots) //nolint:gosec // the operator names it
+	if err != nil {
+		return nil, err //nolint:wrapcheck // the error already names the file
+	}
+	config := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: x509.NewCertPool()}
+	if !config.RootCAs.AppendCertsFromPEM(text) {
+		return nil, fmt.Errorf("%s: has no certificate", roots)
+	}
+	if cert == "" {
+		return config, nil
+	}
+	pair, err := tls.LoadX509KeyPair(cert, key)
+	if err != nil {
+		return nil, fmt.Errorf("%s and %s: %w", cert, key, err)
+	}
+	config.Certificates = []tls.Certificate{pair}
+	return config, nil
+}

@@ -1,0 +1,305 @@
+package keyfile_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"go.uber.org/goleak"
+
+	"github.com/txsvc/txsvc/internal/auth/access"
+	"github.com/txsvc/txsvc/internal/auth/keyfile"
+	"github.com/txsvc/txsvc/test/harness/await"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+const patience = 20 * time.Second
+
+func newKey(name, text string) access.Key {
+	return access.Key{
+		Principal: access.Principal{Name: name, Scopes: []access.Scope{access.ScopeSubmit, access.ScopeReadPayload}},
+		Hash:      access.HashOf(text), Created: time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC),
+	}
+}
+
+func add(t testing.TB, path string, k access.Key) {
+	t.Helper()
+	if err := keyfile.Change(path, func(keys []access.Key) ([]access.Key, error) { return append(keys, k), nil }); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestWhatIsWrittenIsRead(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "keys.yaml")
+	full := newKey("shop", "a")
+	full.Kinds, full.Topics, full.Tenant = []string{"order.create", `od"d: # <k>`, "größe", "~", "true", "0x1"}, []string{"orders"}, "acme.eu_1-x"
+	full.Expires = full.Created.Add(time.Hour)
+	plain := newKey("12e3", "b")
+	add(t, path, full)
+	add(t, path, plain)
+	got, err := keyfile.List(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if diff := cmp.Diff([]access.Key{full, plain}, got); diff != "" {
+		t.Errorf("(-want +got):\n%s", diff)
+	}
+	info, err := os.Stat(path)
+	if err != nil || info.Mode().Perm() != 0o600 {
+		t.Errorf("got %v (%v), want a file that only its owner may read", info.Mode(), err)
+	}
+	text, _ := os.ReadFile(path)
+	if err := keyfile.Change(path, func([]access.Key) ([]access.Key, error) { return nil, errors.New("no") }); err == nil {
+		t.Error("an error of the change got lost")
+	}
+	if after, _ := os.ReadFile(path); !bytes.Equal(text, after) {
+		t.Error("a failed change has changed the file")
+	}
+	if err := keyfile.Change(path, func([]access.Key) ([]access.Key, error) { return nil, nil }); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := keyfile.List(path); err != nil || len(got) != 0 {
+		t.Errorf("got %v (%v), want no key", got, err)
+	}
+}
+
+// The goroutines here stand for processes: the lock belongs to an open file, and each call of Change opens it for
+// itself.
+func TestNoChangeIsLost(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "keys.yaml")
+	const writers, each = 8, 10
+	var all sync.WaitGroup
+	for w := range writers {
+		all.Go(func() {
+			for n := range each {
+				add(t, path, newKey(fmt.Sprintf("w%d-%d", w, n), fmt.Sprint(w, "/", n)))
+				if _, err := keyfile.List(path); err != nil { // a reader never sees half a file
+					t.Error(err)
+				}
+			}
+		})
+	}
+	all.Wait()
+	if keys, err := keyfile.List(path); err != nil || len(keys) != writers*each {
+		t.Errorf("got %d keys (%v), want %d", len(keys), err, writers*each)
+	}
+	left, _ := filepath.Glob(filepath.Join(filepath.Dir(path), "*"))
+	if len(left) != 2 {
+		t.Errorf("got the files %v, want the keys and the lock", left)
+	}
+}
+
+const secret = "hunter2"
+
+func TestMistakesAreNamed(t *testing.T) {
+	hash := access.HashOf("a").String()
+	good := "keys:\n- name: n\n  hash: " + hash + "\n  scopes: [read]\n"
+	for name, tc := range map[string]struct{ text, want string }{
+		"empty":            {"", "f:1: must be one document with the field keys"},
+		"comment":          {"# hunter2", "f:1: must be one document with the field keys"},
+		"two documents":    {good + "---\n" + good, "f:1: must be one document with the field keys"},
+		"no YAML":          {"keys:\n- {name: hunter2", "f:2: is not valid YAML"},
+		"a list":           {"- hunter2", "f:1: the document: must be a mapping with the fields keys"},
+		"other field":      {"keys: []\nhunter2: 1", "f:2: the document: has an unknown field; the fields are keys"},
+		"keys missing":     {"{}", "f:1: keys: must be a list"},
+		"keys no list":     {"keys: hunter2", "f:1: keys: must be a list"},
+		"key no mapping":   {"keys:\n- hunter2", "f:2: keys[0]: must be a mapping with the fields name, hash, scopes, kinds, topics, tenant, created, expires, max_in_flight, rate"},
+		"unknown field":    {good + "  hunter2: x", "f:5: keys[0]: has an unknown field; the fields are name, hash, scopes, kinds, topics, tenant, created, expires, max_in_flight, rate"},
+		"name missing":     {"keys:\n- hash: " + hash + "\n  scopes: [read]", "f:2: keys[0].name: must be 1 to 100 printable ASCII characters without spaces"},
+		"name with space":  {"keys:\n- name: hunter2 x\n  hash: " + hash + "\n  scopes: [read]", "f:2: keys[0].name: must be 1 to 100 printable ASCII characters without spaces"},
+		"name a list":      {"keys:\n- name: [hunter2]", "f:2: keys[0].name: must be a text"},
+		"hash missing":     {"keys:\n- name: n\n  scopes: [read]", "f:2: keys[0].hash: is required"},
+		"hash a key":       {"keys:\n- name: n\n  hash: hunter2\n  scopes: [read]", "f:3: keys[0].hash: must be the SHA-256 of a key, as 64 hexadecimal digits in lower case"},
+		"hash twice":       {good + good[6:], "f:6: keys[1].hash: is that of another key of the file"},
+		"no scope":         {"keys:\n- name: n\n  hash: " + hash, "f:2: keys[0].scopes: is required; the scopes are submit, read, read:payload, send, operate"},
+		"scopes empty":     {"keys:\n- name: n\n  hash: " + hash + "\n  scopes: []", "f:4: keys[0].scopes: must not be an empty list: leave the field out for all"},
+		"scopes a text":    {"keys:\n- name: n\n  hash: " + hash + "\n  scopes: hunter2", "f:4: keys[0].scopes: must be a list of texts"},
+		"unknown scope":    {"keys:\n- name: n\n  hash: " + hash + "\n  scopes: [read, hunter2]", "f:4: keys[0].scopes: has an unknown scope; the scopes are submit, read, read:payload, send, operate"},
+		"kinds empty":      {good + "  kinds: []", "f:5: keys[0].kinds: must not be an empty list: leave the field out for all"},
+		"kinds null":       {good + "  kinds:", "f:5: keys[0].kinds: must be a list of texts"},
+		"kind a mapping":   {good + "  kinds: [{hunter2: 1}]", "f:5: keys[0].kinds: must be a list of texts that are not empty"},
+		"topics empty":     {good + "  topics: []", "f:5: keys[0].topics: must not be an empty list: leave the field out for all"},
+		"tenant a path":    {good + "  tenant: hunter2/x", "f:5: keys[0].tenant: must be 1 to 63 characters of a-z 0-9 . _ - and begin with a letter or a digit"},
+		"tenant empty":     {good + "  tenant: ''", "f:5: keys[0].tenant: must not be empty: leave the field out"},
+		"created no time":  {good + "  created: hunter2", "f:5: keys[0].created: must be a time as in RFC 3339, like 2030-01-31T12:00:00Z"},
+		"expires a day":    {good + "  expires: 2030-01-31", "f:5: keys[0].expires: must be a time as in RFC 3339, like 2030-01-31T12:00:00Z"},
+		"an alias":         {"keys: &hunter2\n- *hunter2", "f:1: keys: must be a list"},
+		"a field twice":    {good + "  name: hunter2", "f:5: is not valid YAML"},
+		"a tag":            {"keys:\n- name: !!binary hunter2", "f:2: keys[0].name: must be a text"},
+		"not UTF-8 at all": {"keys:\n- name: \xff\xfe", "f:2: keys[0].name: must be 1 to 100 printable ASCII characters without spaces"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			_, err := keyfile.Parse("f", []byte(tc.text))
+			if err == nil || err.Error() != tc.want {
+				t.Errorf("got %v, want %s", err, tc.want)
+			}
+			if err != nil && strings.Contains(err.Error(), secret) {
+				t.Error("the error repeats the file")
+			}
+		})
+	}
+	if keys, err := keyfile.Parse("f", []byte(good)); err != nil || len(keys) != 1 {
+		t.Errorf("the good one: got %v (%v)", keys, err)
+	}
+}
+
+// FuzzParse: for any input, Parse returns either valid keys or an error with a line number.
+func FuzzParse(f *testing.F) {
+	hash := access.HashOf("a").String()
+	f.Add("keys:\n- {name: n, hash: " + hash + ", scopes: [read, 'read:payload'], kinds: [a], tenant: t, rate: '1/s,burst=2', max_in_flight: 3, expires: 2030-01-31T12:00:00Z}\n")
+	f.Add("keys: &a\n- <<: *a\n  ? [name]\n  : !!str n\n---\n")
+	f.Add("keys:\n- name: |\n    n\n  hash: \"\\x41\"\n")
+	place := regexp.MustCompile(`^f:[1-9][0-9]*: .`)
+	f.Fuzz(func(t *testing.T, text string) {
+		keys, err := keyfile.Parse("f", []byte(text))
+		if err != nil && !place.MatchString(err.Error()) {
+			t.Errorf("got %v, want it to begin with a place", err)
+		}
+		for _, k := range keys {
+			if wrong := k.Check(); wrong != nil {
+				t.Errorf("got %+v: %v", k, wrong)
+			}
+		}
+	})
+}
+
+// followed is a file of keys in a Kubernetes volume: the file is a link that leads through a linked directory, and an
+// update changes the link of the directory.
+type followed struct {
+	t             *testing.T
+	path          string
+	authenticator access.Authenticator
+	log           *logged
+	bad           func() bool
+}
+
+type logged struct {
+	mu sync.Mutex
+	bytes.Buffer
+}
+
+func (l *logged) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.Buffer.Write(p)
+}
+
+func (l *logged) text() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.String()
+}
+
+func follow(t *testing.T, path string) *followed {
+	t.Helper()
+	f := &followed{t: t, path: path, log: new(logged)}
+	keyring, files, err := keyfile.Open(path, slog.New(slog.NewTextHandler(f.log, nil)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.authenticator.Keyrings, f.bad = []*access.Keyring{keyring}, files.Broken
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	running.Go(func() { files.Run(ctx) })
+	t.Cleanup(func() { cancel(); running.Wait() })
+	return f
+}
+
+func (f *followed) knows(text string) bool {
+	_, err := f.authenticator.Authenticate(f.t.Context(), text)
+	return err == nil
+}
+
+func TestFileIsFollowed(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), "keys.yaml")
+	add(t, path, newKey("a", "A"))
+	f := follow(t, path)
+	if !f.knows("A") || f.knows("B") {
+		t.Fatal("want the key of the file, and no other")
+	}
+	add(t, path, newKey("b", "B"))
+	await.True(t, patience, "the added key", func() bool { return f.knows("B") })
+	if err := keyfile.Change(path, func(keys []access.Key) ([]access.Key, error) { return access.Revoke(keys, "a", false) }); err != nil {
+		t.Fatal(err)
+	}
+	await.True(t, patience, "the removed key to be refused", func() bool { return !f.knows("A") })
+
+	good, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	broken := append(bytes.Clone(good), "  hash: hunter2\n"...)
+	if err := os.WriteFile(path, broken, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	await.True(t, patience, "the broken file to be noticed", f.bad)
+	if !f.knows("B") {
+		t.Error("a broken file took the keys away")
+	}
+	if err := os.Remove(path); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(path, good, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	await.True(t, patience, "the fixed file", func() bool { return !f.bad() })
+	if !f.knows("B") {
+		t.Error("the fixed file lost a key")
+	}
+	log := f.log.text()
+	if n := strings.Count(log, "level=ERROR"); n != 1 || !strings.Contains(log, "keys.yaml:7: is not valid YAML") {
+		t.Errorf("got %d errors in the log, want one that names the line:\n%s", n, log)
+	}
+	if strings.Contains(log, secret) || strings.Contains(log, access.HashOf("B").String()) {
+		t.Errorf("the log repeats the file:\n%s", log)
+	}
+}
+
+func TestLinksAreFollowed(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	publish := func(version string, k access.Key) {
+		t.Helper()
+		if err := os.Mkdir(filepath.Join(dir, version), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		add(t, filepath.Join(dir, version, "keys.yaml"), k)
+		if err := os.Symlink(version, filepath.Join(dir, "..new")); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.Rename(filepath.Join(dir, "..new"), filepath.Join(dir, "..data")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	path := filepath.Join(dir, "keys.yaml")
+	if err := os.Symlink("..data/keys.yaml", path); err != nil {
+		t.Fatal(err)
+	}
+	publish("..1", newKey("a", "A"))
+	f := follow(t, path)
+	publish("..2", newKey("b", "B"))
+	await.True(t, patience, "the keys of the new version", func() bool { return f.knows("B") && !f.knows("A") })
+	add(t, path, newKey("c", "C")) // writes to the target of the link
+	if info, err := os.Lstat(path); err != nil || info.Mode()&os.ModeSymlink == 0 {
+		t.Errorf("got %v (%v), want the link as it was", info, err)
+	}
+	await.True(t, patience, "the key that was added behind the link", func() bool { return f.knows("C") })
+}
+
+func TestMissingFileIsAnErrorAtTheStart(t *testing.T) {
+	if _, _, err := keyfile.Open(filepath.Join(t.TempDir(), "none"), slog.New(slog.DiscardHandler)); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("got %v, want that the file does not exist", err)
+	}
+}

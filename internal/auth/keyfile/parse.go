@@ -1,0 +1,211 @@
+package keyfile
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/goccy/go-yaml"
+	"github.com/goccy/go-yaml/ast"
+	"github.com/goccy/go-yaml/parser"
+
+	"github.com/txsvc/txsvc/internal/auth/access"
+)
+
+// Parse returns the keys in the text of a file. The error describes the first mistake, with the name of the file, the
+// line and the field. It does not repeat the text, which may contain secrets.
+func Parse(name string, text []byte) ([]access.Key, error) {
+	p := &reader{name: name, seen: make(map[access.Hash]bool)}
+	if err := p.document(text); err != nil {
+		return nil, err
+	}
+	return p.keys, nil
+}
+
+type reader struct {
+	name string
+	keys []access.Key
+	seen map[access.Hash]bool
+}
+
+func (p *reader) errorf(at ast.Node, field, format string, args ...any) error {
+	line := 1
+	if token := at.GetToken(); token != nil && token.Position != nil {
+		line = token.Position.Line
+	}
+	return fmt.Errorf("%s:%d: %s: %s", p.name, line, field, fmt.Sprintf(format, args...))
+}
+
+func (p *reader) document(text []byte) error {
+	file, err := parser.ParseBytes(text, 0)
+	if err != nil {
+		line := 1
+		if located, ok := errors.AsType[yaml.Error](err); ok && located.GetToken() != nil {
+			line = located.GetToken().Position.Line
+		}
+		return fmt.Errorf("%s:%d: is not valid YAML", p.name, line)
+	}
+	if len(file.Docs) != 1 || file.Docs[0].Body == nil {
+		return fmt.Errorf("%s:1: must be one document with the field keys", p.name)
+	}
+	root := file.Docs[0].Body
+	fields, err := p.fields(root, "the document", "keys")
+	if err != nil {
+		return err
+	}
+	list, ok := fields["keys"].(*ast.SequenceNode)
+	if !ok {
+		return p.errorf(root, "keys", "must be a list")
+	}
+	for i, item := range list.Values {
+		if err := p.key(item, fmt.Sprintf("keys[%d]", i)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// fields returns the values of a mapping. A field that is not among the known ones is an error.
+func (p *reader) fields(n ast.Node, at string, known ...string) (map[string]ast.Node, error) {
+	var mapping ast.MapNode
+	switch n := n.(type) {
+	case *ast.MappingNode:
+		mapping = n
+	case *ast.MappingValueNode:
+		mapping = n
+	default:
+		return nil, p.errorf(n, at, "must be a mapping with the fields %s", strings.Join(known, ", "))
+	}
+	fields := make(map[string]ast.Node)
+	for iter := mapping.MapRange(); iter.Next(); {
+		name := iter.Key().GetToken().Value
+		if !slices.Contains(known, name) {
+			return nil, p.errorf(iter.Key(), at, "has an unknown field; the fields are %s", strings.Join(known, ", "))
+		}
+		fields[name] = iter.Value()
+	}
+	return fields, nil
+}
+
+func (p *reader) key(n ast.Node, at string) error {
+	fields, err := p.fields(n, at, "name", "hash", "scopes", "kinds", "topics", "tenant", "created", "expires", "max_in_flight", "rate")
+	if err != nil {
+		return err
+	}
+	var k access.Key
+	var hash string
+	read := map[string]func(ast.Node) string{
+		"name":    func(n ast.Node) string { return text(n, &k.Name) },
+		"hash":    func(n ast.Node) string { return text(n, &hash) },
+		"scopes":  func(n ast.Node) string { return texts(n, &k.Scopes) },
+		"kinds":   func(n ast.Node) string { return texts(n, &k.Kinds) },
+		"topics":  func(n ast.Node) string { return texts(n, &k.Topics) },
+		"tenant":  func(n ast.Node) string { return text(n, &k.Tenant) },
+		"created": func(n ast.Node) string { return instant(n, &k.Created) },
+		"expires": func(n ast.Node) string { return instant(n, &k.Expires) },
+
+		"max_in_flight": func(n ast.Node) string { return count(n, &k.MaxInFlight) },
+		"rate":          func(n ast.Node) string { return requestRate(n, &k.Rate) },
+	}
+	for _, field := range slices.Sorted(maps.Keys(fields)) {
+		if wrong := read[field](fields[field]); wrong != "" {
+			return p.errorf(fields[field], at+"."+field, "%s", wrong)
+		}
+	}
+	if err := k.Check(); err != nil {
+		problem, _ := errors.AsType[*access.Problem](err)
+		where := n
+		if fields[problem.Field] != nil {
+			where = fields[problem.Field]
+		}
+		return p.errorf(where, at+"."+problem.Field, "%s", problem.Message)
+	}
+	if fields["hash"] == nil {
+		return p.errorf(n, at+".hash", "is required")
+	}
+	if k.Hash, err = access.ParseHash(hash); err != nil {
+		return p.errorf(fields["hash"], at+".hash", "%s", err)
+	}
+	if p.seen[k.Hash] {
+		return p.errorf(fields["hash"], at+".hash", "is that of another key of the file")
+	}
+	p.seen[k.Hash] = true
+	p.keys = append(p.keys, k)
+	return nil
+}
+
+// text reads a scalar into to. It returns a description of the mistake, or "".
+func text(n ast.Node, to *string) (wrong string) {
+	switch n.(type) {
+	case *ast.StringNode, *ast.IntegerNode, *ast.FloatNode, *ast.BoolNode: // a hash can look like a number
+		if *to = n.GetToken().Value; *to != "" {
+			return ""
+		}
+		return "must not be empty: leave the field out"
+	default:
+		return "must be a text"
+	}
+}
+
+// texts reads a list of texts. It returns what is wrong with it, or "". It refuses an empty list, because the author
+// may mean "none" where the service would read "all".
+func texts[T ~string](n ast.Node, to *[]T) (wrong string) {
+	list, ok := n.(*ast.SequenceNode)
+	if !ok {
+		return "must be a list of texts"
+	}
+	for _, item := range list.Values {
+		var word string
+		if wrong := text(item, &word); wrong != "" {
+			return "must be a list of texts that are not empty"
+		}
+		*to = append(*to, T(word))
+	}
+	if len(*to) == 0 {
+		return "must not be an empty list: leave the field out for all"
+	}
+	return ""
+}
+
+func count(n ast.Node, to **int) (wrong string) {
+	var word string
+	if wrong := text(n, &word); wrong != "" {
+		return wrong
+	}
+	number, err := strconv.Atoi(word)
+	if err != nil || number < 0 {
+		return "must be a whole number, or 0 for no limit"
+	}
+	*to = &number
+	return ""
+}
+
+func requestRate(n ast.Node, to **access.Rate) (wrong string) {
+	var word string
+	if wrong := text(n, &word); wrong != "" {
+		return wrong
+	}
+	rate, err := access.ParseRate(word)
+	if err != nil {
+		return err.Error()
+	}
+	*to = &rate
+	return ""
+}
+
+func instant(n ast.Node, to *time.Time) (wrong string) {
+	var word string
+	if wrong := text(n, &word); wrong != "" {
+		return wrong
+	}
+	at, err := time.Parse(time.RFC3339, word)
+	if err != nil {
+		return "must be a time as in RFC 3339, like 2030-01-31T12:00:00Z"
+	}
+	*to = at
+	return ""
+}

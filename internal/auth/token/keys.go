@@ -1,0 +1,236 @@
+package token
+
+import (
+	"context"
+	"crypto/ecdsa"
+	"crypto/ed25519"
+	"crypto/rsa"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/url"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+	"github.com/go-jose/go-jose/v4/json"
+
+	"github.com/txsvc/txsvc/internal/auth/access"
+	"github.com/txsvc/txsvc/internal/util/pause"
+)
+
+const (
+	refreshEvery = 5 * time.Minute  // a key that the issuer has withdrawn stays valid for up to this time
+	refreshAgain = 10 * time.Second // the pause after a failed fetch, and before an unknown key may cause another fetch
+	fetchWithin  = 5 * time.Second
+	maxKeySet    = 1 << 20 // bytes
+	minRSA       = 2048    // bits
+)
+
+// Config says which tokens are valid.
+type Config struct {
+	URL      string // where the issuer publishes its JSON Web Key Set; https, except on loopback
+	Issuer   string // the required value of the claim iss
+	Audience string // the required value of the claim aud
+	// Client fetches the keys. If it is nil, a client with the system's certificates does.
+	Client *http.Client
+}
+
+// Validate returns the first mistake in the configuration, or nil.
+func (c Config) Validate() error {
+	u, err := url.Parse(c.URL)
+	switch {
+	case err != nil || u.Host == "":
+		return errors.New("the URL of the keys is not a URL with a host")
+	case u.User != nil:
+		return errors.New("the URL of the keys must not have a user or password")
+	case !private(u):
+		return errors.New("the URL of the keys must begin with https://, except on loopback, because whoever can change what it answers can make tokens")
+	case c.Issuer == "" || c.Audience == "":
+		return errors.New("issuer and audience are needed: a token of another issuer, or for another service, would be taken otherwise")
+	}
+	return nil
+}
+
+// private reports whether the connection is safe from changes on the way: it uses https or stays on this machine.
+func private(u *url.URL) bool {
+	if u.Scheme == "https" {
+		return true
+	}
+	ip := net.ParseIP(u.Hostname())
+	return u.Scheme == "http" && (u.Hostname() == "localhost" || ip != nil && ip.IsLoopback())
+}
+
+// Verifier checks tokens. It is safe for concurrent use. Verify takes no lock unless the token names an unknown key.
+type Verifier struct {
+	config  Config
+	client  http.Client
+	log     *slog.Logger
+	keys    atomic.Pointer[[]jose.JSONWebKey] // nil: not fetched yet
+	failing atomic.Bool
+	seen    atomic.Pointer[seenTokens] // tokens that were checked with these keys
+
+	mu      sync.Mutex
+	fetched time.Time // when the last fetch began
+}
+
+// New returns a Verifier. It accepts no token until it has fetched the issuer's keys.
+func New(config Config, log *slog.Logger) (*Verifier, error) {
+	if err := config.Validate(); err != nil {
+		return nil, err
+	}
+	v := &Verifier{config: config, log: log}
+	v.seen.Store(new(seenTokens))
+	if config.Client != nil {
+		v.client = *config.Client
+	}
+	v.client.Timeout = fetchWithin
+	v.client.CheckRedirect = func(r *http.Request, via []*http.Request) error {
+		if !private(r.URL) || len(via) > 3 {
+			return errors.New("the URL of the keys redirects too often, or to one without https")
+		}
+		return nil
+	}
+	return v, nil
+}
+
+// Run fetches the keys periodically until ctx is done.
+func (v *Verifier) Run(ctx context.Context) {
+	for {
+		next := refreshEvery
+		if v.Failing() {
+			next = refreshAgain
+		}
+		if !pause.For(ctx, pause.About(next)) {
+			return
+		}
+		v.Fetch(ctx)
+	}
+}
+
+// Fetch downloads the issuer's public keys. A failure is logged, and makes [Verifier.Failing] return true.
+func (v *Verifier) Fetch(ctx context.Context) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.fetch(ctx)
+}
+
+// Failing reports whether the last attempt to fetch the keys failed. Keys of an earlier fetch stay in use.
+func (v *Verifier) Failing() bool { return v.failing.Load() || v.keys.Load() == nil }
+
+// key returns the public key that the header names. An unknown key may be new, so it causes a fetch, but at most once per
+// refreshAgain: anybody can send tokens with invented key ids.
+func (v *Verifier) key(ctx context.Context, header jose.Header) (any, error) {
+	keys := v.keys.Load()
+	if keys == nil {
+		return nil, access.ErrUnavailable
+	}
+	if key, err := find(*keys, header); err == nil {
+		return key, nil
+	}
+	v.mu.Lock()
+	if time.Since(v.fetched) > refreshAgain {
+		v.fetch(context.WithoutCancel(ctx))
+	}
+	v.mu.Unlock()
+	return find(*v.keys.Load(), header)
+}
+
+// find returns the key that the header names, or the reason why it cannot. If the header names none, the issuer must
+// have only one key.
+func find(keys []jose.JSONWebKey, header jose.Header) (any, error) {
+	refused := refusedKey
+	if header.KeyID == "" && len(keys) > 1 {
+		refused = refusedNoKey
+	}
+	for i := range keys {
+		k := &keys[i]
+		switch named := k.KeyID == header.KeyID && header.KeyID != "" || header.KeyID == "" && len(keys) == 1; {
+		case !named:
+		case suits(k, header.Algorithm):
+			return verifying(k.Key), nil
+		default:
+			refused = refusedOtherKey
+		}
+	}
+	return nil, refused
+}
+
+// fetch replaces the keys. If it fails, the old keys stay in use. The caller holds v.mu.
+func (v *Verifier) fetch(ctx context.Context) {
+	v.fetched = time.Now()
+	keys, err := v.download(ctx)
+	switch {
+	case err == nil:
+		v.keys.Store(&keys)
+		v.seen.Store(new(seenTokens))
+		if v.failing.Swap(false) {
+			v.log.InfoContext(ctx, "the keys of tokens can be fetched again", "issuer", v.config.Issuer)
+		}
+	case ctx.Err() == nil && !v.failing.Swap(true):
+		v.log.WarnContext(ctx, "the keys of tokens cannot be fetched; those that are known stay in use", "issuer", v.config.Issuer, "error", err)
+	}
+}
+
+func (v *Verifier) download(ctx context.Context) ([]jose.JSONWebKey, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, v.config.URL, http.NoBody)
+	if err != nil {
+		return nil, err
+	}
+	request.Header.Set("Accept", "application/jwk-set+json, application/json")
+	response, err := v.client.Do(request)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("the answer is %s", response.Status)
+	}
+	text, err := io.ReadAll(io.LimitReader(response.Body, maxKeySet+1))
+	if err != nil {
+		return nil, err
+	}
+	if len(text) > maxKeySet {
+		return nil, fmt.Errorf("the answer is larger than %d bytes", maxKeySet)
+	}
+	return parseKeys(text)
+}
+
+// parseKeys returns the keys that can check signatures, and skips all others.
+func parseKeys(text []byte) ([]jose.JSONWebKey, error) {
+	var set struct {
+		Keys []json.RawMessage `json:"keys"`
+	}
+	if err := json.Unmarshal(text, &set); err != nil {
+		return nil, errors.New("the answer is not a JSON Web Key Set")
+	}
+	var keys []jose.JSONWebKey
+	for _, raw := range set.Keys {
+		var k jose.JSONWebKey
+		if err := json.Unmarshal(raw, &k); err == nil && usable(&k) {
+			keys = append(keys, k)
+		}
+	}
+	if len(keys) == 0 {
+		return nil, errors.New("the answer has no public key for signatures")
+	}
+	return keys, nil
+}
+
+func usable(k *jose.JSONWebKey) bool {
+	if k.Use != "" && k.Use != "sig" {
+		return false
+	}
+	switch key := k.Key.(type) {
+	case *rsa.PublicKey:
+		return key.N.BitLen() >= minRSA
+	case *ecdsa.PublicKey, ed25519.PublicKey:
+		return true
+	default:
+		return false
+	}
+}

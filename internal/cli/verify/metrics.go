@@ -1,0 +1,126 @@
+package verify
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"io"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/util/pause"
+)
+
+// suspectsMetric counts the duplicate messages that the service itself suspects.
+const (
+	suspectsMetric = "txsvc_duplicates_suspected_total"
+	inFlightMetric = "txsvc_in_flight"
+	scrapeEvery    = 2 * time.Second
+	scrapeTimeout  = 3 * time.Second
+)
+
+// scraper adds up suspectsMetric over all replicas, even if they restart. The sum is a lower bound, because the scraper misses
+// what a replica counts between the last scrape and its death.
+type scraper struct {
+	client  *client
+	targets *targets
+	journal *journal
+
+	mu       sync.Mutex
+	last     map[string]float64 // by URL
+	begun    bool
+	reached  bool    // the last scrape reached all replicas
+	inFlight float64 // of all replicas, in the last scrape
+}
+
+// run scrapes the metrics periodically until ctx ends.
+func (s *scraper) run(ctx context.Context) {
+	for pause.For(ctx, scrapeEvery) {
+		s.look(ctx)
+	}
+}
+
+// look scrapes all replicas once. The first scrape only records the current values. A replica that appears later begins at 0.
+func (s *scraper) look(ctx context.Context) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.reached, s.inFlight = true, 0
+	for _, t := range s.targets.now() {
+		text, err := s.fetch(ctx, t.url)
+		if err != nil {
+			s.reached = false
+			continue
+		}
+		s.inFlight += metric(text, inFlightMetric)
+		now := metric(text, suspectsMetric)
+		before := s.last[t.url]
+		if now < before {
+			before = 0 // the replica has restarted
+		}
+		if s.begun && now > before {
+			s.journal.suspected(uint64(now - before))
+		}
+		s.last[t.url] = now
+	}
+	s.begun = true
+}
+
+// idle reports whether no replica has a request in flight. known is false if a replica did not answer.
+func (s *scraper) idle() (idle, known bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.inFlight == 0, s.reached
+}
+
+func (s *scraper) fetch(ctx context.Context, base string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, scrapeTimeout)
+	defer cancel()
+	return s.client.fetch(ctx, base+"/metrics")
+}
+
+// metric returns the sum of all samples of a metric.
+func metric(text []byte, name string) (sum float64) {
+	for lines := bufio.NewScanner(bytes.NewReader(text)); lines.Scan(); {
+		rest, ok := strings.CutPrefix(lines.Text(), name)
+		if !ok || rest == "" || rest[0] != ' ' && rest[0] != '{' {
+			continue
+		}
+		rest = rest[strings.LastIndexByte(rest, '}')+1:]
+		if values := strings.Fields(rest); len(values) > 0 {
+			v, _ := strconv.ParseFloat(values[0], 64)
+			sum += v
+		}
+	}
+	return sum
+}
+
+// fetch gets a document from the service.
+func (c *client) fetch(ctx context.Context, url string) ([]byte, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, http.NoBody)
+	if err != nil {
+		return nil, err
+	}
+	for name, values := range c.header {
+		request.Header[name] = values
+	}
+	response, err := c.http.Do(request) //nolint:gosec // the operator names the service
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return nil, &statusError{url, response.StatusCode}
+	}
+	return io.ReadAll(io.LimitReader(response.Body, maxAnswer))
+}
+
+type statusError struct {
+	url    string
+	status int
+}
+
+// Error returns the URL and the status.
+func (e *statusError) Error() string { return e.url + " answers " + strconv.Itoa(e.status) }

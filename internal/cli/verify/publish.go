@@ -1,0 +1,277 @@
+package verify
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/internal/util/pgurl"
+)
+
+// Published is the kind of messages that are published in SQL.
+const Published = "txsvc.publish"
+
+// PublishLoad describes sessions that publish messages in SQL with txsvc.publish.
+type PublishLoad struct {
+	Run      string // part of every body
+	Seed     uint64
+	Sessions int
+	Count    int           // transactions; 0: as many as Duration allows
+	Duration time.Duration // 0: until Count is reached
+	Keys     int
+	Topics   []string // nil: all topics that the database knows
+	Triggers bool     // some messages come from nested triggers; the sessions need the right to create temporary objects
+	// OpenFor is how long a transaction stays open after it has published, on average. It limits the rate of a session.
+	OpenFor time.Duration
+	// KeysMove says that brokers may be declared gone, so that an ordered key may continue in another queue.
+	KeysMove bool
+}
+
+// note is what a session knows about one message.
+type note struct {
+	id, topic, key string
+	turn           int64  // from publisher.turns, taken while the session held the lock of an ordered key
+	xid            string // PostgreSQL's id of the publishing transaction
+	state          noteState
+	copies         int
+	queue          string // in which consumers saw the first copy
+	offset, stored int64  // of the first copy: its place in that queue, and the broker's time in Unix milliseconds
+	mayBeTwice     bool   // its broker was declared gone, and the service has announced a possible copy there
+}
+
+type noteState int
+
+const (
+	noteUnknown    noteState = iota // the database did not answer COMMIT, or no standby has confirmed it
+	noteCommitted                   // the message has to become visible
+	noteRolledBack                  // the message must not become visible
+)
+
+// publisher is one load and its check.
+type publisher struct {
+	stack   Stack
+	load    PublishLoad
+	options Options
+	ordered map[string]bool // by topic
+	names   []string
+	turns   atomic.Int64 // orders messages without a clock, because clocks may jump
+
+	mu    sync.Mutex
+	notes map[string]*note // by body
+	begun int
+}
+
+// Publish opens sessions that publish messages to all topics that the database knows, with rollbacks and savepoints. Then it
+// compares the committed messages with those that consumers see. When ctx ends, the load ends, and Publish checks what was
+// published until then.
+func Publish(ctx context.Context, stack Stack, load PublishLoad, options Options) (*PublishReport, error) {
+	setDefault(&options.Settle, 2*time.Minute)
+	p := &publisher{stack: stack, load: load, options: options, ordered: make(map[string]bool), notes: make(map[string]*note)}
+	if err := p.readTopics(ctx); err != nil {
+		return nil, err
+	}
+	topics, err := openTopics(ctx, stack.Broker, p.names, options.Settle)
+	if err != nil {
+		return nil, err
+	}
+	defer topics.close()
+	starts, err := topics.starts(ctx)
+	if err != nil {
+		return nil, err
+	}
+	topics.begin(starts)
+	p.drive(ctx)
+	return p.check(context.WithoutCancel(ctx), topics)
+}
+
+func (p *publisher) connect(ctx context.Context) (*pgx.Conn, error) {
+	config, err := pgurl.Parse(p.stack.DatabaseURL)
+	if err != nil {
+		return nil, err
+	}
+	config.ConnConfig.OnNotice = func(conn *pgconn.PgConn, notice *pgconn.Notice) {
+		if notice.SeverityUnlocalized == "WARNING" {
+			conn.CustomData()[warned] = true
+		}
+	}
+	return pgx.ConnectConfig(ctx, config.ConnConfig)
+}
+
+// warned marks a connection that has got a warning. If its wait for a standby is cancelled, COMMIT succeeds with a warning, and
+// a failover can still undo the transaction.
+const warned = "warned"
+
+func (p *publisher) readTopics(ctx context.Context) error {
+	conn, err := p.connect(ctx)
+	if err != nil {
+		return fmt.Errorf("connecting to the database: %w", err)
+	}
+	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
+	rows, err := conn.Query(ctx, `SELECT name, ordered FROM txsvc.topics WHERE $1::text[] IS NULL OR name = ANY ($1) ORDER BY name`, p.load.Topics)
+	if err != nil {
+		return fmt.Errorf("reading the topics: %w", err)
+	}
+	var name string
+	var ordered bool
+	_, err = pgx.ForEachRow(rows, []any{&name, &ordered}, func() error {
+		p.names, p.ordered[name] = append(p.names, name), ordered
+		return nil
+	})
+	if err == nil && len(p.names) == 0 {
+		err = errors.New("the database knows no topic: start a service whose configuration has some")
+	}
+	return err
+}
+
+// drive publishes until the load is complete.
+func (p *publisher) drive(ctx context.Context) {
+	if p.load.Duration > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, p.load.Duration)
+		defer cancel()
+	}
+	var wg sync.WaitGroup
+	for session := range p.load.Sessions {
+		wg.Go(func() { p.session(ctx, rand.New(rand.NewPCG(p.load.Seed, uint64(session)))) }) //nolint:gosec // test data needs no secure random numbers
+	}
+	wg.Wait()
+}
+
+// next returns the number of the next transaction, or false if there is none.
+func (p *publisher) next() (int, bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.begun++
+	return p.begun, p.load.Count == 0 || p.begun <= p.load.Count
+}
+
+// triggers is SQL that sets up nested triggers: an insert into the view "outside" inserts into "inside", whose trigger publishes.
+const triggers = `CREATE TEMP VIEW outside AS SELECT '' AS id, '' AS topic, '' AS key, '' AS body;
+	CREATE TEMP VIEW inside AS TABLE outside;
+	CREATE FUNCTION pg_temp.pass() RETURNS trigger LANGUAGE plpgsql AS
+		'BEGIN INSERT INTO inside VALUES (NEW.*) RETURNING id INTO NEW.id; RETURN NEW; END';
+	CREATE FUNCTION pg_temp.publish() RETURNS trigger LANGUAGE plpgsql AS
+		'BEGIN NEW.id := txsvc.publish(NEW.topic, NEW.key, NEW.body); RETURN NEW; END';
+	CREATE TRIGGER pass INSTEAD OF INSERT ON outside FOR EACH ROW EXECUTE FUNCTION pg_temp.pass();
+	CREATE TRIGGER publish INSTEAD OF INSERT ON inside FOR EACH ROW EXECUTE FUNCTION pg_temp.publish()`
+
+// The two ways to publish a message.
+const (
+	publishDirectly  = `SELECT id, pg_current_xact_id()::text FROM txsvc.publish($1, $2, $3::text) AS id`
+	publishByTrigger = `INSERT INTO outside VALUES (NULL, $1, $2, $3) RETURNING id, pg_current_xact_id()::text`
+)
+
+// open returns the connection of a session that publishes.
+func (p *publisher) open(ctx context.Context) (*pgx.Conn, error) {
+	conn, err := p.connect(ctx)
+	if err != nil || !p.load.Triggers {
+		return conn, err
+	}
+	if _, err := conn.Exec(ctx, triggers); err != nil {
+		return nil, errors.Join(err, conn.Close(ctx))
+	}
+	return conn, nil
+}
+
+func (p *publisher) session(ctx context.Context, r *rand.Rand) {
+	whole := context.WithoutCancel(ctx) // lets a running transaction finish after ctx ends
+	var conn *pgx.Conn
+	defer func() {
+		if conn != nil {
+			_ = conn.Close(whole)
+		}
+	}()
+	for ctx.Err() == nil {
+		if conn == nil || conn.IsClosed() {
+			var err error
+			if conn, err = p.open(ctx); err != nil {
+				pause.For(ctx, 100*time.Millisecond)
+				continue
+			}
+		}
+		n, more := p.next()
+		if !more {
+			return
+		}
+		limited, cancel := context.WithTimeout(whole, 20*time.Second)
+		p.transaction(limited, conn, n, r)
+		cancel()
+	}
+}
+
+// transaction publishes up to three messages. At random, it rolls back the whole transaction, or single messages to a savepoint.
+func (p *publisher) transaction(ctx context.Context, conn *pgx.Conn, n int, r *rand.Rand) {
+	var notes []*note
+	end := func(state noteState) {
+		for _, m := range notes {
+			if m.state == noteUnknown {
+				m.state = state
+			}
+		}
+	}
+	tx, err := conn.Begin(ctx)
+	if err != nil {
+		_ = conn.Close(ctx)
+		return
+	}
+	planned := make([]*note, 1+r.IntN(3))
+	for i := range planned {
+		planned[i] = &note{topic: p.names[r.IntN(len(p.names))], key: fmt.Sprint("key-", r.IntN(p.load.Keys))}
+	}
+	// All sessions lock ordered keys in the same order, because each deadlock would stop the load for a second.
+	slices.SortFunc(planned, func(a, b *note) int { return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.key, b.key)) })
+	for i, m := range planned {
+		body := fmt.Sprintf("%s/%d/%d", p.load.Run, n, i)
+		sql, undone := publishDirectly, r.IntN(8) == 0
+		if p.load.Triggers && r.IntN(4) == 0 {
+			sql = publishByTrigger
+		}
+		if err = p.publish(ctx, tx, m, sql, body, undone); err != nil {
+			break
+		}
+		p.mu.Lock()
+		p.notes[body] = m
+		p.mu.Unlock()
+		notes = append(notes, m)
+		defer p.options.begin(Published)()
+	}
+	if err == nil && p.load.OpenFor > 0 {
+		pause.For(ctx, pause.About(p.load.OpenFor))
+	}
+	switch {
+	case err != nil || r.IntN(8) == 0: // roll back after an error, and one in eight transactions on purpose
+		end(noteRolledBack)
+		if tx.Rollback(ctx) != nil {
+			_ = conn.Close(ctx)
+		}
+	case tx.Commit(ctx) == nil && conn.PgConn().CustomData()[warned] == nil:
+		end(noteCommitted)
+	default:
+		_ = conn.Close(ctx)
+	}
+}
+
+func (p *publisher) publish(ctx context.Context, tx pgx.Tx, m *note, sql, body string, undone bool) error {
+	if undone {
+		if _, err := tx.Exec(ctx, `SAVEPOINT s`); err != nil {
+			return err
+		}
+	}
+	err := tx.QueryRow(ctx, sql, m.topic, m.key, body).Scan(&m.id, &m.xid)
+	m.turn = p.turns.Add(1)
+	if err == nil && undone {
+		m.state = noteRolledBack
+		_, err = tx.Exec(ctx, `ROLLBACK TO s`)
+	}
+	return err
+}

@@ -1,0 +1,189 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/test/bench/load"
+)
+
+// unloaded is the fraction of the capacity at which the latency without load is measured.
+const unloaded = 0.25
+
+// A run with -overload fails if a contender misses one of these limits.
+const (
+	overloadP99     = 5.0 // p99 of accepted requests, as a multiple of the p99 without load
+	overloadGoodput = 0.9 // accepted requests per second, as a fraction of the capacity
+)
+
+// measureOverload sends a contender several times the load of its capacity, and compares its latency with that without load.
+func measureOverload(ctx context.Context, o options) error {
+	o.Only = cmp.Or(o.Only, "sql")
+	b := &bench{options: o, brokerName: devstack.BrokerName(0)}
+	defer b.close()
+	if err := b.prepare(ctx); err != nil {
+		return err
+	}
+	fmt.Printf("%s\n\n", b.machine(ctx))
+	var failed []error
+	for _, c := range b.list {
+		r, err := b.overload(ctx, c)
+		if err != nil {
+			return fmt.Errorf("%s: %w", c.name, err)
+		}
+		r.write(os.Stdout)
+		failed = append(failed, r.check())
+	}
+	return errors.Join(failed...)
+}
+
+// overloaded has the results for one contender.
+type overloaded struct {
+	name                  string
+	capacity, calm, times float64 // requests per second in the closed loop; p99 without load in ms; the load as a multiple of the capacity
+	result                *load.Result
+	accepted, refused     load.Window // latencies count from when the requests were due
+	probes                load.Window // GET requests on other connections at the same time
+	failed                int         // failed probes
+
+	service, postgres, broker, generator, took time.Duration // CPU times, and the length of the measurement
+}
+
+func (b *bench) overload(ctx context.Context, c *contender) (*overloaded, error) {
+	c.stays = true // uses one process from the beginning to the end
+	if _, err := b.take(ctx, c, 0, max(b.Warm, b.Cold)); err != nil {
+		return nil, err
+	}
+	closed, err := b.take(ctx, c, 0, b.Warm)
+	if err != nil {
+		return nil, err
+	}
+	calm, err := b.take(ctx, c, unloaded*closed.PerSecond, b.Warm)
+	if err != nil {
+		return nil, err
+	}
+	say("%s: capacity %.0f/s, p99 at %.0f %% of it %.1f ms; now %.0f times the capacity for %s", c.name, closed.PerSecond, 100*unloaded, calm.P99, b.Overload, b.Duration)
+	r := &overloaded{name: c.name, capacity: closed.PerSecond, calm: calm.P99, times: b.Overload}
+	before, err := b.use(ctx, c.running)
+	if err != nil {
+		return nil, err
+	}
+	probing, stop := context.WithCancel(ctx)
+	defer stop()
+	probed := make(chan struct{})
+	go func() { defer close(probed); r.probe(probing, c.running.address) }()
+	base, scratch := c.answered, []byte(nil)
+	r.result, err = load.Run(ctx, load.Options{
+		Address: c.running.addresses(), Connections: b.OverloadConnections, Rate: b.Overload * closed.PerSecond, Drop: true, Duration: b.Duration,
+		Append: func(request []byte, n int) []byte {
+			request, scratch = c.appendRequest(request, scratch, base+n)
+			return request
+		},
+	})
+	after, useErr := b.use(ctx, c.running)
+	r.service, r.postgres, r.broker, r.generator = after.service-before.service, after.postgres-before.postgres, after.broker-before.broker, after.generator-before.generator
+	r.took = after.at.Sub(before.at)
+	stop()
+	<-probed
+	if err := errors.Join(err, useErr, ctx.Err()); err != nil {
+		return nil, err
+	}
+	c.answered += len(r.result.Samples)
+	r.accepted = r.result.Between(r.result.Begin, r.result.Begin.Add(b.Duration))
+	r.refused = load.WindowOf(r.result.Refused, b.Duration)
+	return r, b.drain(ctx, c)
+}
+
+// probe sends GET requests during the load, like monitoring and other clients do.
+func (r *overloaded) probe(ctx context.Context, address string) {
+	begin, samples := time.Now(), []load.Sample(nil)
+	client := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{}}
+	defer client.CloseIdleConnections()
+	for i := 0; pause.For(ctx, 50*time.Millisecond); i++ {
+		path, want := "/healthz", http.StatusOK
+		if i%2 == 1 {
+			path, want = "/v1/transactions/none", http.StatusNotFound
+		}
+		start := time.Now()
+		if status, err := get(ctx, client, "http://"+address+path); ctx.Err() == nil && (err != nil || status != want) {
+			r.failed++
+			continue
+		}
+		samples = append(samples, load.Sample{Latency: uint32(time.Since(start).Microseconds())})
+	}
+	r.probes = load.WindowOf(samples, time.Since(begin))
+}
+
+func get(ctx context.Context, client *http.Client, url string) (status int, err error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, http.NoBody)
+	if err != nil {
+		return 0, err
+	}
+	response, err := client.Do(request)
+	if err != nil {
+		return 0, err
+	}
+	defer response.Body.Close()
+	_, err = io.Copy(io.Discard, response.Body)
+	return response.StatusCode, err
+}
+
+func (r *overloaded) cores(used time.Duration) float64 { return used.Seconds() / r.took.Seconds() }
+func (r *overloaded) goodput() float64                 { return r.accepted.PerSecond() / r.capacity }
+func (r *overloaded) slower() float64                  { return milliseconds(r.accepted.Quantile(.99)) / r.calm }
+
+func (r *overloaded) write(w io.Writer) {
+	var statuses []string
+	for _, status := range slices.Sorted(maps.Keys(r.result.Status)) {
+		statuses = append(statuses, fmt.Sprintf("%d × %d", r.result.Status[status], status))
+	}
+	answered := 0
+	for _, n := range r.result.Status {
+		answered += n
+	}
+	ms := milliseconds
+	fmt.Fprintf(w, `%s at %.0f times its capacity of %.0f/s, for %s
+
+  offered             %9.0f/s, of which %.0f/s were sent
+  accepted            %9.0f/s, %.2f of the capacity
+  p99 without load    %9.1f ms
+  accepted            %9.1f ms p50, %.1f p99, %.1f p99.9: %.1f times the p99 without load
+  refused             %9.1f ms p50, %.1f p99
+  GET, other clients  %9.1f ms p50, %.1f p99, %d failed
+  answers             %s; %d requests without an answer
+  processors          %9.2f for the service, %.2f PostgreSQL, %.2f the broker, %.2f the generator
+
+`, r.name, r.times, r.capacity, r.accepted.Elapsed, r.times*r.capacity, float64(r.result.Sent)/r.accepted.Elapsed.Seconds(), r.accepted.PerSecond(), r.goodput(), r.calm,
+		ms(r.accepted.Quantile(.5)), ms(r.accepted.Quantile(.99)), ms(r.accepted.Quantile(.999)), r.slower(),
+		ms(r.refused.Quantile(.5)), ms(r.refused.Quantile(.99)), ms(r.probes.Quantile(.5)), ms(r.probes.Quantile(.99)), r.failed,
+		strings.Join(statuses, ", "), r.result.Sent-answered,
+		r.cores(r.service), r.cores(r.postgres), r.cores(r.broker), r.cores(r.generator))
+}
+
+// check returns an error for each limit that the contender exceeds.
+func (r *overloaded) check() error {
+	var wrong []error
+	if r.slower() > overloadP99 {
+		wrong = append(wrong, fmt.Errorf("%s: the p99 of accepted requests is %.1f times the p99 without load, more than %.0f", r.name, r.slower(), overloadP99))
+	}
+	if r.goodput() < overloadGoodput {
+		wrong = append(wrong, fmt.Errorf("%s: %.2f of the capacity was accepted, less than %.2f", r.name, r.goodput(), overloadGoodput))
+	}
+	for status := range r.result.Status {
+		if status/100 != 2 && status != http.StatusTooManyRequests && status != http.StatusServiceUnavailable {
+			wrong = append(wrong, fmt.Errorf("%s: answers with status %d", r.name, status))
+		}
+	}
+	return errors.Join(wrong...)
+}

@@ -1,0 +1,64 @@
+//go:build linux
+
+package main
+
+import (
+	"io"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestWhatGrowsIsFound(t *testing.T) {
+	t.Parallel()
+	random := rand.New(rand.NewPCG(1, 2))
+	for name, tc := range map[string]struct {
+		leak  float64 // goroutines leaked per sample
+		wrong string
+	}{
+		"steady": {0, ""},
+		"leak":   {.5, "go_goroutines grows by"},
+	} {
+		h := &history{seen: make(map[string][]float64)}
+		for _, g := range growing {
+			for i := range 600 {
+				value := 100 + 10*random.Float64()
+				if i%7 == 0 {
+					value *= 2 // a peak before a garbage collection
+				}
+				if g.metric == "go_goroutines" {
+					value += tc.leak * float64(i)
+				}
+				h.seen[g.metric] = append(h.seen[g.metric], value)
+			}
+		}
+		err := h.write(io.Discard)
+		if tc.wrong == "" && err != nil || tc.wrong != "" && (err == nil || !strings.Contains(err.Error(), tc.wrong)) {
+			t.Errorf("%s: got %v", name, err)
+		}
+	}
+	if err := (&history{}).write(io.Discard); err == nil {
+		t.Error("nothing was seen, and that is no error")
+	}
+}
+
+// TestShortOverloadAndSoak runs -overload and -soak briefly. It ignores their limits, which are for quiet machines.
+func TestShortOverloadAndSoak(t *testing.T) {
+	o := options{
+		Only: "sql", Duration: time.Second, Warm: 100 * time.Millisecond, Connections: 8, Root: "../..",
+		Overload: 4, OverloadConnections: 128, Soak: 6 * time.Second,
+	}
+	for name, measure := range map[string]func() error{
+		"overload": func() error { return measureOverload(t.Context(), o) }, "soak": func() error { return measureSoak(t.Context(), o) },
+	} {
+		if err := measure(); err != nil {
+			t.Logf("%s: %v", name, err)
+			for _, wrong := range []string{"answers with status", "starting", "building", "was seen"} {
+				if strings.Contains(err.Error(), wrong) {
+					t.Errorf("%s: %v", name, err)
+				}
+			}
+		}
+	}
+}

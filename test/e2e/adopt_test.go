@@ -1,0 +1,151 @@
+package e2e
+
+import (
+	"fmt"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/test/harness/await"
+)
+
+const publishExamples = "../../examples/publish/"
+
+// TestAdopt runs the examples of docs/adopt.md. Programs in several languages, and triggers, publish messages within their own
+// transactions. If a transaction rolls back, no consumer sees its messages.
+func TestAdopt(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t).publishing(true)
+	e.start().ready()
+	e.awaitTopic()
+	home := t.TempDir()
+	if err := os.CopyFS(home, os.DirFS(publishExamples)); err != nil {
+		t.Fatal(err)
+	}
+	execute := func(sql string) {
+		t.Helper()
+		if _, err := e.db.Exec(t.Context(), sql); err != nil {
+			t.Fatalf("%v\n%s", err, sql)
+		}
+	}
+	file := func(name string) string { // makes an example use the test's topic
+		t.Helper()
+		name = filepath.Join(home, name)
+		text, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		replaced := strings.NewReplacer(`'orders'`, `'`+e.topic+`'`, `"orders"`, `"`+e.topic+`"`).Replace(string(text))
+		if err := os.WriteFile(name, []byte(replaced), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return replaced
+	}
+	execute(file("tables.sql"))
+	var want []string
+	for name, program := range map[string][]string{
+		"django": {"python-shop", "django_shop.py", e.databaseURL}, "sqlalchemy": {"python-shop", "sqlalchemy_shop.py", e.databaseURL},
+		"jdbc": {"java", "Shop.java", ""}, "pgx": {"go", "shop/main.go", e.databaseURL},
+	} {
+		file(program[1])
+		switch program[0] {
+		case "java":
+			driver, database := jdbc(t, e.databaseURL)
+			program = []string{"java", "-XX:TieredStopAtLevel=1", "-cp", driver, "Shop.java", database}
+		case "go":
+			for _, name := range []string{"go.mod", "go.sum"} { // the example belongs to this module
+				text, err := os.ReadFile("../../" + name)
+				if err == nil {
+					err = os.WriteFile(filepath.Join(home, "shop", name), text, 0o600)
+				}
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+			program = []string{"go", "run", "-C", filepath.Join(home, "shop"), ".", e.databaseURL}
+		}
+		cmd := exec.CommandContext(t.Context(), program[0], program[1:]...)
+		cmd.Dir = home
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v\n%s", name, err, out)
+		}
+		want = append(want, fmt.Sprintf(`{"order": %q}`, name))
+	}
+
+	execute(file("changes.sql"))
+	execute(`UPDATE shop_order SET total = 901 WHERE id = 'pgx'`)
+	want = append(want, `{"op": "UPDATE", "after": {"id": "pgx", "total": 901, "customer": "customer-7"}, "before": {"id": "pgx", "total": 900, "customer": "customer-7"}}`)
+
+	execute(`CREATE TABLE outbox (id bigserial PRIMARY KEY, topic text, key text, payload text);
+		CREATE TABLE outboxevent (id uuid PRIMARY KEY, aggregatetype text, aggregateid text, type text, payload jsonb)`)
+	execute(file("outbox.sql") + file("debezium.sql"))
+	execute(`INSERT INTO outbox (topic, key, payload) VALUES ('` + e.topic + `', 'k', 'from an outbox') RETURNING id`)
+	execute(`INSERT INTO outboxevent VALUES (gen_random_uuid(), '` + e.topic + `', 'k', 'placed', '{"from":  "Debezium"}')`)
+	want = append(want, "from an outbox", `{"from": "Debezium"}`)
+
+	slices.Sort(want)
+	await.Success(t, recoverLimit, func() error {
+		var got []string
+		for _, copies := range e.visible() {
+			for _, m := range copies {
+				got = append(got, string(m.Body))
+			}
+		}
+		slices.Sort(got)
+		if diff := cmp.Diff(want, got); diff != "" {
+			return fmt.Errorf("messages (-want +got):\n%s", diff)
+		}
+		return nil
+	})
+	var left int
+	if err := e.db.QueryRow(t.Context(), `SELECT (SELECT count(*) FROM outbox) + (SELECT count(*) FROM outboxevent)`).Scan(&left); err != nil || left > 0 {
+		t.Errorf("%d rows are left for the relays of before, %v", left, err)
+	}
+}
+
+// jdbc returns PostgreSQL's driver for Java, and a database's URL in the driver's format.
+func jdbc(t *testing.T, database string) (driver, databaseURL string) {
+	t.Helper()
+	driver, err := devstack.Classpath(t.Context(), "jdbc-42.7.14", func(step string) { t.Log(step) }, devstack.Artifact{Group: "org.postgresql", Name: "postgresql", Version: "42.7.14"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	u, err := url.Parse(database)
+	if err != nil {
+		t.Fatal(err)
+	}
+	password, _ := u.User.Password()
+	query := url.Values{"user": {u.User.Username()}, "password": {password}, "sslmode": {"disable"}}
+	return driver, "jdbc:postgresql://" + u.Host + u.Path + "?" + query.Encode()
+}
+
+// TestAdoptPageShowsTheExamples: docs/adopt.md shows the same code that TestAdopt runs.
+func TestAdoptPageShowsTheExamples(t *testing.T) {
+	t.Parallel()
+	for language, files := range map[string][]string{"python": {"django_shop.py", "sqlalchemy_shop.py"}, "java": {"Shop.java"}, "go": {"shop/main.go"}, "sql": {"changes.sql", "outbox.sql", "debezium.sql"}} {
+		var sources string
+		for _, name := range files {
+			text, err := os.ReadFile(publishExamples + name)
+			if err != nil {
+				t.Fatal(err)
+			}
+			sources += string(text)
+		}
+		shown := fenced(t, "docs/adopt.md", language)
+		if len(shown) < len(files) {
+			t.Errorf("%s: got %d examples, want %d", language, len(shown), len(files))
+		}
+		for _, text := range shown {
+			if !strings.Contains(sources, text) {
+				t.Errorf("this is not in examples/publish:\n%s", text)
+			}
+		}
+	}
+}

@@ -1,0 +1,124 @@
+//go:build long
+
+package e2e
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
+)
+
+// brokerSetups are the ways to run brokers that TestCompatibility tries.
+var brokerSetups = []struct {
+	name, about string
+	start       func(*testing.T, devstack.Options) *site
+}{
+	{"acl1-4", "access control 1.0, RocketMQ 4.9.7", guardedSite("4.9.7")},
+	{"acl1-5", "access control 1.0, RocketMQ 5.1.4", guardedSite("5.1.4")},
+	{"acl2", "access control 2.0", guardedSite("")},
+	{"tls", "TLS with client certificates, to name server and broker", tlsSite},
+	{"rocksdb", "half messages in RocksDB", rocksDBSite},
+	{"slave", "`SYNC_MASTER` with a slave", slaveSite},
+	{"dledger", "DLedger; the leader is killed, and stays away", dledgerSite},
+	{"controller", "controller mode; the master is killed, and stays away", controllerSite},
+}
+
+func plainSite(t *testing.T, o devstack.Options) *site { return newSite(t, stacktest.Private(t, o)) }
+
+// guardedSite starts a broker with access control, and gives the service only the rights that it needs. Before the load, it takes
+// each right away in turn, and /readyz has to name the missing one.
+func guardedSite(version string) func(*testing.T, devstack.Options) *site {
+	return func(t *testing.T, o devstack.Options) *site {
+		rights := stacktest.SmallestRights(compatTopic)
+		if version != "" {
+			rights = stacktest.WithoutGet(rights)
+		}
+		users := map[string][]stacktest.Right{"permitted": rights}
+		for i := range rights {
+			users[fmt.Sprint("without", i)] = slices.Delete(slices.Clone(rights), i, i+1)
+		}
+		as := func(user string) []string {
+			return []string{"TXSVC_ROCKETMQ_ACCESS_KEY=" + user, "TXSVC_ROCKETMQ_SECRET_KEY=" + stacktest.Secret}
+		}
+		o.RocketMQVersion = version
+		s := newSite(t, stacktest.Guarded(t, o, users))
+		s.settings, s.reader.AccessKey, s.reader.SecretKey = as("permitted"), stacktest.Administrator, stacktest.Secret
+		s.prepared = func(e *env) {
+			for i, right := range rights {
+				hindered := e.start(as(fmt.Sprint("without", i))...)
+				err := await.Poll(readyTimeout, func() error {
+					if _, text := hindered.page("/readyz"); !strings.Contains(text, right.String()) {
+						return fmt.Errorf("without %s: got %s, want /readyz to name this right", right, text)
+					}
+					return nil
+				})
+				if err != nil {
+					t.Error(err)
+				}
+				hindered.stop()
+			}
+		}
+		return s
+	}
+}
+
+func tlsSite(t *testing.T, o devstack.Options) *site {
+	dir, options := brokerTLS(t)
+	o.JavaOptions = options
+	s := plainSite(t, o)
+	s.settings = []string{
+		"TXSVC_ROCKETMQ_TLS_CA=" + dir + "/ca", "TXSVC_ROCKETMQ_TLS_CERT=" + dir + "/own-cert", "TXSVC_ROCKETMQ_TLS_KEY=" + dir + "/own-key",
+	}
+	return s
+}
+
+func rocksDBSite(t *testing.T, o devstack.Options) *site {
+	maps.Copy(o.BrokerConfig, rocksDBHalves)
+	return plainSite(t, o)
+}
+
+func slaveSite(t *testing.T, o devstack.Options) *site {
+	maps.Copy(o.BrokerConfig, map[string]string{"brokerRole": "SYNC_MASTER", "inSyncReplicas": "2", "minInSyncReplicas": "2"})
+	o.Slaves = true
+	return plainSite(t, o)
+}
+
+func dledgerSite(t *testing.T, o devstack.Options) *site {
+	s := plainSite(t, o)
+	s.broker = devstack.BrokerName(1)
+	group, err := s.stack.StartGroup(t.Context(), s.broker, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s.electing(t, group)
+}
+
+func controllerSite(t *testing.T, o devstack.Options) *site {
+	s := plainSite(t, o)
+	s.broker = devstack.BrokerName(1)
+	group, err := s.stack.StartControlled(t.Context(), s.broker)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s.electing(t, group)
+}
+
+// electing makes s.strike kill the leader of a group of brokers. The load can go on only after an election.
+func (s *site) electing(t *testing.T, group *devstack.Group) *site {
+	s.prepared = func(e *env) { await.Success(t, time.Minute, func() error { return group.HaveTopics(e.topic) }) }
+	s.strike = func() {
+		leader, err := group.Leader(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		group.Member(leader).Kill()
+	}
+	return s
+}

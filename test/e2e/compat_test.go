@@ -1,0 +1,171 @@
+//go:build long
+
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/internal/cli/verify"
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/migrations"
+	"github.com/txsvc/txsvc/test/harness/await"
+)
+
+var (
+	rocketMQVersions = []string{"4.9.7", "5.1.4", "5.3.3", "5.4.0", "5.5.0"}
+	postgresVersions = []string{"14.20", "15.15", "16.11", "17.7", "18.1"}
+)
+
+const (
+	compatTransactions = 20_000
+	compatTopic        = "compat"
+	compatKinds        = `
+topics: {compat: {ordered: true}}
+kinds:
+  order.create: {path: /v1/orders, topic: compat, tag: created, local: {handler: orders}}
+  ordered: {topic: compat, ordered: true, local: {sql: "%[1]s"}}
+  fallback: {topic: compat, fallback: outbox, local: {sql: "%[1]s"}}
+  outbox: {topic: compat, delivery: outbox, local: {sql: "%[1]s"}}
+`
+)
+
+// TestCompatibility runs the same trial on each pair of versions and on each setup of brokers. `make compat` runs it, and writes
+// the results to docs/compatibility.md.
+func TestCompatibility(t *testing.T) {
+	page := newCompatPage(t)
+	run := func(name, row string, column int, o devstack.Options, start func(*testing.T, devstack.Options) *site) {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var committed uint64
+			defer func() { page.note(t, row, column, committed) }()
+			o.BrokerConfig = maps.Clone(impatient)
+			o.BrokerConfig["transactionCheckMax"] = "1000"
+			committed = start(t, o).try(t)
+		})
+	}
+	for _, setup := range brokerSetups {
+		run(setup.name, setup.about, 0, devstack.Options{TimerSlack: 50 * time.Microsecond}, setup.start) // replication polls, so late timers would slow it down
+	}
+	for _, mq := range rocketMQVersions {
+		for column, pg := range postgresVersions {
+			run(mq+"-"+pg, "RocketMQ "+mq, column, devstack.Options{RocketMQVersion: mq, PostgresVersion: pg}, plainSite)
+		}
+	}
+}
+
+// site is a running stack, with the settings and hooks that the test needs for its setup of brokers.
+type site struct {
+	stack    *devstack.Stack
+	broker   string        // name of the broker that gets the topic
+	reader   verify.Broker // how package verify connects to the broker
+	settings []string      // environment variables of the service
+	prepared func(*env)    // runs when the topic exists
+	strike   func()        // causes a broker failure from which the stack recovers
+}
+
+func newSite(t *testing.T, stack *devstack.Stack) *site {
+	return &site{
+		stack: stack, broker: devstack.BrokerName(0), reader: verify.Broker{Nameservers: stack.Nameservers()}, prepared: func(*env) {},
+		strike: func() {
+			stack.Broker(0).Kill()
+			startAgain(t, stack.Broker(0))
+		},
+	}
+}
+
+// open migrates the database, and creates the topic.
+func (s *site) open(t *testing.T) *env {
+	t.Helper()
+	e := &env{t: t, databaseURL: s.stack.DatabaseURL(), nameservers: s.stack.Nameservers(), group: "compat", topic: compatTopic, transport: "native"}
+	if err := migrations.Up(t.Context(), e.databaseURL, migrations.Core, migrations.Example); err != nil {
+		t.Fatal(err)
+	}
+	e.connect(remoting.Config{AccessKey: s.reader.AccessKey, SecretKey: s.reader.SecretKey})
+	if _, err := e.db.Exec(t.Context(), `CREATE TABLE notes (id text PRIMARY KEY, n bigint CHECK (n >= 0))`); err != nil {
+		t.Fatal(err)
+	}
+	e.config = e.writeConfig(fmt.Sprintf(compatKinds, `INSERT INTO notes VALUES (@id, (@payload->>'n')::bigint) RETURNING n`))
+	share := remoting.QueueData{Broker: s.broker, Read: queues, Write: queues, Perm: remoting.PermRead | remoting.PermWrite}
+	await.Success(t, readyTimeout, func() error { return e.mq.Admin().ChangeTopic(t.Context(), e.topic, share) })
+	await.Success(t, readyTimeout, func() error { _, err := e.readTopic(); return err })
+	s.prepared(e)
+	return e
+}
+
+// try puts the site under load, kills a replica at each point of a transaction, and then the broker and PostgreSQL. The check of
+// `txsvc verify` must prove all promises. It returns the number of committed transactions.
+func (s *site) try(t *testing.T) uint64 {
+	e := s.open(t)
+	lasting := e.start(s.settings...).ready()
+	stack := verify.Stack{URLs: []string{lasting.url}, DatabaseURL: e.databaseURL, Broker: s.reader}
+	kinds := []verify.KindLoad{{Name: "order.create"}}
+	for _, name := range []string{"ordered", "fallback", "outbox"} {
+		kinds = append(kinds, verify.KindLoad{Name: name, Payload: `{"n": {{n}}}`, Rejected: `{"n": -{{n}}1}`})
+	}
+	run, err := verify.Start(t.Context(), stack, verify.Load{Kinds: kinds, Duration: 10 * time.Minute, Concurrency: 64, Shares: verify.DefaultShares()},
+		verify.Options{Linger: 3 * time.Second}) // three rounds of check-backs
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer run.Close()
+	loading, stop := context.WithCancel(t.Context())
+	var load errgroup.Group
+	load.Go(func() error { return run.Load(loading) })
+	defer func() { stop(); _ = load.Wait() }()
+	awaitCommitted := func(n int) {
+		await.True(t, 5*time.Minute, fmt.Sprint(n, " transactions"), func() bool { return int(run.Progress().Done) >= n && e.countCommitted() >= n })
+	}
+
+	awaitCommitted(compatTransactions / 10)
+	for _, point := range []string{"half-sent", "local", "committed", "end-sent", "end-answered", "relay-sent"} {
+		dying := e.start(append(slices.Clone(s.settings), "TXSVC_FAILPOINT="+point+"@1")...)
+		if err := run.SetURLs([]string{lasting.url, dying.url}); err != nil {
+			t.Fatal(err)
+		}
+		dying.awaitDeath()
+	}
+	if err := run.SetURLs(stack.URLs); err != nil {
+		t.Fatal(err)
+	}
+	s.strike()
+	awaitCommitted(e.countCommitted() + compatTransactions/10)
+	if err := s.stack.Postgres().StopImmediate(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	startAgain(t, s.stack.Postgres())
+	awaitCommitted(max(compatTransactions, int(run.Progress().Done)))
+	stop()
+	if err := load.Wait(); err != nil {
+		t.Fatal(err)
+	}
+
+	report, err := run.Check(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if report.Verdict != verify.Proved {
+		_ = report.WriteText(t.Output())
+		t.Errorf("got the verdict %s, want %s", report.Verdict, verify.Proved)
+	}
+	published, err := verify.Publish(t.Context(), stack, verify.PublishLoad{Run: "sql", Sessions: 4, Count: 300, Keys: 20, Triggers: true}, verify.Options{})
+	if err != nil || published.Verdict != verify.Proved {
+		t.Errorf("published in SQL: got %+v, %v, want %s", published, err, verify.Proved)
+	}
+	return report.Committed
+}
+
+// countCommitted returns the number of committed rows. It retries, because the database may have restarted.
+func (e *env) countCommitted() (n int) {
+	await.Success(e.t, readyTimeout, func() error {
+		return e.db.QueryRow(e.t.Context(), `SELECT count(*) FROM txsvc.transactions WHERE state = 'committed'`).Scan(&n)
+	})
+	return n
+}

@@ -1,0 +1,143 @@
+package e2e
+
+import (
+	"errors"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
+)
+
+// TestComposeRuns starts the commands of docker-compose.yml as processes, with their files and environments. Then it follows the
+// README: it posts an order, and reads it. The shared stack stands in for the container of PostgreSQL, and Grafana is left out.
+func TestComposeRuns(t *testing.T) {
+	t.Parallel()
+	c := newContainers(t)
+	for _, name := range []string{"namesrv", "broker"} {
+		c.start(name)
+		await.Success(t, 2*time.Minute, func() error { return c.command(name, c.project.Services[name].HealthCheck.Test[1:]...).Run() })
+	}
+	for _, name := range []string{"topics", "migrate"} {
+		if out, err := c.command(name, c.commandLine(name)...).CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v\n%s", name, err, out)
+		}
+	}
+	c.start("txsvc")
+	c.start("prometheus")
+	s := &service{t: t, url: c.local.Replace("http://txsvc:8080")}
+	a := s.ready().mustPost("/v1/orders", order("", "customer-7"), http.StatusCreated)
+	read := c.start("tail")
+	await.True(t, readyTimeout, "tail shows the order", func() bool { return strings.Contains(read.String(), a.ID) })
+	prometheus := &service{t: t, url: c.local.Replace("http://prometheus:9090")}
+	await.True(t, time.Minute, "Prometheus counts the order", func() bool {
+		got, _ := ask(prometheus.url, `sum(txsvc_transactions_total{outcome="committed"})`)
+		return got == "1"
+	})
+	if _, rules := prometheus.page("/api/v1/rules"); !strings.Contains(rules, "txsvc_duplicates_suspected_total") {
+		t.Errorf("got the rules %s, want those of the service", rules)
+	}
+}
+
+// containers runs the services of docker-compose.yml as local processes, without Docker.
+type containers struct {
+	t       *testing.T
+	project *types.Project
+	dir     string            // takes the place of the containers' root directories
+	local   *strings.Replacer // turns the containers' addresses and paths into those on this machine
+}
+
+func newContainers(t *testing.T) *containers {
+	c := &containers{t: t, project: composeProject(t), dir: t.TempDir()}
+	first := freePorts(t, 7) // a broker at port p also uses p-2 and p+1
+	port := func(i int) string { return strconv.Itoa(first + i) }
+	c.local = strings.NewReplacer(
+		*c.project.Services["txsvc"].Environment["TXSVC_DATABASE_URL"], stacktest.NewDatabase(t),
+		"broker.localhost", "localhost", "10911", port(2), "namesrv:", "localhost:", "9876", port(4),
+		"0.0.0.0:8080", "127.0.0.1:"+port(5), "txsvc:8080", "localhost:"+port(5), "prometheus:9090", "127.0.0.1:"+port(6),
+		"/etc/", c.dir+"/etc/", "/home/", c.dir+"/home/", "/tmp/out", c.dir+"/out",
+		"brokerId = 0", "brokerId = 0\nbindAddress = 127.0.0.1",
+	)
+	for _, service := range c.project.Services {
+		for _, mount := range service.Configs {
+			config := c.project.Configs[mount.Source]
+			text := c.local.Replace(config.Content)
+			if config.File != "" {
+				file, err := os.ReadFile(config.File)
+				if err != nil {
+					t.Fatal(err)
+				}
+				text = string(file)
+			}
+			c.write(mount.Target, text)
+		}
+	}
+	// Write stand-ins for the scripts in RocketMQ's image.
+	c.write("namesrv.conf", "bindAddress=127.0.0.1\nlistenPort="+port(4))
+	for script, main := range map[string]string{
+		"mqnamesrv": "namesrv.NamesrvStartup -c namesrv.conf", "mqbroker": "broker.BrokerStartup", "mqadmin": "tools.command.MQAdminStartup",
+	} {
+		c.write(script, `exec java $JAVA_OPT_EXT -XX:TieredStopAtLevel=1 -Dtls.server.mode=disabled -Drocketmq.home.dir="$PWD" -Duser.home="$PWD" `+
+			`-Djava.io.tmpdir="$PWD" org.apache.rocketmq.`+main+` "$@"`)
+	}
+	return c
+}
+
+func (c *containers) write(name, text string) {
+	path := filepath.Join(c.dir, name)
+	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o600)); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// commandLine returns the command of a service, with the entry point of its image.
+func (c *containers) commandLine(name string) []string {
+	switch service := c.project.Services[name]; {
+	case service.Build != nil:
+		program, err := binary()
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		return append([]string{program}, service.Command...)
+	case name == "prometheus":
+		return []string{"prometheus", "--config.file=/etc/prometheus/prometheus.yml", "--web.listen-address=prometheus:9090"}
+	default:
+		return service.Command
+	}
+}
+
+// command returns a command with the environment of a service. It is killed when the test ends.
+func (c *containers) command(name string, line ...string) *exec.Cmd {
+	cmd := exec.CommandContext(c.t.Context(), line[0])
+	for _, arg := range line[1:] {
+		cmd.Args = append(cmd.Args, c.local.Replace(arg))
+	}
+	cmd.Dir, cmd.Env = c.dir, []string{"PATH=" + os.Getenv("PATH"), "CLASSPATH=" + stacktest.Shared(c.t).Classpath}
+	for variable, value := range c.project.Services[name].Environment {
+		cmd.Env = append(cmd.Env, variable+"="+c.local.Replace(*value))
+	}
+	return cmd
+}
+
+// start starts a service, and returns its output.
+func (c *containers) start(name string) *logBuffer {
+	cmd, log := c.command(name, c.commandLine(name)...), &logBuffer{addr: make(chan string, 1)}
+	cmd.Stdout, cmd.Stderr = log, log
+	if err := cmd.Start(); err != nil {
+		c.t.Fatal(err)
+	}
+	c.t.Cleanup(func() {
+		if _ = cmd.Wait(); c.t.Failed() {
+			c.t.Logf("output of %s:\n%s", name, tail(log.String(), 2000))
+		}
+	})
+	return log
+}

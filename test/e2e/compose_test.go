@@ -1,0 +1,61 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/compose-spec/compose-go/v2/cli"
+	"github.com/compose-spec/compose-go/v2/types"
+)
+
+// TestCompose loads docker-compose.yml with Compose's own library. Images need fixed versions, and ports may only be published on
+// loopback.
+func TestCompose(t *testing.T) {
+	t.Parallel()
+	project := composeProject(t)
+	for _, want := range []string{"postgres", "namesrv", "broker", "topics", "migrate", "txsvc", "prometheus"} {
+		if !slices.Contains(project.ServiceNames(), want) {
+			t.Errorf("there is no service %s", want)
+		}
+	}
+	for name, service := range project.Services {
+		for _, port := range service.Ports {
+			if port.HostIP != "127.0.0.1" {
+				t.Errorf("%s publishes port %s on %q, want loopback only", name, port.Published, port.HostIP)
+			}
+		}
+		if service.Build != nil {
+			if _, err := os.Stat(filepath.Join(service.Build.Context, "Dockerfile")); err != nil {
+				t.Errorf("%s is built from nothing: %v", name, err)
+			}
+		} else if !strings.Contains(service.Image, ":") || strings.HasSuffix(service.Image, ":latest") {
+			t.Errorf("%s: the image %s has no fixed version", name, service.Image)
+		}
+	}
+	if broker := project.Configs["broker"].Content; !strings.Contains(broker, "autoCreateTopicEnable = false") {
+		t.Error("the broker creates topics by itself")
+	}
+	broker := project.Services["broker"]
+	name := broker.Networks["default"].Aliases[0]
+	address := fmt.Sprintf("brokerIP1 = %s\nlistenPort = %s\n", name, broker.Ports[0].Published)
+	if !strings.HasSuffix(name, ".localhost") || !strings.Contains(project.Configs["broker"].Content, address) {
+		t.Errorf("the broker does not announce an address that both the host and containers can reach: want %q", address)
+	}
+}
+
+func composeProject(t *testing.T) *types.Project {
+	t.Helper()
+	options, err := cli.NewProjectOptions([]string{"../../docker-compose.yml"}, cli.WithProfiles([]string{"*"}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	project, err := options.LoadProject(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return project
+}

@@ -1,0 +1,606 @@
+package e2e
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/test/harness/await"
+)
+
+// party is a fake participant. It answers the service's questions with the decisions that the test sets.
+type party struct {
+	*httptest.Server
+	mu    sync.Mutex
+	truth map[string]string // decisions by id; for other ids it answers "unknown"
+	asked map[string]int
+	late  string // the payload in its answers; empty: none
+}
+
+func newParty(t *testing.T) *party {
+	p := &party{truth: make(map[string]string), asked: make(map[string]int)}
+	p.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var q struct{ ID string }
+		body, err := io.ReadAll(r.Body)
+		if err != nil || json.Unmarshal(body, &q) != nil || r.Header.Get("Webhook-Signature") == "" {
+			t.Errorf("a question without an id or a signature: %s, %v", body, r.Header)
+		}
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.asked[q.ID]++
+		state := p.truth[q.ID]
+		if state == "" {
+			state = "unknown"
+		}
+		w.Header().Set("Content-Type", "application/json")
+		payload := ""
+		if p.late != "" {
+			payload = `, "payload": ` + p.late
+		}
+		_, _ = fmt.Fprintf(w, `{"state": %q%s}`, state, payload)
+	}))
+	t.Cleanup(p.Close)
+	return p
+}
+
+func (p *party) decide(state string, ids ...string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, id := range ids {
+		p.truth[id] = state
+	}
+}
+
+const testSecret = "TEST_SECRET=whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
+
+// external configures several external kinds. The kind "ext" gets url as its check_url, and the given settings.
+func (e *env) external(url, settings string) {
+	e.config = e.writeConfig(fmt.Sprintf(`
+kinds:
+  ext:
+    topic: %[1]s
+    local: {external: {check_url: %[2]s, secret: {env: TEST_SECRET}, %[3]s}}
+  ext.alone:
+    topic: %[1]s
+    local: {external: {expires_after: 3s}}
+  ext.outbox:
+    topic: %[1]s
+    delivery: outbox
+    local: {external: {expires_after: 1h}}
+  ext.ordered:
+    topic: %[1]s
+    ordered: true
+    local: {external: {expires_after: 1h}}
+  ext.held:
+    topic: %[1]s
+    ordered: true
+    local: {external: {expires_after: 1h, hold_key: true}}
+`, e.topic, url, settings))
+}
+
+func (e *env) startExternal(extra ...string) *service {
+	e.t.Helper()
+	return e.start(append([]string{testSecret, "TXSVC_CHECK_URL_ALLOW=127.0.0.1"}, extra...)...).ready()
+}
+
+func prepare(kind, id, key string) string {
+	return fmt.Sprintf(`{"kind": %q, "id": %q, "shard_key": %q, "payload": {"id": %q}}`, kind, id, key, id)
+}
+
+func (s *service) prepareAll(kind string, n int) (ids []string) {
+	s.t.Helper()
+	for i := range n {
+		id := fmt.Sprint(kind, "-", i)
+		if a := s.mustPost("/v1/transactions", prepare(kind, id, fmt.Sprint(i)), http.StatusCreated); a.State != "prepared" || a.Delivery != "none" {
+			s.t.Fatalf("got %s, want it prepared", a.Raw)
+		}
+		ids = append(ids, id)
+	}
+	return ids
+}
+
+// states returns the state and the delivery of each row, by id.
+func (e *env) states() map[string]string {
+	e.t.Helper()
+	rows, err := e.db.Query(context.Background(), `SELECT id, state || ' ' || delivery FROM txsvc.current`)
+	if err != nil {
+		e.t.Fatal(err)
+	}
+	defer rows.Close()
+	found := make(map[string]string)
+	for rows.Next() {
+		var id, state string
+		if err := rows.Scan(&id, &state); err != nil {
+			e.t.Fatal(err)
+		}
+		found[id] = state
+	}
+	if err := rows.Err(); err != nil {
+		e.t.Fatal(err)
+	}
+	return found
+}
+
+// settleExternal waits until no row is pending or prepared. Then it checks that consumers see each committed transaction once,
+// and no other ones. It returns the number of committed transactions.
+func (e *env) settleExternal(limit time.Duration) (committed int) {
+	e.t.Helper()
+	var states map[string]string
+	await.Success(e.t, limit, func() error {
+		states = e.states()
+		for id, state := range states {
+			if state == "committed pending" || strings.HasPrefix(state, "prepared") {
+				return fmt.Errorf("%s is %s", id, state)
+			}
+		}
+		return nil
+	})
+	var visible map[string][]remoting.Message
+	await.Success(e.t, 10*time.Second, func() error {
+		visible = e.visible()
+		for id, state := range states {
+			if state == "committed delivered" && len(visible[id]) == 0 {
+				return fmt.Errorf("%s is delivered and not visible", id)
+			}
+		}
+		return nil
+	})
+	for id, state := range states {
+		if state == "committed delivered" {
+			committed++
+			if n := len(visible[id]); n != 1 {
+				e.t.Errorf("%s is committed, and visible %d times", id, n)
+			}
+		} else if n := len(visible[id]); n != 0 {
+			e.t.Errorf("%s is %s, and visible %d times", id, state, n)
+		}
+	}
+	for id := range visible {
+		if _, ok := states[id]; !ok {
+			e.t.Errorf("%s is visible, and has no row", id)
+		}
+	}
+	return committed
+}
+
+func TestExternal(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	e.external(newParty(t).URL, "expires_after: 1h")
+	s := e.startExternal()
+	for _, kind := range []string{"ext", "ext.outbox", "ext.ordered"} {
+		ids := s.prepareAll(kind, 4)
+		again := s.mustPost("/v1/transactions", prepare(kind, ids[0], "0"), http.StatusCreated)
+		if !again.Replayed || again.State != "prepared" {
+			t.Errorf("the same request: got %s, want it prepared, and replayed", again.Raw)
+		}
+		a := s.mustPost("/v1/transactions/"+ids[0]+"/commit?wait=delivered", `{"result": {"n": 1}}`, http.StatusOK)
+		if a.State != "committed" || a.Delivery != "delivered" || string(a.Result) != `{"n":1}` {
+			t.Errorf("%s: got %s, want it delivered, with its result", kind, a.Raw)
+		}
+		second := s.mustPost("/v1/transactions/"+ids[0]+"/commit", `{"result": 2}`, http.StatusOK)
+		if string(second.Result) != `{"n":1}` {
+			t.Errorf("%s: got %s, want the first result", kind, second.Raw)
+		}
+		if late := s.mustPost("/v1/transactions/"+ids[0]+"/rollback", ``, http.StatusConflict); !strings.Contains(late.Raw, `"state":"committed"`) {
+			t.Errorf("%s: got %s, want the state", kind, late.Raw)
+		}
+		if a := s.mustPost("/v1/transactions/"+ids[1]+"/rollback", `{}`, http.StatusOK); a.State != "rolled_back" {
+			t.Errorf("%s: got %s, want it rolled back", kind, a.Raw)
+		}
+		s.mustPost("/v1/transactions/"+ids[1]+"/commit", `{}`, http.StatusConflict)
+		if again := s.mustPost("/v1/transactions", prepare(kind, ids[1], "1"), http.StatusCreated); again.State != "rolled_back" || !again.Replayed {
+			t.Errorf("%s: got %s, want it as it is now", kind, again.Raw)
+		}
+		batch := s.mustPost("/v1/decisions?wait=delivered", fmt.Sprintf(`[{"id": %q, "decision": "commit"}, {"id": %q, "decision": "rollback"}, {"id": %q, "decision": "rollback"}, {"id": "nobody", "decision": "commit"}]`,
+			ids[2], ids[3], ids[0]), http.StatusOK)
+		for _, part := range []string{`"state":"committed","delivery":"delivered"`, `"state":"rolled_back"`, `"code":"conflict"`, `"code":"not_found"`} {
+			if !strings.Contains(batch.Raw, part) {
+				t.Errorf("%s: got %s, want %s in it", kind, batch.Raw, part)
+			}
+		}
+	}
+	s.mustPost("/v1/transactions", prepare("ext.outbox", "other-body", "9"), http.StatusCreated)
+	s.mustPost("/v1/transactions/other-body/commit?wait=delivered", `{"payload": [1,  2]}`, http.StatusOK)
+	if got := string(e.one("other-body").Body); got != "[1,  2]" {
+		t.Errorf("got the body %s, want that of the commit", got)
+	}
+	s.decideByCommand()
+	if got := e.settleExternal(recoverLimit); got != 8 {
+		t.Errorf("got %d committed transactions, want 8", got)
+	}
+}
+
+// decideByCommand decides in place of the participant, like an operator.
+func (s *service) decideByCommand() {
+	s.t.Helper()
+	env := []string{"TXSVC_URL=" + s.url}
+	for _, tt := range []struct{ command, state string }{{"commit", "committed"}, {"rollback", "rolled_back"}} {
+		id := "by-command/" + tt.command
+		s.mustPost("/v1/transactions", prepare("ext", id, "9"), http.StatusCreated)
+		if out, err := txsvc(s.t, env, "tx", tt.command, id); err == nil || !strings.Contains(out, "--reason") {
+			s.t.Errorf("tx %s without a reason: got %s (%v), want a refusal", tt.command, out, err)
+		}
+		out, err := txsvc(s.t, env, "tx", tt.command, id, "--reason", "its database says "+tt.command, "--json")
+		if err != nil || !strings.Contains(out, `"state":"`+tt.state+`"`) {
+			s.t.Errorf("tx %s: got %s (%v), want it %s", tt.command, out, err, tt.state)
+		}
+		if _, audit := s.page("/v1/audit"); !strings.Contains(audit, "its database says "+tt.command) {
+			s.t.Errorf("tx %s: got the records %s, want its reason", tt.command, audit)
+		}
+	}
+	if out, err := txsvc(s.t, env, "tx", "rollback", "by-command/commit", "--reason", "too late"); err == nil || !strings.Contains(out, "conflict: ") {
+		s.t.Errorf("a second decision: got %s (%v), want a conflict", out, err)
+	}
+}
+
+// TestExternalKilledAt kills the service at each failpoint of an external transaction, and checks in the end which messages
+// consumers see.
+func TestExternalKilledAt(t *testing.T) {
+	t.Parallel()
+	withHalf := []string{"half-sent", "prepared", "deciding", "decided", "end-sent", "end-answered"}
+	for kind, points := range map[string][]string{"ext": withHalf, "ext.ordered": withHalf, "ext.outbox": {"prepared", "deciding", "decided"}} {
+		for _, point := range points {
+			t.Run(kind+"/"+point, func(t *testing.T) {
+				t.Parallel()
+				e := newEnv(t)
+				e.external(newParty(t).URL, "expires_after: 1h")
+				posts := point == "half-sent" || point == "prepared"
+				if !posts {
+					s := e.startExternal()
+					s.prepareAll(kind, inFlight)
+					s.stop()
+				}
+				// On a busy machine, ordered requests would wait too long for connections, and be answered "pending" before the point.
+				s := e.startExternal(fmt.Sprintf("TXSVC_FAILPOINT=%s@%d", point, inFlight), "TXSVC_TEST_TIMING=HeadWithin=8s,LeaseWithin=4s")
+				var wg sync.WaitGroup
+				for i := range inFlight {
+					id := fmt.Sprint(kind, "-", i)
+					wg.Go(func() {
+						path, body := "/v1/transactions/"+id+"/commit", `{}`
+						if posts {
+							path, body = "/v1/transactions", prepare(kind, id, fmt.Sprint(i))
+						}
+						if a, err := s.post(path, body); err == nil {
+							t.Errorf("got an answer from a process that died before it: %s", a.Raw)
+						}
+					})
+				}
+				wg.Wait()
+				s.awaitDeath()
+				restarted := e.startExternal()
+				switch point {
+				case "half-sent":
+					await.Success(t, 10*time.Second, func() error {
+						if n := len(e.states()); n != 0 {
+							return fmt.Errorf("%d rows", n)
+						}
+						return nil
+					})
+				case "prepared", "deciding":
+					states := e.states()
+					if len(states) != inFlight {
+						t.Errorf("got %d rows, want %d", len(states), inFlight)
+					}
+					for id, state := range states {
+						if state != "prepared none" {
+							t.Errorf("%s is %s, want it prepared", id, state)
+						}
+					}
+				default:
+					if got := e.settleExternal(recoverLimit); got != inFlight {
+						t.Errorf("%d transactions are committed, want %d", got, inFlight)
+					}
+				}
+				for i := range inFlight {
+					wg.Go(func() {
+						id := fmt.Sprint(kind, "-", i)
+						restarted.mustPost("/v1/transactions", prepare(kind, id, fmt.Sprint(i)), http.StatusCreated)
+						if a := restarted.mustPost("/v1/transactions/"+id+"/commit", `{}`, http.StatusOK); a.State != "committed" {
+							t.Errorf("got %s, want it committed", a.Raw)
+						}
+					})
+				}
+				wg.Wait()
+				if got := e.settleExternal(recoverLimit); got != inFlight {
+					t.Errorf("%d transactions are committed at the end, want %d", got, inFlight)
+				}
+			})
+		}
+	}
+}
+
+// TestExternalIsAsked: a check-back of the broker makes the service ask the participant long before its schedule, and the
+// participant's answer decides. Until then there is no fence and no visible message. But the service does not ask before the
+// first question is due, however often the broker asks.
+func TestExternalIsAsked(t *testing.T) {
+	t.Parallel()
+	e := newImpatientEnv(t)
+	p := newParty(t)
+	e.external(p.URL, "check_after: 1s, check_every: 1h, expires_after: 2h")
+	s := e.startExternal()
+	s.mustPost("/v1/transactions", strings.Replace(prepare("ext", "later", "k"), "{", `{"check_after": "30m", `, 1), http.StatusCreated)
+	ids := s.prepareAll("ext", 20)
+	askedAll := func(times int) {
+		t.Helper()
+		await.Success(t, 30*time.Second, func() error {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			for _, id := range ids {
+				if p.asked[id] < times {
+					return fmt.Errorf("asked %d times about %s", p.asked[id], id)
+				}
+			}
+			return nil
+		})
+	}
+	askedAll(1)
+	for id, state := range e.states() {
+		if state != "prepared none" {
+			t.Errorf("%s is %s, want it prepared", id, state)
+		}
+	}
+	await.Success(t, 10*time.Second, func() error {
+		if a, err := s.get(ids[0]); err != nil || !strings.Contains(a.Raw, `"code":"undecided","message":"the participant does not know yet"`) {
+			return fmt.Errorf("got %s, %w", a.Raw, err)
+		}
+		return nil
+	})
+	p.decide("committed", ids[:12]...)
+	p.decide("rolled_back", ids[12:]...)
+	askedAll(2)
+	p.mu.Lock()
+	if n := p.asked["later"]; n != 0 {
+		t.Errorf("asked %d times before the first question was due", n)
+	}
+	p.mu.Unlock()
+	s.mustPost("/v1/transactions/later/rollback", ``, http.StatusOK)
+	if got := e.settleExternal(60 * time.Second); got != 12 {
+		t.Errorf("%d transactions are committed, want 12", got)
+	}
+	if got := s.awaitMetric(`txsvc_decisions_total{by="check",decision="commit",kind="ext"}`, 12); got != 12 {
+		t.Errorf("%v commits were counted by check, want 12", got)
+	}
+}
+
+// TestExternalIsAskedByItself: without a half message there are no check-backs, so the service asks by the kind's schedule, even
+// if the first process has died. The answer has the payload, which the participant could not send with its commit.
+func TestExternalIsAskedByItself(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	p := newParty(t)
+	e.external(p.URL, "check_after: 1s, check_every: 1s, expires_after: 1h")
+	text, err := os.ReadFile(e.config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	e.config = e.writeConfig(strings.Replace(string(text), "  ext:\n", "  ext:\n    delivery: outbox\n", 1))
+	s := e.startExternal()
+	ids := s.prepareAll("ext", 20)
+	s.kill()
+	p.late = `{"total": 1.50}`
+	p.decide("committed", ids...)
+	p.decide("rolled_back", ids[0])
+	e.startExternal()
+	if got := e.settleExternal(60 * time.Second); got != 19 {
+		t.Errorf("%d transactions are committed, want 19", got)
+	}
+	for id, copies := range e.visible() {
+		if body := string(copies[0].Body); body != p.late {
+			t.Errorf("%s: got the message %s, want %s", id, body, p.late)
+		}
+	}
+}
+
+// TestExternalExpires: a transaction without a decision is rolled back for good at its expiry.
+func TestExternalExpires(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	p := newParty(t)
+	e.external(p.URL, "check_after: 1h, expires_after: 3s")
+	s := e.startExternal()
+	p.decide("committed", "ext-7") // the service learns this from its last question before the expiry
+	ids := append(s.prepareAll("ext.alone", 10), s.prepareAll("ext", 10)...)
+	// This transaction has its own times instead of those of its kind: the service asks about it much earlier, and it expires
+	// much later than all others.
+	own := strings.Replace(prepare("ext", "own", "k"), "{", `{"check_after": "1s", "expires_after": "1h", `, 1)
+	p.decide("committed", "own")
+	a := s.mustPost("/v1/transactions", own, http.StatusCreated)
+	if left := time.Until(a.ExpiresAt); left < 58*time.Minute || left > time.Hour+time.Minute {
+		t.Errorf("it expires in %s, want an hour", left)
+	}
+	s.mustPost("/v1/transactions", strings.Replace(own, "1h", "2h", 1), http.StatusUnprocessableEntity)
+	if got := e.settleExternal(20 * time.Second); got != 2 {
+		t.Errorf("%d transactions are committed, want 2", got)
+	}
+	for _, id := range ids {
+		if id != "ext-7" {
+			s.mustPost("/v1/transactions/"+id+"/commit", `{}`, http.StatusConflict)
+		}
+	}
+}
+
+// TestExternalAfterTheHalfIsGone: when the commit arrives, the broker has already dropped the half message or lost it. The
+// message is still published once.
+func TestExternalAfterTheHalfIsGone(t *testing.T) {
+	t.Parallel()
+	once := maps.Clone(impatient)
+	once["transactionCheckMax"] = "1"
+	e, _ := newPrivateEnv(t, devstack.Options{BrokerConfig: once})
+	e.external(newParty(t).URL, "check_after: 1h, expires_after: 2h")
+	s := e.startExternal()
+	const count = 10
+	ids := s.prepareAll("ext", count)
+	await.Success(t, 60*time.Second, func() error {
+		given, err := e.mq.Reader().MaxOffset(context.Background(), devstack.BrokerName(0), "TRANS_CHECK_MAX_TIME_TOPIC", 0)
+		if err != nil || given < count {
+			return fmt.Errorf("%d half messages are given up (%v)", given, err)
+		}
+		return nil
+	})
+	// Half of the half messages are also lost, as if the broker had deleted that part of its log.
+	if _, err := e.db.Exec(context.Background(), `UPDATE txsvc.transactions SET commit_log_offset = commit_log_offset + 1000000000000 WHERE id = ANY ($1)`, ids[:count/2]); err != nil {
+		t.Fatal(err)
+	}
+	for _, id := range ids {
+		s.mustPost("/v1/transactions/"+id+"/commit", `{}`, http.StatusOK)
+	}
+	if got := e.settleExternal(recoverLimit); got != count {
+		t.Errorf("%d transactions are committed, want %d", got, count)
+	}
+	if got := s.awaitLog("sending the stored body", count/2); got != count/2 {
+		t.Errorf("%d stored bodies were sent, want %d", got, count/2)
+	}
+}
+
+// TestExternalRaces sends commits, rollbacks and batches to two replicas at the same time. Meanwhile brokers send check-backs,
+// the service asks participants, and some transactions expire. All answers have to agree with each other and with the topic.
+func TestExternalRaces(t *testing.T) {
+	t.Parallel()
+	e := newImpatientEnv(t)
+	p := newParty(t)
+	e.external(p.URL, "check_after: 1s, check_every: 1s, expires_after: 3s")
+	replicas := []*service{e.startExternal(), e.startExternal()}
+	const count = 1200
+	type told struct{ id, state string }
+	var mu sync.Mutex
+	said := make(map[told]bool)
+	note := func(id string, a answer) {
+		mu.Lock()
+		defer mu.Unlock()
+		switch a.HTTPStatus {
+		case http.StatusOK, http.StatusConflict:
+			said[told{id, a.State}] = true
+		default:
+			t.Errorf("%s: got %s", id, a.Raw)
+		}
+	}
+	var work sync.WaitGroup
+	slots := make(chan struct{}, 16)
+	run := func(do func()) {
+		slots <- struct{}{}
+		work.Go(func() { defer func() { <-slots }(); do() })
+	}
+	for i := range count {
+		kind := []string{"ext", "ext.alone", "ext.outbox", "ext.ordered"}[i%4]
+		id := fmt.Sprint("race-", i)
+		run(func() {
+			replicas[i%2].mustPost("/v1/transactions", prepare(kind, id, fmt.Sprint(i%7)), http.StatusCreated)
+			p.decide([]string{"committed", "rolled_back"}[i%2], id)
+			if i%5 == 4 {
+				if kind == "ext" || kind == "ext.alone" {
+					return // the service asks about this one, or it expires
+				}
+			}
+			var both sync.WaitGroup
+			for j, verb := range []string{"commit", "rollback"} {
+				both.Go(func() {
+					if a, err := replicas[(i+j)%2].post("/v1/transactions/"+id+"/"+verb, `{}`); err != nil {
+						t.Error(err)
+					} else {
+						note(id, a)
+					}
+				})
+			}
+			if i%3 == 0 {
+				both.Go(func() {
+					a, err := replicas[i/3%2].post("/v1/decisions", fmt.Sprintf(`[{"id": %q, "decision": "rollback"}, {"id": "nobody", "decision": "commit"}]`, id))
+					var batch struct {
+						Items []struct{ Transaction, Problem *struct{ State string } }
+					}
+					if err != nil || a.HTTPStatus != http.StatusOK || json.Unmarshal([]byte(a.Raw), &batch) != nil || len(batch.Items) != 2 {
+						t.Errorf("%s in a batch: got %s, %v", id, a.Raw, err)
+						return
+					}
+					a.State = cmp.Or(batch.Items[0].Transaction, batch.Items[0].Problem).State
+					note(id, a)
+				})
+			}
+			both.Wait()
+		})
+	}
+	work.Wait()
+	committed := e.settleExternal(60 * time.Second)
+	states := e.states()
+	for say := range said {
+		if !strings.HasPrefix(states[say.id], say.state+" ") {
+			t.Errorf("%s was said to be %s, and is %s", say.id, say.state, states[say.id])
+		}
+	}
+	byState := make(map[string]int)
+	for state := range maps.Values(states) {
+		byState[state]++
+	}
+	t.Logf("%d committed; %v", committed, byState)
+	if len(states) != count || committed == 0 || committed == count {
+		t.Errorf("got %v, want some of both", byState)
+	}
+}
+
+// TestExternalInOrder: the messages of a key become visible in the order of the decisions.
+func TestExternalInOrder(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	e.external(newParty(t).URL, "expires_after: 1h")
+	s := e.startExternal()
+	const count = 60
+	var want []string
+	for i := range count {
+		s.mustPost("/v1/transactions", prepare("ext.ordered", fmt.Sprint("o-", i), "key"), http.StatusCreated)
+	}
+	for i := range count { // in another order than they were prepared
+		id := fmt.Sprint("o-", (i*7)%count)
+		s.mustPost("/v1/transactions/"+id+"/commit", ``, http.StatusOK)
+		want = append(want, id)
+	}
+	e.settleExternal(recoverLimit)
+	var got []remoting.Message
+	for copies := range maps.Values(e.visible()) {
+		got = append(got, copies...)
+	}
+	slices.SortFunc(got, func(a, b remoting.Message) int { return int(a.QueueOffset - b.QueueOffset) })
+	ids := make([]string, len(got))
+	for i := range got {
+		ids[i] = got[i].Properties.Get("TX_ID")
+	}
+	if !slices.Equal(ids, want) {
+		t.Errorf("got %v, want %v", ids, want)
+	}
+}
+
+// TestExternalHoldsItsKey: while a transaction is prepared, no replica prepares the next one with the same key. That request
+// waits a moment, and is then refused. Requests with other keys are not affected.
+func TestExternalHoldsItsKey(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	e.external(newParty(t).URL, "expires_after: 1h")
+	s, other := e.startExternal(), e.startExternal()
+	s.mustPost("/v1/transactions", prepare("ext.held", "first", "key"), http.StatusCreated)
+	other.mustPost("/v1/transactions", prepare("ext.held", "elsewhere", "another key"), http.StatusCreated)
+	a := other.mustPost("/v1/transactions", prepare("ext.held", "second", "key"), http.StatusServiceUnavailable)
+	if a.Code != "overloaded" || !strings.Contains(a.Detail, "holds the key until it is decided; nothing was changed") {
+		t.Errorf("got %s", a.Raw)
+	}
+	waits := make(chan answer, 1)
+	go func() {
+		a, _ := other.post("/v1/transactions", prepare("ext.held", "second", "key"))
+		waits <- a
+	}()
+	s.mustPost("/v1/transactions/first/commit", ``, http.StatusOK)
+	if a := <-waits; a.State != "prepared" {
+		t.Errorf("got %s, want it prepared once the first is committed", a.Raw)
+	}
+}

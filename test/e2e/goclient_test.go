@@ -1,0 +1,225 @@
+package e2e
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/txsvc/txsvc/client"
+	"github.com/txsvc/txsvc/test/harness/await"
+)
+
+func (e *env) newClient(url string, options ...client.Option) *client.Client {
+	e.t.Helper()
+	c, err := client.New(url, options...)
+	if err != nil {
+		e.t.Fatal(err)
+	}
+	e.t.Cleanup(c.CloseIdleConnections)
+	return c
+}
+
+// patient lets a client retry for longer than a restart of the service takes.
+var patient = client.WithRetry(client.Retry{Attempts: 200, Wait: 20 * time.Millisecond, MaxWait: 200 * time.Millisecond})
+
+func orderOf(id, customer, reference string) client.TransactionRequest {
+	payload := fmt.Sprintf(`{ "customer": %q, "currency": "EUR", "reference": %q, "items": [{"sku": "tea", "quantity": 2, "amount_minor": 450}] }`, customer, reference)
+	return client.TransactionRequest{Kind: "order.create", ID: id, ShardKey: customer, Payload: json.RawMessage(payload)}
+}
+
+func TestGoClient(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	file := filepath.Join(t.TempDir(), "keys.yaml")
+	key := newKey(t, file, "shop", "--scope", "submit,read,send")
+	s := e.start("TXSVC_API_KEYS_FILE=" + file).ready()
+	c := e.newClient(s.url, client.WithKey(key))
+	ctx := t.Context()
+
+	first, err := c.Submit(ctx, orderOf("o/1", "acme", "PO-1"))
+	if err != nil || first.State != client.StateCommitted || first.ID != "o/1" || first.Queue == nil || first.Replayed || first.CreatedAt.IsZero() {
+		t.Fatalf("got %+v (%v), want it committed", first, err)
+	}
+	again, err := c.Submit(ctx, orderOf("o/1", "acme", "PO-1"))
+	if err != nil || !again.Replayed || again.MessageID != first.MessageID {
+		t.Errorf("the same again: got %+v (%v), want it replayed", again, err)
+	}
+	delivered, err := c.WaitDelivered(ctx, "o/1")
+	if err != nil || delivered.Delivery != client.DeliveryDelivered || !strings.Contains(string(delivered.Result), `"total_minor":900`) {
+		t.Errorf("got %+v (%v), want it delivered", delivered, err)
+	}
+	await.Success(t, 30*time.Second, func() error { // consumers may see the message a moment after the broker's answer
+		if messages := e.visible()["o/1"]; len(messages) != 1 || !strings.HasPrefix(string(messages[0].Body), `{ "customer"`) {
+			return fmt.Errorf("got %v, want one message with the payload byte for byte", messages)
+		}
+		return nil
+	})
+	made, err := c.Submit(ctx, orderOf("", "acme", "PO-2"))
+	if err != nil || len(made.ID) != 36 {
+		t.Errorf("without an id: got %+v (%v), want a UUID", made, err)
+	}
+
+	var problem *client.Problem
+	if _, err := c.Submit(ctx, orderOf("o/3", "acme", "PO-1")); !errors.Is(err, client.CodeRejected) || !errors.As(err, &problem) ||
+		problem.Status != 422 || !problem.Final || problem.Rejection == nil || problem.Rejection.Constraint == "" || problem.TransactionID != "o/3" {
+		t.Errorf("a reference again: got %v, want a final refusal that names the constraint", err)
+	}
+	if _, err := c.Submit(ctx, orderOf("o/1", "acme", "PO-9")); !errors.Is(err, client.CodeIdempotencyMismatch) {
+		t.Errorf("another request with the id: got %v", err)
+	}
+	if _, err := c.Get(ctx, "o/9"); !errors.Is(err, client.CodeNotFound) || !errors.As(err, &problem) || problem.RequestID == "" {
+		t.Errorf("an id that nobody used: got %v", err)
+	}
+	if _, err := c.Submit(ctx, client.TransactionRequest{Kind: "order.create", Payload: 1}); !errors.As(err, &problem) || len(problem.Errors) == 0 || problem.Errors[0].Pointer != "/shard_key" {
+		t.Errorf("no shard key: got %v, want an error that names the field", err)
+	}
+	if _, err := c.Redeliver(ctx, "o/1"); !errors.Is(err, client.CodeForbidden) {
+		t.Errorf("without the scope: got %v", err)
+	}
+	if _, err := e.newClient(s.url, client.WithKey("txsvc_wrong")).Get(ctx, "o/1"); !errors.Is(err, client.CodeUnauthenticated) || strings.Contains(err.Error(), "txsvc_wrong") {
+		t.Errorf("a wrong key: got %v", err)
+	}
+
+	var listed []string
+	for one, err := range c.List(ctx, client.Filter{Kind: "order.create", State: client.StateCommitted, Limit: 1, CreatedAfter: first.CreatedAt.Add(-time.Second)}) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		listed = append(listed, one.ID)
+	}
+	if want := []string{made.ID, first.ID}; !slices.Equal(listed, want) {
+		t.Errorf("the list of orders: got %v, want %v", listed, want)
+	}
+	if _, err := c.ListPage(ctx, client.Filter{}, "nobody-gave-this-out"); !errors.As(err, &problem) || len(problem.Errors) == 0 || problem.Errors[0].Pointer != "/cursor" {
+		t.Errorf("a cursor of nobody: got %v, want an error that names it", err)
+	}
+
+	kinds, err := c.Kinds(ctx)
+	if err != nil || len(kinds) != 3 || kinds[0].Name != "order.create" || kinds[0].TimeoutMS == 0 {
+		t.Errorf("kinds: got %v (%v)", kinds, err)
+	}
+	preview, err := c.Preview(ctx, client.RouteQuery{Kind: "order.create", ShardKey: "acme"})
+	if err != nil || preview.Queue != *first.Queue || preview.Queues != queues {
+		t.Errorf("preview: got %+v (%v), want the queue %v", preview, err, first.Queue)
+	}
+	receipt, err := c.Send(ctx, client.MessageRequest{Topic: e.topic, ShardKey: "acme", Batch: []client.Message{{Body: 1}, {BodyBase64: []byte("x")}}})
+	if err != nil || receipt.Status != client.StatusSendOK || len(receipt.MessageIDs) != 2 || receipt.Queue != *first.Queue {
+		t.Errorf("messages: got %+v (%v), want both stored in the queue of the key", receipt, err)
+	}
+	if got := len(e.committed()); got != 2 {
+		t.Errorf("got %d committed orders, want 2", got)
+	}
+}
+
+// TestGoClientThroughCuts: connections break and answers get lost while the client submits many transactions. Each transaction
+// commits and its message is visible once, and the client reports that for each.
+func TestGoClientThroughCuts(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	s := e.start().ready()
+	balancer := httptest.NewServer(cutting(t, s))
+	defer balancer.Close()
+	c := e.newClient(balancer.URL, patient)
+	const submitters, each = 8, 25
+	var running sync.WaitGroup
+	for i := range submitters {
+		running.Go(func() {
+			for j := range each {
+				if got, err := c.Submit(t.Context(), orderOf("", fmt.Sprintf("customer-%d", i), fmt.Sprint(j))); err != nil || got.State != client.StateCommitted {
+					t.Errorf("got %+v (%v), want it committed", got, err)
+				}
+			}
+		})
+	}
+	running.Wait()
+	if got := e.settle(recoverLimit); got != submitters*each {
+		t.Errorf("got %d committed transactions, want %d", got, submitters*each)
+	}
+}
+
+// cutting forwards requests to the service, and breaks the connection of the first four attempts of each: before the service has
+// the request, while it works, before its answer, and within its answer. It counts attempts, because cuts by the clock would let
+// no request through on a slow machine.
+func cutting(t *testing.T, s *service) http.HandlerFunc {
+	var attempts sync.Map // by body
+	return func(w http.ResponseWriter, r *http.Request) {
+		body, err := io.ReadAll(r.Body)
+		counter, _ := attempts.LoadOrStore(string(body), new(atomic.Int32))
+		attempt := counter.(*atomic.Int32).Add(1)
+		if err != nil || attempt == 1 {
+			panic(http.ErrAbortHandler)
+		}
+		request, err := http.NewRequestWithContext(t.Context(), r.Method, s.url+r.RequestURI, bytes.NewReader(body))
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		request.Header = r.Header
+		forwarding := new(http.Client)
+		if attempt == 2 {
+			forwarding.Timeout = 2 * time.Millisecond
+		}
+		response, err := forwarding.Do(request)
+		if err == nil {
+			defer response.Body.Close()
+			body, err = io.ReadAll(response.Body)
+		}
+		if err != nil || attempt <= 3 {
+			panic(http.ErrAbortHandler)
+		}
+		maps.Copy(w.Header(), response.Header)
+		w.WriteHeader(response.StatusCode)
+		if attempt == 4 {
+			_, _ = w.Write(body[:len(body)/2])
+			_ = http.NewResponseController(w).Flush()
+			panic(http.ErrAbortHandler)
+		}
+		_, _ = w.Write(body)
+	}
+}
+
+// TestGoClientAcrossADeath: the service dies after the COMMIT and before the answer. The client retries, and gets the answer from
+// the next process. There is one message.
+func TestGoClientAcrossADeath(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	s := e.start("TXSVC_FAILPOINT=committed@1").ready()
+	n := newNetwork(t, strings.TrimPrefix(s.url, "http://"), nil)
+	c := e.newClient("http://"+n.Addr(), patient)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	type outcome struct {
+		*client.Transaction
+		err error
+	}
+	done := make(chan outcome, 1)
+	go func() {
+		got, err := c.Submit(ctx, orderOf("", "acme", ""))
+		done <- outcome{got, err}
+	}()
+	s.awaitDeath()
+	n.Retarget(strings.TrimPrefix(e.start().ready().url, "http://"))
+	got := <-done
+	if got.err != nil || got.State != client.StateCommitted || !got.Replayed {
+		t.Fatalf("got %+v (%v), want the answer of the first attempt, replayed", got.Transaction, got.err)
+	}
+	if delivered, err := c.WaitDelivered(ctx, got.ID); err != nil || delivered.MessageID == "" {
+		t.Errorf("got %+v (%v), want it delivered", delivered, err)
+	}
+	if got := e.settle(recoverLimit); got != 1 {
+		t.Errorf("got %d committed transactions, want 1", got)
+	}
+}

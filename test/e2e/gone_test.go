@@ -1,0 +1,269 @@
+package e2e
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/test/harness/await"
+)
+
+var (
+	goneFor  = flag.Duration("gone", 8*time.Second, "how long the dependency is gone in TestBrokerGone and TestDatabaseGone")
+	goneRate = flag.Int("gone-rate", 40, "requests a second meanwhile")
+	goneSize = flag.Int("gone-size", 8<<10, "bytes of each payload")
+)
+
+// outage is a way in which a dependency can fail and come back.
+type outage struct {
+	begin, end func(*testing.T, *devstack.Process)
+}
+
+// silent is an outage in which connections stay open, but nothing answers.
+var silent = outage{
+	func(_ *testing.T, p *devstack.Process) { p.Pause() },
+	func(_ *testing.T, p *devstack.Process) { p.Resume() },
+}
+
+func startAgain(t *testing.T, p *devstack.Process) {
+	t.Helper()
+	if err := p.Start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// usage has the resources that a process uses at one moment.
+type usage struct {
+	live       float64 // bytes on the heap after the last garbage collection, and stacks
+	resident   float64 // bytes
+	goroutines float64
+	inFlight   float64
+}
+
+// usage reads the metrics of the process.
+func (s *service) usage() usage {
+	_, text := s.page("/metrics")
+	return usage{
+		// The next garbage collection begins when the heap is twice as large (GOGC).
+		live:       sumOf(s.t, text, "go_memstats_next_gc_bytes ") / 2,
+		resident:   sumOf(s.t, text, "process_resident_memory_bytes "),
+		goroutines: sumOf(s.t, text, "go_goroutines "),
+		inFlight:   sumOf(s.t, text, "txsvc_in_flight "),
+	}
+}
+
+func (u usage) String() string {
+	return fmt.Sprintf("live %.1f MiB, resident %.1f MiB, %.0f goroutines, %.0f in flight", u.live/(1<<20), u.resident/(1<<20), u.goroutines, u.inFlight)
+}
+
+// watch collects samples until this time. It returns at least one.
+func (s *service) watch(until time.Time) (samples []usage) {
+	for len(samples) == 0 || time.Now().Before(until) {
+		samples = append(samples, s.usage())
+		time.Sleep(min(time.Until(until), 500*time.Millisecond)) // at most half a second between two samples
+	}
+	return samples
+}
+
+// median returns the median of each value over all samples.
+func median(samples []usage) usage {
+	of := func(value func(usage) float64) float64 {
+		values := make([]float64, len(samples))
+		for i, u := range samples {
+			values[i] = value(u)
+		}
+		slices.Sort(values)
+		return values[len(values)/2]
+	}
+	return usage{
+		live: of(func(u usage) float64 { return u.live }), resident: of(func(u usage) float64 { return u.resident }),
+		goroutines: of(func(u usage) float64 { return u.goroutines }), inFlight: of(func(u usage) float64 { return u.inFlight }),
+	}
+}
+
+// claimsLive is an upper bound, in bytes, on the heap for the messages that the outbox claims at once, however many wait.
+const claimsLive = 48 << 20
+
+// bounded checks that goroutines have not leaked. It allows four more for each request in flight at the peak, plus 100.
+func (u usage) bounded(t *testing.T, before usage, samples []usage) {
+	t.Helper()
+	most := 0.0
+	for _, s := range samples {
+		most = max(most, s.inFlight)
+	}
+	if u.goroutines > before.goroutines+4*most+100 {
+		t.Errorf("%.0f goroutines became %.0f, with %.0f requests in flight at most", before.goroutines, u.goroutines, most)
+	}
+}
+
+// large returns a request with a large payload, for one of countedKinds.
+func large(kind, id, key string) string {
+	return fmt.Sprintf(`{"kind": %q, "id": %q, "shard_key": %q, "payload": {"id": %[2]q, "filling": %q}}`, kind, id, key, strings.Repeat("x", *goneSize))
+}
+
+// loss describes how a service behaves while a dependency is away.
+type loss struct {
+	requests    *stream
+	began, gone time.Time
+	usual       usage   // before the outage
+	samples     []usage // during the outage
+}
+
+// loseWhileBusy posts requests of these kinds in turn, and begins the outage of p. It returns when it is time for the caller to
+// end the outage. The requests continue.
+func (s *service) loseWhileBusy(how outage, p *devstack.Process, kinds ...string) *loss {
+	s.t.Helper()
+	w := &loss{began: time.Now()}
+	w.requests = startStream(s.t, []*service{s}, *goneRate, func(n int) string {
+		return large(kinds[n%len(kinds)], fmt.Sprint("gone-", n), fmt.Sprint("key-", n%40))
+	})
+	w.usual = median(s.watch(w.began.Add(*goneFor / 4)))
+	w.gone = time.Now()
+	how.begin(s.t, p)
+	w.samples = s.watch(w.gone.Add(*goneFor))
+	return w
+}
+
+// firstAndLast returns the medians of the first and of the last third of the outage.
+func (w *loss) firstAndLast() (first, last usage) {
+	third := max(1, len(w.samples)/3)
+	return median(w.samples[:third]), median(w.samples[len(w.samples)-third:])
+}
+
+// TestBrokerGone: no broker answers, and requests continue to arrive. The service commits them, and its memory does not grow.
+// When the broker is back, it delivers all waiting messages once and in order, while new requests arrive.
+//
+//	go test -run TestBrokerGone -v -timeout 1h ./test/e2e -gone 10m -gone-rate 200
+func TestBrokerGone(t *testing.T) {
+	killed := outage{func(_ *testing.T, p *devstack.Process) { p.Kill() }, startAgain}
+	for name, outage := range map[string]outage{"killed": killed, "silent": silent} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			e, stack := newLentEnv(t, devstack.Options{BrokerConfig: impatient})
+			e.counted()
+			s := e.start().ready()
+			w := s.loseWhileBusy(outage, stack.Broker(0), "fallback", "unordered")
+			back := time.Now()
+			outage.end(t, stack.Broker(0))
+			backlog := e.pendingSince(back)
+			draining := s.drain(e, back)
+			drained := time.Now()
+			w.requests.end()
+
+			first, last := w.firstAndLast()
+			meanwhile, after := w.requests.between(w.gone, back), w.requests.between(back, drained)
+			t.Logf("before: %s; %s", w.requests.between(w.began, w.gone), w.usual)
+			t.Logf("gone for %s: %s; at first %s; in the end %s", back.Sub(w.gone).Round(time.Second), meanwhile, first, last)
+			t.Logf("drained %d in %s, %.0f a second: %s; %s", backlog, drained.Sub(back).Round(time.Millisecond), float64(backlog)/drained.Sub(back).Seconds(), after, median(draining))
+			// If the service kept something of each request in memory, a long outage would show it, because that would be a large
+			// part of the received bytes.
+			if grown, came := last.live-first.live, float64(len(meanwhile)*2/3**goneSize); grown > max(came/8, claimsLive) {
+				t.Errorf("the live heap grew by %.0f bytes while %.0f came", grown, came)
+			}
+			last.bounded(t, w.usual, w.samples)
+			for _, part := range []answersSeen{meanwhile, after} {
+				if got := part.count(http.StatusCreated); got < len(part)*95/100 { // on a loaded machine, some requests may time out
+					t.Errorf("%d of %d requests were answered 201: %s", got, len(part), part)
+				}
+			}
+			if got, want := e.settleInOrder(60*time.Second), w.requests.between(w.began, time.Now()).count(http.StatusCreated); got < want {
+				t.Errorf("%d messages are delivered, %d transactions were answered 201", got, want)
+			}
+		})
+	}
+}
+
+// pendingSince returns how many transactions from before this time are still pending.
+func (e *env) pendingSince(t time.Time) (n int) {
+	e.t.Helper()
+	await.Success(e.t, recoverLimit, func() error {
+		return e.db.QueryRow(context.Background(), `SELECT count(*) FROM txsvc.current WHERE delivery = 'pending' AND created_at < $1`, t).Scan(&n)
+	})
+	return n
+}
+
+// drain collects samples until all transactions from before this time are delivered.
+func (s *service) drain(e *env, before time.Time) (samples []usage) {
+	s.t.Helper()
+	await.Success(s.t, recoverLimit+2**goneFor, func() error {
+		samples = append(samples, s.usage())
+		if n := e.pendingSince(before); n > 0 {
+			return fmt.Errorf("%d are pending", n)
+		}
+		return nil
+	})
+	return samples
+}
+
+// TestDatabaseGone: PostgreSQL does not answer, and requests continue to arrive. Each is refused within its time, so the number
+// of waiting requests stays limited. When PostgreSQL is back, requests succeed as before.
+//
+//	go test -run TestDatabaseGone -v -timeout 1h ./test/e2e -gone 5m -gone-rate 200
+func TestDatabaseGone(t *testing.T) {
+	stopped := outage{func(t *testing.T, p *devstack.Process) {
+		if err := p.StopImmediate(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}, startAgain}
+	for name, outage := range map[string]outage{"stopped": stopped, "silent": silent} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			e, stack := newLentEnv(t, devstack.Options{BrokerConfig: impatient})
+			e.counted()
+			s := e.start().ready()
+			w := s.loseWhileBusy(outage, stack.Postgres(), "half", "fallback", "unordered")
+			waiting := w.requests.inFlight()
+			back := time.Now()
+			outage.end(t, stack.Postgres())
+			recovered := w.requests.firstCreated(back)
+			w.requests.end()
+
+			meanwhile := w.requests.between(w.gone, back)
+			first, last := w.firstAndLast()
+			t.Logf("before: %s; %s", w.requests.between(w.began, w.gone), w.usual)
+			t.Logf("gone for %s: %s; at first %s; in the end %s, %d wait", back.Sub(w.gone).Round(time.Second), meanwhile, first, last, waiting)
+			t.Logf("the first 201 after %s; then %s", recovered.Sub(back).Round(time.Millisecond), w.requests.between(recovered, time.Now()))
+			if longest := meanwhile.quantile(1); longest > requestLimit {
+				t.Errorf("a request was answered after %s, want at most %s", longest, requestLimit)
+			}
+			if limit := *goneRate * int(requestLimit/time.Second); waiting > limit {
+				t.Errorf("%d requests wait, want at most the %d that come in %s", waiting, limit, requestLimit)
+			}
+			last.bounded(t, w.usual, w.samples)
+			if got, want := e.settleInOrder(60*time.Second), w.requests.between(w.began, time.Now()).count(http.StatusCreated); got < want {
+				t.Errorf("%d messages are delivered, %d transactions were answered 201", got, want)
+			}
+			await.Success(t, recoverLimit, func() error {
+				if got := s.metric("txsvc_in_flight "); got != 0 {
+					return fmt.Errorf("%.0f requests are in flight", got)
+				}
+				return nil
+			})
+		})
+	}
+}
+
+// requestLimit is longer than a request of countedKinds may take: the half message, the timeout of the local transaction, and the
+// time to find out the outcome of a COMMIT.
+const requestLimit = 25 * time.Second
+
+// firstCreated waits for a request that was sent after this time and answered 201. It returns when that request was sent.
+func (s *stream) firstCreated(after time.Time) (first time.Time) {
+	s.t.Helper()
+	await.Success(s.t, recoverLimit, func() error {
+		created := s.between(after, time.Now())
+		created = slices.DeleteFunc(created, func(a timedAnswer) bool { return a.status != http.StatusCreated })
+		if len(created) == 0 {
+			return fmt.Errorf("none of %d requests", len(s.between(after, time.Now())))
+		}
+		first = slices.MinFunc(created, func(a, b timedAnswer) int { return a.began.Compare(b.began) }).began
+		return nil
+	})
+	return first
+}

@@ -1,0 +1,182 @@
+package e2e
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
+)
+
+const inboxExample = "../../examples/consumer-inbox"
+
+// TestConsumerInbox runs the consumers of examples/consumer-inbox, and kills them several times. Each order is booked once, in
+// the order of its key. An order that cannot be booked is set aside together with the later ones of its key, until somebody has
+// fixed the cause.
+func TestConsumerInbox(t *testing.T) {
+	t.Parallel()
+	binary := filepath.Join(t.TempDir(), "consumer-inbox")
+	build := exec.CommandContext(t.Context(), "go", "build", "-o", binary, ".")
+	build.Dir = inboxExample
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("building the example: %v\n%s", err, out)
+	}
+	e := newEnv(t)
+	s := e.start().ready()
+	for name, program := range map[string]func(t *testing.T, database string) []string{
+		"go": func(_ *testing.T, database string) []string {
+			return []string{binary, strings.Join(e.nameservers, ","), e.topic, e.group + "-inbox-go", database}
+		},
+		"java": func(t *testing.T, database string) []string { return e.javaInbox(t, database) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			e.consumeInto(t, s, name, binary, program)
+		})
+	}
+}
+
+func (e *env) javaInbox(t *testing.T, database string) []string {
+	t.Helper()
+	driver, database := jdbc(t, database)
+	return []string{
+		"java", "-XX:TieredStopAtLevel=1", "-Duser.home=" + t.TempDir(), "-cp", stacktest.Shared(t).Classpath + ":" + driver, inboxExample + "/Inbox.java",
+		strings.Join(e.nameservers, ";"), e.topic, e.group + "-inbox-java", database,
+	}
+}
+
+// consumeInto posts orders, and runs a consumer that stores the whole topic in its own database.
+func (e *env) consumeInto(t *testing.T, s *service, name, binary string, program func(t *testing.T, database string) []string) {
+	database := stacktest.NewDatabase(t)
+	db, err := pgx.Connect(t.Context(), database)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = db.Close(context.WithoutCancel(t.Context())) }()
+	tables, err := os.ReadFile(inboxExample + "/inbox.sql")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := db.Exec(t.Context(), string(tables)); err != nil {
+		t.Fatal(err)
+	}
+	args := program(t, database)
+	start := func() *exec.Cmd {
+		cmd := exec.Command(args[0], args[1:]...) //nolint:gosec // runs the example consumer
+		cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
+		if err := cmd.Start(); err != nil {
+			t.Fatal(err)
+		}
+		return cmd
+	}
+	kill := func(cmd *exec.Cmd) {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+	}
+	count := func(sql string) (n int) {
+		if err := db.QueryRow(t.Context(), sql).Scan(&n); err != nil {
+			t.Fatal(err)
+		}
+		return n
+	}
+	await := func(what, sql string, least int) {
+		t.Helper()
+		await.Success(t, time.Minute, func() error {
+			if n := count(sql); n < least {
+				return fmt.Errorf("%d %s, want %d", n, what, least)
+			}
+			return nil
+		})
+	}
+
+	const customers, each = 4, 8
+	posted := 0
+	post := func(customer string, n, amount int) {
+		id := fmt.Sprintf("%s-%s-%d", name, customer, n)
+		s.mustPost("/v1/orders", fmt.Sprintf(`{"id": %q, "shard_key": %q, "payload": {"customer": %q, "currency": "EUR", "items": [{"sku": "a", "quantity": 2, "amount_minor": %d}]}}`,
+			id, name+"-"+customer, name+"-"+customer, amount), http.StatusCreated)
+		posted++
+	}
+	consumer := start()
+	defer func() { kill(consumer) }()
+	for n := range each {
+		for c := range customers {
+			post(fmt.Sprint("c", c), n, 100)
+		}
+		await("messages noted", `SELECT count(*) FROM inbox`, posted/2)
+		kill(consumer) // at a random moment
+		consumer = start()
+	}
+	post("c0", each, 600_000) // the table does not allow this amount
+	post("c0", each+1, 100)   // has to wait behind the failing order of its key
+	post("c1", each, 100)
+	// Messages without a transaction have no TX_ID. Each of them counts, and one that is no order does not block the others.
+	plain := func(customer, items string) {
+		s.mustPost("/v1/messages", fmt.Sprintf(`{"topic": %q, "shard_key": %q, "body": {"customer": %q, "items": %s}}`, e.topic, name+"-"+customer, name+"-"+customer, items), http.StatusCreated)
+	}
+	plain("c3", `[1]`)
+	plain("c2", `[{"quantity": 1, "amount_minor": 50}]`)
+	plain("c2", `[{"quantity": 1, "amount_minor": 50}]`)
+	ours := `FROM inbox WHERE tx_id LIKE '` + name + `-%'`
+	await("messages noted", `SELECT count(*) `+ours, posted)
+	wantBooked := func(customer string, orders, total int, last string) {
+		t.Helper()
+		var gotOrders, gotTotal int
+		var gotLast string
+		err := db.QueryRow(t.Context(), `SELECT orders, total_minor, last_order FROM turnover WHERE customer = $1`, name+"-"+customer).Scan(&gotOrders, &gotTotal, &gotLast)
+		if err != nil || gotOrders != orders || gotTotal != total || gotLast != name+"-"+customer+"-"+last {
+			t.Errorf("%s: got %d orders of %d, the last of which is %s (%v), want %d of %d and %s", customer, gotOrders, gotTotal, gotLast, err, orders, total, last)
+		}
+	}
+	wantBooked("c0", each, each*200, fmt.Sprint(each-1))
+	wantBooked("c1", each+1, (each+1)*200, fmt.Sprint(each))
+	await("plain messages booked", `SELECT orders FROM turnover WHERE customer = '`+name+`-c2'`, each+2)
+	await("plain messages set aside", `SELECT count(*) FROM inbox_aside WHERE shard_key = '`+name+`-c3'`, 1)
+	if n := count(`SELECT count(*) FROM inbox_aside WHERE tx_id LIKE '` + name + `-c0-%'`); n != 2 {
+		t.Errorf("%d messages are set aside, want 2", n)
+	}
+
+	if _, err := db.Exec(t.Context(), `ALTER TABLE turnover DROP CONSTRAINT turnover_total_minor_check`); err != nil {
+		t.Fatal(err)
+	}
+	// While the first message that was set aside is being processed, another one of its key arrives. It must not be forgotten.
+	booking, err := pgx.Connect(t.Context(), database)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = booking.Close(context.WithoutCancel(t.Context())) }()
+	if _, err := booking.Exec(t.Context(), `BEGIN; SELECT FROM turnover WHERE customer = '`+name+`-c0' FOR UPDATE`); err != nil {
+		t.Fatal(err)
+	}
+	retry := exec.CommandContext(t.Context(), binary, "-", "-", "-", database, "retry")
+	var out bytes.Buffer
+	retry.Stdout, retry.Stderr = &out, &out
+	if err := retry.Start(); err != nil {
+		t.Fatal(err)
+	}
+	const waiting = `SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'`
+	await("sessions wait: the retry's", waiting, 1)
+	post("c0", each+2, 100)
+	await("sessions wait: the consumer's, too", waiting, 2)
+	if _, err := booking.Exec(t.Context(), `ROLLBACK`); err != nil {
+		t.Fatal(err)
+	}
+	if err := retry.Wait(); err != nil || !strings.Contains(out.String(), "messages were dealt with") {
+		t.Fatalf("retry: %v\n%s", err, &out)
+	}
+	await("messages noted", `SELECT count(*) `+ours, posted)
+	wantBooked("c0", each+3, each*200+1_200_000+400, fmt.Sprint(each+2))
+	if n := count(`SELECT count(*) FROM inbox_aside WHERE shard_key NOT LIKE '%-c3'`); n != 0 {
+		t.Errorf("%d messages are still set aside", n)
+	}
+}

@@ -1,0 +1,337 @@
+//go:build incidents
+
+package e2e
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/test/harness/await"
+)
+
+var asShipped = flag.Bool("as-shipped", false, "TestIncidents waits as long as the shipped alerts do: some two hours")
+
+// TestIncidents plays incidents on a real stack. Each one fires its alert, the steps in docs/alerts.md fix it, and the alert
+// ends. The test uses the shipped alerts with shorter times.
+//
+//	go test ./test/e2e -tags incidents -run TestIncidents -v
+func TestIncidents(t *testing.T) {
+	t.Parallel()
+	p := newPlay(t)
+	p.run(p.parked(), p.stuckKey(), p.skew(), p.expiredKey(), p.hungParticipant(), p.retentionBehind(), p.duplicate())
+	p.run(p.missingTopic())
+	p.run(p.readOnly())
+	p.run(p.brokerAway())
+}
+
+// play is a service whose alerts a real Prometheus watches.
+type play struct {
+	*env
+	s          *service
+	keyed      *service // another replica, which requires API keys
+	keysFile   string
+	stack      *devstack.Stack
+	prometheus string
+	limit      time.Duration // how long to wait for an alert to fire or to end
+	answers    atomic.Bool   // whether the participant answers
+}
+
+// incident is a failure that fires an alert. end follows the alert's section in docs/alerts.md.
+type incident struct {
+	name, alert string
+	begin, end  func()
+}
+
+// newPlay starts a service with a kind for each incident, and a Prometheus with the shipped rules.
+func newPlay(t *testing.T) *play {
+	t.Helper()
+	e, stack := newLentEnv(t, devstack.Options{BrokerConfig: map[string]string{"maxMessageSize": "65536", "timerWheelEnable": "true"}})
+	p := &play{env: e, stack: stack, limit: 2 * time.Minute, keysFile: filepath.Join(t.TempDir(), "keys.yaml")}
+	for topic, queues := range map[string]int{"wide-": 8, "line-": 1, "missing-": 1} {
+		if err := e.mq.Admin().CreateTopic(t.Context(), topic+e.topic, queues); err != nil {
+			t.Fatal(err)
+		}
+	}
+	participant := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, err := io.Copy(io.Discard, r.Body); err != nil || !p.answers.Load() {
+			<-r.Context().Done()
+			return
+		}
+		w.Header().Set("Content-Type", "application/json")
+		_, _ = io.WriteString(w, `{"state": "committed"}`)
+	}))
+	t.Cleanup(participant.Close)
+	e.config = e.writeConfig(fmt.Sprintf(`
+kinds:
+  order.create: {path: /v1/orders, topic: %[1]s, local: {handler: orders}}
+  busy: {topic: wide-%[1]s, local: {sql: SELECT 1 AS one}}
+  line: {topic: line-%[1]s, ordered: true, delivery: outbox, body: result, result_limit: 1MiB, local: {sql: "SELECT repeat('x', (@payload->>'size')::int) AS x"}}
+  relayed: {topic: %[1]s, delivery: outbox, local: {sql: SELECT 1 AS one}}
+  missing: {topic: missing-%[1]s, local: {sql: SELECT 1 AS one}}
+  asked: {topic: %[1]s, local: {external: {check_url: "%[2]s", secret: {env: WEBHOOK_SECRET}, expires_after: 1h, check_after: 1s, check_every: 1s}}}
+`, e.topic, participant.URL))
+	newKey(t, p.keysFile, "on-call", "--scope", "submit")
+	settings := []string{"WEBHOOK_SECRET=" + webhookSecret, "TXSVC_CHECK_URL_ALLOW=127.0.0.1"}
+	p.s = e.start(settings...).ready()
+	p.keyed = e.start(append(settings, "TXSVC_API_KEYS_FILE="+p.keysFile)...).ready()
+	targets := strings.TrimPrefix(p.s.url, "http://") + "', '" + strings.TrimPrefix(p.keyed.url, "http://")
+	p.prometheus = startPrometheus(t, targets, p.rules())
+	return p
+}
+
+// rules returns the name of a file with the shipped alert rules. Their durations are shortened unless -as-shipped is set.
+func (p *play) rules() string {
+	p.t.Helper()
+	text, err := os.ReadFile("../../deploy/prometheus/rules.yml")
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	if *asShipped {
+		p.limit = 2 * time.Hour
+	} else {
+		for pattern, shorter := range map[string]string{`for: \d+m`: "for: 1s", `\[\d+[mh]\]`: "[10s]", `> 60\b`: "> 1"} {
+			text = regexp.MustCompile(pattern).ReplaceAll(text, []byte(shorter))
+		}
+	}
+	file := filepath.Join(p.t.TempDir(), "rules.yml")
+	if err := os.WriteFile(file, text, 0o600); err != nil {
+		p.t.Fatal(err)
+	}
+	return file
+}
+
+// run begins incidents, waits for the alert of each, ends them, and waits until the alerts are silent.
+func (p *play) run(incidents ...incident) {
+	p.t.Helper()
+	began := time.Now()
+	for _, i := range incidents {
+		i.begin()
+	}
+	for _, i := range incidents {
+		p.await(i, "1")
+		p.t.Logf("%s: %s fires after %s", i.name, i.alert, time.Since(began).Round(time.Second))
+	}
+	began = time.Now()
+	for _, i := range incidents {
+		i.end()
+	}
+	for _, i := range incidents {
+		p.await(i, "")
+		p.t.Logf("%s: %s is silent %s after the first step of the manual", i.name, i.alert, time.Since(began).Round(time.Second))
+	}
+}
+
+func (p *play) await(i incident, want string) {
+	p.t.Helper()
+	await.Success(p.t, p.limit, func() error {
+		got, err := ask(p.prometheus, `max(ALERTS{alertstate="firing",alertname="`+i.alert+`"})`)
+		if err != nil || got != want {
+			return fmt.Errorf("%s: %s: got %q (%w), want %q", i.name, i.alert, got, err, want)
+		}
+		return nil
+	})
+}
+
+// submit runs a transaction.
+func (p *play) submit(kind, id, key, payload string) {
+	p.t.Helper()
+	p.s.mustPost("/v1/transactions", fmt.Sprintf(`{"kind": %q, "id": %q, "shard_key": %q, "payload": %s}`, kind, id, key, payload), http.StatusCreated)
+}
+
+// each calls the function in the background, with this pause before each call, until the test ends.
+func (p *play) each(pause time.Duration, do func(n int)) {
+	stop, done := make(chan struct{}), make(chan struct{})
+	p.t.Cleanup(func() { close(stop); <-done })
+	go func() {
+		defer close(done)
+		for n := 0; ; n++ {
+			select {
+			case <-stop:
+				return
+			case <-time.After(pause):
+				do(n)
+			}
+		}
+	}()
+}
+
+// parked: a message is larger than the broker takes.
+func (p *play) parked() incident {
+	return incident{"a parked message", "TxsvcMessagesParked", func() {
+		p.submit("line", "large", "k", `{"size": 100000}`)
+	}, func() {
+		older := time.Now().Add(-2 * time.Second).UTC().Format(time.RFC3339)
+		if _, text := p.s.page("/v1/transactions?delivery=pending&limit=5&created_before=" + older); !strings.Contains(text, `"undeliverable"`) {
+			p.t.Errorf("the list of what waits does not say why: %s", text)
+		}
+		p.env.run(`UPDATE txsvc.transactions SET body = '{}' WHERE id = 'large'`)
+		if a := p.s.mustPost("/v1/redeliveries", `{"dry_run": true, "reason": "it is shorter now"}`, http.StatusOK); !strings.Contains(a.Raw, `"count":1`) {
+			p.t.Errorf("got %s, want one parked message", a.Raw)
+		}
+		p.s.mustPost("/v1/redeliveries", `{"dry_run": false, "reason": "it is shorter now"}`, http.StatusAccepted)
+		p.s.awaitDelivery("large")
+	}}
+}
+
+// stuckKey: the messages of a key wait behind the parked one.
+func (p *play) stuckKey() incident {
+	return incident{"a stuck ordered key", "TxsvcDeliveriesWait", func() {
+		p.submit("line", "behind", "k", `{"size": 1}`)
+	}, func() { p.s.awaitDelivery("behind") }}
+}
+
+// skew: one shard key has nearly all messages, until the client uses more specific keys.
+func (p *play) skew() incident {
+	var finer atomic.Bool
+	return incident{"skew", "TxsvcQueueSkew", func() {
+		for n := range 40 {
+			p.submit("busy", fmt.Sprint("even-", n), fmt.Sprint("customer-", n), `{}`)
+		}
+		p.each(50*time.Millisecond, func(n int) {
+			key := "busy"
+			if finer.Load() {
+				key = fmt.Sprint("order-", n)
+			}
+			_, _ = p.s.post("/v1/transactions", fmt.Sprintf(`{"kind": "busy", "shard_key": %q, "payload": {}}`, key)) // fails while the stack is broken
+		})
+	}, func() { finer.Store(true) }}
+}
+
+// expiredKey: a client keeps using an expired key until it gets a new one.
+func (p *play) expiredKey() incident {
+	var key atomic.Value
+	key.Store(newKey(p.t, p.keysFile, "shop", "--scope", "submit", "--expires", "1m"))
+	text, err := os.ReadFile(p.keysFile)
+	if err == nil { // backdate the key instead of waiting for it to expire
+		text = regexp.MustCompile(`(created|expires): 2.*`).ReplaceAll(text, []byte("$1: 2026-01-01T00:00:00Z"))
+		err = os.WriteFile(p.keysFile, text, 0o600)
+	}
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	return incident{"an expired key", "TxsvcKeysUnknown", func() {
+		p.each(200*time.Millisecond, func(int) { p.keyed.ask(key.Load().(string), "POST /v1/orders", order("", "k")) })
+	}, func() {
+		if out, err := txsvc(p.t, nil, "keys", "list", "--file", p.keysFile); err != nil || !strings.Contains(out, "shop") {
+			p.t.Errorf("keys list: got %s (%v), want when the key of shop expired", out, err)
+		}
+		key.Store(newKey(p.t, p.keysFile, "shop-2", "--scope", "submit"))
+	}}
+}
+
+// hungParticipant: a participant takes questions and does not answer.
+func (p *play) hungParticipant() incident {
+	return incident{"a hung participant", "TxsvcParticipantSilent", func() {
+		p.submit("asked", "invoice", "k", `{}`)
+	}, func() {
+		p.answers.Store(true)
+		p.s.awaitDelivery("invoice")
+	}}
+}
+
+// retentionBehind: a forgotten session locks a row that retention has to delete.
+func (p *play) retentionBehind() incident {
+	var held pgx.Tx
+	sweep := func() { p.env.run(`UPDATE txsvc.retention SET next_at = clock_timestamp()`) } // the next regular sweep may be an hour away
+	return incident{"retention behind", "TxsvcRetentionBehind", func() {
+		p.submit("busy", "old", "k", `{}`)
+		p.s.awaitDelivery("old")
+		p.env.run(`UPDATE txsvc.transactions SET delivery = 'delivered', created_at = now() - interval '9 days', decided_at = now() - interval '9 days' WHERE id = 'old'`)
+		var err error
+		if held, err = p.db.Begin(p.t.Context()); err == nil {
+			_, err = held.Exec(p.t.Context(), `SELECT FROM txsvc.transactions WHERE id = 'old' FOR UPDATE`)
+		}
+		if err != nil {
+			p.t.Fatal(err)
+		}
+		sweep()
+	}, func() {
+		p.env.run(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database() AND state = 'idle in transaction' AND query LIKE '%FOR UPDATE'`)
+		_ = held.Rollback(p.t.Context())
+		sweep()
+	}}
+}
+
+// duplicate: somebody has sent a message once more, as a proxy before the broker may.
+func (p *play) duplicate() incident {
+	return incident{"a suspected duplicate", "TxsvcDuplicatesSuspected", func() {
+		p.s.mustPost("/v1/orders", order("twice", "k"), http.StatusCreated)
+		p.s.awaitDelivery("twice")
+		m := p.one("twice")
+		copied := &remoting.SendRequest{
+			Topic: p.topic, QueueID: int(m.QueueID), UniqKey: m.UniqKey(), Body: m.Body, Properties: remoting.Properties{{Name: "TX_ID", Value: "twice"}},
+		}
+		if _, err := p.mq.Sender().Send(p.t.Context(), devstack.BrokerName(0), copied); err != nil {
+			p.t.Fatal(err)
+		}
+		p.env.run(`UPDATE txsvc.transactions SET delivery = 'pending', delivered_at = NULL, lease_until = clock_timestamp() - interval '1 minute' WHERE id = 'twice'`)
+	}, func() {
+		if log := p.s.log.String() + p.keyed.log.String(); !strings.Contains(log, `"twice"`) {
+			p.t.Error("the log does not name the transaction")
+		}
+		if got := len(p.visible()["twice"]); got != 2 {
+			p.t.Errorf("the topic shows %d copies, want 2", got)
+		}
+	}}
+}
+
+// missingTopic: somebody has deleted a topic.
+func (p *play) missingTopic() incident {
+	topic := "missing-" + p.topic
+	return incident{"a missing topic", "TxsvcNotReady", func() {
+		if err := p.mq.Admin().DeleteTopic(p.t.Context(), topic); err != nil {
+			p.t.Fatal(err)
+		}
+	}, func() {
+		p.s.notReady("topic:" + topic)
+		if err := p.mq.Admin().CreateTopic(p.t.Context(), topic, 1); err != nil {
+			p.t.Fatal(err)
+		}
+	}}
+}
+
+// readOnly: the database takes no writes, as a standby.
+func (p *play) readOnly() incident {
+	return incident{"a read-only database", "TxsvcNotReady", func() {
+		p.env.run(`DO $$ BEGIN EXECUTE 'ALTER DATABASE ' || current_database() || ' SET default_transaction_read_only = on'; END $$`)
+		p.env.run(`SELECT count(pg_terminate_backend(pid, 20000)) FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'txsvc'`)
+	}, func() {
+		p.s.notReady("the database is read-only")
+		p.env.run(`DO $$ BEGIN EXECUTE 'ALTER DATABASE ' || current_database() || ' RESET default_transaction_read_only'; END $$`)
+	}}
+}
+
+// brokerAway: committed messages wait for a broker that is away.
+func (p *play) brokerAway() incident {
+	return incident{"a broker away", "TxsvcMessagesStranded", func() {
+		p.stack.Broker(0).Kill()
+		await.Success(p.t, p.limit, func() error {
+			a, err := p.s.post("/v1/transactions", `{"kind": "relayed", "id": "stranded", "shard_key": "k", "payload": {}}`)
+			if err == nil && a.HTTPStatus != http.StatusCreated {
+				err = errors.New(a.Raw)
+			}
+			return err
+		})
+	}, func() {
+		p.s.notReady("broker:" + devstack.BrokerName(0))
+		if err := p.stack.Broker(0).Start(p.t.Context()); err != nil {
+			p.t.Fatal(err)
+		}
+		p.s.awaitDelivery("stranded")
+	}}
+}

@@ -1,0 +1,159 @@
+package e2e
+
+import (
+	"bytes"
+	bigendian "encoding/binary"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/proxy"
+)
+
+// network is a proxy in front of one server. It can hold back bytes or drop them. Like a real proxy, it acknowledges bytes before
+// it has delivered them, and delivers them even if the sender is gone.
+type network struct {
+	*proxy.Proxy[*wire]
+	reply func(frame []byte) []byte // replaces each reply frame; nil: bytes are copied
+
+	mu      sync.Mutex
+	changed sync.Cond
+	held    bool // hold back all bytes, in both directions
+	deaf    bool // drop replies
+}
+
+func newNetwork(t testing.TB, target string, reply func([]byte) []byte) *network {
+	t.Helper()
+	n := &network{reply: reply}
+	n.changed.L = &n.mu
+	var err error
+	n.Proxy, err = proxy.New(t.Context(), target, proxy.Hooks[*wire]{
+		Open: func(client, server net.Conn) *wire { return &wire{network: n, client: client, server: server} },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		n.set(false, false)
+		n.Close()
+	})
+	return n
+}
+
+func (n *network) set(held, deaf bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.held, n.deaf = held, deaf
+	n.changed.Broadcast()
+}
+
+// wire is a connection through a network.
+type wire struct {
+	network        *network
+	client, server net.Conn
+}
+
+// Carry copies the bytes of both sides.
+func (w *wire) Carry() {
+	var wg sync.WaitGroup
+	wg.Go(func() { w.network.forward(w.client, w.server, readBytes, false) })
+	wg.Go(func() { w.network.forward(w.server, w.client, w.network.readReply, true) })
+	wg.Wait()
+}
+
+// Cut breaks the connection and drops the bytes that it holds.
+func (w *wire) Cut() {
+	_ = w.client.Close()
+	_ = w.server.Close()
+}
+
+// forward copies bytes until the sender closes the connection, and then closes the other side. While the network holds bytes
+// back, forward has only the next piece, and the kernel's buffers have the rest.
+func (n *network) forward(from, to net.Conn, read func(io.Reader) ([]byte, error), replies bool) {
+	defer to.Close()
+	for {
+		piece, err := read(from)
+		if len(piece) > 0 && n.passes(replies) {
+			if _, err := to.Write(piece); err != nil {
+				return
+			}
+		}
+		if err != nil {
+			return
+		}
+	}
+}
+
+// passes waits while the network holds everything back. It returns false if the piece has to be dropped.
+func (n *network) passes(reply bool) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for n.held {
+		n.changed.Wait()
+	}
+	return !reply || !n.deaf
+}
+
+func readBytes(r io.Reader) ([]byte, error) {
+	piece := make([]byte, 64<<10)
+	k, err := r.Read(piece)
+	return piece[:k], err
+}
+
+// readReply reads the server's next bytes. If n.reply is set, it reads a whole RocketMQ frame and passes it through n.reply.
+func (n *network) readReply(r io.Reader) ([]byte, error) {
+	if n.reply == nil {
+		return readBytes(r)
+	}
+	frame := make([]byte, 4)
+	if _, err := io.ReadFull(r, frame); err != nil {
+		return nil, err
+	}
+	rest := make([]byte, bigendian.BigEndian.Uint32(frame))
+	_, err := io.ReadFull(r, rest)
+	return n.reply(append(frame, rest...)), err
+}
+
+// behindNetwork puts a proxy in front of the broker, and returns it with an environment variable that makes a service use it. The
+// variable points to a proxy of the name server, which replaces the broker's address in its replies.
+func (e *env) behindNetwork() (broker *network, variable string) {
+	e.t.Helper()
+	route, err := e.mq.RefreshRoute(e.t.Context(), e.topic)
+	if err != nil {
+		e.t.Fatal(err)
+	}
+	addr := route.Queues[0].Addr
+	broker = newNetwork(e.t, addr, nil)
+	other := broker.Addr()
+	if len(other) != len(addr) {
+		e.t.Fatalf("addresses %s and %s have different lengths, frames would have too", addr, other)
+	}
+	names := newNetwork(e.t, e.nameservers[0], func(frame []byte) []byte {
+		return bytes.ReplaceAll(frame, []byte(addr), []byte(other))
+	})
+	return broker, "TXSVC_NAMESERVERS=" + names.Addr()
+}
+
+// portsTaken counts the ports that freePorts has looked at, so that two tests never get the same one.
+var portsTaken atomic.Int32
+
+// freePorts returns the first of n free ports in a row. They are below the ports of stacks and of outgoing connections.
+func freePorts(t *testing.T, n int) (first int) {
+	await.Success(t, readyTimeout, func() error {
+		first = 11000 + (os.Getpid()+int(portsTaken.Add(int32(n)))-n)%3900
+		for i := range n {
+			l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", first+i))
+			if err != nil {
+				return err
+			}
+			l.Close()
+		}
+		return nil
+	})
+	return first
+}

@@ -1,0 +1,358 @@
+package e2e
+
+import (
+	"cmp"
+	"context"
+	"flag"
+	"fmt"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/test/harness/await"
+)
+
+// countedKinds are kinds whose local transactions increment a counter for their shard key. Each holds the counter's lock until it
+// commits, so the numbers show the order of the COMMITs. The kind "held" first waits for a lock that a test can hold.
+const countedKinds = `
+kinds:
+  half: {topic: %[1]s, ordered: true, local: {sql: "%[2]s"}}
+  outbox: {topic: %[1]s, ordered: true, delivery: outbox, body: result, local: {sql: "%[2]s"}}
+  fallback: {topic: %[1]s, ordered: true, fallback: outbox, local: {sql: "%[2]s"}}
+  unordered: {topic: %[1]s, delivery: outbox, local: {sql: "%[2]s"}}
+  held:
+    topic: %[1]s
+    ordered: true
+    timeout: 20s
+    local: {sql: "SELECT pg_advisory_xact_lock(hashtext(@shard_key)); %[2]s"}
+`
+
+const countSQL = `INSERT INTO counters VALUES (@shard_key, 1) ON CONFLICT (key) DO UPDATE SET n = counters.n + 1 RETURNING n`
+
+// createNumbers creates the table that records each published message's sequence number, for settleInOrder.
+const createNumbers = `CREATE TABLE IF NOT EXISTS numbers (id text PRIMARY KEY, n int NOT NULL)`
+
+// counted configures countedKinds and creates their tables.
+func (e *env) counted() *env {
+	e.t.Helper()
+	if _, err := e.db.Exec(context.Background(), `CREATE TABLE counters (key text PRIMARY KEY, n int NOT NULL); `+createNumbers); err != nil {
+		e.t.Fatal(err)
+	}
+	e.config = e.writeConfig(fmt.Sprintf(countedKinds, e.topic, countSQL))
+	return e
+}
+
+// numbered returns the body of a request for one of countedKinds.
+func numbered(kind, id, key string) string {
+	return fmt.Sprintf(`{"kind": %q, "id": %q, "shard_key": %q, "payload": {"id": %q}}`, kind, id, key, id)
+}
+
+// loaded counts the requests of all tests, to give each a new id.
+var loaded atomic.Int64
+
+// load posts this number of requests, spread over the kinds, keys and replicas, with twelve clients at once. It returns the
+// number of answers 201. It does not repeat requests that fail because a replica dies or a dependency is away.
+func load(t *testing.T, replicas []*service, kinds []string, keys, requests int) (created int) {
+	t.Helper()
+	created, _ = timedLoad(t, replicas, kinds, keys, requests)
+	return created
+}
+
+// timedLoad is like load, and also returns the durations of the requests, sorted.
+func timedLoad(t *testing.T, replicas []*service, kinds []string, keys, requests int) (created int, took []time.Duration) {
+	t.Helper()
+	var wg sync.WaitGroup
+	var mu sync.Mutex
+	next := 0
+	for range 12 {
+		wg.Go(func() {
+			for {
+				mu.Lock()
+				i := next
+				next++
+				mu.Unlock()
+				if i >= requests {
+					return
+				}
+				id := fmt.Sprintf("%s-%d", kinds[i%len(kinds)], loaded.Add(1))
+				start := time.Now()
+				a, err := replicas[i%len(replicas)].post("/v1/transactions", numbered(kinds[i%len(kinds)], id, fmt.Sprint("key-", i%keys)))
+				mu.Lock()
+				took = append(took, time.Since(start))
+				switch {
+				case err != nil:
+				case a.HTTPStatus == http.StatusCreated:
+					created++
+				case a.HTTPStatus < http.StatusInternalServerError && a.HTTPStatus != http.StatusTooManyRequests && a.HTTPStatus != http.StatusAccepted:
+					t.Errorf("%s: got %d %s", id, a.HTTPStatus, a.Raw)
+				}
+				mu.Unlock()
+			}
+		})
+	}
+	wg.Wait()
+	slices.Sort(took)
+	return created, took
+}
+
+// settleInOrder waits until all committed transactions are delivered. Then it checks that each is visible once, and that the
+// messages of each key are in the order of their COMMITs. It returns the number of messages. It ignores parked ones.
+func (e *env) settleInOrder(limit time.Duration) int {
+	e.t.Helper()
+	await.Success(e.t, limit, func() error {
+		var pending int
+		var example string
+		err := e.db.QueryRow(context.Background(), `SELECT count(*), coalesce(min(id || ': ' || coalesce(last_error, '')), '') FROM txsvc.current
+			WHERE delivery = 'pending' AND lease_until IS DISTINCT FROM 'infinity' OR EXISTS (SELECT FROM txsvc.published)`).Scan(&pending, &example)
+		if err != nil || pending > 0 {
+			return fmt.Errorf("%d deliveries are pending, for example %s (%v)", pending, example, err)
+		}
+		return nil
+	})
+	type row struct {
+		key     string
+		n       int
+		ordered bool
+	}
+	rows := make(map[string]row)
+	if _, err := e.db.Exec(context.Background(), createNumbers); err != nil { // the query below needs the table even if nothing was published
+		e.t.Fatal(err)
+	}
+	found, err := e.db.Query(context.Background(), `SELECT id, shard_key, coalesce((result->>'n')::int, numbers.n), ordered
+		FROM txsvc.current LEFT JOIN numbers USING (id) WHERE delivery = 'delivered'`)
+	if err != nil {
+		e.t.Fatal(err)
+	}
+	for found.Next() {
+		var id string
+		var r row
+		if err := found.Scan(&id, &r.key, &r.n, &r.ordered); err != nil {
+			e.t.Fatal(err)
+		}
+		rows[id] = r
+	}
+	var messages map[string][]remoting.Message
+	await.Success(e.t, 10*time.Second, func() error { // consumers see a message some milliseconds after the broker has confirmed it
+		messages = e.visible()
+		for id := range rows {
+			if len(messages[id]) == 0 {
+				return fmt.Errorf("transaction %s is delivered and not visible", id)
+			}
+		}
+		return nil
+	})
+	lines := make(map[string][]remoting.Message)
+	for id, copies := range messages {
+		if r, ok := rows[id]; !ok || len(copies) != 1 && !e.copies {
+			e.t.Errorf("transaction %s is visible %d times, committed: %t", id, len(copies), ok)
+		} else if r.ordered {
+			lines[r.key] = append(lines[r.key], copies[0])
+		}
+	}
+	for key, line := range lines {
+		slices.SortFunc(line, func(a, b remoting.Message) int { return cmp.Compare(a.QueueOffset, b.QueueOffset) })
+		for i := 1; i < len(line); i++ {
+			before, after := line[i-1].Properties.Get("TX_ID"), line[i].Properties.Get("TX_ID")
+			if rows[before].n > rows[after].n || line[i].QueueID != line[i-1].QueueID {
+				e.t.Errorf("%s: %s (%d, queue %d) is visible before %s (%d, queue %d)", key, before, rows[before].n, line[i-1].QueueID, after, rows[after].n, line[i].QueueID)
+				e.t.Log(e.story(before), e.story(after))
+			}
+		}
+	}
+	return len(rows)
+}
+
+// story returns everything that the database knows about the delivery of a transaction.
+func (e *env) story(id string) (text string) {
+	err := e.db.QueryRow(context.Background(), `SELECT jsonb_pretty(to_jsonb(t) - '{body,payload,result,fingerprint}'::text[]) || (
+			SELECT coalesce(string_agg(to_jsonb(h)::text, E'\n' ORDER BY n), '') FROM txsvc.history h WHERE h.transaction_id = t.id)
+		FROM txsvc.transactions t WHERE id = $1`, id).Scan(&text)
+	if err != nil {
+		return err.Error()
+	}
+	return text
+}
+
+func (e *env) replicas(n int, extra ...string) (all []*service) {
+	e.t.Helper()
+	for range n {
+		all = append(all, e.start(extra...))
+	}
+	for _, s := range all {
+		s.ready()
+	}
+	return all
+}
+
+// TestOrderOverReplicas: three replicas handle requests for the same few keys at once.
+func TestOrderOverReplicas(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t).counted()
+	const requests = 600
+	created := load(t, e.replicas(3), []string{"half", "outbox", "fallback"}, 5, requests)
+	if got := e.settleInOrder(2 * time.Minute); got != created || created < requests*9/10 { // on a loaded machine, some requests may time out
+		t.Errorf("%d of %d transactions are committed, %d were answered so", got, requests, created)
+	}
+}
+
+// TestOrderKilledAt: one of three replicas dies while all of them handle the same keys, with and without half messages. Package
+// model kills processes at all other points.
+func TestOrderKilledAt(t *testing.T) {
+	t.Parallel()
+	for point, kinds := range map[string][]string{
+		"committed@3": {"half"}, "relay-sent@1": {"outbox", "outbox", "outbox", "half"},
+	} {
+		t.Run(point, func(t *testing.T) {
+			t.Parallel()
+			e := newEnv(t).counted()
+			dying := e.start("TXSVC_FAILPOINT=" + point).ready()
+			replicas := append(e.replicas(2), dying)
+			created := load(t, replicas, kinds, 5, 300)
+			dying.awaitDeath()
+			e.start().ready()
+			if got := e.settleInOrder(60 * time.Second); got < created {
+				t.Errorf("%d transactions are committed, %d were answered so", got, created)
+			}
+		})
+	}
+}
+
+var (
+	stuckTurns = flag.Int("stuck-turns", 1, "how often a key is stuck in TestStuckKey")
+	others     = flag.Int("others", 200, "requests with other keys, each time before and meanwhile")
+)
+
+// TestStuckKey: a local transaction hangs. Requests with the same key wait, and together use one connection in each replica. When
+// too many wait, more are refused. Requests with other keys are not affected. The log has their durations:
+//
+//	go test -run 'TestStuckKey$' -v ./test/e2e -stuck-turns 10 -others 1000
+func TestStuckKey(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t).counted()
+	replicas := e.replicas(2)
+	sent, created := 100, load(t, replicas, []string{"half", "outbox"}, 7, 100)
+	var usual, meanwhile []time.Duration
+	for turn := range *stuckTurns {
+		done, took := timedLoad(t, replicas, []string{"half", "outbox"}, 7, *others)
+		usual = append(usual, took...)
+		answered := e.whileStuck(replicas, turn, func() {
+			var got int
+			got, took = timedLoad(t, replicas, []string{"half", "outbox"}, 7, *others)
+			meanwhile = append(meanwhile, took...)
+			if got < *others*9/10 { // on a loaded machine, some requests may time out
+				t.Errorf("%d of %d requests with other keys were answered 201", got, *others)
+			}
+			done += got
+		})
+		sent, created = sent+2**others+160, created+done+answered
+	}
+	slices.Sort(usual)
+	slices.Sort(meanwhile)
+	p99 := func(took []time.Duration) time.Duration { return took[len(took)*99/100] }
+	t.Logf("other keys: p50 %s, p99 %s; before p50 %s, p99 %s; %.2f times", meanwhile[len(meanwhile)/2], p99(meanwhile), usual[len(usual)/2],
+		p99(usual), float64(p99(meanwhile))/float64(p99(usual)))
+	if got := e.settleInOrder(recoverLimit); got < created || got > sent {
+		t.Errorf("%d transactions are committed, %d of %d were answered so", got, created, sent)
+	}
+}
+
+// whileStuck sends 160 requests of one key, of which the first one hangs, and meanwhile calls do. It returns how many of the 160
+// have committed in the end.
+func (e *env) whileStuck(replicas []*service, turn int, do func()) (created int) {
+	e.t.Helper()
+	release := e.hold("stuck")
+	defer release()
+	var wg sync.WaitGroup
+	var mu sync.Mutex
+	answers := make(map[int]int)
+	for i := range 160 {
+		wg.Go(func() {
+			a, err := replicas[i%2].post("/v1/transactions", numbered("held", fmt.Sprintf("held-%d-%d", turn, i), "stuck"))
+			if err != nil {
+				e.t.Error(err)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			answers[a.HTTPStatus]++
+		})
+	}
+	await.Success(e.t, 15*time.Second, func() error { // of each replica's 80 requests, 65 wait and 15 are refused
+		mu.Lock()
+		defer mu.Unlock()
+		if got := answers[http.StatusTooManyRequests]; got != 30 {
+			return fmt.Errorf("%d requests were refused, want 30", got)
+		}
+		return nil
+	})
+	await.Success(e.t, 10*time.Second, func() error { // the first request of a replica may still be sending its half message
+		var waiting int
+		if err := e.db.QueryRow(e.t.Context(), `SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()
+		AND application_name = 'txsvc' AND wait_event_type = 'Lock'`).Scan(&waiting); err != nil || waiting != 2 {
+			return fmt.Errorf("%d connections wait for the stuck key, want one of each replica (%w)", waiting, err)
+		}
+		return nil
+	})
+	do()
+	release()
+	wg.Wait()
+	if answers[http.StatusCreated] != 130 {
+		e.t.Errorf("got %v, want 130 answers 201", answers)
+	}
+	return answers[http.StatusCreated]
+}
+
+// TestStuckKeyTimesOut: requests behind a hung transaction are answered within the kind's timeout, and change nothing.
+func TestStuckKeyTimesOut(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t).counted()
+	e.config = e.writeConfig(fmt.Sprintf(`
+kinds:
+  held: {topic: %s, ordered: true, timeout: 2s, local: {sql: "SELECT pg_advisory_xact_lock(hashtext(@shard_key)); %s"}}
+`, e.topic, countSQL))
+	replicas := e.replicas(2)
+	release := e.hold("stuck")
+	defer release()
+	var wg sync.WaitGroup
+	for i := range 10 {
+		wg.Go(func() {
+			a, err := replicas[i%2].post("/v1/transactions", numbered("held", fmt.Sprint("held-", i), "stuck"))
+			if err != nil || a.HTTPStatus != http.StatusServiceUnavailable {
+				t.Errorf("got %d %s (%v), want 503", a.HTTPStatus, a.Raw, err)
+			}
+		})
+	}
+	wg.Wait()
+	release()
+	for i := range 10 {
+		replicas[i%2].mustPost("/v1/transactions", numbered("held", fmt.Sprint("held-", i), "stuck"), http.StatusCreated)
+	}
+	if got := e.settleInOrder(recoverLimit); got != 10 {
+		t.Errorf("%d transactions are committed, want 10", got)
+	}
+}
+
+// TestOrderOutage: the broker is killed while three replicas handle few keys. The fault suite tests all other outages with the
+// same kinds.
+func TestOrderOutage(t *testing.T) {
+	t.Parallel()
+	e, stack := newLentEnv(t, devstack.Options{})
+	e.counted()
+	replicas := e.replicas(3)
+	created := load(t, replicas, []string{"half", "outbox", "fallback"}, 5, 100)
+	done := make(chan int)
+	go func() { done <- load(t, replicas, []string{"half", "outbox", "fallback"}, 5, 300) }()
+	stack.Broker(0).Kill()
+	if err := stack.Broker(0).Start(t.Context()); err != nil {
+		t.Error(err)
+	}
+	created += <-done
+	replicas[0].ready()
+	if got := e.settleInOrder(60 * time.Second); got < created || got < 100 {
+		t.Errorf("%d transactions are committed, %d were answered so", got, created)
+	}
+}

@@ -1,0 +1,187 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
+)
+
+// powerCuts has a broker whose log the tests cut.
+type powerCuts struct {
+	*env
+	stack *devstack.Stack
+}
+
+func newPowerCuts(t *testing.T, brokerConfig map[string]string) powerCuts {
+	t.Helper()
+	stack, databaseURL := stacktest.Lent(t, devstack.Options{BrokerConfig: brokerConfig})
+	e := newEnvOn(t, databaseURL, stack.Nameservers())
+	e.config = e.writeConfig(fmt.Sprintf(`
+kinds:
+  waiting:
+    topic: %[1]s
+    timeout: 60s
+    local: {sql: "SELECT pg_advisory_xact_lock_shared(hashtext(@shard_key)), 1 / (@payload->>'n')::int"}
+  ordered:
+    topic: %[1]s
+    ordered: true
+    timeout: 60s
+    local: {sql: "SELECT pg_advisory_xact_lock_shared(hashtext('all'))"}
+`, e.topic))
+	return powerCuts{e, stack}
+}
+
+func (p powerCuts) logEnd() int64 {
+	p.t.Helper()
+	end, err := p.stack.LogEnd(0)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	return end
+}
+
+func (p powerCuts) cut(offset int64) {
+	p.t.Helper()
+	if _, err := p.stack.CutLog(0, offset); err != nil {
+		p.t.Fatal(err)
+	}
+	if err := p.stack.Broker(0).Start(p.t.Context()); err != nil {
+		p.t.Fatal(err)
+	}
+}
+
+// awaitWaiting waits until this number of local transactions wait for a lock.
+func (p powerCuts) awaitWaiting(want int) {
+	p.t.Helper()
+	await.Success(p.t, readyTimeout, func() (err error) {
+		var got int
+		err = p.db.QueryRow(p.t.Context(), `SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'advisory'
+			AND query_start < clock_timestamp() - interval '500 ms'`).Scan(&got)
+		if err == nil && got != want {
+			err = fmt.Errorf("got %d waiting transactions, want %d", got, want)
+		}
+		return err
+	})
+}
+
+// awaitOnly waits until the rows of these ids say delivered, and consumers see each of them once and no other message.
+func (p powerCuts) awaitOnly(s *service, ids []string) {
+	p.t.Helper()
+	await.Success(p.t, 90*time.Second, func() error {
+		visible := p.visible()
+		for _, id := range ids {
+			if a, err := s.get(id); err != nil || a.Delivery != "delivered" || len(visible[id]) == 0 {
+				return fmt.Errorf("%s: got the delivery %q and %d messages (%v), want it delivered and visible", id, a.Delivery, len(visible[id]), err)
+			}
+		}
+		return nil
+	})
+	visible := p.visible()
+	for _, id := range ids {
+		if got := len(visible[id]); got != 1 {
+			p.t.Errorf("%s: got %d messages, want 1", id, got)
+		}
+		delete(visible, id)
+	}
+	for id := range visible {
+		p.t.Errorf("%s is visible and not committed", id)
+	}
+}
+
+// TestOffsetsAreGivenOutAgain: the broker loses the half messages of transactions that wait for a lock, and gives their offsets to
+// the half messages of refused transactions. The commits must not end those.
+func TestOffsetsAreGivenOutAgain(t *testing.T) {
+	t.Parallel()
+	p := newPowerCuts(t, nil)
+	for round, transport := range []string{"native", "library"} {
+		p.transport = transport
+		s := p.start().ready()
+		request := func(name string, i, n int) string { // all have the same size
+			return fmt.Sprintf(`{"kind": "waiting", "id": "%s-%d-%d", "shard_key": %q, "payload": {"n": %d}}`, name, round, i, name, n)
+		}
+		release, before := p.hold("good"), p.logEnd()
+		var answers []<-chan answer
+		for i := range 5 {
+			answers = append(answers, s.posting(request("good", i, 1)))
+		}
+		p.awaitWaiting(5)
+		p.cut(before)
+		for i := range 5 {
+			await.Success(t, readyTimeout, func() error {
+				if a, err := s.post("/v1/transactions", request("evil", i, 0)); err != nil || a.HTTPStatus != http.StatusUnprocessableEntity {
+					return fmt.Errorf("got %d %s (%v), want 422", a.HTTPStatus, a.Raw, err)
+				}
+				return nil
+			})
+		}
+		release()
+		for _, answered := range answers {
+			if a := <-answered; a.State != "committed" {
+				t.Errorf("%s: got %s, want it committed", transport, a.Raw)
+			}
+		}
+		var ids []string
+		for n := range 5 * (round + 1) {
+			ids = append(ids, fmt.Sprintf("good-%d-%d", n/5, n%5))
+		}
+		p.awaitOnly(s, ids)
+		s.stop()
+	}
+}
+
+// TestCommittedMessageIsCut: a power cut takes the messages that commits have made, and leaves their half messages. The rows say
+// delivered, and those of an ordered kind have dropped their bodies. The check-backs bring the messages back.
+func TestCommittedMessageIsCut(t *testing.T) {
+	t.Parallel()
+	p := newPowerCuts(t, impatient)
+	s := p.start().ready()
+	release := p.hold("all")
+	var ids []string
+	var answers []<-chan answer
+	for i := range 10 {
+		kind, key := "waiting", "all"
+		if i%2 == 0 {
+			kind, key = "ordered", fmt.Sprint(i)
+		}
+		ids = append(ids, fmt.Sprint(kind, "-", i))
+		answers = append(answers, s.posting(fmt.Sprintf(`{"kind": %q, "id": %q, "shard_key": %q, "payload": {"n": 1}}`, kind, ids[i], key)))
+	}
+	p.awaitWaiting(len(ids))
+	halvesEnd := p.logEnd()
+	release()
+	for _, answered := range answers {
+		<-answered
+	}
+	p.awaitOnly(s, ids)
+	s.stop() // so that all rows are marked
+	p.stack.Broker(0).Kill()
+	p.forgetScans()
+	p.cut(halvesEnd)
+	if got := len(p.visible()); got != 0 {
+		t.Fatalf("got %d messages after the cut, want 0", got)
+	}
+	p.awaitOnly(p.start().ready(), ids)
+	for id, copies := range p.visible() {
+		if got, want := string(copies[0].Body), `{"n": 1}`; got != want {
+			t.Errorf("%s: got the body %s, want %s", id, got, want)
+		}
+	}
+}
+
+// forgetScans removes the offsets up to which the broker has scanned its half messages. The broker writes them every 5 s, so after a
+// real power cut they are older than the lost messages.
+func (p powerCuts) forgetScans() {
+	p.t.Helper()
+	for _, name := range []string{"consumerOffset.json", "consumerOffset.json.bak"} {
+		if err := os.RemoveAll(filepath.Join(p.stack.Dir(), "rocketmq", devstack.BrokerName(0), "store", "config", name)); err != nil {
+			p.t.Fatal(err)
+		}
+	}
+}

@@ -1,0 +1,121 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
+)
+
+// threeWays has a kind whose transactions send their key's next number in three ordered messages with different keys: their own
+// message, a published one and a further one.
+const threeWays = `
+topics: {%[1]s: {ordered: true}}
+kinds:
+  three:
+    topic: %[1]s
+    ordered: true
+    delivery: outbox
+    body: result
+    messages: [{topic: %[1]s, shard_key: /payload/further, body: /result}]
+    local:
+      sql: |
+        WITH next AS (%[2]s)
+        SELECT n, txsvc.publish('%[1]s', 'published-' || @shard_key, jsonb_build_object('n', n)) AS id FROM next
+`
+
+// TestBrokersRestartBehindProxy: under load, a master is killed while its slave stays, another master loses its slave and then
+// restarts in order, and a replica starts while a broker is away. Each key stays in its queue and in order.
+func TestBrokersRestartBehindProxy(t *testing.T) {
+	t.Parallel()
+	const keys = 16
+	stack, databaseURL := stacktest.Lent(t, devstack.Options{Brokers: 2, Slaves: true})
+	e, proxy := newProxiedEnvOn(t, stack, databaseURL)
+	e.counted()
+	e.config = e.writeConfig(fmt.Sprintf(threeWays, e.topic, countSQL))
+	setting := "TXSVC_PROXY=" + proxy.GRPC
+	s := e.start(setting).ready()
+	e.awaitTopic()
+	s.awaitHealth(fmt.Sprintf(`"%d queues"`, 2*queues))
+	requests := startStream(t, []*service{s}, 20, func(n int) string {
+		return fmt.Sprintf(`{"kind": "three", "id": "n-%d", "shard_key": "key-%d", "payload": {"further": "further-%[2]d"}}`, n, n%keys)
+	})
+	e.awaitVisible(3 * keys)
+	restart := func(i int) {
+		t.Helper()
+		if err := stack.Broker(i).Start(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		s.awaitHealth(fmt.Sprintf(`"%d queues; changed`, 2*queues))
+	}
+
+	stack.Slave(1).Kill()
+	stack.Broker(0).Kill()
+	s.awaitHealth("missing broker-a")
+	e.start(setting).ready()
+	restart(0)
+
+	if err := stack.Broker(1).Stop(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	s.awaitHealth("missing broker-b")
+	restart(1)
+
+	requests.end()
+	if seen := requests.between(time.Time{}, time.Now()); seen.count(http.StatusCreated) != len(seen) {
+		t.Errorf("got %s, want 201 for all", seen)
+	}
+	var committed int
+	if err := e.db.QueryRow(t.Context(), `SELECT sum(n) FROM counters`).Scan(&committed); err != nil {
+		t.Fatal(err)
+	}
+	await.True(t, 3*time.Minute, "all messages that have waited", func() bool { return len(e.visible()) >= 3*committed })
+	e.checkQueues()
+	e.checkNumbers()
+}
+
+// awaitHealth waits until the answer of /readyz contains the text.
+func (s *service) awaitHealth(text string) {
+	s.t.Helper()
+	await.Success(s.t, time.Minute, func() error {
+		response, err := http.Get(s.url + "/readyz")
+		if err != nil {
+			return err
+		}
+		if a, _ := decode(response); !strings.Contains(a.Raw, text) {
+			return fmt.Errorf("got %s, want %s in it", a.Raw, text)
+		}
+		return nil
+	})
+}
+
+// checkNumbers checks that all messages of a key are in one queue, and that their first copies have the numbers 1, 2, 3 and so on.
+func (e *env) checkNumbers() {
+	e.t.Helper()
+	lines := make(map[string][]remoting.Message)
+	for _, copies := range e.visible() {
+		key := copies[0].Properties.Get(remoting.PropShardingKey)
+		lines[key] = append(lines[key], copies...)
+	}
+	for key, line := range lines {
+		slices.SortFunc(line, func(a, b remoting.Message) int { return int(a.QueueOffset - b.QueueOffset) })
+		last := 0
+		for _, m := range line {
+			var body struct{ N int }
+			if err := json.Unmarshal(m.Body, &body); err != nil || body.N > last+1 || m.StoreHost != line[0].StoreHost || m.QueueID != line[0].QueueID {
+				e.t.Errorf("%s: got %s in queue %d of %s (%v), want at most number %d in queue %d of %s",
+					key, m.Body, m.QueueID, m.StoreHost, err, last+1, line[0].QueueID, line[0].StoreHost)
+				break
+			}
+			last = max(last, body.N)
+		}
+	}
+}

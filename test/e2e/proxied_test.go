@@ -1,0 +1,147 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
+)
+
+// newProxiedEnv returns an environment whose service reaches the brokers only through a RocketMQ proxy. The test itself reads
+// from the brokers directly.
+func newProxiedEnv(t *testing.T) (*env, *devstack.Proxy) {
+	t.Helper()
+	stack, databaseURL := stacktest.Lent(t, devstack.Options{Brokers: 2})
+	return newProxiedEnvOn(t, stack, databaseURL)
+}
+
+func newProxiedEnvOn(t *testing.T, stack *devstack.Stack, databaseURL string) (*env, *devstack.Proxy) {
+	t.Helper()
+	proxy, err := stack.StartProxy(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	e := newEnvOn(t, databaseURL, stack.Nameservers())
+	for _, b := range e.mq.Status().Brokers {
+		share := remoting.QueueData{Broker: b.Name, Read: queues, Write: queues, Perm: remoting.PermRead | remoting.PermWrite}
+		await.Success(t, readyTimeout, func() error { return e.mq.Admin().ChangeTopic(t.Context(), e.topic, share, "+message.type=FIFO") })
+	}
+	e.nameservers, e.copies = nil, true
+	return e, proxy
+}
+
+// TestBehindProxy: half messages, outbox messages and published messages reach consumers through a RocketMQ proxy, in order and
+// in the chosen queue, while a replica and the proxy are killed.
+func TestBehindProxy(t *testing.T) {
+	t.Parallel()
+	e, proxy := newProxiedEnv(t)
+	e.counted()
+	e.config = e.writeConfig(fmt.Sprintf(countedKinds+"topics: {%[1]s: {ordered: true}}\n", e.topic, countSQL))
+	setting := "TXSVC_PROXY=" + proxy.GRPC
+	replicas := e.replicas(2, setting)
+	e.awaitTopic()
+
+	var created, published int
+	var both sync.WaitGroup
+	both.Go(func() { created = load(t, replicas, []string{"half", "outbox", "unordered"}, 7, 1500) })
+	both.Go(func() { published = e.publishNumbered(4, 100, 5) })
+	e.awaitVisible(100)
+	proxy.Pause()
+	await.True(t, time.Minute, "messages are without an answer", func() bool { return strings.Contains(replicas[0].log.String()+replicas[1].log.String(), "may be sent") })
+	proxy.Resume()
+	e.awaitVisible(300)
+	replicas[0].kill()
+	proxy.Kill()
+	replicas[1].reload() // it keeps the known queues
+	replicas[1].mustPost("/v1/transactions", numbered("unordered", "reloaded", "key"), http.StatusCreated)
+	if err := proxy.Start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	both.Wait()
+	created += load(t, replicas[1:], []string{"half", "outbox", "unordered"}, 7, 300)
+	if got := e.settleInOrder(time.Minute); got < created+published || created == 0 {
+		t.Errorf("%d transactions are committed and visible, %d and %d were answered so", got, created, published)
+	}
+
+	e.checkQueues()
+	e.messagesBehindProxy(replicas[1])
+}
+
+// checkQueues compares the queues of all messages with those that were chosen for them.
+func (e *env) checkQueues() {
+	e.t.Helper()
+	messages := e.visible()
+	rows, err := e.db.Query(e.t.Context(), `SELECT id, broker, queue_id FROM txsvc.current WHERE delivery = 'delivered'`)
+	if err != nil {
+		e.t.Fatal(err)
+	}
+	brokers := make(map[string]string)
+	for _, b := range e.mq.Status().Brokers {
+		brokers[b.Addr] = b.Name
+	}
+	var id string
+	var want queue
+	_, err = pgx.ForEachRow(rows, []any{&id, &want.Broker, &want.ID}, func() error {
+		for _, m := range messages[id] {
+			if got := (queue{brokers[m.StoreHost.String()], int(m.QueueID)}); got != want {
+				e.t.Errorf("%s is in queue %v, want %v", id, got, want)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		e.t.Fatal(err)
+	}
+}
+
+// messagesBehindProxy sends messages without a transaction in all modes, and some that a proxy refuses.
+func (e *env) messagesBehindProxy(s *service) {
+	e.t.Helper()
+	for i, fields := range []string{`"body": 1`, `"batch": [{"body": 1}, {"body": 2}]`, `"body": 1, "mode": "async"`, `"body": 1, "mode": "oneway"`} {
+		a, err := e.send(s, fmt.Sprint("customer ", i), fields)
+		if err != nil || a.HTTPStatus >= http.StatusBadRequest {
+			e.t.Fatalf("%s: got %+v, %v", fields, a, err)
+		}
+		await.Success(e.t, recoverLimit, func() error {
+			found, err := e.mq.Reader().QueryByUniqKey(e.t.Context(), a.Queue.Broker, e.topic, a.MessageIDs[0], time.Time{}, time.Time{})
+			if err != nil || len(found) != 1 || int(found[0].QueueID) != a.Queue.ID {
+				return fmt.Errorf("%s: got %v, %v, want one message in queue %v as answered", fields, found, err, a.Queue)
+			}
+			return nil
+		})
+	}
+	for fields, pointer := range map[string]string{
+		`"body": 1, "tag": "a|b"`:                         "/tag",
+		`"body": 1, "properties": {"p": "a\tb"}`:          "/properties",
+		`"body": 1, "delay_level": 1`:                     "/delay_level",
+		`"body": 1, "deliver_at": "2999-01-01T00:00:00Z"`: "/deliver_at",
+	} {
+		a, err := s.post("/v1/messages", fmt.Sprintf(`{"topic": %q, "shard_key": "k", %s}`, e.topic, fields))
+		if err != nil || a.HTTPStatus != http.StatusBadRequest || !strings.Contains(a.Raw, `"pointer":"`+pointer) {
+			e.t.Errorf("%s: got %s, %v, want 400 for %s", fields, a.Raw, err, pointer)
+		}
+	}
+	if a := s.mustPost("/v1/transactions", `{"kind": "half", "shard_key": "k", "tag": "a|b", "payload": {}}`, http.StatusBadRequest); !strings.Contains(a.Raw, `"pointer":"/tag"`) {
+		e.t.Errorf("got %s, want 400 for /tag, before anything is committed", a.Raw)
+	}
+}
+
+// awaitVisible returns when consumers can see n messages.
+func (e *env) awaitVisible(n int) {
+	e.t.Helper()
+	await.Success(e.t, time.Minute, func() error {
+		if got := len(e.visible()); got < n {
+			return fmt.Errorf("%d messages are visible, want %d", got, n)
+		}
+		return nil
+	})
+}

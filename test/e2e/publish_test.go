@@ -1,0 +1,299 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/test/harness/await"
+)
+
+// publishing configures a topic and no kinds.
+func (e *env) publishing(ordered bool) *env {
+	e.config = e.writeConfig(fmt.Sprintf("topics: {%s: {ordered: %t}}\n", e.topic, ordered))
+	return e
+}
+
+// awaitTopic waits until the service has added the test's topic to txsvc.topics, so that txsvc.publish accepts it.
+func (e *env) awaitTopic() {
+	e.t.Helper()
+	await.True(e.t, recoverLimit, "the topic is declared", func() bool {
+		var known bool
+		return e.db.QueryRow(e.t.Context(), `SELECT EXISTS (SELECT FROM txsvc.topics WHERE name = $1)`, e.topic).Scan(&known) == nil && known
+	})
+}
+
+// publish publishes a message in its own transaction, and returns its id.
+func (e *env) publish(arguments string) (id string) {
+	e.t.Helper()
+	if err := e.db.QueryRow(e.t.Context(), `SELECT txsvc.publish('`+e.topic+`', `+arguments+`)`).Scan(&id); err != nil {
+		e.t.Fatal(err)
+	}
+	return id
+}
+
+// TestPublish: a service without kinds sends the messages that are published in SQL.
+func TestPublish(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t).publishing(false)
+	s := e.start().ready()
+	e.awaitTopic()
+	id := e.publish(`'customer-7', '{"a":  1}', tag => 't', keys => '{k1}', properties => '{"p": "q"}'`)
+	m := e.one(id)
+	for name, want := range map[string]string{"TX_ID": id, "TX_KIND": "txsvc.publish", "SHARDING_KEY": "customer-7", "TAGS": "t", "KEYS": id + " k1", "p": "q", "UNIQ_KEY": id} {
+		if got := m.Properties.Get(name); got != want {
+			t.Errorf("property %s: got %q, want %q", name, got, want)
+		}
+	}
+	if string(m.Body) != `{"a":  1}` {
+		t.Errorf("got the body %s", m.Body)
+	}
+	await.Success(t, recoverLimit, func() error { // the id is also a key, so the broker's index has two entries for one copy
+		if found, err := e.mq.Reader().QueryByUniqKey(t.Context(), "broker-a", e.topic, id, time.Time{}, time.Time{}); err != nil || len(found) != 1 {
+			return fmt.Errorf("got %d copies by the index (%v), want 1", len(found), err)
+		}
+		return nil
+	})
+	a := s.awaitDelivery(id)
+	if a.State != "committed" || a.Queue.ID != int(m.QueueID) || a.MessageID != id {
+		t.Errorf("got %s, for a message in queue %d", a.Raw, m.QueueID)
+	}
+}
+
+// TestFurtherMessages: transactions of a kind can have several messages. Each becomes visible exactly once, even if the client repeats
+// the request. GET answers "delivered" after all are delivered.
+func TestFurtherMessages(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	e.config = e.writeConfig(fmt.Sprintf(`kinds:
+  split:
+    topic: %[1]s
+    local: {sql: "select 42 as total"}
+    messages:
+      - {topic: %[1]s, each: /payload/items, shard_key: /item/from, body: /item, tag: item}
+  summed:
+    topic: %[1]s
+    local: {sql: "select 42 as total"}
+    messages: [{topic: %[1]s, shard_key: /result/total, body: /result, tag: sum}]
+  mixed:
+    topic: %[1]s
+    local: {sql: "select 42 as total"}
+    messages: [{topic: %[1]s, shard_key: /payload/customer, body: /result}]
+topics: {%[1]s: {ordered: true}}
+`, e.topic))
+	s := e.start().ready()
+	e.awaitTopic()
+	if a := s.mustPost("/v1/transactions", `{"kind": "mixed", "shard_key": "k", "payload": {}}`, 400); !strings.Contains(a.Raw, "/payload/customer") {
+		t.Errorf("a payload without the shard key of a message: got %s, want the field named", a.Raw)
+	}
+	for kind, want := range map[string][]string{"split": {`{"from": "north"}`, `{"from": "south"}`}, "summed": {`{"total":42}`}} {
+		body := fmt.Sprintf(`{"kind": %[1]q, "id": "%[1]s-1", "shard_key": "k", "payload": {"items": [{"from": "north"}, {"from": "south"}]}}`, kind)
+		s.mustPost("/v1/transactions", body, 201)
+		if again := s.mustPost("/v1/transactions", body, 201); !again.Replayed || len(again.Messages) != len(want)+1 {
+			t.Errorf("%s: repeated: got %s", kind, again.Raw)
+		}
+		a := s.awaitDelivery(kind + "-1")
+		if len(a.Messages) != len(want)+1 || a.Messages[0].ID != a.ID {
+			t.Fatalf("%s: got %s, want %d messages", kind, a.Raw, len(want)+1)
+		}
+		for i, text := range want {
+			m := e.one(a.Messages[i+1].ID)
+			if string(m.Body) != text || m.Properties.Get("TX_PARENT") != a.ID || int(m.QueueID) != a.Messages[i+1].Queue.ID {
+				t.Errorf("%s: got the message %s of %s in queue %d, want %s as in %s", kind, m.Body, m.Properties.Get("TX_PARENT"), m.QueueID, text, a.Raw)
+			}
+		}
+	}
+	if a := s.mustPost("/v1/transactions", `{"kind": "split", "id": "wrong", "shard_key": "k", "payload": {"items": [{}]}}`, 400); !strings.Contains(a.Raw, "/payload/items/0/from") {
+		t.Errorf("an item without a key: got %s", a.Raw)
+	}
+}
+
+// publishNumbered publishes messages from several sessions, and returns how many have committed; some roll back on purpose. Each
+// message gets the next number of its shard key, from the counters that countedKinds use.
+func (e *env) publishNumbered(sessions, each, keys int) int {
+	e.t.Helper()
+	var committed atomic.Int64
+	var wg sync.WaitGroup
+	for session := range sessions {
+		wg.Go(func() {
+			for i := range each {
+				// Lock the line before the counter, in the same order as the local transactions of ordered kinds.
+				end, id := "COMMIT", "NULL"
+				if i%7 == 3 {
+					end = "ROLLBACK"
+				}
+				if i%5 == 1 {
+					id = fmt.Sprintf("'chosen-%d-%d'", session, i)
+				}
+				_, err := e.db.Exec(context.Background(), fmt.Sprintf(`BEGIN;
+					CREATE TEMP TABLE IF NOT EXISTS made (id text) ON COMMIT DELETE ROWS;
+					SAVEPOINT s; SELECT txsvc.publish('%[1]s', '%[2]s', 'never'); ROLLBACK TO s;
+					INSERT INTO made SELECT txsvc.publish('%[1]s', '%[2]s', 'x', id => %[3]s);
+					INSERT INTO counters VALUES ('%[2]s', 1) ON CONFLICT (key) DO UPDATE SET n = counters.n + 1;
+					INSERT INTO numbers SELECT id, n FROM made, counters WHERE key = '%[2]s'; %[4]s`,
+					e.topic, fmt.Sprint("key-", (session+i)%keys), id, end))
+				if err != nil {
+					e.t.Errorf("publishing: %v", err)
+				} else if end == "COMMIT" {
+					committed.Add(1)
+				}
+			}
+		})
+	}
+	wg.Wait()
+	return int(committed.Load())
+}
+
+// TestPublishInOrder: messages that are published in SQL and messages of ordered kinds become visible in the order of their
+// commits. There are several replicas, and one dies while it sends.
+func TestPublishInOrder(t *testing.T) {
+	t.Parallel()
+	for _, point := range []string{"", "relay-sent@3", "relay-answered@3"} {
+		t.Run(point, func(t *testing.T) {
+			t.Parallel()
+			e := newEnv(t).counted()
+			e.config = e.writeConfig(fmt.Sprintf(countedKinds+"topics: {%[1]s: {ordered: true}}\n", e.topic, countSQL))
+			replicas := e.replicas(2)
+			e.awaitTopic()
+			if point != "" {
+				replicas = append(replicas, e.start("TXSVC_FAILPOINT="+point).ready())
+			}
+			var created, published int
+			var wg sync.WaitGroup
+			wg.Go(func() { created = load(t, replicas, []string{"half", "outbox"}, 5, 200) })
+			wg.Go(func() { published = e.publishNumbered(4, 100, 5) })
+			wg.Wait()
+			if point != "" {
+				replicas[2].awaitDeath()
+			}
+			if got := e.settleInOrder(time.Minute); got < created+published {
+				t.Errorf("%d transactions are committed, %d and %d were answered so", got, created, published)
+			}
+		})
+	}
+}
+
+// TestVerifyPublish: txsvc verify --publish proves a correct run, also if the selector spreads a key over queues. It finds lost
+// and misrouted messages.
+func TestVerifyPublish(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	if err := e.mq.Admin().CreateTopic(t.Context(), e.topic+"-spread", queues); err != nil {
+		t.Fatal(err)
+	}
+	e.config = e.writeConfig(fmt.Sprintf("topics: {%[1]s: {ordered: true}, %[1]s-spread: {selector: {type: round_robin}}}\n", e.topic))
+	e.start().ready()
+	e.awaitTopic()
+	verified := func() string {
+		out, _ := txsvc(t, []string{"TXSVC_DATABASE_URL=" + e.databaseURL, "TXSVC_NAMESERVERS=" + strings.Join(e.nameservers, ",")},
+			"verify", "--publish", "--count=200", "--concurrency=4", "--keys=5", "--linger=0s", "--settle=20s")
+		return out
+	}
+	if out := verified(); !strings.Contains("\n"+out, "\nproved\n") || !strings.Contains(out, "0 lost, 0 doubled, 0 ghosts, 0 in a wrong queue, 0 inversions") {
+		t.Errorf("an honest run: got\n%s", out)
+	}
+	if _, err := e.db.Exec(t.Context(), `CREATE FUNCTION lose() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN CASE WHEN NEW.n % 30 > 0 THEN NEW END; END';
+		CREATE TRIGGER lose BEFORE INSERT ON txsvc.published FOR EACH ROW EXECUTE FUNCTION lose();
+		CREATE FUNCTION misroute() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.queue_id := 99; RETURN NEW; END';
+		CREATE TRIGGER misroute BEFORE INSERT ON txsvc.transactions FOR EACH ROW EXECUTE FUNCTION misroute()`); err != nil {
+		t.Fatal(err)
+	}
+	if out := verified(); !strings.Contains("\n"+out, "\nviolated\n") || !strings.Contains(out, "lost: ") || !strings.Contains(out, "row names broker-a:99") {
+		t.Errorf("a run that loses and misroutes messages: got\n%s", out)
+	}
+}
+
+// TestPublishManyInDoubt: a service died with a large batch of an ordered topic, and the broker has restarted since. So each
+// message has to be looked for before it is sent. All become visible once, and in order.
+func TestPublishManyInDoubt(t *testing.T) {
+	t.Parallel()
+	const earlier, inDoubt = 500, 4000
+	e, stack := newLentEnv(t, devstack.Options{})
+	s := e.counted().publishing(true).start().ready()
+	e.awaitTopic()
+	const publish = `%s; INSERT INTO numbers SELECT txsvc.publish('%s', '%s' || n %% 40, 'x'), n FROM generate_series(1, %d) AS n`
+	e.run(fmt.Sprintf(publish, createNumbers, e.topic, "earlier-", earlier))
+	await.True(t, recoverLimit, "the earlier messages are visible", func() bool { return len(e.visible()) == earlier })
+	s.stop()
+	e.run(fmt.Sprintf(publish, createNumbers, e.topic, "key-", inDoubt))
+	e.run(`UPDATE txsvc.senders SET sender = 'dead', until = now(), brokers = '{broker-a}', queues = '{0}', selectors = '{hash}', reasons = '{""}',
+		(places, routes) = (SELECT array_agg(n ORDER BY n), array_agg(1) FROM txsvc.published)`)
+	stack.Broker(0).Kill()
+	if err := stack.Broker(0).Start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	e.start().ready()
+	if got := e.settleInOrder(5 * time.Minute); got != earlier+inDoubt {
+		t.Errorf("got %d messages, want %d", got, earlier+inDoubt)
+	}
+}
+
+// TestPublishBacklogKilled: the service dies after it has archived the first part of a batch, while it sends later parts.
+func TestPublishBacklogKilled(t *testing.T) { killInBacklog(t, "relay-archived", 2500) }
+
+// TestPublishKilledBetweenBatches: the service dies after it has taken the second batch, while it archives the first.
+func TestPublishKilledBetweenBatches(t *testing.T) { killInBacklog(t, "relay-took-more", 8100) }
+
+// killInBacklog checks that each message becomes visible once and in the order of its key, although the service dies at the point.
+func killInBacklog(t *testing.T, point string, backlog int) {
+	t.Helper()
+	e := newEnv(t).counted().publishing(true)
+	s := e.start("TXSVC_FAILPOINT=" + point).ready()
+	e.awaitTopic()
+	// A cold broker may not store a whole batch in time. The service then rightly misses the point, and gets another backlog.
+	published := 0
+	for alive := true; alive && published < 5*backlog; published += backlog {
+		e.run(fmt.Sprintf(`%s; INSERT INTO numbers SELECT txsvc.publish('%s', 'key-' || n %% 50, 'x'), n FROM generate_series(%d, %d) AS n`,
+			createNumbers, e.topic, published+1, published+backlog))
+		select {
+		case <-s.done:
+			alive = false
+		case <-time.After(10 * time.Second):
+		}
+	}
+	s.awaitDeath()
+	t.Parallel() // only now, because other tests would slow the batch down
+	e.start().ready()
+	if got := e.settleInOrder(3 * time.Minute); got != published {
+		t.Errorf("got %d messages, want %d", got, published)
+	}
+}
+
+// TestPublishToRemovedQueue: the selector keeps a key in a queue that was removed. Many messages of that key do not hold up a later
+// one for another queue, and are delivered when their queue is back.
+func TestPublishToRemovedQueue(t *testing.T) {
+	t.Parallel()
+	const waiting = 2100 // more than the relay sends at once
+	e := newEnv(t).counted()
+	e.config = e.writeConfig(fmt.Sprintf("topics: {%s: {ordered: true, selector: {type: hash, on_change: refuse}}}\n", e.topic))
+	s := e.start().ready()
+	e.awaitTopic()
+	publish := func(key string, from, to int) {
+		e.run(fmt.Sprintf(`%s; INSERT INTO numbers SELECT txsvc.publish('%s', %s, 'x', id => 'm' || n), n FROM generate_series(%d, %d) AS n`,
+			createNumbers, e.topic, key, from, to))
+	}
+	resize := func(n int) {
+		share := remoting.QueueData{Broker: "broker-a", Read: n, Write: n, Perm: remoting.PermRead | remoting.PermWrite}
+		if err := e.mq.Admin().ChangeTopic(t.Context(), e.topic, share); err != nil {
+			t.Fatal(err)
+		}
+	}
+	const keyOf = `(SELECT min(shard_key) FROM txsvc.transactions WHERE queue_id = %d)`
+	publish(`'key-' || n`, 1, 20)
+	e.settleInOrder(time.Minute)
+	resize(queues - 1)
+	s.awaitLog("the queues of a topic have changed", 1)
+	publish(fmt.Sprintf(keyOf, queues-1), 21, 20+waiting)
+	publish(fmt.Sprintf(keyOf, 0), 9999, 9999)
+	s.awaitDelivery("m9999")
+	resize(queues)
+	if got := e.settleInOrder(2 * time.Minute); got != 21+waiting {
+		t.Errorf("got %d messages, want %d", got, 21+waiting)
+	}
+}

@@ -1,0 +1,129 @@
+package e2e
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/txsvc/txsvc/test/harness/stacktest"
+)
+
+// TestRelease builds the files of a release for this machine, and unpacks the program from the archive and from the container image.
+// Both programs must migrate a database, start the service, and make a transaction visible.
+func TestRelease(t *testing.T) {
+	t.Parallel()
+	const version = "v9.8.7-test.1"
+	dist := t.TempDir()
+	make := exec.CommandContext(t.Context(), "../../.ci/release", version, dist)
+	make.Env = append(os.Environ(), "PLATFORMS=linux/"+runtime.GOARCH, "PARTS=programs image chart")
+	if out, err := make.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	checkSums(t, dist)
+
+	number := strings.TrimPrefix(version, "v")
+	archived, image := t.TempDir(), t.TempDir()
+	name := "txsvc_" + number + "_linux_" + runtime.GOARCH
+	untar(t, filepath.Join(dist, name+".tar.gz"), archived)
+	config := unpackImage(t, filepath.Join(dist, "txsvc_"+number+"_image.tar"), image)
+	for from, program := range map[string]string{"the archive": filepath.Join(archived, name, "txsvc"), "the image": filepath.Join(image, config.Entrypoint[0])} {
+		t.Run(from, func(t *testing.T) {
+			out, err := exec.CommandContext(t.Context(), program, "version").Output()
+			if want := "txsvc " + version + "\n"; err != nil || string(out) != want {
+				t.Fatalf("got %q, %v, want %q", out, err, want)
+			}
+			e := newEnvOn(t, stacktest.NewDatabase(t), stacktest.Shared(t).Nameservers)
+			e.migrate(program)
+			e.binary = program
+			e.start().ready().mustPost("/v1/orders", order("first", "customer-7"), http.StatusCreated)
+			if got := e.settle(time.Minute); got != 1 {
+				t.Errorf("got %d visible transactions, want 1", got)
+			}
+		})
+	}
+	if roots, err := os.ReadFile(filepath.Join(image, "etc/ssl/certs/ca-certificates.crt")); err != nil || strings.Count(string(roots), "BEGIN CERTIFICATE") < 50 {
+		t.Errorf("the image has no roots of certificates: %v", err)
+	}
+}
+
+// checkSums compares the checksums of all files with SHA256SUMS.
+func checkSums(t *testing.T, dist string) {
+	t.Helper()
+	sums, err := os.ReadFile(filepath.Join(dist, "SHA256SUMS"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	files, err := os.ReadDir(dist)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range files {
+		content, err := os.ReadFile(filepath.Join(dist, file.Name()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		sum := sha256.Sum256(content)
+		if file.Name() != "SHA256SUMS" && !strings.Contains(string(sums), hex.EncodeToString(sum[:])+"  "+file.Name()+"\n") {
+			t.Errorf("SHA256SUMS does not have the sum of %s", file.Name())
+		}
+	}
+}
+
+func untar(t *testing.T, archive, into string) {
+	t.Helper()
+	if out, err := exec.CommandContext(t.Context(), "tar", "-xf", archive, "-C", into).CombinedOutput(); err != nil {
+		t.Fatalf("tar: %v\n%s", err, out)
+	}
+}
+
+// imageConfig has the settings in the image that tell a container engine how to start the program.
+type imageConfig struct{ Entrypoint, Cmd, Env []string }
+
+// unpackImage unpacks the first image of an OCI archive as a container engine does: it follows the digests, and unpacks all layers into
+// a directory.
+func unpackImage(t *testing.T, archive, into string) imageConfig {
+	t.Helper()
+	layout := t.TempDir()
+	untar(t, archive, layout)
+	type descriptor struct{ Digest string }
+	var document struct {
+		Manifests []descriptor
+		Config    json.RawMessage
+		Layers    []descriptor
+	}
+	open := func(digest string) string {
+		return filepath.Join(layout, "blobs", strings.Replace(digest, ":", "/", 1))
+	}
+	read := func(path string, into any) {
+		text, err := os.ReadFile(path)
+		if err == nil {
+			err = json.Unmarshal(text, into)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	path := filepath.Join(layout, "index.json")
+	for document.Layers == nil { // reads the archive's index, the image's index, and the manifest
+		read(path, &document)
+		path = open(document.Manifests[0].Digest)
+	}
+	for _, layer := range document.Layers {
+		untar(t, open(layer.Digest), into)
+	}
+	var of descriptor
+	if err := json.Unmarshal(document.Config, &of); err != nil {
+		t.Fatal(err)
+	}
+	var config struct{ Config imageConfig }
+	read(open(of.Digest), &config)
+	return config.Config
+}

@@ -1,0 +1,245 @@
+package e2e
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
+)
+
+// release is a released commit.
+type release struct {
+	commit   string
+	schema   int
+	external bool // it has external kinds
+	tracks   bool // it understands tracked rows, so it can start beside the current program
+}
+
+// releases are the commits that CONTRIBUTING.md lists.
+var releases = []release{
+	{commit: "30ad591", schema: 20},
+	{commit: "be1b7a5", schema: 61, external: true, tracks: true},
+	{commit: "37de344", schema: 101, external: true, tracks: true},
+}
+
+// releasedKinds work with the released programs and with the current one. The first %s is the topic.
+const releasedKinds = `
+kinds:
+  order.create:
+    topic: %[1]s
+    tag: created
+    local: {handler: orders}
+  payment.capture:
+    topic: %[1]s
+    selector: {type: queue}
+    local:
+      sql: |
+        INSERT INTO payments (id, order_id, amount_minor, currency) VALUES (@id, @payload->>'order_id', (@payload->>'amount_minor')::bigint, @local_arg->>'currency')
+        RETURNING id, amount_minor
+  in.line:
+    topic: %[1]s
+    ordered: true
+    local: {sql: "SELECT @payload->>'n' AS n"}
+  by.outbox:
+    topic: %[1]s
+    delivery: outbox
+    body: result
+    local: {sql: "SELECT @payload->>'n' AS n"}
+`
+
+const releasedExternal = `  elsewhere:
+    topic: %[1]s
+    local: {external: {expires_after: 1h}}
+`
+
+// releasedRequests has requests of all sorts. Replacing .part with .other in .body gives a different request with the same id.
+var releasedRequests = []struct{ name, body, part, other string }{
+	{"committed", `{"kind": "order.create", "id": "plain", "shard_key": "a", "payload": {"customer": "a", "currency": "EUR", "items": [{"sku": "tea", "quantity": 2, "amount_minor": 450}]}}`, `450`, `451`},
+	{"committed, with the kind's own tag", `{"kind": "order.create", "id": "tagged", "tag": "created", "shard_key": "a", "payload": {"customer": "a", "currency": "EUR", "items": [{"sku": "tea", "quantity": 1, "amount_minor": 1}]}}`, `"tag": "created"`, `"tag": "other"`},
+	{"committed, with all fields", `{"kind": "payment.capture", "id": "full", "shard_key": "größe", "payload": {"order_id" : "plain", "amount_minor": 900},
+		"selector_arg": {"broker": "broker-a", "id": 2}, "local_arg": {"currency": "EUR"}, "tag": "paid", "keys": ["k-1", "k-2"], "properties": {"b": "2", "a": "1"}}`, `"a": "1"`, `"a": "2"`},
+	{"rejected", `{"kind": "payment.capture", "id": "refused", "shard_key": "a", "payload": {"order_id": "plain", "amount_minor": -1}, "selector_arg": 1, "local_arg": {"currency": "EUR"}}`, `"selector_arg": 1`, `"selector_arg": 2`},
+	{"ordered", `{"kind": "in.line", "id": "first", "shard_key": "a", "payload": {"n": 1}, "keys": ["k"]}`, `["k"]`, `["l"]`},
+	{"by the outbox", `{"kind": "by.outbox", "id": "later", "shard_key": "a", "payload": {"n": 1}}`, `"shard_key": "a"`, `"shard_key": "b"`},
+	{"external", `{"kind": "elsewhere", "id": "prepared", "shard_key": "a", "payload": {"n": 1}, "expires_after": "2h"}`, `2h`, `3h`},
+}
+
+// TestReleasedRowsAreRepeated: the current program repeats the answers that a released program has stored, and does nothing
+// again.
+func TestReleasedRowsAreRepeated(t *testing.T) {
+	t.Parallel()
+	for _, release := range releases {
+		t.Run(release.commit, func(t *testing.T) {
+			t.Parallel()
+			program := released(t, release.commit)
+			e := newEnvOn(t, stacktest.NewDatabase(t), stacktest.Shared(t).Nameservers)
+			kinds := releasedKinds
+			if release.external {
+				kinds += releasedExternal
+			}
+			e.config = e.writeConfig(fmt.Sprintf(kinds, e.topic))
+			e.migrate(program)
+			e.binary = program
+			old := e.start().ready()
+			requests := releasedRequests
+			if !release.external {
+				requests = requests[:len(requests)-1]
+			}
+			want := make(map[string]map[string]any)
+			for _, r := range requests {
+				if first := old.raw(r.body); first["code"] == "invalid_request" {
+					t.Fatalf("%s: got %v", r.name, first)
+				}
+			}
+			e.awaitDelivered()
+			for _, r := range requests {
+				want[r.name] = old.raw(r.body)
+			}
+			old.stop()
+			before := e.done()
+
+			present, err := binary()
+			if err != nil {
+				t.Fatal(err)
+			}
+			e.migrate(present)
+			e.binary = ""
+			s := e.start().ready()
+			for _, r := range requests {
+				got := s.raw(r.body)
+				for name := range got {
+					if _, known := want[r.name][name]; !known { // released versions do not have this field
+						delete(got, name)
+					}
+				}
+				if diff := cmp.Diff(want[r.name], got); diff != "" {
+					t.Errorf("%s (-released +present):\n%s", r.name, diff)
+				}
+				other := strings.Replace(r.body, r.part, r.other, 1)
+				if a := s.raw(other); other == r.body || a["status"] != 422. || a["code"] != "idempotency_mismatch" {
+					t.Errorf("%s, another request with its id: got %v, want 422 idempotency_mismatch", r.name, a)
+				}
+			}
+			if diff := cmp.Diff(before, e.done()); diff != "" {
+				t.Errorf("something was done again (-before +after):\n%s", diff)
+			}
+		})
+	}
+}
+
+// released builds the program of a released commit, from the history of this repository.
+func released(t *testing.T, commit string) string {
+	t.Helper()
+	dir := t.TempDir()
+	top, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()
+	if err != nil {
+		t.Fatalf("this test needs the repository and its history: git rev-parse: %v", err)
+	}
+	git := func(args ...string) *exec.Cmd {
+		return exec.CommandContext(t.Context(), "git", append([]string{"-C", strings.TrimSpace(string(top))}, args...)...)
+	}
+	if out, err := git("cat-file", "-e", commit+"^{commit}").CombinedOutput(); err != nil {
+		t.Fatalf("this test builds commit %s, which the history of this clone does not have. `git fetch --unshallow` fetches it: %s", commit, out)
+	}
+	archive := filepath.Join(dir, "source.tar")
+	if out, err := git("archive", "--output="+archive, commit).CombinedOutput(); err != nil {
+		t.Fatalf("git archive %s: %v\n%s", commit, err, out)
+	}
+	source, program := filepath.Join(dir, "source"), filepath.Join(dir, "txsvc")
+	if err := os.Mkdir(source, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := exec.Command("tar", "-xf", archive, "-C", source).CombinedOutput(); err != nil {
+		t.Fatalf("tar: %v\n%s", err, out)
+	}
+	build := exec.CommandContext(t.Context(), "go", "build", "-race=false", "-buildvcs=false", "-o", program, "./cmd/txsvc")
+	build.Dir = source
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("building commit %s: %v\n%s", commit, err, out)
+	}
+	return program
+}
+
+// migrate runs `migrate up --example` with the given txsvc binary.
+func (e *env) migrate(program string) {
+	e.t.Helper()
+	up := exec.Command(program, "migrate", "up", "--example")
+	up.Env = append(os.Environ(), "TXSVC_DATABASE_URL="+e.databaseURL)
+	if out, err := up.CombinedOutput(); err != nil {
+		e.t.Fatalf("migrate up: %v\n%s", err, out)
+	}
+}
+
+// raw posts a transaction. It returns the status and all fields of the answer, except those that differ in each request.
+func (s *service) raw(body string) map[string]any {
+	s.t.Helper()
+	response, err := http.Post(s.url+"/v1/transactions", "application/json", strings.NewReader(body))
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	fields := make(map[string]any)
+	if err := json.NewDecoder(bytes.NewReader(text)).Decode(&fields); err != nil {
+		s.t.Fatalf("got %s: %v", text, err)
+	}
+	fields["status"] = float64(response.StatusCode)
+	delete(fields, "request_id")
+	return fields
+}
+
+// awaitDelivered waits until no committed transaction is pending.
+func (e *env) awaitDelivered() {
+	e.t.Helper()
+	await.Success(e.t, readyTimeout, func() error {
+		table := "txsvc.transactions"
+		if e.value(`SELECT count(*) FROM pg_views WHERE schemaname = 'txsvc' AND viewname = 'current'`) > 0 {
+			table = "txsvc.current"
+		}
+		if n := e.value(`SELECT count(*) FROM ` + table + ` WHERE delivery = 'pending'`); n > 0 {
+			return fmt.Errorf("%d messages are pending", n)
+		}
+		return nil
+	})
+}
+
+func (e *env) value(query string) (n int) {
+	e.t.Helper()
+	if err := e.db.QueryRow(context.Background(), query).Scan(&n); err != nil {
+		e.t.Fatal(err)
+	}
+	return n
+}
+
+// done counts the effects of all transactions: rows, and visible messages by id.
+func (e *env) done() map[string]int {
+	e.t.Helper()
+	counts := map[string]int{"rows": e.value(`SELECT count(*) FROM txsvc.transactions`), "orders": e.value(`SELECT count(*) FROM orders`), "payments": e.value(`SELECT count(*) FROM payments`)}
+	await.Success(e.t, 10*time.Second, func() error {
+		visible := e.visible()
+		for id, copies := range visible {
+			counts["messages of "+id] = len(copies)
+		}
+		if want := e.value(`SELECT count(*) FROM txsvc.transactions WHERE state = 'committed'`); len(visible) < want {
+			return fmt.Errorf("%d messages are visible, want %d", len(visible), want)
+		}
+		return nil
+	})
+	return counts
+}

@@ -1,0 +1,77 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/txsvc/txsvc/test/harness/await"
+)
+
+// TestReload changes the kinds several times under load. No request fails, and each keeps the definition that its kind had when
+// the request began. All messages are visible once and in order. An invalid file changes nothing.
+func TestReload(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t).counted()
+	write := func(answer, more string) {
+		t.Helper()
+		text := fmt.Sprintf(`
+kinds:
+  slow:
+    topic: %[1]s
+    timeout: 20s
+    local: {sql: "with held as materialized (select pg_advisory_xact_lock(hashtext(@shard_key))) select %[2]s as answer, 1 as n from held"}
+  half: {topic: %[1]s, ordered: true, local: {sql: "%[3]s"}}
+  outbox: {topic: %[1]s, ordered: true, delivery: outbox, local: {sql: "%[3]s"}}
+`, e.topic, answer, countSQL)
+		if err := os.WriteFile(e.config, []byte(text+more), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write("'first'", "")
+	s := e.start().ready()
+	reload := func(want string) {
+		t.Helper()
+		before := strings.Count(s.log.String(), want)
+		s.signal(syscall.SIGHUP)
+		await.True(t, readyTimeout, want, func() bool { return strings.Count(s.log.String(), want) > before })
+	}
+	requests := startStream(t, []*service{s}, 40, func(n int) string {
+		return numbered([]string{"half", "outbox"}[n%2], fmt.Sprint("n-", n), fmt.Sprint("key-", n%5))
+	})
+	release := e.hold("held")
+	defer release()
+	held := s.posting(slow("held", "held"))
+	await.True(t, readyTimeout, "local transaction that waits", func() bool { return s.metric(`txsvc_stage_seconds_count{kind="slow",stage="half"}`) > 0 })
+
+	write("'second'", "  new: {topic: "+e.topic+", local: {sql: select 1 as n}}\n")
+	reload(`"added":["kinds.new"],"removed":[],"changed":["kinds.slow"]`)
+	if a := s.mustPost("/v1/transactions", slow("after", "other"), http.StatusCreated); !strings.Contains(string(a.Result), `"answer":"second"`) {
+		t.Errorf("after the change: got %s, want the new kind's result", a.Raw)
+	}
+	s.mustPost("/v1/transactions", `{"kind": "new", "id": "new", "shard_key": "k", "payload": {}}`, http.StatusCreated)
+	release()
+	if a := <-held; !strings.Contains(string(a.Result), `"answer":"first"`) || a.State != "committed" {
+		t.Errorf("the request from before: got %s, want the result of the kind that it began with", a.Raw)
+	}
+
+	write("'never'", "  bad: {topc: x}\n")
+	reload("the changed kinds are not used")
+	if a := s.mustPost("/v1/transactions", slow("still", "other"), http.StatusCreated); !strings.Contains(string(a.Result), `"answer":"second"`) {
+		t.Errorf("after mistakes: got %s, want the kind from before", a.Raw)
+	}
+	write("'third'", "")
+	reload(`"removed":["kinds.new"]`)
+	s.mustPost("/v1/transactions", `{"kind": "new", "id": "new-2", "shard_key": "k", "payload": {}}`, http.StatusNotFound)
+	requests.end()
+	if seen := requests.between(time.Time{}, time.Now()); seen.count(http.StatusCreated) != len(seen) {
+		t.Errorf("got %s, want 201 for all", seen)
+	} else {
+		t.Log(seen)
+	}
+	e.settleInOrder(recoverLimit)
+}

@@ -1,0 +1,278 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
+)
+
+// retiredKinds has one kind of each sort. They share a topic.
+const retiredKinds = `
+kinds:
+  half: {topic: %[1]s, local: {sql: SELECT pg_sleep(0.01)}}
+  ordered: {topic: %[1]s, ordered: true, local: {sql: SELECT pg_sleep(0.01)}}
+  fallback: {topic: %[1]s, fallback: outbox, local: {sql: SELECT 1}}
+  outbox: {topic: %[1]s, delivery: outbox, local: {sql: SELECT 1}}
+  outbox.ordered: {topic: %[1]s, delivery: outbox, ordered: true, local: {sql: SELECT 1}}
+  ext: {topic: %[1]s, local: {external: {expires_after: 1h}}}
+  ext.ordered: {topic: %[1]s, ordered: true, local: {external: {expires_after: 1h}}}
+`
+
+// retired is a stack with two brokers and two replicas. The second broker dies for good.
+type retired struct {
+	*env
+	stack    *devstack.Stack
+	replicas []*service
+}
+
+// TestBrokerRetired: a broker dies under load. An operator retires it, which sends its pending messages to other queues, in the
+// order of each key. Later the broker comes back and sends check-backs. They must not make any more messages visible, and the
+// service must have reported each duplicate as suspected.
+func TestBrokerRetired(t *testing.T) {
+	t.Parallel()
+	stack := stacktest.Private(t, devstack.Options{Brokers: 2, BrokerConfig: map[string]string{
+		"transactionTimeOut": "3000", "transactionCheckInterval": "1000", "transactionCheckMax": "1000",
+	}})
+	g := &retired{env: newEnvMigrating(t, stack.DatabaseURL(), stack.Nameservers()), stack: stack}
+	g.config = g.writeConfig(fmt.Sprintf(retiredKinds, g.topic))
+	for range 2 {
+		g.replicas = append(g.replicas, g.start().ready())
+	}
+	prepared := append(g.replicas[0].prepareAll("ext", 16), g.replicas[1].prepareAll("ext.ordered", 16)...)
+	g.killUnderLoad(t)
+	g.assertLeadsToCommand(t)
+	g.declareGone(t)
+	for _, id := range prepared {
+		g.replicas[0].mustPost("/v1/transactions/"+id+"/commit", `{}`, http.StatusOK)
+	}
+	g.awaitMoved(t)
+	g.awaitVisible(g.value(`SELECT count(*) FROM txsvc.transactions WHERE state = 'committed' AND broker = 'broker-a'`))
+	visible := g.visible()
+	before := g.assertEachOnce(t, visible)
+	g.assertOrder(t, visible)
+
+	if err := stack.Broker(1).Start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	for _, s := range g.replicas {
+		await.Success(t, readyTimeout, func() error {
+			if _, text := s.page("/readyz"); !strings.Contains(text, "it was declared gone for good, and answers") {
+				return fmt.Errorf("/readyz does not say that the broker is back: %s", text)
+			}
+			return nil
+		})
+	}
+	g.awaitCheckbacks(t)
+	g.assertNoGhosts(t, before)
+	if out := g.route(t, "back", "broker-b", "--reason", "found again"); !strings.Contains(out, "the queues of broker-b are used again") {
+		t.Errorf("it printed %s", out)
+	}
+	await.Success(t, pickUp, func() error {
+		for _, s := range g.replicas {
+			if n := s.preview(g.topic, "k").Queues; n != 2*queues {
+				return fmt.Errorf("%d queues to choose from, want those of both brokers", n)
+			}
+		}
+		return nil
+	})
+}
+
+// killUnderLoad posts transactions for four seconds, and kills the second broker after two.
+func (g *retired) killUnderLoad(t *testing.T) {
+	t.Helper()
+	stop := make(chan struct{})
+	var clients sync.WaitGroup
+	for i := range 24 {
+		clients.Go(func() {
+			kind := []string{"half", "ordered", "fallback", "outbox", "outbox.ordered", "half"}[i%6]
+			for n := 0; ; n++ {
+				select {
+				case <-stop:
+					return
+				default:
+				}
+				if _, err := g.replicas[n%2].post("/v1/transactions", fmt.Sprintf(`{"kind": %q, "shard_key": "%d", "payload": {"n": %d}}`, kind, (i+n)%16, n)); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	time.AfterFunc(2*time.Second, g.stack.Broker(1).Kill)
+	time.AfterFunc(4*time.Second, func() { close(stop) })
+	clients.Wait()
+}
+
+// assertLeadsToCommand checks that /readyz and the pending rows point an operator to `txsvc route gone`, and that the metrics
+// count stranded messages.
+func (g *retired) assertLeadsToCommand(t *testing.T) {
+	t.Helper()
+	const command = "txsvc route gone broker-b"
+	await.Success(t, pickUp, func() error {
+		_, ready := g.replicas[0].page("/readyz")
+		var told int
+		if err := g.db.QueryRow(t.Context(), `SELECT count(*) FROM txsvc.transactions WHERE delivery = 'pending' AND last_error LIKE '%' || $1`, command).Scan(&told); err != nil {
+			return err
+		}
+		if !strings.Contains(ready, command) || told == 0 || g.replicas[0].metric(`txsvc_delivery_stranded{broker="broker-b"}`) == 0 {
+			return fmt.Errorf("%d rows name the command; /readyz: %s", told, ready)
+		}
+		return nil
+	})
+}
+
+func (g *retired) route(t *testing.T, args ...string) string {
+	t.Helper()
+	out, err := txsvc(t, []string{"TXSVC_URL=" + g.replicas[0].url}, append([]string{"route"}, args...)...)
+	if err != nil {
+		t.Fatalf("txsvc route %v: %v: %s", args, err, out)
+	}
+	return out
+}
+
+func (g *retired) declareGone(t *testing.T) {
+	t.Helper()
+	if out, err := txsvc(t, []string{"TXSVC_URL=" + g.replicas[0].url}, "route", "gone", "broker-a", "--reason", "a mistake"); err == nil || !strings.Contains(out, "broker broker-a answers") {
+		t.Errorf("a broker that answers: got %v: %s", err, out)
+	}
+	out := g.route(t, "gone", "broker-b", "--reason", "its host is lost", "--dry-run")
+	if !strings.Contains(out, "wait for broker-b, and go to other queues") || !strings.Contains(out, "accepted are broker-a:0-3") {
+		t.Errorf("--dry-run printed %s", out)
+	}
+	t.Log(g.route(t, "gone", "broker-b", "--reason", "its host is lost"))
+	var reason string
+	if err := g.db.QueryRow(t.Context(), `SELECT reason FROM txsvc.audit WHERE target = 'broker-b' AND outcome = 'done' ORDER BY id DESC LIMIT 1`).Scan(&reason); err != nil || reason != "its host is lost" {
+		t.Errorf("the audit record has the reason %q, %v", reason, err)
+	}
+}
+
+func (g *retired) awaitMoved(t *testing.T) {
+	t.Helper()
+	await.Success(t, recoverLimit, func() error {
+		var pending, prepared int
+		err := g.db.QueryRow(t.Context(), `SELECT count(*) FILTER (WHERE delivery = 'pending'), count(*) FILTER (WHERE state = 'prepared') FROM txsvc.current`).Scan(&pending, &prepared)
+		if err == nil && pending+prepared > 0 {
+			err = fmt.Errorf("%d messages are pending, %d prepared", pending, prepared)
+		}
+		return err
+	})
+}
+
+// assertEachOnce checks that broker-a has one copy of each message whose row names that broker, and no other messages. It returns
+// the ids of all committed transactions.
+func (g *retired) assertEachOnce(t *testing.T, visible map[string][]remoting.Message) map[string]bool {
+	t.Helper()
+	rows, err := g.db.Query(t.Context(), `SELECT id, queue_id, broker = 'broker-a' FROM txsvc.transactions WHERE state = 'committed'`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer rows.Close()
+	committed, here := make(map[string]bool), 0
+	for rows.Next() {
+		var id string
+		var queueID int
+		var there bool
+		if err := rows.Scan(&id, &queueID, &there); err != nil {
+			t.Fatal(err)
+		}
+		committed[id] = true
+		copies := visible[id]
+		switch {
+		case there && (len(copies) != 1 || int(copies[0].QueueID) != queueID):
+			t.Errorf("%s is visible %d times, want once, in queue %d", id, len(copies), queueID)
+		case !there && len(copies) > 0:
+			t.Errorf("%s is visible, and its row names the broker that is gone", id)
+		case there:
+			here++
+		}
+	}
+	for id := range visible {
+		if !committed[id] {
+			t.Errorf("%s is visible, and not committed", id)
+		}
+	}
+	t.Logf("%d of %d committed messages are on the broker that is left", here, len(committed))
+	return committed
+}
+
+// assertOrder checks that all messages of a key are in one queue, in the order of their line.
+func (g *retired) assertOrder(t *testing.T, visible map[string][]remoting.Message) {
+	t.Helper()
+	rows, err := g.db.Query(t.Context(), `SELECT id, shard_key FROM txsvc.transactions WHERE ordered AND broker = 'broker-a' AND state = 'committed' ORDER BY line`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer rows.Close()
+	last := make(map[string]remoting.Message)
+	for rows.Next() {
+		var id, key string
+		if err := rows.Scan(&id, &key); err != nil {
+			t.Fatal(err)
+		}
+		if len(visible[id]) == 0 {
+			continue // assertEachOnce reports missing messages
+		}
+		m := visible[id][0]
+		if before, ok := last[key]; ok && (before.QueueID != m.QueueID || before.QueueOffset >= m.QueueOffset) {
+			t.Errorf("%s of key %s is at %d:%d, the one before it at %d:%d", id, key, m.QueueID, m.QueueOffset, before.QueueID, before.QueueOffset)
+		}
+		last[key] = m
+	}
+}
+
+// awaitCheckbacks waits until the restarted broker stops sending check-backs, that is, until txsvc_checkbacks_total stops
+// growing.
+func (g *retired) awaitCheckbacks(t *testing.T) {
+	t.Helper()
+	last, since := -1.0, time.Now()
+	await.True(t, time.Minute, "check-backs, and their end", func() bool {
+		sum := 0.0
+		for _, s := range g.replicas {
+			sum += s.metric("txsvc_checkbacks_total")
+		}
+		if sum != last {
+			last, since = sum, time.Now()
+		}
+		return sum > 0 && time.Since(since) > 8*time.Second
+	})
+}
+
+// assertNoGhosts reads both brokers, and checks that the service has reported each duplicate message as suspected.
+func (g *retired) assertNoGhosts(t *testing.T, committed map[string]bool) {
+	t.Helper()
+	visible, err := g.readTopic()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var copies []string
+	for id, found := range visible {
+		if !committed[id] {
+			t.Errorf("%s is visible, and not committed", id)
+		}
+		for range len(found) - 1 {
+			copies = append(copies, id)
+		}
+	}
+	suspected := 0.0
+	for _, s := range g.replicas {
+		suspected += s.metric("txsvc_duplicates_suspected_total")
+	}
+	for id := range committed {
+		if len(visible[id]) == 0 {
+			t.Errorf("%s is committed, and not visible", id)
+		}
+	}
+	slices.Sort(copies)
+	if float64(len(copies)) > suspected {
+		t.Errorf("%d copies, %v suspected: %v", len(copies), suspected, copies)
+	}
+	t.Logf("%d copies are visible, %v were suspected", len(copies), suspected)
+}

@@ -1,0 +1,284 @@
+package e2e
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/test/harness/await"
+)
+
+// topicsChange changes several topics at the same time, because each change mostly waits until the replicas notice it.
+func (r *routes) topicsChange(t *testing.T) {
+	for name, change := range map[string]func(t *testing.T){
+		"queues are added":                            r.queuesAdded,
+		"a broker is made read-only":                  r.readOnly,
+		"queues are removed in two steps, under load": r.queuesRemoved,
+		"a topic is deleted and created again":        r.topicDeleted,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			change(t)
+		})
+	}
+}
+
+// topicState is an answer of GET /v1/topics/{topic}/queues.
+type topicState struct {
+	Queues []struct {
+		Broker                       string
+		ID                           int
+		Writable, Readable, Accepted bool
+	}
+	Accepted *struct {
+		Version int64
+		Pause   int64 `json:"pause_ms"`
+	}
+}
+
+func (s *service) topic(t *testing.T, name string) (state topicState) {
+	t.Helper()
+	response, err := http.Get(s.url + "/v1/topics/" + name + "/queues")
+	if err != nil {
+		t.Fatal(err)
+	}
+	a, err := read(response)
+	if err == nil {
+		err = json.Unmarshal([]byte(a.Raw), &state)
+	}
+	if err != nil || a.HTTPStatus != http.StatusOK {
+		t.Fatalf("queues of %s: %d %s (%v)", name, a.HTTPStatus, a.Raw, err)
+	}
+	return state
+}
+
+// queuesAdded: a selector that lets keys move uses new queues at once. A selector with on_change: refuse uses them only after an
+// operator has accepted them.
+func (r *routes) queuesAdded(t *testing.T) {
+	all := keys(100)
+	before := r.previews(t, r.replicas[0], "keepgrow", all)
+	start := time.Now()
+	r.create(t, "grow", queues+2)
+	r.create(t, "keepgrow", queues+2)
+	since(t, start, "queues added", func() error {
+		for _, s := range r.replicas {
+			if n := s.preview("grow", "k").Queues; n != 2*(queues+2) {
+				return fmt.Errorf("%d queues to choose from", n)
+			}
+			if n := len(s.topic(t, "keepgrow").Queues); n != 2*(queues+2) {
+				return fmt.Errorf("%d queues of keepgrow are known", n)
+			}
+		}
+		return nil
+	})
+	fresh := 0
+	for key, a := range r.sendAll("grow", all) {
+		if a.HTTPStatus != http.StatusCreated {
+			t.Errorf("%s: got %d %s", key, a.HTTPStatus, a.Raw)
+		}
+		if a.Queue.ID >= queues {
+			fresh++
+		}
+	}
+	if fresh == 0 {
+		t.Error("no key uses a new queue")
+	}
+	for key, a := range r.sendAll("keepgrow", all) {
+		if a.HTTPStatus != http.StatusCreated || a.Queue != before[key] {
+			t.Errorf("%s: got %d %s, want queue %v", key, a.HTTPStatus, a.Raw, before[key])
+		}
+	}
+	for _, q := range r.replicas[0].topic(t, "keepgrow").Queues {
+		if !q.Writable || !q.Readable || q.Accepted != (q.ID < queues) {
+			t.Errorf("got %+v", q)
+		}
+	}
+	r.accepted(t, before)
+	r.settled(t, "grow", "keepgrow")
+}
+
+// readOnly: a broker's queues become read-only, and no more messages go there. The messages in them stay readable, including
+// those that were being sent.
+func (r *routes) readOnly(t *testing.T) {
+	all := keys(100)
+	start := time.Now()
+	r.change(t, "readonly", remoting.QueueData{Broker: "broker-b", Read: queues, Write: queues, Perm: remoting.PermRead})
+	since(t, start, "read-only", func() error {
+		for key, a := range r.sendAll("readonly", all) {
+			if a.HTTPStatus != http.StatusCreated || a.Queue.Broker != "broker-a" {
+				return fmt.Errorf("%s: got %d %s", key, a.HTTPStatus, a.Raw)
+			}
+		}
+		return nil
+	})
+	for _, q := range r.replicas[0].topic(t, "readonly").Queues {
+		if q.Writable != (q.Broker == "broker-a") || !q.Readable {
+			t.Errorf("got %+v", q)
+		}
+	}
+	r.settled(t, "readonly")
+}
+
+func (r *routes) change(t *testing.T, topic string, share remoting.QueueData) {
+	t.Helper()
+	if err := r.mq.Admin().ChangeTopic(t.Context(), topic, share); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// queuesRemoved: an operator removes queues as RocketMQ requires it: first for writing, and, after they have been read, for
+// reading. Under load, no message is lost and no request fails.
+func (r *routes) queuesRemoved(t *testing.T) {
+	stop, stopped := make(chan struct{}), make(chan struct{})
+	round := make(chan struct{}) // a receive waits until the current round of requests is answered
+	sent := 0
+	go func() {
+		defer close(stopped)
+		for {
+			for key, a := range r.sendAll("shrink", keys(50)) {
+				sent++
+				if a.HTTPStatus != http.StatusCreated {
+					t.Errorf("%s: got %d %s", key, a.HTTPStatus, a.Raw)
+				}
+			}
+			select {
+			case <-stop:
+				return
+			case round <- struct{}{}:
+			default:
+			}
+		}
+	}()
+	const left = 1
+	both := remoting.PermRead | remoting.PermWrite
+	start := time.Now()
+	for i := range 2 {
+		r.change(t, "shrink", remoting.QueueData{Broker: devstack.BrokerName(i), Read: queues, Write: left, Perm: both})
+	}
+	since(t, start, "fewer queues to write", func() error {
+		for _, s := range r.replicas {
+			if n := s.preview("shrink", "k").Queues; n != 2*left {
+				return fmt.Errorf("%d queues to choose from", n)
+			}
+		}
+		return nil
+	})
+	<-round // requests that chose among the old queues have their rows now
+	// First, everything that was routed before the change has to be delivered. After that, the queues to be removed get no more
+	// messages.
+	await.Success(t, recoverLimit, func() error {
+		var pending int
+		err := r.db.QueryRow(context.Background(), `SELECT count(*) FROM txsvc.current
+			WHERE delivery = 'pending' AND topic = 'shrink' AND queue_id >= $1`, left).Scan(&pending)
+		if err == nil && pending > 0 {
+			err = fmt.Errorf("%d messages are pending in the queues that go", pending)
+		}
+		return err
+	})
+	found := make(map[string][]queue)
+	await.Success(t, 10*time.Second, func() error { // a message reaches its queue a moment after the broker's answer
+		clear(found)
+		if err := r.read("shrink", found); err != nil {
+			return err
+		}
+		var missing int
+		err := r.db.QueryRow(t.Context(), `SELECT count(*) FROM txsvc.transactions
+			WHERE state = 'committed' AND topic = 'shrink' AND queue_id >= $1 AND NOT id = ANY ($2)`,
+			left, slices.AppendSeq([]string{}, maps.Keys(found))).Scan(&missing)
+		if err == nil && missing > 0 {
+			err = fmt.Errorf("%d messages are not visible in the queues that go", missing)
+		}
+		return err
+	})
+	start = time.Now()
+	for i := range 2 {
+		r.change(t, "shrink", remoting.QueueData{Broker: devstack.BrokerName(i), Read: left, Write: left, Perm: both})
+	}
+	since(t, start, "fewer queues to read", func() error {
+		for _, s := range r.replicas {
+			if n := len(s.topic(t, "shrink").Queues); n != 2*left {
+				return fmt.Errorf("%d queues are known", n)
+			}
+		}
+		return nil
+	})
+	close(stop)
+	<-stopped
+	for id, where := range found {
+		if len(where) != 1 {
+			t.Errorf("%s is visible in %v", id, where)
+		}
+	}
+	r.saw(found)
+	t.Logf("%d transactions were sent while the queues were removed", sent)
+	r.settled(t, "shrink")
+}
+
+// topicDeleted: one replica notices a deleted topic without sending to it, and the other one because it sends. Both use the topic
+// when it exists again.
+func (r *routes) topicDeleted(t *testing.T) {
+	names := []string{"gone", "keepgone"}
+	for _, topic := range names {
+		for key, a := range r.sendAll(topic, keys(20)) {
+			if a.HTTPStatus != http.StatusCreated {
+				t.Errorf("%s: got %d %s", key, a.HTTPStatus, a.Raw)
+			}
+		}
+	}
+	r.settled(t, names...)
+	found := make(map[string][]queue)
+	for _, topic := range names {
+		if err := r.read(topic, found); err != nil {
+			t.Fatal(err)
+		}
+	}
+	start := time.Now()
+	for _, topic := range names {
+		if err := r.mq.Admin().DeleteTopic(t.Context(), topic); err != nil {
+			t.Fatal(err)
+		}
+	}
+	r.saw(found) // these messages are deleted together with their topic
+	for topic, why := range map[string]string{"gone": "topic gone does not exist", "keepgone": "cannot be used now"} {
+		for i := range 5 { // even the first request fails, because the broker refuses its half message
+			if a := r.replicas[0].send(topic, fmt.Sprint(i)); a.HTTPStatus != http.StatusServiceUnavailable || !strings.Contains(a.Detail, why) {
+				t.Errorf("%s: got %d %s, want 503 with %q", topic, a.HTTPStatus, a.Raw, why)
+			}
+		}
+	}
+	since(t, start, "topic deleted, without traffic", func() error {
+		response, err := http.Get(r.replicas[1].url + "/readyz")
+		if err != nil {
+			return err
+		}
+		a, err := read(response)
+		if a.HTTPStatus != http.StatusServiceUnavailable || !strings.Contains(a.Raw, "topic gone does not exist") ||
+			!strings.Contains(a.Raw, "topic keepgone does not exist") {
+			return fmt.Errorf("/readyz: %d %s (%v)", a.HTTPStatus, a.Raw, err)
+		}
+		return nil
+	})
+	start = time.Now()
+	for _, topic := range names {
+		r.create(t, topic, queues)
+	}
+	since(t, start, "topic created again", func() error {
+		for _, topic := range names {
+			for key, a := range r.sendAll(topic, keys(20)) {
+				if a.HTTPStatus != http.StatusCreated {
+					return fmt.Errorf("%s: got %d %s", key, a.HTTPStatus, a.Raw)
+				}
+			}
+		}
+		return nil
+	})
+	r.settled(t, names...)
+}

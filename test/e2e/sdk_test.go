@@ -1,0 +1,118 @@
+package e2e
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/txsvc/txsvc/test/harness/await"
+)
+
+// generatedClients has commands that generate a client in an empty directory, and run its own tests and the example in
+// docs/clients.md. .ci/tools installs the tools.
+var generatedClients = map[string]string{
+	"ts": `cp -r "$CLIENTS"/typescript/{package.json,tsconfig.json,src,test} .
+		mv example.ts test/
+		ln -s "$(realpath "$(command -v openapi-typescript)" | sed 's|/node_modules/.*|/node_modules|')" node_modules
+		npm test
+		node build/example.js`,
+	"python": `cp "$CLIENTS"/python/{generate,generator.yaml,test_client.py} .
+		PATH=$(dirname "$(realpath "$(command -v openapi-python-client)")"):$PATH
+		./generate
+		python -m unittest -v test_client
+		python example.python`,
+	"go": `mv example.go main.go
+		cd "$CLIENTS" && go run "$OLDPWD/main.go"`,
+}
+
+// fenced returns the code blocks of a page in one language.
+func fenced(t *testing.T, page, language string) (blocks []string) {
+	t.Helper()
+	text, err := os.ReadFile("../../" + page)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(string(text), -1) {
+		blocks = append(blocks, m[1])
+	}
+	return blocks
+}
+
+// serveKey starts a service, and returns it with an API key that has the scopes submit, read and send.
+func (e *env) serveKey() (s *service, key string) {
+	e.t.Helper()
+	file := filepath.Join(e.t.TempDir(), "keys.yaml")
+	key = newKey(e.t, file, "clients", "--scope", "submit,read,send")
+	return e.start("TXSVC_API_KEYS_FILE=" + file).ready(), key
+}
+
+// TestClientsOfOtherLanguages generates the clients for TypeScript and Python from openapi.yaml, and uses them with a real
+// service.
+func TestClientsOfOtherLanguages(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	s, key := e.serveKey()
+	root, err := filepath.Abs("../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Run("languages", func(t *testing.T) {
+		for language, commands := range generatedClients {
+			t.Run(language, func(t *testing.T) {
+				t.Parallel()
+				cmd := exec.CommandContext(t.Context(), "bash", "-euo", "pipefail", "-c", commands)
+				cmd.Dir = t.TempDir()
+				blocks := fenced(t, "docs/clients.md", language)
+				if len(blocks) != 1 {
+					t.Fatalf("got %d examples in docs/clients.md, want 1", len(blocks))
+				}
+				text := strings.ReplaceAll(blocks[0], "http://127.0.0.1:8080", s.url)
+				if err := os.WriteFile(filepath.Join(cmd.Dir, "example."+language), []byte(text), 0o600); err != nil {
+					t.Fatal(err)
+				}
+				cmd.Env = append(os.Environ(), "OPENAPI="+root+"/openapi.yaml", "CLIENTS="+root+"/clients", "TXSVC_URL="+s.url, "TXSVC_API_KEY="+key, "TXSVC_TOPIC="+e.topic)
+				out, err := cmd.CombinedOutput()
+				if err != nil || !strings.Contains(string(out), "-1001 committed delivered\n") {
+					t.Errorf("got %v and %s, want the orders of the examples", err, tail(string(out), 6000))
+				}
+			})
+		}
+	})
+	if got := len(e.committed()); got != 9 {
+		t.Errorf("got %d committed orders, want 3 of examples and 6 of tests", got)
+	}
+}
+
+// TestCurlRecipes runs the commands in docs/clients.md in their order.
+func TestCurlRecipes(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	s, key := e.serveKey()
+	blocks := fenced(t, "docs/clients.md", "sh")
+	want := []string{
+		`"replayed":false`, `"replayed":true`, `"id":"order-1001"`, `"delivery":"delivered"`, "curl ended with 22", `"id":"order-1003"`, `"next_cursor":null`, `"status":"SEND_OK"`, `"status":"ready"`,
+	}
+	if len(blocks) != len(want) {
+		t.Fatalf("got %d blocks of commands, want %d", len(blocks), len(want))
+	}
+	dir := t.TempDir()
+	for i, block := range blocks {
+		cmd := exec.CommandContext(t.Context(), "bash", "-euo", "pipefail", "-c", strings.ReplaceAll(block, `"orders"`, `"`+e.topic+`"`))
+		cmd.Dir = dir
+		cmd.Env = append(os.Environ(), "TXSVC_URL="+s.url, "TXSVC_API_KEY="+key)
+		if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), want[i]) {
+			t.Errorf("%s\ngot %s (%v), want %s in it", block, out, err, want[i])
+		}
+	}
+	order, err := os.ReadFile(filepath.Join(dir, "order.json"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	await.True(t, recoverLimit, "the message of the file", func() bool {
+		messages := e.visible()["order-1003"]
+		return len(messages) == 1 && string(messages[0].Body) == strings.TrimSpace(string(order))
+	})
+}

@@ -1,0 +1,193 @@
+package e2e
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/test/harness/ca"
+)
+
+func writeFiles(t *testing.T, files map[string][]byte) string {
+	t.Helper()
+	dir := t.TempDir()
+	for name, text := range files {
+		if err := os.WriteFile(filepath.Join(dir, name), text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return dir
+}
+
+// onLoopback returns the loopback address of a service that listens on all addresses.
+func (s *service) onLoopback() string {
+	return "127.0.0.1" + s.url[strings.LastIndex(s.url, ":"):]
+}
+
+// TestCertificatesOfClients: if clients need a certificate, the service may listen on any address without keys, and knows the
+// sender of each request. If there are keys, clients need both.
+func TestCertificatesOfClients(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	issuer := ca.New(t)
+	pair, shop := issuer.Issue(t, "service", "127.0.0.1"), issuer.Issue(t, "shop")
+	dir := writeFiles(t, map[string][]byte{"cert": pair.Cert, "key": pair.Key, "ca": issuer.PEM})
+	settings := []string{
+		"TXSVC_LISTEN=0.0.0.0:0", "TXSVC_TLS_CERT=" + dir + "/cert", "TXSVC_TLS_KEY=" + dir + "/key", "TXSVC_TLS_CLIENT_CA=" + dir + "/ca", "TXSVC_LOG_LEVEL=debug",
+	}
+	client := &http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{ForceAttemptHTTP2: true, TLSClientConfig: &tls.Config{
+		RootCAs: issuer.Pool(), Certificates: []tls.Certificate{shop.Certificate(t)},
+	}}}
+	s := e.start(settings...)
+	url := "https://" + s.onLoopback()
+	if _, err := (&http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: issuer.Pool()}}}).Get(url + "/healthz"); err == nil {
+		t.Error("a client without a certificate was answered")
+	}
+	response, err := client.Post(url+"/v1/orders", "application/json", strings.NewReader(order("o-1", "acme")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if a, err := read(response); err != nil || a.HTTPStatus != http.StatusCreated || response.ProtoMajor != 2 {
+		t.Errorf("got %s %d %s (%v), want 201 over HTTP/2", response.Proto, a.HTTPStatus, a.Raw, err)
+	}
+	// Browsers send certificates without being asked, so pages of other origins are refused.
+	for origin, want := range map[string]int{"https://" + s.onLoopback(): http.StatusCreated, "https://other.example": http.StatusForbidden, "null": http.StatusForbidden} {
+		request, err := http.NewRequest(http.MethodPost, url+"/v1/orders", strings.NewReader(order("", "acme")))
+		if err != nil {
+			t.Fatal(err)
+		}
+		request.Header.Set("Content-Type", "application/json")
+		request.Header.Set("Origin", origin)
+		if response, err = client.Do(request); err != nil {
+			t.Fatal(err)
+		}
+		if response.Body.Close(); response.StatusCode != want {
+			t.Errorf("a page of %s: got %d, want %d", origin, response.StatusCode, want)
+		}
+	}
+	s.awaitLog(`"principal":"shop"`, 1)
+	s.stop()
+
+	file := filepath.Join(dir, "keys.yaml")
+	key := newKey(t, file, "till", "--scope", "read")
+	s = e.start(append(settings, "TXSVC_API_KEYS_FILE="+file)...)
+	url = "https://" + s.onLoopback()
+	for given, want := range map[string]int{"": http.StatusUnauthorized, key: http.StatusOK} {
+		request, err := http.NewRequest(http.MethodGet, url+"/v1/transactions/o-1", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if given != "" {
+			request.Header.Set("Authorization", "Bearer "+given)
+		}
+		response, err := client.Do(request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if response.Body.Close(); response.StatusCode != want {
+			t.Errorf("with a certificate and a key of %d characters: got %d, want %d", len(given), response.StatusCode, want)
+		}
+	}
+	if strings.Contains(s.log.String(), "not encrypted") {
+		t.Error("the log warns of connections that are encrypted")
+	}
+}
+
+// TestTokensOfAnIssuer: the service accepts tokens of an issuer whose keys it gets over HTTPS. It still accepts keys from a file,
+// and it accepts tokens while the issuer is away.
+func TestTokensOfAnIssuer(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	authority := ca.New(t)
+	issuer := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_ = json.NewEncoder(w).Encode(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: private.Public(), KeyID: "k", Use: "sig"}}})
+	}))
+	issuer.TLS = &tls.Config{Certificates: []tls.Certificate{authority.Issue(t, "issuer", "127.0.0.1").Certificate(t)}}
+	issuer.StartTLS()
+	defer issuer.Close()
+	dir := writeFiles(t, map[string][]byte{"ca": authority.PEM})
+	file := filepath.Join(dir, "keys.yaml")
+	key := newKey(t, file, "till", "--scope", "read")
+	s := e.start("TXSVC_JWKS_URL="+issuer.URL+"/keys", "TXSVC_JWT_ISSUER=https://login", "TXSVC_JWT_AUDIENCE=txsvc", "SSL_CERT_FILE="+dir+"/ca", "TXSVC_API_KEYS_FILE="+file,
+		"TXSVC_LOG_LEVEL=debug").ready()
+	token := func(claims string) string {
+		signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: private}, (&jose.SignerOptions{}).WithHeader("kid", "k"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		signed, err := signer.Sign(fmt.Appendf(nil, `{"iss":"https://login","aud":"txsvc","sub":"web","exp":%d,%s}`, time.Now().Add(time.Hour).Unix(), claims))
+		if err != nil {
+			t.Fatal(err)
+		}
+		text, err := signed.CompactSerialize()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return text
+	}
+	reader, nobody := token(`"scope":"openid read"`), token(`"scope":"openid"`)
+	for name, tc := range map[string]struct {
+		token string
+		want  int
+	}{
+		"a reader": {reader, 200}, "no scope": {nobody, 403}, "a key": {key, 200}, "no token": {"", 401}, "a broken one": {reader + "x", 401},
+	} {
+		if got := s.statusWith(tc.token, "/v1/kinds"); got != tc.want {
+			t.Errorf("%s: got %d, want %d", name, got, tc.want)
+		}
+	}
+	issuer.Close()
+	if got := s.statusWith(token(`"scp":["read"]`), "/v1/kinds"); got != http.StatusOK {
+		t.Errorf("while the issuer is away: got %d, want 200 with the key that is known", got)
+	}
+	for _, secret := range []string{reader, nobody, key, strings.SplitN(reader, ".", 3)[2]} {
+		if strings.Contains(s.log.String(), secret) {
+			t.Error("the log has a token or a key")
+		}
+	}
+	s.awaitLog(`"principal":"web"`, 1)
+}
+
+// TestRocketMQOverTLS: a name server and a broker demand a certificate from clients with TLS. RocketMQ's own tools connect
+// without TLS.
+func TestRocketMQOverTLS(t *testing.T) {
+	t.Parallel()
+	dir, options := brokerTLS(t)
+	e, _ := newPrivateEnv(t, devstack.Options{JavaOptions: options})
+	roots, pair := "TXSVC_ROCKETMQ_TLS_CA="+dir, []string{"TXSVC_ROCKETMQ_TLS_CERT=" + dir + "/own-cert", "TXSVC_ROCKETMQ_TLS_KEY=" + dir + "/own-key"}
+	s := e.start(append(pair, roots+"/ca")...).ready()
+	if a := s.mustPost("/v1/orders", order("o-1", "acme"), http.StatusCreated); a.Delivery != "delivered" {
+		t.Errorf("got %s, want it delivered", a.Raw)
+	}
+	e.start(roots + "/ca").notReady("nameserver")                    // the service has no certificate
+	e.start(append(pair, roots+"/others")...).notReady("nameserver") // another authority has issued the broker's certificate
+}
+
+// brokerTLS returns a directory with certificates, and the options with which RocketMQ's servers use them.
+func brokerTLS(t *testing.T) (string, []string) {
+	t.Helper()
+	issuer := ca.New(t)
+	broker, own := issuer.Issue(t, "broker", "127.0.0.1"), issuer.Issue(t, "txsvc")
+	dir := writeFiles(t, map[string][]byte{"ca": issuer.PEM, "others": ca.New(t).PEM, "cert": broker.Cert, "key": broker.Key, "own-cert": own.Cert, "own-key": own.Key})
+	return dir, []string{
+		"-Dtls.server.mode=permissive", "-Dtls.test.mode.enable=false", "-Dtls.server.certPath=" + dir + "/cert", "-Dtls.server.keyPath=" + dir + "/key",
+		"-Dtls.server.need.client.auth=require", "-Dtls.server.authClient=true", "-Dtls.server.trustCertPath=" + dir + "/ca",
+	}
+}

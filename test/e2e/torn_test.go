@@ -1,0 +1,69 @@
+package e2e
+
+import (
+	"bytes"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/test/harness/await"
+)
+
+// TestTornMessage: the broker dies between the body and the properties of a message that it makes visible. With checksums over
+// whole messages, it drops that message and keeps the earlier one. Consumers then see both once.
+func TestTornMessage(t *testing.T) {
+	t.Parallel()
+	e, stack := newPrivateEnv(t, devstack.Options{})
+	s := e.start().ready()
+	s.mustPost("/v1/orders", order("whole", "k"), http.StatusCreated)
+	e.settle(recoverLimit)
+	s.stop()
+	dying := e.start("TXSVC_FAILPOINT=end-answered@1").ready() // so the row does not say that the message is visible
+	dying.postOrders("torn-", 1)
+	dying.awaitDeath()
+	var copies []remoting.Message
+	await.Success(t, recoverLimit, func() error {
+		if copies = e.visible()["torn-0"]; len(copies) != 1 {
+			return fmt.Errorf("the message is visible %d times, want 1", len(copies))
+		}
+		return nil
+	})
+	stack.Broker(0).Kill()
+	tear(t, filepath.Join(stack.Dir(), "rocketmq", devstack.BrokerName(0), "store"), copies[0])
+	if err := stack.Broker(0).Start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	e.start().ready()
+	if got := e.settle(time.Minute); got != 2 {
+		t.Errorf("%d transactions are committed, want 2", got)
+	}
+}
+
+// tear leaves the store as if the broker had died before it wrote the properties of m. It removes the files that the broker derives
+// from its log, because they would not know m yet.
+func tear(t *testing.T, store string, m remoting.Message) {
+	t.Helper()
+	path := filepath.Join(store, "commitlog", "00000000000000000000")
+	log, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, rest, found := bytes.Cut(log[m.CommitLogOffset:], []byte(m.Topic))
+	if !found {
+		t.Fatalf("no message of %s is at %d", m.Topic, m.CommitLogOffset)
+	}
+	clear(rest[2:]) // two bytes hold the length of the properties
+	if err := os.WriteFile(path, log, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, derived := range []string{"consumequeue", "index", "checkpoint"} {
+		if err := os.RemoveAll(filepath.Join(store, derived)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

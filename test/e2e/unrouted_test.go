@@ -1,0 +1,104 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+)
+
+// publishRange publishes the messages with the ids m<from> to m<to>, for settleInOrder. key is an SQL expression on their number n.
+func (e *env) publishRange(key string, from, to int, more string) {
+	e.t.Helper()
+	e.run(fmt.Sprintf(`%s; INSERT INTO numbers SELECT txsvc.publish('%s', %s, 'x', id => 'm' || n%s), n FROM generate_series(%d, %d) AS n`,
+		createNumbers, e.topic, key, more, from, to))
+}
+
+// TestPublishBeforeTopic: messages wait for a topic that does not exist yet, and /readyz and doctor say so. When the topic is there, they
+// become visible by themselves and in order, together with those that an earlier release has parked meanwhile.
+func TestPublishBeforeTopic(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	e.topic += "-late"
+	s := e.publishing(true).start()
+	e.awaitTopic()
+	s.stop()
+	e.publishRange(`'key-' || n % 3`, 1, 20, "")
+	e.run(`WITH gone AS (DELETE FROM txsvc.published RETURNING *)
+		UPDATE txsvc.transactions t SET lease_until = 'infinity', last_error = 'the selector chooses no queue: topic does not exist',
+			ordered = true, line = gone.n, body = gone.body FROM gone WHERE t.id = gone.id`)
+	e.publishRange(`'key-' || n % 3`, 21, 40, "")
+	e.run(`UPDATE txsvc.transactions SET created_at = created_at - interval '1 hour'; UPDATE txsvc.published SET created_at = created_at - interval '1 hour'`)
+	s = e.start()
+	s.awaitReadiness(http.StatusServiceUnavailable, `"name":"published:`+e.topic+`","ok":false`)
+	if _, findings := e.examine(); !has(findings, "problem", "topic:"+e.topic, "have waited") || !has(findings, "problem", "topic:"+e.topic, "does not exist") {
+		t.Errorf("doctor: got %+v, want the missing topic and its messages", findings)
+	}
+	if err := e.mq.Admin().CreateTopic(t.Context(), e.topic, queues); err != nil {
+		t.Fatal(err)
+	}
+	if got := e.settleInOrder(time.Minute); got != 40 {
+		t.Errorf("got %d messages, want 40", got)
+	}
+	s.awaitReadiness(http.StatusOK, `"status":"ready"`)
+}
+
+// TestPublishWhileBrokerIsAway: the service starts while the only broker is away, so it knows no queue. Old messages are not parked, and
+// become visible by themselves and in order when the broker is back.
+func TestPublishWhileBrokerIsAway(t *testing.T) {
+	t.Parallel()
+	e, stack := newLentEnv(t, devstack.Options{})
+	e.publishing(true).start().ready().stop()
+	stack.Broker(0).Kill()
+	e.publishRange(`'key-' || n % 3`, 1, 20, "")
+	e.run(`UPDATE txsvc.published SET created_at = created_at - interval '1 hour'`)
+	s := e.start()
+	s.awaitReadiness(http.StatusServiceUnavailable, `"name":"published:`+e.topic+`","ok":false`)
+	if err := stack.Broker(0).Start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if got := e.settleInOrder(time.Minute); got != 20 {
+		t.Errorf("got %d messages, want 20", got)
+	}
+	s.awaitReadiness(http.StatusOK, `"status":"ready"`)
+}
+
+// TestPublishToEmptyLane: more messages than a batch holds wait for a lane without queues. They are not parked, hold up no other lane, and
+// become visible when the lane has a queue.
+func TestPublishToEmptyLane(t *testing.T) {
+	t.Parallel()
+	const waiting = 8100
+	e := newEnv(t)
+	e.config = e.writeConfig(fmt.Sprintf("topics: {%s: {selector: {type: lanes, by: selector_arg, lanes: {later: {queues: [%d]}, default: {queues: [0]}}}}}\n", e.topic, queues))
+	s := e.start().ready()
+	e.awaitTopic()
+	e.run(fmt.Sprintf(`%s; INSERT INTO numbers SELECT txsvc.publish('%s', 'k', 'x', selector_arg => '"later"'), n FROM generate_series(1, %d) AS n`, createNumbers, e.topic, waiting))
+	e.publishRange(`'k'`, 0, 0, "")
+	s.awaitDelivery("m0")
+	s.degraded("published:"+e.topic, "the lane later has no usable queue")
+	share := remoting.QueueData{Broker: "broker-a", Read: queues + 1, Write: queues + 1, Perm: remoting.PermRead | remoting.PermWrite}
+	if err := e.mq.Admin().ChangeTopic(t.Context(), e.topic, share); err != nil {
+		t.Fatal(err)
+	}
+	if got := e.settleInOrder(2 * time.Minute); got != waiting+1 {
+		t.Errorf("got %d messages, want %d", got, waiting+1)
+	}
+}
+
+// TestParkedIsShown: /readyz and doctor show a message that its selector refuses. A message that names an absent broker only waits.
+func TestParkedIsShown(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	e.config = e.writeConfig(fmt.Sprintf("topics: {%s: {selector: {type: queue}}}\n", e.topic))
+	s := e.start().ready()
+	e.awaitTopic()
+	e.publishRange(`'k'`, 1, 2, `, selector_arg => CASE n WHEN 1 THEN '{"broker": "away", "id": 0}' ELSE '"no queue"' END::jsonb`)
+	s.degraded("parked", "redelivery: 1")
+	s.degraded("published:"+e.topic, "no usable queue")
+	if _, findings := e.examine(); !has(findings, "problem", "parked", "redelivery: 1") {
+		t.Errorf("doctor: got %+v, want one parked message", findings)
+	}
+}

@@ -1,0 +1,212 @@
+//go:build long
+
+package e2e
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
+)
+
+// upgradeStep is the number of transactions between two steps of an upgrade.
+const upgradeStep = 500
+
+// TestUpgrade follows docs/upgrading.md under load: from each released commit to the current program, back, and forward again. No
+// request fails except by 503 with Retry-After, stored transactions keep their answers, and each message is visible once, in order.
+func TestUpgrade(t *testing.T) {
+	for _, r := range releases {
+		t.Run(r.commit, func(t *testing.T) {
+			t.Parallel()
+			old := released(t, r.commit)
+			present, err := binary()
+			if err != nil {
+				t.Fatal(err)
+			}
+			e := newEnvOn(t, stacktest.NewDatabase(t), stacktest.Shared(t).Nameservers).counted()
+			e.migrate(old)
+			e.binary = old
+			f := &fleet{env: e, running: e.replicas(2)}
+			stop := f.load()
+			defer stop()
+
+			f.upgrade(present)
+			f.compareAnswers(func(a stored) (*http.Response, error) { return f.submit(a.request) })
+			f.downgrade(r, old)
+			f.compareAnswers(f.lookUp)
+			f.upgrade(present)
+			stop()
+			f.compareAnswers(f.lookUp)
+			if got, want := e.settleInOrder(2*time.Minute), len(f.answered()); got != want {
+				t.Errorf("%d messages are visible, want %d", got, want)
+			}
+			t.Logf("%d transactions; %d requests got 503 with Retry-After", len(f.answered()), f.refused.Load())
+		})
+	}
+}
+
+// fleet has replicas behind a balancer, and clients that post to them.
+type fleet struct {
+	*env
+	balancer sync.RWMutex // read-locked during each request
+	running  []*service
+	refused  atomic.Int64
+
+	mu      sync.Mutex
+	answers []stored
+}
+
+// stored is a committed transaction with its first answer.
+type stored struct {
+	answer
+	request string
+}
+
+// load posts transactions of countedKinds until stop is called.
+func (f *fleet) load() (stop func()) {
+	ctx, cancel := context.WithTimeout(f.t.Context(), 10*time.Minute)
+	var clients sync.WaitGroup
+	tick := time.NewTicker(5 * time.Millisecond)
+	for range 8 {
+		clients.Go(func() {
+			for ; ctx.Err() == nil && !f.t.Failed(); <-tick.C {
+				n := rand.IntN(1 << 30)
+				kind := []string{"half", "outbox", "fallback", "unordered"}[n%4]
+				request := numbered(kind, fmt.Sprint(kind, "-", loaded.Add(1)), fmt.Sprint("key-", n%101))
+				if err := await.Poll(time.Minute, func() error { return f.post(request) }); err != nil {
+					f.t.Error(err)
+				}
+			}
+		})
+	}
+	return func() { cancel(); clients.Wait() }
+}
+
+// post sends the request and records the answer. It returns an error only for 503 with Retry-After, so that the caller repeats
+// the request. Other failures fail the test.
+func (f *fleet) post(request string) error {
+	f.balancer.RLock()
+	defer f.balancer.RUnlock()
+	response, err := f.submit(request)
+	if err != nil {
+		f.t.Error(err)
+		return nil
+	}
+	a, err := decode(response)
+	switch {
+	case response.StatusCode == http.StatusServiceUnavailable && response.Header.Get("Retry-After") != "":
+		f.refused.Add(1)
+		return errors.New(a.Raw)
+	case err != nil || a.HTTPStatus != http.StatusCreated:
+		f.t.Errorf("got %d %s, %v, want 201, or 503 with Retry-After", response.StatusCode, a.Raw, err)
+	default:
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.answers = append(f.answers, stored{a, request})
+	}
+	return nil
+}
+
+func (f *fleet) submit(request string) (*http.Response, error) {
+	return http.Post(f.running[rand.IntN(len(f.running))].url+"/v1/transactions", "application/json", strings.NewReader(request))
+}
+
+func (f *fleet) lookUp(a stored) (*http.Response, error) {
+	return http.Get(f.running[0].url + "/v1/transactions/" + a.ID)
+}
+
+func (f *fleet) answered() []stored {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Clip(f.answers)
+}
+
+// work waits while the replicas commit upgradeStep transactions.
+func (f *fleet) work() {
+	want := len(f.answered()) + upgradeStep
+	await.True(f.t, 2*time.Minute, "more transactions", func() bool { return f.t.Failed() || len(f.answered()) >= want })
+	if f.t.Failed() {
+		f.t.FailNow()
+	}
+}
+
+func (f *fleet) upgrade(program string) {
+	f.work()
+	f.migrate(program)
+	f.work()
+	f.replace(program)
+}
+
+// replace replaces one replica after the other, so that both programs work at the same time.
+func (f *fleet) replace(program string) {
+	f.binary = program
+	for i, before := range f.running {
+		next := f.start().ready()
+		f.balancer.Lock()
+		f.running[i] = next
+		f.balancer.Unlock()
+		before.stop()
+		f.work()
+	}
+}
+
+func (f *fleet) downgrade(to release, program string) {
+	if to.tracks {
+		f.replace(program)
+		f.migrateDown(to.schema)
+	} else {
+		f.restart(to, program)
+	}
+	f.work()
+}
+
+// restart goes back to a release that cannot start beside the current program. The balancer holds requests meanwhile.
+func (f *fleet) restart(to release, program string) {
+	f.balancer.Lock()
+	defer f.balancer.Unlock()
+	for _, s := range f.running {
+		s.stop()
+	}
+	f.migrateDown(to.schema)
+	f.binary = program
+	f.running = f.replicas(len(f.running))
+}
+
+// migrateDown repeats `txsvc migrate down` until the schema has this version. The command undoes one migration at a time, and
+// refuses some while replicas may be running.
+func (f *fleet) migrateDown(schema int) {
+	await.Success(f.t, 2*time.Minute, func() error {
+		out, err := txsvc(f.t, []string{"TXSVC_DATABASE_URL=" + f.databaseURL}, "migrate", "down")
+		if got := f.value(`SELECT max(version_id) FROM txsvc.migrations_core`); got != schema {
+			return fmt.Errorf("got schema %d, want %d: %s, %v", got, schema, out, err)
+		}
+		return nil
+	})
+}
+
+// compareAnswers asks for each stored transaction, and expects its first answer. The load waits meanwhile.
+func (f *fleet) compareAnswers(again func(stored) (*http.Response, error)) {
+	f.balancer.Lock()
+	defer f.balancer.Unlock()
+	for _, want := range f.answered() {
+		response, err := again(want)
+		if err != nil {
+			f.t.Fatal(err)
+		}
+		got, err := decode(response)
+		if err != nil || got.State != want.State || got.MessageID != want.MessageID || got.Queue != want.Queue || !bytes.Equal(got.Result, want.Result) {
+			f.t.Fatalf("got %s, %v, want %s", got.Raw, err, want.Raw)
+		}
+	}
+}

@@ -1,0 +1,229 @@
+package e2e
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"sort"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/await"
+)
+
+// validKinds has a kind for each way of a transaction's message.
+const validKinds = `kinds:
+  half: {topic: %[1]s, local: {sql: select 1}}
+  outbox: {topic: %[1]s, delivery: outbox, local: {sql: select 1}}
+  external: {topic: %[1]s, local: {external: {expires_after: 1h}}}
+  further:
+    topic: %[1]s
+    local: {sql: select 1}
+    messages: [{topic: %[1]s, shard_key: /payload/key, tag: /payload/tag, keys: [/payload/k], properties: {p: /payload/p}, body: /payload/body}]
+topics: {%[1]s: {ordered: true}}
+`
+
+const someTrace = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
+
+// offer is a message that a test offers to each way in.
+type offer struct {
+	key, tag, k, p string // the shard key, the tag, a key, and the value of the property p
+	body           int    // bytes
+}
+
+// ways offers messages to a service, and counts those that have to become visible.
+type ways struct {
+	*env
+	s        *service
+	accepted int
+}
+
+// offer reports whether a way accepts the message. Any other answer than a refusal fails the test.
+func (w *ways) offer(way string, o offer) bool {
+	w.t.Helper()
+	body := `"` + strings.Repeat("x", o.body) + `"`
+	if way == "sql" {
+		return w.publishWith("", someTrace, `$1, $2, tag => $3, keys => ARRAY[$4], properties => jsonb_build_object('p', $5::text)`, o.key, body, o.tag, o.k, o.p)
+	}
+	fields := map[string]any{"shard_key": o.key, "tag": o.tag, "keys": []string{o.k}, "properties": map[string]string{"p": o.p}}
+	path, messages := "/v1/transactions", 1
+	switch way {
+	case "sync", "async", "oneway":
+		path, fields["topic"], fields["mode"], fields["body"] = "/v1/messages", w.topic, way, json.RawMessage(body)
+	case "further":
+		payload := map[string]any{"key": o.key, "tag": o.tag, "k": o.k, "p": o.p, "body": json.RawMessage(body)}
+		fields, messages = map[string]any{"kind": way, "shard_key": "k", "payload": payload}, 2
+	default:
+		fields["kind"], fields["payload"] = way, json.RawMessage(body)
+	}
+	request, err := json.Marshal(fields)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	a, err := w.s.post(path, string(request))
+	switch {
+	case err == nil && (a.HTTPStatus == http.StatusBadRequest || a.HTTPStatus == http.StatusRequestEntityTooLarge):
+		return false
+	case err != nil || a.HTTPStatus > http.StatusAccepted:
+		w.t.Fatalf("%s, %.60q: got %d %.500s, %v, want it accepted or refused", way, request, a.HTTPStatus, a.Raw, err)
+	case way == "external":
+		if a, err = w.s.post("/v1/transactions/"+a.ID+"/commit", `{}`); err != nil || a.State != "committed" {
+			w.t.Fatalf("got %.500s, %v, want it committed", a.Raw, err)
+		}
+	}
+	w.accepted += messages
+	return true
+}
+
+// publishWith calls txsvc.publish in a session with a parent and a trace context, and reports whether the message is accepted.
+func (w *ways) publishWith(parent, trace, arguments string, args ...any) bool {
+	w.t.Helper()
+	ctx := w.t.Context()
+	err := pgx.BeginFunc(ctx, w.db, func(tx pgx.Tx) error {
+		_, err := tx.Exec(ctx, `SELECT set_config('txsvc.parent', $1, true), set_config('txsvc.traceparent', $2, true)`, parent, trace)
+		if err == nil {
+			_, err = tx.Exec(ctx, `SELECT txsvc.publish('`+w.topic+`', `+arguments+`)`, args...)
+		}
+		return err
+	})
+	if refused, ok := errors.AsType[*pgconn.PgError](err); ok && strings.HasPrefix(refused.Code, "TX02") {
+		return false
+	}
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	w.accepted++
+	return true
+}
+
+// offerExtremes offers odd and large messages to each way, and waits until all accepted ones are visible.
+func (w *ways) offerExtremes(proxied bool) {
+	w.t.Helper()
+	for _, way := range []string{"half", "outbox", "external", "further", "sql", "sync", "async", "oneway"} {
+		for _, tc := range []struct {
+			offer
+			direct, proxied bool
+		}{
+			{offer{strings.Repeat("🚚", 255), strings.Repeat("t", 127), "k", " ", 1}, true, true},
+			{offer{" ", "\u00a0", "\u3000", "\u2028\ufeff", 1}, true, true},
+			{offer{"k", "a|b", "k", "p", 1}, true, false},
+			{offer{"k", "\u3000", "k", "p", 1}, true, false},
+			{offer{"k\n", "t", "k", "p", 1}, true, false},
+			{offer{"k", "t", "k\x7f", "p", 1}, true, false},
+			{offer{"k", "t", "k", "\u0085", 1}, true, false},
+			{offer{"k", "t", "k", "\x02", 1}, false, false},
+		} {
+			if got, want := w.offer(way, tc.offer), proxied && tc.proxied || !proxied && tc.direct; got != want {
+				w.t.Errorf("%s, %+q: accepted: %t, want %t", way, []string{tc.key, tc.tag, tc.k, tc.p}, got, want)
+			}
+		}
+		o := offer{key: "k", tag: "t", k: "k", body: 1}
+		most := sort.Search(32<<10, func(n int) bool {
+			o.p = strings.Repeat("x", n+1)
+			return !w.offer(way, o)
+		})
+		if most < 16_000 {
+			w.t.Errorf("%s accepts a property of %d bytes at most", way, most)
+		}
+		if way == "external" || way == "async" || way == "oneway" { // they have the limit of half and sync
+			continue
+		}
+		// Shard key, tag, key and property count 7 bytes beside the value, and the body has two quotes.
+		o.p, o.body = strings.Repeat("x", most), txn.MaxMessageSize-most-7-2
+		if way == "further" { // the payload also has the fields of the further message
+			o.body -= 100
+		}
+		if way == "outbox" || way == "further" || way == "sql" || way == "half" && proxied {
+			o.body -= 2048
+		}
+		if !w.offer(way, o) {
+			w.t.Errorf("%s refuses the largest message", way)
+		}
+		if o.body++; way != "further" && w.offer(way, o) {
+			w.t.Errorf("%s accepts one byte more than the largest message", way)
+		}
+	}
+	w.offerSettings(proxied)
+	w.all(w.accepted)
+}
+
+// offerSettings publishes messages of one ordered key with odd settings of the session.
+func (w *ways) offerSettings(proxied bool) {
+	w.t.Helper()
+	for _, tc := range []struct {
+		parent, trace string
+		want          bool
+	}{
+		{"", "00-\x02", true},
+		{"", "00-\n", true},
+		{"", strings.Repeat("0", 40_000), true},
+		{"order 7, größe", someTrace, true},
+		{"a\tb", "", !proxied},
+		{"a\x01b", "", false},
+		{strings.Repeat("p", 40_000), "", false},
+	} {
+		if got := w.publishWith(tc.parent, tc.trace, `'settings', 'x'`); got != tc.want {
+			w.t.Errorf("parent %.20q, trace context %.20q: accepted: %t, want %t", tc.parent, tc.trace, got, tc.want)
+		}
+	}
+	// Earlier releases stored such rows.
+	_, err := w.db.Exec(w.t.Context(), `INSERT INTO txsvc.published (topic, n, uniq_key, reserved, ordered, parent, shard_key, traceparent, body, created_at)
+		VALUES ($1, nextval('txsvc.line'), $2, false, true, chr(1), 'settings', chr(2), 'x', now())`, w.topic, remoting.UniqKey())
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	w.accepted++
+	w.publishWith("", "", `'settings', 'last'`)
+}
+
+// TestAcceptedIsVisible: all ways in accept the same messages, and each accepted message becomes visible.
+func TestAcceptedIsVisible(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	e.config = e.writeConfig(fmt.Sprintf(validKinds, e.topic))
+	w := ways{env: e, s: e.start().ready()}
+	e.awaitTopic()
+	w.offerExtremes(false)
+}
+
+// TestAcceptedBehindProxy is TestAcceptedIsVisible with the limits of a proxy. A refused time of delivery names its reason.
+func TestAcceptedBehindProxy(t *testing.T) {
+	t.Parallel()
+	e, proxy := newProxiedEnv(t)
+	delayed := e.topic + "-delayed"
+	share := remoting.QueueData{Broker: "broker-a", Read: 1, Write: 1, Perm: remoting.PermRead | remoting.PermWrite}
+	await.Success(t, readyTimeout, func() error { return e.mq.Admin().ChangeTopic(t.Context(), delayed, share, "+message.type=DELAY") })
+	e.config = e.writeConfig(strings.Replace(fmt.Sprintf(validKinds, e.topic), "topics: {", "topics: {"+delayed+": {}, ", 1))
+	w := ways{env: e, s: e.start("TXSVC_PROXY=" + proxy.GRPC).ready()}
+	e.awaitTopic()
+	for n, want := range map[int]bool{125: true, 126: false} { // the service adds three, and leaves out the trace context
+		if got := w.publishWith("", someTrace, `'k', 'x', properties => (SELECT jsonb_object_agg(n, 'x') FROM generate_series(1, $1::int) n)`, n); got != want {
+			t.Errorf("%d properties: accepted: %t, want %t", n, got, want)
+		}
+	}
+	w.offerExtremes(true)
+
+	for _, tc := range []struct {
+		mode  string
+		ahead time.Duration
+		want  string
+	}{
+		{"sync", 48 * time.Hour, "further ahead than the proxy accepts"},
+		{"async", 48 * time.Hour, "further ahead than the proxy accepts"},
+		{"oneway", 48 * time.Hour, "further ahead than the proxy accepts"},
+		{"sync", time.Hour, "timerWheelEnable is off"},
+	} {
+		a := w.s.mustPost("/v1/messages", fmt.Sprintf(`{"topic": %q, "shard_key": "k", "body": 1, "mode": %q, "deliver_at": %q}`,
+			delayed, tc.mode, time.Now().Add(tc.ahead).Format(time.RFC3339)), http.StatusBadRequest)
+		if !strings.Contains(a.Raw, `"pointer":"/deliver_at"`) || !strings.Contains(a.Raw, tc.want) {
+			t.Errorf("%s, %v ahead: got %s, want /deliver_at and %q", tc.mode, tc.ahead, a.Raw, tc.want)
+		}
+	}
+}

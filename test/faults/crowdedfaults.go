@@ -1,0 +1,95 @@
+package faults
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/internal/util/pause"
+)
+
+var crowdedFaults = []fault{
+	{name: "crowded-crash", about: "SIGKILL of all replicas while a queue holds very many messages and the table very many rows", proves: true, heavy: true, draw: crowdedCrash},
+}
+
+// crowdedTopic is the topic of an outbox kind. After a crash, the service has to search its queue for messages.
+const crowdedTopic = "faults-outbox"
+
+// crowdBody is the body of the messages that fill the queue. No other message in the topics of the loads has it.
+const crowdBody = "{}"
+
+// insertCrowd inserts rows that were delivered long ago, in a random order of their times.
+const insertCrowd = `INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker, queue_id, selector, reason,
+		uniq_key, commit_log_offset, queue_offset, created_at, decided_at)
+	SELECT 'crowd-' || n, 'crowd', 'committed', 'tracked', 'k' || n % 100000, 'crowd', '', 'broker-a', 0, '', '', 'FFFFFFFFFFFFFFFFFFFF' || to_char(n, 'FM000000000000'), 1, 1,
+		now() - interval '1 day' * random(), now() - interval '1 day' FROM generate_series($1::int, $2::int) AS n`
+
+// crowd fills one queue and txsvc.transactions with unrelated messages and rows, so that a recovery has much data to search.
+func (w *world) crowd(ctx context.Context, messages, rows int) error {
+	const rowsAtOnce, messagesAtOnce = 250_000, 20_000
+	for first := 1; first <= rows; first += rowsAtOnce {
+		if _, err := w.db.Exec(ctx, insertCrowd, first, min(first+rowsAtOnce-1, rows)); err != nil {
+			return fmt.Errorf("filling the table: %w", err)
+		}
+	}
+	for sent := 0; sent < messages; sent += messagesAtOnce {
+		b := &remoting.BatchRequest{Topic: crowdedTopic}
+		for range min(messages-sent, messagesAtOnce) {
+			b.Messages = append(b.Messages, remoting.BatchMessage{UniqKey: remoting.UniqKey(), Body: []byte(crowdBody)})
+		}
+		err := retry(ctx, time.Minute, func() error { _, err := w.mq.Sender().SendBatch(ctx, devstack.BrokerName(0), b); return err })
+		if err != nil {
+			return fmt.Errorf("filling a queue: %w", err)
+		}
+	}
+	w.log.InfoContext(ctx, "filled", "messages", messages, "rows", rows)
+	return nil
+}
+
+// crowdedLimit is how long awaitAdopted waits for the delivery of messages that were pending at the crash. Other faults may delay
+// it.
+const crowdedLimit = 2 * time.Minute
+
+func crowdedCrash(r *rand.Rand) event {
+	down := between(r, 0, 3*time.Second)
+	return event{
+		detail: fmt.Sprintf("down for %s", down), holds: append(eachReplica(partReplica), partBeside), length: down + 15*time.Second,
+		run: func(ctx context.Context, w *world) (string, error) {
+			struck := append(w.beside(), w.replicas...)
+			each(struck, (*replica).kill)
+			killed := time.Now()
+			hold(ctx, down)
+			if err := startAll(ctx, struck); err != nil {
+				return "", err
+			}
+			started := time.Now()
+			left, took := w.awaitAdopted(ctx, killed, started)
+			if left == 0 {
+				return "", nil
+			}
+			return fmt.Sprintf("%s were left, the last was delivered %s after the start", plural(left, "messages"), took.Round(100*time.Millisecond)), nil
+		},
+	}
+}
+
+// awaitAdopted waits until every transaction from before the crash is delivered. It returns the largest number of messages that
+// waited at the same time.
+func (w *world) awaitAdopted(ctx context.Context, killed, started time.Time) (most int, took time.Duration) {
+	for ctx.Err() == nil && time.Since(started) < crowdedLimit {
+		n := 0
+		err := w.db.QueryRow(ctx, `SELECT count(*) FROM txsvc.transactions WHERE delivery = 'pending' AND lease_until < 'infinity' AND decided_at < $1`, killed).Scan(&n)
+		switch {
+		case err == nil && n > 0:
+			most, took = max(most, n), 0
+		case err == nil && took == 0:
+			took = time.Since(started)
+		case err == nil && time.Since(started) > took+5*time.Second && time.Since(killed) > 15*time.Second: // the last rows are adopted by then
+			return most, took
+		}
+		pause.For(ctx, 200*time.Millisecond)
+	}
+	return most, time.Since(started)
+}

@@ -1,0 +1,149 @@
+package faults
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"syscall"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/txsvc/txsvc/internal/util/pause"
+)
+
+var databaseFaults = []fault{
+	{name: "postgres-immediate", about: "pg_ctl stop -m immediate, and the restart with recovery", draw: postgresImmediate},
+	{name: "postgres-crash", about: "SIGKILL of one session: PostgreSQL ends all others and recovers", draw: postgresCrash},
+	{name: "session-in-commit", about: "sessions ended within COMMIT, before they say that it is done", proves: true, draw: sessionInCommit},
+	{name: "database-read-only", about: "the database takes no writes, and all or some of the sessions are ended", proves: true, draw: databaseReadOnly},
+}
+
+func postgresImmediate(r *rand.Rand) event {
+	down := between(r, 0, 4*time.Second)
+	return event{
+		detail: fmt.Sprintf("down for %s", down), holds: []string{partDatabase}, length: down + 2*time.Second,
+		run: func(ctx context.Context, w *world) (string, error) {
+			if err := w.primary.StopImmediate(context.WithoutCancel(ctx)); err != nil {
+				return "", err
+			}
+			hold(ctx, down)
+			return "", startProcess(w.primary.Process)
+		},
+	}
+}
+
+func postgresCrash(*rand.Rand) event {
+	return event{
+		detail: "one session", holds: []string{partDatabase}, length: 3 * time.Second,
+		run: func(ctx context.Context, w *world) (string, error) {
+			var pid int
+			err := retry(ctx, 10*time.Second, func() error {
+				return w.db.QueryRow(ctx, `SELECT pid FROM pg_stat_activity WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()
+					ORDER BY state = 'active' DESC, xact_start LIMIT 1`).Scan(&pid)
+			})
+			if err != nil {
+				return "", fmt.Errorf("finding a session: %w", err)
+			}
+			if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
+				return "", fmt.Errorf("killing a session: %w", err)
+			}
+			hold(ctx, time.Second)
+			return "", retry(ctx, restartLimit, func() error { _, err := w.db.Exec(ctx, "SELECT 1"); return err })
+		},
+	}
+}
+
+// Statements that terminate sessions. After awaitStandby, each COMMIT writes its record and then waits for a standby that does
+// not exist. endWaiting terminates these sessions: they have committed, and their clients do not know. endRandom terminates
+// sessions at random moments, most of them before COMMIT.
+const (
+	awaitStandby = `ALTER SYSTEM SET synchronous_standby_names = 'nobody'`
+	noStandby    = `ALTER SYSTEM RESET synchronous_standby_names`
+	reload       = `SELECT pg_reload_conf()`
+	endWaiting   = `SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE wait_event = 'SyncRep'`
+	endRandom    = `SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity
+		WHERE backend_type = 'client backend' AND state = 'active' AND pid <> pg_backend_pid() AND random() < 0.3`
+)
+
+func sessionInCommit(r *rand.Rand) event {
+	waits, held := r.IntN(3) > 0, between(r, 300*time.Millisecond, 1500*time.Millisecond)
+	detail, statement := fmt.Sprintf("sessions at any point, for %s", held), endRandom
+	if waits {
+		detail, statement = fmt.Sprintf("sessions that have written their COMMIT, for %s", held), endWaiting
+	}
+	// The fault needs requests that reach the database, so it reserves all links to the database.
+	holds := append(eachLink(linkDatabase), partDatabase)
+	return event{
+		detail: detail, holds: holds, length: 3 * time.Second,
+		run: func(ctx context.Context, w *world) (string, error) {
+			if waits {
+				if err := w.exec(ctx, awaitStandby, reload); err != nil {
+					return "", err
+				}
+			}
+			ended, err := endSessions(ctx, w.db, statement, held)
+			if waits {
+				err = errors.Join(err, w.exec(context.WithoutCancel(ctx), noStandby, reload))
+			}
+			if ended == 0 {
+				return "", err
+			}
+			return fmt.Sprintf("%s ended", plural(ended, "sessions")), err
+		},
+	}
+}
+
+// endSessions terminates database sessions with the statement (endWaiting or endRandom), and returns their number. One execution
+// hits only the sessions that are busy at that moment, so it is repeated every 20 ms for the duration held.
+func endSessions(ctx context.Context, db *pgxpool.Pool, statement string, held time.Duration) (ended int, err error) {
+	holding, release := context.WithCancel(ctx)
+	defer release()
+	go func() { hold(holding, held); release() }()
+	for holding.Err() == nil {
+		n := 0
+		if err = db.QueryRow(ctx, statement).Scan(&n); err != nil && !errors.Is(err, context.Canceled) {
+			return ended, fmt.Errorf("ending sessions: %w", err)
+		}
+		ended += n
+		pause.For(ctx, 20*time.Millisecond)
+	}
+	return ended, nil
+}
+
+// databaseReadOnly makes new sessions read-only, and terminates all or half of the sessions of services and loads; the rest can go on
+// writing. This imitates a failover after which clients first reach the standby.
+func databaseReadOnly(r *rand.Rand) event {
+	held, share := between(r, 500*time.Millisecond, 5*time.Second), oneOf(r, 1, 1, 0.5)
+	return event{
+		detail: fmt.Sprintf("for %s, %.0f %% of the sessions ended", held, 100*share), holds: []string{partDatabase}, length: held + 2*time.Second,
+		run: func(ctx context.Context, w *world) (string, error) {
+			if err := w.alterDatabase(ctx, `SET default_transaction_read_only = on`); err != nil {
+				return "", err
+			}
+			ended := 0
+			err := w.db.QueryRow(ctx, `SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity
+				WHERE application_name IN ('txsvc', $2) AND datname IN (current_database(), $3) AND random() < $1`, share, loadName, proxiedDatabase).Scan(&ended)
+			if err == nil {
+				hold(ctx, held)
+			}
+			err = errors.Join(err, w.alterDatabase(context.WithoutCancel(ctx), `RESET default_transaction_read_only`))
+			if ended == 0 {
+				return "", err
+			}
+			return fmt.Sprintf("%s ended", plural(ended, "sessions")), err
+		},
+	}
+}
+
+// alterDatabase changes a setting of the databases of both services, even while they are read-only.
+func (w *world) alterDatabase(ctx context.Context, change string) error {
+	return retry(ctx, 10*time.Second, func() error {
+		return pgx.BeginTxFunc(ctx, w.db, pgx.TxOptions{AccessMode: pgx.ReadWrite}, func(tx pgx.Tx) error {
+			_, err := tx.Exec(ctx, "ALTER DATABASE txsvc "+change+"; ALTER DATABASE "+proxiedDatabase+" "+change)
+			return err
+		})
+	})
+}

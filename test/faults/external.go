@@ -1,0 +1,141 @@
+package faults
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// A separate process, the participant, makes the transactions of external kinds. It runs beside the load through all rounds, and
+// its database is a file. At the end, the file says which messages must be visible.
+
+const (
+	externalTopic  = "faults-external"
+	externalSecret = "FAULTS_SECRET=whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
+	partParty      = "participant"
+)
+
+var participantFaults = []fault{
+	{name: "participant-kill", about: "SIGKILL of the service that decides about external transactions, and its restart", draw: participantKill},
+	{name: "participant-pause", about: "SIGSTOP and SIGCONT of it, 1 to 15 s", draw: participantPause},
+	{name: "die-prepared", about: "SIGKILL with external transactions prepared, before the answers", proves: true, draw: dieAt("prepared")},
+	{name: "die-deciding", about: "SIGKILL before the statement that decides", proves: true, draw: dieAt("deciding")},
+	{name: "die-decided", about: "SIGKILL after it, before END_TRANSACTION", proves: true, draw: dieAt("decided")},
+}
+
+func participantKill(r *rand.Rand) event {
+	down := between(r, 0, 4*time.Second)
+	return event{
+		detail: fmt.Sprintf("down for %s", down), holds: []string{partParty}, length: down + time.Second,
+		run: func(ctx context.Context, w *world) (string, error) {
+			w.tallies[External].awaitUnderWay(ctx)
+			w.party.kill()
+			hold(ctx, down)
+			return "", w.party.start()
+		},
+	}
+}
+
+func participantPause(r *rand.Rand) event {
+	stopped := between(r, time.Second, 15*time.Second)
+	return event{
+		detail: stopped.String(), holds: []string{partParty}, length: stopped,
+		run: func(ctx context.Context, w *world) (string, error) {
+			w.tallies[External].awaitUnderWay(ctx)
+			w.party.signal(syscall.SIGSTOP)
+			hold(ctx, stopped)
+			w.party.signal(syscall.SIGCONT)
+			return "", nil
+		},
+	}
+}
+
+// externalKinds returns the configuration of the external kinds.
+func (p *party) externalKinds() string {
+	var b strings.Builder
+	for _, k := range [][2]string{{"external", ""}, {"external.outbox", "    delivery: outbox\n"}, {"external.ordered", "    ordered: true\n"}} {
+		fmt.Fprintf(&b, "  %s:\n    topic: %s\n%s    local:\n      external: {check_url: 'http://%s/', secret: {env: FAULTS_SECRET}, check_after: 2s, check_every: 2s, expires_after: 12h}\n",
+			k[0], externalTopic, k[1], p.listen)
+	}
+	return b.String()
+}
+
+// party is the process of the participant. Only one goroutine at a time may use it.
+type party struct {
+	binary, listen, file, log string
+	urls                      []string
+	rate                      float64 // transactions per second
+	marks                     *tally  // takes its output
+	cmd                       *exec.Cmd
+}
+
+func (w *world) newParty(ctx context.Context, rate float64) (*party, error) {
+	p := &party{rate: rate, marks: w.tallies[External], binary: filepath.Join(w.dir, "participant"), file: filepath.Join(w.dir, "participant.db"), log: filepath.Join(w.dir, "participant.log")}
+	out, err := exec.CommandContext(ctx, "go", "build", "-o", p.binary, "github.com/txsvc/txsvc/test/faults/participant").CombinedOutput() //nolint:gosec // a path of the suite's own
+	if err != nil {
+		return nil, fmt.Errorf("building the participant: %w\n%s", err, out)
+	}
+	p.listen, err = freePort(ctx)
+	return p, err
+}
+
+func (p *party) start() error {
+	log, err := os.OpenFile(p.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	p.cmd = exec.CommandContext(context.Background(), p.binary)
+	p.cmd.Env = append(os.Environ(), "PARTICIPANT_LISTEN="+p.listen, "PARTICIPANT_FILE="+p.file, fmt.Sprint("PARTICIPANT_RATE=", p.rate), "PARTICIPANT_URLS="+strings.Join(p.urls, ","))
+	p.cmd.Stdout, p.cmd.Stderr = p.marks, log
+	p.cmd.SysProcAttr = endsWithUs()
+	return p.cmd.Start()
+}
+
+func (p *party) signal(s syscall.Signal) {
+	if p.cmd != nil && p.cmd.Process != nil {
+		_ = p.cmd.Process.Signal(s) // the process may be gone
+	}
+}
+
+func (p *party) kill() {
+	p.signal(syscall.SIGKILL)
+	if p.cmd != nil {
+		_ = p.cmd.Wait()
+		p.marks.endAll()
+	}
+	p.cmd = nil
+}
+
+// decisions reads the participant's file. It returns the decisions by id, and the service's wrong answers that the participant
+// noted.
+func (p *party) decisions() (decided map[string]string, found []string, err error) {
+	file, err := os.Open(p.file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil, nil
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	defer file.Close()
+	decided = make(map[string]string)
+	lines := bufio.NewScanner(file)
+	for lines.Scan() {
+		switch what, id, ok := strings.Cut(lines.Text(), " "); {
+		case strings.HasPrefix(lines.Text(), "found: "):
+			found = append(found, "participant: "+lines.Text())
+		case ok:
+			decided[id] = what
+		}
+	}
+	return decided, found, lines.Err()
+}

@@ -1,0 +1,121 @@
+package faults
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/internal/util/pause"
+)
+
+// groupFaults break a third broker, which is replicated with DLedger, RocketMQ's Raft log. That broker is started only if the
+// plan has one of these faults.
+var groupFaults = []fault{
+	{name: "quorum-late", about: "both followers of a replicated broker stand still, 3 to 8 s: what its leader stores is confirmed late", proves: true, heavy: true, draw: quorumLate},
+	{name: "election", about: "the leader of a replicated broker stands still until another one is elected", proves: true, heavy: true, draw: election},
+}
+
+const partGroup = "replicated broker"
+
+// groupName is the name of the replicated broker.
+var groupName = devstack.BrokerName(brokerCount)
+
+// startGroup starts the replicated broker.
+func (w *world) startGroup(ctx context.Context) (err error) {
+	w.group, err = w.stack.StartGroup(ctx, groupName, nil)
+	return err
+}
+
+// groupLinks returns the addresses of all processes of the replicated broker, because any of them may become the leader.
+func (w *world) groupLinks() map[string]string {
+	links := make(map[string]string)
+	if w.group != nil {
+		for i := range w.group.Members() {
+			links[fmt.Sprintf("%s-%d", groupName, i)] = w.group.Addr(i)
+		}
+	}
+	return links
+}
+
+// leastLate is the shortest time for which the followers are paused.
+const leastLate = 3 * time.Second
+
+func quorumLate(r *rand.Rand) event {
+	held := between(r, leastLate, 8*time.Second)
+	return event{
+		detail: held.String(), holds: []string{partGroup}, length: held + 2*time.Second,
+		run: func(ctx context.Context, w *world) (string, error) {
+			leader, err := w.leader(ctx)
+			if err != nil {
+				return "", err
+			}
+			followers := func(do func(*devstack.Process)) {
+				for i := range w.group.Members() {
+					if i != leader {
+						do(w.group.Member(i))
+					}
+				}
+			}
+			followers((*devstack.Process).Pause)
+			late := make(chan bool, 1)
+			go func() { late <- w.isConfirmedLate(ctx) }()
+			pause.For(ctx, held)
+			followers((*devstack.Process).Resume)
+			proof := ""
+			if <-late {
+				proof = "the leader could not have a message confirmed"
+			}
+			_, err = w.leader(context.WithoutCancel(ctx)) // the old leader may have stepped down
+			return proof, err
+		},
+	}
+}
+
+// isConfirmedLate sends a test message while the followers are paused, and reports whether the leader fails to confirm it within
+// leastLate.
+func (w *world) isConfirmedLate(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, leastLate)
+	defer cancel()
+	_, err := w.mq.Sender().Send(ctx, groupName, &remoting.SendRequest{Topic: scratchTopic, Body: []byte("is there a quorum?")})
+	return err != nil
+}
+
+// election pauses the replicated broker's leader until another one is elected. It does not kill the leader, because RocketMQ then
+// loses messages from the queues of the restarted process; see docs/faults.md.
+func election(r *rand.Rand) event {
+	held := between(r, 0, 4*time.Second)
+	return event{
+		detail: fmt.Sprintf("the leader wakes %s after it", held), holds: []string{partGroup, partNameserver}, length: held + 15*time.Second,
+		run: func(ctx context.Context, w *world) (string, error) {
+			before, err := w.leader(ctx)
+			if err != nil {
+				return "", err
+			}
+			old := w.group.Member(before)
+			old.Pause()
+			defer old.Resume()
+			next := before
+			err = retry(ctx, restartLimit, func() (err error) {
+				if next, err = w.group.Leader(ctx); err == nil && next == before {
+					err = errors.New("nobody else was elected")
+				}
+				return err
+			})
+			pause.For(ctx, held)
+			return fmt.Sprintf("%d leads after %d", next, before), err
+		},
+	}
+}
+
+// leader waits until the replicated broker has a leader.
+func (w *world) leader(ctx context.Context) (leader int, err error) {
+	err = retry(ctx, restartLimit, func() error {
+		leader, err = w.group.Leader(ctx)
+		return err
+	})
+	return leader, err
+}

@@ -1,0 +1,72 @@
+package faults
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+)
+
+// proxiedFaults last until the RocketMQ proxy has noticed them, because its route of a topic changes then.
+var proxiedFaults = []fault{
+	{name: "slave-comes-and-goes", about: "a slave joins a broker until the proxy lists it, and is killed", proves: true, draw: slaveComesAndGoes},
+	{name: "broker-restart", about: "SIGTERM of a broker, and its restart after the proxy has dropped it from its route", proves: true, draw: brokerRestart},
+}
+
+const (
+	partSlave = "slave"
+	// slaveOf is the broker that gets a slave. It is the first one, so the slave's queues would move those of the other broker.
+	slaveOf = 0
+	// noticeLimit is how long the proxy may take to change its route. It asks the name server every 20 s.
+	noticeLimit = time.Minute
+)
+
+// proxyNotices waits until the proxy's route has the i-th broker's master and slave as wanted, and reports whether that happened.
+func (w *world) proxyNotices(ctx context.Context, i int, wanted func(master, slave bool) bool) bool {
+	return retry(ctx, noticeLimit, func() error {
+		master, slave, err := w.proxy.Lists(ctx, proxiedTopic, i)
+		if err == nil && !wanted(master, slave) {
+			err = errors.New("the proxy has not noticed the change")
+		}
+		return err
+	}) == nil
+}
+
+func slaveComesAndGoes(r *rand.Rand) event {
+	held := between(r, 4*time.Second, 12*time.Second)
+	return event{
+		detail: fmt.Sprintf("%s, listed for %s", devstack.BrokerName(slaveOf), held), holds: []string{partSlave}, length: held + 40*time.Second,
+		run: func(ctx context.Context, w *world) (string, error) {
+			if err := startProcess(w.slave); err != nil {
+				return "", err
+			}
+			came := w.proxyNotices(ctx, slaveOf, func(_, slave bool) bool { return slave })
+			hold(ctx, held)
+			w.slave.Kill()
+			if gone := w.proxyNotices(ctx, slaveOf, func(_, slave bool) bool { return !slave }); !came || !gone {
+				return "", nil
+			}
+			return "the proxy listed the slave, and dropped it", nil
+		},
+	}
+}
+
+func brokerRestart(r *rand.Rand) event {
+	i, held := r.IntN(brokerCount), between(r, 2*time.Second, 6*time.Second)
+	return event{
+		detail: fmt.Sprintf("%s, unlisted for %s", devstack.BrokerName(i), held), holds: []string{partBroker(i)}, length: held + 25*time.Second,
+		run: func(ctx context.Context, w *world) (proof string, err error) {
+			if err := w.stack.Broker(i).Stop(context.WithoutCancel(ctx)); err != nil {
+				w.log.WarnContext(ctx, "a broker did not end as it should", "error", err)
+			}
+			if w.proxyNotices(ctx, i, func(master, _ bool) bool { return !master }) {
+				proof = "the proxy dropped it"
+			}
+			hold(ctx, held)
+			return proof, w.startBroker(i)
+		},
+	}
+}

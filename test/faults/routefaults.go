@@ -1,0 +1,200 @@
+package faults
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/internal/util/pause"
+)
+
+// routeFaults change which brokers the service knows.
+var routeFaults = []fault{
+	{name: "broker-gone", about: "SIGKILL of a broker that is then declared gone for good, and comes back after all", proves: true, heavy: true, draw: brokerGone},
+	{name: "nameservers-disagree", about: "one of two name servers does not know a broker, and a replica starts while the other one is away", proves: true, draw: nameserversDisagree},
+}
+
+func eachBroker() (parts []string) {
+	for i := range brokerCount {
+		parts = append(parts, partBroker(i))
+	}
+	return parts
+}
+
+// operateLimit is how long an operator's request may take, because other faults may disturb some replicas.
+const operateLimit = time.Minute
+
+// operate sends an operator's request to one replica after another until one has carried it out.
+func (w *world) operate(ctx context.Context, path string) (answer []byte, err error) {
+	n := 0
+	err = retry(ctx, operateLimit, func() error {
+		n++
+		answer, err = ask(ctx, w.replicas[n%replicaCount].url()+path, `{"dry_run": false, "reason": "fault"}`)
+		return err
+	})
+	return answer, err
+}
+
+func ask(ctx context.Context, url, body string) ([]byte, error) {
+	return askWithin(ctx, 10*time.Second, url, body)
+}
+
+func askWithin(ctx context.Context, limit time.Duration, url, body string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, strings.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	request.Header.Set("Content-Type", "application/json")
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	answer, err := io.ReadAll(response.Body)
+	if err == nil && response.StatusCode >= http.StatusMultipleChoices {
+		err = fmt.Errorf("%s: %d %s", url, response.StatusCode, answer)
+	}
+	return answer, err
+}
+
+// brokerGone kills a broker under load, and retires it, so that its messages go to the other broker. The dead broker is restarted
+// when no message waits for it any more.
+func brokerGone(r *rand.Rand) event {
+	i, before := r.IntN(brokerCount), between(r, time.Second, 5*time.Second)
+	name := devstack.BrokerName(i)
+	return event{
+		detail: fmt.Sprintf("%s, declared gone after %s", name, before), holds: eachBroker(), length: before + 15*time.Second,
+		run: func(ctx context.Context, w *world) (string, error) {
+			whole := context.WithoutCancel(ctx)
+			w.stack.Broker(i).Kill()
+			pause.For(ctx, before)
+			answer, err := w.operate(whole, "/v1/brokers/"+name+"/gone")
+			if err != nil {
+				return "", err
+			}
+			var told struct{ Messages int }
+			if err := json.Unmarshal(answer, &told); err != nil {
+				return "", err
+			}
+			err = retry(whole, settleLimit, func() error {
+				waiting := 0
+				err := w.db.QueryRow(whole, `SELECT count(*) FROM txsvc.transactions WHERE delivery = 'pending' AND broker = $1`, name).Scan(&waiting)
+				if err == nil && waiting > 0 {
+					err = fmt.Errorf("%d messages still wait for %s", waiting, name)
+				}
+				return err
+			})
+			if err != nil {
+				return "", err
+			}
+			if err := w.startBroker(i); err != nil {
+				return "", err
+			}
+			pause.For(ctx, 2*time.Second) // the broker is back, but still retired, so it gets no messages
+			if _, err := w.operate(whole, "/v1/brokers/"+name+"/back"); err != nil || told.Messages == 0 {
+				return "", err
+			}
+			return fmt.Sprintf("%d messages waited", told.Messages), nil
+		},
+	}
+}
+
+// linkOther is the link to the second name server. It leads to the same process as the first one, but its proxy can hide a
+// broker's master.
+const linkOther = "other name server"
+
+// hide turns a broker's master (id 0) into a slave (id 9) in a name server's reply, so that the broker has no usable queues. addr
+// is the master's address as the proxy has rewritten it.
+func hide(body []byte, addr string) []byte {
+	for _, quote := range []string{`"`, ``} {
+		body = bytes.ReplaceAll(body, []byte(quote+`0`+quote+`:"`+addr+`"`), []byte(quote+`9`+quote+`:"`+addr+`"`))
+	}
+	return body
+}
+
+// agreeLimit is how long the replicas may take to choose the same queues again. It is longer than a replica caches a topic's
+// route.
+const agreeLimit = 20 * time.Second
+
+// nameserversDisagree hides a broker in the answers of the second name server, and restarts a replica that cannot reach the first
+// one. When the first one is back, all replicas have to send each key to the same queue.
+func nameserversDisagree(r *rand.Rand) event {
+	replica, i, away := r.IntN(replicaCount), r.IntN(brokerCount), between(r, time.Second, 6*time.Second)
+	name := devstack.BrokerName(i)
+	holds := append(eachReplica(partReplica), eachBroker()...)
+	for n := range replicaCount {
+		holds = append(holds, partLink(n, linkNameserver), partLink(n, name))
+	}
+	return event{
+		detail: fmt.Sprintf("%s is hidden, replica-%d starts, %s", name, replica, away), holds: append(holds, partNameserver), length: away + 12*time.Second,
+		run: func(ctx context.Context, w *world) (proof string, err error) {
+			whole := context.WithoutCancel(ctx)
+			for _, r := range append(slices.Clone(w.replicas), w.shop) {
+				r.hidden.Store(&name)
+				defer r.hidden.Store(nil)
+			}
+			started := w.replicas[replica]
+			started.links[linkNameserver].refuse()
+			started.kill()
+			err = started.start(whole)
+			pause.For(ctx, away)
+			smaller, _ := w.queueOf(whole, started, "1")
+			started.links[linkNameserver].heal()
+			if err != nil {
+				return "", err
+			}
+			return fmt.Sprintf("it chose among %d queues, and then as the others did", smaller.Queues), retry(whole, agreeLimit, func() error { return w.agree(whole) })
+		},
+	}
+}
+
+type previewed struct {
+	Queue struct {
+		Broker string
+		ID     int
+	}
+	Queues int
+}
+
+func (w *world) queueOf(ctx context.Context, r *replica, key string) (p previewed, err error) {
+	answer, err := ask(ctx, r.url()+"/v1/routes/preview", fmt.Sprintf(`{"kind": "half", "shard_key": %q}`, key))
+	if err != nil {
+		return p, err
+	}
+	return p, json.Unmarshal(answer, &p)
+}
+
+// agree returns an error if two replicas send a key to different queues, or if a replica does not know all queues.
+func (w *world) agree(ctx context.Context) error {
+	route, err := w.mq.RefreshRoute(ctx, "faults-half")
+	if err != nil {
+		return err
+	}
+	all := 0
+	for _, q := range route.Queues {
+		all += q.Usable()
+	}
+	for n := range 40 {
+		key := fmt.Sprint("key-", n)
+		want, err := w.queueOf(ctx, w.replicas[0], key)
+		if err != nil {
+			return err
+		}
+		for _, r := range w.replicas {
+			if got, err := w.queueOf(ctx, r, key); err != nil || got != want || got.Queues != all {
+				return fmt.Errorf("%s: %s says %+v (%w), %s %+v", key, r.name, got, err, w.replicas[0].name, want)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,121 @@
+package faults
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+)
+
+// Each empty cell belongs to a fault that exists, and the documentation has each fault and each reason.
+func TestEmptyCellsAreDocumented(t *testing.T) {
+	t.Parallel()
+	page, err := os.ReadFile("../../docs/faults.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, cells := range empty {
+		var names, columns []string
+		for _, name := range cells.faults {
+			if _, ok := faultNamed(name); !ok {
+				t.Errorf("no fault has the name %q", name)
+			}
+			names = append(names, "`"+name+"`")
+		}
+		for _, way := range cells.ways {
+			columns = append(columns, string(way))
+		}
+		line := "| " + strings.Join(names, ", ") + " | " + strings.Join(columns, ", ") + " | " + cells.reason + " |"
+		if !strings.Contains(string(page), line) {
+			t.Errorf("docs/faults.md lacks the line\n%s", line)
+		}
+	}
+}
+
+// A cell counts the messages that were under way when the fault began, and those that began later. A cell that stays empty is a
+// finding unless it has a reason.
+func TestTable(t *testing.T) {
+	t.Parallel()
+	w := &world{tallies: make(map[Way]*tally)}
+	r := new(Result)
+	r.faults([]string{"broker-kill", "participant-kill"})
+	for _, way := range ways {
+		w.tallies[way] = new(tally)
+		_, _ = w.tallies[way].Write([]byte("+-"))
+		r.swept(way, Sweep{Committed: 1}, nil)
+	}
+	w.tallies[External].begin()
+	broker, participant := w.watch("broker-kill"), w.watch("participant-kill")
+	for _, way := range ways[:len(ways)-1] {
+		w.tallies[way].begin()()
+	}
+	if r.happened(Happened{Fault: "broker-kill", Ways: broker.cells()}) || !r.happened(Happened{Fault: "participant-kill", Ways: participant.cells()}) {
+		t.Error("want only broker-kill to be repeated")
+	}
+	r.judgeTable()
+	if want := []string{`table: broker-kill has met no message of the way "behind a proxy", and no reason is given`}; !slices.Equal(r.Findings, want) {
+		t.Errorf("got %q, want %q", r.Findings, want)
+	}
+	var table strings.Builder
+	if err := r.printWays(&table); err != nil {
+		t.Fatal(err)
+	}
+	got := strings.Join(strings.Fields(table.String()), " ")
+	for _, want := range []string{"broker-kill 1 1 1 2 1 1 1 0", "participant-kill (1) (1) (1) 2 (1) (1) (1) (1)", "(1) " + empty[0].reason} {
+		if !strings.Contains(got, want) {
+			t.Errorf("the table lacks %q:\n%s", want, table.String())
+		}
+	}
+}
+
+// The sweep excuses a missing message only if it was visible in a lost span, and a copy only if the service has announced it.
+func TestComparison(t *testing.T) {
+	t.Parallel()
+	const cutAt = 100
+	message := func(id string, queue int32, offset int64) remoting.Message {
+		return remoting.Message{Topic: "t", QueueID: queue, CommitLogOffset: offset, Properties: remoting.Properties{{Name: propTxID, Value: id}}}
+	}
+	a, b, early, stray, ghost := message("a", 0, cutAt), message("b", 0, 200), message("a", 0, cutAt-1), message("a", 1, 300), message("ghost", 0, 400)
+	half := a
+	half.Topic = remoting.HalfTopic
+	once := map[string]int{"a": 1}
+	type list = []remoting.Message
+	for name, tc := range map[string]struct {
+		visible, cut list
+		announced    announced
+		want         Sweep
+	}{
+		"all there":               {visible: list{a, b}},
+		"lost":                    {visible: list{b}, want: Sweep{Lost: 1}},
+		"cut off":                 {visible: list{b}, cut: list{a}, want: Sweep{CutOff: 1}},
+		"only its half cut off":   {visible: list{b}, cut: list{half}, want: Sweep{Lost: 1}},
+		"back after a cut":        {visible: list{b, a}, cut: list{a}},
+		"back twice":              {visible: list{a, a, b}, cut: list{a}, want: Sweep{Doubled: 1}},
+		"twice in the cut":        {visible: list{b}, cut: list{a, a}, want: Sweep{Doubled: 1}},
+		"a copy was cut off":      {visible: list{early, b}, cut: list{a}, want: Sweep{Doubled: 1}},
+		"ghost":                   {visible: list{a, b, ghost}, want: Sweep{Ghost: 1}},
+		"a ghost was cut off":     {visible: list{a, b}, cut: list{ghost}, want: Sweep{Ghost: 1}},
+		"inverted":                {visible: list{b, a}, want: Sweep{Inversions: 1}},
+		"wrong queue":             {visible: list{stray, b}, want: Sweep{WrongQueue: 1}},
+		"sent again":              {visible: list{a, b, a}, announced: announced{sentAgain: once}, want: Sweep{SentAgain: 1}},
+		"one copy too many":       {visible: list{a, a, a, b}, announced: announced{sentAgain: once}, want: Sweep{Doubled: 1}},
+		"sent again, elsewhere":   {visible: list{a, b, stray}, announced: announced{sentAgain: once}, want: Sweep{Doubled: 1}},
+		"strayed":                 {visible: list{stray, a, b}, announced: announced{strayed: once}, want: Sweep{SentAgain: 1}},
+		"only the stray is there": {visible: list{stray, b}, announced: announced{strayed: once}, want: Sweep{SentAgain: 1, Lost: 1}},
+	} {
+		entries := map[string]entry{"a": {true, true, "broker:0", 1}, "b": {true, true, "broker:0", 2}}
+		c := newComparison("t", entries, excuses{cuts: []cut{{"broker", cutAt, tc.cut}}, announced: tc.announced})
+		for i := range tc.visible {
+			c.see("broker", &tc.visible[i])
+		}
+		c.judge()
+		tc.want.Committed, tc.want.Visible = len(entries), len(tc.visible)
+		if diff := cmp.Diff(tc.want, c.Sweep); diff != "" {
+			t.Errorf("%s (-want +got):\n%s", name, diff)
+		}
+	}
+}

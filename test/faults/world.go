@@ -1,0 +1,403 @@
+package faults
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/migrations"
+)
+
+const (
+	replicaCount = 3
+	brokerCount  = 2
+	queues       = 4 // of each topic on each broker
+	group        = "faults"
+	readerGroup  = "faults-reader" // of the suite itself
+)
+
+// world has the servers and the replicas. It reaches the servers without the proxies.
+type world struct {
+	dir         string
+	stack       *devstack.Stack
+	group       *devstack.Group   // the replicated broker; nil if the plan has no fault for it
+	disk        *smallDisk        // the disk of the second broker; nil if it is not possible or not needed
+	primary     *devstack.Server  // the database server that accepts writes
+	standby     *devstack.Server  // runs only during the faults of standbys
+	proxy       *devstack.Proxy   // RocketMQ's proxy, in front of all brokers
+	slave       *devstack.Process // runs only during slaveComesAndGoes
+	standIn     *devstack.Process // runs only during slaveTakesOver; nil if the plan does not have that fault
+	standInAddr string
+	replicas    []*replica
+	shop        *replica // the program with package producer
+	proxied     *replica // the replica of another service, behind RocketMQ's proxy
+	party       *party   // the participant of external transactions
+	foreign     *replica // another service in the same producer group; runs only during sharedGroup
+	db          *pgxpool.Pool
+	proxiedDB   *pgxpool.Pool
+	mq          *remoting.Client
+	tallies     map[Way]*tally
+	cuts        cuts
+	retires     bool // the plan declares brokers gone
+	log         *slog.Logger
+	closers     []func()
+}
+
+// newWorld builds the service and starts everything. After an error, nothing is running.
+func newWorld(ctx context.Context, o Options) (_ *world, err error) {
+	w := &world{dir: o.Dir, log: o.Log, tallies: make(map[Way]*tally), retires: o.needs("broker-gone")}
+	for _, way := range ways {
+		w.tallies[way] = new(tally)
+	}
+	defer func() {
+		if err != nil {
+			w.close()
+		}
+	}()
+	binary, shop := o.Binary, ""
+	var prepare errgroup.Group
+	prepare.Go(func() (err error) {
+		if binary == "" {
+			binary, err = build(ctx, o, "cmd/txsvc")
+		}
+		if err == nil {
+			shop, err = build(ctx, o, "test/faults/shop")
+		}
+		return err
+	})
+	prepare.Go(func() error { return w.startStack(ctx, o) })
+	if err = prepare.Wait(); err != nil {
+		return nil, err
+	}
+	if err = w.prepareStack(ctx); err != nil {
+		return nil, err
+	}
+	if o.needs("crowded-crash") {
+		if err = w.crowd(ctx, o.Messages, o.Rows); err != nil {
+			return nil, err
+		}
+	}
+	return w, w.startReplicas(ctx, o, binary, shop)
+}
+
+func (w *world) close() {
+	for i := len(w.closers) - 1; i >= 0; i-- {
+		w.closers[i]()
+	}
+	w.closers = nil
+}
+
+func (w *world) atClose(f func()) { w.closers = append(w.closers, f) }
+
+// build builds a command of this module with failpoints, and returns the path of the binary.
+func build(ctx context.Context, o Options, command string) (string, error) {
+	path := filepath.Join(o.Dir, filepath.Base(command))
+	args := []string{"build", "-tags", "failpoints", "-o", path}
+	if o.Race {
+		args = append(args, "-race")
+	}
+	out, err := exec.CommandContext(ctx, "go", append(args, "github.com/txsvc/txsvc/"+command)...).CombinedOutput()
+	if err != nil {
+		return "", fmt.Errorf("building %s: %w\n%s", command, err, out)
+	}
+	return path, nil
+}
+
+// startStack starts the stack. PostgreSQL has its default durability, because the suite often stops it without a checkpoint.
+func (w *world) startStack(ctx context.Context, o Options) error {
+	dir := filepath.Join(o.Dir, "stack")
+	if o.needs("disk-full") {
+		disk, err := mountSmallDisk(ctx, filepath.Join(dir, "rocketmq", devstack.BrokerName(1), "store"))
+		if err != nil {
+			return err
+		}
+		w.disk = disk
+		w.atClose(disk.unmount)
+	}
+	var err error
+	w.stack, err = devstack.Start(ctx, devstack.Options{
+		Dir: dir, Brokers: brokerCount, WholeChecksums: true,
+		PostgresConfig: map[string]string{"max_connections": "300", "checkpoint_timeout": "60s", "max_wal_size": "2GB"},
+		JavaOptions:    []string{"-XX:TieredStopAtLevel=1", "-XX:NewRatio=1"},
+		ClassArchive:   true,
+		Progress:       func(step string) { w.log.InfoContext(ctx, step) },
+	})
+	if err != nil {
+		return err
+	}
+	w.atClose(w.stack.Kill)
+	if o.needs("quorum-late", "election") {
+		if err := w.startGroup(ctx); err != nil {
+			return err
+		}
+	}
+	if w.proxy, err = w.stack.StartProxy(ctx); err != nil {
+		return err
+	}
+	if w.slave, err = w.stack.IdleSlave(slaveOf); err != nil {
+		return err
+	}
+	if o.needs("slave-takes-over") {
+		if w.standIn, w.standInAddr, err = w.stack.StandIn(takenOver); err != nil {
+			return err
+		}
+	}
+	w.primary = w.stack.Server()
+	w.standby, err = w.stack.Standby()
+	return err
+}
+
+func (w *world) prepareStack(ctx context.Context) error {
+	if err := migrations.Up(ctx, w.stack.DatabaseURL(), migrations.Core, migrations.Example); err != nil {
+		return err
+	}
+	var err error
+	if w.db, err = w.openPool(ctx, w.stack.EitherURL(), tables(kinds)+shopTables); err != nil {
+		return err
+	}
+	if w.mq, err = w.connect(ctx, readerGroup); err != nil {
+		return err
+	}
+	w.atClose(func() { _ = w.mq.Close(context.Background()) })
+	for _, topic := range append(slices.Collect(maps.Keys(topics())), shopTopic, proxiedTopic, scratchTopic) {
+		if err := w.mq.Admin().CreateTopic(ctx, topic, queues); err != nil {
+			return fmt.Errorf("creating topic %s: %w", topic, err)
+		}
+	}
+	if err := w.prepareProxied(ctx); err != nil {
+		return fmt.Errorf("preparing the service behind the proxy: %w", err)
+	}
+	if w.group == nil {
+		return nil
+	}
+	return retry(ctx, restartLimit, func() error { return w.group.HaveTopics(proxiedTopic, scratchTopic) })
+}
+
+// openPool connects to a database, and creates the business tables there.
+func (w *world) openPool(ctx context.Context, url, tables string) (*pgxpool.Pool, error) {
+	db, err := pgxpool.New(ctx, url)
+	if err != nil {
+		return nil, err
+	}
+	w.atClose(db.Close)
+	if _, err = db.Exec(ctx, tables); err != nil {
+		return nil, fmt.Errorf("creating the business tables: %w", err)
+	}
+	return db, nil
+}
+
+// connect returns a client of the brokers in the producer group.
+func (w *world) connect(ctx context.Context, group string) (*remoting.Client, error) {
+	c, err := remoting.New(remoting.Config{Nameservers: w.stack.Nameservers(), Group: group, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		return nil, err
+	}
+	return c, c.Start(ctx)
+}
+
+func (w *world) startReplicas(ctx context.Context, o Options, binary, shop string) error {
+	config := filepath.Join(w.dir, "kinds.yaml")
+	var err error
+	if w.party, err = w.newParty(ctx, o.External); err != nil {
+		return err
+	}
+	w.atClose(w.party.kill)
+	if err := os.WriteFile(config, []byte(configuration()+w.party.externalKinds()), 0o600); err != nil {
+		return err
+	}
+	brokers, err := w.brokerAddresses(ctx)
+	if err != nil {
+		return err
+	}
+	// All processes get their ports before the first one starts. A new process holds every open socket for an instant, and that
+	// may be the socket with which freePort tests a port.
+	for i := range replicaCount {
+		r, err := w.newReplica(ctx, partReplica(i), binary, config, brokers)
+		if err != nil {
+			return err
+		}
+		w.replicas = append(w.replicas, r)
+	}
+	if w.shop, err = w.newShop(ctx, shop, o.besideRate(), brokers); err != nil {
+		return err
+	}
+	if w.proxied, err = w.newProxied(ctx, binary); err != nil {
+		return err
+	}
+	if w.foreign, err = w.newForeign(ctx, binary, config); err != nil {
+		return err
+	}
+	all := append(w.beside(), w.replicas...)
+	w.atClose(func() { each(all, (*replica).kill); w.foreign.kill() })
+	if err := startAll(ctx, all); err != nil {
+		return err
+	}
+	for _, r := range all {
+		if err := retry(ctx, settleLimit, func() error { return r.answers(ctx, "/readyz") }); err != nil {
+			return fmt.Errorf("%s is not ready: %w", r.name, err)
+		}
+	}
+	w.party.urls = w.urls()
+	return w.party.start()
+}
+
+// brokerAddresses returns the real addresses of the brokers by name.
+func (w *world) brokerAddresses(ctx context.Context) (map[string]string, error) {
+	route, err := w.mq.RefreshRoute(ctx, scratchTopic)
+	if err != nil {
+		return nil, err
+	}
+	addresses := make(map[string]string)
+	for _, q := range route.Queues {
+		addresses[q.Broker] = q.Addr
+	}
+	delete(addresses, groupName)
+	if len(addresses) != brokerCount {
+		return nil, fmt.Errorf("the name server knows %d brokers, want %d", len(addresses), brokerCount)
+	}
+	maps.Copy(addresses, w.groupLinks())
+	if w.standIn != nil {
+		addresses[linkStandIn] = w.standInAddr
+	}
+	return addresses, nil
+}
+
+// newProcess returns a process with a port and a link to the database.
+func (w *world) newProcess(ctx context.Context, name, binary string) (r *replica, err error) {
+	r = &replica{name: name, binary: binary, log: filepath.Join(w.dir, name+".log"), links: make(map[string]*link)}
+	if r.listen, err = freePort(ctx); err != nil {
+		return nil, err
+	}
+	r.env = []string{"TXSVC_DRAIN_DELAY=1s", "TXSVC_LISTEN=" + r.listen, "GORACE=halt_on_error=1"}
+	r.links[linkDatabase], err = w.newLink(ctx, w.databaseAddr(), nil)
+	return r, err
+}
+
+// databaseAddr returns the address of the first database server.
+func (w *world) databaseAddr() string { return fmt.Sprint("127.0.0.1:", w.stack.Server().Port()) }
+
+// databaseURL returns the URL of the database behind the link.
+func (w *world) databaseURL(l *link) string {
+	return strings.Replace(w.stack.DatabaseURL(), w.databaseAddr(), l.addr(), 1) + "&pool_max_conns=24"
+}
+
+// newReplica returns a replica with a link to each server. The link to the name server replaces the brokers' addresses by those of
+// their links.
+func (w *world) newReplica(ctx context.Context, name, binary, config string, brokers map[string]string) (*replica, error) {
+	r, err := w.newProcess(ctx, name, binary)
+	if err != nil {
+		return nil, err
+	}
+	var replacements [][2][]byte
+	for name, addr := range brokers {
+		if r.links[name], err = w.newLink(ctx, addr, nil); err != nil {
+			return nil, err
+		}
+		replacements = append(replacements, [2][]byte{[]byte(`"` + addr + `"`), []byte(`"` + r.links[name].addr() + `"`)})
+	}
+	proxied := func(body []byte) []byte {
+		for _, pair := range replacements {
+			body = bytes.ReplaceAll(body, pair[0], pair[1])
+		}
+		return body
+	}
+	if r.links[linkNameserver], err = w.newLink(ctx, w.stack.Nameservers()[0], proxied); err != nil {
+		return nil, err
+	}
+	r.links[linkOther], err = w.newLink(ctx, w.stack.Nameservers()[0], func(body []byte) []byte {
+		if name := r.hidden.Load(); name != nil {
+			return hide(proxied(body), r.links[*name].addr())
+		}
+		return proxied(body)
+	})
+	if err != nil {
+		return nil, err
+	}
+	r.env = append(r.env,
+		"TXSVC_DATABASE_URL="+w.databaseURL(r.links[linkDatabase]), "TXSVC_NAMESERVERS="+r.links[linkNameserver].addr()+","+r.links[linkOther].addr(),
+		"TXSVC_ROCKETMQ_GROUP="+group, "TXSVC_CONFIG="+config, externalSecret, "TXSVC_CHECK_URL_ALLOW=127.0.0.1",
+	)
+	return r, nil
+}
+
+func (w *world) newLink(ctx context.Context, target string, rewrite func([]byte) []byte) (*link, error) {
+	l, err := newLink(ctx, target, rewrite)
+	if err == nil {
+		w.atClose(l.close)
+	}
+	return l, err
+}
+
+func (w *world) urls() []string {
+	urls := make([]string, len(w.replicas))
+	for i, r := range w.replicas {
+		urls[i] = r.url()
+	}
+	return urls
+}
+
+// unasked returns descriptions of all unexpected exits of replicas since the last call. Each counts as a violation.
+func (w *world) unasked() []string {
+	var ends []string
+	for _, r := range slices.Concat(w.replicas, w.beside(), []*replica{w.foreign}) {
+		ends = append(ends, r.unasked()...)
+	}
+	return ends
+}
+
+// restartLimit is how long a server may take to start, stop or elect a leader. It allows for a busy machine on which the name
+// server is down, too.
+const restartLimit = 6 * time.Minute
+
+// startBroker starts the broker even if the suite is interrupted, because the round's check needs all servers. All other restarts
+// ignore interrupts for the same reason.
+func (w *world) startBroker(i int) error { return startProcess(w.stack.Broker(i)) }
+
+func startProcess(p *devstack.Process) error {
+	ctx, cancel := context.WithTimeout(context.Background(), restartLimit)
+	defer cancel()
+	return p.Start(ctx)
+}
+
+// exec runs statements without the proxies. It retries, because the database may have just restarted.
+func (w *world) exec(ctx context.Context, statements ...string) error {
+	for _, sql := range statements {
+		if err := retry(ctx, 10*time.Second, func() error { _, err := w.db.Exec(ctx, sql); return err }); err != nil {
+			return fmt.Errorf("%s: %w", sql, err)
+		}
+	}
+	return nil
+}
+
+// retry calls try until it succeeds or the limit is over.
+func retry(ctx context.Context, limit time.Duration, try func() error) error {
+	deadline := time.Now().Add(limit)
+	for {
+		err := try()
+		if err == nil || time.Now().After(deadline) || ctx.Err() != nil {
+			return err
+		}
+		pause.For(ctx, 100*time.Millisecond)
+	}
+}
+
+func plural(n int, what string) string {
+	if n == 1 {
+		return "1 " + what
+	}
+	return fmt.Sprintf("%d %ss", n, strings.TrimSuffix(what, "s"))
+}

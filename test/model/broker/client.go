@@ -1,0 +1,345 @@
+package broker
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/model/world"
+)
+
+// Client is the connection of one process to the brokers. It implements txn.Broker and the interfaces of package delivery. It is
+// safe for concurrent use.
+type Client struct {
+	// Checkback is called in a new goroutine when a broker asks about a half message.
+	Checkback func(m txn.Message, h txn.Half)
+	// Credulous is a bug for tests: End trusts offsets on any connection. It reads the half message only before a commit with offsets
+	// from a row or a check-back.
+	Credulous bool
+
+	cluster *Cluster
+	w       *world.World
+	life    *world.Life
+	prefix  string
+	made    atomic.Int64
+	breaks  map[string]uint64 // by broker: how often the connection has broken; the cluster's mutex guards it
+}
+
+// usual is the longest network delay of a request or a reply if there is no fault.
+const usual = 2 * time.Millisecond
+
+// NewUniqKey returns a fresh UNIQ_KEY.
+func (c *Client) NewUniqKey() string { return c.prefix + pad(strconv.FormatInt(c.made.Add(1), 10), 12) }
+
+// question calls c.exchange for a read-only request. Such a request changes nothing, so a missing reply is not reported as "maybe
+// sent".
+func (c *Client) question(ctx context.Context, to, what, about string, execute func(b *broker) (answer, error)) (answer, error) {
+	a, err := c.exchange(ctx, to, what, about, bounds{}, execute)
+	if txn.IsMaybeSent(err) {
+		err = unanswered(to)
+	}
+	return a, err
+}
+
+// bounds say when a request must not be written any more.
+type bounds struct {
+	writeBefore time.Time // zero: no limit
+	over        uint64    // the only connection that may be used; 0: any
+}
+
+// exchange sends a request and returns the broker's answer. The broker executes the request while it holds the cluster's mutex.
+// By then, the caller may have given up or be dead.
+func (c *Client) exchange(ctx context.Context, to, what, about string, only bounds, execute func(b *broker) (answer, error)) (answer, error) {
+	cl := c.cluster
+	roll := c.w.Roll(c.life.Name, what, about+to)
+	faulty := cl.faulty(roll)
+	wait := roll.Within(usual)
+	if faulty && roll.Chance(.2) { // the client has to connect first
+		wait = roll.Within(2 * time.Second)
+	}
+	written := world.Sleep(ctx, wait)
+	if faulty && roll.Chance(.05) {
+		long := roll.Within(2 * cl.config.Timing.Lease())
+		c.w.Trace(c.life.Name, "is stopped for %v before %s %s", long, what, about)
+		c.life.Stop(long)
+	}
+	if !c.life.Pass(what) || !written || ctx.Err() != nil || !only.writeBefore.IsZero() && time.Now().After(only.writeBefore) {
+		return answer{}, notSent(to)
+	}
+	cl.mu.Lock()
+	b := cl.brokers[to]
+	if b == nil || b.down || only.over != 0 && only.over != c.connection(b) {
+		cl.mu.Unlock()
+		return answer{}, notSent(to)
+	}
+	cut, stopped := b.cut, time.Until(b.stopped)
+	cl.mu.Unlock()
+	way, back := roll.Within(usual), roll.Within(usual)
+	if !faulty && stopped <= 0 {
+		if a, err, ok := c.atOnce(b, cut, what, way, back, execute); ok {
+			return a, err
+		}
+		way = 0
+	}
+	replies := make(chan reply, 1)
+	frame := frame{cluster: cl, b: b, cut: cut, execute: execute, replies: replies, back: back}
+	fate := roll.Below(5)
+	switch {
+	case !faulty:
+	case fate == 0: // the request gets lost together with its connection
+		c.w.Trace(c.life.Name, "%s %s: the frame is lost", what, about)
+		cl.mu.Lock()
+		c.breaks[to]++
+		cl.mu.Unlock()
+		return answer{}, c.missing(ctx, to, what, cut, roll.Between(usual, cl.config.Timing.ArriveWithin))
+	case fate == 1: // the broker executes the request, and its answer gets lost
+		c.w.Trace(c.life.Name, "%s %s: the reply will be lost", what, about)
+		frame.replies = nil
+	default: // the request is slow
+		way = roll.Within(cl.config.Timing.ArriveWithin)
+		frame.queue = roll.Within(cl.config.Timing.BrokerQueue * 5 / 4)
+		c.w.Trace(c.life.Name, "%s %s: the frame is executed in %v", what, about, way+frame.queue)
+	}
+	frame.wake = roll.Within(usual)
+	if roll.Chance(.5) {
+		frame.wake = roll.Within(cl.config.Timing.BrokerQueue)
+	}
+	c.w.After(way, frame.arrive)
+	var timeout <-chan time.Time
+	if frame.replies == nil {
+		timer := time.NewTimer(way + frame.queue + roll.Within(cl.config.Timing.ArriveWithin))
+		defer timer.Stop()
+		timeout = timer.C
+	}
+	select {
+	case r := <-replies:
+		if !c.life.Pass(what) {
+			return answer{}, replyMissing(to)
+		}
+		return r.answer, r.err
+	case <-timeout:
+	case <-cut:
+	case <-ctx.Done():
+	case <-c.life.Dead():
+	}
+	c.life.Pass(what)
+	return answer{}, replyMissing(to)
+}
+
+// atOnce executes a request in the caller's goroutine, which is the fast path for most requests. If the broker was paused in the
+// meantime, nothing is executed and ok is false.
+func (c *Client) atOnce(b *broker, cut chan struct{}, what string, way, back time.Duration, execute func(b *broker) (answer, error)) (a answer, err error, ok bool) { //nolint:revive,staticcheck // ok comes last
+	time.Sleep(way)
+	c.cluster.mu.Lock()
+	switch {
+	case b.down || b.cut != cut:
+		c.cluster.mu.Unlock()
+		c.life.Pass(what)
+		return answer{}, replyMissing(b.name), true
+	case time.Until(b.stopped) > 0:
+		c.cluster.mu.Unlock()
+		return answer{}, nil, false
+	}
+	a, err = execute(b)
+	c.cluster.mu.Unlock()
+	time.Sleep(back)
+	if !c.life.Pass(what) {
+		return answer{}, replyMissing(b.name), true
+	}
+	return a, err, true
+}
+
+func (c *Client) missing(ctx context.Context, to, what string, cut <-chan struct{}, after time.Duration) error {
+	timer := time.NewTimer(after)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-cut:
+	case <-ctx.Done():
+	case <-c.life.Dead():
+	}
+	c.life.Pass(what)
+	return replyMissing(to)
+}
+
+type answer struct {
+	half    txn.Half
+	message txn.Message
+	count   int
+	reach   txn.Reach
+}
+
+type reply struct {
+	answer
+	err error
+}
+
+// frame is a request on its way to the broker.
+type frame struct {
+	cluster     *Cluster
+	b           *broker
+	cut         chan struct{} // closed when the broker goes down
+	queue, back time.Duration
+	wake        time.Duration // delay between the end of a broker's pause and the execution of the request
+	execute     func(b *broker) (answer, error)
+	replies     chan<- reply
+}
+
+// arrive puts the frame into the broker's queue of requests. The broker drops requests that wait too long.
+func (f *frame) arrive() {
+	if f.queue > f.cluster.config.Timing.BrokerQueue {
+		f.reply(reply{err: busy(f.b.name)})
+		return
+	}
+	if f.queue > 0 {
+		time.Sleep(f.queue)
+	}
+	f.cluster.mu.Lock()
+	for wait := time.Until(f.b.stopped); wait > 0; wait = time.Until(f.b.stopped) {
+		f.cluster.mu.Unlock()
+		time.Sleep(wait + f.wake)
+		f.cluster.mu.Lock()
+	}
+	if f.b.down || f.b.cut != f.cut {
+		f.cluster.mu.Unlock()
+		return
+	}
+	a, err := f.execute(f.b)
+	f.cluster.mu.Unlock()
+	f.reply(reply{a, err})
+}
+
+func (f *frame) reply(r reply) {
+	if f.replies != nil {
+		time.Sleep(f.back)
+		f.replies <- r
+	}
+}
+
+// SendHalf stores a half message; see txn.Broker.
+func (c *Client) SendHalf(ctx context.Context, m txn.Message) (txn.Half, error) {
+	sent := time.Now().Truncate(time.Millisecond)
+	a, err := c.exchange(ctx, m.Queue.Broker, "half", m.TxID, bounds{}, func(b *broker) (answer, error) {
+		if m.TxID != "" && c.cluster.closed[m.Queue] {
+			return answer{}, noQueue(m.Queue)
+		}
+		h := c.cluster.storeHalf(b, m, sent)
+		h.Connection = c.connection(b)
+		return answer{half: h}, nil
+	})
+	if c.w.Tracing() && m.TxID != "" {
+		c.w.Trace(c.life.Name, "SendHalf %s %s to %s: %v", m.TxID, m.UniqKey, m.Queue, err)
+	}
+	return a.half, err
+}
+
+// Send sends a message that becomes visible without END_TRANSACTION.
+func (c *Client) Send(ctx context.Context, m txn.Message, writeBefore time.Time) error {
+	return c.SendBatch(ctx, []txn.Message{m}, writeBefore)
+}
+
+// SendBatch is like Send for several messages of one queue.
+func (c *Client) SendBatch(ctx context.Context, messages []txn.Message, writeBefore time.Time) error {
+	messages = slices.Clone(messages)
+	q := messages[0].Queue
+	_, err := c.exchange(ctx, q.Broker, "send", messages[0].TxID, bounds{writeBefore: writeBefore}, func(b *broker) (answer, error) {
+		if c.cluster.closed[q] {
+			return answer{}, noQueue(q)
+		}
+		for _, m := range messages {
+			c.cluster.show(b, m)
+		}
+		c.cluster.sync(b)
+		return answer{}, nil
+	})
+	for _, m := range messages {
+		if err == nil {
+			c.cluster.watch.Confirmed(m)
+		}
+		if c.w.Tracing() {
+			c.w.Trace(c.life.Name, "Send %s %s to %s: %v", m.TxID, m.UniqKey, q, err)
+		}
+	}
+	return err
+}
+
+// Size returns how much of a batch's size limit a message uses.
+func (*Client) Size(m *txn.Message) int { return len(m.Body) + 100 }
+
+// Visible counts the copies of a message; see delivery. Messages in the index are certainly there. If the index may have a hole,
+// because it does not know the half message either, or if it may be off, Visible also reads the queue.
+func (c *Client) Visible(ctx context.Context, m txn.Message, first int64, _ time.Time, indexed bool) (int, error) {
+	a, err := c.question(ctx, m.Queue.Broker, "visible", m.TxID, func(b *broker) (answer, error) {
+		now := time.Now()
+		inIndex, inQueue := 0, 0
+		for _, shown := range b.copies {
+			if shown.UniqKey != m.UniqKey {
+				continue
+			}
+			if c.cluster.isIndexed(b, shown.place) {
+				inIndex++
+			}
+			if !shown.queued.After(now) && shown.Queue == m.Queue {
+				inQueue++
+			}
+		}
+		complete := slices.ContainsFunc(b.halves, func(h *half) bool {
+			return h.offset == first && h.message.UniqKey == m.UniqKey && c.cluster.isIndexed(b, h.place)
+		})
+		if inIndex > 0 || indexed && complete {
+			return answer{count: inIndex}, nil
+		}
+		return answer{count: inQueue}, nil
+	})
+	if a.count > 0 {
+		c.cluster.watch.Confirmed(m)
+	}
+	if c.w.Tracing() {
+		c.w.Trace(c.life.Name, "Visible %s %s (by the index: %t): %d, %v", m.TxID, m.UniqKey, indexed, a.count, err)
+	}
+	return a.count, err
+}
+
+// Probe returns when the broker has answered a request that was sent after the call began.
+func (c *Client) Probe(ctx context.Context, name string) error {
+	_, err := c.question(ctx, name, "probe", "", func(*broker) (answer, error) { return answer{}, nil })
+	return err
+}
+
+// Reach reports how far the broker has come with indexing a half message; see txn.Reach. The index is asked by UNIQ_KEY, but the
+// queue only by its length, so another half message can stand in for one that a power cut has taken.
+func (c *Client) Reach(ctx context.Context, h txn.Half) (txn.Reach, error) {
+	a, err := c.question(ctx, h.Broker, "reach", "", func(b *broker) (answer, error) {
+		if h.QueueOffset >= int64(len(b.halves)) {
+			return answer{}, nil
+		}
+		switch entry := b.halves[h.QueueOffset]; {
+		case entry.gone:
+		case entry.message.UniqKey == h.UniqKey && c.cluster.isIndexed(b, entry.place):
+			return answer{reach: txn.ReachIndex}, nil
+		case !entry.queued.After(time.Now()):
+			return answer{reach: txn.ReachQueue}, nil
+		}
+		return answer{}, nil
+	})
+	return a.reach, err
+}
+
+// TxID returns the id of the transaction to which the half message belongs.
+func (c *Client) TxID(h txn.Half) string {
+	c.cluster.mu.Lock()
+	defer c.cluster.mu.Unlock()
+	if b := c.cluster.brokers[h.Broker]; h.QueueOffset >= 0 && h.QueueOffset < int64(len(b.halves)) {
+		return b.halves[h.QueueOffset].message.TxID
+	}
+	return ""
+}
+
+// Stores always returns true: these brokers store every message as safely as configured.
+func (*Client) Stores(string) bool { return true }
+
+// Brokers returns the names of the masters.
+func (c *Client) Brokers() []string { return slices.Clone(c.cluster.config.Brokers) }

@@ -1,0 +1,294 @@
+package database
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/model/world"
+)
+
+// Config has the settings of a database.
+type Config struct {
+	Timing txn.Timing
+	Skew   time.Duration // how far the database's clock is ahead of the service's
+	Faults float64       // the share of statements with a fault
+	Local  time.Duration // the longest time of a local transaction, without waiting for locks
+	Slow   float64       // the share of local transactions that take as long as their timeout, or longer
+	Old    time.Duration // for this long after the start, a replica of an older version keeps the others from tracking rows
+}
+
+// Watch is notified at the moment when a row changes. Delivered is called when an explicit row gets its delivered mark, or when
+// the watermark passes a tracked row.
+type Watch interface {
+	Committed(r Row)
+	Delivered(r Row)
+	Routed(r Row) // a published message is about to be sent to r.Route, or gets a row with it
+	Rerouted(r Row)
+	RolledBack(r Row) // a prepared row was rolled back
+}
+
+// Broken has bugs that a test can turn on, to see whether the model finds them.
+type Broken struct {
+	Fence      bool // a fenced attempt can replace an abandoned row
+	Lease      bool // rows are claimed although somebody holds their lease
+	FirstLease bool // the row of a request begins without a lease
+	Gaps       bool // claims of a line skip rows that cannot be claimed
+	Ahead      bool // a row is claimed although others are before it in its line
+	LineLock   bool // places in the line are assigned without the line's lock
+	Adopt      bool // rows are adopted although their first lease has not ended and their process is alive
+	Ceiling    bool // rows beyond the ceiling are tracked
+	Twice      bool // a row that was rolled back can be decided again
+	Early      bool // rows expire too early
+	Mark       bool // rows are tracked although the watermark has passed them
+	Exceptions bool // the exceptions of a dead process are not adopted
+	Doubt      bool // the service relies on rows that a crash can still undo
+	Token      bool // published messages are taken although another process has taken some since they were read
+	Unsent     bool // the published messages that a dead process was sending count as not sent
+	Overtake   bool // ordered rows do not wait for published messages
+}
+
+// Row is a row of txsvc.transactions or txsvc.published. A tracked row always says that its message is pending, even if the
+// watermark of its process says that the message is visible.
+type Row struct {
+	txn.Transaction
+	Tracked  bool
+	Message  txn.Message
+	Half     txn.Half // the attempt's half message; if Outbox is set, its offsets are txn.NoHalf
+	Fenced   []string
+	Outbox   bool
+	Line     int64
+	Epoch    int64
+	Attempts int
+	DueAt    time.Time // when a prepared row can next be claimed, to ask its participant or to expire it
+	AskedAt  time.Time // when the participant was last asked
+	Asked    int       // how many times the participant was asked
+	Lease    time.Time // when the lease ends, by the database's clock; zero: none. A tracked row is leased to its process
+}
+
+// Database is the server. It is safe for concurrent use.
+type Database struct {
+	w      *world.World
+	config Config
+	watch  Watch
+	broken Broken
+
+	mu        sync.Mutex
+	rows      map[string]*Row
+	place     int64
+	era       *era
+	down      bool
+	producers map[string]producer // by the prefix of the process's UNIQ_KEYs
+	listeners map[*Store]func()
+	unflushed []func() // undo functions for writes that are not on the disk yet; Crash calls them
+	early     []Row    // rows that others can see before they are on the disk
+
+	topics    map[string]txn.DeclaredTopic
+	published map[int64]*Row // txsvc.published, by place, which is in Row.Line
+	senders   map[string]sender
+	token     int64         // the last token of a sender
+	changed   chan struct{} // closed and replaced when published or senders change
+}
+
+// era is the time between two crashes. Locks end with it.
+type era struct {
+	over  chan struct{}
+	keys  map[string]*lock // by id: held by open transactions that have written the row
+	lines map[string]*lock // by topic and shard key
+}
+
+// lock is a held lock with its waiters, which get it in the order of their arrival.
+type lock struct{ waiting []chan struct{} }
+
+func newEra() *era {
+	return &era{over: make(chan struct{}), keys: make(map[string]*lock), lines: make(map[string]*lock)}
+}
+
+func (e *era) isOver() bool {
+	select {
+	case <-e.over:
+		return true
+	default:
+		return false
+	}
+}
+
+// New returns an empty database.
+func New(w *world.World, config Config, watch Watch) *Database {
+	d := &Database{
+		w: w, config: config, watch: watch, rows: make(map[string]*Row), era: newEra(),
+		producers: make(map[string]producer), listeners: make(map[*Store]func()),
+		topics: make(map[string]txn.DeclaredTopic), published: make(map[int64]*Row), senders: make(map[string]sender), changed: make(chan struct{}),
+	}
+	d.producers["old"] = producer{format: 1, seen: d.now().Add(config.Old - oldSeen)}
+	return d
+}
+
+var (
+	errCrashed = errors.New("the database crashed")
+	errTimeout = errors.New("it took too long")
+	errTaken   = errors.New("the id has a row")
+	errFenced  = errors.New("the id's row cannot be replaced")
+)
+
+// Break returns the switches that turn on deliberate bugs. Set them before the database is used.
+func (d *Database) Break() *Broken { return &d.broken }
+
+// now returns the time of the database's clock, like clock_timestamp.
+func (d *Database) now() time.Time { return time.Now().Add(d.config.Skew) }
+
+// take acquires the lock for the key. It returns errTimeout after the duration wait, or errCrashed if the server crashes.
+func (d *Database) take(e *era, locks map[string]*lock, key string, wait time.Duration) error {
+	d.mu.Lock()
+	if e.isOver() {
+		d.mu.Unlock()
+		return errCrashed
+	}
+	held := locks[key]
+	if held == nil {
+		locks[key] = &lock{}
+		d.mu.Unlock()
+		return nil
+	}
+	turn := make(chan struct{})
+	held.waiting = append(held.waiting, turn)
+	d.mu.Unlock()
+	timer := time.NewTimer(wait)
+	defer timer.Stop()
+	select {
+	case <-turn:
+		return nil
+	case <-e.over:
+		return errCrashed
+	case <-timer.C:
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	i := slices.Index(held.waiting, turn)
+	if i < 0 {
+		return nil
+	}
+	held.waiting = slices.Delete(held.waiting, i, i+1)
+	return errTimeout
+}
+
+// release passes the lock to its first waiter, or frees it. The caller holds the mutex.
+func release(locks map[string]*lock, key string) {
+	held := locks[key]
+	if len(held.waiting) == 0 {
+		delete(locks, key)
+		return
+	}
+	close(held.waiting[0])
+	held.waiting = held.waiting[1:]
+}
+
+// Crash kills the server. It rolls back everything that has not committed, and loses delivered marks that were not flushed. It
+// returns false if the server was down.
+func (d *Database) Crash() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.down {
+		return false
+	}
+	d.down = true
+	close(d.era.over)
+	for _, undo := range slices.Backward(d.unflushed) {
+		undo()
+	}
+	d.unflushed, d.early = nil, nil
+	return true
+}
+
+// Restart starts the server again.
+func (d *Database) Restart() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.down, d.era = false, newEra()
+	d.w.Trace("database", "starts again")
+}
+
+// Rows returns all transactions, sorted by id, with the state of their messages, and then the published messages that wait.
+func (d *Database) Rows() []Row {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	rows := make([]Row, 0, len(d.rows))
+	for _, r := range d.sorted() {
+		row := *r
+		row.Transaction = d.read(r)
+		rows = append(rows, row)
+	}
+	for _, topic := range sortedKeys(d.topics) {
+		for _, r := range d.publishedIn(topic) {
+			rows = append(rows, *r)
+		}
+	}
+	return rows
+}
+
+// sorted returns the rows sorted by id. The caller holds the mutex.
+func (d *Database) sorted() []*Row {
+	rows := make([]*Row, 0, len(d.rows))
+	for _, r := range d.rows {
+		rows = append(rows, r)
+	}
+	slices.SortFunc(rows, func(a, b *Row) int { return strings.Compare(a.ID, b.ID) })
+	return rows
+}
+
+// pending reports whether the row is explicit and its message is pending. Row.held is the same, but includes tracked rows.
+func (r *Row) pending() bool { return r.held() && !r.Tracked }
+
+func (r *Row) held() bool { return r.Delivery == txn.DeliveryPending }
+
+// due reports whether a pending row can be delivered. The caller holds the mutex.
+func (d *Database) due(r *Row) bool { return r.pending() && d.free(r) }
+
+// free reports whether the row is pending, not parked, and not leased. The caller holds the mutex.
+func (d *Database) free(r *Row) bool {
+	return r.held() && !r.Parked && (d.broken.Lease || !r.Lease.After(d.now()))
+}
+
+// ahead returns the pending rows and the published messages that are before this row in its line.
+func (d *Database) ahead(r *Row) (before []*Row) {
+	add := func(other *Row) {
+		if other.Ordered && other.pending() && other.Topic == r.Topic && other.ShardKey == r.ShardKey && other.Line < r.Line {
+			before = append(before, other)
+		}
+	}
+	for _, other := range d.rows {
+		add(other)
+	}
+	if !d.broken.Overtake {
+		for _, other := range d.published {
+			add(other)
+		}
+	}
+	slices.SortFunc(before, func(a, b *Row) int { return int(a.Line - b.Line) })
+	return before
+}
+
+// forced records that all earlier writes are on the disk. The caller holds the mutex.
+func (d *Database) forced() {
+	early := d.early
+	d.unflushed, d.early = nil, nil
+	for i := range early {
+		d.lasts(&early[i])
+	}
+}
+
+// lasts tells the watch about a committed row that no crash can undo any more.
+func (d *Database) lasts(r *Row) {
+	d.watch.Committed(*r)
+	if r.Tracked && d.isVisible(r) {
+		d.watch.Delivered(*r)
+	}
+}
+
+// isEarly reports whether a crash can still undo the row with this id. The caller holds the mutex.
+func (d *Database) isEarly(id string) bool {
+	return slices.ContainsFunc(d.early, func(r Row) bool { return r.ID == id })
+}

@@ -1,0 +1,206 @@
+package database
+
+import (
+	"slices"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/model/world"
+)
+
+// session is a local transaction on the server. It continues without its client until the server notices that the connection is
+// closed.
+type session struct {
+	d       *Database
+	e       *era
+	a       *txn.Attempt
+	lineKey string
+	row     Row
+	locked  bool // it holds the lock of the id
+	inLine  bool
+}
+
+// last has the options for a local transaction's last statement, which writes the row.
+type last struct {
+	reopens bool // it replaces an abandoned row
+	tracked bool
+}
+
+func (d *Database) open(a *txn.Attempt) (*session, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.down {
+		return nil, errCrashed
+	}
+	return &session{d: d, e: d.era, a: a, lineKey: a.Kind.Topic + " " + a.Request.ShardKey}, nil
+}
+
+// begin takes the lock of the line, if the kind is ordered.
+func (s *session) begin() error {
+	if !s.a.Kind.Ordered || s.d.broken.LineLock {
+		return nil
+	}
+	err := s.d.take(s.e, s.e.lines, s.lineKey, s.a.Kind.Timeout)
+	s.inLine = err == nil
+	return err
+}
+
+// write writes the row, as the last statement. It waits for other transactions with the same id.
+func (s *session) write(l last) error {
+	if err := s.d.take(s.e, s.e.keys, s.a.Request.ID, s.a.Kind.Timeout); err != nil {
+		return err
+	}
+	s.locked = true
+	s.d.mu.Lock()
+	defer s.d.mu.Unlock()
+	there := s.d.rows[s.a.Request.ID]
+	switch {
+	case !l.reopens && there != nil:
+		return errTaken
+	case l.reopens && (there == nil || !there.Abandoned || slices.Contains(there.Fenced, s.a.Half.UniqKey) && !s.d.broken.Fence):
+		return errFenced
+	}
+	s.row = rowOf(s.a, txn.StateCommitted)
+	s.row.Tracked = l.tracked
+	s.row.Lease = s.d.now()
+	if (!outbox(s.a) || l.tracked) && !s.d.broken.FirstLease {
+		s.row.Lease = s.d.now().Add(s.d.config.Timing.Lease())
+	}
+	if l.reopens {
+		s.row.Fenced = there.Fenced
+	}
+	if s.a.Kind.Ordered {
+		s.d.place++
+		s.row.Line = s.d.place
+	}
+	return nil
+}
+
+// commit makes the row visible to other sessions, and returns when the row is on the disk. In a convoy, other sessions can see
+// the row, and get its locks, before it is on the disk.
+func (s *session) commit(w work) error {
+	if w.shares {
+		if err := s.publish(); err != nil {
+			return err
+		}
+	}
+	timer := time.NewTimer(w.commits)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-s.e.over:
+		return errCrashed
+	}
+	if !w.shares {
+		if err := s.publish(); err != nil {
+			return err
+		}
+	}
+	s.d.mu.Lock()
+	defer s.d.mu.Unlock()
+	if s.e.isOver() {
+		return errCrashed
+	}
+	s.d.forced()
+	return nil
+}
+
+// publish makes the row visible to others, and releases its locks.
+func (s *session) publish() error {
+	s.d.mu.Lock()
+	defer s.d.mu.Unlock()
+	if s.e.isOver() {
+		return errCrashed
+	}
+	row, before := s.row, s.d.rows[s.row.ID]
+	s.d.rows[row.ID] = &row
+	s.d.early = append(s.d.early, row)
+	s.d.unflushed = append(s.d.unflushed, func() {
+		if delete(s.d.rows, row.ID); before != nil {
+			s.d.rows[row.ID] = before
+		}
+	})
+	s.end()
+	return nil
+}
+
+// abort rolls the transaction back.
+func (s *session) abort() {
+	s.d.mu.Lock()
+	defer s.d.mu.Unlock()
+	s.end()
+}
+
+func (s *session) end() {
+	if s.locked {
+		release(s.e.keys, s.a.Request.ID)
+	}
+	if s.inLine {
+		release(s.e.lines, s.lineKey)
+	}
+	s.locked, s.inLine = false, false
+}
+
+func rowOf(a *txn.Attempt, state txn.State) Row {
+	now := time.Now().UTC().Truncate(time.Microsecond)
+	r := Row{
+		Transaction: txn.Transaction{
+			ID: a.Request.ID, Tenant: a.Request.Tenant, Kind: a.Kind.Name, State: state, Delivery: txn.DeliveryNone, ShardKey: a.Request.ShardKey,
+			Topic: a.Kind.Topic, Tag: a.Request.Tag, Route: a.Route, MessageID: a.Half.UniqKey,
+			CreatedAt: a.CreatedAt.UTC().Truncate(time.Microsecond), DecidedAt: now, Fingerprint: a.Fingerprint, Ordered: a.Kind.Ordered,
+		},
+		Message: a.Message, Half: a.Half, Outbox: outbox(a), Epoch: 1,
+	}
+	r.Half.Connection = 0 // a row does not store it
+	if state == txn.StateCommitted {
+		r.Delivery = txn.DeliveryPending
+		r.Result = a.Request.Payload
+	}
+	return r
+}
+
+func outbox(a *txn.Attempt) bool { return a.Via == txn.ViaOutbox }
+
+// work has the random durations of a local transaction, and whether it refuses the request.
+type work struct {
+	arrives, takes, commits, back time.Duration
+	refuses                       bool
+	shares                        bool // the transaction is in a convoy, where only the last COMMIT waits for the disk
+}
+
+// Refused is a payload that the local transaction refuses for a business reason.
+const Refused = `"refused"`
+
+func (d *Database) workOf(a *txn.Attempt, roll *world.Roll) work {
+	w := work{
+		arrives: roll.Within(time.Millisecond), takes: roll.Within(d.config.Local), commits: roll.Within(2 * time.Millisecond), back: roll.Within(time.Millisecond),
+		refuses: string(a.Request.Payload) == Refused,
+	}
+	if roll.Chance(d.config.Slow) && !d.w.IsCalm() {
+		w.takes = roll.Within(a.Kind.Timeout * 5 / 4)
+	}
+	if roll.Chance(d.config.Slow/2) && !d.w.IsCalm() {
+		w.commits = roll.Within(2 * fenceWait)
+	}
+	w.shares = a.Kind.Local != Steps && roll.Chance(0.5)
+	return w
+}
+
+// body simulates the kind's own statements by waiting, at most for the kind's timeout.
+func (s *session) body(w work) error {
+	takes := min(w.takes, s.a.Kind.Timeout)
+	timer := time.NewTimer(takes)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-s.e.over:
+		return errCrashed
+	}
+	switch {
+	case w.takes > s.a.Kind.Timeout:
+		return errTimeout
+	case w.refuses:
+		return &txn.Rejection{Message: "refused"}
+	}
+	return nil
+}

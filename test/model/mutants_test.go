@@ -1,0 +1,444 @@
+package model
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/postgres/producers"
+	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/model/broker"
+	"github.com/txsvc/txsvc/test/model/database"
+)
+
+// The types rows and brokers wrap the fakes. A mutant embeds one of them, and overrides methods to add its bug.
+type (
+	rows    struct{ *database.Store }
+	brokers struct{ *broker.Client }
+)
+
+// bug is a service with one bug, and the promise that the bug breaks.
+type bug struct {
+	name, breaks string
+	from         uint64 // the first seed that is tried
+	mutant       mutant
+}
+
+// The model has to find all mutants. Otherwise it would prove nothing.
+var mutants = []bug{
+	{"rolls back without a fence", "final", 400, store(func(s rows) Store { return unfenced{s} })},
+	{"lets a fenced attempt take the row", "final", 3100, breaks(func(b *database.Broken) { b.Fence = true })},
+	{"claims what another holds", "once", 1, breaks(func(b *database.Broken) { b.Lease = true })},
+	{"gives requests no lease", "once", 4600, breaks(func(b *database.Broken) { b.FirstLease = true })},
+	{"takes all for settled", "once", 480, func(_ *model, s *database.Store, c *broker.Client) parts { return parts{s, c, settled{}} }},
+	{"does not look whether a message is visible", "once", 1, mq(func(b brokers) Broker { return blind{b} })},
+	{"takes a missing reply for a request that was not sent", "once", 1, mq(func(b brokers) Broker { return hasty{b} })},
+	{"writes when its lease is over", "once", 1090, mq(func(b brokers) Broker { return late{b} })},
+	{"marks a message delivered before the answer to END_TRANSACTION", "truthful", 1, func(_ *model, s *database.Store, c *broker.Client) parts {
+		return parts{store: s, broker: early{brokers{c}, s}}
+	}},
+	{"compares no fingerprints", "idempotent", 1, store(func(s rows) Store { return forgetful{s} })},
+	{"calls an unknown COMMIT committed", "truthful", 1, store(func(s rows) Store { return hopeful{s} })},
+	{"aborts after an unknown COMMIT", "final", 580, store(func(s rows) Store { return rash{s} })},
+	{"rolls back what is committed", "final", 1, store(func(s rows) Store { return confused{s} })},
+	{"takes each row for the head of its line", "ordered", 200, store(func(s rows) Store { return pushy{s} })},
+	{"claims lines with gaps", "ordered", 1, breaks(func(b *database.Broken) { b.Gaps = true })},
+	{"answers check-backs out of order", "ordered", 980, breaks(func(b *database.Broken) { b.Ahead = true })},
+	{"takes places in line without a lock", "ordered", 1080, breaks(func(b *database.Broken) { b.LineLock = true })},
+
+	{"believes rows that a crash can take back", "truthful", 1, breaks(func(b *database.Broken) { b.Doubt = true })},
+
+	{"decides what was rolled back", "final", 1, breaks(func(b *database.Broken) { b.Twice = true })},
+	{"lets transactions expire before their time", "atomic", 1, breaks(func(b *database.Broken) { b.Early = true })},
+	{"rolls back what its participant has not decided", "final", 1, store(func(s rows) Store { return impatient{s} })},
+	{"takes a decision without an answer for taken", "truthful", 1, store(func(s rows) Store { return trusting{s} })},
+
+	{"does not wait for attempts under way with its watermark", "truthful", 1, processes(func(db producers.Database) producers.Database { return rushed{db} })},
+	{"settles what it has to hand over", "nothing lost", 1, store(func(s rows) Store { return careless{s} })},
+	{"adopts before a lease has passed", "once", 4240, breaks(func(b *database.Broken) { b.Adopt = true })},
+	{"looks once for what a process left", "nothing lost", 520, processes(func(db producers.Database) producers.Database {
+		return once{db, make(map[string]bool)}
+	})},
+	{"tracks rows beyond the ceiling", "truthful", 90, breaks(func(b *database.Broken) { b.Ceiling = true })},
+	{"tracks rows that the watermark has passed", "truthful", 1, breaks(func(b *database.Broken) { b.Mark = true })},
+	{"takes a flush without an answer for written", "nothing lost", 160, processes(func(db producers.Database) producers.Database { return sure{db} })},
+	{"passes what a crash has undone", "nothing lost", 310, processes(func(db producers.Database) producers.Database { return quick{db} })},
+	{"adopts no exceptions", "nothing lost", 520, breaks(func(b *database.Broken) { b.Exceptions = true })},
+	{"passes attempts that take long", "truthful", 1, processes(func(db producers.Database) producers.Database {
+		return passing{db, func(time.Time) bool { return true }}
+	})},
+	{"names an exception once", "truthful", 1, processes(func(db producers.Database) producers.Database {
+		named := make(map[time.Time]bool)
+		return passing{db, func(began time.Time) bool { before := named[began]; named[began] = true; return before }}
+	})},
+	{"forgets a row whose lease was not renewed", "nothing lost", 3070, store(func(s rows) Store { return forgets{s, new(sync.Map)} })},
+}
+
+// featureMutants can only be found by schedules with a feature, so no others are tried.
+var featureMutants = map[feature][]bug{
+	published: {
+		{"takes published messages that another process has taken", "once", 1, breaks(func(b *database.Broken) { b.Token = true })},
+		{"sends again what a dead process was sending", "once", 1, breaks(func(b *database.Broken) { b.Unsent = true })},
+		{"lets rows overtake published messages", "ordered", 1, breaks(func(b *database.Broken) { b.Overtake = true })},
+		{"lets published messages overtake rows", "ordered", 1, store(func(s rows) Store { return overtaking{s} })},
+		{"archives published messages that got no answer", "truthful", 1, store(func(s rows) Store { return archiving{s} })},
+	},
+	powerCuts: {
+		{"commits whatever is at its offsets", "atomic", 1, credulous},
+		{"rolls back whatever is at its offsets", "final", 1090, credulous},
+		{"rolls back because the row says delivered", "nothing lost", 1, store(func(s rows) Store { return complacent{s} })},
+	},
+}
+
+func store(change func(s rows) Store) mutant {
+	return func(_ *model, s *database.Store, c *broker.Client) parts {
+		return parts{store: change(rows{s}), broker: c}
+	}
+}
+
+func mq(change func(b brokers) Broker) mutant {
+	return func(_ *model, s *database.Store, c *broker.Client) parts {
+		return parts{store: s, broker: change(brokers{c})}
+	}
+}
+
+func processes(change func(db producers.Database) producers.Database) mutant {
+	return func(_ *model, s *database.Store, c *broker.Client) parts {
+		s.Through(change)
+		return parts{store: s, broker: c}
+	}
+}
+
+// credulous trusts the offsets of a half message after the broker has started again.
+func credulous(_ *model, s *database.Store, c *broker.Client) parts {
+	c.Credulous = true
+	return parts{store: s, broker: c}
+}
+
+func breaks(what func(b *database.Broken)) mutant {
+	return func(m *model, s *database.Store, c *broker.Client) parts {
+		if m.started == 1 { // set the bug only once: a later write would race with the running processes
+			what(m.database.Break())
+		}
+		return parts{store: s, broker: c}
+	}
+}
+
+// within is the largest number of schedules in which a mutant has to be found. Most need some dozens.
+const within = 5000
+
+func TestMutantsAreFound(t *testing.T) {
+	for _, m := range mutants {
+		t.Run(m.name, func(t *testing.T) { find(t, m, func(uint64) bool { return true }) })
+	}
+	for f, list := range featureMutants {
+		for _, m := range list {
+			t.Run(m.name, func(t *testing.T) { find(t, m, func(seed uint64) bool { return has(seed, f) }) })
+		}
+	}
+}
+
+// find explores the schedules that suit the mutant, until one of them breaks its promise.
+func find(t *testing.T, m bug, suits func(seed uint64) bool) {
+	t.Parallel()
+	for seed, tried := m.from, 0; tried < within; seed++ {
+		if !suits(seed) {
+			continue
+		}
+		tried++
+		r := run(t, seed, false, m.mutant)
+		if i := slices.IndexFunc(r.Violations, func(v string) bool { return strings.HasPrefix(v, m.breaks+":") }); i >= 0 {
+			t.Logf("found after %d schedules, by seed %d: %s", tried, seed, r.Violations[i])
+			return
+		}
+	}
+	t.Errorf("not found in %d schedules", within)
+}
+
+// unfenced answers "rollback" for an id without a row, and writes no fence.
+type unfenced struct{ rows }
+
+func (s unfenced) Decide(ctx context.Context, m txn.Message, h txn.Half) (txn.Resolution, *txn.Transaction, error) {
+	t, err := s.Find(ctx, m.TxID)
+	if errors.Is(err, txn.ErrNotFound) {
+		return txn.ResolutionRollback, &txn.Transaction{ID: m.TxID, Abandoned: true, State: txn.StateRolledBack}, nil
+	}
+	if err != nil || t.Abandoned {
+		return txn.ResolutionUndecided, t, err
+	}
+	return s.rows.Decide(ctx, m, h)
+}
+
+// settled skips the wait for evidence: it always says that no request of an earlier lease holder can still be executed.
+type settled struct{}
+
+func (settled) Settled(string, string, time.Time) (time.Duration, bool) { return 0, true }
+
+func (settled) Indexed(string) bool { return true }
+
+// blind reports every message as not visible.
+type blind struct{ brokers }
+
+func (b blind) Visible(ctx context.Context, m txn.Message, first int64, since time.Time, indexed bool) (int, error) {
+	_, err := b.brokers.Visible(ctx, m, first, since, indexed)
+	return 0, err
+}
+
+// hasty treats a missing reply as "not sent".
+type hasty struct{ brokers }
+
+func (b hasty) End(ctx context.Context, h txn.Half, d txn.Decision, writeBefore time.Time) error {
+	return broker.NotSent(b.brokers.End(ctx, h, d, writeBefore))
+}
+
+func (b hasty) Send(ctx context.Context, m txn.Message, writeBefore time.Time) error {
+	return broker.NotSent(b.brokers.Send(ctx, m, writeBefore))
+}
+
+// late ignores writeBefore, so a process that was paused may send to the broker after its lease has ended.
+type late struct{ brokers }
+
+func (b late) End(ctx context.Context, h txn.Half, d txn.Decision, _ time.Time) error {
+	return b.brokers.End(context.WithoutCancel(ctx), h, d, time.Time{})
+}
+
+func (b late) Send(ctx context.Context, m txn.Message, _ time.Time) error {
+	return b.brokers.Send(context.WithoutCancel(ctx), m, time.Time{})
+}
+
+func (b late) SendBatch(ctx context.Context, messages []txn.Message, _ time.Time) error {
+	return b.brokers.SendBatch(context.WithoutCancel(ctx), messages, time.Time{})
+}
+
+// early marks messages as delivered before it knows that they are.
+type early struct {
+	brokers
+	store *database.Store
+}
+
+func (b early) End(ctx context.Context, h txn.Half, d txn.Decision, writeBefore time.Time) error {
+	if id := b.TxID(h); d == txn.DecisionCommit && id != "" {
+		b.store.MarkDelivered(id, time.Now(), false)
+	}
+	return b.brokers.End(ctx, h, d, writeBefore)
+}
+
+// forgetful treats every request with a known id as a repetition, even if the content differs.
+type forgetful struct {
+	rows
+}
+
+func (s forgetful) Find(ctx context.Context, id string) (*txn.Transaction, error) {
+	t, err := s.rows.Find(ctx, id)
+	if err == nil && !t.Abandoned && ctx.Value(submitting{}) != nil {
+		return nil, txn.ErrNotFound // so that Run finds the row instead
+	}
+	return t, err
+}
+
+func (s forgetful) Run(ctx context.Context, a *txn.Attempt) txn.Outcome {
+	o := s.rows.Run(ctx, a)
+	if o.Kind == txn.OutcomeTaken {
+		t := *o.Transaction
+		t.Fingerprint = a.Fingerprint
+		o.Transaction = &t
+	}
+	return o
+}
+
+// hopeful treats a COMMIT without an answer as committed.
+type hopeful struct{ rows }
+
+func (s hopeful) Run(ctx context.Context, a *txn.Attempt) txn.Outcome {
+	o := s.rows.Run(ctx, a)
+	if o.Kind == txn.OutcomeUnknown {
+		o.Kind, o.Transaction = txn.OutcomeCommitted, &txn.Transaction{
+			ID: a.Request.ID, Kind: a.Kind.Name, State: txn.StateCommitted, Delivery: txn.DeliveryPending, ShardKey: a.Request.ShardKey,
+			Topic: a.Kind.Topic, Route: a.Route, MessageID: a.Half.UniqKey, Fingerprint: a.Fingerprint,
+		}
+		o.Lease = txn.Lease{ID: a.Request.ID, Epoch: 1, WriteBefore: time.Now().Add(time.Second)}
+	}
+	return o
+}
+
+// rash treats a COMMIT without an answer as rolled back.
+type rash struct{ rows }
+
+func (s rash) Run(ctx context.Context, a *txn.Attempt) txn.Outcome {
+	o := s.rows.Run(ctx, a)
+	if o.Kind == txn.OutcomeUnknown {
+		o.Kind, o.Err = txn.OutcomeFailed, txn.DatabaseUnavailable(o.Err, "the database did not answer; nothing was changed")
+	}
+	return o
+}
+
+// confused answers "rollback" instead of "commit".
+type confused struct{ rows }
+
+func (s confused) Decide(ctx context.Context, m txn.Message, h txn.Half) (txn.Resolution, *txn.Transaction, error) {
+	r, t, err := s.rows.Decide(ctx, m, h)
+	if r == txn.ResolutionCommit && ctx.Value(submitting{}) == nil {
+		r = txn.ResolutionRollback
+	}
+	return r, t, err
+}
+
+// impatient answers "rollback" about prepared transactions.
+type impatient struct{ rows }
+
+func (s impatient) Decide(ctx context.Context, m txn.Message, h txn.Half) (txn.Resolution, *txn.Transaction, error) {
+	r, t, err := s.rows.Decide(ctx, m, h)
+	if r == txn.ResolutionPrepared && ctx.Value(submitting{}) == nil {
+		r = txn.ResolutionRollback
+	}
+	return r, t, err
+}
+
+// trusting treats a decision without an answer as carried out.
+type trusting struct{ rows }
+
+func (s trusting) TakeDecisions(ctx context.Context, choices []txn.Choice) ([]txn.Decided, error) {
+	decided, err := s.rows.TakeDecisions(ctx, choices)
+	if err == nil {
+		return decided, nil
+	}
+	for _, c := range choices {
+		t := &txn.Transaction{ID: c.Prepared.ID, Kind: c.Prepared.Kind, Topic: c.Prepared.Topic, ShardKey: c.Prepared.ShardKey, State: txn.StateRolledBack, Delivery: txn.DeliveryNone}
+		if c.Decision == txn.DecisionCommit {
+			t.State, t.Delivery = txn.StateCommitted, txn.DeliveryPending
+		}
+		decided = append(decided, txn.Decided{Transaction: t, Outbox: true, Lease: txn.Lease{ID: t.ID}})
+	}
+	return decided, nil
+}
+
+// pushy does not wait for the transactions before it in the line.
+type pushy struct{ rows }
+
+func (s pushy) Run(ctx context.Context, a *txn.Attempt) txn.Outcome {
+	o := s.rows.Run(ctx, a)
+	o.Head = true
+	return o
+}
+
+// rushed advances the watermark without waiting for attempts that are still running.
+type rushed struct{ producers.Database }
+
+func (r rushed) Write(ctx context.Context, prefix string, w producers.Watermark) (bool, error) {
+	if w.Ceiling.After(w.VisibleBefore) {
+		w.VisibleBefore = w.Ceiling.Add(-time.Second)
+	}
+	return r.Database.Write(ctx, prefix, w)
+}
+
+// passing leaves some exceptions out of watermarks.
+type passing struct {
+	producers.Database
+	leaves func(began time.Time) bool
+}
+
+func (p passing) Write(ctx context.Context, prefix string, w producers.Watermark) (bool, error) {
+	w.Exceptions = slices.DeleteFunc(w.Exceptions, p.leaves)
+	w.VisibleBefore = w.PassedBefore
+	if len(w.Exceptions) > 0 {
+		w.VisibleBefore = w.Exceptions[0]
+	}
+	return p.Database.Write(ctx, prefix, w)
+}
+
+// careless does not hand rows over, although their messages may not be visible.
+type careless struct{ rows }
+
+func (s careless) HandOver(began time.Time) { s.Settle(began) }
+
+// once adopts the rows of a dead process only once, and so misses rows that commit later.
+type once struct {
+	producers.Database
+	looked map[string]bool
+}
+
+func (o once) Silent(ctx context.Context) (gone []string, err error) {
+	all, err := o.Database.Silent(ctx)
+	for _, prefix := range all {
+		if !o.looked[prefix] {
+			o.looked[prefix] = true
+			gone = append(gone, prefix)
+		}
+	}
+	return gone, err
+}
+
+// sure treats a watermark as written although the database did not answer.
+type sure struct{ producers.Database }
+
+func (s sure) Write(ctx context.Context, prefix string, w producers.Watermark) (bool, error) {
+	if tracks, err := s.Database.Write(ctx, prefix, w); err == nil {
+		return tracks, nil
+	}
+	return true, nil
+}
+
+// quick writes watermarks without waiting for the disk, and without checking that the previous one has survived.
+type quick struct{ producers.Database }
+
+func (q quick) Write(ctx context.Context, prefix string, w producers.Watermark) (bool, error) {
+	w.Durable, w.After = false, nil
+	return q.Database.Write(ctx, prefix, w)
+}
+
+// forgets stops tracking a row after Renew, even if Renew has failed to make the row explicit.
+type forgets struct {
+	rows
+	began *sync.Map // Attempt.CreatedAt by transaction id
+}
+
+func (s forgets) Run(ctx context.Context, a *txn.Attempt) txn.Outcome {
+	s.began.Store(a.Request.ID, a.CreatedAt)
+	return s.rows.Run(ctx, a)
+}
+
+func (s forgets) Renew(ctx context.Context, lease txn.Lease) (txn.Lease, bool, error) {
+	lease, held, err := s.rows.Renew(ctx, lease)
+	if began, ok := s.began.Load(lease.ID); ok {
+		s.Settle(began.(time.Time))
+	}
+	return lease, held, err
+}
+
+// overtaking sends published messages without waiting for the pending rows of their line.
+type overtaking struct{ rows }
+
+func (s overtaking) TakePublished(ctx context.Context, topic string, limit int, route func([]txn.Publication)) ([]txn.Publication, time.Time, error) {
+	taken, writeBefore, err := s.rows.TakePublished(ctx, topic, limit, route)
+	for i := range taken {
+		taken[i].Behind = false
+	}
+	return taken, writeBefore, err
+}
+
+// archiving treats published messages that may have been sent as visible.
+type archiving struct{ rows }
+
+func (s archiving) FinishPublished(ctx context.Context, topic string, sent []txn.Publication, at time.Time, moved []txn.Moved) error {
+	for _, m := range moved {
+		if m.Sent {
+			sent = append(slices.Clip(sent), m.Publication)
+		}
+	}
+	return s.rows.FinishPublished(ctx, topic, sent, at, moved)
+}
+
+// complacent answers "rollback" about a delivered row, without looking for the message.
+type complacent struct{ rows }
+
+func (s complacent) Decide(ctx context.Context, m txn.Message, h txn.Half) (txn.Resolution, *txn.Transaction, error) {
+	r, t, err := s.rows.Decide(ctx, m, h)
+	if r == txn.ResolutionDelivered {
+		r = txn.ResolutionRollback
+	}
+	return r, t, err
+}

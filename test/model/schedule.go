@@ -1,0 +1,418 @@
+package model
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/delivery/publishing"
+	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/model/broker"
+	"github.com/txsvc/txsvc/test/model/database"
+	"github.com/txsvc/txsvc/test/model/world"
+)
+
+// Result is the result of one schedule, which is the simulated run of one seed.
+type Result struct {
+	Violations []string // broken promises
+	Trace      []string
+	Committed  int           // number of committed transactions
+	Took       time.Duration // in simulated time
+}
+
+// mutant returns the parts of a process, with a bug in one of them.
+type mutant func(m *model, store *database.Store, mq *broker.Client) parts
+
+// model is one schedule while it runs.
+type model struct {
+	w        *world.World
+	roll     *world.Roll
+	timing   txn.Timing
+	kinds    []*txn.Kind
+	topics   []publishing.Topic // for txsvc.publish
+	cluster  *broker.Cluster
+	database *database.Database
+	judge    *judge
+	mutant   mutant
+	started  int
+	senders  int
+	parties  *parties
+
+	mu        sync.Mutex
+	processes []*process // a restarted process takes the index of the killed one
+	requests  sync.WaitGroup
+	begun     int
+}
+
+const topic = "orders"
+
+// timing returns shorter timeouts than the service's defaults, in similar proportions, and longer pauses between polls, so that
+// schedules run faster.
+func timing() txn.Timing {
+	t := txn.DefaultTiming()
+	t.WriteWithin, t.ArriveWithin, t.BrokerQueue = 700*time.Millisecond, time.Second, time.Second
+	t.BusyPause = 1 // 1 ns, because the service randomizes this pause without the seed
+	t.PollEvery = 500 * time.Millisecond
+	t.IndexProbeEvery, t.IndexPatience = 2*time.Second, 2*time.Second
+	return t
+}
+
+// kinds returns kinds with and without half messages, ordered or not, and with local transactions of one or several round trips.
+func kinds() []*txn.Kind {
+	destination := txn.Destination{Topic: topic, Selector: byKey{}}
+	kind := func(name string, with func(k *txn.Kind)) *txn.Kind {
+		k := &txn.Kind{Name: name, Destination: destination, Timeout: 2 * time.Second, Local: "sql"}
+		with(k)
+		return k
+	}
+	return []*txn.Kind{
+		kind("plain", func(*txn.Kind) {}),
+		kind("steps", func(k *txn.Kind) { k.Local = database.Steps }),
+		kind("ordered", func(k *txn.Kind) { k.Ordered = true }),
+		kind("outbox", func(k *txn.Kind) { k.Via = txn.ViaOutbox }),
+		kind("ordered outbox", func(k *txn.Kind) { k.Via, k.Ordered = txn.ViaOutbox, true }),
+		kind("fallback", func(k *txn.Kind) { k.Fallback, k.Ordered = txn.FallbackOutbox, true }),
+	}
+}
+
+// feature is something that only a share of the schedules has. A schedule can have several.
+type feature string
+
+const (
+	external  feature = "external"   // participants decide about external kinds
+	published feature = "published"  // other programs publish in SQL, beside the requests
+	powerCuts feature = "power cuts" // brokers lose the end of their logs
+)
+
+var shares = map[feature]float64{external: .25, published: .2, powerCuts: .2}
+
+// in reports whether the schedule of a seed has the feature, and returns the feature's random numbers. These are separate from
+// all others, so that they do not change the schedules without the feature.
+func (f feature) in(seed uint64) (*world.Roll, bool) {
+	roll := world.New(seed, false).Roll(string(f), "", "")
+	return roll, roll.Chance(shares[f])
+}
+
+// explore runs the schedule of a seed. The caller has to be in a synctest bubble.
+func explore(seed uint64, traced bool, mutated mutant) Result {
+	w := world.New(seed, traced)
+	roll := w.Roll("schedule", "", "")
+	m := &model{w: w, roll: roll, timing: timing(), kinds: kinds(), judge: newJudge(w), mutant: mutated, parties: newParties()}
+	if own, ok := external.in(seed); ok {
+		m.kinds = externalKinds(own)
+	}
+	publishers, publishes := published.in(seed)
+	if publishes {
+		m.topics = publishedTopics(publishers)
+	}
+	if roll.Chance(.1) {
+		m.timing = txn.DefaultTiming()
+		m.timing.BusyPause = 1
+	}
+	faults := []float64{0, .02, .1, .3}[roll.Below(4)]
+	brokers := []string{"a", "b"}[:1+roll.Below(2)]
+	cuts, cutsPower := powerCuts.in(seed)
+	m.cluster = broker.New(w, broker.Config{
+		Timing: m.timing, Brokers: brokers, Queues: 2, CheckFrom: roll.Between(500*time.Millisecond, 3*time.Second), CheckEach: roll.Between(300*time.Millisecond, 1500*time.Millisecond),
+		CheckMax: 1 + roll.Below(6), OpBatch: roll.Within(2 * time.Second), IndexLag: roll.Within(50 * time.Millisecond),
+		NoIndex: roll.Chance(.03), SyncFlush: cuts.Chance(.5), Faults: faults,
+	}, m.judge)
+	config := database.Config{
+		Timing: m.timing, Skew: roll.Between(-5*time.Minute, 5*time.Minute), Faults: faults / 2, Local: roll.Within(30 * time.Millisecond),
+		Slow: []float64{0, .1, .3}[roll.Below(3)], Old: max(0, roll.Between(-4*time.Second, time.Second)),
+	}
+	if cutsPower && cuts.Chance(.5) {
+		config.Slow = .6 // so that local transactions outlast the cut
+	}
+	m.database = database.New(w, config, m.judge)
+	for range 1 + roll.Below(3) {
+		m.processes = append(m.processes, m.start())
+	}
+	m.ask()
+	if publishes {
+		m.publish(publishers)
+	}
+	if cutsPower {
+		m.cutPower(cuts, brokers)
+	}
+	m.breakThings(brokers, cutsPower)
+	return m.rest()
+}
+
+// request is a simulated POST of a transaction.
+type request struct {
+	number    string
+	sender    string // the client that sends it, possibly several times
+	id        string
+	kind      string
+	key       string
+	payload   string
+	mayDiffer bool // another request may have the same id and a different content
+}
+
+// ask schedules the clients' requests for up to five transactions.
+func (m *model) ask() {
+	keys := 1 + m.roll.Below(2)
+	kind := m.kinds[m.roll.Below(len(m.kinds))]
+	mixed := m.roll.Chance(.3)
+	for i := range 1 + m.roll.Below(5) {
+		id := "t" + strconv.Itoa(i)
+		if mixed {
+			kind = m.kinds[m.roll.Below(len(m.kinds))]
+		}
+		r := request{id: id, kind: kind.Name, key: "k" + strconv.Itoa(m.roll.Below(keys)), payload: strconv.Itoa(i)}
+		if m.roll.Chance(.1) {
+			r.payload = database.Refused
+		}
+		twice, differs := m.roll.Chance(.4), m.roll.Chance(.2)
+		r.mayDiffer = twice && differs
+		at := m.roll.Within(500 * time.Millisecond)
+		m.send(r, at)
+		if twice {
+			again := r
+			if differs {
+				again.payload = strconv.Itoa(100 + i)
+			}
+			m.send(again, at+m.roll.Within([]time.Duration{10 * time.Millisecond, time.Second, 10 * time.Second}[m.roll.Below(3)]))
+		}
+		if m.roll.Chance(.3) {
+			m.get(id, at+m.roll.Within(2*time.Second))
+		}
+	}
+}
+
+// send lets a client send a request, and repeat it if the answer allows it.
+func (m *model) send(r request, at time.Duration) {
+	m.senders++
+	r.sender = "client " + strconv.Itoa(m.senders)
+	patience := m.roll.Below(3)
+	gone := time.Duration(0)
+	if m.roll.Chance(.1) {
+		gone = m.roll.Within(3 * time.Second)
+	}
+	m.requests.Add(1)
+	m.w.After(at, func() {
+		defer m.requests.Done()
+		for try := 0; ; try++ {
+			again := m.try(r, gone)
+			if !again || try >= patience {
+				return
+			}
+			time.Sleep(m.w.Roll(r.sender, "again", "").Within(3 * time.Second))
+		}
+	})
+}
+
+// try sends a request to a random process, and reports whether the client should repeat it. If gone is positive, the client hangs
+// up after that time.
+func (m *model) try(r request, gone time.Duration) (again bool) {
+	m.mu.Lock()
+	m.begun++
+	r.number = strconv.Itoa(m.begun)
+	m.mu.Unlock()
+	p := m.some(r.sender)
+	ctx := context.Background()
+	if gone > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, gone)
+		defer cancel()
+	}
+	m.w.Trace("client", "request %s: %s %s, key %s, payload %s to %s", r.number, r.kind, r.id, r.key, r.payload, p.life.Name)
+	type answer struct {
+		t   *txn.Transaction
+		err error
+	}
+	answers := make(chan answer, 1)
+	go func() {
+		t, err := p.service.Submit(context.WithValue(ctx, submitting{}, true), txn.Request{
+			Kind: r.kind, ID: r.id, ShardKey: r.key, Payload: []byte(r.payload), Traceparent: r.number,
+		})
+		answers <- answer{t, err}
+	}()
+	select {
+	case <-p.life.Dead():
+		return true
+	case a := <-answers:
+		if p.life.IsDead() {
+			return true
+		}
+		m.judge.answered(&r, a.t, a.err)
+		if a.err == nil && a.t.State == txn.StatePrepared {
+			m.participate(r.id)
+		}
+		return a.err == nil && a.t.State == txn.StateUnknown ||
+			a.err != nil && slices.Contains([]txn.Code{txn.CodeBrokerUnavailable, txn.CodeDatabaseUnavailable, txn.CodeConflict, txn.CodeOverloaded}, txn.CodeOf(a.err))
+	}
+}
+
+// submitting marks the context.Context of a POST, so that the broken stores of tests can tell a request from a check-back.
+type submitting struct{}
+
+// get lets a client send a GET for a transaction.
+func (m *model) get(id string, at time.Duration) {
+	m.requests.Add(1)
+	m.w.After(at, func() {
+		defer m.requests.Done()
+		p := m.some("get " + id)
+		before := m.judge.isCommitted(id)
+		answered := make(chan struct{})
+		go func() {
+			t, err := p.service.Get(context.Background(), id)
+			if !p.life.IsDead() {
+				m.judge.got(id, before, t, err)
+			}
+			close(answered)
+		}()
+		select {
+		case <-answered:
+		case <-p.life.Dead():
+		}
+	})
+}
+
+// some picks a random process for the client's next request.
+func (m *model) some(client string) *process {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.processes[m.w.Roll(client, "asks", "").Below(len(m.processes))]
+}
+
+// breakThings injects up to three faults, for some seconds each. With cutsPower, a broker loses half messages only to power
+// cuts, so that the judge knows which of the lost messages the broker asks about.
+func (m *model) breakThings(brokers []string, cutsPower bool) {
+	for range m.roll.Below(4) {
+		at := m.roll.Within(3 * time.Second)
+		long := m.roll.Within([]time.Duration{time.Second, 12 * time.Second}[m.roll.Below(2)])
+		target := brokers[m.roll.Below(len(brokers))]
+		place := m.roll.Below(len(m.processes))
+		do := []func(){
+			func() { m.kill(place, long) }, func() { m.kill(place, long) },
+			func() { m.end(place, long) },
+			func() {
+				m.processAt(place).life.Stop(long)
+				m.w.Trace(m.processAt(place).life.Name, "is stopped for %v", long)
+			},
+			func() { m.cluster.Stop(target, long); m.w.Trace(target, "is stopped for %v", long) },
+			func() { m.crash(target, long) },
+			func() { m.cluster.FallBehind(target, long); m.w.Trace(target, "has its index %v behind", long) },
+			func() { m.crashDatabase(long / 4) },
+			func() {
+				if cutsPower {
+					m.powerCut(target, long)
+					return
+				}
+				m.cluster.LoseHalves(target)
+				m.w.Trace(target, "loses its half messages")
+			},
+			func() { m.remove(txn.Queue{Broker: target, ID: 1}, 6*time.Second+long) },
+		}[m.roll.Below(10)]
+		m.w.After(at, do)
+	}
+}
+
+// remove removes a queue in two steps: first producers stop writing to it, and later it is gone.
+func (m *model) remove(q txn.Queue, after time.Duration) {
+	m.w.Trace(q.Broker, "takes no more for queue %s", q)
+	m.cluster.Close(q)
+	time.Sleep(after)
+	m.w.Trace(q.Broker, "loses queue %s", q)
+	m.cluster.Remove(q)
+}
+
+func (m *model) processAt(place int) *process {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.processes[place]
+}
+
+// kill kills a process, and later starts another one in its place.
+func (m *model) kill(place int, after time.Duration) {
+	p := m.processAt(place)
+	if p.life.IsDead() {
+		return
+	}
+	m.w.Trace(p.life.Name, "is killed")
+	p.kill()
+	time.Sleep(after)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.processes[place] = m.start()
+}
+
+// end shuts a process down gracefully, like SIGTERM. Work that the process cannot finish in the given time is lost.
+func (m *model) end(place int, within time.Duration) {
+	p := m.processAt(place)
+	if p.life.IsDead() {
+		return
+	}
+	m.w.Trace(p.life.Name, "is asked to end")
+	p.stop()
+	time.Sleep(within)
+	m.kill(place, 0)
+}
+
+func (m *model) crash(target string, after time.Duration) {
+	m.w.Trace(target, "crashes")
+	if !m.cluster.Crash(target) {
+		return
+	}
+	time.Sleep(after)
+	m.cluster.Restart(target)
+}
+
+func (m *model) crashDatabase(after time.Duration) {
+	m.w.Trace("database", "crashes")
+	if !m.database.Crash() {
+		return
+	}
+	time.Sleep(after)
+	m.database.Restart()
+}
+
+// The simulated times of model.rest: when it ends the faults, when it gives up waiting, and how often it polls.
+const (
+	calmAfter = 15 * time.Second
+	patience  = 3 * time.Minute
+	look      = 500 * time.Millisecond
+)
+
+// rest waits until no request is running and no row is pending, and then checks the final state.
+func (m *model) rest() Result {
+	start := time.Now()
+	m.requests.Wait()
+	for !m.isAtRest() && time.Since(start) < patience {
+		time.Sleep(look)
+		if time.Since(start) > calmAfter {
+			m.w.Calm()
+		}
+	}
+	rows := m.database.Rows()
+	m.judge.honoured(rows, m.parties, m.kinds[0].External.ExpiresAfter == longExpiry)
+	violations := m.judge.end(rows, m.cluster.Undecided(), time.Since(start)-calmAfter)
+	took := time.Since(start)
+	for _, p := range m.processes {
+		p.stop()
+	}
+	m.w.End()
+	time.Sleep(time.Minute) // let the remaining goroutines return
+	return Result{Violations: violations, Trace: m.w.Lines(), Committed: len(m.judge.committed), Took: took}
+}
+
+func (m *model) isAtRest() bool {
+	return m.w.InFlight() == 0 && m.cluster.Undecided() == 0 &&
+		!slices.ContainsFunc(m.database.Rows(), func(r database.Row) bool {
+			return cmp.Compare(r.Delivery, txn.DeliveryPending) == 0 || r.State == txn.StatePrepared
+		})
+}
+
+func sortedKeys[V any](m map[string]V) []string {
+	keys := make([]string, 0, len(m))
+	for key := range m {
+		keys = append(keys, key)
+	}
+	slices.Sort(keys)
+	return keys
+}
