@@ -9,6 +9,8 @@ import (
 	"testing"
 )
 
+const root = "../../"
+
 var (
 	fence   = regexp.MustCompile("(?s)```.*?```")
 	link    = regexp.MustCompile(`\]\(([^)\s]+)\)`)
@@ -73,7 +75,7 @@ func TestLinks(t *testing.T) {
 func sources(t *testing.T, suffix string) string {
 	t.Helper()
 	var all strings.Builder
-	for _, dir := range []string{"internal", "migrations", "examples", "cmd"} {
+	for _, dir := range []string{"internal", "test", "producer", "migrations", "examples", "cmd"} {
 		err := filepath.WalkDir(root+dir, func(path string, _ os.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(path, suffix) {
 				return err
