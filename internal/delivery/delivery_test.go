@@ -47,7 +47,9 @@ type world struct {
 	notified   func()
 }
 
-func (w *world) LeaveGone(_ context.Context, claims []txn.Claim, _ string) []txn.Claim { return claims }
+func (w *world) RerouteRetired(_ context.Context, claims []txn.Claim, _ string) []txn.Claim {
+	return claims
+}
 
 func (w *world) Finds(context.Context, txn.Claim) (bool, error) {
 	return !w.lost && w.findErr == nil, w.findErr

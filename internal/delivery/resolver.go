@@ -21,7 +21,7 @@ const (
 type deliverer interface {
 	Deliver(ctx context.Context, c txn.Claim, path string) bool
 	Finds(ctx context.Context, c txn.Claim) (bool, error)
-	LeaveGone(ctx context.Context, claims []txn.Claim, path string) (rest []txn.Claim)
+	RerouteRetired(ctx context.Context, claims []txn.Claim, path string) (rest []txn.Claim)
 	Rollback(ctx context.Context, h txn.Half)
 }
 
@@ -53,7 +53,7 @@ func (r *resolver) deliverDue(ctx context.Context) {
 		}
 		var g errgroup.Group
 		g.SetLimit(parallel)
-		for _, c := range r.claimed.LeaveGone(context.WithoutCancel(ctx), claims, "resolver") {
+		for _, c := range r.claimed.RerouteRetired(context.WithoutCancel(ctx), claims, "resolver") {
 			g.Go(func() error {
 				r.claimed.Deliver(context.WithoutCancel(ctx), c, "resolver")
 				return nil

@@ -92,7 +92,7 @@ func (c convoy) within() time.Duration {
 	for _, r := range c {
 		statements += len(r.task.Statements) + 2 // plus one to lock the lines and one to write the row
 	}
-	within := c[0].runner.timing.JointWithin
+	within := c[0].runner.timing.ConvoyWithin
 	for time.Duration(statements)*within > c[0].attempt.Kind.Timeout {
 		within /= 2
 	}

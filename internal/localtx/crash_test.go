@@ -31,7 +31,7 @@ func late(add func(string, task.Program)) {
 
 // patient allows transactions to wait some seconds for the gate, even in a convoy.
 func patient(timing txn.Timing) pgtest.Option {
-	timing.JointWithin, timing.HangWithin = pgtest.Patience, pgtest.Patience
+	timing.ConvoyWithin, timing.HangWithin = pgtest.Patience, pgtest.Patience
 	return pgtest.WithTiming(timing)
 }
 
@@ -193,7 +193,7 @@ func TestConnectionDiesAfterAConvoy(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			p := pgtest.NewProxy(t)
-			e := newJoint(t, patient(txn.DefaultTiming()), pgtest.WithURL(p.Through), pgtest.WithTables(tables+`; `+pgtest.LateGate), pgtest.WithPrograms(late))
+			e := newBatching(t, patient(txn.DefaultTiming()), pgtest.WithURL(p.Through), pgtest.WithTables(tables+`; `+pgtest.LateGate), pgtest.WithPrograms(late))
 			e.CommitOrders("warm")
 			e.Connected(2)
 			p.Plan(act)

@@ -11,36 +11,36 @@ import (
 // convoy.
 func (s *Runner) Hold(tb testing.TB) (release func()) {
 	tb.Helper()
-	await.True(tb, 10*time.Second, "the end of joint transactions", func() bool {
-		s.joint.mu.Lock()
-		defer s.joint.mu.Unlock()
-		free := s.joint.leading == 0
+	await.True(tb, 10*time.Second, "the end of convoys", func() bool {
+		s.batcher.mu.Lock()
+		defer s.batcher.mu.Unlock()
+		free := s.batcher.leading == 0
 		if free {
-			s.joint.leading = 1
+			s.batcher.leading = 1
 		}
 		return free
 	})
-	return s.joint.pass
+	return s.batcher.pass
 }
 
 // Held counts the waiting local transactions.
 func (s *Runner) Held() int {
-	s.joint.mu.Lock()
-	defer s.joint.mu.Unlock()
-	return len(s.joint.waiting)
+	s.batcher.mu.Lock()
+	defer s.batcher.mu.Unlock()
+	return len(s.batcher.waiting)
 }
 
 // RunsApart reports whether the kind is currently excluded from convoys.
 func (s *Runner) RunsApart(kind string) bool {
-	s.joint.mu.Lock()
-	defer s.joint.mu.Unlock()
-	h := s.joint.habits[kind]
+	s.batcher.mu.Lock()
+	defer s.batcher.mu.Unlock()
+	h := s.batcher.stats[kind]
 	return h != nil && h.apart > 0
 }
 
-// ForgetHabits lets all kinds run in convoys again.
-func (s *Runner) ForgetHabits() {
-	s.joint.mu.Lock()
-	defer s.joint.mu.Unlock()
-	clear(s.joint.habits)
+// ForgetStats lets all kinds run in convoys again.
+func (s *Runner) ForgetStats() {
+	s.batcher.mu.Lock()
+	defer s.batcher.mu.Unlock()
+	clear(s.batcher.stats)
 }

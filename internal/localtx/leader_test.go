@@ -10,7 +10,7 @@ import (
 // Members of a convoy get an answer even if their leader panics.
 func TestLeaderPanics(t *testing.T) {
 	t.Parallel()
-	j := &joint{habits: make(map[string]*habit)} // the nil Runner makes lead panic
+	j := &batcher{stats: make(map[string]*kindStats)} // the nil Runner makes lead panic
 	attempt := &txn.Attempt{Kind: &txn.Kind{Name: "kind"}}
 	convoy := []*member{{attempt: attempt}, {attempt: attempt, leads: make(chan bool, 1)}}
 	func() {

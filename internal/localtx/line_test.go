@@ -118,7 +118,7 @@ func TestLinesAtTheDefaultIsolation(t *testing.T) {
 	for _, level := range []pgx.TxIsoLevel{pgx.ReadCommitted, pgx.RepeatableRead} {
 		t.Run(string(level), func(t *testing.T) {
 			t.Parallel()
-			e := newJoint(t, pgtest.WithTables(tables+`; CREATE TABLE log (key text, before int); DO $$ BEGIN
+			e := newBatching(t, pgtest.WithTables(tables+`; CREATE TABLE log (key text, before int); DO $$ BEGIN
 					EXECUTE format('ALTER DATABASE %I SET default_transaction_isolation TO ''`+string(level)+`''', current_database()); END $$`),
 				pgtest.WithProgram("logs", pgtest.SQL(t, `INSERT INTO log SELECT @shard_key, count(*) FROM log WHERE key = @shard_key RETURNING before`)))
 			second := ordered("logs", "second", "k")

@@ -35,7 +35,7 @@ func TestNowUnderLoad(t *testing.T) {
 		a := pgtest.Attempt(kind, fmt.Sprint(kind, "-", doc, "-", i), payload, 20*time.Second)
 		a.Request.ShardKey, a.Kind.Timeout = doc, pgtest.Patience
 		if e.Store.RunsApart(kind) { // a busy machine makes convoys look slow
-			e.Store.ForgetHabits()
+			e.Store.ForgetStats()
 		}
 		o := e.Store.Run(context.Background(), a)
 		if o.Kind != txn.OutcomeCommitted {

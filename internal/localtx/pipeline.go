@@ -20,7 +20,7 @@ func (c convoy) pipeline(ctx context.Context, all convoy, within time.Duration) 
 		before := batch.Len()
 		batch.Queue(r.task.Begin)
 		if len(all) > 1 {
-			batch.Queue(r.jointLimits(within, i == len(c)-1))
+			batch.Queue(r.convoyLimits(within, i == len(c)-1))
 		} else {
 			for _, setting := range r.limits() {
 				batch.Queue(setting)
@@ -67,9 +67,9 @@ func (r *run) limits() (settings []string) {
 	return settings
 }
 
-// jointLimits returns the statement that sets the time limits of a transaction in a convoy. statement_timeout does not bound
+// convoyLimits returns the statement that sets the time limits of a transaction in a convoy. statement_timeout does not bound
 // deferred triggers, but lock_timeout bounds their waits for locks. Only the last COMMIT waits for the disk and the standbys.
-func (r *run) jointLimits(within time.Duration, last bool) string {
+func (r *run) convoyLimits(within time.Duration, last bool) string {
 	ms := max(within.Milliseconds(), 1)
 	text := fmt.Sprintf(`SELECT set_config('statement_timeout', '%d', true), set_config('lock_timeout', '%d', true)`, ms, 2*ms)
 	if !last {

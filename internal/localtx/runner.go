@@ -25,13 +25,13 @@ import (
 type Runner struct {
 	db       *postgres.DB
 	rows     *rows.Table
-	tracked  *producers.Self
+	tracked  *producers.Tracker
 	residue  *residue.Watcher
 	programs map[string]task.Program // by kind
 	timing   txn.Timing
 	lease    time.Duration
 	slots    chan struct{} // semaphore for the connections that local transactions may use; see the function slots
-	joint    *joint
+	batcher  *batcher
 
 	closing context.Context
 	close   context.CancelFunc
@@ -40,13 +40,13 @@ type Runner struct {
 
 // New returns a Runner for the programs, which are keyed by kind. The caller should run the watcher: until it has searched the
 // database's code, every session is reset after each transaction.
-func New(db *postgres.DB, table *rows.Table, tracked *producers.Self, watcher *residue.Watcher, programs map[string]task.Program) *Runner {
+func New(db *postgres.DB, table *rows.Table, tracked *producers.Tracker, watcher *residue.Watcher, programs map[string]task.Program) *Runner {
 	closing, cancel := context.WithCancel(context.Background())
 	s := &Runner{
 		db: db, rows: table, tracked: tracked, residue: watcher, programs: programs, timing: db.Timing(), lease: db.Timing().Lease(),
 		slots: make(chan struct{}, slots(db.Pool().Config().MaxConns)), closing: closing, close: cancel,
 	}
-	s.joint = &joint{runner: s, habits: make(map[string]*habit)}
+	s.batcher = &batcher{runner: s, stats: make(map[string]*kindStats)}
 	return s
 }
 
@@ -102,8 +102,8 @@ func (s *Runner) Run(ctx context.Context, a *txn.Attempt) txn.Outcome {
 // runFirst makes the first run of a local transaction: in a convoy if possible, and alone otherwise, or if the convoy
 // failed.
 func (s *Runner) runFirst(ctx context.Context, a *txn.Attempt, w task.Task) (*run, ending) {
-	if s.joint.takes(a, w) {
-		if r, e := s.joint.run(ctx, a, w); e.kind != endApart {
+	if s.batcher.takes(a, w) {
+		if r, e := s.batcher.run(ctx, a, w); e.kind != endApart {
 			return r, e
 		}
 	}

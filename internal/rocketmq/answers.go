@@ -24,9 +24,9 @@ var (
 	invalid     = meaning{txn.RefusedForGood, txn.ReasonInvalid}
 )
 
-// saying is one possible answer of a broker, with its meaning. text is safe to show to API clients; %s in it stands for the
+// knownAnswer is one possible answer of a broker, with its meaning. text is safe to show to API clients; %s in it stands for the
 // topic.
-type saying struct {
+type knownAnswer struct {
 	code   int
 	remark string // a substring of the remark, the broker's error text; empty: any remark
 	means  meaning
@@ -50,10 +50,10 @@ const (
 	textKeyMissing   = "at least one key is required: the topic is compacted (cleanup.policy=COMPACTION), and RocketMQ keeps the last message of each key"
 )
 
-// sayings lists the answers of RocketMQ 4.9 to 5.5 to SEND_MESSAGE and SEND_BATCH_MESSAGE (SendMessageProcessor and its base
+// knownAnswers lists the answers of RocketMQ 4.9 to 5.5 to SEND_MESSAGE and SEND_BATCH_MESSAGE (SendMessageProcessor and its base
 // class, MessageExtEncoder, AclException, BrokerFastFailure). The first match counts. Some codes have several meanings, which the
 // remark tells apart.
-var sayings = []saying{
+var knownAnswers = []knownAnswer{
 	{code: remoting.CodeMessageIllegal, remark: "message key is missing", means: invalid, field: txn.FieldKeys, text: textKeyMissing},
 	{code: remoting.CodeMessageIllegal, remark: "timer message illegal", means: invalid, field: txn.FieldDeliverAt, text: textTooFarAhead},
 	{code: remoting.CodeMessageIllegal, remark: "length not matched", means: tooLarge, text: textTooLarge},
@@ -88,15 +88,15 @@ var sayings = []saying{
 	{code: remoting.CodeGoAway, means: notStored},
 }
 
-// sayingOf returns the meaning of an answer. An unknown answer proves nothing.
-func sayingOf(answer *remoting.BrokerError) saying {
+// classify returns the meaning of an answer. An unknown answer proves nothing.
+func classify(answer *remoting.BrokerError) knownAnswer {
 	if remoting.IsUnauthenticated(answer) {
-		return saying{code: answer.Code, means: excluded, text: textSignature}
+		return knownAnswer{code: answer.Code, means: excluded, text: textSignature}
 	}
-	for _, s := range sayings {
+	for _, s := range knownAnswers {
 		if s.code == answer.Code && strings.Contains(answer.Remark, s.remark) {
 			return s
 		}
 	}
-	return saying{code: answer.Code, means: maybeStored}
+	return knownAnswer{code: answer.Code, means: maybeStored}
 }

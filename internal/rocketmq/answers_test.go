@@ -50,7 +50,7 @@ func TestAnswers(t *testing.T) {
 		"lost between others": {-1006, "", txn.MaybeSent, txn.ReasonFailed, "", ""},
 	} {
 		cause := remoting.NewBrokerError("send", "", tc.code, tc.remark)
-		got := messageError("notes", cause, sayingOf)
+		got := messageError("notes", cause, classify)
 		if got.Outcome != tc.outcome || got.Reason != tc.reason || got.Field != tc.field {
 			t.Errorf("%s: got %s for reason %d, field %q; want %s for %d, %q", name, got.Outcome, got.Reason, got.Field, tc.outcome, tc.reason, tc.field)
 		}

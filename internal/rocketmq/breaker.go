@@ -64,7 +64,7 @@ func findingOf(took, slow time.Duration, status remoting.SendStatus, err error) 
 		return tellsStored
 	case err == nil:
 		return tellsSlow
-	case took >= slow && (!ok || sayingOf(answer).late != meaning{}):
+	case took >= slow && (!ok || classify(answer).late != meaning{}):
 		return tellsSlow
 	case ok && refusesAll(answer):
 		return tellsRefused
@@ -76,7 +76,7 @@ func findingOf(took, slow time.Duration, status remoting.SendStatus, err error) 
 // refusesAll reports whether the broker would refuse every message for this reason. Being busy is no such reason, because it
 // passes in a moment.
 func refusesAll(answer *remoting.BrokerError) bool {
-	switch sayingOf(answer).means {
+	switch classify(answer).means {
 	case maybeStored, notStored:
 		return true
 	case excluded, queueGone: // only settings of the whole broker (brokerPermission, rejectTransactionMessage), and not those of the topic
@@ -172,7 +172,7 @@ func (s *Sender) judge(m *txn.Message, sent time.Time, status remoting.SendStatu
 	var why *txn.SendError
 	switch {
 	case err != nil:
-		why = messageError(m.Topic, err, func(answer *remoting.BrokerError) saying { return s.sayingAt(m.Queue.Broker, answer) })
+		why = messageError(m.Topic, err, func(answer *remoting.BrokerError) knownAnswer { return s.classifyAt(m.Queue.Broker, answer) })
 	case status != remoting.SendOK:
 		why = storedWith(status, txn.Unsent)
 	}

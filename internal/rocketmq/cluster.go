@@ -16,8 +16,8 @@ type cluster struct {
 	log    *slog.Logger
 	timing txn.Timing
 
-	settings settings
-	natures  natures
+	settings     settings
+	featureCache featureCache
 
 	ctx     context.Context // cancelled by the method stop
 	cancel  context.CancelFunc
@@ -27,7 +27,7 @@ type cluster struct {
 
 func newCluster(remote *remoting.Client, timing txn.Timing, log *slog.Logger) *cluster {
 	c := &cluster{remote: remote, log: log, timing: timing}
-	c.settings.known, c.natures.of = make(map[topicAt]setting), make(map[string]nature)
+	c.settings.known, c.featureCache.of = make(map[topicAt]setting), make(map[string]features)
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c
 }

@@ -17,7 +17,7 @@ import (
 
 // messageError returns the error for a message that was not accepted. The last argument looks up the meaning of a broker's
 // answer.
-func messageError(topic string, err error, of func(*remoting.BrokerError) saying) *txn.SendError {
+func messageError(topic string, err error, of func(*remoting.BrokerError) knownAnswer) *txn.SendError {
 	answer, answered := errors.AsType[*remoting.BrokerError](err)
 	switch {
 	case errors.Is(err, remoting.ErrNoRoute):
@@ -46,7 +46,7 @@ func oneWayError(m *txn.Message, err error) error {
 	if err == nil {
 		return nil
 	}
-	return messageError(m.Topic, err, sayingOf)
+	return messageError(m.Topic, err, classify)
 }
 
 // storedWith returns the error for a message that the broker stored less safely than it is configured to.

@@ -48,7 +48,7 @@ func (c *Client) Held(ctx context.Context) txn.HeldHalves {
 	for i, broker := range brokers {
 		g.Go(func() error {
 			looks[i].Broker = broker
-			if c.natureOf(ctx, broker).rocksDB {
+			if c.featuresOf(ctx, broker).rocksDB {
 				looks[i].Detail = "the broker keeps half messages in RocksDB, which cannot be read from outside"
 				return nil
 			}

@@ -73,7 +73,7 @@ func storedAs(err error) (remoting.SendStatus, bool) {
 var proxyAnswers = map[proxy.Code]struct {
 	means meaning
 	name  string
-	text  string // see the type saying
+	text  string // see the type knownAnswer
 }{
 	proxy.CodeIllegalTopic:       {queueGone, "ILLEGAL_TOPIC", textNoTopic},
 	proxy.CodeTopicNotFound:      {queueGone, "TOPIC_NOT_FOUND", textNoTopic},
@@ -121,7 +121,7 @@ func proxiedError(m *txn.Message, err error) *txn.SendError {
 	case refused:
 		known.means, known.text, field = refusal.means, refusal.text, refusal.field
 	default: // the proxy passes on the broker's error text, but not its code
-		s := sayingOf(&remoting.BrokerError{Code: remoting.CodeSystemError, Remark: answer.Message})
+		s := classify(&remoting.BrokerError{Code: remoting.CodeSystemError, Remark: answer.Message})
 		if known.means = s.means; s.late != (meaning{}) {
 			known.means = s.late
 		}
@@ -140,11 +140,11 @@ func proxiedError(m *txn.Message, err error) *txn.SendError {
 }
 
 // refusalIn finds a broker's final refusal in the error text that a proxy passes on.
-func refusalIn(text string) (saying, bool) {
-	for _, s := range sayings {
+func refusalIn(text string) (knownAnswer, bool) {
+	for _, s := range knownAnswers {
 		if s.means.outcome == txn.RefusedForGood && s.remark != "" && strings.Contains(text, s.remark) {
 			return s, true
 		}
 	}
-	return saying{}, false
+	return knownAnswer{}, false
 }

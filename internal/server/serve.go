@@ -79,20 +79,20 @@ func Serve(ctx context.Context, listener net.Listener, s Settings, log *slog.Log
 		started()
 	}
 	stopRunning := p.run(ctx)
-	exchange := newExchange(p, first)
-	exchanged := exchange.follow(ctx)
+	reloader := newReloader(p, first)
+	reloading := reloader.follow(ctx)
 	stopping := make(chan time.Time, 1)
 	context.AfterFunc(ctx, func() {
 		stopping <- time.Now()
 		log.InfoContext(ctx, "stopping", "listener_closes_in", s.DrainDelay.String(), "requests_end_within", s.ShutdownTimeout.String())
 	})
 	transport := http.Transport{TLS: p.guard.tls, H2C: s.H2C, Connections: p.connections}
-	err = http.Serve(ctx, http.NewServer(exchange, transport, log, timing, plan.Kinds), transport.Connections.Listener(listener), http.Stop{DrainDelay: s.DrainDelay, Timeout: s.ShutdownTimeout})
+	err = http.Serve(ctx, http.NewServer(reloader, transport, log, timing, plan.Kinds), transport.Connections.Listener(listener), http.Stop{DrainDelay: s.DrainDelay, Timeout: s.ShutdownTimeout})
 	began := time.Now()
 	if ctx.Err() != nil {
 		began = <-stopping
 	}
-	err = errors.Join(err, exchange.stop(ctx, exchanged, began))
+	err = errors.Join(err, reloader.stop(ctx, reloading, began))
 	stopRunning()
 	log.InfoContext(ctx, "stopped")
 	return err

@@ -36,7 +36,7 @@ type Timing struct {
 	LocalMost       time.Duration
 	LocalDefault    time.Duration // timeout of a kind that sets none
 	LocalRuns       int           // most runs of a local transaction after serialization failures and deadlocks
-	JointWithin     time.Duration // for one statement in a convoy; after a timeout, the local transactions run alone
+	ConvoyWithin    time.Duration // for one statement in a convoy; after a timeout, the local transactions run alone
 	RerunPause      time.Duration // half of the longest pause before the second run; it doubles
 	HangWithin      time.Duration // after a kind's timeout, the service waits this much longer for the database server
 	ConfirmWithin   time.Duration // for the standbys to confirm what was read
@@ -141,7 +141,7 @@ func DefaultTiming() Timing {
 		LocalMost:       time.Minute, // a local transaction holds its row's key and a connection for this time
 		LocalDefault:    5 * time.Second,
 		LocalRuns:       6,
-		JointWithin:     100 * time.Millisecond, // the whole convoy waits; less than the second in which PostgreSQL detects a deadlock
+		ConvoyWithin:    100 * time.Millisecond, // the whole convoy waits; less than the second in which PostgreSQL detects a deadlock
 		RerunPause:      4 * time.Millisecond,
 		HangWithin:      2 * time.Second, // lets the server's statement_timeout fire first, if the server is alive
 		ConfirmWithin:   2 * time.Second,
@@ -283,7 +283,7 @@ func (t Timing) Budget(kind *Kind) Budget {
 		Route:  t.RouteWithin,
 		// The request may first wait for a convoy and fail in it, and may wait for a connection for the kind's timeout. Each run
 		// then has the whole timeout, because PostgreSQL needs a second to detect a deadlock.
-		Runs:    2*t.JointWithin + kind.Timeout + time.Duration(t.LocalRuns)*kind.Timeout + t.RerunPausesMost(),
+		Runs:    2*t.ConvoyWithin + kind.Timeout + time.Duration(t.LocalRuns)*kind.Timeout + t.RerunPausesMost(),
 		Outcome: t.HangWithin + t.ConfirmWithin + t.StatementWithin,
 		End:     max(t.HeadWithin+t.LeaseWithin+t.RefreshWithin+t.EndWithin+t.LeaseWithin, t.AbortWithin),
 	}

@@ -279,16 +279,16 @@ func (g gone) MoveAll(_ context.Context, moves []txn.Move) (map[string]bool, err
 	return moved, nil
 }
 
-// TestLeaveGone: messages of a gone broker are moved without asking it. Messages that it may have made visible count as
+// TestRerouteRetired: messages of a gone broker are moved without asking it. Messages that it may have made visible count as
 // suspected duplicates.
-func TestLeaveGone(t *testing.T) {
+func TestRerouteRetired(t *testing.T) {
 	w := &world{}
 	d, _ := w.deliverer()
 	d.ports.Retired = gone{world: w}
 	unsent, other := claim(), claim()
 	unsent.Lease.ID, unsent.Unsent = "2", true
 	other.Lease.ID, other.Message.Queue.Broker = "3", "b"
-	rest := d.LeaveGone(t.Context(), []txn.Claim{claim(), unsent, other}, "resolver")
+	rest := d.RerouteRetired(t.Context(), []txn.Claim{claim(), unsent, other}, "resolver")
 	if len(rest) != 1 || rest[0].Lease.ID != "3" {
 		t.Errorf("got the rest %+v, want the message of the other broker", rest)
 	}

@@ -28,11 +28,11 @@ func (none) MoveAll(context.Context, []txn.Move) (map[string]bool, error) { retu
 // goneForGood is the reason in a transaction's history why its message has left a broker.
 func goneForGood(broker string) string { return "broker " + broker + " was declared gone for good" }
 
-// LeaveGone moves claims whose broker is gone for good to other queues, releases their leases, and returns the other
+// RerouteRetired moves claims whose broker is gone for good to other queues, releases their leases, and returns the other
 // claims. Nobody can find out what that broker has executed. If an earlier holder may have made a message visible there, it
 // counts as a suspected duplicate; both copies have the same TX_ID. If the broker comes back after all, it asks about its
 // half messages, and they are rolled back, because their rows name other messages.
-func (d *Deliverer) LeaveGone(ctx context.Context, claims []txn.Claim, path string) (rest []txn.Claim) {
+func (d *Deliverer) RerouteRetired(ctx context.Context, claims []txn.Claim, path string) (rest []txn.Claim) {
 	var moves []txn.Move
 	var left []txn.Claim
 	var stuck []txn.Lease

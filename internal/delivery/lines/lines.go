@@ -47,9 +47,9 @@ type Availability interface {
 type Claimed interface {
 	// Deliver makes the half message of a claimed row visible, and reports whether that is confirmed.
 	Deliver(ctx context.Context, c txn.Claim, path string) bool
-	// LeaveGone moves claims whose broker is gone for good to other queues, releases their leases, and returns the other
+	// RerouteRetired moves claims whose broker is gone for good to other queues, releases their leases, and returns the other
 	// claims.
-	LeaveGone(ctx context.Context, claims []txn.Claim, path string) (rest []txn.Claim)
+	RerouteRetired(ctx context.Context, claims []txn.Claim, path string) (rest []txn.Claim)
 	// GiveBack releases leases under which nothing was sent. why is the error that prevented it, or nil.
 	GiveBack(ctx context.Context, claims []txn.Claim, why error)
 }
@@ -250,7 +250,7 @@ func (l *Lines) deliver(ctx context.Context, claims []txn.Claim) (again []string
 // staying returns the claims that can be delivered now. A message whose broker is gone for good moves to another queue.
 // Later claims of its line are released, because they have to wait for it.
 func (l *Lines) staying(ctx context.Context, claims []txn.Claim) (ready []txn.Claim) {
-	rest := l.ports.Claimed.LeaveGone(ctx, claims, path)
+	rest := l.ports.Claimed.RerouteRetired(ctx, claims, path)
 	if len(rest) == len(claims) {
 		return claims
 	}

@@ -31,7 +31,9 @@ type world struct {
 	flushErr error
 }
 
-func (w *world) LeaveGone(_ context.Context, claims []txn.Claim, _ string) []txn.Claim { return claims }
+func (w *world) RerouteRetired(_ context.Context, claims []txn.Claim, _ string) []txn.Claim {
+	return claims
+}
 
 func (w *world) note(format string, args ...any) {
 	w.mu.Lock()

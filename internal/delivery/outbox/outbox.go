@@ -76,9 +76,9 @@ type Availability interface {
 
 // Claimed handles single claimed rows.
 type Claimed interface {
-	// LeaveGone moves claims whose broker is gone for good to other queues, releases their leases, and returns the other
+	// RerouteRetired moves claims whose broker is gone for good to other queues, releases their leases, and returns the other
 	// claims.
-	LeaveGone(ctx context.Context, claims []txn.Claim, path string) (rest []txn.Claim)
+	RerouteRetired(ctx context.Context, claims []txn.Claim, path string) (rest []txn.Claim)
 	// Look finds out whether an earlier holder of the lease has made the message visible. If that is not known yet, Look releases
 	// the lease.
 	Look(ctx context.Context, c txn.Claim, path string) (visible, known bool)
@@ -221,7 +221,7 @@ func (l *looks) take(name txn.Group) bool {
 // Send makes the messages of claimed rows without half messages visible, each once. It returns the ids of the ones that are
 // known to be visible. Messages of one queue keep their order.
 func (o *Outbox) Send(ctx context.Context, claims []txn.Claim) map[string]bool {
-	order := o.byLane(o.ports.Claimed.LeaveGone(ctx, claims, path))
+	order := o.byLane(o.ports.Claimed.RerouteRetired(ctx, claims, path))
 	var g errgroup.Group
 	g.SetLimit(parallel)
 	for _, s := range order {

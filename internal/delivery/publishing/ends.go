@@ -63,8 +63,10 @@ func (s *Ends) Park(_ context.Context, lease txn.Lease, reason string) error {
 	return nil
 }
 
-// LeaveGone implements outbox.Claimed. It does nothing, because no message is sent to a broker that is gone for good.
-func (*Ends) LeaveGone(_ context.Context, claims []txn.Claim, _ string) []txn.Claim { return claims }
+// RerouteRetired implements outbox.Claimed. It does nothing, because no message is sent to a broker that is gone for good.
+func (*Ends) RerouteRetired(_ context.Context, claims []txn.Claim, _ string) []txn.Claim {
+	return claims
+}
 
 // Look implements outbox.Claimed. It is never called, because no message is taken twice.
 func (*Ends) Look(context.Context, txn.Claim, string) (visible, known bool) { return false, false }

@@ -12,11 +12,11 @@ import (
 // These are the pauses between two polls of the table. One poll costs about 0.1 ms of CPU time.
 const (
 	lookHot   = 2 * time.Millisecond   // for a second after a message
-	lookBusy  = 4 * time.Millisecond   // from then on, until dozeAfter
+	lookBusy  = 4 * time.Millisecond   // from then on, until notifyAfter
 	lookIdle  = 250 * time.Millisecond // while publishers send notifications
 	lookAlone = 20 * time.Millisecond  // while they do not
-	// dozeAfter is how long no message may come before publishers are asked for notifications.
-	dozeAfter = 10 * time.Second
+	// notifyAfter is how long no message may come before publishers are asked for notifications.
+	notifyAfter = 10 * time.Second
 	// adoptEvery is the pause between two searches for messages of dead processes.
 	adoptEvery = time.Second
 )
@@ -37,7 +37,7 @@ func (s *Sender) Run(ctx context.Context) {
 
 // look finds topics with messages.
 func (s *Sender) look(ctx context.Context) {
-	dozing, notified := true, false // an earlier process may have left notifications on
+	asleep, notified := true, false // an earlier process may have left notifications on
 	var asked time.Time
 	for ctx.Err() == nil {
 		resting := slices.DeleteFunc(slices.Clone(s.names), s.runner.IsRunning) // a running topic finds its own messages
@@ -57,30 +57,30 @@ func (s *Sender) look(ctx context.Context) {
 		idle := time.Since(time.Unix(0, s.worked.Load()))
 		busy := len(found) > 0 || len(resting) < len(s.names)
 		switch {
-		case dozing && busy:
-			dozing, notified = false, false
+		case asleep && busy:
+			asleep, notified = false, false
 			s.worked.Store(time.Now().UnixNano())
-			if err := s.ports.Store.Rouse(ctx, s.names); err != nil {
+			if err := s.ports.Store.NotifyOff(ctx, s.names); err != nil {
 				s.log.DebugContext(ctx, "ending notifications", "error", err)
 			}
-		case !notified && idle > dozeAfter && time.Since(asked) > dozeAfter && !busy:
+		case !notified && idle > notifyAfter && time.Since(asked) > notifyAfter && !busy:
 			asked = time.Now() // tried again later, because other processes may have been sending
-			if notified, err = s.ports.Store.Doze(ctx, s.names); err == nil {
-				dozing = true
+			if notified, err = s.ports.Store.NotifyOn(ctx, s.names); err == nil {
+				asleep = true
 				continue // look once more, because a message may have come without a notification
 			}
 		}
-		s.wait(ctx, dozing, notified)
+		s.wait(ctx, asleep, notified)
 	}
 }
 
 // wait waits until the next look is due.
-func (s *Sender) wait(ctx context.Context, dozing, notified bool) {
+func (s *Sender) wait(ctx context.Context, asleep, notified bool) {
 	wait := lookBusy
 	switch {
-	case dozing && notified:
+	case asleep && notified:
 		wait = lookIdle
-	case dozing:
+	case asleep:
 		wait = lookAlone
 	case time.Since(time.Unix(0, s.worked.Load())) < time.Second:
 		wait = lookHot

@@ -24,12 +24,12 @@ func (n *notifying) WaitingTopics(_ context.Context, topics []string) ([]string,
 	return nil, nil
 }
 
-func (n *notifying) Doze(context.Context, []string) (bool, error) {
+func (n *notifying) NotifyOn(context.Context, []string) (bool, error) {
 	n.on.Store(true)
 	return true, nil
 }
 
-func (n *notifying) Rouse(context.Context, []string) error {
+func (n *notifying) NotifyOff(context.Context, []string) error {
 	n.on.Store(false)
 	return nil
 }

@@ -61,10 +61,10 @@ type Store interface {
 	FinishPublished(ctx context.Context, topic string, sent []txn.Publication, at time.Time, moved []txn.Moved) error
 	// AdoptPublished makes the messages that dead processes were sending pending transactions, and returns their number.
 	AdoptPublished(ctx context.Context) (int64, error)
-	// Doze asks publishers to send notifications from now on. It returns false if they cannot.
-	Doze(ctx context.Context, topics []string) (bool, error)
-	// Rouse ends the notifications.
-	Rouse(ctx context.Context, topics []string) error
+	// NotifyOn asks publishers to send notifications from now on. It returns false if they cannot.
+	NotifyOn(ctx context.Context, topics []string) (bool, error)
+	// NotifyOff ends the notifications.
+	NotifyOff(ctx context.Context, topics []string) error
 }
 
 // Router picks queues.

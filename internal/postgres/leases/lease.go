@@ -16,12 +16,12 @@ import (
 // Leases extends and ends leases for their holders. It is safe for concurrent use.
 type Leases struct {
 	db      *postgres.DB
-	tracked *producers.Self
+	tracked *producers.Tracker
 }
 
 // New returns the Leases of a database, whose Timing says how long a lease lasts. Renewing or ending the lease of a tracked row
 // hands the row over.
-func New(db *postgres.DB, tracked *producers.Self) *Leases { return &Leases{db, tracked} }
+func New(db *postgres.DB, tracked *producers.Tracker) *Leases { return &Leases{db, tracked} }
 
 // Renew extends a lease that has not ended yet; see txn.Store.
 func (s *Leases) Renew(ctx context.Context, lease txn.Lease) (txn.Lease, bool, error) {

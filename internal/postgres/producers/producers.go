@@ -18,7 +18,7 @@ import (
 // Producers knows the processes that work on this database, and writes the watermark of this one. It is safe for concurrent
 // use.
 type Producers struct {
-	*Self
+	*Tracker
 	db     Database
 	log    *slog.Logger
 	prefix atomic.Pointer[string] // of this process; nil until Register
@@ -90,14 +90,14 @@ type Late struct{ CreatedAt, VisibleAt time.Time }
 var ErrLost = errors.New("the last watermark is not in the database any more")
 
 // New returns the Producers of the database.
-func New(db *postgres.DB, self *Self, log *slog.Logger) *Producers { return On(In(db), self, log) }
+func New(db *postgres.DB, self *Tracker, log *slog.Logger) *Producers { return On(In(db), self, log) }
 
 // In returns the implementation of Database that runs SQL on db.
 func In(db *postgres.DB) Database { return table{db} }
 
 // On is New for another implementation of Database.
-func On(db Database, self *Self, log *slog.Logger) *Producers {
-	return &Producers{Self: self, db: db, log: log, looks: make(map[string]look)}
+func On(db Database, self *Tracker, log *slog.Logger) *Producers {
+	return &Producers{Tracker: self, db: db, log: log, looks: make(map[string]look)}
 }
 
 // Register stores that this process works on this database; see OwnHalf. prefix is the beginning of its message ids. From

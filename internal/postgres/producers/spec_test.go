@@ -12,14 +12,14 @@ import (
 const lease = 8 * time.Second
 
 // flushed takes a snapshot and notes that it is written.
-func flushed(s *Self) snapshot {
+func flushed(s *Tracker) snapshot {
 	w := s.snapshot()
 	s.written(w, true)
 	return w
 }
 
 // begin begins an attempt whose row is tracked.
-func begin(t *testing.T, s *Self, id string) time.Time {
+func begin(t *testing.T, s *Tracker, id string) time.Time {
 	t.Helper()
 	began := s.Begin()
 	if !s.Track(began, id) {
@@ -32,42 +32,42 @@ func begin(t *testing.T, s *Self, id string) time.Time {
 // attempt with its id is tracked.
 func TestTrack(t *testing.T) {
 	for name, row := range map[string]struct {
-		before func(s *Self) time.Time
+		before func(s *Tracker) time.Time
 		want   bool
 	}{
-		"usual": {func(s *Self) time.Time { flushed(s); return s.Begin() }, true},
-		"again, in another run": {func(s *Self) time.Time {
+		"usual": {func(s *Tracker) time.Time { flushed(s); return s.Begin() }, true},
+		"again, in another run": {func(s *Tracker) time.Time {
 			flushed(s)
 			began := s.Begin()
 			s.Track(began, "tx-1")
 			return began
 		}, true},
-		"before the first flush":                  {func(s *Self) time.Time { return s.Begin() }, false},
-		"a flush that is not known to be written": {func(s *Self) time.Time { s.snapshot(); return s.Begin() }, false},
-		"not all processes know it":               {func(s *Self) time.Time { s.written(s.snapshot(), false); return s.Begin() }, false},
-		"at the ceiling":                          {func(s *Self) time.Time { flushed(s); time.Sleep(ahead); return s.Begin() }, false},
-		"before the mark": {func(s *Self) time.Time {
+		"before the first flush":                  {func(s *Tracker) time.Time { return s.Begin() }, false},
+		"a flush that is not known to be written": {func(s *Tracker) time.Time { s.snapshot(); return s.Begin() }, false},
+		"not all processes know it":               {func(s *Tracker) time.Time { s.written(s.snapshot(), false); return s.Begin() }, false},
+		"at the ceiling":                          {func(s *Tracker) time.Time { flushed(s); time.Sleep(ahead); return s.Begin() }, false},
+		"before the mark": {func(s *Tracker) time.Time {
 			flushed(s)
 			began := s.Begin()
 			time.Sleep(patience)
 			flushed(s)
 			return began
 		}, false},
-		"before a mark that may be written": {func(s *Self) time.Time {
+		"before a mark that may be written": {func(s *Tracker) time.Time {
 			flushed(s)
 			began := s.Begin()
 			time.Sleep(patience)
 			s.snapshot()
 			return began
 		}, false},
-		"an exception from the mark": {func(s *Self) time.Time {
+		"an exception from the mark": {func(s *Tracker) time.Time {
 			flushed(s)
 			began := s.Begin()
 			time.Sleep(exceptionAge)
 			flushed(s)
 			return began
 		}, true},
-		"no exception any more": {func(s *Self) time.Time {
+		"no exception any more": {func(s *Tracker) time.Time {
 			flushed(s)
 			began := s.Begin()
 			time.Sleep(exceptionAge)
@@ -76,7 +76,7 @@ func TestTrack(t *testing.T) {
 			flushed(s)
 			return began
 		}, false},
-		"before the mark, after an exception": {func(s *Self) time.Time {
+		"before the mark, after an exception": {func(s *Tracker) time.Time {
 			flushed(s)
 			s.Track(s.Begin(), "tx-2")
 			began := s.Begin()
@@ -84,31 +84,31 @@ func TestTrack(t *testing.T) {
 			flushed(s)
 			return began
 		}, false},
-		"young": {func(s *Self) time.Time {
+		"young": {func(s *Tracker) time.Time {
 			flushed(s)
 			began := s.Begin()
 			time.Sleep(patience - time.Millisecond)
 			flushed(s)
 			return began
 		}, true},
-		"stopped":           {func(s *Self) time.Time { flushed(s); s.stop(); return s.Begin() }, false},
-		"settled":           {func(s *Self) time.Time { flushed(s); began := s.Begin(); s.Settle(began); return began }, false},
-		"handed over":       {func(s *Self) time.Time { flushed(s); began := begin(t, s, "tx-1"); s.HandOver(began); return began }, false},
-		"the id is tracked": {func(s *Self) time.Time { flushed(s); begin(t, s, "tx-1"); return s.Begin() }, false},
-		"the id's message is visible": {func(s *Self) time.Time {
+		"stopped":           {func(s *Tracker) time.Time { flushed(s); s.stop(); return s.Begin() }, false},
+		"settled":           {func(s *Tracker) time.Time { flushed(s); began := s.Begin(); s.Settle(began); return began }, false},
+		"handed over":       {func(s *Tracker) time.Time { flushed(s); began := begin(t, s, "tx-1"); s.HandOver(began); return began }, false},
+		"the id is tracked": {func(s *Tracker) time.Time { flushed(s); begin(t, s, "tx-1"); return s.Begin() }, false},
+		"the id's message is visible": {func(s *Tracker) time.Time {
 			flushed(s)
 			begin(t, s, "tx-1")
 			s.Delivered("tx-1", time.Now(), lease)
 			return s.Begin()
 		}, false},
-		"too many": {func(s *Self) time.Time {
+		"too many": {func(s *Tracker) time.Time {
 			flushed(s)
 			for range trackLimit {
 				s.Begin()
 			}
 			return s.Begin()
 		}, false},
-		"the clock was set back by much": {func(s *Self) time.Time {
+		"the clock was set back by much": {func(s *Tracker) time.Time {
 			flushed(s)
 			s.last += time.Minute.Microseconds()
 			return s.Begin()
@@ -116,7 +116,7 @@ func TestTrack(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := NewSelf()
+				s := NewTracker()
 				began := row.before(s)
 				if got := s.Track(began, "tx-1"); got != row.want {
 					t.Errorf("got %t, want %t", got, row.want)
@@ -130,30 +130,30 @@ func TestTrack(t *testing.T) {
 func TestEnds(t *testing.T) {
 	at := time.Now
 	for name, row := range map[string]struct {
-		end     func(s *Self, began time.Time)
+		end     func(s *Tracker, began time.Time)
 		holds   bool // the attempt holds the watermark back
 		hand    bool // it is handed over
 		logged  bool // the flush stores when its message became visible
 		settled bool // its half message may be fenced
 	}{
-		"under way":                          {end: func(*Self, time.Time) {}, holds: true},
-		"delivered":                          {end: func(s *Self, _ time.Time) { s.Delivered("tx-1", at(), lease) }, logged: true, settled: true},
-		"rolled back":                        {end: func(s *Self, began time.Time) { s.Settle(began) }, settled: true},
-		"handed over":                        {end: func(s *Self, began time.Time) { s.HandOver(began) }, hand: true, settled: true},
-		"explicit":                           {end: func(s *Self, _ time.Time) { s.HandOverRow("tx-1") }, hand: true, settled: true},
-		"in the place of a fence, under way": {end: func(s *Self, began time.Time) { s.Explicit(began) }},
-		"in the place of a fence": {end: func(s *Self, began time.Time) {
+		"under way":                          {end: func(*Tracker, time.Time) {}, holds: true},
+		"delivered":                          {end: func(s *Tracker, _ time.Time) { s.Delivered("tx-1", at(), lease) }, logged: true, settled: true},
+		"rolled back":                        {end: func(s *Tracker, began time.Time) { s.Settle(began) }, settled: true},
+		"handed over":                        {end: func(s *Tracker, began time.Time) { s.HandOver(began) }, hand: true, settled: true},
+		"explicit":                           {end: func(s *Tracker, _ time.Time) { s.HandOverRow("tx-1") }, hand: true, settled: true},
+		"in the place of a fence, under way": {end: func(s *Tracker, began time.Time) { s.Explicit(began) }},
+		"in the place of a fence": {end: func(s *Tracker, began time.Time) {
 			s.Explicit(began)
 			if s.Delivered("tx-1", at(), lease) {
 				t.Error("a row is taken for tracked that is not")
 			}
 			s.Settle(began)
 		}, settled: true},
-		"delivered, then settled":     {end: func(s *Self, began time.Time) { s.Delivered("tx-1", at(), lease); s.Settle(began) }, logged: true, settled: true},
-		"delivered, then handed over": {end: func(s *Self, began time.Time) { s.Delivered("tx-1", at(), lease); s.HandOver(began) }, logged: true, settled: true},
-		"handed over, then settled":   {end: func(s *Self, began time.Time) { s.HandOver(began); s.Settle(began) }, hand: true, settled: true},
-		"handed over twice":           {end: func(s *Self, began time.Time) { s.HandOver(began); s.HandOver(began) }, hand: true, settled: true},
-		"handed over, then claimed and delivered here": {end: func(s *Self, began time.Time) {
+		"delivered, then settled":     {end: func(s *Tracker, began time.Time) { s.Delivered("tx-1", at(), lease); s.Settle(began) }, logged: true, settled: true},
+		"delivered, then handed over": {end: func(s *Tracker, began time.Time) { s.Delivered("tx-1", at(), lease); s.HandOver(began) }, logged: true, settled: true},
+		"handed over, then settled":   {end: func(s *Tracker, began time.Time) { s.HandOver(began); s.Settle(began) }, hand: true, settled: true},
+		"handed over twice":           {end: func(s *Tracker, began time.Time) { s.HandOver(began); s.HandOver(began) }, hand: true, settled: true},
+		"handed over, then claimed and delivered here": {end: func(s *Tracker, began time.Time) {
 			s.HandOver(began)
 			if s.Delivered("tx-1", at(), lease) {
 				t.Error("a row needs no mark that was handed over")
@@ -162,7 +162,7 @@ func TestEnds(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := NewSelf()
+				s := NewTracker()
 				flushed(s)
 				began := begin(t, s, "tx-1")
 				time.Sleep(patience)
@@ -192,23 +192,23 @@ func TestEnds(t *testing.T) {
 func TestException(t *testing.T) {
 	for name, row := range map[string]struct {
 		age       time.Duration
-		end       func(s *Self, began time.Time)
+		end       func(s *Tracker, began time.Time)
 		exception bool // the attempt is an exception
 		late      bool // the time when its message became visible gets its own entry in txsvc.visible
 	}{
-		"young":         {exceptionAge - time.Millisecond, func(*Self, time.Time) {}, false, false},
-		"under way":     {exceptionAge, func(*Self, time.Time) {}, true, false},
-		"for long":      {time.Hour, func(*Self, time.Time) {}, true, false},
-		"delivered":     {exceptionAge, func(s *Self, _ time.Time) { s.Delivered("tx-1", time.Now(), lease) }, false, true},
-		"rolled back":   {exceptionAge, func(s *Self, began time.Time) { s.Settle(began) }, false, false},
-		"handed over":   {exceptionAge, func(s *Self, began time.Time) { s.HandOver(began) }, false, false},
-		"given back":    {exceptionAge, func(s *Self, _ time.Time) { s.HandOverRow("tx-1") }, false, false},
-		"explicit":      {exceptionAge, func(s *Self, began time.Time) { s.Explicit(began) }, true, false},
-		"long explicit": {patience, func(s *Self, began time.Time) { s.Explicit(began) }, false, false},
+		"young":         {exceptionAge - time.Millisecond, func(*Tracker, time.Time) {}, false, false},
+		"under way":     {exceptionAge, func(*Tracker, time.Time) {}, true, false},
+		"for long":      {time.Hour, func(*Tracker, time.Time) {}, true, false},
+		"delivered":     {exceptionAge, func(s *Tracker, _ time.Time) { s.Delivered("tx-1", time.Now(), lease) }, false, true},
+		"rolled back":   {exceptionAge, func(s *Tracker, began time.Time) { s.Settle(began) }, false, false},
+		"handed over":   {exceptionAge, func(s *Tracker, began time.Time) { s.HandOver(began) }, false, false},
+		"given back":    {exceptionAge, func(s *Tracker, _ time.Time) { s.HandOverRow("tx-1") }, false, false},
+		"explicit":      {exceptionAge, func(s *Tracker, began time.Time) { s.Explicit(began) }, true, false},
+		"long explicit": {patience, func(s *Tracker, began time.Time) { s.Explicit(began) }, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := NewSelf()
+				s := NewTracker()
 				flushed(s)
 				began := begin(t, s, "tx-1")
 				later := begin(t, s, "tx-2")
@@ -244,7 +244,7 @@ func TestException(t *testing.T) {
 // them ends.
 func TestManyExceptions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := NewSelf()
+		s := NewTracker()
 		flushed(s)
 		var began []time.Time
 		for i := range exceptionLimit + 2 {
@@ -269,7 +269,7 @@ func TestManyExceptions(t *testing.T) {
 // as well.
 func TestDeliveredLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := NewSelf()
+		s := NewTracker()
 		flushed(s)
 		began := begin(t, s, "tx-1")
 		if s.Delivered("tx-1", began.Add(lease), lease) {
@@ -288,7 +288,7 @@ func TestDeliveredLate(t *testing.T) {
 // Ended attempts do not pile up in memory while no flush succeeds.
 func TestMemoryWithoutFlushes(t *testing.T) {
 	t.Parallel()
-	s := NewSelf()
+	s := NewTracker()
 	flushed(s)
 	for i := range 1000 {
 		began := s.Begin()
@@ -306,15 +306,15 @@ func TestMemoryWithoutFlushes(t *testing.T) {
 // watermark.
 func TestLastFlush(t *testing.T) {
 	for name, row := range map[string]struct {
-		before func(s *Self)
+		before func(s *Tracker)
 		want   bool // other processes have to look for rows to adopt
 	}{
-		"nothing":             {func(*Self) {}, false},
-		"an explicit attempt": {func(s *Self) { s.Begin() }, false},
-		"visible":             {func(s *Self) { begin(t, s, "tx-1"); s.Delivered("tx-1", time.Now(), lease) }, false},
-		"handed over":         {func(s *Self) { s.HandOver(begin(t, s, "tx-1")) }, false},
-		"under way":           {func(s *Self) { begin(t, s, "tx-1") }, true},
-		"visible behind one that is under way": {func(s *Self) {
+		"nothing":             {func(*Tracker) {}, false},
+		"an explicit attempt": {func(s *Tracker) { s.Begin() }, false},
+		"visible":             {func(s *Tracker) { begin(t, s, "tx-1"); s.Delivered("tx-1", time.Now(), lease) }, false},
+		"handed over":         {func(s *Tracker) { s.HandOver(begin(t, s, "tx-1")) }, false},
+		"under way":           {func(s *Tracker) { begin(t, s, "tx-1") }, true},
+		"visible behind one that is under way": {func(s *Tracker) {
 			begin(t, s, "tx-1")
 			begin(t, s, "tx-2")
 			s.Delivered("tx-2", time.Now(), lease)
@@ -322,7 +322,7 @@ func TestLastFlush(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := NewSelf()
+				s := NewTracker()
 				before := flushed(s)
 				row.before(s)
 				s.stop()
@@ -338,7 +338,7 @@ func TestLastFlush(t *testing.T) {
 // After a large step back of the clock, created_at is still about right, start times stay unique, and other attempts continue.
 func TestClockSetBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := NewSelf()
+		s := NewTracker()
 		flushed(s)
 		early := s.Begin() // the clock shows this time again after its step back
 		s.last += time.Hour.Microseconds()
@@ -360,7 +360,7 @@ func TestClockSetBack(t *testing.T) {
 // Start times are unique, even if many attempts begin in the same microsecond.
 func TestBegin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := NewSelf()
+		s := NewTracker()
 		last := s.Begin()
 		for range 100 {
 			next := s.Begin()
@@ -467,7 +467,7 @@ func TestSelfRandomly(t *testing.T) {
 
 func randomly(t *testing.T, seed uint64) {
 	random := rand.New(rand.NewPCG(seed, 1))
-	s, d := NewSelf(), &spec{rows: make(map[string]*specRow), logs: make(map[int64][]byte), late: make(map[int64]time.Time)}
+	s, d := NewTracker(), &spec{rows: make(map[string]*specRow), logs: make(map[int64][]byte), late: make(map[int64]time.Time)}
 	s.most = 1 + random.IntN(10)
 	d.most = s.most
 	open := make(map[string]time.Time) // attempts under way

@@ -20,7 +20,7 @@ func TestPrepareTransaction(t *testing.T) {
 	}
 	e.Exec(`UPDATE txsvc.topics SET asleep = true`)
 	e.Exec(`BEGIN; SELECT txsvc.publish('lines', 'k', 'x', id => 'prepared'); PREPARE TRANSACTION 'p'`)
-	if notified, err := e.Store.Doze(t.Context(), []string{"lines"}); notified || err != nil {
+	if notified, err := e.Store.NotifyOn(t.Context(), []string{"lines"}); notified || err != nil {
 		t.Errorf("got %t, %v, want that the service cannot rely on notifications", notified, err)
 	}
 	if got := take(e, "lines"); len(got) != 0 {

@@ -116,13 +116,13 @@ const (
 		ON CONFLICT (name) DO UPDATE SET ordered = excluded.ordered, selector = excluded.selector, proxied = excluded.proxied, declared_at = excluded.declared_at
 		WHERE (t.ordered, t.selector, t.proxied) <> (excluded.ordered, excluded.selector, excluded.proxied)`
 
-	// doze turns on notifications for topics without recent deliveries. It returns false if PostgreSQL allows prepared
+	// notifyOn turns on notifications for topics without recent deliveries. It returns false if PostgreSQL allows prepared
 	// transactions, because txsvc.publish sends no notifications then: PREPARE TRANSACTION would fail.
-	doze = `WITH dozing AS (
+	notifyOn = `WITH switched AS (
 			UPDATE txsvc.topics SET asleep = true WHERE name = ANY ($1) AND NOT asleep AND current_setting('max_prepared_transactions') = '0'
 				AND EXISTS (SELECT FROM txsvc.senders s WHERE s.topic = name AND coalesce(s.until, '-infinity') < clock_timestamp()) RETURNING name)
 		SELECT count(*) = cardinality($1) AND current_setting('max_prepared_transactions') = '0'
-		FROM (SELECT name FROM dozing UNION SELECT name FROM txsvc.topics WHERE name = ANY ($1) AND asleep) AS t`
+		FROM (SELECT name FROM switched UNION SELECT name FROM txsvc.topics WHERE name = ANY ($1) AND asleep) AS t`
 
-	rouse = `UPDATE txsvc.topics SET asleep = false WHERE name = ANY ($1) AND asleep`
+	notifyOff = `UPDATE txsvc.topics SET asleep = false WHERE name = ANY ($1) AND asleep`
 )

@@ -43,16 +43,16 @@ func (m *Messages) Declare(ctx context.Context, topics []txn.DeclaredTopic) erro
 	return nil
 }
 
-// Doze turns on notifications for each message that is published to one of the topics. It returns false if that does not
+// NotifyOn turns on notifications for each message that is published to one of the topics. It returns false if that does not
 // work for all of them.
-func (m *Messages) Doze(ctx context.Context, topics []string) (notified bool, err error) {
+func (m *Messages) NotifyOn(ctx context.Context, topics []string) (notified bool, err error) {
 	ctx, cancel := m.db.Bounded(ctx)
 	defer cancel()
 	err = m.db.Pool().AcquireFunc(ctx, func(conn *pgxpool.Conn) error {
 		if sessions.Of(conn.Conn()).Pooled() { // behind a pooler, this process cannot listen
 			return nil
 		}
-		return conn.QueryRow(ctx, doze, topics).Scan(&notified)
+		return conn.QueryRow(ctx, notifyOn, topics).Scan(&notified)
 	})
 	if err != nil {
 		return false, fmt.Errorf("asking for notifications of published messages: %w", err)
@@ -60,11 +60,11 @@ func (m *Messages) Doze(ctx context.Context, topics []string) (notified bool, er
 	return notified, nil
 }
 
-// Rouse turns the notifications off again.
-func (m *Messages) Rouse(ctx context.Context, topics []string) error {
+// NotifyOff turns the notifications off again.
+func (m *Messages) NotifyOff(ctx context.Context, topics []string) error {
 	ctx, cancel := m.db.Bounded(ctx)
 	defer cancel()
-	if _, err := m.db.Pool().Exec(ctx, rouse, topics); err != nil {
+	if _, err := m.db.Pool().Exec(ctx, notifyOff, topics); err != nil {
 		return fmt.Errorf("ending notifications of published messages: %w", err)
 	}
 	return nil

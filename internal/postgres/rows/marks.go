@@ -26,7 +26,7 @@ const (
 // is safe for concurrent use.
 type Marks struct {
 	db      *postgres.DB
-	tracked *producers.Self
+	tracked *producers.Tracker
 	log     *slog.Logger
 	wake    chan struct{}
 	hurry   chan struct{} // like wake, for the mark of an ordered row, which later rows of its line may wait for
@@ -39,7 +39,7 @@ type Marks struct {
 
 // NewMarks returns Marks. Nothing is written until Write runs. A mark removes the body from its row, except for the kinds
 // in retains.
-func NewMarks(db *postgres.DB, tracked *producers.Self, retains []string, log *slog.Logger) *Marks {
+func NewMarks(db *postgres.DB, tracked *producers.Tracker, retains []string, log *slog.Logger) *Marks {
 	return &Marks{
 		db: db, tracked: tracked, log: log, wake: make(chan struct{}, 1), hurry: make(chan struct{}, 1),
 		retains: append([]string{}, retains...), marks: make(map[string]time.Time),

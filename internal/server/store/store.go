@@ -40,7 +40,7 @@ type Store struct {
 // New returns a store on the database. retains names the kinds whose message bodies stay in their rows after delivery.
 // started is the time since which the store watches the database's clock.
 func New(db *postgres.DB, programs map[string]task.Program, retains []string, started time.Time, log *slog.Logger) *Store {
-	self := producers.NewSelf()
+	self := producers.NewTracker()
 	known := producers.New(db, self, log)
 	marks := rows.NewMarks(db, self, retains, log)
 	table := rows.New(db, marks, known)

@@ -247,8 +247,8 @@ func (*Store) ArchivePublished(context.Context, string, []txn.Publication, time.
 // VacuumPublished implements publishing.Store. The fake has no space to free.
 func (*Store) VacuumPublished(context.Context) error { return nil }
 
-// Doze implements publishing.Store. Publishers send no notifications, as behind a pooler.
-func (*Store) Doze(context.Context, []string) (bool, error) { return false, nil }
+// NotifyOn implements publishing.Store. Publishers send no notifications, as behind a pooler.
+func (*Store) NotifyOn(context.Context, []string) (bool, error) { return false, nil }
 
-// Rouse implements publishing.Store; see Doze.
-func (*Store) Rouse(context.Context, []string) error { return nil }
+// NotifyOff implements publishing.Store; see NotifyOn.
+func (*Store) NotifyOff(context.Context, []string) error { return nil }

@@ -40,7 +40,7 @@ func (d *Database) Connect(life *world.Life) *Store {
 
 // Through wraps the store's producers.Database, so that a test can inject bugs. Call it before the Store is used.
 func (s *Store) Through(change func(producers.Database) producers.Database) {
-	s.Producers = producers.On(change(table{s}), producers.NewSelf(), slog.New(slog.DiscardHandler))
+	s.Producers = producers.On(change(table{s}), producers.NewTracker(), slog.New(slog.DiscardHandler))
 }
 
 const usual = time.Millisecond

@@ -9,9 +9,9 @@ import (
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
-// Self tracks the attempts of this process in memory. It is safe for concurrent use. No row is tracked until the process is
+// Tracker tracks the attempts of this process in memory. It is safe for concurrent use. No row is tracked until the process is
 // registered.
-type Self struct {
+type Tracker struct {
 	first time.Time     // no attempt began earlier
 	most  int           // limit on the number of exceptions
 	wake  chan struct{} // asks for a flush: a message was delivered, or a row has to be handed over
@@ -39,9 +39,9 @@ type attempt struct {
 	visible  int64 // when its message became visible; 0: not yet, or unknown here
 }
 
-// NewSelf returns a Self that knows no attempt.
-func NewSelf() *Self {
-	return &Self{first: time.Now().Truncate(time.Microsecond), most: exceptionLimit, wake: make(chan struct{}, 1), tracked: make(map[string]*attempt)}
+// NewTracker returns a Tracker that knows no attempt.
+func NewTracker() *Tracker {
+	return &Tracker{first: time.Now().Truncate(time.Microsecond), most: exceptionLimit, wake: make(chan struct{}, 1), tracked: make(map[string]*attempt)}
 }
 
 // Begin registers an attempt, and returns its start time, which identifies it among the registered ones. Each attempt has to
@@ -49,7 +49,7 @@ func NewSelf() *Self {
 //
 // If the clock was set back by up to a second, start times continue from the last one. After a larger step, such times would lie
 // far in the future. So the attempt gets the present time and is not registered, and its row is not tracked.
-func (s *Self) Begin() time.Time {
+func (s *Tracker) Begin() time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := micros(time.Now())
@@ -65,19 +65,19 @@ func (s *Self) Begin() time.Time {
 }
 
 // find returns the attempt that began at this time, or nil. The caller holds the mutex.
-func (s *Self) find(began time.Time) *attempt {
+func (s *Tracker) find(began time.Time) *attempt {
 	if i, ok := s.index(micros(began)); ok {
 		return s.attempts[i]
 	}
 	return nil
 }
 
-func (s *Self) index(created int64) (i int, ok bool) {
+func (s *Tracker) index(created int64) (i int, ok bool) {
 	return slices.BinarySearchFunc(s.attempts, created, func(a *attempt, created int64) int { return cmp.Compare(a.created, created) })
 }
 
 // Track reports whether the attempt's row can be tracked. If so, the row must be written as tracked, or not at all.
-func (s *Self) Track(began time.Time, id string) bool {
+func (s *Tracker) Track(began time.Time, id string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	a := s.find(began)
@@ -96,7 +96,7 @@ func (s *Self) Track(began time.Time, id string) bool {
 
 // Explicit stops the tracking of an attempt whose row was not written as tracked after all. The row itself will say whether
 // its message is pending.
-func (s *Self) Explicit(began time.Time) {
+func (s *Tracker) Explicit(began time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if a := s.find(began); a != nil && a.tracked && !a.settled && !a.handed {
@@ -106,7 +106,7 @@ func (s *Self) Explicit(began time.Time) {
 }
 
 // Settle ends an attempt that has no tracked row, and will never have one.
-func (s *Self) Settle(began time.Time) {
+func (s *Tracker) Settle(began time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if a := s.find(began); a != nil && !a.handed {
@@ -115,7 +115,7 @@ func (s *Self) Settle(began time.Time) {
 }
 
 // settle ends an attempt, and forgets it unless its message is visible. The caller holds the mutex.
-func (s *Self) settle(a *attempt) {
+func (s *Tracker) settle(a *attempt) {
 	a.settled = true
 	if a.visible != 0 {
 		return
@@ -130,7 +130,7 @@ func (s *Self) settle(a *attempt) {
 
 // HandOver ends an attempt whose row may exist, and whose message is not known to be visible. It returns at once. A tracked
 // row becomes pending as soon as the database can be written, and then another part of the service delivers it.
-func (s *Self) HandOver(began time.Time) {
+func (s *Tracker) HandOver(began time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.handOver(s.find(began))
@@ -139,14 +139,14 @@ func (s *Self) HandOver(began time.Time) {
 // HandOverRow is HandOver by transaction id. It ignores rows that this process does not track. Call it also for a row that has
 // just become explicitly pending or delivered: a database crash could undo that change alone, whereas a handover is written in
 // the same transaction as the watermark that relies on it.
-func (s *Self) HandOverRow(id string) {
+func (s *Tracker) HandOverRow(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.handOver(s.tracked[id])
 }
 
 // handOver hands over an attempt, if it is not nil. The caller holds the mutex.
-func (s *Self) handOver(a *attempt) {
+func (s *Tracker) handOver(a *attempt) {
 	switch {
 	case a == nil || a.settled || a.handed:
 	case a.tracked:
@@ -161,7 +161,7 @@ func (s *Self) handOver(a *attempt) {
 // Delivered notes when the message of a tracked row became visible. It returns false if the row may be explicitly pending, and so
 // needs a delivered mark: this process does not track the row, or has handed it over, or its first lease has ended, so that
 // another process may have claimed it.
-func (s *Self) Delivered(id string, at time.Time, lease time.Duration) bool {
+func (s *Tracker) Delivered(id string, at time.Time, lease time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	a := s.tracked[id]
@@ -177,7 +177,7 @@ func (s *Self) Delivered(id string, at time.Time, lease time.Duration) bool {
 
 // VisibleAt returns when the message of a tracked row became visible. It returns zero if this process does not know, or has
 // already flushed that time to the database.
-func (s *Self) VisibleAt(id string) time.Time {
+func (s *Tracker) VisibleAt(id string) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if a := s.tracked[id]; a != nil && a.visible != 0 {
@@ -187,7 +187,7 @@ func (s *Self) VisibleAt(id string) time.Time {
 }
 
 // AllVisible returns all times that VisibleAt knows, by id.
-func (s *Self) AllVisible() map[string]time.Time {
+func (s *Tracker) AllVisible() map[string]time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	visible := make(map[string]time.Time)
@@ -200,7 +200,7 @@ func (s *Self) AllVisible() map[string]time.Time {
 }
 
 // oldest returns the start time of the oldest attempt under way, or the present if there is none, in microseconds.
-func (s *Self) oldest() int64 {
+func (s *Tracker) oldest() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, a := range s.attempts {
@@ -240,7 +240,7 @@ func (w snapshot) watermark(durable bool) Watermark {
 // before the watermark is tracked, except for exceptions. Rows that this flush hands over do not hold the watermark back.
 // Once tracking has stopped and no tracked row is under way, the watermark equals the ceiling, so nobody has to look for
 // rows of this process later.
-func (s *Self) snapshot() snapshot {
+func (s *Tracker) snapshot() snapshot {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := max(micros(time.Now()), s.last+1)
@@ -277,7 +277,7 @@ func (s *Self) snapshot() snapshot {
 // exception, if the limit allows. An attempt that is still untracked after the duration patience does neither, so its row will be
 // explicit. snapshot passes the attempts oldest first, so the oldest become the exceptions. An attempt stays an exception as long
 // as it may write a tracked row. The caller holds the mutex.
-func (s *Self) hold(w *snapshot, a *attempt) {
+func (s *Tracker) hold(w *snapshot, a *attempt) {
 	age := w.now - a.created
 	a.excepted = a.excepted || age >= exceptionAge.Microseconds() && len(w.exceptions) < s.most
 	switch {
@@ -294,7 +294,7 @@ func (s *Self) hold(w *snapshot, a *attempt) {
 
 // written notes that a snapshot is in the database. tracks says whether all processes on the database understand tracked
 // rows.
-func (s *Self) written(w snapshot, tracks bool) {
+func (s *Tracker) written(w snapshot, tracks bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.tracks, s.ceiling = tracks, w.ceiling
@@ -319,21 +319,21 @@ func (s *Self) written(w snapshot, tracks bool) {
 }
 
 // isBehind reports whether there are visible messages that the last watermark has not passed.
-func (s *Self) isBehind() bool {
+func (s *Tracker) isBehind() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.behind
 }
 
 // stop ends the tracking of new rows, because the process ends.
-func (s *Self) stop() {
+func (s *Tracker) stop() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stopped = true
 }
 
 // hasMore reports whether there are rows to hand over.
-func (s *Self) hasMore() bool {
+func (s *Tracker) hasMore() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.hand) > 0

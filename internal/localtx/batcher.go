@@ -13,7 +13,7 @@ import (
 	"github.com/txsvc/txsvc/internal/util/failpoint"
 )
 
-// joint lets the local transactions of several requests share a round trip, each in its own database transaction; see
+// batcher lets the local transactions of several requests share a round trip, each in its own database transaction; see
 // convoy. Under load, this saves most of what a transaction costs besides its statements: a COMMIT that waits for the disk,
 // a round trip, and the wake-up of a session.
 //
@@ -25,29 +25,29 @@ import (
 // part only if its statements are known in advance, leave nothing in the session, and do not touch the settings that a convoy
 // makes (residue.Watcher.Shares). Kinds that set the isolation level run alone, so that other sessions see their changes only
 // when these are durable. So do kinds with their own lock timeout, because a convoy sets one.
-type joint struct {
+type batcher struct {
 	runner *Runner
 
 	mu      sync.Mutex
 	leading int
 	waiting []*member
-	habits  map[string]*habit // by kind
+	stats   map[string]*kindStats // by kind
 }
 
 const (
-	jointMost = 32                    // most local transactions in a convoy
-	jointLead = 10 * time.Millisecond // after this time, the next leader starts without waiting for the current one
-	// A convoy counts as slow if its local transactions take longer than jointPace on average. Such transactions gain more from
+	convoyMost = 32                    // most local transactions in a convoy
+	convoyLead = 10 * time.Millisecond // after this time, the next leader starts without waiting for the current one
+	// A convoy counts as slow if its local transactions take longer than convoyPace on average. Such transactions gain more from
 	// running in parallel.
-	jointPace = time.Millisecond
-	jointSlow = 8 // after this many slow convoys in a row, a kind runs alone jointRest times; fewer may be due to a busy CPU
-	jointRest = 1000
-	// jointBody is the largest body of a message in a convoy, in bytes, because a convoy is sent as a whole.
-	jointBody = 16 << 10
+	convoyPace = time.Millisecond
+	convoySlow = 8 // after this many slow convoys in a row, a kind runs alone convoyRest times; fewer may be due to a busy CPU
+	convoyRest = 1000
+	// convoyBody is the largest body of a message in a convoy, in bytes, because a convoy is sent as a whole.
+	convoyBody = 16 << 10
 )
 
-// habit records how well a kind has done in convoys; see joint.learn.
-type habit struct {
+// kindStats records how well a kind has done in convoys; see batcher.learn.
+type kindStats struct {
 	most  int // current limit on the size of a convoy with this kind
 	slow  int // how many convoys in a row were slow
 	apart int // number of local transactions that must run alone before the kind joins convoys again
@@ -63,9 +63,9 @@ type member struct {
 }
 
 // takes reports whether a local transaction may join a convoy.
-func (j *joint) takes(a *txn.Attempt, w task.Task) bool {
-	if w.Handle != nil || w.Apart.Needed() || w.Begin != task.Begin || w.LockTimeout > 0 || len(a.Message.Body) > jointBody || a.Kind.NeedsResult() ||
-		a.Kind.Timeout < j.runner.timing.JointWithin || failpoint.Armed("local") {
+func (j *batcher) takes(a *txn.Attempt, w task.Task) bool {
+	if w.Handle != nil || w.Apart.Needed() || w.Begin != task.Begin || w.LockTimeout > 0 || len(a.Message.Body) > convoyBody || a.Kind.NeedsResult() ||
+		a.Kind.Timeout < j.runner.timing.ConvoyWithin || failpoint.Armed("local") {
 		return false
 	}
 	return !slices.ContainsFunc(w.Statements, func(s task.Statement) bool {
@@ -85,10 +85,10 @@ func hasCode(arg any) bool {
 }
 
 // run runs a local transaction in a convoy, as its leader or not. It returns endApart if the transaction has to run alone.
-func (j *joint) run(ctx context.Context, a *txn.Attempt, w task.Task) (*run, ending) {
+func (j *batcher) run(ctx context.Context, a *txn.Attempt, w task.Task) (*run, ending) {
 	m := &member{attempt: a, task: w}
 	j.mu.Lock()
-	h := j.habit(m)
+	h := j.kindStats(m)
 	if h.apart > 0 {
 		h.apart--
 		j.mu.Unlock()
@@ -112,8 +112,8 @@ func (j *joint) run(ctx context.Context, a *txn.Attempt, w task.Task) (*run, end
 }
 
 // lead runs the local transactions of a convoy, and tells the other members how they ended.
-func (j *joint) lead(ctx context.Context, members []*member) {
-	pass := time.AfterFunc(jointLead, j.pass)
+func (j *batcher) lead(ctx context.Context, members []*member) {
+	pass := time.AfterFunc(convoyLead, j.pass)
 	over := false
 	defer func() { // runs after a panic, too, because the others would wait for ever
 		for i, m := range members {
@@ -168,10 +168,10 @@ func (s *Runner) runTogether(ctx context.Context, members []*member) {
 
 // take returns the members of the next convoy: first, its leader, and members that it removes from j.waiting. All have the same
 // timeout, because that bounds the wait for a connection and for a silent database. The caller holds the mutex.
-func (j *joint) take(first *member) []*member {
-	together, most := []*member{first}, j.habit(first).most
+func (j *batcher) take(first *member) []*member {
+	together, most := []*member{first}, j.kindStats(first).most
 	j.waiting = slices.DeleteFunc(j.waiting, func(m *member) bool {
-		limit := min(most, j.habit(m).most)
+		limit := min(most, j.kindStats(m).most)
 		if len(together) >= limit || m.attempt.Kind.Timeout != first.attempt.Kind.Timeout {
 			return false
 		}
@@ -181,12 +181,12 @@ func (j *joint) take(first *member) []*member {
 	return together
 }
 
-// habit returns the habit of the member's kind. The caller holds the mutex.
-func (j *joint) habit(m *member) *habit {
-	h, ok := j.habits[m.attempt.Kind.Name]
+// kindStats returns the kindStats of the member's kind. The caller holds the mutex.
+func (j *batcher) kindStats(m *member) *kindStats {
+	h, ok := j.stats[m.attempt.Kind.Name]
 	if !ok {
-		h = &habit{most: 4}
-		j.habits[m.attempt.Kind.Name] = h
+		h = &kindStats{most: 4}
+		j.stats[m.attempt.Kind.Name] = h
 	}
 	return h
 }
@@ -194,28 +194,28 @@ func (j *joint) habit(m *member) *habit {
 // learn adapts the size of convoys. After a success, the next convoy of a kind may have one more member; after a failure
 // only half as many, because the members after the failed one need another round trip. Kinds that are slow, or that often
 // have to be repeated alone, run alone for some time.
-func (j *joint) learn(members []*member) {
+func (j *batcher) learn(members []*member) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	went := make(map[*habit]cost, 1)
+	went := make(map[*kindStats]cost, 1)
 	for _, m := range members {
-		h := j.habit(m)
+		h := j.kindStats(m)
 		went[h] = max(went[h], m.ending.cost())
 	}
 	first, last := members[0].run, members[len(members)-1].run
 	slow := first != nil && !slices.ContainsFunc(members, func(m *member) bool { return m.ending.kind != endCommitted }) &&
-		last.row.DecidedAt.Sub(first.row.DecidedAt) > time.Duration(len(members)-1)*jointPace
+		last.row.DecidedAt.Sub(first.row.DecidedAt) > time.Duration(len(members)-1)*convoyPace
 	for h, c := range went {
 		switch {
 		case slow:
 			h.slow++
 		case c == costNone:
-			h.most, h.slow = max(h.most, min(len(members)+1, jointMost)), 0
+			h.most, h.slow = max(h.most, min(len(members)+1, convoyMost)), 0
 		default:
 			h.most /= 2
 		}
-		if h.slow >= jointSlow || h.most < 2 && c == costRun {
-			*h = habit{most: 2, apart: jointRest}
+		if h.slow >= convoySlow || h.most < 2 && c == costRun {
+			*h = kindStats{most: 2, apart: convoyRest}
 		}
 		h.most = max(h.most, 2)
 	}
@@ -243,10 +243,10 @@ func (e ending) cost() cost {
 
 // pass hands the lead to the member that has waited longest. It appoints nobody if another leader is active and the waiting
 // members would not fill a convoy.
-func (j *joint) pass() {
+func (j *batcher) pass() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if len(j.waiting) == 0 || j.leading > 1 && len(j.waiting) < j.habit(j.waiting[0]).most {
+	if len(j.waiting) == 0 || j.leading > 1 && len(j.waiting) < j.kindStats(j.waiting[0]).most {
 		j.leading--
 		return
 	}

@@ -18,8 +18,8 @@ import (
 
 const tables = notes + `; ` + counters + `; CREATE TABLE positive (id text PRIMARY KEY, n int CHECK (n > 0))`
 
-// newJoint returns an environment for tests of convoys. It adds the kinds "sql" and "positive" to those of counting.
-func newJoint(t *testing.T, opts ...pgtest.Option) *pgtest.Env {
+// newBatching returns an environment for tests of convoys. It adds the kinds "sql" and "positive" to those of counting.
+func newBatching(t *testing.T, opts ...pgtest.Option) *pgtest.Env {
 	t.Helper()
 	return counting(t, append([]pgtest.Option{
 		pgtest.WithTables(tables),
@@ -31,7 +31,7 @@ func newJoint(t *testing.T, opts ...pgtest.Option) *pgtest.Env {
 // transaction is then repeated alone, which changes the number of runs and round trips.
 func unhurried() pgtest.Option {
 	timing := txn.DefaultTiming()
-	timing.JointWithin = time.Second
+	timing.ConvoyWithin = time.Second
 	return pgtest.WithTiming(timing)
 }
 
@@ -71,12 +71,12 @@ func mixed(prefix string) []*txn.Attempt {
 }
 
 // Waiting local transactions share one round trip. Each has its own database transaction, row and result.
-func TestJoint(t *testing.T) {
+func TestBatcher(t *testing.T) {
 	t.Parallel()
 	p := pgtest.NewProxy(t)
-	e := newJoint(t, unhurried(), pgtest.WithURL(func(url string) string { return p.Through(url) + "&pool_max_conns=1" }))
+	e := newBatching(t, unhurried(), pgtest.WithURL(func(url string) string { return p.Through(url) + "&pool_max_conns=1" }))
 	together(t, e, mixed("warm-")...) // prepares their statements
-	e.Store.ForgetHabits()            // the warm-up may have counted as a slow convoy
+	e.Store.ForgetStats()             // the warm-up may have counted as a slow convoy
 	before := p.Requests()
 	attempts := mixed("tx-")
 	outcomes := together(t, e, attempts...)
@@ -99,9 +99,9 @@ func TestJoint(t *testing.T) {
 }
 
 // Each ordered transaction learns whether it is the head of its own line.
-func TestJointLines(t *testing.T) {
+func TestBatcherLines(t *testing.T) {
 	t.Parallel()
-	e := newJoint(t)
+	e := newBatching(t)
 	pgtest.WantKind(t, e.Store.Run(t.Context(), ordered("counted", "b1", "b")), txn.OutcomeCommitted) // stays pending
 	outcomes := together(t, e, ordered("counted", "c1", "c"), positive("other", 1), ordered("counted", "b2", "b"), ordered("counted", "a1", "a"))
 	for i, want := range []bool{true, false, false, true} {
@@ -113,7 +113,7 @@ func TestJointLines(t *testing.T) {
 }
 
 // A transaction that fails is rolled back, wherever it stands in the convoy, and no other one is repeated.
-func TestJointFails(t *testing.T) {
+func TestBatcherFails(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		kind string
@@ -136,7 +136,7 @@ func TestJointFails(t *testing.T) {
 					return `SELECT CASE WHEN currval('run') = 1 THEN ` + then + ` END`
 				}
 				const raise = `CREATE FUNCTION raise(state text) RETURNS int LANGUAGE plpgsql AS $$ BEGIN RAISE EXCEPTION 'no' USING ERRCODE = state; END $$`
-				e := newJoint(t, unhurried(), pgtest.WithTables(tables+`; CREATE SEQUENCE run; CREATE SEQUENCE ends MAXVALUE 2; CREATE TABLE runs (id text, n int); `+pgtest.LateGate+`; `+raise),
+				e := newBatching(t, unhurried(), pgtest.WithTables(tables+`; CREATE SEQUENCE run; CREATE SEQUENCE ends MAXVALUE 2; CREATE TABLE runs (id text, n int); `+pgtest.LateGate+`; `+raise),
 					pgtest.WithPrograms(func(add func(string, task.Program)) {
 						for kind, then := range map[string]string{
 							"rejected": `SELECT raise('P0001')`, "not now": `SELECT @id::text::int AS n`, "taken": `SELECT 1 AS n`, "fails": `SELECT nextval('ends') + nextval('ends') + nextval('ends') AS n`,
@@ -174,7 +174,7 @@ func TestJointFails(t *testing.T) {
 }
 
 // If the reply to COMMIT gets lost, each transaction finds its outcome by its own row.
-func TestJointReplyLost(t *testing.T) {
+func TestBatcherReplyLost(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		act  pgtest.Action
@@ -183,7 +183,7 @@ func TestJointReplyLost(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			p := pgtest.NewProxy(t)
-			e := newJoint(t, unhurried(), pgtest.WithURL(func(url string) string { return p.Through(url) + "&pool_max_conns=4" }))
+			e := newBatching(t, unhurried(), pgtest.WithURL(func(url string) string { return p.Through(url) + "&pool_max_conns=4" }))
 			e.Commit(mixed("warm-")...)
 			p.Plan(tt.act)
 			p.Strike()
@@ -215,7 +215,7 @@ func TestWhoRunsAlone(t *testing.T) {
 			return task.Plan{Statements: []task.Statement{{SQL: `SELECT $1::text`, Args: []any{(*odd)(nil)}}}}, nil
 		}),
 	}
-	e := newJoint(t, pgtest.WithPrograms(func(add func(string, task.Program)) {
+	e := newBatching(t, pgtest.WithPrograms(func(add func(string, task.Program)) {
 		for name, p := range programs {
 			add(name, p)
 		}
@@ -255,14 +255,14 @@ const django = `CREATE TABLE customers (id text PRIMARY KEY);
 func TestDjangoSharesRoundTrips(t *testing.T) {
 	t.Parallel()
 	p := pgtest.NewProxy(t)
-	e := newJoint(t, unhurried(), pgtest.WithURL(func(url string) string { return p.Through(url) + "&pool_max_conns=1" }), pgtest.WithTables(tables+`; `+django),
+	e := newBatching(t, unhurried(), pgtest.WithURL(func(url string) string { return p.Through(url) + "&pool_max_conns=1" }), pgtest.WithTables(tables+`; `+django),
 		pgtest.WithProgram("buy", pgtest.SQL(t, `INSERT INTO purchases VALUES (@id, @shard_key);
 			INSERT INTO customers VALUES (@shard_key) RETURNING (SELECT version FROM versions WHERE id = @id) AS version, pg_current_xact_id()::text AS xid`)),
 		pgtest.WithProgram("work", pgtest.SQL(t, `SELECT set_config('app.job', @id, true), pg_advisory_xact_lock(7), pg_try_advisory_xact_lock(8);
 			UPDATE jobs SET taken = @id WHERE id = (SELECT id FROM jobs WHERE taken IS NULL LIMIT 1 FOR UPDATE SKIP LOCKED)
 			RETURNING current_setting('app.job') AS job, now()::text AS at`)))
 	for _, want := range []int{0, 1} { // the first time, statements are prepared
-		e.Store.ForgetHabits()
+		e.Store.ForgetStats()
 		var attempts []*txn.Attempt
 		for _, id := range []string{"a", "b"} {
 			attempts = append(attempts, pgtest.Attempt("buy", fmt.Sprint("buy-", id, want), `{}`), pgtest.Attempt("work", fmt.Sprint("work-", id, want), `{}`))
@@ -284,12 +284,12 @@ func TestDjangoSharesRoundTrips(t *testing.T) {
 }
 
 // A convoy only has transactions with the same timeout, because that bounds the wait for a connection and for the database.
-func TestJointTimeouts(t *testing.T) {
+func TestBatcherTimeouts(t *testing.T) {
 	t.Parallel()
 	p := pgtest.NewProxy(t)
-	e := newJoint(t, unhurried(), pgtest.WithURL(func(url string) string { return p.Through(url) + "&pool_max_conns=1" }))
+	e := newBatching(t, unhurried(), pgtest.WithURL(func(url string) string { return p.Through(url) + "&pool_max_conns=1" }))
 	for _, want := range []int{0, 2} { // the first time, statements are prepared
-		e.Store.ForgetHabits()
+		e.Store.ForgetStats()
 		before, prefix := p.Requests(), fmt.Sprint(want)
 		for _, o := range together(t, e, pgtest.Attempt("sql", prefix+"long-1", pgtest.Order), pgtest.Attempt("sql", prefix+"short", pgtest.Order, 4*time.Second), pgtest.Attempt("orders", prefix+"long-2", pgtest.Order)) {
 			pgtest.WantKind(t, o, txn.OutcomeCommitted)
@@ -302,10 +302,10 @@ func TestJointTimeouts(t *testing.T) {
 
 // If a convoy would exceed the timeout of one request, its transactions are repeated alone and commit. The service must not
 // mistake the delay for a hanging database.
-func TestJointTakesLong(t *testing.T) {
+func TestBatcherTakesLong(t *testing.T) {
 	t.Parallel()
 	steady := slices.Repeat([]string{`SELECT pg_sleep(0.05)`}, 20)
-	e := newJoint(t, pgtest.WithProgram("steady", pgtest.Statements(steady...)))
+	e := newBatching(t, pgtest.WithProgram("steady", pgtest.Statements(steady...)))
 	var attempts []*txn.Attempt
 	for i := range 4 {
 		attempts = append(attempts, pgtest.Attempt("steady", fmt.Sprint(i), `{}`, 2*time.Second))
@@ -317,12 +317,12 @@ func TestJointTakesLong(t *testing.T) {
 
 // Convoys of two replicas lock the same rows in different orders. They do not wait for each other, because each lock ends
 // with its own transaction.
-func TestJointsThatLockEachOther(t *testing.T) {
+func TestBatchersThatLockEachOther(t *testing.T) {
 	t.Parallel()
 	timing := txn.DefaultTiming()
-	timing.JointWithin = 700 * time.Millisecond // less than the second after which PostgreSQL looks for deadlocks
+	timing.ConvoyWithin = 700 * time.Millisecond // less than the second after which PostgreSQL looks for deadlocks
 	counts := pgtest.WithProgram("counts", pgtest.SQL(t, strings.ReplaceAll(count, "@shard_key", "@payload->>'key'")))
-	e := newJoint(t, pgtest.WithTiming(timing), counts)
+	e := newBatching(t, pgtest.WithTiming(timing), counts)
 	other := *e
 	other.Store = e.Another(pgtest.WithTiming(timing), counts)
 	e.Commit(counted("0", "middle"))
@@ -353,7 +353,7 @@ func counted(id, key string) *txn.Attempt {
 // A deferred constraint that waits for a lock at COMMIT holds up others only for a short time.
 func TestCommitThatWaits(t *testing.T) {
 	t.Parallel()
-	e := newJoint(t, pgtest.WithTables(tables+`; `+pgtest.LateGate), pgtest.WithPrograms(late))
+	e := newBatching(t, pgtest.WithTables(tables+`; `+pgtest.LateGate), pgtest.WithPrograms(late))
 	e.CommitOrders("warm")
 	open := e.Lock(`SELECT FROM gate FOR UPDATE`)
 	release := e.Store.Hold(t)
@@ -372,7 +372,7 @@ func TestCommitThatWaits(t *testing.T) {
 // Slow kinds run alone. Kinds that are often refused still run in convoys.
 func TestWhoRunsApart(t *testing.T) {
 	t.Parallel()
-	e := newJoint(t, unhurried(), pgtest.WithProgram("slow", pgtest.SQL(t, `SELECT pg_sleep(0.01)`)))
+	e := newBatching(t, unhurried(), pgtest.WithProgram("slow", pgtest.SQL(t, `SELECT pg_sleep(0.01)`)))
 	for i := 0; !e.Store.RunsApart("slow"); i++ {
 		if i == 10 {
 			t.Fatal("they still go together")

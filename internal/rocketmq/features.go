@@ -13,9 +13,9 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// nature has facts from a broker's configuration. A broker reads these settings only when it starts, so they are valid as long as
+// features has facts from a broker's configuration. A broker reads these settings only when it starts, so they are valid as long as
 // the connection.
-type nature struct {
+type features struct {
 	since    time.Time     // when the connection was made
 	known    bool          // false: the broker did not answer, and will be asked again
 	dledger  bool          // DLedger replicates the broker's log
@@ -26,18 +26,18 @@ type nature struct {
 	asked    time.Time
 }
 
-// natures caches the startup settings of brokers, by broker name.
-type natures struct {
+// featureCache caches the startup settings of brokers, by broker name.
+type featureCache struct {
 	asking singleflight.Group
 	mu     sync.Mutex
-	of     map[string]nature
+	of     map[string]features
 }
 
-// natureOf returns the broker's startup settings. It asks the broker once for each connection. If the broker does not answer, the
+// featuresOf returns the broker's startup settings. It asks the broker once for each connection. If the broker does not answer, the
 // field known is false.
-func (c *cluster) natureOf(ctx context.Context, broker string) nature {
+func (c *cluster) featuresOf(ctx context.Context, broker string) features {
 	since, connected := c.remote.ConnectedSince(broker)
-	ns := &c.natures
+	ns := &c.featureCache
 	ns.mu.Lock()
 	n := ns.of[broker]
 	ns.mu.Unlock()
@@ -51,7 +51,7 @@ func (c *cluster) natureOf(ctx context.Context, broker string) nature {
 		if err != nil {
 			c.log.DebugContext(ctx, "asking a broker for its configuration", "broker", broker, "error", err)
 		}
-		next := nature{
+		next := features{
 			since: since, known: err == nil, dledger: config["enableDLegerCommitLog"] == "true",
 			levels: strings.Fields(config["messageDelayLevel"]), asked: time.Now(),
 			rocksDB: config["transRocksDBEnable"] == "true" && config["transWriteOriginTransHalfEnable"] == "false",
@@ -63,7 +63,7 @@ func (c *cluster) natureOf(ctx context.Context, broker string) nature {
 		ns.of[broker] = next
 		return next, nil
 	})
-	return answer.(nature) //nolint:forcetypeassert // the function above returns nothing else
+	return answer.(features) //nolint:forcetypeassert // the function above returns nothing else
 }
 
 // defaultLevels are RocketMQ's default delay levels, for brokers whose own are not known.
@@ -73,7 +73,7 @@ var defaultLevels = strings.Fields("1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m
 // message, but use its last level.
 func (c *cluster) levelRefusal(ctx context.Context, m *txn.Message) *txn.SendError {
 	levels := defaultLevels
-	if n := c.natureOf(ctx, m.Queue.Broker); n.known && len(n.levels) > 0 {
+	if n := c.featuresOf(ctx, m.Queue.Broker); n.known && len(n.levels) > 0 {
 		levels = n.levels
 	}
 	if m.DelayLevel <= len(levels) {
@@ -89,7 +89,7 @@ func (c *cluster) timeRefusal(ctx context.Context, m *txn.Message) *txn.SendErro
 	if version != 0 && version < remoting.VersionTimer {
 		return invalidField(txn.FieldDeliverAt, "the broker's RocketMQ is older than 5.0 and cannot deliver at a given time: use delay_level")
 	}
-	switch n := c.natureOf(ctx, m.Queue.Broker); {
+	switch n := c.featuresOf(ctx, m.Queue.Broker); {
 	case n.noTimer:
 		return invalidField(txn.FieldDeliverAt, textNoTimer)
 	case n.maxDelay > 0 && time.Until(m.DeliverAt) > n.maxDelay:
@@ -98,15 +98,15 @@ func (c *cluster) timeRefusal(ctx context.Context, m *txn.Message) *txn.SendErro
 	return nil
 }
 
-// sayingAt returns the meaning of a broker's answer. With DLedger, the same answer may mean that the followers did not confirm
+// classifyAt returns the meaning of a broker's answer. With DLedger, the same answer may mean that the followers did not confirm
 // the message in time. Such a message is in the leader's log, and becomes visible when they confirm. If it is not known whether
-// the broker uses DLedger, sayingAt assumes that it does.
-func (c *cluster) sayingAt(broker string, answer *remoting.BrokerError) saying {
-	s := sayingOf(answer)
+// the broker uses DLedger, classifyAt assumes that it does.
+func (c *cluster) classifyAt(broker string, answer *remoting.BrokerError) knownAnswer {
+	s := classify(answer)
 	if s.late == (meaning{}) || s.lateBefore != 0 && c.remote.BrokerVersion(broker) >= s.lateBefore {
 		return s
 	}
-	if n := c.natureOf(c.ctx, broker); n.dledger || !n.known {
+	if n := c.featuresOf(c.ctx, broker); n.dledger || !n.known {
 		s.means = s.late
 	}
 	return s

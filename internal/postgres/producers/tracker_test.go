@@ -45,7 +45,7 @@ func tracking(t *testing.T) (*producers.Producers, *flushes) {
 func trackingAndTelling(t *testing.T, log slog.Handler) (*producers.Producers, *flushes) {
 	t.Helper()
 	f := &flushes{}
-	p := producers.On(f, producers.NewSelf(), slog.New(log))
+	p := producers.On(f, producers.NewTracker(), slog.New(log))
 	if err := p.Register(t.Context(), "p"); err != nil {
 		t.Fatal(err)
 	}

@@ -48,9 +48,9 @@ func unconnected(file *config.File) Settings {
 	}
 }
 
-// TestExchange: a changed file is either used completely, or refused with a reason while the old kinds stay. TestReload checks
+// TestReloader: a changed file is either used completely, or refused with a reason while the old kinds stay. TestReload checks
 // the same under load.
-func TestExchange(t *testing.T) {
+func TestReloader(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "kinds.yaml")
 	const first = "kinds:\n  a: {topic: t, path: /v1/a, local: {sql: select 1}}\n"

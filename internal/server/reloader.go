@@ -11,9 +11,9 @@ import (
 	"github.com/txsvc/txsvc/internal/http"
 )
 
-// exchange passes each request to the current [generation]. That generation finishes the request, even if the configuration is
+// reloader passes each request to the current [generation]. That generation finishes the request, even if the configuration is
 // reloaded meanwhile.
-type exchange struct {
+type reloader struct {
 	*process
 	longest time.Duration // the longest time that the server allows for an answer
 	closed  chan struct{} // closed when the server has stopped waiting for requests
@@ -22,12 +22,12 @@ type exchange struct {
 	now *generation
 }
 
-func newExchange(p *process, first *generation) *exchange {
-	return &exchange{process: p, longest: p.timing.AnswerBy(first.plan.Kinds), closed: make(chan struct{}), now: first}
+func newReloader(p *process, first *generation) *reloader {
+	return &reloader{process: p, longest: p.timing.AnswerBy(first.plan.Kinds), closed: make(chan struct{}), now: first}
 }
 
 // ServeHTTP implements http.Handler.
-func (x *exchange) ServeHTTP(w nethttp.ResponseWriter, r *nethttp.Request) {
+func (x *reloader) ServeHTTP(w nethttp.ResponseWriter, r *nethttp.Request) {
 	x.mu.RLock()
 	g := x.now
 	g.requests.Add(1)
@@ -48,7 +48,7 @@ func (r *refusal) check() []http.Check {
 }
 
 // follow reloads the configuration on each signal, until ctx is done. Then it closes the returned channel.
-func (x *exchange) follow(ctx context.Context) <-chan struct{} {
+func (x *reloader) follow(ctx context.Context) <-chan struct{} {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -70,7 +70,7 @@ func (x *exchange) follow(ctx context.Context) <-chan struct{} {
 }
 
 // renew reloads the configuration file. After an error, the old configuration stays in use.
-func (x *exchange) renew(ctx context.Context) error {
+func (x *reloader) renew(ctx context.Context) error {
 	file, err := x.Reread(ctx)
 	if err != nil {
 		return err
@@ -113,7 +113,7 @@ func (x *exchange) renew(ctx context.Context) error {
 }
 
 // await waits until the generation's requests have ended, or the server has stopped waiting for them.
-func (x *exchange) await(g *generation) {
+func (x *reloader) await(g *generation) {
 	done := make(chan struct{})
 	go func() { g.requests.Wait(); close(done) }()
 	select {
@@ -123,7 +123,7 @@ func (x *exchange) await(g *generation) {
 }
 
 // stop waits for follow to end, and then stops the current generation. The HTTP server must have stopped already.
-func (x *exchange) stop(ctx context.Context, following <-chan struct{}, began time.Time) error {
+func (x *reloader) stop(ctx context.Context, following <-chan struct{}, began time.Time) error {
 	close(x.closed)
 	<-following
 	return x.now.stop(ctx, began)
