@@ -66,7 +66,7 @@ func (p *Producer) resolve(ctx context.Context, m txn.Message, half txn.Half) re
 // in time. It runs until ctx ends.
 func (p *Producer) recoverGivenUp(ctx context.Context) {
 	cursors, failing := make(map[string]rocketmq.GivenUpCursor), make(map[string]bool)
-	for again := true; again; again = pause.For(ctx, givenUpEvery) {
+	pause.Every(ctx, givenUpEvery, nil, func(ctx context.Context) {
 		for _, broker := range p.mq.Brokers() {
 			cursor := cursors[broker]
 			err := p.mq.ReadGivenUp(ctx, broker, &cursor, func(m txn.Message, sent time.Time) bool {
@@ -78,5 +78,5 @@ func (p *Producer) recoverGivenUp(ctx context.Context) {
 			}
 			cursors[broker], failing[broker] = cursor, err != nil
 		}
-	}
+	})
 }

@@ -18,10 +18,11 @@ package delivery
 import (
 	"context"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sync/errgroup"
+	"golang.org/x/time/rate"
 
 	"github.com/txsvc/txsvc/internal/delivery/claimed"
 	"github.com/txsvc/txsvc/internal/delivery/evidence"
@@ -50,13 +51,13 @@ type Service struct {
 	checkbacks   *checkbacks
 	replicas     *replicas
 	pending      *pending
-	stranded     *stranded // nil without Ports.Retired
-	warned       time.Time // last warning about a failed adoption; used by one goroutine only
+	stranded     *stranded      // nil without Ports.Retired
+	warnings     rate.Sometimes // about failed adoptions
 }
 
 // New returns a Service and registers its gauges. It answers check-backs at once; all other work needs Run.
 func New(ports Ports, timing txn.Timing, metrics *txn.Metrics, reg prometheus.Registerer, log *slog.Logger) *Service {
-	s := &Service{timing: timing, store: ports.Store, log: log, evidence: evidence.New(timing)}
+	s := &Service{timing: timing, store: ports.Store, log: log, evidence: evidence.New(timing), warnings: rate.Sometimes{Interval: warnEvery}}
 	var settles claimed.Evidence = s.evidence
 	if ports.Evidence != nil {
 		settles = ports.Evidence
@@ -93,6 +94,7 @@ func New(ports Ports, timing txn.Timing, metrics *txn.Metrics, reg prometheus.Re
 	}, ports.Topics, timing, log)
 	s.replicas = newReplicas(claims, s.outbox, s.lines, s.publishing.Wake, timing, log)
 	s.resolver = &resolver{store: ports.Store, brokers: ports.Broker, evidence: workable, claimed: deliverer, timing: timing, log: log}
+	s.resolver.warnings.Interval = warnEvery
 	s.checkbacks = &checkbacks{store: ports.Store, evidence: s.evidence, claimed: deliverer, history: ports.History, timing: timing, metrics: metrics, log: log}
 	s.attempts = newAttempts(ports.Store, deliverer, s.Wake, timing, metrics)
 	s.pending = newPending(ports.Store, ports.Broker, s.evidence, timing, log)
@@ -103,24 +105,11 @@ func New(ports Ports, timing txn.Timing, metrics *txn.Metrics, reg prometheus.Re
 // Run runs all background loops until ctx is done, and waits for the deliveries under way. The lease of an unfinished delivery
 // expires by itself.
 func (s *Service) Run(ctx context.Context) error {
-	var g errgroup.Group
+	var loops sync.WaitGroup
 	every := func(interval time.Duration, do func(context.Context)) {
-		g.Go(func() error {
-			ticker := time.NewTicker(interval)
-			defer ticker.Stop()
-			for {
-				do(ctx)
-				select {
-				case <-ctx.Done():
-					return nil
-				case <-ticker.C:
-				}
-			}
-		})
+		loops.Go(func() { pause.Every(ctx, interval, nil, do) })
 	}
-	run := func(loop func(context.Context)) {
-		g.Go(func() error { loop(ctx); return nil })
-	}
+	run := func(loop func(context.Context)) { loops.Go(func() { loop(ctx) }) }
 	every(s.timing.ProbeEvery, s.prober.Probe)
 	every(s.timing.ProbeEvery, s.prober.FollowIndexes)
 	every(s.timing.PollEvery, s.adopt)
@@ -137,7 +126,8 @@ func (s *Service) Run(ctx context.Context) error {
 	if s.stranded != nil {
 		run(s.stranded.measureAll)
 	}
-	return g.Wait()
+	loops.Wait()
+	return nil
 }
 
 // adopt makes the tracked rows of dead processes pending, unless their messages are known to be visible.
@@ -146,10 +136,10 @@ func (s *Service) adopt(ctx context.Context) {
 	defer cancel()
 	adopted, err := s.store.Adopt(ctx)
 	switch {
-	case err != nil && time.Since(s.warned) > warnEvery:
-		s.warned = time.Now()
-		s.log.WarnContext(ctx, "messages that a process left behind which is gone cannot be looked for; it is tried again all the time", "error", err)
 	case err != nil:
+		s.warnings.Do(func() {
+			s.log.WarnContext(ctx, "messages that a process left behind which is gone cannot be looked for; it is tried again all the time", "error", err)
+		})
 	case adopted > 0:
 		s.log.InfoContext(ctx, "messages of a process that is gone are not known to be visible, and are looked for", "messages", adopted)
 	}

@@ -49,17 +49,7 @@ func newReplicas(store Store, outbox outboxWork, lines lineWork, woken func(), t
 
 // seek looks for waiting rows every Timing.PollEvery, and when another replica asks for help.
 func (r *replicas) seek(ctx context.Context) {
-	ticker := time.NewTicker(r.timing.PollEvery)
-	defer ticker.Stop()
-	for {
-		r.find(ctx)
-		select {
-		case <-ctx.Done():
-			return
-		case <-r.notified:
-		case <-ticker.C:
-		}
-	}
+	pause.Every(ctx, r.timing.PollEvery, r.notified, r.find)
 }
 
 func (r *replicas) find(ctx context.Context) {

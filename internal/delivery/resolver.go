@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/time/rate"
 
 	"github.com/txsvc/txsvc/internal/delivery/evidence"
 	"github.com/txsvc/txsvc/internal/txn"
@@ -33,10 +34,10 @@ type resolver struct {
 	evidence interface {
 		Claimable(brokers []string) []string
 	}
-	claimed deliverer
-	timing  txn.Timing
-	log     *slog.Logger
-	warned  time.Time
+	claimed  deliverer
+	timing   txn.Timing
+	log      *slog.Logger
+	warnings rate.Sometimes // that the database does not answer, or has no tables
 }
 
 // deliverDue claims and delivers rows until none is due.
@@ -48,7 +49,9 @@ func (r *resolver) deliverDue(ctx context.Context) {
 		}
 		claims, err := r.claim(ctx, brokers)
 		if err != nil {
-			r.warnSometimes(ctx, err)
+			r.warnings.Do(func() {
+				r.log.WarnContext(ctx, "pending deliveries cannot be looked for; it is tried again all the time", "error", err)
+			})
 			return
 		}
 		var g errgroup.Group
@@ -70,13 +73,4 @@ func (r *resolver) claim(ctx context.Context, brokers []string) ([]txn.Claim, er
 	ctx, cancel := context.WithTimeout(ctx, r.timing.CallWithin)
 	defer cancel()
 	return r.store.ClaimDue(ctx, brokers, claimLimit)
-}
-
-// warnSometimes logs that the database does not answer or has no tables, at most once per warnEvery.
-func (r *resolver) warnSometimes(ctx context.Context, err error) {
-	if time.Since(r.warned) < warnEvery {
-		return
-	}
-	r.warned = time.Now()
-	r.log.WarnContext(ctx, "pending deliveries cannot be looked for; it is tried again all the time", "error", err)
 }

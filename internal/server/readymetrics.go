@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/txsvc/txsvc/internal/http"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // readyEvery is the pause between two readiness checks for the metrics.
@@ -32,15 +33,7 @@ var (
 
 // run repeats the readiness checks every readyEvery until ctx is done.
 func (m *readyMetrics) run(ctx context.Context) {
-	ticker := time.NewTicker(readyEvery)
-	defer ticker.Stop()
-	for ctx.Err() == nil {
-		m.ask(ctx)
-		select {
-		case <-ctx.Done():
-		case <-ticker.C:
-		}
-	}
+	pause.Every(ctx, readyEvery, nil, m.ask)
 }
 
 func (m *readyMetrics) ask(ctx context.Context) {

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/time/rate"
 
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/pause"
@@ -68,13 +69,12 @@ type Participants struct {
 	log     *slog.Logger
 	gauges  *gauges
 
-	mu     sync.Mutex
-	warned time.Time
+	warnings rate.Sometimes
 }
 
 // New returns the Participants of the external kinds among the given ones, and registers their gauges.
 func New(rows Rows, decider Decider, asker Asker, kinds []*txn.Kind, timing txn.Timing, reg prometheus.Registerer, log *slog.Logger) *Participants {
-	p := &Participants{rows: rows, decider: decider, asker: asker, timing: timing, log: log}
+	p := &Participants{rows: rows, decider: decider, asker: asker, timing: timing, log: log, warnings: rate.Sometimes{Interval: warnEvery}}
 	for _, kind := range kinds {
 		if kind.IsExternal() {
 			p.kinds = append(p.kinds, kind)
@@ -208,11 +208,9 @@ func (p *Participants) decide(ctx context.Context, decider txn.Decider, t txn.Pr
 
 // warn logs a failure, at most once per warnEvery.
 func (p *Participants) warn(ctx context.Context, err error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if time.Since(p.warned) < warnEvery || ctx.Err() != nil {
-		return
+	if ctx.Err() == nil {
+		p.warnings.Do(func() {
+			p.log.WarnContext(ctx, "prepared transactions cannot be looked at; it is tried again all the time", "error", err)
+		})
 	}
-	p.warned = time.Now()
-	p.log.WarnContext(ctx, "prepared transactions cannot be looked at; it is tried again all the time", "error", err)
 }

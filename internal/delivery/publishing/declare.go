@@ -75,10 +75,9 @@ func (s *Sender) without(known []txn.DeclaredTopic) []txn.DeclaredTopic {
 
 // keepDeclared calls Declare until ctx is done.
 func (s *Sender) keepDeclared(ctx context.Context) {
-	for ctx.Err() == nil {
+	pause.Every(ctx, declareEvery, nil, func(ctx context.Context) {
 		if err := s.Declare(ctx); err != nil {
 			s.log.DebugContext(ctx, "declaring topics; it is tried again", "error", err)
 		}
-		pause.For(ctx, declareEvery)
-	}
+	})
 }

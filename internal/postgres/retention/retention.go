@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/time/rate"
 
 	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/postgres/producers"
@@ -105,21 +106,17 @@ func New(db *postgres.DB, age time.Duration, reg prometheus.Registerer, log *slo
 
 // Run deletes old transactions until ctx is done.
 func (s *Sweeper) Run(ctx context.Context) {
-	var warned, measured time.Time
+	warnings, measurements := rate.Sometimes{Interval: warnEvery}, rate.Sometimes{Interval: measureEvery}
 	for ctx.Err() == nil {
 		start := time.Now()
-		if start.Sub(measured) > measureEvery {
-			measured = start
-			s.measure(ctx)
-		}
+		measurements.Do(func() { s.measure(ctx) })
 		stepped, deleted, err := s.Step(ctx)
 		s.deleted.Add(float64(deleted))
 		switch {
 		case err != nil && ctx.Err() == nil:
-			if time.Since(warned) > warnEvery {
-				warned = time.Now()
+			warnings.Do(func() {
 				s.log.WarnContext(ctx, "old transactions cannot be deleted; it is tried again all the time", "error", err)
-			}
+			})
 			pause.For(ctx, retryAfter)
 		case !stepped:
 			pause.For(ctx, retryAfter)

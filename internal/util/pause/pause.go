@@ -19,6 +19,20 @@ func For(ctx context.Context, d time.Duration) bool {
 	}
 }
 
+// Every calls do at once, and then at each interval until ctx ends. A value from wake causes an earlier call; wake may be nil.
+func Every(ctx context.Context, interval time.Duration, wake <-chan struct{}, do func(context.Context)) {
+	ticker := time.NewTicker(interval)
+	defer ticker.Stop()
+	for ctx.Err() == nil {
+		do(ctx)
+		select {
+		case <-ctx.Done():
+		case <-wake:
+		case <-ticker.C:
+		}
+	}
+}
+
 // About returns a random duration between 0.5 d and 1.5 d, so that processes that fail together do not all retry at the
 // same moment. d must be positive.
 func About(d time.Duration) time.Duration { return d/2 + rand.N(d) }

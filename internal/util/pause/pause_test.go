@@ -2,6 +2,7 @@ package pause
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -36,4 +37,18 @@ func TestAbout(t *testing.T) {
 			t.Fatalf("got %s, want between 0.5 s and 1.5 s", got)
 		}
 	}
+}
+
+func TestEvery(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 2500*time.Millisecond)
+		defer cancel()
+		wake, start := make(chan struct{}, 1), time.Now()
+		time.AfterFunc(1200*time.Millisecond, func() { Wake(wake) })
+		var got []time.Duration
+		Every(ctx, time.Second, wake, func(context.Context) { got = append(got, time.Since(start)) })
+		if want := []time.Duration{0, time.Second, 1200 * time.Millisecond, 2 * time.Second}; !slices.Equal(got, want) {
+			t.Errorf("got calls at %v, want %v", got, want)
+		}
+	})
 }
