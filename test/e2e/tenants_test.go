@@ -252,7 +252,7 @@ func TestTenants(t *testing.T) {
 	large := clients[longTenant]
 	large.url = s.url
 	longest := strings.Repeat("x", 255)
-	room := txn.MaxPropertiesSize - len(large.full(longest)) - 255 - len("p") - 2
+	room := txn.MaxPropertiesSize - len(longest) - 255 - len("p") - 2 // the tenant takes none of the room
 	fill := func(id string, room int) said {
 		return large.do(http.MethodPost, "/v1/transactions", fmt.Sprintf(`{"kind": "note", "id": %q, "shard_key": %q, "payload": 1, "properties": {"p": %q}}`,
 			id, strings.Repeat("s", 255), strings.Repeat("p", room)))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/internal/txn"
 )
 
 // publishRange publishes the messages with the ids m<from> to m<to>, for settleInOrder. key is an SQL expression on their number n.
@@ -56,7 +57,8 @@ func TestPublishWhileBrokerIsAway(t *testing.T) {
 	e.publishRange(`'key-' || n % 3`, 1, 20, "")
 	e.run(`UPDATE txsvc.published SET created_at = created_at - interval '1 hour'`)
 	s := e.start()
-	s.awaitReadiness(http.StatusServiceUnavailable, `"name":"published:`+e.topic+`","ok":false`)
+	s.awaitReadiness(http.StatusServiceUnavailable, `"name":"broker","ok":false`)
+	<-time.After(txn.DefaultTiming().LongestBackoff + 5*time.Second) // the outage is longer than any pause of a delivery
 	if err := stack.Broker(0).Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}

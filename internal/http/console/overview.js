@@ -33,8 +33,11 @@ function state(ready) {
   return h('h2', {}, 'State: ', h('span', { class: words[1] }, words[0]));
 }
 
-/** @param {any[]} checks */
-const dependencies = (checks) => table('Parts that the service depends on', ['Part', 'State', 'Detail'],
+/**
+ * @param {string} caption
+ * @param {any[]} checks
+ */
+const dependencies = (caption, checks) => table(caption, ['Part', 'State', 'Detail'],
   checks.map((c) => [c.name, c.ok ? h('span', { class: 'good' }, 'ok') : h('span', { class: 'bad' }, 'fails'), c.detail]));
 
 /** @param {[string, Node | string, (Node | string)?][]} facts */
@@ -59,8 +62,8 @@ export async function overview(main, left) {
     const before = last.get(now.process);
     last.set(now.process, now);
     const failing = ready.checks.filter((/** @type {any} */ c) => !c.ok);
-    top.replaceChildren(state(ready), failing.length ? dependencies(failing) : '');
-    parts.replaceChildren(dependencies(ready.checks));
+    top.replaceChildren(state(ready), failing.length ? dependencies('Checks that fail', failing) : '');
+    parts.replaceChildren(dependencies('Parts that the service depends on', ready.checks));
     if (before) {
       const outcomes = rates(before, now, 'txsvc_transactions_total', 'outcome');
       throughput.push([...outcomes.values()].reduce((sum, n) => sum + n, 0));
