@@ -9,7 +9,7 @@ MODEL ?= -count 20000
 FUZZTIME ?= 1m
 
 .DEFAULT_GOAL := help
-.PHONY: help run test test-quick compat upgrade-test release-test model faults lint generate manifests clients bench bench-quick vuln sbom release fuzz tools
+.PHONY: help run test test-all test-quick compat upgrade-test release-test model faults lint generate manifests clients bench bench-quick vuln sbom release fuzz tools
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | sort | column -t -s $$'\t'
@@ -18,10 +18,13 @@ run: ## run PostgreSQL, RocketMQ and the service on this machine; data is kept i
 	go build -o bin/txsvc ./cmd/txsvc
 	@exec bin/txsvc dev
 
-test: ## run all tests; this also downloads and starts the programs that they need, except Go, Java and Maven
+test: ## test each promise; this also downloads and starts the programs that the tests need, except Go, Java and Maven
 	@.ci/tools
 	go build -o bin/withstack ./test/harness/withstack
-	@PATH="$$(.ci/tools --path):$$PATH" exec bin/withstack .ci/test $(TEST_FLAGS)
+	@PATH="$$(.ci/tools --path):$$PATH" exec bin/withstack .ci/test promises $(TEST_FLAGS)
+
+test-all: test ## the same, then each fault once, and the tests of generators, compilers, the browser, releases and the dev stack
+	@PATH="$$(.ci/tools --path):$$PATH" exec bin/withstack .ci/test tools $(TEST_FLAGS)
 
 test-quick: ## run the tests for daily work, with a real stack
 	@.ci/tools

@@ -154,7 +154,7 @@ func (e *env) publishNumbered(sessions, each, keys int) int {
 // commits. There are several replicas, and one dies while it sends.
 func TestPublishInOrder(t *testing.T) {
 	t.Parallel()
-	for _, point := range []string{"", "relay-sent@3", "relay-answered@3"} {
+	for _, point := range []string{"", "relay-sent", "relay-answered"} {
 		t.Run(point, func(t *testing.T) {
 			t.Parallel()
 			e := newEnv(t).counted()
@@ -170,7 +170,15 @@ func TestPublishInOrder(t *testing.T) {
 			wg.Go(func() { published = e.publishNumbered(4, 100, 5) })
 			wg.Wait()
 			if point != "" {
-				replicas[2].awaitDeath()
+				await.True(t, time.Minute, "the replica dies", func() bool { // so far, the other replicas may have sent its messages
+					created += load(t, replicas[2:], []string{"outbox"}, 5, 10)
+					select {
+					case <-replicas[2].done:
+						return true
+					default:
+						return false
+					}
+				})
 			}
 			if got := e.settleInOrder(time.Minute); got < created+published {
 				t.Errorf("%d transactions are committed, %d and %d were answered so", got, created, published)
