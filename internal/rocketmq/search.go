@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -222,7 +223,8 @@ func (ix *Index) askStart(broker string, b *boot) {
 		b.lost = true // the broker may have restarted since
 		return
 	}
-	if _, refused := errors.AsType[*remoting.BrokerError](err); err != nil && !refused {
+	// In its first second, a broker has no sample of its statistics yet, and fails with this exception (StoreStatsService.getPutTps).
+	if answer, refused := errors.AsType[*remoting.BrokerError](err); err != nil && (!refused || strings.Contains(answer.Remark, "NoSuchElementException")) {
 		b.lost = true
 		return
 	}
