@@ -11,20 +11,10 @@ import (
 // attempts finds out the outcome of attempts whose COMMIT got no answer. It is safe for concurrent use. It only keeps them
 // in memory; after the end of the process, check-backs decide.
 type attempts struct {
-	store   Store
-	claimed interface {
-		Rollback(ctx context.Context, h txn.Half)
-	}
-	wake    func(txn.Waiting)
-	timing  txn.Timing
-	metrics *txn.Metrics
+	*courier
 
 	mu   sync.Mutex
 	byID map[string][]*txn.Attempt // several attempts can have the same id
-}
-
-func newAttempts(store Store, claimed deliverer, wake func(txn.Waiting), timing txn.Timing, metrics *txn.Metrics) *attempts {
-	return &attempts{store: store, claimed: claimed, wake: wake, timing: timing, metrics: metrics, byID: make(map[string][]*txn.Attempt)}
 }
 
 func (as *attempts) add(a *txn.Attempt) {
@@ -77,7 +67,7 @@ func (as *attempts) decideAll(ctx context.Context) {
 func (as *attempts) decide(ctx context.Context, a *txn.Attempt) bool {
 	ctx, cancel := context.WithTimeout(ctx, as.timing.CallWithin)
 	defer cancel()
-	resolution, t, err := as.store.Decide(ctx, a.Message, a.Half)
+	resolution, t, err := as.Store.Decide(ctx, a.Message, a.Half)
 	if err != nil {
 		return false
 	}
@@ -85,16 +75,16 @@ func (as *attempts) decide(ctx context.Context, a *txn.Attempt) bool {
 	case txn.ResolutionUndecided:
 		return true
 	case txn.ResolutionRollback:
-		as.store.Settle(a.CreatedAt)
+		as.Store.EndAttempt(a.CreatedAt, false)
 		if a.Via != txn.ViaOutbox {
-			as.claimed.Rollback(ctx, a.Half)
+			as.rollBack(ctx, a.Half)
 		}
 		as.metrics.Transactions.WithLabelValues(a.Kind.Name, "rolled_back").Inc()
 	case txn.ResolutionPrepared:
-		as.store.Settle(a.CreatedAt)
+		as.Store.EndAttempt(a.CreatedAt, false)
 		as.metrics.Transactions.WithLabelValues(a.Kind.Name, "prepared").Inc()
 	default: // committed: the row is delivered when its lease ends, or at once if it has none
-		as.store.HandOver(a.CreatedAt)
+		as.Store.EndAttempt(a.CreatedAt, true)
 		as.metrics.Transactions.WithLabelValues(a.Kind.Name, "committed").Inc()
 		as.wake(t.Waiting())
 	}

@@ -2,25 +2,19 @@ package delivery
 
 import (
 	"context"
-	"log/slog"
-	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/delivery/claimed"
+	"golang.org/x/time/rate"
+
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
 // checkbacks answers check-backs. It is safe for concurrent use.
 type checkbacks struct {
-	store Store
-	// evidence says whether the evidence about a broker is recent enough to claim its rows.
-	evidence interface{ KeepsUp(broker string) bool }
-	claimed  deliverer
-	history  claimed.History
-	foreign  foreign
-	timing   txn.Timing
-	metrics  *txn.Metrics
-	log      *slog.Logger
+	*courier
+	lastForeign     atomic.Int64 // when a broker last asked about another service's half message, in Unix nanoseconds
+	foreignWarnings rate.Sometimes
 }
 
 // answer answers one check-back; see Service.Checkback.
@@ -28,7 +22,7 @@ func (cb *checkbacks) answer(ctx context.Context, m txn.Message, h txn.Half) {
 	ctx, cancel := context.WithTimeout(ctx, cb.timing.CallWithin)
 	defer cancel()
 	if m.IsProbe() {
-		cb.claimed.Rollback(ctx, h)
+		cb.rollBack(ctx, h)
 		return
 	}
 	said, began := "unknown", time.Now()
@@ -42,7 +36,7 @@ func (cb *checkbacks) answer(ctx context.Context, m txn.Message, h txn.Half) {
 		said = cb.decide(ctx, m, h)
 	}
 	cb.metrics.Tracer.Later(&m, "check-back: "+said, began, nil)
-	cb.history.Note(m.TxID, txn.Event{Kind: txn.EventCheckback, Detail: said})
+	cb.Store.Note(m.TxID, txn.Event{Kind: txn.EventCheckback, Detail: said})
 	cb.metrics.Checkbacks.WithLabelValues(m.Kind, said).Inc()
 	cb.log.InfoContext(ctx, "check-back answered", "id", m.TxID, "message_id", h.UniqKey, "answer", said)
 }
@@ -54,35 +48,36 @@ func (cb *checkbacks) isOwn(ctx context.Context, m txn.Message, h txn.Half) (boo
 	if m.TxID == "" {
 		return false, nil
 	}
-	return cb.store.OwnHalf(ctx, m.TxID, h.UniqKey)
+	return cb.Store.OwnHalf(ctx, m.TxID, h.UniqKey)
 }
 
 // leave counts and logs a check-back for another service's half message. It sends no answer, so the broker asks again and may
 // reach that service.
 func (cb *checkbacks) leave(ctx context.Context, m txn.Message, h txn.Half) {
 	cb.metrics.Checkbacks.WithLabelValues("", "foreign").Inc()
-	if cb.foreign.note() {
+	cb.lastForeign.Store(time.Now().UnixNano())
+	cb.foreignWarnings.Do(func() {
 		cb.log.ErrorContext(ctx, "check-backs come for half messages of another service or database, which uses this producer group; they are left unanswered",
 			"message_id", h.UniqKey, "topic", m.Topic, "told_again_after", foreignFor.String())
-	}
+	})
 }
 
 func (cb *checkbacks) decide(ctx context.Context, m txn.Message, h txn.Half) (said string) {
-	resolution, _, err := cb.store.Decide(ctx, m, h)
+	resolution, _, err := cb.Store.Decide(ctx, m, h)
 	if err != nil {
 		cb.log.WarnContext(ctx, "check-back not decided; the broker asks again", "id", m.TxID, "error", err)
 		return "unknown"
 	}
 	switch resolution {
 	case txn.ResolutionRollback:
-		cb.claimed.Rollback(ctx, h)
+		cb.rollBack(ctx, h)
 		return "rollback"
 	case txn.ResolutionDelivered:
 		return cb.delivered(ctx, m, h)
 	case txn.ResolutionCommit:
 		return cb.commit(ctx, m, h)
 	case txn.ResolutionPrepared:
-		if err := cb.store.AskSoon(ctx, m.TxID); err != nil {
+		if err := cb.Store.AskSoon(ctx, m.TxID); err != nil {
 			cb.log.WarnContext(ctx, "a participant is not asked because of a check-back; it is in its turn", "id", m.TxID, "error", err)
 		}
 		return "prepared"
@@ -98,12 +93,12 @@ func (cb *checkbacks) commit(ctx context.Context, m txn.Message, h txn.Half) (sa
 	if !cb.evidence.KeepsUp(h.Broker) {
 		return "unknown"
 	}
-	claim, ok, err := cb.store.ClaimOne(ctx, m.TxID, h.UniqKey)
+	claim, ok, err := cb.Store.ClaimOne(ctx, m.TxID, h.UniqKey)
 	if err != nil || !ok {
 		return "unknown"
 	}
 	claim.Half = h
-	if !cb.claimed.Deliver(ctx, claim, "checkback") {
+	if !cb.endHalf(ctx, claim, byCheckback) {
 		return "unknown"
 	}
 	return "commit"
@@ -113,14 +108,10 @@ func (cb *checkbacks) commit(ctx context.Context, m txn.Message, h txn.Half) (sa
 // broker does not wait for its disk when it commits, so a power cut can take the message and leave the half message. Therefore the
 // copy is rolled back only if the message is found. Otherwise the row becomes pending again, and its next holder looks with evidence.
 func (cb *checkbacks) delivered(ctx context.Context, m txn.Message, h txn.Half) (said string) {
-	found, err := cb.claimed.Finds(ctx, txn.Claim{Message: m, Half: h, First: txn.NoHalf, CreatedAt: h.StoredAt})
-	if found {
-		cb.claimed.Rollback(ctx, h)
+	shown, err := cb.reopen(ctx, m, h)
+	if shown {
+		cb.rollBack(ctx, h)
 		return "rollback"
-	}
-	if err == nil || txn.ReasonOf(err) == txn.ReasonSearching {
-		cb.log.WarnContext(ctx, "the broker asks about a delivered message and does not show it; the message is pending again", "id", m.TxID, "message_id", h.UniqKey)
-		err = cb.store.Reopen(ctx, m, "the broker does not show the message that it had confirmed")
 	}
 	if err != nil {
 		cb.log.WarnContext(ctx, "check-back not decided; the broker asks again", "id", m.TxID, "error", err)
@@ -131,26 +122,7 @@ func (cb *checkbacks) delivered(ctx context.Context, m txn.Message, h txn.Half) 
 // foreignFor is how long /readyz reports the service as degraded after a check-back for another service's half message.
 const foreignFor = 10 * time.Minute
 
-// foreign remembers when a broker last asked about another service's half message.
-type foreign struct {
-	mu           sync.Mutex
-	last, warned time.Time
-}
-
-// note records a check-back for another service's half message, and reports whether to log it: at most once per foreignFor.
-func (f *foreign) note() bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.last = time.Now()
-	if !f.warned.IsZero() && time.Since(f.warned) < foreignFor {
-		return false
-	}
-	f.warned = f.last
-	return true
-}
-
-func (f *foreign) isRecent() bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return !f.last.IsZero() && time.Since(f.last) < foreignFor
+// hasForeign reports whether a broker has lately asked about another service's half message.
+func (cb *checkbacks) hasForeign() bool {
+	return time.Since(time.Unix(0, cb.lastForeign.Load())) < foreignFor
 }

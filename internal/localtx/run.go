@@ -99,7 +99,7 @@ func (r *run) prepare(result json.RawMessage) {
 // insert decides whether the row is tracked, and returns the SQL and the arguments that insert it. Its parameters are numbered
 // from first.
 func (r *run) insert(first int) (rows.Insert, error) {
-	r.tracked = !r.attempt.Kind.Ordered && (r.attempt.Via != txn.ViaOutbox || r.attempt.Relay) && r.runner.tracked.Track(r.attempt.CreatedAt, r.attempt.Request.ID)
+	r.tracked = !r.attempt.Kind.Ordered && (r.attempt.Via != txn.ViaOutbox || r.attempt.WantsLease) && r.runner.tracked.Track(r.attempt.CreatedAt, r.attempt.Request.ID)
 	return rows.InsertOf(r.attempt, first, r.tracked, r.firstLease())
 }
 

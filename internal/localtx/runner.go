@@ -73,7 +73,7 @@ func (s *Runner) Run(ctx context.Context, a *txn.Attempt) txn.Outcome {
 	for n := 1; ; n++ {
 		switch e.kind {
 		case endCommitted:
-			return txn.Outcome{Kind: txn.OutcomeCommitted, Transaction: r.row, Lease: r.lease, Head: r.head, Tracked: r.tracked}
+			return txn.Outcome{Kind: txn.OutcomeCommitted, Transaction: r.row, Lease: r.lease, Head: r.head, Leased: r.tracked}
 		case endUnknown:
 			return s.settle(ctx, r, e.err)
 		case endTaken:

@@ -212,7 +212,7 @@ func (p *Proxied) Readable(topic string, q txn.Queue) bool {
 	return ok && q.ID < s.Readable
 }
 
-// Unread implements delivery.Queues.
+// Unread implements delivery.Router.
 func (p *Proxied) Unread(topic string, q txn.Queue) bool {
 	s, ok := p.shareOf(topic, q.Broker)
 	return ok && q.ID >= s.Readable
@@ -230,7 +230,7 @@ func (p *Proxied) shareOf(topic, broker string) (proxy.Share, bool) {
 	return known.Brokers[i], true
 }
 
-// Removed implements delivery.Queues. If a proxy does not list a broker, it does not say whether the broker is only down or
+// Removed implements delivery.Router. If a proxy does not list a broker, it does not say whether the broker is only down or
 // removed for good.
 func (p *Proxied) Removed(ctx context.Context, topic string, q txn.Queue) (bool, error) {
 	if known := p.known(topic); known == nil || time.Since(known.at) > p.timing.BelieveRoute {

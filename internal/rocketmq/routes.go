@@ -158,7 +158,7 @@ func (r *Routes) Readable(topic string, q txn.Queue) bool {
 }
 
 // Unread reports whether the cached route lists the queue's broker, and shows that consumers do not read the queue; see
-// delivery.Queues.
+// delivery.Router.
 func (r *Routes) Unread(topic string, q txn.Queue) bool {
 	share, ok := shareOf(r.remote.KnownRoute(topic), q.Broker)
 	return ok && q.ID >= share.Readable()

@@ -47,7 +47,7 @@ func (ix *Index) halves(ctx context.Context, broker, uniqKey string, at int64, s
 	return ix.remote.Reader().QueryByUniqKey(ctx, broker, m.Topic, uniqKey, since, time.Time{})
 }
 
-// Reach reports how far the broker has processed a half message; see delivery.Broker. If the index lacks the message, Reach
+// Reach reports how far the broker has processed a half message; see delivery.Index. If the index lacks the message, Reach
 // compares its offset with the end of the queue of half messages. That end excludes messages that are only in the commit log.
 func (ix *Index) Reach(ctx context.Context, h txn.Half) (txn.Reach, error) {
 	found, err := ix.halves(ctx, h.Broker, h.UniqKey, h.CommitLogOffset, time.Time{})
@@ -70,7 +70,7 @@ func (ix *Index) Reach(ctx context.Context, h txn.Half) (txn.Reach, error) {
 	}
 }
 
-// Visible counts the visible copies of a message; see delivery.Broker. Every message in the broker's index is visible.
+// Visible counts the visible copies of a message; see delivery.Index. Every message in the broker's index is visible.
 //
 // The index may have a hole after a crash: the broker deletes the index file that it was writing, and indexes again only from the
 // commit-log file in which its recovery begins (IndexService.load, CommitLog.recoverAbnormally, messageIndexSafe). So Visible

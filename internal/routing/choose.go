@@ -8,12 +8,12 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// Unread reports whether consumers are known not to read a queue; see delivery.Queues.
+// Unread reports whether consumers are known not to read a queue; see delivery.Router.
 func (r *Router) Unread(topic string, q txn.Queue) bool {
 	return r.isRetired(q.Broker) || r.broker.Unread(topic, q)
 }
 
-// Removed reports whether a queue was removed for good; see delivery.Queues.
+// Removed reports whether a queue was removed for good; see delivery.Router.
 func (r *Router) Removed(ctx context.Context, topic string, q txn.Queue) (bool, error) {
 	if r.isRetired(q.Broker) {
 		return true, nil

@@ -24,7 +24,7 @@ type Retirements interface {
 	WaitingFor(ctx context.Context, broker string) (txn.Stranded, error)
 }
 
-// RetiredBrokers returns the brokers that are gone for good, from memory; see delivery.Retired.
+// RetiredBrokers returns the brokers that are gone for good, from memory; see delivery.Router.
 func (r *Router) RetiredBrokers() []string {
 	if known := r.retired.Load(); known != nil {
 		return *known

@@ -34,7 +34,7 @@ type Broker interface {
 	Lists(broker string) bool
 	// Readable is described in txn.QueueWatch.
 	Readable(topic string, q txn.Queue) bool
-	// Unread, Removed and NewUniqKey are described in delivery.Queues.
+	// Unread, Removed and NewUniqKey are described in delivery.Router.
 	Unread(topic string, q txn.Queue) bool
 	Removed(ctx context.Context, topic string, q txn.Queue) (bool, error)
 	NewUniqKey() string

@@ -108,8 +108,8 @@ func (b *brokerWithOneAnswer) answer(in io.Reader, out io.Writer) error {
 // untouched and undone replace the database and the deliveries, for requests that end before their local transaction.
 type untouched struct{ txn.Store }
 
-func (untouched) Begin() time.Time { return time.Now() }
-func (untouched) Settle(time.Time) {}
+func (untouched) Begin() time.Time           { return time.Now() }
+func (untouched) EndAttempt(time.Time, bool) {}
 
 type undone struct{ txn.Deliveries }
 

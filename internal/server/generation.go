@@ -88,16 +88,14 @@ func (p *process) generation(plan *Plan) (*generation, error) {
 	g.store = store.New(p.db, plan.Programs, retainedBodies(kinds), time.Now(), log)
 	store := g.store
 	flow := txn.Config{MaxInFlight: p.MaxInFlight, WorkAtOnce: workAtOnce(store.Pool().Config().MaxConns), Timing: timing, Reached: failpoint.Hook()}
-	ports := delivery.Ports{
-		Store: store, History: store, Published: store, Stranded: store, Topics: plan.published,
-	}
+	ports := delivery.Ports{Store: store, Published: store, Topics: plan.published}
 	g.adapt(&flow, &ports)
 	g.mq = p.ownClient(p.connection.Messaging)
 	g.router = routing.New(plan.Routes(timing), g.mq, g.store, g.registry, log)
 	metrics := txn.NewMetrics(instruments.In(g.registry))
 	metrics.Tracer = p.tracer
 	mq, router := g.mq, g.router
-	ports.Queues, ports.Router, ports.Retired = router, router, router
+	ports.Router = router
 	var service *txn.Service // set below, because the service and the deliveries refer to each other
 	ports.LastRequest = func() time.Time { return service.LastRequest() }
 	g.deliveries = delivery.New(ports, timing, metrics, g.registry, log)
@@ -135,7 +133,7 @@ func (g *generation) start(ctx context.Context) error {
 	background, stopBackground := context.WithCancel(context.WithoutCancel(ctx))
 	tracking, stopTracking := context.WithCancel(context.WithoutCancel(ctx)) // cancelled only after the last delivery has ended
 	g.stopBackground = stopBackground
-	g.loops.Go(func() error { defer stopTracking(); return g.deliveries.Run(background) })
+	g.loops.Go(func() error { defer stopTracking(); g.deliveries.Run(background); return nil })
 	g.loops.Go(func() error { return g.router.Run(background) })
 	for _, loop := range []func(context.Context){
 		g.undecided.Run, g.readyShown.run, g.store.Marks.Write, g.store.Residue.Run, g.store.Clock.Run, g.places.Run,

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/txsvc/txsvc/internal/config"
-	"github.com/txsvc/txsvc/internal/delivery/publishing"
+	"github.com/txsvc/txsvc/internal/delivery"
 	"github.com/txsvc/txsvc/internal/localtx/task"
 	"github.com/txsvc/txsvc/internal/selector"
 	"github.com/txsvc/txsvc/internal/txn"
@@ -96,8 +96,8 @@ func (c Code) Topics(file *config.File) (map[string]txn.Destination, error) {
 }
 
 // published makes the topics to which messages can be published in SQL, sorted by name.
-func (c Code) published(file *config.File) ([]publishing.Topic, error) {
-	topics := make([]publishing.Topic, 0, len(file.Topics))
+func (c Code) published(file *config.File) ([]delivery.Topic, error) {
+	topics := make([]delivery.Topic, 0, len(file.Topics))
 	for _, name := range slices.Sorted(maps.Keys(file.Topics)) {
 		topic := file.Topics[name]
 		d, err := c.Destination(name, topic.Selector, topic.Ordered)
@@ -108,13 +108,13 @@ func (c Code) published(file *config.File) ([]publishing.Topic, error) {
 		if err != nil {
 			return nil, fmt.Errorf("the selector of topic %s: %w", name, err)
 		}
-		topics = append(topics, publishing.Topic{Destination: d, Declared: txn.DeclaredTopic{Name: name, Ordered: topic.Ordered, Selector: text}})
+		topics = append(topics, delivery.Topic{Destination: d, Declared: txn.DeclaredTopic{Name: name, Ordered: topic.Ordered, Selector: text}})
 	}
 	return topics, nil
 }
 
 // destinations returns where messages go that are published in SQL.
-func destinations(published []publishing.Topic) []txn.Destination {
+func destinations(published []delivery.Topic) []txn.Destination {
 	all := make([]txn.Destination, len(published))
 	for i := range published {
 		all[i] = published[i].Destination

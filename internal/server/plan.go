@@ -2,7 +2,7 @@ package server
 
 import (
 	"github.com/txsvc/txsvc/internal/config"
-	"github.com/txsvc/txsvc/internal/delivery/publishing"
+	"github.com/txsvc/txsvc/internal/delivery"
 	"github.com/txsvc/txsvc/internal/localtx/task"
 	"github.com/txsvc/txsvc/internal/participant"
 	"github.com/txsvc/txsvc/internal/routing"
@@ -16,7 +16,7 @@ type Plan struct {
 	Programs  map[string]task.Program
 	endpoints map[string]participant.Endpoint
 	topics    map[string]txn.Destination // where messages without a transaction go, by topic
-	published []publishing.Topic
+	published []delivery.Topic
 }
 
 // Plan checks a configuration file, and returns its contents.

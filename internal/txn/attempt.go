@@ -150,7 +150,7 @@ func (s *Service) attempt(ctx context.Context, r *submission) (*Transaction, err
 	ran := false
 	defer func() {
 		if !ran {
-			s.store.Settle(a.CreatedAt)
+			s.store.EndAttempt(a.CreatedAt, false)
 		}
 	}()
 	route, writable, err := s.route(ctx, r)
@@ -204,18 +204,18 @@ func (s *Service) finish(ctx context.Context, r *submission, a *Attempt, o Outco
 		t = o.Transaction
 		switch s.deliver(ctx, a, o, deadline) {
 		case left:
-			s.store.HandOver(a.CreatedAt)
-		case relayed:
+			s.store.EndAttempt(a.CreatedAt, true)
+		case buffered:
 		case confirmed:
 			t.Delivery, t.DeliveredAt = DeliveryDelivered, time.Now().UTC().Truncate(time.Microsecond) // PostgreSQL stores microseconds
 			s.store.MarkDelivered(t.ID, t.DeliveredAt, a.Kind.Ordered)
-			s.store.Settle(a.CreatedAt)
+			s.store.EndAttempt(a.CreatedAt, true)
 			s.metrics.Delivered("half", t.Topic, t.Route.Queue)
 		}
 	case OutcomePrepared:
 		s.reached("prepared")
 		t = o.Transaction
-		s.store.Settle(a.CreatedAt) // a prepared row is explicit, so this process need not track it
+		s.store.EndAttempt(a.CreatedAt, false)
 	case OutcomeRejected:
 		s.abort(ctx, a, deadline)
 		err = rejected(o.Transaction)
@@ -241,7 +241,7 @@ type delivering int
 
 const (
 	left      delivering = iota // the message is left to the resolver, which begins when the lease ends or is released
-	relayed                     // the outbox of this process sends the message from memory
+	buffered                    // the outbox of this process sends the message from memory
 	confirmed                   // the broker says that the message is visible
 )
 
@@ -253,7 +253,7 @@ func (s *Service) deliver(ctx context.Context, a *Attempt, o Outcome, deadline t
 	case t.Delivery == DeliveryDelivered:
 		return left // another process delivered the message and marked the row
 	case a.Via == ViaOutbox:
-		return s.relay(ctx, a, o, deadline)
+		return s.toOutbox(ctx, a, o, deadline)
 	case a.Kind.Ordered && !o.Head && !s.awaitHead(ctx, t, deadline):
 		s.release(ctx, t, lease, deadline)
 		return left
@@ -269,9 +269,9 @@ func (s *Service) deliver(ctx context.Context, a *Attempt, o Outcome, deadline t
 	if err == nil {
 		return confirmed
 	}
-	// If the reply is lost, the broker may still execute the END_TRANSACTION. So the row is handed over, and the resolver
-	// sends another one only after the lease has ended and evidence shows that this one had no effect; see package
-	// delivery/claimed.
+	// If the reply is lost, the broker may still execute the END_TRANSACTION. So the resolver
+	// sends another one only after the lease has ended and evidence shows that this one had no effect; see
+	// delivery/doubt.go.
 	s.metrics.Deliveries.WithLabelValues("half", "unconfirmed").Inc()
 	s.log.WarnContext(ctx, "END_TRANSACTION not confirmed, left to the resolver", "id", t.ID, "kind", t.Kind, "error", err)
 	if IsUnsent(err) { // the broker will not execute it, so the resolver need not wait
@@ -280,15 +280,15 @@ func (s *Service) deliver(ctx context.Context, a *Attempt, o Outcome, deadline t
 	return left
 }
 
-// relay leaves the message of a committed transaction without a half message to the outbox. The outbox of this process
+// toOutbox leaves the message of a committed transaction without a half message to the outbox. The outbox of this process
 // sends it from memory if it can; otherwise the next process that claims the row sends it.
-func (s *Service) relay(ctx context.Context, a *Attempt, o Outcome, deadline time.Time) delivering {
+func (s *Service) toOutbox(ctx context.Context, a *Attempt, o Outcome, deadline time.Time) delivering {
 	t := o.Transaction
 	switch {
-	case !o.Tracked:
+	case !o.Leased:
 		s.deliveries.Wake(t.Waiting())
-	case s.deliveries.Relay(claimOf(a, o)):
-		return relayed
+	case s.deliveries.Buffer(claimOf(a, o)):
+		return buffered
 	default:
 		s.release(ctx, t, o.Lease, deadline)
 	}
@@ -305,6 +305,6 @@ func claimOf(a *Attempt, o Outcome) Claim {
 		}
 	}
 	return Claim{
-		Lease: o.Lease, Half: a.Half, Message: m, Outbox: true, Tracked: true, First: NoHalf, CreatedAt: o.Transaction.CreatedAt, Attempts: 1,
+		Lease: o.Lease, Half: a.Half, Message: m, Outbox: true, Unsent: true, First: NoHalf, CreatedAt: o.Transaction.CreatedAt, Attempts: 1,
 	}
 }

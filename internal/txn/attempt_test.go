@@ -194,14 +194,14 @@ func TestWithoutAHalfMessage(t *testing.T) {
 		notes  []string
 		code   Code
 	}{
-		"outbox, cannot be relayed": {"outbox", func(w *world) { w.silent = true }, nil, ""},
-		"fallback, silent broker":   {"fallback", func(w *world) { w.silent = true }, nil, ""},
-		"fallback, no queue":        {"fallback", func(w *world) { w.route = func(context.Context) (Route, error) { return Route{}, unavailable } }, nil, ""},
-		"no fallback, no queue":     {"plain", func(w *world) { w.route = func(context.Context) (Route, error) { return Route{}, unavailable } }, nil, CodeBrokerUnavailable},
-		"fallback, not sent twice":  {"fallback", notStored(replyLost, 0), []string{"half key-1", "half key-2"}, ""},
-		"fallback, slow":            {"fallback", notStored(replyLost, 2*time.Second), []string{"half key-1"}, ""},
-		"fallback, refused":         {"fallback", notStored(&SendError{Outcome: RefusedForGood, Reason: ReasonTooLarge, Words: "large"}, 0), []string{"half key-1"}, CodePayloadTooLarge},
-		"no fallback":               {"plain", notStored(replyLost, 0), []string{"half key-1", "half key-2"}, CodeBrokerUnavailable},
+		"outbox, cannot be buffered": {"outbox", func(w *world) { w.silent = true }, nil, ""},
+		"fallback, silent broker":    {"fallback", func(w *world) { w.silent = true }, nil, ""},
+		"fallback, no queue":         {"fallback", func(w *world) { w.route = func(context.Context) (Route, error) { return Route{}, unavailable } }, nil, ""},
+		"no fallback, no queue":      {"plain", func(w *world) { w.route = func(context.Context) (Route, error) { return Route{}, unavailable } }, nil, CodeBrokerUnavailable},
+		"fallback, not sent twice":   {"fallback", notStored(replyLost, 0), []string{"half key-1", "half key-2"}, ""},
+		"fallback, slow":             {"fallback", notStored(replyLost, 2*time.Second), []string{"half key-1"}, ""},
+		"fallback, refused":          {"fallback", notStored(&SendError{Outcome: RefusedForGood, Reason: ReasonTooLarge, Words: "large"}, 0), []string{"half key-1"}, CodePayloadTooLarge},
+		"no fallback":                {"plain", notStored(replyLost, 0), []string{"half key-1", "half key-2"}, CodeBrokerUnavailable},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -229,17 +229,17 @@ func TestWithoutAHalfMessage(t *testing.T) {
 	}
 }
 
-// TestRelayed: the process sends the message of a row without a half message from memory, unless the memory is full.
-func TestRelayed(t *testing.T) {
+// TestBuffered: the process sends the message of a row without a half message from memory, unless the memory is full.
+func TestBuffered(t *testing.T) {
 	for name, tc := range map[string]struct {
 		body  BodySource
 		full  bool
 		notes []string
 		left  string
 	}{
-		"payload":     {BodyPayload, false, []string{`relay {"n":1}`}, ""},
-		"result":      {BodyResult, false, []string{`relay null`}, ""},
-		"out of room": {BodyPayload, true, []string{`relay {"n":1}`, "release", "wake"}, "handed over"},
+		"payload":     {BodyPayload, false, []string{`buffer {"n":1}`}, ""},
+		"result":      {BodyResult, false, []string{`buffer null`}, ""},
+		"out of room": {BodyPayload, true, []string{`buffer {"n":1}`, "release", "wake"}, "committed"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -75,8 +75,8 @@ func TestPreparedThenRolledBack(t *testing.T) {
 	wantConflict(t, w.decide(DecisionCommit, "tx")[0], StateRolledBack)
 	w.wantNotes()
 	for at, how := range w.open {
-		if how != "settled" {
-			t.Errorf("the attempt of %v: got %q, want it settled", at, how)
+		if how != "not committed" {
+			t.Errorf("the attempt of %v: got %q, want it ended as not committed", at, how)
 		}
 	}
 }

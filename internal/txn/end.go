@@ -42,7 +42,7 @@ func (s *Service) release(ctx context.Context, t *Transaction, lease Lease, dead
 
 // abort rolls back the half message of an attempt that can never commit. If the rollback is lost, a check-back repeats it.
 func (s *Service) abort(ctx context.Context, a *Attempt, deadline time.Time) {
-	s.store.Settle(a.CreatedAt)
+	s.store.EndAttempt(a.CreatedAt, false)
 	s.rollBack(ctx, a, deadline)
 }
 

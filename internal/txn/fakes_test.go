@@ -173,7 +173,7 @@ func (w *world) commit(a *Attempt) Outcome {
 	}
 	w.rows[t.ID] = t
 	answer := *t
-	return Outcome{Kind: OutcomeCommitted, Transaction: &answer, Lease: Lease{ID: t.ID, Epoch: 1, WriteBefore: time.Now().Add(w.timing.WriteWithin)}, Head: true, Tracked: a.Relay}
+	return Outcome{Kind: OutcomeCommitted, Transaction: &answer, Lease: Lease{ID: t.ID, Epoch: 1, WriteBefore: time.Now().Add(w.timing.WriteWithin)}, Head: true, Leased: a.WantsLease}
 }
 
 func (w *world) Begin() time.Time {
@@ -184,12 +184,9 @@ func (w *world) Begin() time.Time {
 	return began
 }
 
-func (w *world) Settle(began time.Time) { w.leave(began, "settled") }
-
-func (w *world) HandOver(began time.Time) { w.leave(began, "handed over") }
-
-// leave notes how an attempt ended. Only the first call for an attempt counts.
-func (w *world) leave(began time.Time, how string) {
+// EndAttempt notes how an attempt ended. Only the first call for an attempt counts.
+func (w *world) EndAttempt(began time.Time, committed bool) {
+	how := map[bool]string{false: "not committed", true: "committed"}[committed]
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.open[began] == "" {
@@ -253,8 +250,8 @@ func (w *world) Alive(string) bool { return !w.silent }
 
 func (w *world) Takes(Waiting) bool { return !w.silent }
 
-func (w *world) Relay(c Claim) bool {
-	w.note("relay " + string(c.Message.Body))
+func (w *world) Buffer(c Claim) bool {
+	w.note("buffer " + string(c.Message.Body))
 	return !w.full
 }
 

@@ -13,7 +13,7 @@ func (s *Service) prepare(ctx context.Context, a *Attempt, writable bool, deadli
 		if err := s.refused(ctx, a); err != nil {
 			return err
 		}
-		a.Relay = !a.Kind.Ordered && s.deliveries.Takes(a.waiting())
+		a.WantsLease = !a.Kind.Ordered && s.deliveries.Takes(a.waiting())
 		return nil
 	}
 	err := error(errSilent)

@@ -26,12 +26,11 @@ type Store interface {
 	// Run runs the local transaction of the attempt and writes its row. It returns only when the outcome is known, or
 	// cannot be found out. It ignores the cancellation of ctx, which only carries values.
 	Run(ctx context.Context, a *Attempt) Outcome
-	// Begin registers an attempt and returns the creation time of its row, which is unique in this process. The caller ends the
-	// attempt by passing that time to Settle, if no message is left to track, or to HandOver, if the row may have an unconfirmed
-	// message. Neither blocks. Settle after HandOver has no effect.
+	// Begin registers an attempt, and returns the creation time of its row, which is unique in this process.
 	Begin() time.Time
-	Settle(began time.Time)
-	HandOver(began time.Time)
+	// EndAttempt says that this process does no more for the attempt. If its row is committed and was not marked delivered, the
+	// row can be claimed from then on. It returns at once, and only the first call for an attempt counts.
+	EndAttempt(began time.Time, committed bool)
 	// Renew extends the lease of a row that Run committed, if this process still holds it.
 	Renew(ctx context.Context, lease Lease) (Lease, bool, error)
 	// Release gives a lease back early. No request of the holder may still be under way to the broker.
@@ -129,7 +128,7 @@ type Outcome struct {
 	Transaction *Transaction
 	Lease       Lease
 	Head        bool // of an ordered row: no earlier row of its line was pending after the COMMIT
-	Tracked     bool // this process keeps track of the message: see Store.HandOver
+	Leased      bool // of a row without a half message: the attempt holds its first lease
 	Err         error
 }
 
@@ -146,11 +145,11 @@ type Deliveries interface {
 	Undecided
 	// Alive returns false for a broker that is known not to answer now.
 	Alive(broker string) bool
-	// Takes reports whether Relay is likely to accept rows for the topic and broker of w now.
+	// Takes reports whether Buffer is likely to accept rows for the topic and broker of w now.
 	Takes(w Waiting) bool
-	// Relay delivers a tracked row without a half message, which this process has just committed, and ends its attempt. If
+	// Buffer delivers a leased row without a half message, which this process has just committed, and ends its attempt. If
 	// it returns false, it has done nothing.
-	Relay(c Claim) bool
+	Buffer(c Claim) bool
 	// Wake starts the delivery of a committed row soon. It returns at once.
 	Wake(w Waiting)
 	// WakeAll is Wake for all replicas. It also ends the back-off of the row's topic on its broker.
@@ -208,7 +207,6 @@ type Claim struct {
 	Half      Half
 	Message   Message
 	Outbox    bool // there is no half message
-	Tracked   bool // this process has just committed and tracks it; nobody has sent its message
 	Ordered   bool
 	Line      int64 // place of an ordered row in its line
 	First     int64 // commit-log offset of the first copy of its half message; -1: it has none

@@ -246,7 +246,7 @@ type Attempt struct {
 	Message     Message
 	Via         Via
 	Half        Half // with ViaOutbox: only UniqKey and Broker are set, and the offsets are NoHalf
-	Relay       bool // with ViaOutbox: this process intends to deliver the message, so the row may be tracked
+	WantsLease  bool // with ViaOutbox: this process intends to send the message from memory
 	CreatedAt   time.Time
 	RunBy       time.Time // the local transaction runs again only if that run ends before this time; zero: no bound
 

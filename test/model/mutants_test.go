@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/delivery"
 	"github.com/txsvc/txsvc/internal/postgres/producers"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/model/broker"
@@ -34,7 +35,7 @@ var mutants = []bug{
 	{"lets a fenced attempt take the row", "final", 3100, breaks(func(b *database.Broken) { b.Fence = true })},
 	{"claims what another holds", "once", 1, breaks(func(b *database.Broken) { b.Lease = true })},
 	{"gives requests no lease", "once", 4600, breaks(func(b *database.Broken) { b.FirstLease = true })},
-	{"takes all for settled", "once", 480, func(_ *model, s *database.Store, c *broker.Client) parts { return parts{s, c, settled{}} }},
+	{"takes all for settled", "once", 480, func(_ *model, s *database.Store, c *broker.Client) parts { return parts{s, c, allSettled} }},
 	{"does not look whether a message is visible", "once", 1, mq(func(b brokers) Broker { return blind{b} })},
 	{"takes a missing reply for a request that was not sent", "once", 1, mq(func(b brokers) Broker { return hasty{b} })},
 	{"writes when its lease is over", "once", 1090, mq(func(b brokers) Broker { return late{b} })},
@@ -174,7 +175,9 @@ func (s unfenced) Decide(ctx context.Context, m txn.Message, h txn.Half) (txn.Re
 }
 
 // settled skips the wait for evidence: it always says that no request of an earlier lease holder can still be executed.
-type settled struct{}
+type settled struct{ delivery.Evidence }
+
+func allSettled(gathered delivery.Evidence) delivery.Evidence { return settled{gathered} }
 
 func (settled) Settled(string, string, time.Time) (time.Duration, bool) { return 0, true }
 
@@ -353,7 +356,7 @@ func (p passing) Write(ctx context.Context, prefix string, w producers.Watermark
 // careless does not hand rows over, although their messages may not be visible.
 type careless struct{ rows }
 
-func (s careless) HandOver(began time.Time) { s.Settle(began) }
+func (s careless) EndAttempt(began time.Time, _ bool) { s.Settle(began) }
 
 // once adopts the rows of a dead process only once, and so misses rows that commit later.
 type once struct {

@@ -12,10 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/txsvc/txsvc/internal/delivery"
-	"github.com/txsvc/txsvc/internal/delivery/claimed"
-	"github.com/txsvc/txsvc/internal/delivery/evidence"
 	"github.com/txsvc/txsvc/internal/delivery/participants"
-	"github.com/txsvc/txsvc/internal/delivery/publishing"
 	"github.com/txsvc/txsvc/internal/telemetry/instruments"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/model/broker"
@@ -27,22 +24,21 @@ type Store interface {
 	txn.Store
 	delivery.Store
 	participants.Rows
-	publishing.Store
+	delivery.Published
 }
 
 // Broker combines the interfaces through which the service's code uses the brokers.
 type Broker interface {
 	txn.Broker
 	delivery.Broker
-	evidence.Index
-	claimed.Index
+	delivery.Index
 }
 
 // parts are the parts of a process that a mutant can replace. If evidence is nil, the process gathers its own.
 type parts struct {
 	store    Store
 	broker   Broker
-	evidence claimed.Evidence
+	evidence func(delivery.Evidence) delivery.Evidence
 }
 
 // process is a replica of the service.
@@ -80,7 +76,7 @@ func (m *model) start() *process {
 		log = slog.New(&traced{w: m.w, who: life.Name})
 	}
 	p.deliveries = delivery.New(delivery.Ports{
-		Store: with.store, Broker: with.broker, Probes: with.broker, Copies: with.broker, Queues: routing, Evidence: with.evidence,
+		Store: with.store, Broker: with.broker, Index: with.broker, Tamper: with.evidence,
 		Published: with.store, Router: routing, Topics: m.topics, LastRequest: time.Now,
 	}, m.timing, metrics(), unregistered{}, log)
 	config := txn.Config{MaxInFlight: 1024, Timing: m.timing}
@@ -89,7 +85,7 @@ func (m *model) start() *process {
 	client.Checkback = func(message txn.Message, h txn.Half) { p.deliveries.Checkback(context.Background(), message, h) }
 	ctx, cancel := context.WithCancel(context.Background())
 	p.stop = cancel
-	go func() { _ = p.deliveries.Run(ctx) }()
+	go p.deliveries.Run(ctx)
 	if m.kinds[0].IsExternal() {
 		go asking.Run(ctx)
 	}
@@ -190,10 +186,10 @@ func (r *routes) Refresh(ctx context.Context, topic string) { _ = r.refresh(ctx,
 // Readable implements txn.QueueWatch.
 func (r *routes) Readable(_ string, q txn.Queue) bool { return r.isReadable(q) }
 
-// Unread implements delivery.Queues.
+// Unread implements delivery.Router.
 func (r *routes) Unread(_ string, q txn.Queue) bool { return !r.isReadable(q) }
 
-// Removed implements delivery.Queues.
+// Removed implements delivery.Router.
 func (r *routes) Removed(ctx context.Context, _ string, q txn.Queue) (bool, error) {
 	if err := r.refresh(ctx, "removed", q.String()); err != nil {
 		return false, err
@@ -201,13 +197,16 @@ func (r *routes) Removed(ctx context.Context, _ string, q txn.Queue) (bool, erro
 	return !r.isReadable(q), nil
 }
 
-// Choose implements delivery.Queues.
+// Choose implements delivery.Router.
 func (r *routes) Choose(_ context.Context, m txn.Message) (txn.Route, error) {
 	_, writable := r.queues()
 	return byKey{}.Select(writable, txn.SelectorInput{ShardKey: m.ShardKey})
 }
 
-// NewUniqKey implements delivery.Queues.
+// RetiredBrokers implements delivery.Router.
+func (*routes) RetiredBrokers() []string { return nil }
+
+// NewUniqKey implements delivery.Router.
 func (r *routes) NewUniqKey() string { return r.client.NewUniqKey() }
 
 // byKey is a selector that uses the shard key alone.

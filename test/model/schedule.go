@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/delivery/publishing"
+	"github.com/txsvc/txsvc/internal/delivery"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/model/broker"
 	"github.com/txsvc/txsvc/test/model/database"
@@ -32,7 +32,7 @@ type model struct {
 	roll     *world.Roll
 	timing   txn.Timing
 	kinds    []*txn.Kind
-	topics   []publishing.Topic // for txsvc.publish
+	topics   []delivery.Topic // for txsvc.publish
 	cluster  *broker.Cluster
 	database *database.Database
 	judge    *judge

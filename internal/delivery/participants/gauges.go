@@ -65,12 +65,9 @@ func (g *gauges) set(counts []txn.PreparedCount, err error) {
 	}
 }
 
-// measure counts the prepared transactions every gaugesEvery. After a slow count it waits longer, so that counting takes at most
-// a twentieth of the time.
-func (p *Participants) measure(ctx context.Context) {
-	for ctx.Err() == nil {
-		start := time.Now()
-		p.gauges.set(p.rows.CountPrepared(ctx, expiringSoon))
-		pause.For(ctx, max(gaugesEvery, 20*time.Since(start)))
-	}
+// measure counts the prepared transactions, and returns the pause before the next count.
+func (p *Participants) measure(ctx context.Context) time.Duration {
+	began := time.Now()
+	p.gauges.set(p.rows.CountPrepared(ctx, expiringSoon))
+	return pause.Rest(began, gaugesEvery)
 }

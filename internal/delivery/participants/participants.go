@@ -98,7 +98,7 @@ func (p *Participants) Run(ctx context.Context) {
 	loops.Go(func() {
 		p.loop(ctx, func(limit int) ([]txn.Prepared, error) { return p.rows.ClaimOthers(ctx, names, limit) }, func(t txn.Prepared) { p.expire(ctx, t) })
 	})
-	loops.Go(func() { p.measure(ctx) })
+	loops.Go(func() { pause.Loop(ctx, nil, p.measure) })
 	loops.Wait()
 }
 
@@ -107,7 +107,7 @@ func (p *Participants) loop(ctx context.Context, claim func(limit int) ([]txn.Pr
 	var under sync.WaitGroup
 	defer under.Wait()
 	room := make(chan struct{}, perKind)
-	for ctx.Err() == nil {
+	pause.Loop(ctx, nil, func(ctx context.Context) time.Duration {
 		room <- struct{}{} // waits until at least one place is free
 		limit := perKind - len(room) + 1
 		<-room
@@ -123,9 +123,10 @@ func (p *Participants) loop(ctx context.Context, claim func(limit int) ([]txn.Pr
 			})
 		}
 		if len(claimed) < limit {
-			pause.For(ctx, p.timing.AskEvery)
+			return p.timing.AskEvery
 		}
-	}
+		return 0
+	})
 }
 
 // look asks the participant about one transaction, and then decides it or postpones it.

@@ -93,25 +93,10 @@ func (s *Leases) Park(ctx context.Context, lease txn.Lease, reason string) error
 	return nil
 }
 
-// Reroute gives a pending row another queue and ends the lease. The row is then sent like one without a half message, with the
-// new UNIQ_KEY. Reroute returns false if the lease was lost. The holder must have sent nothing that the broker could still
+// Reroute gives pending rows other queues and UNIQ_KEYs, and ends their leases. The rows are then sent like those without a half
+// message. It returns the ids of the rows whose leases were not lost. The holder must have sent nothing that the broker could still
 // execute.
-func (s *Leases) Reroute(ctx context.Context, lease txn.Lease, route txn.Route, uniqKey, reason string) (bool, error) {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
-	tag, err := s.db.Exec(ctx, reroute, pgx.NamedArgs{
-		"id": lease.ID, "epoch": lease.Epoch, "broker": route.Queue.Broker, "queue_id": route.Queue.ID,
-		"selector": rows.SelectorText(route), "reason": route.Reason, "uniq_key": uniqKey, "no_half": txn.NoHalf, "why": reason,
-	})
-	s.over(lease.ID)
-	if err != nil {
-		return false, fmt.Errorf("giving transaction %s another queue: %w", lease.ID, err)
-	}
-	return tag.RowsAffected() == 1, nil
-}
-
-// MoveAll is Reroute for many rows. It returns the ids of the rows whose leases were not lost.
-func (s *Leases) MoveAll(ctx context.Context, moves []txn.Move) (map[string]bool, error) {
+func (s *Leases) Reroute(ctx context.Context, moves []txn.Move) (map[string]bool, error) {
 	ctx, cancel := s.db.Bounded(ctx)
 	defer cancel()
 	var ids, brokers, selectors, reasons, uniqKeys, whys []string
@@ -124,7 +109,7 @@ func (s *Leases) MoveAll(ctx context.Context, moves []txn.Move) (map[string]bool
 	}
 	moved := make(map[string]bool)
 	err := s.db.Write(ctx, func(conn *pgx.Conn) error {
-		found, err := conn.Query(ctx, moveAll, planned, pgx.NamedArgs{
+		found, err := conn.Query(ctx, reroute, planned, pgx.NamedArgs{
 			"ids": ids, "epochs": epochs, "brokers": brokers, "queue_ids": queues, "selectors": selectors, "reasons": reasons, "uniq_keys": uniqKeys,
 			"whys": whys, "no_half": txn.NoHalf,
 		})

@@ -179,7 +179,10 @@ func TestBacklogIsNotRead(t *testing.T) {
 		if err := e.Store.GiveBack(t.Context(), leases, 0, ""); err != nil {
 			t.Fatal(err)
 		}
-		if err := e.Store.MarkAll(t.Context(), ids, time.Now()); err != nil {
+		for _, id := range ids {
+			e.Store.MarkDelivered(id, time.Now(), false)
+		}
+		if err := e.Store.FlushMarks(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := e.Store.Groups(t.Context()); err != nil {

@@ -134,16 +134,8 @@ var (
 		UPDATE txsvc.transactions SET delivery = 'pending', ` + counted + `, lease_until = 'infinity', last_error = $3
 		WHERE id = $1 AND lease_epoch = $2 AND ` + held + ` RETURNING id)` + history.Noting("parked", txn.EventParked, "NULL", "$3") + ` SELECT`
 
-	// reroute moves a row to another queue, and returns its id unless the lease was lost.
+	// reroute moves rows to other queues, and returns those whose leases were not lost. It finds them by their ids, like giveBack.
 	reroute = `WITH rerouted AS (
-		UPDATE txsvc.transactions
-		SET delivery = 'pending', broker = @broker, queue_id = @queue_id, selector = @selector, reason = @reason, uniq_key = @uniq_key,
-			outbox = true, commit_log_offset = @no_half, queue_offset = @no_half,
-			attempts = 0, lease_until = clock_timestamp(), last_error = @why
-		WHERE id = @id AND lease_epoch = @epoch AND ` + held + ` RETURNING id)` + history.Noting("rerouted", txn.EventRerouted, "NULL", "@why") + ` SELECT id FROM rerouted`
-
-	// moveAll is reroute for many rows. It finds them by their ids, like giveBack.
-	moveAll = `WITH rerouted AS (
 		UPDATE txsvc.transactions t
 		SET delivery = 'pending', broker = m.broker, queue_id = m.queue_id, selector = m.selector, reason = m.reason, uniq_key = m.uniq_key,
 			outbox = true, commit_log_offset = @no_half, queue_offset = @no_half,

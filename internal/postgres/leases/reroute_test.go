@@ -21,11 +21,11 @@ func TestReroute(t *testing.T) {
 	route := txn.Route{Queue: txn.Queue{Broker: "broker-b", ID: 7}, Selector: "lanes", Lane: "eu/canary", Reason: "since the other is gone"}
 	lost := c.Lease
 	lost.Epoch--
-	if held, err := e.Store.Reroute(t.Context(), lost, route, "NEW", "why"); err != nil || held {
-		t.Errorf("with a lease that was lost: got %t, %v, want false", held, err)
+	if held, err := e.Store.Reroute(t.Context(), []txn.Move{{Lease: lost, To: route, UniqKey: "NEW"}}); err != nil || len(held) > 0 {
+		t.Errorf("with a lease that was lost: got %v, %v, want no row", held, err)
 	}
-	if held, err := e.Store.Reroute(t.Context(), c.Lease, route, "NEW", "why"); err != nil || !held {
-		t.Fatalf("got %t, %v, want true", held, err)
+	if held, err := e.Store.Reroute(t.Context(), []txn.Move{{Lease: c.Lease, To: route, UniqKey: "NEW"}}); err != nil || !held["tx-1"] {
+		t.Fatalf("got %v, %v, want the row", held, err)
 	}
 	got := e.Find("tx-1")
 	if diff := cmp.Diff(route, got.Route); diff != "" || got.MessageID != "NEW" || got.Delivery != txn.DeliveryPending {
@@ -43,8 +43,8 @@ func TestReroute(t *testing.T) {
 	}
 }
 
-// TestMoveAll: MoveAll reroutes several rows at once, and skips rows whose lease was lost.
-func TestMoveAll(t *testing.T) {
+// TestRerouteMany: Reroute moves several rows at once, and skips rows whose lease was lost.
+func TestRerouteMany(t *testing.T) {
 	t.Parallel()
 	e := setup(t)
 	e.CommitOrders("tx-1", "tx-2")
@@ -59,7 +59,7 @@ func TestMoveAll(t *testing.T) {
 		c.Lease.Epoch -= int64(i) // the second lease is lost
 		moves = append(moves, txn.Move{Lease: c.Lease, To: txn.Route{Queue: txn.Queue{Broker: "broker-b", ID: i}, Selector: "hash"}, UniqKey: "NEW" + c.Lease.ID, Why: "gone"})
 	}
-	moved, err := e.Store.MoveAll(t.Context(), moves)
+	moved, err := e.Store.Reroute(t.Context(), moves)
 	if diff := cmp.Diff(map[string]bool{claims[0].Lease.ID: true}, moved); err != nil || diff != "" {
 		t.Errorf("got %v; moved (-want +got):\n%s", err, diff)
 	}

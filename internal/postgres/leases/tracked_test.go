@@ -32,7 +32,7 @@ func TestLeaseOfTrackedRow(t *testing.T) {
 			`attempts = 0 AND lease_until <= clock_timestamp() AND $1 > interval '0'`},
 		"park": {func(s *pgtest.Store, lease txn.Lease) error { return s.Park(t.Context(), lease, "why") }, `attempts = 1 AND lease_until = 'infinity' AND $1 > interval '0'`},
 		"reroute": {func(s *pgtest.Store, lease txn.Lease) error {
-			_, err := s.Reroute(t.Context(), lease, txn.Route{Queue: txn.Queue{Broker: "broker-b"}}, "0A0000010001FFFFFFFF000000000001", "why")
+			_, err := s.Reroute(t.Context(), []txn.Move{{Lease: lease, To: txn.Route{Queue: txn.Queue{Broker: "broker-b"}}, UniqKey: "0A0000010001FFFFFFFF000000000001", Why: "why"}})
 			return err
 		}, `attempts = 0 AND outbox AND broker = 'broker-b' AND lease_until <= clock_timestamp() AND $1 > interval '0'`},
 	} {

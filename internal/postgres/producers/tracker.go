@@ -105,6 +105,15 @@ func (s *Tracker) Explicit(began time.Time) {
 	}
 }
 
+// EndAttempt implements txn.Store.
+func (s *Tracker) EndAttempt(began time.Time, committed bool) {
+	if committed {
+		s.HandOver(began)
+	} else {
+		s.Settle(began)
+	}
+}
+
 // Settle ends an attempt that has no tracked row, and will never have one.
 func (s *Tracker) Settle(began time.Time) {
 	s.mu.Lock()

@@ -62,17 +62,6 @@ func (m *Marks) MarkDelivered(id string, at time.Time, ordered bool) {
 	pause.Wake(m.wake)
 }
 
-// MarkAll marks many messages, and returns when the marks are in the table.
-func (m *Marks) MarkAll(ctx context.Context, ids []string, at time.Time) error {
-	ctx, cancel := m.db.Bounded(ctx)
-	defer cancel()
-	marks := make(map[string]time.Time, len(ids))
-	for _, id := range ids {
-		marks[id] = Stamp(at)
-	}
-	return m.write(ctx, slices.Sorted(maps.Keys(marks)), marks)
-}
-
 // FlushMarks returns when the table has all marks that were made before the call.
 func (m *Marks) FlushMarks(ctx context.Context) error {
 	m.writing.Lock()
@@ -125,6 +114,8 @@ func (m *Marks) gather(ctx context.Context) {
 }
 
 func (m *Marks) write(ctx context.Context, ids []string, marks map[string]time.Time) error {
+	ctx, cancel := m.db.Bounded(ctx)
+	defer cancel()
 	at := make([]time.Time, len(ids))
 	for i, id := range ids {
 		at[i] = marks[id]

@@ -1,4 +1,4 @@
-// Package pause lets a goroutine sleep for a time, and wake early when its context ends.
+// Package pause has the service's ways to wait: a sleep that a context ends, a periodic loop, and growing pauses between retries.
 package pause
 
 import (
@@ -8,34 +8,19 @@ import (
 )
 
 // For waits for d or until ctx ends. It returns false if ctx has ended.
-func For(ctx context.Context, d time.Duration) bool {
+func For(ctx context.Context, d time.Duration) bool { return Until(ctx, d, nil) }
+
+// Until is like [For], but a value from wake also ends the wait. wake may be nil.
+func Until(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
 	case <-ctx.Done():
-		return false
+	case <-wake:
 	case <-timer.C:
-		return ctx.Err() == nil
 	}
+	return ctx.Err() == nil
 }
-
-// Every calls do at once, and then at each interval until ctx ends. A value from wake causes an earlier call; wake may be nil.
-func Every(ctx context.Context, interval time.Duration, wake <-chan struct{}, do func(context.Context)) {
-	ticker := time.NewTicker(interval)
-	defer ticker.Stop()
-	for ctx.Err() == nil {
-		do(ctx)
-		select {
-		case <-ctx.Done():
-		case <-wake:
-		case <-ticker.C:
-		}
-	}
-}
-
-// About returns a random duration between 0.5 d and 1.5 d, so that processes that fail together do not all retry at the
-// same moment. d must be positive.
-func About(d time.Duration) time.Duration { return d/2 + rand.N(d) }
 
 // Wake ends the pause of a goroutine that reads from c, a channel of capacity one. It never blocks: if c is full, the
 // goroutine will wake up anyway.
@@ -45,3 +30,52 @@ func Wake(c chan<- struct{}) {
 	default:
 	}
 }
+
+// Forever is a pause that only a wake-up or the end of the context ends.
+const Forever = time.Duration(1<<63 - 1)
+
+// Loop calls step at once, and again after each pause that step returns, until ctx ends. A value from wake ends a pause early; wake
+// may be nil.
+func Loop(ctx context.Context, wake <-chan struct{}, step func(context.Context) (next time.Duration)) {
+	for goOn := ctx.Err() == nil; goOn; {
+		goOn = Until(ctx, step(ctx), wake)
+	}
+}
+
+// Every is a [Loop] whose calls begin an interval apart.
+func Every(ctx context.Context, interval time.Duration, wake <-chan struct{}, do func(context.Context)) {
+	Loop(ctx, wake, func(ctx context.Context) time.Duration {
+		began := time.Now()
+		do(ctx)
+		return interval - time.Since(began)
+	})
+}
+
+// Later is [Every] without the call at the start, for callers that have just done the work themselves.
+func Later(ctx context.Context, interval time.Duration, do func(context.Context)) {
+	if For(ctx, interval) {
+		Every(ctx, interval, nil, do)
+	}
+}
+
+// Rest returns the pause after background work that began at the given time: the least pause, or as long as it takes to keep the
+// work within a twentieth of the time.
+func Rest(began time.Time, least time.Duration) time.Duration {
+	return max(least, 20*time.Since(began))
+}
+
+// Backoff is a series of pauses that double from First up to Most.
+type Backoff struct{ First, Most time.Duration }
+
+// After returns the pause after this number of earlier pauses.
+func (b Backoff) After(earlier int) time.Duration {
+	next := b.First
+	for ; earlier > 0 && next < b.Most; earlier-- {
+		next *= 2
+	}
+	return min(next, b.Most)
+}
+
+// About returns a random duration between 0.5 d and 1.5 d, so that processes that fail together do not all retry at the
+// same moment. d must be positive.
+func About(d time.Duration) time.Duration { return d/2 + rand.N(d) }

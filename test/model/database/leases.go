@@ -79,16 +79,24 @@ func (s *Store) Park(ctx context.Context, lease txn.Lease, reason string) error 
 	return err
 }
 
-// Reroute gives a pending row another queue and UNIQ_KEY, and moves it to the outbox.
-func (s *Store) Reroute(ctx context.Context, lease txn.Lease, route txn.Route, uniqKey, reason string) (bool, error) {
-	ok, err := statement(ctx, s, "reroute", lease.ID, s.held(lease, func(r *Row) {
-		r.Route, r.MessageID, r.Outbox, r.Attempts, r.Lease, r.PendingReason = route, uniqKey, true, 0, s.d.now(), reason
-		r.Half = txn.Half{UniqKey: uniqKey, Broker: route.Queue.Broker, CommitLogOffset: txn.NoHalf, QueueOffset: txn.NoHalf}
-		r.Message.UniqKey, r.Message.Queue = uniqKey, route.Queue
-		s.d.watch.Rerouted(*r)
-	}))
-	s.over(lease)
-	return ok, err
+// Reroute gives pending rows other queues and UNIQ_KEYs, and moves them to the outbox.
+func (s *Store) Reroute(ctx context.Context, moves []txn.Move) (map[string]bool, error) {
+	moved, err := statement(ctx, s, "reroute", moves[0].Lease.ID, func() map[string]bool {
+		moved := make(map[string]bool)
+		for _, m := range moves {
+			moved[m.Lease.ID] = s.held(m.Lease, func(r *Row) {
+				r.Route, r.MessageID, r.Outbox, r.Attempts, r.Lease, r.PendingReason = m.To, m.UniqKey, true, 0, s.d.now(), m.Why
+				r.Half = txn.Half{UniqKey: m.UniqKey, Broker: m.To.Queue.Broker, CommitLogOffset: txn.NoHalf, QueueOffset: txn.NoHalf}
+				r.Message.UniqKey, r.Message.Queue = m.UniqKey, m.To.Queue
+				s.d.watch.Rerouted(*r)
+			})()
+		}
+		return moved
+	})
+	for _, m := range moves {
+		s.over(m.Lease)
+	}
+	return moved, err
 }
 
 // Reopen makes the delivered row of the message pending again; see delivery.Store.

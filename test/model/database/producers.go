@@ -151,7 +151,7 @@ func later(a, b time.Time) time.Time {
 
 // tracks reports whether the row of an attempt can be tracked.
 func (s *Store) tracks(a *txn.Attempt) bool {
-	if a.Kind.Ordered || outbox(a) && !a.Relay {
+	if a.Kind.Ordered || outbox(a) && !a.WantsLease {
 		return false
 	}
 	if s.Track(a.CreatedAt, a.Request.ID) {

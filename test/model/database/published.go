@@ -39,7 +39,7 @@ func (d *Database) publishedIn(topic string) (rows []*Row) {
 // isPublished reports whether the row is still in txsvc.published. The caller holds the mutex.
 func (d *Database) isPublished(r *Row) bool { return d.published[r.Line] == r }
 
-// DeclaredTopics implements publishing.Store.
+// DeclaredTopics implements delivery.Published.
 func (s *Store) DeclaredTopics(ctx context.Context, names []string) ([]txn.DeclaredTopic, error) {
 	return statement(ctx, s, "declared", "", func() (topics []txn.DeclaredTopic) {
 		for _, name := range names {
@@ -51,7 +51,7 @@ func (s *Store) DeclaredTopics(ctx context.Context, names []string) ([]txn.Decla
 	})
 }
 
-// Declare implements publishing.Store.
+// Declare implements delivery.Published.
 func (s *Store) Declare(ctx context.Context, topics []txn.DeclaredTopic) error {
 	_, err := statement(ctx, s, "declare", "", func() struct{} {
 		for _, t := range topics {
@@ -62,7 +62,7 @@ func (s *Store) Declare(ctx context.Context, topics []txn.DeclaredTopic) error {
 	return err
 }
 
-// WaitingTopics implements publishing.Store. The service polls every few milliseconds, which would take most of the model's CPU
+// WaitingTopics implements delivery.Published. The service polls every few milliseconds, which would take most of the model's CPU
 // time. So a poll is slow while the tables are the same as at the process's previous poll.
 func (s *Store) WaitingTopics(ctx context.Context, topics []string) ([]string, error) {
 	timer := time.NewTimer(s.w.Roll(s.life.Name, "polls", "").Within(2 * s.d.config.Timing.PollEvery))
@@ -81,7 +81,7 @@ func (s *Store) WaitingTopics(ctx context.Context, topics []string) ([]string, e
 	})
 }
 
-// TakePublished implements publishing.Store. Some batches are cut short, as if their bodies were large.
+// TakePublished implements delivery.Published. Some batches are cut short, as if their bodies were large.
 func (s *Store) TakePublished(ctx context.Context, topic string, limit int, route func([]txn.Publication)) ([]txn.Publication, time.Time, error) {
 	limit = []int{1, 2, limit, limit}[s.w.Roll(s.life.Name, "takes", topic).Below(4)]
 	read, err := statement(ctx, s, "front", topic, func() front { return s.d.front(topic, limit) })
@@ -155,7 +155,7 @@ func routed(published *Row, route txn.Route) Row {
 	return r
 }
 
-// FinishPublished implements publishing.Store. Like the real one, it waits for the disk only if messages are moved.
+// FinishPublished implements delivery.Published. Like the real one, it waits for the disk only if messages are moved.
 func (s *Store) FinishPublished(ctx context.Context, topic string, sent []txn.Publication, at time.Time, moved []txn.Moved) error {
 	s.mu.Lock()
 	token := s.tokens[topic]
@@ -211,7 +211,7 @@ func (d *Database) endSending(topic string, moved []txn.Moved) {
 	d.senders[topic] = sender{token: d.token}
 }
 
-// AdoptPublished implements publishing.Store.
+// AdoptPublished implements delivery.Published.
 func (s *Store) AdoptPublished(ctx context.Context) (int64, error) {
 	d := s.d
 	return statement(ctx, s, "adopt published", "", func() (adopted int64) {
@@ -234,21 +234,21 @@ func (s *Store) AdoptPublished(ctx context.Context) (int64, error) {
 	})
 }
 
-// TakeMorePublished implements publishing.Store. It is only called for batches of thousands of messages, which no schedule has.
+// TakeMorePublished implements delivery.Published. It is only called for batches of thousands of messages, which no schedule has.
 func (*Store) TakeMorePublished(context.Context, string, int, []txn.Publication, func([]txn.Publication)) ([]txn.Publication, time.Time, error) {
 	panic("the model has no large batches")
 }
 
-// ArchivePublished implements publishing.Store; see TakeMorePublished.
+// ArchivePublished implements delivery.Published; see TakeMorePublished.
 func (*Store) ArchivePublished(context.Context, string, []txn.Publication, time.Time) error {
 	panic("the model has no large batches")
 }
 
-// VacuumPublished implements publishing.Store. The fake has no space to free.
+// VacuumPublished implements delivery.Published. The fake has no space to free.
 func (*Store) VacuumPublished(context.Context) error { return nil }
 
-// NotifyOn implements publishing.Store. Publishers send no notifications, as behind a pooler.
+// NotifyOn implements delivery.Published. Publishers send no notifications, as behind a pooler.
 func (*Store) NotifyOn(context.Context, []string) (bool, error) { return false, nil }
 
-// NotifyOff implements publishing.Store; see NotifyOn.
+// NotifyOff implements delivery.Published; see NotifyOn.
 func (*Store) NotifyOff(context.Context, []string) error { return nil }

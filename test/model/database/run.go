@@ -187,7 +187,7 @@ func (s *Store) judge(ctx context.Context, a *txn.Attempt, r ran, sent bool, lea
 	switch {
 	case r.err == nil:
 		t := r.row.Transaction
-		return txn.Outcome{Kind: txn.OutcomeCommitted, Transaction: &t, Lease: lease, Head: r.head, Tracked: r.row.Tracked}, false
+		return txn.Outcome{Kind: txn.OutcomeCommitted, Transaction: &t, Lease: lease, Head: r.head, Leased: r.row.Tracked}, false
 	case rejected:
 		return s.refuse(ctx, a, rejection), false
 	case errors.Is(r.err, errTaken):

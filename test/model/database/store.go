@@ -235,15 +235,6 @@ func (s *Store) FlushMarks(ctx context.Context) error {
 	return nil
 }
 
-// MarkAll marks many messages as visible, and returns when the marks are in the table.
-func (s *Store) MarkAll(ctx context.Context, ids []string, at time.Time) error {
-	marks := make(map[string]time.Time, len(ids))
-	for _, id := range ids {
-		marks[id] = at
-	}
-	return s.writeMarks(ctx, marks)
-}
-
 func (s *Store) writeMarks(ctx context.Context, marks map[string]time.Time) error {
 	ids := slices.Sorted(maps.Keys(marks))
 	_, err := statement(ctx, s, "mark", ids[0], func() struct{} {
@@ -332,6 +323,22 @@ func (s *Store) Pending(ctx context.Context) (txn.Pending, error) {
 		return p
 	})
 }
+
+// Waiting counts the pending rows of each broker that are not parked.
+func (s *Store) Waiting(ctx context.Context) (map[string]int64, error) {
+	return statement(ctx, s, "waiting", "", func() map[string]int64 {
+		counts := make(map[string]int64)
+		for _, r := range s.d.rows {
+			if r.pending() && !r.Parked {
+				counts[r.Route.Queue.Broker]++
+			}
+		}
+		return counts
+	})
+}
+
+// Note implements delivery.Store. The model keeps no history.
+func (*Store) Note(string, txn.Event) {}
 
 // NoteWaiting sets the pending reason of the broker's pending rows that have none and are not parked.
 func (s *Store) NoteWaiting(ctx context.Context, broker, reason string, _ int) error {

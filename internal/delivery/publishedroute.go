@@ -1,4 +1,4 @@
-package publishing
+package delivery
 
 import (
 	"context"
@@ -10,7 +10,7 @@ import (
 // route chooses the queue of each message by its topic's selector. An ordered message gets none while an earlier one of its key
 // has none. A message is refused only if the selector finds the message itself invalid; after any other error, it waits. route returns
 // false if the whole topic has no queue now.
-func (s *Sender) route(ctx context.Context, topic string, all []txn.Publication) (open bool) {
+func (s *publisher) route(ctx context.Context, topic string, all []txn.Publication) (open bool) {
 	ctx, cancel := context.WithTimeout(ctx, s.timing.RouteWithin)
 	defer cancel()
 	defer s.stalls.end(topic, all)
@@ -67,21 +67,21 @@ func (w *watched) Select(queues []txn.Queue, in txn.SelectorInput) (txn.Route, e
 
 // choose asks the selector. Like a message of a kind, p waits for the last known queue if its broker is away. A queue that was removed
 // is no choice: p would fail there in each batch, and hold up the other queues. removed remembers answers about queues.
-func (s *Sender) choose(ctx context.Context, d txn.Destination, p *txn.Publication, removed map[txn.Queue]bool) (txn.Route, error) {
+func (s *publisher) choose(ctx context.Context, d txn.Destination, p *txn.Publication, removed map[txn.Queue]bool) (txn.Route, error) {
 	in := txn.SelectorInput{ShardKey: p.Message.ShardKey, Arg: p.SelectorArg, Payload: p.Message.Body}
-	route, unavailable := s.ports.Router.Route(ctx, d, in)
+	route, unavailable := s.Router.Route(ctx, d, in)
 	if txn.CodeOf(unavailable) != txn.CodeBrokerUnavailable {
 		return route, unavailable
 	}
-	route, err := s.ports.Router.RouteKnown(ctx, d, in)
+	route, err := s.Router.RouteKnown(ctx, d, in)
 	if err != nil { // the last known queues may be out of date, so they are no reason to refuse a message
 		return txn.Route{}, unavailable
 	}
-	if !s.ports.Availability.IsOpen(txn.Group{Broker: route.Queue.Broker, Topic: d.Topic}) {
+	if !s.open.accepts(txn.Group{Broker: route.Queue.Broker, Topic: d.Topic}) {
 		return route, nil
 	}
-	if _, asked := removed[route.Queue]; !asked && s.ports.Router.Unread(d.Topic, route.Queue) {
-		gone, err := s.ports.Router.Removed(ctx, d.Topic, route.Queue)
+	if _, asked := removed[route.Queue]; !asked && s.Router.Unread(d.Topic, route.Queue) {
+		gone, err := s.Router.Removed(ctx, d.Topic, route.Queue)
 		removed[route.Queue] = gone && err == nil
 	}
 	if removed[route.Queue] {

@@ -1,132 +1,68 @@
-// Package lines delivers ordered rows. A line contains the committed messages of one topic and shard key that are not
-// visible yet, in the order of their commits. A message is sent only when all earlier ones of its line are visible.
-package lines
+package delivery
 
 import (
 	"context"
-	"log/slog"
 	"slices"
 	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/txsvc/txsvc/internal/delivery/groups"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
 const (
-	claimLimit  = 500    // rows per claim, if there are few lines
 	linesAtOnce = 100    // lines per claim
 	lineLimit   = 20     // rows of one line per claim, if there are many lines; larger claims use up the time to write
 	linesLooked = 500    // lines that one call of DueLines scans
 	linesKnown  = 10_000 // lines of a topic that are kept in memory
-	parallel    = 32     // lines under way at the same time
-	path        = "resolver"
 )
 
-// Rows has the ordered rows.
-type Rows interface {
-	// DueLines scans up to limit lines, starting behind the shard key "after". It returns the shard keys of the lines whose first
-	// row is due, and last, at which the next call continues. last is empty when the scan is complete.
-	DueLines(ctx context.Context, topic, after string, brokers []string, limit int) (due []string, last string, err error)
-	// ClaimLines leases the heads of lines and the rows after them, up to limit per line. It returns them line by line, in
-	// order.
-	ClaimLines(ctx context.Context, topic string, shardKeys, brokers []string, limit int) ([]txn.Claim, error)
-	// FlushMarks returns when all delivered marks are written to the database.
-	FlushMarks(ctx context.Context) error
-}
-
-// Availability knows to which brokers messages can be sent now.
-type Availability interface {
-	// Brokers returns the brokers that accept messages of the topic now.
-	Brokers(topic string) []string
-}
-
-// Claimed delivers single claimed rows.
-type Claimed interface {
-	// Deliver makes the half message of a claimed row visible, and reports whether that is confirmed.
-	Deliver(ctx context.Context, c txn.Claim, path string) bool
-	// RerouteRetired moves claims whose broker is gone for good to other queues, releases their leases, and returns the other
-	// claims.
-	RerouteRetired(ctx context.Context, claims []txn.Claim, path string) (rest []txn.Claim)
-	// GiveBack releases leases under which nothing was sent. why is the error that prevented it, or nil.
-	GiveBack(ctx context.Context, claims []txn.Claim, why error)
-}
-
-// Sender delivers claimed rows without half messages.
-type Sender interface {
-	// Send makes messages visible, and returns the ids of those for which that is confirmed. Messages of one queue keep their
-	// order.
-	Send(ctx context.Context, claims []txn.Claim) map[string]bool
-}
-
-// Ports are the interfaces that Lines uses.
-type Ports struct {
-	Rows         Rows
-	Availability Availability
-	Claimed      Claimed
-	Outbox       Sender
-}
-
-// Lines delivers ordered rows. It is safe for concurrent use.
-type Lines struct {
-	ports  Ports
-	runner *groups.Runner[string]
-	log    *slog.Logger
+// lines is the worker for ordered rows. Its groups are topics. A line contains the committed messages of one topic and shard key
+// that are not visible yet, in the order of their commits. A message is sent only when all earlier ones of its line are visible.
+type lines struct {
+	*courier
+	scheduler *scheduler
 
 	mu     sync.Mutex
-	topics map[string]*topic
+	topics map[string]*topicLines
 }
 
-// topic has the known lines of one topic. The mutex of Lines guards it.
-type topic struct {
+// topicLines has the known lines of one topic. The mutex of lines guards it.
+type topicLines struct {
 	keys  map[string]struct{} // shard keys of lines that may have pending rows
 	look  bool                // keys may be incomplete, so the database has to be scanned with DueLines
 	after string              // the shard key after which the scan continues
 }
 
-// New returns Lines. Rows are only claimed while Run is running.
-func New(ports Ports, log *slog.Logger) *Lines {
-	l := &Lines{ports: ports, log: log, topics: make(map[string]*topic)}
-	l.runner = groups.NewRunner(func(string) bool { return true }, l.step)
-	return l
-}
-
-// Wake schedules the delivery of one line, which may have pending rows.
-func (l *Lines) Wake(topic, shardKey string) {
+// wakeLine schedules the delivery of one line, which may have pending rows.
+func (l *lines) wakeLine(topic, shardKey string) {
 	l.mu.Lock()
 	l.topic(topic).know(shardKey)
 	l.mu.Unlock()
-	l.runner.Wake(topic)
+	l.scheduler.wake(l, txn.Group{Topic: topic})
 }
 
-// Look schedules a scan of all lines of the topic for pending rows.
-func (l *Lines) Look(topic string) {
+// wakeTopic schedules a scan of all lines of the topic for pending rows.
+func (l *lines) wakeTopic(topic string) {
 	l.mu.Lock()
 	l.topic(topic).look = true
 	l.mu.Unlock()
-	l.runner.Wake(topic)
+	l.scheduler.wake(l, txn.Group{Topic: topic})
 }
 
-// Run delivers the rows of lines until ctx is done. It finishes deliveries under way.
-func (l *Lines) Run(ctx context.Context) { l.runner.Run(ctx) }
-
-// Idle reports whether no delivery is running.
-func (l *Lines) Idle() bool { return l.runner.Idle() }
-
 // topic returns the known lines of the topic. The caller holds the mutex.
-func (l *Lines) topic(name string) *topic {
+func (l *lines) topic(name string) *topicLines {
 	t := l.topics[name]
 	if t == nil {
-		t = &topic{keys: make(map[string]struct{})}
+		t = &topicLines{keys: make(map[string]struct{})}
 		l.topics[name] = t
 	}
 	return t
 }
 
 // know adds a line with pending rows. If linesKnown lines are in memory already, it requests a scan of the database instead.
-func (t *topic) know(shardKey string) {
+func (t *topicLines) know(shardKey string) {
 	if len(t.keys) >= linesKnown {
 		t.look = true
 		return
@@ -135,7 +71,7 @@ func (t *topic) know(shardKey string) {
 }
 
 // take removes up to linesAtOnce of the known lines, and returns their shard keys.
-func (t *topic) take() (keys []string) {
+func (t *topicLines) take() (keys []string) {
 	for key := range t.keys {
 		if len(keys) == linesAtOnce {
 			break
@@ -146,18 +82,19 @@ func (t *topic) take() (keys []string) {
 	return keys
 }
 
-func (t *topic) more() bool { return t.look || len(t.keys) > 0 }
+func (t *topicLines) more() bool { return t.look || len(t.keys) > 0 }
 
-// forget drops the known lines of the topic. The scan after the next call of Look finds them again.
-func (l *Lines) forget(topic string) {
+// forget drops the known lines of the topic. The scan after the next call of wakeTopic finds them again.
+func (l *lines) forget(topic string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.topics, topic)
 }
 
 // step claims and delivers rows from lines of the topic, and reports whether there may be more.
-func (l *Lines) step(ctx context.Context, topic string) (more bool) {
-	brokers := l.ports.Availability.Brokers(topic)
+func (l *lines) step(ctx context.Context, g txn.Group) (more bool) {
+	topic := g.Topic
+	brokers := l.open.brokers(topic)
 	if len(brokers) == 0 {
 		l.forget(topic)
 		return false
@@ -171,7 +108,9 @@ func (l *Lines) step(ctx context.Context, topic string) (more bool) {
 	if len(keys) == 0 {
 		return more
 	}
-	claims, err := l.ports.Rows.ClaimLines(ctx, topic, keys, brokers, max(lineLimit, claimLimit/len(keys)))
+	leave := l.scheduler.query()
+	claims, err := l.Store.ClaimLines(ctx, topic, keys, brokers, max(lineLimit, claimLimit/len(keys)))
+	leave()
 	if err != nil {
 		l.log.DebugContext(ctx, "claiming lines", "error", err)
 		l.forget(topic)
@@ -180,9 +119,9 @@ func (l *Lines) step(ctx context.Context, topic string) (more bool) {
 	if len(claims) == 0 {
 		return more
 	}
-	again := l.deliver(context.WithoutCancel(ctx), l.staying(context.WithoutCancel(ctx), claims))
-	if err := l.ports.Rows.FlushMarks(context.WithoutCancel(ctx)); err != nil { // later rows cannot be claimed without the marks
-		l.log.DebugContext(ctx, "marking messages delivered; it is tried again", "error", err)
+	ctx = context.WithoutCancel(ctx)
+	again := l.deliver(ctx, l.staying(ctx, claims))
+	if !l.flushMarks(ctx) { // later rows cannot be claimed without the marks
 		l.forget(topic)
 		return false
 	}
@@ -196,7 +135,7 @@ func (l *Lines) step(ctx context.Context, topic string) (more bool) {
 
 // next returns the shard keys of lines that may have pending rows: from memory, or else from a scan of the database, if one was
 // requested. more says whether there may be others.
-func (l *Lines) next(ctx context.Context, topic string, brokers []string) (keys []string, more bool, err error) {
+func (l *lines) next(ctx context.Context, topic string, brokers []string) (keys []string, more bool, err error) {
 	l.mu.Lock()
 	t := l.topic(topic)
 	keys = t.take()
@@ -205,15 +144,17 @@ func (l *Lines) next(ctx context.Context, topic string, brokers []string) (keys 
 	if len(keys) > 0 || !look {
 		return keys, more, nil
 	}
-	found, last, err := l.ports.Rows.DueLines(ctx, topic, after, brokers, linesLooked)
+	leave := l.scheduler.query()
+	due, last, err := l.Store.DueLines(ctx, topic, after, brokers, linesLooked)
+	leave()
 	if err != nil {
 		return nil, false, err
 	}
-	keys = found[:min(len(found), linesAtOnce)]
+	keys = due[:min(len(due), linesAtOnce)]
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	t = l.topic(topic)
-	for _, key := range found[len(keys):] {
+	for _, key := range due[len(keys):] {
 		t.know(key)
 	}
 	t.after, t.look = last, last != ""
@@ -222,7 +163,7 @@ func (l *Lines) next(ctx context.Context, topic string, brokers []string) (keys 
 
 // deliver delivers claims, which are sorted by line and place. It returns the lines whose claims were all delivered,
 // because they may have more rows. Claims after an undelivered message are given back.
-func (l *Lines) deliver(ctx context.Context, claims []txn.Claim) (again []string) {
+func (l *lines) deliver(ctx context.Context, claims []txn.Claim) (again []string) {
 	lines := byLine(claims)
 	for len(lines) > 0 {
 		var parts [][]txn.Claim
@@ -235,7 +176,7 @@ func (l *Lines) deliver(ctx context.Context, claims []txn.Claim) (again []string
 		for i, line := range lines {
 			switch {
 			case !delivered[i]:
-				l.ports.Claimed.GiveBack(ctx, line, nil)
+				l.giveBack(ctx, line, 0, nil)
 			case len(line) > 0:
 				rest = append(rest, line)
 			default:
@@ -249,8 +190,8 @@ func (l *Lines) deliver(ctx context.Context, claims []txn.Claim) (again []string
 
 // staying returns the claims that can be delivered now. A message whose broker is gone for good moves to another queue.
 // Later claims of its line are released, because they have to wait for it.
-func (l *Lines) staying(ctx context.Context, claims []txn.Claim) (ready []txn.Claim) {
-	rest := l.ports.Claimed.RerouteRetired(ctx, claims, path)
+func (l *lines) staying(ctx context.Context, claims []txn.Claim) (ready []txn.Claim) {
+	rest := l.rerouteGone(ctx, claims, byResolver)
 	if len(rest) == len(claims) {
 		return claims
 	}
@@ -267,7 +208,7 @@ func (l *Lines) staying(ctx context.Context, claims []txn.Claim) (ready []txn.Cl
 		ready = append(ready, line[:first]...)
 		behind = append(behind, slices.DeleteFunc(slices.Clone(line[first:]), func(c txn.Claim) bool { return !stay[c.Lease.ID] })...)
 	}
-	l.ports.Claimed.GiveBack(ctx, behind, nil)
+	l.giveBack(ctx, behind, 0, nil)
 	return ready
 }
 
@@ -295,7 +236,7 @@ func alike(line []txn.Claim) []txn.Claim {
 // deliverParts delivers parts of different lines at the same time; a part is a result of [alike]. Rows without half messages are
 // sent together, queue by queue. The half messages of a part are ended in order. The result says which parts were delivered
 // completely.
-func (l *Lines) deliverParts(ctx context.Context, parts [][]txn.Claim) []bool {
+func (l *lines) deliverParts(ctx context.Context, parts [][]txn.Claim) []bool {
 	delivered := make([]bool, len(parts))
 	var bodies []txn.Claim
 	var g errgroup.Group
@@ -310,28 +251,28 @@ func (l *Lines) deliverParts(ctx context.Context, parts [][]txn.Claim) []bool {
 			return nil
 		})
 	}
-	sent := l.ports.Outbox.Send(ctx, bodies)
+	visible := make(map[string]bool, len(bodies))
+	for _, o := range l.sendRows(ctx, bodies) {
+		visible[o.Message.TxID] = o.isVisible()
+	}
 	_ = g.Wait()
 	for i, part := range parts {
 		if part[0].Outbox {
-			delivered[i] = true
-			for _, c := range part {
-				delivered[i] = delivered[i] && sent[c.Message.TxID]
-			}
+			delivered[i] = !slices.ContainsFunc(part, func(c txn.Claim) bool { return !visible[c.Message.TxID] })
 		}
 	}
 	return delivered
 }
 
 // endInOrder makes the half messages of one line visible, one after the other.
-func (l *Lines) endInOrder(ctx context.Context, part []txn.Claim) bool {
+func (l *lines) endInOrder(ctx context.Context, part []txn.Claim) bool {
 	for i, c := range part {
 		if time.Now().After(c.Lease.WriteBefore) {
-			l.ports.Claimed.GiveBack(ctx, part[i:], nil)
+			l.giveBack(ctx, part[i:], 0, nil)
 			return false
 		}
-		if !l.ports.Claimed.Deliver(ctx, c, path) {
-			l.ports.Claimed.GiveBack(ctx, part[i+1:], nil)
+		if !l.endHalf(ctx, c, byResolver) {
+			l.giveBack(ctx, part[i+1:], 0, nil)
 			return false
 		}
 	}

@@ -1,4 +1,4 @@
-package publishing
+package delivery
 
 import (
 	"sync"
@@ -51,14 +51,14 @@ func (s *stalls) end(topic string, all []txn.Publication) {
 	}
 }
 
-// Stalled returns, by topic, why published messages wait for a queue now. The texts are safe to show to anybody.
-func (s *Sender) Stalled() map[string]string {
-	s.stalls.mu.Lock()
-	defer s.stalls.mu.Unlock()
+// reasons returns, by topic, why published messages wait for a queue now. The texts are safe to show to anybody.
+func (s *stalls) reasons() map[string]string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	reasons := make(map[string]string)
-	for topic, known := range s.stalls.byTopic {
+	for topic, known := range s.byTopic {
 		if time.Since(known.seen) <= stallLasts {
-			reasons[topic] = known.why
+			reasons[topic] = "published messages wait for a queue, and are sent when they have one: " + known.why
 		}
 	}
 	return reasons

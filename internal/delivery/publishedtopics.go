@@ -1,33 +1,31 @@
-package publishing
+package delivery
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // declareEvery is the pause between two checks that the database still has the topics.
 const declareEvery = time.Second
 
-// Declare stores the topics in the database, so that txsvc.publish accepts them. After its first success, it only restores topics
+// declare stores the topics in the database, so that txsvc.publish accepts them. After its first success, it only restores topics
 // that the database has lost, because two services with different settings would otherwise overwrite each other all the time.
-func (s *Sender) Declare(ctx context.Context) error {
+func (s *publisher) declare(ctx context.Context) error {
 	if len(s.names) == 0 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.timing.StatementWithin)
 	defer cancel()
-	known, err := s.ports.Store.DeclaredTopics(ctx, s.names)
+	known, err := s.Published.DeclaredTopics(ctx, s.names)
 	if err != nil {
 		return err
 	}
 	if s.everDeclared.Load() {
 		return s.restore(ctx, s.without(known))
 	}
-	if err := s.ports.Store.Declare(ctx, s.declared); err != nil {
+	if err := s.Published.Declare(ctx, s.without(nil)); err != nil {
 		return err
 	}
 	s.everDeclared.Store(true)
@@ -41,43 +39,45 @@ func (s *Sender) Declare(ctx context.Context) error {
 	return nil
 }
 
-func (s *Sender) restore(ctx context.Context, lost []txn.DeclaredTopic) error {
+func (s *publisher) restore(ctx context.Context, lost []txn.DeclaredTopic) error {
 	if len(lost) == 0 {
 		return nil
 	}
-	if err := s.ports.Store.Declare(ctx, lost); err != nil {
+	if err := s.Published.Declare(ctx, lost); err != nil {
 		return err
 	}
 	s.log.WarnContext(ctx, "the database had lost topics, as after a reset; they are declared again", "topics", len(lost))
 	return nil
 }
 
-// IsDeclared reports whether this process has declared its topics, and the database has all of them now.
-func (s *Sender) IsDeclared(ctx context.Context) bool {
+// isDeclared reports whether this process has declared its topics, and the database has all of them now.
+func (s *publisher) isDeclared(ctx context.Context) bool {
 	if len(s.names) == 0 {
 		return true
 	}
 	if !s.everDeclared.Load() {
 		return false
 	}
-	known, err := s.ports.Store.DeclaredTopics(ctx, s.names)
+	known, err := s.Published.DeclaredTopics(ctx, s.names)
 	return err == nil && len(known) == len(s.names)
 }
 
 // without returns the topics of this process that are not among known.
-func (s *Sender) without(known []txn.DeclaredTopic) []txn.DeclaredTopic {
+func (s *publisher) without(known []txn.DeclaredTopic) (others []txn.DeclaredTopic) {
 	has := make(map[string]bool, len(known))
 	for _, t := range known {
 		has[t.Name] = true
 	}
-	return slices.DeleteFunc(slices.Clone(s.declared), func(t txn.DeclaredTopic) bool { return has[t.Name] })
+	for _, t := range s.Topics {
+		if !has[t.Declared.Name] {
+			others = append(others, t.Declared)
+		}
+	}
+	return others
 }
 
-// keepDeclared calls Declare until ctx is done.
-func (s *Sender) keepDeclared(ctx context.Context) {
-	pause.Every(ctx, declareEvery, nil, func(ctx context.Context) {
-		if err := s.Declare(ctx); err != nil {
-			s.log.DebugContext(ctx, "declaring topics; it is tried again", "error", err)
-		}
-	})
+func (s *publisher) keepDeclared(ctx context.Context) {
+	if err := s.declare(ctx); err != nil {
+		s.log.DebugContext(ctx, "declaring topics; it is tried again", "error", err)
+	}
 }

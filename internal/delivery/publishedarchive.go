@@ -1,4 +1,4 @@
-package publishing
+package delivery
 
 import (
 	"context"
@@ -19,7 +19,7 @@ const (
 
 // archive stores in the background which messages of a topic are visible. Only one goroutine may call its methods.
 type archive struct {
-	store   Store
+	store   Published
 	topic   string
 	parts   []*part
 	running errgroup.Group
@@ -33,7 +33,7 @@ type part struct {
 	stored atomic.Bool
 }
 
-func newArchive(store Store, topic string) *archive {
+func newArchive(store Published, topic string) *archive {
 	a := &archive{store: store, topic: topic, turns: make(chan struct{}, archivesAtOnce)}
 	a.running.SetLimit(archivesBehind)
 	return a

@@ -1,0 +1,110 @@
+package delivery
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+const (
+	// bufferCount and bufferBytes bound the messages that wait in memory. Further rows wait in the database.
+	bufferCount = 10_000
+	bufferBytes = 32 << 20
+)
+
+// buffer keeps new rows of this process in memory until their messages are sent, so that nobody has to claim them. It is
+// safe for concurrent use. The zero value is ready.
+type buffer struct {
+	mu     sync.Mutex
+	groups map[txn.Group][]txn.Claim // sorted by WriteBefore of their leases
+	count  int
+	bytes  int
+	closed bool
+}
+
+// hasRoom reports whether there is room for one more row.
+func (b *buffer) hasRoom() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.isOpen()
+}
+
+func (b *buffer) isOpen() bool { return !b.closed && b.count < bufferCount && b.bytes < bufferBytes }
+
+// add adds a row, unless there is no room or its lease is too old. It sorts the rows, because their leases do not begin in
+// the order of the calls: some COMMITs take longer, and the process may have been stopped for a moment.
+func (b *buffer) add(name txn.Group, c txn.Claim) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !b.isOpen() || time.Now().After(c.Lease.WriteBefore) {
+		return false
+	}
+	if b.groups == nil {
+		b.groups = make(map[txn.Group][]txn.Claim)
+	}
+	all := b.groups[name]
+	place := len(all)
+	for place > 0 && c.Lease.WriteBefore.Before(all[place-1].Lease.WriteBefore) { // rarely more than a few steps
+		place--
+	}
+	b.groups[name] = slices.Insert(all, place, c)
+	b.count++
+	b.bytes += len(c.Message.Body)
+	return true
+}
+
+// take removes and returns up to limit rows of a group. The ones whose leases began first come first.
+func (b *buffer) take(name txn.Group, limit int) []txn.Claim {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.cut(name, limit)
+}
+
+func (b *buffer) cut(name txn.Group, n int) []txn.Claim {
+	all := b.groups[name]
+	n = min(n, len(all))
+	if n == len(all) {
+		delete(b.groups, name)
+	} else {
+		b.groups[name] = all[n:]
+	}
+	for _, c := range all[:n] {
+		b.count--
+		b.bytes -= len(c.Message.Body)
+	}
+	return all[:n:n]
+}
+
+// sweep removes and returns all rows of groups for which isOpen is false, and rows whose WriteBefore has passed. left has
+// the groups that still have rows.
+func (b *buffer) sweep(isOpen func(txn.Group) bool) (swept []txn.Claim, left []txn.Group) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := time.Now()
+	for name, all := range b.groups {
+		n := len(all)
+		if isOpen(name) {
+			n = 0
+			for n < len(all) && now.After(all[n].Lease.WriteBefore) {
+				n++
+			}
+		}
+		if swept = append(swept, b.cut(name, n)...); n < len(all) {
+			left = append(left, name)
+		}
+	}
+	return swept, left
+}
+
+// close removes all rows, and accepts no more.
+func (b *buffer) close() (all []txn.Claim) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.closed = true
+	for name := range b.groups {
+		all = append(all, b.cut(name, len(b.groups[name]))...)
+	}
+	return all
+}

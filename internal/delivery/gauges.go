@@ -1,0 +1,127 @@
+package delivery
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/pause"
+)
+
+// gauges counts the pending rows for the metrics and /readyz. While the database cannot be read, the counts are absent, because nobody
+// knows them. But the age of the oldest row keeps growing, so that an alert on it fires: as far as known, that row is still
+// pending, and there may be others.
+type gauges struct {
+	*shared
+
+	mu       sync.Mutex
+	last     *txn.Pending     // nil before the first count
+	at       time.Time        // time of the last count, or of the start
+	failed   bool             // the last count failed
+	stranded map[string]int64 // messages that wait for each broker that does not answer, even if no name server lists it any more
+}
+
+var (
+	descPending = prometheus.NewDesc("txsvc_delivery_pending",
+		"Committed transactions whose message is not known to be visible, with an estimate for a large backlog of published messages; absent while that cannot be read.", nil, nil)
+	descParked = prometheus.NewDesc("txsvc_delivery_parked",
+		"Those of txsvc_delivery_pending that are not tried again until an operator asks for it; absent while that cannot be read.", nil, nil)
+	descOldest = prometheus.NewDesc("txsvc_delivery_oldest_pending_seconds",
+		"Age of the oldest committed transaction whose message is not known to be visible. While that cannot be read it is at most this: the last known age or the time since the last reading, and grows.", nil, nil)
+	descFailed = prometheus.NewDesc("txsvc_delivery_reading_failed",
+		"1 while what is pending cannot be read from the database, else 0.", nil, nil)
+	descStranded = prometheus.NewDesc("txsvc_delivery_stranded", "Committed messages that wait for a broker that does not answer.", []string{"broker"}, nil)
+)
+
+const (
+	gaugesEvery = 5 * time.Second // the shortest time between two counts
+	noteLimit   = 500             // rows of one broker that get a pending reason after each count
+)
+
+// Describe implements prometheus.Collector.
+func (m *gauges) Describe(ch chan<- *prometheus.Desc) {
+	for _, desc := range []*prometheus.Desc{descPending, descParked, descOldest, descFailed, descStranded} {
+		ch <- desc
+	}
+}
+
+// Collect implements prometheus.Collector.
+func (m *gauges) Collect(ch chan<- prometheus.Metric) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	gauge := func(desc *prometheus.Desc, value float64, labels ...string) {
+		ch <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, labels...)
+	}
+	failed, oldest := 0.0, time.Duration(0)
+	if m.failed {
+		failed, oldest = 1, time.Since(m.at)
+	}
+	if m.last != nil && m.last.Count > 0 {
+		oldest = m.last.Oldest + time.Since(m.at)
+	}
+	gauge(descFailed, failed)
+	gauge(descOldest, oldest.Seconds())
+	if !m.failed && m.last != nil {
+		gauge(descPending, float64(m.last.Count))
+		gauge(descParked, float64(m.last.Parked))
+	}
+	for broker, n := range m.stranded {
+		gauge(descStranded, float64(n), broker)
+	}
+}
+
+// measure counts the pending rows, and returns the pause before the next count.
+func (m *gauges) measure(ctx context.Context) time.Duration {
+	ctx, cancel := context.WithTimeout(ctx, m.timing.CallWithin)
+	defer cancel()
+	began := time.Now()
+	p, err := m.Store.Pending(ctx)
+	m.mu.Lock()
+	if m.failed = err != nil; !m.failed {
+		m.last, m.at = &p, began
+	}
+	m.mu.Unlock()
+	if err == nil {
+		err = m.findStranded(ctx)
+	}
+	if err != nil {
+		m.log.DebugContext(ctx, "measuring pending deliveries", "error", err)
+		return gaugesEvery
+	}
+	return pause.Rest(began, gaugesEvery)
+}
+
+// findStranded counts the rows of brokers that do not answer, and writes a pending reason into them. Nobody claims these rows, so no
+// delivery would write the reason.
+func (m *gauges) findStranded(ctx context.Context) error {
+	waiting, err := m.Store.Waiting(ctx)
+	if err != nil {
+		return err
+	}
+	maps.DeleteFunc(waiting, func(broker string, _ int64) bool { return m.evidence.Answers(broker) })
+	m.mu.Lock()
+	m.stranded = waiting
+	m.mu.Unlock()
+	for broker := range waiting {
+		if err := m.Store.NoteWaiting(ctx, broker, txn.Silent(broker), noteLimit); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (m *gauges) strandedReasons() map[string]string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	reasons := make(map[string]string)
+	for broker, n := range m.stranded {
+		reasons[broker] = fmt.Sprintf("%d committed messages wait for broker %[2]s, which does not answer; "+
+			"if it never comes back, txsvc route gone %[2]s sends them to other queues", n, broker)
+	}
+	return reasons
+}

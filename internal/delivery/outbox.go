@@ -1,0 +1,76 @@
+package delivery
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// outbox is the worker for rows that have no half message and are in no line. Its groups are a topic on a broker.
+type outbox struct {
+	*courier
+	scheduler *scheduler
+	buffer    buffer
+	waiting   sync.Map // the groups that may have rows to claim in the database
+}
+
+// wakeGroup tells the outbox that the database has rows of the group to claim.
+func (o *outbox) wakeGroup(g txn.Group) {
+	o.waiting.Store(g, true)
+	o.scheduler.wake(o, g)
+}
+
+// add buffers a row that this process has just committed. If it returns false, it has done nothing.
+func (o *outbox) add(c txn.Claim) bool {
+	g := groupOf(&c.Message)
+	if !o.open.isOpen(g) || !o.buffer.add(g, c) {
+		return false
+	}
+	o.scheduler.wake(o, g)
+	return true
+}
+
+// sweep gives back the buffered rows that cannot be sent soon, and wakes the groups of the others.
+func (o *outbox) sweep(ctx context.Context) {
+	swept, left := o.buffer.sweep(o.open.isOpen)
+	for _, g := range left {
+		o.scheduler.wake(o, g)
+	}
+	for part := range slices.Chunk(swept, claimLimit) {
+		o.giveBack(ctx, part, 0, nil)
+	}
+}
+
+// step sends buffered rows, or else the rows that have waited longest in the database.
+func (o *outbox) step(ctx context.Context, g txn.Group) (more bool) {
+	if !o.open.isOpen(g) {
+		return false
+	}
+	if claims := o.buffer.take(g, claimLimit); len(claims) > 0 {
+		o.sendRows(context.WithoutCancel(ctx), claims)
+		for i := range claims {
+			o.Store.EndAttempt(claims[i].CreatedAt, true)
+		}
+		return true
+	}
+	if _, waits := o.waiting.LoadAndDelete(g); !waits {
+		return false
+	}
+	leave := o.scheduler.query()
+	claims, err := o.Store.ClaimOutbox(ctx, g.Broker, g.Topic, claimLimit)
+	leave()
+	if err != nil {
+		o.log.DebugContext(ctx, "claiming outbox rows", "error", err)
+	}
+	if len(claims) == 0 {
+		return false
+	}
+	o.sendRows(context.WithoutCancel(ctx), claims)
+	o.flushMarks(ctx) // when many rows wait, leases could otherwise end before their marks are written
+	o.waiting.Store(g, true)
+	return true
+}
+
+func groupOf(m *txn.Message) txn.Group { return txn.Group{Broker: m.Queue.Broker, Topic: m.Topic} }

@@ -1,0 +1,121 @@
+package delivery
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+var onA = txn.Group{Broker: "a", Topic: "t"}
+
+// TestOutboxGoesOn: the outbox claims rows of a group until none is left, but not while the broker accepts no messages.
+func TestOutboxGoesOn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &world{waiting: claims("1")}
+		s := w.setup()
+		schedule(t, s.scheduler)
+		s.outbox.wakeGroup(onA)
+		synctest.Wait()
+		w.want(t, "claim t of a", "send 1", "mark 1", "flush", "claim t of a")
+		w.full = "a"
+		s.outbox.wakeGroup(onA)
+		synctest.Wait()
+		w.want(t)
+	})
+}
+
+// TestBuffer: rows of this process are sent from memory, in batches, without a query to the database. Their attempts end after
+// their results are stored.
+func TestBuffer(t *testing.T) {
+	const ends = "attempt committed: true"
+	for name, tc := range map[string]struct {
+		world *world
+		log   []string
+	}{
+		"sent":        {&world{}, []string{"send 1 2", "mark 1", "mark 2", ends, ends}},
+		"not sent":    {&world{errs: []error{errUnsent}}, []string{"send 1 2", "give 1 2 back: unreachable", ends, ends}},
+		"may be sent": {&world{errs: []error{errMaybeSent}}, []string{"send 1 2", ends, ends}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := tc.world.setup()
+			for _, c := range claims("1", "2") {
+				if !s.Buffer(c) {
+					t.Fatal("not taken")
+				}
+			}
+			for s.outbox.step(t.Context(), onA) {
+			}
+			wantCalls(t, tc.world.calls("event"), tc.log...)
+		})
+	}
+}
+
+// TestSweep: buffered rows that cannot be sent soon are given back. The others are sent, even if their wake-up came too early.
+func TestSweep(t *testing.T) {
+	for name, tc := range map[string]struct {
+		change func(w *world)
+		want   string
+	}{
+		"the broker stores nothing": {func(w *world) { w.full = "a" }, "give 1 back"},
+		"the lease ends":            {func(*world) { time.Sleep(2 * timing.WriteWithin) }, "give 1 back"},
+		"nothing is wrong":          {func(*world) {}, "send 1"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := &world{}
+				s := w.setup()
+				s.Buffer(claims("1")[0])
+				tc.change(w)
+				schedule(t, s.scheduler)
+				s.outbox.sweep(t.Context())
+				synctest.Wait()
+				wantCalls(t, w.calls("mark", "attempt"), tc.want)
+			})
+		})
+	}
+}
+
+// TestBufferKeepsDeadlines: rows do not arrive in the order in which their leases began, because some COMMITs take longer. A
+// row that arrives too late, because the process was stopped, is not accepted.
+func TestBufferKeepsDeadlines(t *testing.T) {
+	w := &world{}
+	s, all, first := w.setup(), claims("1", "2", "3", "4"), time.Now().Add(time.Minute)
+	for i, before := range []time.Time{first.Add(time.Minute), first, first.Add(time.Hour), time.Now().Add(-time.Millisecond)} {
+		all[i].Lease.WriteBefore = before
+		if taken := s.Buffer(all[i]); taken != (i < 3) {
+			t.Errorf("%d: taken: %t", i+1, taken)
+		}
+	}
+	s.outbox.step(t.Context(), onA)
+	wantCalls(t, w.calls("mark", "attempt"), "send 2 1 3")
+}
+
+// TestBufferIsBounded: rows in memory are bounded, and sending them makes room for others. A stop gives them back.
+func TestBufferIsBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &world{}
+		s, large := w.setup(), claims("1")[0]
+		large.Message.Body = make([]byte, bufferBytes/4)
+		fill := func(c txn.Claim) (n int) {
+			for s.Takes(txn.Waiting{Topic: "t", Broker: "a"}) && s.Buffer(c) {
+				n++
+			}
+			if s.Buffer(c) {
+				t.Error("a full buffer takes a row")
+			}
+			return n
+		}
+		if got := fill(large); got != 4 {
+			t.Errorf("got %d large rows taken, want 4", got)
+		}
+		s.outbox.step(t.Context(), onA)
+		if got := fill(claims("2")[0]); got != bufferCount {
+			t.Errorf("got %d small rows taken, want %d", got, bufferCount)
+		}
+		if left := s.outbox.buffer.close(); len(left) != bufferCount || fill(large) != 0 {
+			t.Errorf("got %d rows at the stop, want %d, and none taken afterwards", len(left), bufferCount)
+		}
+	})
+}

@@ -1,0 +1,311 @@
+package delivery
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/pause"
+)
+
+// publisher returns a publisher on the store. lastRequest may be nil.
+func (w *world) publisher(store Published, lastRequest func() time.Time, topics ...Topic) *publisher {
+	return w.setup(func(p *Ports) {
+		if p.Published, p.Topics = store, topics; lastRequest != nil {
+			p.LastRequest = lastRequest
+		}
+	}).publisher
+}
+
+var topicT = txn.Group{Topic: "t"}
+
+// soon is a deadline for writes that no test reaches.
+func soon() time.Time { return time.Now().Add(time.Hour) }
+
+// backlog is a store in which each batch takes the same time.
+type backlog struct {
+	Published
+	waiting, taken int
+	takes          time.Duration
+}
+
+func (b *backlog) TakePublished(_ context.Context, _ string, limit int, _ func([]txn.Publication)) ([]txn.Publication, time.Time, error) {
+	time.Sleep(b.takes)
+	b.taken = min(limit, b.waiting)
+	return slices.Repeat([]txn.Publication{{Route: txn.Route{Queue: txn.Queue{Broker: "b"}}}}, b.taken), soon(), nil
+}
+
+func (*backlog) TakeMorePublished(context.Context, string, int, []txn.Publication, func([]txn.Publication)) ([]txn.Publication, time.Time, error) {
+	return nil, time.Time{}, nil
+}
+
+func (*backlog) ArchivePublished(context.Context, string, []txn.Publication, time.Time) error {
+	return nil
+}
+
+func (*backlog) FinishPublished(context.Context, string, []txn.Publication, time.Time, []txn.Moved) error {
+	return nil
+}
+
+// TestBudget: only a backlog beside requests is sent in small batches, with a rest after each. Without a backlog, messages gather.
+func TestBudget(t *testing.T) {
+	const short = 10 * time.Millisecond
+	for name, tc := range map[string]struct {
+		waiting      int
+		quiet, takes time.Duration
+		taken        int
+		rest         time.Duration
+	}{
+		"no requests":     {waiting: 9000, quiet: time.Minute, takes: short, taken: takeAlone},
+		"beside requests": {waiting: 9000, takes: short, taken: 128, rest: 2 * short},
+		"no backlog":      {waiting: 5, takes: short, taken: 5, rest: 5 * time.Millisecond},
+		"a steady stream": {waiting: 100, takes: short, taken: 100, rest: 20 * time.Millisecond},
+		"a slow database": {waiting: 9000, takes: time.Second, taken: 128, rest: 50 * time.Millisecond},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			store, began := &backlog{waiting: tc.waiting, takes: tc.takes}, time.Now()
+			new(world).publisher(store, func() time.Time { return began.Add(-tc.quiet) }).step(t.Context(), topicT)
+			if rest := time.Since(began) - tc.takes; store.taken != tc.taken || rest != tc.rest {
+				t.Errorf("%s: got %d messages and a rest of %s, want %d and %s", name, store.taken, rest, tc.taken, tc.rest)
+			}
+		})
+	}
+}
+
+// TestVacuumAfterBacklog: the publisher asks for a vacuum when it has caught up, and not before.
+func TestVacuumAfterBacklog(t *testing.T) {
+	store := &backlog{waiting: partSize}
+	s := new(world).publisher(store, nil)
+	s.removed.Store(vacuumAfter - 1)
+	s.step(t.Context(), topicT)
+	during := len(s.littered)
+	store.waiting = 0
+	s.step(t.Context(), topicT)
+	if after := len(s.littered); during != 0 || after != 1 {
+		t.Errorf("got %d requests during the backlog and %d after it, want 0 and 1", during, after)
+	}
+}
+
+// notifying is a backlog in topic a, and remembers whether publishers send notifications.
+type notifying struct {
+	backlog
+	on atomic.Bool
+}
+
+func (n *notifying) WaitingTopics(_ context.Context, topics []string) ([]string, error) {
+	if n.waiting > 0 && topics[0] == "a" {
+		return topics[:1], nil
+	}
+	return nil, nil
+}
+
+func (n *notifying) NotifyOn(context.Context, []string) (bool, error) {
+	n.on.Store(true)
+	return true, nil
+}
+
+func (n *notifying) NotifyOff(context.Context, []string) error {
+	n.on.Store(false)
+	return nil
+}
+
+// TestNotificationsAtStart: a new publisher has notifications on only if it has no work, however the previous one left them.
+func TestNotificationsAtStart(t *testing.T) {
+	for _, tc := range []struct {
+		waiting      int
+		before, want bool
+	}{{0, false, true}, {100, false, false}, {100, true, false}} {
+		synctest.Test(t, func(t *testing.T) {
+			store := &notifying{backlog: backlog{waiting: tc.waiting, takes: time.Second}}
+			store.on.Store(tc.before)
+			s := new(world).publisher(store, nil, Topic{Declared: txn.DeclaredTopic{Name: "a"}}, Topic{Declared: txn.DeclaredTopic{Name: "b"}})
+			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+			defer cancel()
+			s.scheduler.start(ctx)
+			pause.Loop(ctx, nil, s.poll)
+			s.scheduler.wait()
+			if got := store.on.Load(); got != tc.want {
+				t.Errorf("%+v: got %t", tc, got)
+			}
+		})
+	}
+}
+
+// TestNoOvertaking: when the first message of an ordered key cannot be sent, a later one that was taken with it is not sent either.
+func TestNoOvertaking(t *testing.T) {
+	for name, tc := range map[string]struct {
+		arg       string // of the first message
+		closedFor int
+		unordered bool
+		want      []string
+	}{
+		"nothing is wrong":                             {want: []string{"first", "second", "other"}},
+		"its broker comes back just after it":          {closedFor: 1, want: []string{"other"}},
+		"its selector refuses it":                      {arg: "wrong", want: []string{"other"}},
+		"its lane has no queue":                        {arg: "lost", want: []string{"other"}},
+		"it goes to another queue, and may fail there": {arg: "elsewhere", want: []string{"first", "other"}},
+		"the topic is not ordered":                     {arg: "lost", unordered: true, want: []string{"second", "other"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := (&world{fullFor: tc.closedFor}).publisher(nil, nil)
+			all := []txn.Publication{
+				{Ordered: !tc.unordered, Message: txn.Message{TxID: "first", ShardKey: "k"}, SelectorArg: []byte(tc.arg)},
+				{Ordered: !tc.unordered, Message: txn.Message{TxID: "second", ShardKey: "k"}},
+				{Ordered: !tc.unordered, Message: txn.Message{TxID: "other", ShardKey: "l"}},
+			}
+			s.route(t.Context(), "t", all)
+			taken := slices.DeleteFunc(all, func(p txn.Publication) bool { return p.Route.Queue.Broker == "" && p.Refused == "" })
+			a := newArchive(nil, "t")
+			s.sendInParts(t.Context(), &batch{taken: taken, writeBefore: soon()}, a)
+			var got []string
+			for _, p := range a.end() {
+				got = append(got, p.Message.TxID)
+			}
+			if !slices.Equal(got, tc.want) {
+				t.Errorf("got %v sent, want %v", got, tc.want)
+			}
+		})
+	}
+}
+
+// TestWithoutQueue: a message without a queue is never parked, and the topic shows the reason until the message has one. Other messages go
+// on, unless the whole topic has no queue.
+func TestWithoutQueue(t *testing.T) {
+	for arg, tc := range map[string]struct {
+		open bool
+		why  string
+	}{"lost": {true, "the lane has no queue"}, "no topic": {false, "the topic does not exist"}} {
+		synctest.Test(t, func(t *testing.T) {
+			s, began := new(world).publisher(nil, nil), time.Now()
+			for range 3 {
+				all := []txn.Publication{{Place: 1, CreatedAt: began, SelectorArg: []byte(arg)}, {Place: 2, CreatedAt: began}}
+				open := s.route(t.Context(), "t", all)
+				if open != tc.open || all[0].Refused != "" || all[0].Waits != tc.open || (all[1].Route.Queue.Broker != "") != tc.open {
+					t.Errorf("%s: got open %t and %+v, want open %t and a first message that waits", arg, open, all, tc.open)
+				}
+				if got, want := s.stalls.reasons(), map[string]string{"t": "published messages wait for a queue, and are sent when they have one: " + tc.why}; !maps.Equal(got, want) {
+					t.Errorf("%s: got the stalls %v, want %v", arg, got, want)
+				}
+				time.Sleep(time.Hour)
+			}
+			s.route(t.Context(), "t", []txn.Publication{{Place: 1, SelectorArg: []byte(arg)}})
+			s.route(t.Context(), "t", []txn.Publication{{Place: 1}})
+			if got := s.stalls.reasons(); len(got) > 0 {
+				t.Errorf("%s: got the stalls %v after the message has a queue", arg, got)
+			}
+		})
+	}
+}
+
+// failing is a slow database with a backlog. A test can make it fail at one message.
+type failing struct {
+	Published
+	unarchived string
+	behind     bool // the first message is behind a pending row
+	noMore     error
+
+	mu              sync.Mutex
+	left            [3 * takeAlone]bool // by place: the message has left the table
+	archived, moved int
+}
+
+func (f *failing) TakePublished(_ context.Context, _ string, limit int, _ func([]txn.Publication)) ([]txn.Publication, time.Time, error) {
+	return f.first(limit, nil), soon(), nil
+}
+
+func (f *failing) TakeMorePublished(_ context.Context, _ string, limit int, unarchived []txn.Publication, _ func([]txn.Publication)) ([]txn.Publication, time.Time, error) {
+	if f.noMore != nil {
+		return nil, time.Time{}, f.noMore
+	}
+	return f.first(limit, unarchived), soon(), nil
+}
+
+func (f *failing) first(limit int, except []txn.Publication) (taken []txn.Publication) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	passed := f.left
+	for i := range except {
+		passed[except[i].Place] = true
+	}
+	for i := 0; i < len(passed) && len(taken) < limit; i++ {
+		if !passed[i] {
+			taken = append(taken, txn.Publication{
+				Place: int64(i), Ordered: true, Behind: f.behind && i == 0, Route: txn.Route{Queue: txn.Queue{Broker: "b"}},
+				Message: txn.Message{TxID: strconv.Itoa(i), ShardKey: strconv.Itoa(i % 100)},
+			})
+		}
+	}
+	return taken
+}
+
+func (f *failing) ArchivePublished(ctx context.Context, topic string, sent []txn.Publication, at time.Time) error {
+	if sent[0].Message.TxID == f.unarchived {
+		return errAway
+	}
+	time.Sleep(time.Millisecond)
+	return f.FinishPublished(ctx, topic, sent, at, nil)
+}
+
+func (f *failing) FinishPublished(_ context.Context, _ string, sent []txn.Publication, _ time.Time, moved []txn.Moved) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for i := range sent {
+		f.left[sent[i].Place] = true
+	}
+	f.archived, f.moved = f.archived+len(sent), f.moved+len(moved)
+	return nil
+}
+
+// TestDrain: one step sends each message of a backlog once, and archives each visible one. It sends no part after one that has failed,
+// and takes no further batch after any failure, a request or a shutdown.
+func TestDrain(t *testing.T) {
+	type counts struct{ sent, archived, moved int }
+	const line = takeAlone / 100 // messages of one key in a batch
+	for name, tc := range map[string]struct {
+		store          *failing
+		world          *world
+		request, stops bool // during the first batch
+		want           counts
+	}{
+		"nothing fails":         {want: counts{3 * takeAlone, 3 * takeAlone, 0}},
+		"the broker is silent":  {world: &world{stuck: strconv.Itoa(takeAlone + batchCount)}, want: counts{takeAlone + 2*batchCount, takeAlone + batchCount, batchCount}},
+		"the broker is busy":    {world: &world{errs: []error{nil, errBusy}}, want: counts{2 * batchCount, batchCount, 0}},
+		"archiving fails":       {store: &failing{unarchived: "0"}, want: counts{takeAlone, takeAlone, 0}},
+		"taking more fails":     {store: &failing{noMore: errAway}, want: counts{takeAlone, takeAlone, 0}},
+		"a key has to wait":     {store: &failing{behind: true}, want: counts{takeAlone - line, takeAlone - line, line}},
+		"a request comes":       {request: true, want: counts{takeAlone, takeAlone, 0}},
+		"the service is ending": {stops: true, want: counts{takeAlone, takeAlone, 0}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f, w := cmp.Or(tc.store, &failing{}), cmp.Or(tc.world, &world{})
+			w.slow = time.Millisecond // the parts reach the database in their order
+			ctx, stop := context.WithCancel(t.Context())
+			defer stop()
+			if tc.stops {
+				stop()
+			}
+			w.publisher(f, func() (at time.Time) {
+				if tc.request && len(w.before) > 0 {
+					at = time.Now()
+				}
+				return at
+			}).step(ctx, topicT)
+			sent := 0
+			for _, call := range w.calls("event", "wake") {
+				sent += strings.Count(call, " ")
+			}
+			if got := (counts{sent, f.archived, f.moved}); got != tc.want {
+				t.Errorf("%s: got %+v, want %+v", name, got, tc.want)
+			}
+		})
+	}
+}

@@ -1,0 +1,94 @@
+package delivery
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// partSize is the number of messages that are sent at once. With eight queues, each gets one full request.
+const partSize = 2000
+
+// batch has messages that were taken together, and their outcomes. Those that are neither visible nor moved stay in place.
+type batch struct {
+	taken       []txn.Publication
+	writeBefore time.Time
+	visible     int
+	moved       []txn.Moved
+}
+
+// sendInParts sends a batch, and hands the visible messages to the archive. The batch ends when a message fails at the broker, so
+// that no later message of the same key overtakes it.
+func (s *publisher) sendInParts(ctx context.Context, b *batch, a *archive) {
+	queues := make(map[string]txn.Queue)
+	for part := range slices.Chunk(b.taken, partSize) {
+		visible, moved, failed := s.sendPart(ctx, part, queues, b.writeBefore)
+		b.visible, b.moved = b.visible+len(visible), append(b.moved, moved...)
+		if len(b.taken) > partSize {
+			a.start(ctx, visible)
+		} else {
+			a.keep(visible) // saves a database transaction
+		}
+		if failed {
+			return
+		}
+	}
+}
+
+// sendPart sends messages. It returns the visible ones, and the ones that have to wait as rows. All others were not sent, and stay in
+// place. failed means that a message was tried and is not known to be visible.
+//
+// send keeps the order only within a queue, so an ordered message can be sent only if all earlier ones of its key are sent with it,
+// to the same queue. queues has the queue of each ordered key in the batch so far, or the zero queue after a message that is not sent.
+func (s *publisher) sendPart(ctx context.Context, taken []txn.Publication, queues map[string]txn.Queue, writeBefore time.Time) (
+	visible []txn.Publication, moved []txn.Moved, failed bool,
+) {
+	claims, claimed := make([]txn.Claim, 0, len(taken)), make([]*txn.Publication, 0, len(taken))
+	for i := range taken {
+		p := &taken[i]
+		queue := p.Route.Queue
+		earlier, follows := queues[p.Message.ShardKey]
+		if p.Behind || follows && earlier != queue || p.Refused != "" || !s.open.accepts(txn.Group{Broker: queue.Broker, Topic: p.Message.Topic}) {
+			queue = txn.Queue{}
+			moved = append(moved, txn.Moved{Publication: *p, Parked: p.Refused != "", Reason: p.Refused})
+		} else {
+			claims = append(claims, txn.Claim{Lease: txn.Lease{WriteBefore: writeBefore}, Message: p.Message, Ordered: p.Ordered})
+			claimed = append(claimed, p)
+		}
+		if p.Ordered {
+			queues[p.Message.ShardKey] = queue
+		}
+	}
+	outcomes := s.send(ctx, claims)
+	if failed = slices.ContainsFunc(outcomes, func(o outcome) bool { return o.fate != sent }); !failed && len(moved) == 0 {
+		return taken, nil, false
+	}
+	for i, o := range outcomes {
+		switch p := *claimed[i]; o.fate {
+		case sent:
+			visible = append(visible, p)
+		case unconfirmed:
+			moved = append(moved, txn.Moved{Publication: p, Sent: true})
+		case refused:
+			moved = append(moved, txn.Moved{Publication: p, Parked: true, Reason: txn.Why(o.err)})
+		}
+	}
+	return visible, moved, failed
+}
+
+// places returns the places where moved messages wait.
+func places(moved []txn.Moved) map[txn.Waiting]struct{} {
+	all := make(map[txn.Waiting]struct{})
+	for i := range moved {
+		if m := &moved[i]; !m.Parked && !m.Sent {
+			w := txn.Waiting{Topic: m.Message.Topic, Broker: m.Route.Queue.Broker, Ordered: m.Ordered}
+			if m.Ordered {
+				w.ShardKey = m.Message.ShardKey
+			}
+			all[w] = struct{}{}
+		}
+	}
+	return all
+}

@@ -1,0 +1,117 @@
+package delivery
+
+import (
+	"context"
+	"slices"
+
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// reroute moves a claimed row to another queue if its own was removed. The outbox then sends the message, and the lease is
+// released. If the queue exists, reroute returns false and keeps the lease. It has to be called before a half message is
+// ended, because the broker makes half messages visible even in removed queues, where no consumer finds them.
+//
+// The row gets another UNIQ_KEY. It then no longer names its old half message, so check-backs roll that one back, and a copy in
+// the removed queue is not taken for the new message.
+func (d *courier) reroute(ctx context.Context, c txn.Claim, by string) bool {
+	m := &c.Message
+	removed, err := d.Router.Removed(ctx, m.Topic, m.Queue)
+	if err == nil && !removed {
+		return false
+	}
+	copies, route, retired := 0, txn.Route{}, d.open.isRetired(m.Queue.Broker)
+	if err == nil && !c.Outbox && d.Index != nil {
+		copies, err = d.copies(ctx, c, d.evidence.Indexed(c.Half.Broker))
+	}
+	if copies > 0 && retired { // the broker is back, and consumers can read the message there
+		return false
+	}
+	if err == nil {
+		route, err = d.Router.Choose(ctx, *m)
+	}
+	if err != nil {
+		d.failed(ctx, c, by, err)
+		return true
+	}
+	why := "queue " + m.Queue.String() + " was removed, or is not read any more"
+	if retired {
+		why = goneForGood(m.Queue.Broker)
+	}
+	if len(d.move(ctx, []txn.Claim{c}, []txn.Move{{Lease: c.Lease, To: route, UniqKey: d.Router.NewUniqKey(), Why: why}}, by)) == 0 {
+		return true
+	}
+	d.log.WarnContext(ctx, "the queue of a message that waits was removed, or is not read any more; the message goes to another one", "id", m.TxID,
+		"topic", m.Topic, "from", m.Queue.String(), "to", route.Queue.String(), "reason", route.Reason)
+	switch {
+	case copies > 0: // it is unknown whether consumers read the message before its queue was removed
+		d.metrics.DuplicatesSuspected.Add(float64(copies))
+		d.log.ErrorContext(ctx, "the message is also in the queue that was removed; consumers may have read it there",
+			"id", m.TxID, "message_id", m.UniqKey, "copies", copies)
+	case !c.Outbox:
+		d.rollBack(ctx, c.Half)
+	}
+	return true
+}
+
+// goneForGood is the reason in a transaction's history why its message has left a broker.
+func goneForGood(broker string) string { return "broker " + broker + " was declared gone for good" }
+
+// rerouteGone moves claims whose broker is gone for good to other queues, releases their leases, and returns the other
+// claims. Nobody can find out what that broker has executed. If an earlier holder may have made a message visible there, it
+// counts as a suspected duplicate; both copies have the same TX_ID. If the broker comes back after all, it asks about its
+// half messages, and they are rolled back, because their rows name other messages.
+func (d *courier) rerouteGone(ctx context.Context, claims []txn.Claim, by string) (rest []txn.Claim) {
+	if len(d.Router.RetiredBrokers()) == 0 {
+		return claims
+	}
+	var moves []txn.Move
+	var leaving, stuck []txn.Claim
+	var why error
+	for _, c := range claims {
+		if !d.open.isGone(c.Message.Queue.Broker) {
+			rest = append(rest, c)
+			continue
+		}
+		route, err := d.Router.Choose(ctx, c.Message)
+		if err != nil {
+			stuck, why = append(stuck, c), err
+			continue
+		}
+		detail := goneForGood(c.Message.Queue.Broker)
+		if !c.Unsent {
+			detail += "; it may have made the message visible before"
+		}
+		moves, leaving = append(moves, txn.Move{Lease: c.Lease, To: route, UniqKey: d.Router.NewUniqKey(), Why: detail}), append(leaving, c)
+	}
+	if len(stuck) > 0 {
+		d.log.WarnContext(ctx, "messages of a broker that is gone find no other queue; it is tried again", "messages", len(stuck), "error", why)
+		d.giveBack(ctx, stuck, d.timing.LongestBackoff, why)
+	}
+	if moved := d.move(ctx, leaving, moves, by); len(moved) > 0 {
+		suspected := len(slices.DeleteFunc(slices.Clone(moved), func(c txn.Claim) bool { return c.Unsent }))
+		d.metrics.DuplicatesSuspected.Add(float64(suspected))
+		d.log.WarnContext(ctx, "messages of a broker that is gone for good go to other queues", "messages", len(moved), "maybe_visible_there", suspected)
+	}
+	return rest
+}
+
+// move stores the move of each claim, and wakes the workers of the new queues. It returns the claims that have moved.
+func (d *courier) move(ctx context.Context, claims []txn.Claim, moves []txn.Move, by string) (moved []txn.Claim) {
+	if len(moves) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, d.timing.CallWithin)
+	defer cancel()
+	held, err := d.Store.Reroute(ctx, moves)
+	if err != nil {
+		d.log.WarnContext(ctx, "giving messages other queues; it is tried again", "messages", len(moves), "error", err)
+	}
+	for i, c := range claims {
+		if held[c.Lease.ID] {
+			moved = append(moved, c)
+			d.metrics.Deliveries.WithLabelValues(by, "rerouted").Inc()
+			d.wake(txn.Waiting{Topic: c.Message.Topic, Broker: moves[i].To.Queue.Broker, ShardKey: c.Message.ShardKey, Ordered: c.Ordered})
+		}
+	}
+	return moved
+}
