@@ -1,10 +1,11 @@
 package verify
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/go-json-experiment/json"
@@ -23,7 +24,6 @@ type Audited struct {
 // Audit checks a load that another program makes, such as a benchmark. Unlike a [Run], it does not know the requests, and the
 // service chooses the ids. It compares answers, rows, business tables and messages. It is not safe for concurrent use.
 type Audit struct {
-	sorts  []Audited
 	db     *database
 	topics *topicReader
 	settle time.Duration
@@ -35,17 +35,15 @@ type Audit struct {
 type auditedKind struct {
 	Audited
 	seen map[string]*sighting // by id
-	last map[string]int64     // place in the line of the last visible message, by shard key
 }
 
 // sighting has the observations about one transaction.
 type sighting struct {
-	answered, delivered, row, pending, change, inverted bool
+	Entry
+	answered, delivered, pending, change bool
 
-	copies                                    int
-	line                                      int64 // its place in the line of its shard key; 0: none
-	answerQueue, rowQueue, messageQueue       string
-	answerMessage, rowMessage, visibleMessage [16]byte
+	answerQueue   string
+	answerMessage uint64
 }
 
 // Findings are the results of an audit. docs/verify.md describes the classes.
@@ -60,10 +58,10 @@ type Findings struct {
 // StartAudit records the end offsets of the topics' queues. Call it before the load. The audit finds its rows by id, so ids must
 // be UUIDs of version 7, as the service generates them, or the table must be empty.
 func StartAudit(ctx context.Context, stack Stack, settle time.Duration, sorts ...Audited) (*Audit, error) {
-	a := &Audit{sorts: sorts, settle: settle, kinds: map[string]*auditedKind{}, byKind: map[string]*auditedKind{}}
+	a := &Audit{settle: settle, kinds: map[string]*auditedKind{}, byKind: map[string]*auditedKind{}}
 	var topics []string
 	for _, s := range sorts {
-		k := &auditedKind{Audited: s, seen: map[string]*sighting{}, last: map[string]int64{}}
+		k := &auditedKind{Audited: s, seen: map[string]*sighting{}}
 		a.kinds[s.Topic], topics = k, append(topics, s.Topic)
 		if s.Kind != "" {
 			a.byKind[s.Kind] = k
@@ -74,13 +72,8 @@ func StartAudit(ctx context.Context, stack Stack, settle time.Duration, sorts ..
 		return nil, err
 	}
 	a.db.first, a.db.last = idFrom(time.Now().Add(-time.Second)), "~"
-	if a.topics, err = openTopics(ctx, stack.Broker, topics, settle); err == nil {
-		var starts []start
-		starts, err = a.topics.starts(ctx)
-		a.topics.begin(starts)
-	}
-	if err != nil {
-		a.Close()
+	if a.topics, err = followTopics(ctx, stack.Broker, topics, settle); err != nil {
+		a.db.close()
 		return nil, err
 	}
 	return a, nil
@@ -95,14 +88,12 @@ func idFrom(at time.Time) string {
 // Close closes all connections.
 func (a *Audit) Close() {
 	a.db.close()
-	if a.topics != nil {
-		a.topics.close()
-	}
+	a.topics.close()
 }
 
 func (k *auditedKind) at(id string) *sighting {
 	if k.seen[id] == nil {
-		k.seen[id] = &sighting{}
+		k.seen[id] = &sighting{Entry: Entry{ID: id, Ordered: k.Ordered}}
 	}
 	return k.seen[id]
 }
@@ -118,7 +109,7 @@ func (a *Audit) Answered(text []byte) error {
 		return fmt.Errorf("an answer does not say that a transaction has committed: %.300s", text)
 	}
 	s := a.byKind[*b.Kind].at(b.ID)
-	s.answered, s.delivered, s.answerQueue, s.answerMessage = true, answer.Delivered, answer.Queue, answer.MessageID
+	s.answered, s.delivered, s.answerQueue, s.answerMessage = true, answer.Delivered, answer.Queue, hashOfID(answer.MessageID)
 	return nil
 }
 
@@ -134,12 +125,8 @@ func (a *Audit) Check(ctx context.Context, linger time.Duration) (map[string]*Fi
 		return nil, err
 	}
 	found := make(map[string]*Findings)
-	for _, s := range a.sorts {
-		name := s.Kind
-		if name == "" {
-			name = s.Topic
-		}
-		found[name] = a.kinds[s.Topic].judge()
+	for _, k := range a.kinds {
+		found[cmp.Or(k.Kind, k.Topic)] = k.judge()
 	}
 	return found, ctx.Err()
 }
@@ -158,9 +145,10 @@ func (a *Audit) read(ctx context.Context) error {
 	err := a.db.scan(ctx, func(r *Row) {
 		if k := a.byKind[r.Kind]; k != nil && r.State == "committed" {
 			s := k.at(r.ID)
-			s.row, s.pending, s.rowQueue, s.rowMessage = true, r.Delivery == "pending", r.queue(), messageID(r.MessageID)
+			s.Committed, s.pending = true, r.Delivery == "pending"
+			s.Key, s.Queue, s.messageID = r.ShardKey, r.queue(), hashOfID(messageID(r.MessageID))
 			if r.Line != nil {
-				s.line = *r.Line
+				s.Line = *r.Line
 			}
 		}
 	})
@@ -172,78 +160,42 @@ func (a *Audit) read(ctx context.Context) error {
 			return err
 		}
 	}
-	return a.topics.read(ctx, func(m *Message) {
-		a.kinds[m.Topic].message(m)
-	})
-}
-
-// message records a message. The messages of a queue have to come in their order.
-func (k *auditedKind) message(m *Message) {
-	s := k.at(m.transactionID())
-	s.copies++
-	s.messageQueue, s.visibleMessage = m.Queue, messageID(m.MessageID)
-	if k.Ordered && s.copies == 1 {
-		s.inverted = s.line <= k.last[m.ShardKey]
-		k.last[m.ShardKey] = s.line
-	}
+	return a.topics.read(ctx, func(m *Message) { a.kinds[m.Topic].at(m.transactionID()).See(m) })
 }
 
 // judge counts the kind's transactions and their violations.
 func (k *auditedKind) judge() *Findings {
 	f := &Findings{Classes: map[string]int{}}
-	find := func(id, class string) {
-		f.Classes[class]++
-		if len(f.Examples) < 10 {
-			f.Examples = append(f.Examples, id+": "+class)
+	find := func(class string, s *sighting, _ *Entry) {
+		if f.Classes[class]++; len(f.Examples) < shownPerClass {
+			f.Examples = append(f.Examples, s.ID+": "+class)
 		}
 	}
-	ids := make([]string, 0, len(k.seen))
-	for id := range k.seen {
-		ids = append(ids, id)
+	list := slices.Collect(maps.Values(k.seen))
+	for _, s := range list {
+		s.Committed = s.Committed || k.Kind == "" && s.change
 	}
-	slices.SortFunc(ids, strings.Compare)
-	for _, id := range ids {
-		s := k.seen[id]
-		k.count(f, s)
-		for _, class := range k.wrong(s) {
-			find(id, class)
+	Compare(list, false, find)
+	for i, s := range list {
+		f.Visible += int(s.copies)
+		if s.Committed {
+			f.Committed++
+		}
+		if s.answered {
+			f.Answered++
+		}
+		for class, violated := range map[string]bool{
+			HalfDone:       s.Committed != s.change,
+			Inversion:      s.Ordered && s.Committed && (s.Line == 0 || i > 0 && list[i-1].Key == s.Key && list[i-1].Line == s.Line), // no place of its own
+			FalseCommitted: s.answered && !s.Committed,
+			FalseDiffers:   s.answered && s.Committed && (s.answerQueue != s.Queue || s.answerMessage != s.messageID),
+			FalseDelivered: s.delivered && s.copies == 0,
+			"pending":      s.pending,
+		} {
+			if violated {
+				find(class, s, nil)
+			}
 		}
 	}
 	return f
-}
-
-func (k *auditedKind) count(f *Findings, s *sighting) {
-	if s.row || k.Kind == "" && s.change {
-		f.Committed++
-	}
-	if s.answered {
-		f.Answered++
-	}
-	f.Visible += s.copies
-}
-
-// wrong returns the classes of the violations in one transaction.
-func (k *auditedKind) wrong(s *sighting) (classes []string) {
-	committed := s.row || k.Kind == "" && s.change
-	for _, c := range []struct {
-		is    bool
-		class string
-	}{
-		{committed && s.copies == 0, Lost},
-		{s.copies > 1, Doubled},
-		{!committed && s.copies > 0, Ghost},
-		{k.Kind != "" && s.row != s.change, HalfDone},
-		{s.row && s.copies > 0 && s.rowQueue != s.messageQueue, WrongQueue},
-		{s.row && s.copies > 0 && s.rowMessage != s.visibleMessage, WrongContent},
-		{s.inverted, Inversion},
-		{s.answered && !s.row, "committed_without_row"},
-		{s.answered && s.row && (s.answerQueue != s.rowQueue || s.answerMessage != s.rowMessage), "answer_differs_from_row"},
-		{s.delivered && s.copies == 0, "delivered_not_visible"},
-		{s.pending, "pending"},
-	} {
-		if c.is {
-			classes = append(classes, c.class)
-		}
-	}
-	return classes
 }

@@ -9,8 +9,9 @@ import (
 // TestAuditJudges: each contradiction between row, business change, answer and message has its class.
 func TestAuditJudges(t *testing.T) {
 	t.Parallel()
-	id, other := messageID("a"), messageID("b")
-	right := sighting{answered: true, delivered: true, row: true, change: true, line: 1, answerQueue: "a:1", rowQueue: "a:1", answerMessage: id, rowMessage: id}
+	id, other := hashOfID(messageID("a")), hashOfID(messageID("b"))
+	right := sighting{answered: true, delivered: true, change: true, answerQueue: "a:1", answerMessage: id}
+	right.Committed, right.Queue, right.messageID = true, "a:1", id
 	message := Message{ID: "t", Queue: "a:1", MessageID: "a", ShardKey: "k"}
 	for _, tt := range []struct {
 		name     string
@@ -27,8 +28,8 @@ func TestAuditJudges(t *testing.T) {
 		{"no change", func(s *sighting) { s.change = false }, []Message{message}, map[string]int{HalfDone: 1}},
 		{"only a change", func(s *sighting) { *s = sighting{change: true} }, nil, map[string]int{HalfDone: 1}},
 		{"only an answer", func(s *sighting) { *s = sighting{answered: true} }, nil, map[string]int{"committed_without_row": 1}},
-		{"wrong queue", func(s *sighting) { s.rowQueue, s.answerQueue = "a:2", "a:2" }, []Message{message}, map[string]int{WrongQueue: 1}},
-		{"wrong message", func(s *sighting) { s.rowMessage, s.answerMessage = other, other }, []Message{message}, map[string]int{WrongContent: 1}},
+		{"wrong queue", func(s *sighting) { s.Queue, s.answerQueue = "a:2", "a:2" }, []Message{message}, map[string]int{WrongQueue: 1}},
+		{"wrong message", func(s *sighting) { s.messageID, s.answerMessage = other, other }, []Message{message}, map[string]int{WrongContent: 1}},
 		{"another queue in the answer", func(s *sighting) { s.answerQueue = "a:2" }, []Message{message}, map[string]int{"answer_differs_from_row": 1}},
 		{"pending", func(s *sighting) { s.pending = true }, []Message{message}, map[string]int{"pending": 1}},
 	} {
@@ -38,7 +39,7 @@ func TestAuditJudges(t *testing.T) {
 			k.seen["t"] = &s
 		}
 		for _, m := range tt.messages {
-			k.message(&m)
+			k.at(m.ID).See(&m)
 		}
 		f := k.judge()
 		if !maps.Equal(f.Classes, tt.want) {
@@ -54,7 +55,8 @@ func TestAuditOfAnotherProgram(t *testing.T) {
 		k.at(id).change = true
 	}
 	for _, id := range []string{"right", "ghost"} {
-		k.message(&Message{Keys: id + " further", Queue: "a:1"})
+		m := &Message{Keys: id + " further", Queue: "a:1"}
+		k.at(m.transactionID()).See(m)
 	}
 	f := k.judge()
 	if want := map[string]int{Lost: 1, Ghost: 1}; !maps.Equal(f.Classes, want) || f.Committed != 2 || f.Visible != 2 {
@@ -64,16 +66,19 @@ func TestAuditOfAnotherProgram(t *testing.T) {
 
 func TestAuditSeesInversions(t *testing.T) {
 	t.Parallel()
-	k := &auditedKind{Audited: Audited{Kind: "note", Ordered: true}, seen: map[string]*sighting{}, last: map[string]int64{}}
-	for id, line := range map[string]int64{"a": 1, "b": 2, "c": 3, "d": 1} {
-		*k.at(id) = sighting{row: true, change: true, line: line, rowQueue: "a:1"}
-	}
-	for _, m := range []Message{{ID: "a", ShardKey: "k"}, {ID: "c", ShardKey: "k"}, {ID: "d", ShardKey: "other"}, {ID: "b", ShardKey: "k"}} {
-		m.Queue = "a:1"
-		k.message(&m)
-	}
-	if f := k.judge(); !maps.Equal(f.Classes, map[string]int{Inversion: 1}) || f.Examples[0] != "b: inversion" {
-		t.Errorf("got %+v, want an inversion of b", f)
+	for name, lines := range map[string][3]int64{"swapped": {1, 3, 2}, "one place twice": {1, 2, 2}} {
+		k := &auditedKind{Audited: Audited{Kind: "note", Ordered: true}, seen: map[string]*sighting{}}
+		for i, m := range []struct {
+			id, key string
+			line    int64
+		}{{"a", "k", lines[0]}, {"c", "k", lines[1]}, {"d", "other", 1}, {"b", "k", lines[2]}} {
+			s := k.at(m.id)
+			s.Committed, s.change, s.Key, s.Line = true, true, m.key, m.line
+			s.See(&Message{Queue: "a:1", Offset: int64(i)})
+		}
+		if f := k.judge(); !maps.Equal(f.Classes, map[string]int{Inversion: 1}) || f.Examples[0] != "b: inversion" {
+			t.Errorf("%s: got %+v, want an inversion of b", name, f)
+		}
 	}
 }
 

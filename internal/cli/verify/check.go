@@ -23,14 +23,14 @@ type checker struct {
 	// body in the message.
 	results, bodies map[uint32]uint64
 
-	maybe    bool // not all queues could be read, so a missing message may still be visible
-	rowsOnly bool // not all rows could be read, so a missing row may exist
-	unproved struct{ lost, ghosts, answers uint64 }
-	left     uint64         // extra copies on retired brokers, which the service has announced as possible
-	cut      uint64         // missing messages that Excuses.CutOff names
-	again    uint64         // extra copies that Excuses.SentAgain and Excuses.Strayed allow
-	strays   map[uint32]int // copies in other queues that Excuses.Strayed has allowed so far
-	kinds    []kindCount
+	queuesUnread bool // not all queues could be read, so a missing message may still be visible
+	rowsUnread   bool // not all rows could be read, so a missing row may exist
+	unproved     struct{ lost, ghosts, answers uint64 }
+	left         uint64         // extra copies on retired brokers, which the service has announced as possible
+	cut          uint64         // missing messages that Excuses.CutOff names
+	again        uint64         // extra copies that Excuses.SentAgain and Excuses.Strayed allow
+	strays       map[uint32]int // copies in other queues that Excuses.Strayed has allowed so far
+	kinds        []kindCount
 }
 
 // kindCount has the counts of one kind.
@@ -86,7 +86,7 @@ func (c *checker) row(r *Row) {
 func (c *checker) committedRow(n uint32, f *fact, r *Row) {
 	f.flags |= rowCommitted
 	if r.Line != nil {
-		f.line, f.flags = *r.Line, f.flags|hasLine
+		f.Line, f.flags = *r.Line, f.flags|hasLine
 	}
 	if r.Moved != "" {
 		f.flags |= rowMoved
@@ -96,8 +96,7 @@ func (c *checker) committedRow(n uint32, f *fact, r *Row) {
 	} else {
 		c.compareAnswers(n, f, r)
 	}
-	id := messageID(r.MessageID)
-	f.queue, f.messageID = c.journal.queue(r.queue()), hashOf(string(id[:])) // judgeMessages compares the messages with these
+	f.Queue, f.messageID = c.journal.queue(r.queue()), hashOfID(messageID(r.MessageID)) // judgeMessages compares the messages with these
 	t := c.plan.transaction(n)
 	k := &c.plan.kinds[t.kind]
 	if k.BodyResult {
@@ -118,11 +117,10 @@ func (c *checker) compareAnswers(n uint32, f *fact, r *Row) {
 	if !f.flags.has(saidCommitted) || f.flags.has(rowDiffers) {
 		return
 	}
-	id := messageID(r.MessageID)
 	switch {
-	case c.journal.names[f.queue] != r.queue():
-		c.differs(n, f, r.said(), "the queue: "+c.journal.names[f.queue]+" in an answer, "+r.queue()+" in the row")
-	case f.messageID != hashOf(string(id[:])):
+	case c.journal.names[f.Queue] != r.queue():
+		c.differs(n, f, r.said(), "the queue: "+c.journal.names[f.Queue]+" in an answer, "+r.queue()+" in the row")
+	case f.messageID != hashOfID(messageID(r.MessageID)):
 		c.differs(n, f, r.said(), "the message id, "+r.MessageID+" in the row")
 	case !f.flags.has(saidRejected) && f.content != r.content():
 		c.differs(n, f, r.said(), "what they say of it")
@@ -168,25 +166,22 @@ func (c *checker) message(m *Message) {
 	}
 	f := c.journal.facts.at(n)
 	t := c.plan.transaction(n)
-	queue, key := c.journal.queue(m.Queue), messageID(m.MessageID)
-	if f.flags.has(rowMoved|rowMayBeTwice) && hashOf(string(key[:])) != f.messageID {
+	queue, id := c.journal.queue(m.Queue), hashOfID(messageID(m.MessageID))
+	if f.flags.has(rowMoved|rowMayBeTwice) && id != f.messageID {
 		c.left++
 		return
 	}
-	if queue != f.queue && hashOf(string(key[:])) == f.messageID && c.strays[n] < c.excuses.strayed(c.plan.id(n)) {
+	if queue != f.Queue && id == f.messageID && c.strays[n] < c.excuses.strayed(c.plan.id(n)) {
 		c.strays[n]++
 		c.again++
 		return
 	}
-	if addSaturated(&f.copies); f.copies == 1 {
-		f.seen, f.offset, f.stored, f.key = queue, m.Offset, m.StoredAt, hashOf(string(key[:]))
-	} else if f.seen != queue || f.key != hashOf(string(key[:])) {
-		f.flags |= wrongQueue
+	if !f.see(queue, m) {
 		c.remember(n, "a further copy is in "+m.Queue+" with the message id "+m.MessageID)
 	}
 	k := &c.plan.kinds[t.kind]
 	if m.Topic != k.Topic {
-		f.flags |= wrongQueue
+		f.flags |= wrongTopic
 		c.remember(n, "it is in the topic "+m.Topic+", not in "+k.Topic)
 	}
 	c.messageContent(n, f, t, m)
@@ -294,61 +289,56 @@ func (c *checker) count(t transaction, f *fact) {
 }
 
 func (c *checker) judgeMessages(n uint32, f *fact, t transaction) {
-	committed := f.flags.has(rowCommitted)
-	switch {
-	case c.missingByCut(n, f):
-		c.cut++
-	case committed && f.copies == 0 && c.maybe:
-		c.unproved.lost++
-	case committed && f.copies == 0:
-		c.find(Lost, n, "the row is committed, no message is visible: "+c.describe(f))
-	case !committed && f.copies > 0 && c.rowsOnly:
-		c.unproved.ghosts++
-	case !committed && f.copies > 0:
-		c.find(Ghost, n, "a message is visible, no committed row: "+c.describe(f))
+	committed, wrongQueue := f.flags.has(rowCommitted), f.flags.has(wrongTopic)
+	for _, class := range f.violations(committed) {
+		switch {
+		case class == Lost && c.missingByCut(n, f):
+			c.cut++
+		case class == Lost && c.queuesUnread:
+			c.unproved.lost++
+		case class == Lost:
+			c.find(Lost, n, "the row is committed, no message is visible: "+c.describe(f))
+		case class == Ghost && c.rowsUnread:
+			c.unproved.ghosts++
+		case class == Ghost:
+			c.find(Ghost, n, "a message is visible, no committed row: "+c.describe(f))
+		case class == Doubled:
+			c.judgeCopies(n, f)
+		case class == WrongQueue:
+			wrongQueue = true
+		case class == WrongContent:
+			f.flags |= wrongContent
+			c.remember(n, "its message id is not the one of row and answers")
+		}
 	}
-	if f.copies > 1 {
-		c.judgeCopies(n, f)
+	if c.plan.kinds[t.kind].BodyResult && f.copies > 0 && committed && c.bodies[n] != c.results[n] {
+		f.flags |= wrongContent
+		c.remember(n, "the body is not the row's result")
+	}
+	if wrongQueue {
+		c.find(WrongQueue, n, c.describe(f)+c.detail(n))
+	}
+	if f.flags.has(wrongContent) {
+		c.find(WrongContent, n, c.describe(f)+c.detail(n))
 	}
 	switch {
 	case !c.isHalfDone(n, f):
-	case !committed && c.rowsOnly:
+	case !committed && c.rowsUnread:
 		c.unproved.ghosts++
 	default:
 		c.find(HalfDone, n, fmt.Sprintf("%s; its change is in the table %s: %t", c.describe(f), c.kinds[t.kind].table, f.flags.has(changed)))
 	}
-	c.judgeContent(n, f, t)
 	if f.sent == 0 {
 		c.find(Unsent, n, "the journal has no request with this id: "+c.describe(f))
 	}
 }
 
+// judgeCopies counts the extra copies that have no excuse.
 func (c *checker) judgeCopies(n uint32, f *fact) {
 	extra := uint64(f.copies - 1)
 	allowed := min(extra, uint64(c.excuses.sentAgain(c.plan.id(n))))
 	if c.again += allowed; extra > allowed {
 		c.findMany(Doubled, extra-allowed, n, fmt.Sprintf("%d copies are visible: %s", f.copies, c.describe(f)))
-	}
-}
-
-func (c *checker) judgeContent(n uint32, f *fact, t transaction) {
-	known := f.flags.any(rowCommitted | saidCommitted)
-	if f.copies > 0 && known && f.seen != f.queue {
-		f.flags |= wrongQueue
-	}
-	if f.copies > 0 && known && f.key != f.messageID {
-		f.flags |= wrongContent
-		c.remember(n, "its message id is not the one of row and answers")
-	}
-	if c.plan.kinds[t.kind].BodyResult && f.copies > 0 && f.flags.has(rowCommitted) && c.bodies[n] != c.results[n] {
-		f.flags |= wrongContent
-		c.remember(n, "the body is not the row's result")
-	}
-	if f.flags.has(wrongQueue) {
-		c.find(WrongQueue, n, c.describe(f)+c.detail(n))
-	}
-	if f.flags.has(wrongContent) {
-		c.find(WrongContent, n, c.describe(f)+c.detail(n))
 	}
 }
 
@@ -372,7 +362,7 @@ func (c *checker) describe(f *fact) string {
 	row := "no row"
 	switch {
 	case f.flags.has(rowCommitted):
-		row = "row committed, queue " + c.journal.names[f.queue]
+		row = "row committed, queue " + c.journal.names[f.Queue]
 	case f.flags.has(rowRejected):
 		row = "row rolled back (rejected)"
 	case f.flags.has(rowAbandoned):
@@ -384,7 +374,7 @@ func (c *checker) describe(f *fact) string {
 		row += ", delivery pending"
 	}
 	if f.flags.has(hasLine) {
-		row += fmt.Sprintf(", line %d", f.line)
+		row += fmt.Sprintf(", line %d", f.Line)
 	}
 	if f.copies == 0 {
 		return row + "; not visible"

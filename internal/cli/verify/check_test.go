@@ -331,7 +331,7 @@ func TestWhatWasNotReadIsNoViolation(t *testing.T) {
 	s := newScene(t, nil)
 	s.say(victim, s.committed(victim))
 	c := newChecker(s.plan, s.journal)
-	c.maybe, c.rowsOnly = true, true
+	c.queuesUnread, c.rowsUnread = true, true
 	for n, r := range s.rows {
 		if n != victim {
 			c.row(r)

@@ -55,7 +55,7 @@ func (c *checker) judgeAnswers(n uint32, f *fact, t transaction) {
 // falseAnswer records a false answer, unless the row or message that would prove it true may exist and could not be read.
 func (c *checker) falseAnswer(n uint32, f *fact, class, detail string) {
 	needsRow := class == FalseCommitted || class == FalseNotKept
-	if needsRow && c.rowsOnly && !f.flags.has(rowSeen) || class == FalseDelivered && c.maybe {
+	if needsRow && c.rowsUnread && !f.flags.has(rowSeen) || class == FalseDelivered && c.queuesUnread {
 		c.unproved.answers++
 		return
 	}

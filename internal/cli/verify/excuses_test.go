@@ -1,6 +1,7 @@
 package verify
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 )
@@ -56,30 +57,44 @@ func TestExcuses(t *testing.T) {
 // The check of published messages excuses only cut-off messages and announced copies, and finds inversions without a clock.
 func TestJudgePublished(t *testing.T) {
 	t.Parallel()
+	type seen struct {
+		id, queue, row string
+		copies         int
+		offset, stored int64
+		mayBeTwice     bool
+		rolledBack     bool
+	}
 	for name, tc := range map[string]struct {
-		first, second note // of one ordered key, in the order of their commits
+		first, second seen // of one ordered key, in the order of their commits
 		keysMove      bool
 		want          string
 	}{
-		"in order":           {note{copies: 1, offset: 1}, note{copies: 1, offset: 2}, false, ""},
-		"inverted":           {note{copies: 1, offset: 2}, note{copies: 1, offset: 1}, false, "inversion"},
-		"lost":               {note{}, note{copies: 1}, false, "lost"},
-		"cut off":            {note{id: "cut"}, note{copies: 1}, false, ""},
-		"back after a cut":   {note{id: "cut", copies: 1, offset: 2}, note{copies: 1, offset: 1}, false, ""},
-		"twice after a cut":  {note{id: "cut", copies: 2}, note{copies: 1}, false, "doubled"},
-		"announced copy":     {note{copies: 2, mayBeTwice: true}, note{copies: 1}, true, ""},
-		"another queue":      {note{copies: 1, queue: "a:0"}, note{copies: 1, queue: "b:0"}, false, "wrong queue"},
-		"moved":              {note{copies: 1, queue: "a:0", stored: 1}, note{copies: 1, queue: "b:0", stored: 2}, true, ""},
-		"moved and inverted": {note{copies: 1, queue: "a:0", stored: 2}, note{copies: 1, queue: "b:0", stored: 1}, true, "inversion"},
+		"in order":            {seen{copies: 1, offset: 1}, seen{copies: 1, offset: 2}, false, ""},
+		"inverted":            {seen{copies: 1, offset: 2}, seen{copies: 1, offset: 1}, false, "inversion"},
+		"lost":                {seen{}, seen{copies: 1}, false, "lost"},
+		"cut off":             {seen{id: "cut"}, seen{copies: 1}, false, ""},
+		"back after a cut":    {seen{id: "cut", copies: 1, offset: 2}, seen{copies: 1, offset: 1}, false, ""},
+		"twice after a cut":   {seen{id: "cut", copies: 2}, seen{copies: 1}, false, "doubled"},
+		"announced copy":      {seen{copies: 2, mayBeTwice: true}, seen{copies: 1}, true, ""},
+		"another queue":       {seen{copies: 1, queue: "a:0"}, seen{copies: 1, queue: "b:0"}, false, "wrong queue"},
+		"not the row's queue": {seen{copies: 1, queue: "a:0", row: "a:1"}, seen{copies: 1, queue: "a:0", row: "a:0"}, false, "wrong queue"},
+		"ghost":               {seen{copies: 1, offset: 2, rolledBack: true}, seen{copies: 1, offset: 1}, false, "ghost"},
+		"moved":               {seen{copies: 1, queue: "a:0", stored: 1}, seen{copies: 1, queue: "b:0", stored: 2}, true, ""},
+		"moved and inverted":  {seen{copies: 1, queue: "a:0", stored: 2}, seen{copies: 1, queue: "b:0", stored: 1}, true, "inversion"},
 	} {
-		tc.first.state, tc.second.state, tc.second.turn = noteCommitted, noteCommitted, 1
 		p := &publisher{
-			load: PublishLoad{KeysMove: tc.keysMove}, ordered: map[string]bool{"": true}, notes: map[string]*note{"1": &tc.first, "2": &tc.second},
+			load: PublishLoad{KeysMove: tc.keysMove}, ordered: map[string]bool{"": true}, notes: map[string]*note{},
 			options: Options{Excuses: Excuses{CutOff: func(id string) bool { return id == "cut" }}},
 		}
 		r := new(PublishReport)
-		p.judgeCopies(r)
-		p.judgeOrder(r)
+		for i, s := range []seen{tc.first, tc.second} {
+			m := &note{Entry: Entry{ID: s.id, Committed: !s.rolledBack}, body: fmt.Sprint("/", i), mayBeTwice: s.mayBeTwice}
+			m.Line, m.Queue, p.notes[m.body] = int64(i), s.row, m
+			for range s.copies {
+				p.see(r, &Message{ID: s.id, Body: []byte(m.body), Queue: s.queue, Offset: s.offset, StoredAt: s.stored})
+			}
+		}
+		p.judge(r)
 		if got, _, _ := strings.Cut(strings.Join(r.Findings, "\n"), ":"); got != tc.want || len(r.Findings) > 1 {
 			t.Errorf("%s: got %q, want %q", name, r.Findings, tc.want)
 		}

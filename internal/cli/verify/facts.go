@@ -3,18 +3,13 @@ package verify
 // fact has the observations about one transaction: requests, answers, the row and the messages. It is small, because there may be
 // millions.
 type fact struct {
-	messageID uint64 // hash of the message id in the first answer "committed"
+	// The record's queues are indexes into journal.names. Its Queue and messageID are those of the first answer "committed", and
+	// later those of the row.
+	record[uint16]
 	content   uint64 // Answer.Content of the first answer "committed" or "rejected"
-	key       uint64 // hash of the first visible message's id
-	offset    int64  // of the first visible message in its queue
-	stored    int64  // when the broker stored it, in Unix milliseconds; 0: not known
-	line      int64  // the row's place in its line
 	sent      uint32 // journal.clock at the first request; that clock counts requests and answers
 	committed uint32 // journal.clock at the first answer "committed"; 0: none
 	flags     flags
-	queue     uint16 // queue that the answers name, later that of the row; an index into journal.names
-	seen      uint16 // queue of the first visible message; an index into journal.names
-	copies    uint8
 	open      uint8 // requests without an answer
 	did       uint8 // answers which say that their own request has committed
 	perhaps   uint8 // requests that may have committed, because their answer is missing or leaves it open
@@ -48,7 +43,7 @@ const (
 	rowDiffers   // the row differs from an answer
 	hasLine
 	changed // the business change exists
-	wrongQueue
+	wrongTopic
 	wrongContent
 	leftUndecided // the load stopped repeating the request, or never wanted its answer
 	rowMoved      // its broker was retired, and the message was sent to another one
@@ -155,16 +150,16 @@ func mayHaveCommitted(c Class) bool {
 }
 
 func (f *fact) saysCommitted(a *Answer, queue uint16, clock uint32) {
-	message := hashOf(string(a.MessageID[:]))
+	message := hashOfID(a.MessageID)
 	if f.flags.has(saidCommitted) {
-		if f.queue != queue {
+		if f.Queue != queue {
 			f.flags |= differentQueue
 		}
 		if f.messageID != message {
 			f.flags |= differentMessage
 		}
 	} else {
-		f.queue, f.messageID, f.committed = queue, message, clock
+		f.Queue, f.messageID, f.committed = queue, message, clock
 	}
 	f.says(saidCommitted, a.Content)
 	if a.Delivered {

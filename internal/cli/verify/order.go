@@ -3,6 +3,7 @@ package verify
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"math"
 	"slices"
 )
@@ -23,14 +24,22 @@ type place struct {
 // after another transaction had been answered "committed", it committed later. Only ordered kinds promise an order. For other
 // kinds, inversions are counted, but are no violation.
 func (c *checker) judgeOrder() {
-	places := c.places()
-	for len(places) > 0 {
-		n := 1
-		for n < len(places) && places[n].topic == places[0].topic && places[n].key == places[0].key {
-			n++
+	for key := range runs(c.places(), func(a, b place) bool { return a.topic == b.topic && a.key == b.key }) {
+		c.judgeKey(key)
+	}
+}
+
+// runs splits the list into the longest parts whose places are alike.
+func runs(list []place, alike func(a, b place) bool) iter.Seq[[]place] {
+	return func(yield func([]place) bool) {
+		for first, i := 0, 1; i <= len(list); i++ {
+			if i == len(list) || !alike(list[first], list[i]) {
+				if !yield(list[first:i]) {
+					return
+				}
+				first = i
+			}
 		}
-		c.judgeKey(places[:n])
-		places = places[n:]
 	}
 }
 
@@ -69,13 +78,8 @@ func (c *checker) judgeKey(places []place) {
 		if last := group[len(group)-1]; last.queue != group[0].queue && (!ordered || !c.oneAfterTheOther(group)) {
 			c.kinds[last.kind].splitKeys++
 		}
-		for len(group) > 0 {
-			n := 1
-			for n < len(group) && group[n].queue == group[0].queue {
-				n++
-			}
-			c.judgeQueue(group[:n], ordered)
-			group = group[n:]
+		for queue := range runs(group, func(a, b place) bool { return a.queue == b.queue }) {
+			c.judgeQueue(queue, ordered)
 		}
 	}
 }
@@ -87,7 +91,7 @@ func (c *checker) oneAfterTheOther(places []place) bool {
 	for i, p := range places {
 		line[i] = c.journal.facts.at(p.n)
 	}
-	slices.SortFunc(line, func(a, b *fact) int { return cmp.Compare(a.line, b.line) })
+	slices.SortFunc(line, func(a, b *fact) int { return cmp.Compare(a.Line, b.Line) })
 	for i, f := range line {
 		if !f.flags.has(hasLine) || f.stored == 0 || i > 0 && f.stored < line[i-1].stored {
 			return false
@@ -102,7 +106,7 @@ func (c *checker) judgeQueue(places []place, ordered bool) {
 	bad := make(map[uint32]string)
 	if ordered && c.byLine(places, bad) {
 		places = slices.SortedStableFunc(slices.Values(places), func(a, b place) int {
-			return cmp.Compare(c.journal.facts.at(a.n).line, c.journal.facts.at(b.n).line)
+			return cmp.Compare(c.journal.facts.at(a.n).Line, c.journal.facts.at(b.n).Line)
 		})
 	}
 	c.byAnswers(places, bad)
@@ -130,10 +134,10 @@ func (c *checker) byLine(places []place, bad map[uint32]string) (all bool) {
 			all = false
 			continue
 		}
-		if f.line <= highest {
-			bad[p.n] = fmt.Sprintf("line %d of key %s comes after line %d (%s): %s", f.line, c.plan.shardKey(p.key), highest, c.plan.id(holder), c.describe(f))
+		if f.Line <= highest {
+			bad[p.n] = fmt.Sprintf("line %d of key %s comes after line %d (%s): %s", f.Line, c.plan.shardKey(p.key), highest, c.plan.id(holder), c.describe(f))
 		} else {
-			highest, holder = f.line, p.n
+			highest, holder = f.Line, p.n
 		}
 	}
 	return all

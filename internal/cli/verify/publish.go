@@ -37,16 +37,14 @@ type PublishLoad struct {
 	KeysMove bool
 }
 
-// note is what a session knows about one message.
+// note is what a session knows about one message. Its Line comes from publisher.turns, while the session holds the lock of an
+// ordered key.
 type note struct {
-	id, topic, key string
-	turn           int64  // from publisher.turns, taken while the session held the lock of an ordered key
-	xid            string // PostgreSQL's id of the publishing transaction
-	state          noteState
-	copies         int
-	queue          string // in which consumers saw the first copy
-	offset, stored int64  // of the first copy: its place in that queue, and the broker's time in Unix milliseconds
-	mayBeTwice     bool   // its broker was declared gone, and the service has announced a possible copy there
+	Entry
+	body       string
+	xid        string // PostgreSQL's id of the publishing transaction
+	state      noteState
+	mayBeTwice bool // its broker was declared gone, and the service has announced a possible copy there
 }
 
 type noteState int
@@ -69,6 +67,8 @@ type publisher struct {
 	mu    sync.Mutex
 	notes map[string]*note // by body
 	begun int
+
+	strangers []*note // visible messages whose body or id no session has published
 }
 
 // Publish opens sessions that publish messages to all topics that the database knows, with rollbacks and savepoints. Then it
@@ -80,16 +80,11 @@ func Publish(ctx context.Context, stack Stack, load PublishLoad, options Options
 	if err := p.readTopics(ctx); err != nil {
 		return nil, err
 	}
-	topics, err := openTopics(ctx, stack.Broker, p.names, options.Settle)
+	topics, err := followTopics(ctx, stack.Broker, p.names, options.Settle)
 	if err != nil {
 		return nil, err
 	}
 	defer topics.close()
-	starts, err := topics.starts(ctx)
-	if err != nil {
-		return nil, err
-	}
-	topics.begin(starts)
 	p.drive(ctx)
 	return p.check(context.WithoutCancel(ctx), topics)
 }
@@ -226,21 +221,21 @@ func (p *publisher) transaction(ctx context.Context, conn *pgx.Conn, n int, r *r
 	}
 	planned := make([]*note, 1+r.IntN(3))
 	for i := range planned {
-		planned[i] = &note{topic: p.names[r.IntN(len(p.names))], key: fmt.Sprint("key-", r.IntN(p.load.Keys))}
+		planned[i] = &note{Entry: Entry{Topic: p.names[r.IntN(len(p.names))], Key: fmt.Sprint("key-", r.IntN(p.load.Keys))}}
 	}
 	// All sessions lock ordered keys in the same order, because each deadlock would stop the load for a second.
-	slices.SortFunc(planned, func(a, b *note) int { return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.key, b.key)) })
+	slices.SortFunc(planned, func(a, b *note) int { return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Key, b.Key)) })
 	for i, m := range planned {
-		body := fmt.Sprintf("%s/%d/%d", p.load.Run, n, i)
+		m.body = fmt.Sprintf("%s/%d/%d", p.load.Run, n, i)
 		sql, undone := publishDirectly, r.IntN(8) == 0
 		if p.load.Triggers && r.IntN(4) == 0 {
 			sql = publishByTrigger
 		}
-		if err = p.publish(ctx, tx, m, sql, body, undone); err != nil {
+		if err = p.publish(ctx, tx, m, sql, undone); err != nil {
 			break
 		}
 		p.mu.Lock()
-		p.notes[body] = m
+		p.notes[m.body] = m
 		p.mu.Unlock()
 		notes = append(notes, m)
 		defer p.options.begin(Published)()
@@ -261,14 +256,14 @@ func (p *publisher) transaction(ctx context.Context, conn *pgx.Conn, n int, r *r
 	}
 }
 
-func (p *publisher) publish(ctx context.Context, tx pgx.Tx, m *note, sql, body string, undone bool) error {
+func (p *publisher) publish(ctx context.Context, tx pgx.Tx, m *note, sql string, undone bool) error {
 	if undone {
 		if _, err := tx.Exec(ctx, `SAVEPOINT s`); err != nil {
 			return err
 		}
 	}
-	err := tx.QueryRow(ctx, sql, m.topic, m.key, body).Scan(&m.id, &m.xid)
-	m.turn = p.turns.Add(1)
+	err := tx.QueryRow(ctx, sql, m.Topic, m.Key, m.body).Scan(&m.ID, &m.xid)
+	m.Line = p.turns.Add(1)
 	if err == nil && undone {
 		m.state = noteRolledBack
 		_, err = tx.Exec(ctx, `ROLLBACK TO s`)

@@ -1,7 +1,6 @@
 package verify
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -33,17 +32,24 @@ type PublishReport struct {
 	Unproven   []string `json:"unproven"`
 }
 
-// xactStatus returns the status of a transaction. After a crash or a failover, the server may not have reached its id yet.
-const xactStatus = `SELECT CASE WHEN $1::text::xid8 < pg_current_xact_id() THEN pg_xact_status($1::text::xid8) ELSE 'aborted' END`
-
-// settle finds out the outcome of transactions for which the database did not answer COMMIT.
-func (p *publisher) settle(ctx context.Context) error {
+// withConn retries do, each time on a new connection, for Options.Settle at most.
+func (p *publisher) withConn(ctx context.Context, do func(context.Context, *pgx.Conn) error) error {
 	return retry(ctx, p.options.Settle, func(ctx context.Context) error {
 		conn, err := p.connect(ctx)
 		if err != nil {
 			return err
 		}
 		defer func() { _ = conn.Close(ctx) }()
+		return do(ctx, conn)
+	})
+}
+
+// xactStatus returns the status of a transaction. After a crash or a failover, the server may not have reached its id yet.
+const xactStatus = `SELECT CASE WHEN $1::text::xid8 < pg_current_xact_id() THEN pg_xact_status($1::text::xid8) ELSE 'aborted' END`
+
+// settle finds out the outcome of transactions for which the database did not answer COMMIT.
+func (p *publisher) settle(ctx context.Context) error {
+	return p.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		for _, m := range p.notes {
 			if m.state != noteUnknown {
 				continue
@@ -59,7 +65,7 @@ func (p *publisher) settle(ctx context.Context) error {
 			// an xid that had not reached the disk.
 			var stored bool
 			if err := conn.QueryRow(ctx, `SELECT EXISTS (SELECT FROM txsvc.transactions WHERE id = concat(nullif(current_setting('txsvc.tenant', true), '') || '/', $1::text))
-				OR EXISTS (SELECT FROM txsvc.published WHERE uniq_key = $1)`, m.id).Scan(&stored); err != nil {
+				OR EXISTS (SELECT FROM txsvc.published WHERE uniq_key = $1)`, m.ID).Scan(&stored); err != nil {
 				return err
 			}
 			if m.state = noteRolledBack; stored {
@@ -78,7 +84,7 @@ func (p *publisher) check(ctx context.Context, topics *topicReader) (*PublishRep
 		return nil, fmt.Errorf("finding out what was committed: %w", err)
 	}
 	for _, m := range p.notes {
-		if m.state == noteCommitted {
+		if m.Committed = m.state == noteCommitted; m.Committed {
 			r.Committed++
 		} else {
 			r.RolledBack++
@@ -101,12 +107,10 @@ func (p *publisher) check(ctx context.Context, topics *topicReader) (*PublishRep
 	if err := p.readAnnounced(ctx); err != nil {
 		r.Unproven = append(r.Unproven, "reading which copies the service has announced: "+err.Error())
 	}
-	p.judgeCopies(r)
-	p.judgeOrder(r)
-	if err := p.compareQueues(ctx, r); err != nil {
+	if err := p.readQueues(ctx); err != nil {
 		r.Unproven = append(r.Unproven, "comparing queues with rows: "+err.Error())
 	}
-	r.conclude()
+	p.judge(r)
 	return r, nil
 }
 
@@ -118,20 +122,17 @@ func (p *publisher) see(r *PublishReport, seen *Message) {
 	}
 	r.Visible++
 	m := p.notes[body]
-	if m == nil || m.state != noteCommitted || m.id != seen.ID {
-		r.Ghosts++
-		r.find("ghost: %s is visible as %s, and was not committed", body, seen.ID)
-		return
+	if m == nil || m.ID != seen.ID { // no session has published it
+		m = &note{Entry: Entry{ID: seen.ID}, body: body}
+		p.strangers = append(p.strangers, m)
 	}
-	if m.copies++; m.copies == 1 {
-		m.queue, m.offset, m.stored = seen.Queue, seen.Offset, seen.StoredAt
-	}
+	m.See(seen)
 }
 
 // awaitsMessages reports whether a committed message has yet to become visible.
 func (p *publisher) awaitsMessages() bool {
 	for _, m := range p.notes {
-		if m.state == noteCommitted && m.copies == 0 && !p.options.Excuses.cutOff(m.id) {
+		if m.Committed && m.copies == 0 && !p.options.Excuses.cutOff(m.ID) {
 			return true
 		}
 	}
@@ -144,93 +145,36 @@ func (p *publisher) readAnnounced(ctx context.Context) error {
 		return nil
 	}
 	announced := make(map[string]bool)
-	err := retry(ctx, p.options.Settle, func(ctx context.Context) error {
-		conn, err := p.connect(ctx)
-		if err != nil {
-			return err
-		}
-		defer func() { _ = conn.Close(ctx) }()
+	err := p.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		var id string
 		rows, _ := conn.Query(ctx, `SELECT transaction_id FROM txsvc.history WHERE event = 'rerouted' AND detail LIKE '%may have made the message visible%'`)
-		_, err = pgx.ForEachRow(rows, []any{&id}, func() error { announced[id] = true; return nil }) // it also returns the error of Query
+		_, err := pgx.ForEachRow(rows, []any{&id}, func() error { announced[id] = true; return nil }) // it also returns the error of Query
 		return err
 	})
 	for _, m := range p.notes {
-		m.mayBeTwice = announced[m.id]
+		m.mayBeTwice = announced[m.ID]
 	}
 	return err
 }
 
-// judgeCopies finds committed messages that are not visible exactly once.
-func (p *publisher) judgeCopies(r *PublishReport) {
-	for body, m := range p.notes {
-		switch {
-		case m.state != noteCommitted || m.copies == 1:
-		case m.copies == 0 && p.options.Excuses.cutOff(m.id):
-			r.CutOff++
-		case m.copies == 0:
-			r.Lost++
-			r.find("lost: %s (%s) of topic %s", body, m.id, m.topic)
-		case m.copies == 2 && m.mayBeTwice:
-			r.LeftBehind++
-		default:
-			r.Doubled += m.copies - 1
-			r.find("doubled: %s (%s)", body, m.id)
-		}
-	}
-}
-
-// judgeOrder compares each message of an ordered key with the one that was committed before it. It leaves out unordered topics,
-// whose keys may change queues, for example while a broker is away.
-func (p *publisher) judgeOrder(r *PublishReport) {
-	var list []*note
-	for _, m := range p.notes {
-		if p.ordered[m.topic] && m.copies > 0 && !m.mayBeTwice && !p.options.Excuses.cutOff(m.id) {
-			list = append(list, m)
-		}
-	}
-	slices.SortFunc(list, func(a, b *note) int {
-		return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.key, b.key), cmp.Compare(a.turn, b.turn))
-	})
-	for i := 1; i < len(list); i++ {
-		switch before, m := list[i-1], list[i]; {
-		case before.topic != m.topic || before.key != m.key:
-		case before.queue != m.queue && !p.load.KeysMove:
-			r.WrongQueue++
-			r.find("wrong queue: %s of %s %s is in %s, others of its key in %s", m.id, m.topic, m.key, m.queue, before.queue)
-		case before.queue == m.queue && before.offset > m.offset, before.queue != m.queue && before.stored > m.stored:
-			r.Inversions++
-			r.find("inversion: %s of %s %s is visible behind %s", before.id, m.topic, m.key, m.id)
-		}
-	}
-}
-
 // chosenQueues returns the queue that the service has recorded for each delivered message.
-const chosenQueues = `SELECT m.id, t.broker || ':' || t.queue_id FROM unnest($1::text[]) AS m (id)
-	JOIN txsvc.transactions t ON t.id = concat(nullif(current_setting('txsvc.tenant', true), '') || '/', m.id) WHERE t.delivery = 'delivered'`
+const chosenQueues = `SELECT m.ID, t.broker || ':' || t.queue_id FROM unnest($1::text[]) AS m (id)
+	JOIN txsvc.transactions t ON t.id = concat(nullif(current_setting('txsvc.tenant', true), '') || '/', m.ID) WHERE t.delivery = 'delivered'`
 
-// compareQueues checks that each visible message is in the queue that its row names. It waits for rows that are not delivered yet.
-func (p *publisher) compareQueues(ctx context.Context, r *PublishReport) error {
-	open := make(map[string]string) // the queue in which consumers saw the message, by id
+// readQueues reads the queues that the rows of visible messages name. It waits for rows that are not delivered yet.
+func (p *publisher) readQueues(ctx context.Context) error {
+	open := make(map[string]*note) // by id
 	for _, m := range p.notes {
-		if m.copies > 0 && !m.mayBeTwice {
-			open[m.id] = m.queue
+		if m.Committed && m.copies > 0 && !m.mayBeTwice {
+			open[m.ID] = m
 		}
 	}
-	return retry(ctx, p.options.Settle, func(ctx context.Context) error {
-		conn, err := p.connect(ctx)
-		if err != nil {
-			return err
-		}
-		defer func() { _ = conn.Close(ctx) }()
+	return p.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		for ids := range slices.Chunk(slices.Collect(maps.Keys(open)), 10_000) {
 			var id, chosen string
 			rows, _ := conn.Query(ctx, chosenQueues, ids) // ForEachRow returns the error
 			_, err := pgx.ForEachRow(rows, []any{&id, &chosen}, func() error {
-				if open[id] != chosen {
-					r.WrongQueue++
-					r.find("wrong queue: %s is in %s, and its row names %s", id, open[id], chosen)
-				}
+				open[id].Queue = chosen
 				delete(open, id)
 				return nil
 			})
@@ -247,23 +191,42 @@ func (p *publisher) compareQueues(ctx context.Context, r *PublishReport) error {
 
 const findingsKept = 20
 
-func (r *PublishReport) find(format string, args ...any) {
-	if len(r.Findings) < findingsKept {
+// find adds n violations to one of the report's counts, and keeps the example.
+func (r *PublishReport) find(count *int, n int, format string, args ...any) {
+	if *count += n; len(r.Findings) < findingsKept {
 		r.Findings = append(r.Findings, fmt.Sprintf(format, args...))
 	}
 }
 
-// conclude sets the verdict.
-func (r *PublishReport) conclude() {
-	r.Unproven = slices.Compact(r.Unproven)
-	switch {
-	case r.Lost+r.Doubled+r.Ghosts+r.WrongQueue+r.Inversions > 0:
-		r.Verdict = Violated
-	case len(r.Unproven) > 0 || r.Committed == 0:
-		r.Verdict = Unproved
-	default:
-		r.Verdict = Proved
+// judge compares the notes, and sets the verdict. Only ordered topics promise an order and one queue for each key.
+func (p *publisher) judge(r *PublishReport) {
+	list := slices.AppendSeq(p.strangers, maps.Values(p.notes))
+	for _, m := range list {
+		m.Ordered = p.ordered[m.Topic] && !m.mayBeTwice && !p.options.Excuses.cutOff(m.ID)
 	}
+	Compare(list, p.load.KeysMove, func(class string, m *note, next *Entry) {
+		switch {
+		case class == Ghost:
+			r.find(&r.Ghosts, int(m.copies), "ghost: %s is visible as %s, and was not committed", m.body, m.ID)
+		case !m.Committed: // all its copies are ghosts
+		case class == Lost && p.options.Excuses.cutOff(m.ID):
+			r.CutOff++
+		case class == Lost:
+			r.find(&r.Lost, 1, "lost: %s (%s) of topic %s", m.body, m.ID, m.Topic)
+		case class == Doubled && m.copies == 2 && m.mayBeTwice:
+			r.LeftBehind++
+		case class == Doubled:
+			r.find(&r.Doubled, int(m.copies)-1, "doubled: %s (%s)", m.body, m.ID)
+		case class == Inversion:
+			r.find(&r.Inversions, 1, "inversion: %s of %s %s is visible behind %s", m.ID, m.Topic, m.Key, next.ID)
+		case next != nil:
+			r.find(&r.WrongQueue, 1, "wrong queue: %s of %s %s is in %s, others of its key in %s", next.ID, m.Topic, m.Key, next.seen, m.seen)
+		case m.Queue != "" && m.seen != m.Queue: // a further copy in another queue counts only as doubled
+			r.find(&r.WrongQueue, 1, "wrong queue: %s is in %s, and its row names %s", m.ID, m.seen, m.Queue)
+		}
+	})
+	r.Unproven = slices.Compact(r.Unproven)
+	r.Verdict = verdictOf(len(r.Findings) > 0, len(r.Unproven) > 0 || r.Committed == 0)
 }
 
 // ExitCode returns 0 for proved, 1 for violated, and 2 for unproved.

@@ -161,14 +161,13 @@ func (r *Report) Stopped(err error) {
 	r.Incomplete(fmt.Errorf("the load ended after %s transactions: %w", group(r.Posted), err))
 }
 
-// decide sets the verdict.
-func (r *Report) decide(violations uint64) {
+func verdictOf(violated, incomplete bool) string {
 	switch {
-	case violations > 0:
-		r.Verdict = Violated
-	case len(r.Unproven) > 0:
-		r.Verdict = Unproved
+	case violated:
+		return Violated
+	case incomplete:
+		return Unproved
 	default:
-		r.Verdict = Proved
+		return Proved
 	}
 }

@@ -171,7 +171,7 @@ func (e *examination) readRows(ctx context.Context) {
 	begin, n := time.Now(), 0
 	err := e.source.scan(ctx, func(row *Row) { n++; e.checker.row(row) })
 	if err != nil {
-		e.checker.rowsOnly = true
+		e.checker.rowsUnread = true
 		e.unproven("%v", err)
 	}
 	e.run.log.InfoContext(ctx, "rows read", "rows", n, "after", time.Since(begin).Round(time.Millisecond))
@@ -181,7 +181,7 @@ func (e *examination) readRows(ctx context.Context) {
 func (e *examination) readTopics(ctx context.Context) {
 	begin, n := time.Now(), 0
 	err := e.run.topics.read(ctx, func(m *Message) { n++; e.checker.message(m) })
-	e.checker.maybe = err != nil
+	e.checker.queuesUnread = err != nil
 	if n > 0 {
 		e.run.log.InfoContext(ctx, "messages read", "messages", n, "after", time.Since(begin).Round(time.Millisecond))
 	}
@@ -200,7 +200,7 @@ const (
 func (e *examination) lookAgain(ctx context.Context) {
 	for deadline := time.Now().Add(min(secondLook, e.run.options.Settle)); ; {
 		suspects := e.checker.suspects()
-		waited := time.Now().After(deadline) || e.checker.maybe || e.checker.rowsOnly
+		waited := time.Now().After(deadline) || e.checker.queuesUnread || e.checker.rowsUnread
 		if len(suspects) == 0 || waited || !pause.For(ctx, pollEvery) {
 			break
 		}
@@ -209,7 +209,7 @@ func (e *examination) lookAgain(ctx context.Context) {
 		}
 		e.readTopics(ctx)
 	}
-	if e.checker.maybe {
+	if e.checker.queuesUnread {
 		e.unproven("%v", e.run.topics.problems())
 	}
 }
@@ -259,7 +259,7 @@ func (e *examination) ids(numbers []uint32) []string {
 
 func (e *examination) findRows(ctx context.Context, numbers []uint32) {
 	if err := e.source.find(ctx, e.ids(numbers), e.checker.row); err != nil {
-		e.checker.rowsOnly = true
+		e.checker.rowsUnread = true
 		e.unproven("%v", err)
 	}
 }
@@ -278,7 +278,7 @@ func (e *examination) conclude(ctx context.Context) {
 			report.Suspected = &r.journal.suspect
 		}
 	}
-	report.decide(c.found.total())
+	report.Verdict = verdictOf(c.found.total() > 0, len(report.Unproven) > 0)
 	if err := e.histories(); err != nil {
 		e.note("the journal could not be read for the findings' histories: %v", err)
 	}

@@ -110,6 +110,21 @@ func openTopics(ctx context.Context, b Broker, topics []string, patience time.Du
 	return &topicReader{remote: remote, topics: topics, patience: patience, queues: make(map[queueKey]*queueRead)}, nil
 }
 
+// followTopics opens a reader that begins at the current ends of the queues.
+func followTopics(ctx context.Context, b Broker, topics []string, patience time.Duration) (*topicReader, error) {
+	t, err := openTopics(ctx, b, topics, patience)
+	if err != nil {
+		return nil, err
+	}
+	starts, err := t.starts(ctx)
+	if err != nil {
+		t.close()
+		return nil, err
+	}
+	t.begin(starts)
+	return t, nil
+}
+
 func (t *topicReader) close() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
