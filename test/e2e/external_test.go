@@ -134,48 +134,6 @@ func (e *env) states() map[string]string {
 	return found
 }
 
-// settleExternal waits until no row is pending or prepared. Then it checks that consumers see each committed transaction once,
-// and no other ones. It returns the number of committed transactions.
-func (e *env) settleExternal(limit time.Duration) (committed int) {
-	e.t.Helper()
-	var states map[string]string
-	await.Success(e.t, limit, func() error {
-		states = e.states()
-		for id, state := range states {
-			if state == "committed pending" || strings.HasPrefix(state, "prepared") {
-				return fmt.Errorf("%s is %s", id, state)
-			}
-		}
-		return nil
-	})
-	var visible map[string][]remoting.Message
-	await.Success(e.t, 10*time.Second, func() error {
-		visible = e.visible()
-		for id, state := range states {
-			if state == "committed delivered" && len(visible[id]) == 0 {
-				return fmt.Errorf("%s is delivered and not visible", id)
-			}
-		}
-		return nil
-	})
-	for id, state := range states {
-		if state == "committed delivered" {
-			committed++
-			if n := len(visible[id]); n != 1 {
-				e.t.Errorf("%s is committed, and visible %d times", id, n)
-			}
-		} else if n := len(visible[id]); n != 0 {
-			e.t.Errorf("%s is %s, and visible %d times", id, state, n)
-		}
-	}
-	for id := range visible {
-		if _, ok := states[id]; !ok {
-			e.t.Errorf("%s is visible, and has no row", id)
-		}
-	}
-	return committed
-}
-
 func TestExternal(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -13,7 +12,6 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
-	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
 )
 
@@ -98,84 +96,6 @@ func timedLoad(t *testing.T, replicas []*service, kinds []string, keys, requests
 	wg.Wait()
 	slices.Sort(took)
 	return created, took
-}
-
-// settleInOrder waits until all committed transactions are delivered. Then it checks that each is visible once, and that the
-// messages of each key are in the order of their COMMITs. It returns the number of messages. It ignores parked ones.
-func (e *env) settleInOrder(limit time.Duration) int {
-	e.t.Helper()
-	await.Success(e.t, limit, func() error {
-		var pending int
-		var example string
-		err := e.db.QueryRow(context.Background(), `SELECT count(*), coalesce(min(id || ': ' || coalesce(last_error, '')), '') FROM txsvc.current
-			WHERE delivery = 'pending' AND lease_until IS DISTINCT FROM 'infinity' OR EXISTS (SELECT FROM txsvc.published)`).Scan(&pending, &example)
-		if err != nil || pending > 0 {
-			return fmt.Errorf("%d deliveries are pending, for example %s (%v)", pending, example, err)
-		}
-		return nil
-	})
-	type row struct {
-		key     string
-		n       int
-		ordered bool
-	}
-	rows := make(map[string]row)
-	if _, err := e.db.Exec(context.Background(), createNumbers); err != nil { // the query below needs the table even if nothing was published
-		e.t.Fatal(err)
-	}
-	found, err := e.db.Query(context.Background(), `SELECT id, shard_key, coalesce((result->>'n')::int, numbers.n), ordered
-		FROM txsvc.current LEFT JOIN numbers USING (id) WHERE delivery = 'delivered'`)
-	if err != nil {
-		e.t.Fatal(err)
-	}
-	for found.Next() {
-		var id string
-		var r row
-		if err := found.Scan(&id, &r.key, &r.n, &r.ordered); err != nil {
-			e.t.Fatal(err)
-		}
-		rows[id] = r
-	}
-	var messages map[string][]remoting.Message
-	await.Success(e.t, 10*time.Second, func() error { // consumers see a message some milliseconds after the broker has confirmed it
-		messages = e.visible()
-		for id := range rows {
-			if len(messages[id]) == 0 {
-				return fmt.Errorf("transaction %s is delivered and not visible", id)
-			}
-		}
-		return nil
-	})
-	lines := make(map[string][]remoting.Message)
-	for id, copies := range messages {
-		if r, ok := rows[id]; !ok || len(copies) != 1 && !e.copies {
-			e.t.Errorf("transaction %s is visible %d times, committed: %t", id, len(copies), ok)
-		} else if r.ordered {
-			lines[r.key] = append(lines[r.key], copies[0])
-		}
-	}
-	for key, line := range lines {
-		slices.SortFunc(line, func(a, b remoting.Message) int { return cmp.Compare(a.QueueOffset, b.QueueOffset) })
-		for i := 1; i < len(line); i++ {
-			before, after := line[i-1].Properties.Get("TX_ID"), line[i].Properties.Get("TX_ID")
-			if rows[before].n > rows[after].n || line[i].QueueID != line[i-1].QueueID {
-				e.t.Errorf("%s: %s (%d, queue %d) is visible before %s (%d, queue %d)", key, before, rows[before].n, line[i-1].QueueID, after, rows[after].n, line[i].QueueID)
-				e.t.Log(e.story(before), e.story(after))
-			}
-		}
-	}
-	return len(rows)
-}
-
-// story returns everything that the database knows about the delivery of a transaction.
-func (e *env) story(id string) (text string) {
-	err := e.db.QueryRow(context.Background(), `SELECT jsonb_pretty(to_jsonb(t) - '{body,payload,result,fingerprint}'::text[]) || (
-			SELECT coalesce(string_agg(to_jsonb(h)::text, E'\n' ORDER BY n), '') FROM txsvc.history h WHERE h.transaction_id = t.id)
-		FROM txsvc.transactions t WHERE id = $1`, id).Scan(&text)
-	if err != nil {
-		return err.Error()
-	}
-	return text
 }
 
 func (e *env) replicas(n int, extra ...string) (all []*service) {

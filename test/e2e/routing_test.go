@@ -174,68 +174,17 @@ func since(t *testing.T, start time.Time, what string, check func() error) {
 	t.Logf("%s: noticed after %s", what, time.Since(start).Round(10*time.Millisecond))
 }
 
-// settled waits until nothing in these topics is pending. Then it checks that each committed transaction is visible once, in the
-// queue that its row names. It does not look for messages in queues that have been removed since they were found there.
+// settled is [env.check] for these topics. It does not look for messages in queues that have been removed since they were found
+// there.
 func (r *routes) settled(t *testing.T, topics ...string) {
 	t.Helper()
-	rows := make(map[string]queue)
-	await.Success(t, recoverLimit+10*time.Second, func() error {
-		clear(rows)
-		found, err := r.db.Query(context.Background(), `SELECT id, broker, queue_id, delivery FROM txsvc.current
-			WHERE state = 'committed' AND topic = ANY ($1)`, topics)
-		if err != nil {
-			return err
-		}
-		defer found.Close()
-		pending := 0
-		for found.Next() {
-			var id, delivery string
-			var q queue
-			if err := found.Scan(&id, &q.Broker, &q.ID, &delivery); err != nil {
-				return err
-			}
-			if delivery != "delivered" {
-				pending++
-			}
-			rows[id] = q
-		}
-		if pending > 0 {
-			return fmt.Errorf("%d of %d transactions are not delivered", pending, len(rows))
-		}
-		return found.Err()
-	})
+	e := *r.env
+	e.t = t
 	r.mu.Lock()
 	seen := maps.Clone(r.seen)
 	r.mu.Unlock()
-	for id := range seen {
-		delete(rows, id)
-	}
-	visible := make(map[string][]queue)
-	await.Success(t, 10*time.Second, func() error {
-		clear(visible)
-		for _, topic := range topics {
-			if err := r.read(topic, visible); err != nil {
-				return err
-			}
-		}
-		for id, q := range rows {
-			if len(visible[id]) == 0 {
-				return fmt.Errorf("%s, delivered to %v, is not visible", id, q)
-			}
-		}
-		return nil
-	})
-	for id, q := range rows {
-		if got := visible[id]; len(got) != 1 || got[0] != q {
-			t.Errorf("%s is visible in %v, want once, in %v", id, got, q)
-		}
-	}
-	for id, where := range visible {
-		if _, ok := rows[id]; !ok && seen[id] != where[0] {
-			t.Errorf("%s is visible in %v and not committed", id, where)
-		}
-	}
-	t.Logf("%d committed transactions are visible, each once, in the queue of its row", len(rows))
+	rows := "topic IN ('" + strings.Join(topics, "', '") + "')"
+	t.Logf("%d transactions are committed", e.check(recoverLimit+10*time.Second, scope{rows: rows, topics: topics, removed: seen}))
 }
 
 // read adds the queues of all visible messages in the topic, by transaction id.

@@ -109,5 +109,5 @@ func TestMessageIndexIsOff(t *testing.T) {
 		}
 		return nil
 	})
-	e.compare()
+	e.settle(recoverLimit)
 }

@@ -1,0 +1,202 @@
+package e2e
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/txsvc/txsvc/internal/cli/verify"
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/test/harness/await"
+)
+
+// scope says what [env.check] compares. Its texts are SQL about txsvc.current.
+type scope struct {
+	rows    string           // the condition for the rows to compare; messages of other rows are ghosts
+	open    string           // the condition for those of them to wait for; empty: the pending ones
+	line    string           // the place among the commits of its key; empty: the order is not compared
+	topics  []string         // nil: the environment's topic
+	removed map[string]queue // by id: where the test saw messages whose queues it may have removed since
+}
+
+// settle is [env.check] for orders. It also checks that each committed row has its order, and each order its row.
+func (e *env) settle(limit time.Duration) int {
+	e.t.Helper()
+	defer e.committed()
+	return e.check(limit, scope{rows: `kind = 'order.create'`})
+}
+
+// settleInOrder is [env.check] for countedKinds and published messages, with the order of each key. It ignores parked messages.
+func (e *env) settleInOrder(limit time.Duration) int {
+	e.t.Helper()
+	return e.check(limit, scope{
+		rows: `lease_until IS DISTINCT FROM 'infinity'`,
+		line: `coalesce((result->>'n')::int, (SELECT n FROM numbers WHERE numbers.id = current.id))`,
+	})
+}
+
+// settleExternal is [env.check] for all rows. It also waits until no transaction is prepared.
+func (e *env) settleExternal(limit time.Duration) int {
+	e.t.Helper()
+	return e.check(limit, scope{rows: `true`, open: `delivery = 'pending' OR state = 'prepared'`})
+}
+
+// check waits until no row is pending and the brokers show all that they have stored. Then it checks that consumers see each
+// committed transaction once, in the queue that its row names, and no other message. It returns the number of committed
+// transactions.
+//
+// Brokers send check-backs only after seconds, so a test that leaves half messages open has to wait for these first.
+func (e *env) check(limit time.Duration, s scope) (committed int) {
+	e.t.Helper()
+	e.awaitNoneOpen(limit, s)
+	if s.line != "" {
+		e.run(createNumbers) // the line needs the table even if nothing was published
+	}
+	if s.topics == nil {
+		s.topics = []string{e.topic}
+	}
+	var wrong []string
+	// One round is usual. A broker may have just restarted, and a proxy confirms a commit before its broker has it.
+	err := await.Poll(readyTimeout, func() (err error) {
+		wrong = nil
+		entries, err := e.commits(s)
+		committed = len(entries)
+		for _, topic := range s.topics {
+			err = cmp.Or(err, e.seeAll(topic, entries))
+		}
+		if err != nil {
+			return err
+		}
+		for id, q := range s.removed {
+			if m := entries[id]; m != nil {
+				m.Queue = fmt.Sprint(q.Broker, ":", q.ID)
+			}
+		}
+		verify.Compare(slices.Collect(maps.Values(entries)), false, func(class string, m *verify.Entry, next *verify.Entry) {
+			_, removed := s.removed[m.ID]
+			switch {
+			case class == verify.Doubled && e.copies, class == verify.Lost && removed:
+			case class == verify.Lost:
+				err = fmt.Errorf("lost: %s", m)
+			case next != nil:
+				wrong = append(wrong, fmt.Sprintf("%s: %s was committed before %s\n%s\n%s", class, m, next, e.story(m.ID), e.story(next.ID)))
+			default:
+				wrong = append(wrong, fmt.Sprintf("%s: %s", class, m))
+			}
+		})
+		return err
+	})
+	for _, text := range wrong {
+		e.t.Error(text)
+	}
+	if err != nil {
+		e.t.Fatal(err)
+	}
+	return committed
+}
+
+// awaitNoneOpen waits until no row is open, and no published message waits for its row. Only pending rows have leases, so no
+// process can begin a delivery afterwards. The test fails if the number of these messages has not fallen for the limit.
+func (e *env) awaitNoneOpen(limit time.Duration, s scope) {
+	e.t.Helper()
+	query := fmt.Sprintf(`SELECT count(*) + (SELECT count(*) FROM txsvc.published), coalesce(min(id || ': ' || coalesce(last_error, state)), '')
+		FROM txsvc.current WHERE (%s) AND (%s)`, s.rows, cmp.Or(s.open, `delivery = 'pending'`))
+	for fewest := math.MaxInt; fewest > 0; {
+		await.Success(e.t, limit, func() error {
+			var open int
+			var example string
+			if err := e.db.QueryRow(context.Background(), query).Scan(&open, &example); err != nil {
+				return err
+			}
+			if open >= fewest {
+				return fmt.Errorf("%d messages are not delivered, for example %s", open, example)
+			}
+			fewest = open
+			return nil
+		})
+		time.Sleep(min(time.Duration(fewest)*time.Millisecond, 100*time.Millisecond)) // leaves the CPU to the deliveries
+	}
+}
+
+// commits returns the committed rows by id.
+func (e *env) commits(s scope) (map[string]*verify.Entry, error) {
+	entries := make(map[string]*verify.Entry)
+	rows, _ := e.db.Query(context.Background(), fmt.Sprintf(`SELECT id, topic, shard_key, broker || ':' || queue_id, ordered AND %t, %s
+		FROM txsvc.current WHERE state = 'committed' AND (%s)`, s.line != "", cmp.Or(s.line, "0"), s.rows)) // ForEachRow returns the error
+	m := verify.Entry{Committed: true}
+	_, err := pgx.ForEachRow(rows, []any{&m.ID, &m.Topic, &m.Key, &m.Queue, &m.Ordered, &m.Line}, func() error {
+		row := m
+		entries[m.ID] = &row
+		return nil
+	})
+	return entries, err
+}
+
+// seeAll adds all messages that the brokers have stored in the topic to the entries.
+func (e *env) seeAll(topic string, entries map[string]*verify.Entry) error {
+	ctx, cancel := context.WithTimeout(context.Background(), readyTimeout)
+	defer cancel()
+	route, err := e.mq.RefreshRoute(ctx, topic)
+	if remoting.IsCode(err, remoting.CodeTopicNotExist) && topic != e.topic { // the test has deleted it
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	reader := *e
+	reader.topic = topic
+	for _, q := range route.Queues {
+		if err := e.awaitDispatch(ctx, q.Broker); err != nil {
+			return fmt.Errorf("the marker at %s: %w", q.Broker, err)
+		}
+		for queueID := range q.Read {
+			found := make(map[string][]remoting.Message)
+			if err := reader.readQueue(ctx, q.Broker, queueID, found); err != nil {
+				return err
+			}
+			for id, copies := range found {
+				if entries[id] == nil {
+					entries[id] = &verify.Entry{ID: id}
+				}
+				for _, m := range copies {
+					entries[id].See(&verify.Message{Queue: fmt.Sprint(q.Broker, ":", queueID), Offset: m.QueueOffset})
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// awaitDispatch waits until the broker's queues show all messages that are in its commit log now. One thread fills the queues in
+// the order of the log, so it sends a marker and waits until that is visible. Each broker has a topic of its own name.
+func (e *env) awaitDispatch(ctx context.Context, broker string) error {
+	marker, err := e.mq.Sender().Send(ctx, broker, &remoting.SendRequest{Topic: broker, Body: []byte("marker")})
+	if err != nil {
+		return err
+	}
+	return await.Poll(readyTimeout, func() error {
+		end, err := e.mq.Reader().MaxOffset(ctx, broker, broker, 0)
+		if err == nil && end <= marker.QueueOffset {
+			err = errors.New("it is not visible")
+		}
+		return err
+	})
+}
+
+// story returns everything that the database knows about the delivery of a transaction.
+func (e *env) story(id string) (text string) {
+	err := e.db.QueryRow(context.Background(), `SELECT jsonb_pretty(to_jsonb(t) - '{body,payload,result,fingerprint}'::text[]) || (
+			SELECT coalesce(string_agg(to_jsonb(h)::text, E'\n' ORDER BY n), '') FROM txsvc.history h WHERE h.transaction_id = t.id)
+		FROM txsvc.transactions t WHERE id = $1`, id).Scan(&text)
+	if err != nil {
+		return err.Error()
+	}
+	return text
+}
