@@ -9,6 +9,7 @@ import (
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/producer"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/rig"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -83,14 +84,14 @@ func TestOffsetsAreGivenOutAgain(t *testing.T) {
 		return producer.Commit
 	}
 	s := newShop(t, stack.Nameservers(), l)
-	before, err := stack.LogEnd(0)
+	before, err := rig.LogEnd(stack, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	sent := make(chan []producer.Result, 1)
 	go func() { sent <- s.sendAll(make([]any, transactions)...) }()
 	waiting.Wait()
-	if _, err = stack.CutLog(0, before); err == nil {
+	if _, err = rig.CutLog(stack, 0, before); err == nil {
 		err = stack.Broker(0).Start(t.Context())
 	}
 	for i := 0; err == nil && i < transactions; i++ {

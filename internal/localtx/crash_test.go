@@ -18,7 +18,7 @@ import (
 // did not wait for the disk.
 type crashing struct {
 	*pgtest.Env
-	server *devstack.Server
+	server *devstack.Process
 	open   func() // lets the transactions continue that wait at their COMMIT
 }
 
@@ -43,7 +43,7 @@ func attempt(kind, id string) *txn.Attempt {
 func newCrashing(t *testing.T, timing txn.Timing) *crashing {
 	t.Helper()
 	s := stacktest.Private(t, devstack.Options{DatabaseOnly: true})
-	c := &crashing{Env: pgtest.NewAt(t, s.DatabaseURL(), patient(timing), pgtest.WithTables(pgtest.LateGate), pgtest.WithPrograms(late)), server: s.Server()}
+	c := &crashing{Env: pgtest.NewAt(t, s.DatabaseURL(), patient(timing), pgtest.WithTables(pgtest.LateGate), pgtest.WithPrograms(late)), server: s.Postgres()}
 	c.CommitOrders("warm")
 	c.stopWriter()
 	return c

@@ -10,23 +10,24 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
+	"github.com/txsvc/txsvc/test/harness/rig"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // standbyEnv is a store on a database with a synchronous standby.
 type standbyEnv struct {
 	*pgtest.Env
-	primary, standby *devstack.Server
+	primary, standby *rig.Server
 }
 
 func newStandbyEnv(t *testing.T) standbyEnv {
 	t.Helper()
 	s := stacktest.Private(t, devstack.Options{DatabaseOnly: true})
-	standby, err := s.Standby()
+	primary, standby, err := rig.Servers(s)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := standbyEnv{Env: pgtest.NewAt(t, s.EitherURL()), primary: s.Server(), standby: standby}
+	p := standbyEnv{Env: pgtest.NewAt(t, rig.EitherURL(primary, standby)), primary: primary, standby: standby}
 	if err := standby.Follow(t.Context(), p.primary); err != nil {
 		t.Fatal(err)
 	}

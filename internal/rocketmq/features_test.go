@@ -11,6 +11,7 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/rig"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -87,7 +88,7 @@ func TestMissingTopicStaysMissing(t *testing.T) {
 func TestLateQuorum(t *testing.T) {
 	t.Parallel()
 	stack := stacktest.Private(t, devstack.Options{})
-	group, err := stack.StartGroup(t.Context(), "replicated", nil)
+	group, err := rig.StartGroup(t.Context(), stack, "replicated", nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/rig"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -19,7 +20,7 @@ import (
 func TestNameserversKnowDifferentBrokers(t *testing.T) {
 	t.Parallel()
 	stack := stacktest.Private(t, devstack.Options{Brokers: 2})
-	other, addr, err := stack.OtherNamesrv()
+	other, addr, err := rig.OtherNamesrv(stack)
 	if err != nil {
 		t.Fatal(err)
 	}

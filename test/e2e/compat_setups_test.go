@@ -12,6 +12,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/rig"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -93,7 +94,7 @@ func slaveSite(t *testing.T, o devstack.Options) *site {
 func dledgerSite(t *testing.T, o devstack.Options) *site {
 	s := plainSite(t, o)
 	s.broker = devstack.BrokerName(1)
-	group, err := s.stack.StartGroup(t.Context(), s.broker, nil)
+	group, err := rig.StartGroup(t.Context(), s.stack, s.broker, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -103,7 +104,7 @@ func dledgerSite(t *testing.T, o devstack.Options) *site {
 func controllerSite(t *testing.T, o devstack.Options) *site {
 	s := plainSite(t, o)
 	s.broker = devstack.BrokerName(1)
-	group, err := s.stack.StartControlled(t.Context(), s.broker)
+	group, err := rig.StartControlled(t.Context(), s.stack, s.broker)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -111,7 +112,7 @@ func controllerSite(t *testing.T, o devstack.Options) *site {
 }
 
 // electing makes s.strike kill the leader of a group of brokers. The load can go on only after an election.
-func (s *site) electing(t *testing.T, group *devstack.Group) *site {
+func (s *site) electing(t *testing.T, group *rig.Group) *site {
 	s.prepared = func(e *env) { await.Success(t, time.Minute, func() error { return group.HaveTopics(e.topic) }) }
 	s.strike = func() {
 		leader, err := group.Leader(t.Context())

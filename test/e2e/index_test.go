@@ -10,6 +10,7 @@ import (
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/rig"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -41,7 +42,7 @@ func TestIndexFallsBehind(t *testing.T) {
 	for kind, e := range envs {
 		dying[kind] = e.startDying(kind)
 	}
-	resume, err := stack.Broker(0).PauseThread(devstack.IndexThread)
+	resume, err := rig.PauseThread(stack.Broker(0), rig.IndexThread)
 	if err != nil {
 		t.Fatal(err)
 	}

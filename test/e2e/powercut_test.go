@@ -10,6 +10,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/rig"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -40,7 +41,7 @@ kinds:
 
 func (p powerCuts) logEnd() int64 {
 	p.t.Helper()
-	end, err := p.stack.LogEnd(0)
+	end, err := rig.LogEnd(p.stack, 0)
 	if err != nil {
 		p.t.Fatal(err)
 	}
@@ -49,7 +50,7 @@ func (p powerCuts) logEnd() int64 {
 
 func (p powerCuts) cut(offset int64) {
 	p.t.Helper()
-	if _, err := p.stack.CutLog(0, offset); err != nil {
+	if _, err := rig.CutLog(p.stack, 0, offset); err != nil {
 		p.t.Fatal(err)
 	}
 	if err := p.stack.Broker(0).Start(p.t.Context()); err != nil {

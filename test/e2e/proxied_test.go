@@ -13,20 +13,21 @@ import (
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/rig"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // newProxiedEnv returns an environment whose service reaches the brokers only through a RocketMQ proxy. The test itself reads
 // from the brokers directly.
-func newProxiedEnv(t *testing.T) (*env, *devstack.Proxy) {
+func newProxiedEnv(t *testing.T) (*env, *rig.Proxy) {
 	t.Helper()
 	stack, databaseURL := stacktest.Lent(t, devstack.Options{Brokers: 2})
 	return newProxiedEnvOn(t, stack, databaseURL)
 }
 
-func newProxiedEnvOn(t *testing.T, stack *devstack.Stack, databaseURL string) (*env, *devstack.Proxy) {
+func newProxiedEnvOn(t *testing.T, stack *devstack.Stack, databaseURL string) (*env, *rig.Proxy) {
 	t.Helper()
-	proxy, err := stack.StartProxy(t.Context())
+	proxy, err := rig.StartProxy(t.Context(), stack)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,22 +13,22 @@ import (
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/rig"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // newStandbyEnv returns an environment with a synchronous standby, and with a broker that sends early check-backs.
-func newStandbyEnv(t *testing.T) (e *env, primary, standby *devstack.Server) {
+func newStandbyEnv(t *testing.T) (e *env, primary, standby *rig.Server) {
 	t.Helper()
 	s := stacktest.Private(t, devstack.Options{DatabaseOnly: true})
 	mq, err := impatientStack()
 	if err != nil {
 		t.Fatal(err)
 	}
-	primary = s.Server()
-	if standby, err = s.Standby(); err != nil {
+	if primary, standby, err = rig.Servers(s); err != nil {
 		t.Fatal(err)
 	}
-	e = newEnvMigrating(t, s.EitherURL(), mq.Nameservers())
+	e = newEnvMigrating(t, rig.EitherURL(primary, standby), mq.Nameservers())
 	e.config = e.writeConfig(fmt.Sprintf(`
 kinds:
   order.create:

@@ -9,6 +9,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/rig"
 )
 
 // TestProxyIsNoNameserver: a RocketMQ proxy answers like a name server, and confirms END_TRANSACTION without executing it. While
@@ -22,7 +23,7 @@ kinds:
   later: {topic: %[1]s, delivery: outbox, local: {sql: "select 1"}}
 `, e.topic))
 	real := e.nameservers
-	started, err := stack.StartProxy(t.Context())
+	started, err := rig.StartProxy(t.Context(), stack)
 	if err != nil {
 		t.Fatal(err)
 	}

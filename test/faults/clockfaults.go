@@ -66,7 +66,7 @@ func (w *world) restartDatabase(ctx context.Context, env []string) error {
 	if err := w.primary.StopImmediate(context.WithoutCancel(ctx)); err != nil {
 		return err
 	}
-	w.primary.Reconfigure(env)
+	w.primary.SetEnv(env)
 	return startProcess(w.primary.Process)
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/test/harness/rig"
 )
 
 // cutFaults make a broker lose the end of its commit log.
@@ -88,7 +89,7 @@ func (w *world) cutUnderLock(ctx context.Context, i int, next *devstack.Process,
 		return nil
 	})
 	killed := time.Now()
-	records, err := w.stack.CutLog(i, first.CommitLogOffset)
+	records, err := rig.CutLog(w.stack, i, first.CommitLogOffset)
 	if err != nil {
 		return "", err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/test/harness/rig"
 )
 
 // groupFaults break a third broker, which is replicated with DLedger, RocketMQ's Raft log. That broker is started only if the
@@ -26,7 +27,7 @@ var groupName = devstack.BrokerName(brokerCount)
 
 // startGroup starts the replicated broker.
 func (w *world) startGroup(ctx context.Context) (err error) {
-	w.group, err = w.stack.StartGroup(ctx, groupName, nil)
+	w.group, err = rig.StartGroup(ctx, w.stack, groupName, nil)
 	return err
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/test/harness/rig"
 )
 
 // rootFaults need root, and tools that not every machine has.
@@ -80,7 +81,7 @@ func indexBehind(r *rand.Rand) event {
 	return event{
 		detail: fmt.Sprintf("%s for %s", devstack.BrokerName(i), held), holds: []string{partBroker(i)}, length: held,
 		run: func(ctx context.Context, w *world) (string, error) {
-			resume, err := w.stack.Broker(i).PauseThread(devstack.IndexThread)
+			resume, err := rig.PauseThread(w.stack.Broker(i), rig.IndexThread)
 			if err != nil {
 				return "", err
 			}

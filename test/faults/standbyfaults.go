@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/test/harness/rig"
 )
 
 // standbyFaults begin with a new standby, which is a copy of the primary. Each COMMIT then waits for the standby.
@@ -70,7 +70,7 @@ func (w *world) addStandby(ctx context.Context) error {
 	}
 	return retry(ctx, restartLimit, func() error {
 		n := 0
-		err := w.db.QueryRow(ctx, `SELECT count(*) FROM pg_stat_replication WHERE application_name = $1 AND sync_state = 'sync'`, devstack.StandbyName).Scan(&n)
+		err := w.db.QueryRow(ctx, `SELECT count(*) FROM pg_stat_replication WHERE application_name = $1 AND sync_state = 'sync'`, rig.StandbyName).Scan(&n)
 		if err == nil && n == 0 {
 			err = errors.New("the standby is not synchronous")
 		}

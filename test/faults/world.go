@@ -20,6 +20,7 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/util/pause"
 	"github.com/txsvc/txsvc/migrations"
+	"github.com/txsvc/txsvc/test/harness/rig"
 )
 
 const (
@@ -32,29 +33,31 @@ const (
 
 // world has the servers and the replicas. It reaches the servers without the proxies.
 type world struct {
-	dir         string
-	stack       *devstack.Stack
-	group       *devstack.Group   // the replicated broker; nil if the plan has no fault for it
-	disk        *smallDisk        // the disk of the second broker; nil if it is not possible or not needed
-	primary     *devstack.Server  // the database server that accepts writes
-	standby     *devstack.Server  // runs only during the faults of standbys
-	proxy       *devstack.Proxy   // RocketMQ's proxy, in front of all brokers
-	slave       *devstack.Process // runs only during slaveComesAndGoes
-	standIn     *devstack.Process // runs only during slaveTakesOver; nil if the plan does not have that fault
-	standInAddr string
-	replicas    []*replica
-	shop        *replica // the program with package producer
-	proxied     *replica // the replica of another service, behind RocketMQ's proxy
-	party       *party   // the participant of external transactions
-	foreign     *replica // another service in the same producer group; runs only during sharedGroup
-	db          *pgxpool.Pool
-	proxiedDB   *pgxpool.Pool
-	mq          *remoting.Client
-	tallies     map[Way]*tally
-	cuts        cuts
-	retires     bool // the plan declares brokers gone
-	log         *slog.Logger
-	closers     []func()
+	dir           string
+	stack         *devstack.Stack
+	group         *rig.Group        // the replicated broker; nil if the plan has no fault for it
+	disk          *smallDisk        // the disk of the second broker; nil if it is not possible or not needed
+	primary       *rig.Server       // the database server that accepts writes
+	standby       *rig.Server       // runs only during the faults of standbys
+	databaseURL   string            // leads to the server that accepts writes
+	firstDatabase string            // address of the server that accepts writes at the start
+	proxy         *rig.Proxy        // RocketMQ's proxy, in front of all brokers
+	slave         *devstack.Process // runs only during slaveComesAndGoes
+	standIn       *devstack.Process // runs only during slaveTakesOver; nil if the plan does not have that fault
+	standInAddr   string
+	replicas      []*replica
+	shop          *replica // the program with package producer
+	proxied       *replica // the replica of another service, behind RocketMQ's proxy
+	party         *party   // the participant of external transactions
+	foreign       *replica // another service in the same producer group; runs only during sharedGroup
+	db            *pgxpool.Pool
+	proxiedDB     *pgxpool.Pool
+	mq            *remoting.Client
+	tallies       map[Way]*tally
+	cuts          cuts
+	retires       bool // the plan declares brokers gone
+	log           *slog.Logger
+	closers       []func()
 }
 
 // newWorld builds the service and starts everything. After an error, nothing is running.
@@ -145,19 +148,20 @@ func (w *world) startStack(ctx context.Context, o Options) error {
 			return err
 		}
 	}
-	if w.proxy, err = w.stack.StartProxy(ctx); err != nil {
+	if w.proxy, err = rig.StartProxy(ctx, w.stack); err != nil {
 		return err
 	}
-	if w.slave, err = w.stack.IdleSlave(slaveOf); err != nil {
+	if w.slave, err = rig.IdleSlave(w.stack, slaveOf); err != nil {
 		return err
 	}
 	if o.needs("slave-takes-over") {
-		if w.standIn, w.standInAddr, err = w.stack.StandIn(takenOver); err != nil {
+		if w.standIn, w.standInAddr, err = rig.StandIn(w.stack, takenOver); err != nil {
 			return err
 		}
 	}
-	w.primary = w.stack.Server()
-	w.standby, err = w.stack.Standby()
+	if w.primary, w.standby, err = rig.Servers(w.stack); err == nil {
+		w.databaseURL, w.firstDatabase = rig.EitherURL(w.primary, w.standby), w.primary.Addr()
+	}
 	return err
 }
 
@@ -166,7 +170,7 @@ func (w *world) prepareStack(ctx context.Context) error {
 		return err
 	}
 	var err error
-	if w.db, err = w.openPool(ctx, w.stack.EitherURL(), tables(kinds)+shopTables); err != nil {
+	if w.db, err = w.openPool(ctx, w.databaseURL, tables(kinds)+shopTables); err != nil {
 		return err
 	}
 	if w.mq, err = w.connect(ctx, readerGroup); err != nil {
@@ -288,7 +292,7 @@ func (w *world) newProcess(ctx context.Context, name, binary string) (r *replica
 }
 
 // databaseAddr returns the address of the first database server.
-func (w *world) databaseAddr() string { return fmt.Sprint("127.0.0.1:", w.stack.Server().Port()) }
+func (w *world) databaseAddr() string { return w.firstDatabase }
 
 // databaseURL returns the URL of the database behind the link.
 func (w *world) databaseURL(l *link) string {

@@ -14,6 +14,7 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/rig"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 	"github.com/txsvc/txsvc/test/model/broker"
 	"github.com/txsvc/txsvc/test/model/world"
@@ -206,12 +207,12 @@ func TestRealPowerCut(t *testing.T) {
 	// Without scans, the broker writes no copy of a half message to the offsets that the test compares.
 	stack, _ := stacktest.Lent(t, devstack.Options{BrokerConfig: map[string]string{"transactionCheckInterval": "3600000"}})
 	connect(t, stack.Nameservers()).conformPowerCut(func() func() {
-		end, err := stack.LogEnd(0)
+		end, err := rig.LogEnd(stack, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return func() {
-			if _, err := stack.CutLog(0, end); err != nil {
+			if _, err := rig.CutLog(stack, 0, end); err != nil {
 				t.Fatal(err)
 			}
 			if err := stack.Broker(0).Start(t.Context()); err != nil {

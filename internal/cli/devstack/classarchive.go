@@ -59,8 +59,8 @@ func archiveClasses(ctx context.Context, o Options, inst *installation, into str
 		return err
 	}
 	return errors.Join(
-		os.Rename(filepath.Join(s.namesrv.spec.dir, archiveFile), filepath.Join(into, archiveOf(namesrvMain))),
-		os.Rename(filepath.Join(s.brokers[0].spec.dir, archiveFile), filepath.Join(into, archiveOf(brokerMain))),
+		os.Rename(filepath.Join(s.namesrv.spec.Dir, archiveFile), filepath.Join(into, archiveOf(namesrvMain))),
+		os.Rename(filepath.Join(s.brokers[0].spec.Dir, archiveFile), filepath.Join(into, archiveOf(brokerMain))),
 	)
 }
 

@@ -90,14 +90,12 @@ type Stack struct {
 	install  *installation
 	ports    ports
 	password string
-	server   *Server
-	standby  *Server // nil: none
+	owner    *owner // runs PostgreSQL
+	server   *Process
 	namesrv  *Process
 	brokers  []*Process
 	slaves   []*Process
-	groups   []*Group
-	others   []*Process // the proxy, the controller, and further name servers
-	proxy    *Proxy     // nil: there is none
+	others   []*Process // see Add
 }
 
 // Start starts a stack and returns when it is ready: PostgreSQL answers a query, and every broker is registered in the name
@@ -162,8 +160,8 @@ func start(ctx context.Context, o Options) (*Stack, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Stack{opts: o, dir: dir, install: inst}
-	if err := s.run(ctx, owner); err != nil {
+	s := &Stack{opts: o, dir: dir, install: inst, owner: owner}
+	if err := s.run(ctx); err != nil {
 		dir.close()
 		return nil, err
 	}
@@ -172,8 +170,8 @@ func start(ctx context.Context, o Options) (*Stack, error) {
 
 // run starts the processes. If another program has taken one of the chosen ports in the meantime, it starts them again with other
 // ports.
-func (s *Stack) run(ctx context.Context, owner *owner) error {
-	cluster, err := prepareCluster(ctx, s, owner)
+func (s *Stack) run(ctx context.Context) error {
+	cluster, err := prepareCluster(ctx, s, s.owner)
 	if err != nil {
 		return err
 	}
@@ -195,7 +193,7 @@ func (s *Stack) run(ctx context.Context, owner *owner) error {
 }
 
 func (s *Stack) define(c *cluster) {
-	s.server = &Server{Process: s.newProcess(postgresSpec(s, c, s.ports.Postgres)), stack: s, cluster: c, port: s.ports.Postgres}
+	s.server = s.newProcess(s.PostgresSpec(c.data, s.ports.Postgres))
 	if s.namesrv, s.brokers, s.slaves = nil, nil, nil; s.opts.DatabaseOnly {
 		return
 	}
@@ -225,33 +223,23 @@ func (s *Stack) startAll(ctx context.Context) error {
 }
 
 func (s *Stack) processes() []*Process {
-	all := s.servers()
+	all := []*Process{s.server}
 	if s.namesrv != nil {
 		all = append(all, s.namesrv)
 	}
-	return slices.Concat(all, s.brokers, s.slaves, s.members(), s.others)
-}
-
-// members returns the processes of all replicated brokers; see [Group].
-func (s *Stack) members() (all []*Process) {
-	for _, g := range s.groups {
-		all = append(all, g.members...)
-	}
-	return all
-}
-
-// servers returns the PostgreSQL servers.
-func (s *Stack) servers() []*Process {
-	if s.standby == nil {
-		return []*Process{s.server.Process}
-	}
-	return []*Process{s.server.Process, s.standby.Process}
+	return slices.Concat(all, s.brokers, s.slaves, s.others)
 }
 
 func (s *Stack) killAll() {
 	for _, p := range s.processes() {
 		p.Kill()
 	}
+}
+
+// Add defines a further process, which ends with the stack. The caller starts it. Call Add before others use the stack.
+func (s *Stack) Add(sp Spec) *Process {
+	s.others = append(s.others, s.newProcess(sp))
+	return s.others[len(s.others)-1]
 }
 
 // Heal resumes paused processes and starts those that do not run. It returns when the whole stack is ready.
@@ -271,7 +259,7 @@ func (s *Stack) Heal(ctx context.Context) error {
 // and no committed row. The data stays in Dir.
 func (s *Stack) Stop(ctx context.Context) error {
 	group := new(errgroup.Group)
-	for _, p := range slices.Concat(s.servers(), s.brokers, s.slaves, s.members(), s.others) {
+	for _, p := range slices.Concat([]*Process{s.server}, s.brokers, s.slaves, s.others) {
 		group.Go(func() error { return p.Stop(ctx) })
 	}
 	err := group.Wait()
@@ -292,7 +280,7 @@ func (s *Stack) Kill() {
 }
 
 // DatabaseURL returns the URL of the database txsvc, with its password.
-func (s *Stack) DatabaseURL() string { return s.server.DatabaseURL() }
+func (s *Stack) DatabaseURL() string { return s.databaseURL(s.ports.Postgres, databaseUser) }
 
 // Nameservers returns the address of the name server.
 func (s *Stack) Nameservers() []string {
@@ -308,7 +296,7 @@ func (s *Stack) MQAdmin(ctx context.Context, args ...string) (string, error) {
 }
 
 // Postgres returns the process of the database server.
-func (s *Stack) Postgres() *Process { return s.server.Process }
+func (s *Stack) Postgres() *Process { return s.server }
 
 // Namesrv returns the name server. Its Start returns when it knows all running brokers again, except paused ones.
 func (s *Stack) Namesrv() *Process { return s.namesrv }
@@ -319,6 +307,9 @@ func (s *Stack) Broker(i int) *Process { return s.brokers[i] }
 // Slave returns the slave of the i-th broker, if Options.Slaves is set. A master waits for its slave if it is a
 // SYNC_MASTER with inSyncReplicas=2. After its start a slave may need 15 s to find its master and copy messages.
 func (s *Stack) Slave(i int) *Process { return s.slaves[i] }
+
+// Options returns the options with which the stack was started, with their defaults.
+func (s *Stack) Options() Options { return s.opts }
 
 // Dir returns the stack's directory. The logs are in its subdirectory "log".
 func (s *Stack) Dir() string { return s.opts.Dir }

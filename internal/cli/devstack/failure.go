@@ -19,23 +19,23 @@ var bindFailures = []string{"Address already in use", "BindException", "could no
 
 // endedEarly returns the error for a process that ended before it was ready. It has the last output of the process.
 func (p *Process) endedEarly(r *running) error {
-	said := logSince(p.spec.log, r.logFrom)
+	said := logSince(p.spec.Log, r.logFrom)
 	err := errors.New("it ended")
 	for _, words := range bindFailures {
 		if strings.Contains(said, words) {
 			err = errPortTaken
 		}
 	}
-	return fmt.Errorf("%w (%s); the end of %s:\n%s", err, r.state, p.spec.log, lastLines(said))
+	return fmt.Errorf("%w (%s); the end of %s:\n%s", err, r.state, p.spec.Log, lastLines(said))
 }
 
-// said returns the output of the process since its last start.
-func (p *Process) said() string {
+// Said returns the output of the process since its last start.
+func (p *Process) Said() string {
 	r := p.current()
 	if r == nil {
 		return ""
 	}
-	return logSince(p.spec.log, r.logFrom)
+	return logSince(p.spec.Log, r.logFrom)
 }
 
 // logSince returns the log file from an offset on, without the lines that match logbackStatus.

@@ -72,8 +72,8 @@ func signalNumber(s syscall.Signal) string { return strconv.Itoa(int(s)) }
 
 // launch starts a child with a guard. The child does not run its program before the guard is ready, so it never outlives this
 // process.
-func launch(sp spec, lock *os.File) (*running, error) {
-	out, err := os.OpenFile(sp.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+func launch(sp Spec, lock *os.File) (*running, error) {
+	out, err := os.OpenFile(sp.Log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("opening its log: %w", err)
 	}
@@ -88,8 +88,8 @@ func launch(sp spec, lock *os.File) (*running, error) {
 	}
 	defer read.Close()
 	defer write.Close() // if no line was written, the child ends
-	cmd := exec.CommandContext(context.Background(), "/bin/sh", append([]string{"-c", waitForGo, sp.name}, sp.args...)...)
-	cmd.Dir, cmd.Env = sp.dir, sp.env
+	cmd := exec.CommandContext(context.Background(), "/bin/sh", append([]string{"-c", waitForGo, sp.Name}, sp.Args...)...)
+	cmd.Dir, cmd.Env = sp.Dir, sp.Env
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = read, out, out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Credential: sp.owner.credential()}
 	if err := withTimerSlack(sp.timerSlack, cmd.Start); err != nil {

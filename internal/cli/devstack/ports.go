@@ -67,6 +67,15 @@ func (d *stateDir) keepPorts(p ports) error {
 	return nil
 }
 
+// FreePorts returns n ports p for which p plus each of the offsets is free.
+func FreePorts(n int, offsets ...int) (ports []int, err error) {
+	c := portChooser{used: map[int]bool{}}
+	for range n {
+		ports = append(ports, c.choose("a further process", 0, 0, offsets...))
+	}
+	return ports, c.err
+}
+
 type portChooser struct {
 	used map[int]bool
 	err  error // the first error of choose

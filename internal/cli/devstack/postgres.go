@@ -123,7 +123,8 @@ func postgresEnv() []string {
 	return []string{"PATH=/usr/bin:/bin", "LC_ALL=C", "TZ=UTC"}
 }
 
-func postgresSpec(s *Stack, c *cluster, port int) spec {
+// PostgresSpec describes a database server with the stack's settings, for the cluster in the directory data.
+func (s *Stack) PostgresSpec(data string, port int) Spec {
 	settings := map[string]string{
 		"port":                    strconv.Itoa(port),
 		"listen_addresses":        "127.0.0.1",
@@ -134,16 +135,16 @@ func postgresSpec(s *Stack, c *cluster, port int) spec {
 	}
 	maps.Copy(settings, s.opts.PostgresConfig)
 	args := make([]string, 0, 3+2*len(settings))
-	args = append(args, filepath.Join(s.install.postgres, "bin", "postgres"), "-D", c.data)
+	args = append(args, filepath.Join(s.install.postgres, "bin", "postgres"), "-D", data)
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		args = append(args, "-c", name+"="+settings[name])
 	}
-	return spec{
-		name: "PostgreSQL", args: args, dir: c.data, env: postgresEnv(), owner: c.owner,
-		log:     s.dir.log("postgres"),
+	return Spec{
+		Name: "PostgreSQL", Args: args, Dir: data, Env: postgresEnv(), owner: s.owner,
+		Log:     s.dir.log("postgres"),
 		orderly: syscall.SIGINT, immediate: syscall.SIGQUIT, // like the modes fast and immediate of pg_ctl
 		tree:  true,
-		ready: func(ctx context.Context) error { return s.postgresReady(ctx, port) },
+		Ready: func(ctx context.Context, _ *Process) error { return s.postgresReady(ctx, port) },
 	}
 }
 

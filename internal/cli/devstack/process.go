@@ -15,24 +15,25 @@ import (
 // stopLimit is the longest time for an orderly stop.
 const stopLimit = 30 * time.Second
 
-// spec describes a [Process]: its program, its environment, and the signals that end it.
-type spec struct {
-	name      string // for logs and errors
-	args      []string
-	dir       string
-	env       []string
-	owner     *owner // the user that runs the process; nil: the current user
-	log       string // the file for stdout and stderr
-	orderly   syscall.Signal
-	immediate syscall.Signal
-	tree      bool // also pause and kill its child processes
+// Spec describes a [Process]: its program, its environment, and the signals that end it.
+type Spec struct {
+	Name    string // for logs and errors
+	Args    []string
+	Dir     string
+	Env     []string
+	Log     string       // the file for stdout and stderr
+	Prepare func() error // called before each launch; nil: nothing
+	// Ready returns nil when the process serves requests. After an error it is called again, until the process or the context of
+	// the start has ended.
+	Ready func(ctx context.Context, p *Process) error
+
+	broker, addr string // of a broker: how name servers list it
+	owner        *owner // the user that runs the process; nil: the current user
+	orderly      syscall.Signal
+	immediate    syscall.Signal
+	tree         bool // also pause and kill its child processes
 
 	timerSlack time.Duration // see Options.TimerSlack
-
-	prepare func() error // called before each launch; nil: nothing
-	// ready returns nil when the process serves requests. After an error it is called again, until the process or the context of
-	// the start has ended.
-	ready func(ctx context.Context) error
 	// settled reports whether a stopping process has saved its data, so that Stop may kill it. If settled is nil, Stop waits for
 	// the process to exit.
 	settled func() bool
@@ -41,7 +42,7 @@ type spec struct {
 // Process is a child of the stack. Tests can end, kill, pause and start it again. Its data and ports stay the same. Its methods
 // may be called concurrently.
 type Process struct {
-	spec   spec
+	spec   Spec
 	lock   *os.File // the guard keeps it locked as long as the child may live
 	logger *slog.Logger
 
@@ -59,7 +60,7 @@ type running struct {
 	state   *os.ProcessState // valid after done is closed
 }
 
-func (s *Stack) newProcess(sp spec) *Process {
+func (s *Stack) newProcess(sp Spec) *Process {
 	return &Process{spec: sp, lock: s.dir.children, logger: s.opts.Logger}
 }
 
@@ -67,11 +68,11 @@ func (s *Stack) newProcess(sp spec) *Process {
 func (p *Process) Start(ctx context.Context) error {
 	r, err := p.launch()
 	if err != nil {
-		return fmt.Errorf("starting %s: %w", p.spec.name, err)
+		return fmt.Errorf("starting %s: %w", p.spec.Name, err)
 	}
 	if err := p.awaitReady(ctx, r); err != nil {
 		p.Kill()
-		return fmt.Errorf("starting %s: %w", p.spec.name, err)
+		return fmt.Errorf("starting %s: %w", p.spec.Name, err)
 	}
 	return nil
 }
@@ -83,7 +84,7 @@ func (p *Process) heal(ctx context.Context) error {
 	}
 	p.resume(r)
 	if err := p.awaitReady(ctx, r); err != nil {
-		return fmt.Errorf("healing %s: %w", p.spec.name, err)
+		return fmt.Errorf("healing %s: %w", p.spec.Name, err)
 	}
 	return nil
 }
@@ -94,8 +95,8 @@ func (p *Process) launch() (*running, error) {
 	if p.run != nil && !p.run.over() {
 		return nil, errors.New("it runs already")
 	}
-	if p.spec.prepare != nil {
-		if err := p.spec.prepare(); err != nil {
+	if p.spec.Prepare != nil {
+		if err := p.spec.Prepare(); err != nil {
 			return nil, err
 		}
 	}
@@ -118,7 +119,7 @@ func (p *Process) reap(r *running) {
 	r.state = r.cmd.ProcessState
 	if unexpected {
 		p.logger.Error("a process of the stack has ended by itself",
-			"process", p.spec.name, "state", r.state.String(), "log", p.spec.log)
+			"process", p.spec.Name, "state", r.state.String(), "log", p.spec.Log)
 	}
 	close(r.done)
 }
@@ -154,7 +155,7 @@ func (p *Process) awaitReady(ctx context.Context, r *running) error {
 func (p *Process) tryReady(ctx context.Context, r *running) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	if err := p.spec.ready(ctx); err != nil {
+	if err := p.spec.Ready(ctx, p); err != nil {
 		return err
 	}
 	if r.over() { // another process may have answered at its port
@@ -167,6 +168,20 @@ func (p *Process) watch(r *running) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r.watched = true
+}
+
+// Spec returns the description of the process.
+func (p *Process) Spec() Spec {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.spec
+}
+
+// Reconfigure uses the Prepare and Env of sp from the next start on.
+func (p *Process) Reconfigure(sp Spec) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.spec.Prepare, p.spec.Env = sp.Prepare, sp.Env
 }
 
 // PID returns the process id, or 0 if the process is not running.
@@ -220,7 +235,7 @@ func (p *Process) end(ctx context.Context, sig syscall.Signal) error {
 			return nil
 		case <-ctx.Done():
 			p.Kill()
-			return fmt.Errorf("%s did not stop in time and was killed: %w", p.spec.name, context.Cause(ctx))
+			return fmt.Errorf("%s did not stop in time and was killed: %w", p.spec.Name, context.Cause(ctx))
 		case <-tick.C:
 			if p.spec.settled != nil && p.spec.settled() {
 				p.Kill()
@@ -321,6 +336,6 @@ func (p *Process) resume(r *running) {
 func (p *Process) signal(r *running, sig syscall.Signal) {
 	if err := r.cmd.Process.Signal(sig); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		p.logger.Error("signalling a process of the stack",
-			"process", p.spec.name, "signal", sig.String(), "error", err)
+			"process", p.spec.Name, "signal", sig.String(), "error", err)
 	}
 }

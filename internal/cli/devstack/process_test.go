@@ -21,12 +21,12 @@ func setupProcess(t *testing.T, script string, logger *slog.Logger) *Process {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &Process{lock: lock, logger: logger, spec: spec{
-		name: "script", args: []string{"sh", "-c", script}, dir: dir, log: filepath.Join(dir, "log"),
+	p := &Process{lock: lock, logger: logger, spec: Spec{
+		Name: "script", Args: []string{"sh", "-c", script}, Dir: dir, Log: filepath.Join(dir, "log"),
 		orderly: syscall.SIGTERM, immediate: syscall.SIGKILL,
 	}}
-	p.spec.ready = func(context.Context) error {
-		if !strings.Contains(p.said(), "ready") {
+	p.spec.Ready = func(context.Context, *Process) error {
+		if !strings.Contains(p.Said(), "ready") {
 			return errors.New("no word yet")
 		}
 		return nil

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"time"
 )
@@ -16,7 +17,6 @@ import (
 const (
 	codeUpdateBrokerConfig = 25
 	codeBrokerConfig       = 26
-	codeRoute              = 105
 	codeClusterInfo        = 106
 )
 
@@ -34,7 +34,8 @@ func (r *refusal) Error() string { return fmt.Sprintf("answered with code %d: %s
 // brokerReady returns nil if the broker has logged that it is up, if the name server knows its address, and if the broker itself
 // answers. The log is necessary, because the name server may still know the broker from before its restart. The broker writes
 // this line after it has registered.
-func (s *Stack) brokerReady(ctx context.Context, p *Process, name, addr string) error {
+func (s *Stack) brokerReady(ctx context.Context, p *Process) error {
+	name, addr := p.spec.broker, p.spec.addr
 	if !p.booted() {
 		return errors.New("it has not said that it is up")
 	}
@@ -52,35 +53,29 @@ func (s *Stack) brokerReady(ctx context.Context, p *Process, name, addr string) 
 }
 
 // namesrvReady returns nil if the name server answers, and knows every broker that answers.
-func (s *Stack) namesrvReady(ctx context.Context) error {
-	if _, err := clusterInfo(ctx, s.Nameservers()[0]); err != nil {
+func (s *Stack) namesrvReady(ctx context.Context, _ *Process) error {
+	if _, err := ClusterInfo(ctx, s.Nameservers()[0]); err != nil {
 		return err
 	}
-	for i, broker := range s.brokers {
-		name, addr := BrokerName(i), s.brokerAddr(i)
-		if !broker.booted() || s.registered(ctx, name, addr) == nil {
+	for _, p := range slices.Concat(s.brokers, s.others) {
+		name, addr := p.spec.broker, p.spec.addr
+		if addr == "" || !p.booted() || s.registered(ctx, name, addr) == nil {
 			continue
 		}
-		if s.remind(ctx, addr) == nil {
+		if s.remind(ctx, addr) == nil && slices.Contains(s.brokers, p) { // the broker may be paused
 			return s.registered(ctx, name, addr)
-		}
-	}
-	for _, g := range s.groups {
-		for i, member := range g.members {
-			if member.booted() && s.registered(ctx, g.name, g.addrs[i]) != nil {
-				_ = s.remind(ctx, g.addrs[i]) // the broker may be paused
-			}
 		}
 	}
 	return nil
 }
 
-func (p *Process) booted() bool { return strings.Contains(p.said(), "boot success") }
+// bootSuccess is what RocketMQ's servers print when they are up.
+const bootSuccess = "boot success"
 
-func (s *Stack) brokerAddr(i int) string { return fmt.Sprintf("127.0.0.1:%d", s.ports.Brokers[i]) }
+func (p *Process) booted() bool { return strings.Contains(p.Said(), bootSuccess) }
 
 func (s *Stack) registered(ctx context.Context, name, addr string) error {
-	info, err := clusterInfo(ctx, s.Nameservers()[0])
+	info, err := ClusterInfo(ctx, s.Nameservers()[0])
 	if err != nil {
 		return fmt.Errorf("asking the name server: %w", err)
 	}
@@ -101,9 +96,9 @@ func (s *Stack) remind(ctx context.Context, addr string) error {
 	return err
 }
 
-// clusterInfo returns the name server's list of brokers. It is in the notation of fastjson, with integer keys without quotes, so
+// ClusterInfo returns the name server's list of brokers. It is in the notation of fastjson, with integer keys without quotes, so
 // callers only search in the text.
-func clusterInfo(ctx context.Context, nameserver string) (string, error) {
+func ClusterInfo(ctx context.Context, nameserver string) (string, error) {
 	return request(ctx, nameserver, codeClusterInfo, "")
 }
 
@@ -112,12 +107,12 @@ const replyWithin = 5 * time.Second
 
 // request sends a request without fields, and returns the body of the reply.
 func request(ctx context.Context, addr string, code int, body string) (string, error) {
-	return requestWith(ctx, addr, code, "{}", body)
+	return Request(ctx, addr, code, "{}", body)
 }
 
-// requestWith is like request, with fields as a JSON object. A frame has the length of the rest, the length of the header, the
-// header as JSON, and the body.
-func requestWith(ctx context.Context, addr string, code int, fields, body string) (string, error) {
+// Request sends a request with fields as a JSON object, and returns the body of the reply. A frame has the length of the rest, the
+// length of the header, the header as JSON, and the body.
+func Request(ctx context.Context, addr string, code int, fields, body string) (string, error) {
 	var d net.Dialer
 	conn, err := d.DialContext(ctx, "tcp", addr)
 	if err != nil {

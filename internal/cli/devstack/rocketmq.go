@@ -17,9 +17,6 @@ import (
 	"unicode/utf16"
 )
 
-// IndexThread is the name of the thread with which a broker writes its consume queues and its index; see [Process.PauseThread].
-const IndexThread = "ReputMessageService"
-
 // The main classes of RocketMQ's servers.
 const (
 	namesrvMain = "org.apache.rocketmq.namesrv.NamesrvStartup"
@@ -85,91 +82,82 @@ const logback = `<configuration>
 // javaEnv returns the environment of the JVMs. It leaves out JAVA_TOOL_OPTIONS and RocketMQ's variables of this process.
 func javaEnv() []string { return []string{"PATH=" + os.Getenv("PATH"), "LC_ALL=C.UTF-8"} }
 
-// rocketmqSpec returns the spec of a RocketMQ process with its own home and configuration file.
-func rocketmqSpec(s *Stack, name, main string, heap []string, config map[string]string) spec {
+// JavaSpec describes a JVM with its own home directory. options come before those of the stack, and main has the class and its
+// arguments. The process is ready when it has printed the text "up".
+func (s *Stack) JavaSpec(name, classpath, up string, options []string, main ...string) Spec {
 	home := s.dir.join("rocketmq", name)
-	conf := filepath.Join(home, name+".conf")
-	if s.install.archives != "" {
-		heap = append(heap, "-XX:SharedArchiveFile="+filepath.Join(s.install.archives, archiveOf(main)))
-	}
-	classpath, prepare := s.install.classpath, func() error {
-		return errors.Join(freshHome(home), writeHomeFiles(home, s.opts.HomeFiles), writeProperties(conf, config))
-	}
-	if main == brokerMain && !s.opts.Slaves {
-		classpath += string(os.PathListSeparator) + filepath.Join(home, noReplicationJar)
-		prepare = func() error {
-			return errors.Join(freshHome(home), writeHomeFiles(home, s.opts.HomeFiles), writeNoReplication(home), writeProperties(conf, config))
-		}
-	}
-	return spec{
-		name: name, dir: home, env: javaEnv(), log: s.dir.log(name),
-		args:    javaCommandLine(s.install.java, classpath, home, append(heap, s.opts.JavaOptions...), main, "-c", conf),
-		prepare: prepare,
+	return Spec{
+		Name: name, Dir: home, Env: javaEnv(), Log: s.dir.log(name),
+		Args:    javaCommandLine(s.install.java, classpath, home, slices.Concat(options, s.opts.JavaOptions), main...),
+		Prepare: func() error { return errors.Join(freshHome(home), writeHomeFiles(home, s.opts.HomeFiles)) },
+		Ready: func(_ context.Context, p *Process) error {
+			if !strings.Contains(p.Said(), up) {
+				return errors.New("it has not said that it is up")
+			}
+			return nil
+		},
 		orderly: syscall.SIGTERM, immediate: syscall.SIGKILL, timerSlack: s.opts.TimerSlack,
 	}
 }
 
-func namesrvSpec(s *Stack) spec {
-	sp := aNamesrvSpec(s, "namesrv", s.ports.Namesrv)
-	sp.ready = s.namesrvReady
+// RocketMQSpec describes one of RocketMQ's servers, with its heap options and the lines of its configuration file.
+func (s *Stack) RocketMQSpec(name, main string, heap []string, config map[string]string) Spec {
+	home := s.dir.join("rocketmq", name)
+	conf, classpath := filepath.Join(home, name+".conf"), s.install.classpath
+	if s.install.archives != "" {
+		heap = append(heap, "-XX:SharedArchiveFile="+filepath.Join(s.install.archives, archiveOf(main)))
+	}
+	alone := main == brokerMain && !s.opts.Slaves
+	if alone {
+		classpath += string(os.PathListSeparator) + filepath.Join(home, noReplicationJar)
+	}
+	sp := s.JavaSpec(name, classpath, bootSuccess, heap, main, "-c", conf)
+	prepareHome := sp.Prepare
+	sp.Prepare = func() error {
+		err := errors.Join(prepareHome(), writeProperties(conf, config))
+		if alone {
+			err = errors.Join(err, writeNoReplication(home))
+		}
+		return err
+	}
 	return sp
 }
 
-func aNamesrvSpec(s *Stack, name string, port int) spec {
-	home := s.dir.join("rocketmq", name)
-	return rocketmqSpec(s, name, namesrvMain, []string{"-Xmx256m"},
-		map[string]string{
-			"listenPort":      strconv.Itoa(port),
-			"bindAddress":     "127.0.0.1",
-			"kvConfigPath":    filepath.Join(home, "kvConfig.json"),
-			"configStorePath": filepath.Join(home, "namesrv.properties"),
-		})
+func namesrvSpec(s *Stack) Spec {
+	sp := s.NamesrvSpec("namesrv", s.ports.Namesrv)
+	sp.Ready = s.namesrvReady
+	return sp
 }
 
-// OtherNamesrv returns a second name server and its address. The caller has to start it, and it ends with the stack. A broker
-// registers there if the address is in the broker's namesrvAddr; see [Stack.ReconfigureBroker]. Call OtherNamesrv only once.
-func (s *Stack) OtherNamesrv() (*Process, string, error) {
-	c := portChooser{used: map[int]bool{}}
-	port := c.choose("the other name server", 0, 0, 0)
-	if c.err != nil {
-		return nil, "", c.err
-	}
-	addr := fmt.Sprintf("127.0.0.1:%d", port)
-	sp := aNamesrvSpec(s, "other-namesrv", port)
-	sp.ready = func(ctx context.Context) error {
-		_, err := clusterInfo(ctx, addr)
-		return err
-	}
-	p := s.newProcess(sp)
-	s.others = append(s.others, p)
-	return p, addr, nil
+// NamesrvSpec describes a name server.
+func (s *Stack) NamesrvSpec(name string, port int) Spec {
+	home := s.dir.join("rocketmq", name)
+	return s.RocketMQSpec(name, namesrvMain, []string{"-Xmx256m"}, map[string]string{
+		"listenPort":      strconv.Itoa(port),
+		"bindAddress":     "127.0.0.1",
+		"kvConfigPath":    filepath.Join(home, "kvConfig.json"),
+		"configStorePath": filepath.Join(home, "namesrv.properties"),
+	})
+}
+
+// brokerSpec describes the i-th broker. The settings in extra override all others.
+func brokerSpec(s *Stack, i int, extra map[string]string) Spec {
+	return s.BrokerSpec(BrokerName(i), BrokerName(i), s.ports.Brokers[i], extra)
+}
+
+// slaveSpec describes the i-th broker's slave. The slave learns its master's address from a name server when it registers.
+func slaveSpec(s *Stack, i int) Spec {
+	return s.BrokerSpec(slaveName(i), BrokerName(i), s.ports.Slaves[i], map[string]string{"brokerRole": "SLAVE", "brokerId": "1"})
 }
 
 func slaveName(i int) string { return BrokerName(i) + "-slave" }
 
-// brokerSpec returns the spec of the i-th broker. The settings in extra override all others.
-func brokerSpec(s *Stack, i int, extra map[string]string) spec {
-	lines := map[string]string{}
-	maps.Copy(lines, s.opts.BrokerConfig)
-	maps.Copy(lines, extra)
-	return masterOrSlave(s, i, BrokerName(i), s.ports.Brokers[i], lines, func() *Process { return s.brokers[i] })
-}
-
-// slaveSpec returns the spec of the i-th broker's slave. The slave learns its master's address from a name server when it
-// registers.
-func slaveSpec(s *Stack, i int) spec {
-	lines := map[string]string{}
-	maps.Copy(lines, s.opts.BrokerConfig)
-	lines["brokerRole"], lines["brokerId"] = "SLAVE", "1"
-	return masterOrSlave(s, i, slaveName(i), s.ports.Slaves[i], lines, func() *Process { return s.slaves[i] })
-}
-
-// masterOrSlave returns the spec of a broker process with this name. The settings in lines override those that all brokers have.
-func masterOrSlave(s *Stack, i int, name string, port int, lines map[string]string, process func() *Process) spec {
+// BrokerSpec describes the process "name" of a broker. The settings in extra override all others.
+func (s *Stack) BrokerSpec(name, broker string, port int, extra map[string]string) Spec {
 	store := s.dir.join("rocketmq", name, "store")
 	config := map[string]string{
 		"brokerClusterName":        "DefaultCluster",
-		"brokerName":               BrokerName(i),
+		"brokerName":               broker,
 		"brokerId":                 "0",
 		"namesrvAddr":              s.Nameservers()[0],
 		"brokerIP1":                "127.0.0.1",
@@ -195,14 +183,13 @@ func masterOrSlave(s *Stack, i int, name string, port int, lines map[string]stri
 	if s.opts.NoTimers {
 		config["timerWheelEnable"], config["reviveQueueNum"] = "false", "1"
 	}
-	if s.opts.WholeChecksums && lines["enableDLegerCommitLog"] != "true" { // DLedger has its own
+	if s.opts.WholeChecksums && extra["enableDLegerCommitLog"] != "true" { // DLedger has its own
 		config["enabledAppendPropCRC"], config["forceVerifyPropCRC"] = "true", "true"
 	}
-	maps.Copy(config, lines)
-	sp := rocketmqSpec(s, name, brokerMain, []string{"-Xms64m", "-Xmx512m"}, config)
-	sp.ready = func(ctx context.Context) error {
-		return s.brokerReady(ctx, process(), BrokerName(i), fmt.Sprintf("127.0.0.1:%d", port))
-	}
+	maps.Copy(config, s.opts.BrokerConfig)
+	maps.Copy(config, extra)
+	sp := s.RocketMQSpec(name, brokerMain, []string{"-Xms64m", "-Xmx512m"}, config)
+	sp.broker, sp.addr, sp.Ready = broker, fmt.Sprintf("127.0.0.1:%d", port), s.brokerReady
 	// The broker removes the file "abort" when its store is closed. After that it only waits 3 s for a client thread, so it can
 	// be killed.
 	sp.settled = func() bool {
@@ -215,10 +202,9 @@ func masterOrSlave(s *Stack, i int, name string, port int, lines map[string]stri
 // ReconfigureBroker changes the i-th broker from its next start on. config has more lines for its broker.conf, and env has
 // variables for its environment (NAME=value). They override those with which the stack was started. Nil removes earlier changes.
 func (s *Stack) ReconfigureBroker(i int, config map[string]string, env []string) {
-	sp, p := brokerSpec(s, i, config), s.brokers[i]
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.spec.prepare, p.spec.env = sp.prepare, slices.Concat(sp.env, env)
+	sp := brokerSpec(s, i, config)
+	sp.Env = append(sp.Env, env...)
+	s.brokers[i].Reconfigure(sp)
 }
 
 // writeProperties writes a Java properties file.

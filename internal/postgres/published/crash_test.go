@@ -25,8 +25,8 @@ func TestServerDiesAfterArchiving(t *testing.T) {
 	if err := e.Store.ArchivePublished(t.Context(), "plain", take(e, "plain"), time.Now()); err != nil {
 		t.Fatal(err)
 	}
-	stack.Server().Kill()
-	if err := stack.Server().Start(t.Context()); err != nil {
+	stack.Postgres().Kill()
+	if err := stack.Postgres().Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	await.Success(t, pgtest.Patience, func() error { return e.Store.FinishPublished(t.Context(), "plain", nil, time.Now(), nil) })

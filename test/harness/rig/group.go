@@ -1,4 +1,4 @@
-package devstack
+package rig
 
 import (
 	"context"
@@ -13,6 +13,8 @@ import (
 	"strings"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
 )
 
 // groupMembers is the size of a DLedger group: the smallest that still has a majority after it loses one process.
@@ -20,26 +22,23 @@ const groupMembers = 3
 
 // Group is a broker whose log is replicated. It has several processes, and one of them is elected to accept messages.
 type Group struct {
-	stack   *Stack
+	stack   *devstack.Stack
 	name    string
-	members []*Process
+	members []*devstack.Process
 	addrs   []string
 }
 
 // StartGroup starts another broker as a DLedger group of this name, and returns when it has a leader. The group ends with the stack.
 // config has more lines for its broker.conf. Call StartGroup before others use the stack.
-func (s *Stack) StartGroup(ctx context.Context, name string, config map[string]string) (*Group, error) {
+func StartGroup(ctx context.Context, s *devstack.Stack, name string, config map[string]string) (*Group, error) {
 	g := &Group{stack: s, name: name}
-	choose := portChooser{used: map[int]bool{}}
-	var ports []int
-	var peers []string
-	for i := range groupMembers {
-		port := choose.choose(g.memberName(i), 0, 0, -2, 0, 1, 2)
-		ports = append(ports, port)
-		peers = append(peers, fmt.Sprintf("n%d-127.0.0.1:%d", i, port+2))
+	ports, err := devstack.FreePorts(groupMembers, -2, 0, 1, 2)
+	if err != nil {
+		return nil, err
 	}
-	if choose.err != nil {
-		return nil, choose.err
+	var peers []string
+	for i, port := range ports {
+		peers = append(peers, fmt.Sprintf("n%d-%s", i, address(port+2)))
 	}
 	for i := range groupMembers {
 		lines := map[string]string{
@@ -49,44 +48,60 @@ func (s *Stack) StartGroup(ctx context.Context, name string, config map[string]s
 		maps.Copy(lines, config)
 		g.add(ports[i], lines)
 	}
-	s.groups = append(s.groups, g)
 	var starting errgroup.Group
 	for _, p := range g.members {
 		starting.Go(func() error { return p.Start(ctx) })
 	}
 	if err := starting.Wait(); err != nil {
-		return nil, fmt.Errorf("devstack: %w", err)
+		return nil, fmt.Errorf("rig: %w", err)
+	}
+	return g, nil
+}
+
+// StartControlled is like [StartGroup], but starts a master and a slave, and a controller that elects the master. The master
+// confirms a message when all replicas that are in sync have it.
+func StartControlled(ctx context.Context, s *devstack.Stack, name string) (*Group, error) {
+	ports, err := devstack.FreePorts(3, -2, 0, 1)
+	if err != nil {
+		return nil, err
+	}
+	g, addr := &Group{stack: s, name: name}, address(ports[0])
+	controller := s.Add(s.RocketMQSpec("controller", "org.apache.rocketmq.controller.ControllerStartup", []string{"-Xmx256m"}, map[string]string{
+		"controllerDLegerGroup": "controller", "controllerDLegerPeers": "n0-" + addr, "controllerDLegerSelfId": "n0",
+		"controllerStorePath": store(s, "controller"), "bindAddress": "127.0.0.1",
+	}))
+	for _, port := range ports[1:] {
+		g.add(port, map[string]string{"enableControllerMode": "true", "controllerAddr": addr, "allAckInSyncStateSet": "true", "brokerRole": "SLAVE", "brokerId": "-1"})
+	}
+	for _, p := range append([]*devstack.Process{controller}, g.members...) {
+		if err := p.Start(ctx); err != nil {
+			return nil, fmt.Errorf("rig: %w", err)
+		}
 	}
 	return g, nil
 }
 
 // add defines the next process of the group. config has more lines for its broker.conf.
-func (g *Group) add(port int, config map[string]string) *Process {
-	i, lines := len(g.members), map[string]string{"brokerName": g.name}
-	maps.Copy(lines, g.stack.opts.BrokerConfig)
-	maps.Copy(lines, config)
-	sp := masterOrSlave(g.stack, 0, g.memberName(i), port, lines, nil)
-	sp.ready = func(ctx context.Context) error { return g.ready(ctx, i) }
-	g.addrs = append(g.addrs, fmt.Sprintf("127.0.0.1:%d", port))
-	g.members = append(g.members, g.stack.newProcess(sp))
-	return g.members[i]
+func (g *Group) add(port int, config map[string]string) {
+	sp := g.stack.BrokerSpec(g.memberName(len(g.members)), g.name, port, config)
+	registered := sp.Ready
+	sp.Ready = func(ctx context.Context, p *devstack.Process) error {
+		if err := registered(ctx, p); err != nil {
+			return err
+		}
+		_, err := g.Leader(ctx)
+		return err
+	}
+	g.addrs, g.members = append(g.addrs, address(port)), append(g.members, g.stack.Add(sp))
 }
 
 func (g *Group) memberName(i int) string { return fmt.Sprintf("%s-n%d", g.name, i) }
-
-func (g *Group) ready(ctx context.Context, i int) error {
-	if err := g.stack.brokerReady(ctx, g.members[i], g.name, g.addrs[i]); err != nil {
-		return err
-	}
-	_, err := g.Leader(ctx)
-	return err
-}
 
 // Members returns the number of processes.
 func (g *Group) Members() int { return len(g.members) }
 
 // Member returns the i-th process.
-func (g *Group) Member(i int) *Process { return g.members[i] }
+func (g *Group) Member(i int) *devstack.Process { return g.members[i] }
 
 // Addr returns the address at which the i-th process accepts clients.
 func (g *Group) Addr(i int) string { return g.addrs[i] }
@@ -95,7 +110,7 @@ func (g *Group) Addr(i int) string { return g.addrs[i] }
 // follower that is elected too early lacks new topics.
 func (g *Group) HaveTopics(topics ...string) error {
 	for i := range g.members {
-		known, err := os.ReadFile(filepath.Join(g.members[i].spec.dir, "store", "config", "topics.json"))
+		known, err := os.ReadFile(filepath.Join(g.members[i].Spec().Dir, "store", "config", "topics.json"))
 		if err != nil {
 			return err
 		}
@@ -110,7 +125,7 @@ func (g *Group) HaveTopics(topics ...string) error {
 
 // Leader returns the index of the member that accepts messages, as far as the name server knows.
 func (g *Group) Leader(ctx context.Context) (int, error) {
-	info, err := clusterInfo(ctx, g.stack.Nameservers()[0])
+	info, err := devstack.ClusterInfo(ctx, g.stack.Nameservers()[0])
 	if err != nil {
 		return 0, fmt.Errorf("asking the name server: %w", err)
 	}

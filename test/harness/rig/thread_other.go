@@ -1,10 +1,14 @@
 //go:build !linux
 
-package devstack
+package rig
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+)
 
 // PauseThread always fails, because it works only on Linux.
-func (p *Process) PauseThread(string) (resume func(), err error) {
+func PauseThread(*devstack.Process, string) (resume func(), err error) {
 	return nil, errors.New("a single thread can be stopped on Linux only")
 }

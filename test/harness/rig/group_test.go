@@ -1,4 +1,4 @@
-package devstack_test
+package rig_test
 
 import (
 	"errors"
@@ -8,13 +8,14 @@ import (
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/rig"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // When its leader stops, a group elects another one. The group accepts messages like any other broker.
 func TestGroup(t *testing.T) {
 	s := stacktest.Private(t, devstack.Options{})
-	g, err := s.StartGroup(t.Context(), "replicated", nil)
+	g, err := rig.StartGroup(t.Context(), s, "replicated", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,3 +35,5 @@ func TestGroup(t *testing.T) {
 		t.Errorf("got %q, %v, want both brokers", out, err)
 	}
 }
+
+func TestMain(m *testing.M) { stacktest.With(m).Run() }

@@ -1,4 +1,4 @@
-package devstack
+package rig
 
 import (
 	"context"
@@ -6,56 +6,69 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
 )
 
-// Server is a PostgreSQL server of a stack: the first one, or its [Stack.Standby].
+// Server is a PostgreSQL server of a stack.
 type Server struct {
-	*Process
+	*devstack.Process
 
-	stack   *Stack
-	cluster *cluster
-	port    int
+	url  url.URL
+	data string // the directory of its cluster
+	spec devstack.Spec
 }
 
 // StandbyName is the name of the standby in synchronous_standby_names.
 const StandbyName = "standby"
 
-// Server returns the first database server of the stack.
-func (s *Stack) Server() *Server { return s.server }
-
-// Standby returns a second database server with its own port. [Server.Follow] starts it, and it ends with the stack. Call Standby
-// only once.
-func (s *Stack) Standby() (*Server, error) {
-	c := portChooser{used: map[int]bool{}}
-	v := &Server{stack: s, port: c.choose("the standby", 0, 0, 0)}
-	if c.err != nil {
-		return nil, c.err
+// Servers returns the stack's database server, and a second one with its own port, which [Server.Follow] starts. Call Servers only
+// once for a stack.
+func Servers(s *devstack.Stack) (first, second *Server, err error) {
+	ports, err := devstack.FreePorts(1, 0)
+	u, invalid := url.Parse(s.DatabaseURL())
+	if err = errors.Join(err, invalid); err != nil {
+		return nil, nil, err
 	}
-	v.cluster = &cluster{data: filepath.Join(filepath.Dir(s.server.cluster.data), "standby"), owner: s.server.cluster.owner}
-	v.Process = s.newProcess(postgresSpec(s, v.cluster, v.port))
-	v.spec.name, v.spec.log = "the standby", s.dir.log("standby")
-	s.standby = v
-	return v, nil
+	sp := s.Postgres().Spec()
+	first = &Server{Process: s.Postgres(), url: *u, data: sp.Dir, spec: sp}
+	sp = s.PostgresSpec(filepath.Join(filepath.Dir(first.data), "standby"), ports[0])
+	sp.Name, sp.Log = "the standby", filepath.Join(filepath.Dir(sp.Log), "standby.log")
+	u.Host = address(ports[0])
+	return first, &Server{Process: s.Add(sp), url: *u, data: sp.Dir, spec: sp}, nil
 }
 
-// Port returns the server's port on 127.0.0.1.
-func (v *Server) Port() int { return v.port }
-
-// Reconfigure sets more variables in the server's environment (NAME=value), from its next start on. Nil removes earlier ones.
-func (v *Server) Reconfigure(env []string) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.spec.env = slices.Concat(postgresEnv(), env)
+// EitherURL returns a URL of the database txsvc that leads to the one of two servers that accepts writes.
+func EitherURL(one, other *Server) string {
+	return strings.Replace(one.DatabaseURL(), one.Addr(), one.Addr()+","+other.Addr(), 1) + "&target_session_attrs=read-write"
 }
+
+// Addr returns the server's host and port.
+func (v *Server) Addr() string { return v.url.Host }
 
 // DatabaseURL returns the URL of the database txsvc on this server, with its password.
-func (v *Server) DatabaseURL() string { return v.stack.databaseURL(v.port, databaseUser) }
+func (v *Server) DatabaseURL() string { return v.url.String() }
+
+// SetEnv sets more variables in the server's environment (NAME=value), from its next start on. Nil removes earlier ones.
+func (v *Server) SetEnv(env []string) {
+	sp := v.spec
+	sp.Env = slices.Concat(sp.Env, env)
+	v.Reconfigure(sp)
+}
+
+func (v *Server) connect(ctx context.Context) (*pgx.Conn, error) {
+	u := v.url
+	u.Path = "/postgres"
+	return pgx.Connect(ctx, u.String())
+}
 
 // Follow turns the server into a standby of another one, with a copy of all its data, and starts it. It deletes the server's old
 // data. The other server waits for the standby if its synchronous_standby_names says so.
@@ -63,7 +76,7 @@ func (v *Server) Follow(ctx context.Context, primary *Server) error {
 	if v.PID() != 0 {
 		return errors.New("the server runs")
 	}
-	conn, err := pgx.Connect(ctx, v.stack.databaseURL(primary.port, "postgres"))
+	conn, err := primary.connect(ctx)
 	if err != nil {
 		return fmt.Errorf("connecting to the server that is to be followed: %w", err)
 	}
@@ -77,7 +90,7 @@ func (v *Server) Follow(ctx context.Context, primary *Server) error {
 // copyFrom copies the primary like pg_basebackup, which the downloaded binaries lack. A replication slot makes the primary keep
 // its WAL from the beginning of the copy on.
 func (v *Server) copyFrom(ctx context.Context, conn *pgx.Conn, primary *Server) error {
-	if err := os.RemoveAll(v.cluster.data); err != nil {
+	if err := os.RemoveAll(v.data); err != nil {
 		return err
 	}
 	for _, sql := range []string{
@@ -89,26 +102,34 @@ func (v *Server) copyFrom(ctx context.Context, conn *pgx.Conn, primary *Server) 
 			return err
 		}
 	}
-	if err := v.cluster.copyTree(primary.cluster.data); err != nil {
+	if err := copyTree(primary.data, v.data); err != nil {
 		return err
 	}
 	var label string
 	if err := conn.QueryRow(ctx, `SELECT labelfile FROM pg_backup_stop(false)`).Scan(&label); err != nil {
 		return err
 	}
-	settings := fmt.Sprintf("primary_conninfo = 'host=127.0.0.1 port=%d user=%s password=%s application_name=%s'\nprimary_slot_name = '%s'\n",
-		primary.port, databaseUser, v.stack.password, StandbyName, StandbyName)
-	return errors.Join(
-		v.cluster.write("backup_label", label), v.cluster.write("standby.signal", ""), v.cluster.write("postgresql.auto.conf", settings),
-	)
+	password, _ := v.url.User.Password()
+	settings := fmt.Sprintf("primary_conninfo = 'host=127.0.0.1 port=%s user=%s password=%s application_name=%s'\nprimary_slot_name = '%s'\n",
+		primary.url.Port(), v.url.User.Username(), password, StandbyName, StandbyName)
+	for name, text := range map[string]string{"backup_label": label, "standby.signal": "", "postgresql.auto.conf": settings} {
+		if err := os.WriteFile(filepath.Join(v.data, name), []byte(text), 0o600); err != nil {
+			return err
+		}
+	}
+	return ownLike(v.data, primary.data)
 }
 
-func (c *cluster) write(name, text string) error {
-	path := filepath.Join(c.data, name)
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+// ownLike gives a directory and its content the owner of another directory. Root runs PostgreSQL as another user.
+func ownLike(dir, other string) error {
+	info, err := os.Stat(other)
+	if err != nil {
 		return err
 	}
-	return c.owner.give(path)
+	owner := info.Sys().(*syscall.Stat_t)
+	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		return errors.Join(err, os.Lchown(path, int(owner.Uid), int(owner.Gid)))
+	})
 }
 
 // These directories are copied without their files. pg_wal is empty because the standby streams the log, and the others belong to
@@ -116,7 +137,7 @@ func (c *cluster) write(name, text string) error {
 var notCopied = []string{"pg_wal", "pg_replslot", "pg_dynshmem", "pg_notify", "pg_serial", "pg_snapshots", "pg_stat_tmp", "pg_subtrans"}
 
 // copyTree copies a cluster that is in use. It ignores files that vanish while it copies, because nobody needs them.
-func (c *cluster) copyTree(from string) error {
+func copyTree(from, into string) error {
 	return filepath.WalkDir(from, func(path string, entry fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
@@ -128,23 +149,17 @@ func (c *cluster) copyTree(from string) error {
 		if err != nil {
 			return err
 		}
-		to := filepath.Join(c.data, name)
+		to := filepath.Join(into, name)
 		top, below, _ := strings.Cut(name, string(filepath.Separator))
 		switch {
 		case below != "" && slices.Contains(notCopied, top) && entry.IsDir() && name != filepath.Join("pg_wal", "archive_status"):
 			return fs.SkipDir
 		case entry.IsDir():
-			if err := os.Mkdir(to, 0o700); err != nil {
-				return err
-			}
-			return c.owner.give(to)
+			return os.Mkdir(to, 0o700)
 		case below != "" && slices.Contains(notCopied, top), name == "postmaster.pid", name == "postmaster.opts", !entry.Type().IsRegular():
 			return nil
 		}
-		if err := copyFile(path, to); err != nil {
-			return err
-		}
-		return c.owner.give(to)
+		return copyFile(path, to)
 	})
 }
 
@@ -167,7 +182,7 @@ func copyFile(from, to string) error {
 
 // Promote makes a standby accept writes, and returns when it does.
 func (v *Server) Promote(ctx context.Context) error {
-	conn, err := pgx.Connect(ctx, v.stack.databaseURL(v.port, "postgres"))
+	conn, err := v.connect(ctx)
 	if err != nil {
 		return fmt.Errorf("connecting to the standby: %w", err)
 	}
@@ -184,7 +199,7 @@ func (v *Server) Promote(ctx context.Context) error {
 
 // WaitForStandby sets whether each COMMIT on the server has to wait for the standby.
 func (v *Server) WaitForStandby(ctx context.Context, wait bool) error {
-	conn, err := pgx.Connect(ctx, v.stack.databaseURL(v.port, "postgres"))
+	conn, err := v.connect(ctx)
 	if err != nil {
 		return err
 	}
@@ -199,11 +214,4 @@ func (v *Server) WaitForStandby(ctx context.Context, wait bool) error {
 		}
 	}
 	return nil
-}
-
-// EitherURL returns a URL of the database txsvc that leads to the one of the two servers that accepts writes.
-func (s *Stack) EitherURL() string {
-	u := s.server.DatabaseURL()
-	one := fmt.Sprintf("127.0.0.1:%d", s.server.port)
-	return strings.Replace(u, one, fmt.Sprintf("%s,127.0.0.1:%d", one, s.standby.port), 1) + "&target_session_attrs=read-write"
 }

@@ -1,4 +1,4 @@
-package devstack
+package rig
 
 import (
 	"bufio"
@@ -9,6 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
 )
 
 // A record of the commit log begins with its size and a magic number. A filler takes the end of a file that has no room for the
@@ -24,8 +26,8 @@ type logFile struct {
 	first int64
 }
 
-func (s *Stack) logFiles(i int) ([]logFile, error) {
-	dir := s.dir.join("rocketmq", BrokerName(i), "store", "commitlog")
+func logFiles(s *devstack.Stack, i int) ([]logFile, error) {
+	dir := filepath.Join(store(s, devstack.BrokerName(i)), "commitlog")
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, os.ErrNotExist) { // the broker has stored nothing yet
 		return nil, nil
@@ -55,13 +57,13 @@ func (f logFile) records(visit func(offset int64, record []byte)) error {
 }
 
 // LogEnd returns the offset behind the last message in the commit log of the i-th broker. The broker may be running.
-func (s *Stack) LogEnd(i int) (end int64, err error) {
-	files, err := s.logFiles(i)
+func LogEnd(s *devstack.Stack, i int) (end int64, err error) {
+	files, err := logFiles(s, i)
 	for n := len(files) - 1; err == nil && n >= 0 && end == 0; n-- { // the broker creates the next file before it needs it
 		err = files[n].records(func(offset int64, record []byte) { end = offset + int64(len(record)) })
 	}
 	if err != nil {
-		return 0, fmt.Errorf("devstack: reading the commit log: %w", err)
+		return 0, fmt.Errorf("rig: reading the commit log: %w", err)
 	}
 	return end, nil
 }
@@ -69,9 +71,9 @@ func (s *Stack) LogEnd(i int) (end int64, err error) {
 // CutLog kills the i-th broker and zeroes its commit log, as a power cut does that comes before the log is on the disk. The cut
 // begins with the message that contains the offset. CutLog returns the lost messages in the broker's own encoding. The caller
 // starts the broker again.
-func (s *Stack) CutLog(i int, offset int64) (lost []byte, err error) {
+func CutLog(s *devstack.Stack, i int, offset int64) (lost []byte, err error) {
 	s.Broker(i).Kill()
-	files, err := s.logFiles(i)
+	files, err := logFiles(s, i)
 	for n := 0; err == nil && n < len(files); n++ {
 		if n+1 < len(files) && files[n+1].first <= offset {
 			continue
@@ -81,10 +83,10 @@ func (s *Stack) CutLog(i int, offset int64) (lost []byte, err error) {
 		lost = append(lost, part...)
 	}
 	if err == nil {
-		err = s.cutQueues(i, offset)
+		err = cutQueues(s, i, offset)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("devstack: cutting the commit log: %w", err)
+		return nil, fmt.Errorf("rig: cutting the commit log: %w", err)
 	}
 	return lost, nil
 }
@@ -112,8 +114,8 @@ func (f logFile) cut(offset int64) (lost []byte, err error) {
 // cutQueues zeroes the entries of the consume queues whose messages end behind the offset. The broker ignores them at its next
 // start, but leaves them in the files. At the start after that, it takes those that it has not overwritten for valid, and gives
 // consumers whatever bytes stand at their offsets by then.
-func (s *Stack) cutQueues(i int, offset int64) error {
-	paths, err := filepath.Glob(s.dir.join("rocketmq", BrokerName(i), "store", "consumequeue", "*", "*", "*"))
+func cutQueues(s *devstack.Stack, i int, offset int64) error {
+	paths, err := filepath.Glob(filepath.Join(store(s, devstack.BrokerName(i)), "consumequeue", "*", "*", "*"))
 	for _, path := range paths {
 		err = errors.Join(err, cutQueue(path, offset))
 	}

@@ -1,4 +1,4 @@
-package devstack
+package rig
 
 import (
 	"errors"
@@ -9,6 +9,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
 )
 
 // commLimit is the length to which Linux shortens the names of threads.
@@ -17,7 +19,7 @@ const commLimit = 15
 // PauseThread stops the thread with this name until resume is called. The other threads of the process continue. It stops the
 // thread within a system call, because Java's garbage collector would otherwise wait for it. PauseThread traces the thread, so it
 // fails without the permission to trace, or if another process already traces this one.
-func (p *Process) PauseThread(name string) (resume func(), err error) {
+func PauseThread(p *devstack.Process, name string) (resume func(), err error) {
 	pid := p.PID()
 	tid, err := threadNamed(pid, name)
 	if err != nil {
@@ -36,7 +38,7 @@ func (p *Process) PauseThread(name string) (resume func(), err error) {
 		}
 	}()
 	if err := <-stopped; err != nil {
-		return nil, fmt.Errorf("stopping thread %s of %s: %w", name, p.spec.name, err)
+		return nil, fmt.Errorf("stopping thread %s of %s: %w", name, p.Spec().Name, err)
 	}
 	return func() {
 		close(done)
