@@ -133,7 +133,7 @@ linters:
         linters: [noctx] # it ends its child by forwarding signals
       - path: (^|/)(test|deploy/image|internal/cli/devstack)/
         text: G204 # tools start the stack, and programs that they measure or break
-      - path: (internal/cli/devstack|test/harness/(stacktest|withstack))/
+      - path: (internal/cli/devstack|test/harness/(rig|stacktest|withstack))/
         text: "G(301|302|304|306|702|703)" # it chooses the names and modes of its own files
       - path: ((examples/publish/shop|test/.*|deploy/image)/main|internal/cli/cli|test/harness/stacktest/.*)\.go
         linters: [forbidigo]

@@ -34,35 +34,28 @@ const example = "../examples/producer"
 // the database have a message, each in its customer's queue. The test runs before the parallel ones, so that they can reuse its
 // stack.
 func TestProgram(t *testing.T) {
+	url := stacktest.NewDatabase(t)
+	runProgram(t, "PostgreSQL", "pgx", url, url)
+}
+
+func TestProgramOnMariaDB(t *testing.T) {
+	dsn := "root@tcp(" + mariadb.Start(t) + ")/shop"
+	runProgram(t, "MariaDB", "mysql", dsn, "mysql://"+dsn)
+}
+
+func runProgram(t *testing.T, name, driver, dsn, url string) {
 	binary := filepath.Join(t.TempDir(), "program")
-	build := exec.CommandContext(t.Context(), "go", "build", "-o", binary, ".")
+	build := exec.CommandContext(t.Context(), "go", "build", "-toolexec=", "-o", binary, ".")
 	build.Dir = example
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("building the example: %v\n%s", err, out)
 	}
 	stack, _ := stacktest.Lent(t, asksSoon)
-	for _, database := range []struct {
-		name string
-		open func(t *testing.T) (driver, dsn, url string)
-	}{
-		{"PostgreSQL", func(t *testing.T) (string, string, string) {
-			url := stacktest.NewDatabase(t)
-			return "pgx", url, url
-		}},
-		{"MariaDB", func(t *testing.T) (string, string, string) {
-			dsn := "root@tcp(" + mariadb.Start(t) + ")/shop"
-			return "mysql", dsn, "mysql://" + dsn
-		}},
-	} {
-		t.Run(database.name, func(t *testing.T) {
-			driver, dsn, url := database.open(t)
-			w := newWorkload(t, stack, database.name, openExample(t, driver, dsn))
-			w.env = []string{"DATABASE=" + url, "NAMESERVER=" + stack.Nameservers()[0]}
-			w.binary = binary
-			w.place()
-			w.judge()
-		})
-	}
+	w := newWorkload(t, stack, name, openExample(t, driver, dsn))
+	w.env = []string{"DATABASE=" + url, "NAMESERVER=" + stack.Nameservers()[0]}
+	w.binary = binary
+	w.place()
+	w.judge()
 }
 
 func openExample(t *testing.T, driver, dsn string) *sql.DB {

@@ -18,23 +18,30 @@ import (
 
 const accessTopic = "access"
 
+// accessUsers returns a user with the documented rights, and one that lacks the last of them.
+func accessUsers() map[string][]stacktest.Right {
+	rights := stacktest.SmallestRights(accessTopic)
+	return map[string][]stacktest.Right{"permitted": rights, "hindered": rights[:len(rights)-1]}
+}
+
 // TestAccessControl: with the documented rights, the client can send a message and find it again, also by the index. Check names
-// missing rights and a wrong secret. The test runs with several versions, because each checks signatures in its own way.
+// missing rights and a wrong secret.
 func TestAccessControl(t *testing.T) {
 	t.Parallel()
-	rights := stacktest.SmallestRights(accessTopic)
-	users := map[string][]stacktest.Right{"permitted": rights, "hindered": rights[:len(rights)-1]}
+	stack := stacktest.Guarded(t, devstack.Options{}, accessUsers())
+	c := accessControlled(t, stack)
+	stacktest.Administer(t, stack, "updateUser", "-u", "permitted", "-p", "changed-"+stacktest.Secret)
+	await.Success(t, 30*time.Second, func() error { return wantSignatureRefused(c) })
+}
+
+// TestAccessControlOfOldVersions: each version checks signatures in its own way.
+func TestAccessControlOfOldVersions(t *testing.T) {
+	t.Parallel()
 	for _, version := range []string{"4.9.7", "5.0.0", "5.1.4"} {
 		t.Run(version, func(t *testing.T) {
-			accessControlled(t, stacktest.Guarded(t, devstack.Options{RocketMQVersion: version}, users))
+			accessControlled(t, stacktest.Guarded(t, devstack.Options{RocketMQVersion: version}, accessUsers()))
 		})
 	}
-	t.Run("2.0", func(t *testing.T) {
-		stack := stacktest.Guarded(t, devstack.Options{}, users)
-		c := accessControlled(t, stack)
-		stacktest.Administer(t, stack, "updateUser", "-u", "permitted", "-p", "changed-"+stacktest.Secret)
-		await.Success(t, 30*time.Second, func() error { return wantSignatureRefused(c) })
-	})
 }
 
 // accessControlled tests clients with all documented rights, with one right missing, and with a wrong secret. It returns the

@@ -215,6 +215,10 @@ func TestExternalKilledAt(t *testing.T) {
 			t.Run(kind+"/"+point, func(t *testing.T) {
 				t.Parallel()
 				e := newEnv(t)
+				e.timing += ",HeadWithin=8s,LeaseWithin=4s" // or ordered requests would wait too long for connections, and be answered before the point
+				if kind != "ext" || point != "end-sent" {   // one case has the real lease
+					e.timing += shortLease
+				}
 				e.external(newParty(t).URL, "expires_after: 1h")
 				posts := point == "half-sent" || point == "prepared"
 				if !posts {
@@ -222,8 +226,7 @@ func TestExternalKilledAt(t *testing.T) {
 					s.prepareAll(kind, inFlight)
 					s.stop()
 				}
-				// On a busy machine, ordered requests would wait too long for connections, and be answered "pending" before the point.
-				s := e.startExternal(fmt.Sprintf("TXSVC_FAILPOINT=%s@%d", point, inFlight), "TXSVC_TEST_TIMING=HeadWithin=8s,LeaseWithin=4s")
+				s := e.startExternal(fmt.Sprintf("TXSVC_FAILPOINT=%s@%d", point, inFlight))
 				var wg sync.WaitGroup
 				for i := range inFlight {
 					id := fmt.Sprint(kind, "-", i)
@@ -397,7 +400,7 @@ func TestExternalAfterTheHalfIsGone(t *testing.T) {
 	t.Parallel()
 	once := maps.Clone(impatient)
 	once["transactionCheckMax"] = "1"
-	e, _ := newPrivateEnv(t, devstack.Options{BrokerConfig: once})
+	e, _ := newLentEnv(t, devstack.Options{BrokerConfig: once})
 	e.external(newParty(t).URL, "check_after: 1h, expires_after: 2h")
 	s := e.startExternal()
 	const count = 10

@@ -58,7 +58,7 @@ var binary = sync.OnceValues(func() (string, error) {
 // build builds a program without the race detector, which would double the service's CPU time. The packages' own tests and the
 // fault suite look for races.
 func build(path string, args ...string) error {
-	all := []string{"build", "-race=false", "-o", path}
+	all := []string{"build", "-race=false", "-toolexec=", "-o", path}
 	if out, err := exec.Command("go", append(all, args...)...).CombinedOutput(); err != nil {
 		return fmt.Errorf("go build %s: %w\n%s", strings.Join(args, " "), err, out)
 	}
@@ -70,6 +70,13 @@ const (
 	readyTimeout = 30 * time.Second
 )
 
+const (
+	// roomyTiming lengthens the service's shortest deadlines, which a busy machine would trip.
+	roomyTiming = "HeadWithin=2s,RefreshWithin=2s"
+	// shortLease is for tests that kill the service and leave the broker alone. A dead process's rows then wait 6 s instead of 12.
+	shortLease = ",ArriveWithin=1500ms,BrokerQueue=800ms"
+)
+
 // env is the environment of one test: its own database, topic, producer group and configuration.
 type env struct {
 	t           *testing.T
@@ -79,6 +86,7 @@ type env struct {
 	topic       string
 	config      string
 	transport   string
+	timing      string // changes of txn.Timing, in the form of TXSVC_TEST_TIMING
 	copies      bool   // a message may be visible more than once
 	binary      string // empty: the binary of cmd/txsvc
 	mq          *remoting.Client
@@ -104,7 +112,7 @@ func newEnvOn(t *testing.T, databaseURL string, nameservers []string) *env {
 	t.Helper()
 	name := "t" + strings.ReplaceAll(uuid.NewString(), "-", "")[:12]
 	e := &env{
-		t: t, databaseURL: databaseURL, nameservers: nameservers, group: "g-" + name, topic: "orders-" + name, transport: "native",
+		t: t, databaseURL: databaseURL, nameservers: nameservers, group: "g-" + name, topic: "orders-" + name, transport: "native", timing: roomyTiming,
 	}
 	e.connect(remoting.Config{})
 	if err := e.mq.Admin().CreateTopic(t.Context(), e.topic, queues); err != nil {
@@ -213,9 +221,12 @@ func (e *env) start(extra ...string) *service {
 	s := &service{t: e.t, cmd: exec.Command(path, "serve"), log: &logBuffer{addr: make(chan string, 1)}, done: make(chan struct{})}
 	s.cmd.Env = append(os.Environ(),
 		"TXSVC_LISTEN=127.0.0.1:0", "TXSVC_DRAIN_DELAY=0s", "TXSVC_DATABASE_URL="+e.databaseURL, "TXSVC_NAMESERVERS="+strings.Join(e.nameservers, ","),
-		"TXSVC_ROCKETMQ_GROUP="+e.group, "TXSVC_CONFIG="+e.config, "TXSVC_ROCKETMQ_TRANSPORT="+e.transport, "GORACE=halt_on_error=1")
+		"TXSVC_ROCKETMQ_GROUP="+e.group, "TXSVC_CONFIG="+e.config, "TXSVC_ROCKETMQ_TRANSPORT="+e.transport, "GORACE=halt_on_error=1",
+		"TXSVC_TEST_TIMING="+e.timing)
 	s.cmd.Env = append(s.cmd.Env, extra...)
 	s.cmd.Stderr = s.log
+	// Linux shares the cores among sessions, and each server of the stack has its own. An orphan ends when it logs to the closed pipe.
+	s.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := s.cmd.Start(); err != nil {
 		e.t.Fatal(err)
 	}

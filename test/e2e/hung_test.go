@@ -17,6 +17,7 @@ func TestHungTransactionsLeaveRoom(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
 	const before = 5
+	e.timing += shortLease
 	e.dieCommitted(before)
 	s := e.start().ready()
 	release := e.hold("k")

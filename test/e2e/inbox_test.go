@@ -107,15 +107,19 @@ func (e *env) consumeInto(t *testing.T, s *service, name, binary string, program
 			id, name+"-"+customer, name+"-"+customer, amount), http.StatusCreated)
 		posted++
 	}
-	consumer := start()
+	consumer, noted := start(), 0
 	defer func() { kill(consumer) }()
 	for n := range each {
 		for c := range customers {
 			post(fmt.Sprint("c", c), n, 100)
 		}
-		await("messages noted", `SELECT count(*) FROM inbox`, posted/2)
-		kill(consumer) // at a random moment
-		consumer = start()
+		if n%2 == 1 {
+			// Kill only a consumer that works. If one dies while it registers, the broker can list it for two more minutes, and
+			// gives its successor only half of the queues.
+			await("messages noted", `SELECT count(*) FROM inbox`, noted+1)
+			kill(consumer)
+			noted, consumer = count(`SELECT count(*) FROM inbox`), start()
+		}
 	}
 	post("c0", each, 600_000) // the table does not allow this amount
 	post("c0", each+1, 100)   // has to wait behind the failing order of its key

@@ -40,6 +40,9 @@ func TestKilledAt(t *testing.T) {
 				}
 				e := open(t)
 				e.transport = transport
+				if tc.point != "end-sent" { // one case has the real lease
+					e.timing += shortLease
+				}
 				s := e.start(fmt.Sprintf("TXSVC_FAILPOINT=%s@%d", tc.point, inFlight)).ready()
 				var wg sync.WaitGroup
 				for i := range inFlight {

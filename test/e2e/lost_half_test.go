@@ -32,6 +32,7 @@ func TestHalfMessageGone(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
 	const count = 10
+	e.timing += shortLease
 	e.dieCommitted(count)
 	// Point the rows at offsets without a message. To the service, this looks like a broker that has lost its store.
 	if _, err := e.db.Exec(context.Background(), `UPDATE txsvc.transactions SET commit_log_offset = commit_log_offset + 1000000000000`); err != nil {
@@ -65,6 +66,7 @@ func TestHalfMessageReplaced(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
 	const count = 10
+	e.timing += shortLease
 	e.dieCommitted(count)
 	if _, err := e.db.Exec(context.Background(), `WITH pairs AS (
 			SELECT id, commit_log_offset c, queue_offset q, lead(id, 1, (SELECT min(id) FROM txsvc.transactions)) OVER (ORDER BY id) AS next
@@ -84,8 +86,9 @@ func TestHalfMessageDiscarded(t *testing.T) {
 	t.Parallel()
 	once := maps.Clone(impatient)
 	once["transactionCheckMax"] = "1"
-	e, _ := newPrivateEnv(t, devstack.Options{BrokerConfig: once})
+	e, _ := newLentEnv(t, devstack.Options{BrokerConfig: once})
 	const count = 10
+	e.timing += shortLease
 	e.dieCommitted(count)
 	await.Success(t, 60*time.Second, func() error { // the broker moves half messages to this topic when it gives up its check-backs
 		given, err := e.mq.Reader().MaxOffset(context.Background(), devstack.BrokerName(0), "TRANS_CHECK_MAX_TIME_TOPIC", 0)

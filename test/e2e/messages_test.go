@@ -76,7 +76,9 @@ func (e *env) all(want int) map[string][]remoting.Message {
 		}
 		total := 0
 		for _, copies := range found {
-			total += len(copies)
+			if total += len(copies); e.copies { // behind a proxy, a send that timed out is repeated
+				total -= len(copies) - 1
+			}
 		}
 		if total != want {
 			return fmt.Errorf("%d messages are visible, want %d", total, want)

@@ -57,7 +57,7 @@ func (w *world) prepareProxied(ctx context.Context) error {
 		return err
 	}
 	var err error
-	if w.proxiedDB, err = w.openPool(ctx, inProxiedDatabase(w.databaseURL), tables(proxiedKinds[:1])); err != nil {
+	if w.proxiedDB, err = w.openPool(ctx, inProxiedDatabase(w.eitherURL), tables(proxiedKinds[:1])); err != nil {
 		return err
 	}
 	route, err := w.mq.RefreshRoute(ctx, proxiedTopic)

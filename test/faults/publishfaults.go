@@ -31,7 +31,7 @@ func (w *world) publish(ctx context.Context, load verify.PublishLoad) publishRes
 	load.KeysMove = w.retires
 	options := w.verifyOptions()
 	options.Settle *= 3 // this check waits once, from the end of the load on; that of requests begins later, and waits twice
-	report, err := verify.Publish(ctx, w.verifyStack(nil, w.databaseURL+"&application_name="+loadName), load, options)
+	report, err := verify.Publish(ctx, w.verifyStack(nil, w.eitherURL+"&application_name="+loadName), load, options)
 	return publishResult{report, err}
 }
 

@@ -54,7 +54,7 @@ func newTrial(ctx context.Context, w *world, o Options, number int) (t *trial, e
 	}
 	options := w.verifyOptions()
 	options.Journal = filepath.Join(w.dir, fmt.Sprintf("round-%d.journal", number))
-	if t.direct, err = verify.Start(ctx, w.verifyStack(w.urls(), w.databaseURL), load, options); err != nil {
+	if t.direct, err = verify.Start(ctx, w.verifyStack(w.urls(), w.eitherURL), load, options); err != nil {
 		return nil, fmt.Errorf("preparing the load: %w", err)
 	}
 	t.publishing = publishLoad(load.Run, load.Seed, steadySessions)
@@ -68,7 +68,7 @@ func newTrial(ctx context.Context, w *world, o Options, number int) (t *trial, e
 	})
 	options.Excuses.SentAgain = func(id string) int { return copies().sentAgain[id] }
 	options.Excuses.Strayed = func(id string) int { return copies().strayed[id] }
-	if t.proxied, err = verify.Start(ctx, w.verifyStack([]string{w.proxied.url()}, inProxiedDatabase(w.databaseURL)), load, options); err != nil {
+	if t.proxied, err = verify.Start(ctx, w.verifyStack([]string{w.proxied.url()}, inProxiedDatabase(w.eitherURL)), load, options); err != nil {
 		return nil, errors.Join(fmt.Errorf("preparing the load behind the proxy: %w", err), t.direct.Close())
 	}
 	return t, nil

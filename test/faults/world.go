@@ -39,7 +39,7 @@ type world struct {
 	disk          *smallDisk        // the disk of the second broker; nil if it is not possible or not needed
 	primary       *rig.Server       // the database server that accepts writes
 	standby       *rig.Server       // runs only during the faults of standbys
-	databaseURL   string            // leads to the server that accepts writes
+	eitherURL     string            // leads to the server that accepts writes
 	firstDatabase string            // address of the server that accepts writes at the start
 	proxy         *rig.Proxy        // RocketMQ's proxy, in front of all brokers
 	slave         *devstack.Process // runs only during slaveComesAndGoes
@@ -160,7 +160,7 @@ func (w *world) startStack(ctx context.Context, o Options) error {
 		}
 	}
 	if w.primary, w.standby, err = rig.Servers(w.stack); err == nil {
-		w.databaseURL, w.firstDatabase = rig.EitherURL(w.primary, w.standby), w.primary.Addr()
+		w.eitherURL, w.firstDatabase = rig.EitherURL(w.primary, w.standby), w.primary.Addr()
 	}
 	return err
 }
@@ -170,7 +170,7 @@ func (w *world) prepareStack(ctx context.Context) error {
 		return err
 	}
 	var err error
-	if w.db, err = w.openPool(ctx, w.databaseURL, tables(kinds)+shopTables); err != nil {
+	if w.db, err = w.openPool(ctx, w.eitherURL, tables(kinds)+shopTables); err != nil {
 		return err
 	}
 	if w.mq, err = w.connect(ctx, readerGroup); err != nil {

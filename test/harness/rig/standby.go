@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 
@@ -53,6 +54,12 @@ func EitherURL(one, other *Server) string {
 
 // Addr returns the server's host and port.
 func (v *Server) Addr() string { return v.url.Host }
+
+// Port returns the server's port on 127.0.0.1.
+func (v *Server) Port() int {
+	port, _ := strconv.Atoi(v.url.Port())
+	return port
+}
 
 // DatabaseURL returns the URL of the database txsvc on this server, with its password.
 func (v *Server) DatabaseURL() string { return v.url.String() }

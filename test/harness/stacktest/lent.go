@@ -20,8 +20,8 @@ type lendable struct {
 	release func()
 }
 
-// idleMost is the number of stacks that may wait for another test. Each needs a tenth of a core while it waits.
-const idleMost = 3
+// idleMost is the number of stacks that may wait for another test. Each needs half a gigabyte of memory.
+const idleMost = 5
 
 // lent has the stacks that no test is using, the one that has waited longest first. They end with the test binary.
 var lent struct {
@@ -39,12 +39,16 @@ func Lent(tb testing.TB, o devstack.Options) (s *devstack.Stack, databaseURL str
 	name := newName("test_")
 	tb.Cleanup(func() {
 		if !tb.Failed() && l.whole(name) {
+			l.rest()
 			l = giveBack(l)
 		}
 		if l.release != nil {
 			l.release()
 		}
 	})
+	if err := l.stack.Heal(tb.Context()); err != nil {
+		tb.Fatal(err)
+	}
 	exec(tb, tb.Context(), l.stack.DatabaseURL(), "create database "+name+" template template0")
 	u, err := url.Parse(l.stack.DatabaseURL())
 	if err != nil {
@@ -95,6 +99,15 @@ func (l lendable) whole(database string) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	return l.stack.Heal(ctx) == nil && execute(ctx, l.stack.DatabaseURL(), "drop database "+database+" with (force)") == nil
+}
+
+// rest pauses the brokers until the next test, because an idle broker needs a twentieth of a core. Slaves would lose their masters.
+func (l lendable) rest() {
+	if o := l.stack.Options(); !o.Slaves && !o.DatabaseOnly {
+		for i := range o.Brokers {
+			l.stack.Broker(i).Pause()
+		}
+	}
 }
 
 func releaseLent() {

@@ -13,10 +13,12 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"net/url"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -160,9 +162,12 @@ func StartTemporary(ctx context.Context, o devstack.Options) (s *devstack.Stack,
 		remove = func() { _ = os.RemoveAll(dir) }
 	}
 	o.PostgresConfig, o.BrokerConfig = merged(postgresDefaults, o.PostgresConfig), merged(brokerDefaults, o.BrokerConfig)
-	if o.JavaOptions == nil {
-		o.JavaOptions = []string{"-XX:TieredStopAtLevel=1"}
+	logging := filepath.Join(o.Dir, "logback.xml")
+	if err := errors.Join(os.MkdirAll(o.Dir, 0o700), os.WriteFile(logging, []byte(errorsOnly), 0o600)); err != nil {
+		remove()
+		return nil, nil, err
 	}
+	o.JavaOptions = append([]string{"-XX:TieredStopAtLevel=1", "-Drmq.logback.configurationFile=" + logging}, o.JavaOptions...)
 	o.ClassArchive, o.NoTimers, o.TimerSlack = true, true, cmp.Or(o.TimerSlack, timerSlack)
 	s, err = devstack.Start(ctx, o)
 	if err != nil {
@@ -172,8 +177,14 @@ func StartTemporary(ctx context.Context, o devstack.Options) (s *devstack.Stack,
 	return s, func() { s.Kill(); remove() }, nil
 }
 
+// errorsOnly replaces RocketMQ's twenty log files, which take a fifth of a server's start.
+const errorsOnly = `<configuration>
+  <appender name="out" class="org.apache.rocketmq.logging.ch.qos.logback.core.ConsoleAppender"><encoder><pattern>%d %c - %m%n</pattern></encoder></appender>
+  <root level="ERROR"><appender-ref ref="out"/></root>
+</configuration>`
+
 // timerSlack is how late the kernel may fire the timers of brokers. Idle brokers then wake up less often and use less CPU.
-const timerSlack = 10 * time.Millisecond
+const timerSlack = 25 * time.Millisecond
 
 // Private starts a stack for one test, which may break it. The stack ends with the test.
 func Private(tb testing.TB, o devstack.Options) *devstack.Stack {
