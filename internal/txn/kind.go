@@ -42,7 +42,7 @@ type External struct {
 }
 
 // Options say how a kind behaves. Package config sets them, and GET /v1/kinds shows them by their JSON names.
-// docs/architecture.md lists all places that a new option needs. Except in answers, the zero value of each option is its
+// CONTRIBUTING.md lists all places that a new option needs. Except in answers, the zero value of each option is its
 // default; see DefaultOptions.
 type Options struct {
 	Ordered    bool       `json:"ordered"`  // messages of one topic and shard key become visible in the order of their commits

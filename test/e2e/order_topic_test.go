@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -22,9 +23,12 @@ func TestOrderTopic(t *testing.T) {
 	stack := stacktest.Shared(t)
 	admin := func(args ...string) {
 		t.Helper()
-		if out, err := stack.MQAdmin(t.Context(), args...); err != nil {
-			t.Fatalf("%v\n%s", err, out)
-		}
+		await.Success(t, time.Minute, func() error { // mqadmin gives up after 5 s, and reports that only in its output
+			if out, err := stack.MQAdmin(t.Context(), args...); err != nil || !strings.Contains(out, "success") {
+				return fmt.Errorf("mqadmin %v: %v\n%s", args, err, out)
+			}
+			return nil
+		})
 	}
 	// This setting does not affect topics without an order configuration.
 	admin("updateNamesrvConfig", "-k", "orderMessageEnable", "-v", "true")
