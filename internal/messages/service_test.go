@@ -153,7 +153,7 @@ func TestAsyncKeepsOrder(t *testing.T) {
 // messages are accepted, and what happens to them.
 func TestBrokerStopped(t *testing.T) {
 	t.Parallel()
-	stack := stacktest.Private(t, devstack.Options{})
+	stack, _ := stacktest.Lent(t, devstack.Options{})
 	f := newFixture(t, stack.Nameservers(), selector.Spec{Type: selector.TypeRoundRobin}, func(c *messages.Config) {
 		c.Timing.AnswerWithin, c.MaxWaiting, c.MaxWaitingBytes, c.MaxInFlight = 2*time.Second, 100, 1<<20, 8
 	})
@@ -211,7 +211,7 @@ func TestBrokerStopped(t *testing.T) {
 // service stops.
 func TestBrokerGone(t *testing.T) {
 	t.Parallel()
-	stack := stacktest.Private(t, devstack.Options{})
+	stack, _ := stacktest.Lent(t, devstack.Options{})
 	config := func(c *messages.Config) { c.Timing.AsyncWithin, c.MaxWaitingBytes = 2*time.Second, 1<<20 }
 	f := newFixture(t, stack.Nameservers(), selector.Spec{Type: selector.Default}, config)
 	f.send(f.request("k", "before"))

@@ -264,7 +264,7 @@ func TestSize(t *testing.T) {
 // written never is.
 func TestPublishToAStoppedBroker(t *testing.T) {
 	t.Parallel()
-	stack := stacktest.Private(t, devstack.Options{})
+	stack, _ := stacktest.Lent(t, devstack.Options{})
 	f := newFixture(t, stack.Nameservers(), transportNative, nil)
 	f.publish(f.plain(0))
 	stack.Broker(0).Pause()

@@ -241,7 +241,18 @@ func MQAdmin(ctx context.Context, classpath string, nameservers []string, args .
 	return mqAdmin(ctx, classpath, nameservers, nil, args...)
 }
 
-func mqAdmin(ctx context.Context, classpath string, nameservers []string, homeFiles map[string]string, args ...string) (string, error) {
+// mqAdmin repeats a command whose first request timed out, as it does while a JVM starts on a busy machine.
+func mqAdmin(ctx context.Context, classpath string, nameservers []string, homeFiles map[string]string, args ...string) (out string, err error) {
+	for range 3 {
+		out, err = mqAdminOnce(ctx, classpath, nameservers, homeFiles, args...)
+		if !strings.Contains(out, "TimeoutException") && !strings.Contains(out, "RemotingConnectException") {
+			break
+		}
+	}
+	return out, err
+}
+
+func mqAdminOnce(ctx context.Context, classpath string, nameservers []string, homeFiles map[string]string, args ...string) (string, error) {
 	java, err := javaCommand()
 	if err != nil {
 		return "", fmt.Errorf("devstack: mqadmin needs Java: %w", err)
