@@ -26,10 +26,17 @@ linters:
       checks: [all, -QF1008, -ST1000]
     depguard:
       rules:
-        # The domain imports nothing of this module, and neither does the Go client.
+        # Of this module, the domain imports only the pauses.
         domain:
           list-mode: lax
-          files: ["**/internal/txn/*.go", "**/client/*.go", "!$test"]
+          files: ["**/internal/txn/*.go", "!$test"]
+          allow: [github.com/txsvc/txsvc/internal/util/pause]
+          deny:
+            - pkg: github.com/txsvc/txsvc
+        # The Go client imports nothing of this module.
+        client:
+          list-mode: lax
+          files: ["**/client/*.go", "!$test"]
           deny:
             - pkg: github.com/txsvc/txsvc
         # The core reaches databases, brokers and clients only through its own interfaces.

@@ -47,14 +47,14 @@ func newDeliveries(mq *rocketmq.Client, timing txn.Timing, log *slog.Logger) *de
 
 // whileOpen gathers evidence while a delivery is open.
 func (ds *deliveries) whileOpen(gather func(context.Context)) {
-	for pause.For(ds.ctx, ds.timing.ProbeEvery) {
+	pause.Later(ds.ctx, ds.timing.ProbeEvery, func(ctx context.Context) {
 		ds.mu.Lock()
 		needed := len(ds.open) > 0
 		ds.mu.Unlock()
 		if needed {
-			gather(ds.ctx)
+			gather(ctx)
 		}
-	}
+	})
 }
 
 func (ds *deliveries) rollBack(ctx context.Context, half txn.Half) {

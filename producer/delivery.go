@@ -36,7 +36,8 @@ var errWaiting = errors.New("earlier requests about the message may still be exe
 // run tries until the message is visible, or ctx ends.
 func (d *delivery) run(ctx context.Context) {
 	timing := &d.all.timing
-	for backoff := timing.FirstBackoff; ; {
+	backoff := pause.Backoff{First: timing.FirstBackoff, Most: timing.LongestBackoff}
+	for failures := 0; ; {
 		d.takeCopy()
 		err := d.try(ctx)
 		wait := timing.ProbeEvery
@@ -45,7 +46,8 @@ func (d *delivery) run(ctx context.Context) {
 			return
 		case !errors.Is(err, errWaiting) && txn.ReasonOf(err) != txn.ReasonSearching:
 			d.all.log.WarnContext(ctx, "delivery not confirmed; it is tried again", "message_id", d.message.UniqKey, "error", err)
-			wait, backoff = backoff, min(2*backoff, timing.LongestBackoff)
+			wait = backoff.After(failures)
+			failures++
 		}
 		if !pause.For(ctx, wait) {
 			return

@@ -6,9 +6,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/server"
-
 	"github.com/txsvc/txsvc/internal/config"
+	"github.com/txsvc/txsvc/internal/server"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // lookEvery is the pause between two polls of the configuration file.
@@ -19,26 +19,18 @@ const lookEvery = 500 * time.Millisecond
 func (c *devCommand) watch(ctx context.Context) <-chan os.Signal {
 	changes := make(chan os.Signal, 1)
 	used, _ := digestOf(c.Config) // the content that the service has just loaded
-	go func() {
-		ticker := time.NewTicker(lookEvery)
-		defer ticker.Stop()
-		for before := used; ; {
+	before := used
+	go pause.Later(ctx, lookEvery, func(context.Context) {
+		now, err := digestOf(c.Config)
+		if err == nil && now == before && now != used {
+			used = now
 			select {
-			case <-ctx.Done():
-				return
-			case <-ticker.C:
+			case changes <- syscall.SIGHUP: // the same signal that makes serve reload
+			default: // a reload is already due, and will read the latest content
 			}
-			now, err := digestOf(c.Config)
-			if err == nil && now == before && now != used {
-				used = now
-				select {
-				case changes <- syscall.SIGHUP: // the same signal that makes serve reload
-				default: // a reload is already due, and will read the latest content
-				}
-			}
-			before = now
 		}
-	}()
+		before = now
+	})
 	return changes
 }
 

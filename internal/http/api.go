@@ -127,6 +127,7 @@ func New(config Config) (http.Handler, error) {
 	}
 	a.bodies.within = config.Timing.BodyWithin
 	registerBodies(config.Registerer, &a.bodies)
+	a.refusals.logs.Interval = time.Second
 	a.refused = newRefused(config.Registerer)
 	a.recordings = access.NewLimiter(recordedRefusals)
 	a.loads.transactions = load{use: access.UseBegin, full: config.Overload.Transactions}

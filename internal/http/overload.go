@@ -10,9 +10,11 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/time/rate"
 
 	"github.com/txsvc/txsvc/internal/auth/access"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // Overload refuses requests for which the service has no room, before their body is read. The zero value refuses
@@ -85,19 +87,19 @@ func newRefused(reg prometheus.Registerer) *prometheus.CounterVec {
 // refusals counts the requests that were refused as overloaded. It logs one record a second for all of them, because a
 // record for each would cost more than the refusal.
 type refusals struct {
-	count  atomic.Int64
-	logged atomic.Int64 // when the last record was written, as Unix time in seconds
+	count atomic.Int64
+	logs  rate.Sometimes
 }
 
 // note counts a refused request. If the last record is at least a second old, it writes one for all requests since
 // then.
 func (f *refusals) note(ctx context.Context, log *slog.Logger, status int) {
-	count, now, last := f.count.Add(1), time.Now().Unix(), f.logged.Load()
-	if now <= last || !f.logged.CompareAndSwap(last, now) {
-		return
+	f.count.Add(1)
+	due := false
+	f.logs.Do(func() { due = true }) // Do holds a lock, and a slow log must not hold up other refusals
+	if due {
+		log.WarnContext(context.WithoutCancel(ctx), "requests refused as overloaded", "count", f.count.Swap(0), "status", status)
 	}
-	f.count.Add(-count)
-	log.WarnContext(context.WithoutCancel(ctx), "requests refused as overloaded", "count", count, "status", status)
 }
 
 // isRefusal reports whether a request was refused only because of too much load.
@@ -137,10 +139,5 @@ func (h *holder) hold(ctx context.Context) {
 		return
 	}
 	h.owed.Add(-promptCost)
-	timer := time.NewTimer(holdFor + rand.N(holdFor))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
+	pause.For(ctx, holdFor+rand.N(holdFor))
 }

@@ -13,11 +13,8 @@ import (
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
-// The pauses between two tries of a message that was certainly not sent.
-const (
-	firstRetry = 50 * time.Millisecond
-	maxRetry   = 2 * time.Second
-)
+// retryPauses are the pauses between tries of a message that was certainly not sent.
+var retryPauses = pause.Backoff{First: 50 * time.Millisecond, Most: 2 * time.Second}
 
 // perMessage is roughly how many bytes of memory a waiting message takes besides its content.
 const perMessage = 512
@@ -112,14 +109,14 @@ func (b *backlogs) work(at target) {
 // answer, and its outcome would be unknown, too.
 func (b *backlogs) awaitLife(broker string) {
 	limit := time.Now().Add(b.config.Timing.AsyncWithin)
-	for next := firstRetry; b.ctx.Err() == nil && time.Now().Before(limit); next = min(2*next, maxRetry) {
+	for tries := 0; b.ctx.Err() == nil && time.Now().Before(limit); tries++ {
 		ctx, cancel := context.WithTimeout(b.ctx, b.config.Timing.AnswerWithin)
 		err := b.broker.Probe(ctx, broker)
 		cancel()
 		if err == nil {
 			return
 		}
-		pause.For(b.ctx, pause.About(next))
+		pause.For(b.ctx, pause.About(retryPauses.After(tries)))
 	}
 }
 
@@ -140,7 +137,7 @@ func (b *backlogs) next(at target) *job {
 // send tries until the broker has stored or refused the messages, or may have stored them, or until they expire. Messages
 // that have already expired are tried once.
 func (b *backlogs) send(j *job) (txn.SendStatus, error) {
-	for next := firstRetry; ; next = min(2*next, maxRetry) {
+	for tries := 0; ; tries++ {
 		if b.ctx.Err() != nil {
 			return "", &txn.SendError{Outcome: txn.Unsent, Reason: txn.ReasonUnreachable, Words: "the service stopped", Cause: b.ctx.Err()}
 		}
@@ -148,7 +145,7 @@ func (b *backlogs) send(j *job) (txn.SendStatus, error) {
 		if !txn.IsUnsent(err) {
 			return status, err
 		}
-		wait := pause.About(next)
+		wait := pause.About(retryPauses.After(tries))
 		if time.Until(j.expires) < wait {
 			return "", err
 		}

@@ -15,13 +15,11 @@ import (
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
-const (
-	// refusalsInRow is the number of consecutive refusals after which the breaker opens.
-	refusalsInRow = 3
-	// The shortest and the longest pause between two trials: half messages that test whether a broker stores messages again.
-	firstTrialPause = 100 * time.Millisecond
-	maxTrialPause   = 2 * time.Second
-)
+// refusalsInRow is the number of consecutive refusals after which the breaker opens.
+const refusalsInRow = 3
+
+// trialPauses are the pauses between trials: half messages that test whether a broker stores messages again.
+var trialPauses = pause.Backoff{First: 100 * time.Millisecond, Most: 2 * time.Second}
 
 // breaker stops half messages to a broker that does not store them, or stores them less safely than it is configured to. An
 // example is a master whose slave is away: each half message waits for the timeout, although the broker answers everything else
@@ -195,7 +193,7 @@ func (s *Sender) startTrials(b *breaker, m *txn.Message, why *txn.SendError) {
 // tryAgain sends trials until the breaker closes.
 func (s *Sender) tryAgain(b *breaker, m txn.Message) {
 	began := time.Now()
-	for wait := firstTrialPause; pause.For(s.ctx, pause.About(wait)) && !b.isClosed(); wait = min(2*wait, maxTrialPause) {
+	for trials := 0; pause.For(s.ctx, pause.About(trialPauses.After(trials))) && !b.isClosed(); trials++ {
 		if !slices.Contains(s.Brokers(), b.broker) || s.try(b, m) { // a broker that no name server lists gets no more messages
 			b.close()
 		}

@@ -17,8 +17,8 @@ import (
 // NoRival is the offset that stands for "no claim of another owner".
 const NoRival = -1
 
-// claimPause is the first pause before the index is asked again for a new claim; it doubles.
-const claimPause = 2 * time.Millisecond
+// claimPauses are the pauses before the index is asked again for a new claim.
+var claimPauses = pause.Backoff{First: 2 * time.Millisecond, Most: 2 * time.Second}
 
 func claimKey(m *txn.Message) string { return "CLAIM" + m.UniqKey }
 
@@ -38,7 +38,7 @@ func (c *Client) Claim(ctx context.Context, m txn.Message, owner string) (rival 
 		return NoRival, err
 	}
 	_ = c.takeBack(ctx, own) // if this fails, a check-back rolls the claim back
-	for wait := claimPause; ; wait *= 2 {
+	for asked := 0; ; asked++ {
 		claims, err := c.halves(ctx, own.Broker, own.UniqKey, own.CommitLogOffset, time.Time{})
 		if err != nil {
 			return NoRival, questionError(err, "looking for claims on the message")
@@ -53,7 +53,7 @@ func (c *Client) Claim(ctx context.Context, m txn.Message, owner string) (rival 
 		if indexed {
 			return newestRival(earlier, owner), nil
 		}
-		if !pause.For(ctx, wait) {
+		if !pause.For(ctx, claimPauses.After(asked)) {
 			return NoRival, questionError(errors.New("the broker's index does not show it"), "claiming the message")
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // Config has the settings of a client. Nameservers, Group and Timing are required.
@@ -87,7 +88,7 @@ func (c *Client) Start(ctx context.Context, topics []string, handle CheckbackHan
 		return nil
 	}
 	c.Follow(ctx, topics)
-	c.background(c.followRights)
+	c.background(func() { pause.Later(c.ctx, lookForBrokers, c.testRights) })
 	return nil
 }
 

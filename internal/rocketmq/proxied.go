@@ -15,6 +15,7 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // Proxied reaches a cluster through a RocketMQ 5 proxy. Unlike [Client], it has no half messages, and cannot find out whether a
@@ -52,7 +53,7 @@ func (p *Proxied) Start(ctx context.Context, topics []string, _ CheckbackHandler
 	p.Follow(ctx, topics)
 	following, stop := context.WithCancel(context.WithoutCancel(ctx))
 	p.stop = stop
-	p.loops.Go(func() { p.follow(following) })
+	p.loops.Go(func() { pause.Later(following, proxiedRouteEvery, p.refreshAll) })
 	return nil
 }
 

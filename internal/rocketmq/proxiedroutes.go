@@ -10,7 +10,6 @@ import (
 
 	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // proxiedRouteEvery is the time between two refreshes of a topic's route.
@@ -25,17 +24,15 @@ type proxiedRoute struct {
 	watched time.Time     // since when queries have followed one another within watchGap
 }
 
-// follow refreshes the routes of the configured topics, and all other known ones, every proxiedRouteEvery, until ctx is done.
-func (p *Proxied) follow(ctx context.Context) {
-	for pause.For(ctx, proxiedRouteEvery) {
-		p.mu.RLock()
-		topics := slices.AppendSeq(slices.Clone(p.topics), maps.Keys(p.routes))
-		p.mu.RUnlock()
-		slices.Sort(topics)
-		for _, topic := range slices.Compact(topics) {
-			if err := p.Refresh(ctx, topic); err != nil {
-				p.log.DebugContext(ctx, "asking the proxy for a topic's queues", "topic", topic, "error", err)
-			}
+// refreshAll refreshes the routes of the configured topics, and all other known ones.
+func (p *Proxied) refreshAll(ctx context.Context) {
+	p.mu.RLock()
+	topics := slices.AppendSeq(slices.Clone(p.topics), maps.Keys(p.routes))
+	p.mu.RUnlock()
+	slices.Sort(topics)
+	for _, topic := range slices.Compact(topics) {
+		if err := p.Refresh(ctx, topic); err != nil {
+			p.log.DebugContext(ctx, "asking the proxy for a topic's queues", "topic", topic, "error", err)
 		}
 	}
 }

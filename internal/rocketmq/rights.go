@@ -12,7 +12,6 @@ import (
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 const (
@@ -44,13 +43,7 @@ type verdict struct {
 	fatal   bool // without these rights, the service cannot send messages
 }
 
-// followRights tests the rights on each new connection, and again where one was missing.
-func (c *Client) followRights() {
-	for pause.For(c.ctx, lookForBrokers) {
-		c.testRights(c.ctx)
-	}
-}
-
+// testRights tests the rights on each new connection, and again where one was missing.
 func (c *Client) testRights(ctx context.Context) {
 	for _, broker := range c.remote.Status().Brokers {
 		since, connected := c.remote.ConnectedSince(broker.Name)

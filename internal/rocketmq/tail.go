@@ -10,6 +10,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 const (
@@ -81,11 +82,7 @@ func (c *Client) tailQueue(ctx context.Context, topic string, q txn.Queue, offse
 		}
 		if err != nil {
 			c.log.WarnContext(ctx, "reading a queue", "queue", q.String(), "error", err)
-			select {
-			case <-ctx.Done():
-				return ctx.Err()
-			case <-time.After(tailRetry):
-			}
+			pause.For(ctx, tailRetry)
 			continue
 		}
 		for i := range result.Messages {

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // Broker is the part of RocketMQ that the router needs.
@@ -214,20 +216,11 @@ func (r *Router) Readable(topic string, q txn.Queue) bool { return r.broker.Read
 
 // Run keeps the live queues, the accepted queues and the retired brokers up to date until ctx is done.
 func (r *Router) Run(ctx context.Context) error {
-	watch, poll := time.NewTicker(watchEvery), time.NewTicker(r.config.Timing.AcceptedEvery)
-	defer watch.Stop()
-	defer poll.Stop()
-	r.poll(ctx)
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-watch.C:
-			r.watch(ctx)
-		case <-poll.C:
-			r.poll(ctx)
-		}
-	}
+	var watching sync.WaitGroup
+	watching.Go(func() { pause.Later(ctx, watchEvery, r.watch) })
+	pause.Every(ctx, r.config.Timing.AcceptedEvery, nil, r.poll)
+	watching.Wait()
+	return nil
 }
 
 // watch checks the live queues of all topics, so that changes show even without traffic. It updates the gauge of missing queues.

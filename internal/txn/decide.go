@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // This file decides prepared transactions. The participant, an operator or the expiry decides once, in the database; then
@@ -244,15 +246,12 @@ func (s *Service) secondDecision(ctx context.Context, who Author, d *Deciding) D
 	}
 }
 
-// The shortest and the longest pause between two polls of awaitDelivered. Each pause is twice the previous one.
-const (
-	firstWaitLook = 20 * time.Millisecond
-	lastWaitLook  = 250 * time.Millisecond
-)
+// deliveredPauses are the pauses between the polls of awaitDelivered.
+var deliveredPauses = pause.Backoff{First: 20 * time.Millisecond, Most: 250 * time.Millisecond}
 
 // awaitDelivered waits until all committed messages of the answers are visible, or until the deadline.
 func (s *Service) awaitDelivered(ctx context.Context, answers []DecisionAnswer, deadline time.Time) {
-	for look := firstWaitLook; ; look = min(2*look, lastWaitLook) {
+	for polls := 0; ; polls++ {
 		var g errgroup.Group
 		g.SetLimit(decisionsAtOnce)
 		waits := false
@@ -270,10 +269,11 @@ func (s *Service) awaitDelivered(ctx context.Context, answers []DecisionAnswer, 
 			})
 		}
 		_ = g.Wait()
-		if !waits || time.Now().Add(look).After(deadline) {
+		next := deliveredPauses.After(polls)
+		if !waits || time.Now().Add(next).After(deadline) {
 			return
 		}
-		time.Sleep(look)
+		time.Sleep(next)
 	}
 }
 

@@ -1,6 +1,6 @@
 // Package txn runs a transaction: one database transaction and one message that take effect together or not at all. It is
-// the domain of txsvc and has its kinds, transactions, half messages, states and errors. It imports no other package of
-// this module, and reaches the database, the broker and HTTP through the small interfaces in ports.go.
+// the domain of txsvc and has its kinds, transactions, half messages, states and errors. Of this module it imports only
+// package pause, and it reaches the database, the broker and HTTP through the small interfaces in ports.go.
 //
 // The diagram shows the steps of one attempt, and how the attempt ends when the process dies on the way. These steps are
 // not the states of a transaction in answers and rows (State):

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"log/slog"
 	"time"
+
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // Halves stores and ends the half messages of running transactions. The service and package producer both use it, and differ only
@@ -97,6 +99,9 @@ func (hs *Halves) RollBack(ctx context.Context, h Half, deadline time.Time) {
 // noMessage is passed to the tracer for steps that name no message.
 var noMessage Message
 
+// endPauses are the pauses before END_TRANSACTION is repeated.
+var endPauses = pause.Backoff{First: 10 * time.Millisecond, Most: 160 * time.Millisecond}
+
 // end ends a half message that was stored a moment ago. With transientStorePoolEnable, the broker moves a half message from its
 // own memory to the file every 200 ms by default. Until then it cannot read the half message and refuses to end it, as if it did
 // not have it. The broker looks for the half message before it does anything else, so a refused request has no effect, and end
@@ -104,14 +109,10 @@ var noMessage Message
 func (hs *Halves) end(ctx context.Context, h Half, d Decision, writeBefore time.Time) (err error) {
 	began := time.Now()
 	defer func() { hs.Metrics.Tracer.Step(ctx, &noMessage, "end", began, err) }()
-	for pause := hs.Timing.EndPause; ; pause = min(2*pause, hs.Timing.EndPauseMost) {
-		if err = hs.Broker.End(ctx, h, d, writeBefore); err == nil || ReasonOf(err) != ReasonHalfGone {
+	for tries := 0; ; tries++ {
+		err = hs.Broker.End(ctx, h, d, writeBefore)
+		if err == nil || ReasonOf(err) != ReasonHalfGone || !pause.For(ctx, endPauses.After(tries)) {
 			return err
-		}
-		select {
-		case <-ctx.Done():
-			return err
-		case <-time.After(pause):
 		}
 	}
 }

@@ -155,8 +155,8 @@ func (c *Client) Start(ctx context.Context) error {
 		return err
 	}
 	first, identified := make(chan struct{}), make(chan struct{})
-	c.loops.Go(func() { c.identifyLoop(identified) })
-	c.loops.Go(func() { c.refreshLoop(first) })
+	c.loops.Go(func() { c.identifyLoop(sync.OnceFunc(func() { close(identified) })) })
+	c.loops.Go(func() { c.refreshLoop(sync.OnceFunc(func() { close(first) })) })
 	c.loops.Go(c.reviveLoop)
 	if !waitFor(ctx, identified) || !waitFor(ctx, first) {
 		return nil

@@ -23,40 +23,34 @@ func (c *Client) refreshSoon() {
 	pause.Wake(c.refresh)
 }
 
-// refreshLoop refreshes the list of brokers, and the routes of all topics that a caller has ever asked for.
-func (c *Client) refreshLoop(first chan<- struct{}) {
-	for {
+// refreshLoop refreshes the list of brokers, and the routes of all topics that a caller has ever asked for. It calls refreshed
+// after each round, and when it ends.
+func (c *Client) refreshLoop(refreshed func()) {
+	defer refreshed()
+	pause.Loop(c.ctx, c.refresh, func(ctx context.Context) time.Duration {
 		wait := c.cfg.RefreshEvery*9/10 + rand.N(c.cfg.RefreshEvery/5+1)
 		if err := c.refreshAll(); err != nil {
 			wait = min(wait, retryDiscovery)
-			c.log.DebugContext(c.ctx, "refreshing brokers and routes", "err", err)
+			c.log.DebugContext(ctx, "refreshing brokers and routes", "err", err)
 		} else if len(c.names.disagreement()) > 0 { // probably a name server has just started, and is learning the brokers now
 			wait = min(wait, retryDisagreement)
 		}
-		if first != nil {
-			close(first)
-			first = nil
-		}
-		pause.For(c.ctx, minRefreshGap)
-		select {
-		case <-c.ctx.Done():
-			return
-		case <-c.refresh:
-		case <-time.After(wait):
-		}
-	}
+		refreshed()
+		pause.For(ctx, minRefreshGap)
+		return wait
+	})
 }
 
 // reviveLoop asks silent name servers whether they are back. If one answers, it triggers a refresh, because that server may know
 // more than the others.
 func (c *Client) reviveLoop() {
-	for pause.For(c.ctx, retryDiscovery) {
-		ctx, cancel := context.WithTimeout(c.ctx, c.cfg.ReplyTimeout)
+	pause.Later(c.ctx, retryDiscovery, func(ctx context.Context) {
+		ctx, cancel := context.WithTimeout(ctx, c.cfg.ReplyTimeout)
+		defer cancel()
 		if c.names.revive(ctx) {
 			c.refreshSoon()
 		}
-		cancel()
-	}
+	})
 }
 
 func (c *Client) refreshAll() error {

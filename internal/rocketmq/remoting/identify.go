@@ -71,14 +71,15 @@ func (n *nameservers) list() []Stranger {
 func (c *Client) Strangers() []Stranger { return c.names.list() }
 
 // identifyLoop keeps connecting to all name servers, whether or not requests need them. It checks each new connection, and so
-// also finds a proxy that has replaced a name server. It closes its channel after the first round.
-func (c *Client) identifyLoop(first chan<- struct{}) {
+// also finds a proxy that has replaced a name server. It calls identified after each round, and when it ends.
+func (c *Client) identifyLoop(identified func()) {
+	defer identified()
 	var before []Stranger
-	for {
+	pause.Loop(c.ctx, nil, func(ctx context.Context) time.Duration {
 		var all sync.WaitGroup
 		for _, addr := range c.names.addrs {
 			all.Go(func() {
-				ctx, cancel := context.WithTimeout(c.ctx, c.cfg.DialTimeout)
+				ctx, cancel := context.WithTimeout(ctx, c.cfg.DialTimeout)
 				defer cancel()
 				_, _ = c.names.conn(ctx, addr) // a failed connection is reported by whoever asks this server
 			})
@@ -87,17 +88,12 @@ func (c *Client) identifyLoop(first chan<- struct{}) {
 		now := c.names.list()
 		for _, s := range now {
 			if !slices.Contains(before, s) {
-				c.log.ErrorContext(c.ctx, "a server that is configured as a name server is none: no request is accepted until the setting names name servers only",
+				c.log.ErrorContext(ctx, "a server that is configured as a name server is none: no request is accepted until the setting names name servers only",
 					"addr", s.Addr, "position", s.Position, "err", s.Err)
 			}
 		}
 		before = now
-		if first != nil {
-			close(first)
-			first = nil
-		}
-		if !pause.For(c.ctx, pause.About(c.cfg.RefreshEvery)) {
-			return
-		}
-	}
+		identified()
+		return pause.About(c.cfg.RefreshEvery)
+	})
 }

@@ -12,12 +12,11 @@ import (
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
-// Times and limits of a link.
-const (
-	firstBackoff     = 100 * time.Millisecond
-	maxBackoff       = 2 * time.Second
-	missedHeartbeats = 3 // the connection is closed after this number of heartbeats in a row without an answer
-)
+// missedHeartbeats is the number of heartbeats in a row without an answer after which a connection is closed.
+const missedHeartbeats = 3
+
+// redialPauses are the pauses between attempts to connect.
+var redialPauses = pause.Backoff{First: 100 * time.Millisecond, Most: 2 * time.Second}
 
 // link keeps one master connected. It sends a heartbeat right after connecting and then at intervals. When the connection breaks,
 // it connects again, with growing pauses between the attempts.
@@ -60,10 +59,10 @@ func (l *link) run(ctx context.Context) {
 	defer close(l.done)
 	settle := sync.OnceFunc(func() { close(l.settled) })
 	defer settle()
-	for backoff := firstBackoff; ; backoff = min(2*backoff, maxBackoff) {
+	for failures := 0; ; failures++ {
 		c, err := dial(ctx, l.name, l.addr, l.opts)
 		if err == nil {
-			backoff = firstBackoff
+			failures = 0
 			err = l.serve(ctx, c, settle)
 		}
 		if ctx.Err() != nil {
@@ -71,7 +70,7 @@ func (l *link) run(ctx context.Context) {
 		}
 		l.note(ctx, err)
 		settle()
-		pause.For(ctx, pause.About(backoff))
+		pause.For(ctx, pause.About(redialPauses.After(failures)))
 	}
 }
 

@@ -49,11 +49,7 @@ func Open(name string, paths []string, use func(texts [][]byte) error, log *slog
 }
 
 // Run checks the files every second until ctx is done.
-func (f *Files) Run(ctx context.Context) {
-	for pause.For(ctx, every) {
-		f.look(ctx)
-	}
-}
+func (f *Files) Run(ctx context.Context) { pause.Later(ctx, every, f.look) }
 
 // Broken reports whether the current files cannot be used, so that an older version is still in use.
 func (f *Files) Broken() bool { return f.broken.Load() }
