@@ -100,7 +100,7 @@ func (d *delivery) look(ctx context.Context, m txn.Message) (visible bool, err e
 	if m.Queue.Broker != d.half.Broker {
 		first = txn.NoHalf
 	}
-	n, err := d.all.mq.Visible(ctx, m, first, d.began.Add(-timing.ClockSkew), indexed)
+	n, err := d.all.mq.Visible(ctx, m, first, d.began.Add(-txn.ClockSkew), indexed)
 	return n > 0, err
 }
 

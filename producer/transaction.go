@@ -160,8 +160,8 @@ func (p *Producer) rollBack(ctx context.Context, half txn.Half) {
 
 // sees asks the broker's index whether the message is visible. A negative answer proves nothing, because the commit may be on its way.
 func (p *Producer) sees(ctx context.Context, m txn.Message, first int64, began time.Time) bool {
-	ctx, cancel := context.WithTimeout(ctx, p.timing.SettingsWithin)
+	ctx, cancel := context.WithTimeout(ctx, p.timing.SlowAnswer)
 	defer cancel()
-	n, err := p.mq.Visible(ctx, m, first, began.Add(-p.timing.ClockSkew), true)
+	n, err := p.mq.Visible(ctx, m, first, began.Add(-txn.ClockSkew), true)
 	return err == nil && n > 0
 }

@@ -115,14 +115,14 @@ func TestParse(t *testing.T) {
 			},
 			"note": {
 				Kind: txn.Kind{
-					Name: "note", Destination: txn.Destination{Topic: "notes"}, Timeout: txn.DefaultTiming().LocalDefault,
+					Name: "note", Destination: txn.Destination{Topic: "notes"}, Timeout: txn.LocalDefault,
 					Options: txn.Options{Via: "half", Fallback: "outbox", Body: "payload", ResultLimit: 64 << 10},
 				},
 				Selector: selector.Spec{Type: "round_robin"}, Local: config.Local{SQL: []sqltext.Statement{insert, {Text: "select 1"}}},
 			},
 			"checked": {
 				Kind: txn.Kind{
-					Name: "checked", Destination: txn.Destination{Topic: "notes"}, Timeout: txn.DefaultTiming().LocalDefault,
+					Name: "checked", Destination: txn.Destination{Topic: "notes"}, Timeout: txn.LocalDefault,
 					Options: txn.Options{Via: "half", Fallback: "reject", Body: "payload", ResultLimit: 64 << 10},
 				},
 				Selector: selector.Spec{Type: "round_robin"},
@@ -137,7 +137,7 @@ func TestParse(t *testing.T) {
 			},
 			"notes_2.add-all": {
 				Kind: txn.Kind{
-					Name: "notes_2.add-all", Destination: txn.Destination{Topic: "notes"}, Timeout: txn.DefaultTiming().LocalDefault,
+					Name: "notes_2.add-all", Destination: txn.Destination{Topic: "notes"}, Timeout: txn.LocalDefault,
 					Options: txn.Options{Ordered: true, Via: "outbox", Fallback: "reject", Body: "result", ResultLimit: 64 << 10},
 				},
 				Selector: selector.Spec{Type: "hash"},

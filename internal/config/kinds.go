@@ -18,9 +18,6 @@ import (
 	"github.com/txsvc/txsvc/internal/util/nearest"
 )
 
-// timing has the default and the limits of a kind's timeout.
-var timing = txn.DefaultTiming()
-
 // Limits of a kind's immunity. More than an hour before the first check-back is probably a typing error.
 const (
 	minImmunity = time.Second
@@ -94,7 +91,7 @@ func (r *reader) kinds(f field, file *File) {
 }
 
 func (r *reader) kind(e entry) Kind {
-	kind := Kind{Kind: txn.Kind{Name: e.name, Timeout: timing.LocalDefault, Options: txn.DefaultOptions()}}
+	kind := Kind{Kind: txn.Kind{Name: e.name, Timeout: txn.LocalDefault, Options: txn.DefaultOptions()}}
 	entries, ok := r.entries(e.field)
 	if !ok {
 		return kind
@@ -116,7 +113,7 @@ func (r *reader) kind(e entry) Kind {
 		"fallback": func(f field) { kind.Fallback = choice(r, f, txn.FallbackReject, txn.FallbackOutbox) },
 		"immunity": func(f field) { kind.Immunity = r.duration(f, minImmunity, maxImmunity, time.Second) },
 		"timeout": func(f field) {
-			kind.Timeout, timeout = r.duration(f, timing.LocalLeast, timing.LocalMost, time.Millisecond), f
+			kind.Timeout, timeout = r.duration(f, txn.LocalLeast, txn.LocalMost, time.Millisecond), f
 		},
 		"body":         func(f field) { kind.Body, body = choice(r, f, txn.BodyPayload, txn.BodyResult), f },
 		"keep_body":    func(f field) { kind.RetainBody = r.bool(f) },
@@ -189,7 +186,7 @@ func (r *reader) local(f field, kind *Kind) Local {
 		"sql":          func(f field) { r.sql(f, &local) },
 		"external":     func(f field) { local.External = r.external(f, kind) },
 		"isolation":    func(f field) { local.Isolation = choice(r, f, "read committed", "repeatable read", "serializable") },
-		"lock_timeout": func(f field) { local.LockTimeout = r.duration(f, time.Millisecond, timing.LocalMost, time.Millisecond) },
+		"lock_timeout": func(f field) { local.LockTimeout = r.duration(f, time.Millisecond, txn.LocalMost, time.Millisecond) },
 		"errors":       func(f field) { local.Answers = r.answers(f) },
 		"public_hints": func(f field) { local.PublicHints = r.bool(f) },
 	})

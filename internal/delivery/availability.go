@@ -81,7 +81,7 @@ func (a *availability) backOff(g txn.Group, busy bool) time.Duration {
 	case busy:
 		p.until = now.Add(busyPause)
 	default:
-		p.until = now.Add(pause.Backoff{First: a.timing.FirstBackoff, Most: a.timing.TopicBackoff}.After(p.failures))
+		p.until = now.Add(pause.Backoff{First: a.timing.FirstBackoff, Most: a.timing.TopicBackoff()}.After(p.failures))
 		p.failures++
 	}
 	return time.Until(p.until).Round(time.Millisecond)

@@ -102,7 +102,7 @@ func TestRecount(t *testing.T) {
 		d := s.courier
 		d.endHalf(t.Context(), c, byResolver)
 		w.log, w.copies = nil, map[string]int{"1": 3}
-		time.Sleep(timing.RecountAfter - 1)
+		time.Sleep(timing.RecountAfter() - 1)
 		d.recountDue(t.Context())
 		w.want(t)
 		time.Sleep(time.Nanosecond)

@@ -90,7 +90,7 @@ func (d *courier) find(ctx context.Context, c txn.Claim, by string, p proof) fat
 	switch {
 	case txn.ReasonOf(err) == txn.ReasonSearching: // nothing was sent, so the next claim can use the same evidence
 		d.goals.remember(c, p.goal)
-		d.giveBack(ctx, []txn.Claim{c}, d.timing.SearchPause, err)
+		d.giveBack(ctx, []txn.Claim{c}, d.timing.SearchPause(), err)
 		return postponed
 	case err != nil:
 		d.failed(ctx, c, by, err)
@@ -108,7 +108,7 @@ func (d *courier) find(ctx context.Context, c txn.Claim, by string, p proof) fat
 
 // copies counts the visible copies of a claim's message.
 func (d *courier) copies(ctx context.Context, c txn.Claim, indexed bool) (int, error) {
-	return d.Index.Visible(ctx, c.Message, c.First, c.CreatedAt.Add(-d.timing.ClockSkew), indexed)
+	return d.Index.Visible(ctx, c.Message, c.First, c.CreatedAt.Add(-txn.ClockSkew), indexed)
 }
 
 // goalsKept bounds the memory for goals. When it is full, all are forgotten, and their rows wait a little longer.

@@ -11,7 +11,7 @@ import (
 // has none. A message is refused only if the selector finds the message itself invalid; after any other error, it waits. route returns
 // false if the whole topic has no queue now.
 func (s *publisher) route(ctx context.Context, topic string, all []txn.Publication) (open bool) {
-	ctx, cancel := context.WithTimeout(ctx, s.timing.RouteWithin)
+	ctx, cancel := context.WithTimeout(ctx, s.timing.ReplyWithin)
 	defer cancel()
 	defer s.stalls.end(topic, all)
 	d := s.topics[topic].Destination

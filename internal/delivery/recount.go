@@ -41,7 +41,7 @@ func (d *courier) recount(c txn.Claim) {
 	d.recounts.mu.Lock()
 	defer d.recounts.mu.Unlock()
 	if d.Index != nil && len(d.recounts.list) < recountsKept {
-		d.recounts.list = append(d.recounts.list, recount{c, time.Now().Add(d.timing.RecountAfter)})
+		d.recounts.list = append(d.recounts.list, recount{c, time.Now().Add(d.timing.RecountAfter())})
 	}
 }
 

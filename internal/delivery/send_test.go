@@ -138,8 +138,8 @@ func TestBackOffGrows(t *testing.T) {
 		for range 20 {
 			time.Sleep(a.backOff(g, false) + 1)
 		}
-		if got := a.backOff(g, false); got != timing.TopicBackoff {
-			t.Errorf("got a pause of %s after many failures, want %s", got, timing.TopicBackoff)
+		if got := a.backOff(g, false); got != timing.TopicBackoff() {
+			t.Errorf("got a pause of %s after many failures, want %s", got, timing.TopicBackoff())
 		}
 		a.reopen(g)
 		for range 3 {

@@ -254,7 +254,7 @@ func Serves(checks []Check) bool {
 }
 
 func (a *api) ready(w http.ResponseWriter, r *http.Request) error {
-	ctx, cancel := context.WithTimeout(r.Context(), a.Timing.ReadyWithin)
+	ctx, cancel := context.WithTimeout(r.Context(), a.Timing.ConnectWithin)
 	defer cancel()
 	answer, status := readyJSON{Status: "ready", Checks: a.Readiness.Ready(ctx)}, http.StatusOK
 	if a.stopping() {

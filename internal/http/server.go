@@ -46,7 +46,7 @@ func NewServer(handler http.Handler, transport Transport, log *slog.Logger, timi
 		Protocols: &protocols,
 		HTTP2: &http.HTTP2Config{
 			MaxConcurrentStreams: maxStreams, MaxReceiveBufferPerStream: streamBuffer, MaxReceiveBufferPerConnection: connectionBuffer,
-			SendPingTimeout: timing.IdleWithin / 2, PingTimeout: timing.AnswerSlack, // finds clients that are gone without closing the connection
+			SendPingTimeout: timing.IdleWithin / 2, PingTimeout: txn.AnswerSlack, // finds clients that are gone without closing the connection
 		},
 		ReadHeaderTimeout: timing.HeaderWithin,
 		ReadTimeout:       timing.AnswerBy(kinds),

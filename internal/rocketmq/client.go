@@ -50,7 +50,7 @@ type CheckbackHandler func(ctx context.Context, m txn.Message, h txn.Half)
 func New(c Config) (*Client, error) {
 	remote, err := remoting.New(remoting.Config{
 		Nameservers: c.Nameservers, Group: c.Group, AccessKey: c.AccessKey, SecretKey: c.SecretKey, TLS: c.TLS, Logger: c.Logger,
-		DialTimeout: c.Timing.DialWithin, ReplyTimeout: c.Timing.ReplyWithin, WriteTimeout: c.Timing.ArriveWithin, AckTimeout: c.Timing.ArriveWithin,
+		DialTimeout: c.Timing.ConnectWithin, ReplyTimeout: c.Timing.ReplyWithin, WriteTimeout: c.Timing.ArriveWithin, AckTimeout: c.Timing.ArriveWithin,
 		GatherReplies: c.GatherReplies,
 	})
 	if err != nil {

@@ -45,7 +45,7 @@ func (c *cluster) featuresOf(ctx context.Context, broker string) features {
 		return n
 	}
 	answer, _, _ := ns.asking.Do(broker, func() (any, error) {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.timing.SettingsWithin)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.timing.SlowAnswer)
 		defer cancel()
 		config, err := c.remote.Admin().BrokerConfig(ctx, broker)
 		if err != nil {

@@ -230,7 +230,7 @@ func (p *Proxied) shareOf(topic, broker string) (proxy.Share, bool) {
 // Removed implements delivery.Router. If a proxy does not list a broker, it does not say whether the broker is only down or
 // removed for good.
 func (p *Proxied) Removed(ctx context.Context, topic string, q txn.Queue) (bool, error) {
-	if known := p.known(topic); known == nil || time.Since(known.at) > p.timing.BelieveRoute {
+	if known := p.known(topic); known == nil || time.Since(known.at) > p.timing.RefreshAfter {
 		if err := p.Refresh(ctx, topic); err != nil {
 			return false, err
 		}

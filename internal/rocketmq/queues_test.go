@@ -182,7 +182,7 @@ func TestBrokersThatFail(t *testing.T) {
 		for range 3 {
 			began := time.Now()
 			removed, err := f.client.Removed(t.Context(), f.topic, txn.Queue{Broker: "broker-b", ID: 0})
-			if took := time.Since(began); removed || err != nil || took > 2*f.client.timing.AskRouteWithin {
+			if took := time.Since(began); removed || err != nil || took > 2*f.client.timing.RefreshWithin {
 				t.Errorf("without a name server: removed %t, %v, after %s", removed, err, took)
 			}
 		}

@@ -193,7 +193,7 @@ func (r *Routes) Removed(ctx context.Context, topic string, q txn.Queue) (bool, 
 		}
 		return r.lacks(ctx, topic, q)
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.timing.AskRouteWithin)
+	ctx, cancel := context.WithTimeout(ctx, r.timing.RefreshWithin)
 	defer cancel()
 	masters, err := r.remote.Masters(ctx)
 	if err != nil {
@@ -208,7 +208,7 @@ func (r *Routes) Removed(ctx context.Context, topic string, q txn.Queue) (bool, 
 // lacks asks the broker whether the queue is missing. Brokers older than RocketMQ 5 cannot answer this, so for them the name
 // servers' answer counts.
 func (r *Routes) lacks(ctx context.Context, topic string, q txn.Queue) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, r.timing.AskRouteWithin)
+	ctx, cancel := context.WithTimeout(ctx, r.timing.RefreshWithin)
 	defer cancel()
 	share, err := r.remote.Admin().TopicConfig(ctx, q.Broker, topic)
 	switch {
@@ -223,10 +223,10 @@ func (r *Routes) lacks(ctx context.Context, topic string, q txn.Queue) (bool, er
 // latest returns a recent route. If no name server answers, it returns the last known one.
 func (r *Routes) latest(ctx context.Context, topic string) (*remoting.Route, error) {
 	known := r.remote.KnownRoute(topic)
-	if known != nil && (time.Since(known.Fetched) < r.timing.BelieveRoute || r.remote.Status().NameserverErr != nil) {
+	if known != nil && (time.Since(known.Fetched) < r.timing.RefreshAfter || r.remote.Status().NameserverErr != nil) {
 		return known, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.timing.AskRouteWithin)
+	ctx, cancel := context.WithTimeout(ctx, r.timing.RefreshWithin)
 	defer cancel()
 	route, err := r.remote.RefreshRoute(ctx, topic)
 	if err != nil && known != nil && !remoting.IsCode(err, remoting.CodeTopicNotExist) {

@@ -61,7 +61,7 @@ func (c *cluster) compacted(ctx context.Context, at topicAt) bool {
 		return known.compacted
 	}
 	answer, _, _ := s.asking.Do(at.broker+" "+at.topic, func() (any, error) {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.timing.SettingsWithin)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.timing.SlowAnswer)
 		defer cancel()
 		config, err := c.remote.Admin().TopicConfig(ctx, at.broker, at.topic)
 		next := setting{config.Compacted(), time.Now().Add(believeSettings)}
@@ -79,7 +79,7 @@ func (c *cluster) compacted(ctx context.Context, at topicAt) bool {
 // MaxBody returns the size of the largest body that any broker takes, in bytes. It asks the brokers each time, because the setting
 // can change while they run. For a broker that does not tell, it returns the limit of the protocol.
 func (c *cluster) MaxBody(ctx context.Context) int {
-	ctx, cancel := context.WithTimeout(ctx, c.timing.SettingsWithin)
+	ctx, cancel := context.WithTimeout(ctx, c.timing.SlowAnswer)
 	defer cancel()
 	most := txn.MaxMessageSize
 	for _, broker := range c.Brokers() {

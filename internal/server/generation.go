@@ -105,7 +105,7 @@ func (p *process) generation(plan *Plan) (*generation, error) {
 	g.sender = newMessages(p.Settings, plan.topics, router, mq, metrics, g.registry, log)
 	g.places = sequences.New(store.DB, log)
 	g.ready = readiness{NewDependencies(store.DB, mq, router, kinds), g.deliveries, p.guard.Checks, &p.refusal}
-	g.readyShown = &readyMetrics{readiness: g.ready, within: timing.ReadyWithin, stopping: p.stopping}
+	g.readyShown = &readyMetrics{readiness: g.ready, within: timing.ConnectWithin, stopping: p.stopping}
 	g.registry.MustRegister(g.readyShown)
 	var err error
 	g.handler, err = http.New(http.Config{

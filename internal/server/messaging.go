@@ -37,7 +37,7 @@ func (c Cluster) Proxied(log *slog.Logger) (*rocketmq.Proxied, error) {
 	timing := txn.DefaultTiming()
 	conn, err := transport.New(transport.Config{
 		Address: c.Proxy, ClientID: "txsvc@" + remoting.UniqKey(), AccessKey: c.AccessKey, SecretKey: string(c.SecretKey), TLS: c.TLS(),
-		Dialer: remoting.NewDialer(timing.DialWithin, timing.ArriveWithin),
+		Dialer: remoting.NewDialer(timing.ConnectWithin, timing.ArriveWithin),
 	})
 	if err != nil {
 		return nil, err

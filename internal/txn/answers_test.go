@@ -65,7 +65,7 @@ func TestFollowersGiveUpAfterTheirLeader(t *testing.T) {
 		if e, _ := errors.AsType[*Error](follower.err); e.RetryAfter == 0 {
 			t.Error("it is not told when to try again")
 		}
-		if want := w.budget("ordered").Total() + w.timing.FollowSlack() - time.Second; follower.took != want {
+		if want := w.budget("ordered").Total() + followSlack - time.Second; follower.took != want {
 			t.Errorf("it followed for %s, want %s", follower.took, want)
 		}
 		close(release)
@@ -99,13 +99,13 @@ func TestFollowerLeads(t *testing.T) {
 		"while no half message can be stored": {func(w *world) {
 			tries := 0
 			w.sendHalf = func(context.Context, Message) (Half, error) {
-				if tries++; tries == w.timing.HalfTries {
+				if tries++; tries == halfTries {
 					w.sendHalf = nil
 				}
 				time.Sleep(time.Second)
 				return Half{}, unsent(ReasonUnreachable)
 			}
-		}, time.Second / 2, CodeBrokerUnavailable, DefaultTiming().HalfTries},
+		}, time.Second / 2, CodeBrokerUnavailable, halfTries},
 		"when it is late": {func(w *world) {
 			w.find = func(context.Context, string) (*Transaction, error) {
 				w.find = nil

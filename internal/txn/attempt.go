@@ -75,7 +75,7 @@ func (s *Service) submitOnce(ctx context.Context, r *submission) (*Transaction, 
 		return s.attempt(ctx, r)
 	}
 	flight, leads := s.flights.join(r.ID, r.deadlines.end)
-	deadline := flight.deadline.Add(s.config.Timing.FollowSlack()) // also bounds the wait for later leaders
+	deadline := flight.deadline.Add(followSlack) // also bounds the wait for later leaders
 	for !leads {
 		t, err := s.follow(ctx, flight, r, deadline)
 		if !errors.Is(err, errLeft) || time.Now().After(r.deadlines.replay) {
@@ -118,7 +118,7 @@ func (s *Service) replay(ctx context.Context, r *submission) (*Transaction, erro
 			return nil, nil
 		}
 		if waited == nil {
-			waited = time.After(s.config.Timing.UndecidedWithin)
+			waited = time.After(s.config.Timing.SettleWithin)
 		}
 		select {
 		case <-undecided.decided:

@@ -194,8 +194,8 @@ func TestWaitsForDelivery(t *testing.T) {
 		}
 		start = time.Now()
 		wantAnswer(t, w.service.Decide(t.Context(), Author{By: ByAPI}, true, Deciding{ID: "late", Decision: DecisionCommit})[0], StateCommitted, DeliveryPending)
-		if took, most := time.Since(start), w.timing.DecisionBudget().Total(); took > most || took < w.timing.DeliveredWithin {
-			t.Errorf("got an answer after %v, want it between %v and %v", took, w.timing.DeliveredWithin, most)
+		if took, most := time.Since(start), w.timing.DecisionBudget().Total(); took > most || took < deliveredWithin {
+			t.Errorf("got an answer after %v, want it between %v and %v", took, deliveredWithin, most)
 		}
 	})
 }

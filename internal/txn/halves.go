@@ -60,7 +60,7 @@ func (hs *Halves) storeInQueue(ctx context.Context, m *Message, s Storing) (half
 		half, err = hs.Broker.SendHalf(ctx, *m)
 		return err
 	}, func(err error) bool {
-		return ctx.Err() == nil && IsWorthRepeating(err) && (!s.Hurried || time.Since(began) <= hs.Timing.SlowHalf)
+		return ctx.Err() == nil && IsWorthRepeating(err) && (!s.Hurried || time.Since(began) <= hs.Timing.SlowAnswer)
 	})
 	return half, err
 }

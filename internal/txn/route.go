@@ -75,7 +75,7 @@ type Routing interface {
 // route picks the queue. A request that can go on without a half message may also get a queue that is not writable now,
 // from the last known list.
 func (s *Service) route(ctx context.Context, r *submission) (route Route, writable bool, err error) {
-	asking, cancel := within(ctx, s.config.Timing.RouteWithin, r.deadlines.route)
+	asking, cancel := within(ctx, s.config.Timing.ReplyWithin, r.deadlines.route)
 	defer cancel()
 	kind, in := r.kind, selectorInput(&r.Request)
 	route, err = s.routing.Route(asking, kind.Destination, in)

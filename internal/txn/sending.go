@@ -1,6 +1,11 @@
 package txn
 
-import "time"
+import (
+	"math/rand/v2"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/util/pause"
+)
 
 // SendRouted sends to the queue of a route, and returns the route that it used. If the broker does not have the queue or cannot
 // be reached, SendRouted gets a new route from the callback, and tries once more if that route has another queue.
@@ -21,18 +26,18 @@ func SendRouted(route Route, send func(Route) error, again func(refused error) (
 
 // Send calls send until it succeeds, a further try cannot help, or the deadline has passed. It waits for a busy broker,
 // because a cold or loaded one takes more in a moment. After other errors it repeats only if repeat allows it, with at most
-// HalfTries tries in all.
+// halfTries tries in all.
 func (t *Timing) Send(deadline time.Time, send func() error, repeat func(err error) bool) error {
 	for try, busy := 1, 0; ; {
 		err := send()
-		pause, patient := t.Busy(busy)
 		switch {
 		case err == nil:
 			return nil
-		case ReasonOf(err) == ReasonBusy && patient && (IsUnsent(err) || repeat(err)):
-			time.Sleep(min(pause, time.Until(deadline)))
+		case ReasonOf(err) == ReasonBusy && busy < busyPauses && (IsUnsent(err) || repeat(err)):
+			longest := pause.Backoff{First: t.BusyPause, Most: pause.Forever}.After(busy)
+			time.Sleep(min(rand.N(longest), time.Until(deadline)))
 			busy++
-		case try < t.HalfTries && repeat(err):
+		case try < halfTries && repeat(err):
 			try++
 		default:
 			return err

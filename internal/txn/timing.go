@@ -3,14 +3,14 @@ package txn
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"reflect"
 	"time"
 )
 
-// Timing holds every duration on which the protocol's safety or the time of a request depends. All replicas use the same
-// values. DefaultTiming gives the reason where it is not obvious; Validate checks the durations against one another. Other
-// durations, such as intervals of logs, measurements and clean-ups, are named where they are used.
+// Timing holds the durations on which the protocol's safety or the time of a request depends. All replicas use the same
+// values. A field whose name ends in Within is a timeout. DefaultTiming gives the reason for a value where it is not obvious,
+// methods derive further durations, and Validate checks them against one another. Other durations, such as intervals of logs,
+// measurements and clean-ups, are named where they are used.
 type Timing struct {
 	// The parts of a lease on a row: the lifetime of one END_TRANSACTION. See docs/protocol.md, "Why a message is not
 	// doubled".
@@ -19,70 +19,47 @@ type Timing struct {
 	BrokerQueue  time.Duration // waitTimeMillsInTransactionQueue: the broker drops requests that waited longer in its queue
 	Slack        time.Duration // margin for clock drift and scheduling delays
 
-	// The limits of a request's stages, in their order. A field whose name ends in Within is a timeout.
-	BeginWithin     time.Duration // wait for other requests to end when many are in flight
-	UndecidedWithin time.Duration // wait of a repeated request for the outcome of the first one
-	RouteWithin     time.Duration // to find a queue of a topic that is not known yet
-	RefreshWithin   time.Duration // to refresh a topic's queues
-	RefreshAfter    time.Duration // an attempt older than this refreshes its topic's queues before it commits the half message
-	AnswerWithin    time.Duration // for the broker's answer to a message that it has to store
-	SlowAnswer      time.Duration // the broker's breaker counts an answer that takes longer as slow
-	TakeBackWithin  time.Duration // for the broker's answer to the rollback of a half message that was not stored safely
-	HalfTries       int           // number of half messages tried for one request, and of tries of a message that was certainly not sent
-	SlowHalf        time.Duration // if half messages took longer than this, a kind with a fallback stops trying
-	BusyPause       time.Duration // longest first pause before a busy broker is tried again; it doubles
-	BusyPauses      int           // number of pauses for a busy broker
-	LocalLeast      time.Duration // the shortest and the longest timeout of a kind
-	LocalMost       time.Duration
-	LocalDefault    time.Duration // timeout of a kind that sets none
-	LocalRuns       int           // most runs of a local transaction after serialization failures and deadlocks
-	ConvoyWithin    time.Duration // for one statement in a convoy; after a timeout, the local transactions run alone
-	RerunPause      time.Duration // half of the longest pause before the second run; it doubles
-	HangWithin      time.Duration // after a kind's timeout, the service waits this much longer for the database server
-	ConfirmWithin   time.Duration // for the standbys to confirm what was read
-	SettleWithin    time.Duration // to find out an unknown outcome before the answer is "unknown"
-	HeadWithin      time.Duration // for the earlier messages of an ordered transaction's line to become visible
-	KeyWithin       time.Duration // for the decision of an earlier prepared transaction that holds the shard key
-	EndWithin       time.Duration // for the broker's answer to END_TRANSACTION
-	EndPause        time.Duration // first pause before END_TRANSACTION is repeated when the broker cannot read the half message yet; it doubles
-	EndPauseMost    time.Duration
-	AbortWithin     time.Duration // for the broker's answer to a rollback
-	LeaseWithin     time.Duration // for a request to extend or release a lease
-
-	// The decisions of participants.
-	DeliveredWithin time.Duration // how long a request waits for its message to become visible, if it asks for that
-	AnswerCheck     time.Duration // for a participant's answer to a question
-	AskHold         time.Duration // how long a process has a row for itself while it asks the participant
-	AskGap          time.Duration // shortest time between two questions, even if brokers ask more often
-	AskEvery        time.Duration // interval of the search for due rows of each kind
-	ExpireOthers    time.Duration // how long after their expiry a process also rolls back transactions of kinds that it does not have
-
-	// Messages without a transaction.
-	SettingsWithin time.Duration // for a broker to tell a topic's settings
-	AsyncWithin    time.Duration // how long a message of mode async is tried, counted from its request
-
-	// HTTP.
+	// Clients and their requests.
 	HeaderWithin time.Duration // for a request's header to arrive
 	BodyWithin   time.Duration // for its body to arrive
-	AnswerSlack  time.Duration // to write an answer
-	ReadyWithin  time.Duration // for all checks of /readyz together
 	IdleWithin   time.Duration // how long a connection without a request is kept
+	BeginWithin  time.Duration // wait for other requests to end when many are in flight
+	HeadWithin   time.Duration // for the earlier messages of an ordered transaction's line to become visible
+	KeyWithin    time.Duration // for the decision of an earlier prepared transaction that holds the shard key
+	AsyncWithin  time.Duration // how long a message of mode async is tried, counted from its request
 
-	// PostgreSQL.
-	StatementWithin   time.Duration // for one statement on the service's own tables
-	ConnectWithin     time.Duration
+	// Calls to other servers.
+	ConnectWithin time.Duration // for a connection to any server, and so for the checks of /readyz
+	ReplyWithin   time.Duration // for calls without a limit of their own, such as finding a new topic's queues, or asking a participant
+	RefreshWithin time.Duration // for a name server or broker to tell about the queues of a known topic
+	RefreshAfter  time.Duration // age at which a chosen queue, or a topic's cached route, is checked again before it is used
+	AnswerWithin  time.Duration // for the broker's answer to a message that it has to store
+	SlowAnswer    time.Duration // a broker that takes longer is slow: its breaker counts that, a fallback takes over, and optional questions end
+	BusyPause     time.Duration // longest first pause before a busy broker is tried again; it doubles
+	EndWithin     time.Duration // for the broker's answer to a commit
+	AbortWithin   time.Duration // for the broker's answer to a rollback
+
+	// Local transactions.
+	LocalRuns     int           // most runs of a local transaction after serialization failures and deadlocks
+	RerunPause    time.Duration // half of the longest pause before the second run; it doubles
+	ConvoyWithin  time.Duration // for one statement in a convoy; after a timeout, the local transactions run alone
+	HangWithin    time.Duration // after a kind's timeout, the service waits this much longer for the database server
+	ConfirmWithin time.Duration // for the standbys to confirm what was read
+	SettleWithin  time.Duration // to find out an unknown outcome; a repeated request waits as long for the first one's
+
+	// The service's own tables and connections.
+	StatementWithin   time.Duration // for one statement
+	LeaseWithin       time.Duration // for a request to extend or release a lease
+	FenceWithin       time.Duration // how long a fence waits for a running local transaction with the same id
+	ConfirmWrite      time.Duration // for one write that asks standbys for a confirmation
 	PingAfter         time.Duration // idle time after which a connection is tested before use
 	PingWithin        time.Duration
 	IdleInTransaction time.Duration // how long an open transaction may be idle
-	FenceWithin       time.Duration // how long a fence waits for a running local transaction with the same id
-	ConfirmWrite      time.Duration // for one write that asks standbys for a confirmation
 
-	// The connections to brokers and name servers.
-	DialWithin     time.Duration
-	ReplyWithin    time.Duration // for calls whose caller sets no limit
-	BrokerReplica  time.Duration // slaveTimeout: after this time, a broker answers although its slave has not confirmed the message
-	BelieveRoute   time.Duration // age up to which a topic's cached route is used to check a message's queue
-	AskRouteWithin time.Duration // for the answer of a name server or broker about one queue
+	// Questions to participants.
+	AskHold      time.Duration // how long a process has a row for itself while it asks the participant
+	AskGap       time.Duration // shortest time between two questions, even if brokers ask more often
+	ExpireOthers time.Duration // how long after their expiry a process also rolls back transactions of kinds that it does not have
 
 	// The accepted lists of queues.
 	AcceptedEvery  time.Duration // interval at which each replica reads the lists
@@ -94,95 +71,89 @@ type Timing struct {
 	CallWithin     time.Duration // for one delivery, or the answer to one check-back
 	FirstBackoff   time.Duration // pause after the first failed delivery; it doubles
 	LongestBackoff time.Duration
-	SearchPause    time.Duration // pause of a row while its message is searched in a long queue
-	TopicBackoff   time.Duration // longest pause of a topic on a broker that refuses its messages
-	RecountAfter   time.Duration // delay before a message that was taken over from another lease holder is checked for duplicates
 
 	// Evidence of what happened to requests of earlier lease holders.
-	ProbeEvery      time.Duration // interval at which each broker is asked for a sign of life
-	ProbeMargin     time.Duration // for the broker's threads to start on requests that it has read
-	IndexProbeEvery time.Duration // if an index probe is not found within this time, another one is sent
-	IndexPatience   time.Duration // how long an index probe may be in its queue and not in the index
-	IndexBlind      time.Duration // assumed lag of a broker's queues behind its log when it cannot be measured
-	IndexWanted     time.Duration // how long a broker's index is probed after a delivery last needed it
-	EvidenceLag     time.Duration // rows of a broker are claimed only while its evidence is newer than this
-	EvidenceWait    time.Duration // longest pause of a row before the evidence of its broker is checked again
-	EvidenceStuck   time.Duration // after this wait for evidence, the service reports the rows as stuck
-	ClockSkew       time.Duration // largest difference between the clocks of broker, database and service
+	ProbeEvery    time.Duration // interval at which each broker is asked for a sign of life
+	IndexPatience time.Duration // wait for an index probe before another one is sent, and before the index counts as failing if the probe is in its queue
+	IndexBlind    time.Duration // assumed lag of a broker's queues behind its log when it cannot be measured
+	EvidenceWait  time.Duration // longest pause of a row before the evidence of its broker is checked again
 }
 
-// Values of the header Retry-After. Many places that make errors know no Timing, so these are constants.
+// The range of a kind's timeout, and the timeout of a kind that sets none.
+const (
+	LocalLeast   = time.Millisecond
+	LocalMost    = time.Minute // a local transaction holds its row's key and a connection for this time
+	LocalDefault = 5 * time.Second
+)
+
+// Values of the header Retry-After.
 const (
 	RetryAfter = 2 * time.Second // a server is away, or a shard key is stuck: long enough to refresh a broker's route
 	RetrySoon  = time.Second     // something is full, and has room again after a few requests
 )
 
+// Limits that do not depend on how fast the servers are.
+const (
+	ClockSkew   = 10 * time.Minute // largest difference between the clocks of broker, database and service
+	AnswerSlack = 10 * time.Second // to write an HTTP answer
+
+	// followSlack is how long a request waits for a running one with the same id beyond that one's deadline. Without it, the client
+	// could be told "still running" just before the answer is ready.
+	followSlack     = AnswerSlack / 2
+	deliveredWithin = 10 * time.Second // how long a decision waits for its message to become visible, if it asks for that
+	slaveTimeout    = 3 * time.Second  // by default, a broker answers after this time although its slave has not confirmed the message
+	halfTries       = 2                // half messages for one request, and tries of a message that was certainly not sent
+	busyPauses      = 4                // 0.75 s on average, 1.5 s at most: enough for a broker to warm up
+)
+
 // DefaultTiming fits brokers and databases with their default settings.
 func DefaultTiming() Timing {
+	const (
+		statement = 5 * time.Second
+		reply     = 5 * time.Second // enough to time out on one name server and ask another
+	)
 	return Timing{
 		WriteWithin:  1500 * time.Millisecond, // even a busy process gets from COMMIT to the socket faster
 		ArriveWithin: 3 * time.Second,         // a lost packet is sent again several times within this time
 		BrokerQueue:  3 * time.Second,         // the broker's default
 		Slack:        time.Second,
 
-		BeginWithin:     2 * time.Second,        // longer than a burst lasts; under overload, requests still wait at most this long
-		UndecidedWithin: 2 * time.Second,        // as long as the first request looks for its own outcome (SettleWithin)
-		RouteWithin:     5 * time.Second,        // enough to time out on one name server and ask another
-		RefreshWithin:   500 * time.Millisecond, // short, because a half message or a running lease waits meanwhile
-		RefreshAfter:    time.Second,            // lists in memory are refreshed only every few seconds
-		AnswerWithin:    3500 * time.Millisecond,
-		SlowAnswer:      time.Second,
-		TakeBackWithin:  time.Second,
-		HalfTries:       2,
-		SlowHalf:        time.Second, // short, because the client waits and the outbox can take the message
-		BusyPause:       100 * time.Millisecond,
-		BusyPauses:      4, // 0.75 s on average, 1.5 s at most: enough for a broker to warm up
-		LocalLeast:      time.Millisecond,
-		LocalMost:       time.Minute, // a local transaction holds its row's key and a connection for this time
-		LocalDefault:    5 * time.Second,
-		LocalRuns:       6,
-		ConvoyWithin:    100 * time.Millisecond, // the whole convoy waits; less than the second in which PostgreSQL detects a deadlock
-		RerunPause:      4 * time.Millisecond,
-		HangWithin:      2 * time.Second, // lets the server's statement_timeout fire first, if the server is alive
-		ConfirmWithin:   2 * time.Second,
-		SettleWithin:    2 * time.Second, // enough to replace a broken connection
-		HeadWithin:      500 * time.Millisecond,
-		KeyWithin:       2 * time.Second,
-		EndWithin:       2 * time.Second,
-		EndPause:        10 * time.Millisecond,
-		EndPauseMost:    160 * time.Millisecond, // with transientStorePoolEnable, half messages are readable after 200 ms by default
-		AbortWithin:     time.Second,            // an unconfirmed rollback is repeated after a check-back
-		LeaseWithin:     2 * time.Second,        // a lease that is not released ends by itself
-
-		DeliveredWithin: 10 * time.Second, // enough for a lease to expire and for the next holder to get evidence
-		AnswerCheck:     5 * time.Second,
-		AskHold:         20 * time.Second, // enough for one question and one decision in a slow database
-		AskGap:          5 * time.Second,
-		AskEvery:        time.Second,
-		ExpireOthers:    10 * time.Minute, // processes that have the kind ask their participant first
-
-		SettingsWithin: time.Second,
-		AsyncWithin:    30 * time.Second,
-
 		HeaderWithin: 5 * time.Second,
 		BodyWithin:   30 * time.Second, // enough for the largest body at 1.4 Mbit/s
-		AnswerSlack:  10 * time.Second,
-		ReadyWithin:  3 * time.Second, // less would fail a database that is only slow
 		IdleWithin:   2 * time.Minute,
+		BeginWithin:  2 * time.Second, // longer than a burst lasts; under overload, requests still wait at most this long
+		HeadWithin:   500 * time.Millisecond,
+		KeyWithin:    2 * time.Second,
+		AsyncWithin:  30 * time.Second,
 
-		StatementWithin:   5 * time.Second,
-		ConnectWithin:     3 * time.Second,
+		ConnectWithin: 3 * time.Second, // less would fail a server that is only slow
+		ReplyWithin:   reply,
+		RefreshWithin: 500 * time.Millisecond, // short, because a half message or a running lease waits meanwhile
+		RefreshAfter:  time.Second,            // lists in memory are refreshed only every few seconds
+		AnswerWithin:  slaveTimeout + 500*time.Millisecond,
+		SlowAnswer:    time.Second, // short, because the client waits and the outbox can take the message
+		BusyPause:     100 * time.Millisecond,
+		EndWithin:     2 * time.Second,
+		AbortWithin:   time.Second, // an unconfirmed rollback is repeated after a check-back
+
+		LocalRuns:     6,
+		RerunPause:    4 * time.Millisecond,
+		ConvoyWithin:  100 * time.Millisecond, // the whole convoy waits; less than the second in which PostgreSQL detects a deadlock
+		HangWithin:    2 * time.Second,        // lets the server's statement_timeout fire first, if the server is alive
+		ConfirmWithin: 2 * time.Second,
+		SettleWithin:  2 * time.Second, // enough to replace a broken connection
+
+		StatementWithin:   statement,
+		LeaseWithin:       2 * time.Second, // a lease that is not released ends by itself
+		FenceWithin:       time.Second,
+		ConfirmWrite:      statement,
 		PingAfter:         5 * time.Second, // a connection may have been cut without notice
 		PingWithin:        time.Second,
-		IdleInTransaction: time.Minute,
-		FenceWithin:       time.Second,
-		ConfirmWrite:      5 * time.Second, // the connection may have been cut without notice
+		IdleInTransaction: LocalMost,
 
-		DialWithin:     3 * time.Second,
-		ReplyWithin:    5 * time.Second,
-		BrokerReplica:  3 * time.Second, // the broker's default
-		BelieveRoute:   time.Second,
-		AskRouteWithin: 500 * time.Millisecond,
+		AskHold:      reply + 3*statement, // one question and one decision in a slow database
+		AskGap:       5 * time.Second,
+		ExpireOthers: 10 * time.Minute, // processes that have the kind ask their participant first
 
 		AcceptedEvery:  2 * time.Second,
 		AcceptedWithin: 3 * time.Second,
@@ -192,20 +163,11 @@ func DefaultTiming() Timing {
 		CallWithin:     3 * time.Second,
 		FirstBackoff:   500 * time.Millisecond,
 		LongestBackoff: 30 * time.Second,
-		SearchPause:    time.Second,
-		TopicBackoff:   time.Minute,
-		RecountAfter:   30 * time.Second, // a duplicate that arrives even later is not counted
 
-		ProbeEvery:      500 * time.Millisecond,
-		ProbeMargin:     200 * time.Millisecond,
-		IndexProbeEvery: 5 * time.Second, // a probe may be lost
-		IndexPatience:   5 * time.Second,
-		IndexBlind:      30 * time.Second,
-		IndexWanted:     10 * time.Second,
-		EvidenceLag:     15 * time.Second,
-		EvidenceWait:    5 * time.Second,
-		EvidenceStuck:   time.Minute,
-		ClockSkew:       10 * time.Minute,
+		ProbeEvery:    500 * time.Millisecond,
+		IndexPatience: 5 * time.Second,
+		IndexBlind:    30 * time.Second,
+		EvidenceWait:  5 * time.Second,
 	}
 }
 
@@ -219,23 +181,27 @@ func (t Timing) Lease() time.Duration {
 func (t Timing) Quiet() time.Duration { return t.BrokerQueue + t.Slack }
 
 // Settled is how long to wait after a broker has answered a probe. By then, the broker has executed or dropped every request that
-// reached it before the probe.
-func (t Timing) Settled() time.Duration { return t.BrokerQueue + t.ProbeMargin }
+// reached it before the probe. A part of Slack lets the broker's threads start on requests that it has read.
+func (t Timing) Settled() time.Duration { return t.BrokerQueue + t.Slack/5 }
 
-// BusyPausesMost is the longest total wait for a busy broker.
-func (t Timing) BusyPausesMost() time.Duration { return doubled(t.BusyPause, t.BusyPauses) }
+// IndexWanted is how long a broker's index is probed after a delivery last needed it. A waiting row asks twice in this time.
+func (t Timing) IndexWanted() time.Duration { return 2 * t.EvidenceWait }
 
-// Busy returns a random pause before the next try at a busy broker. The argument is the number of pauses so far; ok is false once
-// that number reaches BusyPauses.
-func (t *Timing) Busy(before int) (pause time.Duration, ok bool) {
-	if before >= t.BusyPauses {
-		return 0, false
-	}
-	return rand.N(t.BusyPause << before), true
-}
+// EvidenceLag is the age of a broker's evidence up to which its rows are claimed.
+func (t Timing) EvidenceLag() time.Duration { return 3 * t.EvidenceWait }
 
-// RerunPausesMost is the longest sum of the pauses between the runs of a local transaction.
-func (t Timing) RerunPausesMost() time.Duration { return doubled(2*t.RerunPause, t.LocalRuns-1) }
+// EvidenceStuck is the wait for evidence after which the service reports the rows as stuck.
+func (t Timing) EvidenceStuck() time.Duration { return 4 * t.EvidenceLag() }
+
+// SearchPause is the pause of a row while its message is searched in a long queue.
+func (t Timing) SearchPause() time.Duration { return 2 * t.FirstBackoff }
+
+// TopicBackoff is the longest pause of a topic on a broker that refuses its messages.
+func (t Timing) TopicBackoff() time.Duration { return 2 * t.LongestBackoff }
+
+// RecountAfter is the delay before a message that was taken over from another lease holder is checked for duplicates. A
+// duplicate that arrives even later is not counted.
+func (t Timing) RecountAfter() time.Duration { return t.LongestBackoff }
 
 // doubled is the sum of n pauses, each twice as long as the one before.
 func doubled(first time.Duration, n int) time.Duration { return first * (1<<n - 1) }
@@ -279,11 +245,11 @@ func (b Budget) Total() time.Duration {
 // Budget returns the time budget of a request of the kind. It assumes the worst case in each stage.
 func (t Timing) Budget(kind *Kind) Budget {
 	b := Budget{
-		Replay: t.UndecidedWithin + t.StatementWithin,
-		Route:  t.RouteWithin,
+		Replay: t.SettleWithin + t.StatementWithin,
+		Route:  t.ReplyWithin,
 		// The request may first wait for a convoy and fail in it, and may wait for a connection for the kind's timeout. Each run
 		// then has the whole timeout, because PostgreSQL needs a second to detect a deadlock.
-		Runs:    2*t.ConvoyWithin + kind.Timeout + time.Duration(t.LocalRuns)*kind.Timeout + t.RerunPausesMost(),
+		Runs:    2*t.ConvoyWithin + kind.Timeout + time.Duration(t.LocalRuns)*kind.Timeout + doubled(2*t.RerunPause, t.LocalRuns-1),
 		Outcome: t.HangWithin + t.ConfirmWithin + t.StatementWithin,
 		End:     max(t.HeadWithin+t.LeaseWithin+t.RefreshWithin+t.EndWithin+t.LeaseWithin, t.AbortWithin),
 	}
@@ -307,19 +273,19 @@ func (t Timing) Budget(kind *Kind) Budget {
 
 // sending is the time for a message that is tried, refused because its queue is gone, and routed again.
 func (t Timing) sending() time.Duration {
-	return t.BusyPausesMost() + time.Duration(t.HalfTries)*(t.AnswerWithin+t.TakeBackWithin) + t.RefreshWithin
+	return doubled(t.BusyPause, busyPauses) + halfTries*(t.AnswerWithin+t.AbortWithin) + t.RefreshWithin
 }
 
 // MessageBudget returns the time budget of a request without a transaction.
 func (t Timing) MessageBudget() Budget {
-	return Budget{Route: t.RouteWithin + t.SettingsWithin, Half: t.sending()}
+	return Budget{Route: t.ReplyWithin + t.SlowAnswer, Half: t.sending()}
 }
 
 // DecisionBudget returns the time budget of a request that decides prepared transactions.
 func (t Timing) DecisionBudget() Budget {
 	return Budget{
 		Replay: t.StatementWithin, Runs: t.StatementWithin, Outcome: t.StatementWithin,
-		End: t.HeadWithin + t.LeaseWithin + t.RefreshWithin + t.EndWithin + t.LeaseWithin + t.DeliveredWithin,
+		End: t.HeadWithin + t.LeaseWithin + t.RefreshWithin + t.EndWithin + t.LeaseWithin + deliveredWithin,
 	}
 }
 
@@ -332,14 +298,10 @@ func (t Timing) Longest(kinds []*Kind) time.Duration {
 	return longest
 }
 
-// FollowSlack is how long a request waits for a running one with the same id beyond that one's deadline. Without it, the client
-// could be told "still running" just before the answer is ready.
-func (t Timing) FollowSlack() time.Duration { return t.AnswerSlack / 2 }
-
 // AnswerBy is the longest time from the header of an HTTP request to the end of its answer. It covers the arrival of the body,
-// the wait at the Gate, the longest request, and FollowSlack.
+// the wait at the Gate, the longest request, and followSlack.
 func (t Timing) AnswerBy(kinds []*Kind) time.Duration {
-	return t.BodyWithin + t.BeginWithin + t.Longest(kinds) + t.AnswerSlack
+	return t.BodyWithin + t.BeginWithin + t.Longest(kinds) + AnswerSlack
 }
 
 // Validate returns an error if durations contradict one another or the kinds. The service does not start with such a
@@ -358,16 +320,14 @@ func (t Timing) Validate(kinds []*Kind) error {
 	}{
 		{t.WriteWithin + t.CallWithin, t.Lease(), "a delivery ends while its lease lasts"},
 		{t.WriteWithin + t.EndWithin, t.Lease(), "a request waits for END_TRANSACTION's reply while its lease lasts"},
-		{t.ProbeMargin, t.Slack, "what is settled by a broker's sign of life is settled when a lease ends"},
-		{t.BrokerReplica, t.AnswerWithin, "a broker without its slave answers before nobody waits for it"},
-		{t.SlowAnswer, t.BrokerReplica, "a broker that waits for its slave is noticed"},
+		{slaveTimeout, t.AnswerWithin, "a broker without its slave answers before nobody waits for it"},
+		{t.SlowAnswer, slaveTimeout, "a broker that waits for its slave is noticed"},
 		{t.FenceWithin, min(t.SettleWithin, t.CallWithin), "a fence gives up before who needs it does"},
 		{t.ConfirmWithin, t.CallWithin, "a check-back learns that no standby confirms"},
 		{t.LeaseWithin, t.StatementWithin, "a request gives up its lease before a statement is given up"},
-		{t.Settled() + 2*t.ProbeEvery, t.EvidenceLag, "rows are claimed while evidence comes as it should"},
-		{t.LocalDefault, t.LocalMost, "a kind that sets no timeout has one within the bounds"},
-		{t.LocalMost, t.IdleInTransaction + t.HangWithin, "no session is ended while its local transaction may run"},
-		{t.AnswerCheck + 2*t.StatementWithin, t.AskHold, "one process at a time asks about a transaction"},
+		{t.Settled() + 2*t.ProbeEvery, t.EvidenceLag(), "rows are claimed while evidence comes as it should"},
+		{LocalMost, t.IdleInTransaction + t.HangWithin, "no session is ended while its local transaction may run"},
+		{t.ReplyWithin + 2*t.StatementWithin, t.AskHold, "one process at a time asks about a transaction"},
 		{t.AcceptedEvery + 2*t.AcceptedWithin, t.AcceptPause, "all replicas know a new list of queues when it is used"},
 	} {
 		if rule.less >= rule.more {
@@ -375,8 +335,8 @@ func (t Timing) Validate(kinds []*Kind) error {
 		}
 	}
 	for _, kind := range kinds {
-		if kind.Timeout < t.LocalLeast || kind.Timeout > t.LocalMost {
-			wrong = append(wrong, fmt.Errorf("kind %s: the timeout %s is not between %s and %s", kind.Name, kind.Timeout, t.LocalLeast, t.LocalMost))
+		if kind.Timeout < LocalLeast || kind.Timeout > LocalMost {
+			wrong = append(wrong, fmt.Errorf("kind %s: the timeout %s is not between %s and %s", kind.Name, kind.Timeout, LocalLeast, LocalMost))
 		}
 	}
 	return errors.Join(wrong...)

@@ -56,7 +56,7 @@ func timing() txn.Timing {
 	t.WriteWithin, t.ArriveWithin, t.BrokerQueue = 700*time.Millisecond, time.Second, time.Second
 	t.BusyPause = 1 // 1 ns, because the service randomizes this pause without the seed
 	t.PollEvery = 500 * time.Millisecond
-	t.IndexProbeEvery, t.IndexPatience = 2*time.Second, 2*time.Second
+	t.IndexPatience = 2 * time.Second
 	return t
 }
 

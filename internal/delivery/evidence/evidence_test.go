@@ -141,7 +141,7 @@ func TestIndexIsSilent(t *testing.T) {
 // wait, or when Settled has not been called for that long.
 func TestStuck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		minute := int(timing.EvidenceStuck.Milliseconds())
+		minute := int(timing.EvidenceStuck().Milliseconds())
 		e := New(timing)
 		ask := func(now int) bool {
 			sleepUntil(now)
@@ -177,7 +177,7 @@ func TestIndexProbes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := New(timing)
 		start := 60_000
-		every := int(timing.IndexProbeEvery.Milliseconds())
+		every := int(timing.IndexPatience.Milliseconds())
 		wants := func(after int, want bool) {
 			t.Helper()
 			sleepUntil(start + after)
@@ -212,8 +212,8 @@ func TestIndexProbes(t *testing.T) {
 			t.Errorf("%d index probes are kept, want %d, the oldest among them", len(got), indexProbesKept)
 		}
 		e.foundIndexProbe("broker-a", indexProbe{before: at(start + 10*every)})
-		wants(int(timing.IndexWanted.Milliseconds())-1, true)
-		wants(int(timing.IndexWanted.Milliseconds()), false)
+		wants(int(timing.IndexWanted().Milliseconds())-1, true)
+		wants(int(timing.IndexWanted().Milliseconds()), false)
 	})
 }
 
@@ -249,14 +249,14 @@ func TestKeepsUp(t *testing.T) {
 		if got := wait(9000); got != timing.EvidenceWait {
 			t.Errorf("a row waits for %s, want %s", got, timing.EvidenceWait)
 		}
-		late := 1001 + int(timing.EvidenceLag.Milliseconds())
+		late := 1001 + int(timing.EvidenceLag().Milliseconds())
 		sleepUntil(late - 1)
 		if got := wait(late - 1); got != 2*timing.ProbeEvery {
 			t.Errorf("a row waits for %s when nobody has asked for long, want %s", got, 2*timing.ProbeEvery)
 		}
 		keepsUp(late-1, true)
-		keepsUp(late, false)                                         // the evidence is too old
-		keepsUp(late-1+int(timing.IndexWanted.Milliseconds()), true) // IndexWanted has passed since the last call of Settled
+		keepsUp(late, false)                                           // the evidence is too old
+		keepsUp(late-1+int(timing.IndexWanted().Milliseconds()), true) // IndexWanted has passed since the last call of Settled
 	})
 }
 

@@ -52,12 +52,12 @@ type indexProbe struct {
 }
 
 func (x *index) isWanted(now time.Time) bool {
-	return !x.wanted.IsZero() && now.Sub(x.wanted) < x.timing.IndexWanted
+	return !x.wanted.IsZero() && now.Sub(x.wanted) < x.timing.IndexWanted()
 }
 
 // want records a call of Settled, which keeps index probes going.
 func (x *index) want(now time.Time) {
-	if now.Sub(x.asked) > x.timing.EvidenceStuck {
+	if now.Sub(x.asked) > x.timing.EvidenceStuck() {
 		x.waiting = time.Time{}
 	}
 	x.asked = now
@@ -73,7 +73,7 @@ func (x *index) keepProbing(now time.Time) {
 
 // isStuck reports whether Settled is still being called, and has returned only waits for longer than Timing.EvidenceStuck.
 func (x *index) isStuck(now time.Time) bool {
-	return !x.waiting.IsZero() && now.Sub(x.waiting) > x.timing.EvidenceStuck && now.Sub(x.asked) <= x.timing.EvidenceStuck
+	return !x.waiting.IsZero() && now.Sub(x.waiting) > x.timing.EvidenceStuck() && now.Sub(x.asked) <= x.timing.EvidenceStuck()
 }
 
 // passed reports whether everything that the broker's log had at the given time can now be found.
@@ -91,9 +91,9 @@ func (x *index) passed(at, now time.Time) bool {
 // lag is the greatest age of a broker's evidence at which its rows are still claimed.
 func (x *index) lag() time.Duration {
 	if x.source == byTime {
-		return x.timing.EvidenceLag + x.timing.IndexBlind
+		return x.timing.EvidenceLag() + x.timing.IndexBlind
 	}
-	return x.timing.EvidenceLag
+	return x.timing.EvidenceLag()
 }
 
 // wantsIndexProbe reports whether the broker needs another index probe, and on which topic.
@@ -105,7 +105,7 @@ func (e *Evidence) wantsIndexProbe(name string) (topic string, ok bool) {
 		x.keepProbing(now)
 	}
 	last := len(x.open) - 1
-	return x.topic, x.isWanted(now) && (last < 0 || now.Sub(x.open[last].before) >= x.timing.IndexProbeEvery)
+	return x.topic, x.isWanted(now) && (last < 0 || now.Sub(x.open[last].before) >= x.timing.IndexPatience)
 }
 
 func (e *Evidence) addIndexProbe(name string, another indexProbe) {

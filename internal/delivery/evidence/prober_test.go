@@ -126,7 +126,7 @@ func TestAnIndexThatDidNotTell(t *testing.T) {
 			t.Error("the index is believed although the broker does not tell")
 		}
 		c.reach, c.reachErr = txn.ReachIndex, nil
-		time.Sleep(timing.IndexWanted)
+		time.Sleep(timing.IndexWanted())
 		p.FollowIndexes(t.Context())
 		if e.Indexed("broker-a") {
 			t.Error("looked at although nobody asks and little time has passed")
@@ -146,7 +146,7 @@ func TestNobodyAsks(t *testing.T) {
 		p := c.prober(e)
 		p.FollowIndexes(t.Context())
 		e.Settled("broker-a", "t", time.Now())
-		time.Sleep(timing.IndexWanted)
+		time.Sleep(timing.IndexWanted())
 		p.FollowIndexes(t.Context())
 		if len(c.sent) > 0 {
 			t.Errorf("%d index probes were sent, want none", len(c.sent))

@@ -23,6 +23,9 @@ import (
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
+// askEvery is the interval of the search for due rows of each kind.
+const askEvery = time.Second
+
 // Rows stores the prepared transactions.
 type Rows interface {
 	// ClaimPrepared claims up to limit due transactions of the kind for the time Timing.AskHold.
@@ -123,7 +126,7 @@ func (p *Participants) loop(ctx context.Context, claim func(limit int) ([]txn.Pr
 			})
 		}
 		if len(claimed) < limit {
-			return p.timing.AskEvery
+			return askEvery
 		}
 		return 0
 	})
@@ -133,7 +136,7 @@ func (p *Participants) loop(ctx context.Context, claim func(limit int) ([]txn.Pr
 func (p *Participants) look(ctx context.Context, kind *txn.Kind, t txn.Prepared) {
 	answer, asked := txn.CheckAnswer{State: txn.StateUnknown}, false
 	if kind.External.Checked {
-		asking, cancel := context.WithTimeout(ctx, p.timing.AnswerCheck)
+		asking, cancel := context.WithTimeout(ctx, p.timing.ReplyWithin)
 		answer, asked = p.asker.Ask(asking, t)
 		cancel()
 	}
