@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/txsvc/txsvc/internal/auth/access"
 	"github.com/txsvc/txsvc/internal/txn"
 )
@@ -54,24 +56,45 @@ func readIf(closed bool) access.Scope {
 // maxCredential is the length of the longest key or token that the API checks, in bytes.
 const maxCredential = 8 << 10
 
+// guard stands in front of the handlers. It refuses requests by their host, origin, key and load, and turns errors into answers.
+type guard struct {
+	*Config
+	auditor *auditor
+	holder  holder
+	refused *prometheus.CounterVec
+}
+
+// handler answers a request. If it returns an error, it must not have written anything.
+type handler func(w http.ResponseWriter, r *http.Request) error
+
+// answer turns a handler into an http.HandlerFunc. It is the only place where errors of handlers become answers.
+func (g *guard) answer(h handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if err := h(w, r); err != nil {
+			discardBody(w, r, g.Timing.BodyWithin, maxDiscarded)
+			fail(w, err)
+		}
+	}
+}
+
 // handle wraps the handler of a route that needs the scope. It refuses a request before reading the body if the key is not valid,
 // lacks the scope or exceeds one of its limits, or if the service is overloaded. Such an answer reveals nothing about
 // transactions. The optional load selects the limits that apply.
-func (a *api) handle(scope access.Scope, h handler, of ...load) http.HandlerFunc {
+func (g *guard) handle(scope access.Scope, h handler, of ...load) http.HandlerFunc {
 	if scope == open {
-		return a.answer(h)
+		return g.answer(h)
 	}
-	return a.handleAny(h, []access.Scope{scope}, of...)
+	return g.handleAny(h, []access.Scope{scope}, of...)
 }
 
 // handleAny is like handle, for a route that accepts any of several scopes. h itself has to check which of them the request
 // needs.
-func (a *api) handleAny(h handler, scopes []access.Scope, of ...load) http.HandlerFunc {
-	answer := a.answer(h)
+func (g *guard) handleAny(h handler, scopes []access.Scope, of ...load) http.HandlerFunc {
+	answer := g.answer(h)
 	return func(w http.ResponseWriter, r *http.Request) {
-		p, err := a.Access.principal(r)
+		p, err := g.Access.principal(r)
 		if err != nil {
-			a.refuse(w, r, err)
+			g.refuse(w, r, err)
 			return
 		}
 		if rec, ok := w.(*recorder); ok && p != nil {
@@ -80,22 +103,22 @@ func (a *api) handleAny(h handler, scopes []access.Scope, of ...load) http.Handl
 		if p != nil {
 			r = r.WithContext(access.With(r.Context(), p))
 		}
-		end, err := a.count(r.Context(), p, of) // before the scope check, so that forbidden requests count against the limits
+		end, err := g.count(r.Context(), p, of) // before the scope check, so that forbidden requests count against the limits
 		if err != nil {
-			a.refuse(w, r, err)
+			g.refuse(w, r, err)
 			return
 		}
 		defer end()
 		if !slices.ContainsFunc(scopes, p.May) {
 			err := errScope(scopes[0])
 			if scopes[0] == access.ScopeOperate {
-				a.auditRefusal(w, r, err)
+				g.auditor.refusal(w, r, err)
 			}
-			a.refuse(w, r, err)
+			g.refuse(w, r, err)
 			return
 		}
-		if err := a.admit(r.Context(), of); err != nil {
-			a.refuse(w, r, err)
+		if err := g.admit(r.Context(), of); err != nil {
+			g.refuse(w, r, err)
 			return
 		}
 		answer(w, r)
@@ -104,12 +127,12 @@ func (a *api) handleAny(h handler, scopes []access.Scope, of ...load) http.Handl
 
 // refuse answers before the body has arrived. Then it reads the rest of the body, up to the largest allowed size,
 // because a client that first writes everything would otherwise see a broken connection and not the answer.
-func (a *api) refuse(w http.ResponseWriter, r *http.Request, err error) {
+func (g *guard) refuse(w http.ResponseWriter, r *http.Request, err error) {
 	conn := http.NewResponseController(w)
 	_ = conn.EnableFullDuplex() // without this, net/http would read the body first
 	fail(w, err)
 	_ = conn.Flush()
-	discardBody(w, r, a.Timing.BodyWithin, maxBody)
+	discardBody(w, r, g.Timing.BodyWithin, maxBody)
 }
 
 // principal returns the sender of the request, or nil where everybody may do everything. Errors are a *challenge or a
@@ -216,9 +239,12 @@ func errScope(scope access.Scope) error {
 	return &challenge{txn.Errorf(txn.CodeForbidden, "the key does not have the scope %s", scope), realm + `, error="insufficient_scope", scope="` + string(scope) + `"`}
 }
 
-// allowKind returns an error unless the request's principal may use the kind. The error is the same for kinds that do
+// kindsByName has the configured kinds.
+type kindsByName map[string]*txn.Kind
+
+// allow returns an error unless the request's principal may use the kind. The error is the same for kinds that do
 // not exist, so that a key cannot find out the names of others.
-func (a *api) allowKind(ctx context.Context, kind string) error {
+func (kinds kindsByName) allow(ctx context.Context, kind string) error {
 	p := access.Of(ctx)
 	if p == nil {
 		return nil
@@ -226,8 +252,8 @@ func (a *api) allowKind(ctx context.Context, kind string) error {
 	if len(p.Kinds) > 0 && !slices.Contains(p.Kinds, kind) {
 		return txn.Errorf(txn.CodeForbidden, "the key may not use the kind %s", kind)
 	}
-	if topic, exists := a.topics[kind]; exists {
-		return allowTopic(ctx, topic)
+	if k := kinds[kind]; k != nil {
+		return allowTopic(ctx, k.Topic)
 	}
 	return nil
 }
@@ -243,4 +269,12 @@ func allowTopic(ctx context.Context, topic string) error {
 func restricted(ctx context.Context) bool {
 	p := access.Of(ctx)
 	return p != nil && len(p.Kinds)+len(p.Topics) > 0
+}
+
+// resultLimit returns the size of the kind's largest allowed result in bytes, or 0 if there is no such kind.
+func (kinds kindsByName) resultLimit(kind string) int {
+	if k := kinds[kind]; k != nil {
+		return k.ResultBytes()
+	}
+	return 0
 }

@@ -1,6 +1,7 @@
 package http
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -90,104 +91,91 @@ type Config struct {
 	Stopping <-chan struct{}
 }
 
-// api has everything that the handlers need.
-type api struct {
-	Config
-	kinds    []byte // answer to GET /v1/kinds
-	duration *prometheus.HistogramVec
-	panics   *prometheus.CounterVec
-	routes   chi.Routes
-	bodies   bodies
-	refusals refusals
-	holder   holder
-	// recordings limits the audit records of refused requests; see recordedRefusals.
-	recordings *access.Limiter
-	refused    *prometheus.CounterVec
-	loads      struct{ transactions, messages load }
-	documents  documents
-	// resultLimits has the size of the largest allowed result in bytes, by kind name.
-	resultLimits map[string]int
-	topics       map[string]string // by kind name
+// stopping reports whether Config.Stopping is closed.
+func (c *Config) stopping() bool {
+	select {
+	case <-c.Stopping:
+		return true
+	default:
+		return false
+	}
 }
 
 // New returns the handler of the whole API. It fails if the path of a kind cannot be served. Like
 // prometheus.MustRegister, it panics if its metrics are registered already.
 func New(config Config) (http.Handler, error) {
-	kinds, err := encodeKinds(config.Kinds, config.Retention)
-	if err != nil {
-		return nil, fmt.Errorf("encoding the kinds: %w", err)
-	}
-	a := &api{Config: config, kinds: kinds, duration: newDuration(config.Registerer), panics: newPanics(config.Registerer)}
-	a.documents.make = func(kinds []*txn.Kind) ([]byte, error) {
-		return document(config.OpenAPI, kinds, config.Access.Authenticator != nil && !config.Access.Anonymous)
-	}
-	a.resultLimits, a.topics = make(map[string]int, len(config.Kinds)), make(map[string]string, len(config.Kinds))
-	for _, kind := range config.Kinds {
-		a.resultLimits[kind.Name], a.topics[kind.Name] = kind.ResultBytes(), kind.Topic
-	}
-	a.bodies.within = config.Timing.BodyWithin
-	registerBodies(config.Registerer, &a.bodies)
-	a.refusals.logs.Interval = time.Second
-	a.refused = newRefused(config.Registerer)
-	a.recordings = access.NewLimiter(recordedRefusals)
-	a.loads.transactions = load{use: access.UseBegin, full: config.Overload.Transactions}
-	a.loads.messages = load{use: access.UseBegin, full: config.Overload.Messages}
 	router := chi.NewRouter()
-	a.routes = router
-	return router, a.route(router)
+	return router, route(router, &config)
 }
 
 // route declares every route and the scope that it needs. The endpoint at a kind's own path does the same as POST
 // /v1/transactions. A test fails if these routes differ from those of openapi.yaml.
-func (a *api) route(r chi.Router) error {
-	r.Use(a.observe, a.allowHosts, a.allowOrigins, middleware.GetHead)
-	r.NotFound(a.answer(a.notFound))
-	r.MethodNotAllowed(a.answer(a.methodNotAllowed))
+func route(r chi.Router, c *Config) error {
+	service, err := newServiceHandlers(c)
+	if err != nil {
+		return err
+	}
+	kinds := make(kindsByName, len(c.Kinds))
+	for _, kind := range c.Kinds {
+		kinds[kind.Name] = kind
+	}
+	body := &bodies{within: c.Timing.BodyWithin}
+	registerBodies(c.Registerer, body)
+	audit := &auditor{Config: c, recordings: access.NewLimiter(recordedRefusals)}
+	g := &guard{Config: c, auditor: audit, refused: newRefused(c.Registerer)}
+	transactions := &transactionHandlers{Config: c, kinds: kinds, bodies: body, auditor: audit}
+	messages := &messageHandlers{Config: c, kinds: kinds}
+	operators := &operatorHandlers{Config: c, auditor: audit}
+	begins, sends := load{use: access.UseBegin, full: c.Overload.Transactions}, load{use: access.UseBegin, full: c.Overload.Messages}
+
+	r.Use(newObserver(c).observe, g.allowHosts, g.allowOrigins, middleware.GetHead)
+	r.NotFound(g.answer(notFound))
+	r.MethodNotAllowed(g.answer(methodNotAllowed(r)))
 
 	// Transactions: run one, list them, read one, try again to deliver a message.
-	r.Post("/v1/transactions", a.handle(access.ScopeSubmit, a.submit(""), a.loads.transactions))
-	r.Get("/v1/transactions", a.handle(access.ScopeRead, a.list))
-	r.Get("/v1/transactions/{id}", a.handle(access.ScopeRead, a.get))
-	r.Post("/v1/transactions/{id}/redeliver", a.handle(access.ScopeOperate, a.redeliver))
-	r.Post("/v1/redeliveries", a.handle(access.ScopeOperate, a.redeliverMany))
+	r.Post("/v1/transactions", g.handle(access.ScopeSubmit, transactions.submit(""), begins))
+	r.Get("/v1/transactions", g.handle(access.ScopeRead, transactions.list))
+	r.Get("/v1/transactions/{id}", g.handle(access.ScopeRead, transactions.get))
+	r.Post("/v1/transactions/{id}/redeliver", g.handle(access.ScopeOperate, operators.redeliver))
+	r.Post("/v1/redeliveries", g.handle(access.ScopeOperate, body.read(operators.redeliverMany)))
 	// Decisions about transactions of external kinds.
 	decides, ends := []access.Scope{access.ScopeSubmit, access.ScopeOperate}, load{use: access.UseFree} // submit for participants, operate for an operator who decides in their place
-	r.Post("/v1/transactions/{id}/commit", a.handleAny(a.decide(txn.DecisionCommit), decides, ends))
-	r.Post("/v1/transactions/{id}/rollback", a.handleAny(a.decide(txn.DecisionRollback), decides, ends))
-	r.Post("/v1/decisions", a.handle(access.ScopeSubmit, a.decideMany, ends))
+	r.Post("/v1/transactions/{id}/commit", g.handleAny(transactions.decide(txn.DecisionCommit), decides, ends))
+	r.Post("/v1/transactions/{id}/rollback", g.handleAny(transactions.decide(txn.DecisionRollback), decides, ends))
+	r.Post("/v1/decisions", g.handle(access.ScopeSubmit, transactions.decideMany, ends))
 	// Routes: which queue a message would go to, and the queues of a topic.
-	r.Post("/v1/routes/preview", a.handle(access.ScopeRead, a.previewRoute))
-	r.Get("/v1/topics/{topic}/queues", a.handle(access.ScopeRead, a.topicQueues))
+	r.Post("/v1/routes/preview", g.handle(access.ScopeRead, body.read(messages.previewRoute)))
+	r.Get("/v1/topics/{topic}/queues", g.handle(access.ScopeRead, messages.topicQueues))
 	// Half messages that nobody has committed or rolled back yet.
-	r.Get("/v1/half-messages", a.handle(access.ScopeRead, a.listHalves))
+	r.Get("/v1/half-messages", g.handle(access.ScopeRead, messages.listHalves))
 	// Brokers that are gone for good, and brokers that have come back.
-	r.Post("/v1/brokers/{broker}/gone", a.handle(access.ScopeOperate, a.retire(false)))
-	r.Post("/v1/brokers/{broker}/back", a.handle(access.ScopeOperate, a.retire(true)))
+	r.Post("/v1/brokers/{broker}/gone", g.handle(access.ScopeOperate, body.read(operators.retire(false))))
+	r.Post("/v1/brokers/{broker}/back", g.handle(access.ScopeOperate, body.read(operators.retire(true))))
 	// Messages without a transaction.
-	r.Post("/v1/messages", a.handle(access.ScopeSend, a.send, a.loads.messages))
+	r.Post("/v1/messages", g.handle(access.ScopeSend, body.read(messages.send), sends))
 	// Audit records: who used the scope operate, and for what.
-	r.Get("/v1/audit", a.handle(access.ScopeOperate, a.listAudit))
+	r.Get("/v1/audit", g.handle(access.ScopeOperate, operators.listAudit))
 	// The configuration of this instance.
-	r.Get("/v1/kinds", a.handle(access.ScopeRead, a.listKinds))
+	r.Get("/v1/kinds", g.handle(access.ScopeRead, service.listKinds))
 	// Health checks, metrics, documents and the console, for the people who run the service.
-	r.Get("/healthz", a.handle(open, a.health))
-	r.Get("/readyz", a.handle(open, a.ready))
-	r.Get("/balancerz", a.handle(open, a.takesRequests))
-	r.Get("/metrics", a.handle(readIf(a.Access.MetricsKey), a.metrics))
-	r.Get("/openapi.yaml", a.handle(readIf(a.Access.DocumentKey), a.openAPI))
-	r.Get("/docs", a.handle(open, a.docs))
-	r.Get("/docs/{file}", a.handle(open, a.docsFile))
-	r.Get("/console", a.handle(open, a.console))
-	r.Get("/console/{file}", a.handle(open, a.consoleFile))
+	r.Get("/healthz", g.handle(open, health))
+	r.Get("/readyz", g.handle(open, service.ready))
+	r.Get("/balancerz", g.handle(open, service.takesRequests))
+	r.Get("/metrics", g.handle(readIf(c.Access.MetricsKey), service.metrics))
+	r.Get("/openapi.yaml", g.handle(readIf(c.Access.DocumentKey), service.openAPI))
+	r.Get("/docs", g.handle(open, docs))
+	r.Get("/docs/{file}", g.handle(open, docsFile))
+	r.Get("/console", g.handle(open, console))
+	r.Get("/console/{file}", g.handle(open, consoleFile))
 	// The kinds' own paths come last, because they must not replace another route.
-	for _, kind := range a.Kinds {
+	for _, kind := range c.Kinds {
 		if kind.Path == "" {
 			continue
 		}
 		if err := checkKindPath(r, kind.Path); err != nil {
 			return fmt.Errorf("path %q of kind %q: %w", kind.Path, kind.Name, err)
 		}
-		r.Post(kind.Path, a.handle(access.ScopeSubmit, a.submit(kind.Name), a.loads.transactions))
+		r.Post(kind.Path, g.handle(access.ScopeSubmit, transactions.submit(kind.Name), begins))
 	}
 	return nil
 }
@@ -215,4 +203,23 @@ func allowed(routes chi.Routes, path string) []string {
 		}
 	}
 	return methods
+}
+
+var errNothingHere = txn.Errorf(txn.CodeNotFound, "nothing is served at this path")
+
+func notFound(_ http.ResponseWriter, _ *http.Request) error {
+	return errNothingHere
+}
+
+// methodNotAllowed also answers requests with methods that the router does not know.
+func methodNotAllowed(routes chi.Routes) handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		methods := allowed(routes, cmp.Or(r.URL.RawPath, r.URL.Path))
+		if len(methods) == 0 {
+			return errNothingHere
+		}
+		allow := strings.Join(methods, ", ")
+		w.Header().Set("Allow", allow)
+		return txn.Errorf(codeMethodNotAllowed, "this path answers %s", allow)
+	}
 }

@@ -40,10 +40,16 @@ const headerReason = "X-Audit-Reason"
 
 var errNotRecorded = txn.DatabaseUnavailable(nil, "the audit record could not be written, so nothing was done")
 
-// audited writes an audit record, runs the action, and adds the outcome to the record. If the record cannot be written, the
+// auditor writes audit records.
+type auditor struct {
+	*Config
+	recordings *access.Limiter // limits the records of refused requests; see recordedRefusals
+}
+
+// run writes an audit record, runs the action, and adds the outcome to the record. If the record cannot be written, the
 // action does not run. status is the HTTP status to record on success. d names the action's target, and auditRecordOf fills in
 // the rest. A reason in d wins over the one in the header.
-func (a *api) audited(w http.ResponseWriter, r *http.Request, d access.AuditRecord, status int, action func() error) error {
+func (a *auditor) run(w http.ResponseWriter, r *http.Request, d access.AuditRecord, status int, action func() error) error {
 	reason := r.Header.Get(headerReason)
 	if len(reason) > maxReason {
 		return txn.Invalid(txn.FieldError{Message: fmt.Sprintf("the header %s has %d bytes, at most %d are allowed", headerReason, len(reason), maxReason)})
@@ -69,9 +75,9 @@ func (a *api) audited(w http.ResponseWriter, r *http.Request, d access.AuditReco
 // request.
 var recordedRefusals = access.Limits{Rate: access.Rate{PerSecond: 1. / 60, Burst: 30}}
 
-// auditRefusal records that a request for an action was refused. If the record cannot be written, the request is
+// refusal records that a request for an action was refused. If the record cannot be written, the request is
 // refused all the same.
-func (a *api) auditRefusal(w http.ResponseWriter, r *http.Request, err error) {
+func (a *auditor) refusal(w http.ResponseWriter, r *http.Request, err error) {
 	if r.Method == http.MethodGet || r.Method == http.MethodHead {
 		return
 	}
@@ -93,7 +99,7 @@ func (a *api) auditRefusal(w http.ResponseWriter, r *http.Request, err error) {
 // auditRecordOf adds the data of the request to d.
 func auditRecordOf(w http.ResponseWriter, r *http.Request, d access.AuditRecord) access.AuditRecord {
 	d.Action, d.Outcome = r.Method+" "+chi.RouteContext(r.Context()).RoutePattern(), access.OutcomeBegun
-	d.RequestID = w.Header().Get("X-Request-Id") // set by the middleware api.observe
+	d.RequestID = w.Header().Get("X-Request-Id") // set by observer.observe
 	if p := access.Of(r.Context()); p != nil {
 		d.Principal, d.Tenant = p.Name, p.Tenant
 	}
@@ -103,7 +109,7 @@ func auditRecordOf(w http.ResponseWriter, r *http.Request, d access.AuditRecord)
 	}
 	if d.Reason == "" {
 		d.Reason = r.Header.Get(headerReason)
-		d.Reason = d.Reason[:min(len(d.Reason), maxReason)] // api.audited rejects a longer reason, but auditRefusal does not
+		d.Reason = d.Reason[:min(len(d.Reason), maxReason)] // auditor.run rejects a longer reason, but auditor.refusal does not
 	}
 	d.Target, d.Reason = text(d.Target), text(d.Reason)
 	return d
@@ -172,7 +178,7 @@ const (
 
 // listAudit answers with the audit records, newest first. A principal with a tenant sees the records of this tenant. A
 // principal that is limited to kinds or topics sees none, because the records name transactions of all kinds.
-func (a *api) listAudit(w http.ResponseWriter, r *http.Request) error {
+func (h *operatorHandlers) listAudit(w http.ResponseWriter, r *http.Request) error {
 	if restricted(r.Context()) {
 		return txn.Errorf(txn.CodeForbidden, "the key may not use all kinds and topics, and audit records are of all")
 	}
@@ -180,7 +186,7 @@ func (a *api) listAudit(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	records, err := a.Audit.List(r.Context(), before, access.Of(r.Context()).OwnTenant(), limit+1)
+	records, err := h.Audit.List(r.Context(), before, access.Of(r.Context()).OwnTenant(), limit+1)
 	if err != nil {
 		return txn.DatabaseUnavailable(err, "the database did not answer")
 	}

@@ -69,6 +69,22 @@ func (s *bodyShare) growByResult(bytes int) error {
 // free releases all bytes that the request has reserved.
 func (s *bodyShare) free() { s.of.held.Add(-s.held) }
 
+// bodyHandler is a handler that gets the body of its request.
+type bodyHandler func(w http.ResponseWriter, r *http.Request, data []byte) error
+
+// read returns a handler that reads the body for h, and keeps its memory reserved until h returns.
+func (b *bodies) read(h bodyHandler) handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		share := &bodyShare{of: b}
+		defer share.free()
+		data, err := readBody(w, r, share)
+		if err != nil {
+			return err
+		}
+		return h(w, r, data)
+	}
+}
+
 // readBody returns the body of a JSON request, and decompresses it if necessary. Its memory is not reused, because the
 // payload is a part of it and may outlive the request.
 func readBody(w http.ResponseWriter, r *http.Request, share *bodyShare) ([]byte, error) {

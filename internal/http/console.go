@@ -21,23 +21,23 @@ const consolePolicy = "default-src 'none'; script-src 'self'; style-src 'self'; 
 	"form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
 // console answers with the page /console. The page contains no secret: it asks for a key, and calls the API with it.
-func (a *api) console(w http.ResponseWriter, r *http.Request) error {
-	return a.writeConsole(w, r, "index.html")
+func console(w http.ResponseWriter, _ *http.Request) error {
+	return writeConsole(w, "index.html")
 }
 
 // consoleFile answers with a file of the console.
-func (a *api) consoleFile(w http.ResponseWriter, r *http.Request) error {
+func consoleFile(w http.ResponseWriter, r *http.Request) error {
 	name := chi.URLParam(r, "file")
 	if name == "index.html" {
-		return a.notFound(w, r)
+		return errNothingHere
 	}
-	return a.writeConsole(w, r, name)
+	return writeConsole(w, name)
 }
 
-func (a *api) writeConsole(w http.ResponseWriter, r *http.Request, name string) error {
+func writeConsole(w http.ResponseWriter, name string) error {
 	data, err := fs.ReadFile(consoleFiles, "console/"+name)
 	if err != nil {
-		return a.notFound(w, r)
+		return errNothingHere
 	}
 	header := w.Header()
 	header.Set("Content-Security-Policy", consolePolicy)

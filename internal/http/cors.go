@@ -9,12 +9,12 @@ import (
 // allowOrigins lets pages of the configured origins send requests and read the answers, and answers the preflight
 // requests of browsers (Fetch Standard, section 3.2). It never allows credentials: the API uses no cookies, and pages
 // send their key in a header.
-func (a *api) allowOrigins(next http.Handler) http.Handler {
-	if len(a.CORS) == 0 {
+func (g *guard) allowOrigins(next http.Handler) http.Handler {
+	if len(g.CORS) == 0 {
 		return next
 	}
 	return cors.New(cors.Options{
-		AllowedOrigins: a.CORS,
+		AllowedOrigins: g.CORS,
 		AllowedMethods: []string{http.MethodGet, http.MethodHead, http.MethodPost},
 		AllowedHeaders: []string{"Authorization", "Content-Type", "Content-Encoding", "Idempotency-Key", "Traceparent", "X-Request-Id", headerReason},
 		ExposedHeaders: []string{"Location", "Retry-After", "X-Request-Id", "Idempotency-Replayed", "WWW-Authenticate"},

@@ -14,9 +14,9 @@ import (
 )
 
 // decide answers a request to commit or roll back one prepared transaction.
-func (a *api) decide(decision txn.Decision) handler {
+func (h *transactionHandlers) decide(decision txn.Decision) handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
-		id, err := a.pathID(r)
+		id, err := h.Access.pathID(r)
 		if err != nil {
 			return err
 		}
@@ -24,7 +24,7 @@ func (a *api) decide(decision txn.Decision) handler {
 		if err != nil {
 			return err
 		}
-		share := &bodyShare{of: &a.bodies}
+		share := &bodyShare{of: h.bodies}
 		defer share.free()
 		d := decidingRequest{Deciding: txn.Deciding{ID: id, Decision: decision}}
 		if r.ContentLength != 0 { // the body is optional, because it has no required field
@@ -47,16 +47,16 @@ func (a *api) decide(decision txn.Decision) handler {
 		}
 		if !who.May(scope) {
 			err := errScope(scope)
-			a.auditRefusal(w, r, err)
+			h.auditor.refusal(w, r, err)
 			return err
 		}
 		var answer txn.DecisionAnswer
 		action := func() error {
-			answer = a.Transactions.Decide(r.Context(), a.author(r, by), wait, d.Deciding)[0]
+			answer = h.Transactions.Decide(r.Context(), h.author(r, by), wait, d.Deciding)[0]
 			return answer.Err
 		}
 		if by == txn.ByOperator {
-			err = a.audited(w, r, access.AuditRecord{Target: target(r), Reason: d.reason}, http.StatusOK, action)
+			err = h.auditor.run(w, r, access.AuditRecord{Target: target(r), Reason: d.reason}, http.StatusOK, action)
 		} else {
 			err = action()
 		}
@@ -70,20 +70,20 @@ func (a *api) decide(decision txn.Decision) handler {
 
 // author describes who decides, and which transactions that principal may decide about. Only operators decide about transactions
 // of another tenant, because they give a reason and leave an audit record.
-func (a *api) author(r *http.Request, by txn.Decider) txn.Author {
+func (h *transactionHandlers) author(r *http.Request, by txn.Decider) txn.Author {
 	own := access.Of(r.Context()).OwnTenant()
 	return txn.Author{By: by, Sees: func(t *txn.Transaction) bool {
-		return a.knows(r.Context(), t) && (by == txn.ByOperator || t.Tenant == own)
+		return h.Access.knows(r.Context(), t) && (by == txn.ByOperator || t.Tenant == own)
 	}}
 }
 
 // decideMany answers a request with many decisions.
-func (a *api) decideMany(w http.ResponseWriter, r *http.Request) error {
+func (h *transactionHandlers) decideMany(w http.ResponseWriter, r *http.Request) error {
 	wait, err := waits(r)
 	if err != nil {
 		return err
 	}
-	share := &bodyShare{of: &a.bodies}
+	share := &bodyShare{of: h.bodies}
 	defer share.free()
 	data, err := readBody(w, r, share)
 	if err != nil {
@@ -97,7 +97,7 @@ func (a *api) decideMany(w http.ResponseWriter, r *http.Request) error {
 	for i := range asked {
 		asked[i].ID = txn.FullID(tenant, asked[i].ID)
 	}
-	writeDecisions(w, tenant, asked, a.Transactions.Decide(r.Context(), a.author(r, txn.ByAPI), wait, asked...))
+	writeDecisions(w, tenant, asked, h.Transactions.Decide(r.Context(), h.author(r, txn.ByAPI), wait, asked...))
 	return nil
 }
 

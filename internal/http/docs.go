@@ -24,13 +24,13 @@ const docsPolicy = "default-src 'none'; script-src 'self'; style-src 'self' 'uns
 var docsFiles = statigz.FileServer(static.FS)
 
 // docs answers the page /docs.
-func (a *api) docs(w http.ResponseWriter, _ *http.Request) error {
+func docs(w http.ResponseWriter, _ *http.Request) error {
 	return writeDocs(w, "index.html", "text/html; charset=utf-8")
 }
 
 // docsFile answers with a file of the page. Browsers have to ask for it each time, because another version of the
 // service may have other files.
-func (a *api) docsFile(w http.ResponseWriter, r *http.Request) error {
+func docsFile(w http.ResponseWriter, r *http.Request) error {
 	switch name := chi.URLParam(r, "file"); name {
 	case "start.js":
 		return writeDocs(w, name, "text/javascript; charset=utf-8")
@@ -40,7 +40,7 @@ func (a *api) docsFile(w http.ResponseWriter, r *http.Request) error {
 		http.StripPrefix("/docs/", docsFiles).ServeHTTP(w, r)
 		return nil
 	default:
-		return a.notFound(w, r)
+		return errNothingHere
 	}
 }
 

@@ -51,14 +51,14 @@ type checkAnswer struct {
 
 // listHalves answers with the half messages that brokers store, and with the states of their transactions. It leaves out half messages
 // that the principal may not see.
-func (a *api) listHalves(w http.ResponseWriter, r *http.Request) error {
-	held := a.HalfMessages.Held(r.Context())
+func (h *messageHandlers) listHalves(w http.ResponseWriter, r *http.Request) error {
+	held := h.HalfMessages.Held(r.Context())
 	answer := halvesJSON{Items: []*halfJSON{}, Brokers: make([]halfLookJSON, len(held.Brokers))}
 	for i, look := range held.Brokers {
 		answer.Brokers[i] = halfLookJSON{look.Broker, look.Complete, optional(look.Detail)}
 	}
 	for i := range held.Items {
-		item, err := a.half(r.Context(), &held.Items[i])
+		item, err := h.half(r.Context(), &held.Items[i])
 		if err != nil {
 			return err
 		}
@@ -70,15 +70,15 @@ func (a *api) listHalves(w http.ResponseWriter, r *http.Request) error {
 }
 
 // half returns a half message with its transaction, or nil if the principal may not see it.
-func (a *api) half(ctx context.Context, h *txn.HeldHalf) (*halfJSON, error) {
-	m, who := &h.Message, access.Of(ctx)
+func (h *messageHandlers) half(ctx context.Context, held *txn.HeldHalf) (*halfJSON, error) {
+	m, who := &held.Message, access.Of(ctx)
 	item := &halfJSON{
 		ID: optional(txn.ClientID(who.OwnTenant(), m.TxID)), MessageID: m.UniqKey, Kind: optional(m.Kind), Topic: m.Topic, ShardKey: optional(m.ShardKey),
-		Queue: queueJSON{m.Queue.Broker, m.Queue.ID}, StoredAt: instant(h.StoredAt), Checks: h.Checks, GivenUp: h.GivenUp,
+		Queue: queueJSON{m.Queue.Broker, m.Queue.ID}, StoredAt: instant(held.StoredAt), Checks: held.Checks, GivenUp: held.GivenUp,
 	}
 	t := &txn.Transaction{ID: m.TxID, Kind: m.Kind, Topic: m.Topic, Abandoned: true} // used if the database has no row
 	if m.TxID != "" {
-		found, err := a.Transactions.Get(ctx, m.TxID)
+		found, err := h.Transactions.Get(ctx, m.TxID)
 		if e, ok := errors.AsType[*txn.Error](err); err != nil && (!ok || e.Code != txn.CodeNotFound) {
 			return nil, err
 		}
@@ -86,13 +86,13 @@ func (a *api) half(ctx context.Context, h *txn.HeldHalf) (*halfJSON, error) {
 			t, item.State, item.Delivery = found, optional(found.State), optional(found.Delivery)
 		}
 	}
-	if !a.knows(ctx, t) || !who.MayTopic(m.Topic) {
+	if !h.Access.knows(ctx, t) || !who.MayTopic(m.Topic) {
 		return nil, nil //nolint:nilnil // the principal may not see it
 	}
 	if item.State == "" {
 		return item, nil
 	}
-	events, err := a.Records.History(ctx, t.ID)
+	events, err := h.Records.History(ctx, t.ID)
 	if err != nil {
 		return nil, err
 	}

@@ -26,21 +26,21 @@ type Hosts struct {
 // allowHosts answers 403 to requests for other host names, and to requests from pages of other origins. If a client
 // certificate is enough to be accepted, it always refuses pages of other origins, because browsers send certificates
 // without being asked.
-func (a *api) allowHosts(next http.Handler) http.Handler {
-	every := !a.Hosts.Loopback && len(a.Hosts.Names) == 0 || slices.Contains(a.Hosts.Names, "*")
-	if every && a.Access.Authenticator != nil {
+func (g *guard) allowHosts(next http.Handler) http.Handler {
+	every := !g.Hosts.Loopback && len(g.Hosts.Names) == 0 || slices.Contains(g.Hosts.Names, "*")
+	if every && g.Access.Authenticator != nil {
 		return next
 	}
-	return a.answer(func(w http.ResponseWriter, r *http.Request) error {
+	return g.answer(func(w http.ResponseWriter, r *http.Request) error {
 		if every && certified(r) == nil {
 			next.ServeHTTP(w, r)
 			return nil
 		}
-		if !every && r.Host != "" && !a.Hosts.allows(r.Host) { // only HTTP/1.0 has no Host, and no browser uses it
+		if !every && r.Host != "" && !g.Hosts.allows(r.Host) { // only HTTP/1.0 has no Host, and no browser uses it
 			return txn.Errorf(txn.CodeForbidden, "the header Host does not name this service; names beside localhost and IP addresses are configured as TXSVC_ALLOWED_HOSTS")
 		}
 		for _, origin := range r.Header["Origin"] {
-			if !a.Hosts.allowsOrigin(origin, r.Host) && !slices.Contains(a.CORS, origin) {
+			if !g.Hosts.allowsOrigin(origin, r.Host) && !slices.Contains(g.CORS, origin) {
 				return txn.Errorf(txn.CodeForbidden, "the header Origin names another origin than the one that is asked; origins whose pages may ask are configured as TXSVC_CORS_ORIGINS, and other names of this service as TXSVC_ALLOWED_HOSTS")
 			}
 		}

@@ -52,7 +52,7 @@ type listRequest struct {
 	given  bool // the query has a cursor, even if it is empty
 }
 
-func (a *api) list(w http.ResponseWriter, r *http.Request) error {
+func (h *transactionHandlers) list(w http.ResponseWriter, r *http.Request) error {
 	q, err := readListRequest(r.URL.RawQuery)
 	if err != nil {
 		return err
@@ -61,7 +61,7 @@ func (a *api) list(w http.ResponseWriter, r *http.Request) error {
 	request := q.bound()
 	var after *txn.Position
 	if q.given {
-		at, err := a.Cursors.Open(r.Context(), request, q.cursor)
+		at, err := h.Cursors.Open(r.Context(), request, q.cursor)
 		if errors.Is(err, cursor.ErrForeign) || errors.Is(err, cursor.ErrOther) {
 			return txn.Invalid(txn.FieldError{Pointer: "/cursor", Message: err.Error()})
 		}
@@ -70,18 +70,18 @@ func (a *api) list(w http.ResponseWriter, r *http.Request) error {
 		}
 		after = &txn.Position{CreatedAt: at.At, ID: at.ID}
 	}
-	page, err := a.Records.List(r.Context(), q.filter, q.limit, after)
+	page, err := h.Records.List(r.Context(), q.filter, q.limit, after)
 	if err != nil {
 		return err
 	}
 	next := ""
 	if page.Next != nil {
-		if next, err = a.Cursors.Seal(r.Context(), request, cursor.Position{At: page.Next.CreatedAt, ID: page.Next.ID}); err != nil {
+		if next, err = h.Cursors.Seal(r.Context(), request, cursor.Position{At: page.Next.CreatedAt, ID: page.Next.ID}); err != nil {
 			return noCursors(err)
 		}
 	}
 	for _, t := range page.Items {
-		t.Tenant = a.tenantOf(t)
+		t.Tenant = h.Access.tenantOf(t)
 	}
 	writePage(w, page.Items, next)
 	return nil

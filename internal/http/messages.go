@@ -33,15 +33,15 @@ type receiptJSON struct {
 	MessageIDs []string      `json:"message_ids"`
 }
 
+// messageHandlers send messages without a transaction, and tell about queues and half messages.
+type messageHandlers struct {
+	*Config
+	kinds kindsByName
+}
+
 // send answers POST /v1/messages: 201 if the broker has stored the messages, 202 if the request did not wait for the
 // broker.
-func (a *api) send(w http.ResponseWriter, r *http.Request) error {
-	share := &bodyShare{of: &a.bodies}
-	defer share.free()
-	data, err := readBody(w, r, share)
-	if err != nil {
-		return err
-	}
+func (h *messageHandlers) send(w http.ResponseWriter, r *http.Request, data []byte) error {
 	request, err := decodeMessages(data)
 	if err != nil {
 		return err
@@ -49,8 +49,8 @@ func (a *api) send(w http.ResponseWriter, r *http.Request) error {
 	if err := allowTopic(r.Context(), request.Topic); err != nil {
 		return err
 	}
-	request.Traceparent, request.Header = a.traceparent(r), r.Header.Get
-	receipt, err := a.Messages.Send(r.Context(), request)
+	request.Traceparent, request.Header = h.traceparent(r), r.Header.Get
+	receipt, err := h.Messages.Send(r.Context(), request)
 	if err != nil {
 		return err
 	}

@@ -60,6 +60,20 @@ func (r *recorder) Write(p []byte) (int, error) {
 // Unwrap lets http.ResponseController find the connection.
 func (r *recorder) Unwrap() http.ResponseWriter { return r.ResponseWriter }
 
+// observer logs, measures and traces all requests.
+type observer struct {
+	*Config
+	duration *prometheus.HistogramVec
+	panics   *prometheus.CounterVec
+	refusals refusals
+}
+
+func newObserver(c *Config) *observer {
+	o := &observer{Config: c, duration: newDuration(c.Registerer), panics: newPanics(c.Registerer)}
+	o.refusals.logs.Interval = time.Second
+	return o
+}
+
 func newDuration(reg prometheus.Registerer) *prometheus.HistogramVec {
 	duration := prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name:    "http_request_duration_seconds",
@@ -86,18 +100,18 @@ func newPanics(reg prometheus.Registerer) *prometheus.CounterVec {
 
 // observe wraps all routes. It gives each request an id, writes one log record, measures the duration, and turns a
 // panic into a 500.
-func (a *api) observe(next http.Handler) http.Handler {
+func (o *observer) observe(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		start := time.Now()
 		rec := &recorder{ResponseWriter: w, requestID: requestID(r.Header), ended: r.Context().Done()}
 		w.Header().Set("X-Request-Id", rec.requestID)
-		if a.stopping() {
+		if o.stopping() {
 			w.Header().Set("Connection", "close")
 		}
-		r = a.trace(r, rec)
+		r = o.trace(r, rec)
 		defer func() {
 			aborted := rec.recovered(recover())
-			a.record(r, rec, time.Since(start))
+			o.record(r, rec, time.Since(start))
 			if aborted != nil {
 				panic(aborted)
 			}
@@ -135,7 +149,7 @@ func (r *recorder) recovered(cause any) any {
 
 // record logs and measures a request. Of the client's input it logs only the request id, because a path may contain the
 // id of a transaction, and errors may repeat input.
-func (a *api) record(r *http.Request, rec *recorder, took time.Duration) {
+func (o *observer) record(r *http.Request, rec *recorder, took time.Duration) {
 	route, method, status := chi.RouteContext(r.Context()).RoutePattern(), methodLabel(r.Method), rec.status
 	if route == "" {
 		route = "unmatched"
@@ -144,18 +158,18 @@ func (a *api) record(r *http.Request, rec *recorder, took time.Duration) {
 		status = statusClientGone
 	}
 	if panicked, ok := errors.AsType[*txn.Panic](rec.err); ok {
-		a.panics.WithLabelValues(panicked.In).Inc()
+		o.panics.WithLabelValues(panicked.In).Inc()
 	}
 	if rec.traced != nil {
 		rec.traced(route, status)
 	}
-	a.duration.WithLabelValues(method, route, strconv.Itoa(status)).Observe(took.Seconds())
+	o.duration.WithLabelValues(method, route, strconv.Itoa(status)).Observe(took.Seconds())
 	if isRefusal(rec.err, status) {
-		a.refusals.note(r.Context(), a.Log, status)
+		o.refusals.note(r.Context(), o.Log, status)
 		return
 	}
 	level := levelOf(status)
-	if status == http.StatusServiceUnavailable && rec.err == nil && a.stopping() { // /readyz says that the service stops, which is planned
+	if status == http.StatusServiceUnavailable && rec.err == nil && o.stopping() { // /readyz says that the service stops, which is planned
 		level = slog.LevelDebug
 	}
 	refused, ok := errors.AsType[*txn.Error](rec.err)
@@ -163,7 +177,7 @@ func (a *api) record(r *http.Request, rec *recorder, took time.Duration) {
 	if unforeseen { // the kind did not reject this on purpose, so an operator should look
 		level = slog.LevelWarn
 	}
-	if !a.Log.Enabled(r.Context(), level) {
+	if !o.Log.Enabled(r.Context(), level) {
 		return
 	}
 	attrs := []slog.Attr{
@@ -179,7 +193,7 @@ func (a *api) record(r *http.Request, rec *recorder, took time.Duration) {
 	if unforeseen {
 		attrs = append(attrs, slog.Any("error", rec.err))
 	}
-	a.Log.LogAttrs(context.WithoutCancel(r.Context()), level, "request", attrs...)
+	o.Log.LogAttrs(context.WithoutCancel(r.Context()), level, "request", attrs...)
 }
 
 // errorAttrs returns attributes that say why a request failed: the code, the rule that refused it, the number of wrong

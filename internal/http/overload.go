@@ -32,7 +32,7 @@ type load struct {
 	full func() error // returns an error if the service is overloaded; nil: no such check
 }
 
-// first returns the optional load argument of api.handle, or the zero value.
+// first returns the optional load argument of guard.handle, or the zero value.
 func first(of []load) (route load) {
 	if len(of) > 0 {
 		route = of[0]
@@ -42,34 +42,34 @@ func first(of []load) (route load) {
 
 // count counts a request against the limits of its key. If the request exceeds one, count returns the error, possibly
 // after a pause (see holder).
-func (a *api) count(ctx context.Context, p *access.Principal, of []load) (end func(), err error) {
-	if a.Overload.Keys == nil {
+func (g *guard) count(ctx context.Context, p *access.Principal, of []load) (end func(), err error) {
+	if g.Overload.Keys == nil {
 		return func() {}, nil
 	}
-	end, err = a.Overload.Keys.Begin(p, first(of).use)
+	end, err = g.Overload.Keys.Begin(p, first(of).use)
 	if exceeded, ok := errors.AsType[*access.Exceeded](err); ok {
 		reason := "key_in_flight"
 		if exceeded.Rate {
 			reason = "key_rate"
 		}
-		a.refused.WithLabelValues(reason).Inc()
-		a.holder.hold(ctx)
+		g.refused.WithLabelValues(reason).Inc()
+		g.holder.hold(ctx)
 		return nil, &txn.Error{Code: txn.CodeKeyOverloaded, Detail: exceeded.Error(), RetryAfter: max(exceeded.RetryAfter, txn.RetrySoon)}
 	}
 	return end, nil
 }
 
 // admit returns an error if the service has no room for a request, possibly after a pause (see holder).
-func (a *api) admit(ctx context.Context, of []load) error {
+func (g *guard) admit(ctx context.Context, of []load) error {
 	route := first(of)
 	if route.full == nil {
 		return nil
 	}
 	if err := route.full(); err != nil {
-		a.holder.hold(ctx)
+		g.holder.hold(ctx)
 		return err
 	}
-	a.holder.served()
+	g.holder.served()
 	return nil
 }
 

@@ -20,14 +20,38 @@ const (
 	maxShownIDs     = 100  // ids in one answer
 )
 
-// redeliverMany asks for one more attempt to deliver many parked messages. In a dry run, it only counts them.
-func (a *api) redeliverMany(w http.ResponseWriter, r *http.Request) error {
-	share := &bodyShare{of: &a.bodies}
-	defer share.free()
-	data, err := readBody(w, r, share)
+// operatorHandlers answer the requests that need the scope operate.
+type operatorHandlers struct {
+	*Config
+	auditor *auditor
+}
+
+// redeliver asks for one more attempt to deliver the parked message of one transaction.
+func (h *operatorHandlers) redeliver(w http.ResponseWriter, r *http.Request) error {
+	id, wrong := h.Access.pathID(r)
+	own := access.Of(r.Context()).OwnTenant()
+	var t *txn.Transaction
+	err := h.auditor.run(w, r, access.AuditRecord{Target: target(r)}, http.StatusAccepted, func() (err error) {
+		if wrong != nil {
+			return wrong
+		}
+		if own != "" || restricted(r.Context()) { // answers 404 if the principal may not see the transaction
+			if _, err := h.find(r.Context(), id); err != nil {
+				return err
+			}
+		}
+		t, err = h.Transactions.Redeliver(r.Context(), id, access.Of(r.Context()).Who())
+		return err
+	})
 	if err != nil {
 		return err
 	}
+	writeTransaction(w, http.StatusAccepted, t)
+	return nil
+}
+
+// redeliverMany asks for one more attempt to deliver many parked messages. In a dry run, it only counts them.
+func (h *operatorHandlers) redeliverMany(w http.ResponseWriter, r *http.Request, data []byte) error {
 	q, wrong := decodeRedelivery(data)
 	who := access.Of(r.Context())
 	d := access.AuditRecord{Filter: auditedFilter(q), Reason: q.Reason}
@@ -38,11 +62,11 @@ func (a *api) redeliverMany(w http.ResponseWriter, r *http.Request) error {
 		status = http.StatusOK
 	}
 	var done txn.Redelivered
-	err = a.audited(w, r, d, status, func() (err error) {
+	err := h.auditor.run(w, r, d, status, func() (err error) {
 		if wrong != nil {
 			return wrong
 		}
-		done, err = a.Records.Redeliver(r.Context(), q)
+		done, err = h.Records.Redeliver(r.Context(), q)
 		return err
 	})
 	if err != nil {

@@ -16,14 +16,8 @@ const (
 )
 
 // retire declares that a broker is gone for good, or, with back, that it has come back.
-func (a *api) retire(back bool) func(http.ResponseWriter, *http.Request) error {
-	return func(w http.ResponseWriter, r *http.Request) error {
-		share := &bodyShare{of: &a.bodies}
-		defer share.free()
-		data, err := readBody(w, r, share)
-		if err != nil {
-			return err
-		}
+func (h *operatorHandlers) retire(back bool) bodyHandler {
+	return func(w http.ResponseWriter, r *http.Request, data []byte) error {
 		want, wrong := decodeRetirement(data)
 		want.Back, want.Pause = back, retirePause
 		name, err := pathParam(r, "broker")
@@ -35,14 +29,14 @@ func (a *api) retire(back bool) func(http.ResponseWriter, *http.Request) error {
 			status = http.StatusOK
 		}
 		var done txn.Retired
-		err = a.audited(w, r, access.AuditRecord{Target: name, Reason: want.Reason}, status, func() (err error) {
+		err = h.auditor.run(w, r, access.AuditRecord{Target: name, Reason: want.Reason}, status, func() (err error) {
 			switch {
 			case wrong != nil:
 				return wrong
 			case restricted(r.Context()) || access.Of(r.Context()).OwnTenant() != "":
 				return txn.Errorf(txn.CodeForbidden, "the key may not use all kinds, topics and tenants, and a broker has messages of all")
 			}
-			done, err = a.Routes.Retire(r.Context(), want)
+			done, err = h.Routes.Retire(r.Context(), want)
 			return err
 		})
 		if err != nil {

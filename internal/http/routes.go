@@ -13,26 +13,20 @@ import (
 )
 
 // previewRoute answers with the queue that a message would go to.
-func (a *api) previewRoute(w http.ResponseWriter, r *http.Request) error {
-	share := &bodyShare{of: &a.bodies}
-	defer share.free()
-	data, err := readBody(w, r, share)
-	if err != nil {
-		return err
-	}
+func (h *messageHandlers) previewRoute(w http.ResponseWriter, r *http.Request, data []byte) error {
 	query, err := decodePreview(data)
 	if err != nil {
 		return err
 	}
 	if query.Kind != "" {
-		err = a.allowKind(r.Context(), query.Kind)
+		err = h.kinds.allow(r.Context(), query.Kind)
 	} else {
 		err = allowTopic(r.Context(), query.Topic)
 	}
 	if err != nil {
 		return err
 	}
-	preview, err := a.Routes.Preview(r.Context(), query)
+	preview, err := h.Routes.Preview(r.Context(), query)
 	if err != nil {
 		return err
 	}
@@ -143,12 +137,12 @@ func (d *previewDecoder) header() error {
 }
 
 // topicQueues answers with the queues of a topic.
-func (a *api) topicQueues(w http.ResponseWriter, r *http.Request) error {
+func (h *messageHandlers) topicQueues(w http.ResponseWriter, r *http.Request) error {
 	topic := chi.URLParam(r, "topic")
 	if err := allowTopic(r.Context(), topic); err != nil {
 		return err
 	}
-	told, err := a.Routes.TopicQueues(r.Context(), topic)
+	told, err := h.Routes.TopicQueues(r.Context(), topic)
 	if err != nil {
 		return err
 	}

@@ -31,11 +31,11 @@ func (a *Access) hadTenants() (ever, known bool) {
 
 // checkID refuses an id with a slash from a principal without a tenant, because it could be the full id of a tenant's
 // transaction.
-func (a *api) checkID(ctx context.Context, id string) error {
+func (a *Access) checkID(ctx context.Context, id string) error {
 	if access.Of(ctx).OwnTenant() != "" || !strings.Contains(id, "/") {
 		return nil
 	}
-	switch ever, known := a.Access.hadTenants(); {
+	switch ever, known := a.hadTenants(); {
 	case ever:
 		return txn.Invalid(txn.FieldError{Pointer: "/id", Message: "must not contain a slash: what stands before it would be a tenant, and the key has none"})
 	case !known:
@@ -47,13 +47,13 @@ func (a *api) checkID(ctx context.Context, id string) error {
 
 // pathID returns the full id of the transaction that the path names. The transaction may belong to another tenant; find
 // checks that.
-func (a *api) pathID(r *http.Request) (string, error) {
+func (a *Access) pathID(r *http.Request) (string, error) {
 	id, err := pathParam(r, "id")
 	if err != nil {
 		return "", errNoSuchID
 	}
 	tenant, most := access.Of(r.Context()).OwnTenant(), txn.MaxIDLength
-	if tenant == "" && a.Access.tenanted() { // an operator may use the full id
+	if tenant == "" && a.tenanted() { // an operator may use the full id
 		most = txn.MaxFullIDLength
 	}
 	if !isID(id, most) {
@@ -64,27 +64,27 @@ func (a *api) pathID(r *http.Request) (string, error) {
 
 // find returns the transaction with the full id. If the request's principal may not see it, the error is the same as
 // for an id that does not exist.
-func (a *api) find(ctx context.Context, id string) (*txn.Transaction, error) {
-	t, err := a.Transactions.Get(ctx, id)
+func (c *Config) find(ctx context.Context, id string) (*txn.Transaction, error) {
+	t, err := c.Transactions.Get(ctx, id)
 	if err != nil {
 		return nil, err
 	}
-	if !a.knows(ctx, t) {
+	if !c.Access.knows(ctx, t) {
 		return nil, errNoSuchID
 	}
 	return t, nil
 }
 
 // knows sets the transaction's owner, and reports whether the request's principal may see it.
-func (a *api) knows(ctx context.Context, t *txn.Transaction) bool {
+func (a *Access) knows(ctx context.Context, t *txn.Transaction) bool {
 	t.Tenant = a.tenantOf(t)
 	return sees(ctx, t)
 }
 
 // tenantOf returns the owner of a transaction. An abandoned row (a fence) stores no tenant, so the owner is read from the id.
 // The id is reliable: once there are tenants, only they can begin transactions whose id has a slash.
-func (a *api) tenantOf(t *txn.Transaction) string {
-	if t.Abandoned && a.Access.tenanted() {
+func (a *Access) tenantOf(t *txn.Transaction) string {
+	if t.Abandoned && a.tenanted() {
 		if tenant, _, ok := strings.Cut(t.ID, "/"); ok {
 			return tenant
 		}

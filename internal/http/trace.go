@@ -50,11 +50,11 @@ type Tracer interface {
 }
 
 // trace starts the span of a POST request. Other requests get no span: they change nothing, and most of them are health checks.
-func (a *api) trace(r *http.Request, rec *recorder) *http.Request {
-	if a.Tracer == nil || r.Method != http.MethodPost {
+func (o *observer) trace(r *http.Request, rec *recorder) *http.Request {
+	if o.Tracer == nil || r.Method != http.MethodPost {
 		return r
 	}
-	ctx, end := a.Tracer.Request(r.Context(), r.Method, traceparent(r.Header))
+	ctx, end := o.Tracer.Request(r.Context(), r.Method, traceparent(r.Header))
 	if end == nil {
 		return r
 	}
@@ -63,9 +63,9 @@ func (a *api) trace(r *http.Request, rec *recorder) *http.Request {
 }
 
 // traceparent returns the trace context for the request's messages. It is the request's own span, or else the client's context.
-func (a *api) traceparent(r *http.Request) string {
-	if a.Tracer != nil {
-		if own := a.Tracer.Traceparent(r.Context()); own != "" {
+func (c *Config) traceparent(r *http.Request) string {
+	if c.Tracer != nil {
+		if own := c.Tracer.Traceparent(r.Context()); own != "" {
 			return own
 		}
 	}

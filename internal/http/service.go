@@ -1,0 +1,119 @@
+package http
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+	dto "github.com/prometheus/client_model/go"
+
+	"github.com/txsvc/txsvc/internal/auth/access"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// serviceHandlers answer questions about the service itself: its kinds, its health, its metrics and its API.
+type serviceHandlers struct {
+	*Config
+	allKinds  []byte // answer to GET /v1/kinds
+	documents documents
+}
+
+func newServiceHandlers(c *Config) (*serviceHandlers, error) {
+	kinds, err := encodeKinds(c.Kinds, c.Retention)
+	if err != nil {
+		return nil, fmt.Errorf("encoding the kinds: %w", err)
+	}
+	h := &serviceHandlers{Config: c, allKinds: kinds}
+	h.documents.make = func(kinds []*txn.Kind) ([]byte, error) {
+		return document(c.OpenAPI, kinds, c.Access.Authenticator != nil && !c.Access.Anonymous)
+	}
+	return h, nil
+}
+
+// listKinds answers with the kinds that the request's principal may use.
+func (h *serviceHandlers) listKinds(w http.ResponseWriter, r *http.Request) error {
+	kinds := h.allKinds
+	if restricted(r.Context()) {
+		var err error
+		if kinds, err = encodeKinds(h.ownKinds(r.Context()), h.Retention); err != nil {
+			return err
+		}
+	}
+	write(w, http.StatusOK, typeJSON, kinds)
+	return nil
+}
+
+// ownKinds are the kinds that the request's principal may use.
+func (h *serviceHandlers) ownKinds(ctx context.Context) []*txn.Kind {
+	p := access.Of(ctx)
+	return slices.DeleteFunc(slices.Clone(h.Kinds), func(k *txn.Kind) bool { return !p.MayKind(k.Name, k.Topic) })
+}
+
+func health(w http.ResponseWriter, _ *http.Request) error {
+	write(w, http.StatusOK, typeJSON, []byte(`{"status":"ok"}`))
+	return nil
+}
+
+// readyJSON is the answer of /readyz. With status 503 it has the same form, and is no problem document, because monitoring tools
+// look for the name of the dependency.
+type readyJSON struct {
+	Status string  `json:"status"`
+	Checks []Check `json:"checks"`
+}
+
+// Serves reports whether the service can answer requests: each dependency is OK or only degrades the service.
+func Serves(checks []Check) bool {
+	return !slices.ContainsFunc(checks, func(c Check) bool { return !c.OK && !c.Degrades })
+}
+
+func (h *serviceHandlers) ready(w http.ResponseWriter, r *http.Request) error {
+	ctx, cancel := context.WithTimeout(r.Context(), h.Timing.ConnectWithin)
+	defer cancel()
+	answer, status := readyJSON{Status: "ready", Checks: h.Readiness.Ready(ctx)}, http.StatusOK
+	if h.stopping() {
+		answer.Checks = append(answer.Checks, Check{Name: "service", Detail: "is stopping"})
+	}
+	switch {
+	case !Serves(answer.Checks):
+		answer.Status, status = "not_ready", http.StatusServiceUnavailable
+	case slices.ContainsFunc(answer.Checks, func(c Check) bool { return !c.OK }):
+		answer.Status = "degraded"
+	}
+	return writeJSON(w, status, typeJSON, answer)
+}
+
+// takesRequests answers /balancerz, the check of load balancers. It fails only while the service stops. If a broker or the
+// database is down, it is down for all replicas, and the service itself knows best which requests it can still serve. Until the
+// start is complete, /balancerz gets no answer at all.
+func (h *serviceHandlers) takesRequests(w http.ResponseWriter, _ *http.Request) error {
+	if h.stopping() {
+		write(w, http.StatusServiceUnavailable, typeJSON, []byte(`{"status":"stopping"}`))
+		return nil
+	}
+	write(w, http.StatusOK, typeJSON, []byte(`{"status":"ok"}`))
+	return nil
+}
+
+// metrics gathers all metrics before it answers, so that an error of a collector becomes an error and not half a page.
+func (h *serviceHandlers) metrics(w http.ResponseWriter, r *http.Request) error {
+	families, err := h.Gatherer.Gather()
+	if err != nil {
+		return &txn.Error{Code: txn.CodeInternal, Detail: "gathering metrics", Cause: err}
+	}
+	gathered := prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) { return families, nil })
+	setCommon(w.Header())
+	promhttp.HandlerFor(gathered, promhttp.HandlerOpts{}).ServeHTTP(w, r)
+	return nil
+}
+
+func (h *serviceHandlers) openAPI(w http.ResponseWriter, r *http.Request) error {
+	served, err := h.documents.of(h.ownKinds(r.Context()))
+	if err != nil {
+		return err
+	}
+	write(w, http.StatusOK, typeYAML, served)
+	return nil
+}

@@ -1,0 +1,185 @@
+package http
+
+import (
+	"encoding/json"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/txsvc/txsvc/internal/auth/access"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// transactionHandlers run, read and decide transactions.
+type transactionHandlers struct {
+	*Config
+	kinds   kindsByName
+	bodies  *bodies
+	auditor *auditor
+}
+
+// submit answers a POST of a transaction. name is the kind whose path was used; if it is empty, the body names the
+// kind.
+func (h *transactionHandlers) submit(name string) handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		if name != "" {
+			if err := h.kinds.allow(r.Context(), name); err != nil {
+				return err
+			}
+		}
+		share := &bodyShare{of: h.bodies}
+		defer share.free()
+		data, err := readBody(w, r, share)
+		if err != nil {
+			return err
+		}
+		request, err := decodeRequest(data, name)
+		if err != nil {
+			return err
+		}
+		if name == "" {
+			if err := h.kinds.allow(r.Context(), request.Kind); err != nil {
+				return err
+			}
+		}
+		fromHeader, err := takeIdempotencyKey(&request, r.Header)
+		if err != nil {
+			return err
+		}
+		if err := share.growByResult(h.kinds.resultLimit(request.Kind)); err != nil { // it would be too late to refuse after the transaction
+			return err
+		}
+		request.Traceparent, request.Header, request.Tenant = h.traceparent(r), r.Header.Get, access.Of(r.Context()).OwnTenant()
+		var t *txn.Transaction
+		if err = h.Access.checkID(r.Context(), request.ID); err == nil {
+			t, err = h.Transactions.Submit(r.Context(), request)
+		}
+		if err != nil && fromHeader {
+			return blameHeader(err)
+		}
+		if err != nil {
+			return err
+		}
+		writeSubmitted(w, t)
+		return nil
+	}
+}
+
+// takeIdempotencyKey sets r.ID from the header Idempotency-Key if the body has no id, and reports whether it did. If both have an
+// id, the two must be equal.
+func takeIdempotencyKey(r *txn.Request, header http.Header) (bool, error) {
+	keys, given := header["Idempotency-Key"]
+	if !given {
+		return false, nil
+	}
+	key, isKey := unquote(keys[0])
+	switch {
+	case len(keys) > 1:
+		return false, txn.Invalid(txn.FieldError{Pointer: "/id", Message: "the header Idempotency-Key is given more than once"})
+	case !isKey:
+		return false, txn.Invalid(txn.FieldError{Pointer: "/id", Message: "the header Idempotency-Key begins with a quote and is not a string of RFC 9651, section 3.3.3"})
+	case key == "":
+		return false, txn.Invalid(txn.FieldError{Pointer: "/id", Message: "the header Idempotency-Key must not be empty"})
+	case r.ID == "":
+		r.ID = key
+		return true, nil
+	case r.ID != key:
+		return false, txn.Invalid(txn.FieldError{Pointer: "/id", Message: "differs from the header Idempotency-Key"})
+	default:
+		return false, nil
+	}
+}
+
+// unquote returns the text of a string in the format of structured headers (RFC 9651, section 4.2.5), which the draft
+// of the header Idempotency-Key demands. A value that does not begin with a quote is taken literally.
+func unquote(value string) (text string, ok bool) {
+	inner, quoted := strings.CutPrefix(value, `"`)
+	if !quoted {
+		return value, true
+	}
+	var b strings.Builder
+	for i := 0; i < len(inner); i++ {
+		switch c := inner[i]; {
+		case c == '"':
+			return b.String(), i == len(inner)-1
+		case c == '\\' && i+1 < len(inner) && (inner[i+1] == '"' || inner[i+1] == '\\'):
+			i++
+			b.WriteByte(inner[i])
+		case c == '\\' || c < ' ' || c > '~':
+			return "", false
+		default:
+			b.WriteByte(c)
+		}
+	}
+	return "", false
+}
+
+// blameHeader changes errors about the id so that they name the header Idempotency-Key. It copies the error, because other
+// requests may share it.
+func blameHeader(err error) error {
+	e, ok := errors.AsType[*txn.Error](err)
+	if !ok || e.Code != txn.CodeInvalidRequest {
+		return err
+	}
+	fields := slices.Clone(e.Fields)
+	for i := range fields {
+		if fields[i].Pointer == "/id" {
+			fields[i].Message = "the header Idempotency-Key " + fields[i].Message
+		}
+	}
+	blamed := txn.Invalid(fields...)
+	blamed.Cause = e.Cause
+	return blamed
+}
+
+func (h *transactionHandlers) get(w http.ResponseWriter, r *http.Request) error {
+	id, err := h.Access.pathID(r)
+	if err != nil {
+		return err
+	}
+	t, err := h.find(r.Context(), id)
+	if err != nil {
+		return err
+	}
+	if t.History, err = h.Records.History(r.Context(), t.ID); err != nil {
+		return err
+	}
+	share := &bodyShare{of: h.bodies}
+	defer share.free()
+	if err := share.growByResult(len(t.Result)); err != nil {
+		return err
+	}
+	if access.Of(r.Context()).May(access.ScopeReadPayload) {
+		payload, err := h.Payloads.Payload(r.Context(), id)
+		if err != nil {
+			return txn.DatabaseUnavailable(err, "the database did not answer")
+		}
+		if err := share.growByResult(len(payload)); err != nil {
+			return err
+		}
+		if t.Payload = payload; payload == nil {
+			t.Payload = json.RawMessage("null")
+		}
+	}
+	writeTransaction(w, http.StatusOK, t)
+	return nil
+}
+
+var errNoSuchID = txn.Errorf(txn.CodeNotFound, "no transaction has this id")
+
+// isID reports whether a transaction can have this id; most is the largest length in bytes. The service does not look
+// up other ids, because PostgreSQL would refuse some of them.
+func isID(id string, most int) bool {
+	return id != "" && len(id) <= most && isPrintable(id)
+}
+
+// isPrintable reports whether s is printable ASCII without spaces.
+func isPrintable(s string) bool {
+	for i := range len(s) {
+		if s[i] <= ' ' || s[i] > '~' {
+			return false
+		}
+	}
+	return true
+}
