@@ -2,6 +2,7 @@ package http
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -10,7 +11,6 @@ import (
 
 	"github.com/txsvc/txsvc/internal/auth/access"
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/strictjson"
 )
 
 // decide answers a request to commit or roll back one prepared transaction.
@@ -125,63 +125,40 @@ type decidingRequest struct {
 }
 
 func (q *decidingRequest) decode(data []byte) error {
-	reader := strictjson.Open(data)
-	defer reader.Close()
-	d := &decoder{json: reader}
-	err := d.object(func() error {
-		name, err := d.json.Name()
-		if err != nil {
-			return err
-		}
+	var d decoder
+	return d.object(data, func(name []byte) error {
 		switch string(name) {
 		case "result":
 			return d.argument(&q.Result)
 		case "payload":
 			return d.argument(&q.Payload)
 		case "reason":
-			return d.reason(&q.reason)
+			return d.checked(func(value string) string {
+				if q.reason = value; value == "" || len(value) > maxReason {
+					return fmt.Sprintf("must have from 1 to %d bytes", maxReason)
+				}
+				return ""
+			})
 		default:
-			d.addHere("is not a field of this request")
-			return d.json.Skip()
+			return d.unknown()
 		}
-	})
-	if err != nil {
-		d.syntax(err)
-	}
-	if len(d.wrong) > 0 {
-		return txn.Invalid(d.wrong...)
-	}
-	return nil
-}
-
-func (d *decoder) reason(to *string) error {
-	wrong := len(d.wrong)
-	err := d.string(to)
-	if err == nil && len(d.wrong) == wrong && (*to == "" || len(*to) > maxReason) {
-		d.addHere("must have from 1 to %d bytes", maxReason)
-	}
-	return err
+	}, nil)
 }
 
 // decisionsDecoder reads the body of a request with many decisions.
 type decisionsDecoder struct {
-	*decoder
+	decoder
 	list []txn.Deciding
 }
 
 func decodeDecisions(data []byte) ([]txn.Deciding, error) {
-	reader := strictjson.Open(data)
-	defer reader.Close()
-	d := &decisionsDecoder{decoder: &decoder{json: reader}}
-	if err := d.array(); err != nil {
-		d.syntax(err)
-	} else if len(d.list) == 0 && len(d.wrong) == 0 {
-		d.add("", "at least one decision is needed")
-	}
-	if len(d.wrong) > 0 {
-		return nil, txn.Invalid(d.wrong...)
-	}
-	return d.list, nil
+	var d decisionsDecoder
+	err := d.decode(data, d.array, func() {
+		if len(d.list) == 0 {
+			d.add("", "at least one decision is needed")
+		}
+	})
+	return d.list, err
 }
 
 func (d *decisionsDecoder) array() error {
@@ -189,10 +166,7 @@ func (d *decisionsDecoder) array() error {
 		d.add("", "must be an array of decisions")
 		return errStop
 	}
-	if err := d.each(d.element); err != nil {
-		return err
-	}
-	return d.json.End()
+	return d.each(d.element)
 }
 
 func (d *decisionsDecoder) element() error {
@@ -205,11 +179,7 @@ func (d *decisionsDecoder) element() error {
 	}
 	var one txn.Deciding
 	at := "/" + strconv.Itoa(len(d.list))
-	err := d.each(func() error {
-		name, err := d.json.Name()
-		if err != nil {
-			return err
-		}
+	err := d.members(func(name []byte) error {
 		switch string(name) {
 		case "id":
 			if err := d.string(&one.ID); err != nil {
@@ -220,7 +190,12 @@ func (d *decisionsDecoder) element() error {
 			}
 			return nil
 		case "decision":
-			return d.decision(&one.Decision)
+			return d.checked(func(value string) string {
+				if one.Decision = txn.Decision(value); one.Decision != txn.DecisionCommit && one.Decision != txn.DecisionRollback {
+					return "must be commit or rollback"
+				}
+				return ""
+			})
 		case "result":
 			return d.argument(&one.Result)
 		default:
@@ -237,17 +212,6 @@ func (d *decisionsDecoder) element() error {
 		}
 	}
 	d.list = append(d.list, one)
-	return err
-}
-
-func (d *decisionsDecoder) decision(to *txn.Decision) error {
-	var text string
-	wrong := len(d.wrong)
-	err := d.string(&text)
-	*to = txn.Decision(text)
-	if err == nil && len(d.wrong) == wrong && *to != txn.DecisionCommit && *to != txn.DecisionRollback {
-		d.addHere("must be commit or rollback")
-	}
 	return err
 }
 

@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
+	"strconv"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
@@ -16,30 +18,42 @@ const maxFieldErrors = 32
 // maxKindLength is the length of the longest name of a kind, in bytes. It is limited because answers repeat the name.
 const maxKindLength = 255
 
-// decoder reads one transaction request. It is strict: unknown fields, fields that are given twice, values of the wrong type and
-// text after the object are errors, each with a JSON Pointer. Package txn checks the values themselves.
+// decoder reads the body of a request. It is strict: unknown fields, fields that are given twice, values of the wrong type and
+// text after the object are errors, each with a JSON Pointer. The decoder of each request embeds it.
 type decoder struct {
-	json    *strictjson.Reader
-	kind    string // from the path; "" if the body has to name it
-	request txn.Request
-	wrong   []txn.FieldError
+	json  *strictjson.Reader
+	wrong []txn.FieldError
 }
 
-// decodeRequest returns the request in data. Its payload and arguments are parts of data, byte for byte as sent. Errors
-// are *txn.Error with CodeInvalidRequest.
-func decodeRequest(data []byte, kind string) (txn.Request, error) {
-	reader := strictjson.Open(data)
-	defer reader.Close()
-	d := &decoder{json: reader, kind: kind, request: txn.Request{Kind: kind}}
-	if err := d.object(d.field); err != nil {
+// decode lets read consume the body. If there is no mistake so far, it calls complete, which may be nil, to check the request as
+// a whole. Errors are *txn.Error with CodeInvalidRequest.
+func (d *decoder) decode(data []byte, read func() error, complete func()) error {
+	d.json = strictjson.Open(data)
+	defer d.json.Close()
+	err := read()
+	if err == nil {
+		err = d.json.End()
+	}
+	if err != nil {
 		d.syntax(err)
-	} else if len(d.wrong) == 0 && d.request.Kind == "" {
-		d.add("/kind", "is required")
+	} else if len(d.wrong) == 0 && complete != nil {
+		complete()
 	}
 	if len(d.wrong) > 0 {
-		return txn.Request{}, txn.Invalid(d.wrong...)
+		return txn.Invalid(d.wrong...)
 	}
-	return d.request, nil
+	return nil
+}
+
+// object is decode for a body that must be one object. field reads the value of one member.
+func (d *decoder) object(data []byte, field func(name []byte) error, complete func()) error {
+	return d.decode(data, func() error {
+		if kind := d.json.Kind(); kind != '{' && kind != 0 {
+			d.add("", "must be a JSON object")
+			return errStop
+		}
+		return d.members(field)
+	}, complete)
 }
 
 func (d *decoder) add(pointer, format string, args ...any) {
@@ -54,16 +68,15 @@ func (d *decoder) addHere(format string, args ...any) {
 // errStop ends the reading of a body. The reasons are in decoder.wrong.
 var errStop = errors.New("stop")
 
-// object reads the whole body, which must be one object. field reads one member: its name and its value.
-func (d *decoder) object(field func() error) error {
-	if kind := d.json.Kind(); kind != '{' && kind != 0 {
-		d.add("", "must be a JSON object")
-		return errStop
-	}
-	if err := d.each(field); err != nil {
-		return err
-	}
-	return d.json.End()
+// members reads an object. field reads the value of one member; the name is valid until the next read.
+func (d *decoder) members(field func(name []byte) error) error {
+	return d.each(func() error {
+		name, err := d.json.Name()
+		if err != nil {
+			return err
+		}
+		return field(name)
+	})
 }
 
 // each reads an object or an array. read reads one member (name and value) or one element.
@@ -76,17 +89,30 @@ func (d *decoder) each(read func() error) error {
 	})
 }
 
-// field reads one member of the request: its name and its value.
-func (d *decoder) field() error {
-	name, err := d.json.Name()
-	if err != nil {
-		return err
-	}
+// requestDecoder reads one transaction request. Package txn checks the values themselves.
+type requestDecoder struct {
+	decoder
+	kind    string // from the path; "" if the body has to name it
+	request txn.Request
+}
+
+// decodeRequest returns the request in data. Its payload and arguments are parts of data, byte for byte as sent.
+func decodeRequest(data []byte, kind string) (txn.Request, error) {
+	d := &requestDecoder{kind: kind, request: txn.Request{Kind: kind}}
+	err := d.object(data, d.field, func() {
+		if d.request.Kind == "" {
+			d.add("/kind", "is required")
+		}
+	})
+	return d.request, err
+}
+
+func (d *requestDecoder) field(name []byte) error {
 	switch string(name) {
 	case "kind":
 		return d.kindName()
-	case "id":
-		return d.id()
+	case "id": // a client that sends an empty id would believe that it can retry safely
+		return d.filled(&d.request.ID, "must not be empty")
 	case "shard_key":
 		return d.string(&d.request.ShardKey)
 	case "payload":
@@ -108,12 +134,11 @@ func (d *decoder) field() error {
 	case "delay_level", "deliver_at":
 		return d.skip("is not possible here: the message of a transaction becomes visible when that is committed; send a delayed one with POST /v1/messages")
 	default:
-		d.addHere("is not a field of this request")
-		return d.json.Skip()
+		return d.unknown()
 	}
 }
 
-func (d *decoder) kindName() error {
+func (d *requestDecoder) kindName() error {
 	if d.kind != "" {
 		d.addHere("is given by the path here and must be left out")
 		return d.json.Skip()
@@ -125,14 +150,47 @@ func (d *decoder) kindName() error {
 	return err
 }
 
-// id reads the id. It refuses an empty one, because a client that sends it believes that it can retry safely.
-func (d *decoder) id() error {
+// unknown refuses the member whose name was read last.
+func (d *decoder) unknown() error {
+	d.addHere("is not a field of this request")
+	return d.json.Skip()
+}
+
+// checked reads a string and passes it to set. If set returns a message, that message becomes a field error.
+func (d *decoder) checked(set func(value string) (wrong string)) error {
+	var value string
 	wrong := len(d.wrong)
-	err := d.string(&d.request.ID)
-	if err == nil && d.request.ID == "" && len(d.wrong) == wrong {
-		d.addHere("must not be empty")
+	if err := d.string(&value); err != nil || len(d.wrong) > wrong {
+		return err
 	}
-	return err
+	if message := set(value); message != "" {
+		d.addHere("%s", message)
+	}
+	return nil
+}
+
+// filled reads a string, and refuses an empty one with the message.
+func (d *decoder) filled(to *string, message string) error {
+	return d.checked(func(value string) string {
+		if *to = value; value == "" {
+			return message
+		}
+		return ""
+	})
+}
+
+// count reads a whole number from 1 to most, and refuses any other value with the message.
+func (d *decoder) count(to *int, most int, message string) error {
+	raw, err := d.json.Raw()
+	if err != nil {
+		return err
+	}
+	if n, wrong := strconv.ParseFloat(string(raw), 64); wrong == nil && n == math.Trunc(n) && n >= 1 && n <= float64(most) {
+		*to = int(n) // JSON Schema and JavaScript treat 3.0 as an integer
+	} else {
+		d.addHere("%s", message)
+	}
+	return nil
 }
 
 func (d *decoder) string(to *string) error {
@@ -219,24 +277,22 @@ func (d *decoder) keys(to *[]string) error {
 }
 
 func (d *decoder) properties(to *map[string]string) error {
-	switch d.json.Kind() {
-	case 'n':
+	if d.json.Kind() == 'n' {
 		return d.json.Skip()
-	case '{':
-	default:
+	}
+	*to = make(map[string]string)
+	return d.strings(func(name, value string) { (*to)[name] = value })
+}
+
+// strings reads an object of strings.
+func (d *decoder) strings(set func(name, value string)) error {
+	if d.json.Kind() != '{' {
 		return d.skip("must be an object of strings")
 	}
-	properties := make(map[string]string)
-	*to = properties
-	return d.each(func() error {
-		text, err := d.json.Name()
-		if err != nil {
-			return err
-		}
-		var value string
-		name := string(text)
-		err = d.string(&value)
-		properties[name] = value
+	return d.members(func(text []byte) error {
+		name, value := string(text), ""
+		err := d.string(&value)
+		set(name, value)
 		return err
 	})
 }

@@ -4,15 +4,11 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
-	"math"
 	"net/http"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/messages"
-	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/strictjson"
 )
 
 // Messages sends messages without a transaction; messages.Service implements it.
@@ -66,7 +62,7 @@ func (h *messageHandlers) send(w http.ResponseWriter, r *http.Request, data []by
 	})
 }
 
-// messageDecoder reads a request to send messages. It is as strict as decoder.
+// messageDecoder reads a request to send messages.
 type messageDecoder struct {
 	decoder
 	request messages.Request
@@ -76,21 +72,11 @@ type messageDecoder struct {
 	batched int              // the number of messages in the batch
 }
 
-// decodeMessages returns the request in data. JSON bodies are parts of data, byte for byte as sent. Errors are
-// *txn.Error with CodeInvalidRequest.
+// decodeMessages returns the request in data. JSON bodies are parts of data, byte for byte as sent.
 func decodeMessages(data []byte) (messages.Request, error) {
-	reader := strictjson.Open(data)
-	defer reader.Close()
-	d := &messageDecoder{decoder: decoder{json: reader}}
-	if err := d.object(d.field); err != nil {
-		d.syntax(err)
-	} else if len(d.wrong) == 0 {
-		d.settle()
-	}
-	if len(d.wrong) > 0 {
-		return messages.Request{}, txn.Invalid(d.wrong...)
-	}
-	return d.request, nil
+	var d messageDecoder
+	err := d.object(data, d.field, d.settle)
+	return d.request, err
 }
 
 // settle completes the request after all fields are read. It checks the batch or, without one, uses the top-level fields as the
@@ -108,11 +94,7 @@ func (d *messageDecoder) settle() {
 	}
 }
 
-func (d *messageDecoder) field() error {
-	text, err := d.json.Name()
-	if err != nil {
-		return err
-	}
+func (d *messageDecoder) field(text []byte) error {
 	switch name := string(text); name {
 	case "topic":
 		return d.string(&d.request.Topic)
@@ -120,12 +102,12 @@ func (d *messageDecoder) field() error {
 		return d.string(&d.request.ShardKey)
 	case "selector_arg":
 		return d.argument(&d.request.SelectorArg)
-	case "mode":
-		return d.mode()
+	case "mode": // an empty string must not be taken for the default, sync
+		return d.filled((*string)(&d.request.Mode), "must be sync, async or oneway")
 	case "delay_level":
-		return d.delayLevel()
+		return d.count(&d.request.DelayLevel, messages.MaxDelayLevel, messages.WrongDelayLevel)
 	case "deliver_at":
-		return d.deliverAt()
+		return d.checked(d.deliverAt)
 	case "batch":
 		return d.batch()
 	default:
@@ -134,41 +116,12 @@ func (d *messageDecoder) field() error {
 	}
 }
 
-// mode reads the mode. It refuses an empty string, which would otherwise be taken for the default, sync.
-func (d *messageDecoder) mode() error {
-	wrong := len(d.wrong)
-	err := d.string((*string)(&d.request.Mode))
-	if err == nil && d.request.Mode == "" && len(d.wrong) == wrong {
-		d.addHere("must be sync, async or oneway")
-	}
-	return err
-}
-
-func (d *messageDecoder) delayLevel() error {
-	value, err := d.json.Raw()
-	if err != nil {
-		return err
-	}
-	level, err := strconv.ParseFloat(string(value), 64) // JSON Schema and JavaScript treat 3.0 as an integer
-	if err != nil || level != math.Trunc(level) || level < 1 || level > messages.MaxDelayLevel {
-		d.addHere(messages.WrongDelayLevel)
-	}
-	d.request.DelayLevel = int(level)
-	return nil
-}
-
-func (d *messageDecoder) deliverAt() error {
-	var value string
-	wrong := len(d.wrong)
-	if err := d.string(&value); err != nil || len(d.wrong) > wrong {
-		return err
-	}
+func (d *messageDecoder) deliverAt(value string) (wrong string) {
 	at, err := time.Parse(time.RFC3339, value)
-	if err != nil {
-		d.addHere("must be a time as in RFC 3339, like 2030-01-31T12:00:00Z")
+	if d.request.DeliverAt = at; err != nil {
+		return "must be a time as in RFC 3339, like 2030-01-31T12:00:00Z"
 	}
-	d.request.DeliverAt = at
-	return nil
+	return ""
 }
 
 func (d *messageDecoder) batch() error {
@@ -186,11 +139,7 @@ func (d *messageDecoder) element() error {
 	}
 	d.bodies = 0
 	var m messages.Message
-	err := d.each(func() error {
-		text, err := d.json.Name()
-		if err != nil {
-			return err
-		}
+	err := d.members(func(text []byte) error {
 		switch name := string(text); name {
 		case "delay_level", "deliver_at":
 			return d.skip("is not possible in a batch: RocketMQ stores it at once")
@@ -223,8 +172,7 @@ func (d *messageDecoder) messageField(name string, m *messages.Message) error {
 	case "properties":
 		return d.properties(&m.Properties)
 	default:
-		d.addHere("is not a field of this request")
-		return d.json.Skip()
+		return d.unknown()
 	}
 }
 
@@ -235,17 +183,14 @@ func (d *messageDecoder) countBody() {
 }
 
 func (d *messageDecoder) base64(to *[]byte) error {
-	var value string
-	wrong := len(d.wrong)
-	if err := d.string(&value); err != nil || len(d.wrong) > wrong {
-		return err
-	}
-	body, err := base64.StdEncoding.Strict().DecodeString(value)
-	if err != nil || strings.ContainsAny(value, "\r\n") { // the decoder of base64 would ignore line breaks
-		d.addHere("must be Base64 with + and / and padding (RFC 4648, section 4)")
-	} else if len(body) == 0 {
-		d.addHere("must not be empty: RocketMQ has no empty messages")
-	}
-	*to = body
-	return nil
+	return d.checked(func(value string) string {
+		body, err := base64.StdEncoding.Strict().DecodeString(value)
+		switch *to = body; {
+		case err != nil || strings.ContainsAny(value, "\r\n"): // the decoder of base64 would ignore line breaks
+			return "must be Base64 with + and / and padding (RFC 4648, section 4)"
+		case len(body) == 0:
+			return "must not be empty: RocketMQ has no empty messages"
+		}
+		return ""
+	})
 }

@@ -2,16 +2,13 @@ package http
 
 import (
 	"fmt"
-	"math"
 	"net/http"
-	"strconv"
 	"unicode/utf8"
 
 	"github.com/go-json-experiment/json"
 
 	"github.com/txsvc/txsvc/internal/auth/access"
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/strictjson"
 )
 
 const (
@@ -104,110 +101,62 @@ type redeliveredJSON struct {
 	IDs    []string `json:"ids"`
 }
 
-// redeliveryDecoder reads the body of a request to redeliver many messages. It is as strict as decoder.
-type redeliveryDecoder struct {
-	decoder
-	q     txn.Redelivery
-	given map[string]bool
-}
-
+// decodeRedelivery returns the zero value with an error, so that the audit record has no part of an invalid request.
 func decodeRedelivery(data []byte) (txn.Redelivery, error) {
-	return decodeOperation(data, (*redeliveryDecoder).redeliveryField)
-}
-
-// decodeOperation reads the body of an operator's request. All of them have a reason and a flag for a dry run; field reads
-// one member.
-func decodeOperation(data []byte, field func(*redeliveryDecoder) error) (txn.Redelivery, error) {
-	reader := strictjson.Open(data)
-	defer reader.Close()
-	d := &redeliveryDecoder{decoder: decoder{json: reader}, q: txn.Redelivery{Limit: maxRedeliveries}, given: make(map[string]bool)}
-	if err := d.object(func() error { return field(d) }); err != nil {
-		d.syntax(err)
-	}
-	d.require("dry_run", "reason")
-	if len(d.wrong) > 0 {
-		return txn.Redelivery{}, txn.Invalid(d.wrong...)
-	}
-	return d.q, nil
-}
-
-// require adds an error for the first missing field, unless there are other errors.
-func (d *redeliveryDecoder) require(names ...string) {
-	for _, name := range names {
-		if len(d.wrong) == 0 && !d.given[name] {
-			d.add("/"+name, "is required")
+	var d operationDecoder
+	q := txn.Redelivery{Limit: maxRedeliveries}
+	err := d.object(data, func(text []byte) error {
+		switch name := string(text); name {
+		case "kind", "topic", "shard_key", "created_after", "created_before":
+			return d.checked(func(value string) string { return setFilter(&q.Filter, name, value) })
+		case "state", "delivery":
+			return d.skip("is not possible here: only committed transactions have parked messages, and these are pending")
+		case "limit":
+			return d.count(&q.Limit, maxRedeliveries, fmt.Sprintf("must be a whole number from 1 to %d", maxRedeliveries))
+		default:
+			return d.field(text)
 		}
+	}, d.complete)
+	if err != nil {
+		return txn.Redelivery{}, err
 	}
+	q.Reason, q.DryRun = d.reason, *d.dryRun
+	return q, nil
 }
 
-func (d *redeliveryDecoder) redeliveryField() error {
-	text, err := d.json.Name()
-	if err != nil {
-		return err
-	}
-	name := string(text)
-	d.given[name] = true
-	switch name {
-	case "kind", "topic", "shard_key", "created_after", "created_before":
-		return d.checked(func(value string) string { return setFilter(&d.q.Filter, name, value) })
-	case "state", "delivery":
-		return d.skip("is not possible here: only committed transactions have parked messages, and these are pending")
+// operationDecoder reads the fields that all requests of operators have.
+type operationDecoder struct {
+	decoder
+	reason string
+	dryRun *bool // nil: not given
+}
+
+func (d *operationDecoder) field(name []byte) error {
+	switch string(name) {
 	case "reason":
-		return d.reason()
+		return d.checked(func(value string) string {
+			if d.reason = value; value == "" || utf8.RuneCountInString(value) > maxReasonLength {
+				return fmt.Sprintf("must have 1 to %d characters", maxReasonLength)
+			}
+			return ""
+		})
 	case "dry_run":
-		return d.dryRun()
-	case "limit":
-		return d.limit()
-	default:
-		d.addHere("is not a field of this request")
-		return d.json.Skip()
-	}
-}
-
-// checked reads a string and passes it to set. If set returns a message, that message becomes a field error.
-func (d *redeliveryDecoder) checked(set func(value string) (wrong string)) error {
-	var value string
-	wrong := len(d.wrong)
-	if err := d.string(&value); err != nil || len(d.wrong) > wrong {
-		return err
-	}
-	if message := set(value); message != "" {
-		d.addHere("%s", message)
-	}
-	return nil
-}
-
-func (d *redeliveryDecoder) reason() error {
-	return d.checked(func(value string) string {
-		d.q.Reason = value
-		if n := utf8.RuneCountInString(value); n == 0 || n > maxReasonLength {
-			return fmt.Sprintf("must have 1 to %d characters", maxReasonLength)
+		raw, err := d.json.Raw()
+		if d.dryRun = new(string(raw) == "true"); err == nil && !*d.dryRun && string(raw) != "false" {
+			d.addHere("must be true or false")
 		}
-		return ""
-	})
+		return err
+	default:
+		return d.unknown()
+	}
 }
 
-func (d *redeliveryDecoder) dryRun() error {
-	raw, err := d.json.Raw()
-	if err != nil {
-		return err
+// complete adds an error for the first missing field.
+func (d *operationDecoder) complete() {
+	switch {
+	case d.dryRun == nil:
+		d.add("/dry_run", "is required")
+	case d.reason == "":
+		d.add("/reason", "is required")
 	}
-	if d.q.DryRun = string(raw) == "true"; !d.q.DryRun && string(raw) != "false" {
-		d.addHere("must be true or false")
-	}
-	return nil
-}
-
-func (d *redeliveryDecoder) limit() error {
-	raw, err := d.json.Raw()
-	if err != nil {
-		return err
-	}
-	n, err := strconv.ParseFloat(string(raw), 64) // JSON Schema and JavaScript treat 3.0 as an integer
-	if err != nil || n != math.Trunc(n) || n < 1 || n > maxRedeliveries {
-		d.addHere("must be a whole number from 1 to %d", maxRedeliveries)
-		return nil //nolint:nilerr // addHere has reported it as a field error
-	}
-	d.q.Limit = int(n)
-	return nil
 }

@@ -79,24 +79,9 @@ func encodeRetired(want *txn.Retirement, done *txn.Retired) retiredJSON {
 
 // decodeRetirement reads the reason, and whether the request is a dry run.
 func decodeRetirement(data []byte) (txn.Retirement, error) {
-	q, err := decodeOperation(data, (*redeliveryDecoder).retirementField)
-	return txn.Retirement{Reason: q.Reason, DryRun: q.DryRun}, err
-}
-
-func (d *redeliveryDecoder) retirementField() error {
-	text, err := d.json.Name()
-	if err != nil {
-		return err
+	var d operationDecoder
+	if err := d.object(data, d.field, d.complete); err != nil {
+		return txn.Retirement{}, err
 	}
-	name := string(text)
-	d.given[name] = true
-	switch name {
-	case "reason":
-		return d.reason()
-	case "dry_run":
-		return d.dryRun()
-	default:
-		d.addHere("is not a field of this request")
-		return d.json.Skip()
-	}
+	return txn.Retirement{Reason: d.reason, DryRun: *d.dryRun}, nil
 }

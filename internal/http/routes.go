@@ -9,7 +9,6 @@ import (
 
 	"github.com/txsvc/txsvc/internal/auth/access"
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/strictjson"
 )
 
 // previewRoute answers with the queue that a message would go to.
@@ -46,27 +45,18 @@ type previewJSON struct {
 	Queues   int       `json:"queues"`
 }
 
-// previewDecoder reads the body of a request for a preview. It is as strict as decoder.
+// previewDecoder reads the body of a request for a preview.
 type previewDecoder struct {
-	*decoder
+	decoder
 	query   txn.RouteQuery
 	headers http.Header
 }
 
 func decodePreview(data []byte) (txn.RouteQuery, error) {
-	reader := strictjson.Open(data)
-	defer reader.Close()
-	d := &previewDecoder{decoder: &decoder{json: reader}, headers: make(http.Header)}
-	if err := d.object(d.field); err != nil {
-		d.syntax(err)
-	} else if len(d.wrong) == 0 {
-		d.complete()
-	}
-	if len(d.wrong) > 0 {
-		return txn.RouteQuery{}, txn.Invalid(d.wrong...)
-	}
+	d := &previewDecoder{headers: make(http.Header)}
 	d.query.Header = d.headers.Get
-	return d.query, nil
+	err := d.object(data, d.field, d.complete)
+	return d.query, err
 }
 
 // complete checks that exactly one of kind and topic is given, and that the shard key is valid.
@@ -80,11 +70,7 @@ func (d *previewDecoder) complete() {
 	d.wrong = append(d.wrong, txn.CheckShardKey(d.query.ShardKey)...)
 }
 
-func (d *previewDecoder) field() error {
-	name, err := d.json.Name()
-	if err != nil {
-		return err
-	}
+func (d *previewDecoder) field(name []byte) error {
 	switch string(name) {
 	case "kind":
 		return d.name(&d.query.Kind)
@@ -96,44 +82,20 @@ func (d *previewDecoder) field() error {
 		return d.argument(&d.query.Arg)
 	case "payload":
 		return d.raw(&d.query.Payload)
-	case "headers":
-		return d.header()
+	case "headers": // those that the real request would have
+		return d.strings(d.headers.Set)
 	default:
-		d.addHere("is not a field of this request")
-		return d.json.Skip()
+		return d.unknown()
 	}
 }
 
 // name reads the name of a kind or a topic.
 func (d *previewDecoder) name(to *string) error {
-	wrong := len(d.wrong)
-	err := d.string(to)
-	switch n := len(*to); {
-	case err != nil || len(d.wrong) > wrong:
-	case n == 0:
-		d.addHere("must not be empty")
-	case n > maxKindLength:
+	err := d.filled(to, "must not be empty")
+	if n := len(*to); n > maxKindLength {
 		d.addHere("has %d bytes, at most %d are allowed", n, maxKindLength)
 	}
 	return err
-}
-
-// header reads the headers that the real request would have.
-func (d *previewDecoder) header() error {
-	if d.json.Kind() != '{' {
-		return d.skip("must be an object of strings")
-	}
-	return d.each(func() error {
-		text, err := d.json.Name()
-		if err != nil {
-			return err
-		}
-		name := string(text)
-		var value string
-		err = d.string(&value)
-		d.headers.Set(name, value)
-		return err
-	})
 }
 
 // topicQueues answers with the queues of a topic.
