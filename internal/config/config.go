@@ -151,7 +151,7 @@ func Parse(name string, text []byte, dir fs.FS, types selector.Registry) (*File,
 		}
 		return nil, &Error{Name: name, Problems: []Problem{at}}
 	}
-	r := &reader{text: string(text), dir: dir, types: types, paths: make(map[string]string)}
+	r := newFileReader(string(text), dir, types)
 	file := r.file()
 	if len(r.problems) == 0 {
 		file.Name, file.Warnings = name, inOrder(r.warnings)

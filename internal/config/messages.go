@@ -2,7 +2,6 @@ package config
 
 import (
 	"cmp"
-	"fmt"
 
 	"github.com/goccy/go-yaml/ast"
 
@@ -11,7 +10,7 @@ import (
 )
 
 // messages reads the rules for the further messages of a kind.
-func (r *reader) messages(f field) []txn.MessageRule {
+func (r *kindReader) messages(f field) []txn.MessageRule {
 	items := r.list(f)
 	rules := make([]txn.MessageRule, len(items))
 	for i, item := range items {
@@ -22,22 +21,13 @@ func (r *reader) messages(f field) []txn.MessageRule {
 
 // list returns the elements of a list, which must not be empty.
 func (r *reader) list(f field) []field {
-	list, ok := f.node.(*ast.SequenceNode)
-	if !ok {
-		r.mismatch(f, "a list")
-		return nil
-	}
-	if len(list.Values) == 0 {
+	if list, ok := f.node.(*ast.SequenceNode); ok && len(list.Values) == 0 {
 		r.problem(f, "must not be empty")
 	}
-	items := make([]field, len(list.Values))
-	for i, node := range list.Values {
-		items[i] = field{fmt.Sprintf("%s[%d]", f.path, i), node}
-	}
-	return items
+	return each(r, f, func(item field) field { return item })
 }
 
-func (r *reader) message(f field) txn.MessageRule {
+func (r *kindReader) message(f field) txn.MessageRule {
 	var rule txn.MessageRule
 	entries, ok := r.entries(f)
 	if !ok {
@@ -104,7 +94,7 @@ func checkEach(text string) string {
 }
 
 // checkTexts checks the literal values of a message rule. Values that come from JSON Pointers are checked with each request.
-func (r *reader) checkTexts(f field, rule txn.MessageRule) {
+func (r *kindReader) checkTexts(f field, rule txn.MessageRule) {
 	text := func(value string) string {
 		if v, _ := further.Parse(value); v.IsPointer() {
 			return "x"

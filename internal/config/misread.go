@@ -52,7 +52,7 @@ func (r *reader) besideSyntax(line int) bool {
 }
 
 // misreadSQL notes where YAML reads a statement differently than its author means it, and returns true if it does.
-func (r *reader) misreadSQL(f field, text string) bool {
+func (r *sqlReader) misreadSQL(f field, text string) bool {
 	start, _ := position(f.node)
 	switch n := f.node.(type) {
 	case *ast.LiteralNode:
@@ -68,7 +68,7 @@ func (r *reader) misreadSQL(f field, text string) bool {
 }
 
 // swallowed finds an SQL comment that swallows the next line, because YAML has folded the lines into one.
-func (r *reader) swallowed(f field, text string, start int) bool {
+func (r *sqlReader) swallowed(f field, text string, start int) bool {
 	lines := strings.Split(r.text, "\n")
 	for _, comment := range sqltext.Comments(text) {
 		for number := start; number <= len(lines); number++ {
@@ -91,7 +91,7 @@ func (r *reader) swallowed(f field, text string, start int) bool {
 var operator = regexp.MustCompile(`\s(#>>?|#-)`)
 
 // cutSQL finds a statement without quotes that YAML has cut off at the operator #>, because it looks like a comment.
-func (r *reader) cutSQL(f field, text string) bool {
+func (r *sqlReader) cutSQL(f field, text string) bool {
 	line, column := position(f.node)
 	rest := strings.SplitAfterN(r.text, "\n", line)
 	if len(rest) < line {

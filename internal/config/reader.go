@@ -3,7 +3,6 @@ package config
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"slices"
 	"strconv"
@@ -14,21 +13,12 @@ import (
 	"github.com/goccy/go-yaml"
 	"github.com/goccy/go-yaml/ast"
 	"github.com/goccy/go-yaml/parser"
-
-	"github.com/txsvc/txsvc/internal/selector"
 )
 
-// reader reads the YAML tree by hand. A decoder into structs would stop at the first mistake, and could not tell
-// unknown fields from those of later versions.
+// reader reads the values of the YAML tree by hand, and collects the mistakes. A decoder into structs would stop at the first
+// mistake, and could not tell unknown fields from those of later versions. The readers of the file's parts embed it.
 type reader struct {
 	text     string
-	dir      fs.FS
-	types    selector.Registry
-	paths    map[string]string // the kind that uses each URL path
-	named    []entry           // the topics that kinds name
-	ordered  []entry           // the ordered kinds, with the field that makes them ordered
-	inOrder  []entry           // the ordered topics, with the field that makes them ordered
-	holding  []entry           // the external kinds with hold_key: true, with that field
 	problems []Problem
 	warnings []Problem
 }

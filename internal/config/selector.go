@@ -17,8 +17,14 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
+// selectorReader reads selectors.
+type selectorReader struct {
+	*reader
+	types selector.Registry
+}
+
 // selector reads a selector, and lets the selector's own type check the options.
-func (r *reader) selector(f field) selector.Spec {
+func (r *selectorReader) selector(f field) selector.Spec {
 	before := len(r.problems)
 	spec, ok := r.spec(f, true)
 	if !ok {
@@ -37,7 +43,7 @@ func (r *reader) selector(f field) selector.Spec {
 
 // spec reads one selector. Selectors can be nested, and only the outermost may have on_change. If the type is unknown, spec
 // ignores all other fields. It returns false if the options cannot be checked.
-func (r *reader) spec(f field, outermost bool) (selector.Spec, bool) {
+func (r *selectorReader) spec(f field, outermost bool) (selector.Spec, bool) {
 	entries, ok := r.entries(f)
 	if !ok {
 		return selector.Spec{}, false
@@ -73,7 +79,7 @@ func (r *reader) spec(f field, outermost bool) (selector.Spec, bool) {
 }
 
 // within reads the selector that picks a queue inside a lane: the name of a type, or a whole selector.
-func (r *reader) within(f field) selector.Spec {
+func (r *selectorReader) within(f field) selector.Spec {
 	if _, ok := f.mapping(); ok {
 		spec, _ := r.spec(f, false)
 		return spec
@@ -81,16 +87,16 @@ func (r *reader) within(f field) selector.Spec {
 	return selector.Spec{Type: r.string(f)}
 }
 
-func (r *reader) lanes(f field) []selector.Lane {
+func (r *selectorReader) lanes(f field) []selector.Lane {
 	entries, _ := r.entries(f)
 	lanes := make([]selector.Lane, 0, len(entries))
 	for _, e := range entries {
 		lane := selector.Lane{Name: e.name}
 		fields, _ := r.entries(e.field)
 		r.fields(fields, map[string]func(field){
-			"queues": func(f field) { lane.Queues = each(r, f, r.queueRef) },
+			"queues": func(f field) { lane.Queues = each(r.reader, f, r.queueRef) },
 			"share":  func(f field) { lane.Share = r.number(f) },
-			"match":  func(f field) { lane.Match = each(r, f, r.string) },
+			"match":  func(f field) { lane.Match = each(r.reader, f, r.string) },
 		})
 		lanes = append(lanes, lane)
 	}
@@ -111,7 +117,7 @@ func each[T any](r *reader, f field, read func(field) T) []T {
 	return values
 }
 
-func (r *reader) queueRef(f field) selector.QueueRef {
+func (r *selectorReader) queueRef(f field) selector.QueueRef {
 	switch n := f.node.(type) {
 	case *ast.IntegerNode:
 		id := r.number(f)
@@ -149,7 +155,7 @@ func (r *reader) number(f field) float64 {
 }
 
 // options returns a decoder for all fields of the mapping that are not known, or nil if there are none.
-func (r *reader) options(f field, known map[string]func(field)) selector.Decode {
+func (r *selectorReader) options(f field, known map[string]func(field)) selector.Decode {
 	var values []*ast.MappingValueNode
 	mapping, _ := f.mapping()
 	for iter := mapping.MapRange(); iter.Next(); {
@@ -161,7 +167,7 @@ func (r *reader) options(f field, known map[string]func(field)) selector.Decode 
 		return nil
 	}
 	node := ast.Mapping(f.node.GetToken(), false, values...)
-	ast.Walk(plain{r, f.path}, node)
+	ast.Walk(plain{r.reader, f.path}, node)
 	return func(into any) error { return yaml.NodeToValue(node, into, yaml.Strict()) }
 }
 
@@ -183,7 +189,7 @@ func (p plain) Visit(node ast.Node) ast.Visitor {
 
 // option notes a mistake that a selector found in its options. It skips the mistake as a duplicate if r.problems[before:] already
 // has one for that option.
-func (r *reader) option(f field, wrong *selector.OptionError, before int) {
+func (r *selectorReader) option(f field, wrong *selector.OptionError, before int) {
 	path, line, column := r.locate(f, wrong.Pointer)
 	message := wrong.Err.Error()
 	if at, ok := errors.AsType[yaml.Error](wrong.Err); ok && at.GetToken() != nil {
@@ -213,7 +219,7 @@ func within(inner, outer string) bool {
 
 // locate returns the place in the file that a JSON Pointer names, or the nearest place around it. The place of a
 // mapping is its key.
-func (r *reader) locate(f field, pointer string) (path string, line, column int) {
+func (r *selectorReader) locate(f field, pointer string) (path string, line, column int) {
 	line, column = position(f.node)
 	for token := range jsontext.Pointer(pointer).Tokens() {
 		next, key, ok := step(f, token)

@@ -8,7 +8,7 @@ import (
 )
 
 // topics reads the topics. It returns false if the file has no valid list of them.
-func (r *reader) topics(f field, file *File) bool {
+func (r *fileReader) topics(f field, file *File) bool {
 	topics, ok := r.entries(f)
 	for _, e := range topics {
 		if wrong := txn.CheckTopic(e.name); wrong != "" {
@@ -17,7 +17,7 @@ func (r *reader) topics(f field, file *File) bool {
 		topic := Topic{Name: e.name, Selector: selector.Spec{Type: selector.Default}}
 		entries, _ := r.entries(e.field)
 		r.fields(entries, map[string]func(field){
-			"selector": func(f field) { topic.Selector = r.selector(f) },
+			"selector": func(f field) { topic.Selector = r.selectors.selector(f) },
 			"ordered": func(f field) {
 				if topic.Ordered = r.bool(f); topic.Ordered {
 					r.inOrder = append(r.inOrder, entry{name: e.name, field: f})
@@ -32,8 +32,8 @@ func (r *reader) topics(f field, file *File) bool {
 // checkOrder refuses an order that consumers could not see. A consumer reads each queue separately, so all messages of
 // a shard key must go to one queue. All ordered kinds of a topic, and the topic itself if it is ordered, share one line
 // for each shard key, so they need the same selector.
-func (r *reader) checkOrder(file *File) {
-	for _, e := range r.holding {
+func (r *fileReader) checkOrder(file *File) {
+	for _, e := range r.ofKinds.locals.holding {
 		if !file.Kinds[e.name].Ordered {
 			r.problem(e.field, "needs ordered: true; without an order there is nothing to hold a key for")
 		}
@@ -46,7 +46,7 @@ func (r *reader) checkOrder(file *File) {
 			first[e.name] = choice{"the topic", text}
 		}
 	}
-	for _, e := range r.ordered {
+	for _, e := range r.ofKinds.ordered {
 		kind := file.Kinds[e.name]
 		text, ok := r.orderedText(e.field, kind.Selector)
 		if !ok {
@@ -63,8 +63,8 @@ func (r *reader) checkOrder(file *File) {
 
 // orderedText returns a text that is equal for equal selectors. It returns false if the selector is invalid, or may send one
 // shard key to several queues; the mistake is then noted.
-func (r *reader) orderedText(f field, spec selector.Spec) (string, bool) {
-	s, err := r.types.New(spec)
+func (r *fileReader) orderedText(f field, spec selector.Spec) (string, bool) {
+	s, err := r.selectors.types.New(spec)
 	if err != nil {
 		return "", false // the mistake is noted already, at the selector
 	}

@@ -1,0 +1,69 @@
+package config
+
+import (
+	"io/fs"
+	"maps"
+	"slices"
+
+	"github.com/txsvc/txsvc/internal/selector"
+	"github.com/txsvc/txsvc/internal/util/nearest"
+)
+
+// fileReader reads the file's topics and kinds, and checks what they say about one another.
+type fileReader struct {
+	*reader
+	selectors *selectorReader
+	ofKinds   *kindReader
+	inOrder   []entry // the ordered topics, with the field that makes them ordered
+}
+
+func newFileReader(text string, dir fs.FS, types selector.Registry) *fileReader {
+	r := &reader{text: text}
+	selectors := &selectorReader{reader: r, types: types}
+	kinds := &kindReader{reader: r, selectors: selectors, locals: localReader{reader: r}, dir: dir, paths: make(map[string]string)}
+	return &fileReader{reader: r, selectors: selectors, ofKinds: kinds}
+}
+
+// file reads the whole file. Selectors come last, because the topics may come after the kinds.
+func (r *fileReader) file() *File {
+	root := r.document()
+	if root == nil {
+		return nil
+	}
+	file := &File{Kinds: make(map[string]Kind), Topics: make(map[string]Topic), Source: make(map[string]string)}
+	top := field{node: root}
+	entries, ok := r.entries(top)
+	if !ok {
+		return nil
+	}
+	declared := false
+	seen := r.fields(withoutOwn(entries), map[string]func(field){
+		"kinds":  func(f field) { r.ofKinds.kinds(f, file) },
+		"topics": func(f field) { declared = r.topics(f, file) },
+	})
+	if !seen["kinds"] && len(file.Topics) == 0 { // with topics and no kinds, the service still sends messages that are published in SQL
+		r.problem(top, "kinds is required")
+	}
+	if declared {
+		r.checkDeclared(file)
+	}
+	file.settleSelectors()
+	r.checkOrder(file)
+	return file
+}
+
+// checkDeclared checks that all topics of kinds are declared, if the file declares any. A topic that only a kind names
+// would have the default selector, and its name may be misspelt.
+func (r *fileReader) checkDeclared(file *File) {
+	declared := slices.Sorted(maps.Keys(file.Topics))
+	for _, e := range r.ofKinds.named {
+		if slices.Contains(declared, e.name) {
+			continue
+		}
+		meant := ""
+		if name, ok := nearest.Name(e.name, declared); ok {
+			meant = "; " + name + " is"
+		}
+		r.problem(e.field, "the topic %s is not declared in topics%s", e.name, meant)
+	}
+}
