@@ -50,28 +50,26 @@ func aclConfig() map[string]string {
 
 func TestBrokerWithAccessControl(t *testing.T) {
 	stack := stacktest.Private(t, devstack.Options{BrokerConfig: aclConfig()})
-	for name, codec := range codecDirs {
-		cfg := Config{Nameservers: stack.Nameservers(), Group: "signed", AccessKey: adminUser, SecretKey: adminKey, Codec: &codec}
-		c := startClient(t, cfg, nil)
-		topic, broker := newTopic(t, c, 1), anyBroker(t, c)
-		sent, err := c.Sender().Send(t.Context(), broker, half(topic, 0, "body"))
-		if err != nil {
-			t.Fatalf("%s: %v", name, err)
-		}
-		end(t, c, broker, topic, sent, Commit)
-		assertQueue(t, c, topic, 0, 1)
-		if _, err := c.Sender().SendBatch(t.Context(), broker, batchOf(topic, 0, 2)); err != nil {
-			t.Errorf("%s: %v", name, err)
-		}
-		if err := c.Sender().SendOneWay(broker, &SendRequest{Topic: topic, Body: []byte("one-way")}); err != nil {
-			t.Errorf("%s: %v", name, err)
-		}
-		assertQueue(t, c, topic, 0, 4)
-		if _, err := c.Reader().QueryByUniqKey(t.Context(), broker, topic, sent.UniqKey, time.Time{}, time.Time{}); err != nil {
-			t.Errorf("%s: %v", name, err)
-		}
-		refusedWithout(t, stack, topic, broker)
+	cfg := Config{Nameservers: stack.Nameservers(), Group: "signed", AccessKey: adminUser, SecretKey: adminKey}
+	c := startClient(t, cfg, nil)
+	topic, broker := newTopic(t, c, 1), anyBroker(t, c)
+	sent, err := c.Sender().Send(t.Context(), broker, half(topic, 0, "body"))
+	if err != nil {
+		t.Fatal(err)
 	}
+	end(t, c, broker, topic, sent, Commit)
+	assertQueue(t, c, topic, 0, 1)
+	if _, err := c.Sender().SendBatch(t.Context(), broker, batchOf(topic, 0, 2)); err != nil {
+		t.Error(err)
+	}
+	if err := c.Sender().SendOneWay(broker, &SendRequest{Topic: topic, Body: []byte("one-way")}); err != nil {
+		t.Error(err)
+	}
+	assertQueue(t, c, topic, 0, 4)
+	if _, err := c.Reader().QueryByUniqKey(t.Context(), broker, topic, sent.UniqKey, time.Time{}, time.Time{}); err != nil {
+		t.Error(err)
+	}
+	refusedWithout(t, stack, topic, broker)
 }
 
 // refusedWithout checks that the broker refuses the same request with a wrong key and without a key.

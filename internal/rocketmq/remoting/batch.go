@@ -105,7 +105,7 @@ func (b *BatchRequest) encode() []byte {
 	for i := range b.Messages {
 		size += b.Messages[i].Size()
 	}
-	w := fieldWriter{codec: CodecBinary, buf: make([]byte, 0, size)}
+	w := fieldWriter{buf: make([]byte, 0, size)}
 	for i := range b.Messages {
 		m := &b.Messages[i]
 		w.buf = binary.BigEndian.AppendUint32(w.buf, uint32(m.Size()))

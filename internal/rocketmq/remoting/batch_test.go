@@ -34,48 +34,46 @@ func assertBatch(t *testing.T, want []BatchMessage, got []Message) {
 }
 
 func TestBatch(t *testing.T) {
-	codecs(t, func(t *testing.T, c *Client) {
-		topic, broker := newTopic(t, c, 4), anyBroker(t, c)
-		if _, err := c.Sender().Send(t.Context(), broker, &SendRequest{Topic: topic, QueueID: 2, Body: []byte("before")}); err != nil {
-			t.Fatal(err)
-		}
-		b := batchOf(topic, 2, 5)
-		sent, err := c.Sender().SendBatch(t.Context(), broker, b)
-		if err != nil {
-			t.Fatal(err)
-		}
-		got := assertQueue(t, c, topic, 2, 6)[1:]
-		assertBatch(t, b.Messages, got)
-		if sent.Status != SendOK || sent.QueueID != 2 || sent.QueueOffset != 1 || sent.CommitLogOffset != got[0].CommitLogOffset || sent.OffsetMsgID != got[0].OffsetMsgID() {
-			t.Errorf("got %+v, want the first of the messages at offset 1", sent)
-		}
-	})
+	c := newClient(t, nil)
+	topic, broker := newTopic(t, c, 4), anyBroker(t, c)
+	if _, err := c.Sender().Send(t.Context(), broker, &SendRequest{Topic: topic, QueueID: 2, Body: []byte("before")}); err != nil {
+		t.Fatal(err)
+	}
+	b := batchOf(topic, 2, 5)
+	sent, err := c.Sender().SendBatch(t.Context(), broker, b)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := assertQueue(t, c, topic, 2, 6)[1:]
+	assertBatch(t, b.Messages, got)
+	if sent.Status != SendOK || sent.QueueID != 2 || sent.QueueOffset != 1 || sent.CommitLogOffset != got[0].CommitLogOffset || sent.OffsetMsgID != got[0].OffsetMsgID() {
+		t.Errorf("got %+v, want the first of the messages at offset 1", sent)
+	}
 }
 
 // One-way messages arrive and get no answer. The test waits for each, because the broker's threads may store them in another
 // order.
 func TestOneWaySends(t *testing.T) {
-	codecs(t, func(t *testing.T, c *Client) {
-		topic, broker, reader := newTopic(t, c, 2), anyBroker(t, c), newClient(t, nil)
-		read := c.Stats().FramesRead
-		const alone = 10
-		for i := range alone {
-			if err := c.Sender().SendOneWay(broker, &SendRequest{Topic: topic, QueueID: 1, Body: []byte("alone"), Flag: int32(i)}); err != nil {
-				t.Fatal(err)
-			}
-			if got := assertQueue(t, reader, topic, 1, i+1)[i]; string(got.Body) != "alone" || got.Flag != int32(i) || got.UniqKey() == "" {
-				t.Errorf("got %+v", got)
-			}
-		}
-		b := batchOf(topic, 1, 3)
-		if err := c.Sender().SendBatchOneWay(broker, b); err != nil {
+	c := newClient(t, nil)
+	topic, broker, reader := newTopic(t, c, 2), anyBroker(t, c), newClient(t, nil)
+	read := c.Stats().FramesRead
+	const alone = 10
+	for i := range alone {
+		if err := c.Sender().SendOneWay(broker, &SendRequest{Topic: topic, QueueID: 1, Body: []byte("alone"), Flag: int32(i)}); err != nil {
 			t.Fatal(err)
 		}
-		assertBatch(t, b.Messages, assertQueue(t, reader, topic, 1, alone+3)[alone:])
-		if answers := c.Stats().FramesRead - read; answers > alone/2 { // the client also reads answers to heartbeats and routes
-			t.Errorf("%d frames came back: one-way sends were answered", answers)
+		if got := assertQueue(t, reader, topic, 1, i+1)[i]; string(got.Body) != "alone" || got.Flag != int32(i) || got.UniqKey() == "" {
+			t.Errorf("got %+v", got)
 		}
-	})
+	}
+	b := batchOf(topic, 1, 3)
+	if err := c.Sender().SendBatchOneWay(broker, b); err != nil {
+		t.Fatal(err)
+	}
+	assertBatch(t, b.Messages, assertQueue(t, reader, topic, 1, alone+3)[alone:])
+	if answers := c.Stats().FramesRead - read; answers > alone/2 { // the client also reads answers to heartbeats and routes
+		t.Errorf("%d frames came back: one-way sends were answered", answers)
+	}
 }
 
 // The broker stores all messages of a batch or none.

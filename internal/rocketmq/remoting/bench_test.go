@@ -12,11 +12,7 @@ import (
 // BenchmarkHalfAndEnd sends half messages and commits them, 32 at a time. It
 // reports the client's own CPU time per message, and how many frames shared a write.
 func BenchmarkHalfAndEnd(b *testing.B) {
-	for name, codec := range map[string]Codec{"binary": CodecBinary, "json": CodecJSON} {
-		b.Run(name, func(b *testing.B) {
-			benchmarkHalfAndEnd(b, newClient(b, func(cfg *Config) { cfg.Codec = &codec }), 32)
-		})
-	}
+	benchmarkHalfAndEnd(b, newClient(b, nil), 32)
 }
 
 func benchmarkHalfAndEnd(b *testing.B, c *Client, workers int) {

@@ -27,7 +27,6 @@ type Config struct {
 	SecretKey   string
 	// TLS returns the settings for a new connection; the client sets ServerName. If TLS is nil, connections are not encrypted.
 	TLS    func() (*tls.Config, error)
-	Codec  *Codec // for the headers of requests; default CodecBinary
 	Logger *slog.Logger
 
 	DialTimeout     time.Duration // default 5 s
@@ -57,10 +56,6 @@ func (cfg *Config) setDefaults() error {
 	}
 	if cfg.ClientID == "" {
 		cfg.ClientID = fmt.Sprintf("%s@%d#%s", localIPv4(), os.Getpid(), rand.Text())
-	}
-	if cfg.Codec == nil {
-		codec := CodecBinary
-		cfg.Codec = &codec
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
@@ -116,7 +111,7 @@ func New(cfg Config) (*Client, error) {
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.checkbacks = newCheckbacks(cfg.CheckbackLimit, cfg.CheckbackQueued, cfg.Logger)
 	c.opts = &connOptions{
-		codec: *cfg.Codec, dialTimeout: cfg.DialTimeout, replyTimeout: cfg.ReplyTimeout, writeTimeout: cfg.WriteTimeout, ackTimeout: cfg.AckTimeout,
+		dialTimeout: cfg.DialTimeout, replyTimeout: cfg.ReplyTimeout, writeTimeout: cfg.WriteTimeout, ackTimeout: cfg.AckTimeout,
 		maxQueued: cfg.MaxQueuedBytes, gather: cfg.GatherReplies, onRequest: c.onRequest, counters: &c.counters, tls: cfg.TLS,
 	}
 	if cfg.AccessKey != "" {

@@ -14,7 +14,6 @@ import (
 
 // connOptions are the settings that all connections of a client share.
 type connOptions struct {
-	codec        Codec
 	credentials  *credentials                // nil: requests are not signed
 	tls          func() (*tls.Config, error) // nil: no TLS
 	dialTimeout  time.Duration
@@ -114,7 +113,7 @@ var connections atomic.Uint64
 func newConn(broker, addr string, socket net.Conn, opts *connOptions) *conn {
 	c := &conn{
 		id: connections.Add(1), broker: broker, addr: addr, socket: socket, opts: opts,
-		broken: make(chan struct{}), pending: make(map[int32]*call), encoder: fieldWriter{codec: opts.codec},
+		broken: make(chan struct{}), pending: make(map[int32]*call),
 	}
 	c.wake.L = &c.mu
 	c.loops.Go(c.writeLoop)

@@ -32,7 +32,7 @@ func newPeer(t *testing.T, change func(*connOptions)) (*conn, *peer) {
 	}
 	defer listener.Close()
 	opts := &connOptions{
-		codec: CodecBinary, dialTimeout: 5 * time.Second, replyTimeout: 20 * time.Second, writeTimeout: 20 * time.Second,
+		dialTimeout: 5 * time.Second, replyTimeout: 20 * time.Second, writeTimeout: 20 * time.Second,
 		ackTimeout: 20 * time.Second, maxQueued: 64 << 20, onRequest: func(*conn, Frame) {}, counters: &counters{},
 	}
 	if change != nil {
@@ -75,11 +75,7 @@ func (p *peer) reply(to Frame) {
 
 func (p *peer) write(req *request, opaque int32) {
 	p.t.Helper()
-	w := fieldWriter{codec: CodecJSON}
-	if err := appendFrame(&w, opaque, req); err != nil {
-		p.t.Fatal(err)
-	}
-	if _, err := p.socket.Write(w.buf); err != nil {
+	if _, err := p.socket.Write(jsonFrame(opaque, req)); err != nil {
 		p.t.Fatal(err)
 	}
 }
@@ -344,7 +340,7 @@ func TestBatchKeepsFramesWhole(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var b batch
 		bodies := map[int32]string{}
-		w := fieldWriter{codec: CodecBinary}
+		var w fieldWriter
 		for i := range int32(rapid.IntRange(1, 8).Draw(t, "frames")) {
 			bodies[i] = string(rapid.SliceOfN(rapid.Byte(), 0, 50).Draw(t, "body"))
 			f := queuedFrame{opaque: i, answered: true}

@@ -5,21 +5,17 @@ import (
 	"strconv"
 )
 
-// fieldWriter appends the named values of a header in either codec. It needs no map, and no strings for numbers. It leaves out
-// empty values, because readers of the binary codec turn them into null: required fields would then be missing, and signatures
+// fieldWriter appends the named values of a header in the binary codec. It needs no map, and no strings for numbers. It leaves out
+// empty values, because readers turn them into null: required fields would then be missing, and signatures
 // would be wrong.
-type fieldWriter struct {
-	buf   []byte
-	codec Codec
-	more  bool // JSON: the next value needs a comma before it
-}
+type fieldWriter struct{ buf []byte }
 
 func (w *fieldWriter) str(key, value string) {
 	if value == "" {
 		return
 	}
 	mark := w.open(key)
-	w.text(value)
+	w.buf = append(w.buf, value...)
 	w.close(mark)
 }
 
@@ -39,49 +35,22 @@ func (w *fieldWriter) flag(key string, value bool) {
 func (w *fieldWriter) props(key string, lists ...Properties) {
 	mark := w.open(key)
 	for _, list := range lists {
-		for i := range list {
-			w.text(list[i].Name)
-			w.text("\x01")
-			w.text(list[i].Value)
-			w.text("\x02")
-		}
+		w.buf = list.appendTo(w.buf)
 	}
 	w.close(mark)
 }
 
 // open starts a value. Everything that is appended before close belongs to the value.
 func (w *fieldWriter) open(key string) (mark int) {
-	if w.codec == CodecBinary {
-		w.buf = binary.BigEndian.AppendUint16(w.buf, uint16(len(key)))
-		w.buf = append(w.buf, key...)
-		mark = len(w.buf)
-		w.buf = append(w.buf, 0, 0, 0, 0)
-		return mark
-	}
-	if w.more {
-		w.buf = append(w.buf, ',')
-	}
-	w.more = true
-	w.buf = append(w.buf, '"')
-	w.buf = appendJSONText(w.buf, key)
-	w.buf = append(w.buf, `":"`...)
-	return 0
+	w.buf = binary.BigEndian.AppendUint16(w.buf, uint16(len(key)))
+	w.buf = append(w.buf, key...)
+	mark = len(w.buf)
+	w.buf = append(w.buf, 0, 0, 0, 0)
+	return mark
 }
 
 func (w *fieldWriter) close(mark int) {
-	if w.codec == CodecBinary {
-		binary.BigEndian.PutUint32(w.buf[mark:], uint32(len(w.buf)-mark-4))
-		return
-	}
-	w.buf = append(w.buf, '"')
-}
-
-func (w *fieldWriter) text(s string) {
-	if w.codec == CodecBinary {
-		w.buf = append(w.buf, s...)
-		return
-	}
-	w.buf = appendJSONText(w.buf, s)
+	binary.BigEndian.PutUint32(w.buf[mark:], uint32(len(w.buf)-mark-4))
 }
 
 // fieldList is a header whose values are already strings.
@@ -101,7 +70,7 @@ func collectFields(h header) fieldList {
 	if list, ok := h.(fieldList); ok {
 		return list
 	}
-	w := fieldWriter{codec: CodecBinary}
+	var w fieldWriter
 	h.appendFields(&w)
 	in := binaryReader{text: string(w.buf)}
 	var list fieldList

@@ -175,15 +175,11 @@ type request struct {
 // header has the named values of a request.
 type header interface{ appendFields(w *fieldWriter) }
 
-// appendFrame appends the whole frame to w's buffer. After an error, it has appended nothing.
+// appendFrame appends the whole frame to w's buffer, always with a binary header. After an error, it has appended nothing.
 func appendFrame(w *fieldWriter, opaque int32, req *request) error {
 	start := len(w.buf)
 	w.buf = append(w.buf, 0, 0, 0, 0, 0, 0, 0, 0)
-	if w.codec == CodecJSON {
-		appendJSONHeader(w, opaque, req)
-	} else {
-		appendBinaryHeader(w, opaque, req)
-	}
+	appendBinaryHeader(w, opaque, req)
 	headerLen := len(w.buf) - start - 8
 	length := 4 + headerLen + len(req.body)
 	if headerLen > maxHeader || 4+length > maxSent {
@@ -191,7 +187,7 @@ func appendFrame(w *fieldWriter, opaque int32, req *request) error {
 		return fmt.Errorf("%w: frame of %d bytes, %d of them header", ErrInvalid, length, headerLen)
 	}
 	binary.BigEndian.PutUint32(w.buf[start:], uint32(length))
-	binary.BigEndian.PutUint32(w.buf[start+4:], uint32(w.codec)<<24|uint32(headerLen))
+	binary.BigEndian.PutUint32(w.buf[start+4:], uint32(CodecBinary)<<24|uint32(headerLen))
 	w.buf = append(w.buf, req.body...)
 	return nil
 }

@@ -3,10 +3,12 @@ package remoting
 import (
 	"bytes"
 	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -90,6 +92,17 @@ func fields() *rapid.Generator[[]Field] {
 	}), 0, 20, func(f Field) string { return f.Key })
 }
 
+// jsonFrame returns a frame with a JSON header, which brokers write and the client does not.
+func jsonFrame(opaque int32, req *request) []byte {
+	values := make(map[string]string)
+	for _, field := range collectFields(req.header) {
+		values[field.Key] = field.Value
+	}
+	header, _ := json.Marshal(map[string]any{"code": req.code, "version": protocolVersion, "opaque": opaque, "flag": req.flag, "extFields": values})
+	frame := binary.BigEndian.AppendUint32(nil, uint32(4+len(header)+len(req.body)))
+	return slices.Concat(binary.BigEndian.AppendUint32(frame, uint32(len(header))), header, req.body)
+}
+
 func TestFramesSurviveTheRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		codec := rapid.SampledFrom([]Codec{CodecJSON, CodecBinary}).Draw(t, "codec")
@@ -98,10 +111,13 @@ func TestFramesSurviveTheRoundTrip(t *testing.T) {
 			Flag: rapid.Int32().Draw(t, "flag"), Version: protocolVersion, Fields: fields().Draw(t, "fields"),
 			Body: rapid.SliceOf(rapid.Byte()).Draw(t, "body"),
 		}
-		w := fieldWriter{codec: codec}
+		var w fieldWriter
 		req := &request{code: want.Code, flag: want.Flag, header: fieldList(want.Fields), body: want.Body}
 		if err := appendFrame(&w, want.Opaque, req); err != nil {
 			t.Fatal(err)
+		}
+		if codec == CodecJSON {
+			w.buf = jsonFrame(want.Opaque, req)
 		}
 		got, err := newFrameReader(bytes.NewReader(w.buf)).next()
 		if err != nil {
@@ -157,7 +173,7 @@ func TestMalformedFramesAreRefused(t *testing.T) {
 }
 
 func TestFramesCutShort(t *testing.T) {
-	w := fieldWriter{codec: CodecBinary}
+	var w fieldWriter
 	if err := appendFrame(&w, 1, &request{code: 1, header: fieldList{{"k", "v"}}, body: []byte("body")}); err != nil {
 		t.Fatal(err)
 	}
@@ -254,7 +270,7 @@ func FuzzReplies(f *testing.F) {
 
 func reread(t *testing.T, frame Frame) Frame {
 	t.Helper()
-	w := fieldWriter{codec: CodecBinary}
+	var w fieldWriter
 	nonEmpty := make(fieldList, 0, len(frame.Fields))
 	for _, field := range frame.Fields {
 		if frame.Get(field.Key) != "" {

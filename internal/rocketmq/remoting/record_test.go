@@ -99,7 +99,7 @@ func (r *recorder) dial(addr string) *recordedConn {
 // call sends one request at a time, so the next frame that arrives is its reply.
 func (r *recorder) call(name string, on *recordedConn, req *request) Frame {
 	r.opaque++
-	w := fieldWriter{codec: CodecBinary}
+	var w fieldWriter
 	if err := appendFrame(&w, r.opaque, req); err != nil {
 		r.t.Fatal(err)
 	}

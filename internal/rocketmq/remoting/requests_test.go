@@ -9,14 +9,6 @@ import (
 	"github.com/txsvc/txsvc/test/harness/await"
 )
 
-func codecs(t *testing.T, test func(t *testing.T, c *Client)) {
-	for name, codec := range map[string]Codec{"binary": CodecBinary, "json": CodecJSON} {
-		t.Run(name, func(t *testing.T) {
-			test(t, newClient(t, func(cfg *Config) { cfg.Codec = &codec }))
-		})
-	}
-}
-
 func half(topic string, queue int, body string) *SendRequest {
 	return &SendRequest{
 		Topic: topic, QueueID: queue, Half: true, Body: []byte(body),
@@ -25,35 +17,34 @@ func half(topic string, queue int, body string) *SendRequest {
 }
 
 func TestHalfMessageIsVisibleAfterCommitOnly(t *testing.T) {
-	codecs(t, func(t *testing.T, c *Client) {
-		topic, broker := newTopic(t, c, 4), anyBroker(t, c)
-		sent, err := c.Sender().Send(t.Context(), broker, half(topic, 3, "body"))
-		if err != nil {
-			t.Fatal(err)
+	c := newClient(t, nil)
+	topic, broker := newTopic(t, c, 4), anyBroker(t, c)
+	sent, err := c.Sender().Send(t.Context(), broker, half(topic, 3, "body"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if sent.Status != SendOK || sent.QueueID != 3 || sent.TransactionID != sent.UniqKey {
+		t.Errorf("got %+v", sent)
+	}
+	assertQueue(t, c, topic, 3, 0)
+	stored, err := c.Reader().View(t.Context(), broker, "RMQ_SYS_TRANS_HALF_TOPIC", sent.CommitLogOffset)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if stored.UniqKey() != sent.UniqKey || stored.QueueOffset != sent.QueueOffset ||
+		stored.OffsetMsgID() != sent.OffsetMsgID || stored.StoreHost != sent.StoreHost {
+		t.Errorf("stored %+v, sent %+v", stored, sent)
+	}
+	end(t, c, broker, topic, sent, Commit)
+	got := assertQueue(t, c, topic, 3, 1)[0]
+	if string(got.Body) != "body" || got.UniqKey() != sent.UniqKey || got.PreparedOffset != sent.CommitLogOffset {
+		t.Errorf("visible %+v, sent %+v", got, sent)
+	}
+	for _, p := range half(topic, 3, "").Properties {
+		if got.Properties.Get(p.Name) != p.Value {
+			t.Errorf("property %s: got %q, want %q", p.Name, got.Properties.Get(p.Name), p.Value)
 		}
-		if sent.Status != SendOK || sent.QueueID != 3 || sent.TransactionID != sent.UniqKey {
-			t.Errorf("got %+v", sent)
-		}
-		assertQueue(t, c, topic, 3, 0)
-		stored, err := c.Reader().View(t.Context(), broker, "RMQ_SYS_TRANS_HALF_TOPIC", sent.CommitLogOffset)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if stored.UniqKey() != sent.UniqKey || stored.QueueOffset != sent.QueueOffset ||
-			stored.OffsetMsgID() != sent.OffsetMsgID || stored.StoreHost != sent.StoreHost {
-			t.Errorf("stored %+v, sent %+v", stored, sent)
-		}
-		end(t, c, broker, topic, sent, Commit)
-		got := assertQueue(t, c, topic, 3, 1)[0]
-		if string(got.Body) != "body" || got.UniqKey() != sent.UniqKey || got.PreparedOffset != sent.CommitLogOffset {
-			t.Errorf("visible %+v, sent %+v", got, sent)
-		}
-		for _, p := range half(topic, 3, "").Properties {
-			if got.Properties.Get(p.Name) != p.Value {
-				t.Errorf("property %s: got %q, want %q", p.Name, got.Properties.Get(p.Name), p.Value)
-			}
-		}
-	})
+	}
 }
 
 func TestRolledBackMessageStaysInvisible(t *testing.T) {
@@ -119,22 +110,21 @@ func TestEndOverAnotherConnection(t *testing.T) {
 }
 
 func TestNormalMessage(t *testing.T) {
-	codecs(t, func(t *testing.T, c *Client) {
-		topic, broker := newTopic(t, c, 2), anyBroker(t, c)
-		body := bytes.Repeat([]byte{0, 1, 2, 0xff}, 250_000)
-		born := time.Now().Add(-time.Hour).Truncate(time.Millisecond)
-		sent, err := c.Sender().Send(t.Context(), broker, &SendRequest{Topic: topic, QueueID: 1, Body: body, Flag: 7, BornAt: born})
-		if err != nil {
-			t.Fatal(err)
-		}
-		got := assertQueue(t, c, topic, 1, 1)[0]
-		if !bytes.Equal(got.Body, body) || got.Flag != 7 || got.BornAt != born.UnixMilli() || got.UniqKey() != sent.UniqKey {
-			t.Errorf("got %d bytes, flag %d, born %d, id %s", len(got.Body), got.Flag, got.BornAt, got.UniqKey())
-		}
-		if got.CommitLogOffset != sent.CommitLogOffset || got.QueueOffset != sent.QueueOffset {
-			t.Errorf("stored at %d/%d, said %d/%d", got.CommitLogOffset, got.QueueOffset, sent.CommitLogOffset, sent.QueueOffset)
-		}
-	})
+	c := newClient(t, nil)
+	topic, broker := newTopic(t, c, 2), anyBroker(t, c)
+	body := bytes.Repeat([]byte{0, 1, 2, 0xff}, 250_000)
+	born := time.Now().Add(-time.Hour).Truncate(time.Millisecond)
+	sent, err := c.Sender().Send(t.Context(), broker, &SendRequest{Topic: topic, QueueID: 1, Body: body, Flag: 7, BornAt: born})
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := assertQueue(t, c, topic, 1, 1)[0]
+	if !bytes.Equal(got.Body, body) || got.Flag != 7 || got.BornAt != born.UnixMilli() || got.UniqKey() != sent.UniqKey {
+		t.Errorf("got %d bytes, flag %d, born %d, id %s", len(got.Body), got.Flag, got.BornAt, got.UniqKey())
+	}
+	if got.CommitLogOffset != sent.CommitLogOffset || got.QueueOffset != sent.QueueOffset {
+		t.Errorf("stored at %d/%d, said %d/%d", got.CommitLogOffset, got.QueueOffset, sent.CommitLogOffset, sent.QueueOffset)
+	}
 }
 
 func TestBrokerRefusesMessage(t *testing.T) {
