@@ -134,24 +134,3 @@ func (ds *deliveries) queueOf(ctx context.Context, m txn.Message) (txn.Queue, er
 	route, err := ds.choose(ctx, m)
 	return route.Queue, err
 }
-
-// nothing implements txn.Instruments, and discards all metrics.
-type nothing struct{}
-
-func (nothing) Counter(string, string) txn.Counter                            { return nothing{} }
-func (nothing) Gauge(string, string) txn.Gauge                                { return nothing{} }
-func (nothing) Counters(string, string, ...string) txn.Counters               { return noCounters{} }
-func (nothing) Histograms(string, string, []float64, ...string) txn.Observers { return noObservers{} }
-func (nothing) Inc()                                                          {}
-func (nothing) Dec()                                                          {}
-func (nothing) Add(float64)                                                   {}
-func (nothing) Set(float64)                                                   {}
-func (nothing) Observe(float64)                                               {}
-
-type (
-	noCounters  struct{}
-	noObservers struct{}
-)
-
-func (noCounters) WithLabelValues(...string) txn.Counter   { return nothing{} }
-func (noObservers) WithLabelValues(...string) txn.Observer { return nothing{} }

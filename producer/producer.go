@@ -74,7 +74,7 @@ func New(c Config) (*Producer, error) {
 		return nil, fmt.Errorf("producer: %w", err)
 	}
 	p := &Producer{mq: mq, group: c.Group, listener: c.Listener, timing: timing, log: c.Logger, late: newDeliveries(mq, timing, c.Logger)}
-	p.halves = txn.Halves{Broker: mq, Queues: queueWatch{mq.Routes, p.log}, Timing: &p.timing, Metrics: txn.NewMetrics(nothing{}), Log: p.log}
+	p.halves = txn.Halves{Broker: mq, Queues: queueWatch{mq.Routes, p.log}, Timing: &p.timing, Log: p.log}
 	p.topics.Store(&map[string]*topic{})
 	p.late.choose = func(ctx context.Context, m txn.Message) (txn.Route, error) {
 		return p.route(ctx, &Message{Topic: m.Topic}, Hash(), cmp.Or(m.ShardKey, m.UniqKey), "") // all programs pick the same queue

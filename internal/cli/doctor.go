@@ -225,11 +225,7 @@ func (e *examination) examineBrokers(ctx context.Context, db *postgres.DB) {
 	if !e.passes("settings", err) {
 		return
 	}
-	defer func() {
-		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-		defer cancel()
-		_ = mq.Close(closing)
-	}()
+	defer disconnect(ctx, mq)
 	topics := e.topics()
 	starting, started := context.WithTimeout(ctx, server.StartTimeout)
 	err = mq.Start(starting, topics, func(context.Context, txn.Message, txn.Half) {})

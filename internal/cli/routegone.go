@@ -53,10 +53,7 @@ func (c *routeGoneCommand) Run(ctx context.Context, out output) error {
 		Topics       []struct {
 			Topic   string
 			Version int64
-			Queues  []struct {
-				Broker string
-				ID     int
-			}
+			Queues  []txn.Queue
 		}
 	}
 	if err := json.Unmarshal(answer, &told); err != nil {
@@ -68,15 +65,11 @@ func (c *routeGoneCommand) Run(ctx context.Context, out output) error {
 		fmt.Fprintf(out.stdout, "prepared  %d transactions are not decided yet; their messages follow them\n", told.Prepared)
 	}
 	for _, t := range told.Topics {
-		var queues []txn.Queue
-		for _, q := range t.Queues {
-			queues = append(queues, txn.Queue{Broker: q.Broker, ID: q.ID})
-		}
-		if len(queues) == 0 {
+		if len(t.Queues) == 0 {
 			fmt.Fprintf(out.stdout, "topic     %s has no other queue: create it on another broker, then txsvc route accept %s\n", t.Topic, t.Topic)
 			continue
 		}
-		fmt.Fprintf(out.stdout, "topic     %s: accepted are %s (version %d), and keys that move are refused for 30s\n", t.Topic, routing.Describe(queues), t.Version)
+		fmt.Fprintf(out.stdout, "topic     %s: accepted are %s (version %d), and keys that move are refused for 30s\n", t.Topic, routing.Describe(t.Queues), t.Version)
 	}
 	return nil
 }

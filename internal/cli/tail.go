@@ -76,11 +76,7 @@ func withClient(ctx context.Context, c server.Cluster, dir, group string, log *s
 	if err != nil {
 		return err
 	}
-	defer func() {
-		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-		defer cancel()
-		_ = mq.Close(closing)
-	}()
+	defer disconnect(ctx, mq)
 	startCtx, cancel := context.WithTimeout(ctx, server.StartTimeout)
 	err = mq.Start(startCtx, nil, nil)
 	cancel()
@@ -88,6 +84,13 @@ func withClient(ctx context.Context, c server.Cluster, dir, group string, log *s
 		return err
 	}
 	return do(mq)
+}
+
+// disconnect closes a command's client. It lets the client unregister even if a signal has ended ctx.
+func disconnect(ctx context.Context, mq *rocketmq.Client) {
+	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+	defer cancel()
+	_ = mq.Close(closing)
 }
 
 func (c *tailCommand) print(ctx context.Context, mq *rocketmq.Client, out output) error {

@@ -63,7 +63,7 @@ func New(c Config) (*Client, error) {
 		Routes: &Routes{cluster: shared, queues: make(map[string]queueList)},
 		Index:  &Index{cluster: shared},
 	}
-	client.rights.of = make(map[string]verdict)
+	client.rights.of = make(map[string]testedRights)
 	client.boots.of, client.searches.of = make(map[string]*boot), make(map[searchOf]*search)
 	if c.Halves != nil {
 		client.half = c.Halves(remote)

@@ -77,9 +77,7 @@ func (p *Proxied) fetch(ctx context.Context, topic string) error {
 func newProxiedRoute(route *proxy.Route, before *proxiedRoute, at time.Time) *proxiedRoute {
 	next := &proxiedRoute{Route: route, at: at, watched: at}
 	for _, s := range route.Brokers {
-		for id := range min(s.Readable, s.Writable) {
-			next.queues = append(next.queues, txn.Queue{Broker: s.Broker, ID: id})
-		}
+		next.queues = appendQueues(next.queues, s.Broker, min(s.Readable, s.Writable))
 	}
 	slices.SortFunc(next.queues, txn.Queue.Compare)
 	if before == nil {
@@ -156,9 +154,7 @@ func (p *Proxied) JavaQueues(ctx context.Context, topic string) (txn.JavaQueues,
 	}
 	var java txn.JavaQueues
 	for _, s := range known.Brokers {
-		for id := range s.Writable {
-			java.Queues = append(java.Queues, txn.Queue{Broker: s.Broker, ID: id})
-		}
+		java.Queues = appendQueues(java.Queues, s.Broker, s.Writable)
 	}
 	if len(java.Queues) == 0 {
 		return java, noQueue(nil, "topic %s has no queue that producers in Java would choose", topic)

@@ -23,9 +23,9 @@ const (
 // are only needed to recover from a crash.
 type rights struct {
 	mu      sync.Mutex
-	of      map[string]verdict
+	of      map[string]testedRights
 	topics  []string
-	changed time.Time // when the topics were set; older verdicts are tested again
+	changed time.Time // when the topics were set; rights that were tested earlier are tested again
 }
 
 // follow sets the topics on which the rights are tested.
@@ -35,8 +35,8 @@ func (r *rights) follow(topics []string) {
 	r.topics, r.changed = topics, time.Now()
 }
 
-// verdict is the result of testing the access rights on one broker connection.
-type verdict struct {
+// testedRights is the result of testing the access rights on one broker connection.
+type testedRights struct {
 	since   time.Time // when the connection was made
 	tested  time.Time
 	missing []string
@@ -55,7 +55,7 @@ func (c *Client) testRights(ctx context.Context) {
 			continue
 		}
 		before := v.missing
-		v = verdict{since: since, tested: now}
+		v = testedRights{since: since, tested: now}
 		if err := c.missingRights(ctx, broker.Name, topics, &v); err != nil {
 			c.log.DebugContext(ctx, "testing the rights at a broker", "broker", broker.Name, "error", err)
 			continue
@@ -71,7 +71,7 @@ func (c *Client) testRights(ctx context.Context) {
 
 // missingRights tests each right that the service needs, by requests that change nothing. An error means that the broker did not
 // answer.
-func (c *Client) missingRights(ctx context.Context, broker string, topics []string, v *verdict) error {
+func (c *Client) missingRights(ctx context.Context, broker string, topics []string, v *testedRights) error {
 	ctx, cancel := context.WithTimeout(ctx, c.timing.AnswerWithin)
 	defer cancel()
 	note := func(right, resource string, err error) error {

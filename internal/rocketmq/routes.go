@@ -99,15 +99,11 @@ func javaQueues(route *remoting.Route) (txn.JavaQueues, error) {
 				return java, settingsError(err,
 					"topic %s has an order configuration that no Java client can read either: it is like broker-a:4;broker-b:4", route.Topic)
 			}
-			for id := range n {
-				java.Queues = append(java.Queues, txn.Queue{Broker: items[0], ID: id})
-			}
+			java.Queues = appendQueues(java.Queues, items[0], n)
 		}
 	default:
 		for _, q := range route.Queues {
-			for id := range q.Writable() {
-				java.Queues = append(java.Queues, txn.Queue{Broker: q.Broker, ID: id})
-			}
+			java.Queues = appendQueues(java.Queues, q.Broker, q.Writable())
 		}
 		slices.SortFunc(java.Queues, txn.Queue.Compare)
 	}
@@ -117,12 +113,18 @@ func javaQueues(route *remoting.Route) (txn.JavaQueues, error) {
 	return java, nil
 }
 
+// appendQueues appends the first n queues of a broker.
+func appendQueues(list []txn.Queue, broker string, n int) []txn.Queue {
+	for id := range n {
+		list = append(list, txn.Queue{Broker: broker, ID: id})
+	}
+	return list
+}
+
 func usable(route *remoting.Route) []txn.Queue {
 	var list []txn.Queue
 	for _, q := range route.Queues {
-		for id := range q.Usable() {
-			list = append(list, txn.Queue{Broker: q.Broker, ID: id})
-		}
+		list = appendQueues(list, q.Broker, q.Usable())
 	}
 	slices.SortFunc(list, txn.Queue.Compare)
 	return list

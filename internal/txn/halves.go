@@ -15,7 +15,7 @@ type Halves struct {
 	Broker  Broker
 	Queues  QueueWatch
 	Timing  *Timing
-	Metrics *Metrics
+	Metrics *Metrics // nil: no step is traced
 	Log     *slog.Logger
 }
 
@@ -107,8 +107,9 @@ var endPauses = pause.Backoff{First: 10 * time.Millisecond, Most: 160 * time.Mil
 // not have it. The broker looks for the half message before it does anything else, so a refused request has no effect, and end
 // repeats it until ctx ends.
 func (hs *Halves) end(ctx context.Context, h Half, d Decision, writeBefore time.Time) (err error) {
-	began := time.Now()
-	defer func() { hs.Metrics.Tracer.Step(ctx, &noMessage, "end", began, err) }()
+	if hs.Metrics != nil {
+		defer func(began time.Time) { hs.Metrics.Tracer.Step(ctx, &noMessage, "end", began, err) }(time.Now())
+	}
 	for tries := 0; ; tries++ {
 		err = hs.Broker.End(ctx, h, d, writeBefore)
 		if err == nil || ReasonOf(err) != ReasonHalfGone || !pause.For(ctx, endPauses.After(tries)) {

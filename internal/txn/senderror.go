@@ -59,10 +59,7 @@ const (
 
 // The fields of a message that a broker can reject as invalid.
 const (
-	FieldShardKey   = "shard_key"
-	FieldTag        = "tag"
 	FieldKeys       = "keys"
-	FieldProperties = "properties"
 	FieldDeliverAt  = "deliver_at"
 	FieldDelayLevel = "delay_level"
 )

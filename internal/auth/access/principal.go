@@ -51,14 +51,6 @@ func (p *Principal) MayTopic(topic string) bool {
 	return p == nil || len(p.Topics) == 0 || slices.Contains(p.Topics, topic)
 }
 
-// OwnName returns the principal's name, or "" if p is nil.
-func (p *Principal) OwnName() string {
-	if p == nil {
-		return ""
-	}
-	return p.Name
-}
-
 // OwnTenant returns the principal's tenant, or "" if p is nil.
 func (p *Principal) OwnTenant() string {
 	if p == nil {
