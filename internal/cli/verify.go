@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/server"
-
 	"github.com/txsvc/txsvc/internal/cli/verify"
+	"github.com/txsvc/txsvc/internal/server"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 type verifyCommand struct {
@@ -75,12 +75,12 @@ func (c *verifyCommand) Run(ctx context.Context, out output) error {
 	return c.report(out, report, err, func() string { return report.Verdict })
 }
 
-// report prints the report, unless err is set. Its error carries the exit code. said returns the report's verdict.
+// report prints the report, unless err is set. Its error carries the exit code. verdictOf returns the report's verdict.
 func (c *verifyCommand) report(out output, report interface {
 	WriteText(w io.Writer) error
 	WriteJSON(w io.Writer) error
 	ExitCode() int
-}, err error, said func() string,
+}, err error, verdictOf func() string,
 ) error {
 	if err != nil {
 		return verdict{fmt.Errorf("verify: %w", err), codeUnproved}
@@ -93,7 +93,7 @@ func (c *verifyCommand) report(out output, report interface {
 		return verdict{err, codeUnproved}
 	}
 	if code := report.ExitCode(); code != 0 {
-		return verdict{fmt.Errorf("verify: %s", said()), code}
+		return verdict{fmt.Errorf("verify: %s", verdictOf()), code}
 	}
 	return nil
 }
@@ -175,54 +175,35 @@ func (c *verifyCommand) drive(ctx context.Context, stack verify.Stack, options v
 		return nil, nil, err
 	}
 	options.Logger.InfoContext(ctx, "posting", "run", run.ID(), "ids", run.Prefix()+"…", "seed", load.Seed)
-	done := make(chan struct{})
-	if doing.terminal {
-		go showProgress(run, load.Count, done, doing)
-	} else {
-		go tellProgress(run, done, options.Logger)
-	}
+	loading, stop := context.WithCancel(context.WithoutCancel(ctx))
+	go showProgress(loading, run, load.Count, doing, options.Logger)
 	err = run.Load(ctx)
-	close(done)
+	stop()
 	if err != nil {
 		options.Logger.ErrorContext(ctx, "the load has ended before its time", "transactions", run.Progress().Done, "of", load.Count, "error", err)
 	}
 	return run, err, nil
 }
 
-// showProgress updates the terminal's progress line every second, until done is closed.
-func showProgress(run *verify.Run, count int, done <-chan struct{}, doing *progress) {
-	ticker := time.NewTicker(time.Second)
-	defer ticker.Stop()
-	of := ""
+// showProgress shows the progress until ctx ends: every second on a terminal's progress line, and otherwise in the log.
+func showProgress(ctx context.Context, run *verify.Run, count int, doing *progress, log *slog.Logger) {
+	every, of := progressEvery, ""
+	if doing.terminal {
+		every = time.Second
+	}
 	if count > 0 {
 		of = fmt.Sprintf(" of %d", count)
 	}
-	for before := uint32(0); ; {
-		select {
-		case <-done:
-			return
-		case <-ticker.C:
-			p := run.Progress()
-			doing.show("posted %d%s, %d a second, %d requests without a result", p.Done, of, p.Done-before, p.Failed)
-			before = p.Done
-		}
-	}
-}
-
-func tellProgress(run *verify.Run, done <-chan struct{}, log *slog.Logger) {
-	ticker := time.NewTicker(progressEvery)
-	defer ticker.Stop()
 	before := uint32(0)
-	for {
-		select {
-		case <-done:
-			return
-		case <-ticker.C:
-			p := run.Progress()
-			log.Info("posting", "done", p.Done, "per_second", int(float64(p.Done-before)/progressEvery.Seconds()), "requests", p.Requests, "without_result", p.Failed) //nolint:sloglint // no context here
-			before = p.Done
+	pause.Later(ctx, every, func(ctx context.Context) {
+		p := run.Progress()
+		rate := int(float64(p.Done-before) / every.Seconds())
+		if before = p.Done; doing.terminal {
+			doing.show("posted %d%s, %d a second, %d requests without a result", p.Done, of, rate, p.Failed)
+		} else {
+			log.InfoContext(ctx, "posting", "done", p.Done, "per_second", rate, "requests", p.Requests, "without_result", p.Failed)
 		}
-	}
+	})
 }
 
 // complete fills in the missing settings from a txsvc dev on this machine.

@@ -65,18 +65,18 @@ var purposeNames = []string{"POST", "POST of another request", "GET"}
 
 // Answer has the parts of an answer that the check compares.
 type Answer struct {
-	Class     Class
-	Purpose   Purpose
-	Status    uint16 // 0: there was no answer
-	Replayed  bool
-	Delivered bool
-	Target    uint8 // index of the base URL
-	Latency   time.Duration
-	Queue     string   // "broker:id"; empty: none
-	MessageID [16]byte // zero: none
-	Content   uint64   // hash of everything that must be the same in all answers about a transaction; 0: none
-	Said      *saying  // the values that Content is the hash of; nil: none
-	Detail    string   // for people: why the service refused or failed; not stored
+	Class       Class
+	Purpose     Purpose
+	Status      uint16 // 0: there was no answer
+	Replayed    bool
+	Delivered   bool
+	Target      uint8 // index of the base URL
+	Latency     time.Duration
+	Queue       string   // "broker:id"; empty: none
+	MessageID   [16]byte // zero: none
+	ContentHash uint64   // hash of everything that must be the same in all answers about a transaction; 0: none
+	Content     *content // the values that ContentHash is the hash of; nil: none
+	Detail      string   // for people: why the service refused or failed; not stored
 }
 
 // definite reports whether the answer is final, so that the client need not repeat the request.
@@ -163,11 +163,11 @@ func (a *Answer) transaction(id string, b *body) {
 	switch a.Class {
 	case Committed:
 		a.Queue, a.MessageID = queueName(b.Queue.Broker, b.Queue.ID), messageID(*b.MessageID)
-		a.Said = b.said()
-		a.Content = a.Said.hash()
+		a.Content = b.content()
+		a.ContentHash = a.Content.hash()
 	case Rejected:
 		if b.Error != nil {
-			a.Content, a.Said = rejectionHash(b.Error.Message, b.Error.Rejection), rejectionSaid(b.Error.Message, b.Error.Rejection)
+			a.ContentHash, a.Content = rejectionContent(b.Error.Message, b.Error.Rejection)
 		}
 	default:
 	}
@@ -196,16 +196,16 @@ func (a *Answer) problem(b *body) {
 	case !slices.Contains(ofStatuses[a.Class], a.Status):
 		a.Class = Malformed
 	case a.Class == Rejected:
-		a.Content, a.Said = rejectionHash(b.Detail, b.Rejection), rejectionSaid(b.Detail, b.Rejection)
+		a.ContentHash, a.Content = rejectionContent(b.Detail, b.Rejection)
 	}
 }
 
-// said returns the content of an answer about a committed transaction.
-func (b *body) said() *saying {
-	s := &saying{texts: [sayTexts]string{sayKind: deref(b.Kind), sayShardKey: deref(b.ShardKey), sayTopic: deref(b.Topic), sayTag: deref(b.Tag)}}
+// content returns the content of an answer about a committed transaction.
+func (b *body) content() *content {
+	s := &content{texts: [textFields]string{fieldKind: deref(b.Kind), fieldShardKey: deref(b.ShardKey), fieldTopic: deref(b.Topic), fieldTag: deref(b.Tag)}}
 	s.setResult(b.Result)
 	if b.Route != nil {
-		s.texts[saySelector], s.texts[sayLane], s.texts[sayReason] = b.Route.Selector, deref(b.Route.Lane), b.Route.Reason
+		s.texts[fieldSelector], s.texts[fieldLane], s.texts[fieldReason] = b.Route.Selector, deref(b.Route.Lane), b.Route.Reason
 	}
 	if b.CreatedAt != nil {
 		s.created = b.CreatedAt.UnixMicro()
@@ -223,19 +223,14 @@ func deref(s *string) string {
 	return *s
 }
 
-func rejectionHash(message string, r *rejection) uint64 {
+// rejectionContent returns the content of a rejection, and its hash.
+func rejectionContent(message string, r *rejection) (uint64, *content) {
+	s := &content{texts: [textFields]string{fieldMessage: message}}
 	if r == nil {
-		return hashOf(message)
+		return hashOf(message), s
 	}
-	return hashOf(message, deref(r.SQLState), deref(r.Constraint))
-}
-
-func rejectionSaid(message string, r *rejection) *saying {
-	s := &saying{texts: [sayTexts]string{sayMessage: message}}
-	if r != nil {
-		s.texts[saySQLState], s.texts[sayConstraint] = deref(r.SQLState), deref(r.Constraint)
-	}
-	return s
+	s.texts[fieldSQLState], s.texts[fieldConstraint] = deref(r.SQLState), deref(r.Constraint)
+	return hashOf(s.texts[fieldMessage:]...), s
 }
 
 // hashOf returns the FNV-1a 64 hash of the texts, each followed by 0xff, which never occurs in UTF-8. The result is never 0.

@@ -57,19 +57,19 @@ func TestReadAnswer(t *testing.T) {
 
 // TestContent: an answer and a row with the same content have the same hash, and any difference changes it.
 func TestContent(t *testing.T) {
-	want := readAnswer("v-1", Post, 201, []byte(answered)).Content
+	want := readAnswer("v-1", Post, 201, []byte(answered)).ContentHash
 	created := time.Date(2024, 5, 17, 9, 30, 0, 104211000, time.UTC)
 	decided := time.Date(2024, 5, 17, 9, 30, 0, 106530000, time.UTC)
 	row := Row{
 		Kind: "k", ShardKey: "s", Topic: "t", Selector: "hash", Lane: "l", Reason: "r", Result: []byte(`{ "x":1 }`), CreatedAt: created, DecidedAt: &decided,
 	}
-	if got := row.content(); got != want {
+	if got := row.content().hash(); got != want {
 		t.Errorf("the row hashes to %x, the answer to %x", got, want)
 	}
 	for _, change := range []string{`"s"`, `"t"`, `"hash"`, `"l"`, `"r"`, `{"x": 1}`, "104211", "106530", `"k"`} {
 		text := strings.Replace(answered, change, strings.NewReplacer(`"s"`, `"s2"`, `"t"`, `"t2"`, `"hash"`, `"h"`, `"l"`, `"l2"`, `"r"`, `"q"`, `{"x": 1}`, `{"x": 2}`,
 			"104211", "104212", "106530", "106531", `"k"`, `"l"`).Replace(change), 1)
-		if got := readAnswer("v-1", Post, 201, []byte(text)); got.Content == want || got.Class != Committed {
+		if got := readAnswer("v-1", Post, 201, []byte(text)); got.ContentHash == want || got.Class != Committed {
 			t.Errorf("a changed %s is not seen", change)
 		}
 	}

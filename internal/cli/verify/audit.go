@@ -34,11 +34,11 @@ type Audit struct {
 // auditedKind has the observations about one sort of transaction.
 type auditedKind struct {
 	Audited
-	seen map[string]*sighting // by id
+	seen map[string]*auditEntry // by id
 }
 
-// sighting has the observations about one transaction.
-type sighting struct {
+// auditEntry has the observations about one transaction.
+type auditEntry struct {
 	Entry
 	answered, delivered, pending, change bool
 
@@ -61,7 +61,7 @@ func StartAudit(ctx context.Context, stack Stack, settle time.Duration, sorts ..
 	a := &Audit{settle: settle, kinds: map[string]*auditedKind{}, byKind: map[string]*auditedKind{}}
 	var topics []string
 	for _, s := range sorts {
-		k := &auditedKind{Audited: s, seen: map[string]*sighting{}}
+		k := &auditedKind{Audited: s, seen: map[string]*auditEntry{}}
 		a.kinds[s.Topic], topics = k, append(topics, s.Topic)
 		if s.Kind != "" {
 			a.byKind[s.Kind] = k
@@ -91,9 +91,9 @@ func (a *Audit) Close() {
 	a.topics.close()
 }
 
-func (k *auditedKind) at(id string) *sighting {
+func (k *auditedKind) at(id string) *auditEntry {
 	if k.seen[id] == nil {
-		k.seen[id] = &sighting{Entry: Entry{ID: id, Ordered: k.Ordered}}
+		k.seen[id] = &auditEntry{Entry: Entry{ID: id, Ordered: k.Ordered}}
 	}
 	return k.seen[id]
 }
@@ -166,7 +166,7 @@ func (a *Audit) read(ctx context.Context) error {
 // judge counts the kind's transactions and their violations.
 func (k *auditedKind) judge() *Findings {
 	f := &Findings{Classes: map[string]int{}}
-	find := func(class string, s *sighting, _ *Entry) {
+	find := func(class string, s *auditEntry, _ *Entry) {
 		if f.Classes[class]++; len(f.Examples) < shownPerClass {
 			f.Examples = append(f.Examples, s.ID+": "+class)
 		}

@@ -10,32 +10,32 @@ import (
 func TestAuditJudges(t *testing.T) {
 	t.Parallel()
 	id, other := hashOfID(messageID("a")), hashOfID(messageID("b"))
-	right := sighting{answered: true, delivered: true, change: true, answerQueue: "a:1", answerMessage: id}
+	right := auditEntry{answered: true, delivered: true, change: true, answerQueue: "a:1", answerMessage: id}
 	right.Committed, right.Queue, right.messageID = true, "a:1", id
 	message := Message{ID: "t", Queue: "a:1", MessageID: "a", ShardKey: "k"}
 	for _, tt := range []struct {
 		name     string
-		wrong    func(s *sighting)
+		wrong    func(s *auditEntry)
 		messages []Message
 		want     map[string]int
 	}{
-		{"right", func(*sighting) {}, []Message{message}, map[string]int{}},
-		{"no answer", func(s *sighting) { s.answered, s.delivered = false, false }, []Message{message}, map[string]int{}},
-		{"lost", func(s *sighting) { s.delivered = false }, nil, map[string]int{Lost: 1}},
-		{"lost, and said to be visible", func(*sighting) {}, nil, map[string]int{Lost: 1, "delivered_not_visible": 1}},
-		{"doubled", func(*sighting) {}, []Message{message, message}, map[string]int{Doubled: 1}},
-		{"ghost", func(s *sighting) { *s = sighting{} }, []Message{message}, map[string]int{Ghost: 1}},
-		{"no change", func(s *sighting) { s.change = false }, []Message{message}, map[string]int{HalfDone: 1}},
-		{"only a change", func(s *sighting) { *s = sighting{change: true} }, nil, map[string]int{HalfDone: 1}},
-		{"only an answer", func(s *sighting) { *s = sighting{answered: true} }, nil, map[string]int{"committed_without_row": 1}},
-		{"wrong queue", func(s *sighting) { s.Queue, s.answerQueue = "a:2", "a:2" }, []Message{message}, map[string]int{WrongQueue: 1}},
-		{"wrong message", func(s *sighting) { s.messageID, s.answerMessage = other, other }, []Message{message}, map[string]int{WrongContent: 1}},
-		{"another queue in the answer", func(s *sighting) { s.answerQueue = "a:2" }, []Message{message}, map[string]int{"answer_differs_from_row": 1}},
-		{"pending", func(s *sighting) { s.pending = true }, []Message{message}, map[string]int{"pending": 1}},
+		{"right", func(*auditEntry) {}, []Message{message}, map[string]int{}},
+		{"no answer", func(s *auditEntry) { s.answered, s.delivered = false, false }, []Message{message}, map[string]int{}},
+		{"lost", func(s *auditEntry) { s.delivered = false }, nil, map[string]int{Lost: 1}},
+		{"lost, and said to be visible", func(*auditEntry) {}, nil, map[string]int{Lost: 1, "delivered_not_visible": 1}},
+		{"doubled", func(*auditEntry) {}, []Message{message, message}, map[string]int{Doubled: 1}},
+		{"ghost", func(s *auditEntry) { *s = auditEntry{} }, []Message{message}, map[string]int{Ghost: 1}},
+		{"no change", func(s *auditEntry) { s.change = false }, []Message{message}, map[string]int{HalfDone: 1}},
+		{"only a change", func(s *auditEntry) { *s = auditEntry{change: true} }, nil, map[string]int{HalfDone: 1}},
+		{"only an answer", func(s *auditEntry) { *s = auditEntry{answered: true} }, nil, map[string]int{"committed_without_row": 1}},
+		{"wrong queue", func(s *auditEntry) { s.Queue, s.answerQueue = "a:2", "a:2" }, []Message{message}, map[string]int{WrongQueue: 1}},
+		{"wrong message", func(s *auditEntry) { s.messageID, s.answerMessage = other, other }, []Message{message}, map[string]int{WrongContent: 1}},
+		{"another queue in the answer", func(s *auditEntry) { s.answerQueue = "a:2" }, []Message{message}, map[string]int{"answer_differs_from_row": 1}},
+		{"pending", func(s *auditEntry) { s.pending = true }, []Message{message}, map[string]int{"pending": 1}},
 	} {
-		k := &auditedKind{Audited: Audited{Kind: "note"}, seen: map[string]*sighting{}}
+		k := &auditedKind{Audited: Audited{Kind: "note"}, seen: map[string]*auditEntry{}}
 		s := right
-		if tt.wrong(&s); s != (sighting{}) {
+		if tt.wrong(&s); s != (auditEntry{}) {
 			k.seen["t"] = &s
 		}
 		for _, m := range tt.messages {
@@ -50,7 +50,7 @@ func TestAuditJudges(t *testing.T) {
 
 func TestAuditOfAnotherProgram(t *testing.T) {
 	t.Parallel()
-	k := &auditedKind{Audited: Audited{Topic: "java"}, seen: map[string]*sighting{}}
+	k := &auditedKind{Audited: Audited{Topic: "java"}, seen: map[string]*auditEntry{}}
 	for _, id := range []string{"right", "lost"} {
 		k.at(id).change = true
 	}
@@ -67,7 +67,7 @@ func TestAuditOfAnotherProgram(t *testing.T) {
 func TestAuditSeesInversions(t *testing.T) {
 	t.Parallel()
 	for name, lines := range map[string][3]int64{"swapped": {1, 3, 2}, "one place twice": {1, 2, 2}} {
-		k := &auditedKind{Audited: Audited{Kind: "note", Ordered: true}, seen: map[string]*sighting{}}
+		k := &auditedKind{Audited: Audited{Kind: "note", Ordered: true}, seen: map[string]*auditEntry{}}
 		for i, m := range []struct {
 			id, key string
 			line    int64

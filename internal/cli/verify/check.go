@@ -18,7 +18,7 @@ type checker struct {
 	// wrong has details of content that differs, by transaction number, for up to mostRemembered transactions.
 	wrong map[uint32]string
 	// rows has the content of the first rows that differ from an answer.
-	rows map[uint32]*saying
+	rows map[uint32]*content
 	// results and bodies are hashes, for kinds whose message has the result as its body: of the result in the row, and of the
 	// body in the message.
 	results, bodies map[uint32]uint64
@@ -44,7 +44,7 @@ type kindCount struct {
 
 func newChecker(p *plan, j *journal) *checker {
 	c := &checker{
-		plan: p, journal: j, found: newFindings(), wrong: make(map[uint32]string), rows: make(map[uint32]*saying),
+		plan: p, journal: j, found: newFindings(), wrong: make(map[uint32]string), rows: make(map[uint32]*content),
 		results: make(map[uint32]uint64), bodies: make(map[uint32]uint64), strays: make(map[uint32]int), kinds: make([]kindCount, len(p.kinds)),
 	}
 	for i := range p.kinds {
@@ -72,7 +72,7 @@ func (c *checker) row(r *Row) {
 		f.flags |= rowUnknown
 	case r.State == "rolled_back":
 		f.flags |= rowRejected
-		if f.flags.has(saidRejected) && f.content != r.RejectHash && r.RejectHash != 0 {
+		if f.flags.has(answeredRejected) && f.contentHash != r.RejectHash && r.RejectHash != 0 {
 			c.differs(n, f, r.Rejection, "the rejection")
 		}
 	case r.State == "committed":
@@ -114,20 +114,20 @@ func (c *checker) committedRow(n uint32, f *fact, r *Row) {
 
 // compareAnswers compares the row with the answers.
 func (c *checker) compareAnswers(n uint32, f *fact, r *Row) {
-	if !f.flags.has(saidCommitted) || f.flags.has(rowDiffers) {
+	if !f.flags.has(answeredCommitted) || f.flags.has(rowDiffers) {
 		return
 	}
 	switch {
 	case c.journal.names[f.Queue] != r.queue():
-		c.differs(n, f, r.said(), "the queue: "+c.journal.names[f.Queue]+" in an answer, "+r.queue()+" in the row")
+		c.differs(n, f, r.content(), "the queue: "+c.journal.names[f.Queue]+" in an answer, "+r.queue()+" in the row")
 	case f.messageID != hashOfID(messageID(r.MessageID)):
-		c.differs(n, f, r.said(), "the message id, "+r.MessageID+" in the row")
-	case !f.flags.has(saidRejected) && f.content != r.content():
-		c.differs(n, f, r.said(), "what they say of it")
+		c.differs(n, f, r.content(), "the message id, "+r.MessageID+" in the row")
+	case !f.flags.has(answeredRejected) && f.contentHash != r.content().hash():
+		c.differs(n, f, r.content(), "what they say of it")
 	}
 }
 
-func (c *checker) differs(n uint32, f *fact, row *saying, what string) {
+func (c *checker) differs(n uint32, f *fact, row *content, what string) {
 	f.flags |= rowDiffers
 	if row != nil && len(c.rows) < mostRemembered {
 		c.rows[n] = row

@@ -30,20 +30,20 @@ func (c *checker) judgeAnswers(n uint32, f *fact, t transaction) {
 		class  string
 		detail string
 	}{
-		{is.has(saidCommitted) && !committed, FalseCommitted, "an answer said committed"},
+		{is.has(answeredCommitted) && !committed, FalseCommitted, "an answer said committed"},
 		{is.has(rowDiffers), FalseDiffers, "an answer said something else than the row"},
-		{is.has(saidRejected) && committed, FalseRejected, "an answer said 422 rejected"},
-		{is.has(saidRejected) && !committed && !is.has(rowRejected), FalseNotKept, "an answer said 422 rejected"},
-		{committed && f.did == 0 && f.perhaps == 0 && f.open == 0, FalseNothing, "every request was answered that it has changed nothing"},
-		{is.has(saidDelivered) && f.copies == 0 && !c.missingByCut(n, f), FalseDelivered, "an answer said delivered"},
-		{is.any(differentAnswer|differentQueue|differentMessage) || is.has(saidCommitted|saidRejected), FalseContradiction, contradiction(is)},
-		{f.did > 1, FalseTwice, "more than one answer said committed without \"replayed\""},
+		{is.has(answeredRejected) && committed, FalseRejected, "an answer said 422 rejected"},
+		{is.has(answeredRejected) && !committed && !is.has(rowRejected), FalseNotKept, "an answer said 422 rejected"},
+		{committed && f.executed == 0 && f.inDoubt == 0 && f.open == 0, FalseNothing, "every request was answered that it has changed nothing"},
+		{is.has(answeredDelivered) && f.copies == 0 && !c.missingByCut(n, f), FalseDelivered, "an answer said delivered"},
+		{is.any(differentAnswer|differentQueue|differentMessage) || is.has(answeredCommitted|answeredRejected), FalseContradiction, contradiction(is)},
+		{f.executed > 1, FalseTwice, "more than one answer said committed without \"replayed\""},
 		{is.has(goneAfterCommit), FalseGone, "a GET found nothing after an answer had said committed"},
 		{is.has(otherExecuted), FalseOther, "another request with the same id was accepted"},
-		{is.has(saidMismatch), FalseMismatch, "422 idempotency_mismatch, and no other request had this id"},
+		{is.has(answeredMismatch), FalseMismatch, "422 idempotency_mismatch, and no other request had this id"},
 		{is.any(rowUnknown|askedUnknown) && !is.any(rowCommitted|rowRejected), FalseUnknown, "the outcome is still unknown"},
 		{t.play == playRejected && committed, FalseNotRejected, "the local transaction had to refuse this request"},
-		{is.has(saidMalformed), FalseMalformed, "an answer was not what the contract says"},
+		{is.has(answeredMalformed), FalseMalformed, "an answer was not what the contract says"},
 	}
 	for _, claim := range claims {
 		if claim.broken {
@@ -64,7 +64,7 @@ func (c *checker) falseAnswer(n uint32, f *fact, class, detail string) {
 
 func contradiction(is flags) string {
 	switch {
-	case is.has(saidCommitted | saidRejected):
+	case is.has(answeredCommitted | answeredRejected):
 		return "one answer said committed, another rejected"
 	case is.has(differentQueue):
 		return "two answers name different queues"

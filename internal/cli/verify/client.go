@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptrace"
@@ -21,15 +22,15 @@ type client struct {
 	plan    *plan
 }
 
-func newClient(p *plan, header http.Header, timeout time.Duration, concurrency int) *client {
+func newClient(header http.Header, timeout time.Duration, concurrency int) *client {
 	idle := 4*concurrency + 16 // room for duplicate requests and for GETs
 	transport := &http.Transport{
 		Proxy: http.ProxyFromEnvironment, DialContext: (&net.Dialer{Timeout: 5 * time.Second}).DialContext,
 		MaxIdleConnsPerHost: idle, IdleConnTimeout: time.Minute, DisableCompression: true, TLSHandshakeTimeout: 5 * time.Second,
 	}
 	return &client{
-		http: &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }},
-		plan: p, header: header, timeout: timeout,
+		http:   &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }},
+		header: header, timeout: timeout,
 	}
 }
 
@@ -55,13 +56,8 @@ func (c *client) post(ctx context.Context, to *target, t transaction, purpose Pu
 	if turn&2 != 0 {
 		request.Header.Set("Idempotency-Key", id)
 	}
-	status, answered, a := c.exchange(request, to, purpose, hangUp)
-	if status == 0 {
-		return a
-	}
-	read := readAnswer(id, purpose, status, answered)
-	read.Target, read.Latency = a.Target, a.Latency
-	return read
+	a, _ := c.do(request, to, id, purpose, hangUp)
+	return a
 }
 
 // turn chooses between equivalent forms of the request: at the kind's own path or not, and with the id in the body or in the
@@ -74,20 +70,14 @@ func (c *client) get(ctx context.Context, to *target, id string) (Answer, []byte
 	if err != nil {
 		return Answer{Class: NotSent, Purpose: Get, Detail: err.Error()}, nil
 	}
-	status, text, a := c.exchange(request, to, Get, -1)
-	if status == 0 {
-		return a, nil
-	}
-	read := readAnswer(id, Get, status, text)
-	read.Target, read.Latency = a.Target, a.Latency
-	return read, text
+	return c.do(request, to, id, Get, -1)
 }
 
 // maxAnswer is the most that the client reads of an answer, in bytes.
 const maxAnswer = 16 << 20
 
-// exchange returns the status and the body of the answer. If there is none, the status is 0 and the Answer has the reason.
-func (c *client) exchange(request *http.Request, to *target, purpose Purpose, hangUp time.Duration) (int, []byte, Answer) {
+// do sends a request about id. It returns the answer, or the reason why there is none, and the answer's body.
+func (c *client) do(request *http.Request, to *target, id string, purpose Purpose, hangUp time.Duration) (Answer, []byte) {
 	to.busy.Add(1)
 	defer to.busy.Add(-1)
 	ctx, cancel := context.WithTimeoutCause(request.Context(), c.timeout, errTimeout)
@@ -99,23 +89,22 @@ func (c *client) exchange(request *http.Request, to *target, purpose Purpose, ha
 			time.AfterFunc(hangUp, func() { leave(errHungUp) })
 		}})
 	}
-	for name, values := range c.header {
-		request.Header[name] = values
-	}
+	maps.Copy(request.Header, c.header)
 	start := time.Now()
-	a := Answer{Purpose: purpose, Target: uint8(to.index)}
 	response, err := c.http.Do(request.WithContext(ctx)) //nolint:gosec // the operator names the service
 	var text []byte
 	if err == nil {
 		text, err = io.ReadAll(io.LimitReader(response.Body, maxAnswer))
 		_ = response.Body.Close()
 	}
-	a.Latency = time.Since(start)
+	latency, a := time.Since(start), Answer{Purpose: purpose}
 	if err != nil {
 		a.Class, a.Detail = classOfError(ctx, err), err.Error()
-		return 0, nil, a
+	} else {
+		a = readAnswer(id, purpose, response.StatusCode, text)
 	}
-	return response.StatusCode, text, a
+	a.Target, a.Latency = uint8(to.index), latency
+	return a, text
 }
 
 var (

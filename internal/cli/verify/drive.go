@@ -42,7 +42,7 @@ func (d *driver) run(ctx context.Context) error {
 			return err
 		}
 		for n := range d.plan.anchors {
-			if !d.journal.observed(n, saidCommitted) && ctx.Err() == nil {
+			if !d.journal.observed(n, answeredCommitted) && ctx.Err() == nil {
 				return fmt.Errorf("%w: %s", errAnchors, d.plan.id(n))
 			}
 		}
@@ -107,27 +107,27 @@ func (d *driver) transact(ctx context.Context, n uint32) {
 	case playDuplicate:
 		var group sync.WaitGroup
 		for range 2 {
-			group.Go(func() { d.insist(ctx, t) })
+			group.Go(func() { d.untilFinal(ctx, t, Post) })
 		}
 		group.Wait()
 	case playHangUp:
 		d.hangUp(ctx, t)
 	case playMismatch:
-		if d.insist(ctx, t) == Committed {
-			d.insistOn(ctx, t, Other)
+		if d.untilFinal(ctx, t, Post) == Committed {
+			d.untilFinal(ctx, t, Other)
 		}
 	case playRepeat:
-		d.insist(ctx, t)
-		d.insist(ctx, t)
+		d.untilFinal(ctx, t, Post)
+		d.untilFinal(ctx, t, Post)
 	case playRejected:
-		if d.insist(ctx, t); t.dice&(1<<20) != 0 {
-			d.insist(ctx, t)
+		if d.untilFinal(ctx, t, Post); t.dice&(1<<20) != 0 {
+			d.untilFinal(ctx, t, Post)
 		}
 	case playAsk:
-		d.insist(ctx, t)
+		d.untilFinal(ctx, t, Post)
 		d.ask(ctx, t)
 	default:
-		d.insist(ctx, t)
+		d.untilFinal(ctx, t, Post)
 	}
 }
 
@@ -138,7 +138,7 @@ const longestHangUp = 20 * time.Millisecond
 func (d *driver) hangUp(ctx context.Context, t transaction) {
 	a := d.once(ctx, t, Post, time.Duration(t.dice>>16%uint64(longestHangUp)))
 	if a.Class != HungUp || t.dice&(1<<20) == 0 {
-		d.note(t, &a)
+		d.stopIfInvalid(t, &a)
 		if a.definite() {
 			return
 		}
@@ -147,25 +147,23 @@ func (d *driver) hangUp(ctx context.Context, t transaction) {
 			return
 		}
 	}
-	d.insist(ctx, t)
+	d.untilFinal(ctx, t, Post)
 }
 
-func (d *driver) insist(ctx context.Context, t transaction) Class { return d.insistOn(ctx, t, Post) }
-
-// insistOn repeats the request until it gets a final answer, as a good client should: each time with the next replica, and with
+// untilFinal repeats the request until it gets a final answer, as a good client should: each time with the next replica, and with
 // growing pauses. After the answer "unknown" it sometimes sends a GET, too.
-func (d *driver) insistOn(ctx context.Context, t transaction, purpose Purpose) Class {
+func (d *driver) untilFinal(ctx context.Context, t transaction, purpose Purpose) Class {
 	begin := time.Now()
-	for wait := firstPause; ; wait = min(2*wait, longestPause) {
+	for attempt := 0; ; attempt++ {
 		a := d.once(ctx, t, purpose, -1)
 		if a.definite() {
 			if purpose == Post && a.Class == Committed {
 				d.latency[t.kind].add(a.Latency)
 			}
-			d.note(t, &a)
+			d.stopIfInvalid(t, &a)
 			return a.Class
 		}
-		if time.Since(begin) > d.load.RetryFor || !pause.For(ctx, pause.About(wait)) {
+		if time.Since(begin) > d.load.RetryFor || !pause.For(ctx, pause.About(backoff.After(attempt))) {
 			if purpose == Post {
 				d.journal.gaveUp(t.n)
 			}
@@ -201,8 +199,8 @@ func (d *driver) ask(ctx context.Context, t transaction) Answer {
 	return a
 }
 
-// note stops the load after a malformed answer, or if the service refuses a request as invalid: later requests would fail, too.
-func (d *driver) note(t transaction, a *Answer) {
+// stopIfInvalid stops the load after a malformed answer, or if the service refuses a request as invalid: later requests would fail, too.
+func (d *driver) stopIfInvalid(t transaction, a *Answer) {
 	if a.Class != Refused && a.Class != Malformed {
 		return
 	}

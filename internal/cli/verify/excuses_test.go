@@ -40,7 +40,7 @@ func TestExcuses(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newScene(t, nil)
-			s.say(victim, s.committed(victim))
+			s.answer(victim, s.committed(victim))
 			once := map[string]int{s.plan.id(victim): 1}
 			times := func(id string) int { return once[id] }
 			s.excuses = map[string]Excuses{

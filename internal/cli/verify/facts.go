@@ -6,28 +6,26 @@ type fact struct {
 	// The record's queues are indexes into journal.names. Its Queue and messageID are those of the first answer "committed", and
 	// later those of the row.
 	record[uint16]
-	content   uint64 // Answer.Content of the first answer "committed" or "rejected"
-	sent      uint32 // journal.clock at the first request; that clock counts requests and answers
-	committed uint32 // journal.clock at the first answer "committed"; 0: none
-	flags     flags
-	open      uint8 // requests without an answer
-	did       uint8 // answers which say that their own request has committed
-	perhaps   uint8 // requests that may have committed, because their answer is missing or leaves it open
+	contentHash uint64 // Answer.ContentHash of the first answer "committed" or "rejected"
+	sent        uint32 // journal.clock at the first request; that clock counts requests and answers
+	committed   uint32 // journal.clock at the first answer "committed"; 0: none
+	flags       flags
+	open        uint8 // requests without an answer
+	executed    uint8 // answers which say that their own request has committed
+	inDoubt     uint8 // requests that may have committed, because their answer is missing or leaves it open
 }
 
 // flags are observations about a transaction.
 type flags uint32
 
 const (
-	saidCommitted flags = 1 << iota
-	saidDelivered
-	saidRejected
-	saidUnknown
-	saidRefused // the service refused the request as wrong
-	saidMismatch
-	saidMalformed
-	otherExecuted // the service did not refuse the different request with the same id
-	otherRefused
+	answeredCommitted flags = 1 << iota
+	answeredDelivered
+	answeredRejected
+	answeredUnknown
+	answeredMismatch
+	answeredMalformed
+	otherExecuted   // the service did not refuse the different request with the same id
 	goneAfterCommit // a GET did not find a transaction that an earlier answer called committed
 	differentAnswer
 	differentQueue
@@ -45,7 +43,6 @@ const (
 	changed // the business change exists
 	wrongTopic
 	wrongContent
-	leftUndecided // the load stopped repeating the request, or never wanted its answer
 	rowMoved      // its broker was retired, and the message was sent to another one
 	rowMayBeTwice // the service also says that the retired broker may have shown the message
 )
@@ -117,17 +114,15 @@ func (f *fact) answer(a *Answer, queue uint16, clock, sent uint32) {
 	}
 	switch a.Class {
 	case Committed:
-		f.saysCommitted(a, queue, clock)
+		f.commitAnswer(a, queue, clock)
 	case Rejected:
-		f.says(saidRejected, a.Content)
+		f.finalAnswer(answeredRejected, a.ContentHash)
 	case Mismatch:
-		f.flags |= saidMismatch
+		f.flags |= answeredMismatch
 	case Unknown:
-		f.flags |= saidUnknown
-	case Refused:
-		f.flags |= saidRefused
+		f.flags |= answeredUnknown
 	case Malformed:
-		f.flags |= saidMalformed
+		f.flags |= answeredMalformed
 	case NotFound, Abandoned:
 		if f.committed != 0 && f.committed < sent {
 			f.flags |= goneAfterCommit
@@ -135,7 +130,7 @@ func (f *fact) answer(a *Answer, queue uint16, clock, sent uint32) {
 	default:
 	}
 	if a.Purpose == Post && mayHaveCommitted(a.Class) {
-		addSaturated(&f.perhaps)
+		addSaturated(&f.inDoubt)
 	}
 }
 
@@ -149,9 +144,9 @@ func mayHaveCommitted(c Class) bool {
 	}
 }
 
-func (f *fact) saysCommitted(a *Answer, queue uint16, clock uint32) {
+func (f *fact) commitAnswer(a *Answer, queue uint16, clock uint32) {
 	message := hashOfID(a.MessageID)
-	if f.flags.has(saidCommitted) {
+	if f.flags.has(answeredCommitted) {
 		if f.Queue != queue {
 			f.flags |= differentQueue
 		}
@@ -161,23 +156,23 @@ func (f *fact) saysCommitted(a *Answer, queue uint16, clock uint32) {
 	} else {
 		f.Queue, f.messageID, f.committed = queue, message, clock
 	}
-	f.says(saidCommitted, a.Content)
+	f.finalAnswer(answeredCommitted, a.ContentHash)
 	if a.Delivered {
-		f.flags |= saidDelivered
+		f.flags |= answeredDelivered
 	}
 	if a.Purpose == Post && !a.Replayed {
-		addSaturated(&f.did)
+		addSaturated(&f.executed)
 	}
 }
 
-// says stores the content of the first final answer, and notes if a later answer differs.
-func (f *fact) says(what flags, content uint64) {
-	const final = saidCommitted | saidRejected
-	if f.flags.any(final) && f.content != content {
+// finalAnswer stores the content of the first final answer, and notes if a later answer differs.
+func (f *fact) finalAnswer(what flags, hash uint64) {
+	const final = answeredCommitted | answeredRejected
+	if f.flags.any(final) && f.contentHash != hash {
 		f.flags |= differentAnswer
 	}
 	if !f.flags.any(final) {
-		f.content = content
+		f.contentHash = hash
 	}
 	f.flags |= what
 }
@@ -185,12 +180,10 @@ func (f *fact) says(what flags, content uint64) {
 // other records the answer to the different request with the same id. That request is sent after the first one is decided.
 func (f *fact) other(a *Answer) {
 	switch a.Class {
-	case Mismatch:
-		f.flags |= otherRefused
 	case Committed, Rejected, Prepared, Unknown:
 		f.flags |= otherExecuted
 	case Malformed:
-		f.flags |= saidMalformed
+		f.flags |= answeredMalformed
 	default:
 	}
 }

@@ -87,10 +87,3 @@ func (f *findings) total() (sum uint64) {
 	}
 	return sum
 }
-
-func (f *findings) falseAnswers() (sum uint64) {
-	for _, class := range falseClasses {
-		sum += f.counts[class]
-	}
-	return sum
-}

@@ -36,11 +36,11 @@ func (e *examination) histories() error {
 			if lines, ok := of[v.number]; ok && len(lines) < shownPerHistory {
 				of[v.number] = append(lines, r.line(v, names, targets))
 			}
-			if _, ok := of[v.number]; ok && v.said != nil && v.answer.Purpose != Other {
+			if _, ok := of[v.number]; ok && v.content != nil && v.answer.Purpose != Other {
 				if differ[v.number] == nil {
 					differ[v.number] = new(difference)
 				}
-				differ[v.number].add(v.answer.Content, v.said.with(texts))
+				differ[v.number].add(v.answer.ContentHash, v.content.with(texts))
 			}
 		}
 	})
@@ -56,28 +56,28 @@ func (e *examination) histories() error {
 
 // difference has the first answer about a transaction, and the first one that differs from it.
 type difference struct {
-	content      uint64
-	first, other *saying
+	contentHash  uint64
+	first, other *content
 }
 
-func (d *difference) add(content uint64, s *saying) {
+func (d *difference) add(hash uint64, s *content) {
 	switch {
 	case d.first == nil:
-		d.content, d.first = content, s
-	case d.other == nil && content != d.content:
+		d.contentHash, d.first = hash, s
+	case d.other == nil && hash != d.contentHash:
 		d.other = s
 	}
 }
 
 // describe names the fields in which the first answer differs from the row or from a later answer, with both values.
-func (d *difference) describe(class string, row *saying) string {
+func (d *difference) describe(class string, row *content) string {
 	var list []string
 	switch {
 	case class == FalseDiffers && row != nil:
 		list = d.first.differences(row, "an answer", "the row")
 	case class == FalseContradiction && d.other != nil:
 		if list = d.first.differences(d.other, "one answer", "another"); len(list) == 0 {
-			list = []string{fmt.Sprintf("a value, beyond its first %d bytes", maxSaidResult)}
+			list = []string{fmt.Sprintf("a value, beyond its first %d bytes", maxStoredResult)}
 		}
 	}
 	if len(list) == 0 {
@@ -100,16 +100,16 @@ func (r *Run) line(v *event, names, targets []string) string {
 	case eventGaveUp:
 		return at + "the client gave up"
 	}
-	said := []string{a.Class.String()}
+	parts := []string{a.Class.String()}
 	if a.Status != 0 {
-		said = []string{fmt.Sprint(a.Status), a.Class.String()}
+		parts = []string{fmt.Sprint(a.Status), a.Class.String()}
 	}
 	if a.Class == Committed {
 		queue := "?"
 		if int(v.queue) < len(names) {
 			queue = names[v.queue]
 		}
-		said = append(said, fmt.Sprintf("delivered=%t replayed=%t queue=%s message_id=%X", a.Delivered, a.Replayed, queue, a.MessageID))
+		parts = append(parts, fmt.Sprintf("delivered=%t replayed=%t queue=%s message_id=%X", a.Delivered, a.Replayed, queue, a.MessageID))
 	}
-	return at + fmt.Sprintf("%s of %s: %s, after %s", purposeNames[a.Purpose], to, strings.Join(said, " "), a.Latency)
+	return at + fmt.Sprintf("%s of %s: %s, after %s", purposeNames[a.Purpose], to, strings.Join(parts, " "), a.Latency)
 }

@@ -46,7 +46,7 @@ type start struct {
 // Types of events, each with the fields that it stores. "number" alone is the number of a transaction.
 const (
 	eventSent    = iota + 1 // number, purpose, target
-	eventAnswer             // number, clocks since the request, class, purpose, status, bits, target, latency, queue, message id, content, saying
+	eventAnswer             // number, clocks since the request, class, purpose, status, bits, target, latency, queue, message id, hash of the content, content
 	eventQueue              // name; it gets the next index
 	eventTarget             // URL; it gets the next index
 	eventGaveUp             // number
@@ -131,7 +131,7 @@ func (j *journal) answered(n uint32, a *Answer, sent uint32) {
 	defer j.mu.Unlock()
 	queue := j.queue(a.Queue)
 	j.applyAnswer(n, a, queue, sent)
-	said := j.said(a.Said)
+	encoded := j.encode(a.Content)
 	j.write(eventAnswer, func(b []byte) []byte {
 		b = binary.AppendUvarint(b, uint64(n))
 		b = binary.AppendUvarint(b, uint64(j.clock-sent))
@@ -143,20 +143,20 @@ func (j *journal) answered(n uint32, a *Answer, sent uint32) {
 		if queue != 0 {
 			b = append(b, a.MessageID[:]...)
 		}
-		return append(binary.BigEndian.AppendUint64(b, a.Content), said...)
+		return append(binary.BigEndian.AppendUint64(b, a.ContentHash), encoded...)
 	})
 }
 
-// said encodes s as the last part of an eventAnswer. It first writes an eventText for each text that is new.
-func (j *journal) said(s *saying) (b []byte) {
+// encode returns s as the last part of an eventAnswer. It first writes an eventText for each text that is new.
+func (j *journal) encode(s *content) (b []byte) {
 	if s == nil || j.w == nil {
 		return nil
 	}
 	for _, text := range s.texts {
-		b = binary.AppendUvarint(b, j.text(clipTo(text, maxSaidText)))
+		b = binary.AppendUvarint(b, j.text(clipTo(text, maxStoredText)))
 	}
 	b = binary.AppendVarint(binary.AppendVarint(b, s.created), s.decided-s.created)
-	return append(b, clipTo(s.result, maxSaidResult)...)
+	return append(b, clipTo(s.result, maxStoredResult)...)
 }
 
 func (j *journal) text(text string) uint64 {
@@ -215,7 +215,6 @@ func (j *journal) target(index int, url string) {
 func (j *journal) gaveUp(n uint32) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.facts.at(n).flags |= leftUndecided
 	j.write(eventGaveUp, func(b []byte) []byte { return binary.AppendUvarint(b, uint64(n)) })
 }
 

@@ -16,12 +16,12 @@ import (
 func anyAnswer(dice *rand.Rand) Answer {
 	a := Answer{
 		Class: Class(1 + dice.IntN(classes-1)), Purpose: Purpose(dice.IntN(3)), Status: uint16(dice.IntN(600)), Replayed: dice.IntN(2) == 0,
-		Delivered: dice.IntN(2) == 0, Target: uint8(dice.IntN(3)), Latency: time.Duration(dice.IntN(1e9)).Truncate(time.Microsecond), Content: dice.Uint64(),
+		Delivered: dice.IntN(2) == 0, Target: uint8(dice.IntN(3)), Latency: time.Duration(dice.IntN(1e9)).Truncate(time.Microsecond), ContentHash: dice.Uint64(),
 	}
 	if a.Class == Committed {
 		a.Queue, a.MessageID = queueName("broker-a", dice.IntN(8)), [16]byte{byte(dice.IntN(256)), 1}
-		a.Said = &saying{created: dice.Int64N(1e16), decided: dice.Int64N(1e16), result: fmt.Sprint(dice.IntN(1e6))}
-		a.Said.texts[dice.IntN(sayTexts)] = fmt.Sprint("text ", dice.IntN(100))
+		a.Content = &content{created: dice.Int64N(1e16), decided: dice.Int64N(1e16), result: fmt.Sprint(dice.IntN(1e6))}
+		a.Content.texts[dice.IntN(textFields)] = fmt.Sprint("text ", dice.IntN(100))
 	}
 	return a
 }
@@ -38,14 +38,14 @@ func TestJournalIsReadAsItWasWritten(t *testing.T) {
 	dice := rand.New(rand.NewPCG(1, 2))
 	written.target(0, "http://a")
 	clocks := make(map[uint32]uint32)
-	var saidWritten, saidRead []*saying
+	var contentWritten, contentRead []*content
 	for range 20_000 {
 		n := uint32(dice.IntN(3000))
 		if clock, open := clocks[n]; open {
 			a := anyAnswer(dice)
 			written.answered(n, &a, clock)
-			if a.Said != nil {
-				saidWritten = append(saidWritten, a.Said)
+			if a.Content != nil {
+				contentWritten = append(contentWritten, a.Content)
 			}
 			delete(clocks, n)
 		} else {
@@ -74,8 +74,8 @@ func TestJournalIsReadAsItWasWritten(t *testing.T) {
 		read.apply(e)
 		if e.kind == eventText {
 			texts = append(texts, e.name)
-		} else if e.said != nil {
-			saidRead = append(saidRead, e.said.with(texts))
+		} else if e.content != nil {
+			contentRead = append(contentRead, e.content.with(texts))
 		}
 	})
 	if err != nil || !whole {
@@ -89,8 +89,8 @@ func TestJournalIsReadAsItWasWritten(t *testing.T) {
 	if read.tally != written.tally || read.clock != written.clock || read.suspect != 3 || !read.ended || read.elapsed != 90*time.Second {
 		t.Errorf("got tally %+v, clock %d, suspect %d, ended %t after %s", read.tally, read.clock, read.suspect, read.ended, read.elapsed)
 	}
-	if diff := cmp.Diff(saidWritten, saidRead, cmp.AllowUnexported(saying{})); diff != "" || len(saidRead) == 0 {
-		t.Errorf("what %d answers say (-want +got):\n%s", len(saidRead), diff)
+	if diff := cmp.Diff(contentWritten, contentRead, cmp.AllowUnexported(content{})); diff != "" || len(contentRead) == 0 {
+		t.Errorf("what %d answers say (-want +got):\n%s", len(contentRead), diff)
 	}
 	if diff := cmp.Diff(written.names, read.names); diff != "" {
 		t.Errorf("queues (-want +got):\n%s", diff)
@@ -196,7 +196,7 @@ func fabricate(tb testing.TB, count uint32) *checker {
 	for n := range count {
 		s.rows = []*Row{s.rowOf(n)}
 		r := s.rows[0]
-		a := Answer{Class: Committed, Status: 201, Delivered: true, Queue: r.queue(), MessageID: messageID(r.MessageID), Content: r.content()}
+		a := Answer{Class: Committed, Status: 201, Delivered: true, Queue: r.queue(), MessageID: messageID(r.MessageID), ContentHash: r.content().hash()}
 		j.answered(n, &a, j.sent(n, Post, 0))
 		c.row(r)
 		c.message(s.messageOf(r, int64(n)))

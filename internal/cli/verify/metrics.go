@@ -4,14 +4,14 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // suspectsMetric counts the duplicate messages that the service itself suspects.
@@ -34,13 +34,6 @@ type scraper struct {
 	begun    bool
 	reached  bool    // the last scrape reached all replicas
 	inFlight float64 // of all replicas, in the last scrape
-}
-
-// run scrapes the metrics periodically until ctx ends.
-func (s *scraper) run(ctx context.Context) {
-	for pause.For(ctx, scrapeEvery) {
-		s.look(ctx)
-	}
 }
 
 // look scrapes all replicas once. The first scrape only records the current values. A replica that appears later begins at 0.
@@ -103,24 +96,14 @@ func (c *client) fetch(ctx context.Context, url string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	for name, values := range c.header {
-		request.Header[name] = values
-	}
+	maps.Copy(request.Header, c.header)
 	response, err := c.http.Do(request) //nolint:gosec // the operator names the service
 	if err != nil {
 		return nil, err
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return nil, &statusError{url, response.StatusCode}
+		return nil, fmt.Errorf("%s answers %d", url, response.StatusCode)
 	}
 	return io.ReadAll(io.LimitReader(response.Body, maxAnswer))
 }
-
-type statusError struct {
-	url    string
-	status int
-}
-
-// Error returns the URL and the status.
-func (e *statusError) Error() string { return e.url + " answers " + strconv.Itoa(e.status) }

@@ -82,7 +82,7 @@ func TestOrder(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newScene(t, tc.change)
-			s.say(victim, s.committed(victim))
+			s.answer(victim, s.committed(victim))
 			tc.story(s)
 			c := s.want(tc.want)
 			if tc.info > 0 && c.kinds[0].inversions != tc.info {
@@ -95,7 +95,7 @@ func TestOrder(t *testing.T) {
 // TestSplitKey: if the messages of a key are in two queues, consumers cannot see their order.
 func TestSplitKey(t *testing.T) {
 	s := newScene(t, ordered)
-	s.say(victim, s.committed(victim))
+	s.answer(victim, s.committed(victim))
 	moved := s.sameKey(1)[0]
 	s.rows[moved].QueueID, s.msgs[moved].Queue = 77, "broker-a:77"
 	c := newChecker(s.plan, newJournal())

@@ -12,28 +12,28 @@ import (
 
 // event is an event in a journal's file.
 type event struct {
-	kind   byte
-	at     time.Time
-	number uint32
-	answer Answer
-	clocks uint32 // for an answer: how far journal.clock has advanced since its request
-	queue  uint16
-	name   string
-	said   *heard
-	count  uint64
+	kind    byte
+	at      time.Time
+	number  uint32
+	answer  Answer
+	clocks  uint32 // for an answer: how far journal.clock has advanced since its request
+	queue   uint16
+	name    string
+	content *storedContent
+	count   uint64
 }
 
-// heard is the type saying as the journal's file stores it: with indexes in place of texts.
-type heard struct {
-	texts            [sayTexts]uint64
+// storedContent is a content as the journal's file stores it: with indexes in place of texts.
+type storedContent struct {
+	texts            [textFields]uint64
 	created, decided int64
 	result           string
 }
 
-// with converts h back by looking up its indexes in texts, the strings of all eventText events so far.
-func (h *heard) with(texts []string) *saying {
-	s := &saying{created: h.created, decided: h.decided, result: h.result}
-	for i, text := range h.texts {
+// with converts c back by looking up its indexes in texts, the strings of all eventText events so far.
+func (c *storedContent) with(texts []string) *content {
+	s := &content{created: c.created, decided: c.decided, result: c.result}
+	for i, text := range c.texts {
 		if text < uint64(len(texts)) {
 			s.texts[i] = texts[text]
 		}
@@ -76,13 +76,13 @@ func readJournal(path string, begin func(*header) error, handle func(*event)) (w
 	}
 }
 
-// fields decodes the values of an event, one after another.
-type fields struct {
+// decoder decodes the values of an event, one after another.
+type decoder struct {
 	b   []byte
 	bad bool
 }
 
-func (f *fields) number() uint64 {
+func (f *decoder) number() uint64 {
 	v, n := binary.Uvarint(f.b)
 	if n <= 0 {
 		f.bad = true
@@ -92,7 +92,7 @@ func (f *fields) number() uint64 {
 	return v
 }
 
-func (f *fields) signed() int64 {
+func (f *decoder) signed() int64 {
 	v, n := binary.Varint(f.b)
 	if n <= 0 {
 		f.bad = true
@@ -102,7 +102,7 @@ func (f *fields) signed() int64 {
 	return v
 }
 
-func (f *fields) take(n int) []byte {
+func (f *decoder) take(n int) []byte {
 	if n > len(f.b) {
 		f.bad = true
 		return make([]byte, n)
@@ -113,7 +113,7 @@ func (f *fields) take(n int) []byte {
 }
 
 func (e *event) decode(b []byte, at *time.Time) bool {
-	f := fields{b: b}
+	f := decoder{b: b}
 	*e = event{kind: f.take(1)[0]}
 	*at = at.Add(time.Duration(f.number()) * time.Microsecond)
 	e.at = *at
@@ -136,7 +136,7 @@ func (e *event) decode(b []byte, at *time.Time) bool {
 	return !f.bad && int(e.answer.Purpose) < len(purposes) && int(e.answer.Class) < classes && e.number <= maxCount
 }
 
-func (e *event) decodeAnswer(f *fields) {
+func (e *event) decodeAnswer(f *decoder) {
 	e.number, e.clocks = uint32(f.number()), uint32(f.number())
 	b := f.take(6)
 	e.answer = Answer{
@@ -147,17 +147,17 @@ func (e *event) decodeAnswer(f *fields) {
 	if e.queue = uint16(f.number()); e.queue != 0 {
 		copy(e.answer.MessageID[:], f.take(16))
 	}
-	e.answer.Content = binary.BigEndian.Uint64(f.take(8))
+	e.answer.ContentHash = binary.BigEndian.Uint64(f.take(8))
 	if len(f.b) == 0 {
 		return
 	}
-	e.said = new(heard)
-	for i := range e.said.texts {
-		e.said.texts[i] = f.number()
+	e.content = new(storedContent)
+	for i := range e.content.texts {
+		e.content.texts[i] = f.number()
 	}
-	e.said.created = f.signed()
-	e.said.decided = e.said.created + f.signed()
-	e.said.result, f.b = string(f.b), nil
+	e.content.created = f.signed()
+	e.content.decided = e.content.created + f.signed()
+	e.content.result, f.b = string(f.b), nil
 }
 
 // apply changes the journal's memory in the same way as writing the event did.
@@ -171,8 +171,6 @@ func (j *journal) apply(e *event) {
 		j.queue(e.name)
 	case eventTarget:
 		j.urls++
-	case eventGaveUp:
-		j.facts.at(e.number).flags |= leftUndecided
 	case eventEnd:
 		j.ended, j.elapsed = true, time.Duration(e.count)*time.Microsecond
 	case eventSuspect:

@@ -109,9 +109,10 @@ func (r *Report) fill(c *checker) {
 	r.Lost, r.Doubled, r.Ghosts = counts[Lost], counts[Doubled], counts[Ghost]
 	r.HalfDone, r.LeftBehind, r.CutOff, r.SentAgain = counts[HalfDone], c.left, c.cut, c.again
 	r.WrongQueue, r.WrongContent, r.Inversions, r.Unsent = counts[WrongQueue], counts[WrongContent], counts[Inversion], counts[Unsent]
-	r.FalseAnswers, r.FalseBy = c.found.falseAnswers(), make(map[string]uint64, len(falseClasses))
+	r.FalseBy = make(map[string]uint64, len(falseClasses))
 	for _, class := range falseClasses {
 		r.FalseBy[class] = counts[class]
+		r.FalseAnswers += counts[class]
 	}
 	r.Findings = c.found.list()
 	for i, k := range c.kinds {
@@ -147,18 +148,11 @@ func (r *Report) answers(t *tally) {
 	}
 }
 
-// Incomplete adds a reason why something could not be checked.
-func (r *Report) Incomplete(err error) {
-	r.Unproven = append(r.Unproven, err.Error())
-	if r.Verdict == Proved {
-		r.Verdict = Unproved
-	}
-}
-
 // Stopped notes why the load ended early.
 func (r *Report) Stopped(err error) {
 	r.Load.Stopped = err.Error()
-	r.Incomplete(fmt.Errorf("the load ended after %s transactions: %w", group(r.Posted), err))
+	r.Unproven = append(r.Unproven, fmt.Sprintf("the load ended after %s transactions: %v", group(r.Posted), err))
+	r.Verdict = verdictOf(r.Verdict == Violated, true)
 }
 
 func verdictOf(violated, incomplete bool) string {

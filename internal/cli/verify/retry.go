@@ -2,16 +2,15 @@ package verify
 
 import (
 	"context"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
-// The shortest and the longest pause between two attempts.
-const (
-	firstPause   = 50 * time.Millisecond
-	longestPause = 2 * time.Second
-)
+// backoff has the pauses between two attempts.
+var backoff = pause.Backoff{First: 50 * time.Millisecond, Most: 2 * time.Second}
 
 // retry calls try until it succeeds, ctx ends or limit has passed. It returns the last error from before the deadline, because a
 // later one would only report the timeout.
@@ -19,7 +18,7 @@ func retry(ctx context.Context, limit time.Duration, try func(context.Context) e
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var last error
-	for wait := firstPause; ; wait = min(2*wait, longestPause) {
+	for attempt := 0; ; attempt++ {
 		err := try(ctx)
 		if err == nil {
 			return nil
@@ -27,8 +26,25 @@ func retry(ctx context.Context, limit time.Duration, try func(context.Context) e
 		if last == nil || ctx.Err() == nil {
 			last = err
 		}
-		if !pause.For(ctx, wait) {
+		if !pause.For(ctx, backoff.After(attempt)) {
 			return last
 		}
 	}
+}
+
+// atOnce is the number of GETs, or of queues that are read, at the same time.
+const atOnce = 16
+
+// inParallel calls do for the items, atOnce at a time. It begins no more calls after ctx has ended.
+func inParallel[T any](ctx context.Context, items []T, do func(T)) {
+	var next atomic.Int64
+	var group sync.WaitGroup
+	for range atOnce {
+		group.Go(func() {
+			for i := next.Add(1); i <= int64(len(items)) && ctx.Err() == nil; i = next.Add(1) {
+				do(items[i-1])
+			}
+		})
+	}
+	group.Wait()
 }

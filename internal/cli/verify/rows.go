@@ -35,9 +35,8 @@ type Row struct {
 	Reason     string
 	MessageID  string
 	Result     []byte // JSON, or nil
-	Rejected   bool
 	RejectHash uint64
-	Rejection  *saying // the texts that RejectHash is the hash of
+	Rejection  *content // the texts that RejectHash is the hash of
 	CreatedAt  time.Time
 	DecidedAt  *time.Time
 	Line       *int64
@@ -143,20 +142,9 @@ func (d *database) find(ctx context.Context, ids []string, handle func(*Row)) er
 func (d *database) query(ctx context.Context, handle func(*Row), sql string, args ...any) (n int, last string, err error) {
 	var list []*Row
 	err = retry(ctx, d.patience, func(ctx context.Context) error {
-		list = list[:0]
-		rows, err := d.pool.Query(ctx, sql, args...)
-		if err != nil {
-			return err
-		}
-		defer rows.Close()
-		for rows.Next() {
-			r, err := scanRow(rows)
-			if err != nil {
-				return err
-			}
-			list = append(list, r)
-		}
-		return rows.Err()
+		rows, _ := d.pool.Query(ctx, sql, args...) // CollectRows returns the error
+		list, err = pgx.CollectRows(rows, scanRow)
+		return err
 	})
 	if err != nil {
 		return 0, "", fmt.Errorf("reading the transactions' rows: %w", err)
@@ -168,7 +156,7 @@ func (d *database) query(ctx context.Context, handle func(*Row), sql string, arg
 	return len(list), last, nil
 }
 
-func scanRow(rows pgx.Rows) (*Row, error) {
+func scanRow(rows pgx.CollectableRow) (*Row, error) {
 	r := new(Row)
 	var properties []byte
 	var result, refused *string
@@ -194,8 +182,7 @@ func scanRow(rows pgx.Rows) (*Row, error) {
 		if err := json.Unmarshal([]byte(*refused), &stored); err != nil {
 			return nil, fmt.Errorf("rejection of %s: %w", r.ID, err)
 		}
-		r.Rejected, r.RejectHash = true, rejectionHash(clip(stored.Message), &stored.rejection)
-		r.Rejection = rejectionSaid(clip(stored.Message), &stored.rejection)
+		r.RejectHash, r.Rejection = rejectionContent(clip(stored.Message), &stored.rejection)
 	}
 	return r, nil
 }
@@ -247,11 +234,8 @@ func (d *database) changes(ctx context.Context, table string, ids []string, hand
 		sql, args = `SELECT id FROM `+from+` WHERE id = ANY ($1)`, []any{ids}
 	}
 	var found []string
-	err := retry(ctx, d.patience, func(ctx context.Context) error {
-		rows, err := d.pool.Query(ctx, sql, args...)
-		if err != nil {
-			return err
-		}
+	err := retry(ctx, d.patience, func(ctx context.Context) (err error) {
+		rows, _ := d.pool.Query(ctx, sql, args...) // CollectRows returns the error
 		found, err = pgx.CollectRows(rows, pgx.RowTo[string])
 		return err
 	})
@@ -268,10 +252,10 @@ func (r *Row) queue() string { return queueName(r.Broker, r.QueueID) }
 
 func queueName(broker string, id int) string { return broker + ":" + strconv.Itoa(id) }
 
-// said returns the fields of the row that answers must agree with.
-func (r *Row) said() *saying {
-	s := &saying{created: r.CreatedAt.UnixMicro(), texts: [sayTexts]string{
-		sayKind: r.Kind, sayShardKey: r.ShardKey, sayTopic: r.Topic, sayTag: r.Tag, saySelector: r.Selector, sayLane: r.Lane, sayReason: r.Reason,
+// content returns the fields of the row that answers must agree with.
+func (r *Row) content() *content {
+	s := &content{created: r.CreatedAt.UnixMicro(), texts: [textFields]string{
+		fieldKind: r.Kind, fieldShardKey: r.ShardKey, fieldTopic: r.Topic, fieldTag: r.Tag, fieldSelector: r.Selector, fieldLane: r.Lane, fieldReason: r.Reason,
 	}}
 	s.setResult(r.Result)
 	if r.DecidedAt != nil {
@@ -279,6 +263,3 @@ func (r *Row) said() *saying {
 	}
 	return s
 }
-
-// content returns the hash to compare with Answer.Content.
-func (r *Row) content() uint64 { return r.said().hash() }

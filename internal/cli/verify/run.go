@@ -1,7 +1,6 @@
 package verify
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
@@ -12,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/util/pause"
@@ -108,7 +108,7 @@ func (r *Run) start(ctx context.Context, now time.Time) (err error) {
 	if r.targets, err = newTargets(r.stack.URLs, load.Concurrency); err != nil {
 		return err
 	}
-	r.client = newClient(nil, r.stack.Header, load.RequestTimeout, load.Concurrency)
+	r.client = newClient(r.stack.Header, load.RequestTimeout, load.Concurrency)
 	h := &header{
 		Run: load.Run, Seed: load.Seed, Started: now, Keys: load.Keys, Distribution: load.Distribution, Shares: load.Shares,
 		Count: load.Count, Rate: load.Rate, Concurrency: load.Concurrency,
@@ -242,7 +242,7 @@ func (r *Run) open(ctx context.Context, journal string) (err error) {
 		if r.targets, err = newTargets(r.stack.URLs, r.load.Concurrency); err != nil {
 			return err
 		}
-		r.client = newClient(nil, r.stack.Header, r.load.RequestTimeout, r.load.Concurrency)
+		r.client = newClient(r.stack.Header, r.load.RequestTimeout, r.load.Concurrency)
 	}
 	r.whole, err = readJournal(journal, r.setHeader, func(e *event) {
 		r.journal.apply(e)
@@ -308,23 +308,16 @@ const flushEvery = time.Second
 // were posted can still be checked.
 func (r *Run) Load(ctx context.Context) error {
 	background, stop := context.WithCancel(context.WithoutCancel(ctx))
-	scraped := make(chan struct{})
-	go func() { defer close(scraped); r.scraper.run(background) }()
-	flushed := make(chan struct{})
-	go func() {
-		defer close(flushed)
-		for pause.For(background, flushEvery) {
-			_ = r.journal.flush() // the final flush returns the same error
-		}
-	}()
+	var loops sync.WaitGroup
+	loops.Go(func() { pause.Later(background, scrapeEvery, r.scraper.look) })
+	loops.Go(func() { pause.Later(background, flushEvery, func(context.Context) { _ = r.journal.flush() }) }) // the final flush returns the same error
 	begin, cpu := time.Now(), cpuTime()
 	err := r.driver.run(ctx)
 	r.cpu = cpuTime() - cpu
 	r.journal.end(time.Since(begin))
 	r.last = time.Now()
 	stop()
-	<-scraped
-	<-flushed
+	loops.Wait()
 	return errors.Join(err, r.journal.flush())
 }
 
@@ -353,12 +346,11 @@ func (r *Run) Close() (err error) {
 
 // WriteJSON writes the report as one JSON object.
 func (r *Report) WriteJSON(w io.Writer) error {
-	out := bufio.NewWriter(w)
-	encoder := json.NewEncoder(out)
+	encoder := json.NewEncoder(w)
 	encoder.SetIndent("", "  ")
 	encoder.SetEscapeHTML(false)
 	if err := encoder.Encode(r); err != nil {
 		return fmt.Errorf("writing the report: %w", err)
 	}
-	return out.Flush()
+	return nil
 }

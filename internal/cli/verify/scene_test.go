@@ -50,7 +50,7 @@ func newScene(t *testing.T, change func(*header)) *scene {
 		s.rows = append(s.rows, row)
 		s.msgs = append(s.msgs, s.messageOf(row, int64(n)))
 		if n != victim { // the tests add the victim's answers themselves
-			s.say(n, s.committed(n))
+			s.answer(n, s.committed(n))
 		}
 	}
 	return s
@@ -91,7 +91,7 @@ func (s *scene) messageOf(r *Row, offset int64) *Message {
 func (s *scene) committed(n uint32) Answer {
 	r := s.rows[n]
 	return Answer{
-		Class: Committed, Status: 201, Delivered: true, Queue: r.queue(), MessageID: messageID(r.MessageID), Content: r.content(),
+		Class: Committed, Status: 201, Delivered: true, Queue: r.queue(), MessageID: messageID(r.MessageID), ContentHash: r.content().hash(),
 	}
 }
 
@@ -101,8 +101,8 @@ func (s *scene) replayed(n uint32) Answer {
 	return a
 }
 
-// say records a request and its answer.
-func (s *scene) say(n uint32, a Answer) {
+// answer records a request and its answer.
+func (s *scene) answer(n uint32, a Answer) {
 	s.journal.answered(n, &a, s.journal.sent(n, a.Purpose, 0))
 }
 
@@ -126,11 +126,11 @@ func (s *scene) allChanged() {
 
 // reject turns the row into that of a rejected transaction, without a message.
 func (s *scene) reject(n uint32) {
-	s.rows[n].State, s.rows[n].Delivery, s.rows[n].Rejected, s.rows[n].RejectHash, s.rows[n].Line = "rolled_back", "none", true, 77, nil
+	s.rows[n].State, s.rows[n].Delivery, s.rows[n].RejectHash, s.rows[n].Line = "rolled_back", "none", 77, nil
 	s.msgs[n] = nil
 }
 
-func rejected() Answer { return Answer{Class: Rejected, Status: 422, Content: 77} }
+func rejected() Answer { return Answer{Class: Rejected, Status: 422, ContentHash: 77} }
 
 // judge returns the number of violations by class.
 func (s *scene) judge() (map[string]uint64, *checker) {
@@ -174,7 +174,7 @@ func (s *scene) want(want map[string]uint64) *checker {
 func (s *scene) moveAway(why string) {
 	a := s.committed(victim)
 	a.Delivered = false
-	s.say(victim, a)
+	s.answer(victim, a)
 	old, r := s.msgs[victim], s.rows[victim]
 	r.Broker, r.MessageID, r.Reason, r.Moved = "broker-b", "FF"+r.MessageID[2:], "another", why
 	s.msgs[victim] = s.messageOf(r, 1000)

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"sync"
+	"slices"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/util/pause"
@@ -33,7 +33,7 @@ func (r *Run) Check(ctx context.Context) (*Report, error) {
 	}
 	e.checker.excuses = r.options.Excuses
 	if e.source = r.db; r.db == nil {
-		e.source, e.report.Rows = &asker{r}, "get"
+		e.source, e.report.Rows = &apiRows{r}, "get"
 	}
 	for _, step := range []func(context.Context){e.settle, e.linger, e.settle, e.ask, e.readRows, e.readTopics, e.lookAgain, e.readTables} {
 		if step(ctx); ctx.Err() != nil {
@@ -113,30 +113,15 @@ func (e *examination) ask(ctx context.Context) {
 	r.log.InfoContext(ctx, "asking for transactions", "count", len(numbers))
 	ctx, cancel := context.WithTimeout(ctx, r.options.Settle)
 	defer cancel()
-	var group sync.WaitGroup
-	next := make(chan uint32)
-	for range 16 {
-		group.Go(func() {
-			for n := range next {
-				e.askOne(ctx, n)
-			}
-		})
+	if inParallel(ctx, numbers, func(n uint32) { e.askOne(ctx, n) }); ctx.Err() != nil {
+		r.log.WarnContext(ctx, "not all transactions could be asked for in time")
 	}
-	for _, n := range numbers {
-		if ctx.Err() != nil {
-			r.log.WarnContext(ctx, "not all transactions could be asked for in time")
-			break
-		}
-		next <- n
-	}
-	close(next)
-	group.Wait()
 }
 
 func (e *examination) toAsk() (numbers []uint32) {
 	every := max(e.run.journal.facts.count/sample, 1)
 	e.run.journal.facts.each(func(n uint32, f *fact) {
-		if open := !f.flags.any(saidCommitted | saidRejected); f.sent != 0 && (open || n%every == 0) {
+		if open := !f.flags.any(answeredCommitted | answeredRejected); f.sent != 0 && (open || n%every == 0) {
 			numbers = append(numbers, n)
 		}
 	})
@@ -204,8 +189,8 @@ func (e *examination) lookAgain(ctx context.Context) {
 		if len(suspects) == 0 || waited || !pause.For(ctx, pollEvery) {
 			break
 		}
-		for first := 0; first < len(suspects); first += findBatch {
-			e.findRows(ctx, suspects[first:min(first+findBatch, len(suspects))])
+		for numbers := range slices.Chunk(suspects, findBatch) {
+			e.findRows(ctx, numbers)
 		}
 		e.readTopics(ctx)
 	}
@@ -231,9 +216,7 @@ func (e *examination) readTables(ctx context.Context) {
 		}
 		tables[table], e.checker.kinds[i].table = true, table
 	}
-	again := e.checker.halfDone()
-	for first := 0; first < len(again); first += findBatch {
-		numbers := again[first:min(first+findBatch, len(again))]
+	for numbers := range slices.Chunk(e.checker.halfDone(), findBatch) {
 		e.findRows(ctx, numbers)
 		for table := range tables {
 			e.takeChanges(ctx, table, e.ids(numbers))
@@ -301,7 +284,7 @@ func (e *examination) incomplete() {
 		if f.flags.has(rowPending) {
 			pending++
 		}
-		if f.flags.has(saidUnknown) && !f.flags.any(rowSeen|saidCommitted|saidRejected|askedUnknown|askedGone) {
+		if f.flags.has(answeredUnknown) && !f.flags.any(rowSeen|answeredCommitted|answeredRejected|askedUnknown|askedGone) {
 			unasked++
 		}
 	})
@@ -334,10 +317,7 @@ func (e *examination) remarks() {
 	for _, name := range r.header.LeftOut {
 		e.note("kind %s was left out: no template of its payload is given", name)
 	}
-	ordered := false
-	for _, k := range e.checker.kinds {
-		ordered = ordered || k.ordered
-	}
+	ordered := slices.ContainsFunc(e.checker.kinds, func(k kindCount) bool { return k.ordered })
 	if ordered && (r.db == nil || !r.db.lines) {
 		e.note("ordered kinds were held to what clients saw only: the rows' places in line (column line) are not there")
 	}

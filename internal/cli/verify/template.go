@@ -28,29 +28,30 @@ const maxPad = 4 << 20
 type template struct {
 	text  []string // the literal parts around the placeholders: len(names)+1 of them
 	names []string
-	pads  []string // for each name: the padding if it is {{pad:N}}, otherwise empty
 }
 
 var placeholder = regexp.MustCompile(`\{\{\s*([a-z_]+(?::[0-9]+)?)\s*\}\}`)
 
 func parseTemplate(text string) (*template, error) {
-	t, at := &template{}, 0
+	t, at, literal := &template{}, 0, ""
 	text = strings.TrimSpace(text) // the service removes spaces around a JSON value
 	for _, m := range placeholder.FindAllStringSubmatchIndex(text, -1) {
-		name, pad := text[m[2]:m[3]], ""
+		name := text[m[2]:m[3]]
+		literal, at = literal+text[at:m[0]], m[1]
 		if size, ok := strings.CutPrefix(name, placePad); ok {
 			n, err := strconv.Atoi(size)
 			if err != nil || n > maxPad {
 				return nil, fmt.Errorf("{{%s}}: at most %d are allowed", name, maxPad)
 			}
-			pad = strings.Repeat("x", n)
-		} else if !slices.Contains([]string{placeID, placeRun, placeN, placeKey, placeAnchor, placeAnchorKey}, name) {
+			literal += strings.Repeat("x", n)
+			continue
+		}
+		if !slices.Contains([]string{placeID, placeRun, placeN, placeKey, placeAnchor, placeAnchorKey}, name) {
 			return nil, fmt.Errorf("{{%s}} is no placeholder: there are id, run, n, shard_key, anchor, anchor_key, pad:N", name)
 		}
-		t.text, t.names, t.pads = append(t.text, text[at:m[0]]), append(t.names, name), append(t.pads, pad)
-		at = m[1]
+		t.text, t.names, literal = append(t.text, literal), append(t.names, name), ""
 	}
-	t.text = append(t.text, text[at:])
+	t.text = append(t.text, literal+text[at:])
 	if sample := t.appendTo(nil, func(string) string { return "1" }); !json.Valid(sample) {
 		return nil, fmt.Errorf("it is not JSON once the placeholders are filled in: %.200s", sample)
 	}
@@ -65,12 +66,7 @@ func (t *template) needs(names ...string) bool {
 // appendTo appends the text with the values of the placeholders.
 func (t *template) appendTo(b []byte, value func(name string) string) []byte {
 	for i, name := range t.names {
-		b = append(b, t.text[i]...)
-		if t.pads[i] != "" {
-			b = append(b, t.pads[i]...)
-		} else if !strings.HasPrefix(name, placePad) {
-			b = append(b, value(name)...)
-		}
+		b = append(append(b, t.text[i]...), value(name)...)
 	}
 	return append(b, t.text[len(t.names)]...)
 }

@@ -151,12 +151,10 @@ func (r *Report) writeCounts(b *strings.Builder) {
 		if c.bad && c.n > 0 {
 			mark = "!"
 		}
-		fmt.Fprintf(w, "%s %s\t%s\t%s\n", mark, c.name, padded(group(c.n), 11), c.more)
+		fmt.Fprintf(w, "%s %s\t%11s\t%s\n", mark, c.name, group(c.n), c.more)
 	}
 	_ = w.Flush() // a Builder cannot fail
 }
-
-func padded(s string, width int) string { return strings.Repeat(" ", max(width-len(s), 0)) + s }
 
 // shownHistories is how many histories of each class the text has. The JSON report has more.
 const shownHistories = 3
@@ -167,11 +165,10 @@ func (r *Report) writeFindings(b *strings.Builder) {
 		if shown[f.Class] == 0 {
 			fmt.Fprintf(b, "\n%s: %s\n", f.Class, meanings[f.Class])
 		}
+		fmt.Fprintf(b, "  %s  %s\n", f.ID, f.Detail)
 		if shown[f.Class]++; shown[f.Class] > shownHistories {
-			fmt.Fprintf(b, "  %s  %s\n", f.ID, f.Detail)
 			continue
 		}
-		fmt.Fprintf(b, "  %s  %s\n", f.ID, f.Detail)
 		for _, line := range f.History {
 			fmt.Fprintf(b, "      %s\n", line)
 		}

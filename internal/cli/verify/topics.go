@@ -7,12 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 )
@@ -67,9 +66,7 @@ type topicReader struct {
 	topics []string
 	// patience is how long one request is retried.
 	patience time.Duration
-
-	mu     sync.Mutex
-	queues map[queueKey]*queueRead
+	queues   map[queueKey]*queueRead
 }
 
 type queueKey struct {
@@ -84,7 +81,6 @@ func (k queueKey) String() string {
 // queueRead is the progress in one queue.
 type queueRead struct {
 	next    int64
-	read    bool  // the last read has reached the end
 	gone    int64 // messages that the broker had already deleted
 	problem error
 }
@@ -184,56 +180,30 @@ func (t *topicReader) begin(starts []start) {
 // read calls handle for all messages up to the current ends of the queues, in the order of each queue, and never for two at once.
 // The next call continues there. If a queue cannot be read until ctx ends, the error names it, and read still reads the others.
 func (t *topicReader) read(ctx context.Context, handle func(*Message)) error {
-	keys, err := t.all(ctx)
-	if err != nil {
-		return err
-	}
-	var handling sync.Mutex
-	var group errgroup.Group
-	group.SetLimit(16)
-	for _, k := range keys {
-		group.Go(func() error {
-			q := t.state(k)
-			q.problem = t.readQueue(ctx, k, q, func(m *Message) {
-				handling.Lock()
-				defer handling.Unlock()
-				handle(m)
-			})
-			return nil
-		})
-	}
-	_ = group.Wait() // each queue keeps its own error
-	return t.problems()
-}
-
-// all returns the current queues, and those that existed at the start.
-func (t *topicReader) all(ctx context.Context) ([]queueKey, error) {
 	var keys []queueKey
 	err := retry(ctx, t.patience, func(ctx context.Context) (err error) { keys, err = t.list(ctx); return err })
 	if err != nil {
-		return nil, err
+		return err
 	}
 	for _, k := range keys {
-		t.state(k)
+		if t.queues[k] == nil {
+			t.queues[k] = &queueRead{} // the queue was added during the run
+		}
 	}
-	keys = keys[:0]
-	for k := range t.queues {
-		keys = append(keys, k)
-	}
-	return keys, nil
-}
-
-func (t *topicReader) state(k queueKey) *queueRead {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.queues[k] == nil {
-		t.queues[k] = &queueRead{} // the queue was added during the run
-	}
-	return t.queues[k]
+	var handling sync.Mutex
+	// This also reads queues that are no longer listed. After ctx has ended, each queue has to get its error.
+	inParallel(context.WithoutCancel(ctx), slices.Collect(maps.Keys(t.queues)), func(k queueKey) {
+		q := t.queues[k]
+		q.problem = t.readQueue(ctx, k, q, func(m *Message) {
+			handling.Lock()
+			defer handling.Unlock()
+			handle(m)
+		})
+	})
+	return t.problems()
 }
 
 func (t *topicReader) readQueue(ctx context.Context, k queueKey, q *queueRead, handle func(*Message)) error {
-	q.read = false
 	var end int64
 	err := retry(ctx, t.patience, func(ctx context.Context) (err error) {
 		end, err = t.remote.Reader().MaxOffset(ctx, k.broker, k.topic, k.queue)
@@ -250,7 +220,6 @@ func (t *topicReader) readQueue(ctx context.Context, k queueKey, q *queueRead, h
 			return fmt.Errorf("queue %s was read up to %d of %d: %w", k, q.next, end, err)
 		}
 	}
-	q.read = true
 	return nil
 }
 
@@ -284,8 +253,6 @@ func (t *topicReader) pull(ctx context.Context, k queueKey, q *queueRead, handle
 
 // problems returns the reasons why some queues could not be read.
 func (t *topicReader) problems() error {
-	t.mu.Lock()
-	defer t.mu.Unlock()
 	var list []error
 	for k, q := range t.queues {
 		if q.problem != nil {

@@ -10,60 +10,39 @@ import (
 	"github.com/go-json-experiment/json"
 )
 
-// asker reads rows with GET if there is no database to read. It only finds transactions that this run has sent.
-type asker struct{ run *Run }
+// apiRows reads rows with GET if there is no database to read. It only finds transactions that this run has sent.
+type apiRows struct{ run *Run }
 
 var errNoSource = errors.New("rows cannot be read: neither a database nor a base URL is given")
 
-// atOnce is the number of GETs at the same time.
-const atOnce = 16
-
-func (a *asker) scan(ctx context.Context, handle func(*Row)) error {
+func (a *apiRows) scan(ctx context.Context, handle func(*Row)) error {
 	var ids []string
 	a.run.journal.facts.each(func(n uint32, _ *fact) { ids = append(ids, a.run.plan.id(n)) })
 	return a.find(ctx, ids, handle)
 }
 
-func (a *asker) find(ctx context.Context, ids []string, handle func(*Row)) error {
+func (a *apiRows) find(ctx context.Context, ids []string, handle func(*Row)) error {
 	if a.run.targets == nil {
 		return errNoSource
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	next, rows := make(chan string), make(chan *Row)
-	var group sync.WaitGroup
-	for range atOnce {
-		group.Go(func() {
-			for id := range next {
-				row, err := a.one(ctx, id)
-				if err != nil {
-					cancel(fmt.Errorf("asking for %s: %w", id, err))
-				}
-				rows <- row
-			}
-		})
-	}
-	go func() {
-		defer close(next)
-		for _, id := range ids {
-			select {
-			case next <- id:
-			case <-ctx.Done():
-				return
-			}
-		}
-	}()
-	go func() { group.Wait(); close(rows) }()
-	for row := range rows {
-		if row != nil {
+	var handling sync.Mutex
+	inParallel(ctx, ids, func(id string) {
+		row, err := a.one(ctx, id)
+		if err != nil {
+			cancel(fmt.Errorf("asking for %s: %w", id, err))
+		} else if row != nil {
+			handling.Lock()
+			defer handling.Unlock()
 			handle(row)
 		}
-	}
+	})
 	return context.Cause(ctx)
 }
 
 // one returns the row, or nil if there is none.
-func (a *asker) one(ctx context.Context, id string) (row *Row, err error) {
+func (a *apiRows) one(ctx context.Context, id string) (row *Row, err error) {
 	r := a.run
 	err = retry(ctx, r.options.Settle, func(ctx context.Context) error {
 		answer, text := r.client.get(ctx, r.targets.pick(), id)
@@ -103,8 +82,7 @@ func rowOf(text []byte) (*Row, error) {
 	}
 	if b.Error != nil {
 		row.Abandoned = b.Error.Code == "abandoned"
-		row.Rejected, row.RejectHash = !row.Abandoned, rejectionHash(b.Error.Message, b.Error.Rejection)
-		row.Rejection = rejectionSaid(b.Error.Message, b.Error.Rejection)
+		row.RejectHash, row.Rejection = rejectionContent(b.Error.Message, b.Error.Rejection)
 	}
 	return row, nil
 }
@@ -113,7 +91,7 @@ var errNotCounted = errors.New("a replica cannot read what is pending")
 
 // pending reads the metrics of the replicas, because only a database could count the rows. The metrics also count the
 // transactions of other runs.
-func (a *asker) pending(ctx context.Context) (int, error) {
+func (a *apiRows) pending(ctx context.Context) (int, error) {
 	r := a.run
 	if r.targets == nil {
 		return 0, nil
