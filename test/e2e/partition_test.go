@@ -54,6 +54,9 @@ func TestBrokerNetwork(t *testing.T) {
 				time.Sleep(2 * time.Second)
 				created, refused := finish()
 				e.settle(40 * time.Second)
+				if len(created) == 0 {
+					t.Error("no request was answered 201")
+				}
 				rows := e.committed()
 				for _, id := range created {
 					if _, there := rows[id]; !there {
@@ -152,7 +155,14 @@ func TestHeldUpBeyondTheLease(t *testing.T) {
 		}
 		return nil
 	})
-	for id, copies := range e.visible() {
+	if err := e.awaitDispatch(t.Context(), "broker-a"); err != nil {
+		t.Fatal(err)
+	}
+	visible := e.visible()
+	if len(visible) != load {
+		t.Errorf("%d transactions are visible, want %d", len(visible), load)
+	}
+	for id, copies := range visible {
 		if !strings.HasPrefix(id, "tx-") || len(copies) != 2 {
 			t.Errorf("%s is visible %d times, want twice and no others", id, len(copies))
 		}

@@ -100,10 +100,8 @@ func TestPausedReplica(t *testing.T) {
 	})
 	pausing.signal(contSignal)
 	wg.Wait()
-	for id, copies := range e.visible() {
-		if len(copies) != 1 {
-			t.Errorf("%s is visible %d times, want 1", id, len(copies))
-		}
+	if got := e.check(recoverLimit, scope{rows: `true`}); got != load {
+		t.Errorf("%d transactions are committed, want %d", got, load)
 	}
 }
 
