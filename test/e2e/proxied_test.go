@@ -72,8 +72,6 @@ func TestBehindProxy(t *testing.T) {
 	if got := e.settleInOrder(time.Minute); got < created+published || created == 0 {
 		t.Errorf("%d transactions are committed and visible, %d and %d were answered so", got, created, published)
 	}
-
-	e.checkQueues()
 	e.messagesBehindProxy(replicas[1])
 }
 

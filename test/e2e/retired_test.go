@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
-	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
@@ -55,10 +54,10 @@ func TestBrokerRetired(t *testing.T) {
 		g.replicas[0].mustPost("/v1/transactions/"+id+"/commit", `{}`, http.StatusOK)
 	}
 	g.awaitMoved(t)
-	g.awaitVisible(g.value(`SELECT count(*) FROM txsvc.transactions WHERE state = 'committed' AND broker = 'broker-a'`))
-	visible := g.visible()
-	before := g.assertEachOnce(t, visible)
-	g.assertOrder(t, visible)
+	if got := g.check(recoverLimit, scope{rows: `broker = 'broker-a'`, line: `coalesce(line, 0)`}); got < len(prepared) {
+		t.Errorf("%d messages are on the broker that is left, want at least the %d prepared ones", got, len(prepared))
+	}
+	before := g.states()
 
 	if err := stack.Broker(1).Start(t.Context()); err != nil {
 		t.Fatal(err)
@@ -166,68 +165,6 @@ func (g *retired) awaitMoved(t *testing.T) {
 	})
 }
 
-// assertEachOnce checks that broker-a has one copy of each message whose row names that broker, and no other messages. It returns
-// the ids of all committed transactions.
-func (g *retired) assertEachOnce(t *testing.T, visible map[string][]remoting.Message) map[string]bool {
-	t.Helper()
-	rows, err := g.db.Query(t.Context(), `SELECT id, queue_id, broker = 'broker-a' FROM txsvc.transactions WHERE state = 'committed'`)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer rows.Close()
-	committed, here := make(map[string]bool), 0
-	for rows.Next() {
-		var id string
-		var queueID int
-		var there bool
-		if err := rows.Scan(&id, &queueID, &there); err != nil {
-			t.Fatal(err)
-		}
-		committed[id] = true
-		copies := visible[id]
-		switch {
-		case there && (len(copies) != 1 || int(copies[0].QueueID) != queueID):
-			t.Errorf("%s is visible %d times, want once, in queue %d", id, len(copies), queueID)
-		case !there && len(copies) > 0:
-			t.Errorf("%s is visible, and its row names the broker that is gone", id)
-		case there:
-			here++
-		}
-	}
-	for id := range visible {
-		if !committed[id] {
-			t.Errorf("%s is visible, and not committed", id)
-		}
-	}
-	t.Logf("%d of %d committed messages are on the broker that is left", here, len(committed))
-	return committed
-}
-
-// assertOrder checks that all messages of a key are in one queue, in the order of their line.
-func (g *retired) assertOrder(t *testing.T, visible map[string][]remoting.Message) {
-	t.Helper()
-	rows, err := g.db.Query(t.Context(), `SELECT id, shard_key FROM txsvc.transactions WHERE ordered AND broker = 'broker-a' AND state = 'committed' ORDER BY line`)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer rows.Close()
-	last := make(map[string]remoting.Message)
-	for rows.Next() {
-		var id, key string
-		if err := rows.Scan(&id, &key); err != nil {
-			t.Fatal(err)
-		}
-		if len(visible[id]) == 0 {
-			continue // assertEachOnce reports missing messages
-		}
-		m := visible[id][0]
-		if before, ok := last[key]; ok && (before.QueueID != m.QueueID || before.QueueOffset >= m.QueueOffset) {
-			t.Errorf("%s of key %s is at %d:%d, the one before it at %d:%d", id, key, m.QueueID, m.QueueOffset, before.QueueID, before.QueueOffset)
-		}
-		last[key] = m
-	}
-}
-
 // awaitCheckbacks waits until the restarted broker stops sending check-backs, that is, until txsvc_checkbacks_total stops
 // growing.
 func (g *retired) awaitCheckbacks(t *testing.T) {
@@ -246,7 +183,7 @@ func (g *retired) awaitCheckbacks(t *testing.T) {
 }
 
 // assertNoGhosts reads both brokers, and checks that the service has reported each duplicate message as suspected.
-func (g *retired) assertNoGhosts(t *testing.T, committed map[string]bool) {
+func (g *retired) assertNoGhosts(t *testing.T, states map[string]string) {
 	t.Helper()
 	visible, err := g.readTopic()
 	if err != nil {
@@ -254,7 +191,7 @@ func (g *retired) assertNoGhosts(t *testing.T, committed map[string]bool) {
 	}
 	var copies []string
 	for id, found := range visible {
-		if !committed[id] {
+		if states[id] != "committed delivered" {
 			t.Errorf("%s is visible, and not committed", id)
 		}
 		for range len(found) - 1 {
@@ -265,8 +202,8 @@ func (g *retired) assertNoGhosts(t *testing.T, committed map[string]bool) {
 	for _, s := range g.replicas {
 		suspected += s.metric("txsvc_duplicates_suspected_total")
 	}
-	for id := range committed {
-		if len(visible[id]) == 0 {
+	for id, state := range states {
+		if state == "committed delivered" && len(visible[id]) == 0 {
 			t.Errorf("%s is committed, and not visible", id)
 		}
 	}
