@@ -27,19 +27,16 @@ import (
 // ErrUnconfirmed says that a COMMIT had to wait for standbys, and none has confirmed it.
 var ErrUnconfirmed = errors.New("no standby has confirmed the commit")
 
-// WaitsForStandbys is an SQL expression that is true if COMMIT waits for standbys.
-const WaitsForStandbys = `current_setting('synchronous_standby_names') <> '' AND current_setting('synchronous_commit') NOT IN ('off', 'local')`
-
-// MayNotLast is an SQL expression that is true if rows which the statement sees may not be durable yet: a part of the write-ahead
-// log is not on the disk, or COMMIT waits for standbys.
-const MayNotLast = `(` + WaitsForStandbys + ` OR pg_current_wal_flush_lsn() < pg_current_wal_insert_lsn())`
-
 // Flush is SQL that writes an empty record to the write-ahead log, and so waits for the disk and the standbys like a COMMIT. A
 // transaction that writes nothing to that log would not wait.
 const Flush = `SELECT pg_logical_emit_message(true, 'txsvc', '')::text`
 
-// askConfirmation is like Flush, but writes only if MayNotLast is true. Its first column is WaitsForStandbys.
-const askConfirmation = `SELECT ` + WaitsForStandbys + `, CASE WHEN ` + MayNotLast + ` THEN pg_logical_emit_message(true, 'txsvc', '') IS NOT NULL END`
+// askConfirmation returns whether COMMIT waits for standbys. It writes like Flush, but only if rows that it can see may not be
+// durable yet: COMMIT waits for standbys, or a part of the write-ahead log is not on the disk.
+const askConfirmation = `SELECT current_setting('synchronous_standby_names') <> '' AND current_setting('synchronous_commit') NOT IN ('off', 'local'),
+	CASE WHEN (current_setting('synchronous_standby_names') <> '' AND current_setting('synchronous_commit') NOT IN ('off', 'local')
+			OR pg_current_wal_flush_lsn() < pg_current_wal_insert_lsn())
+		THEN pg_logical_emit_message(true, 'txsvc', '') IS NOT NULL END`
 
 // Confirming waits until all rows that were read before the call are durable. A row can be readable earlier, if its COMMIT did
 // not wait for the disk or for the standbys. Confirming does not detect a crash of the server since the read. waits says whether

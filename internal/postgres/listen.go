@@ -11,13 +11,10 @@ import (
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
-// channel is the LISTEN channel on which replicas tell one another that a message waits for delivery.
-const channel = "txsvc_relay"
-
 // Notify wakes all listening replicas. It uses its own transaction, because a COMMIT with a notification takes a lock on
 // the whole database, and all other notifying transactions would wait for it.
 func (db *DB) Notify(ctx context.Context) error {
-	if _, err := db.pool.Exec(ctx, `NOTIFY `+channel); err != nil {
+	if _, err := db.pool.Exec(ctx, `NOTIFY txsvc_relay`); err != nil {
 		return fmt.Errorf("notifying other replicas: %w", err)
 	}
 	return nil
@@ -51,7 +48,7 @@ func (db *DB) listen(ctx context.Context, woken func()) error {
 	if sessions.Of(conn).Pooled() {
 		return errPooled
 	}
-	if _, err := conn.Exec(ctx, `LISTEN `+channel); err != nil {
+	if _, err := conn.Exec(ctx, `LISTEN txsvc_relay`); err != nil {
 		return err
 	}
 	for {

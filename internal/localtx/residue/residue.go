@@ -115,11 +115,11 @@ func (l *leavings) of(sql string) found {
 
 // storedCode searches all code in the database except PostgreSQL's own and the service's, whose functions leave nothing. It
 // searches function bodies as text, if their language allows that, and expressions as parse trees, which name functions by OID.
-// Its three columns are the fields of the type found.
+// It takes the patterns stateNames, anyNames, limits and forTransaction. Its three columns are the fields of the type found.
 const storedCode = `WITH calls AS (SELECT ':(funcid|opfuncid) (' || string_agg(oid::text, '|') || ') ' AS lasting
-	FROM pg_catalog.pg_proc WHERE oid < 16384 AND proname ~ '` + stateNames + `|` + anyNames + `'),
+	FROM pg_catalog.pg_proc WHERE oid < 16384 AND proname ~ ($1::text || '|' || $2::text)),
 functions AS (SELECT p.oid, l.lanname AS language, to_jsonb(p)->>'prosqlbody' AS tree, p.prosrc AS source,
-		regexp_replace(p.prosrc, '\m(update\s+(only\s+)?[\w.$"]+(\s+(as\s+)?[\w$"]+)?\s+set|update\s+set|set\s+(local|constraints)|` + forTransaction + `)', '', 'gi') AS body
+		regexp_replace(p.prosrc, '\m(update\s+(only\s+)?[\w.$"]+(\s+(as\s+)?[\w$"]+)?\s+set|update\s+set|set\s+(local|constraints)|' || $4::text || ')', '', 'gi') AS body
 	FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_language l ON l.oid = p.prolang
 	WHERE p.oid >= 16384 AND p.pronamespace IS DISTINCT FROM to_regnamespace('txsvc')),
 trees (tree) AS (SELECT tree FROM functions
@@ -131,12 +131,12 @@ trees (tree) AS (SELECT tree FROM functions
 	UNION ALL SELECT concat(indexprs::text, indpred::text) FROM pg_catalog.pg_index WHERE indexrelid >= 16384
 	UNION ALL SELECT typdefaultbin::text FROM pg_catalog.pg_type WHERE oid >= 16384)
 SELECT CASE
-	WHEN EXISTS (SELECT FROM functions WHERE language NOT IN ('sql', 'plpgsql', 'c', 'internal') OR body ~* '` + anyNames + `'
+	WHEN EXISTS (SELECT FROM functions WHERE language NOT IN ('sql', 'plpgsql', 'c', 'internal') OR body ~* $2
 		OR language IN ('sql', 'plpgsql') AND body ~* '\m(execute|create|listen|load|prepare|deallocate|discard|hold|temp|temporary)\M')
 	OR EXISTS (SELECT FROM trees WHERE tree ~ lasting) THEN 2
-	WHEN EXISTS (SELECT FROM functions WHERE body ~* '` + stateNames + `' OR language IN ('sql', 'plpgsql') AND body ~* '\m(set|reset)\M') THEN 1
+	WHEN EXISTS (SELECT FROM functions WHERE body ~* $1 OR language IN ('sql', 'plpgsql') AND body ~* '\m(set|reset)\M') THEN 1
 	ELSE 0 END,
-	EXISTS (SELECT FROM functions WHERE source ~* '` + limits + `'),
+	EXISTS (SELECT FROM functions WHERE source ~* $3::text),
 	coalesce((SELECT format('%I.%I()', n.nspname, p.proname) FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
 		WHERE p.proname = 'dblink_get_connections' AND p.pronargs = 0 LIMIT 1), '')
 FROM calls`
@@ -186,7 +186,7 @@ func (s *Watcher) Look(ctx context.Context) error {
 	ctx, cancel := s.db.Bounded(ctx)
 	defer cancel()
 	var f found
-	err := s.db.Pool().QueryRow(ctx, storedCode).Scan(&f.leaves, &f.limits, &f.dblink)
+	err := s.db.Pool().QueryRow(ctx, storedCode, stateNames, anyNames, limits, forTransaction).Scan(&f.leaves, &f.limits, &f.dblink)
 	if err != nil {
 		f, err = found{leaves: Any}, fmt.Errorf("reading the database's catalogs: %w", err)
 	}

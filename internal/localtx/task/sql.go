@@ -113,7 +113,7 @@ func (l *Last) Into(row *rows.Text) string {
 	if known, ok := l.into.Load(row); ok {
 		return known.(string) //nolint:forcetypeassert // the map holds nothing else
 	}
-	text := l.with + `INSERT INTO ` + rows.TableName + ` (` + row.Columns + `, result, ` + row.Times + `) SELECT ` + row.Values + `, ` + l.result + `, ` +
+	text := l.with + `INSERT INTO txsvc.transactions (` + row.Columns + `, result, ` + row.Times + `) SELECT ` + row.Values + `, ` + l.result + `, ` +
 		row.TimeValues + ` RETURNING result::text, decided_at`
 	l.into.Store(row, text)
 	return text

@@ -13,11 +13,9 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// The columns of a list, in the order in which scan reads them.
-const columns = `topic, queues, version, accepted_at, previous, in_use_from - clock_timestamp(), coalesce(selector, ''), coalesce(previous_selector, '')`
-
 const (
-	find = `SELECT ` + columns + ` FROM txsvc.topic_queues WHERE topic = ANY ($1)`
+	find = `SELECT topic, queues, version, accepted_at, previous, in_use_from - clock_timestamp(), coalesce(selector, ''), coalesce(previous_selector, '')
+		FROM txsvc.topic_queues WHERE topic = ANY ($1)`
 
 	// acceptFirst inserts a topic's first list. If the topic has a list already, it only fills in a missing selector.
 	acceptFirst = `INSERT INTO txsvc.topic_queues AS t (topic, queues, selector) VALUES ($1, $2, nullif($3, ''))
@@ -30,7 +28,7 @@ const (
 			selector = coalesce(EXCLUDED.selector, t.selector),
 			in_use_from = clock_timestamp() + @pause::interval
 		WHERE t.version = @version
-		RETURNING ` + columns
+		RETURNING topic, queues, version, accepted_at, previous, in_use_from - clock_timestamp(), coalesce(selector, ''), coalesce(previous_selector, '')`
 )
 
 // ErrOtherVersion says that somebody else has accepted another list meanwhile.

@@ -18,7 +18,8 @@ const (
 	restore = `DELETE FROM txsvc.retired_brokers WHERE broker = $1`
 
 	// naming finds the lists that contain queues of a broker.
-	naming = `SELECT ` + columns + ` FROM txsvc.topic_queues WHERE EXISTS (SELECT FROM unnest(queues) AS q WHERE left(q, length($1) + 1) = $1 || ':')`
+	naming = `SELECT topic, queues, version, accepted_at, previous, in_use_from - clock_timestamp(), coalesce(selector, ''), coalesce(previous_selector, '')
+		FROM txsvc.topic_queues WHERE EXISTS (SELECT FROM unnest(queues) AS q WHERE left(q, length($1) + 1) = $1 || ':')`
 
 	// waitingFor returns three counts for a broker: its pending rows that are not parked, those among them whose message may be
 	// visible, and its prepared rows. If a row's lease ended more than a second before its first lease would have expired, its

@@ -1,6 +1,9 @@
 // Package history stores the unusual events of transactions: check-backs, failed deliveries, and actions of operators. An
-// event that belongs to a change of the row is written by the same statement (Noting). Events at brokers are written later,
-// in batches, by a Log, so that they delay nothing.
+// event that belongs to a change of the row is written by the same statement, in a part named "noted". Events at brokers are
+// written later, in batches, by a Log, so that they delay nothing.
+//
+// A transaction keeps its newest 100 events: each statement that adds events deletes older ones, in a part named "trimmed". A batch
+// may leave a few more, which the next write for that transaction deletes.
 package history
 
 import (
@@ -18,9 +21,6 @@ import (
 )
 
 const (
-	// kept is how many of a transaction's newest events are kept. A batch may leave a few more, which the next write for that
-	// transaction deletes.
-	kept = 100
 	// noteLimit bounds the events in memory while the database does not answer. Further ones are lost.
 	noteLimit = 10_000
 	noteBatch = 1000 // events per statement
@@ -28,32 +28,6 @@ const (
 	noteEvery  = 100 * time.Millisecond
 	noteRetry  = 500 * time.Millisecond
 	noteFinish = 5 * time.Second // bounds the last write when the process stops
-)
-
-// Noting returns SQL to append to a WITH clause. The SQL inserts an event for each row of an earlier query of that clause. The
-// parameter from names this query, which must have the column id. by and detail are SQL expressions and may be NULL.
-func Noting(from string, event txn.EventKind, by, detail string) string {
-	return `, noted AS (
-		INSERT INTO txsvc.history (transaction_id, event, by, detail) SELECT id, '` + string(event) + `', ` + by + `, ` + detail + ` FROM ` + from + ` RETURNING transaction_id)` + trimming
-}
-
-// trimming deletes the oldest events of the transactions that got new ones.
-var trimming = fmt.Sprintf(`, trimmed AS (
-		DELETE FROM txsvc.history h USING noted WHERE h.transaction_id = noted.transaction_id AND h.n <= (
-			SELECT o.n FROM txsvc.history o WHERE o.transaction_id = noted.transaction_id ORDER BY o.n DESC OFFSET %d LIMIT 1))`, kept-1)
-
-var (
-	// note inserts a batch of events. It skips events of transactions without a row, because nothing would ever delete such
-	// events. The lock on the row keeps retention from deleting the row meanwhile.
-	note = `WITH noted AS (
-		INSERT INTO txsvc.history (transaction_id, at, event, by, detail)
-		SELECT t.id, e.at, e.event, nullif(e.by, ''), nullif(e.detail, '')
-		FROM unnest($1::text[], $2::timestamptz[], $3::text[], $4::text[], $5::text[]) WITH ORDINALITY AS e (id, at, event, by, detail, place),
-			LATERAL (SELECT id FROM txsvc.transactions WHERE id = e.id FOR KEY SHARE) AS t
-		ORDER BY e.place RETURNING transaction_id)` + trimming + ` SELECT`
-
-	newest = fmt.Sprintf(`SELECT at, event, coalesce(by, ''), coalesce(detail, '') FROM (
-		SELECT n, at, event, by, detail FROM txsvc.history WHERE transaction_id = $1 ORDER BY n DESC LIMIT %d) AS h ORDER BY at, n`, kept)
 )
 
 // Log writes and reads events. It writes many in one statement. It is safe for concurrent use.
@@ -131,6 +105,19 @@ func (l *Log) FlushNotes(ctx context.Context) error {
 	}
 }
 
+// note inserts a batch of events. It skips events of transactions without a row, because nothing would ever delete such
+// events. The lock on the row keeps retention from deleting the row meanwhile.
+const note = `WITH noted AS (
+		INSERT INTO txsvc.history (transaction_id, at, event, by, detail)
+		SELECT t.id, e.at, e.event, nullif(e.by, ''), nullif(e.detail, '')
+		FROM unnest($1::text[], $2::timestamptz[], $3::text[], $4::text[], $5::text[]) WITH ORDINALITY AS e (id, at, event, by, detail, place),
+			LATERAL (SELECT id FROM txsvc.transactions WHERE id = e.id FOR KEY SHARE) AS t
+		ORDER BY e.place RETURNING transaction_id),
+	trimmed AS (
+		DELETE FROM txsvc.history h USING noted WHERE h.transaction_id = noted.transaction_id
+			AND h.n <= (SELECT o.n FROM txsvc.history o WHERE o.transaction_id = noted.transaction_id ORDER BY o.n DESC OFFSET 99 LIMIT 1))
+	SELECT`
+
 func (l *Log) write(ctx context.Context, notes []noted) error {
 	ctx, cancel := l.db.Bounded(ctx)
 	defer cancel()
@@ -147,6 +134,9 @@ func (l *Log) write(ctx context.Context, notes []noted) error {
 	batch.Queue(`COMMIT`)
 	return l.db.Pool().SendBatch(ctx, batch).Close()
 }
+
+const newest = `SELECT at, event, coalesce(by, ''), coalesce(detail, '')
+	FROM (SELECT n, at, event, by, detail FROM txsvc.history WHERE transaction_id = $1 ORDER BY n DESC LIMIT 100) AS h ORDER BY at, n`
 
 // History returns the newest events of a transaction; see txn.RecordStore.
 func (l *Log) History(ctx context.Context, id string) ([]txn.Event, error) {

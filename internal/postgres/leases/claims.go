@@ -22,11 +22,53 @@ type Claims struct {
 // NewClaims returns the Claims of a database. clock must watch the same database, whose Timing says how long a lease lasts.
 func NewClaims(db *postgres.DB, clock *clock.Watch) *Claims { return &Claims{db, clock} }
 
+// Each statement that claims rows locks them in a part named "due", and leases them in the part "claimed", which returns the
+// columns for scanClaim. "due" is materialized, because PostgreSQL could evaluate it more than once inside a join, and then lock
+// more rows than its limit.
+//
+// A row counts as unsent if it became free before its first lease would have expired, because holders release a row early only if
+// they have sent nothing. The margin of a second allows for decided_at and lease_until coming from two clock readings.
+
+const claimDue = `WITH due AS MATERIALIZED (
+		SELECT id, lease_until FROM txsvc.transactions
+		WHERE delivery = 'pending' AND NOT ordered AND NOT outbox AND lease_until <= now() AND broker = ANY (@brokers)
+		ORDER BY lease_until LIMIT @limit FOR UPDATE SKIP LOCKED),
+	claimed AS (
+		UPDATE txsvc.transactions t
+		SET delivery = 'pending', lease_until = clock_timestamp() + @lease::interval, lease_epoch = t.lease_epoch + 1, attempts = t.attempts + 1
+		FROM due WHERE t.id = due.id
+		RETURNING t.id, coalesce(t.parent, ''), t.kind, t.shard_key, t.topic, t.tag, t.keys, t.properties, coalesce(t.traceparent, ''), t.broker, t.queue_id,
+			t.uniq_key, t.commit_log_offset, t.queue_offset, coalesce(t.body, convert_to(coalesce(t.result::text, 'null'), 'UTF8')), t.created_at,
+			t.lease_epoch, t.attempts, due.lease_until AS due_at, t.outbox, t.ordered, coalesce(t.line, 0) AS line,
+			t.outbox AND t.attempts = 1 OR due.lease_until < t.decided_at + @lease::interval - interval '1 second' AS unsent)
+	SELECT *, clock_timestamp() FROM claimed ORDER BY due_at, id`
+
 // ClaimDue leases up to limit due rows that belong to the brokers, have a half message and are in no line. It skips rows that are
 // leased or locked. The rows that have been due longest come first.
 func (s *Claims) ClaimDue(ctx context.Context, brokers []string, limit int) ([]txn.Claim, error) {
 	return s.claim(ctx, claimDue, pgx.NamedArgs{"brokers": brokers, "limit": limit})
 }
+
+// claimOne also takes a tracked row, whose first lease begins at decided_at. It does not claim an ordered row while an earlier one
+// is pending. It can rely on an old snapshot, because a delivered row stays delivered: the snapshot can only show too many pending
+// rows.
+const claimOne = `WITH due AS MATERIALIZED (
+		SELECT id, coalesce(lease_until, decided_at + @lease::interval) AS lease_until FROM txsvc.transactions r
+		WHERE id = @id AND uniq_key = @uniq_key AND delivery IN ('pending', 'tracked') AND coalesce(lease_until, decided_at + @lease::interval) <= now()
+			AND NOT (ordered AND (
+				EXISTS (SELECT FROM txsvc.published q WHERE q.topic = r.topic AND q.shard_key = r.shard_key AND q.ordered AND q.n < r.line)
+				OR EXISTS (SELECT FROM txsvc.transactions b
+					WHERE b.topic = r.topic AND b.shard_key = r.shard_key AND b.ordered AND b.delivery = 'pending' AND b.line < r.line)))
+		FOR UPDATE SKIP LOCKED),
+	claimed AS (
+		UPDATE txsvc.transactions t
+		SET delivery = 'pending', lease_until = clock_timestamp() + @lease::interval, lease_epoch = t.lease_epoch + 1, attempts = t.attempts + 1
+		FROM due WHERE t.id = due.id
+		RETURNING t.id, coalesce(t.parent, ''), t.kind, t.shard_key, t.topic, t.tag, t.keys, t.properties, coalesce(t.traceparent, ''), t.broker, t.queue_id,
+			t.uniq_key, t.commit_log_offset, t.queue_offset, coalesce(t.body, convert_to(coalesce(t.result::text, 'null'), 'UTF8')), t.created_at,
+			t.lease_epoch, t.attempts, due.lease_until AS due_at, t.outbox, t.ordered, coalesce(t.line, 0) AS line,
+			t.outbox AND t.attempts = 1 OR due.lease_until < t.decided_at + @lease::interval - interval '1 second' AS unsent)
+	SELECT *, clock_timestamp() FROM claimed ORDER BY due_at, id`
 
 // ClaimOne leases the row of the half message, unless somebody works on it, or an earlier row of its line is pending.
 func (s *Claims) ClaimOne(ctx context.Context, id, uniqKey string) (txn.Claim, bool, error) {
@@ -37,11 +79,59 @@ func (s *Claims) ClaimOne(ctx context.Context, id, uniqKey string) (txn.Claim, b
 	return claims[0], true, nil
 }
 
+// claimBytes bounds the bodies that one claim loads into memory (@bytes). A single body may be larger.
+const claimBytes = 8 << 20
+
+const claimOutbox = `WITH locked AS MATERIALIZED (
+		SELECT id, lease_until, coalesce(octet_length(body), octet_length(result::text), 0) AS size FROM txsvc.transactions
+		WHERE delivery = 'pending' AND outbox AND NOT ordered AND broker = @broker AND topic = @topic AND lease_until <= now()
+		ORDER BY lease_until LIMIT @limit FOR UPDATE SKIP LOCKED),
+	sized AS (
+		SELECT id, lease_until, sum(size) OVER (ORDER BY lease_until, id) - size AS before FROM locked),
+	due AS MATERIALIZED (SELECT id, lease_until FROM sized WHERE before < @bytes),
+	claimed AS (
+		UPDATE txsvc.transactions t
+		SET delivery = 'pending', lease_until = clock_timestamp() + @lease::interval, lease_epoch = t.lease_epoch + 1, attempts = t.attempts + 1
+		FROM due WHERE t.id = due.id
+		RETURNING t.id, coalesce(t.parent, ''), t.kind, t.shard_key, t.topic, t.tag, t.keys, t.properties, coalesce(t.traceparent, ''), t.broker, t.queue_id,
+			t.uniq_key, t.commit_log_offset, t.queue_offset, coalesce(t.body, convert_to(coalesce(t.result::text, 'null'), 'UTF8')), t.created_at,
+			t.lease_epoch, t.attempts, due.lease_until AS due_at, t.outbox, t.ordered, coalesce(t.line, 0) AS line,
+			t.outbox AND t.attempts = 1 OR due.lease_until < t.decided_at + @lease::interval - interval '1 second' AS unsent)
+	SELECT *, clock_timestamp() FROM claimed ORDER BY due_at, id`
+
 // ClaimOutbox leases up to limit rows of one broker and topic that have no half message and are in no line. The rows that
 // are due for longest come first.
 func (s *Claims) ClaimOutbox(ctx context.Context, broker, topic string, limit int) ([]txn.Claim, error) {
 	return s.claim(ctx, claimOutbox, pgx.NamedArgs{"broker": broker, "topic": topic, "limit": limit, "bytes": claimBytes})
 }
+
+// claimLines takes rows from the head of each line, up to the first gap. A gap is a row that somebody else works on, that
+// is not due, or that comes after a message that was published in SQL.
+const claimLines = `WITH standing AS MATERIALIZED (
+		SELECT r.id, k.shard_key, r.line, row_number() OVER (PARTITION BY k.shard_key ORDER BY r.line) AS place
+		FROM unnest(@shard_keys::text[]) AS k (shard_key), LATERAL (
+			SELECT id, line FROM txsvc.transactions
+			WHERE topic = @topic AND shard_key = k.shard_key AND ordered AND delivery = 'pending' ORDER BY line LIMIT @limit) AS r),
+	locked AS MATERIALIZED (
+		SELECT s.id, s.shard_key, s.line, s.place, l.lease_until, l.size FROM standing AS s, LATERAL (
+			SELECT lease_until, coalesce(octet_length(body), octet_length(result::text), 0) AS size FROM txsvc.transactions r
+			WHERE id = s.id AND delivery = 'pending' AND lease_until <= now() AND broker = ANY (@brokers)
+				AND NOT EXISTS (SELECT FROM txsvc.published q WHERE q.topic = r.topic AND q.shard_key = r.shard_key AND q.ordered AND q.n < r.line)
+			LIMIT 1 FOR UPDATE SKIP LOCKED) AS l),
+	runs AS (
+		SELECT id, shard_key, line, lease_until, size, place, row_number() OVER (PARTITION BY shard_key ORDER BY line) AS had FROM locked),
+	sized AS (
+		SELECT id, lease_until, sum(size) OVER (ORDER BY shard_key, line) - size AS before FROM runs WHERE place = had),
+	due AS MATERIALIZED (SELECT id, lease_until FROM sized WHERE before < @bytes),
+	claimed AS (
+		UPDATE txsvc.transactions t
+		SET delivery = 'pending', lease_until = clock_timestamp() + @lease::interval, lease_epoch = t.lease_epoch + 1, attempts = t.attempts + 1
+		FROM due WHERE t.id = due.id
+		RETURNING t.id, coalesce(t.parent, ''), t.kind, t.shard_key, t.topic, t.tag, t.keys, t.properties, coalesce(t.traceparent, ''), t.broker, t.queue_id,
+			t.uniq_key, t.commit_log_offset, t.queue_offset, coalesce(t.body, convert_to(coalesce(t.result::text, 'null'), 'UTF8')), t.created_at,
+			t.lease_epoch, t.attempts, due.lease_until AS due_at, t.outbox, t.ordered, coalesce(t.line, 0) AS line,
+			t.outbox AND t.attempts = 1 OR due.lease_until < t.decided_at + @lease::interval - interval '1 second' AS unsent)
+	SELECT *, clock_timestamp() FROM claimed ORDER BY shard_key, line`
 
 // ClaimLines leases the head of each line, and up to limit-1 rows after it, if they are due and belong to the brokers. It
 // returns them line by line, in order.
@@ -93,12 +183,12 @@ func (s *Claims) claim(ctx context.Context, query string, args pgx.NamedArgs) ([
 // scanClaim reads a claim, and the database's present time.
 func scanClaim(row pgx.CollectableRow, now *time.Time) (txn.Claim, error) {
 	c := txn.Claim{}
-	var freeFor time.Duration
+	var dueAt time.Time
 	m := &c.Message
 	var properties []byte
 	err := row.Scan(&m.TxID, &m.Parent, &m.Kind, &m.ShardKey, &m.Topic, &m.Tag, &m.Keys, &properties, &m.Traceparent,
 		&m.Queue.Broker, &m.Queue.ID, &m.UniqKey, &c.Half.CommitLogOffset, &c.Half.QueueOffset, &m.Body, &c.CreatedAt,
-		&c.Lease.Epoch, &c.Attempts, &freeFor, &c.Outbox, &c.Ordered, &c.Line, &c.Unsent, now)
+		&c.Lease.Epoch, &c.Attempts, &dueAt, &c.Outbox, &c.Ordered, &c.Line, &c.Unsent, now)
 	if err != nil {
 		return c, err
 	}
@@ -113,9 +203,20 @@ func scanClaim(row pgx.CollectableRow, now *time.Time) (txn.Claim, error) {
 	// has passed.
 	c.Half.FromCheck = true
 	c.Lease.ID = m.TxID
-	c.FreeSince = time.Now().Add(-freeFor)
+	c.FreeSince = time.Now().Add(dueAt.Sub(*now))
 	return c, nil
 }
+
+// dueLines jumps from the head of one line to the next, so the lengths of the lines do not matter.
+const dueLines = `WITH RECURSIVE heads AS (
+		(SELECT shard_key, lease_until, broker FROM txsvc.transactions
+		WHERE delivery = 'pending' AND ordered AND topic = @topic AND shard_key > @after ORDER BY shard_key, line LIMIT 1)
+	UNION ALL
+		SELECT next.shard_key, next.lease_until, next.broker FROM heads AS h, LATERAL (
+			SELECT shard_key, lease_until, broker FROM txsvc.transactions
+			WHERE delivery = 'pending' AND ordered AND topic = @topic AND shard_key > h.shard_key ORDER BY shard_key, line LIMIT 1) AS next
+	)
+	SELECT shard_key, lease_until <= now() AND broker = ANY (@brokers) FROM heads LIMIT @limit`
 
 // DueLines looks at up to limit lines of the topic, ordered by shard key and starting after the given one. It returns the
 // lines whose head can be claimed, and the last shard key that it looked at, or "" after the last line.
@@ -142,6 +243,22 @@ func (s *Claims) DueLines(ctx context.Context, topic, after string, brokers []st
 	}
 	return due, last, nil
 }
+
+// groups finds the brokers and topics of outbox rows, and the topics of lines. Like dueLines, it jumps from one value to the next
+// instead of reading all rows.
+const groups = `WITH RECURSIVE pairs AS (
+		(SELECT broker, topic FROM txsvc.transactions WHERE delivery = 'pending' AND outbox AND NOT ordered ORDER BY broker, topic LIMIT 1)
+	UNION ALL
+		SELECT next.broker, next.topic FROM pairs AS p, LATERAL (
+			SELECT broker, topic FROM txsvc.transactions
+			WHERE delivery = 'pending' AND outbox AND NOT ordered AND (broker, topic) > (p.broker, p.topic) ORDER BY broker, topic LIMIT 1) AS next
+	), topics AS (
+		(SELECT topic FROM txsvc.transactions WHERE delivery = 'pending' AND ordered ORDER BY topic LIMIT 1)
+	UNION ALL
+		SELECT next.topic FROM topics AS p, LATERAL (
+			SELECT topic FROM txsvc.transactions WHERE delivery = 'pending' AND ordered AND topic > p.topic ORDER BY topic LIMIT 1) AS next
+	)
+	SELECT broker, topic FROM pairs UNION ALL SELECT '', topic FROM topics`
 
 // Groups returns the groups that have pending rows: a topic for rows in lines, and a broker and topic for other rows without a
 // half message.

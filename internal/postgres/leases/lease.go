@@ -23,6 +23,12 @@ type Leases struct {
 // hands the row over.
 func New(db *postgres.DB, tracked *producers.Tracker) *Leases { return &Leases{db, tracked} }
 
+// The statements of a lease's holder do nothing if the lease was lost. They also cover a tracked row, which has no lease_until: its
+// first lease begins at decided_at. They make such a row explicitly pending, and deferRow and park count that lease as a claim.
+
+const renew = `UPDATE txsvc.transactions SET delivery = 'pending', lease_until = clock_timestamp() + $3::interval
+	WHERE id = $1 AND lease_epoch = $2 AND delivery IN ('pending', 'tracked') AND coalesce(lease_until, decided_at + $3::interval) > clock_timestamp()`
+
 // Renew extends a lease that has not ended yet; see txn.Store.
 func (s *Leases) Renew(ctx context.Context, lease txn.Lease) (txn.Lease, bool, error) {
 	ctx, cancel := s.db.Bounded(ctx)
@@ -51,6 +57,11 @@ func (s *Leases) Release(ctx context.Context, lease txn.Lease) error {
 	return s.Defer(ctx, lease, 0, "")
 }
 
+const deferRow = `UPDATE txsvc.transactions
+	SET delivery = 'pending', attempts = CASE delivery WHEN 'tracked' THEN 1 ELSE attempts END,
+		lease_until = clock_timestamp() + $3::interval, last_error = nullif($4, '')
+	WHERE id = $1 AND lease_epoch = $2 AND delivery IN ('pending', 'tracked')`
+
 // Defer gives a lease back, and keeps everybody from claiming the row during the pause. The holder must have sent nothing
 // that the broker could still execute.
 func (s *Leases) Defer(ctx context.Context, lease txn.Lease, pause time.Duration, reason string) error {
@@ -63,6 +74,14 @@ func (s *Leases) Defer(ctx context.Context, lease txn.Lease, pause time.Duration
 	}
 	return nil
 }
+
+// giveBack is deferRow for many rows. It also takes the claim out of attempts, because nothing was sent. Appending an empty
+// string to delivery rules out indexes on that column, so PostgreSQL finds the rows by id; see markDelivered in package rows.
+const giveBack = `UPDATE txsvc.transactions t
+	SET delivery = 'pending', lease_until = clock_timestamp() + $3::interval, attempts = greatest(t.attempts - 1, 0),
+		last_error = coalesce(nullif($4, ''), t.last_error)
+	FROM unnest($1::text[], $2::bigint[]) AS l (id, epoch)
+	WHERE t.id = l.id AND t.lease_epoch = l.epoch AND t.delivery || '' IN ('pending', 'tracked')`
 
 // GiveBack is like Defer, for leases under which nothing was sent. The next holder may rely on that.
 func (s *Leases) GiveBack(ctx context.Context, leases []txn.Lease, pause time.Duration, reason string) error {
@@ -80,6 +99,17 @@ func (s *Leases) GiveBack(ctx context.Context, leases []txn.Lease, pause time.Du
 	return nil
 }
 
+const park = `WITH parked AS (
+		UPDATE txsvc.transactions
+		SET delivery = 'pending', attempts = CASE delivery WHEN 'tracked' THEN 1 ELSE attempts END, lease_until = 'infinity', last_error = $3
+		WHERE id = $1 AND lease_epoch = $2 AND delivery IN ('pending', 'tracked') RETURNING id),
+	noted AS (
+		INSERT INTO txsvc.history (transaction_id, event, by, detail) SELECT id, 'parked', NULL, $3 FROM parked RETURNING transaction_id),
+	trimmed AS (
+		DELETE FROM txsvc.history h USING noted WHERE h.transaction_id = noted.transaction_id
+			AND h.n <= (SELECT o.n FROM txsvc.history o WHERE o.transaction_id = noted.transaction_id ORDER BY o.n DESC OFFSET 99 LIMIT 1))
+	SELECT`
+
 // Park gives a lease back, and keeps everybody from claiming the row until an operator asks for it. The holder must have sent
 // nothing that the broker could still execute.
 func (s *Leases) Park(ctx context.Context, lease txn.Lease, reason string) error {
@@ -92,6 +122,22 @@ func (s *Leases) Park(ctx context.Context, lease txn.Lease, reason string) error
 	}
 	return nil
 }
+
+// reroute finds its rows by their ids, like giveBack.
+const reroute = `WITH rerouted AS (
+		UPDATE txsvc.transactions t
+		SET delivery = 'pending', broker = m.broker, queue_id = m.queue_id, selector = m.selector, reason = m.reason, uniq_key = m.uniq_key,
+			outbox = true, commit_log_offset = @no_half, queue_offset = @no_half, attempts = 0, lease_until = clock_timestamp(), last_error = m.why
+		FROM unnest(@ids::text[], @epochs::bigint[], @brokers::text[], @queue_ids::integer[], @selectors::text[], @reasons::text[], @uniq_keys::text[], @whys::text[])
+			AS m (id, epoch, broker, queue_id, selector, reason, uniq_key, why)
+		WHERE t.id = m.id AND t.lease_epoch = m.epoch AND t.delivery || '' IN ('pending', 'tracked')
+		RETURNING t.id, t.last_error),
+	noted AS (
+		INSERT INTO txsvc.history (transaction_id, event, by, detail) SELECT id, 'rerouted', NULL, last_error FROM rerouted RETURNING transaction_id),
+	trimmed AS (
+		DELETE FROM txsvc.history h USING noted WHERE h.transaction_id = noted.transaction_id
+			AND h.n <= (SELECT o.n FROM txsvc.history o WHERE o.transaction_id = noted.transaction_id ORDER BY o.n DESC OFFSET 99 LIMIT 1))
+	SELECT id FROM rerouted`
 
 // Reroute gives pending rows other queues and UNIQ_KEYs, and ends their leases. The rows are then sent like those without a half
 // message. It returns the ids of the rows whose leases were not lost. The holder must have sent nothing that the broker could still
@@ -127,6 +173,21 @@ func (s *Leases) Reroute(ctx context.Context, moves []txn.Move) (map[string]bool
 	return moved, nil
 }
 
+// reopen sets a lease that has no holder: it only outlasts the requests of the last holder, so that the next one looks for their
+// results.
+const reopen = `WITH reopened AS (
+		UPDATE txsvc.transactions
+		SET delivery = 'pending', delivered_at = NULL, body = coalesce(body, @body), last_error = @reason,
+			lease_until = clock_timestamp() + @lease::interval, lease_epoch = lease_epoch + 1, attempts = 1
+		WHERE id = @id AND uniq_key = @uniq_key AND delivery IN ('delivered', 'tracked')
+		RETURNING id),
+	noted AS (
+		INSERT INTO txsvc.history (transaction_id, event, by, detail) SELECT id, 'redelivered', 'checkback', @reason FROM reopened RETURNING transaction_id),
+	trimmed AS (
+		DELETE FROM txsvc.history h USING noted WHERE h.transaction_id = noted.transaction_id
+			AND h.n <= (SELECT o.n FROM txsvc.history o WHERE o.transaction_id = noted.transaction_id ORDER BY o.n DESC OFFSET 99 LIMIT 1))
+	SELECT`
+
 // Reopen makes the delivered row of the message pending again; see delivery.Store.
 func (s *Leases) Reopen(ctx context.Context, m txn.Message, reason string) error {
 	ctx, cancel := s.db.Bounded(ctx)
@@ -137,6 +198,8 @@ func (s *Leases) Reopen(ctx context.Context, m txn.Message, reason string) error
 	}
 	return nil
 }
+
+const waiting = `SELECT broker, count(*) FROM txsvc.transactions WHERE delivery = 'pending' AND lease_until < 'infinity' GROUP BY broker`
 
 // Waiting counts the committed messages that wait for each broker, except parked ones.
 func (s *Leases) Waiting(ctx context.Context) (map[string]int64, error) {
@@ -154,6 +217,11 @@ func (s *Leases) Waiting(ctx context.Context) (map[string]int64, error) {
 	}
 	return counts, nil
 }
+
+// noteWaiting sets the pending reason of a broker's rows. It skips parked rows, and rows that another session has locked.
+const noteWaiting = `UPDATE txsvc.transactions SET last_error = $2 WHERE id IN (
+		SELECT id FROM txsvc.transactions WHERE delivery = 'pending' AND broker = $1 AND last_error IS DISTINCT FROM $2 AND lease_until <> 'infinity'
+		ORDER BY lease_until LIMIT $3 FOR UPDATE SKIP LOCKED) AND delivery = 'pending'`
 
 // NoteWaiting sets the pending reason of up to limit rows that wait for the broker and do not have this reason yet.
 func (s *Leases) NoteWaiting(ctx context.Context, broker, reason string, limit int) error {

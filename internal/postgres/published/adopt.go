@@ -10,6 +10,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
+// abandonedTopics finds the topics that dead processes were sending.
+const abandonedTopics = `SELECT array_agg(topic) FROM txsvc.senders WHERE places IS NOT NULL AND until < clock_timestamp()`
+
 // AdoptPublished takes over the messages that dead processes were sending, and makes them pending transactions, because
 // they may be visible. It returns how many. A topic that fails does not hold up the others.
 func (m *Messages) AdoptPublished(ctx context.Context) (adopted int64, err error) {
@@ -36,8 +39,18 @@ func (m *Messages) AdoptPublished(ctx context.Context) (adopted int64, err error
 	return adopted, err
 }
 
+// unlockAfter ends the transaction of a process that stands still for $1 milliseconds.
+const unlockAfter = `SELECT set_config('idle_in_transaction_session_timeout', $1::bigint::text, true)`
+
+// abandoned returns the messages of a topic that a dead process was sending.
+const abandoned = `SELECT sender, places, routes, brokers, queues, selectors, reasons FROM txsvc.senders
+	WHERE topic = $1 AND places IS NOT NULL AND until < clock_timestamp() FOR UPDATE SKIP LOCKED`
+
 func (m *Messages) adopt(ctx context.Context, tx pgx.Tx, topic string) (adopted int64, err error) {
-	if _, err := tx.Exec(ctx, settings+unlockAfter, m.db.Timing().StatementWithin.Milliseconds()); err != nil {
+	batch := &pgx.Batch{}
+	batch.Queue(settings)
+	batch.Queue(unlockAfter, m.db.Timing().StatementWithin.Milliseconds())
+	if err := tx.SendBatch(ctx, batch).Close(); err != nil {
 		return 0, err
 	}
 	var token string
@@ -52,7 +65,7 @@ func (m *Messages) adopt(ctx context.Context, tx pgx.Tx, topic string) (adopted 
 	r.dropUnrouted()
 	n := len(r.places)
 	args := slices.Concat([]any{topic}, r.args(), []any{slices.Repeat([]bool{true}, n), make([]bool, n), make([]string, n), token})
-	batch := &pgx.Batch{}
+	batch = &pgx.Batch{}
 	batch.Queue(move, args...).Exec(func(tag pgconn.CommandTag) error { adopted = tag.RowsAffected(); return nil })
 	batch.Queue(end, topic, token)
 	err = tx.SendBatch(ctx, batch).Close()

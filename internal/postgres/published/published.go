@@ -47,6 +47,10 @@ func (m *Messages) token(topic string) string {
 const settings = `SELECT set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
 	set_config('enable_sort', 'off', true), set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_generic_plan', true)`
 
+// waiting looks for the last message of each topic, because the front of the index has the entries of deleted rows.
+const waiting = `SELECT name, newest.n FROM unnest($1::text[]) AS t (name),
+	LATERAL (SELECT n FROM txsvc.published p WHERE p.topic = t.name ORDER BY n DESC LIMIT 1) AS newest`
+
 // WaitingTopics returns the topics that have messages to send.
 func (m *Messages) WaitingTopics(ctx context.Context, topics []string) ([]string, error) {
 	ctx, cancel := m.db.Bounded(ctx)
@@ -88,9 +92,40 @@ func (m *Messages) ArchivePublished(ctx context.Context, topic string, sent []tx
 	return nil
 }
 
+// archive turns visible messages into rows of txsvc.transactions, so that GET and lists can show them. It takes the topic, the sorted
+// places, and the routes in the form of txsvc.senders. A message with a chosen id (reserved) has its row already, and "kept" fills
+// the columns that were missing. There are no joins, because with wrong statistics a join reads the whole backlog for each batch.
+// Instead, width_bucket finds the position of each message in the arrays by a binary search.
+const archive = `WITH g AS (
+		DELETE FROM txsvc.published WHERE topic = $1 AND n = ANY ($2::bigint[]) AND n BETWEEN $2[1] AND $2[cardinality($2)]
+		RETURNING width_bucket(n, $2) AS at, ($3::int[])[width_bucket(n, $2)] AS route,
+			n, uniq_key, id, reserved, ordered, parent, tenant, shard_key, tag, keys, properties, traceparent, created_at),
+	kept AS (
+		INSERT INTO txsvc.transactions (id, kind, state, shard_key, topic, tag, keys, properties, traceparent, broker, queue_id, selector, reason,
+			uniq_key, commit_log_offset, queue_offset, created_at, decided_at, outbox, ordered, line, tenant, parent, delivery, delivered_at)
+		SELECT coalesce(g.id, g.uniq_key), 'txsvc.publish', 'committed', g.shard_key, $1, coalesce(g.tag, ''), g.keys, g.properties, g.traceparent,
+			($4::text[])[g.route], ($5::int[])[g.route], ($6::text[])[g.route], ($7::text[])[g.route],
+			g.uniq_key, -1, -1, g.created_at, g.created_at, true, g.ordered, CASE WHEN g.ordered THEN g.n END, g.tenant, g.parent, 'delivered', $8::timestamptz
+		FROM g WHERE g.reserved
+		ON CONFLICT (id) DO UPDATE SET broker = excluded.broker, queue_id = excluded.queue_id, selector = excluded.selector, reason = excluded.reason,
+			ordered = excluded.ordered, line = excluded.line, parent = excluded.parent, traceparent = excluded.traceparent,
+			delivery = excluded.delivery, delivered_at = excluded.delivered_at)
+	INSERT INTO txsvc.transactions (id, kind, state, shard_key, topic, tag, keys, properties, traceparent, broker, queue_id, selector, reason,
+		uniq_key, commit_log_offset, queue_offset, created_at, decided_at, outbox, ordered, line, tenant, parent, delivery, delivered_at)
+	SELECT coalesce(g.id, g.uniq_key), 'txsvc.publish', 'committed', g.shard_key, $1, coalesce(g.tag, ''), g.keys, g.properties, g.traceparent,
+		($4::text[])[g.route], ($5::int[])[g.route], ($6::text[])[g.route], ($7::text[])[g.route],
+		g.uniq_key, -1, -1, g.created_at, g.created_at, true, g.ordered, CASE WHEN g.ordered THEN g.n END, g.tenant, g.parent, 'delivered', $8::timestamptz
+	FROM g WHERE NOT g.reserved`
+
 func queueArchive(batch *pgx.Batch, topic string, sent []txn.Publication, at time.Time) {
 	batch.Queue(archive, slices.Concat([]any{topic}, routesOf(sent).args(), []any{rows.Stamp(at)})...)
 }
+
+// vacuum does not shorten the table's file, because that would lock out publishers.
+const vacuum = `VACUUM (SKIP_LOCKED, TRUNCATE false, INDEX_CLEANUP true, PARALLEL 0) txsvc.published`
+
+const mayVacuum = `SELECT CASE WHEN current_setting('server_version_num')::int >= 170000 THEN has_table_privilege(oid, 'MAINTAIN')
+	ELSE pg_has_role(relowner, 'USAGE') END FROM pg_class WHERE oid = 'txsvc.published'::regclass`
 
 // VacuumPublished frees the space of sent messages. It does nothing if the role lacks the right, or if another vacuum is running.
 func (m *Messages) VacuumPublished(ctx context.Context) error {
@@ -106,6 +141,10 @@ func (m *Messages) VacuumPublished(ctx context.Context) error {
 	}
 	return nil
 }
+
+// end stores that nothing of the topic is being sent, if the token is still $2.
+const end = `UPDATE txsvc.senders SET sender = gen_random_uuid(), places = NULL, routes = NULL, brokers = NULL, queues = NULL, selectors = NULL, reasons = NULL
+	WHERE topic = $1 AND sender = $2`
 
 // FinishPublished ends what TakePublished began. The messages in sent are visible, and the ones in moved become
 // transactions. All others stay in place, and were certainly not sent.
@@ -135,6 +174,12 @@ func (m *Messages) FinishPublished(ctx context.Context, topic string, sent []txn
 
 const uniqueViolation = "23505"
 
+// rename gives messages another id if a transaction has taken the one that was generated for them. That happens when a consumer
+// posts a message's TX_ID as an id before the message is archived.
+const rename = `UPDATE txsvc.published p SET id = coalesce(p.id, p.uniq_key) || '~' || gen_random_uuid()
+	WHERE topic = $1 AND n = ANY ((SELECT places FROM txsvc.senders WHERE topic = $1)::bigint[]) AND NOT reserved
+		AND (SELECT true FROM txsvc.transactions t WHERE t.id = coalesce(p.id, p.uniq_key))`
+
 // writeRows runs a transaction that turns taken messages into rows of txsvc.transactions. If other rows have some of their ids, it
 // renames those messages and runs the transaction again.
 func (m *Messages) writeRows(ctx context.Context, topic string, do func(context.Context, *pgx.Conn) error) error {
@@ -150,6 +195,40 @@ func (m *Messages) writeRows(ctx context.Context, topic string, do func(context.
 		}
 	}
 }
+
+// move is like archive, but makes the messages pending transactions. A message that may have been sent ($8) counts as claimed once,
+// and its lease lasts as long as the broker may still execute the request. $9 says which messages are parked, and $10 why. It does
+// nothing unless the token is still $11, because another process may be sending the messages by then.
+const move = `WITH g AS (
+		DELETE FROM txsvc.published WHERE topic = $1 AND n = ANY ($2::bigint[]) AND n BETWEEN $2[1] AND $2[cardinality($2)]
+			AND EXISTS (SELECT FROM txsvc.senders WHERE topic = $1 AND sender = $11 FOR NO KEY UPDATE)
+		RETURNING width_bucket(n, $2) AS at, ($3::int[])[width_bucket(n, $2)] AS route,
+			n, uniq_key, id, reserved, ordered, parent, tenant, shard_key, tag, keys, properties, traceparent, created_at, body, selector_arg),
+	kept AS (
+		INSERT INTO txsvc.transactions (id, kind, state, shard_key, topic, tag, keys, properties, traceparent, broker, queue_id, selector, reason,
+			uniq_key, commit_log_offset, queue_offset, created_at, decided_at, outbox, ordered, line, tenant, parent,
+			delivery, body, selector_arg, attempts, lease_until, last_error)
+		SELECT coalesce(g.id, g.uniq_key), 'txsvc.publish', 'committed', g.shard_key, $1, coalesce(g.tag, ''), g.keys, g.properties, g.traceparent,
+			($4::text[])[g.route], ($5::int[])[g.route], ($6::text[])[g.route], ($7::text[])[g.route],
+			g.uniq_key, -1, -1, g.created_at, g.created_at, true, g.ordered, CASE WHEN g.ordered THEN g.n END, g.tenant, g.parent,
+			'pending', g.body, g.selector_arg, ($8::bool[])[g.at]::int,
+			CASE WHEN ($9::bool[])[g.at] THEN 'infinity' WHEN $8[g.at] THEN (SELECT until FROM txsvc.senders WHERE topic = $1) ELSE clock_timestamp() END,
+			nullif(($10::text[])[g.at], '')
+		FROM g WHERE g.reserved
+		ON CONFLICT (id) DO UPDATE SET broker = excluded.broker, queue_id = excluded.queue_id, selector = excluded.selector, reason = excluded.reason,
+			ordered = excluded.ordered, line = excluded.line, parent = excluded.parent, traceparent = excluded.traceparent,
+			body = excluded.body, selector_arg = excluded.selector_arg,
+			lease_until = excluded.lease_until, attempts = excluded.attempts, last_error = excluded.last_error)
+	INSERT INTO txsvc.transactions (id, kind, state, shard_key, topic, tag, keys, properties, traceparent, broker, queue_id, selector, reason,
+		uniq_key, commit_log_offset, queue_offset, created_at, decided_at, outbox, ordered, line, tenant, parent,
+		delivery, body, selector_arg, attempts, lease_until, last_error)
+	SELECT coalesce(g.id, g.uniq_key), 'txsvc.publish', 'committed', g.shard_key, $1, coalesce(g.tag, ''), g.keys, g.properties, g.traceparent,
+		($4::text[])[g.route], ($5::int[])[g.route], ($6::text[])[g.route], ($7::text[])[g.route],
+		g.uniq_key, -1, -1, g.created_at, g.created_at, true, g.ordered, CASE WHEN g.ordered THEN g.n END, g.tenant, g.parent,
+		'pending', g.body, g.selector_arg, ($8::bool[])[g.at]::int,
+		CASE WHEN ($9::bool[])[g.at] THEN 'infinity' WHEN $8[g.at] THEN (SELECT until FROM txsvc.senders WHERE topic = $1) ELSE clock_timestamp() END,
+		nullif(($10::text[])[g.at], '')
+	FROM g WHERE NOT g.reserved`
 
 // queueMoves adds the statement that turns messages into transactions.
 func queueMoves(batch *pgx.Batch, topic, token string, moved []txn.Moved) {

@@ -37,6 +37,11 @@ func (m *Messages) TakeMorePublished(ctx context.Context, topic string, limit in
 	return m.take(ctx, m.token(topic), topic, limit, unarchived, route)
 }
 
+// note stores what the process is about to send, and until when the broker may execute it. It does nothing unless
+// the token is still $9.
+const note = `UPDATE txsvc.senders SET until = clock_timestamp() + $2::interval, places = $3, routes = $4, brokers = $5, queues = $6, selectors = $7, reasons = $8,
+	sender = $10 WHERE topic = $1 AND coalesce(sender, '') = $9`
+
 // take takes messages under the token that this process holds. Without one, the topic has to be free.
 func (m *Messages) take(ctx context.Context, held, topic string, limit int, unarchived []txn.Publication, route func([]txn.Publication)) (
 	taken []txn.Publication, writeBefore time.Time, err error,
@@ -95,6 +100,44 @@ func (o *outcome) route(all []txn.Publication, choose func([]txn.Publication)) [
 	o.routed = len(all) > 0
 	return all
 }
+
+// takeBytes bounds the bodies that are taken at once, in bytes. A single body may be larger.
+const takeBytes = 16 << 20
+
+// observe returns the token of a topic if the topic is available: nothing is being sent and $2 is empty, or $2 is the sender's token.
+// The token changes whenever sending begins or ends. No lock is taken, because a paused process would hold it.
+const observe = `SELECT coalesce(sender, '') FROM txsvc.senders WHERE topic = $1 AND CASE WHEN places IS NULL THEN $2::text = '' ELSE sender = $2 END`
+
+// firstSmall reads the first $5 messages of an available topic behind the place $6, except those at the sorted places $4. It cannot
+// begin behind these places, because a late COMMIT may have added an earlier one. It leaves out the bodies that have more than their
+// share of $3 bytes. An ordered message waits if the first message of its key is before the batch; the form of that subquery leaves
+// only the index on lines.
+const firstSmall = `SELECT n, uniq_key, coalesce(id, ''), coalesce(parent, ''), shard_key, coalesce(tag, ''), keys, properties, coalesce(traceparent, ''),
+		selector_arg, created_at, ordered,
+		ordered AND EXISTS (SELECT FROM txsvc.transactions t
+			WHERE t.topic = p.topic AND t.shard_key = p.shard_key AND t.ordered AND t.delivery = 'pending' AND t.line < p.n) AS behind,
+		$6::bigint > 0 AND ordered AND (SELECT q.n FROM txsvc.published q
+			WHERE q.topic = p.topic AND q.shard_key >= p.shard_key AND q.ordered ORDER BY q.shard_key, q.n LIMIT 1) <= $6 AS waits,
+		CASE WHEN octet_length(body) <= $3::bigint / $5::bigint THEN body END
+	FROM txsvc.published p
+	WHERE topic = $1 AND n > $6 AND n IS DISTINCT FROM ($4::bigint[])[width_bucket(n, $4::bigint[])]
+		AND EXISTS (SELECT FROM txsvc.senders WHERE topic = $1 AND CASE WHEN places IS NULL THEN $2::text = '' ELSE sender = $2 END)
+	ORDER BY n LIMIT $5`
+
+// first is like firstSmall, but reads messages until their bodies have $3 bytes together. The running sum doubles the cost of each row.
+const first = `SELECT n, uniq_key, coalesce(id, ''), coalesce(parent, ''), shard_key, coalesce(tag, ''), keys, properties, coalesce(traceparent, ''),
+		selector_arg, created_at, ordered,
+		ordered AND EXISTS (SELECT FROM txsvc.transactions t
+			WHERE t.topic = p.topic AND t.shard_key = p.shard_key AND t.ordered AND t.delivery = 'pending' AND t.line < p.n) AS behind,
+		$6::bigint > 0 AND ordered AND (SELECT q.n FROM txsvc.published q
+			WHERE q.topic = p.topic AND q.shard_key >= p.shard_key AND q.ordered ORDER BY q.shard_key, q.n LIMIT 1) <= $6 AS waits,
+		body
+	FROM (SELECT *, sum(octet_length(body)) OVER (ORDER BY n ROWS UNBOUNDED PRECEDING) - octet_length(body) AS before
+		FROM (SELECT * FROM txsvc.published p
+			WHERE topic = $1 AND n > $6 AND n IS DISTINCT FROM ($4::bigint[])[width_bucket(n, $4::bigint[])]
+				AND EXISTS (SELECT FROM txsvc.senders WHERE topic = $1 AND CASE WHEN places IS NULL THEN $2::text = '' ELSE sender = $2 END)
+			ORDER BY n LIMIT $5) AS p) AS p
+	WHERE before < $3 ORDER BY n`
 
 // read begins a transaction, and returns the topic's token and then its first messages behind a place. While the token stays the same, no other
 // process has sent them.

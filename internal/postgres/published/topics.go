@@ -29,6 +29,12 @@ func (m *Messages) DeclaredTopics(ctx context.Context, names []string) ([]txn.De
 	return topics, nil
 }
 
+// declare adds the topic, and only updates its row if something differs.
+const declare = `WITH sender AS (INSERT INTO txsvc.senders (topic) VALUES ($1) ON CONFLICT DO NOTHING)
+	INSERT INTO txsvc.topics AS t (name, ordered, selector, line_seed, proxied) VALUES ($1, $2, $3, $4, $5)
+	ON CONFLICT (name) DO UPDATE SET ordered = excluded.ordered, selector = excluded.selector, proxied = excluded.proxied, declared_at = excluded.declared_at
+	WHERE (t.ordered, t.selector, t.proxied) <> (excluded.ordered, excluded.selector, excluded.proxied)`
+
 // Declare stores the topics to which messages can be published, with the selectors that this process uses for them.
 func (m *Messages) Declare(ctx context.Context, topics []txn.DeclaredTopic) error {
 	ctx, cancel := m.db.Bounded(ctx)
@@ -42,6 +48,14 @@ func (m *Messages) Declare(ctx context.Context, topics []txn.DeclaredTopic) erro
 	}
 	return nil
 }
+
+// notifyOn turns on notifications for topics without recent deliveries. It returns false if PostgreSQL allows prepared
+// transactions, because txsvc.publish sends no notifications then: PREPARE TRANSACTION would fail.
+const notifyOn = `WITH switched AS (
+		UPDATE txsvc.topics SET asleep = true WHERE name = ANY ($1) AND NOT asleep AND current_setting('max_prepared_transactions') = '0'
+			AND EXISTS (SELECT FROM txsvc.senders s WHERE s.topic = name AND coalesce(s.until, '-infinity') < clock_timestamp()) RETURNING name)
+	SELECT count(*) = cardinality($1) AND current_setting('max_prepared_transactions') = '0'
+	FROM (SELECT name FROM switched UNION SELECT name FROM txsvc.topics WHERE name = ANY ($1) AND asleep) AS t`
 
 // NotifyOn turns on notifications for each message that is published to one of the topics. It returns false if that does not
 // work for all of them.
@@ -64,11 +78,14 @@ func (m *Messages) NotifyOn(ctx context.Context, topics []string) (notified bool
 func (m *Messages) NotifyOff(ctx context.Context, topics []string) error {
 	ctx, cancel := m.db.Bounded(ctx)
 	defer cancel()
-	if _, err := m.db.Pool().Exec(ctx, notifyOff, topics); err != nil {
+	if _, err := m.db.Pool().Exec(ctx, `UPDATE txsvc.topics SET asleep = false WHERE name = ANY ($1) AND asleep`, topics); err != nil {
 		return fmt.Errorf("ending notifications of published messages: %w", err)
 	}
 	return nil
 }
+
+const overdue = `SELECT array_agg(name ORDER BY name) FROM txsvc.topics t
+	WHERE (SELECT created_at FROM txsvc.published WHERE topic = t.name ORDER BY n LIMIT 1) < now() - interval '1 minute'`
 
 // Overdue returns the topics whose first message has waited for more than a minute, sorted.
 func (m *Messages) Overdue(ctx context.Context) (topics []string, err error) {

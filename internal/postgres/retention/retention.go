@@ -13,7 +13,6 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/txsvc/txsvc/internal/postgres"
-	"github.com/txsvc/txsvc/internal/postgres/producers"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
@@ -53,7 +52,9 @@ const (
 	remove = `WITH removed AS (DELETE FROM txsvc.transactions WHERE ctid = ANY (ARRAY(
 		SELECT ctid FROM txsvc.transactions t
 		WHERE ctid >= $1::tid AND ctid < $2::tid AND delivery <> 'pending' AND state <> 'prepared'
-			AND (delivery <> '` + producers.Delivery + `' OR ` + producers.IsVisible + `)
+			AND (delivery <> 'tracked'
+				OR NOT EXISTS (SELECT FROM txsvc.producers p WHERE p.prefix = left(t.uniq_key, 20) AND t.created_at >= p.visible_before
+					AND (t.created_at >= coalesce(p.passed_before, p.visible_before) OR t.created_at = ANY (p.exceptions))))
 			AND decided_at < clock_timestamp() - CASE WHEN abandoned THEN $4::interval ELSE $3::interval END
 		FOR UPDATE SKIP LOCKED)) RETURNING id),
 		forgotten AS (DELETE FROM txsvc.history h USING removed WHERE h.transaction_id = removed.id)

@@ -34,6 +34,23 @@ type Before struct {
 	Soon bool // requests are still delivering all earlier pending rows, so a short wait is worthwhile
 }
 
+// Ahead finds the pending rows before other rows of their lines; see AheadOf. Its columns are the number of the later row,
+// from 1, the id of an earlier one, and whether a request still works on the earlier one, so that a short wait is
+// worthwhile. An empty id stands for earlier messages that were published in SQL.
+const Ahead = `SELECT r.n::int, p.id, p.soon
+	FROM (SELECT *, (SELECT line FROM txsvc.transactions t WHERE t.id = r.id) AS line
+		FROM unnest($1::text[], $2::text[], $3::text[]) WITH ORDINALITY AS r (topic, shard_key, id, n)) AS r,
+	LATERAL (
+		(SELECT t.id, t.attempts = 0 AND t.lease_until > clock_timestamp() AS soon FROM txsvc.transactions t
+		WHERE t.topic = r.topic AND t.shard_key = r.shard_key AND t.ordered AND t.delivery = 'pending' AND t.line < r.line
+		ORDER BY t.line LIMIT 8)
+		UNION ALL
+		SELECT '', true
+		WHERE EXISTS (SELECT FROM txsvc.published q WHERE q.topic = r.topic AND q.shard_key = r.shard_key AND q.ordered AND q.n < r.line)) AS p`
+
+// aheadLimit is the LIMIT in Ahead. If Ahead returns this number of rows, there may be more.
+const aheadLimit = 8
+
 // AheadOf returns the arguments of the query Ahead for ordered rows.
 func AheadOf(rows ...*txn.Transaction) []any {
 	topics, keys, ids := make([]string, len(rows)), make([]string, len(rows)), make([]string, len(rows))

@@ -66,6 +66,23 @@ func isLocked(err error) bool {
 	return ok && pgErr.Code == "55P03" // lock_not_available
 }
 
+// fence prevents the local transaction of a half message from committing. Both insert a row with the same primary key, so the
+// first one wins, and the second waits for its outcome. Fencing another half message of the id resets decided_at of the abandoned
+// row, because retention deletes the row by that age.
+const fence = `WITH fenced AS (
+		INSERT INTO txsvc.transactions (id, kind, state, delivery, abandoned, fenced, shard_key, topic, tag,
+			broker, queue_id, selector, reason, uniq_key, commit_log_offset, queue_offset, created_at, decided_at)
+		VALUES ($1, $2, 'rolled_back', 'none', true, ARRAY[$3::text], $4, $5, $6, $7, $8, '', '', $3, $9, $10, $11, $11)
+		ON CONFLICT (id) DO UPDATE SET fenced = array_append(transactions.fenced, $3), decided_at = $11
+		WHERE transactions.abandoned AND NOT ($3 = ANY (coalesce(transactions.fenced, '{}')))
+		RETURNING id),
+	noted AS (
+		INSERT INTO txsvc.history (transaction_id, event, by, detail) SELECT id, 'fenced', NULL, $3 FROM fenced RETURNING transaction_id),
+	trimmed AS (
+		DELETE FROM txsvc.history h USING noted WHERE h.transaction_id = noted.transaction_id
+			AND h.n <= (SELECT o.n FROM txsvc.history o WHERE o.transaction_id = noted.transaction_id ORDER BY o.n DESC OFFSET 99 LIMIT 1))
+	SELECT`
+
 func (s *Table) putFence(ctx context.Context, m txn.Message, h txn.Half) (*txn.Transaction, error) {
 	batch := &pgx.Batch{}
 	batch.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`) // the fence has to see rows that were committed while it waited

@@ -8,12 +8,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/txsvc/txsvc/internal/postgres/producers"
 	"github.com/txsvc/txsvc/internal/txn"
 )
-
-// TableName is the name of the table of transactions, with its schema.
-const TableName = `txsvc.transactions`
 
 // Insert is the row of a committed attempt, as a part of a statement, with its arguments. A local transaction writes the
 // row once and last, because it contains the result.
@@ -102,7 +98,7 @@ func (s shape) text() *Text {
 	add("state", "'committed'")
 	t := &Text{Times: "decided_at", TimeValues: "clock_timestamp()"}
 	if s.tracked {
-		add("delivery", "'"+producers.Delivery+"'")
+		add("delivery", "'tracked'")
 	} else {
 		add("delivery", "'pending'")
 		t.Times, t.TimeValues = "decided_at, lease_until", "clock_timestamp(), clock_timestamp() + $"+strconv.Itoa(n)+"::interval"
@@ -127,8 +123,8 @@ func (s shape) text() *Text {
 		add("line", "nextval('txsvc.line')") // its place in its line
 	}
 	t.Columns, t.Values = strings.Join(columns, ", "), strings.Join(values, ", ")
-	t.alone = `INSERT INTO ` + TableName + ` (` + t.Columns + `, ` + t.Times + `) VALUES (` + t.Values + `, ` + t.TimeValues + `) RETURNING decided_at`
-	t.withResult = `INSERT INTO ` + TableName + ` (` + t.Columns + `, result, ` + t.Times + `) VALUES (` + t.Values + `, $` + strconv.Itoa(n) + `::json, ` +
+	t.alone = `INSERT INTO txsvc.transactions (` + t.Columns + `, ` + t.Times + `) VALUES (` + t.Values + `, ` + t.TimeValues + `) RETURNING decided_at`
+	t.withResult = `INSERT INTO txsvc.transactions (` + t.Columns + `, result, ` + t.Times + `) VALUES (` + t.Values + `, $` + strconv.Itoa(n) + `::json, ` +
 		t.TimeValues + `) RETURNING decided_at`
 	return t
 }
@@ -149,6 +145,18 @@ func (i Insert) Statement(result []byte) (sql string, args []any) {
 	}
 	return i.withResult, append(i.Args, string(result))
 }
+
+// replace overwrites the row of an abandoned attempt. It updates nothing if that row is decided, or if its column fenced
+// bars this half message ($15) from committing. rowValues returns the first 24 arguments.
+const replace = `UPDATE txsvc.transactions
+	SET (id, kind, state, delivery, shard_key, topic, tag, keys, properties, traceparent, broker, queue_id, selector, reason, uniq_key,
+		commit_log_offset, queue_offset, body, result, rejection, created_at, decided_at, lease_until, fingerprint, tenant,
+		outbox, ordered, line, abandoned)
+	= ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15,
+		$16, $17, $18, $19, $20, $21, clock_timestamp(), clock_timestamp() + $22::interval, $23, $24,
+		$25, $26, CASE WHEN $26 THEN nextval('txsvc.line') END, false)
+	WHERE id = $1 AND abandoned AND NOT ($15 = ANY (coalesce(fenced, '{}')))
+	RETURNING decided_at`
 
 // Replace returns the statement that puts the row of an attempt, with its result, in place of an abandoned row. It changes
 // nothing if the existing row is decided, or fences the attempt's own half message. Otherwise it returns the time of the

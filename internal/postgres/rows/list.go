@@ -10,7 +10,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/txsvc/txsvc/internal/postgres/producers"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
@@ -25,48 +24,65 @@ const (
 // read millions of rows, so the walk ends after a number of rows, or after a time. It returns the row where it ended, even
 // if that row does not match. The walk only reads the rows that the page needs, because each step of the query passes rows
 // on one by one.
-const list = `SELECT ` + foundBefore + `, NULL::text[], NULL::jsonb, ` + foundQueue + `, NULL::json, 0,
-			` + shortRejection + `, left(coalesce(CASE t.state WHEN 'prepared' THEN ` + lastAnswer + ` ELSE t.last_error END, ''), 1000), ` + foundAfter + `, p.matches, p.last
-		FROM (SELECT id, created_at, matches, n = @rows AS last FROM (%s) AS w
-			WHERE matches OR n = @rows OR clock_timestamp() > statement_timestamp() + @within::interval
-			LIMIT @limit) AS p
-		JOIN txsvc.transactions t ON t.id = p.id
-		ORDER BY p.created_at DESC, p.id DESC`
+//
+// %s is one of the queries below, and gives the rows to walk through. The column matches is the condition for a txn.Filter. An
+// abandoned row has no tenant, because the broker only knows the full id, so the id's prefix is compared instead. @visible has the
+// ids of messages that this process knows to be visible although their rows do not say so yet. The result has the columns of find,
+// but leaves out or shortens the long ones, to bound the size of a page.
+const list = `WITH walk AS (
+		SELECT t.id, t.created_at, row_number() OVER (ORDER BY t.created_at DESC, t.id DESC) AS n,
+			(@kind::text IS NULL OR t.kind = @kind) AND (@topic::text IS NULL OR t.topic = @topic)
+			AND (@shard_key::text IS NULL OR t.shard_key = @shard_key) AND (@state::text IS NULL OR t.state = @state)
+			AND (@tenant::text IS NULL OR CASE WHEN t.tenant IS NOT NULL OR NOT t.abandoned THEN coalesce(t.tenant, '') = @tenant
+				WHEN @tenant = '' THEN strpos(t.id, '/') = 0 ELSE starts_with(t.id, @tenant || '/') END)
+			AND (@kinds::text[] IS NULL OR t.kind = ANY (@kinds)) AND (@topics::text[] IS NULL OR t.topic = ANY (@topics))
+			AND (@delivery::text IS NULL OR CASE WHEN t.delivery IN ('pending', 'tracked') AND t.id = ANY (@visible) THEN 'delivered'
+				WHEN t.delivery <> 'tracked' THEN t.delivery
+				WHEN NOT EXISTS (SELECT FROM txsvc.producers p WHERE p.prefix = left(t.uniq_key, 20) AND t.created_at >= p.visible_before
+					AND (t.created_at >= coalesce(p.passed_before, p.visible_before) OR t.created_at = ANY (p.exceptions))) THEN 'delivered'
+				ELSE 'pending' END = @delivery) AS matches
+		FROM (%s) AS t
+		WHERE t.created_at > @after AND t.created_at < @before AND (@id::text IS NULL OR t.created_at <= @at AND (t.created_at, t.id) < (@at, @id))
+		ORDER BY t.created_at DESC, t.id DESC LIMIT @rows)
+	SELECT t.id, coalesce(t.tenant, ''), t.kind, t.state,
+		CASE WHEN t.delivery <> 'tracked' THEN t.delivery
+			WHEN NOT EXISTS (SELECT FROM txsvc.producers p WHERE p.prefix = left(t.uniq_key, 20) AND t.created_at >= p.visible_before
+				AND (t.created_at >= coalesce(p.passed_before, p.visible_before) OR t.created_at = ANY (p.exceptions))) THEN 'delivered'
+			ELSE 'pending' END,
+		CASE WHEN t.delivery = 'tracked' THEN coalesce(
+			(SELECT v.times FROM txsvc.visible v WHERE v.producer = left(t.uniq_key, 20) || '+' AND v.before = t.created_at),
+			(SELECT v.times FROM txsvc.visible v WHERE v.producer = left(t.uniq_key, 20) AND v.before > t.created_at ORDER BY v.before LIMIT 1)) END,
+		t.abandoned, t.shard_key, t.topic, t.tag, NULL::text[], NULL::jsonb, t.broker, t.queue_id, t.selector, t.reason, t.uniq_key, NULL::json, 0,
+		CASE WHEN octet_length(t.rejection::text) <= 4000 THEN t.rejection::jsonb
+			ELSE jsonb_set(t.rejection::jsonb, '{message}', to_jsonb(left(t.rejection->>'message', 1000) || '…')) END,
+		left(coalesce(CASE t.state WHEN 'prepared' THEN (SELECT a.answer FROM txsvc.prepared a WHERE a.id = t.id) ELSE t.last_error END, ''), 1000),
+		t.created_at, t.decided_at, t.delivered_at, t.expires_at, t.ordered, coalesce(t.lease_until = 'infinity', false),
+		coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id),
+		(current_setting('synchronous_standby_names') <> '' AND current_setting('synchronous_commit') NOT IN ('off', 'local')
+			OR pg_current_wal_flush_lsn() < pg_current_wal_insert_lsn()),
+		page.matches, page.last
+	FROM (SELECT id, created_at, matches, n = @rows AS last FROM walk
+		WHERE matches OR n = @rows OR clock_timestamp() > statement_timestamp() + @within::interval
+		LIMIT @limit) AS page
+	JOIN txsvc.transactions t ON t.id = page.id
+	ORDER BY page.created_at DESC, page.id DESC`
 
 const (
-	// walkAll walks through all rows. %s is a condition that has its own index.
-	walkAll = `SELECT t.id, t.created_at, ` + matches + ` AS matches, row_number() OVER (ORDER BY t.created_at DESC, t.id DESC) AS n
-		FROM txsvc.transactions t WHERE ` + within + `%s
-		ORDER BY t.created_at DESC, t.id DESC LIMIT @rows`
+	allRows = `SELECT * FROM txsvc.transactions`
 
-	// walkPending walks through all rows that may be pending. There are usually few.
-	walkPending = `SELECT t.id, t.created_at, ` + matches + ` AS matches, row_number() OVER (ORDER BY t.created_at DESC, t.id DESC) AS n
-		FROM (SELECT ` + filtered + ` FROM txsvc.transactions t WHERE t.delivery = 'pending'
-			UNION ALL SELECT ` + filtered + ` FROM ` + producers.Unsettled + `) AS t WHERE ` + within + `
-		ORDER BY t.created_at DESC, t.id DESC LIMIT @rows`
+	// uncommittedRows have their own index.
+	uncommittedRows = `SELECT * FROM txsvc.transactions WHERE state <> 'committed'`
 
-	// filtered has the columns of a row t that the filter needs.
-	filtered = `t.id, t.kind, t.state, t.delivery, t.shard_key, t.topic, t.uniq_key, t.created_at, t.tenant, t.abandoned`
-
-	within = `t.created_at > @after AND t.created_at < @before
-		AND (@id::text IS NULL OR t.created_at <= @at AND (t.created_at, t.id) < (@at, @id))`
-
-	// uncommitted narrows walkAll to rows that are not committed, which have their own index.
-	uncommitted = ` AND t.state <> 'committed'`
-
-	// matches is the SQL condition for a txn.Filter. An abandoned row has no tenant, because the broker only knows the full id,
-	// so the id's prefix is compared instead. @visible has the ids of messages that this process knows to be visible although
-	// their rows do not say so yet.
-	matches = `((@kind::text IS NULL OR t.kind = @kind) AND (@topic::text IS NULL OR t.topic = @topic)
-		AND (@shard_key::text IS NULL OR t.shard_key = @shard_key) AND (@state::text IS NULL OR t.state = @state)
-		AND (@tenant::text IS NULL OR CASE WHEN t.tenant IS NOT NULL OR NOT t.abandoned THEN coalesce(t.tenant, '') = @tenant
-			WHEN @tenant = '' THEN strpos(t.id, '/') = 0 ELSE starts_with(t.id, @tenant || '/') END)
-		AND (@kinds::text[] IS NULL OR t.kind = ANY (@kinds)) AND (@topics::text[] IS NULL OR t.topic = ANY (@topics))
-		AND (@delivery::text IS NULL OR CASE WHEN t.delivery IN ('pending', '` + producers.Delivery + `') AND t.id = ANY (@visible) THEN 'delivered' ELSE ` + delivery + ` END = @delivery))`
-
-	// shortRejection bounds the size of a page, because the message of a rejection can have any length.
-	shortRejection = `CASE WHEN octet_length(t.rejection::text) <= 4000 THEN t.rejection::jsonb
-			ELSE jsonb_set(t.rejection::jsonb, '{message}', to_jsonb(left(t.rejection->>'message', 1000) || '…')) END`
+	// pendingRows are all rows that may be pending; see countPending. There are usually few.
+	pendingRows = `SELECT t.id, t.kind, t.state, t.delivery, t.shard_key, t.topic, t.uniq_key, t.created_at, t.tenant, t.abandoned
+		FROM txsvc.transactions t WHERE t.delivery = 'pending'
+		UNION ALL
+		SELECT t.* FROM txsvc.producers p, LATERAL (
+			SELECT t.id, t.kind, t.state, t.delivery, t.shard_key, t.topic, t.uniq_key, t.created_at, t.tenant, t.abandoned FROM txsvc.transactions t
+			WHERE t.created_at >= p.visible_before
+				AND (t.created_at >= coalesce(p.passed_before, p.visible_before) OR t.created_at = ANY (p.exceptions))
+				AND t.created_at < p.ceiling AND left(t.uniq_key, 20) = p.prefix AND t.delivery = 'tracked' OFFSET 0) AS t
+		WHERE p.visible_before < p.ceiling`
 
 	// manyPending returns whether there are so many pending rows that a walk through all rows is better.
 	manyPending = `SELECT count(*) > $1 / 2 FROM (SELECT FROM txsvc.transactions WHERE delivery = 'pending' LIMIT $1) AS p`
@@ -116,27 +132,27 @@ func (s *Table) listing(ctx context.Context, f txn.Filter, limit int, after *txn
 	return fmt.Sprintf(list, walk), args, err
 }
 
-// walk returns the cheapest walk for a filter.
+// walk returns the query for the rows that are cheapest to walk through with a filter.
 func (s *Table) walk(ctx context.Context, f txn.Filter) (string, error) {
 	switch {
 	case f.State == txn.StateRolledBack || f.State == txn.StatePrepared || f.Delivery == txn.DeliveryNone:
-		return fmt.Sprintf(walkAll, uncommitted), nil
+		return uncommittedRows, nil
 	case f.Delivery == txn.DeliveryPending:
 		var many bool
 		if err := s.db.Pool().QueryRow(ctx, manyPending, planned, s.walkRows).Scan(&many); err != nil {
 			return "", fmt.Errorf("counting pending deliveries: %w", err)
 		}
 		if !many {
-			return walkPending, nil
+			return pendingRows, nil
 		}
 	}
-	return fmt.Sprintf(walkAll, ""), nil
+	return allRows, nil
 }
 
 // planned makes PostgreSQL plan a query each time, for the present filter.
 const planned = pgx.QueryExecModeCacheDescribe
 
-// filterArgs returns the arguments of matches and within.
+// filterArgs returns the arguments that stand for a filter in a query.
 func filterArgs(f txn.Filter) pgx.NamedArgs {
 	after, before := f.CreatedAfter, f.CreatedBefore
 	if before.IsZero() {

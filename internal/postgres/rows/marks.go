@@ -113,6 +113,19 @@ func (m *Marks) gather(ctx context.Context) {
 	}
 }
 
+// markSettings lets marks commit without waiting for the disk. It also keeps PostgreSQL from reusing a plan that was made
+// while the table was small, and that reads the whole table.
+const markSettings = `SELECT set_config('synchronous_commit', 'off', true), set_config('plan_cache_mode', 'force_custom_plan', true),
+	set_config('enable_seqscan', 'off', true)`
+
+// markDelivered takes ids, times, and the kinds whose rows keep their bodies. No index matches its condition on
+// delivery, so PostgreSQL finds the rows by their ids. Otherwise it might choose the index on pending rows, and read a
+// whole backlog for each statement, if the backlog is newer than the statistics.
+const markDelivered = `UPDATE txsvc.transactions t
+	SET delivery = 'delivered', delivered_at = m.at, body = CASE WHEN t.kind = ANY ($3) THEN t.body END, lease_until = NULL, last_error = NULL
+	FROM unnest($1::text[], $2::timestamptz[]) AS m (id, at)
+	WHERE t.id = m.id AND t.delivery || '' = 'pending'`
+
 func (m *Marks) write(ctx context.Context, ids []string, marks map[string]time.Time) error {
 	ctx, cancel := m.db.Bounded(ctx)
 	defer cancel()

@@ -2,6 +2,7 @@ package rows
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"time"
@@ -9,7 +10,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/txsvc/txsvc/internal/postgres"
-	"github.com/txsvc/txsvc/internal/postgres/history"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
@@ -22,17 +22,10 @@ const (
 	unparkLimit = 1000
 )
 
-// someParked counts up to $1 parked rows.
-const someParked = `SELECT count(*) FROM (SELECT FROM txsvc.transactions t WHERE ` + parked + ` LIMIT $1) AS t`
-
-// unpark is redeliver for up to $1 published messages that an earlier release has parked because they had no queue. It counts them.
-// This release gives its own parked messages another reason, so it tries none of them twice.
-var unpark = `WITH due AS MATERIALIZED (
-		SELECT t.id FROM txsvc.transactions t WHERE ` + parked + ` AND ` + unrouted + ` AND t.last_error LIKE 'the selector chooses no queue: %'
-		ORDER BY t.created_at + interval '0' LIMIT $1 FOR UPDATE SKIP LOCKED), -- the sum keeps PostgreSQL from walking the index on created_at
-	asked AS (
-		UPDATE txsvc.transactions t SET ` + dueAgain + ` WHERE t.id = ANY (ARRAY(SELECT id FROM due)) RETURNING t.id)` +
-	routedAgain + history.Noting("asked", txn.EventRedelivered, "NULL", "'it was parked without a queue, and now waits for one'") + ` SELECT FROM asked`
+// someParked counts up to $1 parked rows. Here and below, the conditions on ordered and outbox let PostgreSQL use the index on due
+// rows.
+const someParked = `SELECT count(*) FROM (SELECT FROM txsvc.transactions t
+	WHERE t.delivery = 'pending' AND t.ordered = ANY ('{f,t}') AND t.outbox = ANY ('{f,t}') AND t.lease_until = 'infinity' LIMIT $1) AS t`
 
 // CountParked returns the number of parked messages, up to ParkedLimit. It reads only their rows.
 func CountParked(ctx context.Context, db *postgres.DB) (n int, err error) {
@@ -43,6 +36,31 @@ func CountParked(ctx context.Context, db *postgres.DB) (n int, err error) {
 	}
 	return n, nil
 }
+
+// unpark is redeliver for up to $1 published messages that an earlier release has parked because they had no queue. It counts them.
+// This release gives its own parked messages another reason, so it tries none of them twice. The sum in ORDER BY keeps PostgreSQL
+// from walking the index on created_at.
+const unpark = `WITH due AS MATERIALIZED (
+		SELECT t.id FROM txsvc.transactions t
+		WHERE t.delivery = 'pending' AND t.ordered = ANY ('{f,t}') AND t.outbox = ANY ('{f,t}') AND t.lease_until = 'infinity'
+			AND (t.kind = 'txsvc.publish' AND t.broker = '') AND t.last_error LIKE 'the selector chooses no queue: %'
+		ORDER BY t.created_at + interval '0' LIMIT $1 FOR UPDATE SKIP LOCKED),
+	asked AS (
+		UPDATE txsvc.transactions t SET lease_until = NULL, last_error = NULL, attempts = 0, body = NULL, parent = NULL, ordered = false, line = NULL
+		WHERE t.id = ANY (ARRAY(SELECT id FROM due)) RETURNING t.id),
+	back AS (
+		INSERT INTO txsvc.published (topic, n, uniq_key, id, reserved, ordered, parent, tenant, shard_key, tag,
+			keys, properties, traceparent, selector_arg, body, created_at)
+		SELECT t.topic, coalesce(t.line, nextval('txsvc.line')), t.uniq_key, t.id, true, t.ordered, t.parent, t.tenant, t.shard_key, nullif(t.tag, ''),
+			t.keys, t.properties, t.traceparent, t.selector_arg, t.body, t.created_at
+		FROM txsvc.transactions t JOIN asked USING (id) WHERE (t.kind = 'txsvc.publish' AND t.broker = '') ORDER BY t.created_at),
+	noted AS (
+		INSERT INTO txsvc.history (transaction_id, event, by, detail)
+		SELECT id, 'redelivered', NULL, 'it was parked without a queue, and now waits for one' FROM asked RETURNING transaction_id),
+	trimmed AS (
+		DELETE FROM txsvc.history h USING noted WHERE h.transaction_id = noted.transaction_id
+			AND h.n <= (SELECT o.n FROM txsvc.history o WHERE o.transaction_id = noted.transaction_id ORDER BY o.n DESC OFFSET 99 LIMIT 1))
+	SELECT FROM asked`
 
 // Unpark lets published messages wait for a queue again that an earlier release has parked because they had none. It repeats that
 // until ctx is done, because replicas of that release may still run.
@@ -60,4 +78,129 @@ func (s *Table) Unpark(ctx context.Context, log *slog.Logger) {
 			pause.For(ctx, unparkEvery)
 		}
 	}
+}
+
+// redeliver makes the parked messages of transaction $1 due, including its further messages. $2 says who asked, for the history.
+// No send of a parked message can be under way, so the row counts as never claimed, and the next lease holder does not search the
+// broker for the message.
+//
+// A published message that never got a queue has no broker. "back" puts it at its old place in txsvc.published, so that a queue is
+// chosen again; "back" still sees the row as it was before "asked" changed it. The row stays, as it does when the publisher chose
+// the id.
+const redeliver = `WITH asked AS (
+		UPDATE txsvc.transactions t SET lease_until = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN clock_timestamp() END,
+			last_error = NULL, attempts = 0,
+			body = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN t.body END,
+			parent = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN t.parent END,
+			ordered = t.ordered AND NOT (t.kind = 'txsvc.publish' AND t.broker = ''),
+			line = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN t.line END
+		WHERE id = ANY (ARRAY(SELECT $1 UNION ALL SELECT f->>'ID' FROM json_array_elements(txsvc.further_of($1)) AS f))
+			AND delivery = 'pending' AND lease_until = 'infinity'
+		RETURNING id),
+	back AS (
+		INSERT INTO txsvc.published (topic, n, uniq_key, id, reserved, ordered, parent, tenant, shard_key, tag,
+			keys, properties, traceparent, selector_arg, body, created_at)
+		SELECT t.topic, coalesce(t.line, nextval('txsvc.line')), t.uniq_key, t.id, true, t.ordered, t.parent, t.tenant, t.shard_key, nullif(t.tag, ''),
+			t.keys, t.properties, t.traceparent, t.selector_arg, t.body, t.created_at
+		FROM txsvc.transactions t JOIN asked USING (id) WHERE (t.kind = 'txsvc.publish' AND t.broker = '') ORDER BY t.created_at),
+	noted AS (
+		INSERT INTO txsvc.history (transaction_id, event, by, detail)
+		SELECT id, 'redelivered', nullif($2, ''), NULL FROM asked RETURNING transaction_id),
+	trimmed AS (
+		DELETE FROM txsvc.history h USING noted WHERE h.transaction_id = noted.transaction_id
+			AND h.n <= (SELECT o.n FROM txsvc.history o WHERE o.transaction_id = noted.transaction_id ORDER BY o.n DESC OFFSET 99 LIMIT 1))
+	SELECT`
+
+// Redeliver makes a parked row due, and returns it; see txn.Store. It does not change other rows, which are tried again
+// anyway.
+func (s *Table) Redeliver(ctx context.Context, id, by string) (*txn.Transaction, error) {
+	ctx, cancel := s.db.Bounded(ctx)
+	defer cancel()
+	if _, err := s.db.Exec(ctx, redeliver, id, by); err != nil {
+		return nil, fmt.Errorf("asking for transaction %s to be delivered: %w", id, err)
+	}
+	t, err := s.Find(ctx, id)
+	if errors.Is(err, txn.ErrNotFound) { // retention has deleted the row since the caller read it, so the message was delivered
+		return nil, txn.Errorf(txn.CodeNotFound, "no transaction has this id")
+	}
+	return t, err
+}
+
+// redeliverMany is redeliver for the oldest parked rows that match a filter. It reads one row beyond the limit to find out
+// whether there are more.
+const redeliverMany = `WITH due AS MATERIALIZED (
+		SELECT t.id, t.created_at FROM txsvc.transactions t
+		WHERE t.delivery = 'pending' AND t.ordered = ANY ('{f,t}') AND t.outbox = ANY ('{f,t}') AND t.lease_until = 'infinity'
+			AND (@kind::text IS NULL OR t.kind = @kind) AND (@kinds::text[] IS NULL OR t.kind = ANY (@kinds))
+			AND (@topic::text IS NULL OR t.topic = @topic) AND (@topics::text[] IS NULL OR t.topic = ANY (@topics))
+			AND (@shard_key::text IS NULL OR t.shard_key = @shard_key) AND (@tenant::text IS NULL OR coalesce(t.tenant, '') = @tenant)
+			AND (@state::text IS NULL OR t.state = @state) AND (@delivery::text IS NULL OR @delivery = 'pending')
+			AND t.created_at > @after AND t.created_at < @before
+		ORDER BY t.created_at, t.id LIMIT @limit + 1 FOR UPDATE SKIP LOCKED),
+	asked AS (
+		UPDATE txsvc.transactions t SET lease_until = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN clock_timestamp() END,
+			last_error = NULL, attempts = 0,
+			body = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN t.body END,
+			parent = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN t.parent END,
+			ordered = t.ordered AND NOT (t.kind = 'txsvc.publish' AND t.broker = ''),
+			line = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN t.line END
+		FROM (SELECT id FROM due ORDER BY created_at, id LIMIT @limit) AS d WHERE t.id = d.id
+		RETURNING t.id, t.created_at, t.topic, t.broker, t.shard_key, t.ordered),
+	back AS (
+		INSERT INTO txsvc.published (topic, n, uniq_key, id, reserved, ordered, parent, tenant, shard_key, tag,
+			keys, properties, traceparent, selector_arg, body, created_at)
+		SELECT t.topic, coalesce(t.line, nextval('txsvc.line')), t.uniq_key, t.id, true, t.ordered, t.parent, t.tenant, t.shard_key, nullif(t.tag, ''),
+			t.keys, t.properties, t.traceparent, t.selector_arg, t.body, t.created_at
+		FROM txsvc.transactions t JOIN asked USING (id) WHERE (t.kind = 'txsvc.publish' AND t.broker = '') ORDER BY t.created_at),
+	noted AS (
+		INSERT INTO txsvc.history (transaction_id, event, by, detail)
+		SELECT id, 'redelivered', nullif(@by, ''), nullif(@reason, '') FROM asked RETURNING transaction_id),
+	trimmed AS (
+		DELETE FROM txsvc.history h USING noted WHERE h.transaction_id = noted.transaction_id
+			AND h.n <= (SELECT o.n FROM txsvc.history o WHERE o.transaction_id = noted.transaction_id ORDER BY o.n DESC OFFSET 99 LIMIT 1))
+	SELECT id, topic, broker, shard_key, ordered, (SELECT count(*) FROM due) > @limit FROM asked ORDER BY created_at, id`
+
+// countParked returns the rows that redeliverMany would make due, without changing them.
+const countParked = `SELECT t.id, t.topic, t.broker, t.shard_key, t.ordered, count(*) OVER () > @limit
+	FROM (SELECT t.id, t.created_at, t.topic, t.broker, t.shard_key, t.ordered FROM txsvc.transactions t
+		WHERE t.delivery = 'pending' AND t.ordered = ANY ('{f,t}') AND t.outbox = ANY ('{f,t}') AND t.lease_until = 'infinity'
+			AND (@kind::text IS NULL OR t.kind = @kind) AND (@kinds::text[] IS NULL OR t.kind = ANY (@kinds))
+			AND (@topic::text IS NULL OR t.topic = @topic) AND (@topics::text[] IS NULL OR t.topic = ANY (@topics))
+			AND (@shard_key::text IS NULL OR t.shard_key = @shard_key) AND (@tenant::text IS NULL OR coalesce(t.tenant, '') = @tenant)
+			AND (@state::text IS NULL OR t.state = @state) AND (@delivery::text IS NULL OR @delivery = 'pending')
+			AND t.created_at > @after AND t.created_at < @before
+		ORDER BY t.created_at, t.id LIMIT @limit + 1) AS t
+	ORDER BY t.created_at, t.id LIMIT @limit`
+
+// RedeliverMany makes the oldest parked rows due; see txn.RecordStore. It skips locked rows, because somebody else is
+// making them due.
+func (s *Table) RedeliverMany(ctx context.Context, r txn.Redelivery) (done txn.Redelivered, waiting []txn.Waiting, err error) {
+	ctx, cancel := s.db.Bounded(ctx)
+	defer cancel()
+	args := filterArgs(r.Filter)
+	args["limit"], args["by"], args["reason"] = r.Limit, r.By, r.Reason
+	text := redeliverMany
+	if r.DryRun {
+		text = countParked
+	}
+	seen := make(map[txn.Waiting]bool)
+	read := func(conn *pgx.Conn) error {
+		rows, err := conn.Query(ctx, text, planned, args)
+		if err != nil {
+			return err
+		}
+		var id string
+		var w txn.Waiting
+		_, err = pgx.ForEachRow(rows, []any{&id, &w.Topic, &w.Broker, &w.ShardKey, &w.Ordered, &done.More}, func() error {
+			if done.IDs = append(done.IDs, id); !seen[w] {
+				seen[w], waiting = true, append(waiting, w)
+			}
+			return nil
+		})
+		return err
+	}
+	if err := s.db.Write(ctx, read); err != nil {
+		return txn.Redelivered{}, nil, fmt.Errorf("asking for parked messages to be delivered: %w", err)
+	}
+	return done, waiting, nil
 }

@@ -157,7 +157,7 @@ func SelectorText(r txn.Route) string {
 	return r.Selector + laneMark + r.Lane
 }
 
-// PreparedArgs returns the arguments of PreparedValues.
+// PreparedArgs returns the first 21 arguments of the statement that writes a prepared row.
 func PreparedArgs(a *txn.Attempt) ([]any, error) {
 	properties, err := propertiesOf(a)
 	if err != nil {

@@ -28,6 +28,13 @@ func New(db *postgres.DB, marks *Marks, producers *producers.Producers) *Table {
 	return &Table{db: db, marks: marks, producers: producers, walkRows: mostWalked, walkFor: longestWalk}
 }
 
+// lastAnswer returns the last answer of a prepared row's participant.
+const lastAnswer = `SELECT coalesce((SELECT answer FROM txsvc.prepared WHERE id = $1), '')`
+
+// parkedAhead returns whether there is a parked row before another one in its line. It takes topic, shard key and id.
+const parkedAhead = `SELECT EXISTS (SELECT FROM txsvc.transactions WHERE topic = $1 AND shard_key = $2 AND ordered AND delivery = 'pending'
+	AND lease_until = 'infinity' AND line < (SELECT line FROM txsvc.transactions WHERE id = $3))`
+
 // Find returns the row with the id, or txn.ErrNotFound. A crash of the database may still undo a new row, so Find waits until the
 // row is durable. If that is not confirmed in time, the row has the state txn.StateUnknown, and no fields that depend on the
 // outcome.
@@ -40,7 +47,7 @@ func (s *Table) Find(ctx context.Context, id string) (*txn.Transaction, error) {
 	}
 	switch {
 	case t.State == txn.StatePrepared:
-		if err := s.db.Pool().QueryRow(ctx, `SELECT coalesce(`+lastAnswer+`, '') FROM (SELECT $1::text AS id) t`, id).Scan(&t.PendingReason); err != nil {
+		if err := s.db.Pool().QueryRow(ctx, lastAnswer, id).Scan(&t.PendingReason); err != nil {
 			return nil, fmt.Errorf("reading what was said of transaction %s: %w", id, err)
 		}
 	case t.Ordered && t.Delivery == txn.DeliveryPending && t.PendingReason == "":
@@ -54,6 +61,27 @@ func (s *Table) Find(ctx context.Context, id string) (*txn.Transaction, error) {
 	}
 	return t, nil
 }
+
+// find reads the columns for scan. Package producers explains how it gets the delivery of a tracked row, and its time. The last
+// column says whether the row may not be durable yet. $2 is the size limit of a result, in bytes. Rows of earlier releases can have
+// larger results. find returns only their size, because reading one would take several times its size in memory.
+const find = `SELECT t.id, coalesce(t.tenant, ''), t.kind, t.state,
+		CASE WHEN t.delivery <> 'tracked' THEN t.delivery
+			WHEN NOT EXISTS (SELECT FROM txsvc.producers p WHERE p.prefix = left(t.uniq_key, 20) AND t.created_at >= p.visible_before
+				AND (t.created_at >= coalesce(p.passed_before, p.visible_before) OR t.created_at = ANY (p.exceptions))) THEN 'delivered'
+			ELSE 'pending' END,
+		CASE WHEN t.delivery = 'tracked' THEN coalesce(
+			(SELECT v.times FROM txsvc.visible v WHERE v.producer = left(t.uniq_key, 20) || '+' AND v.before = t.created_at),
+			(SELECT v.times FROM txsvc.visible v WHERE v.producer = left(t.uniq_key, 20) AND v.before > t.created_at ORDER BY v.before LIMIT 1)) END,
+		t.abandoned, t.shard_key, t.topic, t.tag, keys, properties, t.broker, t.queue_id, t.selector, t.reason, t.uniq_key,
+		CASE WHEN octet_length(result::text) <= $2 THEN result END,
+		CASE WHEN octet_length(result::text) > $2 THEN octet_length(result::text) ELSE 0 END,
+		rejection, coalesce(last_error, ''),
+		t.created_at, t.decided_at, t.delivered_at, t.expires_at, t.ordered, coalesce(t.lease_until = 'infinity', false),
+		coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id),
+		(current_setting('synchronous_standby_names') <> '' AND current_setting('synchronous_commit') NOT IN ('off', 'local')
+			OR pg_current_wal_flush_lsn() < pg_current_wal_insert_lsn())
+	FROM txsvc.transactions t WHERE id = $1`
 
 // read is Find without the extra queries for the pending reason.
 func (s *Table) read(ctx context.Context, id string) (*txn.Transaction, error) {
@@ -75,6 +103,10 @@ func (s *Table) read(ctx context.Context, id string) (*txn.Transaction, error) {
 	}
 	return t, nil
 }
+
+// stillThere returns the ids whose rows still belong to the attempts that began at the given times.
+const stillThere = `SELECT coalesce(array_agg(t.id), '{}') FROM unnest($1::text[], $2::timestamptz[]) AS r (id, began)
+	JOIN txsvc.transactions t ON t.id = r.id AND t.created_at = r.began`
 
 // confirm waits until the rows of read at the indexes in doubtful are durable. A row that it cannot confirm gets an unknown
 // outcome. The proof is that a later write is confirmed. That would also succeed after a crash that lost the rows, so confirm
@@ -115,6 +147,21 @@ func unconfirmed(t *txn.Transaction) *txn.Transaction {
 	}
 }
 
+// refuse stores a rejection, unless another attempt was decided meanwhile. It can replace a fence on its own half message,
+// because nothing was committed, and the new row also prevents a commit for good. rowValues returns the arguments.
+const refuse = `INSERT INTO txsvc.transactions
+		(id, kind, state, delivery, shard_key, topic, tag, keys, properties, traceparent, broker, queue_id, selector, reason, uniq_key,
+		commit_log_offset, queue_offset, body, result, rejection, created_at, decided_at, lease_until, fingerprint, tenant)
+	VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15,
+		$16, $17, $18, $19, $20, $21, clock_timestamp(), clock_timestamp() + $22::interval, $23, $24)
+	ON CONFLICT (id) DO UPDATE
+	SET (id, kind, state, delivery, shard_key, topic, tag, keys, properties, traceparent, broker, queue_id, selector, reason, uniq_key,
+		commit_log_offset, queue_offset, body, result, rejection, created_at, decided_at, lease_until, fingerprint, tenant, abandoned)
+	= ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15,
+		$16, $17, $18, $19, $20, $21, clock_timestamp(), clock_timestamp() + $22::interval, $23, $24, false)
+	WHERE transactions.abandoned
+	RETURNING decided_at`
+
 // Refuse stores a rejection, so that the same id gets the same answer, and returns its row. It returns nil if another
 // attempt with the id was decided meanwhile.
 func (s *Table) Refuse(ctx context.Context, a *txn.Attempt, rejection *txn.Rejection) (*txn.Transaction, error) {
@@ -139,6 +186,28 @@ func (s *Table) Refuse(ctx context.Context, a *txn.Attempt, rejection *txn.Rejec
 	return t, nil
 }
 
+// countPending reads all pending rows, including tracked ones that are not visible yet. OFFSET 0 makes PostgreSQL find those process
+// by process; any other order would read the whole table. Of published messages it reads only the first 10,000 of each topic, and
+// estimates a larger backlog from 400 pages. Reading all of it would slow down requests.
+const countPending = `WITH front AS (
+		SELECT sum(unreserved) AS counted, max(seen) = 10000 AS cut, min(oldest) AS oldest
+		FROM (SELECT name FROM txsvc.topics UNION SELECT topic FROM txsvc.senders) AS t, LATERAL (
+			SELECT count(*) AS seen, count(*) FILTER (WHERE NOT reserved) AS unreserved, min(created_at) AS oldest
+			FROM (SELECT reserved, created_at FROM txsvc.published WHERE topic = t.name ORDER BY n LIMIT 10000) AS p) AS p),
+	sample AS (SELECT 400.0 / greatest(400, pg_relation_size('txsvc.published') / current_setting('block_size')::int) AS share)
+	SELECT count(*) + (SELECT greatest(0, counted, CASE WHEN cut THEN
+				(SELECT count(*) FROM txsvc.published TABLESAMPLE SYSTEM (100 * share) WHERE NOT reserved) / share END)::bigint FROM front, sample),
+		count(*) FILTER (WHERE lease_until = 'infinity'),
+		greatest(extract(epoch FROM clock_timestamp() - least(min(decided_at), (SELECT oldest FROM front))), 0)::float8
+	FROM (SELECT lease_until, decided_at FROM txsvc.transactions WHERE delivery = 'pending'
+		UNION ALL
+		SELECT NULL, t.decided_at FROM txsvc.producers p, LATERAL (
+			SELECT t.decided_at FROM txsvc.transactions t
+			WHERE t.created_at >= p.visible_before
+				AND (t.created_at >= coalesce(p.passed_before, p.visible_before) OR t.created_at = ANY (p.exceptions))
+				AND t.created_at < p.ceiling AND left(t.uniq_key, 20) = p.prefix AND t.delivery = 'tracked' OFFSET 0) AS t
+		WHERE p.visible_before < p.ceiling) AS r`
+
 // Pending counts the committed rows whose messages are not known to be visible. A large backlog of published messages is estimated.
 func (s *Table) Pending(ctx context.Context) (txn.Pending, error) {
 	ctx, cancel := s.db.Bounded(ctx)
@@ -156,52 +225,4 @@ func (s *Table) Pending(ctx context.Context) (txn.Pending, error) {
 	}
 	p.Oldest = time.Duration(oldest * float64(time.Second))
 	return p, nil
-}
-
-// Redeliver makes a parked row due, and returns it; see txn.Store. It does not change other rows, which are tried again
-// anyway.
-func (s *Table) Redeliver(ctx context.Context, id, by string) (*txn.Transaction, error) {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
-	if _, err := s.db.Exec(ctx, redeliver, id, by); err != nil {
-		return nil, fmt.Errorf("asking for transaction %s to be delivered: %w", id, err)
-	}
-	t, err := s.Find(ctx, id)
-	if errors.Is(err, txn.ErrNotFound) { // retention has deleted the row since the caller read it, so the message was delivered
-		return nil, txn.Errorf(txn.CodeNotFound, "no transaction has this id")
-	}
-	return t, err
-}
-
-// RedeliverMany makes the oldest parked rows due; see txn.RecordStore. It skips locked rows, because somebody else is
-// making them due.
-func (s *Table) RedeliverMany(ctx context.Context, r txn.Redelivery) (done txn.Redelivered, waiting []txn.Waiting, err error) {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
-	args := filterArgs(r.Filter)
-	args["limit"], args["by"], args["reason"] = r.Limit, r.By, r.Reason
-	text := redeliverMany
-	if r.DryRun {
-		text = countParked
-	}
-	seen := make(map[txn.Waiting]bool)
-	read := func(conn *pgx.Conn) error {
-		rows, err := conn.Query(ctx, text, planned, args)
-		if err != nil {
-			return err
-		}
-		var id string
-		var w txn.Waiting
-		_, err = pgx.ForEachRow(rows, []any{&id, &w.Topic, &w.Broker, &w.ShardKey, &w.Ordered, &done.More}, func() error {
-			if done.IDs = append(done.IDs, id); !seen[w] {
-				seen[w], waiting = true, append(waiting, w)
-			}
-			return nil
-		})
-		return err
-	}
-	if err := s.db.Write(ctx, read); err != nil {
-		return txn.Redelivered{}, nil, fmt.Errorf("asking for parked messages to be delivered: %w", err)
-	}
-	return done, waiting, nil
 }

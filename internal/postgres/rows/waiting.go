@@ -18,14 +18,15 @@ import (
 // yet, unless the publisher chose their ids. Clients see them as pending transactions.
 
 const (
-	// waitingColumns are the columns of txsvc.published that scanWaiting reads.
-	waitingColumns = `coalesce(p.id, p.uniq_key), coalesce(p.tenant, ''), p.shard_key, p.topic, coalesce(p.tag, ''), p.keys, p.properties, p.uniq_key, p.created_at, p.ordered`
-
 	// findWaiting searches by the message's place (see placeOf), because txsvc.published has no index on ids.
-	findWaiting = `SELECT ` + waitingColumns + ` FROM txsvc.topics t JOIN txsvc.published p ON p.topic = t.name AND p.n = $1
+	findWaiting = `SELECT coalesce(p.id, p.uniq_key), coalesce(p.tenant, ''), p.shard_key, p.topic, coalesce(p.tag, ''),
+			p.keys, p.properties, p.uniq_key, p.created_at, p.ordered
+		FROM txsvc.topics t JOIN txsvc.published p ON p.topic = t.name AND p.n = $1
 		WHERE coalesce(p.id, p.uniq_key) = $2`
 
-	listWaiting = `SELECT ` + waitingColumns + ` FROM txsvc.published p
+	listWaiting = `SELECT coalesce(p.id, p.uniq_key), coalesce(p.tenant, ''), p.shard_key, p.topic, coalesce(p.tag, ''),
+			p.keys, p.properties, p.uniq_key, p.created_at, p.ordered
+		FROM txsvc.published p
 		WHERE NOT p.reserved AND (@topic::text IS NULL OR p.topic = @topic) AND (@shard_key::text IS NULL OR p.shard_key = @shard_key)
 			AND (@tenant::text IS NULL OR coalesce(p.tenant, '') = @tenant) AND (@topics::text[] IS NULL OR p.topic = ANY (@topics))
 			AND p.created_at > @after AND p.created_at < @before

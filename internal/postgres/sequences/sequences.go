@@ -24,35 +24,32 @@ const (
 	raiseWithin = time.Minute
 )
 
-// sequence is one of the service's sequences. highest is a query for the highest number in use, and suspect a cheap one
-// that says whether highest is worth running.
-type sequence struct{ name, suspect, highest string }
-
-// all has every sequence of the schema.
-var all = []sequence{
-	{"txsvc.line", `SELECT true`, `SELECT greatest((SELECT max(line) FROM txsvc.transactions WHERE delivery = 'pending' AND ordered),
-		(SELECT max(n) FROM txsvc.published))`},
-	{"txsvc.audit_id_seq", `SELECT true`, `SELECT max(id) FROM txsvc.audit`},
+// all has every sequence of the schema, with the statement that sets it to a million above the highest number in use if it is
+// behind. The gap is for numbers that other sessions take while the statement runs.
+var all = []struct{ name, raise string }{
+	{"txsvc.line", `SELECT setval('txsvc.line', h.n + 1000000)
+		FROM txsvc.line AS s, LATERAL (SELECT (SELECT greatest(
+			(SELECT max(line) FROM txsvc.transactions WHERE delivery = 'pending' AND ordered), (SELECT max(n) FROM txsvc.published))) AS n) AS h
+		WHERE h.n > s.last_value OR h.n = s.last_value AND NOT s.is_called`},
+	{"txsvc.audit_id_seq", `SELECT setval('txsvc.audit_id_seq', h.n + 1000000)
+		FROM txsvc.audit_id_seq AS s, LATERAL (SELECT (SELECT max(id) FROM txsvc.audit) AS n) AS h
+		WHERE h.n > s.last_value OR h.n = s.last_value AND NOT s.is_called`},
 	// No index of txsvc.history begins with n, so max(n) is slow. If the sequence is behind, almost every row has a higher
 	// number, so a sample of rows shows that.
-	{"txsvc.history_n_seq", `SELECT EXISTS (SELECT FROM (SELECT n FROM txsvc.history LIMIT 10000) AS h WHERE n > s.last_value)`, `SELECT max(n) FROM txsvc.history`},
-	{"txsvc.migrations_core_id_seq", `SELECT true`, `SELECT max(id) FROM txsvc.migrations_core`},
+	{"txsvc.history_n_seq", `SELECT setval('txsvc.history_n_seq', h.n + 1000000)
+		FROM txsvc.history_n_seq AS s, LATERAL (SELECT (SELECT max(n) FROM txsvc.history) AS n
+			WHERE (SELECT EXISTS (SELECT FROM (SELECT n FROM txsvc.history LIMIT 10000) AS h WHERE n > s.last_value))) AS h
+		WHERE h.n > s.last_value OR h.n = s.last_value AND NOT s.is_called`},
+	{"txsvc.migrations_core_id_seq", `SELECT setval('txsvc.migrations_core_id_seq', h.n + 1000000)
+		FROM txsvc.migrations_core_id_seq AS s, LATERAL (SELECT (SELECT max(id) FROM txsvc.migrations_core) AS n) AS h
+		WHERE h.n > s.last_value OR h.n = s.last_value AND NOT s.is_called`},
 }
 
 // noPermission is PostgreSQL's SQLSTATE for a missing privilege.
 const noPermission = "42501"
 
-const (
-	// raisers is an advisory lock, so that one process at a time raises sequences. The number has no meaning.
-	raisers = `SELECT pg_advisory_xact_lock(7041776029514)`
-
-	// raise sets a sequence that is behind to a million above the highest number in use. The gap is for numbers that other
-	// sessions take while the statement runs.
-	raise = `SELECT setval('%[1]s', h.n + 1000000) FROM %[1]s AS s, LATERAL (SELECT (%[3]s) AS n WHERE (%[2]s)) AS h
-		WHERE h.n > s.last_value OR h.n = s.last_value AND NOT s.is_called`
-
-	last = `SELECT last_value FROM txsvc.line`
-)
+// raisers is an advisory lock, so that one process at a time raises sequences. The number has no meaning.
+const raisers = `SELECT pg_advisory_xact_lock(7041776029514)`
 
 // Keeper raises sequences if necessary. Only one goroutine at a time may use it.
 type Keeper struct {
@@ -96,7 +93,7 @@ func (k *Keeper) Look(ctx context.Context) error {
 func (k *Keeper) place(ctx context.Context) (now int64, err error) {
 	ctx, cancel := k.db.Bounded(ctx)
 	defer cancel()
-	if err := k.db.Pool().QueryRow(ctx, last).Scan(&now); err != nil {
+	if err := k.db.Pool().QueryRow(ctx, `SELECT last_value FROM txsvc.line`).Scan(&now); err != nil {
 		return 0, fmt.Errorf("reading the last place in line: %w", err)
 	}
 	return now, nil
@@ -110,7 +107,7 @@ func (k *Keeper) raise(ctx context.Context) error {
 			if _, err := tx.Exec(ctx, raisers); err != nil {
 				return err
 			}
-			tag, err := tx.Exec(ctx, fmt.Sprintf(raise, s.name, s.suspect, s.highest))
+			tag, err := tx.Exec(ctx, s.raise)
 			if err == nil && tag.RowsAffected() > 0 {
 				k.log.WarnContext(ctx, "a sequence was behind the numbers in use, as after a logical replication, and was raised", "sequence", s.name)
 			}

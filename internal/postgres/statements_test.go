@@ -1,0 +1,164 @@
+package postgres_test
+
+import (
+	"cmp"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"io/fs"
+	"maps"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/txsvc/txsvc/test/harness/pgtest"
+)
+
+// built names the declarations that may put SQL together, because its text depends on input. The tests of their packages run it.
+var built = []string{
+	"rows.list",                                                                         // the filter of a list
+	"rows.text", "task.checkOf", "task.within", "task.lastOf", "task.Into", "task.json", // a kind's columns and statements
+	"localtx.takeLineBefore", "localtx.timeoutOf", "localtx.lockTimeout", "localtx.convoyLimits", "rows.putFence", // timeouts
+	"localtx.beginSteps", "residue.inspect", "residue.QueueCommit", "residue.clean", // the settings of a session
+}
+
+// rules are the conditions that several statements repeat. A statement that contains the key has to contain the whole rule, so that
+// the copies cannot drift apart.
+var rules = map[string]string{
+	"p.exceptions": `t.created_at >= p.visible_before
+		AND (t.created_at >= coalesce(p.passed_before, p.visible_before) OR t.created_at = ANY (p.exceptions))`,
+	"INSERT INTO txsvc.history": `DELETE FROM txsvc.history h USING noted WHERE h.transaction_id = noted.transaction_id
+		AND h.n <= (SELECT o.n FROM txsvc.history o WHERE o.transaction_id = noted.transaction_id ORDER BY o.n DESC OFFSET 99 LIMIT 1)`,
+	"pg_current_wal_flush_lsn": `(current_setting('synchronous_standby_names') <> '' AND current_setting('synchronous_commit') NOT IN ('off', 'local')
+		OR pg_current_wal_flush_lsn() < pg_current_wal_insert_lsn())`,
+	"AS unsent": `t.outbox AND t.attempts = 1 OR due.lease_until < t.decided_at + @lease::interval - interval '1 second' AS unsent`,
+}
+
+var (
+	statementStart = regexp.MustCompile(`^\s*(SELECT|WITH|INSERT|UPDATE|DELETE|SET|BEGIN|LOCK|VACUUM|LISTEN|UNLISTEN|NOTIFY|RESET|CLOSE|DISCARD)\s`)
+	sqlWord        = regexp.MustCompile(`\b(SELECT|FROM|WHERE|RETURNING|ORDER BY|VALUES|AND|OR)\s|\(\w+\) AS `)
+	formatVerb     = regexp.MustCompile(`\B%(\[\d\])?[sdvq]`)
+)
+
+// TestStatementsAreWhole finds the SQL in the source of the adapters, and prepares each statement against the migrated schema.
+func TestStatementsAreWhole(t *testing.T) {
+	t.Parallel()
+	conn, err := pgtest.New(t).Side.Acquire(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Release()
+	prepared, used := 0, make(map[string]bool)
+	for _, s := range findSQL(t, ".", "../localtx") {
+		for key, rule := range rules {
+			if strings.Contains(s.text, key) {
+				if used[key] = true; !strings.Contains(oneLine(s.text), oneLine(rule)) {
+					t.Errorf("%s: %s has %q, but not the whole rule %s", s.at, s.owner, key, rule)
+				}
+			}
+		}
+		switch {
+		case slices.Contains(built, s.owner):
+			used[s.owner] = true
+		case s.joined || !statementStart.MatchString(s.text) || formatVerb.MatchString(s.text):
+			t.Errorf("%s: %s has a fragment of SQL, want a whole statement: %.60q", s.at, s.owner, s.text)
+		default:
+			text, _, _ := pgx.NamedArgs{}.RewriteQuery(t.Context(), nil, s.text, nil) // it numbers the named parameters, and cannot fail
+			for statement := range strings.SplitSeq(text, "; ") {
+				if _, err := conn.Conn().PgConn().Prepare(t.Context(), "", statement, nil); err != nil {
+					t.Errorf("%s: preparing %s: %v", s.at, s.owner, err)
+				}
+				prepared++
+			}
+		}
+	}
+	for _, name := range slices.AppendSeq(slices.Clone(built), maps.Keys(rules)) {
+		if !used[name] {
+			t.Errorf("no SQL was found for %q", name)
+		}
+	}
+	t.Logf("prepared %d statements", prepared)
+}
+
+func oneLine(sql string) string { return strings.Join(strings.Fields(sql), " ") }
+
+// foundSQL is a string literal with SQL, or a constant with SQL that is joined to another string.
+type foundSQL struct {
+	at     token.Position
+	owner  string // the package, and the top-level function, constant or variable
+	text   string
+	joined bool // it is an operand of + or +=
+}
+
+// findSQL returns the SQL in the product's files below the folders. It skips package sqltext, which reads the SQL of users.
+func findSQL(t *testing.T, folders ...string) (found []foundSQL) {
+	t.Helper()
+	files, owners, constants := token.NewFileSet(), make(map[ast.Node]string), make(map[string]string)
+	for _, folder := range folders {
+		err := filepath.WalkDir(folder, func(path string, _ fs.DirEntry, err error) error {
+			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") || strings.Contains(path, "sqltext") {
+				return err
+			}
+			file, err := parser.ParseFile(files, path, nil, parser.SkipObjectResolution)
+			ast.Inspect(file, func(n ast.Node) bool {
+				switch n := n.(type) {
+				case *ast.FuncDecl:
+					owners[n] = file.Name.Name + "." + n.Name.Name
+				case *ast.ValueSpec:
+					owners[n] = file.Name.Name + "." + n.Names[0].Name
+					if len(n.Values) > 0 {
+						constants[owners[n]] = sqlOf(n.Values[0])
+					}
+				default:
+					return true
+				}
+				return false
+			})
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	for declaration, owner := range owners {
+		pkg, _, _ := strings.Cut(owner, ".")
+		ast.PreorderStack(declaration, nil, func(n ast.Node, parents []ast.Node) bool {
+			text, joined := sqlOf(n), len(parents) > 0 && joins(parents[len(parents)-1])
+			if e, ok := n.(ast.Expr); ok && joined && text == "" {
+				name := types.ExprString(e)
+				text = cmp.Or(constants[pkg+"."+name], constants[name])
+			}
+			if text != "" {
+				found = append(found, foundSQL{files.Position(n.Pos()), owner, text, joined})
+			}
+			return true
+		})
+	}
+	return found
+}
+
+// sqlOf returns the text of a string literal that looks like SQL, or else "".
+func sqlOf(n ast.Node) string {
+	if literal, ok := n.(*ast.BasicLit); ok && literal.Kind == token.STRING {
+		if text, _ := strconv.Unquote(literal.Value); statementStart.MatchString(text) || sqlWord.MatchString(text) {
+			return text
+		}
+	}
+	return ""
+}
+
+func joins(n ast.Node) bool {
+	switch n := n.(type) {
+	case *ast.BinaryExpr:
+		return n.Op == token.ADD
+	case *ast.AssignStmt:
+		return n.Tok == token.ADD_ASSIGN
+	}
+	return false
+}
