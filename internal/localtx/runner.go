@@ -93,7 +93,7 @@ func (s *Runner) Run(ctx context.Context, a *txn.Attempt) txn.Outcome {
 			return failed(unavailable(e.err, detailNotSerial))
 		}
 		if e.kind == endAgain {
-			pause.For(ctx, rand.N(s.timing.RerunPause<<n))
+			pause.For(ctx, rand.N(pause.Backoff{First: s.timing.RerunPause, Most: pause.Forever}.After(n)))
 		}
 		r, e = s.runOnce(ctx, a, w, replaces)
 	}

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/txsvc/txsvc/internal/postgres/sessions"
@@ -84,42 +83,6 @@ func (db *DB) Write(ctx context.Context, do func(conn *pgx.Conn) error) error {
 		db.EndTransaction(context.WithoutCancel(ctx), conn.Conn())
 	}
 	return err
-}
-
-// Exec calls Write with one statement.
-func (db *DB) Exec(ctx context.Context, sql string, args ...any) (tag pgconn.CommandTag, err error) {
-	err = db.Write(ctx, func(conn *pgx.Conn) error {
-		tag, err = conn.Exec(ctx, sql, args...)
-		return err
-	})
-	return tag, err
-}
-
-// byIndex keeps PostgreSQL from reading the whole table in this transaction, which would take minutes for a large one. Its
-// planner would choose that if the plan was made while the table was small, or for values that it does not know yet.
-const byIndex = `SELECT set_config('plan_cache_mode', 'force_custom_plan', true), set_config('enable_seqscan', 'off', true),
-	set_config('jit', 'off', true)` // before PostgreSQL 18, a sequential scan that remains looks costly enough to compile
-
-// ExecByIndex is like Exec, for a statement that should find its rows by an index.
-func (db *DB) ExecByIndex(ctx context.Context, sql string, args ...any) (tag pgconn.CommandTag, err error) {
-	batch := &pgx.Batch{}
-	batch.Queue(`BEGIN`)
-	batch.Queue(byIndex)
-	batch.Queue(sql, args...).Exec(func(t pgconn.CommandTag) error { tag = t; return nil })
-	batch.Queue(`COMMIT`)
-	err = db.Write(ctx, func(conn *pgx.Conn) error { return conn.SendBatch(ctx, batch).Close() })
-	return tag, err
-}
-
-// ByIndex calls do in a transaction with sequential scans turned off. Unlike Write, it does not check that the standbys have
-// confirmed the commit, so nothing may rely on the changes.
-func (db *DB) ByIndex(ctx context.Context, do func(tx pgx.Tx) error) error {
-	return pgx.BeginFunc(ctx, db.pool, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, byIndex); err != nil {
-			return err
-		}
-		return do(tx)
-	})
 }
 
 // EndTransaction rolls back a failed transaction. If that fails, it closes the connection, and then the server rolls back.

@@ -56,10 +56,10 @@ func (db *DB) Inspect(ctx context.Context) (*Inspection, error) {
 	}
 	i.ClockAhead = now.Sub(asked.Add(time.Since(asked) / 2))
 	rows, err := db.pool.Query(ctx, inspectRights)
-	if err != nil {
-		return nil, fmt.Errorf("reading the role's rights: %w", err)
+	if err == nil {
+		i.Missing, err = pgx.CollectRows(rows, pgx.RowTo[string])
 	}
-	if i.Missing, err = pgx.CollectRows(rows, pgx.RowTo[string]); err != nil {
+	if err != nil {
 		return nil, fmt.Errorf("reading the role's rights: %w", err)
 	}
 	return i, nil

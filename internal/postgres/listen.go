@@ -3,7 +3,7 @@ package postgres
 import (
 	"context"
 	"errors"
-	"fmt"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -11,13 +11,17 @@ import (
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
+const (
+	// listenCheck is how long a LISTEN connection may go without a notification before the service pings it.
+	listenCheck = 30 * time.Second
+	listenRetry = time.Second
+)
+
 // Notify wakes all listening replicas. It uses its own transaction, because a COMMIT with a notification takes a lock on
 // the whole database, and all other notifying transactions would wait for it.
 func (db *DB) Notify(ctx context.Context) error {
-	if _, err := db.pool.Exec(ctx, `NOTIFY txsvc_relay`); err != nil {
-		return fmt.Errorf("notifying other replicas: %w", err)
-	}
-	return nil
+	_, err := db.pool.Exec(ctx, `NOTIFY txsvc_relay`)
+	return Wrap(err, "notifying other replicas")
 }
 
 // errPooled means that LISTEN cannot work, because a connection pooler would give the listening session to another client.
@@ -26,17 +30,18 @@ var errPooled = errors.New("behind a connection pooler")
 // Listen calls woken when a replica has notified, or when a notification may have been missed, until ctx is done. It has
 // its own connection outside the pool.
 func (db *DB) Listen(ctx context.Context, woken func()) {
-	for ctx.Err() == nil {
-		err := db.listen(ctx, woken)
-		if errors.Is(err, errPooled) {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	pause.Loop(ctx, nil, func(ctx context.Context) time.Duration {
+		switch err := db.listen(ctx, woken); {
+		case errors.Is(err, errPooled):
 			db.log.InfoContext(ctx, "the database is behind a connection pooler: statements are not kept prepared, and messages that other replicas leave are found by looking, not by notification")
-			return
-		}
-		if err != nil && ctx.Err() == nil {
+			stop()
+		case ctx.Err() == nil:
 			db.log.DebugContext(ctx, "listening for other replicas; it is tried again", "error", err)
 		}
-		pause.For(ctx, listenRetry)
-	}
+		return listenRetry
+	})
 }
 
 func (db *DB) listen(ctx context.Context, woken func()) error {

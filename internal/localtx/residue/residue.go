@@ -171,13 +171,13 @@ func (s *stored) set(f found) bool {
 
 // Run searches the code in the database at intervals, until ctx is done.
 func (s *Watcher) Run(ctx context.Context) {
-	for ctx.Err() == nil {
+	pause.Loop(ctx, nil, func(ctx context.Context) time.Duration {
 		start := time.Now()
 		if err := s.Look(ctx); err != nil && ctx.Err() == nil {
 			s.log.DebugContext(ctx, "looking at the code in the database; until it succeeds, sessions are reset after each transaction", "error", err)
 		}
-		pause.For(ctx, max(lookEvery, lookShare*time.Since(start)))
-	}
+		return max(lookEvery, lookShare*time.Since(start))
+	})
 }
 
 // Look searches the code in the database once. If it finds new code that can leave residue, it closes all sessions of the pool,

@@ -42,29 +42,8 @@ func New(db *postgres.DB) *Lists { return &Lists{db: db} }
 
 // AcceptedQueues returns the accepted lists of the topics. A topic without one is missing in the result.
 func (s *Lists) AcceptedQueues(ctx context.Context, topics []string) (map[string]txn.AcceptedQueues, error) {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
-	return s.lists(ctx, find, topics)
-}
-
-func (s *Lists) lists(ctx context.Context, query string, args ...any) (map[string]txn.AcceptedQueues, error) {
-	rows, err := s.db.Pool().Query(ctx, query, args...)
-	if err != nil {
-		return nil, fmt.Errorf("reading accepted queues: %w", err)
-	}
-	defer rows.Close()
-	lists := make(map[string]txn.AcceptedQueues)
-	for rows.Next() {
-		topic, list, err := scan(rows)
-		if err != nil {
-			return nil, fmt.Errorf("reading accepted queues: %w", err)
-		}
-		lists[topic] = list
-	}
-	if err := rows.Err(); err != nil {
-		return nil, fmt.Errorf("reading accepted queues: %w", err)
-	}
-	return lists, nil
+	lists, err := postgres.CollectMap(ctx, s.db, scan, find, topics)
+	return lists, postgres.Wrap(err, "reading accepted queues")
 }
 
 // AcceptFirst records the list of a topic that has none. It also records the selector, if it is not empty and none is

@@ -2,10 +2,10 @@ package accepted
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
@@ -30,20 +30,15 @@ const (
 )
 
 // RetiredBrokers returns the brokers that an operator has declared gone for good, sorted.
-func (s *Lists) RetiredBrokers(ctx context.Context) (brokers []string, err error) {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
-	if err := s.db.Pool().QueryRow(ctx, retired).Scan(&brokers); err != nil {
-		return nil, fmt.Errorf("reading the retired brokers: %w", err)
-	}
-	return brokers, nil
+func (s *Lists) RetiredBrokers(ctx context.Context) ([]string, error) {
+	brokers, err := postgres.Value[[]string](ctx, s.db, retired)
+	return brokers, postgres.Wrap(err, "reading the retired brokers")
 }
 
 // Naming returns the accepted lists that contain queues of the broker.
 func (s *Lists) Naming(ctx context.Context, broker string) (map[string]txn.AcceptedQueues, error) {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
-	return s.lists(ctx, naming, broker)
+	lists, err := postgres.CollectMap(ctx, s.db, scan, naming, broker)
+	return lists, postgres.Wrap(err, "reading accepted queues")
 }
 
 // Retire declares the broker gone for good and accepts lists without its queues, in one transaction, so that no replica
@@ -70,23 +65,15 @@ func (s *Lists) Retire(ctx context.Context, r txn.Retirement, lists []txn.Retire
 
 // Restore revokes the retirement of a broker. It returns false if the broker was not retired.
 func (s *Lists) Restore(ctx context.Context, broker string) (bool, error) {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
-	tag, err := s.db.Exec(ctx, restore, broker)
-	if err != nil {
-		return false, fmt.Errorf("restoring broker %s: %w", broker, err)
-	}
-	return tag.RowsAffected() > 0, nil
+	n, err := s.db.Exec(ctx, restore, broker)
+	return n > 0, postgres.Wrap(err, "restoring broker %s", broker)
 }
 
 // WaitingFor counts the messages and transactions that wait for one broker.
 func (s *Lists) WaitingFor(ctx context.Context, broker string) (w txn.Stranded, err error) {
 	ctx, cancel := s.db.Bounded(ctx)
 	defer cancel()
-	err = s.db.Pool().QueryRow(ctx, waitingFor, pgx.QueryExecModeCacheDescribe, pgx.NamedArgs{"broker": broker, "lease": s.db.Timing().Lease()}).
+	err = s.db.Pool().QueryRow(ctx, waitingFor, postgres.Planned, pgx.NamedArgs{"broker": broker, "lease": s.db.Timing().Lease()}).
 		Scan(&w.Messages, &w.MaybeVisible, &w.Prepared)
-	if err != nil {
-		return w, fmt.Errorf("counting what waits for broker %s: %w", broker, err)
-	}
-	return w, nil
+	return w, postgres.Wrap(err, "counting what waits for broker %s", broker)
 }

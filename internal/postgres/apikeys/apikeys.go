@@ -47,11 +47,7 @@ func (t *Table) Keyring() *access.Keyring { return &t.keyring }
 func (t *Table) Failing() bool { return t.failing.Load() }
 
 // Run reads the keys every few seconds, until ctx is done.
-func (t *Table) Run(ctx context.Context) {
-	for pause.For(ctx, readEvery) {
-		t.Read(ctx)
-	}
-}
+func (t *Table) Run(ctx context.Context) { pause.Later(ctx, readEvery, t.Read) }
 
 // Read reloads the keyring from the database. After an error, it keeps the old keys, and reports the error through Failing and
 // the log.
@@ -70,37 +66,26 @@ func (t *Table) Read(ctx context.Context) {
 
 // List returns the keys, oldest first. Errors never contain a hash, even if somebody wrote a wrong row by hand.
 func (t *Table) List(ctx context.Context) ([]access.Key, error) {
-	ctx, cancel := t.db.Bounded(ctx)
-	defer cancel()
-	rows, err := t.db.Pool().Query(ctx, all)
-	if err != nil {
-		return nil, fmt.Errorf("reading API keys: %w", err)
-	}
-	return collect(rows)
+	keys, err := postgres.Collect(ctx, t.db, scanKey, all)
+	return keys, postgres.Wrap(err, "reading API keys")
 }
 
-func collect(rows pgx.Rows) ([]access.Key, error) {
-	keys, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (k access.Key, err error) {
-		var hash string
-		var expires *time.Time
-		if err := row.Scan(&hash, &k.Name, &k.Scopes, &k.Kinds, &k.Topics, &k.Tenant, &k.Created, &expires); err != nil {
-			return k, err
-		}
-		if expires != nil {
-			k.Expires = *expires
-		}
-		if k.Kinds != nil && len(k.Kinds) == 0 || k.Topics != nil && len(k.Topics) == 0 {
-			return k, errors.New("the kinds or topics of a key are an empty list, where null means all")
-		}
-		if k.Hash, err = access.ParseHash(hash); err != nil {
-			return k, fmt.Errorf("the hash of a key %w", err)
-		}
-		return k, k.Check()
-	})
-	if err != nil {
-		return nil, fmt.Errorf("reading API keys: %w", err)
+func scanKey(row pgx.CollectableRow) (k access.Key, err error) {
+	var hash string
+	var expires *time.Time
+	if err := row.Scan(&hash, &k.Name, &k.Scopes, &k.Kinds, &k.Topics, &k.Tenant, &k.Created, &expires); err != nil {
+		return k, err
 	}
-	return keys, nil
+	if expires != nil {
+		k.Expires = *expires
+	}
+	if k.Kinds != nil && len(k.Kinds) == 0 || k.Topics != nil && len(k.Topics) == 0 {
+		return k, errors.New("the kinds or topics of a key are an empty list, where null means all")
+	}
+	if k.Hash, err = access.ParseHash(hash); err != nil {
+		return k, fmt.Errorf("the hash of a key %w", err)
+	}
+	return k, k.Check()
 }
 
 // Change calls change with the present keys and stores the keys that it returns. After an error, nothing is changed.
@@ -117,9 +102,9 @@ func (t *Table) Change(ctx context.Context, change func([]access.Key) ([]access.
 			if err != nil {
 				return err
 			}
-			before, err := collect(rows)
+			before, err := pgx.CollectRows(rows, scanKey)
 			if err != nil {
-				return err
+				return fmt.Errorf("reading API keys: %w", err)
 			}
 			after, err := change(before)
 			if err != nil {

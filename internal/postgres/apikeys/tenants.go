@@ -50,9 +50,7 @@ func (t *Tenants) Ever() (ever, known bool) {
 
 // Run calls Update every few seconds until ctx is done, and once more if tenants are still unrecorded.
 func (t *Tenants) Run(ctx context.Context) {
-	for pause.For(ctx, readEvery) {
-		t.Update(ctx)
-	}
+	pause.Later(ctx, readEvery, t.Update)
 	if t.collect(); len(t.pending) > 0 {
 		t.Update(context.WithoutCancel(ctx))
 	}

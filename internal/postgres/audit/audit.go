@@ -47,15 +47,11 @@ func New(db *postgres.DB, log *slog.Logger) *Records { return &Records{db, log} 
 
 // Begin records an action before it starts, and returns the id of the record. After an error, there may be no record.
 func (r *Records) Begin(ctx context.Context, d access.AuditRecord) (id int64, err error) {
-	ctx, cancel := r.db.Bounded(ctx)
-	defer cancel()
 	var filter *string
 	if d.Filter != nil {
 		filter = new(string(d.Filter))
 	}
-	err = r.db.Write(ctx, func(conn *pgx.Conn) error {
-		return conn.QueryRow(ctx, begin, d.RequestID, d.Principal, d.Tenant, d.Remote, d.Action, d.Target, filter, d.Reason, d.Outcome, d.Status).Scan(&id)
-	})
+	err = r.db.WriteRow(ctx, &id, begin, d.RequestID, d.Principal, d.Tenant, d.Remote, d.Action, d.Target, filter, d.Reason, d.Outcome, d.Status)
 	if err != nil {
 		return 0, fmt.Errorf("recording an action: %w", err)
 	}
@@ -64,60 +60,40 @@ func (r *Records) Begin(ctx context.Context, d access.AuditRecord) (id int64, er
 
 // End records the outcome of the action.
 func (r *Records) End(ctx context.Context, id int64, outcome access.Outcome, status int) error {
-	ctx, cancel := r.db.Bounded(ctx)
-	defer cancel()
-	if _, err := r.db.Exec(ctx, end, id, outcome, status); err != nil {
-		return fmt.Errorf("recording the outcome of an action: %w", err)
-	}
-	return nil
+	_, err := r.db.Exec(ctx, end, id, outcome, status)
+	return postgres.Wrap(err, "recording the outcome of an action")
 }
 
 // List returns up to limit records, newest first. Their ids are smaller than before (0: no bound), and their principals
 // belong to the tenant (empty: to any).
 func (r *Records) List(ctx context.Context, before int64, tenant string, limit int) ([]access.AuditRecord, error) {
-	ctx, cancel := r.db.Bounded(ctx)
-	defer cancel()
-	rows, err := r.db.Pool().Query(ctx, list, before, tenant, limit)
-	if err != nil {
-		return nil, fmt.Errorf("reading audit records: %w", err)
-	}
-	actions, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (d access.AuditRecord, err error) {
+	actions, err := postgres.Collect(ctx, r.db, func(row pgx.CollectableRow) (d access.AuditRecord, err error) {
 		var filter *string
 		err = row.Scan(&d.ID, &d.At, &d.RequestID, &d.Principal, &d.Tenant, &d.Remote, &d.Action, &d.Target, &filter, &d.Reason, &d.Outcome, &d.Status)
 		if filter != nil {
 			d.Filter = []byte(*filter)
 		}
 		return d, err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("reading audit records: %w", err)
-	}
-	return actions, nil
+	}, list, before, tenant, limit)
+	return actions, postgres.Wrap(err, "reading audit records")
 }
 
 // Run deletes records older than age, until ctx is done.
 func (r *Records) Run(ctx context.Context, age time.Duration) {
-	for {
+	pause.Loop(ctx, nil, func(ctx context.Context) time.Duration {
 		deleted, err := r.Forget(ctx, age)
 		if err != nil && ctx.Err() == nil {
 			r.log.WarnContext(ctx, "old audit records cannot be deleted; it is tried again in an hour", "error", err)
 		}
-		if err == nil && deleted == forgetBatch {
-			continue
+		if deleted == forgetBatch {
+			return 0
 		}
-		if !pause.For(ctx, pause.About(forgetEvery)) {
-			return
-		}
-	}
+		return pause.About(forgetEvery)
+	})
 }
 
 // Forget deletes a batch of records older than age, and returns their number.
-func (r *Records) Forget(ctx context.Context, age time.Duration) (deleted int64, err error) {
-	ctx, cancel := r.db.Bounded(ctx)
-	defer cancel()
-	tag, err := r.db.Pool().Exec(ctx, forget, age, forgetBatch)
-	if err != nil {
-		return 0, fmt.Errorf("deleting old audit records: %w", err)
-	}
-	return tag.RowsAffected(), nil
+func (r *Records) Forget(ctx context.Context, age time.Duration) (int64, error) {
+	deleted, err := r.db.ExecUnconfirmed(ctx, forget, age, forgetBatch)
+	return deleted, postgres.Wrap(err, "deleting old audit records")
 }

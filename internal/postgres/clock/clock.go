@@ -15,8 +15,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
@@ -49,29 +47,26 @@ func New(db *postgres.DB, since time.Time, log *slog.Logger) *Watch {
 
 // Run calls Look every two seconds until ctx is done.
 func (w *Watch) Run(ctx context.Context) {
-	for {
+	pause.Loop(ctx, nil, func(ctx context.Context) time.Duration {
 		if err := w.Look(ctx); err != nil && ctx.Err() == nil {
 			w.log.DebugContext(ctx, "looking at the database's clock; it is tried again", "error", err)
 		}
-		if pause.For(ctx, lookEvery); ctx.Err() != nil {
-			return
-		}
-	}
+		return lookEvery
+	})
 }
 
 // Look reads the clock, and corrects times that lie too far in its future.
 func (w *Watch) Look(ctx context.Context) error {
-	bounded, cancel := w.db.Bounded(ctx)
-	defer cancel()
-	asked, now := time.Now(), time.Time{}
-	if err := w.db.Pool().QueryRow(bounded, `SELECT clock_timestamp()`).Scan(&now); err != nil {
+	asked := time.Now()
+	now, err := postgres.Value[time.Time](ctx, w.db, `SELECT clock_timestamp()`)
+	if err != nil {
 		return fmt.Errorf("reading the database's clock: %w", err)
 	}
 	w.Observe(now, asked)
 	for _, r := range repairs(w.db.Timing()) {
 		all := int64(0)
 		for more := true; more; {
-			n, err := w.repair(ctx, r)
+			n, err := w.db.ExecUnconfirmed(ctx, r.sql, append([]any{postgres.Planned}, r.args...)...)
 			if err != nil {
 				return fmt.Errorf("bringing back %s: %w", r.what, err)
 			}
@@ -82,13 +77,6 @@ func (w *Watch) Look(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-func (w *Watch) repair(ctx context.Context, r repair) (int64, error) {
-	ctx, cancel := w.db.Bounded(ctx)
-	defer cancel()
-	tag, err := w.db.Pool().Exec(ctx, r.sql, append([]any{pgx.QueryExecModeCacheDescribe}, r.args...)...)
-	return tag.RowsAffected(), err
 }
 
 // Observe detects whether the database's clock was set. now is a reading of that clock, and asked is when this process sent the

@@ -8,37 +8,30 @@ package history
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/internal/util/writebehind"
 )
 
 const (
 	// noteLimit bounds the events in memory while the database does not answer. Further ones are lost.
 	noteLimit = 10_000
-	noteBatch = 1000 // events per statement
 	// noteEvery is how long an event waits for others, to share their statement.
-	noteEvery  = 100 * time.Millisecond
-	noteRetry  = 500 * time.Millisecond
-	noteFinish = 5 * time.Second // bounds the last write when the process stops
+	noteEvery = 100 * time.Millisecond
 )
 
 // Log writes and reads events. It writes many in one statement. It is safe for concurrent use.
 type Log struct {
-	db   *postgres.DB
-	log  *slog.Logger
-	wake chan struct{}
-
-	writing sync.Mutex // one writer at a time
-	mu      sync.Mutex
-	notes   []noted
+	db     *postgres.DB
+	log    *slog.Logger
+	count  atomic.Uint64
+	buffer *writebehind.Buffer[uint64, noted] // by count, so that events are written in order
 }
 
 type noted struct {
@@ -48,62 +41,30 @@ type noted struct {
 
 // New returns the log of a database.
 func New(db *postgres.DB, log *slog.Logger) *Log {
-	return &Log{db: db, log: log, wake: make(chan struct{}, 1)}
+	l := &Log{db: db, log: log}
+	l.buffer = writebehind.New(writebehind.Options{Limit: noteLimit, Gather: noteEvery}, l.write)
+	return l
 }
 
 // Note adds an event of the transaction with the present time. It returns at once, and the event is written soon. If the
 // process dies before that, the event is lost.
 func (l *Log) Note(id string, e txn.Event) {
 	e.At = time.Now()
-	l.mu.Lock()
-	if len(l.notes) < noteLimit {
-		l.notes = append(l.notes, noted{id, e})
-	}
-	l.mu.Unlock()
-	pause.Wake(l.wake)
+	l.buffer.Put(l.count.Add(1), noted{id, e}, false)
 }
 
 // Write writes events in batches until ctx is done, and then writes the rest.
 func (l *Log) Write(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			final, cancel := context.WithTimeout(context.WithoutCancel(ctx), noteFinish)
-			defer cancel()
-			if err := l.FlushNotes(final); err != nil {
-				l.log.WarnContext(ctx, "writing the history of transactions at the end; some of it is lost", "error", err)
-			}
-			return
-		case <-l.wake:
-		}
-		pause.For(ctx, noteEvery)
-		if err := l.FlushNotes(ctx); err != nil && ctx.Err() == nil {
-			l.log.DebugContext(ctx, "writing the history of transactions; it is tried again", "error", err)
-			pause.For(ctx, noteRetry)
-			pause.Wake(l.wake)
-		}
+	err := l.buffer.Run(ctx, func(err error) {
+		l.log.DebugContext(ctx, "writing the history of transactions; it is tried again", "error", err)
+	})
+	if err != nil {
+		l.log.WarnContext(ctx, "writing the history of transactions at the end; some of it is lost", "error", err)
 	}
 }
 
 // FlushNotes returns when the table has all events that were noted before the call.
-func (l *Log) FlushNotes(ctx context.Context) error {
-	l.writing.Lock()
-	defer l.writing.Unlock()
-	for {
-		l.mu.Lock()
-		batch := l.notes[:min(len(l.notes), noteBatch)]
-		l.mu.Unlock()
-		if len(batch) == 0 {
-			return nil
-		}
-		if err := l.write(ctx, batch); err != nil {
-			return fmt.Errorf("writing the history of transactions: %w", err)
-		}
-		l.mu.Lock()
-		l.notes = l.notes[len(batch):]
-		l.mu.Unlock()
-	}
-}
+func (l *Log) FlushNotes(ctx context.Context) error { return l.buffer.Flush(ctx) }
 
 // note inserts a batch of events. It skips events of transactions without a row, because nothing would ever delete such
 // events. The lock on the row keeps retention from deleting the row meanwhile.
@@ -118,9 +79,7 @@ const note = `WITH noted AS (
 			AND h.n <= (SELECT o.n FROM txsvc.history o WHERE o.transaction_id = noted.transaction_id ORDER BY o.n DESC OFFSET 99 LIMIT 1))
 	SELECT`
 
-func (l *Log) write(ctx context.Context, notes []noted) error {
-	ctx, cancel := l.db.Bounded(ctx)
-	defer cancel()
+func (l *Log) write(ctx context.Context, _ []uint64, notes []noted) error {
 	var ids, events, by, details []string
 	var at []time.Time
 	for _, n := range notes {
@@ -132,7 +91,7 @@ func (l *Log) write(ctx context.Context, notes []noted) error {
 	batch.Queue(`SELECT set_config('synchronous_commit', 'off', true), set_config('plan_cache_mode', 'force_custom_plan', true)`)
 	batch.Queue(note, ids, at, events, by, details)
 	batch.Queue(`COMMIT`)
-	return l.db.Pool().SendBatch(ctx, batch).Close()
+	return postgres.Wrap(l.db.BatchUnconfirmed(ctx, batch), "writing the history of transactions")
 }
 
 const newest = `SELECT at, event, coalesce(by, ''), coalesce(detail, '')
@@ -140,18 +99,9 @@ const newest = `SELECT at, event, coalesce(by, ''), coalesce(detail, '')
 
 // History returns the newest events of a transaction; see txn.RecordStore.
 func (l *Log) History(ctx context.Context, id string) ([]txn.Event, error) {
-	ctx, cancel := l.db.Bounded(ctx)
-	defer cancel()
-	rows, err := l.db.Pool().Query(ctx, newest, id)
-	if err != nil {
-		return nil, fmt.Errorf("reading the history of transaction %s: %w", id, err)
-	}
-	events, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (e txn.Event, err error) {
+	events, err := postgres.Collect(ctx, l.db, func(row pgx.CollectableRow) (e txn.Event, err error) {
 		err = row.Scan(&e.At, &e.Kind, &e.By, &e.Detail)
 		return e, err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("reading the history of transaction %s: %w", id, err)
-	}
-	return events, nil
+	}, newest, id)
+	return events, postgres.Wrap(err, "reading the history of transaction %s", id)
 }

@@ -141,25 +141,12 @@ func (s *Claims) ClaimLines(ctx context.Context, topic string, shardKeys, broker
 	})
 }
 
-// planned makes PostgreSQL plan a query each time. Otherwise it would reuse a plan that was made while the table was small,
-// and that reads the whole table, until the table's statistics are updated.
-const planned = pgx.QueryExecModeCacheDescribe
-
 func (s *Claims) claim(ctx context.Context, query string, args pgx.NamedArgs) ([]txn.Claim, error) {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
 	args["lease"] = s.db.Timing().Lease()
 	start := time.Now()
-	var claims []txn.Claim
 	var now time.Time
-	err := s.db.Write(ctx, func(conn *pgx.Conn) error {
-		rows, err := conn.Query(ctx, query, planned, args)
-		if err != nil {
-			return err
-		}
-		claims, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (txn.Claim, error) { return scanClaim(row, &now) })
-		return err
-	})
+	scan := func(row pgx.CollectableRow) (txn.Claim, error) { return scanClaim(row, &now) }
+	claims, err := postgres.WriteRows(ctx, s.db, scan, query, postgres.Planned, args)
 	if err != nil {
 		return nil, fmt.Errorf("claiming pending deliveries: %w", err)
 	}
@@ -221,24 +208,16 @@ const dueLines = `WITH RECURSIVE heads AS (
 // DueLines looks at up to limit lines of the topic, ordered by shard key and starting after the given one. It returns the
 // lines whose head can be claimed, and the last shard key that it looked at, or "" after the last line.
 func (s *Claims) DueLines(ctx context.Context, topic, after string, brokers []string, limit int) (due []string, last string, err error) {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
-	rows, err := s.db.Pool().Query(ctx, dueLines, planned,
-		pgx.NamedArgs{"topic": topic, "after": after, "limit": limit, "brokers": brokers})
-	if err != nil {
-		return nil, "", fmt.Errorf("looking for lines: %w", err)
-	}
-	seen, isDue := 0, false
-	_, err = pgx.ForEachRow(rows, []any{&last, &isDue}, func() error {
-		if seen++; isDue {
+	heads, err := postgres.Collect(ctx, s.db, func(row pgx.CollectableRow) (isDue bool, err error) {
+		if err = row.Scan(&last, &isDue); isDue {
 			due = append(due, last)
 		}
-		return nil
-	})
+		return isDue, err
+	}, dueLines, postgres.Planned, pgx.NamedArgs{"topic": topic, "after": after, "limit": limit, "brokers": brokers})
 	if err != nil {
 		return nil, "", fmt.Errorf("looking for lines: %w", err)
 	}
-	if seen < limit {
+	if len(heads) < limit {
 		last = ""
 	}
 	return due, last, nil
@@ -263,15 +242,6 @@ const groups = `WITH RECURSIVE pairs AS (
 // Groups returns the groups that have pending rows: a topic for rows in lines, and a broker and topic for other rows without a
 // half message.
 func (s *Claims) Groups(ctx context.Context) ([]txn.Group, error) {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
-	rows, err := s.db.Pool().Query(ctx, groups, planned)
-	if err != nil {
-		return nil, fmt.Errorf("looking for pending groups: %w", err)
-	}
-	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[txn.Group])
-	if err != nil {
-		return nil, fmt.Errorf("looking for pending groups: %w", err)
-	}
-	return found, nil
+	found, err := postgres.Collect(ctx, s.db, pgx.RowToStructByPos[txn.Group], groups, postgres.Planned)
+	return found, postgres.Wrap(err, "looking for pending groups")
 }

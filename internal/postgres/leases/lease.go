@@ -31,18 +31,16 @@ const renew = `UPDATE txsvc.transactions SET delivery = 'pending', lease_until =
 
 // Renew extends a lease that has not ended yet; see txn.Store.
 func (s *Leases) Renew(ctx context.Context, lease txn.Lease) (txn.Lease, bool, error) {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
 	start := time.Now()
-	tag, err := s.db.Exec(ctx, renew, lease.ID, lease.Epoch, s.db.Timing().Lease())
+	n, err := s.db.Exec(ctx, renew, lease.ID, lease.Epoch, s.db.Timing().Lease())
 	if err != nil {
 		return lease, false, fmt.Errorf("renewing the lease on transaction %s: %w", lease.ID, err)
 	}
-	if tag.RowsAffected() == 1 { // only a successful renewal has made the row explicit
+	if n == 1 { // only a successful renewal has made the row explicit
 		s.tracked.HandOverRow(lease.ID)
 	}
 	lease.WriteBefore = start.Add(s.db.Timing().WriteWithin)
-	return lease, tag.RowsAffected() == 1, nil
+	return lease, n == 1, nil
 }
 
 // over hands over the tracked rows among ids. Callers use it after they have tried to end the leases, even if that failed.
@@ -65,14 +63,9 @@ const deferRow = `UPDATE txsvc.transactions
 // Defer gives a lease back, and keeps everybody from claiming the row during the pause. The holder must have sent nothing
 // that the broker could still execute.
 func (s *Leases) Defer(ctx context.Context, lease txn.Lease, pause time.Duration, reason string) error {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
 	_, err := s.db.Exec(ctx, deferRow, lease.ID, lease.Epoch, pause, reason)
 	s.over(lease.ID)
-	if err != nil {
-		return fmt.Errorf("deferring transaction %s: %w", lease.ID, err)
-	}
-	return nil
+	return postgres.Wrap(err, "deferring transaction %s", lease.ID)
 }
 
 // giveBack is deferRow for many rows. It also takes the claim out of attempts, because nothing was sent. Appending an empty
@@ -85,18 +78,13 @@ const giveBack = `UPDATE txsvc.transactions t
 
 // GiveBack is like Defer, for leases under which nothing was sent. The next holder may rely on that.
 func (s *Leases) GiveBack(ctx context.Context, leases []txn.Lease, pause time.Duration, reason string) error {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
 	ids, epochs := make([]string, len(leases)), make([]int64, len(leases))
 	for i, lease := range leases {
 		ids[i], epochs[i] = lease.ID, lease.Epoch
 	}
-	_, err := s.db.Exec(ctx, giveBack, planned, ids, epochs, pause, reason)
+	_, err := s.db.Exec(ctx, giveBack, postgres.Planned, ids, epochs, pause, reason)
 	s.over(ids...)
-	if err != nil {
-		return fmt.Errorf("giving %d leases back: %w", len(leases), err)
-	}
-	return nil
+	return postgres.Wrap(err, "giving %d leases back", len(leases))
 }
 
 const park = `WITH parked AS (
@@ -113,14 +101,9 @@ const park = `WITH parked AS (
 // Park gives a lease back, and keeps everybody from claiming the row until an operator asks for it. The holder must have sent
 // nothing that the broker could still execute.
 func (s *Leases) Park(ctx context.Context, lease txn.Lease, reason string) error {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
 	_, err := s.db.Exec(ctx, park, lease.ID, lease.Epoch, reason)
 	s.over(lease.ID)
-	if err != nil {
-		return fmt.Errorf("parking transaction %s: %w", lease.ID, err)
-	}
-	return nil
+	return postgres.Wrap(err, "parking transaction %s", lease.ID)
 }
 
 // reroute finds its rows by their ids, like giveBack.
@@ -143,8 +126,6 @@ const reroute = `WITH rerouted AS (
 // message. It returns the ids of the rows whose leases were not lost. The holder must have sent nothing that the broker could still
 // execute.
 func (s *Leases) Reroute(ctx context.Context, moves []txn.Move) (map[string]bool, error) {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
 	var ids, brokers, selectors, reasons, uniqKeys, whys []string
 	var epochs []int64
 	var queues []int
@@ -153,22 +134,17 @@ func (s *Leases) Reroute(ctx context.Context, moves []txn.Move) (map[string]bool
 		brokers, queues = append(brokers, m.To.Queue.Broker), append(queues, m.To.Queue.ID)
 		selectors, reasons = append(selectors, rows.SelectorText(m.To)), append(reasons, m.To.Reason)
 	}
-	moved := make(map[string]bool)
-	err := s.db.Write(ctx, func(conn *pgx.Conn) error {
-		found, err := conn.Query(ctx, reroute, planned, pgx.NamedArgs{
-			"ids": ids, "epochs": epochs, "brokers": brokers, "queue_ids": queues, "selectors": selectors, "reasons": reasons, "uniq_keys": uniqKeys,
-			"whys": whys, "no_half": txn.NoHalf,
-		})
-		if err != nil {
-			return err
-		}
-		var id string
-		_, err = pgx.ForEachRow(found, []any{&id}, func() error { moved[id] = true; return nil })
-		return err
+	found, err := postgres.WriteRows(ctx, s.db, pgx.RowTo[string], reroute, postgres.Planned, pgx.NamedArgs{
+		"ids": ids, "epochs": epochs, "brokers": brokers, "queue_ids": queues, "selectors": selectors, "reasons": reasons, "uniq_keys": uniqKeys,
+		"whys": whys, "no_half": txn.NoHalf,
 	})
 	s.over(ids...)
 	if err != nil {
 		return nil, fmt.Errorf("giving %d transactions other queues: %w", len(moves), err)
+	}
+	moved := make(map[string]bool)
+	for _, id := range found {
+		moved[id] = true
 	}
 	return moved, nil
 }
@@ -190,32 +166,19 @@ const reopen = `WITH reopened AS (
 
 // Reopen makes the delivered row of the message pending again; see delivery.Store.
 func (s *Leases) Reopen(ctx context.Context, m txn.Message, reason string) error {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
 	_, err := s.db.Exec(ctx, reopen, pgx.NamedArgs{"id": m.TxID, "uniq_key": m.UniqKey, "body": m.Body, "reason": reason, "lease": s.db.Timing().Lease()})
-	if err != nil {
-		return fmt.Errorf("making transaction %s pending again: %w", m.TxID, err)
-	}
-	return nil
+	return postgres.Wrap(err, "making transaction %s pending again", m.TxID)
 }
 
 const waiting = `SELECT broker, count(*) FROM txsvc.transactions WHERE delivery = 'pending' AND lease_until < 'infinity' GROUP BY broker`
 
 // Waiting counts the committed messages that wait for each broker, except parked ones.
 func (s *Leases) Waiting(ctx context.Context) (map[string]int64, error) {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
-	found, err := s.db.Pool().Query(ctx, waiting)
-	if err != nil {
-		return nil, fmt.Errorf("counting what waits for brokers: %w", err)
-	}
-	counts := make(map[string]int64)
-	var broker string
-	var n int64
-	if _, err := pgx.ForEachRow(found, []any{&broker, &n}, func() error { counts[broker] = n; return nil }); err != nil {
-		return nil, fmt.Errorf("counting what waits for brokers: %w", err)
-	}
-	return counts, nil
+	counts, err := postgres.CollectMap(ctx, s.db, func(row pgx.Row) (broker string, n int64, err error) {
+		err = row.Scan(&broker, &n)
+		return broker, n, err
+	}, waiting)
+	return counts, postgres.Wrap(err, "counting what waits for brokers")
 }
 
 // noteWaiting sets the pending reason of a broker's rows. It skips parked rows, and rows that another session has locked.
@@ -225,14 +188,9 @@ const noteWaiting = `UPDATE txsvc.transactions SET last_error = $2 WHERE id IN (
 
 // NoteWaiting sets the pending reason of up to limit rows that wait for the broker and do not have this reason yet.
 func (s *Leases) NoteWaiting(ctx context.Context, broker, reason string, limit int) error {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
-	err := s.db.ByIndex(ctx, func(tx pgx.Tx) error {
+	err := s.db.ByIndex(ctx, func(ctx context.Context, tx pgx.Tx) error {
 		_, err := tx.Exec(ctx, noteWaiting, broker, reason, limit)
 		return err
 	})
-	if err != nil {
-		return fmt.Errorf("noting why rows of broker %s wait: %w", broker, err)
-	}
-	return nil
+	return postgres.Wrap(err, "noting why rows of broker %s wait", broker)
 }

@@ -1,7 +1,6 @@
 package prepared
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -66,7 +65,7 @@ func (s *Decisions) Prepare(ctx context.Context, a *txn.Attempt) txn.Outcome {
 	args = append(args, external.ExpiresAfter, first, holds)
 	t := rows.Of(a, txn.StatePrepared, time.Time{})
 	for giveUp := time.Now().Add(s.db.Timing().KeyWithin); ; {
-		err = s.write(ctx, args, &t.ExpiresAt)
+		err = s.db.WriteRow(ctx, &t.ExpiresAt, prepare, args...)
 		if !keyHeld(err) || !s.awaitKey(ctx, *holds, giveUp) {
 			break
 		}
@@ -95,17 +94,14 @@ func keyHeld(err error) bool {
 	return ok && e.Code == "23505" && e.ConstraintName == "prepared_holds"
 }
 
-// The pauses between two checks of a held key. Most participants commit within milliseconds.
-const (
-	firstKeyLook = 10 * time.Millisecond
-	lastKeyLook  = 160 * time.Millisecond
-)
+// keyLooks are the pauses between two checks of a held key. Most participants commit within milliseconds.
+var keyLooks = pause.Backoff{First: 10 * time.Millisecond, Most: 160 * time.Millisecond}
 
 // awaitKey polls until no prepared transaction holds the shard key. It returns false if the key is not free by giveUp, or on an
 // error.
 func (s *Decisions) awaitKey(ctx context.Context, key int64, giveUp time.Time) bool {
-	for look := firstKeyLook; time.Now().Add(look).Before(giveUp); look = min(2*look, lastKeyLook) {
-		if !pause.For(ctx, look) {
+	for n := 0; time.Now().Add(keyLooks.After(n)).Before(giveUp); n++ {
+		if !pause.For(ctx, keyLooks.After(n)) {
 			return false
 		}
 		held := true
@@ -114,12 +110,6 @@ func (s *Decisions) awaitKey(ctx context.Context, key int64, giveUp time.Time) b
 		}
 	}
 	return false
-}
-
-func (s *Decisions) write(ctx context.Context, args []any, expires *time.Time) error {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
-	return s.db.Write(ctx, func(conn *pgx.Conn) error { return conn.QueryRow(ctx, prepare, args...).Scan(expires) })
 }
 
 // isRefused reports whether the statement certainly wrote nothing: it was not sent, or the server has answered with an
@@ -171,22 +161,11 @@ const find = `SELECT t.id, coalesce(t.tenant, ''), t.kind, t.topic, t.shard_key,
 
 // FindPrepared returns the prepared rows among the ids; see txn.Store.
 func (s *Decisions) FindPrepared(ctx context.Context, ids []string) (map[string]txn.Prepared, error) {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
-	found, err := s.db.Pool().Query(ctx, find, ids)
-	if err != nil {
-		return nil, fmt.Errorf("looking for prepared transactions: %w", err)
-	}
-	prepared := make(map[string]txn.Prepared, len(ids))
-	var p txn.Prepared
-	_, err = pgx.ForEachRow(found, []any{&p.ID, &p.Tenant, &p.Kind, &p.Topic, &p.ShardKey, &p.Ordered, &p.PreparedAt}, func() error {
-		prepared[p.ID] = p
-		return nil
-	})
-	if err != nil {
-		return nil, fmt.Errorf("looking for prepared transactions: %w", err)
-	}
-	return prepared, nil
+	found, err := postgres.CollectMap(ctx, s.db, func(row pgx.Row) (_ string, p txn.Prepared, err error) {
+		err = row.Scan(&p.ID, &p.Tenant, &p.Kind, &p.Topic, &p.ShardKey, &p.Ordered, &p.PreparedAt)
+		return p.ID, p, err
+	}, find, ids)
+	return found, postgres.Wrap(err, "looking for prepared transactions")
 }
 
 // decide locks the rows in the order of their ids, so that two of these statements cannot deadlock, and decides the ones
@@ -221,39 +200,21 @@ func (s *Decisions) TakeDecisions(ctx context.Context, choices []txn.Choice) (de
 	if len(choices) == 0 {
 		return nil, nil
 	}
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
-	args := s.arguments(choices)
 	batch := &pgx.Batch{}
 	locks := lines(choices)
 	if len(locks) > 0 {
 		batch.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`) // decide must see changes committed during the wait for the locks
 		batch.Queue(rows.TakeLines, locks)
 	}
-	before := batch.Len()
-	batch.Queue(decide, args...)
+	batch.Queue(decide, s.arguments(choices)...).Query(func(found pgx.Rows) (err error) {
+		decided, err = pgx.CollectRows(found, scanDecided)
+		return err
+	})
 	if len(locks) > 0 {
 		batch.Queue(`COMMIT`)
 	}
 	writeBefore := time.Now().Add(s.db.Timing().WriteWithin)
-	err = s.db.Write(ctx, func(conn *pgx.Conn) error {
-		results := conn.SendBatch(ctx, batch)
-		for range before {
-			if _, err := results.Exec(); err != nil {
-				_ = results.Close()
-				return err
-			}
-		}
-		found, err := results.Query()
-		if err == nil {
-			decided, err = pgx.CollectRows(found, scanDecided)
-		}
-		if len(locks) > 0 && err == nil {
-			_, err = results.Exec()
-		}
-		return cmp.Or(err, results.Close())
-	})
-	if err != nil {
+	if err := s.db.WriteBatch(ctx, batch); err != nil {
 		return nil, fmt.Errorf("deciding %d prepared transactions: %w", len(choices), err)
 	}
 	for i := range decided {
@@ -338,20 +299,11 @@ func (s *Decisions) ClaimOthers(ctx context.Context, kinds []string, limit int) 
 }
 
 func (s *Decisions) claim(ctx context.Context, query string, args ...any) ([]txn.Prepared, error) {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
-	found, err := s.db.Pool().Query(ctx, query, args...)
-	if err != nil {
-		return nil, fmt.Errorf("claiming prepared transactions: %w", err)
-	}
-	claimed, err := pgx.CollectRows(found, func(row pgx.CollectableRow) (p txn.Prepared, err error) {
+	claimed, err := postgres.Collect(ctx, s.db, func(row pgx.CollectableRow) (p txn.Prepared, err error) {
 		err = row.Scan(&p.ID, &p.Tenant, &p.Kind, &p.Topic, &p.ShardKey, &p.Ordered, &p.PreparedAt, &p.Asked, &p.Expired)
 		return p, err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("claiming prepared transactions: %w", err)
-	}
-	return claimed, nil
+	}, query, args...)
+	return claimed, postgres.Wrap(err, "claiming prepared transactions")
 }
 
 // postpone makes a row due again after $2, or at its expiry if that is earlier. $4 says whether the participant was asked; if
@@ -371,12 +323,8 @@ const postpone = `WITH postponed AS (
 // PostponePrepared stores the participant's answer, and makes the transaction due again after the pause, or at its expiry if that
 // is earlier; see participants.Rows.
 func (s *Decisions) PostponePrepared(ctx context.Context, id string, pause time.Duration, answer string, asked bool) error {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
-	if _, err := s.db.Pool().Exec(ctx, postpone, id, pause, answer, asked); err != nil {
-		return fmt.Errorf("postponing the prepared transaction %s: %w", id, err)
-	}
-	return nil
+	_, err := s.db.ExecUnconfirmed(ctx, postpone, id, pause, answer, asked)
+	return postgres.Wrap(err, "postponing the prepared transaction %s", id)
 }
 
 // askSoon makes a row due if its participant was last asked more than $2 ago. It does not bring the first question forward,
@@ -386,12 +334,8 @@ const askSoon = `UPDATE txsvc.prepared SET due_at = clock_timestamp()
 
 // AskSoon makes a prepared transaction due now, unless its participant was never asked, or was asked within Timing.AskGap.
 func (s *Decisions) AskSoon(ctx context.Context, id string) error {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
-	if _, err := s.db.Pool().Exec(ctx, askSoon, id, s.db.Timing().AskGap); err != nil {
-		return fmt.Errorf("asking about the prepared transaction %s: %w", id, err)
-	}
-	return nil
+	_, err := s.db.ExecUnconfirmed(ctx, askSoon, id, s.db.Timing().AskGap)
+	return postgres.Wrap(err, "asking about the prepared transaction %s", id)
 }
 
 const count = `SELECT kind, count(*), count(*) FILTER (WHERE expires_at < clock_timestamp() + least($1::interval, (expires_at - prepared_at) / 5)),
@@ -400,15 +344,6 @@ const count = `SELECT kind, count(*), count(*) FILTER (WHERE expires_at < clock_
 
 // CountPrepared counts the prepared transactions of each kind that has any; see participants.Rows.
 func (s *Decisions) CountPrepared(ctx context.Context, soon time.Duration) ([]txn.PreparedCount, error) {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
-	found, err := s.db.Pool().Query(ctx, count, soon)
-	if err != nil {
-		return nil, fmt.Errorf("counting prepared transactions: %w", err)
-	}
-	counts, err := pgx.CollectRows(found, pgx.RowToStructByPos[txn.PreparedCount])
-	if err != nil {
-		return nil, fmt.Errorf("counting prepared transactions: %w", err)
-	}
-	return counts, nil
+	counts, err := postgres.Collect(ctx, s.db, pgx.RowToStructByPos[txn.PreparedCount], count, soon)
+	return counts, postgres.Wrap(err, "counting prepared transactions")
 }

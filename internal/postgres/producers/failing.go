@@ -4,6 +4,8 @@ import (
 	"context"
 	"log/slog"
 	"time"
+
+	"golang.org/x/time/rate"
 )
 
 const (
@@ -14,10 +16,10 @@ const (
 
 // failing logs when writes of the watermark have failed for failingFor, and when they succeed again.
 type failing struct {
-	log    *slog.Logger
-	since  time.Time // the first failure after the last success; zero: the last flush succeeded
-	warned time.Time // the last warning
-	told   bool      // there was a warning about the present failures
+	log      *slog.Logger
+	since    time.Time // the first failure after the last success; zero: the last flush succeeded
+	warnings rate.Sometimes
+	told     bool // there was a warning about the present failures
 }
 
 // note records the result of a flush, and logs a warning or the recovery if one is due.
@@ -33,11 +35,12 @@ func (f *failing) note(ctx context.Context, err error) {
 	if f.since.IsZero() {
 		f.since = now
 	}
-	if now.Sub(f.since) < failingFor || f.told || now.Sub(f.warned) < warnEvery {
-		f.log.DebugContext(ctx, "writing the watermark; it is tried again, and rows are not tracked meanwhile", "error", err)
-		return
+	f.log.DebugContext(ctx, "writing the watermark; it is tried again, and rows are not tracked meanwhile", "error", err)
+	if now.Sub(f.since) >= failingFor && !f.told {
+		f.warnings.Do(func() {
+			f.told = true
+			f.log.WarnContext(ctx, "the watermark cannot be written, and is tried again all the time; meanwhile rows are not tracked, and other processes call messages of this one pending that are visible",
+				"since", f.since, "error", err)
+		})
 	}
-	f.warned, f.told = now, true
-	f.log.WarnContext(ctx, "the watermark cannot be written, and is tried again all the time; meanwhile rows are not tracked, and other processes call messages of this one pending that are visible",
-		"since", f.since, "error", err)
 }

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/pause"
@@ -113,17 +115,10 @@ func (s *Producers) Register(ctx context.Context, prefix string) error {
 
 // KeepTrack writes watermarks until ctx is done, and then a last one.
 func (s *Producers) KeepTrack(ctx context.Context) {
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	failing := failing{log: s.log}
-	for {
-		select {
-		case <-ctx.Done():
-			s.finish(context.WithoutCancel(ctx))
-			return
-		case <-timer.C:
-		case <-s.wake:
-			pause.For(ctx, flushEvery)
+	failing := failing{log: s.log, warnings: rate.Sometimes{Interval: warnEvery}}
+	pause.Loop(ctx, s.wake, func(ctx context.Context) time.Duration {
+		if !pause.For(ctx, flushEvery) {
+			return 0
 		}
 		err, next := s.Flush(ctx), idleEvery
 		switch {
@@ -135,8 +130,9 @@ func (s *Producers) KeepTrack(ctx context.Context) {
 		if ctx.Err() == nil {
 			failing.note(ctx, err)
 		}
-		timer.Reset(next)
-	}
+		return next - flushEvery
+	})
+	s.finish(context.WithoutCancel(ctx))
 }
 
 // Flush writes the watermark, and hands over the rows that need it.

@@ -47,8 +47,6 @@ const logLate = `INSERT INTO txsvc.visible (producer, before, times) SELECT $1 |
 
 // Write implements Database.
 func (t table) Write(ctx context.Context, prefix string, w Watermark) (tracks bool, err error) {
-	ctx, cancel := t.db.Bounded(ctx)
-	defer cancel()
 	batch := &pgx.Batch{}
 	batch.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`) // at higher levels, concurrent flushes would have serialization failures
 	if !w.Durable {
@@ -85,7 +83,7 @@ func (t table) Write(ctx context.Context, prefix string, w Watermark) (tracks bo
 		}
 		return nil
 	})
-	if err := t.db.Write(ctx, func(conn *pgx.Conn) error { return conn.SendBatch(ctx, batch).Close() }); err != nil {
+	if err := t.db.WriteBatch(ctx, batch); err != nil {
 		return false, fmt.Errorf("writing a watermark: %w", err)
 	}
 	if lost {
@@ -96,10 +94,7 @@ func (t table) Write(ctx context.Context, prefix string, w Watermark) (tracks bo
 
 // Last implements Database.
 func (t table) Last(ctx context.Context, prefix string) (at time.Time, err error) {
-	ctx, cancel := t.db.Bounded(ctx)
-	defer cancel()
-	var visibleBefore *time.Time
-	err = t.db.Pool().QueryRow(ctx, `SELECT visible_before FROM txsvc.producers WHERE prefix = $1`, prefix).Scan(&visibleBefore)
+	visibleBefore, err := postgres.Value[*time.Time](ctx, t.db, `SELECT visible_before FROM txsvc.producers WHERE prefix = $1`, prefix)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows), err == nil && visibleBefore == nil:
 		return time.Time{}, nil
@@ -116,13 +111,8 @@ const handOverSince = `UPDATE txsvc.transactions SET delivery = 'pending', attem
 
 // HandOverSince implements Database.
 func (t table) HandOverSince(ctx context.Context, prefix string, from, to time.Time) (int64, error) {
-	ctx, cancel := t.db.Bounded(ctx)
-	defer cancel()
-	tag, err := t.db.ExecByIndex(ctx, handOverSince, prefix, t.db.Timing().Lease(), from, to)
-	if err != nil {
-		return 0, fmt.Errorf("handing over the rows since the last watermark: %w", err)
-	}
-	return tag.RowsAffected(), nil
+	n, err := t.db.ExecByIndex(ctx, handOverSince, prefix, t.db.Timing().Lease(), from, to)
+	return n, postgres.Wrap(err, "handing over the rows since the last watermark")
 }
 
 // forget keeps processes whose rows still have to be adopted, because without the process these rows would count as visible.
@@ -133,25 +123,17 @@ const forget = `DELETE FROM txsvc.producers p WHERE seen_at < clock_timestamp() 
 
 // Forget implements Database.
 func (t table) Forget(ctx context.Context, prefix string) error {
-	ctx, cancel := t.db.Bounded(ctx)
-	defer cancel()
-	if _, err := t.db.Pool().Exec(ctx, forget, prefix, known); err != nil {
-		return fmt.Errorf("forgetting processes that are gone: %w", err)
-	}
-	return nil
+	_, err := t.db.ExecUnconfirmed(ctx, forget, prefix, known)
+	return postgres.Wrap(err, "forgetting processes that are gone")
 }
 
 const ownHalf = `SELECT EXISTS (SELECT FROM txsvc.producers WHERE prefix = $1)
 	OR EXISTS (SELECT FROM txsvc.transactions WHERE id = $2 AND (uniq_key = $3 OR $3 = ANY (fenced)))`
 
 // OwnHalf implements Database.
-func (t table) OwnHalf(ctx context.Context, prefix, id, uniqKey string) (own bool, err error) {
-	ctx, cancel := t.db.Bounded(ctx)
-	defer cancel()
-	if err := t.db.Pool().QueryRow(ctx, ownHalf, prefix, id, uniqKey).Scan(&own); err != nil {
-		return false, fmt.Errorf("looking for the process of a half message: %w", err)
-	}
-	return own, nil
+func (t table) OwnHalf(ctx context.Context, prefix, id, uniqKey string) (bool, error) {
+	own, err := postgres.Value[bool](ctx, t.db, ownHalf, prefix, id, uniqKey)
+	return own, postgres.Wrap(err, "looking for the process of a half message")
 }
 
 // underWay returns whether a living process may still work on an attempt that began at the given time or before.
@@ -159,13 +141,9 @@ const underWay = `SELECT EXISTS (SELECT FROM txsvc.producers
 	WHERE prefix = $1 AND settled_before <= $2 AND seen_at > clock_timestamp() - $3::interval)`
 
 // UnderWay implements Database.
-func (t table) UnderWay(ctx context.Context, prefix string, by time.Time) (is bool, err error) {
-	ctx, cancel := t.db.Bounded(ctx)
-	defer cancel()
-	if err := t.db.Pool().QueryRow(ctx, underWay, prefix, by, t.db.Timing().Lease()).Scan(&is); err != nil {
-		return false, fmt.Errorf("looking for the process of a half message: %w", err)
-	}
-	return is, nil
+func (t table) UnderWay(ctx context.Context, prefix string, by time.Time) (bool, error) {
+	is, err := postgres.Value[bool](ctx, t.db, underWay, prefix, by, t.db.Timing().Lease())
+	return is, postgres.Wrap(err, "looking for the process of a half message")
 }
 
 // silent finds processes that have written no watermark for the length of a lease ($1), and may have left rows to adopt.
@@ -173,17 +151,8 @@ const silent = `SELECT prefix FROM txsvc.producers WHERE visible_before < ceilin
 
 // Silent implements Database.
 func (t table) Silent(ctx context.Context) ([]string, error) {
-	ctx, cancel := t.db.Bounded(ctx)
-	defer cancel()
-	rows, err := t.db.Pool().Query(ctx, silent, t.db.Timing().Lease())
-	if err != nil {
-		return nil, fmt.Errorf("looking for processes that are gone: %w", err)
-	}
-	gone, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	if err != nil {
-		return nil, fmt.Errorf("looking for processes that are gone: %w", err)
-	}
-	return gone, nil
+	gone, err := postgres.Collect(ctx, t.db, pgx.RowTo[string], silent, t.db.Timing().Lease())
+	return gone, postgres.Wrap(err, "looking for processes that are gone")
 }
 
 // rest returns what a process may have left: the rows from the watermark to the ceiling, and its exceptions. It is a
@@ -218,15 +187,10 @@ func (t table) Adopt(ctx context.Context, prefix string) (int64, error) {
 	}
 	adopted := int64(0)
 	if len(exceptions) > 0 {
-		tag, err := t.db.ExecByIndex(ctx, adoptExceptions, prefix, t.db.Timing().Lease(), exceptions)
-		if err != nil {
+		if adopted, err = t.db.ExecByIndex(ctx, adoptExceptions, prefix, t.db.Timing().Lease(), exceptions); err != nil {
 			return 0, fmt.Errorf("adopting the exceptions of a process that is gone: %w", err)
 		}
-		adopted = tag.RowsAffected()
 	}
-	tag, err := t.db.ExecByIndex(ctx, adoptRange, prefix, t.db.Timing().Lease(), passed, ceiling)
-	if err != nil {
-		return adopted, fmt.Errorf("adopting the rows of a process that is gone: %w", err)
-	}
-	return adopted + tag.RowsAffected(), nil
+	n, err := t.db.ExecByIndex(ctx, adoptRange, prefix, t.db.Timing().Lease(), passed, ceiling)
+	return adopted + n, postgres.Wrap(err, "adopting the rows of a process that is gone")
 }

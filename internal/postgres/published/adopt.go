@@ -8,6 +8,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/txsvc/txsvc/internal/postgres"
 )
 
 // abandonedTopics finds the topics that dead processes were sending.
@@ -16,10 +18,8 @@ const abandonedTopics = `SELECT array_agg(topic) FROM txsvc.senders WHERE places
 // AdoptPublished takes over the messages that dead processes were sending, and makes them pending transactions, because
 // they may be visible. It returns how many. A topic that fails does not hold up the others.
 func (m *Messages) AdoptPublished(ctx context.Context) (adopted int64, err error) {
-	asking, cancel := m.db.Bounded(ctx)
-	defer cancel()
-	var topics []string
-	if err := m.db.Pool().QueryRow(asking, abandonedTopics).Scan(&topics); err != nil {
+	topics, err := postgres.Value[[]string](ctx, m.db, abandonedTopics)
+	if err != nil {
 		return 0, fmt.Errorf("looking for published messages of a process that is gone: %w", err)
 	}
 	for _, topic := range topics {

@@ -53,8 +53,6 @@ const waiting = `SELECT name, newest.n FROM unnest($1::text[]) AS t (name),
 
 // WaitingTopics returns the topics that have messages to send.
 func (m *Messages) WaitingTopics(ctx context.Context, topics []string) ([]string, error) {
-	ctx, cancel := m.db.Bounded(ctx)
-	defer cancel()
 	var names []string
 	batch := &pgx.Batch{}
 	batch.Queue(settings)
@@ -69,7 +67,7 @@ func (m *Messages) WaitingTopics(ctx context.Context, topics []string) ([]string
 		})
 		return err
 	})
-	if err := m.db.Pool().SendBatch(ctx, batch).Close(); err != nil {
+	if err := m.db.BatchUnconfirmed(ctx, batch); err != nil {
 		return nil, fmt.Errorf("looking for published messages: %w", err)
 	}
 	return names, nil
@@ -78,14 +76,12 @@ func (m *Messages) WaitingTopics(ctx context.Context, topics []string) ([]string
 // ArchivePublished stores that some of the taken messages are visible, while others are still being sent. It waits for the disk,
 // because txsvc.senders soon stops naming the messages. If a crash brought their rows back, they would be sent again.
 func (m *Messages) ArchivePublished(ctx context.Context, topic string, sent []txn.Publication, at time.Time) error {
-	ctx, cancel := m.db.Bounded(ctx)
-	defer cancel()
 	batch := &pgx.Batch{}
 	batch.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`)
 	batch.Queue(settings)
 	queueArchive(batch, topic, sent, at)
 	batch.Queue(`COMMIT`)
-	if err := m.db.Write(ctx, func(conn *pgx.Conn) error { return conn.SendBatch(ctx, batch).Close() }); err != nil {
+	if err := m.db.WriteBatch(ctx, batch); err != nil {
 		return fmt.Errorf("archiving published messages of topic %s: %w", topic, err)
 	}
 	failpoint.Hit("relay-archived")
@@ -136,10 +132,7 @@ func (m *Messages) VacuumPublished(ctx context.Context) error {
 	if err == nil && allowed {
 		_, err = m.db.Pool().Exec(ctx, vacuum)
 	}
-	if err != nil {
-		return fmt.Errorf("vacuuming published messages: %w", err)
-	}
-	return nil
+	return postgres.Wrap(err, "vacuuming published messages")
 }
 
 // end stores that nothing of the topic is being sent, if the token is still $2.
@@ -166,10 +159,7 @@ func (m *Messages) FinishPublished(ctx context.Context, topic string, sent []txn
 		batch.Queue(`COMMIT`)
 		return conn.SendBatch(ctx, batch).Close()
 	})
-	if err != nil {
-		return fmt.Errorf("noting that published messages of topic %s are sent: %w", topic, err)
-	}
-	return nil
+	return postgres.Wrap(err, "noting that published messages of topic %s are sent", topic)
 }
 
 const uniqueViolation = "23505"

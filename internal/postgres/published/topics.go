@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/postgres/rows"
 	"github.com/txsvc/txsvc/internal/postgres/sessions"
 	"github.com/txsvc/txsvc/internal/txn"
@@ -15,18 +16,9 @@ import (
 // DeclaredTopics returns the declared topics among the names, with the settings of the process that declared them last. A topic
 // without its row in txsvc.senders counts as undeclared, because nobody can send its messages.
 func (m *Messages) DeclaredTopics(ctx context.Context, names []string) ([]txn.DeclaredTopic, error) {
-	ctx, cancel := m.db.Bounded(ctx)
-	defer cancel()
-	found, err := m.db.Pool().Query(ctx, `SELECT name, ordered, selector, proxied FROM txsvc.topics JOIN txsvc.senders ON topic = name
-		WHERE name = ANY ($1) ORDER BY name`, names)
-	if err != nil {
-		return nil, fmt.Errorf("reading which topics messages can be published to: %w", err)
-	}
-	topics, err := pgx.CollectRows(found, pgx.RowToStructByPos[txn.DeclaredTopic])
-	if err != nil {
-		return nil, fmt.Errorf("reading which topics messages can be published to: %w", err)
-	}
-	return topics, nil
+	topics, err := postgres.Collect(ctx, m.db, pgx.RowToStructByPos[txn.DeclaredTopic],
+		`SELECT name, ordered, selector, proxied FROM txsvc.topics JOIN txsvc.senders ON topic = name WHERE name = ANY ($1) ORDER BY name`, names)
+	return topics, postgres.Wrap(err, "reading which topics messages can be published to")
 }
 
 // declare adds the topic, and only updates its row if something differs.
@@ -37,16 +29,11 @@ const declare = `WITH sender AS (INSERT INTO txsvc.senders (topic) VALUES ($1) O
 
 // Declare stores the topics to which messages can be published, with the selectors that this process uses for them.
 func (m *Messages) Declare(ctx context.Context, topics []txn.DeclaredTopic) error {
-	ctx, cancel := m.db.Bounded(ctx)
-	defer cancel()
 	batch := &pgx.Batch{}
 	for _, t := range topics {
 		batch.Queue(declare, t.Name, t.Ordered, t.Selector, rows.LineSeed(t.Name), t.Proxied)
 	}
-	if err := m.db.Pool().SendBatch(ctx, batch).Close(); err != nil {
-		return fmt.Errorf("saying which topics messages can be published to: %w", err)
-	}
-	return nil
+	return postgres.Wrap(m.db.BatchUnconfirmed(ctx, batch), "saying which topics messages can be published to")
 }
 
 // notifyOn turns on notifications for topics without recent deliveries. It returns false if PostgreSQL allows prepared
@@ -76,21 +63,15 @@ func (m *Messages) NotifyOn(ctx context.Context, topics []string) (notified bool
 
 // NotifyOff turns the notifications off again.
 func (m *Messages) NotifyOff(ctx context.Context, topics []string) error {
-	ctx, cancel := m.db.Bounded(ctx)
-	defer cancel()
-	if _, err := m.db.Pool().Exec(ctx, `UPDATE txsvc.topics SET asleep = false WHERE name = ANY ($1) AND asleep`, topics); err != nil {
-		return fmt.Errorf("ending notifications of published messages: %w", err)
-	}
-	return nil
+	_, err := m.db.ExecUnconfirmed(ctx, `UPDATE txsvc.topics SET asleep = false WHERE name = ANY ($1) AND asleep`, topics)
+	return postgres.Wrap(err, "ending notifications of published messages")
 }
 
 const overdue = `SELECT array_agg(name ORDER BY name) FROM txsvc.topics t
 	WHERE (SELECT created_at FROM txsvc.published WHERE topic = t.name ORDER BY n LIMIT 1) < now() - interval '1 minute'`
 
 // Overdue returns the topics whose first message has waited for more than a minute, sorted.
-func (m *Messages) Overdue(ctx context.Context) (topics []string, err error) {
-	if err := m.db.Pool().QueryRow(ctx, overdue).Scan(&topics); err != nil {
-		return nil, fmt.Errorf("looking for published messages that wait: %w", err)
-	}
-	return topics, nil
+func (m *Messages) Overdue(ctx context.Context) ([]string, error) {
+	topics, err := postgres.Value[[]string](ctx, m.db, overdue)
+	return topics, postgres.Wrap(err, "looking for published messages that wait")
 }

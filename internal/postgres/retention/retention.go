@@ -108,31 +108,27 @@ func New(db *postgres.DB, age time.Duration, reg prometheus.Registerer, log *slo
 // Run deletes old transactions until ctx is done.
 func (s *Sweeper) Run(ctx context.Context) {
 	warnings, measurements := rate.Sometimes{Interval: warnEvery}, rate.Sometimes{Interval: measureEvery}
-	for ctx.Err() == nil {
+	pause.Loop(ctx, nil, func(ctx context.Context) time.Duration {
 		start := time.Now()
 		measurements.Do(func() { s.measure(ctx) })
 		stepped, deleted, err := s.Step(ctx)
 		s.deleted.Add(float64(deleted))
-		switch {
-		case err != nil && ctx.Err() == nil:
+		if err != nil && ctx.Err() == nil {
 			warnings.Do(func() {
 				s.log.WarnContext(ctx, "old transactions cannot be deleted; it is tried again all the time", "error", err)
 			})
-			pause.For(ctx, retryAfter)
-		case !stepped:
-			pause.For(ctx, retryAfter)
-		default:
-			pause.For(ctx, max(stepPause, 2*time.Since(start)))
 		}
-	}
+		if !stepped {
+			return retryAfter
+		}
+		return max(stepPause, 2*time.Since(start))
+	})
 }
 
 // measure updates the gauge. If the database does not answer, the gauge keeps its value, because other alerts report that.
 func (s *Sweeper) measure(ctx context.Context) {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
-	var age float64
-	if err := s.db.Pool().QueryRow(ctx, oldest).Scan(&age); err != nil {
+	age, err := postgres.Value[float64](ctx, s.db, oldest)
+	if err != nil {
 		s.log.DebugContext(ctx, "looking for the oldest transaction", "error", err)
 		return
 	}

@@ -4,9 +4,11 @@ import (
 	"context"
 	"encoding/binary"
 	"hash/fnv"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
@@ -80,11 +82,14 @@ func (s *Table) ReadAhead(found pgx.Rows, n int) ([]Before, error) {
 	return all, err
 }
 
+// headLooks are the pauses of AwaitHead between two queries for earlier pending rows.
+var headLooks = pause.Backoff{First: 2 * time.Millisecond, Most: 20 * time.Millisecond}
+
 // AwaitHead waits until no earlier row of the line is pending, and then returns true. It returns false after an error, when ctx
 // ends, or if no request is delivering one of those rows; see txn.Store.
 func (s *Table) AwaitHead(ctx context.Context, t *txn.Transaction) bool {
-	for look := firstLook; ; look = min(look*3/2, lastLook) {
-		found, err := s.db.Pool().Query(ctx, Ahead, append([]any{pgx.QueryExecModeCacheDescribe}, AheadOf(t)...)...)
+	for n := 0; ; n++ {
+		found, err := s.db.Pool().Query(ctx, Ahead, append([]any{postgres.Planned}, AheadOf(t)...)...)
 		if err != nil {
 			return false
 		}
@@ -92,7 +97,7 @@ func (s *Table) AwaitHead(ctx context.Context, t *txn.Transaction) bool {
 		if err != nil || before[0].Free || !before[0].Soon {
 			return err == nil && before[0].Free
 		}
-		if !pause.For(ctx, look) {
+		if !pause.For(ctx, headLooks.After(n)) {
 			return false
 		}
 	}

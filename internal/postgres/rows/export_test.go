@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
@@ -31,7 +32,7 @@ func (s *Table) PlanPending(ctx context.Context) (string, error) {
 }
 
 func (s *Table) explain(ctx context.Context, text string, args pgx.NamedArgs) (string, error) {
-	rows, err := s.db.Pool().Query(ctx, "EXPLAIN "+text, planned, args)
+	rows, err := s.db.Pool().Query(ctx, "EXPLAIN "+text, postgres.Planned, args)
 	if err != nil {
 		return "", err
 	}

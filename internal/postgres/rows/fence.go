@@ -90,7 +90,7 @@ func (s *Table) putFence(ctx context.Context, m txn.Message, h txn.Half) (*txn.T
 	batch.Queue(fence, m.TxID, m.Kind, h.UniqKey, m.ShardKey, m.Topic, m.Tag,
 		m.Queue.Broker, m.Queue.ID, h.CommitLogOffset, h.QueueOffset, Stamp(time.Now()))
 	batch.Queue(`COMMIT`)
-	if err := s.db.Write(ctx, func(conn *pgx.Conn) error { return conn.SendBatch(ctx, batch).Close() }); err != nil {
+	if err := s.db.WriteBatch(ctx, batch); err != nil {
 		return nil, err
 	}
 	// The row is read after the answer to COMMIT, because it does not change any more from then on.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
@@ -100,7 +101,7 @@ func (s *Table) List(ctx context.Context, f txn.Filter, limit int, after *txn.Po
 	if f.Delivery != "" {
 		args["visible"] = slices.AppendSeq([]string{}, maps.Keys(known))
 	}
-	rows, err := s.db.Pool().Query(ctx, text, planned, args)
+	rows, err := s.db.Pool().Query(ctx, text, postgres.Planned, args)
 	if err != nil {
 		return txn.Page{}, fmt.Errorf("listing transactions: %w", err)
 	}
@@ -139,7 +140,7 @@ func (s *Table) walk(ctx context.Context, f txn.Filter) (string, error) {
 		return uncommittedRows, nil
 	case f.Delivery == txn.DeliveryPending:
 		var many bool
-		if err := s.db.Pool().QueryRow(ctx, manyPending, planned, s.walkRows).Scan(&many); err != nil {
+		if err := s.db.Pool().QueryRow(ctx, manyPending, postgres.Planned, s.walkRows).Scan(&many); err != nil {
 			return "", fmt.Errorf("counting pending deliveries: %w", err)
 		}
 		if !many {
@@ -148,9 +149,6 @@ func (s *Table) walk(ctx context.Context, f txn.Filter) (string, error) {
 	}
 	return allRows, nil
 }
-
-// planned makes PostgreSQL plan a query each time, for the present filter.
-const planned = pgx.QueryExecModeCacheDescribe
 
 // filterArgs returns the arguments that stand for a filter in a query.
 func filterArgs(f txn.Filter) pgx.NamedArgs {
@@ -211,16 +209,11 @@ func readPage(rows pgx.Rows, limit int, keep func(*txn.Transaction) bool) (page 
 // CursorKey returns the secret key for the cursors of lists. It is stored in the database, so all replicas use the same one. It is read
 // each time, because a reset of the database replaces it, and it is made again if its row was deleted.
 func (s *Table) CursorKey(ctx context.Context) (key []byte, err error) {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
-	err = s.db.Pool().QueryRow(ctx, `SELECT key FROM txsvc.cursor_key`).Scan(&key)
+	key, err = postgres.Value[[]byte](ctx, s.db, `SELECT key FROM txsvc.cursor_key`)
 	if errors.Is(err, pgx.ErrNoRows) {
-		err = s.db.Pool().QueryRow(ctx, newCursorKey).Scan(&key)
+		key, err = postgres.Value[[]byte](ctx, s.db, newCursorKey)
 	}
-	if err != nil {
-		return nil, fmt.Errorf("reading the key of cursors: %w", err)
-	}
-	return key, nil
+	return key, postgres.Wrap(err, "reading the key of cursors")
 }
 
 // newCursorKey makes a key as the migration does. It returns the key of another replica, if that was faster.

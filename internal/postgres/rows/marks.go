@@ -4,8 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"maps"
-	"slices"
-	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -13,12 +11,16 @@ import (
 	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/postgres/producers"
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/internal/util/writebehind"
 )
 
 const (
-	markBatch = 1000    // marks per statement
 	markLimit = 100_000 // marks in memory; further ones are dropped, and the resolver checks their messages again
+	// markEvery is how long a delivered mark waits for others, to share their statement.
+	markEvery = 10 * time.Millisecond
+	// markSoon replaces markEvery for the mark of an ordered row, which later rows of its line may wait for. With no wait at all, most
+	// of these marks would need their own database transaction, which costs PostgreSQL a fifth more for the whole request.
+	markSoon = 3 * time.Millisecond
 )
 
 // Marks writes delivered marks into rows whose messages are visible, many in one statement. If a mark is lost, the service
@@ -28,88 +30,33 @@ type Marks struct {
 	db      *postgres.DB
 	tracked *producers.Tracker
 	log     *slog.Logger
-	wake    chan struct{}
-	hurry   chan struct{} // like wake, for the mark of an ordered row, which later rows of its line may wait for
-	retains []string      // kinds whose rows keep their bodies
-
-	writing sync.Mutex // one flush at a time; the next one takes the marks that arrive meanwhile
-	mu      sync.Mutex
-	marks   map[string]time.Time
+	retains []string                               // kinds whose rows keep their bodies
+	buffer  *writebehind.Buffer[string, time.Time] // by id; its order makes all replicas lock rows in the same order
 }
 
 // NewMarks returns Marks. Nothing is written until Write runs. A mark removes the body from its row, except for the kinds
 // in retains.
 func NewMarks(db *postgres.DB, tracked *producers.Tracker, retains []string, log *slog.Logger) *Marks {
-	return &Marks{
-		db: db, tracked: tracked, log: log, wake: make(chan struct{}, 1), hurry: make(chan struct{}, 1),
-		retains: append([]string{}, retains...), marks: make(map[string]time.Time),
-	}
+	m := &Marks{db: db, tracked: tracked, log: log, retains: append([]string{}, retains...)}
+	m.buffer = writebehind.New(writebehind.Options{Limit: markLimit, Gather: markEvery, Urgent: markSoon}, m.write)
+	return m
 }
 
 // MarkDelivered notes that the message is visible; see txn.Store.
 func (m *Marks) MarkDelivered(id string, at time.Time, ordered bool) {
-	if m.tracked.Delivered(id, at, m.db.Timing().Lease()) {
-		return
+	if !m.tracked.Delivered(id, at, m.db.Timing().Lease()) {
+		m.buffer.Put(id, Stamp(at), ordered)
 	}
-	m.mu.Lock()
-	if len(m.marks) < markLimit {
-		m.marks[id] = Stamp(at)
-	}
-	m.mu.Unlock()
-	if ordered {
-		pause.Wake(m.hurry)
-	}
-	pause.Wake(m.wake)
 }
 
 // FlushMarks returns when the table has all marks that were made before the call.
-func (m *Marks) FlushMarks(ctx context.Context) error {
-	m.writing.Lock()
-	defer m.writing.Unlock()
-	m.mu.Lock()
-	marks := maps.Clone(m.marks)
-	m.mu.Unlock()
-	ids := slices.Sorted(maps.Keys(marks)) // sorted, so that replicas lock rows in the same order
-	for chunk := range slices.Chunk(ids, markBatch) {
-		if err := m.write(ctx, chunk, marks); err != nil {
-			return err
-		}
-		m.forget(chunk)
-	}
-	return nil
-}
+func (m *Marks) FlushMarks(ctx context.Context) error { return m.buffer.Flush(ctx) }
 
 // Write writes the marks in batches until ctx is done, and then writes the rest.
 func (m *Marks) Write(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			final, cancel := context.WithTimeout(context.WithoutCancel(ctx), markFinish)
-			defer cancel()
-			if err := m.FlushMarks(final); err != nil {
-				m.log.WarnContext(ctx, "marking messages delivered at the end; the resolver will find them visible", "error", err)
-			}
-			return
-		case <-m.wake:
-		}
-		m.gather(ctx)
-		if err := m.FlushMarks(ctx); err != nil && ctx.Err() == nil {
-			m.log.WarnContext(ctx, "marking messages delivered; it is tried again", "error", err)
-			pause.For(ctx, markRetry)
-			pause.Wake(m.wake)
-		}
-	}
-}
-
-// gather waits for more marks to join the batch: for markEvery, or for markSoon once an ordered row is marked.
-func (m *Marks) gather(ctx context.Context) {
-	timer := time.NewTimer(markEvery)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-	case <-timer.C:
-	case <-m.hurry:
-		pause.For(ctx, markSoon)
+	err := m.buffer.Run(ctx, func(err error) { m.log.WarnContext(ctx, "marking messages delivered; it is tried again", "error", err) })
+	if err != nil {
+		m.log.WarnContext(ctx, "marking messages delivered at the end; the resolver will find them visible", "error", err)
 	}
 }
 
@@ -126,27 +73,13 @@ const markDelivered = `UPDATE txsvc.transactions t
 	FROM unnest($1::text[], $2::timestamptz[]) AS m (id, at)
 	WHERE t.id = m.id AND t.delivery || '' = 'pending'`
 
-func (m *Marks) write(ctx context.Context, ids []string, marks map[string]time.Time) error {
-	ctx, cancel := m.db.Bounded(ctx)
-	defer cancel()
-	at := make([]time.Time, len(ids))
-	for i, id := range ids {
-		at[i] = marks[id]
-	}
+func (m *Marks) write(ctx context.Context, ids []string, at []time.Time) error {
 	batch := &pgx.Batch{}
 	batch.Queue(`BEGIN`)
 	batch.Queue(markSettings)
 	batch.Queue(markDelivered, ids, at, m.retains)
 	batch.Queue(`COMMIT`)
-	return m.db.Pool().SendBatch(ctx, batch).Close()
-}
-
-func (m *Marks) forget(ids []string) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for _, id := range ids {
-		delete(m.marks, id)
-	}
+	return m.db.BatchUnconfirmed(ctx, batch)
 }
 
 // mark is the time when a message was confirmed to be visible; the zero value means no mark.
@@ -157,16 +90,12 @@ func (m *Marks) of(id string) mark {
 	if at := m.tracked.VisibleAt(id); !at.IsZero() {
 		return mark{at}
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return mark{m.marks[id]}
+	return mark{m.buffer.Get(id)}
 }
 
 // all returns all marks that are not known to be in their rows, by id.
 func (m *Marks) all() map[string]time.Time {
-	m.mu.Lock()
-	marks := maps.Clone(m.marks)
-	m.mu.Unlock()
+	marks := m.buffer.All()
 	maps.Copy(marks, m.tracked.AllVisible())
 	return marks
 }

@@ -29,12 +29,8 @@ const someParked = `SELECT count(*) FROM (SELECT FROM txsvc.transactions t
 
 // CountParked returns the number of parked messages, up to ParkedLimit. It reads only their rows.
 func CountParked(ctx context.Context, db *postgres.DB) (n int, err error) {
-	ctx, cancel := db.Bounded(ctx)
-	defer cancel()
-	if err := db.ByIndex(ctx, func(tx pgx.Tx) error { return tx.QueryRow(ctx, someParked, ParkedLimit).Scan(&n) }); err != nil {
-		return 0, fmt.Errorf("counting parked messages: %w", err)
-	}
-	return n, nil
+	err = db.ByIndex(ctx, func(ctx context.Context, tx pgx.Tx) error { return tx.QueryRow(ctx, someParked, ParkedLimit).Scan(&n) })
+	return n, postgres.Wrap(err, "counting parked messages")
 }
 
 // unpark is redeliver for up to $1 published messages that an earlier release has parked because they had no queue. It counts them.
@@ -65,19 +61,18 @@ const unpark = `WITH due AS MATERIALIZED (
 // Unpark lets published messages wait for a queue again that an earlier release has parked because they had none. It repeats that
 // until ctx is done, because replicas of that release may still run.
 func (s *Table) Unpark(ctx context.Context, log *slog.Logger) {
-	for ctx.Err() == nil {
-		bounded, cancel := s.db.Bounded(ctx)
-		tag, err := s.db.ExecByIndex(bounded, unpark, unparkLimit)
-		cancel()
+	pause.Loop(ctx, nil, func(ctx context.Context) time.Duration {
+		n, err := s.db.ExecByIndex(ctx, unpark, unparkLimit)
 		if err != nil {
 			log.DebugContext(ctx, "looking for messages that were parked without a queue; it is tried again", "error", err)
-		} else if tag.RowsAffected() > 0 {
-			log.InfoContext(ctx, "published messages that were parked without a queue are tried again", "messages", tag.RowsAffected())
+		} else if n > 0 {
+			log.InfoContext(ctx, "published messages that were parked without a queue are tried again", "messages", n)
 		}
-		if err != nil || tag.RowsAffected() < unparkLimit {
-			pause.For(ctx, unparkEvery)
+		if n == unparkLimit {
+			return 0
 		}
-	}
+		return unparkEvery
+	})
 }
 
 // redeliver makes the parked messages of transaction $1 due, including its further messages. $2 says who asked, for the history.
@@ -175,8 +170,6 @@ const countParked = `SELECT t.id, t.topic, t.broker, t.shard_key, t.ordered, cou
 // RedeliverMany makes the oldest parked rows due; see txn.RecordStore. It skips locked rows, because somebody else is
 // making them due.
 func (s *Table) RedeliverMany(ctx context.Context, r txn.Redelivery) (done txn.Redelivered, waiting []txn.Waiting, err error) {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
 	args := filterArgs(r.Filter)
 	args["limit"], args["by"], args["reason"] = r.Limit, r.By, r.Reason
 	text := redeliverMany
@@ -184,22 +177,15 @@ func (s *Table) RedeliverMany(ctx context.Context, r txn.Redelivery) (done txn.R
 		text = countParked
 	}
 	seen := make(map[txn.Waiting]bool)
-	read := func(conn *pgx.Conn) error {
-		rows, err := conn.Query(ctx, text, planned, args)
-		if err != nil {
-			return err
-		}
-		var id string
+	_, err = postgres.WriteRows(ctx, s.db, func(row pgx.CollectableRow) (id string, err error) {
 		var w txn.Waiting
-		_, err = pgx.ForEachRow(rows, []any{&id, &w.Topic, &w.Broker, &w.ShardKey, &w.Ordered, &done.More}, func() error {
-			if done.IDs = append(done.IDs, id); !seen[w] {
-				seen[w], waiting = true, append(waiting, w)
-			}
-			return nil
-		})
-		return err
-	}
-	if err := s.db.Write(ctx, read); err != nil {
+		err = row.Scan(&id, &w.Topic, &w.Broker, &w.ShardKey, &w.Ordered, &done.More)
+		if done.IDs = append(done.IDs, id); !seen[w] {
+			seen[w], waiting = true, append(waiting, w)
+		}
+		return id, err
+	}, text, postgres.Planned, args)
+	if err != nil {
 		return txn.Redelivered{}, nil, fmt.Errorf("asking for parked messages to be delivered: %w", err)
 	}
 	return done, waiting, nil

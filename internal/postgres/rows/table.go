@@ -52,7 +52,7 @@ func (s *Table) Find(ctx context.Context, id string) (*txn.Transaction, error) {
 		}
 	case t.Ordered && t.Delivery == txn.DeliveryPending && t.PendingReason == "":
 		var parked bool
-		if err := s.db.Pool().QueryRow(ctx, parkedAhead, planned, t.Topic, t.ShardKey, id).Scan(&parked); err != nil {
+		if err := s.db.Pool().QueryRow(ctx, parkedAhead, postgres.Planned, t.Topic, t.ShardKey, id).Scan(&parked); err != nil {
 			return nil, fmt.Errorf("reading what is before transaction %s: %w", id, err)
 		}
 		if parked {
@@ -130,9 +130,7 @@ func (s *Table) confirm(ctx context.Context, read []*txn.Transaction, doubtful .
 
 // Payload returns the body of the transaction's message; nil if the body is not kept or the transaction does not exist.
 func (s *Table) Payload(ctx context.Context, id string) (body []byte, err error) {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
-	err = s.db.Pool().QueryRow(ctx, `SELECT body FROM txsvc.transactions WHERE id = $1`, id).Scan(&body)
+	body, err = postgres.Value[[]byte](ctx, s.db, `SELECT body FROM txsvc.transactions WHERE id = $1`, id)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
 		return nil, fmt.Errorf("reading the payload of transaction %s: %w", id, err)
 	}
@@ -165,18 +163,14 @@ const refuse = `INSERT INTO txsvc.transactions
 // Refuse stores a rejection, so that the same id gets the same answer, and returns its row. It returns nil if another
 // attempt with the id was decided meanwhile.
 func (s *Table) Refuse(ctx context.Context, a *txn.Attempt, rejection *txn.Rejection) (*txn.Transaction, error) {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
 	t := Of(a, txn.StateRolledBack, time.Now())
 	t.Rejection = rejection
 	args, err := rowValues(a, t, 0)
 	if err != nil {
 		return nil, err
 	}
-	err = s.db.Write(ctx, func(conn *pgx.Conn) error {
-		t.DecidedAt, err = ScanDecided(conn.QueryRow(ctx, refuse, args...))
-		return err
-	})
+	err = s.db.WriteRow(ctx, &t.DecidedAt, refuse, args...)
+	t.DecidedAt = t.DecidedAt.UTC()
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return nil, nil //nolint:nilnil // see above
@@ -210,19 +204,14 @@ const countPending = `WITH front AS (
 
 // Pending counts the committed rows whose messages are not known to be visible. A large backlog of published messages is estimated.
 func (s *Table) Pending(ctx context.Context) (txn.Pending, error) {
-	ctx, cancel := s.db.Bounded(ctx)
-	defer cancel()
 	var p txn.Pending
 	var oldest float64
-	err := s.db.ByIndex(ctx, func(tx pgx.Tx) error {
+	err := s.db.ByIndex(ctx, func(ctx context.Context, tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, `SET LOCAL enable_sort TO off`); err != nil { // or PostgreSQL sorts a whole backlog to find its front
 			return err
 		}
 		return tx.QueryRow(ctx, countPending).Scan(&p.Count, &p.Parked, &oldest)
 	})
-	if err != nil {
-		return p, fmt.Errorf("counting pending deliveries: %w", err)
-	}
 	p.Oldest = time.Duration(oldest * float64(time.Second))
-	return p, nil
+	return p, postgres.Wrap(err, "counting pending deliveries")
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
@@ -50,18 +51,14 @@ func (s *Table) waiting(ctx context.Context, id string) (*txn.Transaction, error
 	if !ok {
 		return nil, txn.ErrNotFound
 	}
-	found, err := s.db.Pool().Query(ctx, findWaiting, place, id)
-	if err != nil {
+	found, err := postgres.Collect(ctx, s.db, scanWaiting, findWaiting, place, id)
+	switch {
+	case err != nil:
 		return nil, fmt.Errorf("reading published message %s: %w", id, err)
-	}
-	t, err := pgx.CollectExactlyOneRow(found, scanWaiting)
-	if errors.Is(err, pgx.ErrNoRows) {
+	case len(found) == 0:
 		return s.archived(ctx, id)
 	}
-	if err != nil {
-		return nil, fmt.Errorf("reading published message %s: %w", id, err)
-	}
-	return t, nil
+	return found[0], nil
 }
 
 // archived looks in txsvc.transactions again, because the message may have been sent between the two queries.
@@ -95,11 +92,7 @@ func (s *Table) withWaiting(ctx context.Context, page txn.Page, f txn.Filter, li
 	if after != nil {
 		args["at"], args["id"] = after.CreatedAt, after.ID
 	}
-	found, err := s.db.Pool().Query(ctx, listWaiting, planned, args)
-	if err != nil {
-		return txn.Page{}, fmt.Errorf("listing published messages: %w", err)
-	}
-	waiting, err := pgx.CollectRows(found, scanWaiting)
+	waiting, err := postgres.Collect(ctx, s.db, scanWaiting, listWaiting, postgres.Planned, args)
 	if err != nil {
 		return txn.Page{}, fmt.Errorf("listing published messages: %w", err)
 	}

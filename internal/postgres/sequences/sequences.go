@@ -64,12 +64,12 @@ func New(db *postgres.DB, log *slog.Logger) *Keeper { return &Keeper{db: db, log
 
 // Run raises the sequences at the start, and whenever one has gone back, until ctx is done.
 func (k *Keeper) Run(ctx context.Context) {
-	for ctx.Err() == nil {
+	pause.Loop(ctx, nil, func(ctx context.Context) time.Duration {
 		if err := k.Look(ctx); err != nil && ctx.Err() == nil {
 			k.log.DebugContext(ctx, "looking at the sequences; it is tried again", "error", err)
 		}
-		pause.For(ctx, lookEvery)
-	}
+		return lookEvery
+	})
 }
 
 // Look raises the sequences at the first call, and whenever the sequence txsvc.line is lower than at the previous call.
@@ -90,13 +90,9 @@ func (k *Keeper) Look(ctx context.Context) error {
 	return err
 }
 
-func (k *Keeper) place(ctx context.Context) (now int64, err error) {
-	ctx, cancel := k.db.Bounded(ctx)
-	defer cancel()
-	if err := k.db.Pool().QueryRow(ctx, `SELECT last_value FROM txsvc.line`).Scan(&now); err != nil {
-		return 0, fmt.Errorf("reading the last place in line: %w", err)
-	}
-	return now, nil
+func (k *Keeper) place(ctx context.Context) (int64, error) {
+	now, err := postgres.Value[int64](ctx, k.db, `SELECT last_value FROM txsvc.line`)
+	return now, postgres.Wrap(err, "reading the last place in line")
 }
 
 func (k *Keeper) raise(ctx context.Context) error {

@@ -1,0 +1,153 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// The functions of this file run statements within the timeout of Bounded. They come in two groups:
+//
+//   - Exec, ExecByIndex, WriteBatch, WriteRow and WriteRows use Write, so the service can rely on their changes.
+//   - All others use the pool. They are for reads, and for changes that nothing depends on.
+
+// Planned, as the first argument of a statement, makes PostgreSQL plan the statement each time. Otherwise it would reuse a plan that
+// was made for other arguments, or while the table was small, and that reads the whole table.
+const Planned = pgx.QueryExecModeCacheDescribe
+
+// Wrap adds to an error what was being done. It returns nil if err is nil.
+func Wrap(err error, doing string, args ...any) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s: %w", fmt.Sprintf(doing, args...), err)
+}
+
+// Exec calls Write with one statement, and returns the number of rows that it affected.
+func (db *DB) Exec(ctx context.Context, sql string, args ...any) (int64, error) {
+	ctx, cancel := db.Bounded(ctx)
+	defer cancel()
+	var tag pgconn.CommandTag
+	err := db.Write(ctx, func(conn *pgx.Conn) (err error) {
+		tag, err = conn.Exec(ctx, sql, args...)
+		return err
+	})
+	if err != nil {
+		return 0, err
+	}
+	return tag.RowsAffected(), nil
+}
+
+// byIndex keeps PostgreSQL from reading the whole table in this transaction, which would take minutes for a large one. Its
+// planner would choose that if the plan was made while the table was small, or for values that it does not know yet.
+const byIndex = `SELECT set_config('plan_cache_mode', 'force_custom_plan', true), set_config('enable_seqscan', 'off', true),
+	set_config('jit', 'off', true)` // before PostgreSQL 18, a sequential scan that remains looks costly enough to compile
+
+// ExecByIndex is like Exec, for a statement that should find its rows by an index.
+func (db *DB) ExecByIndex(ctx context.Context, sql string, args ...any) (n int64, err error) {
+	batch := &pgx.Batch{}
+	batch.Queue(`BEGIN`)
+	batch.Queue(byIndex)
+	batch.Queue(sql, args...).Exec(func(tag pgconn.CommandTag) error { n = tag.RowsAffected(); return nil })
+	batch.Queue(`COMMIT`)
+	if err := db.WriteBatch(ctx, batch); err != nil {
+		return 0, err
+	}
+	return n, nil
+}
+
+// WriteBatch calls Write with a batch of statements.
+func (db *DB) WriteBatch(ctx context.Context, batch *pgx.Batch) error {
+	ctx, cancel := db.Bounded(ctx)
+	defer cancel()
+	return db.Write(ctx, func(conn *pgx.Conn) error { return conn.SendBatch(ctx, batch).Close() })
+}
+
+// WriteRow calls Write with a statement that returns one row, and scans its only column into dest.
+func (db *DB) WriteRow(ctx context.Context, dest any, sql string, args ...any) error {
+	ctx, cancel := db.Bounded(ctx)
+	defer cancel()
+	return db.Write(ctx, func(conn *pgx.Conn) error { return conn.QueryRow(ctx, sql, args...).Scan(dest) })
+}
+
+// WriteRows calls Write with a statement that returns rows. After an error it returns none, because they are not confirmed.
+func WriteRows[T any](ctx context.Context, db *DB, scan pgx.RowToFunc[T], sql string, args ...any) (all []T, err error) {
+	ctx, cancel := db.Bounded(ctx)
+	defer cancel()
+	err = db.Write(ctx, func(conn *pgx.Conn) error {
+		rows, err := conn.Query(ctx, sql, args...)
+		if err == nil {
+			all, err = pgx.CollectRows(rows, scan)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return all, nil
+}
+
+// Value returns the only column of a query's first row, or pgx.ErrNoRows.
+func Value[T any](ctx context.Context, db *DB, sql string, args ...any) (value T, err error) {
+	ctx, cancel := db.Bounded(ctx)
+	defer cancel()
+	err = db.pool.QueryRow(ctx, sql, args...).Scan(&value)
+	return value, err
+}
+
+// Collect returns the rows of a query.
+func Collect[T any](ctx context.Context, db *DB, scan pgx.RowToFunc[T], sql string, args ...any) ([]T, error) {
+	ctx, cancel := db.Bounded(ctx)
+	defer cancel()
+	rows, err := db.pool.Query(ctx, sql, args...)
+	if err != nil {
+		return nil, err
+	}
+	return pgx.CollectRows(rows, scan)
+}
+
+// CollectMap returns the rows of a query by the keys that scan gives them.
+func CollectMap[V any](ctx context.Context, db *DB, scan func(pgx.Row) (string, V, error), sql string, args ...any) (map[string]V, error) {
+	all := make(map[string]V)
+	_, err := Collect(ctx, db, func(row pgx.CollectableRow) (struct{}, error) {
+		key, value, err := scan(row)
+		all[key] = value
+		return struct{}{}, err
+	}, sql, args...)
+	if err != nil {
+		return nil, err
+	}
+	return all, nil
+}
+
+// ExecUnconfirmed is Exec without Write.
+func (db *DB) ExecUnconfirmed(ctx context.Context, sql string, args ...any) (int64, error) {
+	ctx, cancel := db.Bounded(ctx)
+	defer cancel()
+	tag, err := db.pool.Exec(ctx, sql, args...)
+	if err != nil {
+		return 0, err
+	}
+	return tag.RowsAffected(), nil
+}
+
+// BatchUnconfirmed is WriteBatch without Write.
+func (db *DB) BatchUnconfirmed(ctx context.Context, batch *pgx.Batch) error {
+	ctx, cancel := db.Bounded(ctx)
+	defer cancel()
+	return db.pool.SendBatch(ctx, batch).Close()
+}
+
+// ByIndex calls do in a transaction with sequential scans turned off. It does not use Write.
+func (db *DB) ByIndex(ctx context.Context, do func(context.Context, pgx.Tx) error) error {
+	ctx, cancel := db.Bounded(ctx)
+	defer cancel()
+	return pgx.BeginFunc(ctx, db.pool, func(tx pgx.Tx) error {
+		if _, err := tx.Exec(ctx, byIndex); err != nil {
+			return err
+		}
+		return do(ctx, tx)
+	})
+}
