@@ -10,7 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/txsvc/txsvc/internal/postgres/retention"
+	"github.com/txsvc/txsvc/internal/postgres/upkeep"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
@@ -148,7 +148,7 @@ func TestIDAfterItsRetention(t *testing.T) {
 	}
 	e.Exec(`UPDATE txsvc.transactions SET delivery = 'delivered', decided_at = now() - interval '8 days'`)
 	e.Exec(`DELETE FROM orders; DELETE FROM order_items`)
-	sweeper := retention.New(e.Store.DB, 7*24*time.Hour, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
+	sweeper := upkeep.NewSweeper(e.Store.DB, 7*24*time.Hour, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
 	for stepped := true; stepped; {
 		var err error
 		if stepped, _, err = sweeper.Step(t.Context()); err != nil {

@@ -13,9 +13,11 @@
 //   - history, audit: what happened to transactions, and what operators did
 //   - accepted: the queues that operators have accepted
 //   - apikeys: API keys and tenants
-//   - retention: deletes old transactions
-//   - clock, sequences: repair times and numbers after a change of the server
+//   - upkeep: deletes old transactions, and repairs times and numbers after a change of the server
 //   - shell: statements that people type
+//
+// Each fixed statement is one text, beside the method that runs it, and the functions of statements.go run it. The tests of
+// accepted, apikeys, audit, history and shell are in this folder, so that they share one test program.
 //
 // Package localtx runs local transactions.
 package postgres

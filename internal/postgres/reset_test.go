@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/txsvc/txsvc/internal/postgres/apikeys"
-	"github.com/txsvc/txsvc/internal/postgres/retention"
+	"github.com/txsvc/txsvc/internal/postgres/upkeep"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
@@ -17,7 +17,7 @@ func TestDeletedRowsAreRestored(t *testing.T) {
 	t.Parallel()
 	e, log := pgtest.New(t), slog.New(slog.DiscardHandler)
 	tenants := apikeys.NewTenants(e.Store.DB, func() []string { return []string{"acme"} }, log)
-	sweeper := retention.New(e.Store.DB, time.Hour, prometheus.NewRegistry(), log)
+	sweeper := upkeep.NewSweeper(e.Store.DB, time.Hour, prometheus.NewRegistry(), log)
 	for range 2 {
 		tenants.Update(t.Context())
 		if _, _, err := sweeper.Step(t.Context()); err != nil {

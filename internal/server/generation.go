@@ -18,7 +18,7 @@ import (
 	"github.com/txsvc/txsvc/internal/http"
 	"github.com/txsvc/txsvc/internal/messages"
 	"github.com/txsvc/txsvc/internal/participant"
-	"github.com/txsvc/txsvc/internal/postgres/sequences"
+	"github.com/txsvc/txsvc/internal/postgres/upkeep"
 	"github.com/txsvc/txsvc/internal/routing"
 	"github.com/txsvc/txsvc/internal/server/store"
 	"github.com/txsvc/txsvc/internal/telemetry/instruments"
@@ -44,7 +44,7 @@ type generation struct {
 	asker      *participant.Client
 	undecided  *parties.Participants
 	sender     *messages.Service
-	places     *sequences.Keeper
+	places     *upkeep.Sequences
 	ready      readiness
 	readyShown *readyMetrics
 
@@ -103,7 +103,7 @@ func (p *process) generation(plan *Plan) (*generation, error) {
 	g.asker = participant.New(plan.endpoints, p.allow, g.registry, log)
 	g.undecided = parties.New(store, service, g.asker, kinds, timing, g.registry, log)
 	g.sender = newMessages(p.Settings, plan.topics, router, mq, metrics, g.registry, log)
-	g.places = sequences.New(store.DB, log)
+	g.places = upkeep.NewSequences(store.DB, log)
 	g.ready = readiness{NewDependencies(store.DB, mq, router, kinds), g.deliveries, p.guard.Checks, &p.refusal}
 	g.readyShown = &readyMetrics{readiness: g.ready, within: timing.ConnectWithin, stopping: p.stopping}
 	g.registry.MustRegister(g.readyShown)

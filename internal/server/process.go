@@ -13,7 +13,7 @@ import (
 	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/postgres/apikeys"
 	"github.com/txsvc/txsvc/internal/postgres/audit"
-	"github.com/txsvc/txsvc/internal/postgres/retention"
+	"github.com/txsvc/txsvc/internal/postgres/upkeep"
 	"github.com/txsvc/txsvc/internal/telemetry/traces"
 	"github.com/txsvc/txsvc/internal/txn"
 )
@@ -35,9 +35,9 @@ type process struct {
 	stopping    <-chan struct{}
 	connections *http.Connections // the open connections of HTTP clients
 	tracer      *traces.Tracer
-	served      atomic.Bool        // the first generation has been built
-	sweeper     *retention.Sweeper // nil: transactions are kept for ever
-	refusal     refusal            // whether the last reload failed
+	served      atomic.Bool     // the first generation has been built
+	sweeper     *upkeep.Sweeper // nil: transactions are kept for ever
+	refusal     refusal         // whether the last reload failed
 }
 
 // newProcess reads keys and certificates. It does not connect to anything but the issuer of tokens.
@@ -74,7 +74,7 @@ func newProcess(ctx context.Context, s Settings, timing txn.Timing, log *slog.Lo
 	p.registry.MustRegister(p.db.Collector())
 	p.connections = http.NewConnections(s.MaxConnections, timing.IdleWithin, p.registry)
 	if p.Retention > 0 {
-		p.sweeper = retention.New(p.db, p.Retention, p.registry, log)
+		p.sweeper = upkeep.NewSweeper(p.db, p.Retention, p.registry, log)
 	}
 	return p, nil
 }

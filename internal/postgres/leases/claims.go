@@ -9,18 +9,18 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/txsvc/txsvc/internal/postgres"
-	"github.com/txsvc/txsvc/internal/postgres/clock"
+	"github.com/txsvc/txsvc/internal/postgres/upkeep"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
 // Claims finds and leases due rows: pending rows whose lease or pause has ended. It is safe for concurrent use.
 type Claims struct {
 	db    *postgres.DB
-	clock *clock.Watch
+	clock *upkeep.Clock
 }
 
 // NewClaims returns the Claims of a database. clock must watch the same database, whose Timing says how long a lease lasts.
-func NewClaims(db *postgres.DB, clock *clock.Watch) *Claims { return &Claims{db, clock} }
+func NewClaims(db *postgres.DB, clock *upkeep.Clock) *Claims { return &Claims{db, clock} }
 
 // Each statement that claims rows locks them in a part named "due", and leases them in the part "claimed", which returns the
 // columns for scanClaim. "due" is materialized, because PostgreSQL could evaluate it more than once inside a join, and then lock

@@ -8,7 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/txsvc/txsvc/internal/postgres/retention"
+	"github.com/txsvc/txsvc/internal/postgres/upkeep"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/migrations"
 	"github.com/txsvc/txsvc/test/harness/await"
@@ -90,7 +90,7 @@ func TestSlowTransactionHoldsUpNoOther(t *testing.T) {
 	sweep := func() {
 		t.Helper()
 		e.Exec(`UPDATE txsvc.transactions SET decided_at = decided_at - interval '1 day'; UPDATE txsvc.retention SET next_at = now()`)
-		if _, _, err := retention.New(e.Store.DB, time.Hour, prometheus.NewRegistry(), slog.New(slog.DiscardHandler)).Step(t.Context()); err != nil {
+		if _, _, err := upkeep.NewSweeper(e.Store.DB, time.Hour, prometheus.NewRegistry(), slog.New(slog.DiscardHandler)).Step(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}

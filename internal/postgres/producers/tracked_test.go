@@ -10,7 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/txsvc/txsvc/internal/postgres/retention"
+	"github.com/txsvc/txsvc/internal/postgres/upkeep"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
@@ -65,7 +65,7 @@ func TestTrackedRowIsDelivered(t *testing.T) {
 		}
 		old := `UPDATE txsvc.transactions SET decided_at = decided_at - interval '1 day'`
 		e.Exec(old + `; UPDATE txsvc.retention SET next_at = now()`)
-		sweeper := retention.New(e.Store.DB, time.Hour, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
+		sweeper := upkeep.NewSweeper(e.Store.DB, time.Hour, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
 		if others == txn.DeliveryPending {
 			_, _, err = sweeper.Step(t.Context())
 		}
@@ -94,7 +94,7 @@ func TestTrackedRowIsDelivered(t *testing.T) {
 		t.Errorf("the row was marked: %s", delivery(e, "tx-1"))
 	}
 	e.Exec(`UPDATE txsvc.transactions SET decided_at = decided_at - interval '1 day'; UPDATE txsvc.retention SET next_at = now()`)
-	if _, n, err := retention.New(e.Store.DB, time.Hour, prometheus.NewRegistry(), slog.New(slog.DiscardHandler)).Step(t.Context()); n == 0 || err != nil {
+	if _, n, err := upkeep.NewSweeper(e.Store.DB, time.Hour, prometheus.NewRegistry(), slog.New(slog.DiscardHandler)).Step(t.Context()); n == 0 || err != nil {
 		t.Errorf("retention deleted %d rows, %v", n, err)
 	}
 }

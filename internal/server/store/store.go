@@ -10,13 +10,13 @@ import (
 	"github.com/txsvc/txsvc/internal/localtx/task"
 	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/postgres/accepted"
-	"github.com/txsvc/txsvc/internal/postgres/clock"
 	"github.com/txsvc/txsvc/internal/postgres/history"
 	"github.com/txsvc/txsvc/internal/postgres/leases"
 	"github.com/txsvc/txsvc/internal/postgres/prepared"
 	"github.com/txsvc/txsvc/internal/postgres/producers"
 	"github.com/txsvc/txsvc/internal/postgres/published"
 	"github.com/txsvc/txsvc/internal/postgres/rows"
+	"github.com/txsvc/txsvc/internal/postgres/upkeep"
 )
 
 // Store joins the PostgreSQL adapters for requests, deliveries, the router and /readyz.
@@ -34,7 +34,7 @@ type Store struct {
 	*published.Messages
 
 	Residue *residue.Watcher
-	Clock   *clock.Watch
+	Clock   *upkeep.Clock
 }
 
 // New returns a store on the database. retains names the kinds whose message bodies stay in their rows after delivery.
@@ -44,7 +44,7 @@ func New(db *postgres.DB, programs map[string]task.Program, retains []string, st
 	known := producers.New(db, self, log)
 	marks := rows.NewMarks(db, self, retains, log)
 	table := rows.New(db, marks, known)
-	watcher, watch := residue.New(db, log), clock.New(db, started, log)
+	watcher, watch := residue.New(db, log), upkeep.NewClock(db, started, log)
 	return &Store{
 		DB: db, Table: table, Decisions: prepared.New(db, table), Marks: marks, Claims: leases.NewClaims(db, watch), Leases: leases.New(db, self), Producers: known,
 		Log: history.New(db, log), Lists: accepted.New(db), Runner: localtx.New(db, table, self, watcher, programs), Messages: published.New(db), Residue: watcher, Clock: watch,

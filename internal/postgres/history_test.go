@@ -1,4 +1,4 @@
-package history_test
+package postgres_test
 
 import (
 	"context"
@@ -11,13 +11,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/txsvc/txsvc/internal/postgres/retention"
+	"github.com/txsvc/txsvc/internal/postgres/upkeep"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
-// tell returns the history of a transaction, one event per line.
-func tell(e *pgtest.Env, id string) string {
+// tellHistory returns the history of a transaction, one event per line.
+func tellHistory(e *pgtest.Env, id string) string {
 	e.T.Helper()
 	events, err := e.Store.History(e.T.Context(), id)
 	if err != nil {
@@ -33,18 +33,18 @@ func tell(e *pgtest.Env, id string) string {
 	return b.String()
 }
 
-func want(e *pgtest.Env, id string, lines ...string) {
+func wantHistory(e *pgtest.Env, id string, lines ...string) {
 	e.T.Helper()
 	text := ""
 	for _, line := range lines {
 		text += line + "\n"
 	}
-	if got := tell(e, id); got != text {
+	if got := tellHistory(e, id); got != text {
 		e.T.Errorf("the history of %s: got\n%swant\n%s", id, got, text)
 	}
 }
 
-func flush(e *pgtest.Env) {
+func flushHistory(e *pgtest.Env) {
 	e.T.Helper()
 	if err := e.Store.FlushNotes(e.T.Context()); err != nil {
 		e.T.Fatal(err)
@@ -57,7 +57,7 @@ func TestStatementsNote(t *testing.T) {
 	e := pgtest.New(t)
 	o := e.Store.Run(t.Context(), pgtest.Attempt("orders", "tx-1", pgtest.Order))
 	pgtest.WantKind(t, o, txn.OutcomeCommitted)
-	want(e, "tx-1") // a usual transaction has no events
+	wantHistory(e, "tx-1") // a usual transaction has no events
 	lost := o.Lease
 	lost.Epoch++
 	for _, lease := range []txn.Lease{lost, o.Lease} {
@@ -65,13 +65,13 @@ func TestStatementsNote(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	want(e, "tx-1", "parked//too large")
+	wantHistory(e, "tx-1", "parked//too large")
 	for range 2 { // the second time, the row is no longer parked
 		if _, err := e.Store.Redeliver(t.Context(), "tx-1", "ops"); err != nil {
 			t.Fatal(err)
 		}
 	}
-	want(e, "tx-1", "parked//too large", "redelivered/ops/")
+	wantHistory(e, "tx-1", "parked//too large", "redelivered/ops/")
 	to := txn.Route{Queue: txn.Queue{Broker: "broker-b", ID: 1}, Selector: "hash"}
 	for _, lease := range []txn.Lease{lost, o.Lease} {
 		held, err := e.Store.Reroute(t.Context(), []txn.Move{{Lease: lease, To: to, UniqKey: "0A0000010001FFFFFFFF000000000001", Why: "queue broker-a:1 was removed"}})
@@ -79,16 +79,16 @@ func TestStatementsNote(t *testing.T) {
 			t.Fatalf("got %v, %v", held, err)
 		}
 	}
-	want(e, "tx-1", "parked//too large", "redelivered/ops/", "rerouted//queue broker-a:1 was removed")
+	wantHistory(e, "tx-1", "parked//too large", "redelivered/ops/", "rerouted//queue broker-a:1 was removed")
 
 	a := pgtest.Attempt("orders", "tx-2", pgtest.Order)
 	for range 2 { // the second time, the half message is already fenced
 		resolution, _ := e.Decide(a)
 		pgtest.WantResolution(t, resolution, txn.ResolutionRollback)
 	}
-	want(e, "tx-2", "fenced//"+a.Half.UniqKey)
+	wantHistory(e, "tx-2", "fenced//"+a.Half.UniqKey)
 	pgtest.WantKind(t, e.Store.Run(t.Context(), pgtest.SameRequest(a)), txn.OutcomeCommitted) // its row replaces the fence
-	want(e, "tx-2", "fenced//"+a.Half.UniqKey)
+	wantHistory(e, "tx-2", "fenced//"+a.Half.UniqKey)
 }
 
 // Events keep the order in which they were noted. Events of transactions without a row are skipped, and only the newest
@@ -101,10 +101,10 @@ func TestNotes(t *testing.T) {
 	e.Store.Note("nobody", txn.Event{Kind: txn.EventCheckback, Detail: "unknown"})
 	e.Store.Note("tx-2", txn.Event{Kind: txn.EventUnconfirmed, By: "relay"})
 	e.Store.Note("tx-1", txn.Event{Kind: txn.EventFailed, By: "resolver", Detail: "busy"})
-	want(e, "tx-1")
-	flush(e)
-	want(e, "tx-1", "checkback//unknown", "delivery_failed/resolver/busy")
-	want(e, "tx-2", "delivery_unconfirmed/relay/")
+	wantHistory(e, "tx-1")
+	flushHistory(e)
+	wantHistory(e, "tx-1", "checkback//unknown", "delivery_failed/resolver/busy")
+	wantHistory(e, "tx-2", "delivery_unconfirmed/relay/")
 	if n := e.Count(`txsvc.history`); n != 3 {
 		t.Errorf("there are %d events, want 3", n)
 	}
@@ -112,7 +112,7 @@ func TestNotes(t *testing.T) {
 		for n := range 90 {
 			e.Store.Note("tx-1", txn.Event{Kind: txn.EventFailed, Detail: fmt.Sprint(round, n)})
 		}
-		flush(e)
+		flushHistory(e)
 	}
 	events, err := e.Store.History(t.Context(), "tx-1")
 	if err != nil || len(events) != 100 || events[0].Detail != "1 80" || events[99].Detail != "2 89" {
@@ -121,7 +121,7 @@ func TestNotes(t *testing.T) {
 	if n := e.Count(`txsvc.history WHERE transaction_id = 'tx-1'`); n > 190 {
 		t.Errorf("%d events are kept, want about 100", n)
 	}
-	want(e, "tx-2", "delivery_unconfirmed/relay/")
+	wantHistory(e, "tx-2", "delivery_unconfirmed/relay/")
 }
 
 // Events that cannot be written are written later, and only once. Waiting events are not lost when the process stops.
@@ -154,12 +154,12 @@ func TestRetentionDeletesHistory(t *testing.T) {
 	for _, id := range []string{"tx-1", "tx-2"} {
 		e.Store.Note(id, txn.Event{Kind: txn.EventDelivered})
 	}
-	flush(e)
+	flushHistory(e)
 	e.Exec(`UPDATE txsvc.transactions SET delivery = 'delivered', decided_at = now() - interval '2 hours' WHERE id = 'tx-1'`)
-	sweeper := retention.New(e.Store.DB, time.Hour, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
+	sweeper := upkeep.NewSweeper(e.Store.DB, time.Hour, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
 	if _, deleted, err := sweeper.Step(t.Context()); err != nil || deleted != 1 {
 		t.Fatalf("deleted %d, %v", deleted, err)
 	}
-	want(e, "tx-1")
-	want(e, "tx-2", "delivered//")
+	wantHistory(e, "tx-1")
+	wantHistory(e, "tx-2", "delivered//")
 }

@@ -1,7 +1,4 @@
-// Package sequences raises the service's sequences above all numbers in use. A logical replication copies rows but not
-// sequences, so a server that takes over would use numbers again. Then new messages of an ordered key would get places
-// before the ones that already wait.
-package sequences
+package upkeep
 
 import (
 	"context"
@@ -17,16 +14,12 @@ import (
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
-const (
-	// lookEvery is the interval of the checks, because another server can take over while the service runs.
-	lookEvery = 2 * time.Second
-	// raiseWithin is the time limit for raising the sequences. With many pending rows, finding the highest place in line is slow.
-	raiseWithin = time.Minute
-)
+// raiseWithin is the time limit for raising the sequences. With many pending rows, finding the highest place in line is slow.
+const raiseWithin = time.Minute
 
-// all has every sequence of the schema, with the statement that sets it to a million above the highest number in use if it is
+// allSequences has every sequence of the schema, with the statement that sets it to a million above the highest number in use if it is
 // behind. The gap is for numbers that other sessions take while the statement runs.
-var all = []struct{ name, raise string }{
+var allSequences = []struct{ name, raise string }{
 	{"txsvc.line", `SELECT setval('txsvc.line', h.n + 1000000)
 		FROM txsvc.line AS s, LATERAL (SELECT (SELECT greatest(
 			(SELECT max(line) FROM txsvc.transactions WHERE delivery = 'pending' AND ordered), (SELECT max(n) FROM txsvc.published))) AS n) AS h
@@ -51,19 +44,21 @@ const noPermission = "42501"
 // raisers is an advisory lock, so that one process at a time raises sequences. The number has no meaning.
 const raisers = `SELECT pg_advisory_xact_lock(7041776029514)`
 
-// Keeper raises sequences if necessary. Only one goroutine at a time may use it.
-type Keeper struct {
+// Sequences raises the service's sequences above all numbers in use. A logical replication copies rows but not sequences, so a
+// server that takes over would use numbers again. Then new messages of an ordered key would get places before the ones that already
+// wait. Only one goroutine at a time may use it.
+type Sequences struct {
 	db     *postgres.DB
 	log    *slog.Logger
-	raised bool  // this Keeper has raised the sequences at least once
+	raised bool  // the sequences were raised at least once
 	last   int64 // value of the sequence txsvc.line at the last check
 }
 
-// New returns the Keeper of a database.
-func New(db *postgres.DB, log *slog.Logger) *Keeper { return &Keeper{db: db, log: log} }
+// NewSequences returns the Sequences of a database.
+func NewSequences(db *postgres.DB, log *slog.Logger) *Sequences { return &Sequences{db: db, log: log} }
 
 // Run raises the sequences at the start, and whenever one has gone back, until ctx is done.
-func (k *Keeper) Run(ctx context.Context) {
+func (k *Sequences) Run(ctx context.Context) {
 	pause.Loop(ctx, nil, func(ctx context.Context) time.Duration {
 		if err := k.Look(ctx); err != nil && ctx.Err() == nil {
 			k.log.DebugContext(ctx, "looking at the sequences; it is tried again", "error", err)
@@ -73,7 +68,7 @@ func (k *Keeper) Run(ctx context.Context) {
 }
 
 // Look raises the sequences at the first call, and whenever the sequence txsvc.line is lower than at the previous call.
-func (k *Keeper) Look(ctx context.Context) error {
+func (k *Sequences) Look(ctx context.Context) error {
 	now, err := k.place(ctx)
 	if err != nil {
 		return err
@@ -90,15 +85,15 @@ func (k *Keeper) Look(ctx context.Context) error {
 	return err
 }
 
-func (k *Keeper) place(ctx context.Context) (int64, error) {
+func (k *Sequences) place(ctx context.Context) (int64, error) {
 	now, err := postgres.Value[int64](ctx, k.db, `SELECT last_value FROM txsvc.line`)
 	return now, postgres.Wrap(err, "reading the last place in line")
 }
 
-func (k *Keeper) raise(ctx context.Context) error {
+func (k *Sequences) raise(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, raiseWithin)
 	defer cancel()
-	for _, s := range all {
+	for _, s := range allSequences {
 		err := pgx.BeginFunc(ctx, k.db.Pool(), func(tx pgx.Tx) error {
 			if _, err := tx.Exec(ctx, raisers); err != nil {
 				return err

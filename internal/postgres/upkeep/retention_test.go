@@ -1,4 +1,4 @@
-package retention_test
+package upkeep_test
 
 import (
 	"context"
@@ -12,10 +12,9 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/prometheus/client_golang/prometheus"
-	"go.uber.org/goleak"
 
 	"github.com/txsvc/txsvc/internal/postgres"
-	"github.com/txsvc/txsvc/internal/postgres/retention"
+	"github.com/txsvc/txsvc/internal/postgres/upkeep"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
@@ -33,10 +32,6 @@ const insertOld = `INSERT INTO txsvc.transactions (id, kind, state, delivery, ab
 	FROM (VALUES ('committed', 'delivered', false), ('committed', 'pending', false), ('rolled_back', 'none', false),
 		('rolled_back', 'none', true), ('prepared', 'none', false)) AS s (state, delivery, abandoned),
 		(VALUES (1), (167), (169), (1000)) AS a (hours), generate_series(1, $1) AS n`
-
-func TestMain(m *testing.M) {
-	goleak.VerifyTestMain(stacktest.With(m))
-}
 
 // patience is the longest wait of a test.
 const patience = 20 * time.Second
@@ -69,12 +64,12 @@ func (e *env) exec(sql string, args ...any) {
 	}
 }
 
-func (e *env) retention() *retention.Sweeper {
-	return retention.New(e.db, week, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
+func (e *env) retention() *upkeep.Sweeper {
+	return upkeep.NewSweeper(e.db, week, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
 }
 
 // sweep makes steps until none is due, and returns the number of deleted rows.
-func (e *env) sweep(r *retention.Sweeper) (total int64) {
+func (e *env) sweep(r *upkeep.Sweeper) (total int64) {
 	e.t.Helper()
 	for {
 		stepped, deleted, err := r.Step(e.t.Context())
@@ -126,7 +121,7 @@ func TestRetentionForgetsTimes(t *testing.T) {
 	e.exec(`INSERT INTO txsvc.visible SELECT 'producer-2', now() - interval '40 days' + n * interval '1 s', '' FROM generate_series(1, 6000) AS n`)
 	for range 2 {
 		e.exec(`UPDATE txsvc.retention SET next_at = now()`)
-		e.sweep(retention.New(e.db, 7*24*time.Hour, prometheus.NewRegistry(), slog.New(slog.DiscardHandler)))
+		e.sweep(upkeep.NewSweeper(e.db, 7*24*time.Hour, prometheus.NewRegistry(), slog.New(slog.DiscardHandler)))
 	}
 	rows, err := e.side.Query(t.Context(), `SELECT DISTINCT round(extract(epoch FROM now() - before) / 86400)::int || ' ' || count(*) FROM txsvc.visible GROUP BY before ORDER BY 1`)
 	if err != nil {
@@ -144,7 +139,7 @@ func TestRetentionLeavesFencesForADay(t *testing.T) {
 	e := setup(t)
 	e.exec(insertOld, 1)
 	e.exec(`UPDATE txsvc.transactions SET decided_at = now() - interval '23 hours' WHERE id LIKE '%/167/%'`)
-	e.sweep(retention.New(e.db, time.Minute, prometheus.NewRegistry(), slog.New(slog.DiscardHandler)))
+	e.sweep(upkeep.NewSweeper(e.db, time.Minute, prometheus.NewRegistry(), slog.New(slog.DiscardHandler)))
 	got := slices.DeleteFunc(e.ids(), func(id string) bool { return !strings.HasPrefix(id, "rolled_back") })
 	if want := []string{"rolled_back/none/t/1/1", "rolled_back/none/t/167/1"}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)

@@ -1,5 +1,4 @@
-// Package retention deletes old transactions.
-package retention
+package upkeep
 
 import (
 	"context"
@@ -94,8 +93,8 @@ type Sweeper struct {
 	behind  prometheus.Gauge
 }
 
-// New returns a Sweeper, and registers its metrics. The age must be at least a minute.
-func New(db *postgres.DB, age time.Duration, reg prometheus.Registerer, log *slog.Logger) *Sweeper {
+// NewSweeper returns a Sweeper, and registers its metrics. The age must be at least a minute.
+func NewSweeper(db *postgres.DB, age time.Duration, reg prometheus.Registerer, log *slog.Logger) *Sweeper {
 	s := &Sweeper{db: db, age: age, log: log, deleted: prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "txsvc_transactions_deleted_total", Help: "Transactions deleted because they are older than the retention.",
 	}), behind: prometheus.NewGauge(prometheus.GaugeOpts{

@@ -1,21 +1,14 @@
-package clock_test
+package upkeep_test
 
 import (
 	"log/slog"
 	"testing"
 	"time"
 
-	"go.uber.org/goleak"
-
-	"github.com/txsvc/txsvc/internal/postgres/clock"
+	"github.com/txsvc/txsvc/internal/postgres/upkeep"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
-	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
-
-func TestMain(m *testing.M) {
-	goleak.VerifyTestMain(stacktest.With(m))
-}
 
 // ahead is how far the database's clock was ahead until a moment ago.
 const ahead = 200 * time.Second
@@ -69,7 +62,7 @@ func TestSetBack(t *testing.T) {
 func TestSteadySince(t *testing.T) {
 	t.Parallel()
 	began := time.Now().Add(-time.Hour)
-	w := clock.New(nil, began, slog.New(slog.NewTextHandler(t.Output(), nil)))
+	w := upkeep.NewClock(nil, began, slog.New(slog.NewTextHandler(t.Output(), nil)))
 	say := func(off time.Duration) { w.Observe(time.Now().Add(off), time.Now()) }
 	say(ahead)
 	say(ahead + 300*time.Millisecond)

@@ -1,4 +1,4 @@
-package accepted_test
+package postgres_test
 
 import (
 	"errors"
@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-	"go.uber.org/goleak"
 
 	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/postgres/accepted"
@@ -16,11 +15,7 @@ import (
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
-func TestMain(m *testing.M) {
-	goleak.VerifyTestMain(stacktest.With(m))
-}
-
-func setup(t *testing.T) *accepted.Lists {
+func newLists(t *testing.T) *accepted.Lists {
 	t.Helper()
 	db, err := postgres.Open(t.Context(), stacktest.NewMigrated(t), txn.DefaultTiming(), slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -45,7 +40,7 @@ func queues(texts ...string) []txn.Queue {
 // TestFirstListIsOne: one of several callers records the first list, and all get that one.
 func TestFirstListIsOne(t *testing.T) {
 	t.Parallel()
-	stored := setup(t)
+	stored := newLists(t)
 	lists := make([]txn.AcceptedQueues, 8)
 	var wg sync.WaitGroup
 	for i := range lists {
@@ -80,7 +75,7 @@ var ignoreTimes = cmp.FilterPath(func(p cmp.Path) bool { return p.Last().String(
 // TestAcceptance: a list only replaces the version that its operator has seen. The old list stays in use during the pause.
 func TestAcceptance(t *testing.T) {
 	t.Parallel()
-	stored := setup(t)
+	stored := newLists(t)
 	one, two, three := queues("b:0"), queues("b:0", "b:1"), queues("b:0", "b:1", "b:2")
 	accept := func(list []txn.Queue, version int64, pause time.Duration) txn.AcceptedQueues {
 		t.Helper()

@@ -1,4 +1,4 @@
-package accepted_test
+package postgres_test
 
 import (
 	"errors"
@@ -15,7 +15,7 @@ import (
 // TestRetire: the retirement of a broker and the lists without it are stored together, or not at all.
 func TestRetire(t *testing.T) {
 	t.Parallel()
-	stored := setup(t)
+	stored := newLists(t)
 	both := queues("broker-a:0", "broker-b:0", "broker-b2:0")
 	for _, topic := range []string{"ledger", "orders"} {
 		if _, err := stored.AcceptFirst(t.Context(), topic, both, ""); err != nil {

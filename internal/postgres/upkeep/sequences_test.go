@@ -1,4 +1,4 @@
-package sequences_test
+package upkeep_test
 
 import (
 	"log/slog"
@@ -6,16 +6,9 @@ import (
 	"sync"
 	"testing"
 
-	"go.uber.org/goleak"
-
-	"github.com/txsvc/txsvc/internal/postgres/sequences"
+	"github.com/txsvc/txsvc/internal/postgres/upkeep"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
-	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
-
-func TestMain(m *testing.M) {
-	goleak.VerifyTestMain(stacktest.With(m))
-}
 
 // numbers has the columns that use a sequence, by its name. A new sequence of the schema has to be added here and in the
 // package.
@@ -49,7 +42,7 @@ func TestAfterAReplication(t *testing.T) {
 	}
 	fill(e)
 	log := slog.New(slog.NewTextHandler(t.Output(), nil))
-	keepers := []*sequences.Keeper{sequences.New(e.Store.DB, log), sequences.New(e.Another().DB, log)}
+	keepers := []*upkeep.Sequences{upkeep.NewSequences(e.Store.DB, log), upkeep.NewSequences(e.Another().DB, log)}
 	look := func() {
 		t.Helper()
 		var wg sync.WaitGroup

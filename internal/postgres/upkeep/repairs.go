@@ -1,4 +1,4 @@
-package clock
+package upkeep
 
 import (
 	"github.com/txsvc/txsvc/internal/txn"
@@ -20,7 +20,7 @@ func repairs(timing txn.Timing) []repair {
 		{"leases and pauses of messages", `UPDATE txsvc.transactions SET lease_until = now() + $1::interval WHERE delivery = 'pending' AND id IN (
 			SELECT id FROM txsvc.transactions WHERE delivery = 'pending' AND ordered = ANY ('{f,t}') AND outbox = ANY ('{f,t}')
 				AND lease_until > now() + $2::interval AND lease_until < 'infinity' LIMIT $3 FOR UPDATE SKIP LOCKED)`,
-			[]any{lease, max(lease, timing.LongestBackoff, timing.EvidenceWait) + tolerance, batch}},
+			[]any{lease, max(lease, timing.LongestBackoff, timing.EvidenceWait) + tolerance, repairBatch}},
 		{"leases of published messages", `UPDATE txsvc.senders SET until = now() + $1::interval WHERE until > now() + $1::interval + $2::interval`, []any{lease, tolerance}},
 		{"signs of life of processes", `UPDATE txsvc.producers SET seen_at = now() WHERE seen_at > now() + $1::interval`, []any{tolerance}},
 		// The expiry does not change, because the participant knows it.

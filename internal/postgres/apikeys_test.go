@@ -1,4 +1,4 @@
-package apikeys_test
+package postgres_test
 
 import (
 	"bytes"
@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-	"go.uber.org/goleak"
 
 	"github.com/txsvc/txsvc/internal/auth/access"
 	"github.com/txsvc/txsvc/internal/postgres"
@@ -21,9 +20,7 @@ import (
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(stacktest.With(m)) }
-
-func setup(t *testing.T, log *slog.Logger) (*apikeys.Table, *postgres.DB) {
+func newKeyTable(t *testing.T, log *slog.Logger) (*apikeys.Table, *postgres.DB) {
 	t.Helper()
 	db, err := postgres.Open(t.Context(), stacktest.NewMigrated(t), txn.DefaultTiming(), log)
 	if err != nil {
@@ -41,7 +38,7 @@ func key(name string, n int) access.Key {
 }
 
 func TestWhatIsWrittenIsRead(t *testing.T) {
-	table, _ := setup(t, slog.New(slog.DiscardHandler))
+	table, _ := newKeyTable(t, slog.New(slog.DiscardHandler))
 	full, plain := key("shop", 1), key("till", 2)
 	full.Kinds, full.Topics, full.Tenant, full.Expires = []string{"a", "b"}, []string{"t"}, "acme", full.Created.Add(time.Hour)
 	change := func(change func([]access.Key) ([]access.Key, error)) error { return table.Change(t.Context(), change) }
@@ -76,7 +73,7 @@ func TestWhatIsWrittenIsRead(t *testing.T) {
 }
 
 func TestNoChangeIsLost(t *testing.T) {
-	table, _ := setup(t, slog.New(slog.DiscardHandler))
+	table, _ := newKeyTable(t, slog.New(slog.DiscardHandler))
 	const makers = 8
 	var all sync.WaitGroup
 	taken := make([]error, makers)
@@ -105,7 +102,7 @@ func TestNoChangeIsLost(t *testing.T) {
 // written a wrong row.
 func TestKnownKeysStay(t *testing.T) {
 	var log bytes.Buffer
-	table, db := setup(t, slog.New(slog.NewTextHandler(&log, nil)))
+	table, db := newKeyTable(t, slog.New(slog.NewTextHandler(&log, nil)))
 	authenticator := access.Authenticator{Keyrings: []*access.Keyring{table.Keyring()}}
 	authenticate := func() error {
 		_, err := authenticator.Authenticate(t.Context(), "shop1")

@@ -1,18 +1,14 @@
-package shell_test
+package postgres_test
 
 import (
 	"strings"
 	"testing"
 
-	"go.uber.org/goleak"
-
 	"github.com/txsvc/txsvc/internal/postgres/shell"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(stacktest.With(m)) }
-
-func TestRun(t *testing.T) {
+func TestShell(t *testing.T) {
 	url := stacktest.NewDatabase(t)
 	var got []string
 	run := func(statements string) error {

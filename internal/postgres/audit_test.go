@@ -1,4 +1,4 @@
-package audit_test
+package postgres_test
 
 import (
 	"fmt"
@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-	"go.uber.org/goleak"
 
 	"github.com/txsvc/txsvc/internal/auth/access"
 	"github.com/txsvc/txsvc/internal/postgres"
@@ -16,9 +15,7 @@ import (
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(stacktest.With(m)) }
-
-func setup(t *testing.T) (*audit.Records, *postgres.DB) {
+func newAuditRecords(t *testing.T) (*audit.Records, *postgres.DB) {
 	t.Helper()
 	db, err := postgres.Open(t.Context(), stacktest.NewMigrated(t), txn.DefaultTiming(), slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -28,8 +25,8 @@ func setup(t *testing.T) (*audit.Records, *postgres.DB) {
 	return audit.New(db, slog.New(slog.DiscardHandler)), db
 }
 
-func TestRecords(t *testing.T) {
-	records, _ := setup(t)
+func TestAuditRecords(t *testing.T) {
+	records, _ := newAuditRecords(t)
 	full := access.AuditRecord{
 		RequestID: "r", Principal: "oncall", Tenant: "acme", Remote: "10.0.0.1", Action: "POST /x", Target: "o-1", Filter: []byte(`{"kind": "k"}`), Reason: "größe",
 		Outcome: access.OutcomeBegun,
@@ -77,7 +74,7 @@ func TestRecords(t *testing.T) {
 }
 
 func TestOldRecordsAreForgotten(t *testing.T) {
-	records, db := setup(t)
+	records, db := newAuditRecords(t)
 	if _, err := db.Pool().Exec(t.Context(), `INSERT INTO txsvc.audit (at, request_id, remote, action, outcome)
 		SELECT now() - n * interval '1 hour' + interval '30 minutes', '', '', '', 'done' FROM generate_series(3500, 1, -1) AS n`); err != nil {
 		t.Fatal(err)
@@ -102,7 +99,7 @@ func TestOldRecordsAreForgotten(t *testing.T) {
 }
 
 func TestNoRecordWithoutTheTable(t *testing.T) {
-	records, db := setup(t)
+	records, db := newAuditRecords(t)
 	if _, err := db.Pool().Exec(t.Context(), `DROP TABLE txsvc.audit`); err != nil {
 		t.Fatal(err)
 	}

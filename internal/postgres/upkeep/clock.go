@@ -1,0 +1,104 @@
+package upkeep
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/postgres"
+	"github.com/txsvc/txsvc/internal/util/pause"
+)
+
+const (
+	// lookEvery is the interval at which the clock and the sequences are checked. Either can change while the service runs.
+	lookEvery = 2 * time.Second
+	// tolerance is how far the clock may jump before it counts as set. Drift and corrections by NTP stay below it.
+	tolerance   = time.Second
+	repairBatch = 5000 // rows per statement
+)
+
+// Clock protects leases and pauses from changes of the database's clock. Leases, pauses and signs of life are times
+// on that clock, so that all replicas can read them. The clock is usually right within minutes, but somebody may correct it
+// at any moment:
+//
+//  1. If it is set back, stored times may lie too far in the future. Clock corrects them, so that nothing waits for as long
+//     as the clock was ahead.
+//  2. If it is set ahead, leases seem to have ended long ago although their holders are still working. Clock knows when the
+//     clock was last set, and no lease counts as ended for longer than that.
+//
+// Clock compares the database's clock with the monotonic clock of this process. It is safe for concurrent use.
+type Clock struct {
+	db    *postgres.DB
+	log   *slog.Logger
+	start time.Time
+
+	mu     sync.Mutex
+	known  bool
+	ahead  time.Duration // how far the database's clock is ahead of this process's clock
+	steady time.Time
+}
+
+// NewClock returns a Clock. The parameter since is the first value of SteadySince: a new process cannot know whether the clock was set
+// before its own start.
+func NewClock(db *postgres.DB, since time.Time, log *slog.Logger) *Clock {
+	return &Clock{db: db, log: log, start: time.Now(), steady: since}
+}
+
+// Run calls Look every two seconds until ctx is done.
+func (c *Clock) Run(ctx context.Context) {
+	pause.Loop(ctx, nil, func(ctx context.Context) time.Duration {
+		if err := c.Look(ctx); err != nil && ctx.Err() == nil {
+			c.log.DebugContext(ctx, "looking at the database's clock; it is tried again", "error", err)
+		}
+		return lookEvery
+	})
+}
+
+// Look reads the clock, and corrects times that lie too far in its future.
+func (c *Clock) Look(ctx context.Context) error {
+	asked := time.Now()
+	now, err := postgres.Value[time.Time](ctx, c.db, `SELECT clock_timestamp()`)
+	if err != nil {
+		return fmt.Errorf("reading the database's clock: %w", err)
+	}
+	c.Observe(now, asked)
+	for _, r := range repairs(c.db.Timing()) {
+		all := int64(0)
+		for more := true; more; {
+			n, err := c.db.ExecUnconfirmed(ctx, r.sql, append([]any{postgres.Planned}, r.args...)...)
+			if err != nil {
+				return fmt.Errorf("bringing back %s: %w", r.what, err)
+			}
+			all, more = all+n, n == repairBatch
+		}
+		if all > 0 {
+			c.log.WarnContext(ctx, "the database's clock was ahead and has been set back: times that lay too far ahead were brought back", "what", r.what, "rows", all)
+		}
+	}
+	return nil
+}
+
+// Observe detects whether the database's clock was set. now is a reading of that clock, and asked is when this process sent the
+// query for it.
+func (c *Clock) Observe(now, asked time.Time) {
+	received := time.Now()
+	ahead := now.Sub(c.start.Round(0)) - received.Sub(c.start) // the second difference uses the monotonic clock
+	took := received.Sub(asked)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.known && (ahead-c.ahead).Abs() > tolerance+took {
+		c.steady = received
+		c.log.Warn("the database's clock was set", "by", (ahead - c.ahead).Round(time.Millisecond).String())
+	}
+	c.known, c.ahead = true, ahead
+}
+
+// SteadySince returns when Clock last noticed that the database's clock was set, or else the time given to NewClock. The result is on
+// this process's clock.
+func (c *Clock) SteadySince() time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.steady
+}
