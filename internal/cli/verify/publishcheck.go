@@ -158,8 +158,8 @@ func (p *publisher) readAnnounced(ctx context.Context) error {
 }
 
 // chosenQueues returns the queue that the service has recorded for each delivered message.
-const chosenQueues = `SELECT m.ID, t.broker || ':' || t.queue_id FROM unnest($1::text[]) AS m (id)
-	JOIN txsvc.transactions t ON t.id = concat(nullif(current_setting('txsvc.tenant', true), '') || '/', m.ID) WHERE t.delivery = 'delivered'`
+const chosenQueues = `SELECT m.id, t.broker || ':' || t.queue_id FROM unnest($1::text[]) AS m (id)
+	JOIN txsvc.transactions t ON t.id = concat(nullif(current_setting('txsvc.tenant', true), '') || '/', m.id) WHERE t.delivery = 'delivered'`
 
 // readQueues reads the queues that the rows of visible messages name. It waits for rows that are not delivered yet.
 func (p *publisher) readQueues(ctx context.Context) error {
@@ -189,13 +189,15 @@ func (p *publisher) readQueues(ctx context.Context) error {
 	})
 }
 
-const findingsKept = 20
+// findingsKept is the number of examples of each sort of violation, so that a frequent sort does not hide the others.
+const findingsKept = 10
 
 // find adds n violations to one of the report's counts, and keeps the example.
 func (r *PublishReport) find(count *int, n int, format string, args ...any) {
-	if *count += n; len(r.Findings) < findingsKept {
+	if *count < findingsKept {
 		r.Findings = append(r.Findings, fmt.Sprintf(format, args...))
 	}
+	*count += n
 }
 
 // judge compares the notes, and sets the verdict. Only ordered topics promise an order and one queue for each key.

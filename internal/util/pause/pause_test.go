@@ -47,8 +47,17 @@ func TestEvery(t *testing.T) {
 		time.AfterFunc(1200*time.Millisecond, func() { Wake(wake) })
 		var got []time.Duration
 		Every(ctx, time.Second, wake, func(context.Context) { got = append(got, time.Since(start)) })
-		if want := []time.Duration{0, time.Second, 1200 * time.Millisecond, 2 * time.Second}; !slices.Equal(got, want) {
+		if want := []time.Duration{0, time.Second, 1200 * time.Millisecond, 2200 * time.Millisecond}; !slices.Equal(got, want) {
 			t.Errorf("got calls at %v, want %v", got, want)
 		}
 	})
+}
+
+func TestBackoff(t *testing.T) {
+	b := Backoff{First: time.Second, Most: 5 * time.Second}
+	for earlier, want := range map[int]time.Duration{-1: b.First, 0: b.First, 1: 2 * time.Second, 2: 4 * time.Second, 3: b.Most, 1 << 30: b.Most} {
+		if got := b.After(earlier); got != want {
+			t.Errorf("after %d pauses: got %s, want %s", earlier, got, want)
+		}
+	}
 }

@@ -124,8 +124,9 @@ func attachOrStart(ctx context.Context) (*Stack, error) {
 func SharedOptions() devstack.Options {
 	return devstack.Options{
 		BrokerConfig: map[string]string{"timerWheelEnable": "true"},
-		// Several tests run at once, each with several replicas, and a replica opens more than 32 connections under load.
-		PostgresConfig: map[string]string{"max_connections": "1000"},
+		// Several tests run at once, each with several replicas, and a replica opens more than 32 connections under load. Reading
+		// through I/O workers would only add context switches.
+		PostgresConfig: map[string]string{"max_connections": "1000", "io_method": "sync"},
 	}
 }
 
