@@ -26,14 +26,16 @@ func (cb *checkbacks) answer(ctx context.Context, m txn.Message, h txn.Half) {
 		return
 	}
 	said, began := "unknown", time.Now()
-	switch own, err := cb.isOwn(ctx, m, h); {
-	case err != nil:
-		cb.log.WarnContext(ctx, "check-back not decided; the broker asks again", "id", m.TxID, "error", err)
-	case !own:
+	own, err := cb.isOwn(ctx, m, h)
+	switch {
+	case own && err == nil:
+		said, err = cb.decide(ctx, m, h)
+	case err == nil:
 		cb.leave(ctx, m, h)
 		return
-	default:
-		said = cb.decide(ctx, m, h)
+	}
+	if err != nil {
+		cb.log.WarnContext(ctx, "check-back not decided; the broker asks again", "id", m.TxID, "error", err)
 	}
 	cb.metrics.Tracer.Later(&m, "check-back: "+said, began, nil)
 	cb.Store.Note(m.TxID, txn.Event{Kind: txn.EventCheckback, Detail: said})
@@ -62,27 +64,33 @@ func (cb *checkbacks) leave(ctx context.Context, m txn.Message, h txn.Half) {
 	})
 }
 
-func (cb *checkbacks) decide(ctx context.Context, m txn.Message, h txn.Half) (said string) {
+// decide acts on the row of the half message, and returns the answer.
+//
+// If the row says delivered, the commit has usually crossed the broker's scan. But a broker does not wait for its disk when it commits,
+// so a power cut can take the message and leave the half message. Therefore the copy is rolled back only if the message is found.
+func (cb *checkbacks) decide(ctx context.Context, m txn.Message, h txn.Half) (said string, err error) {
 	resolution, _, err := cb.Store.Decide(ctx, m, h)
 	if err != nil {
-		cb.log.WarnContext(ctx, "check-back not decided; the broker asks again", "id", m.TxID, "error", err)
-		return "unknown"
+		return "unknown", err
 	}
 	switch resolution {
+	case txn.ResolutionDelivered:
+		if shown, err := cb.reopen(ctx, m, h); !shown {
+			return "unknown", err
+		}
+		fallthrough
 	case txn.ResolutionRollback:
 		cb.rollBack(ctx, h)
-		return "rollback"
-	case txn.ResolutionDelivered:
-		return cb.delivered(ctx, m, h)
+		return "rollback", nil
 	case txn.ResolutionCommit:
-		return cb.commit(ctx, m, h)
+		return cb.commit(ctx, m, h), nil
 	case txn.ResolutionPrepared:
 		if err := cb.Store.AskSoon(ctx, m.TxID); err != nil {
 			cb.log.WarnContext(ctx, "a participant is not asked because of a check-back; it is in its turn", "id", m.TxID, "error", err)
 		}
-		return "prepared"
+		return "prepared", nil
 	default:
-		return "unknown"
+		return "unknown", nil
 	}
 }
 
@@ -102,21 +110,6 @@ func (cb *checkbacks) commit(ctx context.Context, m txn.Message, h txn.Half) (sa
 		return "unknown"
 	}
 	return "commit"
-}
-
-// delivered answers about a message whose row says that it is visible. Usually the commit has crossed the broker's scan. But a
-// broker does not wait for its disk when it commits, so a power cut can take the message and leave the half message. Therefore the
-// copy is rolled back only if the message is found. Otherwise the row becomes pending again, and its next holder looks with evidence.
-func (cb *checkbacks) delivered(ctx context.Context, m txn.Message, h txn.Half) (said string) {
-	shown, err := cb.reopen(ctx, m, h)
-	if shown {
-		cb.rollBack(ctx, h)
-		return "rollback"
-	}
-	if err != nil {
-		cb.log.WarnContext(ctx, "check-back not decided; the broker asks again", "id", m.TxID, "error", err)
-	}
-	return "unknown"
 }
 
 // foreignFor is how long /readyz reports the service as degraded after a check-back for another service's half message.
