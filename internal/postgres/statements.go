@@ -13,7 +13,7 @@ import (
 //   - Exec, ExecByIndex, WriteBatch, WriteRow and WriteRows use Write, so the service can rely on their changes.
 //   - All others use the pool. They are for reads, and for changes that nothing depends on.
 
-// Planned, as the first argument of a statement, makes PostgreSQL plan the statement each time. Otherwise it would reuse a plan that
+// Planned is a first argument that makes PostgreSQL plan a statement each time. Otherwise it would reuse a plan that
 // was made for other arguments, or while the table was small, and that reads the whole table.
 const Planned = pgx.QueryExecModeCacheDescribe
 
