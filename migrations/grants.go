@@ -7,6 +7,9 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/txsvc/txsvc/internal/util/pgurl"
 )
 
 // Roles are the database roles of an installation. Owner and Service are required; Publisher and Tables may be empty.
@@ -44,16 +47,31 @@ func Grants(r Roles) (string, error) {
 
 // Grant runs the statements of Grants in one transaction.
 func Grant(ctx context.Context, url string, r Roles) error {
+	return GrantTelling(ctx, url, func(string) {}, r)
+}
+
+// GrantTelling is like Grant, and calls tell with each warning. PostgreSQL only warns about some rights that it does not grant.
+func GrantTelling(ctx context.Context, url string, tell func(string), r Roles) error {
 	text, err := Grants(r)
 	if err != nil {
 		return err
 	}
-	conn, err := pgx.Connect(ctx, url)
+	config, err := pgurl.Parse(url)
+	if err != nil {
+		return err
+	}
+	config.ConnConfig.OnNotice = warnings(tell)
+	conn, err := pgx.ConnectConfig(ctx, config.ConnConfig)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	if _, err := conn.PgConn().Exec(ctx, text).ReadAll(); err != nil { // several statements without BEGIN are one transaction
+	_, err = conn.PgConn().Exec(ctx, text).ReadAll() // several statements without BEGIN are one transaction
+	if e, ok := errors.AsType[*pgconn.PgError](err); ok && e.Code == "42501" {
+		return fmt.Errorf("granting rights: %w; an administrator who is no superuser needs CREATEROLE, and has to be a member of the roles "+
+			"that own the database and the tables: GRANT their_owner TO CURRENT_USER", err)
+	}
+	if err != nil {
 		return fmt.Errorf("granting rights: %w", err)
 	}
 	return nil
@@ -75,9 +93,14 @@ begin
     end loop;
     execute format('grant connect, create on database %I to {owner}', current_database());
     execute format('grant connect on database %I to {service}', current_database());
-    -- An administrator who is no superuser has to be a member of the owner to act for it.
-    if current_user <> {owner name} and not pg_has_role(current_user, {owner name}, 'member') then
-        execute format('grant {owner} to %I', current_user);
+    -- An administrator who is no superuser has to be a member of the owner to act for it. From PostgreSQL 16 on,
+    -- the creator of a role is its member, but can neither become it nor use its rights.
+    if current_setting('server_version_num')::int < 160000 then
+        if not pg_has_role({owner name}, 'member') then
+            grant {owner} to current_user;
+        end if;
+    elsif not (pg_has_role({owner name}, 'set') and pg_has_role({owner name}, 'usage')) then
+        execute format('grant %I to current_user with set true, inherit true', {owner name});
     end if;
 end $$;
 create schema if not exists txsvc authorization {owner};
@@ -103,12 +126,19 @@ begin
         end if;
     end loop;
 end $$;
-grant txsvc_publisher to {publisher};
--- The migration has granted it where the role was there already.
 do $$
+declare
+    grantee name := 'txsvc_publisher';
 begin
+    begin
+        grant txsvc_publisher to {publisher};
+    exception when insufficient_privilege then -- another administrator of the server has created that role
+        grantee := {publisher name};
+    end;
     if to_regprocedure('txsvc.grant_publish(name)') is not null then
-        perform txsvc.grant_publish('txsvc_publisher');
+        perform txsvc.grant_publish(grantee);
+    elsif grantee <> 'txsvc_publisher' then -- the migration grants the right only to txsvc_publisher
+        raise warning 'the role % cannot publish yet: run this again after txsvc migrate up', grantee;
     end if;
 end $$;
 `

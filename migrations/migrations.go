@@ -170,15 +170,20 @@ func open(url string, tell func(string)) (*sql.DB, error) {
 	params["statement_timeout"] = "0"
 	params["lock_timeout"] = strconv.FormatInt(lockTimeout.Milliseconds(), 10)
 	params["application_name"] = "txsvc migrate"
-	config.ConnConfig.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) {
-		if n.SeverityUnlocalized == "WARNING" {
-			tell(n.Message)
-		}
-	}
+	config.ConnConfig.OnNotice = warnings(tell)
 	return stdlib.OpenDB(*config.ConnConfig, stdlib.OptionAfterConnect(refusePooler), stdlib.OptionResetSession(func(ctx context.Context, conn *pgx.Conn) error {
 		_, err := conn.Exec(ctx, `RESET lock_timeout`)
 		return err
 	})), nil
+}
+
+// warnings passes the server's warnings to tell.
+func warnings(tell func(string)) pgconn.NoticeHandler {
+	return func(_ *pgconn.PgConn, n *pgconn.Notice) {
+		if n.SeverityUnlocalized == "WARNING" {
+			tell(n.Message)
+		}
+	}
 }
 
 // errPooler refuses connection poolers, because migrations need a lock and settings that belong to one session.

@@ -124,7 +124,7 @@ func (c *migrateGrants) Run(ctx context.Context, out output) error {
 	if err := c.Check(); err != nil {
 		return err
 	}
-	if err := migrations.Grant(ctx, c.DatabaseURL, roles); err != nil || !out.json {
+	if err := migrations.GrantTelling(ctx, c.DatabaseURL, out.tell, roles); err != nil || !out.json {
 		return err
 	}
 	return writeJSON(out.stdout, map[string]any{"applied": true})

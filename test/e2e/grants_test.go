@@ -13,10 +13,44 @@ import (
 )
 
 // TestGrants installs the service as docs/deploy.md describes: one role owns the tables, and the service uses another role with
-// the fewest possible rights. That role cannot change the tables themselves.
+// the fewest possible rights. That role cannot change the tables themselves. The administrator of a managed server is no superuser.
 func TestGrants(t *testing.T) {
 	t.Parallel()
-	admin := stacktest.NewDatabase(t)
+	for _, rights := range []string{"superuser", "createrole createdb"} {
+		t.Run(rights, func(t *testing.T) {
+			t.Parallel()
+			testGrants(t, newRole(t, stacktest.NewDatabase(t), rights))
+		})
+	}
+}
+
+// newRole makes a new role with the attributes the owner of the database, and returns the URL with which the role connects.
+func newRole(t *testing.T, database, attributes string) string {
+	t.Helper()
+	u, err := url.Parse(database)
+	if err != nil {
+		t.Fatal(err)
+	}
+	name := "role_" + strings.ReplaceAll(uuid.NewString(), "-", "")[:12]
+	execIn(t, database, `create role `+name+` login password 'secret' `+attributes+`; alter database `+u.Path[1:]+` owner to `+name)
+	u.User = url.UserPassword(name, "secret")
+	return u.String()
+}
+
+// execIn runs statements in a session of their own.
+func execIn(t *testing.T, database, statements string) {
+	t.Helper()
+	conn, err := pgx.Connect(t.Context(), database)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close(t.Context())
+	if _, err := conn.Exec(t.Context(), statements); err != nil {
+		t.Fatalf("%s: %v", statements, err)
+	}
+}
+
+func testGrants(t *testing.T, admin string) {
 	name := strings.ReplaceAll(uuid.NewString(), "-", "")[:12]
 	owner, service, publisher := "Owner-"+name, "service_"+name, "publisher_"+name
 	db, err := pgx.Connect(t.Context(), admin)
