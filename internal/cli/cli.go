@@ -29,7 +29,7 @@ func Main(code server.Code, err error) {
 	stop()
 	runtime.KeepAlive(unused)
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "txsvc:", printableLines(err.Error()))
+		fmt.Fprintln(os.Stderr, "txsvc:", printableLines(withoutPasswords(err.Error(), os.Args[1:])))
 		os.Exit(exitCode(err))
 	}
 }

@@ -4,9 +4,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/txsvc/txsvc/internal/util/pgurl"
 )
 
 // Commands print text from messages, rows, answers and errors. Control characters in such text could move the terminal's cursor,
@@ -64,4 +67,19 @@ func writeRawJSON(w io.Writer, text []byte) error {
 	b.WriteByte('\n')
 	_, err := io.WriteString(w, b.String())
 	return err
+}
+
+// withoutPasswords hides the arguments that contain a password. Errors repeat an argument that stands in the wrong place, such as
+// a database's URL in the place of a file.
+func withoutPasswords(text string, args []string) string {
+	for _, arg := range args {
+		if _, value, ok := strings.Cut(arg, "="); ok && strings.HasPrefix(arg, "--") && pgurl.HasPassword(value) {
+			arg = value
+		}
+		if pgurl.HasPassword(arg) {
+			const hidden = "(an argument with a password)"
+			text = strings.NewReplacer(arg, hidden, strconv.Quote(arg), hidden).Replace(text)
+		}
+	}
+	return text
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/postgres/sessions"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/pgurl"
 )
 
 // The reasons why the database cannot be used. Their texts are safe to show to anybody.
@@ -18,6 +19,7 @@ var (
 	errNoAnswer     = errors.New("the database does not answer")
 	errNoLogin      = errors.New("the database refuses the user's login")
 	errNoDatabase   = errors.New("the server has no such database")
+	errParameter    = errors.New("the database refuses a parameter of its URL; txsvc doctor names it")
 	errNoPermission = errors.New("the database does not let the service's user change its tables")
 )
 
@@ -46,6 +48,8 @@ func (db *DB) Check(ctx context.Context) error {
 		return errNoLogin
 	case pgErr.Code == "3D000":
 		return errNoDatabase
+	case pgurl.RefusesParameter(pgErr):
+		return errParameter
 	case TablesMissing(pgErr):
 		return ErrNoTables
 	case sessions.IsReadOnly(pgErr):

@@ -44,7 +44,7 @@ func (g *guard) find(ctx context.Context, config *pgx.ConnConfig) (way, error) {
 	}
 	probe := config.Copy()
 	throughPooler(probe)
-	probe.ValidateConnect, probe.OnPgError = nil, nil
+	probe.ValidateConnect = nil
 	conn, err := pgconn.ConnectConfig(ctx, &probe.Config)
 	if err != nil {
 		return wayUnknown, err

@@ -1,20 +1,23 @@
-// Package pgurl parses PostgreSQL URLs for all parts of the program that connect to a database.
+// Package pgurl parses PostgreSQL URLs for all parts of the program that connect to a database. No error contains a part of
+// the password, neither here nor later while connecting.
 package pgurl
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
 	"strings"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
 // Parse reads a URL with the pool's parameters (pool_max_conns and others), or key=value pairs as in libpq. The error
 // does not repeat any part of the URL, because a mistake can put the password anywhere in it.
 func Parse(url string) (*pgxpool.Config, error) {
-	config, err := pgxpool.ParseConfig(url)
+	config, err := parse(split(url))
 	if err != nil {
-		return nil, fmt.Errorf("the database URL is not valid: %s", reason(url, err))
+		return nil, fmt.Errorf("the database URL is not valid: %w", err)
 	}
 	// The service writes UTF-8 and SQL with standard strings, but the database or the role may have other defaults.
 	// With another encoding, PostgreSQL would read each byte of a letter as a letter.
@@ -23,21 +26,62 @@ func Parse(url string) (*pgxpool.Config, error) {
 	return config, nil
 }
 
-// quoted matches the parts of the URL that pgx repeats in its errors.
-var quoted = regexp.MustCompile(`strconv\.\w+: parsing "[^"]*": | *"[^"]{2,}"`)
-
-func reason(url string, err error) string {
-	_, rest, isURL := strings.Cut(url, "://")
-	postgres := strings.HasPrefix(url, "postgres://") || strings.HasPrefix(url, "postgresql://")
-	if !postgres && (isURL || !strings.Contains(url, "=")) {
-		return "it does not begin with postgres:// or postgresql://"
+func parse(s spelling) (*pgxpool.Config, error) {
+	if err := s.check(); err != nil {
+		return nil, err
 	}
-	// The error of pgx begins with the URL in backquotes.
-	text := err.Error()
-	text = quoted.ReplaceAllString(text[strings.LastIndex(text, "`: ")+len("`: "):], "")
-	host, path, _ := strings.Cut(rest, "/")
-	if postgres && !strings.Contains(host, "@") && strings.Contains(path, "@") {
-		text += "; a / in the user's name or password is written %2F"
+	config, err := pgxpool.ParseConfig(withImplied(s))
+	switch escape := s.unescaped(); {
+	case escape != "" && err != nil && reason(err) == "invalid port":
+		return nil, errors.New("invalid port; " + escape)
+	case escape != "":
+		return nil, errors.New(escape)
+	case err != nil:
+		return nil, errors.New(reason(err))
 	}
-	return text
+	hideRefusals(&config.ConnConfig.Config, s.afterPassword())
+	return config, applyLibpq(&config.ConnConfig.Config)
 }
+
+// quoted matches the parts of the URL that pgx repeats in its errors. They may contain quotes themselves.
+var quoted = regexp.MustCompile(`(?s)strconv\.\w+: parsing ".*": | *".*"`)
+
+// reason returns the text of an error of pgx without the URL and its parts.
+func reason(err error) string {
+	whole, ok := errors.AsType[*pgconn.ParseConfigError](err)
+	if !ok {
+		return "it cannot be read"
+	}
+	bare := *whole
+	bare.ConnString = ""
+	_, text, _ := strings.Cut(bare.Error(), "``: ")
+	if strings.HasSuffix(text, `matching "]" in IPv6 host address in URI)`) {
+		return text
+	}
+	return quoted.ReplaceAllString(strings.Replace(text, `"="`, "=", 1), "")
+}
+
+// hideRefusals keeps the names of these parameters out of the error with which a server refuses a session. A name that the server
+// does not know may be the rest of the password.
+func hideRefusals(config *pgconn.Config, names []string) {
+	onError := config.OnPgError
+	config.OnPgError = func(conn *pgconn.PgConn, e *pgconn.PgError) bool {
+		for _, name := range names {
+			if RefusesParameter(e) && strings.Contains(strings.ToLower(e.Message), strings.ToLower(name[:min(len(name), 63)])) {
+				e.Message, e.Detail, e.Hint = "the server refuses a parameter after the password; in a password, & is written %26, and spaces need single quotes around it", "", ""
+			}
+		}
+		return onError(conn, e)
+	}
+}
+
+// RefusesParameter reports whether PostgreSQL or PgBouncer has refused a session because of the name or value of a parameter.
+func RefusesParameter(e *pgconn.PgError) bool {
+	return e.Severity != "ERROR" && e.SeverityUnlocalized != "ERROR" &&
+		(e.Code == "42704" || e.Code == "42602" || e.Code == "22023" || e.Code == "08P01" && strings.Contains(e.Message, "startup parameter"))
+}
+
+var password = regexp.MustCompile(`(?is)://[^:/]*:.*@|(password|pwd)\s*=`)
+
+// HasPassword reports whether a text looks like a URL or key=value pairs with a password.
+func HasPassword(text string) bool { return password.MatchString(text) }
