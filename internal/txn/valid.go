@@ -77,28 +77,28 @@ func OfLibrary(topic, group string, maxBody int) Limits {
 	return Limits{properties: storedPropertiesSize - brokerPropertiesSize - len(topic) - len(group), size: maxBody, library: true}
 }
 
-// Verdict is the result of [Message.Check]. The zero value means that the message is valid.
-type Verdict struct {
+// Validity is the result of [Message.Check]. The zero value means that the message is valid.
+type Validity struct {
 	Wrong []FieldError // with pointers such as /shard_key, /keys/1 or /body
 	// Size and Most are set if the message is too large: its size and the limit, in bytes. Wrong is empty then.
 	Size, Most int
 }
 
 // TooLarge reports whether the message is larger than the limit.
-func (v *Verdict) TooLarge() bool { return v.Size > v.Most }
+func (v *Validity) TooLarge() bool { return v.Size > v.Most }
 
 // Check returns the mistakes in a message. TxID must be the id as the client chose it, without a tenant, and empty if the id is
 // generated. A bad trace context is no mistake; see [Message.Trace]. The service's topics are checked with its configuration.
-func (m *Message) Check(l Limits) Verdict {
+func (m *Message) Check(l Limits) Validity {
 	size, tooMany := m.propertiesSize(l) // first, to limit the work of the other checks
 	if tooMany != nil {
-		return Verdict{Wrong: []FieldError{*tooMany}}
+		return Validity{Wrong: []FieldError{*tooMany}}
 	}
 	if l.library {
 		size = 0 // brokers apply their limit to the body alone
 	}
 	if size += len(m.Body); size > l.size {
-		return Verdict{Size: size, Most: l.size}
+		return Validity{Size: size, Most: l.size}
 	}
 	c := checker{library: l.library}
 	if l.library {
@@ -115,7 +115,7 @@ func (m *Message) Check(l Limits) Verdict {
 	c.keys(m.Keys)
 	c.properties(m.Properties)
 	c.text("/parent", m.Parent)
-	return Verdict{Wrong: c.fieldErrors}
+	return Validity{Wrong: c.fieldErrors}
 }
 
 // propertiesSize returns the bytes that labels, id and shard key take among the properties. If they are too many, the error
