@@ -97,6 +97,7 @@ type Topic struct {
 	Name     string
 	Selector selector.Spec
 	Ordered  bool // messages published in SQL become visible in the order of their commits, for each shard key
+	KeepBody bool // the rows of its messages keep their bodies for the retention
 }
 
 // Error has all mistakes in a file.

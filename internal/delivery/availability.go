@@ -61,9 +61,16 @@ func (a *availability) isOpen(g txn.Group) bool {
 // accepts is isOpen for published messages, which cannot be moved off a broker that is gone.
 func (a *availability) accepts(g txn.Group) bool { return !a.isGone(g.Broker) && a.isOpen(g) }
 
-// brokers returns the brokers for which isOpen is true with this topic.
+// isRepairing reports whether ordered messages have to wait for a repair of the broker's losses.
+func (a *availability) isRepairing(broker string) bool {
+	return !a.watch.inOrder(broker, time.Now()) && !a.isGone(broker)
+}
+
+// brokers returns the brokers to which ordered messages of the topic can be delivered.
 func (a *availability) brokers(topic string) []string {
-	return slices.DeleteFunc(a.withGone(a.Broker.Brokers()), func(broker string) bool { return !a.isOpen(txn.Group{Broker: broker, Topic: topic}) })
+	return slices.DeleteFunc(a.withGone(a.Broker.Brokers()), func(broker string) bool {
+		return !a.isOpen(txn.Group{Broker: broker, Topic: topic}) || a.isRepairing(broker)
+	})
 }
 
 // backOff pauses the topic on the broker, and returns for how long. Each failure makes the next pause longer, unless the broker

@@ -43,6 +43,10 @@ func (d *courier) endHalf(ctx context.Context, c txn.Claim, by string) bool {
 	if f := d.find(ctx, c, by, p); f != unsent {
 		return f == found
 	}
+	if d.watch.holds(&c) {
+		d.giveBack(ctx, []txn.Claim{c}, 0, nil)
+		return false
+	}
 	err = d.Broker.End(ctx, c.Half, txn.DecisionCommit, c.Lease.WriteBefore)
 	if txn.ReasonOf(err) == txn.ReasonHalfGone {
 		d.log.WarnContext(ctx, "the broker no longer has the half message, sending the stored body", "id", c.Message.TxID, "error", err)

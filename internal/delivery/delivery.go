@@ -9,7 +9,8 @@
 //   - publisher takes messages that were published in SQL.
 //
 // All of them hand their messages to the courier. It ends half messages (deliver.go) or sends bodies (send.go), and first looks for
-// each message that an earlier holder may have sent (doubt.go).
+// each message that an earlier holder may have sent (doubt.go). A fifth worker, the watch, has the rows of messages that a broker has
+// lost made pending again.
 package delivery
 
 import (
@@ -24,6 +25,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/txsvc/txsvc/internal/delivery/evidence"
+	"github.com/txsvc/txsvc/internal/delivery/reconcile"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
@@ -41,6 +43,7 @@ type shared struct {
 	timing   txn.Timing
 	metrics  *txn.Metrics
 	log      *slog.Logger
+	watch    *watch // nil behind a proxy
 }
 
 // Service runs all deliveries of a process. It is safe for concurrent use.
@@ -85,6 +88,9 @@ func New(ports Ports, timing txn.Timing, metrics *txn.Metrics, reg prometheus.Re
 	s.attempts = &attempts{courier: s.courier, byID: make(map[string][]*txn.Attempt)}
 	s.gauges = &gauges{shared: s.shared, at: time.Now()}
 	reg.MustRegister(s.gauges)
+	if ports.Logs != nil {
+		s.watch = newWatch(s, gathered, reg)
+	}
 	return s
 }
 
@@ -105,6 +111,14 @@ func (s *Service) Run(ctx context.Context) {
 	loops.Go(func() { pause.Loop(ctx, nil, s.gauges.measure) })
 	loops.Go(func() { s.Store.Listen(ctx, func() { pause.Wake(s.notified); pause.Wake(s.publisher.woken) }) })
 	loops.Go(func() { s.announce(ctx) })
+	if s.watch != nil {
+		every(s.timing.PollEvery, nil, func(context.Context) {
+			for _, broker := range s.Broker.Brokers() {
+				s.scheduler.wake(s.watch, txn.Group{Broker: broker})
+			}
+		})
+		every(s.timing.ProbeEvery, nil, s.watch.followLosses)
+	}
 	if len(s.Topics) > 0 {
 		every(declareEvery, nil, s.publisher.keepDeclared)
 		loops.Go(func() { pause.Loop(ctx, s.publisher.woken, s.publisher.poll) })
@@ -113,6 +127,37 @@ func (s *Service) Run(ctx context.Context) {
 	loops.Wait()
 	s.scheduler.wait()
 	s.courier.giveBack(context.WithoutCancel(ctx), s.outbox.buffer.close(), 0, nil)
+	s.eachWatched(context.WithoutCancel(ctx), s.watch.leave)
+}
+
+// Meet stores the runs of the connected brokers, so that the first ordered messages need not wait for that. Call it before Run, which
+// does whatever fails or takes longer.
+func (s *Service) Meet(ctx context.Context) { s.eachWatched(ctx, s.watch.follow) }
+
+func (s *Service) eachWatched(ctx context.Context, do func(context.Context, string, *watchedBroker) error) {
+	if s.watch == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.timing.LeaseWithin)
+	defer cancel()
+	var all sync.WaitGroup
+	for _, broker := range s.Broker.Brokers() {
+		all.Go(func() { _ = do(ctx, broker, s.watch.of(broker)) })
+	}
+	all.Wait()
+}
+
+// Reconciler compares rows with queues. It is nil behind a proxy.
+func (s *Service) Reconciler() *reconcile.Reconciler {
+	if s.watch == nil {
+		return nil
+	}
+	return s.watch.reconciler
+}
+
+// InOrder reports whether an ordered message may be made visible under the lease; see txn.Deliveries.
+func (s *Service) InOrder(broker string, lease txn.Lease) bool {
+	return s.watch.inOrder(broker, lease.WriteBefore.Add(-s.timing.WriteWithin))
 }
 
 // Declare stores the topics in the database, so that txsvc.publish accepts them. After an error, Run tries again.
@@ -175,6 +220,7 @@ func (s *Service) Degraded() (list []Degraded) {
 		}
 	}
 	add("delivery:", s.evidence.Degraded())
+	add("repair:", s.watch.reasons())
 	add("stranded:", s.gauges.strandedReasons())
 	add("published:", s.publisher.stalls.reasons())
 	if s.checkbacks.hasForeign() {

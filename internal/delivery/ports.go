@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/delivery/evidence"
+	"github.com/txsvc/txsvc/internal/delivery/reconcile"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
@@ -15,7 +16,10 @@ type Ports struct {
 	Broker    Broker
 	// Index is nil behind a RocketMQ proxy, which accepts no batches and cannot look messages up. An unconfirmed message is then
 	// sent again.
-	Index  Index
+	Index Index
+	// Logs and Losses are for the repair of messages that a broker has lost. Logs is nil behind a proxy, and nothing is repaired then.
+	Logs   reconcile.Logs
+	Losses Losses
 	Router Router
 	// Topics are the topics to which messages can be published in SQL.
 	Topics []Topic
@@ -124,6 +128,21 @@ type Published interface {
 	NotifyOn(ctx context.Context, topics []string) (bool, error)
 	// NotifyOff ends the notifications.
 	NotifyOff(ctx context.Context, topics []string) error
+}
+
+// Losses has what the replicas know about the runs and losses of brokers.
+type Losses interface {
+	reconcile.Store
+	// NoticeRun stores the run to which this process has connected, and reports whether that has changed anything. It asks for a comparison
+	// unless replicas have seen the same run within unseen. leftOther is when this process last used another run; zero: never. Delivered
+	// marks from before a comparison was asked for are refused.
+	NoticeRun(ctx context.Context, broker, run string, unseen time.Duration, leftOther time.Time) (asked bool, err error)
+	// SeeRun stores that the run has answered at this time, unless it needs a comparison. The result is zero for an unknown broker.
+	SeeRun(ctx context.Context, broker, run string, at time.Time) (txn.KnownBroker, error)
+	// EndComparison ends the comparison that was asked for at the loss's NoticedAt, and stores the loss if messages are missing.
+	EndComparison(ctx context.Context, l txn.Loss) error
+	// EndRepairs marks the losses as repaired whose messages are all visible again.
+	EndRepairs(ctx context.Context) error
 }
 
 // Broker is the connection to the brokers. Errors are as for txn.Broker.

@@ -60,7 +60,9 @@ func newPublisher(d *courier, scheduler *scheduler) *publisher {
 
 // canSend reports whether any broker accepts messages of the topic now.
 func (s *publisher) canSend(topic string) bool {
-	return slices.ContainsFunc(s.Broker.Brokers(), func(broker string) bool { return s.open.accepts(txn.Group{Broker: broker, Topic: topic}) })
+	return slices.ContainsFunc(s.Broker.Brokers(), func(broker string) bool {
+		return s.open.accepts(txn.Group{Broker: broker, Topic: topic}) && (!s.topics[topic].Declared.Ordered || !s.open.isRepairing(broker))
+	})
 }
 
 // limit returns how many messages the budget allows in the next batch.
@@ -92,7 +94,7 @@ func (s *publisher) step(running context.Context, g txn.Group) (more bool) {
 		return false
 	}
 	a := newArchive(s.Published, topic)
-	last, removed := s.drain(running, &batch{taken: taken, writeBefore: writeBefore}, a)
+	last, removed := s.drain(running, &batch{taken: taken, began: began, writeBefore: writeBefore}, a)
 	if err := s.finish(ctx, topic, a.end(), last.moved, last.writeBefore); err != nil {
 		s.log.WarnContext(ctx, "noting which published messages are visible; they are looked for", "topic", topic, "messages", len(last.taken), "error", err)
 		return false
@@ -117,9 +119,10 @@ func (s *publisher) drain(running context.Context, b *batch, a *archive) (last *
 		s.worked.Store(time.Now().UnixNano())
 		s.sendInParts(ctx, b, a)
 		removed += b.visible + len(b.moved)
-		if b.visible < takeAlone || s.limit() < takeAlone || a.failed.Load() || running.Err() != nil {
+		if b.visible < takeAlone || s.limit() < takeAlone || a.failed.Load() || running.Err() != nil || s.hasReconnected(b) {
 			return b, removed
 		}
+		began := time.Now()
 		taken, writeBefore, err := s.Published.TakeMorePublished(ctx, a.topic, takeAlone, a.unstored(), func(all []txn.Publication) { s.route(ctx, a.topic, all) })
 		if err != nil {
 			s.log.DebugContext(ctx, "taking more published messages", "topic", a.topic, "error", err)
@@ -127,8 +130,16 @@ func (s *publisher) drain(running context.Context, b *batch, a *archive) (last *
 		if len(taken) == 0 {
 			return b, removed
 		}
-		b = &batch{taken: taken, writeBefore: writeBefore}
+		b = &batch{taken: taken, began: began, writeBefore: writeBefore}
 	}
+}
+
+// hasReconnected reports whether a broker may have lost messages of the batch. The archive notices that by the time of the batch, so no
+// further one may be taken first.
+func (s *publisher) hasReconnected(b *batch) bool {
+	return slices.ContainsFunc(s.Broker.Brokers(), func(broker string) bool {
+		return !s.watch.inOrder(broker, b.began) && slices.ContainsFunc(b.taken, func(p txn.Publication) bool { return p.Route.Queue.Broker == broker })
+	})
 }
 
 // finish stores the results. While the database does not answer, it tries again until other processes may take over.

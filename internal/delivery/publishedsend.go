@@ -14,6 +14,7 @@ const partSize = 2000
 // batch has messages that were taken together, and their outcomes. Those that are neither visible nor moved stay in place.
 type batch struct {
 	taken       []txn.Publication
+	began       time.Time // before they were taken
 	writeBefore time.Time
 	visible     int
 	moved       []txn.Moved
@@ -24,7 +25,7 @@ type batch struct {
 func (s *publisher) sendInParts(ctx context.Context, b *batch, a *archive) {
 	queues := make(map[string]txn.Queue)
 	for part := range slices.Chunk(b.taken, partSize) {
-		visible, moved, failed := s.sendPart(ctx, part, queues, b.writeBefore)
+		visible, moved, failed := s.sendPart(ctx, b, part, queues)
 		b.visible, b.moved = b.visible+len(visible), append(b.moved, moved...)
 		if len(b.taken) > partSize {
 			a.start(ctx, visible)
@@ -42,7 +43,7 @@ func (s *publisher) sendInParts(ctx context.Context, b *batch, a *archive) {
 //
 // send keeps the order only within a queue, so an ordered message can be sent only if all earlier ones of its key are sent with it,
 // to the same queue. queues has the queue of each ordered key in the batch so far, or the zero queue after a message that is not sent.
-func (s *publisher) sendPart(ctx context.Context, taken []txn.Publication, queues map[string]txn.Queue, writeBefore time.Time) (
+func (s *publisher) sendPart(ctx context.Context, b *batch, taken []txn.Publication, queues map[string]txn.Queue) (
 	visible []txn.Publication, moved []txn.Moved, failed bool,
 ) {
 	claims, claimed := make([]txn.Claim, 0, len(taken)), make([]*txn.Publication, 0, len(taken))
@@ -50,11 +51,12 @@ func (s *publisher) sendPart(ctx context.Context, taken []txn.Publication, queue
 		p := &taken[i]
 		queue := p.Route.Queue
 		earlier, follows := queues[p.Message.ShardKey]
-		if p.Behind || follows && earlier != queue || p.Refused != "" || !s.open.accepts(txn.Group{Broker: queue.Broker, Topic: p.Message.Topic}) {
+		held := p.Ordered && !s.watch.inOrder(queue.Broker, b.began)
+		if p.Behind || held || follows && earlier != queue || p.Refused != "" || !s.open.accepts(txn.Group{Broker: queue.Broker, Topic: p.Message.Topic}) {
 			queue = txn.Queue{}
 			moved = append(moved, txn.Moved{Publication: *p, Parked: p.Refused != "", Reason: p.Refused})
 		} else {
-			claims = append(claims, txn.Claim{Lease: txn.Lease{WriteBefore: writeBefore}, Message: p.Message, Ordered: p.Ordered})
+			claims = append(claims, txn.Claim{Lease: txn.Lease{WriteBefore: b.writeBefore}, Message: p.Message, Ordered: p.Ordered})
 			claimed = append(claimed, p)
 		}
 		if p.Ordered {

@@ -167,6 +167,11 @@ func (s *stream) sendBatch(ctx context.Context, batch []*outcome) {
 		s.end(batch, unsent, s.halted)
 		return
 	}
+	for i, o := range batch {
+		if s.watch.holds(o.Claim) {
+			s.end(batch[i:i+1], unsent, nil)
+		}
+	}
 	if len(s.stopped) > 0 {
 		if batch = slices.DeleteFunc(slices.Clone(batch), s.isStopped); len(batch) == 0 {
 			return

@@ -2,16 +2,10 @@ package rocketmq
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
-	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
@@ -223,8 +217,7 @@ func (ix *Index) askStart(broker string, b *boot) {
 		b.lost = true // the broker may have restarted since
 		return
 	}
-	// In its first second, a broker has no sample of its statistics yet, and fails with this exception (StoreStatsService.getPutTps).
-	if answer, refused := errors.AsType[*remoting.BrokerError](err); err != nil && (!refused || strings.Contains(answer.Remark, "NoSuchElementException")) {
+	if err != nil && !refusesInfo(err) {
 		b.lost = true
 		return
 	}
@@ -334,7 +327,9 @@ func (s *search) run(ix *Index) {
 		if !ok {
 			return
 		}
-		found, err := s.pull(ix, part)
+		ctx, cancel := context.WithTimeout(ix.ctx, ix.timing.ReplyWithin)
+		found, err := ix.pull(ctx, s.searchOf, part)
+		cancel()
 		s.mu.Lock()
 		s.note(part, found, err)
 		s.mu.Unlock()
@@ -372,12 +367,12 @@ func (s *search) part() (part span, ok bool) {
 }
 
 // note records the result of reading a part. The caller holds the mutex.
-func (s *search) note(part span, found []place, err error) {
+func (s *search) note(part span, found []txn.Queued, err error) {
 	if s.err = err; err != nil {
 		s.running = false
 	} else {
 		for _, at := range found {
-			if w := s.wanted[at.uniqKey]; w != nil && w.lacks(at.offset) {
+			if w := s.wanted[at.UniqKey]; w != nil && w.lacks(at.Offset) {
 				w.copies++
 			}
 		}
@@ -393,49 +388,4 @@ func (s *search) note(part span, found []place, err error) {
 // lacks reports whether the message at this offset has not been read yet.
 func (w *wanted) lacks(offset int64) bool {
 	return slices.ContainsFunc(w.gaps, func(g span) bool { return g.from <= offset && offset < g.to })
-}
-
-// place is the offset of a message in its queue.
-type place struct {
-	uniqKey string
-	offset  int64
-}
-
-// pull returns the places of all messages in a part of the queue.
-func (s *search) pull(ix *Index, part span) (places []place, err error) {
-	ctx, cancel := context.WithTimeout(ix.ctx, ix.timing.ReplyWithin)
-	defer cancel()
-	var mu sync.Mutex
-	g, ctx := errgroup.WithContext(ctx)
-	step := max((part.to-part.from+recoveryPulls-1)/recoveryPulls, recoveryBatch)
-	for from := part.from; from < part.to; from += step {
-		g.Go(func() error {
-			found, err := s.pullSome(ctx, ix, span{from, min(from+step, part.to)})
-			mu.Lock()
-			defer mu.Unlock()
-			places = append(places, found...)
-			return err
-		})
-	}
-	err = g.Wait()
-	return places, err
-}
-
-func (s *search) pullSome(ctx context.Context, ix *Index, some span) (places []place, err error) {
-	for next := some.from; next < some.to; {
-		result, err := ix.remote.Reader().Pull(ctx, s.queue.Broker, recoveryGroup, s.topic, s.queue.ID, next, recoveryBatch, 0)
-		if err != nil {
-			return nil, err
-		}
-		for i := range result.Messages {
-			if m := &result.Messages[i]; m.QueueOffset < some.to {
-				places = append(places, place{m.UniqKey(), m.QueueOffset})
-			}
-		}
-		if result.NextOffset <= next {
-			return nil, fmt.Errorf("reading queue %s of topic %s: nothing comes at %d of %d", s.queue, s.topic, next, some.to)
-		}
-		next = result.NextOffset
-	}
-	return places, nil
 }

@@ -85,10 +85,10 @@ func (p *process) ownClient(mq Messaging) *client {
 func (p *process) generation(plan *Plan) (*generation, error) {
 	g := &generation{process: p, plan: plan, registry: newRegistry()}
 	log, timing, kinds := p.log, p.timing, plan.Kinds
-	g.store = store.New(p.db, plan.Programs, retainedBodies(kinds), time.Now(), log)
+	g.store = store.New(p.db, plan.Programs, plan.Bodies(), time.Now(), log)
 	store := g.store
 	flow := txn.Config{MaxInFlight: p.MaxInFlight, WorkAtOnce: workAtOnce(store.Pool().Config().MaxConns), Timing: timing, Reached: failpoint.Hook()}
-	ports := delivery.Ports{Store: store, Published: store, Topics: plan.published}
+	ports := delivery.Ports{Store: store, Published: store, Losses: store, Topics: plan.published}
 	g.adapt(&flow, &ports)
 	g.mq = p.ownClient(p.connection.Messaging)
 	g.router = routing.New(plan.Routes(timing), g.mq, g.store, g.registry, log)
@@ -130,6 +130,7 @@ func (g *generation) start(ctx context.Context) error {
 	if err != nil {
 		return errors.Join(err, g.close(context.WithoutCancel(ctx)))
 	}
+	g.deliveries.Meet(ctx)
 	background, stopBackground := context.WithCancel(context.WithoutCancel(ctx))
 	tracking, stopTracking := context.WithCancel(context.WithoutCancel(ctx)) // cancelled only after the last delivery has ended
 	g.stopBackground = stopBackground

@@ -122,16 +122,5 @@ func destinations(published []delivery.Topic) []txn.Destination {
 	return all
 }
 
-// retainedBodies returns the names of the kinds whose message bodies stay in their rows after delivery.
-func retainedBodies(kinds []*txn.Kind) []string {
-	var names []string
-	for _, kind := range kinds {
-		if kind.RetainBody {
-			names = append(names, kind.Name)
-		}
-	}
-	return names
-}
-
 // TopicsOf returns the names of all topics that messages can go to, sorted.
 func TopicsOf(file *config.File) []string { return slices.Sorted(maps.Keys(file.Topics)) }

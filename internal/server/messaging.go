@@ -59,7 +59,7 @@ func (g *generation) adapt(flow *txn.Config, ports *delivery.Ports) {
 	switch mq := g.connection.Messaging.(type) {
 	case *rocketmq.Client:
 		g.registry.MustRegister(newBrokerMetrics(mq))
-		ports.Broker, ports.Index = mq, mq
+		ports.Broker, ports.Index, ports.Logs = mq, mq, mq
 	case *rocketmq.Proxied:
 		ports.Broker, flow.Refusals = mq, mq.Refusals
 	}

@@ -60,3 +60,21 @@ func (s *Settings) planFor(file *config.File, timing txn.Timing) (*Plan, error) 
 func (p *Plan) Routes(timing txn.Timing) routing.Config {
 	return routing.Config{Topics: p.topics, Kinds: p.Kinds, Published: destinations(p.published), Timing: timing}
 }
+
+// Bodies says which rows keep their bodies.
+func (p *Plan) Bodies() (b txn.Bodies) {
+	for _, kind := range p.Kinds {
+		if kind.RetainBody {
+			b.KeptKinds = append(b.KeptKinds, kind.Name)
+		}
+		if kind.Body == txn.BodyResult {
+			b.ResultKinds = append(b.ResultKinds, kind.Name)
+		}
+	}
+	for name, topic := range p.File.Topics {
+		if topic.KeepBody {
+			b.KeptTopics = append(b.KeptTopics, name)
+		}
+	}
+	return b
+}

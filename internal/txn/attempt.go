@@ -264,6 +264,10 @@ func (s *Service) deliver(ctx context.Context, a *Attempt, o Outcome, deadline t
 			return left
 		}
 	}
+	if a.Kind.Ordered && !s.deliveries.InOrder(a.Route.Queue.Broker, o.Lease) {
+		s.release(ctx, t, lease, deadline)
+		return left
+	}
 	err := s.halves.Commit(ctx, Stored{Half: a.Half, Topic: a.Kind.Topic, Queue: a.Route.Queue, Since: a.CreatedAt}, lease.WriteBefore, deadline)
 	s.reached("end-answered")
 	if err == nil {

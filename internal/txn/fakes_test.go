@@ -257,6 +257,8 @@ func (w *world) Buffer(c Claim) bool {
 
 func (w *world) Wake(Waiting) { w.note("wake") }
 
+func (w *world) InOrder(string, Lease) bool { return true }
+
 func (w *world) WakeAll(Waiting) { w.note("wake all") }
 
 func (w *world) Prepare(_ context.Context, a *Attempt) Outcome {

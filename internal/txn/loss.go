@@ -80,7 +80,7 @@ type Reconciled struct {
 	Since, Until time.Time
 	Reached      time.Time // all deliveries before this time are compared
 	Compared     int64     // delivered rows; the counts of the verdicts are parts of it
-	Pending      int64     // committed rows that wait for their delivery; they are not compared
+	Pending      int64     // committed messages of any time that wait for their delivery; 0 with a filter
 	// Missing includes WithoutBody and Resent.
 	Missing, WithoutBody, Resent int64
 	Doubled, Expired, Unchecked  int64

@@ -145,6 +145,9 @@ type Deliveries interface {
 	Undecided
 	// Alive returns false for a broker that is known not to answer now.
 	Alive(broker string) bool
+	// InOrder reports whether an ordered message may be made visible on the broker under the lease. That is not so while the broker may
+	// have lost earlier messages, or if they were repaired after the lease began.
+	InOrder(broker string, lease Lease) bool
 	// Takes reports whether Buffer is likely to accept rows for the topic and broker of w now.
 	Takes(w Waiting) bool
 	// Buffer delivers a leased row without a half message, which this process has just committed, and ends its attempt. If

@@ -56,9 +56,9 @@ func TestDoctor(t *testing.T) {
 		code int
 		want []finding
 	}{
-		"all answer": {nil, 2, []finding{ // the warnings are about the broker and the database, which do not wait for the disk in tests
+		"all answer": {nil, 2, []finding{ // the warning is about the database, which does not wait for the disk in tests
 			{Severity: "ok", About: "migrations"}, {Severity: "ok", About: "database", Found: "PostgreSQL "}, {Severity: "ok", About: "topic:" + e.topic, Found: "4 queues"},
-			{Severity: "ok", About: "broker:broker-a", Found: "RocketMQ 5."}, {Severity: "warning", About: "broker:broker-a", Found: "flushDiskType=ASYNC_FLUSH"},
+			{Severity: "ok", About: "broker:broker-a", Found: "RocketMQ 5."}, {Severity: "note", About: "broker:broker-a", Found: "flushDiskType=ASYNC_FLUSH"},
 			{Severity: "note", About: "broker:broker-a", Found: "forceVerifyPropCRC=false"},
 		}},
 		"no name server": {[]string{"TXSVC_NAMESERVERS=127.0.0.1:1"}, 3, []finding{

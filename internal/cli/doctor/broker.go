@@ -29,8 +29,8 @@ var rules = []rule{
 		"no transaction can begin whose message goes there", "set rejectTransactionMessage=false, and restart the broker",
 	},
 	{
-		Problem, is("transientStorePoolEnable", "true"), "it confirms messages that are only in its own memory (transientStorePoolEnable=%s)", "transientStorePoolEnable",
-		"a crash of the broker's process loses messages that it has confirmed", "set transientStorePoolEnable=false, and restart the broker",
+		Warning, is("transientStorePoolEnable", "true"), "it confirms messages that are only in its own memory (transientStorePoolEnable=%s)", "transientStorePoolEnable",
+		"each crash of the broker's process loses messages that it has confirmed; the service sends only those of transactions again", "set transientStorePoolEnable=false, and restart the broker",
 	},
 	{
 		Problem, above("waitTimeMillsInTransactionQueue", 3000), "it executes requests that have waited for long (waitTimeMillsInTransactionQueue=%s)", "waitTimeMillsInTransactionQueue",
@@ -41,21 +41,22 @@ var rules = []rule{
 		"an END_TRANSACTION that the service has given up can be executed late, and the message is visible twice", "set brokerFastFailureEnable=true",
 	},
 	{
-		Warning, func(b *Broker) bool { return b.Settings["flushDiskType"] == "ASYNC_FLUSH" && !b.replicates() },
+		Note, func(b *Broker) bool { return b.Settings["flushDiskType"] == "ASYNC_FLUSH" && !b.replicates() },
 		"it confirms messages before they are on a disk (flushDiskType=%s), and no other broker has them by then", "flushDiskType",
-		"a crash of its host loses the messages of the last half second, whose transactions stay committed",
-		"set flushDiskType=SYNC_FLUSH, or brokerRole=SYNC_MASTER with inSyncReplicas=2 and a slave",
+		"a crash of its host loses the last seconds of messages; the service sends those of transactions again, so consumers may get them twice",
+		"nothing for transactions; for other messages, set flushDiskType=SYNC_FLUSH, or brokerRole=SYNC_MASTER with inSyncReplicas=2 and a slave",
 	},
 	{
 		Warning, func(b *Broker) bool {
 			return b.Settings["brokerRole"] == "SYNC_MASTER" && b.knowsReplicas() && !b.replicates()
 		},
 		"it is a SYNC_MASTER that waits for no slave (inSyncReplicas=%s)", "inSyncReplicas",
-		"RocketMQ 5 counts the master as one replica in sync; when its disk is lost, confirmed messages are lost", "set totalReplicas=2 and inSyncReplicas=2",
+		"RocketMQ 5 counts the master as one replica in sync; when its disk is lost, so are confirmed messages, and the service sends only those of transactions again", "set totalReplicas=2 and inSyncReplicas=2",
 	},
 	{
 		Note, is("brokerRole", "ASYNC_MASTER"), "it waits for no slave (brokerRole=%s)", "brokerRole",
-		"when its disk is lost, so are messages that no slave had copied", "set brokerRole=SYNC_MASTER and inSyncReplicas=2, if that must not happen",
+		"a slave that takes over lacks the messages that it had not copied; the service sends those of transactions again",
+		"nothing for transactions; for other messages, set brokerRole=SYNC_MASTER and inSyncReplicas=2",
 	},
 	{
 		Note, func(b *Broker) bool {

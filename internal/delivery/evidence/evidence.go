@@ -126,6 +126,17 @@ func (e *Evidence) Settled(name, topic string, before time.Time) (wait time.Dura
 	return min(before.Sub(upTo)+e.timing.ProbeEvery, e.timing.EvidenceWait), false
 }
 
+// Queued reports whether all messages that the broker's log had at the given time are in their queues. Like Settled, it starts index probes
+// to the topic.
+func (e *Evidence) Queued(name, topic string, at time.Time) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	x, now := &e.of(name).index, time.Now()
+	x.keepProbing(now)
+	x.topic = topic
+	return x.passed(at, now)
+}
+
 // Indexed reports whether the broker's index shows visible messages, as far as known.
 func (e *Evidence) Indexed(name string) bool {
 	e.mu.Lock()

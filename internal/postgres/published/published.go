@@ -27,15 +27,18 @@ import (
 
 // Messages are the published messages of a database. They are safe for concurrent use.
 type Messages struct {
-	db *postgres.DB
+	db         *postgres.DB
+	keptTopics []string
 	// tokens has, by topic, the token in txsvc.senders under which this process has last taken messages. Each TakePublished makes a
 	// new one, so that a FinishPublished that arrives late cannot release the next batch.
 	tokens  sync.Map
 	waiters waiters
 }
 
-// New returns the published messages of the database.
-func New(db *postgres.DB) *Messages { return &Messages{db: db} }
+// New returns the published messages of the database. The rows of keptTopics keep their bodies for the retention.
+func New(db *postgres.DB, keptTopics ...string) *Messages {
+	return &Messages{db: db, keptTopics: keptTopics}
+}
 
 func (m *Messages) token(topic string) string {
 	stored, _ := m.tokens.Load(topic)
@@ -79,7 +82,7 @@ func (m *Messages) ArchivePublished(ctx context.Context, topic string, sent []tx
 	batch := &pgx.Batch{}
 	batch.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`)
 	batch.Queue(settings)
-	queueArchive(batch, topic, sent, at)
+	m.queueArchive(batch, topic, sent, at)
 	batch.Queue(`COMMIT`)
 	if err := m.db.WriteBatch(ctx, batch); err != nil {
 		return fmt.Errorf("archiving published messages of topic %s: %w", topic, err)
@@ -92,29 +95,42 @@ func (m *Messages) ArchivePublished(ctx context.Context, topic string, sent []tx
 // places, and the routes in the form of txsvc.senders. A message with a chosen id (reserved) has its row already, and "kept" fills
 // the columns that were missing. There are no joins, because with wrong statistics a join reads the whole backlog for each batch.
 // Instead, width_bucket finds the position of each message in the arrays by a binary search.
+//
+// $9 says whether the bodies are kept only for a repair, and $10 is the length of a lease. If a comparison with a broker was asked for
+// after the batch was taken, it has not seen these rows. So they become pending, and their messages are looked for.
 const archive = `WITH g AS (
 		DELETE FROM txsvc.published WHERE topic = $1 AND n = ANY ($2::bigint[]) AND n BETWEEN $2[1] AND $2[cardinality($2)]
-		RETURNING width_bucket(n, $2) AS at, ($3::int[])[width_bucket(n, $2)] AS route,
-			n, uniq_key, id, reserved, ordered, parent, tenant, shard_key, tag, keys, properties, traceparent, created_at),
+		RETURNING ($3::int[])[width_bucket(n, $2)] AS route,
+			($4::text[])[$3[width_bucket(n, $2)]] = ANY (ARRAY(SELECT b.broker FROM txsvc.brokers b
+				WHERE b.noticed_at > (SELECT until FROM txsvc.senders WHERE topic = $1) - $10::interval)) AS doubt,
+			n, uniq_key, id, reserved, ordered, parent, tenant, shard_key, tag, keys, properties, traceparent, created_at, body),
 	kept AS (
 		INSERT INTO txsvc.transactions (id, kind, state, shard_key, topic, tag, keys, properties, traceparent, broker, queue_id, selector, reason,
-			uniq_key, commit_log_offset, queue_offset, created_at, decided_at, outbox, ordered, line, tenant, parent, delivery, delivered_at)
+			uniq_key, commit_log_offset, queue_offset, created_at, decided_at, outbox, ordered, line, tenant, parent,
+			body, drops_body, delivery, delivered_at, attempts, lease_until)
 		SELECT coalesce(g.id, g.uniq_key), 'txsvc.publish', 'committed', g.shard_key, $1, coalesce(g.tag, ''), g.keys, g.properties, g.traceparent,
 			($4::text[])[g.route], ($5::int[])[g.route], ($6::text[])[g.route], ($7::text[])[g.route],
-			g.uniq_key, -1, -1, g.created_at, g.created_at, true, g.ordered, CASE WHEN g.ordered THEN g.n END, g.tenant, g.parent, 'delivered', $8::timestamptz
+			g.uniq_key, -1, -1, g.created_at, g.created_at, true, g.ordered, CASE WHEN g.ordered THEN g.n END, g.tenant, g.parent,
+			g.body, nullif($9::bool, false), CASE WHEN g.doubt THEN 'pending' ELSE 'delivered' END, CASE WHEN NOT g.doubt THEN $8::timestamptz END,
+			g.doubt::int, CASE WHEN g.doubt THEN now() END
 		FROM g WHERE g.reserved
 		ON CONFLICT (id) DO UPDATE SET broker = excluded.broker, queue_id = excluded.queue_id, selector = excluded.selector, reason = excluded.reason,
 			ordered = excluded.ordered, line = excluded.line, parent = excluded.parent, traceparent = excluded.traceparent,
-			delivery = excluded.delivery, delivered_at = excluded.delivered_at)
+			body = excluded.body, drops_body = excluded.drops_body, delivery = excluded.delivery, delivered_at = excluded.delivered_at,
+			attempts = excluded.attempts, lease_until = excluded.lease_until)
 	INSERT INTO txsvc.transactions (id, kind, state, shard_key, topic, tag, keys, properties, traceparent, broker, queue_id, selector, reason,
-		uniq_key, commit_log_offset, queue_offset, created_at, decided_at, outbox, ordered, line, tenant, parent, delivery, delivered_at)
+		uniq_key, commit_log_offset, queue_offset, created_at, decided_at, outbox, ordered, line, tenant, parent,
+		body, drops_body, delivery, delivered_at, attempts, lease_until)
 	SELECT coalesce(g.id, g.uniq_key), 'txsvc.publish', 'committed', g.shard_key, $1, coalesce(g.tag, ''), g.keys, g.properties, g.traceparent,
 		($4::text[])[g.route], ($5::int[])[g.route], ($6::text[])[g.route], ($7::text[])[g.route],
-		g.uniq_key, -1, -1, g.created_at, g.created_at, true, g.ordered, CASE WHEN g.ordered THEN g.n END, g.tenant, g.parent, 'delivered', $8::timestamptz
+		g.uniq_key, -1, -1, g.created_at, g.created_at, true, g.ordered, CASE WHEN g.ordered THEN g.n END, g.tenant, g.parent,
+		g.body, nullif($9::bool, false), CASE WHEN g.doubt THEN 'pending' ELSE 'delivered' END, CASE WHEN NOT g.doubt THEN $8::timestamptz END,
+		g.doubt::int, CASE WHEN g.doubt THEN now() END
 	FROM g WHERE NOT g.reserved`
 
-func queueArchive(batch *pgx.Batch, topic string, sent []txn.Publication, at time.Time) {
-	batch.Queue(archive, slices.Concat([]any{topic}, routesOf(sent).args(), []any{rows.Stamp(at)})...)
+func (m *Messages) queueArchive(batch *pgx.Batch, topic string, sent []txn.Publication, at time.Time) {
+	drops := !slices.Contains(m.keptTopics, topic)
+	batch.Queue(archive, slices.Concat([]any{topic}, routesOf(sent).args(), []any{rows.Stamp(at), drops, m.db.Timing().Lease()})...)
 }
 
 // vacuum does not shorten the table's file, because that would lock out publishers.
@@ -150,7 +166,7 @@ func (m *Messages) FinishPublished(ctx context.Context, topic string, sent []txn
 			batch.Queue(`SET LOCAL synchronous_commit TO off`)
 		}
 		if len(sent) > 0 {
-			queueArchive(batch, topic, sent, at)
+			m.queueArchive(batch, topic, sent, at)
 		}
 		if len(moved) > 0 {
 			queueMoves(batch, topic, m.token(topic), moved)

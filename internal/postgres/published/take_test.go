@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/txsvc/txsvc/internal/postgres/published"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
@@ -344,5 +345,34 @@ func TestLargeBodies(t *testing.T) {
 	}
 	if want := []int{1, large, large, large, large, large}; !slices.Equal(got, want) {
 		t.Errorf("got bodies of %v bytes, want %v", got, want)
+	}
+}
+
+// TestArchiveKeepsBodies: a row has its body for a repair. It is pending if a comparison with the broker has begun since it was taken,
+// because that comparison cannot have seen it.
+func TestArchiveKeepsBodies(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	keeping := published.New(e.Store.DB, "plain")
+	for _, tc := range []struct {
+		store   *published.Messages
+		noticed string
+		want    string
+	}{
+		{e.Store.Messages, "-infinity", "delivered body true 0"},
+		{keeping, "-infinity", "delivered body 0"},
+		{keeping, "infinity", "pending body 1"},
+	} {
+		e.Exec(`DELETE FROM txsvc.transactions; DELETE FROM txsvc.brokers; INSERT INTO txsvc.brokers VALUES ('broker-a', '', true, '` + tc.noticed + `', now(), now())`)
+		publish(e, `'plain', 'k', 'body'`)
+		publish(e, `'plain', 'k', 'body', id => 'chosen'`)
+		taken, _, err := tc.store.TakePublished(t.Context(), "plain", 2, toFirstQueue)
+		if err == nil {
+			err = tc.store.FinishPublished(t.Context(), "plain", taken, time.Now(), nil)
+		}
+		got := pgtest.Value[[]string](e, `SELECT array_agg(concat_ws(' ', delivery, convert_from(body, 'UTF8'), drops_body::text, attempts)) FROM txsvc.transactions`)
+		if err != nil || !slices.Equal(got, []string{tc.want, tc.want}) {
+			t.Errorf("got %q (%v), want twice %q", got, err, tc.want)
+		}
 	}
 }

@@ -30,14 +30,13 @@ type Marks struct {
 	db      *postgres.DB
 	tracked *producers.Tracker
 	log     *slog.Logger
-	retains []string                               // kinds whose rows keep their bodies
+	bodies  txn.Bodies
 	buffer  *writebehind.Buffer[string, time.Time] // by id; its order makes all replicas lock rows in the same order
 }
 
-// NewMarks returns Marks. Nothing is written until Write runs. A mark removes the body from its row, except for the kinds
-// in retains.
-func NewMarks(db *postgres.DB, tracked *producers.Tracker, retains []string, log *slog.Logger) *Marks {
-	m := &Marks{db: db, tracked: tracked, log: log, retains: append([]string{}, retains...)}
+// NewMarks returns Marks. Nothing is written until Write runs.
+func NewMarks(db *postgres.DB, tracked *producers.Tracker, bodies txn.Bodies, log *slog.Logger) *Marks {
+	m := &Marks{db: db, tracked: tracked, log: log, bodies: bodies}
 	m.buffer = writebehind.New(writebehind.Options{Limit: markLimit, Gather: markEvery, Urgent: markSoon}, m.write)
 	return m
 }
@@ -65,19 +64,23 @@ func (m *Marks) Write(ctx context.Context) {
 const markSettings = `SELECT set_config('synchronous_commit', 'off', true), set_config('plan_cache_mode', 'force_custom_plan', true),
 	set_config('enable_seqscan', 'off', true)`
 
-// markDelivered takes ids, times, and the kinds whose rows keep their bodies. No index matches its condition on
-// delivery, so PostgreSQL finds the rows by their ids. Otherwise it might choose the index on pending rows, and read a
-// whole backlog for each statement, if the backlog is newer than the statistics.
+// markDelivered takes ids, times, the kinds and topics whose rows keep their bodies, and the present time of this process. It refuses
+// the confirmations from before the broker's last comparison, because that comparison has not seen their rows.
+//
+// No index matches its condition on delivery, so PostgreSQL finds the rows by their ids. Otherwise it might choose the index on pending
+// rows, and read a whole backlog for each statement, if the backlog is newer than the statistics.
 const markDelivered = `UPDATE txsvc.transactions t
-	SET delivery = 'delivered', delivered_at = m.at, body = CASE WHEN t.kind = ANY ($3) THEN t.body END, lease_until = NULL, last_error = NULL
+	SET delivery = 'delivered', delivered_at = m.at, lease_until = NULL, last_error = NULL,
+		drops_body = CASE WHEN t.body IS NOT NULL AND (t.kind = ANY ($3) OR t.topic = ANY ($4)) IS NOT TRUE THEN true END
 	FROM unnest($1::text[], $2::timestamptz[]) AS m (id, at)
-	WHERE t.id = m.id AND t.delivery || '' = 'pending'`
+	WHERE t.id = m.id AND t.delivery || '' = 'pending'
+		AND ((SELECT b.noticed_at FROM txsvc.brokers b WHERE b.broker = t.broker) > clock_timestamp() - ($5::timestamptz - m.at)) IS NOT TRUE`
 
 func (m *Marks) write(ctx context.Context, ids []string, at []time.Time) error {
 	batch := &pgx.Batch{}
 	batch.Queue(`BEGIN`)
 	batch.Queue(markSettings)
-	batch.Queue(markDelivered, ids, at, m.retains)
+	batch.Queue(markDelivered, ids, at, m.bodies.KeptKinds, m.bodies.KeptTopics, time.Now())
 	batch.Queue(`COMMIT`)
 	return m.db.BatchUnconfirmed(ctx, batch)
 }

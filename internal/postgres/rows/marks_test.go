@@ -35,7 +35,7 @@ func TestMarkIsSeenAtOnce(t *testing.T) {
 	}
 	e.Marking()
 	await.True(t, pgtest.Patience, "mark in the row", func() bool { return e.Count(`txsvc.transactions WHERE delivery = 'delivered'`) == 1 })
-	if n := e.Count(`txsvc.transactions WHERE delivered_at = $1 AND body IS NULL AND lease_until IS NULL`, got.DeliveredAt); n != 1 {
+	if n := e.Count(`txsvc.transactions WHERE delivered_at = $1 AND drops_body AND lease_until IS NULL`, got.DeliveredAt); n != 1 {
 		t.Error("the row does not say what was answered, or keeps what it no longer needs")
 	}
 	if again := e.Find("tx-1"); !again.DeliveredAt.Equal(got.DeliveredAt) {
@@ -43,7 +43,7 @@ func TestMarkIsSeenAtOnce(t *testing.T) {
 	}
 }
 
-// Only rows of the given kinds keep their bodies.
+// All rows keep their bodies for a repair, and only rows of the given kinds keep them for the retention.
 func TestMarkKeepsBodies(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t, pgtest.WithBodies("audit"))
@@ -54,16 +54,32 @@ func TestMarkKeepsBodies(t *testing.T) {
 		e.Store.MarkDelivered(id, time.Now(), false)
 	}
 	await.True(t, pgtest.Patience, "marks", func() bool { return e.Count(`txsvc.transactions WHERE delivery = 'delivered'`) == 2 })
-	if kept := e.Count(`txsvc.transactions WHERE body IS NOT NULL AND id = 'tx-1'`); kept != 1 {
+	if kept := e.Count(`txsvc.transactions WHERE drops_body IS NULL AND id = 'tx-1'`); kept != 1 {
 		t.Error("the body was not kept")
 	}
-	for id, want := range map[string]string{"tx-1": "{}", "tx-2": "", "nobody": ""} {
+	for id, want := range map[string]string{"tx-1": "{}", "tx-2": "{}", "nobody": ""} {
 		if body, err := e.Store.Payload(t.Context(), id); err != nil || string(body) != want || (want == "") != (body == nil) {
 			t.Errorf("got the payload %q of %s (%v), want %q", body, id, err, want)
 		}
 	}
-	if kept := e.Count(`txsvc.transactions WHERE body IS NOT NULL`); kept != 1 {
+	if kept := e.Count(`txsvc.transactions WHERE drops_body IS NULL`); kept != 1 {
 		t.Error("a body was kept that nobody asked for")
+	}
+}
+
+// A comparison with the broker has not seen a row that was pending, so a confirmation from before it does not count.
+func TestMarkFromBeforeComparison(t *testing.T) {
+	t.Parallel()
+	e := pgtest.New(t)
+	pendingRows(e, 1, 2)
+	e.Exec(`INSERT INTO txsvc.brokers VALUES ('broker-a', 'run', false, now() - interval '1 minute', now(), now())`)
+	e.Store.MarkDelivered("tx-1", time.Now().Add(-2*time.Minute), true)
+	e.Store.MarkDelivered("tx-2", time.Now(), true)
+	if err := e.Store.FlushMarks(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if first, second := e.Find("tx-1").Delivery, e.Find("tx-2").Delivery; first != txn.DeliveryPending || second != txn.DeliveryDelivered {
+		t.Errorf("got %s and %s, want pending and delivered", first, second)
 	}
 }
 
@@ -87,7 +103,7 @@ func TestManyMarks(t *testing.T) {
 		}
 	}
 	await.True(t, pgtest.Patience, "marks in all rows", func() bool { return e.Count(`txsvc.transactions WHERE delivery = 'pending'`) == 0 })
-	if got := e.Count(`txsvc.transactions WHERE body IS NULL AND last_error IS NULL AND lease_until IS NULL`); got != n {
+	if got := e.Count(`txsvc.transactions WHERE drops_body AND last_error IS NULL AND lease_until IS NULL`); got != n {
 		t.Errorf("got %d clean rows, want %d", got, n)
 	}
 	if got := written(); got > 200 {

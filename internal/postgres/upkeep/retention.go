@@ -26,6 +26,8 @@ const (
 	// fenceAge is the youngest age at which an abandoned row is deleted. The row fences half messages that were answered
 	// "rollback", and a process that was stopped may still try to commit one of them.
 	fenceAge = 24 * time.Hour
+	// bodyAge is how long a row keeps a body that only a repair needs. It is longer than txn.RepairedSpan, to give operators time.
+	bodyAge = time.Hour
 	// retryAfter is the pause after an error, and between two checks whether a sweep is due.
 	retryAfter = 5 * time.Second
 	// warnEvery is the shortest time between two warnings while the database does not answer.
@@ -58,6 +60,16 @@ const (
 		FOR UPDATE SKIP LOCKED)) RETURNING id),
 		forgotten AS (DELETE FROM txsvc.history h USING removed WHERE h.transaction_id = removed.id)
 		SELECT FROM removed`
+
+	// drop removes the bodies in the blocks [$1, $2) that were kept only for a repair. $3 is how long they stay. It counts up to the time
+	// when the row's broker last answered, because a broker that is away may come back without the messages.
+	drop = `UPDATE txsvc.transactions SET body = NULL WHERE ctid = ANY (ARRAY(
+		SELECT ctid FROM txsvc.transactions t
+		WHERE ctid >= $1::tid AND ctid < $2::tid AND drops_body AND body IS NOT NULL AND delivery = 'delivered'
+			AND delivered_at < now() - $3::interval
+			AND delivered_at < coalesce((SELECT seen_at FROM txsvc.brokers b WHERE b.broker = t.broker), now()) - $3::interval
+			AND NOT EXISTS (SELECT FROM txsvc.losses l WHERE l.broker = t.broker AND l.state = 'waiting')
+		FOR UPDATE SKIP LOCKED))`
 
 	// forget deletes up to 5,000 entries of txsvc.visible whose rows a sweep has deleted, process by process. It waits one more
 	// day, because an entry's time bounds when its rows began, and they may have been decided up to a day later.
@@ -152,6 +164,9 @@ func (s *Sweeper) Step(ctx context.Context) (stepped bool, deleted int64, err er
 			return err
 		}
 		stepped, deleted = true, tag.RowsAffected()
+		if _, err := tx.Exec(ctx, drop, tid(block), tid(block+stepBlocks), bodyAge); err != nil {
+			return err
+		}
 		if _, err := tx.Exec(ctx, forget, s.age+maxRest); err != nil {
 			return err
 		}

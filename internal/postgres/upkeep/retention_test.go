@@ -232,3 +232,26 @@ func TestRetentionReadsOnlyItsBlocks(t *testing.T) {
 		return deleted > 0
 	})
 }
+
+// A sweep removes the bodies that were kept only for a repair, when no repair can need them any more.
+func TestBodiesAreDropped(t *testing.T) {
+	t.Parallel()
+	e := setup(t)
+	e.exec(`INSERT INTO txsvc.brokers (broker, run, seen_at, known_since)
+			VALUES ('up', '', now(), now()), ('away', '', now() - interval '90 minutes', now()), ('waits', '', now(), now());
+		INSERT INTO txsvc.losses VALUES ('waits', now(), 'waiting', now(), now(), 1, 0, true, '[]');
+		INSERT INTO txsvc.transactions (id, broker, delivered_at, drops_body, kind, state, delivery, shard_key, topic, tag, queue_id, selector, reason,
+			uniq_key, commit_log_offset, queue_offset, body, created_at, decided_at)
+		SELECT id, broker, now() - minutes * interval '1 minute', drops, 'orders', 'committed', 'delivered', 'k', 't', '', 0, '', '', 'u', 0, 0, 'x', now(), now()
+		FROM (VALUES ('old', 'up', 120, true), ('behind a proxy', 'unknown', 120, true), ('long before it went', 'away', 160, true),
+			('young', 'up', 50, true), ('kept', 'up', 120, NULL), ('just before it went', 'away', 120, true), ('lost', 'waits', 120, true))
+			AS r (id, broker, minutes, drops)`)
+	e.sweep(e.retention())
+	var got []string
+	if err := e.side.QueryRow(t.Context(), `SELECT array_agg(id ORDER BY id) FROM txsvc.transactions WHERE body IS NULL`).Scan(&got); err != nil {
+		t.Fatal(err)
+	}
+	if want := []string{"behind a proxy", "long before it went", "old"}; !slices.Equal(got, want) {
+		t.Errorf("got %q without a body, want %q", got, want)
+	}
+}

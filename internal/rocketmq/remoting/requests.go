@@ -12,6 +12,7 @@ const (
 	codeMaxOffset        = 30
 	codeMinOffset        = 31
 	codeView             = 33
+	codeGroups           = 300
 	codeHeartbeat        = 34
 	codeUnregister       = 35
 	codeEndTransaction   = 37

@@ -58,6 +58,16 @@ func (c *Client) ConnectedSince(broker string) (time.Time, bool) {
 	return l.since, true
 }
 
+// ConnectionID identifies the current connection to a broker, or is 0.
+func (c *Client) ConnectionID(broker string) uint64 {
+	if l := (*c.links.Load())[broker]; l != nil {
+		if conn := l.current.Load(); conn != nil {
+			return conn.id
+		}
+	}
+	return 0
+}
+
 // Status returns the current state. The brokers are sorted by name.
 func (c *Client) Status() Status {
 	c.names.mu.Lock()

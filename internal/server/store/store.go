@@ -12,11 +12,13 @@ import (
 	"github.com/txsvc/txsvc/internal/postgres/accepted"
 	"github.com/txsvc/txsvc/internal/postgres/history"
 	"github.com/txsvc/txsvc/internal/postgres/leases"
+	"github.com/txsvc/txsvc/internal/postgres/losses"
 	"github.com/txsvc/txsvc/internal/postgres/prepared"
 	"github.com/txsvc/txsvc/internal/postgres/producers"
 	"github.com/txsvc/txsvc/internal/postgres/published"
 	"github.com/txsvc/txsvc/internal/postgres/rows"
 	"github.com/txsvc/txsvc/internal/postgres/upkeep"
+	"github.com/txsvc/txsvc/internal/txn"
 )
 
 // Store joins the PostgreSQL adapters for requests, deliveries, the router and /readyz.
@@ -32,22 +34,23 @@ type Store struct {
 	*localtx.Runner
 	*prepared.Decisions
 	*published.Messages
+	*losses.Repairs
 
 	Residue *residue.Watcher
 	Clock   *upkeep.Clock
 }
 
-// New returns a store on the database. retains names the kinds whose message bodies stay in their rows after delivery.
-// started is the time since which the store watches the database's clock.
-func New(db *postgres.DB, programs map[string]task.Program, retains []string, started time.Time, log *slog.Logger) *Store {
+// New returns a store on the database. started is the time since which the store watches the database's clock.
+func New(db *postgres.DB, programs map[string]task.Program, bodies txn.Bodies, started time.Time, log *slog.Logger) *Store {
 	self := producers.NewTracker()
 	known := producers.New(db, self, log)
-	marks := rows.NewMarks(db, self, retains, log)
+	marks := rows.NewMarks(db, self, bodies, log)
 	table := rows.New(db, marks, known)
 	watcher, watch := residue.New(db, log), upkeep.NewClock(db, started, log)
 	return &Store{
 		DB: db, Table: table, Decisions: prepared.New(db, table), Marks: marks, Claims: leases.NewClaims(db, watch), Leases: leases.New(db, self), Producers: known,
-		Log: history.New(db, log), Lists: accepted.New(db), Runner: localtx.New(db, table, self, watcher, programs), Messages: published.New(db), Residue: watcher, Clock: watch,
+		Log: history.New(db, log), Lists: accepted.New(db), Runner: localtx.New(db, table, self, watcher, programs), Messages: published.New(db, bodies.KeptTopics...),
+		Repairs: losses.New(db, bodies), Residue: watcher, Clock: watch,
 	}
 }
 

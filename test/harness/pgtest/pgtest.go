@@ -135,7 +135,7 @@ func newStore(t testing.TB, url string, o options) *Store {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &Store{Store: store.New(db, o.programs, o.keepsBody, time.Now().AddDate(-1, 0, 0), log)}
+	s := &Store{Store: store.New(db, o.programs, txn.Bodies{KeptKinds: o.keepsBody}, time.Now().AddDate(-1, 0, 0), log)}
 	if !o.unlooked {
 		if err := s.Residue.Look(t.Context()); err != nil {
 			t.Fatal(err)

@@ -1,0 +1,343 @@
+package reconcile
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/pause"
+)
+
+const (
+	queuesAtOnce  = 4
+	lookupsAtOnce = 32
+	// seenMost is the number of messages above which a comparison forgets what it has read, between two pages.
+	seenMost = 2_000_000
+	// resendAtOnce is the number of rows in one statement.
+	resendAtOnce = 1000
+	// shortestKeeping is how long a broker that does not describe itself is taken to keep a message. It is the lowest fileReservedTime.
+	shortestKeeping = time.Hour
+)
+
+// ErrReconnected means that a broker may have restarted during a comparison.
+var ErrReconnected = errors.New("the connection to the broker has ended during the comparison")
+
+// comparison compares rows with queues in three steps:
+//
+//  1. It reads the part of each queue that was stored around the times of the rows.
+//  2. If messages are not there, it waits until the queues have followed the log, and reads on.
+//  3. It asks the broker's index for the rest, because a wrong clock may have hidden them.
+//
+// A message that is still not found, and not deleted for its age, is missing. No request for it is under way, because its row says
+// delivered. So it can be sent again without a further search. A comparison is not safe for concurrent use.
+type comparison struct {
+	*Reconciler
+	// certain makes step 2 wait for evidence, as it must before a message is sent again. The evidence costs index probes. Without it,
+	// the step only pauses.
+	certain       bool
+	witnessBefore time.Time // see queue.witness
+
+	ahead   time.Duration // how far the database's clock is ahead of this process's
+	brokers map[string]*broker
+	queues  map[place]*queue
+	asked   map[place]bool // queues whose consumer groups were asked for their offsets
+	groups  []txn.GroupAhead
+}
+
+// broker is what a comparison knows about a broker.
+type broker struct {
+	name       string
+	connection uint64 // 0: it does not answer
+	gone       bool
+	run        txn.BrokerRun
+	ahead      time.Duration // how far its clock is ahead of the database's
+	queued     time.Time     // the messages that were stored before this time are in their queues
+}
+
+// judged is a row that is not simply in its queue once.
+type judged struct {
+	txn.Sent
+	verdict txn.Verdict
+	copies  int
+}
+
+func (j *judged) isMissing() bool {
+	return j.verdict == txn.VerdictMissing || j.verdict == txn.VerdictWithoutBody
+}
+
+func (r *Reconciler) begin(ctx context.Context) (*comparison, error) {
+	now, err := r.ports.Store.Now(ctx)
+	return &comparison{
+		Reconciler: r, ahead: time.Until(now), brokers: make(map[string]*broker), queues: make(map[place]*queue), asked: make(map[place]bool),
+	}, err
+}
+
+func (c *comparison) now() time.Time { return time.Now().Add(c.ahead).UTC() }
+
+func (c *comparison) broker(ctx context.Context, name string) (*broker, error) {
+	if b := c.brokers[name]; b != nil {
+		return b, nil
+	}
+	b := &broker{name: name, connection: c.ports.Logs.Connection(name), gone: c.ports.IsGone(name)}
+	c.brokers[name] = b
+	if b.gone || b.connection == 0 {
+		return b, nil
+	}
+	err := c.describe(ctx, b)
+	if old := c.now().Add(-c.timing.IndexBlind); !b.run.Started.IsZero() && b.run.Started.Add(-b.ahead).Before(old) {
+		b.queued = old
+	}
+	return b, err
+}
+
+func (c *comparison) describe(ctx context.Context, b *broker) (err error) {
+	b.run, err = c.ports.Logs.Run(ctx, b.name)
+	b.ahead = b.run.ClockAhead - c.ahead
+	return err
+}
+
+// hasExpired reports whether the broker has deleted the messages of the row's time because of their age.
+func (c *comparison) hasExpired(b *broker, row *txn.Sent) bool {
+	if b.run.Started.IsZero() {
+		return !b.gone && c.now().Sub(row.At) > shortestKeeping
+	}
+	return b.run.Trimmed && row.Earliest.Add(b.ahead-c.margin()).Before(b.run.Oldest)
+}
+
+// walk calls page with the rows that match, oldest first, and with the time that they reach.
+func (c *comparison) walk(ctx context.Context, q txn.SentQuery, page func(rows []txn.Sent, reached time.Time) error) error {
+	for q.Since.Before(q.Until) {
+		rows, next, err := c.ports.Store.SentPage(ctx, q)
+		if err != nil {
+			return err
+		}
+		if err := page(rows, next); err != nil {
+			return err
+		}
+		q.Since = next
+		seen := 0
+		for _, read := range c.queues {
+			seen += len(read.seen)
+		}
+		if seen > seenMost {
+			for _, read := range c.queues {
+				read.forget()
+			}
+		}
+	}
+	return nil
+}
+
+// judge compares rows with their queues, and returns those that are not there exactly once, in the same order. An unconfirmed row
+// that is not there has no verdict.
+func (c *comparison) judge(ctx context.Context, rows []txn.Sent) (odd []judged, err error) {
+	began := time.Now()
+	if err := c.cover(ctx, rows); err != nil {
+		return nil, err
+	}
+	var unseen []txn.Sent
+	for i := range rows {
+		if q := c.queues[placeOf(&rows[i])]; rows[i].Confirmed && q.isRead() && q.seen[keyOf(rows[i].UniqKey)].copies == 0 {
+			unseen = append(unseen, rows[i])
+		}
+	}
+	if err := errors.Join(c.awaitQueues(ctx, unseen, began), c.cover(ctx, unseen)); err != nil {
+		return nil, err
+	}
+	for i := range rows {
+		row := &rows[i]
+		q := c.queues[placeOf(row)]
+		j := judged{Sent: *row, copies: q.copies(row)}
+		switch {
+		case j.copies == 1:
+			continue
+		case j.copies > 1:
+			j.verdict = txn.VerdictDoubled
+		case !row.Confirmed:
+		case q.unreadable != nil:
+			j.verdict = txn.VerdictUnchecked
+		case c.hasExpired(q.broker, row):
+			j.verdict = txn.VerdictExpired
+		case row.HasBody:
+			j.verdict = txn.VerdictMissing
+		default:
+			j.verdict = txn.VerdictWithoutBody
+		}
+		odd = append(odd, j)
+	}
+	if odd, err = c.withoutIndexed(ctx, odd); err != nil {
+		return nil, err
+	}
+	return odd, c.checkConnections()
+}
+
+func (q *queue) isRead() bool { return q.seen != nil && !q.absent && q.unreadable == nil }
+
+// cover reads the queues around the times of the rows.
+func (c *comparison) cover(ctx context.Context, rows []txn.Sent) error {
+	type span struct{ since, until time.Time }
+	spans := make(map[place]span)
+	for i := range rows {
+		row := &rows[i]
+		s, ok := spans[placeOf(row)]
+		if !ok {
+			s = span{row.Earliest, row.At}
+		}
+		spans[placeOf(row)] = span{earlier(s.since, row.Earliest), later(s.until, row.At)}
+	}
+	for p := range spans {
+		b, err := c.broker(ctx, p.Broker)
+		if err != nil {
+			return err
+		}
+		if c.queues[p] == nil {
+			c.queues[p] = &queue{place: p, broker: b}
+			if b.connection == 0 && !b.gone {
+				c.queues[p].unreadable = &txn.SendError{Outcome: txn.Unsent, Reason: txn.ReasonUnreachable, Words: "the broker does not answer"}
+			}
+		}
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(queuesAtOnce)
+	for p, s := range spans {
+		g.Go(func() error { return c.queues[p].cover(ctx, c, s.since.Add(-c.margin()), s.until.Add(c.margin())) })
+	}
+	return g.Wait()
+}
+
+// awaitQueues waits until the queues have the messages of the rows, if their brokers' logs have them. The rows were read before the
+// time began, by this process's clock.
+func (c *comparison) awaitQueues(ctx context.Context, rows []txn.Sent, began time.Time) error {
+	newest := make(map[*broker]*txn.Sent)
+	for i := range rows {
+		newest[c.brokers[rows[i].Queue.Broker]] = &rows[i]
+	}
+	for b, row := range newest {
+		recent := row.At.Add(c.margin()).After(b.queued)
+		switch {
+		case recent && c.certain:
+			for !c.ports.Evidence.Queued(b.name, row.Topic, began) {
+				if !pause.For(ctx, c.timing.PollEvery) || c.checkConnections() != nil {
+					return errors.Join(ctx.Err(), c.checkConnections())
+				}
+			}
+			b.queued = began.Add(c.ahead)
+		case recent:
+			pause.For(ctx, time.Until(began.Add(c.timing.ProbeEvery)))
+		}
+		if err := c.describe(ctx, b); err != nil { // the broker may have deleted messages meanwhile
+			return err
+		}
+	}
+	return nil
+}
+
+// withoutIndexed removes the missing messages that the broker's index finds.
+func (c *comparison) withoutIndexed(ctx context.Context, odd []judged) ([]judged, error) {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(lookupsAtOnce)
+	for i := range odd {
+		if j := &odd[i]; j.isMissing() && c.queues[placeOf(&j.Sent)].isRead() {
+			g.Go(func() error {
+				shown, err := c.ports.Logs.Shows(ctx, j.Topic, j.Queue, j.UniqKey)
+				if shown {
+					j.verdict = txn.VerdictThere
+				}
+				return err
+			})
+		}
+	}
+	if err := g.Wait(); err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(odd, func(j judged) bool { return j.verdict == txn.VerdictThere }), nil
+}
+
+// checkConnections returns an error if a broker may have restarted, because its queues may be others then.
+func (c *comparison) checkConnections() error {
+	for _, b := range c.brokers {
+		if b.connection != 0 && !b.gone && c.ports.Logs.Connection(b.name) != b.connection {
+			return fmt.Errorf("broker %s: %w", b.name, ErrReconnected)
+		}
+	}
+	return nil
+}
+
+// noteGroups finds the consumer groups whose offsets are beyond the place where a queue lacks messages. It must be called before
+// these are sent again, because any group passes that place then.
+func (c *comparison) noteGroups(ctx context.Context, odd []judged) {
+	for _, j := range slices.Backward(odd) {
+		q := c.queues[placeOf(&j.Sent)]
+		if !j.isMissing() || c.asked[q.place] || !q.isRead() {
+			continue
+		}
+		c.asked[q.place] = true
+		cut, err := c.ports.Logs.Offset(ctx, q.topic, q.Queue, j.At.Add(q.broker.ahead+clockError/2))
+		if err != nil {
+			continue
+		}
+		offsets := c.ports.Logs.GroupOffsets(ctx, q.topic, q.Queue)
+		for _, group := range slices.Sorted(maps.Keys(offsets)) {
+			if offsets[group] > cut {
+				c.groups = append(c.groups, txn.GroupAhead{Group: group, Topic: q.topic, Queue: q.Queue, Offset: offsets[group], Cut: cut})
+			}
+		}
+	}
+}
+
+// resend makes the rows of the missing messages pending, oldest first, and returns how many it has changed.
+func (c *comparison) resend(ctx context.Context, odd []judged, by, reason string) (resent int64, err error) {
+	byBroker := make(map[string][]txn.Sent)
+	for i := range odd {
+		if odd[i].isMissing() {
+			byBroker[odd[i].Queue.Broker] = append(byBroker[odd[i].Queue.Broker], odd[i].Sent)
+		}
+	}
+	for name, missing := range byBroker {
+		for rows := range slices.Chunk(missing, resendAtOnce) {
+			n, err := c.ports.Store.Resend(ctx, rows, by, reason)
+			if err != nil {
+				return resent, err
+			}
+			resent += n
+			c.ports.Wake()
+			if c.ports.Lost != nil {
+				withoutBody := len(slices.DeleteFunc(slices.Clone(rows), func(row txn.Sent) bool { return row.HasBody }))
+				c.ports.Lost.WithLabelValues(name, string(txn.VerdictResent)).Add(float64(n))
+				c.ports.Lost.WithLabelValues(name, string(txn.VerdictWithoutBody)).Add(float64(withoutBody))
+			}
+		}
+	}
+	return resent, nil
+}
+
+// unreadable returns a sentence for each queue that could not be read.
+func (c *comparison) unreadable() (reasons []string) {
+	for p, q := range c.queues {
+		if q.unreadable != nil {
+			reasons = append(reasons, fmt.Sprintf("queue %s of topic %s: %s", p.Queue, p.topic, txn.Why(q.unreadable)))
+		}
+	}
+	slices.Sort(reasons)
+	return reasons
+}
+
+func earlier(a, b time.Time) time.Time {
+	if a.Before(b) {
+		return a
+	}
+	return b
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}

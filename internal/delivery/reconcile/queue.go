@@ -1,0 +1,117 @@
+package reconcile
+
+import (
+	"context"
+	"hash/maphash"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// place names a queue of a topic.
+type place struct {
+	topic string
+	txn.Queue
+}
+
+func placeOf(row *txn.Sent) place { return place{row.Topic, row.Queue} }
+
+// queue has the messages that a comparison has read from one queue. It reads each offset once.
+type queue struct {
+	place
+	broker *broker
+
+	since, until time.Time // all messages of this span are read; zero: none
+	from, to     int64     // the offsets that are read
+	seen         map[uint64]sighting
+	late         []txn.Queued // second copies that were read after their rows were compared
+	witness      time.Time    // when the newest message before witnessBefore was stored
+	absent       bool         // the broker does not have the topic
+	unreadable   error
+}
+
+// sighting counts the copies of a message. A map of these needs about 25 bytes for each message.
+type sighting struct {
+	copies   uint8
+	compared bool
+}
+
+var seed = maphash.MakeSeed()
+
+func keyOf(uniqKey string) uint64 { return maphash.String(seed, uniqKey) }
+
+// cover reads the messages of a span that are not read yet, and the last one before the span.
+func (q *queue) cover(ctx context.Context, c *comparison, since, until time.Time) error {
+	if q.absent || q.unreadable != nil || q.broker.gone {
+		return nil
+	}
+	err := q.read(ctx, c, since, until)
+	switch txn.ReasonOf(err) {
+	case txn.ReasonNoQueue:
+		q.absent = true
+	case txn.ReasonNotTold:
+		q.unreadable = err
+	default:
+		return err
+	}
+	return nil
+}
+
+func (q *queue) read(ctx context.Context, c *comparison, since, until time.Time) error {
+	logs, first := c.ports.Logs, q.since.IsZero()
+	visit := func(m txn.Queued) { q.add(m, c.witnessBefore) }
+	if first || since.Before(q.since) {
+		from, err := logs.Offset(ctx, q.topic, q.Queue, since.Add(q.broker.ahead))
+		if err != nil {
+			return err
+		}
+		if from = max(from-1, 0); first {
+			q.from, q.to, q.seen = from, from, make(map[uint64]sighting)
+		}
+		if err := logs.Read(ctx, q.topic, q.Queue, from, q.from, visit); err != nil {
+			return err
+		}
+		q.since, q.from = since, min(from, q.from)
+	}
+	if !until.After(q.until) {
+		return nil
+	}
+	to, err := logs.Offset(ctx, q.topic, q.Queue, until.Add(q.broker.ahead))
+	if err == nil && (until.After(c.now()) || to <= q.from+1) { // a damaged queue answers a search by time with 0
+		to, err = logs.Offset(ctx, q.topic, q.Queue, time.Time{})
+	}
+	if err == nil {
+		err = logs.Read(ctx, q.topic, q.Queue, q.to, to, visit)
+	}
+	q.until, q.to = earlier(until, q.broker.queued), max(to, q.to) // later messages may not be in the queue yet
+	return err
+}
+
+// forget frees the memory of the messages that were read.
+func (q *queue) forget() { q.since, q.until, q.seen = time.Time{}, time.Time{}, nil }
+
+func (q *queue) add(m txn.Queued, witnessBefore time.Time) {
+	if m.TxID == "" { // another program has sent it
+		return
+	}
+	if at := m.At.Add(-q.broker.ahead); at.Before(witnessBefore) && at.After(q.witness) {
+		q.witness = at
+	}
+	key := keyOf(m.UniqKey)
+	s := q.seen[key]
+	if s.compared && s.copies == 1 {
+		q.late = append(q.late, m)
+	}
+	s.copies = max(s.copies, s.copies+1) // stops at 255
+	q.seen[key] = s
+}
+
+// copies returns how often the part that was read has the row's message.
+func (q *queue) copies(row *txn.Sent) int {
+	key := keyOf(row.UniqKey)
+	s, ok := q.seen[key]
+	if ok {
+		q.seen[key] = sighting{s.copies, true}
+	}
+	return int(s.copies)
+}

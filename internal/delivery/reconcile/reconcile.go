@@ -1,0 +1,188 @@
+package reconcile
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/pause"
+)
+
+// reconciliation is a comparison for an operator.
+type reconciliation struct {
+	*comparison
+	txn.Reconciliation
+	result txn.Reconciled
+	found  func(txn.Finding)
+}
+
+// Reconcile compares the rows of a span with their queues. It calls found with each finding, and progress after each page of rows.
+//
+// With Repair, it makes the rows of missing messages pending, and waits while the running service sends them. A repair of all topics up to
+// now also ends the wait of recorded losses. Reconcile can be cancelled and repeated at any time.
+func (r *Reconciler) Reconcile(ctx context.Context, q txn.Reconciliation, found func(txn.Finding), progress func(txn.Reconciled)) (txn.Reconciled, error) {
+	c, err := r.begin(ctx)
+	if err != nil {
+		return txn.Reconciled{}, err
+	}
+	c.certain = q.Repair
+	began, open := c.now(), q.Until.IsZero()
+	if open {
+		q.Until = later(began, time.Now().UTC())
+	}
+	q.Since, q.Until = q.Since.Truncate(time.Microsecond), q.Until.Truncate(time.Microsecond)
+	x := &reconciliation{comparison: c, Reconciliation: q, found: found, result: txn.Reconciled{Since: q.Since, Until: q.Until, Reached: q.Since}}
+	err = c.walk(ctx, txn.SentQuery{Reconciliation: q}, func(rows []txn.Sent, reached time.Time) error {
+		if err := x.page(ctx, rows); err != nil {
+			return err
+		}
+		x.result.Reached = reached.UTC()
+		progress(x.result)
+		return nil
+	})
+	if err == nil {
+		err = x.finish(ctx)
+	}
+	if err == nil && q.Repair && open && x.isUnfiltered() && x.result.Unchecked == 0 {
+		err = r.ports.Store.HandleLosses(ctx, began)
+	}
+	if err == nil && x.result.Resent > 0 {
+		err = x.awaitSent(ctx, began, progress)
+	}
+	return x.result, err
+}
+
+func (x *reconciliation) isUnfiltered() bool {
+	return x.Topic == "" && x.Tenant == nil && len(x.Kinds)+len(x.Topics) == 0
+}
+
+func (x *reconciliation) page(ctx context.Context, rows []txn.Sent) error {
+	odd, err := x.judge(ctx, rows)
+	if err != nil {
+		return err
+	}
+	x.noteGroups(ctx, odd)
+	if x.Repair {
+		if _, err := x.resend(ctx, odd, x.By, whyLost+"; "+x.Reason); err != nil {
+			return err
+		}
+	}
+	x.result.Compared += int64(len(rows))
+	for i := range odd {
+		x.count(&odd[i])
+	}
+	x.countLate()
+	return nil
+}
+
+func (x *reconciliation) count(j *judged) {
+	r, verdict := &x.result, j.verdict
+	switch verdict {
+	case txn.VerdictExpired:
+		r.Expired++
+		return
+	case txn.VerdictUnchecked:
+		r.Unchecked++
+		return
+	case txn.VerdictDoubled:
+		r.Doubled++
+	case txn.VerdictWithoutBody:
+		r.Missing++
+		r.WithoutBody++
+	case txn.VerdictMissing:
+		if r.Missing++; x.Repair {
+			verdict = txn.VerdictResent
+			r.Resent++
+		}
+	default: // its process may still be sending it
+		r.Compared--
+		return
+	}
+	x.found(txn.Finding{Verdict: verdict, ID: j.ID, MessageID: j.UniqKey, Topic: j.Topic, Queue: j.Queue, Copies: j.copies, At: j.At})
+}
+
+// countLate counts the second copies that were read after their rows.
+func (x *reconciliation) countLate() {
+	for _, q := range x.queues {
+		for _, m := range q.late {
+			sent := txn.Sent{ID: m.TxID, UniqKey: m.UniqKey, Topic: q.topic, Queue: q.Queue, At: m.At.Add(-q.broker.ahead).UTC()}
+			x.count(&judged{Sent: sent, verdict: txn.VerdictDoubled, copies: 2})
+		}
+		q.late = nil
+	}
+}
+
+// finish reads the rest of the queues for late copies, and adds the facts that no page has.
+func (x *reconciliation) finish(ctx context.Context) error {
+	for _, q := range x.queues {
+		if q.isRead() {
+			if err := q.cover(ctx, x.comparison, q.since, x.Until.Add(x.margin())); err != nil {
+				return err
+			}
+		}
+	}
+	x.countLate()
+	losses, err := x.Losses(ctx)
+	if err != nil {
+		return err
+	}
+	for _, loss := range losses { // a repair has hidden these cuts
+		for _, g := range loss.Groups {
+			p := place{g.Topic, g.Queue}
+			if x.queues[p] != nil && !x.asked[p] && !loss.NoticedAt.Before(x.Since) && loss.From.Before(x.Until) && !slices.Contains(x.groups, g) {
+				x.groups = append(x.groups, g)
+			}
+		}
+	}
+	x.result.Reached, x.result.Groups, x.result.Unreadable = x.Until, x.groups, x.unreadable()
+	if !x.isUnfiltered() {
+		return nil
+	}
+	pending, err := x.ports.Store.Pending(ctx)
+	x.result.Pending = pending.Count
+	return err
+}
+
+// awaitSent waits until the rows that became pending since a time are delivered, or none was for two leases.
+func (x *reconciliation) awaitSent(ctx context.Context, since time.Time, progress func(txn.Reconciled)) error {
+	x.result.Unsent = x.result.Resent
+	for moved := time.Now(); x.result.Unsent > 0 && time.Since(moved) < 2*x.timing.Lease(); {
+		progress(x.result)
+		pause.For(ctx, x.timing.ProbeEvery)
+		n, err := x.ports.Store.Unsent(ctx, since)
+		if err != nil {
+			return err
+		}
+		if n < x.result.Unsent {
+			x.result.Unsent, moved = n, time.Now()
+		}
+	}
+	return nil
+}
+
+// Restore makes a delivered row pending again if its queue lacks the message. by names who asked, for the history.
+func (r *Reconciler) Restore(ctx context.Context, id, by string) (txn.Verdict, error) {
+	c, err := r.begin(ctx)
+	if err != nil {
+		return "", err
+	}
+	c.certain = true
+	rows, err := r.ports.Store.SentRow(ctx, id)
+	if err != nil || len(rows) == 0 { // somebody else has made it pending
+		return txn.VerdictResent, err
+	}
+	odd, err := c.judge(ctx, rows)
+	switch {
+	case err != nil:
+		return "", err
+	case len(odd) == 0 || odd[0].verdict == txn.VerdictDoubled:
+		return txn.VerdictThere, nil
+	case odd[0].verdict == "":
+		return txn.VerdictUnchecked, nil
+	case odd[0].verdict != txn.VerdictMissing:
+		return odd[0].verdict, nil
+	}
+	_, err = c.resend(ctx, odd, by, whyLost)
+	return txn.VerdictResent, err
+}

@@ -1,0 +1,205 @@
+package reconcile
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sort"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// world is a table, and a broker with one queue. test/e2e has the same cases on real ones, as far as it can make them.
+type world struct {
+	Store
+	rows   []txn.Sent
+	queue  []txn.Queued
+	run    txn.BrokerRun
+	skew   time.Duration // of the broker's clock
+	index  bool          // the index works
+	hidden int           // the last messages are not in the queue before an index probe
+	denied bool
+
+	connection atomic.Uint64
+	onRead     func()
+	read       int
+	resent     []string
+	doubted    []string
+}
+
+// newWorld returns a world that has delivered one message each second for an hour, until a minute ago.
+func newWorld() *world {
+	w, end := &world{}, time.Now().Add(-time.Minute)
+	w.connection.Store(1)
+	for i := range 3600 {
+		id, at := fmt.Sprint(i), end.Add(time.Duration(i-3600)*time.Second)
+		w.rows = append(w.rows, txn.Sent{ID: id, UniqKey: id, Topic: "t", Queue: txn.Queue{Broker: "a"}, At: at, Earliest: at, Confirmed: true, HasBody: true})
+		w.queue = append(w.queue, txn.Queued{UniqKey: id, TxID: id, At: at})
+	}
+	w.run = txn.BrokerRun{Started: time.Now().Add(-5 * time.Second), Oldest: w.queue[0].At}
+	return w
+}
+
+func (w *world) cut(n int) { w.queue = w.queue[:len(w.queue)-n] }
+
+func (w *world) reconciler() *Reconciler {
+	return New(Ports{Store: w, Logs: w, Evidence: w, IsGone: func(string) bool { return false }, Wake: func() {}}, txn.DefaultTiming())
+}
+
+func (w *world) repair(ctx context.Context) (txn.Loss, []string, error) {
+	return w.reconciler().Repair(ctx, txn.KnownBroker{Name: "a", NoticedAt: time.Now(), SeenAt: time.Now().Add(-time.Minute)})
+}
+
+func (*world) Now(context.Context) (time.Time, error)       { return time.Now(), nil }
+func (*world) Losses(context.Context) ([]txn.Loss, error)   { return nil, nil }
+func (*world) Pending(context.Context) (txn.Pending, error) { return txn.Pending{}, nil }
+
+func (w *world) between(since, until time.Time) []txn.Sent {
+	return slices.DeleteFunc(slices.Clone(w.rows), func(r txn.Sent) bool { return r.At.Before(since) || !r.At.Before(until) })
+}
+
+func (w *world) SentPage(_ context.Context, q txn.SentQuery) ([]txn.Sent, time.Time, error) {
+	next := earlier(q.Until, q.Since.Add(100*time.Second))
+	return w.between(q.Since, next), next, nil
+}
+
+func (w *world) LastSent(_ context.Context, _ string, since, until time.Time) ([]txn.Sent, error) {
+	rows := w.between(since, until)
+	return rows[max(0, len(rows)-1):], nil
+}
+
+func (w *world) Resend(_ context.Context, rows []txn.Sent, _, _ string) (n int64, err error) {
+	for _, row := range rows {
+		if row.HasBody {
+			w.resent, n = append(w.resent, row.ID), n+1
+		}
+	}
+	return n, nil
+}
+
+func (w *world) Doubt(_ context.Context, ids []string) error {
+	w.doubted = append(w.doubted, ids...)
+	return nil
+}
+
+func (w *world) Connection(string) uint64 { return w.connection.Load() }
+
+func (w *world) Run(context.Context, string) (txn.BrokerRun, error) { return w.run, nil }
+
+func (w *world) shown() []txn.Queued { return w.queue[:len(w.queue)-w.hidden] }
+
+func (w *world) Offset(_ context.Context, _ string, _ txn.Queue, at time.Time) (int64, error) {
+	if w.denied {
+		return 0, &txn.SendError{Reason: txn.ReasonNotTold, Words: "no permission"}
+	}
+	return int64(sort.Search(len(w.shown()), func(i int) bool { return !at.IsZero() && !w.queue[i].At.Add(w.skew).Before(at) })), nil
+}
+
+func (w *world) Read(_ context.Context, _ string, _ txn.Queue, from, to int64, visit func(txn.Queued)) error {
+	for ; from < to; from++ {
+		m := w.queue[from]
+		m.At = m.At.Add(w.skew)
+		visit(m)
+		w.read++
+	}
+	if w.onRead != nil {
+		w.onRead()
+	}
+	return nil
+}
+
+func (w *world) Shows(_ context.Context, _ string, _ txn.Queue, uniqKey string) (bool, error) {
+	return w.index && slices.ContainsFunc(w.shown(), func(m txn.Queued) bool { return m.UniqKey == uniqKey }), nil
+}
+
+func (*world) GroupOffsets(context.Context, string, txn.Queue) map[string]int64 { return nil }
+
+func (w *world) Queued(string, string, time.Time) bool {
+	w.hidden = 0
+	return true
+}
+
+func TestRepair(t *testing.T) {
+	for name, tc := range map[string]struct {
+		change     func(w *world)
+		state      txn.LossState
+		resent     int // the last rows
+		mostRead   int
+		doubted    []string
+		unreadable int
+	}{
+		"an orderly restart":   {change: func(*world) {}, mostRead: 50},
+		"a power cut":          {change: func(w *world) { w.cut(5) }, state: txn.LossRepairing, resent: 5, mostRead: 50},
+		"a slave far behind":   {change: func(w *world) { w.cut(590) }, state: txn.LossRepairing, resent: 590, mostRead: 50},
+		"too long":             {change: func(w *world) { w.cut(620) }, state: txn.LossWaiting, mostRead: 50},
+		"too long, then quiet": {change: func(w *world) { w.rows = w.rows[:2000]; w.cut(1605) }, state: txn.LossWaiting, mostRead: 50},
+		"quiet for long":       {change: func(w *world) { w.rows = w.rows[:2000]; w.cut(1600) }, mostRead: 50},
+		"an empty store":       {change: func(w *world) { w.rows, w.queue, w.run.Oldest = w.rows[3590:], nil, time.Time{} }, state: txn.LossWaiting},
+		"deleted for their age": {change: func(w *world) {
+			w.queue = w.queue[3595:]
+			w.run.Oldest, w.run.Trimmed = w.queue[0].At, true
+		}, mostRead: 50},
+		"the queue lags": {change: func(w *world) { w.hidden = 5 }, state: txn.LossRepairing, mostRead: 50},
+		"a clock that is ahead": {change: func(w *world) {
+			w.cut(5)
+			w.skew = 9 * time.Minute
+			w.run = txn.BrokerRun{Started: w.run.Started.Add(w.skew), Oldest: w.run.Oldest.Add(w.skew), ClockAhead: w.skew}
+		}, state: txn.LossRepairing, resent: 5, mostRead: 50},
+		"a clock that was set forward at the start": {
+			change: func(w *world) { w.cut(5); w.index, w.run.ClockAhead = true, 5*time.Minute }, state: txn.LossRepairing, resent: 5, mostRead: 400,
+		},
+		"a confirmation in memory": {change: func(w *world) { w.cut(1); w.rows[3599].Confirmed = false }, doubted: []string{"3599"}, mostRead: 50},
+		"no right to read":         {change: func(w *world) { w.cut(5); w.denied = true }, unreadable: 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld()
+			tc.change(w)
+			loss, unreadable, err := w.repair(t.Context())
+			var want []string
+			for _, row := range w.rows[len(w.rows)-tc.resent:] {
+				want = append(want, row.ID)
+			}
+			if err != nil || loss.State != tc.state || !slices.Equal(w.resent, want) || tc.state != txn.LossWaiting && loss.Missing != int64(tc.resent) {
+				t.Errorf("%s: got %+v (%v) and %d rows pending, want %q and the last %d in their order", name, loss, err, len(w.resent), tc.state, tc.resent)
+			}
+			if w.read > tc.mostRead || !slices.Equal(w.doubted, tc.doubted) || len(unreadable) != tc.unreadable {
+				t.Errorf("%s: got %d messages read, the doubts %q and the unreadable queues %q, want %+v", name, w.read, w.doubted, unreadable, tc)
+			}
+		})
+	}
+}
+
+// TestRestartDuringRepair: what was read from one run says nothing about the next.
+func TestRestartDuringRepair(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld()
+		w.cut(5)
+		w.onRead = func() { w.connection.Store(2) }
+		if _, _, err := w.repair(t.Context()); err == nil || len(w.resent) > 0 {
+			t.Errorf("got %v and the pending rows %q, want an error and none", err, w.resent)
+		}
+	})
+}
+
+// TestReconcile: it finds holes anywhere and copies at any distance, reads each message once, and changes nothing.
+func TestReconcile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld()
+		w.rows[20].HasBody = false
+		w.queue[10], w.queue[20] = txn.Queued{UniqKey: "11", TxID: "11", At: w.queue[10].At}, txn.Queued{UniqKey: "foreign", At: w.queue[20].At}
+		w.queue = append(w.queue, txn.Queued{UniqKey: "30", TxID: "30", At: time.Now()})
+		var found []string
+		got, err := w.reconciler().Reconcile(t.Context(), txn.Reconciliation{Since: time.Now().Add(-2 * time.Hour)},
+			func(f txn.Finding) { found = append(found, f.ID+" "+string(f.Verdict)) }, func(txn.Reconciled) {})
+		if want := []string{"10 missing", "11 doubled", "20 without_body", "30 doubled"}; err != nil || !slices.Equal(found, want) {
+			t.Errorf("got %q (%v), want %q", found, err, want)
+		}
+		if got.Compared != 3600 || got.Missing != 2 || got.Doubled != 2 || got.IsWhole() || len(w.resent) > 0 || w.read != len(w.queue) {
+			t.Errorf("got %+v, %d rows pending and %d messages read", got, len(w.resent), w.read)
+		}
+	})
+}

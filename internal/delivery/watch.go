@@ -1,0 +1,221 @@
+package delivery
+
+import (
+	"cmp"
+	"context"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/time/rate"
+
+	"github.com/txsvc/txsvc/internal/delivery/reconcile"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+const (
+	// seeEvery is the interval at which a replica stores that a broker still answers, and reads the losses.
+	seeEvery = 10 * time.Second
+	// unseenMost is how long a run may be without any replica and still count as compared. Replicas that disagree about a broker's run
+	// wait as long for their name servers to agree.
+	unseenMost = 3 * seeEvery
+)
+
+// watch is the worker that notices when a broker may have lost the end of its log, and has the loss repaired. Its groups are brokers.
+//
+// Each new connection may lead to another run of the broker. The replica that stores that run first compares the recent deliveries with
+// the queues. Until that is done, no replica sends an ordered message over the connection; see inOrder. A nil watch lets all messages pass.
+type watch struct {
+	*shared
+	reconciler *reconcile.Reconciler
+	lost       txn.Counters
+	waiting    *prometheus.GaugeVec
+	warnings   rate.Sometimes
+
+	mu      sync.RWMutex
+	brokers map[string]*watchedBroker
+	losses  []txn.Loss // those that are repairing or waiting
+	read    time.Time  // when losses was read
+}
+
+// watchedBroker is the state of one broker. Only its steps write it, and they lock the mutex for the fields that others read.
+type watchedBroker struct {
+	connection uint64    // the last one whose run was stored
+	clearedAt  time.Time // since when ordered messages may use that connection; zero: they wait
+	reason     string    // why they wait
+
+	run      string
+	answered time.Time // when the run was last connected
+	stored   time.Time // the last value of answered that the database has
+	turn     time.Time // from when on this replica compares, if nobody else has done it
+}
+
+// inOrder reports whether an ordered message may be sent to the broker. since is a time before the check that no earlier message of
+// its key is pending. A repair makes such messages pending again, so an older check is worth nothing.
+func (w *watch) inOrder(broker string, since time.Time) bool {
+	if w == nil {
+		return true
+	}
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	b := w.brokers[broker]
+	return b != nil && !b.clearedAt.IsZero() && !since.Before(b.clearedAt) && w.Logs.Connection(broker) == b.connection
+}
+
+// holds reports whether the claim is for an ordered message that has to wait for a repair.
+func (w *watch) holds(c *txn.Claim) bool {
+	return w != nil && c.Ordered && !w.inOrder(c.Message.Queue.Broker, c.Lease.WriteBefore.Add(-w.timing.WriteWithin))
+}
+
+func (w *watch) of(broker string) *watchedBroker {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.brokers[broker] == nil {
+		w.brokers[broker] = &watchedBroker{}
+		for _, result := range []txn.Verdict{txn.VerdictResent, txn.VerdictWithoutBody} { // so that alerts see the first increase
+			w.lost.WithLabelValues(broker, string(result))
+		}
+	}
+	return w.brokers[broker]
+}
+
+func (w *watch) change(do func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	do()
+}
+
+// step brings the state of one broker up to date. It asks nobody while the connection lasts and nothing is due.
+func (w *watch) step(ctx context.Context, g txn.Group) (more bool) {
+	b := w.of(g.Broker)
+	if err := w.follow(ctx, g.Broker, b); err != nil && ctx.Err() == nil {
+		if b.clearedAt.IsZero() && b.reason != "" {
+			w.change(func() { b.reason = comparing + "; the last try has failed: " + txn.Why(err) })
+			w.warnings.Do(func() {
+				w.log.WarnContext(ctx, "the recent deliveries cannot be compared with the broker's queues; it is tried again", "broker", g.Broker, "error", err)
+			})
+		}
+		w.log.DebugContext(ctx, "watching a broker for lost messages", "broker", g.Broker, "error", err)
+	}
+	return false
+}
+
+const comparing = "the broker may have lost messages, so the recent deliveries are compared with its queues; ordered messages wait meanwhile"
+
+func (w *watch) follow(ctx context.Context, name string, b *watchedBroker) error {
+	connection := w.Logs.Connection(name)
+	if connection == 0 || connection != b.connection {
+		if err := w.leave(ctx, name, b); err != nil || connection == 0 {
+			return err
+		}
+		if err := w.notice(ctx, name, b, connection); err != nil {
+			return err
+		}
+	}
+	if b.answered = time.Now(); !b.clearedAt.IsZero() && b.answered.Sub(b.stored) < seeEvery {
+		return nil
+	}
+	known, err := w.Losses.SeeRun(ctx, name, b.run, b.answered)
+	if err != nil {
+		return err
+	}
+	switch {
+	case known.Name == "": // somebody has deleted the row
+		w.change(func() { b.connection = 0 })
+		return nil
+	case known.Run != b.run: // another replica has another master
+		if !b.clearedAt.IsZero() {
+			b.stored = b.answered
+		}
+		w.change(func() {
+			if b.clearedAt, b.reason = (time.Time{}), comparing; time.Since(b.stored) > unseenMost {
+				b.connection = 0
+			}
+		})
+		return nil
+	}
+	if b.stored = b.answered; known.Comparing {
+		w.change(func() { b.clearedAt, b.reason = time.Time{}, cmp.Or(b.reason, comparing) })
+		if time.Now().Before(b.turn) {
+			return nil
+		}
+		if err := w.repair(ctx, known); err != nil {
+			return err
+		}
+		return w.follow(ctx, name, b)
+	}
+	return w.clear(ctx, b)
+}
+
+// leave stores when the last run answered, so that the comparison for the next one need not go further back than necessary.
+func (w *watch) leave(ctx context.Context, name string, b *watchedBroker) error {
+	if !b.stored.Before(b.answered) {
+		return nil
+	}
+	_, err := w.Losses.SeeRun(ctx, name, b.run, b.answered)
+	if err == nil {
+		b.stored = b.answered
+	}
+	return err
+}
+
+// notice stores the run to which a new connection leads.
+func (w *watch) notice(ctx context.Context, name string, b *watchedBroker, connection uint64) error {
+	run, err := w.Logs.Run(ctx, name)
+	if err != nil {
+		return err
+	}
+	if w.Logs.Connection(name) != connection {
+		return reconcile.ErrReconnected
+	}
+	var leftOther time.Time
+	if run.ID() != b.run {
+		leftOther = b.answered
+	}
+	_ = w.Store.FlushMarks(ctx) // a mark that comes after the next statement is refused, and its message is looked for
+	asked, err := w.Losses.NoticeRun(ctx, name, run.ID(), unseenMost, leftOther)
+	if err != nil {
+		return err
+	}
+	b.run, b.stored, b.turn = run.ID(), time.Now(), time.Now()
+	if !asked {
+		b.turn = b.turn.Add(w.timing.Lease())
+	}
+	w.change(func() { b.connection, b.clearedAt, b.reason = connection, time.Time{}, "" })
+	return nil
+}
+
+// clear lets ordered messages use the connection.
+func (w *watch) clear(ctx context.Context, b *watchedBroker) error {
+	if !b.clearedAt.IsZero() {
+		return nil
+	}
+	if err := w.Store.FlushMarks(ctx); err != nil { // a mark in memory would let the next message of its key pass
+		return err
+	}
+	if b.reason != "" { // so that /readyz shows the repair without a gap
+		w.readLosses(ctx)
+	}
+	w.change(func() { b.clearedAt, b.reason = time.Now(), "" })
+	return nil
+}
+
+// repair compares, and stores and logs the result.
+func (w *watch) repair(ctx context.Context, known txn.KnownBroker) error {
+	loss, unreadable, err := w.reconciler.Repair(ctx, known)
+	if err == nil {
+		err = w.Losses.EndComparison(ctx, loss)
+	}
+	if err != nil {
+		return err
+	}
+	if len(unreadable) > 0 {
+		w.log.WarnContext(ctx, "queues cannot be read, so it is not known whether the broker has lost messages there; txsvc reconcile finds that out later",
+			"broker", known.Name, "queues", strings.Join(unreadable, "; "))
+	}
+	if loss.Missing > 0 {
+		w.report(ctx, &loss)
+	}
+	return nil
+}

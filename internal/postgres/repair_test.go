@@ -1,0 +1,127 @@
+package postgres_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/postgres/losses"
+	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/pgtest"
+)
+
+// The tests of package losses are here, because a test program of its own would take longer to link than to run.
+
+// sentRows inserts rows from a query with the columns id, kind, delivery, body, and the seconds from the year 2020 to their creation and
+// delivery.
+func sentRows(e *pgtest.Env, query string) {
+	e.T.Helper()
+	e.Exec(`INSERT INTO txsvc.transactions (id, kind, delivery, body, created_at, decided_at, delivered_at,
+			state, shard_key, topic, tag, broker, queue_id, selector, reason, uniq_key, commit_log_offset, queue_offset)
+		SELECT id, kind, delivery, body::bytea, zero + created * interval '1 s', zero + created * interval '1 s', zero + delivered * interval '1 s',
+			'committed', 'k', 't', '', 'broker-a', 0, '', '', id, 0, 0
+		FROM (` + query + `) AS r (id, kind, delivery, body, created, delivered), (VALUES (timestamptz '2020-01-01 00:00Z')) AS z (zero)`)
+}
+
+func second(n int) time.Time { return time.Date(2020, 1, 1, 0, 0, n, 0, time.UTC) }
+
+// allSent returns the rows of a span, and the number of its pages.
+func allSent(t *testing.T, r *losses.Repairs, since, until int) (all []txn.Sent, pages int) {
+	t.Helper()
+	for q := (txn.SentQuery{Reconciliation: txn.Reconciliation{Since: second(since), Until: second(until)}}); q.Since.Before(q.Until); pages++ {
+		rows, next, err := r.SentPage(t.Context(), q)
+		if err != nil {
+			t.Fatal(err)
+		}
+		all, q.Since = append(all, rows...), next
+	}
+	return all, pages
+}
+
+// A span has the rows that were delivered in it, whenever they were created. Only some of them can be sent again.
+func TestSentAndResent(t *testing.T) {
+	t.Parallel()
+	e := pgtest.New(t)
+	r := losses.New(e.Store.DB, txn.Bodies{ResultKinds: []string{"result"}})
+	sentRows(e, `VALUES ('before', 'k', 'delivered', 'x', 98, 99), ('just', 'k', 'delivered', 'x', 91, 100), ('late', 'k', 'delivered', 'x', -9000, 101),
+		('tracked', 'k', 'tracked', 'x', 102, NULL), ('dropped', 'k', 'delivered', NULL, 103, 103), ('result', 'result', 'delivered', NULL, 104, 104),
+		('claimed since', 'k', 'delivered', 'x', 105, 105), ('pending', 'k', 'pending', 'x', 106, NULL), ('after', 'k', 'delivered', 'x', 107, 200)`)
+	rows, _ := allSent(t, r, 100, 200)
+	var ids []string
+	for _, row := range rows {
+		ids = append(ids, row.ID)
+	}
+	if want := []string{"just", "late", "tracked", "dropped", "result", "claimed since"}; !slices.Equal(ids, want) {
+		t.Fatalf("got %q, want %q", ids, want)
+	}
+	e.Exec(`UPDATE txsvc.transactions SET lease_epoch = lease_epoch + 1 WHERE id = 'claimed since'`)
+	for _, want := range []int64{4, 0} {
+		if n, err := r.Resend(t.Context(), rows, "repair", "lost"); n != want || err != nil {
+			t.Errorf("got %d rows (%v), want %d", n, err, want)
+		}
+	}
+	claims, err := e.Store.ClaimOutbox(t.Context(), "broker-a", "t", 10)
+	ids = nil
+	for _, c := range claims {
+		if ids = append(ids, c.Message.TxID); c.Attempts != 1 || c.Message.UniqKey != c.Message.TxID {
+			t.Errorf("got %+v, want a first claim with the old UNIQ_KEY", c)
+		}
+	}
+	if want := []string{"late", "just", "tracked", "result"}; !slices.Equal(ids, want) {
+		t.Errorf("got the claims %q (%v), want %q", ids, err, want)
+	}
+}
+
+// Pages have each row once, also where a backlog was delivered in a burst.
+func TestSentPages(t *testing.T) {
+	t.Parallel()
+	e := pgtest.New(t)
+	const n = 60_000
+	sentRows(e, `SELECT n::text, 'k', 'delivered', 'x', 0, 5 + n / 7000 FROM generate_series(1, 60000) AS n`)
+	rows, pages := allSent(t, e.Store.Repairs, 0, 100)
+	seen := make(map[string]bool)
+	for _, row := range rows {
+		seen[row.ID] = true
+	}
+	if len(rows) != n || len(seen) != n || pages < 2 {
+		t.Errorf("got %d rows, %d of them different, in %d pages; want %d in several", len(rows), len(seen), pages, n)
+	}
+}
+
+// A connection asks for a comparison only if the broker may have lost messages.
+func TestNoticeRun(t *testing.T) {
+	t.Parallel()
+	e := pgtest.New(t)
+	for _, step := range []struct {
+		name, before, run string
+		leftOther         time.Duration // ago
+		want              bool
+	}{
+		{name: "the first run", run: "a"},
+		{name: "a second replica", run: "a"},
+		{name: "a restart", run: "b", want: true},
+		{name: "a second replica after the restart", run: "b", leftOther: time.Minute},
+		{name: "a replica that has used the old master since", before: `noticed_at = noticed_at - interval '2 s'`, run: "b", leftOther: time.Second, want: true},
+		{name: "no replica has run", before: `seen_at = now() - interval '1 hour'`, run: "b", want: true},
+		{name: "a broker that does not say when it started", want: true},
+		{name: "the same again", want: true},
+	} {
+		if step.before != "" {
+			e.Exec(`UPDATE txsvc.brokers SET ` + step.before)
+		}
+		var left time.Time
+		if step.leftOther > 0 {
+			left = time.Now().Add(-step.leftOther)
+		}
+		if _, err := e.Store.NoticeRun(t.Context(), "broker-a", step.run, time.Minute, left); err != nil {
+			t.Fatal(err)
+		}
+		known, err := e.Store.SeeRun(t.Context(), "broker-a", step.run, time.Now())
+		if err != nil || known.Comparing != step.want {
+			t.Errorf("%s: got %+v (%v), want comparing %t", step.name, known, err, step.want)
+		}
+		if err := e.Store.EndComparison(t.Context(), txn.Loss{Broker: "broker-a", NoticedAt: known.NoticedAt}); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

@@ -1,0 +1,174 @@
+package rocketmq
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// This file reads what brokers have in their logs; see reconcile.Logs.
+
+// Connection identifies the present connection to the broker, or is 0. A broker does not restart during a connection.
+func (ix *Index) Connection(broker string) uint64 { return ix.remote.ConnectionID(broker) }
+
+// Run asks the broker to describe itself. The result is zero if the broker refuses that.
+func (ix *Index) Run(ctx context.Context, broker string) (txn.BrokerRun, error) {
+	ctx, cancel := context.WithTimeout(ctx, startWithin)
+	defer cancel()
+	asked := time.Now()
+	info, err := ix.remote.Admin().RuntimeInfo(ctx, broker)
+	if err != nil && !refusesInfo(err) {
+		return txn.BrokerRun{}, questionError(err, "asking when the broker started")
+	}
+	number := func(name string) int64 { n, _ := strconv.ParseInt(info[name], 10, 64); return n } // 0 if it is missing
+	var run txn.BrokerRun
+	if now, unknown := brokersTime(info); unknown == nil {
+		run = txn.BrokerRun{
+			Started: time.UnixMilli(number("bootTimestamp")), Trimmed: number("commitLogMinOffset") > 0,
+			ClockAhead: now.Sub(asked.Add(time.Since(asked) / 2)),
+		}
+	}
+	if oldest := number("earliestMessageTimeStamp"); oldest > 0 {
+		run.Oldest = time.UnixMilli(oldest)
+	}
+	return run, nil
+}
+
+// refusesInfo reports whether the broker will not give its runtime information later either. In its first second, a broker has no
+// sample of its statistics yet, and fails with NoSuchElementException (StoreStatsService.getPutTps).
+func refusesInfo(err error) bool {
+	answer, refused := errors.AsType[*remoting.BrokerError](err)
+	return refused && answer.Code != remoting.CodeSystemBusy && !strings.Contains(answer.Remark, "NoSuchElementException")
+}
+
+// Offset returns the offset of the queue's first message that was stored at this time or later, or else the end of the queue. The
+// zero time asks for the end.
+func (ix *Index) Offset(ctx context.Context, topic string, q txn.Queue, at time.Time) (offset int64, err error) {
+	reader := ix.remote.Reader()
+	if at.IsZero() {
+		offset, err = reader.MaxOffset(ctx, q.Broker, topic, q.ID)
+		return offset, readError(err)
+	}
+	if offset, err = reader.SearchOffset(ctx, q.Broker, topic, q.ID, at); err != nil {
+		return 0, readError(err)
+	}
+	// Older brokers return the nearest message. The pull also shows whether the queue exists and can be read.
+	there, err := reader.Pull(ctx, q.Broker, recoveryGroup, topic, q.ID, offset, 1, 0)
+	if errors.Is(err, remoting.ErrMessage) {
+		return offset, nil
+	}
+	if len(there.Messages) > 0 && there.Messages[0].StoredAt < at.UnixMilli() {
+		offset++
+	}
+	return min(max(offset, there.MinOffset), there.MaxOffset), readError(err)
+}
+
+// readError returns an error with txn.ReasonNoQueue if the broker does not have the topic, and with txn.ReasonNotTold if it does not
+// let the service read the queue.
+func readError(err error) error {
+	answer, _ := errors.AsType[*remoting.BrokerError](err)
+	switch {
+	case remoting.IsCode(err, remoting.CodeTopicNotExist):
+		return &txn.SendError{Outcome: txn.Unsent, Reason: txn.ReasonNoQueue, Cause: err}
+	case cannotRead(err), answer != nil && strings.Contains(answer.Remark, "is illegal"): // the queue's id, before 5.3
+		return &txn.SendError{Outcome: txn.Unsent, Reason: txn.ReasonNotTold, Answer: answerWords(answer), Cause: err}
+	}
+	return questionError(err, "reading a queue")
+}
+
+// Read calls visit with each message from one offset up to another, in no particular order.
+func (ix *Index) Read(ctx context.Context, topic string, q txn.Queue, from, to int64, visit func(txn.Queued)) error {
+	for ; from < to; from += searchPart {
+		found, err := ix.pull(ctx, searchOf{topic, q}, span{from, min(from+searchPart, to)})
+		if err != nil {
+			return readError(err)
+		}
+		for _, m := range found {
+			visit(m)
+		}
+	}
+	return nil
+}
+
+// Shows reports whether the broker's index knows the message, and the queue has it at that offset. A broker with DLedger can have a
+// message in its log that its queue lacks.
+func (ix *Index) Shows(ctx context.Context, topic string, q txn.Queue, uniqKey string) (bool, error) {
+	indexed, err := ix.remote.Reader().QueryByUniqKey(ctx, q.Broker, topic, uniqKey, time.Time{}, time.Time{})
+	if cannotRead(err) || errors.Is(err, remoting.ErrMessage) { // after a cut, the index points into other messages
+		return false, nil
+	}
+	for i := range indexed {
+		at := indexed[i].QueueOffset
+		there, failed := ix.remote.Reader().Pull(ctx, q.Broker, recoveryGroup, topic, q.ID, at, 1, 0)
+		if len(there.Messages) > 0 && there.Messages[0].UniqKey() == uniqKey {
+			return true, nil
+		}
+		if !errors.Is(failed, remoting.ErrMessage) {
+			err = errors.Join(err, failed)
+		}
+	}
+	return false, questionError(err, "looking for a message in the index")
+}
+
+// GroupOffsets returns the offset of each consumer group in the queue. It leaves out the groups about which the broker says nothing.
+func (ix *Index) GroupOffsets(ctx context.Context, topic string, q txn.Queue) map[string]int64 {
+	groups, _ := ix.remote.Reader().Groups(ctx, q.Broker, topic)
+	offsets := make(map[string]int64)
+	for _, group := range slices.DeleteFunc(groups, func(group string) bool { return group == recoveryGroup }) {
+		if offset, err := ix.remote.Reader().ConsumerOffset(ctx, q.Broker, group, topic, q.ID); err == nil {
+			offsets[group] = offset
+		}
+	}
+	return offsets
+}
+
+// pull returns all messages in a part of a queue.
+func (ix *Index) pull(ctx context.Context, of searchOf, part span) (all []txn.Queued, err error) {
+	var mu sync.Mutex
+	g, ctx := errgroup.WithContext(ctx)
+	step := max((part.to-part.from+recoveryPulls-1)/recoveryPulls, recoveryBatch)
+	for from := part.from; from < part.to; from += step {
+		g.Go(func() error {
+			found, err := ix.pullSome(ctx, of, span{from, min(from+step, part.to)})
+			mu.Lock()
+			defer mu.Unlock()
+			all = append(all, found...)
+			return err
+		})
+	}
+	err = g.Wait()
+	return all, err
+}
+
+// pullSome skips entries that point to no message of the queue. A broker can keep such entries when it has lost the end of its log.
+func (ix *Index) pullSome(ctx context.Context, of searchOf, some span) (found []txn.Queued, err error) {
+	for next := some.from; next < some.to; {
+		result, err := ix.remote.Reader().Pull(ctx, of.queue.Broker, recoveryGroup, of.topic, of.queue.ID, next, recoveryBatch, 0)
+		if errors.Is(err, remoting.ErrMessage) {
+			result.NextOffset, err = next+int64(len(result.Messages))+1, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		for i := range result.Messages {
+			if m := &result.Messages[i]; m.Topic == of.topic && next <= m.QueueOffset && m.QueueOffset < some.to {
+				found = append(found, txn.Queued{UniqKey: m.UniqKey(), TxID: m.Properties.Get(propTxID), Offset: m.QueueOffset, At: time.UnixMilli(m.StoredAt)})
+			}
+		}
+		if result.NextOffset <= next {
+			return nil, fmt.Errorf("reading queue %s of topic %s: nothing comes at %d of %d", of.queue, of.topic, next, some.to)
+		}
+		next = result.NextOffset
+	}
+	return found, nil
+}

@@ -1,0 +1,61 @@
+package txn
+
+import "time"
+
+// This file has what the database and the brokers contribute to a comparison of rows with queues.
+
+// Bodies says what happens to the bodies of delivered messages. A body that is not kept stays for as long as a repair may need it.
+type Bodies struct {
+	KeptKinds, KeptTopics []string // their rows keep the body for the retention
+	ResultKinds           []string // their rows have no body, because the result is the body
+}
+
+// Sent is a committed row whose message should be in its queue.
+type Sent struct {
+	ID, UniqKey, Topic string
+	Queue              Queue
+	Epoch              int64     // of its lease; it changes whenever the row is claimed or made pending again
+	At                 time.Time // the broker has stored the message within a lease of this time, unless Earliest is earlier
+	Earliest           time.Time // of a message that was in doubt, and may have been found long after it was stored; otherwise At
+	Confirmed          bool      // false: the process that tracks the row has not written yet that the message is visible
+	HasBody            bool
+}
+
+// SentQuery selects rows by Sent.At. It includes Since, and excludes Until.
+type SentQuery struct {
+	Reconciliation
+	Broker string // empty: all
+}
+
+// Queued is a message in its queue.
+type Queued struct {
+	UniqKey, TxID string
+	Offset        int64
+	At            time.Time // by the broker's clock
+}
+
+// BrokerRun describes the process that is a broker's master now. Its times are by the broker's clock. All fields are zero if the broker
+// does not describe itself.
+type BrokerRun struct {
+	Started    time.Time
+	Oldest     time.Time     // when the oldest message of its log was stored; zero: the log is empty
+	Trimmed    bool          // it has deleted older messages
+	ClockAhead time.Duration // of this process's clock, to a second
+}
+
+// ID is the same for all replicas, and differs between runs. It is empty if the broker does not describe itself.
+func (r BrokerRun) ID() string {
+	if r.Started.IsZero() {
+		return ""
+	}
+	return r.Started.UTC().Format(time.RFC3339Nano)
+}
+
+// KnownBroker is what the replicas know about a broker. Its times are by the database's clock.
+type KnownBroker struct {
+	Name, Run  string
+	Comparing  bool      // the run may lack messages
+	NoticedAt  time.Time // when the comparison was asked for
+	SeenAt     time.Time // when a run that needed no further comparison last answered
+	KnownSince time.Time // only an operator compares earlier deliveries
+}

@@ -1,0 +1,228 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
+)
+
+// repairs has a broker that loses messages, and a topic that gets them on each way in.
+type repairs struct {
+	powerCuts
+	rounds int
+}
+
+// smallLogFiles lets a test delete the oldest file of a broker's log.
+var smallLogFiles = devstack.Options{BrokerConfig: map[string]string{"mappedFileSizeCommitLog": "1048576"}}
+
+func newRepairs(t *testing.T, stack *devstack.Stack, databaseURL string) *repairs {
+	t.Helper()
+	e := newEnvOn(t, databaseURL, stack.Nameservers()).counted()
+	e.config = e.writeConfig(fmt.Sprintf(countedKinds+`
+  tracked: {topic: %[1]s, local: {sql: "%[2]s"}}
+  external: {topic: %[1]s, local: {external: {expires_after: 1h}}}
+topics: {%[1]s: {ordered: true}}
+`, e.topic, countSQL))
+	return &repairs{powerCuts: powerCuts{e, stack}}
+}
+
+// traffic delivers messages on all ways, and returns their number.
+func (r *repairs) traffic(replicas ...*service) int {
+	r.t.Helper()
+	r.rounds++
+	before := r.settleInOrder(recoverLimit)
+	load(r.t, replicas, []string{"half", "outbox", "unordered", "tracked"}, 3, 40)
+	for i := range 10 {
+		r.run(fmt.Sprintf(`WITH made AS MATERIALIZED (SELECT txsvc.publish('%s', 'key-%d', 'round %d', id => %s) AS id),
+			counted AS (INSERT INTO counters SELECT 'key-%[2]d', 1 FROM made ON CONFLICT (key) DO UPDATE SET n = counters.n + 1 RETURNING n)
+			INSERT INTO numbers SELECT id, n FROM made, counted`, r.topic, i%3, r.rounds, []string{"NULL", "gen_random_uuid()::text"}[i%2]))
+	}
+	id := fmt.Sprint("external-", r.rounds)
+	replicas[0].mustPost("/v1/transactions", numbered("external", id, "other"), http.StatusCreated)
+	if a, err := replicas[0].post("/v1/transactions/"+id+"/commit", "{}"); err != nil || a.State != "committed" {
+		r.t.Fatalf("got %s (%v), want %s committed", a.Raw, err, id)
+	}
+	return r.settleInOrder(recoverLimit) - before
+}
+
+func (r *repairs) storePath(names ...string) string {
+	return filepath.Join(append([]string{r.stack.Dir(), "rocketmq", devstack.BrokerName(0), "store"}, names...)...)
+}
+
+func (r *repairs) startBroker() {
+	r.t.Helper()
+	if err := r.stack.Broker(0).Start(r.t.Context()); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+// awaitCompared waits until the replicas have compared the run of the broker that follows the one in the database now.
+func (r *repairs) awaitCompared(restart func()) {
+	r.t.Helper()
+	var before string
+	if err := r.db.QueryRow(r.t.Context(), `SELECT run FROM txsvc.brokers`).Scan(&before); err != nil {
+		r.t.Fatal(err)
+	}
+	restart()
+	await.True(r.t, time.Minute, "the new run is compared", func() bool {
+		return r.value(`SELECT count(*) FROM txsvc.brokers WHERE NOT comparing AND run <> '`+before+`'`) == 1
+	})
+}
+
+// assertLosses waits until the database has these losses, oldest first.
+func (r *repairs) assertLosses(want ...string) {
+	r.t.Helper()
+	await.Success(r.t, recoverLimit, func() (err error) {
+		var got []string
+		err = r.db.QueryRow(r.t.Context(), `SELECT array_agg(concat_ws(' ', state, CASE WHEN state <> 'waiting' THEN missing END,
+			CASE WHEN empty_store THEN 'empty' END) ORDER BY noticed_at) FROM txsvc.losses`).Scan(&got)
+		if err == nil && !slices.Equal(got, want) {
+			err = fmt.Errorf("got the losses %q, want %q", got, want)
+		}
+		return err
+	})
+}
+
+// assertSame checks that each message is again as consumers saw it before.
+func (r *repairs) assertSame(before map[string][]remoting.Message) {
+	r.t.Helper()
+	describe := func(m *remoting.Message) string {
+		return fmt.Sprint(m.UniqKey(), m.QueueID, string(m.Body), m.Properties.Get("SHARDING_KEY"), m.Properties.Get("TX_KIND"), m.Properties.Get("KEYS"))
+	}
+	after := r.visible()
+	for id, copies := range before {
+		if len(after[id]) != 1 || describe(&after[id][0]) != describe(&copies[0]) {
+			r.t.Errorf("%s: got %+v, want %+v", id, after[id], copies[0])
+		}
+	}
+}
+
+// TestRepair: a broker loses messages of all ways in that it has confirmed, and they come back by themselves.
+func TestRepair(t *testing.T) {
+	t.Parallel()
+	stack, databaseURL := stacktest.Lent(t, smallLogFiles)
+	r := newRepairs(t, stack, databaseURL)
+	replicas := r.replicas(2)
+	r.traffic(replicas...)
+
+	t.Log("while replicas run, and newer messages of the ordered keys wait")
+	end := r.logEnd()
+	lost := r.traffic(replicas...)
+	before := r.visible()
+	r.stack.Broker(0).Kill()
+	load(t, replicas, []string{"outbox", "fallback"}, 3, 6)
+	queue := before["external-2"][0]
+	offsets := fmt.Sprintf(`{"offsetTable": {"%[1]s@ahead": {%[2]d: %[3]d}, "%[1]s@behind": {%[2]d: 1}}}`, r.topic, queue.QueueID, queue.QueueOffset+1)
+	if err := os.WriteFile(r.storePath("config", "consumerOffset.json"), []byte(offsets), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	r.awaitCompared(func() { r.cut(end) })
+	r.settleInOrder(recoverLimit)
+	r.assertSame(before)
+	r.assertLosses(fmt.Sprint("repaired ", lost))
+	const counter = `txsvc_messages_lost_total{broker="broker-a",result="resent"}`
+	if got := replicas[0].metric(counter) + replicas[1].metric(counter); got != float64(lost) {
+		t.Errorf("got %v in the counter, want %d", got, lost)
+	}
+	replicas[0].awaitHistory("external-2", "redelivered repair the broker has lost the message that it had confirmed")
+	logs := replicas[0].log.String() + replicas[1].log.String()
+	if strings.Count(logs, "they are sent again") != 1 || !strings.Contains(logs, "ahead is at") || strings.Contains(logs, "behind is at") {
+		t.Errorf("got these logs, want one record that names only the group ahead:\n%s", logs)
+	}
+
+	t.Log("while no replica runs, back to before the first repair, with messages that have waited for an hour")
+	replicas[0].stop()
+	replicas[1].stop()
+	r.run(`SELECT txsvc.publish('` + r.topic + `', 'backlog', 'old'); UPDATE txsvc.published SET created_at = created_at - interval '1 hour'`)
+	s := r.start().ready()
+	r.settleInOrder(recoverLimit)
+	before = r.visible()
+	s.kill()
+	r.awaitCompared(func() { r.cut(end); s = r.start() })
+	r.settleInOrder(recoverLimit)
+	r.assertSame(before)
+	losses := []string{fmt.Sprint("repaired ", lost), fmt.Sprint("repaired ", lost+7)}
+	r.assertLosses(losses...)
+
+	t.Log("an orderly restart, before which the broker has deleted old messages")
+	for range 4 {
+		if _, err := r.mq.Sender().Send(t.Context(), "broker-a", &remoting.SendRequest{Topic: "broker-a", Body: make([]byte, 300_000)}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	kept := r.mustPostOrdered(s, "kept")
+	r.awaitCompared(func() {
+		if err := r.stack.Broker(0).Stop(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		files, _ := filepath.Glob(r.storePath("commitlog", "*"))
+		for _, file := range files {
+			if filepath.Base(file) < fmt.Sprintf("%020d", kept.CommitLogOffset>>20<<20) {
+				if err := os.Remove(file); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		r.startBroker()
+	})
+	r.mustPostOrdered(s, "after")
+	r.assertLosses(losses...)
+	if got := len(r.visible()); got != 2 {
+		t.Errorf("got %d messages, want the 2 that the broker has not deleted", got)
+	}
+}
+
+// mustPostOrdered posts an ordered transaction, and returns its message.
+func (r *repairs) mustPostOrdered(s *service, id string) remoting.Message {
+	r.t.Helper()
+	s.mustPost("/v1/transactions", numbered("outbox", id, "key-0"), http.StatusCreated)
+	s.awaitDelivery(id)
+	return r.one(id)
+}
+
+// TestLossWaits: the service sends nothing again after a loss of more than ten minutes, or to an empty store. It tells the operator,
+// and delivers new messages.
+func TestLossWaits(t *testing.T) {
+	t.Parallel()
+	stack, databaseURL := stacktest.Lent(t, smallLogFiles)
+	r := newRepairs(t, stack, databaseURL)
+	s := r.start().ready()
+	r.mustPostOrdered(s, "kept")
+	end := r.logEnd()
+	r.mustPostOrdered(s, "old")
+	s.stop()
+	r.run(`UPDATE txsvc.brokers SET seen_at = now() + interval '11 minutes'`) // the run has answered for so long without the message
+	r.awaitCompared(func() { r.cut(end); s = r.start() })
+	s.degraded("repair:broker-a", "more than ten minutes")
+	r.mustPostOrdered(s, "new")
+	r.assertLosses("waiting")
+	if got := r.visible(); len(got) != 2 || got["old"] != nil {
+		t.Errorf("got %d messages, want only kept and new", len(got))
+	}
+
+	r.awaitCompared(func() {
+		r.stack.Broker(0).Kill()
+		for _, name := range []string{"commitlog", "consumequeue", "index", "checkpoint", "abort"} {
+			if err := os.RemoveAll(r.storePath(name)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		r.startBroker()
+	})
+	r.assertLosses("waiting", "waiting empty")
+	s.awaitLog("empty store", 1)
+	r.mustPostOrdered(s, "newest")
+	if got, waiting := len(r.visible()), s.awaitMetric(`txsvc_losses_waiting{broker="broker-a"}`, 2); got != 1 || waiting != 2 {
+		t.Errorf("got %d messages and %v losses that wait, want 1 and 2", got, waiting)
+	}
+}
