@@ -27,19 +27,26 @@ func (ix *Index) Run(ctx context.Context, broker string) (txn.BrokerRun, error) 
 	defer cancel()
 	asked := time.Now()
 	info, err := ix.remote.Admin().RuntimeInfo(ctx, broker)
-	if err != nil && !refusesInfo(err) {
+	connected, _ := ix.remote.ConnectedSince(broker)
+	starting := time.Since(connected) < ix.timing.ConnectWithin && !remoting.IsCode(err, remoting.CodeNoPermission)
+	if err != nil && (starting || !refusesInfo(err)) {
 		return txn.BrokerRun{}, questionError(err, "asking when the broker started")
 	}
 	number := func(name string) int64 { n, _ := strconv.ParseInt(info[name], 10, 64); return n } // 0 if it is missing
-	var run txn.BrokerRun
-	if now, unknown := brokersTime(info); unknown == nil {
-		run = txn.BrokerRun{
-			Started: time.UnixMilli(number("bootTimestamp")), Trimmed: number("commitLogMinOffset") > 0,
-			ClockAhead: now.Sub(asked.Add(time.Since(asked) / 2)),
-		}
+	now, unknown := brokersTime(info)
+	if unknown != nil {
+		return txn.BrokerRun{}, nil //nolint:nilerr // see above
 	}
-	if oldest := number("earliestMessageTimeStamp"); oldest > 0 {
-		run.Oldest = time.UnixMilli(oldest)
+	run := txn.BrokerRun{
+		Started: time.UnixMilli(number("bootTimestamp")), Trimmed: number("commitLogMinOffset") > 0,
+		ClockAhead: now.Sub(asked.Add(time.Since(asked) / 2)),
+	}
+	switch oldest := time.UnixMilli(number("earliestMessageTimeStamp")); {
+	case number("commitLogMaxOffset") <= max(0, number("commitLogMinOffset")):
+	case oldest.After(now.Add(txn.ClockSkew)) || oldest.Before(time.Unix(0, 0)): // some stores read this time at the wrong place
+		run.Oldest = time.Unix(0, 0)
+	default:
+		run.Oldest = oldest
 	}
 	return run, nil
 }

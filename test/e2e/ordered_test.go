@@ -33,7 +33,7 @@ kinds:
 const countSQL = `INSERT INTO counters VALUES (@shard_key, 1) ON CONFLICT (key) DO UPDATE SET n = counters.n + 1 RETURNING n`
 
 // createNumbers creates the table that records each published message's sequence number, for settleInOrder.
-const createNumbers = `CREATE TABLE IF NOT EXISTS numbers (id text PRIMARY KEY, n int NOT NULL)`
+const createNumbers = `CREATE TABLE IF NOT EXISTS numbers (id text COLLATE "C" PRIMARY KEY, n int NOT NULL)`
 
 // counted configures countedKinds and creates their tables.
 func (e *env) counted() *env {

@@ -48,6 +48,7 @@ func (r *repairs) traffic(replicas ...*service) int {
 			INSERT INTO numbers SELECT id, n FROM made, counted`, r.topic, i%3, r.rounds, []string{"NULL", "gen_random_uuid()::text"}[i%2]))
 	}
 	id := fmt.Sprint("external-", r.rounds)
+	r.run(`INSERT INTO numbers VALUES ('` + id + `', 0)`)
 	replicas[0].mustPost("/v1/transactions", numbered("external", id, "other"), http.StatusCreated)
 	if a, err := replicas[0].post("/v1/transactions/"+id+"/commit", "{}"); err != nil || a.State != "committed" {
 		r.t.Fatalf("got %s (%v), want %s committed", a.Raw, err, id)
@@ -143,7 +144,8 @@ func TestRepair(t *testing.T) {
 	t.Log("while no replica runs, back to before the first repair, with messages that have waited for an hour")
 	replicas[0].stop()
 	replicas[1].stop()
-	r.run(`SELECT txsvc.publish('` + r.topic + `', 'backlog', 'old'); UPDATE txsvc.published SET created_at = created_at - interval '1 hour'`)
+	r.run(`INSERT INTO numbers SELECT txsvc.publish('` + r.topic + `', 'backlog', 'old'), 1;
+		UPDATE txsvc.published SET created_at = created_at - interval '1 hour'`)
 	s := r.start().ready()
 	r.settleInOrder(recoverLimit)
 	before = r.visible()
