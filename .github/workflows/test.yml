@@ -1,0 +1,22 @@
+# Tests each pull request, and each push to main: .ci/run has the steps.
+name: test
+on:
+  pull_request:
+  push:
+    branches: [main]
+permissions:
+  contents: read
+concurrency:
+  group: test-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    # .ci/run works as root, and .ci/tools uses the package names of Debian 12. The init process reaps the servers that tests kill.
+    container: {image: "golang:1.26-bookworm", options: --init --shm-size=2g}
+    steps:
+      - uses: actions/checkout@v4
+        with: {fetch-depth: 0, persist-credentials: false} # tests build the released commits
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: .ci/run
