@@ -54,6 +54,11 @@ func (e *env) serveKey() (s *service, key string) {
 func TestClientsOfOtherLanguages(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
+	kinds, err := os.ReadFile(e.config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	e.config = e.writeConfig(string(kinds) + `  echo: {topic: ` + e.topic + `, local: {sql: "SELECT @payload AS payload, @payload->>'id' AS digits"}}`)
 	s, key := e.serveKey()
 	root, err := filepath.Abs("../..")
 	if err != nil {

@@ -1,9 +1,11 @@
 // A client of txsvc: openapi-fetch with the types of openapi.yaml, and a key. `npm run generate` makes the types.
 import createFetchClient, { type Client, type ClientOptions } from "openapi-fetch";
+import { exactAnswers, stringify, type WithBigints } from "./bigint.js";
 import type { components, paths } from "./schema.js";
 
 type Schemas = components["schemas"];
 
+export { parse, stringify } from "./bigint.js";
 export type { components, paths };
 export type Transaction = Schemas["Transaction"];
 export type TransactionRequest = Schemas["TransactionRequest"];
@@ -18,17 +20,27 @@ export interface Options {
   key?: string;
   /** Sends requests, in place of the global fetch. */
   fetch?: NonNullable<ClientOptions["fetch"]>;
+  /**
+   * With true, answers have a bigint for each integer that a number cannot hold, such as a Snowflake id. Otherwise such integers are
+   * rounded, as by JSON.parse. A bigint in a request is always sent exactly.
+   */
+  bigint?: boolean;
 }
 
 /**
  * Makes a client. Its methods GET and POST take a path of the API and answer {data} or, when the service refuses, {error}: a
  * problem document whose `code` says why. They throw when the connection fails. Redirects are errors, because the service sends none.
  */
-export function createClient({ baseUrl, key, fetch }: Options): Client<paths> {
-  return createFetchClient<paths>({
+export function createClient(options: Options & { bigint: true }): Client<WithBigints<paths>>;
+export function createClient(options: Options): Client<paths>;
+export function createClient({ baseUrl, key, fetch, bigint }: Options): unknown {
+  const client = createFetchClient<paths>({
     baseUrl,
     redirect: "error",
+    bodySerializer: stringify,
     ...(key === undefined ? {} : { headers: { Authorization: `Bearer ${key}` } }),
     ...(fetch === undefined ? {} : { fetch }),
   });
+  if (bigint) client.use(exactAnswers);
+  return client;
 }

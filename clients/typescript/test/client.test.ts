@@ -1,7 +1,7 @@
 // Runs against a service of which TXSVC_URL and TXSVC_API_KEY tell.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createClient, type TransactionRequest } from "@txsvc/client";
+import { createClient, parse, stringify, type TransactionRequest } from "@txsvc/client";
 
 const baseUrl = process.env["TXSVC_URL"] ?? "http://127.0.0.1:8080";
 const txsvc = createClient({ baseUrl, key: process.env["TXSVC_API_KEY"] ?? "" });
@@ -78,6 +78,32 @@ test("fields that are missing", async () => {
   const { error } = await txsvc.POST("/v1/transactions", { body: { kind: "order.create", payload: {} } });
   if (error?.code !== "invalid_request") assert.fail(`got ${error?.code}`);
   assert.equal(error.errors?.[0]?.pointer, "/shard_key");
+});
+
+test("integers beyond 2^53", async () => {
+  const exact = createClient({ baseUrl, key: process.env["TXSVC_API_KEY"] ?? "", bigint: true });
+  // The long text makes the service answer without a Content-Length.
+  for (const text of ['1541815603606036481 \\" 1541815603606036481', "x".repeat(50_000)]) {
+    const payload = { id: 1541815603606036481n, list: [-9007199254740993n, 9007199254740991, 1.5, null], text };
+    const body = { kind: "echo", id: `echo-${text.length}`, shard_key: "echo", payload };
+    const { data, error, response } = await exact.POST("/v1/transactions", { body });
+    assert.equal(error, undefined);
+    assert.equal(response.status, 201);
+    assert.deepEqual(data?.result, { payload, digits: "1541815603606036481" });
+
+    // Without the option, the same request is sent, and the answer has only numbers.
+    const plain = await txsvc.POST("/v1/transactions", { body });
+    assert.equal(plain.data?.replayed, true);
+    assert.match(JSON.stringify(plain.data), /"id":1541815603606036500/);
+  }
+  const { error } = await exact.GET("/v1/transactions/{id}", { params: { path: { id: "ts/none" } } });
+  assert.equal(error?.code, "not_found");
+});
+
+test("parse and stringify differ from JSON only for large integers", () => {
+  const value = { at: new Date(0), gone: undefined, small: 1e-7, large: 1e300, long: 0.1234567890123456, text: '"\\'.repeat(1_000_000) };
+  assert.equal(stringify(value), JSON.stringify(value));
+  assert.deepEqual(parse(stringify(value)), JSON.parse(JSON.stringify(value)));
 });
 
 test("a wrong key", async () => {
