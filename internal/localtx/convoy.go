@@ -121,7 +121,7 @@ func (r *run) ended(err error, lost bool) ending {
 	case r.committed:
 		return ending{kind: endUnknown, err: err}
 	}
-	return failure{err: err, at: r.at, sent: r.sent, lost: lost, rules: r.task.Rules}.ending()
+	return failure{err: err, at: r.at, sent: r.sent, lost: lost, rules: r.task.Rules, request: &r.attempt.Request}.ending()
 }
 
 // needsMore reports whether a run has to be repeated alone, because the other runs of its convoy, or their short time

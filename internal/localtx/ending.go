@@ -58,7 +58,8 @@ type failure struct {
 	sent phase // the last phase that was sent; in a pipeline, it is ahead of at
 	lost bool  // the connection broke
 
-	rules sqlstate.Rules // the kind's own answers to SQLSTATEs
+	rules   sqlstate.Rules // the kind's own answers to SQLSTATEs
+	request *txn.Request   // nil if no statement has run
 }
 
 // Errors that this package itself makes to end a run.
@@ -77,7 +78,23 @@ var (
 func (f failure) ending() ending {
 	e := f.judge()
 	e.looks = e.kind == endFailed && f.at >= phaseBody && !f.lost
+	if reported, ok := errors.AsType[*pgconn.PgError](f.err); ok && len(f.rules.Fields) > 0 {
+		e.name(f.rules.Blame(reported, f.request))
+	}
 	return e
+}
+
+// name adds the fields that have caused a refusal to its answer. A stored refusal has only a message, which names the first.
+func (e *ending) name(fields []txn.FieldError) {
+	if len(fields) == 0 {
+		return
+	}
+	first := fields[0].Pointer + ": " + fields[0].Message + "; "
+	if answer, ok := errors.AsType[*txn.Error](e.err); ok && answer.Code == txn.CodeRejected {
+		answer.Fields, answer.Detail = fields, first+answer.Detail
+	} else if e.kind == endRejected {
+		e.rejection.Message = first + e.rejection.Message
+	}
 }
 
 func (f failure) judge() ending {

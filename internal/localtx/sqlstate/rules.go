@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/txsvc/txsvc/internal/localtx/sqltext"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
@@ -28,6 +29,7 @@ type Rules struct {
 	Answers     map[string]Answer // by SQLSTATE, or by its first two characters
 	PublicHints bool              // clients may see the HINT of a refusal
 	Checks      []txn.Rejection   // the refusal of each check (a query that must return a row), indexed as in RefuseCheck
+	Fields      []sqltext.Field   // the members of the request that the statements read; see Blame
 }
 
 // reserved has the SQLSTATEs and classes whose answers a kind cannot change, because they are about the connection, the

@@ -36,6 +36,7 @@ func NewChecked(statements []sqltext.Statement, checks map[int]txn.Rejection) SQ
 			p.Rules.Checks = append(p.Rules.Checks, refusal)
 		}
 		p.Statements = append(p.Statements, t)
+		p.Rules.Fields = append(p.Rules.Fields, s.Fields()...)
 	}
 	p.Apart = &Apart{}
 	if last := len(statements) - 1; last >= 0 && p.Statements[last].Own == "" {
