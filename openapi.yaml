@@ -1285,7 +1285,7 @@ components:
     Traceparent:
       name: traceparent
       in: header
-      description: W3C Trace Context. Passed on as a property of the message when it is valid, ignored otherwise.
+      description: W3C Trace Context. Passed on as a property of the message when it is valid, ignored otherwise. So is the header `tracestate`.
       schema:
         type: string
       example: 00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01
@@ -2519,7 +2519,7 @@ components:
           description: As in the header `X-Request-Id`.
         errors:
           type: array
-          description: With `invalid_request`, the mistakes and their places. At most 32 are listed.
+          description: With `invalid_request`, the mistakes and their places. With `rejected`, the fields whose values the SQL of the kind could not use, if they are known. At most 32 are listed.
           maxItems: 32
           items:
             $ref: '#/components/schemas/FieldError'

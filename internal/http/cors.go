@@ -16,7 +16,7 @@ func (g *guard) allowOrigins(next http.Handler) http.Handler {
 	return cors.New(cors.Options{
 		AllowedOrigins: g.CORS,
 		AllowedMethods: []string{http.MethodGet, http.MethodHead, http.MethodPost},
-		AllowedHeaders: []string{"Authorization", "Content-Type", "Content-Encoding", "Idempotency-Key", "Traceparent", "X-Request-Id", headerReason},
+		AllowedHeaders: []string{"Authorization", "Content-Type", "Content-Encoding", "Idempotency-Key", "Traceparent", "Tracestate", "X-Request-Id", headerReason},
 		ExposedHeaders: []string{"Location", "Retry-After", "X-Request-Id", "Idempotency-Replayed", "WWW-Authenticate"},
 		MaxAge:         600,
 	}).Handler(next)

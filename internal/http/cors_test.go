@@ -22,7 +22,7 @@ func setupCORS(t *testing.T, origins ...string) *harness {
 }
 
 // wanted lists the headers that the page of an operator sends.
-const wanted = "authorization,content-encoding,content-type,idempotency-key,traceparent,x-audit-reason,x-request-id"
+const wanted = "authorization,content-encoding,content-type,idempotency-key,traceparent,tracestate,x-audit-reason,x-request-id"
 
 // preflight sends the request with which a browser asks whether a page may send a POST.
 func (h *harness) preflight(origin string) *httptest.ResponseRecorder {

@@ -45,7 +45,7 @@ func (h *messageHandlers) send(w http.ResponseWriter, r *http.Request, data []by
 	if err := allowTopic(r.Context(), request.Topic); err != nil {
 		return err
 	}
-	request.Traceparent, request.Header = h.traceparent(r), r.Header.Get
+	request.Traceparent, request.Tracestate, request.Header = h.traceparent(r), tracestate(r.Header), r.Header.Get
 	receipt, err := h.Messages.Send(r.Context(), request)
 	if err != nil {
 		return err

@@ -151,9 +151,6 @@ func (r *recorder) recovered(cause any) any {
 // id of a transaction, and errors may repeat input.
 func (o *observer) record(r *http.Request, rec *recorder, took time.Duration) {
 	route, method, status := chi.RouteContext(r.Context()).RoutePattern(), methodLabel(r.Method), rec.status
-	if route == "" {
-		route = "unmatched"
-	}
 	if rec.err != nil && rec.hungUp {
 		status = statusClientGone
 	}
@@ -162,6 +159,9 @@ func (o *observer) record(r *http.Request, rec *recorder, took time.Duration) {
 	}
 	if rec.traced != nil {
 		rec.traced(route, status)
+	}
+	if route == "" {
+		route = "unmatched"
 	}
 	o.duration.WithLabelValues(method, route, strconv.Itoa(status)).Observe(took.Seconds())
 	if isRefusal(rec.err, status) {

@@ -276,3 +276,22 @@ func TestTraceparent(t *testing.T) {
 		})
 	}
 }
+
+func TestTracestate(t *testing.T) {
+	t.Parallel()
+	const parent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
+	entry := func(key string, size int) string { return key + "=" + strings.Repeat("v", size) }
+	four := strings.Join([]string{entry("a", 120), entry("b", 120), entry("c", 120), entry("d", 120)}, ",")
+	for _, test := range []struct{ parent, state, want string }{
+		{parent, "a=1, b=2", "a=1,b=2"},
+		{parent, "no entry", ""},
+		{"broken", "a=1", ""},
+		{parent, entry("long", 200) + "," + four + "," + entry("e", 120), four},
+	} {
+		h := setup(t)
+		h.post("/v1/orders", `{"shard_key":"acme","payload":{}}`, "traceparent", test.parent, "tracestate", test.state).want(http.StatusCreated)
+		if got := h.requests[0].Tracestate; got != test.want {
+			t.Errorf("%s: got %q, want %q", test.state, got, test.want)
+		}
+	}
+}

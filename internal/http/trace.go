@@ -3,7 +3,10 @@ package http
 import (
 	"context"
 	"net/http"
+	"slices"
 	"strings"
+
+	"go.opentelemetry.io/otel/trace"
 )
 
 // traceparentLength is the length of a version 00 header: 2 + 32 + 16 + 2 hex digits and three dashes.
@@ -26,6 +29,33 @@ func traceparent(header http.Header) string {
 	return "00" + value[2:]
 }
 
+// Limits of W3C Trace Context, section 3.3.1.5: a tracestate is passed on up to this length, and long entries are removed first.
+const (
+	tracestateLength = 512
+	longEntry        = 128
+)
+
+// tracestate returns the request's tracestate. It returns "" if the header is invalid, or comes without a valid traceparent.
+func tracestate(header http.Header) string {
+	values := header["Tracestate"]
+	if len(values) == 0 || traceparent(header) == "" {
+		return ""
+	}
+	state, err := trace.ParseTraceState(strings.Join(values, ","))
+	if err != nil {
+		return ""
+	}
+	entries := strings.Split(state.String(), ",")
+	for len(strings.Join(entries, ",")) > tracestateLength {
+		i := slices.IndexFunc(entries, func(entry string) bool { return len(entry) > longEntry })
+		if i < 0 {
+			i = len(entries) - 1
+		}
+		entries = slices.Delete(entries, i, i+1)
+	}
+	return strings.Join(entries, ",")
+}
+
 func isTraceparent(s string) bool {
 	version, trace, parent, flags := s[:2], s[3:35], s[36:52], s[53:]
 	return s[2] == '-' && s[35] == '-' && s[52] == '-' &&
@@ -41,9 +71,9 @@ func isLowerHex(s string) bool {
 
 // Tracer creates the spans of requests; traces.Tracer implements it.
 type Tracer interface {
-	// Request starts the span of a request. traceparent is the client's trace context, or empty. The request must continue with the
-	// returned context. end is nil if the request is not traced.
-	Request(ctx context.Context, method, traceparent string) (_ context.Context, end func(route string, status int))
+	// Request starts the span of a request. traceparent and tracestate are the client's trace context, or empty. The request
+	// must continue with the returned context. end is nil if the request is not traced; its route is empty if none has matched.
+	Request(r *http.Request, traceparent, tracestate string) (_ context.Context, end func(route string, status int))
 	// Traceparent returns the trace context for the request's messages. If it returns "", the messages get the client's trace
 	// context.
 	Traceparent(ctx context.Context) string
@@ -54,7 +84,7 @@ func (o *observer) trace(r *http.Request, rec *recorder) *http.Request {
 	if o.Tracer == nil || r.Method != http.MethodPost {
 		return r
 	}
-	ctx, end := o.Tracer.Request(r.Context(), r.Method, traceparent(r.Header))
+	ctx, end := o.Tracer.Request(r, traceparent(r.Header), tracestate(r.Header))
 	if end == nil {
 		return r
 	}

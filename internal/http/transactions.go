@@ -51,6 +51,7 @@ func (h *transactionHandlers) submit(name string) handler {
 			return err
 		}
 		request.Traceparent, request.Header, request.Tenant = h.traceparent(r), r.Header.Get, access.Of(r.Context()).OwnTenant()
+		request.Tracestate = tracestate(r.Header)
 		var t *txn.Transaction
 		if err = h.Access.checkID(r.Context(), request.ID); err == nil {
 			t, err = h.Transactions.Submit(r.Context(), request)

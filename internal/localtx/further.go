@@ -84,7 +84,7 @@ func (r *run) queueFurther(batch *pgx.Batch) error {
 		return nil
 	}
 	if len(r.further) > 0 {
-		args, err := publishArgs(r.further)
+		args, err := publishArgs(&r.attempt.Request, r.further)
 		if err != nil {
 			return err
 		}
@@ -114,7 +114,7 @@ func (r *run) readFurther(results pgx.BatchResults) error {
 }
 
 // publishArgs converts the messages into the array parameters of the statement publish.
-func publishArgs(all []txn.FurtherMessage) ([]any, error) {
+func publishArgs(request *txn.Request, all []txn.FurtherMessage) ([]any, error) {
 	n := len(all)
 	topics, shardKeys, bodies := make([]string, n), make([]string, n), make([][]byte, n)
 	tags, keys, properties, args := make([]*string, n), make([]*string, n), make([]*string, n), make([]*string, n)
@@ -127,8 +127,8 @@ func publishArgs(all []txn.FurtherMessage) ([]any, error) {
 		if len(m.Labels.Keys) > 0 {
 			keys[i] = new(strings.Join(m.Labels.Keys, " "))
 		}
-		if len(m.Labels.Properties) > 0 {
-			encoded, err := json.Marshal(m.Labels.Properties)
+		if own := request.PropertiesOf(m); len(own) > 0 {
+			encoded, err := json.Marshal(own)
 			if err != nil {
 				return nil, fmt.Errorf("encoding the properties of a further message: %w", err)
 			}

@@ -3,6 +3,7 @@ package messages
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -44,6 +45,7 @@ type Request struct {
 	DelayLevel  int       // from 1; 0: none
 	DeliverAt   time.Time // zero: at once
 	Traceparent string
+	Tracestate  string
 	Header      func(name string) string // reads the HTTP request, for selectors; nil: there is none
 }
 
@@ -124,6 +126,22 @@ func (r *Request) message(i int) txn.Message {
 		Topic: r.Topic, Tag: m.Tag, Keys: m.Keys, ShardKey: r.ShardKey, Properties: m.Properties,
 		Traceparent: r.Traceparent, Body: m.Body, DelayLevel: r.DelayLevel, DeliverAt: r.DeliverAt,
 	}
+}
+
+// withTracestate returns the checked messages with the client's tracestate, and their size. It returns its arguments if the batch
+// has no room for the tracestate.
+func (r *Request) withTracestate(list []txn.Message, size int, sizeOf func(*txn.Message) int) ([]txn.Message, int) {
+	if r.Tracestate == "" {
+		return list, size
+	}
+	traced := slices.Clone(list)
+	for i := range traced {
+		traced[i].Properties = traced[i].WithTracestate(r.Tracestate)
+	}
+	if larger, err := r.checkBatch(traced, sizeOf); err == nil {
+		return traced, larger
+	}
+	return list, size
 }
 
 // list returns the messages, without their queue.

@@ -114,6 +114,7 @@ func (s *Service) Send(ctx context.Context, r Request) (*Receipt, error) {
 	if err != nil {
 		return nil, err
 	}
+	list, size = r.withTracestate(list, size, s.broker.Size)
 	pass, err := s.gate.Enter(ctx, s.sort)
 	if err != nil {
 		return nil, err

@@ -47,9 +47,7 @@ func newProcess(ctx context.Context, s Settings, timing txn.Timing, log *slog.Lo
 		return nil, err
 	}
 	p := &process{Settings: s, timing: timing, log: log, registry: newRegistry(), limiter: s.limiter(), allow: allow, stopping: ctx.Done()}
-	if p.tracer, err = traces.New(ctx, Version(), log); err != nil {
-		return nil, err
-	}
+	p.tracer = traces.New(ctx, Version(), log)
 	if p.db, err = OpenDatabase(ctx, s.DatabaseURL, timing, log); err != nil {
 		p.tracer.Close(ctx)
 		return nil, err

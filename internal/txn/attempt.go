@@ -31,6 +31,7 @@ func (s *Service) Submit(ctx context.Context, r Request) (*Transaction, error) {
 	if r.ID != "" {
 		r.ID = FullID(r.Tenant, r.ID)
 	}
+	r.addTracestate()
 	request := &submission{kind: kind, Request: r, said: &said, fingerprint: said.fingerprint(kind), metrics: known.metrics}
 	pass, err := s.gate.Enter(ctx, known.sort)
 	if err != nil {

@@ -207,6 +207,7 @@ type Request struct {
 	ExpiresAfter, CheckAfter time.Duration
 
 	Traceparent string
+	Tracestate  string                   // becomes a property, and is no part of the fingerprint
 	Header      func(name string) string // reads the HTTP request, for selectors; nil: there is none
 	Parsed      any                      // the result of the kind's Parser; nil without one
 	Further     []FurtherMessage         // made by the kind's rules from the payload

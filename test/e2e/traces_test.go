@@ -76,3 +76,66 @@ kinds:
 		}
 	}
 }
+
+// TestTracestate: the client's tracestate reaches the spans and the messages of each way in, and is no part of the request's
+// identity. Variables of OpenTelemetry that the service does not support do not keep it from starting.
+func TestTracestate(t *testing.T) {
+	t.Parallel()
+	const parent, state = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", "rojo=00f067aa0ba902b7,congo=t61rcWkgMzE"
+	e := newEnv(t)
+	e.config = e.writeConfig(fmt.Sprintf(`
+topics: {%[1]s: {}}
+kinds:
+  half: {topic: %[1]s, local: {sql: SELECT 1}, messages: [{topic: %[1]s}]}
+  relayed: {topic: %[1]s, delivery: outbox, local: {sql: SELECT 1}}
+  ordered: {topic: %[1]s, ordered: true, local: {sql: SELECT 1}}
+`, e.topic))
+	c := collector.Start(t)
+	s := e.start("OTEL_EXPORTER_OTLP_ENDPOINT="+c.URL, "OTEL_BSP_SCHEDULE_DELAY=100", "OTEL_TRACES_EXPORTER=otlp,console").ready()
+	s.awaitLog("OTEL_TRACES_EXPORTER", 1)
+	post := func(path, body string, want int, states ...string) {
+		t.Helper()
+		request, err := http.NewRequest(http.MethodPost, s.url+path, strings.NewReader(body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		request.Header = http.Header{"Content-Type": {"application/json"}, "Traceparent": {parent}, "Tracestate": states}
+		response, err := http.DefaultClient.Do(request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if response.Body.Close(); response.StatusCode != want {
+			t.Fatalf("%s: got %d, want %d", body, response.StatusCode, want)
+		}
+	}
+	transaction := func(kind string) string {
+		return fmt.Sprintf(`{"kind": %[1]q, "id": %[1]q, "shard_key": "k", "payload": {}}`, kind)
+	}
+	post("/v1/transactions", transaction("relayed"), http.StatusCreated, state)
+	post("/v1/transactions", transaction("ordered"), http.StatusCreated, strings.Split(state, ",")...)
+	post("/v1/transactions", transaction("half"), http.StatusCreated, state)
+	post("/v1/messages", fmt.Sprintf(`{"topic": %q, "shard_key": "k", "body": 1}`, e.topic), http.StatusCreated, state)
+	post("/v1/transactions", transaction("relayed"), http.StatusCreated, "another=state")
+	await.Success(t, recoverLimit, func() error {
+		var got []string
+		for _, copies := range e.visible() {
+			for _, m := range copies {
+				got = append(got, m.Properties.Get("tracestate"))
+			}
+		}
+		if want := slices.Repeat([]string{state}, 5); !slices.Equal(got, want) {
+			return fmt.Errorf("got the tracestates %q of the messages, want %q", got, want)
+		}
+		return nil
+	})
+	await.Success(t, recoverLimit, func() error {
+		got := make(map[string]bool)
+		for _, span := range c.Spans() {
+			got[span.GetName()] = got[span.GetName()] || span.GetTraceState() == state
+		}
+		if !got["POST /v1/transactions"] || !got["POST /v1/messages"] || !got["half message"] || !got["relay"] {
+			return fmt.Errorf("got these spans with the tracestate: %v", got)
+		}
+		return nil
+	})
+}

@@ -5,21 +5,18 @@ package traces
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net/http"
-	"os"
-	"strings"
+	"strconv"
 	"time"
 
+	"github.com/go-logr/logr"
 	"go.opentelemetry.io/otel"
-	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
-	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc"
-	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/sdk/resource"
 	sdk "go.opentelemetry.io/otel/sdk/trace"
+	semconv "go.opentelemetry.io/otel/semconv/v1.44.0"
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/txsvc/txsvc/internal/txn"
@@ -35,55 +32,28 @@ type Tracer struct {
 	limit    limit
 }
 
-// New returns a Tracer that is configured by the OTEL_* environment variables. It fails if one has an unsupported value.
-func New(ctx context.Context, version string, log *slog.Logger) (*Tracer, error) {
-	if !wanted() {
-		return &Tracer{}, nil
+// New returns a Tracer that is configured by the OTEL_* environment variables. A value that it cannot use is ignored with a warning.
+func New(ctx context.Context, version string, log *slog.Logger) *Tracer {
+	env := environment{log}
+	if !env.wantsTraces() {
+		return &Tracer{}
 	}
-	exporter, err := newExporter(ctx)
+	env.values("OTEL_PROPAGATORS", "tracecontext") // only for its warnings
+	otel.SetLogger(logr.FromSlogHandler(sdkWarnings{log.Handler()}))
+	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { log.WarnContext(ctx, "tracing", "error", err) }))
+	exporter, err := env.exporter(ctx)
 	if err != nil {
-		return nil, err
+		log.WarnContext(ctx, "nothing is traced, because the variables OTEL_EXPORTER_OTLP_* cannot be used", "error", err)
+		return &Tracer{}
 	}
 	about, err := resource.New(ctx, resource.WithTelemetrySDK(), resource.WithHost(),
-		resource.WithAttributes(attribute.String("service.name", "txsvc"), attribute.String("service.version", version)), resource.WithFromEnv())
+		resource.WithAttributes(semconv.ServiceName("txsvc"), semconv.ServiceVersion(version)), resource.WithFromEnv())
 	if err != nil {
-		return nil, fmt.Errorf("OTEL_RESOURCE_ATTRIBUTES: %w", err)
+		log.WarnContext(ctx, "a part of OTEL_RESOURCE_ATTRIBUTES is ignored", "error", err)
 	}
-	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { log.WarnContext(ctx, "sending traces", "error", err) }))
 	provider := sdk.NewTracerProvider(sdk.WithResource(about), sdk.WithBatcher(exporter))
-	return &Tracer{provider: provider, tracer: provider.Tracer("github.com/txsvc/txsvc"), limit: limit{most: tracesPerSecond}}, nil
-}
-
-// wanted says whether the environment asks for traces.
-func wanted() bool {
-	exporter := os.Getenv("OTEL_TRACES_EXPORTER")
-	return !strings.EqualFold(os.Getenv("OTEL_SDK_DISABLED"), "true") && exporter != "none" &&
-		(exporter == "otlp" || os.Getenv("OTEL_EXPORTER_OTLP_ENDPOINT")+os.Getenv("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT") != "")
-}
-
-// newExporter returns the exporter for the configured protocol. The exporter reads all other variables itself.
-func newExporter(ctx context.Context) (sdk.SpanExporter, error) {
-	if e := os.Getenv("OTEL_TRACES_EXPORTER"); e != "" && e != "otlp" {
-		return nil, fmt.Errorf("OTEL_TRACES_EXPORTER=%s: only otlp and none are supported", e)
-	}
-	protocol := os.Getenv("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL")
-	if protocol == "" {
-		protocol = os.Getenv("OTEL_EXPORTER_OTLP_PROTOCOL")
-	}
-	var exporter sdk.SpanExporter
-	var err error
-	switch protocol {
-	case "", "http/protobuf":
-		exporter, err = otlptracehttp.New(ctx)
-	case "grpc":
-		exporter, err = otlptracegrpc.New(ctx)
-	default:
-		return nil, fmt.Errorf("OTEL_EXPORTER_OTLP_PROTOCOL=%s: only http/protobuf and grpc are supported", protocol)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("OTEL_EXPORTER_OTLP_ENDPOINT: %w", err)
-	}
-	return exporter, nil
+	tracer := provider.Tracer("github.com/txsvc/txsvc", trace.WithInstrumentationVersion(version), trace.WithSchemaURL(semconv.SchemaURL))
+	return &Tracer{provider: provider, tracer: tracer, limit: limit{most: tracesPerSecond}}
 }
 
 // Close sends the remaining spans.
@@ -98,20 +68,26 @@ func (t *Tracer) Close(ctx context.Context) {
 
 // Request starts the span of a request, below the client's trace context if there is one. Steps have to use the returned context.
 // end is nil if the request is not traced.
-func (t *Tracer) Request(ctx context.Context, method, traceparent string) (_ context.Context, end func(route string, status int)) {
+func (t *Tracer) Request(r *http.Request, traceparent, tracestate string) (_ context.Context, end func(route string, status int)) {
+	ctx, method := r.Context(), r.Method
 	if t.provider == nil || !t.limit.hasRoom() {
 		return ctx, nil
 	}
-	traced, span := t.tracer.Start(remote(ctx, traceparent), method, trace.WithSpanKind(trace.SpanKindServer))
+	traced, span := t.tracer.Start(remote(ctx, traceparent, tracestate), method, trace.WithSpanKind(trace.SpanKindServer))
 	if !span.IsRecording() {
 		return ctx, nil
 	}
 	t.limit.take()
+	span.SetAttributes(requestAttributes(r)...) // the standard samplers read no attributes, so only sampled requests pay for them
 	return traced, func(route string, status int) {
-		span.SetName(method + " " + route)
-		span.SetAttributes(attribute.String("http.request.method", method), attribute.String("http.route", route), attribute.Int("http.response.status_code", status))
+		if route != "" {
+			span.SetName(method + " " + route)
+			span.SetAttributes(semconv.HTTPRoute(route))
+		}
+		span.SetAttributes(semconv.HTTPResponseStatusCode(status))
 		if status >= http.StatusInternalServerError {
 			span.SetStatus(codes.Error, "")
+			span.SetAttributes(errorType(strconv.Itoa(status)))
 		}
 		span.End()
 	}
@@ -126,7 +102,7 @@ func (t *Tracer) Traceparent(ctx context.Context) string {
 	if !c.IsSampled() {
 		return ""
 	}
-	return "00-" + c.TraceID().String() + "-" + c.SpanID().String() + "-01"
+	return "00-" + c.TraceID().String() + "-" + c.SpanID().String() + "-" + c.TraceFlags().String()
 }
 
 // Step records a span for one step of the request in ctx, if that request is traced; see txn.Tracer.
@@ -140,18 +116,16 @@ func (t *Tracer) Step(ctx context.Context, m *txn.Message, step string, began ti
 func (t *Tracer) Later(m *txn.Message, step string, began time.Time, err error) {
 	if t.provider != nil && m.Traceparent != "" && t.limit.hasRoom() {
 		t.limit.take()
-		t.note(remote(context.Background(), m.Traceparent), m, step, began, err)
+		t.note(remote(context.Background(), m.Traceparent, m.Properties["tracestate"]), m, step, began, err)
 	}
 }
 
 func (t *Tracer) note(ctx context.Context, m *txn.Message, step string, began time.Time, err error) {
-	_, span := t.tracer.Start(ctx, step, trace.WithTimestamp(began))
-	if m.TxID != "" {
-		span.SetAttributes(attribute.String("txsvc.transaction.id", m.TxID), attribute.String("txsvc.kind", m.Kind),
-			attribute.String("messaging.system", "rocketmq"), attribute.String("messaging.destination.name", m.Topic))
-	}
+	kind, attributes := stepAttributes(m, step)
+	_, span := t.tracer.Start(ctx, step, trace.WithTimestamp(began), trace.WithSpanKind(kind), trace.WithAttributes(attributes...))
 	if err != nil {
 		span.SetStatus(codes.Error, reason(err))
+		span.SetAttributes(errorType(string(txn.CodeOf(err))))
 	}
 	span.End()
 }
@@ -168,9 +142,9 @@ func reason(err error) string {
 }
 
 // remote returns a context whose spans continue the trace that traceparent, a W3C trace context, names.
-func remote(ctx context.Context, traceparent string) context.Context {
+func remote(ctx context.Context, traceparent, tracestate string) context.Context {
 	if traceparent == "" {
 		return ctx
 	}
-	return propagation.TraceContext{}.Extract(ctx, propagation.MapCarrier{"traceparent": traceparent})
+	return propagation.TraceContext{}.Extract(ctx, propagation.MapCarrier{"traceparent": traceparent, "tracestate": tracestate})
 }

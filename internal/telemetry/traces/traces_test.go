@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
+
 	"github.com/txsvc/txsvc/internal/telemetry/traces"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/collector"
@@ -27,12 +29,10 @@ func receive(t testing.TB) *collector.Collector {
 
 func open(t testing.TB) *traces.Tracer {
 	t.Helper()
-	tracer, err := traces.New(t.Context(), "1.2.3", slog.New(slog.DiscardHandler))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return tracer
+	return traces.New(t.Context(), "1.2.3", slog.New(slog.DiscardHandler))
 }
+
+var post = httptest.NewRequest(http.MethodPost, "https://shop.example:8443/v1/orders?key=secret", nil)
 
 const clients = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 
@@ -41,7 +41,7 @@ func TestSpans(t *testing.T) {
 	r := receive(t)
 	t.Setenv("OTEL_SERVICE_NAME", "shop")
 	tracer := open(t)
-	ctx, end := tracer.Request(t.Context(), "POST", clients)
+	ctx, end := tracer.Request(post, clients, "")
 	message := &txn.Message{TxID: "o-1", Kind: "order.create", Topic: "orders", Traceparent: tracer.Traceparent(ctx), ShardKey: "secret-key", Body: []byte("secret")}
 	began := time.Now().Add(-time.Second)
 	tracer.Step(context.WithoutCancel(ctx), message, "half message", began, &txn.Error{Code: txn.CodeBrokerUnavailable, Detail: "secret", Cause: errors.New("secret")})
@@ -78,7 +78,7 @@ func TestUntraced(t *testing.T) {
 			r := receive(t)
 			t.Setenv(variables[0], variables[1])
 			tracer := open(t)
-			ctx, end := tracer.Request(t.Context(), "POST", clients)
+			ctx, end := tracer.Request(post, clients, "")
 			tracer.Step(ctx, &txn.Message{}, "route", time.Now(), nil)
 			if end != nil || tracer.Traceparent(ctx) != "" {
 				t.Errorf("got the trace context %q, want none", tracer.Traceparent(ctx))
@@ -91,14 +91,75 @@ func TestUntraced(t *testing.T) {
 	}
 }
 
-// TestVariables: an unsupported value is an error at the start.
+// TestConventions: spans have the attributes that the semantic conventions require.
+func TestConventions(t *testing.T) {
+	r := receive(t)
+	tracer := open(t)
+	odd := post.Clone(t.Context())
+	odd.Header.Set("User-Agent", "shop\xff")
+	ctx, end := tracer.Request(odd, clients, "")
+	m := &txn.Message{Topic: "orders", UniqKey: "AB", Queue: txn.Queue{Broker: "a", ID: 3}}
+	tracer.Step(ctx, m, "half message", time.Now(), &txn.Error{Code: txn.CodeBrokerUnavailable})
+	tracer.Step(ctx, m, "local transaction", time.Now(), nil)
+	tracer.Step(ctx, &txn.Message{}, "end", time.Now(), nil)
+	end("", http.StatusServiceUnavailable)
+	tracer.Close(t.Context())
+	got := make(map[string]map[string]string)
+	for _, span := range r.Spans() {
+		got[span.GetKind().String()+" "+span.GetName()] = collector.Attributes(span)
+	}
+	want := map[string]map[string]string{
+		"SPAN_KIND_SERVER POST": {
+			"http.request.method": "POST", "url.path": "/v1/orders", "url.scheme": "https", "url.query": "key=REDACTED", "http.response.status_code": "503",
+			"error.type": "503", "server.address": "shop.example", "server.port": "8443", "client.address": "192.0.2.1", "network.protocol.version": "1.1",
+			"user_agent.original": "shop",
+		},
+		"SPAN_KIND_CLIENT half message": {
+			"messaging.system": "rocketmq", "messaging.operation.name": "send", "messaging.operation.type": "send", "messaging.destination.name": "orders",
+			"messaging.destination.partition.id": "a:3", "messaging.message.id": "AB", "messaging.rocketmq.namespace": "", "error.type": "broker_unavailable",
+		},
+		"SPAN_KIND_INTERNAL local transaction": {"messaging.destination.name": "orders"},
+		"SPAN_KIND_CLIENT end":                 {"messaging.system": "rocketmq", "messaging.operation.name": "end_transaction", "messaging.rocketmq.namespace": ""},
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("spans (-want +got):\n%s", diff)
+	}
+}
+
+// TestVariables: the case of a value does not matter, and an unsupported value is ignored with a warning.
 func TestVariables(t *testing.T) {
-	for name, value := range map[string]string{"OTEL_EXPORTER_OTLP_PROTOCOL": "http/json", "OTEL_TRACES_EXPORTER": "zipkin"} {
-		t.Run(name, func(t *testing.T) {
-			receive(t)
-			t.Setenv(name, value)
-			if _, err := traces.New(t.Context(), "", slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), name+"="+value) {
-				t.Errorf("got %v, want the variable in the error", err)
+	const protobuf = "application/x-protobuf"
+	for _, test := range []struct{ name, value, sent, warning string }{
+		{"OTEL_TRACES_EXPORTER", "otlp,console", protobuf, "value=console"},
+		{"OTEL_TRACES_EXPORTER", "zipkin", protobuf, "value=zipkin"},
+		{"OTEL_TRACES_EXPORTER", " OTLP ", protobuf, ""},
+		{"OTEL_TRACES_EXPORTER", "None", "", ""},
+		{"OTEL_EXPORTER_OTLP_PROTOCOL", "http/json", "application/json", ""},
+		{"OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "HTTP/JSON", "application/json", ""},
+		{"OTEL_EXPORTER_OTLP_PROTOCOL", "thrift", protobuf, "value=thrift"},
+		{"OTEL_SDK_DISABLED", "1", protobuf, "OTEL_SDK_DISABLED"},
+		{"OTEL_PROPAGATORS", "tracecontext,b3", protobuf, "value=b3"},
+		{"OTEL_TRACES_SAMPLER", "sometimes", protobuf, "sampler"},
+		{"OTEL_RESOURCE_ATTRIBUTES", "team", protobuf, "OTEL_RESOURCE_ATTRIBUTES"},
+		{"OTEL_EXPORTER_OTLP_HEADERS", "key=secret%zz", protobuf, "header"},
+		{"OTEL_EXPORTER_OTLP_TIMEOUT", "soon", protobuf, "duration"},
+	} {
+		t.Run(test.name+"="+test.value, func(t *testing.T) {
+			var sent, log strings.Builder
+			server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { sent.WriteString(r.Header.Get("Content-Type")) }))
+			t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", server.URL)
+			t.Setenv(test.name, test.value)
+			tracer := traces.New(t.Context(), "", slog.New(slog.NewTextHandler(&log, nil)))
+			if _, end := tracer.Request(post, "", ""); end != nil {
+				end("/v1/orders", http.StatusCreated)
+			}
+			tracer.Close(t.Context())
+			server.Close()
+			if got := sent.String(); got != test.sent {
+				t.Errorf("got spans as %q, want %q", got, test.sent)
+			}
+			if got := log.String(); !strings.Contains(got, test.warning) || strings.Contains(got, "level=WARN") != (test.warning != "") || strings.Contains(got, "secret") {
+				t.Errorf("got the log %q, want a warning with %q, and no secret", got, test.warning)
 			}
 		})
 	}
@@ -111,7 +172,7 @@ func TestLimit(t *testing.T) {
 	defer tracer.Close(t.Context())
 	traced, began := 0, time.Now()
 	for range 5000 {
-		if _, end := tracer.Request(t.Context(), "POST", ""); end != nil {
+		if _, end := tracer.Request(post, "", ""); end != nil {
 			traced++
 		}
 	}
@@ -139,7 +200,7 @@ func benchmark(b *testing.B, tracer *traces.Tracer) {
 	defer func() { b.ReportMetric(float64(processor(b)-before)/float64(b.N), "cpu-ns/op") }()
 	message := &txn.Message{TxID: "o-1", Kind: "order.create", Topic: "orders"}
 	for b.Loop() {
-		ctx, end := tracer.Request(b.Context(), "POST", "")
+		ctx, end := tracer.Request(post, "", "")
 		_ = tracer.Traceparent(ctx)
 		for _, step := range []string{"route", "half message", "local transaction", "end"} {
 			tracer.Step(ctx, message, step, time.Now(), nil)

@@ -76,6 +76,18 @@ func (c *Collector) Spans() []*otlp.Span {
 	return append([]*otlp.Span(nil), c.spans...)
 }
 
+// Attributes returns the attributes of a span as texts.
+func Attributes(span *otlp.Span) map[string]string {
+	all := make(map[string]string)
+	for _, a := range span.GetAttributes() {
+		all[a.GetKey()] = a.GetValue().GetStringValue()
+		if n := a.GetValue().GetIntValue(); n != 0 {
+			all[a.GetKey()] = fmt.Sprint(n)
+		}
+	}
+	return all
+}
+
 // Below returns the children of the span that traceparent names, by their names.
 func (c *Collector) Below(traceparent string) map[string]*otlp.Span {
 	below := make(map[string]*otlp.Span)

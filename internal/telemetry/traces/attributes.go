@@ -1,0 +1,90 @@
+package traces
+
+import (
+	"cmp"
+	"maps"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"go.opentelemetry.io/otel/attribute"
+	semconv "go.opentelemetry.io/otel/semconv/v1.44.0"
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// This file follows OpenTelemetry's semantic conventions for HTTP servers and for messaging.
+
+// requestAttributes returns the attributes that are known when a request begins.
+func requestAttributes(r *http.Request) []attribute.KeyValue {
+	scheme, version := "http", strings.TrimPrefix(r.Proto, "HTTP/")
+	if r.TLS != nil {
+		scheme = "https"
+	}
+	if r.ProtoMajor > 1 {
+		version = strconv.Itoa(r.ProtoMajor)
+	}
+	host := url.URL{Host: r.Host}
+	all := []attribute.KeyValue{
+		semconv.HTTPRequestMethodKey.String(r.Method), semconv.URLPath(bounded(r.URL.EscapedPath())), semconv.URLScheme(scheme),
+		semconv.NetworkProtocolVersion(version), semconv.ServerAddress(bounded(host.Hostname())),
+	}
+	if port, err := strconv.Atoi(host.Port()); err == nil {
+		all = append(all, semconv.ServerPort(port))
+	}
+	if client, _, err := net.SplitHostPort(r.RemoteAddr); err == nil {
+		all = append(all, semconv.ClientAddress(client))
+	}
+	if agent := r.UserAgent(); agent != "" {
+		all = append(all, semconv.UserAgentOriginal(bounded(agent)))
+	}
+	if r.URL.RawQuery != "" {
+		names := slices.Sorted(maps.Keys(r.URL.Query()))
+		for i, name := range names {
+			names[i] = url.QueryEscape(name) + "=REDACTED" // a client may put a secret there
+		}
+		all = append(all, semconv.URLQuery(bounded(strings.Join(names, "&"))))
+	}
+	return all
+}
+
+// bounded cuts a client's text, and makes it valid UTF-8, because one invalid text fails the export of a whole batch.
+func bounded(text string) string { return strings.ToValidUTF8(text[:min(len(text), 1024)], "") }
+
+// stepAttributes returns the kind and the attributes of a step's span. Steps that send are of the kind client, not producer,
+// because messages carry the context of the request's span.
+func stepAttributes(m *txn.Message, step string) (kind trace.SpanKind, all []attribute.KeyValue) {
+	if m.TxID != "" {
+		all = append(all, attribute.String("txsvc.transaction.id", m.TxID), attribute.String("txsvc.kind", m.Kind))
+	}
+	if m.Topic != "" {
+		all = append(all, semconv.MessagingDestinationName(m.Topic))
+	}
+	kind = trace.SpanKindClient
+	switch name, _, _ := strings.Cut(step, ":"); name {
+	case "route", "local transaction": // no broker takes part
+		return trace.SpanKindInternal, all
+	case "end":
+		all = append(all, semconv.MessagingOperationName("end_transaction"))
+	case "check-back":
+		kind, all = trace.SpanKindServer, append(all, semconv.MessagingOperationName("check_transaction"))
+	default:
+		all = append(all, semconv.MessagingOperationName("send"), semconv.MessagingOperationTypeSend)
+	}
+	if m.UniqKey != "" {
+		all = append(all, semconv.MessagingMessageID(m.UniqKey))
+	}
+	if m.Queue.Broker != "" {
+		all = append(all, semconv.MessagingDestinationPartitionID(m.Queue.String()))
+	}
+	return kind, append(all, semconv.MessagingSystemRocketMQ, semconv.MessagingRocketMQNamespace("")) // the service uses no namespace
+}
+
+// errorType returns the attribute that a failed span needs.
+func errorType(code string) attribute.KeyValue {
+	return semconv.ErrorTypeKey.String(cmp.Or(code, "_OTHER"))
+}
