@@ -7,7 +7,7 @@ metadata:
   labels:
     app.kubernetes.io/name: txsvc
     app.kubernetes.io/instance: txsvc
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "v0.1.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: txsvc-0.1.0
 spec:
@@ -25,7 +25,7 @@ metadata:
   labels:
     app.kubernetes.io/name: txsvc
     app.kubernetes.io/instance: txsvc
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "v0.1.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: txsvc-0.1.0
 data:
@@ -50,7 +50,7 @@ metadata:
   labels:
     app.kubernetes.io/name: txsvc
     app.kubernetes.io/instance: txsvc
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "v0.1.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: txsvc-0.1.0
 spec:
@@ -69,7 +69,7 @@ metadata:
   labels:
     app.kubernetes.io/name: txsvc
     app.kubernetes.io/instance: txsvc
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "v0.1.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: txsvc-0.1.0
 spec:
@@ -86,11 +86,11 @@ spec:
       labels:
         app.kubernetes.io/name: txsvc
         app.kubernetes.io/instance: txsvc
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/version: "v0.1.0"
         app.kubernetes.io/managed-by: Helm
         helm.sh/chart: txsvc-0.1.0
       annotations:
-        checksum/kinds: 5f603f1dcace864a55a6014a845359f462bb85a38e12ac6e06bae52db19ea68f
+        checksum/kinds: 4c88bd6b93d2a82981810e6f818c4470346eb65ac9fb1d0077caacf64d44c3b7
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false # its variables begin with the name of the release, and could be taken for settings
@@ -112,22 +112,24 @@ spec:
               app.kubernetes.io/instance: txsvc
       containers:
         - name: txsvc
-          image: ghcr.io/txsvc/txsvc:0.1.0
+          image: ghcr.io/txsvc/txsvc:v0.1.0
           imagePullPolicy: IfNotPresent
           args: [serve]
           ports:
             - {name: http, containerPort: 8080}
           env:
-            - {name: TXSVC_LISTEN, value: ":8080"}
+            - {name: TXSVC_API_KEYS_FILE, value: "/etc/txsvc/keys/keys.yaml"}
+            - {name: TXSVC_CONFIG, value: "/etc/txsvc/kinds/kinds.yaml"}
             - name: TXSVC_DATABASE_URL
               valueFrom:
-                secretKeyRef: {name: txsvc-database, key: url}
+                secretKeyRef:
+                  key: url
+                  name: txsvc-database
+            - {name: TXSVC_DRAIN_DELAY, value: "10s"}
+            - {name: TXSVC_LISTEN, value: ":8080"}
             - {name: TXSVC_NAMESERVERS, value: "rocketmq-namesrv:9876"}
             - {name: TXSVC_ROCKETMQ_GROUP, value: "txsvc"}
-            - {name: TXSVC_CONFIG, value: /etc/txsvc/kinds/kinds.yaml}
-            - {name: TXSVC_API_KEYS_FILE, value: /etc/txsvc/keys/keys.yaml}
-            - {name: TXSVC_DRAIN_DELAY, value: 10s}
-            - {name: TXSVC_SHUTDOWN_TIMEOUT, value: 30s}
+            - {name: TXSVC_SHUTDOWN_TIMEOUT, value: "30s"}
           startupProbe:
             httpGet: {path: /healthz, port: http}
             periodSeconds: 1
@@ -157,7 +159,10 @@ spec:
             - {name: keys, mountPath: /etc/txsvc/keys, readOnly: true}
       volumes:
         - name: kinds
-          configMap: {name: txsvc-kinds}
+          configMap:
+            name: txsvc-kinds
+            items:
+              - {key: kinds.yaml, path: kinds.yaml}
         - name: keys
           secret: {secretName: txsvc-keys, defaultMode: 0440}
 ---
@@ -169,7 +174,7 @@ metadata:
   labels:
     app.kubernetes.io/name: txsvc
     app.kubernetes.io/instance: txsvc
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "v0.1.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: txsvc-0.1.0
   annotations:
@@ -195,7 +200,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: migrate
-          image: ghcr.io/txsvc/txsvc:0.1.0
+          image: ghcr.io/txsvc/txsvc:v0.1.0
           imagePullPolicy: IfNotPresent
           args: [migrate, up]
           env:

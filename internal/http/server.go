@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
@@ -53,13 +54,25 @@ func NewServer(handler http.Handler, transport Transport, log *slog.Logger, timi
 		WriteTimeout:      timing.AnswerBy(kinds),
 		IdleTimeout:       timing.IdleWithin,
 		MaxHeaderBytes:    maxHeaderBytes,
-		ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelInfo),
+		ErrorLog:          slog.NewLogLogger(withoutProbes{log.Handler()}, slog.LevelInfo),
 	}
 	if transport.Connections != nil {
 		server.ConnState = transport.Connections.state
 		transport.Connections.tls = transport.TLS != nil
 	}
 	return server
+}
+
+// withoutProbes drops the records about connections that close before their TLS handshake, because TCP health checks make one
+// every second.
+type withoutProbes struct{ slog.Handler }
+
+// Handle passes all other records on.
+func (h withoutProbes) Handle(ctx context.Context, r slog.Record) error {
+	if strings.HasPrefix(r.Message, "http: TLS handshake error") && strings.HasSuffix(r.Message, ": EOF") {
+		return nil
+	}
+	return h.Handler.Handle(ctx, r) //nolint:wrapcheck // only passed on
 }
 
 // Listen returns a listener for Serve. It is plain TCP, because Go's default of Multipath TCP does not allow the socket filter

@@ -33,6 +33,7 @@ func TestChart(t *testing.T) {
 		"as it comes":  nil,
 		"all options":  {"--set", "autoscaling.enabled=true,networkPolicy.enabled=true,monitoring.rules=true,monitoring.serviceMonitor=true,rocketmq.secret=mq,priorityClassName=high,settings.TXSVC_RETENTION=720h"},
 		"by a proxy":   {"--set", "rocketmq.nameservers=null,rocketmq.proxy=rmq.example:8081"},
+		"with files":   {"--values", "testdata/chart-files.yaml"},
 		"without keys": {"--set", "keysSecret=,insecure=true,disruptionBudget.enabled=false,migrate.enabled=false"},
 	} {
 		file := filepath.Join(t.TempDir(), "rendered.yaml")

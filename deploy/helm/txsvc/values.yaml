@@ -2,7 +2,7 @@
 
 image:
   repository: ghcr.io/txsvc/txsvc
-  tag: "" # default: the chart's appVersion
+  tag: "" # such as v1.2.3; default: the chart's appVersion
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
@@ -20,19 +20,23 @@ rocketmq:
   # A secret with the keys access-key and secret-key, where brokers have access control.
   secret: ""
 
-# The file of kinds and topics. schemas are further files beside it, by their names.
+# The file of kinds and topics. schemas are further files beside it, by their paths, such as schemas/order.json.
 kinds: |
   topics: {}
   kinds: {}
 schemas: {}
 
-# A secret with the key keys.yaml, made by `txsvc keys new --file keys.yaml …`. Without one, the service starts only with
-# insecure: true, and answers everybody who can reach it.
+# A secret with the key keys.yaml, made by `txsvc keys new --file keys.yaml …`. Without one, the service needs settings for tokens,
+# client certificates or keys in the database, or else insecure: true, with which it answers everybody who can reach it.
 keysSecret: txsvc-keys
 insecure: false
 
 # Further settings of docs/configuration.md, such as TXSVC_RETENTION: 720h.
 settings: {}
+# Variables and files for the service and for the migration job, as in a pod: values from secrets, and certificates.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
 
 replicas: 2
 autoscaling:
@@ -54,6 +58,8 @@ shutdownTimeout: 30
 
 migrate:
   enabled: true # a job before each installation and upgrade
+  podLabels: {}
+  podAnnotations: {}
 
 service:
   type: ClusterIP
@@ -65,14 +71,19 @@ networkPolicy:
   # Who may send requests; default: all pods of the namespace.
   from:
     - podSelector: {}
-  # Where the service may connect to, beside DNS.
+  # Where the service may connect to, beside DNS, and beside the ports of the addresses in rocketmq, settings and check_url.
   databasePort: 5432
   rocketmqPorts: [9876, 10911]
+  extraEgress: [] # further rules, for example for an address that comes from a secret
 
 monitoring:
   serviceMonitor: false # of the Prometheus operator
   rules: false          # docs/alerts.md
   labels: {}
+  # With TXSVC_METRICS_KEY: a secret whose entry "key" is an API key with the scope read.
+  keySecret: txsvc-metrics-key
+  # With TXSVC_TLS_CERT: the tlsConfig of the ServiceMonitor. serverName is NAME.NAMESPACE.svc unless you give one.
+  tlsConfig: {}
 
 podAnnotations: {}
 podLabels: {}

@@ -1,7 +1,9 @@
-{{- if not (or .Values.keysSecret .Values.insecure) }}
-{{- fail "keysSecret names the secret with the API keys; insecure: true serves everybody who can reach the service" }}
+{{- $settings := include "txsvc.settings" . | fromJson }}
+{{- if not (or $settings.TXSVC_API_KEYS_FILE $settings.TXSVC_JWKS_URL $settings.TXSVC_TLS_CLIENT_CA (include "txsvc.on" $settings.TXSVC_API_KEYS_DATABASE) (include "txsvc.on" $settings.TXSVC_INSECURE)) }}
+{{- fail "keysSecret names the secret with the API keys, unless settings have another way to authenticate; insecure: true serves everybody who can reach the service" }}
 {{- end }}
-{{- if ge (int .Values.drainDelay) (int .Values.shutdownTimeout) }}
+{{- $shutdownTimeout := include "txsvc.seconds" $settings.TXSVC_SHUTDOWN_TIMEOUT | int }}
+{{- if ge (include "txsvc.seconds" $settings.TXSVC_DRAIN_DELAY | int) $shutdownTimeout }}
 {{- fail "drainDelay is a part of shutdownTimeout, and must be shorter" }}
 {{- end }}
 apiVersion: apps/v1
@@ -34,7 +36,7 @@ spec:
       automountServiceAccountToken: false
       enableServiceLinks: false # its variables begin with the name of the release, and could be taken for settings
       # The service needs a moment after its own limit to write what is left.
-      terminationGracePeriodSeconds: {{ add .Values.shutdownTimeout 15 }}
+      terminationGracePeriodSeconds: {{ add $shutdownTimeout 15 }}
       securityContext: {{- include "txsvc.podSecurity" . | nindent 8 }}
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
@@ -54,49 +56,33 @@ spec:
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: [serve]
           ports:
-            - {name: http, containerPort: 8080}
+            - {name: http, containerPort: {{ splitList ":" $settings.TXSVC_LISTEN | last }}}
           env:
-            - {name: TXSVC_LISTEN, value: ":8080"}
-            - name: TXSVC_DATABASE_URL
-              valueFrom:
-                secretKeyRef: {name: {{ .Values.database.secret }}, key: {{ .Values.database.urlKey }}}
-            {{- if .Values.rocketmq.proxy }}
-            - {name: TXSVC_PROXY, value: {{ .Values.rocketmq.proxy | quote }}}
+            {{- $env := include "txsvc.env" . | fromJson }}
+            {{- range .Values.extraEnv }}{{ $_ := unset $env .name }}{{ end }}
+            {{- with .Values.extraEnv }}
+            {{- /* First, so that settings can refer to them as $(NAME). */}}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+            {{- range $name, $entry := $env }}
+            {{- if $entry.valueFrom }}
+            - name: {{ $name }}
+              valueFrom: {{- toYaml $entry.valueFrom | nindent 16 }}
             {{- else }}
-            - {name: TXSVC_NAMESERVERS, value: {{ join "," .Values.rocketmq.nameservers | quote }}}
+            - {name: {{ $name }}, value: {{ quote $entry.value }}}
             {{- end }}
-            - {name: TXSVC_ROCKETMQ_GROUP, value: {{ .Values.rocketmq.group | quote }}}
-            {{- with .Values.rocketmq.secret }}
-            - name: TXSVC_ROCKETMQ_ACCESS_KEY
-              valueFrom:
-                secretKeyRef: {name: {{ . }}, key: access-key}
-            - name: TXSVC_ROCKETMQ_SECRET_KEY
-              valueFrom:
-                secretKeyRef: {name: {{ . }}, key: secret-key}
-            {{- end }}
-            - {name: TXSVC_CONFIG, value: /etc/txsvc/kinds/kinds.yaml}
-            {{- if .Values.keysSecret }}
-            - {name: TXSVC_API_KEYS_FILE, value: /etc/txsvc/keys/keys.yaml}
-            {{- end }}
-            {{- if .Values.insecure }}
-            - {name: TXSVC_INSECURE, value: "1"}
-            {{- end }}
-            - {name: TXSVC_DRAIN_DELAY, value: {{ .Values.drainDelay }}s}
-            - {name: TXSVC_SHUTDOWN_TIMEOUT, value: {{ .Values.shutdownTimeout }}s}
-            {{- range $name, $value := .Values.settings }}
-            - {name: {{ $name }}, value: {{ $value | toString | quote }}}
             {{- end }}
           startupProbe:
-            httpGet: {path: /healthz, port: http}
+            {{ include "txsvc.probe" (list . "/healthz") }}
             periodSeconds: 1
             failureThreshold: 60
           livenessProbe:
-            httpGet: {path: /healthz, port: http}
+            {{ include "txsvc.probe" (list . "/healthz") }}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: {path: /balancerz, port: http}
+            {{ include "txsvc.probe" (list . "/balancerz") }}
             periodSeconds: 1
             timeoutSeconds: 5
             failureThreshold: 2
@@ -107,9 +93,21 @@ spec:
             {{- if .Values.keysSecret }}
             - {name: keys, mountPath: /etc/txsvc/keys, readOnly: true}
             {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         - name: kinds
-          configMap: {name: {{ include "txsvc.name" . }}-kinds}
+          configMap:
+            name: {{ include "txsvc.name" . }}-kinds
+            items:
+              - {key: kinds.yaml, path: kinds.yaml}
+              {{- range $name, $_ := .Values.schemas }}
+              - {key: {{ replace "/" "__" $name | quote }}, path: {{ quote $name }}}
+              {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
         {{- with .Values.keysSecret }}
         - name: keys
           secret: {secretName: {{ . }}, defaultMode: 0440}

@@ -7,6 +7,6 @@ data:
   kinds.yaml: |
     {{- .Values.kinds | nindent 4 }}
   {{- range $name, $schema := .Values.schemas }}
-  {{ $name | quote }}: |
+  {{ replace "/" "__" $name | quote }}: |
     {{- $schema | nindent 4 }}
   {{- end }}

@@ -15,6 +15,12 @@ spec:
       labels:
         app.kubernetes.io/name: {{ .Chart.Name }}-migrate
         app.kubernetes.io/instance: {{ .Release.Name }}
+        {{- with .Values.migrate.podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+      {{- with .Values.migrate.podAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
     spec:
       restartPolicy: Never
       automountServiceAccountToken: false
@@ -29,6 +35,11 @@ spec:
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: [migrate, up]
           env:
+            {{- range .Values.extraEnv }}
+            {{- if ne .name "TXSVC_DATABASE_URL" }}
+            {{- list . | toYaml | nindent 12 }}
+            {{- end }}
+            {{- end }}
             - name: TXSVC_DATABASE_URL
               valueFrom:
                 secretKeyRef: {name: {{ .Values.database.secret }}, key: {{ .Values.database.migrateUrlKey }}}
@@ -36,4 +47,24 @@ spec:
             requests: {cpu: 50m, memory: 64Mi}
             limits: {memory: 256Mi}
           securityContext: {{- include "txsvc.containerSecurity" . | nindent 12 }}
+          {{- with .Values.extraVolumeMounts }}
+          volumeMounts: {{- toYaml . | nindent 12 }}
+          {{- end }}
+      {{- with .Values.extraVolumes }}
+      volumes: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ . }}
+      {{- end }}
+      {{- with .Values.nodeSelector }}
+      nodeSelector: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.tolerations }}
+      tolerations: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- /* Rules that keep replicas apart could leave no node for the job. */}}
+      {{- with .Values.affinity.nodeAffinity }}
+      affinity:
+        nodeAffinity: {{- toYaml . | nindent 10 }}
+      {{- end }}
 {{- end }}

@@ -12,7 +12,17 @@ spec:
   selector:
     matchLabels: {{- include "txsvc.selector" . | nindent 6 }}
   endpoints:
-    - {port: http, path: /metrics, interval: 15s}
+    - port: http
+      path: /metrics
+      interval: 15s
+      {{- if eq (include "txsvc.scheme" .) "https" }}
+      scheme: https
+      tlsConfig: {{- merge (deepCopy .Values.monitoring.tlsConfig) (dict "serverName" (printf "%s.%s.svc" (include "txsvc.name" .) .Release.Namespace)) | toYaml | nindent 8 }}
+      {{- end }}
+      {{- if include "txsvc.on" (include "txsvc.settings" . | fromJson).TXSVC_METRICS_KEY }}
+      authorization:
+        credentials: {name: {{ .Values.monitoring.keySecret }}, key: key}
+      {{- end }}
 {{- end }}
 {{- if .Values.monitoring.rules }}
 ---

@@ -17,8 +17,10 @@ spec:
         - {protocol: UDP, port: 53}
         - {protocol: TCP, port: 53}
     - ports:
-        - {protocol: TCP, port: {{ .Values.networkPolicy.databasePort }}}
-        {{- range .Values.networkPolicy.rocketmqPorts }}
+        {{- range include "txsvc.egressPorts" . | fromJsonArray }}
         - {protocol: TCP, port: {{ . }}}
         {{- end }}
+    {{- with .Values.networkPolicy.extraEgress }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
 {{- end }}

@@ -10,4 +10,4 @@ spec:
   type: {{ .Values.service.type }}
   selector: {{- include "txsvc.selector" . | nindent 4 }}
   ports:
-    - {name: http, port: {{ .Values.service.port }}, targetPort: http}
+    - {name: http, port: {{ .Values.service.port }}, targetPort: http{{ if eq (include "txsvc.scheme" .) "https" }}, appProtocol: https{{ end }}}
