@@ -1,10 +1,16 @@
+import com.fasterxml.jackson.core.JsonProcessingException;
+import com.fasterxml.jackson.databind.ObjectMapper;
 import java.sql.Connection;
 import java.sql.DriverManager;
 import java.sql.SQLException;
+import java.util.Map;
 
-/** Places an order with JDBC: java -cp postgresql.jar Shop.java jdbc:postgresql://HOST:PORT/DATABASE?user=USER */
+/** Places an order with JDBC and Jackson: java -cp 'lib/*' Shop.java jdbc:postgresql://HOST:PORT/DATABASE?user=USER */
 class Shop {
-    static void placeOrder(Connection db, String id, String customer, long total) throws SQLException {
+    static final ObjectMapper JSON = new ObjectMapper();
+
+    static void placeOrder(Connection db, String id, String customer, long total) throws SQLException, JsonProcessingException {
+        String body = JSON.writeValueAsString(Map.of("order", id));
         db.setAutoCommit(false); // Spring's @Transactional does that
         try (var insert = db.prepareStatement("insert into shop_order (id, customer, total) values (?, ?, ?)");
                 var publish = db.prepareStatement("select txsvc.publish(?, ?, ?::text)")) {
@@ -14,7 +20,7 @@ class Shop {
             insert.executeUpdate();
             publish.setString(1, "orders");
             publish.setString(2, customer);
-            publish.setString(3, "{\"order\": \"" + id + "\"}");
+            publish.setString(3, body);
             publish.execute();
             if (total < 0) {
                 throw new IllegalArgumentException("an order is not negative");
@@ -26,9 +32,9 @@ class Shop {
         }
     }
 
-    public static void main(String[] args) throws SQLException {
+    public static void main(String[] args) throws SQLException, JsonProcessingException {
         try (var db = DriverManager.getConnection(args[0])) {
-            placeOrder(db, "jdbc", "customer-7", 900);
+            placeOrder(db, "jdbc \"1\"", "customer-7", 900);
             try {
                 placeOrder(db, "jdbc-refused", "customer-7", -1);
             } catch (IllegalArgumentException expected) {

@@ -18,7 +18,7 @@ import (
 
 const publishExamples = "../../examples/publish/"
 
-// TestAdopt runs the examples of docs/adopt.md. Programs in several languages, and triggers, publish messages within their own
+// TestAdopt runs the examples of docs/adopt.md. Programs in several languages publish messages within their own
 // transactions. If a transaction rolls back, no consumer sees its messages.
 func TestAdopt(t *testing.T) {
 	t.Parallel()
@@ -49,16 +49,26 @@ func TestAdopt(t *testing.T) {
 		return replaced
 	}
 	execute(file("tables.sql"))
-	var want []string
+	jackson, err := devstack.Classpath(t.Context(), "jackson-2.19.2", func(step string) { t.Log(step) },
+		devstack.Artifact{Group: "com.fasterxml.jackson.core", Name: "jackson-databind", Version: "2.19.2"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	file("pg_shop.ts")
+	file("postgres_shop.ts")
+	const node = `ln -s "$(realpath "$(command -v tsc-shop)" | sed 's|/node_modules/.*|/node_modules|')" node_modules
+		tsc-shop && node pg_shop.js "$0" && node postgres_shop.js "$0"`
 	for name, program := range map[string][]string{
 		"django": {"python-shop", "django_shop.py", e.databaseURL}, "sqlalchemy": {"python-shop", "sqlalchemy_shop.py", e.databaseURL},
-		"jdbc": {"java", "Shop.java", ""}, "pgx": {"go", "shop/main.go", e.databaseURL},
+		"jdbc": {"java", "Shop.java", ""}, "pgx": {"go", "shop/main.go", e.databaseURL}, "node": {"tsc", "tsconfig.json"},
 	} {
 		file(program[1])
 		switch program[0] {
+		case "tsc":
+			program = []string{"bash", "-c", node, e.databaseURL}
 		case "java":
 			driver, database := jdbc(t, e.databaseURL)
-			program = []string{"java", "-XX:TieredStopAtLevel=1", "-cp", driver, "Shop.java", database}
+			program = []string{"java", "-XX:TieredStopAtLevel=1", "-cp", driver + ":" + jackson, "Shop.java", database}
 		case "go":
 			for _, name := range []string{"go.mod", "go.sum"} { // the example belongs to this module
 				text, err := os.ReadFile("../../" + name)
@@ -76,22 +86,18 @@ func TestAdopt(t *testing.T) {
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v\n%s", name, err, out)
 		}
-		want = append(want, fmt.Sprintf(`{"order": %q}`, name))
 	}
+	e.awaitBodies([]string{
+		`{"order": "django"}`, `{"order": "sqlalchemy"}`, `{"order": "pgx"}`, `{"order":"jdbc \"1\""}`,
+		`{"order":"pg"}`, `[{"a":1}]`, "\x08\x01\x00\xff", `{"order":"postgres"}`, `[{"a":1}]`, "\x08\x01\x00\xff",
+	})
+}
 
-	execute(file("changes.sql"))
-	execute(`UPDATE shop_order SET total = 901 WHERE id = 'pgx'`)
-	want = append(want, `{"op": "UPDATE", "after": {"id": "pgx", "total": 901, "customer": "customer-7"}, "before": {"id": "pgx", "total": 900, "customer": "customer-7"}}`)
-
-	execute(`CREATE TABLE outbox (id bigserial PRIMARY KEY, topic text, key text, payload text);
-		CREATE TABLE outboxevent (id uuid PRIMARY KEY, aggregatetype text, aggregateid text, type text, payload jsonb)`)
-	execute(file("outbox.sql") + file("debezium.sql"))
-	execute(`INSERT INTO outbox (topic, key, payload) VALUES ('` + e.topic + `', 'k', 'from an outbox') RETURNING id`)
-	execute(`INSERT INTO outboxevent VALUES (gen_random_uuid(), '` + e.topic + `', 'k', 'placed', '{"from":  "Debezium"}')`)
-	want = append(want, "from an outbox", `{"from": "Debezium"}`)
-
+// awaitBodies waits until the topic has exactly the messages with these bodies, in any order.
+func (e *env) awaitBodies(want []string) {
+	e.t.Helper()
 	slices.Sort(want)
-	await.Success(t, recoverLimit, func() error {
+	await.Success(e.t, recoverLimit, func() error {
 		var got []string
 		for _, copies := range e.visible() {
 			for _, m := range copies {
@@ -104,10 +110,6 @@ func TestAdopt(t *testing.T) {
 		}
 		return nil
 	})
-	var left int
-	if err := e.db.QueryRow(t.Context(), `SELECT (SELECT count(*) FROM outbox) + (SELECT count(*) FROM outboxevent)`).Scan(&left); err != nil || left > 0 {
-		t.Errorf("%d rows are left for the relays of before, %v", left, err)
-	}
 }
 
 // jdbc returns PostgreSQL's driver for Java, and a database's URL in the driver's format.
@@ -129,7 +131,7 @@ func jdbc(t *testing.T, database string) (driver, databaseURL string) {
 // TestAdoptPageShowsTheExamples: docs/adopt.md shows the same code that TestAdopt runs.
 func TestAdoptPageShowsTheExamples(t *testing.T) {
 	t.Parallel()
-	for language, files := range map[string][]string{"python": {"django_shop.py", "sqlalchemy_shop.py"}, "java": {"Shop.java"}, "go": {"shop/main.go"}, "sql": {"changes.sql", "outbox.sql", "debezium.sql"}} {
+	for language, files := range map[string][]string{"python": {"django_shop.py", "sqlalchemy_shop.py"}, "java": {"Shop.java"}, "ts": {"pg_shop.ts", "postgres_shop.ts"}, "go": {"shop/main.go"}, "sql": {"changes.sql", "outbox.sql", "debezium.sql"}} {
 		var sources string
 		for _, name := range files {
 			text, err := os.ReadFile(publishExamples + name)
