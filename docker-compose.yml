@@ -9,7 +9,7 @@
 name: txsvc
 
 x-rocketmq: &rocketmq
-  image: apache/rocketmq:5.4.0
+  image: apache/rocketmq:5.5.0
   restart: unless-stopped
 
 services:

@@ -10,6 +10,8 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/cli"
 	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
 )
 
 // TestCompose loads docker-compose.yml with Compose's own library. Images need fixed versions, and ports may only be published on
@@ -40,6 +42,9 @@ func TestCompose(t *testing.T) {
 		t.Error("the broker creates topics by itself")
 	}
 	broker := project.Services["broker"]
+	if want := "apache/rocketmq:" + devstack.RocketMQVersion; broker.Image != want { // tests check the platforms of only this version
+		t.Errorf("the broker's image: got %s, want %s", broker.Image, want)
+	}
 	name := broker.Networks["default"].Aliases[0]
 	address := fmt.Sprintf("brokerIP1 = %s\nlistenPort = %s\n", name, broker.Ports[0].Published)
 	if !strings.HasSuffix(name, ".localhost") || !strings.Contains(project.Configs["broker"].Content, address) {

@@ -16,7 +16,7 @@ import (
 // The versions that a stack runs unless its Options name others.
 const (
 	PostgresVersion = "18.1"
-	RocketMQVersion = "5.4.0"
+	RocketMQVersion = "5.5.0" // 5.4.0 cannot start on Linux for arm64, because its RocksDB has no library for that platform
 
 	// copyGoal pins the version of the Maven plugin, because the default depends on the version of Maven.
 	copyGoal = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"

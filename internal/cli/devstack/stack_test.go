@@ -21,13 +21,16 @@ import (
 )
 
 // After an orderly stop, a new start in the same directory has the same data and ports. PostgreSQL has its default durability
-// here.
+// here. The first start runs the RocketMQ that released programs pin, because users keep their directories over an upgrade.
 func TestDataIsKeptOverARestart(t *testing.T) {
 	t.Parallel()
 	var steps []string
 	o := fast(tempDir(t))
 	o.PostgresConfig, o.Progress = nil, func(step string) { steps = append(steps, step) }
-	s := startStack(t, o)
+	o.NoTimers = false // txsvc dev has a store of timers, too
+	released := o
+	released.RocketMQVersion, released.ClassArchive = "5.4.0", false
+	s := startStack(t, released)
 	url, nameservers := s.DatabaseURL(), s.Nameservers()
 	if len(steps) < 2 {
 		t.Errorf("got %d progress steps: %q, want some", len(steps), steps)
