@@ -19,7 +19,7 @@ import (
 // consumerProperties returns the properties on which a consumer can rely, for a message of fixture.message.
 func consumerProperties(m txn.Message) map[string]string {
 	p := map[string]string{
-		"UNIQ_KEY": m.UniqKey, "KEYS": m.TxID + " key-1 schlüssel-2", "TAGS": m.Tag, "SHARDING_KEY": m.ShardKey,
+		"UNIQ_KEY": m.UniqKey, "KEYS": m.TxID + " key-1 schlüssel-2", "TAGS": m.Tag, "SHARDING_KEY": m.ShardKey, "__SHARDINGKEY": m.ShardKey,
 		"TX_ID": m.TxID, "TX_KIND": m.Kind, "traceparent": m.Traceparent,
 	}
 	for name, value := range m.Properties {

@@ -29,7 +29,7 @@ func properties(m *txn.Message) remoting.Properties {
 }
 
 // usualProperties is room for the properties that the service adds to most messages.
-const usualProperties = 8
+const usualProperties = 9
 
 func appendProperties(p remoting.Properties, m *txn.Message) remoting.Properties {
 	add := func(name, value string) {
@@ -44,6 +44,9 @@ func appendProperties(p remoting.Properties, m *txn.Message) remoting.Properties
 	add(remoting.PropKeys, m.TxID+keys)
 	add(remoting.PropTags, m.Tag)
 	add(remoting.PropShardingKey, m.ShardKey)
+	if m.HasRoomFor(remoting.PropMessageGroup, m.ShardKey) {
+		add(remoting.PropMessageGroup, m.ShardKey)
+	}
 	add(propTxID, m.TxID)
 	add(propTxKind, m.Kind)
 	if !txn.HasSeparator(m.Parent) { // rows of earlier releases may have any parent and any trace context

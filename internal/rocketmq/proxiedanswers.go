@@ -23,6 +23,7 @@ func proxiedMessage(m *txn.Message, group string) *proxy.Message {
 			to.Keys = strings.Fields(p.Value)
 		case remoting.PropTags:
 			to.Tag = p.Value
+		case remoting.PropMessageGroup: // the proxy sets it to the group that picks the queue
 		case propTraceparent:
 			if m.TraceFitsProxy() {
 				to.Properties[p.Name] = p.Value

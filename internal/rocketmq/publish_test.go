@@ -252,7 +252,8 @@ func TestSize(t *testing.T) {
 	f := newPublishFixture(t)
 	list := []txn.Message{f.plain(0), f.plain(0)}
 	rest := txn.MaxMessageSize - f.client.Size(&list[0]) - f.client.Size(&list[1])
-	list[0].Body = append(list[0].Body, make([]byte, rest)...)
+	list[0].Body = append(list[0].Body, make([]byte, rest/2)...) // one body of nearly 4 MiB would lose its message group
+	list[1].Body = append(list[1].Body, make([]byte, rest-rest/2)...)
 	f.publish(list...)
 	list[0].Body = append(list[0].Body, 'x')
 	if _, err := f.client.Publish(t.Context(), list); !has(txn.ReasonTooLarge)(err) {

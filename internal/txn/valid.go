@@ -146,6 +146,15 @@ func (m *Message) propertiesSize(l Limits) (int, *FieldError) {
 	return size, &FieldError{pointer, fmt.Sprintf("properties, keys, tag%s and shard key have %d bytes together, at most %d are allowed", id, size, l.properties)}
 }
 
+// HasRoomFor reports whether the message stays within the limits of every way in if it gets one more property. The limits do not
+// count such a property, so it must be one that the message can go without.
+func (m *Message) HasRoomFor(name, value string) bool {
+	l := AfterCommit() // the narrowest limits
+	size, _ := m.propertiesSize(l)
+	size += len(name) + storedSize(value) + 2
+	return size <= l.properties && size+len(m.Body) <= l.size
+}
+
 // storedSize returns the most bytes that a broker stores for a text. It replaces bytes that are not UTF-8 with U+FFFD, which has three.
 func storedSize(text string) int {
 	if utf8.ValidString(text) {

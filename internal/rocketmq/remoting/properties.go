@@ -21,6 +21,9 @@ const (
 	PropDeliverAt   = "TIMER_DELIVER_MS" // milliseconds since 1970
 )
 
+// PropMessageGroup is the property that clients of RocketMQ 5 show as the message group.
+const PropMessageGroup = "__SHARDINGKEY"
+
 // maxProperties is the largest length of all properties, in bytes. The broker stores it as a signed 16-bit number.
 const maxProperties = 1<<15 - 1
 
