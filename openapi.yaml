@@ -1247,6 +1247,21 @@ paths:
               schema: {type: string}
         '403': {$ref: '#/components/responses/Forbidden'}
 
+  /:
+    get:
+      operationId: getRoot
+      security: []
+      tags: [operations]
+      summary: The console, for people who open the service's address in a browser
+      description: The same page as `/console`.
+      responses:
+        '200':
+          description: The page.
+          content:
+            text/html:
+              schema: {type: string}
+        '403': {$ref: '#/components/responses/Forbidden'}
+
   /console:
     get:
       operationId: getConsole

@@ -59,10 +59,11 @@ func (c *checkConfigCommand) Run(ctx context.Context, code server.Code, out outp
 	if err != nil {
 		return err
 	}
-	kinds, programs, err := code.Kinds(file)
+	plan, err := code.PlanWithoutParticipants(file, txn.DefaultTiming())
 	if err != nil {
 		return err
 	}
+	kinds := plan.Kinds
 	_, missing, err := c.Endpoints(file)
 	if err != nil {
 		return err
@@ -71,7 +72,7 @@ func (c *checkConfigCommand) Run(ctx context.Context, code server.Code, out outp
 		fmt.Fprintf(out.stderr, "warning: %s:%s\n", file.Name, odd)
 	}
 	if c.OnDatabase.asked {
-		if err := c.prepare(ctx, out, file, programs); err != nil {
+		if err := c.prepare(ctx, out, file, plan.Programs); err != nil {
 			return err
 		}
 	}
@@ -80,8 +81,12 @@ func (c *checkConfigCommand) Run(ctx context.Context, code server.Code, out outp
 			return err
 		}
 	}
+	unchecked := c.unchecked(kinds)
+	if len(missing) > 0 {
+		unchecked = append(unchecked, "the secrets that are missing here (serve does not start without them)")
+	}
 	if out.json {
-		return c.printJSON(out.stdout, kinds, append(file.Warnings, missing...))
+		return c.printJSON(out.stdout, kinds, append(file.Warnings, missing...), unchecked)
 	}
 	w := tabwriter.NewWriter(out.stdout, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "KIND\tTOPIC\tLOCAL\tSELECTOR\tTIMEOUT\tPATH")
@@ -91,11 +96,11 @@ func (c *checkConfigCommand) Run(ctx context.Context, code server.Code, out outp
 	if err := w.Flush(); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintln(out.stdout, "not checked: "+strings.Join(c.unchecked(kinds), ", "))
+	_, err = fmt.Fprintln(out.stdout, "not checked: "+strings.Join(unchecked, ", "))
 	return err
 }
 
-func (c *checkConfigCommand) printJSON(w io.Writer, kinds []*txn.Kind, odd []config.Problem) error {
+func (c *checkConfigCommand) printJSON(w io.Writer, kinds []*txn.Kind, odd []config.Problem, unchecked []string) error {
 	list, warnings := make([]map[string]string, len(kinds)), make([]string, len(odd))
 	for i, k := range kinds {
 		list[i] = map[string]string{"name": k.Name, "topic": k.Topic, "local": string(k.Local), "selector": k.Selector.Name(), "timeout": k.Timeout.String(), "path": k.Path}
@@ -103,7 +108,7 @@ func (c *checkConfigCommand) printJSON(w io.Writer, kinds []*txn.Kind, odd []con
 	for i, o := range odd {
 		warnings[i] = o.String()
 	}
-	return writeJSON(w, map[string]any{"kinds": list, "warnings": warnings, "not_checked": c.unchecked(kinds)})
+	return writeJSON(w, map[string]any{"kinds": list, "warnings": warnings, "not_checked": unchecked})
 }
 
 // prepare lets the database check the statements of all kinds, and returns all its errors.

@@ -54,7 +54,7 @@ func checkVariable(name string) string {
 	return ""
 }
 
-// ownPaths are the paths of the API itself.
+// ownPaths are the paths that the API keeps for itself, with all below them. The router refuses its other paths; see http.CheckKinds.
 var ownPaths = []string{"/v1/transactions", "/v1/messages", "/v1/routes", "/v1/topics", "/v1/kinds", "/v1/decisions"}
 
 // checkPath returns the reason why a kind cannot have this path, or "".

@@ -40,6 +40,8 @@ type Kind struct {
 	txn.Kind
 	Selector selector.Spec // the kind's own selector, or that of its topic
 	Local    Local
+
+	PathPlace Place // where the path is in the file, for errors
 }
 
 // Local describes a kind's local transaction: a handler in Go, SQL statements, or another service.

@@ -156,7 +156,7 @@ func TestParse(t *testing.T) {
 		},
 	}
 	if diff := cmp.Diff(want, got, cmpopts.IgnoreFields(txn.Kind{}, "Schema"),
-		cmpopts.IgnoreFields(config.File{}, "Name", "Source"), cmpopts.IgnoreFields(config.Local{}, "Place", "PlaceInSQL")); diff != "" {
+		cmpopts.IgnoreFields(config.File{}, "Name", "Source"), cmpopts.IgnoreFields(config.Local{}, "Place", "PlaceInSQL"), cmpopts.IgnoreFields(config.Kind{}, "PathPlace")); diff != "" {
 		t.Errorf("(-want +got)\n%s", diff)
 	}
 	if s := got.Kinds["order.create"].Schema; s == nil || len(s.Validate(json.RawMessage("1"))) != 1 {
@@ -247,7 +247,7 @@ kinds:
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
-		if diff := cmp.Diff(want, got, cmpopts.IgnoreFields(config.File{}, "Source"), cmpopts.IgnoreFields(config.Local{}, "Place", "PlaceInSQL")); diff != "" {
+		if diff := cmp.Diff(want, got, cmpopts.IgnoreFields(config.File{}, "Source"), cmpopts.IgnoreFields(config.Local{}, "Place", "PlaceInSQL"), cmpopts.IgnoreFields(config.Kind{}, "PathPlace")); diff != "" {
 			t.Errorf("%s: (-plain +got)\n%s", name, diff)
 		}
 	}

@@ -56,7 +56,7 @@ func (r *kindReader) kind(e entry) Kind {
 	}
 	var body, timeout, messages field
 	seen := r.fields(entries, map[string]func(field){
-		"path":     func(f field) { kind.Path = r.endpoint(f, e.name) },
+		"path":     func(f field) { kind.Path, kind.PathPlace = r.endpoint(f, e.name), placeOf(f) },
 		"topic":    func(f field) { kind.Topic = r.topicOf(f) },
 		"tag":      func(f field) { kind.Tag = r.checked(f, checkTag) },
 		"schema":   func(f field) { r.schema(f, &kind) },

@@ -71,7 +71,7 @@ func (h *keyed) as(authorization, method, path, body string) *answer {
 var preview = txn.RoutePreview{Topic: "orders", Queues: 1, Route: txn.Route{Queue: txn.Queue{Broker: "broker-a"}, Selector: "hash", Reason: "because"}}
 
 // openRoutes are the routes that need no key.
-var openRoutes = []string{"GET /healthz", "GET /readyz", "GET /balancerz", "GET /metrics", "GET /openapi.yaml", "GET /docs", "GET /docs/{file}", "GET /console", "GET /console/{file}"}
+var openRoutes = []string{"GET /healthz", "GET /readyz", "GET /balancerz", "GET /metrics", "GET /openapi.yaml", "GET /docs", "GET /docs/{file}", "GET /", "GET /console", "GET /console/{file}"}
 
 // Every route has a rule: unless it is open, it answers 401 without a key, and 403 to a key without the scope.
 func TestEveryRouteNeedsItsScope(t *testing.T) {

@@ -108,6 +108,23 @@ func New(config Config) (http.Handler, error) {
 	return router, route(router, &config)
 }
 
+// CheckKinds returns the error with which [New] would refuse the kinds.
+func CheckKinds(kinds []*txn.Kind) error {
+	_, err := New(Config{Kinds: kinds, Registerer: prometheus.NewRegistry()})
+	return err
+}
+
+// PathError says why the path of a kind cannot be served.
+type PathError struct {
+	Kind   *txn.Kind
+	Reason error
+}
+
+// Error implements error.
+func (e *PathError) Error() string {
+	return fmt.Sprintf("path %q of kind %q: %v", e.Kind.Path, e.Kind.Name, e.Reason)
+}
+
 // route declares every route and the scope that it needs. The endpoint at a kind's own path does the same as POST
 // /v1/transactions. A test fails if these routes differ from those of openapi.yaml.
 func route(r chi.Router, c *Config) error {
@@ -165,6 +182,7 @@ func route(r chi.Router, c *Config) error {
 	r.Get("/openapi.yaml", g.handle(readIf(c.Access.DocumentKey), service.openAPI))
 	r.Get("/docs", g.handle(open, docs))
 	r.Get("/docs/{file}", g.handle(open, docsFile))
+	r.Get("/", g.handle(open, console))
 	r.Get("/console", g.handle(open, console))
 	r.Get("/console/{file}", g.handle(open, consoleFile))
 	// The kinds' own paths come last, because they must not replace another route.
@@ -173,7 +191,7 @@ func route(r chi.Router, c *Config) error {
 			continue
 		}
 		if err := checkKindPath(r, kind.Path); err != nil {
-			return fmt.Errorf("path %q of kind %q: %w", kind.Path, kind.Name, err)
+			return &PathError{Kind: kind, Reason: err}
 		}
 		r.Post(kind.Path, g.handle(access.ScopeSubmit, transactions.submit(kind.Name), begins))
 	}

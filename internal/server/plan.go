@@ -1,8 +1,11 @@
 package server
 
 import (
+	"errors"
+
 	"github.com/txsvc/txsvc/internal/config"
 	"github.com/txsvc/txsvc/internal/delivery"
+	"github.com/txsvc/txsvc/internal/http"
 	"github.com/txsvc/txsvc/internal/localtx/task"
 	"github.com/txsvc/txsvc/internal/participant"
 	"github.com/txsvc/txsvc/internal/routing"
@@ -21,12 +24,22 @@ type Plan struct {
 
 // Plan checks a configuration file, and returns its contents.
 func (c Code) Plan(file *config.File, asked Participants, timing txn.Timing) (*Plan, error) {
-	p := &Plan{File: file}
-	var err error
-	if p.Kinds, p.Programs, err = c.Kinds(file); err != nil {
+	p, err := c.PlanWithoutParticipants(file, timing)
+	if err != nil {
 		return nil, err
 	}
 	if p.endpoints, err = asked.AllEndpoints(file); err != nil {
+		return nil, err
+	}
+	return p, nil
+}
+
+// PlanWithoutParticipants is the part of Plan that depends only on the file, and not on the machine's secrets. Each reason for which
+// a service refuses a file belongs here, because check-config must find it, too.
+func (c Code) PlanWithoutParticipants(file *config.File, timing txn.Timing) (*Plan, error) {
+	p := &Plan{File: file}
+	var err error
+	if p.Kinds, p.Programs, err = c.Kinds(file); err != nil {
 		return nil, err
 	}
 	if err := timing.Validate(p.Kinds); err != nil {
@@ -36,6 +49,12 @@ func (c Code) Plan(file *config.File, asked Participants, timing txn.Timing) (*P
 		return nil, err
 	}
 	if p.published, err = c.published(file); err != nil {
+		return nil, err
+	}
+	if err := http.CheckKinds(p.Kinds); err != nil {
+		if wrong, ok := errors.AsType[*http.PathError](err); ok {
+			return nil, file.ErrorAt(file.Kinds[wrong.Kind.Name].PathPlace, wrong.Kind.Path+" "+wrong.Reason.Error())
+		}
 		return nil, err
 	}
 	return p, nil

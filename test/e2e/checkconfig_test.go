@@ -3,6 +3,7 @@ package e2e
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -56,5 +57,31 @@ func TestCheckConfigTellsPlaces(t *testing.T) {
 	out, err = txsvc(t, []string{"TXSVC_DATABASE_URL=" + stacktest.NewDatabase(t)}, "check-config", "--database", "../../internal/config/dev.yaml")
 	if err == nil || !strings.Contains(out, `dev.yaml:26:21: kinds.payment.capture.local.sql: relation "payments" does not exist`) {
 		t.Errorf("an empty database: got %s (%v), want an error at the statement", out, err)
+	}
+}
+
+// check-config refuses each path of the API as the path of a kind, because serve would not start with it. It accepts the paths beside them.
+func TestCheckConfigRefusesPathsOfTheAPI(t *testing.T) {
+	t.Parallel()
+	document, err := os.ReadFile("../../openapi.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	taken := map[string]bool{"/v1/audit/exports": false, "/v1/brokers": false}
+	for _, m := range regexp.MustCompile(`(?m)^  (/v1/\S+):$`).FindAllStringSubmatch(string(document), -1) {
+		taken[strings.NewReplacer("{", "", "}", "").Replace(m[1])] = m[1] != "/v1/orders" // the document's example of a kind's path
+	}
+	if !taken["/v1/audit"] {
+		t.Fatalf("got the paths %v, want /v1/audit among them", taken)
+	}
+	file := filepath.Join(t.TempDir(), "kinds.yaml")
+	for path, refused := range taken {
+		if err := os.WriteFile(file, []byte("kinds:\n  a: {path: "+path+", topic: t, local: {sql: select 1}}\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		out, err := txsvc(t, nil, "check-config", file)
+		if (err != nil) != refused || refused && !strings.Contains(out, "kinds.yaml:2:13: kinds.a.path: ") {
+			t.Errorf("%s: got %s (%v), want a refusal at the path: %t", path, out, err, refused)
+		}
 	}
 }
