@@ -34,6 +34,7 @@ type generation struct {
 	plan       *Plan
 	registry   *registry
 	handler    nethttp.Handler
+	answerBy   time.Duration  // the longest time that a request of its kinds may take
 	requests   sync.WaitGroup // the requests in flight
 	checkbacks sync.WaitGroup // the check-backs that are being answered
 
@@ -83,7 +84,7 @@ func (p *process) ownClient(mq Messaging) *client {
 
 // generation builds a generation without connecting it. Call stop if it was started, and close otherwise.
 func (p *process) generation(plan *Plan) (*generation, error) {
-	g := &generation{process: p, plan: plan, registry: newRegistry()}
+	g := &generation{process: p, plan: plan, registry: newRegistry(), answerBy: p.timing.AnswerBy(plan.Kinds)}
 	log, timing, kinds := p.log, p.timing, plan.Kinds
 	g.store = store.New(p.db, plan.Programs, plan.Bodies(), time.Now(), log)
 	store := g.store

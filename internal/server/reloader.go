@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"fmt"
 	nethttp "net/http"
 	"sync"
 	"sync/atomic"
@@ -15,7 +14,7 @@ import (
 // reloaded meanwhile.
 type reloader struct {
 	*process
-	longest time.Duration // the longest time that the server allows for an answer
+	longest time.Duration // the time that the server allows for an answer; it fits the first generation
 	closed  chan struct{} // closed when the server has stopped waiting for requests
 
 	mu  sync.RWMutex
@@ -23,7 +22,7 @@ type reloader struct {
 }
 
 func newReloader(p *process, first *generation) *reloader {
-	return &reloader{process: p, longest: p.timing.AnswerBy(first.plan.Kinds), closed: make(chan struct{}), now: first}
+	return &reloader{process: p, longest: first.answerBy, closed: make(chan struct{}), now: first}
 }
 
 // ServeHTTP implements http.Handler.
@@ -33,6 +32,10 @@ func (x *reloader) ServeHTTP(w nethttp.ResponseWriter, r *nethttp.Request) {
 	g.requests.Add(1)
 	x.mu.RUnlock()
 	defer g.requests.Done()
+	if g.answerBy > x.longest { // the timeouts of a running server cannot change
+		conn, end := nethttp.NewResponseController(w), time.Now().Add(g.answerBy)
+		_, _ = conn.SetReadDeadline(end), conn.SetWriteDeadline(end) // they fail only if the connection is closed
+	}
 	g.handler.ServeHTTP(w, r)
 }
 
@@ -78,9 +81,6 @@ func (x *reloader) renew(ctx context.Context) error {
 	plan, err := x.planFor(file, x.timing)
 	if err != nil {
 		return err
-	}
-	if needs := x.timing.AnswerBy(plan.Kinds); needs > x.longest {
-		return fmt.Errorf("requests may take up to %s now, and the connections that clients have allow %s: restart the service for a longer timeout", needs, x.longest)
 	}
 	for _, odd := range file.Warnings {
 		x.log.WarnContext(ctx, "odd in the configuration", "place", odd.String())

@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
 	nethttp "net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -110,8 +112,9 @@ func TestReloader(t *testing.T) {
 		{"a mistake", "kinds:\n  c: {topc: t}\n", `topc`, "a b"},
 		{"a handler that is not there", "kinds:\n  c: {topic: t, local: {handler: nosuch}}\n", `no handler has the name`, "a b"},
 		{"a path in use", "kinds:\n  c: {topic: t, path: /v1/kinds, local: {sql: select 1}}\n", `belongs to the API itself`, "a b"},
-		{"a longer timeout", "kinds:\n  c: {topic: t, timeout: 20s, local: {sql: select 1}}\n", `restart the service for a longer timeout`, "a b"},
+		{"a path of another route", "kinds:\n  c: {topic: t, path: /v1/audit, local: {sql: select 1}}\n", `is taken by another route`, "a b"},
 		{"another kind", "kinds:\n  c: {topic: t, local: {sql: select 1}}\n", `"added":["kinds.c"],"removed":["kinds.a","kinds.b"]`, "c"},
+		{"a slower kind", "kinds:\n  d: {topic: t, ordered: true, timeout: 20s, local: {sql: select 1}}\n", `"added":["kinds.d"]`, "d"},
 	} {
 		write(tt.text)
 		before := len(log.String())
@@ -133,5 +136,36 @@ func TestReloader(t *testing.T) {
 		}
 	case <-time.After(30 * time.Second):
 		t.Error("the service has not ended")
+	}
+}
+
+// After a reload, a request of a slower kind gets its answer, although the server's own timeouts fit only the first kinds.
+func TestSlowerKindsGetTheirTime(t *testing.T) {
+	t.Parallel()
+	const first = 300 * time.Millisecond
+	slow := nethttp.HandlerFunc(func(w nethttp.ResponseWriter, r *nethttp.Request) {
+		select {
+		case <-time.After(2 * first):
+			_, _ = io.WriteString(w, "done")
+		case <-r.Context().Done():
+		}
+	})
+	for _, http2 := range []bool{false, true} {
+		server := httptest.NewUnstartedServer(&reloader{longest: first, now: &generation{handler: slow, answerBy: time.Minute}})
+		server.Config.ReadHeaderTimeout, server.Config.IdleTimeout = time.Minute, time.Minute
+		server.Config.ReadTimeout, server.Config.WriteTimeout, server.EnableHTTP2 = first, first, http2
+		server.StartTLS()
+		t.Cleanup(server.Close)
+		await.Success(t, 20*time.Second, func() error { // on a busy machine, the TLS handshake can miss the short timeouts
+			response, err := server.Client().Get(server.URL)
+			if err != nil {
+				return err
+			}
+			defer response.Body.Close()
+			if body, err := io.ReadAll(response.Body); err != nil || string(body) != "done" {
+				return fmt.Errorf("%s: got %q (%v), want done", response.Proto, body, err)
+			}
+			return nil
+		})
 	}
 }
