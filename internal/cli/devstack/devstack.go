@@ -40,11 +40,12 @@ type Options struct {
 
 	// Ports on 127.0.0.1. 0 chooses a free port, and the next start in Dir uses it again if it is still free. A broker at port p
 	// also uses p-2 and p+1. BrokerPort is the port of the first broker. The others always get free ports.
-	PostgresPort, NamesrvPort, BrokerPort int
+	PostgresPort, NamesrvPort, BrokerPort, ProxyPort int
 
 	DatabaseOnly   bool              // no RocketMQ
 	Brokers        int               // number of masters, named broker-a, broker-b, …; default 1
 	Slaves         bool              // each master has a slave, which copies it
+	Proxy          bool              // also run a proxy, for clients that speak gRPC; it needs the pinned version
 	BrokerConfig   map[string]string // more lines for every broker.conf; they override the package's own
 	PostgresConfig map[string]string // more settings for postgresql.conf; they override the package's own
 	JavaOptions    []string          // more JVM options for name server and brokers
@@ -95,6 +96,7 @@ type Stack struct {
 	namesrv  *Process
 	brokers  []*Process
 	slaves   []*Process
+	proxy    *Process   // nil until it starts
 	others   []*Process // see Add
 }
 
@@ -180,7 +182,9 @@ func (s *Stack) run(ctx context.Context) error {
 			return err
 		}
 		s.define(cluster)
-		err = s.startAll(ctx)
+		if err = s.startAll(ctx); err == nil && s.opts.Proxy {
+			err = s.startProxy(ctx)
+		}
 		if err == nil {
 			return s.dir.keepPorts(s.ports)
 		}
@@ -194,7 +198,7 @@ func (s *Stack) run(ctx context.Context) error {
 
 func (s *Stack) define(c *cluster) {
 	s.server = s.newProcess(s.PostgresSpec(c.data, s.ports.Postgres))
-	if s.namesrv, s.brokers, s.slaves = nil, nil, nil; s.opts.DatabaseOnly {
+	if s.namesrv, s.brokers, s.slaves, s.proxy = nil, nil, nil, nil; s.opts.DatabaseOnly {
 		return
 	}
 	s.namesrv = s.newProcess(namesrvSpec(s))
@@ -227,6 +231,9 @@ func (s *Stack) processes() []*Process {
 	if s.namesrv != nil {
 		all = append(all, s.namesrv)
 	}
+	if s.proxy != nil {
+		all = append(all, s.proxy)
+	}
 	return slices.Concat(all, s.brokers, s.slaves, s.others)
 }
 
@@ -258,6 +265,9 @@ func (s *Stack) Heal(ctx context.Context) error {
 // s. When ctx ends earlier, Stop kills the remaining processes. That loses the consumer offsets of the last 5 s, but no message
 // and no committed row. The data stays in Dir.
 func (s *Stack) Stop(ctx context.Context) error {
+	if s.proxy != nil {
+		s.proxy.Kill() // it has nothing to store
+	}
 	group := new(errgroup.Group)
 	for _, p := range slices.Concat([]*Process{s.server}, s.brokers, s.slaves, s.others) {
 		group.Go(func() error { return p.Stop(ctx) })

@@ -16,8 +16,9 @@ import (
 func TestListenersAndFilesArePrivate(t *testing.T) {
 	t.Parallel()
 	o := fast(filepath.Join(tempDir(t), "state"))
+	o.Proxy = true
 	s := startStack(t, o)
-	for name, p := range map[string]*devstack.Process{"PostgreSQL": s.Postgres(), "name server": s.Namesrv(), "broker": s.Broker(0)} {
+	for name, p := range map[string]*devstack.Process{"PostgreSQL": s.Postgres(), "name server": s.Namesrv(), "broker": s.Broker(0), "proxy": s.Proxy()} {
 		addresses := listeners(t, p.PID())
 		if len(addresses) == 0 {
 			t.Errorf("%s: got no listener, want some", name)

@@ -22,6 +22,7 @@ type ports struct {
 	Namesrv  int   `json:"namesrv"`
 	Brokers  []int `json:"brokers"`
 	Slaves   []int `json:"slaves,omitempty"`
+	Proxy    int   `json:"proxy,omitempty"`
 }
 
 // choosePorts returns the configured ports, or those of the last run, or free ones. If a configured port is in use, that is an
@@ -45,6 +46,9 @@ func (d *stateDir) choosePorts(o Options) (ports, error) {
 		if o.Slaves {
 			p.Slaves = append(p.Slaves, c.choose(slaveName(i), 0, at(last.Slaves, i), -2, 0, 1))
 		}
+	}
+	if o.Proxy {
+		p.Proxy = c.choose("the proxy", o.ProxyPort, last.Proxy, 0)
 	}
 	return p, c.err
 }

@@ -18,6 +18,7 @@ const (
 	codeUpdateBrokerConfig = 25
 	codeBrokerConfig       = 26
 	codeClusterInfo        = 106
+	codeUpdateGroup        = 200
 )
 
 // maxReply is the size of the largest reply, in bytes.

@@ -29,9 +29,7 @@ func StartProxy(ctx context.Context, s *devstack.Stack) (*Proxy, error) {
 	if known, ok := proxies.Load(s); ok {
 		return known.(*Proxy), nil
 	}
-	version := s.Options().RocketMQVersion
-	classpath, err := devstack.Classpath(ctx, "rocketmq-proxy-"+version, s.Options().Progress,
-		devstack.Artifact{Group: "org.apache.rocketmq", Name: "rocketmq-proxy", Version: version})
+	classpath, err := devstack.ProxyClasspath(ctx, s.Options().RocketMQVersion, s.Options().Progress)
 	if err != nil {
 		return nil, err
 	}
