@@ -142,5 +142,5 @@ linters:
         text: G204 # tools start the stack, and programs that they measure or break
       - path: (internal/cli/devstack|test/harness/(rig|stacktest|withstack))/
         text: "G(122|301|302|304|306|702|703)" # it chooses the names and modes of its own files
-      - path: ((examples/publish/shop|test/.*|deploy/image)/main|internal/cli/cli|test/harness/stacktest/.*)\.go
+      - path: ((examples/publish/shop|examples/consumers/go|test/.*|deploy/image)/main|internal/cli/cli|test/harness/stacktest/.*)\.go
         linters: [forbidigo]

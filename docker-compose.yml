@@ -1,4 +1,4 @@
-# The whole stack: PostgreSQL, RocketMQ (name server, one broker), the topics, the tables, txsvc, Prometheus with the alerts, Grafana with the dashboard.
+# The whole stack: PostgreSQL, RocketMQ (name server, one broker, a proxy for consumers), the topics, the tables, txsvc, Prometheus with the alerts, Grafana with the dashboard.
 #
 #   docker compose up --build --detach
 #   curl -s http://127.0.0.1:8080/v1/orders -H 'Content-Type: application/json' -d '{"shard_key": "customer-7",
@@ -61,6 +61,7 @@ services:
       retries: 60
 
   # Topics are created here, never by sending: the first sender would get another list of queues than the topic then has.
+  # So is the consumer group "ordered", which gets the messages of each queue in order through the proxy.
   topics:
     <<: *rocketmq
     restart: "no"
@@ -70,15 +71,33 @@ services:
       - bash
       - -ec
       - |
-        for topic in orders payments; do
+        admin() {
           for attempt in $$(seq 30); do
-            sh mqadmin updateTopic -n namesrv:9876 -c DefaultCluster -t $$topic -r 8 -w 8 | tee /tmp/out
-            grep -q success /tmp/out && continue 2
+            sh mqadmin "$$@" -n namesrv:9876 -c DefaultCluster | tee /tmp/out
+            grep -q success /tmp/out && return
             sleep 2
           done
-          echo "topic $$topic could not be created" >&2
+          echo "mqadmin $$* failed" >&2
           exit 1
-        done
+        }
+        for topic in orders payments; do admin updateTopic -t $$topic -r 8 -w 8; done
+        admin updateSubGroup -g ordered -o true
+
+  # For consumers that speak gRPC, such as RocketMQ's clients for Python, Node.js, C# and Rust: 127.0.0.1:8081.
+  proxy:
+    <<: *rocketmq
+    command: [sh, mqproxy, -pc, /etc/rocketmq/proxy.json]
+    environment:
+      JAVA_OPT_EXT: -Xms256m -Xmx256m -Xmn128m
+    configs: [{source: proxy, target: /etc/rocketmq/proxy.json}]
+    ports: ["127.0.0.1:8081:8081"]
+    depends_on:
+      topics: {condition: service_completed_successfully} # the proxy does not start before the name server knows the broker
+    healthcheck:
+      test: [CMD, bash, -c, "echo > /dev/tcp/127.0.0.1/8081"]
+      interval: 2s
+      timeout: 3s
+      retries: 60
 
   migrate:
     build: &build .
@@ -163,6 +182,9 @@ configs:
       transactionCheckInterval = 30000
       transactionCheckMax = 15
       waitTimeMillsInTransactionQueue = 3000
+  proxy:
+    content: |
+      {"rocketMQClusterName": "DefaultCluster", "namesrvAddr": "namesrv:9876", "proxyMode": "CLUSTER", "grpcServerPort": 8081, "remotingListenPort": 8079}
   kinds:
     file: ./internal/config/dev.yaml
   payment_schema:

@@ -11,6 +11,7 @@ import (
 	"os/signal"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"syscall"
 
 	"github.com/txsvc/txsvc/internal/server"
@@ -73,12 +74,13 @@ type commands struct {
 	Doctor      doctorCommand      `cmd:"" help:"Look at all that serve needs, with its settings, and say what is wrong, why it matters, and what to do."`
 	Keys        keysCommand        `cmd:"" help:"Make, list and revoke API keys."`
 	Verify      verifyCommand      `cmd:"" help:"Post transactions to a running stack, and prove that none is lost, doubled or misplaced, and that no answer was untrue."`
+	Topics      topicsCommand      `cmd:"" help:"Create topics."`
 	Route       routeCommand       `cmd:"" help:"Show which queue keys go to, or accept a topic's changed queues."`
 	Tx          txCommand          `cmd:"" help:"Show and list transactions, and let parked messages be tried again."`
 	Tail        tailCommand        `cmd:"" help:"Print the messages of a topic as they arrive."`
 	SQL         sqlCommand         `cmd:"" name:"sql" help:"Run SQL statements in the database of TXSVC_DATABASE_URL, or of a running txsvc dev."`
 	Completion  completionCommand  `cmd:"" help:"Print a script that completes the command line in a shell."`
-	Version     versionCommand     `cmd:"" help:"Print the version."`
+	Version     versionCommand     `cmd:"" help:"Print the version, as --version does."`
 }
 
 // output is where commands print.
@@ -119,7 +121,7 @@ func run(ctx context.Context, code server.Code, args []string, stdout, stderr io
 		}
 		return nil
 	}
-	command, err := parser.Parse(args)
+	command, err := parser.Parse(spelledOut(args))
 	if err != nil {
 		return err
 	}
@@ -132,4 +134,19 @@ func run(ctx context.Context, code server.Code, args []string, stdout, stderr io
 		}
 	}
 	return command.Run(out)
+}
+
+// spelledOut translates the usual ways to ask a program about itself: no command, "help" before a command, and --version.
+func spelledOut(args []string) []string {
+	first := slices.IndexFunc(args, func(arg string) bool { return arg != "--json" })
+	switch {
+	case first < 0:
+		return []string{"--help"}
+	case args[first] == "help":
+		return slices.Concat(args[first+1:], []string{"--help"})
+	case args[first] == "--version":
+		return slices.Concat(args[:first], []string{"version"}, args[first+1:])
+	default:
+		return args
+	}
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -17,23 +16,25 @@ import (
 	"github.com/txsvc/txsvc/internal/auth/access"
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/config"
-	"github.com/txsvc/txsvc/internal/rocketmq"
+	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/migrations"
 )
 
 type devCommand struct {
-	Dir          string `default:".txsvc" help:"Where PostgreSQL and RocketMQ keep their data."`
-	PostgresPort int    `help:"0: a free one, kept between runs."`
-	NamesrvPort  int    `help:"0: a free one, kept between runs."`
-	BrokerPort   int    `help:"0: a free one, kept between runs."`
-	Queues       int    `default:"8" help:"Queues of the topics that are created."`
+	Dir           string   `default:".txsvc" help:"Where PostgreSQL and RocketMQ keep their data."`
+	PostgresPort  int      `help:"0: a free one, kept between runs."`
+	NamesrvPort   int      `help:"0: a free one, kept between runs."`
+	BrokerPort    int      `help:"0: a free one, kept between runs."`
+	ProxyPort     int      `help:"0: a free one, kept between runs."`
+	OrderedGroups []string `default:"ordered" placeholder:"GROUP" help:"Consumer groups that get each queue's messages in order through the proxy, comma-separated."`
+	Queues        int      `default:"8" help:"Queues of the topics that are created."`
 	server.Options
 	server.Producer
 }
 
 const (
-	devStartTimeout = 5 * time.Minute // the first start fetches 110 MB
-	devStopTimeout  = time.Minute     // a broker on a busy machine takes long to write its files
+	devStartTimeout = 10 * time.Minute // the first start fetches about 170 MB
+	devStopTimeout  = time.Minute      // a broker on a busy machine takes long to write its files
 )
 
 // Run starts PostgreSQL and RocketMQ, creates tables and topics, and serves until a signal comes.
@@ -49,11 +50,8 @@ func (c *devCommand) Run(ctx context.Context, code server.Code, out output) (err
 	if err != nil {
 		return err
 	}
-	_, programs, err := code.Kinds(file)
+	plan, err := code.Plan(file, c.Participants, txn.DefaultTiming())
 	if err != nil {
-		return err
-	}
-	if _, err := c.AllEndpoints(file); err != nil {
 		return err
 	}
 	listener, err := c.Listener(ctx)
@@ -77,6 +75,7 @@ func (c *devCommand) Run(ctx context.Context, code server.Code, out output) (err
 	defer cancel()
 	stack, err := devstack.Start(starting, devstack.Options{
 		Dir: c.Dir, PostgresPort: c.PostgresPort, NamesrvPort: c.NamesrvPort, BrokerPort: c.BrokerPort, Progress: progress, Logger: log,
+		Proxy: true, ProxyPort: c.ProxyPort,
 	})
 	if err != nil {
 		return err
@@ -94,11 +93,17 @@ func (c *devCommand) Run(ctx context.Context, code server.Code, out output) (err
 		Code: code, Database: server.Database{DatabaseURL: stack.DatabaseURL()}, Broker: server.Broker{Cluster: server.Cluster{Nameservers: stack.Nameservers()}, Producer: c.Producer}, Options: c.Options,
 		File: file, Own: own, Anonymous: c.Loopback() || c.Insecure,
 	}
+	proxy := stack.ProxyAddress()
 	progress("creating tables and topics")
 	if err := c.prepare(starting, s, progress); err != nil {
 		return err
 	}
-	mistakes, err := mistakesInSQL(starting, s.DatabaseURL, file, programs)
+	for _, group := range c.OrderedGroups {
+		if err := stack.OrderGroup(starting, group); err != nil {
+			return err
+		}
+	}
+	mistakes, err := mistakesInSQL(starting, s.DatabaseURL, file, plan.Programs)
 	if err != nil {
 		return err
 	}
@@ -111,20 +116,20 @@ func (c *devCommand) Run(ctx context.Context, code server.Code, out output) (err
 		s.Taken = func(file *config.File) {
 			s.File = file
 			progress("serving the changed kinds of " + file.Name)
-			if err := c.tellOthers(s, listener.Addr(), key); err != nil {
+			if err := c.tellOthers(s, listener.Addr(), key, proxy); err != nil {
 				log.ErrorContext(ctx, "other commands cannot be told what runs", "error", err)
 			}
 		}
 	}
 	return server.Serve(ctx, listener, s, log, func() {
-		if err := c.tellOthers(s, listener.Addr(), key); err != nil {
+		if err := c.tellOthers(s, listener.Addr(), key, proxy); err != nil {
 			log.ErrorContext(ctx, "other commands cannot be told what runs", "error", err)
 		}
 		if out.json {
-			_ = writeJSON(out.stdout, map[string]string{"url": baseURL(listener.Addr().String()), "settings": filepath.Join(c.Dir, devFile)})
+			_ = writeJSON(out.stdout, map[string]string{"url": baseURL(listener.Addr().String()), "proxy": proxy, "settings": filepath.Join(c.Dir, devFile)})
 			return
 		}
-		c.welcome(out.stdout, listener.Addr().String(), s, key)
+		c.welcome(out.stdout, listener.Addr().String(), s, key, proxy)
 	})
 }
 
@@ -174,29 +179,12 @@ func (c *devCommand) prepare(ctx context.Context, s server.Settings, progress fu
 
 // createTopics creates the configured topics that do not exist yet.
 func (c *devCommand) createTopics(ctx context.Context, to server.Cluster, file *config.File) error {
-	admin := server.Broker{Cluster: to, Producer: server.Producer{Group: "txsvc-admin"}}
-	mq, err := rocketmq.New(admin.ClientConfig(slog.New(slog.DiscardHandler)))
-	if err != nil {
-		return err
-	}
-	defer func() { _ = mq.Close(context.WithoutCancel(ctx)) }()
-	if err := mq.Start(ctx, nil, nil); err != nil {
-		return err
-	}
-	for _, topic := range server.TopicsOf(file) {
-		if _, err := mq.Queues(ctx, topic); err == nil {
-			continue // an earlier run has created the topic
-		}
-		if err := mq.CreateTopic(ctx, topic, c.Queues); err != nil {
-			return fmt.Errorf("creating topic %s: %w", topic, err)
-		}
-	}
-	return nil
+	return createTopics(ctx, to, c.Dir, server.TopicsOf(file), c.Queues, func(topicState) error { return nil })
 }
 
 // welcome prints commands to try. They use the shipped kind order.create if it is configured, and otherwise the first topic by
 // name.
-func (c *devCommand) welcome(w io.Writer, addr string, s server.Settings, key string) {
+func (c *devCommand) welcome(w io.Writer, addr string, s server.Settings, key, proxy string) {
 	topic := server.TopicsOf(s.File)[0]
 	order, shipped := s.File.Kinds["order.create"]
 	if shipped = shipped && order.Path == "/v1/orders" && order.Local.Handler == "orders"; shipped {
@@ -206,8 +194,14 @@ func (c *devCommand) welcome(w io.Writer, addr string, s server.Settings, key st
 	if c.Dir != ".txsvc" {
 		dir = " --dir " + c.Dir
 	}
-	fmt.Fprintf(w, "txsvc dev: ready on http://%s\n\nThis is its key, which it keeps in %s:\n\n  export TXSVC_API_KEY=%s\n\nIn another terminal, watch the topic:\n\n  %s tail %s%s\n",
-		addr, filepath.Join(c.Dir, devKey), key, os.Args[0], topic, dir)
+	fmt.Fprintf(w, `txsvc dev: ready on http://%s
+
+  console      %s/console
+  proxy        %s (for consumers that speak gRPC: Python, Node.js, C#, Rust)
+  name server  %s (for consumers in Java and Go)
+`, addr, baseURL(addr), proxy, s.Nameservers[0])
+	fmt.Fprintf(w, "\nThis is its key, which it keeps in %s:\n\n  export TXSVC_API_KEY=%s\n\nIn another terminal, watch the topic:\n\n  %s tail %s%s\n",
+		filepath.Join(c.Dir, devKey), key, os.Args[0], topic, dir)
 	if shipped {
 		fmt.Fprintf(w, `
 and post an order:

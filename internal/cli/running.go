@@ -32,7 +32,7 @@ const (
 )
 
 // tellOthers writes the file from which other commands learn of this txsvc dev.
-func (c *devCommand) tellOthers(s server.Settings, addr net.Addr, key string) error {
+func (c *devCommand) tellOthers(s server.Settings, addr net.Addr, key, proxy string) error {
 	path := c.Config
 	if path == "" {
 		var err error
@@ -52,6 +52,7 @@ func (c *devCommand) tellOthers(s server.Settings, addr net.Addr, key string) er
 	for _, v := range [][2]string{
 		{"export TXSVC_URL", baseURL(addr.String())}, {"export TXSVC_API_KEY", key}, {"export TXSVC_CONFIG", path}, {devDigest, digest},
 		{"export TXSVC_DATABASE_URL", s.DatabaseURL}, {"export TXSVC_NAMESERVERS", strings.Join(s.Nameservers, ",")},
+		{"export ROCKETMQ_PROXY", proxy}, // for consumers; TXSVC_PROXY would make the service send through the proxy
 	} {
 		fmt.Fprintf(&text, "%s='%s'\n", v[0], strings.ReplaceAll(v[1], `'`, `'\''`))
 	}

@@ -59,7 +59,7 @@ func (r *Routes) listed(ctx context.Context, topic string) (queueList, error) {
 	}
 	if route.Static {
 		return queueList{}, settingsError(nil, "topic %s is a static one (mqadmin updateStaticTopic): its queues have numbers of their own, "+
-			"which no selector knows; create another topic with mqadmin updateTopic", topic)
+			"which no selector knows; create another topic with txsvc topics create", topic)
 	}
 	r.mu.RLock()
 	known := r.queues[topic]

@@ -165,7 +165,8 @@ func TestGracefulStop(t *testing.T) {
 	})
 }
 
-// TestReadme runs the commands in README.md, docs/api.md and docs/messages.md against the stack that `make run` starts.
+// TestReadme runs the commands in README.md, docs/api.md and docs/messages.md against the stack that `make run` starts. Then it
+// runs the consumers of docs/consumers.md there.
 func TestReadme(t *testing.T) {
 	t.Parallel()
 	path, err := binary()
@@ -188,25 +189,42 @@ func TestReadme(t *testing.T) {
 		t.Error("make run does not start txsvc dev")
 	}
 	dir := filepath.Join(t.TempDir(), ".txsvc")
-	addr, _ := startDev(t, path, dir)
+	addr, banner := startDev(t, path, dir, "--ordered-groups", "ordered,node")
+	for _, want := range []string{"http://" + addr + "/console", devSetting(t, dir, "ROCKETMQ_PROXY")} {
+		if !strings.Contains(banner, want) {
+			t.Errorf("got the banner %s, want %s in it", banner, want)
+		}
+	}
+	if out, err := txsvc(t, nil, "doctor", "--dir", dir); err != nil {
+		t.Errorf("doctor on a fresh txsvc dev: %v\n%s", err, out)
+	}
+	if out, err := txsvc(t, nil, "topics", "create", "--dir", dir); err != nil || !strings.Contains(out, "topic payments exists with 8 queues") {
+		t.Errorf("topics create: got %s (%v), want the topics of txsvc dev", out, err)
+	}
 	var commands []string
 	for _, m := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(pages.String(), -1) {
-		if strings.Contains(m[1], "curl") || strings.HasPrefix(m[1], "bin/txsvc tail") {
+		if strings.Contains(m[1], "curl") || strings.HasPrefix(m[1], "bin/txsvc ") {
 			commands = append(commands, m[1])
 		}
 	}
-	want := []string{`"delivery":"delivered"`, "shard_key customer-7", `"state":"committed"`, `"reason":"fnv1a64(shard_key) mod 8 = 1","queues":8`, `"next_cursor":null`, `"mode":"async"`}
+	want := []string{`"delivery":"delivered"`, "shard_key customer-7", "publish", `"state":"committed"`, `"reason":"fnv1a64(shard_key) mod 8 = 1","queues":8`, `"next_cursor":null`, `"mode":"async"`}
 	if len(commands) != len(want) {
 		t.Fatalf("got %d blocks of commands, want %d", len(commands), len(want))
 	}
 	for i, text := range commands {
 		text = strings.ReplaceAll(text, "127.0.0.1:8080", addr)
 		text = strings.ReplaceAll(text, ".txsvc/", dir+"/")
-		text = strings.ReplaceAll(text, "bin/txsvc tail", "exec "+path+" tail --dir "+dir)
+		text = regexp.MustCompile(`bin/txsvc \w+`).ReplaceAllString(text, "exec $0 --dir "+dir)
+		text = strings.ReplaceAll(text, "bin/txsvc", path)
 		if out := untilPrinted(t, text, want[i]); !strings.Contains(out, want[i]) {
 			t.Errorf("%s\ngot %s, want %s in it", text, out, want[i])
 		}
 	}
+	const published = `{"order": "order-1"}`
+	if out := untilPrinted(t, "exec "+path+" tail orders --from-start --dir "+dir, published); !strings.Contains(out, published) {
+		t.Errorf("got %s, want the message of the README's SQL, %s", out, published)
+	}
+	t.Run("consumers", func(t *testing.T) { consumersOfTheDocs(t, &service{t: t, url: "http://" + addr}, dir) })
 }
 
 // TestFlagsOfTheDocuments: if a document uses a flag of a txsvc command, the command has this flag.
@@ -216,7 +234,7 @@ func TestFlagsOfTheDocuments(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	called := regexp.MustCompile(`txsvc (keys new|keys list|keys revoke|verify|tail|migrate up|migrate grants|check-config|route accept|route gone|route back|route|tx get|tx list|tx redeliver|tx commit|tx rollback|doctor|sql|serve|dev)((?:[^\n` + "`" + `#]|\\\n)*)`)
+	called := regexp.MustCompile(`txsvc (keys new|keys list|keys revoke|verify|tail|migrate up|migrate grants|topics create|check-config|route accept|route gone|route back|route|tx get|tx list|tx redeliver|tx commit|tx rollback|doctor|sql|serve|dev)((?:[^\n` + "`" + `#]|\\\n)*)`)
 	flag := regexp.MustCompile(`--[a-z][a-z-]+`)
 	flags := map[string][]string{}
 	for _, page := range append(documents, "../../README.md") {
@@ -296,7 +314,7 @@ func startDev(t *testing.T, path, dir string, args ...string) (address, said str
 		defer close(read)
 		said := ""
 		for lines := bufio.NewScanner(stdout); lines.Scan(); {
-			if said += lines.Text() + "\n"; strings.Contains(lines.Text(), "ready on http://") {
+			if said += lines.Text() + "\n"; strings.Contains(lines.Text(), "Ctrl-C stops everything") { // the banner's last line
 				ready <- said
 			}
 		}
@@ -311,10 +329,10 @@ func startDev(t *testing.T, path, dir string, args ...string) (address, said str
 	select {
 	case said = <-ready:
 		_, address, _ = strings.Cut(said, "ready on http://")
-		return strings.TrimSpace(address), said
+		return strings.Fields(address)[0], said
 	case <-read:
 		t.Fatalf("txsvc dev ended: %s", log)
-	case <-time.After(2 * time.Minute):
+	case <-time.After(4 * time.Minute): // the first start on a machine also fetches the proxy
 		t.Fatal("txsvc dev did not become ready")
 	}
 	return "", ""

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"errors"
+	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -13,6 +14,9 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
+	"github.com/txsvc/txsvc/internal/rocketmq/proxy/transport"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
@@ -31,12 +35,21 @@ func TestComposeRuns(t *testing.T) {
 			t.Fatalf("%s: %v\n%s", name, err, out)
 		}
 	}
+	c.start("proxy")
 	c.start("txsvc")
 	c.start("prometheus")
 	s := &service{t: t, url: c.local.Replace("http://txsvc:8080")}
 	a := s.ready().mustPost("/v1/orders", order("", "customer-7"), http.StatusCreated)
 	read := c.start("tail")
 	await.True(t, readyTimeout, "tail shows the order", func() bool { return strings.Contains(read.String(), a.ID) })
+	address := c.local.Replace("127.0.0.1:8081")
+	conn, err := transport.New(transport.Config{Address: address, ClientID: "consumer", Dialer: new(net.Dialer)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	clients := proxy.New(address, conn)
+	defer clients.Close()
+	await.Success(t, 2*time.Minute, func() error { _, err := clients.Route(t.Context(), "orders"); return err })
 	prometheus := &service{t: t, url: c.local.Replace("http://prometheus:9090")}
 	await.True(t, time.Minute, "Prometheus counts the order", func() bool {
 		got, _ := ask(prometheus.url, `sum(txsvc_transactions_total{outcome="committed"})`)
@@ -49,21 +62,22 @@ func TestComposeRuns(t *testing.T) {
 
 // containers runs the services of docker-compose.yml as local processes, without Docker.
 type containers struct {
-	t       *testing.T
-	project *types.Project
-	dir     string            // takes the place of the containers' root directories
-	local   *strings.Replacer // turns the containers' addresses and paths into those on this machine
+	t         *testing.T
+	project   *types.Project
+	dir       string            // takes the place of the containers' root directories
+	classpath string            // the jars of RocketMQ's image
+	local     *strings.Replacer // turns the containers' addresses and paths into those on this machine
 }
 
 func newContainers(t *testing.T) *containers {
 	c := &containers{t: t, project: composeProject(t), dir: t.TempDir()}
-	first := freePorts(t, 7) // a broker at port p also uses p-2 and p+1
+	first := freePorts(t, 9) // a broker at port p also uses p-2 and p+1
 	port := func(i int) string { return strconv.Itoa(first + i) }
 	c.local = strings.NewReplacer(
 		*c.project.Services["txsvc"].Environment["TXSVC_DATABASE_URL"], stacktest.NewDatabase(t),
 		"broker.localhost", "localhost", "10911", port(2), "namesrv:", "localhost:", "9876", port(4),
 		"0.0.0.0:8080", "127.0.0.1:"+port(5), "txsvc:8080", "localhost:"+port(5), "prometheus:9090", "127.0.0.1:"+port(6),
-		"/etc/", c.dir+"/etc/", "/home/", c.dir+"/home/", "/tmp/out", c.dir+"/out",
+		"8081", port(7), "8079", port(8), "/etc/", c.dir+"/etc/", "/home/", c.dir+"/home/", "/tmp/out", c.dir+"/out",
 		"brokerId = 0", "brokerId = 0\nbindAddress = 127.0.0.1",
 	)
 	for _, service := range c.project.Services {
@@ -82,10 +96,16 @@ func newContainers(t *testing.T) *containers {
 	}
 	// Write stand-ins for the scripts in RocketMQ's image.
 	c.write("namesrv.conf", "bindAddress=127.0.0.1\nlistenPort="+port(4))
+	var err error
+	if c.classpath, err = devstack.ProxyClasspath(t.Context(), devstack.RocketMQVersion, func(step string) { t.Log(step) }); err != nil {
+		t.Fatal(err)
+	}
+	c.classpath = stacktest.Shared(t).Classpath + ":" + c.classpath
 	for script, main := range map[string]string{
 		"mqnamesrv": "namesrv.NamesrvStartup -c namesrv.conf", "mqbroker": "broker.BrokerStartup", "mqadmin": "tools.command.MQAdminStartup",
+		"mqproxy": "proxy.ProxyStartup",
 	} {
-		c.write(script, `exec java $JAVA_OPT_EXT -XX:TieredStopAtLevel=1 -Dtls.server.mode=disabled -Drocketmq.home.dir="$PWD" -Duser.home="$PWD" `+
+		c.write(script, `ROCKETMQ_HOME="$PWD" exec java $JAVA_OPT_EXT -XX:TieredStopAtLevel=1 -Dtls.server.mode=disabled -Drocketmq.home.dir="$PWD" -Duser.home="$PWD" `+
 			`-Djava.io.tmpdir="$PWD" org.apache.rocketmq.`+main+` "$@"`)
 	}
 	return c
@@ -120,7 +140,7 @@ func (c *containers) command(name string, line ...string) *exec.Cmd {
 	for _, arg := range line[1:] {
 		cmd.Args = append(cmd.Args, c.local.Replace(arg))
 	}
-	cmd.Dir, cmd.Env = c.dir, []string{"PATH=" + os.Getenv("PATH"), "CLASSPATH=" + stacktest.Shared(c.t).Classpath}
+	cmd.Dir, cmd.Env = c.dir, []string{"PATH=" + os.Getenv("PATH"), "CLASSPATH=" + c.classpath}
 	for variable, value := range c.project.Services[name].Environment {
 		cmd.Env = append(cmd.Env, variable+"="+c.local.Replace(*value))
 	}

@@ -19,7 +19,7 @@ import (
 func TestCompose(t *testing.T) {
 	t.Parallel()
 	project := composeProject(t)
-	for _, want := range []string{"postgres", "namesrv", "broker", "topics", "migrate", "txsvc", "prometheus"} {
+	for _, want := range []string{"postgres", "namesrv", "broker", "topics", "proxy", "migrate", "txsvc", "prometheus"} {
 		if !slices.Contains(project.ServiceNames(), want) {
 			t.Errorf("there is no service %s", want)
 		}

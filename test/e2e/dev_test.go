@@ -96,7 +96,7 @@ kinds:
 	if err != nil || !strings.Contains(out, "the kinds of ../../internal/config/dev.yaml, where it serves those of "+config) {
 		t.Errorf("route with another file: got %s (%v), want that it says so", out, err)
 	}
-	changed := strings.Replace(kinds, "java_hash", "hash", 1) + "  more: {topic: orders, local: {sql: select 1}}\n"
+	changed := strings.Replace(kinds, "java_hash", "hash", 1) + "  more: {topic: orders, timeout: 20s, local: {sql: select 1}}\n"
 	write(changed)
 	await.Success(t, readyTimeout, func() error { // the changed file takes effect without a restart
 		out, err = txsvc(t, nil, "route", "orders", "--key", "k", "--dir", dir)

@@ -75,7 +75,7 @@ var rules = []rule{
 	},
 	{
 		Warning, is("autoCreateTopicEnable", "true"), "it creates missing topics by itself (autoCreateTopicEnable=%s)", "autoCreateTopicEnable",
-		"another producer's first message creates a topic with a number of queues that nobody chose, and keys move when it is corrected", "set autoCreateTopicEnable=false, and create topics with mqadmin updateTopic",
+		"another producer's first message creates a topic with a number of queues that nobody chose, and keys move when it is corrected", "set autoCreateTopicEnable=false, and create topics with txsvc topics create",
 	},
 	{
 		Warning, is("messageIndexEnable", "false"), "its message index is off (messageIndexEnable=%s)", "messageIndexEnable",

@@ -1,0 +1,116 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+
+	"github.com/txsvc/txsvc/internal/config"
+	"github.com/txsvc/txsvc/internal/rocketmq"
+	"github.com/txsvc/txsvc/internal/server"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+type topicsCommand struct {
+	Create topicsCreateCommand `cmd:"" help:"Create a topic on every master. A topic that exists is never changed."`
+}
+
+type topicsCreateCommand struct {
+	Name   *string `arg:"" optional:"" help:"The topic. Without it: all topics that the configuration has and the brokers lack."`
+	Queues *int    `placeholder:"N" help:"Queues on each master; 8 by default. Shard keys move if you change the number later."`
+	Config string  `env:"TXSVC_CONFIG" placeholder:"FILE" help:"YAML file of kinds and topics."`
+	Dir    string  `default:".txsvc" help:"Without name servers: the directory of a running txsvc dev."`
+	server.Cluster
+}
+
+const (
+	defaultQueues = 8
+	mostQueues    = 1024 // a larger number is probably a typing error, and a topic cannot shrink safely
+)
+
+// Run creates the missing topics, and prints a line for each topic.
+func (c *topicsCreateCommand) Run(ctx context.Context, code server.Code, out output) error {
+	queues := defaultQueues
+	if c.Queues != nil {
+		queues = *c.Queues
+	}
+	if queues < 1 || queues > mostQueues {
+		return fmt.Errorf("--queues must be between 1 and %d", mostQueues)
+	}
+	names, err := c.names(ctx, code, out)
+	if err != nil {
+		return err
+	}
+	if c.Proxy != "" {
+		return errors.New("TXSVC_PROXY: a proxy cannot create topics: create them at your provider, with the type FIFO (see docs/proxy.md)")
+	}
+	return createTopics(ctx, c.Cluster, c.Dir, names, queues, func(t topicState) error {
+		if c.Name != nil && c.Queues != nil && t.Queues != queues {
+			return fmt.Errorf("topic %s exists with %d queues, and is not changed, because shard keys would move (see docs/queues.md)", t.Topic, t.Queues)
+		}
+		if out.json {
+			return writeJSON(out.stdout, t)
+		}
+		state := "exists"
+		if t.Created {
+			state = "was created"
+		}
+		_, err := fmt.Fprintf(out.stdout, "topic %s %s with %d queues\n", t.Topic, state, t.Queues)
+		return err
+	})
+}
+
+// names returns the topics that have to exist. It also takes missing settings from a running txsvc dev.
+func (c *topicsCreateCommand) names(ctx context.Context, code server.Code, out output) ([]string, error) {
+	if c.Name != nil {
+		if wrong := txn.CheckTopic(*c.Name); wrong != "" {
+			return nil, fmt.Errorf("topic %q: %s", *c.Name, wrong)
+		}
+		return []string{*c.Name}, ofDev{cluster: &c.Cluster}.complete(ctx, out, c.Dir)
+	}
+	if err := (ofDev{cluster: &c.Cluster, config: &c.Config}).complete(ctx, out, c.Dir); err != nil {
+		return nil, err
+	}
+	if c.Config == "" {
+		return nil, errors.New("name a topic, or set TXSVC_CONFIG to create the topics of that file")
+	}
+	file, err := config.Load(c.Config, code.Selectors)
+	if err != nil {
+		return nil, err
+	}
+	return server.TopicsOf(file), nil
+}
+
+// topicState is a topic after createTopics.
+type topicState struct {
+	Topic   string `json:"topic"`
+	Queues  int    `json:"queues"` // on one master
+	Created bool   `json:"created"`
+}
+
+// createTopics creates the topics that no broker has, and calls done for each of the names. It leaves a topic alone that only some
+// masters have, because more queues would move shard keys.
+func createTopics(ctx context.Context, to server.Cluster, dir string, names []string, queues int, done func(topicState) error) error {
+	return withClient(ctx, to, dir, "txsvc-admin", slog.New(slog.DiscardHandler), func(mq *rocketmq.Client) error {
+		for _, name := range names {
+			state, err := createTopic(ctx, mq, name, queues)
+			if err != nil {
+				return fmt.Errorf("creating topic %s: %w", name, told(err))
+			}
+			if err := done(state); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+func createTopic(ctx context.Context, mq *rocketmq.Client, name string, queues int) (topicState, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*patience)
+	defer cancel()
+	if has, exists, err := mq.ExistingQueues(ctx, name); exists || err != nil {
+		return topicState{Topic: name, Queues: has}, err
+	}
+	return topicState{Topic: name, Queues: queues, Created: true}, mq.CreateTopic(ctx, name, queues)
+}

@@ -1,0 +1,168 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
+)
+
+const consumerExamples = "../../examples/consumers/"
+
+// TestConsumersPageShowsTheExamples: docs/consumers.md shows the same code that TestReadme runs.
+func TestConsumersPageShowsTheExamples(t *testing.T) {
+	t.Parallel()
+	for language, file := range map[string]string{
+		"sql": "tables.sql", "python": "consumer.py", "js": "consumer.mjs", "go": "go/main.go", "java": "spring/src/main/java/shop/Orders.java",
+	} {
+		text, err := os.ReadFile(consumerExamples + file)
+		if blocks := fenced(t, "docs/consumers.md", language); err != nil || len(blocks) != 1 || !strings.Contains(string(text), blocks[0]) {
+			t.Errorf("got the blocks %q (%v), want one that is in %s", blocks, err, file)
+		}
+	}
+}
+
+// failOnce makes the consumer's first attempt at the second message of one key fail. A sequence counts, because it is not rolled back.
+const failOnce = `
+create sequence attempts;
+create function fail_once() returns trigger language plpgsql as $$ begin
+	if nextval('attempts') = 1 then raise 'a failure that the test wants'; end if;
+	return new;
+end $$;
+create trigger fail_once before insert on handled for each row when (new.shard_key = 'key-0' and new.body like '%"sku": "1"%') execute function fail_once();`
+
+// consumersOfTheDocs runs the consumers of docs/consumers.md against the txsvc dev in dir, which has the ordered groups "ordered"
+// and "node". Each consumer fails once, and gets one transaction twice. It has to handle each transaction once, and each key in order.
+func consumersOfTheDocs(t *testing.T, s *service, dir string) {
+	const keys, each = 3, 6
+	post := func(from, to int) {
+		for n := from; n < to; n++ {
+			for key := range keys {
+				s.mustPost("/v1/orders", strings.Replace(order("", fmt.Sprint("key-", key)), "tea", fmt.Sprint(n), 1), http.StatusCreated)
+			}
+		}
+	}
+	post(0, each/2)
+	databases := make(map[string]*pgxpool.Pool)
+	for name, command := range consumerCommands(t) {
+		databases[name] = startConsumer(t, name, dir, command)
+	}
+	eventually := func(sql string, want ...string) {
+		t.Helper()
+		for name, db := range databases {
+			await.Success(t, 2*time.Minute, func() error {
+				rows, _ := db.Query(t.Context(), sql) // CollectRows returns the error
+				if got, err := pgx.CollectRows(rows, pgx.RowTo[string]); err != nil || !slices.Equal(got, want) {
+					return fmt.Errorf("%s: got %q (%v), want %q", name, got, err, want)
+				}
+				return nil
+			})
+		}
+	}
+	eventually(`select is_called::text from attempts`, "true")
+	post(each/2, each) // without order, these overtake the message that has failed
+	sendTwice(t, devSetting(t, dir, "TXSVC_NAMESERVERS"))
+	eventually(`select string_agg(convert_from(body, 'UTF8')::json->'items'->0->>'sku', '' order by n) from handled where shard_key like 'key-%' group by shard_key`, "012345", "012345", "012345")
+	eventually(`select convert_from(body, 'UTF8') from handled where shard_key = 'twice' order by n`, "first", "last")
+}
+
+// sendTwice sends one transaction twice, and then another one to the same queue.
+func sendTwice(t *testing.T, nameserver string) {
+	e := &env{t: t, databaseURL: stacktest.Shared(t).URL, nameservers: []string{nameserver}, group: "twice"}
+	e.connect(remoting.Config{})
+	for _, id := range []string{"first", "first", "last"} {
+		_, err := e.mq.Sender().Send(t.Context(), "broker-a", &remoting.SendRequest{
+			Topic: "orders", Body: []byte(id), Properties: remoting.Properties{{Name: "TX_ID", Value: id}, {Name: "SHARDING_KEY", Value: "twice"}},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// devSetting returns a variable of the file that txsvc dev writes for shells.
+func devSetting(t *testing.T, dir, name string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(dir, "env"))
+	_, value, found := strings.Cut(string(text), "export "+name+"='")
+	if err != nil || !found {
+		t.Fatalf("the file env has no %s (%v)", name, err)
+	}
+	value, _, _ = strings.Cut(value, "'")
+	return value
+}
+
+// consumerCommands builds the consumers with the libraries of .ci/tools, and returns their command lines.
+func consumerCommands(t *testing.T) map[string][]string {
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		t.Fatal(err)
+	}
+	tools, built := filepath.Join(cache, "txsvc", "ci", "consumers"), t.TempDir()
+	node, err := os.ReadFile(consumerExamples + "consumer.mjs")
+	if err = errors.Join(err,
+		os.WriteFile(built+"/consumer.mjs", []byte(strings.Replace(string(node), "'ordered'", "'node'", 1)), 0o600), // Python has the group "ordered"
+		os.Symlink(tools+"/node/node_modules", built+"/node_modules"),
+		build(built+"/go", consumerExamples+"go"),
+	); err != nil {
+		t.Fatal(err)
+	}
+	const spring, quick = consumerExamples + "spring/src/main/", "-XX:TieredStopAtLevel=1"
+	jars := tools + "/spring/*"
+	javac := exec.CommandContext(t.Context(), "javac", "-J"+quick, "-proc:none", "-cp", jars, "-d", built, spring+"java/shop/Shop.java", spring+"java/shop/Orders.java")
+	if out, err := javac.CombinedOutput(); err != nil {
+		t.Fatalf("javac: %v\n%s", err, out)
+	}
+	return map[string][]string{
+		"python": {tools + "/python/bin/python", consumerExamples + "consumer.py"},
+		"node":   {"node", built + "/consumer.mjs"},
+		"go":     {built + "/go"},
+		"spring": {"java", quick, "-XX:+UseSerialGC", "-Duser.home=" + built, "-cp", built + ":" + spring + "resources:" + jars, "shop.Shop"},
+	}
+}
+
+// startConsumer runs a consumer with a database of its own until the test ends. Like a supervisor, it starts the consumer again
+// after an error.
+func startConsumer(t *testing.T, name, dir string, command []string) *pgxpool.Pool {
+	database := stacktest.NewDatabase(t)
+	db, err := pgxpool.New(t.Context(), database)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(db.Close)
+	if _, err := db.Exec(t.Context(), fenced(t, "docs/consumers.md", "sql")[0]+failOnce); err != nil {
+		t.Fatal(err)
+	}
+	_, jdbcURL := jdbc(t, database)
+	env := append(os.Environ(), "HOME="+t.TempDir(), "DATABASE_URL="+database, "JDBC_URL="+jdbcURL,
+		"ROCKETMQ_PROXY="+devSetting(t, dir, "ROCKETMQ_PROXY"), "TXSVC_NAMESERVERS="+devSetting(t, dir, "TXSVC_NAMESERVERS"))
+	log := &logBuffer{addr: make(chan string, 1)}
+	var running sync.WaitGroup
+	running.Go(func() {
+		for starts := 0; starts < 10 && t.Context().Err() == nil; starts++ {
+			cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
+			cmd.Env, cmd.Stdout, cmd.Stderr = env, log, log
+			fmt.Fprintln(log, "ended:", cmd.Run())
+		}
+	})
+	t.Cleanup(func() {
+		if running.Wait(); t.Failed() {
+			t.Logf("output of the consumer in %s:\n%s", name, tail(log.String(), 3000))
+		}
+	})
+	return db
+}
