@@ -177,6 +177,9 @@ configs:
       storePathCommitLog = /home/rocketmq/store/commitlog
       autoCreateTopicEnable = false
       enablePropertyFilter = true
+      # Without these two, a broker of 5.5.0 keeps a core busy after its first transaction:
+      transactionOpBatchInterval = 2000000000
+      transactionOpMsgMaxSize = 1
       # The defaults, named because txsvc relies on their meaning:
       transactionTimeOut = 6000
       transactionCheckInterval = 30000

@@ -35,7 +35,7 @@ func (b *bench) machine(ctx context.Context) machine {
 	m := machine{
 		Cores: runtime.NumCPU(), Go: runtime.Version(), GOMAXPROCS: fmt.Sprint(runtime.GOMAXPROCS(0)),
 		CPU: fieldOf("/proc/cpuinfo", "model name"), Kernel: strings.TrimSpace(read("/proc/sys/kernel/osrelease")),
-		PostgreSQL: devstack.PostgresVersion, RocketMQ: devstack.RocketMQVersion, Settings: map[string]string{},
+		PostgreSQL: devstack.PostgresVersion, RocketMQ: devstack.BaselineVersion, Settings: map[string]string{},
 		Broker: "default settings (flushDiskType ASYNC_FLUSH), " + strings.Join(javaOptions, " "),
 		Java:   firstLine(ctx, "java", "-version"), Commit: firstLine(ctx, "git", "-C", b.Root, "describe", "--always", "--dirty"),
 	}

@@ -28,9 +28,9 @@ func (b *bench) javaProducer() *contender {
 		keys: defaultKeys, table: "bench.java_notes", topic: "bench-java", stays: true, warm: javaWarm,
 		tables: "create table bench.java_tx (like bench.plain_tx including all);",
 		build: func(ctx context.Context) (err error) {
-			b.javaClasspath, err = devstack.Classpath(ctx, "bench-java-"+devstack.RocketMQVersion+"-"+undertowVersion+"-"+jdbcVersion+"-"+hikariVersion,
+			b.javaClasspath, err = devstack.Classpath(ctx, "bench-java-"+devstack.BaselineVersion+"-"+undertowVersion+"-"+jdbcVersion+"-"+hikariVersion,
 				func(step string) { say("%s", step) },
-				devstack.Artifact{Group: "org.apache.rocketmq", Name: "rocketmq-client", Version: devstack.RocketMQVersion},
+				devstack.Artifact{Group: "org.apache.rocketmq", Name: "rocketmq-client", Version: devstack.BaselineVersion},
 				devstack.Artifact{Group: "io.undertow", Name: "undertow-core", Version: undertowVersion},
 				devstack.Artifact{Group: "org.postgresql", Name: "postgresql", Version: jdbcVersion},
 				devstack.Artifact{Group: "com.zaxxer", Name: "HikariCP", Version: hikariVersion})

@@ -70,10 +70,10 @@ func (b *bench) debeziumRelay() *relay {
 	r := &relay{contender: &contender{
 		name: "debezium", does: "Debezium's engine with the outbox event router, and RocketMQ's producer in Java", topic: "bench-debezium",
 		build: func(ctx context.Context) (err error) {
-			classpath, err = devstack.Classpath(ctx, "bench-debezium-"+debeziumVersion+"-"+devstack.RocketMQVersion, func(step string) { say("%s", step) },
+			classpath, err = devstack.Classpath(ctx, "bench-debezium-"+debeziumVersion+"-"+devstack.BaselineVersion, func(step string) { say("%s", step) },
 				devstack.Artifact{Group: "io.debezium", Name: "debezium-embedded", Version: debeziumVersion},
 				devstack.Artifact{Group: "io.debezium", Name: "debezium-connector-postgres", Version: debeziumVersion},
-				devstack.Artifact{Group: "org.apache.rocketmq", Name: "rocketmq-client", Version: devstack.RocketMQVersion})
+				devstack.Artifact{Group: "org.apache.rocketmq", Name: "rocketmq-client", Version: devstack.BaselineVersion})
 			return err
 		},
 		start: func(address string) (command, error) { return b.startDebezium(address, classpath) },

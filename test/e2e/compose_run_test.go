@@ -96,11 +96,15 @@ func newContainers(t *testing.T) *containers {
 	}
 	// Write stand-ins for the scripts in RocketMQ's image.
 	c.write("namesrv.conf", "bindAddress=127.0.0.1\nlistenPort="+port(4))
-	var err error
-	if c.classpath, err = devstack.ProxyClasspath(t.Context(), devstack.RocketMQVersion, func(step string) { t.Log(step) }); err != nil {
+	servers, err := devstack.RocketMQClasspath(t.Context(), devstack.RocketMQVersion)
+	if err != nil {
 		t.Fatal(err)
 	}
-	c.classpath = stacktest.Shared(t).Classpath + ":" + c.classpath
+	proxyJars, err := devstack.ProxyClasspath(t.Context(), devstack.RocketMQVersion, func(step string) { t.Log(step) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.classpath = servers + ":" + proxyJars
 	for script, main := range map[string]string{
 		"mqnamesrv": "namesrv.NamesrvStartup -c namesrv.conf", "mqbroker": "broker.BrokerStartup", "mqadmin": "tools.command.MQAdminStartup",
 		"mqproxy": "proxy.ProxyStartup",

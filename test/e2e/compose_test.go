@@ -45,6 +45,11 @@ func TestCompose(t *testing.T) {
 	if want := "apache/rocketmq:" + devstack.RocketMQVersion; broker.Image != want { // tests check the platforms of only this version
 		t.Errorf("the broker's image: got %s, want %s", broker.Image, want)
 	}
+	for setting, value := range devstack.IdleBrokerConfig() {
+		if line := setting + " = " + value + "\n"; !strings.Contains(project.Configs["broker"].Content, line) {
+			t.Errorf("the broker lacks %q, and so keeps a core busy", line)
+		}
+	}
 	name := broker.Networks["default"].Aliases[0]
 	address := fmt.Sprintf("brokerIP1 = %s\nlistenPort = %s\n", name, broker.Ports[0].Published)
 	if !strings.HasSuffix(name, ".localhost") || !strings.Contains(project.Configs["broker"].Content, address) {

@@ -43,3 +43,20 @@ func Classpath(ctx context.Context, name string, progress func(step string), art
 	}
 	return strings.Join(jars, string(os.PathListSeparator)), nil
 }
+
+// RocketMQClasspath returns the Java class path of name server, broker and tools in a version. The first call downloads them.
+func RocketMQClasspath(ctx context.Context, version string) (string, error) {
+	o, err := Options{Dir: ".", RocketMQVersion: version}.withDefaults()
+	if err != nil {
+		return "", fmt.Errorf("devstack: %w", err)
+	}
+	owner, err := clusterOwner(o.PostgresUser)
+	if err != nil {
+		return "", fmt.Errorf("devstack: %w", err)
+	}
+	inst, err := install(ctx, o, "", "", owner) // only a class archive needs Java
+	if err != nil {
+		return "", fmt.Errorf("devstack: %w", err)
+	}
+	return inst.classpath, nil
+}

@@ -45,7 +45,7 @@ type Options struct {
 	DatabaseOnly   bool              // no RocketMQ
 	Brokers        int               // number of masters, named broker-a, broker-b, …; default 1
 	Slaves         bool              // each master has a slave, which copies it
-	Proxy          bool              // also run a proxy, for clients that speak gRPC; it needs the pinned version
+	Proxy          bool              // also run a proxy, for clients that speak gRPC; it needs the constant RocketMQVersion
 	BrokerConfig   map[string]string // more lines for every broker.conf; they override the package's own
 	PostgresConfig map[string]string // more settings for postgresql.conf; they override the package's own
 	JavaOptions    []string          // more JVM options for name server and brokers
@@ -69,8 +69,7 @@ type Options struct {
 	// hundred times, and consumers may see messages that much later.
 	TimerSlack time.Duration
 
-	// RocketMQVersion is the version of name server and brokers, from 4.9 on. It is empty for the pinned version; tests also use
-	// others.
+	// RocketMQVersion is the version of name server and brokers, from 4.9 on. It is empty for BaselineVersion.
 	RocketMQVersion string
 	// PostgresVersion is the version of PostgreSQL, such as 14.20. It is empty for the pinned version.
 	PostgresVersion string
@@ -131,7 +130,7 @@ func (o Options) withDefaults() (Options, error) {
 		o.PostgresUser = "nobody"
 	}
 	if o.RocketMQVersion == "" {
-		o.RocketMQVersion = RocketMQVersion
+		o.RocketMQVersion = BaselineVersion
 	}
 	if o.PostgresVersion == "" {
 		o.PostgresVersion = PostgresVersion

@@ -16,7 +16,7 @@ import (
 func TestListenersAndFilesArePrivate(t *testing.T) {
 	t.Parallel()
 	o := fast(filepath.Join(tempDir(t), "state"))
-	o.Proxy = true
+	o.Proxy, o.RocketMQVersion, o.ClassArchive = true, devstack.RocketMQVersion, false
 	s := startStack(t, o)
 	for name, p := range map[string]*devstack.Process{"PostgreSQL": s.Postgres(), "name server": s.Namesrv(), "broker": s.Broker(0), "proxy": s.Proxy()} {
 		addresses := listeners(t, p.PID())

@@ -25,11 +25,7 @@ var nativeLibraries = map[string][]string{
 // RocketMQ's jars have the native libraries of each platform for which txsvc is released.
 func TestLibrariesOfAllPlatforms(t *testing.T) {
 	t.Parallel()
-	cache, err := devstack.InstalledCache(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	jars, err := filepath.Glob(filepath.Join(cache, "rocketmq-"+devstack.RocketMQVersion, "*.jar"))
+	classpath, err := devstack.RocketMQClasspath(t.Context(), devstack.RocketMQVersion)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,7 +34,7 @@ func TestLibrariesOfAllPlatforms(t *testing.T) {
 			t.Errorf("%s is released, and this test does not know its libraries", platform)
 		}
 		for _, pattern := range nativeLibraries[platform] {
-			if !inJars(t, jars, pattern) {
+			if !inJars(t, filepath.SplitList(classpath), pattern) {
 				t.Errorf("%s: no jar of RocketMQ %s has %s", platform, devstack.RocketMQVersion, pattern)
 			}
 		}

@@ -23,6 +23,13 @@ const (
 	brokerMain  = "org.apache.rocketmq.broker.BrokerStartup"
 )
 
+// IdleBrokerConfig returns settings that let a broker of RocketMQ 5.5.0 rest. Its TransactionalOpBatchService loops without a pause
+// from one interval after the last transaction on. So the interval is 23 days, and the end of each transaction is written at once,
+// as in RocketMQ 4.
+func IdleBrokerConfig() map[string]string {
+	return map[string]string{"transactionOpBatchInterval": "2000000000", "transactionOpMsgMaxSize": "1"}
+}
+
 // BrokerName returns the name of the i-th broker, counted from 0: broker-a, broker-b, …
 func BrokerName(i int) string { return "broker-" + string(rune('a'+i)) }
 

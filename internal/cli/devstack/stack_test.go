@@ -28,9 +28,8 @@ func TestDataIsKeptOverARestart(t *testing.T) {
 	o := fast(tempDir(t))
 	o.PostgresConfig, o.Progress = nil, func(step string) { steps = append(steps, step) }
 	o.NoTimers = false // txsvc dev has a store of timers, too
-	released := o
-	released.RocketMQVersion, released.ClassArchive = "5.4.0", false
-	s := startStack(t, released)
+	o.RocketMQVersion = "5.4.0"
+	s := startStack(t, o)
 	url, nameservers := s.DatabaseURL(), s.Nameservers()
 	if len(steps) < 2 {
 		t.Errorf("got %d progress steps: %q, want some", len(steps), steps)
@@ -47,6 +46,7 @@ func TestDataIsKeptOverARestart(t *testing.T) {
 		t.Errorf("stopping again: got %v, want nil", err)
 	}
 	plantPidFile(t, filepath.Join(o.Dir, "postgres", "data"))
+	o.RocketMQVersion, o.ClassArchive = devstack.RocketMQVersion, false
 	s = startStack(t, o)
 	if s.DatabaseURL() != url || !reflect.DeepEqual(s.Nameservers(), nameservers) {
 		t.Errorf("got %s and %v, want %s and %v as before", s.DatabaseURL(), s.Nameservers(), url, nameservers)
