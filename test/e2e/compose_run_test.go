@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"os"
@@ -9,6 +10,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -35,7 +37,7 @@ func TestComposeRuns(t *testing.T) {
 			t.Fatalf("%s: %v\n%s", name, err, out)
 		}
 	}
-	c.start("proxy")
+	c.restarting("proxy")
 	c.start("txsvc")
 	c.start("prometheus")
 	s := &service{t: t, url: c.local.Replace("http://txsvc:8080")}
@@ -164,4 +166,23 @@ func (c *containers) start(name string) *logBuffer {
 		}
 	})
 	return log
+}
+
+// restarting starts a service again when it ends, as Docker does. A proxy ends if its first request to the broker times out.
+func (c *containers) restarting(name string) {
+	log := &logBuffer{addr: make(chan string, 1)}
+	first := c.command(name, c.commandLine(name)...)
+	var running sync.WaitGroup
+	running.Go(func() {
+		for starts := 0; starts < 5 && c.t.Context().Err() == nil; starts++ {
+			cmd := exec.CommandContext(c.t.Context(), first.Path, first.Args[1:]...)
+			cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = first.Dir, first.Env, log, log
+			fmt.Fprintln(log, "ended:", cmd.Run())
+		}
+	})
+	c.t.Cleanup(func() {
+		if running.Wait(); c.t.Failed() {
+			c.t.Logf("output of %s:\n%s", name, tail(log.String(), 2000))
+		}
+	})
 }

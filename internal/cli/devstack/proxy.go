@@ -47,7 +47,12 @@ func (s *Stack) startProxy(ctx context.Context) error {
 		return errors.Join(prepareHome(), writeHomeFiles(home, files))
 	}
 	s.proxy = s.newProcess(sp)
-	return s.proxy.Start(ctx)
+	for attempt := 1; ; attempt++ { // on a busy machine, the proxy's first request to the broker times out, and the proxy ends
+		err := s.proxy.Start(ctx)
+		if err == nil || attempt == 3 || errors.Is(err, errPortTaken) || ctx.Err() != nil {
+			return err
+		}
+	}
 }
 
 // Proxy returns the process of the proxy, if Options.Proxy is set.
