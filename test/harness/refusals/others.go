@@ -199,7 +199,7 @@ func (t *table) paths() {
 		t.add(Case{Name: method + " " + path, Method: method, Path: path, Status: http.StatusNotFound, Code: "not_found", Detail: detail, Deep: deep})
 	}
 	for _, path := range []string{
-		"//", "/v1", "/v1/", "/v2/transactions", "/V1/transactions", "/v1//transactions", "/v1/transactions/", "/v1/transactions/a/b",
+		"///", "/v1", "/v1/", "/v2/transactions", "/V1/transactions", "/v1//transactions", "/v1/transactions/", "/v1/transactions/a/b",
 		"/v1/transactions/a/", "/v1/orders/", "/v1/orders/a", "/healthz/", "/healthz/..", "/openapi.json", "/.git/config", "/v1/topics/", "/v1/topics/a", "/debug/pprof/",
 	} {
 		add(http.MethodGet, path, "nothing is served at this path", false)
