@@ -204,6 +204,7 @@ func (p *Proxied) PublishOneWay(list []txn.Message) error {
 // Size implements messages.Broker and delivery.Broker.
 func (*Proxied) Size(m *txn.Message) int {
 	b := batchMessage(m)
+	b.Properties = withoutGroup(b.Properties)
 	return b.Size()
 }
 

@@ -2,6 +2,7 @@ package rocketmq
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"time"
 
@@ -37,10 +38,10 @@ func (s *Sender) PublishOneWay(list []txn.Message) error {
 }
 
 // Size returns how much of the broker's size limit a message uses, in bytes; see messages.Broker. Messages of transactions also
-// have the properties of notesOfCommit.
+// have the properties of notesOfCommit. The message group does not count, because messages go without it when there is no room.
 func (s *Sender) Size(m *txn.Message) int {
 	var room [usualProperties]remoting.Property
-	b := remoting.BatchMessage{UniqKey: m.UniqKey, Properties: appendProperties(room[:0], m), Body: m.Body}
+	b := remoting.BatchMessage{UniqKey: m.UniqKey, Properties: withoutGroup(appendProperties(room[:0], m)), Body: m.Body}
 	if m.TxID != "" {
 		b.Properties = append(b.Properties, notesOfCommit(s.remote.Group(), m)...)
 	}
@@ -85,5 +86,19 @@ func batchRequest(list []txn.Message) *remoting.BatchRequest {
 	for i := range list {
 		b.Messages[i] = batchMessage(&list[i])
 	}
+	size := 0
+	for i := range b.Messages {
+		size += b.Messages[i].Size()
+	}
+	if size > txn.MaxMessageSize { // the batch may fit without message groups
+		for i := range b.Messages {
+			b.Messages[i].Properties = withoutGroup(b.Messages[i].Properties)
+		}
+	}
 	return b
+}
+
+// withoutGroup removes the message group, in place.
+func withoutGroup(p remoting.Properties) remoting.Properties {
+	return slices.DeleteFunc(p, func(p remoting.Property) bool { return p.Name == remoting.PropMessageGroup })
 }

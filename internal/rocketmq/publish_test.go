@@ -252,7 +252,7 @@ func TestSize(t *testing.T) {
 	f := newPublishFixture(t)
 	list := []txn.Message{f.plain(0), f.plain(0)}
 	rest := txn.MaxMessageSize - f.client.Size(&list[0]) - f.client.Size(&list[1])
-	list[0].Body = append(list[0].Body, make([]byte, rest/2)...) // one body of nearly 4 MiB would lose its message group
+	list[0].Body = append(list[0].Body, make([]byte, rest/2)...) // each message has room for its group, and the batch has not
 	list[1].Body = append(list[1].Body, make([]byte, rest-rest/2)...)
 	f.publish(list...)
 	list[0].Body = append(list[0].Body, 'x')

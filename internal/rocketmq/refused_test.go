@@ -125,8 +125,9 @@ func isUnavailable(topic string) func(error) bool {
 func TestLargestMessage(t *testing.T) {
 	eachTransport(t, func(t *testing.T, f *fixture) {
 		m := f.message(0)
-		properties := 0
-		for name, value := range consumerProperties(m) {
+		properties, all := 0, consumerProperties(m)
+		delete(all, "__SHARDINGKEY") // the largest message has no room for its group
+		for name, value := range all {
 			properties += len(name) + len(value) + 2
 		}
 		m.Body = bytes.Repeat([]byte("x"), txn.MaxMessageSize-properties)
