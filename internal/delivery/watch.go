@@ -180,7 +180,7 @@ func (w *watch) notice(ctx context.Context, name string, b *watchedBroker, conne
 	}
 	b.run, b.stored, b.turn = run.ID(), time.Now(), time.Now()
 	if !asked {
-		b.turn = b.turn.Add(w.timing.Lease())
+		b.turn = b.turn.Add(2 * w.timing.Lease())
 	}
 	w.change(func() { b.connection, b.clearedAt, b.reason = connection, time.Time{}, "" })
 	return nil

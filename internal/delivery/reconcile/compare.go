@@ -1,11 +1,12 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -15,7 +16,7 @@ import (
 )
 
 const (
-	queuesAtOnce  = 4
+	queuesAtOnce  = 16
 	lookupsAtOnce = 32
 	// seenMost is the number of messages above which a comparison forgets what it has read, between two pages.
 	seenMost = 2_000_000
@@ -231,8 +232,10 @@ func (c *comparison) awaitQueues(ctx context.Context, rows []txn.Sent, began tim
 		case recent:
 			pause.For(ctx, time.Until(began.Add(c.timing.ProbeEvery)))
 		}
-		if err := c.describe(ctx, b); err != nil { // the broker may have deleted messages meanwhile
-			return err
+		if c.now().Sub(rows[0].At) > txn.RepairedSpan { // the broker may have deleted old messages meanwhile
+			if err := c.describe(ctx, b); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
@@ -272,23 +275,25 @@ func (c *comparison) checkConnections() error {
 // noteGroups finds the consumer groups whose offsets are beyond the place where a queue lacks messages. It must be called before
 // these are sent again, because any group passes that place then.
 func (c *comparison) noteGroups(ctx context.Context, odd []judged) {
+	var mu sync.Mutex
+	var g errgroup.Group
+	g.SetLimit(queuesAtOnce)
 	for _, j := range slices.Backward(odd) {
-		q := c.queues[placeOf(&j.Sent)]
-		if !j.isMissing() || c.asked[q.place] || !q.isRead() {
-			continue
-		}
-		c.asked[q.place] = true
-		cut, err := c.ports.Logs.Offset(ctx, q.topic, q.Queue, j.At.Add(q.broker.ahead+clockError/2))
-		if err != nil {
-			continue
-		}
-		offsets := c.ports.Logs.GroupOffsets(ctx, q.topic, q.Queue)
-		for _, group := range slices.Sorted(maps.Keys(offsets)) {
-			if offsets[group] > cut {
-				c.groups = append(c.groups, txn.GroupAhead{Group: group, Topic: q.topic, Queue: q.Queue, Offset: offsets[group], Cut: cut})
-			}
+		if q := c.queues[placeOf(&j.Sent)]; j.isMissing() && !c.asked[q.place] && q.isRead() {
+			c.asked[q.place] = true
+			g.Go(func() error {
+				ahead := q.groupsAhead(ctx, c.ports.Logs, j.At)
+				mu.Lock()
+				defer mu.Unlock()
+				c.groups = append(c.groups, ahead...)
+				return nil
+			})
 		}
 	}
+	_ = g.Wait()
+	slices.SortFunc(c.groups, func(a, b txn.GroupAhead) int {
+		return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Topic, b.Topic), a.Queue.Compare(b.Queue))
+	})
 }
 
 // resend makes the rows of the missing messages pending, oldest first, and returns how many it has changed.

@@ -76,8 +76,12 @@ func (q *queue) read(ctx context.Context, c *comparison, since, until time.Time)
 	if !until.After(q.until) {
 		return nil
 	}
-	to, err := logs.Offset(ctx, q.topic, q.Queue, until.Add(q.broker.ahead))
-	if err == nil && (until.After(c.now()) || to <= q.from+1) { // a damaged queue answers a search by time with 0
+	var to int64
+	var err error
+	if until.Before(c.now()) {
+		to, err = logs.Offset(ctx, q.topic, q.Queue, until.Add(q.broker.ahead))
+	}
+	if err == nil && to <= q.from+1 { // a damaged queue answers a search by time with 0
 		to, err = logs.Offset(ctx, q.topic, q.Queue, time.Time{})
 	}
 	if err == nil {
@@ -114,4 +118,19 @@ func (q *queue) copies(row *txn.Sent) int {
 		q.seen[key] = sighting{s.copies, true}
 	}
 	return int(s.copies)
+}
+
+// groupsAhead returns the consumer groups that are beyond the place of a missing message, which was delivered at this time.
+func (q *queue) groupsAhead(ctx context.Context, logs Logs, delivered time.Time) (ahead []txn.GroupAhead) {
+	offsets := logs.GroupOffsets(ctx, q.topic, q.Queue)
+	if len(offsets) == 0 {
+		return nil
+	}
+	cut, err := logs.Offset(ctx, q.topic, q.Queue, delivered.Add(q.broker.ahead+clockError/2))
+	for group, offset := range offsets {
+		if err == nil && offset > cut {
+			ahead = append(ahead, txn.GroupAhead{Group: group, Topic: q.topic, Queue: q.Queue, Offset: offset, Cut: cut})
+		}
+	}
+	return ahead
 }
