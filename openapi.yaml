@@ -23,7 +23,7 @@ info:
     **Errors** are problem documents (RFC 9457, `application/problem+json`). Program against `code`, because it does not
     change; `type` is the same as a URN. Paths that are not served get 404 `not_found`, and methods that a path does not serve
     405 `method_not_allowed` with the header `Allow`. A 503 carries `Retry-After`, in seconds, and says that nothing was
-    changed; those of `redeliver`, decisions and `/readyz` differ, see there. A 504 `unconfirmed`, of `POST /v1/messages` only, says that messages may be stored. Every answer carries
+    changed; those of `redeliver`, repairs, decisions and `/readyz` differ, see there. A 504 `unconfirmed`, of `POST /v1/messages` only, says that messages may be stored. Every answer carries
     `X-Request-Id`, which the log has too.
 
     **Strictness.** A body is JSON in UTF-8, at most 5 MiB. Unknown fields, names that occur twice (also inside of the payload),
@@ -355,11 +355,12 @@ paths:
     post:
       operationId: redeliverTransaction
       tags: [transactions]
-      summary: Let a parked message be tried once more
+      summary: Let a parked message be tried once more, or send a lost one again
       description: |
         For a message that is parked because the broker refuses it (`error.code` is `undeliverable`). First remove the reason for
-        the broker's refusal. Repeating is safe. It does nothing for a message that is visible already, or that the service tries
-        again anyway. A 503 does not say whether this was noted: then repeat it.
+        the broker's refusal. For a message that is `delivered`, the service looks into its queue, and sends it again only if the broker
+        has lost it; `verdict` says what it found. Repeating is safe. It does nothing for a message that the service tries again anyway.
+        A 503 does not say whether this was noted: then repeat it.
       parameters:
         - name: id
           in: path
@@ -371,7 +372,7 @@ paths:
         - $ref: '#/components/parameters/RequestID'
       responses:
         '202':
-          description: The transaction as it is now; the message is tried next.
+          description: The transaction as it is now. A parked or lost message is tried next.
           headers:
             X-Request-Id: {$ref: '#/components/headers/RequestID'}
             Cache-Control: {$ref: '#/components/headers/CacheControl'}
@@ -398,6 +399,7 @@ paths:
                 decided_at: '2024-05-17T09:30:00.106530Z'
                 delivered_at: '2024-05-17T09:30:00.107402Z'
                 expires_at: null
+                verdict: there
                 replayed: false
         '400': {$ref: '#/components/responses/InvalidRequest'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
@@ -840,6 +842,103 @@ paths:
                   - {broker: broker-a, complete: true, detail: null}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+
+  /v1/reconciliations:
+    post:
+      operationId: reconcile
+      tags: [operations]
+      summary: Compare delivered messages with the queues, and send missing ones again
+      description: |
+        Compares the messages that were delivered in a span of time with the brokers' queues. It needs the scope `read`, changes nothing, and
+        compares the transactions that `GET /v1/transactions` would list for the key.
+
+        With `repair`, it makes the missing messages pending again, and waits until they are visible or the sending stalls. That needs the
+        scope `operate` and a `reason`, and leaves an audit record. A repair without `until` and `topic`, by a key that has no tenant and no
+        limits to kinds or topics, also ends the losses that wait for an operator. Repeating is safe, and so is hanging up: messages that are
+        pending again are still sent. A 503 does not say whether some are.
+
+        The answer can take minutes. An instance runs two comparisons and two repairs at once, and answers 503 `overloaded` to more. A stop
+        or a reload of the instance interrupts them.
+      parameters:
+        - $ref: '#/components/parameters/RequestID'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/ReconciliationRequest'
+            examples:
+              compare:
+                summary: What is missing
+                value: {since: '2024-05-17T09:00:00Z'}
+              repair:
+                summary: Send the missing messages of a topic again
+                value: {since: '2024-05-17T09:00:00Z', topic: orders, repair: true, reason: broker-a has a new disk}
+      responses:
+        '200':
+          description: |
+            One JSON object on each line, of the schema `ReconciliationLine`: a `finding` for each message that is not in its queue once,
+            `progress` about once a second, and at last the `result` or an `error`. An answer that ends without either was cut off.
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/x-ndjson:
+              schema:
+                type: string
+              example: |
+                {"finding":{"verdict":"missing","id":"order-2024-000017","message_id":"7F0000010A2C18B4AAC27E5D1F3C0001","topic":"orders","queue":{"broker":"broker-a","id":3},"copies":0,"delivered_at":"2024-05-17T09:30:00.107402Z"}}
+                {"result":{"whole":false,"since":"2024-05-17T09:00:00.000000Z","until":"2024-05-17T10:00:00.000000Z","reached":"2024-05-17T10:00:00.000000Z","compared":1204,"pending":0,"missing":1,"without_body":0,"resent":0,"unsent":0,"doubled":0,"expired":0,"unchecked":0,"unreadable":[],"groups":[]}}
+        '400': {$ref: '#/components/responses/InvalidRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '409': {$ref: '#/components/responses/BehindProxy'}
+        '413': {$ref: '#/components/responses/PayloadTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+
+  /v1/losses:
+    get:
+      operationId: listLosses
+      tags: [operations]
+      summary: Messages that brokers have confirmed and lost
+      description: |
+        The losses that the service has noticed in the last 30 days, newest first. The counts are those of all tenants, kinds and topics. A key
+        sees the groups of the topics that it may use.
+      parameters:
+        - $ref: '#/components/parameters/RequestID'
+      responses:
+        '200':
+          description: The losses.
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Losses'
+              example:
+                items:
+                  - broker: broker-a
+                    state: repaired
+                    noticed_at: '2024-05-17T09:31:10.000000Z'
+                    from: '2024-05-17T09:30:00.107402Z'
+                    until: '2024-05-17T09:30:00.598113Z'
+                    missing: 40
+                    without_body: 0
+                    empty_store: false
+                    groups:
+                      - {group: billing, topic: orders, queue: {broker: broker-a, id: 3}, offset: 90, cut: 60}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '409': {$ref: '#/components/responses/BehindProxy'}
         '429': {$ref: '#/components/responses/TooManyOfOneKey'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
@@ -1710,7 +1809,7 @@ components:
     Transaction:
       type: object
       description: |
-        A transaction, as far as it is known. All fields but `messages`, `payload` and `history` are always there; one that is not known or not set is null. While
+        A transaction, as far as it is known. All fields but `messages`, `payload`, `verdict` and `history` are always there; one that is not known or not set is null. While
         the `state` is `unknown` and the instance that is asked knows nothing else of the id, only `id`, `state` and
         `delivery` are set.
       additionalProperties: false
@@ -1804,6 +1903,14 @@ components:
         replayed:
           type: boolean
           description: This answer repeats that of an earlier request with the same id; nothing was done.
+        verdict:
+          type: string
+          description: |
+            Only in answers of `redeliver`, if a message was `delivered`. `there`: it is in its queue, and nothing was sent. `expired`: the broker
+            has deleted it because of its age. `resent`: the broker has lost it, and it is sent again. `unchecked`: its queue cannot be read, because
+            the broker does not answer or is behind a proxy. `without_body`: the broker has lost it, and its body is no longer kept. Of several
+            `messages`, it is the last of these that is true for any.
+          enum: [there, expired, resent, unchecked, without_body]
         history:
           type: array
           description: |
@@ -1870,15 +1977,15 @@ components:
             `unknown` or `prepared`, after which it asks again. `fenced`: the message of an attempt, which `detail` names, can never become visible any
             more. `delivery_failed`: an attempt to deliver the message failed, and it was not sent. `delivery_unconfirmed`: the broker did
             not answer one, and may have executed it. `delivered`: by the service itself, or not at the first attempt. `rerouted`: the message
-            got another queue. `parked`: the broker refuses it for good. `redelivered`: somebody asked for one more attempt, or a
-            check-back showed that the broker has lost the message. `asked`: a participant was
+            got another queue. `parked`: the broker refuses it for good. `redelivered`: somebody asked for one more attempt, or
+            the broker has lost the message. `asked`: a participant was
             asked, and `detail` says what came of it. `decided`: a prepared transaction was, `detail` says how. Further ones may come.
           examples: [checkback, asked, decided, fenced, delivery_failed, delivery_unconfirmed, delivered, rerouted, parked, redelivered]
         by:
           type: [string, 'null']
           description: |
             The part of the service, as the label `path` of `txsvc_deliveries_total` has it; of `redelivered`, the name of the key that was
-            used, or `checkback`; of `decided`, who decided: `api`, `operator`, `check` or `expiry`.
+            used, `checkback` or `repair`; of `decided`, who decided: `api`, `operator`, `check` or `expiry`.
         detail:
           type: [string, 'null']
           description: For people. It has nothing of the payload.
@@ -1925,6 +2032,195 @@ components:
           items:
             $ref: '#/components/schemas/ID'
 
+    ReconciliationRequest:
+      type: object
+      additionalProperties: false
+      required: [since]
+      properties:
+        since:
+          type: string
+          format: date-time
+          description: Compare the messages that were delivered from then on.
+        until:
+          type: string
+          format: date-time
+          description: And until then, which must not be before `since`. The default is now.
+        topic: {$ref: '#/components/schemas/FilterText'}
+        repair:
+          type: boolean
+          description: Send the missing messages again. Without it, nothing is changed.
+        reason:
+          type: string
+          minLength: 1
+          maxLength: 500
+          description: For the audit record and the history. A repair requires it.
+    ReconciliationLine:
+      type: object
+      description: One line of the answer of `POST /v1/reconciliations`. It has one of these fields.
+      additionalProperties: false
+      properties:
+        finding: {$ref: '#/components/schemas/Finding'}
+        progress: {$ref: '#/components/schemas/Reconciled'}
+        result: {$ref: '#/components/schemas/Reconciled'}
+        error: {$ref: '#/components/schemas/Problem'}
+    Finding:
+      type: object
+      description: A delivered message that is not in its queue once.
+      additionalProperties: false
+      required: [verdict, id, message_id, topic, queue, copies, delivered_at]
+      properties:
+        verdict:
+          type: string
+          description: |
+            `missing`: the queue lacks the message, and a repair can send it. `without_body`: the queue lacks it, and its body is no longer kept.
+            `resent`: the queue lacked it, and it is pending again. `doubled`: the queue has it more than once.
+          enum: [missing, without_body, resent, doubled]
+        id:
+          type: string
+          description: The id as `GET /v1/transactions/{id}` takes it from this key.
+        message_id:
+          type: [string, 'null']
+        topic: {type: string}
+        queue: {$ref: '#/components/schemas/Queue'}
+        copies:
+          type: integer
+          minimum: 0
+          description: How often the queue has the message.
+        delivered_at:
+          type: [string, 'null']
+          format: date-time
+          description: When the message was delivered before.
+    Reconciled:
+      type: object
+      description: The counts of a reconciliation, so far or in the end.
+      additionalProperties: false
+      required: [whole, since, until, reached, compared, pending, missing, without_body, resent, unsent, doubled, expired, unchecked, unreadable, groups]
+      properties:
+        whole:
+          type: boolean
+          description: Each compared message is in its queue once now, or has expired.
+        since:
+          type: [string, 'null']
+          format: date-time
+          description: The begin of the span.
+        until:
+          type: [string, 'null']
+          format: date-time
+          description: The end of the span.
+        reached:
+          type: [string, 'null']
+          format: date-time
+          description: All deliveries before this time are compared.
+        compared:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Delivered messages.
+        pending:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Committed messages that wait for their delivery. They are not compared.
+        missing:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Messages that their queue lacked, including `without_body` and `resent`.
+        without_body:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Missing messages that cannot be sent again.
+        resent:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Missing messages that the repair has made pending again.
+        unsent:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Of `resent`, those that are not visible yet.
+        doubled:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Messages that are in their queue more than once.
+        expired:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Messages that the broker has deleted because of their age. They are not lost.
+        unchecked:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Messages whose queue cannot be read.
+        unreadable:
+          type: array
+          description: Why messages are `unchecked`, for people.
+          items: {type: string}
+        groups:
+          type: array
+          items: {$ref: '#/components/schemas/GroupAhead'}
+    GroupAhead:
+      type: object
+      description: |
+        A consumer group whose offset was beyond the place where a queue was cut. The broker gives the offsets after the cut out again, so the group
+        can skip new messages. Reset its offset to the cut.
+      additionalProperties: false
+      required: [group, topic, queue, offset, cut]
+      properties:
+        group: {type: string}
+        topic: {type: string}
+        queue: {$ref: '#/components/schemas/Queue'}
+        offset: {type: integer, format: int64}
+        cut: {type: integer, format: int64}
+    Losses:
+      type: object
+      additionalProperties: false
+      required: [items]
+      properties:
+        items:
+          type: array
+          items: {$ref: '#/components/schemas/Loss'}
+    Loss:
+      type: object
+      additionalProperties: false
+      required: [broker, state, noticed_at, from, until, missing, without_body, empty_store, groups]
+      properties:
+        broker: {type: string}
+        state:
+          type: string
+          description: |
+            `repairing`: the missing messages are pending again. `repaired`: all that had a body are visible again. `waiting`: the loss is longer than
+            ten minutes, or the store is empty, so an operator has to decide. `handled`: an operator has asked for a repair since.
+          enum: [repairing, repaired, waiting, handled]
+        noticed_at: {type: string, format: date-time}
+        from:
+          type: [string, 'null']
+          format: date-time
+          description: When the first missing message was delivered.
+        until:
+          type: [string, 'null']
+          format: date-time
+          description: When the last one was.
+        missing:
+          type: integer
+          format: int64
+          minimum: 0
+          description: For a loss that is left to an operator, the service stops counting early, so more and older messages may be missing.
+        without_body:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Missing messages that cannot be sent again.
+        empty_store:
+          type: boolean
+          description: The broker has no message from before the loss.
+        groups:
+          type: array
+          items: {$ref: '#/components/schemas/GroupAhead'}
     BrokerRetirementRequest:
       type: object
       additionalProperties: false
@@ -2073,7 +2369,7 @@ components:
           description: IP address of the client, or of the proxy before the service.
         action:
           type: string
-          description: Method and path of the operation.
+          description: Method and path of the operation, or the command if it ran without the API; `principal` and `remote` are its user and host then.
         target:
           type: [string, 'null']
           description: The id in the path.
@@ -2091,7 +2387,7 @@ components:
           enum: [begun, done, refused, failed]
         status:
           type: [integer, 'null']
-          description: The status of the answer; null where the end was not recorded.
+          description: The status of the answer; null where the end was not recorded, and for a command.
     Queue:
       type: object
       description: The queue in which a message appears.
@@ -2829,6 +3125,23 @@ components:
             detail: 'broker broker-b answers: its messages are delivered there'
             code: conflict
             request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
+    BehindProxy:
+      description: "`conflict`: the service is behind a RocketMQ proxy, and cannot read the queues."
+      headers:
+        X-Request-Id: {$ref: '#/components/headers/RequestID'}
+        Cache-Control: {$ref: '#/components/headers/CacheControl'}
+        X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/ConflictProblem'
+          example:
+            type: urn:txsvc:problem:conflict
+            title: Conflict with another request
+            status: 409
+            detail: 'the service is behind a proxy (TXSVC_PROXY), which does not let it read the queues: it can neither find nor repair lost messages'
+            code: conflict
+            request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
     DecidedOtherwise:
       description: |
         `conflict`: the transaction was decided the other way before, and `state` says how; or, without `state`, it is not one about which
@@ -3044,7 +3357,7 @@ components:
             request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
     Unavailable:
       description: |
-        Nothing was changed (of `redeliver` and decisions: see there); the same id may be tried again after `Retry-After`. `broker_unavailable`: no half message could be
+        Nothing was changed (of `redeliver`, repairs and decisions: see there); the same id may be tried again after `Retry-After`. `broker_unavailable`: no half message could be
         stored (`detail` has what the broker answered), the topic is missing, or the key's queue cannot be written and its selector keeps it. `database_unavailable`: PostgreSQL did not answer. `overloaded`: more transactions
         are in flight than this instance takes on, or earlier ones of the shard key, whose messages are in order, take longer than the kind's timeout.
       headers:

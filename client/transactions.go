@@ -85,6 +85,9 @@ type Transaction struct {
 	Messages    []TransactionMessage `json:"messages"`   // all messages, the transaction's own first; nil if it has only one
 	Replayed    bool                 `json:"replayed"`   // the answer repeats an earlier one
 	History     []Event              `json:"history"`    // unusual events, oldest first; only [Client.Get] fills it
+	// Verdict says whether the brokers have the delivered messages: "there", "resent", "without_body", "expired" or "unchecked". Only
+	// [Client.Redeliver] fills it.
+	Verdict string `json:"verdict"`
 }
 
 // TransactionMessage is one of several messages of a transaction.
@@ -258,8 +261,8 @@ func (c *Client) Get(ctx context.Context, id string) (*Transaction, error) {
 }
 
 // Redeliver asks the service to try once more to deliver a message that the broker has refused ([ReasonUndeliverable]),
-// and returns the transaction. Repeating the call does no harm. If the transaction is not committed, the error is
-// [CodeConflict].
+// or to send a delivered message again if the broker has lost it. It returns the transaction, whose Verdict says what the
+// service found. Repeating the call does no harm. If the transaction is not committed, the error is [CodeConflict].
 func (c *Client) Redeliver(ctx context.Context, id string) (*Transaction, error) {
 	return c.one(ctx, http.MethodPost, id, "/redeliver")
 }

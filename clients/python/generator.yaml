@@ -1,5 +1,6 @@
 # Strings of a few values are Literals and not classes of their own.
 literal_enums: true
-# What the service answers to GET /openapi.yaml is a text to those who do not parse it.
+# The answers of GET /openapi.yaml and POST /v1/reconciliations are texts, which the caller parses.
 content_type_overrides:
   application/yaml: text/plain
+  application/x-ndjson: text/plain

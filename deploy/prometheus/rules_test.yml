@@ -109,6 +109,60 @@ tests:
             exp_annotations:
               summary: 'A broker refuses messages of committed transactions for good'
               runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcmessagesparked
+  - name: TxsvcLossRepaired
+    interval: 1m
+    input_series:
+      - {series: 'txsvc_messages_lost_total{broker="broker-a",result="resent",instance="a:8080",job="txsvc"}', values: '0 0 0 0 0 40x120'}
+      - {series: 'txsvc_messages_lost_total{broker="broker-b",result="resent",instance="a:8080",job="txsvc"}', values: '_x5 40x120'}
+      - {series: 'txsvc_messages_lost_total{broker="broker-c",result="without_body",instance="a:8080",job="txsvc"}', values: '0 0 0 0 0 40x120'}
+    alert_rule_test:
+      - {alertname: TxsvcLossRepaired, eval_time: 4m}
+      - alertname: TxsvcLossRepaired
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {job: txsvc, broker: broker-a, severity: ticket}
+            exp_annotations:
+              summary: 'broker-a has lost confirmed messages, and they were sent again'
+              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvclossrepaired
+          - exp_labels: {job: txsvc, broker: broker-b, severity: ticket}
+            exp_annotations:
+              summary: 'broker-b has lost confirmed messages, and they were sent again'
+              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvclossrepaired
+      - {alertname: TxsvcLossRepaired, eval_time: 80m}
+  - name: TxsvcLossWaits
+    interval: 1m
+    input_series:
+      - {series: 'txsvc_losses_waiting{broker="broker-a",instance="a:8080",job="txsvc"}', values: '0 0 0 0 0 1x30 0x90'}
+    alert_rule_test:
+      - {alertname: TxsvcLossWaits, eval_time: 4m}
+      - alertname: TxsvcLossWaits
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {job: txsvc, broker: broker-a, severity: page}
+            exp_annotations:
+              summary: 'broker-a has lost more than the service repairs by itself'
+              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvclosswaits
+      - {alertname: TxsvcLossWaits, eval_time: 80m}
+  - name: TxsvcLossWithoutBody
+    interval: 1m
+    input_series:
+      - {series: 'txsvc_messages_lost_total{broker="broker-a",result="without_body",instance="a:8080",job="txsvc"}', values: '0 0 0 0 0 40x120'}
+      - {series: 'txsvc_messages_lost_total{broker="broker-b",result="without_body",instance="a:8080",job="txsvc"}', values: '_x5 40x120'}
+      - {series: 'txsvc_messages_lost_total{broker="broker-c",result="resent",instance="a:8080",job="txsvc"}', values: '0 0 0 0 0 40x120'}
+    alert_rule_test:
+      - {alertname: TxsvcLossWithoutBody, eval_time: 4m}
+      - alertname: TxsvcLossWithoutBody
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {job: txsvc, broker: broker-a, severity: page}
+            exp_annotations:
+              summary: 'broker-a has lost confirmed messages that cannot be sent again'
+              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvclosswithoutbody
+          - exp_labels: {job: txsvc, broker: broker-b, severity: page}
+            exp_annotations:
+              summary: 'broker-b has lost confirmed messages that cannot be sent again'
+              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvclosswithoutbody
+      - {alertname: TxsvcLossWithoutBody, eval_time: 80m}
   - name: TxsvcDuplicatesSuspected
     interval: 1m
     input_series:

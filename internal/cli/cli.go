@@ -77,6 +77,7 @@ type commands struct {
 	Topics      topicsCommand      `cmd:"" help:"Create topics."`
 	Route       routeCommand       `cmd:"" help:"Show which queue keys go to, or accept a topic's changed queues."`
 	Tx          txCommand          `cmd:"" help:"Show and list transactions, and let parked messages be tried again."`
+	Reconcile   reconcileCommand   `cmd:"" help:"Compare delivered messages with the brokers' queues, and send missing ones again if asked to."`
 	Tail        tailCommand        `cmd:"" help:"Print the messages of a topic as they arrive."`
 	SQL         sqlCommand         `cmd:"" name:"sql" help:"Run SQL statements in the database of TXSVC_DATABASE_URL, or of a running txsvc dev."`
 	Completion  completionCommand  `cmd:"" help:"Print a script that completes the command line in a shell."`

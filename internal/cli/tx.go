@@ -15,12 +15,13 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/server"
+	"github.com/txsvc/txsvc/internal/txn"
 )
 
 type txCommand struct {
 	Get       txGet       `cmd:"" help:"Show a transaction, and what happened to it."`
 	List      txList      `cmd:"" help:"List transactions, newest first."`
-	Redeliver txRedeliver `cmd:"" help:"Let a message that the broker refused for good be tried once more."`
+	Redeliver txRedeliver `cmd:"" help:"Let a message that the broker refused for good be tried once more, or send a delivered one again if the broker has lost it."`
 	Commit    txCommit    `cmd:"" help:"Commit a prepared transaction in the place of its participant: its message becomes visible."`
 	Rollback  txRollback  `cmd:"" help:"Roll a prepared transaction back in the place of its participant: its message never becomes visible."`
 }
@@ -61,6 +62,20 @@ func (r *remote) ask(ctx context.Context, method, path string, header http.Heade
 func (r *remote) askWith(ctx context.Context, method, path string, header http.Header, content io.Reader) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, askedWithin)
 	defer cancel()
+	answer, err := r.open(ctx, method, path, header, content)
+	if err != nil {
+		return nil, err
+	}
+	defer answer.Close()
+	body, err := io.ReadAll(answer)
+	if err != nil {
+		return nil, fmt.Errorf("reading the answer: %w", err)
+	}
+	return body, nil
+}
+
+// open sends a request, and returns the body of a successful answer while it still arrives. The caller has to close it.
+func (r *remote) open(ctx context.Context, method, path string, header http.Header, content io.Reader) (io.ReadCloser, error) {
 	request, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(r.URL, "/")+path, content)
 	if err != nil {
 		return nil, errors.New("--url is not the URL of a service") // the parser's error would quote the URL, which may contain a password
@@ -73,19 +88,15 @@ func (r *remote) askWith(ctx context.Context, method, path string, header http.H
 	if err != nil {
 		return nil, err
 	}
+	if response.StatusCode < http.StatusMultipleChoices {
+		return response.Body, nil
+	}
 	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
-	if err != nil {
-		return nil, fmt.Errorf("reading the answer: %w", err)
+	var problem struct{ Code, Detail string }
+	if err := json.NewDecoder(response.Body).Decode(&problem); err != nil || problem.Code == "" {
+		return nil, fmt.Errorf("the answer is %s, and not of a txsvc", response.Status)
 	}
-	if response.StatusCode >= http.StatusMultipleChoices {
-		var problem struct{ Code, Detail string }
-		if err := json.Unmarshal(body, &problem); err != nil || problem.Code == "" {
-			return nil, fmt.Errorf("the answer is %s, and not of a txsvc", response.Status)
-		}
-		return nil, fmt.Errorf("%s: %s", problem.Code, problem.Detail)
-	}
-	return body, nil
+	return nil, fmt.Errorf("%s: %s", problem.Code, problem.Detail)
 }
 
 type txGet struct {
@@ -111,7 +122,15 @@ type txRedeliver struct {
 	remote
 }
 
-// Run asks the service to try a parked message again, and shows the transaction.
+// verdicts explain the field verdict of an answer to redeliver.
+var verdicts = map[txn.Verdict]string{
+	txn.VerdictThere:     "the message is there, in its queue, so nothing was sent",
+	txn.VerdictResent:    "the broker has lost the message, so it is sent again",
+	txn.VerdictExpired:   "the broker has deleted the message because of its age, so nothing was sent",
+	txn.VerdictUnchecked: "the queue cannot be read, because its broker does not answer or is behind a proxy, so it is not known whether the message is there",
+}
+
+// Run asks the service to try a parked or lost message again, and shows the transaction.
 func (c *txRedeliver) Run(ctx context.Context, out output) error {
 	if err := c.complete(out); err != nil {
 		return err
@@ -124,7 +143,17 @@ func (c *txRedeliver) Run(ctx context.Context, out output) error {
 	if err != nil {
 		return err
 	}
-	return printTransaction(out, body)
+	var told struct{ Verdict txn.Verdict }
+	if err := errors.Join(printTransaction(out, body), json.Unmarshal(body, &told)); err != nil {
+		return err
+	}
+	if told.Verdict == txn.VerdictWithoutBody {
+		return errors.New("the broker has lost the message, and it cannot be sent again, because its body is no longer kept")
+	}
+	if text := verdicts[told.Verdict]; text != "" && !out.json {
+		fmt.Fprintln(out.stdout, text)
+	}
+	return nil
 }
 
 // printTransaction prints a line for each field and event, or the service's answer as JSON.

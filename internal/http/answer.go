@@ -68,9 +68,9 @@ func (i *instant) MarshalJSONTo(enc *jsontext.Encoder) error {
 	return enc.WriteValue(appendInstant(enc.AvailableBuffer(), time.Time(*i)))
 }
 
-// appendTransaction appends a transaction as the schema Transaction of openapi.yaml. All fields except messages, payload and history
-// are always present, and null if they are not set. The code does not use json.Marshal, which takes about 2 µs longer, because every
-// request needs it.
+// appendTransaction appends a transaction as the schema Transaction of openapi.yaml. All fields except messages, payload, verdict
+// and history are always present, and null if they are not set. The code does not use json.Marshal, which takes about 2 µs longer,
+// because every request needs it.
 func appendTransaction(b []byte, t *txn.Transaction) []byte {
 	state := t.State
 	if t.Abandoned {
@@ -101,6 +101,9 @@ func appendTransaction(b []byte, t *txn.Transaction) []byte {
 		b = appendResult(append(b, `,"payload":`...), t.Payload)
 	}
 	b = strconv.AppendBool(append(b, `,"replayed":`...), t.Replayed)
+	if t.Verdict != "" {
+		b = appendText(append(b, `,"verdict":`...), string(t.Verdict))
+	}
 	if t.History != nil {
 		b = appendHistory(append(b, `,"history":`...), t.History)
 	}

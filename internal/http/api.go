@@ -72,6 +72,7 @@ type Config struct {
 	Routes       Routes
 	HalfMessages HalfMessages
 	Messages     Messages
+	Reconciler   Reconciler // nil: the service is behind a proxy
 	Readiness    Readiness
 	Kinds        []*txn.Kind
 	Timing       txn.Timing
@@ -89,6 +90,9 @@ type Config struct {
 	// Stopping is closed when the service is about to stop; nil: never. From then on the service is not ready, and each
 	// answer closes its connection, so that the client sends its next request elsewhere.
 	Stopping <-chan struct{}
+	// Replaced is closed when another handler takes the new requests after a reload; nil: never. Like Stopping, it interrupts
+	// reconciliations, which can take minutes.
+	Replaced <-chan struct{}
 }
 
 // stopping reports whether Config.Stopping is closed.
@@ -143,6 +147,7 @@ func route(r chi.Router, c *Config) error {
 	transactions := &transactionHandlers{Config: c, kinds: kinds, bodies: body, auditor: audit}
 	messages := &messageHandlers{Config: c, kinds: kinds}
 	operators := &operatorHandlers{Config: c, auditor: audit}
+	losses := newLossHandlers(c, audit)
 	begins, sends := load{use: access.UseBegin, full: c.Overload.Transactions}, load{use: access.UseBegin, full: c.Overload.Messages}
 
 	r.Use(newObserver(c).observe, g.allowHosts, g.allowOrigins, middleware.GetHead)
@@ -168,6 +173,9 @@ func route(r chi.Router, c *Config) error {
 	// Brokers that are gone for good, and brokers that have come back.
 	r.Post("/v1/brokers/{broker}/gone", g.handle(access.ScopeOperate, body.read(operators.retire(false))))
 	r.Post("/v1/brokers/{broker}/back", g.handle(access.ScopeOperate, body.read(operators.retire(true))))
+	// Messages that brokers have lost. A comparison needs the scope read, and a repair needs operate.
+	r.Post("/v1/reconciliations", g.handleAny(body.read(losses.reconcile), []access.Scope{access.ScopeRead, access.ScopeOperate}))
+	r.Get("/v1/losses", g.handle(access.ScopeRead, losses.listLosses))
 	// Messages without a transaction.
 	r.Post("/v1/messages", g.handle(access.ScopeSend, body.read(messages.send), sends))
 	// Audit records: who used the scope operate, and for what.

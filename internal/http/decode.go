@@ -193,6 +193,14 @@ func (d *decoder) count(to *int, most int, message string) error {
 	return nil
 }
 
+func (d *decoder) boolean(to *bool) error {
+	raw, err := d.json.Raw()
+	if *to = string(raw) == "true"; err == nil && !*to && string(raw) != "false" {
+		d.addHere("must be true or false")
+	}
+	return err
+}
+
 func (d *decoder) string(to *string) error {
 	text, ok, err := d.json.Text()
 	if err != nil {

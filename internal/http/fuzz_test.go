@@ -267,15 +267,16 @@ func FuzzList(f *testing.F) {
 	})
 }
 
-// FuzzOperations: decisions and redeliveries are read completely, or refused with the place of the mistake.
+// FuzzOperations: decisions, redeliveries and reconciliations are read completely, or refused with the place of the mistake.
 func FuzzOperations(f *testing.F) {
-	paths := []string{"/v1/decisions", "/v1/transactions/o-1/commit", "/v1/transactions/o-1/rollback", "/v1/redeliveries"}
+	paths := []string{"/v1/decisions", "/v1/transactions/o-1/commit", "/v1/transactions/o-1/rollback", "/v1/redeliveries", "/v1/reconciliations"}
 	for i, body := range []string{
 		`[{"id":"a","decision":"commit","result":{"a":1}},{"id":"b","decision":"rollback"}]`, `{"result":null,"reason":"r","payload":[1]}`, `{}`,
 		`{"dry_run":true,"reason":"r","limit":1e1,"kind":"k","created_after":"2030-01-31T12:00:00Z"}`, `[[{"id":`, `[]`, `{"reason":""}`, `{"dry_run":1}`,
 	} {
 		f.Add(uint8(i), []byte(body))
 	}
+	f.Add(uint8(len(paths)-1), []byte(repair))
 	h := setup(f)
 	var done []string // one entry per action carried out: its arguments if they are invalid, else ""
 	h.flow.decide = func(_ txn.Author, _ bool, d txn.Deciding) txn.DecisionAnswer {
@@ -293,6 +294,14 @@ func FuzzOperations(f *testing.F) {
 		}
 		done = append(done, wrong)
 		return txn.Redelivered{}, nil
+	}
+	h.lost.reconcile = func(_ context.Context, q txn.Reconciliation, _ func(txn.Finding), _ func(txn.Reconciled)) (txn.Reconciled, error) {
+		wrong := ""
+		if q.Since.IsZero() || q.Repair && q.Reason == "" {
+			wrong = fmt.Sprintf("%+v", q)
+		}
+		done = append(done, wrong)
+		return txn.Reconciled{}, nil
 	}
 	f.Fuzz(func(t *testing.T, which uint8, body []byte) {
 		done, h.audit.list = nil, nil

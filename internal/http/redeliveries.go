@@ -1,8 +1,11 @@
 package http
 
 import (
+	"context"
 	"fmt"
 	"net/http"
+	"slices"
+	"time"
 	"unicode/utf8"
 
 	"github.com/go-json-experiment/json"
@@ -23,7 +26,8 @@ type operatorHandlers struct {
 	auditor *auditor
 }
 
-// redeliver asks for one more attempt to deliver the parked message of one transaction.
+// redeliver asks for one more attempt to deliver the parked message of one transaction, and sends delivered ones again if their
+// broker has lost them.
 func (h *operatorHandlers) redeliver(w http.ResponseWriter, r *http.Request) error {
 	id, wrong := h.Access.pathID(r)
 	own := access.Of(r.Context()).OwnTenant()
@@ -37,7 +41,9 @@ func (h *operatorHandlers) redeliver(w http.ResponseWriter, r *http.Request) err
 				return err
 			}
 		}
-		t, err = h.Transactions.Redeliver(r.Context(), id, access.Of(r.Context()).Who())
+		if t, err = h.Transactions.Redeliver(r.Context(), id, access.Of(r.Context()).Who()); err == nil {
+			t, err = h.restore(r.Context(), t)
+		}
 		return err
 	})
 	if err != nil {
@@ -45,6 +51,44 @@ func (h *operatorHandlers) redeliver(w http.ResponseWriter, r *http.Request) err
 	}
 	writeTransaction(w, http.StatusAccepted, t)
 	return nil
+}
+
+// restoreWithin limits the time to look for all messages of one transaction, so that the answer comes before the server's deadline.
+const restoreWithin = 10 * time.Second
+
+// verdictsByWeight has the verdicts of Reconciler.Restore. A transaction with several messages gets the last one that any of them has.
+var verdictsByWeight = []txn.Verdict{"", txn.VerdictThere, txn.VerdictExpired, txn.VerdictResent, txn.VerdictUnchecked, txn.VerdictWithoutBody}
+
+// restore sends the delivered messages of a transaction again if their brokers lack them. It returns the transaction as it is then,
+// with the verdict.
+func (h *operatorHandlers) restore(ctx context.Context, t *txn.Transaction) (*txn.Transaction, error) {
+	looking, cancel := context.WithTimeout(ctx, restoreWithin)
+	defer cancel()
+	weight, changed := 0, false
+	for _, m := range append([]txn.Further{{ID: t.ID, Delivery: t.Delivery}}, t.Further...) {
+		if m.Delivery != txn.DeliveryDelivered {
+			continue
+		}
+		verdict := txn.VerdictUnchecked
+		if h.Reconciler != nil && looking.Err() == nil {
+			found, err := h.Reconciler.Restore(looking, m.ID, access.Of(ctx).Who())
+			if err = unanswered(err); err == nil {
+				verdict = found
+			} else if looking.Err() == nil && txn.CodeOf(err) != txn.CodeBrokerUnavailable {
+				return nil, err
+			}
+		}
+		weight, changed = max(weight, slices.Index(verdictsByWeight, verdict)), changed || verdict == txn.VerdictResent
+	}
+	if changed {
+		var err error
+		if t, err = h.Transactions.Get(ctx, t.ID); err != nil {
+			return nil, err
+		}
+	}
+	told := *t
+	told.Verdict = verdictsByWeight[weight]
+	return &told, nil
 }
 
 // redeliverMany asks for one more attempt to deliver many parked messages. In a dry run, it only counts them.
@@ -141,11 +185,8 @@ func (d *operationDecoder) field(name []byte) error {
 			return ""
 		})
 	case "dry_run":
-		raw, err := d.json.Raw()
-		if d.dryRun = new(string(raw) == "true"); err == nil && !*d.dryRun && string(raw) != "false" {
-			d.addHere("must be true or false")
-		}
-		return err
+		d.dryRun = new(bool)
+		return d.boolean(d.dryRun)
 	default:
 		return d.unknown()
 	}

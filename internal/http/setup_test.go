@@ -130,6 +130,7 @@ type harness struct {
 	cursors  *cursor.Sealer
 	routes   *routes
 	halves   halves
+	lost     reconciler
 	messages *sender
 	checks   []httpapi.Check
 	registry *prometheus.Registry
@@ -202,6 +203,7 @@ func (h *harness) config() httpapi.Config {
 		Routes:       h.routes,
 		HalfMessages: &h.halves,
 		Messages:     h.messages,
+		Reconciler:   &h.lost,
 		Audit:        &h.audit,
 		Readiness:    readiness(func(context.Context) []httpapi.Check { return h.checks }),
 		Kinds:        shippedKinds(),

@@ -37,6 +37,7 @@ type generation struct {
 	answerBy   time.Duration  // the longest time that a request of its kinds may take
 	requests   sync.WaitGroup // the requests in flight
 	checkbacks sync.WaitGroup // the check-backs that are being answered
+	replaced   chan struct{}  // closed when the next generation takes the requests
 
 	store      *store.Store
 	mq         *client
@@ -84,7 +85,7 @@ func (p *process) ownClient(mq Messaging) *client {
 
 // generation builds a generation without connecting it. Call stop if it was started, and close otherwise.
 func (p *process) generation(plan *Plan) (*generation, error) {
-	g := &generation{process: p, plan: plan, registry: newRegistry(), answerBy: p.timing.AnswerBy(plan.Kinds)}
+	g := &generation{process: p, plan: plan, registry: newRegistry(), answerBy: p.timing.AnswerBy(plan.Kinds), replaced: make(chan struct{})}
 	log, timing, kinds := p.log, p.timing, plan.Kinds
 	g.store = store.New(p.db, plan.Programs, plan.Bodies(), time.Now(), log)
 	store := g.store
@@ -108,11 +109,16 @@ func (p *process) generation(plan *Plan) (*generation, error) {
 	g.ready = readiness{NewDependencies(store.DB, mq, router, kinds), g.deliveries, p.guard.Checks, &p.refusal}
 	g.readyShown = &readyMetrics{readiness: g.ready, within: timing.ConnectWithin, stopping: p.stopping}
 	g.registry.MustRegister(g.readyShown)
+	var reconciler http.Reconciler // an interface that holds a nil pointer would not be nil
+	if r := g.deliveries.Reconciler(); r != nil {
+		reconciler = r
+	}
 	var err error
 	g.handler, err = http.New(http.Config{
 		Transactions: service, Payloads: store, Records: txn.NewRecords(store, g.deliveries), Cursors: cursor.NewSealer(store.CursorKey), Messages: g.sender, Routes: router, HalfMessages: mq,
 		Readiness: g.ready, Kinds: kinds, Timing: timing, Retention: p.Retention, OpenAPI: p.Code.OpenAPI, Gatherer: prometheus.Gatherers{p.registry, g.registry}, Registerer: g.registry,
 		Log: log, Hosts: p.hosts(), Access: p.guard.access, Audit: p.actions, CORS: p.CORSOrigins, Stopping: p.stopping, Tracer: p.tracer,
+		Reconciler: reconciler, Replaced: g.replaced,
 		Overload: http.Overload{Keys: p.limiter, Transactions: unless(mq, "nothing was changed", service.Refusal), Messages: unless(mq, "nothing was sent", g.sender.Refusal)},
 	})
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 )
 
 // reloader passes each request to the current [generation]. That generation finishes the request, even if the configuration is
-// reloaded meanwhile.
+// reloaded meanwhile. Only reconciliations are interrupted, because they would keep the old kinds in use for minutes.
 type reloader struct {
 	*process
 	longest time.Duration // the time that the server allows for an answer; it fits the first generation
@@ -100,6 +100,7 @@ func (x *reloader) renew(ctx context.Context) error {
 	x.mu.Lock()
 	x.now = next
 	x.mu.Unlock()
+	close(old.replaced)
 	if x.Taken != nil {
 		x.Taken(file)
 	}

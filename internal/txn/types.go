@@ -184,6 +184,8 @@ type Transaction struct {
 	Further []Further
 	// History has the unusual events of the transaction, oldest first; nil if the caller did not ask for it.
 	History []Event
+	// Verdict says whether the brokers have the delivered messages; empty unless the caller asked to redeliver them.
+	Verdict Verdict
 }
 
 // Waiting names the place where the message of a committed row waits.

@@ -56,6 +56,9 @@ var accessMatrix = []struct {
 	{"POST /v1/routes/preview", "", `{"kind": "mine", "shard_key": "k"}`, false, "401 401 401  403 200 403 403 403  403 403 200 200"},
 	{"GET /v1/topics/{topic}/queues", "", "", false, "401 401 401  403 200 403 403 403  200 403 200 200"},
 	{"GET /v1/half-messages", "", "", false, "401 401 401  403 200 403 403 403  200 200 200 200"},
+	{"POST /v1/reconciliations", "", `{"since": "2020-01-01T00:00:00Z"}`, false, "401 401 401  403 200 403 403 403  200 200 200 200"},
+	{"POST /v1/reconciliations", "", `{"since": "2020-01-01T00:00:00Z", "repair": true, "reason": "test"}`, false, "401 401 401  403 403 403 403 200  200 200 200 200"},
+	{"GET /v1/losses", "", "", false, "401 401 401  403 200 403 403 403  200 200 200 200"},
 	{"POST /v1/brokers/{broker}/gone", "/v1/brokers/broker-a/gone", `{"dry_run": true, "reason": "test"}`, false, "401 401 401  403 403 403 403 403  403 403 403 409"}, // the broker answers, so it cannot be retired
 	{"POST /v1/brokers/{broker}/back", "/v1/brokers/broker-a/back", `{"dry_run": true, "reason": "test"}`, false, "401 401 401  403 403 403 403 403  403 403 403 404"}, // the broker is not retired
 	{"POST /v1/messages", "", `{"topic": "{topic}", "shard_key": "k", "body": {}}`, false, "401 401 401  403 403 403 201 403  201 403 201 201"},                        // limits to kinds do not apply to messages

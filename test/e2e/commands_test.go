@@ -234,7 +234,7 @@ func TestFlagsOfTheDocuments(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	called := regexp.MustCompile(`txsvc (keys new|keys list|keys revoke|verify|tail|migrate up|migrate grants|topics create|check-config|route accept|route gone|route back|route|tx get|tx list|tx redeliver|tx commit|tx rollback|doctor|sql|serve|dev)((?:[^\n` + "`" + `#]|\\\n)*)`)
+	called := regexp.MustCompile(`txsvc (keys new|keys list|keys revoke|verify|tail|migrate up|migrate grants|topics create|check-config|route accept|route gone|route back|route|tx get|tx list|tx redeliver|tx commit|tx rollback|reconcile|doctor|sql|serve|dev)((?:[^\n` + "`" + `#]|\\\n)*)`)
 	flag := regexp.MustCompile(`--[a-z][a-z-]+`)
 	flags := map[string][]string{}
 	for _, page := range append(documents, "../../README.md") {
@@ -355,7 +355,7 @@ func TestTx(t *testing.T) {
 		{"tx list --json --limit 0", `^\{"id":"tx-2",.*\n\{"id":"tx-1",.*\n\{"id":"tx-0",.*\n$`},
 		{"tx get tx-1", `(?s)^id +tx-1\nkind +order.create\nstate +committed\n.*result +\{"order_id"`},
 		{"tx get tx-1 --json", `^\{"id":"tx-1",.*"history":\[\]\}\n$`},
-		{"tx redeliver tx-1 --reason looking", `^id +tx-1\n`},
+		{"tx redeliver tx-1 --reason looking", `(?s)^id +tx-1\n.*verdict +there\nthe message is there`},
 	} {
 		if out, err := txsvc(t, env, strings.Fields(tc.args)...); err != nil || !regexp.MustCompile(tc.want).MatchString(out) {
 			t.Errorf("txsvc %s: got %s (%v), want %s", tc.args, out, err, tc.want)

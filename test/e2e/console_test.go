@@ -25,6 +25,14 @@ const holdOverview = `new Promise((held) => {
 	window.fetch = () => { window.fetch = real; held(true); return new Promise(() => {}); };
 })`
 
+// fakeLoss answers the console's request for losses in the browser, because other tests use the same broker.
+const fakeLoss = `{
+	const real = window.fetch, at = "2030-01-31T12:00:00.000000Z";
+	const groups = [{group: "billing", topic: "orders", queue: {broker: "broker-a", id: 3}, offset: 90, cut: 60}];
+	const loss = {broker: "broker-a", state: "waiting", noticed_at: at, from: at, until: at, missing: 40, without_body: 2, empty_store: true, groups};
+	window.fetch = async (path, init) => path === "/v1/losses" ? Response.json({items: [loss]}) : real(path, init);
+}; undefined`
+
 // TestConsole uses the console like a person on call, and only with the keyboard: it logs in, looks at the state, finds a message
 // that the broker refuses, and asks for another attempt. axe-core checks each page in light and dark colours.
 func TestConsole(t *testing.T) {
@@ -131,6 +139,14 @@ kinds:
 	do(chromedp.Evaluate[chromedp.Void](`window.fetch = async () =>
 		Response.json({items: [], brokers: [{broker: "broker-b", complete: false, detail: "no answer"}]}); undefined`),
 		open("half-messages"), shows("Not all of broker-b is shown: no answer."))
+
+	// The overview shows a loss that waits, with its command and the groups that are ahead.
+	do(chromedp.Navigate(s.url+"/console"), shows("Transactions a second"), chromedp.Evaluate[chromedp.Void](fakeLoss),
+		shows("waits for an operator"), shows("txsvc reconcile --since 2030-01-31T11:59:00Z --repair"), shows("billing"))
+	if _, err := chromedp.Run(ctx, chromedp.Evaluate[bool](holdOverview, chromedp.EvalAwaitPromise)); err != nil {
+		t.Fatal(err)
+	}
+	browser.Accessible(t, ctx, "losses")
 
 	var reason string
 	if err := e.db.QueryRow(t.Context(), `SELECT reason FROM txsvc.audit WHERE target = 'o-1'`).Scan(&reason); err != nil || reason != "größer erlaubt" {

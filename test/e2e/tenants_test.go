@@ -145,7 +145,7 @@ func (c *tenantClient) list() (found []string) {
 func (a said) transaction() map[string]any {
 	var fields map[string]any
 	_ = json.Unmarshal([]byte(a.body), &fields)
-	for _, name := range []string{"replayed", "delivery", "delivered_at", "error", "history"} {
+	for _, name := range []string{"replayed", "delivery", "delivered_at", "error", "history", "verdict"} {
 		delete(fields, name)
 	}
 	return fields

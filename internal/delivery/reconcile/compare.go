@@ -27,7 +27,7 @@ const (
 )
 
 // ErrReconnected means that a broker may have restarted during a comparison.
-var ErrReconnected = errors.New("the connection to the broker has ended during the comparison")
+var ErrReconnected error = txn.BrokerUnavailable(nil, "the connection to a broker has ended during the comparison")
 
 // comparison compares rows with queues in three steps:
 //

@@ -169,6 +169,11 @@ func (r *Reconciler) Restore(ctx context.Context, id, by string) (txn.Verdict, e
 	}
 	c.certain = true
 	rows, err := r.ports.Store.SentRow(ctx, id)
+	// The caller may know of a delivery whose mark is not written yet.
+	for end := time.Now().Add(r.timing.ProbeEvery); err == nil && len(rows) == 0 && time.Now().Before(end); {
+		pause.For(ctx, r.timing.PollEvery)
+		rows, err = r.ports.Store.SentRow(ctx, id)
+	}
 	if err != nil || len(rows) == 0 { // somebody else has made it pending
 		return txn.VerdictResent, err
 	}

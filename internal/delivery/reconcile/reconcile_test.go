@@ -203,3 +203,30 @@ func TestReconcile(t *testing.T) {
 		}
 	})
 }
+
+// lateMark is a world whose rows are pending until a time.
+type lateMark struct {
+	*world
+	written time.Time
+}
+
+func (l lateMark) SentRow(context.Context, string) ([]txn.Sent, error) {
+	if time.Now().Before(l.written) {
+		return nil, nil
+	}
+	return l.rows[:1], nil
+}
+
+// TestRestoreBeforeTheMark: a replica calls a message delivered some milliseconds before its row says so.
+func TestRestoreBeforeTheMark(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for after, want := range map[time.Duration]txn.Verdict{10 * time.Millisecond: txn.VerdictThere, time.Hour: txn.VerdictResent} {
+			w := newWorld()
+			r := w.reconciler()
+			r.ports.Store = lateMark{w, time.Now().Add(after)}
+			if got, err := r.Restore(t.Context(), "0", ""); got != want || err != nil {
+				t.Errorf("a row that is pending for %s: got %s (%v), want %s", after, got, err, want)
+			}
+		}
+	})
+}

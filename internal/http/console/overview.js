@@ -1,6 +1,7 @@
 // @ts-check
 import { get, text } from './api.js';
 import { duration, h, table } from './dom.js';
+import { losses } from './losses.js';
 import { quantile, rates, Reading } from './metrics.js';
 
 const every = 2000; // milliseconds between two readings
@@ -55,9 +56,17 @@ export async function overview(main, left) {
   const numbers = h('div', {}, h('p', { class: 'faint' }, 'Reading…'));
   const top = h('div');
   const parts = h('div');
-  main.append(h('h1', {}, 'Overview'), top, numbers, h('h2', {}, 'Dependencies'), parts);
+  const lost = h('div');
+  let lostShown = '';
+  let proxied = false;
+  main.append(h('h1', {}, 'Overview'), top, lost, numbers, h('h2', {}, 'Dependencies'), parts);
   while (!left.aborted) {
     const [page, ready] = await Promise.all([text('/metrics'), get('/readyz')]);
+    // The overview does not wait for the losses, because it must also work behind a proxy and without the database.
+    if (!proxied) get('/v1/losses').then(({ items }) => {
+      if (JSON.stringify(items) !== lostShown) lost.replaceChildren(...losses(items)); // only after a change, so that the command can be selected
+      lostShown = JSON.stringify(items);
+    }, (error) => { proxied = error.status === 409; });
     const now = new Reading(page);
     const before = last.get(now.process);
     last.set(now.process, now);

@@ -6,7 +6,15 @@ import { delivery } from './transactions.js';
 const words = {
   checkback: 'a broker asked about the half message', fenced: 'an attempt can never become visible any more', delivery_failed: 'an attempt to deliver failed',
   delivery_unconfirmed: 'the broker did not confirm a delivery', delivered: 'the message became visible', rerouted: 'the message got another queue',
-  parked: 'the broker refuses the message for good', redelivered: 'somebody asked for one more attempt', asked: 'the participant was asked', decided: 'it was decided',
+  parked: 'the broker refuses the message for good', redelivered: 'somebody asked for one more attempt, or the broker had lost the message',
+  asked: 'the participant was asked', decided: 'it was decided',
+};
+
+/** @type {Record<string, string>} */
+const verdicts = {
+  there: 'The message is in its queue, so nothing was sent.', resent: 'The broker has lost the message, so it is sent again.',
+  without_body: 'The broker has lost the message, and its body is no longer kept.', expired: 'The broker has deleted the message because of its age.',
+  unchecked: 'The queue cannot be read, so it is not known whether the message is there.',
 };
 
 /**
@@ -38,8 +46,8 @@ export async function transaction(main, _, query, id) {
     const reason = await confirmWithReason(title, explanation, action);
     if (!reason) return;
     try {
-      await post(`${path}/${what}`, undefined, reason);
-      say(`${action}: done.`);
+      const { verdict } = await post(`${path}/${what}`, undefined, reason);
+      say(verdicts[verdict] ?? `${action}: done.`);
       main.replaceChildren();
       await transaction(main, _, query, id);
     } catch (error) {
@@ -60,6 +68,8 @@ export async function transaction(main, _, query, id) {
     h('div', { class: 'buttons' },
       t.delivery === 'pending' && button('Redeliver', () => act('redeliver', 'Redeliver the message',
         'A message that the broker refused for good is tried once more. First remove the reason for the refusal.', 'Redeliver')),
+      t.delivery === 'delivered' && button('Redeliver', () => act('redeliver', 'Redeliver the message',
+        'The service looks for the message in its queue, and sends it again only if the broker has lost it.', 'Redeliver')),
       t.state === 'prepared' && button('Commit', () => act('commit', 'Commit in the participant’s place',
         'The message becomes visible. Do this only when the participant’s own database says that it has committed.', 'Commit'), 'danger'),
       t.state === 'prepared' && button('Roll back', () => act('rollback', 'Roll back in the participant’s place',

@@ -18,7 +18,7 @@ const (
 	begin = `INSERT INTO txsvc.audit (request_id, principal, tenant, remote, action, target, filter, reason, outcome, status)
 		VALUES ($1, nullif($2, ''), nullif($3, ''), $4, $5, nullif($6, ''), $7::jsonb, nullif($8, ''), $9, nullif($10, 0)) RETURNING id`
 
-	end = `UPDATE txsvc.audit SET outcome = $2, status = $3 WHERE id = $1`
+	end = `UPDATE txsvc.audit SET outcome = $2, status = nullif($3, 0) WHERE id = $1`
 
 	list = `SELECT id, at, request_id, coalesce(principal, ''), coalesce(tenant, ''), remote, action, coalesce(target, ''), filter::text,
 			coalesce(reason, ''), outcome, coalesce(status, 0)
@@ -58,7 +58,7 @@ func (r *Records) Begin(ctx context.Context, d access.AuditRecord) (id int64, er
 	return id, nil
 }
 
-// End records the outcome of the action.
+// End records the outcome of the action. status is 0 if the action was not an HTTP request.
 func (r *Records) End(ctx context.Context, id int64, outcome access.Outcome, status int) error {
 	_, err := r.db.Exec(ctx, end, id, outcome, status)
 	return postgres.Wrap(err, "recording the outcome of an action")

@@ -33,6 +33,12 @@ def before_call(context, case, kwargs):
             body["delay_level"] = min(body["delay_level"], 18)
         if "deliver_at" in body:
             body["deliver_at"] = "2024-05-17T09:30:00Z"
+    # A repair has a reason, and a span does not end before it begins.
+    if case.path == "/v1/reconciliations":
+        if body.get("repair"):
+            body.setdefault("reason", "a test")
+        if "until" in body and "since" in body:
+            body["until"] = body["since"]
     # A tag is one that consumers can subscribe to.
     for message in [body, *(body.get("batch") or [])]:
         tag = message.get("tag") if isinstance(message, dict) else None

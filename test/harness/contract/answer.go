@@ -27,10 +27,22 @@ func CheckAnswer(to *openapi3filter.RequestValidationInput, status int, header h
 		RequestValidationInput: to, Status: status, Header: header, Body: io.NopCloser(bytes.NewReader(body)),
 		Options: &openapi3filter.Options{IncludeResponseStatus: true, ExcludeResponseBody: isJSON},
 	})
-	if err != nil || !isJSON {
+	switch {
+	case err != nil || !isJSON:
 		return err
+	case contentType != "application/x-ndjson":
+		return validate(to.Route.Spec, media.Schema, body)
 	}
-	schema, err := compile(to.Route.Spec, media.Schema)
+	for line := range bytes.Lines(body) { // OpenAPI 3.1 cannot give the lines of an answer a schema
+		if err := validate(to.Route.Spec, to.Route.Spec.Components.Schemas["ReconciliationLine"], line); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func validate(doc *openapi3.T, ref *openapi3.SchemaRef, body []byte) error {
+	schema, err := compile(doc, ref)
 	if err != nil {
 		return err
 	}

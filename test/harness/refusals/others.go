@@ -136,6 +136,19 @@ func (t *table) batches() {
 	})
 }
 
+// reconciliations adds mistakes for POST /v1/reconciliations.
+func (t *table) reconciliations() {
+	t.edge(endpoint{"/v1/reconciliations", `"since":"2030-01-31T12:00:00Z"`}, []mistake{
+		{"no since", `{}`, "/since", "is required"},
+		{"since a duration", `{"since":"1h"}`, "/since", "must be a time as in RFC 3339, like 2030-01-31T12:00:00Z"},
+		{"until before since", `{%s,"until":"2030-01-31T11:00:00Z"}`, "/until", "must not be before since"},
+		{"topic empty", `{%s,"topic":""}`, "/topic", "must not be empty"},
+		{"repair a string", `{%s,"repair":"true"}`, "/repair", "must be true or false"},
+		{"repair without a reason", `{%s,"repair":true}`, "/reason", "is required for a repair"},
+		{"a dry run", `{%s,"dry_run":true}`, "/dry_run", "is not a field of this request"},
+	}...)
+}
+
 // previews adds mistakes for POST /v1/routes/preview.
 func (t *table) previews() {
 	at := endpoint{"/v1/routes/preview", `"shard_key":"a"`}
@@ -231,6 +244,8 @@ func (t *table) methods() {
 		{"GET", "/v1/messages", "POST"},
 		{"GET", "/v1/routes/preview", "POST"},
 		{"GET", "/v1/transactions/a/redeliver", "POST"},
+		{"GET", "/v1/reconciliations", "POST"},
+		{"POST", "/v1/losses", "GET, HEAD"},
 		{"GET", "/v1/brokers/a/gone", "POST"},
 		{"DELETE", "/v1/brokers/a/back", "POST"},
 		{"POST", "/v1/kinds", "GET, HEAD"},

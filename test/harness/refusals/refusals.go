@@ -118,6 +118,7 @@ func All(topic string) []Case {
 	t.messages()
 	t.batches()
 	t.previews()
+	t.reconciliations()
 	t.mediaTypes()
 	t.paths()
 	t.methods()

@@ -67,6 +67,25 @@ groups:
         annotations:
           summary: 'A broker refuses messages of committed transactions for good'
           runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcmessagesparked
+      # A replica that repairs a loss as it starts has never shown the counter at 0, so increase alone would miss that loss.
+      - alert: TxsvcLossRepaired
+        expr: 'sum by (job, broker) (increase(txsvc_messages_lost_total{result="resent"}[1h]) > 0 or (txsvc_messages_lost_total{result="resent"} > 0 unless txsvc_messages_lost_total{result="resent"} offset 1h))'
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ $labels.broker }} has lost confirmed messages, and they were sent again'
+          runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvclossrepaired
+      - alert: TxsvcLossWaits
+        expr: 'max by (job, broker) (txsvc_losses_waiting) > 0'
+        labels: {severity: page}
+        annotations:
+          summary: '{{ $labels.broker }} has lost more than the service repairs by itself'
+          runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvclosswaits
+      - alert: TxsvcLossWithoutBody
+        expr: 'sum by (job, broker) (increase(txsvc_messages_lost_total{result="without_body"}[1h]) > 0 or (txsvc_messages_lost_total{result="without_body"} > 0 unless txsvc_messages_lost_total{result="without_body"} offset 1h))'
+        labels: {severity: page}
+        annotations:
+          summary: '{{ $labels.broker }} has lost confirmed messages that cannot be sent again'
+          runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvclosswithoutbody
       - alert: TxsvcDuplicatesSuspected
         expr: 'sum by (job) (increase(txsvc_duplicates_suspected_total[1h])) > 0'
         labels: {severity: ticket}

@@ -1,0 +1,159 @@
+package cli
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// tellProgressEvery is the time between two lines of progress in a file or a pipe.
+const tellProgressEvery = 5 * time.Second
+
+// reconciliationReport prints the lines of a reconciliation as they come, and keeps only the result.
+type reconciliationReport struct {
+	out    output
+	repair bool
+	doing  *progress
+	told   rate.Sometimes
+
+	mu     sync.Mutex
+	result *reconciled
+	err    error
+}
+
+func newReconciliationReport(out output, q *txn.Reconciliation) *reconciliationReport {
+	return &reconciliationReport{out: out, repair: q.Repair, doing: out.progress(), told: rate.Sometimes{Interval: tellProgressEvery}}
+}
+
+// finding and reconciled are the schemas Finding and Reconciled of openapi.yaml.
+type finding struct {
+	Verdict     txn.Verdict
+	ID, Topic   string
+	Queue       txn.Queue
+	Copies      int
+	DeliveredAt string `json:"delivered_at"`
+}
+
+type reconciled struct {
+	Whole                       bool
+	Since, Until, Reached       time.Time
+	Compared, Pending, Missing  int64
+	WithoutBody                 int64 `json:"without_body"`
+	Resent, Unsent              int64
+	Doubled, Expired, Unchecked int64
+	Unreadable                  []string
+	Groups                      []txn.GroupAhead
+}
+
+// take prints one line of the schema ReconciliationLine. It is safe for concurrent use, and does nothing after an error.
+func (r *reconciliationReport) take(text []byte) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.err == nil {
+		r.err = r.print(text)
+	}
+}
+
+func (r *reconciliationReport) print(text []byte) error {
+	var line struct {
+		Finding          *finding
+		Progress, Result *reconciled
+		Error            *struct{ Code, Detail string }
+	}
+	switch err := json.Unmarshal(text, &line); {
+	case err != nil:
+		return fmt.Errorf("reading the answer: %w", err)
+	case line.Error != nil:
+		return fmt.Errorf("%s: %s", line.Error.Code, line.Error.Detail)
+	case line.Progress != nil:
+		r.showProgress(line.Progress)
+		return nil
+	case line.Result != nil:
+		r.result = line.Result
+	case line.Finding == nil: // a line of a newer service
+		return nil
+	}
+	if r.out.json {
+		return writeRawJSON(r.out.stdout, text)
+	}
+	r.doing.done()
+	if line.Finding != nil {
+		return r.printFinding(line.Finding)
+	}
+	_, err := fmt.Fprint(r.out.stdout, r.result.text(r.repair))
+	return err
+}
+
+func (r *reconciliationReport) showProgress(so *reconciled) {
+	text := fmt.Sprintf("compared %d, missing %d, doubled %d", so.Compared, so.Missing, so.Doubled)
+	if so.Unsent > 0 {
+		text += fmt.Sprintf(", not visible yet %d", so.Unsent)
+	}
+	if !so.Reached.IsZero() {
+		text += ", up to " + so.Reached.Format(time.RFC3339)
+	}
+	if r.doing.terminal {
+		r.doing.show("%s", text)
+		return
+	}
+	r.told.Do(func() { r.out.tell(text) })
+}
+
+func (r *reconciliationReport) printFinding(f *finding) error {
+	what := string(f.Verdict)
+	if f.Verdict == txn.VerdictDoubled {
+		what = fmt.Sprintf("doubled (%d)", f.Copies)
+	}
+	_, err := fmt.Fprintf(r.out.stdout, "%-12s  %s  %s  %s:%d  %s\n", printable(what), printable(f.DeliveredAt), printable(f.Topic), printable(f.Queue.Broker), f.Queue.ID, printable(f.ID))
+	return err
+}
+
+// text returns the counts, and says what to do about each that is not 0.
+func (r *reconciled) text(repair bool) string {
+	var b strings.Builder
+	say := func(when bool, format string, args ...any) {
+		if when {
+			fmt.Fprintln(&b, printable(fmt.Sprintf(format, args...)))
+		}
+	}
+	say(true, "compared:     %d, delivered from %s until %s", r.Compared, r.Since.Format(time.RFC3339), r.Until.Format(time.RFC3339))
+	say(r.Pending > 0, "pending:      %d wait for their delivery, and are not compared", r.Pending)
+	say(r.Expired > 0, "expired:      %d were deleted by the broker because of their age", r.Expired)
+	sendable := r.Missing - r.WithoutBody
+	say(sendable > 0 && !repair, "missing:      %d; --repair --reason TEXT sends them again", sendable)
+	say(sendable > r.Resent && repair, "missing:      %d were not sent again; repeat the command", sendable-r.Resent)
+	say(r.WithoutBody > 0, "without body: %d are missing and cannot be sent again; publish them from your own data", r.WithoutBody)
+	say(r.Resent > r.Unsent, "sent again:   %d", r.Resent-r.Unsent)
+	say(r.Unsent > 0, "not visible:  %d are pending again; a running service sends them when their broker answers", r.Unsent)
+	say(r.Doubled > 0, "doubled:      %d are in their queue more than once; consumers drop the repeats by TX_ID", r.Doubled)
+	say(r.Unchecked > 0, "unchecked:    %d are in queues that cannot be read", r.Unchecked)
+	for _, why := range r.Unreadable {
+		say(true, "              %s", why)
+	}
+	for _, g := range r.Groups {
+		say(true, "group ahead:  %s was at offset %d of %s %s:%d, which was cut at %d", g.Group, g.Offset, g.Topic, g.Queue.Broker, g.Queue.ID, g.Cut)
+	}
+	say(len(r.Groups) > 0, "              Such a group can skip messages. Reset its offset to the cut with mqadmin resetOffsetByTime (docs/operations.md);")
+	say(len(r.Groups) > 0, "              consumers drop the repeats by TX_ID.")
+	say(r.Whole && r.Compared > 0, "all is there")
+	say(r.Whole && r.Compared == 0, "no delivered message matches, so none is missing")
+	return b.String()
+}
+
+// end returns an error unless all messages are there.
+func (r *reconciliationReport) end() error {
+	switch {
+	case r.result == nil:
+		return errors.New("the answer ended before its result, so repeat the command")
+	case r.result.Whole:
+		return nil
+	}
+	return fmt.Errorf("reconcile: %d missing, %d doubled, %d unchecked", r.result.Missing-r.result.Resent+r.result.Unsent, r.result.Doubled, r.result.Unchecked)
+}

@@ -1,0 +1,186 @@
+package http
+
+import (
+	"context"
+	"errors"
+	"net/http"
+
+	"github.com/txsvc/txsvc/internal/auth/access"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// Reconciler compares delivered rows with the brokers' queues; reconcile.Reconciler implements it.
+type Reconciler interface {
+	// Reconcile calls found for each message that is not in its queue once, and progress with the counts so far.
+	Reconcile(ctx context.Context, q txn.Reconciliation, found func(txn.Finding), progress func(txn.Reconciled)) (txn.Reconciled, error)
+	// Restore makes one delivered message pending again if its broker lacks it. by is the name of the principal who asks.
+	Restore(ctx context.Context, id, by string) (txn.Verdict, error)
+	// Losses returns the recent losses of brokers, newest first.
+	Losses(ctx context.Context) ([]txn.Loss, error)
+}
+
+// maxReconciliations limits the comparisons that run at once, because each reads whole queues. Repairs have the same limit of their
+// own, so that keys that only read cannot keep an operator out.
+const maxReconciliations = 2
+
+var (
+	errProxied = txn.Errorf(txn.CodeConflict, "the service is behind a proxy (TXSVC_PROXY), which does not let it read the queues: it can neither find nor repair lost messages")
+	errBusy    = &txn.Error{Code: txn.CodeOverloaded, Detail: "this instance runs as many reconciliations as it takes on; nothing was changed", RetryAfter: txn.RetryAfter}
+	// errInterrupted does not promise that nothing was changed, because a repair may have made messages pending already.
+	errInterrupted = &txn.Error{
+		Code: txn.CodeOverloaded, Detail: "the reconciliation was interrupted, because this instance stops or has read its kinds again; repeat it", RetryAfter: txn.RetrySoon,
+	}
+)
+
+// lossHandlers answer the requests about messages that brokers have lost.
+type lossHandlers struct {
+	*Config
+	auditor              *auditor
+	comparisons, repairs chan struct{} // one element for each that runs
+}
+
+func newLossHandlers(c *Config, a *auditor) *lossHandlers {
+	return &lossHandlers{Config: c, auditor: a, comparisons: make(chan struct{}, maxReconciliations), repairs: make(chan struct{}, maxReconciliations)}
+}
+
+// reconcile compares the rows that the principal may see with the queues, and answers with lines of JSON while it runs.
+func (h *lossHandlers) reconcile(w http.ResponseWriter, r *http.Request, data []byte) error {
+	q, wrong := decodeReconciliation(data)
+	who, audited := access.Of(r.Context()), q.Repair
+	switch {
+	case q.Repair && !who.May(access.ScopeOperate):
+		err := errScope(access.ScopeOperate)
+		h.auditor.refusal(w, r, err)
+		return err
+	case !q.Repair && wrong == nil && !who.May(access.ScopeRead):
+		return errScope(access.ScopeRead)
+	case wrong != nil: // the audit record has no part of an invalid request
+		q = txn.Reconciliation{}
+	}
+	var visible txn.Filter
+	restrict(&visible, who)
+	q.Tenant, q.Kinds, q.Topics, q.By = visible.Tenant, visible.Kinds, visible.Topics, who.Who()
+
+	stream := h.openStream(w, r)
+	defer stream.close()
+	var result []byte
+	run := func() (err error) {
+		if wrong != nil {
+			return wrong
+		}
+		result, err = h.run(stream, q)
+		return err
+	}
+	var err error
+	if audited {
+		err = h.auditor.run(w, r, ReconciliationRecord(&q), http.StatusOK, run)
+	} else {
+		err = run()
+	}
+	if err != nil {
+		return stream.fail(err)
+	}
+	stream.send(result)
+	return nil
+}
+
+// run runs a reconciliation if there is room for it, and returns the line of its result.
+func (h *lossHandlers) run(stream *lineStream, q txn.Reconciliation) ([]byte, error) {
+	if h.Reconciler == nil {
+		return nil, errProxied
+	}
+	running := h.comparisons
+	if q.Repair {
+		running = h.repairs
+	}
+	select {
+	case running <- struct{}{}:
+		defer func() { <-running }()
+	default:
+		return nil, errBusy
+	}
+	result, err := ReconcileInLines(stream.ctx, h.Reconciler, q, stream.send)
+	if err != nil && stream.ctx.Err() != nil {
+		return nil, errInterrupted
+	}
+	return result, unanswered(err)
+}
+
+// unanswered gives a code to an error of the Reconciler. An error that is not a broker's is the database's.
+func unanswered(err error) error {
+	err = txn.Coded(err, "the queues could not be read")
+	if _, coded := errors.AsType[*txn.Error](err); coded || err == nil {
+		return err
+	}
+	return txn.DatabaseUnavailable(err, "the database did not answer")
+}
+
+// decodeReconciliation reads a request. With an error, only Repair of the result is meaningful.
+func decodeReconciliation(data []byte) (txn.Reconciliation, error) {
+	var d operationDecoder
+	var q txn.Reconciliation
+	var f txn.Filter
+	err := d.object(data, func(text []byte) error {
+		switch string(text) {
+		case "since":
+			return d.checked(func(value string) string { return setTime(&q.Since, value) })
+		case "until":
+			return d.checked(func(value string) string { return setTime(&q.Until, value) })
+		case "topic":
+			return d.checked(func(value string) string { return setFilter(&f, "topic", value) })
+		case "repair":
+			return d.boolean(&q.Repair)
+		case "reason":
+			return d.field(text)
+		default:
+			return d.unknown()
+		}
+	}, func() {
+		switch {
+		case q.Since.IsZero():
+			d.add("/since", "is required")
+		case !q.Until.IsZero() && q.Until.Before(q.Since):
+			d.add("/until", "must not be before since")
+		case q.Repair && d.reason == "":
+			d.add("/reason", "is required for a repair")
+		}
+	})
+	q.Topic, q.Reason = f.Topic, text(d.reason)
+	return q, err
+}
+
+// lossJSON is the schema Loss of openapi.yaml.
+type lossJSON struct {
+	Broker      string           `json:"broker"`
+	State       txn.LossState    `json:"state"`
+	NoticedAt   instant          `json:"noticed_at"`
+	From        instant          `json:"from"`
+	Until       instant          `json:"until"`
+	Missing     int64            `json:"missing"`
+	WithoutBody int64            `json:"without_body"`
+	EmptyStore  bool             `json:"empty_store"`
+	Groups      []groupAheadJSON `json:"groups"`
+}
+
+type lossesJSON struct {
+	Items []lossJSON `json:"items"`
+}
+
+// listLosses answers with the recent losses of brokers. Like /readyz and the metrics, they are about the messages of all tenants.
+func (h *lossHandlers) listLosses(w http.ResponseWriter, r *http.Request) error {
+	if h.Reconciler == nil {
+		return errProxied
+	}
+	losses, err := h.Reconciler.Losses(r.Context())
+	if err != nil {
+		return unanswered(err)
+	}
+	var answer lossesJSON
+	for _, l := range losses {
+		answer.Items = append(answer.Items, lossJSON{
+			Broker: l.Broker, State: l.State, NoticedAt: instant(l.NoticedAt), From: instant(l.From), Until: instant(l.Until),
+			Missing: l.Missing, WithoutBody: l.WithoutBody, EmptyStore: l.EmptyStore, Groups: encodeGroups(access.Of(r.Context()), l.Groups),
+		})
+	}
+	return writeJSON(w, http.StatusOK, typeJSON, answer)
+}
