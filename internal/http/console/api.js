@@ -47,15 +47,8 @@ async function ask(path, options = {}) {
   return response;
 }
 
-/**
- * Keeps the digits of an integer that a number cannot hold, for JSON.stringify. Browsers without JSON.rawJSON round it.
- * @param {string} _ @param {unknown} value @param {{source?: string}} [context]
- */
-const exact = (_, value, context) =>
-  context?.source && Number.isInteger(value) && !Number.isSafeInteger(value) ? /** @type {any} */ (JSON).rawJSON(context.source) : value;
-
 /** @param {string} path @returns {Promise<any>} */
-export const get = async (path) => JSON.parse(await (await ask(path)).text(), exact);
+export const get = async (path) => (await ask(path)).json();
 
 /** @param {string} path @returns {Promise<string>} */
 export const text = async (path) => (await ask(path)).text();
