@@ -33,7 +33,7 @@ func TestNoCommandPrintsPassword(t *testing.T) {
 	grants := []string{"migrate", "grants", "--apply", "--owner", "o", "--service", "s"}
 	for _, args := range [][]string{
 		grants, {"migrate", "up"}, {"migrate", "down"}, {"migrate", "status"}, {"doctor"}, {"sql", "select 1"}, {"check-config", "--database"},
-		{"keys", "list", "--database"}, {"route", "accept", e.topic}, {"serve"},
+		{"keys", "list", "--database"}, {"route", "accept", e.topic}, {"verify", "--publish"}, {"serve"},
 	} {
 		refused(`"`+plain+`"`, "quotes", args...)
 	}
