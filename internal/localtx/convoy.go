@@ -62,10 +62,13 @@ func (c convoy) do(ctx context.Context) error {
 }
 
 // learn returns err, wrapped in errRules if it reveals that a table has rules (CREATE RULE). The transaction is then repeated
-// with its statements one by one; see task.Apart.
+// with its statements one by one; see task.Apart. It wraps the error for a missing right in errRole.
 func (r *run) learn(err error) error {
-	if e, ok := errors.AsType[*pgconn.PgError](err); ok && r.task.Apart.Learn(e) {
+	switch e, ok := errors.AsType[*pgconn.PgError](err); {
+	case ok && r.task.Apart.Learn(e):
 		return fmt.Errorf("%w: %w", errRules, err)
+	case ok && lacksRight(e) && !r.task.Roles:
+		return fmt.Errorf("%w: %w", errRole, err)
 	}
 	return err
 }

@@ -113,7 +113,7 @@ func (f failure) judge() ending {
 		return ending{kind: endFailed, err: own}
 	case errors.Is(f.err, errFenced):
 		return ending{kind: endTaken, err: f.err}
-	case errors.Is(f.err, errRules):
+	case errors.Is(f.err, errRules), errors.Is(f.err, errRole):
 		return ending{kind: endAgain, err: f.err}
 	case !reported && errors.Is(f.err, errOverdue):
 		return ending{kind: endFailed, err: f.timedOut()}

@@ -28,7 +28,8 @@ type run struct {
 	session *sessions.Session
 	reset   residue.Reset
 	inSteps bool
-	apart   bool // see task.Apart
+	apart   bool   // see task.Apart
+	role    string // the role that the local transaction has taken; empty: none
 
 	replaces bool // the row replaces an abandoned one
 
@@ -49,10 +50,10 @@ func newRun(s *Runner, conn *pgxpool.Conn, a *txn.Attempt, w task.Task, replaces
 	r := &run{runner: s, attempt: a, task: w, conn: conn, session: sessions.Of(conn.Conn()), replaces: replaces}
 	// Some runs need several round trips (inSteps). For example, a run that replaces an abandoned row has to stop if that row is
 	// gone, and a session-level lock has to be taken before BEGIN.
-	r.apart = w.Apart.Needed()
+	r.apart = w.Apart.Needed() || w.Roles && w.Apart != nil
 	r.further = furtherOf(a, w)
 	r.publishing, r.lines = r.publishes(), linesOf(a, r.further)
-	r.inSteps = w.Handle != nil || r.apart || replaces || r.locksSession() || a.Kind.NeedsResult() || failpoint.Armed("local")
+	r.inSteps = w.Handle != nil || r.apart || w.Roles || replaces || r.locksSession() || a.Kind.NeedsResult() || failpoint.Armed("local")
 	r.reset = s.residue.After(r.session, r.leaves())
 	return r
 }

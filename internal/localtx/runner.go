@@ -32,6 +32,7 @@ type Runner struct {
 	lease    time.Duration
 	slots    chan struct{} // semaphore for the connections that local transactions may use; see the function slots
 	batcher  *batcher
+	roles    sync.Map // has the names of the kinds that are known to take another role
 
 	closing context.Context
 	close   context.CancelFunc
@@ -68,6 +69,7 @@ func (s *Runner) Run(ctx context.Context, a *txn.Attempt) txn.Outcome {
 	if err != nil {
 		return s.answer(ctx, a, failure{err: err}.ending())
 	}
+	_, w.Roles = s.roles.Load(a.Kind.Name)
 	replaces := false // the id's row is abandoned, and the attempt's row replaces it
 	r, e := s.runFirst(ctx, a, w)
 	for n := 1; ; n++ {
@@ -86,6 +88,7 @@ func (s *Runner) Run(ctx context.Context, a *txn.Attempt) txn.Outcome {
 			}
 			replaces = true
 		case endAgain:
+			w.Roles = w.Roles || errors.Is(e.err, errRole)
 		default:
 			return s.answer(ctx, a, e)
 		}
@@ -102,7 +105,7 @@ func (s *Runner) Run(ctx context.Context, a *txn.Attempt) txn.Outcome {
 // runFirst makes the first run of a local transaction: in a convoy if possible, and alone otherwise, or if the convoy
 // failed.
 func (s *Runner) runFirst(ctx context.Context, a *txn.Attempt, w task.Task) (*run, ending) {
-	if s.batcher.takes(a, w) {
+	if !w.Roles && s.batcher.takes(a, w) {
 		if r, e := s.batcher.run(ctx, a, w); e.kind != endApart {
 			return r, e
 		}

@@ -32,6 +32,9 @@ func (r *run) steps(ctx context.Context) error {
 	if err := r.checkBody(err); err != nil {
 		return err
 	}
+	if err := r.useOwnRole(ctx); err != nil {
+		return err
+	}
 	failpoint.Hit("local")
 	return r.finish(ctx, result)
 }
@@ -121,6 +124,7 @@ func (r *run) finish(ctx context.Context, result json.RawMessage) error {
 	if err := r.queueFurther(batch); err != nil {
 		return err
 	}
+	r.queueRole(batch)
 	r.queueCommit(batch)
 	convoy{r}.queueAhead(batch)
 	results := r.conn.SendBatch(ctx, batch)
@@ -137,6 +141,9 @@ func (r *run) readFinish(results pgx.BatchResults) (err error) {
 		}
 	}
 	if err = r.readFurther(results); err != nil {
+		return err
+	}
+	if err = r.readRole(results); err != nil {
 		return err
 	}
 	if err = r.readCommit(results); err == nil {

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
+	"slices"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -18,6 +20,11 @@ type Mistake struct {
 	Message   string
 }
 
+var (
+	setsRole    = regexp.MustCompile(`(?i)^set\s+local\s+role\b`)
+	changesRole = regexp.MustCompile(`(?i)^set\s+local\s+role\b|set_config\s*\(\s*'role'`)
+)
+
 // Prepare lets PostgreSQL check the statements of an SQL kind in a session like the service's, without running them. For queries
 // and changes of rows, it checks names, types and grammar; for other statements, only the grammar. Wrong statements are returned
 // as mistakes; an error means that the check itself failed.
@@ -28,14 +35,20 @@ func Prepare(ctx context.Context, db *postgres.DB, program SQL) ([]Mistake, erro
 	}
 	defer conn.Release()
 	var mistakes []Mistake
+	otherRole := slices.IndexFunc(program.Statements, func(s Template) bool { return changesRole.MatchString(s.Text) })
 	prepare := func(statement int, text string) error {
 		_, err := conn.Conn().PgConn().Prepare(ctx, "", text, nil)
+		if err == nil && setsRole.MatchString(text) { // it changes nothing, and fails if the service may not take the role
+			_, err = conn.Exec(ctx, text)
+		}
 		pgErr, ok := errors.AsType[*pgconn.PgError](err)
 		switch {
 		case err == nil:
 			return nil
 		case !ok || conn.Conn().IsClosed():
 			return fmt.Errorf("preparing a statement: %w", err)
+		case pgErr.Code == "42501" && otherRole >= 0 && statement > otherRole && !setsRole.MatchString(text): // the other role may have the right
+			return nil
 		case postgres.TablesMissing(pgErr):
 			return postgres.ErrNoTables
 		}

@@ -26,6 +26,8 @@ type Task struct {
 
 	Apart *Apart // nil: the statements never have to run one by one
 
+	Roles bool // the program may take another role, so the service's statements have to run apart from it
+
 	Further []txn.FurtherMessage // messages that a Planner adds
 
 	LockTimeout time.Duration // 0: the database's setting
