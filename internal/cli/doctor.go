@@ -147,7 +147,7 @@ func (e *examination) examineDatabase(ctx context.Context, db *postgres.DB) {
 	}
 	e.report.Add((&doctor.Database{
 		Version: facts.Version, Number: facts.Number, Settings: facts.Settings, Role: facts.Role, Superuser: facts.Superuser,
-		Connecting: facts.Connecting, Pool: facts.Pool, Missing: facts.Missing, ClockAhead: facts.ClockAhead,
+		Connecting: facts.Connecting, Pool: facts.Pool, Missing: facts.Missing, ClockAhead: facts.ClockAhead, HidesLog: facts.HidesLog,
 	}).Judge()...)
 	e.examineMigrations(ctx)
 	overdue, _ := published.New(db).Overdue(ctx) // missing tables and rights are reported above

@@ -28,7 +28,7 @@ var (
 const queryTables = `SELECT line, fingerprint FROM txsvc.transactions
 	WHERE 'txsvc.refuse_result(integer,integer)'::regprocedure IS NOT NULL AND 'txsvc.audit'::regclass IS NOT NULL
 		AND 'txsvc.tenants'::regclass IS NOT NULL AND 'txsvc.prepared_holds'::regclass IS NOT NULL
-		AND 'txsvc.check_proxied'::regproc IS NOT NULL LIMIT 0 FOR UPDATE`
+		AND 'txsvc.check_proxied'::regproc IS NOT NULL AND 'txsvc.flush'::regproc IS NOT NULL LIMIT 0 FOR UPDATE`
 
 // Check returns an error unless the database answers, has the service's tables, and lets the service write to them. The
 // text of the error contains no address and no secret.
@@ -65,4 +65,10 @@ func (db *DB) Check(ctx context.Context) error {
 // not exist.
 func TablesMissing(e *pgconn.PgError) bool {
 	return (e.Code == "42P01" || e.Code == "42703" || e.Code == "3F000" || e.Code == "42883") && strings.Contains(e.Message, "txsvc")
+}
+
+// Refuses reports whether the database has answered with an error, and not because a statement was cancelled or the server stops.
+func Refuses(err error) bool {
+	e, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && !strings.HasPrefix(e.Code, "57")
 }

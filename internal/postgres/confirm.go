@@ -27,16 +27,14 @@ import (
 // ErrUnconfirmed says that a COMMIT had to wait for standbys, and none has confirmed it.
 var ErrUnconfirmed = errors.New("no standby has confirmed the commit")
 
-// Flush is SQL that writes an empty record to the write-ahead log, and so waits for the disk and the standbys like a COMMIT. A
+// Flush is SQL that writes a record to the write-ahead log, and so waits for the disk and the standbys like a COMMIT. A
 // transaction that writes nothing to that log would not wait.
-const Flush = `SELECT pg_logical_emit_message(true, 'txsvc', '')::text`
+const Flush = `SELECT txsvc.flush()::text`
 
 // askConfirmation returns whether COMMIT waits for standbys. It writes like Flush, but only if rows that it can see may not be
-// durable yet: COMMIT waits for standbys, or a part of the write-ahead log is not on the disk.
+// durable yet: COMMIT waits for standbys, or a part of the write-ahead log is not known to be on the disk.
 const askConfirmation = `SELECT current_setting('synchronous_standby_names') <> '' AND current_setting('synchronous_commit') NOT IN ('off', 'local'),
-	CASE WHEN (current_setting('synchronous_standby_names') <> '' AND current_setting('synchronous_commit') NOT IN ('off', 'local')
-			OR pg_current_wal_flush_lsn() < pg_current_wal_insert_lsn())
-		THEN pg_logical_emit_message(true, 'txsvc', '') IS NOT NULL END`
+	CASE WHEN txsvc.may_be_lost() THEN txsvc.flush() END`
 
 // Confirming waits until all rows that were read before the call are durable. A row can be readable earlier, if its COMMIT did
 // not wait for the disk or for the standbys. Confirming does not detect a crash of the server since the read. waits says whether

@@ -19,6 +19,7 @@ type Inspection struct {
 	Pool       int      // connections that this process may open
 	Missing    []string // privileges that the role lacks in the schema txsvc, such as "UPDATE on transactions"
 	ClockAhead time.Duration
+	HidesLog   bool // the server does not say how much of its write-ahead log is on the disk
 }
 
 const inspectServer = `SELECT current_setting('server_version'), current_setting('server_version_num')::int, current_user::text,
@@ -49,6 +50,8 @@ func (db *DB) Inspect(ctx context.Context) (*Inspection, error) {
 	if err := db.pool.QueryRow(ctx, inspectServer).Scan(&i.Version, &i.Number, &i.Role, &i.Superuser, &i.Connecting, &i.Settings); err != nil {
 		return nil, err
 	}
+	_, err := db.pool.Exec(ctx, `SELECT pg_current_wal_flush_lsn(), pg_current_wal_insert_lsn()`)
+	i.HidesLog = err != nil
 	asked := time.Now()
 	var now time.Time
 	if err := db.pool.QueryRow(ctx, `SELECT clock_timestamp()`).Scan(&now); err != nil {

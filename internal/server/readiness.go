@@ -73,6 +73,8 @@ func (d Dependencies) Check(ctx context.Context, retired []string) []http.Check 
 func (d Dependencies) standbys(ctx context.Context) []http.Check {
 	waits, err := d.db.Confirming(ctx)
 	switch {
+	case postgres.Refuses(err):
+		return []http.Check{{Name: "commits", Detail: "the database refuses the write that confirms commits"}}
 	case err != nil:
 		return []http.Check{{Name: "standbys", Detail: "no synchronous standby confirms what is committed"}}
 	case waits:

@@ -16,6 +16,10 @@ var advice = map[string]struct{ why, do string }{
 		"every request needs the database, and gets 503 until it works",
 		"start PostgreSQL, or correct TXSVC_DATABASE_URL",
 	},
+	"commits": {
+		"the service cannot tell whether a transaction is durable, so GET and repeated requests are answered \"unknown\"",
+		"give the service's role its rights with txsvc migrate grants; the log of PostgreSQL has the error",
+	},
 	"standbys": {
 		"COMMIT waits for a standby, so requests are answered \"unknown\"",
 		"start the standby, or take it out of synchronous_standby_names",

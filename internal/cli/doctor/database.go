@@ -17,6 +17,7 @@ type Database struct {
 	Pool       int      // connections that one replica may open
 	Missing    []string // rights that the role lacks in the schema txsvc
 	ClockAhead time.Duration
+	HidesLog   bool // the server refuses pg_current_wal_flush_lsn()
 }
 
 // oldestTested is the oldest PostgreSQL with which the service is tested.
@@ -50,6 +51,10 @@ func (d *Database) Judge() []Finding {
 	if commit := d.Settings["synchronous_commit"]; d.Settings["synchronous_standby_names"] != "" && (commit == "local" || commit == "remote_write") {
 		add(Warning, fmt.Sprintf("COMMIT does not wait until standbys have written to their disks (synchronous_commit=%s)", commit),
 			"a failover can lose committed rows whose messages are visible", "alter role "+d.Role+" set synchronous_commit = on")
+	}
+	if d.HidesLog {
+		add(Note, "it does not say how much of its log is on the disk (pg_current_wal_flush_lsn is refused)",
+			"all promises hold, but the service makes a small write before it answers about a transaction that is not delivered", "")
 	}
 	if d.Pool > d.Connecting {
 		add(Warning, fmt.Sprintf("one replica may open %d connections, and the server has %d", d.Pool, d.Connecting),

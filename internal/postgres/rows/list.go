@@ -59,8 +59,7 @@ const list = `WITH walk AS (
 		left(coalesce(CASE t.state WHEN 'prepared' THEN (SELECT a.answer FROM txsvc.prepared a WHERE a.id = t.id) ELSE t.last_error END, ''), 1000),
 		t.created_at, t.decided_at, t.delivered_at, t.expires_at, t.ordered, coalesce(t.lease_until = 'infinity', false),
 		coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id),
-		(current_setting('synchronous_standby_names') <> '' AND current_setting('synchronous_commit') NOT IN ('off', 'local')
-			OR pg_current_wal_flush_lsn() < pg_current_wal_insert_lsn()),
+		(SELECT txsvc.may_be_lost()),
 		page.matches, page.last
 	FROM (SELECT id, created_at, matches, n = @rows AS last FROM walk
 		WHERE matches OR n = @rows OR clock_timestamp() > statement_timestamp() + @within::interval

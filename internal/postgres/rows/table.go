@@ -79,8 +79,7 @@ const find = `SELECT t.id, coalesce(t.tenant, ''), t.kind, t.state,
 		rejection, coalesce(last_error, ''),
 		t.created_at, t.decided_at, t.delivered_at, t.expires_at, t.ordered, coalesce(t.lease_until = 'infinity', false),
 		coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id),
-		(current_setting('synchronous_standby_names') <> '' AND current_setting('synchronous_commit') NOT IN ('off', 'local')
-			OR pg_current_wal_flush_lsn() < pg_current_wal_insert_lsn())
+		txsvc.may_be_lost()
 	FROM txsvc.transactions t WHERE id = $1`
 
 // read is Find without the extra queries for the pending reason.
