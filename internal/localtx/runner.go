@@ -31,6 +31,7 @@ type Runner struct {
 	timing   txn.Timing
 	lease    time.Duration
 	slots    chan struct{} // semaphore for the connections that local transactions may use; see the function slots
+	withheld withheld
 	batcher  *batcher
 	roles    sync.Map // has the names of the kinds that are known to take another role
 
@@ -54,6 +55,28 @@ func New(db *postgres.DB, table *rows.Table, tracked *producers.Tracker, watcher
 // slots is how many of the pool's connections local transactions may use at once. The rest stays free for work that has to
 // go on while they hang, for example on a lock: answers about known transactions, check-backs and deliveries.
 func slots(conns int32) int32 { return max(1, conns-max(1, conns/8)) }
+
+// withheld counts the slots that are kept occupied because the server allows fewer connections than the pool's size.
+type withheld struct {
+	mu sync.Mutex
+	n  int
+}
+
+// fit occupies or frees slots, so that the usable number is left. It does not wait for slots that are in use.
+func (w *withheld) fit(all chan struct{}, usable int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for ; w.n > cap(all)-usable; w.n-- {
+		<-all
+	}
+	for ; w.n < cap(all)-usable; w.n++ {
+		select {
+		case all <- struct{}{}:
+		default:
+			return
+		}
+	}
+}
 
 // Close stops waiting for COMMITs that no standby confirms, so that the database can be closed. It does not cancel them:
 // PostgreSQL continues them. Run must not be called after Close.
@@ -287,6 +310,7 @@ func unconnected(err error) ending {
 func (s *Runner) acquire(ctx context.Context, timeout time.Duration) (*pgxpool.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+	s.withheld.fit(s.slots, int(slots(s.db.Pool().Most())))
 	select {
 	case s.slots <- struct{}{}:
 	case <-ctx.Done():

@@ -6,7 +6,7 @@ import (
 )
 
 // Collector returns metrics of the connection pool.
-func (db *DB) Collector() prometheus.Collector { return &poolCollector{db.pool} }
+func (db *DB) Collector() prometheus.Collector { return &poolCollector{db.pool.Pool} }
 
 type poolCollector struct{ pool *pgxpool.Pool }
 

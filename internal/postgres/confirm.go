@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/txsvc/txsvc/internal/postgres/sessions"
 	"github.com/txsvc/txsvc/internal/txn"
@@ -45,7 +44,7 @@ func (db *DB) Confirming(ctx context.Context) (waits bool, err error) { return d
 // the last of them has asked. The confirmer has its own connection, so that a missing standby does not block connections of
 // the pool. It is safe for concurrent use.
 type confirmer struct {
-	pool   *pgxpool.Pool // only for its settings
+	pool   *sessions.Pool // for its settings, and for a connection if the server has no other
 	timing txn.Timing
 	log    *slog.Logger
 	ctx    context.Context // ends when the database is closed
@@ -129,19 +128,35 @@ func (c *confirmer) write() (waits bool, err error) {
 		c.disconnect()
 	}
 	if c.conn == nil {
-		if c.conn, err = sessions.Connect(ctx, c.pool); err != nil {
+		if c.conn, err = sessions.Connect(ctx, c.pool); sessions.IsFull(err) {
+			return c.writeInPool(ctx)
+		} else if err != nil {
 			return true, err
 		}
 	}
-	err = c.conn.QueryRow(ctx, askConfirmation).Scan(&waits, new(*bool))
-	if err == nil && sessions.Of(c.conn).TakeUnconfirmed() {
-		err = ErrUnconfirmed
-	}
-	if err != nil {
-		waits = true
+	if waits, err = confirmOn(ctx, c.conn); err != nil {
 		c.disconnect()
 	}
 	return waits, err
+}
+
+func (c *confirmer) writeInPool(ctx context.Context) (waits bool, err error) {
+	conn, err := c.pool.Acquire(ctx)
+	if err != nil {
+		return true, err
+	}
+	defer conn.Release()
+	return confirmOn(ctx, conn.Conn())
+}
+
+func confirmOn(ctx context.Context, conn *pgx.Conn) (waits bool, err error) {
+	session := sessions.Of(conn)
+	session.TakeUnconfirmed() // forget whether an earlier COMMIT of this session was unconfirmed
+	err = conn.QueryRow(ctx, askConfirmation).Scan(&waits, new(*bool))
+	if err == nil && session.TakeUnconfirmed() {
+		err = ErrUnconfirmed
+	}
+	return waits || err != nil, err
 }
 
 func (c *confirmer) disconnect() {

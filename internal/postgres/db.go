@@ -6,7 +6,6 @@ import (
 	"log/slog"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/txsvc/txsvc/internal/postgres/sessions"
 	"github.com/txsvc/txsvc/internal/txn"
@@ -14,7 +13,7 @@ import (
 
 // DB is the service's database. It is safe for concurrent use.
 type DB struct {
-	pool     *pgxpool.Pool
+	pool     *sessions.Pool
 	timing   txn.Timing
 	log      *slog.Logger
 	confirms *confirmer
@@ -42,7 +41,7 @@ func (db *DB) Close() {
 }
 
 // Pool returns the connections for reads, and for writes that nothing depends on: without Write, they are not confirmed.
-func (db *DB) Pool() *pgxpool.Pool { return db.pool }
+func (db *DB) Pool() *sessions.Pool { return db.pool }
 
 // Timing returns the durations that were given to Open.
 func (db *DB) Timing() txn.Timing { return db.timing }

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/txsvc/txsvc/internal/postgres/sessions"
 )
 
 // Inspection describes the server, and the service's role on it.
@@ -15,7 +17,7 @@ type Inspection struct {
 	Settings   map[string]string // the settings that inspectServer names
 	Role       string
 	Superuser  bool
-	Connecting int      // max_connections, less those reserved for superusers
+	Connecting int      // the lowest limit on connections of the server, the database and the role; 0: a pooler is in between
 	Pool       int      // connections that this process may open
 	Missing    []string // privileges that the role lacks in the schema txsvc, such as "UPDATE on transactions"
 	ClockAhead time.Duration
@@ -24,7 +26,6 @@ type Inspection struct {
 
 const inspectServer = `SELECT current_setting('server_version'), current_setting('server_version_num')::int, current_user::text,
 		(SELECT rolsuper FROM pg_roles WHERE rolname = current_user),
-		current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int,
 		(SELECT json_object_agg(name, setting) FROM pg_settings
 			WHERE name IN ('fsync', 'full_page_writes', 'synchronous_commit', 'synchronous_standby_names', 'server_encoding'))`
 
@@ -46,10 +47,11 @@ const inspectRights = `WITH needed AS (
 
 // Inspect reads the server's version, settings and clock, and the role's privileges. It changes nothing.
 func (db *DB) Inspect(ctx context.Context) (*Inspection, error) {
-	i := &Inspection{Pool: int(db.pool.Config().MaxConns)}
-	if err := db.pool.QueryRow(ctx, inspectServer).Scan(&i.Version, &i.Number, &i.Role, &i.Superuser, &i.Connecting, &i.Settings); err != nil {
+	i := &Inspection{Pool: int(db.pool.Config().MaxConns) + sessions.Outside}
+	if err := db.pool.QueryRow(ctx, inspectServer).Scan(&i.Version, &i.Number, &i.Role, &i.Superuser, &i.Settings); err != nil {
 		return nil, err
 	}
+	i.Connecting = int(db.pool.Limit())
 	_, err := db.pool.Exec(ctx, `SELECT pg_current_wal_flush_lsn(), pg_current_wal_insert_lsn()`)
 	i.HidesLog = err != nil
 	asked := time.Now()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgxpool"
 )
 
 // The functions of this file run statements within the timeout of Bounded. They come in two groups:
@@ -137,7 +138,7 @@ func (db *DB) ExecUnconfirmed(ctx context.Context, sql string, args ...any) (int
 func (db *DB) BatchUnconfirmed(ctx context.Context, batch *pgx.Batch) error {
 	ctx, cancel := db.Bounded(ctx)
 	defer cancel()
-	return db.pool.SendBatch(ctx, batch).Close()
+	return db.pool.AcquireFunc(ctx, func(conn *pgxpool.Conn) error { return conn.SendBatch(ctx, batch).Close() })
 }
 
 // ByIndex calls do in a transaction with sequential scans turned off. It does not use Write.

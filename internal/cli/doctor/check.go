@@ -16,6 +16,10 @@ var advice = map[string]struct{ why, do string }{
 		"every request needs the database, and gets 503 until it works",
 		"start PostgreSQL, or correct TXSVC_DATABASE_URL",
 	},
+	"connections": {
+		"a replica that gets no connection answers 503",
+		"raise that limit, or let the replicas take fewer with pool_max_conns in TXSVC_DATABASE_URL",
+	},
 	"commits": {
 		"the service cannot tell whether a transaction is durable, so GET and repeated requests are answered \"unknown\"",
 		"give the service's role its rights with txsvc migrate grants; the log of PostgreSQL has the error",
@@ -60,6 +64,9 @@ func (c Check) Judge() Finding {
 		f.Severity = Warning
 	}
 	sort, name, _ := strings.Cut(c.Name, ":")
+	if sort == "database" && strings.Contains(c.Detail, "no connection left") {
+		sort = "connections"
+	}
 	f.Why, f.Do = advice[sort].why, strings.ReplaceAll(advice[sort].do, "{name}", name)
 	return f
 }

@@ -13,7 +13,7 @@ type Database struct {
 	Settings   map[string]string // by their names in postgresql.conf
 	Role       string
 	Superuser  bool
-	Connecting int      // connections that the server lets users have
+	Connecting int      // connections that the server lets the role have; 0: not known
 	Pool       int      // connections that one replica may open
 	Missing    []string // rights that the role lacks in the schema txsvc
 	ClockAhead time.Duration
@@ -22,6 +22,9 @@ type Database struct {
 
 // oldestTested is the oldest PostgreSQL with which the service is tested.
 const oldestTested = 14
+
+// fewestConnections are two for the pool, one that listens, and one that confirms commits.
+const fewestConnections = 4
 
 // Judge returns the problems of the database, and a finding with its version.
 func (d *Database) Judge() []Finding {
@@ -56,9 +59,16 @@ func (d *Database) Judge() []Finding {
 		add(Note, "it does not say how much of its log is on the disk (pg_current_wal_flush_lsn is refused)",
 			"all promises hold, but the service makes a small write before it answers about a transaction that is not delivered", "")
 	}
-	if d.Pool > d.Connecting {
-		add(Warning, fmt.Sprintf("one replica may open %d connections, and the server has %d", d.Pool, d.Connecting),
-			"under load, requests fail with 503", "raise max_connections, or add pool_max_conns to TXSVC_DATABASE_URL")
+	const raise = "raise the connection limit of the role or the database, or max_connections"
+	switch {
+	case d.Connecting == 0:
+	case d.Connecting < fewestConnections:
+		add(Problem, fmt.Sprintf("a replica needs %d connections, and the connection limit is %d", fewestConnections, d.Connecting),
+			"requests get 503 while no connection is left for them", raise)
+	case d.Pool > d.Connecting:
+		add(Warning, fmt.Sprintf("one replica may open %d connections, and the server has %d for the role (connection limit, or max_connections)", d.Pool, d.Connecting),
+			"under load, requests wait for the connections that there are, and other programs with the same limit may get none",
+			raise+"; or add pool_max_conns to TXSVC_DATABASE_URL: each replica takes two more than that")
 	}
 	return append(findings, Clock(about, d.ClockAhead)...)
 }

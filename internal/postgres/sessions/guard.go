@@ -51,12 +51,14 @@ type guard struct {
 
 	probing sync.Mutex // one caller at a time looks for a pooler
 	way     way
+
+	limit limit
 }
 
 // install adds the guard to the configuration of a pool.
 func (g *guard) install(config *pgxpool.Config) {
 	config.BeforeConnect = g.beforeConnect
-	config.PrepareConn = usable
+	config.PrepareConn = g.usable
 	conn := &config.ConnConfig.Config
 	asked := conn.ValidateConnect // the condition of target_session_attrs in the URL
 	conn.ValidateConnect = func(ctx context.Context, conn *pgconn.PgConn) error {
@@ -93,6 +95,9 @@ func (g *guard) beforeConnect(ctx context.Context, config *pgx.ConnConfig) error
 	if fresh && refused != nil {
 		return refused
 	}
+	if !g.limit.mayConnect() {
+		return ErrFull
+	}
 	way, err := g.find(ctx, config)
 	if way == wayPooled {
 		throughPooler(config)
@@ -101,15 +106,23 @@ func (g *guard) beforeConnect(ctx context.Context, config *pgx.ConnConfig) error
 	return err
 }
 
-// usable reports whether a session is neither stale nor read-only. It needs no query: since version 14, PostgreSQL reports both
-// settings when they change.
-func usable(_ context.Context, conn *pgx.Conn) (bool, error) {
+// usable reports whether a session is neither stale, read-only nor wanted by others. It needs no query: since version 14,
+// PostgreSQL reports both settings when they change.
+func (g *guard) usable(_ context.Context, conn *pgx.Conn) (bool, error) {
+	if g.limit.surplus.CompareAndSwap(true, false) {
+		return false, nil
+	}
 	c := conn.PgConn()
 	return !sessionOf(c).stale && c.ParameterStatus("in_hot_standby") != "on" && c.ParameterStatus("default_transaction_read_only") != "on", nil
 }
 
-// askSession is the first query of a new session. The start time identifies the server, whatever proxies are in between.
-const askSession = `SELECT pg_is_in_recovery(), current_setting('transaction_read_only')::bool, pg_postmaster_start_time(), pg_backend_pid()`
+// askSession is the first query of a new session. The start time identifies the server, whatever proxies are in between. The last
+// column is the lowest limit on connections; those of the role and the database do not apply to superusers.
+const askSession = `SELECT pg_is_in_recovery(), current_setting('transaction_read_only')::bool, pg_postmaster_start_time(), pg_backend_pid(),
+	(SELECT CASE WHEN rolsuper THEN current_setting('max_connections')::int ELSE least(nullif(rolconnlimit, -1), nullif(datconnlimit, -1),
+			current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
+				- coalesce(current_setting('reserved_connections', true)::int, 0)) END
+		FROM pg_catalog.pg_roles, pg_catalog.pg_database WHERE rolname = session_user AND datname = current_database())`
 
 func (g *guard) validate(ctx context.Context, conn *pgconn.PgConn) error {
 	results, err := conn.Exec(ctx, askSession).ReadAll()
@@ -137,6 +150,11 @@ func (g *guard) validate(ctx context.Context, conn *pgconn.PgConn) error {
 	changed := g.server != "" && g.server != string(row[2])
 	g.server, g.refused = string(row[2]), nil
 	g.mu.Unlock()
+	var most int64 // behind a pooler, the server's limits do not apply to the pool
+	if direct {
+		most, _ = strconv.ParseInt(string(row[4]), 10, 32)
+	}
+	g.limit.connected(int32(most))
 	if changed {
 		g.closeAll()
 	}

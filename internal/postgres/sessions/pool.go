@@ -16,7 +16,7 @@ import (
 const defaultMaxConns = 32
 
 // NewPool returns a pool for the URL, with the limits on which local transactions rely. It does not connect yet.
-func NewPool(ctx context.Context, url string, timing txn.Timing) (*pgxpool.Pool, error) {
+func NewPool(ctx context.Context, url string, timing txn.Timing) (*Pool, error) {
 	config, err := pgurl.Parse(url)
 	if err != nil {
 		return nil, err
@@ -44,12 +44,15 @@ func NewPool(ctx context.Context, url string, timing txn.Timing) (*pgxpool.Pool,
 	guard := &guard{}
 	guard.install(config)
 	pool, err := pgxpool.NewWithConfig(ctx, config)
+	if err != nil {
+		return nil, err
+	}
 	guard.watch(pool)
-	return pool, err
+	return &Pool{Pool: pool, size: config.MaxConns, limit: &guard.limit}, nil
 }
 
 // Dial opens a connection outside the pool, with the pool's settings.
-func Dial(ctx context.Context, pool *pgxpool.Pool) (*pgx.Conn, error) {
+func Dial(ctx context.Context, pool *Pool) (*pgx.Conn, error) {
 	config := pool.Config()
 	if err := config.BeforeConnect(ctx, config.ConnConfig); err != nil {
 		return nil, err
@@ -58,7 +61,7 @@ func Dial(ctx context.Context, pool *pgxpool.Pool) (*pgx.Conn, error) {
 }
 
 // Connect is Dial for a connection that writes. It prepares the session like the pool does.
-func Connect(ctx context.Context, pool *pgxpool.Pool) (*pgx.Conn, error) {
+func Connect(ctx context.Context, pool *Pool) (*pgx.Conn, error) {
 	conn, err := Dial(ctx, pool)
 	if err != nil {
 		return nil, err

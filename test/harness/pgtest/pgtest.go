@@ -111,7 +111,7 @@ func newMigrated(t testing.TB, url string, opts []Option) *Env {
 		e.Exec(o.ddl)
 	}
 	e.Store = newStore(t, o.through(url), o)
-	e.Pool = e.Store.Pool()
+	e.Pool = e.Store.Pool().Pool
 	return e
 }
 
@@ -161,7 +161,7 @@ func NewPool(t testing.TB, url string) *pgxpool.Pool {
 		t.Fatal(err)
 	}
 	t.Cleanup(db.Close)
-	return db.Pool()
+	return db.Pool().Pool
 }
 
 // Connected opens this number of connections in the store's pool.

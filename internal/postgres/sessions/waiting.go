@@ -1,0 +1,111 @@
+package sessions
+
+import (
+	"context"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/txsvc/txsvc/internal/util/pause"
+)
+
+// Pool is a pool that makes do with the connections that it can get. If the server refuses another one, the methods in this file
+// wait for a connection that the pool has, where those of pgxpool would fail.
+type Pool struct {
+	*pgxpool.Pool
+	size  int32
+	limit *limit
+}
+
+// Most returns how many connections the pool can have: its size, or fewer if the server's limits are lower.
+func (p *Pool) Most() int32 {
+	if most := p.limit.most.Load(); most > 0 {
+		return min(p.size, max(1, most-Outside))
+	}
+	return p.size
+}
+
+// Limit returns the lowest limit on connections that the server had for the role at the last login, or 0 if that is not known.
+func (p *Pool) Limit() int32 { return p.limit.most.Load() }
+
+// waiting repeats do while it fails for want of a connection. It returns ErrFull when ctx ends, or when the pool has had no
+// connection to wait for during emptyFor.
+func waiting[T any](ctx context.Context, p *Pool, do func() (T, error)) (T, error) {
+	var hadAt time.Time
+	for n := 0; ; n++ {
+		value, err := do()
+		if err == nil || !IsFull(err) {
+			return value, err
+		}
+		stat := p.Stat()
+		has := stat.AcquiredConns() + stat.IdleConns()
+		if tooMany(err) {
+			p.limit.refused(has, p.Reset)
+		}
+		if has > 0 || n == 0 {
+			hadAt = time.Now()
+		}
+		if time.Since(hadAt) > emptyFor || !pause.For(ctx, fullPause.After(n)) {
+			return value, ErrFull
+		}
+	}
+}
+
+// Acquire returns a connection, which the caller has to release.
+func (p *Pool) Acquire(ctx context.Context) (*pgxpool.Conn, error) {
+	return waiting(ctx, p, func() (*pgxpool.Conn, error) { return p.Pool.Acquire(ctx) })
+}
+
+// AcquireFunc calls do with a connection.
+func (p *Pool) AcquireFunc(ctx context.Context, do func(*pgxpool.Conn) error) error {
+	conn, err := p.Acquire(ctx)
+	if err != nil {
+		return err
+	}
+	defer conn.Release()
+	return do(conn)
+}
+
+// Begin begins a transaction.
+func (p *Pool) Begin(ctx context.Context) (pgx.Tx, error) { return p.BeginTx(ctx, pgx.TxOptions{}) }
+
+// BeginTx begins a transaction with options.
+func (p *Pool) BeginTx(ctx context.Context, options pgx.TxOptions) (pgx.Tx, error) {
+	return waiting(ctx, p, func() (pgx.Tx, error) { return p.Pool.BeginTx(ctx, options) })
+}
+
+// Exec runs a statement.
+func (p *Pool) Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error) {
+	return waiting(ctx, p, func() (pgconn.CommandTag, error) { return p.Pool.Exec(ctx, sql, args...) })
+}
+
+// Query runs a query. The caller has to close the rows.
+func (p *Pool) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
+	return waiting(ctx, p, func() (pgx.Rows, error) { return p.Pool.Query(ctx, sql, args...) }) //nolint:sqlclosecheck // the caller closes them
+}
+
+// QueryRow runs a query for one row. The caller has to scan it, because that releases the connection.
+func (p *Pool) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
+	conn, err := p.Acquire(ctx)
+	if err != nil {
+		return row{err: err}
+	}
+	return row{Row: conn.QueryRow(ctx, sql, args...), conn: conn}
+}
+
+// row is the result of QueryRow: a row with its connection, or an error.
+type row struct {
+	pgx.Row
+	conn *pgxpool.Conn
+	err  error
+}
+
+func (r row) Scan(dest ...any) error {
+	if r.err != nil {
+		return r.err
+	}
+	defer r.conn.Release()
+	return r.Row.Scan(dest...)
+}

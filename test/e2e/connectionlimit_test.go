@@ -1,0 +1,63 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"sync"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/txsvc/txsvc/test/harness/stacktest"
+)
+
+// TestConnectionLimit: the role may have fewer connections than the pool's size, and another program has some of them.
+func TestConnectionLimit(t *testing.T) {
+	t.Parallel()
+	admin := stacktest.NewMigrated(t)
+	limited := newRole(t, admin, "connection limit 10 in role pg_read_all_data, pg_write_all_data")
+	execIn(t, admin, `grant execute on all functions in schema txsvc to public`)
+	e := newEnvOn(t, admin, stacktest.Shared(t).Nameservers)
+	e.databaseURL = limited
+	e.config = e.writeConfig(`
+kinds:
+  slow: {topic: ` + e.topic + `, timeout: 20s, local: {isolation: read committed, sql: "select 1 from pg_sleep(0.05)"}}
+`)
+	if _, findings := e.examine(); !has(findings, "warning", "database", "the server has 10 for the role") {
+		t.Errorf("txsvc doctor: got %+v, want the role's limit", findings)
+	}
+	s := e.start().ready()
+	var others []*pgx.Conn
+	for range 2 {
+		other, err := pgx.Connect(t.Context(), limited)
+		if err != nil {
+			t.Log(err) // the service was faster, which is allowed
+			continue
+		}
+		others = append(others, other)
+	}
+	var all sync.WaitGroup
+	for n := range 40 {
+		all.Go(func() {
+			body := fmt.Sprintf(`{"kind": "slow", "id": "n-%d", "shard_key": "k", "payload": {}}`, n)
+			for _, want := range []int{http.StatusCreated, http.StatusCreated} {
+				if a, err := s.post("/v1/transactions", body); err != nil || a.HTTPStatus != want {
+					t.Errorf("got %d %s (%v), want %d", a.HTTPStatus, a.Raw, err, want)
+				}
+			}
+			if a, err := s.get(fmt.Sprint("n-", n)); err != nil || a.State != "committed" {
+				t.Errorf("GET: got %s (%v), want committed", a.Raw, err)
+			}
+		})
+	}
+	all.Wait()
+	for _, other := range others {
+		_ = other.Close(t.Context())
+	}
+	e.start().ready() // the first replica leaves connections to a second one
+
+	full := newRole(t, admin, "connection limit 0")
+	if _, findings := e.examine("TXSVC_DATABASE_URL=" + full); !has(findings, "problem", "database", "no connection left") {
+		t.Errorf("txsvc doctor without a connection: got %+v, want the cause", findings)
+	}
+}
