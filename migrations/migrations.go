@@ -46,7 +46,7 @@ type Status struct {
 
 // Up applies the missing migrations of the sets. If several processes call it at once, one works and the others wait. Up waits
 // only briefly for a table's lock, because other sessions queue behind it. It tries again for two minutes, and then returns an
-// error that names the lock's holders.
+// error that names the lock's holders. After a dump and restore, Up repairs what it can, or names the way out.
 func Up(ctx context.Context, url string, sets ...Set) error {
 	return UpTelling(ctx, url, func(string) {}, sets...)
 }
@@ -65,8 +65,11 @@ func UpTelling(ctx context.Context, url string, tell func(string), sets ...Set) 
 			if err != nil {
 				return err
 			}
+			if err := repair(ctx, db, set, tell); err != nil {
+				return err
+			}
 			err = patiently(ctx, db, tell, func() error { _, err := provider.Up(ctx); return err })
-			if err != nil {
+			if err := explain(ctx, db, set, err); err != nil {
 				return fmt.Errorf("applying the %s migrations: %w", set, err)
 			}
 		}
@@ -98,6 +101,9 @@ func Down(ctx context.Context, url string, tell func(string), set Set) error {
 	return exclusively(ctx, url, tell, func(db *sql.DB) error {
 		provider, err := newProvider(db, set)
 		if err != nil {
+			return err
+		}
+		if err := repair(ctx, db, set, tell); err != nil {
 			return err
 		}
 		err = patiently(ctx, db, tell, func() error { _, err := provider.Down(ctx); return err })
@@ -235,6 +241,9 @@ func exclusively(ctx context.Context, url string, tell func(string), do func(*sq
 		return errors.New("the database takes no writes: it is a standby, or default_transaction_read_only is on for the database or the user")
 	}
 	if err != nil {
+		if e, ok := errors.AsType[*pgconn.PgError](err); ok && e.Code == "42501" { // a dump leaves out the rights on the database
+			err = fmt.Errorf("%w; let an administrator run txsvc migrate grants --apply, also after a restore", err)
+		}
 		return fmt.Errorf("preparing the database for migrations: %w", err)
 	}
 	return do(db)

@@ -178,6 +178,13 @@ func (e *examination) examineMigrations(ctx context.Context) {
 		e.report.Add(doctor.Finding{Severity: doctor.Note, About: "migrations", Found: "they cannot be listed: " + onOneLine(err)})
 		return
 	}
+	if names, _ := migrations.Lacking(ctx, e.DatabaseURL); len(names) > 0 {
+		e.report.Add(doctor.Finding{
+			Severity: doctor.Problem, About: "migrations", Found: "the database lacks " + strings.Join(names, ", ") + ", as after a partial restore",
+			Why: "requests fail, and without its keys the database can commit an id twice", Do: migrations.WayOut,
+		})
+		return
+	}
 	all := make([]doctor.Migration, len(list))
 	for i, m := range list {
 		all[i] = doctor.Migration{File: m.File, Applied: m.Applied}

@@ -115,6 +115,6 @@ func Migrations(all []Migration) Finding {
 	return Finding{
 		Severity: Problem, About: "migrations", Found: found,
 		Why: "requests get 503 while tables or columns are missing that this version uses",
-		Do:  "run txsvc migrate up with the role that owns the tables; it works beside running replicas",
+		Do:  "run txsvc migrate up with the role that owns the tables; it works beside running replicas, and after a restore of the schema alone",
 	}
 }

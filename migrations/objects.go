@@ -1,0 +1,130 @@
+package migrations
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"io/fs"
+	"regexp"
+	"strings"
+
+	"github.com/pressly/goose/v3"
+)
+
+// step is what one migration does to the list of objects, as far as its text shows it. An object is a table, sequence, view, index
+// or function, such as "txsvc.audit", or a column, such as "txsvc.transactions.tenant".
+type step struct {
+	version int64
+	changes []change
+}
+
+type change struct {
+	object   string
+	removes  bool
+	optional bool // the service is correct without it: an index that only makes it faster
+}
+
+var (
+	statement = regexp.MustCompile(`(?ims)^(?:CREATE|ALTER) [^;]*|\bDROP [^;]*`)
+	creates   = regexp.MustCompile(`(?i)^CREATE (?:OR REPLACE )?(?:UNLOGGED )?(?:TABLE|SEQUENCE|VIEW|FUNCTION) (?:IF NOT EXISTS )?(\w+\.\w+)`)
+	indexes   = regexp.MustCompile(`(?i)^CREATE (UNIQUE )?INDEX (?:CONCURRENTLY )?(?:IF NOT EXISTS )?(\w+) ON (\w+)\.`)
+	adds      = regexp.MustCompile(`(?i)\bADD COLUMN (?:IF NOT EXISTS )?(\w+)`)
+	removes   = regexp.MustCompile(`(?is)^DROP |^ALTER .*\bRENAME TO\b`)
+	qualified = regexp.MustCompile(`\b(?:txsvc|public)\.\w+`)
+	comment   = regexp.MustCompile(`--.*`)
+)
+
+// stepsOf reads the migrations of a set, oldest first.
+func stepsOf(set Set) ([]step, error) {
+	paths, err := fs.Glob(files, string(set)+"/*.sql")
+	if err != nil {
+		return nil, err
+	}
+	steps := make([]step, len(paths))
+	for i, path := range paths {
+		text, err := files.ReadFile(path)
+		if err == nil {
+			steps[i].version, err = goose.NumericComponent(path)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("reading %s: %w", path, err)
+		}
+		up, _, _ := strings.Cut(string(text), "-- +goose Down")
+		for _, s := range statement.FindAllString(comment.ReplaceAllString(up, ""), -1) {
+			steps[i].changes = append(steps[i].changes, changesOf(s)...)
+		}
+	}
+	return steps, nil
+}
+
+func changesOf(s string) (changes []change) {
+	if m := creates.FindStringSubmatch(s); m != nil {
+		return []change{{object: m[1]}}
+	}
+	if m := indexes.FindStringSubmatch(s); m != nil {
+		return []change{{object: m[3] + "." + m[2], optional: m[1] == ""}}
+	}
+	if removes.MatchString(s) {
+		for _, name := range qualified.FindAllString(s, -1) {
+			changes = append(changes, change{object: name, removes: true})
+		}
+		return changes
+	}
+	for _, m := range adds.FindAllStringSubmatch(s, -1) { // a column is there if its table is, so none is required
+		changes = append(changes, change{object: qualified.FindString(s) + "." + m[1], optional: true})
+	}
+	return changes
+}
+
+// present returns the objects that the database has in the schemas of the migrations.
+func present(ctx context.Context, db *sql.DB) (map[string]bool, error) {
+	var names string
+	err := db.QueryRowContext(ctx, `SELECT coalesce(string_agg(nspname || '.' || name, ' '), '') FROM pg_namespace n, LATERAL (
+			SELECT relname::text FROM pg_class WHERE relnamespace = n.oid
+			UNION SELECT proname::text FROM pg_proc WHERE pronamespace = n.oid
+			UNION SELECT relname || '.' || attname FROM pg_class c JOIN pg_attribute ON attrelid = c.oid WHERE relnamespace = n.oid AND nspname = 'txsvc'
+		) AS object (name) WHERE nspname IN ('txsvc', 'public')`).Scan(&names)
+	if err != nil {
+		return nil, fmt.Errorf("reading the objects of the database: %w", err)
+	}
+	has := make(map[string]bool)
+	for name := range strings.FieldsSeq(names) {
+		has[name] = true
+	}
+	return has, nil
+}
+
+// reached returns the version of the newest migration that has introduced one of the objects, or 0. A later migration that
+// introduces none may have been applied, too, so it has to be safe to repeat.
+func reached(steps []step, has map[string]bool) (version int64) {
+	seen := make(map[string]bool)
+	for _, s := range steps {
+		for _, c := range s.changes {
+			if !c.removes && !seen[c.object] {
+				if seen[c.object] = true; has[c.object] {
+					version = s.version
+				}
+			}
+		}
+	}
+	return version
+}
+
+// required returns the objects that have to be there after the applied migrations.
+func required(steps []step, applied map[int64]bool) map[string]bool {
+	needs := make(map[string]bool)
+	for _, s := range steps {
+		for _, c := range s.changes {
+			switch {
+			case c.removes: // also if it is not applied, because a migration without a transaction may have begun
+				delete(needs, c.object)
+			case applied[s.version] && !c.optional:
+				needs[c.object] = true
+			}
+		}
+	}
+	if needs["txsvc.transactions"] { // a restore adds primary keys last, and without this one an id could commit twice
+		needs["txsvc.transactions_pkey"] = true
+	}
+	return needs
+}
