@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
@@ -18,214 +17,211 @@ import (
 
 // cutFaults make a broker lose the end of its commit log.
 var cutFaults = []fault{
-	{name: "power-cut", about: "a broker loses the last seconds of its log while local transactions wait, and gives their offsets out again", proves: true, draw: powerCut},
-	{name: "slave-takes-over", about: "the same, and another master continues the log, at another address", proves: true, heavy: true, draw: slaveTakesOver},
+	{name: "power-cut", about: "a broker loses up to ten seconds of its log: once, twice in a row, during a repair, or with all replicas dead", proves: true, cuts: true, draw: powerCut},
+	{name: "slave-takes-over", about: "the same, and another master continues the log, at another address; then the first one takes over in the same way", proves: true, cuts: true, heavy: true, draw: slaveTakesOver},
 }
 
 const (
 	// takenOver is the broker that has a stand-in, and linkStandIn the link to the stand-in.
 	takenOver   = 0
 	linkStandIn = "stand-in"
+	// longestCut is how long a broker may keep a message only in memory, with RocketMQ's default settings.
+	longestCut = 10 * time.Second
+	// shortestCut is the least that a first cut loses. The gates are closed for that long.
+	shortestCut = 2 * time.Second
 )
 
-func powerCut(r *rand.Rand) event { return loseLog(r, r.IntN(brokerCount), false) }
+// sequel says whether a second cut follows the first one, and when.
+type sequel string
 
-func slaveTakesOver(r *rand.Rand) event { return loseLog(r, takenOver, true) }
+const (
+	noSequel       sequel = "once"
+	afterRepair    sequel = "again after the repair"
+	whileComparing sequel = "again while the service compares"
+	whileSending   sequel = "again when the first message is back"
+)
 
-// loseLog cuts the log of the i-th broker while the local transactions of the slow kinds and of the shop wait for a lock. Before
-// any client reaches the broker again, decoys take the offsets of the lost half messages. Then the waiting transactions commit.
-//
-// The shop is not killed meanwhile, and keeps its database. It has a message only in memory and in the half message, so nobody
-// could deliver the message after both were lost.
-func loseLog(r *rand.Rand, i int, standIn bool) event {
-	span, wait := between(r, 2*time.Second, 4*time.Second), between(r, 0, 3*time.Second)
-	name := devstack.BrokerName(i)
-	length := span + wait + 15*time.Second
-	if standIn {
-		length += 15 * time.Second
-	}
-	return event{
-		detail: fmt.Sprintf("%s loses %s, and transactions commit %s after its start", name, span, wait), length: length,
-		holds: append(eachLink(name), partBroker(i), partGates, partDatabase, partBeside, partBesideLink(linkDatabase)),
-		run: func(ctx context.Context, w *world) (string, error) {
-			next := w.stack.Broker(i)
-			if standIn {
-				next = w.standIn
-			}
-			proof, err := w.cutUnderLock(ctx, i, next, span, wait)
-			if err == nil && standIn {
-				pause.For(ctx, 10*time.Second) // clients ask for the address of a master that often
-				next.Kill()
-				err = w.startBroker(i)
-			}
-			return proof, errors.Join(err, w.drainShop(ctx))
-		},
-	}
+// outage has the parameters of one injection.
+type outage struct {
+	broker  int
+	standIn bool // the masters change with each cut
+	dead    bool // no replica runs from the first cut until the broker is back
+	sequel  sequel
+	spans   [2]time.Duration // that the two cuts lose, unless the log is protected
+	wait    time.Duration    // from the broker's start until the waiting transactions commit
+	delay   time.Duration    // of whileComparing: from the beginning of the comparison until the second cut
 }
 
-// cutUnderLock cuts the last span off the log of the i-th broker, and starts next with the store. It frees the waiting
-// transactions after wait.
-func (w *world) cutUnderLock(ctx context.Context, i int, next *devstack.Process, span, wait time.Duration) (proof string, err error) {
-	whole, name := context.WithoutCancel(ctx), devstack.BrokerName(i)
-	// The lost span begins with a decoy, which also shows how large the broker stores one.
-	var first remoting.SendResult
-	err = retry(whole, settleLimit, func() (err error) {
-		first, err = w.mq.Sender().Send(whole, name, decoy(scratchTopic, 1))
+func powerCut(r *rand.Rand) event {
+	o := oneOf(r, outage{sequel: noSequel}, outage{sequel: noSequel, dead: true}, outage{sequel: afterRepair}, outage{sequel: oneOf(r, whileComparing, whileSending)})
+	o.broker = r.IntN(brokerCount)
+	return o.draw(r)
+}
+
+// slaveTakesOver always cuts twice, because other faults need the first master back.
+func slaveTakesOver(r *rand.Rand) event {
+	o := oneOf(r, outage{sequel: afterRepair}, outage{sequel: afterRepair, dead: true}, outage{sequel: oneOf(r, whileComparing, whileSending)})
+	o.broker, o.standIn = takenOver, true
+	return o.draw(r)
+}
+
+// draw completes the parameters. The shop is not killed during the event, and keeps its database. It has a message only in memory
+// and in the half message, so nobody could deliver the message after both were lost.
+func (o outage) draw(r *rand.Rand) event {
+	o.spans = [2]time.Duration{between(r, shortestCut, longestCut), between(r, 100*time.Millisecond, longestCut)}
+	o.wait, o.delay = between(r, 0, 3*time.Second), between(r, 0, 4*time.Second)
+	name := devstack.BrokerName(o.broker)
+	e := event{
+		detail: fmt.Sprintf("%s loses %s, %s", name, o.spans[0], o.sequel), length: 15 * time.Second, run: o.run,
+		holds: append(eachLink(name), partBroker(o.broker), partGates, partDatabase, partBeside, partBesideLink(linkDatabase)),
+	}
+	if o.sequel != noSequel {
+		e.detail, e.length = fmt.Sprintf("%s (%s)", e.detail, o.spans[1]), 2*e.length
+	}
+	if o.dead {
+		e.detail, e.holds = e.detail+", with all replicas dead", append(e.holds, eachReplica(partReplica)...)
+	}
+	return e
+}
+
+// cutter carries out an outage.
+type cutter struct {
+	outage
+	w            *world
+	name         string             // of the broker
+	master, next *devstack.Process  // next continues the log after a cut
+	safe         time.Time          // the next cut does not reach further back
+	mark         int64              // the offset of a decoy that was stored before the gates closed
+	bare         int                // see bareSize
+	lost         []remoting.Message // the repairable messages of all cuts
+	delivered    []remoting.Message // those of the last cut that only a repair brings back
+	seen         []string           // the parts of the proof
+	unproved     bool
+}
+
+func (o outage) run(ctx context.Context, w *world) (proof string, err error) {
+	c := &cutter{outage: o, w: w, name: devstack.BrokerName(o.broker), safe: w.cuts.protectedUntil(o.broker)}
+	c.master, c.next = w.stack.Broker(o.broker), w.stack.Broker(o.broker)
+	if o.standIn {
+		c.next = w.standIn
+	}
+	if err = c.cutUnderLock(ctx); err == nil && o.sequel != noSequel {
+		c.awaitSequel(ctx)
+		_, err = c.cut(context.WithoutCancel(ctx), o.spans[1])
+	}
+	if err = errors.Join(err, w.drainShop(ctx)); err != nil {
+		return "", err
+	}
+	if !w.awaitBack(ctx, c.name, c.lost, 0) {
+		w.log.WarnContext(ctx, "messages that were cut off are not back", "broker", c.name)
+	}
+	if proof = strings.Join(c.seen, "; "); c.unproved {
+		w.log.InfoContext(ctx, "a cut lacks a part of its proof", "seen", proof)
+		return "", nil
+	}
+	return proof, nil
+}
+
+// need adds a part to the proof. If the part does not hold, the injection has no proof.
+func (c *cutter) need(holds bool, format string, args ...any) {
+	part := fmt.Sprintf(format, args...)
+	if !holds {
+		c.unproved, part = true, "not seen: "+part
+	}
+	c.seen = append(c.seen, part)
+}
+
+// cutUnderLock makes the first cut, while the local transactions of the slow kinds and of the shop wait for a lock. They commit
+// after decoys have taken the offsets of their half messages.
+func (c *cutter) cutUnderLock(ctx context.Context) error {
+	w, whole := c.w, context.WithoutCancel(ctx)
+	err := retry(whole, settleLimit, func() error {
+		stored, err := w.mq.Sender().Send(whole, c.name, decoy(scratchTopic, 1))
+		c.mark = stored.CommitLogOffset
 		return err
 	})
 	if err != nil {
-		return "", fmt.Errorf("marking the beginning of the cut: %w", err)
+		return fmt.Errorf("marking the log before the cut: %w", err)
 	}
 	free, err := w.closeGates(whole)
 	if err != nil {
-		return "", err
+		return err
 	}
 	defer free()
-	hold(ctx, span)
+	hold(ctx, shortestCut)
 	_ = retry(ctx, holdLimit, func() error { // without waiters, the cut still happens, and lacks its proof
 		if _, closed, _ := w.waitingSince(ctx, time.Now()); closed < gates {
 			return errors.New("nobody waits at a gate")
 		}
 		return nil
 	})
-	killed := time.Now()
-	records, err := rig.CutLog(w.stack, i, first.CommitLogOffset)
+	killed, mark := time.Now(), c.mark
+	if c.dead {
+		each(w.replicas, (*replica).kill)
+	}
+	reused, err := c.cut(whole, c.spans[0])
+	c.need(hitsWaiters(reused, mark), "decoys took the offsets of %d half messages", len(reused))
+	if c.dead { // the transactions of the replicas have ended with them
+		return errors.Join(err, startAll(ctx, w.replicas))
+	}
+	if c.sequel != whileComparing { // otherwise the comparison might be over too early
+		pause.For(ctx, c.wait)
+	}
+	waiting, closed, failed := w.waitingSince(ctx, killed)
+	c.need(closed == gates, "%d transactions waited across the cut", waiting)
+	return errors.Join(err, failed)
+}
+
+// cut kills the master, cuts the span off its log, and starts the next master. Before any client reaches that one, decoys take the
+// offsets of the lost half messages. cut returns these half messages.
+func (c *cutter) cut(ctx context.Context, span time.Duration) (reused []remoting.Message, err error) {
+	w, first := c.w, len(c.seen) == 0
+	span = min(span, time.Since(c.safe))
+	since := time.Now().Add(-span)
+	c.master.Kill()
+	offset, err := rig.LogOffsetAt(w.stack, c.broker, since)
 	if err != nil {
-		return "", err
+		return nil, err
+	}
+	if first {
+		offset = min(offset, c.mark)
+	}
+	records, err := rig.CutLog(w.stack, c.broker, offset)
+	if err != nil {
+		return nil, err
 	}
 	lost, _ := remoting.DecodeMessages(records) // the kill may have torn the last record, which no consumer has seen then
-	w.cuts.add(name, lost)
-	links := slices.Concat(w.links(name, allReplicas...), w.links(linkStandIn, allReplicas...))
+	w.cuts.add(c.name, lost)
+	w.cuts.protect(c.broker) // the rest is on the disk
+	c.safe, c.lost = time.Now(), append(c.lost, repairable(lost)...)
+	delivered, failed := w.keepDelivered(ctx, repairable(lost))
+	c.delivered = delivered
+	if first {
+		c.bare = bareSize(lost, c.mark)
+	}
+	// A second cut may come so early that the service has delivered nothing since the first one.
+	c.need(len(delivered) > 0 || !first, "%s with %d delivered messages were lost", span.Round(100*time.Millisecond), len(delivered))
+
+	links := slices.Concat(w.links(c.name, allReplicas...), w.links(linkStandIn, allReplicas...))
 	each(links, (*link).refuse)
-	err = startProcess(next)
-	var reused []remoting.Message
-	if err == nil {
-		reused, err = w.refill(whole, name, lost)
+	defer each(links, (*link).heal)
+	c.master, c.next = c.next, c.master
+	if err = errors.Join(failed, startProcess(c.master)); err != nil {
+		return nil, err
 	}
-	each(links, (*link).heal)
-	pause.For(ctx, wait)
-	waiting, closed, failed := w.waitingSince(ctx, killed)
-	if err = errors.Join(err, failed); err != nil || closed < gates || !hitsWaiters(reused) {
-		return "", err
+	return w.refill(ctx, c.name, lost, c.bare)
+}
+
+// awaitSequel waits for the moment of the second cut.
+func (c *cutter) awaitSequel(ctx context.Context) {
+	switch c.sequel {
+	case whileComparing:
+		c.need(c.w.awaitComparison(ctx, c.name), "a repair began")
+		pause.For(ctx, c.delay)
+	case whileSending:
+		c.need(c.w.awaitBack(ctx, c.name, c.delivered, len(c.delivered)-1), "the first message came back")
+	case afterRepair:
+		c.need(c.w.awaitBack(ctx, c.name, c.lost, 0), "all came back")
+	case noSequel:
 	}
-	return fmt.Sprintf("%d records were lost, decoys took the offsets of %d half messages, and %d transactions waited across the cut", len(lost), len(reused), waiting), nil
-}
-
-// hitsWaiters reports whether the half messages include one of a slow kind, and one of the shop.
-func hitsWaiters(halves []remoting.Message) bool {
-	has := func(prefix string) bool {
-		return slices.ContainsFunc(halves, func(m remoting.Message) bool { return strings.HasPrefix(realTopic(&m), prefix) })
-	}
-	return has(slowTopic) && has(shopTopic)
-}
-
-func realTopic(half *remoting.Message) string { return half.Properties.Get("REAL_TOPIC") }
-
-// decoy returns a half message that nobody commits. If consumers see one, it is a ghost in its topic.
-func decoy(topic string, size int) *remoting.SendRequest {
-	return &remoting.SendRequest{Topic: topic, Half: true, Body: []byte(strings.Repeat("d", size))}
-}
-
-// refill stores a decoy at the offsets of each lost half message, in the same producer group and for the same topic, and rolls the
-// decoys back. An END_TRANSACTION with the old offsets then ends a decoy. Under a real load, that happens only by chance. refill
-// returns the half messages whose offsets it has reused.
-func (w *world) refill(ctx context.Context, broker string, lost []remoting.Message) (reused []remoting.Message, err error) {
-	if len(lost) < 2 {
-		return nil, nil
-	}
-	bare := int(lost[1].CommitLogOffset-lost[0].CommitLogOffset) - len(scratchTopic) - len(readerGroup) - 1 // a decoy without topic, group and body
-	halves := slices.DeleteFunc(slices.Clone(lost), func(m remoting.Message) bool { return m.Topic != remoting.HalfTopic })
-	clients := make(map[string]*remoting.Client) // by producer group
-	var rollBacks []func()
-	defer func() {
-		for _, rollBack := range rollBacks { // only now, because the broker writes about them into its log
-			rollBack()
-		}
-		for _, c := range clients {
-			_ = c.Close(ctx)
-		}
-	}()
-	for n, half := range halves {
-		group, topic, size := half.Properties.Get(remoting.PropGroup), realTopic(&half), 1
-		if n+1 < len(halves) { // the decoy also fills the room of the other records before the next half message
-			size = max(1, int(halves[n+1].CommitLogOffset-half.CommitLogOffset)-bare-len(topic)-len(group))
-		}
-		if clients[group] == nil {
-			if clients[group], err = w.connect(ctx, group); err != nil {
-				delete(clients, group)
-				return reused, err
-			}
-		}
-		sender := clients[group].Sender()
-		stored, failed := sendOnce(ctx, sender, broker, decoy(topic, size))
-		if failed != nil {
-			w.log.WarnContext(ctx, "a decoy was not stored", "error", failed)
-			break
-		}
-		rollBacks = append(rollBacks, func() {
-			_ = sender.EndTransaction(ctx, broker, &remoting.EndRequest{ // a decoy that stays undecided is never committed either
-				UniqKey: stored.UniqKey, CommitLogOffset: stored.CommitLogOffset, HalfQueueOffset: stored.QueueOffset, Decision: remoting.Rollback,
-				Connection: stored.Connection,
-			})
-		})
-		if stored.CommitLogOffset == half.CommitLogOffset && stored.QueueOffset == half.QueueOffset {
-			reused = append(reused, half)
-		}
-	}
-	return reused, nil
-}
-
-// sendOnce repeats a message only while it is certainly not stored. A broker that has just started may be busy or unknown.
-func sendOnce(ctx context.Context, sender remoting.Sender, broker string, m *remoting.SendRequest) (stored remoting.SendResult, err error) {
-	_ = retry(ctx, 20*time.Second, func() error {
-		if stored, err = sender.Send(ctx, broker, m); errors.Is(err, remoting.ErrReplyMissing) {
-			return nil
-		}
-		return err
-	})
-	return stored, err
-}
-
-// cut is the part of its log that a broker has lost.
-type cut struct {
-	broker   string
-	from     int64              // the offset in the commit log
-	messages []remoting.Message // all records, including half messages
-}
-
-// cuts has all cuts of a run. It is safe for concurrent use.
-type cuts struct {
-	mu      sync.Mutex
-	list    []cut
-	visible map[string]bool // the TX_IDs of the lost messages that consumers could see
-}
-
-func (c *cuts) add(broker string, lost []remoting.Message) {
-	if len(lost) == 0 {
-		return
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.list = append(c.list, cut{broker, lost[0].CommitLogOffset, lost})
-	if c.visible == nil {
-		c.visible = make(map[string]bool)
-	}
-	for _, m := range lost {
-		if strings.HasPrefix(m.Topic, "faults-") {
-			c.visible[m.Properties.Get(propTxID)] = true
-		}
-	}
-}
-
-// has reports whether the visible message with this TX_ID was cut off.
-func (c *cuts) has(id string) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.visible[id]
-}
-
-func (c *cuts) all() []cut {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return slices.Clone(c.list)
 }

@@ -15,6 +15,7 @@ type fault struct {
 	root   bool // needs root and Linux
 	heavy  bool // needs an idle machine or an uncommon program; TestShort leaves it out
 	proves bool // its events return a proof if they see the fault strike
+	cuts   bool // it cuts the log of a broker
 	draw   func(r *rand.Rand) event
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -132,21 +133,28 @@ func (r *replica) unasked() []string {
 
 // answers returns nil if the process answers a GET of the path with 200.
 func (r *replica) answers(ctx context.Context, path string) error {
+	_, err := r.get(ctx, path)
+	return err
+}
+
+// get returns the answer to a GET of the path. Any status but 200 is also an error.
+func (r *replica) get(ctx context.Context, path string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, r.url()+path, http.NoBody)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer response.Body.Close()
+	answer, err := io.ReadAll(response.Body)
 	if response.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s: %d", path, response.StatusCode)
+		err = fmt.Errorf("%s: %d", path, response.StatusCode)
 	}
-	return nil
+	return answer, err
 }
 
 func (r *replica) ended() <-chan struct{} {

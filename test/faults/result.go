@@ -19,7 +19,7 @@ type Counts struct {
 	Lost         int `json:"lost"`
 	Doubled      int `json:"doubled"`
 	LeftBehind   int `json:"left_behind"` // extra copies on a retired broker, which the service has announced as possible
-	CutOff       int `json:"cut_off"`     // missing messages that were visible in a part of the log that a broker has lost
+	CutOff       int `json:"cut_off"`     // missing messages behind the proxy that were visible in a part of the log that a broker has lost
 	SentAgain    int `json:"sent_again"`  // extra copies that the service behind the proxy has announced
 	Ghost        int `json:"ghost"`
 	WrongQueue   int `json:"wrong_queue"`

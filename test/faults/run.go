@@ -151,6 +151,7 @@ func (w *world) round(ctx context.Context, o Options, number int, round []planne
 	loaded := make(chan error, 1)
 	go func() { loaded <- trial.load(loading) }()
 	_ = retry(ctx, settleLimit, trial.warm) // without enough transactions, the load itself reports an error
+	w.cuts.protectAll()
 	failed := w.inject(ctx, number, round, trial, result)
 	pause.For(ctx, calm)
 	stop()
@@ -220,6 +221,9 @@ func (w *world) happen(ctx context.Context, number int, e planned, t *trial, res
 		proof, err := e.run(context.WithValue(ctx, watchKey{}, watch), w)
 		if err != nil {
 			return err
+		}
+		if f, _ := faultNamed(e.fault); !f.cuts {
+			w.cuts.protectAll()
 		}
 		took := time.Since(began).Round(100 * time.Millisecond)
 		w.log.InfoContext(ctx, "healed", "round", number, "fault", e.fault, "took", took.String(), "proof", proof)

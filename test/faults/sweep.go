@@ -21,7 +21,8 @@ import (
 type Sweep struct {
 	Committed  int `json:"committed"` // messages
 	Visible    int `json:"visible"`
-	CutOff     int `json:"cut_off"`     // missing messages that were visible in a part of the log that a broker has lost; no violation
+	CutOff     int `json:"cut_off"`     // missing messages of a way without repair that were visible in a lost part of a log; no violation
+	Back       int `json:"back"`        // messages that were visible in a lost part of a log, and are visible again
 	SentAgain  int `json:"sent_again"`  // extra copies that the service behind the proxy has announced; no violation
 	LeftBehind int `json:"left_behind"` // extra copies on a retired broker, which the service has announced; no violation
 	Lost       int `json:"lost"`
@@ -36,6 +37,7 @@ func (s *Sweep) add(o Sweep) {
 	s.Committed += o.Committed
 	s.Visible += o.Visible
 	s.CutOff += o.CutOff
+	s.Back += o.Back
 	s.SentAgain += o.SentAgain
 	s.LeftBehind += o.LeftBehind
 	s.Lost += o.Lost
@@ -122,7 +124,7 @@ func (w *world) compare(ctx context.Context, l ledger, known excuses) (*comparis
 	if err != nil {
 		return nil, err
 	}
-	c := newComparison(l.topic, entries, known)
+	c := newComparison(l.way, l.topic, entries, known)
 	route, err := w.mq.RefreshRoute(ctx, l.topic)
 	if err != nil {
 		return nil, err
@@ -138,6 +140,9 @@ func (w *world) compare(ctx context.Context, l ledger, known excuses) (*comparis
 	return c, nil
 }
 
+// pullBatch is the number of messages that the suite asks a broker for at once.
+const pullBatch = 256
+
 func (w *world) readQueue(ctx context.Context, broker, topic string, id int, see func(broker string, m *remoting.Message)) error {
 	var end int64
 	err := retry(ctx, settleLimit, func() (err error) { // the broker may have just started
@@ -147,9 +152,8 @@ func (w *world) readQueue(ctx context.Context, broker, topic string, id int, see
 	if err != nil {
 		return err
 	}
-	const batch = 256
 	for offset := int64(0); offset < end; {
-		result, err := w.mq.Reader().Pull(ctx, broker, readerGroup, topic, id, offset, batch, 0)
+		result, err := w.mq.Reader().Pull(ctx, broker, readerGroup, topic, id, offset, pullBatch, 0)
 		if err != nil {
 			return err
 		}
@@ -171,6 +175,7 @@ type comparison struct {
 	Sweep
 	findings []string
 
+	way     Way
 	topic   string
 	entries map[string]entry
 	known   excuses
@@ -190,8 +195,8 @@ type sighting struct {
 }
 
 // newComparison begins with the messages that were cut off. Consumers may have seen them, so they can be ghosts or copies, too.
-func newComparison(topic string, entries map[string]entry, known excuses) *comparison {
-	c := &comparison{topic: topic, entries: entries, known: known, seen: make(map[string]*sighting), lines: make(map[string]int64)}
+func newComparison(way Way, topic string, entries map[string]entry, known excuses) *comparison {
+	c := &comparison{way: way, topic: topic, entries: entries, known: known, seen: make(map[string]*sighting), lines: make(map[string]int64)}
 	for i := range known.cuts {
 		lost := &known.cuts[i]
 		for n := range lost.messages {
@@ -235,7 +240,7 @@ func (c *comparison) see(broker string, m *remoting.Message) {
 	if e.queue != "" && e.queue != queue {
 		c.find(&c.WrongQueue, "%s is in %s, and %s was chosen", name, queue, e.queue)
 	}
-	if e.line == 0 || len(s.cutBy) > 0 { // a message that was cut off may return behind later ones
+	if e.line == 0 || c.excused(s) {
 		return
 	}
 	key := queue + " " + m.Properties.Get(remoting.PropShardingKey)
@@ -244,6 +249,9 @@ func (c *comparison) see(broker string, m *remoting.Message) {
 	}
 	c.lines[key] = max(c.lines[key], e.line)
 }
+
+// excused reports whether the message may be missing, or stand behind later ones, because of a cut.
+func (c *comparison) excused(s *sighting) bool { return len(s.cutBy) > 0 && !c.way.repaired() }
 
 // judge counts all messages. Call it once, after see.
 func (c *comparison) judge() {
@@ -265,8 +273,11 @@ func (c *comparison) judge() {
 }
 
 func (c *comparison) judgeCommitted(name string, s *sighting) {
+	if s != nil && s.copies > 0 && len(s.cutBy) > 0 {
+		c.Back++
+	}
 	switch {
-	case s == nil || s.copies == 0 && len(s.cutBy) == 0:
+	case s == nil || s.copies == 0 && !c.excused(s):
 		c.find(&c.Lost, "%s has committed and is not visible", name)
 	case s.doubled && c.known.sentAgain[s.id] == 0:
 		c.find(&c.Doubled, "%s was visible twice before a cut", name)

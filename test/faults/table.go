@@ -68,6 +68,7 @@ func (r *Result) printWays(w io.Writer) error {
 	}{
 		{"committed", func(w *WayResult) int { return w.Sweep.Committed }},
 		{"visible", func(w *WayResult) int { return w.Sweep.Visible }},
+		{"back after a cut", func(w *WayResult) int { return w.Sweep.Back }},
 		{"cut off", func(w *WayResult) int { return w.Sweep.CutOff }},
 		{"announced copies", func(w *WayResult) int { return w.Sweep.SentAgain + w.Sweep.LeftBehind }},
 		{"lost", func(w *WayResult) int { return w.Sweep.Lost }},

@@ -72,7 +72,7 @@ func TestTable(t *testing.T) {
 	}
 }
 
-// The sweep excuses a missing message only if it was visible in a lost span, and a copy only if the service has announced it.
+// The sweep excuses a missing message only if it was visible in a lost span and its way has no repair, and a copy only if the service has announced it.
 func TestComparison(t *testing.T) {
 	t.Parallel()
 	const cutAt = 100
@@ -85,18 +85,22 @@ func TestComparison(t *testing.T) {
 	once := map[string]int{"a": 1}
 	type list = []remoting.Message
 	for name, tc := range map[string]struct {
+		way          Way
 		visible, cut list
 		announced    announced
 		want         Sweep
 	}{
 		"all there":               {visible: list{a, b}},
 		"lost":                    {visible: list{b}, want: Sweep{Lost: 1}},
-		"cut off":                 {visible: list{b}, cut: list{a}, want: Sweep{CutOff: 1}},
-		"only its half cut off":   {visible: list{b}, cut: list{half}, want: Sweep{Lost: 1}},
-		"back after a cut":        {visible: list{b, a}, cut: list{a}},
-		"back twice":              {visible: list{a, a, b}, cut: list{a}, want: Sweep{Doubled: 1}},
-		"twice in the cut":        {visible: list{b}, cut: list{a, a}, want: Sweep{Doubled: 1}},
-		"a copy was cut off":      {visible: list{early, b}, cut: list{a}, want: Sweep{Doubled: 1}},
+		"cut off":                 {visible: list{b}, cut: list{a}, want: Sweep{Lost: 1}},
+		"cut off, no repair":      {way: Proxied, visible: list{b}, cut: list{a}, want: Sweep{CutOff: 1}},
+		"only its half cut off":   {way: Producer, visible: list{b}, cut: list{half}, want: Sweep{Lost: 1}},
+		"back after a cut":        {visible: list{a, b}, cut: list{a}, want: Sweep{Back: 1}},
+		"back too late":           {visible: list{b, a}, cut: list{a}, want: Sweep{Back: 1, Inversions: 1}},
+		"back late, no repair":    {way: Producer, visible: list{b, a}, cut: list{a}, want: Sweep{Back: 1}},
+		"back twice":              {visible: list{a, a, b}, cut: list{a}, want: Sweep{Back: 1, Doubled: 1}},
+		"twice in the cut":        {way: Producer, visible: list{b}, cut: list{a, a}, want: Sweep{Doubled: 1}},
+		"a copy was cut off":      {visible: list{early, b}, cut: list{a}, want: Sweep{Back: 1, Doubled: 1}},
 		"ghost":                   {visible: list{a, b, ghost}, want: Sweep{Ghost: 1}},
 		"a ghost was cut off":     {visible: list{a, b}, cut: list{ghost}, want: Sweep{Ghost: 1}},
 		"inverted":                {visible: list{b, a}, want: Sweep{Inversions: 1}},
@@ -108,7 +112,7 @@ func TestComparison(t *testing.T) {
 		"only the stray is there": {visible: list{stray, b}, announced: announced{strayed: once}, want: Sweep{SentAgain: 1, Lost: 1}},
 	} {
 		entries := map[string]entry{"a": {true, true, "broker:0", 1}, "b": {true, true, "broker:0", 2}}
-		c := newComparison("t", entries, excuses{cuts: []cut{{"broker", cutAt, tc.cut}}, announced: tc.announced})
+		c := newComparison(tc.way, "t", entries, excuses{cuts: []cut{{"broker", cutAt, tc.cut}}, announced: tc.announced})
 		for i := range tc.visible {
 			c.see("broker", &tc.visible[i])
 		}

@@ -66,6 +66,7 @@ func newTrial(ctx context.Context, w *world, o Options, number int) (t *trial, e
 		a, _ := w.announced() // without the log, no copy is excused
 		return a
 	})
+	options.Excuses.CutOff = w.cuts.has // behind a proxy, the service cannot read the queues
 	options.Excuses.SentAgain = func(id string) int { return copies().sentAgain[id] }
 	options.Excuses.Strayed = func(id string) int { return copies().strayed[id] }
 	if t.proxied, err = verify.Start(ctx, w.verifyStack([]string{w.proxied.url()}, inProxiedDatabase(w.eitherURL)), load, options); err != nil {
@@ -80,7 +81,7 @@ func (w *world) verifyStack(urls []string, databaseURL string) verify.Stack {
 
 func (w *world) verifyOptions() verify.Options {
 	return verify.Options{
-		Settle: settleLimit, Logger: w.log, Excuses: verify.Excuses{CutOff: w.cuts.has},
+		Settle: settleLimit, Logger: w.log,
 		Begun: func(kind string) func() { return w.tallies[wayOf(kind)].begin() },
 	}
 }
@@ -154,7 +155,7 @@ func (v *verdict) addRun(ctx context.Context, run *verify.Run) error {
 func (v *verdict) addPublished(r *verify.PublishReport) {
 	v.counts.add(Counts{
 		Posted: r.Committed + r.RolledBack, Committed: r.Committed, Visible: r.Visible - r.LeftBehind, Lost: r.Lost, Doubled: r.Doubled, LeftBehind: r.LeftBehind,
-		Ghost: r.Ghosts, WrongQueue: r.WrongQueue, Inversions: r.Inversions, Other: len(r.Unproven), CutOff: r.CutOff,
+		Ghost: r.Ghosts, WrongQueue: r.WrongQueue, Inversions: r.Inversions, Other: len(r.Unproven),
 	})
 	v.found[Publish] += r.Lost + r.Doubled + r.Ghosts + r.WrongQueue + r.Inversions
 	v.findings = append(v.findings, r.Findings...)

@@ -27,6 +27,10 @@ const (
 // ways are the columns of the table of faults against ways.
 var ways = []Way{Half, Ordered, Outbox, External, Publish, Further, Producer, Proxied}
 
+// repaired reports whether the service sends the messages of the way again after a broker has lost them. Package producer has no
+// rows, and a service behind a proxy cannot read the queues.
+func (w Way) repaired() bool { return w != Producer && w != Proxied }
+
 // emptyCells is a set of cells of that table, with the reason why these faults cannot touch these ways.
 type emptyCells struct {
 	faults []string

@@ -3,8 +3,8 @@ package verify
 // Excuses name the messages for which a program that causes faults expects less than the usual promises. Each function gets the
 // TX_ID of a message, and may be nil. A report counts excused messages apart from violations.
 type Excuses struct {
-	// CutOff reports whether the message was visible in a part of the commit log that a broker has lost. Such a message may be
-	// missing, or may return behind later messages of its key.
+	// CutOff reports whether the message was visible in a part of the commit log that a broker has lost. A service behind a
+	// proxy cannot repair that, so the message may be missing, or may return behind later messages of its key.
 	CutOff func(id string) bool
 	// SentAgain returns how often a service behind a proxy has announced that it sends the message again. The message may have
 	// that many extra copies, in the same queue and with the same message id.

@@ -54,11 +54,11 @@ func TestExcuses(t *testing.T) {
 	}
 }
 
-// The check of published messages excuses only cut-off messages and announced copies, and finds inversions without a clock.
+// The check of published messages excuses only announced copies, and finds inversions without a clock.
 func TestJudgePublished(t *testing.T) {
 	t.Parallel()
 	type seen struct {
-		id, queue, row string
+		queue, row     string
 		copies         int
 		offset, stored int64
 		mayBeTwice     bool
@@ -72,9 +72,6 @@ func TestJudgePublished(t *testing.T) {
 		"in order":            {seen{copies: 1, offset: 1}, seen{copies: 1, offset: 2}, false, ""},
 		"inverted":            {seen{copies: 1, offset: 2}, seen{copies: 1, offset: 1}, false, "inversion"},
 		"lost":                {seen{}, seen{copies: 1}, false, "lost"},
-		"cut off":             {seen{id: "cut"}, seen{copies: 1}, false, ""},
-		"back after a cut":    {seen{id: "cut", copies: 1, offset: 2}, seen{copies: 1, offset: 1}, false, ""},
-		"twice after a cut":   {seen{id: "cut", copies: 2}, seen{copies: 1}, false, "doubled"},
 		"announced copy":      {seen{copies: 2, mayBeTwice: true}, seen{copies: 1}, true, ""},
 		"another queue":       {seen{copies: 1, queue: "a:0"}, seen{copies: 1, queue: "b:0"}, false, "wrong queue"},
 		"not the row's queue": {seen{copies: 1, queue: "a:0", row: "a:1"}, seen{copies: 1, queue: "a:0", row: "a:0"}, false, "wrong queue"},
@@ -84,14 +81,13 @@ func TestJudgePublished(t *testing.T) {
 	} {
 		p := &publisher{
 			load: PublishLoad{KeysMove: tc.keysMove}, ordered: map[string]bool{"": true}, notes: map[string]*note{},
-			options: Options{Excuses: Excuses{CutOff: func(id string) bool { return id == "cut" }}},
 		}
 		r := new(PublishReport)
 		for i, s := range []seen{tc.first, tc.second} {
-			m := &note{Entry: Entry{ID: s.id, Committed: !s.rolledBack}, body: fmt.Sprint("/", i), mayBeTwice: s.mayBeTwice}
+			m := &note{Entry: Entry{Committed: !s.rolledBack}, body: fmt.Sprint("/", i), mayBeTwice: s.mayBeTwice}
 			m.Line, m.Queue, p.notes[m.body] = int64(i), s.row, m
 			for range s.copies {
-				p.see(r, &Message{ID: s.id, Body: []byte(m.body), Queue: s.queue, Offset: s.offset, StoredAt: s.stored})
+				p.see(r, &Message{Body: []byte(m.body), Queue: s.queue, Offset: s.offset, StoredAt: s.stored})
 			}
 		}
 		p.judge(r)

@@ -26,7 +26,6 @@ type PublishReport struct {
 	Ghosts     int      `json:"ghosts"`
 	WrongQueue int      `json:"wrong_queue"`
 	Inversions int      `json:"inversions"`            // in ordered topics
-	CutOff     int      `json:"cut_off,omitempty"`     // missing messages that [Excuses] name; no violation
 	LeftBehind int      `json:"left_behind,omitempty"` // extra copies on retired brokers, which the service has announced; no violation
 	Findings   []string `json:"findings"`              // examples: the first violations
 	Unproven   []string `json:"unproven"`
@@ -132,7 +131,7 @@ func (p *publisher) see(r *PublishReport, seen *Message) {
 // awaitsMessages reports whether a committed message has yet to become visible.
 func (p *publisher) awaitsMessages() bool {
 	for _, m := range p.notes {
-		if m.Committed && m.copies == 0 && !p.options.Excuses.cutOff(m.ID) {
+		if m.Committed && m.copies == 0 {
 			return true
 		}
 	}
@@ -204,15 +203,13 @@ func (r *PublishReport) find(count *int, n int, format string, args ...any) {
 func (p *publisher) judge(r *PublishReport) {
 	list := slices.AppendSeq(p.strangers, maps.Values(p.notes))
 	for _, m := range list {
-		m.Ordered = p.ordered[m.Topic] && !m.mayBeTwice && !p.options.Excuses.cutOff(m.ID)
+		m.Ordered = p.ordered[m.Topic] && !m.mayBeTwice
 	}
 	Compare(list, p.load.KeysMove, func(class string, m *note, next *Entry) {
 		switch {
 		case class == Ghost:
 			r.find(&r.Ghosts, int(m.copies), "ghost: %s is visible as %s, and was not committed", m.body, m.ID)
 		case !m.Committed: // all its copies are ghosts
-		case class == Lost && p.options.Excuses.cutOff(m.ID):
-			r.CutOff++
 		case class == Lost:
 			r.find(&r.Lost, 1, "lost: %s (%s) of topic %s", m.body, m.ID, m.Topic)
 		case class == Doubled && m.copies == 2 && m.mayBeTwice:

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"time"
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 )
@@ -16,8 +17,9 @@ import (
 // A record of the commit log begins with its size and a magic number. A filler takes the end of a file that has no room for the
 // next record.
 const (
-	recordHeader = 8
-	fillerMagic  = 0xcbd43194
+	recordHeader  = 8
+	fillerMagic   = 0xcbd43194
+	storedAtField = 56 // where a record from an IPv4 address has the broker's time, in milliseconds
 )
 
 // logFile is one file of a broker's commit log. Its name is the offset of its first byte.
@@ -61,6 +63,23 @@ func LogEnd(s *devstack.Stack, i int) (end int64, err error) {
 	files, err := logFiles(s, i)
 	for n := len(files) - 1; err == nil && n >= 0 && end == 0; n-- { // the broker creates the next file before it needs it
 		err = files[n].records(func(offset int64, record []byte) { end = offset + int64(len(record)) })
+	}
+	if err != nil {
+		return 0, fmt.Errorf("rig: reading the commit log: %w", err)
+	}
+	return end, nil
+}
+
+// LogOffsetAt returns the offset at which the commit log of the i-th broker ended at that time. It takes messages from the future
+// for older ones, because the broker may have had a wrong clock.
+func LogOffsetAt(s *devstack.Stack, i int, at time.Time) (end int64, err error) {
+	files, err := logFiles(s, i)
+	for n := len(files) - 1; err == nil && n >= 0 && end == 0; n-- {
+		err = files[n].records(func(offset int64, record []byte) {
+			if stored := time.UnixMilli(int64(binary.BigEndian.Uint64(record[storedAtField:]))); stored.Before(at) || stored.After(time.Now()) {
+				end = offset + int64(len(record))
+			}
+		})
 	}
 	if err != nil {
 		return 0, fmt.Errorf("rig: reading the commit log: %w", err)
