@@ -43,7 +43,7 @@ func keyOf(uniqKey string) uint64 { return maphash.String(seed, uniqKey) }
 // cover reads the messages of a span that are not read yet, and the last one before the span.
 func (q *queue) cover(ctx context.Context, c *comparison, since, until time.Time) error {
 	if q.absent || q.unreadable != nil || q.broker.gone {
-		return nil
+		return nil //nolint:nilerr // the rows of the queue are reported as unchecked
 	}
 	err := q.read(ctx, c, since, until)
 	switch txn.ReasonOf(err) {

@@ -70,7 +70,7 @@ func (s spelling) check() error {
 	case trimmed != s.text && urlParts.MatchString(trimmed) && (!s.isURL || strings.ContainsAny(s.text, "\r\n\t")):
 		return errors.New("it has a space or a line break at its beginning or end")
 	case strings.HasPrefix(trimmed, "jdbc:"):
-		return errors.New("it is a URL for JDBC: leave out jdbc:")
+		return errors.New("it is a URL for JDBC: leave out the jdbc: at its start")
 	case !s.isURL && len(s.params) == 0:
 		return errScheme
 	case slices.ContainsFunc([]string{s.user, s.host, s.database}, HasPassword):
