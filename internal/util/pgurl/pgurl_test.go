@@ -54,7 +54,7 @@ func TestParseSaysWhy(t *testing.T) {
 		`"host=h password=hunter2"`:                                   quotes,
 		" postgres://u:hunter2@h/x?sslmode=disable":                   space,
 		"postgres://u:hunter2@h/x\r":                                  space,
-		"jdbc:postgresql://h/x?user=u&password=hunter2":               "it is a URL for JDBC: leave out jdbc:",
+		"jdbc:postgresql://h/x?user=u&password=hunter2":               "it is a URL for JDBC: leave out the jdbc: at its start",
 		"postgresql+psycopg://u:hunter2@h/x?sslmode=disable":          scheme,
 		"DATABASE_URL=postgres://u:hunter2@h/x":                       scheme,
 		"dbname=postgres://u:hunter2@h/x":                             scheme,
