@@ -21,8 +21,8 @@ export interface Options {
   /** Sends requests, in place of the global fetch. */
   fetch?: NonNullable<ClientOptions["fetch"]>;
   /**
-   * With true, answers have a bigint for each integer that a number cannot hold, such as a Snowflake id. Otherwise such integers are
-   * rounded, as by JSON.parse. A bigint in a request is always sent exactly.
+   * Answers have a bigint for each integer that a number cannot hold, such as a Snowflake id. With false, such integers are rounded, as
+   * by JSON.parse. With true, the types also allow a bigint for each number in the payload of a kind. A bigint is always sent exactly.
    */
   bigint?: boolean;
 }
@@ -41,6 +41,6 @@ export function createClient({ baseUrl, key, fetch, bigint }: Options): unknown 
     ...(key === undefined ? {} : { headers: { Authorization: `Bearer ${key}` } }),
     ...(fetch === undefined ? {} : { fetch }),
   });
-  if (bigint) client.use(exactAnswers);
+  if (bigint !== false) client.use(exactAnswers);
   return client;
 }

@@ -91,8 +91,11 @@ test("integers beyond 2^53", async () => {
     assert.equal(response.status, 201);
     assert.deepEqual(data?.result, { payload, digits: "1541815603606036481" });
 
-    // Without the option, the same request is sent, and the answer has only numbers.
-    const plain = await txsvc.POST("/v1/transactions", { body });
+    const usual = await txsvc.POST("/v1/transactions", { body });
+    assert.deepEqual(usual.data?.result, data?.result);
+
+    // With bigint: false, the same request is sent, and the answer has only numbers.
+    const plain = await createClient({ baseUrl, key: process.env["TXSVC_API_KEY"] ?? "", bigint: false }).POST("/v1/transactions", { body });
     assert.equal(plain.data?.replayed, true);
     assert.match(JSON.stringify(plain.data), /"id":1541815603606036500/);
   }
