@@ -49,6 +49,8 @@ type watchedBroker struct {
 	answered time.Time // when the run was last connected
 	stored   time.Time // the last value of answered that the database has
 	turn     time.Time // from when on this replica compares, if nobody else has done it
+
+	mayHaveAsked bool // NoticeRun has failed, so the others may wait for this replica to compare
 }
 
 // inOrder reports whether an ordered message may be sent to the broker. since is a time before the check that no earlier message of
@@ -175,6 +177,7 @@ func (w *watch) notice(ctx context.Context, name string, b *watchedBroker, conne
 	}
 	_ = w.Store.FlushMarks(ctx) // a mark that comes after the next statement is refused, and its message is looked for
 	asked, err := w.Losses.NoticeRun(ctx, name, run.ID(), unseenMost, leftOther)
+	asked, b.mayHaveAsked = asked || b.mayHaveAsked, err != nil
 	if err != nil {
 		return err
 	}
