@@ -41,7 +41,10 @@ type comparison struct {
 	*Reconciler
 	// certain makes step 2 wait for evidence, as it must before a message is sent again. The evidence costs index probes. Without it,
 	// the step only pauses.
-	certain       bool
+	certain bool
+	// automatic makes the comparison read the queues of a broker that was declared gone. Such a broker has just connected, and only
+	// has not answered a probe yet.
+	automatic     bool
 	witnessBefore time.Time // see queue.witness
 
 	ahead   time.Duration // how far the database's clock is ahead of this process's
@@ -85,7 +88,7 @@ func (c *comparison) broker(ctx context.Context, name string) (*broker, error) {
 	if b := c.brokers[name]; b != nil {
 		return b, nil
 	}
-	b := &broker{name: name, connection: c.ports.Logs.Connection(name), gone: c.ports.IsGone(name)}
+	b := &broker{name: name, connection: c.ports.Logs.Connection(name), gone: !c.automatic && c.ports.IsGone(name)}
 	c.brokers[name] = b
 	if b.gone || b.connection == 0 {
 		return b, nil

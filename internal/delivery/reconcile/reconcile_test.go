@@ -23,6 +23,7 @@ type world struct {
 	index  bool          // the index works
 	hidden int           // the last messages are not in the queue before an index probe
 	denied bool
+	gone   bool
 
 	connection atomic.Uint64
 	onRead     func()
@@ -47,7 +48,7 @@ func newWorld() *world {
 func (w *world) cut(n int) { w.queue = w.queue[:len(w.queue)-n] }
 
 func (w *world) reconciler() *Reconciler {
-	return New(Ports{Store: w, Logs: w, Evidence: w, IsGone: func(string) bool { return false }, Wake: func() {}}, txn.DefaultTiming())
+	return New(Ports{Store: w, Logs: w, Evidence: w, IsGone: func(string) bool { return w.gone }, Wake: func() {}}, txn.DefaultTiming())
 }
 
 func (w *world) repair(ctx context.Context) (txn.Loss, []string, error) {
@@ -132,13 +133,14 @@ func TestRepair(t *testing.T) {
 		doubted    []string
 		unreadable int
 	}{
-		"an orderly restart":   {change: func(*world) {}, mostRead: 50},
-		"a power cut":          {change: func(w *world) { w.cut(5) }, state: txn.LossRepairing, resent: 5, mostRead: 50},
-		"a slave far behind":   {change: func(w *world) { w.cut(590) }, state: txn.LossRepairing, resent: 590, mostRead: 50},
-		"too long":             {change: func(w *world) { w.cut(620) }, state: txn.LossWaiting, mostRead: 50},
-		"too long, then quiet": {change: func(w *world) { w.rows = w.rows[:2000]; w.cut(1605) }, state: txn.LossWaiting, mostRead: 50},
-		"quiet for long":       {change: func(w *world) { w.rows = w.rows[:2000]; w.cut(1600) }, mostRead: 50},
-		"an empty store":       {change: func(w *world) { w.rows, w.queue, w.run.Oldest = w.rows[3590:], nil, time.Time{} }, state: txn.LossWaiting},
+		"an orderly restart":              {change: func(*world) {}, mostRead: 50},
+		"back after it was declared gone": {change: func(w *world) { w.gone = true }, mostRead: 50},
+		"a power cut":                     {change: func(w *world) { w.cut(5) }, state: txn.LossRepairing, resent: 5, mostRead: 50},
+		"a slave far behind":              {change: func(w *world) { w.cut(590) }, state: txn.LossRepairing, resent: 590, mostRead: 50},
+		"too long":                        {change: func(w *world) { w.cut(620) }, state: txn.LossWaiting, mostRead: 50},
+		"too long, then quiet":            {change: func(w *world) { w.rows = w.rows[:2000]; w.cut(1605) }, state: txn.LossWaiting, mostRead: 50},
+		"quiet for long":                  {change: func(w *world) { w.rows = w.rows[:2000]; w.cut(1600) }, mostRead: 50},
+		"an empty store":                  {change: func(w *world) { w.rows, w.queue, w.run.Oldest = w.rows[3590:], nil, time.Time{} }, state: txn.LossWaiting},
 		"deleted for their age": {change: func(w *world) {
 			w.queue = w.queue[3595:]
 			w.run.Oldest, w.run.Trimmed = w.queue[0].At, true

@@ -34,6 +34,7 @@ func (r *Reconciler) Repair(ctx context.Context, known txn.KnownBroker) (loss tx
 	if p.comparison, err = r.begin(ctx); err != nil {
 		return none, nil, err
 	}
+	p.automatic = true
 	p.witnessBefore = known.SeenAt.Add(-r.margin() / 2) // a replica can see a master for a moment after another has taken over
 	if p.broker, err = p.comparison.broker(ctx, known.Name); err == nil && p.broker.connection == 0 {
 		err = ErrReconnected
