@@ -1872,7 +1872,7 @@ components:
         payload:
           description: |
             The message's body. Only in answers of `GET /v1/transactions/{id}`, and only to keys with the scope `read:payload`; null where it is not
-            kept any more.
+            kept any more, or is a published body that is not JSON.
         error:
           oneOf: [{$ref: '#/components/schemas/TransactionError'}, {type: 'null'}]
         created_at:

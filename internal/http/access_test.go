@@ -330,6 +330,10 @@ func TestPayloadNeedsItsScope(t *testing.T) {
 			return nil, nil
 		case "away":
 			return nil, errors.New("away")
+		case "text":
+			return []byte(`1, "state": "x"`), nil
+		case "latin":
+			return []byte("\"\xe9\""), nil
 		}
 		return []byte(kept), nil
 	}
@@ -343,8 +347,10 @@ func TestPayloadNeedsItsScope(t *testing.T) {
 	if got := show(seer, "x"); !strings.Contains(got, `"payload":{"card":"4711","n":1.50}`) {
 		t.Errorf("got %s, want the payload", got)
 	}
-	if got := show(seer, "gone"); !strings.Contains(got, `"payload":null`) {
-		t.Errorf("got %s, want null for a payload that is not kept", got)
+	for _, id := range []string{"gone", "text", "latin"} {
+		if got := show(seer, id); !strings.Contains(got, `"payload":null`) {
+			t.Errorf("got %s, want null for a payload that is not kept, or is not JSON", got)
+		}
 	}
 	h.as(seer, "GET", "/v1/transactions/away", "").problem(http.StatusServiceUnavailable, "database_unavailable")
 	if got := h.as(h.scoped(access.Scopes()...), "POST", "/v1/orders", `{"shard_key":"acme","payload":{}}`).Body.String(); strings.Contains(got, "payload") {

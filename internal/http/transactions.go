@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/txsvc/txsvc/internal/auth/access"
 	"github.com/txsvc/txsvc/internal/txn"
@@ -159,7 +160,7 @@ func (h *transactionHandlers) get(w http.ResponseWriter, r *http.Request) error 
 		if err := share.growByResult(len(payload)); err != nil {
 			return err
 		}
-		if t.Payload = payload; payload == nil {
+		if t.Payload = payload; !json.Valid(payload) || !utf8.Valid(payload) { // a published body can be any bytes
 			t.Payload = json.RawMessage("null")
 		}
 	}
