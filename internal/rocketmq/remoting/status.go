@@ -82,10 +82,12 @@ func (c *Client) Status() Status {
 }
 
 func (l *link) status() BrokerStatus {
+	c := l.current.Load()
+	connected := c != nil && c.cause() == nil // the link drops a broken connection a moment after its callers have their errors
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return BrokerStatus{
-		Name: l.name, Addr: l.addr, Connected: l.current.Load() != nil, HeartbeatAt: l.lastBeat, Version: l.version, Err: l.lastErr,
+		Name: l.name, Addr: l.addr, Connected: connected, HeartbeatAt: l.lastBeat, Version: l.version, Err: l.lastErr,
 	}
 }
 
