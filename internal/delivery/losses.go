@@ -27,7 +27,10 @@ func newWatch(s *Service, gathered *evidence.Evidence, reg prometheus.Registerer
 	}, []string{"broker"})
 	reg.MustRegister(w.waiting)
 	w.reconciler = reconcile.New(reconcile.Ports{
-		Store: s.Losses, Logs: s.Logs, Evidence: gathered, IsGone: s.courier.open.isGone, Lost: w.lost,
+		Store: s.Losses, Logs: s.Logs, Evidence: gathered, Lost: w.lost,
+		IsGone: func(broker string) bool { // a broker still counts as answering for a moment after its connection has ended
+			return s.courier.open.isGone(broker) || s.courier.open.isRetired(broker) && s.Logs.Connection(broker) == 0
+		},
 		Wake: func() { pause.Wake(s.notified); pause.Wake(s.asked) },
 	}, s.timing)
 	return w
