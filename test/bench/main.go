@@ -51,6 +51,7 @@ type options struct {
 	Overload            float64       `json:"-"`
 	OverloadConnections int           `json:"-"`
 	Soak                time.Duration `json:"-"`
+	PowerCut            time.Duration `json:"-"`
 	Backlog             int           `json:"-"`
 }
 
@@ -78,6 +79,7 @@ func measure(ctx context.Context, args []string) error {
 	flags.Float64Var(&o.Overload, "overload", 0, "measure nothing else than what happens at so many times the capacity, for -duration; of sql unless -only says otherwise")
 	flags.IntVar(&o.OverloadConnections, "overload-connections", 1024, "of the generator of -overload")
 	flags.DurationVar(&o.Soak, "soak", 0, "measure nothing else than whether memory, goroutines, files and connections grow under steady load for so long; of sql unless -only says otherwise")
+	flags.DurationVar(&o.PowerCut, "power-cut", 0, "measure only how many messages txsvc, java and debezium lose when the broker loses this much of its log")
 	flags.IntVar(&o.Backlog, "backlog", 500_000, "messages that wait when the service starts, for the contenders publish and debezium")
 	if err := flags.Parse(args); err != nil {
 		return err
@@ -85,6 +87,8 @@ func measure(ctx context.Context, args []string) error {
 	switch {
 	case o.Overload > 0:
 		return measureOverload(ctx, o)
+	case o.PowerCut > 0:
+		return measurePowerCut(ctx, o)
 	case o.Soak > 0:
 		return measureSoak(ctx, o)
 	}

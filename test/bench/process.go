@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	readyWithin = 30 * time.Second
+	readyWithin = 2 * time.Minute // a JVM compiles its contender first
 	stopWithin  = 20 * time.Second
 )
 

@@ -64,8 +64,7 @@ func (b *bench) preparePublish(ctx context.Context, topic string) (err error) {
 	if err := migrations.Up(ctx, b.databaseURL, migrations.Core); err != nil {
 		return err
 	}
-	if _, err := b.db.Exec(ctx, `CREATE SCHEMA bench; CREATE TABLE bench.publish_notes (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, customer text, text text);
-		CREATE TABLE bench.outboxevent (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), aggregatetype text NOT NULL, aggregateid text NOT NULL, type text NOT NULL, payload text)`); err != nil {
+	if _, err := b.db.Exec(ctx, `CREATE SCHEMA bench; CREATE TABLE bench.publish_notes (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, customer text, text text);`+outboxEvents); err != nil {
 		return fmt.Errorf("making the table: %w", err)
 	}
 	if b.mq, err = remoting.New(remoting.Config{Nameservers: b.stack.Nameservers(), Group: "bench-admin"}); err != nil {

@@ -15,6 +15,9 @@ import (
 // debeziumVersion is that of the engine, of the connector and of the event router.
 const debeziumVersion = "3.7.1.Final"
 
+// outboxEvents creates the table that Debezium reads.
+const outboxEvents = `CREATE TABLE bench.outboxevent (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), aggregatetype text NOT NULL, aggregateid text NOT NULL, type text NOT NULL, payload text)`
+
 // relay is a contender that sends the messages that transactions leave for it in the database.
 type relay struct {
 	*contender
