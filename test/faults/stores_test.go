@@ -1,0 +1,180 @@
+//go:build long
+
+package faults
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/migrations"
+)
+
+// The tests of this file make RocketMQ damage its own store. The damage differs from run to run, so they are not among the faults.
+
+const storeTopic = "faults-store"
+
+// A broker whose disk has no byte left loses messages that it has confirmed. The test needs root.
+func TestLastByteOfTheDisk(t *testing.T) {
+	s := newStoreTest(t, true)
+	s.serve(devstack.BrokerName(0))
+	s.publishFor(3 * time.Second)
+	s.awaitDelivered()
+	used, _, err := s.disk.usage()
+	s.must(err)
+	s.must(s.disk.resize(t.Context(), used+64<<10))
+	s.publishFor(10 * time.Second)
+	s.must(s.disk.resize(t.Context(), diskSize))
+	s.publishFor(3 * time.Second)
+	s.stack.Broker(0).Kill()
+	s.must(s.startBroker(0))
+	s.judge()
+}
+
+// A DLedger leader that is killed and returns with its store leaves confirmed messages out of its queues.
+func TestLeaderReturnsWithItsStore(t *testing.T) {
+	s := newStoreTest(t, false)
+	s.must(s.startGroup(t.Context()))
+	s.serve(groupName)
+	s.must(retry(t.Context(), restartLimit, func() error { return s.group.HaveTopics(storeTopic) }))
+	for range s.group.Members() + 1 { // so a process that has returned leads in the end
+		leader, err := s.leader(t.Context())
+		s.must(err)
+		s.publishFor(3 * time.Second)
+		s.group.Member(leader).Kill()
+		s.publishFor(3 * time.Second)
+		s.must(startProcess(s.group.Member(leader)))
+		s.awaitDelivered()
+	}
+	s.judge()
+}
+
+// storeTest has a stack and one replica, without links.
+type storeTest struct {
+	*world
+	t       *testing.T
+	service *replica
+}
+
+func newStoreTest(t *testing.T, smallDisk bool) *storeTest {
+	dir, err := os.MkdirTemp("", "txsvc-faults-")
+	s := &storeTest{world: &world{dir: dir, log: slog.New(slog.NewTextHandler(logTo{t}, nil))}, t: t}
+	s.must(err)
+	t.Cleanup(func() {
+		if s.close(); t.Failed() {
+			t.Logf("logs: %s", dir)
+		} else {
+			_ = os.RemoveAll(dir)
+		}
+	})
+	ctx, stack := t.Context(), filepath.Join(dir, "stack")
+	if smallDisk {
+		s.disk, err = mountSmallDisk(ctx, filepath.Join(stack, "rocketmq", devstack.BrokerName(0), "store"))
+		s.must(err)
+		s.atClose(s.disk.unmount)
+	}
+	s.stack, err = devstack.Start(ctx, devstack.Options{Dir: stack, JavaOptions: []string{"-XX:TieredStopAtLevel=1"}, ClassArchive: true})
+	s.must(err)
+	s.atClose(s.stack.Kill)
+	s.must(migrations.Up(ctx, s.stack.DatabaseURL(), migrations.Core))
+	s.db, err = s.openPool(ctx, s.stack.DatabaseURL(), "")
+	s.must(err)
+	return s
+}
+
+func (s *storeTest) must(err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// serve creates the topic on one broker, and starts the service.
+func (s *storeTest) serve(broker string) {
+	ctx, config := s.t.Context(), filepath.Join(s.dir, "topics.yaml")
+	if broker != devstack.BrokerName(0) {
+		s.must(s.stack.Broker(0).Stop(ctx))
+	}
+	var err error
+	s.mq, err = s.connect(ctx, readerGroup)
+	s.must(err)
+	s.atClose(func() { _ = s.mq.Close(context.Background()) })
+	s.must(retry(ctx, settleLimit, func() error { return s.mq.Admin().CreateTopic(ctx, storeTopic, queues) }))
+	s.must(os.WriteFile(config, []byte("topics: {"+storeTopic+": {}}\n"), 0o600))
+	s.service = &replica{name: "service", log: filepath.Join(s.dir, "service.log")}
+	s.service.binary, err = build(ctx, Options{Dir: s.dir}, "cmd/txsvc")
+	s.must(err)
+	s.service.listen, err = freePort(ctx)
+	s.must(err)
+	s.service.env = []string{
+		"TXSVC_LISTEN=" + s.service.listen, "TXSVC_DATABASE_URL=" + s.stack.DatabaseURL(), "TXSVC_NAMESERVERS=" + s.stack.Nameservers()[0], "TXSVC_CONFIG=" + config,
+	}
+	s.atClose(s.service.kill)
+	s.must(s.service.start(ctx))
+	s.must(retry(ctx, settleLimit, func() error { return s.service.answers(ctx, "/readyz") }))
+}
+
+// publishFor publishes about 400 messages a second.
+func (s *storeTest) publishFor(d time.Duration) {
+	ctx := s.t.Context()
+	for until := time.Now().Add(d); time.Now().Before(until); pause.For(ctx, 10*time.Millisecond) {
+		s.must(s.exec(ctx, `SELECT txsvc.publish('`+storeTopic+`', 'key-' || random(), repeat('x', 200)) FROM generate_series(1, 4)`))
+	}
+}
+
+// awaitDelivered waits until no message is pending, and no repair runs.
+func (s *storeTest) awaitDelivered() {
+	ctx := s.t.Context()
+	s.must(retry(ctx, settleLimit, func() error {
+		var busy bool
+		err := s.db.QueryRow(ctx, `SELECT EXISTS (SELECT FROM txsvc.published) OR EXISTS (SELECT FROM txsvc.current WHERE delivery = 'pending')
+			OR EXISTS (SELECT FROM txsvc.brokers WHERE comparing)`).Scan(&busy)
+		if err == nil && busy {
+			err = errors.New("messages are pending, or a repair runs")
+		}
+		return err
+	}))
+}
+
+// count compares the queues with the rows.
+func (s *storeTest) count(when string) Sweep {
+	s.awaitDelivered()
+	c, err := s.compare(s.t.Context(), sqlLedger(Publish, storeTopic, s.db, publishedEntries), excuses{})
+	s.must(err)
+	s.t.Logf("%s: %+v", when, c.Sweep)
+	return c.Sweep
+}
+
+// reconcile runs the command, and returns its exit code.
+func (s *storeTest) reconcile(args ...string) int {
+	cmd := exec.CommandContext(s.t.Context(), s.service.binary, append([]string{"reconcile", "--since", "1h"}, args...)...)
+	cmd.Env = append(os.Environ(), "TXSVC_URL="+s.service.url())
+	out, err := cmd.CombinedOutput()
+	s.t.Logf("reconcile %q: %v\n%s", args, err, out[max(0, len(out)-1000):])
+	return cmd.ProcessState.ExitCode()
+}
+
+// judge demands that the service has repaired each loss, or that reconcile finds and repairs it.
+func (s *storeTest) judge() {
+	found, want := s.count("after the service's own repair"), 0
+	var losses string
+	s.must(s.db.QueryRow(s.t.Context(), `SELECT coalesce(json_agg(l)::text, 'none') FROM txsvc.losses l`).Scan(&losses))
+	s.t.Logf("the service has recorded these losses: %s", losses)
+	if found.Lost+found.Doubled > 0 {
+		want = 1
+	}
+	if got := s.reconcile(); got != want {
+		s.t.Errorf("reconcile: got the exit code %d, want %d", got, want)
+	}
+	s.reconcile("--repair", "--reason", "a damaged store")
+	if got := s.count("after reconcile --repair"); got.Lost+got.Ghost > 0 || got.Doubled > found.Doubled {
+		s.t.Errorf("got %+v, want nothing lost, no ghosts, and no more copies", got)
+	}
+}
