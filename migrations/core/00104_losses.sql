@@ -13,7 +13,7 @@ CREATE TABLE IF NOT EXISTS txsvc.brokers (
     known_since timestamptz NOT NULL                      -- only an operator compares earlier deliveries
 );
 
--- What the comparisons have found.
+-- The losses that comparisons have found.
 CREATE TABLE IF NOT EXISTS txsvc.losses (
     broker       text NOT NULL,
     noticed_at   timestamptz NOT NULL,

@@ -16,7 +16,7 @@ func TestNoCommandPrintsPassword(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Whatever a wrong spelling leaves out comes from these variables, so only the test's own server is asked.
+	// These variables supply the parts that a wrong spelling leaves out, so only the test's own server is asked.
 	password, _ := u.User.Password()
 	settings := []string{
 		"PGHOST=" + u.Hostname(), "PGPORT=" + u.Port(), "PGUSER=" + u.User.Username(), "PGPASSWORD=" + password, "PGDATABASE=" + u.Path[1:],

@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/txsvc/txsvc/internal/postgres"
+	"github.com/txsvc/txsvc/internal/postgres/producers"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
@@ -51,15 +52,11 @@ func (r *Repairs) Unsent(ctx context.Context, since time.Time) (n int64, err err
 	return n, postgres.Wrap(err, "counting lost messages that are not sent again yet")
 }
 
-// doubt is the hand-over of package producers.
-const doubt = `UPDATE txsvc.transactions SET delivery = 'pending', attempts = 1, lease_until = least(decided_at, clock_timestamp()) + $2::interval
-	WHERE delivery = 'tracked' AND id = ANY ($1)`
-
 // Doubt makes tracked rows pending, so that their messages are looked for when their first leases have ended.
 func (r *Repairs) Doubt(ctx context.Context, ids []string) error {
 	if len(ids) == 0 {
 		return nil
 	}
-	_, err := r.db.ExecByIndex(ctx, doubt, ids, r.db.Timing().Lease())
+	_, err := r.db.ExecByIndex(ctx, producers.HandOver, ids, r.db.Timing().Lease())
 	return postgres.Wrap(err, "handing over rows whose messages may be lost")
 }

@@ -35,9 +35,9 @@ const flush = `UPDATE txsvc.producers SET seen_at = clock_timestamp(), visible_b
 	WHERE prefix = $1 AND ceiling = ANY ($7)
 	RETURNING NOT EXISTS (SELECT FROM txsvc.producers WHERE format < 2 AND seen_at > clock_timestamp() - interval '11 minutes')`
 
-// handOver makes tracked rows explicitly pending. attempts = 1 tells the next lease holder to find out what was already
+// HandOver makes tracked rows explicitly pending. attempts = 1 tells the next lease holder to find out what was already
 // sent. The lease ($2) counts from the decision, or from now if the database's clock was set back to before the decision.
-const handOver = `UPDATE txsvc.transactions SET delivery = 'pending', attempts = 1, lease_until = least(decided_at, clock_timestamp()) + $2::interval
+const HandOver = `UPDATE txsvc.transactions SET delivery = 'pending', attempts = 1, lease_until = least(decided_at, clock_timestamp()) + $2::interval
 	WHERE delivery = 'tracked' AND id = ANY ($1)`
 
 const logVisible = `INSERT INTO txsvc.visible (producer, before, times) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`
@@ -53,7 +53,7 @@ func (t table) Write(ctx context.Context, prefix string, w Watermark) (tracks bo
 		batch.Queue(`SET LOCAL synchronous_commit TO off`)
 	}
 	if len(w.HandOver) > 0 {
-		batch.Queue(handOver, w.HandOver, t.db.Timing().Lease())
+		batch.Queue(HandOver, w.HandOver, t.db.Timing().Lease())
 	}
 	statement, args := register, []any{prefix, w.VisibleBefore, w.SettledBefore, w.Ceiling, w.PassedBefore, w.Exceptions}
 	if len(w.After) > 0 {
@@ -104,7 +104,7 @@ func (t table) Last(ctx context.Context, prefix string) (at time.Time, err error
 	return visibleBefore.UTC(), nil
 }
 
-// handOverSince is handOver for up to 5,000 tracked rows of the process $1 that began in [$3, $4).
+// handOverSince is HandOver for up to 5,000 tracked rows of the process $1 that began in [$3, $4).
 const handOverSince = `UPDATE txsvc.transactions SET delivery = 'pending', attempts = 1, lease_until = least(decided_at, clock_timestamp()) + $2::interval
 	WHERE delivery = 'tracked' AND id IN (SELECT id FROM txsvc.transactions
 		WHERE created_at >= $3 AND created_at < $4 AND delivery = 'tracked' AND left(uniq_key, 20) = $1 LIMIT 5000 FOR UPDATE)`
@@ -159,7 +159,7 @@ func (t table) Silent(ctx context.Context) ([]string, error) {
 // separate query, because PostgreSQL assumes a third of the table for a range whose bounds it does not know.
 const rest = `SELECT coalesce(passed_before, visible_before), ceiling, exceptions FROM txsvc.producers WHERE prefix = $1 AND visible_before < ceiling`
 
-// adoptRange is handOver for the rows that a dead process has left. It skips locked rows, and rows whose first lease may still
+// adoptRange is HandOver for the rows that a dead process has left. It skips locked rows, and rows whose first lease may still
 // last; a later call takes them.
 const adoptRange = `UPDATE txsvc.transactions SET delivery = 'pending', attempts = 1, lease_until = least(decided_at, clock_timestamp()) + $2::interval
 	WHERE delivery = 'tracked' AND id IN (SELECT id FROM txsvc.transactions t
