@@ -43,11 +43,11 @@ func (c *topicsCreateCommand) Run(ctx context.Context, code server.Code, out out
 		return err
 	}
 	if c.Proxy != "" {
-		return errors.New("TXSVC_PROXY: a proxy cannot create topics: create them at your provider, with the type FIFO (see docs/proxy.md)")
+		return errors.New("TXSVC_PROXY: a proxy cannot create topics: create them at your provider, with the type FIFO (see docs/deploy.md#behind-a-rocketmq-proxy)")
 	}
 	return createTopics(ctx, c.Cluster, c.Dir, names, queues, func(t topicState) error {
 		if c.Name != nil && c.Queues != nil && t.Queues != queues {
-			return fmt.Errorf("topic %s exists with %d queues, and is not changed, because shard keys would move (see docs/queues.md)", t.Topic, t.Queues)
+			return fmt.Errorf("topic %s exists with %d queues, and is not changed, because shard keys would move (see docs/routing.md#when-queues-change)", t.Topic, t.Queues)
 		}
 		if out.json {
 			return writeJSON(out.stdout, t)

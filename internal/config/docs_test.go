@@ -11,22 +11,8 @@ import (
 	"github.com/txsvc/txsvc/internal/config"
 	"github.com/txsvc/txsvc/internal/selector"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/manual"
 )
-
-// blocks returns the code blocks of a page in one language.
-func blocks(t *testing.T, page, language string) []string {
-	t.Helper()
-	text, err := os.ReadFile(page)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var list []string
-	for _, part := range strings.Split(string(text), "```"+language+"\n")[1:] {
-		block, _, _ := strings.Cut(part, "```")
-		list = append(list, block)
-	}
-	return list
-}
 
 // geo stands for the selector of examples/custom, which is in another module.
 var geo = registry(map[string]selector.Factory{"geo": func(options selector.Decode) (txn.Selector, error) {
@@ -44,7 +30,7 @@ func (keyed) ByShardKey() bool { return true }
 // The service reads the kinds in README.md and docs/kinds.md without a warning.
 func TestPagesWithKinds(t *testing.T) {
 	for _, page := range []string{"../../README.md", "../../docs/kinds.md"} {
-		examples := blocks(t, page, "yaml")
+		examples := slices.DeleteFunc(manual.Blocks(t, page, "yaml"), func(text string) bool { return strings.Contains(manual.Text(t, ownCode), text) })
 		if len(examples) == 0 {
 			t.Errorf("%s: got no example", page)
 		}
@@ -58,7 +44,7 @@ func TestPagesWithKinds(t *testing.T) {
 
 // The service reads the examples of the pages about routing and users' own code without a warning.
 func TestPagesWithSelectors(t *testing.T) {
-	examples := slices.Concat(blocks(t, "../../docs/routing.md", "yaml"), blocks(t, "../../docs/queues.md", "yaml"), blocks(t, ownCode, "yaml"))
+	examples := slices.Concat(manual.Blocks(t, "../../docs/routing.md", "yaml"), manual.Blocks(t, ownCode, "yaml"))
 	if len(examples) < 6 {
 		t.Errorf("got %d examples, want at least 6", len(examples))
 	}
@@ -77,7 +63,7 @@ func TestPagesWithSelectors(t *testing.T) {
 	}
 }
 
-const ownCode = "../../docs/own-code.md"
+const ownCode = "../../docs/kinds.md#your-own-code"
 
 // The page about users' own code shows the code and the configuration of examples/custom.
 func TestOwnCodePageShowsTheExample(t *testing.T) {
@@ -89,7 +75,7 @@ func TestOwnCodePageShowsTheExample(t *testing.T) {
 		}
 		sources = append(sources, text...)
 	}
-	for _, text := range append(blocks(t, ownCode, "go"), blocks(t, ownCode, "yaml")[0]) {
+	for _, text := range append(manual.Blocks(t, ownCode, "go"), manual.Blocks(t, ownCode, "yaml")[0]) {
 		if !bytes.Contains(sources, []byte(text)) {
 			t.Errorf("the example is not that of examples/custom:\n%s", text)
 		}

@@ -39,7 +39,7 @@ func (d Database) Check() error {
 // Cluster has the settings for connections to RocketMQ.
 type Cluster struct {
 	Nameservers []string `env:"TXSVC_NAMESERVERS" placeholder:"HOST:PORT" help:"RocketMQ name servers, comma-separated."`
-	Proxy       string   `env:"TXSVC_PROXY" placeholder:"HOST:PORT" help:"gRPC address of a RocketMQ 5 proxy, instead of name servers, for clusters that show nothing else (docs/proxy.md)."`
+	Proxy       string   `env:"TXSVC_PROXY" placeholder:"HOST:PORT" help:"gRPC address of a RocketMQ 5 proxy, instead of name servers, for clusters that show nothing else (docs/deploy.md#behind-a-rocketmq-proxy)."`
 	AccessKey   string   `env:"TXSVC_ROCKETMQ_ACCESS_KEY" placeholder:"KEY" help:"Access key of the broker's access control."`
 	SecretKey   Secret   `env:"TXSVC_ROCKETMQ_SECRET_KEY" placeholder:"KEY" help:"Secret key of the broker's access control."`
 	TLSRoots    string   `name:"rocketmq-tls-ca" env:"TXSVC_ROCKETMQ_TLS_CA" placeholder:"FILE" help:"Roots of the certificates of name servers and brokers, in PEM: they are reached over TLS."`

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// The constants of a Gate. docs/decisions.md explains its design, and docs/benchmark.md has measurements.
+// The constants of a Gate. docs/protocol.md#decisions explains its design, and docs/benchmark.md has measurements.
 const (
 	gateWindow     = 100 * time.Millisecond // shortest time between two changes of the limit
 	gateEnough     = 20                     // fewest requests in a window that allow a change

@@ -18,7 +18,7 @@ import (
 
 const publishExamples = "../../examples/publish/"
 
-// TestAdopt runs the examples of docs/adopt.md. Programs in several languages publish messages within their own
+// TestAdopt runs the examples of docs/publish.md#adopt-txsvc-in-an-existing-service. Programs in several languages publish messages within their own
 // transactions. If a transaction rolls back, no consumer sees its messages.
 func TestAdopt(t *testing.T) {
 	t.Parallel()
@@ -128,7 +128,7 @@ func jdbc(t *testing.T, database string) (driver, databaseURL string) {
 	return driver, "jdbc:postgresql://" + u.Host + u.Path + "?" + query.Encode()
 }
 
-// TestAdoptPageShowsTheExamples: docs/adopt.md shows the same code that TestAdopt runs.
+// TestAdoptPageShowsTheExamples: docs/publish.md#adopt-txsvc-in-an-existing-service shows the same code that TestAdopt runs.
 func TestAdoptPageShowsTheExamples(t *testing.T) {
 	t.Parallel()
 	for language, files := range map[string][]string{"python": {"django_shop.py", "sqlalchemy_shop.py"}, "java": {"Shop.java"}, "ts": {"pg_shop.ts", "postgres_shop.ts"}, "go": {"shop/main.go"}, "sql": {"changes.sql", "outbox.sql", "debezium.sql"}} {
@@ -140,7 +140,7 @@ func TestAdoptPageShowsTheExamples(t *testing.T) {
 			}
 			sources += string(text)
 		}
-		shown := fenced(t, "docs/adopt.md", language)
+		shown := fenced(t, "docs/publish.md#adopt-txsvc-in-an-existing-service", language)
 		if len(shown) < len(files) {
 			t.Errorf("%s: got %d examples, want %d", language, len(shown), len(files))
 		}

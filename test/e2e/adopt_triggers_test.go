@@ -14,7 +14,7 @@ import (
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 )
 
-// TestAdoptTriggers: after the triggers of docs/adopt.md, the statements of a role without rights on txsvc work as before, also
+// TestAdoptTriggers: after the triggers of docs/publish.md#adopt-txsvc-in-an-existing-service, the statements of a role without rights on txsvc work as before, also
 // those of ORMs. Each message is published, or is kept in the table unpublished.
 func TestAdoptTriggers(t *testing.T) {
 	t.Parallel()

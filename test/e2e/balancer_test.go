@@ -18,10 +18,10 @@ import (
 	"github.com/txsvc/txsvc/test/harness/await"
 )
 
-// startBalancer starts a load balancer with the settings in docs/balancers.md. It listens at this address.
+// startBalancer starts a load balancer with the settings in docs/deploy.md#balancers. It listens at this address.
 func startBalancer(t *testing.T, language, listen string, replicas []string) {
 	t.Helper()
-	blocks := fenced(t, "docs/balancers.md", language)
+	blocks := fenced(t, "docs/deploy.md#balancers", language)
 	if len(blocks) != 1 {
 		t.Fatalf("got %d settings for %s, want 1", len(blocks), language)
 	}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/manual"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -165,7 +166,7 @@ func TestGracefulStop(t *testing.T) {
 	})
 }
 
-// TestReadme runs the commands in README.md, docs/api.md and docs/messages.md against the stack that `make run` starts. Then it
+// TestReadme runs the commands in README.md, docs/api.md and docs/api.md#messages-without-a-transaction against the stack that `make run` starts. Then it
 // runs the consumers of docs/consumers.md there.
 func TestReadme(t *testing.T) {
 	t.Parallel()
@@ -173,14 +174,7 @@ func TestReadme(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var pages strings.Builder
-	for _, page := range []string{"../../README.md", "../../docs/api.md", "../../docs/messages.md"} {
-		text, err := os.ReadFile(page)
-		if err != nil {
-			t.Fatal(err)
-		}
-		pages.Write(text)
-	}
+	pages := manual.Text(t, "../../README.md") + strings.TrimSuffix(manual.Text(t, "../../docs/api.md"), manual.Text(t, "../../docs/api.md#clients"))
 	makefile, err := os.ReadFile("../../Makefile")
 	if err != nil {
 		t.Fatal(err)
@@ -202,7 +196,7 @@ func TestReadme(t *testing.T) {
 		t.Errorf("topics create: got %s (%v), want the topics of txsvc dev", out, err)
 	}
 	var commands []string
-	for _, m := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(pages.String(), -1) {
+	for _, m := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(pages, -1) {
 		if strings.Contains(m[1], "curl") || strings.HasPrefix(m[1], "bin/txsvc ") {
 			commands = append(commands, m[1])
 		}
@@ -249,10 +243,8 @@ func TestFlagsOfTheDocuments(t *testing.T) {
 			}
 			flags[command] = append(flags[command], flag.FindAllString(m[2], -1)...)
 		}
-		if filepath.Base(page) == "verify.md" {
-			flags["verify"] = append(flags["verify"], flag.FindAllString(string(text), -1)...)
-		}
 	}
+	flags["verify"] = append(flags["verify"], flag.FindAllString(manual.Text(t, "../../docs/faults.md#proving-it-on-your-own-stack"), -1)...)
 	if len(flags) < 5 || len(flags["verify"]) < 20 {
 		t.Errorf("got the flags %v, want those of at least 5 commands, and at least 20 of verify", flags)
 	}

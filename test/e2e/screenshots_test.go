@@ -20,7 +20,7 @@ import (
 	"github.com/txsvc/txsvc/test/harness/browser"
 )
 
-var screenshots = flag.String("screenshots", "../../docs/console", "where TestScreenshots writes the pictures of docs/console.md")
+var screenshots = flag.String("screenshots", "../../docs/console", "where TestScreenshots writes the pictures of docs/operations.md#the-console")
 
 // TestScreenshots takes the documentation's screenshots of the console, with a service under load. Run it with `go test
 // ./test/e2e -tags screenshots -run TestScreenshots`.

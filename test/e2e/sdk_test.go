@@ -9,10 +9,11 @@ import (
 	"testing"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/manual"
 )
 
 // generatedClients has commands that generate a client in an empty directory, and run its own tests and the example in
-// docs/clients.md. .ci/tools installs the tools.
+// docs/api.md#clients. .ci/tools installs the tools.
 var generatedClients = map[string]string{
 	"ts": `cp -r "$CLIENTS"/typescript/{package.json,tsconfig.json,src,test} .
 		mv example.ts test/
@@ -29,16 +30,9 @@ var generatedClients = map[string]string{
 }
 
 // fenced returns the code blocks of a page in one language.
-func fenced(t *testing.T, page, language string) (blocks []string) {
+func fenced(t *testing.T, page, language string) []string {
 	t.Helper()
-	text, err := os.ReadFile("../../" + page)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, m := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(string(text), -1) {
-		blocks = append(blocks, m[1])
-	}
-	return blocks
+	return manual.Blocks(t, "../../"+page, language)
 }
 
 // serveKey starts a service, and returns it with an API key that has the scopes submit, read and send.
@@ -70,9 +64,9 @@ func TestClientsOfOtherLanguages(t *testing.T) {
 				t.Parallel()
 				cmd := exec.CommandContext(t.Context(), "bash", "-euo", "pipefail", "-c", commands)
 				cmd.Dir = t.TempDir()
-				blocks := fenced(t, "docs/clients.md", language)
+				blocks := fenced(t, "docs/api.md#clients", language)
 				if len(blocks) != 1 {
-					t.Fatalf("got %d examples in docs/clients.md, want 1", len(blocks))
+					t.Fatalf("got %d examples in docs/api.md#clients, want 1", len(blocks))
 				}
 				text := strings.ReplaceAll(blocks[0], "http://127.0.0.1:8080", s.url)
 				if err := os.WriteFile(filepath.Join(cmd.Dir, "example."+language), []byte(text), 0o600); err != nil {
@@ -91,12 +85,12 @@ func TestClientsOfOtherLanguages(t *testing.T) {
 	}
 }
 
-// TestCurlRecipes runs the commands in docs/clients.md in their order.
+// TestCurlRecipes runs the commands in docs/api.md#clients in their order.
 func TestCurlRecipes(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
 	s, key := e.serveKey()
-	blocks := fenced(t, "docs/clients.md", "sh")
+	blocks := fenced(t, "docs/api.md#clients", "sh")
 	want := []string{
 		`"replayed":false`, `"replayed":true`, `"id":"order-1001"`, `"delivery":"delivered"`, "curl ended with 22", `"id":"order-1003"`, `"next_cursor":null`, `"status":"SEND_OK"`, `"status":"ready"`,
 	}

@@ -23,7 +23,7 @@ import (
 // upgradeStep is the number of transactions between two steps of an upgrade.
 const upgradeStep = 500
 
-// TestUpgrade follows docs/upgrading.md under load: from each released commit to the current program, back, and forward again. No
+// TestUpgrade follows docs/operations.md#upgrading under load: from each released commit to the current program, back, and forward again. No
 // request fails except by 503 with Retry-After, stored transactions keep their answers, and each message is visible once, in order.
 func TestUpgrade(t *testing.T) {
 	for _, r := range releases {

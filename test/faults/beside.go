@@ -97,7 +97,7 @@ func (w *world) newProxied(ctx context.Context, binary string) (*replica, error)
 	return r, nil
 }
 
-// announced has the copies that the replica behind the proxy has announced as possible, by TX_ID; docs/proxy.md allows no others.
+// announced has the copies that the replica behind the proxy has announced as possible, by TX_ID; docs/deploy.md#behind-a-rocketmq-proxy allows no others.
 type announced struct {
 	sentAgain map[string]int // the message had no answer, and was sent again
 	strayed   map[string]int // the proxy's route changed while the message was sent

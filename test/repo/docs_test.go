@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/txsvc/txsvc/test/harness/manual"
 )
 
 const root = "../../"
@@ -43,8 +45,7 @@ func pages(t *testing.T) map[string]string {
 // anchors returns the anchors that GitHub gives a document's headings.
 func anchors(text string) (list []string) {
 	for _, m := range heading.FindAllStringSubmatch(fence.ReplaceAllString(text, ""), -1) {
-		anchor := strings.ToLower(regexp.MustCompile(`[^\w\- ]`).ReplaceAllString(m[1], ""))
-		list = append(list, strings.ReplaceAll(anchor, " ", "-"))
+		list = append(list, manual.Anchor(m[1]))
 	}
 	return list
 }

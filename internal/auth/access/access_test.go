@@ -14,7 +14,7 @@ import (
 	"github.com/txsvc/txsvc/internal/auth/access"
 )
 
-// docs/access.md gives this pattern to scanners for secrets.
+// docs/security.md#who-may-do-what gives this pattern to scanners for secrets.
 var form = regexp.MustCompile(`^txsvc_[0-9A-Za-z]{49}$`)
 
 func TestKeysHaveAForm(t *testing.T) {

@@ -42,7 +42,7 @@ var advice = map[string]struct{ why, do string }{
 	},
 	"topic": {
 		"requests whose messages go to this topic are refused, or some of their keys",
-		"where the topic is missing: txsvc topics create {name} (behind a proxy, see docs/proxy.md); where its queues have changed: txsvc route accept {name}",
+		"where the topic is missing: txsvc topics create {name} (behind a proxy, see docs/deploy.md#behind-a-rocketmq-proxy); where its queues have changed: txsvc route accept {name}",
 	},
 	"api_keys_file":     {"new and revoked keys have no effect", "correct the file; txsvc keys list says which line is wrong"},
 	"api_keys_database": {"requests with keys from the database are refused", "see that the database answers, and run txsvc keys list --database"},

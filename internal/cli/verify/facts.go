@@ -102,7 +102,7 @@ func (f *fact) request(purpose Purpose, clock uint32) {
 	addSaturated(&f.open)
 }
 
-// answer records an answer. clock and sent are the values of journal.clock at the answer and at its request. docs/verify.md
+// answer records an answer. clock and sent are the values of journal.clock at the answer and at its request. docs/faults.md#proving-it-on-your-own-stack
 // explains the rules.
 func (f *fact) answer(a *Answer, queue uint16, clock, sent uint32) {
 	if a.Purpose == Post && f.open > 0 {
