@@ -119,6 +119,6 @@ func registerProgram(reg prometheus.Registerer) {
 }
 
 // workAtOnce returns how many transactions may always run at once. That is more than there are database connections, because
-// transactions spend half of their time at the broker, and share connections under load. docs/benchmark.md shows how the number
-// trades throughput for latency.
+// transactions spend half of their time at the broker, and share connections under load. At one transaction per connection or
+// fewer, an overloaded service falls below 0.9 of its capacity (bench -overload). A larger number raises latency.
 func workAtOnce(connections int32) int { return max(1, int(connections)*3/2) }
