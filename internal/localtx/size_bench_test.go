@@ -30,6 +30,9 @@ const fillDelivered = `INSERT INTO txsvc.transactions (id, kind, state, delivery
 // large one, in turns on one server:
 //
 // \tgo test -run '^$' -bench TableSize -benchtime 1x ./internal/localtx -rows 10000000
+//
+// On 2 cores, a transaction on the large table takes 1.00 to 1.04 times as long with growing ids. With random ids it takes 1.11 to
+// 1.14 times as long, because each id touches another page of the primary key.
 func BenchmarkTableSize(b *testing.B) {
 	for name, random := range map[string]bool{"uuidv7": false, "random": true} {
 		b.Run(name, func(b *testing.B) { benchmarkSize(b, random) })

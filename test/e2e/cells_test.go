@@ -35,7 +35,7 @@ func (c *cells) post(t *testing.T, key, n int) {
 }
 
 // TestCells runs two cells with one RocketMQ. Each cell has its own database, producer group and replicas. While clients send
-// transactions, half of the keys move from the first cell to the second, as docs/deploy.md#more-than-one-machine describes. Each message must be visible
+// transactions, half of the keys move from the first cell to the second, as docs/deploy.md#scale-beyond-one-database describes. Each message must be visible
 // exactly once, and the messages of a key in order.
 func TestCells(t *testing.T) {
 	t.Parallel()
