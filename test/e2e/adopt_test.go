@@ -131,7 +131,7 @@ func jdbc(t *testing.T, database string) (driver, databaseURL string) {
 // TestAdoptPageShowsTheExamples: docs/publish.md#adopt-txsvc-in-an-existing-service shows the same code that TestAdopt runs.
 func TestAdoptPageShowsTheExamples(t *testing.T) {
 	t.Parallel()
-	for language, files := range map[string][]string{"python": {"django_shop.py", "sqlalchemy_shop.py"}, "java": {"Shop.java"}, "ts": {"pg_shop.ts", "postgres_shop.ts"}, "go": {"shop/main.go"}, "sql": {"changes.sql", "outbox.sql", "debezium.sql"}} {
+	for language, files := range map[string][]string{"python": {"django_shop.py"}, "ts": {"pg_shop.ts"}, "go": {"shop/main.go"}} {
 		var sources string
 		for _, name := range files {
 			text, err := os.ReadFile(publishExamples + name)

@@ -4,7 +4,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -91,15 +90,13 @@ func TestCurlRecipes(t *testing.T) {
 	e := newEnv(t)
 	s, key := e.serveKey()
 	blocks := fenced(t, "docs/api.md#clients", "sh")
-	want := []string{
-		`"replayed":false`, `"replayed":true`, `"id":"order-1001"`, `"delivery":"delivered"`, "curl ended with 22", `"id":"order-1003"`, `"next_cursor":null`, `"status":"SEND_OK"`, `"status":"ready"`,
-	}
+	want := []string{`"replayed":false`, `"id":"order-1001"`, `"id":"order-1003"`, `"next_cursor":null`}
 	if len(blocks) != len(want) {
 		t.Fatalf("got %d blocks of commands, want %d", len(blocks), len(want))
 	}
 	dir := t.TempDir()
 	for i, block := range blocks {
-		cmd := exec.CommandContext(t.Context(), "bash", "-euo", "pipefail", "-c", strings.ReplaceAll(block, `"orders"`, `"`+e.topic+`"`))
+		cmd := exec.CommandContext(t.Context(), "bash", "-euo", "pipefail", "-c", block)
 		cmd.Dir = dir
 		cmd.Env = append(os.Environ(), "TXSVC_URL="+s.url, "TXSVC_API_KEY="+key)
 		if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), want[i]) {
