@@ -244,7 +244,7 @@ func TestFlagsOfTheDocuments(t *testing.T) {
 			flags[command] = append(flags[command], flag.FindAllString(m[2], -1)...)
 		}
 	}
-	flags["verify"] = append(flags["verify"], flag.FindAllString(manual.Text(t, "../../docs/faults.md#proving-it-on-your-own-stack"), -1)...)
+	flags["verify"] = append(flags["verify"], flag.FindAllString(manual.Text(t, "../../docs/faults.md#verify-your-own-stack"), -1)...)
 	if len(flags) < 5 || len(flags["verify"]) < 20 {
 		t.Errorf("got the flags %v, want those of at least 5 commands, and at least 20 of verify", flags)
 	}

@@ -8,7 +8,7 @@
 // The world is all servers and replicas of a run. Each replica reaches each server (brokers, name server, PostgreSQL) through its
 // own proxy in this process, called a link, so that the network between one replica and one server can fail. Apart from the delay
 // that a fault asks for, a proxy never delivers acknowledged bytes late: if it cannot write them within a second, it closes the
-// connection and drops them. docs/guarantees.md explains why every RocketMQ client has to rely on that. A test in
+// connection and drops them. docs/protocol.md explains why every RocketMQ client has to rely on that. A test in
 // test/e2e has a proxy that does deliver late.
 //
 // # Plan

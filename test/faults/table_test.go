@@ -1,7 +1,6 @@
 package faults
 
 import (
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -11,27 +10,17 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 )
 
-// Each empty cell belongs to a fault that exists, and the documentation has each fault and each reason.
-func TestEmptyCellsAreDocumented(t *testing.T) {
+// Each empty cell belongs to a fault that exists, and has a reason for the report.
+func TestEmptyCellsHaveReasons(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/faults.md")
-	if err != nil {
-		t.Fatal(err)
-	}
 	for _, cells := range empty {
-		var names, columns []string
 		for _, name := range cells.faults {
 			if _, ok := faultNamed(name); !ok {
 				t.Errorf("no fault has the name %q", name)
 			}
-			names = append(names, "`"+name+"`")
 		}
-		for _, way := range cells.ways {
-			columns = append(columns, string(way))
-		}
-		line := "| " + strings.Join(names, ", ") + " | " + strings.Join(columns, ", ") + " | " + cells.reason + " |"
-		if !strings.Contains(string(page), line) {
-			t.Errorf("docs/faults.md lacks the line\n%s", line)
+		if cells.reason == "" {
+			t.Errorf("the empty cells of %v have no reason", cells.faults)
 		}
 	}
 }

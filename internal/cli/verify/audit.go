@@ -46,7 +46,7 @@ type auditEntry struct {
 	answerMessage uint64
 }
 
-// Findings are the results of an audit. docs/faults.md#proving-it-on-your-own-stack describes the classes.
+// Findings are the results of an audit. docs/faults.md#verify-your-own-stack describes the classes.
 type Findings struct {
 	Committed int            // transactions
 	Visible   int            // messages

@@ -2,7 +2,7 @@
 // HTTP and writes each answer into a journal. Then it reads the database's rows and the topics' messages, and compares the three.
 //
 // A checker must not repeat mistakes of the service. So verify has its own SQL, its own decoder of answers, and its own list of
-// what each answer claims (see docs/faults.md#proving-it-on-your-own-stack). It shares with the service only the client for RocketMQ's protocol, and small
+// what each answer claims (see findings.go). It shares with the service only the client for RocketMQ's protocol, and small
 // packages that do not know transactions.
 //
 // A run has three steps. Meanwhile, a program may do other things, for example cause faults:

@@ -102,8 +102,11 @@ func (f *fact) request(purpose Purpose, clock uint32) {
 	addSaturated(&f.open)
 }
 
-// answer records an answer. clock and sent are the values of journal.clock at the answer and at its request. docs/faults.md#proving-it-on-your-own-stack
-// explains the rules.
+// answer records an answer. clock and sent are the values of journal.clock at the answer and at its request.
+//
+// The statuses 400, 413, 415, 429 and 503, a replay, and a request without a connection claim that this one request changed
+// nothing. A 409, a 500 and a missing answer claim nothing. So a committed row contradicts the answers only when no request is
+// left that can have committed it.
 func (f *fact) answer(a *Answer, queue uint16, clock, sent uint32) {
 	if a.Purpose == Post && f.open > 0 {
 		f.open--

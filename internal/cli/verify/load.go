@@ -37,7 +37,7 @@ type Load struct {
 }
 
 // KindLoad is one kind of the load. Its templates are JSON with placeholders: {{id}}, {{shard_key}}, {{n}}, {{run}}, {{anchor}},
-// {{anchor_key}}, {{pad:N}}; see docs/faults.md#proving-it-on-your-own-stack.
+// {{anchor_key}}, {{pad:N}}; see docs/faults.md#verify-your-own-stack.
 type KindLoad struct {
 	Name        string
 	Weight      int    // frequency relative to the other kinds; default: 1

@@ -36,7 +36,7 @@ type Report struct {
 	Inversions   uint64 `json:"inversions"` // only of ordered kinds
 	Unsent       uint64 `json:"unsent"`
 	FalseAnswers uint64 `json:"false_answers"`
-	// FalseBy has the number of false answers by class; see docs/faults.md#proving-it-on-your-own-stack.
+	// FalseBy has the number of false answers by class; findings.go has the classes.
 	FalseBy map[string]uint64 `json:"false_answers_by_class"`
 	// LeftBehind counts extra copies on retired brokers. The service has announced that they are possible, so they are no
 	// violation.
