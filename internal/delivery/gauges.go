@@ -28,13 +28,13 @@ type gauges struct {
 
 var (
 	descPending = prometheus.NewDesc("txsvc_delivery_pending",
-		"Committed transactions whose message is not known to be visible, with an estimate for a large backlog of published messages; absent while that cannot be read.", nil, nil)
+		"Committed messages that are not yet known to be visible. Large backlogs are estimated. Absent while the database cannot be read.", nil, nil)
 	descParked = prometheus.NewDesc("txsvc_delivery_parked",
-		"Those of txsvc_delivery_pending that are not tried again until an operator asks for it; absent while that cannot be read.", nil, nil)
+		"Pending messages that the broker refused for good, and that wait for an operator. Absent while the database cannot be read.", nil, nil)
 	descOldest = prometheus.NewDesc("txsvc_delivery_oldest_pending_seconds",
-		"Age of the oldest committed transaction whose message is not known to be visible. While that cannot be read it is at most this: the last known age or the time since the last reading, and grows.", nil, nil)
+		"Age of the oldest pending message. While the database cannot be read, this is a growing upper bound.", nil, nil)
 	descFailed = prometheus.NewDesc("txsvc_delivery_reading_failed",
-		"1 while what is pending cannot be read from the database, else 0.", nil, nil)
+		"1 while the pending messages cannot be counted in the database.", nil, nil)
 	descStranded = prometheus.NewDesc("txsvc_delivery_stranded", "Committed messages that wait for a broker that does not answer.", []string{"broker"}, nil)
 )
 

@@ -21,9 +21,9 @@ import (
 func newWatch(s *Service, gathered *evidence.Evidence, reg prometheus.Registerer) *watch {
 	w := &watch{shared: s.shared, brokers: make(map[string]*watchedBroker), warnings: rate.Sometimes{Interval: warnEvery}}
 	w.lost = instruments.In(reg).Counters("txsvc_messages_lost_total",
-		"Messages that a broker had confirmed and then lacked, by whether they are sent again.", "broker", "result")
+		"Messages that a broker confirmed and then lost. The result says whether they were sent again.", "broker", "result")
 	w.waiting = prometheus.NewGaugeVec(prometheus.GaugeOpts{
-		Name: "txsvc_losses_waiting", Help: "Losses of a broker that are too long for an automatic repair, and wait for an operator.",
+		Name: "txsvc_losses_waiting", Help: "Broker losses that are too large for an automatic repair, and wait for an operator.",
 	}, []string{"broker"})
 	reg.MustRegister(w.waiting)
 	w.reconciler = reconcile.New(reconcile.Ports{

@@ -37,11 +37,11 @@ type bodies struct {
 // registerBodies exports the reserved bytes and maxBodies as metrics.
 func registerBodies(reg prometheus.Registerer, b *bodies) {
 	limit := prometheus.NewGauge(prometheus.GaugeOpts{
-		Name: "txsvc_bodies_bytes_limit", Help: "What the bodies of all requests may take beyond their first 64 KiB each; more are refused as overloaded.",
+		Name: "txsvc_bodies_bytes_limit", Help: "Limit of txsvc_bodies_bytes. Beyond it, requests are refused as overloaded.",
 	})
 	limit.Set(maxBodies)
 	reg.MustRegister(limit, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "txsvc_bodies_bytes", Help: "What the bodies of all requests take beyond their first 64 KiB each.",
+		Name: "txsvc_bodies_bytes", Help: "Memory held by request bodies, not counting the first 64 KiB of each.",
 	}, func() float64 { return float64(b.held.Load()) }))
 }
 

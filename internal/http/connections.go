@@ -36,10 +36,10 @@ func NewConnections(most int, idleFor time.Duration, reg prometheus.Registerer) 
 	c.evicted = prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "txsvc_connections_evicted_total", Help: "Idle connections that were closed to make room for new ones.",
 	})
-	limit := prometheus.NewGauge(prometheus.GaugeOpts{Name: "txsvc_connections_limit", Help: "Connections that clients may have, together."})
+	limit := prometheus.NewGauge(prometheus.GaugeOpts{Name: "txsvc_connections_limit", Help: "Limit of txsvc_connections."})
 	limit.Set(float64(most))
 	reg.MustRegister(c.evicted, limit, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "txsvc_connections", Help: "Connections of clients.",
+		Name: "txsvc_connections", Help: "Open client connections.",
 	}, func() float64 { c.mu.Lock(); defer c.mu.Unlock(); return float64(c.open) }))
 	return c
 }

@@ -77,7 +77,7 @@ func newObserver(c *Config) *observer {
 func newDuration(reg prometheus.Registerer) *prometheus.HistogramVec {
 	duration := prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name:    "http_request_duration_seconds",
-		Help:    "Time from a request's header to the end of its answer, by method, route pattern and status (499: the client hung up).",
+		Help:    "Duration of HTTP requests. Status 499 means that the client hung up.",
 		Buckets: []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10},
 	}, []string{"method", "route", "status"})
 	reg.MustRegister(duration)
@@ -89,7 +89,7 @@ func newDuration(reg prometheus.Registerer) *prometheus.HistogramVec {
 func newPanics(reg prometheus.Registerer) *prometheus.CounterVec {
 	panics := prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "txsvc_panics_total",
-		Help: "Requests that a panic has ended, by what panicked: handler (a local transaction in Go), selector (one of your own), service.",
+		Help: "Requests that ended in a panic, by its source: your handler, your selector, or the service.",
 	}, []string{"in"})
 	reg.MustRegister(panics)
 	for _, in := range []string{txn.PanicHandler, txn.PanicSelector, txn.PanicService} {

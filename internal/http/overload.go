@@ -75,7 +75,7 @@ func (g *guard) admit(ctx context.Context, of []load) error {
 
 func newRefused(reg prometheus.Registerer) *prometheus.CounterVec {
 	refused := prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "txsvc_key_refused_total", Help: "Requests refused because of a limit of their key, by reason: key_rate, key_in_flight.",
+		Name: "txsvc_key_refused_total", Help: "Requests refused by a limit of their API key: key_rate, key_in_flight.",
 	}, []string{"reason"})
 	for _, reason := range []string{"key_rate", "key_in_flight"} {
 		refused.WithLabelValues(reason)

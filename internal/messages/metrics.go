@@ -32,19 +32,19 @@ func newMetrics(reg prometheus.Registerer, queues txn.Counters) *metrics {
 	m := &metrics{
 		messages: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "txsvc_messages_total",
-			Help: "Messages without a transaction, by mode and what became of them: SEND_OK and RocketMQ's other statuses, ACCEPTED (one-way), UNCONFIRMED, NOT_SENT, REFUSED, DROPPED.",
+			Help: "Messages without a transaction, by status: SEND_OK or another RocketMQ status, ACCEPTED (one-way), UNCONFIRMED, NOT_SENT, REFUSED, DROPPED.",
 		}, []string{"topic", "mode", "status"}),
 		waiting: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "txsvc_messages_waiting", Help: "Messages of mode async that wait in memory.",
+			Name: "txsvc_messages_waiting", Help: "Async messages that wait in memory.",
 		}),
 		waitingBytes: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "txsvc_messages_waiting_bytes", Help: "What the messages of mode async that wait in memory take.",
+			Name: "txsvc_messages_waiting_bytes", Help: "Memory held by waiting async messages.",
 		}),
 		waitingLimit: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "txsvc_messages_waiting_limit", Help: "Messages of mode async that may wait; more are refused as overloaded.",
+			Name: "txsvc_messages_waiting_limit", Help: "Limit of txsvc_messages_waiting. Beyond it, async messages are refused as overloaded.",
 		}),
 		waitingBytesLimit: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "txsvc_messages_waiting_bytes_limit", Help: "What the messages of mode async that wait may take.",
+			Name: "txsvc_messages_waiting_bytes_limit", Help: "Limit of txsvc_messages_waiting_bytes.",
 		}),
 		queues: queues,
 	}

@@ -68,7 +68,7 @@ func New(endpoints map[string]Endpoint, allow Allow, reg prometheus.Registerer, 
 		secure: newHTTP(allow, allow.guard().Safe), plain: newHTTP(allow, allow.onlyAllowed),
 		calls: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "txsvc_check_url_calls_total",
-			Help: "Questions to participants by result: committed, rolled_back, unknown; or why there was no answer. open: not asked, because its host has failed lately.",
+			Help: "Calls to other services' check_url. The result is committed, rolled_back, unknown, or a failure: timeout, unreachable, status, redirect, content_type, too_large, malformed, refused (address not allowed), open (skipped after recent failures).",
 		}, []string{"kind", "result"}),
 	}
 	reg.MustRegister(c.calls)

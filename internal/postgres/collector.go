@@ -17,15 +17,15 @@ var poolMetrics = []struct {
 }{
 	{poolDesc("connections", "Connections to PostgreSQL."), prometheus.GaugeValue,
 		func(s *pgxpool.Stat) float64 { return float64(s.TotalConns()) }},
-	{poolDesc("connections_acquired", "Connections in use."), prometheus.GaugeValue,
+	{poolDesc("connections_acquired", "Database connections in use."), prometheus.GaugeValue,
 		func(s *pgxpool.Stat) float64 { return float64(s.AcquiredConns()) }},
-	{poolDesc("connections_max", "Connections that the pool may hold."), prometheus.GaugeValue,
+	{poolDesc("connections_max", "Maximum size of the database pool."), prometheus.GaugeValue,
 		func(s *pgxpool.Stat) float64 { return float64(s.MaxConns()) }},
-	{poolDesc("acquires_total", "Connections acquired."), prometheus.CounterValue,
+	{poolDesc("acquires_total", "Database connections acquired from the pool."), prometheus.CounterValue,
 		func(s *pgxpool.Stat) float64 { return float64(s.AcquireCount()) }},
-	{poolDesc("acquires_waited_total", "Connections that had to be waited for."), prometheus.CounterValue,
+	{poolDesc("acquires_waited_total", "Acquisitions that had to wait for a database connection."), prometheus.CounterValue,
 		func(s *pgxpool.Stat) float64 { return float64(s.EmptyAcquireCount()) }},
-	{poolDesc("acquire_seconds_total", "Time spent acquiring connections."), prometheus.CounterValue,
+	{poolDesc("acquire_seconds_total", "Time spent acquiring database connections."), prometheus.CounterValue,
 		func(s *pgxpool.Stat) float64 { return s.AcquireDuration().Seconds() }},
 }
 

@@ -85,10 +85,10 @@ func New(config Config, broker Broker, store Store, reg prometheus.Registerer, l
 	r := &Router{
 		broker: codedBroker{broker}, store: store, log: log, config: config, views: make(map[string]*view), kinds: make(map[string]*txn.Kind),
 		changes: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "txsvc_route_changes_total", Help: "Changes of a topic's list of usable queues, which move keys or have them refused.",
+			Name: "txsvc_route_changes_total", Help: "Changes of a topic's usable queues. A change moves or refuses shard keys.",
 		}, []string{"topic"}),
 		missing: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "txsvc_route_queues_missing", Help: "Accepted queues of a topic that cannot be written, or are not read, now: their keys are refused.",
+			Name: "txsvc_route_queues_missing", Help: "Accepted queues that are not writable or not readable. Their shard keys are refused.",
 		}, []string{"topic"}),
 	}
 	reg.MustRegister(r.changes, r.missing)

@@ -17,11 +17,11 @@ func newBrokerMetrics(c *rocketmq.Client) prometheus.Collector {
 	return &brokerMetrics{
 		client: c,
 		open: prometheus.NewDesc("txsvc_broker_breaker_open",
-			"1 while no half messages are sent to the broker, because it has not stored them.", labels, nil),
+			"1 while txsvc sends the broker no half messages, because the broker failed to store them.", labels, nil),
 		trials: prometheus.NewDesc("txsvc_broker_breaker_trials_total",
-			"Half messages of the service's own with which it looked whether the broker stores them again.", labels, nil),
+			"Trial half messages, which test whether the broker stores messages again.", labels, nil),
 		disagree: prometheus.NewDesc("txsvc_nameservers_disagree",
-			"1 while a name server does not list a broker or a topic's queues that another one lists, or does not answer while others do.", nil, nil),
+			"1 while one name server is silent, or lacks brokers or queues that another name server lists.", nil, nil),
 	}
 }
 

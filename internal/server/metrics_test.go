@@ -26,15 +26,16 @@ const metricsPage = "../../docs/metrics.md"
 
 const metricsIntro = `# Metrics
 
-` + "`/metrics`" + ` serves these to Prometheus, besides those of Go (` + "`go_…`" + `) and of the process (` + "`process_…`" + `). [alerts.md](alerts.md) says which of them need somebody, and
-[deploy/grafana/txsvc.json](../deploy/grafana/txsvc.json) shows them. Labels never hold ids, shard keys or payloads.
+Each replica serves these Prometheus metrics at ` + "`/metrics`" + `, along with the standard ` + "`go_…` and `process_…`" + ` metrics. Start with the ready-made
+[alerts](alerts.md) and the [Grafana dashboard](../deploy/grafana/txsvc.json).
 
-A counter that is about kinds begins at 0 when [the kinds are changed](operations.md#changing-kinds-without-a-restart), as after a restart.
+Labels stand in braces, and never hold ids, shard keys or payloads. Counters about kinds restart at 0 when you
+[reload the kinds](operations.md#changing-kinds-without-a-restart).
 
-This page is made from the program by ` + "`make generate`" + `.
+` + "`make generate`" + ` writes this page from the metrics' help texts.
 
-| metric | type | labels | unit | meaning |
-|---|---|---|---|---|
+| metric | type | meaning |
+|---|---|---|
 `
 
 // TestMetricsPage compares docs/metrics.md with the metrics that a service registers.
@@ -64,8 +65,9 @@ func TestMetricsPage(t *testing.T) {
 	for _, collector := range slices.Concat(p.registry.collectors, g.registry.collectors) {
 		rows = append(rows, describe(t, collector)...)
 	}
+	nameFirst := strings.NewReplacer("`", "", "{", " ") // a name sorts before longer names that begin with it
 	slices.SortFunc(rows, func(a, b string) int {
-		return strings.Compare(strings.ReplaceAll(a, "`", ""), strings.ReplaceAll(b, "`", ""))
+		return strings.Compare(nameFirst.Replace(a), nameFirst.Replace(b))
 	})
 	want := metricsIntro + strings.Join(rows, "")
 	if *update {
@@ -99,18 +101,22 @@ func describe(t *testing.T, c prometheus.Collector) (rows []string) {
 		var labels []string
 		for label := range strings.SplitSeq(parts[4], ",") {
 			if label != "" {
-				labels = append(labels, "`"+label+"`")
+				labels = append(labels, label)
 			}
 		}
 		for label := range strings.SplitSeq(parts[3], ",") {
 			if label, _, ok := strings.Cut(label, "="); ok {
-				labels = append(labels, "`"+label+"`")
+				labels = append(labels, label)
 			}
 		}
 		if help == "" {
 			t.Errorf("%s has no help", name)
 		}
-		rows = append(rows, fmt.Sprintf("| `%s` | %s | %s | %s | %s |\n", name, typeOf(t, c, name), strings.Join(labels, ", "), unitOf(name), strings.ReplaceAll(help, "|", `\|`)))
+		series := name
+		if len(labels) > 0 {
+			series += "{" + strings.Join(labels, ",") + "}"
+		}
+		rows = append(rows, fmt.Sprintf("| `%s` | %s | %s |\n", series, typeOf(t, c, name), strings.ReplaceAll(help, "|", `\|`)))
 	}
 	return rows
 }
@@ -140,14 +146,4 @@ func typeOf(t *testing.T, c prometheus.Collector, name string) string {
 		return "counter"
 	}
 	return "gauge"
-}
-
-func unitOf(name string) string {
-	name = strings.TrimSuffix(strings.TrimSuffix(name, "_total"), "_limit")
-	for _, unit := range []string{"seconds", "bytes"} {
-		if strings.HasSuffix(name, "_"+unit) {
-			return unit
-		}
-	}
-	return ""
 }

@@ -27,8 +27,8 @@ type readyMetrics struct {
 }
 
 var (
-	descReady = prometheus.NewDesc("txsvc_ready", "1 while /readyz is 200, else 0: before the first check, while a dependency that everything needs is away, and from the begin of a stop on.", nil, nil)
-	descCheck = prometheus.NewDesc("txsvc_check_ok", "1 while a check of /readyz is ok, else 0, also where it only degrades the service.", []string{"check"}, nil)
+	descReady = prometheus.NewDesc("txsvc_ready", "1 while /readyz answers 200. It is 0 during startup and shutdown, and while an essential dependency is down.", nil, nil)
+	descCheck = prometheus.NewDesc("txsvc_check_ok", "1 while this check of /readyz passes, 0 while it fails or is degraded.", []string{"check"}, nil)
 )
 
 // run repeats the readiness checks every readyEvery until ctx is done.

@@ -111,11 +111,11 @@ const (
 // NewGateMetrics makes the instruments of a gate. The prefix of their names ends in "_"; what is a plural noun for the requests.
 func NewGateMetrics(in Instruments, prefix, what string) *GateMetrics {
 	m := &GateMetrics{
-		limit:   in.Gauge(prefix+"work_limit", "How many "+what+" may work at once before others wait; it follows from how long they take."),
-		waiting: in.Gauge(prefix+"waiting_to_begin", "How many "+what+" wait to begin."),
+		limit:   in.Gauge(prefix+"work_limit", "Number of "+what+" that may run at once. It adapts to their latency."),
+		waiting: in.Gauge(prefix+"waiting_to_begin", "Number of "+what+" that are queued."),
 	}
 	refused := in.Counters(prefix+"shed_total",
-		"Refused "+what+" by reason: full (more in flight than allowed), shed (more come than can be served), late (waited too long).", "reason")
+		"Refused "+what+", by reason: full (too many in progress), shed (sustained overload), late (queued too long).", "reason")
 	for reason, name := range map[gateReason]string{refusedFull: "full", refusedShed: "shed", refusedLate: "late"} {
 		m.refused[reason] = refused.WithLabelValues(name)
 	}

@@ -12,9 +12,9 @@ import (
 )
 
 var (
-	descPrepared = prometheus.NewDesc("txsvc_prepared", "Transactions that wait for their participant's decision; absent while that cannot be read.", []string{"kind"}, nil)
-	descExpiring = prometheus.NewDesc("txsvc_prepared_expiring", "Those of txsvc_prepared that are rolled back soon unless they are decided before: within a fifth of the time that they had, and 10 minutes at most.", []string{"kind"}, nil)
-	descOldest   = prometheus.NewDesc("txsvc_prepared_oldest_seconds", "Age of the oldest of txsvc_prepared; absent while that cannot be read.", []string{"kind"}, nil)
+	descPrepared = prometheus.NewDesc("txsvc_prepared", "External transactions that wait for the other service's decision. Absent while the database cannot be read.", []string{"kind"}, nil)
+	descExpiring = prometheus.NewDesc("txsvc_prepared_expiring", "Prepared transactions that expire within a fifth of their allowed time, and within 10 minutes.", []string{"kind"}, nil)
+	descOldest   = prometheus.NewDesc("txsvc_prepared_oldest_seconds", "Age of the oldest prepared transaction. Absent while the database cannot be read.", []string{"kind"}, nil)
 )
 
 // gauges exports the latest counts of prepared transactions as metrics. It exports nothing while the counts are unknown.

@@ -315,7 +315,7 @@ func TestGauges(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		want(`# HELP txsvc_prepared Transactions that wait for their participant's decision; absent while that cannot be read.
+		want(`# HELP txsvc_prepared External transactions that wait for the other service's decision. Absent while the database cannot be read.
 # TYPE txsvc_prepared gauge
 txsvc_prepared{kind="a"} 3
 txsvc_prepared{kind="b"} 0

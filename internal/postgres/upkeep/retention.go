@@ -110,7 +110,7 @@ func NewSweeper(db *postgres.DB, age time.Duration, reg prometheus.Registerer, l
 	s := &Sweeper{db: db, age: age, log: log, deleted: prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "txsvc_transactions_deleted_total", Help: "Transactions deleted because they are older than the retention.",
 	}), behind: prometheus.NewGauge(prometheus.GaugeOpts{
-		Name: "txsvc_retention_behind_seconds", Help: "How much older than the retention the oldest decided transaction is; up to an hour and the time of a sweep is usual.",
+		Name: "txsvc_retention_behind_seconds", Help: "How long the oldest finished transaction is overdue for deletion. About an hour is normal.",
 	})}
 	reg.MustRegister(s.deleted, s.behind)
 	return s
