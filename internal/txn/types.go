@@ -176,7 +176,7 @@ type Transaction struct {
 	Parked        bool      // not tried again until an operator asks for it
 
 	Fingerprint Fingerprint // of the request; empty on an abandoned row
-	// Abandoned rows only keep attempts that were given up from committing (see "fence" in docs/concepts.md). A new attempt
+	// Abandoned rows only keep attempts that were given up from committing (see "fence" in docs/protocol.md). A new attempt
 	// with the same id may replace such a row.
 	Abandoned bool
 	Replayed  bool // this answer repeats an earlier one; nothing was done

@@ -1,3 +1,2 @@
-// Package repo tests the repository itself: that the linter has a rule for each package, and that documents name only files,
-// tests and targets that exist. It has no code of its own besides tests.
+// Package repo tests the repository itself: its documents, deployment files and workflows. It has no code besides tests.
 package repo
