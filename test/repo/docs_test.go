@@ -14,9 +14,10 @@ import (
 const root = "../../"
 
 var (
-	fence   = regexp.MustCompile("(?s)```.*?```")
-	link    = regexp.MustCompile(`\]\(([^)\s]+)\)`)
-	heading = regexp.MustCompile(`(?m)^#+ (.*)$`)
+	fence    = regexp.MustCompile("(?s)```.*?```")
+	link     = regexp.MustCompile(`\]\(([^)\s]+)\)`)
+	heading  = regexp.MustCompile(`(?m)^#+ (.*)$`)
+	testName = regexp.MustCompile(`\b(?:Test|Fuzz)[A-Z]\w+`)
 )
 
 // pages returns the texts of all documents, by their paths from the root of the repository.
@@ -94,9 +95,9 @@ func sources(t *testing.T, suffix string) string {
 
 // TestNamedTestsExist: every test that a document names exists.
 func TestNamedTestsExist(t *testing.T) {
-	tests, named := sources(t, "_test.go"), regexp.MustCompile(`\b(?:Test|Fuzz)[A-Z]\w+`)
+	tests := sources(t, "_test.go")
 	for page, text := range pages(t) {
-		for _, name := range named.FindAllString(text, -1) {
+		for _, name := range testName.FindAllString(text, -1) {
 			if !strings.Contains(tests, "func "+name+"(") {
 				t.Errorf("%s names %s, and there is no such test", page, name)
 			}

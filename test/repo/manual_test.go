@@ -1,0 +1,81 @@
+package repo
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// forContributors are the pages that may explain the inner workings and name tests. All other pages are for users.
+var forContributors = []string{"CONTRIBUTING.md", ".github/PULL_REQUEST_TEMPLATE.md", "docs/architecture.md", "docs/protocol.md"}
+
+// innerWord matches the terms of docs/protocol.md that users do not need. "Line" and "claim" also have everyday meanings, so only
+// their inner uses match.
+var innerWord = regexp.MustCompile(`(?i)\b(?:watermarks?|convoys?|fenc(?:e|es|ed|ing)|index probes?|tracked rows?|delivered marks?|` +
+	`(?:place|head) (?:in|of) (?:a|the|its|their) line|lines? of (?:an? |the )?(?:ordered|shard key|key)|` +
+	`claim(?:s|ed)? (?:an? |the |its )?(?:rows?|leases?|messages?))\b`)
+
+// TestPagesForUsers: pages for users have no inner words and no names of tests. A command that repeats a measurement may name its test.
+func TestPagesForUsers(t *testing.T) {
+	command := regexp.MustCompile("go test [^`\n]*")
+	for page, text := range pages(t) {
+		if slices.Contains(forContributors, page) {
+			continue
+		}
+		prose := inlineCode.ReplaceAllString(fence.ReplaceAllString(text, ""), "code")
+		if words := innerWord.FindAllString(strings.Join(strings.Fields(prose), " "), -1); words != nil {
+			t.Errorf("%s has the inner words %q; say what the user sees instead", page, words)
+		}
+		if names := testName.FindAllString(command.ReplaceAllString(text, ""), -1); names != nil {
+			t.Errorf("%s names the tests %q", page, names)
+		}
+	}
+}
+
+// TestLinksFromCode: each page and heading exists that Go code, a file in deploy or openapi.yaml refers to.
+func TestLinksFromCode(t *testing.T) {
+	texts, reference := pages(t), regexp.MustCompile(`\b(docs/[\w-]+\.md)(?:#([\w-]+))?`)
+	anchored := 0
+	for _, file := range filesWithLinks(t) {
+		for _, m := range reference.FindAllStringSubmatch(string(content(t, file)), -1) {
+			text, found := texts[m[1]]
+			switch {
+			case !found:
+				t.Errorf("%s: %s is no page", file, m[0])
+			case m[2] == "":
+			case slices.Contains(anchors(text), m[2]):
+				anchored++
+			default:
+				t.Errorf("%s: %s leads to no heading", file, m[0])
+			}
+		}
+	}
+	if anchored < 30 {
+		t.Errorf("got %d links to headings, want at least 30, because each alert has one", anchored)
+	}
+}
+
+// filesWithLinks returns the paths of all Go files, the files in deploy, and openapi.yaml.
+func filesWithLinks(t *testing.T) []string {
+	t.Helper()
+	files := []string{"openapi.yaml"}
+	err := fs.WalkDir(os.DirFS(root), ".", func(path string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case entry.IsDir() && path != "." && (entry.Name()[0] == '.' || entry.Name() == "node_modules"):
+			return fs.SkipDir
+		case entry.Type().IsRegular() && (filepath.Ext(path) == ".go" || strings.HasPrefix(path, "deploy/")):
+			files = append(files, path)
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return files
+}
