@@ -20,13 +20,13 @@ import (
 
 type checkConfigCommand struct {
 	Config     string     `env:"TXSVC_CONFIG" placeholder:"FILE" help:"YAML file of kinds and topics."`
-	File       string     `arg:"" optional:"" help:"The file, in place of --config."`
-	OnDatabase onDatabase `name:"database" help:"Let the database read each statement, without running any: TXSVC_DATABASE_URL, or --database=URL."`
-	Topics     bool       `help:"Ask the name servers whether the topics exist and can be used: TXSVC_NAMESERVERS."`
+	File       string     `arg:"" optional:"" help:"The file to check, instead of --config."`
+	OnDatabase onDatabase `name:"database" help:"Have PostgreSQL check each SQL statement without running it. Uses TXSVC_DATABASE_URL, or --database=URL."`
+	Topics     bool       `help:"Check that the topics exist and can be used. Uses TXSVC_NAMESERVERS."`
 	server.Database
 	server.Cluster
 	server.Participants
-	Dir string `default:".txsvc" help:"With --database or --topics, and without an address: the directory of a running txsvc dev."`
+	Dir string `default:".txsvc" help:"Directory of a running txsvc dev, used if --database or --topics has no address."`
 }
 
 // onDatabase is the flag --database, which stands alone or has a URL as its value.
@@ -83,7 +83,7 @@ func (c *checkConfigCommand) Run(ctx context.Context, code server.Code, out outp
 	}
 	unchecked := c.unchecked(kinds)
 	if len(missing) > 0 {
-		unchecked = append(unchecked, "the secrets that are missing here (serve does not start without them)")
+		unchecked = append(unchecked, "the secrets that are missing here (txsvc serve needs them to start)")
 	}
 	if out.json {
 		return c.printJSON(out.stdout, kinds, append(file.Warnings, missing...), unchecked)
@@ -173,7 +173,7 @@ func mistakesInSQL(ctx context.Context, databaseURL string, file *config.File, p
 func (c *checkConfigCommand) unchecked(kinds []*txn.Kind) []string {
 	var what []string
 	if !c.Topics {
-		what = append(what, "whether the topics exist and can be used (--topics asks the name servers)")
+		what = append(what, "whether the topics exist and can be used (add --topics)")
 	}
 	sql, handlers := 0, 0
 	for _, k := range kinds {
@@ -188,10 +188,10 @@ func (c *checkConfigCommand) unchecked(kinds []*txn.Kind) []string {
 		what = append(what, "handlers in Go")
 	}
 	if sql > 0 && !c.OnDatabase.asked {
-		what = append(what, "whether the database takes the statements (--database asks it)")
+		what = append(what, "whether PostgreSQL accepts the SQL (add --database)")
 	}
 	if sql > 0 && c.OnDatabase.asked {
-		what = append(what, "permissions, and, of statements that do not query or change rows, names")
+		what = append(what, "database permissions", "table and column names in statements that neither query nor change rows")
 	}
 	return what
 }

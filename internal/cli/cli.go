@@ -65,22 +65,22 @@ func collectLess() (unused []byte) {
 
 // commands is the command line. Flags override the environment.
 type commands struct {
-	JSON bool `name:"json" help:"Print JSON, for programs: one value, or one on each line where they come one by one."`
+	JSON bool `name:"json" help:"Print JSON. Commands that stream results print one value per line."`
 
 	Serve       serveCommand       `cmd:"" help:"Serve the HTTP API."`
-	Dev         devCommand         `cmd:"" help:"Run everything on this machine: a real PostgreSQL, a real RocketMQ, and the service with the shipped kinds."`
-	Migrate     migrateCommand     `cmd:"" help:"Create or change the tables of the service."`
-	CheckConfig checkConfigCommand `cmd:"" help:"Check a configuration of kinds and topics, and its SQL on a database if asked to."`
-	Doctor      doctorCommand      `cmd:"" help:"Look at all that serve needs, with its settings, and say what is wrong, why it matters, and what to do."`
-	Keys        keysCommand        `cmd:"" help:"Make, list and revoke API keys."`
-	Verify      verifyCommand      `cmd:"" help:"Post transactions to a running stack, and prove that none is lost, doubled or misplaced, and that no answer was untrue."`
+	Dev         devCommand         `cmd:"" help:"Run PostgreSQL, RocketMQ and the service with example kinds on this machine."`
+	Migrate     migrateCommand     `cmd:"" help:"Create or upgrade the service's tables."`
+	CheckConfig checkConfigCommand `cmd:"" help:"Check a kinds file, and optionally its SQL and topics."`
+	Doctor      doctorCommand      `cmd:"" help:"Check the settings, the database and RocketMQ, and explain how to fix each problem."`
+	Keys        keysCommand        `cmd:"" help:"Create, list and revoke API keys."`
+	Verify      verifyCommand      `cmd:"" help:"Post test transactions, and check that no message is lost, duplicated or misrouted, and that every answer was true."`
 	Topics      topicsCommand      `cmd:"" help:"Create topics."`
-	Route       routeCommand       `cmd:"" help:"Show which queue keys go to, or accept a topic's changed queues."`
-	Tx          txCommand          `cmd:"" help:"Show and list transactions, and let parked messages be tried again."`
-	Reconcile   reconcileCommand   `cmd:"" help:"Compare delivered messages with the brokers' queues, and send missing ones again if asked to."`
+	Route       routeCommand       `cmd:"" help:"Show the queues of shard keys, accept changed queues, or retire a broker."`
+	Tx          txCommand          `cmd:"" help:"Show, list and decide transactions, and redeliver their messages."`
+	Reconcile   reconcileCommand   `cmd:"" help:"Compare delivered messages with the brokers' queues, and optionally resend missing messages."`
 	Tail        tailCommand        `cmd:"" help:"Print the messages of a topic as they arrive."`
 	SQL         sqlCommand         `cmd:"" name:"sql" help:"Run SQL statements in the database of TXSVC_DATABASE_URL, or of a running txsvc dev."`
-	Completion  completionCommand  `cmd:"" help:"Print a script that completes the command line in a shell."`
+	Completion  completionCommand  `cmd:"" help:"Print a shell completion script."`
 	Version     versionCommand     `cmd:"" help:"Print the version, as --version does."`
 }
 
@@ -110,7 +110,7 @@ func run(ctx context.Context, code server.Code, args []string, stdout, stderr io
 	}()
 	var c commands
 	parser, err := kong.New(&c, kong.Name("txsvc"),
-		kong.Description("One HTTP transaction: a PostgreSQL change and a RocketMQ message, in the queue that the shard key decides."),
+		kong.Description("Commit a PostgreSQL change and a RocketMQ message together. The shard key chooses the message's queue."),
 		kong.UsageOnError(), lists, kong.Writers(stdout, stderr), kong.Exit(func(code int) { panic(exit(code)) }),
 		kong.BindTo(ctx, (*context.Context)(nil)), kong.Bind(code))
 	if err != nil {
@@ -129,7 +129,7 @@ func run(ctx context.Context, code server.Code, args []string, stdout, stderr io
 	out := output{stdout, stderr, c.JSON}
 	for _, odd := range oddVariables(parser.Model, os.Environ()) {
 		if command.Command() == "serve" {
-			c.Serve.Logger(stderr).WarnContext(ctx, "odd in the environment", "variable", odd)
+			c.Serve.Logger(stderr).WarnContext(ctx, "unknown environment variable", "variable", odd)
 		} else {
 			out.tell("warning: " + odd)
 		}

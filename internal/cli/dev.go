@@ -22,12 +22,12 @@ import (
 
 type devCommand struct {
 	Dir           string   `default:".txsvc" help:"Where PostgreSQL and RocketMQ keep their data."`
-	PostgresPort  int      `help:"0: a free one, kept between runs."`
-	NamesrvPort   int      `help:"0: a free one, kept between runs."`
-	BrokerPort    int      `help:"0: a free one, kept between runs."`
-	ProxyPort     int      `help:"0: a free one, kept between runs."`
+	PostgresPort  int      `help:"Port of PostgreSQL. 0 picks a free port and keeps it between runs."`
+	NamesrvPort   int      `help:"Port of the name server. 0 picks a free port and keeps it between runs."`
+	BrokerPort    int      `help:"Port of the broker. 0 picks a free port and keeps it between runs."`
+	ProxyPort     int      `help:"Port of the gRPC proxy. 0 picks a free port and keeps it between runs."`
 	OrderedGroups []string `default:"ordered" placeholder:"GROUP" help:"Consumer groups that get each queue's messages in order through the proxy, comma-separated."`
-	Queues        int      `default:"8" help:"Queues of the topics that are created."`
+	Queues        int      `default:"8" help:"Number of queues for new topics."`
 	server.Options
 	server.Producer
 }
@@ -117,13 +117,13 @@ func (c *devCommand) Run(ctx context.Context, code server.Code, out output) (err
 			s.File = file
 			progress("serving the changed kinds of " + file.Name)
 			if err := c.tellOthers(s, listener.Addr(), key, proxy); err != nil {
-				log.ErrorContext(ctx, "other commands cannot be told what runs", "error", err)
+				log.ErrorContext(ctx, "cannot write the file through which other commands find txsvc dev", "error", err)
 			}
 		}
 	}
 	return server.Serve(ctx, listener, s, log, func() {
 		if err := c.tellOthers(s, listener.Addr(), key, proxy); err != nil {
-			log.ErrorContext(ctx, "other commands cannot be told what runs", "error", err)
+			log.ErrorContext(ctx, "cannot write the file through which other commands find txsvc dev", "error", err)
 		}
 		if out.json {
 			_ = writeJSON(out.stdout, map[string]string{"url": baseURL(listener.Addr().String()), "proxy": proxy, "settings": filepath.Join(c.Dir, devFile)})
@@ -166,7 +166,7 @@ func (c *devCommand) file(code server.Code) (*config.File, error) {
 func (c *devCommand) prepare(ctx context.Context, s server.Settings, progress func(string)) error {
 	moves, err := migrations.MoveStrays(ctx, s.DatabaseURL)
 	for _, move := range moves {
-		progress(move + " (where kinds look for it: txsvc is the service's own)")
+		progress(move + " (kinds cannot see tables in the schema txsvc)")
 	}
 	if err != nil {
 		return err
@@ -200,7 +200,7 @@ func (c *devCommand) welcome(w io.Writer, addr string, s server.Settings, key, p
   proxy        %s (for consumers that speak gRPC: Python, Node.js, C#, Rust)
   name server  %s (for consumers in Java and Go)
 `, addr, baseURL(addr), proxy, s.Nameservers[0])
-	fmt.Fprintf(w, "\nThis is its key, which it keeps in %s:\n\n  export TXSVC_API_KEY=%s\n\nIn another terminal, watch the topic:\n\n  %s tail %s%s\n",
+	fmt.Fprintf(w, "\nThe API key is stored in %s:\n\n  export TXSVC_API_KEY=%s\n\nIn another terminal, watch the topic:\n\n  %s tail %s%s\n",
 		filepath.Join(c.Dir, devKey), key, os.Args[0], topic, dir)
 	if shipped {
 		fmt.Fprintf(w, `
@@ -213,5 +213,5 @@ and post an order:
 `, addr, key)
 	}
 	env := filepath.Join(c.Dir, devFile)
-	fmt.Fprintf(w, "\nFor psql and others: . %s; psql \"$TXSVC_DATABASE_URL\". Ctrl-C stops everything; the data is kept.\n", env)
+	fmt.Fprintf(w, "\nTo open the database: . %s; psql \"$TXSVC_DATABASE_URL\". Ctrl-C stops everything; the data is kept.\n", env)
 }

@@ -28,7 +28,7 @@ import (
 )
 
 type doctorCommand struct {
-	Dir string `default:".txsvc" help:"Without name servers: the directory of a running txsvc dev."`
+	Dir string `default:".txsvc" help:"Directory of a running txsvc dev, used if no name servers are set."`
 	server.Database
 	server.Broker
 	server.Options
@@ -78,7 +78,7 @@ func (e *examination) print(out output) error {
 func (e *examination) examine(ctx context.Context, out output, doing *progress) {
 	dev := ofDev{cluster: &e.Cluster, databaseURL: &e.DatabaseURL, config: &e.Config}
 	if err := dev.complete(ctx, out, e.Dir); err != nil {
-		e.report.Add(doctor.Finding{Severity: doctor.Warning, About: "settings", Found: err.Error(), Why: "the kinds are not looked at", Do: "name their file with --config"})
+		e.report.Add(doctor.Finding{Severity: doctor.Warning, About: "settings", Found: err.Error(), Why: "the kinds cannot be checked", Do: "name the kinds file with --config"})
 	}
 	e.passes("settings", e.Options.Check(false))
 	e.readKinds()
@@ -101,11 +101,11 @@ func (e *examination) examine(ctx context.Context, out output, doing *progress) 
 // passes reports whether err is nil. Otherwise it adds a finding, because serve does not start with such an error.
 func (e *examination) passes(about string, err error) bool {
 	if err != nil {
-		do := "correct it; docs/configuration.md has all settings"
+		do := "correct the setting; docs/configuration.md lists all settings"
 		if about == "kinds" {
 			do = "correct the file; docs/kinds.md has its options"
 		}
-		e.report.Add(doctor.Finding{Severity: doctor.Problem, About: about, Found: err.Error(), Why: "txsvc serve does not start with this", Do: do})
+		e.report.Add(doctor.Finding{Severity: doctor.Problem, About: about, Found: err.Error(), Why: "txsvc serve does not start until this is fixed", Do: do})
 	}
 	return err == nil
 }
@@ -124,7 +124,7 @@ func (e *examination) readKinds() {
 	for _, odd := range file.Warnings {
 		e.report.Add(doctor.Finding{
 			Severity: doctor.Warning, About: about, Found: file.Name + ":" + odd.String(),
-			Why: "the service starts, and may do something else than you mean", Do: "correct the file; docs/kinds.md has its options",
+			Why: "the service starts, but may not do what you intend", Do: "correct the file; docs/kinds.md has its options",
 		})
 	}
 	if e.plan, err = e.code.Plan(file, e.Participants, txn.DefaultTiming()); e.passes(about, err) {
@@ -162,12 +162,12 @@ func (e *examination) examineDatabase(ctx context.Context, db *postgres.DB) {
 	}
 	mistakes, err := mistakesInSQL(ctx, e.DatabaseURL, e.plan.File, e.plan.Programs)
 	if err != nil {
-		e.report.Add(doctor.Finding{Severity: doctor.Note, About: "kinds", Found: "the database was not asked about their statements: " + onOneLine(err)})
+		e.report.Add(doctor.Finding{Severity: doctor.Note, About: "kinds", Found: "the SQL of the kinds could not be checked: " + onOneLine(err)})
 	}
 	for _, m := range mistakes {
 		e.report.Add(doctor.Finding{
 			Severity: doctor.Problem, About: "kinds", Found: e.plan.File.Name + ":" + m.String(),
-			Why: "requests of this kind get 500", Do: "correct the statement, or create what it names",
+			Why: "requests of this kind get 500", Do: "correct the statement, or create the missing table, column or function",
 		})
 	}
 }
@@ -175,13 +175,13 @@ func (e *examination) examineDatabase(ctx context.Context, db *postgres.DB) {
 func (e *examination) examineMigrations(ctx context.Context) {
 	list, err := migrations.List(ctx, e.DatabaseURL, migrations.Core)
 	if err != nil { // for example, behind a connection pooler
-		e.report.Add(doctor.Finding{Severity: doctor.Note, About: "migrations", Found: "they cannot be listed: " + onOneLine(err)})
+		e.report.Add(doctor.Finding{Severity: doctor.Note, About: "migrations", Found: "the migrations cannot be listed: " + onOneLine(err)})
 		return
 	}
 	if names, _ := migrations.Lacking(ctx, e.DatabaseURL); len(names) > 0 {
 		e.report.Add(doctor.Finding{
 			Severity: doctor.Problem, About: "migrations", Found: "the database lacks " + strings.Join(names, ", ") + ", as after a partial restore",
-			Why: "requests fail, and without its keys the database can commit an id twice", Do: migrations.WayOut,
+			Why: "requests fail, and without primary keys the database can commit an id twice", Do: migrations.WayOut,
 		})
 		return
 	}
@@ -248,8 +248,8 @@ func (e *examination) examineBrokers(ctx context.Context, db *postgres.DB) {
 		facts, err := mq.Inspect(ctx, broker)
 		if err != nil {
 			e.report.Add(doctor.Finding{
-				Severity: doctor.Note, About: "broker:" + broker, Found: "it does not tell its settings: " + told(err).Error(),
-				Why: "settings that weaken a guarantee are not found", Do: "run the command again, with the access key of an administrator where the broker refuses",
+				Severity: doctor.Note, About: "broker:" + broker, Found: "the broker's settings cannot be read: " + told(err).Error(),
+				Why: "settings that weaken a guarantee may go unnoticed", Do: "run the command again; if the broker denied access, use an administrator's access key",
 			})
 			continue
 		}

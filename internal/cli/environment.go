@@ -58,9 +58,9 @@ func oddVariables(model *kong.Application, environ []string) (odd []string) {
 		if !own || slices.Contains(known, name) || others.MatchString(full) || strings.Contains(kinds(), full) {
 			continue
 		}
-		text := full + " is no setting"
+		text := full + " is not a setting"
 		if meant, ok := nearest.Name(name, known); ok {
-			text += "; is " + ownPrefix + meant + " meant?"
+			text += "; did you mean " + ownPrefix + meant + "?"
 		}
 		odd = append(odd, text)
 	}

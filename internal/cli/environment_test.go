@@ -60,7 +60,7 @@ func TestOddVariables(t *testing.T) {
 		"TXSVC_PORT=tcp://10.0.0.1:80", "TXSVC_PORT_8080_TCP_ADDR=10.0.0.1", "TXSVC_SERVICE_HOST=10.0.0.1", "TXSVC_SERVICE_PORT_HTTP=80", "TXSVC_TEST_STACK={}",
 	})
 	want := []string{
-		"TXSVC_COLOR is no setting", "TXSVC_DATABASEURL is no setting; is TXSVC_DATABASE_URL meant?", "TXSVC_NAMESERVER is no setting; is TXSVC_NAMESERVERS meant?",
+		"TXSVC_COLOR is not a setting", "TXSVC_DATABASEURL is not a setting; did you mean TXSVC_DATABASE_URL?", "TXSVC_NAMESERVER is not a setting; did you mean TXSVC_NAMESERVERS?",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)

@@ -22,15 +22,15 @@ import (
 )
 
 type keysCommand struct {
-	New    keysNew    `cmd:"" help:"Make a key, and print it: the only time that it is shown."`
+	New    keysNew    `cmd:"" help:"Create a key and print it. The key cannot be shown again."`
 	List   keysList   `cmd:"" help:"List the keys."`
-	Revoke keysRevoke `cmd:"" help:"End the keys of a name."`
+	Revoke keysRevoke `cmd:"" help:"Revoke the keys with a given name."`
 }
 
 // keyStore has the flags that say where keys are stored.
 type keyStore struct {
-	File       string `env:"TXSVC_API_KEYS_FILE" placeholder:"FILE" help:"The file of keys; new makes it."`
-	InDatabase bool   `name:"database" env:"TXSVC_API_KEYS_DATABASE" help:"The keys in the database, and not those in a file."`
+	File       string `env:"TXSVC_API_KEYS_FILE" placeholder:"FILE" help:"The key file. keys new creates it if it is missing."`
+	InDatabase bool   `name:"database" env:"TXSVC_API_KEYS_DATABASE" help:"Use the keys in the database instead of a file."`
 	server.Database
 }
 
@@ -39,7 +39,7 @@ func (s keyStore) validate() error {
 	case s.InDatabase:
 		return s.Database.Check()
 	case s.File == "":
-		return errors.New("--file or TXSVC_API_KEYS_FILE is needed: the file of keys; or --database")
+		return errors.New("name the key file with --file or TXSVC_API_KEYS_FILE, or use --database")
 	default:
 		return nil
 	}
@@ -83,14 +83,14 @@ func (s keyStore) inDatabase(ctx context.Context, do func(*apikeys.Table) error)
 type keysNew struct {
 	keyStore
 	Name     string   `required:"" help:"Name of the key, for logs and audit records."`
-	Scope    []string `help:"What it may do: submit, read, read:payload, send or operate. Repeatable."`
-	Kind     []string `help:"A kind that it may use; default: all. Repeatable. Messages without a transaction (scope send) have no kind: --topic limits them."`
-	Topic    []string `help:"A topic that it may use; default: all. Repeatable."`
-	Tenant   string   `help:"Owner of its transactions, whose ids are apart from those of others."`
-	Expires  string   `placeholder:"TIME" help:"How long it is valid, e.g. 90d or 12h; default: until it is revoked."`
-	InFlight *int     `name:"max-in-flight" placeholder:"N" help:"How many requests it may have in flight; default: TXSVC_MAX_IN_FLIGHT_PER_KEY; 0: no limit."`
-	Rate     string   `placeholder:"RATE" help:"How many requests it may send, e.g. 100/s or 100/s,burst=200; default: TXSVC_RATE_PER_KEY; 0: no limit."`
-	Rotate   bool     `help:"Make a second key of this name, which may do the same as the first. Both are valid until keys revoke --old."`
+	Scope    []string `help:"A scope of the key: submit, read, read:payload, send or operate. Repeatable."`
+	Kind     []string `help:"A kind that the key may use; default: all. Repeatable. To restrict messages without a transaction (scope send), use --topic."`
+	Topic    []string `help:"A topic that the key may use; default: all. Repeatable."`
+	Tenant   string   `help:"Tenant that owns the key's transactions. Each tenant has its own ids."`
+	Expires  string   `placeholder:"TIME" help:"How long the key is valid, e.g. 90d or 12h; default: until it is revoked."`
+	InFlight *int     `name:"max-in-flight" placeholder:"N" help:"Maximum concurrent requests; default: TXSVC_MAX_IN_FLIGHT_PER_KEY; 0: no limit."`
+	Rate     string   `placeholder:"RATE" help:"Maximum request rate, e.g. 100/s or 100/s,burst=200; default: TXSVC_RATE_PER_KEY; 0: no limit."`
+	Rotate   bool     `help:"Create a second key with the same name and rights. Both are valid until keys revoke --old."`
 }
 
 // Run creates an API key, stores its hash, and prints the key.
@@ -118,14 +118,14 @@ func (c *keysNew) Run(ctx context.Context, out output) error {
 		}
 	}
 	if err := show(); err != nil {
-		return fmt.Errorf("the key %s was made and could not be printed, so revoke it: %w", k.Name, err)
+		return fmt.Errorf("the key %s was created but could not be printed, so revoke it: %w", k.Name, err)
 	}
 	said := fmt.Sprintf("the key %s (%s) is in %s; it is shown only here", k.Name, words(k.Scopes), c.keyStore)
 	if c.InDatabase {
-		said += ". Services take it that have TXSVC_API_KEYS_DATABASE=1"
+		said += ". The service accepts it only with TXSVC_API_KEYS_DATABASE=1"
 	}
 	if slices.Contains(k.Scopes, access.ScopeSend) && len(k.Kinds) > 0 && len(k.Topics) == 0 {
-		said += ". It may send messages without a transaction to every topic, because these have no kind: --topic limits them"
+		said += ". It may send messages without a transaction to every topic, because --kind does not apply to them; use --topic to restrict them"
 	}
 	out.tell(said)
 	return nil
@@ -146,7 +146,7 @@ func (c *keysNew) key(now time.Time) (access.Key, error) {
 		k.Scopes = append(k.Scopes, access.Scope(scope))
 	}
 	if c.InDatabase && (c.InFlight != nil || c.Rate != "") {
-		return k, errors.New("--max-in-flight and --rate: keys in the database have the limits of all keys, TXSVC_MAX_IN_FLIGHT_PER_KEY and TXSVC_RATE_PER_KEY; only keys in a file have limits of their own")
+		return k, errors.New("--max-in-flight and --rate work only for keys in a file; keys in the database use TXSVC_MAX_IN_FLIGHT_PER_KEY and TXSVC_RATE_PER_KEY")
 	}
 	if c.InFlight != nil {
 		if *c.InFlight < 0 {
@@ -170,7 +170,7 @@ func (c *keysNew) key(now time.Time) (access.Key, error) {
 	}
 	if c.Rotate {
 		if len(c.Scope)+len(c.Kind)+len(c.Topic)+len(c.Tenant)+len(c.Rate) > 0 || c.InFlight != nil {
-			return k, errors.New("--rotate makes a key that may do the same as the one before: leave --scope, --kind, --topic, --tenant, --max-in-flight and --rate out")
+			return k, errors.New("--rotate copies the rights of the existing key: omit --scope, --kind, --topic, --tenant, --max-in-flight and --rate")
 		}
 		return k, nil
 	}
@@ -283,7 +283,7 @@ func words[T ~string](list []T) string {
 type keysRevoke struct {
 	keyStore
 	Name string `arg:"" help:"Name of the keys."`
-	Old  bool   `help:"All of this name but the newest: the end of a rotation."`
+	Old  bool   `help:"Keep the newest key and revoke the older ones, to finish a rotation."`
 }
 
 // Run revokes keys.
@@ -303,6 +303,6 @@ func (c *keysRevoke) Run(ctx context.Context, out output) error {
 	if out.json {
 		return writeJSON(out.stdout, map[string]any{"name": c.Name, "removed": ended})
 	}
-	out.tell(fmt.Sprintf("%d key(s) of the name %s removed from %s", ended, c.Name, c.keyStore))
+	out.tell(fmt.Sprintf("%d key(s) named %s removed from %s", ended, c.Name, c.keyStore))
 	return nil
 }

@@ -12,8 +12,8 @@ import (
 )
 
 type migrateCommand struct {
-	Up     migrateUp     `cmd:"" help:"Apply what is missing."`
-	Down   migrateDown   `cmd:"" help:"Take the newest migration back. Its data is lost."`
+	Up     migrateUp     `cmd:"" help:"Apply the missing migrations."`
+	Down   migrateDown   `cmd:"" help:"Undo the newest migration. Its data is lost."`
 	Status migrateStatus `cmd:"" help:"List the migrations."`
 	Grants migrateGrants `cmd:"" help:"Print the statements that create database roles with the smallest rights, or run them."`
 }
@@ -21,7 +21,7 @@ type migrateCommand struct {
 // exampleSet has the flags that choose the database, and whether the tables of the shipped kinds are migrated, too.
 type exampleSet struct {
 	server.Database
-	Example bool `env:"TXSVC_MIGRATE_EXAMPLE" help:"Also the tables of the shipped kinds: orders, order_items, payments."`
+	Example bool `env:"TXSVC_MIGRATE_EXAMPLE" help:"Include the tables of the example kinds: orders, order_items, payments."`
 }
 
 func (e exampleSet) sets() []migrations.Set {
@@ -39,7 +39,7 @@ func (c *migrateUp) Run(ctx context.Context, out output) error {
 		return err
 	}
 	doing := out.progress()
-	doing.show("applying what is missing; a large table takes long")
+	doing.show("applying the missing migrations; large tables can take a while")
 	err := migrations.UpTelling(ctx, c.DatabaseURL, output{stderr: doing}.tell, c.sets()...)
 	doing.done()
 	if err != nil {

@@ -25,11 +25,11 @@ import (
 )
 
 type reconcileCommand struct {
-	Since  string `required:"" placeholder:"DURATION_OR_TIME" help:"Compare the messages that were delivered since then, e.g. 1h or 2030-01-31T12:00:00Z."`
-	Until  string `placeholder:"DURATION_OR_TIME" help:"And until then; default: now."`
+	Since  string `required:"" placeholder:"DURATION_OR_TIME" help:"Compare messages that were delivered since this time, e.g. 1h or 2030-01-31T12:00:00Z."`
+	Until  string `placeholder:"DURATION_OR_TIME" help:"Compare messages that were delivered until this time; default: now."`
 	Topic  string `placeholder:"T" help:"Only the messages of this topic."`
 	Repair bool   `help:"Send the missing messages again."`
-	Reason string `placeholder:"TEXT" help:"Why, for the audit record; --repair needs it."`
+	Reason string `placeholder:"TEXT" help:"Reason for the audit record. Required with --repair."`
 	remote
 	server.Database `group:"Without a URL: the settings of serve"`
 	server.Broker   `group:"Without a URL: the settings of serve"`
@@ -56,7 +56,7 @@ func (c *reconcileCommand) Run(ctx context.Context, code server.Code, out output
 	report.doing.done()
 	switch {
 	case err != nil && ctx.Err() != nil && q.Repair:
-		return errors.New("interrupted: the service still sends the messages that were listed; repeat the command for the others")
+		return errors.New("interrupted: the service still sends the messages that were listed; repeat the command for the remaining messages")
 	case err != nil && ctx.Err() != nil:
 		return errors.New("interrupted: nothing was changed")
 	case err != nil:
@@ -129,7 +129,7 @@ func (c *reconcileCommand) askService(ctx context.Context, out output, q *txn.Re
 		report.take(lines.Bytes())
 	}
 	if err := lines.Err(); err != nil {
-		return fmt.Errorf("the answer broke off, so repeat the command: %w", err)
+		return fmt.Errorf("the service's answer was cut off, so repeat the command: %w", err)
 	}
 	return report.err
 }

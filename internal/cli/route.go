@@ -21,16 +21,16 @@ import (
 )
 
 type routeCommand struct {
-	Show   routeShowCommand   `cmd:"" default:"withargs" help:"Show the queue of a key, or how many keys spread over the queues."`
-	Accept routeAcceptCommand `cmd:"" help:"Make the queues that a topic has now those that selectors with on_change: refuse choose from."`
-	Gone   routeGoneCommand   `cmd:"" help:"Declare a broker gone for good: what waits for it goes to other queues."`
-	Back   routeBackCommand   `cmd:"" help:"Use the queues of a broker again that was declared gone, and came back after all."`
+	Show   routeShowCommand   `cmd:"" default:"withargs" help:"Show the queue of one shard key, or the distribution of many keys."`
+	Accept routeAcceptCommand `cmd:"" help:"Accept a topic's current queues, so that selectors with on_change: refuse use them."`
+	Gone   routeGoneCommand   `cmd:"" help:"Declare a broker permanently gone, and send its waiting messages to other queues."`
+	Back   routeBackCommand   `cmd:"" help:"Resume using a broker that was declared gone."`
 }
 
 // routeSource has the flags that tell the route commands where to find selectors and queues.
 type routeSource struct {
-	Config string `env:"TXSVC_CONFIG" placeholder:"FILE" help:"YAML file of kinds and topics; without one, that of a running txsvc dev."`
-	Dir    string `default:".txsvc" help:"Without name servers: the directory of a running txsvc dev."`
+	Config string `env:"TXSVC_CONFIG" placeholder:"FILE" help:"YAML file of kinds and topics; default: the file of a running txsvc dev."`
+	Dir    string `default:".txsvc" help:"Directory of a running txsvc dev, used if no name servers are set."`
 	server.Database
 	server.Cluster
 	server.Logging
@@ -94,14 +94,14 @@ func (s *routeSource) withAccepted(ctx context.Context, out output, do func(*acc
 
 type routeShowCommand struct {
 	Topic   string            `arg:"" help:"The topic."`
-	Kind    string            `help:"Use the selector of this kind in place of the topic's own."`
+	Kind    string            `help:"Use this kind's selector instead of the topic's."`
 	Key     string            `short:"k" help:"The shard key of one message."`
 	Stdin   bool              `help:"Read one shard key per line, and show how they spread over the queues."`
-	Arg     string            `placeholder:"JSON" help:"selector_arg of the message, or of all of them."`
+	Arg     string            `placeholder:"JSON" help:"The selector_arg to use for every key."`
 	Payload string            `placeholder:"JSON" help:"Payload, for selectors that look at it."`
-	Header  map[string]string `placeholder:"NAME=VALUE" help:"Headers of the request, for selectors that look at one."`
-	Queues  int               `help:"Do not look at the topic: pretend that it has this number of queues on each broker."`
-	Brokers int               `default:"1" help:"With --queues: on how many brokers (broker-a, broker-b, …)."`
+	Header  map[string]string `placeholder:"NAME=VALUE" help:"Request headers, for selectors that read a header."`
+	Queues  int               `help:"Simulate this number of queues per broker, instead of asking RocketMQ."`
+	Brokers int               `default:"1" help:"Number of brokers that --queues simulates (broker-a, broker-b, …)."`
 	routeSource
 }
 

@@ -79,7 +79,7 @@ func TestRouteOfManyKeys(t *testing.T) {
 	}
 	got, err := route(t, keys.String(), "orders", "--stdin")
 	if err != nil || !strings.HasPrefix(got, "4000 keys\n\nqueue            keys    share\nbroker-a:0       ") || !strings.Contains(got, "#####") ||
-		!strings.Contains(got, "with 3 degrees of freedom, p = ") || !strings.HasSuffix(got, "as even as chance makes it\n") {
+		!strings.Contains(got, "with 3 degrees of freedom, p = ") || !strings.HasSuffix(got, "as even as a random distribution\n") {
 		t.Errorf("got %v\n%s", err, got)
 	}
 	got, err = route(t, keys.String(), "payments", "--stdin")

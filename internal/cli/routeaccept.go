@@ -19,7 +19,7 @@ import (
 
 type routeAcceptCommand struct {
 	Topic  string        `arg:"" help:"The topic."`
-	Pause  time.Duration `default:"30s" help:"How long keys that move are refused before they go to their new queues; at least 10s."`
+	Pause  time.Duration `default:"30s" help:"How long to refuse requests for keys that change their queue; at least 10s."`
 	DryRun bool          `help:"Only show what would change."`
 	routeSource
 }
@@ -30,7 +30,7 @@ func (c *routeAcceptCommand) Run(ctx context.Context, code server.Code, out outp
 		return err
 	}
 	if leastPause := txn.DefaultTiming().AcceptPause; c.Pause < leastPause {
-		return fmt.Errorf("--pause %s is shorter than replicas take to learn of it: give at least %s", c.Pause, leastPause)
+		return fmt.Errorf("--pause %s is too short for all replicas to see the change: give at least %s", c.Pause, leastPause)
 	}
 	plain, kinds, err := c.destinations(code, c.Topic)
 	if err != nil {
@@ -170,7 +170,7 @@ func (c *routeAcceptCommand) accept(ctx context.Context, out output, store *acce
 	if shown.Change && !c.DryRun {
 		taken, err := store.Accept(ctx, c.Topic, queues, selector, before.Version, c.Pause)
 		if errors.Is(err, accepted.ErrOtherVersion) {
-			return fmt.Errorf("%w: run the command again, and look at what it shows", err)
+			return fmt.Errorf("%w: run the command again to see the current state", err)
 		}
 		if err != nil {
 			return err
@@ -187,12 +187,12 @@ func (c *routeAcceptCommand) accept(ctx context.Context, out output, store *acce
 func (c *change) print(w io.Writer) {
 	fmt.Fprintf(w, "topic   %s\nbefore  %s (version %d)\nafter   %s\n", c.Topic, routing.Describe(c.Before.Queues), c.Before.Version, routing.Describe(c.After.Queues))
 	if !c.Used {
-		fmt.Fprintln(w, "no selector of the topic has on_change: refuse: the list is kept, and not used")
+		fmt.Fprintln(w, "the accepted queues are stored but not used, because no selector of the topic has on_change: refuse")
 	}
 	switch {
 	case c.reselects():
 		fmt.Fprintf(w, "selector of ordered messages\n  before  %s\n  after   %s\n", c.Before.Selector, c.After.Selector)
-		fmt.Fprintln(w, "moves   keys of ordered kinds, how many cannot be told: another selector chose before")
+		fmt.Fprintln(w, "moves   an unknown share of the keys of ordered kinds, because the selector has changed")
 	case !c.Change:
 		fmt.Fprintln(w, "nothing changes")
 	}
@@ -200,7 +200,7 @@ func (c *change) print(w io.Writer) {
 		if m.Share != nil {
 			fmt.Fprintf(w, "moves   %.1f %% of keys, of %s (%s, %d made-up keys)\n", 100**m.Share, m.Of, m.Selector, sampleKeys)
 		} else {
-			fmt.Fprintf(w, "moves   keys of %s, how many cannot be told: %s does not choose by the key alone\n", m.Of, m.Selector)
+			fmt.Fprintf(w, "moves   an unknown share of the keys of %s, because %s does not choose by the key alone\n", m.Of, m.Selector)
 		}
 	}
 }

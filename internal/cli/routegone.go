@@ -17,7 +17,7 @@ import (
 // retirement has the flags that the commands gone and back share.
 type retirement struct {
 	Broker string `arg:"" help:"The broker's name."`
-	Reason string `required:"" placeholder:"TEXT" help:"Why, for the audit record."`
+	Reason string `required:"" placeholder:"TEXT" help:"Reason for the audit record."`
 	DryRun bool   `help:"Only show what would be done."`
 	remote
 }
@@ -60,16 +60,16 @@ func (c *routeGoneCommand) Run(ctx context.Context, out output) error {
 		return fmt.Errorf("reading the answer: %w", err)
 	}
 	fmt.Fprintf(out.stdout, "messages  %d wait for %s, and go to other queues\n", told.Messages, c.Broker)
-	fmt.Fprintf(out.stdout, "copies    %d of them at most: %s did not answer whether it had made them visible\n", told.MaybeVisible, c.Broker)
+	fmt.Fprintf(out.stdout, "copies    at most %d: %s did not confirm whether it made these messages visible\n", told.MaybeVisible, c.Broker)
 	if told.Prepared > 0 {
-		fmt.Fprintf(out.stdout, "prepared  %d transactions are not decided yet; their messages follow them\n", told.Prepared)
+		fmt.Fprintf(out.stdout, "prepared  %d transactions are undecided; their messages go to other queues if they commit\n", told.Prepared)
 	}
 	for _, t := range told.Topics {
 		if len(t.Queues) == 0 {
 			fmt.Fprintf(out.stdout, "topic     %s has no other queue: create it on another broker, then txsvc route accept %s\n", t.Topic, t.Topic)
 			continue
 		}
-		fmt.Fprintf(out.stdout, "topic     %s: accepted are %s (version %d), and keys that move are refused for 30s\n", t.Topic, routing.Describe(t.Queues), t.Version)
+		fmt.Fprintf(out.stdout, "topic     %s: the accepted queues are %s (version %d), and keys that move are refused for 30s\n", t.Topic, routing.Describe(t.Queues), t.Version)
 	}
 	return nil
 }

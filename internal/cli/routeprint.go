@@ -68,9 +68,9 @@ func writeLane(b *strings.Builder, lane *routing.LaneShare, all int) {
 
 func evenness(lane *routing.LaneShare) string {
 	if lane.P >= even {
-		return "as even as chance makes it"
+		return "as even as a random distribution"
 	}
-	return "less even than chance makes it"
+	return "less even than a random distribution"
 }
 
 func printSpreadJSON(w io.Writer, d routing.Distribution) error {

@@ -96,7 +96,7 @@ func (o ofDev) complete(ctx context.Context, out output, dir string) error {
 		return nil
 	}
 	if !alive(ctx, env["TXSVC_URL"]) {
-		out.tell(fmt.Sprintf("%s is of a txsvc dev that does not answer any more, and is not used", filepath.Join(dir, devFile)))
+		out.tell(fmt.Sprintf("%s is not used, because its txsvc dev no longer answers", filepath.Join(dir, devFile)))
 		return nil
 	}
 	if o.cluster != nil {
@@ -116,14 +116,14 @@ func (o ofDev) complete(ctx context.Context, out output, dir string) error {
 		serves := env["TXSVC_CONFIG"]
 		switch digest, err := digestOf(serves); {
 		case *o.config != "":
-			used += fmt.Sprintf(", and the kinds of %s, where it serves those of %s", *o.config, serves)
+			used += fmt.Sprintf(", but the kinds of %s instead of its own file %s", *o.config, serves)
 		case err != nil:
 			return fmt.Errorf("the kinds that txsvc dev serves: %w", err)
 		case digest != env[devDigest]:
-			return fmt.Errorf("%s has changed since txsvc dev read it: see what that says about it, or name the file with --config to have answers from it as it is now", serves)
+			return fmt.Errorf("%s has changed since txsvc dev read it: check the output of txsvc dev for errors, or pass --config to use the changed file", serves)
 		default:
 			*o.config = serves
-			used += ", and its kinds, of " + serves
+			used += ", and its kinds from " + serves
 		}
 	}
 	out.tell(used)
@@ -144,7 +144,7 @@ func readDevEnv(dir string) (map[string]string, error) {
 		return nil, err
 	}
 	if owner, ok := info.Sys().(*syscall.Stat_t); !ok || int(owner.Uid) != os.Geteuid() || info.Mode().Perm()&0o022 != 0 {
-		return nil, fmt.Errorf("%s is not used, because others have written it, or may", path)
+		return nil, fmt.Errorf("%s is not used, because other users own it or can write to it", path)
 	}
 	text, err := io.ReadAll(file)
 	if err != nil {

@@ -37,7 +37,7 @@ func TestVerifyFindsTheService(t *testing.T) {
 		"port to be free": {running, "127.0.0.1:0", nil, nil, []string{service.URL, "postgres://it's"}, "using the txsvc dev"},
 		"URLs":            {running, ":9000", []string{"http://a", "http://b"}, nil, []string{"http://a", "http://b", "postgres://it's"}, "using the txsvc dev"},
 		"other stack":     {running, "[::1]:9000", nil, []string{"mq:9876"}, []string{"http://[::1]:9000", ""}, ""},
-		"dev was killed":  {stale, "", nil, nil, []string{""}, "does not answer any more"},
+		"dev was killed":  {stale, "", nil, nil, []string{""}, "no longer answers"},
 		"no dev":          {t.TempDir(), "", nil, nil, []string{""}, ""},
 	} {
 		c := verifyCommand{Dir: tt.dir, Listen: tt.listen, URL: tt.urls, Cluster: server.Cluster{Nameservers: tt.nameservers}}

@@ -15,9 +15,9 @@ import (
 )
 
 type sqlCommand struct {
-	Text string `arg:"" optional:"" help:"The statements. Without them, and without --file, standard input is read."`
+	Text string `arg:"" optional:"" help:"The statements to run; default: --file, or standard input."`
 	File string `short:"f" placeholder:"FILE" help:"Read the statements from this file."`
-	Dir  string `default:".txsvc" help:"Without a database: the directory of a running txsvc dev."`
+	Dir  string `default:".txsvc" help:"Directory of a running txsvc dev, used if no database is set."`
 	server.Database
 }
 

@@ -16,9 +16,9 @@ import (
 
 type tailCommand struct {
 	Topic     string `arg:"" help:"The topic."`
-	FromStart bool   `help:"Begin with the oldest message of each queue instead of the next. All queues are read at the same time."`
-	Count     int    `short:"n" help:"Stop after this number of messages; 0 goes on."`
-	Dir       string `default:".txsvc" help:"Without name servers: the directory of a running txsvc dev."`
+	FromStart bool   `help:"Start with the oldest message of each queue, instead of showing only new messages. All queues are read at the same time."`
+	Count     int    `short:"n" help:"Stop after this number of messages; 0: no limit."`
+	Dir       string `default:".txsvc" help:"Directory of a running txsvc dev, used if no name servers are set."`
 	server.Cluster
 	server.Logging
 }
@@ -37,7 +37,7 @@ func (c *tailCommand) Run(ctx context.Context, out output) error {
 }
 
 // errProxyShowsNothing is the error of commands that must read from brokers directly, when TXSVC_PROXY is set.
-var errProxyShowsNothing = errors.New("TXSVC_PROXY: this command reads from brokers, which a proxy does not show: it needs TXSVC_NAMESERVERS")
+var errProxyShowsNothing = errors.New("TXSVC_PROXY: this command reads directly from brokers, so it needs TXSVC_NAMESERVERS instead of a proxy")
 
 // topics looks up the queues of topics, through name servers or a RocketMQ proxy.
 type topics interface {

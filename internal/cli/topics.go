@@ -17,10 +17,10 @@ type topicsCommand struct {
 }
 
 type topicsCreateCommand struct {
-	Name   *string `arg:"" optional:"" help:"The topic. Without it: all topics that the configuration has and the brokers lack."`
+	Name   *string `arg:"" optional:"" help:"The topic to create; default: all missing topics of the kinds file."`
 	Queues *int    `placeholder:"N" help:"Queues on each master; 8 by default. Shard keys move if you change the number later."`
 	Config string  `env:"TXSVC_CONFIG" placeholder:"FILE" help:"YAML file of kinds and topics."`
-	Dir    string  `default:".txsvc" help:"Without name servers: the directory of a running txsvc dev."`
+	Dir    string  `default:".txsvc" help:"Directory of a running txsvc dev, used if no name servers are set."`
 	server.Cluster
 }
 

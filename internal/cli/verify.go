@@ -17,37 +17,37 @@ import (
 )
 
 type verifyCommand struct {
-	URL         []string      `name:"url" env:"TXSVC_VERIFY_URL,TXSVC_URL" placeholder:"URL" help:"Base URLs of the replicas, comma-separated; default: of TXSVC_LISTEN, of a running txsvc dev, or http://127.0.0.1:8080."`
+	URL         []string      `name:"url" env:"TXSVC_VERIFY_URL,TXSVC_URL" placeholder:"URL" help:"Base URLs of the replicas, comma-separated; default: TXSVC_LISTEN, a running txsvc dev, or http://127.0.0.1:8080."`
 	Listen      string        `hidden:"" env:"TXSVC_LISTEN" help:"Where the service listens, in place of --url."`
-	Header      []string      `env:"TXSVC_VERIFY_HEADER" placeholder:"NAME:VALUE" help:"Header of each request, such as a key of a proxy."`
+	Header      []string      `env:"TXSVC_VERIFY_HEADER" placeholder:"NAME:VALUE" help:"Header to add to each request, such as a proxy's credentials."`
 	APIKey      server.Secret `name:"api-key" env:"TXSVC_API_KEY" placeholder:"KEY" help:"API key of each request: it needs the scopes submit and read."`
-	DatabaseURL string        `env:"TXSVC_DATABASE_URL" placeholder:"URL" help:"PostgreSQL URL. Without it, rows are asked for with GET."`
+	DatabaseURL string        `env:"TXSVC_DATABASE_URL" placeholder:"URL" help:"PostgreSQL URL. Without it, transactions are read through the API."`
 	server.Cluster
-	Dir string `default:".txsvc" help:"Without name servers: the directory of a running txsvc dev."`
+	Dir string `default:".txsvc" help:"Directory of a running txsvc dev, used if no name servers are set."`
 
-	Kind            map[string]int    `mapsep:"," placeholder:"NAME=WEIGHT" help:"Kinds to post, with weights; default: all that a payload can be made for."`
+	Kind            map[string]int    `mapsep:"," placeholder:"NAME=WEIGHT" help:"Kinds to post, with weights; default: all kinds for which a payload can be generated."`
 	Payload         map[string]string `mapsep:"," placeholder:"KIND=FILE" help:"Template of a kind's payload; see docs/faults.md#verify-your-own-stack."`
 	RejectedPayload map[string]string `mapsep:"," placeholder:"KIND=FILE" help:"Template of a payload that the kind's local transaction refuses."`
 	SelectorArg     map[string]string `mapsep:";" placeholder:"KIND=JSON" help:"Template of a kind's selector_arg."`
-	Table           map[string]string `mapsep:"," placeholder:"KIND=TABLE" help:"Where a kind's local transaction writes, with the transaction's id in the column id; each committed transaction must be there, and no other."`
-	Ordered         []string          `placeholder:"KIND" help:"Kinds whose order is promised, where GET /v1/kinds does not tell."`
+	Table           map[string]string `mapsep:"," placeholder:"KIND=TABLE" help:"Table that a kind writes to. Its column id must hold exactly the ids of the committed transactions."`
+	Ordered         []string          `placeholder:"KIND" help:"Kinds to check for order, if GET /v1/kinds does not report them as ordered."`
 
-	Count          int           `short:"n" help:"Transactions; 0: as many as --duration allows. Default: 10000 when neither is given."`
+	Count          int           `short:"n" help:"Number of transactions; 0: as many as --duration allows. Default: 10000 when neither is given."`
 	Duration       time.Duration `short:"d" help:"How long to post."`
 	Rate           float64       `help:"Transactions per second; 0: as fast as --concurrency allows."`
-	Concurrency    int           `short:"c" default:"32" help:"Transactions worked on at once."`
+	Concurrency    int           `short:"c" default:"32" help:"Number of concurrent transactions."`
 	Keys           int           `default:"1000" help:"Number of shard keys."`
-	Distribution   string        `default:"uniform" enum:"uniform,zipf,hot" help:"Of the shard keys: uniform, zipf or hot."`
-	Seed           uint64        `help:"Of kinds, keys and all else that is drawn; 0: one is chosen."`
-	RunName        string        `name:"run" help:"Name of the run, part of every id; default: from the time."`
-	RequestTimeout time.Duration `default:"15s" help:"Until an answer is given up."`
-	RetryFor       time.Duration `default:"2m" help:"How long one transaction is tried before it is left undecided."`
-	Plain          bool          `help:"Post plainly: no duplicates, hang-ups, rejected and other odd requests."`
+	Distribution   string        `default:"uniform" enum:"uniform,zipf,hot" help:"Distribution of the shard keys: uniform, zipf or hot."`
+	Seed           uint64        `help:"Seed for all random choices; 0: a random seed."`
+	RunName        string        `name:"run" help:"Name of the run, part of every id; default: derived from the current time."`
+	RequestTimeout time.Duration `default:"15s" help:"Timeout of each request."`
+	RetryFor       time.Duration `default:"2m" help:"How long to retry a transaction before leaving it undecided."`
+	Plain          bool          `help:"Send only ordinary requests: no duplicates, disconnects or requests that must be rejected."`
 
-	Settle    time.Duration `default:"2m" help:"How long to wait for silent servers and pending messages."`
-	Linger    time.Duration `default:"40s" help:"How long after the last answer the topics are read: copies may come that late."`
+	Settle    time.Duration `default:"2m" help:"How long to wait for unresponsive servers and pending messages."`
+	Linger    time.Duration `default:"40s" help:"How long to keep reading the topics after the last answer, to catch late duplicates."`
 	Journal   string        `placeholder:"FILE" help:"Keep the journal of all answers in this file."`
-	Publish   bool          `help:"Publish messages in SQL, in place of posting transactions, to all topics that the database knows."`
+	Publish   bool          `help:"Publish from SQL to all topics that the database knows, instead of posting transactions."`
 	CheckOnly bool          `help:"Post nothing: check the run of --journal again."`
 	server.Logging
 }
@@ -180,7 +180,7 @@ func (c *verifyCommand) drive(ctx context.Context, stack verify.Stack, options v
 	err = run.Load(ctx)
 	stop()
 	if err != nil {
-		options.Logger.ErrorContext(ctx, "the load has ended before its time", "transactions", run.Progress().Done, "of", load.Count, "error", err)
+		options.Logger.ErrorContext(ctx, "the load ended early", "transactions", run.Progress().Done, "of", load.Count, "error", err)
 	}
 	return run, err, nil
 }

@@ -16,8 +16,8 @@ func TestCheckConfigTellsPlaces(t *testing.T) {
 	t.Parallel()
 	url := stacktest.NewMigrated(t)
 	const (
-		ok   = "not checked: whether the topics exist and can be used (--topics asks the name servers), whether the database takes the statements (--database asks it)\n"
-		okDB = "not checked: whether the topics exist and can be used (--topics asks the name servers), permissions, and, of statements that do not query or change rows, names\n"
+		ok   = "not checked: whether the topics exist and can be used (add --topics), whether PostgreSQL accepts the SQL (add --database)\n"
+		okDB = "not checked: whether the topics exist and can be used (add --topics), database permissions, table and column names in statements that neither query nor change rows\n"
 	)
 	for _, tt := range []struct{ name, text, plain, database string }{
 		{"good", "kinds:\n  a: {topic: t, local: {sql: \"insert into orders (id, customer, currency, total_minor) values (@id, @shard_key, 'EUR', 1) returning id\"}}\n", ok, okDB},

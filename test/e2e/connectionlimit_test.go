@@ -23,7 +23,7 @@ func TestConnectionLimit(t *testing.T) {
 kinds:
   slow: {topic: ` + e.topic + `, timeout: 20s, local: {isolation: read committed, sql: "select 1 from pg_sleep(0.05)"}}
 `)
-	if _, findings := e.examine(); !has(findings, "warning", "database", "the server has 10 for the role") {
+	if _, findings := e.examine(); !has(findings, "warning", "database", "the server allows the role only 10") {
 		t.Errorf("txsvc doctor: got %+v, want the role's limit", findings)
 	}
 	s := e.start().ready()

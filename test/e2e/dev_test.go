@@ -83,7 +83,7 @@ kinds:
 	if err != nil || json.Unmarshal([]byte(answered), &route) != nil || route.Queue != a.Queue {
 		t.Errorf("route: got %s (%v), want the queue %v", out, err, a.Queue)
 	}
-	if !strings.Contains(said, "using the txsvc dev that runs in "+dir+", and its kinds, of "+config) {
+	if !strings.Contains(said, "using the txsvc dev that runs in "+dir+", and its kinds from "+config) {
 		t.Errorf("route said %q, want what it used", said)
 	}
 	if out, err = txsvc(t, nil, "tail", "orders", "--from-start", "--count", "1", "--dir", dir); err != nil || !strings.Contains(out, "using the txsvc dev") || !strings.Contains(out, "r-1") {
@@ -93,7 +93,7 @@ kinds:
 		t.Errorf("check-config: got %s (%v), want what was used", out, err)
 	}
 	out, err = txsvc(t, nil, "route", "orders", "--key", "k", "--dir", dir, "--config", "../../internal/config/dev.yaml")
-	if err != nil || !strings.Contains(out, "the kinds of ../../internal/config/dev.yaml, where it serves those of "+config) {
+	if err != nil || !strings.Contains(out, "the kinds of ../../internal/config/dev.yaml instead of its own file "+config) {
 		t.Errorf("route with another file: got %s (%v), want that it says so", out, err)
 	}
 	changed := strings.Replace(kinds, "java_hash", "hash", 1) + "  more: {topic: orders, timeout: 20s, local: {sql: select 1}}\n"

@@ -143,7 +143,7 @@ func (g *retired) declareGone(t *testing.T) {
 		t.Errorf("a broker that answers: got %v: %s", err, out)
 	}
 	out := g.route(t, "gone", "broker-b", "--reason", "its host is lost", "--dry-run")
-	if !strings.Contains(out, "wait for broker-b, and go to other queues") || !strings.Contains(out, "accepted are broker-a:0-3") {
+	if !strings.Contains(out, "wait for broker-b, and go to other queues") || !strings.Contains(out, "the accepted queues are broker-a:0-3") {
 		t.Errorf("--dry-run printed %s", out)
 	}
 	t.Log(g.route(t, "gone", "broker-b", "--reason", "its host is lost"))

@@ -26,24 +26,24 @@ type rule struct {
 var rules = []rule{
 	{
 		Problem, is("rejectTransactionMessage", "true"), "it refuses half messages (rejectTransactionMessage=%s)", "rejectTransactionMessage",
-		"no transaction can begin whose message goes there", "set rejectTransactionMessage=false, and restart the broker",
+		"transactions whose messages go to this broker cannot begin", "set rejectTransactionMessage=false, and restart the broker",
 	},
 	{
 		Warning, is("transientStorePoolEnable", "true"), "it confirms messages that are only in its own memory (transientStorePoolEnable=%s)", "transientStorePoolEnable",
-		"each crash of the broker's process loses messages that it has confirmed; the service sends only those of transactions again", "set transientStorePoolEnable=false, and restart the broker",
+		"each crash of the broker's process loses confirmed messages; the service resends only messages of transactions", "set transientStorePoolEnable=false, and restart the broker",
 	},
 	{
-		Problem, above("waitTimeMillsInTransactionQueue", 3000), "it executes requests that have waited for long (waitTimeMillsInTransactionQueue=%s)", "waitTimeMillsInTransactionQueue",
-		"an END_TRANSACTION that the service has given up can be executed late, and the message is visible twice", "set waitTimeMillsInTransactionQueue=3000 or less",
+		Problem, above("waitTimeMillsInTransactionQueue", 3000), "it executes requests that have waited too long (waitTimeMillsInTransactionQueue=%s)", "waitTimeMillsInTransactionQueue",
+		"the broker can execute a commit after the service has timed out and retried, which makes the message visible twice", "set waitTimeMillsInTransactionQueue=3000 or less",
 	},
 	{
 		Problem, is("brokerFastFailureEnable", "false"), "it never refuses requests that have waited for too long (brokerFastFailureEnable=%s)", "brokerFastFailureEnable",
-		"an END_TRANSACTION that the service has given up can be executed late, and the message is visible twice", "set brokerFastFailureEnable=true",
+		"the broker can execute a commit after the service has timed out and retried, which makes the message visible twice", "set brokerFastFailureEnable=true",
 	},
 	{
 		Note, func(b *Broker) bool { return b.Settings["flushDiskType"] == "ASYNC_FLUSH" && !b.replicates() },
-		"it confirms messages before they are on a disk (flushDiskType=%s), and no other broker has them by then", "flushDiskType",
-		"a crash of its host loses the last seconds of messages; the service sends those of transactions again, so consumers may get them twice",
+		"it confirms messages before they are on a disk (flushDiskType=%s) or on a second broker", "flushDiskType",
+		"a crash of its host loses the last seconds of messages; the service resends messages of transactions, so consumers may get them twice",
 		"nothing for transactions; for other messages, set flushDiskType=SYNC_FLUSH, or brokerRole=SYNC_MASTER with inSyncReplicas=2 and a slave",
 	},
 	{
@@ -51,11 +51,11 @@ var rules = []rule{
 			return b.Settings["brokerRole"] == "SYNC_MASTER" && b.knowsReplicas() && !b.replicates()
 		},
 		"it is a SYNC_MASTER that waits for no slave (inSyncReplicas=%s)", "inSyncReplicas",
-		"RocketMQ 5 counts the master as one replica in sync; when its disk is lost, so are confirmed messages, and the service sends only those of transactions again", "set totalReplicas=2 and inSyncReplicas=2",
+		"RocketMQ 5 counts the master itself as an in-sync replica, so losing its disk loses confirmed messages; the service resends only messages of transactions", "set totalReplicas=2 and inSyncReplicas=2",
 	},
 	{
 		Note, is("brokerRole", "ASYNC_MASTER"), "it waits for no slave (brokerRole=%s)", "brokerRole",
-		"a slave that takes over lacks the messages that it had not copied; the service sends those of transactions again",
+		"a slave that takes over lacks the messages that it had not copied; the service resends messages of transactions",
 		"nothing for transactions; for other messages, set brokerRole=SYNC_MASTER and inSyncReplicas=2",
 	},
 	{
@@ -63,47 +63,47 @@ var rules = []rule{
 			return b.Settings["forceVerifyPropCRC"] == "false" && b.Settings["enableDLegerCommitLog"] != "true"
 		},
 		"after a crash, it checks only the bodies of messages (forceVerifyPropCRC=%s)", "forceVerifyPropCRC",
-		"if it is killed while it writes a message, consumers can get that message without some properties, and then once more",
+		"if the broker is killed while writing a message, consumers can get an incomplete copy before the complete message",
 		"read \"Torn messages\" in docs/guarantees.md first: on a store with older messages, forceVerifyPropCRC=true drops them",
 	},
 	{
 		Problem, func(b *Broker) bool {
 			return b.Settings["forceVerifyPropCRC"] == "true" && b.Settings["enabledAppendPropCRC"] == "false"
 		},
-		"it demands checksums that it does not write (enabledAppendPropCRC=%s)", "enabledAppendPropCRC",
-		"its next start drops confirmed messages", "set forceVerifyPropCRC=false before the broker starts again",
+		"it requires checksums but does not write them (enabledAppendPropCRC=%s)", "enabledAppendPropCRC",
+		"the broker drops confirmed messages at its next start", "set forceVerifyPropCRC=false before the broker starts again",
 	},
 	{
 		Warning, is("autoCreateTopicEnable", "true"), "it creates missing topics by itself (autoCreateTopicEnable=%s)", "autoCreateTopicEnable",
-		"another producer's first message creates a topic with a number of queues that nobody chose, and keys move when it is corrected", "set autoCreateTopicEnable=false, and create topics with txsvc topics create",
+		"another producer's first message creates a topic with a default number of queues, and shard keys move when you correct that number", "set autoCreateTopicEnable=false, and create topics with txsvc topics create",
 	},
 	{
 		Warning, is("messageIndexEnable", "false"), "its message index is off (messageIndexEnable=%s)", "messageIndexEnable",
 		"after a crash, the service reads whole queues to find out which messages are visible, and ordered keys wait meanwhile", "set messageIndexEnable=true",
 	},
 	{
-		Warning, below("transactionCheckMax", 5), "it gives half messages up after few questions (transactionCheckMax=%s)", "transactionCheckMax",
-		"half messages without a committed row are not rolled back but moved to TRANS_CHECK_MAX_TIME_TOPIC, also when the service was away for a few minutes only", "set transactionCheckMax=15, the default",
+		Warning, below("transactionCheckMax", 5), "it gives up on half messages after few check-backs (transactionCheckMax=%s)", "transactionCheckMax",
+		"after a few minutes without the service, uncommitted half messages move to TRANS_CHECK_MAX_TIME_TOPIC instead of being rolled back", "set transactionCheckMax=15, the default",
 	},
 	{
-		Warning, below("transactionTimeOut", 3000), "it asks about half messages early (transactionTimeOut=%s ms)", "transactionTimeOut",
-		"it asks about transactions that still run, which costs time and uses up its questions", "set transactionTimeOut=6000, the default",
+		Warning, below("transactionTimeOut", 3000), "it sends check-backs early (transactionTimeOut=%s ms)", "transactionTimeOut",
+		"check-backs for running transactions cost time, and count against transactionCheckMax", "set transactionTimeOut=6000, the default",
 	},
 	{
-		Note, above("transactionTimeOut", 60_000), "it asks about half messages late (transactionTimeOut=%s ms)", "transactionTimeOut",
-		"half messages of requests that died stay for as long", "set transactionTimeOut=6000, the default, if that matters to you",
+		Note, above("transactionTimeOut", 60_000), "it sends check-backs late (transactionTimeOut=%s ms)", "transactionTimeOut",
+		"half messages of crashed requests stay at the broker for that long", "set transactionTimeOut=6000, the default, if that matters to you",
 	},
 	{
 		Warning, below("fileReservedTime", 24), "it deletes messages after %s hours (fileReservedTime)", "fileReservedTime",
-		"consumers that are away for longer lose messages, and half messages of long transactions are gone when they commit", "set fileReservedTime=72, the default, or more",
+		"consumers that are offline for longer lose messages, and half messages of long transactions are gone when they commit", "set fileReservedTime=72, the default, or more",
 	},
 	{
-		Note, below("maxMessageSize", 4<<20), "it takes messages of up to %s bytes (maxMessageSize)", "maxMessageSize",
-		"the service takes payloads of up to 4 MiB; larger messages than the broker's limit are refused, or parked where they go by the outbox", "set maxMessageSize=4194304, or bound payloads with the kinds' schemas",
+		Note, below("maxMessageSize", 4<<20), "it accepts messages of up to %s bytes (maxMessageSize)", "maxMessageSize",
+		"the service accepts payloads of up to 4 MiB; messages above the broker's limit are refused, or parked if they use the outbox", "set maxMessageSize=4194304, or limit payloads with the kinds' schemas",
 	},
 	{
 		Note, is("timerWheelEnable", "false"), "it cannot deliver at a given time (timerWheelEnable=%s)", "timerWheelEnable",
-		"deliver_at of POST /v1/messages needs it", "set timerWheelEnable=true, if you use deliver_at",
+		"deliver_at of POST /v1/messages does not work", "set timerWheelEnable=true, if you use deliver_at",
 	},
 }
 

@@ -18,7 +18,7 @@ var advice = map[string]struct{ why, do string }{
 	},
 	"connections": {
 		"a replica that gets no connection answers 503",
-		"raise that limit, or let the replicas take fewer with pool_max_conns in TXSVC_DATABASE_URL",
+		"raise the connection limit, or lower pool_max_conns in TXSVC_DATABASE_URL",
 	},
 	"commits": {
 		"the service cannot tell whether a transaction is durable, so GET and repeated requests are answered \"unknown\"",
@@ -30,22 +30,22 @@ var advice = map[string]struct{ why, do string }{
 	},
 	"nameserver": {
 		"the service learns of brokers and queues from the name servers",
-		"start them, and name all of them in TXSVC_NAMESERVERS",
+		"start the name servers, and list all of them in TXSVC_NAMESERVERS",
 	},
 	"broker": {
-		"nothing can be sent to the queues of a broker that does not answer or store; committed messages wait for it",
-		"start the broker, see its log, and check that its address (brokerIP1) can be reached from here",
+		"no message can be sent to this broker's queues, and committed messages wait until the broker works again",
+		"start the broker, read its log, and check that its address (brokerIP1) can be reached from here",
 	},
 	"rights": {
 		"without these rights, messages are refused, or recovery after a crash takes longer and may double a message",
-		"grant them; docs/operations.md has the commands under \"Rights at brokers\"",
+		"grant the rights; docs/operations.md has the commands under \"Rights at brokers\"",
 	},
 	"topic": {
-		"requests whose messages go to this topic are refused, or some of their keys",
-		"where the topic is missing: txsvc topics create {name} (behind a proxy, see docs/deploy.md#behind-a-rocketmq-proxy); where its queues have changed: txsvc route accept {name}",
+		"some or all requests for this topic are refused",
+		"if the topic is missing, run txsvc topics create {name} (behind a proxy, see docs/deploy.md#behind-a-rocketmq-proxy); if its queues have changed, run txsvc route accept {name}",
 	},
 	"api_keys_file":     {"new and revoked keys have no effect", "correct the file; txsvc keys list says which line is wrong"},
-	"api_keys_database": {"requests with keys from the database are refused", "see that the database answers, and run txsvc keys list --database"},
+	"api_keys_database": {"requests with keys from the database are refused", "check that the database answers, and run txsvc keys list --database"},
 	"jwks":              {"requests with tokens are refused when the known keys change", "check TXSVC_JWKS_URL, and that it can be reached from here"},
 	"tls":               {"clients are shown an old certificate", "correct the files of TXSVC_TLS_CERT and TXSVC_TLS_KEY"},
 }

@@ -43,20 +43,20 @@ func (d *Database) Judge() []Finding {
 	}
 	if d.Superuser {
 		add(Note, fmt.Sprintf("the role %s is a superuser", d.Role), "a mistake in a kind's SQL can reach every table of the server",
-			"let the service connect with a role of txsvc migrate grants")
+			"create a service role with txsvc migrate grants, and connect with that role")
 	}
 	if d.Settings["fsync"] == "off" {
-		add(Warning, "it does not wait for its disk (fsync=off)", "a crash of its host can lose committed rows whose messages are visible, or spoil the database", "set fsync=on")
+		add(Warning, "it does not wait for its disk (fsync=off)", "a crash of its host can lose committed rows whose messages are visible, or corrupt the database", "set fsync=on")
 	}
 	if d.Settings["full_page_writes"] == "off" {
-		add(Warning, "it does not log whole pages (full_page_writes=off)", "a crash of its host can spoil tables, unless the file system writes pages whole", "set full_page_writes=on")
+		add(Warning, "it does not log whole pages (full_page_writes=off)", "a crash of its host can corrupt tables, unless the file system writes pages atomically", "set full_page_writes=on")
 	}
 	if commit := d.Settings["synchronous_commit"]; d.Settings["synchronous_standby_names"] != "" && (commit == "local" || commit == "remote_write") {
 		add(Warning, fmt.Sprintf("COMMIT does not wait until standbys have written to their disks (synchronous_commit=%s)", commit),
 			"a failover can lose committed rows whose messages are visible", "alter role "+d.Role+" set synchronous_commit = on")
 	}
 	if d.HidesLog {
-		add(Note, "it does not say how much of its log is on the disk (pg_current_wal_flush_lsn is refused)",
+		add(Note, "it does not report how much of its write-ahead log is on disk (pg_current_wal_flush_lsn is refused)",
 			"all promises hold, but the service makes a small write before it answers about a transaction that is not delivered", "")
 	}
 	const raise = "raise the connection limit of the role or the database, or max_connections"
@@ -66,9 +66,9 @@ func (d *Database) Judge() []Finding {
 		add(Problem, fmt.Sprintf("a replica needs %d connections, and the connection limit is %d", fewestConnections, d.Connecting),
 			"requests get 503 while no connection is left for them", raise)
 	case d.Pool > d.Connecting:
-		add(Warning, fmt.Sprintf("one replica may open %d connections, and the server has %d for the role (connection limit, or max_connections)", d.Pool, d.Connecting),
-			"under load, requests wait for the connections that there are, and other programs with the same limit may get none",
-			raise+"; or add pool_max_conns to TXSVC_DATABASE_URL: each replica takes two more than that")
+		add(Warning, fmt.Sprintf("one replica may open %d connections, but the server allows the role only %d (connection limit, or max_connections)", d.Pool, d.Connecting),
+			"under load, requests wait for a free connection, and other programs that share the limit may get none",
+			raise+"; or lower pool_max_conns in TXSVC_DATABASE_URL (each replica opens pool_max_conns plus two)")
 	}
 	return append(findings, Clock(about, d.ClockAhead)...)
 }
@@ -77,8 +77,8 @@ func (d *Database) Judge() []Finding {
 func Overdue(topic string) Finding {
 	return Finding{
 		Severity: Problem, About: "topic:" + topic, Found: "messages that were published in SQL have waited for more than a minute",
-		Why: "only a service that has the topic in its configuration sends them, and only when they have a queue",
-		Do:  "add the topic to topics in the configuration, and start the service; if it is there, /readyz of the service has the reason",
+		Why: "these messages are sent only while a service runs that has the topic in its configuration, and a queue is available",
+		Do:  "add the topic to topics in the configuration, and start the service; if the topic is already listed, the service's /readyz gives the reason",
 	}
 }
 
@@ -86,7 +86,7 @@ func Overdue(topic string) Finding {
 func Parked(found string) Finding {
 	return Finding{
 		Severity: Problem, About: "parked", Found: found,
-		Why: "consumers do not see them, nor later messages of their keys in ordered kinds and topics",
+		Why: "consumers do not see parked messages, and later ordered messages with the same shard keys wait",
 		Do:  "txsvc tx list --delivery pending lists them, and txsvc tx get ID has the reason; remove the cause, and run txsvc tx redeliver ID",
 	}
 }
@@ -114,7 +114,7 @@ func Migrations(all []Migration) Finding {
 	}
 	return Finding{
 		Severity: Problem, About: "migrations", Found: found,
-		Why: "requests get 503 while tables or columns are missing that this version uses",
-		Do:  "run txsvc migrate up with the role that owns the tables; it works beside running replicas, and after a restore of the schema alone",
+		Why: "requests get 503 until the tables and columns of this version exist",
+		Do:  "run txsvc migrate up as the role that owns the tables; this is safe while replicas run, and after a schema-only restore",
 	}
 }

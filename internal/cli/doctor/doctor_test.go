@@ -82,7 +82,7 @@ func TestDatabase(t *testing.T) {
 			d.Settings["synchronous_standby_names"], d.Settings["synchronous_commit"] = "*", "remote_write"
 		}, "warning synchronous_commit=remote_write"},
 		"few connections":  {func(d *Database) { d.Connecting = 3 }, "problem the connection limit is 3"},
-		"connections":      {func(d *Database) { d.Connecting = 20 }, "warning the server has 20"},
+		"connections":      {func(d *Database) { d.Connecting = 20 }, "warning the server allows the role only 20"},
 		"clock":            {func(d *Database) { d.ClockAhead = time.Minute }, "warning 1m0s ahead"},
 		"clock, far":       {func(d *Database) { d.ClockAhead = -time.Hour }, "problem 1h0m0s behind"},
 		"clock, as usual":  {func(d *Database) { d.ClockAhead = -3 * time.Second }, ""},
