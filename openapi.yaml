@@ -65,7 +65,7 @@ paths:
 
         **Pages.** Ask again with `cursor` set to `next_cursor`, and with the same other parameters (`limit` may differ), until
         `next_cursor` is null. One answer looks at 20,000 transactions at most, and for about a second: where few of them match, a page has
-        fewer items than the limit, or none, and still a `next_cursor`. A list by `created_after` and `created_before`, by a `state` other
+        fewer items than the limit, or none, and still a `next_cursor`. A page also ends after 2,000 further messages. A list by `created_after` and `created_before`, by a `state` other
         than `committed`, or by `delivery` `none` or `pending`, looks at little else than what it lists.
 
         **What comes meanwhile.** What was there before the first page, and stays, is listed exactly once. Transactions that begin later are
@@ -1209,6 +1209,7 @@ paths:
                     delivery: half
                     fallback: reject
                     body: payload
+                    batch: false
                     immunity_ms: null
                     timeout_ms: 5000
                     result_limit: 65536
@@ -2513,7 +2514,7 @@ components:
     Kind:
       type: object
       additionalProperties: false
-      required: [name, path, topic, tag, selector, local, has_schema, schema, ordered, delivery, fallback, body, messages, immunity_ms, timeout_ms, result_limit, idempotency_window_ms]
+      required: [name, path, topic, tag, selector, local, has_schema, schema, ordered, delivery, fallback, body, batch, messages, immunity_ms, timeout_ms, result_limit, idempotency_window_ms]
       properties:
         name:
           type: string
@@ -2552,6 +2553,9 @@ components:
           type: string
           description: What the message's body is.
           enum: [payload, result]
+        batch:
+          type: boolean
+          description: Whether its local transactions may share a round trip to the database with those of other requests.
         messages:
           type: array
           description: How its transactions make further messages.

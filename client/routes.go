@@ -49,6 +49,7 @@ type Kind struct {
 	Delivery    string          `json:"delivery"`
 	Fallback    string          `json:"fallback"`
 	Body        string          `json:"body"`
+	Batch       bool            `json:"batch"`
 	Messages    []MessageRule   `json:"messages"`    // rules for further messages
 	ImmunityMS  *int64          `json:"immunity_ms"` // milliseconds; nil: the broker's setting
 	TimeoutMS   int64           `json:"timeout_ms"`  // milliseconds

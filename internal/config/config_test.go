@@ -289,7 +289,7 @@ func TestParseRefuses(t *testing.T) {
 		ownState  = "cannot have another answer: it is about the connection, the server or the transaction as a whole"
 		noTime    = "must be a time with its unit, like 10s"
 		hides     = "this comment would hide the lines behind it, because YAML makes one line of them: write the SQL behind a |"
-		kindKnown = "unknown field; known are body, delivery, fallback, immunity, keep_body, local, messages, ordered, path, result_limit, schema, selector, tag, timeout, topic"
+		kindKnown = "unknown field; known are batch, body, delivery, fallback, immunity, keep_body, local, messages, ordered, path, result_limit, schema, selector, tag, timeout, topic"
 	)
 	for _, tt := range []struct{ name, text, want string }{
 		// The document.
@@ -377,6 +377,7 @@ func TestParseRefuses(t *testing.T) {
 		{"a topic and a kind with two orders", kind("ordered: true\nselector: {type: consistent}") + "topics:\n  t: {ordered: true}\n", "3:14: kinds.a.b.ordered: needs the selector of the topic, which is ordered, too, and has the same topic: one key would go to two queues"},
 		{"the name of published messages", "kinds:\n  txsvc.publish:\n    topic: t\n    local: {handler: h}\n", "2:3: kinds.txsvc.publish: messages that are published in SQL have this name in place of a kind's"},
 		{"two orders of a topic", kind("ordered: true\nselector: {type: consistent}") + "  c:\n    topic: t\n    ordered: true\n    local: {handler: h}\n", "9:14: kinds.c.ordered: needs the selector of the kind a.b, which is ordered, too, and has the same topic: one key would go to two queues"},
+		{"batch is a number", kind("batch: 1"), "3:12: kinds.a.b.batch: must be true or false"},
 		{"keep_body is a number", kind("keep_body: 1"), "3:16: kinds.a.b.keep_body: must be true or false"},
 		{"messages without a topic", kind("messages: [{tag: x}]"), "3:16: kinds.a.b.messages[0]: topic is required"},
 		{"no messages", kind("messages: []"), "3:15: kinds.a.b.messages: must not be empty"},
@@ -502,7 +503,7 @@ kinds.yaml:4:3: kinds.A: the name of a kind has at most 100 small letters and di
 kinds.yaml:4:3: kinds.A: topic is required
 kinds.yaml:5:14: kinds.A.ordered: must be true or false
 kinds.yaml:6:18: kinds.A.local.sql: BEGIN is not allowed: the service begins and ends the transaction
-kinds.yaml:7:5: kinds.A.typo: unknown field; known are body, delivery, fallback, immunity, keep_body, local, messages, ordered, path, result_limit, schema, selector, tag, timeout, topic`
+kinds.yaml:7:5: kinds.A.typo: unknown field; known are batch, body, delivery, fallback, immunity, keep_body, local, messages, ordered, path, result_limit, schema, selector, tag, timeout, topic`
 	if err == nil || err.Error() != want {
 		t.Errorf("got\n%v\nwant\n%s", err, want)
 	}

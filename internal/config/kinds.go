@@ -54,7 +54,7 @@ func (r *kindReader) kind(e entry) Kind {
 	if !ok {
 		return kind
 	}
-	var body, timeout, messages field
+	var batch, body, timeout, messages field
 	seen := r.fields(entries, map[string]func(field){
 		"path":     func(f field) { kind.Path, kind.PathPlace = r.endpoint(f, e.name), placeOf(f) },
 		"topic":    func(f field) { kind.Topic = r.topicOf(f) },
@@ -74,6 +74,7 @@ func (r *kindReader) kind(e entry) Kind {
 			kind.Timeout, timeout = r.duration(f, txn.LocalLeast, txn.LocalMost, time.Millisecond), f
 		},
 		"body":         func(f field) { kind.Body, body = choice(r.reader, f, txn.BodyPayload, txn.BodyResult), f },
+		"batch":        func(f field) { kind.Batch, batch = r.bool(f), f },
 		"keep_body":    func(f field) { kind.RetainBody = r.bool(f) },
 		"result_limit": func(f field) { kind.ResultLimit = r.size(f, minResult, txn.MaxResultLimit) },
 		"messages":     func(f field) { kind.Messages, messages = r.messages(f), f },
@@ -83,6 +84,9 @@ func (r *kindReader) kind(e entry) Kind {
 	}
 	if kind.Local.External != nil && seen["timeout"] {
 		r.problem(timeout, "has no meaning with local.external: its local transaction is bounded by expires_after")
+	}
+	if kind.Local.External != nil && kind.Batch {
+		r.problem(batch, "has no meaning with local.external: its participant runs the local transaction")
 	}
 	if kind.Local.External != nil && seen["messages"] {
 		r.problem(messages, "is not for local.external: its participant commits in a database of its own, and publishes further messages there")

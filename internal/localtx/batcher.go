@@ -21,10 +21,12 @@ import (
 // wait, and one of them leads next. So without load, no request waits. There is more than one leader when more requests
 // wait than fit into one convoy, or when a leader takes long.
 //
-// Sharing does not change a request's result, because the request keeps its own database transaction. A local transaction takes
-// part only if its statements are known in advance, leave nothing in the session, and do not touch the settings that a convoy
-// makes (residue.Watcher.Shares). Kinds that set the isolation level run alone, so that other sessions see their changes only
-// when these are durable. So do kinds with their own lock timeout, because a convoy sets one.
+// Only kinds with the option Batch take part, because sharing cannot be hidden. Statements that were sent behind a blocked one cannot
+// be taken back, so their requests wait; and the short time limits that bound this wait are visible to triggers.
+//
+// A local transaction takes part only if its statements are known in advance and leave nothing in the session. Kinds that set the
+// isolation level run alone, so that other sessions see their changes only when these are durable. So do kinds with their own lock
+// timeout, because a convoy sets one.
 type batcher struct {
 	runner *Runner
 
@@ -64,12 +66,12 @@ type member struct {
 
 // takes reports whether a local transaction may join a convoy.
 func (j *batcher) takes(a *txn.Attempt, w task.Task) bool {
-	if w.Handle != nil || w.Apart.Needed() || w.Begin != task.Begin || w.LockTimeout > 0 || len(a.Message.Body) > convoyBody || a.Kind.NeedsResult() ||
+	if !a.Kind.Batch || w.Handle != nil || w.Apart.Needed() || w.Begin != task.Begin || w.LockTimeout > 0 || len(a.Message.Body) > convoyBody || a.Kind.NeedsResult() ||
 		a.Kind.Timeout < j.runner.timing.ConvoyWithin || failpoint.Armed("local") {
 		return false
 	}
 	return !slices.ContainsFunc(w.Statements, func(s task.Statement) bool {
-		return !j.runner.residue.Shares(s.SQL) || slices.ContainsFunc(s.Args, hasCode)
+		return !j.runner.residue.LeavesNothing(s.SQL) || slices.ContainsFunc(s.Args, hasCode)
 	})
 }
 

@@ -206,8 +206,6 @@ func TestWhoRunsAlone(t *testing.T) {
 	programs := map[string]task.Program{
 		"setting":      pgtest.Statements(`SELECT set_config('app.tenant', $1, false)`),
 		"session lock": pgtest.Statements(`SELECT pg_advisory_lock(1)`),
-		"time limit":   pgtest.Statements(`SET LOCAL statement_timeout = 0`),
-		"durability":   pgtest.Statements(`SET LOCAL synchronous_commit = off`),
 		"lock timeout": task.SQL{Statements: []task.Template{{Text: `SELECT 1`}}, LockTimeout: time.Second},
 		"handler":      pgtest.Each(`INSERT INTO notes VALUES ($1)`),
 		"isolation":    pgtest.Isolated(pgtest.Statements(`INSERT INTO notes VALUES ($1)`), pgx.ReadCommitted),
@@ -227,16 +225,12 @@ func TestWhoRunsAlone(t *testing.T) {
 	large := pgtest.Attempt("sql", "large", `"`+strings.Repeat("x", 20<<10)+`"`)
 	pgtest.WantKind(t, pgtest.Wait(t, "large body", e.InBackground(large)), txn.OutcomeCommitted)
 	pgtest.Wait(t, "less time than a convoy may take", e.InBackground(pgtest.Attempt("sql", "short", pgtest.Order, 50*time.Millisecond)))
-	for i, code := range []string{
-		`CREATE FUNCTION tell() RETURNS text LANGUAGE plpgsql AS $$ BEGIN RETURN ''; EXCEPTION WHEN query_canceled THEN RETURN 'late'; END $$`,
-		`CREATE FUNCTION tell() RETURNS text LANGUAGE plpgsql AS $$ BEGIN SET LOCAL synchronous_commit = off; RETURN ''; END $$`,
-		`CREATE FUNCTION tell() RETURNS text LANGUAGE plpgsql AS $$ BEGIN SET app.tenant = 'a'; RETURN ''; END $$`,
-	} {
-		e.Exec(code)
-		look(t, e.Store)
-		pgtest.WantKind(t, pgtest.Wait(t, code, e.InBackground(pgtest.Attempt("sql", fmt.Sprint("code-", i), pgtest.Order))), txn.OutcomeCommitted)
-		e.Exec(`DROP FUNCTION tell`)
-	}
+	usual := pgtest.Attempt("sql", "usual", pgtest.Order)
+	usual.Kind.Batch = false
+	pgtest.WantKind(t, pgtest.Wait(t, "no option batch", e.InBackground(usual)), txn.OutcomeCommitted)
+	e.Exec(`CREATE FUNCTION tell() RETURNS text LANGUAGE plpgsql AS $$ BEGIN SET app.tenant = 'a'; RETURN ''; END $$`)
+	look(t, e.Store)
+	pgtest.WantKind(t, pgtest.Wait(t, "a function with residue", e.InBackground(pgtest.Attempt("sql", "code", pgtest.Order))), txn.OutcomeCommitted)
 }
 
 // django is a schema like Django's, with all foreign keys deferred, and with other things that depend on where a

@@ -49,7 +49,8 @@ type Options struct {
 	Via        Via        `json:"delivery"` // how the message gets to the broker
 	Fallback   Fallback   `json:"fallback"` // what happens when no half message can be stored
 	Body       BodySource `json:"body"`
-	RetainBody bool       `json:"-"` // the body stays in the row when the message is visible
+	Batch      bool       `json:"batch"` // local transactions may share a round trip with those of other requests, and wait for them
+	RetainBody bool       `json:"-"`     // the body stays in the row when the message is visible
 
 	// ResultLimit bounds the result of the local transaction, in bytes of JSON; 0: DefaultResultLimit. A transaction with a
 	// larger result is refused, and nothing is committed.

@@ -2,7 +2,11 @@ package main
 
 import (
 	"context"
+	_ "embed"
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strconv"
 	"time"
 
@@ -106,7 +110,10 @@ func (b *bench) contenders() []*contender {
 	outbox := note("outbox", "/v1/outbox", "txsvc: as sql, without a half message: sent after the commit")
 	library := note("library", "/v1/library", "txsvc: as sql, half messages through rocketmq-client-go")
 	library.start = b.service("library")
-	return []*contender{plain, strict, sql, goKind, ordered, outbox, library, b.javaProducer(), b.riverInsert()}
+	batch := note("batch", "/v1/batch", "txsvc: as sql, with batch: true")
+	outbatch := note("outbatch", "/v1/outbatch", "txsvc: as outbox, with batch: true")
+	batch.start, outbatch.start = b.batching, b.batching
+	return []*contender{plain, strict, sql, batch, goKind, ordered, outbox, outbatch, library, b.javaProducer(), b.riverInsert()}
 }
 
 // service returns a function that starts the service with this transport for half messages.
@@ -117,6 +124,17 @@ func (b *bench) service(transport string) func(address string) (command, error) 
 			"TXSVC_ROCKETMQ_TRANSPORT=" + transport, "TXSVC_CONFIG=" + b.kinds, "TXSVC_LOG_LEVEL=" + logLevel, "TXSVC_DRAIN_DELAY=0s",
 		}}, nil
 	}
+}
+
+//go:embed batch.yaml
+var batchKinds []byte
+
+// batching returns the command of a service whose kinds have the option batch.
+func (b *bench) batching(address string) (command, error) {
+	file := filepath.Join(b.dir, "batch.yaml")
+	c, err := b.service("native")(address)
+	c.env = append(c.env, "TXSVC_CONFIG="+file)
+	return c, errors.Join(err, os.WriteFile(file, batchKinds, 0o600))
 }
 
 // logLevel turns off the log of single requests, so that no contender spends time on it.

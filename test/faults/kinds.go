@@ -100,8 +100,9 @@ func configuration() string {
 func kindsYAML(list []kind) string {
 	var b strings.Builder
 	b.WriteString("kinds:\n")
-	for _, k := range list {
-		fmt.Fprintf(&b, "  %s:\n    topic: %s\n    ordered: %t\n    %s\n", k.name, k.topic, k.ordered, k.more)
+	for i, k := range list {
+		batch := i%2 == 0 // faults hit local transactions in batches and outside of them
+		fmt.Fprintf(&b, "  %s:\n    topic: %s\n    ordered: %t\n    batch: %t\n    %s\n", k.name, k.topic, k.ordered, batch, k.more)
 		if k.table == "" {
 			b.WriteString("    path: /v1/orders\n    tag: created\n    local: {handler: orders}\n")
 		} else {

@@ -37,25 +37,21 @@ type Watcher struct {
 // New returns a Watcher of the database. Until its first look at the database's code, it assumes that every local
 // transaction can leave something in its session.
 func New(db *postgres.DB, log *slog.Logger) *Watcher {
-	return &Watcher{db: db, log: log, leavings: leavings{known: make(map[string]found)}, stored: stored{known: found{leaves: Any}}}
+	return &Watcher{db: db, log: log, leavings: leavings{known: make(map[string]Residue)}, stored: stored{known: found{leaves: Any}}}
 }
 
 // Of returns what a statement itself can leave in its session.
-func (s *Watcher) Of(sql string) Residue { return s.leavings.of(sql).leaves }
+func (s *Watcher) Of(sql string) Residue { return s.leavings.of(sql) }
 
-// Shares reports whether a statement may run in a convoy. It may not if it leaves residue, or if it touches the timeouts or
-// synchronous_commit, which a convoy sets. If any code stored in the database does either, no statement may.
-func (s *Watcher) Shares(sql string) bool {
-	return s.stored.get() == found{} && s.leavings.of(sql) == found{}
+// LeavesNothing reports whether neither a statement nor the code in the database can leave anything in a session.
+func (s *Watcher) LeavesNothing(sql string) bool {
+	return s.stored.get() == found{} && s.Of(sql) == None
 }
 
 // Patterns for names in SQL: functions whose effect outlasts the transaction, and functions that run or hide other SQL.
 const (
 	stateNames = `advisory_lock|advisory_unlock|set_config|setseed`
 	anyNames   = `dblink|_to_xml|ts_stat|crosstab|connectby|xpath_table|replication_slot|pg_temp|u&"`
-	// limits finds statements that change their own time limit, change when their COMMIT is answered, or catch a timeout.
-	// Timeouts are shorter in a shared round trip.
-	limits = `query_canceled|57014|statement_timeout|lock_timeout|synchronous_commit`
 	// forTransaction finds a setting that ends with its transaction.
 	forTransaction = `set_config\s*\(([^()]|\([^()]*\))*,\s*true\s*\)`
 )
@@ -63,7 +59,6 @@ const (
 var (
 	localSetting = regexp.MustCompile(`(?i)` + forTransaction)
 	stateName    = regexp.MustCompile(`(?i)` + stateNames)
-	limit        = regexp.MustCompile(`(?i)` + limits)
 	anyName      = regexp.MustCompile(`(?i)` + anyNames + `|\binto\s+(local\s+|global\s+)?temp`)
 	plain        = regexp.MustCompile(`(?i)^\s*\(*\s*(select|insert|update|delete|merge|with|values|table|set\s+(local|constraints))\b`)
 )
@@ -80,11 +75,9 @@ func leaves(sql string) Residue {
 	}
 }
 
-// found is the result of searching a statement, or the code in the database. The zero value means that the code needs no reset
-// and may run in a convoy.
+// found is the result of searching the code in the database. The zero value means that the code needs no reset.
 type found struct {
 	leaves Residue
-	limits bool   // the code matches the pattern limits
 	dblink string // SQL that lists the open connections of dblink; empty: it is not installed
 }
 
@@ -92,19 +85,19 @@ type found struct {
 // concurrent use.
 type leavings struct {
 	mu    sync.RWMutex
-	known map[string]found
+	known map[string]Residue
 }
 
 const leavingsLimit = 1000
 
-func (l *leavings) of(sql string) found {
+func (l *leavings) of(sql string) Residue {
 	l.mu.RLock()
 	f, ok := l.known[sql]
 	l.mu.RUnlock()
 	if ok {
 		return f
 	}
-	f = found{leaves: leaves(sql), limits: limit.MatchString(sql)}
+	f = leaves(sql)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.known) < leavingsLimit {
@@ -115,11 +108,11 @@ func (l *leavings) of(sql string) found {
 
 // storedCode searches all code in the database except PostgreSQL's own and the service's, whose functions leave nothing. It
 // searches function bodies as text, if their language allows that, and expressions as parse trees, which name functions by OID.
-// It takes the patterns stateNames, anyNames, limits and forTransaction. Its three columns are the fields of the type found.
+// It takes the patterns stateNames, anyNames and forTransaction. Its two columns are the fields of the type found.
 const storedCode = `WITH calls AS (SELECT ':(funcid|opfuncid) (' || string_agg(oid::text, '|') || ') ' AS lasting
 	FROM pg_catalog.pg_proc WHERE oid < 16384 AND proname ~ ($1::text || '|' || $2::text)),
-functions AS (SELECT p.oid, l.lanname AS language, to_jsonb(p)->>'prosqlbody' AS tree, p.prosrc AS source,
-		regexp_replace(p.prosrc, '\m(update\s+(only\s+)?[\w.$"]+(\s+(as\s+)?[\w$"]+)?\s+set|update\s+set|set\s+(local|constraints)|' || $4::text || ')', '', 'gi') AS body
+functions AS (SELECT p.oid, l.lanname AS language, to_jsonb(p)->>'prosqlbody' AS tree,
+		regexp_replace(p.prosrc, '\m(update\s+(only\s+)?[\w.$"]+(\s+(as\s+)?[\w$"]+)?\s+set|update\s+set|set\s+(local|constraints)|' || $3::text || ')', '', 'gi') AS body
 	FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_language l ON l.oid = p.prolang
 	WHERE p.oid >= 16384 AND p.pronamespace IS DISTINCT FROM to_regnamespace('txsvc')),
 trees (tree) AS (SELECT tree FROM functions
@@ -136,7 +129,6 @@ SELECT CASE
 	OR EXISTS (SELECT FROM trees WHERE tree ~ lasting) THEN 2
 	WHEN EXISTS (SELECT FROM functions WHERE body ~* $1 OR language IN ('sql', 'plpgsql') AND body ~* '\m(set|reset)\M') THEN 1
 	ELSE 0 END,
-	EXISTS (SELECT FROM functions WHERE source ~* $3::text),
 	coalesce((SELECT format('%I.%I()', n.nspname, p.proname) FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
 		WHERE p.proname = 'dblink_get_connections' AND p.pronargs = 0 LIMIT 1), '')
 FROM calls`
@@ -186,7 +178,7 @@ func (s *Watcher) Look(ctx context.Context) error {
 	ctx, cancel := s.db.Bounded(ctx)
 	defer cancel()
 	var f found
-	err := s.db.Pool().QueryRow(ctx, storedCode, stateNames, anyNames, limits, forTransaction).Scan(&f.leaves, &f.limits, &f.dblink)
+	err := s.db.Pool().QueryRow(ctx, storedCode, stateNames, anyNames, forTransaction).Scan(&f.leaves, &f.dblink)
 	if err != nil {
 		f, err = found{leaves: Any}, fmt.Errorf("reading the database's catalogs: %w", err)
 	}

@@ -22,6 +22,7 @@ func Attempt(kind, id, payload string, timeouts ...time.Duration) *txn.Attempt {
 	n := serial.Add(1)
 	queue := txn.Queue{Broker: "broker-a", ID: int(n % 8)}
 	k := &txn.Kind{Name: kind, Destination: txn.Destination{Topic: "topic-" + kind}, Timeout: 5 * time.Second}
+	k.Batch = true // the harder case; a batch of one is the same as no batch
 	if len(timeouts) > 0 {
 		k.Timeout = timeouts[0]
 	}
