@@ -26,11 +26,11 @@ linters:
       checks: [all, -QF1008, -ST1000]
     depguard:
       rules:
-        # Of this module, the domain imports only the pauses.
+        # Of this module, the domain imports only the pauses and the budget.
         domain:
           list-mode: lax
           files: ["**/internal/txn/*.go", "!$test"]
-          allow: [github.com/txsvc/txsvc/internal/util/pause]
+          allow: [github.com/txsvc/txsvc/internal/util/pause, github.com/txsvc/txsvc/internal/util/budget]
           deny:
             - pkg: github.com/txsvc/txsvc
         # The Go client imports nothing of this module.

@@ -17,6 +17,7 @@ import (
 	"github.com/txsvc/txsvc/internal/server"
 
 	"github.com/alecthomas/kong"
+	"github.com/txsvc/txsvc/internal/util/budget"
 )
 
 // Main runs the command that the process's arguments name, and exits. If err is not nil, Main only reports it.
@@ -43,14 +44,11 @@ func exitCode(err error) int {
 	return 1
 }
 
-// These settings of the garbage collector apply unless GOGC or GOMEMLIMIT is set. The live heap has only a few megabytes, so by
+// This setting of the garbage collector applies unless GOGC is set. The live heap has only a few megabytes, so by
 // default Go would collect many times a second. A ballast of unusedHeap bytes delays each collection, and takes no physical
 // memory because it is never written. A larger GOGC would have the same effect on a small heap, but would also multiply a large
 // one.
-const (
-	unusedHeap  = 32 << 20 // bytes
-	memoryLimit = 1 << 30  // bytes; near it the heap is collected as often as it has to be
-)
+const unusedHeap = 32 << 20 // bytes
 
 // collectLess configures the garbage collector. The caller has to keep the returned ballast alive.
 func collectLess() (unused []byte) {
@@ -58,7 +56,7 @@ func collectLess() (unused []byte) {
 		unused = make([]byte, unusedHeap)
 	}
 	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(memoryLimit)
+		debug.SetMemoryLimit(budget.Heap)
 	}
 	return unused
 }

@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/budget"
 )
 
 const (
 	// bufferCount and bufferBytes bound the messages that wait in memory. Further rows wait in the database.
 	bufferCount = 10_000
-	bufferBytes = 32 << 20
+	bufferBytes = budget.Outbox
 )
 
 // buffer keeps new rows of this process in memory until their messages are sent, so that nobody has to claim them. It is

@@ -108,9 +108,12 @@ func (l *lines) step(ctx context.Context, g txn.Group) (more bool) {
 	if len(keys) == 0 {
 		return more
 	}
-	leave := l.scheduler.query()
-	claims, err := l.Store.ClaimLines(ctx, topic, keys, brokers, max(lineLimit, claimLimit/len(keys)))
-	leave()
+	memory := l.Memory.Share()
+	defer memory.Free()
+	claims, err := claim(ctx, memory, func() ([]txn.Claim, error) {
+		defer l.scheduler.query()()
+		return l.Store.ClaimLines(ctx, topic, keys, brokers, max(lineLimit, claimLimit/len(keys)))
+	})
 	if err != nil {
 		l.log.DebugContext(ctx, "claiming lines", "error", err)
 		l.forget(topic)

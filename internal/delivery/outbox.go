@@ -58,9 +58,12 @@ func (o *outbox) step(ctx context.Context, g txn.Group) (more bool) {
 	if _, waits := o.waiting.LoadAndDelete(g); !waits {
 		return false
 	}
-	leave := o.scheduler.query()
-	claims, err := o.Store.ClaimOutbox(ctx, g.Broker, g.Topic, claimLimit)
-	leave()
+	memory := o.Memory.Share()
+	defer memory.Free()
+	claims, err := claim(ctx, memory, func() ([]txn.Claim, error) {
+		defer o.scheduler.query()()
+		return o.Store.ClaimOutbox(ctx, g.Broker, g.Topic, claimLimit)
+	})
 	if err != nil {
 		o.log.DebugContext(ctx, "claiming outbox rows", "error", err)
 	}

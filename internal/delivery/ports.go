@@ -7,10 +7,12 @@ import (
 	"github.com/txsvc/txsvc/internal/delivery/evidence"
 	"github.com/txsvc/txsvc/internal/delivery/reconcile"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/budget"
 )
 
 // Ports are the interfaces that deliveries use.
 type Ports struct {
+	Memory    *budget.Pool // for the bodies that are read from the database; nil: no limit
 	Store     Store
 	Published Published
 	Broker    Broker

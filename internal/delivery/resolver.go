@@ -20,9 +20,13 @@ func (r *resolver) step(ctx context.Context, _ txn.Group) (more bool) {
 	if len(brokers) == 0 {
 		return false
 	}
-	claiming, cancel := context.WithTimeout(ctx, r.timing.CallWithin)
-	defer cancel()
-	claims, err := r.Store.ClaimDue(claiming, brokers, claimLimit)
+	memory := r.Memory.Share()
+	defer memory.Free()
+	claims, err := claim(ctx, memory, func() ([]txn.Claim, error) {
+		ctx, cancel := context.WithTimeout(ctx, r.timing.CallWithin)
+		defer cancel()
+		return r.Store.ClaimDue(ctx, brokers, claimLimit)
+	})
 	if err != nil {
 		r.warnings.Do(func() {
 			r.log.WarnContext(ctx, "pending deliveries cannot be looked for; it is tried again all the time", "error", err)
@@ -36,5 +40,5 @@ func (r *resolver) step(ctx context.Context, _ txn.Group) (more bool) {
 		g.Go(func() error { r.endHalf(ctx, c, byResolver); return nil })
 	}
 	_ = g.Wait()
-	return len(claims) == claimLimit
+	return len(claims) == claimLimit || bodyBytes(claims) >= txn.ClaimBytes
 }

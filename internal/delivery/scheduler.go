@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/budget"
 )
 
 // queriesAtOnce bounds the concurrent claims of outbox and lines, because requests need the connections of the pool.
@@ -99,4 +100,22 @@ func (s *scheduler) running(w worker) map[txn.Group]bool {
 func (s *scheduler) query() (leave func()) {
 	s.queries <- struct{}{}
 	return func() { <-s.queries }
+}
+
+// claim runs a query for rows with their bodies, as soon as the share has room for the most that the query can return. Afterwards the
+// share keeps only the size of the bodies.
+func claim(ctx context.Context, memory *budget.Share, query func() ([]txn.Claim, error)) ([]txn.Claim, error) {
+	if err := memory.Wait(ctx, txn.ClaimBytes+txn.MaxMessageSize); err != nil {
+		return nil, err
+	}
+	claims, err := query()
+	memory.Keep(bodyBytes(claims))
+	return claims, err
+}
+
+func bodyBytes(claims []txn.Claim) (size int) {
+	for i := range claims {
+		size += len(claims[i].Message.Body)
+	}
+	return size
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/auth/access"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/budget"
 )
 
 // Transactions runs and finds transactions; txn.Service implements it.
@@ -72,7 +73,8 @@ type Config struct {
 	Routes       Routes
 	HalfMessages HalfMessages
 	Messages     Messages
-	Reconciler   Reconciler // nil: the service is behind a proxy
+	Reconciler   Reconciler   // nil: the service is behind a proxy
+	Memory       *budget.Pool // for requests; nil: a pool of its own
 	Readiness    Readiness
 	Kinds        []*txn.Kind
 	Timing       txn.Timing
@@ -140,7 +142,7 @@ func route(r chi.Router, c *Config) error {
 	for _, kind := range c.Kinds {
 		kinds[kind.Name] = kind
 	}
-	body := &bodies{within: c.Timing.BodyWithin}
+	body := &bodies{Pool: cmp.Or(c.Memory, budget.New(budget.Requests)), within: c.Timing.BodyWithin}
 	registerBodies(c.Registerer, body)
 	audit := &auditor{Config: c, recordings: access.NewLimiter(recordedRefusals)}
 	g := &guard{Config: c, auditor: audit, refused: newRefused(c.Registerer)}

@@ -8,12 +8,12 @@ import (
 	"net/http"
 	"os"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/budget"
 )
 
 // maxBody is the size of the largest request body, in bytes. It has room for the largest payload (txn.MaxMessageSize)
@@ -23,51 +23,34 @@ const maxBody = 5 << 20
 // firstRead is the most memory that a Content-Length alone makes the service allocate, in bytes.
 const firstRead = 64 << 10
 
-// maxBodies limits the memory for bodies and results of all requests together, in bytes. The first firstRead bytes of
-// each body do not count, and neither do results within the default limit. Each body is copied on its way to broker and
-// database, so the process needs several times as much memory.
-const maxBodies = 128 << 20
-
-// bodies counts the bytes that all requests together have reserved, to enforce maxBodies.
+// bodies has the memory of all requests together. The first firstRead bytes of each body do not count, and neither do answers
+// of the usual size, because the number of requests limits them.
 type bodies struct {
-	held   atomic.Int64
+	*budget.Pool
 	within time.Duration // how long a body may take to arrive
 }
 
-// registerBodies exports the reserved bytes and maxBodies as metrics.
+// registerBodies exports the reserved bytes and their limit as metrics.
 func registerBodies(reg prometheus.Registerer, b *bodies) {
 	limit := prometheus.NewGauge(prometheus.GaugeOpts{
 		Name: "txsvc_bodies_bytes_limit", Help: "Limit of txsvc_bodies_bytes. Beyond it, requests are refused as overloaded.",
 	})
-	limit.Set(maxBodies)
+	limit.Set(budget.Requests)
 	reg.MustRegister(limit, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "txsvc_bodies_bytes", Help: "Memory held by request bodies, not counting the first 64 KiB of each.",
-	}, func() float64 { return float64(b.held.Load()) }))
+	}, func() float64 { return float64(b.Held()) }))
 }
 
-// bodyShare counts the bytes of maxBodies that one request has reserved.
-type bodyShare struct {
-	of   *bodies
-	held int64
-}
+// answeredMessage is about the size of a further message in an answer, in bytes.
+const answeredMessage = 512
 
-// grow reserves more bytes for the request. It returns false if that exceeds maxBodies.
-func (s *bodyShare) grow(bytes int) bool {
-	s.held += int64(bytes)
-	return s.of.held.Add(int64(bytes)) <= maxBodies
-}
-
-// growByResult reserves memory for a result, or for the largest possible one. Results within the default limit need no
-// reservation, because the number of requests limits them.
-func (s *bodyShare) growByResult(bytes int) error {
-	if bytes > txn.DefaultResultLimit && !s.grow(bytes) {
-		return errBodies
+// reserveAnswer reserves memory for a part of an answer that is larger than usual.
+func reserveAnswer(share *budget.Share, bytes int) error {
+	if bytes > txn.DefaultResultLimit && !share.Grow(bytes) {
+		return txn.ErrNoMemory
 	}
 	return nil
 }
-
-// free releases all bytes that the request has reserved.
-func (s *bodyShare) free() { s.of.held.Add(-s.held) }
 
 // bodyHandler is a handler that gets the body of its request.
 type bodyHandler func(w http.ResponseWriter, r *http.Request, data []byte) error
@@ -75,9 +58,9 @@ type bodyHandler func(w http.ResponseWriter, r *http.Request, data []byte) error
 // read returns a handler that reads the body for h, and keeps its memory reserved until h returns.
 func (b *bodies) read(h bodyHandler) handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
-		share := &bodyShare{of: b}
-		defer share.free()
-		data, err := readBody(w, r, share)
+		share := b.Share()
+		defer share.Free()
+		data, err := b.readBody(w, r, share)
 		if err != nil {
 			return err
 		}
@@ -87,7 +70,7 @@ func (b *bodies) read(h bodyHandler) handler {
 
 // readBody returns the body of a JSON request, and decompresses it if necessary. Its memory is not reused, because the
 // payload is a part of it and may outlive the request.
-func readBody(w http.ResponseWriter, r *http.Request, share *bodyShare) ([]byte, error) {
+func (b *bodies) readBody(w http.ResponseWriter, r *http.Request, share *budget.Share) ([]byte, error) {
 	if err := checkMediaType(r.Header); err != nil {
 		return nil, err
 	}
@@ -103,7 +86,7 @@ func readBody(w http.ResponseWriter, r *http.Request, share *bodyShare) ([]byte,
 		rec.reading = true
 	}
 	conn := http.NewResponseController(w)
-	_ = conn.SetReadDeadline(time.Now().Add(share.of.within)) // a slow body must not use up the time for the answer
+	_ = conn.SetReadDeadline(time.Now().Add(b.within)) // a slow body must not use up the time for the answer
 	body, length := io.Reader(http.MaxBytesReader(w, r.Body, maxBody)), r.ContentLength
 	if compressed {
 		inflated := inflate(body)
@@ -112,7 +95,7 @@ func readBody(w http.ResponseWriter, r *http.Request, share *bodyShare) ([]byte,
 	}
 	data, err := readAll(body, length, share)
 	_ = conn.SetReadDeadline(time.Time{}) // clears the deadline: net/http keeps reading to notice that the client hangs up
-	for _, known := range []error{errBodies, errBodyTooLarge} {
+	for _, known := range []error{txn.ErrNoMemory, errBodyTooLarge} {
 		if errors.Is(err, known) {
 			return nil, known
 		}
@@ -152,11 +135,6 @@ func discardBody(w http.ResponseWriter, r *http.Request, within time.Duration, l
 	_, _ = io.CopyN(io.Discard, r.Body, limit) // the answer is sent, so an error changes nothing
 }
 
-// errBodies refuses a large body or result that would exceed maxBodies.
-var errBodies = &txn.Error{
-	Code: txn.CodeOverloaded, Detail: "the bodies and results of the requests in flight are as large as this service takes on", RetryAfter: txn.RetrySoon,
-}
-
 var errBodyTooLarge = txn.Errorf(txn.CodePayloadTooLarge, "the body is larger than %d bytes", maxBody)
 
 func invalidBody(message string, cause error) error {
@@ -167,7 +145,7 @@ func invalidBody(message string, cause error) error {
 
 // readAll is like io.ReadAll, but reserves memory beyond firstRead in share. length is the expected length, or negative if it is
 // not known.
-func readAll(body io.Reader, length int64, share *bodyShare) ([]byte, error) {
+func readAll(body io.Reader, length int64, share *budget.Share) ([]byte, error) {
 	if length < 0 || length > firstRead {
 		length = firstRead
 	}
@@ -186,8 +164,8 @@ func readAll(body io.Reader, length int64, share *bodyShare) ([]byte, error) {
 		}
 		before := cap(data)
 		data = append(data, 0)[:len(data)]
-		if !share.grow(cap(data) - before) {
-			return nil, errBodies
+		if !share.Grow(cap(data) - before) {
+			return nil, txn.ErrNoMemory
 		}
 	}
 }

@@ -24,11 +24,11 @@ func (h *transactionHandlers) decide(decision txn.Decision) handler {
 		if err != nil {
 			return err
 		}
-		share := &bodyShare{of: h.bodies}
-		defer share.free()
+		share := h.bodies.Share()
+		defer share.Free()
 		d := decidingRequest{Deciding: txn.Deciding{ID: id, Decision: decision}}
 		if r.ContentLength != 0 { // the body is optional, because it has no required field
-			data, err := readBody(w, r, share)
+			data, err := h.bodies.readBody(w, r, share)
 			if err != nil {
 				return err
 			}
@@ -83,9 +83,9 @@ func (h *transactionHandlers) decideMany(w http.ResponseWriter, r *http.Request)
 	if err != nil {
 		return err
 	}
-	share := &bodyShare{of: h.bodies}
-	defer share.free()
-	data, err := readBody(w, r, share)
+	share := h.bodies.Share()
+	defer share.Free()
+	data, err := h.bodies.readBody(w, r, share)
 	if err != nil {
 		return err
 	}

@@ -80,8 +80,15 @@ func (h *transactionHandlers) list(w http.ResponseWriter, r *http.Request) error
 			return noCursors(err)
 		}
 	}
+	further := 0
 	for _, t := range page.Items {
 		t.Tenant = h.Access.tenantOf(t)
+		further += len(t.Further)
+	}
+	share := h.bodies.Share()
+	defer share.Free()
+	if err := reserveAnswer(share, further*answeredMessage); err != nil {
+		return err
 	}
 	writePage(w, page.Items, next)
 	return nil

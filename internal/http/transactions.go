@@ -29,9 +29,9 @@ func (h *transactionHandlers) submit(name string) handler {
 				return err
 			}
 		}
-		share := &bodyShare{of: h.bodies}
-		defer share.free()
-		data, err := readBody(w, r, share)
+		share := h.bodies.Share()
+		defer share.Free()
+		data, err := h.bodies.readBody(w, r, share)
 		if err != nil {
 			return err
 		}
@@ -48,11 +48,11 @@ func (h *transactionHandlers) submit(name string) handler {
 		if err != nil {
 			return err
 		}
-		if err := share.growByResult(h.kinds.resultLimit(request.Kind)); err != nil { // it would be too late to refuse after the transaction
+		if err := reserveAnswer(share, h.kinds.resultLimit(request.Kind)); err != nil { // it would be too late to refuse after the transaction
 			return err
 		}
 		request.Traceparent, request.Header, request.Tenant = h.traceparent(r), r.Header.Get, access.Of(r.Context()).OwnTenant()
-		request.Tracestate = tracestate(r.Header)
+		request.Tracestate, request.Memory = tracestate(r.Header), share
 		var t *txn.Transaction
 		if err = h.Access.checkID(r.Context(), request.ID); err == nil {
 			t, err = h.Transactions.Submit(r.Context(), request)
@@ -147,9 +147,9 @@ func (h *transactionHandlers) get(w http.ResponseWriter, r *http.Request) error 
 	if t.History, err = h.Records.History(r.Context(), t.ID); err != nil {
 		return err
 	}
-	share := &bodyShare{of: h.bodies}
-	defer share.free()
-	if err := share.growByResult(len(t.Result)); err != nil {
+	share := h.bodies.Share()
+	defer share.Free()
+	if err := reserveAnswer(share, len(t.Result)+len(t.Further)*answeredMessage); err != nil {
 		return err
 	}
 	if access.Of(r.Context()).May(access.ScopeReadPayload) {
@@ -157,7 +157,7 @@ func (h *transactionHandlers) get(w http.ResponseWriter, r *http.Request) error 
 		if err != nil {
 			return txn.DatabaseUnavailable(err, "the database did not answer")
 		}
-		if err := share.growByResult(len(payload)); err != nil {
+		if err := reserveAnswer(share, len(payload)); err != nil {
 			return err
 		}
 		if t.Payload = payload; !json.Valid(payload) || !utf8.Valid(payload) { // a published body can be any bytes

@@ -25,9 +25,10 @@ const (
 	// parentIs sets the parent for txsvc.publish. It takes the id, the tenant and the trace context.
 	parentIs = `SELECT set_config('txsvc.parent', $1, true), set_config('txsvc.tenant', $2, true), set_config('txsvc.traceparent', $3, true)`
 
-	// publish calls txsvc.publish for several messages. Each parameter is an array with one element per message.
-	publish = `SELECT txsvc.publish(m.topic, m.shard_key, m.body, m.tag, string_to_array(m.keys, ' '), m.properties::jsonb, m.selector_arg::jsonb)
-		FROM unnest($1::text[], $2::text[], $3::bytea[], $4::text[], $5::text[], $6::text[], $7::text[]) AS m (topic, shard_key, body, tag, keys, properties, selector_arg)`
+	// publish calls txsvc.publish for several messages. Each parameter is an array with one element per message, except $8, which
+	// has the different bodies. $3 points into it, because one text may go to a thousand recipients.
+	publish = `SELECT txsvc.publish(m.topic, m.shard_key, ($8::bytea[])[m.body], m.tag, string_to_array(m.keys, ' '), m.properties::jsonb, m.selector_arg::jsonb)
+		FROM unnest($1::text[], $2::text[], $3::int[], $4::text[], $5::text[], $6::text[], $7::text[]) AS m (topic, shard_key, body, tag, keys, properties, selector_arg)`
 )
 
 // furtherOf returns the further messages that are known before the local transaction runs.
@@ -72,7 +73,7 @@ func (r *run) makeFurther(result json.RawMessage) error {
 		return txn.Refused(&txn.Rejection{Message: fmt.Sprintf("%s %s", wrong[0].Pointer, wrong[0].Message)}, errFurther)
 	}
 	r.further = slices.Concat(made, r.task.Further)
-	return nil
+	return r.attempt.Request.ReserveFurther(made)
 }
 
 var errFurther = errors.New("the result does not have what the kind's messages need")
@@ -116,11 +117,11 @@ func (r *run) readFurther(results pgx.BatchResults) error {
 // publishArgs converts the messages into the array parameters of the statement publish.
 func publishArgs(request *txn.Request, all []txn.FurtherMessage) ([]any, error) {
 	n := len(all)
-	topics, shardKeys, bodies := make([]string, n), make([]string, n), make([][]byte, n)
+	topics, shardKeys := make([]string, n), make([]string, n)
 	tags, keys, properties, args := make([]*string, n), make([]*string, n), make([]*string, n), make([]*string, n)
 	for i := range all {
 		m := &all[i]
-		topics[i], shardKeys[i], bodies[i] = m.Topic, m.ShardKey, m.Body
+		topics[i], shardKeys[i] = m.Topic, m.ShardKey
 		if m.Labels.Tag != "" {
 			tags[i] = &m.Labels.Tag
 		}
@@ -138,5 +139,29 @@ func publishArgs(request *txn.Request, all []txn.FurtherMessage) ([]any, error) 
 			args[i] = new(string(m.SelectorArg))
 		}
 	}
-	return []any{topics, shardKeys, bodies, tags, keys, properties, args}, nil
+	places, bodies := differentBodies(all)
+	return []any{topics, shardKeys, places, tags, keys, properties, args, bodies}, nil
+}
+
+// differentBodies returns each body once, and for each message the place of its body, counted from 1. Bodies are the same if they are
+// the same memory.
+func differentBodies(all []txn.FurtherMessage) (places []int32, bodies [][]byte) {
+	type memory struct {
+		first *byte
+		size  int
+	}
+	known := make(map[memory]int32)
+	for i := range all {
+		body := all[i].Body
+		at := memory{size: len(body)}
+		if len(body) > 0 {
+			at.first = &body[0]
+		}
+		if known[at] == 0 {
+			bodies = append(bodies, body)
+			known[at] = int32(len(bodies)) //nolint:gosec // a transaction has few further messages
+		}
+		places = append(places, known[at])
+	}
+	return places, bodies
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/telemetry/instruments"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/budget"
 )
 
 // Broker is the part of RocketMQ that sending needs.
@@ -55,7 +56,7 @@ type Config struct {
 
 // DefaultConfig returns the default limits.
 func DefaultConfig() Config {
-	return Config{MaxInFlight: 1024, MaxWaiting: 10_000, MaxWaitingBytes: 64 << 20, Timing: txn.DefaultTiming()}
+	return Config{MaxInFlight: 1024, MaxWaiting: 10_000, MaxWaitingBytes: budget.Async, Timing: txn.DefaultTiming()}
 }
 
 // Service sends messages. It is safe for concurrent use.

@@ -16,6 +16,7 @@ import (
 	"github.com/txsvc/txsvc/internal/postgres/upkeep"
 	"github.com/txsvc/txsvc/internal/telemetry/traces"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/budget"
 )
 
 // process has the parts of a service that survive a reload: the database, the RocketMQ client, keys, certificates, and their metrics.
@@ -31,6 +32,8 @@ type process struct {
 	guard       *guard
 	tenants     *apikeys.Tenants
 	limiter     *access.Limiter
+	requests    *budget.Pool // the memory for requests
+	backlogs    *budget.Pool // the memory for messages that are read from the database
 	allow       participant.Allow
 	stopping    <-chan struct{}
 	connections *http.Connections // the open connections of HTTP clients
@@ -47,6 +50,7 @@ func newProcess(ctx context.Context, s Settings, timing txn.Timing, log *slog.Lo
 		return nil, err
 	}
 	p := &process{Settings: s, timing: timing, log: log, registry: newRegistry(), limiter: s.limiter(), allow: allow, stopping: ctx.Done()}
+	p.requests, p.backlogs = budget.New(budget.Requests), budget.New(budget.Backlogs)
 	p.tracer = traces.New(ctx, Version(), log)
 	if p.db, err = OpenDatabase(ctx, s.DatabaseURL, timing, log); err != nil {
 		p.tracer.Close(ctx)

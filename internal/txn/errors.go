@@ -136,3 +136,8 @@ func noAnswer(err error) error {
 	}
 	return DatabaseUnavailable(err, "the database did not answer")
 }
+
+// ErrNoMemory refuses a large request while others use up the memory for requests.
+var ErrNoMemory = &Error{
+	Code: CodeOverloaded, Detail: "the bodies and results of the requests in flight are as large as this service takes on", RetryAfter: RetrySoon,
+}

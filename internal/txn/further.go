@@ -24,6 +24,9 @@ type MessageRule struct {
 // MostFurther is the largest number of further messages of a transaction.
 const MostFurther = 1000
 
+// MostFurtherBytes is the largest size of the bodies of a transaction's further messages together.
+const MostFurtherBytes = 512 << 20
+
 // FurtherMessage is a further message of a transaction, before it is published.
 type FurtherMessage struct {
 	Topic       string
@@ -85,6 +88,28 @@ func (r *Request) makeFurther(kind *Kind) []FieldError {
 	}
 	r.Further = made
 	return wrong
+}
+
+// ReserveFurther reserves the memory that the further messages need on their way to the database, or returns ErrNoMemory. Their bodies
+// do not count, because those are parts of the payload or the result, and each different body is sent only once.
+func (r *Request) ReserveFurther(all []FurtherMessage) error {
+	const perMessage, copies = 512, 3 // labels are encoded, and then copied to the connection
+	bytes := 0
+	for i := range all {
+		m := &all[i]
+		size := perMessage + len(m.ShardKey) + len(m.Labels.Tag) + len(r.Tracestate)
+		for _, key := range m.Labels.Keys {
+			size += len(key)
+		}
+		for name, value := range m.Labels.Properties {
+			size += len(name) + len(value)
+		}
+		bytes += copies * size
+	}
+	if bytes > DefaultResultLimit && !r.Memory.Grow(bytes) { // the number of requests limits small ones
+		return ErrNoMemory
+	}
+	return nil
 }
 
 // Check returns the mistakes in a further message of a request, with pointers such as /shard_key, /tag or /body. The request is

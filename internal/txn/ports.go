@@ -204,6 +204,9 @@ func (t *Transaction) Resolve(h Half) Resolution {
 	}
 }
 
+// ClaimBytes bounds the bodies that one query for claims loads into memory. The last body may go beyond it.
+const ClaimBytes = 8 << 20
+
 // Claim is a committed row whose message is not known to be visible, with the lease to deliver it.
 type Claim struct {
 	Lease     Lease

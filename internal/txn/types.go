@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/txsvc/txsvc/internal/util/budget"
 )
 
 // State is the known state of the local transaction.
@@ -213,6 +215,7 @@ type Request struct {
 	Header      func(name string) string // reads the HTTP request, for selectors; nil: there is none
 	Parsed      any                      // the result of the kind's Parser; nil without one
 	Further     []FurtherMessage         // made by the kind's rules from the payload
+	Memory      *budget.Share            // where the request reserves memory for its further messages
 	Proxied     bool                     // its messages go through a proxy; set together with the full id
 }
 

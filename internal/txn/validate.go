@@ -30,7 +30,7 @@ func (r *Request) validate(kind *Kind) error {
 	if len(wrong) > 0 {
 		return Invalid(wrong...)
 	}
-	return nil
+	return r.ReserveFurther(r.Further)
 }
 
 // checkMessage returns the mistakes in the request's own message, or the error for a message that is too large.

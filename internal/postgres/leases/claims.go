@@ -29,10 +29,13 @@ func NewClaims(db *postgres.DB, clock *upkeep.Clock) *Claims { return &Claims{db
 // A row counts as unsent if it became free before its first lease would have expired, because holders release a row early only if
 // they have sent nothing. The margin of a second allows for decided_at and lease_until coming from two clock readings.
 
-const claimDue = `WITH due AS MATERIALIZED (
-		SELECT id, lease_until FROM txsvc.transactions
+const claimDue = `WITH locked AS MATERIALIZED (
+		SELECT id, lease_until, coalesce(octet_length(body), octet_length(result::text), 0) AS size FROM txsvc.transactions
 		WHERE delivery = 'pending' AND NOT ordered AND NOT outbox AND lease_until <= now() AND broker = ANY (@brokers)
 		ORDER BY lease_until LIMIT @limit FOR UPDATE SKIP LOCKED),
+	sized AS (
+		SELECT id, lease_until, sum(size) OVER (ORDER BY lease_until, id) - size AS before FROM locked),
+	due AS MATERIALIZED (SELECT id, lease_until FROM sized WHERE before < @bytes),
 	claimed AS (
 		UPDATE txsvc.transactions t
 		SET delivery = 'pending', lease_until = clock_timestamp() + @lease::interval, lease_epoch = t.lease_epoch + 1, attempts = t.attempts + 1
@@ -46,7 +49,7 @@ const claimDue = `WITH due AS MATERIALIZED (
 // ClaimDue leases up to limit due rows that belong to the brokers, have a half message and are in no line. It skips rows that are
 // leased or locked. The rows that have been due longest come first.
 func (s *Claims) ClaimDue(ctx context.Context, brokers []string, limit int) ([]txn.Claim, error) {
-	return s.claim(ctx, claimDue, pgx.NamedArgs{"brokers": brokers, "limit": limit})
+	return s.claim(ctx, claimDue, pgx.NamedArgs{"brokers": brokers, "limit": limit, "bytes": txn.ClaimBytes})
 }
 
 // claimOne also takes a tracked row, whose first lease begins at decided_at. It does not claim an ordered row while an earlier one
@@ -79,9 +82,6 @@ func (s *Claims) ClaimOne(ctx context.Context, id, uniqKey string) (txn.Claim, b
 	return claims[0], true, nil
 }
 
-// claimBytes bounds the bodies that one claim loads into memory (@bytes). A single body may be larger.
-const claimBytes = 8 << 20
-
 const claimOutbox = `WITH locked AS MATERIALIZED (
 		SELECT id, lease_until, coalesce(octet_length(body), octet_length(result::text), 0) AS size FROM txsvc.transactions
 		WHERE delivery = 'pending' AND outbox AND NOT ordered AND broker = @broker AND topic = @topic AND lease_until <= now()
@@ -102,7 +102,7 @@ const claimOutbox = `WITH locked AS MATERIALIZED (
 // ClaimOutbox leases up to limit rows of one broker and topic that have no half message and are in no line. The rows that
 // are due for longest come first.
 func (s *Claims) ClaimOutbox(ctx context.Context, broker, topic string, limit int) ([]txn.Claim, error) {
-	return s.claim(ctx, claimOutbox, pgx.NamedArgs{"broker": broker, "topic": topic, "limit": limit, "bytes": claimBytes})
+	return s.claim(ctx, claimOutbox, pgx.NamedArgs{"broker": broker, "topic": topic, "limit": limit, "bytes": txn.ClaimBytes})
 }
 
 // claimLines takes rows from the head of each line, up to the first gap. A gap is a row that somebody else works on, that
@@ -137,7 +137,7 @@ const claimLines = `WITH standing AS MATERIALIZED (
 // returns them line by line, in order.
 func (s *Claims) ClaimLines(ctx context.Context, topic string, shardKeys, brokers []string, limit int) ([]txn.Claim, error) {
 	return s.claim(ctx, claimLines, pgx.NamedArgs{
-		"topic": topic, "shard_keys": shardKeys, "brokers": brokers, "limit": limit, "bytes": claimBytes,
+		"topic": topic, "shard_keys": shardKeys, "brokers": brokers, "limit": limit, "bytes": txn.ClaimBytes,
 	})
 }
 

@@ -81,6 +81,20 @@ func TestClaimDueLeavesOthersAlone(t *testing.T) {
 	}
 }
 
+func TestClaimDueIsBoundedInBytes(t *testing.T) {
+	t.Parallel()
+	e := setup(t)
+	e.CommitOrders("a", "b", "c")
+	for _, id := range []string{"a", "b", "c"} {
+		e.Exec(`UPDATE txsvc.transactions SET lease_until = now(), body = repeat('x', 4 << 20)::bytea WHERE id = $1`, id)
+	}
+	for _, want := range []int{2, 1, 0} {
+		if got := e.claimDue(brokers, 100); len(got) != want {
+			t.Errorf("got %v, want %d rows", idsOf(got), want)
+		}
+	}
+}
+
 func TestClaimDueTakesTheOldestFirst(t *testing.T) {
 	t.Parallel()
 	e := setup(t)

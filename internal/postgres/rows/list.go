@@ -19,6 +19,8 @@ const (
 	// stopped.
 	mostWalked  = 20_000
 	longestWalk = time.Second
+	// pageMessages ends a page early, after the transaction with which it reaches this many further messages.
+	pageMessages = 2000
 )
 
 // A list is a walk down the index on created_at, newest first, which tests each row against the filter. A rare filter could
@@ -44,7 +46,12 @@ const list = `WITH walk AS (
 				ELSE 'pending' END = @delivery) AS matches
 		FROM (%s) AS t
 		WHERE t.created_at > @after AND t.created_at < @before AND (@id::text IS NULL OR t.created_at <= @at AND (t.created_at, t.id) < (@at, @id))
-		ORDER BY t.created_at DESC, t.id DESC LIMIT @rows)
+		ORDER BY t.created_at DESC, t.id DESC LIMIT @rows),
+	found AS MATERIALIZED (
+		SELECT id, created_at, matches, n = @rows AS last,
+			(SELECT count(*) FROM txsvc.transactions WHERE parent = walk.id) + (SELECT count(*) FROM txsvc.published WHERE parent = walk.id) AS messages
+		FROM walk WHERE matches OR n = @rows OR clock_timestamp() > statement_timestamp() + @within::interval
+		LIMIT @limit)
 	SELECT t.id, coalesce(t.tenant, ''), t.kind, t.state,
 		CASE WHEN t.delivery <> 'tracked' THEN t.delivery
 			WHEN NOT EXISTS (SELECT FROM txsvc.producers p WHERE p.prefix = left(t.uniq_key, 20) AND t.created_at >= p.visible_before
@@ -60,11 +67,10 @@ const list = `WITH walk AS (
 		t.created_at, t.decided_at, t.delivered_at, t.expires_at, t.ordered, coalesce(t.lease_until = 'infinity', false),
 		coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id),
 		(SELECT txsvc.may_be_lost()),
-		page.matches, page.last
-	FROM (SELECT id, created_at, matches, n = @rows AS last FROM walk
-		WHERE matches OR n = @rows OR clock_timestamp() > statement_timestamp() + @within::interval
-		LIMIT @limit) AS page
+		page.matches, page.last OR page.so_far >= @messages
+	FROM (SELECT *, sum(messages) OVER (ORDER BY created_at DESC, id DESC) AS so_far FROM found) AS page
 	JOIN txsvc.transactions t ON t.id = page.id
+	WHERE page.so_far - page.messages < @messages
 	ORDER BY page.created_at DESC, page.id DESC`
 
 const (
@@ -126,6 +132,7 @@ func (s *Table) listing(ctx context.Context, f txn.Filter, limit int, after *txn
 	walk, err := s.walk(ctx, f)
 	args := filterArgs(f)
 	args["rows"], args["within"], args["limit"], args["at"], args["id"] = s.walkRows, s.walkFor, limit+1, nil, nil
+	args["messages"] = pageMessages
 	if after != nil {
 		args["at"], args["id"] = after.CreatedAt, after.ID
 	}

@@ -81,6 +81,7 @@ type maker struct {
 	documents
 	request *txn.Request
 	made    []txn.FurtherMessage
+	bytes   int // of the bodies of made
 	wrong   []txn.FieldError
 }
 
@@ -107,13 +108,14 @@ func (m *maker) rule(r *rule) {
 	}
 	elements := jsontext.NewDecoder(bytes.NewReader(list), jsontext.AllowDuplicateNames(true))
 	_, _ = elements.ReadToken() // the opening bracket
-	for i := 0; elements.PeekKind() != ']'; i++ {
+	for i := 0; elements.PeekKind() != ']' && len(m.wrong) < mostWrong && m.bytes <= txn.MostFurtherBytes; i++ {
 		item, err := elements.ReadValue()
 		if err != nil || len(m.made) == txn.MostFurther {
 			m.add(m.pointer(r.each), "has too many elements: a transaction can have %d further messages", txn.MostFurther)
 			return
 		}
-		m.item, m.at = json.RawMessage(item.Clone()), m.pointer(r.each)+"/"+strconv.Itoa(i)
+		end := int(elements.InputOffset()) // the item is a part of the list, so it needs no memory of its own
+		m.item, m.at = json.RawMessage(list[end-len(item):end]), m.pointer(r.each)+"/"+strconv.Itoa(i)
 		m.message(r)
 	}
 	m.item, m.at = nil, ""
@@ -140,11 +142,18 @@ func (m *maker) message(r *rule) {
 		}
 	}
 	for _, wrong := range made.Check(m.request) {
-		pointer := "/payload"
-		if v, ok := from[wrong.Pointer]; ok && v.root != "" {
-			pointer = m.pointer(v)
-		}
-		m.add(pointer, "%s (%s of a message to the topic %s)", wrong.Message, wrong.Pointer[1:], r.topic)
+		m.add(m.source(from[wrong.Pointer]), "%s (%s of a message to the topic %s)", wrong.Message, wrong.Pointer[1:], r.topic)
 	}
 	m.made = append(m.made, made)
+	if m.bytes += len(made.Body); m.bytes > txn.MostFurtherBytes && m.bytes-len(made.Body) <= txn.MostFurtherBytes {
+		m.add(m.source(&r.body), "makes too many bytes of further messages: the bodies of a transaction can have %d MiB together", txn.MostFurtherBytes>>20)
+	}
+}
+
+// source returns the pointer for a mistake in a value. A literal text, or nil, has no place in the request.
+func (m *maker) source(v *Value) string {
+	if v == nil || !v.IsPointer() {
+		return "/payload"
+	}
+	return m.pointer(v)
 }

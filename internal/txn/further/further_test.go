@@ -71,10 +71,10 @@ func TestTooMany(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for element, want := range map[string]int{"1": 1, `""`: 20} {
+	for element, want := range map[string]struct{ made, wrong int }{"1": {txn.MostFurther, 1}, `""`: {20, 20}} {
 		list := "[" + strings.Repeat(element+",", txn.MostFurther) + element + "]"
-		if made, wrong := rules.Make(&txn.Request{Payload: json.RawMessage(list)}, nil); len(made) != txn.MostFurther || len(wrong) != want {
-			t.Errorf("%s: got %d messages and %d mistakes, want %d and %d", element, len(made), len(wrong), txn.MostFurther, want)
+		if made, wrong := rules.Make(&txn.Request{Payload: json.RawMessage(list)}, nil); len(made) != want.made || len(wrong) != want.wrong {
+			t.Errorf("%s: got %d messages and %d mistakes, want %d and %d", element, len(made), len(wrong), want.made, want.wrong)
 		}
 	}
 }

@@ -70,6 +70,7 @@ type documents struct {
 	item            json.RawMessage // the array's element for the current message
 	at              string          // the pointer to item
 	found           map[*Value]jsontext.Value
+	texts           map[*Value]string // the strings in found, without quotes
 }
 
 // find returns the value at a pointer, or an empty value if there is none. It caches values from the payload and the result,
@@ -122,9 +123,8 @@ func (m *maker) text(v *Value) string {
 	case 0, 'n':
 		return ""
 	case '"':
-		text, err := jsonpointer.Unquote(found)
-		if err == nil {
-			return string(text)
+		if text, ok := m.unquote(v, found); ok {
+			return text
 		}
 	case '{', '[':
 	default:
@@ -132,6 +132,24 @@ func (m *maker) text(v *Value) string {
 	}
 	m.add(m.pointer(v), "must be a text or a number")
 	return ""
+}
+
+// unquote returns the text of a JSON string. All messages of a rule share one copy of a text that is outside their items.
+func (d *documents) unquote(v *Value, found jsontext.Value) (text string, ok bool) {
+	if text, ok = d.texts[v]; ok {
+		return text, true
+	}
+	unquoted, err := jsonpointer.Unquote(found)
+	if err != nil {
+		return "", false
+	}
+	if text = string(unquoted); d.item != nil && !v.OfItem() {
+		if d.texts == nil {
+			d.texts = make(map[*Value]string)
+		}
+		d.texts[v] = text
+	}
+	return text, true
 }
 
 // body returns a value as the body of a message. JSON stays unchanged, byte for byte.
