@@ -21,6 +21,7 @@ import (
 	"github.com/sony/gobreaker/v2"
 
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/redact"
 	"github.com/txsvc/txsvc/internal/util/strictjson"
 )
 
@@ -226,10 +227,10 @@ func (e Endpoint) request(ctx context.Context, p txn.Prepared, now time.Time) (*
 
 // unreachable returns the answer for a host that did not answer. A refused address appears only in the log.
 func (c *Client) unreachable(ctx context.Context, p txn.Prepared, err error) txn.CheckAnswer {
-	c.log.DebugContext(ctx, "a participant did not answer", "kind", p.Kind, "id", p.ID, "error", err)
+	c.log.DebugContext(ctx, "a participant did not answer", "kind", p.Kind, "id", p.ID, "error", redact.Queries(err))
 	switch {
 	case errors.Is(err, ssrf.ErrProhibitedIP) || errors.Is(err, errNotAllowed):
-		c.log.WarnContext(ctx, "a participant's address may not be asked; TXSVC_CHECK_URL_ALLOW can allow it", "kind", p.Kind, "error", err)
+		c.log.WarnContext(ctx, "a participant's address may not be asked; TXSVC_CHECK_URL_ALLOW can allow it", "kind", p.Kind, "error", redact.Queries(err))
 		return unknown("refused", "the address of the participant's host may not be asked")
 	case ctx.Err() != nil:
 		return unknown("timeout", "the participant did not answer in time")

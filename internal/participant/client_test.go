@@ -98,6 +98,20 @@ func asked(id string) txn.Prepared {
 	return txn.Prepared{ID: id, Kind: "kind", ShardKey: "key", Asked: 2, PreparedAt: time.Date(2024, 5, 17, 9, 30, 0, 0, time.UTC)}
 }
 
+// TestQueryIsNotLogged: the query string of the URL may contain a key, and a broken redirect may repeat it.
+func TestQueryIsNotLogged(t *testing.T) {
+	c := setup(t, serve(t, func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Location", "/%zz?"+r.URL.RawQuery)
+		w.WriteHeader(http.StatusFound)
+	})+"/check?key=hunter2", "127.0.0.1")
+	var log strings.Builder
+	c.log = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))
+	c.Ask(t.Context(), asked("1"))
+	if got := log.String(); strings.Contains(got, "hunter2") || !strings.Contains(got, "/check") {
+		t.Errorf("got the log %q, want the URL without its query string", got)
+	}
+}
+
 func TestQuestion(t *testing.T) {
 	var got *http.Request
 	var body []byte

@@ -21,6 +21,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/auth/access"
 	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/internal/util/redact"
 )
 
 const (
@@ -172,7 +173,7 @@ func (v *Verifier) fetch(ctx context.Context) {
 			v.log.InfoContext(ctx, "the keys of tokens can be fetched again", "issuer", v.config.Issuer)
 		}
 	case ctx.Err() == nil && !v.failing.Swap(true):
-		v.log.WarnContext(ctx, "the keys of tokens cannot be fetched; those that are known stay in use", "issuer", v.config.Issuer, "error", err)
+		v.log.WarnContext(ctx, "the keys of tokens cannot be fetched; those that are known stay in use", "issuer", v.config.Issuer, "error", redact.Queries(err))
 	}
 }
 

@@ -448,6 +448,17 @@ func TestRedirectsStayPrivate(t *testing.T) {
 	}
 }
 
+// TestQueryIsNotLogged: the query string of the URL may contain a key.
+func TestQueryIsNotLogged(t *testing.T) {
+	i := newIssuer(t)
+	v := i.verifier(`/keys?a="b"&key=hunter2`)
+	i.server.Close()
+	v.Fetch(t.Context())
+	if got := i.log.String(); strings.Contains(got, "hunter2") || !strings.Contains(got, "/keys") {
+		t.Errorf("got the log %q, want the URL without its query string", got)
+	}
+}
+
 func TestUntrustedServer(t *testing.T) {
 	rs := newPair(t, "rs", jose.RS256)
 	i := newIssuer(t, rs.public())
