@@ -20,7 +20,8 @@ import (
 // not see the changes of those for which it waited. There, the session takes the lock before BEGIN.
 
 // takeLineBefore is like rows.TakeLines, but the session holds the lock beyond the end of this short transaction.
-const takeLineBefore = `BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = %d; SELECT pg_advisory_lock(%d); COMMIT`
+// txsvc.take_line also waits for a transaction that has so many lines that it holds this one without the lock.
+const takeLineBefore = `BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = %d; SELECT pg_advisory_lock(%[2]d); SELECT txsvc.take_line(%[2]d); COMMIT`
 
 // line is the key of the advisory lock on the attempt's line.
 func (r *run) line() int64 { return rows.LineLock(r.attempt.Kind.Topic, r.attempt.Request.ShardKey) }

@@ -15,7 +15,7 @@ import (
 
 // TakeLines is the first statement after BEGIN in a transaction that takes places in lines. It takes the locks of these
 // lines. Its argument must be sorted, so that two transactions cannot deadlock.
-const TakeLines = `SELECT pg_advisory_xact_lock(line) FROM unnest($1::bigint[]) AS line`
+const TakeLines = `SELECT txsvc.take_line(line) FROM unnest($1::bigint[]) AS line`
 
 // LineLock returns the lock key of a line. Lines with the same hash share a lock, so their transactions sometimes wait
 // without need. The function txsvc.line_lock computes the same key, starting from LineSeed.
