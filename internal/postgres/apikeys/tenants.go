@@ -13,10 +13,12 @@ import (
 )
 
 const (
-	remember = `INSERT INTO txsvc.tenants (name) SELECT unnest($1::text[]) ON CONFLICT DO NOTHING`
+	// remember may add a second row for a name. The table has no unique index, so that nobody waits for a tenant's first transaction.
+	remember = `INSERT INTO txsvc.tenants (name) SELECT given FROM unnest($1::text[]) AS given
+		WHERE NOT EXISTS (SELECT FROM txsvc.tenants WHERE name = given) ON CONFLICT DO NOTHING`
 
 	// anyTenant also counts how many of the given tenants the table has.
-	anyTenant = `SELECT EXISTS (SELECT FROM txsvc.tenants), (SELECT count(*) FROM txsvc.tenants WHERE name = ANY ($1))`
+	anyTenant = `SELECT EXISTS (SELECT FROM txsvc.tenants), (SELECT count(DISTINCT name) FROM txsvc.tenants WHERE name = ANY ($1))`
 )
 
 // Tenants remembers whether there ever was a tenant, because transactions keep their tenant after its last key has expired.
