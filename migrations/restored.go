@@ -35,12 +35,14 @@ func repair(ctx context.Context, db *sql.DB, set Set, tell func(string)) error {
 }
 
 // closeFunctions repairs a restore without rights (--no-acl), after which PostgreSQL's default lets everybody call txsvc.publish.
+// txsvc.publish_as stays open, because it checks the caller's right on txsvc.publish.
 const closeFunctions = `DO $$
 DECLARE
 	own regprocedure;
 BEGIN
 	IF EXISTS (SELECT FROM pg_proc WHERE pronamespace = 'txsvc'::regnamespace AND proname = 'publish' AND proacl IS NULL AND pg_has_role(proowner, 'usage')) THEN
-		FOR own IN SELECT oid FROM pg_proc WHERE pronamespace = 'txsvc'::regnamespace AND (prosecdef OR proname IN ('publish', 'grant_publish')) LOOP
+		FOR own IN SELECT oid FROM pg_proc WHERE pronamespace = 'txsvc'::regnamespace AND proname <> 'publish_as'
+				AND (prosecdef OR proname IN ('publish', 'grant_publish')) LOOP
 			EXECUTE format('REVOKE ALL ON FUNCTION %s FROM PUBLIC', own);
 		END LOOP;
 		RAISE WARNING 'the database was restored without rights: run txsvc migrate grants, and txsvc.grant_publish for each role that publishes';

@@ -253,9 +253,18 @@ func (kinds kindsByName) allow(ctx context.Context, kind string) error {
 		return txn.Errorf(txn.CodeForbidden, "the key may not use the kind %s", kind)
 	}
 	if k := kinds[kind]; k != nil {
-		return allowTopic(ctx, k.Topic)
+		return allowTopicsOf(ctx, k)
 	}
 	return nil
+}
+
+// allowTopicsOf returns an error unless the request's principal may use the kind's topic, and those of its rules for further messages.
+func allowTopicsOf(ctx context.Context, k *txn.Kind) error {
+	err := allowTopic(ctx, k.Topic)
+	for i := 0; err == nil && i < len(k.Messages); i++ {
+		err = allowTopic(ctx, k.Messages[i].Topic)
+	}
+	return err
 }
 
 func allowTopic(ctx context.Context, topic string) error {

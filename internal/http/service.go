@@ -49,7 +49,7 @@ func (h *serviceHandlers) listKinds(w http.ResponseWriter, r *http.Request) erro
 // ownKinds are the kinds that the request's principal may use.
 func (h *serviceHandlers) ownKinds(ctx context.Context) []*txn.Kind {
 	p := access.Of(ctx)
-	return slices.DeleteFunc(slices.Clone(h.Kinds), func(k *txn.Kind) bool { return !p.MayKind(k.Name, k.Topic) })
+	return slices.DeleteFunc(slices.Clone(h.Kinds), func(k *txn.Kind) bool { return !p.MayKind(k.Name, k.Topic) || allowTopicsOf(ctx, k) != nil })
 }
 
 func health(w http.ResponseWriter, _ *http.Request) error {

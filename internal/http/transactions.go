@@ -53,6 +53,7 @@ func (h *transactionHandlers) submit(name string) handler {
 		}
 		request.Traceparent, request.Header, request.Tenant = h.traceparent(r), r.Header.Get, access.Of(r.Context()).OwnTenant()
 		request.Tracestate, request.Memory = tracestate(r.Header), share
+		request.KeyTopics = access.Of(r.Context()).OwnTopics()
 		var t *txn.Transaction
 		if err = h.Access.checkID(r.Context(), request.ID); err == nil {
 			t, err = h.Transactions.Submit(r.Context(), request)

@@ -121,6 +121,8 @@ func (f failure) judge() ending {
 		return ending{kind: endFailed, err: f.fault(nil)}
 	case f.at >= phaseBody && sqlstate.Taken(e):
 		return ending{kind: endTaken, err: errFenced}
+	case sqlstate.ForbiddenTopic(e) != "":
+		return ending{kind: endFailed, err: txn.Errorf(txn.CodeForbidden, "%s; nothing was changed", sqlstate.ForbiddenTopic(e))}
 	case f.rules.Again(e):
 		return ending{kind: endAgain, err: f.err}
 	case business && mayRefuse(f.rules.Refusal(e), e):

@@ -22,8 +22,9 @@ import (
 const publishing = "txsvc.publish"
 
 const (
-	// parentIs sets the parent for txsvc.publish. It takes the id, the tenant and the trace context.
-	parentIs = `SELECT set_config('txsvc.parent', $1, true), set_config('txsvc.tenant', $2, true), set_config('txsvc.traceparent', $3, true)`
+	// parentIs sets the parent for txsvc.publish. It takes the id, the tenant, the trace context, and the result of keyTopics.
+	parentIs = `SELECT set_config('txsvc.parent', $1, true), set_config('txsvc.tenant', $2, true), set_config('txsvc.traceparent', $3, true),
+		set_config('txsvc.key_topics', $4, true)`
 
 	// publish calls txsvc.publish for several messages. Each parameter is an array with one element per message, except $8, which
 	// has the different bodies. $3 points into it, because one text may go to a thousand recipients.
@@ -60,7 +61,18 @@ func linesOf(a *txn.Attempt, further []txn.FurtherMessage) []int64 {
 // parentText returns the statement parentIs with literals in place of its parameters.
 func (r *run) parentText() string {
 	q := &r.attempt.Request
-	return strings.NewReplacer("$1", rows.Literal(q.ID), "$2", rows.Literal(q.Tenant), "$3", rows.Literal(q.Traceparent)).Replace(parentIs)
+	return strings.NewReplacer("$1", rows.Literal(q.ID), "$2", rows.Literal(q.Tenant), "$3", rows.Literal(q.Traceparent),
+		"$4", rows.Literal(keyTopics(q))).Replace(parentIs)
+}
+
+// keyTopics returns the topics to which txsvc.publish limits the transaction, each between commas, or "" if there is no limit. It
+// leaves out names that no topic can have, because a token may contain any text.
+func keyTopics(q *txn.Request) string {
+	if len(q.KeyTopics) == 0 {
+		return ""
+	}
+	valid := slices.DeleteFunc(slices.Clone(q.KeyTopics), func(name string) bool { return txn.CheckTopic(name) != "" })
+	return "," + strings.Join(valid, ",") + ","
 }
 
 // makeFurther builds the further messages that depend on the result of the local transaction.

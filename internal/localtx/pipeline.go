@@ -27,7 +27,7 @@ func (c convoy) pipeline(ctx context.Context, all convoy, within time.Duration) 
 			}
 		}
 		if r.publishing {
-			batch.Queue(parentIs, r.attempt.Request.ID, r.attempt.Request.Tenant, r.attempt.Request.Traceparent)
+			batch.Queue(parentIs, r.attempt.Request.ID, r.attempt.Request.Tenant, r.attempt.Request.Traceparent, keyTopics(&r.attempt.Request))
 		}
 		begun[i] = batch.Len() - before
 		r.queueLock(batch)

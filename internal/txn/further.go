@@ -120,6 +120,8 @@ func (m *FurtherMessage) Check(of *Request) []FieldError {
 	switch {
 	case v.TooLarge():
 		return []FieldError{{"/body", fmt.Sprintf("has %d bytes with its properties, at most %d are allowed", v.Size, v.Most)}}
+	case len(m.SelectorArg) > MaxSelectorArgSize:
+		return []FieldError{{"/selector_arg", fmt.Sprintf("has %d bytes, at most %d are allowed", len(m.SelectorArg), MaxSelectorArgSize)}}
 	case len(v.Wrong) > 0 || of == nil || !of.Proxied:
 		return v.Wrong
 	}

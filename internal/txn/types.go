@@ -216,6 +216,7 @@ type Request struct {
 	Parsed      any                      // the result of the kind's Parser; nil without one
 	Further     []FurtherMessage         // made by the kind's rules from the payload
 	Memory      *budget.Share            // where the request reserves memory for its further messages
+	KeyTopics   []string                 // the topics to which the client may send further messages; empty: all
 	Proxied     bool                     // its messages go through a proxy; set together with the full id
 }
 

@@ -24,6 +24,9 @@ const (
 	MaxShardKeyLength = 255
 	MaxMessageSize    = 4 << 20
 	MaxPropertiesSize = storedPropertiesSize - ownPropertiesSize
+	// MaxSelectorArgSize bounds, in bytes of JSON, a selector_arg that is stored with its message. txsvc.publish measures the text
+	// that PostgreSQL prints.
+	MaxSelectorArgSize = 32 << 10
 
 	maxTagSize   = 127
 	maxTopicSize = 127

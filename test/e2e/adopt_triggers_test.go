@@ -94,6 +94,12 @@ func TestAdoptTriggers(t *testing.T) {
 	write(`INSERT INTO outboxevent (aggregatetype) VALUES ('unknown')`, "INSERT 0 1")
 	own(`SELECT FROM unpublished`, "SELECT 4")
 
+	// The binding of the table's owner holds for each writer, and its refusals fail no statement either.
+	e.run(named(`SELECT txsvc.grant_publish('OWNER', topics => '{other}')`))
+	write(`INSERT INTO shop_order (id) VALUES (3); INSERT INTO outboxevent (aggregatetype) VALUES ('orders'); `+again, "INSERT 0 1")
+	own(`SELECT FROM unpublished WHERE reason LIKE '%OWNER may not publish to the topic%'`, "SELECT 3")
+	e.run(named(`SELECT txsvc.grant_publish('OWNER', topics => array['orders'])`))
+
 	hibernate, err := devstack.Classpath(t.Context(), "hibernate-6.6.13", func(step string) { t.Log(step) },
 		devstack.Artifact{Group: "org.hibernate.orm", Name: "hibernate-core", Version: "6.6.13.Final"})
 	if err != nil {

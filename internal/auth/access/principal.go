@@ -59,6 +59,14 @@ func (p *Principal) OwnTenant() string {
 	return p.Tenant
 }
 
+// OwnTopics returns the topics to which the principal is limited, or nil if it may use all.
+func (p *Principal) OwnTopics() []string {
+	if p == nil {
+		return nil
+	}
+	return p.Topics
+}
+
 // Who returns the principal's name, or "" if p is nil.
 func (p *Principal) Who() string {
 	if p == nil {

@@ -23,6 +23,17 @@ const noTopic = "TX020"
 // Undeclared reports whether txsvc.publish has refused a topic that no service has declared, or not yet.
 func Undeclared(e *pgconn.PgError) bool { return e.Code == noTopic }
 
+// ForbiddenTopic returns the reason if txsvc.publish has refused a topic that the request's key may not use, and "" otherwise.
+func ForbiddenTopic(e *pgconn.PgError) string {
+	if !ofPublish(e) || e.ConstraintName != "key_topics" {
+		return ""
+	}
+	return strings.TrimPrefix(e.Message, "txsvc.publish: ")
+}
+
+// outsideBinding is the SQLSTATE with which txsvc.publish refuses a message that the binding of a role forbids.
+const outsideBinding = "TX030"
+
 // ofPublish reports whether txsvc.publish has raised the error.
 func ofPublish(e *pgconn.PgError) bool {
 	return raised(e) && strings.HasPrefix(e.Message, "txsvc.publish: ")
@@ -35,7 +46,7 @@ var ownTables = []string{"transactions", "published", "tenants"}
 // a final refusal, whatever the kind's rules say.
 func OfService(e *pgconn.PgError) bool {
 	switch {
-	case Undeclared(e):
+	case Undeclared(e), e.Code == outsideBinding:
 		return true
 	case ofPublish(e):
 		return !strings.HasPrefix(e.Code, "TX")

@@ -74,6 +74,9 @@ func TestBodies(t *testing.T) {
 	}
 }
 
+// hugeNumbers is 81 kB of JSON that PostgreSQL cannot print, because the text would have more than 1 GB.
+const hugeNumbers = `('[' || repeat('1e131071,', 9000) || '1]')::jsonb`
+
 // TestRefusals: a mistake in the arguments fails the caller's transaction with a SQLSTATE of its own, and the message names
 // the argument.
 func TestRefusals(t *testing.T) {
@@ -99,6 +102,11 @@ func TestRefusals(t *testing.T) {
 		{`'plain', 'k', 'x', properties => '{"a": 1}'`, "TX025", "properties.a"},
 		{`'plain', 'k', 'x', properties => '{"a": ""}'`, "TX025", "properties.a"},
 		{`'plain', 'k', 'x', properties => jsonb_build_object('a', repeat('x', 31000))`, "TX025", "properties"},
+		{`'plain', 'k', 'x', properties => jsonb_build_object('a', ` + hugeNumbers + `)`, "TX025", "properties.a"},
+		{`'plain', 'k', 'x', keys => array_fill('a'::text, '{1000000}')`, "TX025", "properties and keys"},
+		{`'plain', 'k', 'x', selector_arg => '1e131071'`, "TX029", "selector_arg"},
+		{`'plain', 'k', 'x', selector_arg => ` + hugeNumbers, "TX029", "selector_arg"},
+		{`'plain', 'k', 'x', selector_arg => to_jsonb(repeat('x', 10000000))`, "TX029", "selector_arg"},
 		{`'plain', 'k', repeat('x', 4192300)`, "TX026", "body"},
 		{`'plain', 'k', 'x', id => 'a b'`, "TX027", "id"},
 		{`'plain', 'k', 'x', id => ''`, "TX027", "id"},

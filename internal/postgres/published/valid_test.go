@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/strictjson"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
@@ -218,6 +219,38 @@ func (g generator) nearLimit(c *call, most int, resize func(n int)) {
 		}
 	}
 	resize(low + g.IntN(2))
+}
+
+// TestSelectorArgLimits: txsvc.publish has the limits of the Go code, for the text that the service reads.
+func TestSelectorArgLimits(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	for name, of := range map[string]func(more int) string{
+		"string": func(more int) string {
+			return `"` + strings.Repeat("ü", txn.MaxSelectorArgSize/2-1) + strings.Repeat("a", more) + `"`
+		},
+		"exponent": func(more int) string { return fmt.Sprint("1e", txn.MaxSelectorArgSize-1+more) },
+		"numbers":  func(more int) string { return "[" + strings.Repeat("1,", txn.MaxSelectorArgSize/3-1+more) + "1]" },
+		"depth": func(more int) string {
+			return strings.Repeat("[", strictjson.MaxDepth+more) + "1" + strings.Repeat("]", strictjson.MaxDepth+more)
+		},
+	} {
+		const call = `SELECT txsvc.publish('plain', 'k', 'x', selector_arg => $1::text::jsonb)`
+		e.Exec(call, of(0))
+		_, err := e.Side.Exec(t.Context(), call, of(1))
+		if refused, ok := errors.AsType[*pgconn.PgError](err); !ok || refused.Code != "TX029" {
+			t.Errorf("%s beyond the limit: got %v, want TX029", name, err)
+		}
+	}
+	for _, p := range take(e, "plain") {
+		m := txn.FurtherMessage{ShardKey: "k", Body: []byte("x"), SelectorArg: p.SelectorArg}
+		if wrong := m.Check(nil); len(wrong) > 0 {
+			t.Errorf("got %v for an argument that txsvc.publish has accepted", wrong)
+		}
+		if m.SelectorArg = append(m.SelectorArg, make([]byte, txn.MaxSelectorArgSize)...); len(m.Check(nil)) == 0 {
+			t.Error("a further message with too large an argument is accepted")
+		}
+	}
 }
 
 // TestUnreadableText: a character that UTF-8 lacks is refused, because the service could read no message of the topic any more.
