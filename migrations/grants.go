@@ -42,7 +42,7 @@ func Grants(r Roles) (string, error) {
 	if r.Tables != "" {
 		text += grantsTables
 	}
-	return strings.NewReplacer(names...).Replace(text), nil
+	return strings.NewReplacer(names...).Replace(text + grantsOfSchema), nil
 }
 
 // Grant runs the statements of Grants in one transaction.
@@ -115,30 +115,11 @@ alter default privileges for role {owner} in schema txsvc grant execute on funct
 `
 
 const grantsPublisher = `
--- The role of programs that call txsvc.publish. txsvc_publisher has that right, and no other.
+-- The role of programs that call txsvc.publish. It gets that right in this database, and no other right.
 do $$
-declare
-    name text;
 begin
-    foreach name in array array['txsvc_publisher', {publisher name}] loop
-        if not exists (select from pg_roles where rolname = name) then
-            execute format(case name when 'txsvc_publisher' then 'create role %I nologin' else 'create role %I login' end, name);
-        end if;
-    end loop;
-end $$;
-do $$
-declare
-    grantee name := 'txsvc_publisher';
-begin
-    begin
-        grant txsvc_publisher to {publisher};
-    exception when insufficient_privilege then -- another administrator of the server has created that role
-        grantee := {publisher name};
-    end;
-    if to_regprocedure('txsvc.grant_publish(name)') is not null then
-        perform txsvc.grant_publish(grantee);
-    elsif grantee <> 'txsvc_publisher' then -- the migration grants the right only to txsvc_publisher
-        raise warning 'the role % cannot publish yet: run this again after txsvc migrate up', grantee;
+    if not exists (select from pg_roles where rolname = {publisher name}) then
+        create role {publisher} login;
     end if;
 end $$;
 `
@@ -148,4 +129,29 @@ const grantsTables = `
 grant usage on schema {tables} to {service};
 grant select, insert, update, delete on all tables in schema {tables} to {service};
 grant usage, select on all sequences in schema {tables} to {service};
+`
+
+// grantsOfSchema comes last, because it takes back a part of the rights on all tables.
+const grantsOfSchema = `
+-- The service only reads API keys, the bindings of publishers, and the lists of migrations. If the functions for these rights
+-- are not there yet, "txsvc migrate up" calls them for the roles in txsvc.pending_roles.
+do $$
+declare
+    publisher name := nullif({publisher name}, '');
+begin
+    if publisher is not null and to_regprocedure('txsvc.grant_publish(name)') is not null then
+        perform txsvc.grant_publish(publisher);
+        publisher := null;
+    end if;
+    if to_regprocedure('txsvc.restrict_service(name)') is not null then
+        perform txsvc.restrict_service({service name});
+        return;
+    end if;
+    create table if not exists txsvc.pending_roles (name name not null, job text not null);
+    revoke all on txsvc.pending_roles from {service};
+    alter table txsvc.pending_roles owner to {owner};
+    grant all on txsvc.pending_roles to {owner};
+    insert into txsvc.pending_roles values ({service name}, 'service');
+    insert into txsvc.pending_roles select publisher, 'publisher' where publisher is not null;
+end $$;
 `

@@ -73,9 +73,22 @@ func UpTelling(ctx context.Context, url string, tell func(string), sets ...Set) 
 				return fmt.Errorf("applying the %s migrations: %w", set, err)
 			}
 		}
-		return nil
+		_, err := db.ExecContext(ctx, restrictExampleList)
+		return err
 	})
 }
+
+// restrictExampleList keeps the service's role from changing the version table of the example set. Default privileges would allow
+// that if the table is created after txsvc migrate grants.
+const restrictExampleList = `DO $$
+DECLARE
+	writer regrole;
+BEGIN
+	FOR writer IN SELECT a.grantee FROM pg_class c, aclexplode(c.relacl) a WHERE c.oid = to_regclass('txsvc.migrations_example')
+			AND pg_has_role(c.relowner, 'usage') AND a.privilege_type = 'DELETE' AND a.grantee NOT IN (0, c.relowner) LOOP
+		EXECUTE format('REVOKE INSERT, UPDATE, DELETE ON txsvc.migrations_example FROM %s', writer);
+	END LOOP;
+END $$`
 
 // errEncoding refuses SQL_ASCII. With it, PostgreSQL does not convert text, so other clients can store bytes that are not UTF-8,
 // and Unicode escapes in JSON fail.

@@ -20,6 +20,8 @@ type Inspection struct {
 	Connecting int      // the lowest limit on connections of the server, the database and the role; 0: a pooler is in between
 	Pool       int      // connections that this process may open
 	Missing    []string // privileges that the role lacks in the schema txsvc, such as "UPDATE on transactions"
+	Surplus    []string // tables that the service only reads, and that the role can change without owning them
+	Publishers []string // roles that can publish here because they are members of txsvc_publisher
 	ClockAhead time.Duration
 	HidesLog   bool // the server does not say how much of its write-ahead log is on the disk
 }
@@ -30,13 +32,14 @@ const inspectServer = `SELECT current_setting('server_version'), current_setting
 			WHERE name IN ('fsync', 'full_page_writes', 'synchronous_commit', 'synchronous_standby_names', 'server_encoding'))`
 
 // inspectRights lists the privileges that migrations.Grants gives to the service's role, and that this role lacks. The
-// service only reads views and goose's tables of migrations.
+// service only reads views, API keys, the bindings of publishers, and goose's tables of migrations.
 const inspectRights = `WITH needed AS (
 		SELECT c.oid, c.relname AS name, c.relkind = 'S' AS sequence, unnest(CASE
 			WHEN c.relkind = 'S' THEN ARRAY['USAGE', 'UPDATE']
-			WHEN c.relkind = 'v' OR c.relname LIKE 'migrations%' THEN ARRAY['SELECT']
+			WHEN c.relkind = 'v' OR c.relname LIKE 'migrations%' OR c.relname IN ('api_keys', 'publishers') THEN ARRAY['SELECT']
 			ELSE ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE'] END) AS privilege
-		FROM pg_class c WHERE c.relnamespace = to_regnamespace('txsvc') AND c.relkind IN ('r', 'p', 'v', 'S') AND c.relname NOT LIKE 'migrations%seq')
+		FROM pg_class c WHERE c.relnamespace = to_regnamespace('txsvc') AND c.relkind IN ('r', 'p', 'v', 'S') AND c.relname NOT LIKE 'migrations%seq'
+			AND c.relname <> 'pending_roles')
 	SELECT 'USAGE on the schema txsvc' WHERE NOT has_schema_privilege(to_regnamespace('txsvc')::oid, 'USAGE')
 	UNION ALL
 	SELECT privilege || ' on ' || name FROM needed
@@ -44,6 +47,17 @@ const inspectRights = `WITH needed AS (
 	UNION ALL
 	SELECT 'EXECUTE on ' || p.proname FROM pg_proc p WHERE p.pronamespace = to_regnamespace('txsvc') AND NOT has_function_privilege(p.oid, 'EXECUTE')
 	ORDER BY 1`
+
+// inspectSurplus returns the fields Surplus and Publishers. From PostgreSQL 16 on, the creator of a role is its member, but without
+// the options that let it use the role's rights.
+const inspectSurplus = `SELECT
+	ARRAY(SELECT relname::text FROM pg_class WHERE relnamespace = to_regnamespace('txsvc') AND relname IN ('api_keys', 'publishers', 'migrations_core')
+		AND has_table_privilege(oid, 'INSERT, UPDATE, DELETE, TRUNCATE') AND NOT pg_has_role(relowner, 'USAGE') ORDER BY 1),
+	ARRAY(SELECT DISTINCT pg_get_userbyid(m.member)::text FROM pg_auth_members m
+		WHERE m.roleid = to_regrole('txsvc_publisher') AND NOT to_jsonb(m) @> '{"inherit_option": false, "set_option": false}'
+			AND EXISTS (SELECT FROM pg_proc p WHERE p.pronamespace = to_regnamespace('txsvc') AND p.proname = 'publish'
+				AND has_function_privilege(m.roleid, p.oid, 'EXECUTE') AND has_schema_privilege(m.roleid, p.pronamespace, 'USAGE'))
+		ORDER BY 1)`
 
 // Inspect reads the server's version, settings and clock, and the role's privileges. It changes nothing.
 func (db *DB) Inspect(ctx context.Context) (*Inspection, error) {
@@ -63,6 +77,9 @@ func (db *DB) Inspect(ctx context.Context) (*Inspection, error) {
 	rows, err := db.pool.Query(ctx, inspectRights)
 	if err == nil {
 		i.Missing, err = pgx.CollectRows(rows, pgx.RowTo[string])
+	}
+	if err == nil {
+		err = db.pool.QueryRow(ctx, inspectSurplus).Scan(&i.Surplus, &i.Publishers)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("reading the role's rights: %w", err)

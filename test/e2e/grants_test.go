@@ -3,6 +3,7 @@ package e2e
 import (
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 
@@ -50,6 +51,62 @@ func execIn(t *testing.T, database, statements string) {
 	}
 }
 
+const begunRecord = `insert into txsvc.audit (request_id, remote, action, outcome) values ('', '', '', 'begun');`
+
+// deniedToService are statements that the service's role, and so the SQL of kinds, must not be able to run.
+var deniedToService = []string{
+	`drop table txsvc.transactions`, `create table txsvc.mine (id int)`, `alter table txsvc.audit add column x int`,
+	`insert into txsvc.api_keys (hash, name, scopes) values ('', '', '{operate}')`, `update txsvc.api_keys set scopes = '{operate}'`,
+	`delete from txsvc.migrations_core`, `delete from txsvc.publishers`, `truncate txsvc.audit`,
+	begunRecord + `delete from txsvc.audit`, begunRecord + `update txsvc.audit set principal = 'other'`,
+	begunRecord + `update txsvc.audit set outcome = 'done'; update txsvc.audit set outcome = 'refused'`,
+}
+
+// wantDenied runs statements in a session of their own, and fails the test unless a right is missing.
+func wantDenied(t *testing.T, database, statements string) {
+	t.Helper()
+	conn, err := pgx.Connect(t.Context(), database)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close(t.Context())
+	if _, err := conn.Exec(t.Context(), statements); err == nil || !strings.Contains(err.Error(), "42501") {
+		t.Errorf("%s: got %v, want a missing right", statements, err)
+	}
+}
+
+// TestPublishersOfOneDatabase: the publisher of one database cannot publish in another. A member of txsvc_publisher can, until the
+// owner follows the advice of txsvc doctor.
+func TestPublishersOfOneDatabase(t *testing.T) {
+	t.Parallel()
+	live, staging := newEnv(t), stacktest.NewMigrated(t)
+	role := "staging_" + live.group[2:]
+	out, err := txsvc(t, []string{"TXSVC_DATABASE_URL=" + staging}, "migrate", "grants", "--apply", "--owner", "txsvc", "--service", "txsvc", "--publisher", role)
+	if err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	const topic = `insert into txsvc.topics (name, ordered, selector, line_seed) values ('t', false, 'hash', 0)`
+	execIn(t, staging, topic)
+	live.run(topic)
+	publish := `set role ` + role + `; select txsvc.publish('t', 'k', 'x')`
+	execIn(t, staging, publish)
+	wantDenied(t, live.databaseURL, publish)
+
+	live.run(`grant txsvc_publisher to ` + role)
+	defer live.run(`revoke txsvc_publisher from ` + role)
+	execIn(t, live.databaseURL, publish)
+	const narrow = "revoke all on all functions in schema txsvc from txsvc_publisher"
+	_, findings := live.examine()
+	if !slices.ContainsFunc(findings, func(f finding) bool { return strings.Contains(f.Found, role) && strings.HasSuffix(f.Do, narrow) }) {
+		t.Errorf("txsvc doctor: got %+v, want the role, and the way to narrow its right", findings)
+	}
+	live.run(narrow)
+	wantDenied(t, live.databaseURL, publish)
+	if _, findings := live.examine(); has(findings, "warning", "rights", "") {
+		t.Errorf("txsvc doctor after its advice: got %+v, want no warning about rights", findings)
+	}
+}
+
 func testGrants(t *testing.T, admin string) {
 	name := strings.ReplaceAll(uuid.NewString(), "-", "")[:12]
 	owner, service, publisher := "Owner-"+name, "service_"+name, "publisher_"+name
@@ -92,32 +149,42 @@ func testGrants(t *testing.T, admin string) {
 	if out, err := txsvc(t, []string{"TXSVC_DATABASE_URL=" + as(owner)}, "migrate", "up"); err != nil {
 		t.Fatalf("migrating as the owner: %v\n%s", err, out)
 	}
+	for _, statement := range deniedToService {
+		wantDenied(t, as(service), statement)
+	}
+	execIn(t, as(owner), `insert into txsvc.topics (name, ordered, selector, line_seed) values ('early', true, 'hash', 0)`)
+	execIn(t, as(publisher), `begin; select txsvc.publish('early', 'k', 'x'); rollback`)
 	exec(`create table public.orders (id text primary key, n int)`)
 	grants() // again, for the new table
 	e := newEnvOn(t, as(service), stacktest.Shared(t).Nameservers)
 	e.config = e.writeConfig(`
 kinds:
-  order.create: {topic: ` + e.topic + `, local: {sql: "insert into orders values (@id, 1) returning id"}}
+  order.create: {topic: ` + e.topic + `, ordered: true, local: {sql: "insert into orders values (@id, 1) returning id"}}
 `)
 	a := e.start().ready().mustPost("/v1/transactions", `{"kind": "order.create", "id": "o-1", "shard_key": "k", "payload": {}}`, http.StatusCreated)
 	if a.Delivery != "delivered" {
 		t.Errorf("got %s, want a delivered order", a.Raw)
 	}
 	const lacks = "lacks rights: UPDATE on transactions"
-	if _, findings := e.examine(); has(findings, "problem", "database", "lacks") || !has(findings, "ok", "migrations", "") {
-		t.Errorf("txsvc doctor: got %+v, want no missing right or migration", findings)
+	if _, findings := e.examine(); has(findings, "problem", "database", "lacks") || has(findings, "warning", "rights", service) || !has(findings, "ok", "migrations", "") {
+		t.Errorf("txsvc doctor: got %+v, want no missing or surplus right, and no missing migration", findings)
 	}
-	exec(`revoke update on txsvc.transactions from ` + service)
-	if _, findings := e.examine(); !has(findings, "problem", "database", lacks) {
-		t.Errorf("txsvc doctor without a right: got %+v, want %q", findings, lacks)
+	exec(`grant insert on all tables in schema txsvc to ` + service + `; revoke update on txsvc.transactions from ` + service)
+	if _, findings := e.examine(); !has(findings, "problem", "database", lacks) || !has(findings, "warning", "rights", "api_keys, migrations_core, publishers") {
+		t.Errorf("txsvc doctor with wrong rights: got %+v, want %q and the surplus", findings, lacks)
 	}
 	grants() // repairs the rights
-	newKeyIn(t, []string{"TXSVC_DATABASE_URL=" + e.databaseURL}, "shop", "--database", "--scope", "submit")
-	for _, denied := range []string{`drop table txsvc.transactions`, `create table txsvc.mine (id int)`, `alter table txsvc.audit add column x int`} {
-		if _, err := e.db.Exec(t.Context(), denied); err == nil || !strings.Contains(err.Error(), "42501") {
-			t.Errorf("%s as the service: got %v, want a refusal", denied, err)
-		}
+	newKeyIn(t, []string{"TXSVC_DATABASE_URL=" + as(owner)}, "shop", "--database", "--scope", "submit")
+	out, err := txsvc(t, []string{"TXSVC_DATABASE_URL=" + e.databaseURL}, "keys", "new", "--name", "root", "--database", "--scope", "operate")
+	if err == nil || !strings.Contains(out, "connect as the owner") {
+		t.Errorf("adding a key as the service: got %s (%v), want a refusal", out, err)
 	}
+	for _, statement := range deniedToService {
+		wantDenied(t, e.databaseURL, statement)
+	}
+	execIn(t, e.databaseURL, begunRecord+`update txsvc.audit set outcome = 'done', status = 200 where outcome = 'begun';
+		insert into txsvc.audit (at, request_id, remote, action, outcome) values (now() - interval '2160 hours', '', '', '', 'done');
+		delete from txsvc.audit where at <= now() - interval '2160 hours'`)
 	conn, err := pgx.Connect(t.Context(), as(publisher))
 	if err != nil {
 		t.Fatal(err)

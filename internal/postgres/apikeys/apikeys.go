@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/txsvc/txsvc/internal/auth/access"
 	"github.com/txsvc/txsvc/internal/postgres"
@@ -96,6 +97,9 @@ func (t *Table) Change(ctx context.Context, change func([]access.Key) ([]access.
 	return t.db.Write(ctx, func(conn *pgx.Conn) error {
 		return pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
 			if _, err := tx.Exec(ctx, lock); err != nil {
+				if e, ok := errors.AsType[*pgconn.PgError](err); ok && e.Code == "42501" {
+					return fmt.Errorf("%w; connect as the owner of the tables, because the service's role only reads API keys", err)
+				}
 				return fmt.Errorf("locking the API keys: %w", err)
 			}
 			rows, err := tx.Query(ctx, all)
