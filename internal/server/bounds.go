@@ -9,11 +9,11 @@ import (
 
 // bounding has the settings that limit the load.
 type bounding struct {
-	MaxInFlight       int    `env:"TXSVC_MAX_IN_FLIGHT" default:"1024" help:"Transactions in flight at once; more are answered 503, and fewer when more come than can be served."`
-	MaxInFlightPerKey int    `env:"TXSVC_MAX_IN_FLIGHT_PER_KEY" default:"0" help:"Requests that one key may have in flight, unless it has a limit of its own; more are answered 429. 0: no limit."`
-	MaxConnections    int    `env:"TXSVC_MAX_CONNECTIONS" default:"4096" help:"Connections that clients may have; one more takes the place of an idle one, or waits."`
-	H2C               bool   `name:"h2c" env:"TXSVC_H2C" help:"HTTP/2 also without TLS, with prior knowledge."`
-	RatePerKey        string `env:"TXSVC_RATE_PER_KEY" default:"0" placeholder:"RATE" help:"How many requests one key may send, e.g. 100/s or 100/s,burst=200, unless it has a rate of its own; more are answered 429. 0: no limit."`
+	MaxInFlight       int    `env:"TXSVC_MAX_IN_FLIGHT" default:"1024" help:"Maximum concurrent transactions; further requests get 503. Under overload, txsvc admits fewer."`
+	MaxInFlightPerKey int    `env:"TXSVC_MAX_IN_FLIGHT_PER_KEY" default:"0" help:"Maximum concurrent requests per API key, unless the key has its own limit; further requests get 429. 0: no limit."`
+	MaxConnections    int    `env:"TXSVC_MAX_CONNECTIONS" default:"4096" help:"Maximum client connections; a further connection replaces an idle one, or waits."`
+	H2C               bool   `name:"h2c" env:"TXSVC_H2C" help:"Accept HTTP/2 without TLS (prior knowledge)."`
+	RatePerKey        string `env:"TXSVC_RATE_PER_KEY" default:"0" placeholder:"RATE" help:"Maximum request rate per API key, e.g. 100/s or 100/s,burst=200, unless the key has its own rate; further requests get 429. 0: no limit."`
 }
 
 func (b bounding) validate() error {

@@ -17,16 +17,16 @@ import (
 
 // Guarding has the settings for authentication.
 type Guarding struct {
-	APIKeysFile string `name:"api-keys-file" env:"TXSVC_API_KEYS_FILE" placeholder:"FILE" help:"API keys: their hashes, and what each may do; see txsvc keys. It is read again when it changes."`
-	APIKeysDB   bool   `name:"api-keys-database" env:"TXSVC_API_KEYS_DATABASE" help:"API keys are in the database, too; see txsvc keys --database."`
-	JWKSURL     string `name:"jwks-url" env:"TXSVC_JWKS_URL" placeholder:"URL" help:"Public keys of the issuer of tokens (JSON Web Key Set)."`
-	JWTIssuer   string `name:"jwt-issuer" env:"TXSVC_JWT_ISSUER" placeholder:"ISS" help:"What the claim iss of tokens has to be."`
-	JWTAudience string `name:"jwt-audience" env:"TXSVC_JWT_AUDIENCE" placeholder:"AUD" help:"What the claim aud of tokens has to have."`
-	TLSCert     string `name:"tls-cert" env:"TXSVC_TLS_CERT" placeholder:"FILE" help:"Certificate, and those between it and the root, in PEM: requests come over TLS. The files are read again when they change."`
-	TLSKey      string `name:"tls-key" env:"TXSVC_TLS_KEY" placeholder:"FILE" help:"Private key of the certificate, in PEM."`
-	TLSClientCA string `name:"tls-client-ca" env:"TXSVC_TLS_CLIENT_CA" placeholder:"FILE" help:"Roots of clients' certificates, in PEM: each client needs one."`
-	MetricsKey  bool   `env:"TXSVC_METRICS_KEY" help:"/metrics needs a key with the scope read, where there are keys."`
-	OpenAPIKey  bool   `name:"openapi-key" env:"TXSVC_OPENAPI_KEY" help:"/openapi.yaml needs a key with the scope read, and has the kinds that the key may use."`
+	APIKeysFile string `name:"api-keys-file" env:"TXSVC_API_KEYS_FILE" placeholder:"FILE" help:"File of API keys, as txsvc keys writes it. txsvc reloads the file when it changes."`
+	APIKeysDB   bool   `name:"api-keys-database" env:"TXSVC_API_KEYS_DATABASE" help:"Also read API keys from the database; see txsvc keys new --database."`
+	JWKSURL     string `name:"jwks-url" env:"TXSVC_JWKS_URL" placeholder:"URL" help:"URL of the token issuer's public keys (JSON Web Key Set)."`
+	JWTIssuer   string `name:"jwt-issuer" env:"TXSVC_JWT_ISSUER" placeholder:"ISS" help:"Issuer (iss) that tokens must name."`
+	JWTAudience string `name:"jwt-audience" env:"TXSVC_JWT_AUDIENCE" placeholder:"AUD" help:"Audience (aud) that tokens must name."`
+	TLSCert     string `name:"tls-cert" env:"TXSVC_TLS_CERT" placeholder:"FILE" help:"PEM file of the server's certificate chain; turns TLS on. txsvc reloads the TLS files when they change."`
+	TLSKey      string `name:"tls-key" env:"TXSVC_TLS_KEY" placeholder:"FILE" help:"PEM file of the private key for --tls-cert."`
+	TLSClientCA string `name:"tls-client-ca" env:"TXSVC_TLS_CLIENT_CA" placeholder:"FILE" help:"PEM file of root certificates for clients; makes client certificates mandatory."`
+	MetricsKey  bool   `env:"TXSVC_METRICS_KEY" help:"Require the scope read for /metrics, if authentication is configured."`
+	OpenAPIKey  bool   `name:"openapi-key" env:"TXSVC_OPENAPI_KEY" help:"Require the scope read for /openapi.yaml, which then shows only the key's kinds."`
 }
 
 // keyed reports whether requests need a key or a token.

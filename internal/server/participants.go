@@ -15,7 +15,7 @@ import (
 
 // Participants has the setting that limits which hosts a check_url may reach.
 type Participants struct {
-	CheckURLAllow []string `name:"check-url-allow" env:"TXSVC_CHECK_URL_ALLOW" placeholder:"HOST" help:"Hosts, addresses and address ranges that check_url may reach beyond public ones, and without TLS, comma-separated."`
+	CheckURLAllow []string `name:"check-url-allow" env:"TXSVC_CHECK_URL_ALLOW" placeholder:"HOST" help:"Private hosts, addresses and address ranges that check_url may reach, even without TLS; comma-separated."`
 }
 
 func (p Participants) allow() (participant.Allow, error) {

@@ -39,18 +39,18 @@ func (d Database) Check() error {
 // Cluster has the settings for connections to RocketMQ.
 type Cluster struct {
 	Nameservers []string `env:"TXSVC_NAMESERVERS" placeholder:"HOST:PORT" help:"RocketMQ name servers, comma-separated."`
-	Proxy       string   `env:"TXSVC_PROXY" placeholder:"HOST:PORT" help:"gRPC address of a RocketMQ 5 proxy, instead of name servers, for clusters that show nothing else (docs/deploy.md#behind-a-rocketmq-proxy)."`
+	Proxy       string   `env:"TXSVC_PROXY" placeholder:"HOST:PORT" help:"gRPC address of a RocketMQ 5 proxy. Use it only if you cannot reach name servers; see docs/deploy.md#behind-a-rocketmq-proxy."`
 	AccessKey   string   `env:"TXSVC_ROCKETMQ_ACCESS_KEY" placeholder:"KEY" help:"Access key of the broker's access control."`
 	SecretKey   Secret   `env:"TXSVC_ROCKETMQ_SECRET_KEY" placeholder:"KEY" help:"Secret key of the broker's access control."`
-	TLSRoots    string   `name:"rocketmq-tls-ca" env:"TXSVC_ROCKETMQ_TLS_CA" placeholder:"FILE" help:"Roots of the certificates of name servers and brokers, in PEM: they are reached over TLS."`
-	TLSPair     string   `name:"rocketmq-tls-cert" env:"TXSVC_ROCKETMQ_TLS_CERT" placeholder:"FILE" help:"Certificate that is shown to them, in PEM."`
-	TLSPrivate  string   `name:"rocketmq-tls-key" env:"TXSVC_ROCKETMQ_TLS_KEY" placeholder:"FILE" help:"Private key of that certificate, in PEM."`
+	TLSRoots    string   `name:"rocketmq-tls-ca" env:"TXSVC_ROCKETMQ_TLS_CA" placeholder:"FILE" help:"PEM file of root certificates for name servers and brokers; turns TLS to RocketMQ on."`
+	TLSPair     string   `name:"rocketmq-tls-cert" env:"TXSVC_ROCKETMQ_TLS_CERT" placeholder:"FILE" help:"PEM file of the client certificate for RocketMQ."`
+	TLSPrivate  string   `name:"rocketmq-tls-key" env:"TXSVC_ROCKETMQ_TLS_KEY" placeholder:"FILE" help:"PEM file of the private key for --rocketmq-tls-cert."`
 }
 
 // Producer has the settings for sending half messages.
 type Producer struct {
-	Group     string `env:"TXSVC_ROCKETMQ_GROUP" default:"txsvc" help:"Producer group, of this service alone."`
-	Transport string `env:"TXSVC_ROCKETMQ_TRANSPORT" default:"native" enum:"native,library" help:"How half messages are sent: native or library."`
+	Group     string `env:"TXSVC_ROCKETMQ_GROUP" default:"txsvc" help:"Producer group. All replicas share it, and no other service may use it."`
+	Transport string `env:"TXSVC_ROCKETMQ_TRANSPORT" default:"native" enum:"native,library" help:"Client for half messages: native, or library (rocketmq-client-go)."`
 }
 
 // Broker has all RocketMQ settings of the service.
@@ -142,14 +142,14 @@ func (Secret) LogValue() slog.Value { return slog.StringValue("(secret)") }
 
 // Options has the settings that serve and dev share.
 type Options struct {
-	Listen          string        `env:"TXSVC_LISTEN" default:"127.0.0.1:8080" help:"Address to listen on. One that is not loopback needs keys, or TXSVC_INSECURE=1."`
-	AllowedHosts    []string      `env:"TXSVC_ALLOWED_HOSTS" placeholder:"HOST[:PORT]" help:"Names that requests may be addressed to, and origins whose pages may send them, beside localhost and IP addresses; checked where they are given, and on loopback; * allows all."`
-	CORSOrigins     []string      `name:"cors-origins" env:"TXSVC_CORS_ORIGINS" placeholder:"ORIGIN" help:"Origins whose pages may send requests from a browser, e.g. https://console.example.com; comma-separated; each is taken literally."`
-	Insecure        bool          `env:"TXSVC_INSECURE" help:"Serve without keys on an address that others can reach."`
+	Listen          string        `env:"TXSVC_LISTEN" default:"127.0.0.1:8080" help:"Address to listen on. Any address except loopback requires authentication or TXSVC_INSECURE=1."`
+	AllowedHosts    []string      `env:"TXSVC_ALLOWED_HOSTS" placeholder:"HOST[:PORT]" help:"Names to accept in the Host and Origin headers, besides localhost and IP addresses; * accepts all. Without this flag, names are checked only on loopback."`
+	CORSOrigins     []string      `name:"cors-origins" env:"TXSVC_CORS_ORIGINS" placeholder:"ORIGIN" help:"Exact origins that browsers may call from, e.g. https://console.example.com; comma-separated."`
+	Insecure        bool          `env:"TXSVC_INSECURE" help:"Serve without authentication, even on an address other than loopback."`
 	Config          string        `env:"TXSVC_CONFIG" placeholder:"FILE" help:"YAML file of kinds and topics."`
-	ShutdownTimeout time.Duration `env:"TXSVC_SHUTDOWN_TIMEOUT" default:"25s" help:"How long after its begin a stop waits for requests in flight."`
-	DrainDelay      time.Duration `env:"TXSVC_DRAIN_DELAY" default:"5s" help:"How long requests are still taken after a stop has begun and /readyz fails; a part of the time that the stop has."`
-	Retention       time.Duration `env:"TXSVC_RETENTION" default:"168h" help:"How long transactions are kept once their message is visible, and their ids refused for other requests; 0 keeps them for ever."`
+	ShutdownTimeout time.Duration `env:"TXSVC_SHUTDOWN_TIMEOUT" default:"25s" help:"How long after SIGTERM running requests are cut off. Includes --drain-delay."`
+	DrainDelay      time.Duration `env:"TXSVC_DRAIN_DELAY" default:"5s" help:"How long after SIGTERM new requests are still accepted, while /balancerz and /readyz answer 503."`
+	Retention       time.Duration `env:"TXSVC_RETENTION" default:"168h" help:"How long to keep finished transactions. After that, the same id starts a new transaction. 0: forever."`
 	Guarding
 	bounding
 	Participants
@@ -212,8 +212,8 @@ func Loopback(host string) bool {
 
 // Logging has the settings of the log, which goes to standard error.
 type Logging struct {
-	LogLevel  string `env:"TXSVC_LOG_LEVEL" default:"info" enum:"debug,info,warn,error" help:"debug, info, warn or error."`
-	LogFormat string `env:"TXSVC_LOG_FORMAT" default:"json" enum:"json,text" help:"json or text."`
+	LogLevel  string `env:"TXSVC_LOG_LEVEL" default:"info" enum:"debug,info,warn,error" help:"Log level: debug, info, warn or error."`
+	LogFormat string `env:"TXSVC_LOG_FORMAT" default:"json" enum:"json,text" help:"Log format: json or text."`
 }
 
 // Logger returns the command's logger.

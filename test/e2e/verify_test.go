@@ -302,7 +302,7 @@ func TestVerifyWithoutDatabase(t *testing.T) {
 	e.databaseURL = ""
 	v := e.verify([]string{s.url}, "--count=500", "--keys=10")
 	v.want(t, 0, 0, 0, 0, 0, 0)
-	if v.report.Rows != "get" || !strings.Contains(strings.Join(v.report.Notes, " "), "asked for with GET") {
+	if v.report.Rows != "get" || !strings.Contains(strings.Join(v.report.Notes, " "), "read with GET") {
 		t.Errorf("got rows from %q, notes %q", v.report.Rows, v.report.Notes)
 	}
 

@@ -60,7 +60,7 @@ const anyRow = rowSeen | rowCommitted | rowRejected | rowAbandoned | rowPending 
 func (c *checker) row(r *Row) {
 	n, ok := c.plan.number(r.ID)
 	if !ok {
-		c.found.add(Unsent, 1, maxCount, r.ID, "a row has an id that looks like this run's, and that no load makes")
+		c.found.add(Unsent, 1, maxCount, r.ID, "a row has this run's prefix, but an id that verify never generates")
 		return
 	}
 	f := c.journal.facts.at(n)
@@ -123,7 +123,7 @@ func (c *checker) compareAnswers(n uint32, f *fact, r *Row) {
 	case f.messageID != hashOfID(messageID(r.MessageID)):
 		c.differs(n, f, r.content(), "the message id, "+r.MessageID+" in the row")
 	case !f.flags.has(answeredRejected) && f.contentHash != r.content().hash():
-		c.differs(n, f, r.content(), "what they say of it")
+		c.differs(n, f, r.content(), "the details of the transaction")
 	}
 }
 
@@ -139,7 +139,7 @@ func (c *checker) differs(n uint32, f *fact, row *content, what string) {
 func (c *checker) expect(n uint32, f *fact, what, got, want string) {
 	if got != want {
 		f.flags |= wrongContent
-		c.remember(n, fmt.Sprintf("%s is %.80q, sent was %.80q", what, got, want))
+		c.remember(n, fmt.Sprintf("%s is %.80q, but %.80q was sent", what, got, want))
 	}
 }
 
@@ -160,7 +160,7 @@ func (c *checker) message(m *Message) {
 	n, ok := c.plan.number(m.transactionID())
 	if !ok {
 		if id := m.transactionID(); strings.HasPrefix(id, c.plan.prefix) {
-			c.found.add(Unsent, 1, maxCount, id, "a message has an id that looks like this run's, and that no load makes")
+			c.found.add(Unsent, 1, maxCount, id, "a message has this run's prefix, but an id that verify never generates")
 		}
 		return
 	}
@@ -308,7 +308,7 @@ func (c *checker) judgeMessages(n uint32, f *fact, t transaction) {
 			wrongQueue = true
 		case class == WrongContent:
 			f.flags |= wrongContent
-			c.remember(n, "its message id is not the one of row and answers")
+			c.remember(n, "the message id differs from the id in the row and the answers")
 		}
 	}
 	if c.plan.kinds[t.kind].BodyResult && f.copies > 0 && committed && c.bodies[n] != c.results[n] {

@@ -31,10 +31,10 @@ func (c *checker) judgeAnswers(n uint32, f *fact, t transaction) {
 		detail string
 	}{
 		{is.has(answeredCommitted) && !committed, FalseCommitted, "an answer said committed"},
-		{is.has(rowDiffers), FalseDiffers, "an answer said something else than the row"},
+		{is.has(rowDiffers), FalseDiffers, "an answer differs from the row"},
 		{is.has(answeredRejected) && committed, FalseRejected, "an answer said 422 rejected"},
 		{is.has(answeredRejected) && !committed && !is.has(rowRejected), FalseNotKept, "an answer said 422 rejected"},
-		{committed && f.executed == 0 && f.inDoubt == 0 && f.open == 0, FalseNothing, "every request was answered that it has changed nothing"},
+		{committed && f.executed == 0 && f.inDoubt == 0 && f.open == 0, FalseNothing, "every answer said that nothing was changed"},
 		{is.has(answeredDelivered) && f.copies == 0 && !c.missingByCut(n, f), FalseDelivered, "an answer said delivered"},
 		{is.any(differentAnswer|differentQueue|differentMessage) || is.has(answeredCommitted|answeredRejected), FalseContradiction, contradiction(is)},
 		{f.executed > 1, FalseTwice, "more than one answer said committed without \"replayed\""},
@@ -42,8 +42,8 @@ func (c *checker) judgeAnswers(n uint32, f *fact, t transaction) {
 		{is.has(otherExecuted), FalseOther, "another request with the same id was accepted"},
 		{is.has(answeredMismatch), FalseMismatch, "422 idempotency_mismatch, and no other request had this id"},
 		{is.any(rowUnknown|askedUnknown) && !is.any(rowCommitted|rowRejected), FalseUnknown, "the outcome is still unknown"},
-		{t.play == playRejected && committed, FalseNotRejected, "the local transaction had to refuse this request"},
-		{is.has(answeredMalformed), FalseMalformed, "an answer was not what the contract says"},
+		{t.play == playRejected && committed, FalseNotRejected, "the local transaction should have refused this request"},
+		{is.has(answeredMalformed), FalseMalformed, "an answer does not match the API's specification"},
 	}
 	for _, claim := range claims {
 		if claim.broken {

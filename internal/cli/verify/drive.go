@@ -29,7 +29,7 @@ type driver struct {
 }
 
 // errAnchors means that the service did not commit all of the orders to which other transactions refer.
-var errAnchors = errors.New("not all of the first orders, to which others refer, were committed")
+var errAnchors = errors.New("some of the initial orders, which later transactions refer to, did not commit")
 
 // run posts transactions until the count, the duration or ctx ends. Then it finishes those that have begun. It retries them for
 // up to RetryFor, or not at all if ctx has ended.

@@ -284,7 +284,7 @@ func (j *journal) close() error {
 	return errors.Join(err, j.file.Close())
 }
 
-var errNoJournal = errors.New("this is no journal of txsvc verify")
+var errNoJournal = errors.New("this file is not a journal of txsvc verify")
 
 // readHeader reads the header of a journal.
 func readHeader(r *bufio.Reader) (*header, error) {

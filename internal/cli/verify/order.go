@@ -135,7 +135,7 @@ func (c *checker) byLine(places []place, bad map[uint32]string) (all bool) {
 			continue
 		}
 		if f.Line <= highest {
-			bad[p.n] = fmt.Sprintf("line %d of key %s comes after line %d (%s): %s", f.Line, c.plan.shardKey(p.key), highest, c.plan.id(holder), c.describe(f))
+			bad[p.n] = fmt.Sprintf("sequence number %d of key %s is visible after number %d (%s): %s", f.Line, c.plan.shardKey(p.key), highest, c.plan.id(holder), c.describe(f))
 		} else {
 			highest, holder = f.Line, p.n
 		}

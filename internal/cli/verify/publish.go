@@ -123,7 +123,7 @@ func (p *publisher) readTopics(ctx context.Context) error {
 		return nil
 	})
 	if err == nil && len(p.names) == 0 {
-		err = errors.New("the database knows no topic: start a service whose configuration has some")
+		err = errors.New("the database knows no topic: start txsvc with a configuration that has topics")
 	}
 	return err
 }

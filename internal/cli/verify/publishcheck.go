@@ -217,7 +217,7 @@ func (p *publisher) judge(r *PublishReport) {
 		case class == Doubled:
 			r.find(&r.Doubled, int(m.copies)-1, "doubled: %s (%s)", m.body, m.ID)
 		case class == Inversion:
-			r.find(&r.Inversions, 1, "inversion: %s of %s %s is visible behind %s", m.ID, m.Topic, m.Key, next.ID)
+			r.find(&r.Inversions, 1, "inversion: %s of %s %s is visible after %s", m.ID, m.Topic, m.Key, next.ID)
 		case next != nil:
 			r.find(&r.WrongQueue, 1, "wrong queue: %s of %s %s is in %s, others of its key in %s", next.ID, m.Topic, m.Key, next.seen, m.seen)
 		case m.Queue != "" && m.seen != m.Queue: // a further copy in another queue counts only as doubled

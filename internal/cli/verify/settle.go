@@ -95,7 +95,7 @@ func (e *examination) linger(ctx context.Context) {
 	if wait <= 0 {
 		return
 	}
-	r.log.InfoContext(ctx, "waiting for copies that may come late", "for", wait.Round(time.Second))
+	r.log.InfoContext(ctx, "waiting for late duplicates", "for", wait.Round(time.Second))
 	pause.For(ctx, wait)
 }
 
@@ -263,7 +263,7 @@ func (e *examination) conclude(ctx context.Context) {
 	}
 	report.Verdict = verdictOf(c.found.total() > 0, len(report.Unproven) > 0)
 	if err := e.histories(); err != nil {
-		e.note("the journal could not be read for the findings' histories: %v", err)
+		e.note("the findings have no histories, because the journal could not be read: %v", err)
 	}
 }
 
@@ -277,7 +277,7 @@ func (e *examination) incomplete() {
 		e.unproven("%d visible transactions have no row, and not all rows could be read", n)
 	}
 	if n := c.unproved.answers; n > 0 {
-		e.unproven("%d answers could not be held against a row or a message", n)
+		e.unproven("%d answers could not be compared with a row or a message", n)
 	}
 	var pending, unasked uint64
 	c.journal.facts.each(func(_ uint32, f *fact) {
@@ -292,15 +292,15 @@ func (e *examination) incomplete() {
 		e.unproven("%d rows are still pending after %s: their messages may come later", pending, e.run.options.Settle)
 	}
 	if unasked > 0 {
-		e.unproven("%d transactions were answered \"unknown\", have no row, and the service was not asked, or did not say what became of them", unasked)
+		e.unproven("%d transactions were answered \"unknown\", and have no row; verify could not get their outcome from the service", unasked)
 	}
 	for i, k := range c.kinds {
 		name := c.plan.kinds[i].Name
 		if k.ordered && k.splitKeys > 0 {
-			e.unproven("kind %s is ordered, and %d of its keys are visible in more than one queue: their order cannot be seen", name, k.splitKeys)
+			e.unproven("kind %s is ordered, and %d of its keys are visible in more than one queue: their order cannot be checked", name, k.splitKeys)
 		}
 		if k.ordered && k.noLine > 0 && e.report.Rows == "database" && e.run.db.lines {
-			e.unproven("kind %s is ordered, and %d of its rows have no place in a line", name, k.noLine)
+			e.unproven("kind %s is ordered, and %d of its rows have no sequence number: their order cannot be checked", name, k.noLine)
 		}
 	}
 }
@@ -309,17 +309,17 @@ func (e *examination) incomplete() {
 func (e *examination) remarks() {
 	r := e.run
 	if e.report.Rows == "get" {
-		e.note("rows were asked for with GET, not read from the database: slower, and the service's own word")
+		e.note("rows were read with GET, which is slower and trusts the service; use --database-url to read the database")
 	}
 	if !r.whole || !r.journal.ended {
-		e.note("the journal ends before the load did: answers after that are not known")
+		e.note("the journal ends before the load did, so later answers are unknown")
 	}
 	for _, name := range r.header.LeftOut {
-		e.note("kind %s was left out: no template of its payload is given", name)
+		e.note("kind %s was left out: it needs a template (--payload)", name)
 	}
 	ordered := slices.ContainsFunc(e.checker.kinds, func(k kindCount) bool { return k.ordered })
 	if ordered && (r.db == nil || !r.db.lines) {
-		e.note("ordered kinds were held to what clients saw only: the rows' places in line (column line) are not there")
+		e.note("order was checked only against the order of answers, because the rows' sequence numbers (column line) could not be read")
 	}
 	e.report.Notes = append(e.report.Notes, r.notes...)
 }

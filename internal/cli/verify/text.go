@@ -11,28 +11,28 @@ import (
 
 // meanings describes each class of violations for people.
 var meanings = map[string]string{
-	Lost:               "committed in the database, and no consumer will see the message",
+	Lost:               "the transaction committed, but its message is not visible",
 	Doubled:            "a consumer sees the message more than once",
-	Ghost:              "a consumer sees a message whose transaction is not committed",
-	HalfDone:           "the transaction's row and its business change (the table of its kind) do not agree",
-	WrongQueue:         "the message is in another queue than the answer and the row say",
+	Ghost:              "a message is visible, but its transaction did not commit",
+	HalfDone:           "the business table and txsvc's table disagree about whether the transaction committed",
+	WrongQueue:         "the message is not in the queue that the answer and the row name",
 	WrongContent:       "the message (or the row) is not what was sent",
-	Inversion:          "messages of one shard key are visible in another order than they were committed in",
-	Unsent:             "something with an id of this run exists that this run has not sent",
-	FalseCommitted:     "an answer said committed, and the row is not",
+	Inversion:          "messages of one shard key are not in the order of their commits",
+	Unsent:             "a row or message has an id of this run that verify never sent",
+	FalseCommitted:     "an answer said committed, but the database has no committed row",
 	FalseDiffers:       "an answer and the row say different things",
-	FalseRejected:      "an answer said rejected, and the row is committed",
-	FalseNotKept:       "an answer said rejected, and no row keeps that",
-	FalseNothing:       "every request was told that it has changed nothing, and the row is committed",
-	FalseDelivered:     "an answer said delivered, and no message is visible",
+	FalseRejected:      "an answer said rejected, but the transaction committed",
+	FalseNotKept:       "an answer said rejected, but the rejection is not stored",
+	FalseNothing:       "every answer said that nothing was changed, but the transaction committed",
+	FalseDelivered:     "an answer said delivered, but no message is visible",
 	FalseContradiction: "two answers about one id differ",
-	FalseTwice:         "two requests with one id were both told that they committed",
-	FalseGone:          "GET did not find what had been answered to be committed",
-	FalseOther:         "another request with a used id was accepted",
-	FalseMismatch:      "the only request of an id was told that there was another",
-	FalseUnknown:       "the outcome was answered to be unknown, and still is",
+	FalseTwice:         "two requests with one id both committed, according to their answers",
+	FalseGone:          "GET did not find a transaction that an earlier answer called committed",
+	FalseOther:         "a different request reused an id, and was accepted",
+	FalseMismatch:      "a request got idempotency_mismatch, although no other request had its id",
+	FalseUnknown:       "an answer said unknown, and the outcome is still unknown",
 	FalseNotRejected:   "a request that breaks a constraint was committed",
-	FalseMalformed:     "an answer was not what the contract says",
+	FalseMalformed:     "an answer does not match the API's specification",
 }
 
 // WriteText writes the report for people.
@@ -41,7 +41,7 @@ func (r *Report) WriteText(w io.Writer) error {
 	fmt.Fprintf(&b, "\nrun %s, seed %d: %s transactions in %s s, %s/s; rows read from the %s\n\n%s\n\n",
 		r.Run, r.Seed, group(r.Posted), fmt.Sprint(r.Load.Seconds), group(uint64(r.Load.PerSecond)), where(r.Rows), r.headline())
 	if r.Load.Stopped != "" {
-		fmt.Fprintf(&b, "The load ended after %s transactions, because the service refuses what it is to be sent: %s\n\n", group(r.Posted), r.Load.Stopped)
+		fmt.Fprintf(&b, "The load ended after %s transactions, because the service refuses the requests: %s\n\n", group(r.Posted), r.Load.Stopped)
 	}
 	r.writeCounts(&b)
 	r.writeFindings(&b)
@@ -93,9 +93,9 @@ type count struct {
 func (r *Report) counts() []count {
 	doubled := "extra copies; the service's metrics were not read"
 	if r.LeftBehind > 0 {
-		doubled = fmt.Sprintf("extra copies, without %s on brokers that were declared gone", group(r.LeftBehind))
+		doubled = fmt.Sprintf("extra copies, not counting %s on brokers that were declared gone", group(r.LeftBehind))
 	} else if r.Suspected != nil {
-		doubled = fmt.Sprintf("extra copies; the service itself suspects %s", group(*r.Suspected))
+		doubled = fmt.Sprintf("extra copies; the service reported %s as possible", group(*r.Suspected))
 	}
 	return []count{
 		{"posted", r.Posted, false, fmt.Sprintf("%s rejected, %s never committed", group(r.Rejected), group(r.Undecided))},
@@ -108,7 +108,7 @@ func (r *Report) counts() []count {
 		{"wrong queue", r.WrongQueue, true, ""},
 		{"wrong content", r.WrongContent, true, ""},
 		{"inversions", r.Inversions, true, r.orderText()},
-		{"unsent", r.Unsent, true, "ids of this run that it did not send"},
+		{"unsent", r.Unsent, true, "ids of this run that verify never sent"},
 		{"false answers", r.FalseAnswers, true, ""},
 	}
 }
@@ -122,9 +122,9 @@ func (r *Report) tablesText() string {
 		}
 	}
 	if len(tables) == 0 {
-		return "no business table was looked at"
+		return "not checked: needs --table and --database-url"
 	}
-	return "rows without their change in " + strings.Join(tables, ", ") + ", or the other way round"
+	return "txsvc's table disagrees with " + strings.Join(tables, " or ")
 }
 
 // orderText lists the kinds whose order was checked, and the inversions of the others.
@@ -139,9 +139,9 @@ func (r *Report) orderText() string {
 		}
 	}
 	if len(ordered) == 0 {
-		return fmt.Sprintf("no kind promises an order (%s seen, for information)", group(others))
+		return fmt.Sprintf("no kind is ordered; unordered kinds had %s, which is allowed", group(others))
 	}
-	return "of " + strings.Join(ordered, ", ") + fmt.Sprintf(" (%s of kinds without that promise)", group(others))
+	return "in " + strings.Join(ordered, ", ") + fmt.Sprintf("; unordered kinds had %s, which is allowed", group(others))
 }
 
 func (r *Report) writeCounts(b *strings.Builder) {
@@ -197,7 +197,7 @@ func (r *Report) writeKinds(b *strings.Builder) {
 }
 
 func (r *Report) writeAnswers(b *strings.Builder) {
-	titles := []string{"answers", "  to other requests with a used id", "  to GET"}
+	titles := []string{"answers", "  to different requests that reused an id", "  to GET"}
 	for i, purpose := range purposeKeys {
 		var list []string
 		for class, n := range r.Answers[purpose] {
@@ -211,7 +211,7 @@ func (r *Report) writeAnswers(b *strings.Builder) {
 	}
 	b.WriteByte('\n')
 	if r.Load.CPUCores > 0 {
-		fmt.Fprintf(b, "the load itself used %.2f cores\n", r.Load.CPUCores)
+		fmt.Fprintf(b, "verify itself used %.2f cores\n", r.Load.CPUCores)
 	}
 }
 

@@ -226,7 +226,7 @@ func (t *topicReader) readQueue(ctx context.Context, k queueKey, q *queueRead, h
 // pullBatch is the largest number of messages that a broker returns at once (maxTransferCountOnMessageInMemory).
 const pullBatch = 32
 
-var errStuck = errors.New("the broker gives nothing out")
+var errStuck = errors.New("the broker returns no messages")
 
 func (t *topicReader) pull(ctx context.Context, k queueKey, q *queueRead, handle func(*Message)) error {
 	return retry(ctx, t.patience, func(ctx context.Context) error {
