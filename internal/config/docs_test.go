@@ -27,9 +27,9 @@ type keyed struct{ ownSelector }
 
 func (keyed) ByShardKey() bool { return true }
 
-// The service reads the kinds in README.md and docs/kinds.md without a warning.
+// The service reads the kinds in the README and the pages on kinds without a warning.
 func TestPagesWithKinds(t *testing.T) {
-	for _, page := range []string{"../../README.md", "../../docs/kinds.md"} {
+	for _, page := range []string{"../../README.md", "../../docs/kinds.md", "../../docs/external.md"} {
 		examples := slices.DeleteFunc(manual.Blocks(t, page, "yaml"), func(text string) bool { return strings.Contains(manual.Text(t, ownCode), text) })
 		if len(examples) == 0 {
 			t.Errorf("%s: got no example", page)

@@ -163,6 +163,7 @@ func TestRepair(t *testing.T) {
 		}
 	}
 	kept := r.mustPostOrdered(s, "kept")
+	var back time.Time
 	r.awaitCompared(func() {
 		if err := r.stack.Broker(0).Stop(t.Context()); err != nil {
 			t.Fatal(err)
@@ -176,8 +177,10 @@ func TestRepair(t *testing.T) {
 			}
 		}
 		r.startBroker()
+		back = time.Now()
 	})
 	r.mustPostOrdered(s, "after")
+	t.Logf("an ordered message was delivered %s after the broker was back", time.Since(back).Round(time.Millisecond))
 	r.assertLosses(losses...)
 	if got := len(r.visible()); got != 2 {
 		t.Errorf("got %d messages, want the 2 that the broker has not deleted", got)
