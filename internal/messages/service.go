@@ -79,7 +79,7 @@ func New(config Config, topics map[string]txn.Destination, router Router, broker
 		metrics: newMetrics(reg, queues),
 	}
 	bounds := txn.GateConfig{Most: config.MaxInFlight, Least: config.WorkAtOnce, Wait: config.Timing.BeginWithin, What: "messages"}
-	s.gate = txn.NewGate(bounds, txn.NewGateMetrics(instruments.In(reg), "txsvc_messages_", "requests that send messages"))
+	s.gate = txn.NewGate(bounds, txn.NewGateMetrics(instruments.In(reg), "txsvc_messages_", "requests to /v1/messages"))
 	s.sort = s.gate.Sort()
 	s.metrics.expect(s.names, config)
 	s.backlogs = newBacklogs(config, broker, s.metrics, log)

@@ -83,7 +83,7 @@ func (x *reloader) renew(ctx context.Context) error {
 		return err
 	}
 	for _, odd := range file.Warnings {
-		x.log.WarnContext(ctx, "odd in the configuration", "place", odd.String())
+		x.log.WarnContext(ctx, "possible mistake in the configuration", "place", odd.String())
 	}
 	old := x.now // no lock needed: only renew writes x.now
 	next, err := x.generation(plan)

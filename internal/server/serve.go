@@ -55,7 +55,7 @@ func (s Options) Listener(ctx context.Context) (net.Listener, error) {
 func Serve(ctx context.Context, listener net.Listener, s Settings, log *slog.Logger, started func()) error {
 	defer listener.Close()
 	for _, odd := range s.File.Warnings {
-		log.WarnContext(ctx, "odd in the configuration", "place", odd.String())
+		log.WarnContext(ctx, "possible mistake in the configuration", "place", odd.String())
 	}
 	timing := failpoint.Tune(txn.DefaultTiming())
 	plan, err := s.planFor(s.File, timing)

@@ -27,7 +27,7 @@ func (f *failing) note(ctx context.Context, err error) {
 	now := time.Now()
 	if err == nil {
 		if f.told {
-			f.log.InfoContext(ctx, "the watermark is written again", "after", now.Sub(f.since))
+			f.log.InfoContext(ctx, "deliveries are recorded again", "after", now.Sub(f.since))
 		}
 		f.since, f.told = time.Time{}, false
 		return
@@ -39,7 +39,7 @@ func (f *failing) note(ctx context.Context, err error) {
 	if now.Sub(f.since) >= failingFor && !f.told {
 		f.warnings.Do(func() {
 			f.told = true
-			f.log.WarnContext(ctx, "the watermark cannot be written, and is tried again all the time; meanwhile rows are not tracked, and other processes call messages of this one pending that are visible",
+			f.log.WarnContext(ctx, "deliveries cannot be recorded in the database; until a retry succeeds, other replicas report this replica's visible messages as pending",
 				"since", f.since, "error", err)
 		})
 	}

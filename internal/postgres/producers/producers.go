@@ -154,7 +154,7 @@ func (s *Producers) finish(ctx context.Context) {
 	for {
 		more := s.hasMore()
 		if err := s.flush(ctx, false); err != nil {
-			s.log.WarnContext(ctx, "writing the last watermark; others look for what it would have named", "error", err)
+			s.log.WarnContext(ctx, "the last deliveries were not recorded; other replicas will look for these messages in their queues", "error", err)
 			return
 		}
 		if !more {
@@ -216,7 +216,7 @@ func (s *Producers) recover(ctx context.Context) error {
 			break
 		}
 	}
-	s.log.WarnContext(ctx, "the database has lost commits: the messages since its last watermark are looked for", "messages", all, "since", since)
+	s.log.WarnContext(ctx, "the database has lost commits: the service looks for the recent messages in their queues", "messages", all, "since", since)
 	return s.write(ctx, w, true, nil)
 }
 
