@@ -66,11 +66,13 @@ paths:
         **Pages.** Ask again with `cursor` set to `next_cursor`, and with the same other parameters (`limit` may differ), until
         `next_cursor` is null. One answer looks at 20,000 transactions at most, and for about a second: where few of them match, a page has
         fewer items than the limit, or none, and still a `next_cursor`. A page also ends after 2,000 further messages. A list by `created_after` and `created_before`, by a `state` other
-        than `committed`, or by `delivery` `none` or `pending`, looks at little else than what it lists.
+        than `committed`, by `delivery` `none` or `pending`, or by `parked=true`, looks at little else than what it lists.
 
         **What comes meanwhile.** What was there before the first page, and stays, is listed exactly once. Transactions that begin later are
         not on later pages. One that began earlier and commits while the pages are read is listed only if its place is still to
-        come. So whoever wants all transactions of a time asks when that is over by the longest `timeout` of a kind. `state` and `delivery`
+        come. A transaction of a kind commits within 45 s plus 8 times its `timeout` after its `created_at`, unless the database or a standby
+        stalls its COMMIT. So a list whose `created_before` is further back has no gaps. A message of `txsvc.publish` appears when the
+        caller's transaction commits, however long that takes. `state` and `delivery`
         are those of the moment of the page: with a filter on them, a transaction that changes meanwhile may be missing.
 
         Where COMMIT waits for synchronous standbys and none confirms, an item can be `unknown` that the filter takes for `committed`.
@@ -93,6 +95,10 @@ paths:
           schema:
             type: string
             enum: [none, pending, delivered]
+        - name: parked
+          in: query
+          description: Whose own message is parked and waits for an operator (`true`), or all others (`false`).
+          schema: {type: boolean}
         - name: topic
           in: query
           description: Whose message goes to this topic.
@@ -351,6 +357,50 @@ paths:
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
 
+  /v1/transactions/{id}/consumers:
+    get:
+      operationId: getTransactionConsumers
+      tags: [transactions]
+      summary: Which consumer groups have passed the message
+      description: |
+        Compares the offset of the transaction's own message with the offset of each consumer group of its topic. For a further message, ask
+        with its id. The service waits 2 s at most for the broker. If the broker does not answer, a right is missing, or the service is
+        behind a proxy, `complete` is false and `detail` says why.
+      parameters:
+        - name: id
+          in: path
+          required: true
+          schema:
+            $ref: '#/components/schemas/PathID'
+          example: order-2024-000017
+        - $ref: '#/components/parameters/RequestID'
+      responses:
+        '200':
+          description: The offsets, as far as the broker shows them.
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Consumers'
+              example:
+                topic: orders
+                queue: {broker: broker-a, id: 3}
+                offset: 41
+                groups:
+                  - {group: billing, offset: 42, passed: true, detail: null}
+                  - {group: mail, offset: 17, passed: false, detail: null}
+                complete: true
+                detail: null
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NoTransaction'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+
   /v1/transactions/{id}/redeliver:
     post:
       operationId: redeliverTransaction
@@ -450,7 +500,8 @@ paths:
       description: |
         For messages that are parked because the broker refuses them (`error.code` is `undeliverable`): all of them, or those for which all
         given fields are true, oldest first. First remove the reason for the broker's refusal. With `dry_run`, nothing is done, and the
-        answer says what would be. Requests at the same time ask for different messages. While `more` is true, there are others: ask again.
+        answer says what would be. Requests at the same time ask for different messages. A `limit` of 100000 takes all in one request,
+        which ends after about 20 s at the latest. While `more` is true, there are others: ask again.
         A 503 does not say whether this was noted: then repeat it.
       parameters:
         - $ref: '#/components/parameters/RequestID'
@@ -780,24 +831,60 @@ paths:
                 accepted: {version: 1, at: '2024-05-12T08:00:00.000000Z', pause_ms: 0}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
-        '404':
-          description: The configuration has no such topic.
-          headers:
-            X-Request-Id: {$ref: '#/components/headers/RequestID'}
-          content:
-            application/problem+json:
-              schema:
-                $ref: '#/components/schemas/NotFoundProblem'
-              example:
-                type: urn:txsvc:problem:not_found
-                title: Not found
-                status: 404
-                detail: the configuration has no topic of this name
-                code: not_found
-                request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
+        '404': {$ref: '#/components/responses/NoTopic'}
         '429': {$ref: '#/components/responses/TooManyOfOneKey'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unroutable'}
+
+  /v1/topics/{topic}/usage:
+    get:
+      operationId: getTopicUsage
+      tags: [routes]
+      summary: Each queue's share of the shard keys, and each consumer group's lag
+      description: |
+        The shares come from the committed messages of the topic among the newest 10,000 transactions, as far as the key may see them. The
+        lags come from the brokers, for which the service waits 2 s at most. If a broker does not answer, a right is missing, or the service
+        is behind a proxy, `complete` is false, `detail` says why, and lags may be too low.
+      parameters:
+        - name: topic
+          in: path
+          required: true
+          description: A topic of the configuration.
+          schema:
+            type: string
+            minLength: 1
+          example: orders
+        - $ref: '#/components/parameters/RequestID'
+      responses:
+        '200':
+          description: The shares, and the lags as far as the brokers show them.
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/TopicUsage'
+              example:
+                topic: orders
+                sample: {messages: 800, keys: 120, since: '2024-05-17T09:30:00.104211Z'}
+                queues:
+                  - {broker: broker-a, id: 0, messages: 210, keys: 30, key_share: 0.25}
+                  - {broker: broker-a, id: 1, messages: 590, keys: 90, key_share: 0.75}
+                groups:
+                  - group: billing
+                    lag: 12
+                    queues: [{broker: broker-a, id: 0, offset: 198, lag: 12}, {broker: broker-a, id: 1, offset: 590, lag: 0}]
+                    detail: null
+                complete: true
+                detail: null
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NoTopic'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
 
   /v1/half-messages:
     get:
@@ -2006,7 +2093,7 @@ components:
         limit:
           type: integer
           minimum: 1
-          maximum: 1000
+          maximum: 100000
           default: 1000
         kind: {$ref: '#/components/schemas/FilterText'}
         topic: {$ref: '#/components/schemas/FilterText'}
@@ -2025,7 +2112,7 @@ components:
           description: How many messages these are.
         more:
           type: boolean
-          description: There are others, beyond the limit.
+          description: There are others, beyond the limit or beyond the time of one request.
         ids:
           type: array
           description: The first 100 of them, oldest first.
@@ -2437,6 +2524,11 @@ components:
           type: string
         rejection:
           oneOf: [{$ref: '#/components/schemas/Rejection'}, {type: 'null'}]
+        blocked_by:
+          type: string
+          description: |
+            With `delayed`: the id of the earliest pending message of the same topic and shard key, which has to be delivered first. The
+            same key can use it in `GET /v1/transactions/{id}`. It is absent if there is no such message, or if the key may not see it.
     Rejection:
       type: object
       description: What the database told of the refusal. It holds no value of the payload.
@@ -2687,6 +2779,133 @@ components:
           description: When this instance last saw the usable queues change; null when they have not since its start.
         accepted:
           oneOf: [{$ref: '#/components/schemas/AcceptedQueues'}, {type: 'null'}]
+    TopicUsage:
+      type: object
+      additionalProperties: false
+      required: [topic, sample, queues, groups, complete, detail]
+      properties:
+        topic:
+          type: string
+        sample: {$ref: '#/components/schemas/TopicSample'}
+        queues:
+          type: array
+          items: {$ref: '#/components/schemas/QueueShare'}
+        groups:
+          type: array
+          items: {$ref: '#/components/schemas/GroupLag'}
+          description: Sorted by name.
+        complete:
+          type: boolean
+        detail:
+          type: [string, 'null']
+          description: Why the answer is not complete.
+    TopicSample:
+      type: object
+      description: The recent messages from which the shares are counted.
+      additionalProperties: false
+      required: [messages, keys, since]
+      properties:
+        messages:
+          type: integer
+        keys:
+          type: integer
+          description: The sum of the keys of all queues. A shard key that went to several queues counts in each.
+        since:
+          type: [string, 'null']
+          format: date-time
+          description: When the oldest of these messages was created; null if there is none.
+    QueueShare:
+      type: object
+      additionalProperties: false
+      required: [broker, id, messages, keys, key_share]
+      properties:
+        broker:
+          type: string
+        id:
+          type: integer
+        messages:
+          type: integer
+        keys:
+          type: integer
+          description: Distinct shard keys.
+        key_share:
+          type: number
+          description: Its part of the keys of the sample, from 0 to 1.
+    GroupLag:
+      type: object
+      additionalProperties: false
+      required: [group, lag, queues, detail]
+      properties:
+        group:
+          type: string
+        lag:
+          type: [integer, 'null']
+          format: int64
+          description: The sum of the lags in `queues`; null if no offset is known.
+        queues:
+          type: array
+          items: {$ref: '#/components/schemas/QueueLag'}
+          description: The queues in which the offset of the group is known.
+        detail:
+          type: [string, 'null']
+          description: Why an offset is not known.
+    QueueLag:
+      type: object
+      additionalProperties: false
+      required: [broker, id, offset, lag]
+      properties:
+        broker:
+          type: string
+        id:
+          type: integer
+        offset:
+          type: integer
+          format: int64
+        lag:
+          type: integer
+          format: int64
+          description: The number of messages from the offset to the end of the queue.
+    Consumers:
+      type: object
+      additionalProperties: false
+      required: [topic, queue, offset, groups, complete, detail]
+      properties:
+        topic:
+          type: [string, 'null']
+        queue:
+          oneOf: [{$ref: '#/components/schemas/Queue'}, {type: 'null'}]
+        offset:
+          type: [integer, 'null']
+          format: int64
+          description: The offset of the message in its queue; null if it is not known.
+        groups:
+          type: array
+          items: {$ref: '#/components/schemas/ConsumerGroup'}
+          description: Sorted by name.
+        complete:
+          type: boolean
+        detail:
+          type: [string, 'null']
+          description: Why the answer is not complete.
+    ConsumerGroup:
+      type: object
+      additionalProperties: false
+      required: [group, offset, passed, detail]
+      properties:
+        group:
+          type: string
+        offset:
+          type: [integer, 'null']
+          format: int64
+          description: The offset of the next message that the group will read.
+        passed:
+          type: [boolean, 'null']
+          description: |
+            Whether the group's offset is beyond the message; null if that is not known. Consumers store their offsets some seconds late, and
+            broadcasting consumers store none at the broker. A group also passes messages that it filters out or will retry later.
+        detail:
+          type: [string, 'null']
+          description: Why `passed` is null.
     AcceptedQueues:
       type: object
       description: The accepted list, when a selector of the topic has `refuse`.
@@ -3091,6 +3310,21 @@ components:
             title: Not found
             status: 404
             detail: no transaction has this id
+            code: not_found
+            request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
+    NoTopic:
+      description: The configuration has no such topic.
+      headers:
+        X-Request-Id: {$ref: '#/components/headers/RequestID'}
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/NotFoundProblem'
+          example:
+            type: urn:txsvc:problem:not_found
+            title: Not found
+            status: 404
+            detail: the configuration has no topic of this name
             code: not_found
             request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
     NoBroker:

@@ -69,6 +69,7 @@ func TestTypesAreThoseOfTheContract(t *testing.T) {
 		"TransactionRequest": client.TransactionRequest{}, "Transaction": client.Transaction{}, "Event": client.Event{}, "Queue": client.Queue{},
 		"Route": client.Route{}, "TransactionError": client.TransactionError{}, "Rejection": client.Rejection{},
 		"MessageRequest": client.MessageRequest{}, "BatchMessage": client.Message{}, "Receipt": client.Receipt{}, "RouteQuery": client.RouteQuery{}, "RoutePreview": client.RoutePreview{},
+		"Consumers": client.Consumers{}, "ConsumerGroup": client.ConsumerGroup{},
 		"Kind": client.Kind{}, "DecisionRequest": client.Decision{}, "Decision": client.DecisionItem{}, "DecisionOutcome": client.DecisionOutcome{}, "Problem": client.Problem{}, "FieldError": client.FieldError{},
 	} {
 		want := texts[string]()

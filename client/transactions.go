@@ -128,6 +128,9 @@ type TransactionError struct {
 	Code      string     `json:"code"` // one of the Reason constants
 	Message   string     `json:"message"`
 	Rejection *Rejection `json:"rejection"`
+	// BlockedBy is the id of the earlier message of the same topic and shard key for which this one waits. It is empty if there is
+	// none, or if the API key may not see it.
+	BlockedBy string `json:"blocked_by,omitempty"`
 }
 
 // The codes of a [TransactionError].
@@ -295,6 +298,7 @@ type Filter struct {
 	Delivery                    Delivery
 	CreatedAfter, CreatedBefore time.Time // exclusive
 	Limit                       int       // the page size, up to 200
+	Parked                      bool      // only messages that wait for an operator
 }
 
 // Page is one page of a list.
@@ -340,6 +344,9 @@ func (c *Client) ListPage(ctx context.Context, f Filter, cursor string) (*Page, 
 		if !at.IsZero() {
 			query.Set(name, at.UTC().Format(time.RFC3339Nano))
 		}
+	}
+	if f.Parked {
+		query.Set("parked", "true")
 	}
 	if f.Limit != 0 {
 		query.Set("limit", strconv.Itoa(f.Limit))

@@ -19,7 +19,7 @@ import (
 )
 
 type txCommand struct {
-	Get       txGet       `cmd:"" help:"Show a transaction, and what happened to it."`
+	Get       txGet       `cmd:"" help:"Show a transaction, what happened to it, and which consumer groups have passed its message."`
 	List      txList      `cmd:"" help:"List transactions, newest first."`
 	Redeliver txRedeliver `cmd:"" help:"Let a message that the broker refused for good be tried once more, or send a delivered one again if the broker has lost it."`
 	Commit    txCommit    `cmd:"" help:"Commit a prepared transaction in the place of its participant: its message becomes visible."`
@@ -113,12 +113,17 @@ func (c *txGet) Run(ctx context.Context, out output) error {
 	if err != nil {
 		return err
 	}
-	return printTransaction(out, body)
+	consumers, err := c.consumers(ctx, out, body)
+	if err != nil {
+		return err
+	}
+	return printTransaction(out, body, consumers...)
 }
 
 type txRedeliver struct {
-	ID     string `arg:"" help:"Its id."`
+	ID     string `arg:"" optional:"" help:"Its id."`
 	Reason string `help:"Why, for the audit record."`
+	allParked
 	remote
 }
 
@@ -132,8 +137,14 @@ var verdicts = map[txn.Verdict]string{
 
 // Run asks the service to try a parked or lost message again, and shows the transaction.
 func (c *txRedeliver) Run(ctx context.Context, out output) error {
+	if err := c.check(); err != nil {
+		return err
+	}
 	if err := c.complete(out); err != nil {
 		return err
+	}
+	if c.Parked {
+		return c.redeliverParked(ctx, out)
 	}
 	header := http.Header{}
 	if c.Reason != "" {
@@ -156,8 +167,8 @@ func (c *txRedeliver) Run(ctx context.Context, out output) error {
 	return nil
 }
 
-// printTransaction prints a line for each field and event, or the service's answer as JSON.
-func printTransaction(out output, transaction []byte) error {
+// printTransaction prints a line for each field, event and consumer group, or the service's answer as JSON.
+func printTransaction(out output, transaction []byte, consumers ...string) error {
 	if out.json {
 		return writeRawJSON(out.stdout, transaction)
 	}
@@ -176,6 +187,9 @@ func printTransaction(out output, transaction []byte) error {
 				fmt.Fprintf(table, "%s\t%s\n", printable(f.name), text)
 			}
 		}
+	}
+	for _, line := range consumers {
+		fmt.Fprintf(table, "consumers\t%s\n", printable(line))
 	}
 	return table.Flush()
 }
@@ -220,6 +234,7 @@ type txList struct {
 	Kind     string `help:"Of this kind."`
 	State    string `help:"prepared, committed or rolled_back."`
 	Delivery string `help:"none, pending or delivered."`
+	Parked   bool   `help:"Whose message is parked, and waits for an operator."`
 	Topic    string `help:"Whose message goes to this topic."`
 	ShardKey string `help:"With this shard key."`
 	After    string `placeholder:"TIME" help:"That began later than this, e.g. 2030-01-31T12:00:00Z."`
@@ -245,6 +260,9 @@ func (c *txList) Run(ctx context.Context, out output) error {
 		if value != "" {
 			query.Set(name, value)
 		}
+	}
+	if c.Parked {
+		query.Set("parked", "true")
 	}
 	for left, first := c.Limit, !out.json; ; first = false {
 		size := largestPage
@@ -281,7 +299,7 @@ func (c *txList) Run(ctx context.Context, out output) error {
 
 const lineOfList = "%-27s  %-11s  %-9s  %-20s  %-20s  %s\n"
 
-// printListed prints one transaction of a list.
+// printListed prints one transaction of a list. The reason of a pending one follows in a line of its own.
 func printListed(out output, item []byte) error {
 	if out.json {
 		return writeRawJSON(out.stdout, item)
@@ -290,6 +308,7 @@ func printListed(out output, item []byte) error {
 		ID, Tenant, Kind, State, Delivery string
 		ShardKey                          string `json:"shard_key"`
 		CreatedAt                         string `json:"created_at"`
+		Error                             struct{ Code, Message string }
 	}
 	if err := json.Unmarshal(item, &t); err != nil {
 		return fmt.Errorf("reading the answer: %w", err)
@@ -298,5 +317,8 @@ func printListed(out output, item []byte) error {
 		t.ID += " of " + t.Tenant
 	}
 	_, err := fmt.Fprintf(out.stdout, lineOfList, printable(t.CreatedAt), printable(t.State), printable(t.Delivery), printable(t.Kind), printable(t.ShardKey), printable(t.ID))
+	if err == nil && t.Delivery == string(txn.DeliveryPending) && t.Error.Code != "" {
+		_, err = fmt.Fprintf(out.stdout, "  %s: %s\n", printable(t.Error.Code), printable(t.Error.Message))
+	}
 	return err
 }

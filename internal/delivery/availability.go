@@ -24,6 +24,7 @@ type availability struct {
 type backoff struct {
 	failures int
 	until    time.Time
+	why      string // the last failure, for users
 }
 
 // isRetired reports whether an operator has declared the broker gone for good, even if it answers.
@@ -75,7 +76,7 @@ func (a *availability) brokers(topic string) []string {
 
 // backOff pauses the topic on the broker, and returns for how long. Each failure makes the next pause longer, unless the broker
 // was only busy.
-func (a *availability) backOff(g txn.Group, busy bool) time.Duration {
+func (a *availability) backOff(g txn.Group, failure error) time.Duration {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	p := a.paused[g]
@@ -83,15 +84,26 @@ func (a *availability) backOff(g txn.Group, busy bool) time.Duration {
 		p = &backoff{}
 		a.paused[g] = p
 	}
+	p.why = txn.Why(failure)
 	switch now := time.Now(); {
 	case !now.After(p.until): // another queue of the topic has already failed
-	case busy:
+	case txn.ReasonOf(failure) == txn.ReasonBusy:
 		p.until = now.Add(busyPause)
 	default:
 		p.until = now.Add(pause.Backoff{First: a.timing.FirstBackoff, Most: a.timing.TopicBackoff()}.After(p.failures))
 		p.failures++
 	}
 	return time.Until(p.until).Round(time.Millisecond)
+}
+
+// whyPaused returns the failure after which the topic is paused on the broker, or "" if it is not paused.
+func (a *availability) whyPaused(g txn.Group) string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if p := a.paused[g]; p != nil && !time.Now().After(p.until) {
+		return p.why
+	}
+	return ""
 }
 
 // reopen ends the pause of the topic on the broker, and forgets its failures.

@@ -86,7 +86,7 @@ func New(ports Ports, timing txn.Timing, metrics *txn.Metrics, reg prometheus.Re
 	s.publisher = newPublisher(s.courier, s.scheduler)
 	s.checkbacks = &checkbacks{courier: s.courier, foreignWarnings: rate.Sometimes{Interval: foreignFor}}
 	s.attempts = &attempts{courier: s.courier, byID: make(map[string][]*txn.Attempt)}
-	s.gauges = &gauges{shared: s.shared, at: time.Now()}
+	s.gauges = &gauges{shared: s.shared, unnoted: make(map[string]bool), at: time.Now()}
 	reg.MustRegister(s.gauges)
 	if ports.Logs != nil {
 		s.watch = newWatch(s, gathered, reg)

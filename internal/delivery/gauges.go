@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -18,6 +19,7 @@ import (
 // pending, and there may be others.
 type gauges struct {
 	*shared
+	unnoted map[string]bool // brokers that answer, and whose rows do not say otherwise; only measure uses it
 
 	mu       sync.Mutex
 	last     *txn.Pending     // nil before the first count
@@ -96,23 +98,38 @@ func (m *gauges) measure(ctx context.Context) time.Duration {
 	return pause.Rest(began, gaugesEvery)
 }
 
-// findStranded counts the rows of brokers that do not answer, and writes a pending reason into them. Nobody claims these rows, so no
-// delivery would write the reason.
+// findStranded counts the rows of brokers that do not answer, and keeps the pending reasons in the rows up to date.
 func (m *gauges) findStranded(ctx context.Context) error {
 	waiting, err := m.Store.Waiting(ctx)
 	if err != nil {
 		return err
 	}
+	brokers := slices.Sorted(maps.Keys(waiting))
 	maps.DeleteFunc(waiting, func(broker string, _ int64) bool { return m.evidence.Answers(broker) })
 	m.mu.Lock()
 	m.stranded = waiting
 	m.mu.Unlock()
-	for broker := range waiting {
-		if err := m.Store.NoteWaiting(ctx, broker, txn.Silent(broker), noteLimit); err != nil {
+	for _, broker := range brokers {
+		if err := m.note(ctx, broker, waiting[broker] > 0); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// note writes into the rows of a silent broker why they wait, and removes that reason when the broker answers again. No delivery does
+// either, because nobody claims the rows of a silent broker, or those behind a parked message.
+func (m *gauges) note(ctx context.Context, broker string, silent bool) error {
+	switch {
+	case silent && !slices.Contains(m.Router.RetiredBrokers(), broker):
+		delete(m.unnoted, broker)
+		return m.Store.NoteWaiting(ctx, broker, m.silence(broker), noteLimit)
+	case m.unnoted[broker]:
+		return nil
+	}
+	n, err := m.Store.DropNotes(ctx, broker, m.silence(broker), noteLimit)
+	m.unnoted[broker] = n == 0 && err == nil
+	return err
 }
 
 func (m *gauges) strandedReasons() map[string]string {
@@ -120,6 +137,10 @@ func (m *gauges) strandedReasons() map[string]string {
 	defer m.mu.Unlock()
 	reasons := make(map[string]string)
 	for broker, n := range m.stranded {
+		if m.Index == nil {
+			reasons[broker] = fmt.Sprintf("%d committed messages wait for broker %s, because %s", n, broker, silentProxy)
+			continue
+		}
 		reasons[broker] = fmt.Sprintf("%d committed messages wait for broker %[2]s, which does not answer; "+
 			"if it never comes back, txsvc route gone %[2]s sends them to other queues", n, broker)
 	}

@@ -99,6 +99,8 @@ type Store interface {
 	Waiting(ctx context.Context) (map[string]int64, error)
 	// NoteWaiting writes the reason into up to limit pending rows of the broker that do not have it yet, except parked ones.
 	NoteWaiting(ctx context.Context, broker, reason string, limit int) error
+	// DropNotes removes the reason from up to limit pending rows of the broker, and returns their number.
+	DropNotes(ctx context.Context, broker, reason string, limit int) (int64, error)
 }
 
 // Published has the messages that were published in SQL.

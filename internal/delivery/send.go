@@ -234,7 +234,7 @@ func (s *stream) transmit(ctx context.Context, batch []*outcome) (err error) {
 // halt ends the work on the queue, and pauses the topic on this broker.
 func (s *stream) halt(ctx context.Context, batch []*outcome, err error) {
 	s.halted = err
-	wait := s.open.backOff(s.group, txn.ReasonOf(err) == txn.ReasonBusy)
+	wait := s.open.backOff(s.group, err)
 	if txn.IsMaybeSent(err) {
 		s.end(batch, unconfirmed, err)
 	} else {

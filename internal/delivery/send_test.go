@@ -124,7 +124,7 @@ func TestBackOffGrows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, g := new(world).setup().courier.open, txn.Group{Broker: "a", Topic: "t"}
 		for _, want := range []time.Duration{timing.FirstBackoff, 2 * timing.FirstBackoff, 4 * timing.FirstBackoff} {
-			if got, again := a.backOff(g, false), a.backOff(g, false); got != want || again != want {
+			if got, again := a.backOff(g, errUnsent), a.backOff(g, errUnsent); got != want || again != want {
 				t.Errorf("got a pause of %s, and %s after a second queue has failed, want %s", got, again, want)
 			}
 			time.Sleep(want)
@@ -136,22 +136,22 @@ func TestBackOffGrows(t *testing.T) {
 			}
 		}
 		for range 20 {
-			time.Sleep(a.backOff(g, false) + 1)
+			time.Sleep(a.backOff(g, errUnsent) + 1)
 		}
-		if got := a.backOff(g, false); got != timing.TopicBackoff() {
+		if got := a.backOff(g, errUnsent); got != timing.TopicBackoff() {
 			t.Errorf("got a pause of %s after many failures, want %s", got, timing.TopicBackoff())
 		}
 		a.reopen(g)
 		for range 3 {
-			if got := a.backOff(g, true); got != busyPause {
+			if got := a.backOff(g, errBusy); got != busyPause {
 				t.Errorf("got a pause of %s after busy, want %s each time", got, busyPause)
 			}
 			time.Sleep(busyPause + 1)
 		}
-		a.backOff(g, false)
+		a.backOff(g, errUnsent)
 		time.Sleep(timing.FirstBackoff + 1)
 		(&courier{shared: a.shared, open: a}).send(t.Context(), claims("1"))
-		if got := a.backOff(g, false); got != timing.FirstBackoff {
+		if got := a.backOff(g, errUnsent); got != timing.FirstBackoff {
 			t.Errorf("got a pause of %s for the first failure after a delivery, want %s", got, timing.FirstBackoff)
 		}
 	})

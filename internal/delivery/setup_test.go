@@ -273,6 +273,8 @@ func (w *world) NoteWaiting(_ context.Context, broker, reason string, _ int) err
 	return nil
 }
 
+func (*world) DropNotes(context.Context, string, string, int) (int64, error) { return 0, nil }
+
 func (*world) Brokers() []string                   { return []string{"a", "b"} }
 func (*world) Probe(context.Context, string) error { return nil }
 

@@ -2,6 +2,7 @@ package http
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -12,6 +13,7 @@ import (
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/txsvc/txsvc/internal/auth/access"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
@@ -31,6 +33,7 @@ type failureJSON struct {
 	Code      txn.Code       `json:"code"`
 	Message   string         `json:"message"`
 	Rejection *rejectionJSON `json:"rejection"`
+	BlockedBy string         `json:"blocked_by,omitzero"`
 }
 
 // rejectionJSON names the rule of the database that refused a transaction. A constraint is a name in the schema, and
@@ -71,7 +74,7 @@ func (i *instant) MarshalJSONTo(enc *jsontext.Encoder) error {
 // appendTransaction appends a transaction as the schema Transaction of openapi.yaml. All fields except messages, payload, verdict
 // and history are always present, and null if they are not set. The code does not use json.Marshal, which takes about 2 µs longer,
 // because every request needs it.
-func appendTransaction(b []byte, t *txn.Transaction) []byte {
+func appendTransaction(b []byte, who *access.Principal, t *txn.Transaction) []byte {
 	state := t.State
 	if t.Abandoned {
 		state = txn.StateRolledBack
@@ -89,13 +92,13 @@ func appendTransaction(b []byte, t *txn.Transaction) []byte {
 	b = appendOptional(append(b, `,"message_id":`...), t.MessageID)
 	b = appendRoute(append(b, `,"route":`...), &t.Route)
 	b = appendResult(append(b, `,"result":`...), t.Result)
-	b = appendFailure(append(b, `,"error":`...), failureOf(t))
+	b = appendFailure(append(b, `,"error":`...), failureOf(who, t))
 	b = appendInstant(append(b, `,"created_at":`...), t.CreatedAt)
 	b = appendInstant(append(b, `,"decided_at":`...), t.DecidedAt)
 	b = appendInstant(append(b, `,"delivered_at":`...), deliveredAt)
 	b = appendInstant(append(b, `,"expires_at":`...), t.ExpiresAt)
 	if t.Further != nil {
-		b = appendMessages(append(b, `,"messages":`...), t)
+		b = appendMessages(append(b, `,"messages":`...), who, t)
 	}
 	if t.Payload != nil {
 		b = appendResult(append(b, `,"payload":`...), t.Payload)
@@ -185,21 +188,18 @@ func appendInstant(b []byte, t time.Time) []byte {
 	return t.UTC().AppendFormat(b, `"2006-01-02T15:04:05.000000Z"`)
 }
 
-func failureOf(t *txn.Transaction) *failureJSON {
+func failureOf(who *access.Principal, t *txn.Transaction) *failureJSON {
+	own := ownMessage(t)
+	late := cmp.Or(lateness(who, &own), lateOf(who, t))
 	switch {
 	case t.Abandoned:
 		return &failureJSON{Code: codeAbandoned, Message: "the request ended before its local transaction committed, and nothing was changed; its id may be used again"}
 	case t.Rejection != nil:
 		return &failureJSON{Code: txn.CodeRejected, Message: t.Rejection.Detail(), Rejection: rejectionOf(t.Rejection)}
-	case t.Delivery == txn.DeliveryPending && t.Parked:
-		return &failureJSON{Code: codeUndeliverable, Message: t.PendingReason}
-	case t.Delivery == txn.DeliveryPending && t.PendingReason != "":
-		return &failureJSON{Code: codeDelayed, Message: t.PendingReason}
+	case late != nil:
+		return late
 	case t.State == txn.StatePrepared && t.PendingReason != "":
 		return &failureJSON{Code: codeUndecided, Message: t.PendingReason}
-	case lateOf(t) != nil:
-		late := lateOf(t)
-		return &failureJSON{Code: late.Code, Message: "a further message: " + late.Message}
 	case t.ResultTooLarge > 0:
 		return &failureJSON{Code: codeResultTooLarge, Message: fmt.Sprintf("the result has %d bytes, more than can be answered", t.ResultTooLarge)}
 	default:
@@ -215,7 +215,7 @@ func rejectionOf(r *txn.Rejection) *rejectionJSON {
 }
 
 // writeSubmitted answers a POST of a transaction: 201, or 202 if its outcome is not known yet.
-func writeSubmitted(w http.ResponseWriter, t *txn.Transaction) {
+func writeSubmitted(w http.ResponseWriter, r *http.Request, t *txn.Transaction) {
 	status := http.StatusCreated
 	if t.State == txn.StateUnknown {
 		status = http.StatusAccepted
@@ -224,14 +224,14 @@ func writeSubmitted(w http.ResponseWriter, t *txn.Transaction) {
 		setReplayed(w.Header())
 	}
 	w.Header().Set("Location", "/v1/transactions/"+url.PathEscape(t.ClientID()))
-	writeTransaction(w, status, t)
+	writeTransaction(w, r, status, t)
 }
 
-func writeTransaction(w http.ResponseWriter, status int, t *txn.Transaction) {
+func writeTransaction(w http.ResponseWriter, r *http.Request, status int, t *txn.Transaction) {
 	buffer := takeBuffer()
 	defer giveBuffer(buffer)
 	buffer.Grow(usualAnswer + len(t.Result) + len(t.Payload))
-	write(w, status, typeJSON, appendTransaction(buffer.AvailableBuffer(), t))
+	write(w, status, typeJSON, appendTransaction(buffer.AvailableBuffer(), access.Of(r.Context()), t))
 }
 
 // usualAnswer is the size of a buffer that holds most transactions without their results, in bytes.

@@ -72,6 +72,7 @@ type Config struct {
 	Cursors      Cursors
 	Routes       Routes
 	HalfMessages HalfMessages
+	Consumers    Consumers
 	Messages     Messages
 	Reconciler   Reconciler   // nil: the service is behind a proxy
 	Memory       *budget.Pool // for requests; nil: a pool of its own
@@ -170,6 +171,9 @@ func route(r chi.Router, c *Config) error {
 	// Routes: which queue a message would go to, and the queues of a topic.
 	r.Post("/v1/routes/preview", g.handle(access.ScopeRead, body.read(messages.previewRoute)))
 	r.Get("/v1/topics/{topic}/queues", g.handle(access.ScopeRead, messages.topicQueues))
+	// Consumer groups: whether they have passed a message, and their lags beside each queue's share of the shard keys.
+	r.Get("/v1/transactions/{id}/consumers", g.handle(access.ScopeRead, transactions.consumers))
+	r.Get("/v1/topics/{topic}/usage", g.handle(access.ScopeRead, messages.topicUsage))
 	// Half messages that nobody has committed or rolled back yet.
 	r.Get("/v1/half-messages", g.handle(access.ScopeRead, messages.listHalves))
 	// Brokers that are gone for good, and brokers that have come back.

@@ -63,7 +63,7 @@ func (h *transactionHandlers) decide(decision txn.Decision) handler {
 		if err != nil {
 			return err
 		}
-		writeTransaction(w, http.StatusOK, answer.Transaction)
+		writeTransaction(w, r, http.StatusOK, answer.Transaction)
 		return nil
 	}
 }
@@ -97,7 +97,7 @@ func (h *transactionHandlers) decideMany(w http.ResponseWriter, r *http.Request)
 	for i := range asked {
 		asked[i].ID = txn.FullID(tenant, asked[i].ID)
 	}
-	writeDecisions(w, tenant, asked, h.Transactions.Decide(r.Context(), h.author(r, txn.ByAPI), wait, asked...))
+	writeDecisions(w, access.Of(r.Context()), asked, h.Transactions.Decide(r.Context(), h.author(r, txn.ByAPI), wait, asked...))
 	return nil
 }
 
@@ -216,7 +216,7 @@ func (d *decisionsDecoder) element() error {
 }
 
 // writeDecisions answers with the transaction or the problem of each decision, in the order of the request.
-func writeDecisions(w http.ResponseWriter, tenant string, asked []txn.Deciding, answers []txn.DecisionAnswer) {
+func writeDecisions(w http.ResponseWriter, who *access.Principal, asked []txn.Deciding, answers []txn.DecisionAnswer) {
 	buffer := takeBuffer()
 	defer giveBuffer(buffer)
 	buffer.Grow(usualAnswer * len(answers))
@@ -225,12 +225,12 @@ func writeDecisions(w http.ResponseWriter, tenant string, asked []txn.Deciding, 
 		if i > 0 {
 			b = append(b, ',')
 		}
-		b = appendText(append(b, `{"id":`...), txn.ClientID(tenant, asked[i].ID))
+		b = appendText(append(b, `{"id":`...), txn.ClientID(who.OwnTenant(), asked[i].ID))
 		if answer.Err != nil {
 			b = append(append(append(b, `,"transaction":null,"problem":`...), encodeProblem(problemOf(w, answerTo(answer.Err)))...), '}')
 			continue
 		}
-		b = append(appendTransaction(append(b, `,"transaction":`...), answer.Transaction), `,"problem":null}`...)
+		b = append(appendTransaction(append(b, `,"transaction":`...), who, answer.Transaction), `,"problem":null}`...)
 	}
 	write(w, http.StatusOK, typeJSON, append(b, `]}`...))
 }

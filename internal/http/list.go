@@ -28,6 +28,8 @@ type Records interface {
 	History(ctx context.Context, id string) ([]txn.Event, error)
 	// Redeliver asks for one more attempt to deliver parked messages.
 	Redeliver(ctx context.Context, r txn.Redelivery) (txn.Redelivered, error)
+	// SampleQueues counts the recent messages and shard keys in each queue of f.Topic.
+	SampleQueues(ctx context.Context, f txn.Filter) ([]txn.QueueSample, error)
 }
 
 // Cursors makes and reads the cursors of lists; cursor.Sealer implements it. A cursor is valid only for the request
@@ -90,7 +92,7 @@ func (h *transactionHandlers) list(w http.ResponseWriter, r *http.Request) error
 	if err := reserveAnswer(share, further*answeredMessage); err != nil {
 		return err
 	}
-	writePage(w, page.Items, next)
+	writePage(w, access.Of(r.Context()), page.Items, next)
 	return nil
 }
 
@@ -103,10 +105,14 @@ func (q *listRequest) bound() string {
 	if f.Tenant != nil {
 		tenant = *f.Tenant
 	}
-	return fmt.Sprintf("%q", []string{
+	fields := []string{
 		"transactions", tenant, f.Kind, string(f.State), string(f.Delivery), f.Topic, f.ShardKey,
 		f.CreatedAfter.UTC().Format(time.RFC3339Nano), f.CreatedBefore.UTC().Format(time.RFC3339Nano),
-	})
+	}
+	if f.Parked != nil { // only then, so that cursors of earlier releases stay valid
+		fields = append(fields, strconv.FormatBool(*f.Parked))
+	}
+	return fmt.Sprintf("%q", fields)
 }
 
 // readListRequest reads the query of a list. It refuses everything that it does not understand, because the client
@@ -156,7 +162,7 @@ func (q *listRequest) set(name, value string) (wrong string) {
 	}
 }
 
-func writePage(w http.ResponseWriter, items []*txn.Transaction, next string) {
+func writePage(w http.ResponseWriter, who *access.Principal, items []*txn.Transaction, next string) {
 	buffer := takeBuffer()
 	defer giveBuffer(buffer)
 	buffer.Grow(len(items)*usualAnswer + usualAnswer)
@@ -165,7 +171,7 @@ func writePage(w http.ResponseWriter, items []*txn.Transaction, next string) {
 		if i > 0 {
 			b = append(b, ',')
 		}
-		b = appendTransaction(b, t)
+		b = appendTransaction(b, who, t)
 	}
 	b = append(appendOptional(append(b, `],"next_cursor":`...), next), '}')
 	write(w, http.StatusOK, typeJSON, b)

@@ -212,7 +212,7 @@ func TestListRefuses(t *testing.T) {
 	h := setup(t)
 	asked := h.listing(txn.Page{})
 	const (
-		unknown = "is not a parameter of this request; these are: kind, state, delivery, topic, shard_key, created_after, created_before, limit, cursor"
+		unknown = "is not a parameter of this request; these are: kind, state, delivery, parked, topic, shard_key, created_after, created_before, limit, cursor"
 		limit   = "must be a whole number from 1 to 200"
 		state   = "must be one of prepared, committed, rolled_back"
 		message = "must be one of none, pending, delivered"
@@ -347,7 +347,7 @@ func TestRedeliveries(t *testing.T) {
 func TestRedeliveriesRefuse(t *testing.T) {
 	h := setup(t)
 	const others = "is not possible here: only committed transactions have parked messages, and these are pending"
-	const limit = "must be a whole number from 1 to 1000"
+	const limit = "must be a whole number from 1 to 100000"
 	for _, tc := range []struct{ body, pointer, message string }{
 		{`{"reason":"x"}`, "/dry_run", "is required"},
 		{`{"dry_run":true}`, "/reason", "is required"},
@@ -358,7 +358,7 @@ func TestRedeliveriesRefuse(t *testing.T) {
 		{`{"dry_run":true,"reason":"` + strings.Repeat("ä", 501) + `"}`, "/reason", "must have 1 to 500 characters"},
 		{`{"dry_run":true,"reason":7}`, "/reason", "must be a string"},
 		{`{"dry_run":true,"reason":"x","limit":0}`, "/limit", limit},
-		{`{"dry_run":true,"reason":"x","limit":1001}`, "/limit", limit},
+		{`{"dry_run":true,"reason":"x","limit":100001}`, "/limit", limit},
 		{`{"dry_run":true,"reason":"x","limit":"5"}`, "/limit", limit},
 		{`{"dry_run":true,"reason":"x","limit":5.5}`, "/limit", limit},
 		{`{"dry_run":true,"reason":"x","kind":""}`, "/kind", "must not be empty"},

@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	maxRedeliveries = 1000 // messages per request
-	maxReasonLength = 500  // characters
-	maxShownIDs     = 100  // ids in one answer
+	defaultRedeliveries = 1000 // messages per request
+	maxReasonLength     = 500  // characters
+	maxShownIDs         = 100  // ids in one answer
 )
 
 // operatorHandlers answer the requests that need the scope operate.
@@ -49,7 +49,7 @@ func (h *operatorHandlers) redeliver(w http.ResponseWriter, r *http.Request) err
 	if err != nil {
 		return err
 	}
-	writeTransaction(w, http.StatusAccepted, t)
+	writeTransaction(w, r, http.StatusAccepted, t)
 	return nil
 }
 
@@ -148,7 +148,7 @@ type redeliveredJSON struct {
 // decodeRedelivery returns the zero value with an error, so that the audit record has no part of an invalid request.
 func decodeRedelivery(data []byte) (txn.Redelivery, error) {
 	var d operationDecoder
-	q := txn.Redelivery{Limit: maxRedeliveries}
+	q := txn.Redelivery{Limit: defaultRedeliveries}
 	err := d.object(data, func(text []byte) error {
 		switch name := string(text); name {
 		case "kind", "topic", "shard_key", "created_after", "created_before":
@@ -156,7 +156,7 @@ func decodeRedelivery(data []byte) (txn.Redelivery, error) {
 		case "state", "delivery":
 			return d.skip("is not possible here: only committed transactions have parked messages, and these are pending")
 		case "limit":
-			return d.count(&q.Limit, maxRedeliveries, fmt.Sprintf("must be a whole number from 1 to %d", maxRedeliveries))
+			return d.count(&q.Limit, txn.MostRedelivered, fmt.Sprintf("must be a whole number from 1 to %d", txn.MostRedelivered))
 		default:
 			return d.field(text)
 		}

@@ -202,6 +202,7 @@ func (h *harness) config() httpapi.Config {
 		Cursors:      h.cursors,
 		Routes:       h.routes,
 		HalfMessages: &h.halves,
+		Consumers:    partlyShown{},
 		Messages:     h.messages,
 		Reconciler:   &h.lost,
 		Audit:        &h.audit,

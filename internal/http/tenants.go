@@ -95,9 +95,13 @@ func (a *Access) tenantOf(t *txn.Transaction) string {
 // sees reports whether the request's principal may see the transaction. If nothing but the id is known, everybody in
 // the tenant may see it: "not found" could make a client run the transaction again under another id.
 func sees(ctx context.Context, t *txn.Transaction) bool {
-	p := access.Of(ctx)
-	if own := p.OwnTenant(); t.Tenant != own && (own != "" || !p.May(access.ScopeOperate)) {
+	return maySee(access.Of(ctx), t.Tenant, t.Kind, t.Topic)
+}
+
+// maySee reports whether a principal may see the transactions of a tenant, kind and topic.
+func maySee(p *access.Principal, tenant, kind, topic string) bool {
+	if own := p.OwnTenant(); tenant != own && (own != "" || !p.May(access.ScopeOperate)) {
 		return false
 	}
-	return t.Kind == "" || p.MayKind(t.Kind, t.Topic)
+	return kind == "" || p.MayKind(kind, topic)
 }

@@ -64,7 +64,7 @@ func (h *transactionHandlers) submit(name string) handler {
 		if err != nil {
 			return err
 		}
-		writeSubmitted(w, t)
+		writeSubmitted(w, r, t)
 		return nil
 	}
 }
@@ -165,7 +165,7 @@ func (h *transactionHandlers) get(w http.ResponseWriter, r *http.Request) error 
 			t.Payload = json.RawMessage("null")
 		}
 	}
-	writeTransaction(w, http.StatusOK, t)
+	writeTransaction(w, r, http.StatusOK, t)
 	return nil
 }
 

@@ -78,6 +78,16 @@ func accessControlled(t *testing.T, stack *devstack.Stack) *Client {
 		}
 		return err
 	})
+	if err := admin.Admin().SetConsumerOffset(t.Context(), m.Queue.Broker, "billing", accessTopic, 0, 1); err != nil {
+		t.Fatal(err)
+	}
+	const lacks = "the service's user lacks the right to read " // no user has rights on the group
+	if got := c.Consumption(t.Context(), accessTopic, m.Queue, m.UniqKey); !strings.HasPrefix(got.Detail, lacks) {
+		t.Errorf("the consumers of the message: got %+v, want the missing right", got)
+	}
+	if got := c.Lags(t.Context(), accessTopic, []txn.Queue{m.Queue}); !strings.HasPrefix(got.Detail, lacks) {
+		t.Errorf("the lags: got %+v, want the missing right", got)
+	}
 	hindered := signedClient(t, stack, "hindered", stacktest.Secret)
 	if checks := hindered.rightsChecks(); len(checks) != 1 || !checks[0].Degrades || !strings.HasSuffix(checks[0].Detail, "lacks Sub on Group:"+recoveryGroup) {
 		t.Errorf("without the right to read as the group: got %+v", checks)

@@ -1,6 +1,7 @@
 package rocketmq
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -114,29 +115,27 @@ func (ix *Index) Shows(ctx context.Context, topic string, q txn.Queue, uniqKey s
 	if cannotRead(err) || errors.Is(err, remoting.ErrMessage) { // after a cut, the index points into other messages
 		return false, nil
 	}
+	found := false
+	if err == nil {
+		_, found, err = ix.firstInQueue(ctx, q, indexed)
+	}
+	return found, questionError(err, "looking for a message in the index")
+}
+
+// firstInQueue returns the offset of the first of the indexed copies of a message that the queue really has.
+func (ix *Index) firstInQueue(ctx context.Context, q txn.Queue, indexed []remoting.Message) (offset int64, found bool, err error) {
+	slices.SortFunc(indexed, func(a, b remoting.Message) int { return cmp.Compare(a.QueueOffset, b.QueueOffset) })
 	for i := range indexed {
-		at := indexed[i].QueueOffset
-		there, failed := ix.remote.Reader().Pull(ctx, q.Broker, recoveryGroup, topic, q.ID, at, 1, 0)
-		if len(there.Messages) > 0 && there.Messages[0].UniqKey() == uniqKey {
-			return true, nil
+		m := &indexed[i]
+		there, failed := ix.remote.Reader().Pull(ctx, q.Broker, recoveryGroup, m.Topic, q.ID, m.QueueOffset, 1, 0)
+		if len(there.Messages) > 0 && there.Messages[0].UniqKey() == m.UniqKey() {
+			return m.QueueOffset, true, nil
 		}
 		if !errors.Is(failed, remoting.ErrMessage) {
 			err = errors.Join(err, failed)
 		}
 	}
-	return false, questionError(err, "looking for a message in the index")
-}
-
-// GroupOffsets returns the offset of each consumer group in the queue. It leaves out the groups about which the broker says nothing.
-func (ix *Index) GroupOffsets(ctx context.Context, topic string, q txn.Queue) map[string]int64 {
-	groups, _ := ix.remote.Reader().Groups(ctx, q.Broker, topic)
-	offsets := make(map[string]int64)
-	for _, group := range slices.DeleteFunc(groups, func(group string) bool { return group == recoveryGroup }) {
-		if offset, err := ix.remote.Reader().ConsumerOffset(ctx, q.Broker, group, topic, q.ID); err == nil {
-			offsets[group] = offset
-		}
-	}
-	return offsets
+	return 0, false, err
 }
 
 // pull returns all messages in a part of a queue.

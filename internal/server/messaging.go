@@ -22,6 +22,7 @@ type Messaging interface {
 	messages.Broker
 	routing.Broker
 	http.HalfMessages
+	http.Consumers
 	// Start connects. handle gets the check-backs, if the connection supports half messages.
 	Start(ctx context.Context, topics []string, handle rocketmq.CheckbackHandler) error
 	// Follow replaces the topics of Start.

@@ -84,16 +84,3 @@ func unknown(a *Attempt) *Transaction {
 		Topic: a.Kind.Topic, Tag: a.Request.Tag, Route: a.Route, MessageID: a.Half.UniqKey, CreatedAt: a.CreatedAt,
 	}
 }
-
-// explain fills in the reason why a message is pending. The row has no reason yet when its broker is silent, because nobody
-// tries to send there.
-func explain(t *Transaction, deliveries Deliveries) {
-	if t.Delivery == DeliveryPending && t.PendingReason == "" && !deliveries.Alive(t.Route.Queue.Broker) {
-		t.PendingReason = Silent(t.Route.Queue.Broker)
-	}
-}
-
-// Silent is the pending reason of messages whose broker does not answer.
-func Silent(broker string) string {
-	return "broker " + broker + " does not answer; if it never comes back, an operator can send its messages elsewhere: txsvc route gone " + broker
-}

@@ -248,6 +248,8 @@ func (h handover) Find(id string) *Attempt {
 
 func (w *world) Alive(string) bool { return !w.silent }
 
+func (w *world) Explain(_ Waiting, stored string) string { return stored }
+
 func (w *world) Takes(Waiting) bool { return !w.silent }
 
 func (w *world) Buffer(c Claim) bool {

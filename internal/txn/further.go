@@ -56,8 +56,10 @@ type Further struct {
 	Queue         Queue // empty until a queue is chosen
 	Delivery      Delivery
 	DeliveredAt   time.Time // zero until delivered
+	Ordered       bool      // known only while the message is pending
 	Parked        bool
 	PendingReason string
+	Blocker       Blocker
 }
 
 // Whole returns the delivery of all messages of the transaction together. They are delivered when the last one is.

@@ -145,6 +145,9 @@ type Deliveries interface {
 	Undecided
 	// Alive returns false for a broker that is known not to answer now.
 	Alive(broker string) bool
+	// Explain returns why the messages at w wait now, or "" if no reason is known. stored is the reason in the row, and is returned
+	// unless it is out of date. Explain asks neither database nor broker.
+	Explain(w Waiting, stored string) string
 	// InOrder reports whether an ordered message may be made visible on the broker under the lease. That is not so while the broker may
 	// have lost earlier messages, or if they were repaired after the lease began.
 	InOrder(broker string, lease Lease) bool

@@ -10,6 +10,7 @@ type Filter struct {
 	Kind, Topic, ShardKey string
 	State                 State    // as stored in rows, so never StateUnknown
 	Delivery              Delivery // as it is known now
+	Parked                *bool    // whether the message is parked; nil: both
 	// CreatedAfter and CreatedBefore bound the time of creation; zero: no bound.
 	CreatedAfter, CreatedBefore time.Time
 	// Tenant selects the owner. nil: everybody; empty: transactions without a tenant.
@@ -57,6 +58,9 @@ type Event struct {
 	Detail string // for people, without payload or secrets; may be empty
 }
 
+// MostRedelivered is the largest Limit of a Redelivery.
+const MostRedelivered = 100_000
+
 // Redelivery asks for one more delivery attempt for many parked messages.
 type Redelivery struct {
 	Filter Filter // State and Delivery are ignored: only messages of committed transactions are parked
@@ -69,7 +73,7 @@ type Redelivery struct {
 // Redelivered is the result of a Redelivery.
 type Redelivered struct {
 	IDs  []string // oldest first
-	More bool     // more parked messages match than Limit allows
+	More bool     // more parked messages match than Limit, or the time of one request, allows
 }
 
 // RecordStore is the part of PostgreSQL that Records need.
@@ -82,6 +86,9 @@ type RecordStore interface {
 	// RedeliverMany makes the oldest parked rows due, and also returns where they wait. Rows that others make due or
 	// deliver at the same time are not counted.
 	RedeliverMany(ctx context.Context, r Redelivery) (Redelivered, []Waiting, error)
+	// SampleQueues counts the committed messages of f.Topic among the newest transactions, by queue. Of the rest of the filter, it uses
+	// Tenant and Kinds.
+	SampleQueues(ctx context.Context, f Filter) ([]QueueSample, error)
 }
 
 // Records let operators list transactions, read their history and redeliver parked messages. They are safe for concurrent
@@ -123,6 +130,15 @@ func (r *Records) History(ctx context.Context, id string) ([]Event, error) {
 		events = []Event{}
 	}
 	return events, nil
+}
+
+// SampleQueues counts the recent messages and shard keys in each queue of f.Topic.
+func (r *Records) SampleQueues(ctx context.Context, f Filter) ([]QueueSample, error) {
+	samples, err := r.store.SampleQueues(ctx, f)
+	if err != nil {
+		return nil, noAnswer(err)
+	}
+	return samples, nil
 }
 
 // Redeliver lets parked messages be tried once more.

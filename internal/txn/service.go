@@ -106,6 +106,7 @@ func (s *Service) Redeliver(ctx context.Context, id, by string) (*Transaction, e
 		return nil, noAnswer(err)
 	}
 	s.deliveries.WakeAll(t.Waiting())
+	explain(t, s.deliveries)
 	return t, nil
 }
 

@@ -1,6 +1,9 @@
 package txn
 
 import (
+	"os"
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -54,6 +57,30 @@ func TestAnAnswerFindsItsConnection(t *testing.T) {
 		runs := time.Duration(timing.LocalRuns) * kind.Timeout
 		if half := halfTries * timing.AnswerWithin; kind.Via != ViaOutbox && by < timing.BodyWithin+runs+half {
 			t.Errorf("timeout %s: the connection ends after %s, all runs and half messages take %s", kind.Timeout, by, runs+half)
+		}
+	}
+}
+
+// TestBoundOfLists: openapi.yaml says how long after its created_at a transaction can appear in lists. A stage can use the time that
+// earlier ones have left, so the bound has to cover all stages before the end of the half message.
+func TestBoundOfLists(t *testing.T) {
+	document, err := os.ReadFile("../../openapi.yaml")
+	told := regexp.MustCompile("commits within (\\d+) s plus (\\d+) times its `timeout`").FindSubmatch(document)
+	if err != nil || told == nil {
+		t.Fatalf("openapi.yaml states no bound (%v)", err)
+	}
+	seconds, _ := strconv.Atoi(string(told[1]))
+	times, _ := strconv.Atoi(string(told[2]))
+	for _, timeout := range []time.Duration{LocalLeast, time.Second, LocalMost} {
+		for _, kind := range []*Kind{
+			{}, {Options: Options{Via: ViaOutbox}}, {Options: Options{Ordered: true, Fallback: FallbackOutbox}},
+			{Local: LocalExternal, External: External{HoldsKey: true}, Options: Options{Ordered: true, Fallback: FallbackOutbox}},
+		} {
+			kind.Timeout = timeout
+			b := DefaultTiming().Budget(kind)
+			if got, bound := b.Total()-b.End, time.Duration(seconds)*time.Second+time.Duration(times)*timeout; got > bound {
+				t.Errorf("%+v: a row can appear after %s, want at most %s", kind, got, bound)
+			}
 		}
 	}
 }

@@ -176,6 +176,7 @@ type Transaction struct {
 	Ordered       bool      // its message waits for earlier ones
 	PendingReason string    // why the message is not visible, or what the participant answered last; empty: no reason is known yet
 	Parked        bool      // not tried again until an operator asks for it
+	Blocker       Blocker   // the earlier message for which its message waits
 
 	Fingerprint Fingerprint // of the request; empty on an abandoned row
 	// Abandoned rows only keep attempts that were given up from committing (see "fence" in docs/protocol.md). A new attempt

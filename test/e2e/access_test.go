@@ -55,6 +55,8 @@ var accessMatrix = []struct {
 	{"POST /v1/decisions", "", `[{"id": "{to-commit}", "decision": "commit"}]`, false, "401 401 401  200 403 403 403 403  200 200 200 200"},
 	{"POST /v1/routes/preview", "", `{"kind": "mine", "shard_key": "k"}`, false, "401 401 401  403 200 403 403 403  403 403 200 200"},
 	{"GET /v1/topics/{topic}/queues", "", "", false, "401 401 401  403 200 403 403 403  200 403 200 200"},
+	{"GET /v1/topics/{topic}/usage", "", "", false, "401 401 401  403 200 403 403 403  200 403 200 200"},
+	{"GET /v1/transactions/{id}/consumers", "", "", false, "401 401 401  403 200 403 403 403  404 404 404 200"},
 	{"GET /v1/half-messages", "", "", false, "401 401 401  403 200 403 403 403  200 200 200 200"},
 	{"POST /v1/reconciliations", "", `{"since": "2020-01-01T00:00:00Z"}`, false, "401 401 401  403 200 403 403 403  200 200 200 200"},
 	{"POST /v1/reconciliations", "", `{"since": "2020-01-01T00:00:00Z", "repair": true, "reason": "test"}`, false, "401 401 401  403 403 403 403 200  200 200 200 200"},

@@ -357,6 +357,9 @@ func TestTx(t *testing.T) {
 		args, want string
 		env        []string
 	}{
+		{"tx redeliver", "txsvc: give either the id of a transaction or --parked\n", env},
+		{"tx redeliver tx-1 --dry-run", "txsvc: --dry-run, --kind and --topic need --parked\n", env},
+		{"tx redeliver --parked", "txsvc: --parked needs --reason, for the audit record\n", env},
 		{"tx get nobody", "txsvc: not_found: no transaction has this id\n", env},
 		{"tx list --state gone", "txsvc: invalid_request: /state: must be one of prepared, committed, rolled_back\n", env},
 		{"tx get tx-1 --api-key wrong", "txsvc: unauthenticated: the key is not known\n", env},

@@ -72,6 +72,9 @@ func TestBehindProxy(t *testing.T) {
 	if got := e.settleInOrder(time.Minute); got < created+published || created == 0 {
 		t.Errorf("%d transactions are committed and visible, %d and %d were answered so", got, created, published)
 	}
+	for _, path := range []string{"/v1/transactions/reloaded/consumers", "/v1/topics/" + e.topic + "/usage"} {
+		onCall{env: e, s: replicas[1]}.wantPage(path, `"groups":\[\],"complete":false,"detail":"a proxy does not show`)
+	}
 	e.messagesBehindProxy(replicas[1])
 }
 

@@ -194,3 +194,17 @@ func (s *Leases) NoteWaiting(ctx context.Context, broker, reason string, limit i
 	})
 	return postgres.Wrap(err, "noting why rows of broker %s wait", broker)
 }
+
+// dropNotes undoes noteWaiting.
+const dropNotes = `UPDATE txsvc.transactions SET last_error = NULL WHERE id = ANY (ARRAY(
+		SELECT id FROM txsvc.transactions WHERE delivery = 'pending' AND broker = $1 AND last_error = $2 LIMIT $3 FOR UPDATE SKIP LOCKED))`
+
+// DropNotes removes a pending reason from up to limit rows that wait for the broker, and returns their number.
+func (s *Leases) DropNotes(ctx context.Context, broker, reason string, limit int) (n int64, err error) {
+	err = s.db.ByIndex(ctx, func(ctx context.Context, tx pgx.Tx) error {
+		tag, err := tx.Exec(ctx, dropNotes, broker, reason, limit)
+		n = tag.RowsAffected()
+		return err
+	})
+	return n, postgres.Wrap(err, "removing old reasons from the rows of broker %s", broker)
+}

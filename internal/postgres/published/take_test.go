@@ -189,8 +189,8 @@ func TestWithoutQueue(t *testing.T) {
 			t.Errorf("parked: got %+v", got)
 		}
 	}
-	if got := e.Find(second); got.PendingReason == "" {
-		t.Errorf("behind the parked one: got %+v, want a reason", got)
+	if got := e.Find(second); got.Blocker.ID != first || !got.Blocker.Parked {
+		t.Errorf("behind the parked one: got %+v, want it named", got)
 	}
 	if _, err := e.Store.Redeliver(t.Context(), first, "ops"); err != nil {
 		t.Fatal(err)

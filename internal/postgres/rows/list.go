@@ -39,6 +39,7 @@ const list = `WITH walk AS (
 			AND (@tenant::text IS NULL OR CASE WHEN t.tenant IS NOT NULL OR NOT t.abandoned THEN coalesce(t.tenant, '') = @tenant
 				WHEN @tenant = '' THEN strpos(t.id, '/') = 0 ELSE starts_with(t.id, @tenant || '/') END)
 			AND (@kinds::text[] IS NULL OR t.kind = ANY (@kinds)) AND (@topics::text[] IS NULL OR t.topic = ANY (@topics))
+			AND (@parked::bool IS NULL OR (t.delivery = 'pending' AND t.lease_until = 'infinity') IS TRUE = @parked)
 			AND (@delivery::text IS NULL OR CASE WHEN t.delivery IN ('pending', 'tracked') AND t.id = ANY (@visible) THEN 'delivered'
 				WHEN t.delivery <> 'tracked' THEN t.delivery
 				WHEN NOT EXISTS (SELECT FROM txsvc.producers p WHERE p.prefix = left(t.uniq_key, 20) AND t.created_at >= p.visible_before
@@ -80,15 +81,20 @@ const (
 	uncommittedRows = `SELECT * FROM txsvc.transactions WHERE state <> 'committed'`
 
 	// pendingRows are all rows that may be pending; see countPending. There are usually few.
-	pendingRows = `SELECT t.id, t.kind, t.state, t.delivery, t.shard_key, t.topic, t.uniq_key, t.created_at, t.tenant, t.abandoned
+	pendingRows = `SELECT t.id, t.kind, t.state, t.delivery, t.shard_key, t.topic, t.uniq_key, t.created_at, t.tenant, t.abandoned, t.lease_until
 		FROM txsvc.transactions t WHERE t.delivery = 'pending'
 		UNION ALL
 		SELECT t.* FROM txsvc.producers p, LATERAL (
-			SELECT t.id, t.kind, t.state, t.delivery, t.shard_key, t.topic, t.uniq_key, t.created_at, t.tenant, t.abandoned FROM txsvc.transactions t
-			WHERE t.created_at >= p.visible_before
+			SELECT t.id, t.kind, t.state, t.delivery, t.shard_key, t.topic, t.uniq_key, t.created_at, t.tenant, t.abandoned, t.lease_until
+			FROM txsvc.transactions t WHERE t.created_at >= p.visible_before
 				AND (t.created_at >= coalesce(p.passed_before, p.visible_before) OR t.created_at = ANY (p.exceptions))
 				AND t.created_at < p.ceiling AND left(t.uniq_key, 20) = p.prefix AND t.delivery = 'tracked' OFFSET 0) AS t
 		WHERE p.visible_before < p.ceiling`
+
+	// parkedRows come from the index on due rows; see someParked. OFFSET 0 keeps PostgreSQL from walking the index on created_at instead.
+	parkedRows = `SELECT t.id, t.kind, t.state, t.delivery, t.shard_key, t.topic, t.uniq_key, t.created_at, t.tenant, t.abandoned, t.lease_until
+		FROM txsvc.transactions t
+		WHERE t.delivery = 'pending' AND t.ordered = ANY ('{f,t}') AND t.outbox = ANY ('{f,t}') AND t.lease_until = 'infinity' OFFSET 0`
 
 	// manyPending returns whether there are so many pending rows that a walk through all rows is better.
 	manyPending = `SELECT count(*) > $1 / 2 FROM (SELECT FROM txsvc.transactions WHERE delivery = 'pending' LIMIT $1) AS p`
@@ -98,6 +104,23 @@ const (
 func (s *Table) List(ctx context.Context, f txn.Filter, limit int, after *txn.Position) (txn.Page, error) {
 	ctx, cancel := s.db.Bounded(ctx)
 	defer cancel()
+	waiting, err := s.listWaiting(ctx, f, limit, after) // first, because a message that is sent meanwhile moves to the rows
+	if err != nil {
+		return txn.Page{}, err
+	}
+	page, err := s.listRows(ctx, f, limit, after)
+	if err != nil {
+		return txn.Page{}, err
+	}
+	page = merge(page, waiting, limit)
+	if err := s.findBlockers(ctx, page.Items...); err != nil {
+		return txn.Page{}, err
+	}
+	return page, nil
+}
+
+// listRows returns a page of txsvc.transactions.
+func (s *Table) listRows(ctx context.Context, f txn.Filter, limit int, after *txn.Position) (txn.Page, error) {
 	known := s.marks.all() // read before the rows, because a mark may be written and dropped from memory meanwhile
 	text, args, err := s.listing(ctx, f, limit, after)
 	if err != nil {
@@ -106,17 +129,22 @@ func (s *Table) List(ctx context.Context, f txn.Filter, limit int, after *txn.Po
 	if f.Delivery != "" {
 		args["visible"] = slices.AppendSeq([]string{}, maps.Keys(known))
 	}
-	rows, err := s.db.Pool().Query(ctx, text, postgres.Planned, args)
-	if err != nil {
-		return txn.Page{}, fmt.Errorf("listing transactions: %w", err)
-	}
-	page, doubtful, err := readPage(rows, limit, func(t *txn.Transaction) bool {
+	keep := func(t *txn.Transaction) bool {
 		if t.Abandoned && f.Tenant != nil {
 			t.Tenant = *f.Tenant
 		}
 		mark{known[t.ID]}.overlay(t)
 		s.marks.of(t.ID).overlay(t)
 		return f.Delivery == "" || t.Delivery == f.Delivery
+	}
+	var page txn.Page
+	var doubtful []int
+	err = s.db.ByIndex(ctx, func(ctx context.Context, tx pgx.Tx) error { // statistics may be from a time when most rows were pending
+		rows, err := tx.Query(ctx, text, postgres.Planned, args)
+		if err == nil {
+			page, doubtful, err = readPage(rows, limit, keep)
+		}
+		return err
 	})
 	if err != nil {
 		return txn.Page{}, fmt.Errorf("listing transactions: %w", err)
@@ -124,7 +152,7 @@ func (s *Table) List(ctx context.Context, f txn.Filter, limit int, after *txn.Po
 	if len(doubtful) > 0 {
 		s.confirm(ctx, page.Items, doubtful...)
 	}
-	return s.withWaiting(ctx, page, f, limit, after)
+	return page, nil
 }
 
 // listing returns the query for a page.
@@ -142,6 +170,8 @@ func (s *Table) listing(ctx context.Context, f txn.Filter, limit int, after *txn
 // walk returns the query for the rows that are cheapest to walk through with a filter.
 func (s *Table) walk(ctx context.Context, f txn.Filter) (string, error) {
 	switch {
+	case f.Parked != nil && *f.Parked:
+		return parkedRows, nil
 	case f.State == txn.StateRolledBack || f.State == txn.StatePrepared || f.Delivery == txn.DeliveryNone:
 		return uncommittedRows, nil
 	case f.Delivery == txn.DeliveryPending:
@@ -167,7 +197,8 @@ func filterArgs(f txn.Filter) pgx.NamedArgs {
 	}
 	return pgx.NamedArgs{
 		"kind": orNull(f.Kind), "topic": orNull(f.Topic), "shard_key": orNull(f.ShardKey), "state": orNull(string(f.State)),
-		"delivery": orNull(string(f.Delivery)), "after": after, "before": before, "tenant": f.Tenant, "kinds": orAll(f.Kinds), "topics": orAll(f.Topics), "visible": []string{},
+		"delivery": orNull(string(f.Delivery)), "parked": f.Parked, "after": after, "before": before, "tenant": f.Tenant,
+		"kinds": orAll(f.Kinds), "topics": orAll(f.Topics), "visible": []string{},
 	}
 }
 

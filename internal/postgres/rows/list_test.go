@@ -441,6 +441,30 @@ func TestRedeliverMany(t *testing.T) {
 	}
 }
 
+// The filter finds parked rows behind any number of newer ones, and one call takes more of them than one statement does.
+func TestAllParked(t *testing.T) {
+	t.Parallel()
+	e := pgtest.New(t)
+	pendingRows(e, 1, 300)
+	parked(e, 1, 2500)
+	e.Store.WalkRows(250)
+	for isParked, want := range map[bool]int{true: 2500, false: 300} {
+		items, n := pages(t, e.Store, txn.Filter{Parked: &isParked}, func() int { return 200 })
+		if len(items) != want || isParked && n != 13 || slices.ContainsFunc(items, func(item *txn.Transaction) bool { return item.Parked != isParked }) {
+			t.Errorf("parked=%t: got %d items in %d pages, want %d of that sort", isParked, len(items), n, want)
+		}
+	}
+	for _, dry := range []bool{true, false} {
+		done, _, err := e.Store.RedeliverMany(t.Context(), txn.Redelivery{Limit: txn.MostRedelivered, DryRun: dry})
+		if err != nil || len(done.IDs) != 2500 || done.More {
+			t.Errorf("dry run %t: got %d ids, more: %t, %v, want all 2500", dry, len(done.IDs), done.More, err)
+		}
+	}
+	if n := e.Count(`txsvc.transactions WHERE lease_until = 'infinity'`); n != 0 {
+		t.Errorf("%d rows are still parked", n)
+	}
+}
+
 // Concurrent calls of RedeliverMany split the parked rows among themselves: each skips the rows that another one makes due.
 func TestRedeliverManyAtOnce(t *testing.T) {
 	t.Parallel()

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -20,6 +22,9 @@ const (
 	// unparkEvery is the pause between two searches of Unpark, and unparkLimit the number of rows in one statement.
 	unparkEvery = 30 * time.Second
 	unparkLimit = 1000
+	// redeliverAtOnce is the number of rows in one statement of RedeliverMany, which begins no statement after redeliverWithin.
+	redeliverAtOnce = 1000
+	redeliverWithin = 20 * time.Second
 )
 
 // someParked counts up to $1 parked rows. Here and below, the conditions on ordered and outbox let PostgreSQL use the index on due
@@ -121,17 +126,10 @@ func (s *Table) Redeliver(ctx context.Context, id, by string) (*txn.Transaction,
 	return t, err
 }
 
-// redeliverMany is redeliver for the oldest parked rows that match a filter. It reads one row beyond the limit to find out
-// whether there are more.
+// redeliverMany is redeliver for the rows with the ids @ids that are still parked. It finds them by their ids; see markDelivered.
 const redeliverMany = `WITH due AS MATERIALIZED (
-		SELECT t.id, t.created_at FROM txsvc.transactions t
-		WHERE t.delivery = 'pending' AND t.ordered = ANY ('{f,t}') AND t.outbox = ANY ('{f,t}') AND t.lease_until = 'infinity'
-			AND (@kind::text IS NULL OR t.kind = @kind) AND (@kinds::text[] IS NULL OR t.kind = ANY (@kinds))
-			AND (@topic::text IS NULL OR t.topic = @topic) AND (@topics::text[] IS NULL OR t.topic = ANY (@topics))
-			AND (@shard_key::text IS NULL OR t.shard_key = @shard_key) AND (@tenant::text IS NULL OR coalesce(t.tenant, '') = @tenant)
-			AND (@state::text IS NULL OR t.state = @state) AND (@delivery::text IS NULL OR @delivery = 'pending')
-			AND t.created_at > @after AND t.created_at < @before
-		ORDER BY t.created_at, t.id LIMIT @limit + 1 FOR UPDATE SKIP LOCKED),
+		SELECT t.id FROM txsvc.transactions t WHERE t.id = ANY (@ids) AND t.delivery || '' = 'pending' AND t.lease_until = 'infinity'
+		FOR UPDATE SKIP LOCKED),
 	asked AS (
 		UPDATE txsvc.transactions t SET lease_until = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN clock_timestamp() END,
 			last_error = NULL, attempts = 0,
@@ -139,7 +137,7 @@ const redeliverMany = `WITH due AS MATERIALIZED (
 			parent = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN t.parent END,
 			ordered = t.ordered AND NOT (t.kind = 'txsvc.publish' AND t.broker = ''),
 			line = CASE WHEN NOT (t.kind = 'txsvc.publish' AND t.broker = '') THEN t.line END
-		FROM (SELECT id FROM due ORDER BY created_at, id LIMIT @limit) AS d WHERE t.id = d.id
+		WHERE t.id = ANY (ARRAY(SELECT id FROM due))
 		RETURNING t.id, t.created_at, t.topic, t.broker, t.shard_key, t.ordered),
 	back AS (
 		INSERT INTO txsvc.published (topic, n, uniq_key, id, reserved, ordered, parent, tenant, shard_key, tag,
@@ -153,40 +151,73 @@ const redeliverMany = `WITH due AS MATERIALIZED (
 	trimmed AS (
 		DELETE FROM txsvc.history h USING noted WHERE h.transaction_id = noted.transaction_id
 			AND h.n <= (SELECT o.n FROM txsvc.history o WHERE o.transaction_id = noted.transaction_id ORDER BY o.n DESC OFFSET 99 LIMIT 1))
-	SELECT id, topic, broker, shard_key, ordered, (SELECT count(*) FROM due) > @limit FROM asked ORDER BY created_at, id`
+	SELECT id, topic, broker, shard_key, ordered FROM asked ORDER BY created_at, id`
 
-// countParked returns the rows that redeliverMany would make due, without changing them.
-const countParked = `SELECT t.id, t.topic, t.broker, t.shard_key, t.ordered, count(*) OVER () > @limit
-	FROM (SELECT t.id, t.created_at, t.topic, t.broker, t.shard_key, t.ordered FROM txsvc.transactions t
-		WHERE t.delivery = 'pending' AND t.ordered = ANY ('{f,t}') AND t.outbox = ANY ('{f,t}') AND t.lease_until = 'infinity'
-			AND (@kind::text IS NULL OR t.kind = @kind) AND (@kinds::text[] IS NULL OR t.kind = ANY (@kinds))
-			AND (@topic::text IS NULL OR t.topic = @topic) AND (@topics::text[] IS NULL OR t.topic = ANY (@topics))
-			AND (@shard_key::text IS NULL OR t.shard_key = @shard_key) AND (@tenant::text IS NULL OR coalesce(t.tenant, '') = @tenant)
-			AND (@state::text IS NULL OR t.state = @state) AND (@delivery::text IS NULL OR @delivery = 'pending')
-			AND t.created_at > @after AND t.created_at < @before
-		ORDER BY t.created_at, t.id LIMIT @limit + 1) AS t
-	ORDER BY t.created_at, t.id LIMIT @limit`
+// oldestParked returns the oldest parked rows that match a filter. The sum in ORDER BY is explained at unpark.
+const oldestParked = `SELECT t.id, t.topic, t.broker, t.shard_key, t.ordered FROM txsvc.transactions t
+	WHERE t.delivery = 'pending' AND t.ordered = ANY ('{f,t}') AND t.outbox = ANY ('{f,t}') AND t.lease_until = 'infinity'
+		AND (@kind::text IS NULL OR t.kind = @kind) AND (@kinds::text[] IS NULL OR t.kind = ANY (@kinds))
+		AND (@topic::text IS NULL OR t.topic = @topic) AND (@topics::text[] IS NULL OR t.topic = ANY (@topics))
+		AND (@shard_key::text IS NULL OR t.shard_key = @shard_key) AND (@tenant::text IS NULL OR coalesce(t.tenant, '') = @tenant)
+		AND t.created_at > @after AND t.created_at < @before
+	ORDER BY t.created_at + interval '0', t.id LIMIT @limit`
 
-// RedeliverMany makes the oldest parked rows due; see txn.RecordStore. It skips locked rows, because somebody else is
-// making them due.
+// parkedRow is a row of oldestParked or redeliverMany.
+type parkedRow struct {
+	id string
+	at txn.Waiting
+}
+
+func scanParked(row pgx.CollectableRow) (p parkedRow, err error) {
+	err = row.Scan(&p.id, &p.at.Topic, &p.at.Broker, &p.at.ShardKey, &p.at.Ordered)
+	return p, err
+}
+
+// RedeliverMany makes the oldest parked rows due; see txn.RecordStore. It chooses the rows before it changes any, so it does not take a
+// message twice that the broker refuses again meanwhile.
 func (s *Table) RedeliverMany(ctx context.Context, r txn.Redelivery) (done txn.Redelivered, waiting []txn.Waiting, err error) {
-	args := filterArgs(r.Filter)
-	args["limit"], args["by"], args["reason"] = r.Limit, r.By, r.Reason
-	text := redeliverMany
-	if r.DryRun {
-		text = countParked
-	}
-	seen := make(map[txn.Waiting]bool)
-	_, err = postgres.WriteRows(ctx, s.db, func(row pgx.CollectableRow) (id string, err error) {
-		var w txn.Waiting
-		err = row.Scan(&id, &w.Topic, &w.Broker, &w.ShardKey, &w.Ordered, &done.More)
-		if done.IDs = append(done.IDs, id); !seen[w] {
-			seen[w], waiting = true, append(waiting, w)
-		}
-		return id, err
-	}, text, postgres.Planned, args)
+	found, err := s.oldestParked(ctx, r.Filter, r.Limit+1)
 	if err != nil {
-		return txn.Redelivered{}, nil, fmt.Errorf("asking for parked messages to be delivered: %w", err)
+		return txn.Redelivered{}, nil, err
 	}
-	return done, waiting, nil
+	done.More = len(found) > r.Limit
+	places, until := make(map[txn.Waiting]bool), time.Now().Add(redeliverWithin)
+	for part := range slices.Chunk(found[:min(len(found), r.Limit)], redeliverAtOnce) {
+		if time.Now().After(until) {
+			done.More = true
+			break
+		}
+		if !r.DryRun {
+			if part, err = s.makeDue(ctx, part, r); err != nil {
+				return txn.Redelivered{}, nil, err
+			}
+		}
+		for _, p := range part {
+			done.IDs, places[p.at] = append(done.IDs, p.id), true
+		}
+	}
+	return done, slices.Collect(maps.Keys(places)), nil
+}
+
+func (s *Table) oldestParked(ctx context.Context, f txn.Filter, limit int) (found []parkedRow, err error) {
+	args := filterArgs(f)
+	args["limit"] = limit
+	err = s.db.ByIndex(ctx, func(ctx context.Context, tx pgx.Tx) error {
+		rows, err := tx.Query(ctx, oldestParked, args)
+		if err == nil {
+			found, err = pgx.CollectRows(rows, scanParked)
+		}
+		return err
+	})
+	return found, postgres.Wrap(err, "looking for parked messages")
+}
+
+// makeDue returns the rows that it has changed. It skips locked rows, because somebody else is making them due.
+func (s *Table) makeDue(ctx context.Context, parked []parkedRow, r txn.Redelivery) ([]parkedRow, error) {
+	ids := make([]string, len(parked))
+	for i, p := range parked {
+		ids[i] = p.id
+	}
+	due, err := postgres.WriteRows(ctx, s.db, scanParked, redeliverMany, postgres.Planned, pgx.NamedArgs{"ids": ids, "by": r.By, "reason": r.Reason})
+	return due, postgres.Wrap(err, "asking for parked messages to be delivered")
 }

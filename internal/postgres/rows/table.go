@@ -31,10 +31,6 @@ func New(db *postgres.DB, marks *Marks, producers *producers.Producers) *Table {
 // lastAnswer returns the last answer of a prepared row's participant.
 const lastAnswer = `SELECT coalesce((SELECT answer FROM txsvc.prepared WHERE id = $1), '')`
 
-// parkedAhead returns whether there is a parked row before another one in its line. It takes topic, shard key and id.
-const parkedAhead = `SELECT EXISTS (SELECT FROM txsvc.transactions WHERE topic = $1 AND shard_key = $2 AND ordered AND delivery = 'pending'
-	AND lease_until = 'infinity' AND line < (SELECT line FROM txsvc.transactions WHERE id = $3))`
-
 // Find returns the row with the id, or txn.ErrNotFound. A crash of the database may still undo a new row, so Find waits until the
 // row is durable. If that is not confirmed in time, the row has the state txn.StateUnknown, and no fields that depend on the
 // outcome.
@@ -45,19 +41,13 @@ func (s *Table) Find(ctx context.Context, id string) (*txn.Transaction, error) {
 	if err != nil {
 		return nil, err
 	}
-	switch {
-	case t.State == txn.StatePrepared:
+	if t.State == txn.StatePrepared {
 		if err := s.db.Pool().QueryRow(ctx, lastAnswer, id).Scan(&t.PendingReason); err != nil {
 			return nil, fmt.Errorf("reading what was said of transaction %s: %w", id, err)
 		}
-	case t.Ordered && t.Delivery == txn.DeliveryPending && t.PendingReason == "":
-		var parked bool
-		if err := s.db.Pool().QueryRow(ctx, parkedAhead, postgres.Planned, t.Topic, t.ShardKey, id).Scan(&parked); err != nil {
-			return nil, fmt.Errorf("reading what is before transaction %s: %w", id, err)
-		}
-		if parked {
-			t.PendingReason = "an earlier message of this topic and shard key was refused by the broker for good, and waits for an operator"
-		}
+	}
+	if err := s.findBlockers(ctx, t); err != nil {
+		return nil, err
 	}
 	return t, nil
 }

@@ -81,11 +81,11 @@ func scanWaiting(row pgx.CollectableRow) (*txn.Transaction, error) {
 	return t, err
 }
 
-// withWaiting adds the unsent messages to a page.
-func (s *Table) withWaiting(ctx context.Context, page txn.Page, f txn.Filter, limit int, after *txn.Position) (txn.Page, error) {
+// listWaiting returns the unsent messages that may belong to a page.
+func (s *Table) listWaiting(ctx context.Context, f txn.Filter, limit int, after *txn.Position) ([]*txn.Transaction, error) {
 	if f.Kind != "" && f.Kind != txn.PublishKind || len(f.Kinds) > 0 && !slices.Contains(f.Kinds, txn.PublishKind) ||
-		f.State != "" && f.State != txn.StateCommitted || f.Delivery != "" && f.Delivery != txn.DeliveryPending {
-		return page, nil
+		f.State != "" && f.State != txn.StateCommitted || f.Delivery != "" && f.Delivery != txn.DeliveryPending || f.Parked != nil && *f.Parked {
+		return nil, nil
 	}
 	args := filterArgs(f)
 	args["limit"], args["at"], args["id"] = limit+1, nil, nil
@@ -93,10 +93,7 @@ func (s *Table) withWaiting(ctx context.Context, page txn.Page, f txn.Filter, li
 		args["at"], args["id"] = after.CreatedAt, after.ID
 	}
 	waiting, err := postgres.Collect(ctx, s.db, scanWaiting, listWaiting, postgres.Planned, args)
-	if err != nil {
-		return txn.Page{}, fmt.Errorf("listing published messages: %w", err)
-	}
-	return merge(page, waiting, limit), nil
+	return waiting, postgres.Wrap(err, "listing published messages")
 }
 
 // merge puts unsent messages into a page, newest first. Messages beyond its end belong to the next page.

@@ -5,6 +5,7 @@ const (
 	codePull             = 11
 	codeQuery            = 12
 	codeConsumerOffset   = 14
+	codeSetOffset        = 15
 	codeUpdateTopic      = 17
 	codeBrokerConfig     = 26
 	codeRuntimeInfo      = 28

@@ -353,6 +353,18 @@ func (s *Store) NoteWaiting(ctx context.Context, broker, reason string, _ int) e
 	return err
 }
 
+// DropNotes undoes NoteWaiting.
+func (s *Store) DropNotes(ctx context.Context, broker, reason string, _ int) (int64, error) {
+	return statement(ctx, s, "note", broker, func() (n int64) {
+		for _, r := range s.d.rows {
+			if r.pending() && r.Route.Queue.Broker == broker && r.PendingReason == reason {
+				r.PendingReason, n = "", n+1
+			}
+		}
+		return n
+	})
+}
+
 // Redeliver makes a parked row due again; see txn.Store.
 func (s *Store) Redeliver(ctx context.Context, id, _ string) (*txn.Transaction, error) {
 	if _, err := statement(ctx, s, "redeliver", id, func() struct{} {

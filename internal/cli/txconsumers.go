@@ -1,0 +1,92 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync"
+)
+
+// mostConsumed is the number of a transaction's messages for which tx get shows the consumer groups.
+const mostConsumed = 10
+
+// consumers returns a line for each consumer group of the transaction's delivered messages. JSON output has none, because it is the
+// service's answer as it is.
+func (c *txGet) consumers(ctx context.Context, out output, transaction []byte) ([]string, error) {
+	if out.json {
+		return nil, nil
+	}
+	type message struct{ ID, Delivery string }
+	var t struct {
+		message
+		Messages []message
+	}
+	if err := json.Unmarshal(transaction, &t); err != nil {
+		return nil, fmt.Errorf("reading the answer: %w", err)
+	}
+	messages := t.Messages
+	if messages == nil {
+		messages = []message{t.message}
+	}
+	tenant := strings.TrimSuffix(c.ID, t.ID) // an operator of all tenants needs full ids
+	found := make([][]string, min(len(messages), mostConsumed))
+	var asking sync.WaitGroup
+	for i := range found {
+		if messages[i].Delivery == "delivered" {
+			asking.Go(func() { found[i] = c.consumersOf(ctx, tenant+messages[i].ID) })
+		}
+	}
+	asking.Wait()
+	var lines []string
+	for i := range found {
+		for _, line := range found[i] {
+			if len(messages) > 1 {
+				line = messages[i].ID + ": " + line
+			}
+			lines = append(lines, line)
+		}
+	}
+	if len(messages) > mostConsumed {
+		lines = append(lines, "for the other messages, run txsvc tx get with their ids")
+	}
+	return lines, nil
+}
+
+// consumersOf returns the lines for one message. An error becomes a line, because the transaction is worth showing without its consumers.
+func (c *txGet) consumersOf(ctx context.Context, id string) (lines []string) {
+	var answer struct {
+		Offset int64
+		Detail string
+		Groups []struct {
+			Group, Detail string
+			Offset        int64
+			Passed        *bool
+		}
+	}
+	body, err := c.ask(ctx, http.MethodGet, "/v1/transactions/"+url.PathEscape(id)+"/consumers", http.Header{})
+	if err == nil {
+		err = json.Unmarshal(body, &answer)
+	}
+	switch {
+	case err != nil:
+		return []string{"not known: " + err.Error()}
+	case answer.Detail != "":
+		lines = append(lines, "not known: "+answer.Detail)
+	case len(answer.Groups) == 0:
+		return []string{"the topic has no consumer group"}
+	}
+	for _, g := range answer.Groups {
+		switch offsets := fmt.Sprintf(" (group at offset %d, message at %d)", g.Offset, answer.Offset); {
+		case g.Passed == nil:
+			lines = append(lines, g.Group+" is not known: "+g.Detail)
+		case *g.Passed:
+			lines = append(lines, g.Group+" has passed the message"+offsets)
+		default:
+			lines = append(lines, g.Group+" has not passed the message"+offsets)
+		}
+	}
+	return lines
+}

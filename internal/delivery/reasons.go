@@ -1,0 +1,57 @@
+package delivery
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// Explain returns why the messages at w wait now; see txn.Deliveries.
+func (s *Service) Explain(w txn.Waiting, stored string) string {
+	if w.Broker == "" {
+		return cmp.Or(s.publisher.stalls.reasons()[w.Topic], stored)
+	}
+	if stored == txn.Silent(w.Broker) || stored == silentProxy { // only the evidence says whether this note is still true
+		stored = ""
+	}
+	if !s.isSilent(w.Broker) {
+		return cmp.Or(s.obstacle(w), stored)
+	}
+	if s.courier.open.isRetired(w.Broker) {
+		return cmp.Or(stored, "broker "+w.Broker+" is retired, so the message gets another queue")
+	}
+	return s.silence(w.Broker)
+}
+
+// isSilent reports whether the broker does not answer. A broker that no name server lists is never asked, and counts as silent.
+func (s *Service) isSilent(broker string) bool {
+	return !s.evidence.Answers(broker) && (!s.evidence.Answering(broker) || !slices.Contains(s.Broker.Brokers(), broker))
+}
+
+// obstacle returns why nothing is sent to a broker that answers, or "".
+func (s *Service) obstacle(w txn.Waiting) string {
+	switch stores := s.Broker.Stores(w.Broker); {
+	case !stores && s.Index == nil:
+		return "the proxy cannot connect to broker " + w.Broker
+	case !stores:
+		return "broker " + w.Broker + " cannot store messages as safely as it is configured to"
+	case w.Ordered && s.courier.open.isRepairing(w.Broker):
+		return cmp.Or(s.watch.reasons()[w.Broker], "ordered messages wait while the service checks whether broker "+w.Broker+" has lost messages")
+	}
+	if why := s.courier.open.whyPaused(txn.Group{Broker: w.Broker, Topic: w.Topic}); why != "" {
+		return "the topic pauses after a failed send: " + why
+	}
+	return ""
+}
+
+// silentProxy replaces txn.Silent behind a proxy, where probes test only the proxy. Retiring a broker would not help.
+const silentProxy = "the proxy does not answer"
+
+// silence returns the pending reason of messages whose broker answers no probes.
+func (s *shared) silence(broker string) string {
+	if s.Index == nil {
+		return silentProxy
+	}
+	return txn.Silent(broker)
+}

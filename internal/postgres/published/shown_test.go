@@ -1,0 +1,63 @@
+package published_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/await"
+)
+
+// Messages that are still in txsvc.published name the first message of their line, with or without an id of the caller.
+func TestBlockerAmongPublished(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	first := publish(e, `'lines', 'k', '{}'`)
+	want := map[string]string{
+		first: "", publish(e, `'lines', 'k', '{}'`): first, publish(e, `'lines', 'k', '{}', id => 'chosen'`): first, publish(e, `'lines', 'other', '{}'`): "",
+	}
+	page, err := e.Store.List(t.Context(), txn.Filter{}, 10, nil)
+	if err != nil || len(page.Items) != len(want) {
+		t.Fatalf("got %d items, %v, want %d", len(page.Items), err, len(want))
+	}
+	for _, item := range page.Items {
+		if found := e.Find(item.ID); item.Blocker.ID != want[item.ID] || found.Blocker != item.Blocker {
+			t.Errorf("%s: got %+v in the list and %+v by id, want %q", item.ID, item.Blocker, found.Blocker, want[item.ID])
+		}
+	}
+}
+
+// A list has a message that moves from txsvc.published to txsvc.transactions while the page is read.
+func TestListedWhileSent(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	publish(e, `'lines', 'k', '{}'`)
+	sending, err := e.Side.Begin(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = sending.Rollback(t.Context()) }()
+	if _, err := sending.Exec(t.Context(), `LOCK txsvc.published;
+		WITH p AS (DELETE FROM txsvc.published RETURNING *)
+		INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker, queue_id, selector, reason, uniq_key,
+			commit_log_offset, queue_offset, created_at)
+		SELECT uniq_key, 'txsvc.publish', 'committed', 'delivered', shard_key, topic, '', 'broker-a', 0, '', '', uniq_key, -1, -1, created_at FROM p`); err != nil {
+		t.Fatal(err)
+	}
+	var page txn.Page
+	listed := make(chan error)
+	go func() {
+		var err error
+		page, err = e.Store.List(t.Context(), txn.Filter{}, 10, nil)
+		listed <- err
+	}()
+	await.True(t, time.Minute, "the list waits", func() bool {
+		return e.Count(`pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'`) > 0
+	})
+	if err := sending.Commit(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if err := <-listed; err != nil || len(page.Items) != 1 {
+		t.Errorf("got %d items, %v, want 1", len(page.Items), err)
+	}
+}

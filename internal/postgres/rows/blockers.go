@@ -1,0 +1,72 @@
+package rows
+
+import (
+	"context"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/txsvc/txsvc/internal/postgres"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// blockers takes the topics, shard keys and ids of pending messages, and their places in txsvc.published (see placeOf). For each ordered
+// one, it returns its number, from 1, and the first message of its line, if that is another one. A line continues over both tables.
+const blockers = `SELECT r.n::int, coalesce(b.id, ''), coalesce(b.tenant, ''), coalesce(b.kind, ''), coalesce(b.broker, ''),
+		coalesce(b.parked, false), left(coalesce(b.last_error, ''), 1000)
+	FROM (SELECT r.*, coalesce(
+			(SELECT t.line FROM txsvc.transactions t WHERE t.id = r.id AND t.ordered),
+			(SELECT p.n FROM txsvc.published p WHERE p.topic = r.topic AND p.n = r.place AND p.ordered)) AS line
+		FROM unnest($1::text[], $2::text[], $3::text[], $4::bigint[]) WITH ORDINALITY AS r (topic, shard_key, id, place, n) OFFSET 0) AS r
+	LEFT JOIN LATERAL (
+		(SELECT t.line, t.id, t.tenant, t.kind, t.broker, t.lease_until = 'infinity' AS parked, t.last_error FROM txsvc.transactions t
+		WHERE t.topic = r.topic AND t.shard_key = r.shard_key AND t.ordered AND t.delivery = 'pending' AND t.line < r.line ORDER BY t.line LIMIT 1)
+		UNION ALL
+		(SELECT p.n, coalesce(p.id, p.uniq_key), p.tenant, 'txsvc.publish', '', false, NULL FROM txsvc.published p
+		WHERE p.topic = r.topic AND p.shard_key = r.shard_key AND p.ordered AND p.n < r.line ORDER BY p.n LIMIT 1)
+		ORDER BY line LIMIT 1) AS b ON true
+	WHERE r.line IS NOT NULL`
+
+// inLines collects the arguments of the query blockers, and where its results belong.
+type inLines struct {
+	topics, keys, ids []string
+	places            []int64
+	ordered           []*bool
+	blockers          []*txn.Blocker
+}
+
+func (l *inLines) add(topic, shardKey, id, uniqKey string, ordered *bool, blocker *txn.Blocker) {
+	place, _ := placeOf(uniqKey)
+	l.topics, l.keys, l.ids, l.places = append(l.topics, topic), append(l.keys, shardKey), append(l.ids, id), append(l.places, place)
+	l.ordered, l.blockers = append(l.ordered, ordered), append(l.blockers, blocker)
+}
+
+// findBlockers sets the blockers of all pending messages of the transactions. It asks the database only if one of them may be in a line.
+func (s *Table) findBlockers(ctx context.Context, all ...*txn.Transaction) error {
+	var l inLines
+	for _, t := range all {
+		// The row that reserves the id of a published message does not say whether the message is ordered.
+		if t.Delivery == txn.DeliveryPending && !t.Parked && (t.Ordered || t.Route.Queue.Broker == "") {
+			l.add(t.Topic, t.ShardKey, t.ID, t.MessageID, &t.Ordered, &t.Blocker)
+		}
+		for i := range t.Further {
+			if f := &t.Further[i]; f.Delivery == txn.DeliveryPending && !f.Parked {
+				l.add(f.Topic, f.ShardKey, f.ID, f.ID, &f.Ordered, &f.Blocker)
+			}
+		}
+	}
+	if len(l.ids) == 0 {
+		return nil
+	}
+	found, err := s.db.Pool().Query(ctx, blockers, postgres.Planned, l.topics, l.keys, l.ids, l.places)
+	if err == nil {
+		var n int
+		var b txn.Blocker
+		_, err = pgx.ForEachRow(found, []any{&n, &b.ID, &b.Tenant, &b.Kind, &b.Broker, &b.Parked, &b.Reason}, func() error {
+			if *l.ordered[n-1] = true; !s.marks.of(b.ID).is() {
+				*l.blockers[n-1] = b
+			}
+			return nil
+		})
+	}
+	return postgres.Wrap(err, "looking for earlier messages of the same shard key")
+}

@@ -1,0 +1,179 @@
+package rocketmq
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// This file reads how far consumer groups have come. It changes no offset.
+
+// offsetsAtOnce is the number of queues of one broker whose offsets are read at the same time.
+const offsetsAtOnce = 8
+
+// Consumption returns the offset of a delivered message, and those of the topic's consumer groups in its queue. It returns when ctx ends.
+func (ix *Index) Consumption(ctx context.Context, topic string, q txn.Queue, uniqKey string) (c txn.Consumption) {
+	groups, err := ix.groups(ctx, topic, q.Broker)
+	if err != nil {
+		return txn.Consumption{Detail: notRead(q.Broker, "the consumer groups", err)}
+	}
+	switch offset, found, err := ix.offsetOf(ctx, topic, q, uniqKey); {
+	case found:
+		c.Offset = &offset
+	case err != nil && !errors.Is(err, remoting.ErrMessage):
+		c.Detail = notRead(q.Broker, "the message", err)
+	default:
+		c.Detail = "broker " + q.Broker + " does not find the message: it has deleted or lost the message, or its index lacks it"
+	}
+	c.Groups, err = ix.offsets(ctx, topic, q, groups)
+	c.Detail = cmp.Or(c.Detail, notRead(q.Broker, "the offsets of all groups", err))
+	return c
+}
+
+func (ix *Index) offsetOf(ctx context.Context, topic string, q txn.Queue, uniqKey string) (offset int64, found bool, err error) {
+	indexed, err := ix.remote.Reader().QueryByUniqKey(ctx, q.Broker, topic, uniqKey, time.Time{}, time.Time{})
+	if err != nil {
+		return 0, false, err
+	}
+	return ix.firstInQueue(ctx, q, indexed)
+}
+
+// Lags returns the lag of each consumer group of the topic in the queues, which must be sorted. It asks all brokers at the same time,
+// and returns when ctx ends.
+func (ix *Index) Lags(ctx context.Context, topic string, queues []txn.Queue) txn.Lags {
+	byBroker := make(map[string][]txn.Queue)
+	for _, q := range queues {
+		byBroker[q.Broker] = append(byBroker[q.Broker], q)
+	}
+	brokers := slices.Sorted(maps.Keys(byBroker))
+	details, sum := make([]string, len(brokers)), &lagSum{groups: make(map[string]txn.GroupLag)}
+	var asking sync.WaitGroup
+	for i, broker := range brokers {
+		asking.Go(func() { details[i] = ix.addLags(ctx, topic, byBroker[broker], sum) })
+	}
+	asking.Wait()
+	lags := txn.Lags{Detail: strings.Join(slices.DeleteFunc(details, func(d string) bool { return d == "" }), "; ")}
+	for _, name := range slices.Sorted(maps.Keys(sum.groups)) {
+		group := sum.groups[name]
+		slices.SortFunc(group.Queues, func(a, b txn.QueueLag) int { return a.Queue.Compare(b.Queue) })
+		lags.Groups = append(lags.Groups, group)
+	}
+	return lags
+}
+
+// addLags reads the queues of one broker. It returns why some offsets are missing, or "".
+func (ix *Index) addLags(ctx context.Context, topic string, queues []txn.Queue, sum *lagSum) string {
+	broker := queues[0].Broker
+	groups, err := ix.groups(ctx, topic, broker)
+	if err != nil || len(groups) == 0 {
+		return notRead(broker, "the consumer groups", err)
+	}
+	var g errgroup.Group
+	g.SetLimit(offsetsAtOnce)
+	for _, q := range queues {
+		g.Go(func() error {
+			offsets, refused := ix.offsets(ctx, topic, q, groups)
+			end, err := ix.remote.Reader().MaxOffset(ctx, broker, topic, q.ID)
+			if err != nil {
+				return err
+			}
+			sum.add(q, end, offsets)
+			return refused
+		})
+	}
+	return notRead(broker, "the offsets of all groups", g.Wait())
+}
+
+// lagSum collects the lags of groups from several queues at the same time.
+type lagSum struct {
+	mu     sync.Mutex
+	groups map[string]txn.GroupLag
+}
+
+func (s *lagSum) add(q txn.Queue, end int64, offsets []txn.GroupOffset) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, at := range offsets {
+		group := s.groups[at.Group]
+		group.Group, group.Detail = at.Group, cmp.Or(group.Detail, at.Detail)
+		if at.Offset != nil {
+			group.Queues = append(group.Queues, txn.QueueLag{Queue: q, Offset: *at.Offset, Lag: max(0, end-*at.Offset)})
+		}
+		s.groups[at.Group] = group
+	}
+}
+
+// GroupOffsets returns the offset of each consumer group in the queue. It leaves out the groups about which the broker says nothing.
+func (ix *Index) GroupOffsets(ctx context.Context, topic string, q txn.Queue) map[string]int64 {
+	groups, _ := ix.groups(ctx, topic, q.Broker)
+	offsets, _ := ix.offsets(ctx, topic, q, groups)
+	known := make(map[string]int64)
+	for _, at := range offsets {
+		if at.Offset != nil {
+			known[at.Group] = *at.Offset
+		}
+	}
+	return known
+}
+
+// groups returns the topic's consumer groups at the broker, sorted, without the service's own.
+func (ix *Index) groups(ctx context.Context, topic, broker string) ([]string, error) {
+	groups, err := ix.remote.Reader().Groups(ctx, broker, topic)
+	slices.Sort(groups)
+	return slices.DeleteFunc(groups, func(group string) bool { return group == recoveryGroup }), err
+}
+
+// offsets returns an entry for each of the groups, even together with an error, which is the first one that occurred.
+func (ix *Index) offsets(ctx context.Context, topic string, q txn.Queue, groups []string) (offsets []txn.GroupOffset, first error) {
+	for _, group := range groups {
+		at := txn.GroupOffset{Group: group}
+		switch offset, err := ix.remote.Reader().ConsumerOffset(ctx, q.Broker, group, topic, q.ID); {
+		case err == nil:
+			at.Offset = &offset
+		case remoting.IsCode(err, remoting.CodeQueryNotFound):
+			at.Detail = "the group has no offset in queue " + q.String()
+		default:
+			at.Detail, first = notRead(q.Broker, "the offsets of this group", err), cmp.Or(first, err)
+		}
+		offsets = append(offsets, at)
+	}
+	return offsets, first
+}
+
+// notRead says, for users, why something could not be read from a broker. It is empty without an error.
+func notRead(broker, what string, err error) string {
+	answer, answered := errors.AsType[*remoting.BrokerError](err)
+	switch {
+	case err == nil:
+		return ""
+	case !answered:
+		return "broker " + broker + " does not answer"
+	case answer.Code == remoting.CodeNoPermission:
+		return "the service's user lacks the right to read " + what + " at broker " + broker
+	default:
+		return "broker " + broker + " does not show " + what + ": " + answerWords(answer)
+	}
+}
+
+// noOffsets is the answer to all questions about consumers behind a proxy.
+const noOffsets = "a proxy does not show consumer groups or their offsets"
+
+// Consumption returns no offsets, because a proxy does not show them.
+func (*Proxied) Consumption(context.Context, string, txn.Queue, string) txn.Consumption {
+	return txn.Consumption{Detail: noOffsets}
+}
+
+// Lags returns no lags, because a proxy does not show offsets.
+func (*Proxied) Lags(context.Context, string, []txn.Queue) txn.Lags {
+	return txn.Lags{Detail: noOffsets}
+}

@@ -1,0 +1,45 @@
+package txn
+
+import "time"
+
+// Consumption says how far the consumer groups of a topic are, compared with one message.
+type Consumption struct {
+	Offset *int64        // of the message in its queue; nil: not known
+	Groups []GroupOffset // sorted by name
+	Detail string        // for users: why the answer is incomplete; empty: it is complete
+}
+
+// GroupOffset is the position of a consumer group in one queue.
+type GroupOffset struct {
+	Group  string
+	Offset *int64 // of the next message that the group will read; nil: not known
+	Detail string // for users: why the offset is not known
+}
+
+// Lags says how far the consumer groups of a topic are behind the ends of its queues.
+type Lags struct {
+	Groups []GroupLag // sorted by name
+	Detail string     // for users: why the answer is incomplete; empty: it is complete
+}
+
+// GroupLag is the lag of one consumer group.
+type GroupLag struct {
+	Group  string
+	Queues []QueueLag // those in which the group's offset is known, sorted
+	Detail string     // for users: why an offset is not known
+}
+
+// QueueLag is the lag of a consumer group in one queue.
+type QueueLag struct {
+	Queue  Queue
+	Offset int64
+	Lag    int64 // messages from the offset to the end of the queue
+}
+
+// QueueSample counts the recent committed messages of one queue.
+type QueueSample struct {
+	Queue    Queue
+	Messages int
+	Keys     int       // distinct shard keys
+	Since    time.Time // when the oldest of these messages was created
+}
