@@ -792,6 +792,33 @@ paths:
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unroutable'}
 
+  /v1/topics:
+    get:
+      operationId: listTopics
+      tags: [routes]
+      summary: The topics of the configuration
+      description: The topics that the key may use, by name. Topics without kinds are included.
+      parameters:
+        - $ref: '#/components/parameters/RequestID'
+      responses:
+        '200':
+          description: The topics.
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Topics'
+              example:
+                items:
+                  - {name: orders}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/KeysUnavailable'}
   /v1/topics/{topic}/queues:
     get:
       operationId: listTopicQueues
@@ -825,8 +852,8 @@ paths:
                 kinds:
                   - {kind: order.create, selector: hash, on_change: refuse}
                 queues:
-                  - {broker: broker-a, id: 0, writable: true, readable: true, accepted: true}
-                  - {broker: broker-b, id: 0, writable: false, readable: false, accepted: true}
+                  - {broker: broker-a, id: 0, writable: true, readable: true, accepted: true, answers: true}
+                  - {broker: broker-b, id: 0, writable: false, readable: false, accepted: true, answers: false}
                 changed_at: '2024-05-17T09:30:00.104211Z'
                 accepted: {version: 1, at: '2024-05-12T08:00:00.000000Z', pause_ms: 0}
         '401': {$ref: '#/components/responses/Unauthenticated'}
@@ -1266,6 +1293,50 @@ paths:
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
 
+  /v1/activity:
+    get:
+      operationId: getActivity
+      tags: [operations]
+      summary: What all replicas have done in the last hour or day
+      description: |
+        The counts of the console's overview. Each replica adds its counts every two seconds, and loses the last ones if it is killed, so do not
+        use them for accounting. They cover all tenants, kinds and topics, so a key that is limited to some of these gets 403.
+      parameters:
+        - name: span
+          in: query
+          description: An `hour` has 60 steps of a minute, and a `day` has 96 steps of 15 minutes.
+          schema:
+            type: string
+            enum: [hour, day]
+            default: hour
+        - $ref: '#/components/parameters/RequestID'
+      responses:
+        '200':
+          description: The counts.
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Activity'
+              example:
+                at: '2024-05-17T09:30:41.000000Z'
+                step_seconds: 60
+                backlog: {at: '2024-05-17T09:30:39.000000Z', waiting: 3, parked: 0, oldest_seconds: 0.02}
+                total:
+                  {from: '2024-05-17T08:31:00.000000Z', committed: 5210, refused: {rejected: 4}, failed: {broker_unavailable: 20}, sent: 0,
+                   visible: 5207, median_seconds: 0.002, p99_seconds: 0.04, waiting: 31, oldest_seconds: 12.5}
+                steps:
+                  - {from: '2024-05-17T09:30:00.000000Z', committed: 80, refused: {}, failed: {}, sent: 0,
+                     visible: 77, median_seconds: 0.002, p99_seconds: 0.01, waiting: 3, oldest_seconds: 0.02}
+        '400': {$ref: '#/components/responses/InvalidRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /v1/kinds:
     get:
       operationId: listKinds
@@ -2594,6 +2665,84 @@ components:
         problem:
           oneOf: [{$ref: '#/components/schemas/Problem'}, {type: 'null'}]
 
+    Activity:
+      type: object
+      additionalProperties: false
+      required: [at, step_seconds, backlog, total, steps]
+      properties:
+        at: {type: string, format: date-time}
+        step_seconds: {type: integer, minimum: 60}
+        backlog:
+          description: Null until the replica has counted the waiting messages once.
+          oneOf: [{$ref: '#/components/schemas/Backlog'}, {type: 'null'}]
+        total: {$ref: '#/components/schemas/Period'}
+        steps:
+          type: array
+          description: Oldest first. The last step is not over yet.
+          items: {$ref: '#/components/schemas/Period'}
+    Backlog:
+      type: object
+      description: The latest count of the committed messages that are not known to be visible. It is usually at most five seconds old.
+      additionalProperties: false
+      required: [at, waiting, parked, oldest_seconds]
+      properties:
+        at: {type: string, format: date-time}
+        waiting:
+          type: integer
+          format: int64
+          minimum: 0
+          description: All of these messages. A large backlog of published messages is estimated.
+        parked:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Of `waiting`, the messages that wait for an operator.
+        oldest_seconds: {type: number, minimum: 0}
+    Period:
+      type: object
+      additionalProperties: false
+      required: [from, committed, refused, failed, sent, visible, median_seconds, p99_seconds, waiting, oldest_seconds]
+      properties:
+        from: {type: string, format: date-time}
+        committed:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Committed transactions. A message of `txsvc.publish` counts when the service picks it up. Replays do not count.
+        refused:
+          type: object
+          description: |
+            Requests that begin or decide a transaction, or send messages, and got a status of 4xx, by the `code` of the problem. `rolled_back`
+            counts prepared transactions that were rolled back, and `rejected_for_now` rejections that are not `final`.
+          additionalProperties: {type: integer, format: int64}
+        failed:
+          type: object
+          description: Such requests that got a status of 5xx, by `code`. `unknown` counts answers with that `state`.
+          additionalProperties: {type: integer, format: int64}
+        sent:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Messages that `POST /v1/messages` has sent or accepted.
+        visible:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Committed messages that became visible.
+        median_seconds:
+          type: [number, 'null']
+          description: The time from commit to visible, estimated from a histogram. For a published message, it begins at the call of `txsvc.publish`.
+        p99_seconds:
+          type: [number, 'null']
+        waiting:
+          type: integer
+          format: int64
+          minimum: 0
+          description: The most messages that waited at once.
+        oldest_seconds:
+          type: number
+          minimum: 0
+          description: The highest age of a waiting message.
     Kinds:
       type: object
       additionalProperties: false
@@ -2751,6 +2900,20 @@ components:
           type: integer
           minimum: 1
           description: How many queues there are to choose from, lanes aside.
+    Topics:
+      type: object
+      additionalProperties: false
+      required: [items]
+      properties:
+        items:
+          type: array
+          items: {$ref: '#/components/schemas/Topic'}
+    Topic:
+      type: object
+      additionalProperties: false
+      required: [name]
+      properties:
+        name: {type: string}
     TopicQueues:
       type: object
       additionalProperties: false
@@ -2939,7 +3102,7 @@ components:
     TopicQueue:
       type: object
       additionalProperties: false
-      required: [broker, id, writable, readable, accepted]
+      required: [broker, id, writable, readable, accepted, answers]
       properties:
         broker:
           type: string
@@ -2957,6 +3120,9 @@ components:
         accepted:
           type: [boolean, 'null']
           description: It is in the accepted list. `refuse` chooses from these. Null where there is no such list.
+        answers:
+          type: boolean
+          description: Its broker has answered this replica lately. Name servers still list a frozen broker for minutes, so its queues stay `writable`.
     OnChange:
       type: string
       description: |

@@ -86,6 +86,7 @@ func (as *attempts) decide(ctx context.Context, a *txn.Attempt) bool {
 	default: // committed: the row is delivered when its lease ends, or at once if it has none
 		as.Store.EndAttempt(a.CreatedAt, true)
 		as.metrics.Transactions.WithLabelValues(a.Kind.Name, "committed").Inc()
+		as.metrics.Tally.Committed(1)
 		as.wake(t.Waiting())
 	}
 	as.remove(a)

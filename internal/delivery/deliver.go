@@ -62,6 +62,7 @@ func (d *courier) endHalf(ctx context.Context, c txn.Claim, by string) bool {
 	}
 	d.recount(c)
 	d.metrics.Delivered(by, c.Message.Topic, c.Message.Queue)
+	d.metrics.Tally.Visible(c.CommittedAt)
 	return true
 }
 

@@ -103,6 +103,7 @@ func (d *courier) find(ctx context.Context, c txn.Claim, by string, p proof) fat
 	d.Store.Note(c.Message.TxID, txn.Event{Kind: txn.EventDelivered, By: by, Detail: "an earlier attempt had made it visible"})
 	d.metrics.Deliveries.WithLabelValues(by, "found").Inc()
 	d.metrics.QueueMessage(c.Message.Topic, c.Message.Queue)
+	d.metrics.Tally.Visible(c.CommittedAt)
 	return found
 }
 

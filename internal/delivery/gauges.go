@@ -86,6 +86,7 @@ func (m *gauges) measure(ctx context.Context) time.Duration {
 	m.mu.Lock()
 	if m.failed = err != nil; !m.failed {
 		m.last, m.at = &p, began
+		m.metrics.Tally.SetBacklog(txn.Backlog{Pending: p, At: began})
 	}
 	m.mu.Unlock()
 	if err == nil {

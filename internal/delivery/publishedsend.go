@@ -27,6 +27,7 @@ func (s *publisher) sendInParts(ctx context.Context, b *batch, a *archive) {
 	for part := range slices.Chunk(b.taken, partSize) {
 		visible, moved, failed := s.sendPart(ctx, b, part, queues)
 		b.visible, b.moved = b.visible+len(visible), append(b.moved, moved...)
+		s.metrics.Tally.Committed(commits(visible, moved))
 		if len(b.taken) > partSize {
 			a.start(ctx, visible)
 		} else {
@@ -56,7 +57,7 @@ func (s *publisher) sendPart(ctx context.Context, b *batch, taken []txn.Publicat
 			queue = txn.Queue{}
 			moved = append(moved, txn.Moved{Publication: *p, Parked: p.Refused != "", Reason: p.Refused})
 		} else {
-			claims = append(claims, txn.Claim{Lease: txn.Lease{WriteBefore: b.writeBefore}, Message: p.Message, Ordered: p.Ordered})
+			claims = append(claims, txn.Claim{Lease: txn.Lease{WriteBefore: b.writeBefore}, Message: p.Message, Ordered: p.Ordered, CommittedAt: p.CreatedAt})
 			claimed = append(claimed, p)
 		}
 		if p.Ordered {
@@ -78,6 +79,21 @@ func (s *publisher) sendPart(ctx context.Context, b *batch, taken []txn.Publicat
 		}
 	}
 	return visible, moved, failed
+}
+
+// commits counts the messages that leave txsvc.published, except further messages, whose transactions have counted already.
+func commits(visible []txn.Publication, moved []txn.Moved) (n int) {
+	for i := range visible {
+		if visible[i].Message.Parent == "" {
+			n++
+		}
+	}
+	for i := range moved {
+		if moved[i].Message.Parent == "" {
+			n++
+		}
+	}
+	return n
 }
 
 // places returns the places where moved messages wait.

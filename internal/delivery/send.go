@@ -187,6 +187,7 @@ func (s *stream) sendBatch(ctx context.Context, batch []*outcome) {
 		for _, o := range batch {
 			o.fate = sent
 			s.metrics.Delivered(byRelay, m.Topic, m.Queue)
+			s.metrics.Tally.Visible(o.CommittedAt)
 		}
 	case txn.IsRefusedForGood(err) && len(batch) > 1:
 		s.sendBatch(ctx, batch[:len(batch)/2])

@@ -92,12 +92,16 @@ func (g *guard) handle(scope access.Scope, h handler, of ...load) http.HandlerFu
 func (g *guard) handleAny(h handler, scopes []access.Scope, of ...load) http.HandlerFunc {
 	answer := g.answer(h)
 	return func(w http.ResponseWriter, r *http.Request) {
+		rec, recorded := w.(*recorder)
+		if recorded {
+			rec.changes = len(of) > 0
+		}
 		p, err := g.Access.principal(r)
 		if err != nil {
 			g.refuse(w, r, err)
 			return
 		}
-		if rec, ok := w.(*recorder); ok && p != nil {
+		if recorded && p != nil {
 			rec.principal, rec.tenant = p.Name, p.Tenant
 		}
 		if p != nil {

@@ -77,6 +77,9 @@ type Config struct {
 	Reconciler   Reconciler   // nil: the service is behind a proxy
 	Memory       *budget.Pool // for requests; nil: a pool of its own
 	Readiness    Readiness
+	Activity     Activity
+	Tally        *txn.Tally // nil: errors and messages without a transaction are not counted
+	Topics       []string   // the names of all configured topics, sorted
 	Kinds        []*txn.Kind
 	Timing       txn.Timing
 	Retention    time.Duration // how long decided transactions, and the answers to their ids, are kept; 0: for ever
@@ -170,6 +173,7 @@ func route(r chi.Router, c *Config) error {
 	r.Post("/v1/decisions", g.handle(access.ScopeSubmit, transactions.decideMany, ends))
 	// Routes: which queue a message would go to, and the queues of a topic.
 	r.Post("/v1/routes/preview", g.handle(access.ScopeRead, body.read(messages.previewRoute)))
+	r.Get("/v1/topics", g.handle(access.ScopeRead, messages.listTopics))
 	r.Get("/v1/topics/{topic}/queues", g.handle(access.ScopeRead, messages.topicQueues))
 	// Consumer groups: whether they have passed a message, and their lags beside each queue's share of the shard keys.
 	r.Get("/v1/transactions/{id}/consumers", g.handle(access.ScopeRead, transactions.consumers))
@@ -186,6 +190,8 @@ func route(r chi.Router, c *Config) error {
 	r.Post("/v1/messages", g.handle(access.ScopeSend, body.read(messages.send), sends))
 	// Audit records: who used the scope operate, and for what.
 	r.Get("/v1/audit", g.handle(access.ScopeOperate, operators.listAudit))
+	// What all replicas have done in the last hour or day.
+	r.Get("/v1/activity", g.handle(access.ScopeRead, service.activity))
 	// The configuration of this instance.
 	r.Get("/v1/kinds", g.handle(access.ScopeRead, service.listKinds))
 	// Health checks, metrics, documents and the console, for the people who run the service.

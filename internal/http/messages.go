@@ -50,6 +50,9 @@ func (h *messageHandlers) send(w http.ResponseWriter, r *http.Request, data []by
 	if err != nil {
 		return err
 	}
+	if h.Tally != nil {
+		h.Tally.Sent(len(request.Messages))
+	}
 	status := http.StatusCreated
 	if receipt.Mode != messages.ModeSync {
 		status = http.StatusAccepted

@@ -29,6 +29,7 @@ type recorder struct {
 	principal string // the principal's name; empty: none
 	tenant    string // the principal's tenant; empty: none
 	reading   bool   // a handler has begun to read the body
+	changes   bool   // the route begins or decides transactions, or sends messages
 	status    int    // 0 until the header is written
 	hungUp    bool   // the client hung up before the header was written
 	err       error
@@ -153,6 +154,9 @@ func (o *observer) record(r *http.Request, rec *recorder, took time.Duration) {
 	route, method, status := chi.RouteContext(r.Context()).RoutePattern(), methodLabel(r.Method), rec.status
 	if rec.err != nil && rec.hungUp {
 		status = statusClientGone
+	}
+	if rec.changes && rec.err != nil {
+		countError(o.Tally, rec.err)
 	}
 	if panicked, ok := errors.AsType[*txn.Panic](rec.err); ok {
 		o.panics.WithLabelValues(panicked.In).Inc()

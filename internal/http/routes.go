@@ -98,6 +98,26 @@ func (d *previewDecoder) name(to *string) error {
 	return err
 }
 
+// listTopics answers with the configured topics that the principal may use, including those without kinds.
+func (h *messageHandlers) listTopics(w http.ResponseWriter, r *http.Request) error {
+	var answer topicsJSON
+	for _, topic := range h.Topics {
+		if access.Of(r.Context()).MayTopic(topic) {
+			answer.Items = append(answer.Items, topicNameJSON{topic})
+		}
+	}
+	return writeJSON(w, http.StatusOK, typeJSON, answer)
+}
+
+// topicsJSON is the schema Topics of openapi.yaml.
+type topicsJSON struct {
+	Items []topicNameJSON `json:"items"`
+}
+
+type topicNameJSON struct {
+	Name string `json:"name"`
+}
+
 // topicQueues answers with the queues of a topic.
 func (h *messageHandlers) topicQueues(w http.ResponseWriter, r *http.Request) error {
 	topic := chi.URLParam(r, "topic")
@@ -137,6 +157,7 @@ type queueStateJSON struct {
 	Writable bool   `json:"writable"`
 	Readable bool   `json:"readable"`
 	Accepted *bool  `json:"accepted"`
+	Answers  bool   `json:"answers"`
 }
 
 type acceptedJSON struct {
@@ -154,7 +175,7 @@ func encodeTopic(t *txn.TopicQueues) topicJSON {
 		out.Kinds = append(out.Kinds, kindRoutingJSON(k))
 	}
 	for _, q := range t.Queues {
-		state := queueStateJSON{Broker: q.Broker, ID: q.ID, Writable: q.Writable, Readable: q.Readable}
+		state := queueStateJSON{Broker: q.Broker, ID: q.ID, Writable: q.Writable, Readable: q.Readable, Answers: !q.Silent}
 		if t.Version > 0 {
 			state.Accepted = new(q.Accepted)
 		}

@@ -60,7 +60,7 @@ func TestTopicQueues(t *testing.T) {
 			Kinds: []txn.KindRouting{{Kind: "order.create", Selector: "lanes", OnChange: txn.OnChangeRemap}},
 			Queues: []txn.QueueState{
 				{Queue: txn.Queue{Broker: "broker-a", ID: 0}, Writable: true, Readable: true, Accepted: true},
-				{Queue: txn.Queue{Broker: "broker-b", ID: 1}, Readable: true},
+				{Queue: txn.Queue{Broker: "broker-b", ID: 1}, Readable: true, Silent: true},
 			},
 		}, nil
 	}
@@ -70,8 +70,8 @@ func TestTopicQueues(t *testing.T) {
 	}
 	_ = json.Unmarshal([]byte(`{"topic":"orders","selector":"hash","on_change":"refuse",
 		"kinds":[{"kind":"order.create","selector":"lanes","on_change":"remap"}],
-		"queues":[{"broker":"broker-a","id":0,"writable":true,"readable":true,"accepted":true},
-			{"broker":"broker-b","id":1,"writable":false,"readable":true,"accepted":false}],
+		"queues":[{"broker":"broker-a","id":0,"writable":true,"readable":true,"accepted":true,"answers":true},
+			{"broker":"broker-b","id":1,"writable":false,"readable":true,"accepted":false,"answers":false}],
 		"changed_at":"2024-05-17T09:30:00.000000Z","accepted":{"version":2,"at":"2024-05-17T09:30:00.000000Z","pause_ms":2}}`), &want)
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
@@ -82,7 +82,7 @@ func TestTopicQueues(t *testing.T) {
 		return txn.TopicQueues{Topic: topic, Selector: "hash", OnChange: txn.OnChangeRemap, Queues: []txn.QueueState{{Queue: txn.Queue{Broker: "a"}}}}, nil
 	}
 	if got, want := h.get("/v1/topics/orders/queues").want(200).Body.String(),
-		`{"topic":"orders","selector":"hash","on_change":"remap","kinds":[],"queues":[{"broker":"a","id":0,"writable":false,"readable":false,"accepted":null}],"changed_at":null,"accepted":null}`; got != want {
+		`{"topic":"orders","selector":"hash","on_change":"remap","kinds":[],"queues":[{"broker":"a","id":0,"writable":false,"readable":false,"accepted":null,"answers":true}],"changed_at":null,"accepted":null}`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

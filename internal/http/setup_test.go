@@ -206,6 +206,8 @@ func (h *harness) config() httpapi.Config {
 		Messages:     h.messages,
 		Reconciler:   &h.lost,
 		Audit:        &h.audit,
+		Activity:     quiet{},
+		Topics:       []string{"orders", "payments"},
 		Readiness:    readiness(func(context.Context) []httpapi.Check { return h.checks }),
 		Kinds:        shippedKinds(),
 		Timing:       txn.DefaultTiming(),

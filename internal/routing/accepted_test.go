@@ -43,6 +43,8 @@ func (b *told) Queues(_ context.Context, topic string) ([]txn.Queue, error) {
 	return b.queues, nil
 }
 
+func (*told) Answers(string) bool { return true }
+
 func (b *told) Topic(context.Context, string) (txn.TopicLayout, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

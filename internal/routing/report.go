@@ -63,6 +63,9 @@ func (r *Router) TopicQueues(ctx context.Context, topic string) (txn.TopicQueues
 		}
 	}
 	told.Queues = states(layout, accepted)
+	for i := range told.Queues {
+		told.Queues[i].Silent = !r.broker.Answers(told.Queues[i].Broker)
+	}
 	return told, nil
 }
 

@@ -95,7 +95,7 @@ func (p *process) generation(plan *Plan) (*generation, error) {
 	g.mq = p.ownClient(p.connection.Messaging)
 	g.router = routing.New(plan.Routes(timing), g.mq, g.store, g.registry, log)
 	metrics := txn.NewMetrics(instruments.In(g.registry))
-	metrics.Tracer = p.tracer
+	metrics.Tracer, metrics.Tally = p.tracer, &p.tally
 	mq, router := g.mq, g.router
 	ports.Router, ports.Memory = router, p.backlogs
 	var service *txn.Service // set below, because the service and the deliveries refer to each other
@@ -120,6 +120,7 @@ func (p *process) generation(plan *Plan) (*generation, error) {
 		Log: log, Hosts: p.hosts(), Access: p.guard.access, Audit: p.actions, CORS: p.CORSOrigins, Stopping: p.stopping, Tracer: p.tracer,
 		Consumers: mq, Reconciler: reconciler, Memory: p.requests, Replaced: g.replaced,
 		Overload: http.Overload{Keys: p.limiter, Transactions: unless(mq, "nothing was changed", service.Refusal), Messages: unless(mq, "nothing was sent", g.sender.Refusal)},
+		Activity: p.counts, Tally: &p.tally, Topics: TopicsOf(plan.File),
 	})
 	if err != nil {
 		return nil, errors.Join(err, g.close(context.Background()))

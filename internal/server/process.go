@@ -11,6 +11,7 @@ import (
 	"github.com/txsvc/txsvc/internal/http"
 	"github.com/txsvc/txsvc/internal/participant"
 	"github.com/txsvc/txsvc/internal/postgres"
+	"github.com/txsvc/txsvc/internal/postgres/activity"
 	"github.com/txsvc/txsvc/internal/postgres/apikeys"
 	"github.com/txsvc/txsvc/internal/postgres/audit"
 	"github.com/txsvc/txsvc/internal/postgres/upkeep"
@@ -29,6 +30,8 @@ type process struct {
 	connection  *connection
 	stored      *apikeys.Table
 	actions     *audit.Records
+	tally       txn.Tally
+	counts      *activity.Counts
 	guard       *guard
 	tenants     *apikeys.Tenants
 	limiter     *access.Limiter
@@ -57,6 +60,7 @@ func newProcess(ctx context.Context, s Settings, timing txn.Timing, log *slog.Lo
 		return nil, err
 	}
 	p.stored, p.actions = apikeys.New(p.db, log), audit.New(p.db, log)
+	p.counts = activity.New(p.db, &p.tally, log)
 	if p.guard, err = s.Guarding.Open(ctx, s.Own, p.stored, log); err != nil {
 		p.close(ctx)
 		return nil, err
@@ -98,11 +102,11 @@ func (p *process) begin(ctx context.Context, first *generation) error {
 	return first.start(ctx)
 }
 
-// run reloads keys, certificates and tenants in the background. stop ends that, and waits for it.
+// run reloads keys, certificates and tenants in the background, and writes the counts. stop ends that, and waits for it.
 func (p *process) run(ctx context.Context) (stop func()) {
 	background, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var loops errgroup.Group
-	for _, loop := range append(p.guard.loops, p.tenants.Run) {
+	for _, loop := range append(p.guard.loops, p.tenants.Run, p.counts.Run) {
 		loops.Go(func() error { loop(background); return nil })
 	}
 	if p.sweeper != nil {

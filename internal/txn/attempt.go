@@ -49,6 +49,9 @@ func (s *Service) Submit(ctx context.Context, r Request) (*Transaction, error) {
 	if counter, ok := request.metrics.outcomes[outcomeLabel(t, err)]; ok {
 		counter().Inc()
 	}
+	if err == nil && !t.Replayed {
+		s.metrics.Tally.outcome(t.State)
+	}
 	return t, err
 }
 
@@ -249,7 +252,7 @@ const (
 // deliver makes the message of a committed transaction visible: it ends the half message, or leaves the message to the
 // outbox.
 func (s *Service) deliver(ctx context.Context, a *Attempt, o Outcome, deadline time.Time) delivering {
-	t, lease := o.Transaction, o.Lease
+	t, lease, committedAt := o.Transaction, o.Lease, time.Now()
 	switch {
 	case t.Delivery == DeliveryDelivered:
 		return left // another process delivered the message and marked the row
@@ -272,6 +275,7 @@ func (s *Service) deliver(ctx context.Context, a *Attempt, o Outcome, deadline t
 	err := s.halves.Commit(ctx, Stored{Half: a.Half, Topic: a.Kind.Topic, Queue: a.Route.Queue, Since: a.CreatedAt}, lease.WriteBefore, deadline)
 	s.reached("end-answered")
 	if err == nil {
+		s.metrics.Tally.Visible(committedAt)
 		return confirmed
 	}
 	// If the reply is lost, the broker may still execute the END_TRANSACTION. So the resolver
@@ -311,5 +315,6 @@ func claimOf(a *Attempt, o Outcome) Claim {
 	}
 	return Claim{
 		Lease: o.Lease, Half: a.Half, Message: m, Outbox: true, Unsent: true, First: NoHalf, CreatedAt: o.Transaction.CreatedAt, Attempts: 1,
+		CommittedAt: time.Now(),
 	}
 }

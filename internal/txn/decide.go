@@ -191,6 +191,7 @@ func (s *Service) count(t *Transaction, decider Decider) {
 	}
 	s.metrics.Decisions.WithLabelValues(t.Kind, string(decision), string(decider)).Inc()
 	s.metrics.Transactions.WithLabelValues(t.Kind, string(t.State)).Inc()
+	s.metrics.Tally.outcome(t.State)
 }
 
 // deliverDecided ends the half message of a transaction that this request has decided, or leaves the message to the outbox,

@@ -55,6 +55,7 @@ type Metrics struct {
 	InFlightLimit       Gauge
 	Gate                *GateMetrics
 	Tracer              Tracer // never nil
+	Tally               *Tally // never nil
 
 	// Cached series, because a lookup by labels costs more than the count.
 	delivered map[string]Counter // of Deliveries, by path; never changed
@@ -95,6 +96,7 @@ func NewMetrics(in Instruments) *Metrics {
 		InFlightLimit:       in.Gauge("txsvc_in_flight_limit", "Limit of txsvc_in_flight. Beyond it, requests are refused as overloaded."),
 		Gate:                NewGateMetrics(in, "txsvc_", "transactions"),
 		Tracer:              untraced{},
+		Tally:               new(Tally),
 		delivered:           make(map[string]Counter), queues: make(map[topicQueue]Counter),
 	}
 	// Create these series now, because rate() does not see the first event of a new series.

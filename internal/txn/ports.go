@@ -223,6 +223,8 @@ type Claim struct {
 	Attempts  int       // claims so far, this one included; claims that were released before anything was sent do not count
 	FreeSince time.Time // latest time, on this process's clock, at which the last holder's lease ended
 	Unsent    bool      // every earlier holder released its lease before it sent anything, so no broker can have the message
+
+	CommittedAt time.Time // only for the Tally
 }
 
 // Move gives a claimed row another queue, and a UNIQ_KEY for it.

@@ -118,6 +118,7 @@ type QueueState struct {
 	Writable bool // the broker takes messages for it
 	Readable bool // consumers read it; selectors with OnChangeRemap choose from queues that are readable and writable
 	Accepted bool // selectors with OnChangeRefuse choose from these
+	Silent   bool // its broker has not answered lately, although name servers may still list it
 }
 
 // ParseQueue reads what Queue.String writes.

@@ -54,6 +54,7 @@ var accessMatrix = []struct {
 	{"POST /v1/transactions/{id}/rollback", "/v1/transactions/{to-roll-back}/rollback", `{"reason": "test"}`, false, "401 401 401  403 403 403 403 200  404 404 404 200"},
 	{"POST /v1/decisions", "", `[{"id": "{to-commit}", "decision": "commit"}]`, false, "401 401 401  200 403 403 403 403  200 200 200 200"},
 	{"POST /v1/routes/preview", "", `{"kind": "mine", "shard_key": "k"}`, false, "401 401 401  403 200 403 403 403  403 403 200 200"},
+	{"GET /v1/topics", "", "", false, "401 401 401  403 200 403 403 403  200 200 200 200"},
 	{"GET /v1/topics/{topic}/queues", "", "", false, "401 401 401  403 200 403 403 403  200 403 200 200"},
 	{"GET /v1/topics/{topic}/usage", "", "", false, "401 401 401  403 200 403 403 403  200 403 200 200"},
 	{"GET /v1/transactions/{id}/consumers", "", "", false, "401 401 401  403 200 403 403 403  404 404 404 200"},
@@ -65,6 +66,7 @@ var accessMatrix = []struct {
 	{"POST /v1/brokers/{broker}/back", "/v1/brokers/broker-a/back", `{"dry_run": true, "reason": "test"}`, false, "401 401 401  403 403 403 403 403  403 403 403 404"}, // the broker is not retired
 	{"POST /v1/messages", "", `{"topic": "{topic}", "shard_key": "k", "body": {}}`, false, "401 401 401  403 403 403 201 403  201 403 201 201"},                        // limits to kinds do not apply to messages
 	{"GET /v1/audit", "", "", false, "401 401 401  403 403 403 403 200  403 403 200 200"},
+	{"GET /v1/activity", "", "", false, "401 401 401  403 403 403 403 403  403 403 403 200"}, // the counts cover all tenants
 	{"GET /v1/kinds", "", "", false, "401 401 401  403 200 403 403 403  200 200 200 200"},
 	{"GET /healthz", "", "", false, "200 200 200  200 200 200 200 200  200 200 200 200"},
 	{"GET /readyz", "", "", false, "200 200 200  200 200 200 200 200  200 200 200 200"},

@@ -42,7 +42,7 @@ const claimDue = `WITH locked AS MATERIALIZED (
 		FROM due WHERE t.id = due.id
 		RETURNING t.id, coalesce(t.parent, ''), t.kind, t.shard_key, t.topic, t.tag, t.keys, t.properties, coalesce(t.traceparent, ''), t.broker, t.queue_id,
 			t.uniq_key, t.commit_log_offset, t.queue_offset, coalesce(t.body, convert_to(coalesce(t.result::text, 'null'), 'UTF8')), t.created_at,
-			t.lease_epoch, t.attempts, due.lease_until AS due_at, t.outbox, t.ordered, coalesce(t.line, 0) AS line,
+			coalesce(t.decided_at, t.created_at), t.lease_epoch, t.attempts, due.lease_until AS due_at, t.outbox, t.ordered, coalesce(t.line, 0) AS line,
 			t.outbox AND t.attempts = 1 OR due.lease_until < t.decided_at + @lease::interval - interval '1 second' AS unsent)
 	SELECT *, clock_timestamp() FROM claimed ORDER BY due_at, id`
 
@@ -69,7 +69,7 @@ const claimOne = `WITH due AS MATERIALIZED (
 		FROM due WHERE t.id = due.id
 		RETURNING t.id, coalesce(t.parent, ''), t.kind, t.shard_key, t.topic, t.tag, t.keys, t.properties, coalesce(t.traceparent, ''), t.broker, t.queue_id,
 			t.uniq_key, t.commit_log_offset, t.queue_offset, coalesce(t.body, convert_to(coalesce(t.result::text, 'null'), 'UTF8')), t.created_at,
-			t.lease_epoch, t.attempts, due.lease_until AS due_at, t.outbox, t.ordered, coalesce(t.line, 0) AS line,
+			coalesce(t.decided_at, t.created_at), t.lease_epoch, t.attempts, due.lease_until AS due_at, t.outbox, t.ordered, coalesce(t.line, 0) AS line,
 			t.outbox AND t.attempts = 1 OR due.lease_until < t.decided_at + @lease::interval - interval '1 second' AS unsent)
 	SELECT *, clock_timestamp() FROM claimed ORDER BY due_at, id`
 
@@ -95,7 +95,7 @@ const claimOutbox = `WITH locked AS MATERIALIZED (
 		FROM due WHERE t.id = due.id
 		RETURNING t.id, coalesce(t.parent, ''), t.kind, t.shard_key, t.topic, t.tag, t.keys, t.properties, coalesce(t.traceparent, ''), t.broker, t.queue_id,
 			t.uniq_key, t.commit_log_offset, t.queue_offset, coalesce(t.body, convert_to(coalesce(t.result::text, 'null'), 'UTF8')), t.created_at,
-			t.lease_epoch, t.attempts, due.lease_until AS due_at, t.outbox, t.ordered, coalesce(t.line, 0) AS line,
+			coalesce(t.decided_at, t.created_at), t.lease_epoch, t.attempts, due.lease_until AS due_at, t.outbox, t.ordered, coalesce(t.line, 0) AS line,
 			t.outbox AND t.attempts = 1 OR due.lease_until < t.decided_at + @lease::interval - interval '1 second' AS unsent)
 	SELECT *, clock_timestamp() FROM claimed ORDER BY due_at, id`
 
@@ -129,7 +129,7 @@ const claimLines = `WITH standing AS MATERIALIZED (
 		FROM due WHERE t.id = due.id
 		RETURNING t.id, coalesce(t.parent, ''), t.kind, t.shard_key, t.topic, t.tag, t.keys, t.properties, coalesce(t.traceparent, ''), t.broker, t.queue_id,
 			t.uniq_key, t.commit_log_offset, t.queue_offset, coalesce(t.body, convert_to(coalesce(t.result::text, 'null'), 'UTF8')), t.created_at,
-			t.lease_epoch, t.attempts, due.lease_until AS due_at, t.outbox, t.ordered, coalesce(t.line, 0) AS line,
+			coalesce(t.decided_at, t.created_at), t.lease_epoch, t.attempts, due.lease_until AS due_at, t.outbox, t.ordered, coalesce(t.line, 0) AS line,
 			t.outbox AND t.attempts = 1 OR due.lease_until < t.decided_at + @lease::interval - interval '1 second' AS unsent)
 	SELECT *, clock_timestamp() FROM claimed ORDER BY shard_key, line`
 
@@ -175,7 +175,7 @@ func scanClaim(row pgx.CollectableRow, now *time.Time) (txn.Claim, error) {
 	var properties []byte
 	err := row.Scan(&m.TxID, &m.Parent, &m.Kind, &m.ShardKey, &m.Topic, &m.Tag, &m.Keys, &properties, &m.Traceparent,
 		&m.Queue.Broker, &m.Queue.ID, &m.UniqKey, &c.Half.CommitLogOffset, &c.Half.QueueOffset, &m.Body, &c.CreatedAt,
-		&c.Lease.Epoch, &c.Attempts, &dueAt, &c.Outbox, &c.Ordered, &c.Line, &c.Unsent, now)
+		&c.CommittedAt, &c.Lease.Epoch, &c.Attempts, &dueAt, &c.Outbox, &c.Ordered, &c.Line, &c.Unsent, now)
 	if err != nil {
 		return c, err
 	}

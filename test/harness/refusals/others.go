@@ -248,6 +248,8 @@ func (t *table) methods() {
 		{"POST", "/v1/losses", "GET, HEAD"},
 		{"GET", "/v1/brokers/a/gone", "POST"},
 		{"DELETE", "/v1/brokers/a/back", "POST"},
+		{"POST", "/v1/activity", "GET, HEAD"},
+		{"POST", "/v1/topics", "GET, HEAD"},
 		{"POST", "/v1/kinds", "GET, HEAD"},
 		{"POST", "/healthz", "GET, HEAD"},
 		{"DELETE", "/metrics", "GET, HEAD"},

@@ -1,0 +1,159 @@
+// Package activity stores the counts of the last day, minute by minute, for all replicas together. The counts are for people: a
+// replica that is killed loses those of its last seconds.
+package activity
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/txsvc/txsvc/internal/postgres"
+	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/pause"
+)
+
+const (
+	kept        = 25 * time.Hour
+	writeEvery  = 2 * time.Second
+	writeWithin = time.Second // short, because the write takes a connection from requests, and delays a stop
+	pruneEvery  = 10 * time.Minute
+	// sameWithin is the difference up to which two measured times mean the same commit. A measurement includes the wait for its answer.
+	sameWithin = 2 * time.Second
+	// stuckAfter is the age from which a backlog holds until the next row. A younger one has messages that are on their way, and may be
+	// the last that a replica counted before it stopped.
+	stuckAfter = 10 * time.Second
+)
+
+const (
+	// add locks its rows in one order, so that replicas cannot deadlock.
+	add = `INSERT INTO txsvc.activity AS a (minute, name, count)
+		SELECT * FROM unnest($1::timestamptz[], $2::text[], $3::bigint[]) ORDER BY 1, 2
+		ON CONFLICT (minute, name) DO UPDATE SET count = a.count + excluded.count`
+
+	// noteBacklog writes nothing if no message waits and the table says so already, as at the start of an idle replica.
+	noteBacklog = `INSERT INTO txsvc.backlog AS b (minute, peak, peak_age, waiting, oldest_since)
+		SELECT $1::timestamptz, $2::bigint, $3::interval, $2, $4::timestamptz
+		WHERE $2 > 0 OR (SELECT waiting FROM txsvc.backlog ORDER BY minute DESC LIMIT 1) > 0
+		ON CONFLICT (minute) DO UPDATE SET peak = greatest(b.peak, excluded.peak), peak_age = greatest(b.peak_age, excluded.peak_age),
+			waiting = excluded.waiting, oldest_since = excluded.oldest_since`
+
+	// prune keeps the last old row of the backlog, because that row holds until the next one.
+	prune = `WITH counts AS (DELETE FROM txsvc.activity WHERE minute < $1)
+		DELETE FROM txsvc.backlog WHERE minute < (SELECT max(minute) FROM txsvc.backlog WHERE minute < $1)`
+)
+
+// Counts writes the tally of this replica, and reads the sums of all replicas. Read is safe for concurrent use; Run and Write are not.
+type Counts struct {
+	db    *postgres.DB
+	tally *txn.Tally
+	log   *slog.Logger
+
+	unwritten map[key]int64
+	noted     *txn.Backlog // the last backlog that was written
+	prunedAt  time.Time
+}
+
+type key struct {
+	minute int64 // seconds since 1970
+	name   string
+}
+
+// New returns the counts of the database. Nothing is written until Run runs.
+func New(db *postgres.DB, tally *txn.Tally, log *slog.Logger) *Counts {
+	return &Counts{db: db, tally: tally, log: log, unwritten: make(map[key]int64)}
+}
+
+// Run writes the tally every few seconds until ctx is done, and then once more.
+func (c *Counts) Run(ctx context.Context) {
+	for running := true; running; {
+		running = pause.For(ctx, writeEvery)
+		if err := c.Write(context.WithoutCancel(ctx), time.Now()); err != nil {
+			c.log.DebugContext(ctx, "writing the counts of the console", "error", err)
+		}
+	}
+}
+
+// Write adds the tally to the minute of now. If nothing has happened, it does not use the database. After an error, the counts stay in
+// memory for the next call, unless the database may have them.
+func (c *Counts) Write(ctx context.Context, now time.Time) error {
+	for name, n := range c.tally.Take() {
+		c.unwritten[key{now.Truncate(time.Minute).Unix(), name}] += n
+	}
+	backlog := c.tally.Backlog()
+	if isNoted(backlog, c.noted) {
+		backlog = nil
+	}
+	if len(c.unwritten) == 0 && backlog == nil {
+		return nil
+	}
+	maps.DeleteFunc(c.unwritten, func(k key, _ int64) bool { return k.minute < now.Add(-kept).Unix() })
+	prunes := now.Sub(c.prunedAt) > pruneEvery
+	undone, err := c.send(ctx, c.batch(backlog, prunes, now))
+	if !undone {
+		clear(c.unwritten)
+	}
+	if err == nil && backlog != nil {
+		c.noted = backlog
+	}
+	if err == nil && prunes {
+		c.prunedAt = now
+	}
+	return postgres.Wrap(err, "adding counts")
+}
+
+// isNoted reports whether the written backlog still holds: it is the same count, no message waits, or the same messages are stuck.
+func isNoted(b, noted *txn.Backlog) bool {
+	if b == nil || noted == nil || b == noted {
+		return b == noted
+	}
+	moved := b.At.Add(-b.Oldest).Sub(noted.At.Add(-noted.Oldest)).Abs()
+	return b.Count == noted.Count && (b.Count == 0 || noted.Oldest >= stuckAfter && moved < sameWithin)
+}
+
+// batch returns one transaction that waits neither for the disk nor for standbys. It needs one round trip, so a process that is
+// paused holds no lock. backlog may be nil.
+func (c *Counts) batch(backlog *txn.Backlog, prunes bool, now time.Time) *pgx.Batch {
+	batch := &pgx.Batch{}
+	batch.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`)
+	batch.Queue(`SET LOCAL synchronous_commit TO off`)
+	if keys := slices.Collect(maps.Keys(c.unwritten)); len(keys) > 0 {
+		minutes, names, counts := make([]time.Time, len(keys)), make([]string, len(keys)), make([]int64, len(keys))
+		for i, k := range keys {
+			minutes[i], names[i], counts[i] = time.Unix(k.minute, 0), k.name, c.unwritten[k]
+		}
+		batch.Queue(add, minutes, names, counts)
+	}
+	if backlog != nil {
+		batch.Queue(noteBacklog, backlog.At.Truncate(time.Minute), backlog.Count, backlog.Oldest, backlog.At.Add(-backlog.Oldest))
+	}
+	if prunes {
+		batch.Queue(prune, now.Add(-kept))
+	}
+	batch.Queue(`COMMIT`)
+	return batch
+}
+
+// send runs the batch. undone means that it has failed, and certainly had no effect.
+func (c *Counts) send(ctx context.Context, batch *pgx.Batch) (undone bool, err error) {
+	acquiring, cancel := context.WithTimeout(ctx, writeWithin)
+	defer cancel()
+	conn, err := c.db.Pool().Acquire(acquiring)
+	if err != nil {
+		return true, err
+	}
+	defer conn.Release()
+	sending, cancel := context.WithTimeout(ctx, writeWithin)
+	defer cancel()
+	if err = conn.SendBatch(sending, batch).Close(); err == nil {
+		return false, nil
+	}
+	c.db.EndTransaction(ctx, conn.Conn())
+	_, refused := errors.AsType[*pgconn.PgError](err)
+	return refused || pgconn.SafeToRetry(err), err
+}
