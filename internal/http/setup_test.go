@@ -181,7 +181,7 @@ func setup(t testing.TB) *harness {
 	t.Helper()
 	h := &harness{t: t, registry: prometheus.NewRegistry(), log: &lockedBuffer{}, flow: &transactions{}, looks: &lookups{}, routes: &routes{}, messages: &sender{}}
 	h.flow.submit = func(_ context.Context, r txn.Request) (*txn.Transaction, error) {
-		r.Header = nil // functions cannot be compared
+		r.Header, r.Memory = nil, nil // neither can be compared
 		h.requests = append(h.requests, r)
 		return delivered(r), nil
 	}
