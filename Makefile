@@ -9,7 +9,7 @@ MODEL ?= -count 20000
 FUZZTIME ?= 1m
 
 .DEFAULT_GOAL := help
-.PHONY: help run test test-all test-quick compat upgrade-test release-test model faults lint generate manifests clients bench bench-quick vuln sbom release fuzz tools
+.PHONY: help run test test-all test-quick compat upgrade-test release-test model faults screenshot lint generate manifests clients bench bench-quick vuln sbom release fuzz tools
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | sort | column -t -s $$'\t'
@@ -47,6 +47,10 @@ fuzz: ## run each fuzz target for FUZZTIME; an input that fails is kept in testd
 faults: ## inject each fault many times under load, and count what consumers see; takes an hour (see docs/faults.md); FAULTS="-each 2" is shorter
 	go build -o bin/faults ./test/faults/cmd
 	@exec bin/faults $(FAULTS)
+
+screenshot: ## take the picture of the console for the README: docs/console/overview.png
+	@.ci/tools
+	PATH="$$(.ci/tools --path):$$PATH" go test -tags screenshots -count=1 ./test/e2e -run 'TestScreenshot$$'
 
 lint: ## run gofmt and golangci-lint, which includes vet
 	@test -z "$$(gofmt -l .)" || { gofmt -l . | sed 's/$$/: not formatted (gofmt)/'; exit 1; }

@@ -10,14 +10,14 @@ import (
 )
 
 // consoleFiles are the page /console and its scripts, which need no build step, so building the program needs no
-// JavaScript tools.
+// JavaScript tools. The directory lib has the files of other projects, with their licenses.
 //
 //go:embed console
 var consoleFiles embed.FS
 
 // consolePolicy is the Content-Security-Policy of /console. It allows only the files and the API of this service. Because of
 // Trusted Types, a script cannot turn text into markup.
-const consolePolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; " +
+const consolePolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; font-src 'self'; connect-src 'self'; base-uri 'none'; " +
 	"form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
 // console answers with the page /console. The page contains no secret: it asks for a key, and calls the API with it.
@@ -37,6 +37,9 @@ func consoleFile(w http.ResponseWriter, r *http.Request) error {
 func writeConsole(w http.ResponseWriter, name string) error {
 	data, err := fs.ReadFile(consoleFiles, "console/"+name)
 	if err != nil {
+		data, err = fs.ReadFile(consoleFiles, "console/lib/"+name)
+	}
+	if err != nil {
 		return errNothingHere
 	}
 	header := w.Header()
@@ -50,4 +53,5 @@ func writeConsole(w http.ResponseWriter, name string) error {
 // contentTypes has the types of the page's files. Package mime would read them from the machine's configuration.
 var contentTypes = map[string]string{
 	".html": "text/html; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".css": "text/css; charset=utf-8", ".svg": "image/svg+xml",
+	".woff2": "font/woff2", ".txt": "text/plain; charset=utf-8",
 }

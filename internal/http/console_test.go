@@ -24,7 +24,7 @@ func TestConsoleFiles(t *testing.T) {
 		}
 	}
 	for name, want := range map[string]int{
-		"start.js": http.StatusOK, "console.css": http.StatusOK, "icon.svg": http.StatusOK,
+		"start.js": http.StatusOK, "console.css": http.StatusOK, "icon.svg": http.StatusOK, "uPlot.iife.min.js": http.StatusOK,
 		"index.html": http.StatusNotFound, "..%2fconsole.go": http.StatusNotFound, "none.js": http.StatusNotFound, "": http.StatusNotFound,
 	} {
 		w := httptest.NewRecorder()

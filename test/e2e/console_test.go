@@ -1,157 +1,253 @@
 package e2e
 
 import (
-	"context"
 	"fmt"
 	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
-	"github.com/chromedp/chromedp/kb"
 
+	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
-	"github.com/txsvc/txsvc/test/harness/browser"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
-// holdOverview waits for the overview's next request, and never answers it. Otherwise the page would replace its elements while
-// axe-core checks them.
-const holdOverview = `new Promise((held) => {
-	const real = window.fetch;
-	window.fetch = () => { window.fetch = real; held(true); return new Promise(() => {}); };
-})`
-
-// fakeLoss answers the console's request for losses in the browser, because other tests use the same broker.
-const fakeLoss = `{
-	const real = window.fetch, at = "2030-01-31T12:00:00.000000Z";
-	const groups = [{group: "billing", topic: "orders", queue: {broker: "broker-a", id: 3}, offset: 90, cut: 60}];
-	const loss = {broker: "broker-a", state: "waiting", noticed_at: at, from: at, until: at, missing: 40, without_body: 2, empty_store: true, groups};
-	window.fetch = async (path, init) => path === "/v1/losses" ? Response.json({items: [loss]}) : real(path, init);
-}; undefined`
-
-// TestConsole uses the console like a person on call, and only with the keyboard: it logs in, looks at the state, finds a message
-// that the broker refuses, and asks for another attempt. axe-core checks each page in light and dark colours.
+// TestConsole uses the console only with the keyboard: it logs in, follows the numbers to their lists, redelivers a message, and
+// decides in a participant's place.
 func TestConsole(t *testing.T) {
 	t.Parallel()
 	e := newImpatientEnv(t)
+	e.run(`CREATE TABLE refunds (n int CHECK (n > 0))`)
 	e.config = e.writeConfig(fmt.Sprintf(`
 kinds:
   order.create: {path: /v1/orders, topic: %[1]s, local: {handler: orders}}
   payment: {topic: %[1]s, local: {external: {expires_after: 1h}}}
+  refund: {topic: %[1]s, local: {sql: "INSERT INTO refunds VALUES ((@payload->>'n')::int)"}}
 `, e.topic))
 	file := filepath.Join(t.TempDir(), "keys.yaml")
 	key := newKey(t, file, "on-call", "--scope", "submit,read,read:payload,operate")
+	tenantKey := newKey(t, file, "acme", "--scope", "read", "--tenant", "acme")
 	s := e.start("TXSVC_API_KEYS_FILE=" + file).ready()
-	for path, body := range map[string]string{
-		"/v1/orders": order("o-1", "<b>acme</b>"), "/v1/transactions": `{"kind": "payment", "id": "p-1", "shard_key": "acme", "payload": {}}`,
-	} {
-		post := s.request(path, body)
-		post.Header.Set("Authorization", "Bearer "+key)
-		if a, err := s.do(post); err != nil || a.HTTPStatus != http.StatusCreated && a.HTTPStatus != http.StatusAccepted {
-			t.Fatalf("got %s (%v), want a transaction", a.Raw, err)
+	post := func(path, body string, want int) {
+		t.Helper()
+		request := s.request(path, body)
+		request.Header.Set("Authorization", "Bearer "+key)
+		if a, err := s.do(request); err != nil || a.HTTPStatus != want {
+			t.Fatalf("got %s (%v), want %d", a.Raw, err, want)
 		}
 	}
-	e.awaitDelivered() // otherwise a late delivered mark could undo the change below
-	// Make the row look as if the broker had refused its message for good.
-	if _, err := e.db.Exec(t.Context(), `UPDATE txsvc.transactions SET delivery = 'pending', outbox = true, lease_until = 'infinity', last_error = 'too large' WHERE id = 'o-1'`); err != nil {
+	for range 32 {
+		post("/v1/orders", order("", "customer-1879654321098765433"), http.StatusCreated)
+	}
+	post("/v1/orders", order("o-1", "<b>acme</b>"), http.StatusCreated)
+	post("/v1/transactions", `{"kind": "refund", "id": "r-1", "shard_key": "acme", "payload": {"n": 0}}`, http.StatusUnprocessableEntity)
+	post("/v1/transactions", `{"kind": "payment", "id": "p-1", "shard_key": "acme",
+		"payload": {"id":1879654321098765433,"2":1.10,"1":[1e400,{},"a\",}"],"result":null}}`, http.StatusCreated)
+
+	c := openConsole(t, s, "Asia/Tokyo")
+	c.shows("API key or token")
+	c.check("login")
+	c.enter("wrong")
+	await.True(t, readyTimeout, "the key is refused", func() bool { return c.value(`!!document.querySelector("[role=alert]")`) == "true" })
+	c.enter(key)
+	c.shows("All is well.", "Committed 33 33 in the last day", "Refused 1 1 in the last day", "Failed 0", "Times are in GMT+9")
+	if got := c.value(`document.querySelector(".plot:has(canvas)").ariaLabel`); !strings.HasPrefix(got, "Committed: transactions up to ") {
+		t.Errorf("got the chart %q, want committed transactions", got)
+	}
+	c.check("overview")
+	c.press("Last day")
+	c.shows("Committed 33 33 in the last hour", "steps of 15 min")
+	c.press("Refused")
+	c.shows("rejected 1 ")
+	c.press("1")
+	c.shows("r-1 Rolled back", "1 transaction, newest first")
+
+	c.open("overview")
+	c.shows("Committed 33")
+	c.press("Committed")
+	c.shows("33 transactions, newest first")
+	c.check("transactions")
+	c.screen(390, 844, "light")
+	if got, _ := strconv.Atoi(c.value(`document.documentElement.scrollHeight`)); got > 2600 {
+		t.Errorf("33 rows are %d px tall on a phone, want at most 2600", got)
+	}
+	c.screen(1366, 768, "light")
+	c.press("o-1")
+	c.shows("What happened", "<b>acme</b>", "The topic has no consumer group.")
+	c.press("Redeliver")
+	c.shows("Reason, for the audit record")
+	c.enter("größer erlaubt")
+	c.shows("The message is in its queue, so nothing was sent.")
+	if got := e.value(`SELECT count(*) FROM txsvc.audit WHERE target = 'o-1' AND reason = 'größer erlaubt'`); got != 1 {
+		t.Errorf("got %d audit records with the reason, want 1", got)
+	}
+
+	// The broker asks about the half message of the transaction that nobody has decided.
+	c.reopen("half-messages", "p-1", "prepared, ")
+	c.check("half-messages")
+	c.press("Commit or roll back")
+	c.shows(`{ "id": 1879654321098765433, "2": 1.10, "1": [ 1e400, {}, "a\",}" ], "result": null }`)
+	c.check("prepared")
+	c.press("Commit")
+	c.shows("Reason, for the audit record")
+	c.enter("their database says so")
+	c.shows("It was decided")
+
+	// The key of a tenant does not see the counts of others.
+	c.press("Log out")
+	c.shows("API key or token")
+	c.enter(tenantKey)
+	c.shows("No transaction has this id.")
+	c.open("overview")
+	c.shows("All is well.", "The counts cover all tenants")
+}
+
+// incident is a service with a broker that the test may break, and its console.
+type incident struct {
+	*repairs
+	s *service
+	c *consoleTab
+}
+
+// TestConsoleIncidents follows three incidents from the sentence at the top of the overview to their end.
+func TestConsoleIncidents(t *testing.T) {
+	t.Parallel()
+	stack, databaseURL := stacktest.Lent(t, devstack.Options{BrokerConfig: map[string]string{"maxMessageSize": "65536"}})
+	e := newEnvOn(t, databaseURL, stack.Nameservers())
+	orders := e.topic + "-2"
+	if err := e.mq.Admin().CreateTopic(t.Context(), orders, 2); err != nil {
 		t.Fatal(err)
 	}
+	e.config = e.writeConfig(fmt.Sprintf(`
+kinds:
+  order.create: {path: /v1/orders, topic: %[1]s, local: {handler: orders}}
+topics: {%[1]s: {}, %[2]s: {ordered: true}}
+`, orders, e.topic))
+	i := &incident{repairs: &repairs{powerCuts: powerCuts{e, stack}}, s: e.start().ready()}
+	e.awaitTopic()
+	i.parkedMessages()
+	i.consumers()
+	i.frozenBroker()
+	i.emptyStore(orders)
+}
 
-	ctx := browser.Start(t)
-	do := func(steps ...chromedp.Action[chromedp.Void]) {
-		t.Helper()
-		if err := chromedp.Do(ctx, steps...); err != nil {
-			text, _ := chromedp.Run(context.WithoutCancel(ctx), chromedp.Evaluate[string](`document.body.innerText`))
-			t.Fatalf("%v; the page says:\n%s", err, text)
+// begin opens the console in a new browser, so that each incident has its own time limit.
+func (i *incident) begin() *consoleTab {
+	if i.c != nil {
+		i.c.must(nil, chromedp.Cancel(i.c.ctx))
+	}
+	i.c = openConsole(i.t, i.s, "UTC")
+	return i.c
+}
+
+func (i *incident) parkedMessages() {
+	i.publish(`'acme', repeat('x', 100000), id => 'large-1'`)
+	i.publish(`'acme', '{}', id => 'behind'`)
+	i.publish(`'globex', repeat('x', 100000), id => 'large-2'`)
+	c := i.begin()
+	c.shows("2 messages are parked.", "Waiting now 3", "Parked now 2")
+	c.check("overview-parked")
+	c.press("Waiting now")
+	c.shows("3 transactions", "Blocked by large-1")
+	c.check("waiting")
+	c.press("behind")
+	c.shows("What happened", "Blocked by large-1")
+	c.check("blocked")
+	c.press("large-1")
+	c.shows("large-1 Parked Redeliver")
+
+	c.open("overview")
+	c.shows("Parked now 2")
+	c.press("Parked now")
+	c.shows("2 transactions", "Redeliver all")
+	i.run(`UPDATE txsvc.transactions SET body = '{}' WHERE id LIKE 'large-%'`) // removes the reason for the refusal
+	c.press("Redeliver all")
+	c.shows("Redeliver 2 parked messages", "large-1 large-2")
+	c.check("dry-run")
+	if got := i.value(`SELECT count(*) FROM txsvc.transactions WHERE lease_until = 'infinity'`); got != 2 {
+		i.t.Errorf("got %d parked messages after the dry run, want 2", got)
+	}
+	c.enter("they are smaller now")
+	c.shows("The service tries 2 messages again.")
+	i.s.awaitDelivery("behind")
+	i.s.awaitDelivery("large-2")
+	c.open("overview")
+	c.shows("All is well.", "Waiting now 0")
+}
+
+func (i *incident) consumers() {
+	c, q := i.c, i.s.awaitDelivery("behind").Queue
+	for id := range queues {
+		end, err := i.mq.Reader().MaxOffset(i.t.Context(), q.Broker, i.topic, id)
+		c.must(nil, err)
+		for group, offset := range map[string]int64{"billing": end, "mail": 0} {
+			c.must(nil, i.mq.Admin().SetConsumerOffset(i.t.Context(), q.Broker, group, i.topic, id, offset))
 		}
 	}
-	shows := func(text string) chromedp.Action[chromedp.Void] {
-		return chromedp.WaitVisible(chromedp.Search(`//main//*[contains(text(), "` + text + `")]`))
+	c.reopen("transactions/behind", "billing Passed", "mail Not yet")
+	c.check("consumers")
+	c.reopen("queues", i.topic+" 4 queues", "no kinds", "2 keys in 3 messages", "billing – 0", fmt.Sprintf("mail %s:%d 3", q.Broker, q.ID))
+	if got := c.value(`[...document.querySelector("table").querySelectorAll(".share")].reduce((sum, e) => sum + parseInt(e.textContent), 0)`); got != "100" {
+		i.t.Errorf("the shares of the keys add up to %s%%, want 100%%", got)
 	}
-	// open goes to a page of the console. It returns when the previous page is removed, because that may contain the same text.
-	open := func(page string) chromedp.Action[chromedp.Void] {
-		return chromedp.Evaluate[chromedp.Void](`history.pushState(null, "", "#/` + page + `"); dispatchEvent(new Event("hashchange")); undefined`)
-	}
-	do(chromedp.Navigate(s.url+"/console"), shows("Log in"))
-	browser.Accessible(t, ctx, "login")
-	do(chromedp.KeyEvent("wrong"), chromedp.KeyEvent(kb.Enter), chromedp.WaitVisible(chromedp.CSS(`[role=alert]`)),
-		chromedp.KeyEvent(key), chromedp.KeyEvent(kb.Enter), shows("Transactions a second"))
-	for _, colours := range []string{"light", "dark"} {
-		feature := &emulation.MediaFeature{Name: "prefers-color-scheme", Value: colours}
-		if _, err := chromedp.Call(ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{feature}}); err != nil {
-			t.Fatal(err)
-		}
-		for page, text := range map[string]string{"overview": "Transactions a second", "queues": e.topic, "transactions": "o-1", "transactions/o-1": "What happened", "half-messages": "Given up"} {
-			do(open(page), shows(text))
-			if page == "overview" {
-				if _, err := chromedp.Run(ctx, chromedp.Evaluate[bool](holdOverview, chromedp.EvalAwaitPromise)); err != nil {
-					t.Fatal(err)
-				}
-			}
-			browser.Accessible(t, ctx, page+" in "+colours)
-		}
-	}
+	c.press("Where does a shard key go?")
+	c.value(`(document.querySelector("select").value = "topic ` + i.topic + `", document.querySelector("[name=shard_key]").focus())`)
+	c.enter("acme")
+	c.shows(fmt.Sprintf("acme goes to %s:%d", q.Broker, q.ID))
+	c.check("queues")
+}
 
-	// tab moves the focus until it is on an element with this text.
-	tab := func(text string) {
-		t.Helper()
-		for range 60 {
-			do(chromedp.KeyEvent(kb.Tab))
-			at, err := chromedp.Run(ctx, chromedp.Evaluate[string](`document.activeElement.textContent`))
-			if err != nil {
-				t.Fatal(err)
-			}
-			if at == text {
-				return
-			}
-		}
-		t.Fatalf("the focus never comes to %q", text)
+func (i *incident) frozenBroker() {
+	c := i.begin()
+	c.shows("All is well.")
+	i.stack.Broker(0).Pause()
+	c.open("half-messages")
+	c.shows("Asking the brokers for their half messages")
+	c.shows("Not all of broker-a is shown")
+	c.open("queues")
+	c.shows("Broker broker-a does not answer.", "broker-a:0 No answer", "2 keys in 3 messages")
+	c.check("queues-frozen")
+	for range 20 {
+		i.s.unavailable(order("", "acme"), "broker_unavailable")
 	}
-	do(open("transactions?delivery=pending"), shows("o-1"))
-	tab("o-1")
-	do(chromedp.KeyEvent(kb.Enter), shows("What happened"), shows("<b>acme</b>"))
-	tab("Redeliver")
-	do(chromedp.KeyEvent(kb.Enter), chromedp.WaitVisible(chromedp.CSS(`dialog`)))
-	browser.Accessible(t, ctx, "dialog")
-	do(chromedp.KeyEvent("größer erlaubt"), chromedp.KeyEvent(kb.Enter), shows("somebody asked for one more attempt"))
+	c.open("overview")
+	c.shows("Failed 20", "Check the broker", "20 requests failed")
+	c.check("overview-frozen")
+	c.press("Failed")
+	c.shows("broker_unavailable 20")
+	c.check("failed")
+}
 
-	// The broker asks about the half message of a transaction that nobody has decided.
-	await.Success(t, 30*time.Second, func() error {
-		do(open("half-messages"), shows("Given up"))
-		text, err := chromedp.Run(ctx, chromedp.Evaluate[string](`document.body.innerText`))
-		if err != nil || !strings.Contains(text, "p-1") || !strings.Contains(text, "prepared, ") {
-			return fmt.Errorf("the page says %q (%w), want p-1 and what was answered", text, err)
-		}
-		return nil
-	})
-	browser.Accessible(t, ctx, "half messages")
-	tab("Commit or roll back")
-	do(chromedp.KeyEvent(kb.Enter), shows("What happened"))
-	tab("Commit")
-	do(chromedp.KeyEvent(kb.Enter), chromedp.WaitVisible(chromedp.CSS(`dialog`)), chromedp.KeyEvent("their database says so"), chromedp.KeyEvent(kb.Enter), shows("it was decided"))
-
-	// The console names a broker that cannot be read. The API's answer is faked in the browser, because other tests use the same
-	// broker.
-	do(chromedp.Evaluate[chromedp.Void](`window.fetch = async () =>
-		Response.json({items: [], brokers: [{broker: "broker-b", complete: false, detail: "no answer"}]}); undefined`),
-		open("half-messages"), shows("Not all of broker-b is shown: no answer."))
-
-	// The overview shows a loss that waits, with its command and the groups that are ahead.
-	do(chromedp.Navigate(s.url+"/console"), shows("Transactions a second"), chromedp.Evaluate[chromedp.Void](fakeLoss),
-		shows("waits for an operator"), shows("txsvc reconcile --since 2030-01-31T11:59:00Z --repair"), shows("billing"))
-	if _, err := chromedp.Run(ctx, chromedp.Evaluate[bool](holdOverview, chromedp.EvalAwaitPromise)); err != nil {
-		t.Fatal(err)
+func (i *incident) emptyStore(orders string) {
+	i.stack.Broker(0).Kill()
+	i.c.must(nil, os.RemoveAll(i.storePath()))
+	i.startBroker()
+	for topic, n := range map[string]int{i.topic: queues, orders: 2} {
+		await.Success(i.t, readyTimeout, func() error { return i.mq.Admin().CreateTopic(i.t.Context(), topic, n) })
 	}
-	browser.Accessible(t, ctx, "losses")
+	c := i.begin()
+	c.shows("Broker broker-a has lost messages. Choose the time")
+	c.press("Show repairs")
+	c.shows("came back with an empty store", "Waits for an operator", "txsvc reconcile --since ")
+	c.press("Begin at the loss")
+	c.press("Compare")
+	c.shows("3 messages compared: 3 missing.", "behind Missing")
+	c.check("repairs")
+	c.press("Repair…")
+	c.shows("Reason, for the audit record")
+	c.enter("a new disk")
+	c.shows("3 sent again", "Decided by an operator")
+	await.True(i.t, recoverLimit, "the messages are back", func() bool { return len(i.visible()) == 3 })
 
-	var reason string
-	if err := e.db.QueryRow(t.Context(), `SELECT reason FROM txsvc.audit WHERE target = 'o-1'`).Scan(&reason); err != nil || reason != "größer erlaubt" {
-		t.Errorf("got the reason %q (%v) in the audit record", reason, err)
-	}
+	// An empty store has no offsets, so the browser supplies a loss with a group that is ahead of the cut.
+	c.value(`void (window.fetch = async () => Response.json({items: [{broker: "broker-a", state: "repaired", missing: 40, without_body: 0,
+		groups: [{group: "billing", topic: "orders", queue: {broker: "broker-a", id: 3}, offset: 90, cut: 60}]}]}))`)
+	c.shows("were ahead of the cut", "billing orders broker-a:3 90 60")
 }
 
 // TestConsoleTypes: the scripts of the console have no type errors.

@@ -2,6 +2,7 @@
 // Requests to the service. The key goes into a header of each request and is never a cookie, so no other page can use it.
 
 const stored = 'txsvc.key';
+const patience = 20000; // milliseconds that a GET may take
 
 /** An answer that is no success. */
 export class Refused extends Error {
@@ -36,7 +37,7 @@ async function ask(path, options = {}) {
   if (reason) headers.set('X-Audit-Reason', Array.from(new TextEncoder().encode(reason), (byte) => String.fromCharCode(byte)).join(''));
   let response;
   try {
-    response = await fetch(path, { ...init, headers, cache: 'no-store', credentials: 'same-origin', redirect: 'error' });
+    response = await fetch(path, { signal: init.method ? null : AbortSignal.timeout(patience), ...init, headers, cache: 'no-store', credentials: 'same-origin', redirect: 'error' });
   } catch {
     throw new Refused(0, 'The service does not answer.');
   }
@@ -56,3 +57,18 @@ export const text = async (path) => (await ask(path)).text();
 /** @param {string} path @param {unknown} [body] @param {string} [reason] @returns {Promise<any>} */
 export const post = async (path, body, reason) =>
   (await ask(path, { method: 'POST', body: body === undefined ? undefined : JSON.stringify(body), reason })).json();
+
+/**
+ * Posts a request, and calls each with every line of JSON as it arrives.
+ * @param {string} path @param {unknown} body @param {AbortSignal} signal @param {(line: any) => void} each
+ */
+export async function stream(path, body, signal, each) {
+  const response = await ask(path, { method: 'POST', body: JSON.stringify(body), signal });
+  const reader = /** @type {ReadableStream} */ (response.body).pipeThrough(new TextDecoderStream()).getReader();
+  let rest = '';
+  for (let part = await reader.read(); !part.done; part = await reader.read()) {
+    const lines = (rest + part.value).split('\n');
+    rest = lines.pop() ?? '';
+    for (const line of lines) if (line) each(JSON.parse(line));
+  }
+}

@@ -1,6 +1,8 @@
 // @ts-check
 // Elements of the page. Text is always set as text, so nothing that a user has written becomes markup.
 
+import { sentence } from './words.js';
+
 /** @typedef {string | number | Node | null | undefined | false} Child */
 
 /**
@@ -24,17 +26,67 @@ export function h(name, attributes = {}, ...children) {
 }
 
 /**
- * A table in a box that scrolls on narrow screens.
- * @param {string} caption
- * @param {string[]} heads a head that ends with "#" is of a column of numbers
- * @param {Child[][]} rows
+ * Replaces the content of an element, unless it is the same. So a refresh keeps the selection, and it restores the focus.
+ * @param {HTMLElement} place @param {...(Child | Child[])} children
  */
-export function table(caption, heads, rows) {
-  const number = heads.map((head) => head.endsWith('#'));
-  return h('div', { class: 'scroll', tabindex: 0, role: 'region', 'aria-label': caption }, h('table', {},
-    h('caption', {}, caption),
-    h('thead', {}, h('tr', {}, heads.map((head, i) => h('th', { scope: 'col', class: number[i] ? 'number' : null }, head.replace('#', ''))))),
-    h('tbody', {}, rows.map((row) => h('tr', {}, row.map((cell, i) => h('td', { class: number[i] ? 'number' : null }, cell)))))));
+export function update(place, ...children) {
+  const next = [...h('div', {}, ...children).childNodes];
+  if (next.length === place.childNodes.length && next.every((node, i) => node.isEqualNode(place.childNodes[i]))) return;
+  const stops = () => /** @type {HTMLElement[]} */ ([...place.querySelectorAll('a, button, [tabindex]')]);
+  const focused = stops().indexOf(/** @type {HTMLElement} */ (document.activeElement));
+  place.replaceChildren(...next);
+  stops()[focused]?.focus({ preventScroll: true });
+}
+
+/**
+ * The title of a page, with what stands beside it.
+ * @param {Child} title @param {...(Child | Child[])} beside
+ */
+export const heading = (title, ...beside) => h('div', { class: 'heading' }, h('h1', {}, title), ...beside);
+
+/** @param {string} title @param {...(Child | Child[])} children */
+export const card = (title, ...children) => h('section', { class: 'card' }, h('h2', {}, title), ...children);
+
+/** @typedef {'good' | 'warn' | 'bad' | 'info' | 'plain'} Tone */
+
+/** @param {Tone} tone @param {string} text */
+export const badge = (tone, text) => h('span', { class: `badge ${tone}` }, text);
+
+/**
+ * A sentence in a coloured box.
+ * @param {Tone} tone @param {Child | Child[]} sentence @param {Child} [action]
+ */
+export const notice = (tone, sentence, action) => h('div', { class: `notice ${tone}` }, h('p', {}, sentence), action);
+
+/** @param {unknown} error */
+export const failure = (error) => h('div', { role: 'alert' }, notice('bad', sentence(error instanceof Error ? error.message : String(error))));
+
+/** @param {Child | Child[]} text */
+export const faint = (text) => h('p', { class: 'faint' }, text);
+
+/** @param {string} text says what the page waits for */
+export const loading = (text) => h('p', { class: 'loading', role: 'status' }, text);
+
+/**
+ * Links between views of one page.
+ * @param {string} label @param {[text: string, address: string, current: boolean][]} views
+ */
+export const tabs = (label, views) => h('nav', { class: 'tabs', 'aria-label': label },
+  views.map(([text, href, current]) => h('a', { href, 'aria-current': current ? 'true' : null }, text)));
+
+/**
+ * A table. On a narrow screen, each row becomes a block whose cells name their column, unless the layout is "grid".
+ * @param {string} caption for screen readers
+ * @param {string[]} heads a head that ends with "#" is of a column of numbers
+ * @param {(Child | Child[])[][]} rows
+ * @param {string} [layout] the class of the table
+ */
+export function table(caption, heads, rows, layout = 'blocks') {
+  const kinds = heads.map((head) => (head.endsWith('#') ? 'number' : null));
+  const names = heads.map((head) => head.replace('#', ''));
+  return h('div', { class: 'scroll', tabindex: 0, role: 'group', 'aria-label': caption }, h('table', { class: layout },
+    h('thead', {}, h('tr', {}, names.map((name, i) => h('th', { scope: 'col', class: kinds[i] }, name)))),
+    h('tbody', {}, rows.map((row) => h('tr', {}, row.map((cell, i) => h('td', { class: kinds[i], 'data-name': names[i] }, cell)))))));
 }
 
 /**
@@ -72,36 +124,22 @@ export function say(text) {
 /**
  * Asks for a reason and a confirmation. The result is null when the dialog was left.
  * @param {string} title
- * @param {string} explanation
+ * @param {Child | Child[]} explanation
  * @param {string} action the text of the button
  * @returns {Promise<string | null>}
  */
 export function confirmWithReason(title, explanation, action) {
   return new Promise((resolve) => {
-    const reason = /** @type {HTMLInputElement} */ (h('input', { id: 'reason', required: true, maxlength: 400, autocomplete: 'off' }));
+    const reason = /** @type {HTMLInputElement} */ (h('input', { id: 'reason', required: true, pattern: '.*\\S.*', maxlength: 400, autocomplete: 'off' }));
     const dialog = /** @type {HTMLDialogElement} */ (h('dialog', { 'aria-labelledby': 'dialog-title' },
       h('form', { method: 'dialog', onsubmit: () => dialog.close(reason.value.trim()) },
-        h('h2', { id: 'dialog-title' }, title), h('p', {}, explanation),
+        h('h2', { id: 'dialog-title' }, title), h('div', { class: 'explanation' }, explanation),
         h('label', { for: 'reason' }, 'Reason, for the audit record'), reason,
         h('div', { class: 'buttons' },
-          h('button', { type: 'submit', class: 'danger' }, action),
+          h('button', { type: 'submit', class: 'primary' }, action),
           h('button', { type: 'button', onclick: () => dialog.close('') }, 'Cancel')))));
     dialog.addEventListener('close', () => { dialog.remove(); resolve(dialog.returnValue || null); });
     document.body.append(dialog);
     dialog.showModal();
   });
-}
-
-/** @param {string | null | undefined} at */
-export function when(at) {
-  if (!at) return '–';
-  const date = new Date(at);
-  return h('time', { datetime: at, title: at }, `${date.toLocaleDateString()} ${date.toLocaleTimeString([], { hour12: false })}.${String(date.getMilliseconds()).padStart(3, '0')}`);
-}
-
-/** @param {number} seconds */
-export function duration(seconds) {
-  if (seconds < 1) return `${Math.round(seconds * 1000)} ms`;
-  if (seconds < 90) return `${seconds.toFixed(seconds < 10 ? 1 : 0)} s`;
-  return seconds < 5400 ? `${Math.round(seconds / 60)} min` : `${(seconds / 3600).toFixed(1)} h`;
 }

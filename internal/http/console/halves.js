@@ -1,7 +1,8 @@
 // @ts-check
 import { get } from './api.js';
-import { duration, h, table } from './dom.js';
+import { card, failure, faint, h, heading, loading, notice, table, update } from './dom.js';
 import { linkTo } from './transactions.js';
+import { duration } from './words.js';
 
 /**
  * What becomes of a half message, and what to do about it.
@@ -35,17 +36,24 @@ const list = (caption, items) => table(caption, ['Transaction', 'Topic', 'Shard 
  * @param {HTMLElement} main
  */
 export async function halves(main) {
-  const held = await get('/v1/half-messages');
-  const asked = held.items.filter((/** @type {any} */ half) => !half.given_up);
-  const givenUp = held.items.filter((/** @type {any} */ half) => half.given_up);
-  main.append(
-    h('h1', {}, 'Half messages'),
-    h('p', {}, 'A broker holds a half message until its transaction commits or rolls back, and asks the service about it now and then.'),
-    h('button', { type: 'button', onclick: async () => { main.replaceChildren(); await halves(main); } }, 'Read again'),
-    ...held.brokers.filter((/** @type {any} */ b) => !b.complete).map((/** @type {any} */ b) => h('p', { class: 'warn' }, `Not all of ${b.broker} is shown: ${b.detail ?? 'it holds too many for one look'}.`)),
-    h('h2', {}, 'Undecided'),
-    asked.length ? list('The brokers ask about these', asked) : h('p', {}, 'No half message waits.'),
-    h('h2', {}, 'Given up'),
-    givenUp.length ? list('The brokers ask no more about these', givenUp) : h('p', {}, 'The brokers have given up on none.'),
-  );
+  const place = h('div', { class: 'page' });
+  const read = async () => {
+    place.replaceChildren(loading('Asking the brokers for their half messages…'));
+    update(place, await get('/v1/half-messages').then(lists, failure));
+  };
+  main.append(heading('Half messages', h('button', { type: 'button', onclick: read }, 'Read again')),
+    faint('A broker holds a half message until its transaction commits or rolls back, and asks the service about it now and then.'), place);
+  await read();
+}
+
+/** @param {{items: any[], brokers: any[]}} held */
+function lists({ items, brokers }) {
+  const [asked, givenUp] = [items.filter((half) => !half.given_up), items.filter((half) => half.given_up)];
+  const unread = brokers.filter((b) => !b.complete);
+  const none = unread.length ? 'None in the part that could be read.' : 'None.';
+  return [
+    ...unread.map((b) => notice('warn', `Not all of ${b.broker} is shown: ${b.detail ?? 'it holds too many for one look'}.`)),
+    card('Undecided', asked.length ? list('The brokers ask about these', asked) : faint(none)),
+    card('Given up by the brokers', givenUp.length ? list('The brokers ask no more about these', givenUp) : faint(none)),
+  ];
 }

@@ -1,112 +1,136 @@
 // @ts-check
-import { get, text } from './api.js';
-import { duration, h, table } from './dom.js';
-import { losses } from './losses.js';
-import { quantile, rates, Reading } from './metrics.js';
+import { get, Refused } from './api.js';
+import { Chart, timeTicks, wholeTicks } from './chart.js';
+import { badge, failure, faint, h, heading, loading, notice, table, tabs, update } from './dom.js';
+import { poll } from './poll.js';
+import { failedLately, problems } from './problems.js';
+import { when, zone } from './time.js';
+import { count, counted, duration, sentence, sum } from './words.js';
 
-const every = 2000; // milliseconds between two readings
-const kept = 60; // points of a line
+const every = 5000; // milliseconds between two readings
+const dayEvery = 30000; // the counts of a day cost more, and change slowly
 
-/** @param {number} n */
-const count = (n) => (n >= 100 || Number.isInteger(n) ? Math.round(n).toLocaleString() : n.toFixed(1));
+/** @type {import('./chart.js').Look[]} */
+const looks = [
+  {
+    title: 'Committed', shape: 'bars', format: count, ticks: wholeTicks, empty: 'Nothing was committed',
+    series: [{ name: 'transactions', colour: 'blue', of: (s) => s.committed }],
+  },
+  {
+    title: 'Refused and failed', shape: 'bars', format: count, ticks: wholeTicks, empty: 'Nothing was refused, and nothing failed',
+    series: [{ name: 'refused', colour: 'grey', of: (s) => sum(s.refused) }, { name: 'failed', colour: 'red', of: (s) => sum(s.failed) }],
+  },
+  {
+    title: 'Waiting messages', shape: 'area', format: count, ticks: wholeTicks, empty: 'No message waited',
+    series: [{ name: 'peak', colour: 'amber', of: (s) => s.waiting }],
+  },
+  {
+    title: 'Age of the oldest waiting message', shape: 'area', format: duration, ticks: timeTicks, empty: 'No message waited',
+    series: [{ name: 'peak', colour: 'amber', of: (s) => s.oldest_seconds }],
+  },
+  {
+    title: 'Time from commit to visible', shape: 'lines', format: duration, ticks: timeTicks, empty: 'No message became visible',
+    series: [{ name: 'p99', colour: 'violet', of: (s) => s.p99_seconds }, { name: 'median', colour: 'blue', of: (s) => s.median_seconds }],
+  },
+];
 
-/**
- * A line over the last readings. The number beside it says the same to those who cannot see it.
- * @param {number[]} points
- */
-function line(points) {
-  const most = Math.max(...points, 1e-9);
-  const path = points.map((p, i) => `${i ? 'L' : 'M'}${(i / (kept - 1)) * 100} ${31 - (p / most) * 29}`).join('');
-  const svg = document.createElementNS('http://www.w3.org/2000/svg', 'svg');
-  svg.setAttribute('class', 'line');
-  svg.setAttribute('viewBox', '0 0 100 32');
-  svg.setAttribute('preserveAspectRatio', 'none');
-  svg.setAttribute('aria-hidden', 'true');
-  const element = document.createElementNS('http://www.w3.org/2000/svg', 'path');
-  element.setAttribute('d', path);
-  svg.append(element);
-  return svg;
-}
+/** @param {URLSearchParams} query */
+export const spanOf = (query) => (query.get('span') === 'day' ? 'day' : 'hour');
 
-/** @param {any} ready the answer of /readyz */
-function state(ready) {
-  const words = { ready: ['Ready', 'good'], degraded: ['Works with limits', 'warn'], not_ready: ['Not ready', 'bad'] }[/** @type {string} */ (ready.status)] ?? [ready.status, ''];
-  return h('h2', {}, 'State: ', h('span', { class: words[1] }, words[0]));
-}
-
-/**
- * @param {string} caption
- * @param {any[]} checks
- */
-const dependencies = (caption, checks) => table(caption, ['Part', 'State', 'Detail'],
-  checks.map((c) => [c.name, c.ok ? h('span', { class: 'good' }, 'ok') : h('span', { class: 'bad' }, 'fails'), c.detail]));
-
-/** @param {[string, Node | string, (Node | string)?][]} facts */
-const cards = (facts) => h('dl', { class: 'cards' }, facts.map(([name, value, more]) => h('div', {}, h('dt', {}, name), h('dd', {}, value, more ? ' ' : '', more))));
+/** @param {string} page @param {string} span */
+export const spanTabs = (page, span) => tabs('Span', [['Last hour', `#/${page}`, span === 'hour'], ['Last day', `#/${page}?span=day`, span === 'day']]);
 
 /**
- * What the service does now. Each replica counts for itself, so two readings are compared only when the same process has given them.
- * @param {HTMLElement} main @param {AbortSignal} left
+ * What is wrong now, and what all replicas have done in the last hour and day. Each part is read by itself, so that the page also works
+ * without the database or the brokers.
+ * @param {HTMLElement} main @param {AbortSignal} left @param {URLSearchParams} query
  */
-export async function overview(main, left) {
-  /** @type {Map<number, Reading>} */
-  const last = new Map();
-  /** @type {number[]} */
-  const throughput = [];
-  const numbers = h('div', {}, h('p', { class: 'faint' }, 'Reading…'));
-  const top = h('div');
-  const parts = h('div');
-  const lost = h('div');
-  let lostShown = '';
-  let proxied = false;
-  main.append(h('h1', {}, 'Overview'), top, lost, numbers, h('h2', {}, 'Dependencies'), parts);
-  while (!left.aborted) {
-    const [page, ready] = await Promise.all([text('/metrics'), get('/readyz')]);
-    // The overview does not wait for the losses, because it must also work behind a proxy and without the database.
-    if (!proxied) get('/v1/losses').then(({ items }) => {
-      if (JSON.stringify(items) !== lostShown) lost.replaceChildren(...losses(items)); // only after a change, so that the command can be selected
-      lostShown = JSON.stringify(items);
-    }, (error) => { proxied = error.status === 409; });
-    const now = new Reading(page);
-    const before = last.get(now.process);
-    last.set(now.process, now);
-    const failing = ready.checks.filter((/** @type {any} */ c) => !c.ok);
-    top.replaceChildren(state(ready), failing.length ? dependencies('Checks that fail', failing) : '');
-    parts.replaceChildren(dependencies('Parts that the service depends on', ready.checks));
-    if (before) {
-      const outcomes = rates(before, now, 'txsvc_transactions_total', 'outcome');
-      throughput.push([...outcomes.values()].reduce((sum, n) => sum + n, 0));
-      throughput.splice(0, throughput.length - kept);
-      numbers.replaceChildren(...work(before, now, outcomes, throughput));
-    }
-    await new Promise((resolve) => { setTimeout(resolve, every); left.addEventListener('abort', resolve, { once: true }); });
-  }
-}
+export async function overview(main, left, query) {
+  const span = spanOf(query);
+  /** @type {Record<string, any>} */
+  const known = {}; // by name: an answer, or the error in its place
+  const charts = looks.map((look) => new Chart(look, left));
+  const [state, more, numbers, parts, note] = [h('div', { role: 'status' }), h('div'), h('div'), h('div'), h('div')];
+  const drawn = h('div', { class: 'charts', hidden: true }, charts.map((chart) => chart.element));
+  main.append(heading('Overview', spanTabs('overview', span)), state, more, numbers, drawn, note, h('details', { class: 'card' }, h('summary', {}, 'Dependencies'), parts));
+  const answer = (/** @type {string} */ name) => (known[name] instanceof Error ? null : known[name]);
 
-/**
- * @param {Reading} before @param {Reading} now @param {Map<string, number>} outcomes @param {number[]} throughput
- */
-function work(before, now, outcomes, throughput) {
-  const oldest = now.sum('txsvc_delivery_oldest_pending_seconds');
-  const parked = now.sum('txsvc_delivery_parked');
-  const duplicates = now.sum('txsvc_duplicates_suspected_total');
-  const time = (/** @type {string} */ stage, /** @type {number} */ q) => {
-    const seconds = quantile(before, now, 'txsvc_stage_seconds', { stage }, q);
-    return seconds === null ? '–' : duration(seconds);
+  const show = (/** @type {string} */ changed) => {
+    const [first, ...others] = known.ready && known.hour ? stateOf(known.ready, answer('hour'), answer('losses')?.items ?? []) : [loading('Checking the database and the brokers…')];
+    update(state, first);
+    update(more, others.length > 0 && h('ul', { class: 'more', 'aria-label': 'Further problems' }, others));
+    if (answer('ready')) update(parts, dependencies(known.ready.checks));
+    const shown = answer(span);
+    update(numbers, shown ? tiles(span, answer('hour'), answer('day')) : withoutCounts(known[span]));
+    update(note, shown && footnote(shown));
+    drawn.hidden = !shown;
+    if (shown && changed === span) for (const chart of charts) chart.show(shown.steps);
   };
-  const stages = { route: 'Queue chosen', half: 'Half message stored', local: 'Local transaction', end: 'Message made visible', total: 'Whole request' };
+  const follow = (/** @type {string} */ name, /** @type {string} */ path, /** @type {number} */ pause) => poll(left, pause, async () => {
+    if ([403, 409].includes(known[name]?.status)) return; // the key or the proxy does not allow it
+    known[name] = await get(path).catch((error) => error);
+    if (known[name].status === 401) throw known[name];
+    if (!left.aborted) show(name);
+  });
+  show('');
+  await Promise.all([
+    follow('ready', '/readyz', every), follow('hour', '/v1/activity', every), follow('losses', '/v1/losses', every),
+    follow('day', '/v1/activity?span=day', dayEvery),
+  ]);
+}
+
+/**
+ * Returns the sentence at the top, and a list item for each further problem.
+ * @param {any} ready @param {any} hour @param {any[]} losses
+ */
+function stateOf(ready, hour, losses) {
+  if (ready instanceof Error) return [notice('bad', [h('strong', {}, sentence(ready.message)), ' Check that a replica runs, and that you can reach it.'])];
+  const [first, ...others] = problems(ready, hour, losses);
+  if (!first) return [notice('good', [h('strong', {}, 'All is well.'), ' The database and the brokers answer', hour ? ', and no message is late.' : '.'])];
   return [
-    cards([
-      ['Transactions a second', count(throughput.at(-1) ?? 0), line(throughput)],
-      ['In flight', count(now.sum('txsvc_in_flight')), h('small', {}, `of ${count(now.sum('txsvc_in_flight_limit'))}`)],
-      ['Messages that wait', h('a', { href: '#/transactions?delivery=pending' }, count(now.sum('txsvc_delivery_pending')))],
-      ['Oldest of them', h('span', { class: oldest > 60 ? 'bad' : null }, oldest ? duration(oldest) : '–')],
-      ['Parked messages', h('span', { class: parked ? 'bad' : null }, count(parked))],
-      ['Suspected duplicates', h('span', { class: duplicates ? 'bad' : null }, count(duplicates)), h('small', {}, 'since the start')],
-    ]),
-    h('h2', {}, 'Outcomes'),
-    table('Transactions a second, by outcome', ['Outcome', 'A second#'], [...outcomes].map(([name, n]) => [name.replace('_', ' '), count(n)])),
-    h('h2', {}, 'Time'),
-    table('Time of each stage in the last seconds', ['Stage', 'Median#', 'p99#'], Object.entries(stages).map(([stage, words]) => [words, time(stage, 0.5), time(stage, 0.99)])),
+    notice(first.tone, [h('strong', {}, first.what), ` ${first.advice}`], first.link && h('a', { class: 'button', href: first.link[1] }, first.link[0])),
+    ...others.map((p) => h('li', { class: p.tone }, `${p.what} `, p.link && h('a', { href: p.link[1] }, p.link[0]))),
   ];
 }
+
+/** @param {Error | undefined} error */
+function withoutCounts(error) {
+  if (!error) return loading('Reading the counts…');
+  if (error instanceof Refused && error.status === 403) return notice('plain', sentence(error.message), h('a', { class: 'button', href: '#/transactions' }, 'Show transactions'));
+  return failure(`The counts cannot be read: ${error.message}`);
+}
+
+/**
+ * The numbers. Each one is a link to its list.
+ * @param {string} span @param {any} hour @param {any} day the counts; those of the other span may be missing
+ */
+function tiles(span, hour, day) {
+  const [{ total }, other] = span === 'hour' ? [hour, day] : [day, hour];
+  const { backlog } = hour ?? day;
+  /** @param {string} name @param {string} value @param {string} below @param {string} href @param {string | false} [tone] */
+  const tile = (name, value, below, href, tone) => h('li', {}, h('a', { href },
+    h('span', {}, name), h('strong', { class: tone }, value), h('small', {}, below)));
+  /** The day is read less often, and must not show less than the hour. @param {(period: any) => number} of */
+  const beside = (of) => (!other ? '' : span === 'hour' ? `${count(Math.max(of(other.total), of(total)))} in the last day` : `${count(of(other.total))} in the last hour`);
+  const list = (/** @type {Record<string, string>} */ filter) => `#/transactions?${new URLSearchParams({ ...filter, created_after: total.from })}`;
+  const reasons = (/** @type {string} */ outcome) => `#/overview/${outcome}${span === 'day' ? '?span=day' : ''}`;
+  return h('ul', { class: 'tiles' },
+    tile('Committed', count(total.committed), beside((p) => p.committed), list({ state: 'committed' })),
+    tile('Refused', count(sum(total.refused)), beside((p) => sum(p.refused)), reasons('refused')),
+    tile('Failed', count(sum(total.failed)), beside((p) => sum(p.failed)), reasons('failed'), failedLately(hour) > 0 && 'bad'),
+    tile('Waiting now', backlog ? count(backlog.waiting) : '–', backlog?.waiting ? `the oldest for ${duration(backlog.oldest_seconds)}` : 'committed, not yet visible',
+      '#/transactions?delivery=pending', backlog?.oldest_seconds > 60 && 'warn'),
+    tile('Parked now', backlog ? count(backlog.parked) : '–', 'need an operator', '#/transactions?parked=true', backlog?.parked > 0 && 'bad'),
+    tile('Commit to visible', total.visible ? duration(total.median_seconds) : '–', total.visible ? `median; p99 is ${duration(total.p99_seconds)}` : 'no messages',
+      list({ delivery: 'delivered' })));
+}
+
+/** @param {any} shown */
+const footnote = (shown) => faint([
+  `All replicas, in steps of ${duration(shown.step_seconds).replace('60\u00a0s', 'one minute')}. Times are in ${zone()}. `,
+  shown.total.sent > 0 && `Not included: ${counted(shown.total.sent, 'message')} without a transaction. `, 'Read at ', when(shown.at), '.',
+]);
+
+/** @param {any[]} checks */
+const dependencies = (checks) => table('Parts that the service depends on', ['Part', 'State', 'Detail'],
+  checks.map((c) => [c.name, c.ok ? badge('good', 'OK') : badge('bad', 'Fails'), c.detail]));

@@ -1,7 +1,10 @@
 // @ts-check
-import { get, post, Refused } from './api.js';
-import { confirmWithReason, h, say, table, when } from './dom.js';
-import { delivery } from './transactions.js';
+import { get, post, Refused, text } from './api.js';
+import { badge, card, confirmWithReason, failure, faint, h, heading, loading, notice, say, table, update } from './dom.js';
+import { member } from './json.js';
+import { when } from './time.js';
+import { linkTo, reason, status } from './transactions.js';
+import { count, queueName, sentence } from './words.js';
 
 const words = {
   checkback: 'a broker asked about the half message', fenced: 'an attempt can never become visible any more', delivery_failed: 'an attempt to deliver failed',
@@ -21,14 +24,15 @@ const verdicts = {
  * Reads a transaction. An operator's key finds that of a tenant by tenant/id, and the tenant's own keys find it by the id alone. The page does not
  * know which sort of key it has, so it tries both, and compares the answer with what it wants.
  * @param {string} id @param {string | null} tenant
- * @returns {Promise<{path: string, t: any}>} the transaction, and its path in the API
+ * @returns {Promise<{path: string, t: any, source: string}>} the transaction, its path in the API, and the answer as text
  */
 export async function find(id, tenant) {
   for (const name of tenant ? [`${tenant}/${id}`, id] : [id]) {
     const path = `/v1/transactions/${encodeURIComponent(name)}`;
     try {
-      const t = await get(path);
-      if (!tenant || (t.id === id && t.tenant === tenant)) return { path, t };
+      const source = await text(path);
+      const t = JSON.parse(source);
+      if (!tenant || (t.id === id && t.tenant === tenant)) return { path, t, source };
     } catch (error) {
       if (!(error instanceof Refused) || error.status !== 404) throw error;
     }
@@ -37,52 +41,83 @@ export async function find(id, tenant) {
 }
 
 /**
- * One transaction as a timeline, with the actions that it allows.
- * @param {HTMLElement} main @param {AbortSignal} _ @param {URLSearchParams} query @param {string} id
+ * One transaction: what became of it and why, who has consumed its message, and the actions that it allows.
+ * @param {HTMLElement} main @param {AbortSignal} left @param {URLSearchParams} query @param {string} id
  */
-export async function transaction(main, _, query, id) {
-  const { path, t } = await find(id, query.get('tenant'));
-  const act = async (/** @type {string} */ what, /** @type {string} */ title, /** @type {string} */ explanation, /** @type {string} */ action) => {
-    const reason = await confirmWithReason(title, explanation, action);
-    if (!reason) return;
-    try {
-      const { verdict } = await post(`${path}/${what}`, undefined, reason);
-      say(verdicts[verdict] ?? `${action}: done.`);
-      main.replaceChildren();
-      await transaction(main, _, query, id);
-    } catch (error) {
-      say(/** @type {Error} */ (error).message);
-    }
-  };
-  /** @param {string} text @param {() => void} onclick @param {string} [kind] */
-  const button = (text, onclick, kind) => h('button', { type: 'button', class: kind, onclick }, text);
-  const facts = [
-    ['Kind', t.kind], ['State', t.state], ['Message', delivery(t)], ['Shard key', t.shard_key], ['Topic', t.topic], ['Tag', t.tag],
-    ['Queue', t.queue && `${t.queue.broker}:${t.queue.id}`], ['Why this queue', t.route && [t.route.selector, t.route.lane, t.route.reason].filter(Boolean).join(', ')],
-    ['Message id', t.message_id], ['Tenant', t.tenant],
-  ].filter(([, value]) => value !== null && value !== undefined);
-  main.append(
-    h('h1', {}, t.id),
-    t.error && h('p', { class: 'bad' }, `${t.error.code}: ${t.error.detail ?? t.error.message ?? ''}`) || '',
-    h('dl', { class: 'facts' }, facts.flatMap(([name, value]) => [h('dt', {}, name), h('dd', {}, value)])),
-    h('div', { class: 'buttons' },
-      t.delivery === 'pending' && button('Redeliver', () => act('redeliver', 'Redeliver the message',
-        'A message that the broker refused for good is tried once more. First remove the reason for the refusal.', 'Redeliver')),
-      t.delivery === 'delivered' && button('Redeliver', () => act('redeliver', 'Redeliver the message',
-        'The service looks for the message in its queue, and sends it again only if the broker has lost it.', 'Redeliver')),
-      t.state === 'prepared' && button('Commit', () => act('commit', 'Commit in the participant’s place',
-        'The message becomes visible. Do this only when the participant’s own database says that it has committed.', 'Commit'), 'danger'),
-      t.state === 'prepared' && button('Roll back', () => act('rollback', 'Roll back in the participant’s place',
-        'The message is dropped, and this transaction can never commit. Do this only when the participant has not committed.', 'Roll back'), 'danger')),
-    h('h2', {}, 'What happened'), timeline(t),
-  );
-  if (t.messages?.length) {
-    main.append(h('h2', {}, 'Messages'), table('Messages of this transaction', ['Id', 'Topic', 'Queue', 'Message'],
-      t.messages.map((/** @type {any} */ m) => [m.id, m.topic, m.queue && `${m.queue.broker}:${m.queue.id}`, m.delivery])));
-  }
-  for (const [name, value] of [['Result', t.result], ['Payload', t.payload]]) {
-    if (value !== null && value !== undefined) main.append(h('h2', {}, name), h('pre', { tabindex: 0 }, JSON.stringify(value, null, 2)));
-  }
+export async function transaction(main, left, query, id) {
+  const { path, t, source } = await find(id, query.get('tenant'));
+  const stored = [['Payload', member(source, 'payload')], ['Result', member(source, 'result')]];
+  const tone = t.error?.code === 'undeliverable' ? 'bad' : t.state === 'rolled_back' ? 'plain' : 'warn';
+  main.replaceChildren(
+    heading(h('span', { class: 'id' }, t.id), status(t), h('div', { class: 'buttons' }, actions(t, path, () => transaction(main, left, query, id)))),
+    t.error ? notice(tone, reason(t.error)) : '',
+    h('div', { class: 'columns' },
+      h('div', {},
+        t.state === 'committed' && consumers(path),
+        card('What happened', timeline(t)),
+        t.messages?.length > 0 && card('Messages', table('Messages of this transaction', ['Id', 'Status', 'Topic', 'Queue'], t.messages.map((/** @type {any} */ m) => [
+          linkTo(m.id, t.tenant), [status(m), m.error && h('span', { class: 'why' }, reason(m.error))], m.topic, queueName(m.queue)]))),
+        stored.map(([name, json]) => json && card(String(name), h('pre', { tabindex: 0 }, json)))),
+      card('Details', facts(t))));
+}
+
+/** @param {any} t @param {string} path @param {() => Promise<void>} refresh */
+function actions(t, path, refresh) {
+  /** @param {string} what @param {string} label @param {string} title @param {string} explanation @param {string} [kind] */
+  const button = (what, label, title, explanation, kind) => h('button', {
+    type: 'button',
+    class: kind,
+    onclick: async () => {
+      const why = await confirmWithReason(title, explanation, label);
+      if (!why) return;
+      try {
+        const { verdict } = await post(`${path}/${what}`, undefined, why);
+        say(verdicts[verdict] ?? `${label}: done.`);
+        await refresh();
+      } catch (error) {
+        say(sentence(/** @type {Error} */ (error).message));
+      }
+    },
+  }, label);
+  return [
+    t.delivery === 'pending' && !t.error?.blocked_by && button('redeliver', 'Redeliver', 'Redeliver the message',
+      'A message that the broker refused for good is tried once more. First remove the reason for the refusal.'),
+    t.delivery === 'delivered' && button('redeliver', 'Redeliver', 'Redeliver the message',
+      'The service looks for the message in its queue, and sends it again only if the broker has lost it.'),
+    t.state === 'prepared' && button('commit', 'Commit', 'Commit in the participant’s place',
+      'The message becomes visible. Do this only when the participant’s own database says that it has committed.', 'danger'),
+    t.state === 'prepared' && button('rollback', 'Roll back', 'Roll back in the participant’s place',
+      'The message is dropped, and this transaction can never commit. Do this only when the participant has not committed.', 'danger'),
+  ];
+}
+
+/**
+ * The consumer groups of the message's topic. The page does not wait for them, because the broker may be slow.
+ * @param {string} path
+ */
+function consumers(path) {
+  const place = h('div', {}, loading('Asking the broker…'));
+  /** @param {any} group */
+  const passed = (group) => (group.passed === null ? [badge('plain', 'Unknown'), group.detail && h('span', { class: 'why' }, sentence(group.detail))]
+    : group.passed ? badge('good', 'Passed') : badge('warn', 'Not yet'));
+  get(`${path}/consumers`).then(({ groups, complete, detail, offset, queue }) => update(place,
+    groups.length > 0 && table('Consumer groups', ['Group', 'Message', 'Offset#'], groups.map((/** @type {any} */ g) => [g.group, passed(g), g.offset === null ? '–' : count(g.offset)]), 'grid'),
+    detail && faint(sentence(detail)),
+    complete && groups.length === 0 && faint('The topic has no consumer group.'),
+    groups.length > 0 && offset !== null && faint(`The message has offset ${count(offset)} in ${queueName(queue)}. A group that has passed it has consumed or skipped it, or will retry it.`),
+  ), (error) => update(place, failure(error)));
+  return card('Did the consumers get it?', place);
+}
+
+/** @param {any} t */
+function facts(t) {
+  const key = t.shard_key && h('a', { href: `#/transactions?${new URLSearchParams({ topic: t.topic, shard_key: t.shard_key })}` }, t.shard_key);
+  const all = [
+    ['Kind', t.kind], ['State', t.state], ['Message', t.delivery], ['Tenant', t.tenant], ['Topic', t.topic], ['Tag', t.tag], ['Shard key', key],
+    ['Queue', queueName(t.queue)], ['Why this queue', t.route && [t.route.selector, t.route.lane, t.route.reason].filter(Boolean).join(', ')],
+    ['Message id', t.message_id && h('code', {}, t.message_id)],
+  ];
+  return h('dl', { class: 'facts' }, all.filter(([, value]) => value).flatMap(([name, value]) => [h('dt', {}, name), h('dd', {}, value)]));
 }
 
 /** @param {any} t */
@@ -95,5 +130,11 @@ function timeline(t) {
     [t.expires_at, 'it is rolled back, unless it is decided before'],
     ...(t.history ?? []).map((/** @type {any} */ e) => [e.at, [words[/** @type {keyof typeof words} */ (e.event)] ?? e.event, e.detail, e.by && `(${e.by})`].filter(Boolean).join(' · ')]),
   ];
-  return h('ol', { class: 'times' }, events.filter(([at]) => at).sort(([a], [b]) => a.localeCompare(b)).map(([at, what]) => h('li', {}, when(at), what)));
+  const sorted = events.filter(([at]) => at).sort(([a], [b]) => a.localeCompare(b));
+  let repeats = 0; // events in a row that say the same share one line
+  return h('ol', { class: 'times' }, sorted.flatMap(([at, what], i) => {
+    repeats = sorted[i - 1]?.[1] === what ? repeats + 1 : 1;
+    if (sorted[i + 1]?.[1] === what) return [];
+    return h('li', {}, h('span', {}, what, repeats > 1 && ` · ${repeats} times, last at`), when(at, 'millisecond'));
+  }));
 }
