@@ -103,7 +103,7 @@ func (s *Service) Run(ctx context.Context) {
 	}
 	every(s.timing.ProbeEvery, nil, s.prober.Probe)
 	every(s.timing.ProbeEvery, nil, s.prober.FollowIndexes)
-	every(s.timing.ProbeEvery, nil, s.courier.adopt)
+	every(2*s.timing.ProbeEvery, nil, s.courier.adopt)
 	every(s.timing.PollEvery, s.notified, s.poll)
 	every(s.timing.PollEvery, nil, s.outbox.sweep)
 	every(s.timing.PollEvery, nil, s.attempts.decideAll)
@@ -123,6 +123,7 @@ func (s *Service) Run(ctx context.Context) {
 		every(declareEvery, nil, s.publisher.keepDeclared)
 		loops.Go(func() { pause.Loop(ctx, s.publisher.woken, s.publisher.poll) })
 		loops.Go(func() { s.publisher.vacuum(ctx) })
+		loops.Go(func() { pause.Loop(ctx, nil, s.publisher.raiseFloors) })
 	}
 	loops.Wait()
 	s.scheduler.wait()

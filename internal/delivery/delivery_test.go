@@ -82,10 +82,10 @@ func TestAnnounce(t *testing.T) {
 	})
 }
 
-// TestPoll: a poll wakes the resolver, and the workers of the groups that wait in the database.
+// TestPoll: a poll wakes the workers of the groups that wait in the database.
 func TestPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{groups: []txn.Group{onA, {Topic: "u"}}}
+		w := &world{groups: []txn.Group{onA, {Topic: "u"}, {}}}
 		s := w.setup()
 		schedule(t, s.scheduler)
 		s.poll(t.Context())

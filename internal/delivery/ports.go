@@ -55,8 +55,8 @@ type Store interface {
 	// of a lease.
 	Reopen(ctx context.Context, m txn.Message, reason string) error
 
-	// Groups returns a group for each topic and broker with waiting outbox rows, and a group with an empty Broker for each topic
-	// with lines.
+	// Groups returns a group for each topic and broker with waiting outbox rows, a group with an empty Broker for each topic
+	// with lines, and the zero group if ClaimDue may find rows.
 	Groups(ctx context.Context) ([]txn.Group, error)
 	// DueLines scans up to limit lines, starting behind the shard key "after". It returns the shard keys of the lines whose first
 	// row is due, and last, at which the next call continues. last is empty when the scan is complete.
@@ -111,21 +111,22 @@ type Published interface {
 	Declare(ctx context.Context, topics []txn.DeclaredTopic) error
 	// WaitingTopics returns the topics that have messages to send.
 	WaitingTopics(ctx context.Context, topics []string) ([]string, error)
-	// TakePublished takes up to limit messages from the front of the topic, and calls route to choose their queues. It
-	// returns the messages that have a queue. This process may send them until writeBefore. It returns none while another
-	// process sends. Later calls pass over messages that route has marked with Waits, and retry them now and then.
-	TakePublished(ctx context.Context, topic string, limit int, route func([]txn.Publication)) (taken []txn.Publication, writeBefore time.Time, err error)
+	// TakePublished takes up to limit messages from the front of each topic, and calls route for each topic to choose their queues.
+	// It returns the messages that have a queue or are refused. It returns none of a topic that another process sends. Later calls
+	// pass over messages that route has marked with Waits, and retry them now and then.
+	TakePublished(ctx context.Context, topics []string, limit int, route func([]txn.Publication)) (txn.Taken, error)
 	// TakeMorePublished takes further messages, after all that this process has taken have become visible. unarchived has those for
 	// which ArchivePublished has not succeeded yet. It returns none if another process has taken over.
-	TakeMorePublished(ctx context.Context, topic string, limit int, unarchived []txn.Publication, route func([]txn.Publication)) (
-		taken []txn.Publication, writeBefore time.Time, err error)
+	TakeMorePublished(ctx context.Context, topic string, limit int, unarchived []txn.Publication, route func([]txn.Publication)) (txn.Taken, error)
 	// ArchivePublished stores that some of the taken messages are visible, while others are still being sent.
-	ArchivePublished(ctx context.Context, topic string, sent []txn.Publication, at time.Time) error
+	ArchivePublished(ctx context.Context, sent []txn.Publication, at time.Time) error
+	// RaiseFloors lets later searches of the topics begin behind the messages that were sent. It reports whether anything has changed.
+	RaiseFloors(ctx context.Context, topics []string) (changed bool, err error)
 	// VacuumPublished frees the space of sent messages, if this process has the right to.
 	VacuumPublished(ctx context.Context) error
-	// FinishPublished ends what TakePublished began. Messages that are neither in sent nor in moved were certainly not
-	// sent, and stay in place.
-	FinishPublished(ctx context.Context, topic string, sent []txn.Publication, at time.Time, moved []txn.Moved) error
+	// FinishPublished ends what TakePublished began for the topics. Messages that are neither in sent nor in moved were certainly
+	// not sent, and stay in place.
+	FinishPublished(ctx context.Context, topics []string, sent []txn.Publication, at time.Time, moved []txn.Moved) error
 	// AdoptPublished makes the messages that dead processes were sending pending transactions, and returns their number.
 	AdoptPublished(ctx context.Context) (int64, error)
 	// NotifyOn asks publishers to send notifications from now on. It returns false if they cannot.

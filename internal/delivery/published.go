@@ -3,33 +3,33 @@ package delivery
 import (
 	"context"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/budget"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
-// The budget of the publisher. Large batches cost least, but each keeps two cores busy for a fifth of a second. So while
-// this process gets requests, it takes small batches, and rests after each full one twice as long as it took.
+// The budget of a backlog. Large batches cost least, but their parts are stored while the next ones are sent, which keeps two cores
+// busy. So while this process gets requests, it does one thing at a time, with smaller batches.
 const (
 	takeAlone  = 8000
-	takeBeside = 128
-	aloneAfter = time.Second           // without a request
-	restMost   = 50 * time.Millisecond // a slow batch has mostly waited
-)
-
-// A publisher that has caught up lets messages gather, the longer the more there were, because each batch costs two database
-// transactions and a request to each queue.
-const (
-	gatherEach = time.Millisecond
-	gatherMost = 20 * time.Millisecond
+	takeBeside = 1000
+	aloneAfter = time.Second // without a request
+	// backlogsAtOnce is the number of topics that send their own batches at the same time; one beside requests. The others wait in turn,
+	// so backlogs leave connections and memory to the rest of the process.
+	backlogsAtOnce = 2
 )
 
 // closedRest is the pause after a batch of a topic that has no queue.
 const closedRest = time.Second
 
-// publisher is the worker for messages that were published in SQL, with txsvc.publish. Its groups are topics.
+// publisher sends the messages that were published in SQL, with txsvc.publish. Topics share rounds; see round. The publisher is also the
+// worker for topics that need their own batches, because they have a backlog or a stall.
 //
 // It takes the first messages of a topic, sends them, and stores in bulk which ones are visible. Some messages cannot be
 // sent like that: they may already have been sent, their broker does not answer while others do, the broker refuses them,
@@ -41,7 +41,10 @@ type publisher struct {
 	names     []string
 	woken     chan struct{} // there may be new messages
 	polling   polling
-	worked    atomic.Int64 // when messages were last taken, in Unix nanoseconds
+	inRounds  sync.Map            // the names of the topics that are part of a round now
+	turns     *semaphore.Weighted // see backlogsAtOnce
+	backlogs  atomic.Int32        // topics that have a turn, or wait for one
+	worked    atomic.Int64        // when messages were last taken, in Unix nanoseconds
 	stalls    stalls
 	removed   atomic.Int64  // messages since the last vacuum
 	littered  chan struct{} // asks for a vacuum
@@ -51,6 +54,7 @@ type publisher struct {
 
 func newPublisher(d *courier, scheduler *scheduler) *publisher {
 	s := &publisher{courier: d, scheduler: scheduler, topics: make(map[string]Topic), woken: make(chan struct{}, 1), littered: make(chan struct{}, 1)}
+	s.turns = semaphore.NewWeighted(backlogsAtOnce)
 	s.polling.asleep = true // an earlier process may have left notifications on
 	for _, t := range d.Topics {
 		s.topics[t.Declared.Name], s.names = t, append(s.names, t.Declared.Name)
@@ -74,63 +78,96 @@ func (s *publisher) limit() int {
 }
 
 // step sends the first messages of a topic, and reports whether there may be more.
-func (s *publisher) step(running context.Context, g txn.Group) (more bool) {
-	topic := g.Topic
-	if !s.canSend(topic) {
+func (s *publisher) step(ctx context.Context, g txn.Group) (more bool) {
+	if !s.canSend(g.Topic) {
 		return false
 	}
-	ctx := context.WithoutCancel(running) // messages that were taken have to be finished
-	began, limit, open := time.Now(), s.limit(), true
-	taken, writeBefore, err := s.Published.TakePublished(ctx, topic, limit, func(all []txn.Publication) { open = s.route(ctx, topic, all) })
+	leave, err := s.awaitTurn(ctx, g.Topic)
 	if err != nil {
-		s.log.DebugContext(ctx, "taking published messages", "topic", topic, "error", err)
 		return false
 	}
-	if len(taken) == 0 {
-		s.noteRemoved(0, true)
-		if !open {
-			pause.For(running, closedRest)
-		}
-		return false
+	more, rest := s.sendFront(ctx, g.Topic)
+	leave()
+	if rest > 0 {
+		pause.For(ctx, rest)
 	}
-	a := newArchive(s.Published, topic)
-	last, removed := s.drain(running, &batch{taken: taken, began: began, writeBefore: writeBefore}, a)
-	if err := s.finish(ctx, topic, a.end(), last.moved, last.writeBefore); err != nil {
-		s.log.WarnContext(ctx, "noting which published messages are visible; they are looked for", "topic", topic, "messages", len(last.taken), "error", err)
-		return false
-	}
-	s.noteRemoved(removed, len(last.taken) < min(limit, partSize))
-	for place := range places(last.moved) {
-		s.wake(place)
-	}
-	if len(last.taken) < limit {
-		pause.For(ctx, min(time.Duration(len(last.taken))*gatherEach, gatherMost))
-	} else if limit == takeBeside {
-		pause.For(ctx, min(2*time.Since(began), restMost))
-	}
-	return removed > 0
+	return more
 }
 
-// drain sends a batch. After each full one without a failure, it takes the next while the archive still works. It returns the last
-// batch, and how many messages of all batches leave the table.
-func (s *publisher) drain(running context.Context, b *batch, a *archive) (last *batch, removed int) {
-	ctx := context.WithoutCancel(running)
+// awaitTurn waits until the topic may send a batch. A topic with a stall needs no turn, because it might keep its turn for long.
+func (s *publisher) awaitTurn(ctx context.Context, topic string) (leave func(), err error) {
+	if s.stalls.has(topic) {
+		return func() {}, nil
+	}
+	weight := int64(1)
+	if s.limit() == takeBeside {
+		weight = backlogsAtOnce
+	}
+	s.backlogs.Add(1)
+	if err := s.turns.Acquire(ctx, weight); err != nil {
+		s.backlogs.Add(-1)
+		return nil, err
+	}
+	return func() { s.turns.Release(weight); s.backlogs.Add(-1) }, nil
+}
+
+// sendFront takes and sends the first messages of a topic. It returns whether there may be more, and the pause before the next batch.
+func (s *publisher) sendFront(running context.Context, topic string) (more bool, rest time.Duration) {
+	memory := s.Memory.Share()
+	defer memory.Free()
+	if memory.Wait(running, txn.PublishedBytes) != nil {
+		return false, 0
+	}
+	ctx := context.WithoutCancel(running) // messages that were taken have to be finished
+	began, limit, open := time.Now(), s.stalls.limit(topic, s.limit()), true
+	taken, err := s.Published.TakePublished(ctx, []string{topic}, limit, func(all []txn.Publication) { open = s.route(ctx, topic, all) })
+	if err != nil {
+		if s.stalls.shrink(topic, limit) {
+			s.log.WarnContext(ctx, "published messages cannot be taken from the database; smaller batches are tried", "topic", topic, "error", err)
+		}
+		return false, s.timing.FirstBackoff
+	}
+	more = len(taken.More) > 0
+	s.stalls.grow(topic, more)
+	memory.Keep(taken.Bytes)
+	if len(taken.ByTopic) == 0 {
+		s.noteRemoved(0, true)
+		if !open {
+			rest = closedRest
+		}
+		return false, rest
+	}
+	a := newArchive(s.Published)
+	last, removed := s.drain(running, &batch{taken: taken.ByTopic[0], began: began, writeBefore: taken.WriteBefore}, a, memory)
+	if !s.finish(ctx, last, a.end()) {
+		return false, 0
+	}
+	s.noteRemoved(removed, !more)
+	return more && removed > 0, 0
+}
+
+// drain sends a batch. After each full one without a failure, it takes the next while the archive still works, unless another topic has a
+// backlog, too. It returns the last batch, and how many messages of all batches leave the table.
+func (s *publisher) drain(running context.Context, b *batch, a *archive, memory *budget.Share) (last *batch, removed int) {
+	ctx, topic := context.WithoutCancel(running), b.topic()
 	for {
-		s.worked.Store(time.Now().UnixNano())
 		s.sendInParts(ctx, b, a)
 		removed += b.visible + len(b.moved)
-		if b.visible < takeAlone || s.limit() < takeAlone || a.failed.Load() || running.Err() != nil || s.hasReconnected(b) {
+		if b.visible < takeAlone || s.limit() < takeAlone || s.backlogs.Load() > 1 || a.failed.Load() || running.Err() != nil || s.hasReconnected(b) {
+			return b, removed
+		}
+		if memory.Keep(txn.PublishedBytes); !memory.Grow(txn.PublishedBytes) { // the archive still has parts of this batch
 			return b, removed
 		}
 		began := time.Now()
-		taken, writeBefore, err := s.Published.TakeMorePublished(ctx, a.topic, takeAlone, a.unstored(), func(all []txn.Publication) { s.route(ctx, a.topic, all) })
+		taken, err := s.Published.TakeMorePublished(ctx, topic, takeAlone, a.unstored(), func(all []txn.Publication) { s.route(ctx, topic, all) })
 		if err != nil {
-			s.log.DebugContext(ctx, "taking more published messages", "topic", a.topic, "error", err)
+			s.log.DebugContext(ctx, "taking more published messages", "topic", topic, "error", err)
 		}
-		if len(taken) == 0 {
+		if len(taken.ByTopic) == 0 {
 			return b, removed
 		}
-		b = &batch{taken: taken, began: began, writeBefore: writeBefore}
+		b = &batch{taken: taken.ByTopic[0], began: began, writeBefore: taken.WriteBefore}
 	}
 }
 
@@ -142,36 +179,26 @@ func (s *publisher) hasReconnected(b *batch) bool {
 	})
 }
 
-// finish stores the results. While the database does not answer, it tries again until other processes may take over.
-func (s *publisher) finish(ctx context.Context, topic string, sent []txn.Publication, moved []txn.Moved, writeBefore time.Time) error {
-	now, last := time.Now(), writeBefore.Add(s.timing.Lease()-s.timing.WriteWithin)
+// finish stores the results of a topic's last batch, and reports whether it has succeeded. While the database does not answer, it tries
+// again until other processes may take over.
+func (s *publisher) finish(ctx context.Context, b *batch, sent []txn.Publication) bool {
+	now, last := time.Now(), b.writeBefore.Add(s.timing.Lease()-s.timing.WriteWithin)
 	for {
-		err := s.Published.FinishPublished(ctx, topic, sent, now, moved)
-		if err == nil || time.Now().After(last) {
-			return err
+		err := s.Published.FinishPublished(ctx, []string{b.topic()}, sent, now, b.moved)
+		if err == nil {
+			s.wakeMoved(b.moved)
+			return true
+		}
+		if time.Now().After(last) {
+			s.log.WarnContext(ctx, "noting which published messages are visible; they are looked for", "topic", b.topic(), "messages", len(b.taken), "error", err)
+			return false
 		}
 		pause.For(ctx, s.timing.FirstBackoff)
 	}
 }
 
-// vacuumAfter is the number of sent messages after which the publisher asks for a vacuum. Each batch has to pass the index entries
-// of all messages since the last vacuum, and autovacuum comes once a minute at most.
-const vacuumAfter = 20_000
-
-// noteRemoved counts messages that have left the table. A vacuum reads the whole index, so it waits for the end of a backlog.
-func (s *publisher) noteRemoved(messages int, caughtUp bool) {
-	if s.removed.Add(int64(messages)) >= vacuumAfter && caughtUp {
-		s.removed.Store(0)
-		pause.Wake(s.littered)
-	}
-}
-
-func (s *publisher) vacuum(ctx context.Context) {
-	for pause.Until(ctx, pause.Forever, s.littered) {
-		began := time.Now()
-		if err := s.Published.VacuumPublished(ctx); err != nil {
-			s.log.DebugContext(ctx, "vacuuming published messages; autovacuum does it later", "error", err)
-		}
-		pause.For(ctx, pause.Rest(began, 0)) // during a long transaction, vacuums remove nothing
+func (s *publisher) wakeMoved(moved []txn.Moved) {
+	for place := range places(moved) {
+		s.wake(place)
 	}
 }

@@ -38,44 +38,45 @@ type backlog struct {
 	takes          time.Duration
 }
 
-func (b *backlog) TakePublished(_ context.Context, _ string, limit int, _ func([]txn.Publication)) ([]txn.Publication, time.Time, error) {
+// only returns the messages as those of one topic.
+func only(topic string, messages []txn.Publication, limit int) txn.Taken {
+	taken := txn.Taken{WriteBefore: soon()}
+	for i := range messages {
+		messages[i].Message.Topic = topic
+	}
+	if len(messages) > 0 {
+		taken.ByTopic = [][]txn.Publication{messages}
+	}
+	if len(messages) == limit {
+		taken.More = []string{topic}
+	}
+	return taken
+}
+
+func (b *backlog) TakePublished(_ context.Context, topics []string, limit int, _ func([]txn.Publication)) (txn.Taken, error) {
 	time.Sleep(b.takes)
 	b.taken = min(limit, b.waiting)
-	return slices.Repeat([]txn.Publication{{Route: txn.Route{Queue: txn.Queue{Broker: "b"}}}}, b.taken), soon(), nil
+	return only(topics[0], slices.Repeat([]txn.Publication{{Route: txn.Route{Queue: txn.Queue{Broker: "b"}}}}, b.taken), limit), nil
 }
 
-func (*backlog) TakeMorePublished(context.Context, string, int, []txn.Publication, func([]txn.Publication)) ([]txn.Publication, time.Time, error) {
-	return nil, time.Time{}, nil
+func (*backlog) TakeMorePublished(context.Context, string, int, []txn.Publication, func([]txn.Publication)) (txn.Taken, error) {
+	return txn.Taken{}, nil
 }
 
-func (*backlog) ArchivePublished(context.Context, string, []txn.Publication, time.Time) error {
+func (*backlog) ArchivePublished(context.Context, []txn.Publication, time.Time) error { return nil }
+
+func (*backlog) FinishPublished(context.Context, []string, []txn.Publication, time.Time, []txn.Moved) error {
 	return nil
 }
 
-func (*backlog) FinishPublished(context.Context, string, []txn.Publication, time.Time, []txn.Moved) error {
-	return nil
-}
-
-// TestBudget: only a backlog beside requests is sent in small batches, with a rest after each. Without a backlog, messages gather.
+// TestBudget: a backlog is sent without rests, and in smaller batches beside requests.
 func TestBudget(t *testing.T) {
-	const short = 10 * time.Millisecond
-	for name, tc := range map[string]struct {
-		waiting      int
-		quiet, takes time.Duration
-		taken        int
-		rest         time.Duration
-	}{
-		"no requests":     {waiting: 9000, quiet: time.Minute, takes: short, taken: takeAlone},
-		"beside requests": {waiting: 9000, takes: short, taken: 128, rest: 2 * short},
-		"no backlog":      {waiting: 5, takes: short, taken: 5, rest: 5 * time.Millisecond},
-		"a steady stream": {waiting: 100, takes: short, taken: 100, rest: 20 * time.Millisecond},
-		"a slow database": {waiting: 9000, takes: time.Second, taken: 128, rest: 50 * time.Millisecond},
-	} {
+	for quiet, want := range map[time.Duration]int{time.Minute: takeAlone, 0: takeBeside} {
 		synctest.Test(t, func(t *testing.T) {
-			store, began := &backlog{waiting: tc.waiting, takes: tc.takes}, time.Now()
-			new(world).publisher(store, func() time.Time { return began.Add(-tc.quiet) }).step(t.Context(), topicT)
-			if rest := time.Since(began) - tc.takes; store.taken != tc.taken || rest != tc.rest {
-				t.Errorf("%s: got %d messages and a rest of %s, want %d and %s", name, store.taken, rest, tc.taken, tc.rest)
+			store, began := &backlog{waiting: 9000, takes: 10 * time.Millisecond}, time.Now()
+			more := new(world).publisher(store, func() time.Time { return began.Add(-quiet) }).step(t.Context(), topicT)
+			if rest := time.Since(began) - store.takes; store.taken != want || rest != 0 || !more {
+				t.Errorf("%s after a request: got %d messages, a rest of %s and more: %t, want %d, none and true", quiet, store.taken, rest, more, want)
 			}
 		})
 	}
@@ -164,7 +165,7 @@ func TestNoOvertaking(t *testing.T) {
 			}
 			s.route(t.Context(), "t", all)
 			taken := slices.DeleteFunc(all, func(p txn.Publication) bool { return p.Route.Queue.Broker == "" && p.Refused == "" })
-			a := newArchive(nil, "t")
+			a := newArchive(nil)
 			s.sendInParts(t.Context(), &batch{taken: taken, writeBefore: soon()}, a)
 			var got []string
 			for _, p := range a.end() {
@@ -218,15 +219,15 @@ type failing struct {
 	archived, moved int
 }
 
-func (f *failing) TakePublished(_ context.Context, _ string, limit int, _ func([]txn.Publication)) ([]txn.Publication, time.Time, error) {
-	return f.first(limit, nil), soon(), nil
+func (f *failing) TakePublished(_ context.Context, topics []string, limit int, _ func([]txn.Publication)) (txn.Taken, error) {
+	return only(topics[0], f.first(limit, nil), limit), nil
 }
 
-func (f *failing) TakeMorePublished(_ context.Context, _ string, limit int, unarchived []txn.Publication, _ func([]txn.Publication)) ([]txn.Publication, time.Time, error) {
+func (f *failing) TakeMorePublished(_ context.Context, topic string, limit int, unarchived []txn.Publication, _ func([]txn.Publication)) (txn.Taken, error) {
 	if f.noMore != nil {
-		return nil, time.Time{}, f.noMore
+		return txn.Taken{}, f.noMore
 	}
-	return f.first(limit, unarchived), soon(), nil
+	return only(topic, f.first(limit, unarchived), limit), nil
 }
 
 func (f *failing) first(limit int, except []txn.Publication) (taken []txn.Publication) {
@@ -247,15 +248,15 @@ func (f *failing) first(limit int, except []txn.Publication) (taken []txn.Public
 	return taken
 }
 
-func (f *failing) ArchivePublished(ctx context.Context, topic string, sent []txn.Publication, at time.Time) error {
+func (f *failing) ArchivePublished(ctx context.Context, sent []txn.Publication, at time.Time) error {
 	if sent[0].Message.TxID == f.unarchived {
 		return errAway
 	}
 	time.Sleep(time.Millisecond)
-	return f.FinishPublished(ctx, topic, sent, at, nil)
+	return f.FinishPublished(ctx, nil, sent, at, nil)
 }
 
-func (f *failing) FinishPublished(_ context.Context, _ string, sent []txn.Publication, _ time.Time, moved []txn.Moved) error {
+func (f *failing) FinishPublished(_ context.Context, _ []string, sent []txn.Publication, _ time.Time, moved []txn.Moved) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i := range sent {
@@ -290,10 +291,10 @@ func TestDrain(t *testing.T) {
 			w.slow = time.Millisecond // the parts reach the database in their order
 			ctx, stop := context.WithCancel(t.Context())
 			defer stop()
-			if tc.stops {
-				stop()
-			}
 			w.publisher(f, func() (at time.Time) {
+				if tc.stops && len(w.before) > 0 {
+					stop()
+				}
 				if tc.request && len(w.before) > 0 {
 					at = time.Now()
 				}

@@ -20,7 +20,6 @@ const (
 // archive stores in the background which messages of a topic are visible. Only one goroutine may call its methods.
 type archive struct {
 	store   Published
-	topic   string
 	parts   []*part
 	running errgroup.Group
 	turns   chan struct{}
@@ -33,8 +32,8 @@ type part struct {
 	stored atomic.Bool
 }
 
-func newArchive(store Published, topic string) *archive {
-	a := &archive{store: store, topic: topic, turns: make(chan struct{}, archivesAtOnce)}
+func newArchive(store Published) *archive {
+	a := &archive{store: store, turns: make(chan struct{}, archivesAtOnce)}
 	a.running.SetLimit(archivesBehind)
 	return a
 }
@@ -52,7 +51,7 @@ func (a *archive) start(ctx context.Context, sent []txn.Publication) {
 	a.running.Go(func() error {
 		a.turns <- struct{}{}
 		defer func() { <-a.turns }()
-		if !a.failed.Load() && a.store.ArchivePublished(ctx, a.topic, sent, now) == nil {
+		if !a.failed.Load() && a.store.ArchivePublished(ctx, sent, now) == nil {
 			p.stored.Store(true)
 		} else {
 			a.failed.Store(true)

@@ -10,37 +10,57 @@ import (
 
 // These are the pauses between two polls of the table. One poll costs about 0.1 ms of CPU time.
 const (
-	pollHot   = 2 * time.Millisecond   // for a second after a message
-	pollBusy  = 4 * time.Millisecond   // from then on, until notifyAfter
-	pollIdle  = 250 * time.Millisecond // while publishers send notifications
-	pollAlone = 20 * time.Millisecond  // while they do not
+	pollHot    = 2 * time.Millisecond   // for a second after a round
+	pollBusy   = 4 * time.Millisecond   // from then on, until notifyAfter
+	pollBeside = 20 * time.Millisecond  // while only backlogs are sent
+	pollAlone  = 250 * time.Millisecond // after notifyAfter if publishers send no notifications, and after an error
+	// pollIdle applies while publishers send notifications. It finds the messages of transactions that have published before that.
+	pollIdle = time.Second
 	// notifyAfter is how long no message may come before publishers are asked for notifications.
 	notifyAfter = 10 * time.Second
+)
+
+// The publisher lets messages gather after a round, the longer the more there were, because each round costs two database
+// transactions and a request to each queue.
+const (
+	gatherEach = time.Millisecond
+	gatherMost = 20 * time.Millisecond
 )
 
 // polling is the state of the publisher's polls. Only poll uses it.
 type polling struct {
 	asleep   bool      // no message has come for notifyAfter
 	notified bool      // publishers send notifications
+	shared   time.Time // when a round last had messages
 	asked    time.Time // when they were last asked to
 }
 
-// poll wakes the topics that have messages, and returns the pause before the next poll.
+// poll sends the messages of the topics that have any, and returns the pause before the next poll.
 func (s *publisher) poll(ctx context.Context) time.Duration {
 	running := s.scheduler.running(s) // a running topic finds its own messages
-	resting := slices.DeleteFunc(slices.Clone(s.names), func(topic string) bool { return running[txn.Group{Topic: topic}] })
+	resting := slices.DeleteFunc(slices.Clone(s.names), func(topic string) bool {
+		_, inRound := s.inRounds.Load(topic)
+		return inRound || running[txn.Group{Topic: topic}]
+	})
 	if len(resting) == 0 {
 		return pollBusy
 	}
 	waiting, err := s.Published.WaitingTopics(ctx, resting)
 	if err != nil {
 		s.log.DebugContext(ctx, "looking for published messages", "error", err)
-		return pollIdle
+		return pollAlone
 	}
-	for _, topic := range waiting {
-		s.scheduler.wake(s, txn.Group{Topic: topic})
+	busy := len(waiting) > 0 || len(resting) < len(s.names)
+	messages := s.share(ctx, waiting)
+	if messages > 0 {
+		s.polling.shared = time.Now()
 	}
-	p, busy := &s.polling, len(waiting)+len(running) > 0
+	return max(s.pace(ctx, busy), min(time.Duration(messages)*gatherEach, gatherMost))
+}
+
+// pace turns notifications on and off, and returns the pause that fits the recent traffic. busy says whether any topic has messages.
+func (s *publisher) pace(ctx context.Context, busy bool) time.Duration {
+	p := &s.polling
 	switch {
 	case p.asleep && busy:
 		p.asleep, p.notified = false, false
@@ -50,6 +70,7 @@ func (s *publisher) poll(ctx context.Context) time.Duration {
 		}
 	case !p.notified && !busy && s.idle() > notifyAfter && time.Since(p.asked) > notifyAfter:
 		p.asked = time.Now() // tried again later, because other processes may have been sending
+		var err error
 		if p.notified, err = s.Published.NotifyOn(ctx, s.names); err == nil {
 			p.asleep = true
 			return 0 // a message may have come without a notification
@@ -60,8 +81,10 @@ func (s *publisher) poll(ctx context.Context) time.Duration {
 		return pollIdle
 	case p.asleep:
 		return pollAlone
-	case s.idle() < time.Second:
+	case time.Since(p.shared) < time.Second:
 		return pollHot
+	case s.backlogs.Load() > 0:
+		return pollBeside
 	}
 	return pollBusy
 }

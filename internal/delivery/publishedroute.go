@@ -24,6 +24,10 @@ func (s *publisher) route(ctx context.Context, topic string, all []txn.Publicati
 		if p.Waits = waits[p.Message.ShardKey]; p.Waits {
 			continue
 		}
+		if p.Refused != "" {
+			s.log.WarnContext(ctx, "a published message is parked, because it cannot be read", "id", p.Message.TxID, "topic", topic, "reason", p.Refused)
+			continue
+		}
 		selector.asked = false
 		route, err := s.choose(ctx, d, p, removed)
 		switch {

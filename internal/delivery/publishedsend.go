@@ -11,7 +11,7 @@ import (
 // partSize is the number of messages that are sent at once. With eight queues, each gets one full request.
 const partSize = 2000
 
-// batch has messages that were taken together, and their outcomes. Those that are neither visible nor moved stay in place.
+// batch has messages of one topic that were taken together, and their outcomes. Those that are neither visible nor moved stay in place.
 type batch struct {
 	taken       []txn.Publication
 	began       time.Time // before they were taken
@@ -20,9 +20,12 @@ type batch struct {
 	moved       []txn.Moved
 }
 
+func (b *batch) topic() string { return b.taken[0].Message.Topic }
+
 // sendInParts sends a batch, and hands the visible messages to the archive. The batch ends when a message fails at the broker, so
 // that no later message of the same key overtakes it.
 func (s *publisher) sendInParts(ctx context.Context, b *batch, a *archive) {
+	s.worked.Store(time.Now().UnixNano())
 	queues := make(map[string]txn.Queue)
 	for part := range slices.Chunk(b.taken, partSize) {
 		visible, moved, failed := s.sendPart(ctx, b, part, queues)

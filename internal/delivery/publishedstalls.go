@@ -11,10 +11,20 @@ import (
 // the messages.
 const stallLasts = 5 * time.Second
 
-// stalls has, by topic, the reason why messages wait for a queue. It is safe for concurrent use. The zero value is ready.
+// shrinkBy is the factor by which a batch gets smaller after a failure. Three failures lead from takeAlone to a single message.
+const shrinkBy = 16
+
+// stalls has, by topic, the reason why messages wait: for a queue, or because they cannot be taken. It is safe for concurrent use. The zero value is ready.
 type stalls struct {
 	mu      sync.Mutex
 	byTopic map[string]stall
+	shrunk  map[string]shrunk
+}
+
+// shrunk is the state of a topic whose messages could not be taken lately.
+type shrunk struct {
+	limit  int       // of its next batch
+	failed time.Time // zero: the last batch was taken
 }
 
 type stall struct {
@@ -51,7 +61,48 @@ func (s *stalls) end(topic string, all []txn.Publication) {
 	}
 }
 
-// reasons returns, by topic, why published messages wait for a queue now. The texts are safe to show to anybody.
+// limit returns the usual limit of a batch, or a lower one after failures.
+func (s *stalls) limit(topic string, usual int) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if known, ok := s.shrunk[topic]; ok {
+		return min(usual, known.limit)
+	}
+	return usual
+}
+
+// shrink records that a batch with this limit could not be taken. It returns true if the topic had no recent failures.
+func (s *stalls) shrink(topic string, limit int) (isNew bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.shrunk == nil {
+		s.shrunk = make(map[string]shrunk)
+	}
+	_, known := s.shrunk[topic]
+	s.shrunk[topic] = shrunk{limit: max(1, limit/shrinkBy), failed: time.Now()}
+	return !known
+}
+
+// grow records that a batch was taken. more says whether the topic has further messages.
+func (s *stalls) grow(topic string, more bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if known, ok := s.shrunk[topic]; ok && more && known.limit < takeAlone {
+		s.shrunk[topic] = shrunk{limit: 2 * known.limit}
+	} else {
+		delete(s.shrunk, topic)
+	}
+}
+
+// has reports whether the topic has a stall, or smaller batches than usual.
+func (s *stalls) has(topic string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, isShrunk := s.shrunk[topic]
+	return isShrunk || time.Since(s.byTopic[topic].seen) <= stallLasts
+}
+
+// reasons returns, by topic, why published messages wait now. The texts are safe to show to anybody.
 func (s *stalls) reasons() map[string]string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -59,6 +110,11 @@ func (s *stalls) reasons() map[string]string {
 	for topic, known := range s.byTopic {
 		if time.Since(known.seen) <= stallLasts {
 			reasons[topic] = "published messages wait for a queue, and are sent when they have one: " + known.why
+		}
+	}
+	for topic, known := range s.shrunk {
+		if time.Since(known.failed) <= 2*stallLasts { // the next try may itself take stallLasts
+			reasons[topic] = "published messages cannot be taken from the database; smaller batches are tried, and the log has the error"
 		}
 	}
 	return reasons

@@ -14,18 +14,21 @@ const announceAfter = 50 * time.Millisecond
 
 // poll wakes the workers for the rows that wait in the database, whichever replica has written them.
 func (s *Service) poll(ctx context.Context) {
-	s.scheduler.wake(s.resolver, txn.Group{})
 	leave := s.scheduler.query()
 	found, err := s.Store.Groups(ctx)
 	leave()
 	if err != nil {
 		s.log.DebugContext(ctx, "looking for rows that wait in the outbox or in lines", "error", err)
+		s.scheduler.wake(s.resolver, txn.Group{}) // it logs a warning if its claim fails, too
 		return
 	}
 	for _, g := range found {
-		if g.Broker == "" {
+		switch {
+		case g.Topic == "":
+			s.scheduler.wake(s.resolver, g)
+		case g.Broker == "":
 			s.lines.wakeTopic(g.Topic)
-		} else {
+		default:
 			s.outbox.wakeGroup(g)
 		}
 	}

@@ -71,6 +71,9 @@ func (s *scheduler) wake(w worker, g txn.Group) {
 	}
 }
 
+// beside runs a function that is no job, and makes wait wait for it. It must not be called after wait has begun.
+func (s *scheduler) beside(do func()) { s.working.Go(do) }
+
 // goesOn reports whether the job has another step, and ends the job otherwise.
 func (s *scheduler) goesOn(ctx context.Context, j job, more bool) bool {
 	s.mu.Lock()

@@ -46,6 +46,11 @@ func (db *DB) Exec(ctx context.Context, sql string, args ...any) (int64, error) 
 const byIndex = `SELECT set_config('plan_cache_mode', 'force_custom_plan', true), set_config('enable_seqscan', 'off', true),
 	set_config('jit', 'off', true)` // before PostgreSQL 18, a sequential scan that remains looks costly enough to compile
 
+// FixedPlans begins a transaction whose statements each fit only one index. PostgreSQL then follows that index even if its
+// statistics are out of date, so one plan fits all calls. For a frequent statement, planning costs more than the execution.
+const FixedPlans = `SELECT set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+	set_config('enable_sort', 'off', true), set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_generic_plan', true)`
+
 // ExecByIndex is like Exec, for a statement that should find its rows by an index.
 func (db *DB) ExecByIndex(ctx context.Context, sql string, args ...any) (n int64, err error) {
 	batch := &pgx.Batch{}
@@ -107,6 +112,20 @@ func Collect[T any](ctx context.Context, db *DB, scan pgx.RowToFunc[T], sql stri
 		return nil, err
 	}
 	return pgx.CollectRows(rows, scan)
+}
+
+// CollectFixed is Collect with FixedPlans.
+func CollectFixed[T any](ctx context.Context, db *DB, scan pgx.RowToFunc[T], sql string, args ...any) (all []T, err error) {
+	batch := &pgx.Batch{}
+	batch.Queue(FixedPlans)
+	batch.Queue(sql, args...).Query(func(rows pgx.Rows) (err error) {
+		all, err = pgx.CollectRows(rows, scan)
+		return err
+	})
+	if err := db.BatchUnconfirmed(ctx, batch); err != nil {
+		return nil, err
+	}
+	return all, nil
 }
 
 // CollectMap returns the rows of a query by the keys that scan gives them.

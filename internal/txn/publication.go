@@ -18,8 +18,19 @@ type Publication struct {
 	SelectorArg json.RawMessage // nil: none
 	CreatedAt   time.Time
 	Route       Route  // empty until a queue is chosen
-	Refused     string // why the selector can pick no queue until somebody changes the configuration; empty: it can
+	Refused     string // why it can get no queue until somebody changes the configuration or its row; empty: it can
 	Waits       bool   // it has no queue now, but later messages of other keys may get one
+}
+
+// PublishedBytes bounds the size of the publications that are taken at once, with all their columns.
+const PublishedBytes = 2 * MaxMessageSize
+
+// Taken has the publications that a process has taken at once.
+type Taken struct {
+	ByTopic     [][]Publication // a list for each topic that has any, sorted by place
+	Bytes       int             // their size
+	WriteBefore time.Time       // the process may send them until then
+	More        []string        // the topics of which only a part was read
 }
 
 // Moved is a publication that could not be sent at once. It becomes a row in txsvc.transactions and is delivered from there.

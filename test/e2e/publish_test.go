@@ -243,12 +243,13 @@ func TestPublishManyInDoubt(t *testing.T) {
 }
 
 // TestPublishBacklogKilled: the service dies after it has archived the first part of a batch, while it sends later parts.
-func TestPublishBacklogKilled(t *testing.T) { killInBacklog(t, "relay-archived", 2500) }
+func TestPublishBacklogKilled(t *testing.T) { killInBacklog(t, "relay-archived", 3500) }
 
 // TestPublishKilledBetweenBatches: the service dies after it has taken the second batch, while it archives the first.
-func TestPublishKilledBetweenBatches(t *testing.T) { killInBacklog(t, "relay-took-more", 8100) }
+func TestPublishKilledBetweenBatches(t *testing.T) { killInBacklog(t, "relay-took-more", 9100) }
 
 // killInBacklog checks that each message becomes visible once and in the order of its key, although the service dies at the point.
+// The first 1,000 messages are sent in a round, before the topic gets its own batches.
 func killInBacklog(t *testing.T, point string, backlog int) {
 	t.Helper()
 	e := newEnv(t).counted().publishing(true)

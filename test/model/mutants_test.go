@@ -60,7 +60,7 @@ var mutants = []bug{
 
 	{"does not wait for attempts under way with its watermark", "truthful", 1, processes(func(db producers.Database) producers.Database { return rushed{db} })},
 	{"settles what it has to hand over", "nothing lost", 1, store(func(s rows) Store { return careless{s} })},
-	{"adopts before a lease has passed", "once", 4240, breaks(func(b *database.Broken) { b.Adopt = true })},
+	{"adopts before a lease has passed", "once", 630, breaks(func(b *database.Broken) { b.Adopt = true })},
 	{"looks once for what a process left", "nothing lost", 520, processes(func(db producers.Database) producers.Database {
 		return once{db, make(map[string]bool)}
 	})},
@@ -415,24 +415,26 @@ func (s forgets) Renew(ctx context.Context, lease txn.Lease) (txn.Lease, bool, e
 // overtaking sends published messages without waiting for the pending rows of their line.
 type overtaking struct{ rows }
 
-func (s overtaking) TakePublished(ctx context.Context, topic string, limit int, route func([]txn.Publication)) ([]txn.Publication, time.Time, error) {
-	taken, writeBefore, err := s.rows.TakePublished(ctx, topic, limit, route)
-	for i := range taken {
-		taken[i].Behind = false
+func (s overtaking) TakePublished(ctx context.Context, topics []string, limit int, route func([]txn.Publication)) (txn.Taken, error) {
+	taken, err := s.rows.TakePublished(ctx, topics, limit, route)
+	for _, list := range taken.ByTopic {
+		for i := range list {
+			list[i].Behind = false
+		}
 	}
-	return taken, writeBefore, err
+	return taken, err
 }
 
 // archiving treats published messages that may have been sent as visible.
 type archiving struct{ rows }
 
-func (s archiving) FinishPublished(ctx context.Context, topic string, sent []txn.Publication, at time.Time, moved []txn.Moved) error {
+func (s archiving) FinishPublished(ctx context.Context, topics []string, sent []txn.Publication, at time.Time, moved []txn.Moved) error {
 	for _, m := range moved {
 		if m.Sent {
 			sent = append(slices.Clip(sent), m.Publication)
 		}
 	}
-	return s.rows.FinishPublished(ctx, topic, sent, at, moved)
+	return s.rows.FinishPublished(ctx, topics, sent, at, moved)
 }
 
 // complacent answers "rollback" about a delivered row, without looking for the message.

@@ -23,8 +23,12 @@ import (
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
-// askEvery is the interval of the search for due rows of each kind.
-const askEvery = time.Second
+const (
+	// askEvery is the interval of the search for due rows of each kind.
+	askEvery = time.Second
+	// othersEvery is the same for the kinds that this process does not have. Their rows have expired minutes ago.
+	othersEvery = 10 * time.Second
+)
 
 // Rows stores the prepared transactions.
 type Rows interface {
@@ -95,18 +99,18 @@ func (p *Participants) Run(ctx context.Context) {
 	for _, kind := range p.kinds {
 		names = append(names, kind.Name)
 		loops.Go(func() {
-			p.loop(ctx, func(limit int) ([]txn.Prepared, error) { return p.rows.ClaimPrepared(ctx, kind.Name, limit) }, func(t txn.Prepared) { p.look(ctx, kind, t) })
+			p.loop(ctx, askEvery, func(limit int) ([]txn.Prepared, error) { return p.rows.ClaimPrepared(ctx, kind.Name, limit) }, func(t txn.Prepared) { p.look(ctx, kind, t) })
 		})
 	}
 	loops.Go(func() {
-		p.loop(ctx, func(limit int) ([]txn.Prepared, error) { return p.rows.ClaimOthers(ctx, names, limit) }, func(t txn.Prepared) { p.expire(ctx, t) })
+		p.loop(ctx, othersEvery, func(limit int) ([]txn.Prepared, error) { return p.rows.ClaimOthers(ctx, names, limit) }, func(t txn.Prepared) { p.expire(ctx, t) })
 	})
 	loops.Go(func() { pause.Loop(ctx, nil, p.measure) })
 	loops.Wait()
 }
 
 // loop claims due transactions and calls work for each, at most perKind at a time, until ctx is done.
-func (p *Participants) loop(ctx context.Context, claim func(limit int) ([]txn.Prepared, error), work func(txn.Prepared)) {
+func (p *Participants) loop(ctx context.Context, every time.Duration, claim func(limit int) ([]txn.Prepared, error), work func(txn.Prepared)) {
 	var under sync.WaitGroup
 	defer under.Wait()
 	room := make(chan struct{}, perKind)
@@ -126,7 +130,7 @@ func (p *Participants) loop(ctx context.Context, claim func(limit int) ([]txn.Pr
 			})
 		}
 		if len(claimed) < limit {
-			return askEvery
+			return every
 		}
 		return 0
 	})

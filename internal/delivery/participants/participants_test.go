@@ -227,7 +227,7 @@ func TestExpiry(t *testing.T) {
 		w.answers["at last"] = txn.StateCommitted
 		w.add("unasked", "unasked", 7*time.Second, 7*time.Second)
 		w.add("unknown", "gone", 8*time.Second, 8*time.Second)
-		wantLog(t, w.run(11*time.Minute), "5s rollback silent by expiry", "5s commit at last by check", "7s rollback unasked by expiry", "609s rollback unknown by expiry")
+		wantLog(t, w.run(11*time.Minute), "5s rollback silent by expiry", "5s commit at last by check", "7s rollback unasked by expiry", "610s rollback unknown by expiry")
 	})
 }
 

@@ -161,12 +161,29 @@ func (s *stored) set(f found) bool {
 	return worse
 }
 
-// Run searches the code in the database at intervals, until ctx is done.
+// codeVersion returns a text that changes with the rows that storedCode reads. It costs a small part of that search.
+const codeVersion = `SELECT concat(count(*), ' ', sum(hashtextextended(version::text, 0))) FROM (
+		SELECT xmin FROM pg_catalog.pg_proc WHERE oid >= 16384
+		UNION ALL SELECT xmin FROM pg_catalog.pg_namespace WHERE oid >= 16384
+		UNION ALL SELECT xmin FROM pg_catalog.pg_rewrite WHERE oid >= 16384
+		UNION ALL SELECT xmin FROM pg_catalog.pg_attrdef WHERE oid >= 16384
+		UNION ALL SELECT xmin FROM pg_catalog.pg_constraint WHERE oid >= 16384
+		UNION ALL SELECT xmin FROM pg_catalog.pg_policy
+		UNION ALL SELECT xmin FROM pg_catalog.pg_trigger WHERE oid >= 16384
+		UNION ALL SELECT xmin FROM pg_catalog.pg_index WHERE indexrelid >= 16384
+		UNION ALL SELECT xmin FROM pg_catalog.pg_type WHERE oid >= 16384) AS code (version)`
+
+// Run searches the code in the database whenever it has changed, until ctx is done.
 func (s *Watcher) Run(ctx context.Context) {
+	searched := "" // the version of the last successful search
 	pause.Loop(ctx, nil, func(ctx context.Context) time.Duration {
 		start := time.Now()
-		if err := s.Look(ctx); err != nil && ctx.Err() == nil {
-			s.log.DebugContext(ctx, "looking at the code in the database; until it succeeds, sessions are reset after each transaction", "error", err)
+		version, err := postgres.Value[string](ctx, s.db, codeVersion)
+		if err != nil || version != searched {
+			if searched, err = version, s.Look(ctx); err != nil {
+				searched = ""
+				s.log.DebugContext(ctx, "looking at the code in the database; until it succeeds, sessions are reset after each transaction", "error", err)
+			}
 		}
 		return max(lookEvery, lookShare*time.Since(start))
 	})

@@ -224,7 +224,7 @@ func (s *Claims) DueLines(ctx context.Context, topic, after string, brokers []st
 }
 
 // groups finds the brokers and topics of outbox rows, and the topics of lines. Like dueLines, it jumps from one value to the next
-// instead of reading all rows.
+// instead of reading all rows. Its last part looks for a row that claimDue could take.
 const groups = `WITH RECURSIVE pairs AS (
 		(SELECT broker, topic FROM txsvc.transactions WHERE delivery = 'pending' AND outbox AND NOT ordered ORDER BY broker, topic LIMIT 1)
 	UNION ALL
@@ -237,11 +237,20 @@ const groups = `WITH RECURSIVE pairs AS (
 		SELECT next.topic FROM topics AS p, LATERAL (
 			SELECT topic FROM txsvc.transactions WHERE delivery = 'pending' AND ordered AND topic > p.topic ORDER BY topic LIMIT 1) AS next
 	)
-	SELECT broker, topic FROM pairs UNION ALL SELECT '', topic FROM topics`
+	SELECT broker, topic FROM pairs UNION ALL SELECT '', topic FROM topics
+	UNION ALL (SELECT '', '' FROM txsvc.transactions
+		WHERE delivery = 'pending' AND NOT ordered AND NOT outbox AND lease_until <= now() ORDER BY lease_until LIMIT 1)`
 
-// Groups returns the groups that have pending rows: a topic for rows in lines, and a broker and topic for other rows without a
-// half message.
+// anyPending costs a fraction of groups, above all behind a pooler, where PostgreSQL plans each call.
+const anyPending = `SELECT (SELECT true FROM txsvc.transactions WHERE delivery = 'pending' ORDER BY ordered, outbox, lease_until LIMIT 1) IS NOT NULL`
+
+// Groups returns the groups that have pending rows: a topic for rows in lines, a broker and topic for other rows without a
+// half message, and the zero group if any of the remaining rows is due.
 func (s *Claims) Groups(ctx context.Context) ([]txn.Group, error) {
-	found, err := postgres.Collect(ctx, s.db, pgx.RowToStructByPos[txn.Group], groups, postgres.Planned)
+	some, err := postgres.CollectFixed(ctx, s.db, pgx.RowTo[bool], anyPending)
+	if err != nil || !some[0] {
+		return nil, postgres.Wrap(err, "looking for pending rows")
+	}
+	found, err := postgres.CollectFixed(ctx, s.db, pgx.RowToStructByPos[txn.Group], groups)
 	return found, postgres.Wrap(err, "looking for pending groups")
 }

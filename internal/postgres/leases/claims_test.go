@@ -166,4 +166,8 @@ func TestGroups(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("groups (-want +got):\n%s", diff)
 	}
+	e.Exec(`UPDATE txsvc.transactions SET outbox = false WHERE id = 'o1-1'`)
+	if got, err := e.Store.Groups(t.Context()); err != nil || !cmp.Equal(got, append(want, txn.Group{})) {
+		t.Errorf("with a due half message: got %v, %v, want the zero group, too", got, err)
+	}
 }

@@ -268,14 +268,14 @@ func scanDecided(row pgx.CollectableRow) (d txn.Decided, err error) {
 }
 
 // claimKnown takes due rows, and makes them due again after $3, so that other processes skip them until then. PostgreSQL uses an
-// index for a comparison with now(), but not with clock_timestamp().
+// index for a comparison with now(), but not with clock_timestamp(). OFFSET 0 keeps it from reading transactions when no row is due.
 const claimKnown = `WITH due AS MATERIALIZED (
 		SELECT id FROM txsvc.prepared WHERE kind = $1 AND due_at <= now() ORDER BY due_at LIMIT $2 FOR UPDATE SKIP LOCKED),
 	taken AS (
 		UPDATE txsvc.prepared p SET due_at = clock_timestamp() + $3::interval, asked_at = clock_timestamp(), asked = p.asked + 1
 		FROM due WHERE p.id = due.id RETURNING p.id, p.kind, p.prepared_at, p.asked, p.expires_at <= clock_timestamp() AS expired)
 	SELECT t.id, coalesce(t.tenant, ''), t.kind, t.topic, t.shard_key, t.ordered, p.prepared_at, p.asked, p.expired
-	FROM taken p JOIN txsvc.transactions t ON t.id = p.id WHERE t.state = 'prepared'`
+	FROM taken p, LATERAL (SELECT * FROM txsvc.transactions WHERE id = p.id OFFSET 0) AS t WHERE t.state = 'prepared'`
 
 // ClaimPrepared claims up to limit prepared transactions of the kind that are due; see participants.Rows.
 func (s *Decisions) ClaimPrepared(ctx context.Context, kind string, limit int) ([]txn.Prepared, error) {
@@ -290,7 +290,7 @@ const claimOthers = `WITH due AS MATERIALIZED (
 		UPDATE txsvc.prepared p SET due_at = clock_timestamp() + $3::interval, asked_at = clock_timestamp(), asked = p.asked + 1
 		FROM due WHERE p.id = due.id RETURNING p.id, p.kind, p.prepared_at, p.asked, p.expires_at <= clock_timestamp() AS expired)
 	SELECT t.id, coalesce(t.tenant, ''), t.kind, t.topic, t.shard_key, t.ordered, p.prepared_at, p.asked, p.expired
-	FROM taken p JOIN txsvc.transactions t ON t.id = p.id WHERE t.state = 'prepared'`
+	FROM taken p, LATERAL (SELECT * FROM txsvc.transactions WHERE id = p.id OFFSET 0) AS t WHERE t.state = 'prepared'`
 
 // ClaimOthers claims prepared transactions whose kind is not in kinds, and that expired at least Timing.ExpireOthers ago; see
 // participants.Rows.

@@ -8,14 +8,15 @@ import (
 const (
 	// flushEvery is how long a flush waits after a delivery, so that it covers further deliveries, too.
 	flushEvery = 25 * time.Millisecond
-	// idleEvery is the interval of flushes while a process delivers nothing. They show other processes that it is alive.
-	idleEvery  = 500 * time.Millisecond
+	// idleEvery is the interval of flushes while a process delivers nothing. They show other processes that it is alive, so the
+	// interval is far below a lease.
+	idleEvery  = 2 * time.Second
 	flushRetry = 250 * time.Millisecond
 	// flushFinish bounds the last flush when the process stops.
 	flushFinish = 5 * time.Second
-	// ahead is how far the ceiling lies after its flush. It is longer than a flush usually takes, but short, because other
-	// processes have to search all rows up to the ceiling if this one dies.
-	ahead = 2 * time.Second
+	// ahead is how far the ceiling lies after its flush. It lasts until the next flush is written, but not much longer, because
+	// other processes have to search all rows up to the ceiling if this one dies.
+	ahead = idleEvery + 1500*time.Millisecond
 	// patience is how long an attempt without a tracked row holds the watermark back, or is an exception. If the watermark then
 	// passes the attempt, its row is explicit.
 	patience = time.Second

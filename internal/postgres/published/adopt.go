@@ -24,7 +24,7 @@ func (m *Messages) AdoptPublished(ctx context.Context) (adopted int64, err error
 	}
 	for _, topic := range topics {
 		var n int64
-		failed := m.writeRows(ctx, topic, func(ctx context.Context, conn *pgx.Conn) error {
+		failed := m.writeRows(ctx, []string{topic}, func(ctx context.Context, conn *pgx.Conn) error {
 			return pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{IsoLevel: pgx.ReadCommitted}, func(tx pgx.Tx) (err error) {
 				n, err = m.adopt(ctx, tx, topic)
 				return err
@@ -48,7 +48,7 @@ const abandoned = `SELECT sender, places, routes, brokers, queues, selectors, re
 
 func (m *Messages) adopt(ctx context.Context, tx pgx.Tx, topic string) (adopted int64, err error) {
 	batch := &pgx.Batch{}
-	batch.Queue(settings)
+	batch.Queue(postgres.FixedPlans)
 	batch.Queue(unlockAfter, m.db.Timing().StatementWithin.Milliseconds())
 	if err := tx.SendBatch(ctx, batch).Close(); err != nil {
 		return 0, err
@@ -67,7 +67,7 @@ func (m *Messages) adopt(ctx context.Context, tx pgx.Tx, topic string) (adopted 
 	args := slices.Concat([]any{topic}, r.args(), []any{slices.Repeat([]bool{true}, n), make([]bool, n), make([]string, n), token})
 	batch = &pgx.Batch{}
 	batch.Queue(move, args...).Exec(func(tag pgconn.CommandTag) error { adopted = tag.RowsAffected(); return nil })
-	batch.Queue(end, topic, token)
+	batch.Queue(end, []string{topic}, []string{token})
 	err = tx.SendBatch(ctx, batch).Close()
 	return adopted, err
 }

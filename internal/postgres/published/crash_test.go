@@ -22,15 +22,15 @@ func TestServerDiesAfterArchiving(t *testing.T) {
 		t.Fatal(err)
 	}
 	publish(e, `'plain', 'k', 'visible'`)
-	if err := e.Store.ArchivePublished(t.Context(), "plain", take(e, "plain"), time.Now()); err != nil {
+	if err := e.Store.ArchivePublished(t.Context(), take(e, "plain"), time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	stack.Postgres().Kill()
 	if err := stack.Postgres().Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	await.Success(t, pgtest.Patience, func() error { return e.Store.FinishPublished(t.Context(), "plain", nil, time.Now(), nil) })
-	if again, _, err := e.Another().TakePublished(t.Context(), "plain", 10, toFirstQueue); err != nil || len(again) > 0 {
+	await.Success(t, pgtest.Patience, func() error { return e.Store.FinishPublished(t.Context(), []string{"plain"}, nil, time.Now(), nil) })
+	if again, err := takeFrom(e, e.Another(), "plain", 10, toFirstQueue); err != nil || len(again) > 0 {
 		t.Errorf("got %q, %v, want nothing to send", bodies(again), err)
 	}
 }

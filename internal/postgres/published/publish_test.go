@@ -1,6 +1,7 @@
 package published_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -35,11 +36,22 @@ func publish(e *pgtest.Env, arguments string) string {
 // take takes the waiting messages of a topic, like the process that sends them.
 func take(e *pgtest.Env, topic string) (taken []txn.Publication) {
 	e.T.Helper()
-	taken, _, err := e.Store.TakePublished(e.T.Context(), topic, 100, toFirstQueue)
+	taken, err := takeFrom(e, e.Store, topic, 100, toFirstQueue)
 	if err != nil {
 		e.T.Fatal(err)
 	}
 	return taken
+}
+
+// taker is a process that takes messages.
+type taker interface {
+	TakePublished(ctx context.Context, topics []string, limit int, route func([]txn.Publication)) (txn.Taken, error)
+}
+
+// takeFrom lets a process take messages of one topic.
+func takeFrom(e *pgtest.Env, process taker, topic string, limit int, route func([]txn.Publication)) ([]txn.Publication, error) {
+	taken, err := process.TakePublished(e.T.Context(), []string{topic}, limit, route)
+	return slices.Concat(taken.ByTopic...), err
 }
 
 func toFirstQueue(all []txn.Publication) {
@@ -156,7 +168,7 @@ func TestSameID(t *testing.T) {
 	if len(taken) != 1 || taken[0].Message.TxID != "order-1" {
 		t.Fatalf("got %+v, want one message", taken)
 	}
-	if err := e.Store.FinishPublished(t.Context(), "plain", taken, taken[0].CreatedAt, nil); err != nil {
+	if err := e.Store.FinishPublished(t.Context(), []string{"plain"}, taken, taken[0].CreatedAt, nil); err != nil {
 		t.Fatal(err)
 	}
 	publish(e, message)

@@ -4,7 +4,8 @@
 //
 // A process takes the first messages of a topic. Before it sends any, it notes which messages it sends to which queues, so
 // that others know what may already be visible if it dies. Meanwhile no other process takes messages of this topic. So
-// single messages need no leases, and no position in the table is stored, which a late COMMIT could fall behind.
+// single messages need no leases, and no position in the table is stored, which a late COMMIT could fall behind. Several
+// topics can share the transactions that begin and end a batch.
 package published
 
 import (
@@ -33,6 +34,7 @@ type Messages struct {
 	// new one, so that a FinishPublished that arrives late cannot release the next batch.
 	tokens  sync.Map
 	waiters waiters
+	floors  floors
 }
 
 // New returns the published messages of the database. The rows of keptTopics keep their bodies for the retention.
@@ -46,20 +48,19 @@ func (m *Messages) token(topic string) string {
 	return token
 }
 
-// settings make PostgreSQL follow the index, because the table's statistics are always out of date. Then one plan fits all batches.
-const settings = `SELECT set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
-	set_config('enable_sort', 'off', true), set_config('jit', 'off', true), set_config('plan_cache_mode', 'force_generic_plan', true)`
-
-// waiting looks for the last message of each topic, because the front of the index has the entries of deleted rows.
-const waiting = `SELECT name, newest.n FROM unnest($1::text[]) AS t (name),
-	LATERAL (SELECT n FROM txsvc.published p WHERE p.topic = t.name ORDER BY n DESC LIMIT 1) AS newest`
+// waiting looks for the last message of each topic. It stops at the topic's floor in $2, if the origin is still $3.
+const waiting = `SELECT name, newest.n FROM unnest($1::text[], $2::bigint[]) AS t (name, floor), LATERAL (
+	SELECT n FROM txsvc.published WHERE topic = t.name
+		AND n > CASE WHEN (SELECT concat(pg_postmaster_start_time(), pg_relation_filenode('txsvc.line')) = $3) THEN t.floor ELSE 0 END
+	ORDER BY n DESC LIMIT 1) AS newest`
 
 // WaitingTopics returns the topics that have messages to send.
 func (m *Messages) WaitingTopics(ctx context.Context, topics []string) ([]string, error) {
 	var names []string
+	floors, origin := m.floors.of(topics)
 	batch := &pgx.Batch{}
-	batch.Queue(settings)
-	batch.Queue(waiting, topics).Query(func(found pgx.Rows) error {
+	batch.Queue(postgres.FixedPlans)
+	batch.Queue(waiting, topics, floors, origin).Query(func(found pgx.Rows) error {
 		var topic string
 		var newest int64
 		_, err := pgx.ForEachRow(found, []any{&topic, &newest}, func() error {
@@ -78,40 +79,47 @@ func (m *Messages) WaitingTopics(ctx context.Context, topics []string) ([]string
 
 // ArchivePublished stores that some of the taken messages are visible, while others are still being sent. It waits for the disk,
 // because txsvc.senders soon stops naming the messages. If a crash brought their rows back, they would be sent again.
-func (m *Messages) ArchivePublished(ctx context.Context, topic string, sent []txn.Publication, at time.Time) error {
+func (m *Messages) ArchivePublished(ctx context.Context, sent []txn.Publication, at time.Time) error {
 	batch := &pgx.Batch{}
 	batch.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`)
-	batch.Queue(settings)
-	m.queueArchive(batch, topic, sent, at)
+	batch.Queue(postgres.FixedPlans)
+	m.queueArchive(batch, sent, at)
 	batch.Queue(`COMMIT`)
 	if err := m.db.WriteBatch(ctx, batch); err != nil {
-		return fmt.Errorf("archiving published messages of topic %s: %w", topic, err)
+		return fmt.Errorf("archiving published messages: %w", err)
 	}
 	failpoint.Hit("relay-archived")
 	return nil
 }
 
-// archive turns visible messages into rows of txsvc.transactions, so that GET and lists can show them. It takes the topic, the sorted
-// places, and the routes in the form of txsvc.senders. A message with a chosen id (reserved) has its row already, and "kept" fills
-// the columns that were missing. There are no joins, because with wrong statistics a join reads the whole backlog for each batch.
-// Instead, width_bucket finds the position of each message in the arrays by a binary search.
+// archive turns visible messages into rows of txsvc.transactions, so that GET and lists can show them. $1 to $6 are the sorted places and
+// their routes, in the form of txsvc.senders, and $7 to $10 the topics; see spans. A message with a chosen id (reserved) has its row
+// already, and "kept" fills the columns that were missing.
 //
-// $9 says whether the bodies are kept only for a repair, and $10 is the length of a lease. If a comparison with a broker was asked for
-// after the batch was taken, it has not seen these rows. So they become pending, and their messages are looked for.
-const archive = `WITH g AS (
-		DELETE FROM txsvc.published WHERE topic = $1 AND n = ANY ($2::bigint[]) AND n BETWEEN $2[1] AND $2[cardinality($2)]
-		RETURNING ($3::int[])[width_bucket(n, $2)] AS route,
-			($4::text[])[$3[width_bucket(n, $2)]] = ANY (ARRAY(SELECT b.broker FROM txsvc.brokers b
-				WHERE b.noticed_at > (SELECT until FROM txsvc.senders WHERE topic = $1) - $10::interval)) AS doubt,
-			n, uniq_key, id, reserved, ordered, parent, tenant, shard_key, tag, keys, properties, traceparent, created_at, body),
+// The messages are not joined with their routes, because with wrong statistics a join reads the whole backlog for each batch. Instead,
+// width_bucket finds the position of each message in the arrays by a binary search. For the same reason, ANY leaves PostgreSQL only one
+// way to join the topics: to read the span of each in the index.
+//
+// The rows of the topics $12 keep their bodies beyond a repair, and $13 is the length of a lease. If a comparison with a broker was asked
+// for after the batch was taken, it has not seen these rows. So they become pending, and their messages are looked for.
+const archive = `WITH t AS MATERIALIZED (
+		SELECT name, low, high, shift, CASE WHEN name <> ALL (coalesce($12::text[], '{}')) THEN true END AS drops_body,
+			ARRAY(SELECT b.broker FROM txsvc.brokers b WHERE b.noticed_at > (SELECT until FROM txsvc.senders WHERE topic = name) - $13::interval) AS doubted
+		FROM unnest($7::text[], $8::bigint[], $9::bigint[], $10::bigint[]) AS t (name, low, high, shift)),
+	g AS (
+		DELETE FROM txsvc.published USING t
+		WHERE topic = ANY (ARRAY[t.name]) AND n BETWEEN t.low AND t.high AND n + t.shift = ($1::bigint[])[width_bucket(n + t.shift, $1)]
+		RETURNING ($2::int[])[width_bucket(n + t.shift, $1)] AS route, t.drops_body,
+			t.doubted <> '{}' AND ($3::text[])[$2[width_bucket(n + t.shift, $1)]] = ANY (t.doubted) AS doubt,
+			topic, n, uniq_key, id, reserved, ordered, parent, tenant, shard_key, tag, keys, properties, traceparent, created_at, body),
 	kept AS (
 		INSERT INTO txsvc.transactions (id, kind, state, shard_key, topic, tag, keys, properties, traceparent, broker, queue_id, selector, reason,
 			uniq_key, commit_log_offset, queue_offset, created_at, decided_at, outbox, ordered, line, tenant, parent,
 			body, drops_body, delivery, delivered_at, attempts, lease_until)
-		SELECT coalesce(g.id, g.uniq_key), 'txsvc.publish', 'committed', g.shard_key, $1, coalesce(g.tag, ''), g.keys, g.properties, g.traceparent,
-			($4::text[])[g.route], ($5::int[])[g.route], ($6::text[])[g.route], ($7::text[])[g.route],
+		SELECT coalesce(g.id, g.uniq_key), 'txsvc.publish', 'committed', g.shard_key, g.topic, coalesce(g.tag, ''), g.keys, g.properties, g.traceparent,
+			($3::text[])[g.route], ($4::int[])[g.route], ($5::text[])[g.route], ($6::text[])[g.route],
 			g.uniq_key, -1, -1, g.created_at, g.created_at, true, g.ordered, CASE WHEN g.ordered THEN g.n END, g.tenant, g.parent,
-			g.body, nullif($9::bool, false), CASE WHEN g.doubt THEN 'pending' ELSE 'delivered' END, CASE WHEN NOT g.doubt THEN $8::timestamptz END,
+			g.body, g.drops_body, CASE WHEN g.doubt THEN 'pending' ELSE 'delivered' END, CASE WHEN NOT g.doubt THEN $11::timestamptz END,
 			g.doubt::int, CASE WHEN g.doubt THEN now() END
 		FROM g WHERE g.reserved
 		ON CONFLICT (id) DO UPDATE SET broker = excluded.broker, queue_id = excluded.queue_id, selector = excluded.selector, reason = excluded.reason,
@@ -121,16 +129,16 @@ const archive = `WITH g AS (
 	INSERT INTO txsvc.transactions (id, kind, state, shard_key, topic, tag, keys, properties, traceparent, broker, queue_id, selector, reason,
 		uniq_key, commit_log_offset, queue_offset, created_at, decided_at, outbox, ordered, line, tenant, parent,
 		body, drops_body, delivery, delivered_at, attempts, lease_until)
-	SELECT coalesce(g.id, g.uniq_key), 'txsvc.publish', 'committed', g.shard_key, $1, coalesce(g.tag, ''), g.keys, g.properties, g.traceparent,
-		($4::text[])[g.route], ($5::int[])[g.route], ($6::text[])[g.route], ($7::text[])[g.route],
+	SELECT coalesce(g.id, g.uniq_key), 'txsvc.publish', 'committed', g.shard_key, g.topic, coalesce(g.tag, ''), g.keys, g.properties, g.traceparent,
+		($3::text[])[g.route], ($4::int[])[g.route], ($5::text[])[g.route], ($6::text[])[g.route],
 		g.uniq_key, -1, -1, g.created_at, g.created_at, true, g.ordered, CASE WHEN g.ordered THEN g.n END, g.tenant, g.parent,
-		g.body, nullif($9::bool, false), CASE WHEN g.doubt THEN 'pending' ELSE 'delivered' END, CASE WHEN NOT g.doubt THEN $8::timestamptz END,
+		g.body, g.drops_body, CASE WHEN g.doubt THEN 'pending' ELSE 'delivered' END, CASE WHEN NOT g.doubt THEN $11::timestamptz END,
 		g.doubt::int, CASE WHEN g.doubt THEN now() END
 	FROM g WHERE NOT g.reserved`
 
-func (m *Messages) queueArchive(batch *pgx.Batch, topic string, sent []txn.Publication, at time.Time) {
-	drops := !slices.Contains(m.keptTopics, topic)
-	batch.Queue(archive, slices.Concat([]any{topic}, routesOf(sent).args(), []any{rows.Stamp(at), drops, m.db.Timing().Lease()})...)
+func (m *Messages) queueArchive(batch *pgx.Batch, sent []txn.Publication, at time.Time) {
+	r, s := spansOf(sent)
+	batch.Queue(archive, slices.Concat(r.args(), []any{s.topics, s.lows, s.highs, s.shifts, rows.Stamp(at), m.keptTopics, m.db.Timing().Lease()})...)
 }
 
 // vacuum does not shorten the table's file, because that would lock out publishers.
@@ -151,31 +159,35 @@ func (m *Messages) VacuumPublished(ctx context.Context) error {
 	return postgres.Wrap(err, "vacuuming published messages")
 }
 
-// end stores that nothing of the topic is being sent, if the token is still $2.
+// end stores that nothing of the topics is being sent, if their tokens are still among $2.
 const end = `UPDATE txsvc.senders SET sender = gen_random_uuid(), places = NULL, routes = NULL, brokers = NULL, queues = NULL, selectors = NULL, reasons = NULL
-	WHERE topic = $1 AND sender = $2`
+	WHERE topic = ANY ($1) AND sender = ANY ($2)`
 
 // FinishPublished ends what TakePublished began. The messages in sent are visible, and the ones in moved become
 // transactions. All others stay in place, and were certainly not sent.
-func (m *Messages) FinishPublished(ctx context.Context, topic string, sent []txn.Publication, at time.Time, moved []txn.Moved) error {
-	err := m.writeRows(ctx, topic, func(ctx context.Context, conn *pgx.Conn) error {
+func (m *Messages) FinishPublished(ctx context.Context, topics []string, sent []txn.Publication, at time.Time, moved []txn.Moved) error {
+	tokens := make([]string, len(topics))
+	for i, topic := range topics {
+		tokens[i] = m.token(topic)
+	}
+	err := m.writeRows(ctx, topics, func(ctx context.Context, conn *pgx.Conn) error {
 		batch := &pgx.Batch{}
 		batch.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`)
-		batch.Queue(settings)
+		batch.Queue(postgres.FixedPlans)
 		if len(moved) == 0 { // after a crash that forgets this, another process takes over and looks for the messages
 			batch.Queue(`SET LOCAL synchronous_commit TO off`)
 		}
 		if len(sent) > 0 {
-			m.queueArchive(batch, topic, sent, at)
+			m.queueArchive(batch, sent, at)
 		}
-		if len(moved) > 0 {
-			queueMoves(batch, topic, m.token(topic), moved)
+		for i, topic := range topics {
+			queueMoves(batch, topic, tokens[i], moved)
 		}
-		batch.Queue(end, topic, m.token(topic)) // last, so that the topic is not locked while large arrays travel
+		batch.Queue(end, topics, tokens) // last, so that the topics are not locked while large arrays travel
 		batch.Queue(`COMMIT`)
 		return conn.SendBatch(ctx, batch).Close()
 	})
-	return postgres.Wrap(err, "noting that published messages of topic %s are sent", topic)
+	return postgres.Wrap(err, "noting that published messages are sent")
 }
 
 const uniqueViolation = "23505"
@@ -188,7 +200,7 @@ const rename = `UPDATE txsvc.published p SET id = coalesce(p.id, p.uniq_key) || 
 
 // writeRows runs a transaction that turns taken messages into rows of txsvc.transactions. If other rows have some of their ids, it
 // renames those messages and runs the transaction again.
-func (m *Messages) writeRows(ctx context.Context, topic string, do func(context.Context, *pgx.Conn) error) error {
+func (m *Messages) writeRows(ctx context.Context, topics []string, do func(context.Context, *pgx.Conn) error) error {
 	ctx, cancel := m.db.Bounded(ctx)
 	defer cancel()
 	for {
@@ -196,8 +208,16 @@ func (m *Messages) writeRows(ctx context.Context, topic string, do func(context.
 		if refused, ok := errors.AsType[*pgconn.PgError](err); !ok || refused.Code != uniqueViolation {
 			return err
 		}
-		if tag, failed := m.db.Pool().Exec(ctx, rename, topic); failed != nil || tag.RowsAffected() == 0 {
-			return errors.Join(err, failed)
+		renamed := int64(0)
+		for _, topic := range topics {
+			tag, failed := m.db.Pool().Exec(ctx, rename, topic)
+			if failed != nil {
+				return errors.Join(err, failed)
+			}
+			renamed += tag.RowsAffected()
+		}
+		if renamed == 0 {
+			return err
 		}
 	}
 }
@@ -236,13 +256,16 @@ const move = `WITH g AS (
 		nullif(($10::text[])[g.at], '')
 	FROM g WHERE NOT g.reserved`
 
-// queueMoves adds the statement that turns messages into transactions.
+// queueMoves adds the statement that turns the topic's moved messages into transactions, if it has any.
 func queueMoves(batch *pgx.Batch, topic, token string, moved []txn.Moved) {
+	if moved = slices.DeleteFunc(slices.Clone(moved), func(m txn.Moved) bool { return m.Message.Topic != topic }); len(moved) == 0 {
+		return
+	}
 	slices.SortFunc(moved, func(a, b txn.Moved) int { return cmp.Compare(a.Place, b.Place) })
 	var r routes
 	sent, parked, reasons := make([]bool, len(moved)), make([]bool, len(moved)), make([]string, len(moved))
 	for i := range moved {
-		r.add(&moved[i].Publication)
+		r.add(moved[i].Place, moved[i].Route)
 		sent[i], parked[i], reasons[i] = moved[i].Sent, moved[i].Parked, moved[i].Reason
 	}
 	batch.Queue(move, slices.Concat([]any{topic}, r.args(), []any{sent, parked, reasons, token})...)

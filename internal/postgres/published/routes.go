@@ -19,37 +19,67 @@ type routes struct {
 	selectors, reasons []string
 }
 
-// routesOf returns the routes of the messages in all lists, sorted by place.
+// routesOf returns the routes of one topic's messages in all lists, sorted by place.
 func routesOf(lists ...[]txn.Publication) *routes {
-	var all []*txn.Publication
+	all := sorted(lists...)
+	r := &routes{places: make([]int64, 0, len(all)), numbers: make([]int32, 0, len(all))}
+	for _, p := range all {
+		r.add(p.Place, p.Route)
+	}
+	return r
+}
+
+// spans has the lowest and highest place of each topic's messages. A topic's shift is added to its places, so that those of all topics
+// form one sorted list.
+type spans struct {
+	topics              []string
+	lows, highs, shifts []int64
+}
+
+// spansOf returns the routes of messages of several topics, with shifted places.
+func spansOf(messages []txn.Publication) (*routes, spans) {
+	r := &routes{places: make([]int64, 0, len(messages)), numbers: make([]int32, 0, len(messages))}
+	var s spans
+	previous := int64(0) // the last shifted place
+	for _, p := range sorted(messages) {
+		if len(s.topics) == 0 || s.topics[len(s.topics)-1] != p.Message.Topic {
+			s.topics, s.lows, s.highs, s.shifts = append(s.topics, p.Message.Topic), append(s.lows, p.Place), append(s.highs, 0), append(s.shifts, previous+1-p.Place)
+		}
+		last := len(s.topics) - 1
+		s.highs[last], previous = p.Place, p.Place+s.shifts[last]
+		r.add(previous, p.Route)
+	}
+	return r, s
+}
+
+// sorted returns the messages of all lists by topic and place.
+func sorted(lists ...[]txn.Publication) (all []*txn.Publication) {
 	for _, list := range lists {
 		all = slices.Grow(all, len(list))
 		for i := range list {
 			all = append(all, &list[i])
 		}
 	}
-	slices.SortFunc(all, func(a, b *txn.Publication) int { return cmp.Compare(a.Place, b.Place) })
-	r := &routes{places: make([]int64, 0, len(all)), numbers: make([]int32, 0, len(all))}
-	for _, p := range all {
-		r.add(p)
-	}
-	return r
+	slices.SortFunc(all, func(a, b *txn.Publication) int {
+		return cmp.Or(cmp.Compare(a.Message.Topic, b.Message.Topic), cmp.Compare(a.Place, b.Place))
+	})
+	return all
 }
 
-func (r *routes) add(p *txn.Publication) {
-	number, ok := r.known[p.Route]
+func (r *routes) add(place int64, route txn.Route) {
+	number, ok := r.known[route]
 	if !ok {
 		if r.known == nil {
 			r.known = make(map[txn.Route]int32)
 		}
-		r.brokers = append(r.brokers, p.Route.Queue.Broker)
-		r.queues = append(r.queues, int32(p.Route.Queue.ID)) //nolint:gosec // a queue's id is that small
-		r.selectors = append(r.selectors, rows.SelectorText(p.Route))
-		r.reasons = append(r.reasons, p.Route.Reason)
+		r.brokers = append(r.brokers, route.Queue.Broker)
+		r.queues = append(r.queues, int32(route.Queue.ID)) //nolint:gosec // a queue's id is that small
+		r.selectors = append(r.selectors, rows.SelectorText(route))
+		r.reasons = append(r.reasons, route.Reason)
 		number = int32(len(r.brokers)) //nolint:gosec // there are few
-		r.known[p.Route] = number
+		r.known[route] = number
 	}
-	r.places = append(r.places, p.Place)
+	r.places = append(r.places, place)
 	r.numbers = append(r.numbers, number)
 }
 

@@ -25,7 +25,7 @@ func TestPausedWhileTaking(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
 	id := publish(e, `'plain', 'k', '1'`)
-	got, _, err := e.Another().TakePublished(t.Context(), "plain", 10, func(all []txn.Publication) {
+	got, err := takeFrom(e, e.Another(), "plain", 10, func(all []txn.Publication) {
 		toFirstQueue(all)
 		finish(e, e.Store, "plain", take(e, "plain"))
 	})
@@ -56,7 +56,7 @@ func TestRefusedIsNotAdopted(t *testing.T) {
 	e := newEnv(t)
 	publish(e, `'lines', 'k', 'refused'`)
 	publish(e, `'lines', 'l', 'routed'`)
-	taken, _, err := e.Store.TakePublished(t.Context(), "lines", 10, func(all []txn.Publication) {
+	taken, err := takeFrom(e, e.Store, "lines", 10, func(all []txn.Publication) {
 		toFirstQueue(all[1:])
 		all[0].Refused = "no queue"
 	})

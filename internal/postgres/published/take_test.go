@@ -26,7 +26,7 @@ func bodies(all []txn.Publication) (list []string) {
 // finish stores the result of sending messages.
 func finish(e *pgtest.Env, s *pgtest.Store, topic string, sent []txn.Publication, moved ...txn.Moved) {
 	e.T.Helper()
-	if err := s.FinishPublished(e.T.Context(), topic, sent, time.Now(), moved); err != nil {
+	if err := s.FinishPublished(e.T.Context(), []string{topic}, sent, time.Now(), moved); err != nil {
 		e.T.Fatal(err)
 	}
 }
@@ -42,12 +42,12 @@ func TestOneProcessSends(t *testing.T) {
 	publish(e, `'lines', 'k', '3'`)
 	taken := take(e, "plain")
 	for topic, want := range map[string]int{"plain": 0, "lines": 1} {
-		if got, _, err := other.TakePublished(t.Context(), topic, 10, toFirstQueue); err != nil || len(got) != want {
+		if got, err := takeFrom(e, other, topic, 10, toFirstQueue); err != nil || len(got) != want {
 			t.Errorf("%s: the other process got %q, %v, want %d", topic, bodies(got), err, want)
 		}
 	}
 	finish(e, e.Store, "plain", taken[:1])
-	got, _, err := other.TakePublished(t.Context(), "plain", 10, toFirstQueue)
+	got, err := takeFrom(e, other, "plain", 10, toFirstQueue)
 	if diff := cmp.Diff([]string{"2"}, bodies(got)); diff != "" || err != nil {
 		t.Errorf("what was left (-want +got):\n%s%v", diff, err)
 	}
@@ -106,12 +106,12 @@ func TestAdopted(t *testing.T) {
 			t.Errorf("got the claim %+v", c)
 		}
 	}
-	got, _, err := other.TakePublished(t.Context(), "plain", 10, toFirstQueue)
+	got, err := takeFrom(e, other, "plain", 10, toFirstQueue)
 	if err != nil || len(got) != 1 || got[0].Message.TxID != later {
 		t.Errorf("got %q, %v, want the message that nobody was sending", bodies(got), err)
 	}
 	finish(e, e.Store, "plain", nil) // the process was taken for dead, and cannot change anything any more
-	if again, _, err := e.Store.TakePublished(t.Context(), "plain", 10, toFirstQueue); err != nil || len(again) > 0 {
+	if again, err := takeFrom(e, e.Store, "plain", 10, toFirstQueue); err != nil || len(again) > 0 {
 		t.Errorf("got %q, %v, while another process sends", bodies(again), err)
 	}
 }
@@ -173,7 +173,7 @@ func TestWithoutQueue(t *testing.T) {
 	first, second := publish(e, `'lines', 'k', '1', selector_arg => '"lane"'`), publish(e, `'lines', 'k', '2'`)
 	publish(e, `'plain', 'k', '3'`)
 	for topic, parked := range map[string]string{"lines": first, "plain": ""} {
-		taken, _, err := e.Store.TakePublished(t.Context(), topic, 10, func(all []txn.Publication) {
+		taken, err := takeFrom(e, e.Store, topic, 10, func(all []txn.Publication) {
 			toFirstQueue(all)
 			all[0].Route, all[0].Message.Queue, all[0].Refused = txn.Route{}, txn.Queue{}, "no queue"
 		})
@@ -298,12 +298,12 @@ func TestTakeMore(t *testing.T) {
 	publish(e, `'lines', 'k', 'archived'`)
 	unarchived := publish(e, `'lines', 'k', 'unarchived'`)
 	taken := take(e, "lines")
-	if err := errors.Join(long.Commit(t.Context()), e.Store.ArchivePublished(t.Context(), "lines", taken[:1], time.Now())); err != nil {
+	if err := errors.Join(long.Commit(t.Context()), e.Store.ArchivePublished(t.Context(), taken[:1], time.Now())); err != nil {
 		t.Fatal(err)
 	}
 	publish(e, `'lines', 'l', 'next'`)
-	more, _, err := e.Store.TakeMorePublished(t.Context(), "lines", 10, taken[1:], toFirstQueue)
-	if got, want := bodies(more), []string{"late", "next"}; err != nil || !slices.Equal(got, want) {
+	more, err := e.Store.TakeMorePublished(t.Context(), "lines", 10, taken[1:], toFirstQueue)
+	if got, want := bodies(slices.Concat(more.ByTopic...)), []string{"late", "next"}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %q, %v, want %q", got, err, want)
 	}
 	publish(e, `'lines', 'm', 'last'`)
@@ -311,8 +311,8 @@ func TestTakeMore(t *testing.T) {
 	if got, want := e.Find(unarchived).Route.Queue, taken[1].Route.Queue; got != want {
 		t.Errorf("got the queue %v for the unarchived message, want %v", got, want)
 	}
-	if more, _, err := e.Store.TakeMorePublished(t.Context(), "lines", 10, nil, toFirstQueue); err != nil || len(more) > 0 {
-		t.Errorf("got %q, %v, want nothing after another process has taken over", bodies(more), err)
+	if more, err := e.Store.TakeMorePublished(t.Context(), "lines", 10, nil, toFirstQueue); err != nil || len(more.ByTopic) > 0 {
+		t.Errorf("got %q, %v, want nothing after another process has taken over", bodies(slices.Concat(more.ByTopic...)), err)
 	}
 }
 
@@ -332,7 +332,7 @@ func TestBacklogIsEstimated(t *testing.T) {
 	}
 }
 
-// TestLargeBodies: a batch has whole bodies, and ends with the one that reaches 16 MiB.
+// TestLargeBodies: a batch has whole bodies, and ends before the one that would exceed its size.
 func TestLargeBodies(t *testing.T) {
 	t.Parallel()
 	const large = 4_000_000
@@ -343,7 +343,7 @@ func TestLargeBodies(t *testing.T) {
 	for _, p := range take(e, "plain") {
 		got = append(got, len(p.Message.Body))
 	}
-	if want := []int{1, large, large, large, large, large}; !slices.Equal(got, want) {
+	if want := []int{1, large, large}; !slices.Equal(got, want) {
 		t.Errorf("got bodies of %v bytes, want %v", got, want)
 	}
 }
@@ -366,9 +366,9 @@ func TestArchiveKeepsBodies(t *testing.T) {
 		e.Exec(`DELETE FROM txsvc.transactions; DELETE FROM txsvc.brokers; INSERT INTO txsvc.brokers VALUES ('broker-a', '', true, '` + tc.noticed + `', now(), now())`)
 		publish(e, `'plain', 'k', 'body'`)
 		publish(e, `'plain', 'k', 'body', id => 'chosen'`)
-		taken, _, err := tc.store.TakePublished(t.Context(), "plain", 2, toFirstQueue)
+		taken, err := takeFrom(e, tc.store, "plain", 2, toFirstQueue)
 		if err == nil {
-			err = tc.store.FinishPublished(t.Context(), "plain", taken, time.Now(), nil)
+			err = tc.store.FinishPublished(t.Context(), []string{"plain"}, taken, time.Now(), nil)
 		}
 		got := pgtest.Value[[]string](e, `SELECT array_agg(concat_ws(' ', delivery, convert_from(body, 'UTF8'), drops_body::text, attempts)) FROM txsvc.transactions`)
 		if err != nil || !slices.Equal(got, []string{tc.want, tc.want}) {

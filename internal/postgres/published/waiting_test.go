@@ -23,7 +23,7 @@ func TestWaitersArePassed(t *testing.T) {
 			if err != nil || len(topics) == 0 {
 				return false
 			}
-			taken, _, err := e.Store.TakePublished(t.Context(), "lines", 2, func(all []txn.Publication) {
+			taken, err := takeFrom(e, e.Store, "lines", 2, func(all []txn.Publication) {
 				toFirstQueue(all)
 				if stuck && string(all[0].Message.Body) == "1" {
 					all[0].Waits, all[1].Waits = true, true

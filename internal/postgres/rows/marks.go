@@ -62,7 +62,7 @@ func (m *Marks) Write(ctx context.Context) {
 // markSettings lets marks commit without waiting for the disk. It also keeps PostgreSQL from reusing a plan that was made
 // while the table was small, and that reads the whole table.
 const markSettings = `SELECT set_config('synchronous_commit', 'off', true), set_config('plan_cache_mode', 'force_custom_plan', true),
-	set_config('enable_seqscan', 'off', true)`
+	set_config('enable_seqscan', 'off', true), set_config('jit', 'off', true)`
 
 // markDelivered takes ids, times, the kinds and topics whose rows keep their bodies, and the present time of this process. It refuses
 // the confirmations from before the broker's last comparison, because that comparison has not seen their rows.

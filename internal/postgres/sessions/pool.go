@@ -41,6 +41,9 @@ func NewPool(ctx context.Context, url string, timing txn.Timing) (*Pool, error) 
 	params["timezone"] = "UTC"
 	params["statement_timeout"] = fmt.Sprint(timing.StatementWithin.Milliseconds())
 	params["idle_in_transaction_session_timeout"] = fmt.Sprint(timing.IdleInTransaction.Milliseconds())
+	if params["jit"] == "" { // compiling a statement takes 100 ms or more, and the service's statements run for a fraction of that
+		params["jit"] = "off"
+	}
 	guard := &guard{}
 	guard.install(config)
 	pool, err := pgxpool.NewWithConfig(ctx, config)

@@ -26,6 +26,7 @@ const (
 func throughPooler(config *pgx.ConnConfig) {
 	delete(config.RuntimeParams, "statement_timeout")
 	delete(config.RuntimeParams, "idle_in_transaction_session_timeout")
+	delete(config.RuntimeParams, "jit")
 	config.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe
 	config.StatementCacheCapacity = 0
 }

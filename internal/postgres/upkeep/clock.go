@@ -7,6 +7,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
@@ -64,20 +67,29 @@ func (c *Clock) Look(ctx context.Context) error {
 		return fmt.Errorf("reading the database's clock: %w", err)
 	}
 	c.Observe(now, asked)
-	for _, r := range repairs(c.db.Timing()) {
-		all := int64(0)
-		for more := true; more; {
-			n, err := c.db.ExecUnconfirmed(ctx, r.sql, append([]any{postgres.Planned}, r.args...)...)
-			if err != nil {
-				return fmt.Errorf("bringing back %s: %w", r.what, err)
-			}
-			all, more = all+n, n == repairBatch
-		}
-		if all > 0 {
-			c.log.WarnContext(ctx, "the database's clock was ahead and has been set back: times that lay too far ahead were brought back", "what", r.what, "rows", all)
+	for more := true; more; {
+		if more, err = c.repair(ctx); err != nil {
+			return fmt.Errorf("bringing back times that lie too far ahead: %w", err)
 		}
 	}
 	return nil
+}
+
+// repair runs all repairs in one round trip, and reports whether rows may be left.
+func (c *Clock) repair(ctx context.Context) (more bool, err error) {
+	batch := &pgx.Batch{}
+	batch.Queue(postgres.FixedPlans)
+	for _, r := range repairs(c.db.Timing()) {
+		batch.Queue(r.sql, r.args...).Exec(func(tag pgconn.CommandTag) error {
+			if n := tag.RowsAffected(); n > 0 {
+				more = more || n == repairBatch
+				c.log.WarnContext(ctx, "the database's clock was ahead and has been set back: times that lay too far ahead were brought back", "what", r.what, "rows", n)
+			}
+			return nil
+		})
+	}
+	err = c.db.BatchUnconfirmed(ctx, batch)
+	return more, err
 }
 
 // Observe detects whether the database's clock was set. now is a reading of that clock, and asked is when this process sent the

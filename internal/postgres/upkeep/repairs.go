@@ -17,9 +17,10 @@ type repair struct {
 func repairs(timing txn.Timing) []repair {
 	lease := timing.Lease()
 	return []repair{
-		{"leases and pauses of messages", `UPDATE txsvc.transactions SET lease_until = now() + $1::interval WHERE delivery = 'pending' AND id IN (
+		{"leases and pauses of messages", `UPDATE txsvc.transactions SET lease_until = now() + $1::interval WHERE id = ANY (ARRAY(
 			SELECT id FROM txsvc.transactions WHERE delivery = 'pending' AND ordered = ANY ('{f,t}') AND outbox = ANY ('{f,t}')
-				AND lease_until > now() + $2::interval AND lease_until < 'infinity' LIMIT $3 FOR UPDATE SKIP LOCKED)`,
+				AND lease_until > now() + $2::interval AND lease_until < 'infinity'
+			ORDER BY ordered, outbox, lease_until LIMIT $3 FOR UPDATE SKIP LOCKED))`,
 			[]any{lease, max(lease, timing.LongestBackoff, timing.EvidenceWait) + tolerance, repairBatch}},
 		{"leases of published messages", `UPDATE txsvc.senders SET until = now() + $1::interval WHERE until > now() + $1::interval + $2::interval`, []any{lease, tolerance}},
 		{"signs of life of processes", `UPDATE txsvc.producers SET seen_at = now() WHERE seen_at > now() + $1::interval`, []any{tolerance}},

@@ -39,8 +39,9 @@ const (
 const (
 	// settings begins each step. COMMIT need not wait for the disk, because a step that a crash undoes is simply repeated. Each
 	// step is planned again, because a cached plan from when the table was small would read the whole table until its statistics
-	// are updated.
-	settings = `SET LOCAL synchronous_commit TO off; SET LOCAL plan_cache_mode TO force_custom_plan; SET LOCAL enable_seqscan TO off`
+	// are updated. Before PostgreSQL 18, a sequential scan that remains looks costly enough to compile.
+	settings = `SELECT set_config('synchronous_commit', 'off', true), set_config('plan_cache_mode', 'force_custom_plan', true),
+		set_config('enable_seqscan', 'off', true), set_config('jit', 'off', true)`
 
 	// position locks the sweep's position, and returns the next block and the table's size in blocks. It returns no row if no
 	// step is due, or another replica has the lock. A next_at beyond the longest pause ($1) counts as due, because the clock must

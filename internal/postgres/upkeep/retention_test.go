@@ -255,3 +255,18 @@ func TestBodiesAreDropped(t *testing.T) {
 		t.Errorf("got %q without a body, want %q", got, want)
 	}
 }
+
+// TestNoJIT: the service's sessions compile no statements. A step turns JIT off by itself, because a pooler keeps no settings of a session.
+func TestNoJIT(t *testing.T) {
+	t.Parallel()
+	e := pgtest.New(t, pgtest.WithURL(func(url string) string { return url + "&jit=on" }), pgtest.WithTables(`CREATE TABLE seen (jit text);
+		CREATE FUNCTION see() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN INSERT INTO seen VALUES (current_setting('jit')); RETURN NULL; END $$;
+		CREATE TRIGGER see AFTER UPDATE ON txsvc.retention EXECUTE FUNCTION see()`))
+	sweeper := upkeep.NewSweeper(e.Store.DB, time.Hour, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
+	if _, _, err := sweeper.Step(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if got := pgtest.Value[string](e, `SELECT jit || ' ' || current_setting('jit') FROM seen`); got != "off off" {
+		t.Errorf("got the settings %q of a step and of a session, want off for both", got)
+	}
+}

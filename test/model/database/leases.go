@@ -286,7 +286,7 @@ func (s *Store) Groups(ctx context.Context) ([]txn.Group, error) {
 				g = txn.Group{Topic: r.Topic}
 			case r.pending() && r.Outbox:
 				g = txn.Group{Broker: r.Route.Queue.Broker, Topic: r.Topic}
-			default:
+			case !s.d.due(r):
 				continue
 			}
 			if !slices.Contains(groups, g) {

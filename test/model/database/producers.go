@@ -217,11 +217,14 @@ func (t table) Adopt(ctx context.Context, prefix string) (int64, error) {
 			}
 			r.explicit()
 			if d.broken.Adopt {
-				r.Lease = d.now()
+				r.Lease = d.aLeaseAgo()
 			}
 			d.forced()
 			n++
 			t.s.w.Trace(t.s.life.Name, "adopts %s", r.ID)
+		}
+		if d.broken.Adopt {
+			return max(n, 1) // or the service would search less and less often, and rarely meet a running delivery
 		}
 		return n
 	})

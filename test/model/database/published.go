@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
@@ -82,42 +83,63 @@ func (s *Store) WaitingTopics(ctx context.Context, topics []string) ([]string, e
 }
 
 // TakePublished implements delivery.Published. Some batches are cut short, as if their bodies were large.
-func (s *Store) TakePublished(ctx context.Context, topic string, limit int, route func([]txn.Publication)) ([]txn.Publication, time.Time, error) {
-	limit = []int{1, 2, limit, limit}[s.w.Roll(s.life.Name, "takes", topic).Below(4)]
-	read, err := statement(ctx, s, "front", topic, func() front { return s.d.front(topic, limit) })
-	if err != nil || len(read.taken) == 0 {
-		return nil, time.Time{}, err
+func (s *Store) TakePublished(ctx context.Context, topics []string, limit int, route func([]txn.Publication)) (txn.Taken, error) {
+	name := strings.Join(topics, " ")
+	limit = []int{1, 2, limit, limit}[s.w.Roll(s.life.Name, "takes", name).Below(4)]
+	fronts, err := statement(ctx, s, "front", name, func() (fronts []*front) {
+		for _, topic := range topics {
+			fronts = append(fronts, s.d.front(topic, limit))
+		}
+		return fronts
+	})
+	if err != nil {
+		return txn.Taken{}, err
 	}
-	route(read.taken)
-	taken := slices.DeleteFunc(read.taken, func(p txn.Publication) bool { return p.Route.Queue.Broker == "" && p.Refused == "" })
-	if len(taken) == 0 {
-		return nil, time.Time{}, nil
+	var taken txn.Taken
+	for _, f := range fronts {
+		if len(f.taken) == limit {
+			taken.More = append(taken.More, f.topic)
+		}
+		if len(f.taken) > 0 {
+			route(f.taken)
+		}
+		f.taken = slices.DeleteFunc(f.taken, func(p txn.Publication) bool { return p.Route.Queue.Broker == "" && p.Refused == "" })
 	}
-	routes := make(map[int64]txn.Route)
-	for _, p := range taken {
-		routes[p.Place] = p.Route
+	if fronts = slices.DeleteFunc(fronts, func(f *front) bool { return len(f.taken) == 0 }); len(fronts) == 0 {
+		return taken, nil
 	}
-	writeBefore := time.Now().Add(s.d.config.Timing.WriteWithin)
-	token, err := statement(ctx, s, "take", topic, func() int64 { return s.d.note(topic, read, routes) })
-	if token == 0 {
-		return nil, time.Time{}, err
+	taken.WriteBefore = time.Now().Add(s.d.config.Timing.WriteWithin)
+	tokens, err := statement(ctx, s, "take", name, func() (tokens []int64) {
+		for _, f := range fronts {
+			tokens = append(tokens, s.d.note(f))
+		}
+		return tokens
+	})
+	if err != nil {
+		return txn.Taken{}, err
 	}
-	s.w.Trace(s.life.Name, "takes %d published messages from %s on", len(taken), taken[0].Message.TxID)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.tokens[topic] = token
-	return taken, writeBefore, nil
+	for i, f := range fronts {
+		if tokens[i] != 0 {
+			s.w.Trace(s.life.Name, "takes %d published messages from %s on", len(f.taken), f.taken[0].Message.TxID)
+			s.mu.Lock()
+			s.tokens[f.topic] = tokens[i]
+			s.mu.Unlock()
+			taken.ByTopic = append(taken.ByTopic, f.taken)
+		}
+	}
+	return taken, nil
 }
 
 // front has the first messages of a free topic, and the token under which they were read.
 type front struct {
+	topic string
 	taken []txn.Publication
 	token int64
 	era   *era
 }
 
-func (d *Database) front(topic string, limit int) front {
-	f := front{token: d.senders[topic].token, era: d.era}
+func (d *Database) front(topic string, limit int) *front {
+	f := &front{topic: topic, token: d.senders[topic].token, era: d.era}
 	if d.senders[topic].routes != nil {
 		return f
 	}
@@ -131,7 +153,11 @@ func (d *Database) front(topic string, limit int) front {
 
 // note stores what a process is about to send, and returns its token. It returns 0 if another process was faster, or if a crash
 // has ended the transaction that read the messages.
-func (d *Database) note(topic string, read front, routes map[int64]txn.Route) (token int64) {
+func (d *Database) note(read *front) (token int64) {
+	topic, routes := read.topic, make(map[int64]txn.Route)
+	for _, p := range read.taken {
+		routes[p.Place] = p.Route
+	}
 	if read.era.isOver() || d.senders[topic].token != read.token && !d.broken.Token {
 		return 0
 	}
@@ -156,11 +182,11 @@ func routed(published *Row, route txn.Route) Row {
 }
 
 // FinishPublished implements delivery.Published. Like the real one, it waits for the disk only if messages are moved.
-func (s *Store) FinishPublished(ctx context.Context, topic string, sent []txn.Publication, at time.Time, moved []txn.Moved) error {
+func (s *Store) FinishPublished(ctx context.Context, topics []string, sent []txn.Publication, at time.Time, moved []txn.Moved) error {
 	s.mu.Lock()
-	token := s.tokens[topic]
+	tokens := maps.Clone(s.tokens)
 	s.mu.Unlock()
-	_, err := statement(ctx, s, "finish", topic, func() struct{} {
+	_, err := statement(ctx, s, "finish", strings.Join(topics, " "), func() struct{} {
 		s.d.changePublished(func() {
 			for _, p := range sent {
 				if r := s.d.leave(p.Place, p.Route); r != nil {
@@ -168,8 +194,10 @@ func (s *Store) FinishPublished(ctx context.Context, topic string, sent []txn.Pu
 					s.d.watch.Delivered(*r)
 				}
 			}
-			if s.d.senders[topic].token == token {
-				s.d.endSending(topic, moved)
+			for _, topic := range topics {
+				if s.d.senders[topic].token == tokens[topic] {
+					s.d.endSending(topic, slices.DeleteFunc(slices.Clone(moved), func(m txn.Moved) bool { return m.Message.Topic != topic }))
+				}
 			}
 		})
 		if len(moved) > 0 {
@@ -235,14 +263,17 @@ func (s *Store) AdoptPublished(ctx context.Context) (int64, error) {
 }
 
 // TakeMorePublished implements delivery.Published. It is only called for batches of thousands of messages, which no schedule has.
-func (*Store) TakeMorePublished(context.Context, string, int, []txn.Publication, func([]txn.Publication)) ([]txn.Publication, time.Time, error) {
+func (*Store) TakeMorePublished(context.Context, string, int, []txn.Publication, func([]txn.Publication)) (txn.Taken, error) {
 	panic("the model has no large batches")
 }
 
 // ArchivePublished implements delivery.Published; see TakeMorePublished.
-func (*Store) ArchivePublished(context.Context, string, []txn.Publication, time.Time) error {
+func (*Store) ArchivePublished(context.Context, []txn.Publication, time.Time) error {
 	panic("the model has no large batches")
 }
+
+// RaiseFloors implements delivery.Published. The fake has no deleted rows to pass.
+func (*Store) RaiseFloors(context.Context, []string) (bool, error) { return false, nil }
 
 // VacuumPublished implements delivery.Published. The fake has no space to free.
 func (*Store) VacuumPublished(context.Context) error { return nil }

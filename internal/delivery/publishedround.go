@@ -1,0 +1,157 @@
+package delivery
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+const (
+	// roundLeast is the number of messages that each topic may have in a round, however many topics there are.
+	roundLeast = 32
+	// roundPatience is how long the topics of a round wait for a slow one, and the next poll for the round.
+	roundPatience = 50 * time.Millisecond
+)
+
+// round has topics that share the database transactions in which their messages are taken and archived. So a message costs about the
+// same whether it has its own topic or not. A topic leaves the rounds for its own batches while it has a backlog or a stall.
+type round struct {
+	*publisher
+	more []string // the topics with a backlog
+}
+
+// sentBatch is a batch whose messages were sent, but not archived.
+type sentBatch struct {
+	*batch
+	sent []txn.Publication
+}
+
+// share starts a round for the topics. It returns the number of its messages, or 0 if the round goes on after roundPatience.
+func (s *publisher) share(ctx context.Context, topics []string) (messages int) {
+	var sharing []string
+	for _, topic := range topics {
+		if s.stalls.has(topic) {
+			s.scheduler.wake(s, txn.Group{Topic: topic})
+		} else if s.canSend(topic) {
+			s.inRounds.Store(topic, true)
+			sharing = append(sharing, topic)
+		}
+	}
+	if len(sharing) == 0 {
+		return 0
+	}
+	done, late := make(chan int, 1), time.NewTimer(roundPatience)
+	defer late.Stop()
+	s.scheduler.beside(func() { done <- (&round{publisher: s}).run(ctx, sharing) })
+	select {
+	case messages = <-done:
+	case <-late.C:
+	}
+	return messages
+}
+
+// run takes, sends and archives the first messages of the topics, and returns their number.
+func (r *round) run(running context.Context, topics []string) (messages int) {
+	memory := r.Memory.Share()
+	defer memory.Free()
+	if memory.Wait(running, txn.PublishedBytes) != nil {
+		return 0
+	}
+	ctx, began := context.WithoutCancel(running), time.Now() // messages that were taken have to be finished
+	taken := r.take(ctx, topics)
+	memory.Keep(taken.Bytes)
+	ended := make(chan sentBatch, len(taken.ByTopic))
+	for _, list := range taken.ByTopic {
+		messages += len(list)
+		go func() {
+			b, a := &batch{taken: list, began: began, writeBefore: taken.WriteBefore}, newArchive(r.Published)
+			r.sendInParts(ctx, b, a)
+			ended <- sentBatch{b, a.end()}
+		}()
+	}
+	var finishing sync.WaitGroup
+	for left := len(taken.ByTopic); left > 0; {
+		wave := nextWave(ended, left)
+		left -= len(wave)
+		finishing.Go(func() { r.finishTogether(ctx, wave) })
+	}
+	finishing.Wait()
+	return messages
+}
+
+// take takes the messages, and lets the topics leave that have none. After an error each topic tries alone, so that only the topic with
+// the cause waits.
+func (r *round) take(ctx context.Context, topics []string) txn.Taken {
+	routing, cancel := context.WithTimeout(ctx, r.timing.ReplyWithin)
+	defer cancel()
+	taken, err := r.Published.TakePublished(ctx, topics, max(takeBeside/len(topics), roundLeast), func(all []txn.Publication) {
+		r.route(routing, all[0].Message.Topic, all)
+	})
+	if r.more = taken.More; err != nil {
+		r.log.DebugContext(ctx, "taking published messages; each topic tries again alone", "error", err)
+		r.more = topics
+	}
+	stays := make(map[string]bool, len(taken.ByTopic))
+	for _, list := range taken.ByTopic {
+		stays[list[0].Message.Topic] = true
+	}
+	for _, topic := range topics {
+		if !stays[topic] {
+			r.leave(topic)
+		}
+	}
+	return taken
+}
+
+// nextWave waits for one batch, and then up to roundPatience for the others that are left.
+func nextWave(ended <-chan sentBatch, left int) []sentBatch {
+	wave := []sentBatch{<-ended}
+	late := time.NewTimer(roundPatience)
+	defer late.Stop()
+	for len(wave) < left {
+		select {
+		case b := <-ended:
+			wave = append(wave, b)
+		case <-late.C:
+			return wave
+		}
+	}
+	return wave
+}
+
+// finishTogether stores the results of the batches in one transaction. After an error each topic tries alone.
+func (r *round) finishTogether(ctx context.Context, wave []sentBatch) {
+	var topics []string
+	var sent []txn.Publication
+	var moved []txn.Moved
+	for _, b := range wave {
+		topics, sent, moved = append(topics, b.topic()), append(sent, b.sent...), append(moved, b.moved...)
+	}
+	together, cancel := context.WithTimeout(ctx, r.timing.LeaseWithin) // leaves time for the tries alone
+	err := r.Published.FinishPublished(together, topics, sent, time.Now(), moved)
+	cancel()
+	r.noteRemoved(len(sent)+len(moved), len(r.more) == 0)
+	if err == nil {
+		r.wakeMoved(moved)
+		for _, topic := range topics {
+			r.leave(topic)
+		}
+		return
+	}
+	var alone sync.WaitGroup
+	for _, b := range wave {
+		alone.Go(func() { r.finish(ctx, b.batch, b.sent); r.leave(b.topic()) })
+	}
+	alone.Wait()
+}
+
+// leave ends the round for a topic.
+func (r *round) leave(topic string) {
+	if slices.Contains(r.more, topic) {
+		r.scheduler.wake(r.publisher, txn.Group{Topic: topic})
+	}
+	r.inRounds.Delete(topic)
+}

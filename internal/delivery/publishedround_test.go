@@ -1,0 +1,180 @@
+package delivery
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/budget"
+	"github.com/txsvc/txsvc/internal/util/pause"
+)
+
+// table is a database with several topics. Each call takes a millisecond.
+type table struct {
+	*notifying
+	size     int    // of each message
+	troubled string // the topic to which the next two fields apply
+	readable int    // a batch with a higher limit fails
+	locked   bool   // a batch cannot be finished
+
+	mu                      sync.Mutex
+	left                    map[string]int
+	takes, finishes, failed int
+	sending, mostSending    int // bytes
+}
+
+func (d *table) do(change func()) {
+	time.Sleep(time.Millisecond)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	change()
+}
+
+func (d *table) WaitingTopics(_ context.Context, topics []string) (waiting []string, _ error) {
+	d.do(func() {
+		waiting = slices.DeleteFunc(slices.Clone(topics), func(topic string) bool { return d.left[topic] == 0 })
+	})
+	return waiting, nil
+}
+
+func (d *table) TakePublished(_ context.Context, topics []string, limit int, _ func([]txn.Publication)) (taken txn.Taken, err error) {
+	d.do(func() {
+		if d.takes++; slices.Contains(topics, d.troubled) && limit > d.readable {
+			d.failed, err = d.failed+1, errAway
+			return
+		}
+		taken.WriteBefore = soon()
+		for _, topic := range topics {
+			n := min(limit, d.left[topic], txn.PublishedBytes/len(topics)/max(1, d.size))
+			if n < d.left[topic] {
+				taken.More = append(taken.More, topic)
+			}
+			if n > 0 {
+				p := txn.Publication{Route: txn.Route{Queue: txn.Queue{Broker: "b"}}, Message: txn.Message{Topic: topic, TxID: topic}}
+				taken.ByTopic, taken.Bytes = append(taken.ByTopic, slices.Repeat([]txn.Publication{p}, n)), taken.Bytes+n*d.size
+			}
+		}
+		d.sending += taken.Bytes
+		d.mostSending = max(d.mostSending, d.sending)
+	})
+	return taken, err
+}
+
+func (d *table) FinishPublished(_ context.Context, topics []string, sent []txn.Publication, _ time.Time, _ []txn.Moved) (err error) {
+	d.do(func() {
+		if d.finishes++; d.locked && slices.Contains(topics, d.troubled) {
+			err = errAway
+			return
+		}
+		for i := range sent {
+			d.left[sent[i].Message.Topic]--
+		}
+		d.sending -= len(sent) * d.size
+	})
+	return err
+}
+
+// waiting returns the number of topics that have messages.
+func (d *table) waiting() (n int) {
+	d.do(func() {
+		for _, left := range d.left {
+			n += min(left, 1)
+		}
+	})
+	return n
+}
+
+// slowTopic is a broker that takes seconds to store the messages of one topic.
+type slowTopic struct {
+	*world
+	topic string
+}
+
+func (b slowTopic) Send(ctx context.Context, m txn.Message, writeBefore time.Time) error {
+	if m.Topic == b.topic {
+		time.Sleep(3 * time.Second)
+	}
+	return b.world.Send(ctx, m, writeBefore)
+}
+
+// publishing runs a publisher on the table during the test. The topics t0, t1 and so on begin with the same number of messages.
+func publishing(t *testing.T, d *table, topics, each int, change func(*Ports)) *publisher {
+	d.notifying, d.left = &notifying{}, make(map[string]int)
+	s := new(world).setup(change, func(p *Ports) {
+		p.Published = d
+		for i := range topics {
+			name := fmt.Sprint("t", i)
+			p.Topics, d.left[name] = append(p.Topics, Topic{Declared: txn.DeclaredTopic{Name: name}}), each
+		}
+	}).publisher
+	schedule(t, s.scheduler)
+	beside(t, func(ctx context.Context) { pause.Loop(ctx, nil, s.poll) })
+	return s
+}
+
+// TestRound: a hundred topics are taken and finished together.
+func TestRound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &table{}
+		publishing(t, d, 100, 3, func(*Ports) {})
+		time.Sleep(time.Second)
+		if got := d.waiting(); got != 0 || d.takes != 1 || d.finishes != 1 {
+			t.Errorf("got %d topics left after %d takes and %d finishes, want 0, 1 and 1", got, d.takes, d.finishes)
+		}
+	})
+}
+
+// TestOneTopicHoldsUpNoOther: the other topics of a round go on, whichever step of one topic fails or is slow.
+func TestOneTopicHoldsUpNoOther(t *testing.T) {
+	for name, tc := range map[string]struct {
+		table *table
+		slow  string
+	}{
+		"taking fails":       {table: &table{troubled: "t0"}},
+		"the broker is slow": {table: &table{}, slow: "t0"},
+		"finishing fails":    {table: &table{troubled: "t0", readable: takeAlone, locked: true}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			d := tc.table
+			publishing(t, d, 10, 1, func(p *Ports) { p.Broker = slowTopic{new(world), tc.slow} })
+			for range 2 {
+				time.Sleep(2 * roundPatience)
+				if got := d.waiting(); got != 1 {
+					t.Errorf("%s: got %d topics with messages, want 1", name, got)
+				}
+				d.do(func() { d.left["t1"]++ })
+			}
+		})
+	}
+}
+
+// TestFailingBatchShrinks: a topic whose large batches fail says so, and goes on with smaller ones.
+func TestFailingBatchShrinks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &table{troubled: "t0", readable: 1}
+		s := publishing(t, d, 1, 3, func(*Ports) {})
+		time.Sleep(timing.FirstBackoff)
+		during := s.stalls.reasons()
+		time.Sleep(10 * timing.FirstBackoff)
+		if after := s.stalls.reasons(); during["t0"] == "" || len(after) > 0 || d.waiting() > 0 {
+			t.Errorf("got the reasons %v, and later %v with %d topics left, want one reason, and later none", during, after, d.waiting())
+		}
+	})
+}
+
+// TestBacklogsTakeTurns: sixty backlogs of 20 MB hold little memory at a time, and all are sent.
+func TestBacklogsTakeTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, memory := &table{size: 1_000_000}, budget.New(budget.Backlogs)
+		publishing(t, d, 60, 20, func(p *Ports) { p.Memory, p.LastRequest = memory, func() time.Time { return time.Time{} } })
+		time.Sleep(5 * time.Second)
+		if got, want := d.waiting(), backlogsAtOnce*txn.PublishedBytes; got > 0 || d.mostSending > want || memory.Held() > 0 {
+			t.Errorf("got %d topics left, %d bytes at a time and %d still held, want none, at most %d and none", got, d.mostSending, memory.Held(), want)
+		}
+	})
+}

@@ -1,0 +1,210 @@
+package published_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/pgtest"
+)
+
+// TestTopicsShareRoundTrips: a hundred topics need as many round trips as one. Each message keeps its topic and its route, also if
+// places repeat in other topics, as after a logical replication.
+func TestTopicsShareRoundTrips(t *testing.T) {
+	t.Parallel()
+	proxy := pgtest.NewProxy(t)
+	e := newEnv(t, pgtest.WithURL(func(url string) string { return proxy.Through(url) + "&pool_max_conns=1" }))
+	var topics []string
+	for i := range 100 {
+		topics = append(topics, fmt.Sprint("t", i))
+		if err := e.Store.Declare(t.Context(), []txn.DeclaredTopic{{Name: topics[i], Selector: "hash"}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	e.Exec(`INSERT INTO txsvc.published (topic, n, uniq_key, reserved, ordered, shard_key, body, created_at)
+		SELECT t, n + i % 3, t || '-' || n, false, false, (n % 2)::text, 'x', now() FROM unnest($1::text[]) WITH ORDINALITY AS u (t, i), generate_series(2, 6) AS n`, topics)
+	var trips int
+	for range 2 { // the first round prepares the statements
+		before := proxy.Requests()
+		taken, err := e.Store.TakePublished(t.Context(), topics, 2, toFirstQueue)
+		if err != nil || len(taken.ByTopic) != 100 || len(taken.More) != 100 {
+			t.Fatalf("got %d topics, of which %d have more (%v), want 100 and 100", len(taken.ByTopic), len(taken.More), err)
+		}
+		if err := e.Store.FinishPublished(t.Context(), topics, slices.Concat(taken.ByTopic...), time.Now(), nil); err != nil {
+			t.Fatal(err)
+		}
+		trips = proxy.Requests() - before
+	}
+	archived := e.Count(`txsvc.transactions WHERE id LIKE topic || '-%' AND queue_id::text = shard_key AND delivery = 'delivered'`)
+	if left := e.Count(`txsvc.published WHERE uniq_key LIKE '%-6'`); trips != 3 || archived != 400 || left != 100 {
+		t.Errorf("got %d round trips, %d right rows and %d messages left, want 3, 400 and 100", trips, archived, left)
+	}
+}
+
+// TestAllColumnsCount: a batch stays within its size whichever column is large, and its messages are whole.
+func TestAllColumnsCount(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	const size = 1 << 20
+	for column, value := range map[string]string{
+		"keys": `ARRAY[%s]`, "properties": `jsonb_build_object('p', %s)`, "selector_arg": `to_jsonb(%s)`, "parent": `%s`, "traceparent": `%s`,
+	} {
+		e.Exec(`DELETE FROM txsvc.published; SELECT txsvc.publish('plain', 'k', 'x') FROM generate_series(1, 10)`)
+		if column == "parent" { // its index takes no large values
+			e.Exec(`DROP INDEX txsvc.published_parent`)
+		}
+		e.Exec(`UPDATE txsvc.published SET ` + column + ` = ` + fmt.Sprintf(value, fmt.Sprintf(`repeat('v', %d)`, size)))
+		taken := take(e, "plain")
+		for _, p := range taken {
+			m := p.Message
+			if got := strings.Count(fmt.Sprint(m.Keys, m.Properties, m.Parent, m.Traceparent, string(p.SelectorArg)), "v"); got != size || string(m.Body) != "x" {
+				t.Errorf("%s: got %d bytes of it and the body %q, want %d and x", column, got, m.Body, size)
+			}
+		}
+		if want := txn.PublishedBytes/size - 1; len(taken) != want {
+			t.Errorf("%s: got %d messages, want %d", column, len(taken), want)
+		}
+		finish(e, e.Store, "plain", nil)
+	}
+}
+
+// TestLargeMessageLeavesRoom: in a batch of several topics, large messages take only their topic's part.
+func TestLargeMessageLeavesRoom(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	e.Exec(`SELECT txsvc.publish('lines', 'k', repeat('x', 3000000)) FROM generate_series(1, 3)`)
+	publish(e, `'plain', 'k', repeat('x', 3000000)`)
+	got, err := e.Store.TakePublished(t.Context(), []string{"plain", "lines"}, 10, toFirstQueue)
+	if err != nil || len(got.ByTopic) != 2 || got.Bytes != 6_000_000 || !slices.Equal(got.More, []string{"lines"}) {
+		t.Errorf("got %d topics with %d bytes, and more in %v (%v), want 2, 6000000 and lines", len(got.ByTopic), got.Bytes, got.More, err)
+	}
+}
+
+// TestUnreadableIsRefused: earlier releases stored a selector_arg of any size. Such a message is parked, and its neighbours are sent.
+func TestUnreadableIsRefused(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	for name, arg := range map[string]string{
+		"long numbers":   `('[' || repeat('1e131071,', 9000) || '1]')::jsonb`,
+		"long fractions": `('[' || repeat('0e-16383,', 9000) || '1]')::jsonb`,
+		"a long text":    `to_jsonb(repeat('x', 5000000))`,
+	} {
+		e.Exec(`SELECT txsvc.publish('plain', 'k', n::text, selector_arg => '[1e20]') FROM generate_series(1, 3) AS n`)
+		e.Exec(`UPDATE txsvc.published SET selector_arg = ` + arg + ` WHERE body = '2'`)
+		taken := take(e, "plain")
+		if got := bodies(taken); !slices.Equal(got, []string{"1", "", "3"}) || taken[1].Refused == "" || taken[2].Refused != "" {
+			t.Fatalf("%s: got the bodies %q, want the second message refused", name, got)
+		}
+		finish(e, e.Store, "plain", []txn.Publication{taken[0], taken[2]}, txn.Moved{Publication: taken[1], Parked: true, Reason: taken[1].Refused})
+		if got := e.Find(taken[1].Message.TxID); !got.Parked || !strings.Contains(got.PendingReason, "selector_arg") {
+			t.Errorf("%s: got %+v, want it parked because of its selector_arg", name, got)
+		}
+	}
+}
+
+// sendMany publishes messages to the topic, and sends all that it has.
+func sendMany(e *pgtest.Env, topic string, messages int) {
+	e.T.Helper()
+	e.Exec(`SELECT count(txsvc.publish($1, 'many', 'x')) FROM generate_series(1, $2::int)`, topic, messages)
+	taken, err := takeFrom(e, e.Store, topic, 2*messages, toFirstQueue)
+	if err != nil {
+		e.T.Fatal(err)
+	}
+	finish(e, e.Store, topic, taken)
+}
+
+// raise lets the floors rise as far as they can.
+func raise(e *pgtest.Env) {
+	e.T.Helper()
+	await.True(e.T, pgtest.Patience, "the floors rest", func() bool {
+		changed, err := e.Store.RaiseFloors(e.T.Context(), []string{"lines", "plain"})
+		if err != nil {
+			e.T.Fatal(err)
+		}
+		return !changed
+	})
+}
+
+// TestOldSnapshot: while a report keeps sent messages in the table, neither polls nor batches pass them.
+func TestOldSnapshot(t *testing.T) {
+	t.Parallel()
+	const sent = 5000
+	e := newEnv(t)
+	e.Lock(`SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT pg_current_xact_id()`)
+	sendMany(e, "plain", sent)
+	raise(e)
+	entries := func() int {
+		for _, conn := range append(e.Pool.AcquireAllIdle(t.Context()), e.Side.AcquireAllIdle(t.Context())...) {
+			if _, err := conn.Exec(t.Context(), `SELECT pg_stat_force_next_flush()`); err != nil {
+				t.Fatal(err)
+			}
+			conn.Release()
+		}
+		return pgtest.Value[int](e, `SELECT pg_stat_get_tuples_returned('txsvc.published_pkey'::regclass)`)
+	}
+	before := entries()
+	if got, err := e.Store.WaitingTopics(t.Context(), []string{"lines", "plain"}); err != nil || len(got) > 0 {
+		t.Fatalf("got the topics %v, %v, want none", got, err)
+	}
+	sendMany(e, "plain", 1)
+	if got, left := entries()-before, e.Count(`txsvc.published`); got > 10 || left > 0 {
+		t.Errorf("got %d index entries read and %d messages left after %d were sent, want at most 10 and none", got, left, sent)
+	}
+}
+
+// TestNothingFallsBelowTheFloor: a message is found that appears at a place which later messages have long passed.
+func TestNothingFallsBelowTheFloor(t *testing.T) {
+	t.Parallel()
+	for name, begin := range map[string]func(*testing.T, *pgtest.Env) (appear func() error){
+		"a late COMMIT": func(t *testing.T, e *pgtest.Env) func() error {
+			long, err := e.Side.Begin(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			var place int64 // the transaction has not even written its row
+			if err := long.QueryRow(t.Context(), `SELECT nextval('txsvc.line')`).Scan(&place); err != nil {
+				t.Fatal(err)
+			}
+			return func() error {
+				_, _ = long.Exec(t.Context(), `INSERT INTO txsvc.published (topic, n, uniq_key, reserved, ordered, shard_key, body, created_at)
+					VALUES ('lines', $1, 'late', false, true, 'k', 'low', now())`, place) // COMMIT fails after an error
+				return long.Commit(t.Context())
+			}
+		},
+		"a redelivery": func(t *testing.T, e *pgtest.Env) func() error {
+			id := publish(e, `'lines', 'k', 'low'`)
+			parked := take(e, "lines")[0]
+			parked.Route = txn.Route{}
+			finish(e, e.Store, "lines", nil, txn.Moved{Publication: parked, Parked: true})
+			return func() error { _, err := e.Store.Redeliver(t.Context(), id, "ops"); return err }
+		},
+		"a new sequence": func(_ *testing.T, e *pgtest.Env) func() error {
+			return func() error {
+				e.Exec(`ALTER SEQUENCE txsvc.line RESTART`)
+				publish(e, `'lines', 'k', 'low'`)
+				return nil
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			e := newEnv(t)
+			appear := begin(t, e)
+			for range 2 {
+				sendMany(e, "lines", 300)
+				raise(e)
+			}
+			if err := appear(); err != nil {
+				t.Fatal(err)
+			}
+			topics, err := e.Store.WaitingTopics(t.Context(), []string{"lines"})
+			if got := bodies(take(e, "lines")); err != nil || len(topics) != 1 || !slices.Equal(got, []string{"low"}) {
+				t.Errorf("got the topics %v (%v) and the messages %q, want lines and low", topics, err, got)
+			}
+		})
+	}
+}
