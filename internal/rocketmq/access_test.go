@@ -21,7 +21,7 @@ const accessTopic = "access"
 // accessUsers returns a user with the documented rights, and one that lacks the last of them.
 func accessUsers() map[string][]stacktest.Right {
 	rights := stacktest.SmallestRights(accessTopic)
-	return map[string][]stacktest.Right{"permitted": rights, "hindered": rights[:len(rights)-1]}
+	return map[string][]stacktest.Right{"permitted": append([]stacktest.Right{{Action: "Get", Resource: "Group:shown"}}, rights...), "hindered": rights[:len(rights)-1]}
 }
 
 // TestAccessControl: with the documented rights, the client can send a message and find it again, also by the index. Check names
@@ -29,7 +29,7 @@ func accessUsers() map[string][]stacktest.Right {
 func TestAccessControl(t *testing.T) {
 	t.Parallel()
 	stack := stacktest.Guarded(t, devstack.Options{}, accessUsers())
-	c := accessControlled(t, stack)
+	c := accessControlled(t, stack, true)
 	stacktest.Administer(t, stack, "updateUser", "-u", "permitted", "-p", "changed-"+stacktest.Secret)
 	await.Success(t, 30*time.Second, func() error { return wantSignatureRefused(c) })
 }
@@ -39,14 +39,14 @@ func TestAccessControlOfOldVersions(t *testing.T) {
 	t.Parallel()
 	for _, version := range []string{"4.9.7", "5.0.0", "5.1.4"} {
 		t.Run(version, func(t *testing.T) {
-			accessControlled(t, stacktest.Guarded(t, devstack.Options{RocketMQVersion: version}, accessUsers()))
+			accessControlled(t, stacktest.Guarded(t, devstack.Options{RocketMQVersion: version}, accessUsers()), false)
 		})
 	}
 }
 
 // accessControlled tests clients with all documented rights, with one right missing, and with a wrong secret. It returns the
-// client with all rights.
-func accessControlled(t *testing.T, stack *devstack.Stack) *Client {
+// client with all rights. guardsOffsets is false for access control 1.0, which shows the offsets of all groups.
+func accessControlled(t *testing.T, stack *devstack.Stack, guardsOffsets bool) *Client {
 	t.Helper()
 	admin, err := remoting.New(remoting.Config{Nameservers: stack.Nameservers(), Group: "admin", AccessKey: stacktest.Administrator, SecretKey: stacktest.Secret})
 	if err != nil {
@@ -78,16 +78,7 @@ func accessControlled(t *testing.T, stack *devstack.Stack) *Client {
 		}
 		return err
 	})
-	if err := admin.Admin().SetConsumerOffset(t.Context(), m.Queue.Broker, "billing", accessTopic, 0, 1); err != nil {
-		t.Fatal(err)
-	}
-	const lacks = "the service's user lacks the right to read " // no user has rights on the group
-	if got := c.Consumption(t.Context(), accessTopic, m.Queue, m.UniqKey); !strings.HasPrefix(got.Detail, lacks) {
-		t.Errorf("the consumers of the message: got %+v, want the missing right", got)
-	}
-	if got := c.Lags(t.Context(), accessTopic, []txn.Queue{m.Queue}); !strings.HasPrefix(got.Detail, lacks) {
-		t.Errorf("the lags: got %+v, want the missing right", got)
-	}
+	wantGroupsShown(t, admin, c, m, guardsOffsets)
 	hindered := signedClient(t, stack, "hindered", stacktest.Secret)
 	if checks := hindered.rightsChecks(); len(checks) != 1 || !checks[0].Degrades || !strings.HasSuffix(checks[0].Detail, "lacks Sub on Group:"+recoveryGroup) {
 		t.Errorf("without the right to read as the group: got %+v", checks)
@@ -100,6 +91,28 @@ func accessControlled(t *testing.T, stack *devstack.Stack) *Client {
 		t.Errorf("half message with a wrong secret: got %v", err)
 	}
 	return c
+}
+
+// wantGroupsShown lets two groups read the message. The client has the documented right on only one of them.
+func wantGroupsShown(t *testing.T, admin *remoting.Client, c *Client, m txn.Message, guarded bool) {
+	t.Helper()
+	for _, group := range []string{"hidden", "shown"} {
+		if err := admin.Admin().SetConsumerOffset(t.Context(), m.Queue.Broker, group, m.Topic, 0, 1); err != nil {
+			t.Fatal(err)
+		}
+	}
+	detail := ""
+	if guarded {
+		detail = "the service's user lacks the right to read the offsets of all groups at broker " + m.Queue.Broker
+	}
+	got := c.Consumption(t.Context(), m.Topic, m.Queue, m.UniqKey)
+	if got.Detail != detail || got.Offset == nil || len(got.Groups) != 2 || (got.Groups[0].Offset == nil) != guarded || got.Groups[1].Offset == nil {
+		t.Errorf("the consumers of the message: got %+v, want two groups and the detail %q", got, detail)
+	}
+	lags := c.Lags(t.Context(), m.Topic, []txn.Queue{m.Queue})
+	if lags.Detail != detail || len(lags.Groups) != 2 || (len(lags.Groups[0].Queues) == 0) != guarded || len(lags.Groups[1].Queues) != 1 {
+		t.Errorf("the lags: got %+v, want two groups and the detail %q", lags, detail)
+	}
 }
 
 func signedClient(t *testing.T, stack *devstack.Stack, user, secret string) *Client {
