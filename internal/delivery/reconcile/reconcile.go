@@ -169,8 +169,8 @@ func (r *Reconciler) Restore(ctx context.Context, id, by string) (txn.Verdict, e
 	}
 	c.certain = true
 	rows, err := r.ports.Store.SentRow(ctx, id)
-	// The caller may know of a delivery whose mark is not written yet.
-	for end := time.Now().Add(r.timing.ProbeEvery); err == nil && len(rows) == 0 && time.Now().Before(end); {
+	// The caller may know of a delivery whose mark is not written yet. On a busy database, that write can take a statement's time.
+	for end := time.Now().Add(r.timing.StatementWithin); err == nil && len(rows) == 0 && time.Now().Before(end); {
 		pause.For(ctx, r.timing.PollEvery)
 		rows, err = r.ports.Store.SentRow(ctx, id)
 	}
