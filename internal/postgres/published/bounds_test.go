@@ -106,6 +106,20 @@ func TestUnreadableIsRefused(t *testing.T) {
 	}
 }
 
+// TestUnmeasurableIsRefused: a selector_arg is nested too deeply to be measured. Its batches fail, until the message is alone in one.
+func TestUnmeasurableIsRefused(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t, pgtest.WithURL(func(url string) string { return url + "&max_stack_depth=200kB" }))
+	publish(e, `'plain', 'k', 'x'`)
+	e.Exec(`UPDATE txsvc.published SET selector_arg = (repeat('[', 5000) || repeat(']', 5000))::jsonb`)
+	if _, err := takeFrom(e, e.Store, "plain", 2, toFirstQueue); err == nil {
+		t.Fatal("got a batch of several messages, want an error")
+	}
+	if got, err := takeFrom(e, e.Store, "plain", 1, toFirstQueue); err != nil || len(got) != 1 || got[0].Refused == "" {
+		t.Errorf("got %d messages, %v, want one that is refused", len(got), err)
+	}
+}
+
 // sendMany publishes messages to the topic, and sends all that it has.
 func sendMany(e *pgtest.Env, topic string, messages int) {
 	e.T.Helper()
