@@ -32,13 +32,16 @@ func TestListedWhileSent(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
 	publish(e, `'lines', 'k', '{}'`)
+	// The query for rows calls this function after it has taken its snapshot, if it finds a row, such as the one that reserves an id.
+	e.Exec(`CREATE OR REPLACE FUNCTION txsvc.may_be_lost() RETURNS boolean LANGUAGE sql AS 'SELECT false FROM pg_advisory_xact_lock_shared(37)'`)
+	publish(e, `'plain', 'k', '{}', id => 'reserved'`)
 	sending, err := e.Side.Begin(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = sending.Rollback(t.Context()) }()
-	if _, err := sending.Exec(t.Context(), `LOCK txsvc.published;
-		WITH p AS (DELETE FROM txsvc.published RETURNING *)
+	if _, err := sending.Exec(t.Context(), `SELECT pg_advisory_xact_lock(37);
+		WITH p AS (DELETE FROM txsvc.published WHERE NOT reserved RETURNING *)
 		INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker, queue_id, selector, reason, uniq_key,
 			commit_log_offset, queue_offset, created_at)
 		SELECT uniq_key, 'txsvc.publish', 'committed', 'delivered', shard_key, topic, '', 'broker-a', 0, '', '', uniq_key, -1, -1, created_at FROM p`); err != nil {
@@ -57,7 +60,7 @@ func TestListedWhileSent(t *testing.T) {
 	if err := sending.Commit(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if err := <-listed; err != nil || len(page.Items) != 1 {
-		t.Errorf("got %d items, %v, want 1", len(page.Items), err)
+	if err := <-listed; err != nil || len(page.Items) != 2 {
+		t.Errorf("got %d items, %v, want 2", len(page.Items), err)
 	}
 }
