@@ -119,7 +119,9 @@ func TestPgBouncer(t *testing.T) {
 			var background []<-chan txn.Outcome
 			for i := range 60 {
 				kind := []string{"orders", "sql", "tenants", "handler"}[i%4]
-				background = append(background, e.InBackground(pgtest.Attempt(kind, fmt.Sprint(kind, i), pgtest.Order)))
+				a := pgtest.Attempt(kind, fmt.Sprint(kind, i), pgtest.Order)
+				a.Kind.Batch = i > 1 // sql1 shows its timeout, which is shorter in a batch
+				background = append(background, e.InBackground(a))
 			}
 			for _, done := range background {
 				pgtest.WantKind(t, pgtest.Wait(t, "outcome", done), txn.OutcomeCommitted)
