@@ -107,8 +107,8 @@ kinds:
 	c.shows("All is well.", "The counts cover all tenants")
 }
 
-// incident is a service with a broker that the test may break, and its console.
-type incident struct {
+// consoleIncident is a service with a broker that the test may break, and its console.
+type consoleIncident struct {
 	*repairs
 	s *service
 	c *consoleTab
@@ -128,7 +128,7 @@ kinds:
   order.create: {path: /v1/orders, topic: %[1]s, local: {handler: orders}}
 topics: {%[1]s: {}, %[2]s: {ordered: true}}
 `, orders, e.topic))
-	i := &incident{repairs: &repairs{powerCuts: powerCuts{e, stack}}, s: e.start().ready()}
+	i := &consoleIncident{repairs: &repairs{powerCuts: powerCuts{e, stack}}, s: e.start().ready()}
 	e.awaitTopic()
 	i.parkedMessages()
 	i.consumers()
@@ -137,7 +137,7 @@ topics: {%[1]s: {}, %[2]s: {ordered: true}}
 }
 
 // begin opens the console in a new browser, so that each incident has its own time limit.
-func (i *incident) begin() *consoleTab {
+func (i *consoleIncident) begin() *consoleTab {
 	if i.c != nil {
 		i.c.must(nil, chromedp.Cancel(i.c.ctx))
 	}
@@ -145,7 +145,7 @@ func (i *incident) begin() *consoleTab {
 	return i.c
 }
 
-func (i *incident) parkedMessages() {
+func (i *consoleIncident) parkedMessages() {
 	i.publish(`'acme', repeat('x', 100000), id => 'large-1'`)
 	i.publish(`'acme', '{}', id => 'behind'`)
 	i.publish(`'globex', repeat('x', 100000), id => 'large-2'`)
@@ -180,7 +180,7 @@ func (i *incident) parkedMessages() {
 	c.shows("All is well.", "Waiting now 0")
 }
 
-func (i *incident) consumers() {
+func (i *consoleIncident) consumers() {
 	c, q := i.c, i.s.awaitDelivery("behind").Queue
 	for id := range queues {
 		end, err := i.mq.Reader().MaxOffset(i.t.Context(), q.Broker, i.topic, id)
@@ -202,7 +202,7 @@ func (i *incident) consumers() {
 	c.check("queues")
 }
 
-func (i *incident) frozenBroker() {
+func (i *consoleIncident) frozenBroker() {
 	c := i.begin()
 	c.shows("All is well.")
 	i.stack.Broker(0).Pause()
@@ -223,7 +223,7 @@ func (i *incident) frozenBroker() {
 	c.check("failed")
 }
 
-func (i *incident) emptyStore(orders string) {
+func (i *consoleIncident) emptyStore(orders string) {
 	i.stack.Broker(0).Kill()
 	i.c.must(nil, os.RemoveAll(i.storePath()))
 	i.startBroker()
