@@ -18,7 +18,7 @@ import (
 // busy. So while this process gets requests, it does one thing at a time, with smaller batches.
 const (
 	takeAlone  = 8000
-	takeBeside = 1000
+	takeBeside = 4000
 	aloneAfter = time.Second // without a request
 	// backlogsAtOnce is the number of topics that send their own batches at the same time; one beside requests. The others wait in turn,
 	// so backlogs leave connections and memory to the rest of the process.
