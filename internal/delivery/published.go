@@ -15,7 +15,7 @@ import (
 )
 
 // The budget of a backlog. Large batches cost least, but their parts are stored while the next ones are sent, which keeps two cores
-// busy. So while this process gets requests, it does one thing at a time, with smaller batches.
+// busy. So while this process gets requests, it sends one topic at a time, in smaller batches.
 const (
 	takeAlone  = 8000
 	takeBeside = 4000

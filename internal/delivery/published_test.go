@@ -84,7 +84,7 @@ func TestBudget(t *testing.T) {
 
 // TestVacuumAfterBacklog: the publisher asks for a vacuum when it has caught up, and not before.
 func TestVacuumAfterBacklog(t *testing.T) {
-	store := &backlog{waiting: partSize}
+	store := &backlog{waiting: takeBeside}
 	s := new(world).publisher(store, nil)
 	s.removed.Store(vacuumAfter - 1)
 	s.step(t.Context(), topicT)
