@@ -22,7 +22,7 @@ func Anchor(title string) string {
 func Text(t testing.TB, path string) string {
 	t.Helper()
 	file, anchor, _ := strings.Cut(path, "#")
-	page, err := os.ReadFile(file)
+	page, err := os.ReadFile(file) //nolint:gosec // tests name the pages of this repository
 	if err != nil {
 		t.Fatal(err)
 	}
