@@ -10,6 +10,8 @@ import (
 )
 
 const (
+	// roundSize is the number of messages that the topics of a round share. A topic with more has a backlog.
+	roundSize = 1000
 	// roundLeast is the number of messages that each topic may have in a round, however many topics there are.
 	roundLeast = 32
 	// roundPatience is how long the topics of a round wait for a slow one, and the next poll for the round.
@@ -87,7 +89,7 @@ func (r *round) run(running context.Context, topics []string) (messages int) {
 func (r *round) take(ctx context.Context, topics []string) txn.Taken {
 	routing, cancel := context.WithTimeout(ctx, r.timing.ReplyWithin)
 	defer cancel()
-	taken, err := r.Published.TakePublished(ctx, topics, max(takeBeside/len(topics), roundLeast), func(all []txn.Publication) {
+	taken, err := r.Published.TakePublished(ctx, topics, max(roundSize/len(topics), roundLeast), func(all []txn.Publication) {
 		r.route(routing, all[0].Message.Topic, all)
 	})
 	if r.more = taken.More; err != nil {
