@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/txsvc/txsvc/internal/localtx/task"
@@ -101,7 +102,8 @@ func TestFurtherMessages(t *testing.T) {
 				if diff := cmp.Diff(want, published(e, id)); diff != "" {
 					t.Errorf("messages (-want +got):\n%s", diff)
 				}
-				if diff := cmp.Diff(o.Transaction, e.Find(id)); diff != "" {
+				whenRead := cmpopts.IgnoreFields(txn.Further{}, "Ordered", "Blocker") // only a read looks for what a message waits for
+				if diff := cmp.Diff(o.Transaction, e.Find(id), whenRead); diff != "" {
 					t.Errorf("Find differs (-outcome +found):\n%s", diff)
 				}
 				if got, want := len(o.Transaction.Further), len(strings.Split(want, "\n")); tt.want != "" && got != want {

@@ -189,7 +189,7 @@ func TestFailingFlushes(t *testing.T) {
 			f.down.Store(false)
 			time.Sleep(time.Second)
 			synctest.Wait()
-			warns, ends := strings.Count(told.String(), "level=WARN"), strings.Count(told.String(), "written again")
+			warns, ends := strings.Count(told.String(), "level=WARN"), strings.Count(told.String(), "recorded again")
 			if warns != step.warns || ends != step.ends {
 				t.Errorf("%s: got %d warnings and %d ends, want %d and %d:\n%s", step.name, warns, ends, step.warns, step.ends, told.String())
 			}
