@@ -190,7 +190,7 @@ func route(r chi.Router, c *Config) error {
 	r.Post("/v1/messages", g.handle(access.ScopeSend, body.read(messages.send), sends))
 	// Audit records: who used the scope operate, and for what.
 	r.Get("/v1/audit", g.handle(access.ScopeOperate, operators.listAudit))
-	// What all replicas have done in the last hour or day.
+	// The counts of all replicas for the last hour or day.
 	r.Get("/v1/activity", g.handle(access.ScopeRead, service.activity))
 	// The configuration of this instance.
 	r.Get("/v1/kinds", g.handle(access.ScopeRead, service.listKinds))

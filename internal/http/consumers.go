@@ -45,11 +45,7 @@ type consumerJSON struct {
 
 // consumers answers, for each consumer group, whether its offset has passed the transaction's own message.
 func (h *transactionHandlers) consumers(w http.ResponseWriter, r *http.Request) error {
-	id, err := h.Access.pathID(r)
-	if err != nil {
-		return err
-	}
-	t, err := h.find(r.Context(), id)
+	t, err := h.findByPath(r)
 	if err != nil {
 		return err
 	}

@@ -136,12 +136,17 @@ func blameHeader(err error) error {
 	return blamed
 }
 
-func (h *transactionHandlers) get(w http.ResponseWriter, r *http.Request) error {
+// findByPath returns the transaction whose id is in the request's path; see find.
+func (h *transactionHandlers) findByPath(r *http.Request) (*txn.Transaction, error) {
 	id, err := h.Access.pathID(r)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	t, err := h.find(r.Context(), id)
+	return h.find(r.Context(), id)
+}
+
+func (h *transactionHandlers) get(w http.ResponseWriter, r *http.Request) error {
+	t, err := h.findByPath(r)
 	if err != nil {
 		return err
 	}
@@ -154,7 +159,7 @@ func (h *transactionHandlers) get(w http.ResponseWriter, r *http.Request) error 
 		return err
 	}
 	if access.Of(r.Context()).May(access.ScopeReadPayload) {
-		payload, err := h.Payloads.Payload(r.Context(), id)
+		payload, err := h.Payloads.Payload(r.Context(), t.ID)
 		if err != nil {
 			return txn.DatabaseUnavailable(err, "the database did not answer")
 		}
