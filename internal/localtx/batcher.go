@@ -14,19 +14,19 @@ import (
 )
 
 // batcher lets the local transactions of several requests share a round trip, each in its own database transaction; see
-// convoy. Under load, this saves most of what a transaction costs besides its statements: a COMMIT that waits for the disk,
+// batch. Under load, this saves most of what a transaction costs besides its statements: a COMMIT that waits for the disk,
 // a round trip, and the wake-up of a session.
 //
 // One request leads: it runs its own local transaction and those of all requests that wait. Requests that arrive meanwhile
 // wait, and one of them leads next. So without load, no request waits. There is more than one leader when more requests
-// wait than fit into one convoy, or when a leader takes long.
+// wait than fit into one batch, or when a leader takes long.
 //
 // Only kinds with the option Batch take part, because sharing cannot be hidden. Statements that were sent behind a blocked one cannot
 // be taken back, so their requests wait; and the short time limits that bound this wait are visible to triggers.
 //
 // A local transaction takes part only if its statements are known in advance and leave nothing in the session. Kinds that set the
 // isolation level run alone, so that other sessions see their changes only when these are durable. So do kinds with their own lock
-// timeout, because a convoy sets one.
+// timeout, because a batch sets one.
 type batcher struct {
 	runner *Runner
 
@@ -37,25 +37,25 @@ type batcher struct {
 }
 
 const (
-	convoyMost = 32                    // most local transactions in a convoy
-	convoyLead = 10 * time.Millisecond // after this time, the next leader starts without waiting for the current one
-	// A convoy counts as slow if its local transactions take longer than convoyPace on average. Such transactions gain more from
+	batchMost = 32                    // most local transactions in a batch
+	batchLead = 10 * time.Millisecond // after this time, the next leader starts without waiting for the current one
+	// A batch counts as slow if its local transactions take longer than batchPace on average. Such transactions gain more from
 	// running in parallel.
-	convoyPace = time.Millisecond
-	convoySlow = 8 // after this many slow convoys in a row, a kind runs alone convoyRest times; fewer may be due to a busy CPU
-	convoyRest = 1000
-	// convoyBody is the largest body of a message in a convoy, in bytes, because a convoy is sent as a whole.
-	convoyBody = 16 << 10
+	batchPace = time.Millisecond
+	batchSlow = 8 // after this many slow batches in a row, a kind runs alone batchRest times; fewer may be due to a busy CPU
+	batchRest = 1000
+	// batchBody is the largest body of a message in a batch, in bytes, because a batch is sent as a whole.
+	batchBody = 16 << 10
 )
 
-// kindStats records how well a kind has done in convoys; see batcher.learn.
+// kindStats records how well a kind has done in batches; see batcher.learn.
 type kindStats struct {
-	most  int // current limit on the size of a convoy with this kind
-	slow  int // how many convoys in a row were slow
-	apart int // number of local transactions that must run alone before the kind joins convoys again
+	most  int // current limit on the size of a batch with this kind
+	slow  int // how many batches in a row were slow
+	apart int // number of local transactions that must run alone before the kind joins batches again
 }
 
-// member is a local transaction that takes part in a convoy or waits for one.
+// member is a local transaction that takes part in a batch or waits for one.
 type member struct {
 	attempt *txn.Attempt
 	task    task.Task
@@ -64,14 +64,14 @@ type member struct {
 	ending  ending
 }
 
-// takes reports whether a local transaction may join a convoy.
-func (j *batcher) takes(a *txn.Attempt, w task.Task) bool {
-	if !a.Kind.Batch || w.Handle != nil || w.Apart.Needed() || w.Begin != task.Begin || w.LockTimeout > 0 || len(a.Message.Body) > convoyBody || a.Kind.NeedsResult() ||
-		a.Kind.Timeout < j.runner.timing.ConvoyWithin || failpoint.Armed("local") {
+// takes reports whether a local transaction may join a batch.
+func (b *batcher) takes(a *txn.Attempt, w task.Task) bool {
+	if !a.Kind.Batch || w.Handle != nil || w.Apart.Needed() || w.Begin != task.Begin || w.LockTimeout > 0 || len(a.Message.Body) > batchBody || a.Kind.NeedsResult() ||
+		a.Kind.Timeout < b.runner.timing.BatchWithin || failpoint.Armed("local") {
 		return false
 	}
 	return !slices.ContainsFunc(w.Statements, func(s task.Statement) bool {
-		return !j.runner.residue.LeavesNothing(s.SQL) || slices.ContainsFunc(s.Args, hasCode)
+		return !b.runner.residue.LeavesNothing(s.SQL) || slices.ContainsFunc(s.Args, hasCode)
 	})
 }
 
@@ -86,36 +86,36 @@ func hasCode(arg any) bool {
 	}
 }
 
-// run runs a local transaction in a convoy, as its leader or not. It returns endApart if the transaction has to run alone.
-func (j *batcher) run(ctx context.Context, a *txn.Attempt, w task.Task) (*run, ending) {
+// run runs a local transaction in a batch, as its leader or not. It returns endApart if the transaction has to run alone.
+func (b *batcher) run(ctx context.Context, a *txn.Attempt, w task.Task) (*run, ending) {
 	m := &member{attempt: a, task: w}
-	j.mu.Lock()
-	h := j.kindStats(m)
-	if h.apart > 0 {
-		h.apart--
-		j.mu.Unlock()
+	b.mu.Lock()
+	stats := b.kindStats(m)
+	if stats.apart > 0 {
+		stats.apart--
+		b.mu.Unlock()
 		return nil, ending{kind: endApart}
 	}
-	if j.leading == 0 || len(j.waiting) >= h.most {
-		j.leading++
+	if b.leading == 0 || len(b.waiting) >= stats.most {
+		b.leading++
 	} else {
 		m.leads = make(chan bool, 1)
-		j.waiting = append(j.waiting, m)
-		j.mu.Unlock()
+		b.waiting = append(b.waiting, m)
+		b.mu.Unlock()
 		if !<-m.leads {
 			return m.run, m.ending
 		}
-		j.mu.Lock()
+		b.mu.Lock()
 	}
-	members := j.take(m)
-	j.mu.Unlock()
-	j.lead(ctx, members)
+	members := b.take(m)
+	b.mu.Unlock()
+	b.lead(ctx, members)
 	return m.run, m.ending
 }
 
-// lead runs the local transactions of a convoy, and tells the other members how they ended.
-func (j *batcher) lead(ctx context.Context, members []*member) {
-	pass := time.AfterFunc(convoyLead, j.pass)
+// lead runs the local transactions of a batch, and tells the other members how they ended.
+func (b *batcher) lead(ctx context.Context, members []*member) {
+	pass := time.AfterFunc(batchLead, b.pass)
 	over := false
 	defer func() { // runs after a panic, too, because the others would wait for ever
 		for i, m := range members {
@@ -131,17 +131,17 @@ func (j *batcher) lead(ctx context.Context, members []*member) {
 			}
 		}
 	}()
-	j.runner.runTogether(ctx, members)
+	b.runner.runTogether(ctx, members)
 	if pass.Stop() {
-		j.pass()
+		b.pass()
 	}
-	j.learn(members)
+	b.learn(members)
 	over = true
 }
 
 var errLeader = errors.New("the request that ran this local transaction with its own has panicked")
 
-// runTogether runs the members' local transactions in a convoy, and sets each member's run and ending. If it gets no connection,
+// runTogether runs the members' local transactions in a batch, and sets each member's run and ending. If it gets no connection,
 // run stays nil.
 func (s *Runner) runTogether(ctx context.Context, members []*member) {
 	conn, err := s.acquire(ctx, members[0].attempt.Kind.Timeout)
@@ -151,7 +151,7 @@ func (s *Runner) runTogether(ctx context.Context, members []*member) {
 		}
 		return
 	}
-	all := make(convoy, len(members))
+	all := make(batch, len(members))
 	for i, m := range members {
 		m.run = newRun(s, conn, m.attempt, m.task, false)
 		all[i] = m.run
@@ -168,12 +168,12 @@ func (s *Runner) runTogether(ctx context.Context, members []*member) {
 	}
 }
 
-// take returns the members of the next convoy: first, its leader, and members that it removes from j.waiting. All have the same
+// take returns the members of the next batch: first, its leader, and members that it removes from b.waiting. All have the same
 // timeout, because that bounds the wait for a connection and for a silent database. The caller holds the mutex.
-func (j *batcher) take(first *member) []*member {
-	together, most := []*member{first}, j.kindStats(first).most
-	j.waiting = slices.DeleteFunc(j.waiting, func(m *member) bool {
-		limit := min(most, j.kindStats(m).most)
+func (b *batcher) take(first *member) []*member {
+	together, most := []*member{first}, b.kindStats(first).most
+	b.waiting = slices.DeleteFunc(b.waiting, func(m *member) bool {
+		limit := min(most, b.kindStats(m).most)
 		if len(together) >= limit || m.attempt.Kind.Timeout != first.attempt.Kind.Timeout {
 			return false
 		}
@@ -184,46 +184,46 @@ func (j *batcher) take(first *member) []*member {
 }
 
 // kindStats returns the kindStats of the member's kind. The caller holds the mutex.
-func (j *batcher) kindStats(m *member) *kindStats {
-	h, ok := j.stats[m.attempt.Kind.Name]
+func (b *batcher) kindStats(m *member) *kindStats {
+	stats, ok := b.stats[m.attempt.Kind.Name]
 	if !ok {
-		h = &kindStats{most: 4}
-		j.stats[m.attempt.Kind.Name] = h
+		stats = &kindStats{most: 4}
+		b.stats[m.attempt.Kind.Name] = stats
 	}
-	return h
+	return stats
 }
 
-// learn adapts the size of convoys. After a success, the next convoy of a kind may have one more member; after a failure
+// learn adapts the size of batches. After a success, the next batch of a kind may have one more member; after a failure
 // only half as many, because the members after the failed one need another round trip. Kinds that are slow, or that often
 // have to be repeated alone, run alone for some time.
-func (j *batcher) learn(members []*member) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
+func (b *batcher) learn(members []*member) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	went := make(map[*kindStats]cost, 1)
 	for _, m := range members {
-		h := j.kindStats(m)
-		went[h] = max(went[h], m.ending.cost())
+		stats := b.kindStats(m)
+		went[stats] = max(went[stats], m.ending.cost())
 	}
 	first, last := members[0].run, members[len(members)-1].run
 	slow := first != nil && !slices.ContainsFunc(members, func(m *member) bool { return m.ending.kind != endCommitted }) &&
-		last.row.DecidedAt.Sub(first.row.DecidedAt) > time.Duration(len(members)-1)*convoyPace
-	for h, c := range went {
+		last.row.DecidedAt.Sub(first.row.DecidedAt) > time.Duration(len(members)-1)*batchPace
+	for stats, c := range went {
 		switch {
 		case slow:
-			h.slow++
+			stats.slow++
 		case c == costNone:
-			h.most, h.slow = max(h.most, min(len(members)+1, convoyMost)), 0
+			stats.most, stats.slow = max(stats.most, min(len(members)+1, batchMost)), 0
 		default:
-			h.most /= 2
+			stats.most /= 2
 		}
-		if h.slow >= convoySlow || h.most < 2 && c == costRun {
-			*h = kindStats{most: 2, apart: convoyRest}
+		if stats.slow >= batchSlow || stats.most < 2 && c == costRun {
+			*stats = kindStats{most: 2, apart: batchRest}
 		}
-		h.most = max(h.most, 2)
+		stats.most = max(stats.most, 2)
 	}
 }
 
-// cost is what the failure of one local transaction costs the rest of its convoy.
+// cost is what the failure of one local transaction costs the rest of its batch.
 type cost int
 
 const (
@@ -244,14 +244,14 @@ func (e ending) cost() cost {
 }
 
 // pass hands the lead to the member that has waited longest. It appoints nobody if another leader is active and the waiting
-// members would not fill a convoy.
-func (j *batcher) pass() {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if len(j.waiting) == 0 || j.leading > 1 && len(j.waiting) < j.kindStats(j.waiting[0]).most {
-		j.leading--
+// members would not fill a batch.
+func (b *batcher) pass() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.waiting) == 0 || b.leading > 1 && len(b.waiting) < b.kindStats(b.waiting[0]).most {
+		b.leading--
 		return
 	}
-	j.waiting[0].leads <- true
-	j.waiting = slices.Delete(j.waiting, 0, 1)
+	b.waiting[0].leads <- true
+	b.waiting = slices.Delete(b.waiting, 0, 1)
 }

@@ -18,7 +18,7 @@ import (
 
 const tables = notes + `; ` + counters + `; CREATE TABLE positive (id text PRIMARY KEY, n int CHECK (n > 0))`
 
-// newBatching returns an environment for tests of convoys. It adds the kinds "sql" and "positive" to those of counting.
+// newBatching returns an environment for tests of batches. It adds the kinds "sql" and "positive" to those of counting.
 func newBatching(t *testing.T, opts ...pgtest.Option) *pgtest.Env {
 	t.Helper()
 	return counting(t, append([]pgtest.Option{
@@ -27,11 +27,11 @@ func newBatching(t *testing.T, opts ...pgtest.Option) *pgtest.Env {
 	}, opts...)...)
 }
 
-// unhurried gives the statements of a convoy more time. On a busy machine, a statement can miss the default limit. Its
+// unhurried gives the statements of a batch more time. On a busy machine, a statement can miss the default limit. Its
 // transaction is then repeated alone, which changes the number of runs and round trips.
 func unhurried() pgtest.Option {
 	timing := txn.DefaultTiming()
-	timing.ConvoyWithin = time.Second
+	timing.BatchWithin = time.Second
 	return pgtest.WithTiming(timing)
 }
 
@@ -42,7 +42,7 @@ func look(t *testing.T, s *pgtest.Store) {
 	}
 }
 
-// together starts the attempts one after the other, lets them wait, and runs them in one convoy.
+// together starts the attempts one after the other, lets them wait, and runs them in one batch.
 func together(t testing.TB, e *pgtest.Env, attempts ...*txn.Attempt) (outcomes []txn.Outcome) {
 	t.Helper()
 	var done []<-chan txn.Outcome
@@ -76,7 +76,7 @@ func TestBatcher(t *testing.T) {
 	p := pgtest.NewProxy(t)
 	e := newBatching(t, unhurried(), pgtest.WithURL(func(url string) string { return p.Through(url) + "&pool_max_conns=1" }))
 	together(t, e, mixed("warm-")...) // prepares their statements
-	e.Store.ForgetStats()             // the warm-up may have counted as a slow convoy
+	e.Store.ForgetStats()             // the warm-up may have counted as a slow batch
 	before := p.Requests()
 	attempts := mixed("tx-")
 	outcomes := together(t, e, attempts...)
@@ -112,7 +112,7 @@ func TestBatcherLines(t *testing.T) {
 	}
 }
 
-// A transaction that fails is rolled back, wherever it stands in the convoy, and no other one is repeated.
+// A transaction that fails is rolled back, wherever it stands in the batch, and no other one is repeated.
 func TestBatcherFails(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
@@ -199,7 +199,7 @@ func TestBatcherReplyLost(t *testing.T) {
 	}
 }
 
-// Local transactions run alone if they would affect others in a convoy, or be affected by them.
+// Local transactions run alone if they would affect others in a batch, or be affected by them.
 func TestWhoRunsAlone(t *testing.T) {
 	t.Parallel()
 	type odd struct{}
@@ -224,7 +224,7 @@ func TestWhoRunsAlone(t *testing.T) {
 	}
 	large := pgtest.Attempt("sql", "large", `"`+strings.Repeat("x", 20<<10)+`"`)
 	pgtest.WantKind(t, pgtest.Wait(t, "large body", e.InBackground(large)), txn.OutcomeCommitted)
-	pgtest.Wait(t, "less time than a convoy may take", e.InBackground(pgtest.Attempt("sql", "short", pgtest.Order, 50*time.Millisecond)))
+	pgtest.Wait(t, "less time than a batch may take", e.InBackground(pgtest.Attempt("sql", "short", pgtest.Order, 50*time.Millisecond)))
 	usual := pgtest.Attempt("sql", "usual", pgtest.Order)
 	usual.Kind.Batch = false
 	pgtest.WantKind(t, pgtest.Wait(t, "no option batch", e.InBackground(usual)), txn.OutcomeCommitted)
@@ -277,7 +277,7 @@ func TestDjangoSharesRoundTrips(t *testing.T) {
 	}
 }
 
-// A convoy only has transactions with the same timeout, because that bounds the wait for a connection and for the database.
+// A batch only has transactions with the same timeout, because that bounds the wait for a connection and for the database.
 func TestBatcherTimeouts(t *testing.T) {
 	t.Parallel()
 	p := pgtest.NewProxy(t)
@@ -294,7 +294,7 @@ func TestBatcherTimeouts(t *testing.T) {
 	}
 }
 
-// If a convoy would exceed the timeout of one request, its transactions are repeated alone and commit. The service must not
+// If a batch would exceed the timeout of one request, its transactions are repeated alone and commit. The service must not
 // mistake the delay for a hanging database.
 func TestBatcherTakesLong(t *testing.T) {
 	t.Parallel()
@@ -309,12 +309,12 @@ func TestBatcherTakesLong(t *testing.T) {
 	}
 }
 
-// Convoys of two replicas lock the same rows in different orders. They do not wait for each other, because each lock ends
+// Batches of two replicas lock the same rows in different orders. They do not wait for each other, because each lock ends
 // with its own transaction.
 func TestBatchersThatLockEachOther(t *testing.T) {
 	t.Parallel()
 	timing := txn.DefaultTiming()
-	timing.ConvoyWithin = 700 * time.Millisecond // less than the second after which PostgreSQL looks for deadlocks
+	timing.BatchWithin = 700 * time.Millisecond // less than the second after which PostgreSQL looks for deadlocks
 	counts := pgtest.WithProgram("counts", pgtest.SQL(t, strings.ReplaceAll(count, "@shard_key", "@payload->>'key'")))
 	e := newBatching(t, pgtest.WithTiming(timing), counts)
 	other := *e
@@ -363,7 +363,7 @@ func TestCommitThatWaits(t *testing.T) {
 	pgtest.WantKind(t, pgtest.Wait(t, "outcome of the one that waits for a lock", outcomes[1]), txn.OutcomeCommitted)
 }
 
-// Slow kinds run alone. Kinds that are often refused still run in convoys.
+// Slow kinds run alone. Kinds that are often refused still run in batches.
 func TestWhoRunsApart(t *testing.T) {
 	t.Parallel()
 	e := newBatching(t, unhurried(), pgtest.WithProgram("slow", pgtest.SQL(t, `SELECT pg_sleep(0.01)`)))

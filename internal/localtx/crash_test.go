@@ -29,9 +29,9 @@ func late(add func(string, task.Program)) {
 	add("refused", pgtest.Statements(`INSERT INTO late VALUES (-1)`))
 }
 
-// patient allows transactions to wait some seconds for the gate, even in a convoy.
+// patient allows transactions to wait some seconds for the gate, even in a batch.
 func patient(timing txn.Timing) pgtest.Option {
-	timing.ConvoyWithin, timing.HangWithin = pgtest.Patience, pgtest.Patience
+	timing.BatchWithin, timing.HangWithin = pgtest.Patience, pgtest.Patience
 	return pgtest.WithTiming(timing)
 }
 
@@ -63,7 +63,7 @@ func (c *crashing) stopWriter() {
 	}
 }
 
-// between runs two local transactions in a convoy. It returns when the first one is visible and the second one waits at its
+// between runs two local transactions in a batch. It returns when the first one is visible and the second one waits at its
 // COMMIT.
 func (c *crashing) between(first, second *txn.Attempt) (outcomes <-chan []txn.Outcome) {
 	c.T.Helper()
@@ -72,7 +72,7 @@ func (c *crashing) between(first, second *txn.Attempt) (outcomes <-chan []txn.Ou
 	go func() { done <- together(c.T, c.Env, first, second) }()
 	c.AwaitWaiters(1)
 	if c.Count(`txsvc.transactions WHERE id = $1`, first.Request.ID) != 1 {
-		c.T.Fatal("the first of the convoy is not seen")
+		c.T.Fatal("the first of the batch is not seen")
 	}
 	return done
 }
@@ -93,9 +93,9 @@ func (c *crashing) has(a *txn.Attempt) bool {
 		(a.Kind.Name != "orders" || c.Count(`orders WHERE id = $1`, a.Request.ID) == 1)
 }
 
-// The server dies between two COMMITs of a convoy. The first transaction is lost, so no client may have been told that it
+// The server dies between two COMMITs of a batch. The first transaction is lost, so no client may have been told that it
 // is committed.
-func TestServerDiesInAConvoy(t *testing.T) {
+func TestServerDiesInABatch(t *testing.T) {
 	t.Parallel()
 	c := newCrashing(t, txn.DefaultTiming())
 	first, second := attempt("orders", "first"), attempt("late", "second")
@@ -116,7 +116,7 @@ func TestServerDiesInAConvoy(t *testing.T) {
 	}
 }
 
-// Another process reads a row of a convoy before the last COMMIT. It may call the row committed only when the row is
+// Another process reads a row of a batch before the last COMMIT. It may call the row committed only when the row is
 // durable.
 func TestWhatOthersReadLasts(t *testing.T) {
 	t.Parallel()
@@ -162,9 +162,9 @@ func TestWhatOthersReadLasts(t *testing.T) {
 	}
 }
 
-// TestAnsweredConvoysLast: a crash loses no answered transaction, with any setting of synchronous_commit, and even if the
-// last transaction of the convoy fails.
-func TestAnsweredConvoysLast(t *testing.T) {
+// TestAnsweredBatchesLast: a crash loses no answered transaction, with any setting of synchronous_commit, and even if the
+// last transaction of the batch fails.
+func TestAnsweredBatchesLast(t *testing.T) {
 	t.Parallel()
 	c := newCrashing(t, txn.DefaultTiming())
 	for _, setting := range []string{"on", "off", "local", "remote_apply"} {
@@ -185,9 +185,9 @@ func TestAnsweredConvoysLast(t *testing.T) {
 	}
 }
 
-// The last transaction of a convoy is refused at its COMMIT, and the connection breaks before or after the extra write of
-// convoy.confirm. Both requests must still get their true outcomes.
-func TestConnectionDiesAfterAConvoy(t *testing.T) {
+// The last transaction of a batch is refused at its COMMIT, and the connection breaks before or after the extra write of
+// batch.confirm. Both requests must still get their true outcomes.
+func TestConnectionDiesAfterABatch(t *testing.T) {
 	t.Parallel()
 	for name, act := range map[string]pgtest.Action{"before the write": pgtest.CutBefore, "after it": pgtest.CutAfter} {
 		t.Run(name, func(t *testing.T) {

@@ -32,7 +32,7 @@ const (
 	endUnknown           // the COMMIT may have succeeded
 	endWaiting           // COMMIT is still running, perhaps for a long time
 	endTaken             // nothing was changed: the id has a row that cannot be replaced
-	endApart             // nothing was changed: the transaction ran in a convoy and has to run alone
+	endApart             // nothing was changed: the transaction ran in a batch and has to run alone
 	endAgain             // nothing was changed: another run may succeed
 	endRejected          // nothing was changed: a business rule refused
 	endFailed            // nothing was changed

@@ -7,11 +7,11 @@ import (
 	"github.com/txsvc/txsvc/test/harness/await"
 )
 
-// Hold waits until no convoy runs, and starts none until release is called. Then the waiting local transactions share a
-// convoy.
+// Hold waits until no batch runs, and starts none until release is called. Then the waiting local transactions share a
+// batch.
 func (s *Runner) Hold(tb testing.TB) (release func()) {
 	tb.Helper()
-	await.True(tb, 10*time.Second, "the end of convoys", func() bool {
+	await.True(tb, 10*time.Second, "the end of batches", func() bool {
 		s.batcher.mu.Lock()
 		defer s.batcher.mu.Unlock()
 		free := s.batcher.leading == 0
@@ -30,7 +30,7 @@ func (s *Runner) Held() int {
 	return len(s.batcher.waiting)
 }
 
-// RunsApart reports whether the kind is currently excluded from convoys.
+// RunsApart reports whether the kind is currently excluded from batches.
 func (s *Runner) RunsApart(kind string) bool {
 	s.batcher.mu.Lock()
 	defer s.batcher.mu.Unlock()
@@ -38,7 +38,7 @@ func (s *Runner) RunsApart(kind string) bool {
 	return h != nil && h.apart > 0
 }
 
-// ForgetStats lets all kinds run in convoys again.
+// ForgetStats lets all kinds run in batches again.
 func (s *Runner) ForgetStats() {
 	s.batcher.mu.Lock()
 	defer s.batcher.mu.Unlock()

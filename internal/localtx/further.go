@@ -92,7 +92,7 @@ var errFurther = errors.New("the result does not have what the kind's messages n
 
 // queueFurther adds the statement that publishes the further messages, and a query for all messages that the transaction
 // has published.
-func (r *run) queueFurther(batch *pgx.Batch) error {
+func (r *run) queueFurther(queries *pgx.Batch) error {
 	if !r.publishing {
 		return nil
 	}
@@ -101,9 +101,9 @@ func (r *run) queueFurther(batch *pgx.Batch) error {
 		if err != nil {
 			return err
 		}
-		batch.Queue(publish, args...)
+		queries.Queue(publish, args...)
 	}
-	batch.Queue(rows.Further, r.attempt.Request.ID)
+	queries.Queue(rows.Further, r.attempt.Request.ID)
 	return nil
 }
 

@@ -114,7 +114,7 @@ func TestFurtherMessages(t *testing.T) {
 	}
 }
 
-// TestFurtherMessagesTogether: local transactions in a convoy each publish their own messages.
+// TestFurtherMessagesTogether: local transactions in a batch each publish their own messages.
 func TestFurtherMessagesTogether(t *testing.T) {
 	t.Parallel()
 	e := newPublishing(t, pgtest.WithTables(notes), pgtest.WithProgram("sql", pgtest.SQL(t, `INSERT INTO notes VALUES (@payload->>'note')`)))

@@ -27,9 +27,9 @@ const takeLineBefore = `BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL statemen
 func (r *run) line() int64 { return rows.LineLock(r.attempt.Kind.Topic, r.attempt.Request.ShardKey) }
 
 // queueLock adds the locks on the run's lines to a pipeline, if there are any.
-func (r *run) queueLock(batch *pgx.Batch) {
+func (r *run) queueLock(queries *pgx.Batch) {
 	if len(r.lines) > 0 {
-		batch.Queue(rows.TakeLines, r.lines)
+		queries.Queue(rows.TakeLines, r.lines)
 	}
 }
 
@@ -64,8 +64,8 @@ func (r *run) lockSession(ctx context.Context) error {
 
 // asking returns the ordered runs that have committed, or may commit in this round trip, and whose requests deliver their
 // messages themselves. They need to know which earlier rows are pending.
-func (c convoy) asking() (runs []*run) {
-	for _, r := range c {
+func (b batch) asking() (runs []*run) {
+	for _, r := range b {
 		if r.attempt.Kind.Ordered && r.attempt.Via != txn.ViaOutbox && r.err == nil {
 			runs = append(runs, r)
 		}
@@ -73,10 +73,10 @@ func (c convoy) asking() (runs []*run) {
 	return runs
 }
 
-// queueAhead adds a query after the last COMMIT, which finds the pending rows ahead of each run of c.asking in its line.
+// queueAhead adds a query after the last COMMIT, which finds the pending rows ahead of each run of b.asking in its line.
 // Sequential scans are off, because a plan from the time when the table was small would read the whole table.
-func (c convoy) queueAhead(batch *pgx.Batch) {
-	runs := c.asking()
+func (b batch) queueAhead(queries *pgx.Batch) {
+	runs := b.asking()
 	if len(runs) == 0 {
 		return
 	}
@@ -84,16 +84,16 @@ func (c convoy) queueAhead(batch *pgx.Batch) {
 	for i, one := range runs {
 		asked[i] = one.row
 	}
-	batch.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`)
-	batch.Queue(`SET LOCAL enable_seqscan TO off`)
-	batch.Queue(rows.Ahead, rows.AheadOf(asked...)...)
-	batch.Queue(`COMMIT`)
+	queries.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`)
+	queries.Queue(`SET LOCAL enable_seqscan TO off`)
+	queries.Queue(rows.Ahead, rows.AheadOf(asked...)...)
+	queries.Queue(`COMMIT`)
 }
 
 // readAhead reads the replies to queueAhead, and sets run.head. It ignores errors, because the transactions are committed; head
 // then stays false.
-func (c convoy) readAhead(results pgx.BatchResults) {
-	runs := c.asking()
+func (b batch) readAhead(results pgx.BatchResults) {
+	runs := b.asking()
 	if len(runs) == 0 {
 		return
 	}
@@ -106,7 +106,7 @@ func (c convoy) readAhead(results pgx.BatchResults) {
 	if err != nil {
 		return
 	}
-	before, err := c[0].runner.rows.ReadAhead(found, len(runs))
+	before, err := b[0].runner.rows.ReadAhead(found, len(runs))
 	if err != nil {
 		return
 	}

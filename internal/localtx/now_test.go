@@ -15,7 +15,7 @@ import (
 const docs = `CREATE TABLE docs (id text PRIMARY KEY, n int NOT NULL DEFAULT 0, created_at timestamptz NOT NULL DEFAULT now(), updated_at timestamptz NOT NULL DEFAULT now());
 	INSERT INTO docs SELECT 'doc-' || n FROM generate_series(0, 7) AS n`
 
-// Each transaction gets its own now(), even in a convoy. So a timestamp column still tells versions of a row apart, works as an
+// Each transaction gets its own now(), even in a batch. So a timestamp column still tells versions of a row apart, works as an
 // optimistic lock, and shows whether a row is new.
 func TestNowUnderLoad(t *testing.T) {
 	t.Parallel()
@@ -34,7 +34,7 @@ func TestNowUnderLoad(t *testing.T) {
 	}) {
 		a := pgtest.Attempt(kind, fmt.Sprint(kind, "-", doc, "-", i), payload, 20*time.Second)
 		a.Request.ShardKey, a.Kind.Timeout = doc, pgtest.Patience
-		if e.Store.RunsApart(kind) { // a busy machine makes convoys look slow
+		if e.Store.RunsApart(kind) { // a busy machine makes batches look slow
 			e.Store.ForgetStats()
 		}
 		o := e.Store.Run(context.Background(), a)

@@ -11,49 +11,49 @@ import (
 	"github.com/txsvc/txsvc/internal/postgres/rows"
 )
 
-// pipeline sends the runs of c in one round trip. The parameter all is the whole convoy, and c the part that has yet to run;
-// within is the time limit of each statement. n is the number of committed runs, and an error belongs to c[n].
-func (c convoy) pipeline(ctx context.Context, all convoy, within time.Duration) (n int, err error) {
-	batch := &pgx.Batch{}
-	begun := make([]int, len(c)) // number of replies to BEGIN and settings
-	for i, r := range c {
-		before := batch.Len()
-		batch.Queue(r.task.Begin)
+// pipeline sends the runs of b in one round trip. The parameter all is the whole batch, and b the part that has yet to run;
+// within is the time limit of each statement. n is the number of committed runs, and an error belongs to b[n].
+func (b batch) pipeline(ctx context.Context, all batch, within time.Duration) (n int, err error) {
+	queries := &pgx.Batch{}
+	begun := make([]int, len(b)) // number of replies to BEGIN and settings
+	for i, r := range b {
+		before := queries.Len()
+		queries.Queue(r.task.Begin)
 		if len(all) > 1 {
-			batch.Queue(r.convoyLimits(within, i == len(c)-1))
+			queries.Queue(r.batchLimits(within, i == len(b)-1))
 		} else {
 			for _, setting := range r.limits() {
-				batch.Queue(setting)
+				queries.Queue(setting)
 			}
 		}
 		if r.publishing {
-			batch.Queue(parentIs, r.attempt.Request.ID, r.attempt.Request.Tenant, r.attempt.Request.Traceparent, keyTopics(&r.attempt.Request))
+			queries.Queue(parentIs, r.attempt.Request.ID, r.attempt.Request.Tenant, r.attempt.Request.Traceparent, keyTopics(&r.attempt.Request))
 		}
-		begun[i] = batch.Len() - before
-		r.queueLock(batch)
+		begun[i] = queries.Len() - before
+		r.queueLock(queries)
 		r.prepare(r.task.Result)
-		err := r.queueBody(batch)
+		err := r.queueBody(queries)
 		if err == nil {
-			err = r.queueFurther(batch)
+			err = r.queueFurther(queries)
 		}
 		if err != nil {
-			for _, r := range c {
+			for _, r := range b {
 				r.enter(phaseBegin) // nothing was sent
 			}
 			return i, err
 		}
-		r.queueCommit(batch)
+		r.queueCommit(queries)
 	}
-	all.queueAhead(batch)
-	results := c[0].conn.SendBatch(ctx, batch)
+	all.queueAhead(queries)
+	results := b[0].conn.SendBatch(ctx, queries)
 	defer results.Close() //nolint:errcheck // an error here was already seen in a reply, or came after COMMIT
-	for i, r := range c {
+	for i, r := range b {
 		if err := r.read(results, begun[i]); err != nil {
 			return i, err
 		}
 	}
 	all.readAhead(results)
-	return len(c), nil
+	return len(b), nil
 }
 
 // limits returns the settings that bound the statements of the transaction.
@@ -67,9 +67,9 @@ func (r *run) limits() (settings []string) {
 	return settings
 }
 
-// convoyLimits returns the statement that sets the time limits of a transaction in a convoy. statement_timeout does not bound
+// batchLimits returns the statement that sets the time limits of a transaction in a batch. statement_timeout does not bound
 // deferred triggers, but lock_timeout bounds their waits for locks. Only the last COMMIT waits for the disk and the standbys.
-func (r *run) convoyLimits(within time.Duration, last bool) string {
+func (r *run) batchLimits(within time.Duration, last bool) string {
 	ms := max(within.Milliseconds(), 1)
 	text := fmt.Sprintf(`SELECT set_config('statement_timeout', '%d', true), set_config('lock_timeout', '%d', true)`, ms, 2*ms)
 	if !last {
@@ -80,7 +80,7 @@ func (r *run) convoyLimits(within time.Duration, last bool) string {
 
 // queueBody adds the kind's statements and the insert of the row. If the kind's last statement returns the result, the insert is
 // merged into that statement.
-func (r *run) queueBody(batch *pgx.Batch) error {
+func (r *run) queueBody(queries *pgx.Batch) error {
 	own := r.task.Statements
 	if r.task.Last == nil {
 		for _, s := range own {
@@ -89,22 +89,22 @@ func (r *run) queueBody(batch *pgx.Batch) error {
 			}
 		}
 		for _, s := range own {
-			batch.Queue(s.SQL, s.Args...)
+			queries.Queue(s.SQL, s.Args...)
 		}
 		row, err := r.insert(1)
 		if err == nil {
 			sql, args := row.Statement(r.task.Result)
-			batch.Queue(sql, args...)
+			queries.Queue(sql, args...)
 		}
 		return err
 	}
 	last := len(own) - 1
 	for _, s := range own[:last] {
-		batch.Queue(s.SQL, s.Args...)
+		queries.Queue(s.SQL, s.Args...)
 	}
 	row, err := r.insert(r.task.Last.First())
 	if err == nil {
-		batch.Queue(r.task.Last.Into(row.Text), append(append(own[last].Args, r.task.ResultMost), row.Args...)...)
+		queries.Queue(r.task.Last.Into(row.Text), append(append(own[last].Args, r.task.ResultMost), row.Args...)...)
 	}
 	return err
 }

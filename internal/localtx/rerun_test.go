@@ -187,7 +187,7 @@ func TestSchemaChange(t *testing.T) {
 func TestColumnChangesType(t *testing.T) {
 	t.Parallel()
 	order := statements(t, sqlstate.Rules{}, `INSERT INTO ord VALUES (@id, 1, 'good') RETURNING n`)
-	order.LockTimeout = pgtest.Patience // rules out convoys, so that each request uses its own session
+	order.LockTimeout = pgtest.Patience // rules out batches, so that each request uses its own session
 	e := pgtest.New(t, pgtest.WithTables(`CREATE TYPE mood AS ENUM ('good'); CREATE TABLE ord (id text, n int, m mood);
 		CREATE FUNCTION next() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.n := NEW.n + 1; IF NEW.m = 'good' THEN RETURN NEW; END IF; RETURN NULL; END $$;
 		CREATE TRIGGER next BEFORE INSERT ON ord FOR EACH ROW EXECUTE FUNCTION next()`),

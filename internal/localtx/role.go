@@ -44,9 +44,9 @@ func (r *run) useOwnRole(ctx context.Context) error {
 }
 
 // queueRole takes the local transaction's role again, so that deferred triggers do not run with the service's rights.
-func (r *run) queueRole(batch *pgx.Batch) {
+func (r *run) queueRole(queries *pgx.Batch) {
 	if r.role != "" {
-		batch.Queue(takeRole, r.role)
+		queries.Queue(takeRole, r.role)
 	}
 }
 

@@ -39,7 +39,7 @@ type run struct {
 
 	at, sent  phase
 	committed bool  // COMMIT was answered
-	err       error // this run's own failure in a convoy; nil: the convoy's error applies, if there is one
+	err       error // this run's own failure in a batch; nil: the batch's error applies, if there is one
 	row       *txn.Transaction
 	lease     txn.Lease
 	tracked   bool // the process tracks its message
@@ -73,20 +73,20 @@ func (r *run) leaves() residue.Residue {
 	return most
 }
 
-// doSafely calls c.do and sends its error to done. If a handler's code panics while a value is encoded, or ends the goroutine,
+// doSafely calls b.do and sends its error to done. If a handler's code panics while a value is encoded, or ends the goroutine,
 // the state of the connection is unknown, so doSafely closes the connection.
-func (c convoy) doSafely(ctx context.Context, done chan<- error) {
+func (b batch) doSafely(ctx context.Context, done chan<- error) {
 	err := error(&txn.Panic{In: txn.PanicHandler, Value: "it has ended its goroutine"})
 	defer func() {
 		if cause := recover(); cause != nil {
 			err = txn.Recovered(txn.PanicHandler, cause)
 		}
 		if isPanic(err) {
-			_ = c[0].conn.Conn().PgConn().Conn().Close()
+			_ = b[0].conn.Conn().PgConn().Conn().Close()
 		}
 		done <- err
 	}()
-	err = c.do(ctx)
+	err = b.do(ctx)
 }
 
 // prepare builds the row with the known result, and starts the lease.
@@ -138,8 +138,8 @@ func (r *run) lockTimeout() string {
 
 // queueCommit adds COMMIT to a pipeline that is about to be sent, and resets the session in the same round trip. From then
 // on COMMIT may be running, and the service must not cancel it.
-func (r *run) queueCommit(batch *pgx.Batch) {
-	r.reset.QueueCommit(batch)
+func (r *run) queueCommit(queries *pgx.Batch) {
+	r.reset.QueueCommit(queries)
 	r.session.TakeUnconfirmed() // forget whether an earlier COMMIT of this session was unconfirmed
 	r.session.CommitStarts()
 	r.sent = phaseCommit

@@ -125,7 +125,7 @@ func (s *Runner) Run(ctx context.Context, a *txn.Attempt) txn.Outcome {
 	}
 }
 
-// runFirst makes the first run of a local transaction: in a convoy if possible, and alone otherwise, or if the convoy
+// runFirst makes the first run of a local transaction: in a batch if possible, and alone otherwise, or if the batch
 // failed.
 func (s *Runner) runFirst(ctx context.Context, a *txn.Attempt, w task.Task) (*run, ending) {
 	if !w.Roles && s.batcher.takes(a, w) {
@@ -215,15 +215,15 @@ func (s *Runner) runOnce(ctx context.Context, a *txn.Attempt, w task.Task, repla
 		return nil, unconnected(err)
 	}
 	r := newRun(s, conn, a, w, replaces)
-	return r, s.carryOut(ctx, convoy{r})[0]
+	return r, s.carryOut(ctx, batch{r})[0]
 }
 
-// carryOut runs a convoy, releases its connection, and returns how each run has ended.
-func (s *Runner) carryOut(ctx context.Context, c convoy) []ending {
-	r := c[0]
+// carryOut runs a batch, releases its connection, and returns how each run has ended.
+func (s *Runner) carryOut(ctx context.Context, b batch) []ending {
+	r := b[0]
 	work, giveUp := context.WithCancel(ctx)
 	done := make(chan error, 1)
-	go c.doSafely(work, done)
+	go b.doSafely(work, done)
 	limit := time.NewTimer(r.attempt.Kind.Timeout + s.timing.HangWithin)
 	defer limit.Stop()
 	var err error
@@ -236,7 +236,7 @@ func (s *Runner) carryOut(ctx context.Context, c convoy) []ending {
 		default:
 			if waits {
 				s.left.Go(func() { s.waitOn(ctx, r, done, giveUp) })
-				return slices.Repeat([]ending{{kind: endWaiting, err: postgres.ErrUnconfirmed}}, len(c))
+				return slices.Repeat([]ending{{kind: endWaiting, err: postgres.ErrUnconfirmed}}, len(b))
 			}
 			giveUp()
 			if err = <-done; err != nil {
@@ -245,7 +245,7 @@ func (s *Runner) carryOut(ctx context.Context, c convoy) []ending {
 		}
 	}
 	giveUp()
-	endings := c.endings(err)
+	endings := b.endings(err)
 	s.release(ctx, r, err)
 	return endings
 }

@@ -108,7 +108,7 @@ func (r *run) finish(ctx context.Context, result json.RawMessage) error {
 	if err := r.makeFurther(result); err != nil {
 		return err
 	}
-	batch := &pgx.Batch{}
+	queries := &pgx.Batch{}
 	if r.replaces {
 		if err := r.replace(ctx); err != nil {
 			return err
@@ -119,15 +119,15 @@ func (r *run) finish(ctx context.Context, result json.RawMessage) error {
 			return err
 		}
 		sql, args := row.Statement(result)
-		batch.Queue(sql, args...)
+		queries.Queue(sql, args...)
 	}
-	if err := r.queueFurther(batch); err != nil {
+	if err := r.queueFurther(queries); err != nil {
 		return err
 	}
-	r.queueRole(batch)
-	r.queueCommit(batch)
-	convoy{r}.queueAhead(batch)
-	results := r.conn.SendBatch(ctx, batch)
+	r.queueRole(queries)
+	r.queueCommit(queries)
+	batch{r}.queueAhead(queries)
+	results := r.conn.SendBatch(ctx, queries)
 	err := r.readFinish(results)
 	_ = results.Close() // an error here was already seen in a reply, or came after COMMIT
 	return err
@@ -147,7 +147,7 @@ func (r *run) readFinish(results pgx.BatchResults) (err error) {
 		return err
 	}
 	if err = r.readCommit(results); err == nil {
-		convoy{r}.readAhead(results)
+		batch{r}.readAhead(results)
 	}
 	return err
 }

@@ -24,7 +24,7 @@ import (
 var built = []string{
 	"rows.list",                                                                         // the filter of a list
 	"rows.text", "task.checkOf", "task.within", "task.lastOf", "task.Into", "task.json", // a kind's columns and statements
-	"localtx.takeLineBefore", "localtx.timeoutOf", "localtx.lockTimeout", "localtx.convoyLimits", "rows.putFence", // timeouts
+	"localtx.takeLineBefore", "localtx.timeoutOf", "localtx.lockTimeout", "localtx.batchLimits", "rows.putFence", // timeouts
 	"localtx.beginSteps", "residue.inspect", "residue.QueueCommit", "residue.clean", // the settings of a session
 }
 

@@ -42,7 +42,7 @@ type Timing struct {
 	// Local transactions.
 	LocalRuns     int           // most runs of a local transaction after serialization failures and deadlocks
 	RerunPause    time.Duration // half of the longest pause before the second run; it doubles
-	ConvoyWithin  time.Duration // for one statement in a convoy; after a timeout, the local transactions run alone
+	BatchWithin   time.Duration // for one statement in a batch; after a timeout, the local transactions run alone
 	HangWithin    time.Duration // after a kind's timeout, the service waits this much longer for the database server
 	ConfirmWithin time.Duration // for the standbys to confirm what was read
 	SettleWithin  time.Duration // to find out an unknown outcome; a repeated request waits as long for the first one's
@@ -138,7 +138,7 @@ func DefaultTiming() Timing {
 
 		LocalRuns:     6,
 		RerunPause:    4 * time.Millisecond,
-		ConvoyWithin:  100 * time.Millisecond, // the whole convoy waits; less than the second in which PostgreSQL detects a deadlock
+		BatchWithin:   100 * time.Millisecond, // the whole batch waits; less than the second in which PostgreSQL detects a deadlock
 		HangWithin:    2 * time.Second,        // lets the server's statement_timeout fire first, if the server is alive
 		ConfirmWithin: 2 * time.Second,
 		SettleWithin:  2 * time.Second, // enough to replace a broken connection
@@ -247,9 +247,9 @@ func (t Timing) Budget(kind *Kind) Budget {
 	b := Budget{
 		Replay: t.SettleWithin + t.StatementWithin,
 		Route:  t.ReplyWithin,
-		// The request may first wait for a convoy and fail in it, and may wait for a connection for the kind's timeout. Each run
+		// The request may first wait for a batch and fail in it, and may wait for a connection for the kind's timeout. Each run
 		// then has the whole timeout, because PostgreSQL needs a second to detect a deadlock.
-		Runs:    2*t.ConvoyWithin + kind.Timeout + time.Duration(t.LocalRuns)*kind.Timeout + doubled(2*t.RerunPause, t.LocalRuns-1),
+		Runs:    2*t.BatchWithin + kind.Timeout + time.Duration(t.LocalRuns)*kind.Timeout + doubled(2*t.RerunPause, t.LocalRuns-1),
 		Outcome: t.HangWithin + t.ConfirmWithin + t.StatementWithin,
 		End:     max(t.HeadWithin+t.LeaseWithin+t.RefreshWithin+t.EndWithin+t.LeaseWithin, t.AbortWithin),
 	}

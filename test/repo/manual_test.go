@@ -15,7 +15,7 @@ var forContributors = []string{"CONTRIBUTING.md", ".github/PULL_REQUEST_TEMPLATE
 
 // innerWord matches the terms of docs/protocol.md that users do not need. "Line" and "claim" also have everyday meanings, so only
 // their inner uses match.
-var innerWord = regexp.MustCompile(`(?i)\b(?:watermarks?|convoys?|fenc(?:e|es|ed|ing)|index probes?|tracked rows?|delivered marks?|` +
+var innerWord = regexp.MustCompile(`(?i)\b(?:watermarks?|fenc(?:e|es|ed|ing)|index probes?|tracked rows?|delivered marks?|` +
 	`(?:place|head) (?:in|of) (?:a|the|its|their) line|lines? of (?:an? |the )?(?:ordered|shard key|key)|` +
 	`claim(?:s|ed)? (?:an? |the |its )?(?:rows?|leases?|messages?))\b`)
 

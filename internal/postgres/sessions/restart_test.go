@@ -33,7 +33,7 @@ func TestServerRestarts(t *testing.T) {
 		}
 		return outcomes
 	}
-	e.Connected(2) // open two connections, because the convoys below may open only one
+	e.Connected(2) // open two connections, because the batches below may open only one
 	for _, o := range run(8, "before-") {
 		pgtest.WantKind(t, o, txn.OutcomeCommitted)
 	}

@@ -62,7 +62,7 @@ func (r *Reader) fault(err error) *Error {
 		if c, _ := utf8.DecodeRune(r.data[min(int(offset), len(r.data)):]); plaintext.Lookalike(c) != "" {
 			message += ": here is the character " + plaintext.Lookalike(c)
 		}
-		message += habit(r.data[min(int(offset), len(r.data)):])
+		message += hintAt(r.data[min(int(offset), len(r.data)):])
 		return &Error{Fault: NoJSON, Pointer: pointer, Offset: offset, Message: message}
 	}
 }
@@ -74,8 +74,8 @@ var habits = []struct{ begins, why string }{
 	{"undefined", "JSON has no undefined, only null"}, {"None", "JSON has no None, only null"}, {"True", "JSON has true in small letters"}, {"False", "JSON has false in small letters"},
 }
 
-// habit returns a hint to append to the error message if rest begins with a common mistake, and otherwise "".
-func habit(rest []byte) string {
+// hintAt returns a hint to append to the error message if rest begins with a common mistake, and otherwise "".
+func hintAt(rest []byte) string {
 	for _, h := range habits {
 		if bytes.HasPrefix(rest, []byte(h.begins)) {
 			return ": " + h.why

@@ -76,7 +76,7 @@ func (s *session) write(l last) error {
 	return nil
 }
 
-// commit makes the row visible to other sessions, and returns when the row is on the disk. In a convoy, other sessions can see
+// commit makes the row visible to other sessions, and returns when the row is on the disk. In a batch, other sessions can see
 // the row, and get its locks, before it is on the disk.
 func (s *session) commit(w work) error {
 	if w.shares {
@@ -165,7 +165,7 @@ func outbox(a *txn.Attempt) bool { return a.Via == txn.ViaOutbox }
 type work struct {
 	arrives, takes, commits, back time.Duration
 	refuses                       bool
-	shares                        bool // the transaction is in a convoy, where only the last COMMIT waits for the disk
+	shares                        bool // the transaction is in a batch, where only the last COMMIT waits for the disk
 }
 
 // Refused is a payload that the local transaction refuses for a business reason.

@@ -14,27 +14,27 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// A convoy is what one connection sends to the server in one round trip: usually one local transaction, and several under
+// A batch is what one connection sends to the server in one round trip: usually one local transaction, and several under
 // load. Each of them has its own database transaction.
 //
-// Only the last COMMIT of a convoy waits for the disk and the standbys. Both receive commits in order, so the reply to the last
+// Only the last COMMIT of a batch waits for the disk and the standbys. Both receive commits in order, so the reply to the last
 // COMMIT confirms all. Until that reply, or the reply to a later write, other sessions may already see the earlier transactions,
 // but a crash of the server can still undo them.
-type convoy []*run
+type batch []*run
 
 var errUnread = errors.New("the replies to the local transactions behind one that ended by itself were not read")
 
-// do runs the convoy. The returned error applies to every run without an error of its own. For a run that has committed, the
+// do runs the batch. The returned error applies to every run without an error of its own. For a run that has committed, the
 // error means that the commit may not be durable.
-func (c convoy) do(ctx context.Context) error {
-	if c[0].inSteps {
-		return c[0].learn(c[0].steps(ctx))
+func (b batch) do(ctx context.Context) error {
+	if b[0].inSteps {
+		return b[0].learn(b[0].steps(ctx))
 	}
-	within := c.within()
-	for rest := c; ; {
-		n, err := rest.pipeline(ctx, c, within)
-		if err == nil || len(c) == 1 {
-			return c[0].learn(err)
+	within := b.within()
+	for rest := b; ; {
+		n, err := rest.pipeline(ctx, b, within)
+		if err == nil || len(b) == 1 {
+			return b[0].learn(err)
 		}
 		_, reported := errors.AsType[*pgconn.PgError](err)
 		switch {
@@ -50,13 +50,13 @@ func (c convoy) do(ctx context.Context) error {
 		for _, r := range rest {
 			r.enter(phaseBegin)
 		}
-		conn := c[0].conn.Conn()
-		c[0].runner.db.EndTransaction(ctx, conn)
+		conn := b[0].conn.Conn()
+		b[0].runner.db.EndTransaction(ctx, conn)
 		switch {
 		case conn.IsClosed():
 			return errLost
 		case len(rest) == 0:
-			return c.confirm(ctx)
+			return b.confirm(ctx)
 		}
 	}
 }
@@ -73,10 +73,10 @@ func (r *run) learn(err error) error {
 	return err
 }
 
-// confirm makes the convoy's commits durable with one more write. This is needed when the last local transaction has failed,
+// confirm makes the batch's commits durable with one more write. This is needed when the last local transaction has failed,
 // because only its COMMIT would have waited for the disk and the standbys.
-func (c convoy) confirm(ctx context.Context) error {
-	for _, r := range c {
+func (b batch) confirm(ctx context.Context) error {
+	for _, r := range b {
 		if r.committed {
 			err := r.conn.QueryRow(ctx, postgres.Flush).Scan(new(string))
 			if err == nil && r.session.TakeUnconfirmed() {
@@ -88,27 +88,27 @@ func (c convoy) confirm(ctx context.Context) error {
 	return nil
 }
 
-// within returns a time limit for each statement, such that the whole convoy fits into the timeout of one request. The limit is
+// within returns a time limit for each statement, such that the whole batch fits into the timeout of one request. The limit is
 // part of the SQL text; finding it by halving leaves only a few different texts to prepare.
-func (c convoy) within() time.Duration {
+func (b batch) within() time.Duration {
 	statements := 0
-	for _, r := range c {
+	for _, r := range b {
 		statements += len(r.task.Statements) + 2 // plus one to lock the lines and one to write the row
 	}
-	within := c[0].runner.timing.ConvoyWithin
-	for time.Duration(statements)*within > c[0].attempt.Kind.Timeout {
+	within := b[0].runner.timing.BatchWithin
+	for time.Duration(statements)*within > b[0].attempt.Kind.Timeout {
 		within /= 2
 	}
 	return within
 }
 
-// endings returns how each run of the convoy has ended. err is the result of do.
-func (c convoy) endings(err error) []ending {
-	lost := c[0].conn.Conn().IsClosed()
-	endings := make([]ending, len(c))
-	for i, r := range c {
+// endings returns how each run of the batch has ended. err is the result of do.
+func (b batch) endings(err error) []ending {
+	lost := b[0].conn.Conn().IsClosed()
+	endings := make([]ending, len(b))
+	for i, r := range b {
 		endings[i] = r.ended(err, lost)
-		if len(c) > 1 && r.needsMore(endings[i], err) {
+		if len(b) > 1 && r.needsMore(endings[i], err) {
 			endings[i] = ending{kind: endApart}
 		}
 	}
@@ -127,8 +127,8 @@ func (r *run) ended(err error, lost bool) ending {
 	return failure{err: err, at: r.at, sent: r.sent, lost: lost, rules: r.task.Rules, request: &r.attempt.Request}.ending()
 }
 
-// needsMore reports whether a run has to be repeated alone, because the other runs of its convoy, or their short time
-// limit, may have caused its failure. err is the error of the whole convoy.
+// needsMore reports whether a run has to be repeated alone, because the other runs of its batch, or their short time
+// limit, may have caused its failure. err is the error of the whole batch.
 func (r *run) needsMore(e ending, err error) bool {
 	reported, _ := errors.AsType[*pgconn.PgError](r.err)
 	switch {
