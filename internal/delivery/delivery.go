@@ -58,8 +58,10 @@ type Service struct {
 	attempts   *attempts
 	checkbacks *checkbacks
 	gauges     *gauges
+	idleness   *idleness
 	*shared
 
+	adopted  time.Time     // when adopt has last searched
 	notified chan struct{} // another replica asks for help
 	behind   chan struct{} // this process may need help with new rows
 	asked    chan struct{} // makes announce notify the replicas at once, even if this one keeps up
@@ -87,6 +89,7 @@ func New(ports Ports, timing txn.Timing, metrics *txn.Metrics, reg prometheus.Re
 	s.checkbacks = &checkbacks{courier: s.courier, foreignWarnings: rate.Sometimes{Interval: foreignFor}}
 	s.attempts = &attempts{courier: s.courier, byID: make(map[string][]*txn.Attempt)}
 	s.gauges = &gauges{shared: s.shared, unnoted: make(map[string]bool), at: time.Now()}
+	s.idleness = &idleness{shared: s.shared, next: time.Now().Add(timing.Lease())}
 	reg.MustRegister(s.gauges)
 	if ports.Logs != nil {
 		s.watch = newWatch(s, gathered, reg)
@@ -103,13 +106,13 @@ func (s *Service) Run(ctx context.Context) {
 	}
 	every(s.timing.ProbeEvery, nil, s.prober.Probe)
 	every(s.timing.ProbeEvery, nil, s.prober.FollowIndexes)
-	every(2*s.timing.ProbeEvery, nil, s.courier.adopt)
+	every(2*s.timing.ProbeEvery, nil, s.adopt)
 	every(s.timing.PollEvery, s.notified, s.poll)
 	every(s.timing.PollEvery, nil, s.outbox.sweep)
 	every(s.timing.PollEvery, nil, s.attempts.decideAll)
 	every(s.timing.PollEvery, nil, s.courier.recountDue)
 	loops.Go(func() { pause.Loop(ctx, nil, s.gauges.measure) })
-	loops.Go(func() { s.Store.Listen(ctx, func() { pause.Wake(s.notified); pause.Wake(s.publisher.woken) }) })
+	loops.Go(func() { s.Store.Listen(ctx, func() { s.pollNow(); pause.Wake(s.publisher.woken) }) })
 	loops.Go(func() { s.announce(ctx) })
 	if s.watch != nil {
 		every(s.timing.PollEvery, nil, func(context.Context) {
@@ -197,6 +200,7 @@ func (s *Service) Wake(w txn.Waiting) {
 	} else {
 		s.outbox.wakeGroup(txn.Group{Broker: w.Broker, Topic: w.Topic})
 	}
+	s.idleness.doubt()
 	pause.Wake(s.behind)
 }
 

@@ -17,8 +17,8 @@ import (
 //  3. sends the message only if it is not.
 
 // adopt turns what dead processes have left into pending rows: their unconfirmed transactions, and the batches of published messages
-// that they were sending.
-func (d *courier) adopt(ctx context.Context) {
+// that they were sending. It returns the number of rows.
+func (d *courier) adopt(ctx context.Context) int64 {
 	rows, err := d.Store.Adopt(ctx)
 	if len(d.Topics) > 0 {
 		published, failed := d.Published.AdoptPublished(ctx)
@@ -32,6 +32,7 @@ func (d *courier) adopt(ctx context.Context) {
 			d.log.WarnContext(ctx, "messages that a process left behind which is gone cannot be looked for; it is tried again all the time", "error", err)
 		})
 	}
+	return rows
 }
 
 // reopen makes a delivered row pending again, unless the broker shows its message now. It waits for no evidence, so a message that

@@ -90,7 +90,7 @@ func (m *gauges) measure(ctx context.Context) time.Duration {
 	}
 	m.mu.Unlock()
 	if err == nil {
-		err = m.findStranded(ctx)
+		err = m.findStranded(ctx, p)
 	}
 	if err != nil {
 		m.log.DebugContext(ctx, "measuring pending deliveries", "error", err)
@@ -100,10 +100,12 @@ func (m *gauges) measure(ctx context.Context) time.Duration {
 }
 
 // findStranded counts the rows of brokers that do not answer, and keeps the pending reasons in the rows up to date.
-func (m *gauges) findStranded(ctx context.Context) error {
-	waiting, err := m.Store.Waiting(ctx)
-	if err != nil {
-		return err
+func (m *gauges) findStranded(ctx context.Context, p txn.Pending) (err error) {
+	var waiting map[string]int64
+	if p.Count > 0 {
+		if waiting, err = m.Store.Waiting(ctx); err != nil {
+			return err
+		}
 	}
 	brokers := slices.Sorted(maps.Keys(waiting))
 	maps.DeleteFunc(waiting, func(broker string, _ int64) bool { return m.evidence.Answers(broker) })

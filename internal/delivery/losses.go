@@ -31,7 +31,7 @@ func newWatch(s *Service, gathered *evidence.Evidence, reg prometheus.Registerer
 		IsGone: func(broker string) bool { // a broker still counts as answering for a moment after its connection has ended
 			return s.courier.open.isGone(broker) || s.courier.open.isRetired(broker) && s.Logs.Connection(broker) == 0
 		},
-		Wake: func() { pause.Wake(s.notified); pause.Wake(s.asked) },
+		Wake: func() { s.pollNow(); pause.Wake(s.asked) },
 	}, s.timing)
 	return w
 }

@@ -55,6 +55,9 @@ type Store interface {
 	// of a lease.
 	Reopen(ctx context.Context, m txn.Message, reason string) error
 
+	// Idle reports whether no row is pending, nobody is sending published messages, and no process has fallen silent between half a
+	// lease and ten leases ago. It is false after an error.
+	Idle(ctx context.Context) (bool, error)
 	// Groups returns a group for each topic and broker with waiting outbox rows, a group with an empty Broker for each topic
 	// with lines, and the zero group if ClaimDue may find rows.
 	Groups(ctx context.Context) ([]txn.Group, error)

@@ -48,6 +48,7 @@ type publisher struct {
 	stalls    stalls
 	removed   atomic.Int64  // messages since the last vacuum
 	littered  chan struct{} // asks for a vacuum
+	unraised  time.Time     // when raiseFloors has last found nothing to do
 
 	everDeclared atomic.Bool // declare has succeeded once
 }

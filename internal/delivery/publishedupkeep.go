@@ -33,11 +33,15 @@ func (s *publisher) vacuum(ctx context.Context) {
 const (
 	raiseBusy = 250 * time.Millisecond
 	raiseIdle = 2 * time.Second
+	raiseRare = 10 * time.Second // when no message has come for as long
 )
 
 // raiseFloors keeps the searches short, and returns the pause before the next call.
 func (s *publisher) raiseFloors(ctx context.Context) time.Duration {
 	began := time.Now()
+	if s.idle() > raiseRare && began.Sub(s.unraised) < raiseRare {
+		return raiseIdle
+	}
 	changed, err := s.Published.RaiseFloors(ctx, s.names)
 	if err != nil {
 		s.log.DebugContext(ctx, "looking for the first published messages; searches may take longer", "error", err)
@@ -46,5 +50,6 @@ func (s *publisher) raiseFloors(ctx context.Context) time.Duration {
 	if changed || s.idle() < raiseIdle {
 		return pause.Rest(began, raiseBusy)
 	}
+	s.unraised = began
 	return pause.Rest(began, raiseIdle)
 }

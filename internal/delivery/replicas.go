@@ -14,6 +14,9 @@ const announceAfter = 50 * time.Millisecond
 
 // poll wakes the workers for the rows that wait in the database, whichever replica has written them.
 func (s *Service) poll(ctx context.Context) {
+	if s.idleness.check(ctx) {
+		return
+	}
 	leave := s.scheduler.query()
 	found, err := s.Store.Groups(ctx)
 	leave()
@@ -31,6 +34,24 @@ func (s *Service) poll(ctx context.Context) {
 		default:
 			s.outbox.wakeGroup(g)
 		}
+	}
+}
+
+// pollNow starts a poll, because the database may have new rows.
+func (s *Service) pollNow() {
+	s.idleness.doubt()
+	pause.Wake(s.notified)
+}
+
+// adopt takes over the rows of dead processes. While the service is idle, only a late COMMIT of a process that has long been dead can
+// add such rows, so one search per lease is enough.
+func (s *Service) adopt(ctx context.Context) {
+	if s.idleness.is.Load() && time.Since(s.adopted) < s.timing.Lease() {
+		return
+	}
+	s.adopted = time.Now()
+	if s.courier.adopt(ctx) > 0 {
+		s.idleness.doubt()
 	}
 }
 

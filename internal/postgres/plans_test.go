@@ -68,6 +68,7 @@ func TestNothingReadsTheWholeTable(t *testing.T) {
 				}},
 				{"looking for lines", func() error { _, _, err := e.Store.DueLines(ctx, "t", "", []string{"broker-a"}, 500); return err }},
 				{"looking for groups", func() error { _, err := e.Store.Groups(ctx); return err }},
+				{"checking for idleness", func() error { _, err := e.Store.Idle(ctx); return err }},
 				{"noting why rows wait", func() error { return e.Store.NoteWaiting(ctx, "broker-a", "why", 500) }},
 				{"removing old reasons", func() error { _, err := e.Store.DropNotes(ctx, "broker-a", "why", 500); return err }},
 				{"looking for parked messages", func() error { _, _, err := e.Store.RedeliverMany(ctx, txn.Redelivery{Limit: 10}); return err }},

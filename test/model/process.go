@@ -77,7 +77,7 @@ func (m *model) start() *process {
 	}
 	p.deliveries = delivery.New(delivery.Ports{
 		Store: with.store, Broker: with.broker, Index: with.broker, Tamper: with.evidence,
-		Published: with.store, Router: routing, Topics: m.topics, LastRequest: time.Now,
+		Published: with.store, Router: routing, Topics: m.topics, LastRequest: func() time.Time { return p.service.LastRequest() },
 	}, m.timing, metrics(), unregistered{}, log)
 	config := txn.Config{MaxInFlight: 1024, Timing: m.timing}
 	p.service = txn.NewService(config, m.kinds, routing, with.broker, with.store, p.deliveries, metrics(), log)

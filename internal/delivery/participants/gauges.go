@@ -65,9 +65,23 @@ func (g *gauges) set(counts []txn.PreparedCount, err error) {
 	}
 }
 
-// measure counts the prepared transactions, and returns the pause before the next count.
+// measure counts the prepared transactions, and returns the pause before the next count. It stops the searches for due rows while
+// there are no rows.
 func (p *Participants) measure(ctx context.Context) time.Duration {
 	began := time.Now()
-	p.gauges.set(p.rows.CountPrepared(ctx, expiringSoon))
+	counts, err := p.rows.CountPrepared(ctx, expiringSoon)
+	p.gauges.set(counts, err)
+	empty := err == nil && len(counts) == 0
+	if p.empty.Swap(empty) && !empty {
+		for _, wake := range p.wakes {
+			pause.Wake(wake)
+		}
+	}
+	switch {
+	case empty && len(p.kinds) > 0:
+		return emptyEvery
+	case empty:
+		return gaugesEvery
+	}
 	return pause.Rest(began, gaugesEvery)
 }

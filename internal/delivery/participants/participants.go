@@ -14,6 +14,7 @@ import (
 	"hash/fnv"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -28,6 +29,9 @@ const (
 	askEvery = time.Second
 	// othersEvery is the same for the kinds that this process does not have. Their rows have expired minutes ago.
 	othersEvery = 10 * time.Second
+	// emptyEvery is the interval of the count that replaces all searches while no transaction is prepared. A new row is not due at
+	// once, so its first question comes no later than with the searches.
+	emptyEvery = min(txn.LeastCheckAfter, txn.LeastExpiresAfter) + askEvery
 )
 
 // Rows stores the prepared transactions.
@@ -76,6 +80,8 @@ type Participants struct {
 	log     *slog.Logger
 	gauges  *gauges
 
+	empty    atomic.Bool     // the last count has found no prepared transaction
+	wakes    []chan struct{} // one for each loop; they end the pauses when empty becomes false
 	warnings rate.Sometimes
 }
 
@@ -95,26 +101,30 @@ func New(rows Rows, decider Decider, asker Asker, kinds []*txn.Kind, timing txn.
 // then. Another process repeats the interrupted questions.
 func (p *Participants) Run(ctx context.Context) {
 	var loops sync.WaitGroup
+	start := func(every time.Duration, claim func(limit int) ([]txn.Prepared, error), work func(txn.Prepared)) {
+		wake := make(chan struct{}, 1)
+		p.wakes = append(p.wakes, wake)
+		loops.Go(func() { p.loop(ctx, every, wake, claim, work) })
+	}
 	names := make([]string, 0, len(p.kinds))
 	for _, kind := range p.kinds {
 		names = append(names, kind.Name)
-		loops.Go(func() {
-			p.loop(ctx, askEvery, func(limit int) ([]txn.Prepared, error) { return p.rows.ClaimPrepared(ctx, kind.Name, limit) }, func(t txn.Prepared) { p.look(ctx, kind, t) })
-		})
+		start(askEvery, func(limit int) ([]txn.Prepared, error) { return p.rows.ClaimPrepared(ctx, kind.Name, limit) }, func(t txn.Prepared) { p.look(ctx, kind, t) })
 	}
-	loops.Go(func() {
-		p.loop(ctx, othersEvery, func(limit int) ([]txn.Prepared, error) { return p.rows.ClaimOthers(ctx, names, limit) }, func(t txn.Prepared) { p.expire(ctx, t) })
-	})
-	loops.Go(func() { pause.Loop(ctx, nil, p.measure) })
+	start(othersEvery, func(limit int) ([]txn.Prepared, error) { return p.rows.ClaimOthers(ctx, names, limit) }, func(t txn.Prepared) { p.expire(ctx, t) })
+	pause.Loop(ctx, nil, p.measure)
 	loops.Wait()
 }
 
 // loop claims due transactions and calls work for each, at most perKind at a time, until ctx is done.
-func (p *Participants) loop(ctx context.Context, every time.Duration, claim func(limit int) ([]txn.Prepared, error), work func(txn.Prepared)) {
+func (p *Participants) loop(ctx context.Context, every time.Duration, wake <-chan struct{}, claim func(limit int) ([]txn.Prepared, error), work func(txn.Prepared)) {
 	var under sync.WaitGroup
 	defer under.Wait()
 	room := make(chan struct{}, perKind)
-	pause.Loop(ctx, nil, func(ctx context.Context) time.Duration {
+	pause.Loop(ctx, wake, func(ctx context.Context) time.Duration {
+		if p.empty.Load() {
+			return pause.Forever
+		}
 		room <- struct{}{} // waits until at least one place is free
 		limit := perKind - len(room) + 1
 		<-room

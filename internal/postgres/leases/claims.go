@@ -244,6 +244,18 @@ const groups = `WITH RECURSIVE pairs AS (
 // anyPending costs a fraction of groups, above all behind a pooler, where PostgreSQL plans each call.
 const anyPending = `SELECT (SELECT true FROM txsvc.transactions WHERE delivery = 'pending' ORDER BY ordered, outbox, lease_until LIMIT 1) IS NOT NULL`
 
+// idle takes the length of a lease. A process that has stopped in order has no rows below its ceiling.
+const idle = `SELECT (SELECT true FROM txsvc.transactions WHERE delivery = 'pending' ORDER BY ordered, outbox, lease_until LIMIT 1) IS NULL
+	AND NOT EXISTS (SELECT FROM txsvc.senders WHERE places IS NOT NULL)
+	AND NOT EXISTS (SELECT FROM txsvc.producers
+		WHERE visible_before < ceiling AND seen_at < now() - $1::interval / 2 AND seen_at > now() - $1::interval * 10)`
+
+// Idle reports whether no row is pending, and no process may soon have to be taken over; see delivery.Store.
+func (s *Claims) Idle(ctx context.Context) (bool, error) {
+	is, err := postgres.CollectFixed(ctx, s.db, pgx.RowTo[bool], idle, s.db.Timing().Lease())
+	return err == nil && is[0], postgres.Wrap(err, "looking for pending rows and silent processes")
+}
+
 // Groups returns the groups that have pending rows: a topic for rows in lines, a broker and topic for other rows without a
 // half message, and the zero group if any of the remaining rows is due.
 func (s *Claims) Groups(ctx context.Context) ([]txn.Group, error) {

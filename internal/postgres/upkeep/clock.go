@@ -17,6 +17,8 @@ import (
 const (
 	// lookEvery is the interval at which the clock and the sequences are checked. Either can change while the service runs.
 	lookEvery = 2 * time.Second
+	// repairEvery is the interval of repairs while the clock seems steady. It may have been set ahead and back between two checks.
+	repairEvery = 10 * time.Second
 	// tolerance is how far the clock may jump before it counts as set. Drift and corrections by NTP stay below it.
 	tolerance   = time.Second
 	repairBatch = 5000 // rows per statement
@@ -36,6 +38,8 @@ type Clock struct {
 	db    *postgres.DB
 	log   *slog.Logger
 	start time.Time
+
+	repaired time.Time // when the last complete repair began; only Look uses it
 
 	mu     sync.Mutex
 	known  bool
@@ -59,7 +63,8 @@ func (c *Clock) Run(ctx context.Context) {
 	})
 }
 
-// Look reads the clock, and corrects times that lie too far in its future.
+// Look reads the clock, and corrects times that lie too far in its future. After the clock was set, each call corrects them for the
+// length of a lease, because transactions from before may still commit. Only one goroutine at a time may call Look.
 func (c *Clock) Look(ctx context.Context) error {
 	asked := time.Now()
 	now, err := postgres.Value[time.Time](ctx, c.db, `SELECT clock_timestamp()`)
@@ -67,11 +72,15 @@ func (c *Clock) Look(ctx context.Context) error {
 		return fmt.Errorf("reading the database's clock: %w", err)
 	}
 	c.Observe(now, asked)
+	if time.Since(c.repaired) < repairEvery && c.repaired.Sub(c.SteadySince()) > c.db.Timing().Lease() {
+		return nil
+	}
 	for more := true; more; {
 		if more, err = c.repair(ctx); err != nil {
 			return fmt.Errorf("bringing back times that lie too far ahead: %w", err)
 		}
 	}
+	c.repaired = asked
 	return nil
 }
 

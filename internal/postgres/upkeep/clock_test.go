@@ -76,3 +76,22 @@ func TestSteadySince(t *testing.T) {
 		}
 	}
 }
+
+// TestRepairAfterStep: a steady clock needs few repairs, but the first look after a step repairs.
+func TestRepairAfterStep(t *testing.T) {
+	t.Parallel()
+	e := pgtest.New(t)
+	look := func() {
+		t.Helper()
+		if err := e.Store.Clock.Look(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	look()
+	e.Store.Clock.Observe(time.Now().Add(ahead), time.Now())
+	e.Exec(`INSERT INTO txsvc.producers (prefix, seen_at) VALUES ('dead', now() + interval '200 s')`)
+	look()
+	if n := e.Count(`txsvc.producers WHERE seen_at > now()`); n != 0 {
+		t.Errorf("got %d times in the future, want none", n)
+	}
+}

@@ -276,6 +276,24 @@ func sortedKeys[V any](m map[string]V) []string {
 	return keys
 }
 
+// Idle reports whether there is nothing to deliver or to take over; see delivery.Store.
+func (s *Store) Idle(ctx context.Context) (bool, error) {
+	return statement(ctx, s, "idle", "", func() bool {
+		idle, lease := true, s.d.config.Timing.Lease()
+		for _, r := range s.d.rows {
+			idle = idle && !r.pending()
+		}
+		for _, sender := range s.d.senders {
+			idle = idle && sender.routes == nil
+		}
+		for _, p := range s.d.producers {
+			silent := s.d.now().Sub(p.seen)
+			idle = idle && (!p.visible.Before(p.ceiling) || silent <= lease/2 || silent >= 10*lease)
+		}
+		return idle
+	})
+}
+
 // Groups returns the groups that have pending rows; see delivery.Store.
 func (s *Store) Groups(ctx context.Context) ([]txn.Group, error) {
 	return statement(ctx, s, "groups", "", func() (groups []txn.Group) {

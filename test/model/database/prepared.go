@@ -242,9 +242,16 @@ func (s *Store) PostponePrepared(ctx context.Context, id string, pause time.Dura
 	return err
 }
 
-// CountPrepared implements participants.Rows. The fake returns no counts.
-func (s *Store) CountPrepared(context.Context, time.Duration) ([]txn.PreparedCount, error) {
-	return nil, nil
+// CountPrepared implements participants.Rows. The fake only tells whether there are prepared rows.
+func (s *Store) CountPrepared(ctx context.Context, _ time.Duration) ([]txn.PreparedCount, error) {
+	return statement(ctx, s, "count prepared", "", func() []txn.PreparedCount {
+		for _, r := range s.d.rows {
+			if r.prepared() {
+				return []txn.PreparedCount{{Count: 1}}
+			}
+		}
+		return nil
+	})
 }
 
 // AskSoon makes a prepared row due at once if its participant was last asked more than Timing.AskGap ago; see delivery.Store.

@@ -1,0 +1,38 @@
+package delivery
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+)
+
+// idleness finds out when the searches for pending rows and for dead processes can be left out. One query per quarter of a lease then
+// replaces them. Store.Idle notices a silent process after half a lease, so the searches are back before any lease of that process ends.
+type idleness struct {
+	*shared
+	is      atomic.Bool
+	doubted atomic.Bool // there may be new rows
+	next    time.Time   // when the store is asked again; only check uses it
+}
+
+// check updates the state, and reports whether the service is idle. Only one goroutine may call it.
+func (i *idleness) check(ctx context.Context) bool {
+	now, lease := time.Now(), i.timing.Lease()
+	switch {
+	case now.Sub(i.LastRequest()) < lease:
+		i.is.Store(false)
+	case i.doubted.Swap(false) && i.is.Load(), !now.Before(i.next):
+		idle, err := i.Store.Idle(ctx)
+		if err != nil {
+			i.log.DebugContext(ctx, "checking whether the service is idle", "error", err)
+		}
+		if i.next = now.Add(lease); idle {
+			i.next = now.Add(lease / 4)
+		}
+		i.is.Store(idle)
+	}
+	return i.is.Load()
+}
+
+// doubt makes the next check ask the store.
+func (i *idleness) doubt() { i.doubted.Store(true) }
