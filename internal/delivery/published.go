@@ -198,8 +198,18 @@ func (s *publisher) finish(ctx context.Context, b *batch, sent []txn.Publication
 	}
 }
 
+// wakeMoved wakes the workers of the moved messages that can be claimed now, once for each place where they wait.
 func (s *publisher) wakeMoved(moved []txn.Moved) {
-	for place := range places(moved) {
-		s.wake(place)
+	places := make(map[txn.Waiting]bool)
+	for i := range moved {
+		m := &moved[i]
+		w := txn.Waiting{Topic: m.Message.Topic, Broker: m.Route.Queue.Broker, Ordered: m.Ordered}
+		if m.Ordered {
+			w.ShardKey = m.Message.ShardKey
+		}
+		if !m.Parked && !m.Sent && !places[w] {
+			places[w] = true
+			s.wake(w)
+		}
 	}
 }

@@ -98,18 +98,3 @@ func commits(visible []txn.Publication, moved []txn.Moved) (n int) {
 	}
 	return n
 }
-
-// places returns the places where moved messages wait.
-func places(moved []txn.Moved) map[txn.Waiting]struct{} {
-	all := make(map[txn.Waiting]struct{})
-	for i := range moved {
-		if m := &moved[i]; !m.Parked && !m.Sent {
-			w := txn.Waiting{Topic: m.Message.Topic, Broker: m.Route.Queue.Broker, Ordered: m.Ordered}
-			if m.Ordered {
-				w.ShardKey = m.Message.ShardKey
-			}
-			all[w] = struct{}{}
-		}
-	}
-	return all
-}

@@ -53,6 +53,8 @@ type watchedBroker struct {
 	mayHaveAsked bool // NoticeRun has failed, so the others may wait for this replica to compare
 }
 
+func (b *watchedBroker) isCleared() bool { return !b.clearedAt.IsZero() }
+
 // inOrder reports whether an ordered message may be sent to the broker. since is a time before the check that no earlier message of
 // its key is pending. A repair makes such messages pending again, so an older check is worth nothing.
 func (w *watch) inOrder(broker string, since time.Time) bool {
@@ -62,7 +64,7 @@ func (w *watch) inOrder(broker string, since time.Time) bool {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
 	b := w.brokers[broker]
-	return b != nil && !b.clearedAt.IsZero() && !since.Before(b.clearedAt) && w.Logs.Connection(broker) == b.connection
+	return b != nil && b.isCleared() && !since.Before(b.clearedAt) && w.Logs.Connection(broker) == b.connection
 }
 
 // holds reports whether the claim is for an ordered message that has to wait for a repair.
@@ -92,7 +94,7 @@ func (w *watch) change(do func()) {
 func (w *watch) step(ctx context.Context, g txn.Group) (more bool) {
 	b := w.of(g.Broker)
 	if err := w.follow(ctx, g.Broker, b); err != nil && ctx.Err() == nil {
-		if b.clearedAt.IsZero() && b.reason != "" {
+		if !b.isCleared() && b.reason != "" {
 			w.change(func() { b.reason = comparing + "; the last try has failed: " + txn.Why(err) })
 			w.warnings.Do(func() {
 				w.log.WarnContext(ctx, "the recent deliveries cannot be compared with the broker's queues; it is tried again", "broker", g.Broker, "error", err)
@@ -105,6 +107,8 @@ func (w *watch) step(ctx context.Context, g txn.Group) (more bool) {
 
 const comparing = "the broker may have lost messages, so the recent deliveries are compared with its queues; ordered messages wait meanwhile"
 
+// follow stores the run of a new connection, has the recent deliveries compared if the database asks for that, and then clears the
+// connection for ordered messages.
 func (w *watch) follow(ctx context.Context, name string, b *watchedBroker) error {
 	connection := w.Logs.Connection(name)
 	if connection == 0 || connection != b.connection {
@@ -115,7 +119,7 @@ func (w *watch) follow(ctx context.Context, name string, b *watchedBroker) error
 			return err
 		}
 	}
-	if b.answered = time.Now(); !b.clearedAt.IsZero() && b.answered.Sub(b.stored) < seeEvery {
+	if b.answered = time.Now(); b.isCleared() && b.answered.Sub(b.stored) < seeEvery {
 		return nil
 	}
 	known, err := w.Losses.SeeRun(ctx, name, b.run, b.answered)
@@ -126,28 +130,34 @@ func (w *watch) follow(ctx context.Context, name string, b *watchedBroker) error
 	case known.Name == "": // somebody has deleted the row
 		w.change(func() { b.connection = 0 })
 		return nil
-	case known.Run != b.run: // another replica has another master
-		if !b.clearedAt.IsZero() {
-			b.stored = b.answered
-		}
-		w.change(func() {
-			if b.clearedAt, b.reason = (time.Time{}), comparing; time.Since(b.stored) > unseenMost {
-				b.connection = 0
-			}
-		})
+	case known.Run != b.run:
+		w.disagree(b)
 		return nil
 	}
-	if b.stored = b.answered; known.Comparing {
-		w.change(func() { b.clearedAt, b.reason = time.Time{}, cmp.Or(b.reason, comparing) })
-		if time.Now().Before(b.turn) {
-			return nil
-		}
-		if err := w.repair(ctx, known); err != nil {
-			return err
-		}
-		return w.follow(ctx, name, b)
+	if b.stored = b.answered; !known.Comparing {
+		return w.clear(ctx, b)
 	}
-	return w.clear(ctx, b)
+	w.change(func() { b.clearedAt, b.reason = time.Time{}, cmp.Or(b.reason, comparing) })
+	if time.Now().Before(b.turn) {
+		return nil
+	}
+	if err := w.repair(ctx, known); err != nil {
+		return err
+	}
+	return w.follow(ctx, name, b)
+}
+
+// disagree holds ordered messages back while another replica is connected to another master. After unseenMost, this replica stores
+// its own run again.
+func (w *watch) disagree(b *watchedBroker) {
+	if b.isCleared() {
+		b.stored = b.answered
+	}
+	w.change(func() {
+		if b.clearedAt, b.reason = (time.Time{}), comparing; time.Since(b.stored) > unseenMost {
+			b.connection = 0
+		}
+	})
 }
 
 // leave stores when the last run answered, so that the comparison for the next one need not go further back than necessary.
@@ -191,7 +201,7 @@ func (w *watch) notice(ctx context.Context, name string, b *watchedBroker, conne
 
 // clear lets ordered messages use the connection.
 func (w *watch) clear(ctx context.Context, b *watchedBroker) error {
-	if !b.clearedAt.IsZero() {
+	if b.isCleared() {
 		return nil
 	}
 	if err := w.Store.FlushMarks(ctx); err != nil { // a mark in memory would let the next message of its key pass

@@ -51,7 +51,7 @@ type confirmer struct {
 	conn   *pgx.Conn       // used only by the goroutine that writes; nil: not connected
 	// doubted says that the last known COMMIT was not confirmed.
 	doubted atomic.Bool
-	told    atomic.Bool // a warning has been logged
+	warned  atomic.Bool // a warning has been logged
 
 	mu        sync.Mutex
 	now, next *confirmation // the write under way, and the next one
@@ -106,7 +106,7 @@ func (c *confirmer) join() *confirmation {
 func (c *confirmer) run(w *confirmation) {
 	for w != nil {
 		w.waits, w.err = c.write()
-		if w.err == nil && c.doubted.CompareAndSwap(true, false) && c.told.Swap(false) && w.waits {
+		if w.err == nil && c.doubted.CompareAndSwap(true, false) && c.warned.Swap(false) && w.waits {
 			c.log.InfoContext(c.ctx, "standbys confirm commits again")
 		}
 		c.mu.Lock()
@@ -174,7 +174,7 @@ func (c *confirmer) suspect() { c.doubted.Store(true) }
 // doubt notes that a COMMIT was not confirmed in time, and logs the first case.
 func (c *confirmer) doubt() {
 	c.doubted.Store(true)
-	if c.told.CompareAndSwap(false, true) {
+	if c.warned.CompareAndSwap(false, true) {
 		c.log.WarnContext(c.ctx, "commits are not confirmed: the database waits for a standby, or does not answer; transactions are \"unknown\" until it does")
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/txsvc/txsvc/internal/delivery"
-	parties "github.com/txsvc/txsvc/internal/delivery/participants"
+	"github.com/txsvc/txsvc/internal/delivery/participants"
 	"github.com/txsvc/txsvc/internal/http"
 	"github.com/txsvc/txsvc/internal/messages"
 	"github.com/txsvc/txsvc/internal/participant"
@@ -39,16 +39,16 @@ type generation struct {
 	checkbacks sync.WaitGroup // the check-backs that are being answered
 	replaced   chan struct{}  // closed when the next generation takes the requests
 
-	store      *store.Store
-	mq         *client
-	router     *routing.Router
-	deliveries *delivery.Service
-	asker      *participant.Client
-	undecided  *parties.Participants
-	sender     *messages.Service
-	places     *upkeep.Sequences
-	ready      readiness
-	readyShown *readyMetrics
+	store        *store.Store
+	mq           *client
+	router       *routing.Router
+	deliveries   *delivery.Service
+	asker        *participant.Client
+	participants *participants.Participants
+	sender       *messages.Service
+	sequences    *upkeep.Sequences
+	ready        readiness
+	readyMetrics *readyMetrics
 
 	loops          errgroup.Group
 	stopBackground context.CancelFunc
@@ -103,12 +103,12 @@ func (p *process) generation(plan *Plan) (*generation, error) {
 	g.deliveries = delivery.New(ports, timing, metrics, g.registry, log)
 	service = txn.NewService(flow, kinds, router, mq, store, g.deliveries, metrics, log)
 	g.asker = participant.New(plan.endpoints, p.allow, g.registry, log)
-	g.undecided = parties.New(store, service, g.asker, kinds, timing, g.registry, log)
+	g.participants = participants.New(store, service, g.asker, kinds, timing, g.registry, log)
 	g.sender = newMessages(p.Settings, plan.topics, router, mq, metrics, g.registry, log)
-	g.places = upkeep.NewSequences(store.DB, log)
+	g.sequences = upkeep.NewSequences(store.DB, log)
 	g.ready = readiness{NewDependencies(store.DB, mq, router, kinds), g.deliveries, p.guard.Checks, &p.refusal}
-	g.readyShown = &readyMetrics{readiness: g.ready, within: timing.ConnectWithin, stopping: p.stopping}
-	g.registry.MustRegister(g.readyShown)
+	g.readyMetrics = &readyMetrics{readiness: g.ready, within: timing.ConnectWithin, stopping: p.stopping}
+	g.registry.MustRegister(g.readyMetrics)
 	var reconciler http.Reconciler // an interface that holds a nil pointer would not be nil
 	if r := g.deliveries.Reconciler(); r != nil {
 		reconciler = r
@@ -131,7 +131,7 @@ func (p *process) generation(plan *Plan) (*generation, error) {
 // start connects to the brokers, and starts the background work. ctx limits only the time to connect.
 func (g *generation) start(ctx context.Context) error {
 	_ = g.store.Register(ctx, txn.ProducerOf(g.mq.NewUniqKey())) // must precede the first half message; KeepTrack retries
-	_ = g.places.Look(ctx)                                       // must precede the first ordered message; places.Run retries
+	_ = g.sequences.Look(ctx)                                    // must precede the first ordered message; sequences.Run retries
 	_ = g.deliveries.Declare(ctx)                                // must precede the first request; deliveries.Run retries
 	err := g.connection.join(ctx, g)
 	g.ready.logMissing(ctx, g.log)
@@ -145,7 +145,7 @@ func (g *generation) start(ctx context.Context) error {
 	g.loops.Go(func() error { defer stopTracking(); g.deliveries.Run(background); return nil })
 	g.loops.Go(func() error { return g.router.Run(background) })
 	for _, loop := range []func(context.Context){
-		g.undecided.Run, g.readyShown.run, g.store.Marks.Write, g.store.Residue.Run, g.store.Clock.Run, g.places.Run,
+		g.participants.Run, g.readyMetrics.run, g.store.Marks.Write, g.store.Residue.Run, g.store.Clock.Run, g.sequences.Run,
 		func(ctx context.Context) { g.store.Unpark(ctx, g.log) },
 	} {
 		g.loops.Go(func() error { loop(background); return nil })

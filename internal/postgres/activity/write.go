@@ -71,12 +71,13 @@ func New(db *postgres.DB, tally *txn.Tally, log *slog.Logger) *Counts {
 
 // Run writes the tally every few seconds until ctx is done, and then once more.
 func (c *Counts) Run(ctx context.Context) {
-	for running := true; running; {
-		running = pause.For(ctx, writeEvery)
+	write := func(ctx context.Context) {
 		if err := c.Write(context.WithoutCancel(ctx), time.Now()); err != nil {
 			c.log.DebugContext(ctx, "writing the counts of the console", "error", err)
 		}
 	}
+	pause.Later(ctx, writeEvery, write)
+	write(ctx)
 }
 
 // Write adds the tally to the minute of now. If nothing has happened, it does not use the database. After an error, the counts stay in

@@ -19,26 +19,26 @@ type failing struct {
 	log      *slog.Logger
 	since    time.Time // the first failure after the last success; zero: the last flush succeeded
 	warnings rate.Sometimes
-	told     bool // there was a warning about the present failures
+	warned   bool // there was a warning about the present failures
 }
 
 // note records the result of a flush, and logs a warning or the recovery if one is due.
 func (f *failing) note(ctx context.Context, err error) {
 	now := time.Now()
 	if err == nil {
-		if f.told {
+		if f.warned {
 			f.log.InfoContext(ctx, "deliveries are recorded again", "after", now.Sub(f.since))
 		}
-		f.since, f.told = time.Time{}, false
+		f.since, f.warned = time.Time{}, false
 		return
 	}
 	if f.since.IsZero() {
 		f.since = now
 	}
 	f.log.DebugContext(ctx, "writing the watermark; it is tried again, and rows are not tracked meanwhile", "error", err)
-	if now.Sub(f.since) >= failingFor && !f.told {
+	if now.Sub(f.since) >= failingFor && !f.warned {
 		f.warnings.Do(func() {
-			f.told = true
+			f.warned = true
 			f.log.WarnContext(ctx, "deliveries cannot be recorded in the database; until a retry succeeds, other replicas report this replica's visible messages as pending",
 				"since", f.since, "error", err)
 		})

@@ -92,14 +92,16 @@ type Late struct{ CreatedAt, VisibleAt time.Time }
 var ErrLost = errors.New("the last watermark is not in the database any more")
 
 // New returns the Producers of the database.
-func New(db *postgres.DB, self *Tracker, log *slog.Logger) *Producers { return On(In(db), self, log) }
+func New(db *postgres.DB, tracker *Tracker, log *slog.Logger) *Producers {
+	return On(In(db), tracker, log)
+}
 
 // In returns the implementation of Database that runs SQL on db.
 func In(db *postgres.DB) Database { return table{db} }
 
 // On is New for another implementation of Database.
-func On(db Database, self *Tracker, log *slog.Logger) *Producers {
-	return &Producers{Tracker: self, db: db, log: log, looks: make(map[string]look)}
+func On(db Database, tracker *Tracker, log *slog.Logger) *Producers {
+	return &Producers{Tracker: tracker, db: db, log: log, looks: make(map[string]look)}
 }
 
 // Register stores that this process works on this database; see OwnHalf. prefix is the beginning of its message ids. From

@@ -16,8 +16,8 @@ import (
 // txsvc.publish allows far less, but a database may have rows from before its limits.
 const largestExtras = txn.PublishedBytes - txn.MaxMessageSize
 
-// saysTooLarge is the reason of a message that is parked because of largestExtras.
-const saysTooLarge = "its selector_arg, or another value besides the body, is too large to be read"
+// reasonTooLarge is the reason of a message that is parked because of largestExtras.
+const reasonTooLarge = "its selector_arg, or another value besides the body, is too large to be read"
 
 // wanted says which messages to read.
 type wanted struct {
@@ -123,7 +123,7 @@ func scanFirst(found pgx.Rows, fronts []*front, sizes [][]int, limit int) error 
 		f := fronts[at-1]
 		m.Topic, m.TxID, p.Refused = f.topic, cmp.Or(m.TxID, m.UniqKey), ""
 		if extras > largestExtras {
-			p.Refused, size = saysTooLarge, 0
+			p.Refused, size = reasonTooLarge, 0
 		}
 		if len(f.messages) == fewMessages {
 			f.messages = slices.Grow(f.messages, limit-fewMessages)

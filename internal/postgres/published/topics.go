@@ -33,7 +33,7 @@ func (m *Messages) Declare(ctx context.Context, topics []txn.DeclaredTopic) erro
 	for _, t := range topics {
 		batch.Queue(declare, t.Name, t.Ordered, t.Selector, rows.LineSeed(t.Name), t.Proxied)
 	}
-	return postgres.Wrap(m.db.BatchUnconfirmed(ctx, batch), "saying which topics messages can be published to")
+	return postgres.Wrap(m.db.BatchUnconfirmed(ctx, batch), "declaring topics")
 }
 
 // notifyOn turns on notifications for topics without recent deliveries. It returns false if PostgreSQL allows prepared

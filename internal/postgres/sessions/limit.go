@@ -39,7 +39,7 @@ type limit struct {
 	refusedAt  time.Time
 	nextTry    time.Time
 	gaveAt     time.Time   // when a connection was last given up for others
-	afterwards *time.Timer // closes the pool's connections when refusals have ended
+	resetTimer *time.Timer // closes the pool's connections when refusals have ended
 }
 
 // mayConnect reports whether a new connection should be tried. After a refusal, it allows one at a time, because each try costs
@@ -73,10 +73,10 @@ func (l *limit) refused(has int32, reset func()) {
 		l.gaveAt, l.nextTry = l.refusedAt, l.refusedAt.Add(2*refusalHolds)
 		l.surplus.Store(true)
 	}
-	if l.afterwards == nil {
-		l.afterwards = time.AfterFunc(crowdedFor, reset)
+	if l.resetTimer == nil {
+		l.resetTimer = time.AfterFunc(crowdedFor, reset)
 	}
-	l.afterwards.Reset(crowdedFor)
+	l.resetTimer.Reset(crowdedFor)
 }
 
 // fewestKept is the number of connections of which a pool gives none up for others.

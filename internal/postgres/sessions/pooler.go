@@ -31,7 +31,7 @@ func throughPooler(config *pgx.ConnConfig) {
 	config.StatementCacheCapacity = 0
 }
 
-const saysStatements = "the connection pooler gives each statement another session: the service needs pool_mode = transaction (or session)"
+const textStatementMode = "the connection pooler gives each statement another session: the service needs pool_mode = transaction (or session)"
 
 // find finds out once whether there is a pooler in front of the server.
 func (g *guard) find(ctx context.Context, config *pgx.ConnConfig) (way, error) {
@@ -59,7 +59,7 @@ func (g *guard) find(ctx context.Context, config *pgx.ConnConfig) (way, error) {
 	case pooled:
 		found = wayPooled
 		if _, err := conn.Exec(ctx, `BEGIN`).ReadAll(); err != nil { // only a pooler in statement mode refuses this
-			return wayUnknown, txn.DatabaseUnavailable(err, "%s", saysStatements)
+			return wayUnknown, txn.DatabaseUnavailable(err, "%s", textStatementMode)
 		}
 	}
 	g.mu.Lock()

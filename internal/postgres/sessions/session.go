@@ -122,9 +122,9 @@ SELECT CASE WHEN has <> had THEN set_config('search_path', has, false) END,
 	current_setting('default_transaction_isolation') IN ('repeatable read', 'serializable')
 FROM path`
 
-// saysNotDurable is the error text if synchronous_commit is off behind a pooler, where the service cannot turn it on for a
+// textNotDurable is the error text if synchronous_commit is off behind a pooler, where the service cannot turn it on for a
 // session.
-const saysNotDurable = "synchronous_commit is off for the service's user, and cannot be set through a connection pooler: ALTER ROLE … SET synchronous_commit = on"
+const textNotDurable = "synchronous_commit is off for the service's user, and cannot be set through a connection pooler: ALTER ROLE … SET synchronous_commit = on"
 
 func prepareSession(ctx context.Context, conn *pgx.Conn) error {
 	session := Of(conn)
@@ -143,7 +143,7 @@ func prepareSession(ctx context.Context, conn *pgx.Conn) error {
 		return err
 	}
 	if durable != nil {
-		return txn.DatabaseUnavailable(nil, "%s", saysNotDurable)
+		return txn.DatabaseUnavailable(nil, "%s", textNotDurable)
 	}
 	name, zone, encoding, on := "txsvc", "UTC", "UTF8", "on" // the pooler assumes that the session has these
 	session.own = settings(map[string]*string{"application_name": &name, "timezone": &zone, "client_encoding": &encoding, "standard_conforming_strings": &on}, false)

@@ -42,15 +42,15 @@ type Store struct {
 
 // New returns a store on the database. started is the time since which the store watches the database's clock.
 func New(db *postgres.DB, programs map[string]task.Program, bodies txn.Bodies, started time.Time, log *slog.Logger) *Store {
-	self := producers.NewTracker()
-	known := producers.New(db, self, log)
-	marks := rows.NewMarks(db, self, bodies, log)
+	tracker := producers.NewTracker()
+	known := producers.New(db, tracker, log)
+	marks := rows.NewMarks(db, tracker, bodies, log)
 	table := rows.New(db, marks, known)
-	watcher, watch := residue.New(db, log), upkeep.NewClock(db, started, log)
+	watcher, clock := residue.New(db, log), upkeep.NewClock(db, started, log)
 	return &Store{
-		DB: db, Table: table, Decisions: prepared.New(db, table), Marks: marks, Claims: leases.NewClaims(db, watch), Leases: leases.New(db, self), Producers: known,
-		Log: history.New(db, log), Lists: accepted.New(db), Runner: localtx.New(db, table, self, watcher, programs), Messages: published.New(db, bodies.KeptTopics...),
-		Repairs: losses.New(db, bodies), Residue: watcher, Clock: watch,
+		DB: db, Table: table, Decisions: prepared.New(db, table), Marks: marks, Claims: leases.NewClaims(db, clock), Leases: leases.New(db, tracker), Producers: known,
+		Log: history.New(db, log), Lists: accepted.New(db), Runner: localtx.New(db, table, tracker, watcher, programs), Messages: published.New(db, bodies.KeptTopics...),
+		Repairs: losses.New(db, bodies), Residue: watcher, Clock: clock,
 	}
 }
 
