@@ -15,7 +15,7 @@ const (
 	pollBeside = 20 * time.Millisecond  // while only backlogs are sent
 	pollAlone  = 250 * time.Millisecond // after notifyAfter if publishers send no notifications, and after an error
 	// pollIdle applies while publishers send notifications. It finds the messages of transactions that have published before that.
-	pollIdle = time.Second
+	pollIdle = 2 * time.Second
 	// notifyAfter is how long no message may come before publishers are asked for notifications.
 	notifyAfter = 10 * time.Second
 )

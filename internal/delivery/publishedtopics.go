@@ -8,7 +8,7 @@ import (
 )
 
 // declareEvery is the pause between two checks that the database still has the topics.
-const declareEvery = 2 * time.Second
+const declareEvery = 5 * time.Second
 
 // declare stores the topics in the database, so that txsvc.publish accepts them. After its first success, it only restores topics
 // that the database has lost, because two services with different settings would otherwise overwrite each other all the time.

@@ -54,7 +54,7 @@ func TestIdle(t *testing.T) {
 		name      string
 		got, most float64
 	}{
-		{"statements", last.statements - first.statements, 30},
+		{"statements", last.statements - first.statements, 15},
 		{"plans", last.plans - first.plans, 10},
 		{"bytes of the write-ahead log", last.wal - first.wal, 150},
 	} {

@@ -28,11 +28,11 @@ const (
 	fenceAge = 24 * time.Hour
 	// bodyAge is how long a row keeps a body that only a repair needs. It is longer than txn.RepairedSpan, to give operators time.
 	bodyAge = time.Hour
-	// retryAfter is the pause after an error, and between two checks whether a sweep is due.
+	// retryAfter is the pause after an error.
 	retryAfter = 5 * time.Second
 	// warnEvery is the shortest time between two warnings while the database does not answer.
 	warnEvery = time.Minute
-	// measureEvery is the interval of the search for transactions that should have been deleted.
+	// measureEvery is the interval of the search for transactions that should have been deleted, and of checks whether a sweep is due.
 	measureEvery = 15 * time.Second
 )
 
@@ -129,9 +129,10 @@ func (s *Sweeper) Run(ctx context.Context) {
 			warnings.Do(func() {
 				s.log.WarnContext(ctx, "old transactions cannot be deleted; it is tried again all the time", "error", err)
 			})
+			return retryAfter
 		}
 		if !stepped {
-			return retryAfter
+			return measureEvery
 		}
 		return max(stepPause, 2*time.Since(start))
 	})
