@@ -152,6 +152,7 @@ func (e *env) connect(reader remoting.Config) {
 	}
 	t.Cleanup(e.db.Close)
 	reader.Nameservers, reader.Group = e.nameservers, "reader-"+e.group
+	reader.DialTimeout, reader.ReplyTimeout = readyTimeout, readyTimeout // a broker that has just started answers slowly on a busy machine
 	e.mq, err = remoting.New(reader)
 	if err != nil {
 		t.Fatal(err)

@@ -17,10 +17,13 @@ var logbackStatus = regexp.MustCompile(`^\d\d:\d\d:\d\d,\d{3} \|-`)
 // bindFailures are parts of the messages of PostgreSQL and Java about a port in use.
 var bindFailures = []string{"Address already in use", "BindException", "could not create any TCP/IP sockets"}
 
+// errEnded means that a process has ended before it was ready, for another reason than a port in use.
+var errEnded = errors.New("it ended")
+
 // endedEarly returns the error for a process that ended before it was ready. It has the last output of the process.
 func (p *Process) endedEarly(r *running) error {
 	said := logSince(p.spec.Log, r.logFrom)
-	err := errors.New("it ended")
+	err := errEnded
 	for _, words := range bindFailures {
 		if strings.Contains(said, words) {
 			err = errPortTaken

@@ -31,6 +31,7 @@ type Spec struct {
 	owner        *owner // the user that runs the process; nil: the current user
 	orderly      syscall.Signal
 	immediate    syscall.Signal
+	starts       int  // how often Start launches a process that ends before it is ready; 0: once
 	tree         bool // also pause and kill its child processes
 
 	timerSlack time.Duration // see Options.TimerSlack
@@ -66,6 +67,14 @@ func (s *Stack) newProcess(sp Spec) *Process {
 
 // Start starts the process and returns when it is ready. If it fails, it kills the process.
 func (p *Process) Start(ctx context.Context) error {
+	for attempt := 1; ; attempt++ {
+		if err := p.startOnce(ctx); attempt >= p.spec.starts || !errors.Is(err, errEnded) {
+			return err
+		}
+	}
+}
+
+func (p *Process) startOnce(ctx context.Context) error {
 	r, err := p.launch()
 	if err != nil {
 		return fmt.Errorf("starting %s: %w", p.spec.Name, err)

@@ -131,3 +131,20 @@ func TestGuardKillsAStubbornChild(t *testing.T) {
 		t.Error("it lives")
 	}
 }
+
+// A process that may be started several times is launched again when it ends before it is ready, at each Start.
+func TestStartIsRepeated(t *testing.T) {
+	t.Parallel()
+	p := setupProcess(t, `echo >>launches; [ $(($(wc -l <launches) % 3)) = 0 ] || exit 1; echo ready; exec sleep 60`, slog.New(slog.DiscardHandler))
+	p.spec.starts = 3
+	for range 2 {
+		if err := p.Start(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		p.Kill()
+	}
+	p.spec.starts = 2
+	if err := p.Start(t.Context()); !errors.Is(err, errEnded) {
+		t.Errorf("got %v after two launches, want %v", err, errEnded)
+	}
+}

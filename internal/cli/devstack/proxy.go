@@ -20,39 +20,52 @@ func ProxyClasspath(ctx context.Context, version string, progress func(step stri
 	return Classpath(ctx, "rocketmq-proxy-"+version, progress, Artifact{"org.apache.rocketmq", "rocketmq-proxy", version})
 }
 
-// startProxy starts the proxy. The brokers must be running, because the proxy creates a topic of its own at its start.
-func (s *Stack) startProxy(ctx context.Context) error {
+// proxyStarts is how often a proxy is started before its start fails. A proxy ends if it cannot create a topic of its own within a fixed
+// 3 s per request. LoopbackProxy warms the JVM up for that, but a broker on a busy machine can still be too slow.
+const proxyStarts = 3
+
+// ProxySpec describes a proxy. If remotingPort is 0, the proxy serves only gRPC, on loopback. Otherwise it also serves older clients,
+// and listens on all interfaces, because RocketMQ has no setting for that.
+func (s *Stack) ProxySpec(ctx context.Context, grpcPort, remotingPort int) (Spec, error) {
 	classpath, err := ProxyClasspath(ctx, s.opts.RocketMQVersion, s.opts.Progress)
 	if err != nil {
-		return err
+		return Spec{}, err
 	}
-	config, err := json.Marshal(map[string]any{
+	settings := map[string]any{
 		"rocketMQClusterName": "DefaultCluster", "namesrvAddr": s.Nameservers()[0], "proxyMode": "CLUSTER",
-		"grpcServerPort": s.ports.Proxy, "localServeAddr": "127.0.0.1",
-	})
-	if err != nil {
-		return err
+		"grpcServerPort": grpcPort, "localServeAddr": "127.0.0.1",
 	}
-	s.opts.Progress("starting RocketMQ's proxy")
+	// Some clients use TLS by default, and accept any certificate.
+	own := "-Dtls.server.mode=permissive"
+	if remotingPort != 0 {
+		own, settings["remotingListenPort"], settings["remotingAccessAddr"] = "-Dtxsvc.remoting=true", remotingPort, "127.0.0.1"
+	}
+	config, err := json.Marshal(settings)
+	if err != nil {
+		return Spec{}, err
+	}
 	const name, configFile = "proxy", "proxy.json"
 	home := s.dir.join("rocketmq", name)
-	// Some clients use TLS by default, and accept any certificate.
-	options := []string{"-Xmx256m", "-XX:TieredStopAtLevel=1", "-Dtls.server.mode=permissive"}
+	options := []string{"-Xmx256m", "-XX:TieredStopAtLevel=1", "-Dtxsvc.nameserver=" + s.Nameservers()[0], own}
 	sp := s.JavaSpec(name, classpath+string(os.PathListSeparator)+"classes", "the proxy is up", options,
 		"txsvc.LoopbackProxy", "-pc", filepath.Join(home, configFile))
-	sp.Env = append(sp.Env, "RMQ_PROXY_HOME="+home, "ROCKETMQ_HOME="+home)
+	sp.Env, sp.starts = append(sp.Env, "RMQ_PROXY_HOME="+home, "ROCKETMQ_HOME="+home), proxyStarts
 	prepareHome := sp.Prepare
 	sp.Prepare = func() error {
 		files := map[string]string{configFile: string(config), "classes/txsvc/LoopbackProxy.class": loopbackProxy}
 		return errors.Join(prepareHome(), writeHomeFiles(home, files))
 	}
-	s.proxy = s.newProcess(sp)
-	for attempt := 1; ; attempt++ { // on a busy machine, the proxy's first request to the broker times out, and the proxy ends
-		err := s.proxy.Start(ctx)
-		if err == nil || attempt == 3 || errors.Is(err, errPortTaken) || ctx.Err() != nil {
-			return err
-		}
+	return sp, nil
+}
+
+func (s *Stack) startProxy(ctx context.Context) error {
+	sp, err := s.ProxySpec(ctx, s.ports.Proxy, 0)
+	if err != nil {
+		return err
 	}
+	s.opts.Progress("starting RocketMQ's proxy")
+	s.proxy = s.newProcess(sp)
+	return s.proxy.Start(ctx)
 }
 
 // Proxy returns the process of the proxy, if Options.Proxy is set.

@@ -45,7 +45,7 @@ func (s *Stack) brokerReady(ctx context.Context, p *Process) error {
 		return err
 	}
 	// Ask for the configuration, which costs the broker nothing. A request for its runtime info would make it scan its timers. On
-	// a busy machine that takes longer than replyWithin, and each retry would slow the broker down further.
+	// a busy machine that takes longer than a try of Ready, and each retry would slow the broker down further.
 	_, err := request(ctx, addr, codeBrokerConfig, "")
 	if refused := new(refusal); errors.As(err, &refused) { // a broker with access control refuses the request, but is up
 		return nil
@@ -103,8 +103,9 @@ func ClusterInfo(ctx context.Context, nameserver string) (string, error) {
 	return request(ctx, nameserver, codeClusterInfo, "")
 }
 
-// replyWithin is how long a caller waits for a reply before it asks again. A server that is just starting may drop a request.
-const replyWithin = 5 * time.Second
+// replyWithin is how long a caller waits for a reply, unless its context ends earlier. A JVM that has just started on a busy machine can
+// need many seconds for its first one.
+const replyWithin = 30 * time.Second
 
 // request sends a request without fields, and returns the body of the reply.
 func request(ctx context.Context, addr string, code int, body string) (string, error) {

@@ -2,13 +2,8 @@ package rig
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
-	"strings"
 	"sync"
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
@@ -29,24 +24,14 @@ func StartProxy(ctx context.Context, s *devstack.Stack) (*Proxy, error) {
 	if known, ok := proxies.Load(s); ok {
 		return known.(*Proxy), nil
 	}
-	classpath, err := devstack.ProxyClasspath(ctx, s.Options().RocketMQVersion, s.Options().Progress)
-	if err != nil {
-		return nil, err
-	}
 	ports, err := devstack.FreePorts(2, 0)
 	if err != nil {
 		return nil, err
 	}
-	config, err := json.Marshal(map[string]any{
-		"rocketMQClusterName": "DefaultCluster", "namesrvAddr": strings.Join(s.Nameservers(), ";"), "proxyMode": "CLUSTER",
-		"remotingListenPort": ports[0], "remotingAccessAddr": "127.0.0.1", "grpcServerPort": ports[1], "localServeAddr": "127.0.0.1",
-	})
-	conf := filepath.Join(s.Dir(), "rmq-proxy.json")
-	if err = errors.Join(err, os.WriteFile(conf, config, 0o600)); err != nil {
+	sp, err := s.ProxySpec(ctx, ports[1], ports[0])
+	if err != nil {
 		return nil, err
 	}
-	sp := s.JavaSpec("proxy", classpath, "startup successfully", []string{"-Xmx256m"}, "org.apache.rocketmq.proxy.ProxyStartup", "-pc", conf)
-	sp.Env = append(sp.Env, "RMQ_PROXY_HOME="+sp.Dir, "ROCKETMQ_HOME="+sp.Dir)
 	p := &Proxy{Process: s.Add(sp), Remoting: address(ports[0]), GRPC: address(ports[1])}
 	if err := p.Start(ctx); err != nil {
 		return nil, fmt.Errorf("rig: %w", err)
