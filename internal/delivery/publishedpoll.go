@@ -10,8 +10,7 @@ import (
 
 // These are the pauses between two polls of the table. One poll costs about 0.1 ms of CPU time.
 const (
-	pollHot    = 2 * time.Millisecond   // for a second after a round
-	pollBusy   = 4 * time.Millisecond   // from then on, until notifyAfter
+	pollHot    = 2 * time.Millisecond   // for a second after a round; from then on, Timing.PublishedEvery applies until notifyAfter
 	pollBeside = 20 * time.Millisecond  // while only backlogs are sent
 	pollAlone  = 250 * time.Millisecond // after notifyAfter if publishers send no notifications, and after an error
 	// pollIdle applies while publishers send notifications. It finds the messages of transactions that have published before that.
@@ -43,7 +42,7 @@ func (s *publisher) poll(ctx context.Context) time.Duration {
 		return inRound || running[txn.Group{Topic: topic}]
 	})
 	if len(resting) == 0 {
-		return pollBusy
+		return s.timing.PublishedEvery
 	}
 	waiting, err := s.Published.WaitingTopics(ctx, resting)
 	if err != nil {
@@ -86,7 +85,7 @@ func (s *publisher) pace(ctx context.Context, busy bool) time.Duration {
 	case s.backlogs.Load() > 0:
 		return pollBeside
 	}
-	return pollBusy
+	return s.timing.PublishedEvery
 }
 
 // idle returns the time since messages were last taken.

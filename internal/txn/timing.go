@@ -68,6 +68,7 @@ type Timing struct {
 
 	// Deliveries that their requests did not finish.
 	PollEvery      time.Duration // interval of the search for due rows
+	PublishedEvery time.Duration // interval of the search for published messages, until publishers are asked for notifications
 	CallWithin     time.Duration // for one delivery, or the answer to one check-back
 	FirstBackoff   time.Duration // pause after the first failed delivery; it doubles
 	LongestBackoff time.Duration
@@ -160,6 +161,7 @@ func DefaultTiming() Timing {
 		AcceptPause:    10 * time.Second,
 
 		PollEvery:      250 * time.Millisecond,
+		PublishedEvery: 4 * time.Millisecond,
 		CallWithin:     3 * time.Second,
 		FirstBackoff:   500 * time.Millisecond,
 		LongestBackoff: 30 * time.Second,
