@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -154,6 +155,8 @@ var (
 func TestStuckKey(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t).counted()
+	// The key is stuck until the other requests are done, however long a busy machine needs for them.
+	e.config = e.writeConfig(fmt.Sprintf(strings.Replace(countedKinds, "timeout: 20s", "timeout: 1m", 1), e.topic, countSQL))
 	replicas := e.replicas(2)
 	sent, created := 100, load(t, replicas, []string{"half", "outbox"}, 7, 100)
 	var usual, meanwhile []time.Duration

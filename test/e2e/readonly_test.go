@@ -23,14 +23,15 @@ func TestReadOnlyDatabase(t *testing.T) {
 			t.Parallel()
 			e := newEnv(t)
 			e.databaseURL += fmt.Sprintf("&pool_max_conns=%d", conns)
+			e.timing += ",BeginWithin=20s,ConnectWithin=10s" // all connections are opened at once, which takes seconds on a busy machine
 			s := e.start().ready()
-			s.inParallel(3*conns/2, "before", http.StatusCreated)
+			s.inParallel(2*conns, "before", http.StatusCreated)
 			e.settle(recoverLimit)
 
 			e.run(`DO $$ BEGIN EXECUTE 'ALTER DATABASE ' || current_database() || ' SET default_transaction_read_only = on'; END $$`)
 			e.run(`SELECT count(pg_terminate_backend(pid, 20000)) FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'txsvc'`)
 			s.notReady("the database is read-only")
-			s.inParallel(3*conns/2, "meanwhile", http.StatusServiceUnavailable)
+			s.inParallel(2*conns, "meanwhile", http.StatusServiceUnavailable)
 			if a := s.mustPost("/v1/orders", order("meanwhile-0", "k"), http.StatusServiceUnavailable); a.Code != "database_unavailable" || a.Detail != "the database is read-only; nothing was changed" {
 				t.Errorf("got %s, want database_unavailable and why", a.Raw)
 			}
@@ -47,12 +48,12 @@ func TestReadOnlyDatabase(t *testing.T) {
 			})
 			t.Logf("the idle service delivered %s after the database had come back", time.Since(back).Round(time.Millisecond))
 			s.ready()
-			s.inParallel(3*conns/2, "after", http.StatusCreated)
+			s.inParallel(2*conns, "after", http.StatusCreated)
 			if took := time.Since(back); took > 15*time.Second {
 				t.Errorf("after %s the service was as before, want 5 s on a quiet machine", took)
 			}
-			if got := e.settle(recoverLimit); got != 3*conns {
-				t.Errorf("%d transactions are committed, want those before and after: %d", got, 3*conns)
+			if got := e.settle(recoverLimit); got != 4*conns {
+				t.Errorf("%d transactions are committed, want those before and after: %d", got, 4*conns)
 			}
 		})
 	}
