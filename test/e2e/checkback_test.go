@@ -33,13 +33,19 @@ var impatientStack = sync.OnceValues(func() (*devstack.Stack, error) {
 	return s, err
 })
 
-func newImpatientEnv(t *testing.T) *env {
+// impatientBrokers returns the name servers of impatientStack.
+func impatientBrokers(t *testing.T) []string {
 	t.Helper()
 	s, err := impatientStack()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return newEnvOn(t, stacktest.NewMigrated(t), s.Nameservers())
+	return s.Nameservers()
+}
+
+func newImpatientEnv(t *testing.T) *env {
+	t.Helper()
+	return newEnvOn(t, stacktest.NewMigrated(t), impatientBrokers(t))
 }
 
 // slow returns a request whose local transaction waits for a lock on the shard key. The test holds this lock.

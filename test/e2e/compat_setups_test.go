@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -31,7 +32,15 @@ var brokerSetups = []struct {
 	{"controller", "controller mode; the master is killed, and stays away", controllerSite},
 }
 
-func plainSite(t *testing.T, o devstack.Options) *site { return newSite(t, stacktest.Private(t, o)) }
+func plainSite(t *testing.T, o devstack.Options) *site {
+	return newSite(t, stacktest.Private(t, withDatabase(o)))
+}
+
+// withDatabase gives the stack a database server of its own, which the faults stop.
+func withDatabase(o devstack.Options) devstack.Options {
+	o.PostgresVersion = cmp.Or(o.PostgresVersion, devstack.PostgresVersion)
+	return o
+}
 
 // guardedSite starts a broker with access control, and gives the service only the rights that it needs. Before the load, it takes
 // each right away in turn, and /readyz has to name the missing one.
@@ -49,7 +58,7 @@ func guardedSite(version string) func(*testing.T, devstack.Options) *site {
 			return []string{"TXSVC_ROCKETMQ_ACCESS_KEY=" + user, "TXSVC_ROCKETMQ_SECRET_KEY=" + stacktest.Secret}
 		}
 		o.RocketMQVersion = version
-		s := newSite(t, stacktest.Guarded(t, o, users))
+		s := newSite(t, stacktest.Guarded(t, withDatabase(o), users))
 		s.settings, s.reader.AccessKey, s.reader.SecretKey = as("permitted"), stacktest.Administrator, stacktest.Secret
 		s.prepared = func(e *env) {
 			for i, right := range rights {

@@ -214,13 +214,13 @@ func TestDatabaseGone(t *testing.T) {
 	for name, outage := range map[string]outage{"stopped": stopped, "silent": silent} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			e, stack := newLentEnv(t, devstack.Options{BrokerConfig: impatient})
+			e, postgres := newLentDatabaseEnv(t, impatientBrokers(t))
 			e.counted()
 			s := e.start().ready()
-			w := s.loseWhileBusy(outage, stack.Postgres(), "half", "fallback", "unordered")
+			w := s.loseWhileBusy(outage, postgres, "half", "fallback", "unordered")
 			waiting := w.requests.inFlight()
 			back := time.Now()
-			outage.end(t, stack.Postgres())
+			outage.end(t, postgres)
 			recovered := w.requests.firstCreated(back)
 			w.requests.end()
 

@@ -44,16 +44,22 @@ func cleanUp() {
 	}
 }
 
-// binary builds the service once. It has failpoints, which no released binary has.
-var binary = sync.OnceValues(func() (string, error) {
-	dir, err := os.MkdirTemp("", "txsvc-e2e-*")
-	if err != nil {
-		return "", err
-	}
-	atEnd(func() { _ = os.RemoveAll(dir) })
-	path := filepath.Join(dir, "txsvc")
-	return path, build(path, "-tags", "failpoints", "github.com/txsvc/txsvc/cmd/txsvc")
-})
+// binary builds the service once.
+var binary = builtOnce("github.com/txsvc/txsvc/cmd/txsvc")
+
+// builtOnce returns a function that builds a program at its first call, and returns its path. The program has failpoints, which no
+// released binary has.
+func builtOnce(pkg string) func() (string, error) {
+	return sync.OnceValues(func() (string, error) {
+		dir, err := os.MkdirTemp("", "txsvc-e2e-*")
+		if err != nil {
+			return "", err
+		}
+		atEnd(func() { _ = os.RemoveAll(dir) })
+		path := filepath.Join(dir, filepath.Base(pkg))
+		return path, build(path, "-tags", "failpoints", pkg)
+	})
+}
 
 // build builds a program without the race detector, which would double the service's CPU time. The packages' own tests and the
 // fault suite look for races.
@@ -71,8 +77,9 @@ const (
 )
 
 const (
-	// roomyTiming lengthens the service's shortest deadlines, which a busy machine would trip.
-	roomyTiming = "HeadWithin=2s,RefreshWithin=2s"
+	// roomyTiming lengthens the service's shortest deadlines, which a busy machine would trip. It also lengthens the interval at which
+	// each new replica looks for published messages in its first 10 s, because most tests publish none.
+	roomyTiming = "HeadWithin=2s,RefreshWithin=2s,PublishedEvery=100ms"
 	// shortLease is for tests that kill the service and leave the broker alone. A dead process's rows then wait 6 s instead of 12.
 	shortLease = ",ArriveWithin=1500ms,BrokerQueue=800ms"
 )
@@ -401,7 +408,7 @@ func (s *service) posting(body string) <-chan answer {
 
 // post sends a POST. A failed connection or an answer that openapi.yaml does not allow is an error; a 4xx or 5xx status is not.
 func (s *service) post(path, body string) (answer, error) {
-	client := &http.Client{Timeout: 40 * time.Second}
+	client := &http.Client{Timeout: 2 * time.Minute}
 	response, err := client.Post(s.url+path, "application/json", strings.NewReader(body))
 	if err != nil {
 		return answer{}, err

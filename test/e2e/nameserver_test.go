@@ -18,9 +18,9 @@ import (
 // transports find the new broker, although their connections to the old name server still work.
 func TestNameLeadsToNewNameserver(t *testing.T) {
 	t.Parallel()
-	old, _ := stacktest.Lent(t, devstack.Options{})
+	old, databaseURL := stacktest.Lent(t, devstack.Options{})
 	name := newNetwork(t, old.Nameservers()[0], nil)
-	before := &env{t: t, databaseURL: old.DatabaseURL(), nameservers: old.Nameservers(), group: "before"}
+	before := &env{t: t, databaseURL: databaseURL, nameservers: old.Nameservers(), group: "before"}
 	before.connect(remoting.Config{})
 	services := make(map[*env]*service)
 	for _, transport := range []string{"native", "library"} {

@@ -15,7 +15,7 @@ import (
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
-// newLentEnv returns an environment on a stack that this test may break. Tests with equal options take turns on one stack. To
+// newLentEnv returns an environment with brokers that this test may break. Tests with equal options take turns on one stack. To
 // keep the number of stacks small, pass no options or only BrokerConfig: impatient.
 func newLentEnv(t *testing.T, o devstack.Options) (*env, *devstack.Stack) {
 	t.Helper()
@@ -23,11 +23,18 @@ func newLentEnv(t *testing.T, o devstack.Options) (*env, *devstack.Stack) {
 	return newEnvOn(t, url, stack.Nameservers()), stack
 }
 
-// newPrivateEnv returns an environment on a new stack for this test alone.
+// newPrivateEnv returns an environment with new brokers for this test alone.
 func newPrivateEnv(t *testing.T, o devstack.Options) (*env, *devstack.Stack) {
 	t.Helper()
 	stack := stacktest.Private(t, o)
-	return newEnvMigrating(t, stack.DatabaseURL(), stack.Nameservers()), stack
+	return newEnvOn(t, stacktest.NewMigrated(t), stack.Nameservers()), stack
+}
+
+// newLentDatabaseEnv returns an environment with a database server that this test may break, and with these name servers.
+func newLentDatabaseEnv(t *testing.T, nameservers []string) (*env, *devstack.Process) {
+	t.Helper()
+	stack, url := stacktest.Lent(t, devstack.Options{DatabaseOnly: true})
+	return newEnvOn(t, url, nameservers), stack.Postgres()
 }
 
 // unavailable posts an order, and expects 503 with this error code.
@@ -146,7 +153,8 @@ func TestBrokerPaused(t *testing.T) {
 	}
 	await.Success(t, 10*time.Second, func() error { // all half messages are stored, and all local transactions wait
 		var waiting int
-		if err := e.db.QueryRow(context.Background(), `SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted`).Scan(&waiting); err != nil {
+		if err := e.db.QueryRow(context.Background(), `SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted
+			AND database = (SELECT oid FROM pg_database WHERE datname = current_database())`).Scan(&waiting); err != nil {
 			return err
 		}
 		if got := s.metric(`txsvc_stage_seconds_count{kind="slow",stage="half"}`); got < load || waiting == 0 {
@@ -184,16 +192,16 @@ func TestBrokerPaused(t *testing.T) {
 
 func TestDatabaseDown(t *testing.T) {
 	t.Parallel()
-	e, stack := newLentEnv(t, devstack.Options{BrokerConfig: impatient})
+	e, postgres := newLentDatabaseEnv(t, impatientBrokers(t))
 	s := e.start().ready()
 	s.mustPost("/v1/orders", order("before", "k"), http.StatusCreated)
-	if err := stack.Postgres().StopImmediate(t.Context()); err != nil {
+	if err := postgres.StopImmediate(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	s.unavailable(order("order-1", "k"), "database_unavailable")
 	s.unavailable(order("", "k"), "database_unavailable")
 	s.notReady("database")
-	if err := stack.Postgres().Start(t.Context()); err != nil {
+	if err := postgres.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	s.ready()
@@ -207,7 +215,7 @@ func TestDatabaseDown(t *testing.T) {
 // TestDatabaseDiesUnderLoad: PostgreSQL stops while sessions commit. Every answer has to be true.
 func TestDatabaseDiesUnderLoad(t *testing.T) {
 	t.Parallel()
-	e, stack := newLentEnv(t, devstack.Options{BrokerConfig: impatient})
+	e, postgres := newLentDatabaseEnv(t, impatientBrokers(t))
 	s := e.start().ready()
 	const load = 300
 	var wg sync.WaitGroup
@@ -242,11 +250,11 @@ func TestDatabaseDiesUnderLoad(t *testing.T) {
 		})
 	}
 	<-stopped
-	if err := stack.Postgres().StopImmediate(t.Context()); err != nil {
+	if err := postgres.StopImmediate(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	wg.Wait()
-	if err := stack.Postgres().Start(t.Context()); err != nil {
+	if err := postgres.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	s.ready()

@@ -3,7 +3,6 @@ package e2e
 import (
 	"fmt"
 	"net/http"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -12,11 +11,13 @@ import (
 	"github.com/txsvc/txsvc/test/harness/await"
 )
 
+var misbehaving = builtOnce("github.com/txsvc/txsvc/test/e2e/misbehaving")
+
 // misbehave replaces the binary by one with handlers and a selector that panic on demand.
 func (e *env) misbehave() {
 	e.t.Helper()
-	e.binary = filepath.Join(e.t.TempDir(), "misbehaving")
-	if err := build(e.binary, "github.com/txsvc/txsvc/test/e2e/misbehaving"); err != nil {
+	var err error
+	if e.binary, err = misbehaving(); err != nil {
 		e.t.Fatal(err)
 	}
 	if _, err := e.db.Exec(e.t.Context(), `CREATE TABLE notes (id text PRIMARY KEY, body text)`); err != nil {

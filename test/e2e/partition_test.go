@@ -117,6 +117,7 @@ func (s *service) load(clients int) (finish func() (created, refused []string)) 
 func TestHeldUpBeyondTheLease(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
+	e.timing += ",LongestBackoff=10s" // the copies are counted after this time
 	broker, through := e.behindNetwork()
 	cutOff, other := e.start(through).ready(), e.start().ready()
 	release := e.hold("k")

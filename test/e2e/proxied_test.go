@@ -31,6 +31,7 @@ func newProxiedEnvOn(t *testing.T, stack *devstack.Stack, databaseURL string) (*
 	if err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(proxy.Pause) // an idle proxy needs CPU time; the stack's next test resumes it
 	e := newEnvOn(t, databaseURL, stack.Nameservers())
 	for _, b := range e.mq.Status().Brokers {
 		share := remoting.QueueData{Broker: b.Name, Read: queues, Write: queues, Perm: remoting.PermRead | remoting.PermWrite}

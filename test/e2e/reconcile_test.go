@@ -34,7 +34,7 @@ type reconciling struct {
 func TestReconcile(t *testing.T) {
 	t.Parallel()
 	stack := stacktest.Private(t, devstack.Options{Brokers: 2})
-	r := &reconciling{env: newEnvMigrating(t, stack.DatabaseURL(), stack.Nameservers()), stack: stack, ids: map[string][]string{}}
+	r := &reconciling{env: newEnvOn(t, stacktest.NewMigrated(t), stack.Nameservers()), stack: stack, ids: map[string][]string{}}
 	r.config = r.writeConfig(fmt.Sprintf(retiredKinds, r.topic))
 	r.s = r.start().ready()
 	r.byAPI = []string{"TXSVC_URL=" + r.s.url}

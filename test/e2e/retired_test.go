@@ -41,7 +41,7 @@ func TestBrokerRetired(t *testing.T) {
 	stack := stacktest.Private(t, devstack.Options{Brokers: 2, BrokerConfig: map[string]string{
 		"transactionTimeOut": "3000", "transactionCheckInterval": "1000", "transactionCheckMax": "1000",
 	}})
-	g := &retired{env: newEnvMigrating(t, stack.DatabaseURL(), stack.Nameservers()), stack: stack}
+	g := &retired{env: newEnvOn(t, stacktest.NewMigrated(t), stack.Nameservers()), stack: stack}
 	g.config = g.writeConfig(fmt.Sprintf(retiredKinds, g.topic))
 	for range 2 {
 		g.replicas = append(g.replicas, g.start().ready())

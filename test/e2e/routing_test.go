@@ -69,7 +69,7 @@ func newRoutes(t *testing.T) *routes {
 	t.Helper()
 	stack := stacktest.Private(t, devstack.Options{Brokers: 2, BrokerConfig: map[string]string{"timerWheelEnable": "true"}}) // needed to delete topics
 	r := &routes{
-		env: newEnvMigrating(t, stack.DatabaseURL(), stack.Nameservers()), stack: stack, seen: make(map[string]queue),
+		env: newEnvOn(t, stacktest.NewMigrated(t), stack.Nameservers()), stack: stack, seen: make(map[string]queue),
 		topics: []string{"move", "keep", "grow", "keepgrow", "readonly", "shrink", "gone", "keepgone", "half", "lined", "boxed"},
 	}
 	var config strings.Builder

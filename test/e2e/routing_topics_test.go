@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -17,17 +18,17 @@ import (
 )
 
 // topicsChange changes several topics at the same time, because each change mostly waits until the replicas notice it.
+// With t.Parallel, the changes would queue behind all other tests, while the brokers and replicas run idle.
 func (r *routes) topicsChange(t *testing.T) {
+	var changing sync.WaitGroup
+	defer changing.Wait()
 	for name, change := range map[string]func(t *testing.T){
 		"queues are added":                            r.queuesAdded,
 		"a broker is made read-only":                  r.readOnly,
 		"queues are removed in two steps, under load": r.queuesRemoved,
 		"a topic is deleted and created again":        r.topicDeleted,
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			change(t)
-		})
+		changing.Go(func() { t.Run(name, change) })
 	}
 }
 

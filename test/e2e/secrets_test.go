@@ -12,6 +12,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // planted maps a description to a secret value that the test gives to the service, and that must not leak.
@@ -52,7 +53,8 @@ func TestSecretsStayWhereTheyBelong(t *testing.T) {
 	for _, transport := range transports {
 		t.Run(transport, func(t *testing.T) {
 			t.Parallel()
-			e, stack := newLentEnv(t, devstack.Options{BrokerConfig: impatient})
+			stack, _ := stacktest.Lent(t, devstack.Options{BrokerConfig: impatient})
+			e, postgres := newLentDatabaseEnv(t, stack.Nameservers())
 			e.transport = transport
 			e.misbehave()
 			e.config = e.writeConfig(fmt.Sprintf(secretKinds, e.topic))
@@ -80,12 +82,12 @@ func TestSecretsStayWhereTheyBelong(t *testing.T) {
 			s.everything(http.StatusCreated)
 			s.wrong()
 
-			if err := stack.Postgres().StopImmediate(t.Context()); err != nil {
+			if err := postgres.StopImmediate(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			s.everything(http.StatusServiceUnavailable)
 			s.look()
-			if err := stack.Postgres().Start(t.Context()); err != nil {
+			if err := postgres.Start(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			s.ready()

@@ -21,14 +21,11 @@ import (
 func newStandbyEnv(t *testing.T) (e *env, primary, standby *rig.Server) {
 	t.Helper()
 	s := stacktest.Private(t, devstack.Options{DatabaseOnly: true})
-	mq, err := impatientStack()
+	primary, standby, err := rig.Servers(s)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if primary, standby, err = rig.Servers(s); err != nil {
-		t.Fatal(err)
-	}
-	e = newEnvMigrating(t, rig.EitherURL(primary, standby), mq.Nameservers())
+	e = newEnvMigrating(t, rig.EitherURL(primary, standby), impatientBrokers(t))
 	e.config = e.writeConfig(fmt.Sprintf(`
 kinds:
   order.create:

@@ -8,7 +8,6 @@ import (
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
-	"github.com/txsvc/txsvc/internal/txn"
 )
 
 // publishRange publishes the messages with the ids m<from> to m<to>, for settleInOrder. key is an SQL expression on their number n.
@@ -52,13 +51,15 @@ func TestPublishBeforeTopic(t *testing.T) {
 func TestPublishWhileBrokerIsAway(t *testing.T) {
 	t.Parallel()
 	e, stack := newLentEnv(t, devstack.Options{})
+	const longestBackoff = 2 * time.Second
+	e.timing += fmt.Sprint(",LongestBackoff=", longestBackoff)
 	e.publishing(true).start().ready().stop()
 	stack.Broker(0).Kill()
 	e.publishRange(`'key-' || n % 3`, 1, 20, "")
 	e.run(`UPDATE txsvc.published SET created_at = created_at - interval '1 hour'`)
 	s := e.start()
 	s.awaitReadiness(http.StatusServiceUnavailable, `"name":"broker","ok":false`)
-	<-time.After(txn.DefaultTiming().LongestBackoff + 5*time.Second) // the outage is longer than any pause of a delivery
+	<-time.After(longestBackoff + 5*time.Second) // the outage is longer than any pause of a delivery
 	if err := stack.Broker(0).Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}

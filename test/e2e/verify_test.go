@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -263,6 +264,8 @@ func TestVerifyCannotCheck(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	var cases sync.WaitGroup // several cases wait 10 s for a server
+	defer cases.Wait()
 	for name, tc := range map[string]struct {
 		env, args, want string
 	}{
@@ -277,17 +280,16 @@ func TestVerifyCannotCheck(t *testing.T) {
 		"no journal":        {"", "--check-only --journal=nowhere", "opening the journal"},
 		"journal not named": {"", "--check-only", "--check-only needs --journal"},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		cases.Go(func() {
 			cmd := exec.CommandContext(t.Context(), path, append([]string{"verify", "--count=10"}, strings.Fields(tc.args)...)...)
 			cmd.Env = append(os.Environ(), "TXSVC_VERIFY_URL="+s.url, "TXSVC_DATABASE_URL="+e.databaseURL,
 				"TXSVC_NAMESERVERS="+strings.Join(e.nameservers, ","), tc.env) // if a variable occurs twice, the last one counts
 			out, err := cmd.CombinedOutput()
 			if exited, ok := errors.AsType[*exec.ExitError](err); !ok || exited.ExitCode() != 2 || !strings.Contains(string(out), tc.want) {
-				t.Errorf("got %v and %s, want exit code 2 and %q", err, out, tc.want)
+				t.Errorf("%s: got %v and %s, want exit code 2 and %q", name, err, out, tc.want)
 			}
 			if strings.Contains(string(out), "hunter2") {
-				t.Errorf("a password is printed: %s", out)
+				t.Errorf("%s: a password is printed: %s", name, out)
 			}
 		})
 	}

@@ -13,13 +13,15 @@ import (
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // TestWhatWaitsIsTold: if a broker or the database does not answer, the answers, the rows and the metrics say so. These metrics
 // exist from the start, and do not keep stale values during the outage.
 func TestWhatWaitsIsTold(t *testing.T) {
 	t.Parallel()
-	e, stack := newLentEnv(t, devstack.Options{BrokerConfig: impatient})
+	stack, _ := stacktest.Lent(t, devstack.Options{BrokerConfig: impatient})
+	e, postgres := newLentDatabaseEnv(t, stack.Nameservers())
 	e.config = e.writeConfig(fmt.Sprintf(`
 topics:
   %[1]s: {selector: {type: hash, on_change: refuse}}
@@ -105,7 +107,7 @@ groups:
 	wantSample(`txsvc_delivery_pending`, strconv.Itoa(posted))
 	// The database is down: the gauges of pending and parked messages vanish, the oldest message's age grows, and the alerts
 	// fire.
-	if err := stack.Postgres().StopImmediate(t.Context()); err != nil {
+	if err := postgres.StopImmediate(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	wantSample(firing("unread"), "1")
@@ -132,7 +134,7 @@ groups:
 		}
 		return nil
 	})
-	if err := stack.Postgres().Start(t.Context()); err != nil {
+	if err := postgres.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	stack.Broker(0).Resume()

@@ -43,6 +43,7 @@ type Options struct {
 	PostgresPort, NamesrvPort, BrokerPort, ProxyPort int
 
 	DatabaseOnly   bool              // no RocketMQ
+	BrokersOnly    bool              // no PostgreSQL
 	Brokers        int               // number of masters, named broker-a, broker-b, …; default 1
 	Slaves         bool              // each master has a slave, which copies it
 	Proxy          bool              // also run a proxy, for clients that speak gRPC; it needs the constant RocketMQVersion
@@ -171,16 +172,18 @@ func start(ctx context.Context, o Options) (*Stack, error) {
 
 // run starts the processes. If another program has taken one of the chosen ports in the meantime, it starts them again with other
 // ports.
-func (s *Stack) run(ctx context.Context) error {
-	cluster, err := prepareCluster(ctx, s, s.owner)
-	if err != nil {
-		return err
+func (s *Stack) run(ctx context.Context) (err error) {
+	var c *cluster
+	if !s.opts.BrokersOnly {
+		if c, err = prepareCluster(ctx, s, s.owner); err != nil {
+			return err
+		}
 	}
 	for attempt := 1; ; attempt++ {
 		if s.ports, err = s.dir.choosePorts(s.opts); err != nil {
 			return err
 		}
-		s.define(cluster)
+		s.define(c)
 		if err = s.startAll(ctx); err == nil && s.opts.Proxy {
 			err = s.startProxy(ctx)
 		}
@@ -196,7 +199,9 @@ func (s *Stack) run(ctx context.Context) error {
 }
 
 func (s *Stack) define(c *cluster) {
-	s.server = s.newProcess(s.PostgresSpec(c.data, s.ports.Postgres))
+	if c != nil {
+		s.server = s.newProcess(s.PostgresSpec(c.data, s.ports.Postgres))
+	}
 	if s.namesrv, s.brokers, s.slaves, s.proxy = nil, nil, nil, nil; s.opts.DatabaseOnly {
 		return
 	}
@@ -226,14 +231,12 @@ func (s *Stack) startAll(ctx context.Context) error {
 }
 
 func (s *Stack) processes() []*Process {
-	all := []*Process{s.server}
-	if s.namesrv != nil {
-		all = append(all, s.namesrv)
-	}
-	if s.proxy != nil {
-		all = append(all, s.proxy)
-	}
-	return slices.Concat(all, s.brokers, s.slaves, s.others)
+	return existing(slices.Concat([]*Process{s.server, s.namesrv, s.proxy}, s.brokers, s.slaves, s.others))
+}
+
+// existing leaves out the processes that the options have turned off.
+func existing(all []*Process) []*Process {
+	return slices.DeleteFunc(all, func(p *Process) bool { return p == nil })
 }
 
 func (s *Stack) killAll() {
@@ -268,7 +271,7 @@ func (s *Stack) Stop(ctx context.Context) error {
 		s.proxy.Kill() // it has nothing to store
 	}
 	group := new(errgroup.Group)
-	for _, p := range slices.Concat([]*Process{s.server}, s.brokers, s.slaves, s.others) {
+	for _, p := range existing(slices.Concat([]*Process{s.server}, s.brokers, s.slaves, s.others)) {
 		group.Go(func() error { return p.Stop(ctx) })
 	}
 	err := group.Wait()

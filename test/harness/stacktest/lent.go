@@ -20,8 +20,8 @@ type lendable struct {
 	release func()
 }
 
-// idleMost is the number of stacks that may wait for another test. Each needs half a gigabyte of memory.
-const idleMost = 5
+// idleMost is the number of stacks that may wait for another test. Each needs a third of a gigabyte of memory.
+const idleMost = 8
 
 // lent has the stacks that no test is using, the one that has waited longest first. They end with the test binary.
 var lent struct {
@@ -29,16 +29,15 @@ var lent struct {
 	free []lendable
 }
 
-// Lent lends a stack to one test, which may stop, kill and pause its processes. It also returns the URL of a new migrated
-// database on this stack. After the test, the stack is repaired and lent to the next test with the same options, because starting
-// a new one needs ten times the CPU time. If the test has failed, the stack is not lent again.
+// Lent lends a stack to one test, which may stop, kill and pause its processes. The next test with the same options gets the stack
+// repaired, because starting a new one needs more CPU time. If the test has failed, the stack is not lent again.
+//
+// Lent also returns the URL of a new migrated database. It is on the shared server, unless the stack has its own; see [StartTemporary].
 func Lent(tb testing.TB, o devstack.Options) (s *devstack.Stack, databaseURL string) {
 	tb.Helper()
-	key := fmt.Sprint(o.Brokers, o.Slaves, o.BrokerConfig, o.PostgresConfig, o.RocketMQVersion, o.HomeFiles)
-	l := takeLent(tb, key, o)
-	name := newName("test_")
+	l := takeLent(tb, fmt.Sprintf("%+v", o), o)
 	tb.Cleanup(func() {
-		if !tb.Failed() && l.whole(name) {
+		if !tb.Failed() {
 			l.rest()
 			l = giveBack(l)
 		}
@@ -46,10 +45,18 @@ func Lent(tb testing.TB, o devstack.Options) (s *devstack.Stack, databaseURL str
 			l.release()
 		}
 	})
-	if err := l.stack.Heal(tb.Context()); err != nil {
-		tb.Fatal(err)
+	if l.stack.Options().BrokersOnly {
+		return l.stack, NewMigrated(tb)
 	}
-	exec(tb, tb.Context(), l.stack.DatabaseURL(), "create database "+name+" template template0")
+	return l.stack, l.newMigrated(tb)
+}
+
+// newMigrated replaces the database of the last test by a new one, and returns its URL.
+func (l lendable) newMigrated(tb testing.TB) string {
+	tb.Helper()
+	const name = "test_lent"
+	exec(tb, tb.Context(), l.stack.DatabaseURL(), "drop database if exists "+name+" with (force)")
+	exec(tb, tb.Context(), l.stack.DatabaseURL(), "create database "+name+" template template0 strategy file_copy")
 	u, err := url.Parse(l.stack.DatabaseURL())
 	if err != nil {
 		tb.Fatalf("parsing the stack's database URL: %v", err)
@@ -58,20 +65,18 @@ func Lent(tb testing.TB, o devstack.Options) (s *devstack.Stack, databaseURL str
 	if err := migrations.Up(tb.Context(), u.String(), migrations.Core, migrations.Example); err != nil {
 		tb.Fatal(err)
 	}
-	return l.stack, u.String()
+	return u.String()
 }
 
+// takeLent returns a stack that is ready: a repaired one if that is possible, and otherwise a new one.
 func takeLent(tb testing.TB, options string, o devstack.Options) lendable {
 	tb.Helper()
-	lent.Lock()
-	i := slices.IndexFunc(lent.free, func(l lendable) bool { return l.options == options })
-	if i >= 0 {
-		defer lent.Unlock()
-		l := lent.free[i]
-		lent.free = slices.Delete(lent.free, i, i+1)
-		return l
+	if l, ok := takeFree(options); ok {
+		if l.heal(tb.Context()) == nil {
+			return l
+		}
+		l.release()
 	}
-	lent.Unlock()
 	ctx, cancel := context.WithTimeout(tb.Context(), startLimit)
 	defer cancel()
 	s, release, err := StartTemporary(ctx, killable(o))
@@ -79,6 +84,18 @@ func takeLent(tb testing.TB, options string, o devstack.Options) lendable {
 		tb.Fatal(err)
 	}
 	return lendable{options, s, release}
+}
+
+func takeFree(options string) (l lendable, ok bool) {
+	lent.Lock()
+	defer lent.Unlock()
+	i := slices.IndexFunc(lent.free, func(l lendable) bool { return l.options == options })
+	if i < 0 {
+		return l, false
+	}
+	l = lent.free[i]
+	lent.free = slices.Delete(lent.free, i, i+1)
+	return l, true
 }
 
 // giveBack makes the stack available to other tests. If too many stacks wait, it returns the one that has waited longest, for the
@@ -94,11 +111,10 @@ func giveBack(l lendable) (surplus lendable) {
 	return surplus
 }
 
-// whole repairs the stack and removes the test's database. It returns true if the stack can be lent again.
-func (l lendable) whole(database string) bool {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+func (l lendable) heal(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	return l.stack.Heal(ctx) == nil && execute(ctx, l.stack.DatabaseURL(), "drop database "+database+" with (force)") == nil
+	return l.stack.Heal(ctx)
 }
 
 // rest pauses the brokers until the next test, because an idle broker needs a twentieth of a core. Slaves would lose their masters.

@@ -10,27 +10,29 @@ import (
 // After a test has broken a stack, the next test gets it repaired and without the first test's database. If the first test has
 // failed, the stack is not lent again.
 func TestLent(t *testing.T) {
-	o := devstack.Options{BrokerConfig: map[string]string{"transactionCheckMax": "7"}}
+	o := devstack.Options{BrokerConfig: map[string]string{"transactionCheckMax": "7"}, PostgresVersion: devstack.PostgresVersion}
 	var first *devstack.Stack
-	var database string
 	t.Run("broken", func(t *testing.T) {
+		var database string
 		first, database = stacktest.Lent(t, o)
-		connect(t, database)
+		if _, err := connect(t, database).Exec(t.Context(), "create table left_behind ()"); err != nil {
+			t.Fatal(err)
+		}
 		first.Postgres().Kill()
 		first.Namesrv().Pause()
 		first.Broker(0).Kill()
 	})
 	t.Run("whole", func(t *testing.T) {
 		again, other := stacktest.Lent(t, o)
-		if again != first || other == database {
-			t.Fatalf("got the stack %p with %s, want the same one as before, %p, with another database", again, other, first)
+		if again != first {
+			t.Fatalf("got the stack %p, want the same one as before, %p", again, first)
 		}
 		if out, err := again.MQAdmin(t.Context(), "clusterList"); err != nil || again.Broker(0).PID() == 0 {
 			t.Errorf("got %q, %v, want a broker that runs", out, err)
 		}
-		var databases int
-		if err := connect(t, other).QueryRow(t.Context(), "select count(*) from pg_database where datname like 'test_%'").Scan(&databases); err != nil || databases != 1 {
-			t.Errorf("got %d databases of tests, %v, want one", databases, err)
+		var gone bool
+		if err := connect(t, other).QueryRow(t.Context(), "select to_regclass('left_behind') is null").Scan(&gone); err != nil || !gone {
+			t.Errorf("got %t, %v, want the first test's table gone", gone, err)
 		}
 	})
 }

@@ -13,14 +13,13 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"net/url"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -78,6 +77,7 @@ func (r Runner) Run() int {
 	shared.Lock()
 	defer shared.Unlock()
 	dropMigrated()
+	closeAdmins()
 	releaseLent()
 	shared.release()
 	return code
@@ -153,22 +153,24 @@ func killable(o devstack.Options) devstack.Options {
 // StartTemporary starts a stack for tests. To save time, it does not sync to disk, uses a light JIT compiler, and turns off the
 // brokers' timers (see devstack.Options), unless o.BrokerConfig turns them on. If o.Dir is empty, the stack is in a new temporary
 // directory. release kills the stack and removes the directory.
+//
+// The stack has a database server only if o has DatabaseOnly, PostgresConfig or PostgresVersion. A test that breaks only brokers
+// uses a database of the shared stack.
 func StartTemporary(ctx context.Context, o devstack.Options) (s *devstack.Stack, release func(), err error) {
 	remove := func() {}
 	if o.Dir == "" {
-		if o.Dir, err = os.MkdirTemp("", "txsvc-stack-"); err != nil {
+		if o.Dir, err = os.MkdirTemp(memory(), "txsvc-stack-"); err != nil {
 			return nil, nil, fmt.Errorf("making a directory for the stack: %w", err)
 		}
 		dir := o.Dir
 		remove = func() { _ = os.RemoveAll(dir) }
 	}
+	o.BrokersOnly = !o.DatabaseOnly && o.PostgresConfig == nil && o.PostgresVersion == ""
 	o.PostgresConfig, o.BrokerConfig = merged(postgresDefaults, o.PostgresConfig), merged(brokerDefaults, o.BrokerConfig)
-	logging := filepath.Join(o.Dir, "logback.xml")
-	if err := errors.Join(os.MkdirAll(o.Dir, 0o700), os.WriteFile(logging, []byte(errorsOnly), 0o600)); err != nil {
+	if o.JavaOptions, err = javaOptions(o); err != nil {
 		remove()
 		return nil, nil, err
 	}
-	o.JavaOptions = append([]string{"-XX:TieredStopAtLevel=1", "-Drmq.logback.configurationFile=" + logging}, o.JavaOptions...)
 	o.ClassArchive, o.NoTimers, o.TimerSlack = true, true, cmp.Or(o.TimerSlack, timerSlack)
 	s, err = devstack.Start(ctx, o)
 	if err != nil {
@@ -178,11 +180,16 @@ func StartTemporary(ctx context.Context, o devstack.Options) (s *devstack.Stack,
 	return s, func() { s.Kill(); remove() }, nil
 }
 
-// errorsOnly replaces RocketMQ's twenty log files, which take a fifth of a server's start.
-const errorsOnly = `<configuration>
-  <appender name="out" class="org.apache.rocketmq.logging.ch.qos.logback.core.ConsoleAppender"><encoder><pattern>%d %c - %m%n</pattern></encoder></appender>
-  <root level="ERROR"><appender-ref ref="out"/></root>
-</configuration>`
+// memory returns a directory in memory, because tests copy and drop a thousand databases, and brokers sync their files. It returns ""
+// if TMPDIR is set, or if there is no such directory that has 8 GiB free and can hold a broker's native libraries.
+func memory() string {
+	const dir, noExec = "/dev/shm", 8
+	var fs syscall.Statfs_t
+	if os.Getenv("TMPDIR") != "" || syscall.Statfs(dir, &fs) != nil || fs.Flags&noExec != 0 || fs.Bavail*uint64(fs.Bsize) < 8<<30 {
+		return ""
+	}
+	return dir
+}
 
 // timerSlack is how late the kernel may fire the timers of brokers. Idle brokers then wake up less often and use less CPU.
 const timerSlack = 25 * time.Millisecond
@@ -272,12 +279,10 @@ func newName(prefix string) string { return prefix + strings.ReplaceAll(uuid.New
 func newDatabase(tb testing.TB, template string, settings ...string) string {
 	tb.Helper()
 	s, name := Shared(tb), newName("test_")
-	exec(tb, tb.Context(), s.URL, "create database "+name+" template "+template)
-	tb.Cleanup(func() {
-		exec(tb, context.Background(), s.URL, "drop database "+name+" with (force)")
-	})
+	administer(tb, s.URL, "create database "+name+" template "+template)
+	tb.Cleanup(func() { administer(tb, s.URL, "drop database "+name+" with (force)") })
 	for _, setting := range settings {
-		exec(tb, tb.Context(), s.URL, "alter role current_user in database "+name+" set "+setting)
+		administer(tb, s.URL, "alter role current_user in database "+name+" set "+setting)
 	}
 	return atDatabase(tb, name)
 }

@@ -10,7 +10,7 @@ func TestSurplus(t *testing.T) {
 	defer func(free []lendable) { lent.free = free }(lent.free)
 	lent.free = nil
 	var ended []string
-	for _, options := range []string{"a", "b", "c", "d", "e", "f", "g"} {
+	for _, options := range []string{"a", "b", "c", "d", "e", "f", "g", "h", "i", "j"} {
 		if l := giveBack(lendable{options: options}); l.options != "" {
 			ended = append(ended, l.options)
 		}
@@ -19,7 +19,7 @@ func TestSurplus(t *testing.T) {
 	for _, l := range lent.free {
 		waiting = append(waiting, l.options)
 	}
-	if !slices.Equal(ended, []string{"a", "b"}) || !slices.Equal(waiting, []string{"c", "d", "e", "f", "g"}) {
-		t.Errorf("got %v ended and %v waiting, want a, b and c to g", ended, waiting)
+	if !slices.Equal(ended, []string{"a", "b"}) || !slices.Equal(waiting, []string{"c", "d", "e", "f", "g", "h", "i", "j"}) {
+		t.Errorf("got %v ended and %v waiting, want a, b and c to j", ended, waiting)
 	}
 }

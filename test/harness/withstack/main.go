@@ -64,27 +64,7 @@ func start(signals <-chan os.Signal) (*devstack.Stack, func(), error) {
 	}()
 	o := stacktest.SharedOptions()
 	o.Progress = func(step string) { fmt.Fprintln(os.Stderr, "withstack:", step) }
-	dir, err := os.MkdirTemp(memory(), "txsvc-stack-")
-	if err != nil {
-		return nil, nil, err
-	}
-	o.Dir = dir
-	stack, stop, err := stacktest.StartTemporary(ctx, o)
-	if err != nil {
-		return nil, nil, errors.Join(err, os.RemoveAll(dir))
-	}
-	return stack, func() { stop(); _ = os.RemoveAll(dir) }, nil
-}
-
-// memory returns a directory in memory, because tests copy and drop a thousand databases. It returns "" if TMPDIR is set, or if there
-// is no such directory that has 8 GiB free and can hold a broker's native libraries.
-func memory() string {
-	const dir, noExec = "/dev/shm", 8
-	var fs syscall.Statfs_t
-	if os.Getenv("TMPDIR") != "" || syscall.Statfs(dir, &fs) != nil || fs.Flags&noExec != 0 || fs.Bavail*uint64(fs.Bsize) < 8<<30 {
-		return ""
-	}
-	return dir
+	return stacktest.StartTemporary(ctx, o)
 }
 
 // follow runs the command and forwards signals to it. It returns the command's exit code.
