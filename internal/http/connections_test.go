@@ -165,7 +165,6 @@ func TestSlowClientsAreBounded(t *testing.T) {
 	statuses := make(map[int]int)
 	for range clients {
 		conn := s.dial(t)
-		_ = conn.SetDeadline(time.Now().Add(time.Minute))
 		all.Go(func() {
 			defer conn.Close()
 			go func() { _, _ = conn.Write(request) }()
@@ -194,9 +193,6 @@ func TestSlowClientsAreBounded(t *testing.T) {
 		t.Errorf("got %v, want some refused (503), and the others to have taken too long (400)", statuses)
 	}
 	s.settled(t, goroutines)
-	if held := s.gauge(t, "txsvc_bodies_bytes"); held != 0 {
-		t.Errorf("%.0f bytes of bodies are still counted", held)
-	}
 	if grown := heap() - before; grown > 64<<20 {
 		t.Errorf("%d MiB are left", grown>>20)
 	}

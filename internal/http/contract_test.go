@@ -3,7 +3,6 @@ package http_test
 import (
 	"bytes"
 	"context"
-	"io"
 	"maps"
 	"net/http"
 	"os"
@@ -58,8 +57,8 @@ var contract = sync.OnceValue(func() *document {
 func (d *document) check(t testing.TB, r *http.Request, body []byte, a *answer) {
 	t.Helper()
 	r = r.Clone(context.Background())
-	r.Body = io.NopCloser(bytes.NewReader(bytes.TrimPrefix(body, []byte("\ufeff")))) // the validator cannot read a byte order mark
-	if strings.HasSuffix(r.Header.Get("Content-Type"), "+json") {                    // OpenAPI cannot say that all types with +json are accepted
+	body = bytes.TrimPrefix(body, []byte("\ufeff"))               // the validator cannot read a byte order mark
+	if strings.HasSuffix(r.Header.Get("Content-Type"), "+json") { // OpenAPI cannot say that all types with +json are accepted
 		r.Header.Set("Content-Type", "application/json")
 	}
 	if r.Method == http.MethodHead {
@@ -70,10 +69,9 @@ func (d *document) check(t testing.TB, r *http.Request, body []byte, a *answer) 
 		d.checkUnmatched(t, a)
 		return
 	}
-	options := &openapi3filter.Options{MultiError: true, IncludeResponseStatus: true, AuthenticationFunc: openapi3filter.NoopAuthenticationFunc}
-	in := &openapi3filter.RequestValidationInput{Request: r, PathParams: params, Route: route, Options: options}
+	in := &openapi3filter.RequestValidationInput{Request: r, PathParams: params, Route: route}
 	if a.Code < 300 {
-		if err := openapi3filter.ValidateRequest(context.Background(), in); err != nil {
+		if err := contracts.CheckRequest(in, body); err != nil {
 			t.Errorf("%s %s was carried out, but openapi.yaml does not allow it: %v", r.Method, r.URL, err)
 		}
 	}

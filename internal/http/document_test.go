@@ -62,9 +62,7 @@ func TestOpenAPIHasTheKinds(t *testing.T) {
 	if err != nil {
 		t.Fatalf("%v\n%s", err, a.Body)
 	}
-	if err := doc.Validate(t.Context()); err != nil {
-		t.Errorf("the served document is not valid: %v", err)
-	}
+	validateServed(t, doc)
 	router, err := gorillamux.NewRouter(doc)
 	if err != nil {
 		t.Fatal(err)

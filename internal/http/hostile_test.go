@@ -14,6 +14,7 @@ import (
 	"os"
 	"runtime"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -85,7 +86,7 @@ func (s *served) dial(t testing.TB) net.Conn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
-	_ = conn.SetDeadline(time.Now().Add(10 * time.Second))
+	_ = conn.SetDeadline(time.Now().Add(time.Minute))
 	return conn
 }
 
@@ -116,11 +117,14 @@ func (s *served) goroutines(t testing.TB) int {
 	return runtime.NumGoroutine()
 }
 
-// settled waits until all connections and goroutines of the test's requests have ended.
+// settled waits until all connections and goroutines of the test's requests have ended, and checks that no body is counted.
 func (s *served) settled(t testing.TB, goroutines int) {
 	t.Helper()
 	await.True(t, time.Minute, "no connection", func() bool { return s.gauge(t, "txsvc_connections") == 0 })
 	await.True(t, time.Minute, "as many goroutines as before", func() bool { return runtime.NumGoroutine() <= goroutines })
+	if held := s.gauge(t, "txsvc_bodies_bytes"); held != 0 {
+		t.Errorf("%.0f bytes of bodies are still counted", held)
+	}
 }
 
 func compressed(parts ...string) string {
@@ -193,6 +197,12 @@ func hostile() []hostileRequest {
 		{"gzip twice", postRaw("Content-Encoding: gzip, gzip\r\n", order), 415, "one Content-Encoding", false},
 		{"gzip in two fields", postRaw(gzipped+gzipped, order), 415, "one Content-Encoding", false},
 		{"another encoding", postRaw("Content-Encoding: br\r\n", order), 415, "must be gzip", false},
+	}
+}
+
+// unfinished is like hostile, for requests that stop in the middle.
+func unfinished() []hostileRequest {
+	return []hostileRequest{
 		{"a body that does not come", strings.TrimSuffix(postRaw("", order), order[3:]), 400, "did not arrive in time", true},
 		{"a header that does not come", "GET /healthz HTTP/1.1\r\nHost: x\r\n", 0, "", true},
 		{"nothing", "", 0, "", true},
@@ -200,40 +210,51 @@ func hostile() []hostileRequest {
 }
 
 func TestHostileRequests(t *testing.T) {
-	s := serveHarness(t, setupMany(t), 1000, func(timing *txn.Timing, _ *httpapi.Transport) {
-		timing.HeaderWithin, timing.BodyWithin = time.Second, 3*time.Second
-	})
+	s := serveHarness(t, setupMany(t), 1000)
 	goroutines := s.goroutines(t)
 	for _, test := range hostile() {
-		t.Run(test.name, func(t *testing.T) {
-			conn := s.dial(t)
-			defer conn.Close()
-			go func() { _, _ = io.WriteString(conn, test.request) }() // the answer may come before everything is written
-			reader := bufio.NewReader(conn)
-			response, err := http.ReadResponse(reader, nil)
-			if err != nil {
-				if test.status != 0 {
-					t.Fatalf("reading the answer: %v", err)
-				}
-				return
-			}
-			text, _ := io.ReadAll(response.Body)
-			response.Body.Close()
-			if response.StatusCode != test.status || !strings.Contains(string(text), test.body) {
-				t.Errorf("got %d %.300s, want %d and %q", response.StatusCode, text, test.status, test.body)
-			}
-			if !test.closes && response.Close {
-				t.Error("the connection is closed")
-			}
-			if test.closes { // no part of the bad request is read as the next request
-				if rest, err := io.ReadAll(reader); len(rest) > 0 || errors.Is(err, os.ErrDeadlineExceeded) {
-					t.Errorf("after the answer: got %q, %v; want the end", rest, err)
-				}
-			}
-		})
+		t.Run(test.name, func(t *testing.T) { test.send(t, s) })
 	}
 	s.settled(t, goroutines)
-	if held := s.gauge(t, "txsvc_bodies_bytes"); held != 0 {
-		t.Errorf("%.0f bytes of bodies are still counted", held)
+}
+
+func TestUnfinishedRequests(t *testing.T) {
+	s := serveHarness(t, setupMany(t), 1000, func(timing *txn.Timing, _ *httpapi.Transport) {
+		timing.HeaderWithin, timing.BodyWithin, timing.IdleWithin = 2*time.Second, time.Second, 2*time.Second
+	})
+	goroutines := s.goroutines(t)
+	var all sync.WaitGroup
+	for _, test := range unfinished() {
+		all.Go(func() { t.Run(test.name, func(t *testing.T) { test.send(t, s) }) })
+	}
+	all.Wait()
+	s.settled(t, goroutines)
+}
+
+// send sends the request on a new connection, and checks the answer.
+func (test hostileRequest) send(t *testing.T, s *served) {
+	conn := s.dial(t)
+	defer conn.Close()
+	go func() { _, _ = io.WriteString(conn, test.request) }() // the answer may come before everything is written
+	reader := bufio.NewReader(conn)
+	response, err := http.ReadResponse(reader, nil)
+	if err != nil {
+		if test.status != 0 || errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Fatalf("reading the answer: %v", err)
+		}
+		return
+	}
+	text, _ := io.ReadAll(response.Body)
+	response.Body.Close()
+	if response.StatusCode != test.status || !strings.Contains(string(text), test.body) {
+		t.Errorf("got %d %.300s, want %d and %q", response.StatusCode, text, test.status, test.body)
+	}
+	if !test.closes && response.Close {
+		t.Error("the connection is closed")
+	}
+	if test.closes { // no part of the bad request is read as the next request
+		if rest, err := io.ReadAll(reader); len(rest) > 0 || errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("after the answer: got %q, %v; want the end", rest, err)
+		}
 	}
 }

@@ -1,6 +1,7 @@
 package http_test
 
 import (
+	"errors"
 	"net/http"
 	"strings"
 	"testing"
@@ -38,10 +39,28 @@ func serveSchemas(t *testing.T, schemas map[string]string) *openapi3.T {
 	if err != nil {
 		t.Fatalf("%v\n%s", err, text)
 	}
-	if err := doc.Validate(t.Context()); err != nil {
+	validateServed(t, doc)
+	return doc
+}
+
+// validateServed checks a served document. Checking examples is slow, so it checks only those that the kinds have added.
+// TestOpenAPIIsValidWithItsExamples checks the others.
+func validateServed(t *testing.T, doc *openapi3.T) {
+	t.Helper()
+	err := doc.Validate(t.Context(), openapi3.DisableExamplesValidation())
+	for name, schema := range doc.Components.Schemas {
+		if contract().Components.Schemas[name] == nil {
+			err = errors.Join(err, schema.Validate(t.Context(), openapi3.IsOpenAPI31OrLater()))
+		}
+	}
+	for path, item := range doc.Paths.Map() {
+		if contract().Paths.Value(path) == nil {
+			err = errors.Join(err, item.Post.RequestBody.Validate(t.Context(), openapi3.IsOpenAPI31OrLater()))
+		}
+	}
+	if err != nil {
 		t.Errorf("the served document is not valid: %v", err)
 	}
-	return doc
 }
 
 // TestServedSchemas: the served document accepts the same payloads as the service, for schemas of every draft.
