@@ -60,15 +60,12 @@ func (i *inquiries) await(t *testing.T, uniqKey string, times int) []asked {
 
 // eachImpatient is eachTransport with a broker that sends check-backs early.
 func eachImpatient(t *testing.T, test func(t *testing.T, f *fixture, i *inquiries)) {
+	t.Parallel()
 	for _, transport := range transports {
 		t.Run(string(transport), func(t *testing.T) {
 			t.Parallel()
-			stack, err := impatient()
-			if err != nil {
-				t.Fatal(err)
-			}
 			i := newInquiries()
-			test(t, newFixture(t, stack.Nameservers(), transport, i.handle), i)
+			test(t, newFixture(t, impatient(t), transport, i.handle), i)
 		})
 	}
 }

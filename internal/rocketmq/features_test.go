@@ -15,34 +15,37 @@ import (
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
-// TestDelayLevelsOfTheBroker: a broker has the levels in its messageDelayLevel. For a higher level it would use its last one, so
-// the client refuses it.
-func TestDelayLevelsOfTheBroker(t *testing.T) {
+// TestPrivateBroker shares one broker among the tests that need a broker of their own. It has no index and only two delay levels. The
+// last subtest kills it.
+func TestPrivateBroker(t *testing.T) {
 	t.Parallel()
-	levels := "1s 2s 1s" + strings.Repeat(" 1s", 16)
-	for name, tc := range map[string]struct {
-		levels  string
-		last    int
-		refusal string
-	}{
-		"two levels": {"1s 2s", 2, "must be a level from 1 to 2: 1s 2s"},
-		"nineteen":   {levels, 19, "must be a level from 1 to 19: " + levels},
-	} {
-		t.Run(name, func(t *testing.T) {
-			stack := stacktest.Private(t, devstack.Options{BrokerConfig: map[string]string{"messageDelayLevel": tc.levels}})
-			f := newFixture(t, stack.Nameservers(), transportNative, nil)
-			m := f.plain(0)
-			m.DelayLevel = tc.last
-			if wrong := f.client.Refusals(t.Context(), &m); len(wrong) > 0 {
-				t.Errorf("level %d: got %v, want no refusal", m.DelayLevel, wrong)
-			}
-			f.publish(m)
-			f.awaitVisible(m.Queue, 1)
-			m.DelayLevel++
-			if wrong := f.client.Refusals(t.Context(), &m); len(wrong) != 1 || !wantField(txn.FieldDelayLevel, tc.refusal)(wrong[0]) {
-				t.Errorf("level %d: got %v, want %q", m.DelayLevel, wrong, tc.refusal)
-			}
-		})
+	const levels = "1s 2s"
+	stack := stacktest.Private(t, devstack.Options{BrokerConfig: map[string]string{"messageIndexEnable": "false", "messageDelayLevel": levels}})
+	t.Run("delay levels", func(t *testing.T) { testDelayLevels(t, stack.Nameservers(), levels) })
+	t.Run("visible without an index", func(t *testing.T) { testVisibleWithoutIndex(t, stack) })
+	t.Run("start is asked once", func(t *testing.T) { testStartIsAskedOnce(t, stack) })
+	t.Run("publishing while it is stopped", func(t *testing.T) { testPublishToStoppedBroker(t, stack) })
+}
+
+func TestMoreDelayLevels(t *testing.T) {
+	t.Parallel()
+	testDelayLevels(t, impatient(t), nineteenLevels)
+}
+
+// A broker has the levels in its messageDelayLevel. For a higher level it would use its last one, so the client refuses it.
+func testDelayLevels(t *testing.T, nameservers []string, levels string) {
+	f := newFixture(t, nameservers, transportNative, nil)
+	m := f.plain(0)
+	m.DelayLevel = len(strings.Fields(levels))
+	if wrong := f.client.Refusals(t.Context(), &m); len(wrong) > 0 {
+		t.Errorf("level %d: got %v, want no refusal", m.DelayLevel, wrong)
+	}
+	f.publish(m)
+	f.awaitVisible(m.Queue, 1)
+	refusal := fmt.Sprintf("must be a level from 1 to %d: %s", m.DelayLevel, levels)
+	m.DelayLevel++
+	if wrong := f.client.Refusals(t.Context(), &m); len(wrong) != 1 || !wantField(txn.FieldDelayLevel, refusal)(wrong[0]) {
+		t.Errorf("level %d: got %v, want %q", m.DelayLevel, wrong, refusal)
 	}
 }
 
@@ -50,10 +53,9 @@ func TestDelayLevelsOfTheBroker(t *testing.T) {
 // because a topic that was deleted would come back with other queues.
 func TestMissingTopicStaysMissing(t *testing.T) {
 	t.Parallel()
-	stack := stacktest.Private(t, devstack.Options{BrokerConfig: map[string]string{"autoCreateTopicEnable": "true"}})
 	for _, transport := range transports {
 		t.Run(string(transport), func(t *testing.T) {
-			f := newFixture(t, stack.Nameservers(), transport, nil)
+			f := newFixture(t, impatient(t), transport, nil)
 			for name, send := range map[string]func(m txn.Message) error{
 				"half":   func(m txn.Message) error { _, err := f.client.SendHalf(t.Context(), m); return err },
 				"outbox": func(m txn.Message) error { return f.client.Send(t.Context(), m, time.Time{}) },

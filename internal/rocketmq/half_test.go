@@ -184,6 +184,7 @@ func TestNameserverByHostName(t *testing.T) {
 }
 
 func TestProbe(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, stacktest.Shared(t).Nameservers, transportNative, nil)
 	if err := f.client.Probe(t.Context(), f.message(0).Queue.Broker); err != nil {
 		t.Error(err)
@@ -198,11 +199,9 @@ func TestProbe(t *testing.T) {
 	}
 }
 
-// TestVisibleWhereTheIndexIsOff: the index of this broker is empty, although the connection is older than the message. Reach then
+// The index of this broker is empty, although the connection is older than the message. Reach then
 // uses the queue of half messages, and Visible reads the message's own queue.
-func TestVisibleWhereTheIndexIsOff(t *testing.T) {
-	t.Parallel()
-	stack := stacktest.Private(t, devstack.Options{BrokerConfig: map[string]string{"messageIndexEnable": "false"}})
+func testVisibleWithoutIndex(t *testing.T, stack *devstack.Stack) {
 	f := newFixture(t, stack.Nameservers(), transportNative, nil)
 	since := time.Now()
 	m := f.message(0)

@@ -17,12 +17,8 @@ import (
 // check-backs, the broker gives up. Held does not return half messages of other groups.
 func TestHeld(t *testing.T) {
 	t.Parallel()
-	stack, err := impatient()
-	if err != nil {
-		t.Fatal(err)
-	}
-	f := newFixture(t, stack.Nameservers(), transportNative, newInquiries().handle)
-	other := newFixture(t, stack.Nameservers(), transportNative, nil)
+	f := newFixture(t, impatient(t), transportNative, newInquiries().handle)
+	other := newFixture(t, impatient(t), transportNative, nil)
 	other.sendHalf(other.message(0))
 	want := []txn.Message{f.message(1), f.message(2)}
 	for n := range 100 {

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -45,18 +46,33 @@ var checksSoon = map[string]string{
 	"transactionTimeOut": "4000", "transactionCheckInterval": "1000", "transactionOpBatchInterval": "200", "transactionCheckMax": "12",
 }
 
-// impatient is a stack whose broker has the settings of checksSoon. It starts when the first test needs it, and all tests share
-// it.
+// nineteenLevels are the delay levels of the impatient broker: one more than RocketMQ has by default.
+var nineteenLevels = "1s 2s" + strings.Repeat(" 1s", 17)
+
+// The impatient stack starts when the first test needs it.
 var (
 	releaseImpatient = func() {}
-	impatient        = sync.OnceValues(func() (*devstack.Stack, error) {
-		s, release, err := stacktest.StartTemporary(context.Background(), devstack.Options{BrokerConfig: checksSoon})
+	startImpatient   = sync.OnceValues(func() (*devstack.Stack, error) {
+		config := map[string]string{"autoCreateTopicEnable": "true", "messageDelayLevel": nineteenLevels}
+		maps.Copy(config, checksSoon)
+		s, release, err := stacktest.StartTemporary(context.Background(), devstack.Options{BrokerConfig: config})
 		if err == nil {
 			releaseImpatient = release
 		}
 		return s, err
 	})
 )
+
+// impatient returns the name servers of a second stack that all tests share. Its broker has the settings of checksSoon and
+// nineteenLevels, and creates topics automatically.
+func impatient(t *testing.T) []string {
+	t.Helper()
+	stack, err := startImpatient()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return stack.Nameservers()
+}
 
 // transport says what sends the half messages: package remoting, or rocketmq-client-go.
 type transport string
@@ -80,6 +96,7 @@ func (t transport) config(nameservers []string, group string) Config {
 
 // eachTransport runs the test for each transport, with a client of the shared stack and a new topic with four queues.
 func eachTransport(t *testing.T, test func(t *testing.T, f *fixture)) {
+	t.Parallel()
 	for _, transport := range transports {
 		t.Run(string(transport), func(t *testing.T) {
 			t.Parallel()

@@ -15,11 +15,11 @@ import (
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
-// TestNameserversKnowDifferentBrokers: one name server lists both brokers, the other one only the first. Clients use all brokers
+// TestNameserversKnowDifferentBrokers: one name server lists both brokers, the other one only the second. Clients use all brokers
 // that either of them knows, even if a client starts while one name server is away.
 func TestNameserversKnowDifferentBrokers(t *testing.T) {
 	t.Parallel()
-	stack := stacktest.Private(t, devstack.Options{Brokers: 2})
+	stack := stacktest.Private(t, devstack.Options{})
 	other, addr, err := rig.OtherNamesrv(stack)
 	if err != nil {
 		t.Fatal(err)
@@ -34,9 +34,12 @@ func TestNameserversKnowDifferentBrokers(t *testing.T) {
 	}
 	start(other)
 	whole := stack.Nameservers()[0]
-	stack.Broker(0).Kill()
-	stack.ReconfigureBroker(0, map[string]string{"namesrvAddr": whole + ";" + addr}, nil)
-	start(stack.Broker(0))
+	ports, err := devstack.FreePorts(1, -2, 0, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	second := devstack.BrokerName(1)
+	start(stack.Add(stack.BrokerSpec(second, second, ports[0], map[string]string{"namesrvAddr": whole + ";" + addr})))
 	nameservers := []string{addr, whole}
 	for _, transport := range transports {
 		t.Run(string(transport), func(t *testing.T) {
@@ -48,7 +51,7 @@ func TestNameserversKnowDifferentBrokers(t *testing.T) {
 				f.end(f.sendHalf(m), txn.DecisionCommit)
 			}
 			check := f.client.Check(t.Context(), nil)[0]
-			if want := addr + " does not list broker-b"; check.Err != nil || !check.Degrades || !strings.Contains(check.Detail, want) {
+			if want := addr + " does not list broker-a"; check.Err != nil || !check.Degrades || !strings.Contains(check.Detail, want) {
 				t.Errorf("got %+v, want it degraded, with %q", check, want)
 			}
 		})

@@ -98,6 +98,7 @@ func TestPublishOneWay(t *testing.T) {
 
 // A delayed message appears in the queue that it was sent to, and not before its time.
 func TestPublishDelayed(t *testing.T) {
+	t.Parallel()
 	for name, delay := range map[string]func(m *txn.Message) time.Time{
 		"level": func(m *txn.Message) time.Time { m.DelayLevel = 1; return time.Now().Add(time.Second) },
 		"time": func(m *txn.Message) time.Time {
@@ -156,49 +157,37 @@ func TestPublishIsRefused(t *testing.T) {
 	f.assertNothingVisible()
 }
 
-// TestPublishToBrokersWithOtherSettings: the answers of brokers that cannot store messages as safely as they are configured to.
-func TestPublishToBrokersWithOtherSettings(t *testing.T) {
+func TestPublishToASlowDisk(t *testing.T) {
 	t.Parallel()
-	for name, tc := range map[string]struct {
-		config map[string]string
-		want   txn.SendStatus
-		half   string // the broker's answer to half messages
-		slow   bool   // normal messages get the same answer
-	}{
-		"no slave": {
-			map[string]string{"brokerRole": "SYNC_MASTER", "inSyncReplicas": "2", "slaveTimeout": "100"}, txn.FlushSlaveTimeout,
-			"FLUSH_SLAVE_TIMEOUT (no slave confirmed it in time)", true,
-		},
-		"slow disk": {
-			map[string]string{"flushDiskType": "SYNC_FLUSH", "syncFlushTimeout": "-1000", "rejectTransactionMessage": "true"}, txn.FlushDiskTimeout,
-			"NO_PERMISSION (the broker sending transaction message is forbidden)", false,
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			tc.config["timerWheelEnable"], tc.config["maxMessageSize"] = "false", "65536"
-			stack := stacktest.Private(t, devstack.Options{BrokerConfig: tc.config})
-			f := newFixture(t, stack.Nameservers(), transportNative, nil)
-			stored := f.publishUntil(tc.want, f.plain(0))
-			stored += 2 * f.publishUntil(tc.want, f.plain(0), f.plain(0))
-			f.awaitVisible(f.plain(0).Queue, stored) // each message is stored, whatever its status
-			timed := f.plain(0)
-			timed.DeliverAt = time.Now().Add(time.Minute)
-			await.Success(t, 30*time.Second, func() error { // a loaded broker is sometimes busy
-				if _, err := f.client.Publish(t.Context(), []txn.Message{timed}); !wantField(txn.FieldDeliverAt, "timerWheelEnable")(err) {
-					return fmt.Errorf("a time of delivery: got %w", err)
-				}
-				return nil
-			})
-			half := bytes.Repeat([]byte("x"), 40000)
-			large := []txn.Message{f.plain(0), f.plain(0)}
-			large[0].Body, large[1].Body = half, half
-			if _, err := f.client.Publish(t.Context(), large); !has(txn.ReasonTooLarge)(err) {
-				t.Errorf("large batch: got %v, want payload_too_large", err)
-			}
-			f.awaitVisible(f.plain(0).Queue, stored)
-			f.awaitOpenBreaker(tc.half, tc.slow)
-		})
+	stack := stacktest.Private(t, devstack.Options{BrokerConfig: map[string]string{
+		"flushDiskType": "SYNC_FLUSH", "syncFlushTimeout": "-1000", "rejectTransactionMessage": "true", "maxMessageSize": "65536",
+	}})
+	testPublishUnsafely(t, stack.Nameservers(), txn.FlushDiskTimeout, "NO_PERMISSION (the broker sending transaction message is forbidden)", false)
+}
+
+// testPublishUnsafely checks the answers of a broker that cannot store messages as safely as it is configured to. The broker has no
+// timers, and accepts 64 KiB. why is its answer to half messages, and slow says that normal messages get the same answer.
+func testPublishUnsafely(t *testing.T, nameservers []string, status txn.SendStatus, why string, slow bool) {
+	f := newFixture(t, nameservers, transportNative, nil)
+	stored := f.publishUntil(status, f.plain(0))
+	stored += 2 * f.publishUntil(status, f.plain(0), f.plain(0))
+	f.awaitVisible(f.plain(0).Queue, stored) // each message is stored, whatever its status
+	timed := f.plain(0)
+	timed.DeliverAt = time.Now().Add(time.Minute)
+	await.Success(t, 30*time.Second, func() error { // a loaded broker is sometimes busy
+		if _, err := f.client.Publish(t.Context(), []txn.Message{timed}); !wantField(txn.FieldDeliverAt, "timerWheelEnable")(err) {
+			return fmt.Errorf("a time of delivery: got %w", err)
+		}
+		return nil
+	})
+	half := bytes.Repeat([]byte("x"), 40000)
+	large := []txn.Message{f.plain(0), f.plain(0)}
+	large[0].Body, large[1].Body = half, half
+	if _, err := f.client.Publish(t.Context(), large); !has(txn.ReasonTooLarge)(err) {
+		t.Errorf("large batch: got %v, want payload_too_large", err)
 	}
+	f.awaitVisible(f.plain(0).Queue, stored)
+	f.awaitOpenBreaker(why, slow)
 }
 
 // awaitOpenBreaker sends half messages until the breaker opens, and checks the reason that the client gives.
@@ -261,11 +250,9 @@ func TestSize(t *testing.T) {
 	}
 }
 
-// TestPublishToAStoppedBroker: a message that was written to a frozen broker may be stored later. A message that could not be
+// A message that was written to a frozen broker may be stored later. A message that could not be
 // written never is.
-func TestPublishToAStoppedBroker(t *testing.T) {
-	t.Parallel()
-	stack, _ := stacktest.Lent(t, devstack.Options{})
+func testPublishToStoppedBroker(t *testing.T, stack *devstack.Stack) {
 	f := newFixture(t, stack.Nameservers(), transportNative, nil)
 	f.publish(f.plain(0))
 	stack.Broker(0).Pause()

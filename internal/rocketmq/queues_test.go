@@ -100,6 +100,7 @@ func names(checks []Check) []string {
 
 // A client starts even if its name server cannot be reached or looked up. Its check reports that, and none of its calls hangs.
 func TestNoNameserver(t *testing.T) {
+	t.Parallel()
 	for _, transport := range transports {
 		for _, nameserver := range []string{"localhost:1", "no-such-host.invalid:9876"} {
 			t.Run(string(transport)+"/"+nameserver, func(t *testing.T) {
@@ -144,7 +145,7 @@ func testNoNameserver(t *testing.T, transport transport, nameserver string) {
 // strict returns the options for two brokers that never answer SEND_OK: they wait for a slave to confirm each message, and have
 // no slave.
 func strict() devstack.Options {
-	config := map[string]string{"brokerRole": "SYNC_MASTER", "inSyncReplicas": "2", "slaveTimeout": "300"}
+	config := map[string]string{"brokerRole": "SYNC_MASTER", "inSyncReplicas": "2", "slaveTimeout": "300", "maxMessageSize": "65536"}
 	maps.Copy(config, checksSoon)
 	return devstack.Options{Brokers: 2, BrokerConfig: config}
 }
@@ -153,6 +154,9 @@ func strict() devstack.Options {
 func TestBrokersThatFail(t *testing.T) {
 	t.Parallel()
 	stack := stacktest.Private(t, strict())
+	t.Run("publishing without a slave", func(t *testing.T) {
+		testPublishUnsafely(t, stack.Nameservers(), txn.FlushSlaveTimeout, "FLUSH_SLAVE_TIMEOUT (no slave confirmed it in time)", true)
+	})
 	var fixtures []*fixture
 	var g errgroup.Group
 	for _, transport := range transports {

@@ -74,6 +74,7 @@ func TestEndIsNotWritten(t *testing.T) {
 
 // The broker refuses half messages and normal ones for the same reasons.
 func TestMessageThatIsNotStored(t *testing.T) {
+	t.Parallel()
 	cancelled, cancel := context.WithCancel(context.Background())
 	cancel()
 	for name, tc := range map[string]struct {

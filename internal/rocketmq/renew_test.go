@@ -29,12 +29,8 @@ func (p pipe) Cut() { _, _ = p.client.Close(), p.server.Close() }
 // really missing causes one connection in 5 s at most.
 func TestUnknownTopicRenewsConnection(t *testing.T) {
 	t.Parallel()
-	old, err := impatient()
-	if err != nil {
-		t.Fatal(err)
-	}
 	var opened atomic.Int64
-	name, err := proxy.New(t.Context(), old.Nameservers()[0], proxy.Hooks[pipe]{
+	name, err := proxy.New(t.Context(), impatient(t)[0], proxy.Hooks[pipe]{
 		Open: func(client, server net.Conn) pipe { opened.Add(1); return pipe{client, server} },
 	})
 	if err != nil {

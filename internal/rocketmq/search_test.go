@@ -138,11 +138,9 @@ func TestLongQueue(t *testing.T) {
 	})
 }
 
-// TestStartIsAskedOnce: the client asks a slow broker for its start time only once, even if many messages are looked for in the
+// The client asks a slow broker for its start time only once, even if many messages are looked for in the
 // meantime, and no caller waits for the answer.
-func TestStartIsAskedOnce(t *testing.T) {
-	t.Parallel()
-	stack, _ := stacktest.Lent(t, devstack.Options{})
+func testStartIsAskedOnce(t *testing.T, stack *devstack.Stack) {
 	f := newFixture(t, stack.Nameservers(), transportNative, nil)
 	broker := f.message(0).Queue.Broker
 	stack.Broker(0).Pause()

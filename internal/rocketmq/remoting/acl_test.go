@@ -49,6 +49,7 @@ func aclConfig() map[string]string {
 }
 
 func TestBrokerWithAccessControl(t *testing.T) {
+	t.Parallel()
 	stack := stacktest.Private(t, devstack.Options{BrokerConfig: aclConfig()})
 	cfg := Config{Nameservers: stack.Nameservers(), Group: "signed", AccessKey: adminUser, SecretKey: adminKey}
 	c := startClient(t, cfg, nil)

@@ -34,6 +34,7 @@ func assertBatch(t *testing.T, want []BatchMessage, got []Message) {
 }
 
 func TestBatch(t *testing.T) {
+	t.Parallel()
 	c := newClient(t, nil)
 	topic, broker := newTopic(t, c, 4), anyBroker(t, c)
 	if _, err := c.Sender().Send(t.Context(), broker, &SendRequest{Topic: topic, QueueID: 2, Body: []byte("before")}); err != nil {
@@ -54,6 +55,7 @@ func TestBatch(t *testing.T) {
 // One-way messages arrive and get no answer. The test waits for each, because the broker's threads may store them in another
 // order.
 func TestOneWaySends(t *testing.T) {
+	t.Parallel()
 	c := newClient(t, nil)
 	topic, broker, reader := newTopic(t, c, 2), anyBroker(t, c), newClient(t, nil)
 	read := c.Stats().FramesRead
@@ -78,6 +80,7 @@ func TestOneWaySends(t *testing.T) {
 
 // The broker stores all messages of a batch or none.
 func TestBatchIsRefusedWhole(t *testing.T) {
+	t.Parallel()
 	c := newClient(t, nil)
 	topic, broker := newTopic(t, c, 1), anyBroker(t, c)
 	large := batchOf(topic, 0, 3)
@@ -98,6 +101,7 @@ func TestBatchIsRefusedWhole(t *testing.T) {
 
 // A batch may be as large as the broker's limit. Size returns its size correctly.
 func TestLargestBatch(t *testing.T) {
+	t.Parallel()
 	const limit = 4 << 20
 	c := newClient(t, nil)
 	topic, broker := newTopic(t, c, 1), anyBroker(t, c)
@@ -121,6 +125,7 @@ func TestLargestBatch(t *testing.T) {
 }
 
 func TestInvalidBatchIsNotSent(t *testing.T) {
+	t.Parallel()
 	c := newClient(t, nil)
 	broker := anyBroker(t, c)
 	with := func(change func(m *BatchMessage)) *BatchRequest {
@@ -155,6 +160,7 @@ func TestInvalidBatchIsNotSent(t *testing.T) {
 }
 
 func TestBrokerVersion(t *testing.T) {
+	t.Parallel()
 	c := newClient(t, nil)
 	broker := anyBroker(t, c)
 	if got := c.BrokerVersion(broker); got < VersionTimer {

@@ -15,6 +15,7 @@ import (
 )
 
 func TestConfigIsChecked(t *testing.T) {
+	t.Parallel()
 	for name, cfg := range map[string]Config{
 		"no name server": {Group: "g"},
 		"no group":       {Nameservers: []string{"h:1"}},
@@ -27,6 +28,7 @@ func TestConfigIsChecked(t *testing.T) {
 }
 
 func TestThousandCallsAtATime(t *testing.T) {
+	t.Parallel()
 	c := newClient(t, nil)
 	topic, broker := newTopic(t, c, 8), anyBroker(t, c)
 	var group sync.WaitGroup
@@ -60,6 +62,7 @@ func sendThrottled(t *testing.T, c *Client, broker string, m *SendRequest) (sent
 }
 
 func TestNameserversAreTriedInTurn(t *testing.T) {
+	t.Parallel()
 	_, port, err := net.SplitHostPort(stacktest.Shared(t).Nameservers[0])
 	if err != nil {
 		t.Fatal(err)
@@ -74,6 +77,7 @@ func TestNameserversAreTriedInTurn(t *testing.T) {
 }
 
 func TestStartWithoutServers(t *testing.T) {
+	t.Parallel()
 	c, err := New(Config{Nameservers: []string{"127.0.0.1:1"}, Group: "g"})
 	if err != nil {
 		t.Fatal(err)
@@ -102,6 +106,7 @@ func TestStartWithoutServers(t *testing.T) {
 }
 
 func TestRoute(t *testing.T) {
+	t.Parallel()
 	c := newClient(t, func(cfg *Config) { cfg.RefreshEvery = 50 * time.Millisecond })
 	topic, broker := newTopic(t, c, 3), anyBroker(t, c)
 	other := newClient(t, nil)
@@ -139,6 +144,7 @@ func deleteTopic(t *testing.T, topic string) {
 }
 
 func TestDeletedTopicIsForgotten(t *testing.T) {
+	t.Parallel()
 	c := newClient(t, nil)
 	topic, broker := newTopic(t, c, 1), anyBroker(t, c)
 	deleteTopic(t, topic)
@@ -156,6 +162,7 @@ func TestDeletedTopicIsForgotten(t *testing.T) {
 // The client notices that a topic was deleted even if it sends no message to it, because the name server lists the broker without
 // the topic.
 func TestDeletedTopicIsNoticedWithoutTraffic(t *testing.T) {
+	t.Parallel()
 	c := newClient(t, func(cfg *Config) { cfg.RefreshEvery = 200 * time.Millisecond })
 	topic := newTopic(t, c, 1)
 	deleteTopic(t, topic)
@@ -168,6 +175,7 @@ func TestDeletedTopicIsNoticedWithoutTraffic(t *testing.T) {
 }
 
 func TestClosedClient(t *testing.T) {
+	t.Parallel()
 	c := newClient(t, nil)
 	topic, broker := newTopic(t, c, 1), anyBroker(t, c)
 	if err := c.Close(t.Context()); err != nil {
@@ -186,6 +194,7 @@ func TestClosedClient(t *testing.T) {
 
 // Some calls are cancelled at random moments. That must not affect the others on the same connection.
 func TestCancelledCallsHarmNobody(t *testing.T) {
+	t.Parallel()
 	c := newClient(t, nil)
 	topic, broker := newTopic(t, c, 4), anyBroker(t, c)
 	var group sync.WaitGroup
@@ -212,6 +221,7 @@ func TestCancelledCallsHarmNobody(t *testing.T) {
 
 // RocketMQ's own mqadmin finds our producer. It also finds our messages, by id and by key.
 func TestMQAdminFindsUs(t *testing.T) {
+	t.Parallel()
 	stack := stacktest.Shared(t)
 	c := newClient(t, nil)
 	topic, broker := newTopic(t, c, 1), anyBroker(t, c)
@@ -238,6 +248,7 @@ func TestMQAdminFindsUs(t *testing.T) {
 
 // The client works although three name servers that never answer are listed before the real one.
 func TestSilentNameserversAreLeftBehind(t *testing.T) {
+	t.Parallel()
 	var silent []string
 	for range 3 {
 		listener, err := net.Listen("tcp", "127.0.0.1:0") // connecting succeeds, but nothing ever reads or answers

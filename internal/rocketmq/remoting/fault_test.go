@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -48,6 +49,7 @@ func answerOf(cb Checkback, d Decision) *EndRequest {
 }
 
 func TestFaults(t *testing.T) {
+	t.Parallel()
 	stack := stacktest.Private(t, eager())
 	cfg := func(group string) Config {
 		return Config{
@@ -55,10 +57,13 @@ func TestFaults(t *testing.T) {
 			HeartbeatEvery: time.Hour, // there is only the heartbeat at the beginning of a connection
 		}
 	}
-	t.Run("check-back is answered", func(t *testing.T) { checkbackIsAnswered(t, cfg("answering")) })
-	t.Run("check-back without traffic", func(t *testing.T) { checkbackWithoutTraffic(t, cfg("silent")) })
-	t.Run("handler panics", func(t *testing.T) { handlerPanics(t, cfg("panicking")) })
-	t.Run("too many check-backs", func(t *testing.T) { tooManyCheckbacks(t, cfg("flooded")) })
+	var unharmed sync.WaitGroup // these leave the servers alone, so they can wait for their check-backs together
+	for group, test := range map[string]func(*testing.T, Config){
+		"answering": checkbackIsAnswered, "silent": checkbackWithoutTraffic, "panicking": handlerPanics, "flooded": tooManyCheckbacks,
+	} {
+		unharmed.Go(func() { t.Run(group, func(t *testing.T) { test(t, cfg(group)) }) })
+	}
+	unharmed.Wait()
 	t.Run("broker killed and restarted", func(t *testing.T) { brokerKilled(t, cfg("killed"), stack) })
 	t.Run("broker paused", func(t *testing.T) { brokerPaused(t, cfg("paused"), stack) })
 	t.Run("name server killed and restarted", func(t *testing.T) { nameserverKilled(t, cfg("names"), stack) })

@@ -146,7 +146,7 @@ func TestCompressedBodies(t *testing.T) {
 
 func TestInflatingIsLimited(t *testing.T) {
 	var bomb bytes.Buffer
-	z := zlib.NewWriter(&bomb)
+	z, _ := zlib.NewWriterLevel(&bomb, zlib.BestSpeed)
 	for range maxFrame>>20 + 1 {
 		if _, err := z.Write(make([]byte, 1<<20)); err != nil {
 			t.Fatal(err)

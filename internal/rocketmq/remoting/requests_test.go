@@ -17,6 +17,7 @@ func half(topic string, queue int, body string) *SendRequest {
 }
 
 func TestHalfMessageIsVisibleAfterCommitOnly(t *testing.T) {
+	t.Parallel()
 	c := newClient(t, nil)
 	topic, broker := newTopic(t, c, 4), anyBroker(t, c)
 	sent, err := c.Sender().Send(t.Context(), broker, half(topic, 3, "body"))
@@ -48,6 +49,7 @@ func TestHalfMessageIsVisibleAfterCommitOnly(t *testing.T) {
 }
 
 func TestRolledBackMessageStaysInvisible(t *testing.T) {
+	t.Parallel()
 	c := newClient(t, nil)
 	topic, broker := newTopic(t, c, 1), anyBroker(t, c)
 	sent, err := c.Sender().Send(t.Context(), broker, half(topic, 0, "body"))
@@ -59,6 +61,7 @@ func TestRolledBackMessageStaysInvisible(t *testing.T) {
 }
 
 func TestEndIsRefused(t *testing.T) {
+	t.Parallel()
 	c := newClient(t, nil)
 	topic, broker := newTopic(t, c, 1), anyBroker(t, c)
 	sent, err := c.Sender().Send(t.Context(), broker, half(topic, 0, "body"))
@@ -84,6 +87,7 @@ func TestEndIsRefused(t *testing.T) {
 
 // Offsets that came over another connection end nothing but their own half message, wherever they point.
 func TestEndOverAnotherConnection(t *testing.T) {
+	t.Parallel()
 	c := newClient(t, nil)
 	topic, broker := newTopic(t, c, 1), anyBroker(t, c)
 	sent, err := c.Sender().Send(t.Context(), broker, half(topic, 0, "\x00\x00\x00\x20 looks like the size of a message"))
@@ -110,6 +114,7 @@ func TestEndOverAnotherConnection(t *testing.T) {
 }
 
 func TestNormalMessage(t *testing.T) {
+	t.Parallel()
 	c := newClient(t, nil)
 	topic, broker := newTopic(t, c, 2), anyBroker(t, c)
 	body := bytes.Repeat([]byte{0, 1, 2, 0xff}, 250_000)
@@ -128,6 +133,7 @@ func TestNormalMessage(t *testing.T) {
 }
 
 func TestBrokerRefusesMessage(t *testing.T) {
+	t.Parallel()
 	c := newClient(t, nil)
 	topic, broker := newTopic(t, c, 1), anyBroker(t, c)
 	for name, row := range map[string]struct {
@@ -147,6 +153,7 @@ func TestBrokerRefusesMessage(t *testing.T) {
 }
 
 func TestInvalidMessageIsNotSent(t *testing.T) {
+	t.Parallel()
 	c := newClient(t, nil)
 	broker := anyBroker(t, c)
 	for name, request := range map[string]SendRequest{
@@ -169,6 +176,7 @@ func TestInvalidMessageIsNotSent(t *testing.T) {
 }
 
 func TestQueryByUniqKey(t *testing.T) {
+	t.Parallel()
 	c := newClient(t, nil)
 	topic, broker := newTopic(t, c, 1), anyBroker(t, c)
 	begin := time.Now().Add(-time.Minute)
@@ -241,6 +249,7 @@ func assertQueue(t *testing.T, c *Client, topic string, queue, want int) []Messa
 }
 
 func TestOffsets(t *testing.T) {
+	t.Parallel()
 	c := newClient(t, nil)
 	topic, broker := newTopic(t, c, 1), anyBroker(t, c)
 	for range 3 {
