@@ -2,6 +2,7 @@ package producer_test
 
 import (
 	"fmt"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -66,10 +67,16 @@ func testSeveralPrograms(t *testing.T, nameservers []string) {
 	s.awaitSeen(10*time.Second, results...)
 }
 
-// The broker loses the half messages of running transactions, and gives their offsets to those of transactions that roll back.
-func TestOffsetsAreGivenOutAgain(t *testing.T) {
+// TestPrivateBroker shares one broker among the tests that need an unusual one, or that kill it.
+func TestPrivateBroker(t *testing.T) {
 	t.Parallel()
-	stack, _ := stacktest.Lent(t, devstack.Options{})
+	stack := stacktest.Private(t, devstack.Options{BrokerConfig: map[string]string{"maxMessageSize": strconv.Itoa(6 << 20)}})
+	t.Run("offsets are given out again", func(t *testing.T) { testOffsetsGivenOutAgain(t, stack) })
+	t.Run("its limit applies", func(t *testing.T) { testBrokersLimit(t, stack.Nameservers()) })
+}
+
+// The broker loses the half messages of running transactions, and gives their offsets to those of transactions that roll back.
+func testOffsetsGivenOutAgain(t *testing.T, stack *devstack.Stack) {
 	const transactions = 10
 	var waiting sync.WaitGroup
 	waiting.Add(transactions)

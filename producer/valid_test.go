@@ -4,13 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"sort"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/producer"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
@@ -125,10 +123,8 @@ func TestOversized(t *testing.T) {
 }
 
 // A broker whose maxMessageSize is above the default gets larger messages.
-func TestBrokersLimit(t *testing.T) {
-	t.Parallel()
-	stack := stacktest.Private(t, devstack.Options{BrokerConfig: map[string]string{"maxMessageSize": strconv.Itoa(6 << 20)}})
-	s := newShop(t, stack.Nameservers(), &listener{execute: says})
+func testBrokersLimit(t *testing.T, nameservers []string) {
+	s := newShop(t, nameservers, &listener{execute: says})
 	r, err := s.SendInTransaction(t.Context(), &producer.Message{Topic: s.topic, Body: make([]byte, 5<<20)}, nil, "", producer.Commit)
 	if err != nil {
 		t.Fatal(err)

@@ -149,11 +149,17 @@ func TestAsyncKeepsOrder(t *testing.T) {
 	}
 }
 
-// TestBrokerStopped suspends the broker of a private stack. It checks what clients learn while the broker does not answer, which
-// messages are accepted, and what happens to them.
-func TestBrokerStopped(t *testing.T) {
+func TestBrokerThatFails(t *testing.T) {
 	t.Parallel()
-	stack, _ := stacktest.Lent(t, devstack.Options{})
+	stack := stacktest.Private(t, devstack.Options{})
+	if t.Run("stopped", func(t *testing.T) { testBrokerStopped(t, stack) }) {
+		t.Run("gone", func(t *testing.T) { testBrokerGone(t, stack) })
+	}
+}
+
+// testBrokerStopped suspends the broker. It checks what clients learn while the broker does not answer, which messages are accepted,
+// and what happens to them.
+func testBrokerStopped(t *testing.T, stack *devstack.Stack) {
 	f := newFixture(t, stack.Nameservers(), selector.Spec{Type: selector.TypeRoundRobin}, func(c *messages.Config) {
 		c.Timing.AnswerWithin, c.MaxWaiting, c.MaxWaitingBytes, c.MaxInFlight = 2*time.Second, 100, 1<<20, 8
 	})
@@ -207,11 +213,9 @@ func TestBrokerStopped(t *testing.T) {
 	}
 }
 
-// TestBrokerGone: nothing is sent, and clients learn that. Messages of mode async are tried until they expire or the
+// testBrokerGone: nothing is sent, and clients learn that. Messages of mode async are tried until they expire or the
 // service stops.
-func TestBrokerGone(t *testing.T) {
-	t.Parallel()
-	stack, _ := stacktest.Lent(t, devstack.Options{})
+func testBrokerGone(t *testing.T, stack *devstack.Stack) {
 	config := func(c *messages.Config) { c.Timing.AsyncWithin, c.MaxWaitingBytes = 2*time.Second, 1<<20 }
 	f := newFixture(t, stack.Nameservers(), selector.Spec{Type: selector.Default}, config)
 	f.send(f.request("k", "before"))
