@@ -17,6 +17,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(stacktest.With(m)) }
 
 func TestUpStatusDown(t *testing.T) {
+	t.Parallel()
 	url := stacktest.NewDatabase(t)
 	both := []migrations.Set{migrations.Core, migrations.Example}
 	if got := applied(t, url, both...); got != "core: none, example: none" {
@@ -56,6 +57,7 @@ func TestUpStatusDown(t *testing.T) {
 }
 
 func TestUpInParallel(t *testing.T) {
+	t.Parallel()
 	url := stacktest.NewDatabase(t)
 	var g errgroup.Group
 	for range 8 {
@@ -71,6 +73,7 @@ func TestUpInParallel(t *testing.T) {
 
 // Up stops waiting for the migration lock when its context ends, and gets the lock when the holder disconnects.
 func TestUpWaitsForTheLock(t *testing.T) {
+	t.Parallel()
 	url := stacktest.NewDatabase(t)
 	holder := connect(t, url)
 	if _, err := holder.Exec(t.Context(), `SELECT pg_advisory_lock(7819001)`); err != nil {
@@ -98,6 +101,7 @@ func TestUpWaitsForTheLock(t *testing.T) {
 }
 
 func TestURL(t *testing.T) {
+	t.Parallel()
 	url := stacktest.NewDatabase(t)
 	up(t, url+"&pool_max_conns=7", migrations.Core)
 	err := migrations.Up(t.Context(), "postgres://someone:secret@host:port/", migrations.Core)

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"regexp"
 	"strings"
+	"sync"
 
 	"github.com/pressly/goose/v3"
 )
@@ -34,8 +35,21 @@ var (
 	comment   = regexp.MustCompile(`--.*`)
 )
 
-// stepsOf reads the migrations of a set, oldest first.
+// parsed has the result of readSteps for each set, because parsing takes longer than most migrations.
+var parsed = map[Set]func() ([]step, error){
+	Core:    sync.OnceValues(func() ([]step, error) { return readSteps(Core) }),
+	Example: sync.OnceValues(func() ([]step, error) { return readSteps(Example) }),
+}
+
+// stepsOf returns the migrations of a set, oldest first. Callers must not change them.
 func stepsOf(set Set) ([]step, error) {
+	if steps, ok := parsed[set]; ok {
+		return steps()
+	}
+	return readSteps(set)
+}
+
+func readSteps(set Set) ([]step, error) {
 	paths, err := fs.Glob(files, string(set)+"/*.sql")
 	if err != nil {
 		return nil, err

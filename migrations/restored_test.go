@@ -23,6 +23,7 @@ func run(t *testing.T, database, statements string) {
 
 // A dump of the schema alone can be from any release.
 func TestUpAfterDumpOfOldSchema(t *testing.T) {
+	t.Parallel()
 	database := stacktest.NewDatabase(t)
 	for _, version := range []int64{20, 61, 101} {
 		if err := migrations.UpTo(t.Context(), database, migrations.Core, version); err != nil {
@@ -43,6 +44,7 @@ func TestUpAfterDumpOfOldSchema(t *testing.T) {
 
 // If this test fails for a new migration that creates no new table, column or function, make that migration safe to repeat.
 func TestUpAfterRestore(t *testing.T) {
+	t.Parallel()
 	database := stacktest.NewMigrated(t)
 	both := []migrations.Set{migrations.Core, migrations.Example}
 	for _, restore := range []string{

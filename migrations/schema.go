@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"regexp"
 	"strings"
+	"sync"
 )
 
 // The service's schema must stay out of users' search paths, or their unqualified tables would be created in it. A user with the
@@ -119,7 +120,7 @@ func strays(ctx context.Context, db *sql.DB) ([]string, error) {
 var created = regexp.MustCompile(`(?i)\bCREATE (?:OR REPLACE )?(?:UNLOGGED )?(?:TABLE|SEQUENCE|VIEW|FUNCTION|PROCEDURE|TYPE|DOMAIN) (?:IF NOT EXISTS )?txsvc\.(\w+)`)
 
 // ownNames returns the names of all objects that migrations create in the service's schema.
-func ownNames() ([]string, error) {
+var ownNames = sync.OnceValues(func() ([]string, error) {
 	var names []string
 	for _, set := range []Set{Core, Example} {
 		names = append(names, strings.TrimPrefix(set.table(), "txsvc."))
@@ -138,4 +139,4 @@ func ownNames() ([]string, error) {
 		return nil, errors.Join(err, errors.New("the migrations create nothing"))
 	}
 	return names, nil
-}
+})

@@ -13,6 +13,7 @@ import (
 // The migration that adds tenants keeps the earlier columns of the view txsvc.current. Existing rows, and rows that the previous
 // version writes, have no tenant.
 func TestTenantColumn(t *testing.T) {
+	t.Parallel()
 	const write = `INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker, queue_id, selector, reason, uniq_key,
 		commit_log_offset, queue_offset, created_at) VALUES ($1, 'k', 'committed', 'delivered', 's', 't', '', 'b', 0, '', '', '', 0, 0, now())`
 	url := stacktest.NewDatabase(t)

@@ -9,6 +9,7 @@ import (
 
 // Messages that were parked for a bad trace context are due after the migration. Other parked messages stay parked.
 func TestParkedForTraceContext(t *testing.T) {
+	t.Parallel()
 	url := stacktest.NewDatabase(t)
 	if err := migrations.UpTo(t.Context(), url, migrations.Core, 101); err != nil {
 		t.Fatal(err)
