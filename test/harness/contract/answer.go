@@ -24,7 +24,7 @@ func CheckAnswer(to *openapi3filter.RequestValidationInput, status int, header h
 	}
 	isJSON := media != nil && media.Schema != nil && to.Request.Method != http.MethodHead
 	err := openapi3filter.ValidateResponse(context.Background(), &openapi3filter.ResponseValidationInput{
-		RequestValidationInput: to, Status: status, Header: header, Body: io.NopCloser(bytes.NewReader(body)),
+		RequestValidationInput: uncompiled(to), Status: status, Header: header, Body: io.NopCloser(bytes.NewReader(body)),
 		Options: &openapi3filter.Options{IncludeResponseStatus: true, ExcludeResponseBody: isJSON},
 	})
 	switch {
@@ -39,6 +39,14 @@ func CheckAnswer(to *openapi3filter.RequestValidationInput, status int, header h
 		}
 	}
 	return nil
+}
+
+// uncompiled returns a copy of the input whose document claims to be of OpenAPI 3.0. kin-openapi then checks headers and parameters
+// without compiling their schemas each time. These schemas mean the same in both versions.
+func uncompiled(in *openapi3filter.RequestValidationInput) *openapi3filter.RequestValidationInput {
+	other, route, doc := *in, *in.Route, *in.Route.Spec
+	other.Route, route.Spec, doc.OpenAPI = &route, &doc, "3.0.3"
+	return &other
 }
 
 func validate(doc *openapi3.T, ref *openapi3.SchemaRef, body []byte) error {

@@ -20,7 +20,7 @@ func CheckRequest(in *openapi3filter.RequestValidationInput, body []byte) error 
 	isJSON := media != nil && media.Schema != nil && len(body) > 0
 	in.Request.Body = io.NopCloser(bytes.NewReader(body))
 	in.Options = &openapi3filter.Options{MultiError: true, ExcludeRequestBody: isJSON, AuthenticationFunc: openapi3filter.NoopAuthenticationFunc}
-	if err := openapi3filter.ValidateRequest(context.Background(), in); err != nil || !isJSON {
+	if err := openapi3filter.ValidateRequest(context.Background(), uncompiled(in)); err != nil || !isJSON {
 		return err
 	}
 	return validate(in.Route.Spec, media.Schema, body)
