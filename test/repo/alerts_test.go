@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -49,10 +50,12 @@ func TestAlertsNameMetrics(t *testing.T) {
 		t.Fatal(err)
 	}
 	code := sources(t, ".go")
+	suffix, prefix := regexp.MustCompile(`_(bucket|count|sum)$`), regexp.MustCompile(`^txsvc_(messages_)?`)
 	for _, name := range regexp.MustCompile(`\btxsvc_\w+`).FindAllString(string(rules), -1) {
-		name = regexp.MustCompile(`_(bucket|count|sum)$`).ReplaceAllString(name, "")
-		part := regexp.MustCompile(`^txsvc_(messages_)?`).ReplaceAllString(name, "") // the code may add the prefix separately
-		if !regexp.MustCompile(`"(txsvc_)?(messages_)?` + part + `"`).MatchString(code) {
+		name = suffix.ReplaceAllString(name, "")
+		part := prefix.ReplaceAllString(name, "") // the code may add the prefix separately
+		named := func(prefix string) bool { return strings.Contains(code, `"`+prefix+part+`"`) }
+		if !slices.ContainsFunc([]string{"txsvc_", "txsvc_messages_", "messages_", ""}, named) {
 			t.Errorf("an alert asks for %s, which the code does not have", name)
 		}
 	}

@@ -41,7 +41,8 @@ func TestLinksFromCode(t *testing.T) {
 	texts, reference := pages(t), regexp.MustCompile(`\b(docs/[\w-]+\.md)(?:#([\w-]+))?`)
 	anchored := 0
 	for _, file := range filesWithLinks(t) {
-		for _, m := range reference.FindAllStringSubmatch(string(content(t, file)), -1) {
+		lines := slices.DeleteFunc(strings.Split(string(content(t, file)), "\n"), func(line string) bool { return !strings.Contains(line, "docs/") })
+		for _, m := range reference.FindAllStringSubmatch(strings.Join(lines, "\n"), -1) { // the pattern is slow on whole files
 			text, found := texts[m[1]]
 			switch {
 			case !found:
