@@ -49,6 +49,18 @@ func newCrashing(t *testing.T, timing txn.Timing) *crashing {
 	return c
 }
 
+// afresh returns an environment for a subtest, with empty tables and a new store on the same server.
+func (c *crashing) afresh(t *testing.T, timing txn.Timing) *crashing {
+	t.Helper()
+	next := &crashing{Env: &pgtest.Env{T: t, URL: c.URL, Side: pgtest.NewPool(t, c.URL)}, server: c.server}
+	next.Exec(`TRUNCATE txsvc.transactions, orders, late CASCADE`)
+	next.Store = next.Another(patient(timing), pgtest.WithPrograms(late))
+	next.Pool = next.Store.Pool().Pool
+	next.CommitOrders("warm")
+	next.stopWriter()
+	return next
+}
+
 // stopWriter suspends PostgreSQL's WAL writer, which flushes the log in the background. The writer is never resumed; it dies with
 // the server.
 func (c *crashing) stopWriter() {
@@ -120,6 +132,7 @@ func TestServerDiesInABatch(t *testing.T) {
 // durable.
 func TestWhatOthersReadLasts(t *testing.T) {
 	t.Parallel()
+	server := newCrashing(t, pgtest.Quick) // short leases, so that the row can be claimed
 	for name, read := range map[string]func(s *pgtest.Store, a *txn.Attempt) (committed bool, err error){
 		"GET": func(s *pgtest.Store, a *txn.Attempt) (bool, error) {
 			found, err := s.Find(context.Background(), a.Request.ID)
@@ -143,8 +156,7 @@ func TestWhatOthersReadLasts(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			c := newCrashing(t, pgtest.Quick) // short leases, so that the row can be claimed
+			c := server.afresh(t, pgtest.Quick)
 			first, second := attempt("orders", "first"), attempt("late", "second")
 			outcomes := c.between(first, second)
 			await.True(t, pgtest.Patience, "the end of its lease", func() bool {
