@@ -86,11 +86,13 @@ func TestLinesAtHigherIsolation(t *testing.T) {
 				err := tx.QueryRow(ctx, strings.ReplaceAll(count, "@shard_key", "$1"), in.ShardKey).Scan(&n)
 				return map[string]int{"n": n}, err
 			}), level)))
-			e.Connected(16) // a new connection takes time on a busy machine, and each waiting transaction has 5 s
+			e.Connected(16)
 			var wg sync.WaitGroup
 			for i := range 60 {
 				wg.Go(func() {
-					o := e.Store.Run(context.Background(), ordered("isolated", fmt.Sprint("tx-", i), "a"))
+					a := ordered("isolated", fmt.Sprint("tx-", i), "a")
+					a.Kind.Timeout = time.Minute // the last one waits for all others
+					o := e.Store.Run(context.Background(), a)
 					if want := map[bool]txn.OutcomeKind{true: txn.OutcomeRejected, false: txn.OutcomeCommitted}[i%10 == 7]; o.Kind != want {
 						t.Errorf("tx-%d: got %s, want %s: %v", i, pgtest.OutcomeNames[o.Kind], pgtest.OutcomeNames[want], o.Err)
 					}

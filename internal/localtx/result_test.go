@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -68,7 +69,7 @@ func TestResultLimit(t *testing.T) {
 			if len(o.Transaction.Result) != limit {
 				t.Errorf("%s: the result has %d bytes, want %d", id, len(o.Transaction.Result), limit)
 			}
-			if diff := cmp.Diff(o.Transaction, e.Find(id)); diff != "" {
+			if diff := cmp.Diff(o.Transaction, e.Find(id), cmp.Comparer(slices.Equal[json.RawMessage])); diff != "" {
 				t.Errorf("%s: Find differs (-outcome +found):\n%s", id, diff)
 			}
 		}

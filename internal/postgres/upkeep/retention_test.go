@@ -211,6 +211,7 @@ func TestRetentionPassesLockedRows(t *testing.T) {
 
 // No step may read the whole table, even if its statements were planned while the table was small.
 func TestRetentionReadsOnlyItsBlocks(t *testing.T) {
+	t.Parallel()
 	e := setup(t)
 	r := e.retention()
 	for range 10 {
