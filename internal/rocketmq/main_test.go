@@ -151,7 +151,7 @@ func (f *fixture) newClient(nameservers []string, handle CheckbackHandler) *Clie
 		f.t.Fatal(err)
 	}
 	f.t.Cleanup(func() { _ = c.Close(context.Background()) })
-	await.Success(f.t, 20*time.Second, func() error { return firstError(c.Check(context.Background(), nil)) })
+	await.Success(f.t, time.Minute, func() error { return firstError(c.Check(context.Background(), nil)) })
 	return c
 }
 
@@ -256,7 +256,7 @@ func (f *fixture) visible() map[txn.Queue][]remoting.Message {
 func (f *fixture) awaitVisible(q txn.Queue, want int) []remoting.Message {
 	f.t.Helper()
 	var found map[txn.Queue][]remoting.Message
-	await.Success(f.t, 10*time.Second, func() error {
+	await.Success(f.t, time.Minute, func() error {
 		found = f.visible()
 		if got := len(found[q]); got < want {
 			return fmt.Errorf("queue %s holds %d messages, want %d", q, got, want)

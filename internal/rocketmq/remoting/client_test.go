@@ -248,7 +248,6 @@ func TestMQAdminFindsUs(t *testing.T) {
 
 // The client works although three name servers that never answer are listed before the real one.
 func TestSilentNameserversAreLeftBehind(t *testing.T) {
-	t.Parallel()
 	var silent []string
 	for range 3 {
 		listener, err := net.Listen("tcp", "127.0.0.1:0") // connecting succeeds, but nothing ever reads or answers
