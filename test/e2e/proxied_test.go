@@ -1,10 +1,12 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -57,9 +59,7 @@ func TestBehindProxy(t *testing.T) {
 	both.Go(func() { created = load(t, replicas, []string{"half", "outbox", "unordered"}, 7, 1500) })
 	both.Go(func() { published = e.publishNumbered(4, 100, 5) })
 	e.awaitVisible(100)
-	proxy.Pause()
-	await.True(t, time.Minute, "messages are without an answer", func() bool { return strings.Contains(replicas[0].log.String()+replicas[1].log.String(), "may be sent") })
-	proxy.Resume()
+	beside := e.pauseWhileSending(proxy, replicas)
 	e.awaitVisible(300)
 	replicas[0].kill()
 	proxy.Kill()
@@ -69,7 +69,7 @@ func TestBehindProxy(t *testing.T) {
 		t.Fatal(err)
 	}
 	both.Wait()
-	created += load(t, replicas[1:], []string{"half", "outbox", "unordered"}, 7, 300)
+	created += beside + load(t, replicas[1:], []string{"half", "outbox", "unordered"}, 7, 300)
 	if got := e.settleInOrder(time.Minute); got < created+published || created == 0 {
 		t.Errorf("%d transactions are committed and visible, %d and %d were answered so", got, created, published)
 	}
@@ -77,6 +77,31 @@ func TestBehindProxy(t *testing.T) {
 		onCall{env: e, s: replicas[1]}.wantPage(path, `"groups":\[\],"complete":false,"detail":"a proxy does not show`)
 	}
 	e.messagesBehindProxy(replicas[1])
+}
+
+// pauseWhileSending pauses the proxy until a message has got no answer. That needs a message on its way, because a replica sends none
+// while its query for the route gets no answer. If the pause has missed all messages, the next one comes under a new load. The
+// result is the number of answers 201 to these loads.
+func (e *env) pauseWhileSending(proxy *rig.Proxy, replicas []*service) int {
+	e.t.Helper()
+	const unconfirmed = `txsvc_deliveries_total{path="relay",result="unconfirmed"`
+	var loading sync.WaitGroup
+	var created atomic.Int64
+	await.Success(e.t, 2*time.Minute, func() error {
+		before := len(e.visible())
+		loading.Go(func() { created.Add(int64(load(e.t, replicas, []string{"outbox", "unordered"}, 7, 200))) })
+		e.awaitVisible(before + 1)
+		proxy.Pause()
+		defer proxy.Resume()
+		return await.Poll(10*time.Second, func() error {
+			if replicas[0].metric(unconfirmed)+replicas[1].metric(unconfirmed) == 0 {
+				return errors.New("no message is without an answer")
+			}
+			return nil
+		})
+	})
+	loading.Wait()
+	return int(created.Load())
 }
 
 // checkQueues compares the queues of all messages with those that were chosen for them.
