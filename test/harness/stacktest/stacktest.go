@@ -131,7 +131,8 @@ func SharedOptions() devstack.Options {
 }
 
 var (
-	postgresDefaults = map[string]string{"fsync": "off", "full_page_writes": "off"}
+	// With mmap, shared memory is in the stack's directory. Otherwise each killed server would leave a megabyte in /dev/shm.
+	postgresDefaults = map[string]string{"fsync": "off", "full_page_writes": "off", "dynamic_shared_memory_type": "mmap"}
 	// A message may wait 2.5 s before the broker refuses it as busy. RocketMQ's 0.2 s are too short when several tests run at once,
 	// and clients give up after 3 s.
 	brokerDefaults = map[string]string{"waitTimeMillsInSendQueue": "2500"}
