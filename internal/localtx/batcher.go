@@ -37,22 +37,28 @@ type batcher struct {
 }
 
 const (
-	batchMost = 32                    // most local transactions in a batch
+	batchMost = 16                    // most local transactions in a batch; larger ones are no faster
 	batchLead = 10 * time.Millisecond // after this time, the next leader starts without waiting for the current one
 	// A batch counts as slow if its local transactions take longer than batchPace on average. Such transactions gain more from
 	// running in parallel.
 	batchPace = time.Millisecond
-	batchSlow = 8 // after this many slow batches in a row, a kind runs alone batchRest times; fewer may be due to a busy CPU
-	batchRest = 1000
 	// batchBody is the largest body of a message in a batch, in bytes, because a batch is sent as a whole.
 	batchBody = 16 << 10
 )
 
-// kindStats records how well a kind has done in batches; see batcher.learn.
+// A kind collects strikes for batches that went badly, and each good batch halves them. With strikesMost, the kind's next batchRest local
+// transactions run alone.
+const (
+	strikesSlow     = 1 // the cause may be a busy CPU
+	strikesRepeated = 4 // a local transaction had to be repeated alone, and may have held up the others
+	strikesMost     = 8
+	batchRest       = 1000
+)
+
+// kindStats records how well a kind has done in batches.
 type kindStats struct {
-	most  int // current limit on the size of a batch with this kind
-	slow  int // how many batches in a row were slow
-	apart int // number of local transactions that must run alone before the kind joins batches again
+	strikes int
+	apart   int // number of local transactions that must run alone before the kind joins batches again
 }
 
 // member is a local transaction that takes part in a batch or waits for one.
@@ -96,7 +102,7 @@ func (b *batcher) run(ctx context.Context, a *txn.Attempt, w task.Task) (*run, e
 		b.mu.Unlock()
 		return nil, ending{kind: endApart}
 	}
-	if b.leading == 0 || len(b.waiting) >= stats.most {
+	if b.leading == 0 || len(b.waiting) >= batchMost {
 		b.leading++
 	} else {
 		m.leads = make(chan bool, 1)
@@ -171,14 +177,13 @@ func (s *Runner) runTogether(ctx context.Context, members []*member) {
 // take returns the members of the next batch: first, its leader, and members that it removes from b.waiting. All have the same
 // timeout, because that bounds the wait for a connection and for a silent database. The caller holds the mutex.
 func (b *batcher) take(first *member) []*member {
-	together, most := []*member{first}, b.kindStats(first).most
+	together := []*member{first}
 	b.waiting = slices.DeleteFunc(b.waiting, func(m *member) bool {
-		limit := min(most, b.kindStats(m).most)
-		if len(together) >= limit || m.attempt.Kind.Timeout != first.attempt.Kind.Timeout {
-			return false
+		joins := len(together) < batchMost && m.attempt.Kind.Timeout == first.attempt.Kind.Timeout
+		if joins {
+			together = append(together, m)
 		}
-		together, most = append(together, m), limit
-		return true
+		return joins
 	})
 	return together
 }
@@ -187,60 +192,46 @@ func (b *batcher) take(first *member) []*member {
 func (b *batcher) kindStats(m *member) *kindStats {
 	stats, ok := b.stats[m.attempt.Kind.Name]
 	if !ok {
-		stats = &kindStats{most: 4}
+		stats = &kindStats{}
 		b.stats[m.attempt.Kind.Name] = stats
 	}
 	return stats
 }
 
-// learn adapts the size of batches. After a success, the next batch of a kind may have one more member; after a failure
-// only half as many, because the members after the failed one need another round trip. Kinds that are slow, or that often
-// have to be repeated alone, run alone for some time.
+// learn updates the statistics of each kind in a batch that has ended.
 func (b *batcher) learn(members []*member) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	went := make(map[*kindStats]cost, 1)
+	strikes := make(map[*kindStats]int, 1)
+	slow := isSlow(members)
 	for _, m := range members {
-		stats := b.kindStats(m)
-		went[stats] = max(went[stats], m.ending.cost())
-	}
-	first, last := members[0].run, members[len(members)-1].run
-	slow := first != nil && !slices.ContainsFunc(members, func(m *member) bool { return m.ending.kind != endCommitted }) &&
-		last.row.DecidedAt.Sub(first.row.DecidedAt) > time.Duration(len(members)-1)*batchPace
-	for stats, c := range went {
+		n := 0
 		switch {
 		case slow:
-			stats.slow++
-		case c == costNone:
-			stats.most, stats.slow = max(stats.most, min(len(members)+1, batchMost)), 0
-		default:
-			stats.most /= 2
+			n = strikesSlow
+		case m.ending.kind == endApart:
+			n = strikesRepeated
 		}
-		if stats.slow >= batchSlow || stats.most < 2 && c == costRun {
-			*stats = kindStats{most: 2, apart: batchRest}
+		stats := b.kindStats(m)
+		strikes[stats] = max(strikes[stats], n)
+	}
+	for stats, n := range strikes {
+		if stats.strikes += n; n == 0 {
+			stats.strikes /= 2
 		}
-		stats.most = max(stats.most, 2)
+		if stats.strikes >= strikesMost {
+			*stats = kindStats{apart: batchRest}
+		}
 	}
 }
 
-// cost is what the failure of one local transaction costs the rest of its batch.
-type cost int
-
-const (
-	costNone cost = iota
-	costTrip      // the members after it need another round trip
-	costRun       // it has to be repeated alone, and may have held up the others
-)
-
-func (e ending) cost() cost {
-	switch e.kind {
-	case endCommitted, endUnknown, endWaiting:
-		return costNone
-	case endApart:
-		return costRun
-	default:
-		return costTrip
+// isSlow reports whether all members have committed, and have taken longer than batchPace on average.
+func isSlow(members []*member) bool {
+	if slices.ContainsFunc(members, func(m *member) bool { return m.run == nil || m.ending.kind != endCommitted }) {
+		return false
 	}
+	first, last := members[0].run.row, members[len(members)-1].run.row
+	return last.DecidedAt.Sub(first.DecidedAt) > time.Duration(len(members)-1)*batchPace
 }
 
 // pass hands the lead to the member that has waited longest. It appoints nobody if another leader is active and the waiting
@@ -248,7 +239,7 @@ func (e ending) cost() cost {
 func (b *batcher) pass() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.waiting) == 0 || b.leading > 1 && len(b.waiting) < b.kindStats(b.waiting[0]).most {
+	if len(b.waiting) == 0 || b.leading > 1 && len(b.waiting) < batchMost {
 		b.leading--
 		return
 	}
