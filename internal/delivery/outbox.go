@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // outbox is the worker for rows that have no half message and are in no line. Its groups are a topic on a broker.
@@ -52,6 +53,10 @@ func (o *outbox) step(ctx context.Context, g txn.Group) (more bool) {
 		o.sendRows(context.WithoutCancel(ctx), claims)
 		for i := range claims {
 			o.Store.EndAttempt(claims[i].CreatedAt, true)
+		}
+		// Rows in the database get their turn only when the buffer is empty, which it never is after a pause.
+		if _, waits := o.waiting.Load(g); !waits && len(claims) > 1 && len(claims) < claimLimit {
+			pause.For(ctx, gatherAfter(len(claims)))
 		}
 		return true
 	}

@@ -19,13 +19,6 @@ const (
 	notifyAfter = 10 * time.Second
 )
 
-// The publisher lets messages gather after a round, the longer the more there were, because each round costs two database
-// transactions and a request to each queue.
-const (
-	gatherEach = time.Millisecond
-	gatherMost = 20 * time.Millisecond
-)
-
 // polling is the state of the publisher's polls. Only poll uses it.
 type polling struct {
 	asleep   bool      // no message has come for notifyAfter
@@ -54,7 +47,7 @@ func (s *publisher) poll(ctx context.Context) time.Duration {
 	if messages > 0 {
 		s.polling.shared = time.Now()
 	}
-	return max(s.pace(ctx, busy), min(time.Duration(messages)*gatherEach, gatherMost))
+	return max(s.pace(ctx, busy), gatherAfter(messages))
 }
 
 // pace turns notifications on and off, and returns the pause that fits the recent traffic. busy says whether any topic has messages.

@@ -3,6 +3,7 @@ package delivery
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/budget"
@@ -121,4 +122,10 @@ func bodyBytes(claims []txn.Claim) (size int) {
 		size += len(claims[i].Message.Body)
 	}
 	return size
+}
+
+// gatherAfter returns how long a worker lets new messages gather after it has sent some. Each send costs a request to each queue, and the
+// publisher two database transactions, however few messages it has. The pause fades away below 1,000 messages per second.
+func gatherAfter(messages int) time.Duration {
+	return min(time.Duration(messages)*time.Millisecond, 20*time.Millisecond)
 }
