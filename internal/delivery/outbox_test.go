@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -48,6 +49,37 @@ func TestBuffer(t *testing.T) {
 			for s.outbox.step(t.Context(), onA) {
 			}
 			wantCalls(t, tc.world.calls("event"), tc.log...)
+		})
+	}
+}
+
+// TestOutboxGathers: after several messages the outbox pauses, so that the next ones share a request. It does not pause after a single
+// message, or while rows wait in the database.
+func TestOutboxGathers(t *testing.T) {
+	for name, tc := range map[string]struct {
+		ids   []string
+		waits bool
+		pause time.Duration
+	}{
+		"one":               {ids: []string{"1"}},
+		"three":             {ids: []string{"1", "2", "3"}, pause: 3 * time.Millisecond},
+		"many":              {ids: strings.Split("abcdefghijklmnopqrstuvwxyz", ""), pause: 20 * time.Millisecond},
+		"rows in the table": {ids: []string{"1", "2", "3"}, waits: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := (&world{}).setup()
+				for _, c := range claims(tc.ids...) {
+					s.Buffer(c)
+				}
+				if tc.waits {
+					s.outbox.wakeGroup(onA)
+				}
+				began := time.Now()
+				if more := s.outbox.step(t.Context(), onA); !more || time.Since(began) != tc.pause {
+					t.Errorf("got more %t after %s, want true after %s", more, time.Since(began), tc.pause)
+				}
+			})
 		})
 	}
 }

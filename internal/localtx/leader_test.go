@@ -30,3 +30,21 @@ func TestLeaderPanics(t *testing.T) {
 		t.Error("it waits for ever")
 	}
 }
+
+// A kind runs alone after two repeated transactions in a row, but not after rare ones.
+func TestRepeatedKindRunsAlone(t *testing.T) {
+	t.Parallel()
+	for history, alone := range map[string]bool{"r": false, "rr": true, "r..r..r..r..r": false, "r.r.rr": true} {
+		b := &batcher{stats: make(map[string]*kindStats)}
+		for _, event := range history {
+			m := &member{attempt: &txn.Attempt{Kind: &txn.Kind{Name: "kind"}}, ending: ending{kind: endRejected}}
+			if event == 'r' {
+				m.ending.kind = endApart
+			}
+			b.learn([]*member{m})
+		}
+		if got := b.stats["kind"].apart > 0; got != alone {
+			t.Errorf("after %q: got alone %t, want %t", history, got, alone)
+		}
+	}
+}
