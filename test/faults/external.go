@@ -84,7 +84,7 @@ func (w *world) newParty(ctx context.Context, rate float64) (*party, error) {
 	if err != nil {
 		return nil, fmt.Errorf("building the participant: %w\n%s", err, out)
 	}
-	p.listen, err = freePort(ctx)
+	p.listen, err = freePort()
 	return p, err
 }
 

@@ -218,7 +218,7 @@ func (w *world) newForeign(ctx context.Context, binary, config string) (*replica
 	query.Set("target_session_attrs", "read-write")
 	database.RawQuery = query.Encode()
 	r := &replica{name: "foreign", binary: binary, log: filepath.Join(w.dir, "foreign.log")}
-	if r.listen, err = freePort(ctx); err != nil {
+	if r.listen, err = freePort(); err != nil {
 		return nil, err
 	}
 	r.env = []string{

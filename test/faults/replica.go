@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -17,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
 )
 
 // replica is a process of the service, or the shop, with its own port and its own links.
@@ -210,14 +210,8 @@ func (r *replica) stop() error {
 	}
 }
 
-// freePort returns a port below the range from which systems take the local ports of outgoing connections. Otherwise such a
-// connection could hold the port while a replica restarts.
-func freePort(ctx context.Context) (string, error) {
-	for range 1000 {
-		addr := fmt.Sprintf("127.0.0.1:%d", 15000+rand.IntN(17000))
-		if l, err := new(net.ListenConfig).Listen(ctx, "tcp", addr); err == nil {
-			return addr, l.Close()
-		}
-	}
-	return "", errors.New("no free port")
+// freePort returns an address that stays free while a replica restarts.
+func freePort() (string, error) {
+	ports, err := devstack.FreePorts(1, 0)
+	return fmt.Sprint("127.0.0.1:", ports[0]), err
 }

@@ -111,7 +111,7 @@ func (s *storeTest) serve(broker string) {
 	s.service = &replica{name: "service", log: filepath.Join(s.dir, "service.log")}
 	s.service.binary, err = build(ctx, Options{Dir: s.dir}, "cmd/txsvc")
 	s.must(err)
-	s.service.listen, err = freePort(ctx)
+	s.service.listen, err = freePort()
 	s.must(err)
 	s.service.env = []string{
 		"TXSVC_LISTEN=" + s.service.listen, "TXSVC_DATABASE_URL=" + s.stack.DatabaseURL(), "TXSVC_NAMESERVERS=" + s.stack.Nameservers()[0], "TXSVC_CONFIG=" + config,

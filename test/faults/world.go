@@ -283,7 +283,7 @@ func (w *world) brokerAddresses(ctx context.Context) (map[string]string, error) 
 // newProcess returns a process with a port and a link to the database.
 func (w *world) newProcess(ctx context.Context, name, binary string) (r *replica, err error) {
 	r = &replica{name: name, binary: binary, log: filepath.Join(w.dir, name+".log"), links: make(map[string]*link)}
-	if r.listen, err = freePort(ctx); err != nil {
+	if r.listen, err = freePort(); err != nil {
 		return nil, err
 	}
 	r.env = []string{"TXSVC_DRAIN_DELAY=1s", "TXSVC_LISTEN=" + r.listen, "GORACE=halt_on_error=1"}

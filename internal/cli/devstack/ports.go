@@ -8,6 +8,8 @@ import (
 	"math/rand/v2"
 	"net"
 	"strconv"
+	"sync"
+	"syscall"
 )
 
 // Chosen ports are below the range from which systems take the local ports of outgoing connections (Linux from 32768, macOS from
@@ -98,7 +100,7 @@ func (c *portChooser) choose(who string, configured, remembered int, offsets ...
 	}
 	for range 1000 {
 		port := lowestPort + rand.IntN(highestPort-lowestPort)
-		if c.take(port, offsets) {
+		if reserve(port, offsets) && c.take(port, offsets) {
 			return port
 		}
 	}
@@ -116,6 +118,27 @@ func (c *portChooser) take(port int, offsets []int) bool {
 	}
 	for _, o := range offsets {
 		c.used[port+o] = true
+	}
+	return true
+}
+
+// reservations keeps the sockets of reserve open until the process ends.
+var reservations struct {
+	sync.Mutex
+	sockets []*net.UDPConn
+}
+
+// reserve keeps all other stacks on this machine from choosing the ports. A TCP port looks free while its server starts or restarts, so
+// reserve holds the UDP port with the same number, which no server of a stack needs. It returns false if one of them is reserved already.
+func reserve(port int, offsets []int) bool {
+	reservations.Lock()
+	defer reservations.Unlock()
+	for _, o := range offsets {
+		socket, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port + o})
+		if err != nil {
+			return !errors.Is(err, syscall.EADDRINUSE) // a sandbox may forbid UDP
+		}
+		reservations.sockets = append(reservations.sockets, socket)
 	}
 	return true
 }
