@@ -108,7 +108,7 @@ func (s *site) try(t *testing.T) uint64 {
 	stack := verify.Stack{URLs: []string{lasting.url}, DatabaseURL: e.databaseURL, Broker: s.reader}
 	kinds := []verify.KindLoad{{Name: "order.create"}}
 	for _, name := range []string{"ordered", "fallback", "outbox"} {
-		kinds = append(kinds, verify.KindLoad{Name: name, Payload: `{"n": {{n}}}`, Rejected: `{"n": -{{n}}1}`})
+		kinds = append(kinds, verify.KindLoad{Name: name, Payload: `{"n": {{n}}}`, Rejected: `{"n": -1{{n}}}`})
 	}
 	run, err := verify.Start(t.Context(), stack, verify.Load{Kinds: kinds, Duration: 10 * time.Minute, Concurrency: 64, Shares: verify.DefaultShares()},
 		verify.Options{Linger: 3 * time.Second}) // three rounds of check-backs

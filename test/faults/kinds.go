@@ -130,7 +130,7 @@ func loads(list []kind) []verify.KindLoad {
 	for _, k := range list {
 		l := verify.KindLoad{Name: k.name, Weight: k.weight, Ordered: k.ordered}
 		if k.table != "" {
-			l.Payload, l.Rejected = `{"n": {{n}}, "pad": "{{pad:100}}", `+items+`}`, `{"n": -{{n}}1, `+items+`}`
+			l.Payload, l.Rejected = `{"n": {{n}}, "pad": "{{pad:100}}", `+items+`}`, `{"n": -1{{n}}, `+items+`}`
 		}
 		loads = append(loads, l)
 	}
