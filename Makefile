@@ -4,7 +4,7 @@ GOLANGCI_VERSION := v2.15.0
 GOVULNCHECK_VERSION := latest
 CYCLONEDX_VERSION := v1.10.0
 # Tests mostly wait, so more of them run at once than there are cores. They skip vet, because `make lint` includes it.
-TEST_FLAGS ?= -race -shuffle=on -timeout 60m -p 1 -parallel 2 -vet=off
+TEST_FLAGS ?= -race -shuffle=on -timeout 30m -p 1 -parallel 2 -vet=off
 MODEL ?= -count 20000
 FUZZTIME ?= 1m
 

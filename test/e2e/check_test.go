@@ -36,6 +36,7 @@ func (e *env) settle(limit time.Duration) int {
 // settleInOrder is [env.check] for countedKinds and published messages, with the order of each key. It ignores parked messages.
 func (e *env) settleInOrder(limit time.Duration) int {
 	e.t.Helper()
+	e.run(createNumbers) // the line needs the table even if nothing was published
 	return e.check(limit, scope{
 		rows: `lease_until IS DISTINCT FROM 'infinity'`,
 		line: `coalesce((result->>'n')::int, (SELECT n FROM numbers WHERE numbers.id = current.id))`,
@@ -56,9 +57,6 @@ func (e *env) settleExternal(limit time.Duration) int {
 func (e *env) check(limit time.Duration, s scope) (committed int) {
 	e.t.Helper()
 	e.awaitNoneOpen(limit, s)
-	if s.line != "" {
-		e.run(createNumbers) // the line needs the table even if nothing was published
-	}
 	if s.topics == nil {
 		s.topics = []string{e.topic}
 	}

@@ -214,7 +214,11 @@ func TestExternalKilledAt(t *testing.T) {
 		for _, point := range points {
 			t.Run(kind+"/"+point, func(t *testing.T) {
 				t.Parallel()
-				e := newEnv(t)
+				open := newEnv
+				if point == "half-sent" { // only a check-back ends these half messages
+					open = newImpatientEnv
+				}
+				e := open(t)
 				e.timing += ",HeadWithin=8s,LeaseWithin=4s" // or ordered requests would wait too long for connections, and be answered before the point
 				if kind != "ext" || point != "end-sent" {   // one case has the real lease
 					e.timing += shortLease
@@ -245,12 +249,11 @@ func TestExternalKilledAt(t *testing.T) {
 				restarted := e.startExternal()
 				switch point {
 				case "half-sent":
-					await.Success(t, 10*time.Second, func() error {
-						if n := len(e.states()); n != 0 {
-							return fmt.Errorf("%d rows", n)
-						}
-						return nil
-					})
+					await.True(t, time.Minute, "check-backs have fenced all half messages", func() bool { return len(e.states()) == inFlight })
+					restarted.awaitMetric(`txsvc_checkbacks_total{answer="rollback"`, inFlight)
+					if got := e.settleExternal(recoverLimit); got != 0 {
+						t.Errorf("%d transactions are committed, want none", got)
+					}
 				case "prepared", "deciding":
 					states := e.states()
 					if len(states) != inFlight {

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
-	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
@@ -166,27 +165,8 @@ func TestBrokerPaused(t *testing.T) {
 	release()
 	wg.Wait()
 	stack.Broker(0).Resume()
-	await.Success(t, 40*time.Second, func() error {
-		var pending int
-		if err := e.db.QueryRow(context.Background(), `SELECT count(*) FROM txsvc.current WHERE delivery = 'pending'`).Scan(&pending); err != nil {
-			return err
-		}
-		if pending > 0 {
-			return fmt.Errorf("%d deliveries are pending", pending)
-		}
-		return nil
-	})
-	var messages map[string][]remoting.Message
-	await.Success(t, 10*time.Second, func() error {
-		if messages = e.visible(); len(messages) < load {
-			return fmt.Errorf("%d of %d messages are visible", len(messages), load)
-		}
-		return nil
-	})
-	for i := range load {
-		if got := len(messages[fmt.Sprint("order-", i)]); got != 1 {
-			t.Errorf("order-%d is visible %d times, want 1", i, got)
-		}
+	if got := e.check(40*time.Second, scope{rows: `true`}); got != load {
+		t.Errorf("%d transactions are committed, want %d", got, load)
 	}
 }
 
@@ -249,7 +229,11 @@ func TestDatabaseDiesUnderLoad(t *testing.T) {
 			}
 		})
 	}
-	<-stopped
+	select {
+	case <-stopped:
+	case <-time.After(time.Minute):
+		t.Error("fewer than a quarter of the requests were answered 201")
+	}
 	if err := postgres.StopImmediate(t.Context()); err != nil {
 		t.Fatal(err)
 	}

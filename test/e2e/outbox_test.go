@@ -118,13 +118,16 @@ func TestBacklogIsShared(t *testing.T) {
 	}
 	start := time.Now()
 	created, took := 0, time.Duration(0)
-	for left := rows; left > 0; { // new requests arrive during the delivery
-		begin := time.Now()
-		created += load(t, replicas, []string{"unordered"}, 10, 50)
-		took += time.Since(begin)
-		if err := e.db.QueryRow(t.Context(), `SELECT count(*) FROM txsvc.current WHERE delivery = 'pending'`).Scan(&left); err != nil {
-			t.Fatal(err)
-		}
+	for left := rows; left > 0; {
+		await.Success(t, time.Minute, func() error { // new requests arrive during the delivery; some of their messages are always pending
+			begin, before := time.Now(), left
+			created += load(t, replicas, []string{"unordered"}, 10, 50)
+			took += time.Since(begin)
+			if left = e.value(`SELECT count(*) FROM txsvc.current WHERE delivery = 'pending' AND kind = 'k'`); left >= before {
+				return fmt.Errorf("%d rows of the backlog are pending", left)
+			}
+			return nil
+		})
 	}
 	t.Logf("%d rows were drained in %s, %.0f a second, while %d requests were answered, %.0f a second", rows, time.Since(start).Round(time.Millisecond),
 		float64(rows)/time.Since(start).Seconds(), created, float64(created)/took.Seconds())

@@ -84,15 +84,8 @@ func (p powerCuts) awaitOnly(s *service, ids []string) {
 		}
 		return nil
 	})
-	visible := p.visible()
-	for _, id := range ids {
-		if got := len(visible[id]); got != 1 {
-			p.t.Errorf("%s: got %d messages, want 1", id, got)
-		}
-		delete(visible, id)
-	}
-	for id := range visible {
-		p.t.Errorf("%s is visible and not committed", id)
+	if got := p.check(recoverLimit, scope{rows: `true`}); got != len(ids) {
+		p.t.Errorf("%d transactions are committed, want %d", got, len(ids))
 	}
 }
 

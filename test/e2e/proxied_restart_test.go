@@ -73,12 +73,9 @@ func TestBrokersRestartBehindProxy(t *testing.T) {
 	if seen := requests.between(time.Time{}, time.Now()); seen.count(http.StatusCreated) != len(seen) {
 		t.Errorf("got %s, want 201 for all", seen)
 	}
-	var committed int
-	if err := e.db.QueryRow(t.Context(), `SELECT sum(n) FROM counters`).Scan(&committed); err != nil {
-		t.Fatal(err)
+	if got, want := e.check(3*time.Minute, scope{rows: `true`}), 3*e.value(`SELECT sum(n) FROM counters`); got != want {
+		t.Errorf("got %d messages, want %d", got, want)
 	}
-	await.True(t, 3*time.Minute, "all messages that have waited", func() bool { return len(e.visible()) >= 3*committed })
-	e.checkQueues()
 	e.checkNumbers()
 }
 

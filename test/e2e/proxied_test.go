@@ -10,8 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
@@ -102,33 +100,6 @@ func (e *env) pauseWhileSending(proxy *rig.Proxy, replicas []*service) int {
 	})
 	loading.Wait()
 	return int(created.Load())
-}
-
-// checkQueues compares the queues of all messages with those that were chosen for them.
-func (e *env) checkQueues() {
-	e.t.Helper()
-	messages := e.visible()
-	rows, err := e.db.Query(e.t.Context(), `SELECT id, broker, queue_id FROM txsvc.current WHERE delivery = 'delivered'`)
-	if err != nil {
-		e.t.Fatal(err)
-	}
-	brokers := make(map[string]string)
-	for _, b := range e.mq.Status().Brokers {
-		brokers[b.Addr] = b.Name
-	}
-	var id string
-	var want queue
-	_, err = pgx.ForEachRow(rows, []any{&id, &want.Broker, &want.ID}, func() error {
-		for _, m := range messages[id] {
-			if got := (queue{brokers[m.StoreHost.String()], int(m.QueueID)}); got != want {
-				e.t.Errorf("%s is in queue %v, want %v", id, got, want)
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		e.t.Fatal(err)
-	}
 }
 
 // messagesBehindProxy sends messages without a transaction in all modes, and some that a proxy refuses.

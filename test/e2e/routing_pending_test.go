@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
@@ -30,7 +31,7 @@ func (r *routes) pendingRemoved(t *testing.T) {
 			for _, key := range keys(each / 2) {
 				body := fmt.Sprintf(`{"kind": %q, "id": "%[1]s-%[2]s-%[3]d", "shard_key": %[2]q, "payload": {}}`, topic, key, i)
 				wg.Go(func() { // repeat until the process dies, because a busy machine answers 503 at first
-					for {
+					for began := time.Now(); time.Since(began) < time.Minute; {
 						if _, err := s.post("/v1/transactions", body); err != nil {
 							return
 						}
@@ -92,37 +93,5 @@ func (r *routes) pendingRemoved(t *testing.T) {
 	}
 	if got := s.metric("txsvc_duplicates_suspected_total"); got != 0 {
 		t.Errorf("%v duplicates are suspected, want none", got)
-	}
-	r.assertLines(t, "lined")
-}
-
-// assertLines checks that the messages of each key are in the order of their places in the line.
-func (r *routes) assertLines(t *testing.T, topic string) {
-	t.Helper()
-	one := *r.env
-	one.topic = topic
-	found, err := one.readTopic()
-	if err != nil {
-		t.Fatal(err)
-	}
-	rows, err := r.db.Query(context.Background(), `SELECT id, shard_key FROM txsvc.transactions WHERE topic = $1 ORDER BY line`, topic)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer rows.Close()
-	last := make(map[string]int64)
-	for rows.Next() {
-		var id, key string
-		if err := rows.Scan(&id, &key); err != nil {
-			t.Fatal(err)
-		}
-		offset := found[id][0].QueueOffset
-		if before, ok := last[key]; ok && offset < before {
-			t.Errorf("%s of key %s is at %d, and the one before it at %d", id, key, offset, before)
-		}
-		last[key] = offset
-	}
-	if err := rows.Err(); err != nil || len(last) == 0 {
-		t.Errorf("%d keys (%v)", len(last), err)
 	}
 }

@@ -184,7 +184,7 @@ func (r *routes) settled(t *testing.T, topics ...string) {
 	seen := maps.Clone(r.seen)
 	r.mu.Unlock()
 	rows := "topic IN ('" + strings.Join(topics, "', '") + "')"
-	t.Logf("%d transactions are committed", e.check(recoverLimit+10*time.Second, scope{rows: rows, topics: topics, removed: seen}))
+	t.Logf("%d transactions are committed", e.check(recoverLimit+10*time.Second, scope{rows: rows, line: `coalesce(line, 0)`, topics: topics, removed: seen}))
 }
 
 // read adds the queues of all visible messages in the topic, by transaction id.

@@ -138,8 +138,10 @@ func (r *routes) change(t *testing.T, topic string, share remoting.QueueData) {
 // queuesRemoved: an operator removes queues as RocketMQ requires it: first for writing, and, after they have been read, for
 // reading. Under load, no message is lost and no request fails.
 func (r *routes) queuesRemoved(t *testing.T) {
-	stop, stopped := make(chan struct{}), make(chan struct{})
-	round := make(chan struct{}) // a receive waits until the current round of requests is answered
+	sending, stop := context.WithCancel(t.Context())
+	stopped := make(chan struct{})
+	defer func() { stop(); <-stopped }() // also after a failure
+	round := make(chan struct{})         // a receive waits until the current round of requests is answered
 	sent := 0
 	go func() {
 		defer close(stopped)
@@ -151,7 +153,7 @@ func (r *routes) queuesRemoved(t *testing.T) {
 				}
 			}
 			select {
-			case <-stop:
+			case <-sending.Done():
 				return
 			case round <- struct{}{}:
 			default:
@@ -211,7 +213,7 @@ func (r *routes) queuesRemoved(t *testing.T) {
 		}
 		return nil
 	})
-	close(stop)
+	stop()
 	<-stopped
 	for id, where := range found {
 		if len(where) != 1 {
