@@ -203,6 +203,7 @@ func (c *Client) Close(ctx context.Context) error {
 }
 
 // unregister removes this producer from all connected brokers, so that they send check-backs to other members of the group.
+// It returns only refusals. A missing answer is no error, because a broker also forgets the producers of a closed connection.
 func (c *Client) unregister(ctx context.Context) error {
 	req := &request{op: "unregister", code: codeUnregister, header: fieldList{
 		{"clientID", c.cfg.ClientID}, {"producerGroup", c.cfg.Group},
@@ -212,11 +213,12 @@ func (c *Client) unregister(ctx context.Context) error {
 	for _, l := range links {
 		go func() {
 			conn, err := l.conn()
-			if err != nil {
-				errs <- nil // not connected
-				return
+			if err == nil {
+				_, err = callConn(ctx, conn, req, time.Time{})
 			}
-			_, err = callConn(ctx, conn, req, time.Time{})
+			if _, refused := errors.AsType[*BrokerError](err); !refused {
+				err = nil
+			}
 			errs <- err
 		}()
 	}

@@ -63,3 +63,25 @@ func TestQueryResultsAreFiltered(t *testing.T) {
 		t.Errorf("got %+v, want the second only", got)
 	}
 }
+
+// A broker forgets the producers of a broken connection, so a stop that meets one has not failed.
+func TestCloseMeetsBrokenConnection(t *testing.T) {
+	client, err := New(Config{Nameservers: []string{"unused"}, Group: "g"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, broker := newPeer(t, nil)
+	l := &link{cancel: func() {}, done: make(chan struct{})}
+	l.current.Store(c)
+	close(l.done)
+	client.links.Store(&map[string]*link{"broker": l})
+	closed := make(chan error)
+	go func() { closed <- client.Close(t.Context()) }()
+	if got := broker.next("").Code; got != codeUnregister {
+		t.Errorf("got request %d, want %d", got, codeUnregister)
+	}
+	broker.socket.Close()
+	if err := <-closed; err != nil {
+		t.Errorf("got %v, want no error", err)
+	}
+}
