@@ -125,3 +125,28 @@ func TestNoticeRun(t *testing.T) {
 		}
 	}
 }
+
+// After the database's clock was set back, a comparison must not begin in the future.
+func TestRunsAfterClockWasSetBack(t *testing.T) {
+	t.Parallel()
+	const wasAhead = `UPDATE txsvc.brokers SET comparing = false, seen_at = now() + interval '200 s', known_since = now() + interval '190 s'`
+	e := pgtest.New(t)
+	connect := func(run string) txn.KnownBroker {
+		_, err := e.Store.NoticeRun(t.Context(), "broker-a", run, time.Minute, time.Time{})
+		if err == nil {
+			_, err = e.Store.SeeRun(t.Context(), "broker-a", run, time.Now())
+		}
+		known, again := e.Store.SeeRun(t.Context(), "broker-a", run, time.Now())
+		if err != nil || again != nil {
+			t.Fatal(err, again)
+		}
+		return known
+	}
+	connect("a")
+	for _, run := range []string{"a", "b"} { // the run continues, or has ended before a replica saw it again
+		e.Exec(wasAhead)
+		if known := connect(run); known.SeenAt.After(time.Now()) || known.KnownSince.After(known.SeenAt) || known.Comparing != (run == "b") {
+			t.Errorf("run %s: got %+v, want times in the past", run, known)
+		}
+	}
+}

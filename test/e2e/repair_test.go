@@ -206,7 +206,7 @@ func TestLossWaits(t *testing.T) {
 	end := r.logEnd()
 	r.mustPostOrdered(s, "old")
 	s.stop()
-	r.run(`UPDATE txsvc.brokers SET seen_at = now() + interval '11 minutes'`) // the run has answered for so long without the message
+	r.run(`UPDATE txsvc.brokers SET seen_at = now() + interval '15 minutes'`) // the run has answered for so long without the message
 	r.awaitCompared(func() { r.cut(end); s = r.start() })
 	s.degraded("repair:broker-a", "more than ten minutes")
 	r.mustPostOrdered(s, "new")

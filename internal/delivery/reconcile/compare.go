@@ -29,11 +29,12 @@ const (
 // ErrReconnected means that a broker may have restarted during a comparison.
 var ErrReconnected error = txn.BrokerUnavailable(nil, "the connection to a broker has ended during the comparison")
 
-// comparison compares rows with queues in three steps:
+// comparison compares rows with queues in four steps:
 //
 //  1. It reads the part of each queue that was stored around the times of the rows.
 //  2. If messages are not there, it waits until the queues have followed the log, and reads on.
 //  3. It asks the broker's index for the rest, because a wrong clock may have hidden them.
+//  4. Before messages are sent again, it reads further in both directions, because a crash leaves holes in the index.
 //
 // A message that is still not found, and not deleted for its age, is missing. No request for it is under way, because its row says
 // delivered. So it can be sent again without a further search. A comparison is not safe for concurrent use.
@@ -178,6 +179,9 @@ func (c *comparison) judge(ctx context.Context, rows []txn.Sent) (odd []judged, 
 	if odd, err = c.withoutIndexed(ctx, odd); err != nil {
 		return nil, err
 	}
+	if odd, err = c.withoutMisdated(ctx, odd); err != nil {
+		return nil, err
+	}
 	return odd, c.checkConnections()
 }
 
@@ -263,6 +267,23 @@ func (c *comparison) withoutIndexed(ctx context.Context, odd []judged) ([]judged
 		return nil, err
 	}
 	return slices.DeleteFunc(odd, func(j judged) bool { return j.verdict == txn.VerdictThere }), nil
+}
+
+// withoutMisdated removes the missing messages that their queues have at other times than their rows say.
+func (c *comparison) withoutMisdated(ctx context.Context, odd []judged) ([]judged, error) {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(queuesAtOnce)
+	widened := make(map[place]bool)
+	for i := range odd {
+		if q := c.queues[placeOf(&odd[i].Sent)]; c.certain && odd[i].isMissing() && !widened[q.place] && q.isRead() {
+			widened[q.place] = true
+			g.Go(func() error { return q.widen(ctx, c) })
+		}
+	}
+	if err := g.Wait(); err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(odd, func(j judged) bool { return j.isMissing() && c.queues[placeOf(&j.Sent)].copies(&j.Sent) > 0 }), nil
 }
 
 // checkConnections returns an error if a broker may have restarted, because its queues may be others then.

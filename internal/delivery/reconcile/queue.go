@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"context"
+	"errors"
 	"hash/maphash"
 	"time"
 
@@ -88,6 +89,27 @@ func (q *queue) read(ctx context.Context, c *comparison, since, until time.Time)
 		err = logs.Read(ctx, q.topic, q.Queue, q.to, to, visit)
 	}
 	q.until, q.to = earlier(until, q.broker.queued), max(to, q.to) // later messages may not be in the queue yet
+	return err
+}
+
+// widenMost limits the messages that widen reads in each direction, so that a repair takes no longer in a busy queue.
+const widenMost = 20_000
+
+// widen reads the messages before and after the part that is read. A clock that was set may have hidden a message among them.
+func (q *queue) widen(ctx context.Context, c *comparison) error {
+	logs := c.ports.Logs
+	visit := func(m txn.Queued) { q.add(m, c.witnessBefore) }
+	from, err := logs.Offset(ctx, q.topic, q.Queue, q.since.Add(q.broker.ahead-txn.ClockSkew))
+	if err != nil {
+		return err
+	}
+	end, err := logs.Offset(ctx, q.topic, q.Queue, time.Time{})
+	if err != nil {
+		return err
+	}
+	from, to := min(max(from, q.from-widenMost), q.from), max(min(end, q.to+widenMost), q.to)
+	err = errors.Join(logs.Read(ctx, q.topic, q.Queue, from, q.from, visit), logs.Read(ctx, q.topic, q.Queue, q.to, to, visit))
+	q.from, q.to = from, to
 	return err
 }
 

@@ -135,8 +135,8 @@ func TestRepair(t *testing.T) {
 	}{
 		"an orderly restart":              {change: func(*world) {}, mostRead: 50},
 		"back after it was declared gone": {change: func(w *world) { w.gone = true }, mostRead: 50},
-		"a power cut":                     {change: func(w *world) { w.cut(5) }, state: txn.LossRepairing, resent: 5, mostRead: 50},
-		"a slave far behind":              {change: func(w *world) { w.cut(590) }, state: txn.LossRepairing, resent: 590, mostRead: 50},
+		"a power cut":                     {change: func(w *world) { w.cut(5) }, state: txn.LossRepairing, resent: 5, mostRead: 650},
+		"a slave far behind":              {change: func(w *world) { w.cut(590) }, state: txn.LossRepairing, resent: 590, mostRead: 650},
 		"too long":                        {change: func(w *world) { w.cut(620) }, state: txn.LossWaiting, mostRead: 50},
 		"too long, then quiet":            {change: func(w *world) { w.rows = w.rows[:2000]; w.cut(1605) }, state: txn.LossWaiting, mostRead: 50},
 		"quiet for long":                  {change: func(w *world) { w.rows = w.rows[:2000]; w.cut(1600) }, mostRead: 50},
@@ -150,10 +150,20 @@ func TestRepair(t *testing.T) {
 			w.cut(5)
 			w.skew = 9 * time.Minute
 			w.run = txn.BrokerRun{Started: w.run.Started.Add(w.skew), Oldest: w.run.Oldest.Add(w.skew), ClockAhead: w.skew}
-		}, state: txn.LossRepairing, resent: 5, mostRead: 50},
+		}, state: txn.LossRepairing, resent: 5, mostRead: 650},
 		"a clock that was set forward at the start": {
-			change: func(w *world) { w.cut(5); w.index, w.run.ClockAhead = true, 5*time.Minute }, state: txn.LossRepairing, resent: 5, mostRead: 400,
+			change: func(w *world) { w.cut(5); w.index, w.run.ClockAhead = true, 5*time.Minute }, state: txn.LossRepairing, resent: 5, mostRead: 650,
 		},
+		"rows from a clock that was ahead, and a lost index": {change: func(w *world) {
+			for i := 3395; i < 3400; i++ {
+				w.rows[i].At, w.rows[i].Earliest = w.rows[i+200].At, w.rows[i+200].At
+			}
+		}, state: txn.LossRepairing, mostRead: 650},
+		"a broker's clock that was set back, and a lost index": {change: func(w *world) { w.run.ClockAhead = -5 * time.Minute }, state: txn.LossRepairing, mostRead: 1250},
+		"a power cut in a busy queue": {change: func(w *world) {
+			w.cut(5)
+			w.queue = slices.Insert(w.queue, 3300, slices.Repeat([]txn.Queued{{At: w.queue[3300].At}}, 5*widenMost)...)
+		}, state: txn.LossRepairing, resent: 5, mostRead: 50 + widenMost},
 		"a confirmation in memory": {change: func(w *world) { w.cut(1); w.rows[3599].Confirmed = false }, doubted: []string{"3599"}, mostRead: 50},
 		"no right to read":         {change: func(w *world) { w.cut(5); w.denied = true }, unreadable: 1},
 	} {

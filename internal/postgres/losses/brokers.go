@@ -30,17 +30,21 @@ func (r *Repairs) Now(ctx context.Context) (time.Time, error) {
 
 // notice asks for a comparison in three cases. The run is another one, or cannot be told from others. No replica has seen it for
 // @unseen, so it may have been a slave meanwhile. Or the caller has used another run for longer than the other replicas.
+//
+// A time in the future is from a clock that was set back since, so the true time may be up to @skew earlier.
 const notice = `INSERT INTO txsvc.brokers AS b (broker, run, seen_at, known_since)
 	VALUES (@broker, @run, clock_timestamp(), clock_timestamp() - @lease::interval)
 	ON CONFLICT (broker) DO UPDATE SET run = @run, comparing = true, noticed_at = clock_timestamp(),
 		seen_at = CASE WHEN b.run = @run AND b.noticed_at < clock_timestamp() - @left::interval
-			THEN least(b.seen_at, greatest(b.noticed_at, b.known_since)) ELSE b.seen_at END
+			THEN least(b.seen_at, greatest(b.noticed_at, b.known_since))
+			WHEN b.seen_at BETWEEN clock_timestamp() AND clock_timestamp() + @skew::interval THEN b.seen_at - @skew::interval ELSE b.seen_at END,
+		known_since = CASE WHEN b.known_since > clock_timestamp() THEN b.known_since - @skew::interval ELSE b.known_since END
 	WHERE b.run <> @run OR @run = '' OR NOT b.comparing AND b.seen_at < clock_timestamp() - @unseen::interval
 		OR b.noticed_at < clock_timestamp() - @left::interval`
 
 // NoticeRun stores the run to which this process has connected; see delivery.Losses.
 func (r *Repairs) NoticeRun(ctx context.Context, broker, run string, unseen time.Duration, leftOther time.Time) (asked bool, err error) {
-	args := pgx.NamedArgs{"broker": broker, "run": run, "unseen": unseen, "lease": r.db.Timing().Lease(), "left": nil}
+	args := pgx.NamedArgs{"broker": broker, "run": run, "unseen": unseen, "lease": r.db.Timing().Lease(), "skew": txn.ClockSkew, "left": nil}
 	if !leftOther.IsZero() {
 		args["left"] = time.Since(leftOther)
 	}
@@ -48,16 +52,19 @@ func (r *Repairs) NoticeRun(ctx context.Context, broker, run string, unseen time
 	return n > 0, postgres.Wrap(err, "storing the run of broker %s", broker)
 }
 
-// see returns the row as it was before. A crash may undo the change, which only widens the next comparison.
+// see returns the row as it was before. A crash may undo the change, which only widens the next comparison. It also
+// replaces times in the future; see notice.
 const see = `WITH seen AS (
-		UPDATE txsvc.brokers SET seen_at = clock_timestamp() - $3::interval
-		WHERE broker = $1 AND run = $2 AND NOT comparing AND seen_at < clock_timestamp() - $3::interval - interval '1 second'
+		UPDATE txsvc.brokers SET seen_at = clock_timestamp() - $3::interval,
+			known_since = CASE WHEN known_since > clock_timestamp() THEN known_since - $4::interval ELSE known_since END
+		WHERE broker = $1 AND run = $2 AND NOT comparing
+			AND seen_at NOT BETWEEN clock_timestamp() - $3::interval - interval '1 second' AND clock_timestamp()
 		RETURNING set_config('synchronous_commit', 'off', true))
 	SELECT broker, run, comparing, greatest(noticed_at, known_since), seen_at, known_since FROM txsvc.brokers WHERE broker = $1`
 
 // SeeRun stores that the run has answered at a time of this process's clock; see delivery.Losses.
 func (r *Repairs) SeeRun(ctx context.Context, broker, run string, at time.Time) (txn.KnownBroker, error) {
-	found, err := postgres.Collect(ctx, r.db, pgx.RowToStructByPos[txn.KnownBroker], see, broker, run, time.Since(at))
+	found, err := postgres.Collect(ctx, r.db, pgx.RowToStructByPos[txn.KnownBroker], see, broker, run, time.Since(at), txn.ClockSkew)
 	if len(found) == 0 {
 		return txn.KnownBroker{}, postgres.Wrap(err, "reading what is known of broker %s", broker)
 	}
