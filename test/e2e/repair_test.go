@@ -231,3 +231,30 @@ func TestLossWaits(t *testing.T) {
 		t.Errorf("got %d messages and %v losses that wait, want 1 and 2", got, waiting)
 	}
 }
+
+// TestRepairAfterClockWasSetBack: the database's times are from a clock that was 200 s ahead, and the broker's index finds nothing.
+// A restart of the broker doubles no message, and a loss is repaired.
+func TestRepairAfterClockWasSetBack(t *testing.T) {
+	t.Parallel()
+	stack := stacktest.Private(t, devstack.Options{BrokerConfig: map[string]string{"messageIndexEnable": "false"}})
+	r := newRepairs(t, stack, stacktest.NewMigrated(t))
+	s := r.start().ready()
+	const early = 3
+	for i := range early {
+		r.mustPostOrdered(s, fmt.Sprint("early-", i))
+	}
+	s.stop()
+	r.run(`UPDATE txsvc.transactions SET decided_at = decided_at + interval '200 s', delivered_at = delivered_at + interval '200 s'`)
+	r.awaitCompared(func() { r.stack.Broker(0).Kill(); r.startBroker(); s = r.start() })
+	if got := r.settleInOrder(recoverLimit); got != early {
+		t.Errorf("got %d messages, want %d", got, early)
+	}
+
+	end := r.logEnd()
+	r.mustPostOrdered(s, "lost")
+	s.stop()
+	r.run(`UPDATE txsvc.brokers SET seen_at = now() + interval '200 s'`)
+	r.awaitCompared(func() { r.cut(end); r.start() })
+	r.assertLosses("repaired 1")
+	r.settleInOrder(recoverLimit)
+}
