@@ -253,7 +253,9 @@ func TestRepairAfterClockWasSetBack(t *testing.T) {
 	end := r.logEnd()
 	r.mustPostOrdered(s, "lost")
 	s.stop()
-	r.run(`UPDATE txsvc.brokers SET seen_at = now() + interval '200 s'`)
+	// The loss becomes older than the other messages, as if the next run had stored those.
+	r.run(`UPDATE txsvc.brokers SET seen_at = now() + interval '200 s', known_since = now() - interval '1 hour';
+		UPDATE txsvc.transactions SET (created_at, decided_at, delivered_at) = (SELECT at, at, at FROM (SELECT now() - interval '3 min') AS t (at)) WHERE id = 'lost'`)
 	r.awaitCompared(func() { r.cut(end); r.start() })
 	r.assertLosses("repaired 1")
 	r.settleInOrder(recoverLimit)
