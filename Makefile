@@ -44,7 +44,7 @@ fuzz: ## run each fuzz target for FUZZTIME; an input that fails is kept in testd
 	go build -o bin/withstack ./test/harness/withstack
 	@bin/withstack .ci/fuzz $(FUZZTIME)
 
-faults: ## inject each fault many times under load, and count what consumers see; takes an hour (see docs/faults.md); FAULTS="-each 2" is shorter
+faults: ## inject each fault many times under load, and count what consumers see; takes hours (see docs/faults.md); FAULTS="-each 2" is shorter
 	go build -o bin/faults ./test/faults/cmd
 	@exec bin/faults $(FAULTS)
 
