@@ -35,7 +35,6 @@ var rules = map[string]string{
 		AND (t.created_at >= coalesce(p.passed_before, p.visible_before) OR t.created_at = ANY (p.exceptions))`,
 	"INSERT INTO txsvc.history": `DELETE FROM txsvc.history h USING noted WHERE h.transaction_id = noted.transaction_id
 		AND h.n <= (SELECT o.n FROM txsvc.history o WHERE o.transaction_id = noted.transaction_id ORDER BY o.n DESC OFFSET 99 LIMIT 1)`,
-	"AS unsent": `t.outbox AND t.attempts = 1 OR due.lease_until < t.decided_at + @lease::interval - interval '1 second' AS unsent`,
 }
 
 var (

@@ -25,9 +25,6 @@ func NewClaims(db *postgres.DB, clock *upkeep.Clock) *Claims { return &Claims{db
 // Each statement that claims rows locks them in a part named "due", and leases them in the part "claimed", which returns the
 // columns for scanClaim. "due" is materialized, because PostgreSQL could evaluate it more than once inside a join, and then lock
 // more rows than its limit.
-//
-// A row counts as unsent if it became free before its first lease would have expired, because holders release a row early only if
-// they have sent nothing. The margin of a second allows for decided_at and lease_until coming from two clock readings.
 
 const claimDue = `WITH locked AS MATERIALIZED (
 		SELECT id, lease_until, coalesce(octet_length(body), octet_length(result::text), 0) AS size FROM txsvc.transactions
@@ -42,8 +39,7 @@ const claimDue = `WITH locked AS MATERIALIZED (
 		FROM due WHERE t.id = due.id
 		RETURNING t.id, coalesce(t.parent, ''), t.kind, t.shard_key, t.topic, t.tag, t.keys, t.properties, coalesce(t.traceparent, ''), t.broker, t.queue_id,
 			t.uniq_key, t.commit_log_offset, t.queue_offset, coalesce(t.body, convert_to(coalesce(t.result::text, 'null'), 'UTF8')), t.created_at,
-			coalesce(t.decided_at, t.created_at), t.lease_epoch, t.attempts, due.lease_until AS due_at, t.outbox, t.ordered, coalesce(t.line, 0) AS line,
-			t.outbox AND t.attempts = 1 OR due.lease_until < t.decided_at + @lease::interval - interval '1 second' AS unsent)
+			coalesce(t.decided_at, t.created_at), t.lease_epoch, t.attempts, due.lease_until AS due_at, t.outbox, t.ordered, coalesce(t.line, 0) AS line)
 	SELECT *, clock_timestamp() FROM claimed ORDER BY due_at, id`
 
 // ClaimDue leases up to limit due rows that belong to the brokers, have a half message and are in no line. It skips rows that are
@@ -69,8 +65,7 @@ const claimOne = `WITH due AS MATERIALIZED (
 		FROM due WHERE t.id = due.id
 		RETURNING t.id, coalesce(t.parent, ''), t.kind, t.shard_key, t.topic, t.tag, t.keys, t.properties, coalesce(t.traceparent, ''), t.broker, t.queue_id,
 			t.uniq_key, t.commit_log_offset, t.queue_offset, coalesce(t.body, convert_to(coalesce(t.result::text, 'null'), 'UTF8')), t.created_at,
-			coalesce(t.decided_at, t.created_at), t.lease_epoch, t.attempts, due.lease_until AS due_at, t.outbox, t.ordered, coalesce(t.line, 0) AS line,
-			t.outbox AND t.attempts = 1 OR due.lease_until < t.decided_at + @lease::interval - interval '1 second' AS unsent)
+			coalesce(t.decided_at, t.created_at), t.lease_epoch, t.attempts, due.lease_until AS due_at, t.outbox, t.ordered, coalesce(t.line, 0) AS line)
 	SELECT *, clock_timestamp() FROM claimed ORDER BY due_at, id`
 
 // ClaimOne leases the row of the half message, unless somebody works on it, or an earlier row of its line is pending.
@@ -95,8 +90,7 @@ const claimOutbox = `WITH locked AS MATERIALIZED (
 		FROM due WHERE t.id = due.id
 		RETURNING t.id, coalesce(t.parent, ''), t.kind, t.shard_key, t.topic, t.tag, t.keys, t.properties, coalesce(t.traceparent, ''), t.broker, t.queue_id,
 			t.uniq_key, t.commit_log_offset, t.queue_offset, coalesce(t.body, convert_to(coalesce(t.result::text, 'null'), 'UTF8')), t.created_at,
-			coalesce(t.decided_at, t.created_at), t.lease_epoch, t.attempts, due.lease_until AS due_at, t.outbox, t.ordered, coalesce(t.line, 0) AS line,
-			t.outbox AND t.attempts = 1 OR due.lease_until < t.decided_at + @lease::interval - interval '1 second' AS unsent)
+			coalesce(t.decided_at, t.created_at), t.lease_epoch, t.attempts, due.lease_until AS due_at, t.outbox, t.ordered, coalesce(t.line, 0) AS line)
 	SELECT *, clock_timestamp() FROM claimed ORDER BY due_at, id`
 
 // ClaimOutbox leases up to limit rows of one broker and topic that have no half message and are in no line. The rows that
@@ -129,8 +123,7 @@ const claimLines = `WITH standing AS MATERIALIZED (
 		FROM due WHERE t.id = due.id
 		RETURNING t.id, coalesce(t.parent, ''), t.kind, t.shard_key, t.topic, t.tag, t.keys, t.properties, coalesce(t.traceparent, ''), t.broker, t.queue_id,
 			t.uniq_key, t.commit_log_offset, t.queue_offset, coalesce(t.body, convert_to(coalesce(t.result::text, 'null'), 'UTF8')), t.created_at,
-			coalesce(t.decided_at, t.created_at), t.lease_epoch, t.attempts, due.lease_until AS due_at, t.outbox, t.ordered, coalesce(t.line, 0) AS line,
-			t.outbox AND t.attempts = 1 OR due.lease_until < t.decided_at + @lease::interval - interval '1 second' AS unsent)
+			coalesce(t.decided_at, t.created_at), t.lease_epoch, t.attempts, due.lease_until AS due_at, t.outbox, t.ordered, coalesce(t.line, 0) AS line)
 	SELECT *, clock_timestamp() FROM claimed ORDER BY shard_key, line`
 
 // ClaimLines leases the head of each line, and up to limit-1 rows after it, if they are due and belong to the brokers. It
@@ -145,7 +138,7 @@ func (s *Claims) claim(ctx context.Context, query string, args pgx.NamedArgs) ([
 	args["lease"] = s.db.Timing().Lease()
 	start := time.Now()
 	var now time.Time
-	scan := func(row pgx.CollectableRow) (txn.Claim, error) { return scanClaim(row, &now) }
+	scan := func(row pgx.CollectableRow) (txn.Claim, error) { return s.scanClaim(row, &now) }
 	claims, err := postgres.WriteRows(ctx, s.db, scan, query, postgres.Planned, args)
 	if err != nil {
 		return nil, fmt.Errorf("claiming pending deliveries: %w", err)
@@ -168,14 +161,14 @@ func (s *Claims) claim(ctx context.Context, query string, args pgx.NamedArgs) ([
 }
 
 // scanClaim reads a claim, and the database's present time.
-func scanClaim(row pgx.CollectableRow, now *time.Time) (txn.Claim, error) {
+func (s *Claims) scanClaim(row pgx.CollectableRow, now *time.Time) (txn.Claim, error) {
 	c := txn.Claim{}
 	var dueAt time.Time
 	m := &c.Message
 	var properties []byte
 	err := row.Scan(&m.TxID, &m.Parent, &m.Kind, &m.ShardKey, &m.Topic, &m.Tag, &m.Keys, &properties, &m.Traceparent,
 		&m.Queue.Broker, &m.Queue.ID, &m.UniqKey, &c.Half.CommitLogOffset, &c.Half.QueueOffset, &m.Body, &c.CreatedAt,
-		&c.CommittedAt, &c.Lease.Epoch, &c.Attempts, &dueAt, &c.Outbox, &c.Ordered, &c.Line, &c.Unsent, now)
+		&c.CommittedAt, &c.Lease.Epoch, &c.Attempts, &dueAt, &c.Outbox, &c.Ordered, &c.Line, now)
 	if err != nil {
 		return c, err
 	}
@@ -191,6 +184,10 @@ func scanClaim(row pgx.CollectableRow, now *time.Time) (txn.Claim, error) {
 	c.Half.FromCheck = true
 	c.Lease.ID = m.TxID
 	c.FreeSince = time.Now().Add(dueAt.Sub(*now))
+	// Holders release a row before its first lease expires only if they have sent nothing. The margin of a second allows for two clock
+	// readings. If the row became free before its decision, the database's clock was set back, and the times prove nothing.
+	held := dueAt.Sub(c.CommittedAt)
+	c.Unsent = c.Outbox && c.Attempts == 1 || held >= 0 && held < s.db.Timing().Lease()-time.Second
 	return c, nil
 }
 

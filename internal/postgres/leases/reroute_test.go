@@ -76,18 +76,20 @@ func TestRerouteMany(t *testing.T) {
 func TestUnsent(t *testing.T) {
 	t.Parallel()
 	e := setup(t)
-	for id, unsent := range map[string]bool{"given-back": true, "run-out": false} {
-		lease := e.Store.Run(t.Context(), pgtest.Attempt("orders", id, pgtest.Order)).Lease
-		if unsent {
-			if err := e.Store.Release(t.Context(), lease); err != nil {
-				t.Fatal(err)
-			}
-		} else {
-			e.Exec(`UPDATE txsvc.transactions SET delivery = 'pending', decided_at = decided_at - interval '1 h', lease_until = clock_timestamp() - interval '1 s' WHERE id = $1`, id)
+	const runOut = `UPDATE txsvc.transactions SET delivery = 'pending', decided_at = decided_at + $2::interval, lease_until = clock_timestamp() - interval '1 s' WHERE id = $1`
+	for _, tc := range []struct {
+		id      string
+		decided time.Duration // how far the decision is moved; 0: the lease is released
+		unsent  bool
+	}{{"given-back", 0, true}, {"run-out", -time.Hour, false}, {"run-out-after-the-clock-was-set-back", 200 * time.Second, false}} {
+		lease := e.Store.Run(t.Context(), pgtest.Attempt("orders", tc.id, pgtest.Order)).Lease
+		if tc.decided != 0 {
+			e.Exec(runOut, tc.id, tc.decided)
+		} else if err := e.Store.Release(t.Context(), lease); err != nil {
+			t.Fatal(err)
 		}
-		claims := e.claimDue(brokers, 10)
-		if len(claims) != 1 || claims[0].Unsent != unsent {
-			t.Errorf("%s: got %+v, want it claimed, unsent: %t", id, claims, unsent)
+		if claims := e.claimDue(brokers, 10); len(claims) != 1 || claims[0].Unsent != tc.unsent {
+			t.Errorf("%s: got %+v, want it claimed, unsent: %t", tc.id, claims, tc.unsent)
 		}
 	}
 }
