@@ -143,8 +143,12 @@ func TestRunsAfterClockWasSetBack(t *testing.T) {
 		return known
 	}
 	connect("a")
-	for _, run := range []string{"a", "b"} { // the run continues, or has ended before a replica saw it again
-		e.Exec(wasAhead)
+	for _, run := range []string{"a", "b"} { // the run continues, or has ended before a replica looked at the clock again
+		if e.Exec(wasAhead); run == "a" {
+			if err := e.Store.Clock.Look(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
 		if known := connect(run); known.SeenAt.After(time.Now()) || known.KnownSince.After(known.SeenAt) || known.Comparing != (run == "b") {
 			t.Errorf("run %s: got %+v, want times in the past", run, known)
 		}

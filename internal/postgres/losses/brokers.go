@@ -31,7 +31,8 @@ func (r *Repairs) Now(ctx context.Context) (time.Time, error) {
 // notice asks for a comparison in three cases. The run is another one, or cannot be told from others. No replica has seen it for
 // @unseen, so it may have been a slave meanwhile. Or the caller has used another run for longer than the other replicas.
 //
-// A time in the future is from a clock that was set back since, so the true time may be up to @skew earlier.
+// A time in the future is from a clock that was set back since, so the true time may be up to @skew earlier. The comparison
+// begins at once, so it cannot wait for upkeep.Clock.
 const notice = `INSERT INTO txsvc.brokers AS b (broker, run, seen_at, known_since)
 	VALUES (@broker, @run, clock_timestamp(), clock_timestamp() - @lease::interval)
 	ON CONFLICT (broker) DO UPDATE SET run = @run, comparing = true, noticed_at = clock_timestamp(),
@@ -53,10 +54,9 @@ func (r *Repairs) NoticeRun(ctx context.Context, broker, run string, unseen time
 }
 
 // see returns the row as it was before. A crash may undo the change, which only widens the next comparison. It also
-// replaces times in the future; see notice.
+// replaces a time in the future.
 const see = `WITH seen AS (
-		UPDATE txsvc.brokers SET seen_at = clock_timestamp() - $3::interval,
-			known_since = CASE WHEN known_since > clock_timestamp() THEN known_since - $4::interval ELSE known_since END
+		UPDATE txsvc.brokers SET seen_at = clock_timestamp() - $3::interval
 		WHERE broker = $1 AND run = $2 AND NOT comparing
 			AND seen_at NOT BETWEEN clock_timestamp() - $3::interval - interval '1 second' AND clock_timestamp()
 		RETURNING set_config('synchronous_commit', 'off', true))
@@ -64,7 +64,7 @@ const see = `WITH seen AS (
 
 // SeeRun stores that the run has answered at a time of this process's clock; see delivery.Losses.
 func (r *Repairs) SeeRun(ctx context.Context, broker, run string, at time.Time) (txn.KnownBroker, error) {
-	found, err := postgres.Collect(ctx, r.db, pgx.RowToStructByPos[txn.KnownBroker], see, broker, run, time.Since(at), txn.ClockSkew)
+	found, err := postgres.Collect(ctx, r.db, pgx.RowToStructByPos[txn.KnownBroker], see, broker, run, time.Since(at))
 	if len(found) == 0 {
 		return txn.KnownBroker{}, postgres.Wrap(err, "reading what is known of broker %s", broker)
 	}

@@ -28,6 +28,7 @@ func TestSetBack(t *testing.T) {
 		('right', 'k', now() - interval '1 min', now() + interval '1 hour', now() + interval '300 s', now() - interval '1 s')`)
 	e.Exec(`INSERT INTO txsvc.topic_queues (topic, queues, in_use_from) VALUES ('moved', '{}', now() + interval '205 s')`)
 	e.Exec(`INSERT INTO txsvc.senders (topic, until) VALUES ('published', now() + interval '208 s')`)
+	e.Exec(`INSERT INTO txsvc.brokers (broker, run, noticed_at, seen_at, known_since) VALUES ('a', '1', now() + interval '200 s', now(), now() + interval '190 s')`)
 	if err := e.Store.Clock.Look(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -42,6 +43,8 @@ func TestSetBack(t *testing.T) {
 		"a pause that is possible":             {`lease_until FROM txsvc.transactions WHERE id = 'backed-off'`, 29 * time.Second},
 		"a dead process's sign of life":        {`seen_at FROM txsvc.producers WHERE prefix = 'dead'`, 0},
 		"another one":                          {`seen_at FROM txsvc.producers WHERE prefix = 'quiet'`, -5 * time.Second},
+		"the last comparison with a broker":    {`noticed_at FROM txsvc.brokers`, 0},
+		"the first delivery to that broker":    {`known_since FROM txsvc.brokers`, 190*time.Second - txn.ClockSkew},
 		"the first question":                   {`due_at FROM txsvc.prepared WHERE id = 'new'`, 10 * time.Second},
 		"the next question":                    {`due_at FROM txsvc.prepared WHERE id = 'asked'`, 20 * time.Second},
 		"a question that has its right time":   {`due_at FROM txsvc.prepared WHERE id = 'right'`, 300 * time.Second},

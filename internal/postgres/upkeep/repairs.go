@@ -24,6 +24,10 @@ func repairs(timing txn.Timing) []repair {
 			[]any{lease, max(lease, timing.LongestBackoff, timing.EvidenceWait) + tolerance, repairBatch}},
 		{"leases of published messages", `UPDATE txsvc.senders SET until = now() + $1::interval WHERE until > now() + $1::interval + $2::interval`, []any{lease, tolerance}},
 		{"signs of life of processes", `UPDATE txsvc.producers SET seen_at = now() WHERE seen_at > now() + $1::interval`, []any{tolerance}},
+		// Delivered marks are refused until noticed_at. The true known_since may be earlier by as much as the clock was wrong.
+		{"comparisons with brokers", `UPDATE txsvc.brokers SET noticed_at = least(noticed_at, now()),
+				known_since = CASE WHEN known_since > now() THEN known_since - $2::interval ELSE known_since END
+			WHERE greatest(noticed_at, known_since) > now() + $1::interval`, []any{tolerance, txn.ClockSkew}},
 		// The expiry does not change, because the participant knows it.
 		{"questions to participants", `UPDATE txsvc.prepared SET due_at = least(due_at - (greatest(prepared_at, asked_at) - now()), expires_at),
 				prepared_at = least(prepared_at, now()), asked_at = CASE WHEN asked_at > now() THEN now() ELSE asked_at END
