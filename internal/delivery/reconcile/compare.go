@@ -176,9 +176,6 @@ func (c *comparison) judge(ctx context.Context, rows []txn.Sent) (odd []judged, 
 		}
 		odd = append(odd, j)
 	}
-	if odd, err = c.withoutIndexed(ctx, odd); err != nil {
-		return nil, err
-	}
 	if odd, err = c.withoutMisdated(ctx, odd); err != nil {
 		return nil, err
 	}
@@ -248,42 +245,34 @@ func (c *comparison) awaitQueues(ctx context.Context, rows []txn.Sent, began tim
 	return nil
 }
 
-// withoutIndexed removes the missing messages that the broker's index finds.
-func (c *comparison) withoutIndexed(ctx context.Context, odd []judged) ([]judged, error) {
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(lookupsAtOnce)
-	for i := range odd {
-		if j := &odd[i]; j.isMissing() && c.queues[placeOf(&j.Sent)].isRead() {
-			g.Go(func() error {
-				shown, err := c.ports.Logs.Shows(ctx, j.Topic, j.Queue, j.UniqKey)
-				if shown {
-					j.verdict = txn.VerdictThere
-				}
-				return err
-			})
-		}
-	}
-	if err := g.Wait(); err != nil {
-		return nil, err
-	}
-	return slices.DeleteFunc(odd, func(j judged) bool { return j.verdict == txn.VerdictThere }), nil
-}
-
-// withoutMisdated removes the missing messages that their queues have at other times than their rows say.
+// withoutMisdated removes the missing messages that the broker has at other times than their rows say; these are steps 3 and 4.
 func (c *comparison) withoutMisdated(ctx context.Context, odd []judged) ([]judged, error) {
 	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(queuesAtOnce)
-	widened := make(map[place]bool)
+	g.SetLimit(lookupsAtOnce)
+	widened := make(map[*queue]bool)
 	for i := range odd {
-		if q := c.queues[placeOf(&odd[i].Sent)]; c.certain && odd[i].isMissing() && !widened[q.place] && q.isRead() {
-			widened[q.place] = true
+		j, q := &odd[i], c.queues[placeOf(&odd[i].Sent)]
+		if !j.isMissing() || !q.isRead() {
+			continue
+		}
+		if c.certain && !widened[q] {
+			widened[q] = true
 			g.Go(func() error { return q.widen(ctx, c) })
 		}
+		g.Go(func() error {
+			shown, err := c.ports.Logs.Shows(ctx, j.Topic, j.Queue, j.UniqKey)
+			if shown {
+				j.verdict = txn.VerdictThere
+			}
+			return err
+		})
 	}
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(odd, func(j judged) bool { return j.isMissing() && c.queues[placeOf(&j.Sent)].copies(&j.Sent) > 0 }), nil
+	return slices.DeleteFunc(odd, func(j judged) bool {
+		return j.verdict == txn.VerdictThere || j.isMissing() && c.queues[placeOf(&j.Sent)].copies(&j.Sent) > 0
+	}), nil
 }
 
 // checkConnections returns an error if a broker may have restarted, because its queues may be others then.
