@@ -43,7 +43,8 @@ func (d *courier) endHalf(ctx context.Context, c txn.Claim, by string) bool {
 	if f := d.find(ctx, c, by, p); f != unsent {
 		return f == found
 	}
-	if d.watch.holds(&c) {
+	if d.watch.holds(&c) || time.Now().After(c.Lease.WriteBefore) { // a slow search is no failure of the broker, and needs no backoff
+		d.goals.remember(c, p.goal)
 		d.giveBack(ctx, []txn.Claim{c}, 0, nil)
 		return false
 	}

@@ -57,6 +57,16 @@ func TestEndHalf(t *testing.T) {
 	}
 }
 
+// TestEndHalfTooLate: a claim whose time to write has passed is given back. That is no failure, so the row has no backoff.
+func TestEndHalfTooLate(t *testing.T) {
+	w, c := &world{}, claims("1h**")[0]
+	c.Lease.WriteBefore = time.Now().Add(-time.Millisecond)
+	if w.setup().courier.endHalf(t.Context(), c, byResolver) {
+		t.Error("got the message delivered, want it given back")
+	}
+	w.want(t, "look for 1", "give 1 back")
+}
+
 // TestGoal: the evidence has to cover all requests that the previous holder could have sent. A claim that sent nothing keeps its goal
 // for the next claim, unless another holder came between them.
 func TestGoal(t *testing.T) {
