@@ -70,6 +70,9 @@ func crowdedCrash(r *rand.Rand) event {
 			if left == 0 {
 				return "", nil
 			}
+			if took >= crowdedLimit {
+				return fmt.Sprintf("%s were left, and some still waited after %s", plural(left, "messages"), crowdedLimit), nil
+			}
 			return fmt.Sprintf("%s were left, the last was delivered %s after the start", plural(left, "messages"), took.Round(100*time.Millisecond)), nil
 		},
 	}

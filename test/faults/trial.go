@@ -54,6 +54,7 @@ func newTrial(ctx context.Context, w *world, o Options, number int) (t *trial, e
 	}
 	options := w.verifyOptions()
 	options.Journal = filepath.Join(w.dir, fmt.Sprintf("round-%d.journal", number))
+	options.Excuses.Repaired = w.cuts.has
 	if t.direct, err = verify.Start(ctx, w.verifyStack(w.urls(), w.eitherURL), load, options); err != nil {
 		return nil, fmt.Errorf("preparing the load: %w", err)
 	}

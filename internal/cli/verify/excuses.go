@@ -6,6 +6,9 @@ type Excuses struct {
 	// CutOff reports whether the message was visible in a part of the commit log that a broker has lost. A service behind a
 	// proxy cannot repair that, so the message may be missing, or may return behind later messages of its key.
 	CutOff func(id string) bool
+	// Repaired is CutOff for a service that repairs the loss. The message must return, and in order within its queue. But if its key
+	// has moved to another broker, later messages there do not wait for it.
+	Repaired func(id string) bool
 	// SentAgain returns how often a service behind a proxy has announced that it sends the message again. The message may have
 	// that many extra copies, in the same queue and with the same message id.
 	SentAgain func(id string) int
@@ -15,6 +18,8 @@ type Excuses struct {
 }
 
 func (e Excuses) cutOff(id string) bool { return e.CutOff != nil && e.CutOff(id) }
+
+func (e Excuses) repaired(id string) bool { return e.Repaired != nil && e.Repaired(id) }
 
 func (e Excuses) sentAgain(id string) int {
 	if e.SentAgain == nil {

@@ -87,9 +87,11 @@ func (c *checker) judgeKey(places []place) {
 // oneAfterTheOther reports whether a key moved between queues and kept its order. That is so if no message was stored before one
 // that is earlier in the line. Consumers that read the old queue to its end then see the right order.
 func (c *checker) oneAfterTheOther(places []place) bool {
-	line := make([]*fact, len(places))
-	for i, p := range places {
-		line[i] = c.journal.facts.at(p.n)
+	var line []*fact
+	for _, p := range places {
+		if !c.excuses.repaired(c.plan.id(p.n)) {
+			line = append(line, c.journal.facts.at(p.n))
+		}
 	}
 	slices.SortFunc(line, func(a, b *fact) int { return cmp.Compare(a.Line, b.Line) })
 	for i, f := range line {

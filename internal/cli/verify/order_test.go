@@ -115,9 +115,9 @@ func TestSplitKey(t *testing.T) {
 // TestKeyThatMoves: for a key that moves between queues and back, the times at which its messages were stored show the order.
 func TestKeyThatMoves(t *testing.T) {
 	for name, tc := range map[string]struct {
-		late int // the message of the key that was stored too late
-		want uint64
-	}{"in order": {-1, 0}, "both queues at a time": {1, 1}} {
+		late, repaired int // the messages of the key that were stored too late, and lost by their broker
+		want           uint64
+	}{"in order": {-1, -1, 0}, "both queues at a time": {1, -1, 1}, "late after a repair": {1, 1, 0}, "another one was repaired": {1, 2, 1}} {
 		t.Run(name, func(t *testing.T) {
 			s := newScene(t, ordered)
 			for n, m := range s.msgs {
@@ -129,6 +129,9 @@ func TestKeyThatMoves(t *testing.T) {
 				}
 				if i == tc.late {
 					s.msgs[n].StoredAt += 1_000_000
+				}
+				if i == tc.repaired {
+					s.excuses.Repaired = func(id string) bool { return id == s.plan.id(n) }
 				}
 			}
 			if _, c := s.judge(); c.kinds[0].splitKeys != tc.want {
