@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/txsvc/txsvc/internal/localtx/task"
+	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/postgres/rows"
 	"github.com/txsvc/txsvc/internal/txn"
 )
@@ -74,7 +75,7 @@ func (b batch) asking() (runs []*run) {
 }
 
 // queueAhead adds a query after the last COMMIT, which finds the pending rows ahead of each run of b.asking in its line.
-// Sequential scans are off, because a plan from the time when the table was small would read the whole table.
+// By default, PostgreSQL would plan the query again for each request, which costs more than the whole transaction.
 func (b batch) queueAhead(queries *pgx.Batch) {
 	runs := b.asking()
 	if len(runs) == 0 {
@@ -85,7 +86,7 @@ func (b batch) queueAhead(queries *pgx.Batch) {
 		asked[i] = one.row
 	}
 	queries.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`)
-	queries.Queue(`SET LOCAL enable_seqscan TO off`)
+	queries.Queue(postgres.FixedPlans)
 	queries.Queue(rows.Ahead, rows.AheadOf(asked...)...)
 	queries.Queue(`COMMIT`)
 }

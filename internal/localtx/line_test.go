@@ -176,6 +176,45 @@ func TestHeadOfALine(t *testing.T) {
 	}
 }
 
+// The search for earlier rows of a line is planned once per session. A plan for empty tables does not read the backlog of other keys.
+func TestHeadIsFoundWithOnePlan(t *testing.T) {
+	t.Parallel()
+	const backlog, requests = 20_000, 10
+	e := counting(t)
+	commit := func(name string) {
+		for i := range requests {
+			e.Commit(ordered("counted", fmt.Sprint(name, i), fmt.Sprint(name, i)))
+		}
+	}
+	e.Exec(`ALTER TABLE txsvc.transactions SET (autovacuum_enabled = off); ALTER TABLE txsvc.published SET (autovacuum_enabled = off);
+		ANALYZE txsvc.transactions, txsvc.published`)
+	commit("early-")
+	e.Exec(`INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker, queue_id, selector, reason, uniq_key,
+			commit_log_offset, queue_offset, created_at, decided_at, lease_until, ordered, line)
+		SELECT 'old-' || n, kind, state, delivery, 'old-' || n, topic, tag, broker, queue_id, selector, reason, n, 1, 1, created_at, decided_at, lease_until, true, -n
+		FROM txsvc.transactions, generate_series(1, $1::int) AS n WHERE id = 'early-0'`, backlog)
+	e.Exec(`INSERT INTO txsvc.published (topic, n, uniq_key, reserved, ordered, shard_key, body, created_at)
+		SELECT topic, line, id, false, true, shard_key, '', created_at FROM txsvc.transactions WHERE line < 0`)
+	sessions := func() (planned, read int) {
+		for _, conn := range append(e.Pool.AcquireAllIdle(t.Context()), e.Side.AcquireAllIdle(t.Context())...) {
+			var n int
+			err := conn.QueryRow(t.Context(), `SELECT coalesce(sum(custom_plans), 0), pg_stat_force_next_flush() FROM pg_prepared_statements WHERE statement = $1`,
+				rows.Ahead).Scan(&n, nil)
+			if conn.Release(); err != nil {
+				t.Fatal(err)
+			}
+			planned += n
+		}
+		return planned, pgtest.Value[int](e, `SELECT (SELECT sum(seq_tup_read) FROM pg_stat_user_tables WHERE schemaname = 'txsvc')
+			+ (SELECT sum(idx_tup_read) FROM pg_stat_user_indexes WHERE schemaname = 'txsvc')`)
+	}
+	_, before := sessions()
+	commit("late-")
+	if planned, after := sessions(); planned != 0 || after-before > backlog/10 {
+		t.Errorf("got %d plans for single requests and %d rows read, want no such plan and few rows", planned, after-before)
+	}
+}
+
 func TestAwaitTurn(t *testing.T) {
 	t.Parallel()
 	e := counting(t)
