@@ -17,6 +17,7 @@ import (
 	"github.com/txsvc/txsvc/internal/postgres/accepted"
 	"github.com/txsvc/txsvc/internal/selector"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -176,17 +177,10 @@ func TestAcceptanceIsTakenOver(t *testing.T) {
 		t.Errorf("without the database: got %d queues, %v, want the one that was accepted before", n, err)
 	}
 	store.down.Store(false)
-	began := time.Now()
-	for {
+	await.True(t, 4*r.config.Timing.AcceptedEvery, "two queues", func() bool {
 		_, n, err := r.route(t.Context(), d, txn.SelectorInput{ShardKey: "k"})
-		if err == nil && n == 2 {
-			break
-		}
-		if time.Since(began) > 4*r.config.Timing.AcceptedEvery {
-			t.Fatalf("after %s still: %d queues, %v", time.Since(began), n, err)
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
+		return err == nil && n == 2
+	})
 	if told, err := r.TopicQueues(t.Context(), "orders"); err != nil || told.Version != 2 || !told.Queues[1].Accepted {
 		t.Errorf("got %+v, %v, want version 2", told, err)
 	}

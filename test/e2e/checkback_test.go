@@ -147,28 +147,22 @@ func TestCheckbackWhileTheLocalTransactionRuns(t *testing.T) {
 	if a.HTTPStatus != http.StatusCreated || a.State != "committed" {
 		t.Fatalf("got %d %s, want a committed transaction", a.HTTPStatus, a.Raw)
 	}
-	e.visibleOnce("tx-paused", s)
+	e.settleAfterCheckbacks("tx-paused")
 }
 
-// visibleOnce checks that consumers see the message once, after the broker has asked about all copies of the half message.
-func (e *env) visibleOnce(id string, s *service) {
+// settleAfterCheckbacks is [env.check] for the one transaction with this id, when the broker's scan has passed all half messages of
+// the test. The broker stores an open half message again behind the scan, so no further check-back can come then.
+func (e *env) settleAfterCheckbacks(id string) {
 	e.t.Helper()
-	await.Success(e.t, 20*time.Second, func() error {
-		if got := len(e.visible()[id]); got != 1 {
-			return fmt.Errorf("%s is visible %d times", id, got)
+	await.Success(e.t, time.Minute, func() error {
+		scanned, err := e.mq.Reader().ConsumerOffset(e.t.Context(), "broker-a", "CID_RMQ_SYS_TRANS", "RMQ_SYS_TRANS_HALF_TOPIC", 0)
+		if err = errors.Join(err, e.awaitDispatch(e.t.Context(), "broker-a")); err == nil && len(e.halvesSince(scanned)) > 0 {
+			err = errors.New("the broker has not passed all half messages")
 		}
-		if a, err := s.get(id); err != nil || a.Delivery != "delivered" {
-			return fmt.Errorf("delivery of %s: %s (%v)", id, a.Delivery, err)
-		}
-		return nil
+		return err
 	})
-	before := s.metric(`txsvc_checkbacks_total`)
-	deadline := time.Now().Add(5 * time.Second)
-	for time.Now().Before(deadline) && s.metric(`txsvc_checkbacks_total`) < before+2 {
-		time.Sleep(100 * time.Millisecond)
-	}
-	if got := len(e.visible()[id]); got != 1 {
-		e.t.Errorf("%s is visible %d times after further check-backs, want 1", id, got)
+	if got := e.check(recoverLimit, scope{rows: `id = '` + id + `'`}); got != 1 {
+		e.t.Errorf("got %d committed transactions %s, want 1", got, id)
 	}
 }
 
@@ -190,7 +184,8 @@ func TestOrphanedHalfMessage(t *testing.T) {
 		}
 		return nil
 	})
-	e.settle(recoverLimit)
+	e.settleAfterCheckbacks("order-1")
+	e.committed()
 	copies := e.visible()["order-1"]
 	if len(copies) != 1 || copies[0].UniqKey() != first.MessageID {
 		t.Errorf("got %d visible messages, want the one of the second attempt", len(copies))
@@ -216,8 +211,8 @@ func TestFenceOutlivesTheProcess(t *testing.T) {
 	if a := s.mustPost("/v1/orders", order("order-1", "k"), http.StatusCreated); a.State != "committed" || a.Replayed {
 		t.Errorf("the new attempt: got %s, replayed %t, want committed, false", a.State, a.Replayed)
 	}
-	e.visibleOnce("order-1", s)
-	e.settle(recoverLimit)
+	e.settleAfterCheckbacks("order-1")
+	e.committed()
 }
 
 // TestCheckbackOfForeignHalfMessage: the service ignores half messages of another producer in its group.
@@ -295,7 +290,7 @@ func TestTwoServicesInOneGroup(t *testing.T) {
 	if a := <-done; a.State != "committed" {
 		t.Errorf("got %s, want a committed transaction", a.Raw)
 	}
-	e.visibleOnce("tx-paused", ours)
+	e.settleAfterCheckbacks("tx-paused")
 	for answer, want := range map[string]float64{"rollback": 0, "commit": 0} {
 		if got := theirs.metric(`txsvc_checkbacks_total{answer="` + answer + `"`); got != want {
 			t.Errorf("the other service answered %s to %v check-backs, want %v", answer, got, want)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/postgres/producers"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
@@ -60,12 +61,9 @@ func TestRegistrationComesBack(t *testing.T) {
 	go func() { defer close(done); e.Store.KeepTrack(t.Context()) }()
 	t.Cleanup(func() { <-done })
 	e.Exec(`ALTER TABLE txsvc.away RENAME TO producers`)
-	for deadline := time.Now().Add(pgtest.Patience); pgtest.Value[int](e, `SELECT count(*) FROM txsvc.producers WHERE prefix = $1`, prefix) == 0; {
-		if time.Now().After(deadline) {
-			t.Fatal("the process is not registered")
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
+	await.True(t, pgtest.Patience, "the process to be registered", func() bool {
+		return pgtest.Value[int](e, `SELECT count(*) FROM txsvc.producers WHERE prefix = $1`, prefix) > 0
+	})
 }
 
 // The database may execute a flush that timed out after later flushes. The late flush must not lower any stored time.
