@@ -120,7 +120,12 @@ func (cs *checkbacks) work(ctx context.Context) {
 		case <-cs.stop:
 			return
 		case cb := <-cs.queue:
-			cs.call(ctx, cb)
+			select {
+			case <-cs.stop: // select picks at random if both are ready
+				return
+			default:
+				cs.call(ctx, cb)
+			}
 		}
 	}
 }

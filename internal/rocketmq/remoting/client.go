@@ -192,7 +192,9 @@ func (c *Client) Close(ctx context.Context) error {
 	}
 	c.closed = true
 	c.mu.Unlock()
-	err := errors.Join(c.unregister(ctx), c.checkbacks.drain(ctx))
+	drained := make(chan error, 1)
+	go func() { drained <- c.checkbacks.drain(ctx) }() // a silent broker makes unregister use all the time
+	err := errors.Join(c.unregister(ctx), <-drained)
 	c.cancel()
 	c.loops.Wait()
 	for _, l := range *c.links.Load() {

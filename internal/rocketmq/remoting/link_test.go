@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/txsvc/txsvc/test/harness/await"
@@ -64,24 +66,50 @@ func TestQueryResultsAreFiltered(t *testing.T) {
 	}
 }
 
-// A broker forgets the producers of a broken connection, so a stop that meets one has not failed.
-func TestCloseMeetsBrokenConnection(t *testing.T) {
-	client, err := New(Config{Nameservers: []string{"unused"}, Group: "g"})
-	if err != nil {
-		t.Fatal(err)
+// A broker forgets the producers of a closed connection, so a stop that gets no answer has not failed.
+func TestCloseWithoutAnswer(t *testing.T) {
+	for name, limit := range map[string]time.Duration{"broken connection": time.Minute, "silent broker": 2 * time.Second} {
+		t.Run(name, func(t *testing.T) {
+			client, err := New(Config{Nameservers: []string{"unused"}, Group: "g"})
+			if err != nil {
+				t.Fatal(err)
+			}
+			c, broker := newPeer(t, nil)
+			l := &link{cancel: func() {}, done: make(chan struct{})}
+			l.current.Store(c)
+			close(l.done)
+			client.links.Store(&map[string]*link{"broker": l})
+			ctx, cancel := context.WithTimeout(t.Context(), limit)
+			defer cancel()
+			closed := make(chan error)
+			go func() { closed <- client.Close(ctx) }()
+			if got := broker.next("").Code; got != codeUnregister {
+				t.Errorf("got request %d, want %d", got, codeUnregister)
+			}
+			if name == "broken connection" {
+				broker.socket.Close()
+			}
+			if err := <-closed; err != nil {
+				t.Errorf("got %v, want no error", err)
+			}
+		})
 	}
-	c, broker := newPeer(t, nil)
-	l := &link{cancel: func() {}, done: make(chan struct{})}
-	l.current.Store(c)
-	close(l.done)
-	client.links.Store(&map[string]*link{"broker": l})
-	closed := make(chan error)
-	go func() { closed <- client.Close(t.Context()) }()
-	if got := broker.next("").Code; got != codeUnregister {
-		t.Errorf("got request %d, want %d", got, codeUnregister)
-	}
-	broker.socket.Close()
-	if err := <-closed; err != nil {
-		t.Errorf("got %v, want no error", err)
-	}
+}
+
+// A stop waits for the running handlers, and starts none for the check-backs that wait.
+func TestDrainStartsNoHandler(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const workers = 32
+		var calls atomic.Int64
+		cs := newCheckbacks(workers, 1000, slog.New(slog.DiscardHandler))
+		cs.handle = func(context.Context, Checkback) { calls.Add(1); time.Sleep(time.Second) }
+		cs.start(t.Context())
+		for range 1000 {
+			cs.offer(t.Context(), Checkback{})
+		}
+		synctest.Wait()
+		if err := cs.drain(t.Context()); err != nil || calls.Load() != workers {
+			t.Errorf("got %d calls and %v, want %d", calls.Load(), err, workers)
+		}
+	})
 }
