@@ -168,19 +168,22 @@ func (r *Reconciler) Restore(ctx context.Context, id, by string) (txn.Verdict, e
 		return "", err
 	}
 	c.certain = true
-	rows, err := r.ports.Store.SentRow(ctx, id)
-	// The caller may know of a delivery whose mark is not written yet. On a busy database, that write can take a statement's time.
-	for end := time.Now().Add(r.timing.StatementWithin); err == nil && len(rows) == 0 && time.Now().Before(end); {
-		pause.For(ctx, r.timing.PollEvery)
-		rows, err = r.ports.Store.SentRow(ctx, id)
+	var rows []txn.Sent
+	var odd []judged
+	// The caller may know of a delivery that is not recorded yet. On a busy database, that write can take a statement's time.
+	for end := time.Now().Add(r.timing.StatementWithin); ; pause.For(ctx, r.timing.PollEvery) {
+		if rows, err = r.ports.Store.SentRow(ctx, id); err == nil && len(rows) > 0 {
+			odd, err = c.judge(ctx, rows)
+		}
+		if unrecorded := len(rows) == 0 || len(odd) > 0 && odd[0].verdict == ""; err != nil || !unrecorded || !time.Now().Before(end) {
+			break
+		}
 	}
-	if err != nil || len(rows) == 0 { // somebody else has made it pending
-		return txn.VerdictResent, err
-	}
-	odd, err := c.judge(ctx, rows)
 	switch {
 	case err != nil:
 		return "", err
+	case len(rows) == 0: // somebody else has made it pending
+		return txn.VerdictResent, nil
 	case len(odd) == 0 || odd[0].verdict == txn.VerdictDoubled:
 		return txn.VerdictThere, nil
 	case odd[0].verdict == "":

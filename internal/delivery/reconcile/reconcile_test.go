@@ -242,3 +242,26 @@ func TestRestoreBeforeTheMark(t *testing.T) {
 		}
 	})
 }
+
+// lateWatermark is a world whose row is tracked, and not confirmed until a time. The row's queue lacks its message.
+type lateWatermark lateMark
+
+func (l lateWatermark) SentRow(context.Context, string) ([]txn.Sent, error) {
+	row := l.rows[0]
+	row.UniqKey, row.Confirmed = "not-in-the-queue", !time.Now().Before(l.written)
+	return []txn.Sent{row}, nil
+}
+
+// TestRestoreBeforeTheWatermark: a replica also calls a message delivered before its watermark says so.
+func TestRestoreBeforeTheWatermark(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for after, want := range map[time.Duration]txn.Verdict{time.Second: txn.VerdictResent, time.Hour: txn.VerdictUnchecked} {
+			w := newWorld()
+			r := w.reconciler()
+			r.ports.Store = lateWatermark{w, time.Now().Add(after)}
+			if got, err := r.Restore(t.Context(), "0", ""); got != want || err != nil {
+				t.Errorf("a row that is not confirmed for %s: got %s (%v), want %s", after, got, err, want)
+			}
+		}
+	})
+}
