@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -24,9 +25,18 @@ func (e *env) startDying(kind string) *service {
 func (s *service) leaveUnmarked(kind string) {
 	s.t.Helper()
 	var wg sync.WaitGroup
-	for i := range 10 {
+	var posted atomic.Int64
+	for range 10 {
 		wg.Go(func() {
-			_, _ = s.post("/v1/transactions", numbered(kind, fmt.Sprint("tx-", i), fmt.Sprint("key-", i)))
+			// A broker does not describe its run in its first second. Until it does, ordered requests leave their half messages to a
+			// worker, and miss the failpoint.
+			_ = await.Poll(readyTimeout, func() error {
+				n := posted.Add(1)
+				if _, err := s.post("/v1/transactions", numbered(kind, fmt.Sprint("tx-", n), fmt.Sprint("key-", n))); err == nil && kind == "half" {
+					return errors.New("the request was answered")
+				}
+				return nil
+			})
 		})
 	}
 	wg.Wait()
