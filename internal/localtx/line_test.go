@@ -198,14 +198,13 @@ func TestHeadIsFoundWithOnePlan(t *testing.T) {
 	sessions := func() (planned, read int) {
 		for _, conn := range append(e.Pool.AcquireAllIdle(t.Context()), e.Side.AcquireAllIdle(t.Context())...) {
 			var n int
-			err := conn.QueryRow(t.Context(), `SELECT coalesce(sum(custom_plans), 0), pg_stat_force_next_flush() FROM pg_prepared_statements WHERE statement = $1`,
-				rows.Ahead).Scan(&n, nil)
+			err := conn.QueryRow(t.Context(), `SELECT coalesce(sum(custom_plans), 0) FROM pg_prepared_statements WHERE statement = $1`, rows.Ahead).Scan(&n)
 			if conn.Release(); err != nil {
 				t.Fatal(err)
 			}
 			planned += n
 		}
-		return planned, pgtest.Value[int](e, `SELECT (SELECT sum(seq_tup_read) FROM pg_stat_user_tables WHERE schemaname = 'txsvc')
+		return planned, e.Statistic(`SELECT (SELECT sum(seq_tup_read) FROM pg_stat_user_tables WHERE schemaname = 'txsvc')
 			+ (SELECT sum(idx_tup_read) FROM pg_stat_user_indexes WHERE schemaname = 'txsvc')`)
 	}
 	_, before := sessions()

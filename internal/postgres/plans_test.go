@@ -104,12 +104,5 @@ func TestNothingReadsTheWholeTable(t *testing.T) {
 // read returns how many rows of the table all sessions have read.
 func read(e *pgtest.Env) int {
 	e.T.Helper()
-	conns := append(e.Pool.AcquireAllIdle(e.T.Context()), e.Side.AcquireAllIdle(e.T.Context())...)
-	for _, conn := range conns { // make each session flush its statistics now
-		if _, err := conn.Exec(e.T.Context(), `SELECT pg_stat_force_next_flush()`); err != nil {
-			e.T.Fatal(err)
-		}
-		conn.Release()
-	}
-	return pgtest.Value[int](e, `SELECT seq_tup_read + coalesce(idx_tup_fetch, 0) FROM pg_stat_user_tables WHERE relid = 'txsvc.transactions'::regclass`)
+	return e.Statistic(`SELECT seq_tup_read + coalesce(idx_tup_fetch, 0) FROM pg_stat_user_tables WHERE relid = 'txsvc.transactions'::regclass`)
 }

@@ -222,7 +222,7 @@ func TestAnotherSelector(t *testing.T) {
 	after.poll(t.Context())
 	_, err = before.Route(t.Context(), d, in)
 	wantRefused(t, err, txn.CodeBrokerUnavailable, "another one than the accepted one")
-	for began := time.Now(); ; {
+	await.Success(t, 30*time.Second, func() error {
 		left := time.Until(after.views["orders"].accepted.Load().from)
 		_, err := after.Route(t.Context(), other, in)
 		if left > pause/10 {
@@ -231,14 +231,8 @@ func TestAnotherSelector(t *testing.T) {
 				t.Errorf("messages without an order in the pause: got %v", err)
 			}
 		}
-		if err == nil {
-			break
-		}
-		if time.Since(began) > 30*time.Second {
-			t.Fatalf("after the pause: %v", err)
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
+		return err
+	})
 	_, err = before.Route(t.Context(), d, in)
 	wantRefused(t, err, txn.CodeBrokerUnavailable, "another one than the accepted one")
 	if list, err = store.Accept(t.Context(), "orders", queues, "", 2, 0); err != nil || list.Selector != other.OrderedSelector {

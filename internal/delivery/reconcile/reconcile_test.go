@@ -216,17 +216,18 @@ func TestReconcile(t *testing.T) {
 	})
 }
 
-// lateMark is a world whose rows are pending until a time.
-type lateMark struct {
+// late is a world whose only row is written at a time.
+type late struct {
 	*world
-	written time.Time
+	written       time.Time
+	before, after []txn.Sent
 }
 
-func (l lateMark) SentRow(context.Context, string) ([]txn.Sent, error) {
+func (l late) SentRow(context.Context, string) ([]txn.Sent, error) {
 	if time.Now().Before(l.written) {
-		return nil, nil
+		return l.before, nil
 	}
-	return l.rows[:1], nil
+	return l.after, nil
 }
 
 // TestRestoreBeforeTheMark: a replica calls a message delivered some milliseconds before its row says so.
@@ -235,21 +236,12 @@ func TestRestoreBeforeTheMark(t *testing.T) {
 		for after, want := range map[time.Duration]txn.Verdict{10 * time.Millisecond: txn.VerdictThere, time.Hour: txn.VerdictResent} {
 			w := newWorld()
 			r := w.reconciler()
-			r.ports.Store = lateMark{w, time.Now().Add(after)}
+			r.ports.Store = late{w, time.Now().Add(after), nil, w.rows[:1]}
 			if got, err := r.Restore(t.Context(), "0", ""); got != want || err != nil {
 				t.Errorf("a row that is pending for %s: got %s (%v), want %s", after, got, err, want)
 			}
 		}
 	})
-}
-
-// lateWatermark is a world whose row is tracked, and not confirmed until a time. The row's queue lacks its message.
-type lateWatermark lateMark
-
-func (l lateWatermark) SentRow(context.Context, string) ([]txn.Sent, error) {
-	row := l.rows[0]
-	row.UniqKey, row.Confirmed = "not-in-the-queue", !time.Now().Before(l.written)
-	return []txn.Sent{row}, nil
 }
 
 // TestRestoreBeforeTheWatermark: a replica also calls a message delivered before its watermark says so.
@@ -258,7 +250,12 @@ func TestRestoreBeforeTheWatermark(t *testing.T) {
 		for after, want := range map[time.Duration]txn.Verdict{time.Second: txn.VerdictResent, time.Hour: txn.VerdictUnchecked} {
 			w := newWorld()
 			r := w.reconciler()
-			r.ports.Store = lateWatermark{w, time.Now().Add(after)}
+			row := func(confirmed bool) []txn.Sent {
+				lost := w.rows[0]
+				lost.UniqKey, lost.Confirmed = "not-in-the-queue", confirmed
+				return []txn.Sent{lost}
+			}
+			r.ports.Store = late{w, time.Now().Add(after), row(false), row(true)}
 			if got, err := r.Restore(t.Context(), "0", ""); got != want || err != nil {
 				t.Errorf("a row that is not confirmed for %s: got %s (%v), want %s", after, got, err, want)
 			}

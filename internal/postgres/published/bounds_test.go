@@ -152,13 +152,7 @@ func TestOldSnapshot(t *testing.T) {
 	sendMany(e, "plain", sent)
 	raise(e)
 	entries := func() int {
-		for _, conn := range append(e.Pool.AcquireAllIdle(t.Context()), e.Side.AcquireAllIdle(t.Context())...) {
-			if _, err := conn.Exec(t.Context(), `SELECT pg_stat_force_next_flush()`); err != nil {
-				t.Fatal(err)
-			}
-			conn.Release()
-		}
-		return pgtest.Value[int](e, `SELECT pg_stat_get_tuples_returned('txsvc.published_pkey'::regclass)`)
+		return e.Statistic(`SELECT pg_stat_get_tuples_returned('txsvc.published_pkey'::regclass)`)
 	}
 	before := entries()
 	if got, err := e.Store.WaitingTopics(t.Context(), []string{"lines", "plain"}); err != nil || len(got) > 0 {

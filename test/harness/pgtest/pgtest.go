@@ -197,6 +197,18 @@ func Value[V any](e *Env, sql string, args ...any) V {
 	return v
 }
 
+// Statistic is [Value] for a query of PostgreSQL's statistics. All idle sessions report theirs first.
+func (e *Env) Statistic(sql string) int {
+	e.T.Helper()
+	for _, conn := range append(e.Pool.AcquireAllIdle(e.T.Context()), e.Side.AcquireAllIdle(e.T.Context())...) {
+		_, err := conn.Exec(e.T.Context(), `SELECT pg_stat_force_next_flush()`)
+		if conn.Release(); err != nil {
+			e.T.Fatal(err)
+		}
+	}
+	return Value[int](e, sql)
+}
+
 // Count returns the number of rows. from is the text after FROM.
 func (e *Env) Count(from string, args ...any) int {
 	e.T.Helper()
