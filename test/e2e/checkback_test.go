@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -166,16 +165,34 @@ func (e *env) settleAfterCheckbacks(id string) {
 	}
 }
 
+// leaveOrphan has a process die after it has stored the half message of an order.
+func (e *env) leaveOrphan(id string) {
+	e.t.Helper()
+	dying := e.start("TXSVC_FAILPOINT=half-sent@1").ready()
+	if a, err := dying.post("/v1/orders", order(id, "k")); err == nil {
+		e.t.Fatalf("got an answer from a dead process: %s", a.Raw)
+	}
+	dying.awaitDeath()
+}
+
+// awaitAbandoned waits until a check-back has left the row of an orphaned half message.
+func (s *service) awaitAbandoned(id string) {
+	s.t.Helper()
+	await.Success(s.t, 20*time.Second, func() error {
+		a, err := s.get(id)
+		if err != nil || a.State != "rolled_back" || !strings.Contains(a.Raw, "abandoned") {
+			return fmt.Errorf("the orphan is not given up yet: %s (%v)", a.Raw, err)
+		}
+		return nil
+	})
+}
+
 // TestOrphanedHalfMessage: the process dies after it has stored a half message. Then the same id is posted again. The row names
 // the second half message, so the check-back about the first is answered "rollback".
 func TestOrphanedHalfMessage(t *testing.T) {
 	t.Parallel()
 	e := newImpatientEnv(t)
-	dying := e.start("TXSVC_FAILPOINT=half-sent@1").ready()
-	if a, err := dying.post("/v1/orders", order("order-1", "k")); err == nil {
-		t.Fatalf("got an answer from a dead process: %s", a.Raw)
-	}
-	dying.awaitDeath()
+	e.leaveOrphan("order-1")
 	s := e.start().ready()
 	first := s.mustPost("/v1/orders", order("order-1", "k"), http.StatusCreated)
 	await.Success(t, 20*time.Second, func() error {
@@ -197,17 +214,9 @@ func TestOrphanedHalfMessage(t *testing.T) {
 func TestFenceOutlivesTheProcess(t *testing.T) {
 	t.Parallel()
 	e := newImpatientEnv(t)
-	dying := e.start("TXSVC_FAILPOINT=half-sent@1").ready()
-	_, _ = dying.post("/v1/orders", order("order-1", "k"))
-	dying.awaitDeath()
+	e.leaveOrphan("order-1")
 	s := e.start().ready()
-	await.Success(t, 20*time.Second, func() error {
-		a, err := s.get("order-1")
-		if err != nil || a.State != "rolled_back" || !bytes.Contains([]byte(a.Raw), []byte("abandoned")) {
-			return fmt.Errorf("the orphan is not given up yet: %s (%v)", a.Raw, err)
-		}
-		return nil
-	})
+	s.awaitAbandoned("order-1")
 	if a := s.mustPost("/v1/orders", order("order-1", "k"), http.StatusCreated); a.State != "committed" || a.Replayed {
 		t.Errorf("the new attempt: got %s, replayed %t, want committed, false", a.State, a.Replayed)
 	}

@@ -72,8 +72,9 @@ func TestHalfMessagesInRocksDB(t *testing.T) {
 		}
 		return nil
 	})
-	// RocksDB cannot be read from outside, so nothing shows whether the broker has forgotten an END_TRANSACTION.
-	time.Sleep(5 * time.Second)
+	// RocksDB cannot be read from outside. A check-back about a newer half message shows that the scan has passed the older ones.
+	e.leaveOrphan("newest")
+	s.awaitAbandoned("newest")
 	e.settle(time.Minute)
 }
 
