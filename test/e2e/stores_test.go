@@ -59,7 +59,8 @@ func TestHalfMessagesInRocksDB(t *testing.T) {
 		}
 		return nil
 	})
-	// The killed broker forgets its latest END_TRANSACTIONs, and sends check-backs about messages that are already visible.
+	// The broker is killed right after some commits. Afterwards it must send check-backs again, and these must double nothing.
+	s.postOrders("latest-", 10)
 	stack.Broker(0).Kill()
 	if err := stack.Broker(0).Start(t.Context()); err != nil {
 		t.Fatal(err)
