@@ -5,9 +5,10 @@ import (
 	"fmt"
 	"sort"
 	"strings"
-	"sync"
 	"testing"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/txsvc/txsvc/producer"
 	"github.com/txsvc/txsvc/test/harness/await"
@@ -99,13 +100,11 @@ func TestOversized(t *testing.T) {
 	t.Parallel()
 	s := newShop(t, stacktest.Shared(t).Nameservers, &listener{execute: says})
 	small := make([]producer.Result, 200)
-	var all sync.WaitGroup
+	var all errgroup.Group
 	for i := range small {
-		all.Go(func() {
-			var err error
-			if small[i], err = s.SendInTransaction(t.Context(), s.message("small"), nil, "", producer.Commit); err != nil {
-				t.Errorf("a small message: got %v", err)
-			}
+		all.Go(func() (err error) {
+			small[i], err = s.SendInTransaction(t.Context(), s.message("small"), nil, "", producer.Commit)
+			return err
 		})
 	}
 	huge := &producer.Message{Topic: s.topic, Body: make([]byte, 17<<20)}
@@ -118,7 +117,9 @@ func TestOversized(t *testing.T) {
 	if _, err := s.SendBatch(t.Context(), []*producer.Message{part, part, part, part, part, part}, nil, ""); !errors.Is(err, producer.ErrRefused) {
 		t.Errorf("a batch of 18 MiB: got %v, want a refusal", err)
 	}
-	all.Wait()
+	if err := all.Wait(); err != nil {
+		t.Fatalf("a small message: got %v", err)
+	}
 	s.awaitSeen(30*time.Second, small...)
 }
 
