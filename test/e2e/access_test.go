@@ -14,6 +14,7 @@ import (
 	"github.com/getkin/kin-openapi/openapi3"
 
 	"github.com/txsvc/txsvc/internal/auth/access"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // asked has the columns of accessMatrix: the name of a client, and the fields of its API key in the file of keys. Keys without a
@@ -87,28 +88,28 @@ const hidden, hiddenField = "only-acme-knows", "only_users_of_the_kind_know"
 // TestAccessMatrix sends a request to each route with each sort of key.
 func TestAccessMatrix(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	e.config = e.writeConfig(fmt.Sprintf(`
+	e := servicetest.NewEnv(t)
+	e.Config = e.WriteConfig(fmt.Sprintf(`
 kinds:
   mine: {path: /v1/orders, topic: %[1]s, schema: mine.json, local: {sql: SELECT 1 AS one}}
   decided: {topic: %[1]s, local: {external: {expires_after: 1h}}}
-`, e.topic))
+`, e.Topic))
 	schema := `{"$schema": "https://json-schema.org/draft/2020-12/schema", "type": "object", "properties": {"` + hiddenField + `": {}}}`
-	if err := os.WriteFile(filepath.Join(filepath.Dir(e.config), "mine.json"), []byte(schema), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(filepath.Dir(e.Config), "mine.json"), []byte(schema), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	keys, file := writeKeys(t)
-	open := e.start("TXSVC_API_KEYS_FILE=" + file).ready()
-	closed := e.start("TXSVC_API_KEYS_FILE="+file, "TXSVC_METRICS_KEY=1", "TXSVC_OPENAPI_KEY=1").ready()
-	if out, err := txsvc(t, nil, "keys", "revoke", "revoked", "--file", file); err != nil {
+	open := e.Start("TXSVC_API_KEYS_FILE=" + file).Ready()
+	closed := e.Start("TXSVC_API_KEYS_FILE="+file, "TXSVC_METRICS_KEY=1", "TXSVC_OPENAPI_KEY=1").Ready()
+	if out, err := servicetest.Command(t, nil, "keys", "revoke", "revoked", "--file", file); err != nil {
 		t.Fatalf("keys revoke: %s (%v)", out, err)
 	}
-	for _, s := range []*service{open, closed} {
-		s.awaitStatus(keys["revoked"], http.StatusUnauthorized)
+	for _, s := range []*servicetest.Service{open, closed} {
+		awaitStatus(s, keys["revoked"], http.StatusUnauthorized)
 	}
 	for id, kind := range map[string]string{"id": "mine", "to-commit": "decided", "to-roll-back": "decided"} {
 		body := fmt.Sprintf(`{"kind": %q, "id": %q, "shard_key": %q, "payload": {}}`, kind, id, hidden)
-		if status, text := open.ask(keys["submit"], "POST /v1/transactions", body); status != http.StatusCreated && status != http.StatusAccepted {
+		if status, text := askService(open, keys["submit"], "POST /v1/transactions", body); status != http.StatusCreated && status != http.StatusAccepted {
 			t.Fatalf("a transaction of acme: got %d %s", status, text)
 		}
 	}
@@ -134,9 +135,9 @@ kinds:
 				owner, inBody = "acme%2F", "acme/"
 			}
 			names := func(owner string) *strings.Replacer {
-				return strings.NewReplacer("{id}", owner+"id", "{to-commit}", owner+"to-commit", "{to-roll-back}", owner+"to-roll-back", "{topic}", e.topic)
+				return strings.NewReplacer("{id}", owner+"id", "{to-commit}", owner+"to-commit", "{to-roll-back}", owner+"to-roll-back", "{topic}", e.Topic)
 			}
-			status, text := s.ask(keys[who.name], method+" "+names(owner).Replace(path), names(inBody).Replace(line.body))
+			status, text := askService(s, keys[who.name], method+" "+names(owner).Replace(path), names(inBody).Replace(line.body))
 			if strconv.Itoa(status) != want[i] {
 				t.Errorf("%s %s with %s: got %d %s, want %s", line.route, line.body, who.name, status, text, want[i])
 			}
@@ -187,14 +188,14 @@ func writeKeys(t *testing.T, further ...string) (keys map[string]string, file st
 	return keys, file
 }
 
-// ask sends a request to a route like "POST /path", and returns the answer. An empty key means none. Headers are names and values
+// askService sends a request to a route like "POST /path", and returns the answer. An empty key means none. Headers are names and values
 // in turn.
-func (s *service) ask(key, route, body string, headers ...string) (status int, text string) {
-	s.t.Helper()
+func askService(s *servicetest.Service, key, route, body string, headers ...string) (status int, text string) {
+	s.T.Helper()
 	method, path, _ := strings.Cut(route, " ")
-	request, err := http.NewRequest(method, s.url+path, strings.NewReader(body))
+	request, err := http.NewRequest(method, s.URL+path, strings.NewReader(body))
 	if err != nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	}
 	request.Header.Set("Content-Type", "application/json")
 	if key != "" {
@@ -205,12 +206,12 @@ func (s *service) ask(key, route, body string, headers ...string) (status int, t
 	}
 	response, err := (&http.Client{Timeout: time.Minute}).Do(request)
 	if err != nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	}
 	defer response.Body.Close()
 	read, err := io.ReadAll(response.Body)
 	if err != nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	}
 	return response.StatusCode, string(read)
 }
@@ -219,35 +220,35 @@ func (s *service) ask(key, route, body string, headers ...string) (status int, t
 // records, whose reasons are truncated.
 func TestRefusalsAreBounded(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
+	e := servicetest.NewEnv(t)
 	keys, file := writeKeys(t, "slow", "scopes: [read], rate: 1/h")
-	s := e.start("TXSVC_API_KEYS_FILE=" + file).ready()
+	s := e.Start("TXSVC_API_KEYS_FILE=" + file).Ready()
 	const requests = 100
 	for i := range requests {
 		want := http.StatusTooManyRequests
 		if i == 0 {
 			want = http.StatusForbidden
 		}
-		if got, text := s.ask(keys["slow"], "POST /v1/transactions/acme%2Fz/redeliver", ""); got != want {
+		if got, text := askService(s, keys["slow"], "POST /v1/transactions/acme%2Fz/redeliver", ""); got != want {
 			t.Fatalf("request %d with one an hour: got %d %s, want %d", i, got, text, want)
 		}
-		if got, _ := s.ask(keys["read"], "POST /v1/transactions/acme%2Fz/redeliver", "", "X-Audit-Reason", strings.Repeat("x", 1000)); got != http.StatusForbidden {
+		if got, _ := askService(s, keys["read"], "POST /v1/transactions/acme%2Fz/redeliver", "", "X-Audit-Reason", strings.Repeat("x", 1000)); got != http.StatusForbidden {
 			t.Fatalf("got %d, want 403", got)
 		}
 	}
-	if n := e.value(`SELECT count(*) FROM txsvc.audit WHERE principal = 'slow'`); n != 1 {
+	if n := e.Value(`SELECT count(*) FROM txsvc.audit WHERE principal = 'slow'`); n != 1 {
 		t.Errorf("a key for one request an hour has stored %d records, want 1", n)
 	}
-	if n := e.value(`SELECT count(*) FROM txsvc.audit WHERE principal = 'read'`); n < 1 || n > requests/2 {
+	if n := e.Value(`SELECT count(*) FROM txsvc.audit WHERE principal = 'read'`); n < 1 || n > requests/2 {
 		t.Errorf("%d refused requests have stored %d records, want some and a bound", requests, n)
 	}
-	if n := e.value(`SELECT max(octet_length(reason)) FROM txsvc.audit`); n != 500 {
+	if n := e.Value(`SELECT max(octet_length(reason)) FROM txsvc.audit`); n != 500 {
 		t.Errorf("got a reason of %d bytes, want 500 at most", n)
 	}
 	// The record has the id as the client knows it, whichever scope was missing.
-	s.ask(keys["submit"], "POST /v1/transactions/acme%2Fz/commit", `{"reason": "test"}`)
-	s.ask(keys["operate"], "POST /v1/transactions/acme%2Fz/redeliver", "")
-	if n := e.value(`SELECT count(DISTINCT principal) FROM txsvc.audit WHERE target = 'acme/z'`); n != 4 || e.value(`SELECT count(DISTINCT target) FROM txsvc.audit`) != 1 {
+	askService(s, keys["submit"], "POST /v1/transactions/acme%2Fz/commit", `{"reason": "test"}`)
+	askService(s, keys["operate"], "POST /v1/transactions/acme%2Fz/redeliver", "")
+	if n := e.Value(`SELECT count(DISTINCT principal) FROM txsvc.audit WHERE target = 'acme/z'`); n != 4 || e.Value(`SELECT count(DISTINCT target) FROM txsvc.audit`) != 1 {
 		t.Errorf("%d principals have records about acme/z, want 4, and no other name of it", n)
 	}
 }
@@ -256,26 +257,26 @@ func TestRefusalsAreBounded(t *testing.T) {
 // even after a restart.
 func TestTenantsOutliveTheirKeys(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
+	e := servicetest.NewEnv(t)
 	file := filepath.Join(t.TempDir(), "keys.yaml")
-	shop := newKey(t, file, "shop", "--scope", "submit")
-	s := e.start("TXSVC_API_KEYS_FILE=" + file).ready()
+	shop := servicetest.NewKey(t, file, "shop", "--scope", "submit")
+	s := e.Start("TXSVC_API_KEYS_FILE=" + file).Ready()
 	post := func(id string, want int) {
 		t.Helper()
-		if got, text := s.ask(shop, "POST /v1/orders", order(id, "k")); got != want {
+		if got, text := askService(s, shop, "POST /v1/orders", servicetest.Order(id, "k")); got != want {
 			t.Errorf("%s: got %d %s, want %d", id, got, text, want)
 		}
 	}
 	post("before/1", http.StatusCreated)
-	s.stop()
-	newKey(t, file, "acme", "--scope", "submit", "--tenant", "acme")
-	s = e.start("TXSVC_API_KEYS_FILE=" + file).ready()
+	s.Stop()
+	servicetest.NewKey(t, file, "acme", "--scope", "submit", "--tenant", "acme")
+	s = e.Start("TXSVC_API_KEYS_FILE=" + file).Ready()
 	post("acme/next-invoice", http.StatusBadRequest)
-	if out, err := txsvc(t, nil, "keys", "revoke", "acme", "--file", file); err != nil {
+	if out, err := servicetest.Command(t, nil, "keys", "revoke", "acme", "--file", file); err != nil {
 		t.Fatalf("keys revoke: %s (%v)", out, err)
 	}
-	s.stop()
-	s = e.start("TXSVC_API_KEYS_FILE=" + file).ready()
+	s.Stop()
+	s = e.Start("TXSVC_API_KEYS_FILE=" + file).Ready()
 	post("acme/next-invoice", http.StatusBadRequest)
 	post("next-invoice", http.StatusCreated)
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 const publishExamples = "../../examples/publish/"
@@ -22,16 +23,16 @@ const publishExamples = "../../examples/publish/"
 // transactions. If a transaction rolls back, no consumer sees its messages.
 func TestAdopt(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t).publishing(true)
-	e.start().ready()
-	e.awaitTopic()
+	e := withPublishing(servicetest.NewEnv(t), true)
+	e.Start().Ready()
+	e.AwaitTopic()
 	home := t.TempDir()
 	if err := os.CopyFS(home, os.DirFS(publishExamples)); err != nil {
 		t.Fatal(err)
 	}
 	execute := func(sql string) {
 		t.Helper()
-		if _, err := e.db.Exec(t.Context(), sql); err != nil {
+		if _, err := e.DB.Exec(t.Context(), sql); err != nil {
 			t.Fatalf("%v\n%s", err, sql)
 		}
 	}
@@ -42,7 +43,7 @@ func TestAdopt(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		replaced := strings.NewReplacer(`'orders'`, `'`+e.topic+`'`, `"orders"`, `"`+e.topic+`"`).Replace(string(text))
+		replaced := strings.NewReplacer(`'orders'`, `'`+e.Topic+`'`, `"orders"`, `"`+e.Topic+`"`).Replace(string(text))
 		if err := os.WriteFile(name, []byte(replaced), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -59,15 +60,15 @@ func TestAdopt(t *testing.T) {
 	const node = `ln -s "$(realpath "$(command -v tsc-shop)" | sed 's|/node_modules/.*|/node_modules|')" node_modules
 		tsc-shop && node pg_shop.js "$0" && node postgres_shop.js "$0"`
 	for name, program := range map[string][]string{
-		"django": {"python-shop", "django_shop.py", e.databaseURL}, "sqlalchemy": {"python-shop", "sqlalchemy_shop.py", e.databaseURL},
-		"jdbc": {"java", "Shop.java", ""}, "pgx": {"go", "shop/main.go", e.databaseURL}, "node": {"tsc", "tsconfig.json"},
+		"django": {"python-shop", "django_shop.py", e.DatabaseURL}, "sqlalchemy": {"python-shop", "sqlalchemy_shop.py", e.DatabaseURL},
+		"jdbc": {"java", "Shop.java", ""}, "pgx": {"go", "shop/main.go", e.DatabaseURL}, "node": {"tsc", "tsconfig.json"},
 	} {
 		file(program[1])
 		switch program[0] {
 		case "tsc":
-			program = []string{"bash", "-c", node, e.databaseURL}
+			program = []string{"bash", "-c", node, e.DatabaseURL}
 		case "java":
-			driver, database := jdbc(t, e.databaseURL)
+			driver, database := jdbc(t, e.DatabaseURL)
 			program = []string{"java", "-XX:TieredStopAtLevel=1", "-cp", driver + ":" + jackson, "Shop.java", database}
 		case "go":
 			for _, name := range []string{"go.mod", "go.sum"} { // the example belongs to this module
@@ -79,7 +80,7 @@ func TestAdopt(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			program = []string{"go", "run", "-C", filepath.Join(home, "shop"), ".", e.databaseURL}
+			program = []string{"go", "run", "-C", filepath.Join(home, "shop"), ".", e.DatabaseURL}
 		}
 		cmd := exec.CommandContext(t.Context(), program[0], program[1:]...)
 		cmd.Dir = home
@@ -87,19 +88,19 @@ func TestAdopt(t *testing.T) {
 			t.Fatalf("%s: %v\n%s", name, err, out)
 		}
 	}
-	e.awaitBodies([]string{
+	awaitBodies(e, []string{
 		`{"order": "django"}`, `{"order": "sqlalchemy"}`, `{"order": "pgx"}`, `{"order":"jdbc \"1\""}`,
 		`{"order":"pg"}`, `[{"a":1}]`, "\x08\x01\x00\xff", `{"order":"postgres"}`, `[{"a":1}]`, "\x08\x01\x00\xff",
 	})
 }
 
 // awaitBodies waits until the topic has exactly the messages with these bodies, in any order.
-func (e *env) awaitBodies(want []string) {
-	e.t.Helper()
+func awaitBodies(e *servicetest.Env, want []string) {
+	e.T.Helper()
 	slices.Sort(want)
-	await.Success(e.t, recoverLimit, func() error {
+	await.Success(e.T, servicetest.RecoverLimit, func() error {
 		var got []string
-		for _, copies := range e.visible() {
+		for _, copies := range e.Visible() {
 			for _, m := range copies {
 				got = append(got, string(m.Body))
 			}

@@ -12,29 +12,30 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // TestAdoptTriggers: after the triggers of docs/publish.md#adopt-txsvc-in-an-existing-service, the statements of a role without rights on txsvc work as before, also
 // those of ORMs. Each message is published, or is kept in the table unpublished.
 func TestAdoptTriggers(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t).publishing(true)
-	e.start().ready()
-	e.awaitTopic()
-	owner, writer := "owner_"+e.group[2:], "writer_"+e.group[2:]
-	named := strings.NewReplacer("'orders'", "'"+e.topic+"'", "OWNER", owner, "WRITER", writer).Replace
-	if _, err := e.db.Exec(t.Context(), named(`CREATE ROLE OWNER LOGIN PASSWORD 'test'; CREATE ROLE WRITER LOGIN PASSWORD 'test';
+	e := withPublishing(servicetest.NewEnv(t), true)
+	e.Start().Ready()
+	e.AwaitTopic()
+	owner, writer := "owner_"+e.Group[2:], "writer_"+e.Group[2:]
+	named := strings.NewReplacer("'orders'", "'"+e.Topic+"'", "OWNER", owner, "WRITER", writer).Replace
+	if _, err := e.DB.Exec(t.Context(), named(`CREATE ROLE OWNER LOGIN PASSWORD 'test'; CREATE ROLE WRITER LOGIN PASSWORD 'test';
 		GRANT CREATE ON SCHEMA public TO OWNER; SELECT txsvc.grant_publish('OWNER')`)); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if _, err := e.db.Exec(context.Background(), named(`DROP OWNED BY OWNER, WRITER; DROP ROLE OWNER, WRITER`)); err != nil {
+		if _, err := e.DB.Exec(context.Background(), named(`DROP OWNED BY OWNER, WRITER; DROP ROLE OWNER, WRITER`)); err != nil {
 			t.Error(err)
 		}
 	})
 	// as returns the database's URL for a role, and a function that runs statements as that role and checks their command tag.
 	as := func(role string) (string, func(sql, want string)) {
-		u, err := url.Parse(e.databaseURL)
+		u, err := url.Parse(e.DatabaseURL)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -95,10 +96,10 @@ func TestAdoptTriggers(t *testing.T) {
 	own(`SELECT FROM unpublished`, "SELECT 4")
 
 	// The binding of the table's owner holds for each writer, and its refusals fail no statement either.
-	e.run(named(`SELECT txsvc.grant_publish('OWNER', topics => '{other}')`))
+	e.Exec(named(`SELECT txsvc.grant_publish('OWNER', topics => '{other}')`))
 	write(`INSERT INTO shop_order (id) VALUES (3); INSERT INTO outboxevent (aggregatetype) VALUES ('orders'); `+again, "INSERT 0 1")
 	own(`SELECT FROM unpublished WHERE reason LIKE '%OWNER may not publish to the topic%'`, "SELECT 3")
-	e.run(named(`SELECT txsvc.grant_publish('OWNER', topics => array['orders'])`))
+	e.Exec(named(`SELECT txsvc.grant_publish('OWNER', topics => array['orders'])`))
 
 	hibernate, err := devstack.Classpath(t.Context(), "hibernate-6.6.13", func(step string) { t.Log(step) },
 		devstack.Artifact{Group: "org.hibernate.orm", Name: "hibernate-core", Version: "6.6.13.Final"})
@@ -108,15 +109,15 @@ func TestAdoptTriggers(t *testing.T) {
 	driver, jdbcURL := jdbc(t, database)
 	classes := t.TempDir()
 	for _, program := range [][]string{
-		{"python-shop", "testdata/orms/orms.py", database, e.topic},
+		{"python-shop", "testdata/orms/orms.py", database, e.Topic},
 		{"javac", "-J-XX:TieredStopAtLevel=1", "-Xlint:all,-path,-classfile", "-Werror", "-proc:none", "-cp", hibernate, "-d", classes, "testdata/orms/Orms.java"},
-		{"java", "-XX:TieredStopAtLevel=1", "-cp", classes + ":" + hibernate + ":" + driver, "Orms", jdbcURL, e.topic},
+		{"java", "-XX:TieredStopAtLevel=1", "-cp", classes + ":" + hibernate + ":" + driver, "Orms", jdbcURL, e.Topic},
 	} {
 		if out, err := exec.CommandContext(t.Context(), program[0], program[1:]...).CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v\n%s", program[0], err, tail(string(out), 4000))
+			t.Fatalf("%s: %v\n%s", program[0], err, servicetest.Tail(string(out), 4000))
 		}
 	}
 	want = append(want, "django", "sqlalchemy", `"sqlalchemy"`, "hibernate", `"hibernate"`, change("INSERT", "null", `{"id":1541815603606036481,"total":900,"note":null}`))
-	e.awaitBodies(want)
+	awaitBodies(e, want)
 	own(`SELECT FROM outbox_new`, "SELECT 0")
 }

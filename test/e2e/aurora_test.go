@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"testing"
 
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -24,13 +25,13 @@ func TestWithoutFunctionsOfTheLog(t *testing.T) {
 	t.Parallel()
 	database := stacktest.NewMigrated(t)
 	execIn(t, database, likeAurora+`; CREATE PUBLICATION everything FOR ALL TABLES`)
-	e := newEnvOn(t, database, stacktest.Shared(t).Nameservers)
-	e.config = e.writeConfig(`
+	e := servicetest.NewEnvOn(t, database, stacktest.Shared(t).Nameservers)
+	e.Config = e.WriteConfig(`
 kinds:
-  yes: {topic: ` + e.topic + `, local: {sql: "select 1"}}
-  no: {topic: ` + e.topic + `, local: {sql: [{check: "select 1 where false", message: never}]}}
+  yes: {topic: ` + e.Topic + `, local: {sql: "select 1"}}
+  no: {topic: ` + e.Topic + `, local: {sql: [{check: "select 1 where false", message: never}]}}
 `)
-	s := e.start().ready()
+	s := e.Start().Ready()
 	for kind, want := range map[string]struct {
 		first, again int
 		state        string
@@ -39,25 +40,25 @@ kinds:
 		"no":  {http.StatusUnprocessableEntity, http.StatusUnprocessableEntity, "rolled_back"},
 	} {
 		body := `{"kind": "` + kind + `", "id": "` + kind + `", "shard_key": "k", "payload": {}}`
-		s.mustPost("/v1/transactions", body, want.first)
-		s.mustPost("/v1/transactions", body, want.again)
-		if a, err := s.get(kind); err != nil || a.State != want.state {
+		s.MustPost("/v1/transactions", body, want.first)
+		s.MustPost("/v1/transactions", body, want.again)
+		if a, err := s.Get(kind); err != nil || a.State != want.state {
 			t.Errorf("GET of %s: got %s (%v), want %s", kind, a.Raw, err, want.state)
 		}
 	}
-	list, err := http.Get(s.url + "/v1/transactions")
+	list, err := http.Get(s.URL + "/v1/transactions")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if a, err := read(list); err != nil || a.HTTPStatus != http.StatusOK {
+	if a, err := servicetest.ReadAnswer(list); err != nil || a.HTTPStatus != http.StatusOK {
 		t.Errorf("the list: got %s (%v), want 200", a.Raw, err)
 	}
-	if _, findings := e.examine(); !has(findings, "note", "database", "pg_current_wal_flush_lsn is refused") {
+	if _, findings := examine(e); !has(findings, "note", "database", "pg_current_wal_flush_lsn is refused") {
 		t.Errorf("txsvc doctor: got %+v, want a note", findings)
 	}
 
 	// The fallback is as strong as the functions: it puts an earlier COMMIT that did not wait on the disk, each time.
-	conn, err := e.db.Acquire(t.Context())
+	conn, err := e.DB.Acquire(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

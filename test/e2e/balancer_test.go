@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // startBalancer starts a load balancer with the settings in docs/deploy.md#balancers. It listens at this address.
@@ -52,7 +53,7 @@ func startBalancer(t *testing.T, language, listen string, replicas []string) {
 	t.Cleanup(func() {
 		_ = cmd.Wait()
 		if t.Failed() {
-			t.Logf("log of %s:\n%s", language, tail(log.String(), 3000))
+			t.Logf("log of %s:\n%s", language, servicetest.Tail(log.String(), 3000))
 		}
 	})
 	awaitBalanced(t, listen)
@@ -61,7 +62,7 @@ func startBalancer(t *testing.T, language, listen string, replicas []string) {
 // awaitBalanced waits until the load balancer forwards a request.
 func awaitBalanced(t *testing.T, listen string) {
 	t.Helper()
-	await.True(t, readyTimeout, "the balancer", func() bool {
+	await.True(t, servicetest.ReadyTimeout, "the balancer", func() bool {
 		response, err := http.Get("http://" + listen + "/balancerz")
 		if err != nil {
 			return false
@@ -95,11 +96,13 @@ func TestRollingRestart(t *testing.T) {
 	for _, language := range []string{"haproxy", "nginx"} {
 		t.Run(language, func(t *testing.T) {
 			t.Parallel()
-			e := newEnv(t)
-			addresses := []string{freeAddress(t), freeAddress(t)}
-			begin := func(i int) *service { return e.start("TXSVC_LISTEN="+addresses[i], "TXSVC_DRAIN_DELAY=5s").ready() }
-			replicas := []*service{begin(0), begin(1)}
-			listen := freeAddress(t)
+			e := servicetest.NewEnv(t)
+			addresses := []string{servicetest.FreeAddress(t), servicetest.FreeAddress(t)}
+			begin := func(i int) *servicetest.Service {
+				return e.Start("TXSVC_LISTEN="+addresses[i], "TXSVC_DRAIN_DELAY=5s").Ready()
+			}
+			replicas := []*servicetest.Service{begin(0), begin(1)}
+			listen := servicetest.FreeAddress(t)
 			startBalancer(t, language, listen, addresses)
 
 			ctx, stop := context.WithCancel(t.Context())
@@ -111,7 +114,7 @@ func TestRollingRestart(t *testing.T) {
 					defer client.CloseIdleConnections()
 					for i := 0; ctx.Err() == nil; i++ {
 						id := fmt.Sprintf("%d-%d", c, i)
-						response, err := client.Post("http://"+listen+"/v1/orders", "application/json", strings.NewReader(order(id, id)))
+						response, err := client.Post("http://"+listen+"/v1/orders", "application/json", strings.NewReader(servicetest.Order(id, id)))
 						if err != nil {
 							t.Errorf("%s: %v", id, err)
 							return
@@ -131,24 +134,24 @@ func TestRollingRestart(t *testing.T) {
 			}
 			for i, replica := range replicas {
 				before := committed.Load()
-				await.True(t, readyTimeout, "requests", func() bool { return committed.Load() > before+100 })
-				if err := replica.cmd.Process.Signal(syscall.SIGTERM); err != nil {
+				await.True(t, servicetest.ReadyTimeout, "requests", func() bool { return committed.Load() > before+100 })
+				if err := replica.Cmd.Process.Signal(syscall.SIGTERM); err != nil {
 					t.Fatal(err)
 				}
 				select {
-				case <-replica.done:
-				case <-time.After(readyTimeout):
+				case <-replica.Done:
+				case <-time.After(servicetest.ReadyTimeout):
 					t.Fatal("the replica did not stop")
 				}
 				replicas[i] = begin(i)
 				served := func() float64 {
-					return replicas[i].metric(`txsvc_transactions_total{kind="order.create",outcome="committed"}`)
+					return replicas[i].Metric(`txsvc_transactions_total{kind="order.create",outcome="committed"}`)
 				}
-				await.True(t, readyTimeout, "requests at the new process", func() bool { return served() > 0 })
+				await.True(t, servicetest.ReadyTimeout, "requests at the new process", func() bool { return served() > 0 })
 			}
 			stop()
 			clients.Wait()
-			if got := int32(len(e.committed())); got != committed.Load() {
+			if got := int32(len(e.Committed())); got != committed.Load() {
 				t.Errorf("got %d committed orders, want the %d that clients were told of", got, committed.Load())
 			}
 			t.Logf("%d committed, %d refused with Retry-After", committed.Load(), refused.Load())

@@ -12,6 +12,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -19,8 +20,8 @@ var cellTransactions = flag.Int("cell-transactions", 320, "transactions in TestC
 
 // cells is a load balancer that chooses a cell by shard key. A cell is a service with its own database and producer group.
 type cells struct {
-	mu sync.RWMutex     // read-locked during each request
-	of map[int]*service // by key
+	mu sync.RWMutex                 // read-locked during each request
+	of map[int]*servicetest.Service // by key
 }
 
 // post sends the n-th transaction of a key to the cell of this key, and waits for the answer.
@@ -28,7 +29,7 @@ func (c *cells) post(t *testing.T, key, n int) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	id := fmt.Sprintf("%d-%d", key, n)
-	a, err := c.of[key].post("/v1/transactions", fmt.Sprintf(`{"kind": "step", "id": %q, "shard_key": "key-%d", "payload": {}}`, id, key))
+	a, err := c.of[key].Post("/v1/transactions", fmt.Sprintf(`{"kind": "step", "id": %q, "shard_key": "key-%d", "payload": {}}`, id, key))
 	if err != nil || a.HTTPStatus != http.StatusCreated {
 		t.Errorf("%s: got %d %s, %v", id, a.HTTPStatus, a.Raw, err)
 	}
@@ -41,12 +42,12 @@ func TestCells(t *testing.T) {
 	t.Parallel()
 	const keys = 32
 	each := *cellTransactions / keys
-	first := newEnv(t)
-	second := newEnvOn(t, stacktest.NewMigrated(t), stacktest.Shared(t).Nameservers)
-	config := first.writeConfig(fmt.Sprintf(`kinds: {step: {topic: %s, ordered: true, local: {sql: "SELECT 1 AS one"}}}`, first.topic))
-	first.config, second.config = config, config
-	balancer := &cells{of: make(map[int]*service)}
-	from, to := first.start().ready(), second.start().ready()
+	first := servicetest.NewEnv(t)
+	second := servicetest.NewEnvOn(t, stacktest.NewMigrated(t), stacktest.Shared(t).Nameservers)
+	config := first.WriteConfig(fmt.Sprintf(`kinds: {step: {topic: %s, ordered: true, local: {sql: "SELECT 1 AS one"}}}`, first.Topic))
+	first.Config, second.Config = config, config
+	balancer := &cells{of: make(map[int]*servicetest.Service)}
+	from, to := first.Start().Ready(), second.Start().Ready()
 	for key := range keys {
 		balancer.of[key] = from
 	}
@@ -72,7 +73,7 @@ func TestCells(t *testing.T) {
 	}
 	balancer.mu.Lock() // waits until running requests have ended, and makes new ones wait
 	await.Success(t, time.Minute, func() error {
-		if n := first.value(`SELECT count(*) FROM txsvc.current WHERE delivery = 'pending' AND substr(shard_key, 5)::int >= 16`); n > 0 {
+		if n := first.Value(`SELECT count(*) FROM txsvc.current WHERE delivery = 'pending' AND substr(shard_key, 5)::int >= 16`); n > 0 {
 			return fmt.Errorf("%d messages of the range are pending", n)
 		}
 		return nil
@@ -84,12 +85,12 @@ func TestCells(t *testing.T) {
 	close(moved)
 	clients.Wait()
 
-	first.awaitDelivered()
-	second.awaitDelivered()
+	first.AwaitDelivered()
+	second.AwaitDelivered()
 	var all []remoting.Message
-	await.Success(t, recoverLimit, func() error {
+	await.Success(t, servicetest.RecoverLimit, func() error {
 		all = nil
-		for _, copies := range first.visible() {
+		for _, copies := range first.Visible() {
 			all = append(all, copies...)
 		}
 		if len(all) != keys*each {
@@ -109,8 +110,8 @@ func TestCells(t *testing.T) {
 		}
 		next[key], queue[key] = n+1, m.QueueID
 	}
-	if n := second.value(`SELECT count(*) FROM txsvc.transactions`); n == 0 {
+	if n := second.Value(`SELECT count(*) FROM txsvc.transactions`); n == 0 {
 		t.Error("the second cell has no transaction")
 	}
-	t.Logf("%d messages are visible, %d of them from the second cell", len(all), second.value(`SELECT count(*) FROM txsvc.transactions`))
+	t.Logf("%d messages are visible, %d of them from the second cell", len(all), second.Value(`SELECT count(*) FROM txsvc.transactions`))
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/ca"
 	"github.com/txsvc/txsvc/test/harness/manifests"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -29,7 +30,7 @@ type cluster struct {
 // command returns the container of a Job or Deployment. Its volumes are below a directory, and its variables point there.
 func (c *cluster) command(kind string) *exec.Cmd {
 	c.t.Helper()
-	path, err := binary()
+	path, err := servicetest.Binary()
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -85,7 +86,7 @@ func wantOK(url, key string, config *tls.Config) error {
 // asks the service as the kubelet and Prometheus do.
 func TestChartRuns(t *testing.T) {
 	t.Parallel()
-	e := newEnvOn(t, stacktest.NewDatabase(t), stacktest.Shared(t).Nameservers)
+	e := servicetest.NewEnvOn(t, stacktest.NewDatabase(t), stacktest.Shared(t).Nameservers)
 	var example string
 	for _, block := range fenced(t, "docs/deploy.md", "yaml") {
 		if strings.Contains(block, "extraVolumes") {
@@ -99,14 +100,14 @@ rocketmq: {nameservers: [%q], group: %s}
 kinds: "kinds: {one: {topic: %s, schema: schemas/one.json, local: {sql: SELECT 1}}}"
 schemas: {schemas/one.json: "{}"}
 monitoring: {tlsConfig: {serverName: 127.0.0.1}}
-`, e.nameservers[0], e.group, e.topic)})
-	key := newKey(t, dir+"/keys.yaml", "prometheus", "--scope", "read")
+`, e.Nameservers[0], e.Group, e.Topic)})
+	key := servicetest.NewKey(t, dir+"/keys.yaml", "prometheus", "--scope", "read")
 	keys, err := os.ReadFile(dir + "/keys.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
 	// The stack has no TLS. With "prefer", the driver still fails if it cannot read the root certificate.
-	database, _, _ := strings.Cut(e.databaseURL, "?")
+	database, _, _ := strings.Cut(e.DatabaseURL, "?")
 	database += "?sslmode=prefer&sslrootcert=/etc/txsvc/database/ca.crt"
 	secrets := map[string]map[string]string{
 		"txsvc-database": {"url": database, "owner-url": database}, "txsvc-database-ca": {"ca.crt": string(issuer.PEM)},
@@ -128,20 +129,20 @@ monitoring: {tlsConfig: {serverName: 127.0.0.1}}
 			if out, err := c.command("Job").CombinedOutput(); err != nil {
 				t.Fatalf("the job: %v\n%s", err, out)
 			}
-			cmd, log := c.command("Deployment"), &logBuffer{addr: make(chan string, 1)}
+			cmd, log := c.command("Deployment"), &servicetest.LogBuffer{Addr: make(chan string, 1)}
 			if cmd.Stderr = log; cmd.Start() != nil {
 				t.Fatal("the service did not start")
 			}
 			t.Cleanup(func() { _ = cmd.Wait() }) // the test's context has killed it
-			await.Success(t, readyTimeout, func() error {
-				if len(log.addr) == 0 {
+			await.Success(t, servicetest.ReadyTimeout, func() error {
+				if len(log.Addr) == 0 {
 					return fmt.Errorf("the service does not serve: %s", log)
 				}
 				return nil
 			})
-			address, container := <-log.addr, c.objects["Deployment"].Spec.Template.Spec.Containers[0]
+			address, container := <-log.Addr, c.objects["Deployment"].Spec.Template.Spec.Containers[0]
 			for _, probe := range []manifests.Probe{container.Startup, container.Liveness, container.Readiness} {
-				await.Success(t, readyTimeout, func() error {
+				await.Success(t, servicetest.ReadyTimeout, func() error {
 					if probe.HTTP != nil {
 						return wantOK(strings.ToLower(cmp.Or(probe.HTTP.Scheme, "http"))+"://"+address+probe.HTTP.Path, "", &tls.Config{RootCAs: issuer.Pool()})
 					}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -38,23 +39,23 @@ func TestCheckConfigTellsPlaces(t *testing.T) {
 		if err := os.WriteFile(file, []byte(tt.text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		out, err := txsvc(t, nil, "check-config", file)
+		out, err := servicetest.Command(t, nil, "check-config", file)
 		if (err == nil) != (tt.plain == ok) || !strings.Contains(out, tt.plain) {
 			t.Errorf("%s: got %s (%v), want %s", tt.name, out, err, tt.plain)
 		}
 		if tt.plain != ok {
 			continue
 		}
-		out, err = txsvc(t, []string{"TXSVC_DATABASE_URL=" + url}, "check-config", "--database", file)
+		out, err = servicetest.Command(t, []string{"TXSVC_DATABASE_URL=" + url}, "check-config", "--database", file)
 		if (err == nil) != (tt.database == okDB) || !strings.Contains(out, tt.database) {
 			t.Errorf("%s, with the database: got %s (%v), want %s", tt.name, out, err, tt.database)
 		}
 	}
-	out, err := txsvc(t, nil, "check-config", "--database=postgres://x:hunter2@127.0.0.1:1/x", "../../internal/config/dev.yaml")
+	out, err := servicetest.Command(t, nil, "check-config", "--database=postgres://x:hunter2@127.0.0.1:1/x", "../../internal/config/dev.yaml")
 	if err == nil || !strings.Contains(out, "connecting to the database") || strings.Contains(out, "hunter2") {
 		t.Errorf("a database that is not there: got %s (%v), want an error without the password", out, err)
 	}
-	out, err = txsvc(t, []string{"TXSVC_DATABASE_URL=" + stacktest.NewDatabase(t)}, "check-config", "--database", "../../internal/config/dev.yaml")
+	out, err = servicetest.Command(t, []string{"TXSVC_DATABASE_URL=" + stacktest.NewDatabase(t)}, "check-config", "--database", "../../internal/config/dev.yaml")
 	if err == nil || !strings.Contains(out, `dev.yaml:26:21: kinds.payment.capture.local.sql: relation "payments" does not exist`) {
 		t.Errorf("an empty database: got %s (%v), want an error at the statement", out, err)
 	}
@@ -79,7 +80,7 @@ func TestCheckConfigRefusesPathsOfTheAPI(t *testing.T) {
 		if err := os.WriteFile(file, []byte("kinds:\n  a: {path: "+path+", topic: t, local: {sql: select 1}}\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		out, err := txsvc(t, nil, "check-config", file)
+		out, err := servicetest.Command(t, nil, "check-config", file)
 		if (err != nil) != refused || refused && !strings.Contains(out, "kinds.yaml:2:13: kinds.a.path: ") {
 			t.Errorf("%s: got %s (%v), want a refusal at the path: %t", path, out, err, refused)
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -59,21 +60,21 @@ func (b *inbox) of(group string) []consumed {
 // TestAtHomeInRocketMQ posts orders. Consumers of both public client libraries and mqadmin have to find them.
 func TestAtHomeInRocketMQ(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	s := e.start().ready()
-	created := e.postTagged(s, "created")
-	amended := e.postTagged(s, "amended") // these come last, so they are behind the others in every queue
-	e.settle(recoverLimit)
+	e := servicetest.NewEnv(t)
+	s := e.Start().Ready()
+	created := postTagged(e, s, "created")
+	amended := postTagged(e, s, "amended") // these come last, so they are behind the others in every queue
+	e.Settle(servicetest.RecoverLimit)
 	for name, program := range map[string]func(*testing.T) *exec.Cmd{"go": goConsumers, "java": javaConsumers} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			subscriptions := []subscription{
-				{group: e.group + "-" + name + "-concurrent", tag: "created"},
-				{group: e.group + "-" + name + "-ordered", tag: "created", ordered: true},
-				{group: e.group + "-" + name + "-other", tag: "amended"},
-				{group: e.group + "-" + name + "-all", tag: "*", ordered: true},
+				{group: e.Group + "-" + name + "-concurrent", tag: "created"},
+				{group: e.Group + "-" + name + "-ordered", tag: "created", ordered: true},
+				{group: e.Group + "-" + name + "-other", tag: "amended"},
+				{group: e.Group + "-" + name + "-all", tag: "*", ordered: true},
 			}
-			b := e.consume(t, program(t), subscriptions)
+			b := consume(e, t, program(t), subscriptions)
 			compareConsumed(t, b, subscriptions[0], created)
 			compareConsumed(t, b, subscriptions[1], created)
 			compareConsumed(t, b, subscriptions[2], amended)
@@ -84,29 +85,29 @@ func TestAtHomeInRocketMQ(t *testing.T) {
 		t.Parallel()
 		m := created[len(created)-1]
 		keys := strings.Fields(m.Keys)
-		e.assertQueried(t, m, "queryMsgByUniqueKey", "-i", m.MessageID, "-d", t.TempDir())
-		e.assertQueried(t, m, "queryMsgByKey", "-k", m.TxID)
-		e.assertQueried(t, m, "queryMsgByKey", "-k", keys[len(keys)-1])
+		assertQueried(e, t, m, "queryMsgByUniqueKey", "-i", m.MessageID, "-d", t.TempDir())
+		assertQueried(e, t, m, "queryMsgByKey", "-k", m.TxID)
+		assertQueried(e, t, m, "queryMsgByKey", "-k", keys[len(keys)-1])
 	})
 }
 
 // postTagged posts orders for several shard keys in turn, and returns the messages that consumers have to see.
-func (e *env) postTagged(s *service, tag string) []consumed {
-	e.t.Helper()
+func postTagged(e *servicetest.Env, s *servicetest.Service, tag string) []consumed {
+	e.T.Helper()
 	const each = 6
 	var want []consumed
 	for i := range each {
 		for _, shardKey := range []string{"customer-1", "Kunde Ü", "顧客 🚚", "customer-4", "customer-5"} {
 			m := consumed{
-				Topic: e.topic, Tag: tag, ShardKey: shardKey, Kind: "order.create", Region: "Köln \"5\" \\ =", Emoji: "🚚",
+				Topic: e.Topic, Tag: tag, ShardKey: shardKey, Kind: "order.create", Region: "Köln \"5\" \\ =", Emoji: "🚚",
 				Body: fmt.Sprintf("{\"currency\":\t\"EUR\", \"customer\": %q,\r\n \"items\": [ {\"sku\": \"Tee \\u00fc %d 🚚\", \"quantity\": 1, \"amount_minor\": 450} ]  }", shardKey, i),
 			}
-			key := fmt.Sprintf("%s-%d-%s", tag, i, e.topic)
+			key := fmt.Sprintf("%s-%d-%s", tag, i, e.Topic)
 			properties, err := json.Marshal(map[string]string{"Größe": m.Region, "emoji": m.Emoji})
 			if err != nil {
-				e.t.Fatal(err)
+				e.T.Fatal(err)
 			}
-			a := s.mustPost("/v1/orders", fmt.Sprintf(`{"shard_key": %q, "tag": %q, "keys": ["Schlüssel", %q], "properties": %s, "payload": %s}`,
+			a := s.MustPost("/v1/orders", fmt.Sprintf(`{"shard_key": %q, "tag": %q, "keys": ["Schlüssel", %q], "properties": %s, "payload": %s}`,
 				shardKey, tag, key, properties, m.Body), http.StatusCreated)
 			m.TxID, m.MessageID, m.TransactionID, m.Broker, m.Queue = a.ID, a.MessageID, a.MessageID, a.Queue.Broker, strconv.Itoa(a.Queue.ID)
 			m.Keys = a.ID + " Schlüssel " + key
@@ -149,7 +150,7 @@ func byShardKey(messages []consumed, ordered bool) map[string][]consumed {
 func goConsumers(t *testing.T) *exec.Cmd {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "consumers")
-	if err := build(path, "github.com/txsvc/txsvc/test/e2e/consumers"); err != nil {
+	if err := servicetest.Build(path, "github.com/txsvc/txsvc/test/e2e/consumers"); err != nil {
 		t.Fatal(err)
 	}
 	return exec.Command(path)
@@ -164,9 +165,9 @@ func javaConsumers(t *testing.T) *exec.Cmd {
 }
 
 // consume runs a program with these consumers until the test ends.
-func (e *env) consume(t *testing.T, cmd *exec.Cmd, subscriptions []subscription) *inbox {
+func consume(e *servicetest.Env, t *testing.T, cmd *exec.Cmd, subscriptions []subscription) *inbox {
 	t.Helper()
-	cmd.Args = append(cmd.Args, strings.Join(e.nameservers, ";"), e.topic)
+	cmd.Args = append(cmd.Args, strings.Join(e.Nameservers, ";"), e.Topic)
 	for _, s := range subscriptions {
 		mode := "concurrently"
 		if s.ordered {
@@ -187,7 +188,7 @@ func (e *env) consume(t *testing.T, cmd *exec.Cmd, subscriptions []subscription)
 	t.Cleanup(func() {
 		_ = stdin.Close()
 		if err := errors.Join(cmd.Wait(), b.err); err != nil || t.Failed() {
-			t.Errorf("%s: %v\n%s", cmd.Path, err, tail(b.noise.String(), 4000))
+			t.Errorf("%s: %v\n%s", cmd.Path, err, servicetest.Tail(b.noise.String(), 4000))
 		}
 	})
 	return b
@@ -247,10 +248,10 @@ func newConsumed(fields []string, own int) consumed {
 
 // assertQueried asks mqadmin for a message. It retries, because mqadmin gives up after one to three seconds, and a JVM that has
 // just started may need longer.
-func (e *env) assertQueried(t *testing.T, m consumed, args ...string) {
+func assertQueried(e *servicetest.Env, t *testing.T, m consumed, args ...string) {
 	t.Helper()
 	await.Success(t, time.Minute, func() error {
-		out, err := stacktest.Shared(t).MQAdmin(t.Context(), append(args, "-t", e.topic)...)
+		out, err := stacktest.Shared(t).MQAdmin(t.Context(), append(args, "-t", e.Topic)...)
 		if err != nil || !strings.Contains(out, m.MessageID) {
 			return fmt.Errorf("mqadmin %s: %w; want message %s in\n%s", strings.Join(args, " "), err, m.MessageID, out)
 		}

@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"bufio"
-	"context"
 	"fmt"
 	"net/http"
 	"os"
@@ -16,23 +15,9 @@ import (
 
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/manual"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
-
-// txsvc runs a command of the binary, and returns its output, with errors at the end.
-func txsvc(t *testing.T, env []string, args ...string) (string, error) {
-	t.Helper()
-	path, err := binary()
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, path, args...)
-	cmd.Env = append(os.Environ(), env...)
-	out, err := cmd.CombinedOutput()
-	return string(out), err
-}
 
 func TestSettingsAreRefused(t *testing.T) {
 	t.Parallel()
@@ -67,7 +52,7 @@ func TestSettingsAreRefused(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			out, err := txsvc(t, append(good, tc.env...), "serve")
+			out, err := servicetest.Command(t, append(good, tc.env...), "serve")
 			if err == nil || !strings.Contains(out, tc.want) {
 				t.Errorf("got %q (%v), want an error with %q", out, err, tc.want)
 			}
@@ -80,7 +65,7 @@ func TestSettingsAreRefused(t *testing.T) {
 
 func TestCheckConfig(t *testing.T) {
 	t.Parallel()
-	out, err := txsvc(t, nil, "check-config", "../../internal/config/dev.yaml")
+	out, err := servicetest.Command(t, nil, "check-config", "../../internal/config/dev.yaml")
 	if err != nil || !strings.Contains(out, "order.create") || !strings.Contains(out, "/v1/payments") {
 		t.Errorf("the shipped configuration: got %q (%v)", out, err)
 	}
@@ -88,14 +73,14 @@ func TestCheckConfig(t *testing.T) {
 	if err := os.WriteFile(bad, []byte("kinds:\n  a:\n    topic: t\n    local: {handler: no-such}\n  b:\n    topc: t\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	out, err = txsvc(t, nil, "check-config", bad)
+	out, err = servicetest.Command(t, nil, "check-config", bad)
 	if err == nil || !strings.Contains(out, "bad.yaml:6:") {
 		t.Errorf("a misspelt field: got %q (%v), want an error at line 6", out, err)
 	}
 	if err := os.WriteFile(bad, []byte("kinds:\n  a:\n    topic: t\n    local: {handler: no-such}\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if out, err = txsvc(t, nil, "check-config", bad); err == nil || !strings.Contains(out, `"no-such"`) {
+	if out, err = servicetest.Command(t, nil, "check-config", bad); err == nil || !strings.Contains(out, `"no-such"`) {
 		t.Errorf("an unknown handler: got %q (%v), want an error that names it", out, err)
 	}
 }
@@ -113,7 +98,7 @@ func TestMigrate(t *testing.T) {
 		{[]string{"migrate", "up", "--example"}, "orders"},
 		{[]string{"migrate", "down", "--example"}, "missing"},
 	} {
-		out, err := txsvc(t, env, step.args...)
+		out, err := servicetest.Command(t, env, step.args...)
 		if err != nil || !strings.Contains(out, step.want) {
 			t.Errorf("txsvc %s: got %q (%v), want %q in it", strings.Join(step.args, " "), out, err, step.want)
 		}
@@ -122,7 +107,7 @@ func TestMigrate(t *testing.T) {
 
 func TestVersion(t *testing.T) {
 	t.Parallel()
-	if out, err := txsvc(t, nil, "version"); err != nil || !strings.HasPrefix(out, "txsvc ") {
+	if out, err := servicetest.Command(t, nil, "version"); err != nil || !strings.HasPrefix(out, "txsvc ") {
 		t.Errorf("got %q (%v)", out, err)
 	}
 }
@@ -130,22 +115,22 @@ func TestVersion(t *testing.T) {
 // TestGracefulStop: after SIGTERM, the service finishes the requests in flight, and accepts no new ones.
 func TestGracefulStop(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	s := e.start().ready()
-	release := e.hold("k")
+	e := servicetest.NewEnv(t)
+	s := e.Start().Ready()
+	release := e.Hold("k")
 	defer release()
-	done := s.posting(slow("tx-1", "k"))
+	done := s.Posting(slow("tx-1", "k"))
 	await.Success(t, 10*time.Second, func() error {
-		if s.metric(`txsvc_stage_seconds_count{kind="slow",stage="half"}`) < 1 {
+		if s.Metric(`txsvc_stage_seconds_count{kind="slow",stage="half"}`) < 1 {
 			return fmt.Errorf("no half message yet")
 		}
 		return nil
 	})
-	if err := s.cmd.Process.Signal(syscall.SIGTERM); err != nil {
+	if err := s.Cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
 	await.Success(t, 10*time.Second, func() error {
-		if _, err := s.get("tx-1"); err == nil {
+		if _, err := s.Get("tx-1"); err == nil {
 			return fmt.Errorf("still accepting")
 		}
 		return nil
@@ -154,12 +139,12 @@ func TestGracefulStop(t *testing.T) {
 	if a := <-done; a.HTTPStatus != http.StatusCreated || a.State != "committed" {
 		t.Errorf("got %d %s, want a committed transaction", a.HTTPStatus, a.Raw)
 	}
-	<-s.done
-	if !s.cmd.ProcessState.Success() {
-		t.Errorf("the service ended with %s", s.cmd.ProcessState)
+	<-s.Done
+	if !s.Cmd.ProcessState.Success() {
+		t.Errorf("the service ended with %s", s.Cmd.ProcessState)
 	}
 	await.Success(t, 10*time.Second, func() error {
-		if got := len(e.visible()["tx-1"]); got != 1 {
+		if got := len(e.Visible()["tx-1"]); got != 1 {
 			return fmt.Errorf("tx-1 is visible %d times, want 1", got)
 		}
 		return nil
@@ -170,7 +155,7 @@ func TestGracefulStop(t *testing.T) {
 // runs the consumers of docs/consumers.md there.
 func TestReadme(t *testing.T) {
 	t.Parallel()
-	path, err := binary()
+	path, err := servicetest.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -189,10 +174,10 @@ func TestReadme(t *testing.T) {
 			t.Errorf("got the banner %s, want %s in it", banner, want)
 		}
 	}
-	if out, err := txsvc(t, nil, "doctor", "--dir", dir); err != nil {
+	if out, err := servicetest.Command(t, nil, "doctor", "--dir", dir); err != nil {
 		t.Errorf("doctor on a fresh txsvc dev: %v\n%s", err, out)
 	}
-	if out, err := txsvc(t, nil, "topics", "create", "--dir", dir); err != nil || !strings.Contains(out, "topic payments exists with 8 queues") {
+	if out, err := servicetest.Command(t, nil, "topics", "create", "--dir", dir); err != nil || !strings.Contains(out, "topic payments exists with 8 queues") {
 		t.Errorf("topics create: got %s (%v), want the topics of txsvc dev", out, err)
 	}
 	var commands []string
@@ -218,7 +203,7 @@ func TestReadme(t *testing.T) {
 	if out := untilPrinted(t, "exec "+path+" tail orders --from-start --dir "+dir, published); !strings.Contains(out, published) {
 		t.Errorf("got %s, want the message of the README's SQL, %s", out, published)
 	}
-	t.Run("consumers", func(t *testing.T) { consumersOfTheDocs(t, &service{t: t, url: "http://" + addr}, dir) })
+	t.Run("consumers", func(t *testing.T) { consumersOfTheDocs(t, &servicetest.Service{T: t, URL: "http://" + addr}, dir) })
 }
 
 // TestFlagsOfTheDocuments: if a document uses a flag of a txsvc command, the command has this flag.
@@ -249,7 +234,7 @@ func TestFlagsOfTheDocuments(t *testing.T) {
 		t.Errorf("got the flags %v, want those of at least 5 commands, and at least 20 of verify", flags)
 	}
 	for command, names := range flags {
-		help, err := txsvc(t, nil, append(strings.Fields(command), "--help")...)
+		help, err := servicetest.Command(t, nil, append(strings.Fields(command), "--help")...)
 		if err != nil {
 			t.Errorf("txsvc %s --help: %v", command, err)
 		}
@@ -295,7 +280,7 @@ func startDev(t *testing.T, path, dir string, args ...string) (address, said str
 	if err != nil {
 		t.Fatal(err)
 	}
-	log := &logBuffer{addr: make(chan string, 1)}
+	log := &servicetest.LogBuffer{Addr: make(chan string, 1)}
 	cmd.Stderr = log
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -315,7 +300,7 @@ func startDev(t *testing.T, path, dir string, args ...string) (address, said str
 		_ = cmd.Process.Signal(os.Interrupt)
 		<-read
 		if err := cmd.Wait(); err != nil {
-			t.Errorf("txsvc dev ended with %v\n%s", err, tail(log.String(), 3000))
+			t.Errorf("txsvc dev ended with %v\n%s", err, servicetest.Tail(log.String(), 3000))
 		}
 	})
 	select {
@@ -333,15 +318,15 @@ func startDev(t *testing.T, path, dir string, args ...string) (address, said str
 // TestTx runs the txsvc tx commands against a running service.
 func TestTx(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	s := e.start().ready()
+	e := servicetest.NewEnv(t)
+	s := e.Start().Ready()
 	for i := range 3 {
-		s.mustPost("/v1/orders", order(fmt.Sprint("tx-", i), "acme"), http.StatusCreated)
+		s.MustPost("/v1/orders", servicetest.Order(fmt.Sprint("tx-", i), "acme"), http.StatusCreated)
 	}
-	e.awaitDelivered() // the second replica learns of deliveries only from the database
+	e.AwaitDelivered() // the second replica learns of deliveries only from the database
 	file := filepath.Join(t.TempDir(), "keys.yaml")
-	key := newKey(t, file, "oncall", "--scope", "read,operate")
-	env := []string{"TXSVC_URL=" + e.start("TXSVC_API_KEYS_FILE="+file).ready().url, "TXSVC_API_KEY=" + key}
+	key := servicetest.NewKey(t, file, "oncall", "--scope", "read,operate")
+	env := []string{"TXSVC_URL=" + e.Start("TXSVC_API_KEYS_FILE="+file).Ready().URL, "TXSVC_API_KEY=" + key}
 	for _, tc := range []struct{ args, want string }{
 		{"tx list --kind order.create --limit 2", `^CREATED .* ID\n\S+Z +committed +delivered +order.create +acme +tx-2\n.* tx-1\n$`},
 		{"tx list --json --limit 0", `^\{"id":"tx-2",.*\n\{"id":"tx-1",.*\n\{"id":"tx-0",.*\n$`},
@@ -349,7 +334,7 @@ func TestTx(t *testing.T) {
 		{"tx get tx-1 --json", `^\{"id":"tx-1",.*"history":\[\]\}\n$`},
 		{"tx redeliver tx-1 --reason looking", `(?s)^id +tx-1\n.*verdict +there\nthe message is there`},
 	} {
-		if out, err := txsvc(t, env, strings.Fields(tc.args)...); err != nil || !regexp.MustCompile(tc.want).MatchString(out) {
+		if out, err := servicetest.Command(t, env, strings.Fields(tc.args)...); err != nil || !regexp.MustCompile(tc.want).MatchString(out) {
 			t.Errorf("txsvc %s: got %s (%v), want %s", tc.args, out, err, tc.want)
 		}
 	}
@@ -365,7 +350,7 @@ func TestTx(t *testing.T) {
 		{"tx get tx-1 --api-key wrong", "txsvc: unauthenticated: the key is not known\n", env},
 		{"tx get tx-1 --dir " + t.TempDir(), "txsvc: --url or TXSVC_URL is needed", nil},
 	} {
-		if out, err := txsvc(t, tc.env, strings.Fields(tc.args)...); err == nil || !strings.Contains(out, tc.want) {
+		if out, err := servicetest.Command(t, tc.env, strings.Fields(tc.args)...); err == nil || !strings.Contains(out, tc.want) {
 			t.Errorf("txsvc %s: got %s (%v), want %s", tc.args, out, err, tc.want)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -16,24 +17,24 @@ import (
 // the broker accepts and then drops. Messages of transactions always have a key.
 func TestCompactedTopic(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
+	e := servicetest.NewEnv(t)
 	stack := stacktest.Shared(t)
-	e.topic += "-compacted"
+	e.Topic += "-compacted"
 	await.Success(t, pickUp, func() error {
-		out, err := stack.MQAdmin(t.Context(), "updateTopic", "-c", "DefaultCluster", "-t", e.topic, "-r", "4", "-w", "4", "-a", "+cleanup.policy=COMPACTION")
+		out, err := stack.MQAdmin(t.Context(), "updateTopic", "-c", "DefaultCluster", "-t", e.Topic, "-r", "4", "-w", "4", "-a", "+cleanup.policy=COMPACTION")
 		if err == nil && !strings.Contains(out, "success") { // mqadmin exits with 0 even if a broker did not answer
 			err = errors.New(out)
 		}
 		return err
 	})
-	e.config = e.writeConfig(fmt.Sprintf(`
+	e.Config = e.WriteConfig(fmt.Sprintf(`
 kinds:
   half: {topic: %[1]s, local: {sql: SELECT @id AS id}}
   boxed: {topic: %[1]s, delivery: outbox, local: {sql: SELECT @id AS id}}
-`, e.topic))
-	s := e.start().ready()
+`, e.Topic))
+	s := e.Start().Ready()
 	refused := func(fields, pointer string) error {
-		r, err := e.send(s, "k", fields)
+		r, err := sendMessage(e, s, "k", fields)
 		if err != nil {
 			return err
 		}
@@ -50,15 +51,15 @@ kinds:
 			return refused(`"mode": "`+mode+`", "batch": [{"body": 1, "keys": ["a"]}, {"body": 2}]`, "/batch/1/keys")
 		})
 	}
-	e.mustSend(s, "k", `"mode": "async", "body": 1, "keys": ["a"]`, http.StatusAccepted)
-	e.mustSend(s, "k", `"batch": [{"body": 1, "keys": ["b"]}, {"body": 2, "keys": ["c"]}]`, http.StatusCreated)
+	mustSendMessage(e, s, "k", `"mode": "async", "body": 1, "keys": ["a"]`, http.StatusAccepted)
+	mustSendMessage(e, s, "k", `"batch": [{"body": 1, "keys": ["b"]}, {"body": 2, "keys": ["c"]}]`, http.StatusCreated)
 	for _, kind := range []string{"half", "boxed"} {
-		s.mustPost("/v1/transactions", fmt.Sprintf(`{"kind": %q, "id": %[1]q, "shard_key": "k", "payload": {}}`, kind), http.StatusCreated)
-		s.awaitDelivery(kind)
+		s.MustPost("/v1/transactions", fmt.Sprintf(`{"kind": %q, "id": %[1]q, "shard_key": "k", "payload": {}}`, kind), http.StatusCreated)
+		s.AwaitDelivery(kind)
 	}
-	s.stop() // the service first sends the messages that wait in memory
+	s.Stop() // the service first sends the messages that wait in memory
 	await.Success(t, pickUp, func() error {
-		found, err := e.readTopic()
+		found, err := e.ReadTopic()
 		if err == nil && (len(found["half"]) != 1 || len(found["boxed"]) != 1 || len(found[""]) != 3) {
 			err = fmt.Errorf("visible are %d, %d and %d messages, want 1, 1 and 3", len(found["half"]), len(found["boxed"]), len(found[""]))
 		}

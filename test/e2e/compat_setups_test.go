@@ -14,6 +14,7 @@ import (
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/rig"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -60,11 +61,11 @@ func guardedSite(version string) func(*testing.T, devstack.Options) *site {
 		o.RocketMQVersion = version
 		s := newSite(t, stacktest.Guarded(t, withDatabase(o), users))
 		s.settings, s.reader.AccessKey, s.reader.SecretKey = as("permitted"), stacktest.Administrator, stacktest.Secret
-		s.prepared = func(e *env) {
+		s.prepared = func(e *servicetest.Env) {
 			for i, right := range rights {
-				hindered := e.start(as(fmt.Sprint("without", i))...)
-				err := await.Poll(readyTimeout, func() error {
-					if _, text := hindered.page("/readyz"); !strings.Contains(text, right.String()) {
+				hindered := e.Start(as(fmt.Sprint("without", i))...)
+				err := await.Poll(servicetest.ReadyTimeout, func() error {
+					if _, text := hindered.Page("/readyz"); !strings.Contains(text, right.String()) {
 						return fmt.Errorf("without %s: got %s, want /readyz to name this right", right, text)
 					}
 					return nil
@@ -72,7 +73,7 @@ func guardedSite(version string) func(*testing.T, devstack.Options) *site {
 				if err != nil {
 					t.Error(err)
 				}
-				hindered.stop()
+				hindered.Stop()
 			}
 		}
 		return s
@@ -122,7 +123,9 @@ func controllerSite(t *testing.T, o devstack.Options) *site {
 
 // electing makes s.strike kill the leader of a group of brokers. The load can go on only after an election.
 func (s *site) electing(t *testing.T, group *rig.Group) *site {
-	s.prepared = func(e *env) { await.Success(t, time.Minute, func() error { return group.HaveTopics(e.topic) }) }
+	s.prepared = func(e *servicetest.Env) {
+		await.Success(t, time.Minute, func() error { return group.HaveTopics(e.Topic) })
+	}
 	s.strike = func() {
 		leader, err := group.Leader(t.Context())
 		if err != nil {

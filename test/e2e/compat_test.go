@@ -17,6 +17,7 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/migrations"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 var (
@@ -46,7 +47,7 @@ func TestCompatibility(t *testing.T) {
 			t.Parallel()
 			var committed uint64
 			defer func() { page.note(t, row, column, committed) }()
-			o.BrokerConfig = maps.Clone(impatient)
+			o.BrokerConfig = maps.Clone(servicetest.Impatient)
 			o.BrokerConfig["transactionCheckMax"] = "1000"
 			committed = start(t, o).try(t)
 		})
@@ -64,16 +65,16 @@ func TestCompatibility(t *testing.T) {
 // site is a running stack, with the settings and hooks that the test needs for its setup of brokers.
 type site struct {
 	stack    *devstack.Stack
-	broker   string        // name of the broker that gets the topic
-	reader   verify.Broker // how package verify connects to the broker
-	settings []string      // environment variables of the service
-	prepared func(*env)    // runs when the topic exists
-	strike   func()        // causes a broker failure from which the stack recovers
+	broker   string                 // name of the broker that gets the topic
+	reader   verify.Broker          // how package verify connects to the broker
+	settings []string               // environment variables of the service
+	prepared func(*servicetest.Env) // runs when the topic exists
+	strike   func()                 // causes a broker failure from which the stack recovers
 }
 
 func newSite(t *testing.T, stack *devstack.Stack) *site {
 	return &site{
-		stack: stack, broker: devstack.BrokerName(0), reader: verify.Broker{Nameservers: stack.Nameservers()}, prepared: func(*env) {},
+		stack: stack, broker: devstack.BrokerName(0), reader: verify.Broker{Nameservers: stack.Nameservers()}, prepared: func(*servicetest.Env) {},
 		strike: func() {
 			stack.Broker(0).Kill()
 			startAgain(t, stack.Broker(0))
@@ -82,20 +83,20 @@ func newSite(t *testing.T, stack *devstack.Stack) *site {
 }
 
 // open migrates the database, and creates the topic.
-func (s *site) open(t *testing.T) *env {
+func (s *site) open(t *testing.T) *servicetest.Env {
 	t.Helper()
-	e := &env{t: t, databaseURL: s.stack.DatabaseURL(), nameservers: s.stack.Nameservers(), group: "compat", topic: compatTopic, transport: "native"}
-	if err := migrations.Up(t.Context(), e.databaseURL, migrations.Core, migrations.Example); err != nil {
+	e := &servicetest.Env{T: t, DatabaseURL: s.stack.DatabaseURL(), Nameservers: s.stack.Nameservers(), Group: "compat", Topic: compatTopic, Transport: "native"}
+	if err := migrations.Up(t.Context(), e.DatabaseURL, migrations.Core, migrations.Example); err != nil {
 		t.Fatal(err)
 	}
-	e.connect(remoting.Config{AccessKey: s.reader.AccessKey, SecretKey: s.reader.SecretKey})
-	if _, err := e.db.Exec(t.Context(), `CREATE TABLE notes (id text PRIMARY KEY, n bigint CHECK (n >= 0))`); err != nil {
+	e.Connect(remoting.Config{AccessKey: s.reader.AccessKey, SecretKey: s.reader.SecretKey})
+	if _, err := e.DB.Exec(t.Context(), `CREATE TABLE notes (id text PRIMARY KEY, n bigint CHECK (n >= 0))`); err != nil {
 		t.Fatal(err)
 	}
-	e.config = e.writeConfig(fmt.Sprintf(compatKinds, `INSERT INTO notes VALUES (@id, (@payload->>'n')::bigint) RETURNING n`))
-	share := remoting.QueueData{Broker: s.broker, Read: queues, Write: queues, Perm: remoting.PermRead | remoting.PermWrite}
-	await.Success(t, readyTimeout, func() error { return e.mq.Admin().ChangeTopic(t.Context(), e.topic, share) })
-	await.Success(t, readyTimeout, func() error { _, err := e.readTopic(); return err })
+	e.Config = e.WriteConfig(fmt.Sprintf(compatKinds, `INSERT INTO notes VALUES (@id, (@payload->>'n')::bigint) RETURNING n`))
+	share := remoting.QueueData{Broker: s.broker, Read: servicetest.Queues, Write: servicetest.Queues, Perm: remoting.PermRead | remoting.PermWrite}
+	await.Success(t, servicetest.ReadyTimeout, func() error { return e.MQ.Admin().ChangeTopic(t.Context(), e.Topic, share) })
+	await.Success(t, servicetest.ReadyTimeout, func() error { _, err := e.ReadTopic(); return err })
 	s.prepared(e)
 	return e
 }
@@ -104,8 +105,8 @@ func (s *site) open(t *testing.T) *env {
 // `txsvc verify` must prove all promises. It returns the number of committed transactions.
 func (s *site) try(t *testing.T) uint64 {
 	e := s.open(t)
-	lasting := e.start(s.settings...).ready()
-	stack := verify.Stack{URLs: []string{lasting.url}, DatabaseURL: e.databaseURL, Broker: s.reader}
+	lasting := e.Start(s.settings...).Ready()
+	stack := verify.Stack{URLs: []string{lasting.URL}, DatabaseURL: e.DatabaseURL, Broker: s.reader}
 	kinds := []verify.KindLoad{{Name: "order.create"}}
 	for _, name := range []string{"ordered", "fallback", "outbox"} {
 		kinds = append(kinds, verify.KindLoad{Name: name, Payload: `{"n": {{n}}}`, Rejected: `{"n": -1{{n}}}`})
@@ -121,22 +122,22 @@ func (s *site) try(t *testing.T) uint64 {
 	load.Go(func() error { return run.Load(loading) })
 	defer func() { stop(); _ = load.Wait() }()
 	awaitCommitted := func(n int) {
-		await.True(t, 5*time.Minute, fmt.Sprint(n, " transactions"), func() bool { return int(run.Progress().Done) >= n && e.countCommitted() >= n })
+		await.True(t, 5*time.Minute, fmt.Sprint(n, " transactions"), func() bool { return int(run.Progress().Done) >= n && countCommitted(e) >= n })
 	}
 
 	awaitCommitted(compatTransactions / 10)
 	for _, point := range []string{"half-sent", "local", "committed", "end-sent", "end-answered", "relay-sent"} {
-		dying := e.start(append(slices.Clone(s.settings), "TXSVC_FAILPOINT="+point+"@1")...)
-		if err := run.SetURLs([]string{lasting.url, dying.url}); err != nil {
+		dying := e.Start(append(slices.Clone(s.settings), "TXSVC_FAILPOINT="+point+"@1")...)
+		if err := run.SetURLs([]string{lasting.URL, dying.URL}); err != nil {
 			t.Fatal(err)
 		}
-		dying.awaitDeath()
+		dying.AwaitDeath()
 	}
 	if err := run.SetURLs(stack.URLs); err != nil {
 		t.Fatal(err)
 	}
 	s.strike()
-	awaitCommitted(e.countCommitted() + compatTransactions/10)
+	awaitCommitted(countCommitted(e) + compatTransactions/10)
 	if err := s.stack.Postgres().StopImmediate(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -163,9 +164,9 @@ func (s *site) try(t *testing.T) uint64 {
 }
 
 // countCommitted returns the number of committed rows. It retries, because the database may have restarted.
-func (e *env) countCommitted() (n int) {
-	await.Success(e.t, readyTimeout, func() error {
-		return e.db.QueryRow(e.t.Context(), `SELECT count(*) FROM txsvc.transactions WHERE state = 'committed'`).Scan(&n)
+func countCommitted(e *servicetest.Env) (n int) {
+	await.Success(e.T, servicetest.ReadyTimeout, func() error {
+		return e.DB.QueryRow(e.T.Context(), `SELECT count(*) FROM txsvc.transactions WHERE state = 'committed'`).Scan(&n)
 	})
 	return n
 }

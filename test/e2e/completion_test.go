@@ -7,12 +7,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // TestCompletion loads the completion script in each installed shell, and completes a command line there.
 func TestCompletion(t *testing.T) {
 	t.Parallel()
-	path, err := binary()
+	path, err := servicetest.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
 	"github.com/txsvc/txsvc/internal/rocketmq/proxy/transport"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -40,10 +41,10 @@ func TestComposeRuns(t *testing.T) {
 	c.restarting("proxy")
 	c.start("txsvc")
 	c.start("prometheus")
-	s := &service{t: t, url: c.local.Replace("http://txsvc:8080")}
-	a := s.ready().mustPost("/v1/orders", order("", "customer-7"), http.StatusCreated)
+	s := &servicetest.Service{T: t, URL: c.local.Replace("http://txsvc:8080")}
+	a := s.Ready().MustPost("/v1/orders", servicetest.Order("", "customer-7"), http.StatusCreated)
 	read := c.start("tail")
-	await.True(t, readyTimeout, "tail shows the order", func() bool { return strings.Contains(read.String(), a.ID) })
+	await.True(t, servicetest.ReadyTimeout, "tail shows the order", func() bool { return strings.Contains(read.String(), a.ID) })
 	address := c.local.Replace("127.0.0.1:8081")
 	conn, err := transport.New(transport.Config{Address: address, ClientID: "consumer", Dialer: new(net.Dialer)})
 	if err != nil {
@@ -52,12 +53,12 @@ func TestComposeRuns(t *testing.T) {
 	clients := proxy.New(address, conn)
 	defer clients.Close()
 	await.Success(t, 2*time.Minute, func() error { _, err := clients.Route(t.Context(), "orders"); return err })
-	prometheus := &service{t: t, url: c.local.Replace("http://prometheus:9090")}
+	prometheus := &servicetest.Service{T: t, URL: c.local.Replace("http://prometheus:9090")}
 	await.True(t, time.Minute, "Prometheus counts the order", func() bool {
-		got, _ := ask(prometheus.url, `sum(txsvc_transactions_total{outcome="committed"})`)
+		got, _ := servicetest.QueryPrometheus(prometheus.URL, `sum(txsvc_transactions_total{outcome="committed"})`)
 		return got == "1"
 	})
-	if _, rules := prometheus.page("/api/v1/rules"); !strings.Contains(rules, "txsvc_duplicates_suspected_total") {
+	if _, rules := prometheus.Page("/api/v1/rules"); !strings.Contains(rules, "txsvc_duplicates_suspected_total") {
 		t.Errorf("got the rules %s, want those of the service", rules)
 	}
 }
@@ -73,7 +74,7 @@ type containers struct {
 
 func newContainers(t *testing.T) *containers {
 	c := &containers{t: t, project: composeProject(t), dir: t.TempDir()}
-	first := freePorts(t, 9) // a broker at port p also uses p-2 and p+1
+	first := servicetest.FreePorts(t, 9) // a broker at port p also uses p-2 and p+1
 	port := func(i int) string { return strconv.Itoa(first + i) }
 	c.local = strings.NewReplacer(
 		*c.project.Services["txsvc"].Environment["TXSVC_DATABASE_URL"], stacktest.NewDatabase(t),
@@ -128,7 +129,7 @@ func (c *containers) write(name, text string) {
 func (c *containers) commandLine(name string) []string {
 	switch service := c.project.Services[name]; {
 	case service.Build != nil:
-		program, err := binary()
+		program, err := servicetest.Binary()
 		if err != nil {
 			c.t.Fatal(err)
 		}
@@ -154,15 +155,15 @@ func (c *containers) command(name string, line ...string) *exec.Cmd {
 }
 
 // start starts a service, and returns its output.
-func (c *containers) start(name string) *logBuffer {
-	cmd, log := c.command(name, c.commandLine(name)...), &logBuffer{addr: make(chan string, 1)}
+func (c *containers) start(name string) *servicetest.LogBuffer {
+	cmd, log := c.command(name, c.commandLine(name)...), &servicetest.LogBuffer{Addr: make(chan string, 1)}
 	cmd.Stdout, cmd.Stderr = log, log
 	if err := cmd.Start(); err != nil {
 		c.t.Fatal(err)
 	}
 	c.t.Cleanup(func() {
 		if _ = cmd.Wait(); c.t.Failed() {
-			c.t.Logf("output of %s:\n%s", name, tail(log.String(), 2000))
+			c.t.Logf("output of %s:\n%s", name, servicetest.Tail(log.String(), 2000))
 		}
 	})
 	return log
@@ -170,7 +171,7 @@ func (c *containers) start(name string) *logBuffer {
 
 // restarting starts a service again when it ends, as Docker does. A proxy ends if its first request to the broker times out.
 func (c *containers) restarting(name string) {
-	log := &logBuffer{addr: make(chan string, 1)}
+	log := &servicetest.LogBuffer{Addr: make(chan string, 1)}
 	first := c.command(name, c.commandLine(name)...)
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -182,7 +183,7 @@ func (c *containers) restarting(name string) {
 	})
 	c.t.Cleanup(func() {
 		if running.Wait(); c.t.Failed() {
-			c.t.Logf("output of %s:\n%s", name, tail(log.String(), 2000))
+			c.t.Logf("output of %s:\n%s", name, servicetest.Tail(log.String(), 2000))
 		}
 	})
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -17,16 +18,16 @@ func TestConnectionLimit(t *testing.T) {
 	admin := stacktest.NewMigrated(t)
 	limited := newRole(t, admin, "connection limit 10 in role pg_read_all_data, pg_write_all_data")
 	execIn(t, admin, `grant execute on all functions in schema txsvc to public`)
-	e := newEnvOn(t, admin, stacktest.Shared(t).Nameservers)
-	e.databaseURL = limited
-	e.config = e.writeConfig(`
+	e := servicetest.NewEnvOn(t, admin, stacktest.Shared(t).Nameservers)
+	e.DatabaseURL = limited
+	e.Config = e.WriteConfig(`
 kinds:
-  slow: {topic: ` + e.topic + `, timeout: 20s, local: {isolation: read committed, sql: "select 1 from pg_sleep(0.05)"}}
+  slow: {topic: ` + e.Topic + `, timeout: 20s, local: {isolation: read committed, sql: "select 1 from pg_sleep(0.05)"}}
 `)
-	if _, findings := e.examine(); !has(findings, "warning", "database", "the server allows the role only 10") {
+	if _, findings := examine(e); !has(findings, "warning", "database", "the server allows the role only 10") {
 		t.Errorf("txsvc doctor: got %+v, want the role's limit", findings)
 	}
-	s := e.start().ready()
+	s := e.Start().Ready()
 	var others []*pgx.Conn
 	for range 2 {
 		other, err := pgx.Connect(t.Context(), limited)
@@ -41,11 +42,11 @@ kinds:
 		all.Go(func() {
 			body := fmt.Sprintf(`{"kind": "slow", "id": "n-%d", "shard_key": "k", "payload": {}}`, n)
 			for _, want := range []int{http.StatusCreated, http.StatusCreated} {
-				if a, err := s.post("/v1/transactions", body); err != nil || a.HTTPStatus != want {
+				if a, err := s.Post("/v1/transactions", body); err != nil || a.HTTPStatus != want {
 					t.Errorf("got %d %s (%v), want %d", a.HTTPStatus, a.Raw, err, want)
 				}
 			}
-			if a, err := s.get(fmt.Sprint("n-", n)); err != nil || a.State != "committed" {
+			if a, err := s.Get(fmt.Sprint("n-", n)); err != nil || a.State != "committed" {
 				t.Errorf("GET: got %s (%v), want committed", a.Raw, err)
 			}
 		})
@@ -54,10 +55,10 @@ kinds:
 	for _, other := range others {
 		_ = other.Close(t.Context())
 	}
-	e.start().ready() // the first replica leaves connections to a second one
+	e.Start().Ready() // the first replica leaves connections to a second one
 
 	full := newRole(t, admin, "connection limit 0")
-	if _, findings := e.examine("TXSVC_DATABASE_URL=" + full); !has(findings, "problem", "database", "no connection left") {
+	if _, findings := examine(e, "TXSVC_DATABASE_URL="+full); !has(findings, "problem", "database", "no connection left") {
 		t.Errorf("txsvc doctor without a connection: got %+v, want the cause", findings)
 	}
 }

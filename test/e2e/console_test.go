@@ -14,6 +14,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -21,30 +22,30 @@ import (
 // decides in a participant's place.
 func TestConsole(t *testing.T) {
 	t.Parallel()
-	e := newImpatientEnv(t)
-	e.run(`CREATE TABLE refunds (n int CHECK (n > 0))`)
-	e.config = e.writeConfig(fmt.Sprintf(`
+	e := servicetest.NewImpatientEnv(t)
+	e.Exec(`CREATE TABLE refunds (n int CHECK (n > 0))`)
+	e.Config = e.WriteConfig(fmt.Sprintf(`
 kinds:
   order.create: {path: /v1/orders, topic: %[1]s, local: {handler: orders}}
   payment: {topic: %[1]s, local: {external: {expires_after: 1h}}}
   refund: {topic: %[1]s, local: {sql: "INSERT INTO refunds VALUES ((@payload->>'n')::int)"}}
-`, e.topic))
+`, e.Topic))
 	file := filepath.Join(t.TempDir(), "keys.yaml")
-	key := newKey(t, file, "on-call", "--scope", "submit,read,read:payload,operate")
-	tenantKey := newKey(t, file, "acme", "--scope", "read", "--tenant", "acme")
-	s := e.start("TXSVC_API_KEYS_FILE=" + file).ready()
+	key := servicetest.NewKey(t, file, "on-call", "--scope", "submit,read,read:payload,operate")
+	tenantKey := servicetest.NewKey(t, file, "acme", "--scope", "read", "--tenant", "acme")
+	s := e.Start("TXSVC_API_KEYS_FILE=" + file).Ready()
 	post := func(path, body string, want int) {
 		t.Helper()
-		request := s.request(path, body)
+		request := s.Request(path, body)
 		request.Header.Set("Authorization", "Bearer "+key)
-		if a, err := s.do(request); err != nil || a.HTTPStatus != want {
+		if a, err := s.Do(request); err != nil || a.HTTPStatus != want {
 			t.Fatalf("got %s (%v), want %d", a.Raw, err, want)
 		}
 	}
 	for range 32 {
-		post("/v1/orders", order("", "customer-1879654321098765433"), http.StatusCreated)
+		post("/v1/orders", servicetest.Order("", "customer-1879654321098765433"), http.StatusCreated)
 	}
-	post("/v1/orders", order("o-1", "<b>acme</b>"), http.StatusCreated)
+	post("/v1/orders", servicetest.Order("o-1", "<b>acme</b>"), http.StatusCreated)
 	post("/v1/transactions", `{"kind": "refund", "id": "r-1", "shard_key": "acme", "payload": {"n": 0}}`, http.StatusUnprocessableEntity)
 	post("/v1/transactions", `{"kind": "payment", "id": "p-1", "shard_key": "acme",
 		"payload": {"id":1879654321098765433,"2":1.10,"1":[1e400,{},"a\",}"],"result":null}}`, http.StatusCreated)
@@ -53,7 +54,7 @@ kinds:
 	c.shows("API key or token")
 	c.check("login")
 	c.enter("wrong")
-	await.True(t, readyTimeout, "the key is refused", func() bool { return c.value(`!!document.querySelector("[role=alert]")`) == "true" })
+	await.True(t, servicetest.ReadyTimeout, "the key is refused", func() bool { return c.value(`!!document.querySelector("[role=alert]")`) == "true" })
 	c.enter(key)
 	c.shows("All is well.", "Committed 33 33 in the last day", "Refused 1 1 in the last day", "Failed 0", "Times are in GMT+9")
 	if got := c.value(`document.querySelector(".plot:has(canvas)").ariaLabel`); !strings.HasPrefix(got, "Committed: transactions up to ") {
@@ -83,7 +84,7 @@ kinds:
 	c.shows("Reason, for the audit record")
 	c.enter("größer erlaubt")
 	c.shows("The message is in its queue, so nothing was sent.")
-	if got := e.value(`SELECT count(*) FROM txsvc.audit WHERE target = 'o-1' AND reason = 'größer erlaubt'`); got != 1 {
+	if got := e.Value(`SELECT count(*) FROM txsvc.audit WHERE target = 'o-1' AND reason = 'größer erlaubt'`); got != 1 {
 		t.Errorf("got %d audit records with the reason, want 1", got)
 	}
 
@@ -109,27 +110,28 @@ kinds:
 
 // consoleIncident is a service with a broker that the test may break, and its console.
 type consoleIncident struct {
-	*repairs
-	s *service
-	c *consoleTab
+	*servicetest.Env
+	stack *devstack.Stack
+	s     *servicetest.Service
+	c     *consoleTab
 }
 
 // TestConsoleIncidents follows three incidents from the sentence at the top of the overview to their end.
 func TestConsoleIncidents(t *testing.T) {
 	t.Parallel()
 	stack, databaseURL := stacktest.Lent(t, devstack.Options{BrokerConfig: map[string]string{"maxMessageSize": "65536"}})
-	e := newEnvOn(t, databaseURL, stack.Nameservers())
-	orders := e.topic + "-2"
-	if err := e.mq.Admin().CreateTopic(t.Context(), orders, 2); err != nil {
+	e := servicetest.NewEnvOn(t, databaseURL, stack.Nameservers())
+	orders := e.Topic + "-2"
+	if err := e.MQ.Admin().CreateTopic(t.Context(), orders, 2); err != nil {
 		t.Fatal(err)
 	}
-	e.config = e.writeConfig(fmt.Sprintf(`
+	e.Config = e.WriteConfig(fmt.Sprintf(`
 kinds:
   order.create: {path: /v1/orders, topic: %[1]s, local: {handler: orders}}
 topics: {%[1]s: {}, %[2]s: {ordered: true}}
-`, orders, e.topic))
-	i := &consoleIncident{repairs: &repairs{powerCuts: powerCuts{e, stack}}, s: e.start().ready()}
-	e.awaitTopic()
+`, orders, e.Topic))
+	i := &consoleIncident{Env: e, stack: stack, s: e.Start().Ready()}
+	e.AwaitTopic()
 	i.parkedMessages()
 	i.consumers()
 	i.frozenBroker()
@@ -141,14 +143,14 @@ func (i *consoleIncident) begin() *consoleTab {
 	if i.c != nil {
 		i.c.must(nil, chromedp.Cancel(i.c.ctx))
 	}
-	i.c = openConsole(i.t, i.s, "UTC")
+	i.c = openConsole(i.T, i.s, "UTC")
 	return i.c
 }
 
 func (i *consoleIncident) parkedMessages() {
-	i.publish(`'acme', repeat('x', 100000), id => 'large-1'`)
-	i.publish(`'acme', '{}', id => 'behind'`)
-	i.publish(`'globex', repeat('x', 100000), id => 'large-2'`)
+	i.Publish(`'acme', repeat('x', 100000), id => 'large-1'`)
+	i.Publish(`'acme', '{}', id => 'behind'`)
+	i.Publish(`'globex', repeat('x', 100000), id => 'large-2'`)
 	c := i.begin()
 	c.shows("2 messages are parked.", "Waiting now 3", "Parked now 2")
 	c.check("overview-parked")
@@ -165,38 +167,38 @@ func (i *consoleIncident) parkedMessages() {
 	c.shows("Parked now 2")
 	c.press("Parked now")
 	c.shows("2 transactions", "Redeliver all")
-	i.run(`UPDATE txsvc.transactions SET body = '{}' WHERE id LIKE 'large-%'`) // removes the reason for the refusal
+	i.Exec(`UPDATE txsvc.transactions SET body = '{}' WHERE id LIKE 'large-%'`) // removes the reason for the refusal
 	c.press("Redeliver all")
 	c.shows("Redeliver 2 parked messages", "large-1 large-2")
 	c.check("dry-run")
-	if got := i.value(`SELECT count(*) FROM txsvc.transactions WHERE lease_until = 'infinity'`); got != 2 {
-		i.t.Errorf("got %d parked messages after the dry run, want 2", got)
+	if got := i.Value(`SELECT count(*) FROM txsvc.transactions WHERE lease_until = 'infinity'`); got != 2 {
+		i.T.Errorf("got %d parked messages after the dry run, want 2", got)
 	}
 	c.enter("they are smaller now")
 	c.shows("The service tries 2 messages again.")
-	i.s.awaitDelivery("behind")
-	i.s.awaitDelivery("large-2")
+	i.s.AwaitDelivery("behind")
+	i.s.AwaitDelivery("large-2")
 	c.open("overview")
 	c.shows("All is well.", "Waiting now 0")
 }
 
 func (i *consoleIncident) consumers() {
-	c, q := i.c, i.s.awaitDelivery("behind").Queue
-	for id := range queues {
-		end, err := i.mq.Reader().MaxOffset(i.t.Context(), q.Broker, i.topic, id)
+	c, q := i.c, i.s.AwaitDelivery("behind").Queue
+	for id := range servicetest.Queues {
+		end, err := i.MQ.Reader().MaxOffset(i.T.Context(), q.Broker, i.Topic, id)
 		c.must(nil, err)
 		for group, offset := range map[string]int64{"billing": end, "mail": 0} {
-			c.must(nil, i.mq.Admin().SetConsumerOffset(i.t.Context(), q.Broker, group, i.topic, id, offset))
+			c.must(nil, i.MQ.Admin().SetConsumerOffset(i.T.Context(), q.Broker, group, i.Topic, id, offset))
 		}
 	}
 	c.reopen("transactions/behind", "billing Passed", "mail Not yet")
 	c.check("consumers")
-	c.reopen("queues", i.topic+" 4 queues", "no kinds", "2 keys in 3 messages", "billing – 0", fmt.Sprintf("mail %s:%d 3", q.Broker, q.ID))
+	c.reopen("queues", i.Topic+" 4 queues", "no kinds", "2 keys in 3 messages", "billing – 0", fmt.Sprintf("mail %s:%d 3", q.Broker, q.ID))
 	if got := c.value(`[...document.querySelector("table").querySelectorAll(".share")].reduce((sum, e) => sum + parseInt(e.textContent), 0)`); got != "100" {
-		i.t.Errorf("the shares of the keys add up to %s%%, want 100%%", got)
+		i.T.Errorf("the shares of the keys add up to %s%%, want 100%%", got)
 	}
 	c.press("Where does a shard key go?")
-	c.value(`(document.querySelector("select").value = "topic ` + i.topic + `", document.querySelector("[name=shard_key]").focus())`)
+	c.value(`(document.querySelector("select").value = "topic ` + i.Topic + `", document.querySelector("[name=shard_key]").focus())`)
 	c.enter("acme")
 	c.shows(fmt.Sprintf("acme goes to %s:%d", q.Broker, q.ID))
 	c.check("queues")
@@ -213,7 +215,7 @@ func (i *consoleIncident) frozenBroker() {
 	c.shows("Broker broker-a does not answer.", "broker-a:0 No answer", "2 keys in 3 messages")
 	c.check("queues-frozen")
 	for range 20 {
-		i.s.unavailable(order("", "acme"), "broker_unavailable")
+		i.s.Unavailable(servicetest.Order("", "acme"), "broker_unavailable")
 	}
 	c.open("overview")
 	c.shows("Failed 20", "Check the broker", "20 requests failed")
@@ -225,10 +227,10 @@ func (i *consoleIncident) frozenBroker() {
 
 func (i *consoleIncident) emptyStore(orders string) {
 	i.stack.Broker(0).Kill()
-	i.c.must(nil, os.RemoveAll(i.storePath()))
-	i.startBroker()
-	for topic, n := range map[string]int{i.topic: queues, orders: 2} {
-		await.Success(i.t, readyTimeout, func() error { return i.mq.Admin().CreateTopic(i.t.Context(), topic, n) })
+	i.c.must(nil, os.RemoveAll(filepath.Join(i.stack.Dir(), "rocketmq", devstack.BrokerName(0), "store")))
+	i.c.must(nil, i.stack.Broker(0).Start(i.T.Context()))
+	for topic, n := range map[string]int{i.Topic: servicetest.Queues, orders: 2} {
+		await.Success(i.T, servicetest.ReadyTimeout, func() error { return i.MQ.Admin().CreateTopic(i.T.Context(), topic, n) })
 	}
 	c := i.begin()
 	c.shows("Broker broker-a has lost messages. Choose the time")
@@ -242,7 +244,7 @@ func (i *consoleIncident) emptyStore(orders string) {
 	c.shows("Reason, for the audit record")
 	c.enter("a new disk")
 	c.shows("3 sent again", "Decided by an operator")
-	await.True(i.t, recoverLimit, "the messages are back", func() bool { return len(i.visible()) == 3 })
+	await.True(i.T, servicetest.RecoverLimit, "the messages are back", func() bool { return len(i.Visible()) == 3 })
 
 	// An empty store has no offsets, so the browser supplies a loss with a group that is ahead of the cut.
 	c.value(`void (window.fetch = async () => Response.json({items: [{broker: "broker-a", state: "repaired", missing: 40, without_body: 0,

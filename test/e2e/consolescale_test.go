@@ -13,6 +13,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 var consoleRows = flag.Int("console-rows", 10_000_000, "the number of transactions in TestConsoleAtScale")
@@ -30,15 +31,15 @@ const whenLoaded = `new Promise((done) => {
 
 // TestConsoleAtScale: with ten million transactions, each page loads within a second, with its scripts and all its parts.
 func TestConsoleAtScale(t *testing.T) {
-	e, _ := newPrivateEnv(t, devstack.Options{})
-	e.run(fmt.Sprintf(`INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker, queue_id, selector, reason, uniq_key,
+	e, _ := servicetest.NewPrivateEnv(t, devstack.Options{})
+	e.Exec(fmt.Sprintf(`INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker, queue_id, selector, reason, uniq_key,
 			commit_log_offset, queue_offset, created_at, decided_at)
 		SELECT lpad(n::text, 9, '0'), 'order.create', 'committed', 'tracked', 'key-' || n %% 1000, '%s', '', 'broker-a', n %% 4, 'hash', '', n::text, 0, 0, at, at
-		FROM generate_series(1, %[2]d) AS n, LATERAL (SELECT now() - (%[2]d - n) * interval '8 ms' AS at) AS a`, e.topic, *consoleRows))
-	e.run(fullDay)
-	e.run(`ANALYZE`)
-	s := e.start().ready()
-	s.mustPost("/v1/orders", order("o-1", "acme"), http.StatusCreated)
+		FROM generate_series(1, %[2]d) AS n, LATERAL (SELECT now() - (%[2]d - n) * interval '8 ms' AS at) AS a`, e.Topic, *consoleRows))
+	e.Exec(fullDay)
+	e.Exec(`ANALYZE`)
+	s := e.Start().Ready()
+	s.MustPost("/v1/orders", servicetest.Order("o-1", "acme"), http.StatusCreated)
 	c := openConsole(t, s, "UTC")
 	c.shows("All is well.")
 	for _, p := range []struct{ address, text string }{
@@ -47,7 +48,7 @@ func TestConsoleAtScale(t *testing.T) {
 		{"transactions?state=rolled_back", "No transactions"}, {"transactions?shard_key=nobody", "None among the newest"},
 		{"transactions/o-1", "no consumer group"}, {"queues", "keys in"}, {"half-messages", "Given up"}, {"repairs", "None in the last 30 days"},
 	} {
-		c.do(chromedp.Navigate("about:blank"), chromedp.Navigate(s.url+"/console#/"+p.address))
+		c.do(chromedp.Navigate("about:blank"), chromedp.Navigate(s.URL+"/console#/"+p.address))
 		ms, _ := strconv.Atoi(c.value(whenLoaded))
 		took := time.Duration(ms) * time.Millisecond
 		t.Logf("%-32s %s, of which the slowest request of the API took %s ms", p.address, took,

@@ -17,6 +17,7 @@ import (
 
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/browser"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 var consolePictures = flag.String("console-pictures", "", "a directory to which the tests of the console write a picture of each page that they check")
@@ -35,13 +36,13 @@ type consoleTab struct {
 }
 
 // openConsole opens the console on a laptop in the time zone.
-func openConsole(t *testing.T, s *service, zone string) *consoleTab {
+func openConsole(t *testing.T, s *servicetest.Service, zone string) *consoleTab {
 	t.Helper()
 	c := &consoleTab{t, browser.Start(t)}
 	c.must(chromedp.Call(c.ctx, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: watchPage}))
 	c.must(chromedp.Call(c.ctx, emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: zone}))
 	c.screen(1366, 768, "light")
-	c.do(chromedp.Navigate(s.url + "/console"))
+	c.do(chromedp.Navigate(s.URL + "/console"))
 	return c
 }
 

@@ -18,6 +18,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -47,12 +48,12 @@ create trigger fail_once before insert on handled for each row when (new.shard_k
 
 // consumersOfTheDocs runs the consumers of docs/consumers.md against the txsvc dev in dir, which has the ordered groups "ordered"
 // and "node". Each consumer fails once, and gets one transaction twice. It has to handle each transaction once, and each key in order.
-func consumersOfTheDocs(t *testing.T, s *service, dir string) {
+func consumersOfTheDocs(t *testing.T, s *servicetest.Service, dir string) {
 	const keys, each = 3, 6
 	post := func(from, to int) {
 		for n := from; n < to; n++ {
 			for key := range keys {
-				s.mustPost("/v1/orders", strings.Replace(order("", fmt.Sprint("key-", key)), "tea", fmt.Sprint(n), 1), http.StatusCreated)
+				s.MustPost("/v1/orders", strings.Replace(servicetest.Order("", fmt.Sprint("key-", key)), "tea", fmt.Sprint(n), 1), http.StatusCreated)
 			}
 		}
 	}
@@ -82,10 +83,10 @@ func consumersOfTheDocs(t *testing.T, s *service, dir string) {
 
 // sendTwice sends one transaction twice, and then another one to the same queue.
 func sendTwice(t *testing.T, nameserver string) {
-	e := &env{t: t, databaseURL: stacktest.Shared(t).URL, nameservers: []string{nameserver}, group: "twice"}
-	e.connect(remoting.Config{})
+	e := &servicetest.Env{T: t, DatabaseURL: stacktest.Shared(t).URL, Nameservers: []string{nameserver}, Group: "twice"}
+	e.Connect(remoting.Config{})
 	for _, id := range []string{"first", "first", "last"} {
-		_, err := e.mq.Sender().Send(t.Context(), "broker-a", &remoting.SendRequest{
+		_, err := e.MQ.Sender().Send(t.Context(), "broker-a", &remoting.SendRequest{
 			Topic: "orders", Body: []byte(id), Properties: remoting.Properties{{Name: "TX_ID", Value: id}, {Name: "SHARDING_KEY", Value: "twice"}},
 		})
 		if err != nil {
@@ -117,7 +118,7 @@ func consumerCommands(t *testing.T) map[string][]string {
 	if err = errors.Join(err,
 		os.WriteFile(built+"/consumer.mjs", []byte(strings.Replace(string(node), "'ordered'", "'node'", 1)), 0o600), // Python has the group "ordered"
 		os.Symlink(tools+"/node/node_modules", built+"/node_modules"),
-		build(built+"/go", consumerExamples+"go"),
+		servicetest.Build(built+"/go", consumerExamples+"go"),
 	); err != nil {
 		t.Fatal(err)
 	}
@@ -150,7 +151,7 @@ func startConsumer(t *testing.T, name, dir string, command []string) *pgxpool.Po
 	_, jdbcURL := jdbc(t, database)
 	env := append(os.Environ(), "HOME="+t.TempDir(), "DATABASE_URL="+database, "JDBC_URL="+jdbcURL,
 		"ROCKETMQ_PROXY="+devSetting(t, dir, "ROCKETMQ_PROXY"), "TXSVC_NAMESERVERS="+devSetting(t, dir, "TXSVC_NAMESERVERS"))
-	log := &logBuffer{addr: make(chan string, 1)}
+	log := &servicetest.LogBuffer{Addr: make(chan string, 1)}
 	var running sync.WaitGroup
 	running.Go(func() {
 		for starts := 0; starts < 10 && t.Context().Err() == nil; starts++ {
@@ -161,7 +162,7 @@ func startConsumer(t *testing.T, name, dir string, command []string) *pgxpool.Po
 	})
 	t.Cleanup(func() {
 		if running.Wait(); t.Failed() {
-			t.Logf("output of the consumer in %s:\n%s", name, tail(log.String(), 3000))
+			t.Logf("output of the consumer in %s:\n%s", name, servicetest.Tail(log.String(), 3000))
 		}
 	})
 	return db

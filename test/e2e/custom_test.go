@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 const custom = "../../examples/custom"
@@ -30,21 +31,21 @@ func inCustom(t *testing.T, args ...string) {
 // handlers and its selector work with the real stack.
 func TestCustomBinary(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	e.binary = filepath.Join(t.TempDir(), "custom")
-	inCustom(t, "build", "-o", e.binary, ".")
+	e := servicetest.NewEnv(t)
+	e.Binary = filepath.Join(t.TempDir(), "custom")
+	inCustom(t, "build", "-o", e.Binary, ".")
 	inCustom(t, "test", "-vet=off", "./...")
 	shown, err := os.ReadFile(custom + "/custom.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
-	text := strings.NewReplacer("topic: accounts", "topic: "+e.topic, "  accounts:", "  "+e.topic+":").Replace(string(shown))
-	e.config = e.writeConfig(text)
+	text := strings.NewReplacer("topic: accounts", "topic: "+e.Topic, "  accounts:", "  "+e.Topic+":").Replace(string(shown))
+	e.Config = e.WriteConfig(text)
 	tables, err := os.ReadFile(custom + "/tables.sql")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := e.db.Exec(t.Context(), string(tables)); err != nil {
+	if _, err := e.DB.Exec(t.Context(), string(tables)); err != nil {
 		t.Fatal(err)
 	}
 
@@ -52,27 +53,27 @@ func TestCustomBinary(t *testing.T) {
 		name, old, new, want string
 		args                 []string
 	}{
-		{"check-config", "", "", "account.transfer  " + e.topic + "  handler", nil},
-		{"an option of another type", "eu: [0, 1]", "eu: nowhere", ".yaml:15:41: topics." + e.topic + ".selector: selector geo: string was used where sequence is expected", nil},
-		{"an unknown option", "regions:", "region:", ".yaml:15:27: topics." + e.topic + `.selector: selector geo: unknown field "region"`, nil},
-		{"an option that the selector refuses", "[0, 1]", "[0, -1]", ".yaml:15:45: topics." + e.topic + ".selector.regions.eu[1]: selector geo: the id of a queue is not negative", nil},
-		{"an unknown selector", "type: geo", "type: goe", `.yaml:15:22: topics.` + e.topic + `.selector.type: selector type "goe" is unknown; there are consistent, geo, hash, java_hash, lanes, queue, round_robin`, nil},
+		{"check-config", "", "", "account.transfer  " + e.Topic + "  handler", nil},
+		{"an option of another type", "eu: [0, 1]", "eu: nowhere", ".yaml:15:41: topics." + e.Topic + ".selector: selector geo: string was used where sequence is expected", nil},
+		{"an unknown option", "regions:", "region:", ".yaml:15:27: topics." + e.Topic + `.selector: selector geo: unknown field "region"`, nil},
+		{"an option that the selector refuses", "[0, 1]", "[0, -1]", ".yaml:15:45: topics." + e.Topic + ".selector.regions.eu[1]: selector geo: the id of a queue is not negative", nil},
+		{"an unknown selector", "type: geo", "type: goe", `.yaml:15:22: topics.` + e.Topic + `.selector.type: selector type "goe" is unknown; there are consistent, geo, hash, java_hash, lanes, queue, round_robin`, nil},
 		{"an unknown handler", "handler: deposit", "handler: deposits", `.yaml:6:22: kinds.account.deposit.local.handler: no handler has the name "deposits"; this binary has [deposit transfer]`, nil},
 		{"version", "", "", "txsvc v0.0.0 in example.com/custom ", []string{"version"}},
-		{"route", "", "", "lane      us\nselector  geo\n", []string{"route", e.topic, "--key", "us-7", "--queues", "4", "--config", e.config}},
+		{"route", "", "", "lane      us\nselector  geo\n", []string{"route", e.Topic, "--key", "us-7", "--queues", "4", "--config", e.Config}},
 	} {
 		args := tt.args
 		if args == nil {
-			args = []string{"check-config", e.writeConfig(strings.Replace(text, tt.old, tt.new, 1))}
+			args = []string{"check-config", e.WriteConfig(strings.Replace(text, tt.old, tt.new, 1))}
 		}
-		if out, _ := exec.CommandContext(t.Context(), e.binary, args...).CombinedOutput(); !strings.Contains(string(out), tt.want) {
+		if out, _ := exec.CommandContext(t.Context(), e.Binary, args...).CombinedOutput(); !strings.Contains(string(out), tt.want) {
 			t.Errorf("%s: got %s, want %s", tt.name, out, tt.want)
 		}
 	}
 
-	s := e.start().ready()
-	post := func(kind, id, key, payload string, status int) answer {
-		return s.mustPost("/v1/transactions", fmt.Sprintf(`{"kind": %q, "id": %q, "shard_key": %q, "payload": %s}`, kind, id, key, payload), status)
+	s := e.Start().Ready()
+	post := func(kind, id, key, payload string, status int) servicetest.Answer {
+		return s.MustPost("/v1/transactions", fmt.Sprintf(`{"kind": %q, "id": %q, "shard_key": %q, "payload": %s}`, kind, id, key, payload), status)
 	}
 	regions := map[string][]int{"eu": {0, 1}, "us": {2, 3}}
 	for _, key := range []string{"eu-1", "eu-2", "us-1"} {
@@ -103,7 +104,7 @@ func TestCustomBinary(t *testing.T) {
 		}
 	}
 	await.Success(t, 10*time.Second, func() error {
-		visible := e.visible()
+		visible := e.Visible()
 		for id, key := range map[string]string{"deposit-eu-1": "eu", "deposit-eu-2": "eu", "deposit-us-1": "us", "transfer": "eu"} {
 			if m := visible[id]; len(m) != 1 || !slices.Contains(regions[key], int(m[0].QueueID)) {
 				return fmt.Errorf("%s: got the messages %v, want one in a queue of %v", id, m, regions[key])
@@ -114,5 +115,5 @@ func TestCustomBinary(t *testing.T) {
 		}
 		return nil
 	})
-	s.stop()
+	s.Stop()
 }

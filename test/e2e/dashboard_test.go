@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // TestDashboard: each query of the Grafana dashboard has a result in a real Prometheus that scrapes a busy service.
@@ -28,9 +29,9 @@ func TestDashboard(t *testing.T) {
 	if err := json.Unmarshal(text, &dashboard); err != nil {
 		t.Fatal(err)
 	}
-	e := newEnv(t)
-	s := e.start().ready()
-	prometheus := startPrometheus(t, strings.TrimPrefix(s.url, "http://"))
+	e := servicetest.NewEnv(t)
+	s := e.Start().Ready()
+	prometheus := startPrometheus(t, strings.TrimPrefix(s.URL, "http://"))
 	fill := strings.NewReplacer("$job", "txsvc", "$__rate_interval", "1m")
 	queries, n := 0, 0
 	for _, panel := range dashboard.Panels {
@@ -38,8 +39,8 @@ func TestDashboard(t *testing.T) {
 			queries++
 			await.Success(t, time.Minute, func() error {
 				n++
-				s.mustPost("/v1/orders", order(fmt.Sprint("d-", n), "acme"), http.StatusCreated)
-				got, err := ask(prometheus, fill.Replace(target.Expr))
+				s.MustPost("/v1/orders", servicetest.Order(fmt.Sprint("d-", n), "acme"), http.StatusCreated)
+				got, err := servicetest.QueryPrometheus(prometheus, fill.Replace(target.Expr))
 				if err != nil || got == "" || got == "NaN" {
 					return fmt.Errorf("%s: %s: got %q (%v), want a value", panel.Title, target.Expr, got, err)
 				}

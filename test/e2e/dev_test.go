@@ -11,13 +11,14 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // While txsvc dev runs, other commands use its services, and say so. Its user can create tables in its database, and finds them
 // where kinds look for them, separate from the service's own tables.
 func TestDevTellsOthers(t *testing.T) {
 	t.Parallel()
-	path, err := binary()
+	path, err := servicetest.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +40,7 @@ kinds:
 	if want := "warning: " + config + ":4:"; !strings.Contains(starting, want) || !strings.Contains(starting, `relation "transactions" does not exist`) {
 		t.Errorf("got %s, want %q and what the database has against the statement", starting, want)
 	}
-	s := &service{t: t, url: "http://" + address}
+	s := &servicetest.Service{T: t, URL: "http://" + address}
 	info, err := os.Stat(filepath.Join(dir, "env"))
 	if err != nil || info.Mode().Perm() != 0o600 {
 		t.Fatalf("the file of what runs: got %v (%v), want one that only its owner may read", info, err)
@@ -54,7 +55,7 @@ kinds:
 		t.Errorf("the file of the key: got %v (%v), want one that only its owner may read", info, err)
 	}
 	for key, want := range map[string]int{"": 200, strings.TrimSpace(string(key)): 200, "wrong": 401} {
-		if got := s.statusWith(key, "/v1/kinds"); got != want {
+		if got := statusWith(s, key, "/v1/kinds"); got != want {
 			t.Errorf("with a key of %d characters: got %d, want %d", len(key), got, want)
 		}
 	}
@@ -72,13 +73,13 @@ kinds:
 	if _, err := conn.Exec(t.Context(), `create table transactions (id text primary key)`); err != nil {
 		t.Errorf("a table with the name of one of the service's: %v", err)
 	}
-	a := s.mustPost("/v1/transactions", `{"kind": "refund", "id": "r-1", "shard_key": "customer-1", "payload": {}}`, 201)
+	a := s.MustPost("/v1/transactions", `{"kind": "refund", "id": "r-1", "shard_key": "customer-1", "payload": {}}`, 201)
 	if string(a.Result) != `{"count":1}` {
 		t.Errorf("got the result %s, want one row in the table of the business", a.Result)
 	}
 
-	var route struct{ Queue queue }
-	out, err := txsvc(t, nil, "route", "orders", "--key", "customer-1", "--json", "--dir", dir)
+	var route struct{ Queue servicetest.Queue }
+	out, err := servicetest.Command(t, nil, "route", "orders", "--key", "customer-1", "--json", "--dir", dir)
 	said, answered, _ := strings.Cut(out, "\n")
 	if err != nil || json.Unmarshal([]byte(answered), &route) != nil || route.Queue != a.Queue {
 		t.Errorf("route: got %s (%v), want the queue %v", out, err, a.Queue)
@@ -86,28 +87,28 @@ kinds:
 	if !strings.Contains(said, "using the txsvc dev that runs in "+dir+", and its kinds from "+config) {
 		t.Errorf("route said %q, want what it used", said)
 	}
-	if out, err = txsvc(t, nil, "tail", "orders", "--from-start", "--count", "1", "--dir", dir); err != nil || !strings.Contains(out, "using the txsvc dev") || !strings.Contains(out, "r-1") {
+	if out, err = servicetest.Command(t, nil, "tail", "orders", "--from-start", "--count", "1", "--dir", dir); err != nil || !strings.Contains(out, "using the txsvc dev") || !strings.Contains(out, "r-1") {
 		t.Errorf("tail: got %s (%v), want the message, and what was used", out, err)
 	}
-	if out, err = txsvc(t, nil, "check-config", "--database", "--dir", dir, config); err != nil || !strings.Contains(out, "using the txsvc dev") {
+	if out, err = servicetest.Command(t, nil, "check-config", "--database", "--dir", dir, config); err != nil || !strings.Contains(out, "using the txsvc dev") {
 		t.Errorf("check-config: got %s (%v), want what was used", out, err)
 	}
-	out, err = txsvc(t, nil, "route", "orders", "--key", "k", "--dir", dir, "--config", "../../internal/config/dev.yaml")
+	out, err = servicetest.Command(t, nil, "route", "orders", "--key", "k", "--dir", dir, "--config", "../../internal/config/dev.yaml")
 	if err != nil || !strings.Contains(out, "the kinds of ../../internal/config/dev.yaml instead of its own file "+config) {
 		t.Errorf("route with another file: got %s (%v), want that it says so", out, err)
 	}
 	changed := strings.Replace(kinds, "java_hash", "hash", 1) + "  more: {topic: orders, timeout: 20s, local: {sql: select 1}}\n"
 	write(changed)
-	await.Success(t, readyTimeout, func() error { // the changed file takes effect without a restart
-		out, err = txsvc(t, nil, "route", "orders", "--key", "k", "--dir", dir)
+	await.Success(t, servicetest.ReadyTimeout, func() error { // the changed file takes effect without a restart
+		out, err = servicetest.Command(t, nil, "route", "orders", "--key", "k", "--dir", dir)
 		if err != nil || !strings.Contains(out, "selector  hash") {
 			return fmt.Errorf("route with a changed file: got %s (%w), want the new selector", out, err)
 		}
 		return nil
 	})
-	s.mustPost("/v1/transactions", `{"kind": "more", "shard_key": "k", "payload": {}}`, 201)
+	s.MustPost("/v1/transactions", `{"kind": "more", "shard_key": "k", "payload": {}}`, 201)
 	write(changed + "  bad: {topc: orders}\n")
-	if out, err = txsvc(t, nil, "route", "orders", "--key", "k", "--dir", dir); err == nil || !strings.Contains(out, "has changed since txsvc dev read it") {
+	if out, err = servicetest.Command(t, nil, "route", "orders", "--key", "k", "--dir", dir); err == nil || !strings.Contains(out, "has changed since txsvc dev read it") {
 		t.Errorf("route with a file that cannot be used: got %s (%v), want that it refuses", out, err)
 	}
 }
@@ -120,7 +121,7 @@ func TestDevReadsItsFileFirst(t *testing.T) {
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	out, err := txsvc(t, nil, "dev", "--dir", dir, "--config", config)
+	out, err := servicetest.Command(t, nil, "dev", "--dir", dir, "--config", config)
 	if err == nil || !strings.Contains(out, "127.0.0.1 is not a public address") {
 		t.Errorf("got %s (%v), want an error about the address", out, err)
 	}

@@ -7,34 +7,36 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 type finding struct{ Severity, About, Found, Why, Do string }
 
 // examine runs txsvc doctor --json with the settings of the environment and extra ones. It returns the exit code and the
 // findings.
-func (e *env) examine(extra ...string) (int, []finding) {
-	e.t.Helper()
-	path, err := binary()
+func examine(e *servicetest.Env, extra ...string) (int, []finding) {
+	e.T.Helper()
+	path, err := servicetest.Binary()
 	if err != nil {
-		e.t.Fatal(err)
+		e.T.Fatal(err)
 	}
-	cmd := exec.CommandContext(e.t.Context(), path, "doctor", "--json", "--dir", e.t.TempDir())
-	cmd.Env = append(cmd.Environ(), "TXSVC_DATABASE_URL="+e.databaseURL, "TXSVC_NAMESERVERS="+strings.Join(e.nameservers, ","), "TXSVC_CONFIG="+e.config)
+	cmd := exec.CommandContext(e.T.Context(), path, "doctor", "--json", "--dir", e.T.TempDir())
+	cmd.Env = append(cmd.Environ(), "TXSVC_DATABASE_URL="+e.DatabaseURL, "TXSVC_NAMESERVERS="+strings.Join(e.Nameservers, ","), "TXSVC_CONFIG="+e.Config)
 	cmd.Env = append(cmd.Env, extra...)
 	out, err := cmd.Output()
 	if _, exited := errors.AsType[*exec.ExitError](err); err != nil && !exited {
-		e.t.Fatal(err)
+		e.T.Fatal(err)
 	}
 	var report struct {
 		ExitCode int `json:"exit_code"`
 		Findings []finding
 	}
 	if err := json.Unmarshal(out, &report); err != nil || report.ExitCode != cmd.ProcessState.ExitCode() {
-		e.t.Fatalf("got the exit code %d and %s (%v), want a report with this code", cmd.ProcessState.ExitCode(), out, err)
+		e.T.Fatalf("got the exit code %d and %s (%v), want a report with this code", cmd.ProcessState.ExitCode(), out, err)
 	}
 	if strings.Contains(string(out), "hunter2") {
-		e.t.Errorf("a secret is printed: %s", out)
+		e.T.Errorf("a secret is printed: %s", out)
 	}
 	return report.ExitCode, report.Findings
 }
@@ -49,15 +51,15 @@ func has(findings []finding, severity, about, text string) bool {
 // TestDoctor: the command reports what is wrong. If a part does not answer, it still checks the others.
 func TestDoctor(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	broken := e.writeConfig("kinds:\n  a: {topic: nowhere-" + e.topic + ", local: {sql: select * from nosuch}}\n")
+	e := servicetest.NewEnv(t)
+	broken := e.WriteConfig("kinds:\n  a: {topic: nowhere-" + e.Topic + ", local: {sql: select * from nosuch}}\n")
 	for name, tc := range map[string]struct {
 		env  []string
 		code int
 		want []finding
 	}{
 		"all answer": {nil, 2, []finding{ // the warning is about the database, which does not wait for the disk in tests
-			{Severity: "ok", About: "migrations"}, {Severity: "ok", About: "database", Found: "PostgreSQL "}, {Severity: "ok", About: "topic:" + e.topic, Found: "4 queues"},
+			{Severity: "ok", About: "migrations"}, {Severity: "ok", About: "database", Found: "PostgreSQL "}, {Severity: "ok", About: "topic:" + e.Topic, Found: "4 queues"},
 			{Severity: "ok", About: "broker:broker-a", Found: "RocketMQ 5."}, {Severity: "note", About: "broker:broker-a", Found: "flushDiskType=ASYNC_FLUSH"},
 			{Severity: "note", About: "broker:broker-a", Found: "forceVerifyPropCRC=false"},
 		}},
@@ -65,18 +67,18 @@ func TestDoctor(t *testing.T) {
 			{Severity: "problem", About: "nameserver"}, {Severity: "ok", About: "migrations"},
 		}},
 		"no database": {[]string{"TXSVC_DATABASE_URL=postgres://x:hunter2@127.0.0.1:1/x"}, 3, []finding{
-			{Severity: "problem", About: "database", Found: "connection refused"}, {Severity: "ok", About: "topic:" + e.topic}, {Severity: "ok", About: "broker:broker-a", Found: "RocketMQ 5."},
+			{Severity: "problem", About: "database", Found: "connection refused"}, {Severity: "ok", About: "topic:" + e.Topic}, {Severity: "ok", About: "broker:broker-a", Found: "RocketMQ 5."},
 		}},
 		"bad settings": {[]string{"TXSVC_DATABASE_URL=postgres://x:hunter2@127.0.0.1:port/x", "TXSVC_LISTEN=0.0.0.0:80", "TXSVC_CONFIG=no-such.yaml"}, 3, []finding{
 			{Severity: "problem", About: "settings", Found: "TXSVC_DATABASE_URL"}, {Severity: "problem", About: "settings", Found: "TXSVC_LISTEN"},
 			{Severity: "problem", About: "kinds", Found: "no-such.yaml"}, {Severity: "ok", About: "broker:broker-a", Found: "RocketMQ 5."},
 		}},
 		"bad kinds": {[]string{"TXSVC_CONFIG=" + broken}, 3, []finding{
-			{Severity: "problem", About: "kinds", Found: `relation "nosuch" does not exist`}, {Severity: "problem", About: "topic:nowhere-" + e.topic, Found: "does not exist"},
+			{Severity: "problem", About: "kinds", Found: `relation "nosuch" does not exist`}, {Severity: "problem", About: "topic:nowhere-" + e.Topic, Found: "does not exist"},
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			code, findings := e.examine(tc.env...)
+			code, findings := examine(e, tc.env...)
 			for _, want := range tc.want {
 				if !has(findings, want.Severity, want.About, want.Found) {
 					t.Errorf("got %+v, want %+v", findings, want)
@@ -95,11 +97,11 @@ func TestDoctor(t *testing.T) {
 // TestDoctorFindsUnsentMessages: messages wait in a topic that no service has any more.
 func TestDoctorFindsUnsentMessages(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	e.run(`INSERT INTO txsvc.topics (name, ordered, selector, line_seed) VALUES ('old', false, 'hash', 0), ('new', false, 'hash', 0);
+	e := servicetest.NewEnv(t)
+	e.Exec(`INSERT INTO txsvc.topics (name, ordered, selector, line_seed) VALUES ('old', false, 'hash', 0), ('new', false, 'hash', 0);
 		SELECT txsvc.publish(name, 'k', 'body') FROM txsvc.topics;
 		UPDATE txsvc.published SET created_at = now() - interval '1 hour' WHERE topic = 'old'`)
-	if _, got := e.examine(); !has(got, "problem", "topic:old", "have waited") || has(got, "problem", "topic:new", "") {
+	if _, got := examine(e); !has(got, "problem", "topic:old", "have waited") || has(got, "problem", "topic:new", "") {
 		t.Errorf("got %+v, want a problem with the topic old only", got)
 	}
 }

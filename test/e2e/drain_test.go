@@ -14,18 +14,19 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // balancer sends clients to the first service that is ready. Like a load balancer, it asks /readyz.
 type balancer struct {
-	services []*service
+	services []*servicetest.Service
 	to       atomic.Int32
 	stop     chan struct{}
 }
 
 func (b *balancer) run() {
 	for {
-		response, err := http.Get(b.services[b.to.Load()].url + "/readyz")
+		response, err := http.Get(b.services[b.to.Load()].URL + "/readyz")
 		if err == nil {
 			_ = response.Body.Close()
 		}
@@ -52,13 +53,13 @@ type keepAlive struct {
 func (k *keepAlive) post(b *balancer, id string) (int, error) {
 	if k.conn == nil {
 		k.to = int(b.to.Load())
-		conn, err := net.Dial("tcp", strings.TrimPrefix(b.services[k.to].url, "http://"))
+		conn, err := net.Dial("tcp", strings.TrimPrefix(b.services[k.to].URL, "http://"))
 		if err != nil {
 			return k.to, fmt.Errorf("dialing service %d: %w", k.to, err)
 		}
 		k.conn, k.reader = conn, bufio.NewReader(conn)
 	}
-	body := order(id, id)
+	body := servicetest.Order(id, id)
 	_, err := fmt.Fprintf(k.conn, "POST /v1/orders HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
 	if err != nil {
 		return k.to, fmt.Errorf("writing to service %d: %w", k.to, err)
@@ -82,9 +83,9 @@ func (k *keepAlive) post(b *balancer, id string) (int, error) {
 // signal, the service stops at once.
 func TestDrain(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	b := &balancer{stop: make(chan struct{}), services: []*service{
-		e.start("TXSVC_DRAIN_DELAY=5s").ready(), e.start("TXSVC_DRAIN_DELAY=60s", "TXSVC_SHUTDOWN_TIMEOUT=90s").ready(),
+	e := servicetest.NewEnv(t)
+	b := &balancer{stop: make(chan struct{}), services: []*servicetest.Service{
+		e.Start("TXSVC_DRAIN_DELAY=5s").Ready(), e.Start("TXSVC_DRAIN_DELAY=60s", "TXSVC_SHUTDOWN_TIMEOUT=90s").Ready(),
 	}}
 	var polling, clients sync.WaitGroup
 	polling.Go(b.run)
@@ -108,34 +109,34 @@ func TestDrain(t *testing.T) {
 		})
 	}
 	first := b.services[0]
-	await.Success(t, recoverLimit, func() error {
+	await.Success(t, servicetest.RecoverLimit, func() error {
 		if got := taken[0].Load(); got < 4*load {
 			return fmt.Errorf("%d requests were answered", got)
 		}
 		return nil
 	})
-	first.signal(syscall.SIGTERM)
+	first.Signal(syscall.SIGTERM)
 	clients.Wait()
 	close(b.stop)
 	polling.Wait()
 	select {
-	case <-first.done:
-		if !first.cmd.ProcessState.Success() {
-			t.Errorf("the service ended with %s", first.cmd.ProcessState)
+	case <-first.Done:
+		if !first.Cmd.ProcessState.Success() {
+			t.Errorf("the service ended with %s", first.Cmd.ProcessState)
 		}
-	case <-time.After(recoverLimit):
+	case <-time.After(servicetest.RecoverLimit):
 		t.Fatal("the service did not end on SIGTERM")
 	}
 	second := b.services[1]
-	second.signal(syscall.SIGTERM)
-	second.notReady(`"name":"service","ok":false,"detail":"is stopping"`)
-	second.mustPost("/v1/orders", order("while-draining", "k"), http.StatusCreated)
-	if got, want := e.settle(recoverLimit), int(taken[0].Load()+taken[1].Load())+1; got != want {
+	second.Signal(syscall.SIGTERM)
+	second.NotReady(`"name":"service","ok":false,"detail":"is stopping"`)
+	second.MustPost("/v1/orders", servicetest.Order("while-draining", "k"), http.StatusCreated)
+	if got, want := e.Settle(servicetest.RecoverLimit), int(taken[0].Load()+taken[1].Load())+1; got != want {
 		t.Errorf("%d transactions are committed, want the %d that were answered", got, want)
 	}
-	second.signal(syscall.SIGTERM)
+	second.Signal(syscall.SIGTERM)
 	select {
-	case <-second.done:
+	case <-second.Done:
 	case <-time.After(30 * time.Second): // shorter than the drain delay
 		t.Error("the service did not end at once on the second SIGTERM")
 	}

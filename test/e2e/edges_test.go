@@ -11,6 +11,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // oddIDs are ids that clients, routers and proxies may misread in a path.
@@ -24,16 +26,16 @@ var oddIDs = []string{
 // URLs. The ids "." and ".." cannot survive that, and are refused.
 func TestEveryIDCanBeFollowed(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	s := e.start().ready()
+	e := servicetest.NewEnv(t)
+	s := e.Start().Ready()
 	var urls []string
 	for i, id := range oddIDs {
-		request := s.request("/v1/orders", order(id, fmt.Sprint("k", i)))
+		request := s.Request("/v1/orders", servicetest.Order(id, fmt.Sprint("k", i)))
 		response, err := http.DefaultClient.Do(request)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if a, err := read(response); err != nil || a.HTTPStatus != http.StatusCreated || a.ID != id {
+		if a, err := servicetest.ReadAnswer(response); err != nil || a.HTTPStatus != http.StatusCreated || a.ID != id {
 			t.Fatalf("id %q: got %d %s (%v), want it committed", id, a.HTTPStatus, a.Raw, err)
 		}
 		location, err := response.Location() // relative to the URL of the request
@@ -44,7 +46,7 @@ func TestEveryIDCanBeFollowed(t *testing.T) {
 		if response, err = http.Get(location.String()); err != nil {
 			t.Fatal(err)
 		}
-		if a, err := read(response); err != nil || a.HTTPStatus != http.StatusOK || a.ID != id {
+		if a, err := servicetest.ReadAnswer(response); err != nil || a.HTTPStatus != http.StatusOK || a.ID != id {
 			t.Errorf("net/http follows %s of id %q: got %d %s (%v)", location, id, a.HTTPStatus, a.Raw, err)
 		}
 	}
@@ -57,59 +59,40 @@ func TestEveryIDCanBeFollowed(t *testing.T) {
 		t.Fatalf("curl printed %d answers, want %d:\n%s", len(lines), len(oddIDs), out)
 	}
 	for i, line := range lines {
-		var a answer
+		var a servicetest.Answer
 		if err := json.Unmarshal([]byte(line), &a); err != nil || a.ID != oddIDs[i] || a.State != "committed" {
 			t.Errorf("curl follows %s of id %q: got %s (%v)", urls[i], oddIDs[i], line, err)
 		}
 	}
 	for _, id := range []string{".", ".."} {
-		a := s.mustPost("/v1/orders", order(id, "k"), http.StatusBadRequest)
+		a := s.MustPost("/v1/orders", servicetest.Order(id, "k"), http.StatusBadRequest)
 		if !strings.Contains(a.Raw, `"pointer":"/id"`) || !strings.Contains(a.Raw, "RFC 3986") {
 			t.Errorf("id %q: got %s, want an error at /id that says why", id, a.Raw)
 		}
-		request := s.request("/v1/orders", order("", "k"))
+		request := s.Request("/v1/orders", servicetest.Order("", "k"))
 		request.Header.Set("Idempotency-Key", id)
-		if a, err := s.do(request); err != nil || a.HTTPStatus != http.StatusBadRequest {
+		if a, err := s.Do(request); err != nil || a.HTTPStatus != http.StatusBadRequest {
 			t.Errorf("Idempotency-Key: %s: got %d %s (%v), want 400", id, a.HTTPStatus, a.Raw, err)
 		}
 	}
-	e.settle(recoverLimit)
-}
-
-// request returns a POST of JSON.
-func (s *service) request(path, body string) *http.Request {
-	s.t.Helper()
-	request, err := http.NewRequestWithContext(s.t.Context(), http.MethodPost, s.url+path, strings.NewReader(body))
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	request.Header.Set("Content-Type", "application/json")
-	return request
-}
-
-func (s *service) do(request *http.Request) (answer, error) {
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return answer{}, err
-	}
-	return read(response)
+	e.Settle(servicetest.RecoverLimit)
 }
 
 // TestEdges sends unusual headers and bodies to the real server.
 func TestEdges(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	s := e.start("TXSVC_ALLOWED_HOSTS=api.example.com").ready()
+	e := servicetest.NewEnv(t)
+	s := e.Start("TXSVC_ALLOWED_HOSTS=api.example.com").Ready()
 
 	t.Run("a quoted key is the id in its quotes", func(t *testing.T) {
 		for i, key := range []string{`"quoted-key"`, `quoted-key`} {
-			request := s.request("/v1/orders", order("", "k"))
+			request := s.Request("/v1/orders", servicetest.Order("", "k"))
 			request.Header.Set("Idempotency-Key", key)
 			response, err := http.DefaultClient.Do(request)
 			if err != nil {
 				t.Fatal(err)
 			}
-			a, err := read(response)
+			a, err := servicetest.ReadAnswer(response)
 			if err != nil || a.HTTPStatus != http.StatusCreated || a.ID != "quoted-key" || a.Replayed != (i > 0) {
 				t.Errorf("key %s: got %d %s (%v), want quoted-key, replayed %t", key, a.HTTPStatus, a.Raw, err, i > 0)
 			}
@@ -121,16 +104,16 @@ func TestEdges(t *testing.T) {
 
 	t.Run("a stored refusal is replayed as such", func(t *testing.T) {
 		withReference := func(id string) string {
-			return strings.Replace(order(id, "k"), `"currency"`, `"reference": "PO-1", "currency"`, 1)
+			return strings.Replace(servicetest.Order(id, "k"), `"currency"`, `"reference": "PO-1", "currency"`, 1)
 		}
-		s.mustPost("/v1/orders", withReference("first-of-its-reference"), http.StatusCreated)
+		s.MustPost("/v1/orders", withReference("first-of-its-reference"), http.StatusCreated)
 		body := withReference("second-of-its-reference")
 		for _, want := range []string{"", "true"} {
-			response, err := http.DefaultClient.Do(s.request("/v1/orders", body))
+			response, err := http.DefaultClient.Do(s.Request("/v1/orders", body))
 			if err != nil {
 				t.Fatal(err)
 			}
-			if a, err := read(response); err != nil || a.HTTPStatus != http.StatusUnprocessableEntity || a.Code != "rejected" {
+			if a, err := servicetest.ReadAnswer(response); err != nil || a.HTTPStatus != http.StatusUnprocessableEntity || a.Code != "rejected" {
 				t.Fatalf("got %d %s (%v), want it rejected", a.HTTPStatus, a.Raw, err)
 			}
 			if got := response.Header.Get("Idempotency-Replayed"); got != want {
@@ -147,12 +130,12 @@ func TestEdges(t *testing.T) {
 			{"evil.example", "", 403}, {"", "http://evil.example", 403}, {"", "null", 403},
 			{"api.example.com", "", 201}, {"", "https://api.example.com", 201}, {"localhost", "http://localhost", 201},
 		} {
-			request := s.request("/v1/orders", order("", "k"))
+			request := s.Request("/v1/orders", servicetest.Order("", "k"))
 			request.Host = tc.host
 			if tc.origin != "" {
 				request.Header.Set("Origin", tc.origin)
 			}
-			a, err := s.do(request)
+			a, err := s.Do(request)
 			if err != nil || a.HTTPStatus != tc.status || tc.status == 403 && a.Code != "forbidden" {
 				t.Errorf("Host %q, Origin %q: got %d %s (%v), want %d", tc.host, tc.origin, a.HTTPStatus, a.Raw, err, tc.status)
 			}
@@ -160,14 +143,14 @@ func TestEdges(t *testing.T) {
 	})
 
 	t.Run("a body over the limit is answered", func(t *testing.T) {
-		conn, err := net.Dial("tcp", strings.TrimPrefix(s.url, "http://"))
+		conn, err := net.Dial("tcp", strings.TrimPrefix(s.URL, "http://"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer conn.Close()
 		_ = conn.SetDeadline(time.Now().Add(time.Minute))
-		body, reader := order("large", strings.Repeat("x", 4<<20)), bufio.NewReader(conn)
-		for _, text := range []string{body, order("small", "k")} { // the second request uses the same connection
+		body, reader := servicetest.Order("large", strings.Repeat("x", 4<<20)), bufio.NewReader(conn)
+		for _, text := range []string{body, servicetest.Order("small", "k")} { // the second request uses the same connection
 			if _, err := fmt.Fprintf(conn, "POST /v1/orders HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", len(text), text); err != nil {
 				t.Fatalf("writing: %v", err)
 			}
@@ -175,7 +158,7 @@ func TestEdges(t *testing.T) {
 			if err != nil {
 				t.Fatalf("reading the answer: %v", err)
 			}
-			var a answer
+			var a servicetest.Answer
 			if err := json.NewDecoder(response.Body).Decode(&a); err != nil {
 				t.Fatal(err)
 			}
@@ -184,15 +167,15 @@ func TestEdges(t *testing.T) {
 			}
 		}
 	})
-	e.settle(recoverLimit)
+	e.Settle(servicetest.RecoverLimit)
 }
 
 // TestOneRequestInOtherWords: bodies with the same JSON values count as the same request, however they are spelled and whichever
 // comes first. Bodies with other values do not.
 func TestOneRequestInOtherWords(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	e.config = e.writeConfig(fmt.Sprintf(`
+	e := servicetest.NewEnv(t)
+	e.Config = e.WriteConfig(fmt.Sprintf(`
 kinds:
   order.create:
     path: /v1/orders
@@ -202,8 +185,8 @@ kinds:
   arguments:
     topic: %[1]s
     local: {sql: "SELECT @selector_arg IS NULL AS selector, @local_arg IS NULL AS local"}
-`, e.topic))
-	s := e.start().ready()
+`, e.Topic))
+	s := e.Start().Ready()
 	const first = `{"id": "o", "shard_key": "k", "payload": {"customer": "caf\u00e9", "currency": "EUR", "items": [{"sku": "tea", "quantity": 2, "amount_minor": 450}]}}`
 	words := []string{
 		first,
@@ -216,7 +199,7 @@ kinds:
 	for range 2 { // send each body twice, all at once: one request is executed, the others are replays
 		for _, body := range words {
 			all.Go(func() {
-				a, err := s.post("/v1/orders", body)
+				a, err := s.Post("/v1/orders", body)
 				if err != nil || a.HTTPStatus != http.StatusCreated {
 					t.Errorf("got %d %s (%v), want 201", a.HTTPStatus, a.Raw, err)
 				}
@@ -234,17 +217,17 @@ kinds:
 		t.Errorf("got answers %v, want one that was executed, and its replays", answers)
 	}
 	other := strings.Replace(first, "450", "450.0", 1)
-	if a := s.mustPost("/v1/orders", other, http.StatusUnprocessableEntity); a.Code != "idempotency_mismatch" {
+	if a := s.MustPost("/v1/orders", other, http.StatusUnprocessableEntity); a.Code != "idempotency_mismatch" {
 		t.Errorf("got code %s, want idempotency_mismatch: numbers are compared by their text", a.Code)
 	}
 	// The local transaction gets SQL NULL both for a JSON null and for a missing field.
 	for _, args := range []string{``, `"selector_arg": null, "local_arg": null, `} {
-		a := s.mustPost("/v1/transactions", `{"kind": "arguments", "id": "a", `+args+`"shard_key": "k", "payload": 1}`, http.StatusCreated)
+		a := s.MustPost("/v1/transactions", `{"kind": "arguments", "id": "a", `+args+`"shard_key": "k", "payload": 1}`, http.StatusCreated)
 		if string(a.Result) != `{"selector":true,"local":true}` || a.Replayed != (args != "") {
 			t.Errorf("with %q: got %s, want both NULL", args, a.Raw)
 		}
 	}
-	a := s.mustPost("/v1/transactions", `{"kind": "arguments", "selector_arg": null, "local_arg": null, "shard_key": "k", "payload": 1}`, http.StatusCreated)
+	a := s.MustPost("/v1/transactions", `{"kind": "arguments", "selector_arg": null, "local_arg": null, "shard_key": "k", "payload": 1}`, http.StatusCreated)
 	if string(a.Result) != `{"selector":true,"local":true}` {
 		t.Errorf("got %s, want both NULL", a.Raw)
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // party is a fake participant. It answers the service's questions with the decisions that the test sets.
@@ -66,9 +67,9 @@ func (p *party) decide(state string, ids ...string) {
 
 const testSecret = "TEST_SECRET=whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
 
-// external configures several external kinds. The kind "ext" gets url as its check_url, and the given settings.
-func (e *env) external(url, settings string) {
-	e.config = e.writeConfig(fmt.Sprintf(`
+// withExternalKinds configures several external kinds. The kind "ext" gets url as its check_url, and the given settings.
+func withExternalKinds(e *servicetest.Env, url, settings string) {
+	e.Config = e.WriteConfig(fmt.Sprintf(`
 kinds:
   ext:
     topic: %[1]s
@@ -88,82 +89,82 @@ kinds:
     topic: %[1]s
     ordered: true
     local: {external: {expires_after: 1h, hold_key: true}}
-`, e.topic, url, settings))
+`, e.Topic, url, settings))
 }
 
-func (e *env) startExternal(extra ...string) *service {
-	e.t.Helper()
-	return e.start(append([]string{testSecret, "TXSVC_CHECK_URL_ALLOW=127.0.0.1"}, extra...)...).ready()
+func startExternal(e *servicetest.Env, extra ...string) *servicetest.Service {
+	e.T.Helper()
+	return e.Start(append([]string{testSecret, "TXSVC_CHECK_URL_ALLOW=127.0.0.1"}, extra...)...).Ready()
 }
 
 func prepare(kind, id, key string) string {
 	return fmt.Sprintf(`{"kind": %q, "id": %q, "shard_key": %q, "payload": {"id": %q}}`, kind, id, key, id)
 }
 
-func (s *service) prepareAll(kind string, n int) (ids []string) {
-	s.t.Helper()
+func prepareAll(s *servicetest.Service, kind string, n int) (ids []string) {
+	s.T.Helper()
 	for i := range n {
 		id := fmt.Sprint(kind, "-", i)
-		if a := s.mustPost("/v1/transactions", prepare(kind, id, fmt.Sprint(i)), http.StatusCreated); a.State != "prepared" || a.Delivery != "none" {
-			s.t.Fatalf("got %s, want it prepared", a.Raw)
+		if a := s.MustPost("/v1/transactions", prepare(kind, id, fmt.Sprint(i)), http.StatusCreated); a.State != "prepared" || a.Delivery != "none" {
+			s.T.Fatalf("got %s, want it prepared", a.Raw)
 		}
 		ids = append(ids, id)
 	}
 	return ids
 }
 
-// states returns the state and the delivery of each row, by id.
-func (e *env) states() map[string]string {
-	e.t.Helper()
-	rows, err := e.db.Query(context.Background(), `SELECT id, state || ' ' || delivery FROM txsvc.current`)
+// statesByID returns the state and the delivery of each row, by id.
+func statesByID(e *servicetest.Env) map[string]string {
+	e.T.Helper()
+	rows, err := e.DB.Query(context.Background(), `SELECT id, state || ' ' || delivery FROM txsvc.current`)
 	if err != nil {
-		e.t.Fatal(err)
+		e.T.Fatal(err)
 	}
 	defer rows.Close()
 	found := make(map[string]string)
 	for rows.Next() {
 		var id, state string
 		if err := rows.Scan(&id, &state); err != nil {
-			e.t.Fatal(err)
+			e.T.Fatal(err)
 		}
 		found[id] = state
 	}
 	if err := rows.Err(); err != nil {
-		e.t.Fatal(err)
+		e.T.Fatal(err)
 	}
 	return found
 }
 
 func TestExternal(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	e.external(newParty(t).URL, "expires_after: 1h")
-	s := e.startExternal()
+	e := servicetest.NewEnv(t)
+	withExternalKinds(e, newParty(t).URL, "expires_after: 1h")
+	s := startExternal(e)
 	for _, kind := range []string{"ext", "ext.outbox", "ext.ordered"} {
-		ids := s.prepareAll(kind, 4)
-		again := s.mustPost("/v1/transactions", prepare(kind, ids[0], "0"), http.StatusCreated)
+		ids := prepareAll(s, kind, 4)
+		again := s.MustPost("/v1/transactions", prepare(kind, ids[0], "0"), http.StatusCreated)
 		if !again.Replayed || again.State != "prepared" {
 			t.Errorf("the same request: got %s, want it prepared, and replayed", again.Raw)
 		}
-		a := s.mustPost("/v1/transactions/"+ids[0]+"/commit?wait=delivered", `{"result": {"n": 1}}`, http.StatusOK)
+		a := s.MustPost("/v1/transactions/"+ids[0]+"/commit?wait=delivered", `{"result": {"n": 1}}`, http.StatusOK)
 		if a.State != "committed" || a.Delivery != "delivered" || string(a.Result) != `{"n":1}` {
 			t.Errorf("%s: got %s, want it delivered, with its result", kind, a.Raw)
 		}
-		second := s.mustPost("/v1/transactions/"+ids[0]+"/commit", `{"result": 2}`, http.StatusOK)
+		second := s.MustPost("/v1/transactions/"+ids[0]+"/commit", `{"result": 2}`, http.StatusOK)
 		if string(second.Result) != `{"n":1}` {
 			t.Errorf("%s: got %s, want the first result", kind, second.Raw)
 		}
-		if late := s.mustPost("/v1/transactions/"+ids[0]+"/rollback", ``, http.StatusConflict); !strings.Contains(late.Raw, `"state":"committed"`) {
+		if late := s.MustPost("/v1/transactions/"+ids[0]+"/rollback", ``, http.StatusConflict); !strings.Contains(late.Raw, `"state":"committed"`) {
 			t.Errorf("%s: got %s, want the state", kind, late.Raw)
 		}
-		if a := s.mustPost("/v1/transactions/"+ids[1]+"/rollback", `{}`, http.StatusOK); a.State != "rolled_back" {
+		if a := s.MustPost("/v1/transactions/"+ids[1]+"/rollback", `{}`, http.StatusOK); a.State != "rolled_back" {
 			t.Errorf("%s: got %s, want it rolled back", kind, a.Raw)
 		}
-		s.mustPost("/v1/transactions/"+ids[1]+"/commit", `{}`, http.StatusConflict)
-		if again := s.mustPost("/v1/transactions", prepare(kind, ids[1], "1"), http.StatusCreated); again.State != "rolled_back" || !again.Replayed {
+		s.MustPost("/v1/transactions/"+ids[1]+"/commit", `{}`, http.StatusConflict)
+		if again := s.MustPost("/v1/transactions", prepare(kind, ids[1], "1"), http.StatusCreated); again.State != "rolled_back" || !again.Replayed {
 			t.Errorf("%s: got %s, want it as it is now", kind, again.Raw)
 		}
-		batch := s.mustPost("/v1/decisions?wait=delivered", fmt.Sprintf(`[{"id": %q, "decision": "commit"}, {"id": %q, "decision": "rollback"}, {"id": %q, "decision": "rollback"}, {"id": "nobody", "decision": "commit"}]`,
+		batch := s.MustPost("/v1/decisions?wait=delivered", fmt.Sprintf(`[{"id": %q, "decision": "commit"}, {"id": %q, "decision": "rollback"}, {"id": %q, "decision": "rollback"}, {"id": "nobody", "decision": "commit"}]`,
 			ids[2], ids[3], ids[0]), http.StatusOK)
 		for _, part := range []string{`"state":"committed","delivery":"delivered"`, `"state":"rolled_back"`, `"code":"conflict"`, `"code":"not_found"`} {
 			if !strings.Contains(batch.Raw, part) {
@@ -171,37 +172,37 @@ func TestExternal(t *testing.T) {
 			}
 		}
 	}
-	s.mustPost("/v1/transactions", prepare("ext.outbox", "other-body", "9"), http.StatusCreated)
-	s.mustPost("/v1/transactions/other-body/commit?wait=delivered", `{"payload": [1,  2]}`, http.StatusOK)
-	if got := string(e.one("other-body").Body); got != "[1,  2]" {
+	s.MustPost("/v1/transactions", prepare("ext.outbox", "other-body", "9"), http.StatusCreated)
+	s.MustPost("/v1/transactions/other-body/commit?wait=delivered", `{"payload": [1,  2]}`, http.StatusOK)
+	if got := string(e.One("other-body").Body); got != "[1,  2]" {
 		t.Errorf("got the body %s, want that of the commit", got)
 	}
-	s.decideByCommand()
-	if got := e.settleExternal(recoverLimit); got != 8 {
+	decideByCommand(s)
+	if got := e.SettleExternal(servicetest.RecoverLimit); got != 8 {
 		t.Errorf("got %d committed transactions, want 8", got)
 	}
 }
 
 // decideByCommand decides in place of the participant, like an operator.
-func (s *service) decideByCommand() {
-	s.t.Helper()
-	env := []string{"TXSVC_URL=" + s.url}
+func decideByCommand(s *servicetest.Service) {
+	s.T.Helper()
+	env := []string{"TXSVC_URL=" + s.URL}
 	for _, tt := range []struct{ command, state string }{{"commit", "committed"}, {"rollback", "rolled_back"}} {
 		id := "by-command/" + tt.command
-		s.mustPost("/v1/transactions", prepare("ext", id, "9"), http.StatusCreated)
-		if out, err := txsvc(s.t, env, "tx", tt.command, id); err == nil || !strings.Contains(out, "--reason") {
-			s.t.Errorf("tx %s without a reason: got %s (%v), want a refusal", tt.command, out, err)
+		s.MustPost("/v1/transactions", prepare("ext", id, "9"), http.StatusCreated)
+		if out, err := servicetest.Command(s.T, env, "tx", tt.command, id); err == nil || !strings.Contains(out, "--reason") {
+			s.T.Errorf("tx %s without a reason: got %s (%v), want a refusal", tt.command, out, err)
 		}
-		out, err := txsvc(s.t, env, "tx", tt.command, id, "--reason", "its database says "+tt.command, "--json")
+		out, err := servicetest.Command(s.T, env, "tx", tt.command, id, "--reason", "its database says "+tt.command, "--json")
 		if err != nil || !strings.Contains(out, `"state":"`+tt.state+`"`) {
-			s.t.Errorf("tx %s: got %s (%v), want it %s", tt.command, out, err, tt.state)
+			s.T.Errorf("tx %s: got %s (%v), want it %s", tt.command, out, err, tt.state)
 		}
-		if _, audit := s.page("/v1/audit"); !strings.Contains(audit, "its database says "+tt.command) {
-			s.t.Errorf("tx %s: got the records %s, want its reason", tt.command, audit)
+		if _, audit := s.Page("/v1/audit"); !strings.Contains(audit, "its database says "+tt.command) {
+			s.T.Errorf("tx %s: got the records %s, want its reason", tt.command, audit)
 		}
 	}
-	if out, err := txsvc(s.t, env, "tx", "rollback", "by-command/commit", "--reason", "too late"); err == nil || !strings.Contains(out, "conflict: ") {
-		s.t.Errorf("a second decision: got %s (%v), want a conflict", out, err)
+	if out, err := servicetest.Command(s.T, env, "tx", "rollback", "by-command/commit", "--reason", "too late"); err == nil || !strings.Contains(out, "conflict: ") {
+		s.T.Errorf("a second decision: got %s (%v), want a conflict", out, err)
 	}
 }
 
@@ -214,23 +215,23 @@ func TestExternalKilledAt(t *testing.T) {
 		for _, point := range points {
 			t.Run(kind+"/"+point, func(t *testing.T) {
 				t.Parallel()
-				open := newEnv
+				open := servicetest.NewEnv
 				if point == "half-sent" { // only a check-back ends these half messages
-					open = newImpatientEnv
+					open = servicetest.NewImpatientEnv
 				}
 				e := open(t)
-				e.timing += ",HeadWithin=8s,LeaseWithin=4s" // or ordered requests would wait too long for connections, and be answered before the point
+				e.Timing += ",HeadWithin=8s,LeaseWithin=4s" // or ordered requests would wait too long for connections, and be answered before the point
 				if kind != "ext" || point != "end-sent" {   // one case has the real lease
-					e.timing += shortLease
+					e.Timing += servicetest.ShortLease
 				}
-				e.external(newParty(t).URL, "expires_after: 1h")
+				withExternalKinds(e, newParty(t).URL, "expires_after: 1h")
 				posts := point == "half-sent" || point == "prepared"
 				if !posts {
-					s := e.startExternal()
-					s.prepareAll(kind, inFlight)
-					s.stop()
+					s := startExternal(e)
+					prepareAll(s, kind, inFlight)
+					s.Stop()
 				}
-				s := e.startExternal(fmt.Sprintf("TXSVC_FAILPOINT=%s@%d", point, inFlight))
+				s := startExternal(e, fmt.Sprintf("TXSVC_FAILPOINT=%s@%d", point, inFlight))
 				var wg sync.WaitGroup
 				for i := range inFlight {
 					id := fmt.Sprint(kind, "-", i)
@@ -239,23 +240,23 @@ func TestExternalKilledAt(t *testing.T) {
 						if posts {
 							path, body = "/v1/transactions", prepare(kind, id, fmt.Sprint(i))
 						}
-						if a, err := s.post(path, body); err == nil {
+						if a, err := s.Post(path, body); err == nil {
 							t.Errorf("got an answer from a process that died before it: %s", a.Raw)
 						}
 					})
 				}
 				wg.Wait()
-				s.awaitDeath()
-				restarted := e.startExternal()
+				s.AwaitDeath()
+				restarted := startExternal(e)
 				switch point {
 				case "half-sent":
-					await.True(t, time.Minute, "check-backs have fenced all half messages", func() bool { return len(e.states()) == inFlight })
-					restarted.awaitMetric(`txsvc_checkbacks_total{answer="rollback"`, inFlight)
-					if got := e.settleExternal(recoverLimit); got != 0 {
+					await.True(t, time.Minute, "check-backs have fenced all half messages", func() bool { return len(statesByID(e)) == inFlight })
+					restarted.AwaitMetric(`txsvc_checkbacks_total{answer="rollback"`, inFlight)
+					if got := e.SettleExternal(servicetest.RecoverLimit); got != 0 {
 						t.Errorf("%d transactions are committed, want none", got)
 					}
 				case "prepared", "deciding":
-					states := e.states()
+					states := statesByID(e)
 					if len(states) != inFlight {
 						t.Errorf("got %d rows, want %d", len(states), inFlight)
 					}
@@ -265,21 +266,21 @@ func TestExternalKilledAt(t *testing.T) {
 						}
 					}
 				default:
-					if got := e.settleExternal(recoverLimit); got != inFlight {
+					if got := e.SettleExternal(servicetest.RecoverLimit); got != inFlight {
 						t.Errorf("%d transactions are committed, want %d", got, inFlight)
 					}
 				}
 				for i := range inFlight {
 					wg.Go(func() {
 						id := fmt.Sprint(kind, "-", i)
-						restarted.mustPost("/v1/transactions", prepare(kind, id, fmt.Sprint(i)), http.StatusCreated)
-						if a := restarted.mustPost("/v1/transactions/"+id+"/commit", `{}`, http.StatusOK); a.State != "committed" {
+						restarted.MustPost("/v1/transactions", prepare(kind, id, fmt.Sprint(i)), http.StatusCreated)
+						if a := restarted.MustPost("/v1/transactions/"+id+"/commit", `{}`, http.StatusOK); a.State != "committed" {
 							t.Errorf("got %s, want it committed", a.Raw)
 						}
 					})
 				}
 				wg.Wait()
-				if got := e.settleExternal(recoverLimit); got != inFlight {
+				if got := e.SettleExternal(servicetest.RecoverLimit); got != inFlight {
 					t.Errorf("%d transactions are committed at the end, want %d", got, inFlight)
 				}
 			})
@@ -292,12 +293,12 @@ func TestExternalKilledAt(t *testing.T) {
 // first question is due, however often the broker asks.
 func TestExternalIsAsked(t *testing.T) {
 	t.Parallel()
-	e := newImpatientEnv(t)
+	e := servicetest.NewImpatientEnv(t)
 	p := newParty(t)
-	e.external(p.URL, "check_after: 1s, check_every: 1h, expires_after: 2h")
-	s := e.startExternal()
-	s.mustPost("/v1/transactions", strings.Replace(prepare("ext", "later", "k"), "{", `{"check_after": "30m", `, 1), http.StatusCreated)
-	ids := s.prepareAll("ext", 20)
+	withExternalKinds(e, p.URL, "check_after: 1s, check_every: 1h, expires_after: 2h")
+	s := startExternal(e)
+	s.MustPost("/v1/transactions", strings.Replace(prepare("ext", "later", "k"), "{", `{"check_after": "30m", `, 1), http.StatusCreated)
+	ids := prepareAll(s, "ext", 20)
 	askedAll := func(times int) {
 		t.Helper()
 		await.Success(t, 30*time.Second, func() error {
@@ -312,13 +313,13 @@ func TestExternalIsAsked(t *testing.T) {
 		})
 	}
 	askedAll(1)
-	for id, state := range e.states() {
+	for id, state := range statesByID(e) {
 		if state != "prepared none" {
 			t.Errorf("%s is %s, want it prepared", id, state)
 		}
 	}
 	await.Success(t, 10*time.Second, func() error {
-		if a, err := s.get(ids[0]); err != nil || !strings.Contains(a.Raw, `"code":"undecided","message":"the participant does not know yet"`) {
+		if a, err := s.Get(ids[0]); err != nil || !strings.Contains(a.Raw, `"code":"undecided","message":"the participant does not know yet"`) {
 			return fmt.Errorf("got %s, %w", a.Raw, err)
 		}
 		return nil
@@ -331,11 +332,11 @@ func TestExternalIsAsked(t *testing.T) {
 		t.Errorf("asked %d times before the first question was due", n)
 	}
 	p.mu.Unlock()
-	s.mustPost("/v1/transactions/later/rollback", ``, http.StatusOK)
-	if got := e.settleExternal(60 * time.Second); got != 12 {
+	s.MustPost("/v1/transactions/later/rollback", ``, http.StatusOK)
+	if got := e.SettleExternal(60 * time.Second); got != 12 {
 		t.Errorf("%d transactions are committed, want 12", got)
 	}
-	if got := s.awaitMetric(`txsvc_decisions_total{by="check",decision="commit",kind="ext"}`, 12); got != 12 {
+	if got := s.AwaitMetric(`txsvc_decisions_total{by="check",decision="commit",kind="ext"}`, 12); got != 12 {
 		t.Errorf("%v commits were counted by check, want 12", got)
 	}
 }
@@ -344,25 +345,25 @@ func TestExternalIsAsked(t *testing.T) {
 // if the first process has died. The answer has the payload, which the participant could not send with its commit.
 func TestExternalIsAskedByItself(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
+	e := servicetest.NewEnv(t)
 	p := newParty(t)
-	e.external(p.URL, "check_after: 1s, check_every: 1s, expires_after: 1h")
-	text, err := os.ReadFile(e.config)
+	withExternalKinds(e, p.URL, "check_after: 1s, check_every: 1s, expires_after: 1h")
+	text, err := os.ReadFile(e.Config)
 	if err != nil {
 		t.Fatal(err)
 	}
-	e.config = e.writeConfig(strings.Replace(string(text), "  ext:\n", "  ext:\n    delivery: outbox\n", 1))
-	s := e.startExternal()
-	ids := s.prepareAll("ext", 20)
-	s.kill()
+	e.Config = e.WriteConfig(strings.Replace(string(text), "  ext:\n", "  ext:\n    delivery: outbox\n", 1))
+	s := startExternal(e)
+	ids := prepareAll(s, "ext", 20)
+	s.Kill()
 	p.late = `{"total": 1.50}`
 	p.decide("committed", ids...)
 	p.decide("rolled_back", ids[0])
-	e.startExternal()
-	if got := e.settleExternal(60 * time.Second); got != 19 {
+	startExternal(e)
+	if got := e.SettleExternal(60 * time.Second); got != 19 {
 		t.Errorf("%d transactions are committed, want 19", got)
 	}
-	for id, copies := range e.visible() {
+	for id, copies := range e.Visible() {
 		if body := string(copies[0].Body); body != p.late {
 			t.Errorf("%s: got the message %s, want %s", id, body, p.late)
 		}
@@ -372,27 +373,27 @@ func TestExternalIsAskedByItself(t *testing.T) {
 // TestExternalExpires: a transaction without a decision is rolled back for good at its expiry.
 func TestExternalExpires(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
+	e := servicetest.NewEnv(t)
 	p := newParty(t)
-	e.external(p.URL, "check_after: 1h, expires_after: 3s")
-	s := e.startExternal()
+	withExternalKinds(e, p.URL, "check_after: 1h, expires_after: 3s")
+	s := startExternal(e)
 	p.decide("committed", "ext-7") // the service learns this from its last question before the expiry
-	ids := append(s.prepareAll("ext.alone", 10), s.prepareAll("ext", 10)...)
+	ids := append(prepareAll(s, "ext.alone", 10), prepareAll(s, "ext", 10)...)
 	// This transaction has its own times instead of those of its kind: the service asks about it much earlier, and it expires
 	// much later than all others.
 	own := strings.Replace(prepare("ext", "own", "k"), "{", `{"check_after": "1s", "expires_after": "1h", `, 1)
 	p.decide("committed", "own")
-	a := s.mustPost("/v1/transactions", own, http.StatusCreated)
+	a := s.MustPost("/v1/transactions", own, http.StatusCreated)
 	if left := time.Until(a.ExpiresAt); left < 58*time.Minute || left > time.Hour+time.Minute {
 		t.Errorf("it expires in %s, want an hour", left)
 	}
-	s.mustPost("/v1/transactions", strings.Replace(own, "1h", "2h", 1), http.StatusUnprocessableEntity)
-	if got := e.settleExternal(20 * time.Second); got != 2 {
+	s.MustPost("/v1/transactions", strings.Replace(own, "1h", "2h", 1), http.StatusUnprocessableEntity)
+	if got := e.SettleExternal(20 * time.Second); got != 2 {
 		t.Errorf("%d transactions are committed, want 2", got)
 	}
 	for _, id := range ids {
 		if id != "ext-7" {
-			s.mustPost("/v1/transactions/"+id+"/commit", `{}`, http.StatusConflict)
+			s.MustPost("/v1/transactions/"+id+"/commit", `{}`, http.StatusConflict)
 		}
 	}
 }
@@ -401,31 +402,31 @@ func TestExternalExpires(t *testing.T) {
 // message is still published once.
 func TestExternalAfterTheHalfIsGone(t *testing.T) {
 	t.Parallel()
-	once := maps.Clone(impatient)
+	once := maps.Clone(servicetest.Impatient)
 	once["transactionCheckMax"] = "1"
-	e, _ := newLentEnv(t, devstack.Options{BrokerConfig: once})
-	e.external(newParty(t).URL, "check_after: 1h, expires_after: 2h")
-	s := e.startExternal()
+	e, _ := servicetest.NewLentEnv(t, devstack.Options{BrokerConfig: once})
+	withExternalKinds(e, newParty(t).URL, "check_after: 1h, expires_after: 2h")
+	s := startExternal(e)
 	const count = 10
-	ids := s.prepareAll("ext", count)
+	ids := prepareAll(s, "ext", count)
 	await.Success(t, 60*time.Second, func() error {
-		given, err := e.mq.Reader().MaxOffset(context.Background(), devstack.BrokerName(0), "TRANS_CHECK_MAX_TIME_TOPIC", 0)
+		given, err := e.MQ.Reader().MaxOffset(context.Background(), devstack.BrokerName(0), "TRANS_CHECK_MAX_TIME_TOPIC", 0)
 		if err != nil || given < count {
 			return fmt.Errorf("%d half messages are given up (%v)", given, err)
 		}
 		return nil
 	})
 	// Half of the half messages are also lost, as if the broker had deleted that part of its log.
-	if _, err := e.db.Exec(context.Background(), `UPDATE txsvc.transactions SET commit_log_offset = commit_log_offset + 1000000000000 WHERE id = ANY ($1)`, ids[:count/2]); err != nil {
+	if _, err := e.DB.Exec(context.Background(), `UPDATE txsvc.transactions SET commit_log_offset = commit_log_offset + 1000000000000 WHERE id = ANY ($1)`, ids[:count/2]); err != nil {
 		t.Fatal(err)
 	}
 	for _, id := range ids {
-		s.mustPost("/v1/transactions/"+id+"/commit", `{}`, http.StatusOK)
+		s.MustPost("/v1/transactions/"+id+"/commit", `{}`, http.StatusOK)
 	}
-	if got := e.settleExternal(recoverLimit); got != count {
+	if got := e.SettleExternal(servicetest.RecoverLimit); got != count {
 		t.Errorf("%d transactions are committed, want %d", got, count)
 	}
-	if got := s.awaitLog("sending the stored body", count/2); got != count/2 {
+	if got := s.AwaitLog("sending the stored body", count/2); got != count/2 {
 		t.Errorf("%d stored bodies were sent, want %d", got, count/2)
 	}
 }
@@ -434,15 +435,15 @@ func TestExternalAfterTheHalfIsGone(t *testing.T) {
 // the service asks participants, and some transactions expire. All answers have to agree with each other and with the topic.
 func TestExternalRaces(t *testing.T) {
 	t.Parallel()
-	e := newImpatientEnv(t)
+	e := servicetest.NewImpatientEnv(t)
 	p := newParty(t)
-	e.external(p.URL, "check_after: 1s, check_every: 1s, expires_after: 3s")
-	replicas := []*service{e.startExternal(), e.startExternal()}
+	withExternalKinds(e, p.URL, "check_after: 1s, check_every: 1s, expires_after: 3s")
+	replicas := []*servicetest.Service{startExternal(e), startExternal(e)}
 	const count = 1200
 	type told struct{ id, state string }
 	var mu sync.Mutex
 	said := make(map[told]bool)
-	note := func(id string, a answer) {
+	note := func(id string, a servicetest.Answer) {
 		mu.Lock()
 		defer mu.Unlock()
 		switch a.HTTPStatus {
@@ -462,7 +463,7 @@ func TestExternalRaces(t *testing.T) {
 		kind := []string{"ext", "ext.alone", "ext.outbox", "ext.ordered"}[i%4]
 		id := fmt.Sprint("race-", i)
 		run(func() {
-			replicas[i%2].mustPost("/v1/transactions", prepare(kind, id, fmt.Sprint(i%7)), http.StatusCreated)
+			replicas[i%2].MustPost("/v1/transactions", prepare(kind, id, fmt.Sprint(i%7)), http.StatusCreated)
 			p.decide([]string{"committed", "rolled_back"}[i%2], id)
 			if i%5 == 4 {
 				if kind == "ext" || kind == "ext.alone" {
@@ -472,7 +473,7 @@ func TestExternalRaces(t *testing.T) {
 			var both sync.WaitGroup
 			for j, verb := range []string{"commit", "rollback"} {
 				both.Go(func() {
-					if a, err := replicas[(i+j)%2].post("/v1/transactions/"+id+"/"+verb, `{}`); err != nil {
+					if a, err := replicas[(i+j)%2].Post("/v1/transactions/"+id+"/"+verb, `{}`); err != nil {
 						t.Error(err)
 					} else {
 						note(id, a)
@@ -481,7 +482,7 @@ func TestExternalRaces(t *testing.T) {
 			}
 			if i%3 == 0 {
 				both.Go(func() {
-					a, err := replicas[i/3%2].post("/v1/decisions", fmt.Sprintf(`[{"id": %q, "decision": "rollback"}, {"id": "nobody", "decision": "commit"}]`, id))
+					a, err := replicas[i/3%2].Post("/v1/decisions", fmt.Sprintf(`[{"id": %q, "decision": "rollback"}, {"id": "nobody", "decision": "commit"}]`, id))
 					var batch struct {
 						Items []struct{ Transaction, Problem *struct{ State string } }
 					}
@@ -497,8 +498,8 @@ func TestExternalRaces(t *testing.T) {
 		})
 	}
 	work.Wait()
-	committed := e.settleExternal(60 * time.Second)
-	states := e.states()
+	committed := e.SettleExternal(60 * time.Second)
+	states := statesByID(e)
 	for say := range said {
 		if !strings.HasPrefix(states[say.id], say.state+" ") {
 			t.Errorf("%s was said to be %s, and is %s", say.id, say.state, states[say.id])
@@ -517,22 +518,22 @@ func TestExternalRaces(t *testing.T) {
 // TestExternalInOrder: the messages of a key become visible in the order of the decisions.
 func TestExternalInOrder(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	e.external(newParty(t).URL, "expires_after: 1h")
-	s := e.startExternal()
+	e := servicetest.NewEnv(t)
+	withExternalKinds(e, newParty(t).URL, "expires_after: 1h")
+	s := startExternal(e)
 	const count = 60
 	var want []string
 	for i := range count {
-		s.mustPost("/v1/transactions", prepare("ext.ordered", fmt.Sprint("o-", i), "key"), http.StatusCreated)
+		s.MustPost("/v1/transactions", prepare("ext.ordered", fmt.Sprint("o-", i), "key"), http.StatusCreated)
 	}
 	for i := range count { // in another order than they were prepared
 		id := fmt.Sprint("o-", (i*7)%count)
-		s.mustPost("/v1/transactions/"+id+"/commit", ``, http.StatusOK)
+		s.MustPost("/v1/transactions/"+id+"/commit", ``, http.StatusOK)
 		want = append(want, id)
 	}
-	e.settleExternal(recoverLimit)
+	e.SettleExternal(servicetest.RecoverLimit)
 	var got []remoting.Message
-	for copies := range maps.Values(e.visible()) {
+	for copies := range maps.Values(e.Visible()) {
 		got = append(got, copies...)
 	}
 	slices.SortFunc(got, func(a, b remoting.Message) int { return int(a.QueueOffset - b.QueueOffset) })
@@ -549,21 +550,21 @@ func TestExternalInOrder(t *testing.T) {
 // waits a moment, and is then refused. Requests with other keys are not affected.
 func TestExternalHoldsItsKey(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	e.external(newParty(t).URL, "expires_after: 1h")
-	s, other := e.startExternal(), e.startExternal()
-	s.mustPost("/v1/transactions", prepare("ext.held", "first", "key"), http.StatusCreated)
-	other.mustPost("/v1/transactions", prepare("ext.held", "elsewhere", "another key"), http.StatusCreated)
-	a := other.mustPost("/v1/transactions", prepare("ext.held", "second", "key"), http.StatusServiceUnavailable)
+	e := servicetest.NewEnv(t)
+	withExternalKinds(e, newParty(t).URL, "expires_after: 1h")
+	s, other := startExternal(e), startExternal(e)
+	s.MustPost("/v1/transactions", prepare("ext.held", "first", "key"), http.StatusCreated)
+	other.MustPost("/v1/transactions", prepare("ext.held", "elsewhere", "another key"), http.StatusCreated)
+	a := other.MustPost("/v1/transactions", prepare("ext.held", "second", "key"), http.StatusServiceUnavailable)
 	if a.Code != "overloaded" || !strings.Contains(a.Detail, "holds the key until it is decided; nothing was changed") {
 		t.Errorf("got %s", a.Raw)
 	}
-	waits := make(chan answer, 1)
+	waits := make(chan servicetest.Answer, 1)
 	go func() {
-		a, _ := other.post("/v1/transactions", prepare("ext.held", "second", "key"))
+		a, _ := other.Post("/v1/transactions", prepare("ext.held", "second", "key"))
 		waits <- a
 	}()
-	s.mustPost("/v1/transactions/first/commit", ``, http.StatusOK)
+	s.MustPost("/v1/transactions/first/commit", ``, http.StatusOK)
 	if a := <-waits; a.State != "prepared" {
 		t.Errorf("got %s, want it prepared once the first is committed", a.Raw)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // transports are the values of TXSVC_ROCKETMQ_TRANSPORT. Both have to pass the same tests.
@@ -22,15 +23,15 @@ func TestOrderGoesAllTheWay(t *testing.T) {
 	for _, transport := range transports {
 		t.Run(transport, func(t *testing.T) {
 			t.Parallel()
-			e := newEnv(t)
-			e.transport = transport
-			s := e.start().ready()
-			a := s.mustPost("/v1/orders", order("", "customer-7"), http.StatusCreated)
+			e := servicetest.NewEnv(t)
+			e.Transport = transport
+			s := e.Start().Ready()
+			a := s.MustPost("/v1/orders", servicetest.Order("", "customer-7"), http.StatusCreated)
 			if a.State != "committed" || a.Delivery != "delivered" {
 				t.Errorf("got %s, %s, want committed, delivered", a.State, a.Delivery)
 			}
-			e.settle(10 * time.Second)
-			copies := e.visible()[a.ID]
+			e.Settle(10 * time.Second)
+			copies := e.Visible()[a.ID]
 			if len(copies) != 1 {
 				t.Fatalf("got %d messages, want 1", len(copies))
 			}
@@ -49,23 +50,23 @@ func TestOrderGoesAllTheWay(t *testing.T) {
 					t.Errorf("property %s: got %q, want %q", name, got, want)
 				}
 			}
-			if got := e.settle(10 * time.Second); got != 1 {
+			if got := e.Settle(10 * time.Second); got != 1 {
 				t.Errorf("got %d committed rows, want 1", got)
 			}
-			s.stop()
+			s.Stop()
 		})
 	}
 }
 
 func TestSameAnswerForTheSameRequest(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	s := e.start().ready()
+	e := servicetest.NewEnv(t)
+	s := e.Start().Ready()
 	const parallel = 50
-	answers := make([]answer, parallel)
+	answers := make([]servicetest.Answer, parallel)
 	var wg sync.WaitGroup
 	for i := range parallel {
-		wg.Go(func() { answers[i] = s.mustPost("/v1/orders", order("order-1", "k"), http.StatusCreated) })
+		wg.Go(func() { answers[i] = s.MustPost("/v1/orders", servicetest.Order("order-1", "k"), http.StatusCreated) })
 	}
 	wg.Wait()
 	first := comparable(t, answers[0])
@@ -74,20 +75,20 @@ func TestSameAnswerForTheSameRequest(t *testing.T) {
 			t.Fatalf("answers differ (-first +other):\n%s", diff)
 		}
 	}
-	later := s.mustPost("/v1/orders", order("order-1", "k"), http.StatusCreated)
+	later := s.MustPost("/v1/orders", servicetest.Order("order-1", "k"), http.StatusCreated)
 	if diff := cmp.Diff(first, comparable(t, later)); diff != "" || !later.Replayed {
 		t.Errorf("a later answer differs, or is not marked as replayed (%t):\n%s", later.Replayed, diff)
 	}
-	if a := s.mustPost("/v1/orders", order("order-1", "other"), http.StatusUnprocessableEntity); a.Code != "idempotency_mismatch" {
+	if a := s.MustPost("/v1/orders", servicetest.Order("order-1", "other"), http.StatusUnprocessableEntity); a.Code != "idempotency_mismatch" {
 		t.Errorf("another request with the id: got code %s, want idempotency_mismatch", a.Code)
 	}
-	if got := e.settle(10 * time.Second); got != 1 {
+	if got := e.Settle(10 * time.Second); got != 1 {
 		t.Errorf("got %d committed rows, want 1", got)
 	}
 }
 
 // comparable returns the fields of an answer, except whether it was replayed.
-func comparable(t *testing.T, a answer) map[string]any {
+func comparable(t *testing.T, a servicetest.Answer) map[string]any {
 	t.Helper()
 	var fields map[string]any
 	if err := json.Unmarshal([]byte(a.Raw), &fields); err != nil {
@@ -99,13 +100,13 @@ func comparable(t *testing.T, a answer) map[string]any {
 
 func TestSQLKind(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	s := e.start().ready()
-	o := s.mustPost("/v1/orders", order("", "k"), http.StatusCreated)
+	e := servicetest.NewEnv(t)
+	s := e.Start().Ready()
+	o := s.MustPost("/v1/orders", servicetest.Order("", "k"), http.StatusCreated)
 	payment := func(id, orderID string, amount int) string {
 		return fmt.Sprintf(`{"kind": "payment.capture", "id": %q, "shard_key": "k", "payload": {"order_id": %q, "amount_minor": %d, "currency": "EUR"}}`, id, orderID, amount)
 	}
-	a := s.mustPost("/v1/transactions", payment("pay-1", o.ID, 900), http.StatusCreated)
+	a := s.MustPost("/v1/transactions", payment("pay-1", o.ID, 900), http.StatusCreated)
 	var result struct {
 		ID     string `json:"id"`
 		Amount int    `json:"amount_minor"`
@@ -114,27 +115,27 @@ func TestSQLKind(t *testing.T) {
 		t.Errorf("result: got %s (%v), want the inserted row", a.Result, err)
 	}
 	for range 2 { // the same id gets the same answer
-		if a := s.mustPost("/v1/transactions", payment("pay-2", o.ID, 0), http.StatusUnprocessableEntity); a.Code != "rejected" || !strings.Contains(a.Raw, `"final":true`) {
+		if a := s.MustPost("/v1/transactions", payment("pay-2", o.ID, 0), http.StatusUnprocessableEntity); a.Code != "rejected" || !strings.Contains(a.Raw, `"final":true`) {
 			t.Errorf("check: got %s, want rejected and final", a.Raw)
 		}
 	}
 	// A payment that arrives before its order is refused for now. The same request succeeds after the order.
 	early := payment("pay-3", "order-3", 1)
-	if a := s.mustPost("/v1/transactions", early, http.StatusUnprocessableEntity); a.Code != "rejected" || !strings.Contains(a.Raw, `"final":false`) {
+	if a := s.MustPost("/v1/transactions", early, http.StatusUnprocessableEntity); a.Code != "rejected" || !strings.Contains(a.Raw, `"final":false`) {
 		t.Errorf("foreign key: got %s, want rejected and not final", a.Raw)
 	}
-	if a, err := s.get("pay-3"); err != nil || a.Code != "not_found" {
+	if a, err := s.Get("pay-3"); err != nil || a.Code != "not_found" {
 		t.Errorf("a transaction that was refused for now: got %s (%v), want not_found", a.Raw, err)
 	}
-	s.mustPost("/v1/orders", order("order-3", "k"), http.StatusCreated)
-	if a := s.mustPost("/v1/transactions", early, http.StatusCreated); a.State != "committed" {
+	s.MustPost("/v1/orders", servicetest.Order("order-3", "k"), http.StatusCreated)
+	if a := s.MustPost("/v1/transactions", early, http.StatusCreated); a.State != "committed" {
 		t.Errorf("the same payment after its order: got %s", a.Raw)
 	}
-	if got, _ := s.get("pay-2"); got.State != "rolled_back" || got.Delivery != "none" {
+	if got, _ := s.Get("pay-2"); got.State != "rolled_back" || got.Delivery != "none" {
 		t.Errorf("a refused transaction: got %s, %s, want rolled_back, none", got.State, got.Delivery)
 	}
 	await.Success(t, 10*time.Second, func() error {
-		if got := len(e.visible()); got != 4 {
+		if got := len(e.Visible()); got != 4 {
 			return fmt.Errorf("%d visible transactions, want 4", got)
 		}
 		return nil

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // generators has commands that generate a client from openapi.yaml in an empty directory, build it together with a program in
@@ -42,8 +44,8 @@ func TestClientsOfOwnKinds(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	e := newEnv(t)
-	e.config = e.writeConfig(fmt.Sprintf(`
+	e := servicetest.NewEnv(t)
+	e.Config = e.WriteConfig(fmt.Sprintf(`
 kinds:
   shop.order:
     path: /v1/shop/orders
@@ -55,12 +57,12 @@ kinds:
     topic: %[1]s
     schema: schemas/refund.json
     local: {sql: "SELECT @id AS id"}
-`, e.topic))
-	if err := os.CopyFS(filepath.Join(filepath.Dir(e.config), "schemas"), os.DirFS(filepath.Join(programs, "schemas"))); err != nil {
+`, e.Topic))
+	if err := os.CopyFS(filepath.Join(filepath.Dir(e.Config), "schemas"), os.DirFS(filepath.Join(programs, "schemas"))); err != nil {
 		t.Fatal(err)
 	}
-	s, key := e.serveKey()
-	_, document := s.page("/openapi.yaml")
+	s, key := serveKey(e)
+	_, document := s.Page("/openapi.yaml")
 	for language, commands := range generators { // one after the other, because each uses the whole machine
 		t.Run(language, func(t *testing.T) {
 			cmd := exec.CommandContext(t.Context(), "bash", "-euo", "pipefail", "-c", commands)
@@ -72,12 +74,12 @@ kinds:
 			if err != nil {
 				t.Fatal(err)
 			}
-			cmd.Env = append(os.Environ(), "PROGRAMS="+programs, "JARS="+cache+"/txsvc/ci/jars", "TXSVC_URL="+s.url, "TXSVC_API_KEY="+key)
+			cmd.Env = append(os.Environ(), "PROGRAMS="+programs, "JARS="+cache+"/txsvc/ci/jars", "TXSVC_URL="+s.URL, "TXSVC_API_KEY="+key)
 			var log strings.Builder
 			cmd.Stderr = &log
 			out, err := cmd.Output()
 			if want := language + " committed\n"; err != nil || string(out) != want {
-				t.Errorf("got %q (%v), want %q\n%s", out, err, want, tail(log.String(), 4000))
+				t.Errorf("got %q (%v), want %q\n%s", out, err, want, servicetest.Tail(log.String(), 4000))
 			}
 		})
 	}

@@ -20,15 +20,16 @@ import (
 
 	"github.com/txsvc/txsvc/client"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
-func (e *env) newClient(url string, options ...client.Option) *client.Client {
-	e.t.Helper()
+func newClient(e *servicetest.Env, url string, options ...client.Option) *client.Client {
+	e.T.Helper()
 	c, err := client.New(url, options...)
 	if err != nil {
-		e.t.Fatal(err)
+		e.T.Fatal(err)
 	}
-	e.t.Cleanup(c.CloseIdleConnections)
+	e.T.Cleanup(c.CloseIdleConnections)
 	return c
 }
 
@@ -42,11 +43,11 @@ func orderOf(id, customer, reference string) client.TransactionRequest {
 
 func TestGoClient(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
+	e := servicetest.NewEnv(t)
 	file := filepath.Join(t.TempDir(), "keys.yaml")
-	key := newKey(t, file, "shop", "--scope", "submit,read,send")
-	s := e.start("TXSVC_API_KEYS_FILE=" + file).ready()
-	c := e.newClient(s.url, client.WithKey(key))
+	key := servicetest.NewKey(t, file, "shop", "--scope", "submit,read,send")
+	s := e.Start("TXSVC_API_KEYS_FILE=" + file).Ready()
+	c := newClient(e, s.URL, client.WithKey(key))
 	ctx := t.Context()
 
 	first, err := c.Submit(ctx, orderOf("o/1", "acme", "PO-1"))
@@ -62,7 +63,7 @@ func TestGoClient(t *testing.T) {
 		t.Errorf("got %+v (%v), want it delivered", delivered, err)
 	}
 	await.Success(t, 30*time.Second, func() error { // consumers may see the message a moment after the broker's answer
-		if messages := e.visible()["o/1"]; len(messages) != 1 || !strings.HasPrefix(string(messages[0].Body), `{ "customer"`) {
+		if messages := e.Visible()["o/1"]; len(messages) != 1 || !strings.HasPrefix(string(messages[0].Body), `{ "customer"`) {
 			return fmt.Errorf("got %v, want one message with the payload byte for byte", messages)
 		}
 		return nil
@@ -89,7 +90,7 @@ func TestGoClient(t *testing.T) {
 	if _, err := c.Redeliver(ctx, "o/1"); !errors.Is(err, client.CodeForbidden) {
 		t.Errorf("without the scope: got %v", err)
 	}
-	if _, err := e.newClient(s.url, client.WithKey("txsvc_wrong")).Get(ctx, "o/1"); !errors.Is(err, client.CodeUnauthenticated) || strings.Contains(err.Error(), "txsvc_wrong") {
+	if _, err := newClient(e, s.URL, client.WithKey("txsvc_wrong")).Get(ctx, "o/1"); !errors.Is(err, client.CodeUnauthenticated) || strings.Contains(err.Error(), "txsvc_wrong") {
 		t.Errorf("a wrong key: got %v", err)
 	}
 
@@ -112,14 +113,14 @@ func TestGoClient(t *testing.T) {
 		t.Errorf("kinds: got %v (%v)", kinds, err)
 	}
 	preview, err := c.Preview(ctx, client.RouteQuery{Kind: "order.create", ShardKey: "acme"})
-	if err != nil || preview.Queue != *first.Queue || preview.Queues != queues {
+	if err != nil || preview.Queue != *first.Queue || preview.Queues != servicetest.Queues {
 		t.Errorf("preview: got %+v (%v), want the queue %v", preview, err, first.Queue)
 	}
-	receipt, err := c.Send(ctx, client.MessageRequest{Topic: e.topic, ShardKey: "acme", Batch: []client.Message{{Body: 1}, {BodyBase64: []byte("x")}}})
+	receipt, err := c.Send(ctx, client.MessageRequest{Topic: e.Topic, ShardKey: "acme", Batch: []client.Message{{Body: 1}, {BodyBase64: []byte("x")}}})
 	if err != nil || receipt.Status != client.StatusSendOK || len(receipt.MessageIDs) != 2 || receipt.Queue != *first.Queue {
 		t.Errorf("messages: got %+v (%v), want both stored in the queue of the key", receipt, err)
 	}
-	if got := len(e.committed()); got != 2 {
+	if got := len(e.Committed()); got != 2 {
 		t.Errorf("got %d committed orders, want 2", got)
 	}
 }
@@ -128,11 +129,11 @@ func TestGoClient(t *testing.T) {
 // commits and its message is visible once, and the client reports that for each.
 func TestGoClientThroughCuts(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	s := e.start().ready()
+	e := servicetest.NewEnv(t)
+	s := e.Start().Ready()
 	balancer := httptest.NewServer(cutting(t, s))
 	defer balancer.Close()
-	c := e.newClient(balancer.URL, patient)
+	c := newClient(e, balancer.URL, patient)
 	const submitters, each = 8, 25
 	var running sync.WaitGroup
 	for i := range submitters {
@@ -145,7 +146,7 @@ func TestGoClientThroughCuts(t *testing.T) {
 		})
 	}
 	running.Wait()
-	if got := e.settle(recoverLimit); got != submitters*each {
+	if got := e.Settle(servicetest.RecoverLimit); got != submitters*each {
 		t.Errorf("got %d committed transactions, want %d", got, submitters*each)
 	}
 }
@@ -153,7 +154,7 @@ func TestGoClientThroughCuts(t *testing.T) {
 // cutting forwards requests to the service, and breaks the connection of the first four attempts of each: before the service has
 // the request, while it works, before its answer, and within its answer. It counts attempts, because cuts by the clock would let
 // no request through on a slow machine.
-func cutting(t *testing.T, s *service) http.HandlerFunc {
+func cutting(t *testing.T, s *servicetest.Service) http.HandlerFunc {
 	var attempts sync.Map // by body
 	return func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
@@ -162,7 +163,7 @@ func cutting(t *testing.T, s *service) http.HandlerFunc {
 		if err != nil || attempt == 1 {
 			panic(http.ErrAbortHandler)
 		}
-		request, err := http.NewRequestWithContext(t.Context(), r.Method, s.url+r.RequestURI, bytes.NewReader(body))
+		request, err := http.NewRequestWithContext(t.Context(), r.Method, s.URL+r.RequestURI, bytes.NewReader(body))
 		if err != nil {
 			t.Error(err)
 			return
@@ -195,10 +196,10 @@ func cutting(t *testing.T, s *service) http.HandlerFunc {
 // the next process. There is one message.
 func TestGoClientAcrossADeath(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	s := e.start("TXSVC_FAILPOINT=committed@1").ready()
-	n := newNetwork(t, strings.TrimPrefix(s.url, "http://"), nil)
-	c := e.newClient("http://"+n.Addr(), patient)
+	e := servicetest.NewEnv(t)
+	s := e.Start("TXSVC_FAILPOINT=committed@1").Ready()
+	n := newNetwork(t, strings.TrimPrefix(s.URL, "http://"), nil)
+	c := newClient(e, "http://"+n.Addr(), patient)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	type outcome struct {
@@ -210,8 +211,8 @@ func TestGoClientAcrossADeath(t *testing.T) {
 		got, err := c.Submit(ctx, orderOf("", "acme", ""))
 		done <- outcome{got, err}
 	}()
-	s.awaitDeath()
-	n.Retarget(strings.TrimPrefix(e.start().ready().url, "http://"))
+	s.AwaitDeath()
+	n.Retarget(strings.TrimPrefix(e.Start().Ready().URL, "http://"))
 	got := <-done
 	if got.err != nil || got.State != client.StateCommitted || !got.Replayed {
 		t.Fatalf("got %+v (%v), want the answer of the first attempt, replayed", got.Transaction, got.err)
@@ -219,7 +220,7 @@ func TestGoClientAcrossADeath(t *testing.T) {
 	if delivered, err := c.WaitDelivered(ctx, got.ID); err != nil || delivered.MessageID == "" {
 		t.Errorf("got %+v (%v), want it delivered", delivered, err)
 	}
-	if got := e.settle(recoverLimit); got != 1 {
+	if got := e.Settle(servicetest.RecoverLimit); got != 1 {
 		t.Errorf("got %d committed transactions, want 1", got)
 	}
 }

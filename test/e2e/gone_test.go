@@ -12,6 +12,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 var (
@@ -46,15 +47,15 @@ type usage struct {
 	inFlight   float64
 }
 
-// usage reads the metrics of the process.
-func (s *service) usage() usage {
-	_, text := s.page("/metrics")
+// usageOf reads the metrics of the process.
+func usageOf(s *servicetest.Service) usage {
+	_, text := s.Page("/metrics")
 	return usage{
 		// The next garbage collection begins when the heap is twice as large (GOGC).
-		live:       sumOf(s.t, text, "go_memstats_next_gc_bytes ") / 2,
-		resident:   sumOf(s.t, text, "process_resident_memory_bytes "),
-		goroutines: sumOf(s.t, text, "go_goroutines "),
-		inFlight:   sumOf(s.t, text, "txsvc_in_flight "),
+		live:       servicetest.SumOf(s.T, text, "go_memstats_next_gc_bytes ") / 2,
+		resident:   servicetest.SumOf(s.T, text, "process_resident_memory_bytes "),
+		goroutines: servicetest.SumOf(s.T, text, "go_goroutines "),
+		inFlight:   servicetest.SumOf(s.T, text, "txsvc_in_flight "),
 	}
 }
 
@@ -62,10 +63,10 @@ func (u usage) String() string {
 	return fmt.Sprintf("live %.1f MiB, resident %.1f MiB, %.0f goroutines, %.0f in flight", u.live/(1<<20), u.resident/(1<<20), u.goroutines, u.inFlight)
 }
 
-// watch collects samples until this time. It returns at least one.
-func (s *service) watch(until time.Time) (samples []usage) {
+// watchService collects samples until this time. It returns at least one.
+func watchService(s *servicetest.Service, until time.Time) (samples []usage) {
 	for len(samples) == 0 || time.Now().Before(until) {
-		samples = append(samples, s.usage())
+		samples = append(samples, usageOf(s))
 		time.Sleep(min(time.Until(until), 500*time.Millisecond)) // at most half a second between two samples
 	}
 	return samples
@@ -117,16 +118,16 @@ type loss struct {
 
 // loseWhileBusy posts requests of these kinds in turn, and begins the outage of p. It returns when it is time for the caller to
 // end the outage. The requests continue.
-func (s *service) loseWhileBusy(how outage, p *devstack.Process, kinds ...string) *loss {
-	s.t.Helper()
+func loseWhileBusy(s *servicetest.Service, how outage, p *devstack.Process, kinds ...string) *loss {
+	s.T.Helper()
 	w := &loss{began: time.Now()}
-	w.requests = startStream(s.t, []*service{s}, *goneRate, func(n int) string {
+	w.requests = startStream(s.T, []*servicetest.Service{s}, *goneRate, func(n int) string {
 		return large(kinds[n%len(kinds)], fmt.Sprint("gone-", n), fmt.Sprint("key-", n%40))
 	})
-	w.usual = median(s.watch(w.began.Add(*goneFor / 4)))
+	w.usual = median(watchService(s, w.began.Add(*goneFor/4)))
 	w.gone = time.Now()
-	how.begin(s.t, p)
-	w.samples = s.watch(w.gone.Add(*goneFor))
+	how.begin(s.T, p)
+	w.samples = watchService(s, w.gone.Add(*goneFor))
 	return w
 }
 
@@ -145,14 +146,14 @@ func TestBrokerGone(t *testing.T) {
 	for name, outage := range map[string]outage{"killed": killed, "silent": silent} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			e, stack := newLentEnv(t, devstack.Options{BrokerConfig: impatient})
-			e.counted()
-			s := e.start().ready()
-			w := s.loseWhileBusy(outage, stack.Broker(0), "fallback", "unordered")
+			e, stack := servicetest.NewLentEnv(t, devstack.Options{BrokerConfig: servicetest.Impatient})
+			withCountedKinds(e)
+			s := e.Start().Ready()
+			w := loseWhileBusy(s, outage, stack.Broker(0), "fallback", "unordered")
 			back := time.Now()
 			outage.end(t, stack.Broker(0))
-			backlog := e.pendingSince(back)
-			draining := s.drain(e, back)
+			backlog := pendingSince(e, back)
+			draining := drainService(s, e, back)
 			drained := time.Now()
 			w.requests.end()
 
@@ -172,7 +173,7 @@ func TestBrokerGone(t *testing.T) {
 					t.Errorf("%d of %d requests were answered 201: %s", got, len(part), part)
 				}
 			}
-			if got, want := e.settleInOrder(60*time.Second), w.requests.between(w.began, time.Now()).count(http.StatusCreated); got < want {
+			if got, want := e.SettleInOrder(60*time.Second), w.requests.between(w.began, time.Now()).count(http.StatusCreated); got < want {
 				t.Errorf("%d messages are delivered, %d transactions were answered 201", got, want)
 			}
 		})
@@ -180,20 +181,20 @@ func TestBrokerGone(t *testing.T) {
 }
 
 // pendingSince returns how many transactions from before this time are still pending.
-func (e *env) pendingSince(t time.Time) (n int) {
-	e.t.Helper()
-	await.Success(e.t, recoverLimit, func() error {
-		return e.db.QueryRow(context.Background(), `SELECT count(*) FROM txsvc.current WHERE delivery = 'pending' AND created_at < $1`, t).Scan(&n)
+func pendingSince(e *servicetest.Env, t time.Time) (n int) {
+	e.T.Helper()
+	await.Success(e.T, servicetest.RecoverLimit, func() error {
+		return e.DB.QueryRow(context.Background(), `SELECT count(*) FROM txsvc.current WHERE delivery = 'pending' AND created_at < $1`, t).Scan(&n)
 	})
 	return n
 }
 
-// drain collects samples until all transactions from before this time are delivered.
-func (s *service) drain(e *env, before time.Time) (samples []usage) {
-	s.t.Helper()
-	await.Success(s.t, recoverLimit+2**goneFor, func() error {
-		samples = append(samples, s.usage())
-		if n := e.pendingSince(before); n > 0 {
+// drainService collects samples until all transactions from before this time are delivered.
+func drainService(s *servicetest.Service, e *servicetest.Env, before time.Time) (samples []usage) {
+	s.T.Helper()
+	await.Success(s.T, servicetest.RecoverLimit+2**goneFor, func() error {
+		samples = append(samples, usageOf(s))
+		if n := pendingSince(e, before); n > 0 {
 			return fmt.Errorf("%d are pending", n)
 		}
 		return nil
@@ -214,10 +215,10 @@ func TestDatabaseGone(t *testing.T) {
 	for name, outage := range map[string]outage{"stopped": stopped, "silent": silent} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			e, postgres := newLentDatabaseEnv(t, impatientBrokers(t))
-			e.counted()
-			s := e.start().ready()
-			w := s.loseWhileBusy(outage, postgres, "half", "fallback", "unordered")
+			e, postgres := servicetest.NewLentDatabaseEnv(t, servicetest.ImpatientBrokers(t))
+			withCountedKinds(e)
+			s := e.Start().Ready()
+			w := loseWhileBusy(s, outage, postgres, "half", "fallback", "unordered")
 			waiting := w.requests.inFlight()
 			back := time.Now()
 			outage.end(t, postgres)
@@ -236,11 +237,11 @@ func TestDatabaseGone(t *testing.T) {
 				t.Errorf("%d requests wait, want at most the %d that come in %s", waiting, limit, requestLimit)
 			}
 			last.bounded(t, w.usual, w.samples)
-			if got, want := e.settleInOrder(60*time.Second), w.requests.between(w.began, time.Now()).count(http.StatusCreated); got < want {
+			if got, want := e.SettleInOrder(60*time.Second), w.requests.between(w.began, time.Now()).count(http.StatusCreated); got < want {
 				t.Errorf("%d messages are delivered, %d transactions were answered 201", got, want)
 			}
-			await.Success(t, recoverLimit, func() error {
-				if got := s.metric("txsvc_in_flight "); got != 0 {
+			await.Success(t, servicetest.RecoverLimit, func() error {
+				if got := s.Metric("txsvc_in_flight "); got != 0 {
 					return fmt.Errorf("%.0f requests are in flight", got)
 				}
 				return nil
@@ -256,7 +257,7 @@ const requestLimit = 25 * time.Second
 // firstCreated waits for a request that was sent after this time and answered 201. It returns when that request was sent.
 func (s *stream) firstCreated(after time.Time) (first time.Time) {
 	s.t.Helper()
-	await.Success(s.t, recoverLimit, func() error {
+	await.Success(s.t, servicetest.RecoverLimit, func() error {
 		created := s.between(after, time.Now())
 		created = slices.DeleteFunc(created, func(a timedAnswer) bool { return a.status != http.StatusCreated })
 		if len(created) == 0 {

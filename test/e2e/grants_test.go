@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -79,30 +80,30 @@ func wantDenied(t *testing.T, database, statements string) {
 // owner follows the advice of txsvc doctor.
 func TestPublishersOfOneDatabase(t *testing.T) {
 	t.Parallel()
-	live, staging := newEnv(t), stacktest.NewMigrated(t)
-	role := "staging_" + live.group[2:]
-	out, err := txsvc(t, []string{"TXSVC_DATABASE_URL=" + staging}, "migrate", "grants", "--apply", "--owner", "txsvc", "--service", "txsvc", "--publisher", role)
+	live, staging := servicetest.NewEnv(t), stacktest.NewMigrated(t)
+	role := "staging_" + live.Group[2:]
+	out, err := servicetest.Command(t, []string{"TXSVC_DATABASE_URL=" + staging}, "migrate", "grants", "--apply", "--owner", "txsvc", "--service", "txsvc", "--publisher", role)
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	const topic = `insert into txsvc.topics (name, ordered, selector, line_seed) values ('t', false, 'hash', 0)`
 	execIn(t, staging, topic)
-	live.run(topic)
+	live.Exec(topic)
 	publish := `set role ` + role + `; select txsvc.publish('t', 'k', 'x')`
 	execIn(t, staging, publish)
-	wantDenied(t, live.databaseURL, publish)
+	wantDenied(t, live.DatabaseURL, publish)
 
-	live.run(`grant txsvc_publisher to ` + role)
-	defer live.run(`revoke txsvc_publisher from ` + role)
-	execIn(t, live.databaseURL, publish)
+	live.Exec(`grant txsvc_publisher to ` + role)
+	defer live.Exec(`revoke txsvc_publisher from ` + role)
+	execIn(t, live.DatabaseURL, publish)
 	const narrow = "revoke all on all functions in schema txsvc from txsvc_publisher"
-	_, findings := live.examine()
+	_, findings := examine(live)
 	if !slices.ContainsFunc(findings, func(f finding) bool { return strings.Contains(f.Found, role) && strings.HasSuffix(f.Do, narrow) }) {
 		t.Errorf("txsvc doctor: got %+v, want the role, and the way to narrow its right", findings)
 	}
-	live.run(narrow)
-	wantDenied(t, live.databaseURL, publish)
-	if _, findings := live.examine(); has(findings, "warning", "rights", "") {
+	live.Exec(narrow)
+	wantDenied(t, live.DatabaseURL, publish)
+	if _, findings := examine(live); has(findings, "warning", "rights", "") {
 		t.Errorf("txsvc doctor after its advice: got %+v, want no warning about rights", findings)
 	}
 }
@@ -117,7 +118,7 @@ func testGrants(t *testing.T, admin string) {
 	t.Cleanup(func() { _ = db.Close(t.Context()) })
 	grants := func() {
 		t.Helper()
-		out, err := txsvc(t, []string{"TXSVC_DATABASE_URL=" + admin}, "migrate", "grants", "--apply", "--owner", owner, "--service", service,
+		out, err := servicetest.Command(t, []string{"TXSVC_DATABASE_URL=" + admin}, "migrate", "grants", "--apply", "--owner", owner, "--service", service,
 			"--publisher", publisher, "--tables", "public")
 		if err != nil {
 			t.Fatalf("%v\n%s", err, out)
@@ -146,7 +147,7 @@ func testGrants(t *testing.T, admin string) {
 	})
 
 	grants() // before there are tables
-	if out, err := txsvc(t, []string{"TXSVC_DATABASE_URL=" + as(owner)}, "migrate", "up"); err != nil {
+	if out, err := servicetest.Command(t, []string{"TXSVC_DATABASE_URL=" + as(owner)}, "migrate", "up"); err != nil {
 		t.Fatalf("migrating as the owner: %v\n%s", err, out)
 	}
 	for _, statement := range deniedToService {
@@ -156,33 +157,33 @@ func testGrants(t *testing.T, admin string) {
 	execIn(t, as(publisher), `begin; select txsvc.publish('early', 'k', 'x'); rollback`)
 	exec(`create table public.orders (id text primary key, n int)`)
 	grants() // again, for the new table
-	e := newEnvOn(t, as(service), stacktest.Shared(t).Nameservers)
-	e.config = e.writeConfig(`
+	e := servicetest.NewEnvOn(t, as(service), stacktest.Shared(t).Nameservers)
+	e.Config = e.WriteConfig(`
 kinds:
-  order.create: {topic: ` + e.topic + `, ordered: true, local: {sql: "insert into orders values (@id, 1) returning id"}}
+  order.create: {topic: ` + e.Topic + `, ordered: true, local: {sql: "insert into orders values (@id, 1) returning id"}}
 `)
-	a := e.start().ready().mustPost("/v1/transactions", `{"kind": "order.create", "id": "o-1", "shard_key": "k", "payload": {}}`, http.StatusCreated)
+	a := e.Start().Ready().MustPost("/v1/transactions", `{"kind": "order.create", "id": "o-1", "shard_key": "k", "payload": {}}`, http.StatusCreated)
 	if a.Delivery != "delivered" {
 		t.Errorf("got %s, want a delivered order", a.Raw)
 	}
 	const lacks = "lacks rights: UPDATE on transactions"
-	if _, findings := e.examine(); has(findings, "problem", "database", "lacks") || has(findings, "warning", "rights", service) || !has(findings, "ok", "migrations", "") {
+	if _, findings := examine(e); has(findings, "problem", "database", "lacks") || has(findings, "warning", "rights", service) || !has(findings, "ok", "migrations", "") {
 		t.Errorf("txsvc doctor: got %+v, want no missing or surplus right, and no missing migration", findings)
 	}
 	exec(`grant insert on all tables in schema txsvc to ` + service + `; revoke update on txsvc.transactions from ` + service)
-	if _, findings := e.examine(); !has(findings, "problem", "database", lacks) || !has(findings, "warning", "rights", "api_keys, migrations_core, publishers") {
+	if _, findings := examine(e); !has(findings, "problem", "database", lacks) || !has(findings, "warning", "rights", "api_keys, migrations_core, publishers") {
 		t.Errorf("txsvc doctor with wrong rights: got %+v, want %q and the surplus", findings, lacks)
 	}
 	grants() // repairs the rights
-	newKeyIn(t, []string{"TXSVC_DATABASE_URL=" + as(owner)}, "shop", "--database", "--scope", "submit")
-	out, err := txsvc(t, []string{"TXSVC_DATABASE_URL=" + e.databaseURL}, "keys", "new", "--name", "root", "--database", "--scope", "operate")
+	servicetest.NewKeyIn(t, []string{"TXSVC_DATABASE_URL=" + as(owner)}, "shop", "--database", "--scope", "submit")
+	out, err := servicetest.Command(t, []string{"TXSVC_DATABASE_URL=" + e.DatabaseURL}, "keys", "new", "--name", "root", "--database", "--scope", "operate")
 	if err == nil || !strings.Contains(out, "connect as the owner") {
 		t.Errorf("adding a key as the service: got %s (%v), want a refusal", out, err)
 	}
 	for _, statement := range deniedToService {
-		wantDenied(t, e.databaseURL, statement)
+		wantDenied(t, e.DatabaseURL, statement)
 	}
-	execIn(t, e.databaseURL, begunRecord+`update txsvc.audit set outcome = 'done', status = 200 where outcome = 'begun';
+	execIn(t, e.DatabaseURL, begunRecord+`update txsvc.audit set outcome = 'done', status = 200 where outcome = 'begun';
 		insert into txsvc.audit (at, request_id, remote, action, outcome) values (now() - interval '2160 hours', '', '', '', 'done');
 		delete from txsvc.audit where at <= now() - interval '2160 hours'`)
 	conn, err := pgx.Connect(t.Context(), as(publisher))
@@ -194,8 +195,8 @@ kinds:
 		t.Errorf("reading as the publisher: got %v, want a refusal", err)
 	}
 	var id string
-	if err := conn.QueryRow(t.Context(), `select txsvc.publish($1, 'k', 'x')`, e.topic).Scan(&id); err != nil {
+	if err := conn.QueryRow(t.Context(), `select txsvc.publish($1, 'k', 'x')`, e.Topic).Scan(&id); err != nil {
 		t.Fatalf("publishing as the publisher: %v", err)
 	}
-	e.one(id)
+	e.One(id)
 }

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // TestClientHangsUp cuts off 300 requests at random moments: before, during and after their processing. Other requests are
@@ -16,8 +18,8 @@ import (
 func TestClientHangsUp(t *testing.T) {
 	t.Parallel()
 	const cut, atOnce = 300, 8
-	e := newEnv(t)
-	s := e.start().ready()
+	e := servicetest.NewEnv(t)
+	s := e.Start().Ready()
 	stop := make(chan struct{})
 	var load, cuts sync.WaitGroup
 	for i := range 4 {
@@ -28,7 +30,7 @@ func TestClientHangsUp(t *testing.T) {
 					return
 				default:
 					// The cut requests come faster than a busy machine serves them, so the service may shed load.
-					a, err := s.post("/v1/orders", order(fmt.Sprintf("whole-%d-%d", i, n), "load"))
+					a, err := s.Post("/v1/orders", servicetest.Order(fmt.Sprintf("whole-%d-%d", i, n), "load"))
 					if err != nil || a.HTTPStatus != http.StatusCreated && a.Code != "overloaded" {
 						t.Errorf("got %s (%v), want a transaction", a.Raw, err)
 					}
@@ -40,7 +42,7 @@ func TestClientHangsUp(t *testing.T) {
 	for range atOnce {
 		cuts.Go(func() {
 			for i := range next {
-				s.hangUp(order(cutID(i), "cut"))
+				hangUp(s, servicetest.Order(cutID(i), "cut"))
 			}
 		})
 	}
@@ -51,13 +53,13 @@ func TestClientHangsUp(t *testing.T) {
 	cuts.Wait()
 	close(stop)
 	load.Wait()
-	s.stop() // finishes the requests whose clients are gone
-	s = e.start().ready()
-	e.settle(recoverLimit)
-	before, repeated := e.committed(), 0
+	s.Stop() // finishes the requests whose clients are gone
+	s = e.Start().Ready()
+	e.Settle(servicetest.RecoverLimit)
+	before, repeated := e.Committed(), 0
 	for i := range cut {
 		_, was := before[cutID(i)]
-		a := s.mustPost("/v1/orders", order(cutID(i), "cut"), http.StatusCreated)
+		a := s.MustPost("/v1/orders", servicetest.Order(cutID(i), "cut"), http.StatusCreated)
 		if a.State != "committed" || a.Replayed != was {
 			t.Errorf("%s again: got %s, replayed %t; it had committed: %t", cutID(i), a.State, a.Replayed, was)
 		}
@@ -69,18 +71,18 @@ func TestClientHangsUp(t *testing.T) {
 	if repeated == 0 || repeated == cut {
 		t.Error("want some that had committed, and some that had not")
 	}
-	e.settle(recoverLimit)
-	s.stop()
+	e.Settle(servicetest.RecoverLimit)
+	s.Stop()
 }
 
 func cutID(i int) string { return fmt.Sprintf("cut-%d", i) }
 
 // hangUp sends a request and closes the connection at a random moment: after a part of the request, or some time after all of it.
 // It closes the connection in order (FIN) or not (RST).
-func (s *service) hangUp(body string) {
-	conn, err := net.Dial("tcp", strings.TrimPrefix(s.url, "http://"))
+func hangUp(s *servicetest.Service, body string) {
+	conn, err := net.Dial("tcp", strings.TrimPrefix(s.URL, "http://"))
 	if err != nil {
-		s.t.Error(err)
+		s.T.Error(err)
 		return
 	}
 	defer conn.Close()
@@ -93,10 +95,10 @@ func (s *service) hangUp(body string) {
 	case 0:
 		request = request[:rand.IntN(len(request))]
 	case 1: // wait for the answer's first byte, so that some requests commit even on a slow machine
-		pause = recoverLimit
+		pause = servicetest.RecoverLimit
 	}
 	if _, err := conn.Write([]byte(request)); err != nil {
-		s.t.Error(err)
+		s.T.Error(err)
 		return
 	}
 	_ = conn.SetReadDeadline(time.Now().Add(pause))

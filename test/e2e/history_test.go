@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 type event struct {
@@ -18,18 +19,18 @@ type event struct {
 	Detail    *string
 }
 
-// history returns the events of a transaction as texts with the event, who caused it, and the detail.
-func (s *service) history(id string) []string {
-	s.t.Helper()
-	words, err := s.historyOf(id)
+// fetchHistory returns the events of a transaction as texts with the event, who caused it, and the detail.
+func fetchHistory(s *servicetest.Service, id string) []string {
+	s.T.Helper()
+	words, err := historyOf(s, id)
 	if err != nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	}
 	return words
 }
 
-func (s *service) historyOf(id string) (words []string, err error) {
-	_, text := s.page("/v1/transactions/" + id)
+func historyOf(s *servicetest.Service, id string) (words []string, err error) {
+	_, text := s.Page("/v1/transactions/" + id)
 	var t struct {
 		ID      string
 		History []event
@@ -50,10 +51,10 @@ func (s *service) historyOf(id string) (words []string, err error) {
 }
 
 // awaitHistory waits until the transaction has this event.
-func (s *service) awaitHistory(id, event string) {
-	s.t.Helper()
-	await.Success(s.t, recoverLimit, func() error {
-		got, err := s.historyOf(id)
+func awaitHistory(s *servicetest.Service, id, event string) {
+	s.T.Helper()
+	await.Success(s.T, servicetest.RecoverLimit, func() error {
+		got, err := historyOf(s, id)
 		if err != nil || !slices.ContainsFunc(got, func(word string) bool { return strings.HasPrefix(word, event) }) {
 			return fmt.Errorf("the history of %s is %q (%v), want %q in it", id, got, err, event)
 		}
@@ -64,49 +65,49 @@ func (s *service) awaitHistory(id, event string) {
 // TestHistory: a transaction's history has all unusual events. Transactions without problems have none.
 func TestHistory(t *testing.T) {
 	t.Parallel()
-	e := newImpatientEnv(t)
-	s := e.start().ready()
+	e := servicetest.NewImpatientEnv(t)
+	s := e.Start().Ready()
 	// This broker asks so soon that it may not have recorded the commit yet.
 	unusual := func(event string) bool { return !strings.HasPrefix(event, "checkback ") }
-	s.mustPost("/v1/orders", order("usual", "k"), http.StatusCreated)
-	if got := s.history("usual"); slices.ContainsFunc(got, unusual) {
+	s.MustPost("/v1/orders", servicetest.Order("usual", "k"), http.StatusCreated)
+	if got := fetchHistory(s, "usual"); slices.ContainsFunc(got, unusual) {
 		t.Errorf("the history of a transaction that went well is %q", got)
 	}
-	s.stop()
+	s.Stop()
 
-	dying := e.start("TXSVC_FAILPOINT=half-sent@1").ready()
-	_, _ = dying.post("/v1/orders", order("orphan", "k"))
-	dying.awaitDeath()
-	dying = e.start("TXSVC_FAILPOINT=committed@1").ready()
-	_, _ = dying.post("/v1/orders", order("left", "k"))
-	dying.awaitDeath()
+	dying := e.Start("TXSVC_FAILPOINT=half-sent@1").Ready()
+	_, _ = dying.Post("/v1/orders", servicetest.Order("orphan", "k"))
+	dying.AwaitDeath()
+	dying = e.Start("TXSVC_FAILPOINT=committed@1").Ready()
+	_, _ = dying.Post("/v1/orders", servicetest.Order("left", "k"))
+	dying.AwaitDeath()
 
-	s = e.start().ready()
-	s.awaitHistory("orphan", "fenced ")
-	s.awaitHistory("orphan", "checkback rollback")
-	s.awaitDelivery("left")
-	await.Success(t, recoverLimit, func() error {
-		if got := s.history("left"); !slices.Contains(got, "delivered resolver") && !slices.Contains(got, "delivered checkback") {
+	s = e.Start().Ready()
+	awaitHistory(s, "orphan", "fenced ")
+	awaitHistory(s, "orphan", "checkback rollback")
+	s.AwaitDelivery("left")
+	await.Success(t, servicetest.RecoverLimit, func() error {
+		if got := fetchHistory(s, "left"); !slices.Contains(got, "delivered resolver") && !slices.Contains(got, "delivered checkback") {
 			return fmt.Errorf("the history of what a dead process left is %q", got)
 		}
 		return nil
 	})
-	if got := s.history("usual"); slices.ContainsFunc(got, unusual) {
+	if got := fetchHistory(s, "usual"); slices.ContainsFunc(got, unusual) {
 		t.Errorf("the history of a transaction that went well is %q", got)
 	}
-	e.settle(recoverLimit)
+	e.Settle(servicetest.RecoverLimit)
 }
 
-// list returns the ids on a page, and the cursor of the next page.
-func (s *service) list(query url.Values) (ids []string, next string) {
-	s.t.Helper()
-	status, text := s.page("/v1/transactions?" + query.Encode())
+// listTransactions returns the ids on a page, and the cursor of the next page.
+func listTransactions(s *servicetest.Service, query url.Values) (ids []string, next string) {
+	s.T.Helper()
+	status, text := s.Page("/v1/transactions?" + query.Encode())
 	var page struct {
-		Items      []answer
+		Items      []servicetest.Answer
 		NextCursor string `json:"next_cursor"`
 	}
 	if err := json.Unmarshal([]byte(text), &page); err != nil || status != http.StatusOK {
-		s.t.Fatalf("%s: got %d %s (%v)", query.Encode(), status, text, err)
+		s.T.Fatalf("%s: got %d %s (%v)", query.Encode(), status, text, err)
 	}
 	for _, item := range page.Items {
 		ids = append(ids, item.ID)
@@ -117,19 +118,19 @@ func (s *service) list(query url.Values) (ids []string, next string) {
 // TestListOverReplicas: a list that begins at one replica can continue at another one. It begins with the newest transaction.
 func TestListOverReplicas(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	replicas := e.replicas(2)
+	e := servicetest.NewEnv(t)
+	replicas := e.Replicas(2)
 	var want []string
 	for i := range 25 {
 		id := fmt.Sprintf("order-%02d", i)
-		replicas[i%2].mustPost("/v1/orders", order(id, "k"), http.StatusCreated)
+		replicas[i%2].MustPost("/v1/orders", servicetest.Order(id, "k"), http.StatusCreated)
 		want = append([]string{id}, want...)
 	}
-	await.Success(t, recoverLimit, func() error {
+	await.Success(t, servicetest.RecoverLimit, func() error {
 		var got []string
 		query := url.Values{"limit": {"4"}, "delivery": {"delivered"}, "kind": {"order.create"}, "shard_key": {"k"}}
 		for page := range 100 {
-			ids, next := replicas[page%2].list(query)
+			ids, next := listTransactions(replicas[page%2], query)
 			if got = append(got, ids...); next == "" {
 				break
 			}
@@ -140,11 +141,11 @@ func TestListOverReplicas(t *testing.T) {
 		}
 		return nil
 	})
-	if got, _ := replicas[0].list(url.Values{"delivery": {"pending"}}); len(got) != 0 {
+	if got, _ := listTransactions(replicas[0], url.Values{"delivery": {"pending"}}); len(got) != 0 {
 		t.Errorf("got %q, want nothing that is pending", got)
 	}
-	_, cursor := replicas[0].list(url.Values{"limit": {"1"}})
-	if status, text := replicas[1].page("/v1/transactions?kind=order.create&cursor=" + cursor); status != http.StatusBadRequest {
+	_, cursor := listTransactions(replicas[0], url.Values{"limit": {"1"}})
+	if status, text := replicas[1].Page("/v1/transactions?kind=order.create&cursor=" + cursor); status != http.StatusBadRequest {
 		t.Errorf("a cursor with other filters: got %d %s", status, text)
 	}
 }

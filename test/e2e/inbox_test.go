@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -31,32 +32,32 @@ func TestConsumerInbox(t *testing.T) {
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("building the example: %v\n%s", err, out)
 	}
-	e := newEnv(t)
-	s := e.start().ready()
+	e := servicetest.NewEnv(t)
+	s := e.Start().Ready()
 	for name, program := range map[string]func(t *testing.T, database string) []string{
 		"go": func(_ *testing.T, database string) []string {
-			return []string{binary, strings.Join(e.nameservers, ","), e.topic, e.group + "-inbox-go", database}
+			return []string{binary, strings.Join(e.Nameservers, ","), e.Topic, e.Group + "-inbox-go", database}
 		},
-		"java": func(t *testing.T, database string) []string { return e.javaInbox(t, database) },
+		"java": func(t *testing.T, database string) []string { return javaInbox(e, t, database) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			e.consumeInto(t, s, name, binary, program)
+			consumeInto(e, t, s, name, binary, program)
 		})
 	}
 }
 
-func (e *env) javaInbox(t *testing.T, database string) []string {
+func javaInbox(e *servicetest.Env, t *testing.T, database string) []string {
 	t.Helper()
 	driver, database := jdbc(t, database)
 	return []string{
 		"java", "-XX:TieredStopAtLevel=1", "-Duser.home=" + t.TempDir(), "-cp", stacktest.Shared(t).Classpath + ":" + driver, inboxExample + "/Inbox.java",
-		strings.Join(e.nameservers, ";"), e.topic, e.group + "-inbox-java", database,
+		strings.Join(e.Nameservers, ";"), e.Topic, e.Group + "-inbox-java", database,
 	}
 }
 
 // consumeInto posts orders, and runs a consumer that stores the whole topic in its own database.
-func (e *env) consumeInto(t *testing.T, s *service, name, binary string, program func(t *testing.T, database string) []string) {
+func consumeInto(e *servicetest.Env, t *testing.T, s *servicetest.Service, name, binary string, program func(t *testing.T, database string) []string) {
 	database := stacktest.NewDatabase(t)
 	db, err := pgx.Connect(t.Context(), database)
 	if err != nil {
@@ -103,7 +104,7 @@ func (e *env) consumeInto(t *testing.T, s *service, name, binary string, program
 	posted := 0
 	post := func(customer string, n, amount int) {
 		id := fmt.Sprintf("%s-%s-%d", name, customer, n)
-		s.mustPost("/v1/orders", fmt.Sprintf(`{"id": %q, "shard_key": %q, "payload": {"customer": %q, "currency": "EUR", "items": [{"sku": "a", "quantity": 2, "amount_minor": %d}]}}`,
+		s.MustPost("/v1/orders", fmt.Sprintf(`{"id": %q, "shard_key": %q, "payload": {"customer": %q, "currency": "EUR", "items": [{"sku": "a", "quantity": 2, "amount_minor": %d}]}}`,
 			id, name+"-"+customer, name+"-"+customer, amount), http.StatusCreated)
 		posted++
 	}
@@ -126,7 +127,7 @@ func (e *env) consumeInto(t *testing.T, s *service, name, binary string, program
 	post("c1", each, 100)
 	// Messages without a transaction have no TX_ID. Each of them counts, and one that is no order does not block the others.
 	plain := func(customer, items string) {
-		s.mustPost("/v1/messages", fmt.Sprintf(`{"topic": %q, "shard_key": %q, "body": {"customer": %q, "items": %s}}`, e.topic, name+"-"+customer, name+"-"+customer, items), http.StatusCreated)
+		s.MustPost("/v1/messages", fmt.Sprintf(`{"topic": %q, "shard_key": %q, "body": {"customer": %q, "items": %s}}`, e.Topic, name+"-"+customer, name+"-"+customer, items), http.StatusCreated)
 	}
 	plain("c3", `[1]`)
 	plain("c2", `[{"quantity": 1, "amount_minor": 50}]`)

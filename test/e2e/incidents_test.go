@@ -22,6 +22,7 @@ import (
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 var asShipped = flag.Bool("as-shipped", false, "TestIncidents waits as long as the shipped alerts do: some two hours")
@@ -41,9 +42,9 @@ func TestIncidents(t *testing.T) {
 
 // play is a service whose alerts a real Prometheus watches.
 type play struct {
-	*env
-	s          *service
-	keyed      *service // another replica, which requires API keys
+	*servicetest.Env
+	s          *servicetest.Service
+	keyed      *servicetest.Service // another replica, which requires API keys
 	keysFile   string
 	stack      *devstack.Stack
 	prometheus string
@@ -60,10 +61,10 @@ type incident struct {
 // newPlay starts a service with a kind for each incident, and a Prometheus with the shipped rules.
 func newPlay(t *testing.T) *play {
 	t.Helper()
-	e, stack := newLentEnv(t, devstack.Options{BrokerConfig: map[string]string{"maxMessageSize": "65536", "timerWheelEnable": "true"}})
-	p := &play{env: e, stack: stack, limit: 2 * time.Minute, keysFile: filepath.Join(t.TempDir(), "keys.yaml")}
+	e, stack := servicetest.NewLentEnv(t, devstack.Options{BrokerConfig: map[string]string{"maxMessageSize": "65536", "timerWheelEnable": "true"}})
+	p := &play{Env: e, stack: stack, limit: 2 * time.Minute, keysFile: filepath.Join(t.TempDir(), "keys.yaml")}
 	for topic, queues := range map[string]int{"wide-": 8, "line-": 1, "missing-": 1} {
-		if err := e.mq.Admin().CreateTopic(t.Context(), topic+e.topic, queues); err != nil {
+		if err := e.MQ.Admin().CreateTopic(t.Context(), topic+e.Topic, queues); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -76,7 +77,7 @@ func newPlay(t *testing.T) *play {
 		_, _ = io.WriteString(w, `{"state": "committed"}`)
 	}))
 	t.Cleanup(participant.Close)
-	e.config = e.writeConfig(fmt.Sprintf(`
+	e.Config = e.WriteConfig(fmt.Sprintf(`
 kinds:
   order.create: {path: /v1/orders, topic: %[1]s, local: {handler: orders}}
   busy: {topic: wide-%[1]s, local: {sql: SELECT 1 AS one}}
@@ -84,22 +85,22 @@ kinds:
   relayed: {topic: %[1]s, delivery: outbox, local: {sql: SELECT 1 AS one}}
   missing: {topic: missing-%[1]s, local: {sql: SELECT 1 AS one}}
   asked: {topic: %[1]s, local: {external: {check_url: "%[2]s", secret: {env: WEBHOOK_SECRET}, expires_after: 1h, check_after: 1s, check_every: 1s}}}
-`, e.topic, participant.URL))
-	newKey(t, p.keysFile, "on-call", "--scope", "submit")
-	settings := []string{"WEBHOOK_SECRET=" + webhookSecret, "TXSVC_CHECK_URL_ALLOW=127.0.0.1"}
-	p.s = e.start(settings...).ready()
-	p.keyed = e.start(append(settings, "TXSVC_API_KEYS_FILE="+p.keysFile)...).ready()
-	targets := strings.TrimPrefix(p.s.url, "http://") + "', '" + strings.TrimPrefix(p.keyed.url, "http://")
+`, e.Topic, participant.URL))
+	servicetest.NewKey(t, p.keysFile, "on-call", "--scope", "submit")
+	settings := []string{"WEBHOOK_SECRET=" + servicetest.WebhookSecret, "TXSVC_CHECK_URL_ALLOW=127.0.0.1"}
+	p.s = e.Start(settings...).Ready()
+	p.keyed = e.Start(append(settings, "TXSVC_API_KEYS_FILE="+p.keysFile)...).Ready()
+	targets := strings.TrimPrefix(p.s.URL, "http://") + "', '" + strings.TrimPrefix(p.keyed.URL, "http://")
 	p.prometheus = startPrometheus(t, targets, p.rules())
 	return p
 }
 
 // rules returns the name of a file with the shipped alert rules. Their durations are shortened unless -as-shipped is set.
 func (p *play) rules() string {
-	p.t.Helper()
+	p.T.Helper()
 	text, err := os.ReadFile("../../deploy/prometheus/rules.yml")
 	if err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
 	if *asShipped {
 		p.limit = 2 * time.Hour
@@ -108,23 +109,23 @@ func (p *play) rules() string {
 			text = regexp.MustCompile(pattern).ReplaceAll(text, []byte(shorter))
 		}
 	}
-	file := filepath.Join(p.t.TempDir(), "rules.yml")
+	file := filepath.Join(p.T.TempDir(), "rules.yml")
 	if err := os.WriteFile(file, text, 0o600); err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
 	return file
 }
 
 // run begins incidents, waits for the alert of each, ends them, and waits until the alerts are silent.
 func (p *play) run(incidents ...incident) {
-	p.t.Helper()
+	p.T.Helper()
 	began := time.Now()
 	for _, i := range incidents {
 		i.begin()
 	}
 	for _, i := range incidents {
 		p.await(i, "1")
-		p.t.Logf("%s: %s fires after %s", i.name, i.alert, time.Since(began).Round(time.Second))
+		p.T.Logf("%s: %s fires after %s", i.name, i.alert, time.Since(began).Round(time.Second))
 	}
 	began = time.Now()
 	for _, i := range incidents {
@@ -132,14 +133,14 @@ func (p *play) run(incidents ...incident) {
 	}
 	for _, i := range incidents {
 		p.await(i, "")
-		p.t.Logf("%s: %s is silent %s after the first step of the manual", i.name, i.alert, time.Since(began).Round(time.Second))
+		p.T.Logf("%s: %s is silent %s after the first step of the manual", i.name, i.alert, time.Since(began).Round(time.Second))
 	}
 }
 
 func (p *play) await(i incident, want string) {
-	p.t.Helper()
-	await.Success(p.t, p.limit, func() error {
-		got, err := ask(p.prometheus, `max(ALERTS{alertstate="firing",alertname="`+i.alert+`"})`)
+	p.T.Helper()
+	await.Success(p.T, p.limit, func() error {
+		got, err := servicetest.QueryPrometheus(p.prometheus, `max(ALERTS{alertstate="firing",alertname="`+i.alert+`"})`)
 		if err != nil || got != want {
 			return fmt.Errorf("%s: %s: got %q (%w), want %q", i.name, i.alert, got, err, want)
 		}
@@ -149,14 +150,14 @@ func (p *play) await(i incident, want string) {
 
 // submit runs a transaction.
 func (p *play) submit(kind, id, key, payload string) {
-	p.t.Helper()
-	p.s.mustPost("/v1/transactions", fmt.Sprintf(`{"kind": %q, "id": %q, "shard_key": %q, "payload": %s}`, kind, id, key, payload), http.StatusCreated)
+	p.T.Helper()
+	p.s.MustPost("/v1/transactions", fmt.Sprintf(`{"kind": %q, "id": %q, "shard_key": %q, "payload": %s}`, kind, id, key, payload), http.StatusCreated)
 }
 
 // each calls the function in the background, with this pause before each call, until the test ends.
 func (p *play) each(pause time.Duration, do func(n int)) {
 	stop, done := make(chan struct{}), make(chan struct{})
-	p.t.Cleanup(func() { close(stop); <-done })
+	p.T.Cleanup(func() { close(stop); <-done })
 	go func() {
 		defer close(done)
 		for n := 0; ; n++ {
@@ -176,15 +177,15 @@ func (p *play) parked() incident {
 		p.submit("line", "large", "k", `{"size": 100000}`)
 	}, func() {
 		older := time.Now().Add(-2 * time.Second).UTC().Format(time.RFC3339)
-		if _, text := p.s.page("/v1/transactions?delivery=pending&limit=5&created_before=" + older); !strings.Contains(text, `"undeliverable"`) {
-			p.t.Errorf("the list of what waits does not say why: %s", text)
+		if _, text := p.s.Page("/v1/transactions?delivery=pending&limit=5&created_before=" + older); !strings.Contains(text, `"undeliverable"`) {
+			p.T.Errorf("the list of what waits does not say why: %s", text)
 		}
-		p.env.run(`UPDATE txsvc.transactions SET body = '{}' WHERE id = 'large'`)
-		if a := p.s.mustPost("/v1/redeliveries", `{"dry_run": true, "reason": "it is shorter now"}`, http.StatusOK); !strings.Contains(a.Raw, `"count":1`) {
-			p.t.Errorf("got %s, want one parked message", a.Raw)
+		p.Env.Exec(`UPDATE txsvc.transactions SET body = '{}' WHERE id = 'large'`)
+		if a := p.s.MustPost("/v1/redeliveries", `{"dry_run": true, "reason": "it is shorter now"}`, http.StatusOK); !strings.Contains(a.Raw, `"count":1`) {
+			p.T.Errorf("got %s, want one parked message", a.Raw)
 		}
-		p.s.mustPost("/v1/redeliveries", `{"dry_run": false, "reason": "it is shorter now"}`, http.StatusAccepted)
-		p.s.awaitDelivery("large")
+		p.s.MustPost("/v1/redeliveries", `{"dry_run": false, "reason": "it is shorter now"}`, http.StatusAccepted)
+		p.s.AwaitDelivery("large")
 	}}
 }
 
@@ -192,7 +193,7 @@ func (p *play) parked() incident {
 func (p *play) stuckKey() incident {
 	return incident{"a stuck ordered key", "TxsvcDeliveriesWait", func() {
 		p.submit("line", "behind", "k", `{"size": 1}`)
-	}, func() { p.s.awaitDelivery("behind") }}
+	}, func() { p.s.AwaitDelivery("behind") }}
 }
 
 // skew: one shard key has nearly all messages, until the client uses more specific keys.
@@ -207,7 +208,7 @@ func (p *play) skew() incident {
 			if finer.Load() {
 				key = fmt.Sprint("order-", n)
 			}
-			_, _ = p.s.post("/v1/transactions", fmt.Sprintf(`{"kind": "busy", "shard_key": %q, "payload": {}}`, key)) // fails while the stack is broken
+			_, _ = p.s.Post("/v1/transactions", fmt.Sprintf(`{"kind": "busy", "shard_key": %q, "payload": {}}`, key)) // fails while the stack is broken
 		})
 	}, func() { finer.Store(true) }}
 }
@@ -215,22 +216,22 @@ func (p *play) skew() incident {
 // expiredKey: a client keeps using an expired key until it gets a new one.
 func (p *play) expiredKey() incident {
 	var key atomic.Value
-	key.Store(newKey(p.t, p.keysFile, "shop", "--scope", "submit", "--expires", "1m"))
+	key.Store(servicetest.NewKey(p.T, p.keysFile, "shop", "--scope", "submit", "--expires", "1m"))
 	text, err := os.ReadFile(p.keysFile)
 	if err == nil { // backdate the key instead of waiting for it to expire
 		text = regexp.MustCompile(`(created|expires): 2.*`).ReplaceAll(text, []byte("$1: 2026-01-01T00:00:00Z"))
 		err = os.WriteFile(p.keysFile, text, 0o600)
 	}
 	if err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
 	return incident{"an expired key", "TxsvcKeysUnknown", func() {
-		p.each(200*time.Millisecond, func(int) { p.keyed.ask(key.Load().(string), "POST /v1/orders", order("", "k")) })
+		p.each(200*time.Millisecond, func(int) { askService(p.keyed, key.Load().(string), "POST /v1/orders", servicetest.Order("", "k")) })
 	}, func() {
-		if out, err := txsvc(p.t, nil, "keys", "list", "--file", p.keysFile); err != nil || !strings.Contains(out, "shop") {
-			p.t.Errorf("keys list: got %s (%v), want when the key of shop expired", out, err)
+		if out, err := servicetest.Command(p.T, nil, "keys", "list", "--file", p.keysFile); err != nil || !strings.Contains(out, "shop") {
+			p.T.Errorf("keys list: got %s (%v), want when the key of shop expired", out, err)
 		}
-		key.Store(newKey(p.t, p.keysFile, "shop-2", "--scope", "submit"))
+		key.Store(servicetest.NewKey(p.T, p.keysFile, "shop-2", "--scope", "submit"))
 	}}
 }
 
@@ -240,29 +241,29 @@ func (p *play) hungParticipant() incident {
 		p.submit("asked", "invoice", "k", `{}`)
 	}, func() {
 		p.answers.Store(true)
-		p.s.awaitDelivery("invoice")
+		p.s.AwaitDelivery("invoice")
 	}}
 }
 
 // retentionBehind: a forgotten session locks a row that retention has to delete.
 func (p *play) retentionBehind() incident {
 	var held pgx.Tx
-	sweep := func() { p.env.run(`UPDATE txsvc.retention SET next_at = clock_timestamp()`) } // the next regular sweep may be an hour away
+	sweep := func() { p.Env.Exec(`UPDATE txsvc.retention SET next_at = clock_timestamp()`) } // the next regular sweep may be an hour away
 	return incident{"retention behind", "TxsvcRetentionBehind", func() {
 		p.submit("busy", "old", "k", `{}`)
-		p.s.awaitDelivery("old")
-		p.env.run(`UPDATE txsvc.transactions SET delivery = 'delivered', created_at = now() - interval '9 days', decided_at = now() - interval '9 days' WHERE id = 'old'`)
+		p.s.AwaitDelivery("old")
+		p.Env.Exec(`UPDATE txsvc.transactions SET delivery = 'delivered', created_at = now() - interval '9 days', decided_at = now() - interval '9 days' WHERE id = 'old'`)
 		var err error
-		if held, err = p.db.Begin(p.t.Context()); err == nil {
-			_, err = held.Exec(p.t.Context(), `SELECT FROM txsvc.transactions WHERE id = 'old' FOR UPDATE`)
+		if held, err = p.DB.Begin(p.T.Context()); err == nil {
+			_, err = held.Exec(p.T.Context(), `SELECT FROM txsvc.transactions WHERE id = 'old' FOR UPDATE`)
 		}
 		if err != nil {
-			p.t.Fatal(err)
+			p.T.Fatal(err)
 		}
 		sweep()
 	}, func() {
-		p.env.run(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database() AND state = 'idle in transaction' AND query LIKE '%FOR UPDATE'`)
-		_ = held.Rollback(p.t.Context())
+		p.Env.Exec(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database() AND state = 'idle in transaction' AND query LIKE '%FOR UPDATE'`)
+		_ = held.Rollback(p.T.Context())
 		sweep()
 	}}
 }
@@ -270,37 +271,37 @@ func (p *play) retentionBehind() incident {
 // duplicate: somebody has sent a message once more, as a proxy before the broker may.
 func (p *play) duplicate() incident {
 	return incident{"a suspected duplicate", "TxsvcDuplicatesSuspected", func() {
-		p.s.mustPost("/v1/orders", order("twice", "k"), http.StatusCreated)
-		p.s.awaitDelivery("twice")
-		m := p.one("twice")
+		p.s.MustPost("/v1/orders", servicetest.Order("twice", "k"), http.StatusCreated)
+		p.s.AwaitDelivery("twice")
+		m := p.One("twice")
 		copied := &remoting.SendRequest{
-			Topic: p.topic, QueueID: int(m.QueueID), UniqKey: m.UniqKey(), Body: m.Body, Properties: remoting.Properties{{Name: "TX_ID", Value: "twice"}},
+			Topic: p.Topic, QueueID: int(m.QueueID), UniqKey: m.UniqKey(), Body: m.Body, Properties: remoting.Properties{{Name: "TX_ID", Value: "twice"}},
 		}
-		if _, err := p.mq.Sender().Send(p.t.Context(), devstack.BrokerName(0), copied); err != nil {
-			p.t.Fatal(err)
+		if _, err := p.MQ.Sender().Send(p.T.Context(), devstack.BrokerName(0), copied); err != nil {
+			p.T.Fatal(err)
 		}
-		p.env.run(`UPDATE txsvc.transactions SET delivery = 'pending', delivered_at = NULL, lease_until = clock_timestamp() - interval '1 minute' WHERE id = 'twice'`)
+		p.Env.Exec(`UPDATE txsvc.transactions SET delivery = 'pending', delivered_at = NULL, lease_until = clock_timestamp() - interval '1 minute' WHERE id = 'twice'`)
 	}, func() {
-		if log := p.s.log.String() + p.keyed.log.String(); !strings.Contains(log, `"twice"`) {
-			p.t.Error("the log does not name the transaction")
+		if log := p.s.Log.String() + p.keyed.Log.String(); !strings.Contains(log, `"twice"`) {
+			p.T.Error("the log does not name the transaction")
 		}
-		if got := len(p.visible()["twice"]); got != 2 {
-			p.t.Errorf("the topic shows %d copies, want 2", got)
+		if got := len(p.Visible()["twice"]); got != 2 {
+			p.T.Errorf("the topic shows %d copies, want 2", got)
 		}
 	}}
 }
 
 // missingTopic: somebody has deleted a topic.
 func (p *play) missingTopic() incident {
-	topic := "missing-" + p.topic
+	topic := "missing-" + p.Topic
 	return incident{"a missing topic", "TxsvcNotReady", func() {
-		if err := p.mq.Admin().DeleteTopic(p.t.Context(), topic); err != nil {
-			p.t.Fatal(err)
+		if err := p.MQ.Admin().DeleteTopic(p.T.Context(), topic); err != nil {
+			p.T.Fatal(err)
 		}
 	}, func() {
-		p.s.notReady("topic:" + topic)
-		if err := p.mq.Admin().CreateTopic(p.t.Context(), topic, 1); err != nil {
-			p.t.Fatal(err)
+		p.s.NotReady("topic:" + topic)
+		if err := p.MQ.Admin().CreateTopic(p.T.Context(), topic, 1); err != nil {
+			p.T.Fatal(err)
 		}
 	}}
 }
@@ -308,11 +309,11 @@ func (p *play) missingTopic() incident {
 // readOnly: the database takes no writes, as a standby.
 func (p *play) readOnly() incident {
 	return incident{"a read-only database", "TxsvcNotReady", func() {
-		p.env.run(`DO $$ BEGIN EXECUTE 'ALTER DATABASE ' || current_database() || ' SET default_transaction_read_only = on'; END $$`)
-		p.env.run(`SELECT count(pg_terminate_backend(pid, 20000)) FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'txsvc'`)
+		p.Env.Exec(`DO $$ BEGIN EXECUTE 'ALTER DATABASE ' || current_database() || ' SET default_transaction_read_only = on'; END $$`)
+		p.Env.Exec(`SELECT count(pg_terminate_backend(pid, 20000)) FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'txsvc'`)
 	}, func() {
-		p.s.notReady("the database is read-only")
-		p.env.run(`DO $$ BEGIN EXECUTE 'ALTER DATABASE ' || current_database() || ' RESET default_transaction_read_only'; END $$`)
+		p.s.NotReady("the database is read-only")
+		p.Env.Exec(`DO $$ BEGIN EXECUTE 'ALTER DATABASE ' || current_database() || ' RESET default_transaction_read_only'; END $$`)
 	}}
 }
 
@@ -320,18 +321,18 @@ func (p *play) readOnly() incident {
 func (p *play) brokerAway() incident {
 	return incident{"a broker away", "TxsvcMessagesStranded", func() {
 		p.stack.Broker(0).Kill()
-		await.Success(p.t, p.limit, func() error {
-			a, err := p.s.post("/v1/transactions", `{"kind": "relayed", "id": "stranded", "shard_key": "k", "payload": {}}`)
+		await.Success(p.T, p.limit, func() error {
+			a, err := p.s.Post("/v1/transactions", `{"kind": "relayed", "id": "stranded", "shard_key": "k", "payload": {}}`)
 			if err == nil && a.HTTPStatus != http.StatusCreated {
 				err = errors.New(a.Raw)
 			}
 			return err
 		})
 	}, func() {
-		p.s.notReady("broker:" + devstack.BrokerName(0))
-		if err := p.stack.Broker(0).Start(p.t.Context()); err != nil {
-			p.t.Fatal(err)
+		p.s.NotReady("broker:" + devstack.BrokerName(0))
+		if err := p.stack.Broker(0).Start(p.T.Context()); err != nil {
+			p.T.Fatal(err)
 		}
-		p.s.awaitDelivery("stranded")
+		p.s.AwaitDelivery("stranded")
 	}}
 }

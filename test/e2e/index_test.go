@@ -12,27 +12,28 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/rig"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // startDying starts a replica that dies when messages of this kind are visible, but before their rows say so.
-func (e *env) startDying(kind string) *service {
-	e.t.Helper()
-	return e.start("TXSVC_FAILPOINT=" + map[string]string{"half": "end-answered@10", "outbox": "relay-answered@1"}[kind]).ready()
+func startDying(e *servicetest.Env, kind string) *servicetest.Service {
+	e.T.Helper()
+	return e.Start("TXSVC_FAILPOINT=" + map[string]string{"half": "end-answered@10", "outbox": "relay-answered@1"}[kind]).Ready()
 }
 
 // leaveUnmarked posts transactions until a replica from startDying dies. That leaves visible messages whose rows are pending.
-func (s *service) leaveUnmarked(kind string) {
-	s.t.Helper()
+func leaveUnmarked(s *servicetest.Service, kind string) {
+	s.T.Helper()
 	var wg sync.WaitGroup
 	var posted atomic.Int64
 	for range 10 {
 		wg.Go(func() {
 			// A broker does not describe its run in its first second. Until it does, ordered requests leave their half messages to a
 			// worker, and miss the failpoint.
-			_ = await.Poll(readyTimeout, func() error {
+			_ = await.Poll(servicetest.ReadyTimeout, func() error {
 				n := posted.Add(1)
-				if _, err := s.post("/v1/transactions", numbered(kind, fmt.Sprint("tx-", n), fmt.Sprint("key-", n))); err == nil && kind == "half" {
+				if _, err := s.Post("/v1/transactions", numbered(kind, fmt.Sprint("tx-", n), fmt.Sprint("key-", n))); err == nil && kind == "half" {
 					return errors.New("the request was answered")
 				}
 				return nil
@@ -40,17 +41,17 @@ func (s *service) leaveUnmarked(kind string) {
 		})
 	}
 	wg.Wait()
-	s.awaitDeath()
+	s.AwaitDeath()
 }
 
 // TestIndexFallsBehind: messages are visible, but no row says so, and the broker's index is behind by more than a lease. The
 // service must not make them visible again.
 func TestIndexFallsBehind(t *testing.T) {
 	t.Parallel()
-	half, stack := newLentEnv(t, devstack.Options{})
-	envs, dying := half.withOutbox(), make(map[string]*service)
+	half, stack := servicetest.NewLentEnv(t, devstack.Options{})
+	envs, dying := withOutbox(half), make(map[string]*servicetest.Service)
 	for kind, e := range envs {
-		dying[kind] = e.startDying(kind)
+		dying[kind] = startDying(e, kind)
 	}
 	resume, err := rig.PauseThread(stack.Broker(0), rig.IndexThread)
 	if err != nil {
@@ -59,8 +60,8 @@ func TestIndexFallsBehind(t *testing.T) {
 	resume = sync.OnceFunc(resume)
 	defer resume()
 	for kind, e := range envs {
-		dying[kind].leaveUnmarked(kind)
-		e.start().ready()
+		leaveUnmarked(dying[kind], kind)
+		e.Start().Ready()
 	}
 	time.Sleep(20 * time.Second) // the index stays paused for longer than a lease and all other waits of the service
 	resume()
@@ -68,14 +69,14 @@ func TestIndexFallsBehind(t *testing.T) {
 }
 
 // withOutbox returns this environment for half messages, and another one on the same brokers for the outbox.
-func (e *env) withOutbox() map[string]*env {
-	return map[string]*env{"half": e.counted(), "outbox": newEnvOn(e.t, stacktest.NewMigrated(e.t), e.nameservers).counted()}
+func withOutbox(e *servicetest.Env) map[string]*servicetest.Env {
+	return map[string]*servicetest.Env{"half": withCountedKinds(e), "outbox": withCountedKinds(servicetest.NewEnvOn(e.T, stacktest.NewMigrated(e.T), e.Nameservers))}
 }
 
-func settleEach(envs map[string]*env) {
+func settleEach(envs map[string]*servicetest.Env) {
 	for kind, e := range envs {
-		if got := e.settleInOrder(recoverLimit); got == 0 {
-			e.t.Errorf("%s: nothing was committed", kind)
+		if got := e.SettleInOrder(servicetest.RecoverLimit); got == 0 {
+			e.T.Errorf("%s: nothing was committed", kind)
 		}
 	}
 }
@@ -84,50 +85,50 @@ func settleEach(envs map[string]*env) {
 // rebuilt its index only from a later point in the commit log. The service must not make the messages visible again.
 func TestIndexIsLost(t *testing.T) {
 	t.Parallel()
-	half, stack := newPrivateEnv(t, devstack.Options{BrokerConfig: map[string]string{
+	half, stack := servicetest.NewPrivateEnv(t, devstack.Options{BrokerConfig: map[string]string{
 		"mappedFileSizeCommitLog": "1048576", "flushConsumeQueueThoroughInterval": "1000",
 	}})
-	envs := half.withOutbox()
+	envs := withOutbox(half)
 	for kind, e := range envs {
-		e.startDying(kind).leaveUnmarked(kind)
+		leaveUnmarked(startDying(e, kind), kind)
 	}
-	half.loseIndex(stack, envs["outbox"])
+	loseIndex(half, stack, envs["outbox"])
 	for _, e := range envs {
-		e.start().ready()
+		e.Start().Ready()
 	}
 	settleEach(envs)
 }
 
 // loseIndex kills and starts the broker until its index no longer knows the messages of both environments.
-func (e *env) loseIndex(stack *devstack.Stack, other *env) {
-	e.t.Helper()
-	if err := e.mq.Admin().CreateTopic(e.t.Context(), e.topic+"-other", 1); err != nil {
-		e.t.Fatal(err)
+func loseIndex(e *servicetest.Env, stack *devstack.Stack, other *servicetest.Env) {
+	e.T.Helper()
+	if err := e.MQ.Admin().CreateTopic(e.T.Context(), e.Topic+"-other", 1); err != nil {
+		e.T.Fatal(err)
 	}
-	await.Success(e.t, 2*time.Minute, func() error {
+	await.Success(e.T, 2*time.Minute, func() error {
 		for range 40 { // more than two files of the commit log, because recovery begins some seconds before the last checkpoint
-			_, err := e.mq.Sender().Send(e.t.Context(), "broker-a", &remoting.SendRequest{Topic: e.topic + "-other", Body: make([]byte, 60_000)})
+			_, err := e.MQ.Sender().Send(e.T.Context(), "broker-a", &remoting.SendRequest{Topic: e.Topic + "-other", Body: make([]byte, 60_000)})
 			if err != nil {
 				return err
 			}
 		}
 		time.Sleep(6 * time.Second) // a checkpoint may be this far behind
 		stack.Broker(0).Kill()
-		if err := stack.Broker(0).Start(e.t.Context()); err != nil {
+		if err := stack.Broker(0).Start(e.T.Context()); err != nil {
 			return err
 		}
-		return errors.Join(e.forgotten(), other.forgotten())
+		return errors.Join(forgotten(e), forgotten(other))
 	})
 }
 
 // forgotten returns an error unless messages are visible, and the index knows none of them.
-func (e *env) forgotten() error {
-	visible := e.visible()
+func forgotten(e *servicetest.Env) error {
+	visible := e.Visible()
 	if len(visible) == 0 {
 		return errors.New("nothing is visible")
 	}
 	for id, copies := range visible {
-		known, err := e.mq.Reader().QueryByUniqKey(e.t.Context(), "broker-a", e.topic, copies[0].UniqKey(), time.Time{}, time.Time{})
+		known, err := e.MQ.Reader().QueryByUniqKey(e.T.Context(), "broker-a", e.Topic, copies[0].UniqKey(), time.Time{}, time.Time{})
 		if err != nil || len(known) > 0 {
 			return fmt.Errorf("the index knows %s (%v)", id, err)
 		}

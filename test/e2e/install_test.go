@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -26,7 +27,7 @@ func TestInstall(t *testing.T) {
 		cmd.Dir, cmd.Env = dir, variables
 		out, err := cmd.CombinedOutput()
 		if err != nil {
-			t.Fatalf("%s: %v\n%s", commands, err, tail(string(out), 4000))
+			t.Fatalf("%s: %v\n%s", commands, err, servicetest.Tail(string(out), 4000))
 		}
 		return string(out)
 	}
@@ -40,11 +41,11 @@ func TestInstall(t *testing.T) {
 		"GOMODCACHE="+home+"/modules", "GOFLAGS=-modcacherw -trimpath", "CGO_ENABLED=0", "GOBIN="+home, "GOPRIVATE=github.com/txsvc/txsvc",
 		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url.file://"+home+"/txsvc.git.insteadOf", "GIT_CONFIG_VALUE_0=https://github.com/txsvc/txsvc")
 	shell(home, `go install github.com/txsvc/txsvc/cmd/txsvc@$VERSION && ./txsvc version | grep $VERSION`)
-	e := newEnvOn(t, stacktest.NewDatabase(t), stacktest.Shared(t).Nameservers)
-	e.binary = filepath.Join(home, "txsvc")
-	e.migrate(e.binary)
-	s, key := e.serveKey()
-	variables = append(variables, "TXSVC_URL="+s.url, "TXSVC_API_KEY="+key)
+	e := servicetest.NewEnvOn(t, stacktest.NewDatabase(t), stacktest.Shared(t).Nameservers)
+	e.Binary = filepath.Join(home, "txsvc")
+	e.Migrate(e.Binary)
+	s, key := serveKey(e)
+	variables = append(variables, "TXSVC_URL="+s.URL, "TXSVC_API_KEY="+key)
 
 	clients := map[string]string{
 		"go":     `go mod init shop; go get github.com/txsvc/txsvc/client@$VERSION; go run .`,
@@ -53,13 +54,13 @@ func TestInstall(t *testing.T) {
 			tsc --strict --skipLibCheck --module nodenext --target es2022 --types node example.ts; node example.js`,
 	}
 	for language, commands := range clients {
-		example := strings.ReplaceAll(fenced(t, "docs/api.md#clients", language)[0], "http://127.0.0.1:8080", s.url)
+		example := strings.ReplaceAll(fenced(t, "docs/api.md#clients", language)[0], "http://127.0.0.1:8080", s.URL)
 		dir := writeFiles(t, map[string][]byte{"example." + language: []byte(example)})
 		if out := shell(dir, commands); !strings.Contains(out, "-1001 committed delivered\n") {
 			t.Errorf("%s: got %s, want the order of the example", language, out)
 		}
 	}
-	if got := e.settle(recoverLimit); got != len(clients) {
+	if got := e.Settle(servicetest.RecoverLimit); got != len(clients) {
 		t.Errorf("got %d visible orders, want %d", got, len(clients))
 	}
 }

@@ -8,13 +8,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // TestJSON: with --json, standard output is JSON. Commands that are not listed here have tests of their own that read their JSON.
 func TestJSON(t *testing.T) {
 	t.Parallel()
-	path, err := binary()
+	path, err := servicetest.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -13,54 +12,31 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
-// newKey adds an API key to the file with the txsvc command, and returns the key. Standard output must contain nothing else.
-func newKey(t *testing.T, file, name string, flags ...string) string {
-	t.Helper()
-	return newKeyIn(t, nil, name, append(flags, "--file", file)...)
-}
-
-func newKeyIn(t *testing.T, env []string, name string, flags ...string) string {
-	t.Helper()
-	path, err := binary()
-	if err != nil {
-		t.Fatal(err)
-	}
-	var told strings.Builder
-	cmd := exec.Command(path, append([]string{"keys", "new", "--name", name}, flags...)...)
-	cmd.Env = append(os.Environ(), env...)
-	cmd.Stderr = &told
-	out, err := cmd.Output()
-	key, rest, _ := strings.Cut(string(out), "\n")
-	if err != nil || rest != "" || !strings.HasPrefix(key, "txsvc_") || strings.Contains(told.String(), key) || !strings.Contains(told.String(), name) {
-		t.Fatalf("keys new: got %q and %q (%v), want the key alone on standard output", out, &told, err)
-	}
-	return key
-}
-
 // statusWith sends a GET with a key, and returns the status.
-func (s *service) statusWith(key, path string) int {
-	s.t.Helper()
-	request, err := http.NewRequest(http.MethodGet, s.url+path, nil)
+func statusWith(s *servicetest.Service, key, path string) int {
+	s.T.Helper()
+	request, err := http.NewRequest(http.MethodGet, s.URL+path, nil)
 	if err != nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	}
 	if key != "" {
 		request.Header.Set("Authorization", "Bearer "+key)
 	}
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	}
 	response.Body.Close()
 	return response.StatusCode
 }
 
-func (s *service) awaitStatus(key string, want int) {
-	s.t.Helper()
-	await.Success(s.t, 20*time.Second, func() error {
-		if got := s.statusWith(key, "/v1/kinds"); got != want {
+func awaitStatus(s *servicetest.Service, key string, want int) {
+	s.T.Helper()
+	await.Success(s.T, 20*time.Second, func() error {
+		if got := statusWith(s, key, "/v1/kinds"); got != want {
 			return fmt.Errorf("got %d, want %d", got, want)
 		}
 		return nil
@@ -71,17 +47,17 @@ func (s *service) awaitStatus(key string, want int) {
 // that other machines can reach.
 func TestKeysFromTheCommandLine(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
+	e := servicetest.NewEnv(t)
 	file := filepath.Join(t.TempDir(), "keys.yaml")
-	first := newKey(t, file, "shop", "--scope", "submit", "--scope", "read", "--kind", "order.create", "--expires", "90d")
-	s := e.start("TXSVC_LISTEN=0.0.0.0:0", "TXSVC_API_KEYS_FILE="+file, "TXSVC_LOG_LEVEL=debug")
-	_, port, _ := strings.Cut(strings.TrimPrefix(s.url, "http://["), "]")
-	s.url = "http://127.0.0.1" + port
-	s.ready()
-	if got := s.statusWith("", "/v1/kinds"); got != http.StatusUnauthorized {
+	first := servicetest.NewKey(t, file, "shop", "--scope", "submit", "--scope", "read", "--kind", "order.create", "--expires", "90d")
+	s := e.Start("TXSVC_LISTEN=0.0.0.0:0", "TXSVC_API_KEYS_FILE="+file, "TXSVC_LOG_LEVEL=debug")
+	_, port, _ := strings.Cut(strings.TrimPrefix(s.URL, "http://["), "]")
+	s.URL = "http://127.0.0.1" + port
+	s.Ready()
+	if got := statusWith(s, "", "/v1/kinds"); got != http.StatusUnauthorized {
 		t.Errorf("without a key: got %d, want 401", got)
 	}
-	request, err := http.NewRequest(http.MethodPost, s.url+"/v1/orders", strings.NewReader(order("o-1", "acme")))
+	request, err := http.NewRequest(http.MethodPost, s.URL+"/v1/orders", strings.NewReader(servicetest.Order("o-1", "acme")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,25 +67,25 @@ func TestKeysFromTheCommandLine(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if a, err := read(response); err != nil || a.HTTPStatus != http.StatusCreated {
+	if a, err := servicetest.ReadAnswer(response); err != nil || a.HTTPStatus != http.StatusCreated {
 		t.Errorf("an order with a key: got %d %s (%v), want 201", a.HTTPStatus, a.Raw, err)
 	}
-	if got := s.statusWith(first, "/v1/transactions/o-1"); got != http.StatusOK {
+	if got := statusWith(s, first, "/v1/transactions/o-1"); got != http.StatusOK {
 		t.Errorf("reading it: got %d, want 200", got)
 	}
-	second := newKey(t, file, "shop", "--rotate")
-	s.awaitStatus(second, http.StatusOK)
-	s.awaitStatus(first, http.StatusOK)
-	if out, err := txsvc(t, nil, "keys", "revoke", "shop", "--old", "--file", file); err != nil {
+	second := servicetest.NewKey(t, file, "shop", "--rotate")
+	awaitStatus(s, second, http.StatusOK)
+	awaitStatus(s, first, http.StatusOK)
+	if out, err := servicetest.Command(t, nil, "keys", "revoke", "shop", "--old", "--file", file); err != nil {
 		t.Fatalf("keys revoke: %s (%v)", out, err)
 	}
-	s.awaitStatus(first, http.StatusUnauthorized)
-	s.awaitStatus(second, http.StatusOK)
+	awaitStatus(s, first, http.StatusUnauthorized)
+	awaitStatus(s, second, http.StatusOK)
 	if err := os.WriteFile(file, []byte("keys: broken\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	await.True(t, 20*time.Second, "the broken file in /readyz", func() bool {
-		response, err := http.Get(s.url + "/readyz")
+		response, err := http.Get(s.URL + "/readyz")
 		if err != nil {
 			return false
 		}
@@ -118,13 +94,13 @@ func TestKeysFromTheCommandLine(t *testing.T) {
 		err = json.NewDecoder(response.Body).Decode(&ready)
 		return err == nil && response.StatusCode == http.StatusOK && ready.Status == "degraded"
 	})
-	s.awaitStatus(second, http.StatusOK)
+	awaitStatus(s, second, http.StatusOK)
 	for _, secret := range []string{first, second} {
-		if strings.Contains(s.log.String(), secret) {
+		if strings.Contains(s.Log.String(), secret) {
 			t.Error("the log has a key")
 		}
 	}
-	if !strings.Contains(s.log.String(), "not encrypted") {
+	if !strings.Contains(s.Log.String(), "not encrypted") {
 		t.Error("the log does not warn of keys over connections that are not encrypted")
 	}
 }
@@ -132,15 +108,15 @@ func TestKeysFromTheCommandLine(t *testing.T) {
 // TestKeysInTheDatabase creates and revokes keys in the database while the service runs. Their use is recorded.
 func TestKeysInTheDatabase(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	env := []string{"TXSVC_DATABASE_URL=" + e.databaseURL}
-	operator := newKeyIn(t, env, "oncall", "--database", "--scope", "operate,submit,read")
-	s := e.start("TXSVC_API_KEYS_DATABASE=1").ready()
-	reader := newKeyIn(t, env, "till", "--database", "--scope", "read")
-	s.awaitStatus(reader, http.StatusOK)
-	send := func(key, method, path, body string) answer {
+	e := servicetest.NewEnv(t)
+	env := []string{"TXSVC_DATABASE_URL=" + e.DatabaseURL}
+	operator := servicetest.NewKeyIn(t, env, "oncall", "--database", "--scope", "operate,submit,read")
+	s := e.Start("TXSVC_API_KEYS_DATABASE=1").Ready()
+	reader := servicetest.NewKeyIn(t, env, "till", "--database", "--scope", "read")
+	awaitStatus(s, reader, http.StatusOK)
+	send := func(key, method, path, body string) servicetest.Answer {
 		t.Helper()
-		request, err := http.NewRequest(method, s.url+path, strings.NewReader(body))
+		request, err := http.NewRequest(method, s.URL+path, strings.NewReader(body))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -151,13 +127,13 @@ func TestKeysInTheDatabase(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		a, err := read(response)
+		a, err := servicetest.ReadAnswer(response)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return a
 	}
-	send(operator, "POST", "/v1/orders", order("o-1", "acme"))
+	send(operator, "POST", "/v1/orders", servicetest.Order("o-1", "acme"))
 	for key, want := range map[string]int{operator: http.StatusAccepted, reader: http.StatusForbidden} {
 		if a := send(key, "POST", "/v1/transactions/o-1/redeliver", ""); a.HTTPStatus != want {
 			t.Errorf("redeliver: got %d %s, want %d", a.HTTPStatus, a.Raw, want)
@@ -176,22 +152,22 @@ func TestKeysInTheDatabase(t *testing.T) {
 			t.Errorf("got the record %+v, want the outcome %q", item, want)
 		}
 	}
-	out, err := txsvc(t, append(env, "TXSVC_API_KEY="+operator, "TXSVC_NAMESERVERS="+strings.Join(e.nameservers, ",")),
-		"verify", "--url", s.url, "--kind", "order.create=1", "--count", "20", "--linger", "1s", "--plain")
+	out, err := servicetest.Command(t, append(env, "TXSVC_API_KEY="+operator, "TXSVC_NAMESERVERS="+strings.Join(e.Nameservers, ",")),
+		"verify", "--url", s.URL, "--kind", "order.create=1", "--count", "20", "--linger", "1s", "--plain")
 	if err != nil || strings.Contains(out, operator) {
 		t.Errorf("verify with a key: got %s (%v)", out, err)
 	}
-	if out, err := txsvc(t, env, "keys", "revoke", "till", "--database"); err != nil {
+	if out, err := servicetest.Command(t, env, "keys", "revoke", "till", "--database"); err != nil {
 		t.Fatalf("keys revoke: %s (%v)", out, err)
 	}
-	s.awaitStatus(reader, http.StatusUnauthorized)
-	if out, err := txsvc(t, env, "keys", "list", "--database"); err != nil || !strings.Contains(out, "oncall") || strings.Contains(out, "till") {
+	awaitStatus(s, reader, http.StatusUnauthorized)
+	if out, err := servicetest.Command(t, env, "keys", "list", "--database"); err != nil || !strings.Contains(out, "oncall") || strings.Contains(out, "till") {
 		t.Errorf("keys list: got %s (%v)", out, err)
 	}
-	if out, err := txsvc(t, nil, "keys", "list", "--database"); err == nil || !strings.Contains(out, "TXSVC_DATABASE_URL is not set") {
+	if out, err := servicetest.Command(t, nil, "keys", "list", "--database"); err == nil || !strings.Contains(out, "TXSVC_DATABASE_URL is not set") {
 		t.Errorf("without a database: got %s (%v)", out, err)
 	}
-	if strings.Contains(s.log.String(), operator) || strings.Contains(s.log.String(), reader) {
+	if strings.Contains(s.Log.String(), operator) || strings.Contains(s.Log.String(), reader) {
 		t.Error("the log has a key")
 	}
 }
@@ -213,23 +189,25 @@ func TestKeysCommands(t *testing.T) {
 		"nobody":        {"revoke nobody", "there is no key of the name nobody"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			out, err := txsvc(t, env, append([]string{"keys"}, strings.Split(tc.args, " ")...)...)
+			out, err := servicetest.Command(t, env, append([]string{"keys"}, strings.Split(tc.args, " ")...)...)
 			if err == nil || !strings.Contains(out, tc.want) {
 				t.Errorf("got %q (%v), want an error with %q", out, err, tc.want)
 			}
 		})
 	}
-	if out, err := txsvc(t, nil, "keys", "list"); err == nil || !strings.Contains(out, "TXSVC_API_KEYS_FILE") {
+	if out, err := servicetest.Command(t, nil, "keys", "list"); err == nil || !strings.Contains(out, "TXSVC_API_KEYS_FILE") {
 		t.Errorf("without a file: got %q (%v)", out, err)
 	}
 	const makers = 6
 	var all sync.WaitGroup
 	keys := make([]string, makers)
 	for i := range makers {
-		all.Go(func() { keys[i] = newKey(t, file, fmt.Sprint("k", i), "--scope", "read,submit", "--tenant", "acme") })
+		all.Go(func() {
+			keys[i] = servicetest.NewKey(t, file, fmt.Sprint("k", i), "--scope", "read,submit", "--tenant", "acme")
+		})
 	}
 	all.Wait()
-	out, err := txsvc(t, env, "keys", "list", "--json")
+	out, err := servicetest.Command(t, env, "keys", "list", "--json")
 	var list []struct {
 		Name, Tenant string
 		HashPrefix   string `json:"hash_prefix"`
@@ -238,7 +216,7 @@ func TestKeysCommands(t *testing.T) {
 	if err != nil || json.Unmarshal([]byte(out), &list) != nil || len(list) != makers || len(list[0].HashPrefix) != 8 || len(list[0].Scopes) != 2 || list[0].Tenant != "acme" {
 		t.Errorf("keys list --json: got %s (%v), want %d keys", out, err, makers)
 	}
-	if out, err = txsvc(t, env, "keys", "list"); err != nil || strings.Count(out, "\n") != makers+1 || !strings.Contains(out, "never") {
+	if out, err = servicetest.Command(t, env, "keys", "list"); err != nil || strings.Count(out, "\n") != makers+1 || !strings.Contains(out, "never") {
 		t.Errorf("keys list: got %s (%v)", out, err)
 	}
 	text, err := os.ReadFile(file)
@@ -250,7 +228,7 @@ func TestKeysCommands(t *testing.T) {
 			t.Error("the file has a key, and not only its hash")
 		}
 	}
-	if out, err := txsvc(t, env, "keys", "new", "--name", "k1", "--scope", "read"); err == nil || !strings.Contains(out, "--rotate") {
+	if out, err := servicetest.Command(t, env, "keys", "new", "--name", "k1", "--scope", "read"); err == nil || !strings.Contains(out, "--rotate") {
 		t.Errorf("a second key of one name: got %s (%v)", out, err)
 	}
 }

@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
-const (
-	inFlight     = 25               // transactions that have reached the failpoint when the process dies
-	recoverLimit = 25 * time.Second // how long a restarted, ready service may take to deliver all messages, without new requests
-)
+// inFlight is the number of transactions that have reached the failpoint when
+// the process dies.
+const inFlight = 25
 
 // TestKilledAt kills the process with SIGKILL when inFlight transactions have reached a failpoint, a named place in the code. The
 // test restarts the process, sends no requests, and counts the messages that consumers see.
@@ -34,55 +34,55 @@ func TestKilledAt(t *testing.T) {
 		for _, transport := range tc.transports {
 			t.Run(tc.point+"/"+transport, func(t *testing.T) {
 				t.Parallel()
-				open := newEnv
+				open := servicetest.NewEnv
 				if !tc.committed { // only a check-back ends these half messages
-					open = newImpatientEnv
+					open = servicetest.NewImpatientEnv
 				}
 				e := open(t)
-				e.transport = transport
+				e.Transport = transport
 				if tc.point != "end-sent" { // one case has the real lease
-					e.timing += shortLease
+					e.Timing += servicetest.ShortLease
 				}
-				s := e.start(fmt.Sprintf("TXSVC_FAILPOINT=%s@%d", tc.point, inFlight)).ready()
+				s := e.Start(fmt.Sprintf("TXSVC_FAILPOINT=%s@%d", tc.point, inFlight)).Ready()
 				var wg sync.WaitGroup
 				for i := range inFlight {
 					wg.Go(func() {
-						if a, err := s.post("/v1/orders", order(fmt.Sprintf("order-%d", i), fmt.Sprint(i))); err == nil {
+						if a, err := s.Post("/v1/orders", servicetest.Order(fmt.Sprintf("order-%d", i), fmt.Sprint(i))); err == nil {
 							t.Errorf("got an answer from a process that died before it: %s", a.Raw)
 						}
 					})
 				}
 				wg.Wait()
-				s.awaitDeath()
+				s.AwaitDeath()
 				want := 0
 				if tc.committed {
 					want = inFlight
 				}
 				await.Success(t, 30*time.Second, func() error { // sessions end when they notice that their client is gone
-					if got := len(e.committed()); got != want {
+					if got := len(e.Committed()); got != want {
 						return fmt.Errorf("%d transactions are committed, want %d", got, want)
 					}
 					return nil
 				})
-				restarted := e.start().ready()
+				restarted := e.Start().Ready()
 				if !tc.committed {
-					await.True(t, time.Minute, "check-backs have fenced all half messages", func() bool { return len(e.states()) == inFlight })
-					restarted.awaitMetric(`txsvc_checkbacks_total{answer="rollback"`, inFlight)
+					await.True(t, time.Minute, "check-backs have fenced all half messages", func() bool { return len(statesByID(e)) == inFlight })
+					restarted.AwaitMetric(`txsvc_checkbacks_total{answer="rollback"`, inFlight)
 				}
-				if got := e.settle(recoverLimit); got != want {
+				if got := e.Settle(servicetest.RecoverLimit); got != want {
 					t.Errorf("got %d committed transactions, want %d", got, want)
 				}
 				// Post the same ids again. Those that committed get their old answer, and the others begin a new attempt.
 				for i := range inFlight {
 					wg.Go(func() {
-						a := restarted.mustPost("/v1/orders", order(fmt.Sprintf("order-%d", i), fmt.Sprint(i)), http.StatusCreated)
+						a := restarted.MustPost("/v1/orders", servicetest.Order(fmt.Sprintf("order-%d", i), fmt.Sprint(i)), http.StatusCreated)
 						if a.Replayed != tc.committed || a.State != "committed" {
 							t.Errorf("the id again: got %s, replayed %t, want committed, %t", a.State, a.Replayed, tc.committed)
 						}
 					})
 				}
 				wg.Wait()
-				if got := e.settle(recoverLimit); got != inFlight {
+				if got := e.Settle(servicetest.RecoverLimit); got != inFlight {
 					t.Errorf("got %d committed transactions at the end, want %d", got, inFlight)
 				}
 			})

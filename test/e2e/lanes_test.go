@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // lanesConfig has a kind for each part of a request that can select the lane. All kinds use the test's topic, which has four
@@ -39,9 +40,9 @@ kinds:
 func TestLanes(t *testing.T) {
 	t.Parallel()
 	const secret = "acme-s3cret"
-	e := newEnv(t)
-	e.config = e.writeConfig(fmt.Sprintf(lanesConfig, e.topic))
-	s := e.start().ready()
+	e := servicetest.NewEnv(t)
+	e.Config = e.WriteConfig(fmt.Sprintf(lanesConfig, e.Topic))
+	s := e.Start().Ready()
 	want := make(map[string]string)
 	for _, tt := range []struct{ body, header, lane, reason string }{
 		{`{"kind":"by.arg","shard_key":"k1","payload":1,"selector_arg":"` + secret + `","local_arg":{"note":"` + secret + `"}}`, "", "big", "lane big (match acme-*), fnv1a64(shard_key) mod 2 = "},
@@ -51,7 +52,7 @@ func TestLanes(t *testing.T) {
 		{`{"kind":"by.header","shard_key":"k1","payload":1,"selector_arg":1}`, "big", "big", "lane big (match big), selector_arg names the id"},
 		{`{"kind":"by.header","shard_key":"k1","payload":1,"selector_arg":3}`, secret, "default", "lane default (no rule), selector_arg names the id"},
 	} {
-		a := s.postWithLane(tt.body, tt.header)
+		a := postWithLane(s, tt.body, tt.header)
 		if a.HTTPStatus != http.StatusCreated || !strings.Contains(a.Raw, `"lane":"`+tt.lane+`"`) || !strings.Contains(a.Raw, `"reason":"`+tt.reason) {
 			t.Errorf("%s: got %d %s, want lane %s, reason %s", tt.body, a.HTTPStatus, a.Raw, tt.lane, tt.reason)
 		}
@@ -61,12 +62,12 @@ func TestLanes(t *testing.T) {
 		want[a.ID] = fmt.Sprint(a.Queue.Broker, ":", a.Queue.ID)
 	}
 	await.Success(t, 10*time.Second, func() error {
-		if got := len(e.visible()); got != len(want) {
+		if got := len(e.Visible()); got != len(want) {
 			return fmt.Errorf("%d transactions are visible, want %d", got, len(want))
 		}
 		return nil
 	})
-	for id, copies := range e.visible() {
+	for id, copies := range e.Visible() {
 		m := copies[0]
 		if !strings.HasSuffix(want[id], fmt.Sprint(":", m.QueueID)) || len(copies) != 1 {
 			t.Errorf("%s: %d copies in queue %d, want one in %s", id, len(copies), m.QueueID, want[id])
@@ -78,11 +79,11 @@ func TestLanes(t *testing.T) {
 }
 
 // postWithLane posts a transaction with the header X-Lane, or without it if lane is empty.
-func (s *service) postWithLane(body, lane string) answer {
-	s.t.Helper()
-	request, err := http.NewRequest(http.MethodPost, s.url+"/v1/transactions", strings.NewReader(body))
+func postWithLane(s *servicetest.Service, body, lane string) servicetest.Answer {
+	s.T.Helper()
+	request, err := http.NewRequest(http.MethodPost, s.URL+"/v1/transactions", strings.NewReader(body))
 	if err != nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	}
 	request.Header.Set("Content-Type", "application/json")
 	if lane != "" {
@@ -90,11 +91,11 @@ func (s *service) postWithLane(body, lane string) answer {
 	}
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	}
-	a, err := read(response)
+	a, err := servicetest.ReadAnswer(response)
 	if err != nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	}
 	return a
 }
@@ -102,9 +103,9 @@ func (s *service) postWithLane(body, lane string) answer {
 // A request without a suitable lane is refused with the reason, and nothing is changed.
 func TestLanesRefuse(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	e.config = e.writeConfig(fmt.Sprintf(lanesConfig, e.topic))
-	s := e.start().ready()
+	e := servicetest.NewEnv(t)
+	e.Config = e.WriteConfig(fmt.Sprintf(lanesConfig, e.Topic))
+	s := e.Start().Ready()
 	for _, tt := range []struct {
 		body   string
 		status int
@@ -117,13 +118,13 @@ func TestLanesRefuse(t *testing.T) {
 		{`{"kind":"by.header","id":"x5","shard_key":"k","payload":1,"selector_arg":0}`, 400, `{"pointer":"/selector_arg","message":"in the lane default: there is no usable queue with the id 0"}`},
 		{`{"kind":"by.arg","id":"x6","shard_key":"k","payload":1,"selector_arg":"far"}`, 503, "the lane far has no usable queue now: of its queues (broker-z:0) the topic has none"},
 	} {
-		a := s.mustPost("/v1/transactions", tt.body, tt.status)
+		a := s.MustPost("/v1/transactions", tt.body, tt.status)
 		if !strings.Contains(a.Raw, tt.want) {
 			t.Errorf("%s: got %s, want %s", tt.body, a.Raw, tt.want)
 		}
 	}
 	var rows int
-	if err := e.db.QueryRow(t.Context(), "SELECT count(*) FROM txsvc.transactions").Scan(&rows); err != nil || rows != 0 {
+	if err := e.DB.QueryRow(t.Context(), "SELECT count(*) FROM txsvc.transactions").Scan(&rows); err != nil || rows != 0 {
 		t.Errorf("got %d rows (%v), want none", rows, err)
 	}
 }

@@ -10,46 +10,47 @@ import (
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // dieCommitted starts a replica that dies after it has committed count transactions, and before it ends their half messages.
-func (e *env) dieCommitted(count int) {
-	e.t.Helper()
-	s := e.start(fmt.Sprintf("TXSVC_FAILPOINT=committed@%d", count)).ready()
+func dieCommitted(e *servicetest.Env, count int) {
+	e.T.Helper()
+	s := e.Start(fmt.Sprintf("TXSVC_FAILPOINT=committed@%d", count)).Ready()
 	var wg sync.WaitGroup
 	for i := range count {
-		wg.Go(func() { _, _ = s.post("/v1/orders", order(fmt.Sprint("order-", i), fmt.Sprint(i))) })
+		wg.Go(func() { _, _ = s.Post("/v1/orders", servicetest.Order(fmt.Sprint("order-", i), fmt.Sprint(i))) })
 	}
 	wg.Wait()
-	s.awaitDeath()
-	if got := len(e.committed()); got != count {
-		e.t.Fatalf("%d transactions are committed, want %d", got, count)
+	s.AwaitDeath()
+	if got := len(e.Committed()); got != count {
+		e.T.Fatalf("%d transactions are committed, want %d", got, count)
 	}
 }
 
 // TestHalfMessageGone: the broker no longer has the half messages, so the service sends the stored bodies to the same queues.
 func TestHalfMessageGone(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
+	e := servicetest.NewEnv(t)
 	const count = 10
-	e.timing += shortLease
-	e.dieCommitted(count)
+	e.Timing += servicetest.ShortLease
+	dieCommitted(e, count)
 	// Point the rows at offsets without a message. To the service, this looks like a broker that has lost its store.
-	if _, err := e.db.Exec(context.Background(), `UPDATE txsvc.transactions SET commit_log_offset = commit_log_offset + 1000000000000`); err != nil {
+	if _, err := e.DB.Exec(context.Background(), `UPDATE txsvc.transactions SET commit_log_offset = commit_log_offset + 1000000000000`); err != nil {
 		t.Fatal(err)
 	}
 	// A broker without the half messages sends no check-backs. This one still has them, so the replica uses another group.
-	s := e.start("TXSVC_ROCKETMQ_GROUP=" + e.group + "-unasked").ready()
-	if got := e.settle(recoverLimit); got != count {
+	s := e.Start("TXSVC_ROCKETMQ_GROUP=" + e.Group + "-unasked").Ready()
+	if got := e.Settle(servicetest.RecoverLimit); got != count {
 		t.Errorf("%d transactions are committed, want %d", got, count)
 	}
-	if got := s.awaitLog("sending the stored body", count); got != count {
+	if got := s.AwaitLog("sending the stored body", count); got != count {
 		t.Errorf("%d stored bodies were sent, want %d", got, count)
 	}
-	for id, copies := range e.visible() {
+	for id, copies := range e.Visible() {
 		var queueID int32
 		var uniqKey, body string
-		err := e.db.QueryRow(context.Background(), `SELECT t.queue_id, t.uniq_key, o.customer FROM txsvc.transactions t JOIN orders o USING (id) WHERE t.id = $1`, id).
+		err := e.DB.QueryRow(context.Background(), `SELECT t.queue_id, t.uniq_key, o.customer FROM txsvc.transactions t JOIN orders o USING (id) WHERE t.id = $1`, id).
 			Scan(&queueID, &uniqKey, &body)
 		if err != nil {
 			t.Fatal(err)
@@ -64,18 +65,18 @@ func TestHalfMessageGone(t *testing.T) {
 // not end that one by mistake.
 func TestHalfMessageReplaced(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
+	e := servicetest.NewEnv(t)
 	const count = 10
-	e.timing += shortLease
-	e.dieCommitted(count)
-	if _, err := e.db.Exec(context.Background(), `WITH pairs AS (
+	e.Timing += servicetest.ShortLease
+	dieCommitted(e, count)
+	if _, err := e.DB.Exec(context.Background(), `WITH pairs AS (
 			SELECT id, commit_log_offset c, queue_offset q, lead(id, 1, (SELECT min(id) FROM txsvc.transactions)) OVER (ORDER BY id) AS next
 			FROM txsvc.transactions)
 		UPDATE txsvc.transactions t SET commit_log_offset = p.c, queue_offset = p.q FROM pairs p WHERE t.id = p.next`); err != nil {
 		t.Fatal(err)
 	}
-	e.start().ready()
-	if got := e.settle(recoverLimit); got != count {
+	e.Start().Ready()
+	if got := e.Settle(servicetest.RecoverLimit); got != count {
 		t.Errorf("%d transactions are committed, want %d", got, count)
 	}
 }
@@ -84,21 +85,21 @@ func TestHalfMessageReplaced(t *testing.T) {
 // delivered.
 func TestHalfMessageDiscarded(t *testing.T) {
 	t.Parallel()
-	once := maps.Clone(impatient)
+	once := maps.Clone(servicetest.Impatient)
 	once["transactionCheckMax"] = "1"
-	e, _ := newLentEnv(t, devstack.Options{BrokerConfig: once})
+	e, _ := servicetest.NewLentEnv(t, devstack.Options{BrokerConfig: once})
 	const count = 10
-	e.timing += shortLease
-	e.dieCommitted(count)
+	e.Timing += servicetest.ShortLease
+	dieCommitted(e, count)
 	await.Success(t, 60*time.Second, func() error { // the broker moves half messages to this topic when it gives up its check-backs
-		given, err := e.mq.Reader().MaxOffset(context.Background(), devstack.BrokerName(0), "TRANS_CHECK_MAX_TIME_TOPIC", 0)
+		given, err := e.MQ.Reader().MaxOffset(context.Background(), devstack.BrokerName(0), "TRANS_CHECK_MAX_TIME_TOPIC", 0)
 		if err != nil || given < count {
 			return fmt.Errorf("%d half messages are given up (%v)", given, err)
 		}
 		return nil
 	})
-	e.start().ready()
-	if got := e.settle(recoverLimit); got != count {
+	e.Start().Ready()
+	if got := e.Settle(servicetest.RecoverLimit); got != count {
 		t.Errorf("%d transactions are committed, want %d", got, count)
 	}
 }

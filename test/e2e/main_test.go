@@ -1,14 +1,9 @@
 package e2e
 
 import (
-	"os"
 	"testing"
 
-	"github.com/txsvc/txsvc/test/harness/stacktest"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
-func TestMain(m *testing.M) {
-	code := stacktest.With(m).Run()
-	cleanUp()
-	os.Exit(code)
-}
+func TestMain(m *testing.M) { servicetest.Run(m) }

@@ -11,14 +11,15 @@ import (
 	"testing"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // peakMiB returns the most memory that the service has had so far.
-func (s *service) peakMiB() int {
-	s.t.Helper()
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.cmd.Process.Pid))
+func peakMiB(s *servicetest.Service) int {
+	s.T.Helper()
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.Cmd.Process.Pid))
 	if err != nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	}
 	kib, _ := strconv.Atoi(string(regexp.MustCompile(`VmHWM:\s*(\d+)`).FindSubmatch(status)[1]))
 	return kib >> 10
@@ -28,22 +29,22 @@ func (s *service) peakMiB() int {
 // page ends early if its transactions have many messages, and the next page continues there.
 func TestMemoryOfFurtherMessages(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	e.config = e.writeConfig(fmt.Sprintf(`
+	e := servicetest.NewEnv(t)
+	e.Config = e.WriteConfig(fmt.Sprintf(`
 topics: {%[1]s: {}, unsent-%[1]s: {}}
 kinds:
   mail: {topic: %[1]s, timeout: 1m, local: {sql: select 1}, messages: [{topic: unsent-%[1]s, each: /payload/to, shard_key: /item, body: /payload/text}]}
   keyed: {topic: %[1]s, local: {sql: select 1}, messages: [{topic: unsent-%[1]s, each: /payload/to, shard_key: /payload/text}]}
-`, e.topic))
-	s := e.start() // never ready: the topic of the further messages is missing, which spares the broker 400 MB
-	await.Success(t, readyTimeout, func() error {
-		if _, text := s.page("/readyz"); strings.Count(text, `"ok":false`) != 1 || !strings.Contains(text, "unsent-") {
+`, e.Topic))
+	s := e.Start() // never ready: the topic of the further messages is missing, which spares the broker 400 MB
+	await.Success(t, servicetest.ReadyTimeout, func() error {
+		if _, text := s.Page("/readyz"); strings.Count(text, `"ok":false`) != 1 || !strings.Contains(text, "unsent-") {
 			return fmt.Errorf("got %s, want only the missing topic", text)
 		}
 		return nil
 	})
-	post := func(kind, id string, size, status int) answer {
-		return s.mustPost("/v1/transactions", fmt.Sprintf(`{"kind": %q, "id": %q, "shard_key": "k", "payload": {"to": [%s1], "text": "%s"}}`,
+	post := func(kind, id string, size, status int) servicetest.Answer {
+		return s.MustPost("/v1/transactions", fmt.Sprintf(`{"kind": %q, "id": %q, "shard_key": "k", "payload": {"to": [%s1], "text": "%s"}}`,
 			kind, id, strings.Repeat("1,", 999), strings.Repeat("x", size)), status)
 	}
 	post("mail", "mail-0", 400_000, http.StatusCreated)
@@ -52,8 +53,8 @@ kinds:
 			t.Errorf("%s: got %.500s, want %q", kind, a.Raw, want)
 		}
 	}
-	t.Logf("peak: %d MiB", s.peakMiB())
-	if got := s.peakMiB(); got > 200 {
+	t.Logf("peak: %d MiB", peakMiB(s))
+	if got := peakMiB(s); got > 200 {
 		t.Errorf("got a peak of %d MiB, want at most 200", got)
 	}
 	for i := range 4 {
@@ -68,7 +69,7 @@ kinds:
 			}
 			Next string `json:"next_cursor"`
 		}
-		status, text := s.page("/v1/transactions?kind=mail" + cursor)
+		status, text := s.Page("/v1/transactions?kind=mail" + cursor)
 		if status != http.StatusOK || json.Unmarshal([]byte(text), &page) != nil {
 			t.Fatalf("got %d %.200s, want a page", status, text)
 		}

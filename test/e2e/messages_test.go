@@ -15,23 +15,24 @@ import (
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // receipt is an answer of POST /v1/messages.
 type receipt struct {
 	HTTPStatus int
-	Status     any      `json:"status"` // a string, or the HTTP status as a number in error answers
-	Mode       string   `json:"mode"`
-	Queue      queue    `json:"queue"`
-	MessageIDs []string `json:"message_ids"`
-	Code       string   `json:"code"`
-	Detail     string   `json:"detail"`
-	Raw        string   `json:"-"`
+	Status     any               `json:"status"` // a string, or the HTTP status as a number in error answers
+	Mode       string            `json:"mode"`
+	Queue      servicetest.Queue `json:"queue"`
+	MessageIDs []string          `json:"message_ids"`
+	Code       string            `json:"code"`
+	Detail     string            `json:"detail"`
+	Raw        string            `json:"-"`
 }
 
-// send posts to /v1/messages for the test's topic. fields has more members of the JSON body. An HTTP error status is no error.
-func (e *env) send(s *service, key, fields string) (receipt, error) {
-	a, err := s.post("/v1/messages", fmt.Sprintf(`{"topic": %q, "shard_key": %q, %s}`, e.topic, key, fields))
+// sendMessage posts to /v1/messages for the test's topic. fields has more members of the JSON body. An HTTP error status is no error.
+func sendMessage(e *servicetest.Env, s *servicetest.Service, key, fields string) (receipt, error) {
+	a, err := s.Post("/v1/messages", fmt.Sprintf(`{"topic": %q, "shard_key": %q, %s}`, e.Topic, key, fields))
 	if err != nil {
 		return receipt{}, err
 	}
@@ -41,21 +42,21 @@ func (e *env) send(s *service, key, fields string) (receipt, error) {
 	return r, err
 }
 
-func (e *env) mustSend(s *service, key, fields string, status int) receipt {
-	e.t.Helper()
-	r, err := e.send(s, key, fields)
+func mustSendMessage(e *servicetest.Env, s *servicetest.Service, key, fields string, status int) receipt {
+	e.T.Helper()
+	r, err := sendMessage(e, s, key, fields)
 	if err != nil {
-		e.t.Fatal(err)
+		e.T.Fatal(err)
 	}
 	if r.HTTPStatus != status {
-		e.t.Fatalf("%s: got %d %s, want %d", fields[:min(len(fields), 200)], r.HTTPStatus, r.Raw, status)
+		e.T.Fatalf("%s: got %d %s, want %d", fields[:min(len(fields), 200)], r.HTTPStatus, r.Raw, status)
 	}
 	return r
 }
 
-// byID reads the topic, and returns its messages by message id.
-func (e *env) byID() (map[string][]remoting.Message, error) {
-	found, err := e.readTopic()
+// messagesByID reads the topic, and returns its messages by message id.
+func messagesByID(e *servicetest.Env) (map[string][]remoting.Message, error) {
+	found, err := e.ReadTopic()
 	byID := make(map[string][]remoting.Message)
 	for _, list := range found {
 		for _, m := range list {
@@ -65,18 +66,18 @@ func (e *env) byID() (map[string][]remoting.Message, error) {
 	return byID, err
 }
 
-// all waits until the topic has this number of messages, and returns them by message id.
-func (e *env) all(want int) map[string][]remoting.Message {
-	e.t.Helper()
+// awaitMessages waits until the topic has this number of messages, and returns them by message id.
+func awaitMessages(e *servicetest.Env, want int) map[string][]remoting.Message {
+	e.T.Helper()
 	var found map[string][]remoting.Message
-	await.Success(e.t, 30*time.Second, func() error {
+	await.Success(e.T, 30*time.Second, func() error {
 		var err error
-		if found, err = e.byID(); err != nil {
+		if found, err = messagesByID(e); err != nil {
 			return err
 		}
 		total := 0
 		for _, copies := range found {
-			if total += len(copies); e.copies { // behind a proxy, a send that timed out is repeated
+			if total += len(copies); e.Copies { // behind a proxy, a send that timed out is repeated
 				total -= len(copies) - 1
 			}
 		}
@@ -92,8 +93,8 @@ func (e *env) all(want int) map[string][]remoting.Message {
 // every mode, and the answers name this queue.
 func TestMessagesGoWhereTransactionsGo(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	s := e.start().ready()
+	e := servicetest.NewEnv(t)
+	s := e.Start().Ready()
 	ways := []struct {
 		name, fields string
 		status       int
@@ -110,13 +111,13 @@ func TestMessagesGoWhereTransactionsGo(t *testing.T) {
 		{"one-way", `"body": 1, "mode": "oneway"`, 202},
 		{"one-way batch", `"batch": [{"body": 1}, {"body": 2}], "mode": "oneway"`, 202},
 	}
-	want := make(map[string]queue) // by message id
+	want := make(map[string]servicetest.Queue) // by message id
 	for i := range 8 {
 		key := fmt.Sprintf("Kunde %d 東京", i)
-		transaction := s.mustPost("/v1/orders", order("", key), http.StatusCreated)
+		transaction := s.MustPost("/v1/orders", servicetest.Order("", key), http.StatusCreated)
 		want[transaction.MessageID] = transaction.Queue
 		for _, way := range ways {
-			r := e.mustSend(s, key, way.fields, way.status)
+			r := mustSendMessage(e, s, key, way.fields, way.status)
 			if r.Queue != transaction.Queue {
 				t.Errorf("key %q, %s: got queue %v, that of transactions is %v", key, way.name, r.Queue, transaction.Queue)
 			}
@@ -128,7 +129,7 @@ func TestMessagesGoWhereTransactionsGo(t *testing.T) {
 			}
 		}
 	}
-	found := e.all(len(want))
+	found := awaitMessages(e, len(want))
 	used := make(map[int32]bool)
 	for id, q := range want {
 		if got := found[id]; len(got) != 1 || int(got[0].QueueID) != q.ID {
@@ -140,14 +141,14 @@ func TestMessagesGoWhereTransactionsGo(t *testing.T) {
 	if len(used) < 2 {
 		t.Errorf("all keys went to %v: this shows nothing", used)
 	}
-	s.stop()
+	s.Stop()
 }
 
 // TestMessageRefused: the answer names the mistake, and nothing is sent.
 func TestMessageRefused(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	s := e.start().ready()
+	e := servicetest.NewEnv(t)
+	s := e.Start().Ready()
 	for name, tc := range map[string]struct {
 		fields, code, says string
 		status             int
@@ -169,56 +170,56 @@ func TestMessageRefused(t *testing.T) {
 		"topic twice":    {`"topic": "no-such-topic", "body": 1`, "invalid_request", "given more than once", 400},
 	} {
 		for _, mode := range []string{"sync", "async", "oneway"} {
-			r := e.mustSend(s, "k", `"mode": "`+mode+`", `+tc.fields, tc.status)
+			r := mustSendMessage(e, s, "k", `"mode": "`+mode+`", `+tc.fields, tc.status)
 			if r.Code != tc.code || !strings.Contains(r.Raw, tc.says) {
 				t.Errorf("%s, %s: got %s, want %s that says %s", name, mode, r.Raw, tc.code, tc.says)
 			}
 		}
 	}
 	for _, topic := range []string{"no-such-topic", "%RETRY%g", "SCHEDULE_TOPIC_XXXX"} {
-		a := s.mustPost("/v1/messages", `{"topic": "`+topic+`", "shard_key": "k", "body": 1}`, http.StatusBadRequest)
-		if !strings.Contains(a.Detail, "/topic: is not one of the configuration's topics: "+e.topic) {
+		a := s.MustPost("/v1/messages", `{"topic": "`+topic+`", "shard_key": "k", "body": 1}`, http.StatusBadRequest)
+		if !strings.Contains(a.Detail, "/topic: is not one of the configuration's topics: "+e.Topic) {
 			t.Errorf("topic %s: got %s", topic, a.Detail)
 		}
 	}
-	if a := s.mustPost("/v1/orders", strings.Replace(order("", "k"), "{", `{"delay_level": 1, `, 1), http.StatusBadRequest); !strings.Contains(a.Detail, "/delay_level: is not possible here") {
+	if a := s.MustPost("/v1/orders", strings.Replace(servicetest.Order("", "k"), "{", `{"delay_level": 1, `, 1), http.StatusBadRequest); !strings.Contains(a.Detail, "/delay_level: is not possible here") {
 		t.Errorf("a delayed transaction: got %s", a.Detail)
 	}
-	e.mustSend(s, "k", `"body": "the only one"`, http.StatusCreated)
-	e.all(1)
+	mustSendMessage(e, s, "k", `"body": "the only one"`, http.StatusCreated)
+	awaitMessages(e, 1)
 }
 
 // A repeated request sends another message, because messages without a transaction have no id that makes them idempotent.
 func TestRepeatedMessage(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	s := e.start().ready()
-	first := e.mustSend(s, "k", `"body": 1, "keys": ["id-1"]`, http.StatusCreated)
-	second := e.mustSend(s, "k", `"body": 1, "keys": ["id-1"]`, http.StatusCreated)
+	e := servicetest.NewEnv(t)
+	s := e.Start().Ready()
+	first := mustSendMessage(e, s, "k", `"body": 1, "keys": ["id-1"]`, http.StatusCreated)
+	second := mustSendMessage(e, s, "k", `"body": 1, "keys": ["id-1"]`, http.StatusCreated)
 	if first.MessageIDs[0] == second.MessageIDs[0] {
 		t.Errorf("both have the id %s", first.MessageIDs[0])
 	}
-	e.all(2)
+	awaitMessages(e, 2)
 }
 
 // TestMessageToAStoppedBroker: a broker that does not answer may still store the message, and the answer says so.
 func TestMessageToAStoppedBroker(t *testing.T) {
 	t.Parallel()
-	e, stack := newLentEnv(t, devstack.Options{})
-	s := e.start().ready()
-	e.mustSend(s, "k", `"body": "before"`, http.StatusCreated)
+	e, stack := servicetest.NewLentEnv(t, devstack.Options{})
+	s := e.Start().Ready()
+	mustSendMessage(e, s, "k", `"body": "before"`, http.StatusCreated)
 	stack.Broker(0).Pause()
-	r := e.mustSend(s, "k", `"body": 1`, http.StatusGatewayTimeout)
+	r := mustSendMessage(e, s, "k", `"body": 1`, http.StatusGatewayTimeout)
 	if r.Code != "unconfirmed" || len(r.MessageIDs) != 1 || !strings.Contains(r.Detail, "may be stored") {
 		t.Errorf("got %s, want unconfirmed with an id, and that it may be stored", r.Raw)
 	}
 	stack.Broker(0).Resume()
-	if got := e.all(2)[r.MessageIDs[0]]; len(got) != 1 {
+	if got := awaitMessages(e, 2)[r.MessageIDs[0]]; len(got) != 1 {
 		t.Errorf("message %s is visible %d times, want 1", r.MessageIDs[0], len(got))
 	}
 	stack.Broker(0).Kill()
 	await.Success(t, 20*time.Second, func() error {
-		r, err := e.send(s, "k", `"body": 1`)
+		r, err := sendMessage(e, s, "k", `"body": 1`)
 		if err != nil || r.HTTPStatus != http.StatusServiceUnavailable || r.Code != "broker_unavailable" {
 			return fmt.Errorf("broker gone: got %d %s (%w), want 503 broker_unavailable", r.HTTPStatus, r.Raw, err)
 		}
@@ -227,17 +228,17 @@ func TestMessageToAStoppedBroker(t *testing.T) {
 	if err := stack.Broker(0).Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	e.all(2)
-	s.stop()
+	awaitMessages(e, 2)
+	s.Stop()
 }
 
 // TestAsyncIsBounded sends many messages while the broker does not accept any. The service refuses those for which it has no
 // room. When it stops, it sends each accepted message once, or logs which ones it could not send.
 func TestAsyncIsBounded(t *testing.T) {
 	t.Parallel()
-	e, stack := newLentEnv(t, devstack.Options{})
-	s := e.start().ready()
-	e.mustSend(s, "k", `"body": "before"`, http.StatusCreated)
+	e, stack := servicetest.NewLentEnv(t, devstack.Options{})
+	s := e.Start().Ready()
+	mustSendMessage(e, s, "k", `"body": "before"`, http.StatusCreated)
 	stack.Broker(0).Pause()
 	const clients, each, size, limit = 4, 5, 1000, 10_000
 	batch := `"mode": "async", "batch": [` + strings.Repeat(`{"body": 1},`, size-1) + `{"body": 1}]`
@@ -247,7 +248,7 @@ func TestAsyncIsBounded(t *testing.T) {
 	for c := range clients {
 		wg.Go(func() {
 			for i := range each {
-				r, err := e.send(s, fmt.Sprint(c, i), batch)
+				r, err := sendMessage(e, s, fmt.Sprint(c, i), batch)
 				mu.Lock()
 				switch {
 				case err != nil:
@@ -266,13 +267,13 @@ func TestAsyncIsBounded(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if waiting := s.metric("txsvc_messages_waiting "); waiting > limit || refused == 0 || len(accepted) < limit {
+	if waiting := s.Metric("txsvc_messages_waiting "); waiting > limit || refused == 0 || len(accepted) < limit {
 		t.Errorf("%v messages wait, %d were taken on and %d batches refused, want at most %d to wait", waiting, len(accepted), refused, limit)
 	}
-	s.signal(syscall.SIGTERM)
+	s.Signal(syscall.SIGTERM)
 	stack.Broker(0).Resume()
-	s.awaitEnd()
-	told, log := 0, s.log.String()
+	awaitEnd(s)
+	told, log := 0, s.Log.String()
 	for id := range accepted {
 		if strings.Contains(log, id) {
 			told++
@@ -281,7 +282,7 @@ func TestAsyncIsBounded(t *testing.T) {
 	var found map[string][]remoting.Message
 	await.Success(t, time.Minute, func() error {
 		var err error
-		if found, err = e.byID(); err == nil && len(found)+told < 1+len(accepted) {
+		if found, err = messagesByID(e); err == nil && len(found)+told < 1+len(accepted) {
 			err = fmt.Errorf("%d messages are visible of %d that were taken on, and the log tells of %d", len(found)-1, len(accepted), told)
 		}
 		return err
@@ -294,37 +295,37 @@ func TestAsyncIsBounded(t *testing.T) {
 }
 
 // awaitEnd waits until the service has exited without an error.
-func (s *service) awaitEnd() {
-	s.t.Helper()
+func awaitEnd(s *servicetest.Service) {
+	s.T.Helper()
 	select {
-	case <-s.done:
-		if !s.cmd.ProcessState.Success() {
-			s.t.Errorf("the service ended with %s\n%s", s.cmd.ProcessState, tail(s.log.String(), 3000))
+	case <-s.Done:
+		if !s.Cmd.ProcessState.Success() {
+			s.T.Errorf("the service ended with %s\n%s", s.Cmd.ProcessState, servicetest.Tail(s.Log.String(), 3000))
 		}
 	case <-time.After(40 * time.Second):
-		s.t.Fatal("the service did not end on SIGTERM")
+		s.T.Fatal("the service did not end on SIGTERM")
 	}
 }
 
 // TestStopSendsWhatWaits: after SIGTERM, the service still sends all messages of mode async that it has accepted.
 func TestStopSendsWhatWaits(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	s := e.start().ready()
+	e := servicetest.NewEnv(t)
+	s := e.Start().Ready()
 	const batches, each = 20, 50
 	batch := `"mode": "async", "batch": [` + strings.Repeat(`{"body": 1},`, each-1) + `{"body": 1}]`
 	var wg sync.WaitGroup
 	for i := range batches {
 		wg.Go(func() {
-			if r, err := e.send(s, fmt.Sprint(i), batch); err != nil || r.HTTPStatus != http.StatusAccepted {
+			if r, err := sendMessage(e, s, fmt.Sprint(i), batch); err != nil || r.HTTPStatus != http.StatusAccepted {
 				t.Errorf("got %d %s (%v)", r.HTTPStatus, r.Raw, err)
 			}
 		})
 	}
 	wg.Wait()
-	s.signal(syscall.SIGTERM)
-	s.awaitEnd()
-	for id, copies := range e.all(batches * each) {
+	s.Signal(syscall.SIGTERM)
+	awaitEnd(s)
+	for id, copies := range awaitMessages(e, batches*each) {
 		if len(copies) != 1 {
 			t.Errorf("message %s is visible %d times", id, len(copies))
 		}
@@ -334,12 +335,12 @@ func TestStopSendsWhatWaits(t *testing.T) {
 // A message without a transaction has the same properties as one with, except those of the transaction.
 func TestMessageLooksLikeOne(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	s := e.start().ready()
+	e := servicetest.NewEnv(t)
+	s := e.Start().Ready()
 	const trace = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 	const body = "{\"b\" : 1.50,\t\"a\":\"\\u00fc ü\"}"
-	request, err := http.NewRequestWithContext(context.Background(), http.MethodPost, s.url+"/v1/messages", bytes.NewBufferString(
-		fmt.Sprintf(`{"topic": %q, "shard_key": "Kunde Ü", "selector_arg": {"secret": 1}, "tag": "t", "keys": ["k1", "Schlüssel"], "properties": {"p": "v"}, "body": %s}`, e.topic, body)))
+	request, err := http.NewRequestWithContext(context.Background(), http.MethodPost, s.URL+"/v1/messages", bytes.NewBufferString(
+		fmt.Sprintf(`{"topic": %q, "shard_key": "Kunde Ü", "selector_arg": {"secret": 1}, "tag": "t", "keys": ["k1", "Schlüssel"], "properties": {"p": "v"}, "body": %s}`, e.Topic, body)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -349,10 +350,10 @@ func TestMessageLooksLikeOne(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if a, err := read(response); err != nil || a.HTTPStatus != http.StatusCreated {
+	if a, err := servicetest.ReadAnswer(response); err != nil || a.HTTPStatus != http.StatusCreated {
 		t.Fatalf("got %d %s (%v)", a.HTTPStatus, a.Raw, err)
 	}
-	for id, copies := range e.all(1) {
+	for id, copies := range awaitMessages(e, 1) {
 		p := copies[0].Properties
 		for name, want := range map[string]string{
 			"TAGS": "t", "KEYS": "k1 Schlüssel", "SHARDING_KEY": "Kunde Ü", "traceparent": trace, "p": "v", "UNIQ_KEY": id,
@@ -366,7 +367,7 @@ func TestMessageLooksLikeOne(t *testing.T) {
 			t.Errorf("got body %s, properties %q", copies[0].Body, p)
 		}
 	}
-	if got := s.metric(fmt.Sprintf(`txsvc_messages_total{mode="sync",status="SEND_OK",topic=%q}`, e.topic)); got != 1 {
+	if got := s.Metric(fmt.Sprintf(`txsvc_messages_total{mode="sync",status="SEND_OK",topic=%q}`, e.Topic)); got != 1 {
 		t.Errorf("txsvc_messages_total: got %v, want 1", got)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -20,29 +21,29 @@ func TestNameLeadsToNewNameserver(t *testing.T) {
 	t.Parallel()
 	old, databaseURL := stacktest.Lent(t, devstack.Options{})
 	name := newNetwork(t, old.Nameservers()[0], nil)
-	before := &env{t: t, databaseURL: databaseURL, nameservers: old.Nameservers(), group: "before"}
-	before.connect(remoting.Config{})
-	services := make(map[*env]*service)
+	before := &servicetest.Env{T: t, DatabaseURL: databaseURL, Nameservers: old.Nameservers(), Group: "before"}
+	before.Connect(remoting.Config{})
+	services := make(map[*servicetest.Env]*servicetest.Service)
 	for _, transport := range []string{"native", "library"} {
-		e := newEnv(t)
-		if err := before.mq.Admin().CreateTopic(t.Context(), e.topic, queues); err != nil {
+		e := servicetest.NewEnv(t)
+		if err := before.MQ.Admin().CreateTopic(t.Context(), e.Topic, servicetest.Queues); err != nil {
 			t.Fatal(err)
 		}
-		e.transport, e.nameservers = transport, []string{name.Addr()}
-		services[e] = e.start().ready()
-		services[e].mustPost("/v1/orders", order("before", "key"), http.StatusCreated)
+		e.Transport, e.Nameservers = transport, []string{name.Addr()}
+		services[e] = e.Start().Ready()
+		services[e].MustPost("/v1/orders", servicetest.Order("before", "key"), http.StatusCreated)
 	}
 
 	name.Retarget(stacktest.Shared(t).Nameservers[0])
 	old.Broker(0).Kill()
 	for e, s := range services {
-		await.Success(t, readyTimeout, func() error {
-			if a, err := s.post("/v1/orders", order("after", "key")); err != nil || a.State != "committed" {
-				return fmt.Errorf("%s: got %s, %v, want it committed", e.transport, a.Raw, err)
+		await.Success(t, servicetest.ReadyTimeout, func() error {
+			if a, err := s.Post("/v1/orders", servicetest.Order("after", "key")); err != nil || a.State != "committed" {
+				return fmt.Errorf("%s: got %s, %v, want it committed", e.Transport, a.Raw, err)
 			}
 			return nil
 		})
-		await.True(t, readyTimeout, "the message at the new broker", func() bool { return len(e.visible()["after"]) == 1 })
+		await.True(t, servicetest.ReadyTimeout, "the message at the new broker", func() bool { return len(e.Visible()["after"]) == 1 })
 	}
 }
 
@@ -53,34 +54,34 @@ func TestReloadWithoutNameserver(t *testing.T) {
 	for _, transport := range []string{"native", "library"} {
 		t.Run(transport, func(t *testing.T) {
 			t.Parallel()
-			e := newEnv(t).counted()
-			name := newNetwork(t, e.nameservers[0], nil)
-			e.transport, e.nameservers = transport, []string{name.Addr()}
-			s := e.start().ready()
-			s.mustPost("/v1/transactions", numbered("half", "first", "key"), http.StatusCreated)
+			e := withCountedKinds(servicetest.NewEnv(t))
+			name := newNetwork(t, e.Nameservers[0], nil)
+			e.Transport, e.Nameservers = transport, []string{name.Addr()}
+			s := e.Start().Ready()
+			s.MustPost("/v1/transactions", numbered("half", "first", "key"), http.StatusCreated)
 			name.Close()
 
-			for i, more := range []string{"", fmt.Sprintf("  new: {topic: %s, local: {sql: select 1}}\n  lost: {topic: unknown, local: {sql: select 1}}\n", e.topic)} {
-				if err := os.WriteFile(e.config, fmt.Appendf(nil, countedKinds+more, e.topic, countSQL), 0o600); err != nil {
+			for i, more := range []string{"", fmt.Sprintf("  new: {topic: %s, local: {sql: select 1}}\n  lost: {topic: unknown, local: {sql: select 1}}\n", e.Topic)} {
+				if err := os.WriteFile(e.Config, fmt.Appendf(nil, countedKinds+more, e.Topic, countSQL), 0o600); err != nil {
 					t.Fatal(err)
 				}
-				s.reload()
+				reloadService(s)
 				for _, kind := range []string{"half", "outbox", "unordered"} {
-					s.mustPost("/v1/transactions", numbered(kind, fmt.Sprint(kind, i), "key"), http.StatusCreated)
+					s.MustPost("/v1/transactions", numbered(kind, fmt.Sprint(kind, i), "key"), http.StatusCreated)
 				}
 			}
-			if got := e.settleInOrder(recoverLimit); got != 7 {
+			if got := e.SettleInOrder(servicetest.RecoverLimit); got != 7 {
 				t.Errorf("got %d messages, want 7", got)
 			}
 		})
 	}
 }
 
-// reload makes the service read its configuration again, and waits until it has.
-func (s *service) reload() {
-	s.t.Helper()
+// reloadService makes the service read its configuration again, and waits until it has.
+func reloadService(s *servicetest.Service) {
+	s.T.Helper()
 	const done = "the kinds were read again"
-	before := strings.Count(s.log.String(), done)
-	s.signal(syscall.SIGHUP)
-	s.awaitLog(done, before+1)
+	before := strings.Count(s.Log.String(), done)
+	s.Signal(syscall.SIGHUP)
+	s.AwaitLog(done, before+1)
 }

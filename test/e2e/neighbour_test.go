@@ -7,17 +7,18 @@ import (
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // newCountedEnv returns an environment with its own database server, which counts all statements.
-func newCountedEnv(t *testing.T) (*env, *devstack.Stack) {
+func newCountedEnv(t *testing.T) (*servicetest.Env, *devstack.Stack) {
 	t.Helper()
 	stack := stacktest.Private(t, devstack.Options{DatabaseOnly: true, PostgresConfig: map[string]string{
 		"shared_preload_libraries": "pg_stat_statements", "pg_stat_statements.track_planning": "on", "pg_stat_statements.track_utility": "off",
 	}})
-	e := newEnvMigrating(t, stack.DatabaseURL(), stacktest.Shared(t).Nameservers)
-	e.run(`CREATE EXTENSION pg_stat_statements`)
+	e := servicetest.NewEnvMigrating(t, stack.DatabaseURL(), stacktest.Shared(t).Nameservers)
+	e.Exec(`CREATE EXTENSION pg_stat_statements`)
 	return e, stack
 }
 
@@ -27,11 +28,11 @@ type work struct {
 	at                     time.Time
 }
 
-func (e *env) work() (w work) {
-	e.t.Helper()
-	err := e.db.QueryRow(e.t.Context(), `SELECT sum(calls), sum(plans), sum(wal_bytes) FROM pg_stat_statements`).Scan(&w.statements, &w.plans, &w.wal)
+func databaseWork(e *servicetest.Env) (w work) {
+	e.T.Helper()
+	err := e.DB.QueryRow(e.T.Context(), `SELECT sum(calls), sum(plans), sum(wal_bytes) FROM pg_stat_statements`).Scan(&w.statements, &w.plans, &w.wal)
 	if err != nil {
-		e.t.Fatal(err)
+		e.T.Fatal(err)
 	}
 	w.at = time.Now()
 	return w
@@ -41,15 +42,15 @@ func (e *env) work() (w work) {
 func TestIdle(t *testing.T) {
 	t.Parallel()
 	e, _ := newCountedEnv(t)
-	e.config = e.writeConfig(fmt.Sprintf(validKinds, e.topic))
-	s := e.start("TXSVC_DATABASE_URL=" + e.databaseURL + "&pool_max_conns=2").ready()
-	s.awaitDelivery(e.publish(`'k', 'x'`))
+	e.Config = e.WriteConfig(fmt.Sprintf(validKinds, e.Topic))
+	s := e.Start("TXSVC_DATABASE_URL=" + e.DatabaseURL + "&pool_max_conns=2").Ready()
+	s.AwaitDelivery(e.Publish(`'k', 'x'`))
 	await.True(t, time.Minute, "the publisher rests", func() (asleep bool) {
-		return e.db.QueryRow(t.Context(), `SELECT bool_and(asleep) FROM txsvc.topics`).Scan(&asleep) == nil && asleep
+		return e.DB.QueryRow(t.Context(), `SELECT bool_and(asleep) FROM txsvc.topics`).Scan(&asleep) == nil && asleep
 	})
-	first := e.work()
+	first := databaseWork(e)
 	time.Sleep(10 * time.Second) // the length of the measurement
-	last := e.work()
+	last := databaseWork(e)
 	for _, c := range []struct {
 		name      string
 		got, most float64
@@ -68,25 +69,25 @@ func TestIdle(t *testing.T) {
 // else. A topic that cannot be taken at all shows in the log and in /readyz, and stops no other topic.
 func TestUnreadableMessages(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	other := e.topic + "-other"
-	if err := e.mq.Admin().CreateTopic(t.Context(), other, queues); err != nil {
+	e := servicetest.NewEnv(t)
+	other := e.Topic + "-other"
+	if err := e.MQ.Admin().CreateTopic(t.Context(), other, servicetest.Queues); err != nil {
 		t.Fatal(err)
 	}
-	e.config = e.writeConfig(fmt.Sprintf("topics: {%s: {ordered: true}, %s: {}}\n", e.topic, other))
-	s := e.start().ready()
-	e.run(fmt.Sprintf(`BEGIN; SELECT txsvc.publish('%s', id, 'x', id => id) FROM unnest('{before,unreadable,after}'::text[]) AS id;
-		UPDATE txsvc.published SET selector_arg = ('[' || repeat('1e131071,', 9000) || '1]')::jsonb WHERE id = 'unreadable'; COMMIT`, e.topic))
-	s.awaitDelivery("before")
-	s.awaitDelivery("after")
-	s.awaitLog("a published message is parked, because it cannot be read", 1)
-	s.degraded("parked", "parked")
+	e.Config = e.WriteConfig(fmt.Sprintf("topics: {%s: {ordered: true}, %s: {}}\n", e.Topic, other))
+	s := e.Start().Ready()
+	e.Exec(fmt.Sprintf(`BEGIN; SELECT txsvc.publish('%s', id, 'x', id => id) FROM unnest('{before,unreadable,after}'::text[]) AS id;
+		UPDATE txsvc.published SET selector_arg = ('[' || repeat('1e131071,', 9000) || '1]')::jsonb WHERE id = 'unreadable'; COMMIT`, e.Topic))
+	s.AwaitDelivery("before")
+	s.AwaitDelivery("after")
+	s.AwaitLog("a published message is parked, because it cannot be read", 1)
+	s.Degraded("parked", "parked")
 
-	e.run(fmt.Sprintf(`ALTER TABLE txsvc.senders ADD CONSTRAINT broken CHECK (topic <> '%s' OR places IS NULL) NOT VALID`, other))
-	e.run(fmt.Sprintf(`SELECT txsvc.publish('%s', 'k', 'x', id => 'stalled'), txsvc.publish('%s', 'k', 'x', id => 'beside')`, other, e.topic))
-	s.awaitDelivery("beside")
-	s.awaitLog("published messages cannot be taken from the database", 1)
-	s.degraded("published:"+other, "cannot be taken")
-	e.run(`ALTER TABLE txsvc.senders DROP CONSTRAINT broken`)
-	s.awaitDelivery("stalled")
+	e.Exec(fmt.Sprintf(`ALTER TABLE txsvc.senders ADD CONSTRAINT broken CHECK (topic <> '%s' OR places IS NULL) NOT VALID`, other))
+	e.Exec(fmt.Sprintf(`SELECT txsvc.publish('%s', 'k', 'x', id => 'stalled'), txsvc.publish('%s', 'k', 'x', id => 'beside')`, other, e.Topic))
+	s.AwaitDelivery("beside")
+	s.AwaitLog("published messages cannot be taken from the database", 1)
+	s.Degraded("published:"+other, "cannot be taken")
+	e.Exec(`ALTER TABLE txsvc.senders DROP CONSTRAINT broken`)
+	s.AwaitDelivery("stalled")
 }

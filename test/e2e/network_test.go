@@ -3,16 +3,13 @@ package e2e
 import (
 	"bytes"
 	bigendian "encoding/binary"
-	"fmt"
 	"io"
 	"net"
-	"os"
 	"sync"
-	"sync/atomic"
 	"testing"
 
-	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/proxy"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // network is a proxy in front of one server. It can hold back bytes or drop them. Like a real proxy, it acknowledges bytes before
@@ -121,39 +118,20 @@ func (n *network) readReply(r io.Reader) ([]byte, error) {
 
 // behindNetwork puts a proxy in front of the broker, and returns it with an environment variable that makes a service use it. The
 // variable points to a proxy of the name server, which replaces the broker's address in its replies.
-func (e *env) behindNetwork() (broker *network, variable string) {
-	e.t.Helper()
-	route, err := e.mq.RefreshRoute(e.t.Context(), e.topic)
+func behindNetwork(e *servicetest.Env) (broker *network, variable string) {
+	e.T.Helper()
+	route, err := e.MQ.RefreshRoute(e.T.Context(), e.Topic)
 	if err != nil {
-		e.t.Fatal(err)
+		e.T.Fatal(err)
 	}
 	addr := route.Queues[0].Addr
-	broker = newNetwork(e.t, addr, nil)
+	broker = newNetwork(e.T, addr, nil)
 	other := broker.Addr()
 	if len(other) != len(addr) {
-		e.t.Fatalf("addresses %s and %s have different lengths, frames would have too", addr, other)
+		e.T.Fatalf("addresses %s and %s have different lengths, frames would have too", addr, other)
 	}
-	names := newNetwork(e.t, e.nameservers[0], func(frame []byte) []byte {
+	names := newNetwork(e.T, e.Nameservers[0], func(frame []byte) []byte {
 		return bytes.ReplaceAll(frame, []byte(addr), []byte(other))
 	})
 	return broker, "TXSVC_NAMESERVERS=" + names.Addr()
-}
-
-// portsTaken counts the ports that freePorts has looked at, so that two tests never get the same one.
-var portsTaken atomic.Int32
-
-// freePorts returns the first of n free ports in a row. They are below the ports of stacks and of outgoing connections.
-func freePorts(t *testing.T, n int) (first int) {
-	await.Success(t, readyTimeout, func() error {
-		first = 11000 + (os.Getpid()+int(portsTaken.Add(int32(n)))-n)%3900
-		for i := range n {
-			l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", first+i))
-			if err != nil {
-				return err
-			}
-			l.Close()
-		}
-		return nil
-	})
-	return first
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -19,7 +20,7 @@ import (
 // and for topics with queues that nobody reads.
 func TestOrderTopic(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
+	e := servicetest.NewEnv(t)
 	stack := stacktest.Shared(t)
 	admin := func(args ...string) {
 		t.Helper()
@@ -32,29 +33,29 @@ func TestOrderTopic(t *testing.T) {
 	}
 	// This setting does not affect topics without an order configuration.
 	admin("updateNamesrvConfig", "-k", "orderMessageEnable", "-v", "true")
-	if err := e.mq.Admin().CreateTopic(t.Context(), e.topic, 8); err != nil {
+	if err := e.MQ.Admin().CreateTopic(t.Context(), e.Topic, 8); err != nil {
 		t.Fatal(err)
 	}
 	setOrder := func(conf string) {
 		t.Helper()
-		admin("updateOrderConf", "-m", "put", "-t", e.topic, "-v", conf)
+		admin("updateOrderConf", "-m", "put", "-t", e.Topic, "-v", conf)
 	}
 	setOrder("broker-a:4")
-	e.config = e.writeConfig(fmt.Sprintf(`
+	e.Config = e.WriteConfig(fmt.Sprintf(`
 topics:
   %[1]s: {selector: {type: java_hash}}
 kinds:
   half: {topic: %[1]s, local: {sql: SELECT @id AS id}}
   lined: {topic: %[1]s, ordered: true, local: {sql: SELECT @id AS id}}
-`, e.topic))
-	s := e.start().ready()
+`, e.Topic))
+	s := e.Start().Ready()
 	keys := keys(40)
-	for key, want := range e.sendInJava(t, stack, keys) {
-		if got := e.mustSend(s, key, `"body": 1`, http.StatusCreated).Queue; got != want {
+	for key, want := range sendInJava(e, t, stack, keys) {
+		if got := mustSendMessage(e, s, key, `"body": 1`, http.StatusCreated).Queue; got != want {
 			t.Errorf("%s: a message goes to %v, of a producer in Java to %v", key, got, want)
 		}
 		for _, kind := range []string{"half", "lined"} {
-			a := s.mustPost("/v1/transactions", fmt.Sprintf(`{"kind": %q, "shard_key": %q, "payload": {}}`, kind, key), http.StatusCreated)
+			a := s.MustPost("/v1/transactions", fmt.Sprintf(`{"kind": %q, "shard_key": %q, "payload": {}}`, kind, key), http.StatusCreated)
 			if a.Queue != want {
 				t.Errorf("%s: kind %s goes to %v, of a producer in Java to %v", key, kind, a.Queue, want)
 			}
@@ -65,20 +66,20 @@ kinds:
 	// operator has accepted the change.
 	setOrder("broker-a:6;broker-z:2")
 	since(t, time.Now(), "order configuration", func() error {
-		response, err := http.Get(s.url + "/readyz")
+		response, err := http.Get(s.URL + "/readyz")
 		if err != nil {
 			return err
 		}
-		a, err := read(response)
+		a, err := servicetest.ReadAnswer(response)
 		if err == nil && !strings.Contains(a.Raw, "producers in Java choose among broker-a:0-5, broker-z:0-1, of which broker-z:0-1 cannot be used now") {
 			err = fmt.Errorf("/readyz: %s", a.Raw)
 		}
 		return err
 	})
-	s.assertDegraded(t, "the selector of ordered messages of topic "+e.topic+" is another one than the accepted one")
+	assertDegraded(s, t, "the selector of ordered messages of topic "+e.Topic+" is another one than the accepted one")
 	refused := 0
 	for _, key := range keys {
-		a, err := s.post("/v1/transactions", fmt.Sprintf(`{"kind": "half", "shard_key": %q, "payload": {}}`, key))
+		a, err := s.Post("/v1/transactions", fmt.Sprintf(`{"kind": "half", "shard_key": %q, "payload": {}}`, key))
 		switch {
 		case err == nil && a.HTTPStatus == http.StatusCreated && a.Queue.ID < 6:
 		case err == nil && a.HTTPStatus == http.StatusServiceUnavailable && strings.Contains(a.Detail, "which producers in Java choose for this key, cannot be used now"):
@@ -93,13 +94,13 @@ kinds:
 
 	// Without an order configuration, java_hash chooses among all writable queues. Messages for queues that nobody reads are
 	// refused.
-	admin("updateOrderConf", "-m", "delete", "-t", e.topic)
-	if err := e.mq.Admin().ChangeTopic(t.Context(), e.topic, remoting.QueueData{Broker: "broker-a", Read: 7, Write: 8, Perm: remoting.PermRead | remoting.PermWrite}); err != nil {
+	admin("updateOrderConf", "-m", "delete", "-t", e.Topic)
+	if err := e.MQ.Admin().ChangeTopic(t.Context(), e.Topic, remoting.QueueData{Broker: "broker-a", Read: 7, Write: 8, Perm: remoting.PermRead | remoting.PermWrite}); err != nil {
 		t.Fatal(err)
 	}
 	since(t, time.Now(), "fewer queues to read", func() error {
-		a, err := s.post("/v1/messages", fmt.Sprintf(`{"topic": %q, "shard_key": "7", "body": 1}`, e.topic)) // "7".hashCode() is 55, which selects queue 7 of 8
-		if err == nil && (a.HTTPStatus != http.StatusServiceUnavailable || !strings.Contains(a.Detail, "queue broker-a:7 of topic "+e.topic+", which producers in Java choose")) {
+		a, err := s.Post("/v1/messages", fmt.Sprintf(`{"topic": %q, "shard_key": "7", "body": 1}`, e.Topic)) // "7".hashCode() is 55, which selects queue 7 of 8
+		if err == nil && (a.HTTPStatus != http.StatusServiceUnavailable || !strings.Contains(a.Detail, "queue broker-a:7 of topic "+e.Topic+", which producers in Java choose")) {
 			err = fmt.Errorf("got %d %s", a.HTTPStatus, a.Raw)
 		}
 		return err
@@ -107,27 +108,27 @@ kinds:
 }
 
 // sendInJava sends one message for each key with RocketMQ's Java client, and returns their queues.
-func (e *env) sendInJava(t *testing.T, stack *stacktest.Stack, keys []string) map[string]queue {
+func sendInJava(e *servicetest.Env, t *testing.T, stack *stacktest.Stack, keys []string) map[string]servicetest.Queue {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	args := append([]string{"-XX:TieredStopAtLevel=1", "-cp", stack.Classpath, "testdata/OrderProducer.java", strings.Join(stack.Nameservers, ";"), e.topic}, keys...)
+	args := append([]string{"-XX:TieredStopAtLevel=1", "-cp", stack.Classpath, "testdata/OrderProducer.java", strings.Join(stack.Nameservers, ";"), e.Topic}, keys...)
 	cmd := exec.CommandContext(ctx, "java", args...)
 	cmd.Env = append(cmd.Environ(), "HOME="+t.TempDir()) // the client writes its log there
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		t.Fatalf("the producer in Java: %v\n%s", err, tail(string(out), 3000))
+		t.Fatalf("the producer in Java: %v\n%s", err, servicetest.Tail(string(out), 3000))
 	}
-	sent := make(map[string]queue)
+	sent := make(map[string]servicetest.Queue)
 	for line := range strings.Lines(string(out)) {
 		var key string
-		var q queue
+		var q servicetest.Queue
 		if n, _ := fmt.Sscanf(line, "sent %s %s %d", &key, &q.Broker, &q.ID); n == 3 {
 			sent[key] = q
 		}
 	}
 	if len(sent) != len(keys) {
-		t.Fatalf("the producer in Java sent %d of %d messages:\n%s", len(sent), len(keys), tail(string(out), 3000))
+		t.Fatalf("the producer in Java sent %d of %d messages:\n%s", len(sent), len(keys), servicetest.Tail(string(out), 3000))
 	}
 	return sent
 }

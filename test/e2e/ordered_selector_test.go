@@ -8,37 +8,38 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // TestOrderedSelectorChanged: after the selector has changed, ordered messages are refused until an operator accepts the change.
 // Messages without an order are not affected.
 func TestOrderedSelectorChanged(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
+	e := servicetest.NewEnv(t)
 	configured := func(selector string) {
-		e.config = e.writeConfig(fmt.Sprintf(`
+		e.Config = e.WriteConfig(fmt.Sprintf(`
 kinds:
   lined: {topic: %[1]s, ordered: true, selector: {type: %[2]s}, local: {sql: SELECT @id AS id}}
   boxed: {topic: %[1]s, ordered: true, delivery: outbox, selector: {type: %[2]s}, local: {sql: SELECT @id AS id}}
   free: {topic: %[1]s, local: {sql: SELECT @id AS id}}
-`, e.topic, selector))
+`, e.Topic, selector))
 	}
-	post := func(s *service, kind string) (answer, error) {
-		return s.post("/v1/transactions", fmt.Sprintf(`{"kind": %q, "shard_key": "k", "payload": {}}`, kind))
+	post := func(s *servicetest.Service, kind string) (servicetest.Answer, error) {
+		return s.Post("/v1/transactions", fmt.Sprintf(`{"kind": %q, "shard_key": "k", "payload": {}}`, kind))
 	}
 	configured("hash")
-	s := e.start().ready()
+	s := e.Start().Ready()
 	for _, kind := range []string{"lined", "boxed", "free"} {
 		if a, err := post(s, kind); err != nil || a.HTTPStatus != http.StatusCreated {
 			t.Fatalf("%s: got %d %s (%v)", kind, a.HTTPStatus, a.Raw, err)
 		}
 	}
-	s.stop()
+	s.Stop()
 
 	configured("consistent")
-	s = e.start().ready()
-	why := "the selector of ordered messages of topic " + e.topic + " is another one than the accepted one, and would move keys: txsvc route accept " + e.topic + " accepts it"
-	s.assertDegraded(t, "4 queues; "+why)
+	s = e.Start().Ready()
+	why := "the selector of ordered messages of topic " + e.Topic + " is another one than the accepted one, and would move keys: txsvc route accept " + e.Topic + " accepts it"
+	assertDegraded(s, t, "4 queues; "+why)
 	for _, kind := range []string{"lined", "boxed"} {
 		if a, err := post(s, kind); err != nil || a.HTTPStatus != http.StatusServiceUnavailable || a.Detail != why+"; nothing was changed" {
 			t.Errorf("%s: got %d %s (%v), want 503", kind, a.HTTPStatus, a.Raw, err)
@@ -47,12 +48,12 @@ kinds:
 	if a, err := post(s, "free"); err != nil || a.HTTPStatus != http.StatusCreated {
 		t.Errorf("without an order: got %d %s (%v)", a.HTTPStatus, a.Raw, err)
 	}
-	cli := &routes{env: e}
-	if out := cli.command(t, "route", "accept", e.topic, "--dry-run"); !strings.Contains(out, `before  {"type":"hash"}`) || !strings.Contains(out, `after   {"type":"consistent"}`) {
+	cli := &routes{Env: e}
+	if out := cli.command(t, "route", "accept", e.Topic, "--dry-run"); !strings.Contains(out, `before  {"type":"hash"}`) || !strings.Contains(out, `after   {"type":"consistent"}`) {
 		t.Errorf("route accept --dry-run printed:\n%s", out)
 	}
 	began := time.Now()
-	if out := cli.command(t, "route", "accept", e.topic, "--pause", "10s"); !strings.Contains(out, "accepted as version 2; in use in 10s, ordered messages of the topic are refused until then") {
+	if out := cli.command(t, "route", "accept", e.Topic, "--pause", "10s"); !strings.Contains(out, "accepted as version 2; in use in 10s, ordered messages of the topic are refused until then") {
 		t.Errorf("route accept printed:\n%s", out)
 	}
 	await.Success(t, 40*time.Second, func() error {
@@ -65,7 +66,7 @@ kinds:
 	if took := time.Since(began); took < 10*time.Second {
 		t.Errorf("the other selector was used after %s, before the pause was over", took)
 	}
-	if out := cli.command(t, "route", "accept", e.topic); !strings.Contains(out, "nothing changes") {
+	if out := cli.command(t, "route", "accept", e.Topic); !strings.Contains(out, "nothing changes") {
 		t.Errorf("route accept, again, printed:\n%s", out)
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // countedKinds are kinds whose local transactions increment a counter for their shard key. Each holds the counter's lock until it
@@ -33,16 +34,13 @@ kinds:
 
 const countSQL = `INSERT INTO counters VALUES (@shard_key, 1) ON CONFLICT (key) DO UPDATE SET n = counters.n + 1 RETURNING n`
 
-// createNumbers creates the table that records each published message's sequence number, for settleInOrder.
-const createNumbers = `CREATE TABLE IF NOT EXISTS numbers (id text COLLATE "C" PRIMARY KEY, n int NOT NULL)`
-
-// counted configures countedKinds and creates their tables.
-func (e *env) counted() *env {
-	e.t.Helper()
-	if _, err := e.db.Exec(context.Background(), `CREATE TABLE counters (key text PRIMARY KEY, n int NOT NULL); `+createNumbers); err != nil {
-		e.t.Fatal(err)
+// withCountedKinds configures countedKinds and creates their tables.
+func withCountedKinds(e *servicetest.Env) *servicetest.Env {
+	e.T.Helper()
+	if _, err := e.DB.Exec(context.Background(), `CREATE TABLE counters (key text PRIMARY KEY, n int NOT NULL); `+servicetest.CreateNumbers); err != nil {
+		e.T.Fatal(err)
 	}
-	e.config = e.writeConfig(fmt.Sprintf(countedKinds, e.topic, countSQL))
+	e.Config = e.WriteConfig(fmt.Sprintf(countedKinds, e.Topic, countSQL))
 	return e
 }
 
@@ -56,14 +54,14 @@ var loaded atomic.Int64
 
 // load posts this number of requests, spread over the kinds, keys and replicas, with twelve clients at once. It returns the
 // number of answers 201. It does not repeat requests that fail because a replica dies or a dependency is away.
-func load(t *testing.T, replicas []*service, kinds []string, keys, requests int) (created int) {
+func load(t *testing.T, replicas []*servicetest.Service, kinds []string, keys, requests int) (created int) {
 	t.Helper()
 	created, _ = timedLoad(t, replicas, kinds, keys, requests)
 	return created
 }
 
 // timedLoad is like load, and also returns the durations of the requests, sorted.
-func timedLoad(t *testing.T, replicas []*service, kinds []string, keys, requests int) (created int, took []time.Duration) {
+func timedLoad(t *testing.T, replicas []*servicetest.Service, kinds []string, keys, requests int) (created int, took []time.Duration) {
 	t.Helper()
 	var wg sync.WaitGroup
 	var mu sync.Mutex
@@ -80,7 +78,7 @@ func timedLoad(t *testing.T, replicas []*service, kinds []string, keys, requests
 				}
 				id := fmt.Sprintf("%s-%d", kinds[i%len(kinds)], loaded.Add(1))
 				start := time.Now()
-				a, err := replicas[i%len(replicas)].post("/v1/transactions", numbered(kinds[i%len(kinds)], id, fmt.Sprint("key-", i%keys)))
+				a, err := replicas[i%len(replicas)].Post("/v1/transactions", numbered(kinds[i%len(kinds)], id, fmt.Sprint("key-", i%keys)))
 				mu.Lock()
 				took = append(took, time.Since(start))
 				switch {
@@ -99,24 +97,13 @@ func timedLoad(t *testing.T, replicas []*service, kinds []string, keys, requests
 	return created, took
 }
 
-func (e *env) replicas(n int, extra ...string) (all []*service) {
-	e.t.Helper()
-	for range n {
-		all = append(all, e.start(extra...))
-	}
-	for _, s := range all {
-		s.ready()
-	}
-	return all
-}
-
 // TestOrderOverReplicas: three replicas handle requests for the same few keys at once.
 func TestOrderOverReplicas(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t).counted()
+	e := withCountedKinds(servicetest.NewEnv(t))
 	const requests = 600
-	created := load(t, e.replicas(3), []string{"half", "outbox", "fallback"}, 5, requests)
-	if got := e.settleInOrder(2 * time.Minute); got != created || created < requests*9/10 { // on a loaded machine, some requests may time out
+	created := load(t, e.Replicas(3), []string{"half", "outbox", "fallback"}, 5, requests)
+	if got := e.SettleInOrder(2 * time.Minute); got != created || created < requests*9/10 { // on a loaded machine, some requests may time out
 		t.Errorf("%d of %d transactions are committed, %d were answered so", got, requests, created)
 	}
 }
@@ -130,13 +117,13 @@ func TestOrderKilledAt(t *testing.T) {
 	} {
 		t.Run(point, func(t *testing.T) {
 			t.Parallel()
-			e := newEnv(t).counted()
-			dying := e.start("TXSVC_FAILPOINT=" + point).ready()
-			replicas := append(e.replicas(2), dying)
+			e := withCountedKinds(servicetest.NewEnv(t))
+			dying := e.Start("TXSVC_FAILPOINT=" + point).Ready()
+			replicas := append(e.Replicas(2), dying)
 			created := load(t, replicas, kinds, 5, 300)
-			dying.awaitDeath()
-			e.start().ready()
-			if got := e.settleInOrder(60 * time.Second); got < created {
+			dying.AwaitDeath()
+			e.Start().Ready()
+			if got := e.SettleInOrder(60 * time.Second); got < created {
 				t.Errorf("%d transactions are committed, %d were answered so", got, created)
 			}
 		})
@@ -154,16 +141,16 @@ var (
 //	go test -run 'TestStuckKey$' -v ./test/e2e -stuck-turns 10 -others 1000
 func TestStuckKey(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t).counted()
+	e := withCountedKinds(servicetest.NewEnv(t))
 	// The key is stuck until the other requests are done, however long a busy machine needs for them.
-	e.config = e.writeConfig(fmt.Sprintf(strings.Replace(countedKinds, "timeout: 20s", "timeout: 1m", 1), e.topic, countSQL))
-	replicas := e.replicas(2)
+	e.Config = e.WriteConfig(fmt.Sprintf(strings.Replace(countedKinds, "timeout: 20s", "timeout: 1m", 1), e.Topic, countSQL))
+	replicas := e.Replicas(2)
 	sent, created := 100, load(t, replicas, []string{"half", "outbox"}, 7, 100)
 	var usual, meanwhile []time.Duration
 	for turn := range *stuckTurns {
 		done, took := timedLoad(t, replicas, []string{"half", "outbox"}, 7, *others)
 		usual = append(usual, took...)
-		answered := e.whileStuck(replicas, turn, func() {
+		answered := whileStuck(e, replicas, turn, func() {
 			var got int
 			got, took = timedLoad(t, replicas, []string{"half", "outbox"}, 7, *others)
 			meanwhile = append(meanwhile, took...)
@@ -179,32 +166,32 @@ func TestStuckKey(t *testing.T) {
 	p99 := func(took []time.Duration) time.Duration { return took[len(took)*99/100] }
 	t.Logf("other keys: p50 %s, p99 %s; before p50 %s, p99 %s; %.2f times", meanwhile[len(meanwhile)/2], p99(meanwhile), usual[len(usual)/2],
 		p99(usual), float64(p99(meanwhile))/float64(p99(usual)))
-	if got := e.settleInOrder(recoverLimit); got < created || got > sent {
+	if got := e.SettleInOrder(servicetest.RecoverLimit); got < created || got > sent {
 		t.Errorf("%d transactions are committed, %d of %d were answered so", got, created, sent)
 	}
 }
 
 // whileStuck sends 160 requests of one key, of which the first one hangs, and meanwhile calls do. It returns how many of the 160
 // have committed in the end.
-func (e *env) whileStuck(replicas []*service, turn int, do func()) (created int) {
-	e.t.Helper()
-	release := e.hold("stuck")
+func whileStuck(e *servicetest.Env, replicas []*servicetest.Service, turn int, do func()) (created int) {
+	e.T.Helper()
+	release := e.Hold("stuck")
 	defer release()
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	answers := make(map[int]int)
 	for i := range 160 {
 		wg.Go(func() {
-			a, err := replicas[i%2].post("/v1/transactions", numbered("held", fmt.Sprintf("held-%d-%d", turn, i), "stuck"))
+			a, err := replicas[i%2].Post("/v1/transactions", numbered("held", fmt.Sprintf("held-%d-%d", turn, i), "stuck"))
 			if err != nil {
-				e.t.Error(err)
+				e.T.Error(err)
 			}
 			mu.Lock()
 			defer mu.Unlock()
 			answers[a.HTTPStatus]++
 		})
 	}
-	await.Success(e.t, 15*time.Second, func() error { // of each replica's 80 requests, 65 wait and 15 are refused
+	await.Success(e.T, 15*time.Second, func() error { // of each replica's 80 requests, 65 wait and 15 are refused
 		mu.Lock()
 		defer mu.Unlock()
 		if got := answers[http.StatusTooManyRequests]; got != 30 {
@@ -212,9 +199,9 @@ func (e *env) whileStuck(replicas []*service, turn int, do func()) (created int)
 		}
 		return nil
 	})
-	await.Success(e.t, 10*time.Second, func() error { // the first request of a replica may still be sending its half message
+	await.Success(e.T, 10*time.Second, func() error { // the first request of a replica may still be sending its half message
 		var waiting int
-		if err := e.db.QueryRow(e.t.Context(), `SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()
+		if err := e.DB.QueryRow(e.T.Context(), `SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()
 		AND application_name = 'txsvc' AND wait_event_type = 'Lock'`).Scan(&waiting); err != nil || waiting != 2 {
 			return fmt.Errorf("%d connections wait for the stuck key, want one of each replica (%w)", waiting, err)
 		}
@@ -224,7 +211,7 @@ func (e *env) whileStuck(replicas []*service, turn int, do func()) (created int)
 	release()
 	wg.Wait()
 	if answers[http.StatusCreated] != 130 {
-		e.t.Errorf("got %v, want 130 answers 201", answers)
+		e.T.Errorf("got %v, want 130 answers 201", answers)
 	}
 	return answers[http.StatusCreated]
 }
@@ -232,18 +219,18 @@ func (e *env) whileStuck(replicas []*service, turn int, do func()) (created int)
 // TestStuckKeyTimesOut: requests behind a hung transaction are answered within the kind's timeout, and change nothing.
 func TestStuckKeyTimesOut(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t).counted()
-	e.config = e.writeConfig(fmt.Sprintf(`
+	e := withCountedKinds(servicetest.NewEnv(t))
+	e.Config = e.WriteConfig(fmt.Sprintf(`
 kinds:
   held: {topic: %s, ordered: true, timeout: 2s, local: {sql: "SELECT pg_advisory_xact_lock(hashtext(@shard_key)); %s"}}
-`, e.topic, countSQL))
-	replicas := e.replicas(2)
-	release := e.hold("stuck")
+`, e.Topic, countSQL))
+	replicas := e.Replicas(2)
+	release := e.Hold("stuck")
 	defer release()
 	var wg sync.WaitGroup
 	for i := range 10 {
 		wg.Go(func() {
-			a, err := replicas[i%2].post("/v1/transactions", numbered("held", fmt.Sprint("held-", i), "stuck"))
+			a, err := replicas[i%2].Post("/v1/transactions", numbered("held", fmt.Sprint("held-", i), "stuck"))
 			if err != nil || a.HTTPStatus != http.StatusServiceUnavailable {
 				t.Errorf("got %d %s (%v), want 503", a.HTTPStatus, a.Raw, err)
 			}
@@ -252,9 +239,9 @@ kinds:
 	wg.Wait()
 	release()
 	for i := range 10 {
-		replicas[i%2].mustPost("/v1/transactions", numbered("held", fmt.Sprint("held-", i), "stuck"), http.StatusCreated)
+		replicas[i%2].MustPost("/v1/transactions", numbered("held", fmt.Sprint("held-", i), "stuck"), http.StatusCreated)
 	}
-	if got := e.settleInOrder(recoverLimit); got != 10 {
+	if got := e.SettleInOrder(servicetest.RecoverLimit); got != 10 {
 		t.Errorf("%d transactions are committed, want 10", got)
 	}
 }
@@ -263,9 +250,9 @@ kinds:
 // same kinds.
 func TestOrderOutage(t *testing.T) {
 	t.Parallel()
-	e, stack := newLentEnv(t, devstack.Options{})
-	e.counted()
-	replicas := e.replicas(3)
+	e, stack := servicetest.NewLentEnv(t, devstack.Options{})
+	withCountedKinds(e)
+	replicas := e.Replicas(3)
 	created := load(t, replicas, []string{"half", "outbox", "fallback"}, 5, 100)
 	done := make(chan int)
 	go func() { done <- load(t, replicas, []string{"half", "outbox", "fallback"}, 5, 300) }()
@@ -274,8 +261,8 @@ func TestOrderOutage(t *testing.T) {
 		t.Error(err)
 	}
 	created += <-done
-	replicas[0].ready()
-	if got := e.settleInOrder(60 * time.Second); got < created || got < 100 {
+	replicas[0].Ready()
+	if got := e.SettleInOrder(60 * time.Second); got < created || got < 100 {
 		t.Errorf("%d transactions are committed, %d were answered so", got, created)
 	}
 }

@@ -11,86 +11,39 @@ import (
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
-	"github.com/txsvc/txsvc/test/harness/stacktest"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
-
-// newLentEnv returns an environment with brokers that this test may break. Tests with equal options take turns on one stack. To
-// keep the number of stacks small, pass no options or only BrokerConfig: impatient.
-func newLentEnv(t *testing.T, o devstack.Options) (*env, *devstack.Stack) {
-	t.Helper()
-	stack, url := stacktest.Lent(t, o)
-	return newEnvOn(t, url, stack.Nameservers()), stack
-}
-
-// newPrivateEnv returns an environment with new brokers for this test alone.
-func newPrivateEnv(t *testing.T, o devstack.Options) (*env, *devstack.Stack) {
-	t.Helper()
-	stack := stacktest.Private(t, o)
-	return newEnvOn(t, stacktest.NewMigrated(t), stack.Nameservers()), stack
-}
-
-// newLentDatabaseEnv returns an environment with a database server that this test may break, and with these name servers.
-func newLentDatabaseEnv(t *testing.T, nameservers []string) (*env, *devstack.Process) {
-	t.Helper()
-	stack, url := stacktest.Lent(t, devstack.Options{DatabaseOnly: true})
-	return newEnvOn(t, url, nameservers), stack.Postgres()
-}
-
-// unavailable posts an order, and expects 503 with this error code.
-func (s *service) unavailable(body, code string) {
-	s.t.Helper()
-	a := s.mustPost("/v1/orders", body, http.StatusServiceUnavailable)
-	if a.Code != code {
-		s.t.Errorf("got code %s (%s), want %s", a.Code, a.Detail, code)
-	}
-}
-
-// notReady waits until /readyz answers 503 and names the missing dependency.
-func (s *service) notReady(name string) {
-	s.t.Helper()
-	await.Success(s.t, 20*time.Second, func() error {
-		response, err := http.Get(s.url + "/readyz")
-		if err != nil {
-			return err
-		}
-		a, _ := read(response)
-		if response.StatusCode != http.StatusServiceUnavailable || !strings.Contains(a.Raw, name) {
-			return fmt.Errorf("/readyz: %d %s", response.StatusCode, a.Raw)
-		}
-		return nil
-	})
-}
 
 func TestBrokerDown(t *testing.T) {
 	t.Parallel()
 	for _, transport := range transports {
 		t.Run(transport, func(t *testing.T) {
 			t.Parallel()
-			e, stack := newLentEnv(t, devstack.Options{})
-			e.transport = transport
-			s := e.start().ready()
-			s.mustPost("/v1/orders", order("before", "k"), http.StatusCreated)
+			e, stack := servicetest.NewLentEnv(t, devstack.Options{})
+			e.Transport = transport
+			s := e.Start().Ready()
+			s.MustPost("/v1/orders", servicetest.Order("before", "k"), http.StatusCreated)
 			stack.Broker(0).Kill()
-			s.unavailable(order("order-1", "k"), "broker_unavailable")
-			if got := len(e.committed()); got != 1 {
+			s.Unavailable(servicetest.Order("order-1", "k"), "broker_unavailable")
+			if got := len(e.Committed()); got != 1 {
 				t.Errorf("%d transactions are committed, want the one before", got)
 			}
-			s.notReady("broker-a")
+			s.NotReady("broker-a")
 			if err := stack.Broker(0).Start(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			s.ready()
+			s.Ready()
 			await.Success(t, 20*time.Second, func() error { // rocketmq-client-go needs some time to connect again
-				a, err := s.post("/v1/orders", order("order-1", "k"))
+				a, err := s.Post("/v1/orders", servicetest.Order("order-1", "k"))
 				if err != nil || a.HTTPStatus != http.StatusCreated {
 					return fmt.Errorf("%d %s (%v)", a.HTTPStatus, a.Raw, err)
 				}
 				return nil
 			})
-			if got := e.settle(recoverLimit); got != 2 {
+			if got := e.Settle(servicetest.RecoverLimit); got != 2 {
 				t.Errorf("%d transactions are committed, want 2", got)
 			}
-			s.stop()
+			s.Stop()
 		})
 	}
 }
@@ -98,15 +51,15 @@ func TestBrokerDown(t *testing.T) {
 // TestBrokerDiesAfterCommit: the broker does not answer END_TRANSACTION. When it is back, each message is delivered once.
 func TestBrokerDiesAfterCommit(t *testing.T) {
 	t.Parallel()
-	e, stack := newLentEnv(t, devstack.Options{})
-	s := e.start().ready()
+	e, stack := servicetest.NewLentEnv(t, devstack.Options{})
+	s := e.Start().Ready()
 	const load = 200
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	created, killed := 0, false
 	for i := range load {
 		wg.Go(func() {
-			a, err := s.post("/v1/orders", order(fmt.Sprint("order-", i), fmt.Sprint(i)))
+			a, err := s.Post("/v1/orders", servicetest.Order(fmt.Sprint("order-", i), fmt.Sprint(i)))
 			if err != nil {
 				t.Error(err)
 				return
@@ -126,8 +79,8 @@ func TestBrokerDiesAfterCommit(t *testing.T) {
 	if err := stack.Broker(0).Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	s.ready()
-	if got := e.settle(30 * time.Second); got < created {
+	s.Ready()
+	if got := e.Settle(30 * time.Second); got < created {
 		t.Errorf("%d transactions are committed, %d were answered so", got, created)
 	}
 }
@@ -136,15 +89,15 @@ func TestBrokerDiesAfterCommit(t *testing.T) {
 // sent any of them twice.
 func TestBrokerPaused(t *testing.T) {
 	t.Parallel()
-	e, stack := newLentEnv(t, devstack.Options{})
-	s := e.start().ready()
+	e, stack := servicetest.NewLentEnv(t, devstack.Options{})
+	s := e.Start().Ready()
 	const load = 64
-	release := e.hold("all")
+	release := e.Hold("all")
 	defer release()
 	var wg sync.WaitGroup
 	for i := range load {
 		wg.Go(func() {
-			a, err := s.post("/v1/transactions", slow(fmt.Sprint("order-", i), "all"))
+			a, err := s.Post("/v1/transactions", slow(fmt.Sprint("order-", i), "all"))
 			if err != nil || a.HTTPStatus != http.StatusCreated || a.State != "committed" {
 				t.Errorf("got %d %s (%v), want a committed transaction", a.HTTPStatus, a.Raw, err)
 			}
@@ -152,11 +105,11 @@ func TestBrokerPaused(t *testing.T) {
 	}
 	await.Success(t, 10*time.Second, func() error { // all half messages are stored, and all local transactions wait
 		var waiting int
-		if err := e.db.QueryRow(context.Background(), `SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted
+		if err := e.DB.QueryRow(context.Background(), `SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted
 			AND database = (SELECT oid FROM pg_database WHERE datname = current_database())`).Scan(&waiting); err != nil {
 			return err
 		}
-		if got := s.metric(`txsvc_stage_seconds_count{kind="slow",stage="half"}`); got < load || waiting == 0 {
+		if got := s.Metric(`txsvc_stage_seconds_count{kind="slow",stage="half"}`); got < load || waiting == 0 {
 			return fmt.Errorf("%v half messages, %d waiting", got, waiting)
 		}
 		return nil
@@ -165,38 +118,38 @@ func TestBrokerPaused(t *testing.T) {
 	release()
 	wg.Wait()
 	stack.Broker(0).Resume()
-	if got := e.check(40*time.Second, scope{rows: `true`}); got != load {
+	if got := e.Check(40*time.Second, servicetest.Scope{Rows: `true`}); got != load {
 		t.Errorf("%d transactions are committed, want %d", got, load)
 	}
 }
 
 func TestDatabaseDown(t *testing.T) {
 	t.Parallel()
-	e, postgres := newLentDatabaseEnv(t, impatientBrokers(t))
-	s := e.start().ready()
-	s.mustPost("/v1/orders", order("before", "k"), http.StatusCreated)
+	e, postgres := servicetest.NewLentDatabaseEnv(t, servicetest.ImpatientBrokers(t))
+	s := e.Start().Ready()
+	s.MustPost("/v1/orders", servicetest.Order("before", "k"), http.StatusCreated)
 	if err := postgres.StopImmediate(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	s.unavailable(order("order-1", "k"), "database_unavailable")
-	s.unavailable(order("", "k"), "database_unavailable")
-	s.notReady("database")
+	s.Unavailable(servicetest.Order("order-1", "k"), "database_unavailable")
+	s.Unavailable(servicetest.Order("", "k"), "database_unavailable")
+	s.NotReady("database")
 	if err := postgres.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	s.ready()
-	s.mustPost("/v1/orders", order("order-1", "k"), http.StatusCreated)
-	if got := e.settle(recoverLimit); got != 2 {
+	s.Ready()
+	s.MustPost("/v1/orders", servicetest.Order("order-1", "k"), http.StatusCreated)
+	if got := e.Settle(servicetest.RecoverLimit); got != 2 {
 		t.Errorf("%d transactions are committed, want 2", got)
 	}
-	s.stop()
+	s.Stop()
 }
 
 // TestDatabaseDiesUnderLoad: PostgreSQL stops while sessions commit. Every answer has to be true.
 func TestDatabaseDiesUnderLoad(t *testing.T) {
 	t.Parallel()
-	e, postgres := newLentDatabaseEnv(t, impatientBrokers(t))
-	s := e.start().ready()
+	e, postgres := servicetest.NewLentDatabaseEnv(t, servicetest.ImpatientBrokers(t))
+	s := e.Start().Ready()
 	const load = 300
 	var wg sync.WaitGroup
 	var mu sync.Mutex
@@ -209,7 +162,7 @@ func TestDatabaseDiesUnderLoad(t *testing.T) {
 			slots <- struct{}{}
 			defer func() { <-slots }()
 			id := fmt.Sprint("order-", i)
-			a, err := s.post("/v1/orders", order(id, "k"))
+			a, err := s.Post("/v1/orders", servicetest.Order(id, "k"))
 			if err != nil {
 				t.Error(err)
 				return
@@ -241,9 +194,9 @@ func TestDatabaseDiesUnderLoad(t *testing.T) {
 	if err := postgres.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	s.ready()
-	e.settle(30 * time.Second)
-	committed := e.committed()
+	s.Ready()
+	e.Settle(30 * time.Second)
+	committed := e.Committed()
 	for id := range created {
 		if _, ok := committed[id]; !ok {
 			t.Errorf("%s was answered committed and is not there", id)
@@ -253,7 +206,7 @@ func TestDatabaseDiesUnderLoad(t *testing.T) {
 		id := fmt.Sprint("order-", i)
 		_, was := committed[id]
 		await.Success(t, 30*time.Second, func() error { // the answer is "unknown" until the service has found out the outcome
-			a, err := s.post("/v1/orders", order(id, "k"))
+			a, err := s.Post("/v1/orders", servicetest.Order(id, "k"))
 			switch {
 			case err != nil:
 				return err
@@ -265,25 +218,25 @@ func TestDatabaseDiesUnderLoad(t *testing.T) {
 			return nil
 		})
 	}
-	if got := e.settle(30 * time.Second); got != load {
+	if got := e.Settle(30 * time.Second); got != load {
 		t.Errorf("%d transactions are committed, want %d", got, load)
 	}
 }
 
 func TestTopicMissing(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	e.config = e.writeConfig(`
+	e := servicetest.NewEnv(t)
+	e.Config = e.WriteConfig(`
 kinds:
   order.create:
     path: /v1/orders
     topic: no-such-topic
     local: {handler: orders}
 `)
-	s := e.start()
-	s.notReady("topic:no-such-topic")
-	s.unavailable(order("order-1", "k"), "broker_unavailable")
-	if got := len(e.committed()); got != 0 {
+	s := e.Start()
+	s.NotReady("topic:no-such-topic")
+	s.Unavailable(servicetest.Order("order-1", "k"), "broker_unavailable")
+	if got := len(e.Committed()); got != 0 {
 		t.Errorf("%d transactions are committed, want none", got)
 	}
 }
@@ -293,11 +246,11 @@ func TestNameserverByHostName(t *testing.T) {
 	for _, transport := range transports {
 		t.Run(transport, func(t *testing.T) {
 			t.Parallel()
-			e := newEnv(t)
-			e.transport = transport
-			e.nameservers = []string{strings.Replace(e.nameservers[0], "127.0.0.1", "localhost", 1)} // a new slice: others share the old one
-			s := e.start().ready()
-			s.mustPost("/v1/orders", order("", "k"), http.StatusCreated)
+			e := servicetest.NewEnv(t)
+			e.Transport = transport
+			e.Nameservers = []string{strings.Replace(e.Nameservers[0], "127.0.0.1", "localhost", 1)} // a new slice: others share the old one
+			s := e.Start().Ready()
+			s.MustPost("/v1/orders", servicetest.Order("", "k"), http.StatusCreated)
 		})
 	}
 }

@@ -17,66 +17,41 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
-
-// awaitDelivery waits until the transaction is delivered.
-func (s *service) awaitDelivery(id string) answer {
-	s.t.Helper()
-	var a answer
-	await.Success(s.t, recoverLimit, func() (err error) {
-		if a, err = s.get(id); err == nil && a.Delivery != "delivered" {
-			err = fmt.Errorf("%s is %s", id, a.Raw)
-		}
-		return err
-	})
-	return a
-}
-
-// one waits until the transaction has exactly one visible message, and returns the message.
-func (e *env) one(id string) remoting.Message {
-	e.t.Helper()
-	var found []remoting.Message
-	await.Success(e.t, 10*time.Second, func() error {
-		if found = e.visible()[id]; len(found) != 1 {
-			return fmt.Errorf("%s is visible %d times", id, len(found))
-		}
-		return nil
-	})
-	return found[0]
-}
 
 // TestOutbox: the answer says committed and pending. The message follows, and looks like one that had a half message.
 func TestOutbox(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t).counted()
-	s := e.start().ready()
+	e := withCountedKinds(servicetest.NewEnv(t))
+	s := e.Start().Ready()
 	fields := `"tag": "t", "keys": ["k1"], "properties": {"p": "q"}, "shard_key": "k", "payload": {"a":  1}`
-	a := s.mustPost("/v1/transactions", `{"kind": "unordered", "id": "outbox-1", `+fields+`}`, http.StatusCreated)
+	a := s.MustPost("/v1/transactions", `{"kind": "unordered", "id": "outbox-1", `+fields+`}`, http.StatusCreated)
 	if a.State != "committed" || a.Delivery != "pending" || string(a.Result) != `{"n":1}` {
 		t.Errorf("got %s, want committed, pending, with its result", a.Raw)
 	}
-	delivered := s.awaitDelivery("outbox-1")
-	if again := s.mustPost("/v1/transactions", `{"kind": "unordered", "id": "outbox-1", `+fields+`}`, http.StatusCreated); !again.Replayed || again.Delivery != "delivered" {
+	delivered := s.AwaitDelivery("outbox-1")
+	if again := s.MustPost("/v1/transactions", `{"kind": "unordered", "id": "outbox-1", `+fields+`}`, http.StatusCreated); !again.Replayed || again.Delivery != "delivered" {
 		t.Errorf("the request again: got %s", again.Raw)
 	}
-	s.mustPost("/v1/transactions", `{"kind": "half", "id": "half-1", `+fields+`}`, http.StatusCreated)
-	got, want := e.one("outbox-1"), e.one("half-1")
+	s.MustPost("/v1/transactions", `{"kind": "half", "id": "half-1", `+fields+`}`, http.StatusCreated)
+	got, want := e.One("outbox-1"), e.One("half-1")
 	if got.UniqKey() != delivered.MessageID || int(got.QueueID) != delivered.Queue.ID || string(got.Body) != `{"a":  1}` {
 		t.Errorf("got message %s in queue %d with %s; the answer said %s", got.UniqKey(), got.QueueID, got.Body, delivered.Raw)
 	}
 	if diff := cmp.Diff(seen(want), seen(got)); diff != "" {
 		t.Errorf("properties that consumers see (-with a half message +without):\n%s", diff)
 	}
-	if body := string(e.bodyOf(s, "outbox", "result-1")); body != `{"n":3}` {
+	if body := string(bodyOf(e, s, "outbox", "result-1")); body != `{"n":3}` {
 		t.Errorf("body: result: got %s", body)
 	}
 }
 
 // bodyOf posts a request and returns the body of its message.
-func (e *env) bodyOf(s *service, kind, id string) []byte {
-	e.t.Helper()
-	s.mustPost("/v1/transactions", numbered(kind, id, "k"), http.StatusCreated)
-	return e.one(id).Body
+func bodyOf(e *servicetest.Env, s *servicetest.Service, kind, id string) []byte {
+	e.T.Helper()
+	s.MustPost("/v1/transactions", numbered(kind, id, "k"), http.StatusCreated)
+	return e.One(id).Body
 }
 
 // seen returns the parts of a message that have to be equal for two requests with different kinds and ids. Properties that only
@@ -106,13 +81,13 @@ var (
 // On 2 shared cores, with -backlog 300000 -relaying 2, the replicas deliver 6,600 rows per second beside 970 requests per second.
 func TestBacklogIsShared(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t).counted()
-	rows, replicas := *backlogRows, e.replicas(*relaying)
-	_, err := e.db.Exec(t.Context(), `INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker, queue_id,
+	e := withCountedKinds(servicetest.NewEnv(t))
+	rows, replicas := *backlogRows, e.Replicas(*relaying)
+	_, err := e.DB.Exec(t.Context(), `INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker, queue_id,
 			selector, reason, uniq_key, commit_log_offset, queue_offset, body, result, created_at, decided_at, lease_until, outbox, ordered, line)
 		SELECT 'row-' || n, 'k', 'committed', 'pending', 'key-' || n % 50, $2, '', 'broker-a', n % 50 % 4, '', '',
 			upper(md5(n::text)), -1, -1, '{}', json_build_object('n', n), now(), now(), now(), true, n % 50 < 10, CASE WHEN n % 50 < 10 THEN n END
-		FROM generate_series(1, $1::int) AS n`, rows, e.topic)
+		FROM generate_series(1, $1::int) AS n`, rows, e.Topic)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -123,7 +98,7 @@ func TestBacklogIsShared(t *testing.T) {
 			begin, before := time.Now(), left
 			created += load(t, replicas, []string{"unordered"}, 10, 50)
 			took += time.Since(begin)
-			if left = e.value(`SELECT count(*) FROM txsvc.current WHERE delivery = 'pending' AND kind = 'k'`); left >= before {
+			if left = e.Value(`SELECT count(*) FROM txsvc.current WHERE delivery = 'pending' AND kind = 'k'`); left >= before {
 				return fmt.Errorf("%d rows of the backlog are pending", left)
 			}
 			return nil
@@ -131,11 +106,11 @@ func TestBacklogIsShared(t *testing.T) {
 	}
 	t.Logf("%d rows were drained in %s, %.0f a second, while %d requests were answered, %.0f a second", rows, time.Since(start).Round(time.Millisecond),
 		float64(rows)/time.Since(start).Seconds(), created, float64(created)/took.Seconds())
-	if got := e.settleInOrder(60 * time.Second); got != rows+created {
+	if got := e.SettleInOrder(60 * time.Second); got != rows+created {
 		t.Errorf("%d messages are delivered, want %d", got, rows+created)
 	}
 	for _, s := range replicas {
-		if got := s.metric(`txsvc_deliveries_total{path="relay",result="delivered"`); got == 0 {
+		if got := s.Metric(`txsvc_deliveries_total{path="relay",result="delivered"`); got == 0 {
 			t.Error("one of the replicas delivered nothing")
 		}
 	}
@@ -145,23 +120,23 @@ func TestBacklogIsShared(t *testing.T) {
 // in the order of their keys. A paused broker does not refuse anything, but it delays only the first requests.
 func TestFallback(t *testing.T) {
 	t.Parallel()
-	e, stack := newLentEnv(t, devstack.Options{BrokerConfig: impatient})
-	e.counted()
-	replicas := e.replicas(2)
+	e, stack := servicetest.NewLentEnv(t, devstack.Options{BrokerConfig: servicetest.Impatient})
+	withCountedKinds(e)
+	replicas := e.Replicas(2)
 	const each = 100
 	created := load(t, replicas, []string{"fallback"}, 5, each)
 	stack.Broker(0).Kill()
 	created += load(t, replicas, []string{"fallback"}, 5, each)
-	if a := replicas[0].mustPost("/v1/transactions", numbered("half", "half-1", "key-1"), http.StatusServiceUnavailable); a.Code != "broker_unavailable" {
+	if a := replicas[0].MustPost("/v1/transactions", numbered("half", "half-1", "key-1"), http.StatusServiceUnavailable); a.Code != "broker_unavailable" {
 		t.Errorf("without fallback: got %s", a.Raw)
 	}
-	if got := replicas[0].metric("txsvc_in_flight "); got != 0 {
+	if got := replicas[0].Metric("txsvc_in_flight "); got != 0 {
 		t.Errorf("%v requests are in flight", got)
 	}
 	if err := stack.Broker(0).Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	replicas[0].ready()
+	replicas[0].Ready()
 	created += load(t, replicas, []string{"fallback", "half"}, 5, each)
 
 	stack.Broker(0).Pause()
@@ -171,7 +146,7 @@ func TestFallback(t *testing.T) {
 	}
 	created += 40
 	stack.Broker(0).Resume()
-	if got := e.settleInOrder(60 * time.Second); got != created || created < 2*each+80 {
+	if got := e.SettleInOrder(60 * time.Second); got != created || created < 2*each+80 {
 		t.Errorf("%d transactions are committed, %d of %d were answered so", got, created, 3*each+80)
 	}
 }
@@ -180,14 +155,14 @@ func TestFallback(t *testing.T) {
 // Those behind it in its line wait until it is delivered.
 func TestUndeliverable(t *testing.T) {
 	t.Parallel()
-	e, _ := newPrivateEnv(t, devstack.Options{BrokerConfig: map[string]string{"maxMessageSize": "65536"}})
-	e.config = e.writeConfig(strings.ReplaceAll(fmt.Sprintf(sizedKinds, e.topic), "\t", "  "))
-	s := e.start().ready()
+	e, _ := servicetest.NewPrivateEnv(t, devstack.Options{BrokerConfig: map[string]string{"maxMessageSize": "65536"}})
+	e.Config = e.WriteConfig(strings.ReplaceAll(fmt.Sprintf(sizedKinds, e.Topic), "\t", "  "))
+	s := e.Start().Ready()
 	post := func(kind, id, key string, size int) {
 		t.Helper()
 		body := fmt.Sprintf(`{"kind": %q, "id": %q, "shard_key": %q, "payload": {"size": %d}}`, kind, id, key, size)
-		await.Success(t, recoverLimit, func() error { // on a loaded machine, some requests may time out
-			if a, err := s.post("/v1/transactions", body); err != nil || a.HTTPStatus != http.StatusCreated {
+		await.Success(t, servicetest.RecoverLimit, func() error { // on a loaded machine, some requests may time out
+			if a, err := s.Post("/v1/transactions", body); err != nil || a.HTTPStatus != http.StatusCreated {
 				return fmt.Errorf("%s: got %s (%v)", id, a.Raw, err)
 			}
 			return nil
@@ -208,8 +183,8 @@ func TestUndeliverable(t *testing.T) {
 	wg.Wait()
 	parked := func(id string) {
 		t.Helper()
-		await.Success(t, recoverLimit, func() error {
-			a, err := s.get(id)
+		await.Success(t, servicetest.RecoverLimit, func() error {
+			a, err := s.Get(id)
 			if err != nil || a.Delivery != "pending" || !strings.Contains(a.Raw, `"error":{"code":"undeliverable"`) {
 				return fmt.Errorf("%s: got %s (%v)", id, a.Raw, err)
 			}
@@ -220,28 +195,28 @@ func TestUndeliverable(t *testing.T) {
 		parked(id)
 	}
 	for i := range 40 {
-		s.awaitDelivery(fmt.Sprint("small-", i))
+		s.AwaitDelivery(fmt.Sprint("small-", i))
 	}
-	await.Success(t, recoverLimit, func() error {
-		if got := s.metric("txsvc_delivery_parked"); got != 3 {
+	await.Success(t, servicetest.RecoverLimit, func() error {
+		if got := s.Metric("txsvc_delivery_parked"); got != 3 {
 			return fmt.Errorf("txsvc_delivery_parked is %v, want 3", got)
 		}
 		return nil
 	})
-	redeliver := func(id string, status int) { s.mustPost("/v1/transactions/"+id+"/redeliver", "", status) }
+	redeliver := func(id string, status int) { s.MustPost("/v1/transactions/"+id+"/redeliver", "", status) }
 	redeliver("large-line", http.StatusAccepted)
 	parked("large-line")
-	if a, err := s.get("behind"); err != nil || a.Delivery != "pending" || !strings.Contains(a.Raw, `"code":"delayed"`) || !strings.Contains(a.Raw, "waits for an operator") {
+	if a, err := s.Get("behind"); err != nil || a.Delivery != "pending" || !strings.Contains(a.Raw, `"code":"delayed"`) || !strings.Contains(a.Raw, "waits for an operator") {
 		t.Errorf("behind: got %s (%v), want it to wait", a.Raw, err)
 	}
 	// An operator shortens the messages that cannot be delivered.
-	if _, err := e.db.Exec(t.Context(), `UPDATE txsvc.transactions SET body = '{"n": 1}' WHERE id LIKE 'large-%' OR id = 'huge'`); err != nil {
+	if _, err := e.DB.Exec(t.Context(), `UPDATE txsvc.transactions SET body = '{"n": 1}' WHERE id LIKE 'large-%' OR id = 'huge'`); err != nil {
 		t.Fatal(err)
 	}
-	if a := s.mustPost("/v1/redeliveries", `{"dry_run": true, "reason": "how many?"}`, http.StatusOK); !strings.Contains(a.Raw, `"count":3,"more":false`) {
+	if a := s.MustPost("/v1/redeliveries", `{"dry_run": true, "reason": "how many?"}`, http.StatusOK); !strings.Contains(a.Raw, `"count":3,"more":false`) {
 		t.Errorf("the parked messages: got %s, want 3", a.Raw)
 	}
-	if a := s.mustPost("/v1/redeliveries", `{"dry_run": false, "reason": "shorter now", "kind": "line"}`, http.StatusAccepted); !strings.Contains(a.Raw, `"count":2,"more":false`) {
+	if a := s.MustPost("/v1/redeliveries", `{"dry_run": false, "reason": "shorter now", "kind": "line"}`, http.StatusAccepted); !strings.Contains(a.Raw, `"count":2,"more":false`) {
 		t.Errorf("asked for two messages: got %s", a.Raw)
 	}
 	for range 2 {
@@ -251,18 +226,18 @@ func TestUndeliverable(t *testing.T) {
 	}
 	redeliver("nobody", http.StatusNotFound)
 	for _, id := range []string{"large-line", "large-free", "huge", "behind"} {
-		s.awaitDelivery(id)
+		s.AwaitDelivery(id)
 	}
-	if got := strings.Join(s.history("large-line"), "; "); strings.Count(got, "parked ") != 2 || !strings.Contains(got, "redelivered shorter now") {
+	if got := strings.Join(fetchHistory(s, "large-line"), "; "); strings.Count(got, "parked ") != 2 || !strings.Contains(got, "redelivered shorter now") {
 		t.Errorf("the history of a message that was parked twice is %s", got)
 	}
-	if got := s.history("small-1"); len(got) > 0 {
+	if got := fetchHistory(s, "small-1"); len(got) > 0 {
 		t.Errorf("the history of another message is %q", got)
 	}
-	if got := e.settleInOrder(recoverLimit); got != 44 {
+	if got := e.SettleInOrder(servicetest.RecoverLimit); got != 44 {
 		t.Errorf("%d transactions are delivered, want 44", got)
 	}
-	line := []remoting.Message{e.one("large-line"), e.one("behind")}
+	line := []remoting.Message{e.One("large-line"), e.One("behind")}
 	if line[0].QueueOffset > line[1].QueueOffset {
 		t.Error("what was behind the large message is visible before it")
 	}
@@ -278,18 +253,18 @@ kinds:
 // the topic exists, the waiting ones are delivered, too.
 func TestBadTopic(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t).counted()
-	s := e.start().ready()
-	_, err := e.db.Exec(context.Background(), `INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker, queue_id,
+	e := withCountedKinds(servicetest.NewEnv(t))
+	s := e.Start().Ready()
+	_, err := e.DB.Exec(context.Background(), `INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker, queue_id,
 			selector, reason, uniq_key, commit_log_offset, queue_offset, body, created_at, decided_at, lease_until, outbox)
 		SELECT 'lost-' || n, 'k', 'committed', 'pending', 'k', $1, '', 'broker-a', 0, '', '', upper(md5(n::text)), -1, -1, '{}', now(), now(), now(), true
-		FROM generate_series(1, 1000) AS n`, e.topic+"-never")
+		FROM generate_series(1, 1000) AS n`, e.Topic+"-never")
 	if err != nil {
 		t.Fatal(err)
 	}
-	load(t, []*service{s}, []string{"unordered", "outbox"}, 5, 100)
-	await.Success(t, recoverLimit, func() error {
-		a, err := s.get("lost-1")
+	load(t, []*servicetest.Service{s}, []string{"unordered", "outbox"}, 5, 100)
+	await.Success(t, servicetest.RecoverLimit, func() error {
+		a, err := s.Get("lost-1")
 		if err != nil || !strings.Contains(a.Raw, `"error":{"code":"delayed"`) || !strings.Contains(a.Raw, "does not exist") {
 			return fmt.Errorf("got %s (%v)", a.Raw, err)
 		}
@@ -299,17 +274,17 @@ func TestBadTopic(t *testing.T) {
 		t.Helper()
 		await.Success(t, limit, func() error {
 			var pending int
-			err := e.db.QueryRow(context.Background(), `SELECT count(*) FROM txsvc.current WHERE delivery = 'pending' AND topic = $1`, topic).Scan(&pending)
+			err := e.DB.QueryRow(context.Background(), `SELECT count(*) FROM txsvc.current WHERE delivery = 'pending' AND topic = $1`, topic).Scan(&pending)
 			if err != nil || pending > 0 {
 				return fmt.Errorf("%d messages to %s are pending (%v)", pending, topic, err)
 			}
 			return nil
 		})
 	}
-	awaitNone(e.topic, recoverLimit)
-	if err := e.mq.Admin().CreateTopic(t.Context(), e.topic+"-never", queues); err != nil {
+	awaitNone(e.Topic, servicetest.RecoverLimit)
+	if err := e.MQ.Admin().CreateTopic(t.Context(), e.Topic+"-never", servicetest.Queues); err != nil {
 		t.Fatal(err)
 	}
-	s.mustPost("/v1/transactions/lost-1/redeliver", "", http.StatusAccepted)
-	awaitNone(e.topic+"-never", recoverLimit)
+	s.MustPost("/v1/transactions/lost-1/redeliver", "", http.StatusAccepted)
+	awaitNone(e.Topic+"-never", servicetest.RecoverLimit)
 }

@@ -9,38 +9,39 @@ import (
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
-var misbehaving = builtOnce("github.com/txsvc/txsvc/test/e2e/misbehaving")
+var misbehaving = servicetest.BuiltOnce("github.com/txsvc/txsvc/test/e2e/misbehaving")
 
 // misbehave replaces the binary by one with handlers and a selector that panic on demand.
-func (e *env) misbehave() {
-	e.t.Helper()
+func misbehave(e *servicetest.Env) {
+	e.T.Helper()
 	var err error
-	if e.binary, err = misbehaving(); err != nil {
-		e.t.Fatal(err)
+	if e.Binary, err = misbehaving(); err != nil {
+		e.T.Fatal(err)
 	}
-	if _, err := e.db.Exec(e.t.Context(), `CREATE TABLE notes (id text PRIMARY KEY, body text)`); err != nil {
-		e.t.Fatal(err)
+	if _, err := e.DB.Exec(e.T.Context(), `CREATE TABLE notes (id text PRIMARY KEY, body text)`); err != nil {
+		e.T.Fatal(err)
 	}
-	e.config = e.writeConfig(fmt.Sprintf(`
+	e.Config = e.WriteConfig(fmt.Sprintf(`
 kinds:
   note: {topic: %[1]s, local: {handler: panics}}
   routed: {topic: %[1]s, selector: {type: panics}, local: {sql: "insert into notes values (@id, @payload)"}}
-`, e.topic))
+`, e.Topic))
 }
 
 // TestPanics: if a user's code panics, its request is answered 500 and counted. No change, no row and no message is left, and the
 // half message is ended. Other requests are served, and the id can be used again.
 func TestPanics(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	e.misbehave()
-	s := e.start().ready()
-	post := func(kind, id, key, arg string, status int) answer {
-		return s.mustPost("/v1/transactions", fmt.Sprintf(`{"kind": %q, "id": %q, "shard_key": %q, "local_arg": %q, "payload": 1}`, kind, id, key, arg), status)
+	e := servicetest.NewEnv(t)
+	misbehave(e)
+	s := e.Start().Ready()
+	post := func(kind, id, key, arg string, status int) servicetest.Answer {
+		return s.MustPost("/v1/transactions", fmt.Sprintf(`{"kind": %q, "id": %q, "shard_key": %q, "local_arg": %q, "payload": 1}`, kind, id, key, arg), status)
 	}
-	halvesFrom, endsFrom := e.halves(), e.ends()
+	halvesFrom, endsFrom := countHalves(e), queueEnds(e)
 	panics := []struct{ kind, key, arg, in, text string }{
 		{"note", "k", "plan", "handler", "in Plan"},
 		{"note", "k", "run", "handler", "index out of range"},
@@ -57,23 +58,23 @@ func TestPanics(t *testing.T) {
 			t.Errorf("%+v: got %s, want an internal error that does not tell the panic", p, a.Raw)
 		}
 		await.Success(t, 10*time.Second, func() error { // log and metrics are written after the answer
-			record, count := recordOf(s.log.String(), id), s.metric(fmt.Sprintf(`txsvc_panics_total{in=%q}`, p.in))
+			record, count := recordOf(s.Log.String(), id), s.Metric(fmt.Sprintf(`txsvc_panics_total{in=%q}`, p.in))
 			if !strings.Contains(record, p.text) || !strings.Contains(record, "misbehaving/main.go") || count != counted[p.in] {
 				return fmt.Errorf("%+v: got %g panics counted, and the record %q; want %g, and the panic with its stack", p, count, record, counted[p.in])
 			}
 			return nil
 		})
-		if got, err := s.get(fmt.Sprint("tx-", i)); err != nil || got.HTTPStatus != http.StatusNotFound {
+		if got, err := s.Get(fmt.Sprint("tx-", i)); err != nil || got.HTTPStatus != http.StatusNotFound {
 			t.Errorf("%+v: got %s (%v), want no row", p, got.Raw, err)
 		}
 	}
-	await.True(t, readyTimeout, "the half messages in their queue", func() bool { return len(e.halvesSince(halvesFrom)) >= 3 })
-	halves := e.halvesSince(halvesFrom)
+	await.True(t, servicetest.ReadyTimeout, "the half messages in their queue", func() bool { return len(halvesSince(e, halvesFrom)) >= 3 })
+	halves := halvesSince(e, halvesFrom)
 	if len(halves) != 3 { // the fourth panic, in the selector, comes before the half message
 		t.Errorf("got %d half messages, want 3", len(halves))
 	}
 	await.Success(t, 20*time.Second, func() error { // the broker records ended half messages in batches, after a delay
-		ended := e.endedSince(endsFrom)
+		ended := endedSince(e, endsFrom)
 		for _, half := range halves {
 			if !ended[half.QueueOffset] {
 				return fmt.Errorf("the half message of %s is not ended", half.Properties.Get("TX_ID"))
@@ -82,22 +83,22 @@ func TestPanics(t *testing.T) {
 		return nil
 	})
 	var notes int
-	if err := e.db.QueryRow(t.Context(), `SELECT count(*) FROM notes`).Scan(&notes); err != nil || notes > 0 {
+	if err := e.DB.QueryRow(t.Context(), `SELECT count(*) FROM notes`).Scan(&notes); err != nil || notes > 0 {
 		t.Errorf("got %d notes (%v), want none", notes, err)
 	}
-	if visible := e.visible(); len(visible) > 0 {
+	if visible := e.Visible(); len(visible) > 0 {
 		t.Errorf("got %d visible messages, want none", len(visible))
 	}
 	for i, p := range panics {
 		post(p.kind, fmt.Sprint("tx-", i), "k", "", http.StatusCreated)
 	}
-	await.Success(t, recoverLimit, func() error {
-		if got := len(e.visible()); got != len(panics) {
+	await.Success(t, servicetest.RecoverLimit, func() error {
+		if got := len(e.Visible()); got != len(panics) {
 			return fmt.Errorf("%d messages are visible, want %d", got, len(panics))
 		}
 		return nil
 	})
-	s.stop()
+	s.Stop()
 }
 
 // recordOf returns the log record of a request.
@@ -113,20 +114,20 @@ func recordOf(log, requestID string) string {
 // opTopic is the topic in which the broker records the half messages that have ended.
 const opTopic = "RMQ_SYS_TRANS_OP_HALF_TOPIC"
 
-func (e *env) ends() int64 {
-	e.t.Helper()
-	n, err := e.mq.Reader().MaxOffset(e.t.Context(), "broker-a", opTopic, 0)
+func queueEnds(e *servicetest.Env) int64 {
+	e.T.Helper()
+	n, err := e.MQ.Reader().MaxOffset(e.T.Context(), "broker-a", opTopic, 0)
 	if err != nil {
-		e.t.Fatal(err)
+		e.T.Fatal(err)
 	}
 	return n
 }
 
 // endedSince returns the queue offsets of the half messages that have ended since an earlier call of e.ends returned offset.
-func (e *env) endedSince(offset int64) map[int64]bool {
-	e.t.Helper()
+func endedSince(e *servicetest.Env, offset int64) map[int64]bool {
+	e.T.Helper()
 	ended := make(map[int64]bool)
-	e.pullAll(opTopic, offset, e.ends(), func(m remoting.Message) {
+	pullAll(e, opTopic, offset, queueEnds(e), func(m remoting.Message) {
 		for text := range strings.SplitSeq(string(m.Body), ",") {
 			var place int64
 			if _, err := fmt.Sscan(text, &place); err == nil {
@@ -138,18 +139,18 @@ func (e *env) endedSince(offset int64) map[int64]bool {
 }
 
 // pullAll calls each for the messages in queue 0 of the topic on broker-a, from offset until it has reached end.
-func (e *env) pullAll(topic string, offset, end int64, each func(remoting.Message)) {
-	e.t.Helper()
+func pullAll(e *servicetest.Env, topic string, offset, end int64, each func(remoting.Message)) {
+	e.T.Helper()
 	for offset < end {
-		result, err := e.mq.Reader().Pull(e.t.Context(), "broker-a", "reader", topic, 0, offset, 32, 0)
+		result, err := e.MQ.Reader().Pull(e.T.Context(), "broker-a", "reader", topic, 0, offset, 32, 0)
 		if err != nil {
-			e.t.Fatal(err)
+			e.T.Fatal(err)
 		}
 		for _, m := range result.Messages {
 			each(m)
 		}
 		if result.NextOffset <= offset {
-			e.t.Fatalf("%s ends at %d, before its end %d", topic, offset, end)
+			e.T.Fatalf("%s ends at %d, before its end %d", topic, offset, end)
 		}
 		offset = result.NextOffset
 	}

@@ -27,13 +27,13 @@ import (
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/mariadb"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 const (
 	goParticipant   = "../../examples/participant-go"
 	javaParticipant = "../../examples/participant-java/Participant.java"
-	webhookSecret   = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw" //nolint:gosec // of this test
 )
 
 // participantDB is the participant's own database.
@@ -98,11 +98,6 @@ func openParticipantDB(t *testing.T, driver, dsn string, d participantDB) partic
 	}
 	d.exec(t, `INSERT INTO accounts VALUES ('ann', 1000)`)
 	return d
-}
-
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	return fmt.Sprint("127.0.0.1:", freePorts(t, 1))
 }
 
 // between is a proxy between the participant and the service.
@@ -182,10 +177,10 @@ func TestParticipants(t *testing.T) {
 }
 
 func participate(t *testing.T, language string, command []string, db participantDB) {
-	e := newEnv(t)
-	address := freeAddress(t)
+	e := servicetest.NewEnv(t)
+	address := servicetest.FreeAddress(t)
 	_, port, _ := net.SplitHostPort(address)
-	e.config = e.writeConfig(fmt.Sprintf(`
+	e.Config = e.WriteConfig(fmt.Sprintf(`
 topics: {%[1]s: {selector: {type: hash}}}
 kinds:
   payment.external:
@@ -197,10 +192,10 @@ kinds:
         expires_after: 1h
         check_after: 1s
         check_every: 1s
-`, e.topic, address))
-	s := e.start("WEBHOOK_SECRET="+webhookSecret, "TXSVC_CHECK_URL_ALLOW=127.0.0.1").ready()
+`, e.Topic, address))
+	s := e.Start("WEBHOOK_SECRET="+servicetest.WebhookSecret, "TXSVC_CHECK_URL_ALLOW=127.0.0.1").Ready()
 	b := &between{onPath: make(map[string]func()), onAnswer: make(map[string]func())}
-	front := httptest.NewServer(b.handler(s.url))
+	front := httptest.NewServer(b.handler(s.URL))
 	defer front.Close()
 
 	var participant *exec.Cmd
@@ -210,7 +205,7 @@ kinds:
 		if language == "java" {
 			listen, database, grace = port, db.javaURL, fmt.Sprint(within.Milliseconds())
 		}
-		participant.Env = append(os.Environ(), "LISTEN="+listen, "DATABASE="+database, "TXSVC_URL="+front.URL, "WEBHOOK_SECRET="+webhookSecret, "GRACE="+grace)
+		participant.Env = append(os.Environ(), "LISTEN="+listen, "DATABASE="+database, "TXSVC_URL="+front.URL, "WEBHOOK_SECRET="+servicetest.WebhookSecret, "GRACE="+grace)
 		participant.Stderr = t.Output()
 		if err := participant.Start(); err != nil {
 			t.Fatal(err)
@@ -255,7 +250,7 @@ kinds:
 	becomes := func(id, state string) {
 		t.Helper()
 		await.Success(t, time.Minute, func() error {
-			if a, err := s.get(id); err != nil || a.State != state {
+			if a, err := s.Get(id); err != nil || a.State != state {
 				return fmt.Errorf("%s is %s (%w), want %s", id, a.State, err, state)
 			}
 			return nil
@@ -332,7 +327,7 @@ kinds:
 	}()
 	becomes("slow", "prepared")
 	await.Success(t, time.Minute, func() error { // until the participant has answered a question
-		if a, err := s.get("slow"); err != nil || !strings.Contains(a.Raw, `"undecided"`) {
+		if a, err := s.Get("slow"); err != nil || !strings.Contains(a.Raw, `"undecided"`) {
 			return fmt.Errorf("no check was answered: %s (%w)", a.Raw, err)
 		}
 		return nil
@@ -349,7 +344,7 @@ kinds:
 	}
 	await.Success(t, time.Minute, func() error {
 		var ids []string
-		for id, messages := range e.visible() {
+		for id, messages := range e.Visible() {
 			if ids = append(ids, id); len(messages) != 1 {
 				return fmt.Errorf("%s has %d messages", id, len(messages))
 			}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // TestBrokerNetwork drops and delays bytes between the service and the broker, under load. Every answer is true, and each
@@ -44,20 +45,20 @@ func TestBrokerNetwork(t *testing.T) {
 			}
 			t.Run(name+"/"+transport, func(t *testing.T) {
 				t.Parallel()
-				e := newEnv(t)
-				e.transport = transport
-				broker, through := e.behindNetwork()
-				s := e.start(through).ready()
-				finish := s.load(6)
+				e := servicetest.NewEnv(t)
+				e.Transport = transport
+				broker, through := behindNetwork(e)
+				s := e.Start(through).Ready()
+				finish := loadService(s, 6)
 				time.Sleep(time.Second)
 				breakIt(broker)
 				time.Sleep(2 * time.Second)
 				created, refused := finish()
-				e.settle(40 * time.Second)
+				e.Settle(40 * time.Second)
 				if len(created) == 0 {
 					t.Error("no request was answered 201")
 				}
-				rows := e.committed()
+				rows := e.Committed()
 				for _, id := range created {
 					if _, there := rows[id]; !there {
 						t.Errorf("%s was answered committed, and is not", id)
@@ -73,9 +74,9 @@ func TestBrokerNetwork(t *testing.T) {
 	}
 }
 
-// load posts orders with this number of clients until finish is called. finish returns the ids that got 201, and those that got
+// loadService posts orders with this number of clients until finish is called. finish returns the ids that got 201, and those that got
 // 503.
-func (s *service) load(clients int) (finish func() (created, refused []string)) {
+func loadService(s *servicetest.Service, clients int) (finish func() (created, refused []string)) {
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	var created, refused []string
@@ -88,7 +89,7 @@ func (s *service) load(clients int) (finish func() (created, refused []string)) 
 			case <-time.After(20 * time.Millisecond):
 			}
 			id := fmt.Sprintf("order-%d-%d", c, n)
-			a, err := s.post("/v1/orders", order(id, id))
+			a, err := s.Post("/v1/orders", servicetest.Order(id, id))
 			mu.Lock()
 			switch {
 			case err == nil && a.HTTPStatus == http.StatusCreated:
@@ -96,7 +97,7 @@ func (s *service) load(clients int) (finish func() (created, refused []string)) 
 			case err == nil && a.HTTPStatus == http.StatusServiceUnavailable:
 				refused = append(refused, id)
 			default:
-				s.t.Errorf("%s: got %d %s (%v), want 201 or 503", id, a.HTTPStatus, a.Raw, err)
+				s.T.Errorf("%s: got %d %s (%v), want 201 or 503", id, a.HTTPStatus, a.Raw, err)
 			}
 			mu.Unlock()
 		}
@@ -116,24 +117,24 @@ func (s *service) load(clients int) (finish func() (created, refused []string)) 
 // same id, and the service counts them.
 func TestHeldUpBeyondTheLease(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	e.timing += ",LongestBackoff=10s" // the copies are counted after this time
-	broker, through := e.behindNetwork()
-	cutOff, other := e.start(through).ready(), e.start().ready()
-	release := e.hold("k")
+	e := servicetest.NewEnv(t)
+	e.Timing += ",LongestBackoff=10s" // the copies are counted after this time
+	broker, through := behindNetwork(e)
+	cutOff, other := e.Start(through).Ready(), e.Start().Ready()
+	release := e.Hold("k")
 	defer release()
 	const load = 5
 	var wg sync.WaitGroup
 	for i := range load {
 		wg.Go(func() {
-			a, err := cutOff.post("/v1/transactions", slow(fmt.Sprint("tx-", i), "k"))
+			a, err := cutOff.Post("/v1/transactions", slow(fmt.Sprint("tx-", i), "k"))
 			if err != nil || a.State != "committed" || a.Delivery != "pending" {
 				t.Errorf("got %s (%v), want a committed transaction whose delivery is pending", a.Raw, err)
 			}
 		})
 	}
 	await.Success(t, 10*time.Second, func() error {
-		if got := cutOff.metric(`txsvc_stage_seconds_count{kind="slow",stage="half"}`); got != load {
+		if got := cutOff.Metric(`txsvc_stage_seconds_count{kind="slow",stage="half"}`); got != load {
 			return fmt.Errorf("%v half messages are stored", got)
 		}
 		return nil
@@ -141,9 +142,9 @@ func TestHeldUpBeyondTheLease(t *testing.T) {
 	broker.set(true, false)
 	release()
 	wg.Wait()
-	await.Success(t, 2*recoverLimit, func() error {
+	await.Success(t, 2*servicetest.RecoverLimit, func() error {
 		var delivered int
-		err := e.db.QueryRow(context.Background(), `SELECT count(*) FROM txsvc.current WHERE delivery = 'delivered'`).Scan(&delivered)
+		err := e.DB.QueryRow(context.Background(), `SELECT count(*) FROM txsvc.current WHERE delivery = 'delivered'`).Scan(&delivered)
 		if err != nil || delivered != load {
 			return fmt.Errorf("%d of %d are delivered (%v)", delivered, load, err)
 		}
@@ -151,15 +152,15 @@ func TestHeldUpBeyondTheLease(t *testing.T) {
 	})
 	broker.set(false, false)
 	await.Success(t, 60*time.Second, func() error {
-		if got := other.metric("txsvc_duplicates_suspected_total"); got != load {
+		if got := other.Metric("txsvc_duplicates_suspected_total"); got != load {
 			return fmt.Errorf("%v duplicates are suspected, want %d", got, load)
 		}
 		return nil
 	})
-	if err := e.awaitDispatch(t.Context(), "broker-a"); err != nil {
+	if err := e.AwaitDispatch(t.Context(), "broker-a"); err != nil {
 		t.Fatal(err)
 	}
-	visible := e.visible()
+	visible := e.Visible()
 	if len(visible) != load {
 		t.Errorf("%d transactions are visible, want %d", len(visible), load)
 	}

@@ -11,20 +11,21 @@ import (
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/rig"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // powerCuts has a broker whose log the tests cut.
 type powerCuts struct {
-	*env
+	*servicetest.Env
 	stack *devstack.Stack
 }
 
 func newPowerCuts(t *testing.T, brokerConfig map[string]string) powerCuts {
 	t.Helper()
 	stack, databaseURL := stacktest.Lent(t, devstack.Options{BrokerConfig: brokerConfig})
-	e := newEnvOn(t, databaseURL, stack.Nameservers())
-	e.config = e.writeConfig(fmt.Sprintf(`
+	e := servicetest.NewEnvOn(t, databaseURL, stack.Nameservers())
+	e.Config = e.WriteConfig(fmt.Sprintf(`
 kinds:
   waiting:
     topic: %[1]s
@@ -35,35 +36,35 @@ kinds:
     ordered: true
     timeout: 60s
     local: {sql: "SELECT pg_advisory_xact_lock_shared(hashtext('all'))"}
-`, e.topic))
+`, e.Topic))
 	return powerCuts{e, stack}
 }
 
 func (p powerCuts) logEnd() int64 {
-	p.t.Helper()
+	p.T.Helper()
 	end, err := rig.LogEnd(p.stack, 0)
 	if err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
 	return end
 }
 
 func (p powerCuts) cut(offset int64) {
-	p.t.Helper()
+	p.T.Helper()
 	if _, err := rig.CutLog(p.stack, 0, offset); err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
-	if err := p.stack.Broker(0).Start(p.t.Context()); err != nil {
-		p.t.Fatal(err)
+	if err := p.stack.Broker(0).Start(p.T.Context()); err != nil {
+		p.T.Fatal(err)
 	}
 }
 
 // awaitWaiting waits until this number of local transactions wait for a lock.
 func (p powerCuts) awaitWaiting(want int) {
-	p.t.Helper()
-	await.Success(p.t, readyTimeout, func() (err error) {
+	p.T.Helper()
+	await.Success(p.T, servicetest.ReadyTimeout, func() (err error) {
 		var got int
-		err = p.db.QueryRow(p.t.Context(), `SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'advisory'
+		err = p.DB.QueryRow(p.T.Context(), `SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'advisory'
 			AND query_start < clock_timestamp() - interval '500 ms'`).Scan(&got)
 		if err == nil && got != want {
 			err = fmt.Errorf("got %d waiting transactions, want %d", got, want)
@@ -73,19 +74,19 @@ func (p powerCuts) awaitWaiting(want int) {
 }
 
 // awaitOnly waits until the rows of these ids say delivered, and consumers see each of them once and no other message.
-func (p powerCuts) awaitOnly(s *service, ids []string) {
-	p.t.Helper()
-	await.Success(p.t, 90*time.Second, func() error {
-		visible := p.visible()
+func (p powerCuts) awaitOnly(s *servicetest.Service, ids []string) {
+	p.T.Helper()
+	await.Success(p.T, 90*time.Second, func() error {
+		visible := p.Visible()
 		for _, id := range ids {
-			if a, err := s.get(id); err != nil || a.Delivery != "delivered" || len(visible[id]) == 0 {
+			if a, err := s.Get(id); err != nil || a.Delivery != "delivered" || len(visible[id]) == 0 {
 				return fmt.Errorf("%s: got the delivery %q and %d messages (%v), want it delivered and visible", id, a.Delivery, len(visible[id]), err)
 			}
 		}
 		return nil
 	})
-	if got := p.check(recoverLimit, scope{rows: `true`}); got != len(ids) {
-		p.t.Errorf("%d transactions are committed, want %d", got, len(ids))
+	if got := p.Check(servicetest.RecoverLimit, servicetest.Scope{Rows: `true`}); got != len(ids) {
+		p.T.Errorf("%d transactions are committed, want %d", got, len(ids))
 	}
 }
 
@@ -95,21 +96,21 @@ func TestOffsetsAreGivenOutAgain(t *testing.T) {
 	t.Parallel()
 	p := newPowerCuts(t, nil)
 	for round, transport := range []string{"native", "library"} {
-		p.transport = transport
-		s := p.start().ready()
+		p.Transport = transport
+		s := p.Start().Ready()
 		request := func(name string, i, n int) string { // all have the same size
 			return fmt.Sprintf(`{"kind": "waiting", "id": "%s-%d-%d", "shard_key": %q, "payload": {"n": %d}}`, name, round, i, name, n)
 		}
-		release, before := p.hold("good"), p.logEnd()
-		var answers []<-chan answer
+		release, before := p.Hold("good"), p.logEnd()
+		var answers []<-chan servicetest.Answer
 		for i := range 5 {
-			answers = append(answers, s.posting(request("good", i, 1)))
+			answers = append(answers, s.Posting(request("good", i, 1)))
 		}
 		p.awaitWaiting(5)
 		p.cut(before)
 		for i := range 5 {
-			await.Success(t, readyTimeout, func() error {
-				if a, err := s.post("/v1/transactions", request("evil", i, 0)); err != nil || a.HTTPStatus != http.StatusUnprocessableEntity {
+			await.Success(t, servicetest.ReadyTimeout, func() error {
+				if a, err := s.Post("/v1/transactions", request("evil", i, 0)); err != nil || a.HTTPStatus != http.StatusUnprocessableEntity {
 					return fmt.Errorf("got %d %s (%v), want 422", a.HTTPStatus, a.Raw, err)
 				}
 				return nil
@@ -126,7 +127,7 @@ func TestOffsetsAreGivenOutAgain(t *testing.T) {
 			ids = append(ids, fmt.Sprintf("good-%d-%d", n/5, n%5))
 		}
 		p.awaitOnly(s, ids)
-		s.stop()
+		s.Stop()
 	}
 }
 
@@ -134,18 +135,18 @@ func TestOffsetsAreGivenOutAgain(t *testing.T) {
 // delivered, and those of an ordered kind have dropped their bodies. The check-backs bring the messages back.
 func TestCommittedMessageIsCut(t *testing.T) {
 	t.Parallel()
-	p := newPowerCuts(t, impatient)
-	s := p.start().ready()
-	release := p.hold("all")
+	p := newPowerCuts(t, servicetest.Impatient)
+	s := p.Start().Ready()
+	release := p.Hold("all")
 	var ids []string
-	var answers []<-chan answer
+	var answers []<-chan servicetest.Answer
 	for i := range 10 {
 		kind, key := "waiting", "all"
 		if i%2 == 0 {
 			kind, key = "ordered", fmt.Sprint(i)
 		}
 		ids = append(ids, fmt.Sprint(kind, "-", i))
-		answers = append(answers, s.posting(fmt.Sprintf(`{"kind": %q, "id": %q, "shard_key": %q, "payload": {"n": 1}}`, kind, ids[i], key)))
+		answers = append(answers, s.Posting(fmt.Sprintf(`{"kind": %q, "id": %q, "shard_key": %q, "payload": {"n": 1}}`, kind, ids[i], key)))
 	}
 	p.awaitWaiting(len(ids))
 	halvesEnd := p.logEnd()
@@ -154,15 +155,15 @@ func TestCommittedMessageIsCut(t *testing.T) {
 		<-answered
 	}
 	p.awaitOnly(s, ids)
-	s.stop() // so that all rows are marked
+	s.Stop() // so that all rows are marked
 	p.stack.Broker(0).Kill()
 	p.forgetScans()
 	p.cut(halvesEnd)
-	if got := len(p.visible()); got != 0 {
+	if got := len(p.Visible()); got != 0 {
 		t.Fatalf("got %d messages after the cut, want 0", got)
 	}
-	p.awaitOnly(p.start().ready(), ids)
-	for id, copies := range p.visible() {
+	p.awaitOnly(p.Start().Ready(), ids)
+	for id, copies := range p.Visible() {
 		if got, want := string(copies[0].Body), `{"n": 1}`; got != want {
 			t.Errorf("%s: got the body %s, want %s", id, got, want)
 		}
@@ -172,10 +173,10 @@ func TestCommittedMessageIsCut(t *testing.T) {
 // forgetScans removes the offsets up to which the broker has scanned its half messages. The broker writes them every 5 s, so after a
 // real power cut they are older than the lost messages.
 func (p powerCuts) forgetScans() {
-	p.t.Helper()
+	p.T.Helper()
 	for _, name := range []string{"consumerOffset.json", "consumerOffset.json.bak"} {
 		if err := os.RemoveAll(filepath.Join(p.stack.Dir(), "rocketmq", devstack.BrokerName(0), "store", "config", name)); err != nil {
-			p.t.Fatal(err)
+			p.T.Fatal(err)
 		}
 	}
 }

@@ -1,10 +1,8 @@
 package e2e
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,15 +11,16 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // TestPrometheus: promtool accepts the metrics, and a real Prometheus can read them.
 func TestPrometheus(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	s := e.start().ready()
-	s.mustPost("/v1/orders", order("secret-id", "secret-key"), http.StatusCreated)
-	response, err := http.Get(s.url + "/metrics")
+	e := servicetest.NewEnv(t)
+	s := e.Start().Ready()
+	s.MustPost("/v1/orders", servicetest.Order("secret-id", "secret-key"), http.StatusCreated)
+	response, err := http.Get(s.URL + "/metrics")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,7 +31,7 @@ func TestPrometheus(t *testing.T) {
 	if err != nil {
 		t.Errorf("promtool check metrics: %v\n%s", err, out)
 	}
-	prometheus := startPrometheus(t, strings.TrimPrefix(s.url, "http://"))
+	prometheus := startPrometheus(t, strings.TrimPrefix(s.URL, "http://"))
 	for query, want := range map[string]string{
 		`txsvc_transactions_total{kind="order.create",outcome="committed"}`:                  "1",
 		`txsvc_deliveries_total{path="half",result="delivered"}`:                             "1",
@@ -48,7 +47,7 @@ func TestPrometheus(t *testing.T) {
 		`count({__name__=~".+",shard_key!=""})`: "",
 	} {
 		await.Success(t, 20*time.Second, func() error {
-			got, err := ask(prometheus, query)
+			got, err := servicetest.QueryPrometheus(prometheus, query)
 			if err != nil || got != want {
 				return fmt.Errorf("%s: got %q (%v), want %q", query, got, err, want)
 			}
@@ -69,9 +68,9 @@ func startPrometheus(t *testing.T, target string, rules ...string) string {
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	addr := freeAddress(t)
+	addr := servicetest.FreeAddress(t)
 	cmd := exec.Command("prometheus", "--config.file="+config, "--storage.tsdb.path="+filepath.Join(dir, "data"), "--web.listen-address="+addr)
-	log := &logBuffer{addr: make(chan string, 1)}
+	log := &servicetest.LogBuffer{Addr: make(chan string, 1)}
 	cmd.Stderr = log
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -80,29 +79,8 @@ func startPrometheus(t *testing.T, target string, rules ...string) string {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
 		if t.Failed() {
-			t.Logf("log of Prometheus:\n%s", tail(log.String(), 2000))
+			t.Logf("log of Prometheus:\n%s", servicetest.Tail(log.String(), 2000))
 		}
 	})
 	return "http://" + addr
-}
-
-// ask returns the value of the query's only sample, or "" if there is none.
-func ask(prometheus, query string) (string, error) {
-	response, err := http.Get(prometheus + "/api/v1/query?query=" + url.QueryEscape(query))
-	if err != nil {
-		return "", err
-	}
-	defer response.Body.Close()
-	var answer struct {
-		Data struct {
-			Result []struct{ Value [2]any } `json:"result"`
-		} `json:"data"`
-	}
-	if err := json.NewDecoder(response.Body).Decode(&answer); err != nil {
-		return "", err
-	}
-	if len(answer.Data.Result) == 0 {
-		return "", nil
-	}
-	return fmt.Sprint(answer.Data.Result[0].Value[1]), nil
 }

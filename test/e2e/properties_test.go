@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 type labels struct {
@@ -61,18 +62,18 @@ func oddLabels() []labels {
 // TestPropertiesSurvive: consumers get the client's properties unchanged, on each path of delivery.
 func TestPropertiesSurvive(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	s := e.start().ready()
+	e := servicetest.NewEnv(t)
+	s := e.Start().Ready()
 	want := make(map[string]labels) // by message id
 	for _, l := range oddLabels() {
-		for i, id := range e.sendEveryWay(s, l) {
+		for i, id := range sendEveryWay(e, s, l) {
 			want[id] = l
 			if i == 0 && l.Tag == "" {
 				want[id] = labels{"created", l.Properties} // the tag is that of the kind
 			}
 		}
 	}
-	for id, copies := range e.all(len(want)) {
+	for id, copies := range awaitMessages(e, len(want)) {
 		got := labels{Tag: copies[0].Properties.Get("TAGS")}
 		for _, p := range copies[0].Properties {
 			if _, given := want[id].Properties[p.Name]; given {
@@ -124,29 +125,29 @@ var filters = []filtered{
 // TestFilters: consumers' tag and SQL92 filters work for transactions, and for messages in each mode.
 func TestFilters(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	s := e.start().ready()
+	e := servicetest.NewEnv(t)
+	s := e.Start().Ready()
 	sent := make(map[string]labels) // by message id
 	for _, tag := range []string{"created", "amended", "Größe ü"} {
 		for _, p := range []map[string]string{
 			{"region": "Köln", "amount": "9"}, {"region": "東京", "amount": "10"}, {"region": "Köln", "amount": "1000"}, {"amount": "11", "mood": "🚚"}, {"note": "x"},
 		} {
 			l := labels{tag, p}
-			for _, id := range e.sendEveryWay(s, l) {
+			for _, id := range sendEveryWay(e, s, l) {
 				sent[id] = l
 			}
 		}
 	}
-	e.all(len(sent))
+	awaitMessages(e, len(sent))
 	for name, program := range map[string]func(*testing.T) *exec.Cmd{"go": goConsumers, "java": javaConsumers} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			used := slices.DeleteFunc(slices.Clone(filters), func(f filtered) bool { return f.clients != name && f.clients != "both" })
 			var subscriptions []subscription
 			for _, f := range used {
-				subscriptions = append(subscriptions, subscription{group: e.group + "-" + name + "-" + f.name, tag: f.expression})
+				subscriptions = append(subscriptions, subscription{group: e.Group + "-" + name + "-" + f.name, tag: f.expression})
 			}
-			b := e.consume(t, program(t), subscriptions)
+			b := consume(e, t, program(t), subscriptions)
 			for i, f := range used {
 				assertFiltered(t, b, subscriptions[i], sent, f.match)
 			}
@@ -155,23 +156,23 @@ func TestFilters(t *testing.T) {
 }
 
 // sendEveryWay sends a transaction and then a message in each mode, all with these labels, and returns their ids.
-func (e *env) sendEveryWay(s *service, l labels) []string {
-	e.t.Helper()
+func sendEveryWay(e *servicetest.Env, s *servicetest.Service, l labels) []string {
+	e.T.Helper()
 	key := "k-" + l.Tag
-	ids := []string{s.mustPost("/v1/orders", l.in(e.t, order("", key)), http.StatusCreated).MessageID}
-	single := fields(l.in(e.t, `{"body": 1}`))
+	ids := []string{s.MustPost("/v1/orders", l.in(e.T, servicetest.Order("", key)), http.StatusCreated).MessageID}
+	single := fields(l.in(e.T, `{"body": 1}`))
 	for _, request := range []struct {
 		fields string
 		status int
 	}{
 		{single, http.StatusCreated},
-		{`"batch": [{` + single + `}, ` + l.in(e.t, `{"body_base64": "AA=="}`) + `]`, http.StatusCreated},
+		{`"batch": [{` + single + `}, ` + l.in(e.T, `{"body_base64": "AA=="}`) + `]`, http.StatusCreated},
 		{`"delay_level": 1, ` + single, http.StatusCreated},
 		{`"deliver_at": "2001-01-01T00:00:00Z", ` + single, http.StatusCreated},
 		{`"mode": "async", ` + single, http.StatusAccepted},
 		{`"mode": "oneway", ` + single, http.StatusAccepted},
 	} {
-		ids = append(ids, e.mustSend(s, key, request.fields, request.status).MessageIDs...)
+		ids = append(ids, mustSendMessage(e, s, key, request.fields, request.status).MessageIDs...)
 	}
 	return ids
 }

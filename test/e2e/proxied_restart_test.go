@@ -12,6 +12,7 @@ import (
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -39,55 +40,55 @@ func TestBrokersRestartBehindProxy(t *testing.T) {
 	const keys = 16
 	stack, databaseURL := stacktest.Lent(t, devstack.Options{Brokers: 2, Slaves: true})
 	e, proxy := newProxiedEnvOn(t, stack, databaseURL)
-	e.counted()
-	e.config = e.writeConfig(fmt.Sprintf(threeWays, e.topic, countSQL))
+	withCountedKinds(e)
+	e.Config = e.WriteConfig(fmt.Sprintf(threeWays, e.Topic, countSQL))
 	setting := "TXSVC_PROXY=" + proxy.GRPC
-	s := e.start(setting).ready()
-	e.awaitTopic()
-	s.awaitHealth(fmt.Sprintf(`"%d queues"`, 2*queues))
-	requests := startStream(t, []*service{s}, 20, func(n int) string {
+	s := e.Start(setting).Ready()
+	e.AwaitTopic()
+	awaitHealth(s, fmt.Sprintf(`"%d queues"`, 2*servicetest.Queues))
+	requests := startStream(t, []*servicetest.Service{s}, 20, func(n int) string {
 		return fmt.Sprintf(`{"kind": "three", "id": "n-%d", "shard_key": "key-%d", "payload": {"further": "further-%[2]d"}}`, n, n%keys)
 	})
-	e.awaitVisible(3 * keys)
+	awaitVisible(e, 3*keys)
 	restart := func(i int) {
 		t.Helper()
 		if err := stack.Broker(i).Start(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		s.awaitHealth(fmt.Sprintf(`"%d queues; changed`, 2*queues))
+		awaitHealth(s, fmt.Sprintf(`"%d queues; changed`, 2*servicetest.Queues))
 	}
 
 	stack.Slave(1).Kill()
 	stack.Broker(0).Kill()
-	s.awaitHealth("missing broker-a")
-	e.start(setting).ready()
+	awaitHealth(s, "missing broker-a")
+	e.Start(setting).Ready()
 	restart(0)
 
 	if err := stack.Broker(1).Stop(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	s.awaitHealth("missing broker-b")
+	awaitHealth(s, "missing broker-b")
 	restart(1)
 
 	requests.end()
 	if seen := requests.between(time.Time{}, time.Now()); seen.count(http.StatusCreated) != len(seen) {
 		t.Errorf("got %s, want 201 for all", seen)
 	}
-	if got, want := e.check(3*time.Minute, scope{rows: `true`}), 3*e.value(`SELECT sum(n) FROM counters`); got != want {
+	if got, want := e.Check(3*time.Minute, servicetest.Scope{Rows: `true`}), 3*e.Value(`SELECT sum(n) FROM counters`); got != want {
 		t.Errorf("got %d messages, want %d", got, want)
 	}
-	e.checkNumbers()
+	checkNumbers(e)
 }
 
 // awaitHealth waits until the answer of /readyz contains the text.
-func (s *service) awaitHealth(text string) {
-	s.t.Helper()
-	await.Success(s.t, time.Minute, func() error {
-		response, err := http.Get(s.url + "/readyz")
+func awaitHealth(s *servicetest.Service, text string) {
+	s.T.Helper()
+	await.Success(s.T, time.Minute, func() error {
+		response, err := http.Get(s.URL + "/readyz")
 		if err != nil {
 			return err
 		}
-		if a, _ := decode(response); !strings.Contains(a.Raw, text) {
+		if a, _ := servicetest.DecodeAnswer(response); !strings.Contains(a.Raw, text) {
 			return fmt.Errorf("got %s, want %s in it", a.Raw, text)
 		}
 		return nil
@@ -95,10 +96,10 @@ func (s *service) awaitHealth(text string) {
 }
 
 // checkNumbers checks that all messages of a key are in one queue, and that their first copies have the numbers 1, 2, 3 and so on.
-func (e *env) checkNumbers() {
-	e.t.Helper()
+func checkNumbers(e *servicetest.Env) {
+	e.T.Helper()
 	lines := make(map[string][]remoting.Message)
-	for _, copies := range e.visible() {
+	for _, copies := range e.Visible() {
 		key := copies[0].Properties.Get(remoting.PropShardingKey)
 		lines[key] = append(lines[key], copies...)
 	}
@@ -108,7 +109,7 @@ func (e *env) checkNumbers() {
 		for _, m := range line {
 			var body struct{ N int }
 			if err := json.Unmarshal(m.Body, &body); err != nil || body.N > last+1 || m.StoreHost != line[0].StoreHost || m.QueueID != line[0].QueueID {
-				e.t.Errorf("%s: got %s in queue %d of %s (%v), want at most number %d in queue %d of %s",
+				e.T.Errorf("%s: got %s in queue %d of %s (%v), want at most number %d in queue %d of %s",
 					key, m.Body, m.QueueID, m.StoreHost, err, last+1, line[0].QueueID, line[0].StoreHost)
 				break
 			}

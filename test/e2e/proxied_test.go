@@ -14,30 +14,31 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/rig"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // newProxiedEnv returns an environment whose service reaches the brokers only through a RocketMQ proxy. The test itself reads
 // from the brokers directly.
-func newProxiedEnv(t *testing.T) (*env, *rig.Proxy) {
+func newProxiedEnv(t *testing.T) (*servicetest.Env, *rig.Proxy) {
 	t.Helper()
 	stack, databaseURL := stacktest.Lent(t, devstack.Options{Brokers: 2})
 	return newProxiedEnvOn(t, stack, databaseURL)
 }
 
-func newProxiedEnvOn(t *testing.T, stack *devstack.Stack, databaseURL string) (*env, *rig.Proxy) {
+func newProxiedEnvOn(t *testing.T, stack *devstack.Stack, databaseURL string) (*servicetest.Env, *rig.Proxy) {
 	t.Helper()
 	proxy, err := rig.StartProxy(t.Context(), stack)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(proxy.Pause) // an idle proxy needs CPU time; the stack's next test resumes it
-	e := newEnvOn(t, databaseURL, stack.Nameservers())
-	for _, b := range e.mq.Status().Brokers {
-		share := remoting.QueueData{Broker: b.Name, Read: queues, Write: queues, Perm: remoting.PermRead | remoting.PermWrite}
-		await.Success(t, readyTimeout, func() error { return e.mq.Admin().ChangeTopic(t.Context(), e.topic, share, "+message.type=FIFO") })
+	e := servicetest.NewEnvOn(t, databaseURL, stack.Nameservers())
+	for _, b := range e.MQ.Status().Brokers {
+		share := remoting.QueueData{Broker: b.Name, Read: servicetest.Queues, Write: servicetest.Queues, Perm: remoting.PermRead | remoting.PermWrite}
+		await.Success(t, servicetest.ReadyTimeout, func() error { return e.MQ.Admin().ChangeTopic(t.Context(), e.Topic, share, "+message.type=FIFO") })
 	}
-	e.nameservers, e.copies = nil, true
+	e.Nameservers, e.Copies = nil, true
 	return e, proxy
 }
 
@@ -46,53 +47,53 @@ func newProxiedEnvOn(t *testing.T, stack *devstack.Stack, databaseURL string) (*
 func TestBehindProxy(t *testing.T) {
 	t.Parallel()
 	e, proxy := newProxiedEnv(t)
-	e.counted()
-	e.config = e.writeConfig(fmt.Sprintf(countedKinds+"topics: {%[1]s: {ordered: true}}\n", e.topic, countSQL))
+	withCountedKinds(e)
+	e.Config = e.WriteConfig(fmt.Sprintf(countedKinds+"topics: {%[1]s: {ordered: true}}\n", e.Topic, countSQL))
 	setting := "TXSVC_PROXY=" + proxy.GRPC
-	replicas := e.replicas(2, setting)
-	e.awaitTopic()
+	replicas := e.Replicas(2, setting)
+	e.AwaitTopic()
 
 	var created, published int
 	var both sync.WaitGroup
 	both.Go(func() { created = load(t, replicas, []string{"half", "outbox", "unordered"}, 7, 1500) })
-	both.Go(func() { published = e.publishNumbered(4, 100, 5) })
-	e.awaitVisible(100)
-	beside := e.pauseWhileSending(proxy, replicas)
-	e.awaitVisible(300)
-	replicas[0].kill()
+	both.Go(func() { published = publishNumbered(e, 4, 100, 5) })
+	awaitVisible(e, 100)
+	beside := pauseWhileSending(e, proxy, replicas)
+	awaitVisible(e, 300)
+	replicas[0].Kill()
 	proxy.Kill()
-	replicas[1].reload() // it keeps the known queues
-	replicas[1].mustPost("/v1/transactions", numbered("unordered", "reloaded", "key"), http.StatusCreated)
+	reloadService(replicas[1]) // it keeps the known queues
+	replicas[1].MustPost("/v1/transactions", numbered("unordered", "reloaded", "key"), http.StatusCreated)
 	if err := proxy.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	both.Wait()
 	created += beside + load(t, replicas[1:], []string{"half", "outbox", "unordered"}, 7, 300)
-	if got := e.settleInOrder(time.Minute); got < created+published || created == 0 {
+	if got := e.SettleInOrder(time.Minute); got < created+published || created == 0 {
 		t.Errorf("%d transactions are committed and visible, %d and %d were answered so", got, created, published)
 	}
-	for _, path := range []string{"/v1/transactions/reloaded/consumers", "/v1/topics/" + e.topic + "/usage"} {
-		onCall{env: e, s: replicas[1]}.wantPage(path, `"groups":\[\],"complete":false,"detail":"a proxy does not show`)
+	for _, path := range []string{"/v1/transactions/reloaded/consumers", "/v1/topics/" + e.Topic + "/usage"} {
+		onCall{Env: e, s: replicas[1]}.wantPage(path, `"groups":\[\],"complete":false,"detail":"a proxy does not show`)
 	}
-	e.messagesBehindProxy(replicas[1])
+	messagesBehindProxy(e, replicas[1])
 }
 
 // pauseWhileSending pauses the proxy until a message has got no answer. That needs a message on its way, because a replica sends none
 // while its query for the route gets no answer. If the pause has missed all messages, the next one comes under a new load. The
 // result is the number of answers 201 to these loads.
-func (e *env) pauseWhileSending(proxy *rig.Proxy, replicas []*service) int {
-	e.t.Helper()
+func pauseWhileSending(e *servicetest.Env, proxy *rig.Proxy, replicas []*servicetest.Service) int {
+	e.T.Helper()
 	const unconfirmed = `txsvc_deliveries_total{path="relay",result="unconfirmed"`
 	var loading sync.WaitGroup
 	var created atomic.Int64
-	await.Success(e.t, 2*time.Minute, func() error {
-		before := len(e.visible())
-		loading.Go(func() { created.Add(int64(load(e.t, replicas, []string{"outbox", "unordered"}, 7, 200))) })
-		e.awaitVisible(before + 1)
+	await.Success(e.T, 2*time.Minute, func() error {
+		before := len(e.Visible())
+		loading.Go(func() { created.Add(int64(load(e.T, replicas, []string{"outbox", "unordered"}, 7, 200))) })
+		awaitVisible(e, before+1)
 		proxy.Pause()
 		defer proxy.Resume()
 		return await.Poll(10*time.Second, func() error {
-			if replicas[0].metric(unconfirmed)+replicas[1].metric(unconfirmed) == 0 {
+			if replicas[0].Metric(unconfirmed)+replicas[1].Metric(unconfirmed) == 0 {
 				return errors.New("no message is without an answer")
 			}
 			return nil
@@ -103,15 +104,15 @@ func (e *env) pauseWhileSending(proxy *rig.Proxy, replicas []*service) int {
 }
 
 // messagesBehindProxy sends messages without a transaction in all modes, and some that a proxy refuses.
-func (e *env) messagesBehindProxy(s *service) {
-	e.t.Helper()
+func messagesBehindProxy(e *servicetest.Env, s *servicetest.Service) {
+	e.T.Helper()
 	for i, fields := range []string{`"body": 1`, `"batch": [{"body": 1}, {"body": 2}]`, `"body": 1, "mode": "async"`, `"body": 1, "mode": "oneway"`} {
-		a, err := e.send(s, fmt.Sprint("customer ", i), fields)
+		a, err := sendMessage(e, s, fmt.Sprint("customer ", i), fields)
 		if err != nil || a.HTTPStatus >= http.StatusBadRequest {
-			e.t.Fatalf("%s: got %+v, %v", fields, a, err)
+			e.T.Fatalf("%s: got %+v, %v", fields, a, err)
 		}
-		await.Success(e.t, recoverLimit, func() error {
-			found, err := e.mq.Reader().QueryByUniqKey(e.t.Context(), a.Queue.Broker, e.topic, a.MessageIDs[0], time.Time{}, time.Time{})
+		await.Success(e.T, servicetest.RecoverLimit, func() error {
+			found, err := e.MQ.Reader().QueryByUniqKey(e.T.Context(), a.Queue.Broker, e.Topic, a.MessageIDs[0], time.Time{}, time.Time{})
 			if err != nil || len(found) != 1 || int(found[0].QueueID) != a.Queue.ID {
 				return fmt.Errorf("%s: got %v, %v, want one message in queue %v as answered", fields, found, err, a.Queue)
 			}
@@ -124,21 +125,21 @@ func (e *env) messagesBehindProxy(s *service) {
 		`"body": 1, "delay_level": 1`:                     "/delay_level",
 		`"body": 1, "deliver_at": "2999-01-01T00:00:00Z"`: "/deliver_at",
 	} {
-		a, err := s.post("/v1/messages", fmt.Sprintf(`{"topic": %q, "shard_key": "k", %s}`, e.topic, fields))
+		a, err := s.Post("/v1/messages", fmt.Sprintf(`{"topic": %q, "shard_key": "k", %s}`, e.Topic, fields))
 		if err != nil || a.HTTPStatus != http.StatusBadRequest || !strings.Contains(a.Raw, `"pointer":"`+pointer) {
-			e.t.Errorf("%s: got %s, %v, want 400 for %s", fields, a.Raw, err, pointer)
+			e.T.Errorf("%s: got %s, %v, want 400 for %s", fields, a.Raw, err, pointer)
 		}
 	}
-	if a := s.mustPost("/v1/transactions", `{"kind": "half", "shard_key": "k", "tag": "a|b", "payload": {}}`, http.StatusBadRequest); !strings.Contains(a.Raw, `"pointer":"/tag"`) {
-		e.t.Errorf("got %s, want 400 for /tag, before anything is committed", a.Raw)
+	if a := s.MustPost("/v1/transactions", `{"kind": "half", "shard_key": "k", "tag": "a|b", "payload": {}}`, http.StatusBadRequest); !strings.Contains(a.Raw, `"pointer":"/tag"`) {
+		e.T.Errorf("got %s, want 400 for /tag, before anything is committed", a.Raw)
 	}
 }
 
 // awaitVisible returns when consumers can see n messages.
-func (e *env) awaitVisible(n int) {
-	e.t.Helper()
-	await.Success(e.t, time.Minute, func() error {
-		if got := len(e.visible()); got < n {
+func awaitVisible(e *servicetest.Env, n int) {
+	e.T.Helper()
+	await.Success(e.T, time.Minute, func() error {
+		if got := len(e.Visible()); got < n {
 			return fmt.Errorf("%d messages are visible, want %d", got, n)
 		}
 		return nil

@@ -12,40 +12,23 @@ import (
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
-// publishing configures a topic and no kinds.
-func (e *env) publishing(ordered bool) *env {
-	e.config = e.writeConfig(fmt.Sprintf("topics: {%s: {ordered: %t}}\n", e.topic, ordered))
+// withPublishing configures a topic and no kinds.
+func withPublishing(e *servicetest.Env, ordered bool) *servicetest.Env {
+	e.Config = e.WriteConfig(fmt.Sprintf("topics: {%s: {ordered: %t}}\n", e.Topic, ordered))
 	return e
-}
-
-// awaitTopic waits until the service has added the test's topic to txsvc.topics, so that txsvc.publish accepts it.
-func (e *env) awaitTopic() {
-	e.t.Helper()
-	await.True(e.t, recoverLimit, "the topic is declared", func() bool {
-		var known bool
-		return e.db.QueryRow(e.t.Context(), `SELECT EXISTS (SELECT FROM txsvc.topics WHERE name = $1)`, e.topic).Scan(&known) == nil && known
-	})
-}
-
-// publish publishes a message in its own transaction, and returns its id.
-func (e *env) publish(arguments string) (id string) {
-	e.t.Helper()
-	if err := e.db.QueryRow(e.t.Context(), `SELECT txsvc.publish('`+e.topic+`', `+arguments+`)`).Scan(&id); err != nil {
-		e.t.Fatal(err)
-	}
-	return id
 }
 
 // TestPublish: a service without kinds sends the messages that are published in SQL.
 func TestPublish(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t).publishing(false)
-	s := e.start().ready()
-	e.awaitTopic()
-	id := e.publish(`'customer-7', '{"a":  1}', tag => 't', keys => '{k1}', properties => '{"p": "q"}'`)
-	m := e.one(id)
+	e := withPublishing(servicetest.NewEnv(t), false)
+	s := e.Start().Ready()
+	e.AwaitTopic()
+	id := e.Publish(`'customer-7', '{"a":  1}', tag => 't', keys => '{k1}', properties => '{"p": "q"}'`)
+	m := e.One(id)
 	for name, want := range map[string]string{"TX_ID": id, "TX_KIND": "txsvc.publish", "SHARDING_KEY": "customer-7", "TAGS": "t", "KEYS": id + " k1", "p": "q", "UNIQ_KEY": id} {
 		if got := m.Properties.Get(name); got != want {
 			t.Errorf("property %s: got %q, want %q", name, got, want)
@@ -54,13 +37,13 @@ func TestPublish(t *testing.T) {
 	if string(m.Body) != `{"a":  1}` {
 		t.Errorf("got the body %s", m.Body)
 	}
-	await.Success(t, recoverLimit, func() error { // the id is also a key, so the broker's index has two entries for one copy
-		if found, err := e.mq.Reader().QueryByUniqKey(t.Context(), "broker-a", e.topic, id, time.Time{}, time.Time{}); err != nil || len(found) != 1 {
+	await.Success(t, servicetest.RecoverLimit, func() error { // the id is also a key, so the broker's index has two entries for one copy
+		if found, err := e.MQ.Reader().QueryByUniqKey(t.Context(), "broker-a", e.Topic, id, time.Time{}, time.Time{}); err != nil || len(found) != 1 {
 			return fmt.Errorf("got %d copies by the index (%v), want 1", len(found), err)
 		}
 		return nil
 	})
-	a := s.awaitDelivery(id)
+	a := s.AwaitDelivery(id)
 	if a.State != "committed" || a.Queue.ID != int(m.QueueID) || a.MessageID != id {
 		t.Errorf("got %s, for a message in queue %d", a.Raw, m.QueueID)
 	}
@@ -70,8 +53,8 @@ func TestPublish(t *testing.T) {
 // the request. GET answers "delivered" after all are delivered.
 func TestFurtherMessages(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	e.config = e.writeConfig(fmt.Sprintf(`kinds:
+	e := servicetest.NewEnv(t)
+	e.Config = e.WriteConfig(fmt.Sprintf(`kinds:
   split:
     topic: %[1]s
     local: {sql: "select 42 as total"}
@@ -86,38 +69,38 @@ func TestFurtherMessages(t *testing.T) {
     local: {sql: "select 42 as total"}
     messages: [{topic: %[1]s, shard_key: /payload/customer, body: /result}]
 topics: {%[1]s: {ordered: true}}
-`, e.topic))
-	s := e.start().ready()
-	e.awaitTopic()
-	if a := s.mustPost("/v1/transactions", `{"kind": "mixed", "shard_key": "k", "payload": {}}`, 400); !strings.Contains(a.Raw, "/payload/customer") {
+`, e.Topic))
+	s := e.Start().Ready()
+	e.AwaitTopic()
+	if a := s.MustPost("/v1/transactions", `{"kind": "mixed", "shard_key": "k", "payload": {}}`, 400); !strings.Contains(a.Raw, "/payload/customer") {
 		t.Errorf("a payload without the shard key of a message: got %s, want the field named", a.Raw)
 	}
 	for kind, want := range map[string][]string{"split": {`{"from": "north"}`, `{"from": "south"}`}, "summed": {`{"total":42}`}} {
 		body := fmt.Sprintf(`{"kind": %[1]q, "id": "%[1]s-1", "shard_key": "k", "payload": {"items": [{"from": "north"}, {"from": "south"}]}}`, kind)
-		s.mustPost("/v1/transactions", body, 201)
-		if again := s.mustPost("/v1/transactions", body, 201); !again.Replayed || len(again.Messages) != len(want)+1 {
+		s.MustPost("/v1/transactions", body, 201)
+		if again := s.MustPost("/v1/transactions", body, 201); !again.Replayed || len(again.Messages) != len(want)+1 {
 			t.Errorf("%s: repeated: got %s", kind, again.Raw)
 		}
-		a := s.awaitDelivery(kind + "-1")
+		a := s.AwaitDelivery(kind + "-1")
 		if len(a.Messages) != len(want)+1 || a.Messages[0].ID != a.ID {
 			t.Fatalf("%s: got %s, want %d messages", kind, a.Raw, len(want)+1)
 		}
 		for i, text := range want {
-			m := e.one(a.Messages[i+1].ID)
+			m := e.One(a.Messages[i+1].ID)
 			if string(m.Body) != text || m.Properties.Get("TX_PARENT") != a.ID || int(m.QueueID) != a.Messages[i+1].Queue.ID {
 				t.Errorf("%s: got the message %s of %s in queue %d, want %s as in %s", kind, m.Body, m.Properties.Get("TX_PARENT"), m.QueueID, text, a.Raw)
 			}
 		}
 	}
-	if a := s.mustPost("/v1/transactions", `{"kind": "split", "id": "wrong", "shard_key": "k", "payload": {"items": [{}]}}`, 400); !strings.Contains(a.Raw, "/payload/items/0/from") {
+	if a := s.MustPost("/v1/transactions", `{"kind": "split", "id": "wrong", "shard_key": "k", "payload": {"items": [{}]}}`, 400); !strings.Contains(a.Raw, "/payload/items/0/from") {
 		t.Errorf("an item without a key: got %s", a.Raw)
 	}
 }
 
 // publishNumbered publishes messages from several sessions, and returns how many have committed; some roll back on purpose. Each
 // message gets the next number of its shard key, from the counters that countedKinds use.
-func (e *env) publishNumbered(sessions, each, keys int) int {
-	e.t.Helper()
+func publishNumbered(e *servicetest.Env, sessions, each, keys int) int {
+	e.T.Helper()
 	var committed atomic.Int64
 	var wg sync.WaitGroup
 	for session := range sessions {
@@ -131,15 +114,15 @@ func (e *env) publishNumbered(sessions, each, keys int) int {
 				if i%5 == 1 {
 					id = fmt.Sprintf("'chosen-%d-%d'", session, i)
 				}
-				_, err := e.db.Exec(context.Background(), fmt.Sprintf(`BEGIN;
+				_, err := e.DB.Exec(context.Background(), fmt.Sprintf(`BEGIN;
 					CREATE TEMP TABLE IF NOT EXISTS made (id text) ON COMMIT DELETE ROWS;
 					SAVEPOINT s; SELECT txsvc.publish('%[1]s', '%[2]s', 'never'); ROLLBACK TO s;
 					INSERT INTO made SELECT txsvc.publish('%[1]s', '%[2]s', 'x', id => %[3]s);
 					INSERT INTO counters VALUES ('%[2]s', 1) ON CONFLICT (key) DO UPDATE SET n = counters.n + 1;
 					INSERT INTO numbers SELECT id, n FROM made, counters WHERE key = '%[2]s'; %[4]s`,
-					e.topic, fmt.Sprint("key-", (session+i)%keys), id, end))
+					e.Topic, fmt.Sprint("key-", (session+i)%keys), id, end))
 				if err != nil {
-					e.t.Errorf("publishing: %v", err)
+					e.T.Errorf("publishing: %v", err)
 				} else if end == "COMMIT" {
 					committed.Add(1)
 				}
@@ -157,30 +140,30 @@ func TestPublishInOrder(t *testing.T) {
 	for _, point := range []string{"", "relay-sent", "relay-answered"} {
 		t.Run(point, func(t *testing.T) {
 			t.Parallel()
-			e := newEnv(t).counted()
-			e.config = e.writeConfig(fmt.Sprintf(countedKinds+"topics: {%[1]s: {ordered: true}}\n", e.topic, countSQL))
-			replicas := e.replicas(2)
-			e.awaitTopic()
+			e := withCountedKinds(servicetest.NewEnv(t))
+			e.Config = e.WriteConfig(fmt.Sprintf(countedKinds+"topics: {%[1]s: {ordered: true}}\n", e.Topic, countSQL))
+			replicas := e.Replicas(2)
+			e.AwaitTopic()
 			if point != "" {
-				replicas = append(replicas, e.start("TXSVC_FAILPOINT="+point).ready())
+				replicas = append(replicas, e.Start("TXSVC_FAILPOINT="+point).Ready())
 			}
 			var created, published int
 			var wg sync.WaitGroup
 			wg.Go(func() { created = load(t, replicas, []string{"half", "outbox"}, 5, 200) })
-			wg.Go(func() { published = e.publishNumbered(4, 100, 5) })
+			wg.Go(func() { published = publishNumbered(e, 4, 100, 5) })
 			wg.Wait()
 			if point != "" {
 				await.True(t, time.Minute, "the replica dies", func() bool { // so far, the other replicas may have sent its messages
 					created += load(t, replicas[2:], []string{"outbox"}, 5, 10)
 					select {
-					case <-replicas[2].done:
+					case <-replicas[2].Done:
 						return true
 					default:
 						return false
 					}
 				})
 			}
-			if got := e.settleInOrder(time.Minute); got < created+published {
+			if got := e.SettleInOrder(time.Minute); got < created+published {
 				t.Errorf("%d transactions are committed, %d and %d were answered so", got, created, published)
 			}
 		})
@@ -191,22 +174,22 @@ func TestPublishInOrder(t *testing.T) {
 // and misrouted messages.
 func TestVerifyPublish(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	if err := e.mq.Admin().CreateTopic(t.Context(), e.topic+"-spread", queues); err != nil {
+	e := servicetest.NewEnv(t)
+	if err := e.MQ.Admin().CreateTopic(t.Context(), e.Topic+"-spread", servicetest.Queues); err != nil {
 		t.Fatal(err)
 	}
-	e.config = e.writeConfig(fmt.Sprintf("topics: {%[1]s: {ordered: true}, %[1]s-spread: {selector: {type: round_robin}}}\n", e.topic))
-	e.start().ready()
-	e.awaitTopic()
+	e.Config = e.WriteConfig(fmt.Sprintf("topics: {%[1]s: {ordered: true}, %[1]s-spread: {selector: {type: round_robin}}}\n", e.Topic))
+	e.Start().Ready()
+	e.AwaitTopic()
 	verified := func() string {
-		out, _ := txsvc(t, []string{"TXSVC_DATABASE_URL=" + e.databaseURL, "TXSVC_NAMESERVERS=" + strings.Join(e.nameservers, ",")},
+		out, _ := servicetest.Command(t, []string{"TXSVC_DATABASE_URL=" + e.DatabaseURL, "TXSVC_NAMESERVERS=" + strings.Join(e.Nameservers, ",")},
 			"verify", "--publish", "--count=200", "--concurrency=4", "--keys=5", "--linger=0s", "--settle=20s")
 		return out
 	}
 	if out := verified(); !strings.Contains("\n"+out, "\nproved\n") || !strings.Contains(out, "0 lost, 0 doubled, 0 ghosts, 0 in a wrong queue, 0 inversions") {
 		t.Errorf("an honest run: got\n%s", out)
 	}
-	if _, err := e.db.Exec(t.Context(), `CREATE FUNCTION lose() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN CASE WHEN NEW.n % 30 > 0 THEN NEW END; END';
+	if _, err := e.DB.Exec(t.Context(), `CREATE FUNCTION lose() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN CASE WHEN NEW.n % 30 > 0 THEN NEW END; END';
 		CREATE TRIGGER lose BEFORE INSERT ON txsvc.published FOR EACH ROW EXECUTE FUNCTION lose();
 		CREATE FUNCTION misroute() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.queue_id := 99; RETURN NEW; END';
 		CREATE TRIGGER misroute BEFORE INSERT ON txsvc.transactions FOR EACH ROW EXECUTE FUNCTION misroute()`); err != nil {
@@ -222,22 +205,22 @@ func TestVerifyPublish(t *testing.T) {
 func TestPublishManyInDoubt(t *testing.T) {
 	t.Parallel()
 	const earlier, inDoubt = 500, 4000
-	e, stack := newLentEnv(t, devstack.Options{})
-	s := e.counted().publishing(true).start().ready()
-	e.awaitTopic()
+	e, stack := servicetest.NewLentEnv(t, devstack.Options{})
+	s := withPublishing(withCountedKinds(e), true).Start().Ready()
+	e.AwaitTopic()
 	const publish = `%s; INSERT INTO numbers SELECT txsvc.publish('%s', '%s' || n %% 40, 'x'), n FROM generate_series(1, %d) AS n`
-	e.run(fmt.Sprintf(publish, createNumbers, e.topic, "earlier-", earlier))
-	await.True(t, recoverLimit, "the earlier messages are visible", func() bool { return len(e.visible()) == earlier })
-	s.stop()
-	e.run(fmt.Sprintf(publish, createNumbers, e.topic, "key-", inDoubt))
-	e.run(`UPDATE txsvc.senders SET sender = 'dead', until = now(), brokers = '{broker-a}', queues = '{0}', selectors = '{hash}', reasons = '{""}',
+	e.Exec(fmt.Sprintf(publish, servicetest.CreateNumbers, e.Topic, "earlier-", earlier))
+	await.True(t, servicetest.RecoverLimit, "the earlier messages are visible", func() bool { return len(e.Visible()) == earlier })
+	s.Stop()
+	e.Exec(fmt.Sprintf(publish, servicetest.CreateNumbers, e.Topic, "key-", inDoubt))
+	e.Exec(`UPDATE txsvc.senders SET sender = 'dead', until = now(), brokers = '{broker-a}', queues = '{0}', selectors = '{hash}', reasons = '{""}',
 		(places, routes) = (SELECT array_agg(n ORDER BY n), array_agg(1) FROM txsvc.published)`)
 	stack.Broker(0).Kill()
 	if err := stack.Broker(0).Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	e.start().ready()
-	if got := e.settleInOrder(5 * time.Minute); got != earlier+inDoubt {
+	e.Start().Ready()
+	if got := e.SettleInOrder(5 * time.Minute); got != earlier+inDoubt {
 		t.Errorf("got %d messages, want %d", got, earlier+inDoubt)
 	}
 }
@@ -252,24 +235,24 @@ func TestPublishKilledBetweenBatches(t *testing.T) { killInBacklog(t, "relay-too
 // The first 1,000 messages are sent in a round, before the topic gets its own batches.
 func killInBacklog(t *testing.T, point string, backlog int) {
 	t.Helper()
-	e := newEnv(t).counted().publishing(true)
-	s := e.start("TXSVC_FAILPOINT=" + point).ready()
-	e.awaitTopic()
+	e := withPublishing(withCountedKinds(servicetest.NewEnv(t)), true)
+	s := e.Start("TXSVC_FAILPOINT=" + point).Ready()
+	e.AwaitTopic()
 	// A cold broker may not store a whole batch in time. The service then rightly misses the point, and gets another backlog.
 	published := 0
 	for alive := true; alive && published < 5*backlog; published += backlog {
-		e.run(fmt.Sprintf(`%s; INSERT INTO numbers SELECT txsvc.publish('%s', 'key-' || n %% 50, 'x'), n FROM generate_series(%d, %d) AS n`,
-			createNumbers, e.topic, published+1, published+backlog))
+		e.Exec(fmt.Sprintf(`%s; INSERT INTO numbers SELECT txsvc.publish('%s', 'key-' || n %% 50, 'x'), n FROM generate_series(%d, %d) AS n`,
+			servicetest.CreateNumbers, e.Topic, published+1, published+backlog))
 		select {
-		case <-s.done:
+		case <-s.Done:
 			alive = false
 		case <-time.After(10 * time.Second):
 		}
 	}
-	s.awaitDeath()
+	s.AwaitDeath()
 	t.Parallel() // only now, because other tests would slow the batch down
-	e.start().ready()
-	if got := e.settleInOrder(3 * time.Minute); got != published {
+	e.Start().Ready()
+	if got := e.SettleInOrder(3 * time.Minute); got != published {
 		t.Errorf("got %d messages, want %d", got, published)
 	}
 }
@@ -279,30 +262,30 @@ func killInBacklog(t *testing.T, point string, backlog int) {
 func TestPublishToRemovedQueue(t *testing.T) {
 	t.Parallel()
 	const waiting = 2100 // more than the relay sends at once
-	e := newEnv(t).counted()
-	e.config = e.writeConfig(fmt.Sprintf("topics: {%s: {ordered: true, selector: {type: hash, on_change: refuse}}}\n", e.topic))
-	s := e.start().ready()
-	e.awaitTopic()
+	e := withCountedKinds(servicetest.NewEnv(t))
+	e.Config = e.WriteConfig(fmt.Sprintf("topics: {%s: {ordered: true, selector: {type: hash, on_change: refuse}}}\n", e.Topic))
+	s := e.Start().Ready()
+	e.AwaitTopic()
 	publish := func(key string, from, to int) {
-		e.run(fmt.Sprintf(`%s; INSERT INTO numbers SELECT txsvc.publish('%s', %s, 'x', id => 'm' || n), n FROM generate_series(%d, %d) AS n`,
-			createNumbers, e.topic, key, from, to))
+		e.Exec(fmt.Sprintf(`%s; INSERT INTO numbers SELECT txsvc.publish('%s', %s, 'x', id => 'm' || n), n FROM generate_series(%d, %d) AS n`,
+			servicetest.CreateNumbers, e.Topic, key, from, to))
 	}
 	resize := func(n int) {
 		share := remoting.QueueData{Broker: "broker-a", Read: n, Write: n, Perm: remoting.PermRead | remoting.PermWrite}
-		if err := e.mq.Admin().ChangeTopic(t.Context(), e.topic, share); err != nil {
+		if err := e.MQ.Admin().ChangeTopic(t.Context(), e.Topic, share); err != nil {
 			t.Fatal(err)
 		}
 	}
 	const keyOf = `(SELECT min(shard_key) FROM txsvc.transactions WHERE queue_id = %d)`
 	publish(`'key-' || n`, 1, 20)
-	e.settleInOrder(time.Minute)
-	resize(queues - 1)
-	s.awaitLog("the queues of a topic have changed", 1)
-	publish(fmt.Sprintf(keyOf, queues-1), 21, 20+waiting)
+	e.SettleInOrder(time.Minute)
+	resize(servicetest.Queues - 1)
+	s.AwaitLog("the queues of a topic have changed", 1)
+	publish(fmt.Sprintf(keyOf, servicetest.Queues-1), 21, 20+waiting)
 	publish(fmt.Sprintf(keyOf, 0), 9999, 9999)
-	s.awaitDelivery("m9999")
-	resize(queues)
-	if got := e.settleInOrder(2 * time.Minute); got != 21+waiting {
+	s.AwaitDelivery("m9999")
+	resize(servicetest.Queues)
+	if got := e.SettleInOrder(2 * time.Minute); got != 21+waiting {
 		t.Errorf("got %d messages, want %d", got, 21+waiting)
 	}
 }

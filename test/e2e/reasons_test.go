@@ -12,6 +12,7 @@ import (
 	"github.com/txsvc/txsvc/client"
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 const blockedKinds = `
@@ -25,42 +26,42 @@ kinds:
 // TestOnCall follows an operator from messages that wait behind a parked one, through an outage of the broker, to their consumers.
 func TestOnCall(t *testing.T) {
 	t.Parallel()
-	e, stack := newLentEnv(t, devstack.Options{})
-	e.config = e.writeConfig(fmt.Sprintf(blockedKinds, e.topic))
-	s := e.start().ready()
-	e.awaitTopic()
-	c, err := client.New(s.url)
+	e, stack := servicetest.NewLentEnv(t, devstack.Options{})
+	e.Config = e.WriteConfig(fmt.Sprintf(blockedKinds, e.Topic))
+	s := e.Start().Ready()
+	e.AwaitTopic()
+	c, err := client.New(s.URL)
 	if err != nil {
 		t.Fatal(err)
 	}
 	o := onCall{e, s, c}
 	o.post("half", "first", "k")
-	first := s.awaitDelivery("first")
-	if _, err := e.db.Exec(t.Context(), `INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker, queue_id, selector, reason,
+	first := s.AwaitDelivery("first")
+	if _, err := e.DB.Exec(t.Context(), `INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker, queue_id, selector, reason,
 			uniq_key, commit_log_offset, queue_offset, body, created_at, decided_at, lease_until, last_error, outbox, ordered, line)
 		VALUES ('head', 'outbox', 'committed', 'pending', 'k', $1, '', 'broker-a', $2, '', '', upper(md5($1)), -1, -1, '{}', now(), now(),
-			'infinity', 'too large', true, true, nextval('txsvc.line'))`, e.topic, first.Queue.ID); err != nil {
+			'infinity', 'too large', true, true, nextval('txsvc.line'))`, e.Topic, first.Queue.ID); err != nil {
 		t.Fatal(err)
 	}
 	o.post("half", "half", "k")
 	o.post("outbox", "outbox", "k")
 	further := o.post("parent", "parent", "other").Messages[1].ID
-	behind := []string{"half", "outbox", further, e.publish(`'k', '{}'`), e.publish(`'k', '{}', id => 'chosen'`)}
+	behind := []string{"half", "outbox", further, e.Publish(`'k', '{}'`), e.Publish(`'k', '{}', id => 'chosen'`)}
 	o.wantBlocked(behind)
 
 	stack.Broker(0).Pause()
 	defer stack.Broker(0).Resume()
 	const noted = `SELECT count(*) FROM txsvc.transactions WHERE last_error LIKE '%route gone%'`
-	await.True(t, recoverLimit, "the rows name the silent broker", func() bool { return o.count(noted) == len(behind) })
+	await.True(t, servicetest.RecoverLimit, "the rows name the silent broker", func() bool { return o.count(noted) == len(behind) })
 	began := time.Now()
 	o.wantCommand("tx get first", `consumers +not known: broker broker-a does not answer\n$`)
-	o.wantPage("/v1/topics/"+e.topic+"/usage", `"messages":8,.*"groups":\[\],"complete":false,"detail":"broker broker-a does not answer"`)
+	o.wantPage("/v1/topics/"+e.Topic+"/usage", `"messages":8,.*"groups":\[\],"complete":false,"detail":"broker broker-a does not answer"`)
 	if took := time.Since(began); took > 9*time.Second { // without a limit of its own, each request would wait 5 s
 		t.Errorf("two answers about a silent broker took %s", took)
 	}
 	stack.Broker(0).Resume()
 	o.wantBlocked(behind)
-	await.True(t, recoverLimit, "no row names the broker", func() bool { return o.count(noted) == 0 })
+	await.True(t, servicetest.RecoverLimit, "no row names the broker", func() bool { return o.count(noted) == 0 })
 
 	o.wantCommand("tx list --delivery pending", `  half\n  delayed: the earlier message head of this topic and shard key is parked`)
 	o.wantCommand("tx list --parked", `^CREATED.*\n.* head\n  undeliverable: too large\n$`)
@@ -69,7 +70,7 @@ func TestOnCall(t *testing.T) {
 	o.wantBlocked(behind)
 	o.wantCommand("tx redeliver --parked --reason fixed", `are tried again: 1\n$`)
 	for _, id := range behind {
-		s.awaitDelivery(id)
+		s.AwaitDelivery(id)
 	}
 	if n := o.count(`SELECT count(*) FROM txsvc.audit WHERE reason = 'fixed'`); n != 1 {
 		t.Errorf("got %d audit records of the action, want 1", n)
@@ -79,47 +80,47 @@ func TestOnCall(t *testing.T) {
 
 // onCall has the means of an operator.
 type onCall struct {
-	*env
-	s   *service
+	*servicetest.Env
+	s   *servicetest.Service
 	api *client.Client
 }
 
-func (o onCall) post(kind, id, key string) answer {
-	o.t.Helper()
-	return o.s.mustPost("/v1/transactions", numbered(kind, id, key), http.StatusCreated)
+func (o onCall) post(kind, id, key string) servicetest.Answer {
+	o.T.Helper()
+	return o.s.MustPost("/v1/transactions", numbered(kind, id, key), http.StatusCreated)
 }
 
 func (o onCall) count(query string) (n int) {
-	o.t.Helper()
-	if err := o.db.QueryRow(o.t.Context(), query).Scan(&n); err != nil {
-		o.t.Fatal(err)
+	o.T.Helper()
+	if err := o.DB.QueryRow(o.T.Context(), query).Scan(&n); err != nil {
+		o.T.Fatal(err)
 	}
 	return n
 }
 
 func (o onCall) wantCommand(args, want string) {
-	o.t.Helper()
-	if out, err := txsvc(o.t, []string{"TXSVC_URL=" + o.s.url}, strings.Fields(args)...); err != nil || !regexp.MustCompile(want).MatchString(out) {
-		o.t.Errorf("txsvc %s: got %s (%v), want %s", args, out, err, want)
+	o.T.Helper()
+	if out, err := servicetest.Command(o.T, []string{"TXSVC_URL=" + o.s.URL}, strings.Fields(args)...); err != nil || !regexp.MustCompile(want).MatchString(out) {
+		o.T.Errorf("txsvc %s: got %s (%v), want %s", args, out, err, want)
 	}
 }
 
 func (o onCall) wantPage(path, want string) {
-	o.t.Helper()
-	if status, page := o.s.page(path); status != http.StatusOK || !regexp.MustCompile(want).MatchString(page) {
-		o.t.Errorf("%s: got %d %s, want %s", path, status, page, want)
+	o.T.Helper()
+	if status, page := o.s.Page(path); status != http.StatusOK || !regexp.MustCompile(want).MatchString(page) {
+		o.T.Errorf("%s: got %d %s, want %s", path, status, page, want)
 	}
 }
 
 // wantBlocked checks that the messages name the parked one, by id, in the list, and in the transaction "parent".
 func (o onCall) wantBlocked(ids []string) {
-	o.t.Helper()
+	o.T.Helper()
 	want := client.TransactionError{
 		Code: client.ReasonDelayed, BlockedBy: "head", Message: "the earlier message head of this topic and shard key is parked, and waits for an operator",
 	}
-	page, err := o.api.ListPage(o.t.Context(), client.Filter{Delivery: client.DeliveryPending}, "")
+	page, err := o.api.ListPage(o.T.Context(), client.Filter{Delivery: client.DeliveryPending}, "")
 	if err != nil {
-		o.t.Fatal(err)
+		o.T.Fatal(err)
 	}
 	reasons := map[string]*client.TransactionError{}
 	for _, id := range ids {
@@ -133,33 +134,33 @@ func (o onCall) wantBlocked(ids []string) {
 	reasons["in its parent"] = o.get("parent").Messages[1].Error
 	for name, got := range reasons {
 		if got == nil || *got != want {
-			o.t.Errorf("%s: got the reason %+v, want %+v", name, got, want)
+			o.T.Errorf("%s: got the reason %+v, want %+v", name, got, want)
 		}
 	}
 }
 
 func (o onCall) get(id string) *client.Transaction {
-	o.t.Helper()
-	got, err := o.api.Get(o.t.Context(), id)
+	o.T.Helper()
+	got, err := o.api.Get(o.T.Context(), id)
 	if err != nil {
-		o.t.Fatal(err)
+		o.T.Fatal(err)
 	}
 	return got
 }
 
 // wantConsumers lets one group pass the further message, and stops another group right before it.
 func (o onCall) wantConsumers(queueID int, further string) {
-	o.t.Helper()
-	ctx, at := o.t.Context(), o.one(further).QueueOffset
-	await.Success(o.t, recoverLimit, func() error { // the broker's index follows its queue
+	o.T.Helper()
+	ctx, at := o.T.Context(), o.One(further).QueueOffset
+	await.Success(o.T, servicetest.RecoverLimit, func() error { // the broker's index follows its queue
 		if got, err := o.api.Consumers(ctx, further); err != nil || !got.Complete || *got.Offset != at || len(got.Groups) > 0 {
 			return fmt.Errorf("without groups: got %+v, %v, want the offset %d", got, err, at)
 		}
 		return nil
 	})
 	for group, offset := range map[string]int64{"ahead": at + 1, "before": at} {
-		if err := o.mq.Admin().SetConsumerOffset(ctx, "broker-a", group, o.topic, queueID, offset); err != nil {
-			o.t.Fatal(err)
+		if err := o.MQ.Admin().SetConsumerOffset(ctx, "broker-a", group, o.Topic, queueID, offset); err != nil {
+			o.T.Fatal(err)
 		}
 	}
 	o.wantCommand("tx get parent", fmt.Sprintf(`%[1]s: ahead has passed the message \(group at offset %[3]d, message at %[2]d\)\n`+
@@ -175,16 +176,16 @@ func (o onCall) wantConsumers(queueID int, further string) {
 		}
 		Groups []struct{ Queues []struct{ ID, Lag int } }
 	}
-	_, page := o.s.page("/v1/topics/" + o.topic + "/usage")
-	if err := json.Unmarshal([]byte(page), &usage); err != nil || !usage.Complete || len(usage.Queues) != queues || len(usage.Groups) != 2 {
-		o.t.Fatalf("got %s (%v), want %d queues and 2 groups", page, err, queues)
+	_, page := o.s.Page("/v1/topics/" + o.Topic + "/usage")
+	if err := json.Unmarshal([]byte(page), &usage); err != nil || !usage.Complete || len(usage.Queues) != servicetest.Queues || len(usage.Groups) != 2 {
+		o.T.Fatalf("got %s (%v), want %d queues and 2 groups", page, err, servicetest.Queues)
 	}
 	if got := usage.Queues[queueID]; got.Messages != 7 || got.Share != 0.5 {
-		o.t.Errorf("got %+v, want 7 messages and one of the two keys", got)
+		o.T.Errorf("got %+v, want 7 messages and one of the two keys", got)
 	}
 	for i, want := range []int{2, 3} { // two published messages follow the further one
 		if lag := fmt.Sprintf("{%d %d}", queueID, want); !strings.Contains(fmt.Sprint(usage.Groups[i].Queues), lag) {
-			o.t.Errorf("group %d: got %v, want the queue and lag %s", i, usage.Groups[i].Queues, lag)
+			o.T.Errorf("group %d: got %v, want the queue and lag %s", i, usage.Groups[i].Queues, lag)
 		}
 	}
 }

@@ -7,17 +7,18 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/refusals"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // TestRefused: each bad request gets its exact answer, and leaves no row, no half message and no message.
 func TestRefused(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	e.config = e.writeConfig(refusals.Config(e.topic))
-	s := e.start().ready()
-	from := e.halves()
-	for _, c := range refusals.All(e.topic) {
-		request, err := c.Request(t.Context(), s.url)
+	e := servicetest.NewEnv(t)
+	e.Config = e.WriteConfig(refusals.Config(e.Topic))
+	s := e.Start().Ready()
+	from := countHalves(e)
+	for _, c := range refusals.All(e.Topic) {
+		request, err := c.Request(t.Context(), s.URL)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -31,31 +32,31 @@ func TestRefused(t *testing.T) {
 		response.Body.Close()
 	}
 	var rows int
-	if err := e.db.QueryRow(t.Context(), `SELECT count(*) FROM txsvc.transactions`).Scan(&rows); err != nil || rows > 0 {
+	if err := e.DB.QueryRow(t.Context(), `SELECT count(*) FROM txsvc.transactions`).Scan(&rows); err != nil || rows > 0 {
 		t.Errorf("got %d rows (%v), want none", rows, err)
 	}
-	if halves := e.halvesSince(from); len(halves) > 0 {
+	if halves := halvesSince(e, from); len(halves) > 0 {
 		t.Errorf("got %d half messages, want none", len(halves))
 	}
-	if visible := e.visible(); len(visible) > 0 {
+	if visible := e.Visible(); len(visible) > 0 {
 		t.Errorf("got %d visible messages, want none", len(visible))
 	}
 	// A valid request does leave a half message, which shows that the checks above can fail.
-	s.mustPost("/v1/orders", order("", "k"), http.StatusCreated)
-	await.True(t, readyTimeout, "the half message in its queue", func() bool { return len(e.halvesSince(from)) > 0 })
-	if got := len(e.halvesSince(from)); got != 1 {
+	s.MustPost("/v1/orders", servicetest.Order("", "k"), http.StatusCreated)
+	await.True(t, servicetest.ReadyTimeout, "the half message in its queue", func() bool { return len(halvesSince(e, from)) > 0 })
+	if got := len(halvesSince(e, from)); got != 1 {
 		t.Errorf("got %d half messages after a good request, want 1", got)
 	}
-	e.settle(recoverLimit)
+	e.Settle(servicetest.RecoverLimit)
 }
 
 // halvesSince returns the half messages of transactions in the test's topic, including ended ones, that the broker has stored
 // since an earlier call of e.halves returned offset.
-func (e *env) halvesSince(offset int64) []remoting.Message {
-	e.t.Helper()
+func halvesSince(e *servicetest.Env, offset int64) []remoting.Message {
+	e.T.Helper()
 	var found []remoting.Message
-	e.pullAll("RMQ_SYS_TRANS_HALF_TOPIC", offset, e.halves(), func(m remoting.Message) {
-		if m.Properties.Get("REAL_TOPIC") == e.topic && m.Properties.Get("TX_ID") != "" { // index probes have no TX_ID
+	pullAll(e, "RMQ_SYS_TRANS_HALF_TOPIC", offset, countHalves(e), func(m remoting.Message) {
+		if m.Properties.Get("REAL_TOPIC") == e.Topic && m.Properties.Get("TX_ID") != "" { // index probes have no TX_ID
 			found = append(found, m)
 		}
 	})

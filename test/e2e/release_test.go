@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -40,11 +41,11 @@ func TestRelease(t *testing.T) {
 			if want := "txsvc " + version + "\n"; err != nil || string(out) != want {
 				t.Fatalf("got %q, %v, want %q", out, err, want)
 			}
-			e := newEnvOn(t, stacktest.NewDatabase(t), stacktest.Shared(t).Nameservers)
-			e.migrate(program)
-			e.binary = program
-			e.start().ready().mustPost("/v1/orders", order("first", "customer-7"), http.StatusCreated)
-			if got := e.settle(time.Minute); got != 1 {
+			e := servicetest.NewEnvOn(t, stacktest.NewDatabase(t), stacktest.Shared(t).Nameservers)
+			e.Migrate(program)
+			e.Binary = program
+			e.Start().Ready().MustPost("/v1/orders", servicetest.Order("first", "customer-7"), http.StatusCreated)
+			if got := e.Settle(time.Minute); got != 1 {
 				t.Errorf("got %d visible transactions, want 1", got)
 			}
 		})

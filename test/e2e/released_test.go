@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -17,6 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -85,41 +85,41 @@ func TestReleasedRowsAreRepeated(t *testing.T) {
 		t.Run(release.commit, func(t *testing.T) {
 			t.Parallel()
 			program := released(t, release.commit)
-			e := newEnvOn(t, stacktest.NewDatabase(t), stacktest.Shared(t).Nameservers)
+			e := servicetest.NewEnvOn(t, stacktest.NewDatabase(t), stacktest.Shared(t).Nameservers)
 			kinds := releasedKinds
 			if release.external {
 				kinds += releasedExternal
 			}
-			e.config = e.writeConfig(fmt.Sprintf(kinds, e.topic))
-			e.migrate(program)
-			e.binary = program
-			old := e.start().ready()
+			e.Config = e.WriteConfig(fmt.Sprintf(kinds, e.Topic))
+			e.Migrate(program)
+			e.Binary = program
+			old := e.Start().Ready()
 			requests := releasedRequests
 			if !release.external {
 				requests = requests[:len(requests)-1]
 			}
 			want := make(map[string]map[string]any)
 			for _, r := range requests {
-				if first := old.raw(r.body); first["code"] == "invalid_request" {
+				if first := postRaw(old, r.body); first["code"] == "invalid_request" {
 					t.Fatalf("%s: got %v", r.name, first)
 				}
 			}
-			e.awaitDelivered()
+			e.AwaitDelivered()
 			for _, r := range requests {
-				want[r.name] = old.raw(r.body)
+				want[r.name] = postRaw(old, r.body)
 			}
-			old.stop()
-			before := e.done()
+			old.Stop()
+			before := countEffects(e)
 
-			present, err := binary()
+			present, err := servicetest.Binary()
 			if err != nil {
 				t.Fatal(err)
 			}
-			e.migrate(present)
-			e.binary = ""
-			s := e.start().ready()
+			e.Migrate(present)
+			e.Binary = ""
+			s := e.Start().Ready()
 			for _, r := range requests {
-				got := s.raw(r.body)
+				got := postRaw(s, r.body)
 				for name := range got {
 					if _, known := want[r.name][name]; !known { // released versions do not have this field
 						delete(got, name)
@@ -129,11 +129,11 @@ func TestReleasedRowsAreRepeated(t *testing.T) {
 					t.Errorf("%s (-released +present):\n%s", r.name, diff)
 				}
 				other := strings.Replace(r.body, r.part, r.other, 1)
-				if a := s.raw(other); other == r.body || a["status"] != 422. || a["code"] != "idempotency_mismatch" {
+				if a := postRaw(s, other); other == r.body || a["status"] != 422. || a["code"] != "idempotency_mismatch" {
 					t.Errorf("%s, another request with its id: got %v, want 422 idempotency_mismatch", r.name, a)
 				}
 			}
-			if diff := cmp.Diff(before, e.done()); diff != "" {
+			if diff := cmp.Diff(before, countEffects(e)); diff != "" {
 				t.Errorf("something was done again (-before +after):\n%s", diff)
 			}
 		})
@@ -173,70 +173,37 @@ func released(t *testing.T, commit string) string {
 	return program
 }
 
-// migrate runs `migrate up --example` with the given txsvc binary.
-func (e *env) migrate(program string) {
-	e.t.Helper()
-	up := exec.Command(program, "migrate", "up", "--example")
-	up.Env = append(os.Environ(), "TXSVC_DATABASE_URL="+e.databaseURL)
-	if out, err := up.CombinedOutput(); err != nil {
-		e.t.Fatalf("migrate up: %v\n%s", err, out)
-	}
-}
-
-// raw posts a transaction. It returns the status and all fields of the answer, except those that differ in each request.
-func (s *service) raw(body string) map[string]any {
-	s.t.Helper()
-	response, err := http.Post(s.url+"/v1/transactions", "application/json", strings.NewReader(body))
+// postRaw posts a transaction. It returns the status and all fields of the answer, except those that differ in each request.
+func postRaw(s *servicetest.Service, body string) map[string]any {
+	s.T.Helper()
+	response, err := http.Post(s.URL+"/v1/transactions", "application/json", strings.NewReader(body))
 	if err != nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	}
 	defer response.Body.Close()
 	text, err := io.ReadAll(response.Body)
 	if err != nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	}
 	fields := make(map[string]any)
 	if err := json.NewDecoder(bytes.NewReader(text)).Decode(&fields); err != nil {
-		s.t.Fatalf("got %s: %v", text, err)
+		s.T.Fatalf("got %s: %v", text, err)
 	}
 	fields["status"] = float64(response.StatusCode)
 	delete(fields, "request_id")
 	return fields
 }
 
-// awaitDelivered waits until no committed transaction is pending.
-func (e *env) awaitDelivered() {
-	e.t.Helper()
-	await.Success(e.t, readyTimeout, func() error {
-		table := "txsvc.transactions"
-		if e.value(`SELECT count(*) FROM pg_views WHERE schemaname = 'txsvc' AND viewname = 'current'`) > 0 {
-			table = "txsvc.current"
-		}
-		if n := e.value(`SELECT count(*) FROM ` + table + ` WHERE delivery = 'pending'`); n > 0 {
-			return fmt.Errorf("%d messages are pending", n)
-		}
-		return nil
-	})
-}
-
-func (e *env) value(query string) (n int) {
-	e.t.Helper()
-	if err := e.db.QueryRow(context.Background(), query).Scan(&n); err != nil {
-		e.t.Fatal(err)
-	}
-	return n
-}
-
-// done counts the effects of all transactions: rows, and visible messages by id.
-func (e *env) done() map[string]int {
-	e.t.Helper()
-	counts := map[string]int{"rows": e.value(`SELECT count(*) FROM txsvc.transactions`), "orders": e.value(`SELECT count(*) FROM orders`), "payments": e.value(`SELECT count(*) FROM payments`)}
-	await.Success(e.t, 10*time.Second, func() error {
-		visible := e.visible()
+// countEffects counts the effects of all transactions: rows, and visible messages by id.
+func countEffects(e *servicetest.Env) map[string]int {
+	e.T.Helper()
+	counts := map[string]int{"rows": e.Value(`SELECT count(*) FROM txsvc.transactions`), "orders": e.Value(`SELECT count(*) FROM orders`), "payments": e.Value(`SELECT count(*) FROM payments`)}
+	await.Success(e.T, 10*time.Second, func() error {
+		visible := e.Visible()
 		for id, copies := range visible {
 			counts["messages of "+id] = len(copies)
 		}
-		if want := e.value(`SELECT count(*) FROM txsvc.transactions WHERE state = 'committed'`); len(visible) < want {
+		if want := e.Value(`SELECT count(*) FROM txsvc.transactions WHERE state = 'committed'`); len(visible) < want {
 			return fmt.Errorf("%d messages are visible, want %d", len(visible), want)
 		}
 		return nil

@@ -10,13 +10,14 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // TestReload changes the kinds several times under load. No request fails, and each keeps the definition that its kind had when
 // the request began. All messages are visible once and in order. An invalid file changes nothing.
 func TestReload(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t).counted()
+	e := withCountedKinds(servicetest.NewEnv(t))
 	write := func(answer, more string) {
 		t.Helper()
 		text := fmt.Sprintf(`
@@ -27,33 +28,33 @@ kinds:
     local: {sql: "with held as materialized (select pg_advisory_xact_lock(hashtext(@shard_key))) select %[2]s as answer, 1 as n from held"}
   half: {topic: %[1]s, ordered: true, local: {sql: "%[3]s"}}
   outbox: {topic: %[1]s, ordered: true, delivery: outbox, local: {sql: "%[3]s"}}
-`, e.topic, answer, countSQL)
-		if err := os.WriteFile(e.config, []byte(text+more), 0o600); err != nil {
+`, e.Topic, answer, countSQL)
+		if err := os.WriteFile(e.Config, []byte(text+more), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 	write("'first'", "")
-	s := e.start().ready()
+	s := e.Start().Ready()
 	reload := func(want string) {
 		t.Helper()
-		before := strings.Count(s.log.String(), want)
-		s.signal(syscall.SIGHUP)
-		await.True(t, readyTimeout, want, func() bool { return strings.Count(s.log.String(), want) > before })
+		before := strings.Count(s.Log.String(), want)
+		s.Signal(syscall.SIGHUP)
+		await.True(t, servicetest.ReadyTimeout, want, func() bool { return strings.Count(s.Log.String(), want) > before })
 	}
-	requests := startStream(t, []*service{s}, 40, func(n int) string {
+	requests := startStream(t, []*servicetest.Service{s}, 40, func(n int) string {
 		return numbered([]string{"half", "outbox"}[n%2], fmt.Sprint("n-", n), fmt.Sprint("key-", n%5))
 	})
-	release := e.hold("held")
+	release := e.Hold("held")
 	defer release()
-	held := s.posting(slow("held", "held"))
-	await.True(t, readyTimeout, "local transaction that waits", func() bool { return s.metric(`txsvc_stage_seconds_count{kind="slow",stage="half"}`) > 0 })
+	held := s.Posting(slow("held", "held"))
+	await.True(t, servicetest.ReadyTimeout, "local transaction that waits", func() bool { return s.Metric(`txsvc_stage_seconds_count{kind="slow",stage="half"}`) > 0 })
 
-	write("'second'", "  new: {topic: "+e.topic+", local: {sql: select 1 as n}}\n")
+	write("'second'", "  new: {topic: "+e.Topic+", local: {sql: select 1 as n}}\n")
 	reload(`"added":["kinds.new"],"removed":[],"changed":["kinds.slow"]`)
-	if a := s.mustPost("/v1/transactions", slow("after", "other"), http.StatusCreated); !strings.Contains(string(a.Result), `"answer":"second"`) {
+	if a := s.MustPost("/v1/transactions", slow("after", "other"), http.StatusCreated); !strings.Contains(string(a.Result), `"answer":"second"`) {
 		t.Errorf("after the change: got %s, want the new kind's result", a.Raw)
 	}
-	s.mustPost("/v1/transactions", `{"kind": "new", "id": "new", "shard_key": "k", "payload": {}}`, http.StatusCreated)
+	s.MustPost("/v1/transactions", `{"kind": "new", "id": "new", "shard_key": "k", "payload": {}}`, http.StatusCreated)
 	release()
 	if a := <-held; !strings.Contains(string(a.Result), `"answer":"first"`) || a.State != "committed" {
 		t.Errorf("the request from before: got %s, want the result of the kind that it began with", a.Raw)
@@ -61,17 +62,17 @@ kinds:
 
 	write("'never'", "  bad: {topc: x}\n")
 	reload("the changed kinds are not used")
-	if a := s.mustPost("/v1/transactions", slow("still", "other"), http.StatusCreated); !strings.Contains(string(a.Result), `"answer":"second"`) {
+	if a := s.MustPost("/v1/transactions", slow("still", "other"), http.StatusCreated); !strings.Contains(string(a.Result), `"answer":"second"`) {
 		t.Errorf("after mistakes: got %s, want the kind from before", a.Raw)
 	}
 	write("'third'", "")
 	reload(`"removed":["kinds.new"]`)
-	s.mustPost("/v1/transactions", `{"kind": "new", "id": "new-2", "shard_key": "k", "payload": {}}`, http.StatusNotFound)
+	s.MustPost("/v1/transactions", `{"kind": "new", "id": "new-2", "shard_key": "k", "payload": {}}`, http.StatusNotFound)
 	requests.end()
 	if seen := requests.between(time.Time{}, time.Now()); seen.count(http.StatusCreated) != len(seen) {
 		t.Errorf("got %s, want 201 for all", seen)
 	} else {
 		t.Log(seen)
 	}
-	e.settleInOrder(recoverLimit)
+	e.SettleInOrder(servicetest.RecoverLimit)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -27,33 +28,33 @@ var smallLogFiles = devstack.Options{BrokerConfig: map[string]string{"mappedFile
 
 func newRepairs(t *testing.T, stack *devstack.Stack, databaseURL string) *repairs {
 	t.Helper()
-	e := newEnvOn(t, databaseURL, stack.Nameservers()).counted()
-	e.config = e.writeConfig(fmt.Sprintf(countedKinds+`
+	e := withCountedKinds(servicetest.NewEnvOn(t, databaseURL, stack.Nameservers()))
+	e.Config = e.WriteConfig(fmt.Sprintf(countedKinds+`
   tracked: {topic: %[1]s, local: {sql: "%[2]s"}}
   external: {topic: %[1]s, local: {external: {expires_after: 1h}}}
 topics: {%[1]s: {ordered: true}}
-`, e.topic, countSQL))
+`, e.Topic, countSQL))
 	return &repairs{powerCuts: powerCuts{e, stack}}
 }
 
 // traffic delivers messages on all ways, and returns their number.
-func (r *repairs) traffic(replicas ...*service) int {
-	r.t.Helper()
+func (r *repairs) traffic(replicas ...*servicetest.Service) int {
+	r.T.Helper()
 	r.rounds++
-	before := r.settleInOrder(recoverLimit)
-	load(r.t, replicas, []string{"half", "outbox", "unordered", "tracked"}, 3, 40)
+	before := r.SettleInOrder(servicetest.RecoverLimit)
+	load(r.T, replicas, []string{"half", "outbox", "unordered", "tracked"}, 3, 40)
 	for i := range 10 {
-		r.run(fmt.Sprintf(`WITH made AS MATERIALIZED (SELECT txsvc.publish('%s', 'key-%d', 'round %d', id => %s) AS id),
+		r.Exec(fmt.Sprintf(`WITH made AS MATERIALIZED (SELECT txsvc.publish('%s', 'key-%d', 'round %d', id => %s) AS id),
 			counted AS (INSERT INTO counters SELECT 'key-%[2]d', 1 FROM made ON CONFLICT (key) DO UPDATE SET n = counters.n + 1 RETURNING n)
-			INSERT INTO numbers SELECT id, n FROM made, counted`, r.topic, i%3, r.rounds, []string{"NULL", "gen_random_uuid()::text"}[i%2]))
+			INSERT INTO numbers SELECT id, n FROM made, counted`, r.Topic, i%3, r.rounds, []string{"NULL", "gen_random_uuid()::text"}[i%2]))
 	}
 	id := fmt.Sprint("external-", r.rounds)
-	r.run(`INSERT INTO numbers VALUES ('` + id + `', 0)`)
-	replicas[0].mustPost("/v1/transactions", numbered("external", id, "other"), http.StatusCreated)
-	if a, err := replicas[0].post("/v1/transactions/"+id+"/commit", "{}"); err != nil || a.State != "committed" {
-		r.t.Fatalf("got %s (%v), want %s committed", a.Raw, err, id)
+	r.Exec(`INSERT INTO numbers VALUES ('` + id + `', 0)`)
+	replicas[0].MustPost("/v1/transactions", numbered("external", id, "other"), http.StatusCreated)
+	if a, err := replicas[0].Post("/v1/transactions/"+id+"/commit", "{}"); err != nil || a.State != "committed" {
+		r.T.Fatalf("got %s (%v), want %s committed", a.Raw, err, id)
 	}
-	return r.settleInOrder(recoverLimit) - before
+	return r.SettleInOrder(servicetest.RecoverLimit) - before
 }
 
 func (r *repairs) storePath(names ...string) string {
@@ -61,31 +62,31 @@ func (r *repairs) storePath(names ...string) string {
 }
 
 func (r *repairs) startBroker() {
-	r.t.Helper()
-	if err := r.stack.Broker(0).Start(r.t.Context()); err != nil {
-		r.t.Fatal(err)
+	r.T.Helper()
+	if err := r.stack.Broker(0).Start(r.T.Context()); err != nil {
+		r.T.Fatal(err)
 	}
 }
 
 // awaitCompared waits until the replicas have compared the run of the broker that follows the one in the database now.
 func (r *repairs) awaitCompared(restart func()) {
-	r.t.Helper()
+	r.T.Helper()
 	var before string
-	if err := r.db.QueryRow(r.t.Context(), `SELECT run FROM txsvc.brokers`).Scan(&before); err != nil {
-		r.t.Fatal(err)
+	if err := r.DB.QueryRow(r.T.Context(), `SELECT run FROM txsvc.brokers`).Scan(&before); err != nil {
+		r.T.Fatal(err)
 	}
 	restart()
-	await.True(r.t, time.Minute, "the new run is compared", func() bool {
-		return r.value(`SELECT count(*) FROM txsvc.brokers WHERE NOT comparing AND run <> '`+before+`'`) == 1
+	await.True(r.T, time.Minute, "the new run is compared", func() bool {
+		return r.Value(`SELECT count(*) FROM txsvc.brokers WHERE NOT comparing AND run <> '`+before+`'`) == 1
 	})
 }
 
 // assertLosses waits until the database has these losses, oldest first.
 func (r *repairs) assertLosses(want ...string) {
-	r.t.Helper()
-	await.Success(r.t, recoverLimit, func() (err error) {
+	r.T.Helper()
+	await.Success(r.T, servicetest.RecoverLimit, func() (err error) {
 		var got []string
-		err = r.db.QueryRow(r.t.Context(), `SELECT array_agg(concat_ws(' ', state, CASE WHEN state <> 'waiting' THEN missing END,
+		err = r.DB.QueryRow(r.T.Context(), `SELECT array_agg(concat_ws(' ', state, CASE WHEN state <> 'waiting' THEN missing END,
 			CASE WHEN empty_store THEN 'empty' END) ORDER BY noticed_at) FROM txsvc.losses`).Scan(&got)
 		if err == nil && !slices.Equal(got, want) {
 			err = fmt.Errorf("got the losses %q, want %q", got, want)
@@ -96,14 +97,14 @@ func (r *repairs) assertLosses(want ...string) {
 
 // assertSame checks that each message is again as consumers saw it before.
 func (r *repairs) assertSame(before map[string][]remoting.Message) {
-	r.t.Helper()
+	r.T.Helper()
 	describe := func(m *remoting.Message) string {
 		return fmt.Sprint(m.UniqKey(), m.QueueID, string(m.Body), m.Properties.Get("SHARDING_KEY"), m.Properties.Get("TX_KIND"), m.Properties.Get("KEYS"))
 	}
-	after := r.visible()
+	after := r.Visible()
 	for id, copies := range before {
 		if len(after[id]) != 1 || describe(&after[id][0]) != describe(&copies[0]) {
-			r.t.Errorf("%s: got %+v, want %+v", id, after[id], copies[0])
+			r.T.Errorf("%s: got %+v, want %+v", id, after[id], copies[0])
 		}
 	}
 }
@@ -113,52 +114,52 @@ func TestRepair(t *testing.T) {
 	t.Parallel()
 	stack, databaseURL := stacktest.Lent(t, smallLogFiles)
 	r := newRepairs(t, stack, databaseURL)
-	replicas := r.replicas(2)
+	replicas := r.Replicas(2)
 	r.traffic(replicas...)
 
 	t.Log("while replicas run, and newer messages of the ordered keys wait")
 	end := r.logEnd()
 	lost := r.traffic(replicas...)
-	before := r.visible()
+	before := r.Visible()
 	r.stack.Broker(0).Kill()
 	load(t, replicas, []string{"outbox", "fallback"}, 3, 6)
 	queue := before["external-2"][0]
-	offsets := fmt.Sprintf(`{"offsetTable": {"%[1]s@ahead": {%[2]d: %[3]d}, "%[1]s@behind": {%[2]d: 1}}}`, r.topic, queue.QueueID, queue.QueueOffset+1)
+	offsets := fmt.Sprintf(`{"offsetTable": {"%[1]s@ahead": {%[2]d: %[3]d}, "%[1]s@behind": {%[2]d: 1}}}`, r.Topic, queue.QueueID, queue.QueueOffset+1)
 	if err := os.WriteFile(r.storePath("config", "consumerOffset.json"), []byte(offsets), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	r.awaitCompared(func() { r.cut(end) })
-	r.settleInOrder(recoverLimit)
+	r.SettleInOrder(servicetest.RecoverLimit)
 	r.assertSame(before)
 	r.assertLosses(fmt.Sprint("repaired ", lost))
 	const counter = `txsvc_messages_lost_total{broker="broker-a",result="resent"}`
-	if got := replicas[0].metric(counter) + replicas[1].metric(counter); got != float64(lost) {
+	if got := replicas[0].Metric(counter) + replicas[1].Metric(counter); got != float64(lost) {
 		t.Errorf("got %v in the counter, want %d", got, lost)
 	}
-	replicas[0].awaitHistory("external-2", "redelivered repair the broker has lost the message that it had confirmed")
-	logs := replicas[0].log.String() + replicas[1].log.String()
+	awaitHistory(replicas[0], "external-2", "redelivered repair the broker has lost the message that it had confirmed")
+	logs := replicas[0].Log.String() + replicas[1].Log.String()
 	if strings.Count(logs, "they are sent again") != 1 || !strings.Contains(logs, "ahead is at") || strings.Contains(logs, "behind is at") {
 		t.Errorf("got these logs, want one record that names only the group ahead:\n%s", logs)
 	}
 
 	t.Log("while no replica runs, back to before the first repair, with messages that have waited for an hour")
-	replicas[0].stop()
-	replicas[1].stop()
-	r.run(`INSERT INTO numbers SELECT txsvc.publish('` + r.topic + `', 'backlog', 'old'), 1;
+	replicas[0].Stop()
+	replicas[1].Stop()
+	r.Exec(`INSERT INTO numbers SELECT txsvc.publish('` + r.Topic + `', 'backlog', 'old'), 1;
 		UPDATE txsvc.published SET created_at = created_at - interval '1 hour'`)
-	s := r.start().ready()
-	r.settleInOrder(recoverLimit)
-	before = r.visible()
-	s.kill()
-	r.awaitCompared(func() { r.cut(end); s = r.start() })
-	r.settleInOrder(recoverLimit)
+	s := r.Start().Ready()
+	r.SettleInOrder(servicetest.RecoverLimit)
+	before = r.Visible()
+	s.Kill()
+	r.awaitCompared(func() { r.cut(end); s = r.Start() })
+	r.SettleInOrder(servicetest.RecoverLimit)
 	r.assertSame(before)
 	losses := []string{fmt.Sprint("repaired ", lost), fmt.Sprint("repaired ", lost+7)}
 	r.assertLosses(losses...)
 
 	t.Log("an orderly restart, before which the broker has deleted old messages")
 	for range 4 {
-		if _, err := r.mq.Sender().Send(t.Context(), "broker-a", &remoting.SendRequest{Topic: "broker-a", Body: make([]byte, 300_000)}); err != nil {
+		if _, err := r.MQ.Sender().Send(t.Context(), "broker-a", &remoting.SendRequest{Topic: "broker-a", Body: make([]byte, 300_000)}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -182,17 +183,17 @@ func TestRepair(t *testing.T) {
 	r.mustPostOrdered(s, "after")
 	t.Logf("an ordered message was delivered %s after the broker was back", time.Since(back).Round(time.Millisecond))
 	r.assertLosses(losses...)
-	if got := len(r.visible()); got != 2 {
+	if got := len(r.Visible()); got != 2 {
 		t.Errorf("got %d messages, want the 2 that the broker has not deleted", got)
 	}
 }
 
 // mustPostOrdered posts an ordered transaction, and returns its message.
-func (r *repairs) mustPostOrdered(s *service, id string) remoting.Message {
-	r.t.Helper()
-	s.mustPost("/v1/transactions", numbered("outbox", id, "key-0"), http.StatusCreated)
-	s.awaitDelivery(id)
-	return r.one(id)
+func (r *repairs) mustPostOrdered(s *servicetest.Service, id string) remoting.Message {
+	r.T.Helper()
+	s.MustPost("/v1/transactions", numbered("outbox", id, "key-0"), http.StatusCreated)
+	s.AwaitDelivery(id)
+	return r.One(id)
 }
 
 // TestLossWaits: the service sends nothing again after a loss of more than ten minutes, or to an empty store. It tells the operator,
@@ -201,17 +202,17 @@ func TestLossWaits(t *testing.T) {
 	t.Parallel()
 	stack, databaseURL := stacktest.Lent(t, smallLogFiles)
 	r := newRepairs(t, stack, databaseURL)
-	s := r.start().ready()
+	s := r.Start().Ready()
 	r.mustPostOrdered(s, "kept")
 	end := r.logEnd()
 	r.mustPostOrdered(s, "old")
-	s.stop()
-	r.run(`UPDATE txsvc.brokers SET seen_at = now() + interval '15 minutes'`) // the run has answered for so long without the message
-	r.awaitCompared(func() { r.cut(end); s = r.start() })
-	s.degraded("repair:broker-a", "more than ten minutes")
+	s.Stop()
+	r.Exec(`UPDATE txsvc.brokers SET seen_at = now() + interval '15 minutes'`) // the run has answered for so long without the message
+	r.awaitCompared(func() { r.cut(end); s = r.Start() })
+	s.Degraded("repair:broker-a", "more than ten minutes")
 	r.mustPostOrdered(s, "new")
 	r.assertLosses("waiting")
-	if got := r.visible(); len(got) != 2 || got["old"] != nil {
+	if got := r.Visible(); len(got) != 2 || got["old"] != nil {
 		t.Errorf("got %d messages, want only kept and new", len(got))
 	}
 
@@ -225,9 +226,9 @@ func TestLossWaits(t *testing.T) {
 		r.startBroker()
 	})
 	r.assertLosses("waiting", "waiting empty")
-	s.awaitLog("empty store", 1)
+	s.AwaitLog("empty store", 1)
 	r.mustPostOrdered(s, "newest")
-	if got, waiting := len(r.visible()), s.awaitMetric(`txsvc_losses_waiting{broker="broker-a"}`, 2); got != 1 || waiting != 2 {
+	if got, waiting := len(r.Visible()), s.AwaitMetric(`txsvc_losses_waiting{broker="broker-a"}`, 2); got != 1 || waiting != 2 {
 		t.Errorf("got %d messages and %v losses that wait, want 1 and 2", got, waiting)
 	}
 }
@@ -238,25 +239,25 @@ func TestRepairAfterClockWasSetBack(t *testing.T) {
 	t.Parallel()
 	stack := stacktest.Private(t, devstack.Options{BrokerConfig: map[string]string{"messageIndexEnable": "false"}})
 	r := newRepairs(t, stack, stacktest.NewMigrated(t))
-	s := r.start().ready()
+	s := r.Start().Ready()
 	const early = 3
 	for i := range early {
 		r.mustPostOrdered(s, fmt.Sprint("early-", i))
 	}
-	s.stop()
-	r.run(`UPDATE txsvc.transactions SET decided_at = decided_at + interval '200 s', delivered_at = delivered_at + interval '200 s'`)
-	r.awaitCompared(func() { r.stack.Broker(0).Kill(); r.startBroker(); s = r.start() })
-	if got := r.settleInOrder(recoverLimit); got != early {
+	s.Stop()
+	r.Exec(`UPDATE txsvc.transactions SET decided_at = decided_at + interval '200 s', delivered_at = delivered_at + interval '200 s'`)
+	r.awaitCompared(func() { r.stack.Broker(0).Kill(); r.startBroker(); s = r.Start() })
+	if got := r.SettleInOrder(servicetest.RecoverLimit); got != early {
 		t.Errorf("got %d messages, want %d", got, early)
 	}
 
 	end := r.logEnd()
 	r.mustPostOrdered(s, "lost")
-	s.stop()
+	s.Stop()
 	// The loss becomes older than the other messages, as if the next run had stored those.
-	r.run(`UPDATE txsvc.brokers SET seen_at = now() + interval '200 s', known_since = now() - interval '1 hour';
+	r.Exec(`UPDATE txsvc.brokers SET seen_at = now() + interval '200 s', known_since = now() - interval '1 hour';
 		UPDATE txsvc.transactions SET (created_at, decided_at, delivered_at) = (SELECT at, at, at FROM (SELECT now() - interval '3 min') AS t (at)) WHERE id = 'lost'`)
-	r.awaitCompared(func() { r.cut(end); r.start() })
+	r.awaitCompared(func() { r.cut(end); r.Start() })
 	r.assertLosses("repaired 1")
-	r.settleInOrder(recoverLimit)
+	r.SettleInOrder(servicetest.RecoverLimit)
 }

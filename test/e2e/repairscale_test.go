@@ -12,35 +12,36 @@ import (
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // TestRepairAtScale prints the figures of docs/guarantees.md: the time and memory of txsvc reconcile for a million messages, and the time
 // of a repair beside ten million rows.
 func TestRepairAtScale(t *testing.T) {
 	const old, recent, lost = 9_000_000, 1_000_000, 5000
-	e, stack := newPrivateEnv(t, devstack.Options{})
-	r := &repairs{powerCuts: powerCuts{e.publishing(false), stack}}
-	e.timing = ""
-	e.run(fmt.Sprintf(`INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker, queue_id, selector, reason, uniq_key,
+	e, stack := servicetest.NewPrivateEnv(t, devstack.Options{})
+	r := &repairs{powerCuts: powerCuts{withPublishing(e, false), stack}}
+	e.Timing = ""
+	e.Exec(fmt.Sprintf(`INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker, queue_id, selector, reason, uniq_key,
 			commit_log_offset, queue_offset, created_at, decided_at)
 		SELECT lpad(n::text, 9, '0'), 'old', 'committed', 'tracked', 'k', '%s', '', 'broker-a', n %% 4, 'hash', '', n::text, 0, 0, at, at
-		FROM generate_series(1, %d) AS n, LATERAL (SELECT now() - interval '30 hours' + n * interval '10 ms' AS at) AS a`, e.topic, old))
-	s := e.start().ready()
+		FROM generate_series(1, %d) AS n, LATERAL (SELECT now() - interval '30 hours' + n * interval '10 ms' AS at) AS a`, e.Topic, old))
+	s := e.Start().Ready()
 	publish := func(n int) {
-		e.run(fmt.Sprintf(`SELECT count(txsvc.publish('%s', 'key-' || n %% 1000, repeat('x', 200))) FROM generate_series(1, %d) AS n`, e.topic, n))
+		e.Exec(fmt.Sprintf(`SELECT count(txsvc.publish('%s', 'key-' || n %% 1000, repeat('x', 200))) FROM generate_series(1, %d) AS n`, e.Topic, n))
 		await.True(t, 10*time.Minute, "all are sent", func() bool {
 			time.Sleep(200 * time.Millisecond)
-			return e.value(`SELECT count(*) FROM (SELECT FROM txsvc.published LIMIT 1) AS p`) == 0
+			return e.Value(`SELECT count(*) FROM (SELECT FROM txsvc.published LIMIT 1) AS p`) == 0
 		})
 	}
 	publish(recent)
 
-	path, err := binary()
+	path, err := servicetest.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), path, "reconcile", "--since", "1h")
-	cmd.Env = append(cmd.Environ(), "TXSVC_DATABASE_URL="+e.databaseURL, "TXSVC_NAMESERVERS="+strings.Join(e.nameservers, ","), "TXSVC_CONFIG="+e.config)
+	cmd.Env = append(cmd.Environ(), "TXSVC_DATABASE_URL="+e.DatabaseURL, "TXSVC_NAMESERVERS="+strings.Join(e.Nameservers, ","), "TXSVC_CONFIG="+e.Config)
 	began := time.Now()
 	out, err := cmd.Output()
 	if err != nil {
@@ -56,7 +57,7 @@ func TestRepairAtScale(t *testing.T) {
 	t.Logf("after the broker answered, the comparison ended in %s, and the repair in %s", compared.Round(100*time.Millisecond), time.Since(began).Round(100*time.Millisecond))
 	total := int64(0)
 	for id := range 4 {
-		n, err := e.mq.Reader().MaxOffset(t.Context(), "broker-a", e.topic, id)
+		n, err := e.MQ.Reader().MaxOffset(t.Context(), "broker-a", e.Topic, id)
 		if total += n; err != nil {
 			t.Fatal(err)
 		}
@@ -64,5 +65,5 @@ func TestRepairAtScale(t *testing.T) {
 	if total != recent+lost {
 		t.Errorf("got %d messages, want %d", total, recent+lost)
 	}
-	s.stop()
+	s.Stop()
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/txsvc/txsvc/migrations"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // publishingKinds publish in their SQL to the topic of the payload. The rules of "strict" make each error of txsvc.publish final.
@@ -28,92 +29,92 @@ func publishingTo(kind, id, topic, body string) string {
 // undeclared topic is never a final refusal.
 func TestDeclaredBeforeReady(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	e.config = e.writeConfig(fmt.Sprintf(publishingKinds, e.topic, ""))
-	e.run(`ALTER TABLE txsvc.topics ADD CONSTRAINT not_yet CHECK (false)`)
-	s := e.start()
+	e := servicetest.NewEnv(t)
+	e.Config = e.WriteConfig(fmt.Sprintf(publishingKinds, e.Topic, ""))
+	e.Exec(`ALTER TABLE txsvc.topics ADD CONSTRAINT not_yet CHECK (false)`)
+	s := e.Start()
 	for _, kind := range []string{"plain", "strict"} {
-		s.mustPost("/v1/transactions", publishingTo(kind, kind, e.topic, "x"), http.StatusServiceUnavailable)
+		s.MustPost("/v1/transactions", publishingTo(kind, kind, e.Topic, "x"), http.StatusServiceUnavailable)
 	}
-	s.notReady(`"name":"declared"`)
-	e.run(`ALTER TABLE txsvc.topics DROP CONSTRAINT not_yet`)
-	s.ready()
+	s.NotReady(`"name":"declared"`)
+	e.Exec(`ALTER TABLE txsvc.topics DROP CONSTRAINT not_yet`)
+	s.Ready()
 	for _, kind := range []string{"plain", "strict"} {
-		s.mustPost("/v1/transactions", publishingTo(kind, kind, e.topic, "x"), http.StatusCreated)
-		e.one(kind)
+		s.MustPost("/v1/transactions", publishingTo(kind, kind, e.Topic, "x"), http.StatusCreated)
+		e.One(kind)
 	}
-	if a := s.mustPost("/v1/transactions", publishingTo("plain", "empty", e.topic, ""), http.StatusUnprocessableEntity); !strings.Contains(a.Raw, `"final":false`) {
+	if a := s.MustPost("/v1/transactions", publishingTo("plain", "empty", e.Topic, ""), http.StatusUnprocessableEntity); !strings.Contains(a.Raw, `"final":false`) {
 		t.Errorf("an invalid message: got %s, want a refusal that is not final", a.Raw)
 	}
 
-	added := e.topic + "-added"
-	if err := e.mq.Admin().CreateTopic(t.Context(), added, queues); err != nil {
+	added := e.Topic + "-added"
+	if err := e.MQ.Admin().CreateTopic(t.Context(), added, servicetest.Queues); err != nil {
 		t.Fatal(err)
 	}
-	e.run(`CREATE FUNCTION slowly() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.3); RETURN NEW; END';
+	e.Exec(`CREATE FUNCTION slowly() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.3); RETURN NEW; END';
 		CREATE TRIGGER slowly BEFORE INSERT ON txsvc.topics FOR EACH ROW EXECUTE FUNCTION slowly()`)
-	if err := os.WriteFile(e.config, fmt.Appendf(nil, publishingKinds, e.topic, ", "+added+": {}"), 0o600); err != nil {
+	if err := os.WriteFile(e.Config, fmt.Appendf(nil, publishingKinds, e.Topic, ", "+added+": {}"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s.signal(syscall.SIGHUP)
-	s.awaitLog("the kinds were read again", 1)
-	s.mustPost("/v1/transactions", publishingTo("plain", "added", added, "x"), http.StatusCreated)
+	s.Signal(syscall.SIGHUP)
+	s.AwaitLog("the kinds were read again", 1)
+	s.MustPost("/v1/transactions", publishingTo("plain", "added", added, "x"), http.StatusCreated)
 }
 
 // TestDatabaseReset: the service's tables are dropped and made again, and later emptied, while it runs. It restores its rows, and all ways
 // in work as soon as it is ready.
 func TestDatabaseReset(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	e.config = e.writeConfig(fmt.Sprintf(`
+	e := servicetest.NewEnv(t)
+	e.Config = e.WriteConfig(fmt.Sprintf(`
 kinds:
   half: {topic: %[1]s, local: {sql: select 1 as n}}
   ordered: {topic: %[1]s, ordered: true, local: {sql: select 1 as n}}
   outbox: {topic: %[1]s, delivery: outbox, local: {sql: select 1 as n}}
   further: {topic: %[1]s, local: {sql: select 1 as n}, messages: [{topic: %[1]s, shard_key: /result/n, body: /result}]}
 topics: {%[1]s: {ordered: true}}
-`, e.topic))
-	s := e.start().ready()
-	e.awaitTopic()
+`, e.Topic))
+	s := e.Start().Ready()
+	e.AwaitTopic()
 	works := func(round string) {
 		t.Helper()
-		ids := []string{e.publish(`'k', 'x'`)}
+		ids := []string{e.Publish(`'k', 'x'`)}
 		for _, kind := range []string{"half", "ordered", "outbox", "further"} {
 			id := round + "-" + kind
-			s.mustPost("/v1/transactions", numbered(kind, id, "k"), http.StatusCreated)
+			s.MustPost("/v1/transactions", numbered(kind, id, "k"), http.StatusCreated)
 			ids = append(ids, id)
-			for _, m := range s.awaitDelivery(id).Messages {
+			for _, m := range s.AwaitDelivery(id).Messages {
 				ids = append(ids, m.ID)
 			}
 		}
 		for _, id := range ids {
-			e.one(id)
+			e.One(id)
 		}
-		if status, text := s.page("/v1/transactions?limit=1"); status != http.StatusOK {
+		if status, text := s.Page("/v1/transactions?limit=1"); status != http.StatusOK {
 			t.Errorf("%s: a list with a cursor: got %d %s", round, status, text)
 		}
-		await.True(t, recoverLimit, "the accepted queues and the row of the process", func() bool {
+		await.True(t, servicetest.RecoverLimit, "the accepted queues and the row of the process", func() bool {
 			var restored bool
-			err := e.db.QueryRow(t.Context(), `SELECT EXISTS (SELECT FROM txsvc.topic_queues WHERE selector <> '') AND EXISTS (SELECT FROM txsvc.producers)`).Scan(&restored)
+			err := e.DB.QueryRow(t.Context(), `SELECT EXISTS (SELECT FROM txsvc.topic_queues WHERE selector <> '') AND EXISTS (SELECT FROM txsvc.producers)`).Scan(&restored)
 			return err == nil && restored
 		})
 	}
 	change := func(sql string) { // it can end in a deadlock with the service, and is repeated then
 		t.Helper()
-		await.Success(t, recoverLimit, func() error { _, err := e.db.Exec(t.Context(), sql); return err })
+		await.Success(t, servicetest.RecoverLimit, func() error { _, err := e.DB.Exec(t.Context(), sql); return err })
 	}
 	works("first")
 
 	change(`DROP SCHEMA txsvc CASCADE`)
-	s.notReady("txsvc migrate up")
-	s.mustPost("/v1/transactions", numbered("half", "dropped-half", "k"), http.StatusServiceUnavailable)
-	if err := migrations.Up(t.Context(), e.databaseURL, migrations.Core); err != nil {
+	s.NotReady("txsvc migrate up")
+	s.MustPost("/v1/transactions", numbered("half", "dropped-half", "k"), http.StatusServiceUnavailable)
+	if err := migrations.Up(t.Context(), e.DatabaseURL, migrations.Core); err != nil {
 		t.Fatal(err)
 	}
-	s.ready()
+	s.Ready()
 	works("dropped")
 
 	change(`DELETE FROM txsvc.senders; DELETE FROM txsvc.topic_queues; DELETE FROM txsvc.producers; DELETE FROM txsvc.cursor_key`)
-	s.ready()
+	s.Ready()
 	works("deleted")
 }

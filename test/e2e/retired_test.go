@@ -11,6 +11,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -28,9 +29,9 @@ kinds:
 
 // retired is a stack with two brokers and two replicas. The second broker dies for good.
 type retired struct {
-	*env
+	*servicetest.Env
 	stack    *devstack.Stack
-	replicas []*service
+	replicas []*servicetest.Service
 }
 
 // TestBrokerRetired: a broker dies under load. An operator retires it, which sends its pending messages to other queues, in the
@@ -41,30 +42,30 @@ func TestBrokerRetired(t *testing.T) {
 	stack := stacktest.Private(t, devstack.Options{Brokers: 2, BrokerConfig: map[string]string{
 		"transactionTimeOut": "3000", "transactionCheckInterval": "1000", "transactionCheckMax": "1000",
 	}})
-	g := &retired{env: newEnvOn(t, stacktest.NewMigrated(t), stack.Nameservers()), stack: stack}
-	g.config = g.writeConfig(fmt.Sprintf(retiredKinds, g.topic))
+	g := &retired{Env: servicetest.NewEnvOn(t, stacktest.NewMigrated(t), stack.Nameservers()), stack: stack}
+	g.Config = g.WriteConfig(fmt.Sprintf(retiredKinds, g.Topic))
 	for range 2 {
-		g.replicas = append(g.replicas, g.start().ready())
+		g.replicas = append(g.replicas, g.Start().Ready())
 	}
-	prepared := append(g.replicas[0].prepareAll("ext", 16), g.replicas[1].prepareAll("ext.ordered", 16)...)
+	prepared := append(prepareAll(g.replicas[0], "ext", 16), prepareAll(g.replicas[1], "ext.ordered", 16)...)
 	g.killUnderLoad(t)
 	g.assertLeadsToCommand(t)
 	g.declareGone(t)
 	for _, id := range prepared {
-		g.replicas[0].mustPost("/v1/transactions/"+id+"/commit", `{}`, http.StatusOK)
+		g.replicas[0].MustPost("/v1/transactions/"+id+"/commit", `{}`, http.StatusOK)
 	}
 	g.awaitMoved(t)
-	if got := g.check(recoverLimit, scope{rows: `broker = 'broker-a'`, line: `coalesce(line, 0)`}); got < len(prepared) {
+	if got := g.Check(servicetest.RecoverLimit, servicetest.Scope{Rows: `broker = 'broker-a'`, Line: `coalesce(line, 0)`}); got < len(prepared) {
 		t.Errorf("%d messages are on the broker that is left, want at least the %d prepared ones", got, len(prepared))
 	}
-	before := g.states()
+	before := statesByID(g.Env)
 
 	if err := stack.Broker(1).Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	for _, s := range g.replicas {
-		await.Success(t, readyTimeout, func() error {
-			if _, text := s.page("/readyz"); !strings.Contains(text, "it was declared gone for good, and answers") {
+		await.Success(t, servicetest.ReadyTimeout, func() error {
+			if _, text := s.Page("/readyz"); !strings.Contains(text, "it was declared gone for good, and answers") {
 				return fmt.Errorf("/readyz does not say that the broker is back: %s", text)
 			}
 			return nil
@@ -77,7 +78,7 @@ func TestBrokerRetired(t *testing.T) {
 	}
 	await.Success(t, pickUp, func() error {
 		for _, s := range g.replicas {
-			if n := s.preview(g.topic, "k").Queues; n != 2*queues {
+			if n := previewRoute(s, g.Topic, "k").Queues; n != 2*servicetest.Queues {
 				return fmt.Errorf("%d queues to choose from, want those of both brokers", n)
 			}
 		}
@@ -99,7 +100,7 @@ func (g *retired) killUnderLoad(t *testing.T) {
 					return
 				default:
 				}
-				if _, err := g.replicas[n%2].post("/v1/transactions", fmt.Sprintf(`{"kind": %q, "shard_key": "%d", "payload": {"n": %d}}`, kind, (i+n)%16, n)); err != nil {
+				if _, err := g.replicas[n%2].Post("/v1/transactions", fmt.Sprintf(`{"kind": %q, "shard_key": "%d", "payload": {"n": %d}}`, kind, (i+n)%16, n)); err != nil {
 					t.Error(err)
 				}
 			}
@@ -116,12 +117,12 @@ func (g *retired) assertLeadsToCommand(t *testing.T) {
 	t.Helper()
 	const command = "txsvc route gone broker-b"
 	await.Success(t, pickUp, func() error {
-		_, ready := g.replicas[0].page("/readyz")
+		_, ready := g.replicas[0].Page("/readyz")
 		var told int
-		if err := g.db.QueryRow(t.Context(), `SELECT count(*) FROM txsvc.transactions WHERE delivery = 'pending' AND last_error LIKE '%' || $1`, command).Scan(&told); err != nil {
+		if err := g.DB.QueryRow(t.Context(), `SELECT count(*) FROM txsvc.transactions WHERE delivery = 'pending' AND last_error LIKE '%' || $1`, command).Scan(&told); err != nil {
 			return err
 		}
-		if !strings.Contains(ready, command) || told == 0 || g.replicas[0].metric(`txsvc_delivery_stranded{broker="broker-b"}`) == 0 {
+		if !strings.Contains(ready, command) || told == 0 || g.replicas[0].Metric(`txsvc_delivery_stranded{broker="broker-b"}`) == 0 {
 			return fmt.Errorf("%d rows name the command; /readyz: %s", told, ready)
 		}
 		return nil
@@ -130,7 +131,7 @@ func (g *retired) assertLeadsToCommand(t *testing.T) {
 
 func (g *retired) route(t *testing.T, args ...string) string {
 	t.Helper()
-	out, err := txsvc(t, []string{"TXSVC_URL=" + g.replicas[0].url}, append([]string{"route"}, args...)...)
+	out, err := servicetest.Command(t, []string{"TXSVC_URL=" + g.replicas[0].URL}, append([]string{"route"}, args...)...)
 	if err != nil {
 		t.Fatalf("txsvc route %v: %v: %s", args, err, out)
 	}
@@ -139,7 +140,7 @@ func (g *retired) route(t *testing.T, args ...string) string {
 
 func (g *retired) declareGone(t *testing.T) {
 	t.Helper()
-	if out, err := txsvc(t, []string{"TXSVC_URL=" + g.replicas[0].url}, "route", "gone", "broker-a", "--reason", "a mistake"); err == nil || !strings.Contains(out, "broker broker-a answers") {
+	if out, err := servicetest.Command(t, []string{"TXSVC_URL=" + g.replicas[0].URL}, "route", "gone", "broker-a", "--reason", "a mistake"); err == nil || !strings.Contains(out, "broker broker-a answers") {
 		t.Errorf("a broker that answers: got %v: %s", err, out)
 	}
 	out := g.route(t, "gone", "broker-b", "--reason", "its host is lost", "--dry-run")
@@ -148,16 +149,16 @@ func (g *retired) declareGone(t *testing.T) {
 	}
 	t.Log(g.route(t, "gone", "broker-b", "--reason", "its host is lost"))
 	var reason string
-	if err := g.db.QueryRow(t.Context(), `SELECT reason FROM txsvc.audit WHERE target = 'broker-b' AND outcome = 'done' ORDER BY id DESC LIMIT 1`).Scan(&reason); err != nil || reason != "its host is lost" {
+	if err := g.DB.QueryRow(t.Context(), `SELECT reason FROM txsvc.audit WHERE target = 'broker-b' AND outcome = 'done' ORDER BY id DESC LIMIT 1`).Scan(&reason); err != nil || reason != "its host is lost" {
 		t.Errorf("the audit record has the reason %q, %v", reason, err)
 	}
 }
 
 func (g *retired) awaitMoved(t *testing.T) {
 	t.Helper()
-	await.Success(t, recoverLimit, func() error {
+	await.Success(t, servicetest.RecoverLimit, func() error {
 		var pending, prepared int
-		err := g.db.QueryRow(t.Context(), `SELECT count(*) FILTER (WHERE delivery = 'pending'), count(*) FILTER (WHERE state = 'prepared') FROM txsvc.current`).Scan(&pending, &prepared)
+		err := g.DB.QueryRow(t.Context(), `SELECT count(*) FILTER (WHERE delivery = 'pending'), count(*) FILTER (WHERE state = 'prepared') FROM txsvc.current`).Scan(&pending, &prepared)
 		if err == nil && pending+prepared > 0 {
 			err = fmt.Errorf("%d messages are pending, %d prepared", pending, prepared)
 		}
@@ -173,7 +174,7 @@ func (g *retired) awaitCheckbacks(t *testing.T) {
 	await.True(t, time.Minute, "check-backs, and their end", func() bool {
 		sum := 0.0
 		for _, s := range g.replicas {
-			sum += s.metric("txsvc_checkbacks_total")
+			sum += s.Metric("txsvc_checkbacks_total")
 		}
 		if sum != last {
 			last, since = sum, time.Now()
@@ -185,7 +186,7 @@ func (g *retired) awaitCheckbacks(t *testing.T) {
 // assertNoGhosts reads both brokers, and checks that the service has reported each duplicate message as suspected.
 func (g *retired) assertNoGhosts(t *testing.T, states map[string]string) {
 	t.Helper()
-	visible, err := g.readTopic()
+	visible, err := g.ReadTopic()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -200,7 +201,7 @@ func (g *retired) assertNoGhosts(t *testing.T, states map[string]string) {
 	}
 	suspected := 0.0
 	for _, s := range g.replicas {
-		suspected += s.metric("txsvc_duplicates_suspected_total")
+		suspected += s.Metric("txsvc_duplicates_suspected_total")
 	}
 	for id, state := range states {
 		if state == "committed delivered" && len(visible[id]) == 0 {

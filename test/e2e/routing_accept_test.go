@@ -11,18 +11,19 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // sighting records the queue that a replica chose for a key, and when the request began and ended.
 type sighting struct {
 	key          string
-	queue        queue // without a broker: the request was refused
+	queue        servicetest.Queue // without a broker: the request was refused
 	began, ended time.Time
 }
 
 // accepted: an operator accepts new queues. Keys that keep their queue are not affected. Keys that move are refused by all
 // replicas for some time, so that no replica uses the new queue before the last one has stopped using the old one.
-func (r *routes) accepted(t *testing.T, before map[string]queue) {
+func (r *routes) accepted(t *testing.T, before map[string]servicetest.Queue) {
 	t.Helper()
 	if out := r.command(t, "route", "accept", "keepgrow", "--dry-run"); !strings.Contains(out, "before  broker-a:0-3, broker-b:0-3 (version 1)\nafter   broker-a:0-5, broker-b:0-5\n") ||
 		!strings.Contains(out, "of kind keepgrow (hash, 10000 made-up keys)") {
@@ -41,7 +42,7 @@ func (r *routes) accepted(t *testing.T, before map[string]queue) {
 				}
 				for _, key := range watched {
 					began := time.Now()
-					a := s.send("keepgrow", key)
+					a := sendRouted(s, "keepgrow", key)
 					all = append(all, sighting{key, a.Queue, began, time.Now()})
 				}
 			}
@@ -54,7 +55,7 @@ func (r *routes) accepted(t *testing.T, before map[string]queue) {
 	}
 	since(t, start, "queues accepted and in use", func() error {
 		for _, s := range r.replicas {
-			if a := s.topic(t, "keepgrow").Accepted; a == nil || a.Version != 2 || a.Pause > 0 {
+			if a := topicStateOf(s, t, "keepgrow").Accepted; a == nil || a.Version != 2 || a.Pause > 0 {
 				return fmt.Errorf("version 2 is not in use yet: %+v", a)
 			}
 		}
@@ -63,7 +64,7 @@ func (r *routes) accepted(t *testing.T, before map[string]queue) {
 	after := r.previews(t, r.replicas[0], "keepgrow", watched)
 	await.Success(t, pickUp, func() error { // the last sighting of each key has to use the newly accepted queues
 		for _, key := range watched {
-			if p := r.replicas[1].preview("keepgrow", key); p.Queue != after[key] {
+			if p := previewRoute(r.replicas[1], "keepgrow", key); p.Queue != after[key] {
 				return fmt.Errorf("%s: replicas disagree", key)
 			}
 		}
@@ -77,7 +78,7 @@ func (r *routes) accepted(t *testing.T, before map[string]queue) {
 	assertMovedOnce(t, all, before, after)
 }
 
-func assertMovedOnce(t *testing.T, all []sighting, before, after map[string]queue) {
+func assertMovedOnce(t *testing.T, all []sighting, before, after map[string]servicetest.Queue) {
 	t.Helper()
 	lastOld, firstNew, refused := make(map[string]time.Time), make(map[string]time.Time), 0
 	for _, s := range all {
@@ -115,12 +116,12 @@ func assertMovedOnce(t *testing.T, all []sighting, before, after map[string]queu
 // command runs txsvc with the environment of the services.
 func (r *routes) command(t *testing.T, args ...string) string {
 	t.Helper()
-	path, err := binary()
+	path, err := servicetest.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), path, args...)
-	cmd.Env = append(os.Environ(), "TXSVC_DATABASE_URL="+r.databaseURL, "TXSVC_NAMESERVERS="+strings.Join(r.nameservers, ","), "TXSVC_CONFIG="+r.config)
+	cmd.Env = append(os.Environ(), "TXSVC_DATABASE_URL="+r.DatabaseURL, "TXSVC_NAMESERVERS="+strings.Join(r.Nameservers, ","), "TXSVC_CONFIG="+r.Config)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("txsvc %s: %v\n%s", strings.Join(args, " "), err, out)

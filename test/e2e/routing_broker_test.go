@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // brokerKilled: a broker dies. Depending on the selector, its keys move or are refused with the reason. Other keys are not
@@ -34,7 +35,7 @@ func (r *routes) brokerKilled(t *testing.T) {
 	t.Logf("%d of %d requests were refused in the first %s", refused, len(all), time.Since(start).Round(time.Millisecond))
 	since(t, start, "broker killed", func() error {
 		for _, s := range r.replicas {
-			if p := s.preview("move", "k"); p.Queues != queues {
+			if p := previewRoute(s, "move", "k"); p.Queues != servicetest.Queues {
 				return fmt.Errorf("%d queues to choose from", p.Queues)
 			}
 		}
@@ -47,16 +48,16 @@ func (r *routes) brokerKilled(t *testing.T) {
 	}
 	r.assertKept(t, before)
 	// A replica that starts now also knows the accepted queues.
-	r.replicas = append(r.replicas, r.start().ready())
+	r.replicas = append(r.replicas, r.Start().Ready())
 	r.assertKept(t, before)
 	for _, s := range r.replicas[:2] {
-		s.assertDegraded(t, "4 of 8 accepted queues can be used; missing broker-b:0-3; changed ")
+		assertDegraded(s, t, "4 of 8 accepted queues can be used; missing broker-b:0-3; changed ")
 		for _, topic := range []string{"move", "keep"} {
-			if got := s.metric(`txsvc_route_changes_total{topic="` + topic + `"}`); got != 1 {
+			if got := s.Metric(`txsvc_route_changes_total{topic="` + topic + `"}`); got != 1 {
 				t.Errorf("%s: %v changes are counted, want 1", topic, got)
 			}
 		}
-		if got := strings.Count(s.log.String(), `"topic":"keep","before":"broker-a:0-3, broker-b:0-3","after":"broker-a:0-3"`); got != 1 {
+		if got := strings.Count(s.Log.String(), `"topic":"keep","before":"broker-a:0-3, broker-b:0-3","after":"broker-a:0-3"`); got != 1 {
 			t.Errorf("the change was logged %d times, want once", got)
 		}
 	}
@@ -66,14 +67,14 @@ func (r *routes) brokerKilled(t *testing.T) {
 	start = time.Now() // the broker has registered, so replicas may know it already
 	since(t, start, "broker back", func() error {
 		for _, s := range r.replicas {
-			if got := r.previews(t, s, "keep", all); !maps.Equal(got, before) || s.preview("move", "k").Queues != 2*queues {
+			if got := r.previews(t, s, "keep", all); !maps.Equal(got, before) || previewRoute(s, "move", "k").Queues != 2*servicetest.Queues {
 				return fmt.Errorf("keys are not where they were")
 			}
 		}
 		return nil
 	})
 	for _, s := range r.replicas {
-		s.ready()
+		s.Ready()
 	}
 	await.Success(t, pickUp+10*time.Second, func() error { // rocketmq-client-go looks for brokers every 30 s
 		for key, a := range r.sendAll("keep", all) {
@@ -83,16 +84,16 @@ func (r *routes) brokerKilled(t *testing.T) {
 		}
 		return nil
 	})
-	r.replicas[2].stop()
+	r.replicas[2].Stop()
 	r.replicas = r.replicas[:2]
 	r.settled(t, "move", "keep")
 }
 
-func (r *routes) previews(t *testing.T, s *service, topic string, keys []string) map[string]queue {
+func (r *routes) previews(t *testing.T, s *servicetest.Service, topic string, keys []string) map[string]servicetest.Queue {
 	t.Helper()
-	found := make(map[string]queue)
+	found := make(map[string]servicetest.Queue)
 	for _, key := range keys {
-		if p := s.preview(topic, key); p.Status == http.StatusOK {
+		if p := previewRoute(s, topic, key); p.Status == http.StatusOK {
 			found[key] = p.Queue
 		}
 	}
@@ -100,7 +101,7 @@ func (r *routes) previews(t *testing.T, s *service, topic string, keys []string)
 }
 
 // assertKept checks that keys whose queue works keep it, and that the others are refused with the reason.
-func (r *routes) assertKept(t *testing.T, before map[string]queue) {
+func (r *routes) assertKept(t *testing.T, before map[string]servicetest.Queue) {
 	t.Helper()
 	refused := 0
 	for key, a := range r.sendAll("keep", slices.Sorted(maps.Keys(before))) {
@@ -123,13 +124,13 @@ func (r *routes) assertKept(t *testing.T, before map[string]queue) {
 }
 
 // assertDegraded checks that /readyz answers 200 with the status "degraded", and that the answer contains detail.
-func (s *service) assertDegraded(t *testing.T, detail string) {
+func assertDegraded(s *servicetest.Service, t *testing.T, detail string) {
 	t.Helper()
-	response, err := http.Get(s.url + "/readyz")
+	response, err := http.Get(s.URL + "/readyz")
 	if err != nil {
 		t.Fatal(err)
 	}
-	a, err := read(response)
+	a, err := servicetest.ReadAnswer(response)
 	if err != nil || a.HTTPStatus != http.StatusOK || !strings.Contains(a.Raw, `"status":"degraded"`) || !strings.Contains(a.Raw, detail) {
 		t.Errorf("/readyz: got %d %s (%v), want it degraded, with %q", a.HTTPStatus, a.Raw, err, detail)
 	}

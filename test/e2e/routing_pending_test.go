@@ -12,27 +12,28 @@ import (
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // pendingRemoved: all replicas are dead, and an operator removes queues for which committed messages still wait. Each message is
 // later delivered once, to a queue that exists. The messages of a key with ordered: true are in the order of their commits.
 func (r *routes) pendingRemoved(t *testing.T) {
 	for _, s := range r.replicas {
-		s.stop()
+		s.Stop()
 	}
 	const each = 20 // messages for each topic; both replicas send one for each key
 	topics := []string{"half", "lined", "boxed"}
-	var dying []*service
+	var dying []*servicetest.Service
 	var wg sync.WaitGroup
 	for i := range 2 {
-		s := r.start(fmt.Sprintf("TXSVC_FAILPOINT=committed@%d", each/2*len(topics))).ready()
+		s := r.Start(fmt.Sprintf("TXSVC_FAILPOINT=committed@%d", each/2*len(topics))).Ready()
 		dying = append(dying, s)
 		for _, topic := range topics {
 			for _, key := range keys(each / 2) {
 				body := fmt.Sprintf(`{"kind": %q, "id": "%[1]s-%[2]s-%[3]d", "shard_key": %[2]q, "payload": {}}`, topic, key, i)
 				wg.Go(func() { // repeat until the process dies, because a busy machine answers 503 at first
 					for began := time.Now(); time.Since(began) < time.Minute; {
-						if _, err := s.post("/v1/transactions", body); err != nil {
+						if _, err := s.Post("/v1/transactions", body); err != nil {
 							return
 						}
 					}
@@ -42,9 +43,9 @@ func (r *routes) pendingRemoved(t *testing.T) {
 	}
 	wg.Wait()
 	for _, s := range dying {
-		s.awaitDeath()
+		s.AwaitDeath()
 	}
-	found := make(map[string][]queue)
+	found := make(map[string][]servicetest.Queue)
 	for _, topic := range topics { // some outbox messages are visible already, even if their rows still say pending
 		if err := r.read(topic, found); err != nil {
 			t.Fatal(err)
@@ -53,7 +54,7 @@ func (r *routes) pendingRemoved(t *testing.T) {
 	r.saw(found)
 	count := func(where string) (n int) {
 		t.Helper()
-		err := r.db.QueryRow(context.Background(), `SELECT count(*) FROM txsvc.current
+		err := r.DB.QueryRow(context.Background(), `SELECT count(*) FROM txsvc.current
 			WHERE topic = ANY ($1) AND NOT id = ANY ($2) AND `+where, topics, slices.AppendSeq([]string{}, maps.Keys(found))).Scan(&n)
 		if err != nil {
 			t.Fatal(err)
@@ -71,27 +72,27 @@ func (r *routes) pendingRemoved(t *testing.T) {
 			r.change(t, topic, remoting.QueueData{Broker: devstack.BrokerName(i), Read: left, Write: left, Perm: remoting.PermRead | remoting.PermWrite})
 		}
 		await.True(t, pickUp, "fewer queues at the name server", func() bool {
-			route, err := r.mq.RefreshRoute(t.Context(), topic)
+			route, err := r.MQ.RefreshRoute(t.Context(), topic)
 			return err == nil && len(route.Queues) == 2 && route.Queues[0].Read == left && route.Queues[1].Read == left
 		})
 	}
-	s := r.start().ready()
-	r.replicas = []*service{s}
+	s := r.Start().Ready()
+	r.replicas = []*servicetest.Service{s}
 	r.settled(t, topics...)
 	if n := count(fmt.Sprintf(`queue_id >= %d`, left)); n != 0 {
 		t.Errorf("%d rows still name a queue that was removed", n)
 	}
-	if got := s.awaitLog("the queue of a message that waits was removed", removed); got != removed {
+	if got := s.AwaitLog("the queue of a message that waits was removed", removed); got != removed {
 		t.Errorf("%d messages are told to have got another queue, want %d", got, removed)
 	}
 	got := 0.0
 	for _, path := range []string{"resolver", "relay", "checkback"} {
-		got += s.metric(`txsvc_deliveries_total{path="` + path + `",result="rerouted"}`)
+		got += s.Metric(`txsvc_deliveries_total{path="` + path + `",result="rerouted"}`)
 	}
 	if got != float64(removed) {
 		t.Errorf("%v are counted, want %d", got, removed)
 	}
-	if got := s.metric("txsvc_duplicates_suspected_total"); got != 0 {
+	if got := s.Metric("txsvc_duplicates_suspected_total"); got != 0 {
 		t.Errorf("%v duplicates are suspected, want none", got)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -25,17 +26,17 @@ const pickUp = 30 * time.Second
 // topic has a kind of the same name. If the name begins with "keep", the selector refuses keys that would move (on_change:
 // refuse).
 type routes struct {
-	*env
+	*servicetest.Env
 	stack    *devstack.Stack
-	replicas []*service
+	replicas []*servicetest.Service
 	topics   []string
 
 	mu   sync.Mutex
-	seen map[string]queue // ids that were found in the right queue before that queue was removed
+	seen map[string]servicetest.Queue // ids that were found in the right queue before that queue was removed
 }
 
 // saw records messages in queues that will be removed, so that r.settled does not miss them afterwards.
-func (r *routes) saw(found map[string][]queue) {
+func (r *routes) saw(found map[string][]servicetest.Queue) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for id, where := range found {
@@ -69,13 +70,13 @@ func newRoutes(t *testing.T) *routes {
 	t.Helper()
 	stack := stacktest.Private(t, devstack.Options{Brokers: 2, BrokerConfig: map[string]string{"timerWheelEnable": "true"}}) // needed to delete topics
 	r := &routes{
-		env: newEnvOn(t, stacktest.NewMigrated(t), stack.Nameservers()), stack: stack, seen: make(map[string]queue),
+		Env: servicetest.NewEnvOn(t, stacktest.NewMigrated(t), stack.Nameservers()), stack: stack, seen: make(map[string]servicetest.Queue),
 		topics: []string{"move", "keep", "grow", "keepgrow", "readonly", "shrink", "gone", "keepgone", "half", "lined", "boxed"},
 	}
 	var config strings.Builder
 	config.WriteString("kinds:\n")
 	for _, topic := range r.topics {
-		r.create(t, topic, queues)
+		r.create(t, topic, servicetest.Queues)
 		onChange := "remap"
 		if strings.HasPrefix(topic, "keep") {
 			onChange = "refuse"
@@ -83,9 +84,9 @@ func newRoutes(t *testing.T) *routes {
 		fmt.Fprintf(&config, "  %[1]s:\n    topic: %[1]s\n    selector: {type: hash, on_change: %[2]s}\n    timeout: 20s\n    local: {sql: SELECT @id AS id}\n%[3]s",
 			topic, onChange, map[string]string{"lined": "    ordered: true\n", "boxed": "    delivery: outbox\n"}[topic])
 	}
-	r.config = r.writeConfig(config.String())
-	for _, r.transport = range transports { // replicas that start later use the last transport
-		r.replicas = append(r.replicas, r.start().ready())
+	r.Config = r.WriteConfig(config.String())
+	for _, r.Transport = range transports { // replicas that start later use the last transport
+		r.replicas = append(r.replicas, r.Start().Ready())
 	}
 	return r
 }
@@ -94,7 +95,7 @@ func (r *routes) create(t *testing.T, topic string, queues int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), pickUp)
 	defer cancel()
-	if err := r.mq.Admin().CreateTopic(ctx, topic, queues); err != nil {
+	if err := r.MQ.Admin().CreateTopic(ctx, topic, queues); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -102,30 +103,30 @@ func (r *routes) create(t *testing.T, topic string, queues int) {
 // preview is an answer of POST /v1/routes/preview.
 type preview struct {
 	Status int
-	Queue  queue
+	Queue  servicetest.Queue
 	Queues int
 	Reason string
 	Detail string
 }
 
-func (s *service) preview(topic, key string) preview {
-	s.t.Helper()
+func previewRoute(s *servicetest.Service, topic, key string) preview {
+	s.T.Helper()
 	body := fmt.Sprintf(`{"topic": %q, "shard_key": %q}`, topic, key)
-	response, err := http.Post(s.url+"/v1/routes/preview", "application/json", strings.NewReader(body))
+	response, err := http.Post(s.URL+"/v1/routes/preview", "application/json", strings.NewReader(body))
 	if err != nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	}
 	defer response.Body.Close()
 	text, err := io.ReadAll(response.Body)
 	if err != nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	}
-	if err := checkContract(response, text); err != nil {
-		s.t.Fatal(err)
+	if err := servicetest.CheckContract(response, text); err != nil {
+		s.T.Fatal(err)
 	}
 	p := preview{Status: response.StatusCode}
 	if err := json.Unmarshal(text, &p); err != nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	}
 	return p
 }
@@ -138,26 +139,26 @@ func keys(n int) []string {
 	return list
 }
 
-// send posts a transaction of the topic's kind.
-func (s *service) send(topic, key string) answer {
-	s.t.Helper()
-	a, err := s.post("/v1/transactions", fmt.Sprintf(`{"kind": %q, "shard_key": %q, "payload": {"key": %[2]q}}`, topic, key))
+// sendRouted posts a transaction of the topic's kind.
+func sendRouted(s *servicetest.Service, topic, key string) servicetest.Answer {
+	s.T.Helper()
+	a, err := s.Post("/v1/transactions", fmt.Sprintf(`{"kind": %q, "shard_key": %q, "payload": {"key": %[2]q}}`, topic, key))
 	if err != nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	}
 	return a
 }
 
 // sendAll posts one transaction for each key, to the replicas in turn, several at a time.
-func (r *routes) sendAll(topic string, keys []string) map[string]answer {
-	answers, mu := make(map[string]answer, len(keys)), sync.Mutex{}
+func (r *routes) sendAll(topic string, keys []string) map[string]servicetest.Answer {
+	answers, mu := make(map[string]servicetest.Answer, len(keys)), sync.Mutex{}
 	slots := make(chan struct{}, 16)
 	var wg sync.WaitGroup
 	for i, key := range keys {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			a := r.replicas[i%len(r.replicas)].send(topic, key)
+			a := sendRouted(r.replicas[i%len(r.replicas)], topic, key)
 			mu.Lock()
 			defer mu.Unlock()
 			answers[key] = a
@@ -178,20 +179,20 @@ func since(t *testing.T, start time.Time, what string, check func() error) {
 // there.
 func (r *routes) settled(t *testing.T, topics ...string) {
 	t.Helper()
-	e := *r.env
-	e.t = t
+	e := *r.Env
+	e.T = t
 	r.mu.Lock()
 	seen := maps.Clone(r.seen)
 	r.mu.Unlock()
 	rows := "topic IN ('" + strings.Join(topics, "', '") + "')"
-	t.Logf("%d transactions are committed", e.check(recoverLimit+10*time.Second, scope{rows: rows, line: `coalesce(line, 0)`, topics: topics, removed: seen}))
+	t.Logf("%d transactions are committed", e.Check(servicetest.RecoverLimit+10*time.Second, servicetest.Scope{Rows: rows, Line: `coalesce(line, 0)`, Topics: topics, Removed: seen}))
 }
 
 // read adds the queues of all visible messages in the topic, by transaction id.
-func (r *routes) read(topic string, into map[string][]queue) error {
-	one := *r.env
-	one.topic = topic
-	found, err := one.readTopic()
+func (r *routes) read(topic string, into map[string][]servicetest.Queue) error {
+	one := *r.Env
+	one.Topic = topic
+	found, err := one.ReadTopic()
 	if remoting.IsCode(err, remoting.CodeTopicNotExist) {
 		return nil
 	}
@@ -201,14 +202,14 @@ func (r *routes) read(topic string, into map[string][]queue) error {
 	for id, copies := range found {
 		for _, m := range copies {
 			// A message has only the address of its broker, so look up the name.
-			into[id] = append(into[id], queue{r.brokerAt(m.StoreHost.String()), int(m.QueueID)})
+			into[id] = append(into[id], servicetest.Queue{r.brokerAt(m.StoreHost.String()), int(m.QueueID)})
 		}
 	}
 	return nil
 }
 
 func (r *routes) brokerAt(addr string) string {
-	for _, b := range r.mq.Status().Brokers {
+	for _, b := range r.MQ.Status().Brokers {
 		if b.Addr == addr {
 			return b.Name
 		}
@@ -222,8 +223,8 @@ func (r *routes) replicasAgree(t *testing.T) {
 	for _, topic := range []string{"move", "keep"} {
 		brokers := make(map[string]int)
 		for _, key := range keys(count) {
-			want := r.replicas[0].preview(topic, key)
-			if got := r.replicas[1].preview(topic, key); got != want || got.Status != http.StatusOK || got.Queues != 2*queues {
+			want := previewRoute(r.replicas[0], topic, key)
+			if got := previewRoute(r.replicas[1], topic, key); got != want || got.Status != http.StatusOK || got.Queues != 2*servicetest.Queues {
 				t.Fatalf("%s in %s: replica 1 says %+v, replica 0 %+v", key, topic, got, want)
 			}
 			brokers[want.Queue.Broker]++
@@ -232,13 +233,13 @@ func (r *routes) replicasAgree(t *testing.T) {
 			t.Errorf("%s: keys are spread over %v", topic, brokers)
 		}
 		for key, a := range r.sendAll(topic, keys(100)) {
-			if want := r.replicas[0].preview(topic, key); a.HTTPStatus != http.StatusCreated || a.Queue != want.Queue {
+			if want := previewRoute(r.replicas[0], topic, key); a.HTTPStatus != http.StatusCreated || a.Queue != want.Queue {
 				t.Errorf("%s in %s: got %d %s, want queue %v", key, topic, a.HTTPStatus, a.Raw, want.Queue)
 			}
 		}
 	}
 	key := keys(1)[0]
-	want := r.replicas[0].preview("move", key)
+	want := previewRoute(r.replicas[0], "move", key)
 	if out := r.command(t, "route", "move", "--key", key); !strings.Contains(out, fmt.Sprintf("queue     %s:%d\n", want.Queue.Broker, want.Queue.ID)) ||
 		!strings.Contains(out, want.Reason) {
 		t.Errorf("txsvc route printed:\n%s\nwant %+v", out, want)

@@ -15,6 +15,7 @@ import (
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // topicsChange changes several topics at the same time, because each change mostly waits until the replicas notice it.
@@ -45,13 +46,13 @@ type topicState struct {
 	}
 }
 
-func (s *service) topic(t *testing.T, name string) (state topicState) {
+func topicStateOf(s *servicetest.Service, t *testing.T, name string) (state topicState) {
 	t.Helper()
-	response, err := http.Get(s.url + "/v1/topics/" + name + "/queues")
+	response, err := http.Get(s.URL + "/v1/topics/" + name + "/queues")
 	if err != nil {
 		t.Fatal(err)
 	}
-	a, err := read(response)
+	a, err := servicetest.ReadAnswer(response)
 	if err == nil {
 		err = json.Unmarshal([]byte(a.Raw), &state)
 	}
@@ -67,14 +68,14 @@ func (r *routes) queuesAdded(t *testing.T) {
 	all := keys(100)
 	before := r.previews(t, r.replicas[0], "keepgrow", all)
 	start := time.Now()
-	r.create(t, "grow", queues+2)
-	r.create(t, "keepgrow", queues+2)
+	r.create(t, "grow", servicetest.Queues+2)
+	r.create(t, "keepgrow", servicetest.Queues+2)
 	since(t, start, "queues added", func() error {
 		for _, s := range r.replicas {
-			if n := s.preview("grow", "k").Queues; n != 2*(queues+2) {
+			if n := previewRoute(s, "grow", "k").Queues; n != 2*(servicetest.Queues+2) {
 				return fmt.Errorf("%d queues to choose from", n)
 			}
-			if n := len(s.topic(t, "keepgrow").Queues); n != 2*(queues+2) {
+			if n := len(topicStateOf(s, t, "keepgrow").Queues); n != 2*(servicetest.Queues+2) {
 				return fmt.Errorf("%d queues of keepgrow are known", n)
 			}
 		}
@@ -85,7 +86,7 @@ func (r *routes) queuesAdded(t *testing.T) {
 		if a.HTTPStatus != http.StatusCreated {
 			t.Errorf("%s: got %d %s", key, a.HTTPStatus, a.Raw)
 		}
-		if a.Queue.ID >= queues {
+		if a.Queue.ID >= servicetest.Queues {
 			fresh++
 		}
 	}
@@ -97,8 +98,8 @@ func (r *routes) queuesAdded(t *testing.T) {
 			t.Errorf("%s: got %d %s, want queue %v", key, a.HTTPStatus, a.Raw, before[key])
 		}
 	}
-	for _, q := range r.replicas[0].topic(t, "keepgrow").Queues {
-		if !q.Writable || !q.Readable || q.Accepted != (q.ID < queues) {
+	for _, q := range topicStateOf(r.replicas[0], t, "keepgrow").Queues {
+		if !q.Writable || !q.Readable || q.Accepted != (q.ID < servicetest.Queues) {
 			t.Errorf("got %+v", q)
 		}
 	}
@@ -111,7 +112,7 @@ func (r *routes) queuesAdded(t *testing.T) {
 func (r *routes) readOnly(t *testing.T) {
 	all := keys(100)
 	start := time.Now()
-	r.change(t, "readonly", remoting.QueueData{Broker: "broker-b", Read: queues, Write: queues, Perm: remoting.PermRead})
+	r.change(t, "readonly", remoting.QueueData{Broker: "broker-b", Read: servicetest.Queues, Write: servicetest.Queues, Perm: remoting.PermRead})
 	since(t, start, "read-only", func() error {
 		for key, a := range r.sendAll("readonly", all) {
 			if a.HTTPStatus != http.StatusCreated || a.Queue.Broker != "broker-a" {
@@ -120,7 +121,7 @@ func (r *routes) readOnly(t *testing.T) {
 		}
 		return nil
 	})
-	for _, q := range r.replicas[0].topic(t, "readonly").Queues {
+	for _, q := range topicStateOf(r.replicas[0], t, "readonly").Queues {
 		if q.Writable != (q.Broker == "broker-a") || !q.Readable {
 			t.Errorf("got %+v", q)
 		}
@@ -130,7 +131,7 @@ func (r *routes) readOnly(t *testing.T) {
 
 func (r *routes) change(t *testing.T, topic string, share remoting.QueueData) {
 	t.Helper()
-	if err := r.mq.Admin().ChangeTopic(t.Context(), topic, share); err != nil {
+	if err := r.MQ.Admin().ChangeTopic(t.Context(), topic, share); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -164,11 +165,11 @@ func (r *routes) queuesRemoved(t *testing.T) {
 	both := remoting.PermRead | remoting.PermWrite
 	start := time.Now()
 	for i := range 2 {
-		r.change(t, "shrink", remoting.QueueData{Broker: devstack.BrokerName(i), Read: queues, Write: left, Perm: both})
+		r.change(t, "shrink", remoting.QueueData{Broker: devstack.BrokerName(i), Read: servicetest.Queues, Write: left, Perm: both})
 	}
 	since(t, start, "fewer queues to write", func() error {
 		for _, s := range r.replicas {
-			if n := s.preview("shrink", "k").Queues; n != 2*left {
+			if n := previewRoute(s, "shrink", "k").Queues; n != 2*left {
 				return fmt.Errorf("%d queues to choose from", n)
 			}
 		}
@@ -177,23 +178,23 @@ func (r *routes) queuesRemoved(t *testing.T) {
 	<-round // requests that chose among the old queues have their rows now
 	// First, everything that was routed before the change has to be delivered. After that, the queues to be removed get no more
 	// messages.
-	await.Success(t, recoverLimit, func() error {
+	await.Success(t, servicetest.RecoverLimit, func() error {
 		var pending int
-		err := r.db.QueryRow(context.Background(), `SELECT count(*) FROM txsvc.current
+		err := r.DB.QueryRow(context.Background(), `SELECT count(*) FROM txsvc.current
 			WHERE delivery = 'pending' AND topic = 'shrink' AND queue_id >= $1`, left).Scan(&pending)
 		if err == nil && pending > 0 {
 			err = fmt.Errorf("%d messages are pending in the queues that go", pending)
 		}
 		return err
 	})
-	found := make(map[string][]queue)
+	found := make(map[string][]servicetest.Queue)
 	await.Success(t, 10*time.Second, func() error { // a message reaches its queue a moment after the broker's answer
 		clear(found)
 		if err := r.read("shrink", found); err != nil {
 			return err
 		}
 		var missing int
-		err := r.db.QueryRow(t.Context(), `SELECT count(*) FROM txsvc.transactions
+		err := r.DB.QueryRow(t.Context(), `SELECT count(*) FROM txsvc.transactions
 			WHERE state = 'committed' AND topic = 'shrink' AND queue_id >= $1 AND NOT id = ANY ($2)`,
 			left, slices.AppendSeq([]string{}, maps.Keys(found))).Scan(&missing)
 		if err == nil && missing > 0 {
@@ -207,7 +208,7 @@ func (r *routes) queuesRemoved(t *testing.T) {
 	}
 	since(t, start, "fewer queues to read", func() error {
 		for _, s := range r.replicas {
-			if n := len(s.topic(t, "shrink").Queues); n != 2*left {
+			if n := len(topicStateOf(s, t, "shrink").Queues); n != 2*left {
 				return fmt.Errorf("%d queues are known", n)
 			}
 		}
@@ -237,7 +238,7 @@ func (r *routes) topicDeleted(t *testing.T) {
 		}
 	}
 	r.settled(t, names...)
-	found := make(map[string][]queue)
+	found := make(map[string][]servicetest.Queue)
 	for _, topic := range names {
 		if err := r.read(topic, found); err != nil {
 			t.Fatal(err)
@@ -245,24 +246,24 @@ func (r *routes) topicDeleted(t *testing.T) {
 	}
 	start := time.Now()
 	for _, topic := range names {
-		if err := r.mq.Admin().DeleteTopic(t.Context(), topic); err != nil {
+		if err := r.MQ.Admin().DeleteTopic(t.Context(), topic); err != nil {
 			t.Fatal(err)
 		}
 	}
 	r.saw(found) // these messages are deleted together with their topic
 	for topic, why := range map[string]string{"gone": "topic gone does not exist", "keepgone": "cannot be used now"} {
 		for i := range 5 { // even the first request fails, because the broker refuses its half message
-			if a := r.replicas[0].send(topic, fmt.Sprint(i)); a.HTTPStatus != http.StatusServiceUnavailable || !strings.Contains(a.Detail, why) {
+			if a := sendRouted(r.replicas[0], topic, fmt.Sprint(i)); a.HTTPStatus != http.StatusServiceUnavailable || !strings.Contains(a.Detail, why) {
 				t.Errorf("%s: got %d %s, want 503 with %q", topic, a.HTTPStatus, a.Raw, why)
 			}
 		}
 	}
 	since(t, start, "topic deleted, without traffic", func() error {
-		response, err := http.Get(r.replicas[1].url + "/readyz")
+		response, err := http.Get(r.replicas[1].URL + "/readyz")
 		if err != nil {
 			return err
 		}
-		a, err := read(response)
+		a, err := servicetest.ReadAnswer(response)
 		if a.HTTPStatus != http.StatusServiceUnavailable || !strings.Contains(a.Raw, "topic gone does not exist") ||
 			!strings.Contains(a.Raw, "topic keepgone does not exist") {
 			return fmt.Errorf("/readyz: %d %s (%v)", a.HTTPStatus, a.Raw, err)
@@ -271,7 +272,7 @@ func (r *routes) topicDeleted(t *testing.T) {
 	})
 	start = time.Now()
 	for _, topic := range names {
-		r.create(t, topic, queues)
+		r.create(t, topic, servicetest.Queues)
 	}
 	since(t, start, "topic created again", func() error {
 		for _, topic := range names {

@@ -10,6 +10,7 @@ import (
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // TestUnreadQueues: a topic has more queues for writing than for reading. No message goes to a queue that no consumer reads, with
@@ -17,21 +18,21 @@ import (
 func TestUnreadQueues(t *testing.T) {
 	t.Parallel()
 	const written, readable, each = 8, 4, 16
-	e := newEnv(t)
-	if err := e.mq.Admin().CreateTopic(t.Context(), e.topic, written); err != nil {
+	e := servicetest.NewEnv(t)
+	if err := e.MQ.Admin().CreateTopic(t.Context(), e.Topic, written); err != nil {
 		t.Fatal(err)
 	}
 	kinds := fmt.Sprintf(`
 kinds:
   half: {topic: %[1]s, local: {sql: SELECT @id AS id}}
   boxed: {topic: %[1]s, delivery: outbox, local: {sql: SELECT @id AS id}}
-`, e.topic)
-	e.config = e.writeConfig(kinds)
-	post := func(s *service, kind, prefix string, status int) {
+`, e.Topic)
+	e.Config = e.WriteConfig(kinds)
+	post := func(s *servicetest.Service, kind, prefix string, status int) {
 		var wg sync.WaitGroup
 		for i := range each {
 			wg.Go(func() {
-				a, err := s.post("/v1/transactions", fmt.Sprintf(`{"kind": %q, "id": "%[2]s-%[1]s-%[3]d", "shard_key": "k%[3]d", "payload": {}}`, kind, prefix, i))
+				a, err := s.Post("/v1/transactions", fmt.Sprintf(`{"kind": %q, "id": "%[2]s-%[1]s-%[3]d", "shard_key": "k%[3]d", "payload": {}}`, kind, prefix, i))
 				switch {
 				case status == 0: // the process dies before it answers
 				case err != nil || a.HTTPStatus != status || a.Queue.ID >= readable:
@@ -41,25 +42,25 @@ kinds:
 		}
 		wg.Wait()
 	}
-	s := e.start(fmt.Sprintf("TXSVC_FAILPOINT=committed@%d", each)).ready()
+	s := e.Start(fmt.Sprintf("TXSVC_FAILPOINT=committed@%d", each)).Ready()
 	post(s, "half", "waited", 0)
-	s.awaitDeath()
-	if _, err := e.db.Exec(t.Context(), `INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker, queue_id,
+	s.AwaitDeath()
+	if _, err := e.DB.Exec(t.Context(), `INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker, queue_id,
 			selector, reason, uniq_key, commit_log_offset, queue_offset, body, created_at, decided_at, lease_until, outbox)
 		SELECT 'waited-boxed-' || n, 'boxed', 'committed', 'pending', 'k' || n, $1, '', 'broker-a', n % $2, '', '', upper(md5(n::text)), -1, -1, '{}', now(), now(), now(), true
-		FROM generate_series(1, $3) AS n`, e.topic, written, each); err != nil {
+		FROM generate_series(1, $3) AS n`, e.Topic, written, each); err != nil {
 		t.Fatal(err)
 	}
 	var waited int
-	if err := e.db.QueryRow(t.Context(), `SELECT count(*) FROM txsvc.transactions WHERE queue_id >= $1`, readable).Scan(&waited); err != nil || waited < each {
+	if err := e.DB.QueryRow(t.Context(), `SELECT count(*) FROM txsvc.transactions WHERE queue_id >= $1`, readable).Scan(&waited); err != nil || waited < each {
 		t.Fatalf("%d messages wait for queues that are not read (%v), want at least %d", waited, err, each)
 	}
 	share := remoting.QueueData{Broker: devstack.BrokerName(0), Read: readable, Write: written, Perm: remoting.PermRead | remoting.PermWrite}
-	if err := e.mq.Admin().ChangeTopic(t.Context(), e.topic, share); err != nil {
+	if err := e.MQ.Admin().ChangeTopic(t.Context(), e.Topic, share); err != nil {
 		t.Fatal(err)
 	}
 	await.Success(t, pickUp, func() error {
-		route, err := e.mq.RefreshRoute(t.Context(), e.topic)
+		route, err := e.MQ.RefreshRoute(t.Context(), e.Topic)
 		if err == nil && route.Queues[0].Read != readable {
 			err = fmt.Errorf("the name server still tells %d queues to read", route.Queues[0].Read)
 		}
@@ -67,35 +68,35 @@ kinds:
 	})
 
 	// The selector of this kind keeps keys in their queues, so the service has to know the topic's current queues first.
-	e.config = e.writeConfig(kinds + fmt.Sprintf("  lined: {topic: %s, ordered: true, local: {sql: SELECT @id AS id}}\n", e.topic))
-	s = e.start().ready()
-	s.assertDegraded(t, "4 queues; broker broker-a has 8 queues to write and 4 to read, so its queues 4 to 7 are not used: no consumer reads them")
-	for _, q := range s.topic(t, e.topic).Queues {
+	e.Config = e.WriteConfig(kinds + fmt.Sprintf("  lined: {topic: %s, ordered: true, local: {sql: SELECT @id AS id}}\n", e.Topic))
+	s = e.Start().Ready()
+	assertDegraded(s, t, "4 queues; broker broker-a has 8 queues to write and 4 to read, so its queues 4 to 7 are not used: no consumer reads them")
+	for _, q := range topicStateOf(s, t, e.Topic).Queues {
 		if !q.Writable || q.Readable != (q.ID < readable) {
 			t.Errorf("got %+v", q)
 		}
 	}
-	if p := s.preview(e.topic, "k1"); p.Queues != readable || p.Queue.ID >= readable {
+	if p := previewRoute(s, e.Topic, "k1"); p.Queues != readable || p.Queue.ID >= readable {
 		t.Errorf("preview: got %+v, want one of %d queues", p, readable)
 	}
 	for _, kind := range []string{"half", "boxed", "lined"} {
 		post(s, kind, "new", http.StatusCreated)
 	}
 	for i := range each {
-		if r := e.mustSend(s, fmt.Sprint("k", i), `"body": 1`, http.StatusCreated); r.Queue.ID >= readable {
+		if r := mustSendMessage(e, s, fmt.Sprint("k", i), `"body": 1`, http.StatusCreated); r.Queue.ID >= readable {
 			t.Errorf("a message without a transaction: got %s", r.Raw)
 		}
 	}
-	await.Success(t, recoverLimit, func() error {
+	await.Success(t, servicetest.RecoverLimit, func() error {
 		var pending int
-		err := e.db.QueryRow(context.Background(), `SELECT count(*) FROM txsvc.current WHERE delivery <> 'delivered' OR queue_id >= $1`, readable).Scan(&pending)
+		err := e.DB.QueryRow(context.Background(), `SELECT count(*) FROM txsvc.current WHERE delivery <> 'delivered' OR queue_id >= $1`, readable).Scan(&pending)
 		if err == nil && pending > 0 {
 			err = fmt.Errorf("%d messages are not delivered to a queue that is read", pending)
 		}
 		return err
 	})
 	await.Success(t, pickUp, func() error { // a message reaches its queue a moment after the broker's answer
-		found := e.visible()
+		found := e.Visible()
 		if got, want := len(found[""]), each; got != want {
 			return fmt.Errorf("%d messages without a transaction are visible, want %d", got, want)
 		}
@@ -111,11 +112,11 @@ kinds:
 		return nil
 	})
 	for id := readable; id < written; id++ {
-		if end, err := e.mq.Reader().MaxOffset(t.Context(), share.Broker, e.topic, id); err != nil || end != 0 {
+		if end, err := e.MQ.Reader().MaxOffset(t.Context(), share.Broker, e.Topic, id); err != nil || end != 0 {
 			t.Errorf("queue %d, which no consumer reads, has %d messages (%v)", id, end, err)
 		}
 	}
-	if got := s.awaitLog("the queue of a message that waits was removed, or is not read any more", waited); got != waited {
+	if got := s.AwaitLog("the queue of a message that waits was removed, or is not read any more", waited); got != waited {
 		t.Errorf("%d messages are told to have got another queue, want %d", got, waited)
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/chromedp/chromedp"
+
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // exampleDay fills the counts of the last day, because the command cannot wait that long. The broker was away for three minutes.
@@ -24,11 +26,11 @@ const exampleDay = `SELECT setseed(0.37);
 
 // TestScreenshot takes the picture of the console for the README; see make screenshot.
 func TestScreenshot(t *testing.T) {
-	e := newEnv(t)
-	e.run(exampleDay)
-	s := e.start().ready()
+	e := servicetest.NewEnv(t)
+	e.Exec(exampleDay)
+	s := e.Start().Ready()
 	for n := range 20 {
-		s.mustPost("/v1/orders", order("", fmt.Sprint("customer-", n)), http.StatusCreated)
+		s.MustPost("/v1/orders", servicetest.Order("", fmt.Sprint("customer-", n)), http.StatusCreated)
 	}
 	c := openConsole(t, s, "UTC")
 	c.shows("All is well.", "in the last day", "Waiting now 0")

@@ -9,6 +9,7 @@ import (
 
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/manual"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // generatedClients has commands that generate a client in an empty directory, and run its own tests and the example in
@@ -35,24 +36,24 @@ func fenced(t *testing.T, page, language string) []string {
 }
 
 // serveKey starts a service, and returns it with an API key that has the scopes submit, read and send.
-func (e *env) serveKey() (s *service, key string) {
-	e.t.Helper()
-	file := filepath.Join(e.t.TempDir(), "keys.yaml")
-	key = newKey(e.t, file, "clients", "--scope", "submit,read,send")
-	return e.start("TXSVC_API_KEYS_FILE=" + file).ready(), key
+func serveKey(e *servicetest.Env) (s *servicetest.Service, key string) {
+	e.T.Helper()
+	file := filepath.Join(e.T.TempDir(), "keys.yaml")
+	key = servicetest.NewKey(e.T, file, "clients", "--scope", "submit,read,send")
+	return e.Start("TXSVC_API_KEYS_FILE=" + file).Ready(), key
 }
 
 // TestClientsOfOtherLanguages generates the clients for TypeScript and Python from openapi.yaml, and uses them with a real
 // service.
 func TestClientsOfOtherLanguages(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	kinds, err := os.ReadFile(e.config)
+	e := servicetest.NewEnv(t)
+	kinds, err := os.ReadFile(e.Config)
 	if err != nil {
 		t.Fatal(err)
 	}
-	e.config = e.writeConfig(string(kinds) + `  echo: {topic: ` + e.topic + `, local: {sql: "SELECT @payload AS payload, @payload->>'id' AS digits"}}`)
-	s, key := e.serveKey()
+	e.Config = e.WriteConfig(string(kinds) + `  echo: {topic: ` + e.Topic + `, local: {sql: "SELECT @payload AS payload, @payload->>'id' AS digits"}}`)
+	s, key := serveKey(e)
 	root, err := filepath.Abs("../..")
 	if err != nil {
 		t.Fatal(err)
@@ -67,19 +68,19 @@ func TestClientsOfOtherLanguages(t *testing.T) {
 				if len(blocks) != 1 {
 					t.Fatalf("got %d examples in docs/api.md#clients, want 1", len(blocks))
 				}
-				text := strings.ReplaceAll(blocks[0], "http://127.0.0.1:8080", s.url)
+				text := strings.ReplaceAll(blocks[0], "http://127.0.0.1:8080", s.URL)
 				if err := os.WriteFile(filepath.Join(cmd.Dir, "example."+language), []byte(text), 0o600); err != nil {
 					t.Fatal(err)
 				}
-				cmd.Env = append(os.Environ(), "OPENAPI="+root+"/openapi.yaml", "CLIENTS="+root+"/clients", "TXSVC_URL="+s.url, "TXSVC_API_KEY="+key, "TXSVC_TOPIC="+e.topic)
+				cmd.Env = append(os.Environ(), "OPENAPI="+root+"/openapi.yaml", "CLIENTS="+root+"/clients", "TXSVC_URL="+s.URL, "TXSVC_API_KEY="+key, "TXSVC_TOPIC="+e.Topic)
 				out, err := cmd.CombinedOutput()
 				if err != nil || !strings.Contains(string(out), "-1001 committed delivered\n") {
-					t.Errorf("got %v and %s, want the orders of the examples", err, tail(string(out), 6000))
+					t.Errorf("got %v and %s, want the orders of the examples", err, servicetest.Tail(string(out), 6000))
 				}
 			})
 		}
 	})
-	if got := len(e.committed()); got != 9 {
+	if got := len(e.Committed()); got != 9 {
 		t.Errorf("got %d committed orders, want 3 of examples and 6 of tests", got)
 	}
 }
@@ -87,8 +88,8 @@ func TestClientsOfOtherLanguages(t *testing.T) {
 // TestCurlRecipes runs the commands in docs/api.md#clients in their order.
 func TestCurlRecipes(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	s, key := e.serveKey()
+	e := servicetest.NewEnv(t)
+	s, key := serveKey(e)
 	blocks := fenced(t, "docs/api.md#clients", "sh")
 	want := []string{`"replayed":false`, `"id":"order-1001"`, `"id":"order-1003"`, `"next_cursor":null`}
 	if len(blocks) != len(want) {
@@ -98,7 +99,7 @@ func TestCurlRecipes(t *testing.T) {
 	for i, block := range blocks {
 		cmd := exec.CommandContext(t.Context(), "bash", "-euo", "pipefail", "-c", block)
 		cmd.Dir = dir
-		cmd.Env = append(os.Environ(), "TXSVC_URL="+s.url, "TXSVC_API_KEY="+key)
+		cmd.Env = append(os.Environ(), "TXSVC_URL="+s.URL, "TXSVC_API_KEY="+key)
 		if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), want[i]) {
 			t.Errorf("%s\ngot %s (%v), want %s in it", block, out, err, want[i])
 		}
@@ -107,8 +108,8 @@ func TestCurlRecipes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	await.True(t, recoverLimit, "the message of the file", func() bool {
-		messages := e.visible()["order-1003"]
+	await.True(t, servicetest.RecoverLimit, "the message of the file", func() bool {
+		messages := e.Visible()["order-1003"]
 		return len(messages) == 1 && string(messages[0].Body) == strings.TrimSpace(string(order))
 	})
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -53,15 +54,15 @@ func TestSecretsStayWhereTheyBelong(t *testing.T) {
 	for _, transport := range transports {
 		t.Run(transport, func(t *testing.T) {
 			t.Parallel()
-			stack, _ := stacktest.Lent(t, devstack.Options{BrokerConfig: impatient})
-			e, postgres := newLentDatabaseEnv(t, stack.Nameservers())
-			e.transport = transport
-			e.misbehave()
-			e.config = e.writeConfig(fmt.Sprintf(secretKinds, e.topic))
-			if err := os.WriteFile(filepath.Join(filepath.Dir(e.config), "secret.json"), []byte(`{"properties": {"secret": {"const": 1}}}`), 0o600); err != nil {
+			stack, _ := stacktest.Lent(t, devstack.Options{BrokerConfig: servicetest.Impatient})
+			e, postgres := servicetest.NewLentDatabaseEnv(t, stack.Nameservers())
+			e.Transport = transport
+			misbehave(e)
+			e.Config = e.WriteConfig(fmt.Sprintf(secretKinds, e.Topic))
+			if err := os.WriteFile(filepath.Join(filepath.Dir(e.Config), "secret.json"), []byte(`{"properties": {"secret": {"const": 1}}}`), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := e.db.Exec(t.Context(), `
+			if _, err := e.DB.Exec(t.Context(), `
 				CREATE TABLE vault (secret text UNIQUE, note varchar(3), n bigint CHECK (n > 0));
 				CREATE FUNCTION refuse(text) RETURNS int LANGUAGE plpgsql AS $$ BEGIN RAISE 'not %', $1; END $$`); err != nil {
 				t.Fatal(err)
@@ -72,13 +73,13 @@ func TestSecretsStayWhereTheyBelong(t *testing.T) {
 				"wrong API key": "PLANTED-wrong-key", "query": "PLANTED-query", "header": "PLANTED-header",
 			}}
 			file := filepath.Join(t.TempDir(), "keys.yaml")
-			s.key = newKey(t, file, "secretive", "--scope", "submit", "--scope", "read", "--scope", "send", "--scope", "operate")
+			s.key = servicetest.NewKey(t, file, "secretive", "--scope", "submit", "--scope", "read", "--scope", "send", "--scope", "operate")
 			s.secrets["API key"] = s.key
-			_, rest, _ := strings.Cut(e.databaseURL, ":")
+			_, rest, _ := strings.Cut(e.DatabaseURL, ":")
 			_, rest, _ = strings.Cut(rest, ":")
 			s.secrets["database's password"], _, _ = strings.Cut(rest, "@")
-			s.service = e.start("TXSVC_API_KEYS_FILE="+file, "TXSVC_LOG_LEVEL=debug", "TXSVC_ROCKETMQ_ACCESS_KEY="+s.secrets["broker's access key"],
-				"TXSVC_ROCKETMQ_SECRET_KEY="+s.secrets["broker's secret key"]).ready()
+			s.Service = e.Start("TXSVC_API_KEYS_FILE="+file, "TXSVC_LOG_LEVEL=debug", "TXSVC_ROCKETMQ_ACCESS_KEY="+s.secrets["broker's access key"],
+				"TXSVC_ROCKETMQ_SECRET_KEY="+s.secrets["broker's secret key"]).Ready()
 			s.everything(http.StatusCreated)
 			s.wrong()
 
@@ -90,7 +91,7 @@ func TestSecretsStayWhereTheyBelong(t *testing.T) {
 			if err := postgres.Start(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			s.ready()
+			s.Ready()
 
 			stack.Broker(0).Kill()
 			s.everything(http.StatusServiceUnavailable)
@@ -100,13 +101,13 @@ func TestSecretsStayWhereTheyBelong(t *testing.T) {
 			if err := stack.Broker(0).Start(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			s.ready()
-			await.True(t, recoverLimit, "nothing is pending", func() bool { return s.metric(`txsvc_delivery_pending`) == 0 })
+			s.Ready()
+			await.True(t, servicetest.RecoverLimit, "nothing is pending", func() bool { return s.Metric(`txsvc_delivery_pending`) == 0 })
 			s.look()
-			s.stop()
+			s.Stop()
 			s.look()
 			for _, want := range []string{`"level":"DEBUG"`, `"level":"ERROR"`, `panicked`, `"code":"rejected"`, `"status":503`} {
-				if !strings.Contains(s.log.String(), want) {
+				if !strings.Contains(s.Log.String(), want) {
 					t.Errorf("the log has no %s: the test has not seen what it is for", want)
 				}
 			}
@@ -116,8 +117,8 @@ func TestSecretsStayWhereTheyBelong(t *testing.T) {
 
 // secretive sends requests that contain the secrets, and searches the service's output for leaks.
 type secretive struct {
-	*service
-	env     *env
+	*servicetest.Service
+	env     *servicetest.Env
 	secrets planted
 	key     string
 	posts   int
@@ -126,7 +127,7 @@ type secretive struct {
 // everything sends valid requests of each sort. status is the expected answer to a transaction that needs both the broker and the
 // database.
 func (s *secretive) everything(status int) {
-	s.t.Helper()
+	s.T.Helper()
 	for _, kind := range []string{"note", "later"} {
 		want := status
 		if status != http.StatusCreated && kind == "later" {
@@ -144,7 +145,7 @@ func (s *secretive) everything(status int) {
 
 // wrong sends requests that are refused or fail.
 func (s *secretive) wrong() {
-	s.t.Helper()
+	s.T.Helper()
 	for range 2 {
 		s.post("unique", "", ``, 0) // the second one violates a constraint, and DETAIL contains the value
 	}
@@ -185,53 +186,53 @@ func (s *secretive) body(kind, id, more string) string {
 }
 
 func (s *secretive) message(more string) string {
-	return fmt.Sprintf(`{%s, "topic": %q, "shard_key": "PLANTED-shard", "keys": ["PLANTED-message-key"], "properties": {"p": "PLANTED-property"}, "body": "PLANTED-payload"}`, more, s.env.topic)
+	return fmt.Sprintf(`{%s, "topic": %q, "shard_key": "PLANTED-shard", "keys": ["PLANTED-message-key"], "properties": {"p": "PLANTED-property"}, "body": "PLANTED-payload"}`, more, s.env.Topic)
 }
 
 func (s *secretive) post(kind, id, more string, status int) string {
-	s.t.Helper()
+	s.T.Helper()
 	return s.do("POST", "/v1/transactions", s.body(kind, id, more), status)
 }
 
 // do sends a request, and expects this status (0: any). It fails the test if an error answer contains a secret.
 func (s *secretive) do(method, path, body string, status int) string {
-	s.t.Helper()
-	request, err := http.NewRequest(method, s.url+path, strings.NewReader(body))
+	s.T.Helper()
+	request, err := http.NewRequest(method, s.URL+path, strings.NewReader(body))
 	if err != nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	}
 	request.Header = http.Header{"Content-Type": {"application/json"}, "Authorization": {"Bearer " + s.key}, "X-Secret": {"PLANTED-header"}, "Cookie": {"a=PLANTED-header"}}
 	response, err := (&http.Client{Timeout: time.Minute}).Do(request)
 	if err != nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	}
 	defer response.Body.Close()
 	answer, err := io.ReadAll(response.Body)
 	if err != nil || status != 0 && response.StatusCode != status {
-		s.t.Errorf("%s %s %s: got %d %s (%v), want %d", method, path, body, response.StatusCode, answer, err, status)
+		s.T.Errorf("%s %s %s: got %d %s (%v), want %d", method, path, body, response.StatusCode, answer, err, status)
 	}
 	if found := s.secrets.in(string(answer)); response.StatusCode >= 400 && len(found) > 0 && !strings.Contains(body, `"raises"`) { // the text of a RAISE is meant for the client
-		s.t.Errorf("%s %s %s: the answer tells %v: %s", method, path, body, found, answer)
+		s.T.Errorf("%s %s %s: the answer tells %v: %s", method, path, body, found, answer)
 	}
 	return string(answer)
 }
 
 // look fails the test if a secret is in the log, the metrics, the readiness checks, or the last error of a row.
 func (s *secretive) look() {
-	s.t.Helper()
-	for line := range strings.Lines(s.log.String()) {
+	s.T.Helper()
+	for line := range strings.Lines(s.Log.String()) {
 		if found := s.secrets.in(line); len(found) > 0 {
-			s.t.Errorf("the log tells %v: %.2000s", found, line)
+			s.T.Errorf("the log tells %v: %.2000s", found, line)
 		}
 	}
 	select {
-	case <-s.done:
+	case <-s.Done:
 		return
 	default:
 	}
 	for _, path := range []string{"/metrics", "/readyz", "/v1/kinds"} {
 		if found := s.secrets.in(s.do("GET", path, "", 0)); len(found) > 0 {
-			s.t.Errorf("%s tells %v", path, found)
+			s.T.Errorf("%s tells %v", path, found)
 		}
 	}
 }
@@ -239,11 +240,11 @@ func (s *secretive) look() {
 // tried returns an error until the row's last_error records a failed delivery. It fails the test if that text contains a secret.
 func (s *secretive) tried(id string) error {
 	var why string
-	if err := s.env.db.QueryRow(s.t.Context(), `SELECT coalesce(last_error, '') FROM txsvc.transactions WHERE id = $1`, id).Scan(&why); err != nil || why == "" {
+	if err := s.env.DB.QueryRow(s.T.Context(), `SELECT coalesce(last_error, '') FROM txsvc.transactions WHERE id = $1`, id).Scan(&why); err != nil || why == "" {
 		return fmt.Errorf("the row %s says nothing of a failure (%w)", id, err)
 	}
 	if found := s.secrets.in(why); len(found) > 0 {
-		s.t.Errorf("the last error tells %v: %s", found, why)
+		s.T.Errorf("the last error tells %v: %s", found, why)
 	}
 	return nil
 }

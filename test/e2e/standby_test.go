@@ -14,26 +14,27 @@ import (
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/rig"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // newStandbyEnv returns an environment with a synchronous standby, and with a broker that sends early check-backs.
-func newStandbyEnv(t *testing.T) (e *env, primary, standby *rig.Server) {
+func newStandbyEnv(t *testing.T) (e *servicetest.Env, primary, standby *rig.Server) {
 	t.Helper()
 	s := stacktest.Private(t, devstack.Options{DatabaseOnly: true})
 	primary, standby, err := rig.Servers(s)
 	if err != nil {
 		t.Fatal(err)
 	}
-	e = newEnvMigrating(t, rig.EitherURL(primary, standby), impatientBrokers(t))
-	e.config = e.writeConfig(fmt.Sprintf(`
+	e = servicetest.NewEnvMigrating(t, rig.EitherURL(primary, standby), servicetest.ImpatientBrokers(t))
+	e.Config = e.WriteConfig(fmt.Sprintf(`
 kinds:
   order.create:
     path: /v1/orders
     topic: %s
     timeout: 1s
     local: {handler: orders}
-`, e.topic))
+`, e.Topic))
 	if err := standby.Follow(t.Context(), primary); err != nil {
 		t.Fatal(err)
 	}
@@ -44,10 +45,10 @@ kinds:
 }
 
 // awaitReadiness waits until /readyz answers with this status and text.
-func (s *service) awaitReadiness(status int, want string) {
-	s.t.Helper()
-	await.Success(s.t, readyTimeout, func() error {
-		if got, body := s.page("/readyz"); got != status || !strings.Contains(body, want) {
+func awaitReadiness(s *servicetest.Service, status int, want string) {
+	s.T.Helper()
+	await.Success(s.T, servicetest.ReadyTimeout, func() error {
+		if got, body := s.Page("/readyz"); got != status || !strings.Contains(body, want) {
 			return fmt.Errorf("/readyz: got %d %s, want %d with %s", got, body, status, want)
 		}
 		return nil
@@ -55,10 +56,10 @@ func (s *service) awaitReadiness(status int, want string) {
 }
 
 // awaitState waits until GET returns this state and delivery.
-func (s *service) awaitState(id, state, delivery string) {
-	s.t.Helper()
-	await.Success(s.t, 60*time.Second, func() error {
-		a, err := s.get(id)
+func awaitState(s *servicetest.Service, id, state, delivery string) {
+	s.T.Helper()
+	await.Success(s.T, 60*time.Second, func() error {
+		a, err := s.Get(id)
 		if err == nil && (a.State != state || a.Delivery != delivery) {
 			err = fmt.Errorf("GET %s: got %d %s", id, a.HTTPStatus, a.Raw)
 		}
@@ -71,18 +72,18 @@ func (s *service) awaitState(id, state, delivery string) {
 func TestSynchronousStandby(t *testing.T) {
 	t.Parallel()
 	e, primary, standby := newStandbyEnv(t)
-	s, other := e.start().ready(), e.start().ready()
-	s.awaitReadiness(http.StatusOK, `"standbys","ok":true`)
-	s.mustPost("/v1/orders", order("before", "k"), http.StatusCreated)
+	s, other := e.Start().Ready(), e.Start().Ready()
+	awaitReadiness(s, http.StatusOK, `"standbys","ok":true`)
+	s.MustPost("/v1/orders", servicetest.Order("before", "k"), http.StatusCreated)
 
 	standby.Kill()
 	unconfirmed := func(id string) {
 		t.Helper()
-		answers := make(chan answer, 12)
+		answers := make(chan servicetest.Answer, 12)
 		var posts sync.WaitGroup
 		for i := range cap(answers) {
 			posts.Go(func() {
-				a, err := []*service{s, other}[i%2].post("/v1/orders", order(id, "k"))
+				a, err := []*servicetest.Service{s, other}[i%2].Post("/v1/orders", servicetest.Order(id, "k"))
 				if err != nil {
 					t.Error(err)
 				}
@@ -103,12 +104,12 @@ func TestSynchronousStandby(t *testing.T) {
 		if unknown == 0 {
 			t.Errorf("no first post of %s was answered unknown", id)
 		}
-		for _, one := range []*service{s, other} {
-			again, err := one.post("/v1/orders", order(id, "k"))
+		for _, one := range []*servicetest.Service{s, other} {
+			again, err := one.Post("/v1/orders", servicetest.Order(id, "k"))
 			if err != nil || again.State != "unknown" && again.HTTPStatus != http.StatusConflict {
 				t.Errorf("again %s: got %d %s, %v", id, again.HTTPStatus, again.Raw, err)
 			}
-			if a, err := one.get(id); err != nil || a.State != "unknown" && a.HTTPStatus != http.StatusNotFound {
+			if a, err := one.Get(id); err != nil || a.State != "unknown" && a.HTTPStatus != http.StatusNotFound {
 				t.Errorf("GET %s: got %d %s, %v", id, a.HTTPStatus, a.Raw, err)
 			}
 		}
@@ -117,32 +118,32 @@ func TestSynchronousStandby(t *testing.T) {
 		}
 	}
 	unconfirmed("left")
-	s.awaitReadiness(http.StatusServiceUnavailable, `"standbys","ok":false,"detail":"no synchronous standby confirms what is committed"`)
-	e.cancelCommits("left") // others now see the rows, but no standby has confirmed them
-	for _, one := range []*service{s, other} {
-		if a, err := one.get("left"); err != nil || a.State != "unknown" {
+	awaitReadiness(s, http.StatusServiceUnavailable, `"standbys","ok":false,"detail":"no synchronous standby confirms what is committed"`)
+	cancelCommits(e, "left") // others now see the rows, but no standby has confirmed them
+	for _, one := range []*servicetest.Service{s, other} {
+		if a, err := one.Get("left"); err != nil || a.State != "unknown" {
 			t.Errorf("GET of what is seen and not confirmed: got %d %s, %v", a.HTTPStatus, a.Raw, err)
 		}
-		if a, err := one.post("/v1/orders", order("left", "k")); err != nil || a.HTTPStatus != http.StatusAccepted || a.State != "unknown" {
+		if a, err := one.Post("/v1/orders", servicetest.Order("left", "k")); err != nil || a.HTTPStatus != http.StatusAccepted || a.State != "unknown" {
 			t.Errorf("again: got %d %s, %v", a.HTTPStatus, a.Raw, err)
 		}
 	}
-	asked := s.metric(`txsvc_checkbacks_total`) + other.metric(`txsvc_checkbacks_total`)
+	asked := s.Metric(`txsvc_checkbacks_total`) + other.Metric(`txsvc_checkbacks_total`)
 	await.Success(t, 60*time.Second, func() error {
-		if s.metric(`txsvc_checkbacks_total`)+other.metric(`txsvc_checkbacks_total`) < asked+2 {
+		if s.Metric(`txsvc_checkbacks_total`)+other.Metric(`txsvc_checkbacks_total`) < asked+2 {
 			return errors.New("no check-backs")
 		}
 		return nil
 	})
-	if n := len(e.visible()["left"]); n != 0 {
+	if n := len(e.Visible()["left"]); n != 0 {
 		t.Errorf("visible %d times, and not confirmed", n)
 	}
 
 	if err := standby.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	s.awaitState("left", "committed", "delivered")
-	s.awaitReadiness(http.StatusOK, `"standbys","ok":true`)
+	awaitState(s, "left", "committed", "delivered")
+	awaitReadiness(s, http.StatusOK, `"standbys","ok":true`)
 
 	standby.Kill()
 	unconfirmed("lost")
@@ -153,43 +154,43 @@ func TestSynchronousStandby(t *testing.T) {
 	if err := standby.Promote(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	s.ready()
-	other.ready()
-	s.awaitState("lost", "rolled_back", "none")
+	s.Ready()
+	other.Ready()
+	awaitState(s, "lost", "rolled_back", "none")
 	for _, id := range []string{"before", "left"} {
-		other.awaitState(id, "committed", "delivered")
+		awaitState(other, id, "committed", "delivered")
 	}
-	if n := len(e.visible()["lost"]); n != 0 {
+	if n := len(e.Visible()["lost"]); n != 0 {
 		t.Errorf("visible %d times, and lost", n)
 	}
-	again := s.mustPost("/v1/orders", order("lost", "k"), http.StatusCreated)
+	again := s.MustPost("/v1/orders", servicetest.Order("lost", "k"), http.StatusCreated)
 	if again.Replayed {
 		t.Errorf("what was lost is repeated: %s", again.Raw)
 	}
-	s.stop()
-	e.settle(60 * time.Second)
+	s.Stop()
+	e.Settle(60 * time.Second)
 }
 
 // saysUnknown reports whether one of the replicas answers "unknown". Only the one that has sent the COMMIT does.
-func saysUnknown(id string, replicas ...*service) bool {
-	return slices.ContainsFunc(replicas, func(s *service) bool {
-		a, err := s.get(id)
+func saysUnknown(id string, replicas ...*servicetest.Service) bool {
+	return slices.ContainsFunc(replicas, func(s *servicetest.Service) bool {
+		a, err := s.Get(id)
 		return err == nil && a.State == "unknown"
 	})
 }
 
 // cancelCommits cancels the COMMITs that wait for the standby, as an operator might. It returns when other sessions can see the
 // row with this id.
-func (e *env) cancelCommits(id string) {
-	e.t.Helper()
+func cancelCommits(e *servicetest.Env, id string) {
+	e.T.Helper()
 	n := 0
-	if err := e.db.QueryRow(context.Background(), `SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity
+	if err := e.DB.QueryRow(context.Background(), `SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity
 		WHERE wait_event = 'SyncRep' AND query LIKE 'COMMIT%'`).Scan(&n); err != nil || n == 0 {
-		e.t.Fatalf("cancelled %d COMMITs, %v", n, err)
+		e.T.Fatalf("cancelled %d COMMITs, %v", n, err)
 	}
-	await.Success(e.t, readyTimeout, func() error {
+	await.Success(e.T, servicetest.ReadyTimeout, func() error {
 		seen := false
-		err := e.db.QueryRow(context.Background(), `SELECT EXISTS (SELECT FROM txsvc.transactions WHERE id = $1)`, id).Scan(&seen)
+		err := e.DB.QueryRow(context.Background(), `SELECT EXISTS (SELECT FROM txsvc.transactions WHERE id = $1)`, id).Scan(&seen)
 		if err == nil && !seen {
 			err = errors.New("the row is not seen")
 		}

@@ -10,13 +10,15 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // stream posts requests at a fixed rate, like independent clients. It does not wait for the answers to earlier ones.
 type stream struct {
 	t        *testing.T
 	client   *http.Client
-	replicas []*service
+	replicas []*servicetest.Service
 	// body returns the body of the request with this number.
 	body func(n int) string
 
@@ -37,7 +39,7 @@ type timedAnswer struct {
 }
 
 // startStream posts requests until end is called.
-func startStream(t *testing.T, replicas []*service, perSecond int, body func(n int) string) *stream {
+func startStream(t *testing.T, replicas []*servicetest.Service, perSecond int, body func(n int) string) *stream {
 	t.Helper()
 	ctx, stop := context.WithCancel(t.Context())
 	s := &stream{
@@ -65,10 +67,10 @@ func (s *stream) post(n int) {
 	s.waiting++
 	s.mu.Unlock()
 	a := timedAnswer{began: time.Now()}
-	response, err := s.client.Post(s.replicas[n%len(s.replicas)].url+"/v1/transactions", "application/json", strings.NewReader(s.body(n)))
+	response, err := s.client.Post(s.replicas[n%len(s.replicas)].URL+"/v1/transactions", "application/json", strings.NewReader(s.body(n)))
 	if err == nil {
-		var got answer
-		if got, err = read(response); err == nil {
+		var got servicetest.Answer
+		if got, err = servicetest.ReadAnswer(response); err == nil {
 			a.status, a.code = got.HTTPStatus, got.Code
 		}
 	}

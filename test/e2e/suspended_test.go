@@ -4,32 +4,34 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // TestSuspendedInCommit: a replica is paused during its COMMIT, until another replica has delivered the message. When the paused
 // replica continues, its wait for the COMMIT's reply may time out. It must still answer that this request has committed.
 func TestSuspendedInCommit(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	e.config = e.writeConfig(fmt.Sprintf(`
+	e := servicetest.NewEnv(t)
+	e.Config = e.WriteConfig(fmt.Sprintf(`
 kinds:
   slow:
     topic: %s
     timeout: 5s
     local:
       sql: SELECT pg_advisory_xact_lock(hashtext(@shard_key))
-`, e.topic))
-	stopped := e.start().ready()
-	e.start().ready()
-	release := e.hold("k")
+`, e.Topic))
+	stopped := e.Start().Ready()
+	e.Start().Ready()
+	release := e.Hold("k")
 	defer release()
-	answered := make(chan answer, 1)
+	answered := make(chan servicetest.Answer, 1)
 	go func() {
-		a, err := stopped.post("/v1/transactions", slow("tx-1", "k"))
+		a, err := stopped.Post("/v1/transactions", slow("tx-1", "k"))
 		if err != nil {
 			t.Error(err)
 		}
@@ -37,28 +39,28 @@ kinds:
 	}()
 	await.Success(t, 10*time.Second, func() error {
 		var waiting int
-		err := e.db.QueryRow(context.Background(), `SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted
+		err := e.DB.QueryRow(context.Background(), `SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted
 			AND database = (SELECT oid FROM pg_database WHERE datname = current_database())`).Scan(&waiting)
 		if err != nil || waiting != 1 {
 			return fmt.Errorf("%d local transactions wait (%v)", waiting, err)
 		}
 		return nil
 	})
-	stopped.signal(stopSignal)
+	stopped.Signal(syscall.SIGSTOP)
 	release()
-	await.Success(t, 2*recoverLimit, func() error {
+	await.Success(t, 2*servicetest.RecoverLimit, func() error {
 		var delivery string
-		err := e.db.QueryRow(context.Background(), `SELECT delivery FROM txsvc.current WHERE id = 'tx-1'`).Scan(&delivery)
+		err := e.DB.QueryRow(context.Background(), `SELECT delivery FROM txsvc.current WHERE id = 'tx-1'`).Scan(&delivery)
 		if err != nil || delivery != "delivered" {
 			return fmt.Errorf("the delivery is %q (%v)", delivery, err)
 		}
 		return nil
 	})
-	stopped.signal(contSignal)
+	stopped.Signal(syscall.SIGCONT)
 	a := <-answered
 	// a.Delivery is not checked: it depends on whether the replica could still read the reply to its COMMIT.
 	if a.HTTPStatus != http.StatusCreated || a.State != "committed" || a.Replayed {
 		t.Errorf("got %d %s, want a committed transaction that is no replay", a.HTTPStatus, a.Raw)
 	}
-	e.one("tx-1")
+	e.One("tx-1")
 }

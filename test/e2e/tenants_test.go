@@ -19,16 +19,17 @@ import (
 
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // newTenantsEnv configures a kind whose SQL stores the tenant in the table notes. It returns clients by name, each with its
 // own key.
-func newTenantsEnv(t *testing.T, e *env) (clients map[string]*tenantClient) {
+func newTenantsEnv(t *testing.T, e *servicetest.Env) (clients map[string]*tenantClient) {
 	t.Helper()
-	if _, err := e.db.Exec(t.Context(), `CREATE TABLE notes (id text PRIMARY KEY, tenant text)`); err != nil {
+	if _, err := e.DB.Exec(t.Context(), `CREATE TABLE notes (id text PRIMARY KEY, tenant text)`); err != nil {
 		t.Fatal(err)
 	}
-	e.config = e.writeConfig(fmt.Sprintf(`
+	e.Config = e.WriteConfig(fmt.Sprintf(`
 kinds:
   order.create:
     path: /v1/orders
@@ -41,7 +42,7 @@ kinds:
   elsewhere:
     topic: %[1]s
     local: {external: {expires_after: 1h}}
-`, e.topic))
+`, e.Topic))
 	keys := filepath.Join(t.TempDir(), "keys.yaml")
 	const submit, read, operate = "--scope=submit", "--scope=read", "--scope=operate"
 	clients = make(map[string]*tenantClient)
@@ -49,7 +50,7 @@ kinds:
 		"acme": {submit, read, operate, "--tenant=acme"}, "acme.b": {submit, read, operate, "--tenant=acme.b"},
 		"none": {submit, read}, "operator": {submit, read, operate}, longTenant: {submit, read, operate, "--tenant=" + longTenant},
 	} {
-		c := &tenantClient{t: t, key: newKey(t, keys, name, flags...), keys: keys}
+		c := &tenantClient{t: t, key: servicetest.NewKey(t, keys, name, flags...), keys: keys}
 		if len(flags) == 4 {
 			c.tenant = name
 		}
@@ -96,7 +97,7 @@ func (c *tenantClient) do(method, path, body string, headers ...string) said {
 	defer response.Body.Close()
 	data, err := io.ReadAll(response.Body)
 	if err == nil {
-		err = checkContract(response, data)
+		err = servicetest.CheckContract(response, data)
 	}
 	if err != nil {
 		c.t.Fatal(err)
@@ -163,19 +164,21 @@ func (c *tenantClient) full(id string) string {
 // TestTenants: clients of several tenants use the same ids at the same time. Each has its own transactions.
 func TestTenants(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
+	e := servicetest.NewEnv(t)
 	clients := newTenantsEnv(t, e)
-	s := e.start("TXSVC_API_KEYS_FILE=" + clients["none"].keys).ready()
+	s := e.Start("TXSVC_API_KEYS_FILE=" + clients["none"].keys).Ready()
 	var all []*tenantClient
 	for _, name := range []string{"acme", "acme.b", "none"} {
-		clients[name].url = s.url
+		clients[name].url = s.URL
 		all = append(all, clients[name])
 	}
 
 	const parallel = 8
 	posts := map[string]func(c *tenantClient) said{
-		"note":  func(c *tenantClient) said { return c.post("same", 1) },
-		"order": func(c *tenantClient) said { return c.do(http.MethodPost, "/v1/orders", order("order", "k")) },
+		"note": func(c *tenantClient) said { return c.post("same", 1) },
+		"order": func(c *tenantClient) said {
+			return c.do(http.MethodPost, "/v1/orders", servicetest.Order("order", "k"))
+		},
 		"key": func(c *tenantClient) said {
 			return c.do(http.MethodPost, "/v1/transactions", `{"kind": "note", "shard_key": "k", "payload": 1}`, "Idempotency-Key", `"key"`)
 		},
@@ -250,7 +253,7 @@ func TestTenants(t *testing.T) {
 		t.Errorf("a generated id: got %s, and %+v for it", generated.body, all[0].get(own))
 	}
 	large := clients[longTenant]
-	large.url = s.url
+	large.url = s.URL
 	longest := strings.Repeat("x", 255)
 	room := txn.MaxPropertiesSize - len(longest) - 255 - len("p") - 2 // the tenant takes none of the room
 	fill := func(id string, room int) said {
@@ -274,7 +277,7 @@ func TestTenants(t *testing.T) {
 		}
 	}
 	await.Success(t, 20*time.Second, func() error {
-		visible := e.visible()
+		visible := e.Visible()
 		for _, id := range want {
 			if n := len(visible[id]); n != 1 {
 				return fmt.Errorf("%s is visible %d times", id, n)
@@ -289,7 +292,7 @@ func TestTenants(t *testing.T) {
 		return nil
 	})
 	for _, secret := range []string{"\"k\"", clients["acme"].key} {
-		if strings.Contains(s.log.String(), secret) {
+		if strings.Contains(s.Log.String(), secret) {
 			t.Errorf("the log has %s", secret)
 		}
 	}
@@ -298,11 +301,11 @@ func TestTenants(t *testing.T) {
 // TestTenantsIsolation checks for each client which transactions it can see, and under which ids.
 func TestTenantsIsolation(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
+	e := servicetest.NewEnv(t)
 	clients := newTenantsEnv(t, e)
-	s := e.start("TXSVC_API_KEYS_FILE=" + clients["none"].keys).ready()
+	s := e.Start("TXSVC_API_KEYS_FILE=" + clients["none"].keys).Ready()
 	for _, c := range clients {
-		c.url = s.url
+		c.url = s.URL
 	}
 	owned := map[string]string{"acme": "of-a", "acme.b": "of-b", "none": "of-none"}
 	facts := make(map[string]map[string]any)
@@ -419,9 +422,9 @@ func TestTenantsIsolation(t *testing.T) {
 // without a tenant counts as one of the tenants.
 func TestTenantsNeverMeet(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
+	e := servicetest.NewEnv(t)
 	clients := newTenantsEnv(t, e)
-	s := e.start("TXSVC_API_KEYS_FILE=" + clients["none"].keys).ready()
+	s := e.Start("TXSVC_API_KEYS_FILE=" + clients["none"].keys).Ready()
 	names := []string{"acme", "acme.b", "none", "operator"}
 	run := 0
 	rapid.Check(t, func(r *rapid.T) {
@@ -434,7 +437,7 @@ func TestTenantsNeverMeet(t *testing.T) {
 		for range rapid.IntRange(2, 12).Draw(r, "calls") {
 			name := rapid.SampledFrom(names).Draw(r, "who")
 			c := *clients[name]
-			c.t, c.url = t, s.url
+			c.t, c.url = t, s.URL
 			id := fmt.Sprintf("%s-%d", rapid.SampledFrom([]string{"1", "acme/1", "acme.b/1", "b/1"}).Draw(r, "id"), run)
 			before, there := known[c.full(id)]
 			visible := there
@@ -492,19 +495,19 @@ func TestTenantsNeverMeet(t *testing.T) {
 // tenant, although the half message does not name the tenant. The next attempt replaces the fence.
 func TestTenantsFence(t *testing.T) {
 	t.Parallel()
-	e := newImpatientEnv(t)
+	e := servicetest.NewImpatientEnv(t)
 	clients := newTenantsEnv(t, e)
 	keys := "TXSVC_API_KEYS_FILE=" + clients["none"].keys
-	dying := e.start(keys, "TXSVC_FAILPOINT=half-sent@1").ready()
-	request := dying.request("/v1/transactions", note("n-1", 1))
+	dying := e.Start(keys, "TXSVC_FAILPOINT=half-sent@1").Ready()
+	request := dying.Request("/v1/transactions", note("n-1", 1))
 	request.Header.Set("Authorization", "Bearer "+clients["acme"].key)
-	if a, err := dying.do(request); err == nil {
+	if a, err := dying.Do(request); err == nil {
 		t.Fatalf("got an answer from a dead process: %s", a.Raw)
 	}
-	dying.awaitDeath()
-	s := e.start(keys).ready()
+	dying.AwaitDeath()
+	s := e.Start(keys).Ready()
 	for _, c := range clients {
-		c.url = s.url
+		c.url = s.URL
 	}
 	var fence said
 	await.Success(t, 20*time.Second, func() error {
@@ -535,16 +538,16 @@ func TestTenantsFence(t *testing.T) {
 // TestTenantsBegin: a service that ran without tenants gets some. An old id such as "acme/n-1" does not pass to the tenant acme.
 func TestTenantsBegin(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
+	e := servicetest.NewEnv(t)
 	clients := newTenantsEnv(t, e)
-	before := e.start().ready()
-	old := before.mustPost("/v1/transactions", note("acme/n-1", 1), http.StatusCreated)
+	before := e.Start().Ready()
+	old := before.MustPost("/v1/transactions", note("acme/n-1", 1), http.StatusCreated)
 	prepared := strings.Replace(note("acme/p-1", 1), "note", "elsewhere", 1)
-	before.mustPost("/v1/transactions", prepared, http.StatusCreated)
-	before.stop()
-	s := e.start("TXSVC_API_KEYS_FILE=" + clients["none"].keys).ready()
+	before.MustPost("/v1/transactions", prepared, http.StatusCreated)
+	before.Stop()
+	s := e.Start("TXSVC_API_KEYS_FILE=" + clients["none"].keys).Ready()
 	for _, c := range clients {
-		c.url = s.url
+		c.url = s.URL
 	}
 	if a := clients["acme"].get("n-1"); a.status != http.StatusNotFound {
 		t.Errorf("the tenant of this name reads it: got %s", a.body)

@@ -19,6 +19,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/test/harness/ca"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 func writeFiles(t *testing.T, files map[string][]byte) string {
@@ -33,15 +34,15 @@ func writeFiles(t *testing.T, files map[string][]byte) string {
 }
 
 // onLoopback returns the loopback address of a service that listens on all addresses.
-func (s *service) onLoopback() string {
-	return "127.0.0.1" + s.url[strings.LastIndex(s.url, ":"):]
+func onLoopback(s *servicetest.Service) string {
+	return "127.0.0.1" + s.URL[strings.LastIndex(s.URL, ":"):]
 }
 
 // TestCertificatesOfClients: if clients need a certificate, the service may listen on any address without keys, and knows the
 // sender of each request. If there are keys, clients need both.
 func TestCertificatesOfClients(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
+	e := servicetest.NewEnv(t)
 	issuer := ca.New(t)
 	pair, shop := issuer.Issue(t, "service", "127.0.0.1"), issuer.Issue(t, "shop")
 	dir := writeFiles(t, map[string][]byte{"cert": pair.Cert, "key": pair.Key, "ca": issuer.PEM})
@@ -51,21 +52,21 @@ func TestCertificatesOfClients(t *testing.T) {
 	client := &http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{ForceAttemptHTTP2: true, TLSClientConfig: &tls.Config{
 		RootCAs: issuer.Pool(), Certificates: []tls.Certificate{shop.Certificate(t)},
 	}}}
-	s := e.start(settings...)
-	url := "https://" + s.onLoopback()
+	s := e.Start(settings...)
+	url := "https://" + onLoopback(s)
 	if _, err := (&http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: issuer.Pool()}}}).Get(url + "/healthz"); err == nil {
 		t.Error("a client without a certificate was answered")
 	}
-	response, err := client.Post(url+"/v1/orders", "application/json", strings.NewReader(order("o-1", "acme")))
+	response, err := client.Post(url+"/v1/orders", "application/json", strings.NewReader(servicetest.Order("o-1", "acme")))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if a, err := read(response); err != nil || a.HTTPStatus != http.StatusCreated || response.ProtoMajor != 2 {
+	if a, err := servicetest.ReadAnswer(response); err != nil || a.HTTPStatus != http.StatusCreated || response.ProtoMajor != 2 {
 		t.Errorf("got %s %d %s (%v), want 201 over HTTP/2", response.Proto, a.HTTPStatus, a.Raw, err)
 	}
 	// Browsers send certificates without being asked, so pages of other origins are refused.
-	for origin, want := range map[string]int{"https://" + s.onLoopback(): http.StatusCreated, "https://other.example": http.StatusForbidden, "null": http.StatusForbidden} {
-		request, err := http.NewRequest(http.MethodPost, url+"/v1/orders", strings.NewReader(order("", "acme")))
+	for origin, want := range map[string]int{"https://" + onLoopback(s): http.StatusCreated, "https://other.example": http.StatusForbidden, "null": http.StatusForbidden} {
+		request, err := http.NewRequest(http.MethodPost, url+"/v1/orders", strings.NewReader(servicetest.Order("", "acme")))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -78,13 +79,13 @@ func TestCertificatesOfClients(t *testing.T) {
 			t.Errorf("a page of %s: got %d, want %d", origin, response.StatusCode, want)
 		}
 	}
-	s.awaitLog(`"principal":"shop"`, 1)
-	s.stop()
+	s.AwaitLog(`"principal":"shop"`, 1)
+	s.Stop()
 
 	file := filepath.Join(dir, "keys.yaml")
-	key := newKey(t, file, "till", "--scope", "read")
-	s = e.start(append(settings, "TXSVC_API_KEYS_FILE="+file)...)
-	url = "https://" + s.onLoopback()
+	key := servicetest.NewKey(t, file, "till", "--scope", "read")
+	s = e.Start(append(settings, "TXSVC_API_KEYS_FILE="+file)...)
+	url = "https://" + onLoopback(s)
 	for given, want := range map[string]int{"": http.StatusUnauthorized, key: http.StatusOK} {
 		request, err := http.NewRequest(http.MethodGet, url+"/v1/transactions/o-1", nil)
 		if err != nil {
@@ -101,7 +102,7 @@ func TestCertificatesOfClients(t *testing.T) {
 			t.Errorf("with a certificate and a key of %d characters: got %d, want %d", len(given), response.StatusCode, want)
 		}
 	}
-	if strings.Contains(s.log.String(), "not encrypted") {
+	if strings.Contains(s.Log.String(), "not encrypted") {
 		t.Error("the log warns of connections that are encrypted")
 	}
 }
@@ -110,7 +111,7 @@ func TestCertificatesOfClients(t *testing.T) {
 // and it accepts tokens while the issuer is away.
 func TestTokensOfAnIssuer(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
+	e := servicetest.NewEnv(t)
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
@@ -124,9 +125,9 @@ func TestTokensOfAnIssuer(t *testing.T) {
 	defer issuer.Close()
 	dir := writeFiles(t, map[string][]byte{"ca": authority.PEM})
 	file := filepath.Join(dir, "keys.yaml")
-	key := newKey(t, file, "till", "--scope", "read")
-	s := e.start("TXSVC_JWKS_URL="+issuer.URL+"/keys", "TXSVC_JWT_ISSUER=https://login", "TXSVC_JWT_AUDIENCE=txsvc", "SSL_CERT_FILE="+dir+"/ca", "TXSVC_API_KEYS_FILE="+file,
-		"TXSVC_LOG_LEVEL=debug").ready()
+	key := servicetest.NewKey(t, file, "till", "--scope", "read")
+	s := e.Start("TXSVC_JWKS_URL="+issuer.URL+"/keys", "TXSVC_JWT_ISSUER=https://login", "TXSVC_JWT_AUDIENCE=txsvc", "SSL_CERT_FILE="+dir+"/ca", "TXSVC_API_KEYS_FILE="+file,
+		"TXSVC_LOG_LEVEL=debug").Ready()
 	token := func(claims string) string {
 		signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: private}, (&jose.SignerOptions{}).WithHeader("kid", "k"))
 		if err != nil {
@@ -149,20 +150,20 @@ func TestTokensOfAnIssuer(t *testing.T) {
 	}{
 		"a reader": {reader, 200}, "no scope": {nobody, 403}, "a key": {key, 200}, "no token": {"", 401}, "a broken one": {reader + "x", 401},
 	} {
-		if got := s.statusWith(tc.token, "/v1/kinds"); got != tc.want {
+		if got := statusWith(s, tc.token, "/v1/kinds"); got != tc.want {
 			t.Errorf("%s: got %d, want %d", name, got, tc.want)
 		}
 	}
 	issuer.Close()
-	if got := s.statusWith(token(`"scp":["read"]`), "/v1/kinds"); got != http.StatusOK {
+	if got := statusWith(s, token(`"scp":["read"]`), "/v1/kinds"); got != http.StatusOK {
 		t.Errorf("while the issuer is away: got %d, want 200 with the key that is known", got)
 	}
 	for _, secret := range []string{reader, nobody, key, strings.SplitN(reader, ".", 3)[2]} {
-		if strings.Contains(s.log.String(), secret) {
+		if strings.Contains(s.Log.String(), secret) {
 			t.Error("the log has a token or a key")
 		}
 	}
-	s.awaitLog(`"principal":"web"`, 1)
+	s.AwaitLog(`"principal":"web"`, 1)
 }
 
 // TestRocketMQOverTLS: a name server and a broker demand a certificate from clients with TLS. RocketMQ's own tools connect
@@ -170,14 +171,14 @@ func TestTokensOfAnIssuer(t *testing.T) {
 func TestRocketMQOverTLS(t *testing.T) {
 	t.Parallel()
 	dir, options := brokerTLS(t)
-	e, _ := newPrivateEnv(t, devstack.Options{JavaOptions: options})
+	e, _ := servicetest.NewPrivateEnv(t, devstack.Options{JavaOptions: options})
 	roots, pair := "TXSVC_ROCKETMQ_TLS_CA="+dir, []string{"TXSVC_ROCKETMQ_TLS_CERT=" + dir + "/own-cert", "TXSVC_ROCKETMQ_TLS_KEY=" + dir + "/own-key"}
-	s := e.start(append(pair, roots+"/ca")...).ready()
-	if a := s.mustPost("/v1/orders", order("o-1", "acme"), http.StatusCreated); a.Delivery != "delivered" {
+	s := e.Start(append(pair, roots+"/ca")...).Ready()
+	if a := s.MustPost("/v1/orders", servicetest.Order("o-1", "acme"), http.StatusCreated); a.Delivery != "delivered" {
 		t.Errorf("got %s, want it delivered", a.Raw)
 	}
-	e.start(roots + "/ca").notReady("nameserver")                    // the service has no certificate
-	e.start(append(pair, roots+"/others")...).notReady("nameserver") // another authority has issued the broker's certificate
+	e.Start(roots + "/ca").NotReady("nameserver")                    // the service has no certificate
+	e.Start(append(pair, roots+"/others")...).NotReady("nameserver") // another authority has issued the broker's certificate
 }
 
 // brokerTLS returns a directory with certificates, and the options with which RocketMQ's servers use them.

@@ -12,23 +12,24 @@ import (
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // TestTornMessage: the broker dies between the body and the properties of a message that it makes visible. With checksums over
 // whole messages, it drops that message and keeps the earlier one. Consumers then see both once.
 func TestTornMessage(t *testing.T) {
 	t.Parallel()
-	e, stack := newPrivateEnv(t, devstack.Options{})
-	s := e.start().ready()
-	s.mustPost("/v1/orders", order("whole", "k"), http.StatusCreated)
-	e.settle(recoverLimit)
-	s.stop()
-	dying := e.start("TXSVC_FAILPOINT=end-answered@1").ready() // so the row does not say that the message is visible
-	dying.postOrders("torn-", 1)
-	dying.awaitDeath()
+	e, stack := servicetest.NewPrivateEnv(t, devstack.Options{})
+	s := e.Start().Ready()
+	s.MustPost("/v1/orders", servicetest.Order("whole", "k"), http.StatusCreated)
+	e.Settle(servicetest.RecoverLimit)
+	s.Stop()
+	dying := e.Start("TXSVC_FAILPOINT=end-answered@1").Ready() // so the row does not say that the message is visible
+	postOrders(dying, "torn-", 1)
+	dying.AwaitDeath()
 	var copies []remoting.Message
-	await.Success(t, recoverLimit, func() error {
-		if copies = e.visible()["torn-0"]; len(copies) != 1 {
+	await.Success(t, servicetest.RecoverLimit, func() error {
+		if copies = e.Visible()["torn-0"]; len(copies) != 1 {
 			return fmt.Errorf("the message is visible %d times, want 1", len(copies))
 		}
 		return nil
@@ -38,8 +39,8 @@ func TestTornMessage(t *testing.T) {
 	if err := stack.Broker(0).Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	e.start().ready()
-	if got := e.settle(time.Minute); got != 2 {
+	e.Start().Ready()
+	if got := e.Settle(time.Minute); got != 2 {
 		t.Errorf("%d transactions are committed, want 2", got)
 	}
 }

@@ -11,28 +11,29 @@ import (
 
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/collector"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // TestTraces: a collector gets a span for each step of a transaction, including steps after the request. The message has the trace
 // context, so that consumers can continue the trace.
 func TestTraces(t *testing.T) {
 	t.Parallel()
-	e := newImpatientEnv(t)
-	e.config = e.writeConfig(fmt.Sprintf(`
+	e := servicetest.NewImpatientEnv(t)
+	e.Config = e.WriteConfig(fmt.Sprintf(`
 kinds:
   order.create: {path: /v1/orders, topic: %[1]s, local: {handler: orders}}
   relayed: {topic: %[1]s, delivery: outbox, local: {sql: SELECT 1 AS one}}
   payment: {topic: %[1]s, local: {external: {expires_after: 1h}}}
-`, e.topic))
+`, e.Topic))
 	c := collector.Start(t)
-	s := e.start("OTEL_EXPORTER_OTLP_ENDPOINT="+c.URL, "OTEL_BSP_SCHEDULE_DELAY=100").ready()
-	s.mustPost("/v1/orders", order("o-1", "secret-key"), http.StatusCreated)
-	s.mustPost("/v1/transactions", `{"kind": "relayed", "id": "r-1", "shard_key": "secret-key", "payload": {}}`, http.StatusCreated)
-	s.mustPost("/v1/transactions", `{"kind": "payment", "id": "p-1", "shard_key": "secret-key", "payload": {}}`, http.StatusCreated)
+	s := e.Start("OTEL_EXPORTER_OTLP_ENDPOINT="+c.URL, "OTEL_BSP_SCHEDULE_DELAY=100").Ready()
+	s.MustPost("/v1/orders", servicetest.Order("o-1", "secret-key"), http.StatusCreated)
+	s.MustPost("/v1/transactions", `{"kind": "relayed", "id": "r-1", "shard_key": "secret-key", "payload": {}}`, http.StatusCreated)
+	s.MustPost("/v1/transactions", `{"kind": "payment", "id": "p-1", "shard_key": "secret-key", "payload": {}}`, http.StatusCreated)
 	var of map[string]string // the trace context of each transaction
 	await.Success(t, 10*time.Second, func() error {
 		of = make(map[string]string)
-		for id, messages := range e.visible() {
+		for id, messages := range e.Visible() {
 			of[id] = messages[0].Properties.Get("traceparent")
 		}
 		if of["o-1"] == "" || of["r-1"] == "" {
@@ -40,9 +41,9 @@ kinds:
 		}
 		return nil
 	})
-	e.awaitDelivered() // otherwise a late delivered mark could undo the change below
+	e.AwaitDelivered() // otherwise a late delivered mark could undo the change below
 	// The row is like that of a process that died before the broker confirmed the message.
-	if _, err := e.db.Exec(t.Context(), `UPDATE txsvc.transactions SET delivery = 'pending', lease_until = now() WHERE id = 'o-1'`); err != nil {
+	if _, err := e.DB.Exec(t.Context(), `UPDATE txsvc.transactions SET delivery = 'pending', lease_until = now() WHERE id = 'o-1'`); err != nil {
 		t.Fatal(err)
 	}
 	for id, want := range map[string][]string{
@@ -71,7 +72,7 @@ kinds:
 		return fmt.Errorf("got %d spans and no check-back", len(c.Spans()))
 	})
 	for _, span := range c.Spans() {
-		if text := strings.ReplaceAll(span.String(), e.topic, ""); strings.Contains(text, "secret") || strings.Contains(text, "tea") {
+		if text := strings.ReplaceAll(span.String(), e.Topic, ""); strings.Contains(text, "secret") || strings.Contains(text, "tea") {
 			t.Errorf("a span holds a key or a payload: %s", text)
 		}
 	}
@@ -82,20 +83,20 @@ kinds:
 func TestTracestate(t *testing.T) {
 	t.Parallel()
 	const parent, state = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", "rojo=00f067aa0ba902b7,congo=t61rcWkgMzE"
-	e := newEnv(t)
-	e.config = e.writeConfig(fmt.Sprintf(`
+	e := servicetest.NewEnv(t)
+	e.Config = e.WriteConfig(fmt.Sprintf(`
 topics: {%[1]s: {}}
 kinds:
   half: {topic: %[1]s, local: {sql: SELECT 1}, messages: [{topic: %[1]s}]}
   relayed: {topic: %[1]s, delivery: outbox, local: {sql: SELECT 1}}
   ordered: {topic: %[1]s, ordered: true, local: {sql: SELECT 1}}
-`, e.topic))
+`, e.Topic))
 	c := collector.Start(t)
-	s := e.start("OTEL_EXPORTER_OTLP_ENDPOINT="+c.URL, "OTEL_BSP_SCHEDULE_DELAY=100", "OTEL_TRACES_EXPORTER=otlp,console").ready()
-	s.awaitLog("OTEL_TRACES_EXPORTER", 1)
+	s := e.Start("OTEL_EXPORTER_OTLP_ENDPOINT="+c.URL, "OTEL_BSP_SCHEDULE_DELAY=100", "OTEL_TRACES_EXPORTER=otlp,console").Ready()
+	s.AwaitLog("OTEL_TRACES_EXPORTER", 1)
 	post := func(path, body string, want int, states ...string) {
 		t.Helper()
-		request, err := http.NewRequest(http.MethodPost, s.url+path, strings.NewReader(body))
+		request, err := http.NewRequest(http.MethodPost, s.URL+path, strings.NewReader(body))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -114,11 +115,11 @@ kinds:
 	post("/v1/transactions", transaction("relayed"), http.StatusCreated, state)
 	post("/v1/transactions", transaction("ordered"), http.StatusCreated, strings.Split(state, ",")...)
 	post("/v1/transactions", transaction("half"), http.StatusCreated, state)
-	post("/v1/messages", fmt.Sprintf(`{"topic": %q, "shard_key": "k", "body": 1}`, e.topic), http.StatusCreated, state)
+	post("/v1/messages", fmt.Sprintf(`{"topic": %q, "shard_key": "k", "body": 1}`, e.Topic), http.StatusCreated, state)
 	post("/v1/transactions", transaction("relayed"), http.StatusCreated, "another=state")
-	await.Success(t, recoverLimit, func() error {
+	await.Success(t, servicetest.RecoverLimit, func() error {
 		var got []string
-		for _, copies := range e.visible() {
+		for _, copies := range e.Visible() {
 			for _, m := range copies {
 				got = append(got, m.Properties.Get("tracestate"))
 			}
@@ -128,7 +129,7 @@ kinds:
 		}
 		return nil
 	})
-	await.Success(t, recoverLimit, func() error {
+	await.Success(t, servicetest.RecoverLimit, func() error {
 		got := make(map[string]bool)
 		for _, span := range c.Spans() {
 			got[span.GetName()] = got[span.GetName()] || span.GetTraceState() == state

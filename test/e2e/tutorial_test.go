@@ -6,13 +6,15 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // TestTutorial runs all commands in docs/tutorial.md in their order, like a reader. The service restarts with another
 // configuration in the middle, and is killed at the end.
 func TestTutorial(t *testing.T) {
 	t.Parallel()
-	path, err := binary()
+	path, err := servicetest.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,12 +51,12 @@ func TestTutorial(t *testing.T) {
 				args = []string{"--config", filepath.Join(home, "shop.yaml")}
 			}
 			startDev(t, path, filepath.Join(home, ".txsvc"), args...)
-			script := strings.ReplaceAll(strings.Join(blocks, ""), "127.0.0.1:8082", freeAddress(t))
+			script := strings.ReplaceAll(strings.Join(blocks, ""), "127.0.0.1:8082", servicetest.FreeAddress(t))
 			cmd := exec.CommandContext(t.Context(), "bash", "-eu", "-c", script)
 			cmd.Dir = home
 			out, err := cmd.CombinedOutput()
 			if err != nil {
-				t.Fatalf("%v\n%s", err, tail(string(out), 6000))
+				t.Fatalf("%v\n%s", err, servicetest.Tail(string(out), 6000))
 			}
 			rest := string(out)
 			for _, text := range want[i] {

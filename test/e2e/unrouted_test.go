@@ -8,65 +8,66 @@ import (
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // publishRange publishes the messages with the ids m<from> to m<to>, for settleInOrder. key is an SQL expression on their number n.
-func (e *env) publishRange(key string, from, to int, more string) {
-	e.t.Helper()
-	e.run(fmt.Sprintf(`%s; INSERT INTO numbers SELECT txsvc.publish('%s', %s, 'x', id => 'm' || n%s), n FROM generate_series(%d, %d) AS n`,
-		createNumbers, e.topic, key, more, from, to))
+func publishRange(e *servicetest.Env, key string, from, to int, more string) {
+	e.T.Helper()
+	e.Exec(fmt.Sprintf(`%s; INSERT INTO numbers SELECT txsvc.publish('%s', %s, 'x', id => 'm' || n%s), n FROM generate_series(%d, %d) AS n`,
+		servicetest.CreateNumbers, e.Topic, key, more, from, to))
 }
 
 // TestPublishBeforeTopic: messages wait for a topic that does not exist yet, and /readyz and doctor say so. When the topic is there, they
 // become visible by themselves and in order, together with those that an earlier release has parked meanwhile.
 func TestPublishBeforeTopic(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	e.topic += "-late"
-	s := e.publishing(true).start()
-	e.awaitTopic()
-	s.stop()
-	e.publishRange(`'key-' || n % 3`, 1, 20, "")
-	e.run(`WITH gone AS (DELETE FROM txsvc.published RETURNING *)
+	e := servicetest.NewEnv(t)
+	e.Topic += "-late"
+	s := withPublishing(e, true).Start()
+	e.AwaitTopic()
+	s.Stop()
+	publishRange(e, `'key-' || n % 3`, 1, 20, "")
+	e.Exec(`WITH gone AS (DELETE FROM txsvc.published RETURNING *)
 		UPDATE txsvc.transactions t SET lease_until = 'infinity', last_error = 'the selector chooses no queue: topic does not exist',
 			ordered = true, line = gone.n, body = gone.body FROM gone WHERE t.id = gone.id`)
-	e.publishRange(`'key-' || n % 3`, 21, 40, "")
-	e.run(`UPDATE txsvc.transactions SET created_at = created_at - interval '1 hour'; UPDATE txsvc.published SET created_at = created_at - interval '1 hour'`)
-	s = e.start()
-	s.awaitReadiness(http.StatusServiceUnavailable, `"name":"published:`+e.topic+`","ok":false`)
-	if _, findings := e.examine(); !has(findings, "problem", "topic:"+e.topic, "have waited") || !has(findings, "problem", "topic:"+e.topic, "does not exist") {
+	publishRange(e, `'key-' || n % 3`, 21, 40, "")
+	e.Exec(`UPDATE txsvc.transactions SET created_at = created_at - interval '1 hour'; UPDATE txsvc.published SET created_at = created_at - interval '1 hour'`)
+	s = e.Start()
+	awaitReadiness(s, http.StatusServiceUnavailable, `"name":"published:`+e.Topic+`","ok":false`)
+	if _, findings := examine(e); !has(findings, "problem", "topic:"+e.Topic, "have waited") || !has(findings, "problem", "topic:"+e.Topic, "does not exist") {
 		t.Errorf("doctor: got %+v, want the missing topic and its messages", findings)
 	}
-	if err := e.mq.Admin().CreateTopic(t.Context(), e.topic, queues); err != nil {
+	if err := e.MQ.Admin().CreateTopic(t.Context(), e.Topic, servicetest.Queues); err != nil {
 		t.Fatal(err)
 	}
-	if got := e.settleInOrder(time.Minute); got != 40 {
+	if got := e.SettleInOrder(time.Minute); got != 40 {
 		t.Errorf("got %d messages, want 40", got)
 	}
-	s.awaitReadiness(http.StatusOK, `"status":"ready"`)
+	awaitReadiness(s, http.StatusOK, `"status":"ready"`)
 }
 
 // TestPublishWhileBrokerIsAway: the service starts while the only broker is away, so it knows no queue. Old messages are not parked, and
 // become visible by themselves and in order when the broker is back.
 func TestPublishWhileBrokerIsAway(t *testing.T) {
 	t.Parallel()
-	e, stack := newLentEnv(t, devstack.Options{})
+	e, stack := servicetest.NewLentEnv(t, devstack.Options{})
 	const longestBackoff = 2 * time.Second
-	e.timing += fmt.Sprint(",LongestBackoff=", longestBackoff)
-	e.publishing(true).start().ready().stop()
+	e.Timing += fmt.Sprint(",LongestBackoff=", longestBackoff)
+	withPublishing(e, true).Start().Ready().Stop()
 	stack.Broker(0).Kill()
-	e.publishRange(`'key-' || n % 3`, 1, 20, "")
-	e.run(`UPDATE txsvc.published SET created_at = created_at - interval '1 hour'`)
-	s := e.start()
-	s.awaitReadiness(http.StatusServiceUnavailable, `"name":"broker","ok":false`)
+	publishRange(e, `'key-' || n % 3`, 1, 20, "")
+	e.Exec(`UPDATE txsvc.published SET created_at = created_at - interval '1 hour'`)
+	s := e.Start()
+	awaitReadiness(s, http.StatusServiceUnavailable, `"name":"broker","ok":false`)
 	<-time.After(longestBackoff + 5*time.Second) // the outage is longer than any pause of a delivery
 	if err := stack.Broker(0).Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if got := e.settleInOrder(time.Minute); got != 20 {
+	if got := e.SettleInOrder(time.Minute); got != 20 {
 		t.Errorf("got %d messages, want 20", got)
 	}
-	s.awaitReadiness(http.StatusOK, `"status":"ready"`)
+	awaitReadiness(s, http.StatusOK, `"status":"ready"`)
 }
 
 // TestPublishToEmptyLane: more messages than a batch holds wait for a lane without queues. They are not parked, hold up no other lane, and
@@ -74,19 +75,19 @@ func TestPublishWhileBrokerIsAway(t *testing.T) {
 func TestPublishToEmptyLane(t *testing.T) {
 	t.Parallel()
 	const waiting = 8100
-	e := newEnv(t)
-	e.config = e.writeConfig(fmt.Sprintf("topics: {%s: {selector: {type: lanes, by: selector_arg, lanes: {later: {queues: [%d]}, default: {queues: [0]}}}}}\n", e.topic, queues))
-	s := e.start().ready()
-	e.awaitTopic()
-	e.run(fmt.Sprintf(`%s; INSERT INTO numbers SELECT txsvc.publish('%s', 'k', 'x', selector_arg => '"later"'), n FROM generate_series(1, %d) AS n`, createNumbers, e.topic, waiting))
-	e.publishRange(`'k'`, 0, 0, "")
-	s.awaitDelivery("m0")
-	s.degraded("published:"+e.topic, "the lane later has no usable queue")
-	share := remoting.QueueData{Broker: "broker-a", Read: queues + 1, Write: queues + 1, Perm: remoting.PermRead | remoting.PermWrite}
-	if err := e.mq.Admin().ChangeTopic(t.Context(), e.topic, share); err != nil {
+	e := servicetest.NewEnv(t)
+	e.Config = e.WriteConfig(fmt.Sprintf("topics: {%s: {selector: {type: lanes, by: selector_arg, lanes: {later: {queues: [%d]}, default: {queues: [0]}}}}}\n", e.Topic, servicetest.Queues))
+	s := e.Start().Ready()
+	e.AwaitTopic()
+	e.Exec(fmt.Sprintf(`%s; INSERT INTO numbers SELECT txsvc.publish('%s', 'k', 'x', selector_arg => '"later"'), n FROM generate_series(1, %d) AS n`, servicetest.CreateNumbers, e.Topic, waiting))
+	publishRange(e, `'k'`, 0, 0, "")
+	s.AwaitDelivery("m0")
+	s.Degraded("published:"+e.Topic, "the lane later has no usable queue")
+	share := remoting.QueueData{Broker: "broker-a", Read: servicetest.Queues + 1, Write: servicetest.Queues + 1, Perm: remoting.PermRead | remoting.PermWrite}
+	if err := e.MQ.Admin().ChangeTopic(t.Context(), e.Topic, share); err != nil {
 		t.Fatal(err)
 	}
-	if got := e.settleInOrder(2 * time.Minute); got != waiting+1 {
+	if got := e.SettleInOrder(2 * time.Minute); got != waiting+1 {
 		t.Errorf("got %d messages, want %d", got, waiting+1)
 	}
 }
@@ -94,14 +95,14 @@ func TestPublishToEmptyLane(t *testing.T) {
 // TestParkedIsShown: /readyz and doctor show a message that its selector refuses. A message that names an absent broker only waits.
 func TestParkedIsShown(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	e.config = e.writeConfig(fmt.Sprintf("topics: {%s: {selector: {type: queue}}}\n", e.topic))
-	s := e.start().ready()
-	e.awaitTopic()
-	e.publishRange(`'k'`, 1, 2, `, selector_arg => CASE n WHEN 1 THEN '{"broker": "away", "id": 0}' ELSE '"no queue"' END::jsonb`)
-	s.degraded("parked", "redelivery: 1")
-	s.degraded("published:"+e.topic, "no usable queue")
-	if _, findings := e.examine(); !has(findings, "problem", "parked", "redelivery: 1") {
+	e := servicetest.NewEnv(t)
+	e.Config = e.WriteConfig(fmt.Sprintf("topics: {%s: {selector: {type: queue}}}\n", e.Topic))
+	s := e.Start().Ready()
+	e.AwaitTopic()
+	publishRange(e, `'k'`, 1, 2, `, selector_arg => CASE n WHEN 1 THEN '{"broker": "away", "id": 0}' ELSE '"no queue"' END::jsonb`)
+	s.Degraded("parked", "redelivery: 1")
+	s.Degraded("published:"+e.Topic, "no usable queue")
+	if _, findings := examine(e); !has(findings, "problem", "parked", "redelivery: 1") {
 		t.Errorf("doctor: got %+v, want one parked message", findings)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -30,14 +31,14 @@ func TestUpgrade(t *testing.T) {
 		t.Run(r.commit, func(t *testing.T) {
 			t.Parallel()
 			old := released(t, r.commit)
-			present, err := binary()
+			present, err := servicetest.Binary()
 			if err != nil {
 				t.Fatal(err)
 			}
-			e := newEnvOn(t, stacktest.NewDatabase(t), stacktest.Shared(t).Nameservers).counted()
-			e.migrate(old)
-			e.binary = old
-			f := &fleet{env: e, running: e.replicas(2)}
+			e := withCountedKinds(servicetest.NewEnvOn(t, stacktest.NewDatabase(t), stacktest.Shared(t).Nameservers))
+			e.Migrate(old)
+			e.Binary = old
+			f := &fleet{Env: e, running: e.Replicas(2)}
 			stop := f.load()
 			defer stop()
 
@@ -48,7 +49,7 @@ func TestUpgrade(t *testing.T) {
 			f.upgrade(present)
 			stop()
 			f.compareAnswers(f.lookUp)
-			if got, want := e.settleInOrder(2*time.Minute), len(f.answered()); got != want {
+			if got, want := e.SettleInOrder(2*time.Minute), len(f.answered()); got != want {
 				t.Errorf("%d messages are visible, want %d", got, want)
 			}
 			t.Logf("%d transactions; %d requests got 503 with Retry-After", len(f.answered()), f.refused.Load())
@@ -58,9 +59,9 @@ func TestUpgrade(t *testing.T) {
 
 // fleet has replicas behind a balancer, and clients that post to them.
 type fleet struct {
-	*env
+	*servicetest.Env
 	balancer sync.RWMutex // read-locked during each request
-	running  []*service
+	running  []*servicetest.Service
 	refused  atomic.Int64
 
 	mu      sync.Mutex
@@ -69,23 +70,23 @@ type fleet struct {
 
 // stored is a committed transaction with its first answer.
 type stored struct {
-	answer
+	servicetest.Answer
 	request string
 }
 
 // load posts transactions of countedKinds until stop is called.
 func (f *fleet) load() (stop func()) {
-	ctx, cancel := context.WithTimeout(f.t.Context(), 10*time.Minute)
+	ctx, cancel := context.WithTimeout(f.T.Context(), 10*time.Minute)
 	var clients sync.WaitGroup
 	tick := time.NewTicker(5 * time.Millisecond)
 	for range 8 {
 		clients.Go(func() {
-			for ; ctx.Err() == nil && !f.t.Failed(); <-tick.C {
+			for ; ctx.Err() == nil && !f.T.Failed(); <-tick.C {
 				n := rand.IntN(1 << 30)
 				kind := []string{"half", "outbox", "fallback", "unordered"}[n%4]
 				request := numbered(kind, fmt.Sprint(kind, "-", loaded.Add(1)), fmt.Sprint("key-", n%101))
 				if err := await.Poll(time.Minute, func() error { return f.post(request) }); err != nil {
-					f.t.Error(err)
+					f.T.Error(err)
 				}
 			}
 		})
@@ -100,16 +101,16 @@ func (f *fleet) post(request string) error {
 	defer f.balancer.RUnlock()
 	response, err := f.submit(request)
 	if err != nil {
-		f.t.Error(err)
+		f.T.Error(err)
 		return nil
 	}
-	a, err := decode(response)
+	a, err := servicetest.DecodeAnswer(response)
 	switch {
 	case response.StatusCode == http.StatusServiceUnavailable && response.Header.Get("Retry-After") != "":
 		f.refused.Add(1)
 		return errors.New(a.Raw)
 	case err != nil || a.HTTPStatus != http.StatusCreated:
-		f.t.Errorf("got %d %s, %v, want 201, or 503 with Retry-After", response.StatusCode, a.Raw, err)
+		f.T.Errorf("got %d %s, %v, want 201, or 503 with Retry-After", response.StatusCode, a.Raw, err)
 	default:
 		f.mu.Lock()
 		defer f.mu.Unlock()
@@ -119,11 +120,11 @@ func (f *fleet) post(request string) error {
 }
 
 func (f *fleet) submit(request string) (*http.Response, error) {
-	return http.Post(f.running[rand.IntN(len(f.running))].url+"/v1/transactions", "application/json", strings.NewReader(request))
+	return http.Post(f.running[rand.IntN(len(f.running))].URL+"/v1/transactions", "application/json", strings.NewReader(request))
 }
 
 func (f *fleet) lookUp(a stored) (*http.Response, error) {
-	return http.Get(f.running[0].url + "/v1/transactions/" + a.ID)
+	return http.Get(f.running[0].URL + "/v1/transactions/" + a.ID)
 }
 
 func (f *fleet) answered() []stored {
@@ -135,28 +136,28 @@ func (f *fleet) answered() []stored {
 // work waits while the replicas commit upgradeStep transactions.
 func (f *fleet) work() {
 	want := len(f.answered()) + upgradeStep
-	await.True(f.t, 2*time.Minute, "more transactions", func() bool { return f.t.Failed() || len(f.answered()) >= want })
-	if f.t.Failed() {
-		f.t.FailNow()
+	await.True(f.T, 2*time.Minute, "more transactions", func() bool { return f.T.Failed() || len(f.answered()) >= want })
+	if f.T.Failed() {
+		f.T.FailNow()
 	}
 }
 
 func (f *fleet) upgrade(program string) {
 	f.work()
-	f.migrate(program)
+	f.Migrate(program)
 	f.work()
 	f.replace(program)
 }
 
 // replace replaces one replica after the other, so that both programs work at the same time.
 func (f *fleet) replace(program string) {
-	f.binary = program
+	f.Binary = program
 	for i, before := range f.running {
-		next := f.start().ready()
+		next := f.Start().Ready()
 		f.balancer.Lock()
 		f.running[i] = next
 		f.balancer.Unlock()
-		before.stop()
+		before.Stop()
 		f.work()
 	}
 }
@@ -176,19 +177,19 @@ func (f *fleet) restart(to release, program string) {
 	f.balancer.Lock()
 	defer f.balancer.Unlock()
 	for _, s := range f.running {
-		s.stop()
+		s.Stop()
 	}
 	f.migrateDown(to.schema)
-	f.binary = program
-	f.running = f.replicas(len(f.running))
+	f.Binary = program
+	f.running = f.Replicas(len(f.running))
 }
 
 // migrateDown repeats `txsvc migrate down` until the schema has this version. The command undoes one migration at a time, and
 // refuses some while replicas may be running.
 func (f *fleet) migrateDown(schema int) {
-	await.Success(f.t, 2*time.Minute, func() error {
-		out, err := txsvc(f.t, []string{"TXSVC_DATABASE_URL=" + f.databaseURL}, "migrate", "down")
-		if got := f.value(`SELECT max(version_id) FROM txsvc.migrations_core`); got != schema {
+	await.Success(f.T, 2*time.Minute, func() error {
+		out, err := servicetest.Command(f.T, []string{"TXSVC_DATABASE_URL=" + f.DatabaseURL}, "migrate", "down")
+		if got := f.Value(`SELECT max(version_id) FROM txsvc.migrations_core`); got != schema {
 			return fmt.Errorf("got schema %d, want %d: %s, %v", got, schema, out, err)
 		}
 		return nil
@@ -202,11 +203,11 @@ func (f *fleet) compareAnswers(again func(stored) (*http.Response, error)) {
 	for _, want := range f.answered() {
 		response, err := again(want)
 		if err != nil {
-			f.t.Fatal(err)
+			f.T.Fatal(err)
 		}
-		got, err := decode(response)
+		got, err := servicetest.DecodeAnswer(response)
 		if err != nil || got.State != want.State || got.MessageID != want.MessageID || got.Queue != want.Queue || !bytes.Equal(got.Result, want.Result) {
-			f.t.Fatalf("got %s, %v, want %s", got.Raw, err, want.Raw)
+			f.T.Fatalf("got %s, %v, want %s", got.Raw, err, want.Raw)
 		}
 	}
 }

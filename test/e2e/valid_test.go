@@ -16,6 +16,7 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // validKinds has a kind for each way of a transaction's message.
@@ -40,14 +41,14 @@ type offer struct {
 
 // ways offers messages to a service, and counts those that have to become visible.
 type ways struct {
-	*env
-	s        *service
+	*servicetest.Env
+	s        *servicetest.Service
 	accepted int
 }
 
 // offer reports whether a way accepts the message. Any other answer than a refusal fails the test.
 func (w *ways) offer(way string, o offer) bool {
-	w.t.Helper()
+	w.T.Helper()
 	body := `"` + strings.Repeat("x", o.body) + `"`
 	if way == "sql" {
 		return w.publishWith("", someTrace, `$1, $2, tag => $3, keys => ARRAY[$4], properties => jsonb_build_object('p', $5::text)`, o.key, body, o.tag, o.k, o.p)
@@ -56,7 +57,7 @@ func (w *ways) offer(way string, o offer) bool {
 	path, messages := "/v1/transactions", 1
 	switch way {
 	case "sync", "async", "oneway":
-		path, fields["topic"], fields["mode"], fields["body"] = "/v1/messages", w.topic, way, json.RawMessage(body)
+		path, fields["topic"], fields["mode"], fields["body"] = "/v1/messages", w.Topic, way, json.RawMessage(body)
 	case "further":
 		payload := map[string]any{"key": o.key, "tag": o.tag, "k": o.k, "p": o.p, "body": json.RawMessage(body)}
 		fields, messages = map[string]any{"kind": way, "shard_key": "k", "payload": payload}, 2
@@ -65,17 +66,17 @@ func (w *ways) offer(way string, o offer) bool {
 	}
 	request, err := json.Marshal(fields)
 	if err != nil {
-		w.t.Fatal(err)
+		w.T.Fatal(err)
 	}
-	a, err := w.s.post(path, string(request))
+	a, err := w.s.Post(path, string(request))
 	switch {
 	case err == nil && (a.HTTPStatus == http.StatusBadRequest || a.HTTPStatus == http.StatusRequestEntityTooLarge):
 		return false
 	case err != nil || a.HTTPStatus > http.StatusAccepted:
-		w.t.Fatalf("%s, %.60q: got %d %.500s, %v, want it accepted or refused", way, request, a.HTTPStatus, a.Raw, err)
+		w.T.Fatalf("%s, %.60q: got %d %.500s, %v, want it accepted or refused", way, request, a.HTTPStatus, a.Raw, err)
 	case way == "external":
-		if a, err = w.s.post("/v1/transactions/"+a.ID+"/commit", `{}`); err != nil || a.State != "committed" {
-			w.t.Fatalf("got %.500s, %v, want it committed", a.Raw, err)
+		if a, err = w.s.Post("/v1/transactions/"+a.ID+"/commit", `{}`); err != nil || a.State != "committed" {
+			w.T.Fatalf("got %.500s, %v, want it committed", a.Raw, err)
 		}
 	}
 	w.accepted += messages
@@ -84,12 +85,12 @@ func (w *ways) offer(way string, o offer) bool {
 
 // publishWith calls txsvc.publish in a session with a parent and a trace context, and reports whether the message is accepted.
 func (w *ways) publishWith(parent, trace, arguments string, args ...any) bool {
-	w.t.Helper()
-	ctx := w.t.Context()
-	err := pgx.BeginFunc(ctx, w.db, func(tx pgx.Tx) error {
+	w.T.Helper()
+	ctx := w.T.Context()
+	err := pgx.BeginFunc(ctx, w.DB, func(tx pgx.Tx) error {
 		_, err := tx.Exec(ctx, `SELECT set_config('txsvc.parent', $1, true), set_config('txsvc.traceparent', $2, true)`, parent, trace)
 		if err == nil {
-			_, err = tx.Exec(ctx, `SELECT txsvc.publish('`+w.topic+`', `+arguments+`)`, args...)
+			_, err = tx.Exec(ctx, `SELECT txsvc.publish('`+w.Topic+`', `+arguments+`)`, args...)
 		}
 		return err
 	})
@@ -97,7 +98,7 @@ func (w *ways) publishWith(parent, trace, arguments string, args ...any) bool {
 		return false
 	}
 	if err != nil {
-		w.t.Fatal(err)
+		w.T.Fatal(err)
 	}
 	w.accepted++
 	return true
@@ -105,7 +106,7 @@ func (w *ways) publishWith(parent, trace, arguments string, args ...any) bool {
 
 // offerExtremes offers odd and large messages to each way, and waits until all accepted ones are visible.
 func (w *ways) offerExtremes(proxied bool) {
-	w.t.Helper()
+	w.T.Helper()
 	for _, way := range []string{"half", "outbox", "external", "further", "sql", "sync", "async", "oneway"} {
 		for _, tc := range []struct {
 			offer
@@ -121,7 +122,7 @@ func (w *ways) offerExtremes(proxied bool) {
 			{offer{"k", "t", "k", "\x02", 1}, false, false},
 		} {
 			if got, want := w.offer(way, tc.offer), proxied && tc.proxied || !proxied && tc.direct; got != want {
-				w.t.Errorf("%s, %+q: accepted: %t, want %t", way, []string{tc.key, tc.tag, tc.k, tc.p}, got, want)
+				w.T.Errorf("%s, %+q: accepted: %t, want %t", way, []string{tc.key, tc.tag, tc.k, tc.p}, got, want)
 			}
 		}
 		o := offer{key: "k", tag: "t", k: "k", body: 1}
@@ -130,7 +131,7 @@ func (w *ways) offerExtremes(proxied bool) {
 			return !w.offer(way, o)
 		})
 		if most < 16_000 {
-			w.t.Errorf("%s accepts a property of %d bytes at most", way, most)
+			w.T.Errorf("%s accepts a property of %d bytes at most", way, most)
 		}
 		if way == "external" || way == "async" || way == "oneway" { // they have the limit of half and sync
 			continue
@@ -144,19 +145,19 @@ func (w *ways) offerExtremes(proxied bool) {
 			o.body -= 2048
 		}
 		if !w.offer(way, o) {
-			w.t.Errorf("%s refuses the largest message", way)
+			w.T.Errorf("%s refuses the largest message", way)
 		}
 		if o.body++; way != "further" && w.offer(way, o) {
-			w.t.Errorf("%s accepts one byte more than the largest message", way)
+			w.T.Errorf("%s accepts one byte more than the largest message", way)
 		}
 	}
 	w.offerSettings(proxied)
-	w.all(w.accepted)
+	awaitMessages(w.Env, w.accepted)
 }
 
 // offerSettings publishes messages of one ordered key with odd settings of the session.
 func (w *ways) offerSettings(proxied bool) {
-	w.t.Helper()
+	w.T.Helper()
 	for _, tc := range []struct {
 		parent, trace string
 		want          bool
@@ -170,14 +171,14 @@ func (w *ways) offerSettings(proxied bool) {
 		{strings.Repeat("p", 40_000), "", false},
 	} {
 		if got := w.publishWith(tc.parent, tc.trace, `'settings', 'x'`); got != tc.want {
-			w.t.Errorf("parent %.20q, trace context %.20q: accepted: %t, want %t", tc.parent, tc.trace, got, tc.want)
+			w.T.Errorf("parent %.20q, trace context %.20q: accepted: %t, want %t", tc.parent, tc.trace, got, tc.want)
 		}
 	}
 	// Earlier releases stored such rows.
-	_, err := w.db.Exec(w.t.Context(), `INSERT INTO txsvc.published (topic, n, uniq_key, reserved, ordered, parent, shard_key, traceparent, body, created_at)
-		VALUES ($1, nextval('txsvc.line'), $2, false, true, chr(1), 'settings', chr(2), 'x', now())`, w.topic, remoting.UniqKey())
+	_, err := w.DB.Exec(w.T.Context(), `INSERT INTO txsvc.published (topic, n, uniq_key, reserved, ordered, parent, shard_key, traceparent, body, created_at)
+		VALUES ($1, nextval('txsvc.line'), $2, false, true, chr(1), 'settings', chr(2), 'x', now())`, w.Topic, remoting.UniqKey())
 	if err != nil {
-		w.t.Fatal(err)
+		w.T.Fatal(err)
 	}
 	w.accepted++
 	w.publishWith("", "", `'settings', 'last'`)
@@ -186,10 +187,10 @@ func (w *ways) offerSettings(proxied bool) {
 // TestAcceptedIsVisible: all ways in accept the same messages, and each accepted message becomes visible.
 func TestAcceptedIsVisible(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	e.config = e.writeConfig(fmt.Sprintf(validKinds, e.topic))
-	w := ways{env: e, s: e.start().ready()}
-	e.awaitTopic()
+	e := servicetest.NewEnv(t)
+	e.Config = e.WriteConfig(fmt.Sprintf(validKinds, e.Topic))
+	w := ways{Env: e, s: e.Start().Ready()}
+	e.AwaitTopic()
 	w.offerExtremes(false)
 }
 
@@ -197,12 +198,12 @@ func TestAcceptedIsVisible(t *testing.T) {
 func TestAcceptedBehindProxy(t *testing.T) {
 	t.Parallel()
 	e, proxy := newProxiedEnv(t)
-	delayed := e.topic + "-delayed"
+	delayed := e.Topic + "-delayed"
 	share := remoting.QueueData{Broker: "broker-a", Read: 1, Write: 1, Perm: remoting.PermRead | remoting.PermWrite}
-	await.Success(t, readyTimeout, func() error { return e.mq.Admin().ChangeTopic(t.Context(), delayed, share, "+message.type=DELAY") })
-	e.config = e.writeConfig(strings.Replace(fmt.Sprintf(validKinds, e.topic), "topics: {", "topics: {"+delayed+": {}, ", 1))
-	w := ways{env: e, s: e.start("TXSVC_PROXY=" + proxy.GRPC).ready()}
-	e.awaitTopic()
+	await.Success(t, servicetest.ReadyTimeout, func() error { return e.MQ.Admin().ChangeTopic(t.Context(), delayed, share, "+message.type=DELAY") })
+	e.Config = e.WriteConfig(strings.Replace(fmt.Sprintf(validKinds, e.Topic), "topics: {", "topics: {"+delayed+": {}, ", 1))
+	w := ways{Env: e, s: e.Start("TXSVC_PROXY=" + proxy.GRPC).Ready()}
+	e.AwaitTopic()
 	for n, want := range map[int]bool{125: true, 126: false} { // the service adds three, and leaves out the trace context
 		if got := w.publishWith("", someTrace, `'k', 'x', properties => (SELECT jsonb_object_agg(n, 'x') FROM generate_series(1, $1::int) n)`, n); got != want {
 			t.Errorf("%d properties: accepted: %t, want %t", n, got, want)
@@ -220,7 +221,7 @@ func TestAcceptedBehindProxy(t *testing.T) {
 		{"oneway", 48 * time.Hour, "further ahead than the proxy accepts"},
 		{"sync", time.Hour, "timerWheelEnable is off"},
 	} {
-		a := w.s.mustPost("/v1/messages", fmt.Sprintf(`{"topic": %q, "shard_key": "k", "body": 1, "mode": %q, "deliver_at": %q}`,
+		a := w.s.MustPost("/v1/messages", fmt.Sprintf(`{"topic": %q, "shard_key": "k", "body": 1, "mode": %q, "deliver_at": %q}`,
 			delayed, tc.mode, time.Now().Add(tc.ahead).Format(time.RFC3339)), http.StatusBadRequest)
 		if !strings.Contains(a.Raw, `"pointer":"/deliver_at"`) || !strings.Contains(a.Raw, tc.want) {
 			t.Errorf("%s, %v ahead: got %s, want /deliver_at and %q", tc.mode, tc.ahead, a.Raw, tc.want)

@@ -17,6 +17,7 @@ import (
 	"github.com/txsvc/txsvc/internal/cli/verify"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // verification is the result of txsvc verify.
@@ -26,10 +27,10 @@ type verification struct {
 	stderr string
 }
 
-// verify runs txsvc verify until it ends. args come last, and override the defaults.
-func (e *env) verify(urls []string, args ...string) *verification {
-	e.t.Helper()
-	return e.startVerify(urls, args...).wait()
+// runVerify runs txsvc verify until it ends. args come last, and override the defaults.
+func runVerify(e *servicetest.Env, urls []string, args ...string) *verification {
+	e.T.Helper()
+	return startVerify(e, urls, args...).wait()
 }
 
 // verifying is a running txsvc verify.
@@ -39,22 +40,22 @@ type verifying struct {
 	stdout, stderr bytes.Buffer
 }
 
-func (e *env) startVerify(urls []string, args ...string) *verifying {
-	e.t.Helper()
-	path, err := binary()
+func startVerify(e *servicetest.Env, urls []string, args ...string) *verifying {
+	e.T.Helper()
+	path, err := servicetest.Binary()
 	if err != nil {
-		e.t.Fatal(err)
+		e.T.Fatal(err)
 	}
 	all := []string{
-		"verify", "--json", "--linger=0s", "--settle=1m", "--database-url=" + e.databaseURL, "--nameservers=" + strings.Join(e.nameservers, ","),
+		"verify", "--json", "--linger=0s", "--settle=1m", "--database-url=" + e.DatabaseURL, "--nameservers=" + strings.Join(e.Nameservers, ","),
 	}
 	if len(urls) > 0 {
 		all = append(all, "--url="+strings.Join(urls, ","))
 	}
-	v := &verifying{t: e.t, cmd: exec.CommandContext(e.t.Context(), path, append(all, args...)...)}
+	v := &verifying{t: e.T, cmd: exec.CommandContext(e.T.Context(), path, append(all, args...)...)}
 	v.cmd.Stdout, v.cmd.Stderr = &v.stdout, &v.stderr
 	if err := v.cmd.Start(); err != nil {
-		e.t.Fatal(err)
+		e.T.Fatal(err)
 	}
 	return v
 }
@@ -105,10 +106,10 @@ const verifyCount = 1000
 // them with the same journal.
 func TestVerify(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	urls := []string{e.start().ready().url, e.start().ready().url}
+	e := servicetest.NewEnv(t)
+	urls := []string{e.Start().Ready().URL, e.Start().Ready().URL}
 	journal := filepath.Join(t.TempDir(), "journal")
-	v := e.verify(urls, "--count", fmt.Sprint(verifyCount), "--seed=1", "--keys=50", "--journal", journal)
+	v := runVerify(e, urls, "--count", fmt.Sprint(verifyCount), "--seed=1", "--keys=50", "--journal", journal)
 	v.want(t, 0, 0, 0, 0, 0, 0)
 	r := &v.report
 	if r.Posted != verifyCount || r.Committed < verifyCount*9/10 || r.Committed != r.Visible || r.Rejected < 10 {
@@ -128,7 +129,7 @@ func TestVerify(t *testing.T) {
 		t.Errorf("got notes %q, %v suspected duplicates", r.Notes, r.Suspected)
 	}
 
-	again := e.verify(urls, "--check-only", "--journal", journal)
+	again := runVerify(e, urls, "--check-only", "--journal", journal)
 	again.want(t, 0, 0, 0, 0, 0, 0)
 	if again.report.Committed != r.Committed || again.report.Answers["post"]["committed"] != r.Answers["post"]["committed"] {
 		t.Errorf("the journal's check has %d committed and answers %v, the run %d and %v", again.report.Committed, again.report.Answers, r.Committed, r.Answers)
@@ -136,70 +137,70 @@ func TestVerify(t *testing.T) {
 	if got, want := again.report.Kinds[0].P99, r.Kinds[0].P99; got <= 0 || got < want/2 || got > want*2 {
 		t.Errorf("the journal's check has a p99 of %v ms, the run %v", got, want)
 	}
-	e.verify(nil, "--check-only", "--journal", journal).want(t, 0, 0, 0, 0, 0, 0)
-	e.sabotage(urls, journal, r.Run)
+	runVerify(e, nil, "--check-only", "--journal", journal).want(t, 0, 0, 0, 0, 0, 0)
+	sabotage(e, urls, journal, r.Run)
 }
 
 // sabotage corrupts the messages and rows of a finished run, and checks that txsvc verify finds each corruption.
-func (e *env) sabotage(urls []string, journal, run string) {
-	e.t.Helper()
-	rows := e.oldest(run, 4)
-	e.sendCopy(rows[0])
-	await.True(e.t, readyTimeout, "the copy in its queue", func() bool { return len(e.visible()[rows[0]]) > 1 })
-	v := e.verify(urls, "--check-only", "--journal", journal)
-	v.want(e.t, 1, 0, 1, 0, 0, 0)
+func sabotage(e *servicetest.Env, urls []string, journal, run string) {
+	e.T.Helper()
+	rows := oldestOf(e, run, 4)
+	sendCopy(e, rows[0])
+	await.True(e.T, servicetest.ReadyTimeout, "the copy in its queue", func() bool { return len(e.Visible()[rows[0]]) > 1 })
+	v := runVerify(e, urls, "--check-only", "--journal", journal)
+	v.want(e.T, 1, 0, 1, 0, 0, 0)
 	if f := v.report.Findings; len(f) != 1 || f[0].Class != verify.Doubled || f[0].ID != rows[0] || len(f[0].History) < 2 {
-		e.t.Errorf("got findings %+v, want that %s is doubled, with its history", f, rows[0])
+		e.T.Errorf("got findings %+v, want that %s is doubled, with its history", f, rows[0])
 	}
 
 	// This message loses its row, which also makes the answer "committed" false.
-	e.exec(`DELETE FROM txsvc.transactions WHERE id = $1`, rows[1])
+	execSQL(e, `DELETE FROM txsvc.transactions WHERE id = $1`, rows[1])
 	// This row says that its message is delivered, but it was never sent.
-	e.exec(`INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker, queue_id, selector, reason, uniq_key,
+	execSQL(e, `INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker, queue_id, selector, reason, uniq_key,
 			commit_log_offset, queue_offset, created_at, decided_at, delivered_at)
 		SELECT 'v-' || $2 || '-000999999', kind, state, delivery, shard_key, topic, tag, broker, queue_id, selector, reason, uniq_key,
 			commit_log_offset, queue_offset, created_at, decided_at, delivered_at FROM txsvc.transactions WHERE id = $1`, rows[2], run)
 	// One row gets another queue than the answer names, and one another result.
-	e.exec(`UPDATE txsvc.transactions SET queue_id = (queue_id + 1) % 4 WHERE id = $1`, rows[2])
-	e.exec(`UPDATE txsvc.transactions SET result = '{"order_id": "x"}' WHERE id = $1`, rows[3])
+	execSQL(e, `UPDATE txsvc.transactions SET queue_id = (queue_id + 1) % 4 WHERE id = $1`, rows[2])
+	execSQL(e, `UPDATE txsvc.transactions SET result = '{"order_id": "x"}' WHERE id = $1`, rows[3])
 	// This transaction loses its business change.
-	e.exec(`DELETE FROM payments WHERE id = (SELECT max(id) FROM payments)`)
-	r := e.verify(nil, "--check-only", "--journal", journal).report
+	execSQL(e, `DELETE FROM payments WHERE id = (SELECT max(id) FROM payments)`)
+	r := runVerify(e, nil, "--check-only", "--journal", journal).report
 	if r.Verdict != verify.Violated || r.Lost != 1 || r.Doubled != 1 || r.Ghosts != 1 || r.Unsent != 1 || r.WrongQueue != 1 {
-		e.t.Errorf("got %s: %d lost, %d doubled, %d ghosts, %d unsent, %d in a wrong queue; want one each", r.Verdict, r.Lost, r.Doubled, r.Ghosts, r.Unsent, r.WrongQueue)
+		e.T.Errorf("got %s: %d lost, %d doubled, %d ghosts, %d unsent, %d in a wrong queue; want one each", r.Verdict, r.Lost, r.Doubled, r.Ghosts, r.Unsent, r.WrongQueue)
 	}
 	if r.HalfDone != 3 { // includes the transaction without a row, and the one without an order
-		e.t.Errorf("got %d half done, want 3", r.HalfDone)
+		e.T.Errorf("got %d half done, want 3", r.HalfDone)
 	}
 	if r.FalseAnswers != 3 || r.FalseBy[verify.FalseCommitted] != 1 || r.FalseBy[verify.FalseDiffers] != 2 {
-		e.t.Errorf("got false answers %v, want 1 %s, 2 %s", r.FalseBy, verify.FalseCommitted, verify.FalseDiffers)
+		e.T.Errorf("got false answers %v, want 1 %s, 2 %s", r.FalseBy, verify.FalseCommitted, verify.FalseDiffers)
 	}
 }
 
-// oldest returns the ids of the first n committed transactions of the run.
-func (e *env) oldest(run string, n int) (ids []string) {
-	e.t.Helper()
-	err := e.db.QueryRow(e.t.Context(), `SELECT array_agg(id) FROM (SELECT id FROM txsvc.transactions
+// oldestOf returns the ids of the first n committed transactions of the run.
+func oldestOf(e *servicetest.Env, run string, n int) (ids []string) {
+	e.T.Helper()
+	err := e.DB.QueryRow(e.T.Context(), `SELECT array_agg(id) FROM (SELECT id FROM txsvc.transactions
 		WHERE id LIKE 'v-' || $1 || '-%' AND state = 'committed' AND kind = 'order.create' ORDER BY id LIMIT $2) t`, run, n).Scan(&ids)
 	if err != nil || len(ids) != n {
-		e.t.Fatalf("got ids %v, %v", ids, err)
+		e.T.Fatalf("got ids %v, %v", ids, err)
 	}
 	return ids
 }
 
-func (e *env) exec(sql string, args ...any) {
-	e.t.Helper()
-	if tag, err := e.db.Exec(e.t.Context(), sql, args...); err != nil || tag.RowsAffected() != 1 {
-		e.t.Fatalf("%s: %v, %v", sql, tag, err)
+func execSQL(e *servicetest.Env, sql string, args ...any) {
+	e.T.Helper()
+	if tag, err := e.DB.Exec(e.T.Context(), sql, args...); err != nil || tag.RowsAffected() != 1 {
+		e.T.Fatalf("%s: %v, %v", sql, tag, err)
 	}
 }
 
 // sendCopy sends an exact copy of a visible message.
-func (e *env) sendCopy(id string) {
-	e.t.Helper()
-	copies := e.visible()[id]
+func sendCopy(e *servicetest.Env, id string) {
+	e.T.Helper()
+	copies := e.Visible()[id]
 	if len(copies) != 1 {
-		e.t.Fatalf("%s is visible %d times, want 1", id, len(copies))
+		e.T.Fatalf("%s is visible %d times, want 1", id, len(copies))
 	}
 	m := copies[0]
 	var own remoting.Properties
@@ -208,19 +209,19 @@ func (e *env) sendCopy(id string) {
 			own = append(own, p)
 		}
 	}
-	broker := e.brokerOf(id)
-	_, err := e.mq.Sender().Send(e.t.Context(), broker, &remoting.SendRequest{
+	broker := brokerOf(e, id)
+	_, err := e.MQ.Sender().Send(e.T.Context(), broker, &remoting.SendRequest{
 		Topic: m.Topic, QueueID: int(m.QueueID), UniqKey: m.UniqKey(), Properties: own, Body: m.Body,
 	})
 	if err != nil {
-		e.t.Fatal(err)
+		e.T.Fatal(err)
 	}
 }
 
-func (e *env) brokerOf(id string) (broker string) {
-	e.t.Helper()
-	if err := e.db.QueryRow(e.t.Context(), `SELECT broker FROM txsvc.transactions WHERE id = $1`, id).Scan(&broker); err != nil {
-		e.t.Fatal(err)
+func brokerOf(e *servicetest.Env, id string) (broker string) {
+	e.T.Helper()
+	if err := e.DB.QueryRow(e.T.Context(), `SELECT broker FROM txsvc.transactions WHERE id = $1`, id).Scan(&broker); err != nil {
+		e.T.Fatal(err)
 	}
 	return broker
 }
@@ -228,13 +229,13 @@ func (e *env) brokerOf(id string) (broker string) {
 // TestVerifyWhileReplicasDie: under load, one of two replicas is killed and restarted several times.
 func TestVerifyWhileReplicasDie(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	address := "TXSVC_LISTEN=" + freeAddress(t) // a port from :0 could go to another process during a restart
-	steady, dying := e.start().ready(), e.start(address).ready()
-	running := e.startVerify([]string{steady.url, dying.url}, "--duration=10m", "--keys=20", "--seed=2", "--concurrency=16", "--request-timeout=5s")
+	e := servicetest.NewEnv(t)
+	address := "TXSVC_LISTEN=" + servicetest.FreeAddress(t) // a port from :0 could go to another process during a restart
+	steady, dying := e.Start().Ready(), e.Start(address).Ready()
+	running := startVerify(e, []string{steady.URL, dying.URL}, "--duration=10m", "--keys=20", "--seed=2", "--concurrency=16", "--request-timeout=5s")
 	underLoad := func() {
 		await.Success(t, time.Minute, func() error {
-			if dying.metric(`txsvc_transactions_total`) < 50 {
+			if dying.Metric(`txsvc_transactions_total`) < 50 {
 				return errors.New("the replica is not under load")
 			}
 			return nil
@@ -242,8 +243,8 @@ func TestVerifyWhileReplicasDie(t *testing.T) {
 	}
 	for range 3 {
 		underLoad()
-		dying.kill()
-		dying = e.start(address).ready()
+		dying.Kill()
+		dying = e.Start(address).Ready()
 	}
 	underLoad()
 	v := running.interrupt().wait()
@@ -256,11 +257,11 @@ func TestVerifyWhileReplicasDie(t *testing.T) {
 // TestVerifyCannotCheck: the report names what is missing, and the exit code is 2.
 func TestVerifyCannotCheck(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	s := e.start().ready()
+	e := servicetest.NewEnv(t)
+	s := e.Start().Ready()
 	journal := filepath.Join(t.TempDir(), "journal")
-	e.verify([]string{s.url}, "--count=100", "--journal", journal).want(t, 0, 0, 0, 0, 0, 0)
-	path, err := binary()
+	runVerify(e, []string{s.URL}, "--count=100", "--journal", journal).want(t, 0, 0, 0, 0, 0, 0)
+	path, err := servicetest.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -282,8 +283,8 @@ func TestVerifyCannotCheck(t *testing.T) {
 	} {
 		cases.Go(func() {
 			cmd := exec.CommandContext(t.Context(), path, append([]string{"verify", "--count=10"}, strings.Fields(tc.args)...)...)
-			cmd.Env = append(os.Environ(), "TXSVC_VERIFY_URL="+s.url, "TXSVC_DATABASE_URL="+e.databaseURL,
-				"TXSVC_NAMESERVERS="+strings.Join(e.nameservers, ","), tc.env) // if a variable occurs twice, the last one counts
+			cmd.Env = append(os.Environ(), "TXSVC_VERIFY_URL="+s.URL, "TXSVC_DATABASE_URL="+e.DatabaseURL,
+				"TXSVC_NAMESERVERS="+strings.Join(e.Nameservers, ","), tc.env) // if a variable occurs twice, the last one counts
 			out, err := cmd.CombinedOutput()
 			if exited, ok := errors.AsType[*exec.ExitError](err); !ok || exited.ExitCode() != 2 || !strings.Contains(string(out), tc.want) {
 				t.Errorf("%s: got %v and %s, want exit code 2 and %q", name, err, out, tc.want)
@@ -299,20 +300,20 @@ func TestVerifyCannotCheck(t *testing.T) {
 // the transactions that were posted until then.
 func TestVerifyWithoutDatabase(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	s := e.start().ready()
-	e.databaseURL = ""
-	v := e.verify([]string{s.url}, "--count=500", "--keys=10")
+	e := servicetest.NewEnv(t)
+	s := e.Start().Ready()
+	e.DatabaseURL = ""
+	v := runVerify(e, []string{s.URL}, "--count=500", "--keys=10")
 	v.want(t, 0, 0, 0, 0, 0, 0)
 	if v.report.Rows != "get" || !strings.Contains(strings.Join(v.report.Notes, " "), "read with GET") {
 		t.Errorf("got rows from %q, notes %q", v.report.Rows, v.report.Notes)
 	}
 
 	const rows = `SELECT count(*) FROM txsvc.transactions` // like the report, this counts a repeated request once
-	before := e.value(rows)
-	running := e.startVerify([]string{s.url}, "--duration=1h")
+	before := e.Value(rows)
+	running := startVerify(e, []string{s.URL}, "--duration=1h")
 	await.Success(t, time.Minute, func() error {
-		if e.value(rows) < before+200 {
+		if e.Value(rows) < before+200 {
 			return errors.New("not yet under load")
 		}
 		return nil
@@ -328,17 +329,17 @@ func TestVerifyWithoutDatabase(t *testing.T) {
 // has ended early.
 func TestVerifyLanes(t *testing.T) {
 	t.Parallel()
-	e := newEnv(t)
-	e.config = e.writeConfig(fmt.Sprintf(`
+	e := servicetest.NewEnv(t)
+	e.Config = e.WriteConfig(fmt.Sprintf(`
 topics:
   %[1]s: {selector: {type: lanes, by: selector_arg, lanes: {default: {queues: [0, 1, 2, 3]}}}}
 kinds:
   note: {topic: %[1]s, schema: note.json, local: {sql: "SELECT (@payload->>'n')::int AS n"}}
-`, e.topic))
-	if err := os.WriteFile(filepath.Join(filepath.Dir(e.config), "note.json"), []byte(`{"properties": {"n": {"type": "integer"}}}`), 0o600); err != nil {
+`, e.Topic))
+	if err := os.WriteFile(filepath.Join(filepath.Dir(e.Config), "note.json"), []byte(`{"properties": {"n": {"type": "integer"}}}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s := e.start().ready()
+	s := e.Start().Ready()
 	template := func(text string) string {
 		path := filepath.Join(t.TempDir(), "template.json")
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -347,7 +348,7 @@ kinds:
 		return "--payload=note=" + path
 	}
 	journal := filepath.Join(t.TempDir(), "journal")
-	v := e.verify([]string{s.url}, "--count=50", "--seed=3", "--journal", journal, template(`{"n": {{n}}}`))
+	v := runVerify(e, []string{s.URL}, "--count=50", "--seed=3", "--journal", journal, template(`{"n": {{n}}}`))
 	v.want(t, 0, 0, 0, 0, 0, 0)
 	if v.report.Load.Stopped != "" {
 		t.Errorf("the load is said to have stopped: %s", v.report.Load.Stopped)
@@ -361,14 +362,14 @@ kinds:
 		{`decided_at = '2001-02-03T04:05:06Z'`, `in an answer, "2001-02-03T04:05:06Z" in the row`},
 	}
 	var ids []string
-	err := e.db.QueryRow(t.Context(), `SELECT array_agg(id ORDER BY id) FROM txsvc.transactions WHERE state = 'committed'`).Scan(&ids)
+	err := e.DB.QueryRow(t.Context(), `SELECT array_agg(id ORDER BY id) FROM txsvc.transactions WHERE state = 'committed'`).Scan(&ids)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i, c := range changes {
-		e.exec(`UPDATE txsvc.transactions SET `+c.set+` WHERE id = $1`, ids[i])
+		execSQL(e, `UPDATE txsvc.transactions SET `+c.set+` WHERE id = $1`, ids[i])
 	}
-	r := e.verify(nil, "--check-only", "--journal", journal).report
+	r := runVerify(e, nil, "--check-only", "--journal", journal).report
 	if r.FalseAnswers != uint64(len(changes)) || len(r.Findings) != len(changes) {
 		t.Fatalf("got %d false answers, findings %+v, want %d", r.FalseAnswers, r.Findings, len(changes))
 	}
@@ -378,7 +379,7 @@ kinds:
 		}
 	}
 
-	stopped := e.verify([]string{s.url}, "--count=50", template(`{"n": "{{n}}"}`))
+	stopped := runVerify(e, []string{s.URL}, "--count=50", template(`{"n": "{{n}}"}`))
 	text := new(strings.Builder)
 	_ = stopped.report.WriteText(text)
 	for place, said := range map[string]string{"the log": stopped.stderr, "the report": text.String(), "unproven": strings.Join(stopped.report.Unproven, " ")} {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -20,24 +21,24 @@ import (
 // exist from the start, and do not keep stale values during the outage.
 func TestWhatWaitsIsTold(t *testing.T) {
 	t.Parallel()
-	stack, _ := stacktest.Lent(t, devstack.Options{BrokerConfig: impatient})
-	e, postgres := newLentDatabaseEnv(t, stack.Nameservers())
-	e.config = e.writeConfig(fmt.Sprintf(`
+	stack, _ := stacktest.Lent(t, devstack.Options{BrokerConfig: servicetest.Impatient})
+	e, postgres := servicetest.NewLentDatabaseEnv(t, stack.Nameservers())
+	e.Config = e.WriteConfig(fmt.Sprintf(`
 topics:
   %[1]s: {selector: {type: hash, on_change: refuse}}
 kinds:
   order.create: {path: /v1/orders, topic: %[1]s, delivery: outbox, local: {handler: orders}}
   half: {topic: %[1]s, fallback: outbox, local: {sql: "SELECT 1"}}
-`, e.topic))
-	s := e.start().ready()
-	s.mustPost("/v1/orders", order("before", "k"), http.StatusCreated)
-	e.settle(recoverLimit)
-	s.kill() // the accepted queues are stored by now, so the restarted service must not log a change
-	s = e.start().ready()
-	if log := s.log.String(); strings.Contains(log, "accepted queues") || strings.Contains(log, `"before":"none"`) {
+`, e.Topic))
+	s := e.Start().Ready()
+	s.MustPost("/v1/orders", servicetest.Order("before", "k"), http.StatusCreated)
+	e.Settle(servicetest.RecoverLimit)
+	s.Kill() // the accepted queues are stored by now, so the restarted service must not log a change
+	s = e.Start().Ready()
+	if log := s.Log.String(); strings.Contains(log, "accepted queues") || strings.Contains(log, `"before":"none"`) {
 		t.Errorf("the log tells of queues that have not changed:\n%s", log)
 	}
-	prometheus := startPrometheusWith(t, strings.TrimPrefix(s.url, "http://"), `
+	prometheus := startPrometheusWith(t, strings.TrimPrefix(s.URL, "http://"), `
 groups:
   - name: test
     interval: 1s
@@ -53,7 +54,7 @@ groups:
 	wantSample := func(query, want string) {
 		t.Helper()
 		await.Success(t, time.Minute, func() error {
-			if got, err := ask(prometheus, query); err != nil || got != want {
+			if got, err := servicetest.QueryPrometheus(prometheus, query); err != nil || got != want {
 				return fmt.Errorf("%s: got %q (%v), want %q", query, got, err, want)
 			}
 			return nil
@@ -84,21 +85,21 @@ groups:
 	defer stack.Broker(0).Resume()
 	const silent = "broker broker-a does not answer"
 	posted, last := 0, ""
-	await.Success(t, recoverLimit, func() error {
+	await.Success(t, servicetest.RecoverLimit, func() error {
 		posted++
 		last = fmt.Sprint("waiting-", posted)
-		a := s.mustPost("/v1/orders", order(last, "k"), http.StatusCreated)
+		a := s.MustPost("/v1/orders", servicetest.Order(last, "k"), http.StatusCreated)
 		if a.Delivery != "pending" || a.Replayed || !strings.Contains(a.Raw, `"code":"delayed","message":"`+silent) {
 			return fmt.Errorf("the first answer to %s: got %s", last, a.Raw)
 		}
 		return nil
 	})
-	if a, err := s.get(last); err != nil || !strings.Contains(a.Raw, `"code":"delayed","message":"`+silent) {
+	if a, err := s.Get(last); err != nil || !strings.Contains(a.Raw, `"code":"delayed","message":"`+silent) {
 		t.Errorf("GET: got %s (%v), want it to say that the broker is silent", a.Raw, err)
 	}
-	await.Success(t, recoverLimit, func() error {
+	await.Success(t, servicetest.RecoverLimit, func() error {
 		var lastError string
-		err := e.db.QueryRow(context.Background(), `SELECT coalesce(last_error, '') FROM txsvc.transactions WHERE id = $1`, last).Scan(&lastError)
+		err := e.DB.QueryRow(context.Background(), `SELECT coalesce(last_error, '') FROM txsvc.transactions WHERE id = $1`, last).Scan(&lastError)
 		if err != nil || !strings.HasPrefix(lastError, silent) {
 			return fmt.Errorf("last_error: got %q (%w)", lastError, err)
 		}
@@ -117,8 +118,8 @@ groups:
 	wantSample(`txsvc_delivery_pending`, "")
 	wantSample(`txsvc_delivery_parked`, "")
 	var before float64
-	await.Success(t, recoverLimit, func() error {
-		got, err := ask(prometheus, `txsvc_delivery_oldest_pending_seconds`)
+	await.Success(t, servicetest.RecoverLimit, func() error {
+		got, err := servicetest.QueryPrometheus(prometheus, `txsvc_delivery_oldest_pending_seconds`)
 		if err != nil {
 			return err
 		}
@@ -138,7 +139,7 @@ groups:
 		t.Fatal(err)
 	}
 	stack.Broker(0).Resume()
-	e.settle(time.Minute)
+	e.Settle(time.Minute)
 	wantSample(`txsvc_delivery_reading_failed`, "0")
 	wantSample(`txsvc_delivery_pending`, "0")
 	wantSample(`txsvc_delivery_oldest_pending_seconds`, "0")

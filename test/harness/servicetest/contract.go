@@ -1,4 +1,4 @@
-package e2e
+package servicetest
 
 import (
 	"fmt"
@@ -27,8 +27,8 @@ var contract = sync.OnceValues(func() (routers.Router, error) {
 	return gorillamux.NewRouter(document)
 })
 
-// checkContract returns an error if openapi.yaml does not allow the response.
-func checkContract(response *http.Response, body []byte) error {
+// CheckContract returns an error if openapi.yaml does not allow the response.
+func CheckContract(response *http.Response, body []byte) error {
 	router, err := contract()
 	if err != nil {
 		return err

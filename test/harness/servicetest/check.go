@@ -1,4 +1,4 @@
-package e2e
+package servicetest
 
 import (
 	"cmp"
@@ -17,70 +17,73 @@ import (
 	"github.com/txsvc/txsvc/test/harness/await"
 )
 
-// scope says what [env.check] compares. Its texts are SQL about txsvc.current.
-type scope struct {
-	rows    string           // the condition for the rows to compare; messages of other rows are ghosts
+// CreateNumbers creates the table that records each published message's sequence number, for settleInOrder.
+const CreateNumbers = `CREATE TABLE IF NOT EXISTS numbers (id text COLLATE "C" PRIMARY KEY, n int NOT NULL)`
+
+// Scope says what [Env.Check] compares. Its texts are SQL about txsvc.current.
+type Scope struct {
+	Rows    string           // the condition for the rows to compare; messages of other rows are ghosts
 	open    string           // the condition for those of them to wait for; empty: the pending ones
-	line    string           // the place among the commits of its key; empty: the order is not compared
-	topics  []string         // nil: the environment's topic
-	removed map[string]queue // by id: where the test saw messages whose queues it may have removed since
+	Line    string           // the place among the commits of its key; empty: the order is not compared
+	Topics  []string         // nil: the environment's topic
+	Removed map[string]Queue // by id: where the test saw messages whose queues it may have removed since
 }
 
-// settle is [env.check] for orders. It also checks that each committed row has its order, and each order its row.
-func (e *env) settle(limit time.Duration) int {
-	e.t.Helper()
-	defer e.committed()
-	return e.check(limit, scope{rows: `kind = 'order.create'`})
+// Settle is [Env.Check] for orders. It also checks that each committed row has its order, and each order its row.
+func (e *Env) Settle(limit time.Duration) int {
+	e.T.Helper()
+	defer e.Committed()
+	return e.Check(limit, Scope{Rows: `kind = 'order.create'`})
 }
 
-// settleInOrder is [env.check] for countedKinds and published messages, with the order of each key. It ignores parked messages.
-func (e *env) settleInOrder(limit time.Duration) int {
-	e.t.Helper()
-	e.run(createNumbers) // the line needs the table even if nothing was published
-	return e.check(limit, scope{
-		rows: `lease_until IS DISTINCT FROM 'infinity'`,
-		line: `coalesce((result->>'n')::int, (SELECT n FROM numbers WHERE numbers.id = current.id))`,
+// SettleInOrder is [Env.Check] for kinds that return their number as n, and published messages, with the order of each key. It ignores parked messages.
+func (e *Env) SettleInOrder(limit time.Duration) int {
+	e.T.Helper()
+	e.Exec(CreateNumbers) // the line needs the table even if nothing was published
+	return e.Check(limit, Scope{
+		Rows: `lease_until IS DISTINCT FROM 'infinity'`,
+		Line: `coalesce((result->>'n')::int, (SELECT n FROM numbers WHERE numbers.id = current.id))`,
 	})
 }
 
-// settleExternal is [env.check] for all rows. It also waits until no transaction is prepared.
-func (e *env) settleExternal(limit time.Duration) int {
-	e.t.Helper()
-	return e.check(limit, scope{rows: `true`, open: `delivery = 'pending' OR state = 'prepared'`})
+// SettleExternal is [Env.Check] for all rows. It also waits until no transaction is prepared.
+func (e *Env) SettleExternal(limit time.Duration) int {
+	e.T.Helper()
+	return e.Check(limit, Scope{Rows: `true`, open: `delivery = 'pending' OR state = 'prepared'`})
 }
 
-// check waits until no row is pending and the brokers show all that they have stored. Then it checks that consumers see each
+// Check waits until no row is pending and the brokers show all that they have stored. Then it checks that consumers see each
 // committed transaction once, in the queue that its row names, and no other message. It returns the number of committed
 // transactions.
 //
 // Brokers send check-backs only after seconds, so a test that leaves half messages open has to wait for these first.
-func (e *env) check(limit time.Duration, s scope) (committed int) {
-	e.t.Helper()
+func (e *Env) Check(limit time.Duration, s Scope) (committed int) {
+	e.T.Helper()
 	e.awaitNoneOpen(limit, s)
-	if s.topics == nil {
-		s.topics = []string{e.topic}
+	if s.Topics == nil {
+		s.Topics = []string{e.Topic}
 	}
 	var wrong []string
 	// One round is usual. A broker may have just restarted, and a proxy confirms a commit before its broker has it.
-	err := await.Poll(readyTimeout, func() (err error) {
+	err := await.Poll(ReadyTimeout, func() (err error) {
 		wrong = nil
 		entries, err := e.commits(s)
 		committed = len(entries)
-		for _, topic := range s.topics {
+		for _, topic := range s.Topics {
 			err = cmp.Or(err, e.seeAll(topic, entries))
 		}
 		if err != nil {
 			return err
 		}
-		for id, q := range s.removed {
+		for id, q := range s.Removed {
 			if m := entries[id]; m != nil {
 				m.Queue = fmt.Sprint(q.Broker, ":", q.ID)
 			}
 		}
 		verify.Compare(slices.Collect(maps.Values(entries)), false, func(class string, m *verify.Entry, next *verify.Entry) {
-			_, removed := s.removed[m.ID]
+			_, removed := s.Removed[m.ID]
 			switch {
-			case class == verify.Doubled && e.copies, class == verify.Lost && removed:
+			case class == verify.Doubled && e.Copies, class == verify.Lost && removed:
 			case class == verify.Lost:
 				err = fmt.Errorf("lost: %s", m)
 			case next != nil:
@@ -92,25 +95,25 @@ func (e *env) check(limit time.Duration, s scope) (committed int) {
 		return err
 	})
 	for _, text := range wrong {
-		e.t.Error(text)
+		e.T.Error(text)
 	}
 	if err != nil {
-		e.t.Fatal(err)
+		e.T.Fatal(err)
 	}
 	return committed
 }
 
 // awaitNoneOpen waits until no row is open, and no published message waits for its row. Only pending rows have leases, so no
 // process can begin a delivery afterwards. The test fails if the number of these messages has not fallen for the limit.
-func (e *env) awaitNoneOpen(limit time.Duration, s scope) {
-	e.t.Helper()
+func (e *Env) awaitNoneOpen(limit time.Duration, s Scope) {
+	e.T.Helper()
 	query := fmt.Sprintf(`SELECT count(*) + (SELECT count(*) FROM txsvc.published), coalesce(min(id || ': ' || coalesce(last_error, state)), '')
-		FROM txsvc.current WHERE (%s) AND (%s)`, s.rows, cmp.Or(s.open, `delivery = 'pending'`))
+		FROM txsvc.current WHERE (%s) AND (%s)`, s.Rows, cmp.Or(s.open, `delivery = 'pending'`))
 	for fewest := math.MaxInt; fewest > 0; {
-		await.Success(e.t, limit, func() error {
+		await.Success(e.T, limit, func() error {
 			var open int
 			var example string
-			if err := e.db.QueryRow(context.Background(), query).Scan(&open, &example); err != nil {
+			if err := e.DB.QueryRow(context.Background(), query).Scan(&open, &example); err != nil {
 				return err
 			}
 			if open >= fewest {
@@ -124,10 +127,10 @@ func (e *env) awaitNoneOpen(limit time.Duration, s scope) {
 }
 
 // commits returns the committed rows by id.
-func (e *env) commits(s scope) (map[string]*verify.Entry, error) {
+func (e *Env) commits(s Scope) (map[string]*verify.Entry, error) {
 	entries := make(map[string]*verify.Entry)
-	rows, _ := e.db.Query(context.Background(), fmt.Sprintf(`SELECT id, topic, shard_key, broker || ':' || queue_id, ordered AND %t, %s
-		FROM txsvc.current WHERE state = 'committed' AND (%s)`, s.line != "", cmp.Or(s.line, "0"), s.rows)) // ForEachRow returns the error
+	rows, _ := e.DB.Query(context.Background(), fmt.Sprintf(`SELECT id, topic, shard_key, broker || ':' || queue_id, ordered AND %t, %s
+		FROM txsvc.current WHERE state = 'committed' AND (%s)`, s.Line != "", cmp.Or(s.Line, "0"), s.Rows)) // ForEachRow returns the error
 	m := verify.Entry{Committed: true}
 	_, err := pgx.ForEachRow(rows, []any{&m.ID, &m.Topic, &m.Key, &m.Queue, &m.Ordered, &m.Line}, func() error {
 		row := m
@@ -138,20 +141,20 @@ func (e *env) commits(s scope) (map[string]*verify.Entry, error) {
 }
 
 // seeAll adds all messages that the brokers have stored in the topic to the entries.
-func (e *env) seeAll(topic string, entries map[string]*verify.Entry) error {
-	ctx, cancel := context.WithTimeout(context.Background(), readyTimeout)
+func (e *Env) seeAll(topic string, entries map[string]*verify.Entry) error {
+	ctx, cancel := context.WithTimeout(context.Background(), ReadyTimeout)
 	defer cancel()
-	route, err := e.mq.RefreshRoute(ctx, topic)
-	if remoting.IsCode(err, remoting.CodeTopicNotExist) && topic != e.topic { // the test has deleted it
+	route, err := e.MQ.RefreshRoute(ctx, topic)
+	if remoting.IsCode(err, remoting.CodeTopicNotExist) && topic != e.Topic { // the test has deleted it
 		return nil
 	}
 	if err != nil {
 		return err
 	}
 	reader := *e
-	reader.topic = topic
+	reader.Topic = topic
 	for _, q := range route.Queues {
-		if err := e.awaitDispatch(ctx, q.Broker); err != nil {
+		if err := e.AwaitDispatch(ctx, q.Broker); err != nil {
 			return fmt.Errorf("the marker at %s: %w", q.Broker, err)
 		}
 		for queueID := range q.Read {
@@ -172,15 +175,15 @@ func (e *env) seeAll(topic string, entries map[string]*verify.Entry) error {
 	return nil
 }
 
-// awaitDispatch waits until the broker's queues show all messages that are in its commit log now. One thread fills the queues in
+// AwaitDispatch waits until the broker's queues show all messages that are in its commit log now. One thread fills the queues in
 // the order of the log, so it sends a marker and waits until that is visible. Each broker has a topic of its own name.
-func (e *env) awaitDispatch(ctx context.Context, broker string) error {
-	marker, err := e.mq.Sender().Send(ctx, broker, &remoting.SendRequest{Topic: broker, Body: []byte("marker")})
+func (e *Env) AwaitDispatch(ctx context.Context, broker string) error {
+	marker, err := e.MQ.Sender().Send(ctx, broker, &remoting.SendRequest{Topic: broker, Body: []byte("marker")})
 	if err != nil {
 		return err
 	}
-	return await.Poll(readyTimeout, func() error {
-		end, err := e.mq.Reader().MaxOffset(ctx, broker, broker, 0)
+	return await.Poll(ReadyTimeout, func() error {
+		end, err := e.MQ.Reader().MaxOffset(ctx, broker, broker, 0)
 		if err == nil && end <= marker.QueueOffset {
 			err = errors.New("it is not visible")
 		}
@@ -189,8 +192,8 @@ func (e *env) awaitDispatch(ctx context.Context, broker string) error {
 }
 
 // story returns everything that the database knows about the delivery of a transaction.
-func (e *env) story(id string) (text string) {
-	err := e.db.QueryRow(context.Background(), `SELECT jsonb_pretty(to_jsonb(t) - '{body,payload,result,fingerprint}'::text[]) || (
+func (e *Env) story(id string) (text string) {
+	err := e.DB.QueryRow(context.Background(), `SELECT jsonb_pretty(to_jsonb(t) - '{body,payload,result,fingerprint}'::text[]) || (
 			SELECT coalesce(string_agg(to_jsonb(h)::text, E'\n' ORDER BY n), '') FROM txsvc.history h WHERE h.transaction_id = t.id)
 		FROM txsvc.transactions t WHERE id = $1`, id).Scan(&text)
 	if err != nil {
