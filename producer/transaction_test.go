@@ -73,7 +73,7 @@ func TestWithoutSelector(t *testing.T) {
 }
 
 // asksSoon makes a broker ask back after 4 s, and once a second from then on. Like a broker with default settings, it gives up
-// after 8 minutes. The default of 15 check-backs could run out while TestProgram kills one program after the other.
+// after 8 minutes.
 var asksSoon = devstack.Options{BrokerConfig: map[string]string{
 	"transactionTimeOut": "4000", "transactionCheckInterval": "1000", "transactionOpBatchInterval": "200",
 	"transactionCheckMax": "480",

@@ -1,6 +1,6 @@
 //go:build screenshots
 
-package e2e
+package tools
 
 import (
 	"fmt"

@@ -1,4 +1,4 @@
-package producer_test
+package tools
 
 import (
 	"bufio"
@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -22,17 +23,24 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/producer"
 	"github.com/txsvc/txsvc/test/harness/await"
-	"github.com/txsvc/txsvc/test/harness/mariadb"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
+	"github.com/txsvc/txsvc/test/tools/mariadb"
 )
 
 var transactions = flag.Int("transactions", 3000, "orders that TestProgram places in each database")
 
-const example = "../examples/producer"
+const example = "../../examples/producer"
+
+// asksSoon makes a broker ask back after 4 s, and once a second from then on.
+// Like a broker with default settings, it gives up after 8 minutes. The default
+// of 15 check-backs could run out while one program after the other is killed.
+var asksSoon = devstack.Options{BrokerConfig: map[string]string{
+	"transactionTimeOut": "4000", "transactionCheckInterval": "1000", "transactionCheckMax": "480",
+}}
 
 // TestProgram runs examples/producer, which is a separate module, and kills it and the broker under load. Exactly the orders in
-// the database have a message, each in its customer's queue. The test runs before the parallel ones, so that they can reuse its
-// stack.
+// the database have a message, each in its customer's queue.
 func TestProgram(t *testing.T) {
 	url := stacktest.NewDatabase(t)
 	runProgram(t, "PostgreSQL", "pgx", url, url)
@@ -45,14 +53,13 @@ func TestProgramOnMariaDB(t *testing.T) {
 
 func runProgram(t *testing.T, name, driver, dsn, url string) {
 	binary := filepath.Join(t.TempDir(), "program")
-	build := exec.CommandContext(t.Context(), "go", "build", "-toolexec=", "-o", binary, ".")
+	build := exec.CommandContext(t.Context(), "go", "build", "-o", binary, ".")
 	build.Dir = example
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("building the example: %v\n%s", err, out)
 	}
-	stack, _ := stacktest.Lent(t, asksSoon)
-	w := newWorkload(t, stack, name, openExample(t, driver, dsn))
-	w.env = []string{"DATABASE=" + url, "NAMESERVER=" + stack.Nameservers()[0]}
+	w := newWorkload(t, name, openExample(t, driver, dsn))
+	w.env = []string{"DATABASE=" + url, "NAMESERVER=" + w.Nameservers[0]}
 	w.binary = binary
 	w.place()
 	w.judge()
@@ -83,7 +90,7 @@ func openExample(t *testing.T, driver, dsn string) *sql.DB {
 
 // workload repeats orders until the program has answered all of them.
 type workload struct {
-	*shop
+	*servicetest.Env
 	stack  *devstack.Stack
 	db     *sql.DB
 	binary string
@@ -94,12 +101,12 @@ type workload struct {
 	open map[string]string // lines without an answer, by order
 }
 
-func newWorkload(t *testing.T, stack *devstack.Stack, name string, db *sql.DB) *workload {
+func newWorkload(t *testing.T, name string, db *sql.DB) *workload {
 	t.Helper()
-	w := &workload{stack: stack, db: db, name: name, open: make(map[string]string)}
-	w.shop = newShop(t, stack.Nameservers(), &listener{execute: says, check: func(*producer.Message) producer.State { return producer.Unknown }})
-	w.topic = "orders"
-	await.Success(t, 30*time.Second, func() error { return w.reader.Admin().CreateTopic(t.Context(), w.topic, 8) })
+	e, stack := servicetest.NewLentEnv(t, asksSoon)
+	w := &workload{Env: e, stack: stack, db: db, name: name, open: make(map[string]string)}
+	w.Topic = "orders"
+	await.Success(t, 30*time.Second, func() error { return w.MQ.Admin().CreateTopic(t.Context(), w.Topic, 8) })
 	for i := range *transactions {
 		id := fmt.Sprintf("%s-%d", name, i)
 		w.open[id] = fmt.Sprintf("%s customer-%d %d", id, i%997, i)
@@ -112,14 +119,14 @@ const lives = 4
 
 // place starts the program until all orders are answered.
 func (w *workload) place() {
-	w.t.Helper()
+	w.T.Helper()
 	began := time.Now()
 	for life := 1; ; life++ {
 		w.mu.Lock()
 		left := len(w.open)
 		w.mu.Unlock()
 		if left == 0 {
-			w.t.Logf("%s: %d orders were placed in %d lives of the program, in %s", w.name, *transactions, life-1, time.Since(began).Round(time.Second))
+			w.T.Logf("%s: %d orders were placed in %d lives of the program, in %s", w.name, *transactions, life-1, time.Since(began).Round(time.Second))
 			return
 		}
 		killAfter := 0
@@ -132,7 +139,7 @@ func (w *workload) place() {
 
 // live runs the program once with all open orders. With killAfter, it is killed after that number of answers.
 func (w *workload) live(killAfter int, killBroker bool) {
-	w.t.Helper()
+	w.T.Helper()
 	p := w.start()
 	w.mu.Lock()
 	lines := make([]string, 0, len(w.open))
@@ -156,8 +163,8 @@ func (w *workload) live(killAfter int, killBroker bool) {
 		answers++
 		if killBroker && answers == killAfter/2 {
 			w.stack.Broker(0).Kill()
-			if err := w.stack.Broker(0).Start(w.t.Context()); err != nil {
-				w.t.Fatal(err)
+			if err := w.stack.Broker(0).Start(w.T.Context()); err != nil {
+				w.T.Fatal(err)
 			}
 		}
 		if answers == killAfter {
@@ -165,7 +172,7 @@ func (w *workload) live(killAfter int, killBroker bool) {
 		}
 	}
 	if err := p.cmd.Wait(); err != nil && killAfter == 0 {
-		w.t.Fatalf("the program: %v", err)
+		w.T.Fatalf("the program: %v", err)
 	}
 }
 
@@ -176,12 +183,12 @@ type program struct {
 }
 
 func (w *workload) start() *program {
-	w.t.Helper()
+	w.T.Helper()
 	p := &program{cmd: exec.Command(w.binary)}
 	p.cmd.Env = append(os.Environ(), w.env...)
 	in, feed, err := os.Pipe()
 	if err != nil {
-		w.t.Fatal(err)
+		w.T.Fatal(err)
 	}
 	p.cmd.Stdin, p.input = in, feed
 	out, err := p.cmd.StdoutPipe()
@@ -189,7 +196,7 @@ func (w *workload) start() *program {
 		err = p.cmd.Start()
 	}
 	if err != nil {
-		w.t.Fatal(err)
+		w.T.Fatal(err)
 	}
 	_ = in.Close()
 	p.output = bufio.NewScanner(out)
@@ -198,28 +205,28 @@ func (w *workload) start() *program {
 
 // judge waits until the broker has asked about everything, and compares what consumers see with the database.
 func (w *workload) judge() {
-	w.t.Helper()
+	w.T.Helper()
 	p := w.start() // it answers the check-backs
 	defer p.input.Close()
 	if _, err := p.input.WriteString("hello\n"); err != nil || !p.output.Scan() { // it reads its input after it has connected
-		w.t.Fatalf("the program does not answer: %v", err)
+		w.T.Fatalf("the program does not answer: %v", err)
 	}
 	w.awaitQuestions()
 	// After a check-back, the producer waits some seconds for commits of other programs. It ends when the messages are visible.
 	_ = p.input.Close()
 	if err := p.cmd.Wait(); err != nil {
-		w.t.Fatalf("the program: %v", err)
+		w.T.Fatalf("the program: %v", err)
 	}
-	w.awaitQueued()
+	await.Success(w.T, time.Minute, func() error { return w.AwaitDispatch(w.T.Context(), devstack.BrokerName(0)) })
 	committed := w.committed()
 	queues := w.queues()
 	var copies, ghosts, wrong int
 	seen := make(map[string]bool)
-	for _, list := range w.seen() {
+	for _, list := range w.Visible() {
 		for _, m := range list {
 			var order struct{ ID, Customer string }
 			if err := json.Unmarshal(m.Body, &order); err != nil {
-				w.t.Fatal(err)
+				w.T.Fatal(err)
 			}
 			if !strings.HasPrefix(order.ID, w.name) {
 				continue
@@ -243,63 +250,79 @@ func (w *workload) judge() {
 			lost++
 		}
 	}
-	w.t.Logf("%s: %d orders, %d visible; lost %d, ghosts %d, wrong queues %d, copies %d", w.name, len(committed), len(seen), lost, ghosts, wrong, copies)
+	w.T.Logf("%s: %d orders, %d visible; lost %d, ghosts %d, wrong queues %d, copies %d", w.name, len(committed), len(seen), lost, ghosts, wrong, copies)
 	if len(committed) != *transactions || lost+ghosts+wrong > 0 {
-		w.t.Errorf("got %d orders, want %d; lost %d, ghosts %d, wrong queues %d, want 0", len(committed), *transactions, lost, ghosts, wrong)
+		w.T.Errorf("got %d orders, want %d; lost %d, ghosts %d, wrong queues %d, want 0", len(committed), *transactions, lost, ghosts, wrong)
 	}
 	if copies > 0 {
-		w.t.Errorf("got %d copies, want none", copies)
+		w.T.Errorf("got %d copies, want none", copies)
 	}
 }
 
 // awaitQuestions waits for three check-backs of a new half message. By then, the broker has asked about all older ones.
 func (w *workload) awaitQuestions() {
-	w.t.Helper()
-	var r producer.Result
-	await.Success(w.t, time.Minute, func() (err error) { // this producer may still be reconnecting to the restarted broker
-		r, err = w.SendInTransaction(w.t.Context(), w.message("{}"), producer.Hash(), "k", producer.Unknown)
+	w.T.Helper()
+
+	listener := new(undecided)
+	p, err := producer.New(producer.Config{NameServers: w.Nameservers, Group: w.Group, Listener: listener})
+	if err != nil {
+		w.T.Fatal(err)
+	}
+	defer p.Close(w.T.Context())
+
+	await.Success(w.T, time.Minute, func() error {
+		m := &producer.Message{Topic: w.Topic, Body: []byte("{}")}
+		_, err := p.SendInTransaction(w.T.Context(), m, producer.Hash(), "k", nil)
 		return err
 	})
-	l := w.config.Listener.(*listener)
-	await.True(w.t, 3*time.Minute, "the broker asks", func() bool { return l.timesAsked(r.MessageID) >= 3 })
+	await.True(w.T, 3*time.Minute, "the broker asks", func() bool { return listener.checkbacks.Load() >= 3 })
 }
 
-// awaitQueued waits until all confirmed messages are in their queues. The broker fills its queues in the order of its log, so it
-// is enough to wait for one more message.
-func (w *workload) awaitQueued() {
-	r, err := w.Send(w.t.Context(), w.message("{}"), nil, "")
-	if err != nil {
-		w.t.Fatal(err)
+// undecided is a listener that never decides. It counts the check-backs about
+// its last transaction.
+type undecided struct {
+	lastID     atomic.Value
+	checkbacks atomic.Int64
+}
+
+func (u *undecided) ExecuteLocalTransaction(_ context.Context, m *producer.Message, _ any) producer.State {
+	u.lastID.Store(m.ID)
+	return producer.Unknown
+}
+
+func (u *undecided) CheckLocalTransaction(_ context.Context, m *producer.Message) producer.State {
+	if u.lastID.Load() == m.ID {
+		u.checkbacks.Add(1)
 	}
-	await.True(w.t, time.Minute, "the last message", func() bool { return len(w.seen()[r.MessageID]) > 0 })
+	return producer.Unknown
 }
 
 func (w *workload) committed() map[string]bool {
-	w.t.Helper()
-	rows, err := w.db.QueryContext(w.t.Context(), `select id from orders`)
+	w.T.Helper()
+	rows, err := w.db.QueryContext(w.T.Context(), `select id from orders`)
 	if err != nil {
-		w.t.Fatal(err)
+		w.T.Fatal(err)
 	}
 	defer rows.Close()
 	ids := make(map[string]bool)
 	for rows.Next() {
 		var id string
 		if err := rows.Scan(&id); err != nil {
-			w.t.Fatal(err)
+			w.T.Fatal(err)
 		}
 		ids[id] = true
 	}
 	if err := rows.Err(); err != nil {
-		w.t.Fatal(err)
+		w.T.Fatal(err)
 	}
 	return ids
 }
 
 func (w *workload) queues() (list []producer.Queue) {
-	w.t.Helper()
+	w.T.Helper()
 	var route *remoting.Route
-	await.Success(w.t, 30*time.Second, func() (err error) {
-		route, err = w.reader.RefreshRoute(context.Background(), w.topic)
+	await.Success(w.T, 30*time.Second, func() (err error) {
+		route, err = w.MQ.RefreshRoute(context.Background(), w.Topic)
 		return err
 	})
 	for _, share := range route.Queues {

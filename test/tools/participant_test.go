@@ -1,4 +1,4 @@
-package e2e
+package tools
 
 import (
 	"bytes"
@@ -26,9 +26,9 @@ import (
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
-	"github.com/txsvc/txsvc/test/harness/mariadb"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
+	"github.com/txsvc/txsvc/test/tools/mariadb"
 )
 
 const (

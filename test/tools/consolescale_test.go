@@ -1,6 +1,6 @@
 //go:build long
 
-package e2e
+package tools
 
 import (
 	"flag"

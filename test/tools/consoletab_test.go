@@ -1,4 +1,4 @@
-package e2e
+package tools
 
 import (
 	"context"
@@ -16,8 +16,8 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/txsvc/txsvc/test/harness/await"
-	"github.com/txsvc/txsvc/test/harness/browser"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
+	"github.com/txsvc/txsvc/test/tools/browser"
 )
 
 var consolePictures = flag.String("console-pictures", "", "a directory to which the tests of the console write a picture of each page that they check")

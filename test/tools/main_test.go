@@ -1,0 +1,9 @@
+package tools
+
+import (
+	"testing"
+
+	"github.com/txsvc/txsvc/test/harness/servicetest"
+)
+
+func TestMain(m *testing.M) { servicetest.Run(m) }
