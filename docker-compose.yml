@@ -23,7 +23,8 @@ services:
     ports: ["127.0.0.1:5432:5432"]
     volumes: [postgres:/var/lib/postgresql]
     healthcheck:
-      test: [CMD, pg_isready, -U, txsvc, -d, txsvc]
+      # Ask over TCP: at its first start, the image runs a temporary server that only has a Unix socket.
+      test: [CMD, pg_isready, -h, 127.0.0.1, -U, txsvc, -d, txsvc]
       interval: 2s
       timeout: 3s
       retries: 30
@@ -103,7 +104,8 @@ services:
     build: &build .
     command: [migrate, up, --example]
     environment: &database
-      TXSVC_DATABASE_URL: postgres://txsvc:${POSTGRES_PASSWORD:-txsvc}@postgres:5432/txsvc?sslmode=disable
+      TXSVC_DATABASE_URL: postgres://txsvc@postgres:5432/txsvc?sslmode=disable
+      PGPASSWORD: *password # not in the URL, where characters such as @ and % would need escapes
     depends_on:
       postgres: {condition: service_healthy}
 

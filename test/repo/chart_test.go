@@ -24,6 +24,28 @@ func TestChartPullsTheReleasedImage(t *testing.T) {
 	}
 }
 
+// Each valid tag of an image gives a valid label, and reaches the pod unchanged.
+func TestChartLabelsAnyTag(t *testing.T) {
+	digest := strings.Repeat("ab", 32)
+
+	for tag, want := range map[string]string{
+		"v1.2.3":                  "v1.2.3",
+		"v1.2.3@sha256:" + digest: "v1.2.3",
+		"_nightly-":               "nightly",
+		digest:                    digest[:63],
+		digest[:62] + "-arm64":    digest[:62],
+	} {
+		deployment := manifests.Parse(t, render(t, "--set-string", "image.tag="+tag))["Deployment"]
+
+		if got := deployment.Metadata.Labels["app.kubernetes.io/version"]; got != want {
+			t.Errorf("%s: got the label %q, want %q", tag, got, want)
+		}
+		if got := deployment.Spec.Template.Spec.Containers[0].Image; !strings.HasSuffix(got, ":"+tag) {
+			t.Errorf("got the image %s, want the tag %s", got, tag)
+		}
+	}
+}
+
 // TestChartTakesEverySetting: each documented setting reaches the container once, and unchanged.
 func TestChartTakesEverySetting(t *testing.T) {
 	special := map[string]string{"TXSVC_LISTEN": ":9090", "TXSVC_DRAIN_DELAY": "1m", "TXSVC_SHUTDOWN_TIMEOUT": "1m30s"}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/compose-spec/compose-go/v2/types"
+	"github.com/jackc/pgx/v5"
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
@@ -25,10 +26,10 @@ import (
 )
 
 // TestComposeRuns starts the commands of docker-compose.yml as processes, with their files and environments. Then it follows the
-// README: it posts an order, and reads it. The shared stack stands in for the container of PostgreSQL, and Grafana is left out.
+// README: it posts an order, and reads it. A server of the test stands in for the container of PostgreSQL, and Grafana is left out.
 func TestComposeRuns(t *testing.T) {
 	t.Parallel()
-	c := newContainers(t)
+	c := newContainers(t, "P@ssw0rd")
 	for _, name := range []string{"namesrv", "broker"} {
 		c.start(name)
 		await.Success(t, 2*time.Minute, func() error { return c.command(name, c.project.Services[name].HealthCheck.Test[1:]...).Run() })
@@ -72,12 +73,12 @@ type containers struct {
 	local     *strings.Replacer // turns the containers' addresses and paths into those on this machine
 }
 
-func newContainers(t *testing.T) *containers {
-	c := &containers{t: t, project: composeProject(t), dir: t.TempDir()}
+func newContainers(t *testing.T, password string) *containers {
+	c := &containers{t: t, project: composeProject(t, password), dir: t.TempDir()}
 	first := servicetest.FreePorts(t, 9) // a broker at port p also uses p-2 and p+1
 	port := func(i int) string { return strconv.Itoa(first + i) }
 	c.local = strings.NewReplacer(
-		*c.project.Services["txsvc"].Environment["TXSVC_DATABASE_URL"], stacktest.NewDatabase(t),
+		"postgres:5432", c.startPostgres(),
 		"broker.localhost", "localhost", "10911", port(2), "namesrv:", "localhost:", "9876", port(4),
 		"0.0.0.0:8080", "127.0.0.1:"+port(5), "txsvc:8080", "localhost:"+port(5), "prometheus:9090", "127.0.0.1:"+port(6),
 		"8081", port(7), "8079", port(8), "/etc/", c.dir+"/etc/", "/home/", c.dir+"/home/", "/tmp/out", c.dir+"/out",
@@ -116,6 +117,25 @@ func newContainers(t *testing.T) *containers {
 			`-Djava.io.tmpdir="$PWD" org.apache.rocketmq.`+main+` "$@"`)
 	}
 	return c
+}
+
+// startPostgres starts a server with the password of the service postgres, and
+// returns its address. Its user and database are named txsvc, as in the file.
+func (c *containers) startPostgres() string {
+	stack := stacktest.Private(c.t, devstack.Options{DatabaseOnly: true})
+	conn, err := pgx.Connect(c.t.Context(), stack.DatabaseURL())
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	defer conn.Close(c.t.Context())
+
+	password := *c.project.Services["postgres"].Environment["POSTGRES_PASSWORD"]
+	_, err = conn.Exec(c.t.Context(), "ALTER ROLE txsvc PASSWORD $1", pgx.QueryExecModeSimpleProtocol, password)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+
+	return conn.PgConn().Conn().RemoteAddr().String()
 }
 
 func (c *containers) write(name, text string) {

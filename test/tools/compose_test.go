@@ -18,7 +18,7 @@ import (
 // loopback.
 func TestCompose(t *testing.T) {
 	t.Parallel()
-	project := composeProject(t)
+	project := composeProject(t, "")
 	for _, want := range []string{"postgres", "namesrv", "broker", "topics", "proxy", "migrate", "txsvc", "prometheus"} {
 		if !slices.Contains(project.ServiceNames(), want) {
 			t.Errorf("there is no service %s", want)
@@ -57,9 +57,34 @@ func TestCompose(t *testing.T) {
 	}
 }
 
-func composeProject(t *testing.T) *types.Project {
+// The temporary server of the image's first start has no TCP port, and must not
+// count as healthy.
+func TestComposeWaitsForTheRealServer(t *testing.T) {
+	t.Parallel()
+
+	got := strings.Join(composeProject(t, "").Services["postgres"].HealthCheck.Test, " ")
+	if want := "CMD pg_isready -h 127.0.0.1 "; !strings.HasPrefix(got, want) {
+		t.Errorf("got the health check %q, want %q…", got, want)
+	}
+}
+
+// The service migrate logs in with any POSTGRES_PASSWORD.
+func TestComposePasswords(t *testing.T) {
+	t.Parallel()
+
+	for _, password := range []string{"", "P@ssw0rd", "100%safe", "a%41", `a/b?c#d:e&f $HOME 'ü" \`} {
+		c := newContainers(t, password)
+		if out, err := c.command("migrate", c.commandLine("migrate")...).CombinedOutput(); err != nil {
+			t.Errorf("with the password %q: %v\n%s", password, err, out)
+		}
+	}
+}
+
+// composeProject loads the file with this POSTGRES_PASSWORD.
+func composeProject(t *testing.T, password string) *types.Project {
 	t.Helper()
-	options, err := cli.NewProjectOptions([]string{"../../docker-compose.yml"}, cli.WithProfiles([]string{"*"}))
+	options, err := cli.NewProjectOptions([]string{"../../docker-compose.yml"},
+		cli.WithProfiles([]string{"*"}), cli.WithEnv([]string{"POSTGRES_PASSWORD=" + password}))
 	if err != nil {
 		t.Fatal(err)
 	}

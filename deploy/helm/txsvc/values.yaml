@@ -2,7 +2,7 @@
 
 image:
   repository: ghcr.io/txsvc/txsvc
-  tag: "" # such as v1.2.3; default: the chart's appVersion
+  tag: "" # such as v1.2.3 or v1.2.3@sha256:…; default: the chart's appVersion
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 

@@ -11,9 +11,12 @@ import (
 // Object has the fields of all kinds of objects that the chart makes.
 type Object struct {
 	Kind     string
-	Metadata struct{ Name string }
-	Data     map[string]string
-	Spec     struct {
+	Metadata struct {
+		Name   string
+		Labels map[string]string
+	}
+	Data map[string]string
+	Spec struct {
 		Template  struct{ Spec Pod }
 		Endpoints []Endpoint
 		Egress    []struct{ Ports []struct{ Port int } }

@@ -7,11 +7,16 @@ app.kubernetes.io/name: {{ .Chart.Name }}
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 
+{{- /* A label's value has at most 63 characters, no "@", ":" or "+", and a letter or digit at each end. */ -}}
+{{- define "txsvc.labelValue" -}}
+{{ splitList "@" . | first | replace "+" "_" | trunc 63 | trimAll "-_." }}
+{{- end }}
+
 {{- define "txsvc.labels" -}}
 {{ include "txsvc.selector" . }}
-app.kubernetes.io/version: {{ .Values.image.tag | default .Chart.AppVersion | quote }}
+app.kubernetes.io/version: {{ .Values.image.tag | default .Chart.AppVersion | include "txsvc.labelValue" | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
+helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | include "txsvc.labelValue" }}
 {{- end }}
 
 {{- define "txsvc.image" -}}
