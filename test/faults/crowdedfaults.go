@@ -65,34 +65,49 @@ func crowdedCrash(r *rand.Rand) event {
 			if err := startAll(ctx, struck); err != nil {
 				return "", err
 			}
-			started := time.Now()
-			left, took := w.awaitAdopted(ctx, killed, started)
-			if left == 0 {
-				return "", nil
-			}
-			if took >= crowdedLimit {
-				return fmt.Sprintf("%s were left, and some still waited after %s", plural(left, "messages"), crowdedLimit), nil
+
+			left, took, err := awaitAdopted(ctx, killed, w.pendingBefore)
+			if err != nil || left == 0 {
+				return "", err
 			}
 			return fmt.Sprintf("%s were left, the last was delivered %s after the start", plural(left, "messages"), took.Round(100*time.Millisecond)), nil
 		},
 	}
 }
 
-// awaitAdopted waits until every transaction from before the crash is delivered. It returns the largest number of messages that
+// pendingBefore counts the pending messages that committed before the time.
+func (w *world) pendingBefore(ctx context.Context, before time.Time) (n int, err error) {
+	err = w.db.QueryRow(ctx, `SELECT count(*) FROM txsvc.transactions
+		WHERE delivery = 'pending' AND lease_until < 'infinity' AND decided_at < $1`, before).Scan(&n)
+	return n, err
+}
+
+// awaitAdopted waits until every transaction from before the crash is delivered,
+// and fails after crowdedLimit. It returns the largest number of messages that
 // waited at the same time.
-func (w *world) awaitAdopted(ctx context.Context, killed, started time.Time) (most int, took time.Duration) {
-	for ctx.Err() == nil && time.Since(started) < crowdedLimit {
-		n := 0
-		err := w.db.QueryRow(ctx, `SELECT count(*) FROM txsvc.transactions WHERE delivery = 'pending' AND lease_until < 'infinity' AND decided_at < $1`, killed).Scan(&n)
-		switch {
-		case err == nil && n > 0:
-			most, took = max(most, n), 0
-		case err == nil && took == 0:
+func awaitAdopted(
+	ctx context.Context, killed time.Time, pendingBefore func(context.Context, time.Time) (int, error),
+) (most int, took time.Duration, err error) {
+	started := time.Now()
+
+	for pause.For(ctx, 200*time.Millisecond) {
+		pending, err := pendingBefore(ctx, killed)
+		most = max(most, pending)
+		if pending > 0 {
 			took = time.Since(started)
-		case err == nil && time.Since(started) > took+5*time.Second && time.Since(killed) > 15*time.Second: // the last rows are adopted by then
-			return most, took
+			err = fmt.Errorf("%d messages from before the crash are pending", pending)
 		}
-		pause.For(ctx, 200*time.Millisecond)
+
+		if err != nil && time.Since(started) >= crowdedLimit {
+			return most, took, fmt.Errorf("after %s: %w", crowdedLimit, err)
+		}
+
+		// Rows turn pending only when a replica adopts them.
+		allAdopted := time.Since(started) > took+5*time.Second && time.Since(killed) > 15*time.Second
+		if err == nil && allAdopted {
+			break
+		}
 	}
-	return most, time.Since(started)
+
+	return most, took, nil
 }

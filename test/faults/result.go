@@ -18,9 +18,10 @@ type Counts struct {
 	Unknown      int `json:"unknown"` // transactions that were answered "unknown" at some time
 	Lost         int `json:"lost"`
 	Doubled      int `json:"doubled"`
-	LeftBehind   int `json:"left_behind"` // extra copies on a retired broker, which the service has announced as possible
-	CutOff       int `json:"cut_off"`     // missing messages behind the proxy that were visible in a part of the log that a broker has lost
-	SentAgain    int `json:"sent_again"`  // extra copies that the service behind the proxy has announced
+	LeftBehind   int `json:"left_behind"`   // extra copies on a retired broker, which the service has announced as possible
+	CutOff       int `json:"cut_off"`       // missing messages behind the proxy that were visible in a part of the log that a broker has lost
+	SentAgain    int `json:"sent_again"`    // extra copies that the service behind the proxy has announced
+	RepairedLate int `json:"repaired_late"` // repaired messages behind later ones of a key that has moved to another broker
 	Ghost        int `json:"ghost"`
 	WrongQueue   int `json:"wrong_queue"`
 	Inversions   int `json:"inversions"`
@@ -38,6 +39,7 @@ func (c *Counts) add(o Counts) {
 	c.LeftBehind += o.LeftBehind
 	c.CutOff += o.CutOff
 	c.SentAgain += o.SentAgain
+	c.RepairedLate += o.RepairedLate
 	c.Ghost += o.Ghost
 	c.WrongQueue += o.WrongQueue
 	c.Inversions += o.Inversions
@@ -187,6 +189,9 @@ func (r *Result) Print(w io.Writer) error {
 	}
 	fmt.Fprintf(w, "\nseed %d, %d rounds, %s, %.0f transactions/s; answered unknown meanwhile: %d; named copies on brokers that were declared gone: %d\n", r.Seed, r.Rounds,
 		r.Took.Round(time.Second), float64(r.Total.Posted)/max(r.Took.Seconds(), 1), r.Total.Unknown, r.Total.LeftBehind)
+	for _, e := range r.exceptions() {
+		fmt.Fprintf(w, "excused: %s\n", e)
+	}
 	for _, reason := range r.LeftOut {
 		fmt.Fprintf(w, "left out: %s\n", reason)
 	}

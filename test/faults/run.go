@@ -135,6 +135,7 @@ func Run(ctx context.Context, o Options) (*Result, error) {
 	}
 	if err == nil && ctx.Err() == nil {
 		result.judgeTable()
+		result.judgeExceptions()
 	}
 	result.Took = time.Since(result.Began)
 	return result, err

@@ -139,6 +139,7 @@ func (v *verdict) addRun(ctx context.Context, run *verify.Run) error {
 		Posted: int(r.Posted), Committed: int(r.Committed), Visible: int(r.Visible + r.Doubled + r.SentAgain), Unknown: int(r.Answers["post"]["unknown"]),
 		Lost: int(r.Lost), Doubled: int(r.Doubled), LeftBehind: int(r.LeftBehind), Ghost: int(r.Ghosts), WrongQueue: int(r.WrongQueue), Inversions: int(r.Inversions),
 		FalseAnswers: int(r.FalseAnswers), Other: int(r.HalfDone+r.WrongContent+r.Unsent) + len(r.Unproven), CutOff: int(r.CutOff), SentAgain: int(r.SentAgain),
+		RepairedLate: int(r.RepairedLate),
 	})
 	for _, k := range r.Kinds {
 		v.found[wayOf(k.Name)] += int(k.Violations)

@@ -29,6 +29,7 @@ type checker struct {
 	left         uint64         // extra copies on retired brokers, which the service has announced as possible
 	cut          uint64         // missing messages that Excuses.CutOff names
 	again        uint64         // extra copies that Excuses.SentAgain and Excuses.Strayed allow
+	repairedLate uint64         // messages out of order that Excuses.Repaired allows
 	strays       map[uint32]int // copies in other queues that Excuses.Strayed has allowed so far
 	kinds        []kindCount
 }

@@ -87,18 +87,28 @@ func (c *checker) judgeKey(places []place) {
 // oneAfterTheOther reports whether a key moved between queues and kept its order. That is so if no message was stored before one
 // that is earlier in the line. Consumers that read the old queue to its end then see the right order.
 func (c *checker) oneAfterTheOther(places []place) bool {
-	var line []*fact
-	for _, p := range places {
-		if !c.excuses.repaired(c.plan.id(p.n)) {
-			line = append(line, c.journal.facts.at(p.n))
+	lastFirst := slices.SortedFunc(slices.Values(places), func(a, b place) int {
+		return cmp.Compare(c.journal.facts.at(b.n).Line, c.journal.facts.at(a.n).Line)
+	})
+
+	var next *fact // the next message of the line that was not repaired
+	for _, p := range lastFirst {
+		f := c.journal.facts.at(p.n)
+		late := next != nil && f.stored > next.stored
+
+		if c.excuses.repaired(c.plan.id(p.n)) {
+			if late {
+				c.repairedLate++
+			}
+			continue
 		}
-	}
-	slices.SortFunc(line, func(a, b *fact) int { return cmp.Compare(a.Line, b.Line) })
-	for i, f := range line {
-		if !f.flags.has(hasLine) || f.stored == 0 || i > 0 && f.stored < line[i-1].stored {
+
+		if late || !f.flags.has(hasLine) || f.stored == 0 {
 			return false
 		}
+		next = f
 	}
+
 	return true
 }
 

@@ -116,8 +116,14 @@ func TestSplitKey(t *testing.T) {
 func TestKeyThatMoves(t *testing.T) {
 	for name, tc := range map[string]struct {
 		late, repaired int // the messages of the key that were stored too late, and lost by their broker
-		want           uint64
-	}{"in order": {-1, -1, 0}, "both queues at a time": {1, -1, 1}, "late after a repair": {1, 1, 0}, "another one was repaired": {1, 2, 1}} {
+		want, excused  uint64
+	}{
+		"in order":                 {-1, -1, 0, 0},
+		"both queues at a time":    {1, -1, 1, 0},
+		"late after a repair":      {1, 1, 0, 1},
+		"repaired in time":         {-1, 1, 0, 0},
+		"another one was repaired": {1, 2, 1, 0},
+	} {
 		t.Run(name, func(t *testing.T) {
 			s := newScene(t, ordered)
 			for n, m := range s.msgs {
@@ -134,7 +140,11 @@ func TestKeyThatMoves(t *testing.T) {
 					s.excuses.Repaired = func(id string) bool { return id == s.plan.id(n) }
 				}
 			}
-			if _, c := s.judge(); c.kinds[0].splitKeys != tc.want {
+			_, c := s.judge()
+			if c.repairedLate != tc.excused {
+				t.Errorf("got %d excused messages, want %d", c.repairedLate, tc.excused)
+			}
+			if c.kinds[0].splitKeys != tc.want {
 				t.Errorf("the order of %d keys cannot be seen, want %d", c.kinds[0].splitKeys, tc.want)
 			}
 		})

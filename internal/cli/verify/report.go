@@ -44,6 +44,9 @@ type Report struct {
 	// CutOff counts missing messages, and SentAgain extra copies, that [Excuses] name. They are no violations.
 	CutOff    uint64 `json:"cut_off,omitempty"`
 	SentAgain uint64 `json:"sent_again,omitempty"`
+	// RepairedLate counts the messages that Excuses.Repaired allows to return
+	// after later messages of their key.
+	RepairedLate uint64 `json:"repaired_late,omitempty"`
 	// Suspected is the number of duplicates that the service itself has suspected during the run
 	// (txsvc_duplicates_suspected_total). It is nil if the metrics could not be read.
 	Suspected *uint64 `json:"suspected_duplicates"`
@@ -109,6 +112,7 @@ func (r *Report) fill(c *checker) {
 	r.Lost, r.Doubled, r.Ghosts = counts[Lost], counts[Doubled], counts[Ghost]
 	r.HalfDone, r.LeftBehind, r.CutOff, r.SentAgain = counts[HalfDone], c.left, c.cut, c.again
 	r.WrongQueue, r.WrongContent, r.Inversions, r.Unsent = counts[WrongQueue], counts[WrongContent], counts[Inversion], counts[Unsent]
+	r.RepairedLate = c.repairedLate
 	r.FalseBy = make(map[string]uint64, len(falseClasses))
 	for _, class := range falseClasses {
 		r.FalseBy[class] = counts[class]
