@@ -1,6 +1,6 @@
 version: "2"
 run:
-  build-tags: [failpoints, incidents, long, screenshots]
+  build-tags: [failpoints, long, screenshots]
 linters:
   default: standard
   enable:
@@ -132,7 +132,7 @@ linters:
   exclusions:
     presets: [std-error-handling]
     rules:
-      - path: _test\.go
+      - path: _test\.go|test/harness/servicetest/
         linters: [gosec, noctx, unparam, bodyclose, errorlint, forbidigo]
       - path: _test\.go
         text: unused-parameter

@@ -3,13 +3,11 @@ SHELL := /bin/bash
 GOLANGCI_VERSION := v2.15.0
 GOVULNCHECK_VERSION := latest
 CYCLONEDX_VERSION := v1.10.0
-# Tests mostly wait, so more of them run at once than there are cores. They skip vet, because `make lint` includes it.
-TEST_FLAGS ?= -race -shuffle=on -timeout 30m -p 1 -parallel 2 -vet=off
 MODEL ?= -count 20000
 FUZZTIME ?= 1m
 
 .DEFAULT_GOAL := help
-.PHONY: help run test test-all test-quick compat upgrade-test release-test model faults screenshot lint generate manifests clients bench bench-quick vuln sbom release fuzz tools
+.PHONY: help run test test-all test-long test-quick compat upgrade-test release-test model faults screenshot lint generate manifests clients bench bench-quick vuln sbom release fuzz tools
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | sort | column -t -s $$'\t'
@@ -18,18 +16,22 @@ run: ## run PostgreSQL, RocketMQ and the service on this machine; data is kept i
 	go build -o bin/txsvc ./cmd/txsvc
 	@exec bin/txsvc dev
 
-test: ## test each promise; this also downloads and starts the programs that the tests need, except Go, Java and Maven
+test: ## test the packages, and each promise on a real PostgreSQL and RocketMQ; needs only Go, Java and Maven
+	go build -o bin/withstack ./test/harness/withstack
+	@exec bin/withstack .ci/test
+
+test-all: ## the same with the race detector, large sizes, outside tools, and once each fault that needs neither root nor an idle machine
 	@.ci/tools
 	go build -o bin/withstack ./test/harness/withstack
-	@PATH="$$(.ci/tools --path):$$PATH" exec bin/withstack .ci/test promises $(TEST_FLAGS)
+	@PATH="$$(.ci/tools --path):$$PATH" exec bin/withstack .ci/test all
 
-test-all: test ## the same, then each fault once, and the tests of generators, compilers, the browser, releases and the dev stack
-	@PATH="$$(.ci/tools --path):$$PATH" exec bin/withstack .ci/test tools $(TEST_FLAGS)
-
-test-quick: ## run the tests for daily work, with a real stack
+test-long: ## test damaged stores, the alerts' incidents, and millions of rows; needs root
 	@.ci/tools
-	go build -o bin/withstack ./test/harness/withstack
-	@PATH="$$(.ci/tools --path):$$PATH" exec bin/withstack .ci/test-quick
+	go test -tags long -count=1 -v -timeout 1h ./test/faults -run 'Test(LastByteOfTheDisk|LeaderReturnsWithItsStore)$$'
+	PATH="$$(.ci/tools --path):$$PATH" go test -tags long -count=1 -v -timeout 1h ./test/e2e -run 'Test(Incidents|RepairAtScale)$$'
+	PATH="$$(.ci/tools --path):$$PATH" go test -C test/tools -tags long -count=1 -v -timeout 1h -run 'TestConsoleAtScale$$'
+
+test-quick: test
 
 compat: ## try each supported version of PostgreSQL and RocketMQ under faults, and write docs/compatibility.md; COMPAT=4.9.7 runs only the matching cells
 	go test -tags long -count=1 -v -timeout 3h -parallel 2 ./test/e2e -run 'TestCompatibility/$(COMPAT)' -compat-page "$$PWD/docs/compatibility.md"
@@ -50,12 +52,13 @@ faults: ## inject each fault many times under load, and count what consumers see
 
 screenshot: ## take the picture of the console for the README: docs/console/overview.png
 	@.ci/tools
-	PATH="$$(.ci/tools --path):$$PATH" go test -tags screenshots -count=1 ./test/e2e -run 'TestScreenshot$$'
+	PATH="$$(.ci/tools --path):$$PATH" go test -C test/tools -tags screenshots -count=1 -run 'TestScreenshot$$'
 
 lint: ## run gofmt and golangci-lint, which includes vet
 	@test -z "$$(gofmt -l .)" || { gofmt -l . | sed 's/$$/: not formatted (gofmt)/'; exit 1; }
 	go vet ./internal/util/failpoint # golangci-lint checks only its files for the tag failpoints
 	golangci-lint run ./...
+	cd test/tools && golangci-lint run ./...
 
 generate: ## generate all generated files again
 	go generate ./...

@@ -23,7 +23,7 @@ info:
     **Errors** are problem documents (RFC 9457, `application/problem+json`). Program against `code`, because it does not
     change; `type` is the same as a URN. Paths that are not served get 404 `not_found`, and methods that a path does not serve
     405 `method_not_allowed` with the header `Allow`. A 503 carries `Retry-After`, in seconds, and says that nothing was
-    changed; those of `redeliver` and `/readyz` differ, see there. A 504 `unconfirmed`, of `POST /v1/messages` only, says that messages may be stored. Every answer carries
+    changed; those of `redeliver`, repairs, decisions and `/readyz` differ, see there. A 504 `unconfirmed`, of `POST /v1/messages` only, says that messages may be stored. Every answer carries
     `X-Request-Id`, which the log has too.
 
     **Strictness.** A body is JSON in UTF-8, at most 5 MiB. Unknown fields, names that occur twice (also inside of the payload),
@@ -55,6 +55,149 @@ tags:
 
 paths:
   /v1/transactions:
+    get:
+      operationId: listTransactions
+      tags: [transactions]
+      summary: List transactions, newest first
+      description: |
+        The transactions for which all given parameters are true, by `created_at`, then `id`, both descending. An item is what
+        `GET /v1/transactions/{id}` answers, without `history`, and with `result` null.
+
+        **Pages.** Ask again with `cursor` set to `next_cursor`, and with the same other parameters (`limit` may differ), until
+        `next_cursor` is null. One answer looks at 20,000 transactions at most, and for about a second: where few of them match, a page has
+        fewer items than the limit, or none, and still a `next_cursor`. A page also ends after 2,000 further messages. A list by `created_after` and `created_before`, by a `state` other
+        than `committed`, by `delivery` `none` or `pending`, or by `parked=true`, looks at little else than what it lists.
+
+        **What comes meanwhile.** What was there before the first page, and stays, is listed exactly once. Transactions that begin later are
+        not on later pages. One that began earlier and commits while the pages are read is listed only if its place is still to
+        come. A transaction of a kind commits within 45 s plus 8 times its `timeout` after its `created_at`, unless the database or a standby
+        stalls its COMMIT. So a list whose `created_before` is further back has no gaps. A message of `txsvc.publish` appears when the
+        caller's transaction commits, however long that takes. `state` and `delivery`
+        are those of the moment of the page: with a filter on them, a transaction that changes meanwhile may be missing.
+
+        Where COMMIT waits for synchronous standbys and none confirms, an item can be `unknown` that the filter takes for `committed`.
+      parameters:
+        - name: kind
+          in: query
+          description: Of this kind.
+          schema: {$ref: '#/components/schemas/FilterText'}
+          example: order.create
+        - name: state
+          in: query
+          description: |
+            In this state. (No row is `unknown`: ask for such a transaction by its id.)
+          schema:
+            type: string
+            enum: [prepared, committed, rolled_back]
+        - name: delivery
+          in: query
+          description: With this state of the message; of several, of that of the transaction itself. Further messages are listed as transactions of their own.
+          schema:
+            type: string
+            enum: [none, pending, delivered]
+        - name: parked
+          in: query
+          description: Whose own message is parked and waits for an operator (`true`), or all others (`false`).
+          schema: {type: boolean}
+        - name: topic
+          in: query
+          description: Whose message goes to this topic.
+          schema: {$ref: '#/components/schemas/FilterText'}
+          example: orders
+        - name: shard_key
+          in: query
+          description: With this shard key.
+          schema: {$ref: '#/components/schemas/FilterText'}
+          example: acme
+        - name: created_after
+          in: query
+          description: Those that began later than this. (In a URL, a `+` is written as `%2B`.)
+          schema: {type: string, format: date-time}
+          example: '2024-05-17T09:30:00Z'
+        - name: created_before
+          in: query
+          description: Those that began earlier than this.
+          schema: {type: string, format: date-time}
+          example: '2024-05-18T09:30:00Z'
+        - name: limit
+          in: query
+          description: How many items a page has at most.
+          schema: {type: integer, minimum: 1, maximum: 200, default: 50}
+        - name: cursor
+          in: query
+          description: |
+            The `next_cursor` of the page before. It belongs to the parameters of that request, and cannot be made by anybody else.
+          schema: {type: string, minLength: 1, maxLength: 1024}
+        - $ref: '#/components/parameters/RequestID'
+      responses:
+        '200':
+          description: A page.
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/TransactionPage'
+              examples:
+                page:
+                  summary: A page that others follow
+                  value:
+                    items:
+                      - id: order-2024-000017
+                        tenant: null
+                        kind: order.create
+                        state: committed
+                        delivery: delivered
+                        shard_key: acme
+                        topic: orders
+                        tag: created
+                        queue: {broker: broker-a, id: 3}
+                        message_id: 7F0000010A2C18B4AAC27E5D1F3C0001
+                        route: {selector: hash, lane: null, reason: 'fnv1a64(shard_key) mod 8 = 3'}
+                        result: null
+                        error: null
+                        created_at: '2024-05-17T09:30:00.104211Z'
+                        decided_at: '2024-05-17T09:30:00.106530Z'
+                        delivered_at: '2024-05-17T09:30:00.107402Z'
+                        expires_at: null
+                        replayed: false
+                    next_cursor: AXuT9C1nOq4YAAYYo2Qx8JNvcmRlci0yMDI0LTAwMDAxN1Zt0m9cJ4bV3Q1mHq7rT5A
+                last:
+                  summary: Nothing, and no further page
+                  value: {items: [], next_cursor: null}
+        '400':
+          description: |
+            `invalid_request`: a parameter that is unknown, given twice, empty or has a value that is not allowed, or a cursor that was not
+            given out, or was given out for other parameters. `errors` names the parameter.
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/problem+json:
+              schema:
+                allOf:
+                  - $ref: '#/components/schemas/Problem'
+                  - properties:
+                      status: {type: integer, enum: [400]}
+                      code: {type: string, enum: [invalid_request]}
+              example:
+                type: urn:txsvc:problem:invalid_request
+                title: The request is not valid
+                status: 400
+                detail: '/limit: must be a whole number from 1 to 200'
+                code: invalid_request
+                request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
+                errors:
+                  - pointer: /limit
+                    message: must be a whole number from 1 to 200
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
     post:
       operationId: submitTransaction
       tags: [transactions]
@@ -173,7 +316,7 @@ paths:
           required: true
           description: The transaction's id, percent-encoded where it has characters that a path segment cannot hold.
           schema:
-            $ref: '#/components/schemas/ID'
+            $ref: '#/components/schemas/PathID'
           example: order-2024-000017
         - $ref: '#/components/parameters/RequestID'
       responses:
@@ -192,6 +335,7 @@ paths:
                 rejected: {$ref: '#/components/examples/Rejected'}
                 abandoned: {$ref: '#/components/examples/Abandoned'}
                 unknown: {$ref: '#/components/examples/UnknownHere'}
+                undecided: {$ref: '#/components/examples/Undecided'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
         '404':
@@ -209,6 +353,51 @@ paths:
                 detail: no transaction has this id
                 code: not_found
                 request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+
+  /v1/transactions/{id}/consumers:
+    get:
+      operationId: getTransactionConsumers
+      tags: [transactions]
+      summary: Which consumer groups have passed the message
+      description: |
+        Compares the offset of the transaction's own message with the offset of each consumer group of its topic. For a further message, ask
+        with its id. The service waits 2 s at most for the broker. If the broker does not answer, a right is missing, or the service is
+        behind a proxy, `complete` is false and `detail` says why.
+      parameters:
+        - name: id
+          in: path
+          required: true
+          schema:
+            $ref: '#/components/schemas/PathID'
+          example: order-2024-000017
+        - $ref: '#/components/parameters/RequestID'
+      responses:
+        '200':
+          description: The offsets, as far as the broker shows them.
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Consumers'
+              example:
+                topic: orders
+                queue: {broker: broker-a, id: 3}
+                offset: 41
+                groups:
+                  - {group: billing, offset: 42, passed: true, detail: null}
+                  - {group: mail, offset: 17, passed: false, detail: null}
+                complete: true
+                detail: null
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NoTransaction'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
 
@@ -216,23 +405,24 @@ paths:
     post:
       operationId: redeliverTransaction
       tags: [transactions]
-      summary: Let a parked message be tried once more
+      summary: Let a parked message be tried once more, or send a lost one again
       description: |
         For a message that is parked because the broker refuses it (`error.code` is `undeliverable`). First remove the reason for
-        the broker's refusal. Repeating is safe. It does nothing for a message that is visible already, or that the service tries
-        again anyway. A 503 does not say whether this was noted: then repeat it.
+        the broker's refusal. For a message that is `delivered`, the service looks into its queue, and sends it again only if the broker
+        has lost it; `verdict` says what it found. Repeating is safe. It does nothing for a message that the service tries again anyway.
+        A 503 does not say whether this was noted: then repeat it.
       parameters:
         - name: id
           in: path
           required: true
           schema:
-            $ref: '#/components/schemas/ID'
+            $ref: '#/components/schemas/PathID'
           example: order-2024-000017
         - $ref: '#/components/parameters/AuditReason'
         - $ref: '#/components/parameters/RequestID'
       responses:
         '202':
-          description: The transaction as it is now; the message is tried next.
+          description: The transaction as it is now. A parked or lost message is tried next.
           headers:
             X-Request-Id: {$ref: '#/components/headers/RequestID'}
             Cache-Control: {$ref: '#/components/headers/CacheControl'}
@@ -243,6 +433,7 @@ paths:
                 $ref: '#/components/schemas/Transaction'
               example:
                 id: order-2024-000017
+                tenant: null
                 kind: order.create
                 state: committed
                 delivery: delivered
@@ -258,6 +449,7 @@ paths:
                 decided_at: '2024-05-17T09:30:00.106530Z'
                 delivered_at: '2024-05-17T09:30:00.107402Z'
                 expires_at: null
+                verdict: there
                 replayed: false
         '400': {$ref: '#/components/responses/InvalidRequest'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
@@ -296,6 +488,237 @@ paths:
                 detail: "the transaction is not committed: it has no message to deliver"
                 code: conflict
                 request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+
+  /v1/redeliveries:
+    post:
+      operationId: redeliverTransactions
+      tags: [transactions]
+      summary: Let many parked messages be tried once more
+      description: |
+        For messages that are parked because the broker refuses them (`error.code` is `undeliverable`): all of them, or those for which all
+        given fields are true, oldest first. First remove the reason for the broker's refusal. With `dry_run`, nothing is done, and the
+        answer says what would be. Requests at the same time ask for different messages. A `limit` of 100000 takes all in one request,
+        which ends after about 20 s at the latest. While `more` is true, there are others: ask again.
+        A 503 does not say whether this was noted: then repeat it.
+      parameters:
+        - $ref: '#/components/parameters/RequestID'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/RedeliveryRequest'
+            examples:
+              count:
+                summary: How many are there
+                value: {dry_run: true, reason: looking}
+              some:
+                summary: Those of a topic, since a time
+                value: {dry_run: false, reason: the broker takes large messages now, topic: orders, created_after: '2024-05-17T09:30:00Z', limit: 500}
+      responses:
+        '200':
+          description: What would be done (`dry_run`).
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Redeliveries'
+              example: {dry_run: true, count: 2, more: false, ids: [order-2024-000017, order-2024-000018]}
+        '202':
+          description: What was asked for; these messages are tried next.
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Redeliveries'
+              example: {dry_run: false, count: 2, more: false, ids: [order-2024-000017, order-2024-000018]}
+        '400': {$ref: '#/components/responses/InvalidRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '413': {$ref: '#/components/responses/PayloadTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+
+  /v1/transactions/{id}/commit:
+    post:
+      operationId: commitTransaction
+      tags: [transactions]
+      summary: Commit a prepared transaction
+      description: |
+        For kinds whose local transaction is another service's own (`local: external`): its participant has committed. The message
+        becomes visible. Repeating is safe: the first decision stays, with its result, whoever comes later, and a request that decides the
+        other way gets 409. A 503 does not say whether the decision was taken: then repeat the request.
+      parameters:
+        - name: id
+          in: path
+          required: true
+          schema:
+            $ref: '#/components/schemas/PathID'
+          example: order-2024-000021
+        - $ref: '#/components/parameters/Wait'
+        - $ref: '#/components/parameters/AuditReason'
+        - $ref: '#/components/parameters/RequestID'
+      requestBody:
+        required: false
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/DecisionRequest'
+            examples:
+              nothing:
+                summary: Nothing to add
+                value: {}
+              result:
+                summary: With a result, for those who ask for the transaction
+                value: {result: {order_id: 4711}}
+              operator:
+                summary: An operator decides in the participant's place
+                value: {reason: 'the participant is gone; its database says committed'}
+      responses:
+        '200':
+          description: It is committed, by this request or an earlier one.
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Transaction'
+              examples:
+                committed: {$ref: '#/components/examples/ExternalCommitted'}
+        '400': {$ref: '#/components/responses/InvalidRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NoTransaction'}
+        '409': {$ref: '#/components/responses/DecidedOtherwise'}
+        '413': {$ref: '#/components/responses/PayloadTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+
+  /v1/transactions/{id}/rollback:
+    post:
+      operationId: rollbackTransaction
+      tags: [transactions]
+      summary: Roll a prepared transaction back
+      description: |
+        The participant of an external kind has not committed, and never will. Its message never becomes visible. Repeating is safe, as for
+        `commit`; a commit that comes later gets 409. A 503 does not say whether the decision was taken: then repeat the request.
+      parameters:
+        - name: id
+          in: path
+          required: true
+          schema:
+            $ref: '#/components/schemas/PathID'
+          example: order-2024-000021
+        - $ref: '#/components/parameters/Wait'
+        - $ref: '#/components/parameters/AuditReason'
+        - $ref: '#/components/parameters/RequestID'
+      requestBody:
+        required: false
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/DecisionRequest'
+            examples:
+              nothing:
+                summary: Nothing to add
+                value: {}
+      responses:
+        '200':
+          description: It is rolled back, by this request, an earlier one, or its expiry.
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Transaction'
+              examples:
+                rolled_back: {$ref: '#/components/examples/ExternalRolledBack'}
+        '400': {$ref: '#/components/responses/InvalidRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NoTransaction'}
+        '409': {$ref: '#/components/responses/DecidedOtherwise'}
+        '413': {$ref: '#/components/responses/PayloadTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+
+  /v1/decisions:
+    post:
+      operationId: decideTransactions
+      tags: [transactions]
+      summary: Decide many prepared transactions
+      description: |
+        Like `commit` and `rollback`, for up to 1,000 transactions at once. The decisions about all that are prepared are taken together, in one
+        statement. `items` has the outcome of each, in the order of the request: its transaction, or the problem that a request
+        of its own would have got. Where two decisions are about one id, the first counts.
+      parameters:
+        - $ref: '#/components/parameters/Wait'
+        - $ref: '#/components/parameters/RequestID'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: array
+              minItems: 1
+              maxItems: 1000
+              items:
+                $ref: '#/components/schemas/Decision'
+            examples:
+              two:
+                summary: One of each
+                value:
+                  - {id: order-2024-000021, decision: commit, result: {order_id: 4711}}
+                  - {id: order-2024-000022, decision: rollback}
+      responses:
+        '200':
+          description: Each decision has an outcome of its own.
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/DecisionOutcomes'
+              example:
+                items:
+                  - id: order-2024-000022
+                    transaction: null
+                    problem:
+                      type: urn:txsvc:problem:conflict
+                      title: Conflict with another request
+                      status: 409
+                      detail: 'the transaction was decided the other way: committed'
+                      code: conflict
+                      request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
+                      state: committed
+                      transaction_id: order-2024-000022
+        '400': {$ref: '#/components/responses/InvalidRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '413': {$ref: '#/components/responses/PayloadTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
 
@@ -365,9 +788,37 @@ paths:
                 request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
         '413': {$ref: '#/components/responses/PayloadTooLarge'}
         '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unroutable'}
 
+  /v1/topics:
+    get:
+      operationId: listTopics
+      tags: [routes]
+      summary: The topics of the configuration
+      description: The topics that the key may use, by name. Topics without kinds are included.
+      parameters:
+        - $ref: '#/components/parameters/RequestID'
+      responses:
+        '200':
+          description: The topics.
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Topics'
+              example:
+                items:
+                  - {name: orders}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/KeysUnavailable'}
   /v1/topics/{topic}/queues:
     get:
       operationId: listTopicQueues
@@ -401,29 +852,310 @@ paths:
                 kinds:
                   - {kind: order.create, selector: hash, on_change: refuse}
                 queues:
-                  - {broker: broker-a, id: 0, writable: true, readable: true, accepted: true}
-                  - {broker: broker-b, id: 0, writable: false, readable: false, accepted: true}
+                  - {broker: broker-a, id: 0, writable: true, readable: true, accepted: true, answers: true}
+                  - {broker: broker-b, id: 0, writable: false, readable: false, accepted: true, answers: false}
                 changed_at: '2024-05-17T09:30:00.104211Z'
                 accepted: {version: 1, at: '2024-05-12T08:00:00.000000Z', pause_ms: 0}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
-        '404':
-          description: The configuration has no such topic.
-          headers:
-            X-Request-Id: {$ref: '#/components/headers/RequestID'}
-          content:
-            application/problem+json:
-              schema:
-                $ref: '#/components/schemas/NotFoundProblem'
-              example:
-                type: urn:txsvc:problem:not_found
-                title: Not found
-                status: 404
-                detail: the configuration has no topic of this name
-                code: not_found
-                request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
+        '404': {$ref: '#/components/responses/NoTopic'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unroutable'}
+
+  /v1/topics/{topic}/usage:
+    get:
+      operationId: getTopicUsage
+      tags: [routes]
+      summary: Each queue's share of the shard keys, and each consumer group's lag
+      description: |
+        The shares come from the committed messages of the topic among the newest 10,000 transactions, as far as the key may see them. The
+        lags come from the brokers, for which the service waits 2 s at most. If a broker does not answer, a right is missing, or the service
+        is behind a proxy, `complete` is false, `detail` says why, and lags may be too low.
+      parameters:
+        - name: topic
+          in: path
+          required: true
+          description: A topic of the configuration.
+          schema:
+            type: string
+            minLength: 1
+          example: orders
+        - $ref: '#/components/parameters/RequestID'
+      responses:
+        '200':
+          description: The shares, and the lags as far as the brokers show them.
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/TopicUsage'
+              example:
+                topic: orders
+                sample: {messages: 800, keys: 120, since: '2024-05-17T09:30:00.104211Z'}
+                queues:
+                  - {broker: broker-a, id: 0, messages: 210, keys: 30, key_share: 0.25}
+                  - {broker: broker-a, id: 1, messages: 590, keys: 90, key_share: 0.75}
+                groups:
+                  - group: billing
+                    lag: 12
+                    queues: [{broker: broker-a, id: 0, offset: 198, lag: 12}, {broker: broker-a, id: 1, offset: 590, lag: 0}]
+                    detail: null
+                complete: true
+                detail: null
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NoTopic'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+
+  /v1/half-messages:
+    get:
+      operationId: listHalfMessages
+      tags: [operations]
+      summary: Half messages that brokers hold and nobody has ended
+      description: |
+        Those of the service's producer group, oldest first: at most 100 of each broker, and behind them the newest 100 that the broker has given
+        up. A half message that the broker has not asked about yet is listed when it is older than 10 s. A key sees those of the transactions
+        that it may see.
+
+        The list changes nothing. A half message ends with its transaction: commit or roll back a prepared one, and redeliver a parked one.
+        Everything else the service answers itself, at the next check-back.
+      parameters:
+        - $ref: '#/components/parameters/RequestID'
+      responses:
+        '200':
+          description: What the brokers hold now.
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/HalfMessages'
+              example:
+                items:
+                  - id: order-2024-000017
+                    message_id: 7F0000010A2C18B4AAC27E5D1F3C0001
+                    kind: order.create
+                    topic: orders
+                    shard_key: customer-7
+                    queue: {broker: broker-a, id: 3}
+                    stored_at: '2024-05-17T09:30:00.104000Z'
+                    checks: 2
+                    given_up: false
+                    state: prepared
+                    delivery: none
+                    answer: {said: prepared, at: '2024-05-17T09:31:10.000000Z'}
+                brokers:
+                  - {broker: broker-a, complete: true, detail: null}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+
+  /v1/reconciliations:
+    post:
+      operationId: reconcile
+      tags: [operations]
+      summary: Compare delivered messages with the queues, and send missing ones again
+      description: |
+        Compares the messages that were delivered in a span of time with the brokers' queues. It needs the scope `read`, changes nothing, and
+        compares the transactions that `GET /v1/transactions` would list for the key.
+
+        With `repair`, it makes the missing messages pending again, and waits until they are visible or the sending stalls. That needs the
+        scope `operate` and a `reason`, and leaves an audit record. A repair without `until` and `topic`, by a key that has no tenant and no
+        limits to kinds or topics, also ends the losses that wait for an operator. Repeating is safe, and so is hanging up: messages that are
+        pending again are still sent. A 503 does not say whether some are.
+
+        The answer can take minutes. An instance runs two comparisons and two repairs at once, and answers 503 `overloaded` to more. A stop
+        or a reload of the instance interrupts them.
+      parameters:
+        - $ref: '#/components/parameters/RequestID'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/ReconciliationRequest'
+            examples:
+              compare:
+                summary: What is missing
+                value: {since: '2024-05-17T09:00:00Z'}
+              repair:
+                summary: Send the missing messages of a topic again
+                value: {since: '2024-05-17T09:00:00Z', topic: orders, repair: true, reason: broker-a has a new disk}
+      responses:
+        '200':
+          description: |
+            One JSON object on each line, of the schema `ReconciliationLine`: a `finding` for each message that is not in its queue once,
+            `progress` about once a second, and at last the `result` or an `error`. An answer that ends without either was cut off.
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/x-ndjson:
+              schema:
+                type: string
+              example: |
+                {"finding":{"verdict":"missing","id":"order-2024-000017","message_id":"7F0000010A2C18B4AAC27E5D1F3C0001","topic":"orders","queue":{"broker":"broker-a","id":3},"copies":0,"delivered_at":"2024-05-17T09:30:00.107402Z"}}
+                {"result":{"whole":false,"since":"2024-05-17T09:00:00.000000Z","until":"2024-05-17T10:00:00.000000Z","reached":"2024-05-17T10:00:00.000000Z","compared":1204,"pending":0,"missing":1,"without_body":0,"resent":0,"unsent":0,"doubled":0,"expired":0,"unchecked":0,"unreadable":[],"groups":[]}}
+        '400': {$ref: '#/components/responses/InvalidRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '409': {$ref: '#/components/responses/BehindProxy'}
+        '413': {$ref: '#/components/responses/PayloadTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+
+  /v1/losses:
+    get:
+      operationId: listLosses
+      tags: [operations]
+      summary: Messages that brokers have confirmed and lost
+      description: |
+        The losses that the service has noticed in the last 30 days, newest first. The counts are those of all tenants, kinds and topics. A key
+        sees the groups of the topics that it may use.
+      parameters:
+        - $ref: '#/components/parameters/RequestID'
+      responses:
+        '200':
+          description: The losses.
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Losses'
+              example:
+                items:
+                  - broker: broker-a
+                    state: repaired
+                    noticed_at: '2024-05-17T09:31:10.000000Z'
+                    from: '2024-05-17T09:30:00.107402Z'
+                    until: '2024-05-17T09:30:00.598113Z'
+                    missing: 40
+                    without_body: 0
+                    empty_store: false
+                    groups:
+                      - {group: billing, topic: orders, queue: {broker: broker-a, id: 3}, offset: 90, cut: 60}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '409': {$ref: '#/components/responses/BehindProxy'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+
+  /v1/brokers/{broker}/gone:
+    post:
+      operationId: retireBroker
+      tags: [routes]
+      summary: Declare a broker gone for good
+      description: |
+        For a broker that never comes back, or that was renamed. All replicas send its committed messages to other queues, in order for each
+        key of an ordered kind, and use its queues no more. Accepted lists of queues lose them; keys that move are refused for 30 s then.
+        Of messages that the broker may have made visible without an answer, there can be two copies with one `TX_ID`. With `dry_run`,
+        nothing is done, and the answer says what would be. A 503 does not say whether this was noted: then repeat it.
+      parameters:
+        - $ref: '#/components/parameters/Broker'
+        - $ref: '#/components/parameters/RequestID'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/BrokerRetirementRequest'
+            example: {dry_run: false, reason: 'its host is lost'}
+      responses:
+        '200':
+          description: What would be done (`dry_run`).
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/BrokerRetirement'
+              example: {broker: broker-b, dry_run: true, messages: 1204, maybe_visible: 3, prepared: 0, topics: []}
+        '202':
+          description: It is noted. The messages follow within seconds.
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/BrokerRetirement'
+              example:
+                broker: broker-b
+                dry_run: false
+                messages: 1204
+                maybe_visible: 3
+                prepared: 2
+                topics:
+                  - {topic: ledger, version: 2, queues: [{broker: broker-a, id: 0}, {broker: broker-a, id: 1}]}
+        '400': {$ref: '#/components/responses/InvalidRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NoBroker'}
+        '409': {$ref: '#/components/responses/BrokerAnswers'}
+        '413': {$ref: '#/components/responses/PayloadTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+
+  /v1/brokers/{broker}/back:
+    post:
+      operationId: restoreBroker
+      tags: [routes]
+      summary: Use the queues of a broker again that was declared gone
+      description: |
+        For a broker that came back after all. Accepted lists of queues do not get its queues back by this; `txsvc route accept` does that.
+      parameters:
+        - $ref: '#/components/parameters/Broker'
+        - $ref: '#/components/parameters/RequestID'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/BrokerRetirementRequest'
+            example: {dry_run: false, reason: 'it was found again'}
+      responses:
+        '200':
+          description: Its queues are used again, or, with `dry_run`, would be. The counts are 0.
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/BrokerRetirement'
+              example: {broker: broker-b, dry_run: false, messages: 0, maybe_visible: 0, prepared: 0, topics: []}
+        '400': {$ref: '#/components/responses/InvalidRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NoBroker'}
+        '413': {$ref: '#/components/responses/PayloadTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
 
   /v1/messages:
     post:
@@ -502,6 +1234,7 @@ paths:
         '403': {$ref: '#/components/responses/Forbidden'}
         '413': {$ref: '#/components/responses/PayloadTooLarge'}
         '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
         '500': {$ref: '#/components/responses/MessageInternal'}
         '503': {$ref: '#/components/responses/MessageUnavailable'}
         '504': {$ref: '#/components/responses/Unconfirmed'}
@@ -556,9 +1289,54 @@ paths:
         '400': {$ref: '#/components/responses/InvalidRequest'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
 
+  /v1/activity:
+    get:
+      operationId: getActivity
+      tags: [operations]
+      summary: What all replicas have done in the last hour or day
+      description: |
+        The counts of the console's overview. Each replica adds its counts every two seconds, and loses the last ones if it is killed, so do not
+        use them for accounting. They cover all tenants, kinds and topics, so a key that is limited to some of these gets 403.
+      parameters:
+        - name: span
+          in: query
+          description: An `hour` has 60 steps of a minute, and a `day` has 96 steps of 15 minutes.
+          schema:
+            type: string
+            enum: [hour, day]
+            default: hour
+        - $ref: '#/components/parameters/RequestID'
+      responses:
+        '200':
+          description: The counts.
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Activity'
+              example:
+                at: '2024-05-17T09:30:41.000000Z'
+                step_seconds: 60
+                backlog: {at: '2024-05-17T09:30:39.000000Z', waiting: 3, parked: 0, oldest_seconds: 0.02}
+                total:
+                  {from: '2024-05-17T08:31:00.000000Z', committed: 5210, refused: {rejected: 4}, failed: {broker_unavailable: 20}, sent: 0,
+                   visible: 5207, median_seconds: 0.002, p99_seconds: 0.04, waiting: 31, oldest_seconds: 12.5}
+                steps:
+                  - {from: '2024-05-17T09:30:00.000000Z', committed: 80, refused: {}, failed: {}, sent: 0,
+                     visible: 77, median_seconds: 0.002, p99_seconds: 0.01, waiting: 3, oldest_seconds: 0.02}
+        '400': {$ref: '#/components/responses/InvalidRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
   /v1/kinds:
     get:
       operationId: listKinds
@@ -589,11 +1367,15 @@ paths:
                     delivery: half
                     fallback: reject
                     body: payload
+                    batch: false
                     immunity_ms: null
                     timeout_ms: 5000
                     result_limit: 65536
+                    messages: []
+                    idempotency_window_ms: 604800000
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
         '503': {$ref: '#/components/responses/KeysUnavailable'}
 
   /healthz:
@@ -647,6 +1429,32 @@ paths:
                   - {name: database, ok: true, detail: ''}
                   - {name: 'topic:orders', ok: false, detail: the topic orders does not exist}
 
+  /balancerz:
+    get:
+      operationId: getBalancerCheck
+      security: []
+      tags: [operations]
+      summary: Does this instance take requests
+      description: |
+        For balancers. It looks at no dependency, and fails only while the instance stops; one that starts does not answer yet. While a broker or the
+        database is away, the service answers what it can, and refuses the rest with `Retry-After`.
+      responses:
+        '200':
+          description: It does.
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Health'
+              example: {status: ok}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '503':
+          description: It stops, and requests should go elsewhere. This is no problem document.
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Stopping'
+              example: {status: stopping}
+
   /metrics:
     get:
       operationId: getMetrics
@@ -661,13 +1469,14 @@ paths:
               schema: {type: string}
         '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
         '503': {$ref: '#/components/responses/KeysUnavailable'}
         '500': {$ref: '#/components/responses/Internal'}
 
   /openapi.yaml:
     get:
       operationId: getContract
-      security: []
+      security: [{}, {bearer: []}]
       tags: [operations]
       summary: This document
       responses:
@@ -676,7 +1485,10 @@ paths:
           content:
             application/yaml:
               schema: {type: object}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
         '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
+        '503': {$ref: '#/components/responses/KeysUnavailable'}
 
   /docs:
     get:
@@ -693,7 +1505,37 @@ paths:
               schema: {type: string}
         '403': {$ref: '#/components/responses/Forbidden'}
 
-# Any JSON is written as `anyOf: [{}, {type: 'null'}]`: generators of clients make the right types of that, and validators allow null.
+  /:
+    get:
+      operationId: getRoot
+      security: []
+      tags: [operations]
+      summary: The console, for people who open the service's address in a browser
+      description: The same page as `/console`.
+      responses:
+        '200':
+          description: The page.
+          content:
+            text/html:
+              schema: {type: string}
+        '403': {$ref: '#/components/responses/Forbidden'}
+
+  /console:
+    get:
+      operationId: getConsole
+      security: []
+      tags: [operations]
+      summary: The console, a page for those who run the service
+      description: It asks for a key, and uses this API with it. Everything that the page needs comes from this instance.
+      responses:
+        '200':
+          description: The page.
+          content:
+            text/html:
+              schema: {type: string}
+        '403': {$ref: '#/components/responses/Forbidden'}
+
+# Any JSON is written as no keyword at all, and each enum has a type: generators of clients make types of that which compile.
 components:
   securitySchemes:
     bearer:
@@ -716,7 +1558,7 @@ components:
     Traceparent:
       name: traceparent
       in: header
-      description: W3C Trace Context. Passed on as a property of the message when it is valid, ignored otherwise.
+      description: W3C Trace Context. Passed on as a property of the message when it is valid, ignored otherwise. So is the header `tracestate`.
       schema:
         type: string
       example: 00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01
@@ -728,6 +1570,16 @@ components:
         type: string
         maxLength: 500
       example: the topic takes messages of this size now
+    Wait:
+      name: wait
+      in: query
+      description: |
+        `delivered`: the answer comes when the messages are visible, or as they are after about 30 seconds. Otherwise it comes when the broker
+        has answered, a few seconds later at most.
+      schema:
+        type: string
+        enum: [delivered]
+      example: delivered
     RequestID:
       name: X-Request-Id
       in: header
@@ -737,6 +1589,16 @@ components:
       schema:
         type: string
       example: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
+    Broker:
+      name: broker
+      in: path
+      required: true
+      description: A broker's name.
+      schema:
+        type: string
+        minLength: 1
+        maxLength: 255
+      example: broker-b
 
   headers:
     RequestID:
@@ -772,6 +1634,11 @@ components:
         type: integer
         minimum: 1
       example: 2
+    AcceptEncoding:
+      description: The encodings that a body may have, where it had another one.
+      schema:
+        type: string
+      example: gzip, identity
     CacheControl:
       description: No answer may be stored.
       schema:
@@ -788,8 +1655,18 @@ components:
       type: string
       description: |
         A transaction's id, of printable ASCII characters without spaces; not `.` or `..`, which clients take out of a path.
+        Each tenant has ids of its own. Where there are tenants, a key without one cannot use an id with a slash.
       minLength: 1
       maxLength: 255
+      pattern: ^(\.{0,2}[!-\-/-~][!-~]*|\.{3}[!-~]*)$
+
+    PathID:
+      type: string
+      description: |
+        A transaction's id. A key with `operate` and without a tenant names a tenant's transaction by its full id, `tenant/id`; the
+        slash is `%2F` in a path.
+      minLength: 1
+      maxLength: 319
       pattern: ^(\.{0,2}[!-\-/-~][!-~]*|\.{3}[!-~]*)$
 
     KindRequest:
@@ -814,6 +1691,10 @@ components:
           $ref: '#/components/schemas/Keys'
         properties:
           $ref: '#/components/schemas/Properties'
+        expires_after:
+          $ref: '#/components/schemas/ExpiresAfter'
+        check_after:
+          $ref: '#/components/schemas/CheckAfter'
 
     TransactionRequest:
       type: object
@@ -843,6 +1724,10 @@ components:
           $ref: '#/components/schemas/Keys'
         properties:
           $ref: '#/components/schemas/Properties'
+        expires_after:
+          $ref: '#/components/schemas/ExpiresAfter'
+        check_after:
+          $ref: '#/components/schemas/CheckAfter'
 
     ShardKey:
       type: string
@@ -857,26 +1742,37 @@ components:
       description: |
         The business payload, any JSON: the input of the local transaction and, byte for byte as it was sent, the body of
         the message. The kind may have a JSON Schema for it. Together with the properties at most 4 MiB.
-      anyOf: [{}, {type: 'null'}]
       example: {customer: acme, currency: EUR, items: [{sku: A-1, quantity: 2, amount_minor: 1250}]}
     SelectorArg:
       description: |
         Second argument of the selector, apart from the shard key, any JSON. The selector `queue` takes a queue's id, or an
         object of `broker` and `id`. The selector `lanes`, where the lane is named here, takes a string, or an object of `lane`
         and `arg`, of which `arg` is for the selector within the lane.
-      anyOf: [{}, {type: 'null'}]
       example: 3
     LocalArg:
       description: Argument of the local transaction only, any JSON. It is never sent to the broker.
-      anyOf: [{}, {type: 'null'}]
       example: {note: only for the local transaction}
+    ExpiresAfter:
+      type: [string, 'null']
+      description: |
+        Of external kinds only, in place of the kind's `expires_after`: when this transaction is rolled back unless it is decided before. A
+        time with its unit, from 1s to 720h.
+      pattern: ^([0-9]{1,7}(\.[0-9]{1,3})?(ms|s|m|h)){1,4}$
+      example: 45m
+    CheckAfter:
+      type: [string, 'null']
+      description: |
+        Of external kinds with a `check_url` only, in place of the kind's `check_after`: when the participant is asked about this transaction first,
+        also where the broker asks back sooner. A time with its unit, from 1s to 1h.
+      pattern: ^([0-9]{1,7}(\.[0-9]{1,3})?(ms|s|m|h)){1,4}$
+      example: 10s
     Tag:
       type: [string, 'null']
       description: |
-        RocketMQ tag, by which consumers filter, instead of the kind's own. At most 127 bytes; without `||`, spaces at its
+        RocketMQ tag, by which consumers filter, instead of the kind's own. At most 127 bytes; without `||`, ASCII spaces at its
         ends, and the characters U+0000 to U+0002; not `*`.
       maxLength: 127
-      pattern: ^[^\x00-\x02]*$
+      pattern: "^(\\||[^*|\\x00-\\x02\\t-\\r ]|\\|[^|\\x00-\\x02\\t-\\r ]|[^|\\x00-\\x02\\t-\\r ]\\||\\|[^|\\x00-\\x02]\\||([^|\\x00-\\x02\\t-\\r ]|\\|[^|\\x00-\\x02])\\|?([^|\\x00-\\x02]\\|?)*([^|\\x00-\\x02\\t-\\r ]|[^|\\x00-\\x02]\\|))?$"
       example: created
     Keys:
       type: [array, 'null']
@@ -934,10 +1830,9 @@ components:
         delay_level:
           type: integer
           description: |
-            The message becomes visible after the delay of this level. By default the broker's levels 1 to 18 (its
-            `messageDelayLevel`) are 1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h.
+            The message becomes visible after the delay of this level. The broker's `messageDelayLevel` says which levels there
+            are. By default 1 to 18 are 1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h. Other levels get 400.
           minimum: 1
-          maximum: 18
           example: 3
         deliver_at:
           type: string
@@ -995,7 +1890,6 @@ components:
       description: |
         The message's body, any JSON, byte for byte as it was sent. Body and properties have at most 4 MiB together, in a batch all
         bodies and properties.
-      anyOf: [{}, {type: 'null'}]
       example: {note: packed}
     BodyBase64:
       type: string
@@ -1009,10 +1903,10 @@ components:
     MessageTag:
       type: [string, 'null']
       description: |
-        RocketMQ tag, by which consumers filter. At most 127 bytes; without `||`, spaces at its ends, and the characters U+0000
+        RocketMQ tag, by which consumers filter. At most 127 bytes; without `||`, ASCII spaces at its ends, and the characters U+0000
         to U+0002; not `*`. Tag filters of rocketmq-client-go do not match tags that are not ASCII.
       maxLength: 127
-      pattern: ^[^\x00-\x02]*$
+      pattern: "^(\\||[^*|\\x00-\\x02\\t-\\r ]|\\|[^|\\x00-\\x02\\t-\\r ]|[^|\\x00-\\x02\\t-\\r ]\\||\\|[^|\\x00-\\x02]\\||([^|\\x00-\\x02\\t-\\r ]|\\|[^|\\x00-\\x02])\\|?([^|\\x00-\\x02]\\|?)*([^|\\x00-\\x02\\t-\\r ]|[^|\\x00-\\x02]\\|))?$"
       example: packed
     MessageKeys:
       type: [array, 'null']
@@ -1062,24 +1956,25 @@ components:
       allOf:
         - $ref: '#/components/schemas/Receipt'
         - properties:
-            status: {enum: [SEND_OK, FLUSH_DISK_TIMEOUT, FLUSH_SLAVE_TIMEOUT, SLAVE_NOT_AVAILABLE]}
-            mode: {enum: [sync]}
+            status: {type: string, enum: [SEND_OK, FLUSH_DISK_TIMEOUT, FLUSH_SLAVE_TIMEOUT, SLAVE_NOT_AVAILABLE]}
+            mode: {type: string, enum: [sync]}
     AcceptedReceipt:
       allOf:
         - $ref: '#/components/schemas/Receipt'
         - properties:
-            status: {enum: [ACCEPTED]}
-            mode: {enum: [async, oneway]}
+            status: {type: string, enum: [ACCEPTED]}
+            mode: {type: string, enum: [async, oneway]}
 
     Transaction:
       type: object
       description: |
-        A transaction, as far as it is known. All fields are always there; one that is not known or not set is null. While
+        A transaction, as far as it is known. All fields but `messages`, `payload`, `verdict` and `history` are always there; one that is not known or not set is null. While
         the `state` is `unknown` and the instance that is asked knows nothing else of the id, only `id`, `state` and
         `delivery` are set.
       additionalProperties: false
       required:
         - id
+        - tenant
         - kind
         - state
         - delivery
@@ -1099,19 +1994,24 @@ components:
       properties:
         id:
           $ref: '#/components/schemas/ID'
+        tenant:
+          type: [string, 'null']
+          description: |
+            The tenant of the key with which the transaction was posted; null without one. A consumer sees it before the id: `TX_ID` is
+            `tenant/id`.
         kind:
           type: [string, 'null']
         state:
           type: string
           description: |
             The local transaction. `committed` and `rolled_back` are final. `unknown`: its COMMIT was sent, and the outcome is
-            being found out; ask again. `prepared` is kept for kinds that an external participant decides.
+            being found out; ask again. `prepared`: a participant decides, in a database of its own, and has not yet.
           enum: [prepared, committed, rolled_back, unknown]
         delivery:
           type: string
           description: |
             The message. `none`: there is nothing to deliver, or it is not known yet whether there is. `pending`: it will
-            become visible. `delivered`: the broker has confirmed that it is visible to consumers.
+            become visible. `delivered`: the broker has confirmed that it is visible to consumers. Of several `messages`: `delivered` when all are.
           enum: [none, pending, delivered]
         shard_key:
           type: [string, 'null']
@@ -1128,7 +2028,10 @@ components:
           oneOf: [{$ref: '#/components/schemas/Route'}, {type: 'null'}]
         result:
           description: The JSON that the local transaction returned; at most the kind's `result_limit` bytes.
-          anyOf: [{}, {type: 'null'}]
+        payload:
+          description: |
+            The message's body. Only in answers of `GET /v1/transactions/{id}`, and only to keys with the scope `read:payload`; null where it is not
+            kept any more, or is a published body that is not JSON.
         error:
           oneOf: [{$ref: '#/components/schemas/TransactionError'}, {type: 'null'}]
         created_at:
@@ -1149,10 +2052,448 @@ components:
           type: [string, 'null']
           format: date-time
           description: When a prepared transaction is rolled back unless it is decided before.
+        messages:
+          type: array
+          description: |
+            All messages, of a transaction that has several: that of the transaction itself first, and then the further ones that its kind, its handler
+            or its SQL has published. They are transactions of the kind `txsvc.publish` by themselves.
+          items:
+            $ref: '#/components/schemas/TransactionMessage'
         replayed:
           type: boolean
           description: This answer repeats that of an earlier request with the same id; nothing was done.
+        verdict:
+          type: string
+          description: |
+            Only in answers of `redeliver`, if a message was `delivered`. `there`: it is in its queue, and nothing was sent. `expired`: the broker
+            has deleted it because of its age. `resent`: the broker has lost it, and it is sent again. `unchecked`: its queue cannot be read, because
+            the broker does not answer or is behind a proxy. `without_body`: the broker has lost it, and its body is no longer kept. Of several
+            `messages`, it is the last of these that is true for any.
+          enum: [there, expired, resent, unchecked, without_body]
+        history:
+          type: array
+          description: |
+            What happened beyond the usual, oldest first: of `GET /v1/transactions/{id}` only, and there always. It has about the 100
+            newest events. A transaction that is delivered at once has none.
+          items:
+            $ref: '#/components/schemas/Event'
 
+    TransactionMessage:
+      type: object
+      additionalProperties: false
+      required: [id, topic, shard_key, tag, queue, delivery, delivered_at, error]
+      properties:
+        id:
+          type: string
+          description: Its `TX_ID`, without the tenant. `GET /v1/transactions/{id}` has more of it.
+        topic:
+          type: string
+        shard_key:
+          type: string
+        tag:
+          type: [string, 'null']
+        queue:
+          description: Null until it is chosen, just before a further message is sent.
+          oneOf: [{$ref: '#/components/schemas/Queue'}, {type: 'null'}]
+        delivery:
+          type: string
+          enum: [none, pending, delivered]
+        delivered_at:
+          type: [string, 'null']
+          format: date-time
+        error:
+          oneOf: [{$ref: '#/components/schemas/TransactionError'}, {type: 'null'}]
+    FilterText:
+      type: string
+      minLength: 1
+      maxLength: 255
+      pattern: ^[^\x00-\x02]*$
+    TransactionPage:
+      type: object
+      additionalProperties: false
+      required: [items, next_cursor]
+      properties:
+        items:
+          type: array
+          maxItems: 200
+          items:
+            $ref: '#/components/schemas/Transaction'
+        next_cursor:
+          type: [string, 'null']
+          description: Where the next page begins; null on the last one.
+    Event:
+      type: object
+      additionalProperties: false
+      required: [at, event, by, detail]
+      properties:
+        at:
+          type: string
+          format: date-time
+        event:
+          type: string
+          description: |
+            `checkback`: a broker asked what is to become of a half message, and `detail` is the answer: `commit`, `rollback`,
+            `unknown` or `prepared`, after which it asks again. `fenced`: the message of an attempt, which `detail` names, can never become visible any
+            more. `delivery_failed`: an attempt to deliver the message failed, and it was not sent. `delivery_unconfirmed`: the broker did
+            not answer one, and may have executed it. `delivered`: by the service itself, or not at the first attempt. `rerouted`: the message
+            got another queue. `parked`: the broker refuses it for good. `redelivered`: somebody asked for one more attempt, or
+            the broker has lost the message. `asked`: a participant was
+            asked, and `detail` says what came of it. `decided`: a prepared transaction was, `detail` says how. Further ones may come.
+          examples: [checkback, asked, decided, fenced, delivery_failed, delivery_unconfirmed, delivered, rerouted, parked, redelivered]
+        by:
+          type: [string, 'null']
+          description: |
+            The part of the service, as the label `path` of `txsvc_deliveries_total` has it; of `redelivered`, the name of the key that was
+            used, `checkback` or `repair`; of `decided`, who decided: `api`, `operator`, `check` or `expiry`.
+        detail:
+          type: [string, 'null']
+          description: For people. It has nothing of the payload.
+    RedeliveryRequest:
+      type: object
+      additionalProperties: false
+      required: [dry_run, reason]
+      properties:
+        dry_run:
+          type: boolean
+          description: Only say what would be done. It has no default, so that nobody takes the one for the other.
+        reason:
+          type: string
+          minLength: 1
+          maxLength: 500
+          description: For those who read the history later.
+        limit:
+          type: integer
+          minimum: 1
+          maximum: 100000
+          default: 1000
+        kind: {$ref: '#/components/schemas/FilterText'}
+        topic: {$ref: '#/components/schemas/FilterText'}
+        shard_key: {$ref: '#/components/schemas/FilterText'}
+        created_after: {type: string, format: date-time}
+        created_before: {type: string, format: date-time}
+    Redeliveries:
+      type: object
+      additionalProperties: false
+      required: [dry_run, count, more, ids]
+      properties:
+        dry_run: {type: boolean}
+        count:
+          type: integer
+          minimum: 0
+          description: How many messages these are.
+        more:
+          type: boolean
+          description: There are others, beyond the limit or beyond the time of one request.
+        ids:
+          type: array
+          description: The first 100 of them, oldest first.
+          maxItems: 100
+          items:
+            $ref: '#/components/schemas/ID'
+
+    ReconciliationRequest:
+      type: object
+      additionalProperties: false
+      required: [since]
+      properties:
+        since:
+          type: string
+          format: date-time
+          description: Compare the messages that were delivered from then on.
+        until:
+          type: string
+          format: date-time
+          description: And until then, which must not be before `since`. The default is now.
+        topic: {$ref: '#/components/schemas/FilterText'}
+        repair:
+          type: boolean
+          description: Send the missing messages again. Without it, nothing is changed.
+        reason:
+          type: string
+          minLength: 1
+          maxLength: 500
+          description: For the audit record and the history. A repair requires it.
+    ReconciliationLine:
+      type: object
+      description: One line of the answer of `POST /v1/reconciliations`. It has one of these fields.
+      additionalProperties: false
+      properties:
+        finding: {$ref: '#/components/schemas/Finding'}
+        progress: {$ref: '#/components/schemas/Reconciled'}
+        result: {$ref: '#/components/schemas/Reconciled'}
+        error: {$ref: '#/components/schemas/Problem'}
+    Finding:
+      type: object
+      description: A delivered message that is not in its queue once.
+      additionalProperties: false
+      required: [verdict, id, message_id, topic, queue, copies, delivered_at]
+      properties:
+        verdict:
+          type: string
+          description: |
+            `missing`: the queue lacks the message, and a repair can send it. `without_body`: the queue lacks it, and its body is no longer kept.
+            `resent`: the queue lacked it, and it is pending again. `doubled`: the queue has it more than once.
+          enum: [missing, without_body, resent, doubled]
+        id:
+          type: string
+          description: The id as `GET /v1/transactions/{id}` takes it from this key.
+        message_id:
+          type: [string, 'null']
+        topic: {type: string}
+        queue: {$ref: '#/components/schemas/Queue'}
+        copies:
+          type: integer
+          minimum: 0
+          description: How often the queue has the message.
+        delivered_at:
+          type: [string, 'null']
+          format: date-time
+          description: When the message was delivered before.
+    Reconciled:
+      type: object
+      description: The counts of a reconciliation, so far or in the end.
+      additionalProperties: false
+      required: [whole, since, until, reached, compared, pending, missing, without_body, resent, unsent, doubled, expired, unchecked, unreadable, groups]
+      properties:
+        whole:
+          type: boolean
+          description: Each compared message is in its queue once now, or has expired.
+        since:
+          type: [string, 'null']
+          format: date-time
+          description: The begin of the span.
+        until:
+          type: [string, 'null']
+          format: date-time
+          description: The end of the span.
+        reached:
+          type: [string, 'null']
+          format: date-time
+          description: All deliveries before this time are compared.
+        compared:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Delivered messages.
+        pending:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Committed messages that wait for their delivery. They are not compared.
+        missing:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Messages that their queue lacked, including `without_body` and `resent`.
+        without_body:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Missing messages that cannot be sent again.
+        resent:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Missing messages that the repair has made pending again.
+        unsent:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Of `resent`, those that are not visible yet.
+        doubled:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Messages that are in their queue more than once.
+        expired:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Messages that the broker has deleted because of their age. They are not lost.
+        unchecked:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Messages whose queue cannot be read.
+        unreadable:
+          type: array
+          description: Why messages are `unchecked`, for people.
+          items: {type: string}
+        groups:
+          type: array
+          items: {$ref: '#/components/schemas/GroupAhead'}
+    GroupAhead:
+      type: object
+      description: |
+        A consumer group whose offset was beyond the place where a queue was cut. The broker gives the offsets after the cut out again, so the group
+        can skip new messages. Reset its offset to the cut.
+      additionalProperties: false
+      required: [group, topic, queue, offset, cut]
+      properties:
+        group: {type: string}
+        topic: {type: string}
+        queue: {$ref: '#/components/schemas/Queue'}
+        offset: {type: integer, format: int64}
+        cut: {type: integer, format: int64}
+    Losses:
+      type: object
+      additionalProperties: false
+      required: [items]
+      properties:
+        items:
+          type: array
+          items: {$ref: '#/components/schemas/Loss'}
+    Loss:
+      type: object
+      additionalProperties: false
+      required: [broker, state, noticed_at, from, until, missing, without_body, empty_store, groups]
+      properties:
+        broker: {type: string}
+        state:
+          type: string
+          description: |
+            `repairing`: the missing messages are pending again. `repaired`: all that had a body are visible again. `waiting`: the loss is longer than
+            ten minutes, or the store is empty, so an operator has to decide. `handled`: an operator has asked for a repair since.
+          enum: [repairing, repaired, waiting, handled]
+        noticed_at: {type: string, format: date-time}
+        from:
+          type: [string, 'null']
+          format: date-time
+          description: When the first missing message was delivered.
+        until:
+          type: [string, 'null']
+          format: date-time
+          description: When the last one was.
+        missing:
+          type: integer
+          format: int64
+          minimum: 0
+          description: For a loss that is left to an operator, the service stops counting early, so more and older messages may be missing.
+        without_body:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Missing messages that cannot be sent again.
+        empty_store:
+          type: boolean
+          description: The broker has no message from before the loss.
+        groups:
+          type: array
+          items: {$ref: '#/components/schemas/GroupAhead'}
+    BrokerRetirementRequest:
+      type: object
+      additionalProperties: false
+      required: [dry_run, reason]
+      properties:
+        dry_run:
+          type: boolean
+          description: Only say what would be done. It has no default, so that nobody takes the one for the other.
+        reason:
+          type: string
+          minLength: 1
+          maxLength: 500
+          description: For the audit record.
+    BrokerRetirement:
+      type: object
+      additionalProperties: false
+      required: [broker, dry_run, messages, maybe_visible, prepared, topics]
+      properties:
+        broker: {type: string}
+        dry_run: {type: boolean}
+        messages:
+          type: integer
+          minimum: 0
+          description: Committed messages that wait for the broker. They go to other queues.
+        maybe_visible:
+          type: integer
+          minimum: 0
+          description: |
+            Of these, the ones that the broker may have made visible, because it did not answer. So there can be as many copies.
+            `txsvc_duplicates_suspected_total` counts them when they are sent again.
+        prepared:
+          type: integer
+          minimum: 0
+          description: Transactions of external kinds that are not decided yet. Their messages go to other queues, too, once they are committed.
+        topics:
+          type: array
+          description: Topics whose accepted list of queues had some of this broker, with the new list. It is empty where the topic has no other queue.
+          items:
+            type: object
+            additionalProperties: false
+            required: [topic, version, queues]
+            properties:
+              topic: {type: string}
+              version: {type: integer}
+              queues:
+                type: array
+                items: {$ref: '#/components/schemas/Queue'}
+    HalfMessages:
+      type: object
+      additionalProperties: false
+      required: [items, brokers]
+      properties:
+        items:
+          type: array
+          items: {$ref: '#/components/schemas/HalfMessage'}
+        brokers:
+          type: array
+          description: How the look at each broker went.
+          items:
+            type: object
+            additionalProperties: false
+            required: [broker, complete, detail]
+            properties:
+              broker: {type: string}
+              complete:
+                type: boolean
+                description: Whether everything was read that the broker holds.
+              detail:
+                type: [string, 'null']
+                description: Why not everything was read; null where there is too much for one look.
+    HalfMessage:
+      type: object
+      additionalProperties: false
+      required: [id, message_id, kind, topic, shard_key, queue, stored_at, checks, given_up, state, delivery, answer]
+      properties:
+        id:
+          type: [string, 'null']
+          description: Of the transaction, as the key names it in paths; null when the message is not of this service.
+        message_id:
+          type: string
+          description: RocketMQ's UNIQ_KEY.
+        kind: {type: [string, 'null']}
+        topic: {type: string}
+        shard_key: {type: [string, 'null']}
+        queue: {$ref: '#/components/schemas/Queue'}
+        stored_at:
+          type: string
+          format: date-time
+          description: When the half message was sent.
+        checks:
+          type: integer
+          minimum: 0
+          description: How often the broker has asked about it.
+        given_up:
+          type: boolean
+          description: The broker has asked as often as it does (transactionCheckMax), and asks no more. The service still commits the message.
+        state:
+          type: [string, 'null']
+          description: Of the transaction; null when the database has none with this id.
+        delivery:
+          type: [string, 'null']
+          description: Of the transaction.
+        answer:
+          type: [object, 'null']
+          description: What the service said to the latest check-back that it has noted.
+          additionalProperties: false
+          required: [said, at]
+          properties:
+            said:
+              type: string
+              description: commit, rollback, prepared or unknown.
+            at:
+              type: string
+              format: date-time
     AuditRecords:
       type: object
       additionalProperties: false
@@ -1187,7 +2528,7 @@ components:
           description: IP address of the client, or of the proxy before the service.
         action:
           type: string
-          description: Method and path of the operation.
+          description: Method and path of the operation, or the command if it ran without the API; `principal` and `remote` are its user and host then.
         target:
           type: [string, 'null']
           description: The id in the path.
@@ -1205,7 +2546,7 @@ components:
           enum: [begun, done, refused, failed]
         status:
           type: [integer, 'null']
-          description: The status of the answer; null where the end was not recorded.
+          description: The status of the answer; null where the end was not recorded, and for a command.
     Queue:
       type: object
       description: The queue in which a message appears.
@@ -1236,7 +2577,7 @@ components:
           description: For people.
     TransactionError:
       type: object
-      description: Why the transaction was rolled back, or why its message is not visible yet.
+      description: Why the transaction was rolled back, why its message is not visible yet, or why it is not decided.
       additionalProperties: false
       required: [code, message, rejection]
       properties:
@@ -1246,13 +2587,19 @@ components:
             `rejected`: the local transaction refused, and the same id gets the same answer. `abandoned`: the request ended
             before it committed, nothing was changed, and the id may be used again. While `delivery` is `pending`: `delayed`: the
             service tries again until the message is delivered. `undeliverable`: the broker refuses this message for good, and it
-            is parked until an operator asks for it (`/redeliver`). `result_too_large`: the transaction is
+            is parked until an operator asks for it (`/redeliver`). While `state` is `prepared`: `undecided`, what came of the last
+            question to the participant. `result_too_large`: the transaction is
             committed, and its result, of an earlier version, is too large for an answer.
           enum: [rejected, abandoned, delayed, undeliverable, undecided, result_too_large]
         message:
           type: string
         rejection:
           oneOf: [{$ref: '#/components/schemas/Rejection'}, {type: 'null'}]
+        blocked_by:
+          type: string
+          description: |
+            With `delayed`: the id of the earliest pending message of the same topic and shard key, which has to be delivered first. The
+            same key can use it in `GET /v1/transactions/{id}`. It is absent if there is no such message, or if the key may not see it.
     Rejection:
       type: object
       description: What the database told of the refusal. It holds no value of the payload.
@@ -1266,6 +2613,136 @@ components:
           type: [string, 'null']
           description: The constraint that was not met.
 
+    DecisionRequest:
+      type: object
+      description: What comes with a decision. All of it may be left out, and so may the body.
+      additionalProperties: false
+      properties:
+        result:
+          description: What the local transaction returned; at most the kind's `result_limit` bytes.
+        payload:
+          description: |
+            Of a commit, for kinds with `delivery: outbox` only: the body of the message, in place of the payload that it was prepared with. It has
+            to meet the kind's schema. Null means none.
+        reason:
+          type: string
+          description: |
+            Why an operator decides, and not the participant. It needs a key with the scope `operate`, and stands in the audit record. The header
+            `X-Audit-Reason` does the same.
+          minLength: 1
+          maxLength: 500
+    Decision:
+      type: object
+      additionalProperties: false
+      required: [id, decision]
+      properties:
+        id:
+          $ref: '#/components/schemas/ID'
+        decision:
+          type: string
+          enum: [commit, rollback]
+        result:
+          description: What the local transaction returned; at most the kind's `result_limit` bytes.
+    DecisionOutcomes:
+      type: object
+      additionalProperties: false
+      required: [items]
+      properties:
+        items:
+          type: array
+          items:
+            $ref: '#/components/schemas/DecisionOutcome'
+    DecisionOutcome:
+      type: object
+      description: What came of one decision. Either `transaction` or `problem` is null.
+      additionalProperties: false
+      required: [id, transaction, problem]
+      properties:
+        id:
+          $ref: '#/components/schemas/ID'
+        transaction:
+          oneOf: [{$ref: '#/components/schemas/Transaction'}, {type: 'null'}]
+        problem:
+          oneOf: [{$ref: '#/components/schemas/Problem'}, {type: 'null'}]
+
+    Activity:
+      type: object
+      additionalProperties: false
+      required: [at, step_seconds, backlog, total, steps]
+      properties:
+        at: {type: string, format: date-time}
+        step_seconds: {type: integer, minimum: 60}
+        backlog:
+          description: Null until the replica has counted the waiting messages once.
+          oneOf: [{$ref: '#/components/schemas/Backlog'}, {type: 'null'}]
+        total: {$ref: '#/components/schemas/Period'}
+        steps:
+          type: array
+          description: Oldest first. The last step is not over yet.
+          items: {$ref: '#/components/schemas/Period'}
+    Backlog:
+      type: object
+      description: The latest count of the committed messages that are not known to be visible. It is usually at most five seconds old.
+      additionalProperties: false
+      required: [at, waiting, parked, oldest_seconds]
+      properties:
+        at: {type: string, format: date-time}
+        waiting:
+          type: integer
+          format: int64
+          minimum: 0
+          description: All of these messages. A large backlog of published messages is estimated.
+        parked:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Of `waiting`, the messages that wait for an operator.
+        oldest_seconds: {type: number, minimum: 0}
+    Period:
+      type: object
+      additionalProperties: false
+      required: [from, committed, refused, failed, sent, visible, median_seconds, p99_seconds, waiting, oldest_seconds]
+      properties:
+        from: {type: string, format: date-time}
+        committed:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Committed transactions. A message of `txsvc.publish` counts when the service picks it up. Replays do not count.
+        refused:
+          type: object
+          description: |
+            Requests that begin or decide a transaction, or send messages, and got a status of 4xx, by the `code` of the problem. `rolled_back`
+            counts prepared transactions that were rolled back, and `rejected_for_now` rejections that are not `final`.
+          additionalProperties: {type: integer, format: int64}
+        failed:
+          type: object
+          description: Such requests that got a status of 5xx, by `code`. `unknown` counts answers with that `state`.
+          additionalProperties: {type: integer, format: int64}
+        sent:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Messages that `POST /v1/messages` has sent or accepted.
+        visible:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Committed messages that became visible.
+        median_seconds:
+          type: [number, 'null']
+          description: The time from commit to visible, estimated from a histogram. For a published message, it begins at the call of `txsvc.publish`.
+        p99_seconds:
+          type: [number, 'null']
+        waiting:
+          type: integer
+          format: int64
+          minimum: 0
+          description: The most messages that waited at once.
+        oldest_seconds:
+          type: number
+          minimum: 0
+          description: The highest age of a waiting message.
     Kinds:
       type: object
       additionalProperties: false
@@ -1278,7 +2755,7 @@ components:
     Kind:
       type: object
       additionalProperties: false
-      required: [name, path, topic, tag, selector, local, has_schema, schema, ordered, delivery, fallback, body, immunity_ms, timeout_ms, result_limit]
+      required: [name, path, topic, tag, selector, local, has_schema, schema, ordered, delivery, fallback, body, batch, messages, immunity_ms, timeout_ms, result_limit, idempotency_window_ms]
       properties:
         name:
           type: string
@@ -1302,7 +2779,6 @@ components:
           description: Whether payloads are checked against a JSON Schema.
         schema:
           description: That JSON Schema (draft 2020-12 unless it says otherwise), in one document; null without one.
-          anyOf: [{}, {type: 'null'}]
         ordered:
           type: boolean
           description: Whether messages of one shard key become visible in the order in which their transactions committed.
@@ -1318,6 +2794,14 @@ components:
           type: string
           description: What the message's body is.
           enum: [payload, result]
+        batch:
+          type: boolean
+          description: Whether its local transactions may share a round trip to the database with those of other requests.
+        messages:
+          type: array
+          description: How its transactions make further messages.
+          items:
+            $ref: '#/components/schemas/MessageRule'
         immunity_ms:
           type: [integer, 'null']
           format: int64
@@ -1329,6 +2813,39 @@ components:
         result_limit:
           type: integer
           description: How many bytes its result may have. A larger one is refused (422 `rejected`, not final), and nothing is committed.
+        idempotency_window_ms:
+          type: [integer, 'null']
+          format: int64
+          description: |
+            How long the same id gets the same answer at least, in milliseconds from when the transaction was decided; null: for ever. After that, a
+            request with this id may run as a new transaction.
+    MessageRule:
+      type: object
+      description: |
+        Makes a message, or one for each element of an array. A value that begins with `/` is a JSON Pointer into `{payload, result, item, shard_key}`; any
+        other is the text itself.
+      additionalProperties: false
+      required: [topic, shard_key, body]
+      properties:
+        topic:
+          type: string
+        each:
+          type: string
+          description: The pointer to the array whose elements are the items.
+        shard_key:
+          type: string
+        tag:
+          type: string
+        keys:
+          type: array
+          items:
+            type: string
+        properties:
+          type: object
+          additionalProperties:
+            type: string
+        body:
+          type: string
 
     RouteQuery:
       type: object
@@ -1352,7 +2869,6 @@ components:
           $ref: '#/components/schemas/SelectorArg'
         payload:
           description: As it would be sent, for selectors that look at a field of it. It is not checked against a schema.
-          anyOf: [{}, {type: 'null'}]
         headers:
           type: object
           description: Headers of the request that would send it, for selectors that look at one.
@@ -1384,6 +2900,20 @@ components:
           type: integer
           minimum: 1
           description: How many queues there are to choose from, lanes aside.
+    Topics:
+      type: object
+      additionalProperties: false
+      required: [items]
+      properties:
+        items:
+          type: array
+          items: {$ref: '#/components/schemas/Topic'}
+    Topic:
+      type: object
+      additionalProperties: false
+      required: [name]
+      properties:
+        name: {type: string}
     TopicQueues:
       type: object
       additionalProperties: false
@@ -1412,6 +2942,133 @@ components:
           description: When this instance last saw the usable queues change; null when they have not since its start.
         accepted:
           oneOf: [{$ref: '#/components/schemas/AcceptedQueues'}, {type: 'null'}]
+    TopicUsage:
+      type: object
+      additionalProperties: false
+      required: [topic, sample, queues, groups, complete, detail]
+      properties:
+        topic:
+          type: string
+        sample: {$ref: '#/components/schemas/TopicSample'}
+        queues:
+          type: array
+          items: {$ref: '#/components/schemas/QueueShare'}
+        groups:
+          type: array
+          items: {$ref: '#/components/schemas/GroupLag'}
+          description: Sorted by name.
+        complete:
+          type: boolean
+        detail:
+          type: [string, 'null']
+          description: Why the answer is not complete.
+    TopicSample:
+      type: object
+      description: The recent messages from which the shares are counted.
+      additionalProperties: false
+      required: [messages, keys, since]
+      properties:
+        messages:
+          type: integer
+        keys:
+          type: integer
+          description: The sum of the keys of all queues. A shard key that went to several queues counts in each.
+        since:
+          type: [string, 'null']
+          format: date-time
+          description: When the oldest of these messages was created; null if there is none.
+    QueueShare:
+      type: object
+      additionalProperties: false
+      required: [broker, id, messages, keys, key_share]
+      properties:
+        broker:
+          type: string
+        id:
+          type: integer
+        messages:
+          type: integer
+        keys:
+          type: integer
+          description: Distinct shard keys.
+        key_share:
+          type: number
+          description: Its part of the keys of the sample, from 0 to 1.
+    GroupLag:
+      type: object
+      additionalProperties: false
+      required: [group, lag, queues, detail]
+      properties:
+        group:
+          type: string
+        lag:
+          type: [integer, 'null']
+          format: int64
+          description: The sum of the lags in `queues`; null if no offset is known.
+        queues:
+          type: array
+          items: {$ref: '#/components/schemas/QueueLag'}
+          description: The queues in which the offset of the group is known.
+        detail:
+          type: [string, 'null']
+          description: Why an offset is not known.
+    QueueLag:
+      type: object
+      additionalProperties: false
+      required: [broker, id, offset, lag]
+      properties:
+        broker:
+          type: string
+        id:
+          type: integer
+        offset:
+          type: integer
+          format: int64
+        lag:
+          type: integer
+          format: int64
+          description: The number of messages from the offset to the end of the queue.
+    Consumers:
+      type: object
+      additionalProperties: false
+      required: [topic, queue, offset, groups, complete, detail]
+      properties:
+        topic:
+          type: [string, 'null']
+        queue:
+          oneOf: [{$ref: '#/components/schemas/Queue'}, {type: 'null'}]
+        offset:
+          type: [integer, 'null']
+          format: int64
+          description: The offset of the message in its queue; null if it is not known.
+        groups:
+          type: array
+          items: {$ref: '#/components/schemas/ConsumerGroup'}
+          description: Sorted by name.
+        complete:
+          type: boolean
+        detail:
+          type: [string, 'null']
+          description: Why the answer is not complete.
+    ConsumerGroup:
+      type: object
+      additionalProperties: false
+      required: [group, offset, passed, detail]
+      properties:
+        group:
+          type: string
+        offset:
+          type: [integer, 'null']
+          format: int64
+          description: The offset of the next message that the group will read.
+        passed:
+          type: [boolean, 'null']
+          description: |
+            Whether the group's offset is beyond the message; null if that is not known. Consumers store their offsets some seconds late, and
+            broadcasting consumers store none at the broker. A group also passes messages that it filters out or will retry later.
+        detail:
+          type: [string, 'null']
+          description: Why `passed` is null.
     AcceptedQueues:
       type: object
       description: The accepted list, when a selector of the topic has `refuse`.
@@ -1445,7 +3102,7 @@ components:
     TopicQueue:
       type: object
       additionalProperties: false
-      required: [broker, id, writable, readable, accepted]
+      required: [broker, id, writable, readable, accepted, answers]
       properties:
         broker:
           type: string
@@ -1463,6 +3120,9 @@ components:
         accepted:
           type: [boolean, 'null']
           description: It is in the accepted list. `refuse` chooses from these. Null where there is no such list.
+        answers:
+          type: boolean
+          description: Its broker has answered this replica lately. Name servers still list a frozen broker for minutes, so its queues stay `writable`.
     OnChange:
       type: string
       description: |
@@ -1478,6 +3138,14 @@ components:
         status:
           type: string
           enum: [ok]
+    Stopping:
+      type: object
+      additionalProperties: false
+      required: [status]
+      properties:
+        status:
+          type: string
+          enum: [stopping]
     Readiness:
       type: object
       additionalProperties: false
@@ -1551,7 +3219,7 @@ components:
           description: As in the header `X-Request-Id`.
         errors:
           type: array
-          description: With `invalid_request`, the mistakes and their places. At most 32 are listed.
+          description: With `invalid_request`, the mistakes and their places. With `rejected`, the fields whose values the SQL of the kind could not use, if they are known. At most 32 are listed.
           maxItems: 32
           items:
             $ref: '#/components/schemas/FieldError'
@@ -1562,9 +3230,13 @@ components:
           description: |
             With `rejected`. `true`: it is stored, and the same id gets the same answer. `false`: it is not stored, and the id may be
             tried again.
+        state:
+          type: string
+          description: With `conflict`, how the transaction was decided before.
+          enum: [committed, rolled_back]
         transaction_id:
           type: string
-          description: With `rejected` that is final and `idempotency_mismatch`, the id of the transaction, also where the request named none.
+          description: With `rejected` that is final, `idempotency_mismatch` and `state`, the id of the transaction, also where the request named none.
         message_ids:
           type: array
           description: With `unconfirmed`, the ids of the messages that may be stored, to look for them with.
@@ -1588,111 +3260,112 @@ components:
       allOf:
         - $ref: '#/components/schemas/Problem'
         - properties:
-            status: {enum: [400]}
-            code: {enum: [invalid_request]}
+            status: {type: integer, enum: [400]}
+            code: {type: string, enum: [invalid_request]}
     UnauthenticatedProblem:
       allOf:
         - $ref: '#/components/schemas/Problem'
         - properties:
-            status: {enum: [401]}
-            code: {enum: [unauthenticated]}
+            status: {type: integer, enum: [401]}
+            code: {type: string, enum: [unauthenticated]}
     ForbiddenProblem:
       allOf:
         - $ref: '#/components/schemas/Problem'
         - properties:
-            status: {enum: [403]}
-            code: {enum: [forbidden]}
+            status: {type: integer, enum: [403]}
+            code: {type: string, enum: [forbidden]}
     NotFoundProblem:
       allOf:
         - $ref: '#/components/schemas/Problem'
         - properties:
-            status: {enum: [404]}
-            code: {enum: [not_found]}
+            status: {type: integer, enum: [404]}
+            code: {type: string, enum: [not_found]}
     UnknownKindProblem:
       allOf:
         - $ref: '#/components/schemas/Problem'
         - properties:
-            status: {enum: [404]}
-            code: {enum: [unknown_kind]}
+            status: {type: integer, enum: [404]}
+            code: {type: string, enum: [unknown_kind]}
     UnknownKindOrTopicProblem:
       allOf:
         - $ref: '#/components/schemas/Problem'
         - properties:
-            status: {enum: [404]}
-            code: {enum: [unknown_kind, not_found]}
+            status: {type: integer, enum: [404]}
+            code: {type: string, enum: [unknown_kind, not_found]}
     ConflictProblem:
       allOf:
         - $ref: '#/components/schemas/Problem'
         - properties:
-            status: {enum: [409]}
-            code: {enum: [conflict]}
+            status: {type: integer, enum: [409]}
+            code: {type: string, enum: [conflict]}
     PayloadTooLargeProblem:
       allOf:
         - $ref: '#/components/schemas/Problem'
         - properties:
-            status: {enum: [413]}
-            code: {enum: [payload_too_large]}
+            status: {type: integer, enum: [413]}
+            code: {type: string, enum: [payload_too_large]}
     UnsupportedMediaTypeProblem:
       allOf:
         - $ref: '#/components/schemas/Problem'
         - properties:
-            status: {enum: [415]}
-            code: {enum: [unsupported_media_type]}
+            status: {type: integer, enum: [415]}
+            code: {type: string, enum: [unsupported_media_type]}
     RefusedProblem:
       allOf:
         - $ref: '#/components/schemas/Problem'
         - properties:
-            status: {enum: [422]}
-            code: {enum: [rejected, idempotency_mismatch]}
+            status: {type: integer, enum: [422]}
+            code: {type: string, enum: [rejected, idempotency_mismatch]}
     OverloadedProblem:
       allOf:
         - $ref: '#/components/schemas/Problem'
         - properties:
-            status: {enum: [429]}
-            code: {enum: [overloaded]}
+            status: {type: integer, enum: [429]}
+            code: {type: string, enum: [overloaded]}
     InternalProblem:
       allOf:
         - $ref: '#/components/schemas/Problem'
         - properties:
-            status: {enum: [500]}
-            code: {enum: [internal]}
+            status: {type: integer, enum: [500]}
+            code: {type: string, enum: [internal]}
     KeysUnavailableProblem:
       allOf:
         - $ref: '#/components/schemas/Problem'
         - properties:
-            status: {enum: [503]}
-            code: {enum: [keys_unavailable]}
+            status: {type: integer, enum: [503]}
+            code: {type: string, enum: [keys_unavailable]}
     UnroutableProblem:
       allOf:
         - $ref: '#/components/schemas/Problem'
         - properties:
-            status: {enum: [503]}
-            code: {enum: [broker_unavailable, database_unavailable, keys_unavailable]}
+            status: {type: integer, enum: [503]}
+            code: {type: string, enum: [broker_unavailable, database_unavailable, keys_unavailable]}
     UnavailableProblem:
       allOf:
         - $ref: '#/components/schemas/Problem'
         - properties:
-            status: {enum: [503]}
-            code: {enum: [overloaded, broker_unavailable, database_unavailable, keys_unavailable]}
+            status: {type: integer, enum: [503]}
+            code: {type: string, enum: [overloaded, broker_unavailable, database_unavailable, keys_unavailable]}
     MessageUnavailableProblem:
       allOf:
         - $ref: '#/components/schemas/Problem'
         - properties:
-            status: {enum: [503]}
-            code: {enum: [overloaded, broker_unavailable, keys_unavailable]}
+            status: {type: integer, enum: [503]}
+            code: {type: string, enum: [overloaded, broker_unavailable, keys_unavailable]}
     UnconfirmedProblem:
       allOf:
         - $ref: '#/components/schemas/Problem'
         - required: [message_ids]
           properties:
-            status: {enum: [504]}
-            code: {enum: [unconfirmed]}
+            status: {type: integer, enum: [504]}
+            code: {type: string, enum: [unconfirmed]}
 
   responses:
     Committed:
       description: |
         The local transaction committed. `delivery` says whether the broker has confirmed already that the message is visible. A
-        `pending` message becomes visible without further requests.
+        `pending` message becomes visible without further requests. A transaction of an external kind is `prepared`: its participant
+        decides, with `commit` or `rollback`. A repeated request gets it as it is then.
       headers: &answerHeaders
         Location: {$ref: '#/components/headers/Location'}
         Idempotency-Replayed: {$ref: '#/components/headers/Replayed'}
@@ -1705,6 +3378,7 @@ components:
             $ref: '#/components/schemas/Transaction'
           examples:
             delivered: {$ref: '#/components/examples/Delivered'}
+            prepared: {$ref: '#/components/examples/Prepared'}
       links: &transactionLinks
         read:
           operationId: getTransaction
@@ -1786,6 +3460,114 @@ components:
             detail: the keys could not be read since this instance was started, so no key can be checked
             code: keys_unavailable
             request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
+    NoTransaction:
+      description: No transaction has this id.
+      headers: *errorHeaders
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Problem'
+              - properties:
+                  status: {type: integer, enum: [404]}
+                  code: {type: string, enum: [not_found]}
+          example:
+            type: urn:txsvc:problem:not_found
+            title: Not found
+            status: 404
+            detail: no transaction has this id
+            code: not_found
+            request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
+    NoTopic:
+      description: The configuration has no such topic.
+      headers:
+        X-Request-Id: {$ref: '#/components/headers/RequestID'}
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/NotFoundProblem'
+          example:
+            type: urn:txsvc:problem:not_found
+            title: Not found
+            status: 404
+            detail: the configuration has no topic of this name
+            code: not_found
+            request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
+    NoBroker:
+      description: Nothing is known of a broker of this name, or nobody has declared it gone.
+      headers: *errorHeaders
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Problem'
+              - properties:
+                  status: {type: integer, enum: [404]}
+                  code: {type: string, enum: [not_found]}
+          example:
+            type: urn:txsvc:problem:not_found
+            title: Not found
+            status: 404
+            detail: 'no broker of this name was declared gone for good'
+            code: not_found
+            request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
+    BrokerAnswers:
+      description: The broker answers, so it is not gone.
+      headers: *errorHeaders
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Problem'
+              - properties:
+                  status: {type: integer, enum: [409]}
+                  code: {type: string, enum: [conflict]}
+          example:
+            type: urn:txsvc:problem:conflict
+            title: Conflict with another request
+            status: 409
+            detail: 'broker broker-b answers: its messages are delivered there'
+            code: conflict
+            request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
+    BehindProxy:
+      description: "`conflict`: the service is behind a RocketMQ proxy, and cannot read the queues."
+      headers:
+        X-Request-Id: {$ref: '#/components/headers/RequestID'}
+        Cache-Control: {$ref: '#/components/headers/CacheControl'}
+        X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+      content:
+        application/problem+json:
+          schema:
+            $ref: '#/components/schemas/ConflictProblem'
+          example:
+            type: urn:txsvc:problem:conflict
+            title: Conflict with another request
+            status: 409
+            detail: 'the service is behind a proxy (TXSVC_PROXY), which does not let it read the queues: it can neither find nor repair lost messages'
+            code: conflict
+            request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
+    DecidedOtherwise:
+      description: |
+        `conflict`: the transaction was decided the other way before, and `state` says how; or, without `state`, it is not one about which
+        participants decide.
+      headers: *errorHeaders
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Problem'
+              - properties:
+                  status: {type: integer, enum: [409]}
+                  code: {type: string, enum: [conflict]}
+          example:
+            type: urn:txsvc:problem:conflict
+            title: Conflict with another request
+            status: 409
+            detail: 'the transaction was decided the other way: rolled_back'
+            code: conflict
+            request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
+            state: rolled_back
+            transaction_id: order-2024-000021
     Forbidden:
       description: |
         `forbidden`: the key does not have the scope that the operation needs, or may not use the kind or the topic; `detail` says
@@ -1819,9 +3601,13 @@ components:
             request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
     Conflict:
       description: |
-        `conflict`: another request with the same id was still running when this one's time was over. Try again with the same
-        id.
-      headers: *errorHeaders
+        `conflict`: another request with the same id was still running when this one's time was over, or its client hung up and
+        this one had no time left to be tried by itself. Try again with the same id, after `Retry-After`.
+      headers:
+        Retry-After: {$ref: '#/components/headers/RetryAfter'}
+        X-Request-Id: {$ref: '#/components/headers/RequestID'}
+        Cache-Control: {$ref: '#/components/headers/CacheControl'}
+        X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
       content:
         application/problem+json:
           schema:
@@ -1851,8 +3637,12 @@ components:
     UnsupportedMediaType:
       description: |
         `unsupported_media_type`: the Content-Type is neither `application/json` nor one that ends in `+json`, its charset is
-        not UTF-8, or the body has a Content-Encoding.
-      headers: *errorHeaders
+        not UTF-8, or the body has another Content-Encoding than `gzip`, or several.
+      headers:
+        Accept-Encoding: {$ref: '#/components/headers/AcceptEncoding'}
+        X-Request-Id: {$ref: '#/components/headers/RequestID'}
+        Cache-Control: {$ref: '#/components/headers/CacheControl'}
+        X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
       content:
         application/problem+json:
           schema:
@@ -1951,8 +3741,8 @@ components:
             request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
     TooManyOfOneKey:
       description: |
-        `overloaded`: the kind is ordered, and too many requests of this shard key wait for each other. Nothing was changed; try
-        the same id again after `Retry-After`.
+        `overloaded`: the key has more requests in flight, or has sent more, than its limits allow; or the kind is ordered, and too many requests of this
+        shard key wait for each other. Nothing was changed; try again, with the same id, after `Retry-After`.
       headers:
         Retry-After: {$ref: '#/components/headers/RetryAfter'}
         X-Request-Id: {$ref: '#/components/headers/RequestID'}
@@ -1971,7 +3761,7 @@ components:
             request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
     Unavailable:
       description: |
-        Nothing was changed (of `redeliver`: see there); the same id may be tried again after `Retry-After`. `broker_unavailable`: no half message could be
+        Nothing was changed (of `redeliver`, repairs and decisions: see there); the same id may be tried again after `Retry-After`. `broker_unavailable`: no half message could be
         stored (`detail` has what the broker answered), the topic is missing, or the key's queue cannot be written and its selector keeps it. `database_unavailable`: PostgreSQL did not answer. `overloaded`: more transactions
         are in flight than this instance takes on, or earlier ones of the shard key, whose messages are in order, take longer than the kind's timeout.
       headers:
@@ -2090,10 +3880,95 @@ components:
             request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
 
   examples:
+    Prepared:
+      summary: Waits for its participant
+      value:
+        id: order-2024-000021
+        tenant: null
+        kind: invoice.issue
+        state: prepared
+        delivery: none
+        shard_key: acme
+        topic: invoices
+        tag: issued
+        queue: {broker: broker-a, id: 3}
+        message_id: 7F0000010A2C18B4AAC27E5D1F3C0007
+        route: {selector: hash, lane: null, reason: 'fnv1a64(shard_key) mod 8 = 3'}
+        result: null
+        error: null
+        created_at: '2024-05-17T09:30:04.104211Z'
+        decided_at: null
+        delivered_at: null
+        expires_at: '2024-05-17T21:30:04.106530Z'
+        replayed: false
+    Undecided:
+      summary: Waits for its participant, who was asked
+      value:
+        id: order-2024-000021
+        tenant: null
+        kind: invoice.issue
+        state: prepared
+        delivery: none
+        shard_key: acme
+        topic: invoices
+        tag: issued
+        queue: {broker: broker-a, id: 3}
+        message_id: 7F0000010A2C18B4AAC27E5D1F3C0007
+        route: {selector: hash, lane: null, reason: 'fnv1a64(shard_key) mod 8 = 3'}
+        result: null
+        error: {code: undecided, message: the participant did not answer in time, rejection: null}
+        created_at: '2024-05-17T09:30:04.104211Z'
+        decided_at: null
+        delivered_at: null
+        expires_at: '2024-05-17T21:30:04.106530Z'
+        replayed: false
+    ExternalCommitted:
+      summary: Committed by its participant
+      value:
+        id: order-2024-000021
+        tenant: null
+        kind: invoice.issue
+        state: committed
+        delivery: delivered
+        shard_key: acme
+        topic: invoices
+        tag: issued
+        queue: {broker: broker-a, id: 3}
+        message_id: 7F0000010A2C18B4AAC27E5D1F3C0007
+        route: {selector: hash, lane: null, reason: 'fnv1a64(shard_key) mod 8 = 3'}
+        result: {order_id: 4711}
+        error: null
+        created_at: '2024-05-17T09:30:04.104211Z'
+        decided_at: '2024-05-17T09:30:04.906530Z'
+        delivered_at: '2024-05-17T09:30:04.907402Z'
+        expires_at: null
+        replayed: false
+    ExternalRolledBack:
+      summary: Rolled back by its participant
+      value:
+        id: order-2024-000021
+        tenant: null
+        kind: invoice.issue
+        state: rolled_back
+        delivery: none
+        shard_key: acme
+        topic: invoices
+        tag: issued
+        queue: {broker: broker-a, id: 3}
+        message_id: 7F0000010A2C18B4AAC27E5D1F3C0007
+        route: {selector: hash, lane: null, reason: 'fnv1a64(shard_key) mod 8 = 3'}
+        result: null
+        error: null
+        created_at: '2024-05-17T09:30:04.104211Z'
+        decided_at: '2024-05-17T09:30:04.906530Z'
+        delivered_at: null
+        expires_at: null
+        replayed: false
     Delivered:
       summary: Committed, and the message is visible
       value:
         id: order-2024-000017
+        tenant: null
         kind: order.create
         state: committed
         delivery: delivered
@@ -2114,6 +3989,7 @@ components:
       summary: Refused by the local transaction
       value:
         id: order-2024-000018
+        tenant: null
         kind: order.create
         state: rolled_back
         delivery: none
@@ -2137,6 +4013,7 @@ components:
       summary: Never committed; the id may be used again
       value:
         id: order-2024-000019
+        tenant: null
         kind: order.create
         state: rolled_back
         delivery: none
@@ -2160,6 +4037,7 @@ components:
       summary: Being found out
       value:
         id: order-2024-000020
+        tenant: null
         kind: order.create
         state: unknown
         delivery: none
@@ -2180,6 +4058,7 @@ components:
       summary: Being found out, asked for by its id
       value:
         id: order-2024-000020
+        tenant: null
         kind: null
         state: unknown
         delivery: none

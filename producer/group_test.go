@@ -1,3 +1,5 @@
+//go:build full || long
+
 package producer_test
 
 import (
@@ -121,7 +123,7 @@ func testOffsetsGivenOutAgain(t *testing.T, stack *devstack.Stack) {
 func TestGivenUp(t *testing.T) {
 	t.Parallel()
 	stack := stacktest.Private(t, devstack.Options{BrokerConfig: map[string]string{
-		"transactionTimeOut": "1000", "transactionCheckInterval": "500", "transactionOpBatchInterval": "200", "transactionCheckMax": "1",
+		"transactionTimeOut": "1000", "transactionCheckInterval": "500", "transactionCheckMax": "1",
 	}})
 	var outcomes sync.Map // empty until the first program has ended
 	l := &listener{execute: says, check: func(m *producer.Message) producer.State {

@@ -16,6 +16,7 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/producer"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/patient"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -34,7 +35,10 @@ func newShop(t *testing.T, nameservers []string, l producer.Listener) *shop {
 	t.Helper()
 	s := &shop{t: t, topic: "producer-" + remoting.UniqKey()}
 	var err error
-	if s.reader, err = remoting.New(remoting.Config{Nameservers: nameservers, Group: "reader-" + s.topic}); err != nil {
+	if s.reader, err = remoting.New(remoting.Config{
+		Nameservers: nameservers, Group: "reader-" + s.topic,
+		DialTimeout: patient.Timeout, ReplyTimeout: patient.Timeout,
+	}); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.reader.Start(t.Context()); err != nil {
@@ -50,7 +54,7 @@ func newShop(t *testing.T, nameservers []string, l producer.Listener) *shop {
 // open returns another producer of the same group.
 func (s *shop) open() *producer.Producer {
 	s.t.Helper()
-	p, err := producer.New(s.config)
+	p, err := producer.NewWithTiming(s.config, patient.Timing())
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/txsvc/txsvc/internal/rocketmq"
 	"github.com/txsvc/txsvc/internal/txn"
@@ -49,19 +48,19 @@ type Producer struct {
 	calls  sync.WaitGroup // only added to with mu held
 }
 
-// startWithin is how long New waits for servers that do not answer.
-const startWithin = 5 * time.Second
-
 // New returns a Producer that is connected to all reachable brokers, and answers check-backs from now on. It connects to the
 // other brokers in the background, so it succeeds even if none is reachable yet.
 func New(c Config) (*Producer, error) {
+	return newWithTiming(c, txn.DefaultTiming())
+}
+
+func newWithTiming(c Config, timing txn.Timing) (*Producer, error) {
 	if len(c.NameServers) == 0 || c.Group == "" {
 		return nil, errors.New("producer: name servers and a producer group are required")
 	}
 	if c.Logger == nil {
 		c.Logger = slog.Default()
 	}
-	timing := txn.DefaultTiming()
 	inner := rocketmq.Config{
 		Nameservers: c.NameServers, Group: c.Group, AccessKey: c.AccessKey, SecretKey: c.SecretKey, Timing: timing, Logger: c.Logger,
 		GatherReplies: true,
@@ -83,7 +82,7 @@ func New(c Config) (*Producer, error) {
 	if c.Listener != nil {
 		handle = p.checkback
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), startWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), timing.ReplyWithin)
 	defer cancel()
 	if err = mq.Start(ctx, nil, handle); err == nil {
 		err = mq.Misconfigured()

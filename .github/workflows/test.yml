@@ -13,7 +13,7 @@ jobs:
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
-    # .ci/run works as root, and .ci/tools uses the package names of Debian 12. The init process reaps the servers that tests kill.
+    # .ci/run works as root. The init process reaps the servers that tests kill.
     container: {image: "golang:1.26-bookworm", options: --init --shm-size=2g}
     steps:
       - uses: actions/checkout@v4

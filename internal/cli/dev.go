@@ -75,7 +75,7 @@ func (c *devCommand) Run(ctx context.Context, code server.Code, out output) (err
 	defer cancel()
 	stack, err := devstack.Start(starting, devstack.Options{
 		Dir: c.Dir, PostgresPort: c.PostgresPort, NamesrvPort: c.NamesrvPort, BrokerPort: c.BrokerPort, Progress: progress, Logger: log,
-		RocketMQVersion: devstack.RocketMQVersion, BrokerConfig: devstack.IdleBrokerConfig(), Proxy: true, ProxyPort: c.ProxyPort,
+		Proxy: true, ProxyPort: c.ProxyPort,
 	})
 	if err != nil {
 		return err

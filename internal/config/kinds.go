@@ -7,6 +7,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/txn/payload"
+	"github.com/txsvc/txsvc/internal/util/failpoint"
 )
 
 // Limits of a kind's immunity. More than an hour before the first check-back is probably a typing error.
@@ -49,7 +50,8 @@ func (r *kindReader) kinds(f field, file *File) {
 }
 
 func (r *kindReader) kind(e entry) Kind {
-	kind := Kind{Kind: txn.Kind{Name: e.name, Timeout: txn.LocalDefault, Options: txn.DefaultOptions()}}
+	timing := failpoint.Tune(txn.DefaultTiming())
+	kind := Kind{Kind: txn.Kind{Name: e.name, Timeout: timing.LocalWithin, Options: txn.DefaultOptions()}}
 	entries, ok := r.entries(e.field)
 	if !ok {
 		return kind

@@ -1,3 +1,5 @@
+//go:build full || long
+
 package http_test
 
 import (
@@ -9,7 +11,7 @@ import (
 	"testing"
 )
 
-// released is openapi.yaml of the last release, or, before the first release, the document that is planned for it.
+// released is openapi.yaml of the last release.
 const released = "../../docs/openapi-released.yaml"
 
 // breaks returns the changes from the first document to the second one that break clients; empty: none. The service

@@ -14,7 +14,6 @@ import (
 	"os"
 	"runtime"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -200,34 +199,12 @@ func hostile() []hostileRequest {
 	}
 }
 
-// unfinished is like hostile, for requests that stop in the middle.
-func unfinished() []hostileRequest {
-	return []hostileRequest{
-		{"a body that does not come", strings.TrimSuffix(postRaw("", order), order[3:]), 400, "did not arrive in time", true},
-		{"a header that does not come", "GET /healthz HTTP/1.1\r\nHost: x\r\n", 0, "", true},
-		{"nothing", "", 0, "", true},
-	}
-}
-
 func TestHostileRequests(t *testing.T) {
 	s := serveHarness(t, setupMany(t), 1000)
 	goroutines := s.goroutines(t)
 	for _, test := range hostile() {
 		t.Run(test.name, func(t *testing.T) { test.send(t, s) })
 	}
-	s.settled(t, goroutines)
-}
-
-func TestUnfinishedRequests(t *testing.T) {
-	s := serveHarness(t, setupMany(t), 1000, func(timing *txn.Timing, _ *httpapi.Transport) {
-		timing.HeaderWithin, timing.BodyWithin, timing.IdleWithin = 2*time.Second, time.Second, 2*time.Second
-	})
-	goroutines := s.goroutines(t)
-	var all sync.WaitGroup
-	for _, test := range unfinished() {
-		all.Go(func() { t.Run(test.name, func(t *testing.T) { test.send(t, s) }) })
-	}
-	all.Wait()
 	s.settled(t, goroutines)
 }
 

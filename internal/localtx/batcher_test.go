@@ -13,6 +13,7 @@ import (
 	"github.com/txsvc/txsvc/internal/localtx/task"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/patient"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
@@ -30,7 +31,7 @@ func newBatching(t *testing.T, opts ...pgtest.Option) *pgtest.Env {
 // unhurried gives the statements of a batch more time. On a busy machine, a statement can miss the default limit. Its
 // transaction is then repeated alone, which changes the number of runs and round trips.
 func unhurried() pgtest.Option {
-	timing := txn.DefaultTiming()
+	timing := patient.Timing()
 	timing.BatchWithin = time.Second
 	return pgtest.WithTiming(timing)
 }
@@ -313,7 +314,7 @@ func TestBatcherTakesLong(t *testing.T) {
 // with its own transaction.
 func TestBatchersThatLockEachOther(t *testing.T) {
 	t.Parallel()
-	timing := txn.DefaultTiming()
+	timing := patient.Timing()
 	timing.BatchWithin = 700 * time.Millisecond // less than the second after which PostgreSQL looks for deadlocks
 	counts := pgtest.WithProgram("counts", pgtest.SQL(t, strings.ReplaceAll(count, "@shard_key", "@payload->>'key'")))
 	e := newBatching(t, pgtest.WithTiming(timing), counts)
@@ -382,4 +383,11 @@ func TestWhoRunsApart(t *testing.T) {
 	if e.Store.RunsApart("positive") {
 		t.Error("a kind that is refused runs by itself")
 	}
+}
+
+// late adds two programs whose COMMIT waits while the test locks the table gate. Then "late" commits, and "refused" violates a
+// constraint.
+func late(add func(string, task.Program)) {
+	add("late", pgtest.Statements(`INSERT INTO late VALUES (1)`))
+	add("refused", pgtest.Statements(`INSERT INTO late VALUES (-1)`))
 }

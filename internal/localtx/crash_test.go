@@ -1,3 +1,5 @@
+//go:build full || long
+
 package localtx_test
 
 import (
@@ -7,9 +9,9 @@ import (
 	"testing"
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
-	"github.com/txsvc/txsvc/internal/localtx/task"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/patient"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
@@ -22,15 +24,8 @@ type crashing struct {
 	open   func() // lets the transactions continue that wait at their COMMIT
 }
 
-// late adds two programs whose COMMIT waits while the test locks the table gate. Then "late" commits, and "refused" violates a
-// constraint.
-func late(add func(string, task.Program)) {
-	add("late", pgtest.Statements(`INSERT INTO late VALUES (1)`))
-	add("refused", pgtest.Statements(`INSERT INTO late VALUES (-1)`))
-}
-
-// patient allows transactions to wait some seconds for the gate, even in a batch.
-func patient(timing txn.Timing) pgtest.Option {
+// waitsForGate allows transactions to wait some seconds for the gate, even in a batch.
+func waitsForGate(timing txn.Timing) pgtest.Option {
 	timing.BatchWithin, timing.HangWithin = pgtest.Patience, pgtest.Patience
 	return pgtest.WithTiming(timing)
 }
@@ -43,7 +38,7 @@ func attempt(kind, id string) *txn.Attempt {
 func newCrashing(t *testing.T, timing txn.Timing) *crashing {
 	t.Helper()
 	s := stacktest.Private(t, devstack.Options{DatabaseOnly: true})
-	c := &crashing{Env: pgtest.NewAt(t, s.DatabaseURL(), patient(timing), pgtest.WithTables(pgtest.LateGate), pgtest.WithPrograms(late)), server: s.Postgres()}
+	c := &crashing{Env: pgtest.NewAt(t, s.DatabaseURL(), waitsForGate(timing), pgtest.WithTables(pgtest.LateGate), pgtest.WithPrograms(late)), server: s.Postgres()}
 	c.CommitOrders("warm")
 	c.stopWriter()
 	return c
@@ -54,7 +49,7 @@ func (c *crashing) afresh(t *testing.T, timing txn.Timing) *crashing {
 	t.Helper()
 	next := &crashing{Env: &pgtest.Env{T: t, URL: c.URL, Side: pgtest.NewPool(t, c.URL)}, server: c.server}
 	next.Exec(`TRUNCATE txsvc.transactions, orders, late CASCADE`)
-	next.Store = next.Another(patient(timing), pgtest.WithPrograms(late))
+	next.Store = next.Another(waitsForGate(timing), pgtest.WithPrograms(late))
 	next.Pool = next.Store.Pool().Pool
 	next.CommitOrders("warm")
 	next.stopWriter()
@@ -109,7 +104,7 @@ func (c *crashing) has(a *txn.Attempt) bool {
 // is committed.
 func TestServerDiesInABatch(t *testing.T) {
 	t.Parallel()
-	c := newCrashing(t, txn.DefaultTiming())
+	c := newCrashing(t, patient.Timing())
 	first, second := attempt("orders", "first"), attempt("late", "second")
 	outcomes := c.between(first, second)
 	c.restart()
@@ -178,7 +173,7 @@ func TestWhatOthersReadLasts(t *testing.T) {
 // last transaction of the batch fails.
 func TestAnsweredBatchesLast(t *testing.T) {
 	t.Parallel()
-	c := newCrashing(t, txn.DefaultTiming())
+	c := newCrashing(t, patient.Timing())
 	for _, setting := range []string{"on", "off", "local", "remote_apply"} {
 		for _, last := range []string{"late", "refused"} {
 			c.Exec(fmt.Sprintf(`DO $$ BEGIN EXECUTE format('ALTER DATABASE %%I SET synchronous_commit = %s', current_database()); END $$`, setting))
@@ -205,7 +200,7 @@ func TestConnectionDiesAfterABatch(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			p := pgtest.NewProxy(t)
-			e := newBatching(t, patient(txn.DefaultTiming()), pgtest.WithURL(p.Through), pgtest.WithTables(tables+`; `+pgtest.LateGate), pgtest.WithPrograms(late))
+			e := newBatching(t, waitsForGate(patient.Timing()), pgtest.WithURL(p.Through), pgtest.WithTables(tables+`; `+pgtest.LateGate), pgtest.WithPrograms(late))
 			e.CommitOrders("warm")
 			e.Connected(2)
 			p.Plan(act)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/localtx/task"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/patient"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
@@ -143,7 +144,11 @@ func TestHandlersThatMisbehave(t *testing.T) {
 				return nil, nil
 			}},
 	}
-	e := pgtest.New(t, pgtest.WithTables(notes), pgtest.WithPrograms(func(add func(string, task.Program)) {
+
+	timing := patient.Timing()
+	timing.HangWithin = txn.DefaultTiming().HangWithin // two handlers wait for it
+
+	e := pgtest.New(t, pgtest.WithTiming(timing), pgtest.WithTables(notes), pgtest.WithPrograms(func(add func(string, task.Program)) {
 		for _, tt := range tests {
 			add(tt.name, tt.handle)
 		}
@@ -152,7 +157,7 @@ func TestHandlersThatMisbehave(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			timeout := 5 * time.Second
+			timeout := patient.Timeout
 			if tt.timeout > 0 {
 				timeout = tt.timeout
 			}

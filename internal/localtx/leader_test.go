@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/patient"
 )
 
 // Members of a batch get an answer even if their leader panics.
@@ -26,7 +27,7 @@ func TestLeaderPanics(t *testing.T) {
 		if e := batch[1].ending; leads || e.kind != endFailed || txn.CodeOf(e.err) != txn.CodeInternal {
 			t.Errorf("got %+v, leads %t, want an internal error", e, leads)
 		}
-	case <-time.After(10 * time.Second):
+	case <-time.After(patient.Timeout):
 		t.Error("it waits for ever")
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/txsvc/txsvc/internal/telemetry/instruments"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/patient"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -57,15 +58,18 @@ func newFixture(t *testing.T, nameservers []string, spec selector.Spec, change f
 	t.Helper()
 	f := &fixture{t: t, topic: "messages-" + remoting.UniqKey(), registry: prometheus.NewRegistry()}
 	var err error
-	if f.reader, err = remoting.New(remoting.Config{Nameservers: nameservers, Group: "reader-" + f.topic}); err != nil {
-		t.Fatal(err)
-	}
-	if f.client, err = rocketmq.New(rocketmq.Config{
-		Nameservers: nameservers, Group: "group-" + f.topic, Timing: txn.DefaultTiming(), Logger: slog.New(slog.DiscardHandler),
+	if f.reader, err = remoting.New(remoting.Config{
+		Nameservers: nameservers, Group: "reader-" + f.topic,
+		DialTimeout: patient.Timeout, ReplyTimeout: patient.Timeout,
 	}); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	if f.client, err = rocketmq.New(rocketmq.Config{
+		Nameservers: nameservers, Group: "group-" + f.topic, Timing: patient.Timing(), Logger: slog.New(slog.DiscardHandler),
+	}); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), patient.Timeout)
 	defer cancel()
 	if err := f.reader.Start(ctx); err != nil {
 		t.Fatal(err)
@@ -83,6 +87,7 @@ func newFixture(t *testing.T, nameservers []string, spec selector.Spec, change f
 		t.Fatal(err)
 	}
 	config := messages.DefaultConfig()
+	config.Timing = patient.Timing()
 	if change != nil {
 		change(&config)
 	}

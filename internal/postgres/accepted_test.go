@@ -12,12 +12,13 @@ import (
 	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/postgres/accepted"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/patient"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 func newLists(t *testing.T) *accepted.Lists {
 	t.Helper()
-	db, err := postgres.Open(t.Context(), stacktest.NewMigrated(t), txn.DefaultTiming(), slog.New(slog.DiscardHandler))
+	db, err := postgres.Open(t.Context(), stacktest.NewMigrated(t), patient.Timing(), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

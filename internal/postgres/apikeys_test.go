@@ -16,13 +16,13 @@ import (
 	"github.com/txsvc/txsvc/internal/auth/access"
 	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/postgres/apikeys"
-	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/patient"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 func newKeyTable(t *testing.T, log *slog.Logger) (*apikeys.Table, *postgres.DB) {
 	t.Helper()
-	db, err := postgres.Open(t.Context(), stacktest.NewMigrated(t), txn.DefaultTiming(), log)
+	db, err := postgres.Open(t.Context(), stacktest.NewMigrated(t), patient.Timing(), log)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,3 +1,5 @@
+//go:build full || long
+
 package postgres_test
 
 import (
@@ -27,7 +29,10 @@ func newStandbyEnv(t *testing.T) standbyEnv {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := standbyEnv{Env: pgtest.NewAt(t, rig.EitherURL(primary, standby)), primary: primary, standby: standby}
+
+	// The tests wait until the store gives up on a confirmation.
+	e := pgtest.NewAt(t, rig.EitherURL(primary, standby), pgtest.WithTiming(txn.DefaultTiming()))
+	p := standbyEnv{Env: e, primary: primary, standby: standby}
 	if err := standby.Follow(t.Context(), p.primary); err != nil {
 		t.Fatal(err)
 	}
@@ -63,7 +68,7 @@ func TestNothingIsActedOnBeforeStandbysConfirmIt(t *testing.T) {
 	pgtest.WantKind(t, p.Store.Run(t.Context(), confirmed), txn.OutcomeCommitted)
 
 	p.standby.Kill()
-	cancelled := pgtest.Attempt("orders", "cancelled", pgtest.Order)
+	cancelled := pgtest.Attempt("orders", "cancelled", pgtest.Order, txn.LocalDefault)
 	outcome := p.InBackground(cancelled)
 	p.awaitWaiting(1)
 	p.Exec(`SELECT pg_cancel_backend(pid) FROM ` + waiting)
@@ -71,7 +76,7 @@ func TestNothingIsActedOnBeforeStandbysConfirmIt(t *testing.T) {
 	p.wantUnconfirmed(cancelled)
 
 	// A claim does not count if its own wait for the standby was cancelled.
-	other := p.Another()
+	other := p.Another(pgtest.WithTiming(txn.DefaultTiming()))
 	claimed := make(chan bool, 1)
 	go func() {
 		_, ok, err := other.ClaimOne(context.Background(), "cancelled", cancelled.Half.UniqKey)
@@ -89,7 +94,7 @@ func TestNothingIsActedOnBeforeStandbysConfirmIt(t *testing.T) {
 	pgtest.WantKind(t, p.Store.Run(t.Context(), left), txn.OutcomeUnknown)
 	p.awaitConfirming(false)
 	// The COMMIT also keeps waiting when the process stops.
-	stopping := p.Another()
+	stopping := p.Another(pgtest.WithTiming(txn.DefaultTiming()))
 	stop := pgtest.Attempt("orders", "stop", pgtest.Order, 2*time.Second)
 	pgtest.WantKind(t, stopping.Run(t.Context(), stop), txn.OutcomeUnknown)
 	stopping.Close()
@@ -117,7 +122,7 @@ func TestNothingIsActedOnBeforeStandbysConfirmIt(t *testing.T) {
 	p.standby.Kill()
 	lost := pgtest.Attempt("orders", "lost", pgtest.Order, 2*time.Second)
 	pgtest.WantKind(t, p.Store.Run(t.Context(), lost), txn.OutcomeUnknown)
-	seen := pgtest.Attempt("orders", "seen", pgtest.Order)
+	seen := pgtest.Attempt("orders", "seen", pgtest.Order, txn.LocalDefault)
 	outcome = p.InBackground(seen)
 	p.awaitWaiting(2)
 	p.Exec(`SELECT pg_terminate_backend(pid) FROM ` + waiting)

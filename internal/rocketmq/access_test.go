@@ -1,3 +1,5 @@
+//go:build full || long
+
 package rocketmq
 
 import (
@@ -13,6 +15,7 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/patient"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -48,7 +51,10 @@ func TestAccessControlOfOldVersions(t *testing.T) {
 // client with all rights. guardsOffsets is false for access control 1.0, which shows the offsets of all groups.
 func accessControlled(t *testing.T, stack *devstack.Stack, guardsOffsets bool) *Client {
 	t.Helper()
-	admin, err := remoting.New(remoting.Config{Nameservers: stack.Nameservers(), Group: "admin", AccessKey: stacktest.Administrator, SecretKey: stacktest.Secret})
+	admin, err := remoting.New(remoting.Config{
+		Nameservers: stack.Nameservers(), Group: "admin", AccessKey: stacktest.Administrator, SecretKey: stacktest.Secret,
+		DialTimeout: patient.Timeout, ReplyTimeout: patient.Timeout,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,7 +125,7 @@ func signedClient(t *testing.T, stack *devstack.Stack, user, secret string) *Cli
 	t.Helper()
 	c, err := New(Config{
 		Nameservers: stack.Nameservers(), Group: "access", AccessKey: user, SecretKey: secret,
-		Timing: txn.DefaultTiming(), Logger: slog.New(slog.DiscardHandler),
+		Timing: patient.Timing(), Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)

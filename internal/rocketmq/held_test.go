@@ -1,3 +1,5 @@
+//go:build full || long
+
 package rocketmq
 
 import (

@@ -19,6 +19,7 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/patient"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -43,7 +44,7 @@ func (r runner) Run() int {
 // and asks about a half message whose end it has not recorded yet. The 4 s are what a busy machine may need for that.
 // The broker gives up after twelve check-backs. Each second of a message's immunity counts as one.
 var checksSoon = map[string]string{
-	"transactionTimeOut": "4000", "transactionCheckInterval": "1000", "transactionOpBatchInterval": "200", "transactionCheckMax": "12",
+	"transactionTimeOut": "4000", "transactionCheckInterval": "1000", "transactionCheckMax": "12",
 }
 
 // nineteenLevels are the delay levels of the impatient broker: one more than RocketMQ has by default.
@@ -85,7 +86,7 @@ const (
 var transports = []transport{transportNative, transportLibrary}
 
 func (t transport) config(nameservers []string, group string) Config {
-	c := Config{Nameservers: nameservers, Group: group, Timing: txn.DefaultTiming(), Logger: slog.New(slog.DiscardHandler)}
+	c := Config{Nameservers: nameservers, Group: group, Timing: patient.Timing(), Logger: slog.New(slog.DiscardHandler)}
 	if t == transportLibrary {
 		c.Halves = func(remote *remoting.Client) HalfSender {
 			return library.New(library.Config{Nameservers: nameservers, Group: group, AnswerWithin: c.Timing.ReplyWithin}, remote)
@@ -130,7 +131,10 @@ func newFixture(t *testing.T, nameservers []string, transport transport, handle 
 // newReader returns a started client of package remoting in this group.
 func newReader(t *testing.T, nameservers []string, group string) *remoting.Client {
 	t.Helper()
-	r, err := remoting.New(remoting.Config{Nameservers: nameservers, Group: group})
+	r, err := remoting.New(remoting.Config{
+		Nameservers: nameservers, Group: group,
+		DialTimeout: patient.Timeout, ReplyTimeout: patient.Timeout,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

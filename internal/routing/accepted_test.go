@@ -18,6 +18,7 @@ import (
 	"github.com/txsvc/txsvc/internal/selector"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/patient"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -69,7 +70,7 @@ func (s *cutOff) AcceptedQueues(ctx context.Context, topics []string) (map[strin
 
 func newStore(t *testing.T) *accepted.Lists {
 	t.Helper()
-	db, err := postgres.Open(t.Context(), stacktest.NewMigrated(t), txn.DefaultTiming(), slog.New(slog.DiscardHandler))
+	db, err := postgres.Open(t.Context(), stacktest.NewMigrated(t), patient.Timing(), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,7 +88,7 @@ func replica(t testing.TB, store Store, queues []txn.Queue) (*Router, *told, txn
 	d := txn.Destination{Topic: "orders", Selector: hash, OnChange: txn.OnChangeRefuse}
 	b := &told{}
 	b.tell(queues)
-	r := New(Config{Topics: map[string]txn.Destination{"orders": d}, Timing: txn.DefaultTiming()}, b, store, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
+	r := New(Config{Topics: map[string]txn.Destination{"orders": d}, Timing: patient.Timing()}, b, store, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
 	return r, b, d
 }
 

@@ -25,6 +25,7 @@ import (
 	"github.com/txsvc/txsvc/internal/selector"
 	"github.com/txsvc/txsvc/internal/telemetry/instruments"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/patient"
 )
 
 // These are the requests that a brokerWithOneAnswer supports (RequestCode in RocketMQ).
@@ -126,7 +127,7 @@ func apiOver(t *testing.T, b *brokerWithOneAnswer) nethttp.Handler {
 	t.Cleanup(func() { listener.Close() })
 	b.listener = listener
 	go b.serve()
-	timing, log, registry := txn.DefaultTiming(), slog.New(slog.DiscardHandler), prometheus.NewRegistry()
+	timing, log, registry := patient.Timing(), slog.New(slog.DiscardHandler), prometheus.NewRegistry()
 	timing.BusyPause = time.Millisecond
 	if b.code < 0 { // only this broker never answers
 		timing.AnswerWithin = 200 * time.Millisecond

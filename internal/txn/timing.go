@@ -40,6 +40,7 @@ type Timing struct {
 	AbortWithin   time.Duration // for the broker's answer to a rollback
 
 	// Local transactions.
+	LocalWithin   time.Duration // for a run, if the kind sets no timeout
 	LocalRuns     int           // most runs of a local transaction after serialization failures and deadlocks
 	RerunPause    time.Duration // half of the longest pause before the second run; it doubles
 	BatchWithin   time.Duration // for one statement in a batch; after a timeout, the local transactions run alone
@@ -137,6 +138,7 @@ func DefaultTiming() Timing {
 		EndWithin:     2 * time.Second,
 		AbortWithin:   time.Second, // an unconfirmed rollback is repeated after a check-back
 
+		LocalWithin:   LocalDefault,
 		LocalRuns:     6,
 		RerunPause:    4 * time.Millisecond,
 		BatchWithin:   100 * time.Millisecond, // the whole batch waits; less than the second in which PostgreSQL detects a deadlock

@@ -162,6 +162,7 @@ func (b *bench) startStack(ctx context.Context, settings map[string]string) (err
 	b.stack, err = devstack.Start(ctx, devstack.Options{
 		Dir: filepath.Join(b.dir, "stack"), Progress: func(step string) { say("%s", step) },
 		PostgresConfig: config, JavaOptions: javaOptions, ClassArchive: true,
+		RocketMQVersion: devstack.BaselineVersion,
 	})
 	if err != nil {
 		return err

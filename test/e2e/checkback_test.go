@@ -4,14 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/patient"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
-	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // slow returns a request whose local transaction waits for a lock on the shard key. The test holds this lock.
@@ -78,18 +77,6 @@ func leaveOrphan(e *servicetest.Env, id string) {
 	dying.AwaitDeath()
 }
 
-// awaitAbandoned waits until a check-back has left the row of an orphaned half message.
-func awaitAbandoned(s *servicetest.Service, id string) {
-	s.T.Helper()
-	await.Success(s.T, 20*time.Second, func() error {
-		a, err := s.Get(id)
-		if err != nil || a.State != "rolled_back" || !strings.Contains(a.Raw, "abandoned") {
-			return fmt.Errorf("the orphan is not given up yet: %s (%v)", a.Raw, err)
-		}
-		return nil
-	})
-}
-
 // TestOrphanedHalfMessage: the process dies after it has stored a half message. Then the same id is posted again. The row names
 // the second half message, so the check-back about the first is answered "rollback".
 func TestOrphanedHalfMessage(t *testing.T) {
@@ -112,27 +99,15 @@ func TestOrphanedHalfMessage(t *testing.T) {
 	}
 }
 
-// TestFenceOutlivesTheProcess: a check-back about an orphaned half message arrives before the id is posted again. It leaves an
-// abandoned row, which a new attempt replaces.
-func TestFenceOutlivesTheProcess(t *testing.T) {
-	t.Parallel()
-	e := servicetest.NewImpatientEnv(t)
-	leaveOrphan(e, "order-1")
-	s := e.Start().Ready()
-	awaitAbandoned(s, "order-1")
-	if a := s.MustPost("/v1/orders", servicetest.Order("order-1", "k"), http.StatusCreated); a.State != "committed" || a.Replayed {
-		t.Errorf("the new attempt: got %s, replayed %t, want committed, false", a.State, a.Replayed)
-	}
-	settleAfterCheckbacks(e, "order-1")
-	e.Committed()
-}
-
 // TestCheckbackOfForeignHalfMessage: the service ignores half messages of another producer in its group.
 func TestCheckbackOfForeignHalfMessage(t *testing.T) {
 	t.Parallel()
 	e := servicetest.NewImpatientEnv(t)
 	s := e.Start().Ready()
-	foreign, err := remoting.New(remoting.Config{Nameservers: e.Nameservers, Group: e.Group})
+	foreign, err := remoting.New(remoting.Config{
+		Nameservers: e.Nameservers, Group: e.Group,
+		DialTimeout: patient.Timeout, ReplyTimeout: patient.Timeout,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -158,64 +133,5 @@ func TestCheckbackOfForeignHalfMessage(t *testing.T) {
 	})
 	if got := e.Visible(); len(got) != 0 {
 		t.Errorf("got %d visible messages, want none", len(got))
-	}
-}
-
-// TestTwoServicesInOneGroup: by mistake, another service uses the same group. It has the same kinds and topics, but another
-// database. It ignores our half messages and reports them, and our own service decides about them.
-func TestTwoServicesInOneGroup(t *testing.T) {
-	t.Parallel()
-	e := servicetest.NewImpatientEnv(t)
-	other := servicetest.NewEnvOn(t, stacktest.NewMigrated(t), e.Nameservers)
-	other.Group, other.Topic, other.Config = e.Group, e.Topic, e.Config
-	ours, theirs := e.Start().Ready(), other.Start().Ready()
-	const orphans = 5
-	dying := e.Start(fmt.Sprintf("TXSVC_FAILPOINT=half-sent@%d", orphans)).Ready()
-	postOrders(dying, "orphan-", orphans)
-	dying.AwaitDeath()
-	await.Success(t, time.Minute, func() error {
-		decided, foreign := ours.Metric(`txsvc_checkbacks_total{answer="rollback"`), theirs.Metric(`txsvc_checkbacks_total{answer="foreign"`)
-		if decided < orphans || foreign < 1 {
-			return fmt.Errorf("%v of our orphans are rolled back, and %v check-backs left unanswered by the other service", decided, foreign)
-		}
-		return nil
-	})
-	release := e.Hold("paused")
-	defer release()
-	done := make(chan servicetest.Answer, 1)
-	go func() {
-		a, err := ours.Post("/v1/transactions", slow("tx-paused", "paused"))
-		if err != nil {
-			t.Error(err)
-		}
-		done <- a
-	}()
-	asked := theirs.Metric(`txsvc_checkbacks_total{answer="foreign"`)
-	await.Success(t, time.Minute, func() error {
-		if got := theirs.Metric(`txsvc_checkbacks_total{answer="foreign"`); got == asked {
-			return errors.New("the other service was not asked about a local transaction that is running")
-		}
-		return nil
-	})
-	theirs.Degraded("producer_group", "another service or database")
-	release()
-	if a := <-done; a.State != "committed" {
-		t.Errorf("got %s, want a committed transaction", a.Raw)
-	}
-	settleAfterCheckbacks(e, "tx-paused")
-	for answer, want := range map[string]float64{"rollback": 0, "commit": 0} {
-		if got := theirs.Metric(`txsvc_checkbacks_total{answer="` + answer + `"`); got != want {
-			t.Errorf("the other service answered %s to %v check-backs, want %v", answer, got, want)
-		}
-	}
-	var rows int
-	if err := other.DB.QueryRow(t.Context(), `SELECT count(*) FROM txsvc.transactions`).Scan(&rows); err != nil || rows != 0 {
-		t.Errorf("the other service wrote %d rows (%v), want none", rows, err)
-	}
-	if got := strings.Count(theirs.Log.String(), "half messages of another service"); got != 1 {
-		t.Errorf("it was told %d times, want once", got)
-	}
-	if got := ours.Metric(`txsvc_checkbacks_total{answer="foreign"`); got != 0 {
-		t.Errorf("our service took %v of its own half messages for foreign ones", got)
 	}
 }

@@ -1,3 +1,5 @@
+//go:build full || long
+
 package e2e
 
 import (
@@ -19,6 +21,7 @@ func TestConnectionLimit(t *testing.T) {
 	limited := newRole(t, admin, "connection limit 10 in role pg_read_all_data, pg_write_all_data")
 	execIn(t, admin, `grant execute on all functions in schema txsvc to public`)
 	e := servicetest.NewEnvOn(t, admin, stacktest.Shared(t).Nameservers)
+	e.UseDeadlines()
 	e.DatabaseURL = limited
 	e.Config = e.WriteConfig(`
 kinds:

@@ -1,3 +1,5 @@
+//go:build full || long
+
 package e2e
 
 import (
@@ -118,7 +120,7 @@ func consumerCommands(t *testing.T) map[string][]string {
 	if err = errors.Join(err,
 		os.WriteFile(built+"/consumer.mjs", []byte(strings.Replace(string(node), "'ordered'", "'node'", 1)), 0o600), // Python has the group "ordered"
 		os.Symlink(tools+"/node/node_modules", built+"/node_modules"),
-		servicetest.Build(built+"/go", consumerExamples+"go"),
+		servicetest.Build(built+"/go", "./examples/consumers/go"),
 	); err != nil {
 		t.Fatal(err)
 	}

@@ -1,3 +1,5 @@
+//go:build full || long
+
 package e2e
 
 import (
@@ -147,6 +149,7 @@ func TestBrokerGone(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			e, stack := servicetest.NewLentEnv(t, devstack.Options{BrokerConfig: servicetest.Impatient})
+			e.UseDeadlines()
 			withCountedKinds(e)
 			s := e.Start().Ready()
 			w := loseWhileBusy(s, outage, stack.Broker(0), "fallback", "unordered")
@@ -216,6 +219,7 @@ func TestDatabaseGone(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			e, postgres := servicetest.NewLentDatabaseEnv(t, servicetest.ImpatientBrokers(t))
+			e.UseDeadlines()
 			withCountedKinds(e)
 			s := e.Start().Ready()
 			w := loseWhileBusy(s, outage, postgres, "half", "fallback", "unordered")

@@ -19,16 +19,6 @@ type event struct {
 	Detail    *string
 }
 
-// fetchHistory returns the events of a transaction as texts with the event, who caused it, and the detail.
-func fetchHistory(s *servicetest.Service, id string) []string {
-	s.T.Helper()
-	words, err := historyOf(s, id)
-	if err != nil {
-		s.T.Fatal(err)
-	}
-	return words
-}
-
 func historyOf(s *servicetest.Service, id string) (words []string, err error) {
 	_, text := s.Page("/v1/transactions/" + id)
 	var t struct {
@@ -60,59 +50,6 @@ func awaitHistory(s *servicetest.Service, id, event string) {
 		}
 		return nil
 	})
-}
-
-// TestHistory: a transaction's history has all unusual events. Transactions without problems have none.
-func TestHistory(t *testing.T) {
-	t.Parallel()
-	e := servicetest.NewImpatientEnv(t)
-	s := e.Start().Ready()
-	// This broker asks so soon that it may not have recorded the commit yet.
-	unusual := func(event string) bool { return !strings.HasPrefix(event, "checkback ") }
-	s.MustPost("/v1/orders", servicetest.Order("usual", "k"), http.StatusCreated)
-	if got := fetchHistory(s, "usual"); slices.ContainsFunc(got, unusual) {
-		t.Errorf("the history of a transaction that went well is %q", got)
-	}
-	s.Stop()
-
-	dying := e.Start("TXSVC_FAILPOINT=half-sent@1").Ready()
-	_, _ = dying.Post("/v1/orders", servicetest.Order("orphan", "k"))
-	dying.AwaitDeath()
-	dying = e.Start("TXSVC_FAILPOINT=committed@1").Ready()
-	_, _ = dying.Post("/v1/orders", servicetest.Order("left", "k"))
-	dying.AwaitDeath()
-
-	s = e.Start().Ready()
-	awaitHistory(s, "orphan", "fenced ")
-	awaitHistory(s, "orphan", "checkback rollback")
-	s.AwaitDelivery("left")
-	await.Success(t, servicetest.RecoverLimit, func() error {
-		if got := fetchHistory(s, "left"); !slices.Contains(got, "delivered resolver") && !slices.Contains(got, "delivered checkback") {
-			return fmt.Errorf("the history of what a dead process left is %q", got)
-		}
-		return nil
-	})
-	if got := fetchHistory(s, "usual"); slices.ContainsFunc(got, unusual) {
-		t.Errorf("the history of a transaction that went well is %q", got)
-	}
-	e.Settle(servicetest.RecoverLimit)
-}
-
-// listTransactions returns the ids on a page, and the cursor of the next page.
-func listTransactions(s *servicetest.Service, query url.Values) (ids []string, next string) {
-	s.T.Helper()
-	status, text := s.Page("/v1/transactions?" + query.Encode())
-	var page struct {
-		Items      []servicetest.Answer
-		NextCursor string `json:"next_cursor"`
-	}
-	if err := json.Unmarshal([]byte(text), &page); err != nil || status != http.StatusOK {
-		s.T.Fatalf("%s: got %d %s (%v)", query.Encode(), status, text, err)
-	}
-	for _, item := range page.Items {
-		ids = append(ids, item.ID)
-	}
-	return ids, page.NextCursor
 }
 
 // TestListOverReplicas: a list that begins at one replica can continue at another one. It begins with the newest transaction.
@@ -148,4 +85,21 @@ func TestListOverReplicas(t *testing.T) {
 	if status, text := replicas[1].Page("/v1/transactions?kind=order.create&cursor=" + cursor); status != http.StatusBadRequest {
 		t.Errorf("a cursor with other filters: got %d %s", status, text)
 	}
+}
+
+// listTransactions returns the ids on a page, and the cursor of the next page.
+func listTransactions(s *servicetest.Service, query url.Values) (ids []string, next string) {
+	s.T.Helper()
+	status, text := s.Page("/v1/transactions?" + query.Encode())
+	var page struct {
+		Items      []servicetest.Answer
+		NextCursor string `json:"next_cursor"`
+	}
+	if err := json.Unmarshal([]byte(text), &page); err != nil || status != http.StatusOK {
+		s.T.Fatalf("%s: got %d %s (%v)", query.Encode(), status, text, err)
+	}
+	for _, item := range page.Items {
+		ids = append(ids, item.ID)
+	}
+	return ids, page.NextCursor
 }

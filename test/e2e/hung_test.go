@@ -1,3 +1,5 @@
+//go:build full || long
+
 package e2e
 
 import (
@@ -17,8 +19,9 @@ import (
 func TestHungTransactionsLeaveRoom(t *testing.T) {
 	t.Parallel()
 	e := servicetest.NewEnv(t)
+	e.UseDeadlines()
 	const before = 5
-	e.Timing += servicetest.ShortLease
+	e.ShortenLease()
 	dieCommitted(e, before)
 	s := e.Start().Ready()
 	release := e.Hold("k")

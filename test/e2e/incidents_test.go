@@ -1,4 +1,4 @@
-//go:build incidents
+//go:build long
 
 package e2e
 
@@ -30,7 +30,7 @@ var asShipped = flag.Bool("as-shipped", false, "TestIncidents waits as long as t
 // TestIncidents plays incidents on a real stack. Each one fires its alert, the steps in docs/alerts.md fix it, and the alert
 // ends. The test uses the shipped alerts with shorter times.
 //
-//	go test ./test/e2e -tags incidents -run TestIncidents -v
+//	go test ./test/e2e -tags long -run TestIncidents -v
 func TestIncidents(t *testing.T) {
 	t.Parallel()
 	p := newPlay(t)
@@ -62,6 +62,7 @@ type incident struct {
 func newPlay(t *testing.T) *play {
 	t.Helper()
 	e, stack := servicetest.NewLentEnv(t, devstack.Options{BrokerConfig: map[string]string{"maxMessageSize": "65536", "timerWheelEnable": "true"}})
+	e.UseDeadlines()
 	p := &play{Env: e, stack: stack, limit: 2 * time.Minute, keysFile: filepath.Join(t.TempDir(), "keys.yaml")}
 	for topic, queues := range map[string]int{"wide-": 8, "line-": 1, "missing-": 1} {
 		if err := e.MQ.Admin().CreateTopic(t.Context(), topic+e.Topic, queues); err != nil {

@@ -41,7 +41,7 @@ func TestKilledAt(t *testing.T) {
 				e := open(t)
 				e.Transport = transport
 				if tc.point != "end-sent" { // one case has the real lease
-					e.Timing += servicetest.ShortLease
+					e.ShortenLease()
 				}
 				s := e.Start(fmt.Sprintf("TXSVC_FAILPOINT=%s@%d", tc.point, inFlight)).Ready()
 				var wg sync.WaitGroup

@@ -1,3 +1,5 @@
+//go:build full || long
+
 package e2e
 
 import (
@@ -33,7 +35,7 @@ func TestHalfMessageGone(t *testing.T) {
 	t.Parallel()
 	e := servicetest.NewEnv(t)
 	const count = 10
-	e.Timing += servicetest.ShortLease
+	e.ShortenLease()
 	dieCommitted(e, count)
 	// Point the rows at offsets without a message. To the service, this looks like a broker that has lost its store.
 	if _, err := e.DB.Exec(context.Background(), `UPDATE txsvc.transactions SET commit_log_offset = commit_log_offset + 1000000000000`); err != nil {
@@ -67,7 +69,7 @@ func TestHalfMessageReplaced(t *testing.T) {
 	t.Parallel()
 	e := servicetest.NewEnv(t)
 	const count = 10
-	e.Timing += servicetest.ShortLease
+	e.ShortenLease()
 	dieCommitted(e, count)
 	if _, err := e.DB.Exec(context.Background(), `WITH pairs AS (
 			SELECT id, commit_log_offset c, queue_offset q, lead(id, 1, (SELECT min(id) FROM txsvc.transactions)) OVER (ORDER BY id) AS next
@@ -89,7 +91,7 @@ func TestHalfMessageDiscarded(t *testing.T) {
 	once["transactionCheckMax"] = "1"
 	e, _ := servicetest.NewLentEnv(t, devstack.Options{BrokerConfig: once})
 	const count = 10
-	e.Timing += servicetest.ShortLease
+	e.ShortenLease()
 	dieCommitted(e, count)
 	await.Success(t, 60*time.Second, func() error { // the broker moves half messages to this topic when it gives up its check-backs
 		given, err := e.MQ.Reader().MaxOffset(context.Background(), devstack.BrokerName(0), "TRANS_CHECK_MAX_TIME_TOPIC", 0)

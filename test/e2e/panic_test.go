@@ -1,3 +1,5 @@
+//go:build full || long
+
 package e2e
 
 import (
@@ -136,22 +138,4 @@ func endedSince(e *servicetest.Env, offset int64) map[int64]bool {
 		}
 	})
 	return ended
-}
-
-// pullAll calls each for the messages in queue 0 of the topic on broker-a, from offset until it has reached end.
-func pullAll(e *servicetest.Env, topic string, offset, end int64, each func(remoting.Message)) {
-	e.T.Helper()
-	for offset < end {
-		result, err := e.MQ.Reader().Pull(e.T.Context(), "broker-a", "reader", topic, 0, offset, 32, 0)
-		if err != nil {
-			e.T.Fatal(err)
-		}
-		for _, m := range result.Messages {
-			each(m)
-		}
-		if result.NextOffset <= offset {
-			e.T.Fatalf("%s ends at %d, before its end %d", topic, offset, end)
-		}
-		offset = result.NextOffset
-	}
 }

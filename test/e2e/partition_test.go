@@ -1,3 +1,5 @@
+//go:build full || long
+
 package e2e
 
 import (
@@ -46,6 +48,7 @@ func TestBrokerNetwork(t *testing.T) {
 			t.Run(name+"/"+transport, func(t *testing.T) {
 				t.Parallel()
 				e := servicetest.NewEnv(t)
+				e.UseDeadlines()
 				e.Transport = transport
 				broker, through := behindNetwork(e)
 				s := e.Start(through).Ready()
@@ -118,7 +121,8 @@ func loadService(s *servicetest.Service, clients int) (finish func() (created, r
 func TestHeldUpBeyondTheLease(t *testing.T) {
 	t.Parallel()
 	e := servicetest.NewEnv(t)
-	e.Timing += ",LongestBackoff=10s" // the copies are counted after this time
+	e.UseDeadlines()
+	e.Timing.LongestBackoff = 10 * time.Second // the copies are counted after this time
 	broker, through := behindNetwork(e)
 	cutOff, other := e.Start(through).Ready(), e.Start().Ready()
 	release := e.Hold("k")

@@ -1,3 +1,5 @@
+//go:build full || long
+
 package e2e
 
 import (
@@ -10,16 +12,9 @@ import (
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
-	"github.com/txsvc/txsvc/test/harness/rig"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
-
-// powerCuts has a broker whose log the tests cut.
-type powerCuts struct {
-	*servicetest.Env
-	stack *devstack.Stack
-}
 
 func newPowerCuts(t *testing.T, brokerConfig map[string]string) powerCuts {
 	t.Helper()
@@ -38,25 +33,6 @@ kinds:
     local: {sql: "SELECT pg_advisory_xact_lock_shared(hashtext('all'))"}
 `, e.Topic))
 	return powerCuts{e, stack}
-}
-
-func (p powerCuts) logEnd() int64 {
-	p.T.Helper()
-	end, err := rig.LogEnd(p.stack, 0)
-	if err != nil {
-		p.T.Fatal(err)
-	}
-	return end
-}
-
-func (p powerCuts) cut(offset int64) {
-	p.T.Helper()
-	if _, err := rig.CutLog(p.stack, 0, offset); err != nil {
-		p.T.Fatal(err)
-	}
-	if err := p.stack.Broker(0).Start(p.T.Context()); err != nil {
-		p.T.Fatal(err)
-	}
 }
 
 // awaitWaiting waits until this number of local transactions wait for a lock.

@@ -1,3 +1,5 @@
+//go:build full || long
+
 package e2e
 
 import (
@@ -34,6 +36,7 @@ func newProxiedEnvOn(t *testing.T, stack *devstack.Stack, databaseURL string) (*
 	}
 	t.Cleanup(proxy.Pause) // an idle proxy needs CPU time; the stack's next test resumes it
 	e := servicetest.NewEnvOn(t, databaseURL, stack.Nameservers())
+	e.UseDeadlines()
 	for _, b := range e.MQ.Status().Brokers {
 		share := remoting.QueueData{Broker: b.Name, Read: servicetest.Queues, Write: servicetest.Queues, Perm: remoting.PermRead | remoting.PermWrite}
 		await.Success(t, servicetest.ReadyTimeout, func() error { return e.MQ.Admin().ChangeTopic(t.Context(), e.Topic, share, "+message.type=FIFO") })

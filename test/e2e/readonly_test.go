@@ -1,3 +1,5 @@
+//go:build full || long
+
 package e2e
 
 import (
@@ -20,7 +22,6 @@ func TestReadOnlyDatabase(t *testing.T) {
 			t.Parallel()
 			e := servicetest.NewEnv(t)
 			e.DatabaseURL += fmt.Sprintf("&pool_max_conns=%d", conns)
-			e.Timing += ",BeginWithin=20s,ConnectWithin=10s" // all connections are opened at once, which takes seconds on a busy machine
 			s := e.Start().Ready()
 			inParallel(s, 2*conns, "before", http.StatusCreated)
 			e.Settle(servicetest.RecoverLimit)

@@ -1,3 +1,5 @@
+//go:build full || long
+
 package e2e
 
 import (
@@ -27,6 +29,7 @@ kinds:
 func TestOnCall(t *testing.T) {
 	t.Parallel()
 	e, stack := servicetest.NewLentEnv(t, devstack.Options{})
+	e.UseDeadlines()
 	e.Config = e.WriteConfig(fmt.Sprintf(blockedKinds, e.Topic))
 	s := e.Start().Ready()
 	e.AwaitTopic()

@@ -62,3 +62,31 @@ func halvesSince(e *servicetest.Env, offset int64) []remoting.Message {
 	})
 	return found
 }
+
+// pullAll calls each for the messages in queue 0 of the topic on broker-a, from offset until it has reached end.
+func pullAll(e *servicetest.Env, topic string, offset, end int64, each func(remoting.Message)) {
+	e.T.Helper()
+	for offset < end {
+		result, err := e.MQ.Reader().Pull(e.T.Context(), "broker-a", "reader", topic, 0, offset, 32, 0)
+		if err != nil {
+			e.T.Fatal(err)
+		}
+		for _, m := range result.Messages {
+			each(m)
+		}
+		if result.NextOffset <= offset {
+			e.T.Fatalf("%s ends at %d, before its end %d", topic, offset, end)
+		}
+		offset = result.NextOffset
+	}
+}
+
+// countHalves returns how many half messages the broker has ever stored, including the copies that it stores to ask about them.
+func countHalves(e *servicetest.Env) int64 {
+	e.T.Helper()
+	n, err := e.MQ.Reader().MaxOffset(e.T.Context(), "broker-a", "RMQ_SYS_TRANS_HALF_TOPIC", 0)
+	if err != nil {
+		e.T.Fatal(err)
+	}
+	return n
+}

@@ -1,3 +1,5 @@
+//go:build full || long
+
 package e2e
 
 import (
@@ -33,6 +35,24 @@ var releases = []release{
 	{commit: "30ad591", schema: 20},
 	{commit: "be1b7a5", schema: 61, external: true, tracks: true},
 	{commit: "37de344", schema: 101, external: true, tracks: true},
+	{commit: "f7a5da4", schema: 110, external: true, tracks: true},
+}
+
+// The check for breaking changes sees only the paths of the released document,
+// so that file must be the last release's own.
+func TestReleasedDocumentIsCurrent(t *testing.T) {
+	t.Parallel()
+
+	source := releases[len(releases)-1].commit + ":openapi.yaml"
+	want, err := exec.CommandContext(t.Context(), "git", "show", source).Output()
+	if err != nil {
+		t.Fatalf("git show %s: %v", source, err)
+	}
+
+	got, err := os.ReadFile("../../docs/openapi-released.yaml")
+	if err != nil || !bytes.Equal(got, want) {
+		t.Errorf("docs/openapi-released.yaml is not %s (%v)", source, err)
+	}
 }
 
 // releasedKinds work with the released programs and with the current one. The first %s is the topic.

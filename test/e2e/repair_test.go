@@ -13,6 +13,7 @@ import (
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/rig"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
@@ -196,68 +197,27 @@ func (r *repairs) mustPostOrdered(s *servicetest.Service, id string) remoting.Me
 	return r.One(id)
 }
 
-// TestLossWaits: the service sends nothing again after a loss of more than ten minutes, or to an empty store. It tells the operator,
-// and delivers new messages.
-func TestLossWaits(t *testing.T) {
-	t.Parallel()
-	stack, databaseURL := stacktest.Lent(t, smallLogFiles)
-	r := newRepairs(t, stack, databaseURL)
-	s := r.Start().Ready()
-	r.mustPostOrdered(s, "kept")
-	end := r.logEnd()
-	r.mustPostOrdered(s, "old")
-	s.Stop()
-	r.Exec(`UPDATE txsvc.brokers SET seen_at = now() + interval '15 minutes'`) // the run has answered for so long without the message
-	r.awaitCompared(func() { r.cut(end); s = r.Start() })
-	s.Degraded("repair:broker-a", "more than ten minutes")
-	r.mustPostOrdered(s, "new")
-	r.assertLosses("waiting")
-	if got := r.Visible(); len(got) != 2 || got["old"] != nil {
-		t.Errorf("got %d messages, want only kept and new", len(got))
-	}
-
-	r.awaitCompared(func() {
-		r.stack.Broker(0).Kill()
-		for _, name := range []string{"commitlog", "consumequeue", "index", "checkpoint", "abort"} {
-			if err := os.RemoveAll(r.storePath(name)); err != nil {
-				t.Fatal(err)
-			}
-		}
-		r.startBroker()
-	})
-	r.assertLosses("waiting", "waiting empty")
-	s.AwaitLog("empty store", 1)
-	r.mustPostOrdered(s, "newest")
-	if got, waiting := len(r.Visible()), s.AwaitMetric(`txsvc_losses_waiting{broker="broker-a"}`, 2); got != 1 || waiting != 2 {
-		t.Errorf("got %d messages and %v losses that wait, want 1 and 2", got, waiting)
-	}
+// powerCuts has a broker whose log the tests cut.
+type powerCuts struct {
+	*servicetest.Env
+	stack *devstack.Stack
 }
 
-// TestRepairAfterClockWasSetBack: the database's times are from a clock that was 200 s ahead, and the broker's index finds nothing.
-// A restart of the broker doubles no message, and a loss is repaired.
-func TestRepairAfterClockWasSetBack(t *testing.T) {
-	t.Parallel()
-	stack := stacktest.Private(t, devstack.Options{BrokerConfig: map[string]string{"messageIndexEnable": "false"}})
-	r := newRepairs(t, stack, stacktest.NewMigrated(t))
-	s := r.Start().Ready()
-	const early = 3
-	for i := range early {
-		r.mustPostOrdered(s, fmt.Sprint("early-", i))
+func (p powerCuts) logEnd() int64 {
+	p.T.Helper()
+	end, err := rig.LogEnd(p.stack, 0)
+	if err != nil {
+		p.T.Fatal(err)
 	}
-	s.Stop()
-	r.Exec(`UPDATE txsvc.transactions SET decided_at = decided_at + interval '200 s', delivered_at = delivered_at + interval '200 s'`)
-	r.awaitCompared(func() { r.stack.Broker(0).Kill(); r.startBroker(); s = r.Start() })
-	if got := r.SettleInOrder(servicetest.RecoverLimit); got != early {
-		t.Errorf("got %d messages, want %d", got, early)
-	}
+	return end
+}
 
-	end := r.logEnd()
-	r.mustPostOrdered(s, "lost")
-	s.Stop()
-	// The loss becomes older than the other messages, as if the next run had stored those.
-	r.Exec(`UPDATE txsvc.brokers SET seen_at = now() + interval '200 s', known_since = now() - interval '1 hour';
-		UPDATE txsvc.transactions SET (created_at, decided_at, delivered_at) = (SELECT at, at, at FROM (SELECT now() - interval '3 min') AS t (at)) WHERE id = 'lost'`)
-	r.awaitCompared(func() { r.cut(end); r.Start() })
-	r.assertLosses("repaired 1")
-	r.SettleInOrder(servicetest.RecoverLimit)
+func (p powerCuts) cut(offset int64) {
+	p.T.Helper()
+	if _, err := rig.CutLog(p.stack, 0, offset); err != nil {
+		p.T.Fatal(err)
+	}
+	if err := p.stack.Broker(0).Start(p.T.Context()); err != nil {
+		p.T.Fatal(err)
+	}
 }

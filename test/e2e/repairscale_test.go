@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
@@ -21,7 +22,7 @@ func TestRepairAtScale(t *testing.T) {
 	const old, recent, lost = 9_000_000, 1_000_000, 5000
 	e, stack := servicetest.NewPrivateEnv(t, devstack.Options{})
 	r := &repairs{powerCuts: powerCuts{withPublishing(e, false), stack}}
-	e.Timing = ""
+	e.Timing = txn.DefaultTiming()
 	e.Exec(fmt.Sprintf(`INSERT INTO txsvc.transactions (id, kind, state, delivery, shard_key, topic, tag, broker, queue_id, selector, reason, uniq_key,
 			commit_log_offset, queue_offset, created_at, decided_at)
 		SELECT lpad(n::text, 9, '0'), 'old', 'committed', 'tracked', 'k', '%s', '', 'broker-a', n %% 4, 'hash', '', n::text, 0, 0, at, at

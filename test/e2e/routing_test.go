@@ -1,3 +1,5 @@
+//go:build full || long
+
 package e2e
 
 import (
@@ -202,7 +204,7 @@ func (r *routes) read(topic string, into map[string][]servicetest.Queue) error {
 	for id, copies := range found {
 		for _, m := range copies {
 			// A message has only the address of its broker, so look up the name.
-			into[id] = append(into[id], servicetest.Queue{r.brokerAt(m.StoreHost.String()), int(m.QueueID)})
+			into[id] = append(into[id], servicetest.Queue{Broker: r.brokerAt(m.StoreHost.String()), ID: int(m.QueueID)})
 		}
 	}
 	return nil

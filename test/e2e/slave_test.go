@@ -1,3 +1,5 @@
+//go:build full || long
+
 package e2e
 
 import (
@@ -33,6 +35,7 @@ func TestSlaveAway(t *testing.T) {
 	config := map[string]string{"brokerRole": "SYNC_MASTER", "inSyncReplicas": "2", "minInSyncReplicas": "2", "slaveTimeout": "2000"}
 	maps.Copy(config, servicetest.Impatient)
 	e, stack := servicetest.NewPrivateEnv(t, devstack.Options{Slaves: true, BrokerConfig: config})
+	e.UseDeadlines()
 	withCountedKinds(e)
 	if err := e.MQ.Admin().CreateTopic(t.Context(), e.Topic+"-plain", servicetest.Queues); err != nil {
 		t.Fatal(err)
@@ -113,14 +116,4 @@ func refusedByTheMaster(s *servicetest.Service, body string) {
 	if a.Code != "broker_unavailable" || !strings.Contains(a.Detail, "FLUSH_SLAVE_TIMEOUT (no slave confirmed it in time); nothing was changed") {
 		s.T.Errorf("got %s", a.Raw)
 	}
-}
-
-// countHalves returns how many half messages the broker has ever stored, including the copies that it stores to ask about them.
-func countHalves(e *servicetest.Env) int64 {
-	e.T.Helper()
-	n, err := e.MQ.Reader().MaxOffset(e.T.Context(), "broker-a", "RMQ_SYS_TRANS_HALF_TOPIC", 0)
-	if err != nil {
-		e.T.Fatal(err)
-	}
-	return n
 }

@@ -1,3 +1,5 @@
+//go:build full || long
+
 package e2e
 
 import (
@@ -27,6 +29,7 @@ func newStandbyEnv(t *testing.T) (e *servicetest.Env, primary, standby *rig.Serv
 		t.Fatal(err)
 	}
 	e = servicetest.NewEnvMigrating(t, rig.EitherURL(primary, standby), servicetest.ImpatientBrokers(t))
+	e.UseDeadlines()
 	e.Config = e.WriteConfig(fmt.Sprintf(`
 kinds:
   order.create:

@@ -1,3 +1,5 @@
+//go:build full || long
+
 package e2e
 
 import (
@@ -18,6 +20,7 @@ import (
 func TestProxyIsNoNameserver(t *testing.T) {
 	t.Parallel()
 	e, stack := servicetest.NewPrivateEnv(t, devstack.Options{})
+	e.UseDeadlines()
 	e.Config = e.WriteConfig(fmt.Sprintf(`
 kinds:
   order.create: {path: /v1/orders, topic: %[1]s, local: {handler: orders}}

@@ -1,3 +1,5 @@
+//go:build full || long
+
 package e2e
 
 import (
@@ -17,6 +19,7 @@ import (
 func TestSuspendedInCommit(t *testing.T) {
 	t.Parallel()
 	e := servicetest.NewEnv(t)
+	e.UseDeadlines()
 	e.Config = e.WriteConfig(fmt.Sprintf(`
 kinds:
   slow:

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -489,50 +488,6 @@ func TestTenantsNeverMeet(t *testing.T) {
 			}
 		}
 	})
-}
-
-// TestTenantsFence: the process dies after it has sent the half message of a tenant's transaction. The fence belongs to the
-// tenant, although the half message does not name the tenant. The next attempt replaces the fence.
-func TestTenantsFence(t *testing.T) {
-	t.Parallel()
-	e := servicetest.NewImpatientEnv(t)
-	clients := newTenantsEnv(t, e)
-	keys := "TXSVC_API_KEYS_FILE=" + clients["none"].keys
-	dying := e.Start(keys, "TXSVC_FAILPOINT=half-sent@1").Ready()
-	request := dying.Request("/v1/transactions", note("n-1", 1))
-	request.Header.Set("Authorization", "Bearer "+clients["acme"].key)
-	if a, err := dying.Do(request); err == nil {
-		t.Fatalf("got an answer from a dead process: %s", a.Raw)
-	}
-	dying.AwaitDeath()
-	s := e.Start(keys).Ready()
-	for _, c := range clients {
-		c.url = s.URL
-	}
-	var fence said
-	await.Success(t, 20*time.Second, func() error {
-		if fence = clients["acme"].get("n-1"); !bytes.Contains([]byte(fence.body), []byte(`"abandoned"`)) {
-			return fmt.Errorf("the half message is not given up yet: %s", fence.body)
-		}
-		return nil
-	})
-	if got := fence.transaction(); got["id"] != "n-1" || got["tenant"] != "acme" {
-		t.Errorf("the fence: got %s", fence.body)
-	}
-	if got := clients["operator"].get("acme/n-1"); got.transaction()["id"] != "n-1" || got.transaction()["tenant"] != "acme" {
-		t.Errorf("the fence, for an operator: got %s, want that of the tenant", got.body)
-	}
-	for name, id := range map[string]string{"acme.b": "n-1", "none": "acme/n-1", "operator": "n-1"} {
-		if a := clients[name].get(id); a.status != http.StatusNotFound {
-			t.Errorf("the fence, for %s: got %s", name, a.body)
-		}
-	}
-	if a := clients["acme"].post("n-1", 2); a.status != http.StatusCreated || a.replayed() || a.transaction()["tenant"] != "acme" {
-		t.Errorf("the next attempt: got %+v", a)
-	}
-	if a := clients["operator"].get("acme/n-1"); a.transaction()["state"] != "committed" || a.transaction()["tenant"] != "acme" {
-		t.Errorf("the row in the fence's place: got %s", a.body)
-	}
 }
 
 // TestTenantsBegin: a service that ran without tenants gets some. An old id such as "acme/n-1" does not pass to the tenant acme.

@@ -1,3 +1,5 @@
+//go:build full || long
+
 package e2e
 
 import (
@@ -8,7 +10,7 @@ import (
 	"testing"
 )
 
-// TestToolsAreNamed: if .ci/tools, the first step of `make test`, cannot fetch the programs that tests need, its error names
+// TestToolsAreNamed: if .ci/tools, the first step of `make test-all`, cannot fetch the programs that tests need, its error names
 // them.
 func TestToolsAreNamed(t *testing.T) {
 	t.Parallel()
@@ -38,7 +40,7 @@ func TestToolsAreNamed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, recipe, _ := strings.Cut(string(makefile), "\ntest:"); !strings.Contains(recipe, "\n\t@.ci/tools\n\tgo build") {
-		t.Error("make test does not begin with .ci/tools")
+	if _, recipe, _ := strings.Cut(string(makefile), "\ntest-all:"); !strings.Contains(recipe, "\n\t@.ci/tools\n\tgo build") {
+		t.Error("make test-all does not begin with .ci/tools")
 	}
 }

@@ -1,3 +1,5 @@
+//go:build full || long
+
 package e2e
 
 import (
@@ -53,7 +55,7 @@ func TestPublishWhileBrokerIsAway(t *testing.T) {
 	t.Parallel()
 	e, stack := servicetest.NewLentEnv(t, devstack.Options{})
 	const longestBackoff = 2 * time.Second
-	e.Timing += fmt.Sprint(",LongestBackoff=", longestBackoff)
+	e.Timing.LongestBackoff = longestBackoff
 	withPublishing(e, true).Start().Ready().Stop()
 	stack.Broker(0).Kill()
 	publishRange(e, `'key-' || n % 3`, 1, 20, "")

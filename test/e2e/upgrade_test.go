@@ -188,12 +188,20 @@ func (f *fleet) restart(to release, program string) {
 // refuses some while replicas may be running.
 func (f *fleet) migrateDown(schema int) {
 	await.Success(f.T, 2*time.Minute, func() error {
+		if f.schemaVersion() == schema { // the release may have today's schema
+			return nil
+		}
+
 		out, err := servicetest.Command(f.T, []string{"TXSVC_DATABASE_URL=" + f.DatabaseURL}, "migrate", "down")
-		if got := f.Value(`SELECT max(version_id) FROM txsvc.migrations_core`); got != schema {
+		if got := f.schemaVersion(); got != schema {
 			return fmt.Errorf("got schema %d, want %d: %s, %v", got, schema, out, err)
 		}
 		return nil
 	})
+}
+
+func (f *fleet) schemaVersion() int {
+	return f.Value(`SELECT max(version_id) FROM txsvc.migrations_core`)
 }
 
 // compareAnswers asks for each stored transaction, and expects its first answer. The load waits meanwhile.

@@ -1,3 +1,5 @@
+//go:build full || long
+
 package e2e
 
 import (
@@ -23,6 +25,7 @@ func TestWhatWaitsIsTold(t *testing.T) {
 	t.Parallel()
 	stack, _ := stacktest.Lent(t, devstack.Options{BrokerConfig: servicetest.Impatient})
 	e, postgres := servicetest.NewLentDatabaseEnv(t, stack.Nameservers())
+	e.UseDeadlines()
 	e.Config = e.WriteConfig(fmt.Sprintf(`
 topics:
   %[1]s: {selector: {type: hash, on_change: refuse}}

@@ -5,6 +5,7 @@ package faults
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"os/exec"
@@ -15,6 +16,7 @@ import (
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/util/pause"
 	"github.com/txsvc/txsvc/migrations"
+	"github.com/txsvc/txsvc/test/harness/await"
 )
 
 // The tests of this file make RocketMQ damage its own store. The damage differs from run to run, so they are not among the faults.
@@ -35,7 +37,15 @@ func TestLastByteOfTheDisk(t *testing.T) {
 	s.publishFor(3 * time.Second)
 	s.stack.Broker(0).Kill()
 	s.must(s.startBroker(0))
-	s.judge()
+
+	s.awaitRepair()
+	if got := s.count(); got.Lost != 0 || got.Doubled != 0 || got.Ghost != 0 {
+		t.Errorf("got %+v, want nothing lost or doubled, and no ghosts", got)
+	}
+	if got := s.reconcile(); got != 0 {
+		t.Errorf("reconcile: got the exit code %d, want 0", got)
+	}
+	s.assertNothingToRepair()
 }
 
 // A DLedger leader that is killed and returns with its store leaves confirmed messages out of its queues.
@@ -53,7 +63,19 @@ func TestLeaderReturnsWithItsStore(t *testing.T) {
 		s.must(startProcess(s.group.Member(leader)))
 		s.awaitDelivered()
 	}
-	s.judge()
+
+	// Members whose queues are whole have each resent message twice.
+	const maxDoubledPercent = 25
+
+	resent := s.awaitRepair()
+	got := s.count()
+	if got.Lost != 0 || got.Ghost != 0 {
+		t.Errorf("got %+v, want nothing lost, and no ghosts", got)
+	}
+	if got.Doubled > resent || got.Doubled*100 > got.Committed*maxDoubledPercent {
+		t.Errorf("got %+v, want copies only of the %d resent messages, and of at most %d%%", got, resent, maxDoubledPercent)
+	}
+	s.assertNothingToRepair()
 }
 
 // storeTest has a stack and one replica, without links.
@@ -80,7 +102,10 @@ func newStoreTest(t *testing.T, smallDisk bool) *storeTest {
 		s.must(err)
 		s.atClose(s.disk.unmount)
 	}
-	s.stack, err = devstack.Start(ctx, devstack.Options{Dir: stack, JavaOptions: []string{"-XX:TieredStopAtLevel=1"}, ClassArchive: true})
+	s.stack, err = devstack.Start(ctx, devstack.Options{
+		Dir: stack, RocketMQVersion: devstack.BaselineVersion,
+		JavaOptions: []string{"-XX:TieredStopAtLevel=1"}, ClassArchive: true,
+	})
 	s.must(err)
 	s.atClose(s.stack.Kill)
 	s.must(migrations.Up(ctx, s.stack.DatabaseURL(), migrations.Core))
@@ -144,11 +169,11 @@ func (s *storeTest) awaitDelivered() {
 }
 
 // count compares the queues with the rows.
-func (s *storeTest) count(when string) Sweep {
+func (s *storeTest) count() Sweep {
 	s.awaitDelivered()
 	c, err := s.compare(s.t.Context(), sqlLedger(Publish, storeTopic, s.db, publishedEntries), excuses{})
 	s.must(err)
-	s.t.Logf("%s: %+v", when, c.Sweep)
+	s.t.Logf("%+v", c.Sweep)
 	return c.Sweep
 }
 
@@ -161,20 +186,29 @@ func (s *storeTest) reconcile(args ...string) int {
 	return cmd.ProcessState.ExitCode()
 }
 
-// judge demands that the service has repaired each loss, or that reconcile finds and repairs it.
-func (s *storeTest) judge() {
-	found, want := s.count("after the service's own repair"), 0
-	var losses string
-	s.must(s.db.QueryRow(s.t.Context(), `SELECT coalesce(json_agg(l)::text, 'none') FROM txsvc.losses l`).Scan(&losses))
-	s.t.Logf("the service has recorded these losses: %s", losses)
-	if found.Lost+found.Doubled > 0 {
-		want = 1
-	}
-	if got := s.reconcile(); got != want {
-		s.t.Errorf("reconcile: got the exit code %d, want %d", got, want)
-	}
+// awaitRepair waits until the service has repaired a loss by itself, and returns
+// the number of messages that it has resent.
+func (s *storeTest) awaitRepair() (resent int) {
+	await.Success(s.t, settleLimit, func() error {
+		var open int
+		err := s.db.QueryRow(s.t.Context(), `SELECT coalesce(sum(missing), 0), count(*) FILTER (WHERE state <> 'repaired')
+			FROM txsvc.losses`).Scan(&resent, &open)
+		if err == nil && (resent == 0 || open > 0) {
+			err = fmt.Errorf("got %d missing messages and %d open losses, want a repaired loss", resent, open)
+		}
+		return err
+	})
+
+	s.t.Logf("the service has resent %d messages", resent)
+	return resent
+}
+
+// assertNothingToRepair checks that an operator's repair sends no message.
+func (s *storeTest) assertNothingToRepair() {
+	before := s.count()
 	s.reconcile("--repair", "--reason", "a damaged store")
-	if got := s.count("after reconcile --repair"); got.Lost+got.Ghost > 0 || got.Doubled > found.Doubled {
-		s.t.Errorf("got %+v, want nothing lost, no ghosts, and no more copies", got)
+
+	if after := s.count(); after != before {
+		s.t.Errorf("reconcile --repair changed the queues from %+v to %+v", before, after)
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/await"
-	"github.com/txsvc/txsvc/test/harness/rig"
+	"github.com/txsvc/txsvc/test/harness/patient"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 	"github.com/txsvc/txsvc/test/model/broker"
 	"github.com/txsvc/txsvc/test/model/world"
@@ -202,30 +202,13 @@ func TestModelOfTheBroker(t *testing.T) {
 
 func TestRealBroker(t *testing.T) { connect(t, stacktest.Shared(t).Nameservers).conform() }
 
-func TestRealPowerCut(t *testing.T) {
-	t.Parallel()
-	// Without scans, the broker writes no copy of a half message to the offsets that the test compares.
-	stack, _ := stacktest.Lent(t, devstack.Options{BrokerConfig: map[string]string{"transactionCheckInterval": "3600000"}})
-	connect(t, stack.Nameservers()).conformPowerCut(func() func() {
-		end, err := rig.LogEnd(stack, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return func() {
-			if _, err := rig.CutLog(stack, 0, end); err != nil {
-				t.Fatal(err)
-			}
-			if err := stack.Broker(0).Start(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-		}
-	})
-}
-
 // connect creates a topic on a real broker, and connects to it like the service.
 func connect(t *testing.T, nameservers []string) subject {
 	t.Helper()
-	reader, err := remoting.New(remoting.Config{Nameservers: nameservers, Group: "model-" + remoting.UniqKey()})
+	reader, err := remoting.New(remoting.Config{
+		Nameservers: nameservers, Group: "model-" + remoting.UniqKey(),
+		DialTimeout: patient.Timeout, ReplyTimeout: patient.Timeout,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -238,7 +221,7 @@ func connect(t *testing.T, nameservers []string) subject {
 		t.Fatal(err)
 	}
 	c, err := rocketmq.New(rocketmq.Config{
-		Nameservers: nameservers, Group: topic, Timing: txn.DefaultTiming(), Logger: slog.New(slog.DiscardHandler),
+		Nameservers: nameservers, Group: topic, Timing: patient.Timing(), Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -1,3 +1,5 @@
+//go:build full || long
+
 package repo
 
 import (
@@ -62,15 +64,6 @@ func TestManifests(t *testing.T) {
 			t.Errorf("%s is not current: run make manifests", file)
 		}
 	}
-}
-
-func content(t *testing.T, file string) []byte {
-	t.Helper()
-	text, err := os.ReadFile(root + file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return text
 }
 
 // TestUnit: systemd accepts each line of the unit.

@@ -132,3 +132,12 @@ func TestNamedTargetsExist(t *testing.T) {
 		}
 	}
 }
+
+func content(t *testing.T, file string) []byte {
+	t.Helper()
+	text, err := os.ReadFile(root + file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return text
+}

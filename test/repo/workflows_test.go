@@ -35,3 +35,33 @@ func TestPullRequestsAreTested(t *testing.T) {
 		t.Errorf("got the image %s, want %s…", job.Container.Image, want)
 	}
 }
+
+// A scheduled workflow runs the tests that `make test-all` leaves out.
+func TestLongTestsRunWeekly(t *testing.T) {
+	var workflow struct {
+		On   struct{ Schedule []any }
+		Jobs map[string]struct {
+			Strategy struct{ Matrix struct{ Make []string } }
+		}
+	}
+	if err := yaml.Unmarshal(content(t, ".github/workflows/weekly.yml"), &workflow); err != nil {
+		t.Fatal(err)
+	}
+	if len(workflow.On.Schedule) == 0 {
+		t.Error("the workflow has no schedule")
+	}
+
+	var got []string
+	for _, arguments := range workflow.Jobs["test"].Strategy.Matrix.Make {
+		target, _, _ := strings.Cut(arguments, " ")
+		got = append(got, target)
+
+		if !strings.Contains(string(content(t, "Makefile")), "\n"+target+":") {
+			t.Errorf("the Makefile has no target %s", target)
+		}
+	}
+
+	if want := []string{"faults", "upgrade-test", "compat", "test-long", "release-test"}; !slices.Equal(got, want) {
+		t.Errorf("got the targets %q, want %q", got, want)
+	}
+}

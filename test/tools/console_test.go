@@ -121,6 +121,7 @@ func TestConsoleIncidents(t *testing.T) {
 	t.Parallel()
 	stack, databaseURL := stacktest.Lent(t, devstack.Options{BrokerConfig: map[string]string{"maxMessageSize": "65536"}})
 	e := servicetest.NewEnvOn(t, databaseURL, stack.Nameservers())
+	e.UseDeadlines()
 	orders := e.Topic + "-2"
 	if err := e.MQ.Admin().CreateTopic(t.Context(), orders, 2); err != nil {
 		t.Fatal(err)

@@ -70,7 +70,7 @@ type Options struct {
 	// hundred times, and consumers may see messages that much later.
 	TimerSlack time.Duration
 
-	// RocketMQVersion is the version of name server and brokers, from 4.9 on. It is empty for BaselineVersion.
+	// RocketMQVersion is the version of name server and brokers, from 4.9 on. It is empty for the pinned version.
 	RocketMQVersion string
 	// PostgresVersion is the version of PostgreSQL, such as 14.20. It is empty for the pinned version.
 	PostgresVersion string
@@ -131,7 +131,7 @@ func (o Options) withDefaults() (Options, error) {
 		o.PostgresUser = "nobody"
 	}
 	if o.RocketMQVersion == "" {
-		o.RocketMQVersion = BaselineVersion
+		o.RocketMQVersion = RocketMQVersion
 	}
 	if o.PostgresVersion == "" {
 		o.PostgresVersion = PostgresVersion

@@ -16,11 +16,12 @@ import (
 // The pinned versions.
 const (
 	PostgresVersion = "18.1"
-	// RocketMQVersion is what txsvc dev and docker-compose.yml run, with [IdleBrokerConfig]. 5.4.0 cannot start on Linux for arm64,
+	// RocketMQVersion is what txsvc dev, Compose and the tests run, with [IdleBrokerConfig]. 5.4.0 cannot start on Linux for arm64,
 	// because its RocksDB has no library for that platform.
 	RocketMQVersion = "5.5.0"
-	// BaselineVersion is the RocketMQ of a stack whose Options name none. Tests and benchmarks need a broker's default settings for
-	// transactions, and with those, each broker of 5.5.0 keeps a core busy.
+	// BaselineVersion is the RocketMQ of the fault suite and the benchmark. They
+	// need a broker's default settings for transactions, and with those, each
+	// broker of 5.5.0 keeps a core busy.
 	BaselineVersion = "5.4.0"
 
 	// copyGoal pins the version of the Maven plugin, because the default depends on the version of Maven.

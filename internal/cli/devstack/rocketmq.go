@@ -187,6 +187,9 @@ func (s *Stack) BrokerSpec(name, broker string, port int, extra map[string]strin
 		"cleanFileForciblyEnable":        "false", // if other programs fill the disk, the broker must not delete messages
 		"enablePropertyFilter":           "true",  // lets consumers filter with SQL92; the default is off
 	}
+	if s.opts.RocketMQVersion == RocketMQVersion {
+		maps.Copy(config, IdleBrokerConfig())
+	}
 	if s.opts.NoTimers {
 		config["timerWheelEnable"], config["reviveQueueNum"] = "false", "1"
 	}

@@ -1,3 +1,5 @@
+//go:build full || long
+
 package verify
 
 import (
@@ -11,6 +13,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/test/harness/patient"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -29,7 +32,10 @@ func newTwoBrokers(t *testing.T, stack *devstack.Stack, topic string) *twoBroker
 	t.Helper()
 	b := &twoBrokers{t: t, stack: stack, topic: topic}
 	var err error
-	if b.mq, err = remoting.New(remoting.Config{Nameservers: b.stack.Nameservers(), Group: "sender"}); err != nil {
+	if b.mq, err = remoting.New(remoting.Config{
+		Nameservers: b.stack.Nameservers(), Group: "sender",
+		DialTimeout: patient.Timeout, ReplyTimeout: patient.Timeout,
+	}); err != nil {
 		t.Fatal(err)
 	}
 	if err := b.mq.Start(t.Context()); err != nil {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/postgres/rows"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/patient"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
@@ -230,7 +231,7 @@ func TestPlacesInLine(t *testing.T) {
 // TestAsking: each due transaction is given to one process at a time, and to another one if that process has died. A check-back
 // makes a transaction due only if its participant was asked before, at least AskGap ago.
 func TestAsking(t *testing.T) {
-	timing := txn.DefaultTiming()
+	timing := patient.Timing()
 	timing.AskHold, timing.AskGap = 1500*time.Millisecond, time.Second
 	s := newSetup(t, pgtest.WithTiming(timing))
 	s.prepare("tx")
@@ -423,7 +424,7 @@ func (s setup) race(store *pgtest.Store, won func(map[string]txn.Decided, string
 // TestHeldKey: with hold_key, the next transaction of a shard key is prepared only once the previous one is decided. It is
 // refused if the wait exceeds KeyWithin.
 func TestHeldKey(t *testing.T) {
-	timing := txn.DefaultTiming()
+	timing := patient.Timing()
 	timing.KeyWithin = 300 * time.Millisecond
 	s := newSetup(t, pgtest.WithTiming(timing))
 	attempt := func(id, key string) *txn.Attempt {
@@ -439,8 +440,8 @@ func TestHeldKey(t *testing.T) {
 	}
 	done := make(chan txn.Outcome, 1)
 	timing.KeyWithin = pgtest.Patience
-	patient := s.Another(pgtest.WithTiming(timing))
-	go func() { done <- patient.Prepare(context.Background(), attempt("second", "key")) }()
+	unhurried := s.Another(pgtest.WithTiming(timing))
+	go func() { done <- unhurried.Prepare(context.Background(), attempt("second", "key")) }()
 	s.take(txn.DecisionCommit, "first")
 	pgtest.WantKind(t, pgtest.Wait(t, "outcome", done), txn.OutcomePrepared)
 }

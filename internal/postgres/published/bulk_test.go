@@ -1,3 +1,5 @@
+//go:build full || long
+
 package published_test
 
 import (
@@ -26,6 +28,9 @@ func TestBulk(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = bulk.Rollback(context.Background()) }()
+	if _, err := bulk.Exec(t.Context(), `SET LOCAL statement_timeout = 0`); err != nil {
+		t.Fatal(err)
+	}
 	inBulk := func(from, to int) {
 		t.Helper()
 		if _, err := bulk.Exec(t.Context(), `SELECT count(txsvc.publish('lines', 'k' || n, 'bulk')) FROM generate_series($1::int, $2::int) n`, from, to); err != nil {

@@ -1,3 +1,5 @@
+//go:build full || long
+
 package sessions_test
 
 import (
@@ -126,7 +128,7 @@ func TestPgBouncer(t *testing.T) {
 			for _, done := range background {
 				pgtest.WantKind(t, pgtest.Wait(t, "outcome", done), txn.OutcomeCommitted)
 			}
-			if got, want := string(e.Find("sql1").Result), `{"id":"sql1","timeout":"5s"}`; got != want {
+			if got, want := string(e.Find("sql1").Result), `{"id":"sql1","timeout":"1min"}`; got != want {
 				t.Errorf("result: got %s, want %s", got, want)
 			}
 			if n := e.Count(`pg_locks WHERE locktype = 'advisory' AND database = (SELECT oid FROM pg_database WHERE datname = current_database())`); n != 0 {

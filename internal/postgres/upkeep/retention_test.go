@@ -15,8 +15,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/postgres/upkeep"
-	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/patient"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
@@ -33,9 +32,6 @@ const insertOld = `INSERT INTO txsvc.transactions (id, kind, state, delivery, ab
 		('rolled_back', 'none', true), ('prepared', 'none', false)) AS s (state, delivery, abandoned),
 		(VALUES (1), (167), (169), (1000)) AS a (hours), generate_series(1, $1) AS n`
 
-// patience is the longest wait of a test.
-const patience = 20 * time.Second
-
 // env is the database of one test.
 type env struct {
 	t    testing.TB
@@ -46,7 +42,7 @@ type env struct {
 func setup(t testing.TB) *env {
 	t.Helper()
 	url := stacktest.NewMigrated(t)
-	db, err := postgres.Open(t.Context(), url, txn.DefaultTiming(), slog.New(slog.DiscardHandler))
+	db, err := postgres.Open(t.Context(), url, patient.Timing(), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -207,31 +203,6 @@ func TestRetentionPassesLockedRows(t *testing.T) {
 	if deleted := e.sweep(e.retention()); deleted != 5 {
 		t.Errorf("deleted %d, want all 6 but the locked one", deleted)
 	}
-}
-
-// No step may read the whole table, even if its statements were planned while the table was small.
-func TestRetentionReadsOnlyItsBlocks(t *testing.T) {
-	t.Parallel()
-	e := setup(t)
-	r := e.retention()
-	for range 10 {
-		e.exec(`UPDATE txsvc.retention SET next_at = now()`)
-		e.sweep(r)
-	}
-	e.exec(insertOld, 2000)
-	e.exec(`SELECT pg_stat_reset_single_table_counters('txsvc.transactions'::regclass); UPDATE txsvc.retention SET next_at = now()`)
-	e.sweep(r)
-	await.True(t, patience, "statistics of the deletes", func() bool { // a session reports its statistics some seconds late
-		var sequential, deleted int64
-		if err := e.side.QueryRow(t.Context(), `SELECT seq_scan, n_tup_del FROM pg_stat_user_tables
-			WHERE schemaname = 'txsvc' AND relname = 'transactions'`).Scan(&sequential, &deleted); err != nil {
-			t.Fatal(err)
-		}
-		if sequential > 0 {
-			t.Fatalf("the table was read as a whole %d times", sequential)
-		}
-		return deleted > 0
-	})
 }
 
 // A sweep removes the bodies that were kept only for a repair, when no repair can need them any more.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -216,33 +215,6 @@ func TestCancelledCallsHarmNobody(t *testing.T) {
 	group.Wait()
 	if s := c.Status(); !s.Brokers[0].Ready() {
 		t.Errorf("got %+v", s)
-	}
-}
-
-// RocketMQ's own mqadmin finds our producer. It also finds our messages, by id and by key.
-func TestMQAdminFindsUs(t *testing.T) {
-	t.Parallel()
-	stack := stacktest.Shared(t)
-	c := newClient(t, nil)
-	topic, broker := newTopic(t, c, 1), anyBroker(t, c)
-	sent := sendHalf(t, c, broker, topic, 0)
-	end(t, c, broker, topic, sent, Commit)
-	for _, args := range [][]string{
-		{"producerConnection", "-g", c.Group(), "-t", topic},
-		{"queryMsgByUniqueKey", "-t", topic, "-i", sent.UniqKey},
-		{"queryMsgByKey", "-t", topic, "-k", "k1"},
-	} {
-		want := sent.UniqKey
-		if args[0] == "producerConnection" {
-			want = c.ClientID()
-		}
-		await.Success(t, 20*time.Second, func() error {
-			out, err := stack.MQAdmin(t.Context(), args...)
-			if err == nil && !strings.Contains(out, want) {
-				err = fmt.Errorf("no %s in:\n%s", want, out)
-			}
-			return err
-		})
 	}
 }
 

@@ -1,3 +1,5 @@
+//go:build full || long
+
 package remoting
 
 import (
@@ -327,14 +329,4 @@ func (c *Client) watchRoute(topic string) (lost chan int, stop func()) {
 		}
 	}()
 	return lost, func() { close(done) }
-}
-
-// sendHalf sends a half message, and repeats it if the machine is too busy.
-func sendHalf(t *testing.T, c *Client, broker, topic string, queue int) (sent SendResult) {
-	t.Helper()
-	await.Success(t, 10*time.Second, func() (err error) {
-		sent, err = c.Sender().Send(t.Context(), broker, half(topic, queue, "body"))
-		return err
-	})
-	return sent
 }

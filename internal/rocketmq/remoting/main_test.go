@@ -11,6 +11,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/patient"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -22,6 +23,10 @@ func TestMain(m *testing.M) {
 func newClient(t testing.TB, change func(*Config)) *Client {
 	t.Helper()
 	cfg := Config{Nameservers: stacktest.Shared(t).Nameservers, Group: "remoting-" + UniqKey()}
+	cfg.DialTimeout = patient.Timeout
+	cfg.ReplyTimeout = patient.Timeout
+	cfg.WriteTimeout = patient.Timeout
+	cfg.AckTimeout = patient.Timeout
 	if change != nil {
 		change(&cfg)
 	}
@@ -37,13 +42,13 @@ func startClient(t testing.TB, cfg Config, handle func(context.Context, Checkbac
 	if handle != nil {
 		c.OnCheckback(handle)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), patient.Timeout)
 	defer cancel()
 	if err := c.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), patient.Timeout)
 		defer cancel()
 		if err := c.Close(ctx); err != nil {
 			t.Errorf("closing: %v", err)
@@ -55,7 +60,7 @@ func startClient(t testing.TB, cfg Config, handle func(context.Context, Checkbac
 
 func awaitReady(t testing.TB, c *Client) {
 	t.Helper()
-	await.Success(t, 20*time.Second, func() error {
+	await.Success(t, patient.Timeout, func() error {
 		s := c.Status()
 		if len(s.Brokers) == 0 {
 			return fmt.Errorf("no brokers: %w", errors.Join(s.NameserverErr))
@@ -75,7 +80,7 @@ var topicCount atomic.Int64
 func newTopic(t testing.TB, c *Client, queues int) string {
 	t.Helper()
 	topic := fmt.Sprintf("remoting-%s-%d", UniqKey(), topicCount.Add(1))
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), patient.Timeout)
 	defer cancel()
 	if err := c.Admin().CreateTopic(ctx, topic, queues); err != nil {
 		t.Fatal(err)
@@ -87,4 +92,14 @@ func newTopic(t testing.TB, c *Client, queues int) string {
 func anyBroker(t testing.TB, c *Client) string {
 	t.Helper()
 	return c.Status().Brokers[0].Name
+}
+
+// sendHalf sends a half message, and repeats it if the machine is too busy.
+func sendHalf(t *testing.T, c *Client, broker, topic string, queue int) (sent SendResult) {
+	t.Helper()
+	await.Success(t, 10*time.Second, func() (err error) {
+		sent, err = c.Sender().Send(t.Context(), broker, half(topic, queue, "body"))
+		return err
+	})
+	return sent
 }

@@ -75,7 +75,10 @@ func measure(ctx context.Context, o *options) error {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
-	stack, err := devstack.Start(ctx, devstack.Options{Dir: dir, Progress: func(step string) { fmt.Fprintln(os.Stderr, step) }})
+	stack, err := devstack.Start(ctx, devstack.Options{
+		Dir: dir, RocketMQVersion: devstack.BaselineVersion,
+		Progress: func(step string) { fmt.Fprintln(os.Stderr, step) },
+	})
 	if err != nil {
 		return err
 	}

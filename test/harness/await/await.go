@@ -1,9 +1,14 @@
 // Package await lets tests wait for events. It checks repeatedly until the event has happened or the time is over.
+//
+// A limit is meant for a machine that has a core for each thread. While threads
+// queue for the cores, the limit's clock runs slower by the same factor.
 package await
 
 import (
 	"errors"
 	"fmt"
+	"os"
+	"runtime"
 	"testing"
 	"time"
 )
@@ -32,15 +37,47 @@ func True(tb testing.TB, limit time.Duration, what string, holds func() bool) {
 
 // Poll is [Success] without a test. It returns the last error.
 func Poll(limit time.Duration, check func() error) error {
-	deadline := time.Now().Add(limit)
+	return poll(limit, slowdown, check)
+}
+
+func poll(limit time.Duration, slowdown func() float64, check func() error) error {
+	var used time.Duration
+	last := time.Now()
+
 	for pause := shortest; ; pause = min(2*pause, longest) {
 		err := check()
 		if err == nil {
 			return nil
 		}
-		if time.Now().After(deadline) {
+
+		used += time.Duration(float64(time.Since(last)) / slowdown())
+		last = time.Now()
+		if used > limit {
 			return fmt.Errorf("after %s still: %w", limit, err)
 		}
+
 		time.Sleep(pause)
 	}
+}
+
+// maxSlowdown lets a failing test end soon in a container, which sees the
+// threads of its whole host.
+const maxSlowdown = 8
+
+// slowdown returns the number of other threads that want each core now, and at
+// least 1. Only Linux tells it.
+func slowdown() float64 {
+	text, err := os.ReadFile("/proc/loadavg")
+	if err != nil {
+		return 1
+	}
+
+	var average float64
+	var runnable int
+	if _, err := fmt.Sscanf(string(text), "%f %f %f %d/", &average, &average, &average, &runnable); err != nil {
+		return 1
+	}
+
+	perCore := float64(runnable-1) / float64(runtime.NumCPU())
+	return min(max(perCore, 1), maxSlowdown)
 }

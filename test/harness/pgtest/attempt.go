@@ -17,11 +17,11 @@ var serial atomic.Int64
 // Order is a payload for the kind "orders".
 const Order = `{"customer":"acme","currency":"EUR","items":[{"sku":"pen","quantity":3,"amount_minor":150},{"sku":"ink","quantity":1,"amount_minor":900}]}`
 
-// Attempt returns a new attempt with its own half message. The optional last argument replaces the kind's timeout of 5 s.
+// Attempt returns a new attempt with its own half message. The optional last argument replaces the kind's long timeout.
 func Attempt(kind, id, payload string, timeouts ...time.Duration) *txn.Attempt {
 	n := serial.Add(1)
 	queue := txn.Queue{Broker: "broker-a", ID: int(n % 8)}
-	k := &txn.Kind{Name: kind, Destination: txn.Destination{Topic: "topic-" + kind}, Timeout: 5 * time.Second}
+	k := &txn.Kind{Name: kind, Destination: txn.Destination{Topic: "topic-" + kind}, Timeout: Patience}
 	k.Batch = true // the harder case; a batch of one is the same as no batch
 	if len(timeouts) > 0 {
 		k.Timeout = timeouts[0]

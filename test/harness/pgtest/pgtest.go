@@ -21,15 +21,16 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/migrations"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/patient"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // Patience is how long a test waits for an expected event before it fails.
-const Patience = 20 * time.Second
+const Patience = patient.Timeout
 
 // Quick is a txn.Timing with leases so short that a test can wait for them to end.
 var Quick = func() txn.Timing {
-	t := txn.DefaultTiming()
+	t := patient.Timing()
 	t.WriteWithin, t.ArriveWithin, t.BrokerQueue, t.Slack = 50*time.Millisecond, 50*time.Millisecond, 50*time.Millisecond, 50*time.Millisecond
 	return t
 }()
@@ -55,7 +56,7 @@ type options struct {
 	unlooked  bool
 }
 
-// WithTiming replaces the store's default times.
+// WithTiming replaces the store's times, which are those of patient.Timing.
 func WithTiming(timing txn.Timing) Option { return func(o *options) { o.timing = timing } }
 
 // WithProgram adds a kind whose local transaction is p.
@@ -81,7 +82,7 @@ func BeforeLook() Option { return func(o *options) { o.unlooked = true } }
 func WithURL(through func(string) string) Option { return func(o *options) { o.through = through } }
 
 func newOptions(opts []Option) options {
-	o := options{timing: txn.DefaultTiming(), programs: map[string]task.Program{"orders": Orders{}}, through: func(url string) string { return url }}
+	o := options{timing: patient.Timing(), programs: map[string]task.Program{"orders": Orders{}}, through: func(url string) string { return url }}
 	for _, opt := range opts {
 		opt(&o)
 	}
@@ -154,9 +155,7 @@ func (s *Store) Close() {
 // NewPool returns a pool for the test itself.
 func NewPool(t testing.TB, url string) *pgxpool.Pool {
 	t.Helper()
-	timing := txn.DefaultTiming()
-	timing.StatementWithin = Patience // the test's own statements may take long while other tests run
-	db, err := postgres.Open(t.Context(), url, timing, slog.New(slog.DiscardHandler))
+	db, err := postgres.Open(t.Context(), url, patient.Timing(), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

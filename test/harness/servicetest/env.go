@@ -13,20 +13,13 @@ import (
 
 	"github.com/txsvc/txsvc/internal/cli/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/migrations"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // Queues is the number of queues in the topic of an environment.
 const Queues = 4
-
-const (
-	// roomyTiming lengthens the service's shortest deadlines, which a busy machine would trip. It also lengthens the interval at which
-	// each new replica looks for published messages in its first 10 s, because most tests publish none.
-	roomyTiming = "HeadWithin=2s,RefreshWithin=2s,PublishedEvery=100ms"
-	// ShortLease is for tests that kill the service and leave the broker alone. A dead process's rows then wait 6 s instead of 12.
-	ShortLease = ",ArriveWithin=1500ms,BrokerQueue=800ms"
-)
 
 // Env is the environment of one test: its own database, topic, producer group and configuration.
 type Env struct {
@@ -37,9 +30,9 @@ type Env struct {
 	Topic       string
 	Config      string
 	Transport   string
-	Timing      string // changes of txn.Timing, in the form of TXSVC_TEST_TIMING
-	Copies      bool   // a message may be visible more than once
-	Binary      string // empty: the binary of cmd/txsvc
+	Timing      txn.Timing // of the services that start later; zero: the product's
+	Copies      bool       // a message may be visible more than once
+	Binary      string     // empty: the binary of cmd/txsvc
 	MQ          *remoting.Client
 	DB          *pgxpool.Pool
 }
@@ -86,7 +79,7 @@ func NewEnvOn(t *testing.T, databaseURL string, nameservers []string) *Env {
 	t.Helper()
 	name := "t" + strings.ReplaceAll(uuid.NewString(), "-", "")[:12]
 	e := &Env{
-		T: t, DatabaseURL: databaseURL, Nameservers: nameservers, Group: "g-" + name, Topic: "orders-" + name, Transport: "native", Timing: roomyTiming,
+		T: t, DatabaseURL: databaseURL, Nameservers: nameservers, Group: "g-" + name, Topic: "orders-" + name, Transport: "native", Timing: patientTiming(),
 	}
 	e.Connect(remoting.Config{})
 	if err := e.MQ.Admin().CreateTopic(t.Context(), e.Topic, Queues); err != nil {

@@ -2,7 +2,9 @@ package servicetest
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,6 +21,10 @@ var Binary = BuiltOnce("github.com/txsvc/txsvc/cmd/txsvc")
 // released binary has.
 func BuiltOnce(pkg string) func() (string, error) {
 	return sync.OnceValues(func() (string, error) {
+		if err := dependOnSources(); err != nil {
+			return "", err
+		}
+
 		dir, err := os.MkdirTemp("", "txsvc-e2e-*")
 		if err != nil {
 			return "", err
@@ -29,10 +35,17 @@ func BuiltOnce(pkg string) func() (string, error) {
 	})
 }
 
-// Build builds a program without the race detector, which would double the service's CPU time. The packages' own tests and the
+// dependOnSources lists the program's source files, which the tests do not all
+// import. go test then drops its cached result when one of them changes.
+func dependOnSources() error {
+	visit := func(_ string, _ fs.DirEntry, err error) error { return err }
+	return errors.Join(filepath.WalkDir("../../cmd", visit), filepath.WalkDir("../../internal", visit))
+}
+
+// Build builds a program of the main module without the race detector, which would double the service's CPU time. The packages' own tests and the
 // fault suite look for races.
 func Build(path string, args ...string) error {
-	all := []string{"build", "-race=false", "-toolexec=", "-o", path}
+	all := []string{"build", "-C", "../..", "-race=false", "-o", path}
 	if out, err := exec.Command("go", append(all, args...)...).CombinedOutput(); err != nil {
 		return fmt.Errorf("go build %s: %w\n%s", strings.Join(args, " "), err, out)
 	}

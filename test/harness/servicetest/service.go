@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/patient"
 )
 
 // Service is a running txsvc.
@@ -36,7 +37,7 @@ func (e *Env) Start(extra ...string) *Service {
 	s.Cmd.Env = append(os.Environ(),
 		"TXSVC_LISTEN=127.0.0.1:0", "TXSVC_DRAIN_DELAY=0s", "TXSVC_DATABASE_URL="+e.DatabaseURL, "TXSVC_NAMESERVERS="+strings.Join(e.Nameservers, ","),
 		"TXSVC_ROCKETMQ_GROUP="+e.Group, "TXSVC_CONFIG="+e.Config, "TXSVC_ROCKETMQ_TRANSPORT="+e.Transport, "GORACE=halt_on_error=1",
-		"TXSVC_TEST_TIMING="+e.Timing)
+		"TXSVC_TEST_TIMING="+encodeTiming(e.Timing))
 	s.Cmd.Env = append(s.Cmd.Env, extra...)
 	s.Cmd.Stderr = s.Log
 	// Linux shares the cores among sessions, and each server of the stack has its own. An orphan ends when it logs to the closed pipe.
@@ -60,7 +61,7 @@ func (e *Env) Start(extra ...string) *Service {
 		s.URL = "http://" + addr
 	case <-s.Done:
 		e.T.Fatalf("the service ended: %s", s.Log)
-	case <-time.After(ReadyTimeout):
+	case <-time.After(patient.Timeout):
 		e.T.Fatalf("the service did not begin to serve: %s", s.Log)
 	}
 	return s
@@ -119,7 +120,7 @@ func (s *Service) AwaitDeath() {
 	s.T.Helper()
 	select {
 	case <-s.Done:
-	case <-time.After(30 * time.Second):
+	case <-time.After(patient.Timeout):
 		s.T.Fatal("the process did not die at its failpoint: fewer requests came to it than planned")
 	}
 }
@@ -133,7 +134,7 @@ func (s *Service) Stop() {
 		if !s.Cmd.ProcessState.Success() {
 			s.T.Errorf("the service ended with %s\n%s", s.Cmd.ProcessState, Tail(s.Log.String(), 3000))
 		}
-	case <-time.After(30 * time.Second):
+	case <-time.After(patient.Timeout):
 		s.T.Fatal("the service did not end on SIGTERM")
 	}
 }

@@ -30,7 +30,7 @@ const onlyTimerWheel = `[{match: "org/apache/rocketmq/store/timer/TimerWheel.*",
 func javaOptions(o devstack.Options) ([]string, error) {
 	logging, directives := filepath.Join(o.Dir, "logback.xml"), filepath.Join(o.Dir, "compilers.json")
 	own := []string{"-Drmq.logback.configurationFile=" + logging, "-XX:TieredStopAtLevel=1"}
-	if o.BrokerConfig["timerWheelEnable"] == "true" && !o.BrokersOnly { // the shared stack; the others get few replicas
+	if o.BrokerConfig["timerWheelEnable"] == "true" {
 		own[1] = "-XX:CompilerDirectivesFile=" + directives
 	}
 	return slices.Concat(quickStart, own, o.JavaOptions), errors.Join(

@@ -2,36 +2,16 @@ package stacktest_test
 
 import (
 	"context"
-	"os"
-	"strings"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"go.uber.org/goleak"
 
+	"github.com/txsvc/txsvc/test/harness/patient"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(stacktest.With(m)) }
-
-func TestSharedStack(t *testing.T) {
-	s := stacktest.Shared(t)
-	if again := stacktest.Shared(t); again != s {
-		t.Error("got another stack the second time")
-	}
-	if len(s.Nameservers) != 1 || s.URL == "" {
-		t.Fatalf("got %+v, want a database and a name server", s)
-	}
-	first, _, _ := strings.Cut(s.Classpath, string(os.PathListSeparator))
-	if _, err := os.Stat(first); err != nil {
-		t.Errorf("the class path: %v", err)
-	}
-	out, err := s.MQAdmin(t.Context(), "clusterList")
-	if err != nil || !strings.Contains(out, "broker-a") {
-		t.Errorf("got %q, %v, want broker-a", out, err)
-	}
-}
 
 // Each test has its own database. After the test, it is dropped and its connections are closed.
 func TestNewDatabase(t *testing.T) {
@@ -72,7 +52,7 @@ func TestNewDatabase(t *testing.T) {
 // connect opens a connection and never closes it, so it is still open when the test's database is dropped.
 func connect(t *testing.T, url string) *pgx.Conn {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), patient.Timeout)
 	defer cancel()
 	conn, err := pgx.Connect(ctx, url)
 	if err != nil {

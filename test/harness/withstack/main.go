@@ -50,7 +50,7 @@ func run(args []string) (int, error) {
 	return follow(cmd, signals)
 }
 
-// start starts the stack, and warms its broker up. A signal cancels the start.
+// start starts the stack. A signal cancels the start.
 func start(signals <-chan os.Signal) (*devstack.Stack, func(), error) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	started := make(chan struct{})
@@ -64,16 +64,7 @@ func start(signals <-chan os.Signal) (*devstack.Stack, func(), error) {
 	}()
 	o := stacktest.SharedOptions()
 	o.Progress = func(step string) { fmt.Fprintln(os.Stderr, "withstack:", step) }
-	stack, release, err := stacktest.StartTemporary(ctx, o)
-	if err != nil {
-		return nil, nil, err
-	}
-	o.Progress("warming the broker up")
-	if err := warmUp(ctx, stack.Nameservers()); err != nil {
-		release()
-		return nil, nil, fmt.Errorf("warming the broker up: %w", err)
-	}
-	return stack, release, nil
+	return stacktest.StartTemporary(ctx, o)
 }
 
 // follow runs the command and forwards signals to it. It returns the command's exit code.

@@ -1,0 +1,4 @@
+package producer
+
+// NewWithTiming is New with other timeouts.
+var NewWithTiming = newWithTiming

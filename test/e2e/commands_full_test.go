@@ -1,0 +1,141 @@
+//go:build full || long
+
+package e2e
+
+import (
+	"bufio"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/txsvc/txsvc/test/harness/manual"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
+)
+
+// TestReadme runs the commands in README.md, docs/api.md and docs/api.md#messages-without-a-transaction against the stack that `make run` starts. Then it
+// runs the consumers of docs/consumers.md there.
+func TestReadme(t *testing.T) {
+	t.Parallel()
+	path, err := servicetest.Binary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	pages := manual.Text(t, "../../README.md") + strings.TrimSuffix(manual.Text(t, "../../docs/api.md"), manual.Text(t, "../../docs/api.md#clients"))
+	makefile, err := os.ReadFile("../../Makefile")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !strings.Contains(string(makefile), "exec bin/txsvc dev\n") {
+		t.Error("make run does not start txsvc dev")
+	}
+	dir := filepath.Join(t.TempDir(), ".txsvc")
+	addr, banner := startDev(t, path, dir, "--ordered-groups", "ordered,node")
+	for _, want := range []string{"http://" + addr + "/console", devSetting(t, dir, "ROCKETMQ_PROXY")} {
+		if !strings.Contains(banner, want) {
+			t.Errorf("got the banner %s, want %s in it", banner, want)
+		}
+	}
+	if out, err := servicetest.Command(t, nil, "doctor", "--dir", dir); err != nil {
+		t.Errorf("doctor on a fresh txsvc dev: %v\n%s", err, out)
+	}
+	if out, err := servicetest.Command(t, nil, "topics", "create", "--dir", dir); err != nil || !strings.Contains(out, "topic payments exists with 8 queues") {
+		t.Errorf("topics create: got %s (%v), want the topics of txsvc dev", out, err)
+	}
+	var commands []string
+	for _, m := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(pages, -1) {
+		if strings.Contains(m[1], "curl") || strings.HasPrefix(m[1], "bin/txsvc ") {
+			commands = append(commands, m[1])
+		}
+	}
+	want := []string{`"delivery":"delivered"`, "shard_key customer-7", "publish", `"state":"committed"`, `"reason":"fnv1a64(shard_key) mod 8 = 1","queues":8`, `"next_cursor":null`, `"mode":"async"`}
+	if len(commands) != len(want) {
+		t.Fatalf("got %d blocks of commands, want %d", len(commands), len(want))
+	}
+	for i, text := range commands {
+		text = strings.ReplaceAll(text, "127.0.0.1:8080", addr)
+		text = strings.ReplaceAll(text, ".txsvc/", dir+"/")
+		text = regexp.MustCompile(`bin/txsvc \w+`).ReplaceAllString(text, "exec $0 --dir "+dir)
+		text = strings.ReplaceAll(text, "bin/txsvc", path)
+		if out := untilPrinted(t, text, want[i]); !strings.Contains(out, want[i]) {
+			t.Errorf("%s\ngot %s, want %s in it", text, out, want[i])
+		}
+	}
+	const published = `{"order": "order-1"}`
+	if out := untilPrinted(t, "exec "+path+" tail orders --from-start --dir "+dir, published); !strings.Contains(out, published) {
+		t.Errorf("got %s, want the message of the README's SQL, %s", out, published)
+	}
+	t.Run("consumers", func(t *testing.T) { consumersOfTheDocs(t, &servicetest.Service{T: t, URL: "http://" + addr}, dir) })
+}
+
+// untilPrinted runs a command until it has printed the text, or has ended, and returns what it printed.
+func untilPrinted(t *testing.T, command, text string) string {
+	t.Helper()
+	cmd := exec.Command("bash", "-ec", command)
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	limit := time.AfterFunc(30*time.Second, func() { _ = cmd.Process.Kill() })
+	defer limit.Stop()
+	var printed strings.Builder
+	for buffer := make([]byte, 4096); !strings.Contains(printed.String(), text); {
+		n, err := out.Read(buffer)
+		printed.Write(buffer[:n])
+		if err != nil {
+			break
+		}
+	}
+	_ = cmd.Process.Signal(os.Interrupt)
+	_ = cmd.Wait()
+	return printed.String()
+}
+
+// startDev runs txsvc dev until the test ends. It returns the address that the command prints, and the output up to that point.
+func startDev(t *testing.T, path, dir string, args ...string) (address, said string) {
+	t.Helper()
+	cmd := exec.Command(path, append([]string{"dev", "--dir", dir, "--listen", "127.0.0.1:0"}, args...)...)
+	stdout, err := cmd.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	log := &servicetest.LogBuffer{Addr: make(chan string, 1)}
+	cmd.Stderr = log
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	ready := make(chan string, 1)
+	read := make(chan struct{})
+	go func() {
+		defer close(read)
+		said := ""
+		for lines := bufio.NewScanner(stdout); lines.Scan(); {
+			if said += lines.Text() + "\n"; strings.Contains(lines.Text(), "Ctrl-C stops everything") { // the banner's last line
+				ready <- said
+			}
+		}
+	}()
+	t.Cleanup(func() {
+		_ = cmd.Process.Signal(os.Interrupt)
+		<-read
+		if err := cmd.Wait(); err != nil {
+			t.Errorf("txsvc dev ended with %v\n%s", err, servicetest.Tail(log.String(), 3000))
+		}
+	})
+	select {
+	case said = <-ready:
+		_, address, _ = strings.Cut(said, "ready on http://")
+		return strings.Fields(address)[0], said
+	case <-read:
+		t.Fatalf("txsvc dev ended: %s", log)
+	case <-time.After(4 * time.Minute): // the first start on a machine also fetches the proxy
+		t.Fatal("txsvc dev did not become ready")
+	}
+	return "", ""
+}

@@ -1,0 +1,112 @@
+//go:build full || long
+
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/cli/devstack"
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
+)
+
+// TestMessageToAStoppedBroker: a broker that does not answer may still store the message, and the answer says so.
+func TestMessageToAStoppedBroker(t *testing.T) {
+	t.Parallel()
+	e, stack := servicetest.NewLentEnv(t, devstack.Options{})
+	e.UseDeadlines()
+	s := e.Start().Ready()
+	mustSendMessage(e, s, "k", `"body": "before"`, http.StatusCreated)
+	stack.Broker(0).Pause()
+	r := mustSendMessage(e, s, "k", `"body": 1`, http.StatusGatewayTimeout)
+	if r.Code != "unconfirmed" || len(r.MessageIDs) != 1 || !strings.Contains(r.Detail, "may be stored") {
+		t.Errorf("got %s, want unconfirmed with an id, and that it may be stored", r.Raw)
+	}
+	stack.Broker(0).Resume()
+	if got := awaitMessages(e, 2)[r.MessageIDs[0]]; len(got) != 1 {
+		t.Errorf("message %s is visible %d times, want 1", r.MessageIDs[0], len(got))
+	}
+	stack.Broker(0).Kill()
+	await.Success(t, 20*time.Second, func() error {
+		r, err := sendMessage(e, s, "k", `"body": 1`)
+		if err != nil || r.HTTPStatus != http.StatusServiceUnavailable || r.Code != "broker_unavailable" {
+			return fmt.Errorf("broker gone: got %d %s (%w), want 503 broker_unavailable", r.HTTPStatus, r.Raw, err)
+		}
+		return nil
+	})
+	if err := stack.Broker(0).Start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	awaitMessages(e, 2)
+	s.Stop()
+}
+
+// TestAsyncIsBounded sends many messages while the broker does not accept any. The service refuses those for which it has no
+// room. When it stops, it sends each accepted message once, or logs which ones it could not send.
+func TestAsyncIsBounded(t *testing.T) {
+	t.Parallel()
+	e, stack := servicetest.NewLentEnv(t, devstack.Options{})
+	e.UseDeadlines()
+	s := e.Start().Ready()
+	mustSendMessage(e, s, "k", `"body": "before"`, http.StatusCreated)
+	stack.Broker(0).Pause()
+	const clients, each, size, limit = 4, 5, 1000, 10_000
+	batch := `"mode": "async", "batch": [` + strings.Repeat(`{"body": 1},`, size-1) + `{"body": 1}]`
+	var wg sync.WaitGroup
+	var mu sync.Mutex
+	accepted, refused := make(map[string]bool), 0
+	for c := range clients {
+		wg.Go(func() {
+			for i := range each {
+				r, err := sendMessage(e, s, fmt.Sprint(c, i), batch)
+				mu.Lock()
+				switch {
+				case err != nil:
+					t.Error(err)
+				case r.HTTPStatus == http.StatusAccepted:
+					for _, id := range r.MessageIDs {
+						accepted[id] = true
+					}
+				case r.HTTPStatus == http.StatusServiceUnavailable && r.Code == "overloaded":
+					refused++
+				default:
+					t.Errorf("got %d %s", r.HTTPStatus, r.Raw)
+				}
+				mu.Unlock()
+			}
+		})
+	}
+	wg.Wait()
+	if waiting := s.Metric("txsvc_messages_waiting "); waiting > limit || refused == 0 || len(accepted) < limit {
+		t.Errorf("%v messages wait, %d were taken on and %d batches refused, want at most %d to wait", waiting, len(accepted), refused, limit)
+	}
+	s.Signal(syscall.SIGTERM)
+	stack.Broker(0).Resume()
+	awaitEnd(s)
+	told, log := 0, s.Log.String()
+	for id := range accepted {
+		if strings.Contains(log, id) {
+			told++
+		}
+	}
+	var found map[string][]remoting.Message
+	await.Success(t, time.Minute, func() error {
+		var err error
+		if found, err = messagesByID(e); err == nil && len(found)+told < 1+len(accepted) {
+			err = fmt.Errorf("%d messages are visible of %d that were taken on, and the log tells of %d", len(found)-1, len(accepted), told)
+		}
+		return err
+	})
+	for id, copies := range found {
+		if len(copies) != 1 {
+			t.Errorf("message %s is visible %d times", id, len(copies))
+		}
+	}
+}

@@ -1,0 +1,65 @@
+//go:build full || long
+
+package faults
+
+import (
+	"log/slog"
+	"os"
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestShort injects each fault once, except those that need root or a machine of their own. Up to three run at a time, against
+// three replicas with the race detector. There must be no findings, so each way has run under each fault that can touch
+// it. `make faults` runs the long form.
+func TestShort(t *testing.T) {
+	dir, err := os.MkdirTemp("", "txsvc-faults-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var names []string
+	for _, f := range Faults() {
+		if !f.Root && !f.Heavy {
+			names = append(names, f.Name)
+		}
+	}
+	o := Options{ // with this seed, faults rarely wait for each other
+		Seed: 207, PerFault: 1, Faults: names, Round: time.Hour, Rate: 25, External: 16, Concurrency: 96, Messages: 20_000, Rows: 50_000, Race: true, Dir: dir,
+		Log: slog.New(slog.NewTextHandler(logTo{t}, nil)),
+	}
+	result, err := Run(t.Context(), o)
+	if err != nil {
+		t.Fatalf("%v (kept: %s)", err, dir)
+	}
+	for _, finding := range result.Findings {
+		t.Error(finding)
+	}
+	if t.Failed() {
+		t.Fatalf("logs and journals: %s", dir)
+	}
+	_ = os.RemoveAll(dir)
+	for _, row := range result.Rows {
+		if row.Count != 1 {
+			t.Errorf("%s was injected %d times, want once", row.Fault, row.Count)
+		}
+		if row.Provable && row.Proved == 0 {
+			t.Errorf("%s was not seen to strike, although it was repeated %d times", row.Fault, row.Repeats)
+		}
+	}
+	if got := result.Total.Committed; got < 1000 {
+		t.Errorf("%d transactions were committed, want some thousand", got)
+	}
+	var table strings.Builder
+	if err := result.Print(&table); err != nil {
+		t.Fatal(err)
+	}
+	t.Log("\n" + table.String())
+}
+
+type logTo struct{ t *testing.T }
+
+func (l logTo) Write(p []byte) (int, error) {
+	l.t.Log(strings.TrimSpace(string(p)))
+	return len(p), nil
+}
