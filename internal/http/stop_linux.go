@@ -2,6 +2,7 @@ package http
 
 import (
 	"context"
+	"math"
 	"net"
 	"syscall"
 
@@ -17,8 +18,8 @@ var dropSYN = []unix.SockFilter{
 }
 
 // emptyBacklog lets no further client connect, and waits until the server has accepted all that are connected. Closing the listener
-// would reset their connections, although they may have sent requests. A client that comes meanwhile repeats its first packet after
-// a second, and is refused then. Where the kernel does not allow this, emptyBacklog does nothing.
+// would reset their connections, although they may have sent requests.
+// Where the kernel does not allow this, emptyBacklog does nothing.
 func emptyBacklog(ctx context.Context, listener net.Listener) {
 	if bound, ok := listener.(*boundListener); ok {
 		listener = bound.Listener
@@ -32,8 +33,7 @@ func emptyBacklog(ctx context.Context, listener net.Listener) {
 		return
 	}
 	_ = raw.Control(func(fd uintptr) {
-		filter := unix.SockFprog{Len: uint16(len(dropSYN)), Filter: &dropSYN[0]}
-		if unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &filter) != nil {
+		if blockNewConnections(int(fd)) != nil {
 			return
 		}
 		awaitArrival(ctx, func() bool {
@@ -41,4 +41,19 @@ func emptyBacklog(ctx context.Context, listener net.Listener) {
 			return err != nil || info.Unacked == 0 // for a listener, Unacked counts the connections that wait for Accept
 		})
 	})
+}
+
+// blockNewConnections keeps new clients from a listening socket. Handshakes that
+// have begun still finish.
+func blockNewConnections(fd int) error {
+	// A client repeats its dropped packet after a second, and is refused then.
+	filter := unix.SockFprog{Len: uint16(len(dropSYN)), Filter: &dropSYN[0]}
+	if unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &filter) == nil {
+		return nil
+	}
+
+	// Newer kernels give TCP filters only to privileged processes. Since Linux
+	// 5.7, any process may bind its socket to an interface. No interface has
+	// this index, so the kernel finds no listener, and refuses new clients.
+	return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_BINDTOIFINDEX, math.MaxInt32)
 }

@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	httpapi "github.com/txsvc/txsvc/internal/http"
 	"github.com/txsvc/txsvc/test/harness/await"
@@ -17,6 +20,28 @@ import (
 // TestStopAnswersEachConnection: clients open a connection for each request while the server stops, as nginx does. Each connection
 // is either refused or answered, because a balancer must not repeat a request that it has sent.
 func TestStopAnswersEachConnection(t *testing.T) {
+	t.Run("with this user's capabilities", func(t *testing.T) {
+		stopUnderLoad(t, func() error { return nil })
+	})
+
+	t.Run("without capabilities", func(t *testing.T) {
+		for range 5 { // not each stop meets a connection that waits
+			stopUnderLoad(t, dropCapabilities)
+		}
+	})
+}
+
+// dropCapabilities makes the calling goroutine unprivileged. Its thread stays
+// locked, and so ends with the goroutine.
+func dropCapabilities() error {
+	runtime.LockOSThread()
+
+	var none [2]unix.CapUserData
+	return unix.Capset(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &none[0])
+}
+
+// stopUnderLoad stops a busy server. The server's goroutine calls prepare first.
+func stopUnderLoad(t *testing.T, prepare func() error) {
 	listener, err := httpapi.Listen(t.Context(), "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -26,6 +51,9 @@ func TestStopAnswersEachConnection(t *testing.T) {
 	defer all.Wait()
 	defer stop()
 	all.Go(func() {
+		if err := prepare(); err != nil {
+			t.Error(err)
+		}
 		if err := httpapi.Serve(ctx, &http.Server{Handler: http.NotFoundHandler()}, listener, httpapi.Stop{Timeout: time.Minute}); err != nil {
 			t.Error(err)
 		}
