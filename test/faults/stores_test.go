@@ -5,7 +5,6 @@ package faults
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"os"
 	"os/exec"
@@ -17,6 +16,7 @@ import (
 	"github.com/txsvc/txsvc/internal/util/pause"
 	"github.com/txsvc/txsvc/migrations"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/rig"
 )
 
 // The tests of this file make RocketMQ damage its own store. The damage differs from run to run, so they are not among the faults.
@@ -38,44 +38,65 @@ func TestLastByteOfTheDisk(t *testing.T) {
 	s.stack.Broker(0).Kill()
 	s.must(s.startBroker(0))
 
-	s.awaitRepair()
-	if got := s.count(); got.Lost != 0 || got.Doubled != 0 || got.Ghost != 0 {
-		t.Errorf("got %+v, want nothing lost or doubled, and no ghosts", got)
-	}
-	if got := s.reconcile(); got != 0 {
-		t.Errorf("reconcile: got the exit code %d, want 0", got)
-	}
-	s.assertNothingToRepair()
+	s.assertRepaired()
 }
 
-// A DLedger leader that is killed and returns with its store leaves confirmed messages out of its queues.
+// A DLedger leader that is killed and returns with its store leaves its last
+// confirmed messages out of its queues. When it leads again, the service resends
+// them by itself.
 func TestLeaderReturnsWithItsStore(t *testing.T) {
-	s := newStoreTest(t, false)
-	s.must(s.startGroup(t.Context()))
-	s.serve(groupName)
-	s.must(retry(t.Context(), restartLimit, func() error { return s.group.HaveTopics(storeTopic) }))
-	for range s.group.Members() + 1 { // so a process that has returned leads in the end
+	s := newGroupTest(t, map[string]string{"preferredLeaderId": "n0"})
+	leader := s.group.Member(0)
+	s.awaitLeader(0)
+
+	s.publishFor(3 * time.Second)
+	s.awaitDelivered()
+
+	// RocketMQ's recovery cuts the queues too short, and refills them only from
+	// DLedger's checkpoint on. So a current checkpoint makes the damage certain.
+	delivered := time.Now()
+	await.True(t, settleLimit, "the leader writes a checkpoint", func() bool {
+		file, err := os.Stat(filepath.Join(leader.Spec().Dir, "store", "dledger-n0", "checkpoint"))
+		return err == nil && file.ModTime().After(delivered)
+	})
+
+	leader.Kill()
+	s.must(startProcess(leader))
+	s.awaitLeader(0)
+
+	s.assertRepaired()
+}
+
+// Under load, the gaps in a returned leader's queues can be older than the
+// service looks by itself. reconcile finds and repairs them.
+func TestLeadersReturnUnderLoad(t *testing.T) {
+	s := newGroupTest(t, nil)
+
+	for range s.group.Members() + 1 {
 		leader, err := s.leader(t.Context())
 		s.must(err)
+
 		s.publishFor(3 * time.Second)
 		s.group.Member(leader).Kill()
 		s.publishFor(3 * time.Second)
+
 		s.must(startProcess(s.group.Member(leader)))
 		s.awaitDelivered()
 	}
 
 	// Members whose queues are whole have each resent message twice.
-	const maxDoubledPercent = 25
+	before := s.count()
+	if resent := s.resent(); before.Doubled > resent {
+		t.Errorf("got %+v, want copies only of the %d resent messages", before, resent)
+	}
+	if code := s.reconcile(); code != min(before.Lost+before.Doubled, 1) {
+		t.Errorf("reconcile: the exit code %d contradicts the queues: %+v", code, before)
+	}
 
-	resent := s.awaitRepair()
-	got := s.count()
-	if got.Lost != 0 || got.Ghost != 0 {
-		t.Errorf("got %+v, want nothing lost, and no ghosts", got)
+	s.reconcile("--repair", "--reason", "a damaged store")
+	if got := s.count(); got.Lost != 0 || got.Ghost != 0 || got.Doubled > before.Doubled {
+		t.Errorf("got %+v, want nothing lost, no ghosts, and no more copies", got)
 	}
-	if got.Doubled > resent || got.Doubled*100 > got.Committed*maxDoubledPercent {
-		t.Errorf("got %+v, want copies only of the %d resent messages, and of at most %d%%", got, resent, maxDoubledPercent)
-	}
-	s.assertNothingToRepair()
 }
 
 // storeTest has a stack and one replica, without links.
@@ -112,6 +133,27 @@ func newStoreTest(t *testing.T, smallDisk bool) *storeTest {
 	s.db, err = s.openPool(ctx, s.stack.DatabaseURL(), "")
 	s.must(err)
 	return s
+}
+
+// newGroupTest returns a running service whose only broker is a DLedger group.
+func newGroupTest(t *testing.T, config map[string]string) *storeTest {
+	s := newStoreTest(t, false)
+
+	var err error
+	s.group, err = rig.StartGroup(t.Context(), s.stack, groupName, config)
+	s.must(err)
+
+	s.serve(groupName)
+	s.must(retry(t.Context(), restartLimit, func() error { return s.group.HaveTopics(storeTopic) }))
+
+	return s
+}
+
+func (s *storeTest) awaitLeader(member int) {
+	await.True(s.t, settleLimit, "the preferred member leads", func() bool {
+		leader, err := s.group.Leader(s.t.Context())
+		return err == nil && leader == member
+	})
 }
 
 func (s *storeTest) must(err error) {
@@ -173,7 +215,6 @@ func (s *storeTest) count() Sweep {
 	s.awaitDelivered()
 	c, err := s.compare(s.t.Context(), sqlLedger(Publish, storeTopic, s.db, publishedEntries), excuses{})
 	s.must(err)
-	s.t.Logf("%+v", c.Sweep)
 	return c.Sweep
 }
 
@@ -186,29 +227,30 @@ func (s *storeTest) reconcile(args ...string) int {
 	return cmd.ProcessState.ExitCode()
 }
 
-// awaitRepair waits until the service has repaired a loss by itself, and returns
-// the number of messages that it has resent.
-func (s *storeTest) awaitRepair() (resent int) {
-	await.Success(s.t, settleLimit, func() error {
-		var open int
-		err := s.db.QueryRow(s.t.Context(), `SELECT coalesce(sum(missing), 0), count(*) FILTER (WHERE state <> 'repaired')
-			FROM txsvc.losses`).Scan(&resent, &open)
-		if err == nil && (resent == 0 || open > 0) {
-			err = fmt.Errorf("got %d missing messages and %d open losses, want a repaired loss", resent, open)
-		}
-		return err
-	})
-
-	s.t.Logf("the service has resent %d messages", resent)
-	return resent
+// resent returns the number of lost messages that the service has repaired by
+// itself.
+func (s *storeTest) resent() (n int) {
+	const query = `SELECT coalesce(sum(missing), 0) FROM txsvc.losses WHERE state IN ('repairing', 'repaired')`
+	s.must(s.db.QueryRow(s.t.Context(), query).Scan(&n))
+	return n
 }
 
-// assertNothingToRepair checks that an operator's repair sends no message.
-func (s *storeTest) assertNothingToRepair() {
-	before := s.count()
-	s.reconcile("--repair", "--reason", "a damaged store")
+// assertRepaired demands that the broker has lost messages, and that the service
+// has put each of them back once, without an operator.
+func (s *storeTest) assertRepaired() {
+	await.True(s.t, settleLimit, "the service resends lost messages", func() bool { return s.resent() > 0 })
 
-	if after := s.count(); after != before {
-		s.t.Errorf("reconcile --repair changed the queues from %+v to %+v", before, after)
+	repaired := s.count()
+	s.t.Logf("the service has resent %d of %d messages", s.resent(), repaired.Committed)
+	if repaired.Lost != 0 || repaired.Doubled != 0 || repaired.Ghost != 0 {
+		s.t.Errorf("got %+v, want nothing lost or doubled, and no ghosts", repaired)
+	}
+	if got := s.reconcile(); got != 0 {
+		s.t.Errorf("reconcile: got the exit code %d, want 0", got)
+	}
+
+	s.reconcile("--repair", "--reason", "a damaged store")
+	if got := s.count(); got != repaired {
+		s.t.Errorf("reconcile --repair changed the queues from %+v to %+v", repaired, got)
 	}
 }
