@@ -9,7 +9,7 @@ import (
 // excused message needs evidence, but most evidence comes from the service
 // itself, which could double and announce every message.
 const (
-	maxSentAgainPercent    = 10
+	maxSentAgainPercent    = 25 // a run that has only long pauses of brokers doubles a fifth
 	maxLeftBehindPercent   = 2
 	maxRepairedLatePercent = 2
 	maxCutOffPercent       = 25 // a run that has only power cuts erases an eighth
