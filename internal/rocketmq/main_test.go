@@ -40,7 +40,7 @@ func (r runner) Run() int {
 	return code
 }
 
-// checksSoon makes a broker send the first check-back after 4 s, and then one each second. The broker records ends in batches,
+// checksSoon makes a broker send the first check-back after 4 s, and then one each second. The broker records ends in the background,
 // and asks about a half message whose end it has not recorded yet. The 4 s are what a busy machine may need for that.
 // The broker gives up after twelve check-backs. Each second of a message's immunity counts as one.
 var checksSoon = map[string]string{

@@ -51,7 +51,7 @@ func TestCheckbackWhileTheLocalTransactionRuns(t *testing.T) {
 	settleAfterCheckbacks(e, "tx-paused")
 }
 
-// settleAfterCheckbacks is [env.check] for the one transaction with this id, when the broker's scan has passed all half messages of
+// settleAfterCheckbacks is Env.Check for the one transaction with this id, when the broker's scan has passed all half messages of
 // the test. The broker stores an open half message again behind the scan, so no further check-back can come then.
 func settleAfterCheckbacks(e *servicetest.Env, id string) {
 	e.T.Helper()

@@ -177,7 +177,7 @@ func since(t *testing.T, start time.Time, what string, check func() error) {
 	t.Logf("%s: noticed after %s", what, time.Since(start).Round(10*time.Millisecond))
 }
 
-// settled is [env.check] for these topics. It does not look for messages in queues that have been removed since they were found
+// settled is Env.Check for these topics. It does not look for messages in queues that have been removed since they were found
 // there.
 func (r *routes) settled(t *testing.T, topics ...string) {
 	t.Helper()

@@ -13,7 +13,7 @@ import (
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
-// publishRange publishes the messages with the ids m<from> to m<to>, for settleInOrder. key is an SQL expression on their number n.
+// publishRange publishes the messages with the ids m<from> to m<to>, for SettleInOrder. key is an SQL expression on their number n.
 func publishRange(e *servicetest.Env, key string, from, to int, more string) {
 	e.T.Helper()
 	e.Exec(fmt.Sprintf(`%s; INSERT INTO numbers SELECT txsvc.publish('%s', %s, 'x', id => 'm' || n%s), n FROM generate_series(%d, %d) AS n`,

@@ -17,7 +17,7 @@ import (
 	"github.com/txsvc/txsvc/test/harness/await"
 )
 
-// CreateNumbers creates the table that records each published message's sequence number, for settleInOrder.
+// CreateNumbers creates the table that records each published message's sequence number, for SettleInOrder.
 const CreateNumbers = `CREATE TABLE IF NOT EXISTS numbers (id text COLLATE "C" PRIMARY KEY, n int NOT NULL)`
 
 // Scope says what [Env.Check] compares. Its texts are SQL about txsvc.current.
