@@ -24,22 +24,10 @@ func (r *routingFixture) brokerKilled(t *testing.T) {
 
 	start := time.Now()
 	r.stack.Broker(1).Kill()
-	refused := 0
-	// Send without waiting, because only a failed send shows that the broker is dead.
-	for _, a := range r.sendAll("move", all) {
-		if a.HTTPStatus != http.StatusCreated {
-			refused++
-			if a.Code != "broker_unavailable" {
-				t.Errorf("got %s, want it created or refused for its broker", a.Raw)
-			}
-		}
-	}
-	if refused > len(all)/10 { // a few may fail until the name servers drop the broker
-		t.Errorf("%d of %d requests were refused: those of the broker's keys did not go to the other",
-			refused, len(all))
-	}
-	t.Logf("%d of %d requests were refused in the first %s",
-		refused, len(all), time.Since(start).Round(time.Millisecond))
+	r.awaitUnlisted(t, "broker-b")
+
+	// The replicas need not know it yet: a failed send makes them ask.
+	r.assertMoved(t, all)
 
 	awaitNoticed(t, start, "broker killed", func() error {
 		for _, s := range r.replicas {
@@ -50,11 +38,7 @@ func (r *routingFixture) brokerKilled(t *testing.T) {
 		return nil
 	})
 
-	for key, a := range r.sendAll("move", all) {
-		if a.HTTPStatus != http.StatusCreated || a.Queue.Broker != "broker-a" {
-			t.Errorf("%s: got %d %s, want it in a queue of broker-a", key, a.HTTPStatus, a.Raw)
-		}
-	}
+	r.assertMoved(t, all)
 	r.assertKept(t, before)
 
 	// A replica that starts now also knows the accepted queues.
@@ -104,6 +88,26 @@ func (r *routingFixture) brokerKilled(t *testing.T) {
 	r.replicas[2].Stop()
 	r.replicas = r.replicas[:2]
 	r.assertSettled(t, "move", "keep")
+}
+
+// awaitUnlisted waits until the name server has dropped the broker. Until then,
+// no replica can know that the broker's keys may move.
+func (r *routingFixture) awaitUnlisted(t *testing.T, broker string) {
+	t.Helper()
+	await.True(t, pickUpTimeout, "the name server has dropped "+broker, func() bool {
+		masters, err := r.MQ.Masters(t.Context())
+		return err == nil && !slices.Contains(masters, broker)
+	})
+}
+
+// assertMoved checks that all keys that may move go to the remaining broker.
+func (r *routingFixture) assertMoved(t *testing.T, keys []string) {
+	t.Helper()
+	for key, a := range r.sendAll("move", keys) {
+		if a.HTTPStatus != http.StatusCreated || a.Queue.Broker != "broker-a" {
+			t.Errorf("%s: got %d %s, want it in a queue of broker-a", key, a.HTTPStatus, a.Raw)
+		}
+	}
 }
 
 func (r *routingFixture) previews(
