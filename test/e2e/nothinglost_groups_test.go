@@ -79,22 +79,24 @@ func (g *groupLoss) start(names ...string) {
 	}
 }
 
-// stop stops a group at the end of the queue, and waits until the broker has its
-// offset on the disk.
+// stop stops a group once the broker has its offset at the end of the queue on
+// the disk. It waits first, because the broker may never get the offset that a
+// client sends while it shuts down.
 func (g *groupLoss) stop(name string) {
 	g.T.Helper()
 	end, err := g.MQ.Reader().MaxOffset(g.T.Context(), "broker-a", g.Topic, 0)
 	g.must(err)
-	await.True(g.T, time.Minute, name+" has read the queue", func() bool {
-		return len(g.groups.Messages(name)) >= int(end)
-	})
-	g.must(g.groups.Stop(name))
 
 	saved := regexp.MustCompile(fmt.Sprintf(`"%s@%s":\s*\{\s*"?0"?:\s*%d\b`, g.Topic, name, end))
-	await.True(g.T, time.Minute, "the offset of "+name+" is saved", func() bool {
+	await.Success(g.T, 2*time.Minute, func() error {
 		text, _ := os.ReadFile(g.storePath("config", "consumerOffset.json")) // the broker may be replacing it
-		return saved.Match(text)
+		if !saved.Match(text) {
+			return fmt.Errorf("got the saved offsets %s, want %d for %s", text, end, name)
+		}
+		return nil
 	})
+
+	g.must(g.groups.Stop(name))
 }
 
 // post commits a transaction, and returns its answer.
