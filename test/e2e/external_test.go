@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
@@ -221,11 +222,20 @@ func TestExternalIsAskedByItself(t *testing.T) {
 	}
 	e.Config = e.WriteConfig(strings.Replace(string(text), "  ext:\n", "  ext:\n    delivery: outbox\n", 1))
 
+	// If the process dies during a question, the row waits for AskLease. The
+	// usual timeouts of tests make that four minutes.
+	e.Timing.ReplyTimeout = 10 * time.Second
+	e.Timing.StatementTimeout = 10 * time.Second
+	e.Timing.LeaseUpdateTimeout = e.Timing.StatementTimeout / 2
+	e.Timing.AskLease = e.Timing.ReplyTimeout + 3*e.Timing.StatementTimeout
+
 	s := startExternal(e)
 	ids := prepareAll(s, "ext", 20)
 	s.Kill()
 
+	p.mu.Lock()
 	p.late = `{"total": 1.50}`
+	p.mu.Unlock()
 	p.decide("committed", ids...)
 	p.decide("rolled_back", ids[0])
 	startExternal(e)
@@ -281,9 +291,12 @@ func TestOrderedWhenExternal(t *testing.T) {
 func TestExternalHoldsItsKey(t *testing.T) {
 	t.Parallel()
 	e := servicetest.NewEnv(t)
-	e.UseDeadlines()
 	withExternalKinds(e, newParticipant(t).URL, "expires_after: 1h")
 	s := startExternal(e)
+
+	// Only this replica gives up early, so a slow commit cannot fail the
+	// request that waits at the first one.
+	e.Timing.ShardKeyTimeout = txn.DefaultTiming().ShardKeyTimeout
 	other := startExternal(e)
 
 	s.MustPost("/v1/transactions", prepareRequest("ext.held", "first", "key"), http.StatusCreated)
@@ -296,10 +309,10 @@ func TestExternalHoldsItsKey(t *testing.T) {
 
 	waits := make(chan servicetest.Answer, 1)
 	go func() {
-		a, _ := other.Post("/v1/transactions", prepareRequest("ext.held", "second", "key"))
+		a, _ := s.Post("/v1/transactions", prepareRequest("ext.held", "second", "key"))
 		waits <- a
 	}()
-	s.MustPost("/v1/transactions/first/commit", ``, http.StatusOK)
+	other.MustPost("/v1/transactions/first/commit", ``, http.StatusOK)
 	if a := <-waits; a.State != "prepared" {
 		t.Errorf("got %s, want it prepared once the first is committed", a.Raw)
 	}
