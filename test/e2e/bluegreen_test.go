@@ -52,7 +52,7 @@ func TestBlueGreen(t *testing.T) {
 			blue.SettleInOrder(servicetest.RecoverLimit)
 			active.Stop()
 			blue.Exec(`INSERT INTO counters VALUES ('the last change', 1)`)
-			caughtUp(`SELECT sum(n) FROM counters`)
+			caughtUp(`SELECT coalesce(sum(n), 0) FROM counters`)
 
 			execIn(t, green.DatabaseURL, `DROP SUBSCRIPTION green`)
 			load(t, []*servicetest.Service{passive.Ready()}, []string{"half", "outbox", "unordered"}, 5, 30)

@@ -3,8 +3,10 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -45,6 +47,7 @@ func TestReadOnlyDatabase(t *testing.T) {
 			e.Exec(`DO $$ BEGIN
 				EXECUTE 'ALTER DATABASE ' || current_database() || ' RESET default_transaction_read_only'; END $$`)
 			back := time.Now()
+			assertInTime := startLimit(t, 15*time.Second, "the service to work as before (5 s on a quiet machine)")
 			await.Success(t, servicetest.RecoverLimit, func() error {
 				if got := e.Committed()["before-0"]; got != "delivered" {
 					return fmt.Errorf("the pending transaction is %s", got)
@@ -56,13 +59,35 @@ func TestReadOnlyDatabase(t *testing.T) {
 
 			s.Ready()
 			postInParallel(s, 2*conns, "after", http.StatusCreated)
-			if took := time.Since(back); took > 15*time.Second {
-				t.Errorf("after %s the service was as before, want 5 s on a quiet machine", took)
-			}
+			assertInTime()
+
 			if got := e.Settle(servicetest.RecoverLimit); got != 4*conns {
 				t.Errorf("%d transactions are committed, want those before and after: %d", got, 4*conns)
 			}
 		})
+	}
+}
+
+// startLimit returns a function that fails the test if it is called after the
+// limit. Like all limits of package await, it runs slower on a busy machine.
+func startLimit(t *testing.T, limit time.Duration, what string) (assertInTime func()) {
+	var reached atomic.Bool
+	result := make(chan error, 1)
+	go func() {
+		result <- await.Poll(limit, func() error {
+			if !reached.Load() {
+				return errors.New("waiting for " + what)
+			}
+			return nil
+		})
+	}()
+
+	return func() {
+		t.Helper()
+		reached.Store(true)
+		if err := <-result; err != nil {
+			t.Error(err)
+		}
 	}
 }
 
