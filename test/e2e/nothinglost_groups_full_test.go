@@ -33,9 +33,12 @@ func TestHoldAloneProtectsGroups(t *testing.T) {
 	g.assertConsumed("running", "broadcasting")
 	before := g.Visible()
 
-	if _, text := g.service.Page("/v1/transactions/m-1/consumers"); !strings.Contains(text, "is broadcasting") {
-		t.Errorf("got %s, want no claim about the broadcasting group", text)
-	}
+	await.Success(t, servicetest.ReadyTimeout, func() error { // the service waits only 2 s for the broker
+		if _, text := g.service.Page("/v1/transactions/m-1/consumers"); !strings.Contains(text, "is broadcasting") {
+			return fmt.Errorf("got %s, want no claim about the broadcasting group", text)
+		}
+		return nil
+	})
 
 	g.lose(end)
 

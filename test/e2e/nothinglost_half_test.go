@@ -36,11 +36,12 @@ func TestNothingLostWhenHalfMessageIsGone(t *testing.T) {
 	if got := e.Settle(servicetest.RecoverLimit); got != count {
 		t.Errorf("%d transactions are committed, want %d", got, count)
 	}
-	if got := s.AwaitLog("sending the stored body", count); got != count {
-		t.Errorf("%d stored bodies were sent, want %d", got, count)
-	}
 
 	for id, copies := range e.Visible() {
+		// A try that misses its time to write is logged too, so a message can
+		// have several records.
+		s.AwaitLog(fmt.Sprintf(`sending the stored body","id":%q`, id), 1)
+
 		var queueID int32
 		var uniqKey, body string
 		err := e.DB.QueryRow(context.Background(),

@@ -121,10 +121,25 @@ func (o onCall) count(query string) (n int) {
 
 func (o onCall) wantCommand(args, want string) {
 	o.T.Helper()
-	if out, err := servicetest.Command(o.T, []string{"TXSVC_URL=" + o.s.URL}, strings.Fields(args)...); err != nil ||
-		!regexp.MustCompile(want).MatchString(out) {
-		o.T.Errorf("txsvc %s: got %s (%v), want %s", args, out, err, want)
+	if err := o.checkCommand(args, want); err != nil {
+		o.T.Error(err)
 	}
+}
+
+// awaitCommand is for commands that show consumers. The service waits only 2 s
+// for the broker, and then reports that it does not know them.
+func (o onCall) awaitCommand(args, want string) {
+	o.T.Helper()
+	await.Success(o.T, servicetest.ReadyTimeout, func() error { return o.checkCommand(args, want) })
+}
+
+func (o onCall) checkCommand(args, want string) error {
+	o.T.Helper()
+	out, err := servicetest.Command(o.T, []string{"TXSVC_URL=" + o.s.URL}, strings.Fields(args)...)
+	if err != nil || !regexp.MustCompile(want).MatchString(out) {
+		return fmt.Errorf("txsvc %s: got %s (%v), want %s", args, out, err, want)
+	}
+	return nil
 }
 
 func (o onCall) wantPage(path, want string) {
@@ -197,11 +212,11 @@ func (o onCall) wantConsumers(queueID int, further string) {
 			o.T.Fatal(err)
 		}
 	}
-	o.wantCommand("tx get parent", fmt.Sprintf(
+	o.awaitCommand("tx get parent", fmt.Sprintf(
 		`%[1]s: ahead has passed the message \(group at offset %[3]d, message at %[2]d\)\n`+
 			`consumers +%[1]s: before has not passed the message`, further, at, at+1))
-	o.wantCommand("tx get half", `consumers +ahead has passed .*\nconsumers +before has passed `)
-	o.wantCommand("tx get chosen", `consumers +ahead has not passed .*\nconsumers +before has not passed `)
+	o.awaitCommand("tx get half", `consumers +ahead has passed .*\nconsumers +before has passed `)
+	o.awaitCommand("tx get chosen", `consumers +ahead has not passed .*\nconsumers +before has not passed `)
 
 	var usage struct {
 		Complete bool
@@ -211,7 +226,15 @@ func (o onCall) wantConsumers(queueID int, further string) {
 		}
 		Groups []struct{ Queues []struct{ ID, Lag int } }
 	}
-	_, page := o.s.Page("/v1/topics/" + o.Topic + "/usage")
+	var page string
+	await.Success(o.T, servicetest.ReadyTimeout, func() error { // the same 2 s apply here
+		_, page = o.s.Page("/v1/topics/" + o.Topic + "/usage")
+		if !strings.Contains(page, `"complete":true`) {
+			return fmt.Errorf("got %s, want a complete answer", page)
+		}
+		return nil
+	})
+
 	err := json.Unmarshal([]byte(page), &usage)
 	listsAll := len(usage.Queues) == servicetest.Queues && len(usage.Groups) == 2
 	if err != nil || !usage.Complete || !listsAll {

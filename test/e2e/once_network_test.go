@@ -55,8 +55,12 @@ func TestOnceWhenNetworkFails(t *testing.T) {
 				broker, nameserverSetting := behindNetwork(e)
 				s := e.Start(nameserverSetting).Ready()
 
-				finish := loadService(s, 6)
+				finish := sync.OnceValues(loadService(s, 6))
+				defer finish()
 				time.Sleep(time.Second)
+				// On a busy machine, the first commit may take longer than that.
+				s.AwaitMetric(`txsvc_transactions_total{kind="order.create",outcome="committed"}`, 1)
+
 				breakIt(broker)
 				time.Sleep(2 * time.Second)
 				created, refused := finish()

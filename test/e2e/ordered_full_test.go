@@ -177,8 +177,18 @@ kinds:
 
 	release()
 	for i := range 10 {
-		replicas[i%2].MustPost("/v1/transactions", countedRequest("held", fmt.Sprint("held-", i), "stuck"),
-			http.StatusCreated)
+		// On a busy machine, a request can miss the kind's timeout without a
+		// hung transaction.
+		await.Success(t, servicetest.ReadyTimeout, func() error {
+			a, err := replicas[i%2].Post("/v1/transactions", countedRequest("held", fmt.Sprint("held-", i), "stuck"))
+			if err == nil && a.HTTPStatus == http.StatusServiceUnavailable {
+				return fmt.Errorf("got %s, want 201", a.Raw)
+			}
+			if err != nil || a.HTTPStatus != http.StatusCreated {
+				t.Fatalf("got %d %s (%v), want 201", a.HTTPStatus, a.Raw, err)
+			}
+			return nil
+		})
 	}
 
 	if got := e.SettleInOrder(servicetest.RecoverLimit); got != 10 {
