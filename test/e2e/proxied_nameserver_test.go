@@ -11,6 +11,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/patient"
 	"github.com/txsvc/txsvc/test/harness/rig"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
@@ -22,7 +23,12 @@ import (
 func TestProxyIsNoNameserver(t *testing.T) {
 	t.Parallel()
 	e, stack := servicetest.NewPrivateEnv(t, devstack.Options{})
+
+	// The proxy and the broker have just started, so their first answers are slow.
 	e.UseDeadlines()
+	e.Timing.ConnectTimeout = patient.Timeout
+	e.Timing.SendTimeout = patient.Timeout
+
 	e.Config = e.WriteConfig(fmt.Sprintf(`
 kinds:
   order.create: {path: /v1/orders, topic: %[1]s, local: {handler: orders}}

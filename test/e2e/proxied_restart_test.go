@@ -14,6 +14,7 @@ import (
 	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/patient"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
@@ -47,6 +48,11 @@ func TestBrokersRestartBehindProxy(t *testing.T) {
 	e, proxy := newProxiedEnvOn(t, stack, databaseURL)
 	withCountedKinds(e)
 	e.Config = e.WriteConfig(fmt.Sprintf(threeWays, e.Topic, countSQL))
+
+	// No request may fail, even while a starting broker slows the database down.
+	e.Timing.AdmissionTimeout = patient.Timeout
+	e.Timing.ConnectTimeout = patient.Timeout
+	e.Timing.LocalTimeout = patient.Timeout
 
 	setting := "TXSVC_PROXY=" + proxy.GRPC
 	s := e.Start(setting).Ready()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/patient"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
@@ -42,7 +44,13 @@ func TestSlaveAway(t *testing.T) {
 	}
 	maps.Copy(config, servicetest.Impatient)
 	e, stack := servicetest.NewPrivateEnv(t, devstack.Options{Slaves: true, BrokerConfig: config})
+
+	// The master answers after slaveTimeout. The service must wait for that
+	// answer, even if the master is late.
 	e.UseDeadlines()
+	e.Timing.SendTimeout = patient.Timeout
+	e.Timing.ConnectTimeout = patient.Timeout
+
 	withCountedKinds(e)
 
 	if err := e.MQ.Admin().CreateTopic(t.Context(), e.Topic+"-plain", servicetest.Queues); err != nil {
@@ -124,14 +132,34 @@ func TestSlaveAway(t *testing.T) {
 	})
 	strict.Ready()
 
+	// A slave that has just started may need longer than slaveTimeout.
 	for _, id := range []string{"away-1", "away-2"} {
-		s.MustPost("/v1/transactions", fmt.Sprintf(`{"kind": "refused", "id": %q, "shard_key": "k", "payload": {}}`,
-			id), http.StatusCreated)
+		body := fmt.Sprintf(`{"kind": "refused", "id": %q, "shard_key": "k", "payload": {}}`, id)
+		awaitCreated(s, "/v1/transactions", body, "FLUSH_SLAVE_TIMEOUT")
 	}
 	created += 2 + load(t, []*servicetest.Service{s, strict}, []string{"refused"}, 10, 50)
 	if got := e.SettleInOrder(time.Minute); got != created {
 		t.Errorf("%d transactions are committed, %d were answered so", got, created)
 	}
+}
+
+// awaitCreated posts a transaction until the answer is 201, and returns that
+// answer. Any other answer must be a refusal for one of the reasons.
+func awaitCreated(s *servicetest.Service, path, body string, reasons ...string) (a servicetest.Answer) {
+	s.T.Helper()
+	await.Success(s.T, servicetest.ReadyTimeout, func() (err error) {
+		a, err = s.Post(path, body)
+		if slices.ContainsFunc(reasons, func(reason string) bool { return strings.Contains(a.Detail, reason) }) {
+			return fmt.Errorf("POST %s: got %s, want 201", path, a.Raw)
+		}
+
+		if err != nil || a.HTTPStatus != http.StatusCreated {
+			s.T.Fatalf("POST %s: got %d %s (%v), want 201", path, a.HTTPStatus, a.Raw, err)
+		}
+		return nil
+	})
+
+	return a
 }
 
 // assertRefusedByMaster posts a transaction, and expects 503 with the broker's

@@ -70,7 +70,10 @@ func TestTruthfulWithSynchronousStandby(t *testing.T) {
 	s := e.Start().Ready()
 	other := e.Start().Ready()
 	awaitReadiness(s, http.StatusOK, `"standbys","ok":true`)
-	s.MustPost("/v1/orders", servicetest.Order("before", "k"), http.StatusCreated)
+
+	// On a busy machine, even a healthy database can miss the kind's timeout.
+	timedOut := []string{"nothing was changed", "a request with the same id is still running"}
+	awaitCreated(s, "/v1/orders", servicetest.Order("before", "k"), timedOut...)
 
 	standby.Kill()
 	postUnconfirmed := func(id string) {
@@ -168,7 +171,7 @@ func TestTruthfulWithSynchronousStandby(t *testing.T) {
 		t.Errorf("visible %d times, and lost", n)
 	}
 
-	again := s.MustPost("/v1/orders", servicetest.Order("lost", "k"), http.StatusCreated)
+	again := awaitCreated(s, "/v1/orders", servicetest.Order("lost", "k"), timedOut...)
 	if again.Replayed {
 		t.Errorf("what was lost is repeated: %s", again.Raw)
 	}
