@@ -100,12 +100,16 @@ func TestBrokerRetired(t *testing.T) {
 	})
 }
 
-// killUnderLoad posts transactions for four seconds, and kills the second
-// broker after two.
+// killUnderLoad posts transactions, and kills the second broker after two
+// seconds. The load goes on for two more seconds, and until a message waits for
+// that broker.
 func (g *retiredBroker) killUnderLoad(t *testing.T) {
 	t.Helper()
 	stop := make(chan struct{})
 	var clients sync.WaitGroup
+	defer clients.Wait()
+	defer close(stop)
+
 	for i := range 24 {
 		clients.Go(func() {
 			kind := []string{"half", "ordered", "fallback", "outbox", "outbox.ordered", "half"}[i%6]
@@ -124,9 +128,14 @@ func (g *retiredBroker) killUnderLoad(t *testing.T) {
 		})
 	}
 
-	time.AfterFunc(2*time.Second, g.stack.Broker(1).Kill)
-	time.AfterFunc(4*time.Second, func() { close(stop) })
-	clients.Wait()
+	const phase = 2 * time.Second // the length of the load before and after the kill
+	time.Sleep(phase)
+	g.stack.Broker(1).Kill()
+	time.Sleep(phase)
+
+	await.True(t, servicetest.ReadyTimeout, "a message that waits for broker-b", func() bool {
+		return g.Value(`SELECT count(*) FROM txsvc.current WHERE delivery = 'pending' AND broker = 'broker-b'`) > 0
+	})
 }
 
 // assertLeadsToCommand checks that /readyz and the pending rows point an

@@ -28,11 +28,13 @@ func (r *routingFixture) pendingRemoved(t *testing.T) {
 
 	const each = 20 // messages for each topic; both replicas send one for each key
 	topics := []string{"half", "lined", "boxed"}
-	var dying []*servicetest.Service
+
+	// Start both replicas first. A slow start of the second one could outlast
+	// the leases of the first one, and it would then deliver those messages.
+	dying := r.Replicas(2, fmt.Sprintf("TXSVC_FAILPOINT=committed@%d", each/2*len(topics)))
+
 	var wg sync.WaitGroup
-	for i := range 2 {
-		s := r.Start(fmt.Sprintf("TXSVC_FAILPOINT=committed@%d", each/2*len(topics))).Ready()
-		dying = append(dying, s)
+	for i, s := range dying {
 		for _, topic := range topics {
 			for _, key := range keys(each / 2) {
 				body := fmt.Sprintf(`{"kind": %q, "id": "%[1]s-%[2]s-%[3]d", "shard_key": %[2]q, "payload": {}}`,
