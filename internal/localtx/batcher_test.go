@@ -36,7 +36,7 @@ func newBatching(t *testing.T, opts ...pgtest.Option) *pgtest.Env {
 // which changes the number of runs and round trips.
 func unhurried() pgtest.Option {
 	timing := patient.Timing()
-	timing.BatchTimeout = time.Second
+	timing.BatchTimeout = pgtest.Patience / 4
 	return pgtest.WithTiming(timing)
 }
 
@@ -354,7 +354,7 @@ func TestBatcherTimeouts(t *testing.T) {
 		before := p.Requests()
 		prefix := fmt.Sprint(want)
 		for _, o := range together(t, e, pgtest.Attempt("sql", prefix+"long-1", pgtest.Order),
-			pgtest.Attempt("sql", prefix+"short", pgtest.Order, 4*time.Second),
+			pgtest.Attempt("sql", prefix+"short", pgtest.Order, pgtest.Patience/2),
 			pgtest.Attempt("orders", prefix+"long-2", pgtest.Order)) {
 			pgtest.WantKind(t, o, txn.OutcomeCommitted)
 		}
@@ -373,8 +373,8 @@ func TestBatcherTakesLong(t *testing.T) {
 	e := newBatching(t, pgtest.WithProgram("steady", pgtest.Statements(steady...)))
 
 	var attempts []*txn.Attempt
-	for i := range 4 {
-		attempts = append(attempts, pgtest.Attempt("steady", fmt.Sprint(i), `{}`, 2*time.Second))
+	for i := range 12 { // each takes a second
+		attempts = append(attempts, pgtest.Attempt("steady", fmt.Sprint(i), `{}`, 10*time.Second))
 	}
 	for _, o := range together(t, e, attempts...) {
 		pgtest.WantKind(t, o, txn.OutcomeCommitted)

@@ -193,14 +193,21 @@ func TestHandlersThatMisbehave(t *testing.T) {
 				add(tt.name, tt.handle)
 			}
 		}))
-	e.OpenConnections(len(tests)) // a new connection could take longer than a test's timeout
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 
+			e := *e
+			e.T = t
 			timeout := patient.Timeout
 			if tt.timeout > 0 {
 				timeout = tt.timeout
+
+				// The timeout is too short to open a connection or to ping an
+				// idle one, so the subtest needs a fresh connection of its own.
+				e.Store = e.NewReplicaStore(pgtest.WithTiming(timing), pgtest.WithProgram(tt.name, tt.handle))
+				e.Pool = e.Store.Pool().Pool
+				e.OpenConnections(1)
 			}
 
 			a := pgtest.Attempt(tt.name, "tx "+tt.name, `{}`, timeout)
@@ -218,7 +225,7 @@ func TestHandlersThatMisbehave(t *testing.T) {
 			if n := e.Count(`notes WHERE id = $1`, a.Request.ID); tt.want != txn.OutcomeCommitted && n > 0 {
 				t.Errorf("a transaction that did not commit changed something")
 			}
-			wantCleanConnections(t, e)
+			wantCleanConnections(t, &e)
 		})
 	}
 }

@@ -310,6 +310,8 @@ func TestStuckLine(t *testing.T) {
 
 	release()
 	pgtest.WantKind(t, pgtest.Wait(t, "stuck transaction", done), txn.OutcomeCommitted)
+
+	behind.Kind.Timeout = pgtest.Patience
 	if o := e.Commit(behind); o[0].Head {
 		t.Error("the head is not the one that was stuck")
 	}

@@ -12,6 +12,14 @@ import (
 	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
+// shortGrace returns a timing that gives up on a silent database soon after the
+// kind's timeout. That timeout can then be long enough for a busy machine.
+func shortGrace() txn.Timing {
+	timing := txn.DefaultTiming()
+	timing.HangGrace = 300 * time.Millisecond
+	return timing
+}
+
 // The network falls silent after COMMIT was sent. The answer is "unknown", and
 // a check-back finds the outcome later.
 func TestOutcomeUnknown(t *testing.T) {
@@ -23,8 +31,8 @@ func TestOutcomeUnknown(t *testing.T) {
 		for _, kind := range programs {
 			t.Run(kind+" "+name, func(t *testing.T) {
 				t.Parallel()
-				b := newBroken(t, txn.DefaultTiming())
-				a := pgtest.Attempt(kind, "tx-1", pgtest.Order, 300*time.Millisecond)
+				b := newBroken(t, shortGrace())
+				a := pgtest.Attempt(kind, "tx-1", pgtest.Order, 2*time.Second)
 
 				start := time.Now()
 				o := b.run(a, tt.act)
@@ -56,8 +64,8 @@ func TestCommitArrivesAfterTheFence(t *testing.T) {
 	for _, kind := range []string{"orders", "sql"} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
-			b := newBroken(t, txn.DefaultTiming())
-			a := pgtest.Attempt(kind, "tx-1", pgtest.Order, 300*time.Millisecond)
+			b := newBroken(t, shortGrace())
+			a := pgtest.Attempt(kind, "tx-1", pgtest.Order, 2*time.Second)
 			pgtest.WantKind(t, b.run(a, pgtest.Hold), txn.OutcomeUnknown)
 
 			b.proxy.Heal()

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/txsvc/txsvc/internal/messages"
 	"github.com/txsvc/txsvc/internal/selector"
 	"github.com/txsvc/txsvc/internal/txn"
@@ -27,17 +29,27 @@ func TestBrokerThatFails(t *testing.T) {
 	}
 }
 
+// renewService replaces the service with one that has the current f.config, and
+// new metrics. The connections to the broker stay.
+func (f *fixture) renewService() {
+	f.registry = prometheus.NewRegistry()
+	f.service = f.serviceWith(f.router(), f.registry)
+}
+
 // testBrokerStopped suspends the broker. It checks what clients learn while the
 // broker does not answer, which messages are accepted, and what happens to
 // them.
 func testBrokerStopped(t *testing.T, stack *devstack.Stack) {
 	f := newFixture(t, stack.Nameservers(), selector.Spec{Type: selector.TypeRoundRobin}, func(c *messages.Config) {
-		c.Timing.SendTimeout = 2 * time.Second
 		c.MaxWaiting = 100
 		c.MaxWaitingBytes = 1 << 20
 		c.MaxInFlight = 8
 	})
 	f.send(f.request("k", "before"))
+
+	// A new broker can take longer than this for its first message.
+	f.config.Timing.SendTimeout = 2 * time.Second
+	f.renewService()
 	stack.Broker(0).Pause()
 
 	_, err := f.service.Send(t.Context(), f.request("k", "1", "2"))
@@ -124,6 +136,10 @@ func testBrokerGone(t *testing.T, stack *devstack.Stack) {
 		}
 		return nil
 	})
+
+	// The next messages must not expire before the stop.
+	f.config.Timing.AsyncTimeout = time.Minute
+	f.renewService()
 
 	r.Messages[0].Body = make([]byte, 400_000)
 	f.send(r)

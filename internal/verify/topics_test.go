@@ -54,9 +54,9 @@ func newTwoBrokers(t *testing.T, stack *devstack.Stack, topic string) *twoBroker
 	return b
 }
 
-func (b *twoBrokers) reader() *topicReader {
+func (b *twoBrokers) reader(retryTimeout time.Duration) *topicReader {
 	b.t.Helper()
-	r, err := openTopics(b.t.Context(), Broker{Nameservers: b.stack.Nameservers()}, []string{b.topic}, 3*time.Second)
+	r, err := openTopics(b.t.Context(), Broker{Nameservers: b.stack.Nameservers()}, []string{b.topic}, retryTimeout)
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -175,7 +175,7 @@ func testReadToTheEnds(t *testing.T, b *twoBrokers) {
 	}
 	before := b.sent
 
-	r := b.reader()
+	r := b.reader(patient.Timeout)
 	starts := b.starts(r)
 	if len(starts) != 2*testQueues || starts[0].Offset != 3 || starts[len(starts)-1].Offset != 40 {
 		t.Fatalf("got starts %v", starts)
@@ -215,7 +215,7 @@ func testReadToTheEnds(t *testing.T, b *twoBrokers) {
 func testBrokerAway(t *testing.T, b *twoBrokers) {
 	t.Helper()
 
-	r := b.reader()
+	r := b.reader(3 * time.Second) // the test waits until the reader gives up
 	r.seek(b.starts(r))
 	got := newCollected()
 

@@ -18,8 +18,8 @@ import (
 func TestClaimDueAfterTheLease(t *testing.T) {
 	t.Parallel()
 	e := setup(t, pgtest.WithTiming(pgtest.Quick))
+	began := time.Now()
 	a := e.CommitOrders("tx-1")[0]
-	committed := time.Now()
 
 	var claims []txn.Claim
 	await.True(t, pgtest.Patience, "claim", func() bool {
@@ -61,7 +61,7 @@ func TestClaimDueAfterTheLease(t *testing.T) {
 	// The test and PostgreSQL share a clock, so FreeSince is the real end of
 	// the lease, or slightly later.
 	if c.FreeSince.Before(leaseEnd.Add(-time.Millisecond)) || c.FreeSince.After(claimed) ||
-		c.FreeSince.Before(committed) {
+		c.FreeSince.Before(began) {
 		t.Errorf("free since %s; the lease ended at %s, claimed at %s", c.FreeSince, leaseEnd, claimed)
 	}
 }

@@ -279,8 +279,8 @@ func TestPlacesInLine(t *testing.T) {
 // only if its participant was asked before, at least MinAskInterval ago.
 func TestAsking(t *testing.T) {
 	timing := patient.Timing()
-	timing.AskLease = 1500 * time.Millisecond
-	timing.MinAskInterval = time.Second
+	timing.AskLease = 3 * time.Minute
+	timing.MinAskInterval = 2 * time.Minute
 	s := newSetup(t, pgtest.WithTiming(timing))
 	s.prepare("tx")
 	s.prepare("unasked", func(a *txn.Attempt) { a.Kind.External.Checked = false })
@@ -303,6 +303,11 @@ func TestAsking(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", what, got, want)
 		}
 	}
+	elapse := func(d time.Duration) {
+		t.Helper()
+		s.Exec(`UPDATE txsvc.prepared SET due_at = due_at - $1::interval, asked_at = asked_at - $1::interval
+			WHERE id = 'tx'`, d)
+	}
 
 	want("before its time", claim())
 	soon := func(id string) {
@@ -322,8 +327,7 @@ func TestAsking(t *testing.T) {
 	soon("tx")
 	want("while another process asks", claim())
 
-	await := time.NewTimer(timing.AskLease)
-	<-await.C // a real wait, because the claim expires by the database's clock
+	elapse(timing.AskLease)
 	want("when the other process has died", claim(), "tx 2 false")
 
 	if err := s.Store.PostponePrepared(t.Context(), "tx", time.Hour, "does not know", true); err != nil {
@@ -339,8 +343,7 @@ func TestAsking(t *testing.T) {
 	}
 	want("postponed", claim())
 
-	await.Reset(timing.MinAskInterval)
-	<-await.C // MinAskInterval runs on the database's clock, too
+	elapse(timing.MinAskInterval)
 	soon("tx")
 	want("a check-back after a question", claim(), "tx 3 false")
 

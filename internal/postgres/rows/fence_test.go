@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/patient"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
@@ -46,11 +47,18 @@ func TestDecideByTheRow(t *testing.T) {
 	pgtest.WantResolution(t, resolution, txn.ResolutionPrepared)
 }
 
+// fenceTimeout sets how long a fence waits for a running local transaction.
+func fenceTimeout(d time.Duration) pgtest.Option {
+	timing := patient.Timing()
+	timing.FenceTimeout = d
+	return pgtest.WithTiming(timing)
+}
+
 // While a local transaction has written its row and is stuck in COMMIT, Decide
 // soon answers "undecided". The transaction can still commit afterwards.
 func TestDecideWhileRunning(t *testing.T) {
 	t.Parallel()
-	e := pgtest.New(t, pgtest.WithTables(pgtest.LateGate),
+	e := pgtest.New(t, pgtest.WithTables(pgtest.LateGate), fenceTimeout(100*time.Millisecond),
 		pgtest.WithProgram("handler", pgtest.Each(`INSERT INTO late VALUES (1)`)),
 		pgtest.WithProgram("planner", pgtest.Statements(`INSERT INTO late VALUES (1)`)))
 
@@ -83,7 +91,7 @@ func TestDecideWhileRunning(t *testing.T) {
 // The fence of a check-back waits for the local transaction, whose outcome decides.
 func TestDecideWaitsForTheEnd(t *testing.T) {
 	t.Parallel()
-	e := pgtest.New(t, pgtest.WithTables(pgtest.LateGate),
+	e := pgtest.New(t, pgtest.WithTables(pgtest.LateGate), fenceTimeout(pgtest.Patience/2),
 		pgtest.WithProgram("commits", pgtest.Each(`INSERT INTO late VALUES (1)`)),
 		pgtest.WithProgram("fails", pgtest.Each(`INSERT INTO late VALUES (0)`)))
 

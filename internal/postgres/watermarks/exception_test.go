@@ -32,6 +32,10 @@ func slow(t *testing.T, e *pgtest.Env, id string) (a *txn.Attempt, goOn func()) 
 	a = e.Store.BeginTracked(t, pgtest.Attempt("orders", id, pgtest.Order, time.Minute))
 	done := make(chan txn.Outcome, 1)
 	go func() { done <- e.Store.Run(t.Context(), a) }()
+
+	// The row is tracked before the attempt waits. An earlier flush could pass
+	// an attempt that is slow to start, and its row would be explicit.
+	e.AwaitWaiters(1)
 	await.True(t, pgtest.Patience, "the exception", func() bool {
 		flushed(t, e.Store)
 		return e.Count(`txsvc.producers WHERE $1 = ANY (exceptions)`, a.CreatedAt) == 1
