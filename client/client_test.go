@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -330,16 +331,11 @@ func TestWaitDelivered(t *testing.T) {
 			client.StateUnknown,
 			client.CodeNotFound,
 		},
-		"no time": {[]step{pending}, client.StateCommitted, context.DeadlineExceeded},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 
-			limit := 20 * time.Second
-			if errors.Is(tc.err, context.DeadlineExceeded) {
-				limit = 300 * time.Millisecond
-			}
-			ctx, cancel := context.WithTimeout(t.Context(), limit)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 
 			s := serve(t, tc.steps...)
@@ -347,11 +343,26 @@ func TestWaitDelivered(t *testing.T) {
 			if !errors.Is(err, tc.err) || got == nil || got.State != tc.state {
 				t.Errorf("got %v (%v), want %s (%v)", got, err, tc.state, tc.err)
 			}
-			if n := len(s.requests()); n != len(tc.steps) && !errors.Is(err, context.DeadlineExceeded) {
+			if n := len(s.requests()); n != len(tc.steps) {
 				t.Errorf("got %d requests, want %d", n, len(tc.steps))
 			}
 		})
 	}
+}
+
+// When the time is over, WaitDelivered returns the last state that it has seen.
+func TestWaitDeliveredRunsOutOfTime(t *testing.T) {
+	t.Parallel()
+
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+		defer cancel()
+
+		got, err := newMemoryClient(t, transaction(200, "committed", "pending")).WaitDelivered(ctx, "a")
+		if !errors.Is(err, context.DeadlineExceeded) || got == nil || got.State != client.StateCommitted {
+			t.Errorf("got %v (%v), want it committed, and the deadline as the error", got, err)
+		}
+	})
 }
 
 func TestKeysAreNeverShown(t *testing.T) {

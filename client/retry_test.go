@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/txsvc/txsvc/client"
@@ -275,38 +276,39 @@ func TestRetryAfterIsHonoured(t *testing.T) {
 func TestContextBoundsAttempts(t *testing.T) {
 	t.Parallel()
 
-	s := serve(t, problem(503, "overloaded", "Retry-After", "4"))
-	c := newClient(t, s.URL)
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-	defer cancel()
-	start := time.Now()
-	if _, err := c.Submit(ctx, order); !errors.Is(err, context.DeadlineExceeded) ||
-		!errors.Is(err, client.CodeOverloaded) || time.Since(start) > 1500*time.Millisecond {
-		t.Errorf("a deadline before the pause ends: got %v after %s, want both errors at once", err, time.Since(start))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newMemoryClient(t, problem(503, "overloaded", "Retry-After", "4"))
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		start := time.Now()
+		if _, err := c.Submit(ctx, order); !errors.Is(err, context.DeadlineExceeded) ||
+			!errors.Is(err, client.CodeOverloaded) || time.Since(start) > 0 {
+			t.Errorf("a deadline before the pause ends: got %v after %s, want both errors at once",
+				err, time.Since(start))
+		}
 
-	cancelled, stop := context.WithCancel(t.Context())
-	pausing := serve(t, func(w http.ResponseWriter, r *http.Request) {
-		problem(503, "overloaded", "Retry-After", "4")(w, r)
-		time.AfterFunc(500*time.Millisecond, stop) // cancels the context while the client waits to retry
+		const cancelAfter = 500 * time.Millisecond // while the client waits to retry
+		cancelled, stop := context.WithCancel(t.Context())
+		time.AfterFunc(cancelAfter, stop)
+		start = time.Now()
+		if _, err := c.Submit(cancelled, order); !errors.Is(err, context.Canceled) ||
+			!errors.Is(err, client.CodeOverloaded) || time.Since(start) > cancelAfter {
+			t.Errorf("cancelled in the pause: got %v after %s, want both errors at once", err, time.Since(start))
+		}
+
+		_, err := c.Submit(cancelled, order)
+		var failed *client.SubmitError
+		untried := errors.As(err, &failed) && !failed.Unknown && failed.Attempts == 0
+		if !untried || !errors.Is(err, context.Canceled) {
+			t.Errorf("cancelled before the first attempt: got %v, want that nothing was changed", err)
+		}
 	})
-	start = time.Now()
-	if _, err := newClient(t, pausing.URL).Submit(cancelled, order); !errors.Is(err, context.Canceled) ||
-		!errors.Is(err, client.CodeOverloaded) || time.Since(start) > 3*time.Second {
-		t.Errorf("cancelled in the pause: got %v after %s, want both errors at once", err, time.Since(start))
-	}
-
-	_, err := c.Submit(cancelled, order)
-	var failed *client.SubmitError
-	untried := errors.As(err, &failed) && !failed.Unknown && failed.Attempts == 0
-	if !untried || !errors.Is(err, context.Canceled) {
-		t.Errorf("cancelled before the first attempt: got %v, want that nothing was changed", err)
-	}
 
 	hanging := serve(t, hang)
-	ctx, cancel = context.WithTimeout(t.Context(), 100*time.Millisecond)
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	_, err = newClient(t, hanging.URL).Submit(ctx, order)
+	_, err := newClient(t, hanging.URL).Submit(ctx, order)
+	var failed *client.SubmitError
 	if !errors.As(err, &failed) || !failed.Unknown || !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("the time ends in an attempt: got %v, want that the outcome is unknown", err)
 	}

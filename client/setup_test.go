@@ -21,6 +21,17 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // step answers one request in a test.
 type step func(w http.ResponseWriter, r *http.Request)
 
+// RoundTrip answers without a socket, so that a test can use the fake clock of
+// package synctest.
+func (s step) RoundTrip(r *http.Request) (*http.Response, error) {
+	w := httptest.NewRecorder()
+	s(w, r)
+
+	response := w.Result()
+	response.Request = r
+	return response, nil
+}
+
 // received is one request as a server got it.
 type received struct {
 	Method, URI, Body string
@@ -78,6 +89,12 @@ func newClient(t *testing.T, url string, options ...client.Option) *client.Clien
 	t.Cleanup(c.CloseIdleConnections)
 
 	return c
+}
+
+// newMemoryClient returns a client whose requests go directly to the step.
+func newMemoryClient(t *testing.T, s step) *client.Client {
+	t.Helper()
+	return newClient(t, "http://localhost", client.WithHTTPClient(&http.Client{Transport: s}))
 }
 
 // answer returns a step that answers with JSON.
