@@ -37,7 +37,9 @@ func aclConfig() map[string]string {
 func TestBrokerWithAccessControl(t *testing.T) {
 	t.Parallel()
 	stack := stacktest.Private(t, devstack.Options{BrokerConfig: aclConfig()})
-	cfg := Config{Nameservers: stack.Nameservers(), Group: "signed", AccessKey: adminUser, SecretKey: adminKey}
+	cfg := patientConfig(stack.Nameservers(), "signed")
+	cfg.AccessKey = adminUser
+	cfg.SecretKey = adminKey
 	c := startClient(t, cfg, nil)
 	topic := newTopic(t, c, 1)
 	broker := anyBroker(t, c)
@@ -70,12 +72,10 @@ func TestBrokerWithAccessControl(t *testing.T) {
 func assertUnsignedRefused(t *testing.T, stack *devstack.Stack, topic, broker string) {
 	t.Helper()
 	for _, keys := range [][2]string{{adminUser, "wrong"}, {"", ""}} {
-		c, err := New(Config{
-			Nameservers: stack.Nameservers(),
-			Group:       "unsigned",
-			AccessKey:   keys[0],
-			SecretKey:   keys[1],
-		})
+		cfg := patientConfig(stack.Nameservers(), "unsigned")
+		cfg.AccessKey = keys[0]
+		cfg.SecretKey = keys[1]
+		c, err := New(cfg)
 		if err != nil {
 			t.Fatal(err)
 		}

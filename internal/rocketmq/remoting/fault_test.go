@@ -63,12 +63,10 @@ func TestFaults(t *testing.T) {
 	stack := stacktest.Private(t, earlyCheckbacks())
 
 	cfg := func(group string) Config {
-		return Config{
-			Nameservers:       stack.Nameservers(),
-			Group:             group,
-			RefreshInterval:   200 * time.Millisecond,
-			HeartbeatInterval: time.Hour, // there is only the heartbeat at the beginning of a connection
-		}
+		config := patientConfig(stack.Nameservers(), group)
+		config.RefreshInterval = 200 * time.Millisecond
+		config.HeartbeatInterval = time.Hour // there is only the heartbeat at the beginning of a connection
+		return config
 	}
 
 	var unharmed sync.WaitGroup // these leave the servers alone, so they can wait for their check-backs together

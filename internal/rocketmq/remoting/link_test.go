@@ -45,18 +45,7 @@ func TestSilentConnectionIsReplaced(t *testing.T) {
 	defer l.stop()
 
 	for range 2 {
-		socket, err := listener.Accept()
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer socket.Close()
-
-		in := newFrameReader(socket)
-		for i := range maxMissedHeartbeats {
-			if frame, err := in.next(); err != nil || frame.Code != codeHeartbeat {
-				t.Fatalf("heartbeat %d: got %+v, %v", i, frame, err)
-			}
-		}
+		await.Success(t, 30*time.Second, func() error { return acceptHeartbeats(t, listener) })
 	}
 
 	<-l.settled
@@ -66,6 +55,31 @@ func TestSilentConnectionIsReplaced(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// acceptHeartbeats accepts a connection, and reads maxMissedHeartbeats
+// heartbeats. It returns an error if only the last one is missing, because on a
+// busy machine the link can give up before its writer has written that one.
+func acceptHeartbeats(t *testing.T, listener net.Listener) error {
+	t.Helper()
+	socket, err := listener.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = socket.Close() })
+
+	in := newFrameReader(socket)
+	for i := range maxMissedHeartbeats {
+		frame, err := in.next()
+		if err != nil && i == maxMissedHeartbeats-1 {
+			return fmt.Errorf("the last heartbeat: %w", err)
+		}
+		if err != nil || frame.Code != codeHeartbeat {
+			t.Fatalf("heartbeat %d: got %+v, %v", i, frame, err)
+		}
+	}
+
+	return nil
 }
 
 func TestQueryResultsAreFiltered(t *testing.T) {

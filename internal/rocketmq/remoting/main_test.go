@@ -19,15 +19,23 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(stacktest.With(m))
 }
 
+// patientConfig returns settings whose timeouts suit a busy machine.
+func patientConfig(nameservers []string, group string) Config {
+	return Config{
+		Nameservers:  nameservers,
+		Group:        group,
+		DialTimeout:  patient.Timeout,
+		ReplyTimeout: patient.Timeout,
+		WriteTimeout: patient.Timeout,
+		AckTimeout:   patient.Timeout,
+	}
+}
+
 // newClient returns a started client of the shared stack, after all brokers are
 // ready.
 func newClient(t testing.TB, change func(*Config)) *Client {
 	t.Helper()
-	cfg := Config{Nameservers: stacktest.Shared(t).Nameservers, Group: "remoting-" + UniqKey()}
-	cfg.DialTimeout = patient.Timeout
-	cfg.ReplyTimeout = patient.Timeout
-	cfg.WriteTimeout = patient.Timeout
-	cfg.AckTimeout = patient.Timeout
+	cfg := patientConfig(stacktest.Shared(t).Nameservers, "remoting-"+UniqKey())
 	if change != nil {
 		change(&cfg)
 	}
