@@ -261,8 +261,10 @@ func TestAnotherSelector(t *testing.T) {
 	wantRefused(t, err, txn.CodeBrokerUnavailable, "another one than the accepted one")
 
 	await.Success(t, 30*time.Second, func() error {
-		left := time.Until(after.views["orders"].accepted.Load().pauseEnd)
 		_, err := after.Route(t.Context(), other, in)
+
+		// Read the clock afterwards, because the pause may end during the call.
+		left := time.Until(after.views["orders"].accepted.Load().pauseEnd)
 		if left > pause/10 {
 			wantRefused(t, err, txn.CodeBrokerUnavailable, "takes effect in 1s; they are refused until then")
 			if _, err := after.Route(t.Context(), plain, in); err != nil {
