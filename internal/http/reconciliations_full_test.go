@@ -5,8 +5,10 @@ package http_test
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -53,6 +55,7 @@ func TestLongReconciliations(t *testing.T) {
 				server.Config.ReadTimeout = deadline
 				server.Config.IdleTimeout = time.Minute
 				server.Config.ReadHeaderTimeout = time.Minute
+				server.Config.ConnContext = handshakeEarly
 				server.StartTLS()
 				defer server.Close()
 
@@ -105,4 +108,12 @@ func TestLongReconciliations(t *testing.T) {
 			})
 		}
 	}
+}
+
+// handshakeEarly completes the TLS handshake before net/http sets its
+// deadlines. The server's shortest timeout would also limit the handshake, which
+// can take longer on a busy machine.
+func handshakeEarly(ctx context.Context, conn net.Conn) context.Context {
+	_ = conn.(*tls.Conn).HandshakeContext(ctx) // net/http gets the same error
+	return ctx
 }
