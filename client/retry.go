@@ -60,8 +60,11 @@ func (r Retry) do(ctx context.Context, retryable func(error) bool, try func() er
 		if err == nil {
 			return attempts, nil
 		}
-		if attempts >= r.Attempts || !retryable(err) || ctx.Err() != nil {
+		if attempts >= r.Attempts || !retryable(err) || errors.Is(err, ctx.Err()) {
 			return attempts, err
+		}
+		if ctx.Err() != nil {
+			return attempts, fmt.Errorf("%w; no time is left for another attempt: %w", err, ctx.Err())
 		}
 
 		pause := wait/2 + rand.N(wait/2+1)

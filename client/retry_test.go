@@ -313,3 +313,19 @@ func TestContextBoundsAttempts(t *testing.T) {
 		t.Errorf("the time ends in an attempt: got %v, want that the outcome is unknown", err)
 	}
 }
+
+// If the context ends just as an answer arrives, the error names both.
+func TestContextEndsWithAnswer(t *testing.T) {
+	t.Parallel()
+
+	ctx, cancel := context.WithCancel(t.Context())
+	c := newMemoryClient(t, func(w http.ResponseWriter, r *http.Request) {
+		problem(503, "overloaded")(w, r)
+		cancel()
+	})
+
+	_, err := c.Submit(ctx, order)
+	if !errors.Is(err, context.Canceled) || !errors.Is(err, client.CodeOverloaded) {
+		t.Errorf("got %v, want both errors", err)
+	}
+}
