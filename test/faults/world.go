@@ -133,6 +133,14 @@ func build(ctx context.Context, o Options, command string) (string, error) {
 	return path, nil
 }
 
+// All faults together need ten JVMs. With RocketMQ's defaults, their polling
+// threads take most of the time of 2 cores from the service. No fault needs
+// timed messages or more than one queue for pop consumers.
+var quietBrokerConfig = map[string]string{"timerWheelEnable": "false", "reviveQueueNum": "1"}
+
+// timerSlack makes idle JVMs wake up less often; see [devstack.Options].
+const timerSlack = 10 * time.Millisecond
+
 // startStack starts the stack. PostgreSQL has its default durability, because
 // the suite often stops it without a checkpoint.
 func (w *world) startStack(ctx context.Context, o Options) error {
@@ -152,6 +160,8 @@ func (w *world) startStack(ctx context.Context, o Options) error {
 		PostgresConfig: map[string]string{"max_connections": "300", "checkpoint_timeout": "60s", "max_wal_size": "2GB"},
 		JavaOptions:    []string{"-XX:TieredStopAtLevel=1", "-XX:NewRatio=1"},
 		ClassArchive:   true,
+		BrokerConfig:   quietBrokerConfig,
+		TimerSlack:     timerSlack,
 		Progress:       func(step string) { w.log.InfoContext(ctx, step) },
 	})
 	if err != nil {
