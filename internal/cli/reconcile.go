@@ -17,7 +17,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/auth/access"
 	"github.com/txsvc/txsvc/internal/config"
-	"github.com/txsvc/txsvc/internal/delivery/reconcile"
+	"github.com/txsvc/txsvc/internal/delivery/repair"
 	"github.com/txsvc/txsvc/internal/http/operator"
 	"github.com/txsvc/txsvc/internal/postgres/audit"
 	"github.com/txsvc/txsvc/internal/server"
@@ -180,7 +180,7 @@ func (c *reconcileCommand) compareDirectly(
 	}
 
 	run := func() error {
-		return server.Reconcile(ctx, settings, log, func(r *reconcile.Reconciler) error {
+		return server.Reconcile(ctx, settings, log, func(r *repair.Reconciler) error {
 			result, err := operator.ReconcileInLines(ctx, r, q, report.addLine)
 			if err == nil {
 				report.addLine(result)
@@ -198,7 +198,7 @@ func (c *reconcileCommand) compareDirectly(
 // runAudited runs a repair between the begin and the end of its audit record. The
 // record names the user and the host of the command.
 func (c *reconcileCommand) runAudited(
-	ctx context.Context, out output, q *txn.Reconciliation, log *slog.Logger, repair func() error,
+	ctx context.Context, out output, q *txn.Reconciliation, log *slog.Logger, run func() error,
 ) error {
 	db, err := server.OpenDatabase(ctx, c.DatabaseURL, txn.DefaultTiming(), log)
 	if err != nil {
@@ -221,7 +221,7 @@ func (c *reconcileCommand) runAudited(
 	}
 
 	outcome := access.OutcomeDone
-	if err = repair(); err != nil {
+	if err = run(); err != nil {
 		outcome = access.OutcomeFailed
 	}
 

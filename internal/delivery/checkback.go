@@ -9,7 +9,6 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/txsvc/txsvc/internal/delivery/courier"
-	"github.com/txsvc/txsvc/internal/delivery/repair"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/txn/metrics"
 )
@@ -36,7 +35,6 @@ type checkbackStore interface {
 type checkbacks struct {
 	store    checkbackStore
 	evidence Evidence
-	watch    *repair.Watch // nil behind a proxy
 	courier  *courier.Courier
 	timing   txn.Timing
 	metrics  *metrics.Metrics
@@ -146,7 +144,7 @@ func (cb *checkbacks) decide(ctx context.Context, m txn.Message, h txn.Half) (an
 // row, or if the broker's evidence is too old. The next check-back then finds
 // the message in its queue.
 func (cb *checkbacks) commit(ctx context.Context, m txn.Message, h txn.Half) (answer string) {
-	if !cb.evidence.KeepsUp(h.Broker) || cb.watch.HoldsBroker(h.Broker) {
+	if !cb.evidence.KeepsUp(h.Broker) || cb.courier.Holds().HoldsBroker(h.Broker) {
 		return "unknown"
 	}
 

@@ -29,7 +29,6 @@ import (
 	"github.com/txsvc/txsvc/internal/delivery/courier"
 	"github.com/txsvc/txsvc/internal/delivery/evidence"
 	"github.com/txsvc/txsvc/internal/delivery/publisher"
-	"github.com/txsvc/txsvc/internal/delivery/reconcile"
 	"github.com/txsvc/txsvc/internal/delivery/repair"
 	"github.com/txsvc/txsvc/internal/delivery/worker"
 	"github.com/txsvc/txsvc/internal/txn"
@@ -112,14 +111,14 @@ func (s *Service) Run(ctx context.Context) {
 func (s *Service) RegisterBrokers(ctx context.Context) { s.watch.RegisterBrokers(ctx) }
 
 // Reconciler compares rows with queues. It is nil behind a proxy.
-func (s *Service) Reconciler() *reconcile.Reconciler { return s.watch.Reconciler() }
+func (s *Service) Reconciler() *repair.Reconciler { return s.watch.Reconciler() }
 
 // IsStarting reports whether messages still wait for the first look at a broker.
 func (s *Service) IsStarting() bool { return s.watch.IsStarting() }
 
 // IsHeld reports whether a message has to wait for a repair; see txn.Deliveries.
 func (s *Service) IsHeld(w txn.Waiting, lease txn.Lease) bool {
-	return s.watch.HoldsLease(w.Broker, w.Ordered, lease)
+	return s.courier.Holds().HoldsLease(w.Broker, w.Ordered, lease)
 }
 
 // Declare stores the topics in the database, so that txsvc.publish accepts

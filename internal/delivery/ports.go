@@ -6,7 +6,6 @@ import (
 	"github.com/txsvc/txsvc/internal/delivery/courier"
 	"github.com/txsvc/txsvc/internal/delivery/evidence"
 	"github.com/txsvc/txsvc/internal/delivery/publisher"
-	"github.com/txsvc/txsvc/internal/delivery/reconcile"
 	"github.com/txsvc/txsvc/internal/delivery/repair"
 	"github.com/txsvc/txsvc/internal/util/budget"
 )
@@ -23,10 +22,10 @@ type Ports struct {
 	Index Index
 	// These four are for the repair of messages that a broker has lost. Logs is
 	// nil behind a proxy, and nothing is repaired then.
-	Logs      reconcile.Logs
-	Consumers reconcile.Consumers
+	Logs      repair.Logs
+	Consumers repair.Consumers
 	Losses    repair.Store
-	Repair    reconcile.Config
+	Repair    repair.Config
 
 	Router Router
 	// Topics are the topics to which messages can be published in SQL.

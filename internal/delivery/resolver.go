@@ -11,7 +11,6 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/txsvc/txsvc/internal/delivery/courier"
-	"github.com/txsvc/txsvc/internal/delivery/repair"
 	"github.com/txsvc/txsvc/internal/delivery/worker"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/budget"
@@ -30,7 +29,6 @@ type resolver struct {
 	store        resolverStore
 	broker       Broker
 	evidence     Evidence
-	watch        *repair.Watch // nil behind a proxy
 	courier      *courier.Courier
 	availability *courier.Availability
 	memory       *budget.Pool
@@ -43,7 +41,7 @@ type resolver struct {
 
 func (r *resolver) Step(ctx context.Context, _ txn.Group) (more bool) {
 	claimable := r.evidence.Claimable(r.broker.Brokers())
-	brokers := r.availability.WithGone(slices.DeleteFunc(claimable, r.watch.HoldsBroker))
+	brokers := r.availability.WithGone(slices.DeleteFunc(claimable, r.courier.Holds().HoldsBroker))
 	if len(brokers) == 0 {
 		return false
 	}

@@ -1,7 +1,6 @@
 package delivery
 
 import (
-	"context"
 	"log/slog"
 	"time"
 
@@ -43,28 +42,31 @@ func New(
 	if len(ports.Topics) > 0 {
 		s.published = ports.Published
 	}
-	if ports.Logs != nil {
-		s.watch = s.newWatch(ports, gathered, reg)
-	}
 
+	var connection func(broker string) uint64
+	if ports.Logs != nil {
+		connection = ports.Logs.Connection
+	}
 	s.courier = courier.New(courier.Ports{
-		Store:    ports.Store,
-		Broker:   ports.Broker,
-		Index:    ports.Index,
-		Router:   ports.Router,
-		Evidence: s.evidence,
-		Watch:    s.watch,
-		Wake:     s.Wake,
+		Store:      ports.Store,
+		Broker:     ports.Broker,
+		Index:      ports.Index,
+		Router:     ports.Router,
+		Evidence:   s.evidence,
+		Connection: connection,
+		Wake:       s.Wake,
 	}, timing, metrics, log)
 	s.availability = s.courier.Availability()
 	s.prober = evidence.NewProber(gathered, ports.Broker, ports.Index, s.courier.RollBack, log)
+	if ports.Logs != nil {
+		s.watch = s.newWatch(ports, gathered, reg)
+	}
 
 	s.publisher = publisher.New(publisher.Ports{
 		Store:       ports.Published,
 		Scheduled:   ports.Scheduled,
 		Broker:      ports.Broker,
 		Router:      ports.Router,
-		Watch:       s.watch,
 		Courier:     s.courier,
 		Scheduler:   s.scheduler,
 		Memory:      ports.Memory,
@@ -79,33 +81,16 @@ func New(
 	return s
 }
 
-// newWatch returns the watch. The courier asks the watch before each send, and
-// the watch resends through the courier, so the watch is created first and
-// reaches the courier through functions.
 func (s *Service) newWatch(ports Ports, gathered *evidence.Evidence, reg prometheus.Registerer) *repair.Watch {
-	return repair.New(repair.Ports{
+	return repair.NewWatch(repair.WatchPorts{
 		Store:     ports.Losses,
-		Marks:     ports.Store,
-		Broker:    ports.Broker,
 		Logs:      ports.Logs,
 		Consumers: ports.Consumers,
-		Evidence:  s.evidence,
-		Gathered:  gathered,
+		Evidence:  gathered,
+		Courier:   s.courier,
 		Scheduler: s.scheduler,
 		Memory:    ports.Memory,
-		SendRows: func(ctx context.Context, claims []txn.Claim) []courier.Outcome {
-			return s.courier.SendRows(ctx, claims)
-		},
-		IsGone: func(broker string) bool {
-			if s.availability.IsGone(broker) {
-				return true
-			}
-
-			// A broker still counts as answering for a moment after its
-			// connection has ended.
-			return s.availability.IsRetired(broker) && ports.Logs.Connection(broker) == 0
-		},
-		Wake: s.pollNow,
+		Wake:      s.pollNow,
 		WakeAll: func() {
 			s.pollNow()
 			pause.Wake(s.announceNow)
@@ -119,7 +104,6 @@ func (s *Service) addParts(ports Ports, metrics *metrics.Metrics) {
 		store:        ports.Store,
 		broker:       ports.Broker,
 		evidence:     s.evidence,
-		watch:        s.watch,
 		courier:      s.courier,
 		availability: s.availability,
 		memory:       ports.Memory,
@@ -151,7 +135,6 @@ func (s *Service) addParts(ports Ports, metrics *metrics.Metrics) {
 	s.checkbacks = &checkbacks{
 		store:           ports.Store,
 		evidence:        s.evidence,
-		watch:           s.watch,
 		courier:         s.courier,
 		timing:          s.timing,
 		metrics:         metrics,

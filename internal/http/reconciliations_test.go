@@ -15,7 +15,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// reconciler stands in for reconcile.Reconciler. Its zero value finds all
+// reconciler stands in for repair.Reconciler. Its zero value finds all
 // messages in their queues.
 type reconciler struct {
 	reconcile func(

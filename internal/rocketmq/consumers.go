@@ -126,7 +126,7 @@ func (s *lagSum) add(q txn.Queue, end int64, offsets []txn.GroupOffset) {
 }
 
 // GroupOffsets returns the position of each consumer group in the queue; see
-// reconcile.Consumers.
+// repair.Consumers.
 func (ix *Index) GroupOffsets(ctx context.Context, topic string, q txn.Queue) ([]txn.GroupOffset, error) {
 	groups, err := ix.listGroups(ctx, topic, q.Broker)
 	if isDenial(err) {

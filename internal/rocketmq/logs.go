@@ -15,7 +15,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// This file reads what brokers have in their logs; see reconcile.Logs.
+// This file reads what brokers have in their logs; see repair.Logs.
 
 // Connection identifies the present connection to the broker, or is 0. A broker
 // does not restart during a connection.

@@ -68,7 +68,7 @@ func (ix *Index) isQueued(ctx context.Context, q txn.Queue, m *remoting.Message)
 	return len(pulled.Messages) > 0 && pulled.Messages[0].UniqKey() == m.UniqKey(), nil
 }
 
-// Locate looks a message up in the broker's index; see reconcile.Logs.
+// Locate looks a message up in the broker's index; see repair.Logs.
 func (ix *Index) Locate(ctx context.Context, topic string, q txn.Queue, uniqKey string) (txn.Located, error) {
 	found, err := ix.findInIndex(ctx, topic, q, uniqKey, time.Time{})
 	if err != nil && !cannotRead(err) {

@@ -13,7 +13,7 @@ import (
 )
 
 // Rewind sets a consumer group's offset in the queue of a cut; see
-// reconcile.Consumers.
+// repair.Consumers.
 func (ix *Index) Rewind(ctx context.Context, cut *txn.Cut, group string, offset int64) (refusal string, err error) {
 	q := cut.Queue
 	if !ix.resetsOnServer(q.Broker) {

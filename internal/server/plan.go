@@ -8,7 +8,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/config"
 	"github.com/txsvc/txsvc/internal/delivery/publisher"
-	"github.com/txsvc/txsvc/internal/delivery/reconcile"
+	"github.com/txsvc/txsvc/internal/delivery/repair"
 	"github.com/txsvc/txsvc/internal/http"
 	"github.com/txsvc/txsvc/internal/localtx/task"
 	"github.com/txsvc/txsvc/internal/participant"
@@ -122,8 +122,8 @@ func (p *Plan) Bodies() (b txn.Bodies) {
 }
 
 // repairConfig returns the settings for comparisons of rows with queues.
-func (p *Plan) repairConfig(retention time.Duration) reconcile.Config {
-	c := reconcile.Config{Topics: slices.Sorted(maps.Keys(p.File.Topics)), Retention: retention}
+func (p *Plan) repairConfig(retention time.Duration) repair.Config {
+	c := repair.Config{Topics: slices.Sorted(maps.Keys(p.File.Topics)), Retention: retention}
 	for name, topic := range p.File.Topics {
 		if topic.NoRewind {
 			c.NoRewind = append(c.NoRewind, name)

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/delivery/evidence"
-	"github.com/txsvc/txsvc/internal/delivery/reconcile"
+	"github.com/txsvc/txsvc/internal/delivery/repair"
 	"github.com/txsvc/txsvc/internal/rocketmq"
 	"github.com/txsvc/txsvc/internal/server/store"
 	"github.com/txsvc/txsvc/internal/txn"
@@ -23,7 +23,7 @@ var ErrProxied = errors.New("a proxy does not let the service compare its rows w
 // Reconcile connects to the database and the brokers of the settings, and calls
 // use with a Reconciler. It neither serves nor delivers, so a running service
 // has to send the rows that use makes pending.
-func Reconcile(ctx context.Context, s Settings, log *slog.Logger, use func(*reconcile.Reconciler) error) error {
+func Reconcile(ctx context.Context, s Settings, log *slog.Logger, use func(*repair.Reconciler) error) error {
 	if s.Proxy != "" {
 		return ErrProxied
 	}
@@ -77,7 +77,7 @@ func Reconcile(ctx context.Context, s Settings, log *slog.Logger, use func(*reco
 	defer stop()
 	probing.Go(func() { pause.Every(ctx, timing.ProbeInterval, nil, prober.FollowIndexes) })
 
-	ports := reconcile.Ports{
+	ports := repair.Ports{
 		Store:     rows,
 		Logs:      mq,
 		Consumers: mq,
@@ -86,5 +86,5 @@ func Reconcile(ctx context.Context, s Settings, log *slog.Logger, use func(*reco
 		Wake:      func() { _ = rows.Notify(ctx) }, // replicas also poll
 	}
 
-	return use(reconcile.New(ports, plan.repairConfig(s.Retention), timing))
+	return use(repair.NewReconciler(ports, plan.repairConfig(s.Retention), timing))
 }

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/delivery/reconcile"
+	"github.com/txsvc/txsvc/internal/delivery/repair"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/model/broker"
 	"github.com/txsvc/txsvc/test/model/world"
@@ -13,7 +13,7 @@ import (
 // addConsumers turns the repair on, and starts the consumer groups. Some
 // schedules have another producer, and some forbid rewinds.
 func (m *model) addConsumers(roll *world.Roll) {
-	m.repair = &reconcile.Config{Topics: []string{topic}}
+	m.repair = &repair.Config{Topics: []string{topic}}
 	if roll.Chance(.3) {
 		m.repair.NoRewind = m.repair.Topics
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/txsvc/txsvc/internal/delivery"
 	"github.com/txsvc/txsvc/internal/delivery/participants"
 	"github.com/txsvc/txsvc/internal/delivery/publisher"
-	"github.com/txsvc/txsvc/internal/delivery/reconcile"
 	"github.com/txsvc/txsvc/internal/delivery/repair"
 	"github.com/txsvc/txsvc/internal/telemetry/instruments"
 	"github.com/txsvc/txsvc/internal/txn"
@@ -38,8 +37,8 @@ type Broker interface {
 	txn.Broker
 	delivery.Broker
 	delivery.Index
-	reconcile.Logs
-	reconcile.Consumers
+	repair.Logs
+	repair.Consumers
 }
 
 // parts are the parts of a process that a mutant can replace. If evidence is

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/delivery/publisher"
-	"github.com/txsvc/txsvc/internal/delivery/reconcile"
+	"github.com/txsvc/txsvc/internal/delivery/repair"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/model/broker"
 	"github.com/txsvc/txsvc/test/model/database"
@@ -37,7 +37,7 @@ type model struct {
 	database *database.Database
 	judge    *judge
 	mutant   mutant
-	repair   *reconcile.Config // nil: the processes do not repair
+	repair   *repair.Config // nil: the processes do not repair
 	started  int
 	senders  int
 	parties  *parties

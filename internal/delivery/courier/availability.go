@@ -19,7 +19,7 @@ type Availability struct {
 	broker   Broker
 	router   Router
 	evidence Evidence
-	watch    Watch
+	holds    *Holds
 	timing   txn.Timing
 
 	mu     sync.Mutex
@@ -60,7 +60,7 @@ func (a *Availability) WithGone(brokers []string) []string {
 // IsOpen reports whether the broker takes messages or is gone, and the topic is
 // not paused there.
 func (a *Availability) IsOpen(g txn.Group) bool {
-	takes := a.evidence.MayBeAlive(g.Broker) && a.broker.Stores(g.Broker) && !a.watch.HoldsBroker(g.Broker)
+	takes := a.evidence.MayBeAlive(g.Broker) && a.broker.Stores(g.Broker) && !a.holds.HoldsBroker(g.Broker)
 	if !takes && !a.IsGone(g.Broker) {
 		return false
 	}

@@ -24,7 +24,7 @@ type Courier struct {
 	index    Index // nil behind a proxy
 	router   Router
 	evidence Evidence
-	watch    Watch
+	holds    *Holds
 	wake     func(txn.Waiting)
 	timing   txn.Timing
 	metrics  *metrics.Metrics
@@ -37,13 +37,15 @@ type Courier struct {
 
 // New returns a Courier.
 func New(ports Ports, timing txn.Timing, metrics *metrics.Metrics, log *slog.Logger) *Courier {
+	holds := newHolds(ports.Connection, timing)
+
 	return &Courier{
 		store:    ports.Store,
 		broker:   ports.Broker,
 		index:    ports.Index,
 		router:   ports.Router,
 		evidence: ports.Evidence,
-		watch:    ports.Watch,
+		holds:    holds,
 		wake:     ports.Wake,
 		timing:   timing,
 		metrics:  metrics,
@@ -52,12 +54,15 @@ func New(ports Ports, timing txn.Timing, metrics *metrics.Metrics, log *slog.Log
 			broker:   ports.Broker,
 			router:   ports.Router,
 			evidence: ports.Evidence,
-			watch:    ports.Watch,
+			holds:    holds,
 			timing:   timing,
 			paused:   make(map[txn.Group]*backoff),
 		},
 	}
 }
+
+// Holds returns which brokers are held for a repair.
+func (d *Courier) Holds() *Holds { return d.holds }
 
 // Availability returns where the courier can deliver now.
 func (d *Courier) Availability() *Availability { return d.availability }

@@ -37,7 +37,7 @@ func (d *Courier) EndHalf(ctx context.Context, c txn.Claim, by string) bool {
 	}
 
 	// A slow search is no failure of the broker, and needs no backoff.
-	if d.watch.Holds(&c) || time.Now().After(c.Lease.WriteBefore) {
+	if d.holds.HoldsClaim(&c) || time.Now().After(c.Lease.WriteBefore) {
 		d.goals.remember(c, p.goal)
 		d.GiveBack(ctx, []txn.Claim{c}, 0, nil)
 		return false

@@ -14,7 +14,9 @@ type Ports struct {
 	Index    Index // nil behind a proxy; an unconfirmed message is then sent again
 	Router   Router
 	Evidence Evidence
-	Watch    Watch
+	// Connection identifies the present connection to a broker, or is 0. If it
+	// is nil, as behind a proxy, no message is held.
+	Connection func(broker string) uint64
 	// Wake starts the delivery of a pending row.
 	Wake func(txn.Waiting)
 }
@@ -101,12 +103,4 @@ type Evidence interface {
 	Answers(broker string) bool
 	Settled(broker, topic string, before time.Time) (wait time.Duration, indexed bool)
 	Indexed(broker string) bool
-}
-
-// Watch holds messages back while a broker's loss is repaired.
-type Watch interface {
-	// HoldsBroker reports whether all messages to the broker have to wait.
-	HoldsBroker(broker string) bool
-	// Holds reports whether the claimed message has to wait.
-	Holds(c *txn.Claim) bool
 }

@@ -243,7 +243,7 @@ func (s *stream) withoutHeld(batch []*Outcome) []*Outcome {
 	free := make([]*Outcome, 0, len(batch))
 	for i, o := range batch {
 		switch {
-		case s.courier.watch.Holds(o.Claim):
+		case s.courier.holds.HoldsClaim(o.Claim):
 			s.setFate(batch[i:i+1], Unsent, nil)
 		case !s.isBlocked(o):
 			free = append(free, o)

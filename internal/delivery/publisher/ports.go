@@ -16,7 +16,6 @@ type Ports struct {
 	Scheduled Scheduled // nil: scheduled messages are not released
 	Broker    Broker
 	Router    Router
-	Watch     Watch
 	Courier   *courier.Courier
 	Scheduler *worker.Scheduler
 	Memory    *budget.Pool // for the bodies that are read from the database; nil: no limit
@@ -104,11 +103,4 @@ type Router interface {
 	// would not find a message in it. An error means that this is not known
 	// now. A topic that is only closed for reading still has its queues.
 	Removed(ctx context.Context, topic string, q txn.Queue) (bool, error)
-}
-
-// Watch holds messages back while a broker's loss is repaired.
-type Watch interface {
-	// InOrder reports whether an ordered message that was taken after since may
-	// be sent to the broker.
-	InOrder(broker string, since time.Time) bool
 }

@@ -52,7 +52,7 @@ type Publisher struct {
 	scheduled    Scheduled
 	broker       Broker
 	router       Router
-	watch        Watch
+	holds        *courier.Holds
 	courier      *courier.Courier
 	availability *courier.Availability
 	scheduler    *worker.Scheduler
@@ -89,7 +89,7 @@ func New(ports Ports, timing txn.Timing, metrics *metrics.Metrics, log *slog.Log
 		scheduled:    ports.Scheduled,
 		broker:       ports.Broker,
 		router:       ports.Router,
-		watch:        ports.Watch,
+		holds:        ports.Courier.Holds(),
 		courier:      ports.Courier,
 		availability: ports.Courier.Availability(),
 		scheduler:    ports.Scheduler,
@@ -295,7 +295,7 @@ func (pub *Publisher) drain(
 // taken first.
 func (pub *Publisher) hasReconnected(b *batch) bool {
 	return slices.ContainsFunc(pub.broker.Brokers(), func(broker string) bool {
-		return !pub.watch.InOrder(broker, b.began) &&
+		return !pub.holds.InOrder(broker, b.began) &&
 			slices.ContainsFunc(b.taken, func(p txn.Publication) bool { return p.Route.Queue.Broker == broker })
 	})
 }

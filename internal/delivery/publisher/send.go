@@ -67,7 +67,7 @@ func (pub *Publisher) sendPart(
 		p := &taken[i]
 		queue := p.Route.Queue
 		earlier, follows := queues[p.Message.ShardKey]
-		held := p.Ordered && !pub.watch.InOrder(queue.Broker, b.began)
+		held := p.Ordered && !pub.holds.InOrder(queue.Broker, b.began)
 		changesQueue := follows && earlier != queue
 		keepsOrder := !p.Behind && !held && !changesQueue
 		group := txn.Group{Broker: queue.Broker, Topic: p.Message.Topic}

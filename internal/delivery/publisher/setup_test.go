@@ -21,12 +21,11 @@ var timing = txn.DefaultTiming()
 func setup(w *world, broker courier.Broker, change ...func(*Ports)) *Publisher {
 	metrics := deliverytest.NewMetrics()
 	log := slog.New(slog.DiscardHandler)
-	sending := courier.Ports{Store: w, Broker: broker, Index: w, Router: w, Evidence: w, Watch: w, Wake: w.Wake}
+	sending := courier.Ports{Store: w, Broker: broker, Index: w, Router: w, Evidence: w, Wake: w.Wake}
 
 	ports := Ports{
 		Broker:      broker,
 		Router:      router{w},
-		Watch:       w,
 		Courier:     courier.New(sending, timing, metrics, log),
 		Scheduler:   worker.NewScheduler(),
 		LastRequest: time.Now,

@@ -1,189 +1,347 @@
 package repair
 
 import (
+	"cmp"
 	"context"
-	"math"
+	"errors"
 	"slices"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/delivery/reconcile"
-	"github.com/txsvc/txsvc/internal/delivery/worker"
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
-// This file has the work of the replica that repairs a broker's loss.
-
-// A repair that cannot finish must not hold the broker's messages for ever.
-// After these times, messages go on, and the repair continues beside them.
+// These texts go into the history of a row.
 const (
-	maxRepairFailing = 30 * time.Second
-	maxRepairTime    = 3 * time.Minute
+	byRepair = "repair"
+	whyLost  = "the broker has lost the message that it had confirmed"
 )
 
-func (b *watchedBroker) keepsFailing() bool {
-	return !b.failingSince.IsZero() && time.Since(b.failingSince) > maxRepairFailing
+// errEmptyStore ends a walk early.
+var errEmptyStore = errors.New("the store is empty")
+
+// repair is a comparison of the deliveries that a new run of a broker may lack.
+type repair struct {
+	reconciler *Reconciler
+	comparison *comparison
+
+	known  txn.KnownBroker
+	broker *broker
+	loss   txn.Loss
+
+	// late means that the hold has ended, so new messages follow the cut.
+	late bool
+	// own lists the broker's queues of the service's topics.
+	own []place
+	// resent has the times at which the resent messages were first delivered.
+	resent map[place][]time.Time
+	// lacking has the queues with missing messages; true if some are not resent.
+	lacking map[place]bool
 }
 
-// repair compares, resends the lost messages, and ends the hold.
-func (w *Watch) repair(ctx context.Context, known txn.KnownBroker, b *watchedBroker) error {
-	holding, cancel := context.WithTimeout(ctx, maxRepairTime)
-	defer cancel()
-
-	// Only a new connection hints at the restart of a broker without a known run.
-	known.RunChanged = known.RunChanged || known.Run == "" && b.reconnected
-
-	loss, err := w.reconciler.Repair(holding, known)
-	if err == nil {
-		w.repeatResets(holding, reconcile.Session{Known: known, Connection: b.connection})
-		err = w.resendFirst(holding, known)
-	}
-	if w.logs.Connection(known.Name) != b.connection {
-		return reconcile.ErrReconnected
-	}
-
-	outOfTime := err != nil && (b.keepsFailing() || holding.Err() != nil)
-	if outOfTime && ctx.Err() == nil {
-		w.log.ErrorContext(ctx, "failed to repair a broker in time; releasing its messages and retrying",
-			"broker", known.Name, "error", err)
-		loss, err = w.reconciler.GiveUp(ctx, known, "the repair has not finished in time; the log has the error")
-	}
+// Repair finds the messages that the broker's present run lacks, and makes their
+// rows pending, unless the loss has to wait for an operator. It then keeps
+// consumer groups from skipping messages. The caller has to hold all messages to
+// the broker meanwhile.
+//
+// Repair records the loss and returns it. If nothing is lost, its State is empty.
+func (r *Reconciler) Repair(ctx context.Context, known txn.KnownBroker) (txn.Loss, error) {
+	p, err := r.beginRepair(ctx, known)
 	if err != nil {
-		return err
+		return txn.Loss{}, err
 	}
 
-	if err := w.store.EndComparison(ctx, loss); err != nil {
-		return err
+	if err := p.findLost(ctx); err != nil {
+		return txn.Loss{}, err
 	}
-	w.report(ctx, &txn.Loss{}, &loss)
+	if err := p.protectGroups(ctx); err != nil {
+		return txn.Loss{}, err
+	}
 
-	return nil
+	return p.loss, p.comparison.checkConnections()
 }
 
-// repeatResets repeats the resets of earlier losses before new messages reach the
-// groups. A failure does not prolong the hold, because the review retries.
-func (w *Watch) repeatResets(ctx context.Context, session reconcile.Session) {
-	losses, err := w.store.Losses(ctx)
+func (r *Reconciler) beginRepair(ctx context.Context, known txn.KnownBroker) (*repair, error) {
+	c, err := r.begin(ctx)
 	if err != nil {
-		w.log.DebugContext(ctx, "failed to read the losses of brokers", "error", err)
+		return nil, err
 	}
+	c.automatic = true
 
-	for i := range losses {
-		after, err := w.reconciler.RepeatResets(ctx, &losses[i], session)
-		w.reportReview(ctx, &losses[i], after, err)
-	}
-}
+	// A replica can see a master for a moment after another has taken over.
+	c.witnessBefore = known.SeenAt.Add(-r.margin() / 2)
 
-// resendFirst sends the lost messages in the order of their first delivery, so
-// that they take their old offsets. The usual workers get the rows that it cannot
-// send within two leases.
-func (w *Watch) resendFirst(ctx context.Context, known txn.KnownBroker) error {
-	losses, err := w.store.Losses(ctx)
-	isRepairing := func(l txn.Loss) bool { return l.Broker == known.Name && l.State == txn.LossRepairing }
-	if err != nil || !slices.ContainsFunc(losses, isRepairing) {
-		return err
-	}
-
-	connection := w.logs.Connection(known.Name)
-	left := math.MaxInt
-	progress := time.Now()
-	for time.Since(progress) < 2*w.timing.Lease() && w.logs.Connection(known.Name) == connection {
-		ids, err := w.store.ResentIDs(ctx, known.Name, known.NoticedAt)
-		if err != nil || len(ids) == 0 {
-			return err
-		}
-
-		if len(ids) < left {
-			left = len(ids)
-		} else {
-			pause.For(ctx, w.timing.FirstBackoff)
-		}
-
-		for part := range slices.Chunk(ids, worker.ClaimLimit) {
-			visible, err := w.resend(ctx, known.Name, part)
-			if err != nil {
-				return err
-			}
-			if visible > 0 {
-				progress = time.Now()
-			}
-			if visible < len(part) { // the later parts must not overtake this one
-				break
-			}
-		}
-	}
-
-	return nil
-}
-
-// resend claims and sends rows, and returns how many are visible now.
-func (w *Watch) resend(ctx context.Context, broker string, ids []string) (visible int, err error) {
-	memory := w.memory.Share()
-	defer memory.Free()
-
-	claims, err := worker.Claim(ctx, memory, func() ([]txn.Claim, error) {
-		return w.store.ClaimResent(ctx, broker, ids)
-	})
+	b, err := c.broker(ctx, known.Name)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	for i := range claims {
-		claims[i].Resent = true
-	}
-
-	for _, o := range w.sendRows(context.WithoutCancel(ctx), claims) {
-		if o.IsVisible() {
-			visible++
-		}
+	if b.connection == 0 {
+		return nil, ErrReconnected
 	}
 
-	return visible, w.marks.FlushMarks(ctx)
-}
-
-// reviewLosses continues the work on the losses whose hold has ended.
-func (w *Watch) reviewLosses(ctx context.Context) {
-	w.mu.RLock()
-	losses := w.losses
-	w.mu.RUnlock()
-
-	for i := range losses {
-		before := &losses[i]
-		if before.ReviewDue {
-			after, err := w.review(ctx, before)
-			w.reportReview(ctx, before, after, err)
-		}
-	}
-}
-
-// review returns nil while the broker's messages are held.
-func (w *Watch) review(ctx context.Context, loss *txn.Loss) (*txn.Loss, error) {
-	answered := time.Now()
-	connection := w.logs.Connection(loss.Broker)
-	if w.HoldsBroker(loss.Broker) {
-		return nil, nil
-	}
-
-	w.mu.RLock()
-	run := w.brokers[loss.Broker].run
-	w.mu.RUnlock()
-
-	// Another replica may know of a new run already.
-	known, err := w.store.SeeRun(ctx, loss.Broker, run, answered)
-	if err != nil || known.Comparing || known.Run != run {
+	own, err := c.placesOn(ctx, known.Name)
+	if err != nil {
 		return nil, err
 	}
 
-	return w.reconciler.Review(ctx, loss, reconcile.Session{Known: known, Connection: connection})
+	return &repair{
+		reconciler: r,
+		comparison: c,
+		known:      known,
+		broker:     b,
+		loss:       newLoss(known),
+		own:        own,
+		resent:     make(map[place][]time.Time),
+		lacking:    make(map[place]bool),
+	}, nil
 }
 
-func (w *Watch) reportReview(ctx context.Context, before, after *txn.Loss, err error) {
-	if after != nil {
-		w.report(ctx, before, after)
+// placesOn returns the broker's queues of the service's topics.
+func (c *comparison) placesOn(ctx context.Context, broker string) ([]place, error) {
+	all, err := c.places(ctx, c.reconciler.config.Topics)
+	return slices.DeleteFunc(all, func(p place) bool { return p.Broker != broker }), err
+}
+
+func newLoss(known txn.KnownBroker) txn.Loss {
+	return txn.Loss{Broker: known.Name, NoticedAt: known.NoticedAt, SeenAt: known.SeenAt}
+}
+
+// findLost compares, makes the rows of lost messages pending, and records the loss.
+func (p *repair) findLost(ctx context.Context) error {
+	if err := p.measure(ctx); err != nil && !errors.Is(err, errEmptyStore) {
+		return err
 	}
-	if err != nil && ctx.Err() == nil {
-		w.warnings.Do(func() {
-			w.log.WarnContext(ctx, "failed to finish the repair of a broker; retrying",
-				"broker", before.Broker, "error", err)
-		})
+
+	switch {
+	case p.loss.Missing == 0:
+	case p.loss.EmptyStore || p.loss.From.Before(p.known.SeenAt.Add(-txn.RepairedSpan)):
+		p.loss.State = txn.LossWaiting
+	default:
+		if err := p.resendAll(ctx); err != nil {
+			return err
+		}
+	}
+
+	for _, q := range p.comparison.unreadable() {
+		if !p.isRemoved(place{q.Topic, q.Queue}) {
+			p.loss.Unreadable = append(p.loss.Unreadable, q)
+		}
+	}
+	if p.loss.Missing == 0 && len(p.loss.Unreadable) == 0 {
+		return nil
+	}
+
+	return p.record(ctx)
+}
+
+func (p *repair) record(ctx context.Context) error {
+	p.loss.State = cmp.Or(p.loss.State, txn.LossRepairing)
+	return p.reconciler.ports.Store.RecordLoss(ctx, &p.loss)
+}
+
+// isRemoved reports whether the topic has shrunk, and no longer has the queue.
+func (p *repair) isRemoved(queue place) bool {
+	hasTopic := slices.ContainsFunc(p.own, func(other place) bool { return other.topic == queue.topic })
+	return hasTopic && !slices.Contains(p.own, queue)
+}
+
+// measure finds the span of the loss. A broker loses the end of its log, so
+// each message that it still has from the earlier run is a witness for all
+// before it. measure goes back in growing steps until it has passed a witness.
+// So its work grows with the lost span, and not with the table or the queues.
+func (p *repair) measure(ctx context.Context) error {
+	floor := later(p.known.KnownSince, p.known.SeenAt.Add(-txn.RepairedSpan-p.reconciler.margin()))
+	since := later(p.comparison.witnessBefore.Add(-p.reconciler.margin()), floor)
+	until := p.comparison.now().Add(txn.ClockSkew)
+	if p.late {
+		until = p.known.NoticedAt.Add(p.reconciler.margin())
+	}
+
+	countPage := func(rows []txn.Sent, _ time.Time) error { return p.count(ctx, rows) }
+	for {
+		if err := p.comparison.walk(ctx, p.query(since, until), countPage); err != nil {
+			return err
+		}
+
+		safe := later(p.safeBefore(), p.known.KnownSince)
+		switch {
+		case !safe.Before(since):
+			return nil
+		case since.After(floor):
+			step := p.known.SeenAt.Sub(since)
+			until = since
+			since = later(later(safe, floor), since.Add(-step))
+			continue
+		}
+
+		// One older row shows whether the loss is longer than a repair goes back.
+		last, err := p.reconciler.ports.Store.LastSent(ctx, p.known.Name, safe, since)
+		if err != nil {
+			return err
+		}
+
+		for _, q := range p.comparison.queues {
+			q.forget()
+		}
+		return p.count(ctx, last)
+	}
+}
+
+// safeBefore returns the time before which no delivery is lost.
+func (p *repair) safeBefore() (safe time.Time) {
+	oldest := p.broker.run.Oldest.Add(-p.broker.ahead)
+	if !p.broker.run.Oldest.IsZero() && oldest.Before(p.comparison.witnessBefore) {
+		safe = oldest
+	}
+
+	for _, q := range p.comparison.queues {
+		safe = later(safe, q.witness)
+	}
+	if p.loss.Missing > 0 { // matters if the broker's clock was set
+		safe = earlier(safe, p.loss.From)
+	}
+
+	return safe.Add(-p.reconciler.margin())
+}
+
+func (p *repair) query(since, until time.Time) txn.SentQuery {
+	return txn.SentQuery{Reconciliation: txn.Reconciliation{Since: since, Until: until}, Broker: p.known.Name}
+}
+
+// count adds the missing messages among the rows to the loss. A tracked row
+// that is not confirmed yet is left to its next holder, because its process may
+// have had the confirmation from the earlier run.
+func (p *repair) count(ctx context.Context, rows []txn.Sent) error {
+	anomalies, err := p.comparison.judge(ctx, rows)
+	if err != nil {
+		return err
+	}
+
+	var doubted []string
+	for i := range anomalies {
+		if anomalies[i].verdict == "" && anomalies[i].Earliest.Before(p.known.NoticedAt) {
+			doubted = append(doubted, anomalies[i].ID)
+		}
+	}
+	if err := p.reconciler.ports.Store.Doubt(ctx, doubted); err != nil {
+		return err
+	}
+
+	if anomalies, err = p.lost(ctx, anomalies); err != nil {
+		return err
+	}
+
+	p.add(anomalies)
+	p.loss.EmptyStore = len(anomalies) > 0 && p.isEmpty(p.loss.From)
+	if p.loss.EmptyStore {
+		return errEmptyStore
+	}
+
+	return nil
+}
+
+// lost returns the missing messages that no operator has deleted.
+func (p *repair) lost(ctx context.Context, anomalies []judged) ([]judged, error) {
+	var lost []judged
+	for i := range anomalies {
+		if !anomalies[i].isMissing() {
+			continue
+		}
+
+		deleted, err := p.wasDeleted(ctx, &anomalies[i])
+		if err != nil {
+			return nil, err
+		}
+		if !deleted {
+			lost = append(lost, anomalies[i])
+		}
+	}
+
+	return lost, nil
+}
+
+// wasDeleted reports whether a missing message was deleted with its topic. The
+// log then still has the message, and its queue is gone or has started over.
+func (p *repair) wasDeleted(ctx context.Context, j *judged) (bool, error) {
+	q := p.comparison.queues[placeOf(&j.Sent)]
+	if q.absent {
+		return !p.isEmpty(j.At), nil
+	}
+
+	loggedAt := j.loggedAt
+	if sameRun := p.known.Run != "" && !p.known.RunChanged; sameRun && loggedAt.IsZero() {
+		// The index may be off, but the log of a running master does not shrink.
+		loggedAt = j.Earliest.Add(p.broker.ahead - clockError)
+	}
+	if loggedAt.IsZero() {
+		return false, nil
+	}
+
+	began, err := q.beganAt(ctx, p.comparison)
+	return began.After(loggedAt), err
+}
+
+// isEmpty reports whether the broker's log started over after a delivery.
+func (p *repair) isEmpty(delivered time.Time) bool {
+	run := p.broker.run
+	if run.Started.IsZero() || run.Trimmed {
+		return false
+	}
+	if run.Oldest.IsZero() {
+		return true
+	}
+
+	return !run.Oldest.Before(run.Started) && run.Oldest.After(delivered.Add(p.broker.ahead+clockError))
+}
+
+func (p *repair) add(lost []judged) {
+	for i := range lost {
+		if p.loss.Missing == 0 {
+			p.loss.From = lost[i].At
+		}
+		p.loss.From = earlier(p.loss.From, lost[i].At)
+		p.loss.Until = later(p.loss.Until, lost[i].At)
+
+		p.loss.Missing++
+		if !lost[i].HasBody {
+			p.loss.WithoutBody++
+		}
+	}
+}
+
+// resendAll compares the span of the loss again, now with evidence, and makes
+// the rows pending. It counts only the rows that it has changed, because
+// another replica may do the same.
+func (p *repair) resendAll(ctx context.Context) error {
+	span := p.query(p.loss.From, p.loss.Until.Add(time.Microsecond))
+	p.comparison.needsEvidence = true
+	p.loss = newLoss(p.known)
+
+	var resent int64
+	err := p.comparison.walk(ctx, span, func(rows []txn.Sent, _ time.Time) error {
+		anomalies, err := p.comparison.judge(ctx, rows)
+		if err != nil {
+			return err
+		}
+		if anomalies, err = p.lost(ctx, anomalies); err != nil {
+			return err
+		}
+
+		p.add(anomalies)
+		p.noteResent(anomalies)
+
+		n, err := p.comparison.resend(ctx, anomalies, byRepair, whyLost)
+		resent += n
+		return err
+	})
+
+	p.loss.Missing = resent + p.loss.WithoutBody
+	return err
+}
+
+func (p *repair) noteResent(lost []judged) {
+	for i := range lost {
+		queue := placeOf(&lost[i].Sent)
+		p.lacking[queue] = p.lacking[queue] || !lost[i].HasBody
+		p.resent[queue] = append(p.resent[queue], lost[i].At)
 	}
 }

@@ -1,9 +1,3 @@
-// Package repair notices when a broker may have lost confirmed messages, holds
-// other messages back, and resends the lost ones first. Package reconcile does
-// the comparison of rows and queues.
-//
-// Behind a proxy nothing can be repaired, and the [Watch] is nil. A nil Watch
-// does no work and holds no message.
 package repair
 
 import (
@@ -15,22 +9,39 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
-	"github.com/txsvc/txsvc/internal/delivery/reconcile"
+	"github.com/txsvc/txsvc/internal/delivery/courier"
+	"github.com/txsvc/txsvc/internal/delivery/worker"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/budget"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
-// New returns a Watch and registers its metrics.
-func New(ports Ports, config reconcile.Config, timing txn.Timing, reg prometheus.Registerer, log *slog.Logger) *Watch {
+// WatchPorts has everything that a Watch uses.
+type WatchPorts struct {
+	Store     Store
+	Logs      Logs
+	Consumers Consumers
+	Evidence  Evidence
+	Courier   *courier.Courier
+	Scheduler *worker.Scheduler
+	Memory    *budget.Pool // for the bodies that are read from the database; nil: no limit
+
+	// Wake makes this replica look for rows to deliver.
+	Wake func()
+	// WakeAll makes all replicas look for rows to deliver.
+	WakeAll func()
+}
+
+// NewWatch returns a Watch and registers its metrics.
+func NewWatch(ports WatchPorts, config Config, timing txn.Timing, reg prometheus.Registerer, log *slog.Logger) *Watch {
 	w := &Watch{
 		store:     ports.Store,
-		marks:     ports.Marks,
-		broker:    ports.Broker,
 		logs:      ports.Logs,
 		evidence:  ports.Evidence,
 		scheduler: ports.Scheduler,
 		memory:    ports.Memory,
-		sendRows:  ports.SendRows,
+		courier:   ports.Courier,
+		holds:     ports.Courier.Holds(),
 		wake:      ports.Wake,
 		timing:    timing,
 		log:       log,
@@ -40,21 +51,30 @@ func New(ports Ports, config reconcile.Config, timing txn.Timing, reg prometheus
 	}
 	w.registerMetrics(reg)
 
-	w.reconciler = reconcile.New(reconcile.Ports{
+	w.reconciler = NewReconciler(Ports{
 		Store:     ports.Store,
 		Logs:      ports.Logs,
 		Consumers: ports.Consumers,
-		Evidence:  ports.Gathered,
+		Evidence:  ports.Evidence,
 		Lost:      w.lost,
-		IsGone:    ports.IsGone,
+		IsGone:    w.isGone,
 		Wake:      ports.WakeAll,
 	}, config, timing)
 
 	return w
 }
 
+// isGone reports whether a broker is gone for good.
+func (w *Watch) isGone(broker string) bool {
+	availability := w.courier.Availability()
+
+	// A broker still counts as answering for a moment after its connection has
+	// ended.
+	return availability.IsGone(broker) || availability.IsRetired(broker) && w.logs.Connection(broker) == 0
+}
+
 // Reconciler compares rows with queues. It is nil for a nil Watch.
-func (w *Watch) Reconciler() *reconcile.Reconciler {
+func (w *Watch) Reconciler() *Reconciler {
 	if w == nil {
 		return nil
 	}
@@ -76,7 +96,7 @@ func (w *Watch) Run(ctx context.Context) {
 }
 
 func (w *Watch) scheduleSteps(context.Context) {
-	for _, broker := range w.broker.Brokers() {
+	for _, broker := range w.logs.Brokers() {
 		w.scheduler.Wake(w, txn.Group{Broker: broker})
 	}
 }
@@ -97,7 +117,7 @@ func (w *Watch) forEachBroker(ctx context.Context, do func(context.Context, stri
 	defer cancel()
 
 	var all sync.WaitGroup
-	for _, broker := range w.broker.Brokers() {
+	for _, broker := range w.logs.Brokers() {
 		all.Go(func() { _ = do(ctx, broker, w.stateOf(broker)) })
 	}
 	all.Wait()

@@ -12,7 +12,6 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/txsvc/txsvc/internal/delivery/courier"
-	"github.com/txsvc/txsvc/internal/delivery/reconcile"
 	"github.com/txsvc/txsvc/internal/delivery/worker"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/txn/metrics"
@@ -41,21 +40,20 @@ const (
 // stores that run first compares the recent deliveries with the queues, and
 // resends the lost messages. Until that is done, all replicas hold their other
 // messages, because those would take offsets that consumers have passed. A nil
-// Watch lets all messages pass.
+// Watch does nothing.
 type Watch struct {
 	store     Store
-	marks     Marks
-	broker    Broker
-	logs      reconcile.Logs
+	logs      Logs
 	evidence  Evidence
 	scheduler *worker.Scheduler
 	memory    *budget.Pool
-	sendRows  func(context.Context, []txn.Claim) []courier.Outcome
+	courier   *courier.Courier
+	holds     *courier.Holds
 	wake      func()
 	timing    txn.Timing
 	log       *slog.Logger
 
-	reconciler  *reconcile.Reconciler
+	reconciler  *Reconciler
 	lost        metrics.Counters
 	waiting     *prometheus.GaugeVec
 	unchecked   *prometheus.GaugeVec
@@ -72,9 +70,10 @@ type Watch struct {
 // watchedBroker is the state of one broker. Only its steps write it, and they
 // lock the mutex for the fields that others read.
 type watchedBroker struct {
-	connection uint64    // the last one whose run was stored
-	clearedAt  time.Time // since when messages may use that connection; zero: they wait
-	reason     string    // why they wait
+	name       string
+	connection uint64 // the last one whose run was stored
+	released   bool   // messages may use that connection
+	reason     string // why they wait
 
 	run        string
 	answeredAt time.Time // when the run was last connected
@@ -86,39 +85,13 @@ type watchedBroker struct {
 	failingSince time.Time // of the tries to compare; zero: the last one has not failed
 }
 
-func (b *watchedBroker) isCleared() bool { return !b.clearedAt.IsZero() }
-
-// InOrder reports whether an ordered message may be sent to the broker. since
-// is a time before the check that no earlier message of its key is pending. A
-// repair makes such messages pending again, so an older check is worth nothing.
-func (w *Watch) InOrder(broker string, since time.Time) bool {
-	if w == nil {
-		return true
-	}
-
-	w.mu.RLock()
-	defer w.mu.RUnlock()
-
-	b := w.brokers[broker]
-	if b == nil || !b.isCleared() {
-		return false
-	}
-
-	return !since.Before(b.clearedAt) && w.logs.Connection(broker) == b.connection
-}
-
-// HoldsBroker reports whether the messages to the broker have to wait now.
-func (w *Watch) HoldsBroker(broker string) bool {
-	return w != nil && !w.InOrder(broker, time.Now())
-}
-
 // IsStarting reports whether messages wait only because the watch has not looked
 // at any of the connected brokers yet.
 func (w *Watch) IsStarting() bool {
 	if w == nil || time.Since(w.createdAt) > maxStartTime {
 		return false
 	}
-	if !slices.ContainsFunc(w.broker.Brokers(), func(name string) bool { return w.logs.Connection(name) != 0 }) {
+	if !slices.ContainsFunc(w.logs.Brokers(), func(name string) bool { return w.logs.Connection(name) != 0 }) {
 		return false
 	}
 
@@ -126,7 +99,7 @@ func (w *Watch) IsStarting() bool {
 	defer w.mu.RUnlock()
 
 	for _, b := range w.brokers {
-		if b.isCleared() || b.reason != "" || b.reconnected {
+		if b.released || b.reason != "" || b.reconnected {
 			return false
 		}
 	}
@@ -134,27 +107,16 @@ func (w *Watch) IsStarting() bool {
 	return true
 }
 
-// HoldsLease reports whether a message has to wait, although it is leased.
-func (w *Watch) HoldsLease(broker string, ordered bool, lease txn.Lease) bool {
-	if w == nil || !ordered {
-		return w.HoldsBroker(broker)
-	}
+// hold makes the broker's messages wait. The connection 0 makes the next step
+// store the broker's run again.
+func (w *Watch) hold(b *watchedBroker, connection uint64, reason string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 
-	return !w.InOrder(broker, lease.WriteBefore.Add(-w.timing.WriteTimeout))
-}
-
-// Holds reports whether the claimed message has to wait for a repair. A resent
-// message waits only if its connection has ended.
-func (w *Watch) Holds(c *txn.Claim) bool {
-	broker := c.Message.Queue.Broker
-	if !c.Resent {
-		return w.HoldsLease(broker, c.Ordered, c.Lease)
-	}
-
-	w.mu.RLock()
-	defer w.mu.RUnlock()
-
-	return w.logs.Connection(broker) != w.brokers[broker].connection
+	b.connection = connection
+	b.released = false
+	b.reason = reason
+	w.holds.Hold(b.name, connection)
 }
 
 func (w *Watch) stateOf(broker string) *watchedBroker {
@@ -162,7 +124,7 @@ func (w *Watch) stateOf(broker string) *watchedBroker {
 	defer w.mu.Unlock()
 
 	if w.brokers[broker] == nil {
-		w.brokers[broker] = &watchedBroker{}
+		w.brokers[broker] = &watchedBroker{name: broker}
 		// So that alerts see the first increase.
 		for _, result := range []txn.Verdict{txn.VerdictResent, txn.VerdictWithoutBody} {
 			w.lost.WithLabelValues(broker, string(result))
@@ -193,7 +155,7 @@ func (w *Watch) Step(ctx context.Context, g txn.Group) (more bool) {
 	}
 
 	if err != nil && ctx.Err() == nil {
-		if !b.isCleared() && b.reason != "" {
+		if !b.released && b.reason != "" {
 			w.withLock(func() { b.reason = comparingReason + "; the last try has failed: " + txn.FailureReason(err) })
 			w.warnings.Do(func() {
 				w.log.WarnContext(ctx, "failed to compare recent deliveries with the broker's queues; retrying",
@@ -210,7 +172,7 @@ const comparingReason = "the broker may have lost messages, so the recent delive
 	"new messages wait meanwhile"
 
 // follow stores the run of a new connection, has the recent deliveries compared
-// if the database asks for that, and then clears the connection.
+// if the database asks for that, and then releases the connection.
 func (w *Watch) follow(ctx context.Context, name string, b *watchedBroker) error {
 	connection := w.logs.Connection(name)
 	if connection == 0 || connection != b.connection {
@@ -223,7 +185,7 @@ func (w *Watch) follow(ctx context.Context, name string, b *watchedBroker) error
 	}
 
 	b.answeredAt = time.Now()
-	if b.isCleared() && b.answeredAt.Sub(b.storedAt) < heartbeatInterval {
+	if b.released && b.answeredAt.Sub(b.storedAt) < heartbeatInterval {
 		return nil
 	}
 
@@ -233,7 +195,7 @@ func (w *Watch) follow(ctx context.Context, name string, b *watchedBroker) error
 	}
 	switch {
 	case known.Name == "": // somebody has deleted the row
-		w.withLock(func() { b.connection = 0 })
+		w.hold(b, 0, b.reason)
 		return nil
 	case known.Run != b.run:
 		w.holdForOtherRun(b)
@@ -245,10 +207,7 @@ func (w *Watch) follow(ctx context.Context, name string, b *watchedBroker) error
 		return w.endHold(ctx, b)
 	}
 
-	w.withLock(func() {
-		b.clearedAt = time.Time{}
-		b.reason = cmp.Or(b.reason, comparingReason)
-	})
+	w.hold(b, b.connection, cmp.Or(b.reason, comparingReason))
 	if time.Now().Before(b.compareAt) {
 		return nil
 	}
@@ -263,17 +222,15 @@ func (w *Watch) follow(ctx context.Context, name string, b *watchedBroker) error
 // holdForOtherRun holds messages back while another replica is connected to another
 // master. After maxUnseen, this replica stores its own run again.
 func (w *Watch) holdForOtherRun(b *watchedBroker) {
-	if b.isCleared() {
+	if b.released {
 		b.storedAt = b.answeredAt
 	}
 
-	w.withLock(func() {
-		b.clearedAt = time.Time{}
-		b.reason = comparingReason
-		if time.Since(b.storedAt) > maxUnseen {
-			b.connection = 0
-		}
-	})
+	connection := b.connection
+	if time.Since(b.storedAt) > maxUnseen {
+		connection = 0
+	}
+	w.hold(b, connection, comparingReason)
 }
 
 // recordLastSeen stores when the last run answered, so that the comparison for
@@ -298,7 +255,7 @@ func (w *Watch) recordRun(ctx context.Context, name string, b *watchedBroker, co
 		return err
 	}
 	if w.logs.Connection(name) != connection {
-		return reconcile.ErrReconnected
+		return ErrReconnected
 	}
 
 	var otherRunLeftAt time.Time
@@ -308,7 +265,7 @@ func (w *Watch) recordRun(ctx context.Context, name string, b *watchedBroker, co
 
 	// Flush first, because the database refuses older marks once it knows the
 	// new run. A failed flush only costs a lookup, so its error is ignored.
-	_ = w.marks.FlushMarks(ctx)
+	_ = w.store.FlushMarks(ctx)
 
 	// An earlier call may have committed although it failed.
 	mustCompare, err := w.store.NoticeRun(ctx, name, run.ID(), maxUnseen, otherRunLeftAt)
@@ -327,21 +284,19 @@ func (w *Watch) recordRun(ctx context.Context, name string, b *watchedBroker, co
 	w.withLock(func() {
 		b.run = run.ID()
 		b.reconnected = b.connection != 0
-		b.connection = connection
-		b.clearedAt = time.Time{}
-		b.reason = ""
 	})
+	w.hold(b, connection, "")
 
 	return nil
 }
 
 // endHold lets messages use the connection.
 func (w *Watch) endHold(ctx context.Context, b *watchedBroker) error {
-	if b.isCleared() {
+	if b.released {
 		return nil
 	}
 
-	if err := w.marks.FlushMarks(ctx); err != nil { // a mark in memory would let the next message of its key pass
+	if err := w.store.FlushMarks(ctx); err != nil { // a mark in memory would let the next message of its key pass
 		return err
 	}
 	if b.reason != "" { // so that /readyz shows the repair without a gap
@@ -349,7 +304,8 @@ func (w *Watch) endHold(ctx context.Context, b *watchedBroker) error {
 	}
 
 	w.withLock(func() {
-		b.clearedAt = time.Now()
+		w.holds.Release(b.name, b.connection)
+		b.released = true
 		b.reason = ""
 	})
 	w.wake()

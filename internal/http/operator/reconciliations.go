@@ -14,7 +14,7 @@ import (
 )
 
 // Reconciler compares delivered rows with the brokers' queues;
-// reconcile.Reconciler implements it.
+// repair.Reconciler implements it.
 type Reconciler interface {
 	// Reconcile calls found for each message that is not in its queue once, and
 	// progress with the counts so far.

@@ -440,15 +440,6 @@ func (w *World) Settled(_, _ string, before time.Time) (time.Duration, bool) {
 	return max(0, time.Until(before.Add(w.Lag))), true
 }
 
-// HoldsBroker implements courier.Watch.
-func (*World) HoldsBroker(string) bool { return false }
-
-// Holds implements courier.Watch.
-func (*World) Holds(*txn.Claim) bool { return false }
-
-// InOrder implements publisher.Watch.
-func (*World) InOrder(string, time.Time) bool { return true }
-
 // Wake records that the delivery of a row was started.
 func (w *World) Wake(at txn.Waiting) { w.Record("wake %s on %s", at.Topic, at.Broker) }
 

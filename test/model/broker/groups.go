@@ -7,7 +7,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// This file has consumer groups, and implements reconcile.Consumers.
+// This file has consumer groups, and implements repair.Consumers.
 
 // The model's consumer groups.
 const (
@@ -162,7 +162,7 @@ func (c *Cluster) FinishGroups() {
 	}
 }
 
-// GroupOffsets implements reconcile.Consumers.
+// GroupOffsets implements repair.Consumers.
 func (c *Client) GroupOffsets(ctx context.Context, _ string, q txn.Queue) ([]txn.GroupOffset, error) {
 	return ask(ctx, c, q.Broker, "groups in "+q.String(), func(b *broker) (groups []txn.GroupOffset) {
 		for _, r := range b.readers {
@@ -174,7 +174,7 @@ func (c *Client) GroupOffsets(ctx context.Context, _ string, q txn.Queue) ([]txn
 	})
 }
 
-// Rewind implements reconcile.Consumers.
+// Rewind implements repair.Consumers.
 func (c *Client) Rewind(ctx context.Context, cut *txn.Cut, group string, offset int64) (string, error) {
 	q := cut.Queue
 
@@ -190,5 +190,5 @@ func (c *Client) Rewind(ctx context.Context, cut *txn.Cut, group string, offset 
 	})
 }
 
-// RewindCommand implements reconcile.Consumers. The model has no operator.
+// RewindCommand implements repair.Consumers. The model has no operator.
 func (*Client) RewindCommand(*txn.Cut, string, int64) string { return "" }

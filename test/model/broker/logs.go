@@ -8,7 +8,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// This file implements reconcile.Logs.
+// This file implements repair.Logs.
 
 // queue returns the messages of a queue, by offset. The caller holds the mutex.
 func (b *broker) queue(q txn.Queue) []*Copy {
@@ -48,7 +48,7 @@ func ask[T any](ctx context.Context, c *Client, to, op string, execute func(b *b
 	return value, err
 }
 
-// Connection implements reconcile.Logs.
+// Connection implements repair.Logs.
 func (c *Client) Connection(name string) uint64 {
 	c.cluster.mu.Lock()
 	defer c.cluster.mu.Unlock()
@@ -59,12 +59,12 @@ func (c *Client) Connection(name string) uint64 {
 	return 0
 }
 
-// Run implements reconcile.Logs.
+// Run implements repair.Logs.
 func (c *Client) Run(ctx context.Context, name string) (txn.BrokerRun, error) {
 	return ask(ctx, c, name, "run", (*broker).run)
 }
 
-// Offset implements reconcile.Logs.
+// Offset implements repair.Logs.
 func (c *Client) Offset(ctx context.Context, _ string, q txn.Queue, at time.Time) (int64, error) {
 	return ask(ctx, c, q.Broker, "offset in "+q.String(), func(b *broker) int64 {
 		queue := b.queue(q)
@@ -72,7 +72,7 @@ func (c *Client) Offset(ctx context.Context, _ string, q txn.Queue, at time.Time
 	})
 }
 
-// Read implements reconcile.Logs.
+// Read implements repair.Logs.
 func (c *Client) Read(ctx context.Context, _ string, q txn.Queue, from, to int64, visit func(txn.Queued)) error {
 	if from >= to {
 		return nil
@@ -87,7 +87,7 @@ func (c *Client) Read(ctx context.Context, _ string, q txn.Queue, from, to int64
 	return err
 }
 
-// Locate implements reconcile.Logs.
+// Locate implements repair.Logs.
 func (c *Client) Locate(ctx context.Context, _ string, q txn.Queue, uniqKey string) (txn.Located, error) {
 	return ask(ctx, c, q.Broker, "locate "+uniqKey, func(b *broker) txn.Located {
 		for _, m := range b.queue(q) {
@@ -99,7 +99,7 @@ func (c *Client) Locate(ctx context.Context, _ string, q txn.Queue, uniqKey stri
 	})
 }
 
-// AllQueues implements reconcile.Logs.
+// AllQueues implements repair.Logs.
 func (c *Client) AllQueues(context.Context, string) ([]txn.Queue, error) {
 	readable, _ := c.cluster.Queues()
 	return readable, nil

@@ -151,7 +151,7 @@ func (d *Database) loss(broker string, noticedAt time.Time) *lossRow {
 	return nil
 }
 
-// RecordLoss implements reconcile.Store.
+// RecordLoss implements repair.Store.
 func (s *Store) RecordLoss(ctx context.Context, loss *txn.Loss) error {
 	l := cloneLoss(loss)
 
@@ -170,7 +170,7 @@ func (s *Store) RecordLoss(ctx context.Context, loss *txn.Loss) error {
 	})
 }
 
-// ClaimLoss implements reconcile.Store.
+// ClaimLoss implements repair.Store.
 func (s *Store) ClaimLoss(
 	ctx context.Context, broker string, noticedAt time.Time, lease time.Duration,
 ) (*txn.Loss, error) {
@@ -185,7 +185,7 @@ func (s *Store) ClaimLoss(
 	})
 }
 
-// ReleaseLoss implements reconcile.Store.
+// ReleaseLoss implements repair.Store.
 func (s *Store) ReleaseLoss(ctx context.Context, loss *txn.Loss, pause time.Duration) error {
 	l := cloneLoss(loss)
 
@@ -199,7 +199,7 @@ func (s *Store) ReleaseLoss(ctx context.Context, loss *txn.Loss, pause time.Dura
 	})
 }
 
-// Losses implements reconcile.Store.
+// Losses implements repair.Store.
 func (s *Store) Losses(ctx context.Context) ([]txn.Loss, error) {
 	return statement(ctx, s, "losses", "", func() (list []txn.Loss) {
 		for _, row := range slices.Backward(s.d.losses) {
@@ -222,7 +222,7 @@ func (s *Store) EndRepairs(ctx context.Context) error {
 	})
 }
 
-// AuditRewind implements reconcile.Store. The model keeps no audit records.
+// AuditRewind implements repair.Store. The model keeps no audit records.
 func (s *Store) AuditRewind(ctx context.Context, group, _ string, rewind func() bool) error {
 	err := s.write(ctx, "audit", group, func() {})
 	if err == nil {

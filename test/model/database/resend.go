@@ -11,7 +11,7 @@ import (
 
 // This file has the statements of a repair on txsvc.transactions.
 
-// forOperators has the methods of reconcile.Store that only an operator's
+// forOperators has the methods of repair.Store that only an operator's
 // commands call. The model has no operator, and leaves them nil.
 type forOperators interface {
 	SentRow(ctx context.Context, id string) ([]txn.Sent, error)
@@ -21,7 +21,7 @@ type forOperators interface {
 	HandleLosses(ctx context.Context, before time.Time) error
 }
 
-// Now implements reconcile.Store.
+// Now implements repair.Store.
 func (s *Store) Now(ctx context.Context) (time.Time, error) {
 	return statement(ctx, s, "now", "", s.d.now)
 }
@@ -30,7 +30,7 @@ func (r *Row) isSent() bool { return r.Tracked || r.Delivery == txn.DeliveryDeli
 
 func (r *Row) sentAt() time.Time { return later(r.CreatedAt, later(r.DecidedAt, r.DeliveredAt)) }
 
-// SentPage implements reconcile.Store.
+// SentPage implements repair.Store.
 func (s *Store) SentPage(ctx context.Context, q txn.SentQuery) ([]txn.Sent, time.Time, error) {
 	page, err := statement(ctx, s, "sent", q.Broker, func() (page []txn.Sent) {
 		rows := s.d.where(func(r *Row) bool {
@@ -53,7 +53,7 @@ func (s *Store) SentPage(ctx context.Context, q txn.SentQuery) ([]txn.Sent, time
 	return page, q.Until, err
 }
 
-// LastSent implements reconcile.Store.
+// LastSent implements repair.Store.
 func (s *Store) LastSent(ctx context.Context, broker string, since, until time.Time) ([]txn.Sent, error) {
 	page, _, err := s.SentPage(ctx, txn.SentQuery{
 		Reconciliation: txn.Reconciliation{Since: since, Until: until},
@@ -62,7 +62,7 @@ func (s *Store) LastSent(ctx context.Context, broker string, since, until time.T
 	return page[max(len(page)-1, 0):], err
 }
 
-// Resend implements reconcile.Store.
+// Resend implements repair.Store.
 func (s *Store) Resend(ctx context.Context, lost []txn.Sent, _, _ string) (int64, error) {
 	return statement(ctx, s, "resend", lost[0].ID, func() (n int64) {
 		for i := range lost {
@@ -91,7 +91,7 @@ func (s *Store) Resend(ctx context.Context, lost []txn.Sent, _, _ string) (int64
 	})
 }
 
-// Doubt implements reconcile.Store.
+// Doubt implements repair.Store.
 func (s *Store) Doubt(ctx context.Context, ids []string) error {
 	if len(ids) == 0 {
 		return nil
@@ -104,7 +104,7 @@ func (s *Store) Doubt(ctx context.Context, ids []string) error {
 	})
 }
 
-// InDoubt implements reconcile.Store.
+// InDoubt implements repair.Store.
 func (s *Store) InDoubt(ctx context.Context, broker string, before time.Time) ([]txn.InDoubt, error) {
 	return statement(ctx, s, "in doubt", broker, func() (list []txn.InDoubt) {
 		for _, r := range s.d.where((*Row).isExplicitPending) {

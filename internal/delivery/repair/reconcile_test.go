@@ -1,4 +1,4 @@
-package reconcile
+package repair
 
 import (
 	"context"
@@ -65,7 +65,7 @@ func newWorld() *world {
 func (w *world) cut(n int) { w.queue = w.queue[:len(w.queue)-n] }
 
 func (w *world) reconciler() *Reconciler {
-	return New(Ports{
+	return NewReconciler(Ports{
 		Store:     w,
 		Logs:      w,
 		Consumers: w,
@@ -119,6 +119,9 @@ func (w *world) Doubt(_ context.Context, ids []string) error {
 	w.doubted = append(w.doubted, ids...)
 	return nil
 }
+
+func (*world) Brokers() []string   { return []string{"a"} }
+func (*world) Answers(string) bool { return true }
 
 func (w *world) Connection(string) uint64 { return w.connection.Load() }
 
