@@ -1,0 +1,53 @@
+package repeats
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestHandler(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var out strings.Builder
+		h := New(slog.NewTextHandler(&out, nil))
+		log := slog.New(h)
+		check := func(want ...string) {
+			t.Helper()
+			synctest.Wait()
+
+			var got []string
+			for line := range strings.Lines(out.String()) {
+				_, record, _ := strings.Cut(strings.TrimSpace(line), "msg=")
+				got = append(got, record)
+			}
+			if !slices.Equal(got, want) {
+				t.Errorf("got %q, want %q", got, want)
+			}
+			out.Reset()
+		}
+
+		for i := range 10_000 {
+			log.Warn("failed", "id", i, "error", fmt.Errorf("no reply to %d", i))
+		}
+		log.Warn("failed", "error", errors.New("full"))
+		log.Warn("failed", "broker", "b", "error", errors.New("full"))
+		log.Error("parked")
+		log.Error("parked")
+		check(`failed id=0 error="no reply to 0"`, "failed error=full", "failed broker=b error=full", "parked", "parked")
+
+		time.Sleep(Interval)
+		check(`failed id=9999 error="no reply to 9999" repeated=9999`)
+
+		// A cause without repeats is forgotten.
+		for range 3 {
+			log.Warn("failed", "error", errors.New("full"))
+		}
+		h.Flush()
+		check("failed error=full", "failed error=full repeated=2")
+	})
+}
