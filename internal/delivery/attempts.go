@@ -4,27 +4,17 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/txsvc/txsvc/internal/delivery/courier"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/txn/metrics"
 )
 
-// attemptStore decides the outcome of attempts.
-type attemptStore interface {
-	// Decide returns how a half message has to end. If no attempt with its id
-	// was decided, it puts a fence on the half message first.
-	Decide(ctx context.Context, m txn.Message, h txn.Half) (txn.Resolution, *txn.Transaction, error)
-	// EndAttempt ends the attempt that began at this time; see txn.Store.
-	EndAttempt(began time.Time, committed bool)
-}
-
 // attempts finds out the outcome of attempts whose COMMIT got no answer. It is
 // safe for concurrent use. It only keeps them in memory; after the end of the
 // process, check-backs decide.
 type attempts struct {
-	store   attemptStore
+	store   Store
 	courier *courier.Courier
 	wake    func(txn.Waiting) // starts the delivery of a pending row
 	timing  txn.Timing

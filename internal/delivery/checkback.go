@@ -13,27 +13,9 @@ import (
 	"github.com/txsvc/txsvc/internal/txn/metrics"
 )
 
-// checkbackStore has the rows from which check-backs are answered.
-type checkbackStore interface {
-	// OwnHalf reports whether a half message belongs to this database: one of
-	// its processes sent it, or a row names it.
-	OwnHalf(ctx context.Context, id, uniqKey string) (bool, error)
-	// Decide returns how a half message has to end. If no attempt with its id
-	// was decided, it puts a fence on the half message first.
-	Decide(ctx context.Context, m txn.Message, h txn.Half) (txn.Resolution, *txn.Transaction, error)
-	// AskSoon makes a prepared transaction due now, unless its participant was
-	// never asked, or was asked just now.
-	AskSoon(ctx context.Context, id string) error
-	// ClaimOne leases the row of the half message, unless somebody works on it,
-	// or an earlier row of its line is pending.
-	ClaimOne(ctx context.Context, id, uniqKey string) (txn.Claim, bool, error)
-	// Note adds an event to the history of a transaction. It returns at once.
-	Note(id string, e txn.Event)
-}
-
 // checkbacks answers check-backs. It is safe for concurrent use.
 type checkbacks struct {
-	store    checkbackStore
+	store    Store
 	evidence Evidence
 	courier  *courier.Courier
 	timing   txn.Timing

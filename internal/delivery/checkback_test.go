@@ -68,7 +68,7 @@ func TestCheckback(t *testing.T) {
 		"delivered, and the queue is being read": {
 			&world{Resolution: txn.ResolutionDelivered, FindErr: deliverytest.ErrSearching},
 			ours,
-			[]string{decide, look, "reopen 1", answered + "unknown"},
+			[]string{decide, look, answered + "unknown"},
 		},
 		"delivered, and the broker is silent": {
 			&world{Resolution: txn.ResolutionDelivered, FindErr: deliverytest.ErrAway},

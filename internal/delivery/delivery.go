@@ -2,18 +2,16 @@
 // check-backs, finds out unknown outcomes, and makes committed messages visible
 // that no broker has confirmed.
 //
-// Four workers run on one scheduler, and differ only in where they get their
-// messages:
+// Three workers run on one scheduler:
 //
-//   - resolver claims rows that have a half message;
-//   - outbox claims rows without one;
-//   - lines claims ordered rows of both sorts;
-//   - publisher takes messages that were published in SQL.
+//   - the dispatcher claims pending rows;
+//   - the publisher takes messages that were published in SQL;
+//   - the watch of package repair resends the messages that a broker has lost,
+//     and holds all others meanwhile.
 //
-// All of them hand their messages to the courier. A fifth worker, the watch of
-// package repair, resends the messages that a broker has lost, and holds all
-// others meanwhile. The courier, the publisher and the scheduler (package
-// worker) have packages of their own; wiring.go connects them.
+// All of them hand their messages to the courier. The courier, the publisher and
+// the scheduler (package worker) have packages of their own; wiring.go connects
+// them.
 package delivery
 
 import (
@@ -24,8 +22,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/time/rate"
-
 	"github.com/txsvc/txsvc/internal/delivery/courier"
 	"github.com/txsvc/txsvc/internal/delivery/evidence"
 	"github.com/txsvc/txsvc/internal/delivery/publisher"
@@ -35,12 +31,9 @@ import (
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
-// warnInterval is the shortest time between two warnings of the same sort.
-const warnInterval = 30 * time.Second
-
 // Service runs all deliveries of a process. It is safe for concurrent use.
 type Service struct {
-	store     replicaStore
+	store     Store
 	published publisher.Store // nil without topics
 	broker    Broker
 	evidence  Evidence
@@ -54,16 +47,13 @@ type Service struct {
 	availability *courier.Availability
 	watch        *repair.Watch // nil behind a proxy
 	publisher    *publisher.Publisher
-	resolver     *resolver
-	outbox       *outbox
-	lines        *lines
+	dispatcher   *dispatcher
 	attempts     *attempts
 	checkbacks   *checkbacks
 	gauges       *gauges
 	idleness     *idleness
 
-	adoptedAt     time.Time // when adopt has last searched
-	adoptWarnings rate.Sometimes
+	adoptedAt time.Time // when adopt has last searched
 
 	notified    chan struct{} // another replica asks for help
 	maybeBehind chan struct{} // this process may need help with new rows
@@ -84,7 +74,7 @@ func (s *Service) Run(ctx context.Context) {
 	every(s.timing.ProbeInterval, nil, s.prober.FollowIndexes)
 	every(2*s.timing.ProbeInterval, nil, s.adopt)
 	every(s.timing.PollInterval, s.notified, s.poll)
-	every(s.timing.PollInterval, nil, s.outbox.sweep)
+	every(s.timing.PollInterval, nil, s.dispatcher.sweep)
 	every(s.timing.PollInterval, nil, s.attempts.decideAll)
 	every(s.timing.PollInterval, nil, s.courier.RecountDue)
 
@@ -101,7 +91,7 @@ func (s *Service) Run(ctx context.Context) {
 	loops.Wait()
 
 	s.scheduler.Wait()
-	s.courier.GiveBack(context.WithoutCancel(ctx), s.outbox.buffer.close(), 0, nil)
+	s.courier.GiveBack(context.WithoutCancel(ctx), s.dispatcher.buffer.close(), 0, nil)
 	s.watch.Stop(context.WithoutCancel(ctx))
 }
 
@@ -140,26 +130,32 @@ func (s *Service) Add(a *txn.Attempt) { s.attempts.add(a) }
 // Find returns the undecided attempt with the id, or nil.
 func (s *Service) Find(id string) *txn.Attempt { return s.attempts.find(id) }
 
-// Alive returns false for a broker that is known not to answer; see txn.Deliveries.
-func (s *Service) Alive(broker string) bool { return s.evidence.MayBeAlive(broker) }
+// Outlook says how a new message at w would fare; see txn.Deliveries.
+func (s *Service) Outlook(w txn.Waiting) txn.Outlook {
+	waits := s.courier.Holds().HoldsBroker(w.Broker) || s.dispatcher.hasBacklog(w)
+
+	switch {
+	case !waits && s.evidence.MayBeAlive(w.Broker):
+		return txn.OutlookPrompt
+	case waits && s.availability.Works(txn.Group{Broker: w.Broker, Topic: w.Topic}):
+		return txn.OutlookLate
+	default:
+		return txn.OutlookDown
+	}
+}
 
 // Takes reports whether Buffer is likely to accept rows for w's topic and broker now.
 func (s *Service) Takes(w txn.Waiting) bool {
-	return s.availability.IsOpen(txn.Group{Broker: w.Broker, Topic: w.Topic}) && s.outbox.buffer.hasRoom()
+	return s.availability.IsOpen(txn.Group{Broker: w.Broker, Topic: w.Topic}) && s.dispatcher.buffer.hasRoom()
 }
 
 // Buffer passes a row that this process has just committed straight to the
-// outbox, in memory; see txn.Deliveries.
-func (s *Service) Buffer(c txn.Claim) bool { return s.outbox.add(c) }
+// dispatcher, in memory; see txn.Deliveries.
+func (s *Service) Buffer(c txn.Claim) bool { return s.dispatcher.add(c) }
 
 // Wake starts the delivery of a committed row soon; see txn.Deliveries.
 func (s *Service) Wake(w txn.Waiting) {
-	if w.Ordered {
-		s.lines.wakeLine(w.Topic, w.ShardKey)
-	} else {
-		s.outbox.wakeGroup(txn.Group{Broker: w.Broker, Topic: w.Topic})
-	}
-
+	s.dispatcher.wake(w)
 	s.idleness.invalidate()
 	pause.Wake(s.maybeBehind)
 }

@@ -17,27 +17,12 @@ import (
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
-// gaugeStore counts the pending rows, and notes why they wait.
-type gaugeStore interface {
-	// Pending counts the committed messages that are not known to be visible.
-	Pending(ctx context.Context) (txn.Pending, error)
-	// Waiting counts the committed messages that wait for each broker, except
-	// parked ones.
-	Waiting(ctx context.Context) (map[string]int64, error)
-	// NoteWaiting writes the reason into up to limit pending rows of the broker
-	// that do not have it yet, except parked ones.
-	NoteWaiting(ctx context.Context, broker, reason string, limit int) error
-	// DropNotes removes the reason from up to limit pending rows of the broker,
-	// and returns their number.
-	DropNotes(ctx context.Context, broker, reason string, limit int) (int64, error)
-}
-
 // gauges counts the pending rows for the metrics and /readyz. While the
 // database cannot be read, the counts are absent, because nobody knows them.
 // But the age of the oldest row keeps growing, so that an alert on it fires: as
 // far as known, that row is still pending, and there may be others.
 type gauges struct {
-	store    gaugeStore
+	store    Store
 	router   Router
 	evidence Evidence
 	proxied  bool

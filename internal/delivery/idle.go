@@ -9,20 +9,12 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// idleStore knows whether any replica has work.
-type idleStore interface {
-	// Idle reports whether no row is pending, nobody is sending published
-	// messages, and no process has fallen silent between half a lease and ten
-	// leases ago. It is false after an error.
-	Idle(ctx context.Context) (bool, error)
-}
-
 // idleness finds out when the searches for pending rows and for dead processes
 // can be left out. One query per quarter of a lease then replaces them.
 // Store.Idle notices a silent process after half a lease, so the searches are
 // back before any lease of that process ends.
 type idleness struct {
-	store       idleStore
+	store       Store
 	lastRequest func() time.Time
 	timing      txn.Timing
 	log         *slog.Logger

@@ -6,78 +6,21 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/deliverytest"
 )
 
-func TestDeliverLines(t *testing.T) {
-	for name, tc := range map[string]struct {
-		world  *world
-		claims string
-		again  string   // the lines that may have more rows
-		log    []string // in order for one line, sorted for several
-	}{
-		"half messages in their order": {
-			&world{}, "1h/k 2h/k 3h/k", "k", []string{"commit 1", "commit 2", "commit 3"},
-		},
-		"a stuck message stops its line": {
-			&world{StuckID: "2"},
-			"1h/k 2h/k 3h/k 4/k",
-			"",
-			[]string{"commit 1", "commit 2", "give 3 back", "give 4 back"},
-		},
-		"rows without half messages together": {&world{}, "1/k 2/k", "k", []string{"send 1 2"}},
-		"one of either sort waits for the other": {
-			&world{}, "1h/k 2/k 3h/k", "k", []string{"commit 1", "send 2", "commit 3"},
-		},
-		"so does one in another queue": {
-			&world{}, "1/k 2@/k 3/k", "k", []string{"send 1", "send 2", "send 3"},
-		},
-		"and not when the one before is stuck": {
-			&world{StuckID: "1"}, "1/k 2@/k 3/k", "", []string{"send 1", "give 2 3 back"},
-		},
-		"other lines go on": {
-			&world{StuckID: "1"},
-			"1h/k 2h/k 3h/m 4/m 5/n",
-			"n m",
-			[]string{"commit 1", "commit 3", "give 2 back", "send 4", "send 5"},
-		},
-		"a refused one holds up its line": {
-			&world{RefusedID: "2"},
-			"1/k 2/k 3@/m",
-			"m",
-			[]string{"park 2: " + deliverytest.TooLarge, "send 1", "send 1 2", "send 2", "send 3"},
-		},
-		"leases get too old": {
-			&world{SendTime: timing.WriteTimeout/2 + 1},
-			"1h/k 2h/k 3h/k 4h/k",
-			"",
-			[]string{"commit 1", "commit 2", "give 3 4 back"},
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				claims := deliverytest.Claims(strings.Fields(tc.claims)...)
-
-				again := strings.Join(setup(tc.world).lines.deliver(t.Context(), claims), " ")
-				if again != tc.again {
-					t.Errorf("got the lines %q that may have more, want %q", again, tc.again)
-				}
-
-				calls := tc.world.Calls("look", "mark", "event")
-				if strings.Contains(tc.claims, "/m") {
-					slices.Sort(calls)
-				}
-				deliverytest.WantCalls(t, calls, tc.log...)
-			})
-		})
-	}
+func inLine(key string) txn.Waiting {
+	return txn.Waiting{Topic: "t", Broker: "a", ShardKey: key, Ordered: true}
 }
+
+func wakeTopic(d *dispatcher) { d.wakeGroup(txn.Group{Topic: "t"}) }
 
 // runLines gives the world lines with one row each, calls wake, and returns the
 // calls until nothing is left to do.
-func runLines(t *testing.T, w *world, count int, wake func(*lines)) (calls []string) {
+func runLines(t *testing.T, w *world, count int, wake func(*dispatcher)) (calls []string) {
 	synctest.Test(t, func(t *testing.T) {
 		w.Lines = make(map[string][]txn.Claim)
 		for i := range count {
@@ -86,11 +29,11 @@ func runLines(t *testing.T, w *world, count int, wake func(*lines)) (calls []str
 		s := setup(w)
 		schedule(t, s.scheduler)
 
-		wake(s.lines)
-		synctest.Wait()
+		wake(s.dispatcher)
+		time.Sleep(time.Second)
 
-		if topic := s.lines.topics["t"]; topic != nil && topic.more() || len(s.scheduler.Running(s.lines)) > 0 {
-			t.Errorf("there is more, or the worker still runs: %v", topic)
+		if len(s.scheduler.Running(s.dispatcher)) > 0 {
+			t.Error("the worker still runs")
 		}
 		calls = w.Calls("mark", "event")
 	})
@@ -99,24 +42,23 @@ func runLines(t *testing.T, w *world, count int, wake func(*lines)) (calls []str
 }
 
 func TestStepOfLines(t *testing.T) {
-	line := func(l *lines) { l.wakeLine("t", "0") }
-	topic := func(l *lines) { l.wakeTopic("t") }
+	line := func(d *dispatcher) { d.wake(inLine("0")) }
 	const (
-		claim = "claim 1 lines, 500 each"
+		claim = "claim 1 lines, 1000 each"
 		scan  = `scan after ""`
 	)
 
 	for name, tc := range map[string]struct {
 		world *world
 		lines int
-		wake  func(*lines)
+		wake  func(*dispatcher)
 		log   []string
 	}{
 		"a known line, until it is empty": {&world{}, 2, line, []string{claim, "send 0", "flush", claim}},
-		"a scan finds the others":         {&world{}, 1, topic, []string{scan, claim, "send 0", "flush", claim}},
+		"a scan finds the others":         {&world{}, 1, wakeTopic, []string{scan, claim, "send 0", "flush", claim}},
 		"no broker can be sent to":        {&world{Full: "ab"}, 3, line, nil},
 		"the database is away for claims": {&world{ClaimErr: deliverytest.ErrAway}, 3, line, []string{claim}},
-		"and for scans":                   {&world{GroupsErr: deliverytest.ErrAway}, 3, topic, []string{scan}},
+		"and for scans":                   {&world{GroupsErr: deliverytest.ErrAway}, 3, wakeTopic, []string{scan}},
 		"without marks, nothing is claimed": {
 			&world{FlushErr: deliverytest.ErrAway}, 1, line, []string{claim, "send 0", "flush"},
 		},
@@ -133,16 +75,16 @@ func TestStepOfLines(t *testing.T) {
 // claimed, because later rows would not become the heads of their lines.
 func TestManyLines(t *testing.T) {
 	w := &world{}
-	calls := strings.Join(runLines(t, w, maxLinesPerScan+maxLinesPerClaim/2, func(l *lines) { l.wakeTopic("t") }), "\n")
+	calls := strings.Join(runLines(t, w, maxLinesPerScan+maxLinesPerClaim/2, wakeTopic), "\n")
 
 	scans := strings.Count(calls, "scan")
-	full := strings.Count(calls, fmt.Sprintf("claim %d lines, %d each", maxLinesPerClaim, maxRowsPerLine))
+	full := strings.Count(calls, fmt.Sprintf("claim %d lines, %d each", maxLinesPerClaim, 10))
 	if len(w.Lines) > 0 || scans != 2 || full < maxLinesPerScan/maxLinesPerClaim {
 		t.Errorf("%d lines are left after %d scans and %d full claims", len(w.Lines), scans, full)
 	}
 
 	w = &world{FlushErr: deliverytest.ErrAway}
-	runLines(t, w, maxLinesPerClaim+1, func(l *lines) { l.wakeTopic("t") })
+	runLines(t, w, maxLinesPerClaim+1, wakeTopic)
 	if len(w.Lines) != 1 {
 		t.Errorf("got %d lines left after a failed flush, want 1", len(w.Lines))
 	}
@@ -151,16 +93,93 @@ func TestManyLines(t *testing.T) {
 // TestTooManyLinesToKnow: lines beyond maxKnownLines are left to a scan of the
 // database.
 func TestTooManyLinesToKnow(t *testing.T) {
-	top := &topicLines{keys: make(map[string]struct{})}
+	top := &lines{}
 	for i := range maxKnownLines {
-		top.add(fmt.Sprint(i))
+		top.addBacklog(fmt.Sprint(i))
 	}
 	if top.needsScan {
 		t.Error("a scan is wanted although all lines are known")
 	}
 
-	top.add("one more")
-	if !top.needsScan || len(top.keys) != maxKnownLines {
-		t.Errorf("scan: %t with %d lines known, want a scan and %d", top.needsScan, len(top.keys), maxKnownLines)
+	top.addBacklog("one more")
+	if !top.needsScan || len(top.queue) != maxKnownLines {
+		t.Errorf("scan: %t with %d lines known, want a scan and %d", top.needsScan, len(top.queue), maxKnownLines)
 	}
+}
+
+// A key that only the database knows gets its turn, although a busy key always
+// has new rows.
+func TestBusyKeyDoesNotStarveTheScan(t *testing.T) {
+	w := &world{Lines: map[string][]txn.Claim{"old": deliverytest.Claims("1/old")}}
+	d := setup(w).dispatcher
+	wakeTopic(d)
+
+	for range 2 {
+		w.Lines["busy"] = deliverytest.Claims("2/busy")
+		d.wake(inLine("busy"))
+		d.Step(t.Context(), txn.Group{Topic: "t"})
+	}
+
+	if calls := w.Calls(); !slices.Contains(calls, "mark 1") {
+		t.Errorf("got the calls %q, want the old row delivered", calls)
+	}
+}
+
+func TestLargeBodiesDoNotStarveOtherKeys(t *testing.T) {
+	claims := deliverytest.Claims("1/a")
+	claims[0].Message.Body = make([]byte, txn.ClaimBytes)
+
+	var l lines
+	l.endTurns([]string{"a", "b", "c"}, 10, claims, map[string]bool{"1": true})
+
+	if got, want := l.take(10), []string{"b", "c", "a"}; !slices.Equal(got, want) {
+		t.Errorf("got the next turns %v, want %v", got, want)
+	}
+}
+
+// A busy key always has a few pending rows. Its backlog must end all the same,
+// so that its requests use half messages again.
+func TestBacklogOfBusyKeyEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var l lines
+		l.addBacklog("k")
+
+		for _, late := range []bool{true, true, false} {
+			time.Sleep(2 * txn.BacklogAge)
+			l.addBacklog("k")
+			l.nextScan()
+			l.addScanned([]txn.LineHead{{ShardKey: "k", Late: late}})
+
+			if got := l.hasBacklog("k"); got != late {
+				t.Errorf("got a backlog: %t, want %t", got, late)
+			}
+		}
+	})
+}
+
+func TestOutlook(t *testing.T) {
+	w := &world{Lines: map[string][]txn.Claim{"k": deliverytest.Claims("1/k")}}
+	s := setup(w)
+	check := func(when, key string, want txn.Outlook) {
+		t.Helper()
+		if got := s.Outlook(inLine(key)); got != want {
+			t.Errorf("%s: got the outlook %d, want %d", when, got, want)
+		}
+	}
+
+	s.Wake(inLine("k"))
+	check("behind a pending row", "k", txn.OutlookLate)
+	check("another key", "m", txn.OutlookPrompt)
+
+	w.Silent = "a"
+	check("behind a pending row of a silent broker", "k", txn.OutlookDown)
+	check("another key of a silent broker", "m", txn.OutlookDown)
+
+	w.Silent = ""
+	s.dispatcher.Step(t.Context(), txn.Group{Topic: "t"})
+	check("after the delivery", "k", txn.OutlookPrompt)
+
+	s.Wake(inLine("k"))
+	s.poll(t.Context())
+	check("after another replica's delivery", "k", txn.OutlookPrompt)
 }

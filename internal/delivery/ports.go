@@ -1,12 +1,14 @@
 package delivery
 
 import (
+	"context"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/delivery/courier"
 	"github.com/txsvc/txsvc/internal/delivery/evidence"
 	"github.com/txsvc/txsvc/internal/delivery/publisher"
 	"github.com/txsvc/txsvc/internal/delivery/repair"
+	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/budget"
 )
 
@@ -37,17 +39,66 @@ type Ports struct {
 }
 
 // Store has the rows of transactions. The service keeps them in PostgreSQL, and
-// the model keeps them in memory. Each user declares the methods that it needs.
+// the model keeps them in memory.
 type Store interface {
 	courier.Store
-	resolverStore
-	outboxStore
-	lineStore
-	checkbackStore
-	attemptStore
-	replicaStore
-	idleStore
-	gaugeStore
+
+	// ClaimDue leases rows of the given brokers that have a half message and
+	// are in no line.
+	ClaimDue(ctx context.Context, brokers []string, limit int) ([]txn.Claim, error)
+	// ClaimOutbox leases rows that have no half message and are in no line. The
+	// rows that are due for longest come first.
+	ClaimOutbox(ctx context.Context, broker, topic string, limit int) ([]txn.Claim, error)
+	// LineHeads returns the heads of up to limit lines, sorted by shard key and
+	// starting behind the key "after". Only rows of the brokers count as due.
+	LineHeads(ctx context.Context, topic, after string, brokers []string, limit int) ([]txn.LineHead, error)
+	// ClaimLines leases the heads of lines and the rows after them, up to limit
+	// per line. It returns them line by line, in order.
+	ClaimLines(ctx context.Context, topic string, shardKeys, brokers []string, limit int) ([]txn.Claim, error)
+
+	// OwnHalf reports whether a half message belongs to this database: one of
+	// its processes sent it, or a row names it.
+	OwnHalf(ctx context.Context, id, uniqKey string) (bool, error)
+	// Decide returns how a half message has to end. If no attempt with its id
+	// was decided, it puts a fence on the half message first.
+	Decide(ctx context.Context, m txn.Message, h txn.Half) (txn.Resolution, *txn.Transaction, error)
+	// AskSoon makes a prepared transaction due now, unless its participant was
+	// never asked, or was asked just now.
+	AskSoon(ctx context.Context, id string) error
+	// ClaimOne leases the row of the half message, unless somebody works on it,
+	// or an earlier row of its line is pending.
+	ClaimOne(ctx context.Context, id, uniqKey string) (txn.Claim, bool, error)
+	// EndAttempt ends the attempt that began at this time; see txn.Store.
+	EndAttempt(began time.Time, committed bool)
+
+	// Groups returns a group for each topic and broker with waiting outbox
+	// rows, a group with an empty Broker for each topic with lines, and the
+	// zero group if ClaimDue may find rows.
+	Groups(ctx context.Context) ([]txn.Group, error)
+	// Adopt makes the rows of dead processes pending, unless their messages are
+	// known to be visible, and returns their number.
+	Adopt(ctx context.Context) (int64, error)
+	// Notify wakes all listening replicas, including this one.
+	Notify(ctx context.Context) error
+	// Listen calls woken when a replica has notified, or when a notification
+	// may have been missed, until ctx is done.
+	Listen(ctx context.Context, woken func())
+	// Idle reports whether no row is pending, nobody is sending published
+	// messages, and no process has fallen silent between half a lease and ten
+	// leases ago. It is false after an error.
+	Idle(ctx context.Context) (bool, error)
+
+	// Pending counts the committed messages that are not known to be visible.
+	Pending(ctx context.Context) (txn.Pending, error)
+	// Waiting counts the committed messages that wait for each broker, except
+	// parked ones.
+	Waiting(ctx context.Context) (map[string]int64, error)
+	// NoteWaiting writes the reason into up to limit pending rows of the broker
+	// that do not have it yet, except parked ones.
+	NoteWaiting(ctx context.Context, broker, reason string, limit int) error
+	// DropNotes removes the reason from up to limit pending rows of the broker,
+	// and returns their number.
+	DropNotes(ctx context.Context, broker, reason string, limit int) (int64, error)
 }
 
 // Broker is the connection to the brokers.

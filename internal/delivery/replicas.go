@@ -14,48 +14,25 @@ import (
 // per second.
 const announceDelay = 50 * time.Millisecond
 
-// replicaStore has what the replicas need to share their work.
-type replicaStore interface {
-	// Groups returns a group for each topic and broker with waiting outbox
-	// rows, a group with an empty Broker for each topic with lines, and the
-	// zero group if ClaimDue may find rows.
-	Groups(ctx context.Context) ([]txn.Group, error)
-	// Adopt makes the rows of dead processes pending, unless their messages are
-	// known to be visible, and returns their number.
-	Adopt(ctx context.Context) (int64, error)
-	// Notify wakes all listening replicas, including this one.
-	Notify(ctx context.Context) error
-	// Listen calls woken when a replica has notified, or when a notification
-	// may have been missed, until ctx is done.
-	Listen(ctx context.Context, woken func())
-}
-
-// poll wakes the workers for the rows that wait in the database, whichever
+// poll wakes the dispatcher for the rows that wait in the database, whichever
 // replica has written them.
 func (s *Service) poll(ctx context.Context) {
 	if s.idleness.check(ctx) {
+		s.dispatcher.wakeOnly(nil, time.Now())
 		return
 	}
 
+	began := time.Now()
 	release := s.scheduler.AcquireQuerySlot()
 	found, err := s.store.Groups(ctx)
 	release()
 	if err != nil {
 		s.log.DebugContext(ctx, "failed to poll for pending rows", "error", err)
-		s.scheduler.Wake(s.resolver, txn.Group{}) // it logs a warning if its claim fails, too
+		s.dispatcher.wakeGroup(txn.Group{}) // it logs a warning if its claim fails, too
 		return
 	}
 
-	for _, g := range found {
-		switch {
-		case g.Topic == "":
-			s.scheduler.Wake(s.resolver, g)
-		case g.Broker == "":
-			s.lines.wakeTopic(g.Topic)
-		default:
-			s.outbox.wakeGroup(g)
-		}
-	}
+	s.dispatcher.wakeOnly(found, began)
 }
 
 // pollNow starts a poll, because the database may have new rows.
@@ -94,9 +71,7 @@ func (s *Service) adoptRows(ctx context.Context) int64 {
 			"messages", rows)
 	}
 	if err != nil && ctx.Err() == nil {
-		s.adoptWarnings.Do(func() {
-			s.log.WarnContext(ctx, "failed to take over the messages of dead processes; retrying", "error", err)
-		})
+		s.log.WarnContext(ctx, "failed to take over the messages of dead processes; retrying", "error", err)
 	}
 
 	return rows
@@ -114,7 +89,7 @@ func (s *Service) announce(ctx context.Context) {
 		case <-s.announceNow:
 		case <-s.maybeBehind:
 			pause.For(ctx, announceDelay)
-			if len(s.scheduler.Running(s.outbox))+len(s.scheduler.Running(s.lines)) == 0 {
+			if len(s.scheduler.Running(s.dispatcher)) == 0 {
 				continue
 			}
 		}

@@ -24,17 +24,16 @@ func New(
 ) *Service {
 	gathered := evidence.New(timing)
 	s := &Service{
-		store:         ports.Store,
-		broker:        ports.Broker,
-		evidence:      gathered,
-		proxied:       ports.Index == nil,
-		timing:        timing,
-		log:           log,
-		scheduler:     worker.NewScheduler(),
-		adoptWarnings: rate.Sometimes{Interval: warnInterval},
-		notified:      make(chan struct{}, 1),
-		maybeBehind:   make(chan struct{}, 1),
-		announceNow:   make(chan struct{}, 1),
+		store:       ports.Store,
+		broker:      ports.Broker,
+		evidence:    gathered,
+		proxied:     ports.Index == nil,
+		timing:      timing,
+		log:         log,
+		scheduler:   worker.NewScheduler(),
+		notified:    make(chan struct{}, 1),
+		maybeBehind: make(chan struct{}, 1),
+		announceNow: make(chan struct{}, 1),
 	}
 	if ports.Tamper != nil {
 		s.evidence = ports.Tamper(gathered)
@@ -100,36 +99,17 @@ func (s *Service) newWatch(ports Ports, gathered *evidence.Evidence, reg prometh
 
 // addParts creates the parts that belong to this package.
 func (s *Service) addParts(ports Ports, metrics *metrics.Metrics) {
-	s.resolver = &resolver{
+	s.dispatcher = &dispatcher{
 		store:        ports.Store,
 		broker:       ports.Broker,
 		evidence:     s.evidence,
 		courier:      s.courier,
 		availability: s.availability,
+		scheduler:    s.scheduler,
 		memory:       ports.Memory,
 		timing:       s.timing,
 		log:          s.log,
-		limit:        worker.ClaimLimit,
-		warnings:     rate.Sometimes{Interval: warnInterval},
-	}
-
-	s.outbox = &outbox{
-		store:        ports.Store,
-		courier:      s.courier,
-		availability: s.availability,
-		scheduler:    s.scheduler,
-		memory:       ports.Memory,
-		log:          s.log,
-	}
-
-	s.lines = &lines{
-		store:        ports.Store,
-		courier:      s.courier,
-		availability: s.availability,
-		scheduler:    s.scheduler,
-		memory:       ports.Memory,
-		log:          s.log,
-		topics:       make(map[string]*topicLines),
+		groups:       make(map[txn.Group]*group),
 	}
 
 	s.checkbacks = &checkbacks{

@@ -102,7 +102,7 @@ func TestNothingReadsTheWholeTable(t *testing.T) {
 				}},
 				{
 					"looking for lines",
-					func() error { _, _, err := e.Store.DueLines(ctx, "t", "", []string{"broker-a"}, 500); return err },
+					func() error { _, err := e.Store.LineHeads(ctx, "t", "", []string{"broker-a"}, 500); return err },
 				},
 				{"looking for groups", func() error { _, err := e.Store.Groups(ctx); return err }},
 				{"checking for idleness", func() error { _, err := e.Store.Idle(ctx); return err }},

@@ -137,8 +137,8 @@ func (stubStore) EndAttempt(time.Time, bool) {}
 
 type stubDeliveries struct{ txn.Deliveries }
 
-func (stubDeliveries) Find(string) *txn.Attempt { return nil }
-func (stubDeliveries) Alive(string) bool        { return true }
+func (stubDeliveries) Find(string) *txn.Attempt        { return nil }
+func (stubDeliveries) Outlook(txn.Waiting) txn.Outlook { return txn.OutlookPrompt }
 
 // newAPI starts the fake broker, and returns an HTTP API that reaches it
 // through the real RocketMQ client.

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
+	"log/slog"
 	nethttp "net/http"
 	"strings"
 	"sync"
@@ -29,6 +30,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn/metrics"
 	"github.com/txsvc/txsvc/internal/util/cursor"
 	"github.com/txsvc/txsvc/internal/util/failpoint"
+	"github.com/txsvc/txsvc/internal/util/repeats"
 )
 
 // generation has the parts of a service that depend on its kinds. After a
@@ -58,6 +60,7 @@ type generation struct {
 
 	loops          errgroup.Group
 	stopBackground context.CancelFunc
+	warnings       *repeats.Handler
 }
 
 // generationClient is a generation's RocketMQ client. Each generation has its
@@ -142,10 +145,14 @@ func (p *process) newGeneration(plan *Plan) (*generation, error) {
 	ports.Router = router
 	ports.Memory = p.backlogMemory
 
+	// In an incident, these two have the same warning for each message.
+	g.warnings = repeats.New(log.Handler())
+	countingLog := slog.New(g.warnings)
+
 	var service *flow.Service // set below, because the service and the deliveries refer to each other
 	ports.LastRequest = func() time.Time { return service.LastRequest() }
-	g.deliveries = delivery.New(ports, timing, metrics, g.registry, log)
-	service = flow.NewService(flowConfig, kinds, router, mq, store, g.deliveries, metrics, log)
+	g.deliveries = delivery.New(ports, timing, metrics, g.registry, countingLog)
+	service = flow.NewService(flowConfig, kinds, router, mq, store, g.deliveries, metrics, countingLog)
 
 	g.participantClient = participant.New(plan.endpoints, p.allowList, g.registry, log)
 	g.participants = participants.New(store, service, g.participantClient, kinds, timing, g.registry, log)
@@ -294,6 +301,7 @@ func (g *generation) close(ctx context.Context) error {
 	err := errors.Join(g.connection.leave(closeCtx, g), g.loops.Wait())
 	g.participantClient.Close()
 	g.store.Close()
+	g.warnings.Flush()
 
 	return err
 }

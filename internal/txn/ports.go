@@ -44,9 +44,11 @@ type Store interface {
 	// Renew extends the lease of a row that Run committed, if this process
 	// still holds it.
 	Renew(ctx context.Context, lease Lease) (Lease, bool, error)
-	// Release gives a lease back early. No request of the holder may still be
-	// under way to the broker.
-	Release(ctx context.Context, lease Lease) error
+	// Release gives the first lease of a row back, and stores that its message
+	// was never sent. The row becomes an outbox row, so its half message may be
+	// rolled back if Release returns true. The holder must have sent nothing that
+	// the broker has executed, or still could.
+	Release(ctx context.Context, lease Lease) (bool, error)
 	// AwaitHead waits until no earlier row of an ordered transaction's line is
 	// pending, and then returns true. It returns false if the wait may be long,
 	// or when ctx is done.
@@ -166,8 +168,8 @@ type Undecided interface {
 // deliver the messages that requests did not.
 type Deliveries interface {
 	Undecided
-	// Alive returns false for a broker that is known not to answer now.
-	Alive(broker string) bool
+	// Outlook says, from memory, how a new message at w would fare.
+	Outlook(w Waiting) Outlook
 	// Explain returns why the messages at w wait now, or "" if no reason is
 	// known. stored is the reason in the row, and is returned unless it is out
 	// of date. Explain asks neither database nor broker.
@@ -189,6 +191,20 @@ type Deliveries interface {
 	// topic on its broker.
 	WakeAll(w Waiting)
 }
+
+// Outlook says how soon a new message could become visible.
+type Outlook int
+
+// The outlooks of a message.
+const (
+	// OutlookPrompt: nothing is known to delay the message.
+	OutlookPrompt Outlook = iota
+	// OutlookLate: the broker works, but the message would wait for a repair, or
+	// for the backlog of its ordered key.
+	OutlookLate
+	// OutlookDown: the broker is known not to take the message now.
+	OutlookDown
+)
 
 // Waiting names the place where a committed row waits to be delivered: the line
 // of its topic and shard key when it is ordered, else its topic on its broker.
@@ -261,13 +277,14 @@ type Claim struct {
 	// anything was sent do not count.
 	Attempts  int
 	FreeSince time.Time // latest time, on this process's clock, at which the last holder's lease ended
-	// Every earlier holder released its lease before it sent anything, so no
-	// broker can have the message.
-	Unsent bool
-	Resent bool // a repair sends the message, ahead of the messages that it holds
+	Resent    bool      // a repair sends the message, ahead of the messages that it holds
 
 	CommittedAt time.Time // only for the Tally
 }
+
+// IsInDoubt reports whether an earlier holder may have sent the message. A row
+// that was never sent says so: it has no half message and no earlier claim.
+func (c *Claim) IsInDoubt() bool { return !c.Outbox || c.Attempts > 1 }
 
 // Move gives a claimed row another queue, and a UNIQ_KEY for it.
 type Move struct {
@@ -287,8 +304,16 @@ type Pending struct {
 	Overdue time.Duration
 }
 
+// LineHead describes the first pending row of a line.
+type LineHead struct {
+	ShardKey string
+	Due      bool // the row can be claimed
+	Late     bool // the row has waited for longer than BacklogAge
+}
+
 // Group is a unit of work for deliveries: the outbox's rows of one broker and
-// topic, or, without a broker, the lines of one topic.
+// topic, or, without a broker, the lines of one topic. The zero Group has the
+// unordered rows with a half message.
 type Group struct {
 	Broker string
 	Topic  string

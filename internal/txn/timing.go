@@ -50,6 +50,10 @@ type Timing struct {
 	EndTimeout      time.Duration // for the broker's answer to a commit
 	RollbackTimeout time.Duration // for the broker's answer to a rollback
 
+	// A kind with a fallback stores no half message for a request that has queued
+	// for this long, or while the broker has owed a reply for this long.
+	FallbackAfter time.Duration
+
 	// Local transactions.
 	LocalTimeout   time.Duration // for a run, if the kind sets no timeout
 	LocalRuns      int           // most runs of a local transaction after serialization failures and deadlocks
@@ -123,6 +127,10 @@ const (
 	// "still running" just before the answer is ready.
 	FollowSlack = AnswerSlack / 2
 
+	// BacklogAge is the age of its first pending row at which an ordered key has
+	// a backlog. Requests do not wait for such a key's messages.
+	BacklogAge = time.Second
+
 	// DecisionWait is how long a decision waits for its message to become
 	// visible, if the client asks for that.
 	DecisionWait = 10 * time.Second
@@ -168,6 +176,8 @@ func DefaultTiming() Timing {
 		BusyPause:       100 * time.Millisecond,
 		EndTimeout:      2 * time.Second,
 		RollbackTimeout: time.Second, // an unconfirmed rollback is repeated after a check-back
+
+		FallbackAfter: 50 * time.Millisecond, // the queue of a busy key fills in twice this time
 
 		LocalTimeout: DefaultLocalTimeout,
 		LocalRuns:    6,

@@ -245,8 +245,8 @@ func TestExternalAfterTheHalfIsGone(t *testing.T) {
 	if got := e.SettleExternal(servicetest.RecoverLimit); got != count {
 		t.Errorf("%d transactions are committed, want %d", got, count)
 	}
-	if got := s.AwaitLog("sending the stored body", count/2); got != count/2 {
-		t.Errorf("%d stored bodies were sent, want %d", got, count/2)
+	if got := s.AwaitMetric(`txsvc_deliveries_total{path="relay",result="delivered"`, count/2); got != count/2 {
+		t.Errorf("%v stored bodies were sent, want %d", got, count/2)
 	}
 }
 

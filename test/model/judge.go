@@ -35,6 +35,7 @@ type outcome struct {
 	queue             txn.Queue
 	visible, lost     int // copies; lost counts those in queues that had been removed
 	rerouted          bool
+	released          bool // the row does not need its half message
 	fingerprint       txn.Fingerprint
 	confirmed         bool     // a broker has told a process that the message is visible
 	groups            []string // the consumer groups that got the message
@@ -197,6 +198,19 @@ func (j *judge) Rerouted(r database.Row) {
 	j.byKey[o.uniqKey] = o
 }
 
+// Released implements database.Observer.
+func (j *judge) Released(r database.Row) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+
+	j.w.Trace("database", "%s moves to the outbox", r.ID)
+	o := j.committed[r.ID]
+	if o.visible > 0 {
+		j.violate("once", "%s is visible, and its row says that it was never sent", r.ID)
+	}
+	o.released = true
+}
+
 // Ended implements broker.Observer.
 func (j *judge) Ended(h txn.Half, m txn.Message, d txn.Decision) {
 	j.mu.Lock()
@@ -208,7 +222,7 @@ func (j *judge) Ended(h txn.Half, m txn.Message, d txn.Decision) {
 	}
 
 	j.rolledBack[m.UniqKey] = true
-	if o := j.byKey[m.UniqKey]; o != nil && o.visible == 0 {
+	if o := j.byKey[m.UniqKey]; o != nil && o.visible == 0 && !o.released {
 		j.violate("final", "half message %s of %s is rolled back, and the row that names it is committed and not visible",
 			m.UniqKey, m.TxID)
 	}

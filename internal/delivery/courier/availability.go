@@ -65,11 +65,23 @@ func (a *Availability) IsOpen(g txn.Group) bool {
 		return false
 	}
 
+	return !a.isPaused(g)
+}
+
+// Works reports whether the broker takes messages of the topic, or will as soon
+// as its hold ends.
+func (a *Availability) Works(g txn.Group) bool {
+	connected := a.holds == nil || a.holds.connection(g.Broker) != 0
+
+	return connected && a.evidence.MayBeAlive(g.Broker) && a.broker.Stores(g.Broker) && !a.isPaused(g)
+}
+
+func (a *Availability) isPaused(g txn.Group) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
 	p := a.paused[g]
-	return p == nil || time.Now().After(p.until)
+	return p != nil && !time.Now().After(p.until)
 }
 
 // Accepts is IsOpen for published messages, which cannot be moved off a broker

@@ -27,19 +27,20 @@ func (d *Courier) EndHalf(ctx context.Context, c txn.Claim, by string) bool {
 	ctx, cancel := context.WithTimeout(ctx, d.timing.CallTimeout)
 	defer cancel()
 
-	p, settled := d.settled(ctx, c)
-	if !settled || d.reroute(ctx, c, by) {
-		return false
+	o := Outcome{Claim: &c}
+	if settled, indexed := d.settled(&o); settled {
+		if d.reroute(ctx, c, by) {
+			return false
+		}
+		d.find(ctx, &o, by, indexed)
 	}
-
-	if f := d.find(ctx, c, by, p); f != Unsent {
-		return f == Found
+	if o.Fate == Found {
+		return true
 	}
 
 	// A slow search is no failure of the broker, and needs no backoff.
-	if d.holds.HoldsClaim(&c) || time.Now().After(c.Lease.WriteBefore) {
-		d.goals.remember(c, p.goal)
-		d.GiveBack(ctx, []txn.Claim{c}, 0, nil)
+	if o.Fate == Postponed || d.holds.HoldsClaim(&c) || time.Now().After(c.Lease.WriteBefore) {
+		d.giveBackUnsent(ctx, []Outcome{o})
 		return false
 	}
 
@@ -51,8 +52,8 @@ func (d *Courier) EndHalf(ctx context.Context, c txn.Claim, by string) bool {
 	}
 
 	if missedWriteDeadline(c, err) {
-		d.goals.remember(c, p.goal)
-		d.GiveBack(ctx, []txn.Claim{c}, 0, err)
+		o.Err = err
+		d.giveBackUnsent(ctx, []Outcome{o})
 		return false
 	}
 	if err != nil {
@@ -86,22 +87,22 @@ func (d *Courier) SendRows(ctx context.Context, claims []txn.Claim) []Outcome {
 
 	now := time.Now()
 	var misrouted []txn.Claim
-	toRelease := make(map[string][]txn.Lease) // by reason
+	var unsent []Outcome
 	for _, o := range outcomes {
 		switch id := o.Message.TxID; o.Fate {
 		case Sent:
 			d.store.MarkDelivered(id, now, o.Ordered)
-			if o.Attempts > 1 {
+			if o.IsInDoubt() {
 				d.store.Note(id, txn.Event{Kind: txn.EventDelivered, By: byRelay})
 				d.recount(*o.Claim)
 			}
-		case Unsent:
-			toRelease[txn.FailureReason(o.Err)] = append(toRelease[txn.FailureReason(o.Err)], o.Lease)
+		case Unsent, Postponed:
+			unsent = append(unsent, o)
 		case Misrouted:
 			misrouted = append(misrouted, *o.Claim)
 		case Refused:
 			d.park(ctx, o)
-		case Found, Postponed, Unconfirmed: // the row has its result, or keeps its lease
+		case Found, Unconfirmed: // the row has its result, or keeps its lease
 		}
 	}
 
@@ -110,16 +111,37 @@ func (d *Courier) SendRows(ctx context.Context, claims []txn.Claim) []Outcome {
 		defer cancel()
 		for _, c := range misrouted {
 			if !d.reroute(moving, c, byRelay) { // meanwhile, the queue has come back
-				toRelease[""] = append(toRelease[""], c.Lease)
+				unsent = append(unsent, Outcome{Claim: &c})
 			}
 		}
 	}
 
-	for _, reason := range slices.Sorted(maps.Keys(toRelease)) {
-		d.release(ctx, toRelease[reason], 0, reason)
-	}
+	d.giveBackUnsent(ctx, unsent)
 
 	return outcomes
+}
+
+// giveBackUnsent releases the rows of messages that were not sent, with one
+// statement for each reason. Their next claims can use the same evidence.
+func (d *Courier) giveBackUnsent(ctx context.Context, unsent []Outcome) {
+	leases := make(map[string][]txn.Lease)
+	waits := make(map[string]time.Duration)
+	for _, o := range unsent {
+		if released := o.Fate == Postponed && o.wait == 0; released {
+			continue
+		}
+		if o.IsInDoubt() {
+			d.goals.remember(*o.Claim, d.goalOf(&o))
+		}
+
+		reason := txn.FailureReason(o.Err)
+		leases[reason] = append(leases[reason], o.Lease)
+		waits[reason] = max(waits[reason], o.wait)
+	}
+
+	for _, reason := range slices.Sorted(maps.Keys(leases)) {
+		d.release(ctx, leases[reason], waits[reason], reason)
+	}
 }
 
 // FlushMarks reports whether the database has all delivered marks.
@@ -150,7 +172,7 @@ func (d *Courier) handleFailure(ctx context.Context, c txn.Claim, by string, err
 
 	if !txn.IsMaybeSent(err) {
 		delays := pause.Backoff{First: d.timing.FirstBackoff, Max: d.timing.MaxBackoff}
-		d.postpone(ctx, c, delays.After(c.Attempts-1), txn.FailureReason(err))
+		d.deferRow(ctx, c, delays.After(c.Attempts-1), txn.FailureReason(err))
 	}
 }
 
@@ -167,9 +189,9 @@ func (d *Courier) noteFailure(id, by string, err error) {
 	d.store.Note(id, txn.Event{Kind: kind, By: by, Detail: txn.FailureReason(err)})
 }
 
-// postpone releases the lease, and keeps the row from being claimed during
+// deferRow releases the lease, and keeps the row from being claimed during
 // wait. The claim counts in the row's attempts, even if nothing was sent.
-func (d *Courier) postpone(ctx context.Context, c txn.Claim, wait time.Duration, reason string) {
+func (d *Courier) deferRow(ctx context.Context, c txn.Claim, wait time.Duration, reason string) {
 	if err := d.store.Defer(context.WithoutCancel(ctx), c.Lease, wait, reason); err != nil {
 		d.log.WarnContext(ctx, "failed to release a lease; it will expire", "id", c.Message.TxID, "error", err)
 	}
@@ -179,20 +201,16 @@ func (d *Courier) postpone(ctx context.Context, c txn.Claim, wait time.Duration,
 // not count in the rows' attempts. why is the error that kept this process from
 // sending, or nil.
 func (d *Courier) GiveBack(ctx context.Context, claims []txn.Claim, wait time.Duration, why error) {
-	if len(claims) == 0 {
-		return
-	}
-
-	leases := make([]txn.Lease, len(claims))
+	unsent := make([]Outcome, len(claims))
 	for i := range claims {
-		leases[i] = claims[i].Lease
+		unsent[i] = Outcome{Claim: &claims[i], Err: why, wait: wait}
 	}
 
-	d.release(ctx, leases, wait, txn.FailureReason(why))
+	d.giveBackUnsent(ctx, unsent)
 }
 
 func (d *Courier) release(ctx context.Context, leases []txn.Lease, wait time.Duration, reason string) {
-	ctx, cancel := context.WithTimeout(ctx, d.timing.CallTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), d.timing.CallTimeout)
 	defer cancel()
 
 	if err := d.store.GiveBack(ctx, leases, wait, reason); err != nil {

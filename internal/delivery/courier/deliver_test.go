@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/deliverytest"
 )
 
@@ -19,10 +20,10 @@ func TestEndHalf(t *testing.T) {
 		commit      = "commit 1"
 		done        = "event delivered of 1"
 		wake        = "wake t on b"
-		waits       = "defer 1 for 1s: waiting until what was s"
 		unconfirmed = "event delivery_unconfirmed of 1: silent"
 	)
 
+	waits := "give 1 back for 1s: " + errUnsettled.Detail
 	there := map[string]int{"1": 1}
 	unsettled := timing.QuietPeriod() + time.Second
 	failed := func(why string) []string { // the third claim pauses four times as long as the first
@@ -134,7 +135,7 @@ func TestGoal(t *testing.T) {
 		c := deliverytest.Claims("1*")[0]
 		c.FreeSince = time.Now()
 
-		d.lookUp(t.Context(), c)
+		d.SendRows(t.Context(), []txn.Claim{c})
 		want := c.FreeSince.Add(-timing.QuietPeriod())
 		if !w.Goal.Equal(want) {
 			t.Errorf("got evidence up to %s, want %s", w.Goal, want)
@@ -142,7 +143,7 @@ func TestGoal(t *testing.T) {
 
 		c.Lease.Epoch += 1 + int64(between)
 		c.FreeSince = c.FreeSince.Add(time.Second)
-		d.lookUp(t.Context(), c)
+		d.SendRows(t.Context(), []txn.Claim{c})
 		if w.Goal.Equal(want) == moves {
 			t.Errorf("after %d other holders: got evidence up to %s, want it moved from %s: %t",
 				between, w.Goal, want, moves)
@@ -209,8 +210,7 @@ func TestRecount(t *testing.T) {
 func TestRerouteGone(t *testing.T) {
 	w := &world{Retired: []string{"a"}, Silent: "a"}
 	s := setup(w)
-	all := deliverytest.Claims("1", "2", "3")
-	all[1].Unsent = true
+	all := deliverytest.Claims("1*", "2", "3")
 	all[2].Message.Queue.Broker = "b"
 
 	if rest := s.RerouteGone(t.Context(), all, ByResolver); len(rest) != 1 || rest[0].Lease.ID != "3" {
@@ -239,4 +239,45 @@ func TestEndHalfTooLateInTheClient(t *testing.T) {
 
 		w.Want(t, "look for 1", "commit 1", "give 1 back: unreachable")
 	})
+}
+
+// Rows that wait for evidence are released together, and not looked for.
+func TestUnsettledRowsShareOneStatement(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &world{Lag: timing.QuietPeriod() + time.Second}
+		claims := deliverytest.Claims("1*", "2*", "3*")
+		for i := range claims {
+			claims[i].FreeSince = time.Now()
+		}
+
+		setup(w).SendRows(t.Context(), claims)
+
+		w.Want(t, "give 1 2 3 back for 1s: "+errUnsettled.Detail)
+	})
+}
+
+// A check-back can reach a row that has moved to the outbox, and was never sent.
+func TestEndHalfOfUnsentRow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &world{}
+		d := setup(w)
+
+		d.EndHalf(t.Context(), deliverytest.Claims("1")[0], ByCheckback)
+		time.Sleep(timing.RecountAfter())
+		d.RecountDue(t.Context())
+
+		w.Want(t, "commit 1", "mark 1", "event delivered of 1")
+	})
+}
+
+// While a broker is held, its repair decides which messages are lost.
+func TestReopenLeavesHeldBrokerAlone(t *testing.T) {
+	w := &world{}
+	d := setup(w, func(p *Ports) { p.Connection = func(string) uint64 { return 1 } })
+	c := deliverytest.Claims("1h")[0]
+
+	if shown, err := d.Reopen(t.Context(), c.Message, c.Half); shown || err != nil {
+		t.Errorf("got shown %t, %v, want neither", shown, err)
+	}
+	w.Want(t)
 }

@@ -18,14 +18,21 @@ import (
 //  2. asks the broker whether the message is visible (find);
 //  3. sends the message only if it is not.
 
-// Reopen makes a delivered row pending again, unless the broker shows its
-// message now. It waits for no evidence, so a message that is not shown may
-// still be there: the row's next holder finds that out.
+// Reopen makes a delivered row pending again if the broker lacks its message.
+// It waits for no evidence, so the message may still appear: the row's next
+// holder finds that out. The row stays delivered while a repair compares it with
+// its queue, or while the search is unfinished.
 func (d *Courier) Reopen(ctx context.Context, m txn.Message, h txn.Half) (shown bool, err error) {
+	if d.holds.HoldsBroker(h.Broker) {
+		return false, nil
+	}
+
 	claim := txn.Claim{Message: m, First: txn.NoHalf, CreatedAt: h.StoredAt}
 	n, err := d.countCopies(ctx, claim, d.evidence.Indexed(h.Broker))
-	searchFailed := err != nil && txn.ReasonOf(err) != txn.ReasonSearching
-	if n > 0 || searchFailed {
+	if txn.ReasonOf(err) == txn.ReasonSearching { // the next check-back gets the result
+		return false, nil
+	}
+	if n > 0 || err != nil {
 		return n > 0, err
 	}
 
@@ -35,68 +42,85 @@ func (d *Courier) Reopen(ctx context.Context, m txn.Message, h txn.Half) (shown 
 	return false, d.store.Reopen(ctx, m, "the broker does not show the message that it had confirmed")
 }
 
-// lookUp does steps 1 and 2 for a row without a half message; see find.
-func (d *Courier) lookUp(ctx context.Context, c txn.Claim) Fate {
+// errUnsettled is the reason of a row that waits for evidence.
+var errUnsettled = &txn.SendError{
+	Outcome: txn.Unsent,
+	Reason:  txn.ReasonSearching,
+	Detail:  "waiting until what was sent before is executed by the broker and in its index, or dropped",
+}
+
+// lookUp does steps 1 and 2. It leaves the fate Unsent if the message has to be sent.
+func (d *Courier) lookUp(ctx context.Context, o *Outcome) {
 	ctx, cancel := context.WithTimeout(ctx, d.timing.CallTimeout)
 	defer cancel()
 
-	p, settled := d.settled(ctx, c)
-	if !settled {
-		return Postponed
+	if settled, indexed := d.settled(o); settled {
+		d.find(ctx, o, byRelay, indexed)
 	}
-
-	return d.find(ctx, c, byRelay, p)
 }
 
-// proof is the evidence that the requests of earlier holders are settled.
-type proof struct {
-	goal    time.Time // requests before this time are settled
-	indexed bool      // the index shows visible messages; otherwise the queue has to be read
-}
-
-// settled reports whether the requests of earlier holders are settled. If not,
-// it releases the lease.
-func (d *Courier) settled(ctx context.Context, c txn.Claim) (p proof, settled bool) {
-	if d.index == nil { // no lookup will follow, so there is no evidence to wait for
-		return proof{}, true
+// settled reports whether the requests of earlier holders are settled, and
+// postpones the message if not. indexed says whether the broker's index shows
+// visible messages; otherwise the queue has to be read.
+func (d *Courier) settled(o *Outcome) (settled, indexed bool) {
+	if d.index == nil || !o.IsInDoubt() { // no lookup will follow, so there is no evidence to wait for
+		return true, false
 	}
 
-	goal := d.goals.take(c, c.FreeSince.Add(-d.timing.QuietPeriod()))
-	wait, indexed := d.evidence.Settled(c.Half.Broker, c.Message.Topic, goal)
+	wait, indexed := d.evidence.Settled(o.Half.Broker, o.Message.Topic, d.goalOf(o))
 	if wait > 0 {
-		d.goals.remember(c, goal)
-		d.postpone(ctx, c, wait, "waiting until what was sent before is executed by the broker and in its index, or dropped")
+		o.postpone(wait, errUnsettled)
 	}
 
-	return proof{goal, indexed}, wait == 0
+	return wait == 0, indexed
 }
 
-// find looks for a message that an earlier holder may have made visible. It
-// returns Found after it has marked the row, Unsent if the message has to be
-// sent, and Postponed if the search has failed or is unfinished.
-func (d *Courier) find(ctx context.Context, c txn.Claim, by string, p proof) Fate {
-	if d.index == nil {
-		if !c.Unsent {
-			d.metrics.DuplicatesSuspected.Inc()
-			d.log.DebugContext(ctx, "a message that had no answer is sent again, with the same id: it may be visible twice",
-				"id", c.Message.TxID, "message_id", c.Message.UniqKey)
-		}
-		return Unsent
+// goalOf returns the time before which all requests of earlier holders have
+// reached the broker, if they ever do.
+func (d *Courier) goalOf(o *Outcome) time.Time {
+	if o.goal.IsZero() {
+		o.goal = d.goals.take(*o.Claim, o.FreeSince.Add(-d.timing.QuietPeriod()))
 	}
 
-	n, err := d.countCopies(ctx, c, p.indexed)
+	return o.goal
+}
+
+func (o *Outcome) postpone(wait time.Duration, why error) {
+	o.Fate = Postponed
+	o.Err = why
+	o.wait = wait
+}
+
+// find looks for a message that an earlier holder may have made visible. The fate
+// is Found after it has marked the row, Postponed if the search has failed or is
+// unfinished, and stays Unsent if the message has to be sent.
+func (d *Courier) find(ctx context.Context, o *Outcome, by string, indexed bool) {
+	c := *o.Claim
+	if !c.IsInDoubt() {
+		return
+	}
+	if d.index == nil {
+		d.metrics.DuplicatesSuspected.Inc()
+		d.log.DebugContext(ctx, "a message that had no answer is sent again, with the same id: it may be visible twice",
+			"id", c.Message.TxID, "message_id", c.Message.UniqKey)
+		return
+	}
+
+	n, err := d.countCopies(ctx, c, indexed)
 	switch {
-	case txn.ReasonOf(err) == txn.ReasonSearching: // nothing was sent, so the next claim can use the same evidence
-		d.goals.remember(c, p.goal)
-		d.GiveBack(ctx, []txn.Claim{c}, d.timing.SearchPause(), err)
-		return Postponed
+	case txn.ReasonOf(err) == txn.ReasonSearching:
+		o.postpone(d.timing.SearchPause(), err)
 	case err != nil:
 		d.handleFailure(ctx, c, by, err)
-		return Postponed
-	case n == 0:
-		return Unsent
+		o.postpone(0, err)
+	case n > 0:
+		d.markFound(ctx, c, by, n)
+		o.Fate = Found
 	}
+}
 
+// markFound records that an earlier holder has made n copies of the message visible.
+func (d *Courier) markFound(ctx context.Context, c txn.Claim, by string, n int) {
 	d.reportCopies(ctx, c, n)
 	d.store.MarkDelivered(c.Message.TxID, time.Now(), c.Ordered)
 	d.store.Note(c.Message.TxID, txn.Event{
@@ -108,8 +132,6 @@ func (d *Courier) find(ctx context.Context, c txn.Claim, by string, p proof) Fat
 	d.metrics.Deliveries.WithLabelValues(by, "found").Inc()
 	d.metrics.QueueMessage(c.Message.Topic, c.Message.Queue)
 	d.metrics.Tally.Visible(c.CommittedAt)
-
-	return Found
 }
 
 // countCopies counts the visible copies of a claim's message.

@@ -41,10 +41,13 @@ func (rs *recounts) next() (txn.Claim, bool) {
 	return c, true
 }
 
-// recount schedules a count of the message's copies after Timing.RecountAfter.
-// The search does not need the body.
+// recount schedules a count of the message's copies after Timing.RecountAfter, if
+// the message was in doubt.
 func (d *Courier) recount(c txn.Claim) {
-	c.Message.Body = nil
+	if !c.IsInDoubt() {
+		return
+	}
+	c.Message.Body = nil // the search does not need it
 
 	d.recounts.mu.Lock()
 	defer d.recounts.mu.Unlock()
@@ -58,6 +61,10 @@ func (d *Courier) recount(c txn.Claim) {
 // answer now, only the count is lost, not a message.
 func (d *Courier) RecountDue(ctx context.Context) {
 	for c, ok := d.recounts.next(); ok && ctx.Err() == nil; c, ok = d.recounts.next() {
+		if !d.evidence.Answers(c.Half.Broker) {
+			continue
+		}
+
 		counting, cancel := context.WithTimeout(ctx, d.timing.CallTimeout)
 		n, err := d.countCopies(counting, c, d.evidence.Indexed(c.Half.Broker))
 		cancel()

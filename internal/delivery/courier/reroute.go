@@ -96,7 +96,7 @@ func (d *Courier) RerouteGone(ctx context.Context, claims []txn.Claim, by string
 		}
 
 		detail := goneForGood(c.Message.Queue.Broker)
-		if !c.Unsent {
+		if c.IsInDoubt() {
 			detail += "; it may have made the message visible before"
 		}
 		moves = append(moves, txn.Move{Lease: c.Lease, To: route, UniqKey: d.router.NewUniqKey(), Why: detail})
@@ -110,7 +110,7 @@ func (d *Courier) RerouteGone(ctx context.Context, claims []txn.Claim, by string
 	}
 
 	if moved := d.move(ctx, leaving, moves, by); len(moved) > 0 {
-		suspected := len(slices.DeleteFunc(slices.Clone(moved), func(c txn.Claim) bool { return c.Unsent }))
+		suspected := len(slices.DeleteFunc(slices.Clone(moved), func(c txn.Claim) bool { return !c.IsInDoubt() }))
 		d.metrics.DuplicatesSuspected.Add(float64(suspected))
 		d.log.WarnContext(ctx, "messages of a broker that is gone for good go to other queues",
 			"messages", len(moved), "maybe_visible_there", suspected)

@@ -31,7 +31,7 @@ const (
 	Unsent      Fate = iota // the broker certainly does not have it
 	Sent                    // the broker has confirmed it
 	Found                   // an earlier holder has made it visible; its row is marked
-	Postponed               // it is unknown whether an earlier holder has made it visible; its lease is released
+	Postponed               // it is unknown whether an earlier holder has made it visible
 	Unconfirmed             // the broker may have it, or may still get it
 	Refused                 // the broker will never accept it
 	Misrouted               // it is not sent, because its queue was removed or is not read
@@ -44,6 +44,9 @@ type Outcome struct {
 	// Why the message is not visible; nil if it only had to wait for an earlier
 	// one, or its lease was too old.
 	Err error
+
+	goal time.Time     // the requests of earlier holders before this time have to be settled; zero: not asked yet
+	wait time.Duration // the pause of a row that is given back; 0 with Postponed: it is released already
 }
 
 // IsVisible reports whether consumers can see the message.
@@ -129,15 +132,12 @@ func (s *stream) run(ctx context.Context) {
 	}
 }
 
-// isInDoubt reports whether an earlier holder may have sent the message.
-func (o *Outcome) isInDoubt() bool { return o.Attempts > 1 }
-
 // lookupGroupSize returns how many of the first messages need no more
 // searches than may run in parallel.
 func lookupGroupSize(list []*Outcome) int {
 	searches := 0
 	for i, o := range list {
-		if o.isInDoubt() {
+		if o.IsInDoubt() {
 			searches++
 		}
 		if searches > MaxParallel {
@@ -151,14 +151,14 @@ func lookupGroupSize(list []*Outcome) int {
 // findMissing looks for the messages that are in doubt, and returns those that have
 // to be sent.
 func (s *stream) findMissing(ctx context.Context, list []*Outcome) (todo []*Outcome) {
-	if !slices.ContainsFunc(list, (*Outcome).isInDoubt) {
+	if !slices.ContainsFunc(list, (*Outcome).IsInDoubt) {
 		return list
 	}
 
 	var looks sync.WaitGroup
 	for _, o := range list {
-		if o.isInDoubt() {
-			looks.Go(func() { o.Fate = s.courier.lookUp(ctx, *o.Claim) })
+		if o.IsInDoubt() {
+			looks.Go(func() { s.courier.lookUp(ctx, o) })
 		}
 	}
 	looks.Wait()
@@ -166,7 +166,7 @@ func (s *stream) findMissing(ctx context.Context, list []*Outcome) (todo []*Outc
 	for _, o := range list {
 		switch {
 		case o.Fate == Postponed:
-			s.setFate([]*Outcome{o}, Postponed, nil)
+			s.setFate([]*Outcome{o}, Postponed, o.Err)
 		case o.Fate == Unsent && !s.isBlocked(o):
 			todo = append(todo, o)
 		}

@@ -40,7 +40,7 @@ func TestSendRows(t *testing.T) {
 				"mark 3",
 			}},
 		"claimed before, unclear: its line waits": {&world{UnsureID: "1"}, "1*/k 2/k 3/m 4", "p-ss", false,
-			[]string{"give 1 back for 1s: searching", "send 3 4", "mark 3", "mark 4", "give 2 back"}},
+			[]string{"send 3 4", "mark 3", "mark 4", "give 2 back", "give 1 back for 1s: searching"}},
 		"a refused batch is halved": {&world{RefusedID: "3"}, "1 2 3 4", "ssrs", false,
 			[]string{
 				"send 1 2 3 4", "send 1 2", "send 3 4", "send 3", "send 4", "mark 1", "mark 2",

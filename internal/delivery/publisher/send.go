@@ -79,6 +79,7 @@ func (pub *Publisher) sendPart(
 			claims = append(claims, txn.Claim{
 				Lease:       txn.Lease{WriteBefore: b.writeBefore},
 				Message:     p.Message,
+				Outbox:      true,
 				Ordered:     p.Ordered,
 				CommittedAt: p.CreatedAt,
 			})

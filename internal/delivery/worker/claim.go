@@ -9,7 +9,7 @@ import (
 )
 
 // ClaimLimit is the largest number of rows in one claim.
-const ClaimLimit = 500
+const ClaimLimit = 1000
 
 // Claim runs a query for rows with their bodies, as soon as the share has room
 // for the most that the query can return. Afterwards the share keeps only the

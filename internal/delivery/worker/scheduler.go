@@ -9,7 +9,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// maxConcurrentQueries bounds the concurrent claims of outbox and lines, because
+// maxConcurrentQueries bounds the concurrent claims of the dispatcher, because
 // requests need the connections of the pool.
 const maxConcurrentQueries = 2
 

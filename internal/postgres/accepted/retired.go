@@ -26,12 +26,9 @@ const (
 
 	// countWaiting returns three counts for a broker: its pending rows that are
 	// not parked, those among them whose message may be visible, and its
-	// prepared rows. If a row's lease ended more than a second before its first
-	// lease would have expired, its holders released it without sending
-	// anything. Package leases uses the same rule.
+	// prepared rows. The second count follows txn.Claim.IsInDoubt.
 	countWaiting = `SELECT count(*),
-			count(*) FILTER (WHERE NOT (outbox AND attempts = 0)
-				AND lease_until >= decided_at + @lease::interval - interval '1 second'),
+			count(*) FILTER (WHERE NOT (outbox AND attempts = 0)),
 			(SELECT count(*) FROM txsvc.prepared p JOIN txsvc.transactions t ON t.id = p.id WHERE t.broker = @broker)
 		FROM txsvc.transactions WHERE delivery = 'pending' AND lease_until < 'infinity' AND broker = @broker`
 )
@@ -91,7 +88,7 @@ func (s *Lists) WaitingFor(ctx context.Context, broker string) (w txn.Stranded, 
 	ctx, cancel := s.db.Bounded(ctx)
 	defer cancel()
 
-	args := pgx.NamedArgs{"broker": broker, "lease": s.db.Timing().Lease()}
+	args := pgx.NamedArgs{"broker": broker}
 	err = s.db.Pool().QueryRow(ctx, countWaiting, postgres.Planned, args).Scan(&w.Messages, &w.MaybeVisible,
 		&w.Prepared)
 	return w, postgres.Wrap(err, "counting what waits for broker %s", broker)

@@ -104,9 +104,18 @@ func claimNext(b *testing.B, e env) []txn.Claim {
 
 func claimNextLines(b *testing.B, e env, after string) ([]txn.Claim, string) {
 	b.Helper()
-	keys, last, err := e.Store.DueLines(b.Context(), "t", after, brokers, 500)
+	heads, err := e.Store.LineHeads(b.Context(), "t", after, brokers, 500)
 	if err != nil {
 		b.Fatal(err)
+	}
+
+	var keys []string
+	for _, head := range heads {
+		keys = append(keys, head.ShardKey)
+	}
+	last := ""
+	if len(keys) == 500 {
+		last = keys[len(keys)-1]
 	}
 
 	got, err := e.Store.ClaimLines(b.Context(), "t", keys, brokers, 100)

@@ -2,7 +2,6 @@ package leases_test
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -158,36 +157,37 @@ func TestClaimOneOfALine(t *testing.T) {
 	}
 }
 
-func TestDueLines(t *testing.T) {
+func TestLineHeads(t *testing.T) {
 	t.Parallel()
 	e := setup(t)
 	e.standing(3, 5)
 	e.Exec(`UPDATE txsvc.transactions SET lease_until = 'infinity' WHERE id = 'k2-1';
 		UPDATE txsvc.transactions SET lease_until = now() + interval '1 h' WHERE id = 'k3-2';
-		UPDATE txsvc.transactions SET broker = 'broker-b' WHERE id = 'k4-1'`)
-
-	look := func(after string, limit int) string {
-		t.Helper()
-		due, last, err := e.Store.DueLines(t.Context(), "t", after, brokers, limit)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return fmt.Sprintf("%s, last %q", strings.Join(due, " "), last)
+		UPDATE txsvc.transactions SET broker = 'broker-b' WHERE id = 'k4-1';
+		UPDATE txsvc.transactions SET decided_at = now() + interval '1 h';
+		UPDATE txsvc.transactions SET decided_at = now() - interval '2 s' WHERE id IN ('k2-1', 'k5-1')`)
+	all := []txn.LineHead{
+		{ShardKey: "k1", Due: true},
+		{ShardKey: "k2", Late: true},
+		{ShardKey: "k3", Due: true},
+		{ShardKey: "k4"},
+		{ShardKey: "k5", Due: true, Late: true},
 	}
 
 	for _, tc := range []struct {
 		after string
 		limit int
-		want  string
+		want  []txn.LineHead
 	}{
-		{"", 10, `k1 k3 k5, last ""`},
-		{"", 2, `k1, last "k2"`},
-		{"k2", 2, `k3, last "k4"`},
-		{"k4", 2, `k5, last ""`},
-		{"k5", 2, `, last ""`},
+		{"", 10, all},
+		{"", 2, all[:2]},
+		{"k2", 2, all[2:4]},
+		{"k4", 2, all[4:]},
+		{"k5", 2, nil},
 	} {
-		if got := look(tc.after, tc.limit); got != tc.want {
-			t.Errorf("after %q: got %s, want %s", tc.after, got, tc.want)
+		got, err := e.Store.LineHeads(t.Context(), "t", tc.after, brokers, tc.limit)
+		if err != nil || !slices.Equal(got, tc.want) {
+			t.Errorf("after %q: got %v, %v, want %v", tc.after, got, err, tc.want)
 		}
 	}
 }

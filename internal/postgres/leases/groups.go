@@ -2,7 +2,6 @@ package leases
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/jackc/pgx/v5"
 
@@ -10,45 +9,36 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// dueLines jumps from the head of one line to the next, so the lengths of the
+// selectHeads jumps from the head of one line to the next, so the lengths of the
 // lines do not matter.
-const dueLines = `WITH RECURSIVE heads AS (
-		(SELECT shard_key, lease_until, broker FROM txsvc.transactions
+const selectHeads = `WITH RECURSIVE heads AS (
+		(SELECT shard_key, lease_until, broker, decided_at FROM txsvc.transactions
 		WHERE delivery = 'pending' AND ordered AND topic = @topic AND shard_key > @after
 		ORDER BY shard_key, line LIMIT 1)
 	UNION ALL
-		SELECT next.shard_key, next.lease_until, next.broker FROM heads AS h, LATERAL (
-			SELECT shard_key, lease_until, broker FROM txsvc.transactions
+		SELECT next.shard_key, next.lease_until, next.broker, next.decided_at FROM heads AS h, LATERAL (
+			SELECT shard_key, lease_until, broker, decided_at FROM txsvc.transactions
 			WHERE delivery = 'pending' AND ordered AND topic = @topic AND shard_key > h.shard_key
 			ORDER BY shard_key, line LIMIT 1) AS next
 	)
-	SELECT shard_key, lease_until <= now() AND broker = ANY (@brokers) FROM heads LIMIT @limit`
+	SELECT shard_key, (lease_until <= now() AND broker = ANY (@brokers)) IS TRUE,
+		(decided_at < now() - @age::interval) IS TRUE
+	FROM heads LIMIT @limit`
 
-// DueLines looks at up to limit lines of the topic, ordered by shard key and
-// starting after the given one. It returns the lines whose head can be claimed,
-// and the last shard key that it looked at, or "" after the last line.
-func (s *Claims) DueLines(
+// LineHeads returns the heads of up to limit lines of the topic, ordered by shard
+// key and starting after the given one.
+func (s *Claims) LineHeads(
 	ctx context.Context, topic, after string, brokers []string, limit int,
-) (due []string, last string, err error) {
-	heads, err := postgres.Collect(ctx, s.db, func(row pgx.CollectableRow) (isDue bool, err error) {
-		err = row.Scan(&last, &isDue)
-		if isDue {
-			due = append(due, last)
-		}
-		return isDue, err
-	}, dueLines, postgres.Planned, pgx.NamedArgs{"topic": topic, "after": after, "limit": limit, "brokers": brokers})
-	if err != nil {
-		return nil, "", fmt.Errorf("looking for lines: %w", err)
-	}
+) ([]txn.LineHead, error) {
+	heads, err := postgres.CollectFixed(ctx, s.db, pgx.RowToStructByPos[txn.LineHead], selectHeads, pgx.NamedArgs{
+		"topic": topic, "after": after, "limit": limit, "brokers": brokers, "age": txn.BacklogAge,
+	})
 
-	if len(heads) < limit {
-		last = ""
-	}
-	return due, last, nil
+	return heads, postgres.Wrap(err, "looking for lines")
 }
 
 // selectGroups finds the brokers and topics of outbox rows, and the topics of lines.
-// Like dueLines, it jumps from one value to the next instead of reading all
+// Like selectHeads, it jumps from one value to the next instead of reading all
 // rows. Its last part looks for a row that claimDue could take.
 const selectGroups = `WITH RECURSIVE pairs AS (
 		(SELECT broker, topic FROM txsvc.transactions

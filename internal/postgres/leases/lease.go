@@ -2,6 +2,7 @@ package leases
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"time"
 
@@ -56,9 +57,19 @@ func (s *Leases) handOver(ids ...string) {
 	}
 }
 
-// Release gives a lease back early; see txn.Store.
-func (s *Leases) Release(ctx context.Context, lease txn.Lease) error {
-	return s.Defer(ctx, lease, 0, "")
+// release leaves an outbox row without attempts, which is how a row says that its
+// message was never sent.
+const release = `UPDATE txsvc.transactions
+	SET delivery = 'pending', outbox = true, commit_log_offset = $3, queue_offset = $3, attempts = 0,
+		lease_until = clock_timestamp(), last_error = NULL
+	WHERE id = $1 AND lease_epoch = $2 AND delivery IN ('pending', 'tracked')`
+
+// Release gives the first lease of a row back unused; see txn.Store.
+func (s *Leases) Release(ctx context.Context, lease txn.Lease) (bool, error) {
+	n, err := s.db.Exec(ctx, release, lease.ID, lease.Epoch, txn.NoHalf)
+	s.handOver(lease.ID)
+
+	return n == 1, postgres.Wrap(err, "releasing transaction %s", lease.ID)
 }
 
 const deferRow = `UPDATE txsvc.transactions
@@ -82,20 +93,20 @@ func (s *Leases) Defer(ctx context.Context, lease txn.Lease, pause time.Duration
 const giveBack = `UPDATE txsvc.transactions t
 	SET delivery = 'pending', lease_until = clock_timestamp() + $3::interval, attempts = greatest(t.attempts - 1, 0),
 		last_error = coalesce(nullif($4, ''), t.last_error)
-	FROM unnest($1::text[], $2::bigint[]) AS l (id, epoch)
-	WHERE t.id = l.id AND t.lease_epoch = l.epoch AND t.delivery || '' IN ('pending', 'tracked')`
+	WHERE t.id = ANY ($1) AND t.lease_epoch = ($2::jsonb -> t.id)::bigint AND t.delivery || '' IN ('pending', 'tracked')`
 
 // GiveBack is like Defer, for leases under which nothing was sent. The next
 // holder may rely on that.
 func (s *Leases) GiveBack(ctx context.Context, leases []txn.Lease, pause time.Duration, reason string) error {
 	ids := make([]string, len(leases))
-	epochs := make([]int64, len(leases))
+	epochs := make(map[string]int64, len(leases))
 	for i, lease := range leases {
 		ids[i] = lease.ID
-		epochs[i] = lease.Epoch
+		epochs[lease.ID] = lease.Epoch
 	}
 
-	_, err := s.db.Exec(ctx, giveBack, postgres.Planned, ids, epochs, pause, reason)
+	encoded, _ := json.Marshal(epochs) // strings and numbers never fail
+	_, err := s.db.ExecByIndex(ctx, giveBack, ids, string(encoded), pause, reason)
 	s.handOver(ids...)
 	return postgres.Wrap(err, "giving %d leases back", len(leases))
 }

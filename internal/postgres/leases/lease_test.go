@@ -274,26 +274,26 @@ func TestReleaseAndDefer(t *testing.T) {
 	e := setup(t)
 	first := e.Store.Run(t.Context(), pgtest.Attempt("orders", "tx-1", pgtest.Order)).Lease
 
-	if err := e.Store.Release(t.Context(), first); err != nil {
+	if _, err := e.Store.Release(t.Context(), first); err != nil {
 		t.Fatal(err)
 	}
-	claims := e.claimDue(brokers, 1)
+	claims := e.claimOutbox("topic-orders", 1)
 	if len(claims) != 1 || claims[0].Lease.Epoch != 2 {
 		t.Fatalf("after Release: got %+v", claims)
 	}
 
 	// The previous holder cannot change the row any more.
-	if err := e.Store.Release(t.Context(), first); err != nil {
-		t.Fatal(err)
+	if released, err := e.Store.Release(t.Context(), first); released || err != nil {
+		t.Fatalf("got released %t, %v, want neither", released, err)
 	}
-	if got := e.claimDue(brokers, 1); len(got) > 0 {
+	if got := e.claimOutbox("topic-orders", 1); len(got) > 0 {
 		t.Error("the former holder released the lease of another")
 	}
 
 	if err := e.Store.Defer(t.Context(), claims[0].Lease, time.Hour, "the broker is away"); err != nil {
 		t.Fatal(err)
 	}
-	if got := e.claimDue(brokers, 1); len(got) > 0 {
+	if got := e.claimOutbox("topic-orders", 1); len(got) > 0 {
 		t.Error("claimed while deferred")
 	}
 	got := pgtest.Value[string](e.Env, `SELECT last_error || ', ' || attempts
@@ -306,7 +306,7 @@ func TestReleaseAndDefer(t *testing.T) {
 	if err := e.Store.Defer(t.Context(), claims[0].Lease, 0, ""); err != nil {
 		t.Fatal(err)
 	}
-	claims = e.claimDue(brokers, 1)
+	claims = e.claimOutbox("topic-orders", 1)
 	if len(claims) != 1 || claims[0].Attempts != 2 || claims[0].Lease.Epoch != 3 {
 		t.Errorf("after Defer: got %+v", claims)
 	}

@@ -24,7 +24,7 @@ func TestOutboxRowIsDueAtOnce(t *testing.T) {
 	}
 
 	if got := e.claimDue(brokers, 10); len(got) > 0 {
-		t.Error("the resolver claims what has no half message")
+		t.Error("ClaimDue claims what has no half message")
 	}
 
 	claims := e.claimOutbox("topic-orders", 10)
@@ -37,7 +37,6 @@ func TestOutboxRowIsDueAtOnce(t *testing.T) {
 		Message:     a.Message,
 		Outbox:      true,
 		First:       txn.NoHalf,
-		Unsent:      true,
 		CreatedAt:   c.CreatedAt,
 		Attempts:    1,
 		FreeSince:   c.FreeSince,
@@ -235,7 +234,7 @@ func TestBacklogIsNotRead(t *testing.T) {
 		if _, err := e.Store.Groups(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if _, _, err := e.Store.DueLines(t.Context(), "t", "", brokers, 100); err != nil {
+		if _, err := e.Store.LineHeads(t.Context(), "t", "", brokers, 100); err != nil {
 			t.Fatal(err)
 		}
 		e.Exec(`UPDATE txsvc.transactions SET lease_until = now() - interval '1 h' WHERE id = ANY ($1)`,

@@ -69,7 +69,7 @@ func TestRerouteMany(t *testing.T) {
 	e.Exec(`UPDATE txsvc.transactions SET decided_at = decided_at - interval '1 h'`)
 	e.expire(time.Second)
 	claims := e.claimDue(brokers, 10)
-	if len(claims) != 2 || claims[0].Unsent {
+	if len(claims) != 2 || !claims[0].IsInDoubt() {
 		t.Fatalf("got %+v, want two claims of rows whose messages may have been made visible", claims)
 	}
 
@@ -90,7 +90,7 @@ func TestRerouteMany(t *testing.T) {
 
 	again, err := e.Store.ClaimOutbox(t.Context(), "broker-b", claims[0].Message.Topic, 10)
 	onlyFirst := len(again) == 1 && again[0].Message.UniqKey == "NEW"+claims[0].Lease.ID
-	if err != nil || !onlyFirst || !again[0].Unsent {
+	if err != nil || !onlyFirst || again[0].IsInDoubt() {
 		t.Errorf("got %+v, %v, want the first one, as never sent", again, err)
 	}
 	if waiting, err := e.Store.Waiting(t.Context()); err != nil || waiting["broker-b"] != 1 ||
@@ -99,7 +99,8 @@ func TestRerouteMany(t *testing.T) {
 	}
 }
 
-// TestUnsent: if the first lease of a row was released early, the row was never sent.
+// TestUnsent: only a row that its request has released counts as never sent,
+// whatever its times say.
 func TestUnsent(t *testing.T) {
 	t.Parallel()
 	e := setup(t)
@@ -114,17 +115,19 @@ func TestUnsent(t *testing.T) {
 		unsent  bool
 	}{
 		{"given-back", 0, true},
+		{"run-out-after-the-clock-was-set-back-a-little", -3 * time.Second, false},
 		{"run-out", -time.Hour, false},
 		{"run-out-after-the-clock-was-set-back", 200 * time.Second, false},
 	} {
 		lease := e.Store.Run(t.Context(), pgtest.Attempt("orders", tc.id, pgtest.Order)).Lease
 		if tc.decided != 0 {
 			e.Exec(runOut, tc.id, tc.decided)
-		} else if err := e.Store.Release(t.Context(), lease); err != nil {
+		} else if _, err := e.Store.Release(t.Context(), lease); err != nil {
 			t.Fatal(err)
 		}
 
-		if claims := e.claimDue(brokers, 10); len(claims) != 1 || claims[0].Unsent != tc.unsent {
+		claims := append(e.claimDue(brokers, 10), e.claimOutbox("topic-orders", 10)...)
+		if len(claims) != 1 || claims[0].IsInDoubt() == tc.unsent {
 			t.Errorf("%s: got %+v, want it claimed, unsent: %t", tc.id, claims, tc.unsent)
 		}
 	}

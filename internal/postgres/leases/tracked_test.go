@@ -24,8 +24,11 @@ func TestLeaseOfTrackedRow(t *testing.T) {
 			return err
 		}, `lease_until > decided_at + $1::interval`},
 		"release": {
-			func(s *pgtest.Store, lease txn.Lease) error { return s.Release(t.Context(), lease) },
-			`attempts = 1 AND lease_until <= clock_timestamp() AND $1 > interval '0'`,
+			func(s *pgtest.Store, lease txn.Lease) error {
+				_, err := s.Release(t.Context(), lease)
+				return err
+			},
+			`attempts = 0 AND outbox AND lease_until <= clock_timestamp() AND $1 > interval '0'`,
 		},
 		"defer": {
 			func(s *pgtest.Store, lease txn.Lease) error { return s.Defer(t.Context(), lease, time.Hour, "why") },

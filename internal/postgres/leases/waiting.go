@@ -24,10 +24,10 @@ func (s *Leases) Waiting(ctx context.Context) (map[string]int64, error) {
 
 // noteWaiting sets the pending reason of a broker's rows. It skips parked rows,
 // and rows that another session has locked.
-const noteWaiting = `UPDATE txsvc.transactions SET last_error = $2 WHERE id IN (
+const noteWaiting = `UPDATE txsvc.transactions SET last_error = $2 WHERE id = ANY (ARRAY(
 		SELECT id FROM txsvc.transactions
 		WHERE delivery = 'pending' AND broker = $1 AND last_error IS DISTINCT FROM $2 AND lease_until <> 'infinity'
-		ORDER BY lease_until LIMIT $3 FOR UPDATE SKIP LOCKED) AND delivery = 'pending'`
+		ORDER BY lease_until LIMIT $3 FOR UPDATE SKIP LOCKED))`
 
 // NoteWaiting sets the pending reason of up to limit rows that wait for the
 // broker and do not have this reason yet.

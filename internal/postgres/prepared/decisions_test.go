@@ -134,10 +134,10 @@ func TestPreparedAndCommitted(t *testing.T) {
 		t.Errorf("got %d claims (%v) during the lease, want none", len(claims), err)
 	}
 
-	if err := s.Store.Release(t.Context(), d.Lease); err != nil {
+	if _, err := s.Store.Release(t.Context(), d.Lease); err != nil {
 		t.Fatal(err)
 	}
-	claims, err := s.Store.ClaimDue(t.Context(), []string{a.Half.Broker}, 10)
+	claims, err := s.Store.ClaimOutbox(t.Context(), a.Half.Broker, a.Kind.Topic, 10)
 	if err != nil || len(claims) != 1 || string(claims[0].Message.Body) != `{"n":1}` {
 		t.Errorf("got claims %+v (%v), want the row with its body", claims, err)
 	}

@@ -60,9 +60,9 @@ const selectSenders = `SELECT topic, coalesce(sender, '') FROM txsvc.senders
 // because PostgreSQL prints all digits: the eight bytes 1e131071 become 128
 // KiB.
 const selectFront = `SELECT t.at, n, uniq_key, coalesce(id, ''), shard_key, created_at, ordered,
-		ordered AND EXISTS (SELECT FROM txsvc.transactions b
-			WHERE b.topic = t.name AND b.shard_key = p.shard_key
-				AND b.ordered AND b.delivery = 'pending' AND b.line < p.n) AS behind,
+		(ordered AND (SELECT b.line FROM txsvc.transactions b
+			WHERE b.topic = t.name AND b.shard_key = p.shard_key AND b.ordered AND b.delivery = 'pending'
+			ORDER BY b.line LIMIT 1) < p.n) IS TRUE AS behind,
 		t.after > 0 AND ordered AND (SELECT q.n FROM txsvc.published q
 			WHERE q.topic = t.name AND q.shard_key >= p.shard_key AND q.ordered
 			ORDER BY q.shard_key, q.n LIMIT 1) <= t.after AS waits,

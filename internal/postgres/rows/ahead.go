@@ -70,20 +70,25 @@ func lineHash(topic, shardKey string) int64 {
 // Before says whether earlier rows of the line are pending.
 type Before struct {
 	Free bool // no earlier row is pending, counting delivered marks that this process has not written yet
-	Soon bool // requests are still delivering all earlier pending rows, so a short wait is worthwhile
+	Soon bool // all earlier pending rows are on their way, so a short wait is worthwhile
 }
 
 // Ahead reads the front of the line of topic $1 and shard key $2: the place and
-// id of each pending row, and whether a request still works on the row, so that a
-// short wait is worthwhile. An empty id stands for the first message that was
+// id of each pending row, and whether a short wait for the row is worthwhile. That
+// is so while a request still works on it, or if it is an outbox row that is
+// younger than txn.BacklogAge. An empty id stands for the first message that was
 // published in SQL. Each ordered request runs this query, so it has only two
-// index scans and leaves the comparison of places to ReadAhead.
+// index scans and leaves the comparison of places to ReadAhead. BETWEEN leaves
+// the second scan only the index on lines.
 const Ahead = `SELECT * FROM (
-		SELECT line, id, attempts = 0 AND lease_until > clock_timestamp() FROM txsvc.transactions
+		SELECT line, id, last_error IS NULL AND CASE WHEN outbox THEN decided_at > clock_timestamp() - interval '1 second'
+			ELSE attempts = 0 AND lease_until > clock_timestamp() END
+		FROM txsvc.transactions
 		WHERE topic = $1 AND shard_key = $2 AND ordered AND delivery = 'pending' AND line IS NOT NULL
 		ORDER BY line LIMIT 8) AS pending
 	UNION ALL
-	(SELECT n, '', true FROM txsvc.published WHERE topic = $1 AND shard_key = $2 AND ordered ORDER BY n LIMIT 1)`
+	(SELECT n, '', true FROM txsvc.published WHERE topic = $1 AND shard_key BETWEEN $2 AND $2 AND ordered
+		ORDER BY shard_key, n LIMIT 1)`
 
 const (
 	// aheadLimit is the LIMIT of rows in Ahead.
@@ -95,22 +100,28 @@ const (
 
 // linePlace is a row of the query Ahead.
 type linePlace struct {
-	place  int64
-	id     string
-	leased bool
+	place int64
+	id    string
+	soon  bool
 }
 
 // ReadAhead reads the result of the query Ahead, and says what stands before the
 // row with the id. If the result lacks that row, all others count as earlier.
 func (s *Table) ReadAhead(found pgx.Rows, id string) (Before, error) {
-	front, err := pgx.CollectRows(found, func(row pgx.CollectableRow) (p linePlace, err error) {
-		err = row.Scan(&p.place, &p.id, &p.leased)
-		return p, err
-	})
+	front, err := pgx.CollectRows(found, scanPlace)
 	if err != nil {
 		return Before{}, err
 	}
 
+	return s.before(front, id), nil
+}
+
+func scanPlace(row pgx.CollectableRow) (p linePlace, err error) {
+	err = row.Scan(&p.place, &p.id, &p.soon)
+	return p, err
+}
+
+func (s *Table) before(front []linePlace, id string) Before {
 	if i := slices.IndexFunc(front, func(p linePlace) bool { return p.id == id }); i >= 0 {
 		own := front[i].place
 		front = slices.DeleteFunc(front, func(p linePlace) bool { return p.place >= own })
@@ -121,7 +132,7 @@ func (s *Table) ReadAhead(found pgx.Rows, id string) (Before, error) {
 	for _, earlier := range front {
 		if !s.marks.lookup(earlier.id).exists() {
 			before.Free = false
-			before.Soon = before.Soon && earlier.leased
+			before.Soon = before.Soon && earlier.soon
 		}
 	}
 
@@ -129,7 +140,7 @@ func (s *Table) ReadAhead(found pgx.Rows, id string) (Before, error) {
 		s.marks.pace.noteContention()
 	}
 
-	return before, nil
+	return before
 }
 
 // headPollBackoff has the pauses of AwaitHead between two queries for earlier
@@ -137,18 +148,17 @@ func (s *Table) ReadAhead(found pgx.Rows, id string) (Before, error) {
 var headPollBackoff = pause.Backoff{First: 2 * time.Millisecond, Max: 20 * time.Millisecond}
 
 // AwaitHead waits until no earlier row of the line is pending, and then returns
-// true. It returns false after an error, when ctx ends, or if no request is
-// delivering one of those rows; see txn.Store.
+// true. It returns false after an error, when ctx ends, or if one of those rows
+// is not on its way; see txn.Store.
 func (s *Table) AwaitHead(ctx context.Context, t *txn.Transaction) bool {
 	for n := 0; ; n++ {
-		found, err := s.db.Pool().Query(ctx, Ahead, postgres.Planned, t.Topic, t.ShardKey)
+		front, err := postgres.CollectFixed(ctx, s.db, scanPlace, Ahead, t.Topic, t.ShardKey)
 		if err != nil {
 			return false
 		}
 
-		before, err := s.ReadAhead(found, t.ID)
-		if err != nil || before.Free || !before.Soon {
-			return err == nil && before.Free
+		if before := s.before(front, t.ID); before.Free || !before.Soon {
+			return before.Free
 		}
 
 		if !pause.For(ctx, headPollBackoff.After(n)) {

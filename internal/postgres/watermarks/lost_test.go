@@ -42,7 +42,7 @@ func TestDatabaseLosesTheLastCommits(t *testing.T) {
 	for name, leave := range map[string]func(e *pgtest.Env, a *txn.Attempt){
 		"handed over": func(e *pgtest.Env, a *txn.Attempt) { e.Store.HandOver(a.CreatedAt) },
 		"lease given back": func(e *pgtest.Env, a *txn.Attempt) {
-			if err := e.Store.Release(e.T.Context(), txn.Lease{ID: a.Request.ID, Epoch: 1}); err != nil {
+			if _, err := e.Store.Release(e.T.Context(), txn.Lease{ID: a.Request.ID, Epoch: 1}); err != nil {
 				e.T.Fatal(err)
 			}
 			e.Store.HandOver(a.CreatedAt)

@@ -3,6 +3,7 @@ package flow
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/google/uuid"
@@ -49,6 +50,8 @@ func (s *Service) Submit(ctx context.Context, r txn.Request) (*txn.Transaction, 
 		original:    &original,
 		fingerprint: fingerprint.Of(&original, kind),
 		metrics:     known.metrics,
+		sizes:       known.sizes,
+		arrivedAt:   time.Now(),
 	}
 
 	pass, err := s.gate.Enter(ctx, known.gateGroup)
@@ -99,6 +102,10 @@ type submission struct {
 	sent    bool
 	metrics *metrics.KindSeries
 	pass    *gate.Pass
+	sizes   *provenSize
+
+	arrivedAt time.Time
+	endTurn   func() // lets the next request of the key begin; safe to repeat; nil without a turn
 }
 
 // submitOnce works on one request per id at a time. Requests that arrive
@@ -189,7 +196,7 @@ func (s *Service) replay(ctx context.Context, r *submission) (*txn.Transaction, 
 }
 
 // attempt is one try at a request whose id has no answer yet. If the process
-// dies after any step, a check-back or the resolver reads the row and finishes
+// dies after any step, a check-back or the dispatcher reads the row and finishes
 // the work: see the diagram in doc.go.
 func (s *Service) attempt(ctx context.Context, r *submission) (*txn.Transaction, error) {
 	// The tag is checked after the replay, because a request that was stored
@@ -205,7 +212,8 @@ func (s *Service) attempt(ctx context.Context, r *submission) (*txn.Transaction,
 		if err := s.turns.take(ctx, key, min(r.kind.Timeout, time.Until(r.deadlines.turn)), r.pass); err != nil {
 			return nil, err
 		}
-		defer s.turns.release(key)
+		r.endTurn = sync.OnceFunc(func() { s.turns.release(key) })
+		defer r.endTurn()
 	}
 
 	// Route: the queue is chosen before anything is sent.
@@ -238,7 +246,7 @@ func (s *Service) attempt(ctx context.Context, r *submission) (*txn.Transaction,
 	ctx = context.WithoutCancel(ctx)
 	r.sent = true
 	a.Route = route
-	err = s.prepareMessage(ctx, a, writable, r.deadlines.half)
+	err = s.prepareMessage(ctx, r, a, writable)
 	if a.Via == txn.ViaHalf {
 		s.metrics.Tracer.Step(ctx, &a.Message, "half message", routedAt, err)
 	}
@@ -271,18 +279,17 @@ func (s *Service) run(ctx context.Context, a *txn.Attempt) txn.Outcome {
 
 // finish acts on the outcome of the local transaction. Only this function
 // decides how the half message of a request ends: commit if the row is
-// committed, rollback if the row can never be committed, and no END_TRANSACTION
-// while neither is certain.
+// committed, rollback if the row can never be committed or has moved to the
+// outbox, and no END_TRANSACTION while the outcome is not certain.
 func (s *Service) finish(
 	ctx context.Context, r *submission, a *txn.Attempt, o txn.Outcome,
 ) (t *txn.Transaction, err error) {
-	deadline := r.deadlines.end
 	switch o.Kind {
 	case txn.OutcomeCommitted:
 		s.reached("committed")
 		t = o.Transaction
-		switch s.deliver(ctx, a, o, deadline) {
-		case leftToResolver:
+		switch s.deliver(ctx, a, o, r.deadlines.end, r.endTurn) {
+		case leftPending:
 			s.store.EndAttempt(a.CreatedAt, true)
 		case buffered:
 		case confirmed:
@@ -297,10 +304,10 @@ func (s *Service) finish(
 		t = o.Transaction
 		s.store.EndAttempt(a.CreatedAt, false)
 	case txn.OutcomeRejected:
-		s.abort(ctx, a, deadline)
+		s.abort(ctx, r, a)
 		err = rejectionError(o.Transaction)
 	case txn.OutcomeTaken:
-		s.abort(ctx, a, deadline)
+		s.abort(ctx, r, a)
 		t, err = replayAnswer(o.Transaction, fingerprint.For(r.original, r.kind, o.Transaction))
 	case txn.OutcomeUnknown:
 		s.log.WarnContext(ctx, "failed to learn the outcome of COMMIT; it is unknown for now",
@@ -309,7 +316,7 @@ func (s *Service) finish(
 		a.MarkUndecided()
 		s.deliveries.Add(a)
 	default:
-		s.abort(ctx, a, deadline)
+		s.abort(ctx, r, a)
 		err = o.Err
 	}
 
@@ -324,9 +331,9 @@ func (s *Service) finish(
 type deliveryProgress int
 
 const (
-	// The message is left to the resolver, which begins when the lease ends or
+	// The message is left to the dispatcher, which begins when the lease ends or
 	// is released.
-	leftToResolver deliveryProgress = iota
+	leftPending deliveryProgress = iota
 	// The outbox of this process sends the message from memory.
 	buffered
 	// The broker says that the message is visible.
@@ -335,36 +342,40 @@ const (
 
 // deliver makes the message of a committed transaction visible: it ends the
 // half message, or leaves the message to the outbox.
-func (s *Service) deliver(ctx context.Context, a *txn.Attempt, o txn.Outcome, deadline time.Time) deliveryProgress {
+func (s *Service) deliver(
+	ctx context.Context, a *txn.Attempt, o txn.Outcome, deadline time.Time, endTurn func(),
+) deliveryProgress {
 	t := o.Transaction
 	lease := o.Lease
 	committedAt := time.Now()
 
 	switch {
 	case t.Delivery == txn.DeliveryDelivered:
-		return leftToResolver // another process delivered the message and marked the row
+		return leftPending // another process delivered the message and marked the row
 	case a.Via == txn.ViaOutbox:
 		return s.deliverByOutbox(ctx, a, o, deadline)
-	case a.Kind.Ordered && !o.Head && !s.awaitHead(ctx, t, deadline):
-		s.release(ctx, t, lease, deadline)
-		return leftToResolver
+	case a.Kind.Ordered && !o.Head && !s.awaitHead(ctx, a.Kind, t, deadline):
+		s.moveToOutbox(ctx, a, lease, deadline, endTurn)
+		return leftPending
 	}
 
 	if time.Now().After(lease.WriteBefore) {
 		var held bool
 		lease, held = s.renew(ctx, lease, deadline)
 		if !held {
-			return leftToResolver
+			return leftPending
 		}
 	}
 
 	if s.deliveries.IsHeld(a.Waiting(), o.Lease) {
-		s.release(ctx, t, lease, deadline)
-		return leftToResolver
+		s.moveToOutbox(ctx, a, lease, deadline, endTurn)
+		return leftPending
 	}
 
 	stored := StoredHalf{Half: a.Half, Topic: a.Kind.Topic, Queue: a.Route.Queue, Since: a.CreatedAt}
+	answered := s.watchCall(a, endTurn)
 	err := s.halves.Commit(ctx, stored, lease.WriteBefore, deadline)
+	answered()
 	s.reached("end-answered")
 	if err == nil {
 		s.metrics.Tally.Visible(committedAt)
@@ -372,15 +383,18 @@ func (s *Service) deliver(ctx context.Context, a *txn.Attempt, o txn.Outcome, de
 	}
 
 	// If the reply is lost, the broker may still execute the END_TRANSACTION.
-	// So the resolver sends another one only after the lease has ended and
+	// So the dispatcher sends another one only after the lease has ended and
 	// evidence shows that this one had no effect; see delivery/courier/doubt.go.
 	s.metrics.Deliveries.WithLabelValues("half", "unconfirmed").Inc()
 	s.log.WarnContext(ctx, "END_TRANSACTION failed; commit not confirmed, left to the resolver",
 		"id", t.ID, "kind", t.Kind, "error", err)
-	if txn.IsUnsent(err) { // the broker will not execute it, so the resolver need not wait
-		s.release(ctx, t, lease, deadline)
+	if txn.IsUnsent(err) { // the broker will not execute it, so the dispatcher need not wait
+		s.moveToOutbox(ctx, a, lease, deadline, endTurn)
+	} else if a.Kind.Ordered { // the key has a backlog from now on
+		s.deliveries.Wake(a.Waiting())
 	}
-	return leftToResolver
+
+	return leftPending
 }
 
 // deliverByOutbox leaves the message of a committed transaction without a half
@@ -396,9 +410,9 @@ func (s *Service) deliverByOutbox(
 	case s.deliveries.Buffer(claimOf(a, o)):
 		return buffered
 	default:
-		s.release(ctx, t, o.Lease, deadline)
+		s.release(ctx, a, o.Lease, deadline)
 	}
-	return leftToResolver
+	return leftPending
 }
 
 // claimOf returns the claim of an attempt on the row that it has just committed.
@@ -416,7 +430,6 @@ func claimOf(a *txn.Attempt, o txn.Outcome) txn.Claim {
 		Half:        a.Half,
 		Message:     m,
 		Outbox:      true,
-		Unsent:      true,
 		First:       txn.NoHalf,
 		CreatedAt:   o.Transaction.CreatedAt,
 		Attempts:    1,

@@ -109,9 +109,9 @@ func TestEndThatIsNotConfirmed(t *testing.T) {
 		"reply lost": {err: replyLost, more: []string{"commit key-1", "reached end-answered"}},
 		"not sent": {
 			err:  unsent(txn.ReasonUnreachable),
-			more: []string{"commit key-1", "reached end-answered", "release", "wake"},
+			more: []string{"commit key-1", "reached end-answered", "release", "wake", "rollback key-1"},
 		},
-		"queue is not": {gone: true, more: []string{"reached end-answered", "release", "wake"}},
+		"queue is not": {gone: true, more: []string{"reached end-answered", "release", "wake", "rollback key-1"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -194,7 +194,7 @@ func TestLateLeaseIsRenewed(t *testing.T) {
 }
 
 // TestNotAtTheHead: an ordered message waits a moment for earlier ones, and is
-// then left to the resolver.
+// then left to the dispatcher.
 func TestNotAtTheHead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -208,7 +208,7 @@ func TestNotAtTheHead(t *testing.T) {
 		began := time.Now()
 		got, err := w.submit("ordered", "tx-1")
 		wantState(t, got, err, txn.StateCommitted, txn.DeliveryPending)
-		w.wantNotes("half key-1", "reached half-sent", "reached committed", "release", "wake")
+		w.wantNotes("half key-1", "reached half-sent", "reached committed", "release", "wake", "rollback key-1")
 		if took := time.Since(began); took != w.timing.LineHeadTimeout {
 			t.Errorf("it waited %s, want %s", took, w.timing.LineHeadTimeout)
 		}

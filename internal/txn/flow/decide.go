@@ -189,7 +189,7 @@ func (s *Service) deliverDecided(ctx context.Context, d txn.Decided, deadline ti
 	}
 
 	outcome := txn.Outcome{Kind: txn.OutcomeCommitted, Transaction: t, Lease: d.Lease}
-	if s.deliver(ctx, a, outcome, deadline) == confirmed {
+	if s.deliver(ctx, a, outcome, deadline, nil) == confirmed {
 		t.Delivery = txn.DeliveryDelivered
 		t.DeliveredAt = time.Now().UTC().Truncate(time.Microsecond) // PostgreSQL stores microseconds
 		s.store.MarkDelivered(t.ID, t.DeliveredAt, t.Ordered)

@@ -9,8 +9,13 @@ import (
 
 // awaitHead waits until all earlier messages of an ordered transaction's line
 // are visible, and reports whether they are.
-func (s *Service) awaitHead(ctx context.Context, t *txn.Transaction, deadline time.Time) bool {
-	ctx, cancel := withTimeoutBefore(ctx, s.config.Timing.LineHeadTimeout, deadline)
+func (s *Service) awaitHead(ctx context.Context, kind *txn.Kind, t *txn.Transaction, deadline time.Time) bool {
+	timeout := s.config.Timing.LineHeadTimeout
+	if kind.Fallback == txn.FallbackOutbox {
+		timeout = min(timeout, s.config.Timing.FallbackAfter)
+	}
+
+	ctx, cancel := withTimeoutBefore(ctx, timeout, deadline)
 	defer cancel()
 
 	return s.store.AwaitHead(ctx, t)
@@ -26,24 +31,55 @@ func (s *Service) renew(ctx context.Context, lease txn.Lease, deadline time.Time
 	return renewed, held && err == nil
 }
 
-// release gives a lease back, so that the resolver can continue at once.
-func (s *Service) release(ctx context.Context, t *txn.Transaction, lease txn.Lease, deadline time.Time) {
+// release leaves a message that was never sent to the dispatcher, which can
+// continue at once. It reports whether the row is now an outbox row.
+func (s *Service) release(ctx context.Context, a *txn.Attempt, lease txn.Lease, deadline time.Time) bool {
 	ctx, cancel := withTimeoutBefore(ctx, s.config.Timing.LeaseUpdateTimeout, deadline)
 	defer cancel()
 
-	if err := s.store.Release(ctx, lease); err != nil {
-		s.log.WarnContext(ctx, "failed to release a lease; it expires by itself", "id", t.ID, "error", err)
+	released, err := s.store.Release(ctx, lease)
+	if err != nil {
+		s.log.WarnContext(ctx, "failed to release a lease; it expires by itself", "id", lease.ID, "error", err)
+		return false
+	}
+
+	s.deliveries.Wake(a.Waiting())
+
+	return released
+}
+
+// moveToOutbox is release for a half message that cannot be committed now. The
+// stored body will travel in a batch, so the half message is rolled back before
+// it causes check-backs.
+func (s *Service) moveToOutbox(
+	ctx context.Context, a *txn.Attempt, lease txn.Lease, deadline time.Time, endTurn func(),
+) {
+	if !s.release(ctx, a, lease, deadline) {
 		return
 	}
 
-	s.deliveries.Wake(t.Waiting())
+	if endTurn != nil {
+		endTurn()
+	}
+
+	ctx, cancel := withTimeoutBefore(ctx, s.config.Timing.RollbackTimeout, deadline)
+	defer cancel()
+
+	// One try is enough, because a check-back ends a half message that remains.
+	if err := s.halves.Broker.End(ctx, a.Half, txn.DecisionRollback, time.Time{}); err != nil {
+		s.log.DebugContext(ctx, "END_TRANSACTION failed; rollback not confirmed, left to a check-back",
+			"message_id", a.Half.UniqKey, "error", err)
+	}
 }
 
 // abort rolls back the half message of an attempt that can never commit. If the
 // rollback is lost, a check-back repeats it.
-func (s *Service) abort(ctx context.Context, a *txn.Attempt, deadline time.Time) {
+func (s *Service) abort(ctx context.Context, r *submission, a *txn.Attempt) {
 	s.store.EndAttempt(a.CreatedAt, false)
-	s.rollBack(ctx, a, deadline)
+
+	answered := s.watchCall(a, r.endTurn)
+	s.rollBack(ctx, a, r.deadlines.end)
+	answered()
 }
 
 // rollBack drops the half message of an attempt, if it has one.

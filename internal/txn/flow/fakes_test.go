@@ -38,6 +38,8 @@ type world struct {
 	awaitHead func(ctx context.Context) bool
 	find      func(ctx context.Context, id string) (*txn.Transaction, error)
 	silent    bool
+	late      bool // new messages would wait
+	leaseLost bool
 	full      bool // the outbox's memory is full
 
 	mu        sync.Mutex
@@ -256,9 +258,9 @@ func (w *world) Renew(ctx context.Context, l txn.Lease) (txn.Lease, bool, error)
 	return l, true, nil
 }
 
-func (w *world) Release(context.Context, txn.Lease) error {
+func (w *world) Release(context.Context, txn.Lease) (bool, error) {
 	w.note("release")
-	return nil
+	return !w.leaseLost, nil
 }
 
 func (w *world) AwaitHead(ctx context.Context, _ *txn.Transaction) bool {
@@ -307,7 +309,16 @@ func (h fakeDeliveries) Find(id string) *txn.Attempt {
 	return h.undecided[id]
 }
 
-func (w *world) Alive(string) bool { return !w.silent }
+func (w *world) Outlook(txn.Waiting) txn.Outlook {
+	switch {
+	case w.silent:
+		return txn.OutlookDown
+	case w.late:
+		return txn.OutlookLate
+	default:
+		return txn.OutlookPrompt
+	}
+}
 
 func (w *world) Explain(_ txn.Waiting, stored string) string { return stored }
 

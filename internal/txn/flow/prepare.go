@@ -8,43 +8,58 @@ import (
 )
 
 // prepareMessage stores the half message of an attempt. The outbox sends the message
-// instead if the kind uses no half messages, or if none can be stored and the
-// kind has a fallback.
-func (s *Service) prepareMessage(ctx context.Context, a *txn.Attempt, writable bool, deadline time.Time) error {
+// instead if the kind uses no half messages, if a half message could only wait, or
+// if none can be stored and the kind has a fallback.
+func (s *Service) prepareMessage(ctx context.Context, r *submission, a *txn.Attempt, writable bool) error {
 	if a.Kind.Via == txn.ViaOutbox {
-		s.leaveToOutbox(a)
-		if err := s.checkProxyLimits(ctx, a); err != nil {
-			return err
-		}
-		a.WantsLease = !a.Kind.Ordered && s.deliveries.Takes(a.Waiting())
+		s.chooseOutbox(a)
+		return s.checkProxyLimits(ctx, a)
+	}
+
+	outlook := s.deliveries.Outlook(a.Waiting())
+	hasFallback := a.Kind.Fallback == txn.FallbackOutbox
+	if hasFallback && (!writable || outlook == txn.OutlookDown) {
+		s.fallBack(ctx, a, errBrokerSilent)
 		return nil
 	}
 
-	hasFallback := a.Kind.Fallback == txn.FallbackOutbox
-	err := error(errBrokerSilent)
-	if !hasFallback || writable && s.deliveries.Alive(a.Route.Queue.Broker) {
-		err = s.storeHalf(ctx, a, deadline)
+	isLate := outlook == txn.OutlookLate || hasFallback && s.isSlow(r, a.Route.Queue.Broker)
+	if isLate && r.sizes.covers(len(r.Payload)) {
+		s.chooseOutbox(a)
+		return nil
 	}
-	if err == nil || !hasFallback || txn.CodeOf(err) != txn.CodeBrokerUnavailable {
+
+	answered := s.watchCall(a, r.endTurn)
+	err := s.storeHalf(ctx, a, r.deadlines.half)
+	answered()
+
+	switch {
+	case err == nil:
+		r.sizes.add(len(r.Payload))
+	case hasFallback && txn.CodeOf(err) == txn.CodeBrokerUnavailable:
+		s.fallBack(ctx, a, err)
+	default:
 		return err
 	}
 
-	s.reportFallback(ctx, a, err)
-	s.leaveToOutbox(a)
 	return nil
 }
 
-// reportFallback counts a fallback to the outbox, and logs it unless one was
-// logged a moment ago.
-func (s *Service) reportFallback(ctx context.Context, a *txn.Attempt, cause error) {
-	s.metrics.Fallbacks.WithLabelValues(a.Kind.Name).Inc()
+// chooseOutbox switches the attempt to the outbox, and lets this process send
+// the message from memory if it can.
+func (s *Service) chooseOutbox(a *txn.Attempt) {
+	s.leaveToOutbox(a)
+	a.WantsLease = !a.Kind.Ordered && s.deliveries.Takes(a.Waiting())
+}
 
-	now := time.Now().Unix()
-	last := s.lastFallbackWarning.Load()
-	if now-last >= fallbackWarnSeconds && s.lastFallbackWarning.CompareAndSwap(last, now) {
-		s.log.WarnContext(ctx, "half messages cannot be stored; messages are left to the outbox",
-			"id", a.Request.ID, "kind", a.Kind.Name, "error", cause)
-	}
+// fallBack switches the attempt to the outbox because its broker stores no half
+// message, and reports that.
+func (s *Service) fallBack(ctx context.Context, a *txn.Attempt, cause error) {
+	s.metrics.Fallbacks.WithLabelValues(a.Kind.Name).Inc()
+	s.log.WarnContext(ctx, "half messages cannot be stored; messages are left to the outbox",
+		"id", a.Request.ID, "kind", a.Kind.Name, "error", cause)
+
+	s.leaveToOutbox(a)
 }
 
 // checkProxyLimits returns the error of an attempt with a message that the
@@ -70,10 +85,6 @@ func (s *Service) checkProxyLimits(ctx context.Context, a *txn.Attempt) error {
 
 	return txn.Invalid(fieldErrs...)
 }
-
-// fallbackWarnSeconds is the shortest time between two warnings about a fallback to
-// the outbox, in seconds, so that an outage does not log a line per request.
-const fallbackWarnSeconds = 30
 
 // errBrokerSilent is the logged cause of a fallback for which no half message was
 // tried, because the broker is known not to answer or the queue is not

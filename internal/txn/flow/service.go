@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"sync/atomic"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
@@ -30,20 +29,20 @@ type Config struct {
 
 // Service runs transactions. It is safe for concurrent use.
 type Service struct {
-	config              Config
-	kinds               map[string]kindState
-	routing             txn.Routing
-	halves              Halves
-	store               txn.Store
-	deliveries          txn.Deliveries
-	metrics             *metrics.Metrics
-	log                 *slog.Logger
-	gate                *gate.Gate
-	decisionSlots       chan struct{} // slots for requests that decide transactions; MaxInFlight of them
-	flights             flights
-	lookups             lookups
-	turns               turns
-	lastFallbackWarning atomic.Int64 // Unix time of the last warning that half messages cannot be stored
+	config        Config
+	kinds         map[string]kindState
+	routing       txn.Routing
+	halves        Halves
+	store         txn.Store
+	deliveries    txn.Deliveries
+	metrics       *metrics.Metrics
+	log           *slog.Logger
+	gate          *gate.Gate
+	decisionSlots chan struct{} // slots for requests that decide transactions; MaxInFlight of them
+	flights       flights
+	lookups       lookups
+	turns         turns
+	overdue       overdueCalls
 }
 
 // kindState is a kind with its time budget and metrics.
@@ -52,6 +51,7 @@ type kindState struct {
 	budget    txn.Budget
 	metrics   *metrics.KindSeries
 	gateGroup *gate.Group
+	sizes     *provenSize
 }
 
 // NewService returns a Service for the given kinds.
@@ -89,6 +89,7 @@ func NewService(
 			budget:    config.Timing.Budget(kind),
 			metrics:   metrics.ForKind(kind),
 			gateGroup: s.gate.NewGroup(),
+			sizes:     new(provenSize),
 		}
 	}
 	metrics.InFlightLimit.Set(float64(config.MaxInFlight))

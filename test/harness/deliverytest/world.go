@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -40,7 +41,7 @@ type World struct {
 	// The database:
 	Foreign, Held, LeaseLost              bool
 	Resolution                            txn.Resolution
-	DueSizes                              []int // sizes of the next claims of the resolver
+	DueSizes                              []int // sizes of the next results of ClaimDue
 	OutboxRows                            []txn.Claim
 	Lines                                 map[string][]txn.Claim // by shard key
 	WaitingGroups                         []txn.Group
@@ -174,25 +175,17 @@ func (w *World) Groups(context.Context) ([]txn.Group, error) {
 	return w.WaitingGroups, w.GroupsErr
 }
 
-// DueLines implements delivery.Store.
-func (w *World) DueLines(
-	_ context.Context, _, after string, _ []string, limit int,
-) (due []string, last string, err error) {
+// LineHeads implements delivery.Store.
+func (w *World) LineHeads(_ context.Context, _, after string, _ []string, limit int) (heads []txn.LineHead, _ error) {
 	w.Record("scan after %q", after)
 
-	for key := range w.Lines {
-		if key > after {
-			due = append(due, key)
+	for _, key := range slices.Sorted(maps.Keys(w.Lines)) {
+		if key > after && len(heads) < limit {
+			heads = append(heads, txn.LineHead{ShardKey: key, Due: true})
 		}
 	}
 
-	slices.Sort(due)
-	if len(due) > limit {
-		due = due[:limit]
-		last = due[limit-1]
-	}
-
-	return due, last, w.GroupsErr
+	return heads, w.GroupsErr
 }
 
 // ClaimDue implements delivery.Store.

@@ -9,13 +9,16 @@ const (
 	closeGate = `SELECT pg_advisory_xact_lock(1, 1)`
 	// createGate makes each UPDATE of txsvc.transactions wait for closeGate's
 	// lock. A statement's trigger runs after the snapshot is taken, and before
-	// any row is read.
+	// any row is read. A claim locks its rows in a SELECT, which has no trigger,
+	// so it waits in a function that hides PostgreSQL's own unnest.
 	createGate = `CREATE FUNCTION public.pass_gate() RETURNS trigger LANGUAGE plpgsql
 			AS 'BEGIN PERFORM pg_advisory_xact_lock_shared(1, 1); RETURN NULL; END';
-		CREATE TRIGGER gate BEFORE UPDATE ON txsvc.transactions EXECUTE FUNCTION public.pass_gate()`
+		CREATE TRIGGER gate BEFORE UPDATE ON txsvc.transactions EXECUTE FUNCTION public.pass_gate();
+		CREATE FUNCTION public.unnest(text[]) RETURNS SETOF text LANGUAGE sql
+			AS 'SELECT pg_advisory_xact_lock_shared(1, 1); SELECT pg_catalog.unnest($1)'`
 )
 
-// Interleave calls update, which must run an UPDATE of txsvc.transactions. It
+// Interleave calls update, which must update or claim transactions. It
 // commits the SQL change just after that statement has taken its snapshot, so
 // the statement finds newer versions of the changed rows. A test can call it
 // once.

@@ -21,12 +21,13 @@ func patientTiming() txn.Timing {
 }
 
 // UseDeadlines gives the service the product's timeouts, for a test that waits
-// for them, as with a paused server. Only the two shortest are longer.
+// for them, as with a paused server. Only the three shortest are longer.
 func (e *Env) UseDeadlines() *Env {
 	e.Timing = txn.DefaultTiming()
 	e.Timing.PublishedPollInterval = publishedInterval
 	e.Timing.LineHeadTimeout = 2 * time.Second
 	e.Timing.RefreshTimeout = 2 * time.Second
+	e.Timing.FallbackAfter = 2 * time.Second
 	return e
 }
 

@@ -31,6 +31,7 @@ type Observer interface {
 	Delivered(r Row)
 	Routed(r Row) // a published message is about to be sent to r.Route, or gets a row with it
 	Rerouted(r Row)
+	Released(r Row)   // the row has moved to the outbox, and says that its message was never sent
 	RolledBack(r Row) // a prepared row was rolled back
 }
 

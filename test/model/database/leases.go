@@ -55,9 +55,21 @@ func (s *Store) Renew(ctx context.Context, lease txn.Lease) (txn.Lease, bool, er
 	return lease, ok, err
 }
 
-// Release gives a lease back; see txn.Store.
-func (s *Store) Release(ctx context.Context, lease txn.Lease) error {
-	return s.Defer(ctx, lease, 0, "")
+// Release gives the first lease of a row back unused; see txn.Store.
+func (s *Store) Release(ctx context.Context, lease txn.Lease) (bool, error) {
+	released, err := statement(ctx, s, "defer", lease.ID, s.withLease(lease, func(r *Row) {
+		r.Outbox = true
+		r.Half.CommitLogOffset = txn.NoHalf
+		r.Half.QueueOffset = txn.NoHalf
+		r.Attempts = 0
+		r.Lease = s.d.now()
+		r.PendingReason = ""
+
+		s.d.observer.Released(*r)
+	}))
+
+	s.handOverLeases(lease)
+	return released, err
 }
 
 // Defer gives a lease back. Nobody can claim the row again until wait has passed.
@@ -304,16 +316,11 @@ func (s *Store) ClaimLines(
 	})
 }
 
-// DueLines finds lines with rows that can be claimed; see delivery.Store.
-func (s *Store) DueLines(
+// LineHeads returns the first rows of lines; see delivery.Store.
+func (s *Store) LineHeads(
 	ctx context.Context, topic, after string, brokers []string, limit int,
-) ([]string, string, error) {
-	type scanResult struct {
-		due  []string
-		last string
-	}
-
-	l, err := statement(ctx, s, "lines", topic, func() (l scanResult) {
+) ([]txn.LineHead, error) {
+	return statement(ctx, s, "lines", topic, func() (heads []txn.LineHead) {
 		keys := make(map[string]bool)
 		for _, r := range s.d.rows {
 			inLine := r.Ordered && r.isExplicitPending()
@@ -322,28 +329,18 @@ func (s *Store) DueLines(
 			}
 		}
 
-		seen := 0
-		for _, key := range sortedKeys(keys) {
-			seen++
-			if seen > limit {
-				break
-			}
-			l.last = key
-
+		for _, key := range sortedKeys(keys)[:min(len(keys), limit)] {
 			head := s.d.lineOf(topic, key)[0]
 			claimable := s.d.isDue(head) && slices.Contains(brokers, head.Route.Queue.Broker)
-			if claimable || s.d.bugs.Gaps {
-				l.due = append(l.due, key)
-			}
+			heads = append(heads, txn.LineHead{ShardKey: key, Due: claimable || s.d.bugs.Gaps, Late: s.d.isLate(head)})
 		}
 
-		if seen < limit {
-			l.last = ""
-		}
-		return l
+		return heads
 	})
-	return l.due, l.last, err
 }
+
+// isLate reports whether the row's key has a backlog if the row is its head.
+func (d *Database) isLate(r *Row) bool { return d.now().Sub(r.DecidedAt) > txn.BacklogAge }
 
 func sortedKeys[V any](m map[string]V) []string {
 	keys := make([]string, 0, len(m))

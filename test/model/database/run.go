@@ -328,7 +328,9 @@ func (s *Store) AwaitHead(ctx context.Context, t *txn.Transaction) bool {
 				for _, other := range s.d.rowsAhead(r) {
 					l.ids = append(l.ids, other.ID)
 					inFirstLease := other.Attempts == 0 && other.Lease.After(s.d.now())
-					l.soon = l.soon && (s.d.isPublished(other) || inFirstLease)
+					isYoung := other.Outbox && !s.d.isLate(other)
+					onItsWay := other.PendingReason == "" && (inFirstLease || isYoung)
+					l.soon = l.soon && (s.d.isPublished(other) || onItsWay)
 				}
 			}
 			return l

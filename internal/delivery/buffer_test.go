@@ -20,12 +20,12 @@ func TestOutboxGoesOn(t *testing.T) {
 		s := setup(w)
 		schedule(t, s.scheduler)
 
-		s.outbox.wakeGroup(onA)
+		s.dispatcher.wakeGroup(onA)
 		synctest.Wait()
 		w.Want(t, "claim t of a", "send 1", "mark 1", "flush", "claim t of a")
 
 		w.Full = "a"
-		s.outbox.wakeGroup(onA)
+		s.dispatcher.wakeGroup(onA)
 		synctest.Wait()
 		w.Want(t)
 	})
@@ -54,7 +54,7 @@ func TestBuffer(t *testing.T) {
 				}
 			}
 
-			for s.outbox.Step(t.Context(), onA) {
+			for s.dispatcher.Step(t.Context(), onA) {
 			}
 
 			deliverytest.WantCalls(t, tc.world.Calls("event"), tc.log...)
@@ -78,16 +78,16 @@ func TestOutboxGathers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := setup(&world{})
+				s := setup(&world{OutboxRows: deliverytest.Claims("old")})
 				for _, c := range deliverytest.Claims(tc.ids...) {
 					s.Buffer(c)
 				}
 				if tc.waits {
-					s.outbox.wakeGroup(onA)
+					s.dispatcher.wakeGroup(onA)
 				}
 
 				began := time.Now()
-				if more := s.outbox.Step(t.Context(), onA); !more || time.Since(began) != tc.pause {
+				if more := s.dispatcher.Step(t.Context(), onA); !more || time.Since(began) != tc.pause {
 					t.Errorf("got more %t after %s, want true after %s", more, time.Since(began), tc.pause)
 				}
 			})
@@ -114,7 +114,7 @@ func TestSweep(t *testing.T) {
 
 				tc.change(w)
 				schedule(t, s.scheduler)
-				s.outbox.sweep(t.Context())
+				s.dispatcher.sweep(t.Context())
 				synctest.Wait()
 
 				deliverytest.WantCalls(t, w.Calls("mark", "attempt"), tc.want)
@@ -141,7 +141,7 @@ func TestBufferKeepsDeadlines(t *testing.T) {
 		}
 	}
 
-	s.outbox.Step(t.Context(), onA)
+	s.dispatcher.Step(t.Context(), onA)
 	deliverytest.WantCalls(t, w.Calls("mark", "attempt"), "send 2 1 3")
 }
 
@@ -168,12 +168,12 @@ func TestBufferIsBounded(t *testing.T) {
 			t.Errorf("got %d large rows taken, want 4", got)
 		}
 
-		s.outbox.Step(t.Context(), onA)
+		s.dispatcher.Step(t.Context(), onA)
 		if got := fill(deliverytest.Claims("2")[0]); got != bufferCount {
 			t.Errorf("got %d small rows taken, want %d", got, bufferCount)
 		}
 
-		if left := s.outbox.buffer.close(); len(left) != bufferCount || fill(large) != 0 {
+		if left := s.dispatcher.buffer.close(); len(left) != bufferCount || fill(large) != 0 {
 			t.Errorf("got %d rows at the stop, want %d, and none taken afterwards", len(left), bufferCount)
 		}
 	})

@@ -1,0 +1,317 @@
+package delivery
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/delivery/courier"
+	"github.com/txsvc/txsvc/internal/delivery/worker"
+	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/budget"
+	"github.com/txsvc/txsvc/internal/util/pause"
+)
+
+// blockedPause is the pause after repeated claims of lines that found no row.
+// Each new request of a blocked key would otherwise cause another claim.
+const blockedPause = 20 * time.Millisecond
+
+// dispatcher is the worker for all pending rows. Each step claims rows of one
+// group, hands them to the courier, and writes their delivered marks. Groups
+// differ only in the query that claims their rows; see txn.Group.
+type dispatcher struct {
+	store        Store
+	broker       Broker
+	evidence     Evidence
+	courier      *courier.Courier
+	availability *courier.Availability
+	scheduler    *worker.Scheduler
+	memory       *budget.Pool
+	timing       txn.Timing
+	log          *slog.Logger
+
+	buffer buffer
+
+	mu     sync.Mutex
+	groups map[txn.Group]*group
+}
+
+// group is what the dispatcher knows of the rows of one txn.Group.
+type group struct {
+	txn.Group
+
+	mayHaveRows atomic.Bool // the database may have unordered rows to claim
+	lines       lines       // only in a group of ordered rows
+
+	// Only the group's steps use these fields.
+	limit    int  // rows of the next claim
+	wasEmpty bool // the last claim has found no row
+}
+
+func (g *group) isOrdered() bool { return g.Topic != "" && g.Broker == "" }
+
+func (d *dispatcher) group(name txn.Group) *group {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	g := d.groups[name]
+	if g == nil {
+		g = &group{Group: name, limit: worker.ClaimLimit}
+		d.groups[name] = g
+	}
+
+	return g
+}
+
+// wake starts the delivery of a row that waits in the database.
+func (d *dispatcher) wake(w txn.Waiting) {
+	if !w.Ordered {
+		d.wakeGroup(txn.Group{Broker: w.Broker, Topic: w.Topic})
+		return
+	}
+
+	g := d.group(txn.Group{Topic: w.Topic})
+	g.lines.addBacklog(w.ShardKey)
+	d.scheduler.Wake(d, g.Group)
+}
+
+// wakeGroup starts the delivery of all rows of the group.
+func (d *dispatcher) wakeGroup(name txn.Group) {
+	if g := d.group(name); g.isOrdered() {
+		g.lines.requestScan()
+	} else {
+		g.mayHaveRows.Store(true)
+	}
+
+	d.scheduler.Wake(d, name)
+}
+
+// wakeOnly wakes the groups that had pending rows at a time, and notes that the
+// keys of all other groups had no backlog then.
+func (d *dispatcher) wakeOnly(pending []txn.Group, at time.Time) {
+	for _, name := range pending {
+		d.wakeGroup(name)
+	}
+
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	for name, g := range d.groups {
+		if g.isOrdered() && !slices.Contains(pending, name) {
+			g.lines.dropBacklogs(at)
+		}
+	}
+}
+
+// hasBacklog reports whether a new message at w would wait for earlier ones of
+// its key, as far as this process knows.
+func (d *dispatcher) hasBacklog(w txn.Waiting) bool {
+	return w.Ordered && d.group(txn.Group{Topic: w.Topic}).lines.hasBacklog(w.ShardKey)
+}
+
+// add buffers a row that this process has just committed. If it returns false,
+// it has done nothing.
+func (d *dispatcher) add(c txn.Claim) bool {
+	name := courier.GroupOf(&c.Message)
+	if !d.availability.IsOpen(name) || !d.buffer.add(name, c) {
+		return false
+	}
+
+	d.scheduler.Wake(d, name)
+	return true
+}
+
+// sweep gives back the buffered rows that cannot be sent soon, and wakes the
+// groups of the others.
+func (d *dispatcher) sweep(ctx context.Context) {
+	swept, left := d.buffer.sweep(d.availability.IsOpen)
+	for _, name := range left {
+		d.scheduler.Wake(d, name)
+	}
+
+	for part := range slices.Chunk(swept, worker.ClaimLimit) {
+		d.courier.GiveBack(ctx, part, 0, nil)
+	}
+}
+
+// Step delivers some rows of the group, and reports whether there may be more.
+func (d *dispatcher) Step(ctx context.Context, name txn.Group) (more bool) {
+	g := d.group(name)
+	brokers := d.openBrokers(g)
+	if len(brokers) == 0 {
+		return false
+	}
+
+	if g.isOrdered() {
+		return d.stepLines(ctx, g, brokers)
+	}
+
+	// Each step serves both the database and the buffer, so neither starves.
+	claimed := g.mayHaveRows.Swap(false) && d.sendUnordered(ctx, g, brokers)
+	buffered := d.sendBuffered(ctx, name)
+	if claimed {
+		g.mayHaveRows.Store(true)
+		return true
+	}
+
+	gather(ctx, buffered)
+
+	return buffered > 0
+}
+
+// openBrokers returns the brokers whose rows in the group can be delivered now.
+func (d *dispatcher) openBrokers(g *group) []string {
+	switch {
+	case g.isOrdered():
+		return d.availability.Brokers(g.Topic)
+	case g.Topic == "": // all these rows are in doubt, so they need evidence
+		claimable := d.evidence.Claimable(d.broker.Brokers())
+		return d.availability.WithGone(slices.DeleteFunc(claimable, d.courier.Holds().HoldsBroker))
+	case d.availability.IsOpen(g.Group):
+		return []string{g.Broker}
+	default:
+		return nil
+	}
+}
+
+// gather pauses after a step that has caught up, so that the next messages share
+// their requests.
+func gather(ctx context.Context, sent int) {
+	if sent > 1 && sent < courier.MaxBatchCount {
+		pause.For(ctx, worker.GatherPause(sent))
+	}
+}
+
+// sendBuffered sends rows from memory, and returns their number.
+func (d *dispatcher) sendBuffered(ctx context.Context, name txn.Group) int {
+	claims := d.buffer.take(name, worker.ClaimLimit)
+	d.courier.SendRows(context.WithoutCancel(ctx), claims)
+
+	for i := range claims {
+		d.store.EndAttempt(claims[i].CreatedAt, true)
+	}
+
+	return len(claims)
+}
+
+// sendUnordered delivers the rows that have been due longest, and reports whether
+// there may be more.
+func (d *dispatcher) sendUnordered(ctx context.Context, g *group, brokers []string) (more bool) {
+	claims, _, ok := d.dispatch(ctx, g, func() ([]txn.Claim, error) {
+		if g.Topic == "" {
+			return d.store.ClaimDue(ctx, brokers, g.limit)
+		}
+		return d.store.ClaimOutbox(ctx, g.Broker, g.Topic, g.limit)
+	})
+
+	return ok && len(claims) > 0
+}
+
+// stepLines delivers rows of the lines whose turn has come.
+func (d *dispatcher) stepLines(ctx context.Context, g *group, brokers []string) (more bool) {
+	if err := d.scanLines(ctx, g, brokers); err != nil {
+		d.warn(ctx, g, err)
+		return false
+	}
+
+	keys := g.lines.take(min(g.limit, maxLinesPerClaim))
+	if len(keys) == 0 {
+		return g.lines.hasWork()
+	}
+
+	perLine := g.limit / len(keys)
+	claims, visible, ok := d.dispatch(ctx, g, func() ([]txn.Claim, error) {
+		return d.store.ClaimLines(ctx, g.Topic, keys, brokers, perLine)
+	})
+	if !ok {
+		return false
+	}
+
+	caughtUp := g.lines.endTurns(keys, perLine, claims, visible)
+	if caughtUp {
+		gather(ctx, len(claims))
+	}
+	if caughtUp && len(claims) == 0 && g.wasEmpty {
+		pause.For(ctx, blockedPause)
+	}
+	g.wasEmpty = len(claims) == 0
+
+	return g.lines.hasWork()
+}
+
+// scanLines reads the next heads of lines from the database, if it is the scan's turn.
+func (d *dispatcher) scanLines(ctx context.Context, g *group, brokers []string) error {
+	after, ok := g.lines.nextScan()
+	if !ok {
+		return nil
+	}
+
+	defer d.scheduler.AcquireQuerySlot()()
+	heads, err := d.store.LineHeads(ctx, g.Topic, after, brokers, maxLinesPerScan)
+	if err != nil {
+		return err
+	}
+
+	g.lines.addScanned(heads)
+
+	return nil
+}
+
+// dispatch claims rows with the query, delivers them, and writes their marks. It
+// returns the claims and the ids of the visible messages. ok is false if the
+// database has failed; the next poll then starts the group again.
+func (d *dispatcher) dispatch(
+	ctx context.Context, g *group, query func() ([]txn.Claim, error),
+) (claims []txn.Claim, visible map[string]bool, ok bool) {
+	memory := d.memory.Share()
+	defer memory.Free()
+
+	claims, err := worker.Claim(ctx, memory, func() ([]txn.Claim, error) {
+		defer d.scheduler.AcquireQuerySlot()()
+		return query()
+	})
+	if err != nil {
+		d.warn(ctx, g, err)
+		return nil, nil, false
+	}
+	if len(claims) == 0 {
+		return nil, nil, true
+	}
+
+	ctx = context.WithoutCancel(ctx)
+	visible = d.courier.Deliver(ctx, claims)
+	d.adjustLimit(ctx, g, claims, len(visible))
+
+	// Without the marks, leases could end, and lines could not move on.
+	return claims, visible, d.courier.FlushMarks(ctx)
+}
+
+func (d *dispatcher) warn(ctx context.Context, g *group, err error) {
+	if ctx.Err() == nil {
+		d.log.WarnContext(ctx, "failed to claim pending deliveries; retrying", "topic", g.Topic, "error", err)
+	}
+}
+
+// adjustLimit sizes the next claim, so that its rows can be sent within their
+// time to write. Otherwise a slow database or a slow search could make the
+// dispatcher claim the same rows again and again, and send none.
+func (d *dispatcher) adjustLimit(ctx context.Context, g *group, claims []txn.Claim, visible int) {
+	timeLeft := time.Until(claims[0].Lease.WriteBefore)
+
+	// Small claims always grow, because a slow reply takes as long for
+	// one message as for a batch, or for many in parallel.
+	fitsOneBatch := claims[0].Outbox && 2*g.limit <= courier.MaxBatchCount
+
+	switch {
+	case timeLeft < 0 && visible < len(claims):
+		g.limit = cmp.Or(visible, len(claims)/4, 1)
+		d.log.WarnContext(ctx, "failed to deliver all claimed messages in time; claiming fewer",
+			"topic", g.Topic, "claimed", len(claims), "delivered", visible)
+	case timeLeft > d.timing.WriteTimeout/2, fitsOneBatch, g.limit < courier.MaxParallel:
+		g.limit = min(2*g.limit, worker.ClaimLimit)
+	}
+}

@@ -1,0 +1,210 @@
+package delivery
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/delivery/courier"
+	"github.com/txsvc/txsvc/internal/delivery/worker"
+	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/deliverytest"
+)
+
+// backlog is a store with due rows of one sort. A row stays due until it is marked.
+type backlog struct {
+	fakePorts
+
+	suffix  string        // of each id for deliverytest.Claims
+	rowTime time.Duration // that a claim takes for each row
+
+	lock    sync.Mutex
+	rows    int
+	claimed int
+	limits  []int // of each claim
+}
+
+func (b *backlog) claim(limit int) (due []txn.Claim, err error) {
+	for i := range min(limit, b.rows) {
+		due = append(due, deliverytest.Claims(strconv.Itoa(i)+b.suffix)...)
+	}
+
+	b.limits = append(b.limits, limit)
+	b.claimed += len(due)
+	time.Sleep(time.Duration(len(due)) * b.rowTime)
+
+	return due, nil
+}
+
+func (b *backlog) ClaimDue(_ context.Context, _ []string, limit int) ([]txn.Claim, error) {
+	return b.claim(limit)
+}
+
+func (b *backlog) ClaimOutbox(_ context.Context, _, _ string, limit int) ([]txn.Claim, error) {
+	return b.claim(limit)
+}
+
+func (b *backlog) ClaimLines(_ context.Context, _ string, _, _ []string, limit int) ([]txn.Claim, error) {
+	return b.claim(limit)
+}
+
+func (b *backlog) LineHeads(context.Context, string, string, []string, int) ([]txn.LineHead, error) {
+	return []txn.LineHead{{ShardKey: "k", Due: true}}, nil
+}
+
+func (b *backlog) MarkDelivered(string, time.Time, bool) {
+	b.lock.Lock()
+	defer b.lock.Unlock()
+
+	b.rows--
+}
+
+// groupsBySuffix has the group of each sort of row.
+var groupsBySuffix = map[string]txn.Group{"h": {}, "": onA, "/k": {Topic: "t"}}
+
+func setupBacklog(w *world, suffix string, rows int) (*Service, *backlog) {
+	store := &backlog{fakePorts: fakePorts{world: w}, suffix: suffix, rows: rows}
+
+	return setup(w, func(p *Ports) { p.Store = store }), store
+}
+
+// drain polls and steps until no row is left.
+func (b *backlog) drain(t *testing.T, s *Service) {
+	t.Helper()
+
+	g := groupsBySuffix[b.suffix]
+	for steps := 0; b.rows > 0; steps++ {
+		if steps == 100 {
+			t.Fatalf("got %d rows left after claims of %v, want none", b.rows, b.limits)
+		}
+
+		s.dispatcher.wakeGroup(g)
+		s.dispatcher.Step(t.Context(), g)
+	}
+}
+
+// A message that was never sent costs a share of one batch, and no search, now
+// or later.
+func TestLateMessagesShareBrokerCalls(t *testing.T) {
+	for _, suffix := range []string{"", "/k"} {
+		for rows, want := range map[int]int{1000: 4, 10_000: 40} {
+			synctest.Test(t, func(t *testing.T) {
+				w := &world{}
+				s, store := setupBacklog(w, suffix, rows)
+
+				store.drain(t, s)
+				time.Sleep(timing.RecountAfter())
+				s.courier.RecountDue(t.Context())
+
+				if got := len(w.Calls("flush")); got != want || store.claimed != rows {
+					t.Errorf("%d rows%s: got %d calls and %d claimed rows, want %d calls and each row claimed once",
+						rows, suffix, got, store.claimed, want)
+				}
+			})
+		}
+	}
+}
+
+// A full claim takes longer than the time to write, so only smaller ones can be sent.
+func TestSlowClaimsShrink(t *testing.T) {
+	for suffix := range groupsBySuffix {
+		synctest.Test(t, func(t *testing.T) {
+			const rows = 5000
+
+			var log strings.Builder
+			s, store := setupBacklog(&world{}, suffix, rows)
+			s.dispatcher.log = slog.New(slog.NewTextHandler(&log, nil))
+			store.rowTime = 4 * time.Millisecond
+
+			store.drain(t, s)
+
+			if store.claimed > 2*rows || !strings.Contains(log.String(), "claiming fewer") {
+				t.Errorf("rows%s: got %d claimed rows and the log %q, want at most %d and a warning",
+					suffix, store.claimed, &log, 2*rows)
+			}
+		})
+	}
+}
+
+// A lease leaves only Timing.WriteTimeout to send. When searches are slow, the
+// dispatcher must not spend them on rows that it can no longer send.
+func TestDispatcherKeepsPaceWithSlowSearches(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const rows = 1000
+
+		w := &world{SearchTime: 400 * time.Millisecond}
+		s, store := setupBacklog(w, "h", rows)
+
+		// 32 rounds of parallel searches take 12.8 s.
+		began := time.Now()
+		store.drain(t, s)
+		if got, want := time.Since(began), 16*time.Second; got > want {
+			t.Errorf("got the backlog delivered in %s, want at most %s", got, want)
+		}
+
+		// The first claim finds out how many rows fit; later ones lease no others.
+		if slices.Max(store.limits[1:]) > 3*courier.MaxParallel {
+			t.Errorf("got claims of %v rows, want at most %d after the first", store.limits, 3*courier.MaxParallel)
+		}
+
+		// Claims grow back when searches are fast again.
+		w.SearchTime = 0
+		store.rows = 2 * rows
+		store.drain(t, s)
+		if got := store.limits[len(store.limits)-1]; got != worker.ClaimLimit {
+			t.Errorf("got a last claim of %d rows, want %d", got, worker.ClaimLimit)
+		}
+	})
+}
+
+// A reply that takes long does not keep claims small, because the request was
+// written in time.
+func TestClaimsGrowWithSlowReplies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, store := setupBacklog(&world{SendTime: time.Second}, "", 255)
+		s.dispatcher.group(onA).limit = 1
+
+		store.drain(t, s)
+
+		if want := []int{1, 2, 4, 8, 16, 32, 64, 128}; !slices.Equal(store.limits, want) {
+			t.Errorf("got claims of %v rows, want %v", store.limits, want)
+		}
+	})
+}
+
+// The buffer has a new row before each step, and old rows still go first.
+func TestNewRowsDoNotStarveOldOnes(t *testing.T) {
+	w := &world{}
+	s := setup(w)
+	s.dispatcher.wakeGroup(onA)
+
+	for range 3 {
+		w.OutboxRows = deliverytest.Claims("old")
+		s.Buffer(deliverytest.Claims("new")[0])
+
+		s.dispatcher.Step(t.Context(), onA)
+		deliverytest.WantCalls(t, w.Calls("claim", "mark", "flush", "attempt"), "send old", "send new")
+	}
+}
+
+func TestDispatcherGoesOnWhileItFindsRows(t *testing.T) {
+	w := &world{DueSizes: []int{worker.ClaimLimit, 1}, ClaimErr: deliverytest.ErrAway}
+	d := setup(w).dispatcher
+	d.wakeGroup(txn.Group{})
+
+	for i, want := range []bool{true, true, false} {
+		if got := d.Step(t.Context(), txn.Group{}); got != want {
+			t.Errorf("step %d: got more: %t, want %t", i, got, want)
+		}
+	}
+
+	if got := len(w.Calls("claim", "look", "mark", "event", "flush")); got != worker.ClaimLimit+1 {
+		t.Errorf("got %d commits, want %d", got, worker.ClaimLimit+1)
+	}
+}
