@@ -218,7 +218,7 @@ func (d *dispatcher) stepLines(ctx context.Context, g *group, brokers []string) 
 		return false
 	}
 
-	keys := g.lines.take(min(g.limit, maxLinesPerClaim))
+	keys, crowded := g.lines.take(max(g.limit/minRowsPerLine, 1))
 	if len(keys) == 0 {
 		return g.lines.hasWork()
 	}
@@ -231,7 +231,7 @@ func (d *dispatcher) stepLines(ctx context.Context, g *group, brokers []string) 
 		return false
 	}
 
-	caughtUp := g.lines.endTurns(keys, perLine, claims, visible)
+	caughtUp := g.lines.endTurns(turns{keys: keys, perLine: perLine, crowded: crowded}, claims, visible)
 	if caughtUp {
 		gather(ctx, len(claims))
 	}
@@ -279,6 +279,7 @@ func (d *dispatcher) dispatch(
 		return nil, nil, false
 	}
 	if len(claims) == 0 {
+		g.limit = min(2*g.limit, worker.ClaimLimit)
 		return nil, nil, true
 	}
 

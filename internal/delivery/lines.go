@@ -12,9 +12,13 @@ import (
 )
 
 const (
-	maxLinesPerClaim = 100
-	maxLinesPerScan  = 500    // lines that one call of LineHeads reads
-	maxKnownLines    = 20_000 // lines of a topic that are kept in memory
+	minRowsPerLine  = 2      // in a claim; with one, the claim could not tell that a line has ended
+	maxLinesPerScan = 500    // lines that one call of LineHeads reads
+	maxKnownLines   = 20_000 // lines of a topic that are kept in memory
+
+	// scanRest is the pause between two scans, for each full page without a due
+	// line. The lines of a broker that is down would otherwise be read all the time.
+	scanRest = 20 * time.Millisecond
 )
 
 // lines remembers which lines of one topic may have pending rows. A line contains
@@ -38,6 +42,8 @@ type lines struct {
 	aheadOfScan int    // keys in the queue whose turns come before the scan's
 	after       string // the shard key behind which the scan continues
 	scanBegan   time.Time
+	idlePages   int       // full pages of this scan that had no due line
+	restUntil   time.Time // no scan begins before this time
 }
 
 // addBacklog adds a line that has just got a pending row.
@@ -79,41 +85,49 @@ func (l *lines) noteBacklog(key string) {
 	}
 }
 
-// take removes and returns the first keys of the queue.
-func (l *lines) take(limit int) []string {
+// take removes and returns the first keys of the queue. crowded says that more
+// keys wait.
+func (l *lines) take(limit int) (keys []string, crowded bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	keys := slices.Clone(l.queue[:min(limit, len(l.queue))])
+	keys = slices.Clone(l.queue[:min(limit, len(l.queue))])
 	l.queue = l.queue[len(keys):]
 	l.aheadOfScan = max(l.aheadOfScan-len(keys), 0)
 	for _, key := range keys {
 		delete(l.queued, key)
 	}
 
-	return keys
+	return keys, len(l.queue) > 0
+}
+
+// turns are the lines of one claim.
+type turns struct {
+	keys    []string
+	perLine int  // the most rows of one line
+	crowded bool // other lines had to wait
 }
 
 // endTurns queues those of the taken keys again whose lines may have more rows
 // to claim. A line that is stuck is left to a later scan. It reports whether the
 // claim has reached none of its limits.
-func (l *lines) endTurns(keys []string, perLine int, claims []txn.Claim, visible map[string]bool) (caughtUp bool) {
+func (l *lines) endTurns(t turns, claims []txn.Claim, visible map[string]bool) (caughtUp bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
 	// Large bodies have left no room for the last keys, so these come first now.
 	outOfRoom := worker.BodyBytes(claims) >= txn.ClaimBytes
 	if outOfRoom {
-		served := slices.Index(keys, claims[len(claims)-1].Message.ShardKey) + 1
-		for _, key := range keys[served:] {
+		served := slices.Index(t.keys, claims[len(claims)-1].Message.ShardKey) + 1
+		for _, key := range t.keys[served:] {
 			l.enqueue(key)
 		}
 	}
 
-	caughtUp = !outOfRoom && len(keys) < maxLinesPerClaim
+	caughtUp = !outOfRoom && !t.crowded
 	for _, line := range courier.SplitByLine(claims) {
 		last := &line[len(line)-1].Message
-		drained := !outOfRoom && len(line) < perLine
+		drained := !outOfRoom && len(line) < t.perLine
 		caughtUp = caughtUp && drained
 		if !visible[last.TxID] {
 			continue
@@ -122,7 +136,12 @@ func (l *lines) endTurns(keys []string, perLine int, claims []txn.Claim, visible
 		if drained && !l.queued[last.ShardKey] {
 			delete(l.backlogs, last.ShardKey)
 		}
-		l.enqueue(last.ShardKey)
+
+		// Another replica may have added a row meanwhile. While other lines wait,
+		// that rare row is left to the scan.
+		if !drained || !t.crowded {
+			l.enqueue(last.ShardKey)
+		}
 	}
 
 	return caughtUp
@@ -159,7 +178,7 @@ func (l *lines) requestScan() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	l.needsScan = true
+	l.needsScan = l.needsScan || !time.Now().Before(l.restUntil)
 }
 
 // nextScan reports whether it is the scan's turn, and where the scan continues.
@@ -179,8 +198,10 @@ func (l *lines) addScanned(heads []txn.LineHead) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
+	anyDue := false
 	for _, head := range heads {
 		if head.Due {
+			anyDue = true
 			l.enqueue(head.ShardKey)
 		}
 		if head.Late {
@@ -191,11 +212,16 @@ func (l *lines) addScanned(heads []txn.LineHead) {
 
 	if len(heads) == maxLinesPerScan {
 		l.after = heads[len(heads)-1].ShardKey
+		if !anyDue {
+			l.idlePages++
+		}
 		return
 	}
 
 	// The scan is complete. A newer backlog was too young for it to confirm.
 	l.needsScan = false
 	l.after = ""
+	l.restUntil = time.Now().Add(time.Duration(l.idlePages) * scanRest)
+	l.idlePages = 0
 	l.dropBacklogsLocked(l.scanBegan.Add(-txn.BacklogAge))
 }

@@ -8,9 +8,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/delivery/worker"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/deliverytest"
 )
+
+const maxLinesPerClaim = worker.ClaimLimit / minRowsPerLine
 
 func inLine(key string) txn.Waiting {
 	return txn.Waiting{Topic: "t", Broker: "a", ShardKey: key, Ordered: true}
@@ -78,7 +81,7 @@ func TestManyLines(t *testing.T) {
 	calls := strings.Join(runLines(t, w, maxLinesPerScan+maxLinesPerClaim/2, wakeTopic), "\n")
 
 	scans := strings.Count(calls, "scan")
-	full := strings.Count(calls, fmt.Sprintf("claim %d lines, %d each", maxLinesPerClaim, 10))
+	full := strings.Count(calls, fmt.Sprintf("claim %d lines, %d each", maxLinesPerClaim, minRowsPerLine))
 	if len(w.Lines) > 0 || scans != 2 || full < maxLinesPerScan/maxLinesPerClaim {
 		t.Errorf("%d lines are left after %d scans and %d full claims", len(w.Lines), scans, full)
 	}
@@ -130,9 +133,9 @@ func TestLargeBodiesDoNotStarveOtherKeys(t *testing.T) {
 	claims[0].Message.Body = make([]byte, txn.ClaimBytes)
 
 	var l lines
-	l.endTurns([]string{"a", "b", "c"}, 10, claims, map[string]bool{"1": true})
+	l.endTurns(turns{keys: []string{"a", "b", "c"}, perLine: 10}, claims, map[string]bool{"1": true})
 
-	if got, want := l.take(10), []string{"b", "c", "a"}; !slices.Equal(got, want) {
+	if got, want := l.queue, []string{"b", "c", "a"}; !slices.Equal(got, want) {
 		t.Errorf("got the next turns %v, want %v", got, want)
 	}
 }
@@ -176,10 +179,73 @@ func TestOutlook(t *testing.T) {
 	check("another key of a silent broker", "m", txn.OutlookDown)
 
 	w.Silent = ""
+	w.Refusing = "a"
+	check("behind a pending row of a broker that refuses all", "k", txn.OutlookDown)
+
+	w.Refusing = ""
 	s.dispatcher.Step(t.Context(), txn.Group{Topic: "t"})
 	check("after the delivery", "k", txn.OutlookPrompt)
 
 	s.Wake(inLine("k"))
 	s.poll(t.Context())
 	check("after another replica's delivery", "k", txn.OutlookPrompt)
+}
+
+// With a key for each message, a claim still fills whole batches.
+func TestShortLinesShareBrokerCalls(t *testing.T) {
+	const keys = 5000
+
+	w := &world{Lines: make(map[string][]txn.Claim)}
+	synctest.Test(t, func(t *testing.T) {
+		d := setup(w).dispatcher
+		for i := range keys {
+			w.Lines[fmt.Sprint(i)] = deliverytest.Claims(fmt.Sprintf("%d/%[1]d", i))
+			d.wake(inLine(fmt.Sprint(i)))
+		}
+
+		for d.Step(t.Context(), txn.Group{Topic: "t"}) {
+		}
+	})
+
+	calls := strings.Join(w.Calls(), " ")
+	claims, sends := strings.Count(calls, "claim"), strings.Count(calls, "send")
+	if len(w.Lines) > 0 || claims != 11 || sends != 20 {
+		t.Errorf("got %d lines left after %d claims and %d sends, want 0, 11 and 20", len(w.Lines), claims, sends)
+	}
+}
+
+// After a timeout has shrunk the claims, another replica drains the known lines.
+func TestEmptyLinesArePassedQuickly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &world{}
+		d := setup(w).dispatcher
+		d.group(txn.Group{Topic: "t"}).limit = 1
+		for i := range 5000 {
+			d.wake(inLine(fmt.Sprint(i)))
+		}
+
+		began := time.Now()
+		for d.Step(t.Context(), txn.Group{Topic: "t"}) {
+		}
+
+		if claims := len(w.Calls()); claims > 20 || time.Since(began) > blockedPause {
+			t.Errorf("got %d claims in %s, want at most 20, and one pause", claims, time.Since(began))
+		}
+	})
+}
+
+func TestScanRestsAfterBlockedLines(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var l lines
+		l.addScanned(make([]txn.LineHead, maxLinesPerScan))
+		l.addScanned(nil)
+
+		for _, want := range []bool{false, true} {
+			l.requestScan()
+			if _, got := l.nextScan(); got != want {
+				t.Errorf("got a scan: %t, want %t", got, want)
+			}
+			time.Sleep(scanRest)
+		}
+	})
 }

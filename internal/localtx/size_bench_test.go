@@ -26,7 +26,7 @@ const fillDelivered = `INSERT INTO txsvc.transactions (id, kind, state, delivery
 		now() - n * interval '60 ms', now() - n * interval '60 ms', now() - n * interval '60 ms'
 	FROM generate_series($1::int, $2::int) AS n`
 
-// BenchmarkTableSize runs transactions, and the resolver's search for due rows,
+// BenchmarkTableSize runs transactions, and the dispatcher's search for due rows,
 // on a table that is empty at first and on a large one, in turns on one server:
 //
 //	go test -run '^$' -bench TableSize -benchtime 1x ./internal/localtx -rows 10000000

@@ -279,6 +279,9 @@ func (s *Sender) Stores(broker string) bool {
 	return o == nil || !o.slow
 }
 
+// Refuses reports whether the broker's breaker is open, for any reason.
+func (s *Sender) Refuses(broker string) bool { return s.breakerOf(broker).outage.Load() != nil }
+
 // Breaker is the state of the circuit breaker for one broker.
 type Breaker struct {
 	Broker string

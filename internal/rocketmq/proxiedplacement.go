@@ -224,3 +224,6 @@ func (p *Proxied) Stores(broker string) bool {
 	since, down := p.down[broker]
 	return !down || time.Since(since) >= brokerDownPeriod
 }
+
+// Refuses implements delivery.Broker. There are no breakers behind a proxy.
+func (*Proxied) Refuses(string) bool { return false }

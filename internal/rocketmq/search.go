@@ -24,9 +24,9 @@ const (
 	// go on in the background, and the caller asks again later.
 	searchWaitTimeout = 300 * time.Millisecond
 	// searchRetention is how long a search keeps the result for a message after a
-	// caller last asked for it. It is longer than any pause between two
-	// delivery attempts.
-	searchRetention = time.Minute
+	// caller last asked for it. It outlasts a broker's check-backs about one half
+	// message, which reach the replicas in turn.
+	searchRetention = 15 * time.Minute
 )
 
 type queueKey struct {

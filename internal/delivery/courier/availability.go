@@ -72,8 +72,9 @@ func (a *Availability) IsOpen(g txn.Group) bool {
 // as its hold ends.
 func (a *Availability) Works(g txn.Group) bool {
 	connected := a.holds == nil || a.holds.connection(g.Broker) != 0
+	stores := a.broker.Stores(g.Broker) && !a.broker.Refuses(g.Broker)
 
-	return connected && a.evidence.MayBeAlive(g.Broker) && a.broker.Stores(g.Broker) && !a.isPaused(g)
+	return connected && stores && a.evidence.MayBeAlive(g.Broker) && !a.isPaused(g)
 }
 
 func (a *Availability) isPaused(g txn.Group) bool {

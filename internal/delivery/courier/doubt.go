@@ -29,7 +29,7 @@ func (d *Courier) Reopen(ctx context.Context, m txn.Message, h txn.Half) (shown 
 
 	claim := txn.Claim{Message: m, First: txn.NoHalf, CreatedAt: h.StoredAt}
 	n, err := d.countCopies(ctx, claim, d.evidence.Indexed(h.Broker))
-	if txn.ReasonOf(err) == txn.ReasonSearching { // the next check-back gets the result
+	if txn.ReasonOf(err) == txn.ReasonSearching { // a later check-back gets the result
 		return false, nil
 	}
 	if n > 0 || err != nil {

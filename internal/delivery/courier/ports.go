@@ -55,6 +55,8 @@ type Broker interface {
 	// Stores returns false while a broker is known not to store messages, or
 	// not as safely as it is configured to.
 	Stores(broker string) bool
+	// Refuses reports whether the broker is known to refuse all half messages.
+	Refuses(broker string) bool
 	// End ends a half message; see txn.Broker.
 	End(ctx context.Context, h txn.Half, d txn.Decision, writeBefore time.Time) error
 	// Send sends the message as a normal one, with its UNIQ_KEY, to its queue.

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// Marks in memory; further ones are dropped, and the resolver checks their
+	// Marks in memory; further ones are dropped, and the dispatcher checks their
 	// messages again.
 	maxBufferedMarks = 100_000
 	// markGatherTime is how long a delivered mark waits for others, to share their
@@ -68,7 +68,7 @@ func (m *Marks) Write(ctx context.Context) {
 		m.log.WarnContext(ctx, "failed to mark messages delivered; retrying", "error", err)
 	})
 	if err != nil {
-		m.log.WarnContext(ctx, "failed to mark messages delivered at shutdown; the resolver will find them visible",
+		m.log.WarnContext(ctx, "failed to mark messages delivered at shutdown; the dispatcher will find them visible",
 			"error", err)
 	}
 }

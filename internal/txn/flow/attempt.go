@@ -386,7 +386,7 @@ func (s *Service) deliver(
 	// So the dispatcher sends another one only after the lease has ended and
 	// evidence shows that this one had no effect; see delivery/courier/doubt.go.
 	s.metrics.Deliveries.WithLabelValues("half", "unconfirmed").Inc()
-	s.log.WarnContext(ctx, "END_TRANSACTION failed; commit not confirmed, left to the resolver",
+	s.log.WarnContext(ctx, "END_TRANSACTION failed; commit not confirmed, left to the dispatcher",
 		"id", t.ID, "kind", t.Kind, "error", err)
 	if txn.IsUnsent(err) { // the broker will not execute it, so the dispatcher need not wait
 		s.moveToOutbox(ctx, a, lease, deadline, endTurn)

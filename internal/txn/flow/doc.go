@@ -17,6 +17,8 @@
 //	    half --> fenced: died before the row; a check-back puts a fence on the half message
 //	    unknown --> committed: the row is there
 //	    unknown --> fenced: the row is not, and now never will be
+//	    committed --> outbox: the message has to wait; half message rolled back
+//	    outbox --> delivered: stored body sent in a batch
 //	    committed --> delivered: END_TRANSACTION answered, or the message found in its queue
 //	    rejected --> [*]: half message rolled back
 //	    failed --> [*]: half message rolled back

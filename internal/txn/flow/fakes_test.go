@@ -288,7 +288,7 @@ func (w *world) Add(a *txn.Attempt) {
 	w.undecided[a.Request.ID] = a
 }
 
-// settle forgets the undecided attempt with the id, as the resolver does when
+// settle forgets the undecided attempt with the id, as the deliveries do when
 // the row has the outcome.
 func (w *world) settle(id string) {
 	w.mu.Lock()

@@ -59,6 +59,7 @@ type World struct {
 	Sizes                map[string]int // 100 by default
 	Deadlines            []time.Time    // writeBefore of each send
 	Silent, Full         string         // brokers that do not answer, or do not store
+	Refusing             string         // a broker whose breaker is open
 	FullFor              int            // all brokers are full for this number of questions
 
 	// The queues:
@@ -321,6 +322,9 @@ func (w *World) Stores(broker string) bool {
 	w.FullFor--
 	return w.FullFor < 0 && !strings.Contains(w.Full, broker)
 }
+
+// Refuses implements delivery.Broker.
+func (w *World) Refuses(broker string) bool { return broker == w.Refusing }
 
 // End implements delivery.Broker.
 func (w *World) End(_ context.Context, h txn.Half, d txn.Decision, writeBefore time.Time) error {

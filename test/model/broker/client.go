@@ -404,3 +404,6 @@ func (*Client) Stores(string) bool { return true }
 
 // Brokers returns the names of the masters.
 func (c *Client) Brokers() []string { return slices.Clone(c.cluster.config.Brokers) }
+
+// Refuses always returns false, because the model has no breakers.
+func (*Client) Refuses(string) bool { return false }
