@@ -99,6 +99,12 @@ paths:
           in: query
           description: Whose own message is parked and waits for an operator (`true`), or all others (`false`).
           schema: {type: boolean}
+        - name: scheduled
+          in: query
+          description: |
+            Whose own message waits for its `deliver_at` (`true`), or all others (`false`). Such messages are no backlog, so `delivery=pending` lists
+            them only together with `scheduled=true`.
+          schema: {type: boolean}
         - name: topic
           in: query
           description: Whose message goes to this topic.
@@ -472,7 +478,7 @@ paths:
                 code: not_found
                 request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
         '409':
-          description: "`conflict`: the transaction is not committed, so it has no message."
+          description: "`conflict`: the transaction is not committed, so it has no message, or its message was cancelled."
           headers:
             X-Request-Id: {$ref: '#/components/headers/RequestID'}
             Cache-Control: {$ref: '#/components/headers/CacheControl'}
@@ -488,6 +494,113 @@ paths:
                 detail: "the transaction is not committed: it has no message to deliver"
                 code: conflict
                 request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
+        '429': {$ref: '#/components/responses/TooManyOfOneKey'}
+        '500': {$ref: '#/components/responses/Internal'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+
+  /v1/transactions/{id}/cancel:
+    post:
+      operationId: cancelMessage
+      tags: [transactions]
+      summary: Cancel a scheduled message, or give up a parked one
+      description: |
+        The message never becomes visible, and its `delivery` is `none`. The transaction stays committed. Later messages of an ordered shard key
+        go on. A further message is cancelled by its own id. The reason is required, in the body or in `X-Audit-Reason`. Repeating is safe.
+        A 503 does not say whether the message was cancelled: then repeat it.
+      parameters:
+        - name: id
+          in: path
+          required: true
+          schema:
+            $ref: '#/components/schemas/PathID'
+          example: order-2024-000017
+        - $ref: '#/components/parameters/AuditReason'
+        - $ref: '#/components/parameters/RequestID'
+      requestBody:
+        required: false
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              required: [reason]
+              properties:
+                reason:
+                  type: string
+                  minLength: 1
+                  maxLength: 500
+                  description: Why, for the audit record and the transaction's history.
+            example: {reason: the customer has paid by phone}
+      responses:
+        '200':
+          description: The message will never be sent.
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Transaction'
+              example:
+                id: expire-order-17
+                tenant: null
+                kind: txsvc.publish
+                state: committed
+                delivery: none
+                deliver_at: '2024-05-17T10:00:00.104211Z'
+                shard_key: order-17
+                topic: timeouts
+                tag: null
+                queue: null
+                message_id: null
+                route: null
+                result: null
+                error: null
+                created_at: '2024-05-17T09:30:00.104211Z'
+                decided_at: '2024-05-17T09:41:12.106530Z'
+                delivered_at: null
+                expires_at: null
+                replayed: false
+        '400': {$ref: '#/components/responses/InvalidRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404':
+          description: No transaction has this id.
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/problem+json:
+              schema:
+                $ref: '#/components/schemas/NotFoundProblem'
+              example:
+                type: urn:txsvc:problem:not_found
+                title: Not found
+                status: 404
+                detail: no transaction has this id
+                code: not_found
+                request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
+        '409':
+          description: "`conflict`: the message is on its way or delivered, or the transaction is not committed."
+          headers:
+            X-Request-Id: {$ref: '#/components/headers/RequestID'}
+            Cache-Control: {$ref: '#/components/headers/CacheControl'}
+            X-Content-Type-Options: {$ref: '#/components/headers/ContentTypeOptions'}
+          content:
+            application/problem+json:
+              schema:
+                $ref: '#/components/schemas/ConflictProblem'
+              example:
+                type: urn:txsvc:problem:conflict
+                title: Conflict with another request
+                status: 409
+                detail: the message is delivered already
+                code: conflict
+                request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
+        '413': {$ref: '#/components/responses/PayloadTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
         '429': {$ref: '#/components/responses/TooManyOfOneKey'}
         '500': {$ref: '#/components/responses/Internal'}
         '503': {$ref: '#/components/responses/Unavailable'}
@@ -967,7 +1080,8 @@ paths:
       summary: Compare delivered messages with the queues, and send missing ones again
       description: |
         Compares the messages that were delivered in a span of time with the brokers' queues. It needs the scope `read`, changes nothing, and
-        compares the transactions that `GET /v1/transactions` would list for the key.
+        compares the transactions that `GET /v1/transactions` would list for the key. It also finds this service's messages whose
+        transactions the database has lost. An unknown `topic` is refused.
 
         With `repair`, it makes the missing messages pending again, and waits until they are visible or the sending stalls. That needs the
         scope `operate` and a `reason`, and leaves an audit record. A repair without `until` and `topic`, by a key that has no tenant and no
@@ -1368,6 +1482,7 @@ paths:
                     fallback: reject
                     body: payload
                     batch: false
+                    fixed_tag: false
                     immunity_ms: null
                     timeout_ms: 5000
                     result_limit: 65536
@@ -1770,7 +1885,7 @@ components:
       type: [string, 'null']
       description: |
         RocketMQ tag, by which consumers filter, instead of the kind's own. At most 127 bytes; without `||`, ASCII spaces at its
-        ends, and the characters U+0000 to U+0002; not `*`.
+        ends, and the characters U+0000 to U+0002; not `*`. A kind with `fixed_tag` accepts only its own tag.
       maxLength: 127
       pattern: "^(\\||[^*|\\x00-\\x02\\t-\\r ]|\\|[^|\\x00-\\x02\\t-\\r ]|[^|\\x00-\\x02\\t-\\r ]\\||\\|[^|\\x00-\\x02]\\||([^|\\x00-\\x02\\t-\\r ]|\\|[^|\\x00-\\x02])\\|?([^|\\x00-\\x02]\\|?)*([^|\\x00-\\x02\\t-\\r ]|[^|\\x00-\\x02]\\|))?$"
       example: created
@@ -1968,7 +2083,7 @@ components:
     Transaction:
       type: object
       description: |
-        A transaction, as far as it is known. All fields but `messages`, `payload`, `verdict` and `history` are always there; one that is not known or not set is null. While
+        A transaction, as far as it is known. All fields but `deliver_at`, `messages`, `payload`, `verdict` and `history` are always there; one that is not known or not set is null. While
         the `state` is `unknown` and the instance that is asked knows nothing else of the id, only `id`, `state` and
         `delivery` are set.
       additionalProperties: false
@@ -2011,7 +2126,8 @@ components:
           type: string
           description: |
             The message. `none`: there is nothing to deliver, or it is not known yet whether there is. `pending`: it will
-            become visible. `delivered`: the broker has confirmed that it is visible to consumers. Of several `messages`: `delivered` when all are.
+            become visible. `delivered`: the broker has confirmed that it is visible to consumers. Of several `messages`: `delivered` when all are,
+            apart from further ones that were scheduled or given up. A scheduled message is `pending`, and a cancelled one `none`.
           enum: [none, pending, delivered]
         shard_key:
           type: [string, 'null']
@@ -2044,6 +2160,10 @@ components:
           description: |
             When the local transaction was decided: at the end of its statements, when its row was written, immediately before the
             COMMIT.
+        deliver_at:
+          type: string
+          format: date-time
+          description: Only of a message that was scheduled. It is not visible before this time, and has no `message_id` until then.
         delivered_at:
           type: [string, 'null']
           format: date-time
@@ -2098,6 +2218,10 @@ components:
         delivery:
           type: string
           enum: [none, pending, delivered]
+        deliver_at:
+          type: string
+          format: date-time
+          description: Only of a message that was scheduled. It is not visible before this time.
         delivered_at:
           type: [string, 'null']
           format: date-time
@@ -2224,7 +2348,7 @@ components:
         error: {$ref: '#/components/schemas/Problem'}
     Finding:
       type: object
-      description: A delivered message that is not in its queue once.
+      description: A delivered message that is not in its queue once, or a message without a transaction.
       additionalProperties: false
       required: [verdict, id, message_id, topic, queue, copies, delivered_at]
       properties:
@@ -2232,8 +2356,9 @@ components:
           type: string
           description: |
             `missing`: the queue lacks the message, and a repair can send it. `without_body`: the queue lacks it, and its body is no longer kept.
-            `resent`: the queue lacked it, and it is pending again. `doubled`: the queue has it more than once.
-          enum: [missing, without_body, resent, doubled]
+            `resent`: the queue lacked it, and it is pending again. `doubled`: more than one message has its id.
+            `without_row`: the queue has the message, and the database has lost its transaction.
+          enum: [missing, without_body, resent, doubled, without_row]
         id:
           type: string
           description: The id as `GET /v1/transactions/{id}` takes it from this key.
@@ -2257,7 +2382,7 @@ components:
       properties:
         whole:
           type: boolean
-          description: Each compared message is in its queue once now, or has expired.
+          description: Each compared message is in its queue once now or has expired, each queue was readable, and no message lacks its row.
         since:
           type: [string, 'null']
           format: date-time
@@ -2290,6 +2415,11 @@ components:
           format: int64
           minimum: 0
           description: Missing messages that cannot be sent again.
+        without_row:
+          type: integer
+          format: int64
+          minimum: 0
+          description: Visible messages whose transactions the database has lost. Rows that the retention has deleted do not count. Absent if there are none.
         resent:
           type: integer
           format: int64
@@ -2325,8 +2455,8 @@ components:
     GroupAhead:
       type: object
       description: |
-        A consumer group whose offset was beyond the place where a queue was cut. The broker gives the offsets after the cut out again, so the group
-        can skip new messages. Reset its offset to the cut.
+        A consumer group that may have been beyond the place where a queue was cut. The broker gives the offsets after the cut out again, so the group
+        can skip new messages. `group` is empty if the broker does not list its groups, and `offset` equals `cut` if it is not known.
       additionalProperties: false
       required: [group, topic, queue, offset, cut]
       properties:
@@ -2335,6 +2465,12 @@ components:
         queue: {$ref: '#/components/schemas/Queue'}
         offset: {type: integer, format: int64}
         cut: {type: integer, format: int64}
+        reason:
+          type: string
+          description: Why the service has not moved the group, for people.
+        command:
+          type: string
+          description: The shell command that moves the group back.
     Losses:
       type: object
       additionalProperties: false
@@ -2354,7 +2490,13 @@ components:
           description: |
             `repairing`: the missing messages are pending again. `repaired`: all that had a body are visible again. `waiting`: the loss is longer than
             ten minutes, or the store is empty, so an operator has to decide. `handled`: an operator has asked for a repair since.
+            If a loss is `repairing` or `waiting` for another reason, it has a `cause`.
           enum: [repairing, repaired, waiting, handled]
+        cause:
+          type: string
+          description: |
+            `groups_ahead`, with `waiting`: the messages are visible again, but an operator has to move the `groups`.
+            `unchecked`, with `repairing`: the service retries `unreadable` queues. More values may follow.
         noticed_at: {type: string, format: date-time}
         from:
           type: [string, 'null']
@@ -2377,8 +2519,17 @@ components:
         empty_store:
           type: boolean
           description: The broker has no message from before the loss.
+        unreadable:
+          type: array
+          description: The queues that are not compared yet, and why, for people.
+          items: {type: string}
+        rewound:
+          type: array
+          description: The groups that the service has moved back to the cut.
+          items: {$ref: '#/components/schemas/GroupAhead'}
         groups:
           type: array
+          description: The groups that an operator has to move.
           items: {$ref: '#/components/schemas/GroupAhead'}
     BrokerRetirementRequest:
       type: object
@@ -2602,16 +2753,19 @@ components:
             same key can use it in `GET /v1/transactions/{id}`. It is absent if there is no such message, or if the key may not see it.
     Rejection:
       type: object
-      description: What the database told of the refusal. It holds no value of the payload.
+      description: Which rule refused the transaction. It holds no value of the payload.
       additionalProperties: false
       required: [sqlstate, constraint]
       properties:
         sqlstate:
           type: [string, 'null']
-          description: PostgreSQL's error code; null when the local transaction is Go code that refused by itself.
+          description: PostgreSQL's error code; null when a check or Go code refused.
         constraint:
           type: [string, 'null']
           description: The constraint that was not met.
+        reason:
+          type: string
+          description: The name that the kind's check or handler gave to this refusal, such as `out_of_stock`. Absent if it gave none.
 
     DecisionRequest:
       type: object
@@ -2755,7 +2909,7 @@ components:
     Kind:
       type: object
       additionalProperties: false
-      required: [name, path, topic, tag, selector, local, has_schema, schema, ordered, delivery, fallback, body, batch, messages, immunity_ms, timeout_ms, result_limit, idempotency_window_ms]
+      required: [name, path, topic, tag, selector, local, has_schema, schema, ordered, delivery, fallback, body, batch, fixed_tag, messages, immunity_ms, timeout_ms, result_limit, idempotency_window_ms]
       properties:
         name:
           type: string
@@ -2797,6 +2951,9 @@ components:
         batch:
           type: boolean
           description: Whether its local transactions may share a round trip to the database with those of other requests.
+        fixed_tag:
+          type: boolean
+          description: Whether a request that gives a tag other than the kind's is refused (400).
         messages:
           type: array
           description: How its transactions make further messages.
@@ -2846,6 +3003,18 @@ components:
             type: string
         body:
           type: string
+        id:
+          type: array
+          description: The values that are joined to the message's id. Without them, the id is generated.
+          items:
+            type: string
+        delay_ms:
+          type: integer
+          format: int64
+          description: The message is scheduled for this many milliseconds after its transaction.
+        deliver_at:
+          type: string
+          description: The pointer to the time for which the message is scheduled.
 
     RouteQuery:
       type: object
@@ -3659,7 +3828,7 @@ components:
         `rejected`: the local transaction is rolled back, and no message becomes visible. With `"final": true` the business
         refused (a named constraint, a `RAISE`, a check, a handler), and the same id gets the same answer. With `"final": false` the
         cause may pass: the row that a foreign key names is not there yet, or a value does not fit its column, its type, or (the
-        result) its limit. The kind may say otherwise. `rejection` has the database's report.
+        result) its limit. The kind may say otherwise. `rejection` has the database's report, or the kind's `reason`.
         `idempotency_mismatch`: the id was used for a request with another content.
       headers:
         Idempotency-Replayed: {$ref: '#/components/headers/Replayed'}
@@ -3684,6 +3853,18 @@ components:
                   constraint: orders_customer_reference_key
                 final: true
                 transaction_id: order-4711
+            check:
+              summary: A check with a reason
+              value:
+                type: urn:txsvc:problem:rejected
+                title: Rejected by the local transaction
+                status: 422
+                detail: the item is out of stock
+                code: rejected
+                request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
+                rejection: {sqlstate: null, constraint: null, reason: out_of_stock}
+                final: true
+                transaction_id: order-4712
             misfit:
               summary: A value does not fit
               value:

@@ -36,6 +36,7 @@ var releases = []release{
 	{commit: "be1b7a5", schema: 61, external: true, tracks: true},
 	{commit: "37de344", schema: 101, external: true, tracks: true},
 	{commit: "f7a5da4", schema: 110, external: true, tracks: true},
+	{commit: "f7d63c5", schema: 116, external: true, tracks: true},
 }
 
 // The check for breaking changes sees only the paths of the released document,

@@ -17,6 +17,7 @@
 //	truthful*_test.go     TestTruthful...     answers claim only what is known
 //	alone*_test.go        TestAlone...        requests are independent
 //	bounded*_test.go      TestBounded...      no load exhausts the service
+//	catchesup*_test.go    TestCatchesUp...    a backlog ends beside new requests
 //
 // A promise's test for one subject, such as TestOrderedWhenExternal, stands in
 // the file of that subject. To find all tests of a promise, list them by name:

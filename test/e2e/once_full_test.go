@@ -149,7 +149,7 @@ func TestOnceWhenReplicaIsPaused(t *testing.T) {
 		return nil
 	})
 
-	// The broker's regular check-back may come before the resolver.
+	// The broker's regular check-back may come before the dispatcher.
 	await.Success(t, servicetest.RecoverLimit, func() error {
 		const delivered = `txsvc_deliveries_total{path=%q,result="delivered"`
 		if got := other.Metric(fmt.Sprintf(delivered, "resolver")) +

@@ -19,9 +19,6 @@ var (
 // message once, while new requests arrive. The log has the rates:
 //
 //	go test -run TestOnceWhenReplicasShareBacklog -v ./test/e2e -backlog 1000000 -relaying 1
-//
-// On 2 shared cores, with -backlog 300000 -relaying 2, the replicas deliver
-// 6,600 rows per second beside 970 requests per second.
 func TestOnceWhenReplicasShareBacklog(t *testing.T) {
 	t.Parallel()
 	e := withCountedKinds(servicetest.NewEnv(t))
