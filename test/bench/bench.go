@@ -45,6 +45,7 @@ var javaOptions = []string{"-Xmx512m", "-Xms512m", "-Xmn256m"}
 type bench struct {
 	options
 	dir            string // temporary directory for everything
+	logDir         string // for the logs of contenders; empty: dir
 	txsvc, handler string // binaries
 	kinds          string // the service's configuration file
 	stack          *devstack.Stack
@@ -189,18 +190,21 @@ func (b *bench) build(ctx context.Context, dir, binary, program string) error {
 }
 
 // startStack starts PostgreSQL, with further settings, and RocketMQ.
-func (b *bench) startStack(ctx context.Context, settings map[string]string) (err error) {
+func (b *bench) startStack(ctx context.Context, settings map[string]string) error {
 	config := maps.Clone(postgresConfig)
 	maps.Copy(config, settings)
 
-	b.stack, err = devstack.Start(ctx, devstack.Options{
-		Dir:             filepath.Join(b.dir, "stack"),
-		Progress:        func(step string) { logf("%s", step) },
-		PostgresConfig:  config,
-		JavaOptions:     javaOptions,
-		ClassArchive:    true,
-		RocketMQVersion: rig.BaselineVersion,
-	})
+	return b.startStackWith(ctx, devstack.Options{PostgresConfig: config, JavaOptions: javaOptions})
+}
+
+// startStackWith adds the options that all measurements share, and starts the stack.
+func (b *bench) startStackWith(ctx context.Context, o devstack.Options) (err error) {
+	o.Dir = filepath.Join(b.dir, "stack")
+	o.Progress = func(step string) { logf("%s", step) }
+	o.ClassArchive = true
+	o.RocketMQVersion = rig.BaselineVersion
+
+	b.stack, err = devstack.Start(ctx, o)
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -84,7 +85,7 @@ func (b *bench) serveOne(ctx context.Context, c *contender) (*process, error) {
 		command.env = append(command.env, "PROFILE_LISTEN="+profiles)
 	}
 
-	logFile := filepath.Join(b.dir, c.name+".log")
+	logFile := filepath.Join(cmp.Or(b.logDir, b.dir), c.name+".log")
 	log, err := os.OpenFile(logFile, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600) //nolint:gosec // in our own directory
 	if err != nil {
 		return nil, fmt.Errorf("the log of %s: %w", c.name, err)
