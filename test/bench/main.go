@@ -57,6 +57,8 @@ type options struct {
 	PowerCut            time.Duration `json:"-"`
 	Backlog             int           `json:"-"`
 	Scheduled           int           `json:"-"`
+
+	Incidents incidentOptions `json:"-"`
 }
 
 func measure(ctx context.Context, args []string) error {
@@ -101,11 +103,16 @@ func measure(ctx context.Context, args []string) error {
 		"messages that wait when the service starts, for the contenders publish and debezium")
 	flags.IntVar(&o.Scheduled, "scheduled", 1_000_000,
 		"messages that wait for next week, for the contender schedule; a tenth as many are due at once")
+	o.Incidents.addFlags(flags)
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
 
 	switch {
+	case o.Incidents.report != "":
+		return reportIncidents(o)
+	case o.Incidents.names != "":
+		return measureIncidents(ctx, o)
 	case o.Overload > 0:
 		return measureOverload(ctx, o)
 	case o.PowerCut > 0:

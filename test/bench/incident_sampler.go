@@ -1,0 +1,103 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/test/bench/load"
+	"github.com/txsvc/txsvc/test/bench/usage"
+)
+
+// countTimeout lets a sample end before the next one is due.
+const countTimeout = 700 * time.Millisecond
+
+// sampler measures the seconds of one cell. It takes the backlog from the
+// clients' answers and the ends of the queues, so it neither burdens the
+// database nor trusts the service.
+type sampler struct {
+	deployment *deployment
+	began      time.Time
+	expected   int                   // messages that the topic would have without a backlog
+	visible    int                   // messages in the topic when the broker last answered
+	cpu        map[int]time.Duration // by process id, at the last sample
+}
+
+func (d *deployment) newSampler(ctx context.Context) (*sampler, error) {
+	visible, err := d.topic.count(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	for i := range d.replicas {
+		// The value 5 resets the peak of resident memory; see proc(5).
+		file := fmt.Sprintf("/proc/%d/clear_refs", d.replicas[i].Load().cmd.Process.Pid)
+		if err := os.WriteFile(file, []byte("5"), 0o600); err != nil {
+			return nil, fmt.Errorf("resetting the service's peak memory: %w", err)
+		}
+	}
+
+	s := &sampler{deployment: d, began: time.Now(), expected: visible, visible: visible, cpu: map[int]time.Duration{}}
+	s.readUsage(new(second))
+	return s, nil
+}
+
+func (s *sampler) elapsed() float64 { return time.Since(s.began).Round(time.Millisecond).Seconds() }
+
+// next waits for the end of the current second, and returns its sample.
+func (s *sampler) next(ctx context.Context) second {
+	pause.For(ctx, time.Second-time.Since(s.began)%time.Second)
+
+	got := s.deployment.clients.takeAnswers()
+	window := load.WindowOf(got.accepted, time.Second)
+	sample := second{
+		At:       s.elapsed(),
+		Accepted: window.Count,
+		Refused:  got.refused,
+		P50:      milliseconds(window.Quantile(0.5)),
+		P99:      milliseconds(window.Quantile(0.99)),
+	}
+	s.readUsage(&sample)
+
+	ctx, cancel := context.WithTimeout(ctx, countTimeout)
+	defer cancel()
+	visible, err := s.deployment.topic.count(ctx)
+	if err == nil {
+		s.visible = visible
+	}
+
+	s.expected += sample.Accepted
+	sample.Backlog = max(s.expected-s.visible, 0)
+	sample.BrokerSilent = err != nil
+	return sample
+}
+
+// readUsage fills in CPU time and memory. A process that is down counts as zero.
+func (s *sampler) readUsage(sample *second) {
+	d := s.deployment
+	sample.PostgresCPU = s.newCPUTime(usage.Tree, d.bench.stack.Postgres().PID())
+	sample.BrokerCPU = s.newCPUTime(usage.Process, d.bench.stack.Broker(0).PID())
+	sample.ClientsCPU = s.newCPUTime(usage.Process, os.Getpid())
+
+	for i := range d.replicas {
+		pid := d.replicas[i].Load().cmd.Process.Pid
+		sample.ServiceCPU += s.newCPUTime(usage.Process, pid)
+
+		peak, _ := peakMemory(pid)
+		sample.PeakMiB = max(sample.PeakMiB, peak)
+	}
+}
+
+// newCPUTime returns the milliseconds that a process has used since the last sample.
+func (s *sampler) newCPUTime(read func(pid int) (time.Duration, error), pid int) int64 {
+	total, err := read(pid)
+	if err != nil || total < s.cpu[pid] {
+		return 0
+	}
+
+	used := total - s.cpu[pid]
+	s.cpu[pid] = total
+	return used.Milliseconds()
+}
