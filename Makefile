@@ -7,7 +7,7 @@ MODEL ?= -count 20000
 FUZZTIME ?= 1m
 
 .DEFAULT_GOAL := help
-.PHONY: help run test test-all test-long test-quick compat upgrade-test release-test model faults screenshot lint generate manifests clients bench bench-quick vuln sbom release fuzz tools
+.PHONY: help run test test-all test-long test-quick compat upgrade-test release-test model faults screenshot lint generate manifests clients bench bench-quick bench-incidents vuln sbom release fuzz tools
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | sort | column -t -s $$'\t'
@@ -78,6 +78,10 @@ bench: ## compare the service with handlers that send no messages (see docs/benc
 bench-quick: ## the same in three minutes, with fewer contenders and shorter turns
 	go build -o bin/bench ./test/bench
 	@exec bin/bench -only plain,sql,go,ordered,outbox -rounds 3 -duration 2s -warm 1s -cold 3s -rates 0.5 -open-rounds 1 -linger 5s $(BENCH)
+
+bench-incidents: ## check in a few minutes that the service catches up after incidents; BENCH="-incidents all -ways all" takes about an hour
+	go build -o bin/bench ./test/bench
+	@exec bin/bench -incidents restart,power-cut -ways half-fallback,ordered-64,ordered-fallback-5000 -svg bin/incidents.svg $(BENCH)
 
 vuln: ## check dependencies for known vulnerabilities (needs the Internet)
 	go run golang.org/x/vuln/cmd/govulncheck@$(GOVULNCHECK_VERSION) ./...
