@@ -137,7 +137,13 @@ func (p *repair) protectGroups(ctx context.Context) error {
 		return nil
 	}
 
-	if err := p.awaitReports(ctx, lost); err != nil {
+	if !lost {
+		if found, err := p.hasGroups(ctx); err != nil || !found {
+			return err
+		}
+	}
+
+	if err := p.awaitReports(ctx); err != nil {
 		return err
 	}
 	cuts, groups, err := p.survey(ctx)
@@ -216,19 +222,20 @@ func (p *repair) isUnfinished(l txn.Loss) bool {
 		(l.NoticedAt.After(p.known.SeenAt) || l.NoticedAt.Equal(p.known.NoticedAt))
 }
 
-// awaitReports gives running consumers the time to pull or to report their
-// offsets. Without a known loss, it waits only if the broker knows any group.
-func (p *repair) awaitReports(ctx context.Context, lost bool) error {
-	if !lost {
-		firstQueues := slices.CompactFunc(p.allPlaces(), func(a, b place) bool { return a.topic == b.topic })
-		groups, err := gather(ctx, firstQueues, func(ctx context.Context, q place) ([]txn.GroupOffset, error) {
-			return p.reconciler.ports.Consumers.GroupOffsets(ctx, q.topic, q.Queue)
-		})
-		if err != nil || len(groups) == 0 {
-			return err
-		}
-	}
+// hasGroups reports whether the broker knows a consumer group of any topic of
+// the service.
+func (p *repair) hasGroups(ctx context.Context) (bool, error) {
+	firstQueues := slices.CompactFunc(p.allPlaces(), func(a, b place) bool { return a.topic == b.topic })
+	groups, err := gather(ctx, firstQueues, func(ctx context.Context, q place) ([]txn.GroupOffset, error) {
+		return p.reconciler.ports.Consumers.GroupOffsets(ctx, q.topic, q.Queue)
+	})
 
+	return len(groups) > 0, err
+}
+
+// awaitReports gives running consumers the time to pull or to report their
+// offsets. The comparison has used a part of that time already.
+func (p *repair) awaitReports(ctx context.Context) error {
 	elapsed := max(p.comparison.now().Sub(p.known.NoticedAt), 0)
 	pause.For(ctx, reportInterval-elapsed)
 

@@ -98,25 +98,32 @@ func (w *Watch) resendFirst(ctx context.Context, known txn.KnownBroker) error {
 			pause.For(ctx, w.timing.FirstBackoff)
 		}
 
-		for part := range slices.Chunk(ids, worker.ClaimLimit) {
+		// ResentIDs reads the whole backlog, so use its list as long as rows move.
+		for len(ids) > 0 {
+			part := ids[:min(len(ids), worker.ClaimLimit)]
 			visible, err := w.resend(ctx, known.Name, part)
 			if err != nil {
 				return err
 			}
-			if visible > 0 {
-				progress = time.Now()
-			}
-			if visible < len(part) { // the later parts must not overtake this one
+			if len(visible) == 0 {
 				break
 			}
+			progress = time.Now()
+
+			// The later rows must not overtake one that is left over.
+			sent := part[:len(visible)]
+			if slices.ContainsFunc(sent, func(id string) bool { return !visible[id] }) {
+				break
+			}
+			ids = ids[len(sent):]
 		}
 	}
 
 	return nil
 }
 
-// resend claims and sends rows, and returns how many are visible now.
-func (w *Watch) resend(ctx context.Context, broker string, ids []string) (visible int, err error) {
+// resend claims and sends rows, and returns the ids of those that are visible now.
+func (w *Watch) resend(ctx context.Context, broker string, ids []string) (map[string]bool, error) {
 	memory := w.memory.Share()
 	defer memory.Free()
 
@@ -124,15 +131,16 @@ func (w *Watch) resend(ctx context.Context, broker string, ids []string) (visibl
 		return w.store.ClaimResent(ctx, broker, ids)
 	})
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	for i := range claims {
 		claims[i].Resent = true
 	}
 
+	visible := make(map[string]bool)
 	for _, o := range w.courier.SendRows(context.WithoutCancel(ctx), claims) {
 		if o.IsVisible() {
-			visible++
+			visible[o.Message.TxID] = true
 		}
 	}
 
