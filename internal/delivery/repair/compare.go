@@ -38,7 +38,7 @@ var ErrReconnected error = txn.BrokerUnavailable(nil, "the connection to a broke
 //  3. It asks the broker's index for the rest, because a wrong clock may have
 //     hidden them.
 //  4. Before messages are sent again, it reads further in both directions,
-//     because a crash leaves holes in the index.
+//     where a crash may have left a hole in the index.
 //
 // A message that is still not found, and not deleted for its age, is missing.
 // No request for it is under way, because its row says delivered. So it can be
@@ -54,7 +54,10 @@ type comparison struct {
 	// automatic makes the comparison read the queues of a broker that was
 	// declared gone. Such a broker has just connected, and only has not
 	// answered a probe yet.
-	automatic     bool
+	automatic bool
+	// nearFirst makes step 1 read back a whole margin only for messages that are
+	// not near the times of their rows. It can overlook second copies.
+	nearFirst     bool
 	witnessBefore time.Time // see queue.witness
 
 	ahead   time.Duration // how far the database's clock is ahead of this process's
@@ -176,7 +179,7 @@ func (c *comparison) walk(
 // verdict.
 func (c *comparison) judge(ctx context.Context, rows []txn.Sent) (anomalies []judged, err error) {
 	began := time.Now()
-	if err := c.cover(ctx, rows); err != nil {
+	if err := c.search(ctx, rows); err != nil {
 		return nil, err
 	}
 
@@ -222,19 +225,46 @@ func (c *comparison) judge(ctx context.Context, rows []txn.Sent) (anomalies []ju
 
 func (q *queue) isRead() bool { return q.seen != nil && !q.absent && q.unreadable == nil }
 
+// search is step 1.
+func (c *comparison) search(ctx context.Context, rows []txn.Sent) error {
+	if !c.nearFirst {
+		return c.cover(ctx, rows)
+	}
+
+	// coverSpans subtracts the margin again.
+	near := func(row *txn.Sent) time.Time { return row.At.Add(c.reconciler.margin() - clockError) }
+	if err := c.coverSpans(ctx, spansOf(rows, near)); err != nil {
+		return err
+	}
+
+	var unseen []txn.Sent
+	for i := range rows {
+		if c.queues[placeOf(&rows[i])].seen[keyOf(rows[i].UniqKey)].copies == 0 {
+			unseen = append(unseen, rows[i])
+		}
+	}
+
+	return c.cover(ctx, unseen)
+}
+
 // cover reads the queues around the times of the rows.
 func (c *comparison) cover(ctx context.Context, rows []txn.Sent) error {
+	return c.coverSpans(ctx, spansOf(rows, func(row *txn.Sent) time.Time { return row.Earliest }))
+}
+
+// spansOf returns the span of the rows in each queue.
+func spansOf(rows []txn.Sent, since func(*txn.Sent) time.Time) map[place]span {
 	spans := make(map[place]span)
 	for i := range rows {
 		row := &rows[i]
 		s, ok := spans[placeOf(row)]
 		if !ok {
-			s = span{row.Earliest, row.At}
+			s = span{since(row), row.At}
 		}
-		spans[placeOf(row)] = span{earlier(s.since, row.Earliest), later(s.until, row.At)}
+		spans[placeOf(row)] = span{earlier(s.since, since(row)), later(s.until, row.At)}
 	}
 
-	return c.coverSpans(ctx, spans)
+	return spans
 }
 
 type span struct{ since, until time.Time }

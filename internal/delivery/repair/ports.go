@@ -10,9 +10,9 @@
 // Three callers share one comparison (compare.go):
 //
 //   - Repair runs after a broker has started again, and first finds out how far
-//     back the loss goes (repair.go). It also keeps consumer groups from
-//     skipping messages (cuts.go, groups.go), and Review finishes its open work
-//     later (review.go, resets.go);
+//     back the loss goes (repair.go, seal.go). It also keeps consumer groups
+//     from skipping messages (cuts.go, groups.go), and Review finishes its open
+//     work later (review.go, resets.go);
 //   - Reconcile compares a span of time for an operator (reconcile.go), and
 //     finds messages without a row (surplus.go);
 //   - Restore compares one row.
@@ -24,6 +24,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/delivery/evidence"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/txn/metrics"
 )
@@ -63,6 +64,9 @@ type Store interface {
 	// LastSent returns the broker's last row in a span of time, if a short
 	// search finds one.
 	LastSent(ctx context.Context, broker string, since, until time.Time) ([]txn.Sent, error)
+	// BusyTopic returns a topic of the broker, if a short search finds that many
+	// deliveries to the broker in a span of time. Otherwise it returns "".
+	BusyTopic(ctx context.Context, broker string, since, until time.Time, rows int) (string, error)
 	// Resend makes rows pending that have a body and have not changed since
 	// they were read, and returns their number. Their next holder sends them
 	// without looking for them.
@@ -131,6 +135,9 @@ type Store interface {
 // error has txn.ReasonNoQueue if the broker lacks the topic, and
 // txn.ReasonWithheld if it does not let the service read the queue.
 type Logs interface {
+	// Index stores and finds seals, which are index probes to the broker.
+	evidence.Index
+
 	// Brokers returns the names of the known brokers.
 	Brokers() []string
 	// Connection identifies the present connection to the broker, or is 0. A
@@ -183,11 +190,12 @@ type Reconciler struct {
 	ports  Ports
 	config Config
 	timing txn.Timing
+	seals  seals
 }
 
 // NewReconciler returns a Reconciler.
 func NewReconciler(ports Ports, config Config, timing txn.Timing) *Reconciler {
-	return &Reconciler{ports, config, timing}
+	return &Reconciler{ports: ports, config: config, timing: timing}
 }
 
 // Losses returns the losses of the last 30 days and all that wait, newest first.

@@ -17,6 +17,7 @@ import (
 // real ones, as far as it can make them.
 type world struct {
 	Store
+	Logs
 	Consumers
 	rows   []txn.Sent
 	queue  []txn.Queued

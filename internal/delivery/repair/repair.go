@@ -30,6 +30,8 @@ type repair struct {
 
 	// late means that the hold has ended, so new messages follow the cut.
 	late bool
+	// sealedAt is the time of a seal that has survived; zero: none.
+	sealedAt time.Time
 	// own lists the broker's queues of the service's topics.
 	own []place
 	// resent has the times at which the resent messages were first delivered.
@@ -148,7 +150,14 @@ func (p *repair) isRemoved(queue place) bool {
 // each message that it still has from the earlier run is a witness for all
 // before it. measure goes back in growing steps until it has passed a witness.
 // So its work grows with the lost span, and not with the table or the queues.
+//
+// All rows within a margin before the witness are compared, too. Rows do not
+// show the order of the log: the message of a slow request can be the last one
+// in the log, and be lost although the messages of all newer rows survive.
 func (p *repair) measure(ctx context.Context) error {
+	p.sealedAt = p.findSeal(ctx)
+	p.comparison.nearFirst = !p.late
+
 	floor := later(p.known.KnownSince, p.known.SeenAt.Add(-txn.RepairedSpan-p.reconciler.margin()))
 	since := later(p.comparison.witnessBefore.Add(-p.reconciler.margin()), floor)
 	until := p.comparison.now().Add(txn.ClockSkew)
@@ -193,6 +202,7 @@ func (p *repair) safeBefore() (safe time.Time) {
 		safe = oldest
 	}
 
+	safe = later(safe, p.sealedAt)
 	for _, q := range p.comparison.queues {
 		safe = later(safe, q.witness)
 	}

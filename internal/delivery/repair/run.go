@@ -92,6 +92,7 @@ func (w *Watch) Run(ctx context.Context) {
 	loops.Go(func() { pause.Every(ctx, w.timing.PollInterval, nil, w.scheduleSteps) })
 	loops.Go(func() { pause.Every(ctx, w.timing.ProbeInterval, nil, w.followLosses) })
 	loops.Go(func() { pause.Every(ctx, w.timing.ProbeInterval, nil, w.reviewLosses) })
+	loops.Go(func() { pause.Later(ctx, heartbeatInterval, w.sealLogs) })
 	loops.Wait()
 }
 

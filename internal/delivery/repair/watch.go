@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -83,6 +84,8 @@ type watchedBroker struct {
 	recordFailed bool      // NoticeRun has failed, so the others may wait for this replica to compare
 	reconnected  bool      // this replica has had another connection before
 	failingSince time.Time // of the tries to compare; zero: the last one has not failed
+
+	sealRefusedOn atomic.Uint64 // a connection; sealLog writes it outside of the steps
 }
 
 // IsStarting reports whether messages wait only because the watch has not looked

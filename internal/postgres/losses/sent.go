@@ -179,6 +179,33 @@ func (r *Repairs) LastSent(ctx context.Context, broker string, since, until time
 	return r.SentRow(ctx, id)
 }
 
+// busyTopic stops at the row that it needs. It reads only the newest entries of
+// each index, because a broker may have no rows at all.
+const busyTopic = `SELECT coalesce((SELECT topic FROM (
+		(SELECT topic, broker, delivery FROM txsvc.transactions
+			WHERE created_at >= $2 AND created_at < $3 ORDER BY created_at DESC LIMIT 10000)
+		UNION ALL
+		(SELECT topic, broker, delivery FROM txsvc.transactions
+			WHERE greatest(delivered_at, decided_at) - created_at > interval '10 seconds'
+				AND greatest(delivered_at, decided_at) >= $2 AND greatest(delivered_at, decided_at) < $3
+			ORDER BY greatest(delivered_at, decided_at) DESC LIMIT 10000)) AS t
+	WHERE broker = $1 AND delivery IN ('delivered', 'tracked') OFFSET $4::int - 1 LIMIT 1), '')`
+
+// BusyTopic returns a topic of the broker if the broker got about that many
+// messages or more in a span of time, and otherwise "".
+func (r *Repairs) BusyTopic(ctx context.Context, broker string, since, until time.Time, rows int) (string, error) {
+	var topic string
+	err := r.db.ByIndex(ctx, func(ctx context.Context, tx pgx.Tx) error {
+		// With old statistics, PostgreSQL would read and sort the whole span.
+		if _, err := tx.Exec(ctx, `SET LOCAL enable_sort = off`); err != nil {
+			return err
+		}
+		return tx.QueryRow(ctx, busyTopic, broker, since, until, rows).Scan(&topic)
+	})
+
+	return topic, postgres.Wrap(err, "counting the recent deliveries to broker %s", broker)
+}
+
 // messageIDs also finds published messages that are visible and have no row
 // yet. Those are in the batch that their topic's sender has taken.
 const messageIDs = `SELECT id, uniq_key FROM txsvc.transactions WHERE id = ANY ($1) AND state = 'committed'

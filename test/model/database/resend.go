@@ -62,6 +62,16 @@ func (s *Store) LastSent(ctx context.Context, broker string, since, until time.T
 	return page[max(len(page)-1, 0):], err
 }
 
+// BusyTopic implements repair.Store. A schedule has few messages, so one is enough.
+func (s *Store) BusyTopic(ctx context.Context, broker string, since, until time.Time, _ int) (string, error) {
+	last, err := s.LastSent(ctx, broker, since, until)
+	if len(last) == 0 {
+		return "", err
+	}
+
+	return last[0].Topic, err
+}
+
 // Resend implements repair.Store.
 func (s *Store) Resend(ctx context.Context, lost []txn.Sent, _, _ string) (int64, error) {
 	return statement(ctx, s, "resend", lost[0].ID, func() (n int64) {
