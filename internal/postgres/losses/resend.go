@@ -126,17 +126,15 @@ func (r *Repairs) ResentIDs(ctx context.Context, broker string, noticedAt time.T
 	return ids, postgres.Wrap(err, "listing the lost messages of broker %s", broker)
 }
 
-// inDoubt leaves out the rows that were certainly not sent; see txn.Claim.Unsent.
+// inDoubt leaves out the rows that were certainly not sent; see txn.Claim.IsInDoubt.
 // It does not read a large backlog to its end, and doubts all queues then.
 const inDoubt = `WITH pending AS MATERIALIZED (
-		SELECT broker, topic, queue_id, outbox, attempts, decided_at, lease_until, resent_at FROM txsvc.transactions
+		SELECT broker, topic, queue_id, outbox, attempts, decided_at, resent_at FROM txsvc.transactions
 		WHERE delivery = 'pending' AND ordered = ANY ('{f,t}')
 			AND outbox = ANY ('{f,t}') AND lease_until < 'infinity' LIMIT 100000)
 	SELECT topic, queue_id FROM pending
 	WHERE broker = $1 AND decided_at < $2
-		AND (resent_at < $2 OR NOT (
-			outbox AND attempts = 0
-			OR lease_until BETWEEN decided_at AND decided_at + $3::interval - interval '1 second'))
+		AND (resent_at < $2 OR NOT outbox OR attempts > 0)
 	UNION SELECT topic COLLATE "default", -1 FROM txsvc.senders WHERE places IS NOT NULL AND until < $2 + $3::interval
 	UNION SELECT '', -1 FROM pending HAVING count(*) = 100000`
 
