@@ -3,6 +3,7 @@ package delivery
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
 	"sync"
@@ -297,6 +298,8 @@ func (d *dispatcher) warn(ctx context.Context, g *group, err error) {
 	}
 }
 
+var errClaimTooSlow = errors.New("the time to write has passed")
+
 // adjustLimit sizes the next claim, so that its rows can be sent within their
 // time to write. Otherwise a slow database or a slow search could make the
 // dispatcher claim the same rows again and again, and send none.
@@ -311,7 +314,7 @@ func (d *dispatcher) adjustLimit(ctx context.Context, g *group, claims []txn.Cla
 	case timeLeft < 0 && visible < len(claims):
 		g.limit = cmp.Or(visible, len(claims)/4, 1)
 		d.log.WarnContext(ctx, "failed to deliver all claimed messages in time; claiming fewer",
-			"topic", g.Topic, "claimed", len(claims), "delivered", visible)
+			"topic", g.Topic, "claimed", len(claims), "delivered", visible, "error", errClaimTooSlow)
 	case timeLeft > d.timing.WriteTimeout/2, fitsOneBatch, g.limit < courier.MaxParallel:
 		g.limit = min(2*g.limit, worker.ClaimLimit)
 	}

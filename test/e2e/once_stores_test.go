@@ -66,6 +66,8 @@ func TestOnceWithHalfMessagesInRocksDB(t *testing.T) {
 		return nil
 	})
 
+	s.AwaitDelivery("last") // until the hold has ended, requests store no half messages
+
 	// RocksDB cannot be read from outside. A check-back about a newer half
 	// message shows that the scan has passed the older ones.
 	leaveOrphan(e, "newest")

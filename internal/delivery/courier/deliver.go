@@ -46,8 +46,9 @@ func (d *Courier) EndHalf(ctx context.Context, c txn.Claim, by string) bool {
 
 	err = d.broker.End(ctx, c.Half, txn.DecisionCommit, c.Lease.WriteBefore)
 	if txn.ReasonOf(err) == txn.ReasonHalfGone {
+		// Each message keeps its record, because package repeats ignores a text.
 		d.log.WarnContext(ctx, "the broker no longer has the half message, sending the stored body",
-			"id", c.Message.TxID, "error", err)
+			"id", c.Message.TxID, "error", err.Error())
 		err = d.broker.Send(ctx, c.Message, c.Lease.WriteBefore)
 	}
 

@@ -2,6 +2,7 @@ package courier
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -37,10 +38,12 @@ func (d *Courier) Reopen(ctx context.Context, m txn.Message, h txn.Half) (shown 
 	}
 
 	d.log.WarnContext(ctx, "the broker asks about a delivered message and does not show it; the message is pending again",
-		"id", m.TxID, "message_id", h.UniqKey)
+		"id", m.TxID, "message_id", h.UniqKey, "error", errNotShown)
 
-	return false, d.store.Reopen(ctx, m, "the broker does not show the message that it had confirmed")
+	return false, d.store.Reopen(ctx, m, errNotShown.Error())
 }
+
+var errNotShown = errors.New("the broker does not show the message that it had confirmed")
 
 // errUnsettled is the reason of a row that waits for evidence.
 var errUnsettled = &txn.SendError{

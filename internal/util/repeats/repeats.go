@@ -19,8 +19,8 @@ const Interval = 30 * time.Second
 // maxCauses bounds the memory. Warnings with further causes are all logged.
 const maxCauses = 1000
 
-// Handler is a slog.Handler that counts repeated warnings. Records of other
-// levels pass unchanged. It is safe for concurrent use.
+// Handler is a slog.Handler that counts repeated warnings with an attribute "error".
+// Other records pass unchanged. It is safe for concurrent use.
 type Handler struct {
 	slog.Handler
 
@@ -42,8 +42,10 @@ func New(next slog.Handler) *Handler {
 
 // Handle implements slog.Handler.
 func (h *Handler) Handle(ctx context.Context, r slog.Record) error {
-	if r.Level == slog.LevelWarn && h.countRepeat(causeOf(r), r) {
-		return nil
+	if r.Level == slog.LevelWarn {
+		if cause, ok := causeOf(r); ok && h.countRepeat(cause, r) {
+			return nil
+		}
 	}
 
 	return h.Handler.Handle(ctx, r)
@@ -103,8 +105,8 @@ func (h *Handler) logCount(s *series) {
 }
 
 // causeOf returns a text that is equal for warnings with the same message, place
-// and innermost error.
-func causeOf(r slog.Record) string {
+// and innermost error. hasError is false for a warning without an error.
+func causeOf(r slog.Record) (cause string, hasError bool) {
 	parts := []string{r.Message}
 	for attr := range r.Attrs {
 		switch attr.Key {
@@ -113,11 +115,12 @@ func causeOf(r slog.Record) string {
 		case "error":
 			if err, ok := attr.Value.Any().(error); ok {
 				parts = append(parts, wordsOf(err)...)
+				hasError = true
 			}
 		}
 	}
 
-	return strings.Join(parts, " ")
+	return strings.Join(parts, " "), hasError
 }
 
 // wordsOf returns the words of the innermost error, except those with digits,

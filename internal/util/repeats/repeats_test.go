@@ -36,9 +36,13 @@ func TestHandler(t *testing.T) {
 		}
 		log.Warn("failed", "error", errors.New("full"))
 		log.Warn("failed", "broker", "b", "error", errors.New("full"))
-		log.Error("parked")
-		log.Error("parked")
-		check(`failed id=0 error="no reply to 0"`, "failed error=full", "failed broker=b error=full", "parked", "parked")
+		check(`failed id=0 error="no reply to 0"`, "failed error=full", "failed broker=b error=full")
+
+		for range 2 {
+			log.Error("parked", "error", errors.New("large"))
+			log.Warn("moved")
+			check("parked error=large", "moved")
+		}
 
 		time.Sleep(Interval)
 		check(`failed id=9999 error="no reply to 9999" repeated=9999`)
