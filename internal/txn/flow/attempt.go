@@ -288,7 +288,7 @@ func (s *Service) finish(
 	case txn.OutcomeCommitted:
 		s.reached("committed")
 		t = o.Transaction
-		switch s.deliver(ctx, a, o, r.deadlines.end, r.endTurn) {
+		switch s.deliver(ctx, r, a, o) {
 		case leftPending:
 			s.store.EndAttempt(a.CreatedAt, true)
 		case buffered:
@@ -342,9 +342,8 @@ const (
 
 // deliver makes the message of a committed transaction visible: it ends the
 // half message, or leaves the message to the outbox.
-func (s *Service) deliver(
-	ctx context.Context, a *txn.Attempt, o txn.Outcome, deadline time.Time, endTurn func(),
-) deliveryProgress {
+func (s *Service) deliver(ctx context.Context, r *submission, a *txn.Attempt, o txn.Outcome) deliveryProgress {
+	deadline := r.deadlines.end
 	t := o.Transaction
 	lease := o.Lease
 	committedAt := time.Now()
@@ -354,8 +353,8 @@ func (s *Service) deliver(
 		return leftPending // another process delivered the message and marked the row
 	case a.Via == txn.ViaOutbox:
 		return s.deliverByOutbox(ctx, a, o, deadline)
-	case a.Kind.Ordered && !o.Head && !s.awaitHead(ctx, a.Kind, t, deadline):
-		s.moveToOutbox(ctx, a, lease, deadline, endTurn)
+	case a.Kind.Ordered && !o.Head && !s.awaitHead(ctx, r, t):
+		s.moveToOutbox(ctx, r, a, lease)
 		return leftPending
 	}
 
@@ -368,12 +367,12 @@ func (s *Service) deliver(
 	}
 
 	if s.deliveries.IsHeld(a.Waiting(), o.Lease) {
-		s.moveToOutbox(ctx, a, lease, deadline, endTurn)
+		s.moveToOutbox(ctx, r, a, lease)
 		return leftPending
 	}
 
 	stored := StoredHalf{Half: a.Half, Topic: a.Kind.Topic, Queue: a.Route.Queue, Since: a.CreatedAt}
-	answered := s.watchCall(a, endTurn)
+	answered := s.watchCall(a, r.endTurn)
 	err := s.halves.Commit(ctx, stored, lease.WriteBefore, deadline)
 	answered()
 	s.reached("end-answered")
@@ -389,7 +388,7 @@ func (s *Service) deliver(
 	s.log.WarnContext(ctx, "END_TRANSACTION failed; commit not confirmed, left to the dispatcher",
 		"id", t.ID, "kind", t.Kind, "error", err)
 	if txn.IsUnsent(err) { // the broker will not execute it, so the dispatcher need not wait
-		s.moveToOutbox(ctx, a, lease, deadline, endTurn)
+		s.moveToOutbox(ctx, r, a, lease)
 	} else if a.Kind.Ordered { // the key has a backlog from now on
 		s.deliveries.Wake(a.Waiting())
 	}

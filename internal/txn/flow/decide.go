@@ -189,7 +189,8 @@ func (s *Service) deliverDecided(ctx context.Context, d txn.Decided, deadline ti
 	}
 
 	outcome := txn.Outcome{Kind: txn.OutcomeCommitted, Transaction: t, Lease: d.Lease}
-	if s.deliver(ctx, a, outcome, deadline, nil) == confirmed {
+	r := &submission{kind: a.Kind, deadlines: stageDeadlines{end: deadline}}
+	if s.deliver(ctx, r, a, outcome) == confirmed {
 		t.Delivery = txn.DeliveryDelivered
 		t.DeliveredAt = time.Now().UTC().Truncate(time.Microsecond) // PostgreSQL stores microseconds
 		s.store.MarkDelivered(t.ID, t.DeliveredAt, t.Ordered)

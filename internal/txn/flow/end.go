@@ -8,14 +8,18 @@ import (
 )
 
 // awaitHead waits until all earlier messages of an ordered transaction's line
-// are visible, and reports whether they are.
-func (s *Service) awaitHead(ctx context.Context, kind *txn.Kind, t *txn.Transaction, deadline time.Time) bool {
+// are visible, and reports whether they are. The requests behind it wait too, so
+// it does not wait for messages that are known to be late.
+func (s *Service) awaitHead(ctx context.Context, r *submission, t *txn.Transaction) bool {
 	timeout := s.config.Timing.LineHeadTimeout
-	if kind.Fallback == txn.FallbackOutbox {
-		timeout = min(timeout, s.config.Timing.FallbackAfter)
+	if r.kind.Fallback == txn.FallbackOutbox {
+		timeout = min(timeout, s.config.Timing.FallbackAfter-time.Since(r.arrivedAt))
+	}
+	if timeout <= 0 || s.deliveries.Outlook(t.Waiting()) != txn.OutlookPrompt {
+		return false
 	}
 
-	ctx, cancel := withTimeoutBefore(ctx, timeout, deadline)
+	ctx, cancel := withTimeoutBefore(ctx, timeout, r.deadlines.end)
 	defer cancel()
 
 	return s.store.AwaitHead(ctx, t)
@@ -51,15 +55,14 @@ func (s *Service) release(ctx context.Context, a *txn.Attempt, lease txn.Lease, 
 // moveToOutbox is release for a half message that cannot be committed now. The
 // stored body will travel in a batch, so the half message is rolled back before
 // it causes check-backs.
-func (s *Service) moveToOutbox(
-	ctx context.Context, a *txn.Attempt, lease txn.Lease, deadline time.Time, endTurn func(),
-) {
+func (s *Service) moveToOutbox(ctx context.Context, r *submission, a *txn.Attempt, lease txn.Lease) {
+	deadline := r.deadlines.end
 	if !s.release(ctx, a, lease, deadline) {
 		return
 	}
 
-	if endTurn != nil {
-		endTurn()
+	if r.endTurn != nil {
+		r.endTurn()
 	}
 
 	ctx, cancel := withTimeoutBefore(ctx, s.config.Timing.RollbackTimeout, deadline)

@@ -125,3 +125,27 @@ func TestSlowBrokerRefusesNothing(t *testing.T) {
 		})
 	}
 }
+
+// A request that holds its key's turn does not wait for earlier messages if they
+// are known to be late, or if the request is late itself and has a fallback.
+func TestNoWaitBehindLateMessages(t *testing.T) {
+	for kind, meanwhile := range map[string]func(*world){
+		"ordered":  func(w *world) { w.late = true },
+		"fallback": func(w *world) { time.Sleep(w.timing.FallbackAfter) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t)
+			w.service.kinds[kind].kind.Ordered = true
+			w.run = func(a *txn.Attempt) txn.Outcome {
+				meanwhile(w)
+				o := w.commit(a)
+				o.Head = false
+				return o
+			}
+
+			got, err := w.submit(kind, "tx-1")
+			wantState(t, got, err, txn.StateCommitted, txn.DeliveryPending)
+			w.wantBrokerCalls("half key-1", "rollback key-1")
+		})
+	}
+}
