@@ -20,6 +20,10 @@ func TestHandler(t *testing.T) {
 			t.Helper()
 			synctest.Wait()
 
+			// The handler's timers write to out under this lock.
+			h.mu.Lock()
+			defer h.mu.Unlock()
+
 			var got []string
 			for line := range strings.Lines(out.String()) {
 				_, record, _ := strings.Cut(strings.TrimSpace(line), "msg=")
