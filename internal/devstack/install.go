@@ -11,7 +11,7 @@ import (
 
 // The pinned versions.
 const (
-	PostgresVersion = "18.1"
+	PostgresVersion = "18.6"
 	// RocketMQVersion is what txsvc dev and the tests run, with
 	// [IdleBrokerConfig]. 5.4.0 cannot start on Linux for arm64, because its
 	// RocksDB has no library for that platform.

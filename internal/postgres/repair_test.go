@@ -235,7 +235,7 @@ func TestRepairBesideUpdate(t *testing.T) {
 	lose := func(t *testing.T) (e *pgtest.Env, resend func() error) {
 		t.Helper()
 
-		e = pgtest.New(t)
+		e = pgtest.NewWithJoinFault(t)
 		sentRows(e, `SELECT n::text, 'k', 'delivered', 'x', n, n FROM generate_series(1, 10000) AS n`)
 		e.Exec(`UPDATE txsvc.transactions SET ordered = true, line = id::int WHERE id = ANY ($1)`, want)
 		e.Exec(`ANALYZE txsvc.transactions`)

@@ -39,7 +39,7 @@ func plainSite(t *testing.T, o devstack.Options) *site {
 
 // withDatabase gives the stack a database server of its own, which the faults stop.
 func withDatabase(o devstack.Options) devstack.Options {
-	o.PostgresVersion = cmp.Or(o.PostgresVersion, devstack.PostgresVersion)
+	o.PostgresVersion = cmp.Or(o.PostgresVersion, postgresVersions[len(postgresVersions)-1])
 	return o
 }
 

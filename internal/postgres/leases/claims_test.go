@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
 func TestClaimLines(t *testing.T) {
@@ -224,7 +225,7 @@ func TestGroups(t *testing.T) {
 func TestClaimLinesBesideUpdate(t *testing.T) {
 	t.Parallel()
 
-	e := setup(t)
+	e := env{pgtest.NewWithJoinFault(t)}
 	e.standing(4, 2500) // the other lines make PostgreSQL use the index on id
 	e.Exec(`ANALYZE txsvc.transactions`)
 

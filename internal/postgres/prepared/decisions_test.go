@@ -544,7 +544,8 @@ func TestHeldKey(t *testing.T) {
 // Decided transactions leave txsvc.prepared, although their participant is
 // asked about them at the same moment.
 func TestDecideBesideQuestions(t *testing.T) {
-	s := newSetup(t)
+	t.Parallel()
+	s := setup{pgtest.NewWithJoinFault(t), t}
 
 	ids := []string{"tx-1", "tx-2", "tx-3"}
 	for _, id := range ids {

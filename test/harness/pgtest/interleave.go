@@ -1,8 +1,13 @@
 package pgtest
 
 import (
+	"testing"
+
 	"github.com/jackc/pgx/v5"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 const (
@@ -17,6 +22,15 @@ const (
 		CREATE FUNCTION public.unnest(text[]) RETURNS SETOF text LANGUAGE sql
 			AS 'SELECT pg_advisory_xact_lock_shared(1, 1); SELECT pg_catalog.unnest($1)'`
 )
+
+// NewWithJoinFault is [New] on PostgreSQL 18.1, where a statement with a join can
+// skip the rows that [Env.Interleave] changes.
+func NewWithJoinFault(t testing.TB) *Env {
+	t.Helper()
+
+	_, url := stacktest.Lent(t, devstack.Options{DatabaseOnly: true, PostgresVersion: "18.1"})
+	return newMigrated(t, url, nil)
+}
 
 // Interleave calls update, which must update or claim transactions. It
 // commits the SQL change just after that statement has taken its snapshot, so
