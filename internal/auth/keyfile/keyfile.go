@@ -23,11 +23,16 @@ import (
 func Open(path string, log *slog.Logger) (*access.Keyring, *watch.Files, error) {
 	keyring := new(access.Keyring)
 	files, err := watch.Open("the file of API keys", []string{path}, func(texts [][]byte) error {
-		keys, err := Parse(path, texts[0])
-		if err == nil {
-			keyring.Set(keys)
+		keys, warning, err := Parse(path, texts[0])
+		if err != nil {
+			return err
 		}
-		return err
+		if warning != "" {
+			log.Warn("an API key names a kind or topic that matches nothing", "detail", warning)
+		}
+
+		keyring.Set(keys)
+		return nil
 	}, log)
 
 	return keyring, files, err
@@ -43,7 +48,17 @@ func List(path string) ([]access.Key, error) {
 		return nil, err
 	}
 
-	return Parse(path, text)
+	keys, _, err := Parse(path, text)
+	return keys, err
+}
+
+// Warning returns the warning of [Parse] for the file. It is empty if there is
+// none, or the file cannot be used.
+func Warning(path string) string {
+	text, _ := os.ReadFile(path) //nolint:gosec // the operator names it
+	_, warning, _ := Parse(path, text)
+
+	return warning
 }
 
 // Change replaces the keys of the file by the result of change. It creates the

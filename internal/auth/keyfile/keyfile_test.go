@@ -215,7 +215,7 @@ func TestMistakesAreNamed(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			_, err := keyfile.Parse("f", []byte(tc.text))
+			_, _, err := keyfile.Parse("f", []byte(tc.text))
 			if err == nil || err.Error() != tc.want {
 				t.Errorf("got %v, want %s", err, tc.want)
 			}
@@ -225,7 +225,7 @@ func TestMistakesAreNamed(t *testing.T) {
 		})
 	}
 
-	if keys, err := keyfile.Parse("f", []byte(good)); err != nil || len(keys) != 1 {
+	if keys, _, err := keyfile.Parse("f", []byte(good)); err != nil || len(keys) != 1 {
 		t.Errorf("the good one: got %v (%v)", keys, err)
 	}
 }
@@ -242,7 +242,7 @@ func FuzzParse(f *testing.F) {
 
 	place := regexp.MustCompile(`^f:[1-9][0-9]*: .`)
 	f.Fuzz(func(t *testing.T, text string) {
-		keys, err := keyfile.Parse("f", []byte(text))
+		keys, _, err := keyfile.Parse("f", []byte(text))
 		if err != nil && !place.MatchString(err.Error()) {
 			t.Errorf("got %v, want it to begin with a place", err)
 		}
@@ -408,12 +408,13 @@ func TestMissingFileIsAnErrorAtTheStart(t *testing.T) {
 }
 
 // TestEverySpaceReplaced: wherever a tab or a no-break space stands in the place
-// of a space, the file means the same, or the error has the line and the cause.
+// of a space, the file means the same, or the error or warning has the line and
+// the cause.
 func TestEverySpaceReplaced(t *testing.T) {
 	text := "keys:\n  - name: a\n    hash: " + access.HashOf("a").String() + "\n    scopes: [submit, read]\n" +
 		"    kinds: [a, b]\n    topics:\n      - t\n      - u\n    tenant: acme #1\n" +
 		"  - {name: b, scopes: [read], hash: " + access.HashOf("b").String() + "}\n"
-	want, err := keyfile.Parse("f", []byte(text))
+	want, _, err := keyfile.Parse("f", []byte(text))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -426,7 +427,10 @@ func TestEverySpaceReplaced(t *testing.T) {
 
 			changed := text[:i] + character + text[i+1:]
 			line := 1 + strings.Count(text[:i], "\n")
-			got, err := keyfile.Parse("f", []byte(changed))
+			got, warning, err := keyfile.Parse("f", []byte(changed))
+			if warning != "" {
+				err = errors.New(warning)
+			}
 			if err == nil {
 				if !reflect.DeepEqual(got, want) {
 					t.Errorf("%q: got %+v, want %+v", changed, got, want)
@@ -445,7 +449,7 @@ func TestEverySpaceReplaced(t *testing.T) {
 func TestOneNoBreakSpaceAsIndentation(t *testing.T) {
 	text := "keys:\n\u00a0- name: a\n    hash: " + access.HashOf("a").String() + "\n    scopes: [read]\n"
 
-	_, err := keyfile.Parse("f", []byte(text))
+	_, _, err := keyfile.Parse("f", []byte(text))
 	if want := "f:2:1: here is the character U+00A0"; err == nil || !strings.HasPrefix(err.Error(), want) {
 		t.Errorf("got %v, want %s", err, want)
 	}
@@ -460,9 +464,30 @@ func TestFilesFromWindows(t *testing.T) {
 	}
 
 	for _, file := range [][]byte{[]byte(text), wide} {
-		keys, err := keyfile.Parse("f", file)
+		keys, _, err := keyfile.Parse("f", file)
 		if err != nil || len(keys) != 1 || keys[0].Name != "n" {
 			t.Errorf("got %+v (%v), want the key n", keys, err)
 		}
+	}
+}
+
+// A missing comma does not stop the start, and gives the key neither topic.
+func TestMissingComma(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "keys.yaml")
+	text := "keys:\n- name: a\n  hash: " + access.HashOf("a").String() + "\n  scopes: [read]\n  topics: [orders payments]"
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	const want = "keys.yaml:5: keys[0].topics: has a name with a space"
+	var log strings.Builder
+	_, _, err := keyfile.Open(path, slog.New(slog.NewTextHandler(&log, nil)))
+	if err != nil || !strings.Contains(log.String(), want) || !strings.Contains(keyfile.Warning(path), want) {
+		t.Errorf("got %v and the log %q, want only the warning %q", err, log.String(), want)
+	}
+
+	keys, err := keyfile.List(path)
+	if err != nil || !reflect.DeepEqual(keys[0].Topics, []string{"orders payments"}) {
+		t.Errorf("got %+v, %v, want one topic with a space", keys, err)
 	}
 }

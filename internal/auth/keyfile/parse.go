@@ -1,6 +1,7 @@
 package keyfile
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -19,41 +20,43 @@ import (
 )
 
 // Parse returns the keys in the text of a file. The error describes the first
-// mistake, with the name of the file, the line and the field. It does not
-// repeat the text, which may contain secrets.
-func Parse(name string, text []byte) ([]access.Key, error) {
-	text, err := plaintext.UTF8(text)
+// mistake, with the name of the file, the line and the field. The warning does
+// the same for the first kind or topic that can match nothing. Neither repeats
+// the text, which may contain secrets.
+func Parse(name string, text []byte) (keys []access.Key, warning string, err error) {
+	text, err = plaintext.UTF8(text)
 	if err != nil {
 		line := 1
 		if located, ok := errors.AsType[*plaintext.EncodingError](err); ok {
 			line = located.Line
 		}
-		return nil, fmt.Errorf("%s:%d: %w", name, line, err)
+		return nil, "", fmt.Errorf("%s:%d: %w", name, line, err)
 	}
 
-	keys, err := parse(name, text)
-	if err == nil {
-		return keys, nil
+	p := newReader(name)
+	if err := p.readDocument(text); err != nil {
+		return nil, "", blame(name, text, err)
+	}
+	if p.warning != nil {
+		warning = blame(name, text, p.warning).Error()
 	}
 
-	suspect, found := plaintext.BlameInYAML(string(text), func(text string) string {
-		_, err := parse(name, []byte(text))
-		return fmt.Sprint(err)
-	})
-	if found {
-		return nil, fmt.Errorf("%s:%d:%d: %s", name, suspect.Line, suspect.Column, suspect.Cause)
-	}
-
-	return nil, err
+	return p.keys, warning, nil
 }
 
-func parse(name string, text []byte) ([]access.Key, error) {
-	p := &reader{name: name, seen: make(map[access.Hash]bool)}
-	if err := p.readDocument(text); err != nil {
-		return nil, err
+// blame returns the place of an invisible character that causes the mistake, or
+// else the mistake itself.
+func blame(name string, text []byte, mistake error) error {
+	suspect, found := plaintext.BlameInYAML(string(text), func(text string) string {
+		p := newReader(name)
+		err := p.readDocument([]byte(text))
+		return fmt.Sprint(cmp.Or(err, p.warning))
+	})
+	if !found {
+		return mistake
 	}
 
-	return p.keys, nil
+	return fmt.Errorf("%s:%d:%d: %s", name, suspect.Line, suspect.Column, suspect.Cause)
 }
 
 // syntaxCause explains a message of the YAML parser. It never returns the
@@ -72,10 +75,13 @@ func syntaxCause(message string) string {
 }
 
 type reader struct {
-	name string
-	keys []access.Key
-	seen map[access.Hash]bool
+	name    string
+	keys    []access.Key
+	seen    map[access.Hash]bool
+	warning error // the first one
 }
+
+func newReader(name string) *reader { return &reader{name: name, seen: make(map[access.Hash]bool)} }
 
 func (p *reader) errorf(at ast.Node, field, format string, args ...any) error {
 	line := 1
@@ -174,6 +180,7 @@ func (p *reader) readKey(n ast.Node, at string) error {
 		if mistake := read[field](fields[field]); mistake != "" {
 			return p.errorf(fields[field], at+"."+field, "%s", mistake)
 		}
+		p.warnOfJoinedItems(fields[field], at+"."+field)
 	}
 
 	if err := k.Check(); err != nil {
@@ -231,9 +238,6 @@ func readTextList[T ~string](n ast.Node, to *[]T) (mistake string) {
 		if mistake := readText(item, &word); mistake != "" {
 			return "must be a list of texts that are not empty"
 		}
-		if mistake := checkUnquoted(item); mistake != "" {
-			return mistake
-		}
 		*to = append(*to, T(word))
 	}
 
@@ -241,6 +245,21 @@ func readTextList[T ~string](n ast.Node, to *[]T) (mistake string) {
 		return "must not be an empty list: leave the field out for all"
 	}
 	return ""
+}
+
+// warnOfJoinedItems checks the items of a list. A warning is enough, because such
+// an item gives the key no right.
+func (p *reader) warnOfJoinedItems(n ast.Node, field string) {
+	list, ok := n.(*ast.SequenceNode)
+	if !ok {
+		return
+	}
+
+	for _, item := range list.Values {
+		if mistake := checkUnquoted(item); mistake != "" && p.warning == nil {
+			p.warning = p.errorf(n, field, "%s", mistake)
+		}
+	}
 }
 
 // checkUnquoted returns the mistake in a list item without quotes, or "". YAML
