@@ -19,8 +19,8 @@ import (
 // open returns a handle for migrations. It ignores pool parameters in the URL,
 // and turns off the user's statement timeout, because large tables take long to
 // change. Connections are reset before they are reused. notify gets the warnings
-// of migrations.
-func open(url string, notify func(string)) (*sql.DB, error) {
+// of migrations. The sessions switch to the role, unless it is empty.
+func open(url, role string, notify func(string)) (*sql.DB, error) {
 	config, err := pgurl.Parse(url)
 	if err != nil {
 		return nil, err
@@ -33,13 +33,21 @@ func open(url string, notify func(string)) (*sql.DB, error) {
 	params["application_name"] = "txsvc migrate"
 	config.ConnConfig.OnNotice = warningHandler(notify)
 
+	beginSession := func(ctx context.Context, conn *pgx.Conn) error {
+		if err := refusePooler(ctx, conn); err != nil || role == "" {
+			return err
+		}
+
+		_, err := conn.Exec(ctx, `SELECT set_config('role', $1, false)`, role)
+		return err
+	}
 	resetSession := func(ctx context.Context, conn *pgx.Conn) error {
 		_, err := conn.Exec(ctx, `RESET lock_timeout`)
 		return err
 	}
 
 	db := stdlib.OpenDB(*config.ConnConfig,
-		stdlib.OptionAfterConnect(refusePooler),
+		stdlib.OptionAfterConnect(beginSession),
 		stdlib.OptionResetSession(resetSession))
 	return db, nil
 }
@@ -76,7 +84,7 @@ func refusePooler(ctx context.Context, conn *pgx.Conn) error {
 // the version tables. The lock ends with its connection, so a crash cannot
 // leave it behind.
 func withMigrationLock(ctx context.Context, url string, notify func(string), do func(*sql.DB) error) error {
-	db, err := open(url, notify)
+	db, err := open(url, "", notify)
 	if err != nil {
 		return err
 	}
@@ -94,7 +102,7 @@ func withMigrationLock(ctx context.Context, url string, notify func(string), do 
 	if err := acquireLock(ctx, conn, notify); err != nil {
 		return fmt.Errorf("waiting for other migrations: %w", err)
 	}
-	if err := createSchema(ctx, conn); err != nil {
+	if err := createSchema(ctx, db); err != nil {
 		return err
 	}
 
@@ -122,8 +130,8 @@ func acquireLock(ctx context.Context, conn *sql.Conn, notify func(string)) error
 }
 
 // createSchema creates the schema txsvc, unless it exists.
-func createSchema(ctx context.Context, conn *sql.Conn) error {
-	_, err := conn.ExecContext(ctx, `CREATE SCHEMA IF NOT EXISTS txsvc`)
+func createSchema(ctx context.Context, db *sql.DB) error {
+	_, err := db.ExecContext(ctx, `CREATE SCHEMA IF NOT EXISTS txsvc`)
 	if err == nil {
 		return nil
 	}
@@ -133,8 +141,13 @@ func createSchema(ctx context.Context, conn *sql.Conn) error {
 			"or default_transaction_read_only is on for the database or the user")
 	}
 
-	// A dump leaves out the rights on the database.
 	if hasCode(err, insufficientPrivilege) {
+		// A member of the owner needs no rights of its own.
+		if o, _ := findOwner(ctx, db); o.canSwitch {
+			return nil
+		}
+
+		// A dump leaves out the rights on the database.
 		err = fmt.Errorf("%w; let an administrator run txsvc migrate grants --apply, also after a restore", err)
 	}
 

@@ -37,7 +37,8 @@ const detach = `
 	UPDATE txsvc.transactions SET delivery = 'none', delivered_at = NULL, lease_until = NULL, last_error = NULL,
 		decided_at = coalesce(decided_at, now()) WHERE delivery <> 'none';
 	UPDATE txsvc.senders
-		SET places = NULL, routes = NULL, brokers = NULL, queues = NULL, selectors = NULL, reasons = NULL;
+		SET places = NULL, routes = NULL, brokers = NULL, queues = NULL, selectors = NULL, reasons = NULL
+		WHERE places IS NOT NULL;
 	TRUNCATE txsvc.published, txsvc.prepared, txsvc.producers, txsvc.visible, txsvc.brokers, txsvc.losses;
 	INSERT INTO txsvc.audit (request_id, principal, remote, action, outcome)
 		VALUES (gen_random_uuid(), session_user, coalesce(host(inet_client_addr()), ''),
@@ -48,7 +49,7 @@ const detach = `
 // returns an error, or if a replica is connected.
 func Detach(ctx context.Context, url string, notify func(string), confirm func(Copy) error) error {
 	return withMigrationLock(ctx, url, notify, func(db *sql.DB) error {
-		if err := checkDetachable(ctx, db); err != nil {
+		if err := checkDetachable(ctx, db, notify); err != nil {
 			return err
 		}
 
@@ -62,7 +63,7 @@ func Detach(ctx context.Context, url string, notify func(string), confirm func(C
 
 		return retryOnLockTimeout(ctx, db, notify, func() error {
 			// A replica may have started during the question, or the wait for a lock.
-			if err := checkDetachable(ctx, db); err != nil {
+			if err := checkDetachable(ctx, db, notify); err != nil {
 				return err
 			}
 
@@ -72,7 +73,7 @@ func Detach(ctx context.Context, url string, notify func(string), confirm func(C
 	})
 }
 
-func checkDetachable(ctx context.Context, db *sql.DB) error {
+func checkDetachable(ctx context.Context, db *sql.DB, notify func(string)) error {
 	const query = `SELECT to_regclass('txsvc.losses') IS NOT NULL,
 		EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'txsvc')`
 
@@ -81,7 +82,7 @@ func checkDetachable(ctx context.Context, db *sql.DB) error {
 		return fmt.Errorf("looking for running replicas: %w", err)
 	}
 
-	subscribed, err := isSubscribed(ctx, db, "txsvc.transactions")
+	subscribed, err := isSubscribed(ctx, db, "txsvc.transactions", notify)
 	switch {
 	case err != nil:
 		return fmt.Errorf("looking for subscriptions: %w", err)

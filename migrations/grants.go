@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/txsvc/txsvc/internal/util/pgurl"
 )
@@ -54,7 +55,8 @@ func Grants(r Roles) (string, error) {
 	return placeholders.Replace(text + grantsOfSchema), nil
 }
 
-// Grant runs the statements of Grants in one transaction.
+// Grant runs the statements of Grants in one transaction. Then it gives the owner
+// the objects that an administrator has created.
 func Grant(ctx context.Context, url string, r Roles) error {
 	return GrantTelling(ctx, url, func(string) {}, r)
 }
@@ -72,15 +74,13 @@ func GrantTelling(ctx context.Context, url string, notify func(string), r Roles)
 		return err
 	}
 	config.ConnConfig.OnNotice = warningHandler(notify)
+	config.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeExec // works behind a pooler, too
 
-	conn, err := pgx.ConnectConfig(ctx, config.ConnConfig)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
+	db := stdlib.OpenDB(*config.ConnConfig)
+	defer db.Close()
 
 	// Several statements without BEGIN are one transaction.
-	_, err = conn.PgConn().Exec(ctx, text).ReadAll()
+	_, err = db.ExecContext(ctx, text)
 	if hasCode(err, insufficientPrivilege) {
 		return fmt.Errorf("granting rights: %w; an administrator who is no superuser needs CREATEROLE, "+
 			"and has to be a member of the roles that own the database and the tables: "+
@@ -90,7 +90,7 @@ func GrantTelling(ctx context.Context, url string, notify func(string), r Roles)
 		return fmt.Errorf("granting rights: %w", err)
 	}
 
-	return nil
+	return transferToOwner(ctx, db, notify)
 }
 
 func quoteIdentifier(name string) string { return pgx.Identifier{name}.Sanitize() }
@@ -120,6 +120,16 @@ begin
     end if;
 end $$;
 create schema if not exists txsvc authorization {owner};
+-- If an administrator has created the schema, the owner gets it. The administrator's next "txsvc migrate up" transfers its objects.
+do $$
+begin
+    if exists (select from pg_namespace where nspname = 'txsvc'
+            and pg_has_role(nspowner, {owner name}, 'usage') and pg_has_role(nspowner, 'usage')) then
+        alter schema txsvc owner to {owner};
+    end if;
+end $$;
+-- After a restore without rights, everybody may publish. The grants below would hide that from "txsvc migrate up".
+` + revokePublicExecute + `;
 grant usage on schema txsvc to {service};
 grant select, insert, update, delete on all tables in schema txsvc to {service};
 grant usage, select, update on all sequences in schema txsvc to {service};

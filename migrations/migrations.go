@@ -45,6 +45,9 @@ type Status struct {
 // lock, because other sessions queue behind it. It tries again for two minutes,
 // and then returns an error that names the lock's holders. After a dump and
 // restore, Up repairs what it can, or names the way out.
+//
+// All objects in the schema txsvc belong to its owner afterwards, also if a
+// superuser or a member of that role migrates.
 func Up(ctx context.Context, url string, sets ...Set) error {
 	return UpTelling(ctx, url, func(string) {}, sets...)
 }
@@ -52,40 +55,52 @@ func Up(ctx context.Context, url string, sets ...Set) error {
 // UpTelling is like Up, and calls notify with each reason for waiting and each
 // warning of a migration.
 func UpTelling(ctx context.Context, url string, notify func(string), sets ...Set) error {
-	return withMigrationLock(ctx, url, notify, func(db *sql.DB) error {
-		if err := checkEncoding(ctx, db); err != nil {
+	return withOwner(ctx, url, notify, func(as logins) error {
+		if err := checkEncoding(ctx, as.owner); err != nil {
 			return err
 		}
-		if err := removeSchemaFromPath(ctx, db); err != nil {
+		if err := removeSchemaFromPath(ctx, as.user); err != nil {
 			return err
+		}
+		if _, err := as.user.ExecContext(ctx, createPublisherRole); err != nil {
+			return fmt.Errorf("creating the role txsvc_publisher: %w", err)
 		}
 
 		for _, set := range sets {
-			if err := applySet(ctx, db, set, notify); err != nil {
+			if err := applySet(ctx, as, set, notify); err != nil {
 				return err
 			}
 		}
 
-		_, err := db.ExecContext(ctx, restrictExampleVersions+";"+grantToPublishers)
+		// The user may have created the example's version table.
+		if err := transferToOwner(ctx, as.user, notify); err != nil {
+			return err
+		}
+		if found, _ := describeMisowned(ctx, as.user); found != "" {
+			notify(found + ": " + OwnersWayOut)
+		}
+
+		_, err := as.owner.ExecContext(ctx, restrictExampleVersions+";"+grantToPublishers)
 		return err
 	})
 }
 
 // applySet applies the missing migrations of one set.
-func applySet(ctx context.Context, db *sql.DB, set Set, notify func(string)) error {
+func applySet(ctx context.Context, as logins, set Set, notify func(string)) error {
+	db := as.of(set)
 	provider, err := newProvider(db, set)
 	if err != nil {
 		return err
 	}
 
-	if err := prepareSubscriber(ctx, db, set, notify); err != nil {
+	if err := prepareSubscriber(ctx, as, set, notify); err != nil {
 		return fmt.Errorf("preparing a logical subscriber for the %s migrations: %w", set, err)
 	}
 	if err := repair(ctx, db, set, notify); err != nil {
 		return err
 	}
 
-	err = retryOnLockTimeout(ctx, db, notify, func() error {
+	err = retryOnLockTimeout(ctx, as.user, notify, func() error {
 		_, err := provider.Up(ctx)
 		return err
 	})
@@ -152,7 +167,8 @@ func checkEncoding(ctx context.Context, db *sql.DB) error {
 // Down reverts the newest applied migration of the set, and calls notify with the
 // reason when it waits. The data of dropped tables and columns is lost.
 func Down(ctx context.Context, url string, notify func(string), set Set) error {
-	return withMigrationLock(ctx, url, notify, func(db *sql.DB) error {
+	return withOwner(ctx, url, notify, func(as logins) error {
+		db := as.of(set)
 		provider, err := newProvider(db, set)
 		if err != nil {
 			return err
@@ -162,7 +178,7 @@ func Down(ctx context.Context, url string, notify func(string), set Set) error {
 			return err
 		}
 
-		err = retryOnLockTimeout(ctx, db, notify, func() error {
+		err = retryOnLockTimeout(ctx, as.user, notify, func() error {
 			_, err := provider.Down(ctx)
 			return err
 		})
@@ -180,7 +196,26 @@ func Down(ctx context.Context, url string, notify func(string), set Set) error {
 // List returns all migrations of the sets, oldest first. It changes nothing, so
 // it needs only the right to read.
 func List(ctx context.Context, url string, sets ...Set) ([]Status, error) {
-	db, err := open(url, func(string) {})
+	list, err := listAs(ctx, url, "", sets)
+	if !hasCode(err, insufficientPrivilege) {
+		return list, err
+	}
+
+	// A member of the owner may not inherit its rights.
+	db, openErr := open(url, "", func(string) {})
+	if openErr != nil {
+		return nil, openErr
+	}
+	defer db.Close()
+
+	if o, _ := findOwner(ctx, db); o.canSwitch {
+		return listAs(ctx, url, o.name, sets)
+	}
+	return nil, err
+}
+
+func listAs(ctx context.Context, url, role string, sets []Set) ([]Status, error) {
+	db, err := open(url, role, func(string) {})
 	if err != nil {
 		return nil, err
 	}

@@ -50,7 +50,7 @@ BEGIN
 				AND (prosecdef OR proname IN ('publish', 'grant_publish')) LOOP
 			EXECUTE format('REVOKE ALL ON FUNCTION %s FROM PUBLIC', own);
 		END LOOP;
-		RAISE WARNING 'the database was restored without rights: run txsvc migrate grants, and txsvc.grant_publish for each role that publishes';
+		RAISE WARNING 'the database was restored without rights: it needs txsvc migrate grants, and txsvc.grant_publish for each role that publishes';
 	END IF;
 END $$`
 
@@ -135,7 +135,7 @@ func restoreVersionTable(ctx context.Context, db *sql.DB, set Set, notify func(s
 // Lacking returns the tables, functions and keys that the database should have
 // after its applied core migrations, and does not. It changes nothing.
 func Lacking(ctx context.Context, url string) ([]string, error) {
-	db, err := open(url, func(string) {})
+	db, err := open(url, "", func(string) {})
 	if err != nil {
 		return nil, err
 	}
@@ -173,6 +173,12 @@ func missingObjects(ctx context.Context, db *sql.DB) ([]string, error) {
 // failure or nil. It returns an error with the way out if a restore is the
 // likely cause.
 func explainFailure(ctx context.Context, db *sql.DB, set Set, failure error) error {
+	if hasCode(failure, insufficientPrivilege) {
+		if found, _ := describeMisowned(ctx, db); found != "" {
+			return fmt.Errorf("%w; %s: %s", failure, found, OwnersWayOut)
+		}
+	}
+
 	if failure != nil {
 		if owner, _ := otherOwner(ctx, db, set); owner != "" {
 			return fmt.Errorf("%w; the tables belong to the role %s, as after a restore with --no-owner: "+
@@ -191,7 +197,7 @@ func explainFailure(ctx context.Context, db *sql.DB, set Set, failure error) err
 
 	if hasCode(failure, duplicateTable, duplicateColumn, duplicateFunction, duplicateObject) {
 		return fmt.Errorf("%w; the tables are newer than the list of migrations, as after a restore of older rows: "+
-			"run DELETE FROM %s, and migrate again", failure, set.table())
+			"run DELETE FROM %s WHERE true, and migrate again", failure, set.table())
 	}
 
 	if failure != nil {

@@ -92,7 +92,11 @@ func pathWithoutUser(ctx context.Context, db *sql.DB) (path string, inPath bool,
 		FROM regexp_matches(current_setting('search_path'), '("(?:[^"]|"")*"|[^,"\s]+)', 'g')
 			WITH ORDINALITY AS element (m, n)`
 
-	if err := db.QueryRowContext(ctx, query).Scan(&path, &inPath); err != nil {
+	err = db.QueryRowContext(ctx, query).Scan(&path, &inPath)
+	if hasCode(err, insufficientPrivilege) { // without pg_settings, the path may be from the URL
+		return "", false, nil
+	}
+	if err != nil {
 		return "", false, fmt.Errorf("reading the search path: %w", err)
 	}
 

@@ -11,6 +11,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/txsvc/txsvc/migrations"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
@@ -78,4 +79,36 @@ func awaitNothingUnsent(e *servicetest.Env) {
 		}
 		return nil
 	})
+}
+
+// logins has the database URLs of the manual's roles, and of a member of the owner.
+type logins struct{ owner, member, service string }
+
+// grantRoles creates the roles of docs/deploy.md, with rights on the tables that
+// the schema public has now.
+func grantRoles(e *servicetest.Env) logins {
+	e.T.Helper()
+	u, err := url.Parse(e.DatabaseURL)
+	if err != nil {
+		e.T.Fatal(err)
+	}
+
+	name := func(role string) string { return "shop_" + role + "_" + e.Group[2:] }
+	create := func(role, attributes string) string {
+		e.Exec(`CREATE ROLE ` + name(role) + ` LOGIN PASSWORD 'secret' ` + attributes)
+		u.User = url.UserPassword(name(role), "secret")
+		return u.String()
+	}
+	created := logins{
+		owner:   create("owner", ""),
+		member:  create("member", "IN ROLE "+name("owner")),
+		service: create("service", ""),
+	}
+
+	roles := migrations.Roles{Owner: name("owner"), Service: name("service"), Tables: "public"}
+	if err := migrations.Grant(e.T.Context(), e.DatabaseURL, roles); err != nil {
+		e.T.Fatal(err)
+	}
+
+	return created
 }

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"os/exec"
 	"slices"
 	"strings"
 	"sync"
@@ -27,7 +28,9 @@ const upgradeStep = 500
 // TestUpgrade follows docs/operations.md#upgrading under load: from each
 // released commit to the current program, back, and forward again. No request
 // fails except by 503 with Retry-After, stored transactions keep their answers,
-// and each message is visible once, in order.
+// and each message is visible once, in order. It uses the manual's roles: the
+// owner installs, a superuser upgrades and goes back, and a member of the owner
+// upgrades again.
 func TestUpgrade(t *testing.T) {
 	for _, r := range releases {
 		t.Run(r.commit, func(t *testing.T) {
@@ -39,17 +42,18 @@ func TestUpgrade(t *testing.T) {
 			}
 
 			e := withCountedKinds(servicetest.NewEnvOn(t, stacktest.NewDatabase(t), stacktest.Shared(t).Nameservers))
-			e.Migrate(old)
+			f := &fleet{Env: e, logins: grantRoles(e)}
+			f.migrateUp(old, f.logins.owner)
 			e.Binary = old
-			f := &fleet{Env: e, running: e.Replicas(2)}
+			f.running = []*servicetest.Service{f.startReplica(), f.startReplica()}
 			stop := f.load()
 			defer stop()
 
-			f.upgrade(current)
+			f.upgrade(current, e.DatabaseURL)
 			f.compareAnswers(func(a storedAnswer) (*http.Response, error) { return f.submit(a.request) })
 			f.downgrade(r, old)
 			f.compareAnswers(f.lookUp)
-			f.upgrade(current)
+			f.upgrade(current, f.logins.member)
 			stop()
 			f.compareAnswers(f.lookUp)
 
@@ -65,6 +69,7 @@ func TestUpgrade(t *testing.T) {
 // fleet has replicas behind a balancer, and clients that post to them.
 type fleet struct {
 	*servicetest.Env
+	logins   logins
 	balancer sync.RWMutex // read-locked during each request
 	running  []*servicetest.Service
 	refused  atomic.Int64
@@ -158,11 +163,25 @@ func (f *fleet) awaitProgress() {
 	}
 }
 
-func (f *fleet) upgrade(program string) {
+func (f *fleet) upgrade(program, databaseURL string) {
 	f.awaitProgress()
-	f.Migrate(program)
+	f.migrateUp(program, databaseURL)
 	f.awaitProgress()
 	f.replace(program)
+
+	execIn(f.T, f.logins.service, `BEGIN; SELECT txsvc.publish('`+f.Topic+`', 'k', 'x'); ROLLBACK`)
+}
+
+func (f *fleet) migrateUp(program, databaseURL string) {
+	up := exec.CommandContext(f.T.Context(), program, "migrate", "up")
+	up.Env = []string{"TXSVC_DATABASE_URL=" + databaseURL}
+	if out, err := up.CombinedOutput(); err != nil {
+		f.T.Fatalf("migrate up: %v\n%s", err, out)
+	}
+}
+
+func (f *fleet) startReplica() *servicetest.Service {
+	return f.Start("TXSVC_DATABASE_URL=" + f.logins.service).Ready()
 }
 
 // replace replaces one replica after the other, so that both programs work at
@@ -170,7 +189,7 @@ func (f *fleet) upgrade(program string) {
 func (f *fleet) replace(program string) {
 	f.Binary = program
 	for i, before := range f.running {
-		next := f.Start().Ready()
+		next := f.startReplica()
 		f.balancer.Lock()
 		f.running[i] = next
 		f.balancer.Unlock()
@@ -200,7 +219,9 @@ func (f *fleet) restart(to release, program string) {
 
 	f.migrateDown(to.schema)
 	f.Binary = program
-	f.running = f.Replicas(len(f.running))
+	for i := range f.running {
+		f.running[i] = f.startReplica()
+	}
 }
 
 // migrateDown repeats `txsvc migrate down` until the schema has this version.
