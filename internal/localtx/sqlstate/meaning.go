@@ -87,6 +87,8 @@ func meaningOf(e *pgconn.PgError) meaning {
 	switch {
 	case sessions.PlansStale(e):
 		return rerun
+	case isNotifyQueueFull(e):
+		return outage
 	case e.Code == resultRefused:
 		return value
 	case m == rerun: // even if RAISE gave this SQLSTATE

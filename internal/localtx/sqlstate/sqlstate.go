@@ -100,4 +100,12 @@ func Outage(e *pgconn.PgError) bool { return meaningOf(e) == outage }
 // comes before the commit record is written: after that record, PostgreSQL's
 // xact.c only fails with PANIC. Any other error may come later, for example
 // when a session ends while it waits for a standby.
-func CommitFailed(e *pgconn.PgError) bool { return e.SeverityUnlocalized == "ERROR" && !Outage(e) }
+func CommitFailed(e *pgconn.PgError) bool {
+	return e.SeverityUnlocalized == "ERROR" && (!Outage(e) || isNotifyQueueFull(e))
+}
+
+// isNotifyQueueFull reports whether COMMIT has found no room for a notification.
+// The SQLSTATE alone would blame a value of the request.
+func isNotifyQueueFull(e *pgconn.PgError) bool {
+	return e.Code == "54000" && e.Routine == "PreCommit_Notify"
+}
