@@ -27,6 +27,9 @@ CREATE DOMAIN txsvc.caller AS name
 CREATE SEQUENCE txsvc.line AS bigint
     START 1 INCREMENT 1 MINVALUE 1 MAXVALUE 9223372036854775807 CACHE 1;
 
+CREATE SEQUENCE txsvc.revivals AS bigint
+    START 1 INCREMENT 1 MINVALUE 1 MAXVALUE 9223372036854775807 CACHE 1;
+
 --
 -- Tables and their indexes
 --
@@ -253,6 +256,28 @@ ALTER TABLE txsvc.senders SET (
     fillfactor=50
 );
 
+CREATE TABLE txsvc.sending (
+    topic text COLLATE "C" NOT NULL,
+    sender text,
+    until timestamp with time zone,
+    places bigint[],
+    routes integer[],
+    brokers text[],
+    queues integer[],
+    selectors text[],
+    reasons text[],
+    batch bigint NOT NULL DEFAULT 0,
+    CONSTRAINT sending_pkey PRIMARY KEY (topic, batch)
+);
+ALTER TABLE txsvc.sending ALTER places SET STORAGE EXTERNAL;
+ALTER TABLE txsvc.sending ALTER routes SET STORAGE EXTERNAL;
+ALTER TABLE txsvc.sending SET (
+    autovacuum_vacuum_scale_factor=0,
+    autovacuum_vacuum_threshold=1000,
+    fillfactor=50
+);
+ALTER TABLE txsvc.sending INHERIT txsvc.senders;
+
 CREATE TABLE txsvc.tenants (
     name text COLLATE "C" NOT NULL,
     since timestamp with time zone NOT NULL DEFAULT clock_timestamp()
@@ -421,9 +446,10 @@ BEGIN
         trace := NULL;
     END IF;
 
-    -- PREPARE TRANSACTION fails after a notification, and the topic's row may
-    -- date from when the server had no prepared transactions.
-    notifies := notifies AND current_setting('max_prepared_transactions') = '0';
+    -- The topic's row may date from when notifications worked.
+    IF notifies THEN
+        notifies := txsvc.may_notify();
+    END IF;
 END $function$;
 
 CREATE OR REPLACE FUNCTION txsvc.apply_binding(publisher name, topic text, wanted text, parent text)
@@ -745,6 +771,17 @@ BEGIN
     END IF;
 END $function$;
 
+CREATE OR REPLACE FUNCTION txsvc.count_revival()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+BEGIN
+    PERFORM nextval('txsvc.revivals');
+    RETURN NULL;
+END $function$;
+
 CREATE OR REPLACE FUNCTION txsvc.flush()
  RETURNS boolean
  LANGUAGE plpgsql
@@ -928,11 +965,34 @@ EXCEPTION WHEN OTHERS THEN
     RETURN true;
 END $function$;
 
+CREATE OR REPLACE FUNCTION txsvc.may_notify()
+ RETURNS boolean
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+BEGIN
+    RETURN current_setting('max_prepared_transactions') = '0' AND pg_notification_queue_usage() < 0.5;
+EXCEPTION WHEN insufficient_privilege OR feature_not_supported THEN
+    RETURN false;
+END $function$;
+
 CREATE OR REPLACE FUNCTION txsvc.message_id(origin bytea, place bigint, utc timestamp without time zone)
  RETURNS text
  LANGUAGE sql
  IMMUTABLE
 RETURN upper(encode(((origin || int4send(((place >> 16))::integer)) || SUBSTRING(int8send(((((date_part('epoch'::text, (utc - date_trunc('month'::text, utc))) * (1000)::double precision))::bigint << 16) | (place & (65535)::bigint))) FROM 3)), 'hex'::text));
+
+CREATE OR REPLACE FUNCTION txsvc.pending_since(since timestamp with time zone, in_order boolean[] DEFAULT '{f,t}'::boolean[], parked boolean DEFAULT true)
+ RETURNS SETOF txsvc.transactions
+ LANGUAGE sql
+ STABLE
+AS $function$
+    SELECT t.* FROM pg_catalog.unnest(in_order) AS o (ordered), (VALUES (false), (true)) AS b (outbox), LATERAL (
+        SELECT * FROM txsvc.transactions
+        WHERE delivery = 'pending' AND ordered = o.ordered AND outbox = b.outbox
+            AND lease_until BETWEEN since AND CASE WHEN parked THEN timestamptz 'infinity' ELSE '9999-01-01' END
+        OFFSET 0) AS t
+$function$;
 
 CREATE OR REPLACE FUNCTION txsvc.protect_audit()
  RETURNS trigger
@@ -1083,6 +1143,16 @@ BEGIN
     END IF;
 END $function$;
 
+CREATE OR REPLACE FUNCTION txsvc.revision()
+ RETURNS text
+ LANGUAGE plpgsql
+ STABLE
+AS $function$
+BEGIN
+    RETURN pg_catalog.concat_ws(' ', pg_catalog.date_part('epoch', pg_catalog.pg_postmaster_start_time())::bigint,
+        pg_catalog.pg_relation_filenode('txsvc.line'), (SELECT last_value + is_called::int FROM txsvc.revivals));
+END $function$;
+
 CREATE OR REPLACE FUNCTION txsvc.schedule(topic text, shard_key text, body bytea, deliver_at timestamp with time zone, tag text DEFAULT NULL::text, keys text[] DEFAULT NULL::text[], properties jsonb DEFAULT NULL::jsonb, selector_arg jsonb DEFAULT NULL::jsonb, id text DEFAULT NULL::text)
  RETURNS text
  LANGUAGE sql
@@ -1162,6 +1232,37 @@ BEGIN
     END IF;
 
     RETURN chosen;
+END $function$;
+
+CREATE OR REPLACE FUNCTION txsvc.sending_topics()
+ RETURNS TABLE(topic text, until timestamp with time zone)
+ LANGUAGE plpgsql
+ STABLE ROWS 10
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET enable_sort TO 'off'
+ SET jit TO 'off'
+AS $function$
+BEGIN
+    RETURN QUERY WITH RECURSIVE newest AS (
+            (SELECT s.topic, s.until, s.places IS NOT NULL AS busy FROM txsvc.sending s
+                ORDER BY s.topic DESC, s.batch DESC LIMIT 1)
+        UNION ALL
+            SELECT next.* FROM newest n, LATERAL (
+                SELECT s.topic, s.until, s.places IS NOT NULL FROM txsvc.sending s WHERE s.topic < n.topic
+                ORDER BY s.topic DESC, s.batch DESC LIMIT 1) AS next)
+        SELECT n.topic, CASE WHEN n.busy THEN n.until END FROM newest n;
+END $function$;
+
+CREATE OR REPLACE FUNCTION txsvc.skip_known_sender()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+BEGIN
+    IF EXISTS (SELECT FROM txsvc.senders WHERE topic = NEW.topic) THEN
+        RETURN NULL;
+    END IF;
+    RETURN NEW;
 END $function$;
 
 CREATE OR REPLACE FUNCTION txsvc.take_line(line bigint)
@@ -1311,6 +1412,12 @@ CREATE VIEW txsvc.unsent AS
 CREATE TRIGGER protect_audit AFTER DELETE OR UPDATE ON txsvc.audit
     FOR EACH ROW EXECUTE FUNCTION txsvc.protect_audit();
 
+CREATE TRIGGER skip_known_sender BEFORE INSERT ON txsvc.senders
+    FOR EACH ROW EXECUTE FUNCTION txsvc.skip_known_sender();
+
+CREATE TRIGGER count_revival AFTER UPDATE OF delivery, lease_until, deliver_at ON txsvc.transactions
+    FOR EACH ROW WHEN (new.delivery = 'pending'::text AND (old.delivery <> 'pending'::text AND new.line = old.line OR new.lease_until < (clock_timestamp() - '00:00:03'::interval)) OR new.deliver_at < old.deliver_at) EXECUTE FUNCTION txsvc.count_revival();
+
 --
 -- Roles
 --
@@ -1347,6 +1454,8 @@ REVOKE EXECUTE ON FUNCTION txsvc.check_proxied(text, text, text[], jsonb, text, 
 REVOKE EXECUTE ON FUNCTION txsvc.check_sizes(text[], jsonb, jsonb) FROM PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION txsvc.check_tenant(text, text) FROM PUBLIC;
+
+REVOKE EXECUTE ON FUNCTION txsvc.count_revival() FROM PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION txsvc.grant_publish(name) FROM PUBLIC;
 

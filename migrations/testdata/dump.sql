@@ -78,6 +78,9 @@ table_statements (relation, position, statement) AS (
     SELECT oid, 4, format('ALTER TABLE %s REPLICA IDENTITY FULL;', name)
     FROM relations WHERE relreplident = 'f'
     UNION ALL
+    SELECT inhrelid, 4, format('ALTER TABLE %s INHERIT %s;', inhrelid::regclass, inhparent::regclass)
+    FROM pg_inherits
+    UNION ALL
     SELECT indrelid, 5, replace(pg_get_indexdef(indexrelid, 0, true), ' WHERE ', E'\n    WHERE ') || ';'
     FROM pg_index WHERE indexrelid NOT IN (SELECT conindid FROM constraints WHERE contype <> 'f')
 ),
@@ -119,9 +122,9 @@ unsupported (feature) AS (
             UNION ALL SELECT 'pg_proc'::regclass, oid FROM routines WHERE prokind = 'f'
             UNION ALL SELECT 'pg_type'::regclass, oid FROM domains)
     UNION ALL
-    SELECT 'row security, rules, inheritance or the replica identity of ' || name
+    SELECT 'row security, rules or the replica identity of ' || name
     FROM relations
-    WHERE relkind = 'r' AND (relrowsecurity OR relhasrules OR relhassubclass OR relreplident NOT IN ('d', 'f'))
+    WHERE relkind = 'r' AND (relrowsecurity OR relhasrules OR relreplident NOT IN ('d', 'f'))
     UNION ALL
     SELECT format('the options of the column %s.%I', attrelid::regclass, attname)
     FROM columns

@@ -14,7 +14,7 @@ import (
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
-// allSequences has every sequence of the schema, with the statement that sets
+// allSequences has every sequence that numbers rows, with the statement that sets
 // it to a million above the highest number in use if it is behind. The gap is
 // for numbers that other sessions take while the statement runs.
 var allSequences = []struct{ name, raise string }{

@@ -45,7 +45,7 @@ func TestAfterAReplication(t *testing.T) {
 	e := pgtest.New(t)
 
 	names := pgtest.Value[[]string](e, `SELECT array_agg(schemaname || '.' || sequencename) FROM pg_sequences
-		WHERE schemaname = 'txsvc' AND sequencename <> 'migrations_example_id_seq'`)
+		WHERE schemaname = 'txsvc' AND sequencename NOT IN ('migrations_example_id_seq', 'revivals')`)
 	isUnknown := func(name string) bool { return numbers[name] == "" }
 	if len(names) != len(numbers) || slices.ContainsFunc(names, isUnknown) {
 		t.Fatalf("got the sequences %q: the package has to know each of them", names)
