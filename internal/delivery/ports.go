@@ -83,9 +83,9 @@ type Store interface {
 	// Listen calls woken when a replica has notified, or when a notification
 	// may have been missed, until ctx is done.
 	Listen(ctx context.Context, woken func())
-	// Idle reports whether no row is pending, nobody is sending published
-	// messages, and no process has fallen silent between half a lease and ten
-	// leases ago. It is false after an error.
+	// Idle reports whether no row is pending, no batch of published messages is
+	// older than half a lease, and no process has fallen silent between half a
+	// lease and ten leases ago. It is false after an error.
 	Idle(ctx context.Context) (bool, error)
 
 	// Pending counts the committed messages that are not known to be visible.

@@ -343,7 +343,7 @@ func TestHeadBesidePublishedMessages(t *testing.T) {
 		e.Exec(`INSERT INTO txsvc.published (topic, n, uniq_key, reserved, ordered, shard_key, body, created_at)
 			VALUES ('topic-counted', $2, $1, false, true, $1, '', now())`, key, place)
 	}
-	publish("earlier", -1)
+	publish("earlier", pgtest.Value[int64](e, `SELECT nextval('txsvc.line')`))
 	publish("later", 1<<40)
 
 	for key, want := range map[string]bool{"earlier": false, "later": true} {

@@ -31,7 +31,8 @@ const queryTables = `SELECT line, fingerprint FROM txsvc.transactions
 	WHERE 'txsvc.refuse_result(integer,integer)'::regprocedure IS NOT NULL AND 'txsvc.audit'::regclass IS NOT NULL
 		AND 'txsvc.tenants'::regclass IS NOT NULL AND 'txsvc.prepared_holds'::regclass IS NOT NULL
 		AND 'txsvc.publish_as'::regproc IS NOT NULL AND 'txsvc.flush'::regproc IS NOT NULL
-		AND (NULL::txsvc.brokers).run_changed AND 'txsvc.schedule_as'::regproc IS NOT NULL LIMIT 0 FOR UPDATE`
+		AND (NULL::txsvc.brokers).run_changed AND 'txsvc.schedule_as'::regproc IS NOT NULL
+		AND 'txsvc.revision'::regproc IS NOT NULL LIMIT 0 FOR UPDATE`
 
 // Check returns an error unless the database answers, has the service's tables,
 // and lets the service write to them. The text of the error contains no address
@@ -79,4 +80,18 @@ func TablesMissing(e *pgconn.PgError) bool {
 func Refuses(err error) bool {
 	e, ok := errors.AsType[*pgconn.PgError](err)
 	return ok && !strings.HasPrefix(e.Code, "57")
+}
+
+// queryPublish looks for functions that the owner of their caller may not run.
+const queryPublish = `SELECT EXISTS (SELECT FROM pg_catalog.pg_proc caller, pg_catalog.pg_proc called
+	WHERE caller.proname IN ('publish_as', 'schedule_as', 'cancel_as') AND caller.pronamespace = to_regnamespace('txsvc')
+		AND called.proname IN ('admit', 'apply_binding', 'check_message', 'is_own_message', 'reserve')
+		AND called.pronamespace = caller.pronamespace
+		AND NOT has_function_privilege(caller.proowner, called.oid, 'EXECUTE'))`
+
+// IsPublishBroken reports whether txsvc.publish fails because its functions have
+// different owners. It is false if the query fails.
+func (db *DB) IsPublishBroken(ctx context.Context) bool {
+	broken, _ := Value[bool](ctx, db, queryPublish)
+	return broken
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 
 	"github.com/jackc/pgx/v5"
 
@@ -20,11 +21,14 @@ type DB struct {
 	confirmer *confirmer
 	sizes     sync.Map // by statement; see Shrinking
 	cancel    context.CancelFunc
+
+	cannotListen atomic.Bool
+	floors       atomic.Pointer[Floors]
 }
 
 // Open returns the database at the URL. It does not connect yet.
 func Open(ctx context.Context, url string, timing txn.Timing, log *slog.Logger) (*DB, error) {
-	pool, err := sessions.NewPool(ctx, url, timing)
+	pool, err := sessions.NewPool(ctx, url, timing, log)
 	if err != nil {
 		return nil, err
 	}

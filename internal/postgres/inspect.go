@@ -34,10 +34,9 @@ type Inspection struct {
 
 const inspectServer = `SELECT
 		current_setting('server_version'), current_setting('server_version_num')::int, current_user::text,
-		(SELECT rolsuper FROM pg_roles WHERE rolname = current_user),
-		(SELECT json_object_agg(name, setting) FROM pg_settings
-			WHERE name IN ('fsync', 'full_page_writes', 'synchronous_commit', 'synchronous_standby_names',
-				'server_encoding'))`
+		current_setting('is_superuser')::bool,
+		(SELECT json_object_agg(name, current_setting(name)) FROM unnest(ARRAY['fsync', 'full_page_writes',
+			'synchronous_commit', 'synchronous_standby_names', 'server_encoding']) AS name)`
 
 // inspectRights lists the privileges that migrations.Grants gives to the
 // service's role, and that this role lacks. The service only reads views, API
@@ -115,7 +114,7 @@ func (db *DB) Inspect(ctx context.Context) (*Inspection, error) {
 	if err == nil {
 		err = db.pool.QueryRow(ctx, inspectSurplus).Scan(&i.Surplus, &i.Publishers, &i.BlockedPublishers)
 	}
-	if err != nil {
+	if err != nil && !sessions.IsDenied(err) { // ReadHealth names the hidden catalogs
 		return nil, fmt.Errorf("reading the role's rights: %w", err)
 	}
 

@@ -44,12 +44,16 @@ func (db *DB) Listen(ctx context.Context, wake func()) {
 				"and messages of other replicas are found by polling instead of LISTEN")
 			stop()
 		case ctx.Err() == nil:
+			db.cannotListen.Store(true)
 			db.log.DebugContext(ctx, "failed to listen for notifications of other replicas; retrying", "error", err)
 		}
 
 		return listenRetryDelay
 	})
 }
+
+// CannotListen reports whether Listen has lost its connection, or gets none.
+func (db *DB) CannotListen() bool { return db.cannotListen.Load() }
 
 func (db *DB) listen(ctx context.Context, wake func()) error {
 	conn, err := sessions.Dial(ctx, db.pool)
@@ -64,6 +68,8 @@ func (db *DB) listen(ctx context.Context, wake func()) error {
 	if _, err := conn.Exec(ctx, `LISTEN txsvc_relay`); err != nil {
 		return err
 	}
+
+	db.cannotListen.Store(false)
 
 	for {
 		wake()

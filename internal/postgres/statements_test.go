@@ -8,6 +8,7 @@ import (
 	"go/types"
 	"io/fs"
 	"maps"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -82,7 +83,7 @@ func TestStatementsAreWhole(t *testing.T) {
 		default:
 			// It numbers the named parameters, and cannot fail.
 			text, _, _ := pgx.NamedArgs{}.RewriteQuery(t.Context(), nil, s.text, nil)
-			for statement := range strings.SplitSeq(text, "; ") {
+			for statement := range strings.SplitSeq(strings.ReplaceAll(text, ";\n", "; "), "; ") {
 				if _, err := conn.Conn().PgConn().Prepare(t.Context(), "", statement, nil); err != nil {
 					t.Errorf("%s: preparing %s: %v", s.at, s.owner, err)
 				}
@@ -184,5 +185,56 @@ func joins(n ast.Node) bool {
 	case *ast.AssignStmt:
 		return n.Tok == token.ADD_ASSIGN
 	}
+	return false
+}
+
+var (
+	changeStart = regexp.MustCompile(`\b(UPDATE|DELETE FROM) (txsvc\.|%s)`)
+	clauseToken = regexp.MustCompile(`[();]|\bWHERE\b`)
+	sqlNoise    = regexp.MustCompile(`--.*|'[^'\n]*'`)
+)
+
+// The extension safeupdate refuses each UPDATE and DELETE without WHERE.
+func TestChangesHaveConditions(t *testing.T) {
+	t.Parallel()
+
+	texts := make(map[string]string)
+	for _, s := range findSQL(t, ".", "../localtx", "../../migrations") {
+		texts[s.owner] += s.text + ";"
+	}
+
+	paths, _ := filepath.Glob("../../migrations/*/0*.sql") // the pattern is valid
+	for _, path := range paths {
+		text, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		texts[path] = string(text)
+	}
+
+	for place, text := range texts {
+		text = sqlNoise.ReplaceAllString(text, "")
+		for _, at := range changeStart.FindAllStringIndex(text, -1) {
+			if !hasCondition(text[at[0]:]) {
+				t.Errorf("%s: got %.60q, want a WHERE", place, text[at[0]:])
+			}
+		}
+	}
+}
+
+// hasCondition reports whether the first statement has a WHERE outside its subqueries.
+func hasCondition(sql string) bool {
+	depth := 0
+	for _, word := range clauseToken.FindAllString(sql, -1) {
+		switch {
+		case word == "(":
+			depth++
+		case depth == 0:
+			return word == "WHERE"
+		case word == ")":
+			depth--
+		}
+	}
+
 	return false
 }

@@ -14,7 +14,7 @@ import (
 const LongTimeout = time.Minute
 
 // AllowLong lifts the session's statement timeout to LongTimeout for one transaction.
-const AllowLong = `SET LOCAL statement_timeout = '1min'`
+const AllowLong = `SELECT set_config('statement_timeout', '1min', true)`
 
 // Shrinking runs a background statement once, for at most limit rows. After a
 // timeout, the next calls for the same statement get a smaller size.

@@ -115,6 +115,7 @@ func (p *process) newGeneration(plan *Plan) (*generation, error) {
 	kinds := plan.Kinds
 
 	g.store = store.New(p.db, plan.Programs, plan.Bodies(), time.Now(), log)
+	g.store.Raiser = p.floors
 	store := g.store
 
 	flowConfig := flow.Config{

@@ -13,6 +13,7 @@ import (
 	"github.com/txsvc/txsvc/internal/postgres/activity"
 	"github.com/txsvc/txsvc/internal/postgres/apikeys"
 	"github.com/txsvc/txsvc/internal/postgres/audit"
+	"github.com/txsvc/txsvc/internal/postgres/floors"
 	"github.com/txsvc/txsvc/internal/postgres/upkeep"
 	"github.com/txsvc/txsvc/internal/telemetry/traces"
 	"github.com/txsvc/txsvc/internal/txn"
@@ -28,6 +29,7 @@ type process struct {
 	log           *slog.Logger
 	registry      *registry
 	db            *postgres.DB
+	floors        *floors.Raiser // it outlasts reloads
 	connection    *connection
 	databaseKeys  *apikeys.Table
 	auditRecords  *audit.Records
@@ -73,6 +75,7 @@ func newProcess(ctx context.Context, s Settings, timing txn.Timing, log *slog.Lo
 		p.tracer.Close(ctx)
 		return nil, err
 	}
+	p.floors = floors.New(p.db)
 	p.db.Pool().StayPassiveOnCopies()
 
 	p.databaseKeys = apikeys.New(p.db, log)

@@ -179,6 +179,11 @@ func (r readiness) checkTables(ctx context.Context) (checks []http.Check) {
 		})
 	}
 
+	if r.db.IsPublishBroken(ctx) {
+		checks = append(checks, degradingCheck("publish", false,
+			"txsvc.publish fails, because its functions have different owners: run txsvc migrate up as an administrator"))
+	}
+
 	if found := DescribeParked(ctx, r.db); found != "" {
 		checks = append(checks, degradingCheck("parked", false, found))
 	}

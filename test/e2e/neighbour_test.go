@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
@@ -45,17 +46,23 @@ func readDatabaseCounts(e *servicetest.Env) (w databaseCounts) {
 }
 
 // TestIdle: an idle service asks little of PostgreSQL. It plans few statements,
-// and writes next to nothing.
+// and writes next to nothing. A message every 5 s costs little more.
 func TestIdle(t *testing.T) {
 	t.Parallel()
 	e, _ := newCountedEnv(t)
 	e.Config = e.WriteConfig(fmt.Sprintf(kindsOfEachWay, e.Topic))
-	s := e.Start("TXSVC_DATABASE_URL=" + e.DatabaseURL + "&pool_max_conns=2").Ready()
+	e.Timing.PublishedPollInterval = txn.DefaultTiming().PublishedPollInterval
+	e.Start("TXSVC_DATABASE_URL=" + e.DatabaseURL + "&pool_max_conns=2").Ready()
 
-	s.AwaitDelivery(e.Publish(`'k', 'x'`))
-	await.True(t, time.Minute, "the publisher rests", func() (asleep bool) {
-		return e.DB.QueryRow(t.Context(), `SELECT bool_and(asleep) FROM txsvc.topics`).Scan(&asleep) == nil && asleep
+	awaitNotifications(e)
+	await.True(t, time.Minute, "dense traffic ends the notifications", func() bool {
+		for range 20 {
+			e.Publish(`'k', 'x'`)
+			time.Sleep(10 * time.Millisecond)
+		}
+		return e.Value(`SELECT count(*) FROM txsvc.topics WHERE asleep`) == 0
 	})
+	awaitNotifications(e)
 
 	first := readDatabaseCounts(e)
 	time.Sleep(10 * time.Second) // the length of the measurement
@@ -73,6 +80,19 @@ func TestIdle(t *testing.T) {
 			t.Errorf("got %.1f %s a second, want at most %.0f", got, c.name, c.limit)
 		}
 	}
+
+	for range 2 {
+		e.Publish(`'k', 'x'`)
+		time.Sleep(5 * time.Second)
+	}
+
+	idle := last.statements - first.statements
+	quiet := readDatabaseCounts(e).statements - last.statements
+	t.Logf("statements in 10 s: %.0f when idle, %.0f with two messages", idle, quiet)
+	if quiet > 3*idle {
+		t.Errorf("got %.0f statements with two messages, want at most three times %.0f", quiet, idle)
+	}
+	e.AwaitAllSent()
 }
 
 // TestUnreadableMessages: a message that an earlier release has accepted, and

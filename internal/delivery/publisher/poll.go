@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/txsvc/txsvc/internal/delivery/worker"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/pause"
@@ -22,17 +24,39 @@ const (
 	// idlePollInterval applies while publishers send notifications. It finds the
 	// messages of transactions that have published before that.
 	idlePollInterval = 2 * time.Second
-	// notifyAfter is how long no message may come before publishers are asked
-	// for notifications.
+)
+
+// Polls cost the same however few messages come. Notifications cost nothing in
+// between, but PostgreSQL lets only one notifying transaction commit at a time.
+// So publishers send notifications unless the traffic is dense.
+const (
+	// Traffic is dense beyond this number of rounds per second, or when messages
+	// wait for maxSparseWait without a break.
+	maxSparseRounds = 10
+	maxSparseWait   = time.Second
+	// notifyAfter is how long the publisher goes on polling after dense traffic,
+	// or after a message that came without a notification.
 	notifyAfter = 10 * time.Second
+	// Transactions that have published before the notifications began may still
+	// commit, so the pauses only grow by this factor.
+	pauseGrowth = 4
 )
 
 // polling is the state of the publisher's polls. Only poll uses it.
 type polling struct {
-	asleep        bool      // no message has come for notifyAfter
-	notified      bool      // publishers send notifications
-	lastRound     time.Time // when a round last had messages
-	notifyAskedAt time.Time // when publishers were last asked for notifications
+	sparse        *rate.Limiter // allows the rounds of sparse traffic
+	busySince     time.Time     // zero: the last poll has found no message
+	lastRound     time.Time     // when a round last had messages
+	notifiedSince time.Time     // zero: the publisher does not rely on notifications
+	turnOnAt      time.Time     // notifications are not turned on before this time
+	turnedOffAt   time.Time
+}
+
+// pollResult is what one poll has found.
+type pollResult struct {
+	busy      bool // some topic has messages, which any process may be sending
+	sent      int  // messages of this poll's round
+	announced bool // the poll had a notification
 }
 
 // poll sends the messages of the topics that have any, and returns the pause
@@ -40,58 +64,104 @@ type polling struct {
 func (pub *Publisher) poll(ctx context.Context) time.Duration {
 	pause.Wake(pub.polled)
 
+	found, err := pub.sendWaiting(ctx)
+	if err != nil {
+		pub.log.DebugContext(ctx, "failed to poll for published messages", "error", err)
+		return slowPollInterval
+	}
+
+	pub.switchNotifications(ctx, found)
+
+	return max(pub.pollInterval(found.busy), worker.GatherPause(found.sent))
+}
+
+func (pub *Publisher) sendWaiting(ctx context.Context) (pollResult, error) {
+	announced := pub.announced.Swap(false)
+
 	running := pub.scheduler.Running(pub) // a running topic finds its own messages
 	resting := slices.DeleteFunc(slices.Clone(pub.names), func(topic string) bool {
 		_, inRound := pub.inRounds.Load(topic)
 		return inRound || running[txn.Group{Topic: topic}]
 	})
 	if len(resting) == 0 {
-		return pub.timing.PublishedPollInterval
+		return pollResult{busy: true, announced: announced}, nil
 	}
 
 	waiting, err := pub.store.WaitingTopics(ctx, resting)
 	if err != nil {
-		pub.log.DebugContext(ctx, "failed to poll for published messages", "error", err)
-		return slowPollInterval
+		return pollResult{}, err
 	}
 
-	busy := len(waiting) > 0 || len(resting) < len(pub.names)
-	messages := pub.startRound(ctx, waiting)
-	if messages > 0 {
+	sent := pub.startRound(ctx, waiting)
+	if sent > 0 {
 		pub.polling.lastRound = time.Now()
 	}
 
-	return max(pub.pace(ctx, busy), worker.GatherPause(messages))
+	return pollResult{
+		busy:      len(waiting) > 0 || len(resting) < len(pub.names),
+		sent:      sent,
+		announced: announced || pub.announced.Load(), // a poll can be faster than the notification
+	}, nil
 }
 
-// pace turns notifications on and off, and returns the pause that fits the
-// recent traffic. busy says whether any topic has messages.
-func (pub *Publisher) pace(ctx context.Context, busy bool) time.Duration {
+// switchNotifications turns notifications on or off, to fit the recent traffic.
+func (pub *Publisher) switchNotifications(ctx context.Context, found pollResult) {
 	p := &pub.polling
-	quiet := !busy && pub.idleTime() > notifyAfter
+	now := time.Now()
 
-	switch {
-	case p.asleep && busy:
-		p.asleep = false
-		p.notified = false
-		pub.lastTaken.Store(time.Now().UnixNano())
+	if !found.busy {
+		p.busySince = time.Time{}
+		if p.notifiedSince.IsZero() && !now.Before(p.turnOnAt) {
+			pub.turnNotificationsOn(ctx)
+		}
+		return
+	}
+
+	isFirst := p.busySince.IsZero()
+	if isFirst {
+		p.busySince = now
+		pub.lastTaken.Store(now.UnixNano())
+	}
+
+	hasArrived := isFirst || found.sent > 0
+	isDense := hasArrived && !p.sparse.Allow() || now.Sub(p.busySince) > maxSparseWait
+	wasMissed := isFirst && !found.announced && !p.notifiedSince.IsZero()
+	if isDense || wasMissed {
+		p.notifiedSince = time.Time{}
+		p.turnOnAt = now.Add(notifyAfter)
+	}
+
+	// This is repeated, because another process may have turned them on again.
+	if isDense && now.Sub(p.turnedOffAt) > maxSparseWait {
+		p.turnedOffAt = now
 		if err := pub.store.NotifyOff(ctx, pub.names); err != nil {
 			pub.log.DebugContext(ctx, "failed to turn notifications off", "error", err)
 		}
-	case !p.notified && quiet && time.Since(p.notifyAskedAt) > notifyAfter:
-		p.notifyAskedAt = time.Now() // tried again later, because other processes may have been sending
-		notified, err := pub.store.NotifyOn(ctx, pub.names)
-		p.notified = notified
-		if err == nil {
-			p.asleep = true
-			return 0 // a message may have come without a notification
-		}
 	}
+}
+
+func (pub *Publisher) turnNotificationsOn(ctx context.Context) {
+	p := &pub.polling
+	p.turnOnAt = time.Now().Add(notifyAfter)
+
+	notified, err := pub.store.NotifyOn(ctx, pub.names)
+	if err != nil {
+		pub.log.DebugContext(ctx, "failed to turn notifications on", "error", err)
+	}
+	if notified {
+		p.notifiedSince = time.Now()
+	}
+}
+
+// pollInterval returns the pause that fits the recent traffic. busy says whether
+// any topic has messages.
+func (pub *Publisher) pollInterval(busy bool) time.Duration {
+	p := &pub.polling
 
 	switch {
-	case p.asleep && p.notified:
-		return idlePollInterval
-	case p.asleep:
+	case !busy && !p.notifiedSince.IsZero():
+		return min(max(pauseGrowth*time.Since(p.notifiedSince), pub.timing.PublishedPollInterval), idlePollInterval)
+	case !busy && pub.idleTime() > notifyAfter:
 		return slowPollInterval
 	case time.Since(p.lastRound) < time.Second:
 		return hotPollInterval
@@ -102,5 +172,5 @@ func (pub *Publisher) pace(ctx context.Context, busy bool) time.Duration {
 	return pub.timing.PublishedPollInterval
 }
 
-// idleTime returns the time since messages were last taken.
+// idleTime returns the time since messages were last found or taken.
 func (pub *Publisher) idleTime() time.Duration { return time.Since(time.Unix(0, pub.lastTaken.Load())) }

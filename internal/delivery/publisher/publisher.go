@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/semaphore"
+	"golang.org/x/time/rate"
 
 	"github.com/txsvc/txsvc/internal/delivery/courier"
 	"github.com/txsvc/txsvc/internal/delivery/worker"
@@ -68,12 +69,13 @@ type Publisher struct {
 	declared []txn.DeclaredTopic
 
 	woken        chan struct{} // there may be new messages
+	announced    atomic.Bool   // Wake was called since the last poll began
 	polled       chan struct{} // there may be new scheduled messages
 	polling      polling
 	inRounds     sync.Map            // the names of the topics that are part of a round now
 	turns        *semaphore.Weighted // see maxConcurrentBacklogs
 	backlogs     atomic.Int32        // topics that have a turn, or wait for one
-	lastTaken    atomic.Int64        // when messages were last taken, in Unix nanoseconds
+	lastTaken    atomic.Int64        // when messages were last found or taken, in Unix nanoseconds
 	stalls       stalls
 	removed      atomic.Int64  // messages since the last vacuum
 	vacuumNeeded chan struct{} // asks for a vacuum
@@ -105,7 +107,7 @@ func New(ports Ports, timing txn.Timing, metrics *metrics.Metrics, log *slog.Log
 		polled:       make(chan struct{}, 1),
 		vacuumNeeded: make(chan struct{}, 1),
 		turns:        semaphore.NewWeighted(maxConcurrentBacklogs),
-		polling:      polling{asleep: true}, // an earlier process may have left notifications on
+		polling:      polling{sparse: rate.NewLimiter(maxSparseRounds, 2*maxSparseRounds)},
 	}
 
 	for _, t := range ports.Topics {
@@ -137,7 +139,10 @@ func (pub *Publisher) Run(ctx context.Context) {
 }
 
 // Wake starts a poll, because there may be new messages.
-func (pub *Publisher) Wake() { pause.Wake(pub.woken) }
+func (pub *Publisher) Wake() {
+	pub.announced.Store(true)
+	pause.Wake(pub.woken)
+}
 
 // Degraded returns, by topic, why published messages wait now. The texts are
 // safe to show to anybody.

@@ -26,7 +26,7 @@ func (pub *Publisher) releaseScheduled(ctx context.Context) {
 	for ctx.Err() == nil {
 		released, wait, err := pub.scheduled.ReleaseDue(ctx, pub.names)
 		if released > 0 {
-			pause.Wake(pub.woken)
+			pub.Wake()
 		}
 
 		if err != nil && ctx.Err() == nil {

@@ -28,7 +28,7 @@ func (pub *Publisher) vacuum(ctx context.Context) {
 			pub.log.DebugContext(ctx, "failed to vacuum published messages; leaving it to autovacuum", "error", err)
 		}
 
-		pause.For(ctx, pause.Rest(began, 0)) // during a long transaction, vacuums remove nothing
+		pause.For(ctx, pause.Rest(began, 0))
 	}
 }
 
@@ -43,20 +43,21 @@ const (
 // raiseFloors keeps the searches short, and returns the pause before the next call.
 func (pub *Publisher) raiseFloors(ctx context.Context) time.Duration {
 	began := time.Now()
-	if pub.idleTime() > rareRaiseInterval && began.Sub(pub.floorsIdleAt) < rareRaiseInterval {
+	isIdle := min(pub.idleTime(), time.Since(pub.lastRequest())) > rareRaiseInterval
+	if isIdle && began.Sub(pub.floorsIdleAt) < rareRaiseInterval {
 		return idleRaiseInterval
 	}
 
 	changed, err := pub.store.RaiseFloors(ctx, pub.names)
 	if err != nil {
-		pub.log.DebugContext(ctx, "failed to find the first published messages; searches may take longer", "error", err)
+		pub.log.DebugContext(ctx, "failed to find the first waiting messages; searches may take longer", "error", err)
 		return idleRaiseInterval
 	}
 
-	if changed || pub.idleTime() < idleRaiseInterval {
-		return pause.Rest(began, busyRaiseInterval)
+	if changed {
+		return min(pause.Rest(began, busyRaiseInterval), rareRaiseInterval/2)
 	}
 
 	pub.floorsIdleAt = began
-	return pause.Rest(began, idleRaiseInterval)
+	return min(pause.Rest(began, idleRaiseInterval), rareRaiseInterval)
 }

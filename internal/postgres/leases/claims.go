@@ -57,7 +57,8 @@ const leaseDue = `WITH due AS MATERIALIZED (SELECT nullif(current_setting('txsvc
 const claimDue = `WITH locked AS MATERIALIZED (
 		SELECT id, lease_until, coalesce(octet_length(body), octet_length(result::text), 0) AS size
 		FROM txsvc.transactions
-		WHERE delivery = 'pending' AND NOT ordered AND NOT outbox AND lease_until <= now() AND broker = ANY (@brokers)
+		WHERE delivery = 'pending' AND NOT ordered AND NOT outbox AND lease_until BETWEEN @floor AND now()
+			AND broker = ANY (@brokers)
 		ORDER BY lease_until LIMIT @limit FOR UPDATE SKIP LOCKED),
 	sized AS (
 		SELECT id, lease_until, row_number() OVER earlier AS turn, sum(size) OVER earlier - size AS before FROM locked
@@ -69,7 +70,9 @@ const claimDue = `WITH locked AS MATERIALIZED (
 // message and are in no line. It skips rows that are leased or locked. The rows
 // that have been due longest come first.
 func (s *Claims) ClaimDue(ctx context.Context, brokers []string, limit int) ([]txn.Claim, error) {
-	return s.claim(ctx, claimDue, pgx.NamedArgs{"brokers": brokers, "limit": limit, "bytes": txn.ClaimBytes})
+	return s.claim(ctx, claimDue, pgx.NamedArgs{
+		"brokers": brokers, "floor": s.db.Floors().Rows.Unordered, "limit": limit, "bytes": txn.ClaimBytes,
+	})
 }
 
 // claimOne also takes a tracked row, whose first lease begins at decided_at. It
@@ -106,7 +109,7 @@ const claimOutbox = `WITH locked AS MATERIALIZED (
 		SELECT id, lease_until, coalesce(octet_length(body), octet_length(result::text), 0) AS size
 		FROM txsvc.transactions
 		WHERE delivery = 'pending' AND outbox AND NOT ordered
-			AND broker = ANY (ARRAY[@broker::text]) AND topic = @topic AND lease_until <= now()
+			AND broker = ANY (ARRAY[@broker::text]) AND topic = @topic AND lease_until BETWEEN @floor AND now()
 		ORDER BY broker, lease_until LIMIT @limit FOR UPDATE SKIP LOCKED),
 	sized AS (
 		SELECT id, lease_until, row_number() OVER earlier AS turn, sum(size) OVER earlier - size AS before FROM locked
@@ -120,6 +123,7 @@ func (s *Claims) ClaimOutbox(ctx context.Context, broker, topic string, limit in
 	return s.claim(ctx, claimOutbox, pgx.NamedArgs{
 		"broker": broker,
 		"topic":  topic,
+		"floor":  s.db.Floors().Rows.OfOutbox(broker, topic),
 		"limit":  limit,
 		"bytes":  txn.ClaimBytes,
 	})
@@ -130,19 +134,23 @@ func (s *Claims) ClaimOutbox(ctx context.Context, broker, topic string, limit in
 // message that was published in SQL. It reads only the head of a line that cannot
 // move, however long that line is. If bodies are large, the first keys get the
 // bytes of the claim.
-const claimLines = `WITH movable AS MATERIALIZED (
-		SELECT k.shard_key, k.at, (SELECT q.n FROM txsvc.published q
-			WHERE q.topic = @topic AND q.shard_key BETWEEN k.shard_key AND k.shard_key AND q.ordered
+const claimLines = `WITH keys AS MATERIALIZED (
+		SELECT shard_key, at, CASE WHEN (SELECT @revision::text <> '' AND txsvc.revision() = @revision)
+			THEN (@floors::bigint[])[at] ELSE 0 END AS floor
+		FROM unnest(@shard_keys::text[]) WITH ORDINALITY AS k (shard_key, at)),
+	movable AS MATERIALIZED (
+		SELECT k.shard_key, k.at, k.floor, (SELECT q.n FROM txsvc.published q
+			WHERE q.topic = @topic AND q.shard_key BETWEEN k.shard_key AND k.shard_key AND q.ordered AND q.n > k.floor
 			ORDER BY q.shard_key, q.n LIMIT 1) AS published
-		FROM unnest(@shard_keys::text[]) WITH ORDINALITY AS k (shard_key, at)
+		FROM keys AS k
 		WHERE (SELECT lease_until <= now() AND broker = ANY (@brokers) FROM txsvc.transactions
-			WHERE topic = @topic AND shard_key = k.shard_key AND ordered AND delivery = 'pending'
+			WHERE topic = @topic AND shard_key = k.shard_key AND ordered AND delivery = 'pending' AND line > k.floor
 			ORDER BY line LIMIT 1)),
 	standing AS MATERIALIZED (
 		SELECT r.id, k.at, row_number() OVER (PARTITION BY k.at ORDER BY r.line) AS place
 		FROM movable AS k, LATERAL (
 			SELECT id, line FROM txsvc.transactions
-			WHERE topic = @topic AND shard_key = k.shard_key AND ordered AND delivery = 'pending'
+			WHERE topic = @topic AND shard_key = k.shard_key AND ordered AND delivery = 'pending' AND line > k.floor
 				AND line <= coalesce(k.published, 9223372036854775807)
 			ORDER BY line LIMIT @limit) AS r),
 	locked AS MATERIALIZED (
@@ -165,7 +173,14 @@ const claimLines = `WITH movable AS MATERIALIZED (
 func (s *Claims) ClaimLines(
 	ctx context.Context, topic string, shardKeys, brokers []string, limit int,
 ) ([]txn.Claim, error) {
+	known := &s.db.Floors().Rows
+	floors := make([]int64, len(shardKeys))
+	for i, key := range shardKeys {
+		floors[i] = known.OfLine(topic, key)
+	}
+
 	return s.claim(ctx, claimLines, pgx.NamedArgs{
+		"floors": floors, "revision": known.Revision,
 		"topic": topic, "shard_keys": shardKeys, "brokers": brokers, "limit": limit, "bytes": txn.ClaimBytes,
 	})
 }

@@ -8,17 +8,23 @@ import (
 	"github.com/txsvc/txsvc/internal/postgres"
 )
 
-const countWaiting = `SELECT broker, count(*) FROM txsvc.transactions
-	WHERE delivery = 'pending' AND lease_until < 'infinity'
+const countWaiting = `SELECT broker, count(*) FROM txsvc.pending_since($1, parked => false)
 	GROUP BY broker`
 
 // Waiting counts the committed messages that wait for each broker, except
 // parked ones.
 func (s *Leases) Waiting(ctx context.Context) (map[string]int64, error) {
-	counts, err := postgres.CollectMap(ctx, s.db, func(row pgx.Row) (broker string, n int64, err error) {
-		err = row.Scan(&broker, &n)
-		return broker, n, err
-	}, countWaiting)
+	type count struct {
+		Broker string
+		Rows   int64
+	}
+	found, err := postgres.CollectFixed(ctx, s.db, pgx.RowToStructByPos[count], countWaiting, s.db.Floors().Rows.OfLeases())
+
+	counts := make(map[string]int64, len(found))
+	for _, c := range found {
+		counts[c.Broker] = c.Rows
+	}
+
 	return counts, postgres.Wrap(err, "counting what waits for brokers")
 }
 

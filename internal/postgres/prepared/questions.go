@@ -2,6 +2,7 @@ package prepared
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -13,16 +14,15 @@ import (
 // claimKnown takes due rows, and makes them due again after $3, so that other
 // processes skip them until then. PostgreSQL uses an index for a comparison
 // with now(), but not with clock_timestamp(). OFFSET 0 keeps it from reading
-// transactions when no row is due.
+// transactions when no row is due. $4 is the kind's floor.
 const claimKnown = `WITH due AS MATERIALIZED (
 		SELECT id FROM txsvc.prepared
-		WHERE kind = $1 AND due_at <= now()
+		WHERE kind = $1 AND due_at BETWEEN $4 AND now()
 		ORDER BY due_at LIMIT $2 FOR UPDATE SKIP LOCKED),
 	taken AS (
 		UPDATE txsvc.prepared p
 		SET due_at = clock_timestamp() + $3::interval, asked_at = clock_timestamp(), asked = p.asked + 1
-		FROM due
-		WHERE p.id = due.id
+		WHERE p.id = ANY (ARRAY(SELECT id FROM due))
 		RETURNING p.id, p.kind, p.prepared_at, p.asked, p.expires_at <= clock_timestamp() AS expired)
 	SELECT t.id, coalesce(t.tenant, ''), t.kind, t.topic, t.shard_key, t.ordered, p.prepared_at, p.asked, p.expired
 	FROM taken p, LATERAL (SELECT * FROM txsvc.transactions WHERE id = p.id OFFSET 0) AS t WHERE t.state = 'prepared'`
@@ -30,7 +30,12 @@ const claimKnown = `WITH due AS MATERIALIZED (
 // ClaimPrepared claims up to limit prepared transactions of the kind that are
 // due; see participants.Rows.
 func (s *Decisions) ClaimPrepared(ctx context.Context, kind string, limit int) ([]txn.Prepared, error) {
-	return s.claim(ctx, claimKnown, kind, limit, s.db.Timing().AskLease)
+	floor, err := s.raiseFloor(ctx, kind)
+	if err != nil {
+		return nil, fmt.Errorf("looking for the first prepared transaction: %w", err)
+	}
+
+	return s.claim(ctx, claimKnown, kind, limit, s.db.Timing().AskLease, floor)
 }
 
 // claimOthers is claimKnown for all kinds but the given ones. It only takes
@@ -42,8 +47,7 @@ const claimOthers = `WITH due AS MATERIALIZED (
 	taken AS (
 		UPDATE txsvc.prepared p
 		SET due_at = clock_timestamp() + $3::interval, asked_at = clock_timestamp(), asked = p.asked + 1
-		FROM due
-		WHERE p.id = due.id
+		WHERE p.id = ANY (ARRAY(SELECT id FROM due))
 		RETURNING p.id, p.kind, p.prepared_at, p.asked, p.expires_at <= clock_timestamp() AS expired)
 	SELECT t.id, coalesce(t.tenant, ''), t.kind, t.topic, t.shard_key, t.ordered, p.prepared_at, p.asked, p.expired
 	FROM taken p, LATERAL (SELECT * FROM txsvc.transactions WHERE id = p.id OFFSET 0) AS t WHERE t.state = 'prepared'`
@@ -55,7 +59,7 @@ func (s *Decisions) ClaimOthers(ctx context.Context, kinds []string, limit int) 
 }
 
 func (s *Decisions) claim(ctx context.Context, query string, args ...any) ([]txn.Prepared, error) {
-	claimed, err := postgres.Collect(ctx, s.db, func(row pgx.CollectableRow) (p txn.Prepared, err error) {
+	claimed, err := postgres.CollectFixed(ctx, s.db, func(row pgx.CollectableRow) (p txn.Prepared, err error) {
 		err = row.Scan(&p.ID, &p.Tenant, &p.Kind, &p.Topic, &p.ShardKey, &p.Ordered, &p.PreparedAt,
 			&p.Asked, &p.Expired)
 		return p, err

@@ -14,8 +14,7 @@ import (
 )
 
 // abandonedTopics finds the topics that dead processes were sending.
-const abandonedTopics = `SELECT array_agg(topic) FROM txsvc.senders
-	WHERE places IS NOT NULL AND until < clock_timestamp()`
+const abandonedTopics = `SELECT array_agg(topic) FROM txsvc.sending_topics() WHERE until < clock_timestamp()`
 
 // AdoptPublished takes over the messages that dead processes were sending, and
 // makes them pending transactions, because they may be visible. It returns how
@@ -51,7 +50,7 @@ func (m *Messages) AdoptPublished(ctx context.Context) (adopted int64, err error
 const setIdleTimeout = `SELECT set_config('idle_in_transaction_session_timeout', $1::bigint::text, true)`
 
 // selectAbandoned returns the messages of a topic that a dead process was sending.
-const selectAbandoned = `SELECT sender, places, routes, brokers, queues, selectors, reasons FROM txsvc.senders
+const selectAbandoned = `SELECT sender, places, routes, brokers, queues, selectors, reasons FROM txsvc.sending
 	WHERE topic = $1 AND places IS NOT NULL AND until < clock_timestamp() FOR UPDATE SKIP LOCKED`
 
 func (m *Messages) adopt(ctx context.Context, tx pgx.Tx, topic string) (adopted int64, err error) {

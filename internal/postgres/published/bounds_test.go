@@ -260,3 +260,25 @@ func TestNothingFallsBelowTheFloor(t *testing.T) {
 		})
 	}
 }
+
+// TestLinesBesideABacklog: a line is found without reading the published messages
+// of other keys, even if the index on lines looks costly.
+func TestLinesBesideABacklog(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	e.Exec(`ANALYZE`)
+	e.Exec(`SELECT txsvc.publish('lines', 'other', 'x') FROM generate_series(1, 5000)`)
+	e.Exec(insertRows, "new", "k", 1, time.Duration(0))
+	e.Exec(`UPDATE pg_class SET reltuples = 2, relpages = pg_relation_size(oid) / 8192 WHERE relname = 'published_lines'`)
+
+	const entries = `SELECT pg_stat_get_tuples_returned('txsvc.published_pkey'::regclass)`
+	before := e.Statistic(entries)
+
+	e.Find("new-1")
+	if !isHead(e, "k", "new-1") || len(claimLine(e, "k")) != 1 {
+		t.Error("got a row that waits, want it to be the head of its line")
+	}
+	if got := e.Statistic(entries) - before; got > 10 {
+		t.Errorf("got %d published messages read, want at most 10", got)
+	}
+}

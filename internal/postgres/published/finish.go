@@ -19,7 +19,7 @@ import (
 )
 
 // ArchivePublished stores that some of the taken messages are visible, while
-// others are still being sent. It waits for the disk, because txsvc.senders
+// others are still being sent. It waits for the disk, because txsvc.sending
 // soon stops naming the messages. If a crash brought their rows back, they
 // would be sent again.
 func (m *Messages) ArchivePublished(ctx context.Context, sent []txn.Publication, at time.Time) error {
@@ -39,7 +39,7 @@ func (m *Messages) ArchivePublished(ctx context.Context, sent []txn.Publication,
 
 // archive turns visible messages into rows of txsvc.transactions, so that GET
 // and lists can show them. $1 to $6 are the sorted places and their routes, in
-// the form of txsvc.senders, and $7 to $10 the topics; see spans. A message
+// the form of txsvc.sending, and $7 to $10 the topics; see spans. A message
 // with a chosen id (reserved) has its row already, and "kept" fills the columns
 // that were missing.
 //
@@ -56,7 +56,8 @@ func (m *Messages) ArchivePublished(ctx context.Context, sent []txn.Publication,
 const archive = `WITH t AS MATERIALIZED (
 		SELECT name, low, high, shift, CASE WHEN name <> ALL (coalesce($12::text[], '{}')) THEN true END AS drops_body,
 			ARRAY(SELECT b.broker FROM txsvc.brokers b
-				WHERE b.noticed_at > (SELECT until FROM txsvc.senders WHERE topic = name) - $13::interval) AS doubted
+				WHERE b.noticed_at > (SELECT until - $13::interval FROM txsvc.sending
+					WHERE topic = name ORDER BY batch DESC LIMIT 1)) AS doubted
 		FROM unnest($7::text[], $8::bigint[], $9::bigint[], $10::bigint[]) AS t (name, low, high, shift)),
 	g AS (
 		DELETE FROM txsvc.published USING t
@@ -105,10 +106,12 @@ func (m *Messages) queueArchive(batch *pgx.Batch, sent []txn.Publication, at tim
 
 // endSending stores that nothing of the topics is being sent, if their tokens are
 // still among $2.
-const endSending = `UPDATE txsvc.senders
+const endSending = `UPDATE txsvc.sending
 	SET sender = gen_random_uuid(), places = NULL, routes = NULL, brokers = NULL,
 		queues = NULL, selectors = NULL, reasons = NULL
-	WHERE topic = ANY ($1) AND sender = ANY ($2)`
+	WHERE sender = ANY ($2) AND ctid = ANY (ARRAY(
+		SELECT (SELECT ctid FROM txsvc.sending WHERE topic = t.name ORDER BY batch DESC LIMIT 1)
+		FROM unnest($1::text[]) AS t (name)))`
 
 // FinishPublished ends what TakePublished began. The messages in sent are
 // visible, and the ones in moved become transactions. All others stay in place,
@@ -154,7 +157,7 @@ const uniqueViolation = "23505"
 // that was generated for them. That happens when a consumer posts a message's
 // TX_ID as an id before the message is archived.
 const renameTakenIDs = `UPDATE txsvc.published p SET id = coalesce(p.id, p.uniq_key) || '~' || gen_random_uuid()
-	WHERE topic = $1 AND n = ANY ((SELECT places FROM txsvc.senders WHERE topic = $1)::bigint[]) AND NOT reserved
+	WHERE topic = $1 AND n = ANY ((SELECT places FROM txsvc.sending WHERE topic = $1)::bigint[]) AND NOT reserved
 		AND (SELECT true FROM txsvc.transactions t WHERE t.id = coalesce(p.id, p.uniq_key))`
 
 // writeRows runs a transaction that turns taken messages into rows of
@@ -194,7 +197,9 @@ func (m *Messages) writeRows(
 const moveToPending = `WITH g AS (
 		DELETE FROM txsvc.published
 		WHERE topic = $1 AND n = ANY ($2::bigint[]) AND n BETWEEN $2[1] AND $2[cardinality($2)]
-			AND EXISTS (SELECT FROM txsvc.senders WHERE topic = $1 AND sender = $11 FOR NO KEY UPDATE)
+			AND EXISTS (SELECT FROM txsvc.sending WHERE topic = $1 AND sender = $11
+				AND batch >= (SELECT batch FROM txsvc.sending WHERE topic = $1 ORDER BY batch DESC LIMIT 1)
+				FOR NO KEY UPDATE)
 		RETURNING width_bucket(n, $2) AS at, ($3::int[])[width_bucket(n, $2)] AS route,
 			n, uniq_key, id, reserved, ordered, parent, tenant, shard_key, tag, keys, properties, traceparent,
 			created_at, body, selector_arg),
@@ -209,7 +214,7 @@ const moveToPending = `WITH g AS (
 			g.uniq_key, -1, -1, g.created_at, g.created_at, true, g.ordered, CASE WHEN g.ordered THEN g.n END,
 			g.tenant, g.parent, 'pending', g.body, g.selector_arg, ($8::bool[])[g.at]::int,
 			CASE WHEN ($9::bool[])[g.at] THEN 'infinity'
-				WHEN $8[g.at] THEN (SELECT until FROM txsvc.senders WHERE topic = $1)
+				WHEN $8[g.at] THEN (SELECT until FROM txsvc.sending WHERE topic = $1 ORDER BY batch DESC LIMIT 1)
 				ELSE clock_timestamp() END,
 			nullif(($10::text[])[g.at], '')
 		FROM g WHERE g.reserved
@@ -229,7 +234,7 @@ const moveToPending = `WITH g AS (
 		g.uniq_key, -1, -1, g.created_at, g.created_at, true, g.ordered, CASE WHEN g.ordered THEN g.n END,
 		g.tenant, g.parent, 'pending', g.body, g.selector_arg, ($8::bool[])[g.at]::int,
 		CASE WHEN ($9::bool[])[g.at] THEN 'infinity'
-			WHEN $8[g.at] THEN (SELECT until FROM txsvc.senders WHERE topic = $1)
+			WHEN $8[g.at] THEN (SELECT until FROM txsvc.sending WHERE topic = $1 ORDER BY batch DESC LIMIT 1)
 			ELSE clock_timestamp() END,
 		nullif(($10::text[])[g.at], '')
 	FROM g WHERE NOT g.reserved`

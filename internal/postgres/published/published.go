@@ -9,6 +9,9 @@
 // topic. So single messages need no leases, and no position in the table is
 // stored, which a late COMMIT could fall behind. Several topics can share the
 // transactions that begin and end a batch.
+//
+// The note is the topic's row in txsvc.sending. Statements ask for the row with
+// the highest batch, so that they pass none of its dead versions.
 package published
 
 import (
@@ -26,12 +29,11 @@ import (
 type Messages struct {
 	db         *postgres.DB
 	keptTopics []string
-	// tokens has, by topic, the token in txsvc.senders under which this process
+	// tokens has, by topic, the token in txsvc.sending under which this process
 	// has last taken messages. Each TakePublished makes a new one, so that a
 	// FinishPublished that arrives late cannot release the next batch.
 	tokens  sync.Map
 	waiters waiters
-	floors  floors
 }
 
 // New returns the published messages of the database. The rows of keptTopics
@@ -57,11 +59,11 @@ const selectWaiting = `SELECT name, newest.n FROM unnest($1::text[], $2::bigint[
 // WaitingTopics returns the topics that have messages to send.
 func (m *Messages) WaitingTopics(ctx context.Context, topics []string) ([]string, error) {
 	var names []string
-	floors, origin := m.floors.of(topics)
+	known := m.db.Floors()
 
 	batch := &pgx.Batch{}
 	batch.Queue(postgres.FixedPlans)
-	batch.Queue(selectWaiting, topics, floors, origin).Query(func(found pgx.Rows) error {
+	batch.Queue(selectWaiting, topics, known.OfTopics(topics), known.Origin).Query(func(found pgx.Rows) error {
 		var topic string
 		var newest int64
 		_, err := pgx.ForEachRow(found, []any{&topic, &newest}, func() error {

@@ -39,21 +39,23 @@ type front struct {
 	messages []txn.Publication
 	bytes    int  // of the messages
 	more     bool // the topic may have further messages
-	noted    bool // txsvc.senders names the messages
+	noted    bool // txsvc.sending names the messages
 }
 
 // selectSenders returns the tokens of the available topics: nothing is being sent and
 // $2 is empty, or $2 is the sender's token. The token changes whenever sending
 // begins or ends. No lock is taken, because a paused process would hold it.
-const selectSenders = `SELECT topic, coalesce(sender, '') FROM txsvc.senders
-	WHERE topic = ANY ($1) AND CASE WHEN places IS NULL THEN $2::text = '' ELSE sender = $2 END`
+const selectSenders = `SELECT t.name, coalesce(s.sender, '') FROM unnest($1::text[]) AS t (name), LATERAL (
+		SELECT sender, places FROM txsvc.sending WHERE topic = t.name ORDER BY batch DESC LIMIT 1) AS s
+	WHERE CASE WHEN places IS NULL THEN $2::text = '' ELSE sender = $2 END`
 
 // selectFront reads up to $3 messages of each available topic, behind its place in
 // $4, and behind its floor in $5 if the origin is still $6. It passes over the
 // sorted places $7. It cannot begin behind these places, because a late COMMIT
 // may have added an earlier one. An ordered message waits if the first message
 // of its key is before the batch; the form of that subquery leaves only the
-// index on lines.
+// index on lines. $10 to $12 are the Topics, Lines and Revision of
+// postgres.RowFloors.
 //
 // It leaves out the content of messages with more than $8 bytes, and measures a
 // selector_arg only up to $9 bytes. It adds up the numbers one by one first,
@@ -62,6 +64,9 @@ const selectSenders = `SELECT topic, coalesce(sender, '') FROM txsvc.senders
 const selectFront = `SELECT t.at, n, uniq_key, coalesce(id, ''), shard_key, created_at, ordered,
 		(ordered AND (SELECT b.line FROM txsvc.transactions b
 			WHERE b.topic = t.name AND b.shard_key = p.shard_key AND b.ordered AND b.delivery = 'pending'
+				AND b.line > CASE WHEN (SELECT $12::text <> '' AND txsvc.revision() = $12)
+					THEN least(coalesce(($10::jsonb -> t.name)::bigint, 0), ($11::jsonb #> ARRAY[t.name, p.shard_key])::bigint)
+					ELSE 0 END
 			ORDER BY b.line LIMIT 1) < p.n) IS TRUE AS behind,
 		t.after > 0 AND ordered AND (SELECT q.n FROM txsvc.published q
 			WHERE q.topic = t.name AND q.shard_key >= p.shard_key AND q.ordered
@@ -89,8 +94,8 @@ const selectFront = `SELECT t.at, n, uniq_key, coalesce(id, ''), shard_key, crea
 			AND n > greatest(t.after,
 				CASE WHEN (SELECT concat(pg_postmaster_start_time(), pg_relation_filenode('txsvc.line')) = $6)
 					THEN t.floor END)
-			AND EXISTS (SELECT FROM txsvc.senders
-				WHERE topic = t.name AND CASE WHEN places IS NULL THEN $2::text = '' ELSE sender = $2 END)
+			AND (SELECT CASE WHEN places IS NULL THEN $2::text = '' ELSE sender = $2 END FROM txsvc.sending
+				WHERE topic = t.name ORDER BY batch DESC LIMIT 1)
 		ORDER BY n LIMIT $3) AS p`
 
 // read begins a transaction, and returns the fronts of the available topics.
@@ -103,7 +108,7 @@ func (m *Messages) read(ctx context.Context, conn sessions.Conn, w readRequest) 
 		fronts[i] = &front{topic: topic, after: afters[i]}
 	}
 
-	floors, origin := m.floors.of(w.topics)
+	floors := m.db.Floors()
 	share := txn.PublishedBytes / len(fronts)
 	tokens := make(map[string]string)
 	sizes := make([][]int, len(fronts))
@@ -119,8 +124,9 @@ func (m *Messages) read(ctx context.Context, conn sessions.Conn, w readRequest) 
 		})
 		return err
 	})
-	batch.Queue(selectFront, w.topics, w.held, w.limit, afters, floors, origin, routesOf(w.unarchived).places,
-		min(share/w.limit, maxExtrasSize), w.maxArgSize).
+	batch.Queue(selectFront, w.topics, w.held, w.limit, afters, floors.OfTopics(w.topics), floors.Origin,
+		routesOf(w.unarchived).places, min(share/w.limit, maxExtrasSize), w.maxArgSize,
+		postgres.JSON(floors.Rows.Topics), postgres.JSON(floors.Rows.Lines), floors.Rows.Revision).
 		Query(func(found pgx.Rows) error { return scanFronts(found, fronts, sizes, w.limit) })
 	if err := conn.SendBatch(ctx, batch).Close(); err != nil {
 		return nil, err

@@ -8,7 +8,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// routes are messages with their queues, in the form of txsvc.senders.
+// routes are messages with their queues, in the form of txsvc.sending.
 type routes struct {
 	places  []int64
 	numbers []int32 // number of each message's route, from 1

@@ -46,7 +46,7 @@ const limitExceeded = "54"
 
 // TakeMorePublished takes further messages, after all that this process has
 // taken have become visible. unarchived has those for which ArchivePublished
-// has not succeeded yet: it passes them over, and txsvc.senders goes on naming
+// has not succeeded yet: it passes them over, and txsvc.sending goes on naming
 // them. It returns none if another process has taken over.
 func (m *Messages) TakeMorePublished(
 	ctx context.Context, topic string, limit int, unarchived []txn.Publication, route func([]txn.Publication),
@@ -110,10 +110,11 @@ func (m *Messages) take(
 
 // markSending stores what the process is about to send, and until when the broker may
 // execute it. It does nothing unless the token is still $9.
-const markSending = `UPDATE txsvc.senders
-	SET until = clock_timestamp() + $2::interval,
+const markSending = `UPDATE txsvc.sending
+	SET batch = batch + 1, until = clock_timestamp() + $2::interval,
 		places = $3, routes = $4, brokers = $5, queues = $6, selectors = $7, reasons = $8, sender = $10
-	WHERE topic = $1 AND coalesce(sender, '') = $9`
+	WHERE topic = $1 AND coalesce(sender, '') = $9
+		AND batch >= (SELECT batch FROM txsvc.sending WHERE topic = $1 ORDER BY batch DESC LIMIT 1)`
 
 // noteSending ends the transaction of read. A front stays without a note if
 // another process was faster.

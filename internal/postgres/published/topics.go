@@ -15,31 +15,50 @@ import (
 
 // DeclaredTopics returns the declared topics among the names, with the settings
 // of the process that declared them last. A topic without its row in
-// txsvc.senders counts as undeclared, because nobody can send its messages.
+// txsvc.sending counts as undeclared, because nobody can send its messages.
 func (m *Messages) DeclaredTopics(ctx context.Context, names []string) ([]txn.DeclaredTopic, error) {
 	topics, err := postgres.Collect(ctx, m.db, pgx.RowToStructByPos[txn.DeclaredTopic],
 		`SELECT name, ordered, selector, proxied
 			FROM txsvc.topics
-			JOIN txsvc.senders ON topic = name
+			JOIN txsvc.sending_topics() ON topic = name
 			WHERE name = ANY ($1)
 			ORDER BY name`, names)
 	return topics, postgres.Wrap(err, "reading which topics messages can be published to")
 }
 
 // declare adds the topic, and only updates its row if something differs.
-const declare = `WITH sender AS (INSERT INTO txsvc.senders (topic) VALUES ($1) ON CONFLICT (topic) DO NOTHING)
+const declare = `WITH sender AS (
+		INSERT INTO txsvc.senders (topic)
+		SELECT $1::text WHERE (SELECT batch FROM txsvc.sending WHERE topic = $1 ORDER BY batch DESC LIMIT 1) IS NULL)
 	INSERT INTO txsvc.topics AS t (name, ordered, selector, line_seed, proxied) VALUES ($1, $2, $3, $4, $5)
 	ON CONFLICT (name) DO UPDATE SET ordered = excluded.ordered, selector = excluded.selector,
 		proxied = excluded.proxied, declared_at = excluded.declared_at
 	WHERE (t.ordered, t.selector, t.proxied) <> (excluded.ordered, excluded.selector, excluded.proxied)`
 
+// lockSenders makes replicas of older releases wait, so that none of their
+// statements misses a row that is being moved. It does not wait for pg_dump.
+const lockSenders = `LOCK TABLE ONLY txsvc.senders IN EXCLUSIVE MODE`
+
+// moveSenders moves the rows of new topics, and those of older releases, to
+// txsvc.sending. Migration 118 explains the two tables.
+const moveSenders = `WITH moved AS (DELETE FROM ONLY txsvc.senders WHERE topic IS NOT NULL RETURNING *)
+	INSERT INTO txsvc.sending (topic, sender, until, places, routes, brokers, queues, selectors, reasons)
+	SELECT topic, sender, until, places, routes, brokers, queues, selectors, reasons FROM moved
+	WHERE topic NOT IN (SELECT topic FROM txsvc.sending_topics())`
+
 // Declare stores the topics to which messages can be published, with the
 // selectors that this process uses for them.
 func (m *Messages) Declare(ctx context.Context, topics []txn.DeclaredTopic) error {
 	batch := &pgx.Batch{}
+	batch.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`)
+	batch.Queue(postgres.FixedPlans)
+	batch.Queue(lockSenders)
 	for _, t := range topics {
 		batch.Queue(declare, t.Name, t.Ordered, t.Selector, rows.LineSeed(t.Name), t.Proxied)
 	}
+	batch.Queue(moveSenders)
+	batch.Queue(`COMMIT`)
+
 	return postgres.Wrap(m.db.BatchUnconfirmed(ctx, batch), "declaring topics")
 }
 
@@ -54,16 +73,12 @@ func (m *Messages) DeclareMissing(ctx context.Context, t txn.DeclaredTopic) (boo
 	return n > 0, postgres.Wrap(err, "declaring topic %s", t.Name)
 }
 
-// notifyOn turns on notifications for topics without recent deliveries. It
-// returns false if PostgreSQL allows prepared transactions, because
-// txsvc.publish sends no notifications then: PREPARE TRANSACTION would fail.
+// notifyOn turns on notifications for the topics. It returns false if
+// txsvc.publish would send none; see txsvc.may_notify.
 const notifyOn = `WITH switched AS (
-		UPDATE txsvc.topics
-		SET asleep = true
-		WHERE name = ANY ($1) AND NOT asleep AND current_setting('max_prepared_transactions') = '0'
-			AND EXISTS (SELECT FROM txsvc.senders s
-				WHERE s.topic = name AND coalesce(s.until, '-infinity') < clock_timestamp()) RETURNING name)
-	SELECT count(*) = cardinality($1) AND current_setting('max_prepared_transactions') = '0'
+		UPDATE txsvc.topics SET asleep = true
+		WHERE name = ANY ($1) AND NOT asleep AND (SELECT txsvc.may_notify()) RETURNING name)
+	SELECT count(*) = cardinality($1) AND txsvc.may_notify()
 	FROM (SELECT name FROM switched UNION SELECT name FROM txsvc.topics WHERE name = ANY ($1) AND asleep) AS t`
 
 // NotifyOn turns on notifications for each message that is published to one of
@@ -73,7 +88,7 @@ func (m *Messages) NotifyOn(ctx context.Context, topics []string) (notified bool
 	defer cancel()
 
 	err = m.db.Pool().AcquireFunc(ctx, func(conn *pgxpool.Conn) error {
-		if sessions.Of(conn.Conn()).Pooled() { // behind a pooler, this process cannot listen
+		if sessions.Of(conn.Conn()).Pooled() || m.db.CannotListen() { // a pooler allows no LISTEN
 			return nil
 		}
 		return conn.QueryRow(ctx, notifyOn, topics).Scan(&notified)

@@ -15,8 +15,12 @@ const mayVacuum = `SELECT CASE
 	FROM pg_class WHERE oid = 'txsvc.published'::regclass`
 
 // VacuumPublished frees the space of sent messages. It does nothing if the role
-// lacks the right, or if another vacuum is running.
+// lacks the right, if another vacuum is running, or beside an old snapshot.
 func (m *Messages) VacuumPublished(ctx context.Context) error {
+	if m.db.Floors().IsVacuumBlocked {
+		return nil
+	}
+
 	allowed, err := postgres.Value[bool](ctx, m.db, mayVacuum)
 	if err == nil && allowed {
 		err = m.db.ExecLong(ctx, vacuum)

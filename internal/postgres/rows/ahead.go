@@ -79,16 +79,24 @@ type Before struct {
 // younger than txn.BacklogAge. An empty id stands for the first message that was
 // published in SQL. Each ordered request runs this query, so it has only two
 // index scans and leaves the comparison of places to ReadAhead. BETWEEN leaves
-// the second scan only the index on lines.
+// the second scan only the index on lines. AheadArgs returns the arguments.
 const Ahead = `SELECT * FROM (
 		SELECT line, id, last_error IS NULL AND CASE WHEN outbox THEN decided_at > clock_timestamp() - interval '1 second'
 			ELSE attempts = 0 AND lease_until > clock_timestamp() END
 		FROM txsvc.transactions
-		WHERE topic = $1 AND shard_key = $2 AND ordered AND delivery = 'pending' AND line IS NOT NULL
+		WHERE topic = $1 AND shard_key = $2 AND ordered AND delivery = 'pending'
+			AND line > CASE WHEN $3::bigint > 0 AND txsvc.revision() = $4 THEN $3 ELSE 0 END
 		ORDER BY line LIMIT 8) AS pending
 	UNION ALL
 	(SELECT n, '', true FROM txsvc.published WHERE topic = $1 AND shard_key BETWEEN $2 AND $2 AND ordered
+			AND n > CASE WHEN $3::bigint > 0 AND txsvc.revision() = $4 THEN $3 ELSE 0 END
 		ORDER BY shard_key, n LIMIT 1)`
+
+// AheadArgs returns the arguments of the query Ahead.
+func (s *Table) AheadArgs(topic, shardKey string) []any {
+	floors := &s.db.Floors().Rows
+	return []any{topic, shardKey, floors.OfLine(topic, shardKey), floors.Revision}
+}
 
 const (
 	// aheadLimit is the LIMIT of rows in Ahead.
@@ -152,7 +160,7 @@ var headPollBackoff = pause.Backoff{First: 2 * time.Millisecond, Max: 20 * time.
 // is not on its way; see txn.Store.
 func (s *Table) AwaitHead(ctx context.Context, t *txn.Transaction) bool {
 	for n := 0; ; n++ {
-		front, err := postgres.CollectFixed(ctx, s.db, scanPlace, Ahead, t.Topic, t.ShardKey)
+		front, err := postgres.CollectFixed(ctx, s.db, scanPlace, Ahead, s.AheadArgs(t.Topic, t.ShardKey)...)
 		if err != nil {
 			return false
 		}

@@ -13,14 +13,15 @@ import (
 const maxBrokerSample = 10_000
 
 const pendingBrokers = `SELECT ARRAY(SELECT DISTINCT broker FROM (
-	SELECT broker FROM txsvc.transactions WHERE delivery = 'pending' LIMIT $1) AS sample)`
+	SELECT broker FROM txsvc.pending_since($2)
+	LIMIT $1) AS sample)`
 
 // PendingBrokers returns the brokers for which committed messages wait. In a
 // backlog of more than maxBrokerSample messages, it can miss some.
 func PendingBrokers(ctx context.Context, db *postgres.DB) ([]string, error) {
 	var brokers []string
 	err := db.ByIndex(ctx, func(ctx context.Context, tx pgx.Tx) error {
-		return tx.QueryRow(ctx, pendingBrokers, maxBrokerSample).Scan(&brokers)
+		return tx.QueryRow(ctx, pendingBrokers, maxBrokerSample, db.Floors().Rows.OfLeases()).Scan(&brokers)
 	})
 
 	return brokers, postgres.Wrap(err, "looking for the brokers of pending messages")

@@ -28,11 +28,11 @@ func (s *Table) Plan(ctx context.Context, f txn.Filter, limit int, after *txn.Po
 
 // PlanPending returns PostgreSQL's plan for the count of pending rows.
 func (s *Table) PlanPending(ctx context.Context) (string, error) {
-	return s.explain(ctx, countPending, pgx.NamedArgs{})
+	return s.explain(ctx, countPending, "null", time.Time{})
 }
 
-func (s *Table) explain(ctx context.Context, text string, args pgx.NamedArgs) (string, error) {
-	rows, err := s.db.Pool().Query(ctx, "EXPLAIN "+text, postgres.Planned, args)
+func (s *Table) explain(ctx context.Context, text string, args ...any) (string, error) {
+	rows, err := s.db.Pool().Query(ctx, "EXPLAIN "+text, append([]any{postgres.Planned}, args...)...)
 	if err != nil {
 		return "", err
 	}

@@ -86,7 +86,7 @@ const markDelivered = `UPDATE txsvc.transactions t
 		drops_body = CASE WHEN t.body IS NOT NULL AND (t.kind = ANY ($3) OR t.topic = ANY ($4)) IS NOT TRUE
 			THEN true END
 	WHERE t.id = ANY ($1) AND t.delivery || '' = 'pending'
-		AND ((SELECT b.noticed_at FROM txsvc.brokers b WHERE b.broker = t.broker)
+		AND (((SELECT jsonb_object_agg(broker, noticed_at) FROM txsvc.brokers) ->> t.broker)::timestamptz
 			> clock_timestamp() - ($5::timestamptz - ($2::jsonb ->> t.id)::timestamptz)) IS NOT TRUE`
 
 func (m *Marks) write(ctx context.Context, ids []string, at []time.Time) error {

@@ -19,6 +19,7 @@ type position struct {
 // if its front was costly, because of the messages of a locked key, or of index
 // entries that no vacuum has removed. So these do not delay other messages.
 type pass struct {
+	front    position // where the pass began
 	position position
 	endsAt   time.Time
 	// busyLines were locked during this pass. Their later messages wait for the
@@ -28,8 +29,9 @@ type pass struct {
 	isBehind   bool // more messages are due behind the position
 }
 
-func newPass(now time.Time) *pass {
-	return &pass{endsAt: now, busyLines: make(map[int64]bool)}
+func newPass(now, floor time.Time) *pass {
+	front := position{deliverAt: floor}
+	return &pass{front: front, position: front, endsAt: now, busyLines: make(map[int64]bool)}
 }
 
 func (p *pass) hasEnded(now time.Time) bool {

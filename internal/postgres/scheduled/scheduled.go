@@ -65,11 +65,17 @@ func (r *Releaser) ReleaseDue(ctx context.Context, topics []string) (released in
 // become due meanwhile share a batch.
 const gatherTime = 20 * time.Millisecond
 
+// shortLook is how far searches look ahead among dead rows, because cancelled
+// messages stay in the index at their times.
+const shortLook = 2 * time.Second
+
 // selectNext returns the database's time, and for each topic the time of its
-// first message behind the position in $2 and $3.
+// first message behind the position in $2 and $3. It looks ahead for the time $4,
+// unless that is null.
 const selectNext = `SELECT t.name, statement_timestamp(),
 		(SELECT deliver_at FROM txsvc.transactions
 		WHERE delivery = 'scheduled' AND topic = t.name AND (deliver_at, line) > (t.deliver_at, t.line)
+			AND deliver_at < coalesce(statement_timestamp() + $4::interval, 'infinity')
 		ORDER BY deliver_at, line LIMIT 1)
 	FROM unnest($1::text[], $2::timestamptz[], $3::bigint[]) AS t (name, deliver_at, line)`
 
@@ -83,28 +89,36 @@ type topicState struct {
 // needs a look.
 func (r *Releaser) findDue(ctx context.Context, topics []string) (due []string, wait time.Duration, err error) {
 	began := time.Now()
+	floors := &r.db.Floors().Rows
 	times := make([]time.Time, len(topics))
 	lines := make([]int64, len(topics))
 	for i, topic := range topics {
 		p := r.passes[topic]
 		if p == nil || p.hasEnded(began) {
-			p = newPass(began)
+			p = newPass(began, floors.Scheduled[topic])
 			r.passes[topic] = p
 		}
 		times[i] = p.position.deliverAt
 		lines[i] = p.position.line
 	}
 
-	states, err := postgres.CollectFixed(ctx, r.db, pgx.RowToStructByPos[topicState], selectNext, topics, times, lines)
+	wait = pause.Forever
+	var look *time.Duration
+	if floors.Scheduled != nil {
+		wait = shortLook
+		look = new(shortLook)
+	}
+
+	states, err := postgres.CollectFixed(ctx, r.db, pgx.RowToStructByPos[topicState], selectNext,
+		topics, times, lines, look)
 	if err != nil {
 		return nil, 0, err
 	}
 	searchTime := time.Since(began)
 
-	wait = pause.Forever
 	for _, s := range states {
 		p := r.passes[s.Topic]
-		sawFront := p.position == position{}
+		sawFront := p.position == p.front
 		if sawFront {
 			p.extend(searchTime)
 		}

@@ -148,12 +148,12 @@ func (g *guard) usable(ctx context.Context, conn *pgx.Conn) (bool, error) {
 }
 
 // queryNewSession is the first query of a new session. The start time identifies the
-// server, whatever proxies are in between. The last column is the lowest limit
-// on connections; those of the role and the database do not apply to
-// superusers.
+// server, whatever proxies are in between. The second statement returns the
+// lowest limit on connections; those of the role and the database do not apply
+// to superusers. That statement may fail for lack of rights.
 const queryNewSession = `SELECT pg_is_in_recovery(), current_setting('transaction_read_only')::bool,
-	pg_postmaster_start_time(), pg_backend_pid(),
-	(SELECT CASE WHEN rolsuper THEN current_setting('max_connections')::int
+	pg_postmaster_start_time(), pg_backend_pid();
+	SELECT (SELECT CASE WHEN rolsuper THEN current_setting('max_connections')::int
 		ELSE least(nullif(rolconnlimit, -1), nullif(datconnlimit, -1),
 			current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
 				- coalesce(current_setting('reserved_connections', true)::int, 0)) END
@@ -161,10 +161,11 @@ const queryNewSession = `SELECT pg_is_in_recovery(), current_setting('transactio
 
 func (g *guard) validate(ctx context.Context, conn *pgconn.PgConn) error {
 	results, err := conn.Exec(ctx, queryNewSession).ReadAll()
-	if err != nil {
+	knowsLimit := err == nil && len(results) == 2
+	if err != nil && (len(results) == 0 || !IsDenied(err)) {
 		return fmt.Errorf("asking a new session: %w", err)
 	}
-	if len(results) != 1 || len(results[0].Rows) != 1 {
+	if len(results) == 0 || len(results[0].Rows) != 1 {
 		return errors.New("asking a new session: no answer")
 	}
 
@@ -190,8 +191,8 @@ func (g *guard) validate(ctx context.Context, conn *pgconn.PgConn) error {
 	g.mu.Unlock()
 
 	var connLimit int64 // behind a pooler, the server's limits do not apply to the pool
-	if direct {
-		connLimit, _ = strconv.ParseInt(string(row[4]), 10, 32)
+	if direct && knowsLimit {
+		connLimit, _ = strconv.ParseInt(string(results[1].Rows[0][0]), 10, 32)
 	}
 	g.limit.connected(int32(connLimit))
 

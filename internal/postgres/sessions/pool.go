@@ -3,6 +3,7 @@ package sessions
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -17,7 +18,7 @@ const defaultMaxConns = 32
 
 // NewPool returns a pool for the URL, with the limits on which local
 // transactions rely. It does not connect yet.
-func NewPool(ctx context.Context, url string, timing txn.Timing) (*Pool, error) {
+func NewPool(ctx context.Context, url string, timing txn.Timing, log *slog.Logger) (*Pool, error) {
 	config, err := pgurl.Parse(url)
 	if err != nil {
 		return nil, err
@@ -51,7 +52,7 @@ func NewPool(ctx context.Context, url string, timing txn.Timing) (*Pool, error) 
 		params["jit"] = "off"
 	}
 
-	guard := &guard{url: url}
+	guard := &guard{url: url, standing: standing{log: log}}
 	guard.install(config)
 	pool, err := pgxpool.NewWithConfig(ctx, config)
 	if err != nil {

@@ -2,12 +2,16 @@ package sessions
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/txsvc/txsvc/internal/txn"
@@ -17,28 +21,52 @@ import (
 // could do harm within that time fail without their table's primary key.
 const standingTTL = 500 * time.Millisecond
 
-// queryStanding returns whether a logical subscription writes the service's tables,
-// and the tables that lack their primary key. A restore creates those keys after
-// it has loaded all rows. With $1, it also looks for a pg_restore, which may
-// still have to create triggers and foreign keys.
-const queryStanding = `SELECT
-	EXISTS (SELECT FROM pg_catalog.pg_subscription_rel r WHERE r.srrelid = ANY (own.oids)),
-	(SELECT coalesce(string_agg(c.relname, ', ' ORDER BY c.relname), '') FROM pg_catalog.pg_class c
-		WHERE c.oid = ANY (own.oids)
-			AND (SELECT true FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid AND i.indisprimary) IS NULL),
-	CASE WHEN $1 THEN EXISTS (SELECT FROM pg_catalog.pg_stat_activity
-		WHERE datname = current_database() AND application_name = 'pg_restore')
-		ELSE false END
-	FROM (SELECT array_agg(oid) FROM pg_catalog.pg_class WHERE relnamespace = to_regnamespace('txsvc') AND relname IN (
-		'activity', 'api_keys', 'audit', 'backlog', 'brokers', 'cursor_key', 'held_lines', 'history',
-		'known_queues', 'losses', 'prepared', 'producers',
-		'published', 'publishers', 'retention', 'retired_brokers', 'senders', 'topic_queues', 'topics',
-		'transactions', 'visible')) AS own (oids)`
+// HiddenTTL is how long a catalog is left alone after the server has refused it,
+// because each refusal is an error in the server's log.
+const HiddenTTL = 10 * time.Minute
+
+// These tables have primary keys. A subscription may fill those that the service
+// only reads, for example to share API keys between regions.
+var (
+	writtenTables = []string{
+		"activity", "audit", "backlog", "brokers", "cursor_key", "held_lines", "history", "known_queues", "losses",
+		"prepared", "producers", "published", "retention", "retired_brokers", "senders", "sending", "topic_queues",
+		"topics", "transactions", "visible",
+	}
+	keyedTables = slices.Concat(writtenTables, []string{"api_keys", "publishers"})
+)
+
+// queryKeyless returns those of the tables $1 that lack their primary key. A
+// restore creates these keys after it has loaded all rows.
+const queryKeyless = `SELECT coalesce(string_agg(c.relname, ', ' ORDER BY c.relname), '') FROM pg_catalog.pg_class c
+	WHERE c.relnamespace = to_regnamespace('txsvc') AND c.relname = ANY ($1::name[])
+		AND (SELECT true FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid AND i.indisprimary) IS NULL`
+
+// queryStanding is queryKeyless, and also returns whether a logical subscription
+// writes any of the tables $2.
+const queryStanding = `SELECT coalesce(string_agg(c.relname, ', ' ORDER BY c.relname) FILTER (
+			WHERE (SELECT true FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid AND i.indisprimary) IS NULL), ''),
+		bool_or(c.relname = ANY ($2::name[])
+			AND EXISTS (SELECT FROM pg_catalog.pg_subscription_rel r WHERE r.srrelid = c.oid)) IS TRUE
+	FROM pg_catalog.pg_class c WHERE c.relnamespace = to_regnamespace('txsvc') AND c.relname = ANY ($1::name[])`
+
+// queryRestoring looks for a pg_restore, which creates triggers and foreign keys
+// after the primary keys.
+const queryRestoring = `SELECT EXISTS (SELECT FROM pg_catalog.pg_stat_activity
+	WHERE datname = current_database() AND application_name = 'pg_restore')`
+
+// IsDenied reports whether a statement has failed because the role lacks a right.
+func IsDenied(err error) bool {
+	e, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && e.Code == "42501"
+}
 
 // standing knows whether the service may write to the database, or has to stay
 // passive because a restore or a subscription fills its tables.
 type standing struct {
+	log      *slog.Logger
 	enforced atomic.Bool
+	deniedAt sync.Map // by query, when the server has last refused it
 
 	mu      sync.Mutex
 	expires time.Time
@@ -81,8 +109,14 @@ func (s *standing) read(ctx context.Context, conn *pgx.Conn) error {
 
 	var subscribed, restoring bool
 	var keyless string
-	if err := Own(conn).QueryRow(ctx, queryStanding, passive != nil).Scan(&subscribed, &keyless,
-		&restoring); err != nil {
+	allowed, err := s.ask(ctx, conn, queryStanding, []any{keyedTables, writtenTables}, &keyless, &subscribed)
+	if err == nil && !allowed {
+		_, err = s.ask(ctx, conn, queryKeyless, []any{keyedTables}, &keyless)
+	}
+	if err == nil && passive != nil {
+		_, err = s.ask(ctx, conn, queryRestoring, nil, &restoring)
+	}
+	if err != nil {
 		return fmt.Errorf("looking for a restore or a subscription: %w", err)
 	}
 
@@ -105,4 +139,27 @@ func (s *standing) read(ctx context.Context, conn *pgx.Conn) error {
 	s.expires = time.Now().Add(standingTTL)
 
 	return passive
+}
+
+// ask runs a query of the catalogs. If the role may not read them, it logs a
+// warning, and leaves dest unchanged.
+func (s *standing) ask(
+	ctx context.Context, conn *pgx.Conn, query string, args []any, dest ...any,
+) (allowed bool, err error) {
+	stored, _ := s.deniedAt.Load(query)
+	if at, ok := stored.(time.Time); ok && time.Since(at) < HiddenTTL {
+		return false, nil
+	}
+
+	err = Own(conn).QueryRow(ctx, query, args...).Scan(dest...)
+	if !IsDenied(err) {
+		return true, err
+	}
+
+	if _, known := s.deniedAt.Swap(query, time.Now()); !known {
+		s.log.WarnContext(ctx, "failed to look for a restore or a subscription; the service goes on without this check",
+			"error", err)
+	}
+
+	return false, nil
 }

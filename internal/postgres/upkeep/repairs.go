@@ -23,14 +23,15 @@ func repairs(timing txn.Timing, limit int) []repair {
 			"leases and pauses of messages",
 			`UPDATE txsvc.transactions SET lease_until = now() + $1::interval WHERE id = ANY (ARRAY(
 			SELECT id FROM txsvc.transactions
-			WHERE delivery = 'pending' AND ordered = ANY ('{f,t}') AND outbox = ANY ('{f,t}')
+			WHERE id = ANY (ARRAY(SELECT id FROM txsvc.pending_since(now() + $2::interval, parked => false) LIMIT $3))
 				AND lease_until > now() + $2::interval AND lease_until < 'infinity'
-			ORDER BY ordered, outbox, lease_until LIMIT $3 FOR UPDATE SKIP LOCKED))`,
+			FOR UPDATE SKIP LOCKED))`,
 			[]any{lease, max(lease, timing.MaxBackoff, timing.EvidenceWait) + jumpTolerance, limit},
 		},
 		{
 			"leases of published messages",
-			`UPDATE txsvc.senders SET until = now() + $1::interval WHERE until > now() + $1::interval + $2::interval`,
+			`UPDATE txsvc.sending SET until = now() + $1::interval WHERE topic = ANY (ARRAY(
+				SELECT topic FROM txsvc.sending_topics() WHERE until > now() + $1::interval + $2::interval))`,
 			[]any{lease, jumpTolerance},
 		},
 		{

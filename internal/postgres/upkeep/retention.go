@@ -126,7 +126,8 @@ const (
 			WHERE created_at < now() - $1::interval - interval '12 hours' ORDER BY created_at DESC LIMIT 1000)) AS t
 		WHERE delivery <> 'pending' AND state <> 'prepared' AND NOT abandoned`
 
-	movePosition = `UPDATE txsvc.retention SET block = $1, next_at = clock_timestamp() + $2::interval`
+	// movePosition has a condition because the extension safeupdate demands one.
+	movePosition = `UPDATE txsvc.retention SET block = $1, next_at = clock_timestamp() + $2::interval WHERE only_row`
 
 	// restorePosition writes the sweep's position again if its row was deleted.
 	restorePosition = `INSERT INTO txsvc.retention

@@ -25,6 +25,8 @@ type Producers struct {
 	log    *slog.Logger
 	prefix atomic.Pointer[string] // of this process; nil until Register
 
+	isVacuumBlocked func() bool
+
 	flushing sync.Mutex  // one flush at a time
 	ceilings []time.Time // ceiling of the last successful flush, and of later ones that may have succeeded; empty: none
 
@@ -106,7 +108,9 @@ var ErrLost = errors.New("the last watermark is not in the database any more")
 
 // New returns the Producers of the database.
 func New(db *postgres.DB, tracker *Tracker, log *slog.Logger) *Producers {
-	return On(In(db), tracker, log)
+	s := On(In(db), tracker, log)
+	s.isVacuumBlocked = func() bool { return db.Floors().IsVacuumBlocked }
+	return s
 }
 
 // In returns the implementation of Database that runs SQL on db.
@@ -114,7 +118,13 @@ func In(db *postgres.DB) Database { return table{db} }
 
 // On is New for another implementation of Database.
 func On(db Database, tracker *Tracker, log *slog.Logger) *Producers {
-	return &Producers{Tracker: tracker, db: db, log: log, searches: make(map[string]searchSchedule)}
+	return &Producers{
+		Tracker:         tracker,
+		db:              db,
+		log:             log,
+		isVacuumBlocked: func() bool { return false },
+		searches:        make(map[string]searchSchedule),
+	}
 }
 
 // Register stores that this process works on this database; see OwnHalf. prefix
@@ -134,7 +144,11 @@ func (s *Producers) Register(ctx context.Context, prefix string) error {
 func (s *Producers) KeepTrack(ctx context.Context) {
 	failing := failureLog{log: s.log, warnings: rate.Sometimes{Interval: warnInterval}}
 	pause.Loop(ctx, s.wake, func(ctx context.Context) time.Duration {
-		if !pause.For(ctx, flushDelay) {
+		delay := flushDelay
+		if s.isVacuumBlocked() && !s.hasHandOvers() {
+			delay = blockedFlushDelay
+		}
+		if !pause.For(ctx, delay) {
 			return 0
 		}
 
@@ -150,7 +164,7 @@ func (s *Producers) KeepTrack(ctx context.Context) {
 		if ctx.Err() == nil {
 			failing.note(ctx, err)
 		}
-		return next - flushDelay
+		return max(next-delay, 0)
 	})
 
 	s.finish(context.WithoutCancel(ctx))

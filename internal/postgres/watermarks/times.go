@@ -9,6 +9,9 @@ const (
 	// flushDelay is how long a flush waits after a delivery, so that it covers
 	// further deliveries, too.
 	flushDelay = 25 * time.Millisecond
+	// blockedFlushDelay applies beside an old snapshot. Each flush then leaves a
+	// version of the process's row, which all later readers have to pass.
+	blockedFlushDelay = time.Second
 	// heartbeatInterval is the interval of flushes while a process delivers nothing.
 	// They show other processes that it is alive, so the interval is far below
 	// a lease.

@@ -10,6 +10,7 @@ import (
 	"github.com/txsvc/txsvc/internal/localtx/task"
 	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/postgres/accepted"
+	"github.com/txsvc/txsvc/internal/postgres/floors"
 	"github.com/txsvc/txsvc/internal/postgres/history"
 	"github.com/txsvc/txsvc/internal/postgres/leases"
 	"github.com/txsvc/txsvc/internal/postgres/losses"
@@ -36,6 +37,7 @@ type Store struct {
 	*prepared.Decisions
 	*published.Messages
 	*losses.Repairs
+	*floors.Raiser // stores on the same DB have to share it
 
 	Residue *residue.Watcher
 	Clock   *upkeep.Clock
@@ -66,6 +68,7 @@ func New(
 		Runner:    localtx.New(db, table, tracker, watcher, programs),
 		Messages:  published.New(db, bodies.KeptTopics...),
 		Repairs:   losses.New(db, bodies, log),
+		Raiser:    floors.New(db),
 		Residue:   watcher,
 		Clock:     clock,
 	}

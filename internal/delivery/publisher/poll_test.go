@@ -1,0 +1,105 @@
+package publisher
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/pause"
+)
+
+// shop is a store whose messages come one by one.
+type shop struct {
+	notifying
+
+	mu      sync.Mutex
+	unsent  []time.Time
+	polls   int
+	maxWait time.Duration
+}
+
+func (s *shop) WaitingTopics(_ context.Context, topics []string) ([]string, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	s.polls++
+	return topics[:min(len(s.unsent), 1)], nil
+}
+
+func (s *shop) TakePublished(_ context.Context, topics []string, limit int, _ func([]txn.Publication)) (txn.Taken, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	var messages []txn.Publication
+	for _, at := range s.unsent {
+		s.maxWait = max(s.maxWait, time.Since(at))
+		messages = append(messages, txn.Publication{Route: txn.Route{Queue: txn.Queue{Broker: "b"}}})
+	}
+	s.unsent = nil
+
+	return only(topics[0], messages, limit), nil
+}
+
+// traffic is the result of some messages.
+type traffic struct {
+	polls, notifications int
+	maxWait              time.Duration
+}
+
+func (s *shop) publish(pub *Publisher, messages int, interval time.Duration) (got traffic) {
+	for range messages {
+		s.mu.Lock()
+		s.unsent = append(s.unsent, time.Now())
+		s.mu.Unlock()
+
+		if s.on.Load() {
+			got.notifications++
+			pub.Wake()
+		}
+		time.Sleep(interval)
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	got.polls = s.polls
+	got.maxWait = s.maxWait
+	s.polls = 0
+	s.maxWait = 0
+
+	return got
+}
+
+func TestPollsFollowTheTraffic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := new(shop)
+		pub := newPublisher(new(world), s, nil, Topic{Declared: txn.DeclaredTopic{Name: "a"}})
+		schedule(t, pub.scheduler)
+		go pause.Loop(t.Context(), pub.woken, pub.poll)
+		synctest.Wait()
+
+		check := func(name string, got, most traffic) {
+			t.Helper()
+			if got.polls > most.polls || got.notifications > most.notifications || got.maxWait > most.maxWait {
+				t.Errorf("%s: got %+v, want at most %+v", name, got, most)
+			}
+		}
+		const sparse = 5 * time.Second
+		quiet := traffic{polls: 50, notifications: 10}
+
+		check("sparse", s.publish(pub, 10, sparse), quiet)
+		check("dense", s.publish(pub, 3000, 10*time.Millisecond),
+			traffic{polls: 16_000, notifications: 25, maxWait: timing.PublishedPollInterval})
+		check("slowing down", s.publish(pub, 3, sparse),
+			traffic{polls: 3500, notifications: 1, maxWait: timing.PublishedPollInterval})
+		check("sparse again", s.publish(pub, 10, sparse), quiet)
+
+		// Another replica has turned the notifications off, and has died.
+		s.on.Store(false)
+		check("the first missed message", s.publish(pub, 1, sparse), traffic{polls: 1500, maxWait: idlePollInterval})
+		check("the next ones", s.publish(pub, 2, sparse), traffic{polls: 2500, maxWait: timing.PublishedPollInterval})
+		check("sparse at last", s.publish(pub, 10, sparse), quiet)
+	})
+}

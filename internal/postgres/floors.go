@@ -1,0 +1,112 @@
+package postgres
+
+import (
+	"encoding/json"
+	"time"
+)
+
+// Floors say where searches for waiting messages begin: no message waits below a
+// floor, and none can come. Package floors finds them. With the zero value, all
+// searches begin at the front. Nobody may change a value that a DB has.
+type Floors struct {
+	// Published has, by topic, a place in txsvc.published. Statements ignore it
+	// unless the server and the sequence txsvc.line still have this Origin.
+	Published map[string]int64
+	Origin    string
+
+	Rows RowFloors
+
+	// IsVacuumBlocked says that an old snapshot keeps dead rows in the tables.
+	IsVacuumBlocked bool
+}
+
+// RowFloors are the floors in txsvc.transactions. They are zero unless an old
+// snapshot has left dead rows.
+type RowFloors struct {
+	// Revision is the result of txsvc.revision() for which the floors hold.
+	// Statements that keep the order of a line check it. Other statements may
+	// overlook a row until the floors are raised again.
+	Revision string
+
+	// Unordered and Ordered are the earliest lease_until of such pending rows.
+	Unordered, Ordered time.Time
+	// Scheduled has the earliest deliver_at, by topic.
+	Scheduled map[string]time.Time
+
+	// Lines has the place before the head of each known line, by topic and shard
+	// key. The rows of all other lines have a lease_until from Since on, and lie
+	// behind their topic's place in Topics. So a stuck key holds no other key's
+	// floor back.
+	Lines  map[string]map[string]int64
+	Topics map[string]int64
+	Since  time.Time
+	// Outbox is like Lines for the unordered rows of the outbox. It has their
+	// earliest lease_until, by broker and topic.
+	Outbox map[string]map[string]time.Time
+	// HasFewLines is false if many lines are unknown, as in a backlog.
+	HasFewLines bool
+}
+
+// Floors returns the present floors.
+func (db *DB) Floors() *Floors {
+	if f := db.floors.Load(); f != nil {
+		return f
+	}
+	return &Floors{}
+}
+
+// SetFloors replaces the floors.
+func (db *DB) SetFloors(f Floors) { db.floors.Store(&f) }
+
+// OfTopics returns the floor of each topic in txsvc.published.
+func (f *Floors) OfTopics(topics []string) []int64 {
+	places := make([]int64, len(topics))
+	for i, topic := range topics {
+		places[i] = f.Published[topic]
+	}
+	return places
+}
+
+// OfLine returns a place up to which neither table has a waiting message of the line.
+func (f *RowFloors) OfLine(topic, shardKey string) int64 {
+	if place, isKnown := f.Lines[topic][shardKey]; isKnown {
+		return min(place, f.Topics[topic])
+	}
+	return f.Topics[topic]
+}
+
+// OfAllLines returns the lowest floor of the topic's lines.
+func (f *RowFloors) OfAllLines(topic string) int64 {
+	lowest := f.Topics[topic]
+	for _, place := range f.Lines[topic] {
+		lowest = min(lowest, place)
+	}
+	return lowest
+}
+
+// OfOutbox returns the earliest lease_until of the unordered outbox rows of a broker
+// and topic.
+func (f *RowFloors) OfOutbox(broker, topic string) time.Time {
+	if !f.HasFewLines {
+		return f.Unordered
+	}
+
+	if first, isKnown := f.Outbox[broker][topic]; isKnown && first.Before(f.Since) {
+		return first
+	}
+	return f.Since
+}
+
+// OfLeases returns the earliest lease_until of all pending rows.
+func (f *RowFloors) OfLeases() time.Time {
+	if f.Ordered.Before(f.Unordered) {
+		return f.Ordered
+	}
+	return f.Unordered
+}
+
+// JSON returns floors by name as an argument of the type jsonb.
+func JSON[V int64 | time.Time | map[string]int64 | map[string]time.Time](floors map[string]V) string {
+	encoded, _ := json.Marshal(floors) // these types never fail
+	return string(encoded)
+}

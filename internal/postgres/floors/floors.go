@@ -1,0 +1,222 @@
+// Package floors finds the places where searches for waiting messages begin.
+// From the front of an index, each search would pass all sent messages that no
+// vacuum has removed, and no vacuum removes any while a snapshot is open.
+//
+// A floor stays below the first waiting message, and below the messages that may
+// still come:
+//
+//  1. A running transaction may have taken a place or read the clock; see
+//     settler.
+//  2. A redelivery puts a parked message back at its old place in
+//     txsvc.published.
+//  3. A repair makes delivered rows pending again. That changes txsvc.revision(),
+//     and so ends the floors of all replicas at once.
+//
+// The state from which a floor follows is on the disk before the floor is used,
+// so no crash brings back a message below it.
+package floors
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/txsvc/txsvc/internal/postgres"
+	"github.com/txsvc/txsvc/internal/postgres/sessions"
+	"github.com/txsvc/txsvc/internal/util/pause"
+)
+
+const (
+	// placeSlack is the number of places that a floor may stay behind. Passing
+	// so few deleted rows costs less than raising the floor.
+	placeSlack = 100
+	// searchInterval is how long floors build on earlier ones. Then the whole
+	// indexes are searched, in case somebody has inserted rows by hand. Beside an
+	// old snapshot the interval doubles each time, like the cost of a search.
+	searchInterval = time.Minute
+	// clockTolerance is how far the database's clock may be set back unnoticed.
+	clockTolerance = time.Second
+)
+
+// Raiser keeps the floors of a database close to the waiting messages. A DB must
+// have only one. It is safe for concurrent use.
+type Raiser struct {
+	db *postgres.DB
+
+	mu      sync.Mutex
+	horizon horizon
+	settler settler
+
+	latest   moment
+	searchAt time.Time // when the whole indexes are searched again
+	linesAt  time.Time // when the lines are read again, if they were too many
+	deniedAt time.Time // when the server has last refused pg_locks
+}
+
+// New returns a Raiser for the database.
+func New(db *postgres.DB) *Raiser { return &Raiser{db: db} }
+
+// RaiseFloors lets later searches of the topics begin behind the messages that
+// were sent. It reports whether any place has changed.
+func (r *Raiser) RaiseFloors(ctx context.Context, topics []string) (changed bool, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if time.Since(r.deniedAt) < sessions.HiddenTTL {
+		return false, nil
+	}
+
+	before := r.db.Floors()
+	settler := r.settler
+
+	if err := r.raise(ctx, topics); err != nil {
+		if sessions.IsDenied(err) {
+			r.deniedAt = time.Now()
+			r.db.SetFloors(postgres.Floors{})
+		}
+		return false, fmt.Errorf("looking for the first waiting messages: %w", err)
+	}
+
+	return r.settler.next.place != settler.next.place || r.settler.settled.place != settler.settled.place ||
+		!maps.Equal(r.db.Floors().Published, before.Published), nil
+}
+
+func (r *Raiser) raise(ctx context.Context, topics []string) error {
+	if err := r.horizon.check(ctx, r.db); err != nil {
+		return err
+	}
+
+	now, err := readMoment(ctx, r.db, r.horizon.hasDeadRows)
+	if err != nil {
+		return err
+	}
+	known := r.keepValid(now)
+
+	mustSearch := !time.Now().Before(r.searchAt)
+	isClose := slices.Min(known.OfTopics(topics)) >= now.place-placeSlack
+	if isClose && !mustSearch && !r.horizon.hasDeadRows {
+		return nil
+	}
+
+	if err := r.settler.settle(ctx, r.db, now); err != nil {
+		return err
+	}
+
+	// The time is set first, so that a search that fails does not stop the floors.
+	if mustSearch {
+		r.searchAt = time.Now().Add(max(searchInterval, r.horizon.blockedTime()))
+		known.Published = nil
+		known.Rows = postgres.RowFloors{}
+	}
+
+	raised, err := r.read(ctx, known, topics)
+	if err != nil {
+		return err
+	}
+
+	r.db.SetFloors(raised)
+	return nil
+}
+
+// keepValid drops the floors that no longer hold, and returns the others.
+func (r *Raiser) keepValid(now moment) postgres.Floors {
+	known := *r.db.Floors()
+
+	if !now.follows(r.latest) {
+		known = postgres.Floors{Origin: now.origin}
+		r.settler = settler{}
+		r.searchAt = time.Now().Add(searchInterval)
+	}
+	r.latest = now
+
+	if known.Rows.Revision != now.revision {
+		known.Rows = postgres.RowFloors{}
+	}
+	known.Origin = now.origin
+	known.IsVacuumBlocked = r.horizon.blockedTime() > 0
+
+	r.db.SetFloors(known)
+	return known
+}
+
+// read returns the floors that follow the known ones.
+func (r *Raiser) read(ctx context.Context, known postgres.Floors, topics []string) (postgres.Floors, error) {
+	batch := &pgx.Batch{}
+	batch.Queue(postgres.FixedPlans)
+
+	// A search from the front passes all dead rows, so it may take long.
+	settled := r.settler.settled
+	readsRows := settled.revision != "" && settled.revision == r.latest.revision
+	timeout := r.db.Timing().StatementTimeout
+	if readsRows {
+		timeout = postgres.LongTimeout
+		batch.Queue(postgres.AllowLong)
+	}
+
+	// Messages move from txsvc.published to txsvc.transactions, so this comes first.
+	published := make(map[string]int64, len(topics))
+	batch.Queue(selectPublished, topics, known.OfTopics(topics), settled.place).Query(scanInto(published))
+
+	var found *survey
+	if readsRows {
+		found = queueSurvey(batch, &known.Rows, topics, settled, r.db.Timing().Lease())
+	}
+
+	began := time.Now()
+	readsLines := readsRows && began.After(r.linesAt)
+	if readsLines {
+		found.queueLines(batch, &known.Rows)
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+
+	err := r.db.Write(ctx, func(conn sessions.Conn) error {
+		err := conn.SendBatch(ctx, batch).Close()
+		if err == nil && (readsRows || !maps.Equal(published, r.db.Floors().Published)) {
+			_, err = conn.Exec(ctx, `SELECT CASE WHEN txsvc.may_be_lost() THEN txsvc.flush() END`)
+		}
+		return err
+	})
+
+	known.Published = published
+	if readsRows {
+		known.Rows = found.floors(&r.db.Floors().Rows, published)
+	}
+
+	if readsLines && !known.Rows.HasFewLines {
+		r.linesAt = time.Now().Add(pause.Rest(began, 0))
+	}
+
+	return known, err
+}
+
+// selectPublished returns the new floor of each topic, given the old ones ($2) and
+// the settled place ($3). It is one statement, because a message may move between
+// the two tables.
+const selectPublished = `WITH parked AS MATERIALIZED (
+		SELECT topic, line FROM txsvc.transactions
+		WHERE delivery = 'pending' AND ordered AND outbox
+			AND lease_until >= 'infinity' AND kind = 'txsvc.publish' AND broker = ''
+		ORDER BY lease_until)
+	SELECT t.name, least($3::bigint, (SELECT min(line) - 1 FROM parked WHERE topic = t.name),
+		(SELECT n - 1 FROM txsvc.published WHERE topic = t.name AND n > t.floor ORDER BY n LIMIT 1))
+	FROM unnest($1::text[], $2::bigint[]) AS t (name, floor)`
+
+// scanInto returns a function that reads topics and their floors into the map.
+func scanInto[V any](floors map[string]V) func(pgx.Rows) error {
+	return func(found pgx.Rows) error {
+		var topic string
+		var floor V
+		_, err := pgx.ForEachRow(found, []any{&topic, &floor}, func() error {
+			floors[topic] = floor
+			return nil
+		})
+		return err
+	}
+}

@@ -1,0 +1,84 @@
+package floors
+
+import (
+	"context"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/postgres"
+	"github.com/txsvc/txsvc/internal/postgres/sessions"
+)
+
+const (
+	// horizonInterval is the time between two checks. A snapshot counts as old if
+	// it was taken before the previous check.
+	horizonInterval = 3 * time.Second
+	// minDeadRows is the number of dead rows from which an old snapshot matters.
+	minDeadRows = 200
+	// After the snapshot, the entries of dead rows stay in the indexes until the
+	// next vacuum. Searches may pass maxLeftRows of them.
+	maxLeftRows = 10_000
+)
+
+// horizon finds out whether an old snapshot keeps dead rows in the tables.
+type horizon struct {
+	blockedSince time.Time // zero: no snapshot is old
+	blockedXID   int64     // the next transaction id at that time
+	hasDeadRows  bool      // txsvc.transactions needs floors
+
+	checkAt time.Time
+	nextXID int64 // at the last check
+}
+
+// selectHorizon returns the next transaction id, the age of the oldest snapshot in
+// transactions, and the dead rows. A standby's session has no database, and that
+// of autovacuum has no user. Writers in other databases show in the snapshot of
+// this session.
+const selectHorizon = `SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint,
+	greatest(0, (SELECT max(age(xmin)) FROM pg_catalog.pg_replication_slots),
+		(SELECT max(age(backend_xmin)) FROM pg_catalog.pg_stat_activity
+			WHERE coalesce(datname = current_database(), true) AND usename IS NOT NULL)),
+	pg_stat_get_dead_tuples('txsvc.transactions'::regclass) + pg_stat_get_dead_tuples('txsvc.published'::regclass),
+	pg_stat_get_dead_tuples('txsvc.producers'::regclass)`
+
+func (h *horizon) check(ctx context.Context, db *postgres.DB) error {
+	now := time.Now()
+	if now.Before(h.checkAt) {
+		return nil
+	}
+	h.checkAt = now.Add(horizonInterval)
+
+	ctx, cancel := db.Bounded(ctx)
+	defer cancel()
+
+	var nextXID, age, deadMessages, deadWatermarks int64
+	err := db.Pool().QueryRow(ctx, selectHorizon).Scan(&nextXID, &age, &deadMessages, &deadWatermarks)
+	if sessions.IsDenied(err) {
+		*h = horizon{checkAt: now.Add(sessions.HiddenTTL)}
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+
+	isBlocked := nextXID-age < h.nextXID && deadMessages+deadWatermarks >= minDeadRows
+	h.nextXID = nextXID
+	h.hasDeadRows = isBlocked || h.hasDeadRows && deadMessages > maxLeftRows
+
+	switch {
+	case !isBlocked:
+		h.blockedSince = time.Time{}
+	case h.blockedSince.IsZero(), nextXID-age > h.blockedXID: // or a newer snapshot has taken over
+		h.blockedXID = nextXID
+		h.blockedSince = now
+	}
+
+	return nil
+}
+
+// blockedTime returns for how long an old snapshot is known, or 0.
+func (h *horizon) blockedTime() time.Duration {
+	if h.blockedSince.IsZero() {
+		return 0
+	}
+	return max(time.Since(h.blockedSince), time.Nanosecond)
+}
