@@ -12,18 +12,17 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/txsvc/txsvc/internal/auth/keyfile"
 	"github.com/txsvc/txsvc/internal/cli/doctor"
 	"github.com/txsvc/txsvc/internal/config"
 	"github.com/txsvc/txsvc/internal/http"
 	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/postgres/accepted"
 	"github.com/txsvc/txsvc/internal/postgres/apikeys"
-	"github.com/txsvc/txsvc/internal/postgres/published"
 	"github.com/txsvc/txsvc/internal/rocketmq"
 	"github.com/txsvc/txsvc/internal/routing"
 	"github.com/txsvc/txsvc/internal/server"
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/migrations"
 )
 
 type doctorCommand struct {
@@ -165,110 +164,6 @@ func (e *examination) examineKinds() {
 // serverTimeout limits the time for all requests to one server.
 const serverTimeout = 15 * time.Second
 
-func (e *examination) examineDatabase(ctx context.Context, db *postgres.DB) {
-	const about = "database"
-	ctx, cancel := context.WithTimeout(ctx, serverTimeout)
-	defer cancel()
-
-	facts, err := db.Inspect(ctx)
-	if err != nil {
-		failed := doctor.Check{Name: about, Detail: onOneLine(err)}
-		e.report.Add(failed.Judge())
-		return
-	}
-
-	database := doctor.Database{
-		Version:          facts.Version,
-		VersionNumber:    facts.Number,
-		Settings:         facts.Settings,
-		Role:             facts.Role,
-		Superuser:        facts.Superuser,
-		ConnectionLimit:  facts.ConnectionLimit,
-		PoolSize:         facts.Pool,
-		MissingRights:    facts.Missing,
-		ClockAhead:       facts.ClockAhead,
-		HidesWALPosition: facts.HidesLog,
-	}
-	e.report.Add(database.Judge()...)
-
-	rights := doctor.Rights{
-		Role:              facts.Role,
-		WritableTables:    facts.Surplus,
-		Publishers:        facts.Publishers,
-		BlockedPublishers: facts.BlockedPublishers,
-	}
-	e.report.Add(rights.Judge()...)
-
-	if facts.Passive != "" {
-		e.report.Add(doctor.Passive(facts.Passive))
-	}
-	e.examineMigrations(ctx)
-
-	overdue, _ := published.New(db).Overdue(ctx) // missing tables and rights are reported above
-	for _, topic := range overdue {
-		e.report.Add(doctor.Overdue(topic))
-	}
-
-	if found := server.DescribeParked(ctx, db); found != "" {
-		e.report.Add(doctor.Parked(found))
-	}
-
-	if e.plan != nil {
-		e.examineSQL(ctx)
-	}
-}
-
-// examineSQL lets the database check the statements of all kinds.
-func (e *examination) examineSQL(ctx context.Context) {
-	mistakes, err := findSQLMistakes(ctx, e.DatabaseURL, e.plan.File, e.plan.Programs)
-	if err != nil {
-		e.report.Add(doctor.Finding{
-			Severity: doctor.Note,
-			About:    "kinds",
-			Found:    "the SQL of the kinds could not be checked: " + onOneLine(err),
-		})
-	}
-
-	for _, m := range mistakes {
-		e.report.Add(doctor.Finding{
-			Severity: doctor.Problem,
-			About:    "kinds",
-			Found:    e.plan.File.Name + ":" + m.String(),
-			Why:      "requests of this kind get 500",
-			Do:       "correct the statement, or create the missing table, column or function",
-		})
-	}
-}
-
-func (e *examination) examineMigrations(ctx context.Context) {
-	list, err := migrations.List(ctx, e.DatabaseURL, migrations.Core)
-	if err != nil { // for example, behind a connection pooler
-		e.report.Add(doctor.Finding{
-			Severity: doctor.Note,
-			About:    "migrations",
-			Found:    "the migrations cannot be listed: " + onOneLine(err),
-		})
-		return
-	}
-
-	if names, _ := migrations.Lacking(ctx, e.DatabaseURL); len(names) > 0 {
-		e.report.Add(doctor.Finding{
-			Severity: doctor.Problem,
-			About:    "migrations",
-			Found:    "the database lacks " + strings.Join(names, ", ") + ", as after a partial restore",
-			Why:      "requests fail, and without primary keys the database can commit an id twice",
-			Do:       migrations.WayOut,
-		})
-		return
-	}
-
-	all := make([]doctor.Migration, len(list))
-	for i, m := range list {
-		all[i] = doctor.Migration{File: m.File, Applied: m.Applied}
-	}
-	e.report.Add(doctor.Migrations(all))
-}
-
 // examineKeys loads the API keys, the token issuer's public keys and the TLS
 // certificates, as serve does.
 func (e *examination) examineKeys(ctx context.Context, db *postgres.DB) {
@@ -283,6 +178,16 @@ func (e *examination) examineKeys(ctx context.Context, db *postgres.DB) {
 	guard, err := e.AuthOptions.Open(ctx, nil, stored, e.log)
 	if !e.expectNoError("settings", err) {
 		return
+	}
+
+	if warning := keyfile.Warning(e.APIKeysFile); warning != "" {
+		e.report.Add(doctor.Finding{
+			Severity: doctor.Warning,
+			About:    "api_keys_file",
+			Found:    warning,
+			Why:      "this name matches nothing, so the key gets 403 for the kinds or topics that were meant",
+			Do:       "correct the file",
+		})
 	}
 
 	for _, check := range guard.Checks {

@@ -5,7 +5,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/txsvc/txsvc/test/harness/servicetest"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // TestDoctor: the command reports what is wrong. If a part does not answer, it
@@ -90,5 +93,37 @@ func TestDoctorFindsUnsentMessages(t *testing.T) {
 	if _, got := runDoctor(e); !hasFinding(got, "problem", "topic:old", "have waited") ||
 		hasFinding(got, "problem", "topic:new", "") {
 		t.Errorf("got %+v, want a problem with the topic old only", got)
+	}
+}
+
+// TestDoctorFindsSlowDatabase uses the service's role, to which PostgreSQL does
+// not show the times of other roles' sessions.
+func TestDoctorFindsSlowDatabase(t *testing.T) {
+	t.Parallel()
+	e, _ := servicetest.NewLentDatabaseEnv(t, stacktest.Shared(t).Nameservers)
+	asService := "TXSVC_DATABASE_URL=" + grantRoles(e).service
+	e.Exec(`INSERT INTO txsvc.activity VALUES (now() - interval '5 hours', 'committed', 1)`)
+
+	backup, err := e.DB.BeginTx(t.Context(), pgx.TxOptions{IsoLevel: pgx.RepeatableRead})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = backup.Rollback(t.Context()) }()
+	if _, err := backup.Exec(t.Context(), `SELECT set_config('application_name', 'pg_dump', true)`); err != nil {
+		t.Fatal(err)
+	}
+
+	if _, got := runDoctor(e, asService); hasFinding(got, "warning", "database", "snapshot") {
+		t.Errorf("got %+v, want no warning about a new snapshot", got)
+	}
+
+	e.Exec(`INSERT INTO txsvc.activity VALUES (now() - interval '3 hours', 'committed', 1);
+		UPDATE pg_index SET indisvalid = false WHERE indexrelid = 'txsvc.transactions_due'::regclass`)
+
+	_, got := runDoctor(e, asService)
+	for _, want := range []string{"pg_dump) holds a snapshot", "at least 2h5", "txsvc.transactions_due is invalid"} {
+		if !hasFinding(got, "warning", "database", want) {
+			t.Errorf("got %+v, want a warning with %q", got, want)
+		}
 	}
 }

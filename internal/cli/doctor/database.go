@@ -40,6 +40,12 @@ func (d *Database) Judge() []Finding {
 			"upgrade PostgreSQL")
 	}
 
+	if d.VersionNumber == 180_000 || d.VersionNumber == 180_001 {
+		add(Warning, "PostgreSQL "+d.Version+" can skip rows in an UPDATE, DELETE or FOR UPDATE with a join",
+			"the service avoids such statements, but the SQL of your kinds may have them",
+			"upgrade to PostgreSQL 18.2 or later")
+	}
+
 	if len(d.MissingRights) > 0 {
 		add(Problem, fmt.Sprintf("the role %s lacks rights: %s", d.Role, strings.Join(d.MissingRights, ", ")),
 			"requests fail, or messages are not delivered, as soon as the service needs one of them",

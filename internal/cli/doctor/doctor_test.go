@@ -127,8 +127,8 @@ func TestDatabase(t *testing.T) {
 
 	good := func() *Database {
 		return &Database{
-			Version:         "18.1",
-			VersionNumber:   180_001,
+			Version:         "18.2",
+			VersionNumber:   180_002,
 			Role:            "shop",
 			ConnectionLimit: 97,
 			PoolSize:        32,
@@ -145,6 +145,8 @@ func TestDatabase(t *testing.T) {
 			d.Version = "13.2"
 			d.VersionNumber = 130_002
 		}, "warning PostgreSQL 13.2 is older"},
+		"18.0": {func(d *Database) { d.VersionNumber = 180_000 }, "warning can skip rows"},
+		"18.1": {func(d *Database) { d.VersionNumber = 180_001 }, "warning can skip rows"},
 		"rights": {
 			func(d *Database) { d.MissingRights = []string{"UPDATE on transactions"} },
 			"problem UPDATE on transactions",

@@ -1,0 +1,62 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"testing"
+
+	"github.com/txsvc/txsvc/test/harness/servicetest"
+)
+
+// TestMixedOwners: if an administrator's upgrade has broken txsvc.publish,
+// /readyz and txsvc doctor say so, and their advice helps.
+func TestMixedOwners(t *testing.T) {
+	t.Parallel()
+	e := servicetest.NewEnv(t)
+	service := grantRoles(e).service
+	s := e.Start("TXSVC_DATABASE_URL=" + service).Ready()
+
+	e.Exec(`ALTER FUNCTION txsvc.admit OWNER TO CURRENT_USER`)
+	wantDenied(t, service, `SELECT txsvc.publish('`+e.Topic+`', 'k', 'x')`)
+	s.AwaitDegraded("publish", "run txsvc migrate up as an administrator")
+	if _, got := runDoctor(e, "TXSVC_DATABASE_URL="+service); !hasFinding(got, "problem", "rights", "txsvc.admit") {
+		t.Errorf("got %+v, want a problem with txsvc.admit", got)
+	}
+
+	if out, err := servicetest.Command(t, []string{"TXSVC_DATABASE_URL=" + e.DatabaseURL}, "migrate", "up"); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	e.AwaitOneMessage(e.Publish(`'k', 'x'`))
+}
+
+// TestHiddenCatalogs: a check that the role may not make is a warning.
+func TestHiddenCatalogs(t *testing.T) {
+	t.Parallel()
+	e := withCountedKinds(servicetest.NewEnv(t))
+	roles := grantRoles(e)
+	e.Exec(`REVOKE SELECT ON pg_subscription_rel, pg_stat_activity, pg_locks, pg_roles, pg_database,
+		pg_auth_members, pg_prepared_xacts, pg_replication_slots, pg_settings FROM PUBLIC`)
+
+	if out, err := servicetest.Command(t, []string{"TXSVC_DATABASE_URL=" + roles.owner}, "migrate", "up"); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+
+	s := e.Start("TXSVC_DATABASE_URL=" + roles.service).Ready()
+	s.AwaitLog("pg_subscription_rel", 1)
+
+	// The replica still notices a restore, and its end.
+	e.Exec(`ALTER TABLE txsvc.retention DROP CONSTRAINT retention_pkey`)
+	s.AwaitNotReady("is not whole")
+	e.Exec(`ALTER TABLE txsvc.retention ADD PRIMARY KEY (only_row)`)
+	s.Ready()
+
+	for i := range 150 {
+		s.MustPost("/v1/transactions", countedRequest("half", fmt.Sprint(i), "k"), http.StatusCreated)
+	}
+	e.AwaitOneMessage(e.Publish(`'k', 'x'`))
+
+	code, got := runDoctor(e, "TXSVC_DATABASE_URL="+roles.service)
+	if code != 2 || !hasFinding(got, "warning", "database", "pg_stat_activity, pg_subscription_rel") {
+		t.Errorf("got the exit code %d and %+v, want only warnings, one about the catalogs", code, got)
+	}
+}
