@@ -49,6 +49,7 @@ type bench struct {
 	txsvc, handler string // binaries
 	kinds          string // the service's configuration file
 	stack          *devstack.Stack
+	standby        *rig.Server // nil unless an incident needs it
 	databaseURL    string
 	nameserver     string
 	javaClasspath  string

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -84,8 +85,11 @@ func (b *bench) prepareIncidents(ctx context.Context) (err error) {
 		return err
 	}
 
+	settings := maps.Clone(postgresConfig)
+	settings["hot_standby_feedback"] = "on" // for the incident "standby"
+
 	return b.startStackWith(ctx, devstack.Options{
-		PostgresConfig: postgresConfig,
+		PostgresConfig: settings,
 		JavaOptions:    lightJavaOptions,
 		BrokerConfig:   lightBrokerConfig,
 		WholeChecksums: true,

@@ -22,6 +22,7 @@ type cell struct {
 	Outage     float64   `json:"outage_s,omitempty"`
 	Delay      float64   `json:"delay_ms,omitempty"`
 	MustAccept bool      `json:"must_accept"` // the limit on refusals applies
+	IsSnapshot bool      `json:"is_snapshot,omitempty"`
 	Capacity   float64   `json:"capacity"`
 	Rate       float64   `json:"rate"`
 	Started    time.Time `json:"started"`

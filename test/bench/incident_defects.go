@@ -28,7 +28,7 @@ type noteRow struct {
 
 // evidence is all that is known about the requests, by their numbers.
 type evidence struct {
-	ordered  bool
+	way      way
 	accepted []int
 	rows     map[int]noteRow
 	queues   [][]int
@@ -68,7 +68,7 @@ const countWaiting = `SELECT (SELECT count(*) FROM txsvc.published)
 // readEvidence counts the waiting messages before it reads the topic, so that a
 // message that is sent in between does not look lost.
 func (d *deployment) readEvidence(ctx context.Context, db *pgx.Conn) (evidence, error) {
-	e := evidence{ordered: d.way.ordered, accepted: d.clients.accepted, rows: map[int]noteRow{}}
+	e := evidence{way: d.way, accepted: d.clients.accepted, rows: map[int]noteRow{}}
 	if err := db.QueryRow(ctx, countWaiting).Scan(&e.waiting); err != nil {
 		return e, fmt.Errorf("counting the waiting messages: %w", err)
 	}
@@ -113,7 +113,7 @@ func (e evidence) defects() (found defects) {
 			switch {
 			case visible[n]:
 				found.Doubled++
-			case e.ordered && hasBefore && (before.queue != queue || before.seq > row.seq):
+			case e.way.isOrdered(n) && hasBefore && (before.queue != queue || before.seq > row.seq):
 				found.OutOfOrder++
 			default:
 				newest[row.key] = place{queue, row.seq}

@@ -18,10 +18,13 @@ const (
 
 // incident is a failure of one server.
 type incident struct {
-	name     string
-	ofBroker bool
-	isOutage bool // -outage sets its length
-	delayed  bool // calls to the broker take longer before, during and after it
+	name       string
+	ofBroker   bool
+	isOutage   bool // -outage sets its length
+	isSnapshot bool // nothing fails, so the service has to keep up meanwhile
+	delayed    bool // calls to the broker take longer before, during and after it
+	// prepare runs before the traffic begins. It may be nil.
+	prepare func(*deployment, context.Context) error
 	// cause returns when the server is back.
 	cause func(*deployment, context.Context) error
 }

@@ -60,6 +60,7 @@ func (d *deployment) measureCell(ctx context.Context, i incident) (cell, error) 
 		Way:        d.way.name,
 		Incident:   i.name,
 		MustAccept: d.way.hasOutbox && i.ofBroker,
+		IsSnapshot: i.isSnapshot,
 		Capacity:   d.capacity,
 		Rate:       cmp.Or(o.rate, d.capacity/2),
 		Delay:      milliseconds(d.delay),
@@ -71,6 +72,12 @@ func (d *deployment) measureCell(ctx context.Context, i incident) (cell, error) 
 	}
 	if o.verbose {
 		fmt.Println(c.seriesHeader())
+	}
+
+	if i.prepare != nil {
+		if err := i.prepare(d, ctx); err != nil {
+			return c, err
+		}
 	}
 
 	s, err := d.newSampler(ctx)

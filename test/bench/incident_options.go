@@ -17,6 +17,7 @@ type incidentOptions struct {
 	report      string
 	logLevel    string
 	outage      time.Duration
+	snapshot    time.Duration
 	delay       time.Duration
 	watch       time.Duration
 	drain       time.Duration
@@ -26,14 +27,16 @@ type incidentOptions struct {
 
 func (o *incidentOptions) addFlags(flags *flag.FlagSet) {
 	flags.StringVar(&o.names, "incidents", "",
-		fmt.Sprintf("measure only how the service catches up after these incidents: all, or some of %v", allIncidents))
+		fmt.Sprintf("measure only how the service catches up after these incidents: all, or some of %v; or of %v",
+			allIncidents, snapshotIncidents))
 	flags.StringVar(&o.ways, "ways", "all",
-		fmt.Sprintf("for -incidents: all, patterns such as 'ordered-*', or some of %v", allWays()))
+		fmt.Sprintf("for -incidents: all, mixed, patterns such as 'ordered-*', or some of %v", allWays()))
 	flags.StringVar(&o.program, "txsvc", "", "for -incidents: the program to measure; default: build it from -root")
 	flags.StringVar(&o.dir, "out", "bin/incidents",
 		"for -incidents: directory for the service's logs and "+cellsFile+", to which each run appends")
 	flags.StringVar(&o.logLevel, "log-level", "warn", "for -incidents: the service's log level")
 	flags.DurationVar(&o.outage, "outage", standardOutage, "for -incidents: length of the broker's outage")
+	flags.DurationVar(&o.snapshot, "snapshot", 30*time.Minute, "for -incidents: how long a snapshot stays open")
 	flags.DurationVar(&o.delay, "delay", 5*time.Millisecond,
 		"for -incidents: time that outage-delay adds to each call to the broker")
 	flags.DurationVar(&o.watch, "watch", 0,
@@ -47,26 +50,28 @@ func (o *incidentOptions) addFlags(flags *flag.FlagSet) {
 }
 
 func (o *incidentOptions) validate() error {
-	if min(o.outage, o.delay, o.watch, o.drain) < 0 || o.rate < 0 {
-		return errors.New("-outage, -delay, -watch, -drain and -rate must not be negative")
+	if min(o.outage, o.snapshot, o.delay, o.watch, o.drain) < 0 || o.rate < 0 {
+		return errors.New("-outage, -snapshot, -delay, -watch, -drain and -rate must not be negative")
 	}
 	return nil
 }
 
 // chosen returns the ways and incidents that the flags name.
 func (o *incidentOptions) chosen() ([]way, []incident, error) {
-	ways, waysErr := matching(allWays(), o.ways)
-	incidents, incidentsErr := matching(allIncidents, o.names)
+	ways, waysErr := matching(allWays(), o.ways, mixedWay())
+	incidents, incidentsErr := matching(allIncidents, o.names, snapshotIncidents...)
 
 	return ways, incidents, errors.Join(waysErr, incidentsErr)
 }
 
 // matching returns the items whose names match the patterns, in the order of
-// the patterns.
-func matching[T fmt.Stringer](all []T, patterns string) ([]T, error) {
+// the patterns. "all" leaves out the extra items.
+func matching[T fmt.Stringer](all []T, patterns string, extra ...T) ([]T, error) {
 	if patterns == "all" || len(splitNames(patterns)) == 0 {
 		return all, nil
 	}
+
+	all = slices.Concat(all, extra)
 
 	var chosen []T
 	for _, pattern := range splitNames(patterns) {

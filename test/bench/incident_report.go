@@ -148,6 +148,10 @@ func (c *cell) summary() string {
 		c.Rate, c.Capacity, c.Ended-c.Began, sum.endBacklog, sum.peakBacklog, c.catchUpText(), sum.peakMiB)
 	fmt.Fprintf(&text, "  refused %.2f %%; before: %s; during: %s; after: %s\n",
 		100*sum.refusedShare, sum.refused[phaseBefore], sum.refused[phaseDuring], sum.refused[phaseAfter])
+	if c.IsSnapshot {
+		fmt.Fprintf(&text, "  µs of PostgreSQL's CPU per message, by minute: %.0f; last to first: %.2f\n",
+			c.costsByMinute(), c.costGrowth())
+	}
 	fmt.Fprintf(&text, "  lost %d, undelivered %d, doubled %d, out of order %d, uncommitted %d; %s",
 		c.Defects.Lost, c.Defects.Undelivered, c.Defects.Doubled, c.Defects.OutOfOrder, c.Defects.Uncommitted, c.Log)
 

@@ -24,20 +24,31 @@ const maxClientConnections = 2048
 type sender func(ctx context.Context, n int) (refusal string)
 
 func (d *deployment) newSender(ctx context.Context) (sender, error) {
-	if d.way.statement != "" {
-		return d.newSQLSender(ctx)
+	var senders []sender
+	for _, w := range d.way.all() {
+		if w.statement == "" {
+			senders = append(senders, d.newHTTPSender(w))
+			continue
+		}
+
+		send, err := d.newSQLSender(ctx, w)
+		if err != nil {
+			return nil, err
+		}
+		senders = append(senders, send)
 	}
-	return d.newHTTPSender(), nil
+
+	return func(ctx context.Context, n int) string { return senders[n%len(senders)](ctx, n) }, nil
 }
 
-func (d *deployment) newHTTPSender() sender {
+func (d *deployment) newHTTPSender(w way) sender {
 	transport := &http.Transport{MaxConnsPerHost: maxClientConnections, MaxIdleConnsPerHost: maxClientConnections}
 	d.onClose(transport.CloseIdleConnections)
-	notes := &contender{fields: appendNote, keys: d.way.keys, apiKey: d.bench.apiKey}
+	notes := &contender{fields: appendNote, keys: w.keys, apiKey: d.bench.apiKey}
 
 	return func(ctx context.Context, n int) string {
 		body := bytes.NewReader(notes.appendBody(nil, n))
-		request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+d.address(n)+"/v1/notes", body)
+		request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+d.address(n)+"/v1/notes/"+w.name, body)
 		if err != nil {
 			return err.Error()
 		}
@@ -61,7 +72,7 @@ func (d *deployment) newHTTPSender() sender {
 	}
 }
 
-func (d *deployment) newSQLSender(ctx context.Context) (sender, error) {
+func (d *deployment) newSQLSender(ctx context.Context, w way) (sender, error) {
 	pool, err := pgxpool.New(ctx, fmt.Sprint(d.databaseURL, "&pool_max_conns=", d.bench.Connections))
 	if err != nil {
 		return nil, fmt.Errorf("connecting to the database: %w", err)
@@ -70,10 +81,10 @@ func (d *deployment) newSQLSender(ctx context.Context) (sender, error) {
 
 	return func(ctx context.Context, n int) string {
 		id := uuid.Must(uuid.NewV7()).String()
-		key := fmt.Sprint("customer-", n%d.way.keys)
+		key := fmt.Sprint("customer-", n%w.keys)
 		body := fmt.Sprintf(`{"n":%d,"customer":%q,"text":"two of tea, one cup; ring twice"}`, n, key)
 
-		_, err := pool.Exec(ctx, d.way.statement, id, key, n, d.name, body)
+		_, err := pool.Exec(ctx, w.statement, id, key, n, d.name, body)
 		return refusalOf(err)
 	}, nil
 }

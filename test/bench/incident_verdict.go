@@ -41,6 +41,9 @@ func (c *cell) misses() (names []string) {
 	}{
 		{"catch-up", !caughtUp || took > c.timeLimit()},
 		{"refusals", c.MustAccept && sum.refusedShare >= maxRefusedShare},
+		{"refusals", c.IsSnapshot && sum.refusedShare > 0},
+		{"backlog", c.IsSnapshot && float64(sum.peakBacklog) >= c.Rate},
+		{"cost", c.IsSnapshot && c.costGrowth() > maxCostGrowth},
 		{"lost", c.Defects.Lost > 0},
 		{"undelivered", c.Defects.Undelivered > 0},
 		{"doubled", c.Defects.Doubled > 0},

@@ -10,6 +10,7 @@ type way struct {
 	hasOutbox bool   // it has to accept requests while the broker is down
 	option    string // a line of YAML for the kind
 	statement string // SQL that clients run; empty: they send HTTP requests
+	parts     []way  // of a mixed way, whose requests take them in turn
 }
 
 func (w way) String() string { return w.name }
@@ -53,20 +54,43 @@ func allWays() []way {
 	)
 }
 
+// mixedWay has one way of each sort. Their number divides that of the keys, so
+// each key keeps its way.
+func mixedWay() way {
+	parts, _ := matching(allWays(), "half,ordered-5000,outbox,published,scheduled") // all exist
+	return way{name: "mixed", keys: defaultKeys, parts: parts}
+}
+
+// all returns the way's parts, or the way itself.
+func (w way) all() []way {
+	if len(w.parts) == 0 {
+		return []way{w}
+	}
+	return w.parts
+}
+
+// isOrdered reports whether the n-th request keeps the order of its key.
+func (w way) isOrdered(n int) bool {
+	all := w.all()
+	return all[n%len(all)].ordered
+}
+
 // config returns the service's configuration file for this way.
 func (w way) config(topic string) []byte {
-	return fmt.Appendf(nil, `
-topics:
-  %[1]s: {selector: {type: hash}}
-kinds:
-  note:
-    path: /v1/notes
-    topic: %[1]s
-    ordered: %[2]t
-    %[3]s
+	text := fmt.Appendf(nil, "topics:\n  %s: {selector: {type: hash}}\nkinds:", topic)
+	for _, part := range w.all() {
+		text = fmt.Appendf(text, `
+  %[1]s:
+    path: /v1/notes/%[1]s
+    topic: %[2]s
+    ordered: %[3]t
+    %[4]s
     local:
       sql: |
         insert into bench.incident_notes (id, shard_key, n) values (@id, @shard_key, (@payload->>'n')::int)
         returning seq, at
-`, topic, w.ordered, w.option)
+`, part.name, topic, part.ordered, part.option)
+	}
+
+	return text
 }
