@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -35,7 +36,34 @@ func (d *deployment) startStandby(ctx context.Context) error {
 	}
 
 	d.bench.standby = standby
-	return standby.Follow(ctx, primary)
+	if err := standby.Follow(ctx, primary); err != nil {
+		return err
+	}
+
+	return d.awaitFeedback(ctx)
+}
+
+// awaitFeedback waits for the standby's first feedback. Until then, the primary
+// removes rows that the standby's queries need.
+func (d *deployment) awaitFeedback(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+
+	db, err := pgx.Connect(ctx, d.databaseURL)
+	if err != nil {
+		return fmt.Errorf("connecting to the database: %w", err)
+	}
+	defer db.Close(ctx)
+
+	const query = `SELECT EXISTS (SELECT FROM pg_replication_slots WHERE xmin IS NOT NULL)`
+	for hasFeedback := false; !hasFeedback; {
+		pause.For(ctx, time.Second)
+		if err := db.QueryRow(ctx, query).Scan(&hasFeedback); err != nil {
+			return fmt.Errorf("waiting for the standby's feedback: %w", err)
+		}
+	}
+
+	return nil
 }
 
 // queryStandby runs a long query on the standby.
