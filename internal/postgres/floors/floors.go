@@ -128,7 +128,7 @@ func (r *Raiser) keepValid(now moment) postgres.Floors {
 	known := *r.db.Floors()
 
 	if !now.follows(r.latest) {
-		known = postgres.Floors{Origin: now.origin}
+		known = postgres.Floors{}
 		r.settler = settler{}
 		r.searchAt = time.Now().Add(searchInterval)
 	}

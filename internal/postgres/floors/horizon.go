@@ -31,8 +31,8 @@ type horizon struct {
 
 // selectHorizon returns the next transaction id, the age of the oldest snapshot in
 // transactions, and the dead rows. A standby's session has no database, and that
-// of autovacuum has no user. Writers in other databases show in the snapshot of
-// this session.
+// of autovacuum has no user. Writers in other databases show in the query's
+// own snapshot.
 const selectHorizon = `SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint,
 	greatest(0, (SELECT max(age(xmin)) FROM pg_catalog.pg_replication_slots),
 		(SELECT max(age(backend_xmin)) FROM pg_catalog.pg_stat_activity

@@ -18,6 +18,7 @@ type repair struct {
 // Parked rows have an infinite lease and keep it.
 func repairs(timing txn.Timing, limit int) []repair {
 	lease := timing.Lease()
+
 	return []repair{
 		{
 			"leases and pauses of messages",

@@ -2,15 +2,14 @@ package upkeep
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/txsvc/txsvc/internal/postgres"
+	"github.com/txsvc/txsvc/internal/postgres/sessions"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
@@ -38,9 +37,6 @@ var allSequences = []struct{ name, raise string }{
 		FROM txsvc.migrations_core_id_seq AS s, LATERAL (SELECT (SELECT max(id) FROM txsvc.migrations_core) AS n) AS h
 		WHERE h.n > s.last_value OR h.n = s.last_value AND NOT s.is_called`},
 }
-
-// noPermission is PostgreSQL's SQLSTATE for a missing privilege.
-const noPermission = "42501"
 
 // lockSequences is an advisory lock, so that one process at a time raises sequences.
 // The number has no meaning.
@@ -117,7 +113,7 @@ func (k *Sequences) raise(ctx context.Context) error {
 			}
 			return err
 		})
-		if refused, ok := errors.AsType[*pgconn.PgError](err); ok && refused.Code == noPermission {
+		if sessions.IsDenied(err) {
 			k.log.WarnContext(ctx, "failed to check or raise a sequence: permission denied; "+
 				"it may be behind its table after a logical replication",
 				"sequence", s.name, "error", err)
