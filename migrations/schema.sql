@@ -306,6 +306,8 @@ CREATE TABLE txsvc.topics (
     origin bytea NOT NULL DEFAULT SUBSTRING(uuid_send(gen_random_uuid()) FROM 1 FOR 6),
     asleep boolean NOT NULL DEFAULT false,
     proxied boolean NOT NULL DEFAULT false,
+    no_rewind boolean NOT NULL DEFAULT false,
+    result_kinds text[],
     CONSTRAINT topics_pkey PRIMARY KEY (name)
 );
 

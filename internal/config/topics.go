@@ -50,7 +50,7 @@ func (t Topic) Declared() (txn.DeclaredTopic, error) {
 		return txn.DeclaredTopic{}, fmt.Errorf("the selector of topic %s: %w", t.Name, err)
 	}
 
-	return txn.DeclaredTopic{Name: t.Name, Ordered: t.Ordered, Selector: text}, nil
+	return txn.DeclaredTopic{Name: t.Name, Ordered: t.Ordered, Selector: text, NoRewind: t.NoRewind}, nil
 }
 
 // topics reads the topics. It returns false if the file has no valid list of them.

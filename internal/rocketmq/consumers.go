@@ -171,7 +171,14 @@ func (ix *Index) listGroups(ctx context.Context, topic, broker string) ([]txn.Gr
 		if err != nil && !isDenial(err) {
 			return nil, err
 		}
-		groups = append(groups, txn.GroupOffset{Group: name, Online: state.Online, Broadcasting: state.Broadcasting})
+		groups = append(groups, txn.GroupOffset{
+			Group:        name,
+			Consumers:    state.Clients,
+			Broadcasting: state.Broadcasting,
+			// rocketmq-client-go 2.1.2 stores the offset of a reset 10 s later. Doing so for
+			// one queue erases the unsent offsets of its other queues.
+			DropsResets: slices.Contains(state.Languages, "GO"),
+		})
 	}
 
 	return groups, nil

@@ -20,7 +20,19 @@ func (ix *Index) Rewind(ctx context.Context, cut *txn.Cut, group string, offset 
 		return "brokers before RocketMQ 5.1 cannot reset the offset of one queue", nil
 	}
 
-	err = ix.remote.Admin().ResetConsumerOffset(ctx, q.Broker, group, cut.Topic, q.ID, offset, cut.Time)
+	return refusalOf(ix.remote.Admin().ResetConsumerOffset(ctx, q.Broker, group, cut.Topic, q.ID, offset, cut.Time))
+}
+
+// StoreOffset sets the offset at which a consumer group starts; see
+// repair.Consumers.
+func (ix *Index) StoreOffset(ctx context.Context, cut *txn.Cut, group string, offset int64) (string, error) {
+	q := cut.Queue
+	return refusalOf(ix.remote.Admin().UpdateConsumerOffset(ctx, q.Broker, group, cut.Topic, q.ID, offset))
+}
+
+// refusalOf tells a broker's refusal to move a group from an error that a retry
+// may avoid.
+func refusalOf(err error) (string, error) {
 	if !isDenial(err) {
 		return "", queryError(err, "resetting a consumer group's offset")
 	}

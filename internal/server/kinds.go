@@ -133,6 +133,11 @@ func (c Code) publishTopics(file *config.File) ([]publisher.Topic, error) {
 		if err != nil {
 			return nil, err
 		}
+		for _, kind := range slices.Sorted(maps.Keys(file.Kinds)) {
+			if k := file.Kinds[kind]; k.Topic == name && k.Body == txn.BodyResult {
+				declared.ResultKinds = append(declared.ResultKinds, kind)
+			}
+		}
 
 		topics = append(topics, publisher.Topic{Destination: d, Declared: declared})
 	}

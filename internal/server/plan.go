@@ -128,11 +128,6 @@ func (p *Plan) repairConfig(retention time.Duration) repair.Config {
 		if topic.NoRewind {
 			c.NoRewind = append(c.NoRewind, name)
 		}
-
-		hasOrder := func(kind *txn.Kind) bool { return kind.Ordered && kind.Topic == name }
-		if !topic.Ordered && !slices.ContainsFunc(p.Kinds, hasOrder) {
-			c.Unordered = append(c.Unordered, name)
-		}
 	}
 
 	return c

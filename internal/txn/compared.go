@@ -52,11 +52,14 @@ type Located struct {
 	LoggedAt time.Time
 }
 
-// InDoubt names queues with pending messages that the broker's earlier run may
+// Unsettled names queues with pending messages that the broker's earlier run may
 // have shown to consumers.
-type InDoubt struct {
+type Unsettled struct {
 	Topic   string // empty: all topics
 	QueueID int    // negative: all queues
+	InDoubt bool   // the present run may or may not have the messages
+	Lost    bool   // a comparison has found them missing
+	Ordered bool
 }
 
 // BrokerRun describes the process that is a broker's master now. Its times are

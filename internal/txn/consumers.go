@@ -16,9 +16,10 @@ type GroupOffset struct {
 	Offset *int64 // of the next message that the group will read; nil: not known
 	Detail string // for users: why the offset is not known
 
-	Online       bool // a consumer of the group is connected to the broker
-	Broadcasting bool // each consumer keeps its own offsets
-	Denied       bool // the broker refuses to show the offset
+	Consumers    []string // the client ids of the consumers that are connected to the broker
+	DropsResets  bool     // one of them can lose a reset that it has received
+	Broadcasting bool     // each consumer keeps its own offsets
+	Denied       bool     // the broker refuses to show the offset
 }
 
 // Lags says how far the consumer groups of a topic are behind the ends of its queues.

@@ -60,21 +60,27 @@ type Cut struct {
 	Refilled bool
 	// Checked lists the consumer groups that need no further look.
 	Checked []string
-	// Closed means that all consumers have had the time to reconnect, so only the
-	// resets are still watched.
-	Closed bool
-	Resets []Reset
+	// Watched has the other groups.
+	Watched []WatchedGroup
+	// Held means that the repair still waits for consumers, so no message of the
+	// service follows the cut yet.
+	Held bool
 }
 
-// Reset is a change of a group's offset that a restart of the broker can still
-// undo.
-type Reset struct {
+// WatchedGroup is a consumer group that can still skip messages after a cut.
+type WatchedGroup struct {
 	Group  string
-	Run    string    // the broker's run that has accepted it
-	From   int64     // the group's offset before the reset
-	Offset int64     // the group skips nothing if it continues here
-	Taken  bool      // the group has read on from the reset, up to Offset
-	At     time.Time // when the reset was made, or else seen to be taken
+	Cut    int64 // the offset of the cut, or of an earlier cut that the group has not passed
+	Target int64 // where a move takes the group; at most Cut
+
+	// Run is the broker's run, for which the other fields hold.
+	Run        string
+	Consumers  []string  // the client ids that have connected
+	JoinedAt   time.Time // when the last of them was first seen
+	LoweredAt  time.Time // when the stored offset was last lowered
+	ResetsLeft int
+	PassedAt   time.Time // since when the group is beyond the cut and needs no move; zero: not yet
+	Refusal    string    // why the group cannot be moved
 }
 
 // UnreadableQueue is a queue that a comparison could not read. An empty Topic

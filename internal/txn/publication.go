@@ -50,4 +50,8 @@ type DeclaredTopic struct {
 	Ordered  bool
 	Selector string // as text, like in the configuration
 	Proxied  bool   // its messages go through a proxy, so txsvc.publish applies the limits of proxies
+
+	// Any service of the database may repair a loss, and needs these settings then.
+	NoRewind    bool     // its consumer groups must not be moved
+	ResultKinds []string // its kinds whose result is the body
 }

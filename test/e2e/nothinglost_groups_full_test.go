@@ -71,12 +71,8 @@ func TestLossOfForeignMessages(t *testing.T) {
 
 	loss := shownLoss{State: "repaired", Rewound: []shownGroup{{Group: "ahead", Offset: 10, Cut: 3}}}
 	g.assertLoss(loss)
-	g.start("ahead")
-	g.assertConsumed("running", "ahead")
-	g.awaitOffsets(15, "ahead")
-	g.awaitResetTaken("ahead")
 
-	t.Log("an orderly restart holds messages, and rewinds nobody")
+	t.Log("an orderly restart holds messages, and leaves the stopped group alone")
 	g.awaitCompared(func() {
 		// The lock keeps the service from storing the new run.
 		tx, err := g.DB.Begin(t.Context())
@@ -91,20 +87,14 @@ func TestLossOfForeignMessages(t *testing.T) {
 		}
 	})
 
-	g.assertConsumed("running", "ahead")
+	g.AwaitAllSent()
 	g.assertLoss(loss)
 	if got := g.Value(`SELECT count(*) FROM txsvc.audit WHERE target = 'ahead'`); got != 1 {
 		t.Errorf("got %d rewinds, want 1", got)
 	}
-}
 
-// awaitResetTaken waits until the service has seen the group read on from its
-// reset. An earlier restart of the broker would make the service repeat the reset.
-func (g *groupLoss) awaitResetTaken(name string) {
-	g.T.Helper()
-	untaken := fmt.Sprintf(`SELECT count(*) FROM txsvc.losses
-		WHERE cuts @> '[{"Resets": [{"Group": %q, "Taken": false}]}]'`, name)
-	await.True(g.T, time.Minute, name+" has taken its reset", func() bool { return g.Value(untaken) == 0 })
+	g.start("ahead")
+	g.assertConsumed("running", "ahead")
 }
 
 func (g *groupLoss) restartBroker() {

@@ -14,7 +14,7 @@ import (
 )
 
 // TestNothingLostInSecondCrash: groups behind a proxy have not pulled since
-// their rewind when the broker is killed, which erases the resets. Their
+// the loss when the broker is killed, and have looked like stopped ones. Their
 // consumers go on from their old positions, and still get each message.
 //
 // The broker knows that the group "beyond" is beyond the end of the queue. It has

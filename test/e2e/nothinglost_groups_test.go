@@ -228,12 +228,26 @@ func TestNothingLostForConsumerGroups(t *testing.T) {
 	g.lose(end)
 
 	g.assertLoss(shownLoss{State: "repaired", Missing: 6, Rewound: []shownGroup{{Group: "ahead", Offset: 17, Cut: 6}}})
-	g.start("ahead", "behind")
-	g.assertConsumed("running", "ahead", "behind")
-
 	got := g.column(`SELECT concat_ws(' ', target, outcome, substring(reason FROM 'from .*'))
 		FROM txsvc.audit WHERE target <> 'running' ORDER BY id`)
-	if want := []string{"ahead done from 17 to 6", "behind done from 3 to 3"}; !slices.Equal(got, want) {
+	if want := []string{"ahead done from 17 to 6"}; !slices.Equal(got, want) {
 		t.Errorf("got the audit records %q, want %q", got, want)
+	}
+	g.assertSeeks("ahead", 1)
+	g.assertSeeks("behind", 1)
+
+	g.start("ahead", "behind")
+	g.assertConsumed("running", "ahead", "behind")
+}
+
+// assertSeeks checks that a group that pulls at its own checkpoint reads from there.
+func (g *groupLoss) assertSeeks(name string, checkpoint int64) {
+	g.T.Helper()
+	got, err := g.MQ.Reader().Pull(g.T.Context(), "broker-a", name, g.Topic, 0, checkpoint, 1, 0)
+	g.must(err)
+
+	if len(got.Messages) != 1 || got.Messages[0].QueueOffset != checkpoint {
+		g.T.Errorf("group %s: got %d messages and the next offset %d, want the message at %d",
+			name, len(got.Messages), got.NextOffset, checkpoint)
 	}
 }

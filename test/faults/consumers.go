@@ -2,6 +2,7 @@ package faults
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -9,17 +10,24 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/txsvc/txsvc/internal/util/pause"
 	"github.com/txsvc/txsvc/test/harness/consumers"
 )
 
-// The consumer groups that read the replicas' topics during the whole run.
+// The consumer groups that read the replicas' topics during the whole run. Each has
+// two consumers.
 const (
 	groupUp      = "stays-up"
 	groupDown    = "down-during-losses"
 	groupProxied = "through-the-proxy"
+	groupGo      = "in-go"
 )
 
-var consumerGroups = []string{groupUp, groupDown, groupProxied}
+var consumerGroups = []string{groupUp, groupDown, groupProxied, groupGo}
+
+// goConsumersGap is the time between the starts of the consumers in Go. They find a
+// restarted broker with their next heartbeats, so they also return that far apart.
+const goConsumersGap = 8 * time.Second
 
 // Consumed counts what one consumer group got of the ways with a repair.
 type Consumed struct {
@@ -30,29 +38,57 @@ type Consumed struct {
 	Repeats    int    `json:"repeats"`    // no violation, because groups read at least once
 }
 
-func (w *world) startConsumers() (err error) {
+func (w *world) startConsumers(ctx context.Context, o Options) (err error) {
 	w.consumers, err = consumers.Launch(w.dir, w.stack.Classpath())
 	if err != nil {
 		return err
 	}
 	w.atClose(w.consumers.Kill)
 
-	for _, name := range consumerGroups {
-		if err := w.startConsumer(name); err != nil {
-			return err
-		}
+	o.Race = false // the client has races of its own
+	binary, err := build(ctx, o, consumers.GoProgram)
+	if err != nil {
+		return err
 	}
 
-	return nil
+	second := time.Now().Add(goConsumersGap)
+	err = errors.Join(w.startGoConsumer(binary),
+		w.startConsumer(groupUp), w.startConsumer(groupDown), w.startConsumer(groupProxied))
+	if err != nil {
+		return err
+	}
+
+	pause.For(ctx, time.Until(second))
+	return w.startGoConsumer(binary)
 }
 
-func (w *world) startConsumer(name string) error {
+func (w *world) describeGroup(name string) consumers.Group {
 	g := consumers.Group{Name: name, Address: w.stack.Nameservers()[0], Topics: slices.Collect(maps.Keys(topics()))}
 	if name == groupProxied {
 		g.Address = w.proxy.Remoting
 	}
 
+	return g
+}
+
+// startConsumer starts both consumers of a group in Java.
+func (w *world) startConsumer(name string) error {
+	g := w.describeGroup(name)
+	if err := w.consumers.Start(g); err != nil {
+		return err
+	}
+
 	return w.consumers.Start(g)
+}
+
+func (w *world) startGoConsumer(binary string) error {
+	c, err := w.consumers.StartGo(binary, w.describeGroup(groupGo))
+	if err != nil {
+		return err
+	}
+	w.atClose(c.Kill)
+
+	return nil
 }
 
 // expected is a committed message that each group has to get.

@@ -273,6 +273,9 @@ func (c *cutter) cut(ctx context.Context, span time.Duration) (reused []remoting
 	each(links, (*link).refuse)
 	defer each(links, (*link).heal)
 
+	w.refilling.Store(true)
+	defer w.refilling.Store(false)
+
 	c.master, c.next = c.next, c.master
 	if err = errors.Join(failed, startProcess(c.master)); err != nil {
 		return nil, err

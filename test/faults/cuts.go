@@ -87,7 +87,7 @@ func repairable(lost []remoting.Message) []remoting.Message {
 	known := topics()
 	return slices.DeleteFunc(slices.Clone(lost), func(m remoting.Message) bool {
 		_, ok := known[m.Topic]
-		return !ok
+		return !ok || isOthers(&m)
 	})
 }
 
@@ -111,7 +111,7 @@ func (w *world) keepDelivered(ctx context.Context, messages []remoting.Message) 
 
 // repairTimeout is how long a fault waits for a repair. The check of the round
 // reports the messages that are still missing.
-const repairTimeout = 90 * time.Second // the hold for the stopped group takes up to 35 s of it
+const repairTimeout = 90 * time.Second // the hold for the groups takes up to 50 s of it
 
 // awaitRepaired waits until the broker's queues lack no more than maxMissing of
 // the lost messages, and reports whether that happened.

@@ -192,7 +192,7 @@ func (w *world) readQueue(
 		}
 
 		for i := range result.Messages {
-			if m := &result.Messages[i]; string(m.Body) != crowdBody {
+			if m := &result.Messages[i]; string(m.Body) != crowdBody && !isOthers(m) {
 				see(broker, m)
 			}
 		}
@@ -240,7 +240,7 @@ func newComparison(way Way, topic string, entries map[string]entry, known excuse
 	for i := range known.cuts {
 		lost := &known.cuts[i]
 		for n := range lost.messages {
-			if m := &lost.messages[n]; m.Topic == topic {
+			if m := &lost.messages[n]; m.Topic == topic && !isOthers(m) {
 				s := c.sighting(m)
 				s.doubled = s.doubled || slices.Contains(s.cutBy, lost)
 				s.cutBy = append(s.cutBy, lost)

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -58,7 +59,8 @@ type world struct {
 	mq            *remoting.Client
 	tallies       map[Way]*tally
 	cuts          cuts
-	retires       bool // the plan declares brokers gone
+	refilling     atomic.Bool // decoys are taking lost offsets, so the other producer waits
+	retires       bool        // the plan declares brokers gone
 	log           *slog.Logger
 	closers       []func()
 }
@@ -102,9 +104,11 @@ func newWorld(ctx context.Context, o Options) (_ *world, err error) {
 		}
 	}
 
-	if err = w.startConsumers(); err != nil {
+	if err = w.startConsumers(ctx, o); err != nil {
 		return nil, err
 	}
+	w.startOtherProducer(ctx)
+
 	return w, w.startReplicas(ctx, o, binary, shop)
 }
 

@@ -18,10 +18,6 @@ func (m *model) addConsumers(roll *world.Roll) {
 		m.repair.NoRewind = m.repair.Topics
 	}
 
-	if roll.Chance(.5) { // shortens the hold; the model does not judge the order at consumers
-		m.repair.Unordered = m.repair.Topics
-	}
-
 	m.cluster.StartGroups()
 
 	if roll.Chance(.5) {
@@ -32,6 +28,21 @@ func (m *model) addConsumers(roll *world.Roll) {
 			m.w.After(at, func() { m.cluster.SendForeign(q) })
 		}
 	}
+}
+
+// groupsTime is how long the service needs to notice a consumer behind a proxy, and to
+// move it. It includes the lease of a replica that has died.
+const groupsTime = 30 * time.Second
+
+// finishGroups lets the groups read to the end, and checks what they got.
+func (m *model) finishGroups() {
+	if m.database.WatchesGroups() {
+		m.w.Calm()
+		time.Sleep(groupsTime)
+	}
+
+	m.cluster.FinishGroups()
+	m.judge.checkGroups(m.database.NamedGroups())
 }
 
 // Consumed implements broker.Observer.

@@ -154,13 +154,8 @@ var featureMutants = map[feature][]bug{
 	repairs: {
 		{"resends nothing", "nothing lost", 1, store(func(s rows) Store { return noResend{s} })},
 		{"rewinds no group", "consumed", 1, withBroker(func(b brokers) Broker { return noRewind{b} })},
-		{
-			"moves groups forward to the cut",
-			"consumed",
-			1,
-			withBroker(func(b brokers) Broker { return alwaysToCut{b} }),
-		},
-		{"repeats no reset", "consumed", 1, store(func(s rows) Store { return noResets{s} })},
+		{"lowers no offset", "consumed", 1, withBroker(func(b brokers) Broker { return noLowering{b} })},
+		{"watches no group after the hold", "consumed", 1, store(func(s rows) Store { return noReview{s} })},
 		{"holds no messages", "consumed", 1, store(func(s rows) Store { return noHold{s} })},
 	},
 	powerCuts: {
@@ -578,19 +573,32 @@ type noRewind struct{ brokers }
 
 func (noRewind) Rewind(context.Context, *txn.Cut, string, int64) (string, error) { return "", nil }
 
-// alwaysToCut moves every group to the cut, even a group that has not read so far.
-type alwaysToCut struct{ brokers }
+// noLowering leaves the offsets of stopped groups alone.
+type noLowering struct{ brokers }
 
-func (b alwaysToCut) Rewind(ctx context.Context, cut *txn.Cut, group string, _ int64) (string, error) {
-	return b.Client.Rewind(ctx, cut, group, cut.Offset)
+func (b noLowering) StoreOffset(ctx context.Context, cut *txn.Cut, group string, offset int64) (string, error) {
+	if group == broker.Stopped {
+		return "", nil
+	}
+	return b.Client.StoreOffset(ctx, cut, group, offset)
 }
 
-// noResets stores no resets, so none is repeated after a second crash.
-type noResets struct{ rows }
+func (b noLowering) Rewind(ctx context.Context, cut *txn.Cut, group string, offset int64) (string, error) {
+	if group == broker.Stopped {
+		return "", nil
+	}
+	return b.Client.Rewind(ctx, cut, group, offset)
+}
 
-func (s noResets) ReleaseLoss(ctx context.Context, l *txn.Loss, pause time.Duration) error {
+// noReview takes all groups for safe when the hold ends.
+type noReview struct{ rows }
+
+func (s noReview) ReleaseLoss(ctx context.Context, l *txn.Loss, pause time.Duration) error {
 	for i := range l.Cuts {
-		l.Cuts[i].Resets = nil
+		if !l.Cuts[i].Held {
+			l.Cuts[i].Checked = broker.Groups
+			l.Cuts[i].Watched = nil
+		}
 	}
 
 	return s.Store.ReleaseLoss(ctx, l, pause)

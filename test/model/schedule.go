@@ -486,8 +486,7 @@ func (m *model) finish() Result {
 	rows := m.database.Rows()
 	m.judge.checkParticipants(rows, m.parties, m.kinds[0].External.ExpiresAfter == longExpiry)
 	if m.repair != nil {
-		m.cluster.FinishGroups()
-		m.judge.checkGroups(m.database.NamedGroups())
+		m.finishGroups()
 	}
 	violations := m.judge.checkEnd(rows, m.cluster.Undecided(), time.Since(start)-calmAfter)
 	took := time.Since(start)

@@ -30,10 +30,23 @@ const (
 type cutQueue struct {
 	txn.Cut
 
-	// suspect means that the queue lacks messages, or can lack some of which the
-	// rows say nothing.
-	suspect bool
+	lost    bool        // a row or a group's offset proves that the queue has lost messages
+	shared  bool        // the queue gets messages that the repair neither holds nor resends
+	ordered bool        // some of its lost or unconfirmed messages are ordered
 	resent  []time.Time // see repair.resent
+}
+
+// learn notes what a group's position during the hold shows about the queue.
+func (c *cutQueue) learn(at position) {
+	if at.provesLoss() {
+		c.lost = true
+	}
+
+	hasReadOthers := c.Refilled && at.offset() > c.Offset+int64(len(c.resent))
+	if hasReadOthers || at.end > c.Offset {
+		c.shared = true
+	}
+	c.Refilled = !c.shared && c.refills(at.offset())
 }
 
 // refills reports whether a group at the offset skips only messages that it has
@@ -79,14 +92,14 @@ func (p *repair) allPlaces() []place {
 
 // findCuts returns the cuts of the readable queues among the places.
 func (p *repair) findCuts(ctx context.Context, places []place) ([]*cutQueue, error) {
-	doubts, err := p.reconciler.ports.Store.InDoubt(ctx, p.known.Name, p.known.NoticedAt)
+	unsettled, err := p.reconciler.ports.Store.Unsettled(ctx, p.known.Name, p.known.NoticedAt)
 	if err != nil {
 		return nil, err
 	}
 
 	return gather(ctx, places, func(ctx context.Context, queue place) ([]*cutQueue, error) {
 		cut := &cutQueue{
-			Cut:    txn.Cut{Topic: queue.topic, Queue: queue.Queue, Time: p.cutTime()},
+			Cut:    txn.Cut{Topic: queue.topic, Queue: queue.Queue, Time: p.cutTime(), Held: !p.late},
 			resent: p.resent[queue],
 		}
 
@@ -99,20 +112,32 @@ func (p *repair) findCuts(ctx context.Context, places []place) ([]*cutQueue, err
 			return nil, err
 		}
 
-		staysMissing := p.lacking[queue] || p.loss.State == txn.LossWaiting
-		unaccounted := shared || staysMissing || isInDoubt(doubts, queue)
-		cut.suspect = unaccounted || len(cut.resent) > 0
+		pending := unsettledIn(unsettled, queue)
+		isWaiting := p.loss.State == txn.LossWaiting
+		unaccounted := shared || p.lacking[queue] || isWaiting || pending.InDoubt
+
+		_, lacksMessages := p.lacking[queue]
+		cut.lost = lacksMessages || pending.Lost || p.loss.EmptyStore
+		cut.shared = shared
+		cut.ordered = pending.Ordered
 		cut.Refilled = !unaccounted && !p.late
 
 		return []*cutQueue{cut}, nil
 	})
 }
 
-func isInDoubt(doubts []txn.InDoubt, queue place) bool {
-	return slices.ContainsFunc(doubts, func(d txn.InDoubt) bool {
-		inQueue := d.Topic == queue.topic && (d.QueueID < 0 || d.QueueID == queue.ID)
-		return d.Topic == "" || inQueue
-	})
+// unsettledIn sums up the entries that cover the queue.
+func unsettledIn(all []txn.Unsettled, queue place) (sum txn.Unsettled) {
+	for _, u := range all {
+		inQueue := u.Topic == queue.topic && (u.QueueID < 0 || u.QueueID == queue.ID)
+		if u.Topic == "" || inQueue {
+			sum.InDoubt = sum.InDoubt || u.InDoubt
+			sum.Lost = sum.Lost || u.Lost
+			sum.Ordered = sum.Ordered || u.Ordered
+		}
+	}
+
+	return sum
 }
 
 // locate sets the offset of the cut from its time. It reports whether the queue
@@ -139,26 +164,6 @@ func (p *repair) locate(ctx context.Context, cut *txn.Cut) (shared bool, err err
 	})
 
 	return shared || end > cut.Offset, err
-}
-
-// inherit moves cuts back to those of recent losses, whose groups may not all
-// have been handled before the broker crashed again.
-func inherit(cuts []*cutQueue, recent []txn.Loss) {
-	for _, cut := range cuts {
-		for n := range recent {
-			i := indexOf(recent[n].Cuts, cut.Topic, cut.Queue)
-			if i < 0 {
-				continue
-			}
-
-			cut.suspect = true
-			if earlierCut := &recent[n].Cuts[i]; earlierCut.Offset < cut.Offset {
-				cut.Offset = earlierCut.Offset
-				cut.Time = earlierCut.Time
-				cut.Refilled = false
-			}
-		}
-	}
 }
 
 func indexOf(cuts []txn.Cut, topic string, q txn.Queue) int {

@@ -34,7 +34,6 @@ func (w *Watch) repair(ctx context.Context, known txn.KnownBroker, b *watchedBro
 
 	loss, err := w.reconciler.Repair(holding, known)
 	if err == nil {
-		w.repeatResets(holding, Session{Known: known, Connection: b.connection})
 		err = w.resendFirst(holding, known)
 	}
 	if w.logs.Connection(known.Name) != b.connection {
@@ -57,20 +56,6 @@ func (w *Watch) repair(ctx context.Context, known txn.KnownBroker, b *watchedBro
 	w.report(ctx, &txn.Loss{}, &loss)
 
 	return nil
-}
-
-// repeatResets repeats the resets of earlier losses before new messages reach the
-// groups. A failure does not prolong the hold, because the review retries.
-func (w *Watch) repeatResets(ctx context.Context, session Session) {
-	losses, err := w.store.Losses(ctx)
-	if err != nil {
-		w.log.DebugContext(ctx, "failed to read the losses of brokers", "error", err)
-	}
-
-	for i := range losses {
-		after, err := w.reconciler.RepeatResets(ctx, &losses[i], session)
-		w.reportReview(ctx, &losses[i], after, err)
-	}
 }
 
 // resendFirst sends the lost messages in the order of their first delivery, so

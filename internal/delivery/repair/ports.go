@@ -11,8 +11,8 @@
 //
 //   - Repair runs after a broker has started again, and first finds out how far
 //     back the loss goes (repair.go, seal.go). It also keeps consumer groups
-//     from skipping messages (cuts.go, groups.go), and Review finishes its open
-//     work later (review.go, resets.go);
+//     from skipping messages (reconnect.go, watched.go, rewind.go), and Review
+//     finishes its open work later (review.go);
 //   - Reconcile compares a span of time for an operator (reconcile.go), and
 //     finds messages without a row (surplus.go);
 //   - Restore compares one row.
@@ -22,6 +22,7 @@ package repair
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/delivery/evidence"
@@ -33,7 +34,6 @@ import (
 type Config struct {
 	Topics    []string      // all topics of the service
 	NoRewind  []string      // topics whose consumer groups must not be moved
-	Unordered []string      // topics without ordered messages
 	Retention time.Duration // of rows; 0: forever
 }
 
@@ -78,9 +78,12 @@ type Store interface {
 	Unsent(ctx context.Context, since time.Time) (int64, error)
 	// Pending counts the committed messages that are not known to be visible.
 	Pending(ctx context.Context) (txn.Pending, error)
-	// InDoubt returns the queues with pending messages that may have been sent
-	// to the broker before a time.
-	InDoubt(ctx context.Context, broker string, before time.Time) ([]txn.InDoubt, error)
+	// Unsettled returns the queues with pending messages that the broker has lost,
+	// or that may have been sent to it before a time.
+	Unsettled(ctx context.Context, broker string, before time.Time) ([]txn.Unsettled, error)
+	// AllTopics returns the topics of all services of the database, and those among
+	// them whose consumer groups must not be moved.
+	AllTopics(ctx context.Context) (all, noRewind []string, err error)
 	// MessageIDs returns the UNIQ_KEY of each committed transaction among the ids.
 	MessageIDs(ctx context.Context, ids []string) (map[string]string, error)
 	// DeletedUntil returns the latest delivery among the rows that the
@@ -169,6 +172,9 @@ type Consumers interface {
 	// running consumer follow. refusal says why that is impossible. After an
 	// error, a retry may succeed.
 	Rewind(ctx context.Context, cut *txn.Cut, group string, offset int64) (refusal string, err error)
+	// StoreOffset is like Rewind, but changes only the offset at which the group
+	// starts. A running consumer overwrites that offset.
+	StoreOffset(ctx context.Context, cut *txn.Cut, group string, offset int64) (refusal string, err error)
 	// RewindCommand returns the shell command with which an operator does what
 	// Rewind does.
 	RewindCommand(cut *txn.Cut, group string, offset int64) string
@@ -201,6 +207,22 @@ func NewReconciler(ports Ports, config Config, timing txn.Timing) *Reconciler {
 // Losses returns the losses of the last 30 days and all that wait, newest first.
 func (r *Reconciler) Losses(ctx context.Context) ([]txn.Loss, error) {
 	return r.ports.Store.Losses(ctx)
+}
+
+// lossesOf is Losses for one broker.
+func (r *Reconciler) lossesOf(ctx context.Context, broker string) ([]txn.Loss, error) {
+	losses, err := r.Losses(ctx)
+	return slices.DeleteFunc(losses, func(l txn.Loss) bool { return l.Broker != broker }), err
+}
+
+// topics is Store.AllTopics with the topics of this service, which may not be
+// declared yet. One replica repairs for all services of a database.
+func (r *Reconciler) topics(ctx context.Context) (all, noRewind []string, err error) {
+	all, noRewind, err = r.ports.Store.AllTopics(ctx)
+	all = slices.Concat(all, r.config.Topics)
+	slices.Sort(all)
+
+	return slices.Compact(all), slices.Concat(noRewind, r.config.NoRewind), err
 }
 
 // clockError is how far the measured difference between a broker's clock and

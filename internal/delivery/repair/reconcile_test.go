@@ -86,7 +86,6 @@ func (w *world) repair(ctx context.Context) (txn.Loss, error) {
 }
 
 func (*world) Now(context.Context) (time.Time, error)       { return time.Now(), nil }
-func (*world) Losses(context.Context) ([]txn.Loss, error)   { return nil, nil }
 func (*world) Pending(context.Context) (txn.Pending, error) { return txn.Pending{}, nil }
 
 func (w *world) between(since, until time.Time) []txn.Sent {
@@ -166,7 +165,11 @@ func (*world) GroupOffsets(context.Context, string, txn.Queue) ([]txn.GroupOffse
 
 func (*world) AllQueues(context.Context, string) ([]txn.Queue, error) { return nil, nil }
 
-func (*world) InDoubt(context.Context, string, time.Time) ([]txn.InDoubt, error) { return nil, nil }
+func (*world) AllTopics(context.Context) (all, noRewind []string, err error) { return nil, nil, nil }
+
+func (*world) Unsettled(context.Context, string, time.Time) ([]txn.Unsettled, error) { return nil, nil }
+
+func (w *world) Losses(context.Context) ([]txn.Loss, error) { return []txn.Loss{w.recorded}, nil }
 
 func (w *world) RecordLoss(_ context.Context, l *txn.Loss) error {
 	w.recorded = *l

@@ -97,9 +97,14 @@ func (r *Reconciler) beginRepair(ctx context.Context, known txn.KnownBroker) (*r
 	}, nil
 }
 
-// placesOn returns the broker's queues of the service's topics.
+// placesOn returns the broker's queues of the database's topics.
 func (c *comparison) placesOn(ctx context.Context, broker string) ([]place, error) {
-	all, err := c.places(ctx, c.reconciler.config.Topics)
+	topics, _, err := c.reconciler.topics(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	all, err := c.places(ctx, topics)
 	return slices.DeleteFunc(all, func(p place) bool { return p.Broker != broker }), err
 }
 
@@ -315,6 +320,9 @@ func (p *repair) add(lost []judged) {
 		if !lost[i].HasBody {
 			p.loss.WithoutBody++
 		}
+
+		queue := placeOf(&lost[i].Sent)
+		p.lacking[queue] = p.lacking[queue] || !lost[i].HasBody
 	}
 }
 
@@ -325,6 +333,7 @@ func (p *repair) resendAll(ctx context.Context) error {
 	span := p.query(p.loss.From, p.loss.Until.Add(time.Microsecond))
 	p.comparison.needsEvidence = true
 	p.loss = newLoss(p.known)
+	clear(p.lacking)
 
 	var resent int64
 	err := p.comparison.walk(ctx, span, func(rows []txn.Sent, _ time.Time) error {
@@ -351,7 +360,6 @@ func (p *repair) resendAll(ctx context.Context) error {
 func (p *repair) noteResent(lost []judged) {
 	for i := range lost {
 		queue := placeOf(&lost[i].Sent)
-		p.lacking[queue] = p.lacking[queue] || !lost[i].HasBody
 		p.resent[queue] = append(p.resent[queue], lost[i].At)
 	}
 }

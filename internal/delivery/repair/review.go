@@ -27,12 +27,12 @@ func (r *Reconciler) GiveUp(ctx context.Context, known txn.KnownBroker, reason s
 	return loss, r.ports.Store.RecordLoss(ctx, &loss)
 }
 
-// Review compares the unreadable queues of a loss again, rewinds consumer groups
-// that have reconnected late, and follows the resets. It returns the changed
-// loss, or nil if another replica does the work.
+// Review compares the unreadable queues of a loss again, and rewinds consumer
+// groups that have reconnected late. It returns the changed loss, or nil if
+// another replica does the work.
 func (r *Reconciler) Review(ctx context.Context, due *txn.Loss, session Session) (*txn.Loss, error) {
 	return r.withLoss(ctx, due, session, func(rewinds *rewinder) error {
-		return errors.Join(rewinds.followResets(ctx), rewinds.retryUnreadable(ctx), rewinds.watchGroups(ctx))
+		return errors.Join(rewinds.retryUnreadable(ctx), rewinds.watchGroups(ctx))
 	})
 }
 
@@ -45,24 +45,20 @@ func (r *Reconciler) withLoss(
 	if err != nil {
 		return nil, err
 	}
-	loss, err := r.claimLoss(ctx, due)
+	loss, err := r.ports.Store.ClaimLoss(ctx, due.Broker, due.NoticedAt, 2*r.timing.Lease())
 	if loss == nil {
 		return nil, err
 	}
 
-	err = work(&rewinder{reconciler: r, comparison: c, loss: loss, session: session, late: true})
+	err = work(&rewinder{reconciler: r, comparison: c, loss: loss, session: session})
 
 	return loss, errors.Join(err, r.releaseLoss(ctx, loss))
-}
-
-func (r *Reconciler) claimLoss(ctx context.Context, loss *txn.Loss) (*txn.Loss, error) {
-	return r.ports.Store.ClaimLoss(ctx, loss.Broker, loss.NoticedAt, 2*r.timing.Lease())
 }
 
 // releaseLoss ignores a cancellation, so that no group is rewound twice.
 func (r *Reconciler) releaseLoss(ctx context.Context, loss *txn.Loss) error {
 	interval := retryInterval
-	if slices.ContainsFunc(loss.Cuts, func(cut txn.Cut) bool { return !cut.Closed }) {
+	if len(loss.Cuts) > 0 {
 		interval = groupsInterval
 	}
 
@@ -99,6 +95,12 @@ func (r *rewinder) retryUnreadable(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		losses, err := r.reconciler.lossesOf(ctx, loss.Broker)
+		if err != nil {
+			return err
+		}
+
+		inherit(cuts, losses)
 		r.addCuts(cuts)
 	}
 	loss.Unreadable = p.loss.Unreadable
@@ -110,11 +112,11 @@ func (r *rewinder) retryUnreadable(ctx context.Context) error {
 func (r *Reconciler) knownAt(ctx context.Context, loss *txn.Loss) (txn.KnownBroker, error) {
 	known := txn.KnownBroker{Name: loss.Broker, NoticedAt: loss.NoticedAt, SeenAt: loss.SeenAt, RunChanged: true}
 
-	others, err := r.Losses(ctx)
+	others, err := r.lossesOf(ctx, loss.Broker)
 	for i := range others {
 		other := &others[i]
 		leftToOperator := other.State == txn.LossWaiting || other.State == txn.LossHandled
-		if leftToOperator && other.Broker == loss.Broker {
+		if leftToOperator {
 			known.KnownSince = later(known.KnownSince, other.NoticedAt)
 		}
 	}
@@ -137,47 +139,59 @@ func isAmong(unreadable []txn.UnreadableQueue, queue place) bool {
 	})
 }
 
-// watchGroups handles the groups that have appeared since the last look. It
-// closes the cuts when all consumers have had the time to reconnect, and drops
-// those without resets.
+// watchGroups follows the groups, and drops the cuts that need no further look.
 func (r *rewinder) watchGroups(ctx context.Context) error {
-	loss := r.loss
-	awaitsTopics := loss.EmptyStore && loss.State == txn.LossWaiting
-	if awaitsTopics {
-		places, err := r.comparison.placesOn(ctx, loss.Broker)
-		if err != nil {
-			return err
-		}
-		for _, p := range places {
-			r.addCuts([]*cutQueue{{Cut: txn.Cut{Topic: p.topic, Queue: p.Queue, Time: loss.SeenAt}}})
-		}
-	}
-
-	var cuts []*cutQueue
-	for _, cut := range loss.Cuts {
-		if !cut.Closed {
-			cuts = append(cuts, &cutQueue{Cut: cut, suspect: true})
-		}
+	cuts, err := r.openCuts(ctx)
+	if err != nil {
+		return err
 	}
 	groups, err := r.reconciler.positions(ctx, cuts)
 	if err != nil {
 		return err
 	}
-
-	// Nothing new is known about a group that has neither connected nor moved.
-	groups = slices.DeleteFunc(groups, func(at position) bool {
-		return at.Offset != nil && !at.Online && !at.isAhead()
-	})
-	if err := r.run(ctx, groups); err != nil {
+	if err := r.follow(ctx, groups); err != nil {
 		return err
 	}
 
-	if !awaitsTopics && r.comparison.now().Sub(loss.NoticedAt).Abs() > reconnectTimeout {
-		loss.Cuts = slices.DeleteFunc(loss.Cuts, func(cut txn.Cut) bool { return len(cut.Resets) == 0 })
-		for i := range loss.Cuts {
-			loss.Cuts[i].Closed = true
-		}
+	// A broker can have lost a young group, which then appears with its consumers.
+	if !r.awaitsTopics() && r.since(r.loss.NoticedAt) > maxGroupsWait+settleTime {
+		isDone := func(cut txn.Cut) bool { return len(cut.Watched) == 0 || r.isTooLate() }
+		r.loss.Cuts = slices.DeleteFunc(r.loss.Cuts, isDone)
 	}
 
 	return nil
+}
+
+// openCuts brings the cuts of the loss up to date, and returns them.
+func (r *rewinder) openCuts(ctx context.Context) ([]*cutQueue, error) {
+	loss := r.loss
+	if r.awaitsTopics() {
+		places, err := r.comparison.placesOn(ctx, loss.Broker)
+		if err != nil {
+			return nil, err
+		}
+		for _, p := range places {
+			r.addCuts([]*cutQueue{{Cut: txn.Cut{Topic: p.topic, Queue: p.Queue, Time: loss.SeenAt}, lost: true}})
+		}
+	}
+
+	// A newer cut of a queue has taken its groups over.
+	others, err := r.reconciler.lossesOf(ctx, loss.Broker)
+	if err != nil {
+		return nil, err
+	}
+	newer := slices.DeleteFunc(others, func(l txn.Loss) bool { return !l.NoticedAt.After(loss.NoticedAt) })
+	loss.Cuts = slices.DeleteFunc(loss.Cuts, func(cut txn.Cut) bool { return newestCut(newer, &cut) != nil })
+
+	cuts := make([]*cutQueue, len(loss.Cuts))
+	for i := range loss.Cuts {
+		cut := &loss.Cuts[i]
+		if cut.Held { // the repair has given up, so new messages came first
+			cut.Held = false
+			cut.Refilled = false
+		}
+		cuts[i] = &cutQueue{Cut: *cut}
+	}
+
+	return cuts, nil
 }

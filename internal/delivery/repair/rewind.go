@@ -1,55 +1,87 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// rewinder moves consumer groups back to the cuts of a claimed loss, each group
-// once. It notes the results in the loss.
+// Session is a connection to a broker, with the run that it leads to.
+type Session struct {
+	Known      txn.KnownBroker
+	Connection uint64
+}
+
+// runID differs between the runs of a broker. If the broker does not describe
+// itself, each comparison counts as a run.
+func (s *Session) runID() string {
+	return cmp.Or(s.Known.Run, s.Known.NoticedAt.UTC().String())
+}
+
+// rewinder moves consumer groups back to the cuts of a claimed loss. It notes the
+// results in the loss.
 type rewinder struct {
 	reconciler *Reconciler
 	comparison *comparison
 
 	loss    *txn.Loss
 	session Session
-	late    bool // see repair.late
 }
 
-// addCuts adds the cuts that the loss does not have yet.
+// since is never negative, so that a clock that was set back prolongs no wait.
+func (r *rewinder) since(t time.Time) time.Duration { return r.comparison.now().Sub(t).Abs() }
+
+func (r *rewinder) checkSession() error {
+	if r.reconciler.ports.Logs.Connection(r.loss.Broker) != r.session.Connection {
+		return ErrReconnected
+	}
+	return nil
+}
+
+// addCuts stores the cuts of the queues with a proven loss.
 func (r *rewinder) addCuts(cuts []*cutQueue) {
 	for _, cut := range cuts {
-		if indexOf(r.loss.Cuts, cut.Topic, cut.Queue) < 0 {
+		switch i := indexOf(r.loss.Cuts, cut.Topic, cut.Queue); {
+		case i < 0 && cut.lost:
 			r.loss.Cuts = append(r.loss.Cuts, cut.Cut)
+		case i >= 0 && !cut.Refilled:
+			r.loss.Cuts[i].Refilled = false
 		}
 	}
 }
 
-// run handles the groups that the loss's cuts do not list as checked.
-func (r *rewinder) run(ctx context.Context, groups []position) error {
+// follow moves the groups that need it, or leaves them to an operator.
+func (r *rewinder) follow(ctx context.Context, groups []position) error {
+	if err := r.checkSession(); err != nil {
+		return err
+	}
+	_, noRewind, err := r.reconciler.topics(ctx)
+	if err != nil {
+		return err
+	}
+
 	byGroup := make(map[string][]position)
 	for _, at := range groups {
-		switch {
-		case slices.Contains(r.storedCut(at).Checked, at.Group):
-		case at.Online && !at.cut.suspect && !at.isAhead():
-			r.markChecked(at)
-		case r.reconciler.whyImmovable(at) != "":
-			r.leaveToOperator(at, r.reconciler.whyImmovable(at))
-		case r.isTooLate():
-			r.leaveToOperator(at, whyTooLate)
-		default:
-			byGroup[at.Group] = append(byGroup[at.Group], at)
+		if !r.observe(at) {
+			continue
 		}
+
+		if reason := r.whyImmovable(at, noRewind); reason != "" {
+			r.noteRefusal(at, reason)
+			continue
+		}
+		byGroup[at.Group] = append(byGroup[at.Group], at)
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(byGroup)) {
-		if err := r.rewindGroup(ctx, name, byGroup[name], "the broker has lost the end of its log"); err != nil {
+		if err := r.rewindGroup(ctx, name, byGroup[name]); err != nil {
 			return err
 		}
 	}
@@ -57,53 +89,69 @@ func (r *rewinder) run(ctx context.Context, groups []position) error {
 	return nil
 }
 
-const whyTooLate = "the loss is more than ten minutes old"
+// whyImmovable returns why the service does not try to move a group, or "".
+func (r *rewinder) whyImmovable(at position, noRewind []string) string {
+	switch {
+	case at.Broadcasting:
+		return "the group is broadcasting, and a reset reaches only one of its consumers"
+	case slices.Contains(noRewind, at.cut.Topic):
+		return "the topic has rewind_consumers: false"
+	case r.isTooLate():
+		return "the loss is more than ten minutes old"
+	default:
+		return cmp.Or(at.Detail, r.watched(at).Refusal)
+	}
+}
 
 // isTooLate reports whether a rewind would repeat too many messages. The queues
 // of an empty store begin only when an operator has created the topics.
 func (r *rewinder) isTooLate() bool {
-	return r.late && !r.loss.EmptyStore && r.comparison.now().Sub(r.loss.NoticedAt) > txn.RepairedSpan
+	isHeld := r.session.Known.Comparing
+	return !isHeld && !r.awaitsTopics() && r.since(r.loss.NoticedAt) > txn.RepairedSpan
 }
 
-// rewindGroup resets a group in several queues, with one audit record.
-func (r *rewinder) rewindGroup(ctx context.Context, name string, queues []position, why string) error {
+func (r *rewinder) awaitsTopics() bool { return r.loss.EmptyStore && r.loss.State == txn.LossWaiting }
+
+// rewindGroup moves a group in several queues, with one audit record.
+func (r *rewinder) rewindGroup(ctx context.Context, name string, queues []position) error {
 	moves := make([]string, len(queues))
 	for i, at := range queues {
-		moves[i] = fmt.Sprintf("%s %s from %d to %d", at.cut.Topic, at.cut.Queue, at.offset(), at.target())
+		moves[i] = fmt.Sprintf("%s %s from %d to %d", at.cut.Topic, at.cut.Queue, at.offset(), r.watched(at).Target)
 	}
-	reason := why + ": " + strings.Join(moves, ", ")
+	reason := "the broker has lost the end of its log: " + strings.Join(moves, ", ")
 
 	var failure error
 	err := r.reconciler.ports.Store.AuditRewind(ctx, name, reason, func() bool {
 		var moved bool
-		moved, failure = r.reset(ctx, queues)
+		moved, failure = r.moveAll(ctx, queues)
 		return moved
 	})
 
 	return errors.Join(failure, err)
 }
 
-// reset reports whether the broker has accepted all the resets.
-func (r *rewinder) reset(ctx context.Context, queues []position) (bool, error) {
+// moveAll reports whether the broker has accepted all the moves.
+func (r *rewinder) moveAll(ctx context.Context, queues []position) (bool, error) {
 	all := true
 	for _, at := range queues {
 		if err := r.checkSession(); err != nil {
 			return false, err
 		}
 
-		refusal, err := r.reconciler.ports.Consumers.Rewind(ctx, &at.cut.Cut, at.Group, at.target())
+		refusal, err := r.move(ctx, at)
 		if err != nil {
 			return false, err
 		}
 		if refusal != "" {
 			all = false
-			r.leaveToOperator(at, refusal)
+			r.noteRefusal(at, refusal)
 			continue
 		}
 
-		r.markChecked(at)
-		r.noteReset(at)
-		if at.target() < at.offset() {
+		isListed := slices.ContainsFunc(r.loss.Rewound, func(g txn.GroupAhead) bool {
+			return g.Group == at.Group && g.Topic == at.cut.Topic && g.Queue == at.cut.Queue
+		})
+		if !isListed {
 			r.loss.Rewound = append(r.loss.Rewound, at.describe())
 		}
 	}
@@ -111,28 +159,46 @@ func (r *rewinder) reset(ctx context.Context, queues []position) (bool, error) {
 	return all, nil
 }
 
-// leaveToOperator names a group that cannot be moved, if it can miss messages.
-// A group that has not reconnected stays unchecked, because its consumer may be
-// further than the broker knows.
-func (r *rewinder) leaveToOperator(at position, reason string) {
-	r.forgetReset(at)
+// move resets only a running group. For a stopped group, a reset would wait in the
+// broker, and override a later seek.
+func (r *rewinder) move(ctx context.Context, at position) (refusal string, err error) {
+	consumers := r.reconciler.ports.Consumers
+	isRunning := r.isRunning(at)
+	w := r.watched(at)
 
-	switch {
-	case at.maySkip(r.late):
-		r.loss.Groups = append(r.loss.Groups, r.reconciler.forOperator(at, reason))
-		r.markChecked(at)
-	case at.Online || at.cut.Refilled:
-		r.markChecked(at)
+	if !isRunning {
+		refusal, err = consumers.StoreOffset(ctx, &at.cut.Cut, at.Group, w.Target)
+		if err == nil && refusal == "" {
+			w.LoweredAt = r.comparison.now()
+		}
+		return refusal, err
+	}
+
+	refusal, err = consumers.Rewind(ctx, &at.cut.Cut, at.Group, w.Target)
+	if err == nil && refusal == "" {
+		w.ResetsLeft = max(w.ResetsLeft-1, 0)
+	}
+	return refusal, err
+}
+
+// noteRefusal gives a group up, unless the broker can still correct it during the
+// hold.
+func (r *rewinder) noteRefusal(at position, reason string) {
+	r.watched(at).Refusal = reason
+
+	if !r.storedCut(at).Held {
+		r.leaveToOperator(at)
 	}
 }
 
-func (r *rewinder) storedCut(at position) *txn.Cut {
-	return &r.loss.Cuts[indexOf(r.loss.Cuts, at.cut.Topic, at.cut.Queue)]
-}
-
-func (r *rewinder) markChecked(at position) {
+// leaveToOperator names a group that cannot be moved, unless it skips only messages
+// that it has read.
+func (r *rewinder) leaveToOperator(at position) {
+	w := r.watched(at)
 	cut := r.storedCut(at)
-	if !slices.Contains(cut.Checked, at.Group) {
-		cut.Checked = append(cut.Checked, at.Group)
+
+	if hasEarlierCut := w.Cut < cut.Offset; hasEarlierCut || !cut.Refilled {
+		r.loss.Groups = append(r.loss.Groups, r.reconciler.forOperator(at, w.Target, w.Refusal))
 	}
+	r.stopWatching(at)
 }

@@ -130,12 +130,10 @@ func (w *busyWorld) BusyTopic(_ context.Context, _ string, since, until time.Tim
 	return "t", nil
 }
 
-func (w *busyWorld) InDoubt(context.Context, string, time.Time) ([]txn.InDoubt, error) {
+func (w *busyWorld) Unsettled(context.Context, string, time.Time) ([]txn.Unsettled, error) {
 	w.backlogScans++
 	return nil, nil
 }
-
-func (w *busyWorld) Losses(context.Context) ([]txn.Loss, error) { return []txn.Loss{w.recorded}, nil }
 
 func (w *busyWorld) ResentIDs(context.Context, string, time.Time) ([]string, error) {
 	w.backlogScans++

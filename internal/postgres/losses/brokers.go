@@ -33,6 +33,18 @@ func (r *Repairs) Now(ctx context.Context) (time.Time, error) {
 	return now, postgres.Wrap(err, "reading the database's clock")
 }
 
+const selectTopics = `SELECT array_agg(name), array_agg(name) FILTER (WHERE no_rewind) FROM txsvc.topics`
+
+// AllTopics returns the topics of all services, and those among them whose consumer
+// groups must not be moved.
+func (r *Repairs) AllTopics(ctx context.Context) (all, noRewind []string, err error) {
+	ctx, cancel := r.db.Bounded(ctx)
+	defer cancel()
+
+	err = r.db.Pool().QueryRow(ctx, selectTopics).Scan(&all, &noRewind)
+	return all, noRewind, postgres.Wrap(err, "reading the topics of all services")
+}
+
 // noticeRun asks for a comparison in three cases. The run is another one, or
 // cannot be told from others. No replica has seen it for @unseen, so it may
 // have been a slave meanwhile. Or the caller has used another run for longer

@@ -17,6 +17,9 @@ import (
 // survived is rolled back at its check-back. resent_at keeps the order of the
 // rows. A row without a body only gets the entry in its history. The UPDATE has
 // no join, because it must not skip a row; see "Joins" in package postgres.
+//
+// A body that was kept stays, because the next holder may belong to a service that
+// does not know the kind's keep_body.
 const resend = `WITH lost AS MATERIALIZED (
 		SELECT * FROM unnest(@ids::text[], @epochs::bigint[], @bodies::bool[])
 			WITH ORDINALITY AS l (id, epoch, has_body, n)),
@@ -27,7 +30,7 @@ const resend = `WITH lost AS MATERIALIZED (
 			lease_until = least(t.created_at, now()), lease_epoch = t.lease_epoch + 1, last_error = @reason,
 			resent_at = statement_timestamp()
 				+ ((SELECT jsonb_object_agg(id, n) FROM lost) ->> t.id)::int * interval '1 microsecond',
-			drops_body = NULL
+			drops_body = CASE WHEN t.body IS NOT NULL AND t.drops_body IS NOT TRUE THEN false END
 		WHERE t.id = ANY (ARRAY(SELECT id FROM lost WHERE has_body))
 			AND t.lease_epoch = ((SELECT jsonb_object_agg(id, epoch) FROM lost) ->> t.id)::bigint
 			AND t.delivery || '' IN ('delivered', 'tracked') AND (t.body IS NOT NULL OR t.drops_body IS NULL)
@@ -126,22 +129,25 @@ func (r *Repairs) ResentIDs(ctx context.Context, broker string, noticedAt time.T
 	return ids, postgres.Wrap(err, "listing the lost messages of broker %s", broker)
 }
 
-// inDoubt leaves out the rows that were certainly not sent; see txn.Claim.IsInDoubt.
+// unsettled leaves out the rows that were certainly not sent; see txn.Claim.IsInDoubt.
 // It does not read a large backlog to its end, and doubts all queues then.
-const inDoubt = `WITH pending AS MATERIALIZED (
-		SELECT broker, topic, queue_id, outbox, attempts, decided_at, resent_at FROM txsvc.transactions
+const unsettled = `WITH pending AS MATERIALIZED (
+		SELECT broker, topic, queue_id, ordered, decided_at, resent_at IS NOT NULL AS lost,
+			(resent_at < $2 OR NOT outbox OR attempts > 0) IS TRUE AS in_doubt
+		FROM txsvc.transactions
 		WHERE delivery = 'pending' AND ordered = ANY ('{f,t}')
 			AND outbox = ANY ('{f,t}') AND lease_until < 'infinity' LIMIT 100000)
-	SELECT topic, queue_id FROM pending
-	WHERE broker = $1 AND decided_at < $2
-		AND (resent_at < $2 OR NOT outbox OR attempts > 0)
-	UNION SELECT topic COLLATE "default", -1 FROM txsvc.senders WHERE places IS NOT NULL AND until < $2 + $3::interval
-	UNION SELECT '', -1 FROM pending HAVING count(*) = 100000`
+	SELECT topic, queue_id, in_doubt, lost, ordered FROM pending
+	WHERE broker = $1 AND decided_at < $2 AND (in_doubt OR lost)
+	UNION
+	SELECT topic COLLATE "default", -1, true, false, topic IN (SELECT name FROM txsvc.topics WHERE ordered)
+	FROM txsvc.senders WHERE places IS NOT NULL AND until < $2 + $3::interval
+	UNION SELECT '', -1, true, false, bool_or(ordered) FROM pending HAVING count(*) = 100000`
 
-// InDoubt returns the queues with pending messages that may have been sent to
-// the broker before a time.
-func (r *Repairs) InDoubt(ctx context.Context, broker string, before time.Time) ([]txn.InDoubt, error) {
-	found, err := collectByIndex(ctx, r.db, pgx.RowToStructByPos[txn.InDoubt], inDoubt, broker, before,
+// Unsettled returns the queues with pending messages that the broker has lost, or
+// that may have been sent to it before a time.
+func (r *Repairs) Unsettled(ctx context.Context, broker string, before time.Time) ([]txn.Unsettled, error) {
+	found, err := collectByIndex(ctx, r.db, pgx.RowToStructByPos[txn.Unsettled], unsettled, broker, before,
 		r.db.Timing().Lease())
 	return found, postgres.Wrap(err, "looking for unconfirmed messages of broker %s", broker)
 }

@@ -45,7 +45,8 @@ const selectPage = `SELECT id, uniq_key, topic, broker, queue_id, lease_epoch, a
 		has_body
 	FROM (SELECT id, uniq_key, topic, broker, queue_id, lease_epoch, attempts, delivery, line,
 			created_at, decided_at, delivered_at, greatest(delivered_at, decided_at, created_at) AS at,
-			body IS NOT NULL OR kind = ANY (@result_kinds) AND drops_body IS NULL AS has_body
+			body IS NOT NULL OR drops_body IS NULL
+				AND (kind = ANY (@result_kinds) OR kind IN (SELECT unnest(result_kinds) FROM txsvc.topics)) AS has_body
 		FROM (SELECT * FROM txsvc.transactions
 			WHERE created_at >= @since::timestamptz - interval '10 seconds' AND created_at < @until
 				AND greatest(delivered_at, decided_at) - created_at <= interval '10 seconds'
@@ -144,7 +145,8 @@ const selectSentRow = `SELECT id, uniq_key, topic, broker, queue_id, lease_epoch
 			WHERE p.prefix = left(t.uniq_key, 20) AND t.created_at >= p.visible_before
 				AND (t.created_at >= coalesce(p.passed_before, p.visible_before)
 					OR t.created_at = ANY (p.exceptions))),
-		body IS NOT NULL OR kind = ANY ($2) AND drops_body IS NULL
+		body IS NOT NULL OR drops_body IS NULL
+			AND (kind = ANY ($2) OR kind IN (SELECT unnest(result_kinds) FROM txsvc.topics))
 	FROM txsvc.transactions t WHERE id = $1 AND delivery IN ('delivered', 'tracked')`
 
 // SentRow returns the row with the id, unless it is missing or pending.

@@ -18,7 +18,7 @@ import (
 // txsvc.sending counts as undeclared, because nobody can send its messages.
 func (m *Messages) DeclaredTopics(ctx context.Context, names []string) ([]txn.DeclaredTopic, error) {
 	topics, err := postgres.Collect(ctx, m.db, pgx.RowToStructByPos[txn.DeclaredTopic],
-		`SELECT name, ordered, selector, proxied
+		`SELECT name, ordered, selector, proxied, no_rewind, result_kinds
 			FROM txsvc.topics
 			JOIN txsvc.sending_topics() ON topic = name
 			WHERE name = ANY ($1)
@@ -26,14 +26,18 @@ func (m *Messages) DeclaredTopics(ctx context.Context, names []string) ([]txn.De
 	return topics, postgres.Wrap(err, "reading which topics messages can be published to")
 }
 
-// declare adds the topic, and only updates its row if something differs.
+// declare adds the topic, and only updates its row if something differs. It only
+// adds to result_kinds, because other services have their own kinds.
 const declare = `WITH sender AS (
 		INSERT INTO txsvc.senders (topic)
 		SELECT $1::text WHERE (SELECT batch FROM txsvc.sending WHERE topic = $1 ORDER BY batch DESC LIMIT 1) IS NULL)
-	INSERT INTO txsvc.topics AS t (name, ordered, selector, line_seed, proxied) VALUES ($1, $2, $3, $4, $5)
-	ON CONFLICT (name) DO UPDATE SET ordered = excluded.ordered, selector = excluded.selector,
-		proxied = excluded.proxied, declared_at = excluded.declared_at
-	WHERE (t.ordered, t.selector, t.proxied) <> (excluded.ordered, excluded.selector, excluded.proxied)`
+	INSERT INTO txsvc.topics AS t (name, ordered, selector, line_seed, proxied, no_rewind, result_kinds)
+	VALUES ($1, $2, $3, $4, $5, $6, $7)
+	ON CONFLICT (name) DO UPDATE SET ordered = $2, selector = $3, proxied = $5, no_rewind = $6,
+		result_kinds = (SELECT array_agg(DISTINCT kind) FROM unnest(t.result_kinds || $7) AS kind),
+		declared_at = excluded.declared_at
+	WHERE (t.ordered, t.selector, t.proxied, t.no_rewind) <> ($2, $3, $5, $6)
+		OR NOT coalesce(t.result_kinds, '{}') @> $7`
 
 // lockSenders makes replicas of older releases wait, so that none of their
 // statements misses a row that is being moved. It does not wait for pg_dump.
@@ -54,7 +58,8 @@ func (m *Messages) Declare(ctx context.Context, topics []txn.DeclaredTopic) erro
 	batch.Queue(postgres.FixedPlans)
 	batch.Queue(lockSenders)
 	for _, t := range topics {
-		batch.Queue(declare, t.Name, t.Ordered, t.Selector, rows.LineSeed(t.Name), t.Proxied)
+		batch.Queue(declare, t.Name, t.Ordered, t.Selector, rows.LineSeed(t.Name), t.Proxied,
+			t.NoRewind, t.ResultKinds)
 	}
 	batch.Queue(moveSenders)
 	batch.Queue(`COMMIT`)

@@ -83,8 +83,8 @@ func (m *Marks) Write(ctx context.Context) {
 // find the rows by their ids.
 const markDelivered = `UPDATE txsvc.transactions t
 	SET delivery = 'delivered', delivered_at = ($2::jsonb ->> t.id)::timestamptz, lease_until = NULL, last_error = NULL,
-		drops_body = CASE WHEN t.body IS NOT NULL AND (t.kind = ANY ($3) OR t.topic = ANY ($4)) IS NOT TRUE
-			THEN true END
+		drops_body = CASE WHEN NOT t.drops_body THEN false
+			WHEN t.body IS NOT NULL AND (t.kind = ANY ($3) OR t.topic = ANY ($4)) IS NOT TRUE THEN true END
 	WHERE t.id = ANY ($1) AND t.delivery || '' = 'pending'
 		AND (((SELECT jsonb_object_agg(broker, noticed_at) FROM txsvc.brokers) ->> t.broker)::timestamptz
 			> clock_timestamp() - ($5::timestamptz - ($2::jsonb ->> t.id)::timestamptz)) IS NOT TRUE`

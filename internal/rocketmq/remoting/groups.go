@@ -45,6 +45,11 @@ func (a Admin) SetConsumerOffset(ctx context.Context, broker, group, topic strin
 		return err
 	}
 
+	return a.UpdateConsumerOffset(ctx, broker, group, topic, queueID, offset)
+}
+
+// UpdateConsumerOffset stores the offset of a group that exists.
+func (a Admin) UpdateConsumerOffset(ctx context.Context, broker, group, topic string, queueID int, offset int64) error {
 	_, err := a.client.callBroker(ctx, broker, &request{
 		op:   "set consumer offset",
 		code: codeSetOffset,
@@ -60,7 +65,8 @@ func (a Admin) SetConsumerOffset(ctx context.Context, broker, group, topic strin
 
 // GroupState describes the consumers of a group that are connected to a broker.
 type GroupState struct {
-	Online       bool
+	Clients      []string // their ids
+	Languages    []string // of their libraries, such as JAVA or GO
 	Broadcasting bool
 }
 
@@ -76,14 +82,23 @@ func (r Reader) GroupState(ctx context.Context, broker, group string) (GroupStat
 	}
 
 	var body struct {
-		Connections []struct{} `json:"connectionSet"`
-		Model       string     `json:"messageModel"`
+		Connections []struct {
+			Client   string `json:"clientId"`
+			Language string `json:"language"`
+		} `json:"connectionSet"`
+		Model string `json:"messageModel"`
 	}
 	if err := unmarshalLoose(reply.Body, &body); err != nil {
 		return GroupState{}, fmt.Errorf("%s: %w", req.op, err)
 	}
 
-	return GroupState{Online: len(body.Connections) > 0, Broadcasting: body.Model == "BROADCASTING"}, nil
+	state := GroupState{Broadcasting: body.Model == "BROADCASTING"}
+	for _, c := range body.Connections {
+		state.Clients = append(state.Clients, c.Client)
+		state.Languages = append(state.Languages, c.Language)
+	}
+
+	return state, nil
 }
 
 // VersionServerReset is V5_1_0, the first version that resets offsets without

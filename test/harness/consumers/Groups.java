@@ -1,7 +1,9 @@
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.nio.charset.StandardCharsets;
+import java.util.ArrayList;
 import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
@@ -17,16 +19,17 @@ class Groups {
     private static final int MAX_STARTS = 5;
 
     public static void main(String[] args) {
-        Map<String, DefaultMQPushConsumer> running = new HashMap<>();
+        Map<String, List<DefaultMQPushConsumer>> running = new HashMap<>();
         BufferedReader in = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
 
         try {
             for (String line = in.readLine(); line != null; line = in.readLine()) {
                 String[] words = line.split(" ");
                 if (words[0].equals("start")) {
-                    running.put(words[1], startWithRetries(words[1], words[2], MessageModel.valueOf(words[3]), words[4].split(",")));
+                    DefaultMQPushConsumer consumer = startWithRetries(words[1], words[2], MessageModel.valueOf(words[3]), words[4].split(","));
+                    running.computeIfAbsent(words[1], group -> new ArrayList<>()).add(consumer);
                 } else {
-                    running.remove(words[1]).shutdown();
+                    running.remove(words[1]).forEach(DefaultMQPushConsumer::shutdown);
                 }
                 System.out.println("done");
             }
@@ -55,7 +58,8 @@ class Groups {
     private static DefaultMQPushConsumer start(String group, String address, MessageModel model, String[] topics) throws MQClientException {
         DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(group);
         consumer.setNamesrvAddr(address);
-        consumer.setInstanceName(group);
+        // A broadcasting consumer finds its offsets by this name.
+        consumer.setInstanceName(model == MessageModel.BROADCASTING ? group : group + "#" + System.nanoTime());
         consumer.setMessageModel(model);
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.setAwaitTerminationMillisWhenShutdown(30_000);

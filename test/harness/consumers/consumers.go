@@ -1,6 +1,6 @@
-// Package consumers runs consumer groups of RocketMQ's Java client, and records
-// the messages that each group gets. Unlike a reader of whole queues, a group
-// has an offset, so it can skip messages.
+// Package consumers runs consumer groups of RocketMQ's Java and Go clients, and
+// records the messages that each group gets. Unlike a reader of whole queues, a
+// group has an offset, so it can skip messages.
 package consumers
 
 import (
@@ -21,7 +21,7 @@ import (
 //go:embed Groups.java
 var source []byte
 
-// Group describes a consumer group with one push consumer.
+// Group describes a group of push consumers.
 type Group struct {
 	Name         string
 	Address      string // of a name server, or of a proxy's remoting port
@@ -84,9 +84,7 @@ func (p *Process) read(stdout io.Reader) {
 		case fields[0] == "done":
 			p.done <- struct{}{}
 		case fields[0] == "message" && len(fields) == 5:
-			p.mu.Lock()
-			p.messages[fields[1]] = append(p.messages[fields[1]], Message{fields[2], fields[3], fields[4]})
-			p.mu.Unlock()
+			p.record(fields[1], Message{fields[2], fields[3], fields[4]})
 		}
 	}
 
@@ -94,7 +92,15 @@ func (p *Process) read(stdout io.Reader) {
 	close(p.done)
 }
 
-// Start starts a group at its stored offsets, or else at the first message.
+func (p *Process) record(group string, m Message) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	p.messages[group] = append(p.messages[group], m)
+}
+
+// Start adds a consumer in Java to a group. It begins at the group's stored offsets,
+// or else at the first message.
 func (p *Process) Start(g Group) error {
 	model := "CLUSTERING"
 	if g.Broadcasting {

@@ -166,9 +166,15 @@ func (c *Cluster) FinishGroups() {
 func (c *Client) GroupOffsets(ctx context.Context, _ string, q txn.Queue) ([]txn.GroupOffset, error) {
 	return ask(ctx, c, q.Broker, "groups in "+q.String(), func(b *broker) (groups []txn.GroupOffset) {
 		for _, r := range b.readers {
-			if r.queue == q {
-				groups = append(groups, txn.GroupOffset{Group: r.group, Offset: new(r.offset), Online: r.online})
+			if r.queue != q {
+				continue
 			}
+
+			group := txn.GroupOffset{Group: r.group, Offset: new(r.offset)}
+			if r.online {
+				group.Consumers = []string{"consumer"}
+			}
+			groups = append(groups, group)
 		}
 		return groups
 	})
@@ -184,6 +190,22 @@ func (c *Client) Rewind(ctx context.Context, cut *txn.Cut, group string, offset 
 				c.w.Trace(b.name, "resets group %s in %s from %d to %d", group, q, r.offset, offset)
 				r.offset = offset
 				r.reset = true
+			}
+		}
+		return ""
+	})
+}
+
+// StoreOffset implements repair.Consumers. Like a report, it changes nothing while
+// a reset waits.
+func (c *Client) StoreOffset(ctx context.Context, cut *txn.Cut, group string, offset int64) (string, error) {
+	q := cut.Queue
+
+	return ask(ctx, c, q.Broker, "store offset in "+q.String(), func(b *broker) string {
+		for _, r := range b.readers {
+			if r.queue == q && r.group == group && !r.reset {
+				c.w.Trace(b.name, "lowers group %s in %s from %d to %d", group, q, r.offset, offset)
+				r.offset = offset
 			}
 		}
 		return ""

@@ -25,7 +25,10 @@ func cloneLoss(l *txn.Loss) txn.Loss {
 	c.Cuts = slices.Clone(l.Cuts)
 	for i := range c.Cuts {
 		c.Cuts[i].Checked = slices.Clone(c.Cuts[i].Checked)
-		c.Cuts[i].Resets = slices.Clone(c.Cuts[i].Resets)
+		c.Cuts[i].Watched = slices.Clone(c.Cuts[i].Watched)
+		for n, w := range c.Cuts[i].Watched {
+			c.Cuts[i].Watched[n].Consumers = slices.Clone(w.Consumers)
+		}
 	}
 
 	return c
@@ -62,13 +65,21 @@ func (d *Database) HasCompared(runs map[string]string) bool {
 
 	for _, l := range d.losses {
 		for _, cut := range l.Cuts {
-			if slices.ContainsFunc(cut.Resets, func(r txn.Reset) bool { return r.Run != runs[l.Broker] }) {
+			if slices.ContainsFunc(cut.Watched, func(w txn.WatchedGroup) bool { return w.Run != runs[l.Broker] }) {
 				return false
 			}
 		}
 	}
 
 	return !slices.ContainsFunc(d.losses, func(l *lossRow) bool { return len(l.Unreadable) > 0 })
+}
+
+// WatchesGroups reports whether the service may still move a consumer group.
+func (d *Database) WatchesGroups() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	return slices.ContainsFunc(d.losses, func(l *lossRow) bool { return len(l.Cuts) > 0 })
 }
 
 // NamedGroups returns the groups that the service has left to an operator.

@@ -114,25 +114,29 @@ func (s *Store) Doubt(ctx context.Context, ids []string) error {
 	})
 }
 
-// InDoubt implements repair.Store.
-func (s *Store) InDoubt(ctx context.Context, broker string, before time.Time) ([]txn.InDoubt, error) {
-	return statement(ctx, s, "in doubt", broker, func() (list []txn.InDoubt) {
+// Unsettled implements repair.Store.
+func (s *Store) Unsettled(ctx context.Context, broker string, before time.Time) ([]txn.Unsettled, error) {
+	return statement(ctx, s, "in doubt", broker, func() (list []txn.Unsettled) {
 		for _, r := range s.d.where((*Row).isExplicitPending) {
-			resentEarlier := !r.ResentAt.IsZero() && r.ResentAt.Before(before)
-			maybeSent := r.Attempts > 0 || !r.Outbox || resentEarlier
-			if maybeSent && r.Route.Queue.Broker == broker && r.DecidedAt.Before(before) {
-				list = append(list, txn.InDoubt{Topic: r.Topic, QueueID: r.Route.Queue.ID})
+			u := txn.Unsettled{Topic: r.Topic, QueueID: r.Route.Queue.ID, Lost: !r.ResentAt.IsZero(), Ordered: r.Ordered}
+			u.InDoubt = r.Attempts > 0 || !r.Outbox || u.Lost && r.ResentAt.Before(before)
+
+			if (u.InDoubt || u.Lost) && r.Route.Queue.Broker == broker && r.DecidedAt.Before(before) {
+				list = append(list, u)
 			}
 		}
 
 		for topic, sender := range s.d.senders {
 			if sender.routes != nil {
-				list = append(list, txn.InDoubt{Topic: topic, QueueID: -1})
+				list = append(list, txn.Unsettled{Topic: topic, QueueID: -1, InDoubt: true})
 			}
 		}
 		return list
 	})
 }
+
+// AllTopics implements repair.Store. The model has only one service.
+func (*Store) AllTopics(context.Context) (all, noRewind []string, err error) { return nil, nil, nil }
 
 // resent returns the broker's pending rows that Resend has changed, in its order.
 func (d *Database) resent(broker string) []*Row {

@@ -1,0 +1,282 @@
+package repair
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// groupWorld is a world with one consumer group. The queue of topic "t" ends at
+// 3600 before a loss. Topic "other" never loses a message. Both topics belong to
+// another service, and have another producer.
+type groupWorld struct {
+	*world
+	t *testing.T
+
+	known    txn.KnownBroker
+	group    txn.GroupOffset
+	noRewind []string
+	refusal  string
+	inDoubt  bool
+	ordered  bool
+
+	isAudited bool
+	moves     []string
+}
+
+func withGroup(t *testing.T, test func(w *groupWorld)) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &groupWorld{world: newWorld(), t: t}
+		w.known = txn.KnownBroker{
+			Name: "a", Run: "second", RunChanged: true, NoticedAt: time.Now(), SeenAt: time.Now().Add(-time.Minute),
+		}
+		test(w)
+	})
+}
+
+// show sets what the broker says about the group.
+func (w *groupWorld) show(offset int64, consumers ...string) {
+	w.group = txn.GroupOffset{Group: "g", Offset: &offset, Consumers: consumers}
+}
+
+func (w *groupWorld) newReconciler() *Reconciler {
+	ports := Ports{Store: w, Logs: w, Consumers: w, Evidence: w, Wake: func() {}}
+	return NewReconciler(ports, Config{}, txn.DefaultTiming())
+}
+
+// lose repairs a loss, and lets new messages follow. It returns the length of the hold.
+func (w *groupWorld) lose(messages int) time.Duration {
+	w.t.Helper()
+	w.cut(messages)
+
+	if _, err := w.newReconciler().Repair(w.t.Context(), w.known); err != nil {
+		w.t.Fatal(err)
+	}
+	w.queue = append(w.queue, slices.Repeat([]txn.Queued{{At: time.Now()}}, 100)...)
+
+	return time.Since(w.known.NoticedAt)
+}
+
+// review lets time pass, in which the group keeps reporting its offset.
+func (w *groupWorld) review(during time.Duration) {
+	w.t.Helper()
+	reported := w.group
+
+	for range during / groupsInterval {
+		time.Sleep(groupsInterval)
+		w.group = reported
+
+		if _, err := w.newReconciler().Review(w.t.Context(), &w.recorded, Session{w.known, 1}); err != nil {
+			w.t.Fatal(err)
+		}
+	}
+}
+
+// assertMoves checks the moves since the last call.
+func (w *groupWorld) assertMoves(want ...string) {
+	w.t.Helper()
+	if !slices.Equal(w.moves, want) {
+		w.t.Errorf("got the moves %q, want %q", w.moves, want)
+	}
+	w.moves = nil
+}
+
+func (w *groupWorld) AllTopics(context.Context) (all, noRewind []string, err error) {
+	return []string{"t", "other"}, w.noRewind, nil
+}
+
+func (*groupWorld) AllQueues(context.Context, string) ([]txn.Queue, error) {
+	return []txn.Queue{{Broker: "a"}}, nil
+}
+
+func (w *groupWorld) Unsettled(context.Context, string, time.Time) ([]txn.Unsettled, error) {
+	return []txn.Unsettled{{Topic: "t", InDoubt: w.inDoubt, Ordered: w.ordered}}, nil
+}
+
+func (w *groupWorld) GroupOffsets(_ context.Context, topic string, _ txn.Queue) ([]txn.GroupOffset, error) {
+	if topic == "other" {
+		return []txn.GroupOffset{{Group: "bystander", Offset: new(int64(len(w.queue)))}}, nil
+	}
+	return []txn.GroupOffset{w.group}, nil
+}
+
+func (w *groupWorld) AuditRewind(_ context.Context, _, _ string, rewind func() bool) error {
+	w.isAudited = true
+	rewind()
+	w.isAudited = false
+
+	return nil
+}
+
+func (w *groupWorld) Rewind(_ context.Context, _ *txn.Cut, group string, offset int64) (string, error) {
+	return w.move("reset", group, offset), nil
+}
+
+func (w *groupWorld) StoreOffset(_ context.Context, _ *txn.Cut, group string, offset int64) (string, error) {
+	return w.move("lower", group, offset), nil
+}
+
+func (w *groupWorld) move(how, group string, offset int64) (refusal string) {
+	if !w.isAudited {
+		w.t.Errorf("got a move of %s without an audit record", group)
+	}
+
+	w.moves = append(w.moves, fmt.Sprintf("%s %s to %d", how, group, offset))
+	if w.refusal == "" {
+		w.group.Offset = &offset
+	}
+
+	return w.refusal
+}
+
+func (*groupWorld) RewindCommand(_ *txn.Cut, _ string, offset int64) string {
+	return fmt.Sprint(offset)
+}
+
+const (
+	lowered = "lower g to 3590"
+	reset   = "reset g to 3590"
+)
+
+func TestWhichGroupsMove(t *testing.T) {
+	for name, tc := range map[string]struct {
+		lost      int
+		offset    int64
+		consumers []string
+		want      []string
+	}{
+		"no loss, stopped":       {offset: 3600},
+		"no loss, running":       {offset: 3600, consumers: []string{"a"}},
+		"ahead, stopped":         {lost: 10, offset: 3600, want: []string{lowered}},
+		"ahead, running":         {lost: 10, offset: 3600, consumers: []string{"a"}, want: []string{reset}},
+		"at the cut":             {lost: 10, offset: 3590, consumers: []string{"a"}},
+		"behind, stopped":        {lost: 10, offset: 3580},
+		"behind, running":        {lost: 10, offset: 3580, consumers: []string{"a"}},
+		"far behind":             {lost: 10, offset: 20, consumers: []string{"a"}},
+		"only its offset proves": {offset: 3607, want: []string{"lower g to 3600"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withGroup(t, func(w *groupWorld) {
+				w.show(tc.offset, tc.consumers...)
+
+				w.lose(tc.lost)
+				w.review(11 * time.Minute)
+
+				w.assertMoves(tc.want...)
+				if got := w.recorded; len(got.Cuts)+len(got.Groups) > 0 {
+					t.Errorf("got %+v, want a loss without open work", got)
+				}
+			})
+		})
+	}
+}
+
+// TestLateConsumerMovesItsGroup: an offset beyond the cut proves nothing, because
+// a second consumer can have brought it.
+func TestLateConsumerMovesItsGroup(t *testing.T) {
+	withGroup(t, func(w *groupWorld) {
+		w.show(3590, "first")
+		w.lose(10)
+		w.show(3595, "first")
+		w.review(14 * time.Second)
+		w.assertMoves()
+
+		w.show(3650, "first", "second")
+		w.review(20 * time.Second)
+		w.assertMoves(reset, reset)
+
+		w.show(3650, "first", "second", "in Go")
+		w.group.DropsResets = true
+		w.review(time.Minute)
+		w.assertMoves(reset, reset, reset)
+
+		w.show(3650, "of the next deployment")
+		w.review(time.Minute)
+		w.assertMoves()
+	})
+}
+
+func TestGroupBehindProxyMovesInEachRun(t *testing.T) {
+	withGroup(t, func(w *groupWorld) {
+		w.show(3590)
+		w.lose(10)
+
+		w.show(3600)
+		w.review(20 * time.Second)
+		w.assertMoves(lowered, reset)
+
+		w.known.Run = "third"
+		w.review(20 * time.Second)
+		w.assertMoves(lowered, reset)
+	})
+}
+
+// TestSlowGroupReadsItsPulledMessages: the broker has moved the consumer to the end.
+func TestSlowGroupReadsItsPulledMessages(t *testing.T) {
+	withGroup(t, func(w *groupWorld) {
+		w.show(3000, "slow")
+		w.lose(10)
+
+		w.show(3690, "slow")
+		w.review(time.Minute)
+		w.assertMoves("reset g to 3000")
+	})
+}
+
+func TestImmovableGroupIsNamed(t *testing.T) {
+	for reason, tc := range map[string]struct {
+		change func(w *groupWorld)
+		tries  []string
+	}{
+		"the topic has rewind_consumers: false": {change: func(w *groupWorld) { w.noRewind = []string{"t"} }},
+		"no right":                              {change: func(w *groupWorld) { w.refusal = "no right" }, tries: []string{lowered}},
+	} {
+		withGroup(t, func(w *groupWorld) {
+			tc.change(w)
+			w.show(3600)
+
+			w.lose(10)
+			w.review(time.Minute)
+
+			w.assertMoves(tc.tries...)
+			want := []txn.GroupAhead{{
+				Group: "g", Topic: "t", Queue: txn.Queue{Broker: "a"}, Offset: 3600, Cut: 3590, Reason: reason, Command: "3590",
+			}}
+			if got := w.recorded.Groups; !slices.Equal(got, want) {
+				t.Errorf("got %+v, want %+v", got, want)
+			}
+		})
+	}
+}
+
+func TestHoldWaitsForConsumers(t *testing.T) {
+	for name, tc := range map[string]struct {
+		shared, inDoubt, ordered bool
+		consumers                []string
+		want                     time.Duration
+	}{
+		"refilled":              {ordered: true, want: 5 * time.Second},
+		"unordered":             {inDoubt: true, want: 5 * time.Second},
+		"ordered and connected": {inDoubt: true, ordered: true, consumers: []string{"a"}, want: 10 * time.Second},
+		"ordered and absent":    {inDoubt: true, ordered: true, want: 40 * time.Second},
+		"another producer":      {shared: true, consumers: []string{"a"}, want: 40 * time.Second},
+	} {
+		withGroup(t, func(w *groupWorld) {
+			for i := range w.queue {
+				w.queue[i].Own = !tc.shared
+			}
+			w.inDoubt = tc.inDoubt
+			w.ordered = tc.ordered
+			w.show(3600, tc.consumers...)
+
+			if got := w.lose(10).Round(5 * time.Second); got != tc.want {
+				t.Errorf("%s: got a hold of %s, want %s", name, got, tc.want)
+			}
+		})
+	}
+}

@@ -1,0 +1,159 @@
+//go:build full || long
+
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"os/exec"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/consumers"
+)
+
+// These tests are about the consumers and services of other teams.
+
+// TestRestartsTouchNoGroup: a stopped group seeks to its own checkpoints, on a topic
+// with another producer.
+func TestRestartsTouchNoGroup(t *testing.T) {
+	t.Parallel()
+	g := newGroupLoss(t, true)
+	g.sendForeign(97)
+	g.deliver(3)
+	g.must(g.MQ.Admin().SetConsumerOffset(t.Context(), "broker-a", "bystander", g.Topic, 0, 100))
+
+	for restart := range int64(10) {
+		g.awaitCompared(g.restartBroker)
+
+		g.awaitOffsets(100, "bystander")
+		g.assertSeeks("bystander", 20+restart)
+		g.sendForeign(1)
+	}
+
+	g.assertLosses()
+	if got := g.Value(`SELECT count(*) FROM txsvc.audit`); got != 0 {
+		t.Errorf("got %d audit records, want none", got)
+	}
+}
+
+// TestNothingLostForTwoConsumers: the two consumers of each group return at
+// different times. They use rocketmq-client-go, which pauses after a reset.
+func TestNothingLostForTwoConsumers(t *testing.T) {
+	t.Parallel()
+	const queues = 4
+	g := newGroupLoss(t, true)
+	g.service.Stop()
+	g.must(g.MQ.Admin().CreateTopic(t.Context(), g.Topic, queues))
+	g.service = g.Start().Ready()
+
+	// The last group returns only after the hold.
+	returns := map[string][]time.Duration{
+		"close": {6 * time.Second, 10 * time.Second},
+		"apart": {6 * time.Second, 20 * time.Second},
+		"late":  {50 * time.Second, 57 * time.Second},
+	}
+	delays := make(map[*consumers.GoConsumer]time.Duration)
+	binary := buildPushConsumer(t)
+	g.start()
+	for name, times := range returns {
+		for _, delay := range times {
+			c, err := g.groups.StartGo(binary, consumers.Group{Name: name, Address: g.Nameservers[0], Topics: []string{g.Topic}})
+			g.must(err)
+			t.Cleanup(c.Kill)
+			delays[c] = delay
+		}
+	}
+
+	sendForeign := func(count int) {
+		for i := range count {
+			request := &remoting.SendRequest{Topic: g.Topic, QueueID: i % queues, Body: []byte("foreign")}
+			_, err := g.MQ.Sender().Send(t.Context(), "broker-a", request)
+			g.must(err)
+		}
+	}
+	sendForeign(queues)
+	g.deliver(12)
+
+	end := g.logEnd()
+	sendForeign(60)
+	g.deliver(24)
+	g.assertConsumed("close", "apart", "late")
+
+	for c := range delays {
+		g.must(c.Pause())
+	}
+	g.stack.Broker(0).Kill()
+	for range 68 {
+		g.post("outbox")
+	}
+
+	g.awaitCompared(func() {
+		g.cut(end)
+		for c, delay := range delays {
+			time.AfterFunc(delay, func() { _ = c.Resume() }) // it fails only after the test has ended
+		}
+	})
+	g.AwaitAllSent()
+
+	g.assertConsumed("close", "apart", "late")
+	g.assertLosses("repaired 24")
+}
+
+func buildPushConsumer(t *testing.T) string {
+	t.Helper()
+	binary := filepath.Join(t.TempDir(), "push")
+
+	out, err := exec.CommandContext(t.Context(), "go", "build", "-o", binary, "../../"+consumers.GoProgram).CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+
+	return binary
+}
+
+// TestRepairForAnotherService: the only running service has another file than the one
+// whose messages are lost.
+func TestRepairForAnotherService(t *testing.T) {
+	t.Parallel()
+	g := newGroupLoss(t, true)
+	owner := g.Start("TXSVC_CONFIG=" + g.WriteConfig(fmt.Sprintf(`
+topics: {%[1]s: {rewind_consumers: false}}
+kinds:
+  result: {topic: %[1]s, delivery: outbox, body: result, local: {sql: SELECT 7 AS n}}
+  kept: {topic: %[1]s, delivery: outbox, keep_body: true, local: {sql: SELECT 1}}
+`, g.Topic))).Ready()
+
+	t.Log("a later start of the other service does not lift the ban on rewinds")
+	g.service.Stop()
+	g.service = g.Start().Ready()
+	await.True(t, time.Minute, "the ban", func() bool {
+		return g.Value(`SELECT count(*) FROM txsvc.topics WHERE no_rewind`) == 1
+	})
+
+	g.start("ahead")
+	g.deliver(3)
+	end := g.logEnd()
+	for _, kind := range []string{"result", "kept"} {
+		owner.MustPost("/v1/transactions", countedRequest(kind, kind, "key"), http.StatusCreated)
+		owner.AwaitDelivery(kind)
+	}
+	g.sendForeign(2)
+	g.stop("ahead")
+	before := g.Visible()
+
+	owner.Stop()
+	g.lose(end)
+
+	g.assertLoss(shownLoss{
+		State: "waiting", Cause: "groups_ahead", Missing: 2, Groups: []shownGroup{{Group: "ahead", Offset: 7, Cut: 3}},
+	})
+	g.awaitOffsets(7, "ahead")
+	g.assertSame(map[string][]remoting.Message{"result": before["result"], "kept": before["kept"]})
+	if got := g.Value(`SELECT count(*) FROM txsvc.transactions WHERE id = 'kept' AND drops_body`); got != 0 {
+		t.Error("got a row that will lose its body, despite keep_body")
+	}
+}
