@@ -100,6 +100,8 @@ func Publish(ctx context.Context, tx pgx.Tx, m Message) (id string, err error) {
 // function txsvc.cancel. It returns true if the message will never be sent,
 // provided that tx commits. It returns false if the message is already on its
 // way, unknown, or not the caller's.
+//
+// After true, tx can use the id again, which moves or replaces the message.
 func Cancel(ctx context.Context, tx pgx.Tx, id string) (cancelled bool, err error) {
 	err = tx.QueryRow(ctx, `SELECT txsvc.cancel($1::text)`, id).Scan(&cancelled)
 

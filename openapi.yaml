@@ -125,6 +125,10 @@ paths:
           description: Those that began earlier than this.
           schema: {type: string, format: date-time}
           example: '2024-05-18T09:30:00Z'
+        - name: order
+          in: query
+          description: '`deliver_at` lists only the messages that wait for their time, earliest first, and counts them in `remaining`.'
+          schema: {type: string, enum: [created_at, deliver_at]}
         - name: limit
           in: query
           description: How many items a page has at most.
@@ -2083,7 +2087,7 @@ components:
     Transaction:
       type: object
       description: |
-        A transaction, as far as it is known. All fields but `deliver_at`, `messages`, `payload`, `verdict` and `history` are always there; one that is not known or not set is null. While
+        A transaction, as far as it is known. All fields but `deliver_at`, `messages`, `payload`, `payload_base64`, `verdict` and `history` are always there; one that is not known or not set is null. While
         the `state` is `unknown` and the instance that is asked knows nothing else of the id, only `id`, `state` and
         `delivery` are set.
       additionalProperties: false
@@ -2148,6 +2152,9 @@ components:
           description: |
             The message's body. Only in answers of `GET /v1/transactions/{id}`, and only to keys with the scope `read:payload`; null where it is not
             kept any more, or is a published body that is not JSON.
+        payload_base64:
+          type: string
+          description: A body that is not JSON, in Base64. Only where `payload` is null for that reason.
         error:
           oneOf: [{$ref: '#/components/schemas/TransactionError'}, {type: 'null'}]
         created_at:
@@ -2245,6 +2252,16 @@ components:
         next_cursor:
           type: [string, 'null']
           description: Where the next page begins; null on the last one.
+        remaining:
+          type: object
+          description: Only with `order=deliver_at`. The number of items on this page and on all later ones.
+          additionalProperties: false
+          required: [count, exact]
+          properties:
+            count: {type: integer}
+            exact:
+              type: boolean
+              description: False if the search has ended after 20,000 messages, so that there may be more.
     Event:
       type: object
       additionalProperties: false

@@ -84,13 +84,15 @@ type Transaction struct {
 	// Payload is the message's body. Only [Client.Get] returns it, and only for
 	// keys with the scope read:payload; else it is nil. It is null if the
 	// service no longer keeps it.
-	Payload     json.RawMessage   `json:"payload"`
-	Error       *TransactionError `json:"error"`
-	CreatedAt   time.Time         `json:"created_at"`
-	DecidedAt   time.Time         `json:"decided_at"`
-	DeliverAt   time.Time         `json:"deliver_at,omitzero"` // zero unless the message was scheduled
-	DeliveredAt time.Time         `json:"delivered_at"`
-	ExpiresAt   time.Time         `json:"expires_at"` // a prepared transaction is rolled back then
+	Payload json.RawMessage `json:"payload"`
+	// OtherPayload is a body that is not JSON. Payload is null then.
+	OtherPayload []byte            `json:"payload_base64,omitzero"`
+	Error        *TransactionError `json:"error"`
+	CreatedAt    time.Time         `json:"created_at"`
+	DecidedAt    time.Time         `json:"decided_at"`
+	DeliverAt    time.Time         `json:"deliver_at,omitzero"` // zero unless the message was scheduled
+	DeliveredAt  time.Time         `json:"delivered_at"`
+	ExpiresAt    time.Time         `json:"expires_at"` // a prepared transaction is rolled back then
 	// All messages, the transaction's own first; nil if it has only one.
 	Messages []TransactionMessage `json:"messages"`
 	Replayed bool                 `json:"replayed"` // the answer repeats an earlier one

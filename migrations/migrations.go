@@ -15,6 +15,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"strings"
 
 	"github.com/pressly/goose/v3"
 	"github.com/pressly/goose/v3/database"
@@ -185,6 +186,9 @@ func Down(ctx context.Context, url string, notify func(string), set Set) error {
 		if errors.Is(err, goose.ErrNoNextVersion) {
 			return fmt.Errorf("no %s migration is applied", set)
 		}
+		if err != nil && strings.Contains(err.Error(), "scheduled messages wait") {
+			return errScheduled
+		}
 		if err != nil {
 			return fmt.Errorf("taking back a %s migration: %w", set, err)
 		}
@@ -192,6 +196,13 @@ func Down(ctx context.Context, url string, notify func(string), set Set) error {
 		return nil
 	})
 }
+
+// errScheduled replaces the refusal of migration 115. Its ways out need no replica,
+// because the replicas of the older release cannot cancel a message.
+var errScheduled = errors.New("scheduled messages wait, and no earlier release sends them. " +
+	"To send them, run txsvc migrate up, and keep a replica of this release until they are due. " +
+	"To cancel them, run: " +
+	`update txsvc.transactions set delivery = 'none', decided_at = now() where delivery = 'scheduled'`)
 
 // List returns all migrations of the sets, oldest first. It changes nothing, so
 // it needs only the right to read.

@@ -20,6 +20,8 @@ CREATE SCHEMA txsvc;
 CREATE DOMAIN txsvc.caller AS name
     CONSTRAINT caller_check CHECK (VALUE = CURRENT_USER);
 
+CREATE DOMAIN txsvc.time_text AS text;
+
 --
 -- Sequences
 --
@@ -353,6 +355,8 @@ CREATE TABLE txsvc.transactions (
     drops_body boolean,
     resent_at timestamp with time zone,
     deliver_at timestamp with time zone,
+    cancelled_in xid8,
+    requested_at timestamp with time zone,
     CONSTRAINT transactions_pkey PRIMARY KEY (id)
 );
 ALTER TABLE txsvc.transactions SET (
@@ -534,14 +538,22 @@ BEGIN
         CONTINUE WHEN NOT FOUND;
         CONTINUE WHEN NOT txsvc.is_own_message(caller, message.tenant, message.topic);
 
-        -- The empty text keeps PostgreSQL on the primary key.
-        UPDATE txsvc.transactions t SET delivery = 'none', decided_at = clock_timestamp(), line = NULL, selector_arg = NULL, body = NULL
-            WHERE t.id = message.id AND t.delivery || '' = 'scheduled';
-        IF FOUND THEN
+        -- An UPDATE that has waited keeps the row's lock even if the row no longer
+        -- matches. Only a rollback releases that lock.
+        BEGIN
+            -- The empty text keeps PostgreSQL on the primary key.
+            UPDATE txsvc.transactions t
+                SET delivery = 'none', cancelled_in = pg_current_xact_id(), line = NULL, selector_arg = NULL,
+                    decided_at = coalesce(t.decided_at, clock_timestamp()), body = CASE t.delivery WHEN 'none' THEN t.body END
+                WHERE t.id = message.id AND t.delivery || '' IN ('scheduled', 'none')
+                    AND (t.topic = message.topic OR txsvc.is_own_message(caller, t.tenant, t.topic));
+            IF NOT FOUND THEN
+                RAISE SQLSTATE 'TX015';
+            END IF;
             RETURN true;
-        END IF;
-
-        RETURN EXISTS (SELECT FROM txsvc.transactions t WHERE t.id = message.id AND t.delivery || '' = 'none');
+        EXCEPTION WHEN SQLSTATE 'TX015' THEN
+            RETURN false;
+        END;
     END LOOP;
 
     RETURN false;
@@ -818,7 +830,8 @@ BEGIN
                 AND (NOT p.reserved OR (SELECT t.parent FROM txsvc.transactions t WHERE t.id = p.id) IS NULL)
             UNION ALL
             SELECT t.id, t.topic, t.shard_key, t.tag, t.broker, t.queue_id,
-                t.delivery, t.deliver_at, t.delivered_at, coalesce(t.lease_until = 'infinity', false), left(coalesce(t.last_error, ''), 1000),
+                t.delivery, coalesce(t.requested_at, t.deliver_at), t.delivered_at,
+                coalesce(t.lease_until = 'infinity', false), left(coalesce(t.last_error, ''), 1000),
                 t.created_at, t.uniq_key
             FROM txsvc.transactions t WHERE t.parent = owner_id COLLATE "default") AS m);
 END $function$;
@@ -1100,7 +1113,8 @@ DECLARE
     chosen text := substr(message, coalesce(length(owner) + 2, 1)); -- without the tenant
 BEGIN
     -- A generated id has no row here while its message waits, so it is recognized by its beginning.
-    IF length(chosen) = 32 AND EXISTS (SELECT FROM txsvc.topics t WHERE upper(encode(t.origin, 'hex')) = left(chosen, 12)) THEN
+    IF length(chosen) = 32 AND EXISTS (SELECT FROM txsvc.topics t WHERE upper(encode(t.origin, 'hex')) = left(chosen, 12))
+            AND NOT EXISTS (SELECT FROM txsvc.transactions t WHERE t.id = message AND t.deliver_at IS NOT NULL) THEN
         RAISE EXCEPTION 'txsvc.publish: id was generated for another message' USING ERRCODE = 'TX028';
     END IF;
     -- ON CONFLICT DO UPDATE would lock the row of a repeated message until the caller ends, and so hold up its whole topic.
@@ -1111,12 +1125,13 @@ BEGIN
                 reserve.properties, reserve.content, '', -1, '', '', reserve.uniq_key, -1, -1, reserve.at, reserve.at, true)
             ON CONFLICT (id) DO NOTHING;
         EXIT WHEN FOUND;
-        -- The message replaces an abandoned row with this id. Half messages that the old row has fenced stay fenced.
+        -- The message replaces an abandoned row, or one that this transaction has cancelled. Half messages that the old row has fenced stay fenced.
         UPDATE txsvc.transactions t SET kind = 'txsvc.publish', state = 'committed', delivery = 'pending', tenant = reserve.owner, topic = reserve.topic,
                 shard_key = reserve.shard_key, tag = coalesce(reserve.tag, ''), keys = reserve.keys, properties = reserve.properties, fingerprint = reserve.content,
                 broker = '', queue_id = -1, uniq_key = reserve.uniq_key, commit_log_offset = -1, queue_offset = -1, created_at = reserve.at,
-                decided_at = reserve.at, outbox = true, abandoned = false
-            WHERE t.id = message AND t.abandoned;
+                decided_at = reserve.at, outbox = true, abandoned = false, cancelled_in = NULL, deliver_at = NULL, requested_at = NULL,
+                parent = NULL, body = NULL, ordered = false, attempts = 0, resent_at = NULL
+            WHERE t.id = message AND (t.abandoned OR t.cancelled_in = pg_current_xact_id_if_assigned());
         EXIT WHEN FOUND;
         SELECT t.kind, t.fingerprint INTO known FROM txsvc.transactions t WHERE t.id = message;
         CONTINUE WHEN NOT FOUND; -- retention has just removed the row
@@ -1155,6 +1170,11 @@ BEGIN
         pg_catalog.pg_relation_filenode('txsvc.line'), (SELECT last_value + is_called::int FROM txsvc.revivals));
 END $function$;
 
+CREATE OR REPLACE FUNCTION txsvc.schedule(topic text, shard_key text, body anycompatible, deliver_at interval, tag text DEFAULT NULL::text, keys text[] DEFAULT NULL::text[], properties jsonb DEFAULT NULL::jsonb, selector_arg jsonb DEFAULT NULL::jsonb, id text DEFAULT NULL::text)
+ RETURNS text
+ LANGUAGE sql
+AS $function$SELECT txsvc.schedule($1, $2, $3, pg_catalog.clock_timestamp() + $4, $5, $6, $7, $8, $9)$function$;
+
 CREATE OR REPLACE FUNCTION txsvc.schedule(topic text, shard_key text, body bytea, deliver_at timestamp with time zone, tag text DEFAULT NULL::text, keys text[] DEFAULT NULL::text[], properties jsonb DEFAULT NULL::jsonb, selector_arg jsonb DEFAULT NULL::jsonb, id text DEFAULT NULL::text)
  RETURNS text
  LANGUAGE sql
@@ -1175,6 +1195,11 @@ CREATE OR REPLACE FUNCTION txsvc.schedule(topic text, shard_key text, body text,
  LANGUAGE sql
 AS $function$SELECT txsvc.schedule_as(CURRENT_USER, $1, $2, pg_catalog.convert_to($3, 'UTF8'), $4, $5, $6, $7, $8, $9)$function$;
 
+CREATE OR REPLACE FUNCTION txsvc.schedule(topic text, shard_key text, body text, deliver_at txsvc.time_text, tag text DEFAULT NULL::text, keys text[] DEFAULT NULL::text[], properties jsonb DEFAULT NULL::jsonb, selector_arg jsonb DEFAULT NULL::jsonb, id text DEFAULT NULL::text)
+ RETURNS text
+ LANGUAGE sql
+AS $function$SELECT txsvc.schedule($1, $2, $3, pg_catalog.split_part($4, '[', 1)::timestamptz, $5, $6, $7, $8, $9)$function$;
+
 CREATE OR REPLACE FUNCTION txsvc.schedule_as(caller txsvc.caller, topic text, shard_key text, body bytea, deliver_at timestamp with time zone, tag text, keys text[], properties jsonb, selector_arg jsonb, id text)
  RETURNS text
  LANGUAGE plpgsql
@@ -1185,12 +1210,14 @@ CREATE OR REPLACE FUNCTION txsvc.schedule_as(caller txsvc.caller, topic text, sh
 AS $function$
 #variable_conflict use_variable
 DECLARE
-    at       timestamptz := clock_timestamp();
     admitted record := txsvc.admit(caller, topic, shard_key, body, tag, keys, properties, selector_arg, id);
+    at       timestamptz := clock_timestamp();
     place    bigint := nextval('txsvc.line');
     chosen   text := coalesce(id, txsvc.message_id(admitted.origin, place, at AT TIME ZONE 'UTC'));
     message  text := concat(admitted.owner || '/', chosen);
     content  bytea;
+    past     timestamptz := CASE WHEN deliver_at < at THEN greatest(deliver_at, '0001-01-02Z') END; -- the API has no earlier times
+    outcome  text;
 BEGIN
     IF deliver_at IS NULL OR NOT isfinite(deliver_at) THEN
         RAISE EXCEPTION 'txsvc.schedule: deliver_at must not be null or infinite' USING ERRCODE = 'TX031';
@@ -1200,7 +1227,8 @@ BEGIN
     deliver_at := greatest(deliver_at, at);
 
     IF length(id) = 32 THEN
-        IF EXISTS (SELECT FROM txsvc.topics t WHERE upper(encode(t.origin, 'hex')) = left(id, 12)) THEN
+        IF EXISTS (SELECT FROM txsvc.topics t WHERE upper(encode(t.origin, 'hex')) = left(id, 12))
+                AND NOT EXISTS (SELECT FROM txsvc.transactions t WHERE t.id = message AND t.deliver_at IS NOT NULL) THEN
             RAISE EXCEPTION 'txsvc.schedule: id was generated for another message' USING ERRCODE = 'TX028';
         END IF;
     END IF;
@@ -1212,20 +1240,34 @@ BEGIN
 
     INSERT INTO txsvc.transactions (id, kind, state, delivery, tenant, topic, shard_key, tag, keys, properties, fingerprint,
             broker, queue_id, selector, reason, uniq_key, commit_log_offset, queue_offset, outbox,
-            created_at, deliver_at, line, parent, traceparent, selector_arg, body)
+            created_at, deliver_at, requested_at, line, parent, traceparent, selector_arg, body)
         VALUES (message, 'txsvc.publish', 'committed', 'scheduled', admitted.owner, topic, shard_key, coalesce(tag, ''), keys, properties, content,
             '', -1, '', '', '', -1, -1, true,
-            at, deliver_at, place, admitted.parent, admitted.trace, selector_arg, body)
+            at, deliver_at, past, place, admitted.parent, admitted.trace, selector_arg, body)
         ON CONFLICT ON CONSTRAINT transactions_pkey DO NOTHING;
 
-    -- txsvc.reserve tells a retry from another message, and takes over an abandoned row.
+    -- txsvc.reserve tells a retry from another message, and takes over a row whose id is free.
     IF NOT FOUND THEN
         IF NOT txsvc.reserve(message, '', admitted.owner, topic, shard_key, tag, keys, properties, content, at) THEN
+            SELECT t.delivery INTO outcome FROM txsvc.transactions t WHERE t.id = message;
+            IF outcome = 'none' THEN
+                RAISE WARNING 'txsvc.schedule: the message with this id stays cancelled; to send it, call txsvc.cancel and then txsvc.schedule in one transaction'
+                    USING ERRCODE = '01TX1';
+            ELSIF outcome <> 'scheduled' AND past IS NULL THEN
+                RAISE WARNING 'txsvc.schedule: the message with this id is already sent or on its way; to send another one, use a new id'
+                    USING ERRCODE = '01TX1';
+            END IF;
             RETURN chosen;
         END IF;
-        UPDATE txsvc.transactions t SET delivery = 'scheduled', decided_at = NULL, deliver_at = deliver_at, line = place,
+        UPDATE txsvc.transactions t SET delivery = 'scheduled', decided_at = NULL, deliver_at = deliver_at, requested_at = past, line = place,
                 parent = admitted.parent, traceparent = admitted.trace, selector_arg = selector_arg, body = body
             WHERE t.id = message;
+    END IF;
+
+    IF past < at - interval '10 minutes' THEN
+        RAISE WARNING 'txsvc.schedule: deliver_at is more than ten minutes in the past, so the message is sent now'
+            USING ERRCODE = '01TX2', DETAIL = format('The time is %s.', past),
+                HINT = format('A time without a zone is read in the time zone %s. Pass an interval, or a time with its zone.', current_setting('TimeZone'));
     END IF;
 
     -- An idle service finds later messages in time by itself.
@@ -1377,7 +1419,7 @@ CREATE VIEW txsvc.unsent AS
             p.shard_key,
             NULLIF(p.tag, ''::text) AS tag,
             p.body,
-            ( SELECT t.deliver_at
+            ( SELECT COALESCE(t.requested_at, t.deliver_at) AS "coalesce"
                    FROM txsvc.transactions t
                   WHERE p.reserved AND t.id = p.id) AS deliver_at,
             p.tenant,
@@ -1389,7 +1431,7 @@ CREATE VIEW txsvc.unsent AS
             t.shard_key,
             NULLIF(t.tag, ''::text) AS "nullif",
             COALESCE(t.body, convert_to(COALESCE(t.result::text, 'null'::text), 'UTF8'::name)) AS "coalesce",
-            t.deliver_at,
+            COALESCE(t.requested_at, t.deliver_at) AS "coalesce",
             t.tenant,
             t.created_at
            FROM txsvc.transactions t
@@ -1487,6 +1529,8 @@ REVOKE EXECUTE ON FUNCTION txsvc.reserve(text, text, text, text, text, text, tex
 
 REVOKE EXECUTE ON FUNCTION txsvc.restrict_service(name) FROM PUBLIC;
 
+GRANT EXECUTE ON FUNCTION txsvc.schedule(text, text, anycompatible, interval, text, text[], jsonb, jsonb, text) TO txsvc_publisher;
+
 GRANT EXECUTE ON FUNCTION txsvc.schedule(text, text, bytea, timestamp with time zone, text, text[], jsonb, jsonb, text) TO txsvc_publisher;
 
 GRANT EXECUTE ON FUNCTION txsvc.schedule(text, text, json, timestamp with time zone, text, text[], jsonb, jsonb, text) TO txsvc_publisher;
@@ -1494,5 +1538,7 @@ GRANT EXECUTE ON FUNCTION txsvc.schedule(text, text, json, timestamp with time z
 GRANT EXECUTE ON FUNCTION txsvc.schedule(text, text, jsonb, timestamp with time zone, text, text[], jsonb, jsonb, text) TO txsvc_publisher;
 
 GRANT EXECUTE ON FUNCTION txsvc.schedule(text, text, text, timestamp with time zone, text, text[], jsonb, jsonb, text) TO txsvc_publisher;
+
+GRANT EXECUTE ON FUNCTION txsvc.schedule(text, text, text, txsvc.time_text, text, text[], jsonb, jsonb, text) TO txsvc_publisher;
 
 GRANT EXECUTE ON FUNCTION txsvc.schedule_as(txsvc.caller, text, text, bytea, timestamp with time zone, text, text[], jsonb, jsonb, text) TO txsvc_publisher;

@@ -103,11 +103,12 @@ func (file *File) Errors(problems []Problem) error {
 
 // Topic is one topic of the file.
 type Topic struct {
-	Name     string
-	Selector selector.Spec
-	Ordered  bool // messages published in SQL become visible in the order of their commits, for each shard key
-	KeepBody bool // the rows of its messages keep their bodies for the retention
-	NoRewind bool // a repair leaves the offsets of its consumer groups alone
+	Name         string
+	Selector     selector.Spec
+	Ordered      bool // messages published in SQL become visible in the order of their commits, for each shard key
+	KeepBody     bool // the rows of its messages keep their bodies for the retention
+	NoRewind     bool // a repair leaves the offsets of its consumer groups alone
+	AllowsRewind bool // the file says so, which lifts the ban of any service
 }
 
 // Error has all mistakes in a file.

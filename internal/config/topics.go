@@ -50,7 +50,12 @@ func (t Topic) Declared() (txn.DeclaredTopic, error) {
 		return txn.DeclaredTopic{}, fmt.Errorf("the selector of topic %s: %w", t.Name, err)
 	}
 
-	return txn.DeclaredTopic{Name: t.Name, Ordered: t.Ordered, Selector: text, NoRewind: t.NoRewind}, nil
+	declared := txn.DeclaredTopic{Name: t.Name, Ordered: t.Ordered, Selector: text}
+	if t.NoRewind || t.AllowsRewind {
+		declared.NoRewind = &t.NoRewind
+	}
+
+	return declared, nil
 }
 
 // topics reads the topics. It returns false if the file has no valid list of them.
@@ -64,9 +69,12 @@ func (r *fileReader) topics(f field, file *File) bool {
 		topic := Topic{Name: e.name, Selector: selector.Spec{Type: selector.Default}}
 		entries, _ := r.entries(e.field)
 		r.readFields(entries, map[string]func(field){
-			"selector":         func(f field) { topic.Selector = r.selectors.selector(f) },
-			"keep_body":        func(f field) { topic.KeepBody = r.bool(f) },
-			"rewind_consumers": func(f field) { topic.NoRewind = !r.bool(f) },
+			"selector":  func(f field) { topic.Selector = r.selectors.selector(f) },
+			"keep_body": func(f field) { topic.KeepBody = r.bool(f) },
+			"rewind_consumers": func(f field) {
+				topic.AllowsRewind = r.bool(f)
+				topic.NoRewind = !topic.AllowsRewind
+			},
 			"ordered": func(f field) {
 				topic.Ordered = r.bool(f)
 				if topic.Ordered {

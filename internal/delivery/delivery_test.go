@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/txsvc/txsvc/internal/delivery/repair"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/pause"
 	"github.com/txsvc/txsvc/test/harness/deliverytest"
@@ -112,4 +113,28 @@ func TestGauges(t *testing.T) {
 		count(txn.Pending{}, deliverytest.ErrAway)
 		want(gaugesInterval.Seconds(), 1)
 	})
+}
+
+// connectedLogs has a connection to each broker, and nothing else.
+type connectedLogs struct{ repair.Logs }
+
+func (connectedLogs) Connection(string) uint64 { return 1 }
+
+// TestHoldAppliesToAllRequests: any new message could take an offset that a group has passed.
+func TestHoldAppliesToAllRequests(t *testing.T) {
+	for _, ordered := range []bool{false, true} {
+		s := setup(new(world), func(p *Ports) { p.Logs = connectedLogs{} })
+		at := txn.Waiting{Topic: "t", Broker: "a", Ordered: ordered}
+		lease := txn.Lease{WriteBefore: time.Now().Add(time.Hour)}
+
+		s.courier.Holds().Hold("a", 1)
+		if !s.IsHeld(at, lease) || s.Outlook(at) == txn.OutlookPrompt || s.Takes(at) {
+			t.Errorf("ordered %t: got a message that may go on during the hold", ordered)
+		}
+
+		s.courier.Holds().Release("a", 1)
+		if s.IsHeld(at, lease) || s.Outlook(at) != txn.OutlookPrompt {
+			t.Errorf("ordered %t: got a message that waits after the hold", ordered)
+		}
+	}
 }

@@ -65,6 +65,9 @@ type Cut struct {
 	// Held means that the repair still waits for consumers, so no message of the
 	// service follows the cut yet.
 	Held bool
+	// Unproven means that a failed repair has not noted whether this queue is among
+	// those with a loss. Its groups are named, and not moved.
+	Unproven bool
 }
 
 // WatchedGroup is a consumer group that can still skip messages after a cut.
@@ -75,11 +78,12 @@ type WatchedGroup struct {
 
 	// Run is the broker's run, for which the other fields hold.
 	Run        string
-	Consumers  []string  // the client ids that have connected
+	Consumers  []string  // the client ids that were connected at the last look
 	JoinedAt   time.Time // when the last of them was first seen
 	LoweredAt  time.Time // when the stored offset was last lowered
 	ResetsLeft int
 	PassedAt   time.Time // since when the group is beyond the cut and needs no move; zero: not yet
+	PassedTo   int64     // its offset at that time
 	Refusal    string    // why the group cannot be moved
 }
 

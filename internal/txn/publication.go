@@ -52,6 +52,6 @@ type DeclaredTopic struct {
 	Proxied  bool   // its messages go through a proxy, so txsvc.publish applies the limits of proxies
 
 	// Any service of the database may repair a loss, and needs these settings then.
-	NoRewind    bool     // its consumer groups must not be moved
+	NoRewind    *bool    // its consumer groups must not be moved; nil keeps the stored value
 	ResultKinds []string // its kinds whose result is the body
 }

@@ -18,13 +18,16 @@ type Filter struct {
 	Tenant *string
 	// Kinds and Topics are the ones that the caller may see; empty: all.
 	Kinds, Topics []string
+	// ByTime lists scheduled messages by their times, earliest first, and counts them.
+	ByTime bool
 }
 
 // OnlyScheduled reports whether the filter asks for the messages that wait for
 // their time.
 func (f *Filter) OnlyScheduled() bool { return f.Scheduled != nil && *f.Scheduled }
 
-// Position is the place of a transaction in a list.
+// Position is the place of a transaction in a list. With Filter.ByTime, it has
+// the message's time and number.
 type Position struct {
 	CreatedAt time.Time
 	ID        string
@@ -37,6 +40,14 @@ type Page struct {
 	// few items or none and still have a next one, because each page reads a
 	// bounded number of rows.
 	Next *Position
+	// Remaining is set only with Filter.ByTime.
+	Remaining *Count
+}
+
+// Count is the number of items on a page and on all later pages.
+type Count struct {
+	Items   int
+	IsExact bool // false: the search has ended early, so there may be more
 }
 
 // EventKind names something unusual that happened to a transaction.

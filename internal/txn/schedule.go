@@ -1,6 +1,11 @@
 package txn
 
-import "time"
+import (
+	"cmp"
+	"regexp"
+	"strings"
+	"time"
+)
 
 // MaxDelay is the longest time for which a message can be scheduled: ten years
 // with their leap days.
@@ -37,4 +42,24 @@ func (s *Schedule) check() []FieldError {
 	default:
 		return nil
 	}
+}
+
+// zonedTime matches RFC 3339, and the times that Java, Go, Ruby and PostgreSQL print.
+// The name of a zone can follow the offset, and adds nothing to it.
+var zonedTime = regexp.MustCompile(`^(\d{4}-\d\d-\d\d)[T ](\d\d?:\d\d)(:\d\d(?:[.,]\d+)?)? ?` +
+	`(?:Z|UTC|GMT|(?:UTC|GMT)?([+-]\d\d)(?::?(\d\d))?(?: [A-Z]{3,5}| [+-]\d+)?)(?:\[[^\]]+\])*$`)
+
+// ParseTime reads a time with its offset from UTC. It refuses other times, because
+// the client's zone is not known.
+func ParseTime(text string) (time.Time, bool) {
+	parts := zonedTime.FindStringSubmatch(strings.ToUpper(text))
+	if parts == nil {
+		return time.Time{}, false
+	}
+
+	clock := parts[2] + cmp.Or(parts[3], ":00")
+	offset := cmp.Or(parts[4], "+00") + ":" + cmp.Or(parts[5], "00")
+	at, err := time.Parse(time.RFC3339, parts[1]+"T"+clock+offset)
+
+	return at, err == nil
 }

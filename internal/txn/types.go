@@ -184,14 +184,15 @@ type Transaction struct {
 	ResultTooLarge int
 	// Payload is the message's body, if the caller asked for it: null when the
 	// body is no longer kept. nil: the caller did not ask.
-	Payload     json.RawMessage
-	Rejection   *Rejection
-	CreatedAt   time.Time
-	DecidedAt   time.Time // zero until decided
-	DeliverAt   time.Time // zero unless the message was scheduled
-	DeliveredAt time.Time // zero until delivered
-	ExpiresAt   time.Time // zero unless prepared
-	Ordered     bool      // its message waits for earlier ones
+	Payload      json.RawMessage
+	OtherPayload []byte // a body that is not JSON; Payload is null then
+	Rejection    *Rejection
+	CreatedAt    time.Time
+	DecidedAt    time.Time // zero until decided
+	DeliverAt    time.Time // zero unless the message was scheduled
+	DeliveredAt  time.Time // zero until delivered
+	ExpiresAt    time.Time // zero unless prepared
+	Ordered      bool      // its message waits for earlier ones
 	// Why the message is not visible, or what the participant answered last;
 	// empty: no reason is known yet.
 	PendingReason string

@@ -7,11 +7,11 @@ import (
 	"net/http"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
-	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/consumers"
 )
 
@@ -129,10 +129,8 @@ kinds:
 
 	t.Log("a later start of the other service does not lift the ban on rewinds")
 	g.service.Stop()
+	g.Config = g.WriteConfig(strings.Replace(fmt.Sprintf(groupLossKinds, g.Topic, true), "rewind_consumers: true", "", 1))
 	g.service = g.Start().Ready()
-	await.True(t, time.Minute, "the ban", func() bool {
-		return g.Value(`SELECT count(*) FROM txsvc.topics WHERE no_rewind`) == 1
-	})
 
 	g.start("ahead")
 	g.deliver(3)

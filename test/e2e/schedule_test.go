@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/txsvc/txsvc/migrations"
 	"github.com/txsvc/txsvc/test/harness/manual"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
@@ -176,10 +177,105 @@ func TestSchedulingInTheManual(t *testing.T) {
 		}
 	}
 
-	if got := e.Value(`SELECT count(*) FROM txsvc.transactions WHERE delivery = 'none' AND deliver_at > now()`); got != 2 {
-		t.Errorf("got %d cancelled messages, want 2", got)
+	if got := e.Value(`SELECT count(*) FROM txsvc.transactions WHERE delivery = 'none' AND deliver_at > now()`); got != 1 {
+		t.Errorf("got %d cancelled messages, want 1", got)
 	}
-	if got := e.Value(`SELECT count(*) FROM txsvc.unsent`); got != 0 {
-		t.Errorf("got %d unsent messages, want 0", got)
+	if got := e.Value(`SELECT count(*) FROM txsvc.unsent`); got != 1 {
+		t.Errorf("got %d unsent messages, want only the moved one", got)
+	}
+}
+
+func TestKindMovesAReminder(t *testing.T) {
+	t.Parallel()
+	e := servicetest.NewEnv(t)
+	e.Config = e.WriteConfig(fmt.Sprintf(`kinds:
+  remind:
+    topic: %[1]s
+    local: {sql: "select txsvc.cancel('remind-1')"}
+    messages: [{topic: %[1]s, deliver_at: /payload/at, id: [remind-, /payload/order]}]
+`, e.Topic))
+	s := e.Start().Ready()
+
+	var payload string
+	for _, at := range []string{time.Now().Add(time.Hour).Format("2006-01-02 15:04:05 -0700"), "2020-01-31T09:00+08:00[Asia/Shanghai]"} {
+		payload = `{"order":1,"at":"` + at + `"}`
+		s.MustPost("/v1/transactions", `{"kind": "remind", "shard_key": "k", "payload": `+payload+`}`, http.StatusCreated)
+	}
+
+	if a := s.AwaitDelivery("remind-1"); !strings.Contains(a.Raw, `"deliver_at":"2020-01-31T01:00:00`) {
+		t.Errorf("got %s, want the requested time", a.Raw)
+	}
+	if got := string(e.AwaitOneMessage("remind-1").Body); got != payload {
+		t.Errorf("got the body %s, want %s", got, payload)
+	}
+	if log := s.Log.String(); !strings.Contains(log, "more than ten minutes in the past") {
+		t.Errorf("got no warning about the time:\n%s", log)
+	}
+}
+
+// TestLockedRowStopsNoOtherKey: only the later messages of its own key wait for it.
+func TestLockedRowStopsNoOtherKey(t *testing.T) {
+	t.Parallel()
+	e := withPublishing(servicetest.NewEnv(t), true)
+	e.Start().Ready().Stop()
+	e.Publish(`'k', 'x', id => 'locked'`)
+	e.Publish(`'k', 'x', id => 'behind'`)
+
+	tx, err := e.DB.Begin(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	unlock := func() { _ = tx.Rollback(t.Context()) } // the second call fails
+	defer unlock()
+	if _, err := tx.Exec(t.Context(), `SELECT FROM txsvc.transactions WHERE id = 'locked' FOR UPDATE`); err != nil {
+		t.Fatal(err)
+	}
+
+	s := e.Start().Ready()
+	for _, id := range []string{"first", "second"} {
+		e.Publish(`'other', 'x', id => '` + id + `'`)
+		s.AwaitDelivery(id)
+	}
+
+	unlock()
+	if e.AwaitOneMessage("locked").QueueOffset > e.AwaitOneMessage("behind").QueueOffset {
+		t.Error("got the messages of the locked key out of order")
+	}
+}
+
+func TestStrandedTimerIsReported(t *testing.T) {
+	t.Parallel()
+	e := withPublishing(servicetest.NewEnv(t), false)
+	s := e.Start().Ready()
+	e.Exec(`INSERT INTO txsvc.topics (name, ordered, selector, line_seed) VALUES ('removed', false, 'hash', 1);
+		SELECT txsvc.schedule('removed', 'k', 'not JSON', interval '1 hour', id => 'stranded')`)
+
+	if a, err := s.Get("stranded"); err != nil || !strings.Contains(a.Raw, `"error":null`) {
+		t.Errorf("before its time: got %s (%v), want no error", a.Raw, err)
+	}
+
+	e.Exec(`UPDATE txsvc.transactions SET deliver_at = now() - interval '2 days' WHERE id = 'stranded'`)
+	const want = "the message is overdue: topic removed is not in this service's configuration"
+	if a, err := s.Get("stranded"); err != nil || !strings.Contains(a.Raw, want) {
+		t.Errorf("got %s (%v), want %q", a.Raw, err, want)
+	}
+
+	settings := []string{"TXSVC_DATABASE_URL=" + e.DatabaseURL, "TXSVC_NAMESERVERS=" + e.Nameservers[0], "TXSVC_CONFIG=" + e.Config}
+	if out, err := servicetest.Command(t, settings, "doctor"); err == nil || !strings.Contains(out, "topic:removed") {
+		t.Errorf("doctor: got %s (%v), want a problem with the topic", out, err)
+	}
+
+	t.Log("the way back stops at the timer, and its advice needs no replica")
+	s.Stop()
+	down := func() error { return migrations.Down(t.Context(), e.DatabaseURL, func(string) {}, migrations.Core) }
+	refusal := down()
+	for refusal == nil {
+		refusal = down()
+	}
+
+	_, advice, _ := strings.Cut(refusal.Error(), "To cancel them, run: ")
+	e.Exec(advice)
+	if err := down(); err != nil {
+		t.Errorf("after %q: %v", advice, err)
 	}
 }

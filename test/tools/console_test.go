@@ -113,19 +113,23 @@ kinds:
 	c.open("transactions/r-2")
 	c.shows("Reason out_of_stock")
 
-	e.Exec(`SELECT txsvc.schedule('` + e.Topic + `', 'acme', '{}', now() + interval '1 day', id => 'later-1')`)
+	e.Exec(`SELECT txsvc.schedule('` + e.Topic + `', 'acme', '<b>größer</b>', n * interval '1 day', id => 'later-' || n)
+		FROM generate_series(1, 2) AS n`)
 	c.open("transactions")
 	c.shows("later-1 Scheduled")
 	c.press("Scheduled")
-	c.shows("later-1 Scheduled Due", "1 transaction, newest first")
+	c.shows("later-1 Scheduled Due", "2 scheduled messages, earliest first")
 	c.check("scheduled")
 
-	c.press("later-1")
-	c.shows("What happened", "later-1 Scheduled Cancel message")
+	c.press("later-") // the first in the list
+	c.shows("What happened", "later-1 Scheduled Cancel message", "Payload <b>größer</b>")
 	c.press("Cancel message")
 	c.shows("Reason, for the audit record")
 	c.enter("paid by phone")
 	c.shows("later-1 Cancelled", "paid by phone")
+	if got := strings.Count(c.value(`document.body.innerText`), "message was cancelled"); got != 1 {
+		t.Errorf("got the cancellation %d times, want it once", got)
+	}
 
 	// The broker asks about the half message of the transaction that nobody has
 	// decided.

@@ -122,11 +122,11 @@ func Overdue(topic string) Finding {
 	return Finding{
 		Severity: Problem,
 		About:    "topic:" + topic,
-		Found:    "messages that were published in SQL have waited for more than a minute",
+		Found:    "messages that were published in SQL, or scheduled messages that are due, have waited for more than a minute",
 		Why: "these messages are sent only while a service runs that has the topic in its configuration, " +
 			"and a queue is available",
 		Do: "add the topic to topics in the configuration, and start the service; " +
-			"if the topic is already listed, the service's /readyz gives the reason",
+			"if the topic is already listed, the service's /readyz or txsvc tx list --scheduled gives the reason",
 	}
 }
 

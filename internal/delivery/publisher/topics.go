@@ -2,8 +2,6 @@ package publisher
 
 import (
 	"context"
-	"errors"
-	"slices"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
@@ -16,7 +14,7 @@ const declareInterval = 5 * time.Second
 // Declare stores the topics in the database, so that txsvc.publish accepts
 // them. After its first success, it only restores topics that the database has
 // lost, because two services with different settings would otherwise overwrite
-// each other all the time. Only a ban on rewinds wins over other services.
+// each other all the time.
 func (pub *Publisher) Declare(ctx context.Context) error {
 	if len(pub.names) == 0 {
 		return nil
@@ -30,7 +28,7 @@ func (pub *Publisher) Declare(ctx context.Context) error {
 		return err
 	}
 	if pub.everDeclared.Load() {
-		return errors.Join(pub.restore(ctx, pub.topicsExcept(known)), pub.insist(ctx, known))
+		return pub.restore(ctx, pub.topicsExcept(known))
 	}
 
 	if err := pub.store.Declare(ctx, pub.topicsExcept(nil)); err != nil {
@@ -64,27 +62,6 @@ func (pub *Publisher) restore(ctx context.Context, lost []txn.DeclaredTopic) err
 		"topics", len(lost))
 
 	return nil
-}
-
-// insist stores the settings again that protect consumers, if another service has
-// turned them off or the topics lack them.
-func (pub *Publisher) insist(ctx context.Context, known []txn.DeclaredTopic) error {
-	var changed []txn.DeclaredTopic
-	for _, stored := range known {
-		own := pub.topics[stored.Name].Declared
-		isUnknown := func(kind string) bool { return !slices.Contains(stored.ResultKinds, kind) }
-
-		if own.NoRewind && !stored.NoRewind || slices.ContainsFunc(own.ResultKinds, isUnknown) {
-			stored.NoRewind = stored.NoRewind || own.NoRewind
-			stored.ResultKinds = own.ResultKinds
-			changed = append(changed, stored)
-		}
-	}
-
-	if len(changed) == 0 {
-		return nil
-	}
-	return pub.store.Declare(ctx, changed)
 }
 
 // IsDeclared reports whether this process has declared its topics, and the

@@ -87,6 +87,7 @@ func (r *rewinder) retryUnreadable(ctx context.Context) error {
 	if err := p.findLost(ctx); err != nil {
 		return err
 	}
+	lacksCuts := loss.Missing > 0 && len(loss.Cuts) == 0 && isAmong(loss.Unreadable, place{})
 	loss.Missing += p.loss.Missing
 
 	if loss.Missing > 0 {
@@ -101,6 +102,9 @@ func (r *rewinder) retryUnreadable(ctx context.Context) error {
 		}
 
 		inherit(cuts, losses)
+		for _, cut := range cuts {
+			cut.Unproven = lacksCuts && !cut.lost
+		}
 		r.addCuts(cuts)
 	}
 	loss.Unreadable = p.loss.Unreadable

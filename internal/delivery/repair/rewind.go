@@ -49,7 +49,7 @@ func (r *rewinder) checkSession() error {
 func (r *rewinder) addCuts(cuts []*cutQueue) {
 	for _, cut := range cuts {
 		switch i := indexOf(r.loss.Cuts, cut.Topic, cut.Queue); {
-		case i < 0 && cut.lost:
+		case i < 0 && (cut.lost || cut.Unproven):
 			r.loss.Cuts = append(r.loss.Cuts, cut.Cut)
 		case i >= 0 && !cut.Refilled:
 			r.loss.Cuts[i].Refilled = false
@@ -96,6 +96,8 @@ func (r *rewinder) whyImmovable(at position, noRewind []string) string {
 		return "the group is broadcasting, and a reset reaches only one of its consumers"
 	case slices.Contains(noRewind, at.cut.Topic):
 		return "the topic has rewind_consumers: false"
+	case at.cut.Unproven:
+		return "the repair has failed before it noted which queues have lost messages"
 	case r.isTooLate():
 		return "the loss is more than ten minutes old"
 	default:

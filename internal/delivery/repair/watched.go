@@ -61,13 +61,12 @@ func (r *rewinder) observe(at position) bool {
 	}
 	isHeld := r.storedCut(at).Held
 
-	for _, id := range at.Consumers {
-		if !slices.Contains(w.Consumers, id) {
-			w.Consumers = append(w.Consumers, id)
-			w.JoinedAt = r.comparison.now()
-			w.ResetsLeft = resetsFor(at, isHeld)
-		}
+	isNew := func(id string) bool { return !slices.Contains(w.Consumers, id) }
+	if slices.ContainsFunc(at.Consumers, isNew) {
+		w.JoinedAt = r.comparison.now()
+		w.ResetsLeft = resetsFor(at, isHeld)
 	}
+	w.Consumers = at.Consumers
 
 	// A slow consumer drops the messages that it has pulled when the broker moves it.
 	if behind := w.Cut - at.offset(); behind > 0 && behind < maxPrefetch {
@@ -80,6 +79,7 @@ func (r *rewinder) observe(at position) bool {
 		w.PassedAt = time.Time{}
 	case w.PassedAt.IsZero():
 		w.PassedAt = r.comparison.now()
+		w.PassedTo = at.offset()
 	case r.since(w.PassedAt) > settleTime:
 		r.stopWatching(at)
 	}
@@ -124,7 +124,7 @@ func (r *rewinder) stopWatching(at position) {
 	cut.Watched = slices.DeleteFunc(cut.Watched, func(w txn.WatchedGroup) bool { return w.Group == at.Group })
 }
 
-// inherit lets cuts take over the groups that have not passed the last cut of
+// inherit lets cuts take over the groups that are still watched at the last cut of
 // the same queue. The losses are sorted, newest first.
 func inherit(cuts []*cutQueue, losses []txn.Loss) {
 	for _, cut := range cuts {
@@ -139,7 +139,11 @@ func inherit(cuts []*cutQueue, losses []txn.Loss) {
 		}
 
 		for _, w := range last.Watched {
-			if w.PassedAt.IsZero() && w.Target < cut.Offset {
+			if !w.PassedAt.IsZero() { // the broker may not have saved that progress
+				w.Cut = w.PassedTo
+				w.Target = w.PassedTo
+			}
+			if w.Target < cut.Offset {
 				cut.Watched = append(cut.Watched,
 					txn.WatchedGroup{Group: w.Group, Cut: min(w.Cut, cut.Offset), Target: w.Target})
 			}

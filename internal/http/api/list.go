@@ -91,7 +91,7 @@ func (h *Handlers) ListTransactions(w http.ResponseWriter, r *http.Request) erro
 		return err
 	}
 
-	writePage(w, access.Of(r.Context()), page.Items, next)
+	writePage(w, access.Of(r.Context()), page, next)
 	return nil
 }
 
@@ -117,6 +117,9 @@ func (q *listRequest) cursorScope() string {
 	}
 	if f.Scheduled != nil {
 		fields = append(fields, "scheduled="+strconv.FormatBool(*f.Scheduled))
+	}
+	if f.ByTime {
+		fields = append(fields, "by time")
 	}
 
 	return fmt.Sprintf("%q", fields)
@@ -161,6 +164,12 @@ func (q *listRequest) set(name, value string) (mistake string) {
 	switch {
 	case slices.Contains(input.FilterFields, name):
 		return input.SetFilter(&q.filter, name, value)
+	case name == "order":
+		q.filter.ByTime = value == "deliver_at"
+		if !q.filter.ByTime && value != "created_at" {
+			return "must be one of created_at, deliver_at"
+		}
+		return ""
 	case name == "cursor":
 		q.cursor = value
 		q.hasCursor = true
@@ -174,24 +183,27 @@ func (q *listRequest) set(name, value string) (mistake string) {
 		q.limit = n
 		return ""
 	default:
-		known := strings.Join(input.FilterFields, ", ") + ", limit, cursor"
+		known := strings.Join(input.FilterFields, ", ") + ", order, limit, cursor"
 		return "is not a parameter of this request; these are: " + known
 	}
 }
 
-func writePage(w http.ResponseWriter, who *access.Principal, items []*txn.Transaction, next string) {
+func writePage(w http.ResponseWriter, who *access.Principal, page txn.Page, next string) {
 	buffer := reply.GetBuffer()
 	defer reply.PutBuffer(buffer)
-	buffer.Grow(len(items)*reply.TypicalSize + reply.TypicalSize)
+	buffer.Grow(len(page.Items)*reply.TypicalSize + reply.TypicalSize)
 
 	b := append(buffer.AvailableBuffer(), `{"items":[`...)
-	for i, t := range items {
+	for i, t := range page.Items {
 		if i > 0 {
 			b = append(b, ',')
 		}
 		b = reply.AppendTransaction(b, who, t)
 	}
 	b = reply.AppendOptional(append(b, `],"next_cursor":`...), next)
+	if n := page.Remaining; n != nil {
+		b = fmt.Appendf(b, `,"remaining":{"count":%d,"exact":%t}`, n.Items, n.IsExact)
+	}
 	b = append(b, '}')
 
 	reply.Write(w, http.StatusOK, reply.TypeJSON, b)

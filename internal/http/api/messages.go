@@ -6,12 +6,12 @@ import (
 	"encoding/json"
 	"net/http"
 	"strings"
-	"time"
 
 	"github.com/txsvc/txsvc/internal/http/input"
 	"github.com/txsvc/txsvc/internal/http/permit"
 	"github.com/txsvc/txsvc/internal/http/reply"
 	"github.com/txsvc/txsvc/internal/messages"
+	"github.com/txsvc/txsvc/internal/txn"
 )
 
 // Messages sends messages without a transaction; messages.Service implements it.
@@ -138,9 +138,9 @@ func (d *messageDecoder) readField(text []byte) error {
 }
 
 func (d *messageDecoder) setDeliverAt(value string) (mistake string) {
-	at, err := time.Parse(time.RFC3339, value)
+	at, ok := txn.ParseTime(value)
 	d.request.DeliverAt = at
-	if err != nil {
+	if !ok {
 		return "must be a time as in RFC 3339, like 2030-01-31T12:00:00Z"
 	}
 	return ""

@@ -211,6 +211,7 @@ func (h *Handlers) GetTransaction(w http.ResponseWriter, r *http.Request) error 
 		t.Payload = payload
 		if !json.Valid(payload) || !utf8.Valid(payload) { // a published body can be any bytes
 			t.Payload = json.RawMessage("null")
+			t.OtherPayload = payload
 		}
 	}
 

@@ -51,7 +51,7 @@ func appendMessage(b []byte, who *access.Principal, tenant string, m *txn.Furthe
 // problem is known.
 func delayReason(who *access.Principal, m *txn.Further) *failureJSON {
 	switch {
-	case m.Delivery != txn.DeliveryPending:
+	case m.Delivery != txn.DeliveryPending && m.Delivery != txn.DeliveryScheduled:
 		return nil
 	case m.Parked:
 		return &failureJSON{Code: codeUndeliverable, Message: m.PendingReason}

@@ -3,6 +3,7 @@ package reply
 import (
 	"bytes"
 	"cmp"
+	"encoding/base64"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -44,9 +45,8 @@ const (
 )
 
 // AppendTransaction appends a transaction as the schema Transaction of
-// openapi.yaml. All fields except deliver_at, messages, payload, verdict and
-// history are always present, and null if they are not set. The code does not
-// use json.Marshal, which takes about 2 µs longer, because every request needs
+// openapi.yaml. Its required fields are null if they are not set. The code does
+// not use json.Marshal, which takes about 2 µs longer, because every request needs
 // it.
 func AppendTransaction(b []byte, who *access.Principal, t *txn.Transaction) []byte {
 	state := t.State
@@ -82,6 +82,10 @@ func AppendTransaction(b []byte, who *access.Principal, t *txn.Transaction) []by
 	}
 	if t.Payload != nil {
 		b = appendResult(append(b, `,"payload":`...), t.Payload)
+	}
+	if t.OtherPayload != nil {
+		b = base64.StdEncoding.AppendEncode(append(b, `,"payload_base64":"`...), t.OtherPayload)
+		b = append(b, '"')
 	}
 	b = strconv.AppendBool(append(b, `,"replayed":`...), t.Replayed)
 	if t.Verdict != "" {

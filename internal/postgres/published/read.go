@@ -57,6 +57,10 @@ const selectSenders = `SELECT t.name, coalesce(s.sender, '') FROM unnest($1::tex
 // index on lines. $10 to $12 are the Topics, Lines and Revision of
 // postgres.RowFloors.
 //
+// A message also waits while another transaction has locked the row that reserves its
+// id, because that lock would stop the archiving of the whole batch. Few rows have the
+// xmax of another transaction, so few locks are tried.
+//
 // It leaves out the content of messages with more than $8 bytes, and measures a
 // selector_arg only up to $9 bytes. It adds up the numbers one by one first,
 // because PostgreSQL prints all digits: the eight bytes 1e131071 become 128
@@ -70,14 +74,17 @@ const selectFront = `SELECT t.at, n, uniq_key, coalesce(id, ''), shard_key, crea
 			ORDER BY b.line LIMIT 1) < p.n) IS TRUE AS behind,
 		t.after > 0 AND ordered AND (SELECT q.n FROM txsvc.published q
 			WHERE q.topic = t.name AND q.shard_key >= p.shard_key AND q.ordered
-			ORDER BY q.shard_key, q.n LIMIT 1) <= t.after AS waits,
+			ORDER BY q.shard_key, q.n LIMIT 1) <= t.after
+		OR CASE WHEN reserved AND (SELECT r.xmax <> 0 AND r.xmax <> r.xmin FROM txsvc.transactions r WHERE r.id = p.id)
+			THEN NOT EXISTS (SELECT FROM txsvc.transactions r WHERE r.id = p.id FOR NO KEY UPDATE SKIP LOCKED)
+			ELSE false END AS waits,
 		size, size - octet_length(body) AS extras,
 		CASE WHEN size <= $8 THEN parent END, CASE WHEN size <= $8 THEN tag END, CASE WHEN size <= $8 THEN keys END,
 		CASE WHEN size <= $8 THEN properties END, CASE WHEN size <= $8 THEN traceparent END,
 		CASE WHEN size <= $8 THEN selector_arg END,
 		CASE WHEN size <= $8 THEN body END
 	FROM unnest($1::text[], $4::bigint[], $5::bigint[]) WITH ORDINALITY AS t (name, after, floor, at), LATERAL (
-		SELECT n, uniq_key, id, shard_key, created_at, ordered, parent, tag, keys, properties, traceparent,
+		SELECT n, uniq_key, id, reserved, shard_key, created_at, ordered, parent, tag, keys, properties, traceparent,
 			selector_arg, body, octet_length(body)::bigint + coalesce(octet_length(parent), 0)
 			+ coalesce(octet_length(tag), 0) + coalesce(octet_length(keys::text), 0)
 			+ coalesce(octet_length(properties::text), 0) + coalesce(octet_length(traceparent), 0) + CASE

@@ -152,7 +152,8 @@ func (o *batchOutcome) route(all []txn.Publication, choose func([]txn.Publicatio
 		o.end = all[len(all)-1].Place
 	}
 
-	all = slices.DeleteFunc(all, waits) // these follow an earlier message of their key
+	holdLines(all)
+	all = slices.DeleteFunc(all, waits)
 	if len(all) > 0 {
 		choose(all)
 	}
@@ -163,4 +164,15 @@ func (o *batchOutcome) route(all []txn.Publication, choose func([]txn.Publicatio
 
 	o.routed = len(all) > 0
 	return all
+}
+
+// holdLines makes the ordered messages wait that follow a waiting one of their key.
+func holdLines(all []txn.Publication) {
+	held := make(map[string]bool)
+	for i := range all {
+		if p := &all[i]; p.Ordered && (p.Waits || held[p.Message.ShardKey]) {
+			p.Waits = true
+			held[p.Message.ShardKey] = true
+		}
+	}
 }

@@ -32,11 +32,11 @@ const declare = `WITH sender AS (
 		INSERT INTO txsvc.senders (topic)
 		SELECT $1::text WHERE (SELECT batch FROM txsvc.sending WHERE topic = $1 ORDER BY batch DESC LIMIT 1) IS NULL)
 	INSERT INTO txsvc.topics AS t (name, ordered, selector, line_seed, proxied, no_rewind, result_kinds)
-	VALUES ($1, $2, $3, $4, $5, $6, $7)
-	ON CONFLICT (name) DO UPDATE SET ordered = $2, selector = $3, proxied = $5, no_rewind = $6,
+	VALUES ($1, $2, $3, $4, $5, coalesce($6, false), $7)
+	ON CONFLICT (name) DO UPDATE SET ordered = $2, selector = $3, proxied = $5, no_rewind = coalesce($6, t.no_rewind),
 		result_kinds = (SELECT array_agg(DISTINCT kind) FROM unnest(t.result_kinds || $7) AS kind),
 		declared_at = excluded.declared_at
-	WHERE (t.ordered, t.selector, t.proxied, t.no_rewind) <> ($2, $3, $5, $6)
+	WHERE (t.ordered, t.selector, t.proxied, t.no_rewind) <> ($2, $3, $5, coalesce($6, t.no_rewind))
 		OR NOT coalesce(t.result_kinds, '{}') @> $7`
 
 // lockSenders makes replicas of older releases wait, so that none of their
@@ -112,12 +112,16 @@ func (m *Messages) NotifyOff(ctx context.Context, topics []string) error {
 	return postgres.Wrap(err, "ending notifications of published messages")
 }
 
-const selectOverdue = `SELECT array_agg(name ORDER BY name) FROM txsvc.topics t
-	WHERE (SELECT created_at FROM txsvc.published WHERE topic = t.name ORDER BY n LIMIT 1)
-		< now() - interval '1 minute'`
+// selectOverdue also reads txsvc.sending, which has the topics that were retired.
+const selectOverdue = `SELECT array_agg(name ORDER BY name)
+	FROM (SELECT name FROM txsvc.topics UNION SELECT topic FROM txsvc.sending_topics()
+		UNION SELECT topic FROM ONLY txsvc.senders) AS t
+	WHERE now() - interval '1 minute' > least(
+		(SELECT created_at FROM txsvc.published WHERE topic = t.name ORDER BY n LIMIT 1),
+		(SELECT min(deliver_at) FROM txsvc.transactions WHERE delivery = 'scheduled' AND topic = t.name))`
 
-// Overdue returns the topics whose first message has waited for more than a
-// minute, sorted.
+// Overdue returns the topics whose first published or due message has waited for
+// more than a minute, sorted.
 func (m *Messages) Overdue(ctx context.Context) ([]string, error) {
 	topics, err := postgres.Value[[]string](ctx, m.db, selectOverdue)
 	return topics, postgres.Wrap(err, "looking for published messages that wait")

@@ -89,7 +89,7 @@ const list = `WITH walk AS (
 			ELSE t.last_error END, ''), 1000),
 		t.created_at, t.decided_at, t.delivered_at, t.expires_at, t.ordered,
 		coalesce(t.lease_until = 'infinity', false),
-		coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id), t.deliver_at,
+		coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id), coalesce(t.requested_at, t.deliver_at),
 		(SELECT txsvc.may_be_lost()),
 		page.matches, page.last OR page.so_far >= @messages
 	FROM (SELECT *, sum(messages) OVER (ORDER BY created_at DESC, id DESC) AS so_far FROM found) AS page
@@ -149,6 +149,9 @@ func (s *Table) List(ctx context.Context, f txn.Filter, limit int, after *txn.Po
 	ctx, cancel := s.db.Bounded(ctx)
 	defer cancel()
 
+	if f.ByTime {
+		return s.listByTime(ctx, f, limit, after)
+	}
 	if f.OnlyScheduled() && f.Delivery == txn.DeliveryPending {
 		f.Delivery = txn.DeliveryScheduled
 	}

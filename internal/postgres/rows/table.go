@@ -85,7 +85,7 @@ const selectRow = `SELECT t.id, coalesce(t.tenant, ''), t.kind, t.state,
 		rejection, coalesce(last_error, ''),
 		t.created_at, t.decided_at, t.delivered_at, t.expires_at, t.ordered,
 		coalesce(t.lease_until = 'infinity', false),
-		coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id), t.deliver_at,
+		coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id), coalesce(t.requested_at, t.deliver_at),
 		txsvc.may_be_lost()
 	FROM txsvc.transactions t WHERE id = $1`
 
@@ -143,14 +143,20 @@ func (s *Table) confirm(ctx context.Context, read []*txn.Transaction, doubtful .
 	}
 }
 
+// selectBody also finds a published message that waits, by its place. That is $2, or
+// is in the message id of the row that reserves its id; see placeOf.
+const selectBody = `SELECT coalesce(r.body, (SELECT p.body FROM txsvc.topics t JOIN txsvc.published p ON p.topic = t.name
+		WHERE coalesce(p.id, p.uniq_key) = $1 AND p.n = CASE WHEN r.uniq_key ~ '^[0-9A-F]{32}$'
+			THEN ('x' || substr(r.uniq_key, 13, 8) || right(r.uniq_key, 4))::bit(48)::bigint ELSE $2 END))
+	FROM (SELECT) AS one LEFT JOIN txsvc.transactions r ON r.id = $1`
+
 // Payload returns the body of the transaction's message; nil if the body is not
 // kept or the transaction does not exist.
 func (s *Table) Payload(ctx context.Context, id string) (body []byte, err error) {
-	body, err = postgres.Value[[]byte](ctx, s.db, `SELECT body FROM txsvc.transactions WHERE id = $1`, id)
-	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
-		return nil, fmt.Errorf("reading the payload of transaction %s: %w", id, err)
-	}
-	return body, nil
+	place, _ := placeOf(id)
+	body, err = postgres.Value[[]byte](ctx, s.db, selectBody, postgres.Planned, id, place)
+
+	return body, postgres.Wrap(err, "reading the payload of transaction %s", id)
 }
 
 // withoutOutcome returns a transaction without its outcome.

@@ -97,7 +97,7 @@ func scanWaiting(row pgx.CollectableRow) (*txn.Transaction, error) {
 func (s *Table) listWaiting(
 	ctx context.Context, f txn.Filter, limit int, after *txn.Position,
 ) ([]*txn.Transaction, error) {
-	if excludesUnsent(f) {
+	if excludesUnsent(f) || f.OnlyScheduled() {
 		return nil, nil
 	}
 
@@ -119,7 +119,7 @@ func excludesUnsent(f txn.Filter) bool {
 		f.Parked != nil && *f.Parked:
 		return true
 	default:
-		return f.OnlyScheduled()
+		return false
 	}
 }
 

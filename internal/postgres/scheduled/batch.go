@@ -40,19 +40,21 @@ type dueMessage struct {
 
 // publish turns the messages $2 of topic $1 into published ones, in this order.
 // $3 has the lock of each message's line, $4 has each lock once, and $5 says
-// whether the topic is ordered.
+// whether the topic is ordered. $6 has each message's number, which changes when the
+// message is replaced. $7 says that the transaction has the locks already.
 //
 // It returns the locks that other transactions hold, and the number of published
 // messages. The locks are null if another replica works on the topic: two
 // replicas would keep finding each other's locks.
 const publish = `WITH turn AS MATERIALIZED (
-		SELECT origin, CASE WHEN pg_try_advisory_xact_lock(7819003, hashtext($1)) THEN txsvc.try_lines($4) END AS busy
+		SELECT origin,
+			CASE WHEN $7 THEN '{}' WHEN pg_try_advisory_xact_lock(7819003, hashtext($1)) THEN txsvc.try_lines($4) END AS busy
 		FROM txsvc.topics WHERE name = $1 AND ordered = $5),
 	locked AS MATERIALIZED (
-		SELECT t.* FROM unnest($2::text[], $3::bigint[]) AS m (id, lock), LATERAL (
+		SELECT t.* FROM unnest($2::text[], $3::bigint[], $6::bigint[]) AS m (id, lock, line), LATERAL (
 			SELECT ctid AS address, selector_arg, body FROM txsvc.transactions
 			WHERE id = m.id AND m.lock <> ALL ((SELECT busy FROM turn)::bigint[])
-				AND delivery || '' = 'scheduled' AND deliver_at <= clock_timestamp()
+				AND delivery || '' = 'scheduled' AND line = m.line AND deliver_at <= clock_timestamp()
 			FOR NO KEY UPDATE SKIP LOCKED) AS t),
 	placed AS MATERIALIZED (
 		SELECT *, nextval('txsvc.line') AS place, clock_timestamp() AS at FROM locked),
@@ -71,7 +73,9 @@ const publish = `WITH turn AS MATERIALIZED (
 
 // batch has the next due messages of a topic that fit into one transaction.
 type batch struct {
+	topic   string
 	ids     []string
+	numbers []int64 // the column line of each message
 	locks   []int64 // of each message's line; 0 in a topic without order
 	lines   map[int64]bool
 	ordered bool
@@ -95,7 +99,7 @@ func (r *Releaser) releaseBatch(ctx context.Context, topic string) (released int
 		}
 
 		b := newBatch(topic, due, p.busyLines)
-		busy, n, err := r.publish(ctx, topic, b)
+		busy, n, err := r.publish(ctx, b)
 		if err != nil || busy == nil {
 			return err
 		}
@@ -104,6 +108,8 @@ func (r *Releaser) releaseBatch(ctx context.Context, topic string) (released int
 		for _, line := range busy {
 			p.busyLines[line] = true
 		}
+		r.turns.offer(ctx, b, busy)
+
 		p.position = b.end
 		p.isBehind = b.isFull || len(due) == limit
 
@@ -119,7 +125,7 @@ func (r *Releaser) releaseBatch(ctx context.Context, topic string) (released int
 }
 
 func newBatch(topic string, due []dueMessage, busyLines map[int64]bool) *batch {
-	b := &batch{lines: make(map[int64]bool), ordered: due[0].Ordered}
+	b := &batch{topic: topic, lines: make(map[int64]bool), ordered: due[0].Ordered}
 	size := 0
 	for _, m := range due {
 		var lock int64
@@ -140,6 +146,7 @@ func newBatch(topic string, due []dueMessage, busyLines map[int64]bool) *batch {
 		}
 
 		b.ids = append(b.ids, m.ID)
+		b.numbers = append(b.numbers, m.Line)
 		b.locks = append(b.locks, lock)
 		size += m.Size
 		if b.ordered {
@@ -152,20 +159,13 @@ func newBatch(topic string, due []dueMessage, busyLines map[int64]bool) *batch {
 
 // publish runs the statement of the same name. busy is nil if the batch has to be
 // read again.
-func (r *Releaser) publish(ctx context.Context, topic string, b *batch) (busy []int64, released int, err error) {
+func (r *Releaser) publish(ctx context.Context, b *batch) (busy []int64, released int, err error) {
 	if len(b.ids) == 0 {
 		return []int64{}, 0, nil
 	}
-	lines := slices.AppendSeq([]int64{}, maps.Keys(b.lines))
 
-	// The COMMIT need not wait for the disk. The sender's own COMMIT does that
-	// before a message is sent, and a crash only makes the messages due again.
 	queries := &pgx.Batch{}
-	queries.Queue(postgres.FixedPlans)
-	queries.Queue(`SELECT set_config('synchronous_commit', 'off', true)`)
-	queries.Queue(publish, topic, b.ids, b.locks, lines, b.ordered).QueryRow(func(row pgx.Row) error {
-		return row.Scan(&busy, &released)
-	})
+	b.queuePublish(queries, false).QueryRow(func(row pgx.Row) error { return row.Scan(&busy, &released) })
 
 	failpoint.Hit("schedule-due")
 	if err := r.db.BatchUnconfirmed(ctx, queries); err != nil {
@@ -174,4 +174,30 @@ func (r *Releaser) publish(ctx context.Context, topic string, b *batch) (busy []
 	failpoint.Hit("schedule-released")
 
 	return busy, released, nil
+}
+
+// queuePublish adds the statement publish to a transaction.
+func (b *batch) queuePublish(queries *pgx.Batch, hasLocks bool) *pgx.QueuedQuery {
+	lines := slices.AppendSeq([]int64{}, maps.Keys(b.lines))
+
+	// The COMMIT need not wait for the disk. The sender's own COMMIT does that
+	// before a message is sent, and a crash only makes the messages due again.
+	queries.Queue(postgres.FixedPlans)
+	queries.Queue(`SELECT set_config('synchronous_commit', 'off', true)`)
+
+	return queries.Queue(publish, b.topic, b.ids, b.locks, lines, b.ordered, b.numbers, hasLocks)
+}
+
+// only returns a batch with the messages of one line.
+func (b *batch) only(line int64) *batch {
+	part := &batch{topic: b.topic, ordered: b.ordered}
+	for i, lock := range b.locks {
+		if lock == line {
+			part.ids = append(part.ids, b.ids[i])
+			part.numbers = append(part.numbers, b.numbers[i])
+			part.locks = append(part.locks, lock)
+		}
+	}
+
+	return part
 }

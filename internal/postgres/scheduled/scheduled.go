@@ -6,8 +6,9 @@
 // to txsvc.published. From then on, it is like a message that was published with
 // a chosen id.
 //
-// The package never waits for a lock. It passes over the messages that are being
-// cancelled, and those whose ordered key another transaction holds.
+// No lock delays the messages of other keys. A pass skips the messages that are being
+// cancelled, and those whose ordered key another transaction holds. The latter wait
+// for their turn in the background.
 package scheduled
 
 import (
@@ -27,17 +28,18 @@ import (
 type Releaser struct {
 	db     *postgres.DB
 	passes map[string]*pass // by topic
+	turns  *turns
 }
 
 // New returns a Releaser for the database.
 func New(db *postgres.DB) *Releaser {
-	return &Releaser{db: db, passes: make(map[string]*pass)}
+	return &Releaser{db: db, passes: make(map[string]*pass), turns: newTurns(db)}
 }
 
 // ReleaseDue publishes one batch of due messages for each of the topics. It
 // returns their number, and the time until the next message is due: 0 if more
 // are due now, and pause.Forever if none is scheduled. A topic that fails does
-// not hold up the others.
+// not hold up the others. Waits for busy keys go on until ctx is done.
 func (r *Releaser) ReleaseDue(ctx context.Context, topics []string) (released int, wait time.Duration, err error) {
 	due, wait, err := r.findDue(ctx, topics)
 	if err != nil {
@@ -58,7 +60,12 @@ func (r *Releaser) ReleaseDue(ctx context.Context, topics []string) (released in
 		}
 	}
 
-	return released, wait, err
+	inTurn, isWaiting := r.turns.collect()
+	if isWaiting {
+		wait = min(wait, gatherTime)
+	}
+
+	return released + inTurn, wait, err
 }
 
 // gatherTime is the shortest wait after a topic has caught up. Messages that

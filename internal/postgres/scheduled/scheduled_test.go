@@ -85,9 +85,9 @@ func TestOnlyDueMessagesArePublished(t *testing.T) {
 		time.Until(later.DeliverAt).Round(time.Hour) != time.Hour {
 		t.Errorf("got %s at %s, want scheduled in an hour", later.Delivery, later.DeliverAt)
 	}
-	if past := e.Find("past"); past.Delivery != txn.DeliveryPending || !past.DeliverAt.Equal(past.CreatedAt) ||
+	if past := e.Find("past"); past.Delivery != txn.DeliveryPending || past.DeliverAt.Year() != 2001 ||
 		past.MessageID == "" {
-		t.Errorf("got %+v, want it pending with a message id, and due when it was scheduled", past)
+		t.Errorf("got %+v, want it pending with a message id, and with the requested time", past)
 	}
 	if got := e.Count(`txsvc.unsent WHERE (deliver_at IS NULL) = (body = 'direct')`); got != 3 {
 		t.Errorf("got %d rows in txsvc.unsent, want 3", got)

@@ -39,7 +39,7 @@ func NewPool(ctx context.Context, url string, timing txn.Timing, log *slog.Logge
 	}
 	config.PingTimeout = timing.PingTimeout
 	config.AfterConnect = prepareSession
-	config.ConnConfig.OnNotice = noteUnconfirmed
+	config.ConnConfig.OnNotice = noticeHandler(log)
 	config.ConnConfig.ConnectTimeout = timing.ConnectTimeout
 
 	params := config.ConnConfig.RuntimeParams

@@ -39,6 +39,7 @@ type world struct {
 	find      func(ctx context.Context, id string) (*txn.Transaction, error)
 	silent    bool
 	late      bool // new messages would wait
+	held      bool // a repair holds the messages
 	leaseLost bool
 	full      bool // the outbox's memory is full
 
@@ -331,7 +332,7 @@ func (w *world) Buffer(c txn.Claim) bool {
 
 func (w *world) Wake(txn.Waiting) { w.note("wake") }
 
-func (w *world) IsHeld(txn.Waiting, txn.Lease) bool { return false }
+func (w *world) IsHeld(txn.Waiting, txn.Lease) bool { return w.held }
 
 func (w *world) WakeAll(txn.Waiting) { w.note("wake all") }
 

@@ -149,3 +149,22 @@ func TestNoWaitBehindLateMessages(t *testing.T) {
 		})
 	}
 }
+
+// TestHoldStopsACommittedHalfMessage: the hold begins after the half message is stored.
+func TestHoldStopsACommittedHalfMessage(t *testing.T) {
+	for _, kind := range []string{"plain", "ordered", "fallback"} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t)
+			w.held = true
+			w.end = func(_ context.Context, d txn.Decision, _ time.Time) error {
+				if d == txn.DecisionCommit {
+					t.Errorf("%s: got a commit at the broker during the hold", kind)
+				}
+				return nil
+			}
+
+			got, err := w.submit(kind, "tx-1")
+			wantState(t, got, err, txn.StateCommitted, txn.DeliveryPending)
+		})
+	}
+}

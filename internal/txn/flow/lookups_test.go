@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -159,6 +160,35 @@ func TestRepeatsUnderLoadRunNothing(t *testing.T) {
 		}
 		if !slices.Contains(slices.Concat(store.queries...), "tx-2") {
 			t.Errorf("got the queries %v, want repeated ids among them", store.queries)
+		}
+	})
+}
+
+// An attempt with an unknown outcome has no row that a shared query could find.
+func TestRepeatOfAnUndecidedAttemptUnderLoad(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		var runs atomic.Int32
+		w.run = func(a *txn.Attempt) txn.Outcome {
+			if a.Request.ID == "undecided" {
+				runs.Add(1)
+			}
+			time.Sleep(time.Second)
+			return txn.Outcome{Kind: txn.OutcomeUnknown, Err: errors.New("lost")}
+		}
+		_, _ = w.submit("plain", "undecided")
+
+		var others sync.WaitGroup
+		for n := range 20 {
+			others.Go(func() { _, _ = w.submit("plain", fmt.Sprint("tx-", n)) })
+		}
+		synctest.Wait()
+		got, err := w.submit("plain", "undecided")
+		others.Wait()
+
+		wantState(t, got, err, txn.StateUnknown, txn.DeliveryNone)
+		if got := runs.Load(); got != 1 {
+			t.Errorf("got %d local transactions, want 1", got)
 		}
 	})
 }

@@ -2,7 +2,6 @@ package further
 
 import (
 	"strings"
-	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
 )
@@ -58,7 +57,7 @@ func (m *maker) schedule(r *rule) *txn.Schedule {
 		text = m.text(r.at)
 	}
 
-	at, ok := parseTime(text)
+	at, ok := txn.ParseTime(text)
 	if !ok {
 		m.add(m.pointer(r.at),
 			"must be a time with its zone, like 2030-01-31T09:00:00+08:00 (deliver_at of a message to the topic %s)",
@@ -67,24 +66,4 @@ func (m *maker) schedule(r *rule) *txn.Schedule {
 	}
 
 	return &txn.Schedule{At: &at}
-}
-
-// timeLayouts are RFC 3339, and the forms of ISO 8601 that Java and PostgreSQL
-// print. All have a zone, because the client's zone is not known.
-var timeLayouts = []string{
-	time.RFC3339,
-	"2006-01-02T15:04:05Z0700",
-	"2006-01-02T15:04:05Z07",
-	"2006-01-02T15:04Z07:00",
-}
-
-func parseTime(text string) (time.Time, bool) {
-	text = strings.Replace(strings.ToUpper(text), " ", "T", 1)
-	for _, layout := range timeLayouts {
-		if at, err := time.Parse(layout, text); err == nil {
-			return at, true
-		}
-	}
-
-	return time.Time{}, false
 }

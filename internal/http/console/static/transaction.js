@@ -46,7 +46,7 @@ export async function find(id, tenant) {
  */
 export async function transaction(main, left, query, id) {
   const { path, t, source } = await find(id, query.get('tenant'));
-  const stored = [['Payload', member(source, 'payload')], ['Result', member(source, 'result')]];
+  const stored = [t.payload_base64 ? otherPayload(t.payload_base64) : ['Payload', member(source, 'payload')], ['Result', member(source, 'result')]];
   const tone = t.error?.code === 'undeliverable' ? 'bad' : t.state === 'rolled_back' ? 'plain' : 'warn';
   main.replaceChildren(
     heading(h('span', { class: 'id' }, t.id), status(t), h('div', { class: 'buttons' }, actions(t, path, () => transaction(main, left, query, id)))),
@@ -59,6 +59,16 @@ export async function transaction(main, left, query, id) {
           linkTo(m.id, t.tenant), [status(m), m.error && h('span', { class: 'why' }, reason(m.error))], m.topic, m.tag, queueName(m.queue)]))),
         stored.map(([name, json]) => json && card(String(name), h('pre', { tabindex: 0 }, json)))),
       card('Details', facts(t))));
+}
+
+/**
+ * The title and the text for a body that is not JSON.
+ * @param {string} base64
+ */
+function otherPayload(base64) {
+  const decoded = new TextDecoder().decode(Uint8Array.from(atob(base64), (c) => c.charCodeAt(0)));
+  const isBinary = /[^\P{Cc}\t\n\r]|\ufffd/u.test(decoded);
+  return isBinary ? ['Payload in Base64', base64] : ['Payload', decoded];
 }
 
 /** @param {any} t @param {string} path @param {() => Promise<void>} refresh */
@@ -84,7 +94,7 @@ function actions(t, path, refresh) {
       'A message that the broker refused for good is tried once more. First remove the reason for the refusal.'),
     t.delivery === 'delivered' && button('redeliver', 'Redeliver', 'Redeliver the message',
       'The service looks for the message in its queue, and sends it again only if the broker has lost it.'),
-    isScheduled(t) && button('cancel', 'Cancel message', 'Cancel the scheduled message', 'The message is never sent. This cannot be undone.', 'danger'),
+    isScheduled(t) && button('cancel', 'Cancel message', 'Cancel the scheduled message', 'The message is never sent. Only its application can schedule it again.', 'danger'),
     // The error of a parent can be that of a further message, which is given up on its own page.
     t.error?.code === 'undeliverable' && (t.messages?.[0] ?? t).error?.code === 'undeliverable' && button('cancel', 'Give up', 'Give up the parked message',
       'The transaction stays committed, and its message is never sent. Later messages of its key go on. This cannot be undone.', 'danger'),
@@ -133,14 +143,18 @@ function decision(t) {
 
 /** @param {any} t */
 function timeline(t) {
+  // The history has an operator's cancellation too, with the reason.
+  const isCancellation = (/** @type {any} */ e) => e.event === 'decided' && e.detail?.startsWith('the message was cancelled');
+  const isInHistory = t.history?.some((/** @type {any} */ e) => isCancellation(e) && e.at >= t.decided_at);
+  const title = (/** @type {any} */ e) => !isCancellation(e) && (words[/** @type {keyof typeof words} */ (e.event)] ?? e.event);
   /** @type {[string, string][]} */
   const events = [
     [t.created_at, 'the service began to work on the request'],
-    [t.decided_at, decision(t)],
+    [isInHistory ? '' : t.decided_at, decision(t)],
     [t.deliver_at, 'the time for which the message was scheduled'],
     [t.delivered_at, 'the broker confirmed that the message is visible'],
     [t.expires_at, 'it is rolled back, unless it is decided before'],
-    ...(t.history ?? []).map((/** @type {any} */ e) => [e.at, [words[/** @type {keyof typeof words} */ (e.event)] ?? e.event, e.detail, e.by && `(${e.by})`].filter(Boolean).join(' · ')]),
+    ...(t.history ?? []).map((/** @type {any} */ e) => [e.at, [title(e), e.detail, e.by && `(${e.by})`].filter(Boolean).join(' · ')]),
   ];
   const sorted = events.filter(([at]) => at).sort(([a], [b]) => a.localeCompare(b));
   let repeats = 0; // events in a row that say the same share one line

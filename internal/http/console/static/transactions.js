@@ -29,7 +29,7 @@ export function status(t) {
   if (t.state === 'rolled_back') return badge('plain', 'Rolled back');
   if (t.state === 'unknown') return badge('warn', 'Unknown');
   if (t.error?.code === 'undeliverable') return badge('bad', 'Parked');
-  if (isScheduled(t)) return badge('info', 'Scheduled');
+  if (isScheduled(t)) return t.error ? badge('warn', 'Overdue') : badge('info', 'Scheduled');
   if (t.delivery === 'none' && t.deliver_at) return badge('plain', 'Cancelled');
   if (t.delivery === 'pending') return badge('warn', 'Waiting');
   return t.delivery === 'delivered' ? badge('good', 'Delivered') : badge('plain', 'No message');
@@ -109,14 +109,15 @@ async function list(place, query) {
   const items = [];
   const [shown, end] = [h('div'), h('div')];
   place.replaceChildren(shown, end);
+  const byTime = query.get('scheduled') === 'true';
   const more = async (/** @type {string | null} */ cursor) => {
     end.replaceChildren(loading('Reading transactions…'));
     try {
-      const page = await get(`/v1/transactions?${new URLSearchParams([...query, ['limit', '50'], ...(cursor ? [['cursor', cursor]] : [])])}`);
+      const page = await get(`/v1/transactions?${new URLSearchParams([...query, ['limit', '50'], ...(byTime ? [['order', 'deliver_at']] : []), ...(cursor ? [['cursor', cursor]] : [])])}`);
       items.push(...page.items);
-      update(shown, items.length > 0 && rows(items));
-      const summary = items.length ? `${counted(items.length, 'transaction')}, newest first.` : page.next_cursor ? 'None among the newest transactions.' : 'No transactions.';
-      end.replaceChildren(h('div', { class: 'foot' }, faint(summary), page.next_cursor && h('button', { type: 'button', onclick: () => more(page.next_cursor) }, 'Show older ones')));
+      update(shown, items.length > 0 && rows(items, byTime ? 'Scheduled messages, earliest first' : 'Transactions, newest first'));
+      const next = page.next_cursor && h('button', { type: 'button', onclick: () => more(page.next_cursor) }, byTime ? 'Show later ones' : 'Show older ones');
+      end.replaceChildren(h('div', { class: 'foot' }, faint(summary(page, items.length)), next));
     } catch (error) {
       end.replaceChildren(failure(error));
     }
@@ -125,8 +126,18 @@ async function list(place, query) {
   return items.length;
 }
 
-/** @param {any[]} items */
-const rows = (items) => table('Transactions, newest first', ['Id', 'Status', 'Kind', 'Topic', 'Tag', 'Shard key', 'Queue', 'Begun'], items.map((t) => [
+/** @param {any} page the last one that was read @param {number} shown the items of all pages so far */
+function summary(page, shown) {
+  if (page.remaining) {
+    const total = shown - page.items.length + page.remaining.count;
+    return `${page.remaining.exact ? '' : 'At least '}${counted(total, 'scheduled message')}, earliest first.`;
+  }
+  if (shown > 0) return `${counted(shown, 'transaction')}, newest first.`;
+  return page.next_cursor ? 'None among the newest transactions.' : 'No transactions.';
+}
+
+/** @param {any[]} items @param {string} caption */
+const rows = (items, caption) => table(caption, ['Id', 'Status', 'Kind', 'Topic', 'Tag', 'Shard key', 'Queue', 'Begun'], items.map((t) => [
   linkTo(t.id, t.tenant), [status(t), isScheduled(t) && h('span', { class: 'why' }, 'Due ', when(t.deliver_at)), t.error && h('span', { class: 'why' }, reason(t.error))], t.kind, t.topic, t.tag, t.shard_key, queueName(t.queue), when(t.created_at),
 ]), 'list');
 
