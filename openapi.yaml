@@ -115,6 +115,11 @@ paths:
           description: With this shard key.
           schema: {$ref: '#/components/schemas/FilterText'}
           example: acme
+        - name: key
+          in: query
+          description: Whose own message has this among its `keys`. No index serves this filter, so follow `next_cursor` through empty pages.
+          schema: {$ref: '#/components/schemas/FilterText'}
+          example: order-17
         - name: created_after
           in: query
           description: Those that began later than this. (In a URL, a `+` is written as `%2B`.)
@@ -2087,7 +2092,7 @@ components:
     Transaction:
       type: object
       description: |
-        A transaction, as far as it is known. All fields but `deliver_at`, `messages`, `payload`, `payload_base64`, `verdict` and `history` are always there; one that is not known or not set is null. While
+        A transaction, as far as it is known. All fields but `deliver_at`, `messages`, `payload`, `payload_base64`, `keys`, `properties`, `verdict` and `history` are always there; one that is not known or not set is null. While
         the `state` is `unknown` and the instance that is asked knows nothing else of the id, only `id`, `state` and
         `delivery` are set.
       additionalProperties: false
@@ -2155,6 +2160,14 @@ components:
         payload_base64:
           type: string
           description: A body that is not JSON, in Base64. Only where `payload` is null for that reason.
+        keys:
+          type: array
+          items: {type: string}
+          description: The keys that the caller gave the message, if any. Only together with `payload`.
+        properties:
+          type: object
+          additionalProperties: {type: string}
+          description: The properties that the caller gave the message, if any. Only together with `payload`.
         error:
           oneOf: [{$ref: '#/components/schemas/TransactionError'}, {type: 'null'}]
         created_at:
@@ -2968,6 +2981,9 @@ components:
         batch:
           type: boolean
           description: Whether its local transactions may share a round trip to the database with those of other requests.
+        id_in_keys:
+          type: boolean
+          description: Only where it is false. The messages of the kind then have only the keys of their requests.
         fixed_tag:
           type: boolean
           description: Whether a request that gives a tag other than the kind's is refused (400).

@@ -47,7 +47,8 @@ type Kind struct {
 	Path        string          `json:"path"` // its own endpoint; may be empty
 	Topic       string          `json:"topic"`
 	Tag         string          `json:"tag"`
-	FixedTag    bool            `json:"fixed_tag"` // requests cannot give another tag
+	FixedTag    bool            `json:"fixed_tag"`           // requests cannot give another tag
+	IDInKeys    *bool           `json:"id_in_keys,omitzero"` // nil unless its topic has id_in_keys: false
 	Selector    string          `json:"selector"`
 	Local       string          `json:"local"`
 	HasSchema   bool            `json:"has_schema"`

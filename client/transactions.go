@@ -86,13 +86,16 @@ type Transaction struct {
 	// service no longer keeps it.
 	Payload json.RawMessage `json:"payload"`
 	// OtherPayload is a body that is not JSON. Payload is null then.
-	OtherPayload []byte            `json:"payload_base64,omitzero"`
-	Error        *TransactionError `json:"error"`
-	CreatedAt    time.Time         `json:"created_at"`
-	DecidedAt    time.Time         `json:"decided_at"`
-	DeliverAt    time.Time         `json:"deliver_at,omitzero"` // zero unless the message was scheduled
-	DeliveredAt  time.Time         `json:"delivered_at"`
-	ExpiresAt    time.Time         `json:"expires_at"` // a prepared transaction is rolled back then
+	OtherPayload []byte `json:"payload_base64,omitzero"`
+	// Keys and Properties are those of the request. They come with the Payload.
+	Keys        []string          `json:"keys,omitzero"`
+	Properties  map[string]string `json:"properties,omitzero"`
+	Error       *TransactionError `json:"error"`
+	CreatedAt   time.Time         `json:"created_at"`
+	DecidedAt   time.Time         `json:"decided_at"`
+	DeliverAt   time.Time         `json:"deliver_at,omitzero"` // zero unless the message was scheduled
+	DeliveredAt time.Time         `json:"delivered_at"`
+	ExpiresAt   time.Time         `json:"expires_at"` // a prepared transaction is rolled back then
 	// All messages, the transaction's own first; nil if it has only one.
 	Messages []TransactionMessage `json:"messages"`
 	Replayed bool                 `json:"replayed"` // the answer repeats an earlier one
@@ -368,6 +371,7 @@ type Filter struct {
 	Limit         int       // the page size, up to 200
 	Parked        bool      // only messages that wait for an operator
 	Scheduled     bool      // only messages that wait for their time
+	Key           string    // one of the message's keys
 }
 
 // Page is one page of a list.
@@ -413,6 +417,7 @@ func (c *Client) ListPage(ctx context.Context, f Filter, cursor string) (*Page, 
 		"delivery":  string(f.Delivery),
 		"topic":     f.Topic,
 		"shard_key": f.ShardKey,
+		"key":       f.Key,
 		"cursor":    cursor,
 	} {
 		if value != "" {

@@ -95,12 +95,28 @@ func (c *checkConfigCommand) Run(ctx context.Context, code server.Code, out outp
 		return c.printJSON(out.stdout, kinds, append(file.Warnings, missing...), unchecked)
 	}
 
-	if err := printKinds(out.stdout, kinds); err != nil {
+	if len(kinds) == 0 {
+		err = printTopics(out.stdout, file)
+	} else {
+		err = printKinds(out.stdout, kinds)
+	}
+	if err != nil {
 		return err
 	}
 
 	_, err = fmt.Fprintln(out.stdout, "not checked: "+strings.Join(unchecked, ", "))
 	return err
+}
+
+func printTopics(w io.Writer, file *config.File) error {
+	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "TOPIC\tSELECTOR\tORDERED")
+	for _, name := range server.TopicNames(file) {
+		t := file.Topics[name]
+		fmt.Fprintf(table, "%s\t%s\t%t\n", name, t.Selector.Type, t.Ordered)
+	}
+
+	return table.Flush()
 }
 
 func printKinds(w io.Writer, kinds []*txn.Kind) error {

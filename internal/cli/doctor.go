@@ -157,7 +157,7 @@ func (e *examination) examineKinds() {
 
 	e.plan, err = e.code.Plan(file, e.Participants, txn.DefaultTiming())
 	if e.expectNoError(about, err) {
-		e.report.AddOK(about, fmt.Sprintf("%s has %d", file.Name, len(e.plan.Kinds)))
+		e.report.AddOK(about, fmt.Sprintf("%s has %d, and %d topics", file.Name, len(e.plan.Kinds), len(file.Topics)))
 	}
 }
 

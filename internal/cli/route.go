@@ -62,20 +62,22 @@ func (s *routeSource) destinations(
 	if err != nil {
 		return topicDefault, nil, err
 	}
-	topics, err := code.Topics(file)
-	if err != nil {
-		return topicDefault, nil, err
-	}
 
 	all, _, err := code.Kinds(file)
 	if err != nil {
 		return topicDefault, nil, err
 	}
 
-	topicDefault, ok := topics[topic]
+	configured, ok := file.Topics[topic]
 	if !ok {
 		return topicDefault, nil, fmt.Errorf("%s has no topic %s; it has %s",
 			file.Name, topic, strings.Join(server.TopicNames(file), ", "))
+	}
+
+	// Published messages follow the topic's order, and so its accepted queues.
+	topicDefault, err = code.Destination(topic, configured.Selector, configured.Ordered)
+	if err != nil {
+		return topicDefault, nil, err
 	}
 
 	for _, k := range all {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -96,8 +97,8 @@ func refusingDestinations(topicDefault txn.Destination, kinds []*txn.Kind) map[s
 	return found
 }
 
-// orderedSelector returns the selector of ordered messages as text. All ordered
-// kinds of a topic share it. It is empty when there are none.
+// orderedSelector returns the selector of ordered messages as text. A topic and its
+// ordered kinds share it. It is empty when there are none.
 func orderedSelector(ctx context.Context, mq topicReader, destinations map[string]txn.Destination) (string, error) {
 	for _, d := range destinations {
 		if d.OrderedSelector == "" {
@@ -225,7 +226,7 @@ func (c *queueChange) print(w io.Writer) {
 	case c.selectorChanged():
 		fmt.Fprintf(w, "selector of ordered messages\n  before  %s\n  after   %s\n",
 			c.Before.Selector, c.After.Selector)
-		fmt.Fprintln(w, "moves   an unknown share of the keys of ordered kinds, because the selector has changed")
+		fmt.Fprintln(w, "moves   an unknown share of the keys of ordered messages, because the selector has changed")
 	case !c.HasChanged:
 		fmt.Fprintln(w, "nothing changes")
 	}
@@ -268,7 +269,7 @@ func estimateMoves(destinations map[string]txn.Destination, before, after []txn.
 
 	keys := make([]string, sampleKeyCount)
 	for i := range keys {
-		keys[i] = fmt.Sprintf("key-%d", i)
+		keys[i] = strconv.Itoa(i) // a number suits each key_type
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(destinations)) {

@@ -20,6 +20,7 @@ type txList struct {
 	Scheduled bool   `help:"Whose message waits for its time."`
 	Topic     string `help:"Whose message goes to this topic."`
 	ShardKey  string `help:"With this shard key."`
+	Key       string `help:"Whose message has this key. The search reads all rows, so add --after if you can."`
 	After     string `placeholder:"TIME" help:"That began later than this, e.g. 2030-01-31T12:00:00Z."`
 	Before    string `placeholder:"TIME" help:"That began earlier than this."`
 	Limit     int    `short:"n" default:"50" help:"How many at most; 0: all."`
@@ -44,6 +45,7 @@ func (c *txList) Run(ctx context.Context, out output) error {
 		"delivery":       c.Delivery,
 		"topic":          c.Topic,
 		"shard_key":      c.ShardKey,
+		"key":            c.Key,
 		"created_after":  c.After,
 		"created_before": c.Before,
 	} {

@@ -108,6 +108,7 @@ type Topic struct {
 	Ordered      bool // messages published in SQL become visible in the order of their commits, for each shard key
 	KeepBody     bool // the rows of its messages keep their bodies for the retention
 	NoRewind     bool // a repair leaves the offsets of its consumer groups alone
+	OnlyOwnKeys  bool // the id is not among the keys of its messages
 	AllowsRewind bool // the file says so, which lifts the ban of any service
 }
 

@@ -392,9 +392,9 @@ func TestParseRefuses(t *testing.T) {
 		{"not a mapping", "- a\n", "1:1: must be a mapping"},
 		{"not YAML", "kinds:\n  a: [", "2:6: sequence end token ']' not found"},
 		{"two documents", kind("tag: x") + "---\nkinds: {}\n", "7:6: there must be one document only"},
-		{"no kinds", "topics: {}\n", "1:7: kinds is required"},
+		{"no kinds", "topics: {}\n", "1:7: at least one kind or topic is needed"},
 		{"null kinds", "kinds:\n", "1:8: kinds: must be a mapping"},
-		{"empty kinds", "kinds: {}\n", "1:8: kinds: at least one kind is needed"},
+		{"empty kinds", "kinds: {}\n", "1:6: at least one kind or topic is needed"},
 		{"unknown at the top", "kind: {}\n" + kind("tag: x"), "1:1: kind: unknown field; known are kinds, topics"},
 		{
 			"the same kind twice",
@@ -825,7 +825,7 @@ func TestParseRefuses(t *testing.T) {
 		{
 			"unknown field of a topic",
 			kind("tag: x") + "topics:\n  t: {queues: 8}\n",
-			"7:7: topics.t.queues: unknown field; known are keep_body, ordered, rewind_consumers, selector",
+			"7:7: topics.t.queues: unknown field; known are id_in_keys, keep_body, ordered, rewind_consumers, selector",
 		},
 		{"topics is a list", kind("tag: x") + "topics: [t]\n", "6:9: topics: " + noMapping},
 		{"topic without value", kind("tag: x") + "topics:\n  t:\n", "7:6: topics.t: " + noMapping},

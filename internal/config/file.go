@@ -60,8 +60,8 @@ func (r *fileReader) file() *File {
 
 	// With topics and no kinds, the service still sends messages that are
 	// published in SQL.
-	if !seen["kinds"] && len(file.Topics) == 0 {
-		r.addProblem(top, "kinds is required")
+	if (!seen["kinds"] || r.kindReader.isEmpty) && len(file.Topics) == 0 {
+		r.addProblem(top, "at least one kind or topic is needed")
 	}
 
 	if declared {

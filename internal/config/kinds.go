@@ -36,14 +36,13 @@ type kindReader struct {
 	kindByPath          map[string]string // the kind that uses each URL path
 	topicRefs           []entry           // the topics that kinds name
 	orderedKinds        []entry           // the ordered kinds, with the field that makes them ordered
+	isEmpty             bool              // the file says that it has no kinds
 	implicitlyUnordered []entry           // the kinds that do not have the field ordered
 }
 
 func (r *kindReader) readKinds(f field, file *File) {
 	entries, ok := r.entries(f)
-	if ok && len(entries) == 0 {
-		r.addProblem(f, "at least one kind is needed")
-	}
+	r.isEmpty = ok && len(entries) == 0
 
 	for _, e := range entries {
 		if mistake := checkKindName(e.name); mistake != "" {

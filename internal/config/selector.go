@@ -78,6 +78,8 @@ func (r *selectorReader) spec(f field, outermost bool) (selector.Spec, bool) {
 	case own, !exists && r.unchecked:
 		spec.Options = r.options(f, known)
 		entries = slices.DeleteFunc(entries, func(e entry) bool { return known[e.name] == nil })
+	case spec.Type == selector.TypeJavaHash:
+		known["key_type"] = func(f field) { spec.KeyType = r.string(f) }
 	case spec.Type == selector.TypeLanes:
 		spec.Lanes = new(selector.Lanes)
 		// r.string has noted an empty value; the fallback avoids a second error.

@@ -50,7 +50,7 @@ func (t Topic) Declared() (txn.DeclaredTopic, error) {
 		return txn.DeclaredTopic{}, fmt.Errorf("the selector of topic %s: %w", t.Name, err)
 	}
 
-	declared := txn.DeclaredTopic{Name: t.Name, Ordered: t.Ordered, Selector: text}
+	declared := txn.DeclaredTopic{Name: t.Name, Ordered: t.Ordered, Selector: text, OnlyOwnKeys: t.OnlyOwnKeys}
 	if t.NoRewind || t.AllowsRewind {
 		declared.NoRewind = &t.NoRewind
 	}
@@ -69,8 +69,9 @@ func (r *fileReader) topics(f field, file *File) bool {
 		topic := Topic{Name: e.name, Selector: selector.Spec{Type: selector.Default}}
 		entries, _ := r.entries(e.field)
 		r.readFields(entries, map[string]func(field){
-			"selector":  func(f field) { topic.Selector = r.selectors.selector(f) },
-			"keep_body": func(f field) { topic.KeepBody = r.bool(f) },
+			"selector":   func(f field) { topic.Selector = r.selectors.selector(f) },
+			"id_in_keys": func(f field) { topic.OnlyOwnKeys = !r.bool(f) },
+			"keep_body":  func(f field) { topic.KeepBody = r.bool(f) },
 			"rewind_consumers": func(f field) {
 				topic.AllowsRewind = r.bool(f)
 				topic.NoRewind = !topic.AllowsRewind

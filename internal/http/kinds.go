@@ -38,6 +38,7 @@ type kindJSON struct {
 	HasSchema bool           `json:"has_schema"`
 	Schema    jsontext.Value `json:"schema"`
 	txn.Options
+	IDInKeys   *bool  `json:"id_in_keys,omitzero"`
 	ImmunityMS *int64 `json:"immunity_ms"`
 	TimeoutMS  int64  `json:"timeout_ms"`
 	WindowMS   *int64 `json:"idempotency_window_ms"`
@@ -66,6 +67,9 @@ func encodeKinds(kinds []*txn.Kind, retention time.Duration) ([]byte, error) {
 
 		if k.Schema != nil {
 			item.Schema = jsontext.Value(k.Schema.Document())
+		}
+		if k.OnlyOwnKeys {
+			item.IDInKeys = new(false)
 		}
 		if k.Immunity > 0 {
 			item.ImmunityMS = new(k.Immunity.Milliseconds())

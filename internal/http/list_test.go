@@ -258,7 +258,7 @@ func TestListRefuses(t *testing.T) {
 
 	const (
 		unknown = "is not a parameter of this request; these are: kind, state, delivery, parked, scheduled, topic, " +
-			"shard_key, created_after, created_before, order, limit, cursor"
+			"shard_key, key, created_after, created_before, order, limit, cursor"
 		limit   = "must be a whole number from 1 to 200"
 		state   = "must be one of prepared, committed, rolled_back"
 		message = "must be one of none, pending, delivered"

@@ -140,6 +140,8 @@ func (f failure) classify() ending {
 		}
 	case f.rules.Again(e):
 		return ending{kind: endRetry, err: f.err}
+	case f.at == phaseFurther && sqlstate.KeyRefused(e):
+		return refused(&txn.Rejection{Message: detailKeyType, SQLState: e.Code})
 	case f.at == phaseFurther && sqlstate.MessageIDTaken(e):
 		return refused(&txn.Rejection{Message: detailMessageID, SQLState: e.Code})
 	case business && mayRefuse(f.rules.Refusal(e), e):
@@ -228,6 +230,7 @@ const (
 	detailUndeclared = "the database does not know a topic yet to which the transaction publishes: " +
 		"a service has to have it in its configuration; nothing was changed"
 	detailMessageID = "the id of a further message belongs to another message or transaction already"
+	detailKeyType   = "the shard key of a further message is not a number of its topic's key_type"
 	detailNotStored = "the local transaction refused, and the database did not keep its answer; nothing was changed"
 )
 

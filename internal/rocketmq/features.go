@@ -1,6 +1,7 @@
 package rocketmq
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -23,6 +24,7 @@ type features struct {
 	rocksDB     bool          // the broker stores half messages only in RocksDB
 	noTimer     bool          // the broker refuses messages with a time of delivery
 	maxDelay    time.Duration // how far ahead this time may be; 0: not known
+	stamp       remoting.Stamp
 	askedAt     time.Time
 }
 
@@ -64,6 +66,7 @@ func (c *cluster) featuresOf(ctx context.Context, broker string) features {
 			levels:      strings.Fields(config["messageDelayLevel"]),
 			rocksDB:     config["transRocksDBEnable"] == "true" && config["transWriteOriginTransHalfEnable"] == "false",
 			noTimer:     config["timerWheelEnable"] == "false",
+			stamp:       remoting.Stamp{Cluster: config["brokerClusterName"], Region: config["regionId"], TraceOn: config["traceOn"]},
 			askedAt:     time.Now(),
 		}
 		next.maxDelay, _ = time.ParseDuration(config["timerMaxDelaySec"] + "s")
@@ -76,6 +79,24 @@ func (c *cluster) featuresOf(ctx context.Context, broker string) features {
 	})
 
 	return answer.(features) //nolint:forcetypeassert // the function above returns nothing else
+}
+
+// stampProperties returns the properties that the broker adds to single messages.
+// Without the region, Java's consumers record no message trace. It asks the broker only
+// before the first reply to a send, and assumes the defaults if that fails.
+func (c *cluster) stampProperties(broker string) remoting.Properties {
+	stamp := c.remote.Stamp(broker)
+
+	var configured remoting.Stamp
+	if stamp.Region == "" {
+		configured = c.featuresOf(c.ctx, broker).stamp
+	}
+
+	return remoting.Properties{
+		{Name: remoting.PropCluster, Value: cmp.Or(stamp.Cluster, configured.Cluster, "DefaultCluster")},
+		{Name: remoting.PropRegion, Value: cmp.Or(stamp.Region, configured.Region, "DefaultRegion")},
+		{Name: remoting.PropTraceOn, Value: cmp.Or(stamp.TraceOn, configured.TraceOn, "true")},
+	}
 }
 
 // defaultLevels are RocketMQ's default delay levels, for brokers whose own are

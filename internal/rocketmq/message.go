@@ -32,7 +32,7 @@ func properties(m *txn.Message) remoting.Properties {
 
 // usualPropertyCount is room for the properties that the service adds to most
 // messages.
-const usualPropertyCount = 9
+const usualPropertyCount = 12
 
 func appendProperties(p remoting.Properties, m *txn.Message) remoting.Properties {
 	add := func(name, value string) {
@@ -41,12 +41,7 @@ func appendProperties(p remoting.Properties, m *txn.Message) remoting.Properties
 		}
 	}
 
-	keys := strings.Join(m.Keys, " ")
-	if m.TxID != "" && keys != "" {
-		keys = " " + keys
-	}
-	add(remoting.PropKeys, m.TxID+keys)
-
+	add(remoting.PropKeys, keysOf(m))
 	add(remoting.PropTags, m.Tag)
 	add(remoting.PropShardingKey, m.ShardKey)
 	if m.HasRoomFor(remoting.PropMessageGroup, m.ShardKey) {
@@ -67,6 +62,19 @@ func appendProperties(p remoting.Properties, m *txn.Message) remoting.Properties
 	}
 
 	return p
+}
+
+// keysOf returns the value of the property KEYS.
+func keysOf(m *txn.Message) string {
+	own := strings.Join(m.Keys, " ")
+	switch {
+	case m.OnlyOwnKeys || m.TxID == "":
+		return own
+	case own == "":
+		return m.TxID
+	default:
+		return m.TxID + " " + own
+	}
 }
 
 // halfProperties returns the properties of a half message, with its immunity.

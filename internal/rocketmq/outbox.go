@@ -12,7 +12,7 @@ import (
 // SendBatch sends several messages to one queue; see delivery.Broker.
 func (s *Sender) SendBatch(ctx context.Context, messages []txn.Message, writeBefore time.Time) error {
 	first := &messages[0]
-	request := batchRequest(messages)
+	request := s.batchRequest(messages)
 	request.WriteBefore = writeBefore
 	for i := range messages {
 		m := &request.Messages[i]

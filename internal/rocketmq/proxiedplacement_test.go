@@ -92,7 +92,7 @@ func (s *scriptedProxy) Call(ctx context.Context, method string, request []byte)
 }
 
 func (s *scriptedProxy) client(accepted string) *Proxied {
-	p := NewProxied(proxy.New("proxy:8081", s), txn.DefaultTiming(), slog.New(slog.DiscardHandler))
+	p := NewProxied(proxy.New("proxy:8081", "", s), txn.DefaultTiming(), slog.New(slog.DiscardHandler))
 	p.SetAcceptedQueues(func(string) (queues []txn.Queue) {
 		for i := range 4 * len(accepted) {
 			queues = append(queues, txn.Queue{Broker: accepted[i/4:][:1], ID: i % 4})

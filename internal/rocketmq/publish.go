@@ -27,7 +27,7 @@ func (s *Sender) publish(ctx context.Context, list []txn.Message) (remoting.Send
 	if len(list) == 1 {
 		return s.remote.Sender().Send(ctx, broker, publishRequest(&list[0]))
 	}
-	return s.remote.Sender().SendBatch(ctx, broker, batchRequest(list))
+	return s.remote.Sender().SendBatch(ctx, broker, s.batchRequest(list))
 }
 
 // PublishOneWay hands the messages to the connection. It does not learn whether
@@ -37,13 +37,13 @@ func (s *Sender) PublishOneWay(list []txn.Message) error {
 	if len(list) == 1 {
 		return oneWayError(&list[0], s.remote.Sender().SendOneWay(broker, publishRequest(&list[0])))
 	}
-	return oneWayError(&list[0], s.remote.Sender().SendBatchOneWay(broker, batchRequest(list)))
+	return oneWayError(&list[0], s.remote.Sender().SendBatchOneWay(broker, s.batchRequest(list)))
 }
 
 // Size returns how much of the broker's size limit a message uses, in bytes;
 // see messages.Broker. Messages of transactions also have the properties of
-// commitProperties. The message group does not count, because messages go without
-// it when there is no room.
+// commitProperties. The message group and the broker's stamp do not count, because
+// messages go without them when there is no room.
 func (s *Sender) Size(m *txn.Message) int {
 	var room [usualPropertyCount]remoting.Property
 	b := remoting.BatchMessage{
@@ -92,23 +92,26 @@ func batchMessage(m *txn.Message) remoting.BatchMessage {
 	return remoting.BatchMessage{UniqKey: m.UniqKey, Properties: properties(m), Body: m.Body}
 }
 
-func batchRequest(list []txn.Message) *remoting.BatchRequest {
+func (s *Sender) batchRequest(list []txn.Message) *remoting.BatchRequest {
 	b := &remoting.BatchRequest{
 		Topic:    list[0].Topic,
 		QueueID:  list[0].Queue.ID,
 		Messages: make([]remoting.BatchMessage, len(list)),
 	}
+
+	stamp := s.stampProperties(list[0].Queue.Broker)
 	for i := range list {
 		b.Messages[i] = batchMessage(&list[i])
+		b.Messages[i].Properties = append(b.Messages[i].Properties, stamp...)
 	}
 
 	size := 0
 	for i := range b.Messages {
 		size += b.Messages[i].Size()
 	}
-	if size > txn.MaxMessageSize { // the batch may fit without message groups
+	if size > txn.MaxMessageSize { // the batch may fit without stamps and message groups
 		for i := range b.Messages {
-			b.Messages[i].Properties = withoutGroup(b.Messages[i].Properties)
+			b.Messages[i].Properties = withoutGroup(properties(&list[i]))
 		}
 	}
 

@@ -17,7 +17,7 @@ import (
 // anything. Errors are *txn.Error, including the ones that the message would
 // get.
 func (r *Router) Preview(ctx context.Context, q txn.RouteQuery) (txn.RoutePreview, error) {
-	d, ok := r.config.Topics[q.Topic]
+	d, ok := r.topicDestination(q.Topic)
 	if q.Kind != "" {
 		kind := r.kinds[q.Kind]
 		if kind == nil {
@@ -34,13 +34,25 @@ func (r *Router) Preview(ctx context.Context, q txn.RouteQuery) (txn.RoutePrevie
 	return txn.RoutePreview{Topic: d.Topic, Route: route, Queues: n}, err
 }
 
+// topicDestination returns how the topic routes the messages that are published to it.
+func (r *Router) topicDestination(topic string) (txn.Destination, bool) {
+	for _, d := range r.config.Published {
+		if d.Topic == topic && d.OrderedSelector != "" {
+			return d, true
+		}
+	}
+
+	d, ok := r.config.Topics[topic]
+	return d, ok
+}
+
 var errNoSuchTopic = txn.Errorf(txn.CodeNotFound, "the configuration has no topic of this name")
 
 // TopicQueues returns the topic's queues as selectors see them. Errors are
 // *txn.Error.
 func (r *Router) TopicQueues(ctx context.Context, topic string) (txn.TopicQueues, error) {
 	v := r.views[topic]
-	d := r.config.Topics[topic]
+	d, _ := r.topicDestination(topic)
 	if v == nil || d.Selector == nil {
 		return txn.TopicQueues{}, errNoSuchTopic
 	}
@@ -242,23 +254,29 @@ func (r *Router) queueHealth(ctx context.Context, v *view) Health {
 	}
 
 	h := r.acceptedHealth(a, live, v.remaps, changed)
+
+	destinations := slices.Clone(r.config.Published)
 	for _, kind := range r.kinds {
-		if kind.Topic != v.topic || kind.OrderedSelector == "" || kind.OnChange != txn.OnChangeRefuse {
+		destinations = append(destinations, kind.Destination)
+	}
+
+	for _, d := range destinations {
+		if d.Topic != v.topic || d.OrderedSelector == "" || d.OnChange != txn.OnChangeRefuse {
 			continue
 		}
 
 		var java txn.JavaQueues
-		if kind.Java {
+		if d.Java {
 			java, err = r.javaQueues(ctx, v)
 			if err != nil {
 				return Health{Err: err}
 			}
 		}
 
-		if _, err := r.guardedAcceptance(ctx, v, kind.Destination, live, java.Order); err != nil {
+		if _, err := r.guardedAcceptance(ctx, v, d, live, java.Order); err != nil {
 			return h.degrade(errorDetail(err))
 		}
-		break // all ordered kinds of a topic have one selector
+		break // all ordered messages of a topic have one selector
 	}
 
 	return h

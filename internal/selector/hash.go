@@ -1,6 +1,9 @@
 package selector
 
 import (
+	"cmp"
+	"slices"
+	"strconv"
 	"unicode/utf16"
 	"unicode/utf8"
 
@@ -35,10 +38,29 @@ func fnv1a64(s string) uint64 {
 
 // javaHash picks the same queue as
 // org.apache.rocketmq.client.producer.selector.SelectMessageQueueByHash, with
-// the shard key as its String argument, from the same list. The Java client
+// the shard key as its argument, from the same list. The Java client
 // also sorts a topic's queues by broker name and id, unless the topic has an
 // order configuration (orderTopicConf) or is a static topic.
-type javaHash struct{ reasons reasonCache }
+type javaHash struct {
+	keyType string
+	reasons reasonCache
+}
+
+// The types that the shard key can have in Java.
+const (
+	keyString = "string"
+	keyLong   = "long"
+	keyInt    = "int"
+)
+
+func buildJavaHash(_ Registry, spec Spec, _ int) (txn.Selector, []*OptionError) {
+	keyType := cmp.Or(spec.KeyType, keyString)
+	if !slices.Contains([]string{keyString, keyLong, keyInt}, keyType) {
+		return nil, []*OptionError{OptionErrorf("/key_type", "must be string, long or int")}
+	}
+
+	return &javaHash{keyType: keyType, reasons: reasonCache{format: "abs(hashCode(shard_key) mod %d) = %d"}}, nil
+}
 
 func (h *javaHash) Name() string { return TypeJavaHash }
 
@@ -47,15 +69,40 @@ func (h *javaHash) Select(queues []txn.Queue, in txn.SelectorInput) (txn.Route, 
 	if n == 0 {
 		return txn.Route{}, noQueueError()
 	}
-	if !utf8.ValidString(in.ShardKey) {
-		return txn.Route{}, txn.Invalid(txn.FieldError{
-			Pointer: "/shard_key",
-			Message: "must be valid UTF-8: a Java string cannot hold it",
-		})
+
+	code, mistake := h.codeOf(in.ShardKey)
+	if mistake != "" {
+		return txn.Route{}, txn.Invalid(txn.FieldError{Pointer: "/shard_key", Message: mistake})
 	}
 
-	i := javaIndex(hashCode(in.ShardKey), n)
+	i := javaIndex(code, n)
 	return txn.Route{Queue: queues[i], Selector: TypeJavaHash, Reason: h.reasons.get(n, i)}, nil
+}
+
+// codeOf returns the hashCode of the key in Java. A number must be written as Java
+// prints it, because two spellings would be two keys with separate orders.
+func (h *javaHash) codeOf(key string) (code int32, mistake string) {
+	if h.keyType == keyString {
+		if !utf8.ValidString(key) {
+			return 0, "must be valid UTF-8: a Java string cannot hold it"
+		}
+		return hashCode(key), ""
+	}
+
+	bits := 64
+	if h.keyType == keyInt {
+		bits = 32
+	}
+
+	n, err := strconv.ParseInt(key, 10, bits)
+	if err != nil || strconv.FormatInt(n, 10) != key {
+		return 0, "must be a whole number of Java's type " + h.keyType + ", without a plus sign or leading zeros (key_type)"
+	}
+
+	if h.keyType == keyLong {
+		n ^= n >> 32
+	}
+	return int32(n), "" //nolint:gosec // Java keeps the lower half, too
 }
 
 // javaIndex is the absolute value of Java's remainder, whose sign is that of

@@ -50,6 +50,7 @@ func (b byKey) Select(queues []txn.Queue, in txn.SelectorInput) (txn.Route, erro
 // specText has the parts of a spec that affect the choice of queues.
 type specText struct {
 	Type    string     `json:"type"`
+	KeyType string     `json:"key_type,omitempty"` // txsvc.admit looks for it right after the type
 	By      string     `json:"by,omitempty"`
 	Lanes   []laneText `json:"lanes,omitempty"`
 	Within  *specText  `json:"within,omitempty"`
@@ -78,6 +79,9 @@ func (s Spec) Text() (string, error) {
 
 func (s Spec) text() (*specText, error) {
 	t := &specText{Type: cmp.Or(s.Type, Default)}
+	if s.KeyType != keyString {
+		t.KeyType = s.KeyType
+	}
 
 	if s.Lanes != nil {
 		t.By = s.Lanes.By

@@ -42,6 +42,7 @@ type Spec struct {
 	Type     string       // empty: Default
 	OnChange txn.OnChange // empty: not given
 	Lanes    *Lanes       // only for TypeLanes
+	KeyType  string       // only for TypeJavaHash: string, long or int; empty: string
 	Options  Decode       // for a user's own type; nil: there are none
 }
 
@@ -67,9 +68,7 @@ func shipped() Registry {
 		TypeHash: simpleType(func() txn.Selector {
 			return &hash{reasons: reasonCache{format: "fnv1a64(shard_key) mod %d = %d"}}
 		}),
-		TypeJavaHash: simpleType(func() txn.Selector {
-			return &javaHash{reasons: reasonCache{format: "abs(hashCode(shard_key) mod %d) = %d"}}
-		}),
+		TypeJavaHash: {build: buildJavaHash},
 		TypeConsistent: simpleType(func() txn.Selector {
 			return &consistent{reasons: reasonCache{format: "rendezvous(shard_key) of %d = %d"}}
 		}),

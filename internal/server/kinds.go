@@ -22,6 +22,7 @@ func (c Code) Kinds(file *config.File) ([]*txn.Kind, map[string]task.Program, er
 	for _, name := range slices.Sorted(maps.Keys(file.Kinds)) {
 		k := file.Kinds[name]
 		kind := k.Kind
+		kind.OnlyOwnKeys = file.Topics[k.Topic].OnlyOwnKeys
 
 		var err error
 		kind.Destination, err = c.Destination(k.Topic, k.Selector, k.Ordered)

@@ -48,6 +48,7 @@ func (c Cluster) Proxied(log *slog.Logger) (*rocketmq.Proxied, error) {
 	conn, err := transport.New(transport.Config{
 		Address:   c.Proxy,
 		ClientID:  "txsvc@" + remoting.UniqKey(),
+		Namespace: c.Namespace,
 		AccessKey: c.AccessKey,
 		SecretKey: string(c.SecretKey),
 		TLS:       c.TLS(),
@@ -57,7 +58,7 @@ func (c Cluster) Proxied(log *slog.Logger) (*rocketmq.Proxied, error) {
 		return nil, err
 	}
 
-	return rocketmq.NewProxied(proxy.New(c.Proxy, conn), timing, log), nil
+	return rocketmq.NewProxied(proxy.New(c.Proxy, c.Namespace, conn), timing, log), nil
 }
 
 // open returns a client of the name servers or of the proxy, as configured.

@@ -22,12 +22,12 @@ type Dependencies struct {
 	db         *postgres.DB
 	mq         Messaging
 	router     *routing.Router
-	usesOutbox bool // some kinds work without half messages
+	usesOutbox bool // some kinds work without half messages, or there are only topics
 }
 
 // NewDependencies returns the dependencies of the kinds.
 func NewDependencies(db *postgres.DB, mq Messaging, router *routing.Router, kinds []*txn.Kind) Dependencies {
-	usesOutbox := slices.ContainsFunc(kinds, func(k *txn.Kind) bool {
+	usesOutbox := len(kinds) == 0 || slices.ContainsFunc(kinds, func(k *txn.Kind) bool {
 		return k.Via == txn.ViaOutbox || k.Fallback == txn.FallbackOutbox
 	})
 

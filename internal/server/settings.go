@@ -42,6 +42,7 @@ func (d Database) Check() error {
 type Cluster struct {
 	Nameservers   []string `env:"TXSVC_NAMESERVERS" placeholder:"HOST:PORT" help:"RocketMQ name servers, comma-separated."`
 	Proxy         string   `env:"TXSVC_PROXY" placeholder:"HOST:PORT" help:"gRPC address of a RocketMQ 5 proxy. Use it only if you cannot reach name servers; see docs/deploy.md#behind-a-rocketmq-proxy."`
+	Namespace     string   `name:"rocketmq-namespace" env:"TXSVC_ROCKETMQ_NAMESPACE" placeholder:"NAME" help:"Namespace in the requests to the proxy, such as the id of a managed instance."`
 	AccessKey     string   `env:"TXSVC_ROCKETMQ_ACCESS_KEY" placeholder:"KEY" help:"Access key of the broker's access control."`
 	SecretKey     Secret   `env:"TXSVC_ROCKETMQ_SECRET_KEY" placeholder:"KEY" help:"Secret key of the broker's access control."`
 	BrokerTLSCA   string   `name:"rocketmq-tls-ca" env:"TXSVC_ROCKETMQ_TLS_CA" placeholder:"FILE" help:"PEM file of root certificates for name servers and brokers; turns TLS to RocketMQ on."`
@@ -69,6 +70,10 @@ func (c Cluster) Check() error {
 			"the service reaches the brokers and promises more")
 	case c.Proxy != "" && !isAddress(c.Proxy):
 		return fmt.Errorf("TXSVC_PROXY: %q is not host:port", c.Proxy)
+	case c.Namespace != "" && c.Proxy == "":
+		return errors.New("TXSVC_ROCKETMQ_NAMESPACE works only with TXSVC_PROXY")
+	case strings.ContainsFunc(c.Namespace, func(r rune) bool { return r <= ' ' || r > '~' }):
+		return fmt.Errorf("TXSVC_ROCKETMQ_NAMESPACE: %q must be printable ASCII without spaces", c.Namespace)
 	case c.Proxy == "" && len(c.Nameservers) == 0:
 		return errors.New("TXSVC_NAMESERVERS is not set: it names RocketMQ's name servers, e.g. 127.0.0.1:9876")
 	}

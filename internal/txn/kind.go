@@ -13,13 +13,14 @@ type Kind struct {
 	Name string
 	Path string // an endpoint for this kind alone; empty: none
 	Destination
-	Tag      string // default tag; a request may give another, unless FixedTag is set
-	Schema   Schema // nil: any JSON
-	Local    Local
-	Immunity time.Duration // before the first check-back; 0: the broker's setting
-	Timeout  time.Duration // of the local transaction
-	External External      // of an external kind only
-	Further  MessageRules  // nil: each transaction has only one message
+	Tag         string // default tag; a request may give another, unless FixedTag is set
+	OnlyOwnKeys bool   // its topic has id_in_keys: false
+	Schema      Schema // nil: any JSON
+	Local       Local
+	Immunity    time.Duration // before the first check-back; 0: the broker's setting
+	Timeout     time.Duration // of the local transaction
+	External    External      // of an external kind only
+	Further     MessageRules  // nil: each transaction has only one message
 	Options
 }
 

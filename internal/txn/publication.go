@@ -54,4 +54,5 @@ type DeclaredTopic struct {
 	// Any service of the database may repair a loss, and needs these settings then.
 	NoRewind    *bool    // its consumer groups must not be moved; nil keeps the stored value
 	ResultKinds []string // its kinds whose result is the body
+	OnlyOwnKeys bool     // see Message
 }

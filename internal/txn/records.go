@@ -8,6 +8,7 @@ import (
 // Filter selects transactions. They must match all fields that are set.
 type Filter struct {
 	Kind, Topic, ShardKey string
+	Key                   string   // one of the message's keys
 	State                 State    // as stored in rows, so never StateUnknown
 	Delivery              Delivery // as it is known now
 	Parked                *bool    // whether the message is parked; nil: both

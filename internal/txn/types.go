@@ -73,6 +73,7 @@ type Message struct {
 	Topic       string
 	Tag         string
 	Keys        []string // additional keys, after the transaction id
+	OnlyOwnKeys bool     // the transaction id is not among the keys (id_in_keys: false)
 	ShardKey    string
 	TxID        string
 	Parent      string // id of the transaction that a further message belongs to; otherwise empty

@@ -233,9 +233,9 @@ func (c *checker) compareContent(n uint32, f *fact, t transaction, m *Message) {
 			len(m.Body), len(want), firstDifference(m.Body, want)))
 	}
 
-	keys := id
-	if key := c.plan.key(t); key != "" {
-		keys += " " + key
+	keys := c.plan.key(t)
+	if !k.OnlyOwnKeys {
+		keys = strings.TrimSpace(id + " " + keys)
 	}
 
 	c.expect(n, f, propTxID, m.ID, id)

@@ -37,14 +37,15 @@ var shippedKinds = map[string]KindLoad{
 // Kind is a kind of the load: the service's description and the templates of
 // payloads.
 type Kind struct {
-	Name       string `json:"name"`
-	Path       string `json:"path"`
-	Topic      string `json:"topic"`
-	Tag        string `json:"tag"`
-	FixedTag   bool   `json:"fixed_tag,omitempty"` // requests cannot give another tag
-	Ordered    bool   `json:"ordered"`
-	BodyResult bool   `json:"body_result"` // the message's body is the transaction's result
-	Weight     int    `json:"weight"`
+	Name        string `json:"name"`
+	Path        string `json:"path"`
+	Topic       string `json:"topic"`
+	Tag         string `json:"tag"`
+	FixedTag    bool   `json:"fixed_tag,omitempty"`     // requests cannot give another tag
+	OnlyOwnKeys bool   `json:"only_own_keys,omitempty"` // the id is not among the keys
+	Ordered     bool   `json:"ordered"`
+	BodyResult  bool   `json:"body_result"` // the message's body is the transaction's result
+	Weight      int    `json:"weight"`
 
 	Payload     string `json:"payload"`
 	Rejected    string `json:"rejected"`
@@ -91,6 +92,7 @@ type servedKind struct {
 	Topic    string  `json:"topic"`
 	Tag      *string `json:"tag"`
 	FixedTag bool    `json:"fixed_tag"`
+	IDInKeys *bool   `json:"id_in_keys"`
 	Ordered  bool    `json:"ordered"`
 	Body     string  `json:"body"`
 }
@@ -155,6 +157,7 @@ func mergeKind(s servedKind, w KindLoad) Kind {
 		Name:        s.Name,
 		Topic:       s.Topic,
 		FixedTag:    s.FixedTag,
+		OnlyOwnKeys: s.IDInKeys != nil && !*s.IDInKeys,
 		Ordered:     s.Ordered || w.Ordered,
 		BodyResult:  s.Body == "result",
 		Weight:      w.Weight,

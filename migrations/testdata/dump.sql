@@ -192,18 +192,13 @@ objects (position, section, sort_key, statements) AS (
     WHERE objoid >= 16384 -- smaller ids belong to PostgreSQL's own objects
 
     UNION ALL
-    SELECT DISTINCT 9, 'Roles', grantee::regrole::text, format(
-        E'DO $$\nBEGIN\n    IF to_regrole(%L) IS NULL THEN\n        CREATE ROLE %1$s NOLOGIN;\n    END IF;\nEND $$;',
-        grantee::regrole)
-    FROM privileges WHERE grantee <> 0
-
-    UNION ALL
     SELECT 10, 'Privileges', position || object, string_agg(statement, E'\n' ORDER BY granted, statement COLLATE "C")
     FROM privileges, format(
         CASE WHEN granted THEN 'GRANT %s ON %s TO %s%s;' ELSE 'REVOKE %s ON %s FROM %s;' END,
         privilege_type, object,
         CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END,
         CASE WHEN is_grantable THEN ' WITH GRANT OPTION' END) AS statement
+    WHERE grantee IS DISTINCT FROM to_regrole('txsvc_publisher') -- the end of the file has these
     GROUP BY position, object
 )
 

@@ -61,7 +61,7 @@ func TestComposeRuns(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	clients := proxy.New(address, conn)
+	clients := proxy.New(address, "", conn)
 	defer clients.Close()
 	await.Success(t, 2*time.Minute, func() error {
 		_, err := clients.Route(t.Context(), "orders")

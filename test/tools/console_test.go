@@ -113,8 +113,8 @@ kinds:
 	c.open("transactions/r-2")
 	c.shows("Reason out_of_stock")
 
-	e.Exec(`SELECT txsvc.schedule('` + e.Topic + `', 'acme', '<b>größer</b>', n * interval '1 day', id => 'later-' || n)
-		FROM generate_series(1, 2) AS n`)
+	e.Exec(`SELECT txsvc.schedule('` + e.Topic + `', 'acme', '<b>größer</b>', n * interval '1 day', id => 'later-' || n,
+		keys => ARRAY['order-' || n], properties => '{"shop": "7"}') FROM generate_series(1, 2) AS n`)
 	c.open("transactions")
 	c.shows("later-1 Scheduled")
 	c.press("Scheduled")
@@ -130,6 +130,14 @@ kinds:
 	if got := strings.Count(c.value(`document.body.innerText`), "message was cancelled"); got != 1 {
 		t.Errorf("got the cancellation %d times, want it once", got)
 	}
+
+	c.open("transactions")
+	c.shows("later-2 Scheduled")
+	c.value(`document.querySelector("[type=search]").value = "order-2"`)
+	c.press("Find key")
+	c.shows("1 transaction, newest first")
+	c.press("later-2")
+	c.shows("Keys order-2", `Properties { "shop": "7" }`)
 
 	// The broker asks about the half message of the transaction that nobody has
 	// decided.

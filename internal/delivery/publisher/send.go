@@ -31,6 +31,11 @@ func (b *batch) topic() string { return b.taken[0].Message.Topic }
 func (pub *Publisher) sendInParts(ctx context.Context, b *batch, a *archive) {
 	pub.lastTaken.Store(time.Now().UnixNano())
 
+	onlyOwnKeys := pub.topics[b.topic()].Declared.OnlyOwnKeys
+	for i := range b.taken {
+		b.taken[i].Message.OnlyOwnKeys = onlyOwnKeys
+	}
+
 	queues := make(map[string]txn.Queue)
 	for part := range slices.Chunk(b.taken, partSize) {
 		visible, moved, failed := pub.sendPart(ctx, b, part, queues)

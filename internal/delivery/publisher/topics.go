@@ -38,11 +38,13 @@ func (pub *Publisher) Declare(ctx context.Context) error {
 
 	for _, before := range known {
 		own := pub.topics[before.Name].Declared
-		if own.Selector != before.Selector || own.Ordered != before.Ordered || own.Proxied != before.Proxied {
+		sameRoutes := own.Selector == before.Selector && own.Ordered == before.Ordered
+		if !sameRoutes || own.Proxied != before.Proxied || own.OnlyOwnKeys != before.OnlyOwnKeys {
 			pub.log.WarnContext(ctx, "a topic has other settings than in the service that started before: all that share it need the same, because any of them sends what is published",
 				"topic", own.Name,
 				"selector", own.Selector, "selector_before", before.Selector,
 				"ordered", own.Ordered, "ordered_before", before.Ordered,
+				"id_in_keys", !own.OnlyOwnKeys, "id_in_keys_before", !before.OnlyOwnKeys,
 				"proxied", own.Proxied, "proxied_before", before.Proxied)
 		}
 	}

@@ -118,6 +118,9 @@ func (q *listRequest) cursorScope() string {
 	if f.Scheduled != nil {
 		fields = append(fields, "scheduled="+strconv.FormatBool(*f.Scheduled))
 	}
+	if f.Key != "" {
+		fields = append(fields, "key="+f.Key)
+	}
 	if f.ByTime {
 		fields = append(fields, "by time")
 	}

@@ -13,7 +13,7 @@ import (
 
 // FilterFields are the names of a filter's fields, in queries and in bodies.
 var FilterFields = []string{
-	"kind", "state", "delivery", "parked", "scheduled", "topic", "shard_key", "created_after", "created_before",
+	"kind", "state", "delivery", "parked", "scheduled", "topic", "shard_key", "key", "created_after", "created_before",
 }
 
 // SetFilter sets a field of the filter. It returns what is wrong with the
@@ -40,7 +40,7 @@ func SetFilter(f *txn.Filter, name, value string) (mistake string) {
 		return SetTime(&f.CreatedBefore, value)
 	}
 
-	texts := map[string]*string{"kind": &f.Kind, "topic": &f.Topic, "shard_key": &f.ShardKey}
+	texts := map[string]*string{"kind": &f.Kind, "topic": &f.Topic, "shard_key": &f.ShardKey, "key": &f.Key}
 	*texts[name] = value
 
 	switch n := utf8.RuneCountInString(value); {

@@ -81,11 +81,7 @@ func AppendTransaction(b []byte, who *access.Principal, t *txn.Transaction) []by
 		b = appendMessages(append(b, `,"messages":`...), who, t)
 	}
 	if t.Payload != nil {
-		b = appendResult(append(b, `,"payload":`...), t.Payload)
-	}
-	if t.OtherPayload != nil {
-		b = base64.StdEncoding.AppendEncode(append(b, `,"payload_base64":"`...), t.OtherPayload)
-		b = append(b, '"')
+		b = appendContent(b, t)
 	}
 	b = strconv.AppendBool(append(b, `,"replayed":`...), t.Replayed)
 	if t.Verdict != "" {
@@ -96,6 +92,26 @@ func AppendTransaction(b []byte, who *access.Principal, t *txn.Transaction) []by
 	}
 
 	return append(b, '}')
+}
+
+// appendContent appends the fields for those who may see the payload.
+func appendContent(b []byte, t *txn.Transaction) []byte {
+	b = appendResult(append(b, `,"payload":`...), t.Payload)
+	if t.OtherPayload != nil {
+		b = base64.StdEncoding.AppendEncode(append(b, `,"payload_base64":"`...), t.OtherPayload)
+		b = append(b, '"')
+	}
+
+	if len(t.Keys) > 0 {
+		keys, _ := json.Marshal(t.Keys, Lenient) // strings only: cannot fail
+		b = append(append(b, `,"keys":`...), keys...)
+	}
+	if len(t.Properties) > 0 {
+		properties, _ := json.Marshal(t.Properties, Lenient, json.Deterministic(true))
+		b = append(append(b, `,"properties":`...), properties...)
+	}
+
+	return b
 }
 
 // appendDelivery appends the field delivery, and deliver_at if the message was

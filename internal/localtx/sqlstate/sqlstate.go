@@ -33,6 +33,9 @@ func Undeclared(e *pgconn.PgError) bool { return e.Code == noTopic }
 // id that another message or transaction has.
 func MessageIDTaken(e *pgconn.PgError) bool { return e.Code == "TX028" }
 
+// KeyRefused reports whether txsvc.publish or txsvc.schedule has refused a shard key.
+func KeyRefused(e *pgconn.PgError) bool { return e.Code == "TX021" }
+
 // ForbiddenTopic returns the reason if txsvc.publish has refused a topic that
 // the request's key may not use, and "" otherwise.
 func ForbiddenTopic(e *pgconn.PgError) string {

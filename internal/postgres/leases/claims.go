@@ -51,7 +51,8 @@ const leaseDue = `WITH due AS MATERIALIZED (SELECT nullif(current_setting('txsvc
 			coalesce(t.traceparent, ''), t.broker, t.queue_id, t.uniq_key, t.commit_log_offset, t.queue_offset,
 			coalesce(t.body, convert_to(coalesce(t.result::text, 'null'), 'UTF8')),
 			greatest(t.created_at, t.deliver_at), coalesce(t.decided_at, t.created_at), t.lease_epoch, t.attempts,
-			((SELECT list FROM due) -> t.id ->> 1)::timestamptz, t.outbox, t.ordered, coalesce(t.line, 0))
+			((SELECT list FROM due) -> t.id ->> 1)::timestamptz, t.outbox, t.ordered, coalesce(t.line, 0),
+			t.topic = ANY (ARRAY(SELECT name FROM txsvc.topics WHERE only_own_keys)))
 	SELECT *, clock_timestamp() FROM claimed ORDER BY ((SELECT list FROM due) -> id -> 0)::int`
 
 const claimDue = `WITH locked AS MATERIALIZED (
@@ -251,7 +252,7 @@ func scanClaim(row pgx.CollectableRow, now *time.Time) (txn.Claim, error) {
 	var properties []byte
 	err := row.Scan(&m.TxID, &m.Parent, &m.Kind, &m.ShardKey, &m.Topic, &m.Tag, &m.Keys, &properties, &m.Traceparent,
 		&m.Queue.Broker, &m.Queue.ID, &m.UniqKey, &c.Half.CommitLogOffset, &c.Half.QueueOffset, &m.Body, &c.CreatedAt,
-		&c.CommittedAt, &c.Lease.Epoch, &c.Attempts, &dueAt, &c.Outbox, &c.Ordered, &c.Line, now)
+		&c.CommittedAt, &c.Lease.Epoch, &c.Attempts, &dueAt, &c.Outbox, &c.Ordered, &c.Line, &m.OnlyOwnKeys, now)
 	if err != nil {
 		return c, err
 	}

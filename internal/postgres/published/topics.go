@@ -18,7 +18,7 @@ import (
 // txsvc.sending counts as undeclared, because nobody can send its messages.
 func (m *Messages) DeclaredTopics(ctx context.Context, names []string) ([]txn.DeclaredTopic, error) {
 	topics, err := postgres.Collect(ctx, m.db, pgx.RowToStructByPos[txn.DeclaredTopic],
-		`SELECT name, ordered, selector, proxied, no_rewind, result_kinds
+		`SELECT name, ordered, selector, proxied, no_rewind, result_kinds, only_own_keys
 			FROM txsvc.topics
 			JOIN txsvc.sending_topics() ON topic = name
 			WHERE name = ANY ($1)
@@ -31,13 +31,13 @@ func (m *Messages) DeclaredTopics(ctx context.Context, names []string) ([]txn.De
 const declare = `WITH sender AS (
 		INSERT INTO txsvc.senders (topic)
 		SELECT $1::text WHERE (SELECT batch FROM txsvc.sending WHERE topic = $1 ORDER BY batch DESC LIMIT 1) IS NULL)
-	INSERT INTO txsvc.topics AS t (name, ordered, selector, line_seed, proxied, no_rewind, result_kinds)
-	VALUES ($1, $2, $3, $4, $5, coalesce($6, false), $7)
+	INSERT INTO txsvc.topics AS t (name, ordered, selector, line_seed, proxied, no_rewind, result_kinds, only_own_keys)
+	VALUES ($1, $2, $3, $4, $5, coalesce($6, false), $7, $8)
 	ON CONFLICT (name) DO UPDATE SET ordered = $2, selector = $3, proxied = $5, no_rewind = coalesce($6, t.no_rewind),
 		result_kinds = (SELECT array_agg(DISTINCT kind) FROM unnest(t.result_kinds || $7) AS kind),
-		declared_at = excluded.declared_at
+		only_own_keys = $8, declared_at = excluded.declared_at
 	WHERE (t.ordered, t.selector, t.proxied, t.no_rewind) <> ($2, $3, $5, coalesce($6, t.no_rewind))
-		OR NOT coalesce(t.result_kinds, '{}') @> $7`
+		OR t.only_own_keys <> $8 OR NOT coalesce(t.result_kinds, '{}') @> $7`
 
 // lockSenders makes replicas of older releases wait, so that none of their
 // statements misses a row that is being moved. It does not wait for pg_dump.
@@ -59,7 +59,7 @@ func (m *Messages) Declare(ctx context.Context, topics []txn.DeclaredTopic) erro
 	batch.Queue(lockSenders)
 	for _, t := range topics {
 		batch.Queue(declare, t.Name, t.Ordered, t.Selector, rows.LineSeed(t.Name), t.Proxied,
-			t.NoRewind, t.ResultKinds)
+			t.NoRewind, t.ResultKinds, t.OnlyOwnKeys)
 	}
 	batch.Queue(moveSenders)
 	batch.Queue(`COMMIT`)
@@ -68,13 +68,14 @@ func (m *Messages) Declare(ctx context.Context, topics []txn.DeclaredTopic) erro
 }
 
 const declareMissing = `WITH sender AS (INSERT INTO txsvc.senders (topic) VALUES ($1) ON CONFLICT (topic) DO NOTHING)
-	INSERT INTO txsvc.topics (name, ordered, selector, line_seed, proxied) VALUES ($1, $2, $3, $4, $5)
+	INSERT INTO txsvc.topics (name, ordered, selector, line_seed, proxied, only_own_keys) VALUES ($1, $2, $3, $4, $5, $6)
 	ON CONFLICT (name) DO NOTHING`
 
 // DeclareMissing stores a topic unless the database has it, and reports whether
 // the topic was missing. A running service may rely on the stored settings.
 func (m *Messages) DeclareMissing(ctx context.Context, t txn.DeclaredTopic) (bool, error) {
-	n, err := m.db.Exec(ctx, declareMissing, t.Name, t.Ordered, t.Selector, rows.LineSeed(t.Name), t.Proxied)
+	n, err := m.db.Exec(ctx, declareMissing, t.Name, t.Ordered, t.Selector, rows.LineSeed(t.Name), t.Proxied,
+		t.OnlyOwnKeys)
 	return n > 0, postgres.Wrap(err, "declaring topic %s", t.Name)
 }
 

@@ -43,6 +43,7 @@ const list = `WITH walk AS (
 			AND (@tenant::text IS NULL
 				OR CASE WHEN t.tenant IS NOT NULL OR NOT t.abandoned THEN coalesce(t.tenant, '') = @tenant
 				WHEN @tenant = '' THEN strpos(t.id, '/') = 0 ELSE starts_with(t.id, @tenant || '/') END)
+			AND (@key::text IS NULL OR (@key = ANY (t.keys)) IS TRUE)
 			AND (@kinds::text[] IS NULL OR t.kind = ANY (@kinds))
 			AND (@topics::text[] IS NULL OR t.topic = ANY (@topics))
 			AND (@parked::bool IS NULL OR (t.delivery = 'pending' AND t.lease_until = 'infinity') IS TRUE = @parked)
@@ -118,12 +119,12 @@ const (
 	// pendingRows are all rows that may be pending; see countPending. There are
 	// usually few.
 	pendingRows = `SELECT t.id, t.kind, t.state, t.delivery, t.shard_key, t.topic, t.uniq_key, t.created_at,
-			t.tenant, t.abandoned, t.lease_until
+			t.tenant, t.abandoned, t.lease_until, t.keys
 		FROM txsvc.transactions t WHERE t.delivery = 'pending'
 		UNION ALL
 		SELECT t.* FROM txsvc.producers p, LATERAL (
 			SELECT t.id, t.kind, t.state, t.delivery, t.shard_key, t.topic, t.uniq_key, t.created_at,
-				t.tenant, t.abandoned, t.lease_until
+				t.tenant, t.abandoned, t.lease_until, t.keys
 			FROM txsvc.transactions t WHERE t.created_at >= p.visible_before
 				AND (t.created_at >= coalesce(p.passed_before, p.visible_before) OR t.created_at = ANY (p.exceptions))
 				AND t.created_at < p.ceiling AND left(t.uniq_key, 20) = p.prefix
@@ -133,7 +134,7 @@ const (
 	// parkedRows come from the index on due rows; see countParked. OFFSET 0
 	// keeps PostgreSQL from walking the index on created_at instead.
 	parkedRows = `SELECT t.id, t.kind, t.state, t.delivery, t.shard_key, t.topic, t.uniq_key, t.created_at,
-			t.tenant, t.abandoned, t.lease_until
+			t.tenant, t.abandoned, t.lease_until, t.keys
 		FROM txsvc.transactions t
 		WHERE t.delivery = 'pending' AND t.ordered = ANY ('{f,t}')
 			AND t.outbox = ANY ('{f,t}') AND t.lease_until = 'infinity' OFFSET 0`
@@ -285,6 +286,7 @@ func filterArgs(f txn.Filter) pgx.NamedArgs {
 		"kind":      orNull(f.Kind),
 		"topic":     orNull(f.Topic),
 		"shard_key": orNull(f.ShardKey),
+		"key":       orNull(f.Key),
 		"state":     orNull(string(f.State)),
 		"delivery":  orNull(string(f.Delivery)),
 		"parked":    f.Parked,

@@ -18,6 +18,7 @@ const listScheduled = `WITH walk AS MATERIALIZED (
 		FROM (SELECT topic FROM txsvc.sending_topics() UNION SELECT topic FROM ONLY txsvc.senders) AS s, LATERAL (
 			SELECT id, tenant, shard_key, topic, tag, created_at, requested_at, deliver_at, line,
 				(@shard_key::text IS NULL OR shard_key = @shard_key)
+				AND (@key::text IS NULL OR (@key = ANY (keys)) IS TRUE)
 				AND (@tenant::text IS NULL OR coalesce(tenant, '') = @tenant)
 				AND created_at > @after AND created_at < @before AS matches
 			FROM txsvc.transactions

@@ -31,7 +31,7 @@ const (
 			p.keys, p.properties, p.uniq_key, p.created_at, p.ordered
 		FROM txsvc.published p
 		WHERE NOT p.reserved AND (@topic::text IS NULL OR p.topic = @topic)
-			AND (@shard_key::text IS NULL OR p.shard_key = @shard_key)
+			AND (@shard_key::text IS NULL OR p.shard_key = @shard_key) AND (@key::text IS NULL OR @key = ANY (p.keys))
 			AND (@tenant::text IS NULL OR coalesce(p.tenant, '') = @tenant)
 			AND (@topics::text[] IS NULL OR p.topic = ANY (@topics))
 			AND p.created_at > @after AND p.created_at < @before

@@ -28,6 +28,7 @@ const renewTimeout = 2 * time.Second
 // concurrent use.
 type Client struct {
 	endpoints record
+	namespace string
 	closing   sync.WaitGroup // closes replaced connections after their last calls
 
 	mu        sync.Mutex
@@ -43,9 +44,9 @@ type trackedConn struct {
 }
 
 // New returns a client that uses conn. address is the proxy's host:port, which
-// route queries have to contain.
-func New(address string, conn Conn) *Client {
-	return &Client{conn: &trackedConn{Conn: conn}, endpoints: endpointsOf(address)}
+// route queries have to contain. The namespace of the topics may be empty.
+func New(address, namespace string, conn Conn) *Client {
+	return &Client{conn: &trackedConn{Conn: conn}, endpoints: endpointsOf(address), namespace: namespace}
 }
 
 // Close ends the connection.

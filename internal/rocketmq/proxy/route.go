@@ -82,7 +82,7 @@ func byName(a, b Share) int { return strings.Compare(a.Broker, b.Broker) }
 // also asks on a new connection. If the topic does not exist, the error is a
 // [StatusError] with [CodeTopicNotFound].
 func (c *Client) Route(ctx context.Context, topic string) (*Route, error) {
-	request := record{}.part(1, resource(topic)).part(2, c.endpoints)
+	request := record{}.part(1, resource(c.namespace, topic)).part(2, c.endpoints)
 	route, err := readRoute(c.call(ctx, methodRoute, request))
 	if status, ok := errors.AsType[*StatusError](err); !ok || status.Code != CodeTopicNotFound {
 		return route, err
@@ -233,7 +233,7 @@ func (r *Route) addTypes(packed []byte, number int64) error {
 	return nil
 }
 
-func resource(name string) record { return record{}.text(2, name) }
+func resource(namespace, name string) record { return record{}.text(1, namespace).text(2, name) }
 
 // endpointsOf returns the proxy's own address as Endpoints, which each route
 // query has to contain.

@@ -23,7 +23,7 @@ type Message struct {
 // [ErrNotSent] means that nothing was sent. After any other error, the message
 // may be stored now or later.
 func (c *Client) Send(ctx context.Context, m *Message) error {
-	answer, err := c.call(ctx, methodSend, record{}.part(1, m.record()))
+	answer, err := c.call(ctx, methodSend, record{}.part(1, m.record(c.namespace)))
 	if err != nil {
 		return err
 	}
@@ -45,7 +45,7 @@ func (c *Client) Send(ctx context.Context, m *Message) error {
 }
 
 // record encodes the message as protocol buffers.
-func (m *Message) record() record {
+func (m *Message) record(namespace string) record {
 	system := record{}.text(1, m.Tag)
 	for _, key := range m.Keys {
 		system = system.text(2, key)
@@ -61,7 +61,7 @@ func (m *Message) record() record {
 	}
 	system = system.text(17, m.Group)
 
-	message := record{}.part(1, resource(m.Topic))
+	message := record{}.part(1, resource(namespace, m.Topic))
 	for name, value := range m.Properties {
 		message = message.part(2, record{}.text(1, name).text(2, value))
 	}

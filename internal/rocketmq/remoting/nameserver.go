@@ -40,6 +40,7 @@ type nameservers struct {
 	closed    bool
 
 	strangers atomic.Pointer[[]Stranger] // copy-on-write, with mu held
+	stamps    stamps
 }
 
 func newNameservers(addrs []string, opts *connOptions, timeout time.Duration) *nameservers {

@@ -226,6 +226,7 @@ func (n *nameservers) fetchMasters(ctx context.Context) ([]Master, error) {
 		}
 
 		for _, m := range masters {
+			n.stamps.learn(m.Name, Stamp{Cluster: m.Cluster})
 			names[i] = append(names[i], m.Name)
 			if at := slices.IndexFunc(all, func(known Master) bool { return known.Name == m.Name }); at >= 0 {
 				all[at].Others = append(all[at].Others, m.Addr)

@@ -146,6 +146,8 @@ func (s Sender) send(
 		return SendResult{}, err
 	}
 
+	s.client.nameservers.stamps.learn(broker, Stamp{Region: reply.Get(PropRegion), TraceOn: reply.Get(PropTraceOn)})
+
 	result, err := decodeSendResult(req.op, &reply, uniqKey)
 	result.Connection = conn.id
 	return result, err

@@ -128,6 +128,7 @@ func newMessage(a *txn.Attempt, uniqKey string) txn.Message {
 		Topic:       a.Kind.Topic,
 		Tag:         a.Request.Tag,
 		Keys:        a.Request.Keys,
+		OnlyOwnKeys: a.Kind.OnlyOwnKeys,
 		ShardKey:    a.Request.ShardKey,
 		TxID:        a.Request.ID,
 		Kind:        a.Kind.Name,

@@ -46,7 +46,7 @@ export async function find(id, tenant) {
  */
 export async function transaction(main, left, query, id) {
   const { path, t, source } = await find(id, query.get('tenant'));
-  const stored = [t.payload_base64 ? otherPayload(t.payload_base64) : ['Payload', member(source, 'payload')], ['Result', member(source, 'result')]];
+  const stored = [t.payload_base64 ? otherPayload(t.payload_base64) : ['Payload', member(source, 'payload')], ['Properties', member(source, 'properties')], ['Result', member(source, 'result')]];
   const tone = t.error?.code === 'undeliverable' ? 'bad' : t.state === 'rolled_back' ? 'plain' : 'warn';
   main.replaceChildren(
     heading(h('span', { class: 'id' }, t.id), status(t), h('div', { class: 'buttons' }, actions(t, path, () => transaction(main, left, query, id)))),
@@ -128,6 +128,7 @@ function facts(t) {
   const key = t.shard_key && h('a', { href: `#/transactions?${new URLSearchParams({ topic: t.topic, shard_key: t.shard_key })}` }, t.shard_key);
   const all = [
     ['Kind', t.kind], ['State', t.state], ['Reason', t.error?.rejection?.reason], ['Message', t.delivery], ['Tenant', t.tenant], ['Topic', t.topic], ['Tag', t.tag], ['Shard key', key],
+    ['Keys', t.keys?.flatMap((/** @type {string} */ k) => [h('a', { href: `#/transactions?${new URLSearchParams({ key: k })}` }, k), ' '])],
     ['Queue', queueName(t.queue)], ['Why this queue', t.route && [t.route.selector, t.route.lane, t.route.reason].filter(Boolean).join(', ')],
     ['Message id', t.message_id && h('code', {}, t.message_id)],
   ];

@@ -64,16 +64,17 @@ export async function transactions(main, _, query) {
     filters(query, kinds.items.map((/** @type {any} */ k) => k.name)), action, results);
   const refresh = async () => {
     const n = await list(results, query);
-    update(action, n > 0 && query.get('parked') === 'true' && notice('plain', 'The broker has refused these messages for good. Remove the reason, then redeliver them.',
+    update(action, n > 0 && query.get('parked') === 'true' && !query.has('key') && notice('plain', 'The broker has refused these messages for good. Remove the reason, then redeliver them.',
       h('button', { type: 'button', class: 'primary', onclick: () => redeliverAll(part(query, true)).then(refresh, (error) => say(sentence(error.message))) }, 'Redeliver all…')));
   };
   await refresh();
 }
 
 function search() {
-  const input = /** @type {HTMLInputElement} */ (h('input', { type: 'search', required: true, placeholder: 'Transaction id', 'aria-label': 'Transaction id', autocapitalize: 'off' }));
+  const input = /** @type {HTMLInputElement} */ (h('input', { type: 'search', required: true, placeholder: 'Id or key', 'aria-label': 'Transaction id or message key', autocapitalize: 'off' }));
+  const findKey = () => { if (input.reportValidity()) location.hash = `#/transactions?${new URLSearchParams({ key: input.value.trim() })}`; };
   return h('form', { class: 'search', role: 'search', onsubmit: (/** @type {Event} */ event) => { event.preventDefault(); location.hash = addressOf(input.value.trim()); } },
-    input, h('button', { type: 'submit' }, 'Open'));
+    input, h('button', { type: 'submit' }, 'Open'), h('button', { type: 'button', onclick: findKey }, 'Find key'));
 }
 
 /** @param {URLSearchParams} query @param {string[]} kinds */
@@ -93,7 +94,7 @@ function filters(query, kinds) {
   field('Message', 'delivery', { options: ['', 'none', 'pending', 'delivered'], ...value('delivery') }),
   field('Parked', 'parked', { options: ['', 'true', 'false'], ...value('parked') }),
   field('Scheduled', 'scheduled', { options: ['', 'true', 'false'], ...value('scheduled') }),
-  field('Topic', 'topic', value('topic')), field('Shard key', 'shard_key', value('shard_key')),
+  field('Topic', 'topic', value('topic')), field('Shard key', 'shard_key', value('shard_key')), field('Key', 'key', value('key')),
   timeField('Later than', 'created_after', query.get('created_after')), timeField('Earlier than', 'created_before', query.get('created_before')),
   h('div', { class: 'buttons' }, h('button', { type: 'submit', class: 'primary' }, 'Show'), h('a', { class: 'button', href: '#/transactions' }, 'Clear'))));
   const chips = [...query].map(([name, text]) => h('span', { class: 'chip' }, `${name.replace('_', ' ')}: `, name.startsWith('created_') && Date.parse(text) ? when(text) : text));
@@ -110,10 +111,12 @@ async function list(place, query) {
   const [shown, end] = [h('div'), h('div')];
   place.replaceChildren(shown, end);
   const byTime = query.get('scheduled') === 'true';
-  const more = async (/** @type {string | null} */ cursor) => {
+  /** @type {(cursor: string | null) => Promise<void>} */
+  const more = async (cursor) => {
     end.replaceChildren(loading('Reading transactions…'));
     try {
       const page = await get(`/v1/transactions?${new URLSearchParams([...query, ['limit', '50'], ...(byTime ? [['order', 'deliver_at']] : []), ...(cursor ? [['cursor', cursor]] : [])])}`);
+      if (query.has('key') && page.items.length === 0 && page.next_cursor && place.isConnected) return await more(page.next_cursor); // no index has the keys
       items.push(...page.items);
       update(shown, items.length > 0 && rows(items, byTime ? 'Scheduled messages, earliest first' : 'Transactions, newest first'));
       const next = page.next_cursor && h('button', { type: 'button', onclick: () => more(page.next_cursor) }, byTime ? 'Show later ones' : 'Show older ones');

@@ -33,6 +33,7 @@ const (
 type Config struct {
 	Address   string // host:port of the proxy's gRPC server
 	ClientID  string
+	Namespace string
 	AccessKey string
 	SecretKey string
 	TLS       func() (*tls.Config, error) // called for each new connection; Conn sets ServerName; nil: no TLS
@@ -124,6 +125,9 @@ func (c *Conn) withSignature(ctx context.Context) context.Context {
 		"x-mq-language", "GO",
 		"x-mq-client-version", "5.0.0",
 		"x-mq-protocol", "v2")
+	if c.config.Namespace != "" {
+		ctx = metadata.AppendToOutgoingContext(ctx, "x-mq-namespace", c.config.Namespace)
+	}
 	if c.config.AccessKey == "" {
 		return ctx
 	}

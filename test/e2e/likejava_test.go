@@ -1,0 +1,206 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/txsvc/txsvc/internal/postgres/rows"
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
+)
+
+// TestOrderedTopicWithoutKinds: the commands and the API follow its accepted list.
+func TestOrderedTopicWithoutKinds(t *testing.T) {
+	t.Parallel()
+	e := withPublishing(servicetest.NewEnv(t), true)
+	s := e.Start().Ready()
+	e.Publish(`'g', 'x', id => 'before'`)
+	s.AwaitDelivery("before")
+	s.Stop()
+
+	e.Config = e.WriteConfig("kinds: {}\ntopics: {" + e.Topic + ": {ordered: true, selector: {type: java_hash}}}")
+	assertPrints := func(want string, args ...string) {
+		t.Helper()
+		env := []string{"TXSVC_DATABASE_URL=" + e.DatabaseURL, "TXSVC_NAMESERVERS=" + e.Nameservers[0], "TXSVC_CONFIG=" + e.Config}
+		if out, err := servicetest.Command(t, env, args...); err != nil || !strings.Contains(out, want) {
+			t.Errorf("%s: got %s (%v), want %q", args, out, err, want)
+		}
+	}
+	assertPrints("java_hash  true", "check-config")
+
+	s = e.Start()
+	s.AwaitDegraded("topic:"+e.Topic, "route accept")
+	e.Publish(`'g', 'x', id => 'after'`)
+	assertPrints("accepted as version 2", "route", "accept", e.Topic, "--pause", "10s")
+
+	// The hash code of "g" is 103.
+	if got := s.AwaitDelivery("after").Queue.ID; got != 3 {
+		t.Errorf("got queue %d, want 3", got)
+	}
+
+	s.Stop()
+	if err := e.MQ.Admin().CreateTopic(t.Context(), e.Topic, 8); err != nil {
+		t.Fatal(err)
+	}
+	assertPrints("% of keys, of messages without a kind", "route", "accept", e.Topic, "--dry-run")
+	assertPrints("broker-a:3", "route", e.Topic, "--key", "g")
+
+	a := e.Start().Ready().MustPost("/v1/routes/preview", `{"topic": "`+e.Topic+`", "shard_key": "g"}`, http.StatusOK)
+	if a.Queue.ID != 3 {
+		t.Errorf("got the preview %s, want queue 3", a.Raw)
+	}
+}
+
+func TestNumericKeys(t *testing.T) {
+	t.Parallel()
+	// The queue of each key, or -1 if the key is refused.
+	for keyType, queues := range map[string]map[string]int{
+		"long": {"0": 0, "-2": 1, "4294967298": 3, "-9223372036854775808": 0, "9223372036854775808": -1, "1e3": -1, "+1": -1},
+		"int":  {"7": 3, "-2": 2, "-2147483648": 0, "2147483648": -1, "07": -1, "-0": -1, "７": -1, "7 7": -1},
+	} {
+		e := servicetest.NewEnv(t)
+		e.Config = e.WriteConfig(fmt.Sprintf(`topics: {%[1]s: {selector: {type: java_hash, key_type: %[2]s}}}
+kinds:
+  own: {topic: %[1]s, local: {sql: SELECT 1}}
+  further: {topic: %[1]s, local: {sql: SELECT 1}, messages: [{topic: %[1]s, shard_key: /payload/key}]}`, e.Topic, keyType))
+		s := e.Start().Ready()
+
+		for key, want := range queues {
+			var id string
+			err := e.DB.QueryRow(t.Context(), `SELECT txsvc.publish($1, $2, 'x')`, e.Topic, key).Scan(&id)
+			request := countedRequest("own", fmt.Sprintf("%x", key), key)
+
+			if want >= 0 {
+				posted := s.MustPost("/v1/transactions", request, http.StatusCreated).Queue.ID
+				if published := s.AwaitDelivery(id).Queue.ID; published != want || posted != want {
+					t.Errorf("%s %s: got the queues %d and %d, want %d", keyType, key, published, posted, want)
+				}
+				continue
+			}
+
+			further := fmt.Sprintf(`{"kind": "further", "shard_key": "1", "payload": {"key": %q}}`, key)
+			for _, refusal := range []string{
+				fmt.Sprint(err),
+				s.MustPost("/v1/transactions", request, http.StatusBadRequest).Raw,
+				s.MustPost("/v1/transactions", further, http.StatusUnprocessableEntity).Raw,
+			} {
+				if !strings.Contains(refusal, "key_type") {
+					t.Errorf("%s %q: got %s, want a refusal that names key_type", keyType, key, refusal)
+				}
+			}
+		}
+	}
+}
+
+// TestSameMessageOnEachWay: with id_in_keys: false, messages have only the caller's keys.
+// Their other properties do not show a batch or a repair.
+func TestSameMessageOnEachWay(t *testing.T) {
+	t.Parallel()
+	e, stack := servicetest.NewLentEnv(t, smallLogFiles)
+	r := &repairFixture{cuttableBroker: cuttableBroker{e, stack}}
+	e.Config = e.WriteConfig(fmt.Sprintf(`topics: {%[1]s: {id_in_keys: false}}
+kinds:
+  half: {topic: %[1]s, local: {sql: SELECT 1}}
+  outbox: {topic: %[1]s, delivery: outbox, local: {sql: SELECT 1}}
+  ordered: {topic: %[1]s, delivery: outbox, ordered: true, local: {sql: SELECT 1}}
+  external: {topic: %[1]s, delivery: outbox, local: {external: {expires_after: 1h}}}`, e.Topic))
+	s := e.Start().Ready()
+
+	e.Publish(`'k', 'x', keys => '{order-1}', id => 'alone'`)
+	want := commonProperties(e.AwaitOneMessage("alone"))
+	if !slices.Contains(want, "KEYS=order-1") || !slices.Contains(want, "MSG_REGION=DefaultRegion") {
+		t.Errorf("got %q, want only the caller's key, and the region", want)
+	}
+	end := r.logEnd()
+
+	for _, kind := range []string{"half", "outbox", "ordered", "external"} {
+		request := fmt.Sprintf(`{"kind": %[1]q, "id": %[1]q, "shard_key": "k", "keys": ["order-1"], "payload": 1}`, kind)
+		s.MustPost("/v1/transactions", request, http.StatusCreated)
+	}
+	s.MustPost("/v1/transactions/external/commit", "{}", http.StatusOK)
+	e.Exec(fmt.Sprintf(`SELECT txsvc.publish('%[1]s', 'k', 'x', keys => '{order-1}'),
+		txsvc.schedule('%[1]s', 'k', 'x', now(), keys => '{order-1}') FROM generate_series(1, 5)`, e.Topic))
+
+	assertAll := func(when string) {
+		t.Helper()
+		awaitNothingUnsent(e)
+		for _, copies := range awaitMessages(e, 15) {
+			if got := commonProperties(copies[0]); !slices.Equal(got, want) {
+				t.Errorf("%s, %s: got %q, want %q", copies[0].Properties.Get("TX_ID"), when, got, want)
+			}
+		}
+	}
+	assertAll("at first")
+
+	r.awaitCompared(func() { r.cut(end) })
+	r.assertLosses("repaired 14")
+	assertAll("after the repair")
+}
+
+// commonProperties leaves out the values of ids, and the marks of a half message.
+func commonProperties(m remoting.Message) (list []string) {
+	for _, p := range m.Properties {
+		switch p.Name {
+		case "TRAN_MSG", "REAL_TOPIC", "REAL_QID":
+		case "TX_ID", "TX_KIND", "UNIQ_KEY", "__CRC32#", "__transactionId__":
+			list = append(list, p.Name)
+		default:
+			list = append(list, p.Name+"="+p.Value)
+		}
+	}
+	slices.Sort(list)
+
+	return list
+}
+
+// TestFindByKey: messages are found wherever they are stored, and only those who may
+// read payloads see their keys and properties.
+func TestFindByKey(t *testing.T) {
+	t.Parallel()
+	e := withPublishing(servicetest.NewEnv(t), false)
+	file := filepath.Join(t.TempDir(), "keys.yaml")
+	reader := servicetest.NewKey(t, file, "reader", "--scope", "read")
+	support := servicetest.NewKey(t, file, "support", "--scope", "read,read:payload")
+	s := e.Start("TXSVC_API_KEYS_FILE=" + file).Ready()
+
+	const labels = `keys => '{a,order-1}', properties => '{"shop": "secret"}'`
+	e.Publish(`'k', 'x', keys => '{order-10}'`)
+	e.Publish(`'k', 'x', ` + labels)
+	e.AwaitAllSent()
+	e.Exec(`SELECT txsvc.declare_topic('unserved');
+		SELECT txsvc.publish('unserved', 'k', 'x', id => id, ` + labels + `) FROM unnest('{NULL,chosen}'::text[]) AS id;
+		SELECT txsvc.publish('unserved', 'k', 'x'), txsvc.schedule('unserved', 'k', 'x', interval '1 day', ` + labels + `)`)
+
+	if got := e.Value(`SELECT line_seed FROM txsvc.topics WHERE name = 'unserved'`); int64(got) != rows.LineSeed("unserved") {
+		t.Errorf("got the seed %d, want that of the service", got)
+	}
+
+	tx := func(key string, args ...string) string {
+		t.Helper()
+		out, err := servicetest.Command(t, []string{"TXSVC_URL=" + s.URL, "TXSVC_API_KEY=" + key}, append([]string{"tx", "--json"}, args...)...)
+		if err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		return out
+	}
+
+	ids := regexp.MustCompile(`(?m)^{"id":"(\w+)"`).FindAllStringSubmatch(tx(reader, "list", "--key", "order-1"), -1)
+	if len(ids) != 4 {
+		t.Errorf("got the messages %q, want 4", ids)
+	}
+
+	const want = `"payload_base64":"eA==","keys":["a","order-1"],"properties":{"shop":"secret"}`
+	for _, id := range ids {
+		if got := tx(support, "get", id[1]); !strings.Contains(got, want) {
+			t.Errorf("got %s, want %s", got, want)
+		}
+		if got := tx(reader, "get", id[1]); strings.Contains(got, "secret") || strings.Contains(got, "order-1") {
+			t.Errorf("got %s, want neither keys nor properties", got)
+		}
+	}
+}
