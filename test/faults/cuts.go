@@ -126,8 +126,10 @@ func (w *world) awaitRepaired(ctx context.Context, broker string, lost []remotin
 	for _, m := range lost {
 		q := queue{m.Topic, m.QueueID}
 		missing[m.UniqKey()] = q
-		if offset, ok := next[q]; !ok || m.QueueOffset < offset {
-			next[q] = m.QueueOffset
+
+		from := max(m.QueueOffset-maxOthersLost, 0)
+		if offset, ok := next[q]; !ok || from < offset {
+			next[q] = from
 		}
 	}
 

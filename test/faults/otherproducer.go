@@ -17,6 +17,10 @@ import (
 const (
 	otherBody     = "from another producer"
 	otherInterval = 400 * time.Millisecond // for each topic
+
+	// maxOthersLost bounds its lost messages in one queue. A resent message can
+	// take their offsets, which may be lower than its old one.
+	maxOthersLost = 32
 )
 
 func isOthers(m *remoting.Message) bool { return string(m.Body) == otherBody }
