@@ -119,7 +119,10 @@ func (p *repair) awaitGroups(ctx context.Context, cuts []*cutQueue) error {
 		}
 		i := slices.IndexFunc(losses, func(l txn.Loss) bool { return l.NoticedAt.Equal(p.known.NoticedAt) })
 		if i >= 0 && hasWaited(&losses[i]) {
-			p.loss = losses[i]
+			// The counts stay, so that each replica reports only the messages that it has found.
+			p.loss.Cuts = losses[i].Cuts
+			p.loss.Rewound = losses[i].Rewound
+			p.loss.Groups = losses[i].Groups
 			return nil
 		}
 
