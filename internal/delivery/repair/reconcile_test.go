@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sort"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -30,6 +31,7 @@ type world struct {
 
 	connection atomic.Uint64
 	onRead     func()
+	readMu     sync.Mutex // queues are read in parallel
 	read       int
 	resent     []string
 	doubted    []string
@@ -144,7 +146,10 @@ func (w *world) Read(_ context.Context, _ string, _ txn.Queue, from, to int64, v
 		m := w.queue[from]
 		m.At = m.At.Add(w.skew)
 		visit(m)
+
+		w.readMu.Lock()
 		w.read++
+		w.readMu.Unlock()
 	}
 
 	if w.onRead != nil {
