@@ -23,8 +23,9 @@ final class CommitMark implements TransactionSynchronization {
 
   /** Reports whether the current transaction has committed already. */
   static boolean isSet() {
-    return TransactionSynchronizationManager.getSynchronizations().stream()
-        .anyMatch(s -> s instanceof CommitMark mark && mark.committed);
+    return TransactionSynchronizationManager.isSynchronizationActive()
+        && TransactionSynchronizationManager.getSynchronizations().stream()
+            .anyMatch(s -> s instanceof CommitMark mark && mark.committed);
   }
 
   @Override

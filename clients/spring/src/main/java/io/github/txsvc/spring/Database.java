@@ -31,6 +31,11 @@ final class Database extends JdbcTemplate {
 
   /** Refuses a call whose message would not commit together with the caller's changes. */
   void requireTransaction() {
+    if (CommitMark.isSet()) {
+      throw new IllegalTransactionStateException(
+          "txsvc: the transaction has committed already; call it before the commit");
+    }
+
     boolean hasConnection =
         TransactionSynchronizationManager.isActualTransactionActive()
             && TransactionSynchronizationManager.isSynchronizationActive() // not completed
@@ -40,10 +45,6 @@ final class Database extends JdbcTemplate {
     if (!hasConnection || Boolean.TRUE.equals(execute(autoCommit))) {
       throw new IllegalTransactionStateException(
           "txsvc: no transaction runs on its data source; call it in a @Transactional method");
-    }
-    if (CommitMark.isSet()) {
-      throw new IllegalTransactionStateException(
-          "txsvc: the transaction has committed already; call it before the commit");
     }
   }
 
