@@ -160,7 +160,12 @@ func TestNothingLostWhenBrokerLosesLog(t *testing.T) {
 	}
 	awaitHistory(replicas[0], "external-2", "redelivered repair the broker has lost the message that it had confirmed")
 
-	logs := replicas[0].Log.String() + replicas[1].Log.String()
+	// The replica that has found the loss may be the second to see the end of the hold.
+	var logs string
+	await.True(t, servicetest.RecoverLimit, "the loss is logged", func() bool {
+		logs = replicas[0].Log.String() + replicas[1].Log.String()
+		return strings.Contains(logs, "they are sent again") && strings.Contains(logs, "moved consumer groups")
+	})
 	if strings.Count(logs, "they are sent again") != 1 || !strings.Contains(logs, "ahead is at") ||
 		strings.Contains(logs, "behind is at") {
 		t.Errorf("got these logs, want one record that names only the group ahead:\n%s", logs)
