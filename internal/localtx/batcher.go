@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/localtx/residue"
 	"github.com/txsvc/txsvc/internal/localtx/task"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/failpoint"
@@ -21,7 +22,7 @@ import (
 // One request leads: it runs its own local transaction and those of all
 // requests that wait. Requests that arrive meanwhile wait, and one of them
 // leads next. So without load, no request waits. There is more than one leader
-// when more requests wait than fit into one batch, or when a leader takes long.
+// when the waiting requests fill a batch, or when a leader takes long.
 //
 // Only kinds with the option Batch take part, because sharing cannot be hidden.
 // Statements that were sent behind a blocked one cannot be taken back, so their
@@ -43,8 +44,8 @@ type batcher struct {
 
 const (
 	// maxBatchSize is the largest number of local transactions in a batch. Larger
-	// batches are no faster.
-	maxBatchSize = 16
+	// batches save little more, and leave the CPU idle while they wait for the disk.
+	maxBatchSize = 10
 
 	// After maxLeadTime, the next leader starts without waiting for the current
 	// one.
@@ -98,7 +99,7 @@ func (b *batcher) accepts(a *txn.Attempt, w task.Task) bool {
 	}
 
 	return !slices.ContainsFunc(w.Statements, func(s task.Statement) bool {
-		return !b.runner.residue.LeavesNothing(s.SQL) || slices.ContainsFunc(s.Args, mayRunUserCode)
+		return b.runner.residue.Of(s.SQL) != residue.None || slices.ContainsFunc(s.Args, mayRunUserCode)
 	})
 }
 
@@ -127,7 +128,7 @@ func (b *batcher) run(ctx context.Context, a *txn.Attempt, w task.Task) (*run, e
 		return nil, ending{kind: endRunAlone}
 	}
 
-	if b.leaders == 0 || len(b.waiting) >= maxBatchSize {
+	if b.leaders == 0 || len(b.waiting)+1 >= maxBatchSize {
 		b.leaders++
 	} else {
 		m.leads = make(chan bool, 1)

@@ -88,6 +88,8 @@ func TestBatcher(t *testing.T) {
 	e := newBatching(t, unhurried(), pgtest.WithURL(func(url string) string {
 		return p.Through(url) + "&pool_max_conns=1"
 	}))
+	e.Exec(`CREATE FUNCTION unrelated(q text) RETURNS void LANGUAGE plpgsql AS $$ BEGIN EXECUTE q; END $$`)
+	look(t, e.Store)
 	together(t, e, mixed("warm-")...) // prepares their statements
 	e.Store.ForgetStats()             // the warm-up may have counted as a slow batch
 
@@ -276,7 +278,8 @@ func TestWhoRunsAlone(t *testing.T) {
 	usual.Kind.Batch = false
 	pgtest.WantKind(t, pgtest.Wait(t, "no option batch", e.RunInBackground(usual)), txn.OutcomeCommitted)
 
-	e.Exec(`CREATE FUNCTION tell() RETURNS text LANGUAGE plpgsql AS $$ BEGIN SET app.tenant = 'a'; RETURN ''; END $$`)
+	e.Exec(`CREATE FUNCTION tell() RETURNS text LANGUAGE plpgsql AS $$ BEGIN SET app.tenant = 'a'; RETURN ''; END $$;
+		ALTER TABLE notes ADD CHECK (tell() = '') NOT VALID`)
 	look(t, e.Store)
 	pgtest.WantKind(t, pgtest.Wait(t, "a function with residue",
 		e.RunInBackground(pgtest.Attempt("sql", "code", pgtest.Order))), txn.OutcomeCommitted)
@@ -373,8 +376,8 @@ func TestBatcherTakesLong(t *testing.T) {
 	e := newBatching(t, pgtest.WithProgram("steady", pgtest.Statements(steady...)))
 
 	var attempts []*txn.Attempt
-	for i := range 12 { // each takes a second
-		attempts = append(attempts, pgtest.Attempt("steady", fmt.Sprint(i), `{}`, 10*time.Second))
+	for i := range 9 { // each takes a second
+		attempts = append(attempts, pgtest.Attempt("steady", fmt.Sprint(i), `{}`, 7500*time.Millisecond))
 	}
 	for _, o := range together(t, e, attempts...) {
 		pgtest.WantKind(t, o, txn.OutcomeCommitted)

@@ -33,11 +33,11 @@ const (
 
 // After returns the reset that the session needs after a transaction. The
 // parameter own is the residue that the transaction's statements can leave;
-// After also allows for code stored in the database.
+// After also allows for stored code that any statement may run.
 func (s *Watcher) After(session *sessions.Session, own Residue) Reset {
-	stored := s.latestScan.get()
+	stored := s.latestScan.Load()
 	r := Reset{
-		residue: max(stored.leaves, own),
+		residue: max(stored.everywhere, own),
 		db:      s.db,
 		session: session,
 		dblink:  stored.dblink,

@@ -218,13 +218,14 @@ func TestPlainStatementsNeedNoReset(t *testing.T) {
 	}
 }
 
-// The table says which code in the database can leave something in a session.
+// The table says which code in the database can leave something in a session. The
+// kind's statement has the names of all these objects.
 func TestCodeThatLeaves(t *testing.T) {
 	t.Parallel()
 
 	e := pgtest.New(t, pgtest.WithURL(func(url string) string { return url + "&pool_max_conns=1" }),
 		pgtest.WithTables(notes),
-		pgtest.WithProgram("plain", pgtest.Statements(`INSERT INTO notes VALUES ($1)`)))
+		pgtest.WithProgram("plain", pgtest.Statements(`INSERT INTO notes VALUES ($1, 'harmless harmless_view leaves')`)))
 
 	for i, tt := range []struct {
 		ddl    string
@@ -255,7 +256,14 @@ func TestCodeThatLeaves(t *testing.T) {
 		{`ALTER TABLE notes ADD CHECK (set_config('app.tenant', id, false) <> '')`, true},
 		{`CREATE POLICY p ON notes USING (set_config('app.tenant', id, false) <> '')`, true},
 		{`CREATE DOMAIN leaves AS text DEFAULT set_config('app.tenant', 'x', false)`, true},
-		{`CREATE EXTENSION dblink`, true},
+		{`CREATE EXTENSION dblink`, false},
+		{`CREATE EXTENSION dblink; CREATE VIEW leaves AS SELECT dblink_connect('')`, true},
+		{`CREATE FUNCTION harmless() RETURNS int LANGUAGE sql AS '/* create a number */ SELECT 1 -- execute'`, false},
+		{`CREATE FUNCTION harmless() RETURNS void LANGUAGE plpgsql AS $$ BEGIN RAISE 'cannot create'; END $$`, false},
+		{`CREATE FUNCTION leaves() RETURNS void LANGUAGE sql AS $$ SELECT '--'; LISTEN/**/x $$`, true},
+		{`CREATE FUNCTION leaves() RETURNS void LANGUAGE sql AS $$ DO 'BEGIN SET app.tenant = 1; END' $$`, true},
+		{`CREATE FUNCTION leaves() RETURNS text LANGUAGE sql AS $$ SELECT set_config('a.b', set_config('a.c', '', false), true) $$`, true},
+		{`CREATE FUNCTION leaves(x text DEFAULT set_config('a.b', '', false)) RETURNS int LANGUAGE sql AS 'SELECT 1'`, true},
 	} {
 		schema := fmt.Sprint("s", i)
 		e.Exec(`BEGIN; CREATE SCHEMA ` + schema + `; CREATE TABLE ` + schema +

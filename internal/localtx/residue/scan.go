@@ -1,0 +1,99 @@
+package residue
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+
+	"github.com/txsvc/txsvc/internal/postgres"
+)
+
+// codeScan is the result of searching the code in the database. It is safe for
+// concurrent use.
+type codeScan struct {
+	// byWord has the names through which SQL can reach code that leaves residue,
+	// such as a table with a trigger. A name counts by its first word, in all schemas.
+	byWord     map[string]Residue
+	everywhere Residue // of code that runs without being named, such as a cast
+	dblink     string  // SQL that lists the open connections of dblink; empty: it is not installed
+
+	statements sync.Map // caches the Residue of each text, because programs repeat their statements
+	cached     atomic.Int32
+}
+
+const maxCachedStatements = 1000
+
+// of returns what a statement can leave, by itself or through stored code.
+func (c *codeScan) of(sql string) Residue {
+	if known, ok := c.statements.Load(sql); ok {
+		return known.(Residue) //nolint:forcetypeassert // the map holds nothing else
+	}
+
+	most := max(c.everywhere, leaves(sql))
+	for _, word := range words(sql) {
+		most = max(most, c.byWord[word])
+	}
+
+	if c.cached.Load() < maxCachedStatements {
+		c.cached.Add(1)
+		c.statements.Store(sql, most)
+	}
+
+	return most
+}
+
+// exceeds reports whether c allows more residue than a previous scan. If so, earlier
+// resets may have missed some.
+func (c *codeScan) exceeds(previous *codeScan) bool {
+	for word, residue := range c.byWord {
+		if residue > max(previous.everywhere, previous.byWord[word]) {
+			return true
+		}
+	}
+
+	return c.everywhere > previous.everywhere || c.dblink != "" && previous.dblink == ""
+}
+
+// scanCode finds the code that can leave residue, and all ways to reach it.
+func scanCode(ctx context.Context, db *postgres.DB) (*codeScan, error) {
+	code, err := readCode(ctx, db)
+	if err != nil {
+		return nil, err
+	}
+
+	scan := &codeScan{byWord: make(map[string]Residue)}
+	for _, residue := range []Residue{Any, State} {
+		// The catalogs do not record what the body of a function uses. So each
+		// round adds the functions that mention a name from the round before.
+		for objects := code.sources[residue]; len(objects) > 0; {
+			names, err := namesReaching(ctx, db, objects)
+			if err != nil {
+				return nil, err
+			}
+
+			objects = nil
+			for _, word := range scan.add(names, residue) {
+				objects = append(objects, code.mentions[word]...)
+			}
+		}
+	}
+
+	scan.dblink, err = postgres.Value[string](ctx, db, selectDblink)
+	return scan, err
+}
+
+// add notes that the names lead to the residue, and returns the words that are new.
+func (c *codeScan) add(names []string, residue Residue) (added []string) {
+	for _, name := range names {
+		parts := words(name)
+		switch {
+		case len(parts) == 0:
+			c.everywhere = max(c.everywhere, residue)
+		case c.byWord[parts[0]] < residue:
+			c.byWord[parts[0]] = residue
+			added = append(added, parts[0])
+		}
+	}
+
+	return added
+}
