@@ -1131,6 +1131,27 @@ BEGIN
     RAISE EXCEPTION 'the result has % bytes, at most % are allowed (result_limit)', bytes, most USING ERRCODE = 'TX013';
 END $function$;
 
+CREATE OR REPLACE FUNCTION txsvc.require_new_id(wanted text, place bigint)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET enable_seqscan TO 'off'
+AS $function$
+BEGIN
+    IF place IS NOT NULL THEN
+        PERFORM FROM txsvc.published p
+        WHERE p.topic = ANY (ARRAY(SELECT t.name FROM txsvc.topics t ORDER BY t.name)) AND p.n = place
+            AND coalesce(p.id, p.uniq_key) = wanted;
+    END IF;
+    IF NOT FOUND THEN
+        PERFORM FROM txsvc.transactions t WHERE t.id = wanted AND NOT t.abandoned;
+    END IF;
+
+    IF FOUND THEN
+        RAISE EXCEPTION 'txsvc: a request is repeated, and gets its stored answer'
+            USING ERRCODE = 'unique_violation', SCHEMA = 'txsvc', TABLE = 'transactions';
+    END IF;
+END $function$;
+
 CREATE OR REPLACE FUNCTION txsvc.reserve(message text, uniq_key text, owner text, topic text, shard_key text, tag text, keys text[], properties jsonb, content bytea, at timestamp with time zone)
  RETURNS boolean
  LANGUAGE plpgsql
@@ -1562,6 +1583,6 @@ END $$;
 INSERT INTO txsvc.retention DEFAULT VALUES;
 
 INSERT INTO txsvc.migrations_core (version_id, is_applied)
-    SELECT unnest('{0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123}'::bigint[]), true;
+    SELECT unnest('{0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124}'::bigint[]), true;
 
 RESET check_function_bodies;

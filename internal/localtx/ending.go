@@ -10,6 +10,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/localtx/sqlstate"
 	"github.com/txsvc/txsvc/internal/postgres"
+	"github.com/txsvc/txsvc/internal/postgres/rows"
 	"github.com/txsvc/txsvc/internal/postgres/sessions"
 	"github.com/txsvc/txsvc/internal/txn"
 )
@@ -63,6 +64,8 @@ type failure struct {
 	sent phase // the last phase that was sent; in a pipeline, it is ahead of at
 	lost bool  // the connection broke
 
+	mayRepeat bool // see txn.Attempt; preparing the statements can fail before the id is checked
+
 	rules   sqlstate.Rules // the kind's own answers to SQLSTATEs
 	request *txn.Request   // nil if no statement has run
 }
@@ -83,7 +86,7 @@ var (
 // failed runs go through this function.
 func (f failure) ending() ending {
 	e := f.classify()
-	e.checkOtherAttempt = e.kind == endFailed && f.at >= phaseBody && !f.lost
+	e.checkOtherAttempt = e.kind == endFailed && (f.at >= phaseBody || f.mayRepeat) && !f.lost
 
 	if reported, ok := errors.AsType[*pgconn.PgError](f.err); ok && len(f.rules.Fields) > 0 {
 		e.addFields(f.rules.Blame(reported, f.request))
@@ -131,7 +134,7 @@ func (f failure) classify() ending {
 		return ending{kind: endFailed, err: f.timedOut()}
 	case !reported:
 		return ending{kind: endFailed, err: f.internalError(nil)}
-	case f.at >= phaseBody && sqlstate.Taken(e):
+	case rows.IsTaken(e):
 		return ending{kind: endTaken, err: errFenced}
 	case sqlstate.ForbiddenTopic(e) != "":
 		return ending{

@@ -96,7 +96,7 @@ func (r *run) lockSession(ctx context.Context) error {
 
 	r.enter(phaseLine)
 	sql := fmt.Sprintf(takeLineBefore, r.statementTimeout(), strings.Join(locks, ","))
-	_, err := r.conn.Exec(ctx, sql, pgx.QueryExecModeSimpleProtocol)
+	_, err := r.conn.Exec(ctx, r.checkIDBefore(sql), pgx.QueryExecModeSimpleProtocol)
 
 	return err
 }
@@ -124,7 +124,7 @@ func (b batch) queueAhead(queries *pgx.Batch) {
 		return
 	}
 
-	queries.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`)
+	queries.Queue(beginReadCommitted)
 	queries.Queue(postgres.FixedPlans)
 	for _, r := range runs {
 		queries.Queue(rows.Ahead, r.runner.rows.AheadArgs(r.row.Topic, r.row.ShardKey)...)

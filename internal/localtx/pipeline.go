@@ -57,11 +57,11 @@ func (b batch) pipeline(ctx context.Context, all batch, statementLimit time.Dura
 // each statement, and last says whether it is the last run of the round trip.
 func (r *run) queueBegin(queries *pgx.Batch, shared bool, statementLimit time.Duration, last bool) int {
 	before := queries.Len()
-	queries.Queue(r.begin())
 
 	if shared {
-		queries.Queue(r.batchLimits(statementLimit, last))
+		r.queueCheckedBegin(queries, r.batchLimits(statementLimit, last))
 	} else {
+		r.queueCheckedBegin(queries, "")
 		for _, setting := range r.limits() {
 			queries.Queue(setting)
 		}
@@ -87,13 +87,13 @@ func (r *run) limits() (settings []string) {
 	return settings
 }
 
-// batchLimits returns the statement that sets the time limits of a transaction
+// batchLimits returns the calls that set the time limits of a transaction
 // in a batch. statement_timeout does not bound deferred triggers, but
 // lock_timeout bounds their waits for locks. Only the last COMMIT waits for the
 // disk and the standbys.
 func (r *run) batchLimits(statementLimit time.Duration, last bool) string {
 	ms := max(statementLimit.Milliseconds(), 1)
-	text := fmt.Sprintf(`SELECT set_config('statement_timeout', '%d', true), set_config('lock_timeout', '%d', true)`,
+	text := fmt.Sprintf(`set_config('statement_timeout', '%d', true), set_config('lock_timeout', '%d', true)`,
 		ms, 2*ms)
 	if !last {
 		text += `, set_config('synchronous_commit', 'off', true)`

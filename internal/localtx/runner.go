@@ -80,6 +80,13 @@ func (s *Runner) Close() {
 // the kind's whole timeout, because PostgreSQL needs a second to detect a
 // deadlock.
 func (s *Runner) Run(ctx context.Context, a *txn.Attempt) txn.Outcome {
+	// A repeated request does not wait behind transactions that hang.
+	if a.MayRepeat && s.slots.isStalled(a.Kind.Name, s.timing.LookupAfter) {
+		if o, _ := s.findExisting(ctx, a); o.Kind == txn.OutcomeTaken {
+			return o
+		}
+	}
+
 	w, err := task.New(s.programs[a.Kind.Name], task.InputOf(a), a.Kind.ResultBytes())
 	if err != nil {
 		return s.answer(ctx, a, failure{err: err}.ending())
@@ -343,7 +350,7 @@ var errAllInUse = errors.New("all connections for local transactions are in use"
 // noConnection returns the ending of a run that got no connection.
 func noConnection(err error) ending {
 	if errors.Is(err, errAllInUse) {
-		return ending{kind: endFailed, err: unavailable(err, detailAllInUse)}
+		return ending{kind: endFailed, err: unavailable(err, detailAllInUse), checkOtherAttempt: true}
 	}
 	return ending{kind: endFailed, err: noAnswer(err)}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/txsvc/txsvc/internal/util/budget"
 )
@@ -16,8 +17,9 @@ type slots struct {
 
 	mu      sync.Mutex
 	used    int
-	held    map[string]int // by kind
-	waiting []*slotWaiter  // oldest first
+	held    map[string]int       // by kind
+	freedAt map[string]time.Time // by kind
+	waiting []*slotWaiter        // oldest first
 }
 
 type slotWaiter struct {
@@ -26,7 +28,7 @@ type slotWaiter struct {
 }
 
 func newSlots(conns func() int32, shared bool) *slots {
-	return &slots{conns: conns, shared: shared, held: make(map[string]int)}
+	return &slots{conns: conns, shared: shared, held: make(map[string]int), freedAt: make(map[string]time.Time)}
 }
 
 // size is the number of connections that local transactions may use at once. The
@@ -43,6 +45,15 @@ func (s *slots) mayTake(holder string) bool {
 		return s.used < size
 	}
 	return budget.IsFair(s.held[holder], size-s.used, size)
+}
+
+// isStalled reports whether the holder would have to wait, and has freed no slot
+// for the given time.
+func (s *slots) isStalled(holder string, limit time.Duration) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	return !s.mayTake(holder) && time.Since(s.freedAt[holder]) > limit
 }
 
 // take waits for a slot, and reports whether it got one before ctx ended.
@@ -77,6 +88,7 @@ func (s *slots) free(holder string) {
 
 	s.used--
 	s.held[holder]--
+	s.freedAt[holder] = time.Now()
 	s.grant()
 }
 

@@ -21,7 +21,7 @@ func (r *run) runInSteps(ctx context.Context) error {
 	}
 
 	r.enter(phaseBegin)
-	tx, err := r.conn.BeginTx(ctx, pgx.TxOptions{BeginQuery: r.beginSteps()})
+	tx, err := r.conn.BeginTx(ctx, pgx.TxOptions{BeginQuery: r.checkIDBefore(r.beginSteps())})
 	if err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/postgres/rows"
 	"github.com/txsvc/txsvc/internal/postgres/watermarks"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
@@ -84,7 +85,11 @@ func TestNothingReadsTheWholeTable(t *testing.T) {
 				{"forgetting processes", func() error { return db.Forget(ctx, "other") }},
 				{"finding a row", func() error { _, err := e.Store.Find(ctx, "old-5"); return err }},
 				{"looking up ids", func() error {
-					_, err := e.Store.KnownIDs(ctx, []string{"old-5", "new", "0123456789abcdef0123456789abcdef"})
+					_, err := e.Store.KnownIDs(ctx, []string{"old-5", "new", "0123456789ABCDEF0123456789ABCDEF"})
+					return err
+				}},
+				{"checking an id", func() error {
+					_, err := e.Pool.Exec(ctx, rows.RequireNewID, rows.IDArgs("0123456789ABCDEF0123456789ABCDEF")...)
 					return err
 				}},
 				{"claiming", func() error { _, err := e.Store.ClaimDue(ctx, []string{"broker-a"}, 500); return err }},

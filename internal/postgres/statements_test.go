@@ -29,9 +29,10 @@ var built = []string{
 	// A kind's columns and statements.
 	"rows.text", "task.checkOf", "task.within", "task.lastOf", "task.Into", "task.json",
 	// Timeouts.
-	"localtx.takeLineBefore", "localtx.timeoutOf", "localtx.lockTimeout", "localtx.batchLimits", "rows.putFence",
+	"localtx.takeLineBefore", "localtx.timeoutOf", "localtx.lockTimeout", "rows.putFence",
 	// The settings of a session.
 	"localtx.begin", "localtx.beginSteps", "residue.inspect", "residue.QueueCommit", "residue.clean",
+	"localtx.queueCheckedBegin",
 }
 
 // rules are the conditions that several statements repeat. A statement that

@@ -118,6 +118,15 @@ type customSelector struct {
 
 func (o *customSelector) Name() string { return o.name }
 
+// RunsUserCode returns true; see txn.RunsUserCode.
+func (o *customSelector) RunsUserCode() bool { return true }
+
+// RunsUserCode reports whether the selector within the lanes does.
+func (l *lanes) RunsUserCode() bool { return l.hasUserCode }
+
+// RunsUserCode reports whether the wrapped selector does.
+func (b byKey) RunsUserCode() bool { return txn.RunsUserCode(b.Selector) }
+
 // SplitsKeys returns "" if the selector says that the shard key alone decides;
 // see Factory.
 func (o *customSelector) SplitsKeys() string {

@@ -186,3 +186,24 @@ func TestRegistryRefuses(t *testing.T) {
 		}
 	}
 }
+
+func TestRunsUserCode(t *testing.T) {
+	for name, want := range map[string]bool{"mine": true, "hash": false} {
+		alone := Spec{Type: name}
+		inLanes := Spec{Type: "lanes", Lanes: &Lanes{
+			By:     byShardKey,
+			Lanes:  []Lane{{Name: "all", Queues: []QueueRef{{}}}},
+			Within: alone,
+		}}
+
+		for _, spec := range []Spec{alone, inLanes} {
+			s, mistakes := registryOf(nil).build(spec, 0)
+			if mistakes != nil {
+				t.Fatal(mistakes)
+			}
+			if got := txn.RunsUserCode(ByKey(s)); got != want {
+				t.Errorf("%s in %s: got %t, want %t", name, spec.Type, got, want)
+			}
+		}
+	}
+}

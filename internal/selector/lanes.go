@@ -21,6 +21,7 @@ type lanes struct {
 	defaultRule *rule      // the default lane; nil: there is none
 	seed        uint64
 	splitReason string // see SplitsKeys
+	hasUserCode bool   // the selector within the lanes is a user's own
 }
 
 // prefixes has all prefixes of one length.
@@ -77,6 +78,7 @@ func buildLanes(r Registry, outerSpec Spec, depth int) (txn.Selector, []*OptionE
 		exact:       make(map[string]*rule),
 		seed:        mix64(uint64(depth) + 1),
 		splitReason: whyLanesSplitKeys(spec.By, sample),
+		hasUserCode: txn.RunsUserCode(sample),
 	}
 
 	for i := range spec.Lanes {

@@ -26,6 +26,12 @@ type Selector interface {
 	Select(queues []Queue, in SelectorInput) (Route, error)
 }
 
+// RunsUserCode reports whether a selector may call Go code that a user has written.
+func RunsUserCode(s Selector) bool {
+	custom, ok := s.(interface{ RunsUserCode() bool })
+	return ok && custom.RunsUserCode()
+}
+
 // ErrBrokerAbsent is the cause of a selector's refusal when selector_arg names
 // a broker without usable queues. The broker may only be away, so a message
 // that is already committed waits for it.

@@ -53,6 +53,9 @@ type Timing struct {
 	// A kind with a fallback stores no half message for a request that has queued
 	// for this long, or while the broker has owed a reply for this long.
 	FallbackAfter time.Duration
+	// LookupAfter is how long a request waits for the broker or a connection before
+	// it looks its id up, because a repeated request needs neither.
+	LookupAfter time.Duration
 
 	// Local transactions.
 	LocalTimeout   time.Duration // for a run, if the kind sets no timeout
@@ -178,6 +181,7 @@ func DefaultTiming() Timing {
 		RollbackTimeout: time.Second, // an unconfirmed rollback is repeated after a check-back
 
 		FallbackAfter: 50 * time.Millisecond, // the queue of a busy key fills in twice this time
+		LookupAfter:   50 * time.Millisecond, // healthy servers answer sooner
 
 		LocalTimeout: DefaultLocalTimeout,
 		LocalRuns:    6,

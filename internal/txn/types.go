@@ -284,6 +284,7 @@ type Attempt struct {
 	Via         Via
 	Half        Half // with ViaOutbox: only UniqKey and Broker are set, and the offsets are NoHalf
 	WantsLease  bool // with ViaOutbox: this process intends to send the message from memory
+	MayRepeat   bool // its id was not looked up, so the store has to check the id before it does anything else
 	CreatedAt   time.Time
 	RunBy       time.Time // the local transaction runs again only if that run ends before this time; zero: no bound
 

@@ -14,13 +14,6 @@ import (
 // ends a transaction whose result is too large.
 const resultRefused = "TX013"
 
-// Taken reports whether the id of a transaction already has a row.
-func Taken(e *pgconn.PgError) bool { return e.Code == "23505" && isOwnRow(e) }
-
-func isOwnRow(e *pgconn.PgError) bool {
-	return e.SchemaName == "txsvc" && e.TableName == "transactions"
-}
-
 // noTopic is the SQLSTATE with which txsvc.publish refuses a topic that the
 // database does not know.
 const noTopic = "TX020"

@@ -58,7 +58,7 @@ func (s *Decisions) Prepare(ctx context.Context, a *txn.Attempt) txn.Outcome {
 
 	t := rows.Of(a, txn.StatePrepared, time.Time{})
 	for deadline := time.Now().Add(s.db.Timing().ShardKeyTimeout); ; {
-		err = s.db.WriteRow(ctx, &t.ExpiresAt, prepare, args...)
+		err = s.db.WriteBatch(ctx, prepareBatch(a, args, &t.ExpiresAt))
 		if !isKeyHeld(err) || !s.awaitKey(ctx, *holds, deadline) {
 			break
 		}
@@ -75,13 +75,24 @@ func (s *Decisions) Prepare(ctx context.Context, a *txn.Attempt) txn.Outcome {
 		t.DecidedAt = time.Time{}
 		t.ExpiresAt = t.ExpiresAt.UTC()
 		return txn.Outcome{Kind: txn.OutcomePrepared, Transaction: t}
-	case errors.Is(err, pgx.ErrNoRows):
+	case errors.Is(err, pgx.ErrNoRows), rows.IsTaken(err):
 		return s.takenOutcome(ctx, a)
 	case isRefused(err):
 		return failedOutcome(err, "the database failed; nothing was changed")
 	default:
 		return s.settle(ctx, a, err)
 	}
+}
+
+// prepareBatch returns the round trip that runs prepare with the arguments.
+func prepareBatch(a *txn.Attempt, args []any, expiresAt *time.Time) *pgx.Batch {
+	batch := &pgx.Batch{}
+	if a.MayRepeat {
+		batch.Queue(rows.RequireNewID, rows.IDArgs(a.Request.ID)...)
+	}
+	batch.Queue(prepare, args...).QueryRow(func(row pgx.Row) error { return row.Scan(expiresAt) })
+
+	return batch
 }
 
 // isKeyHeld reports whether another prepared transaction holds the shard key.

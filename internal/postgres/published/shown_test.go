@@ -7,6 +7,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
 // Messages that are still in txsvc.published name the first message of their
@@ -50,6 +51,17 @@ func TestKnownIDs(t *testing.T) {
 	if err != nil || !maps.Equal(got, want) {
 		t.Errorf("got %v (%v), want %v", got, err, want)
 	}
+}
+
+// A request cannot take the id of a message that has no row yet.
+func TestRequestWithTheIDOfAMessage(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	a := pgtest.Attempt("orders", publish(e, `'plain', 'k', '{}'`), pgtest.Order)
+	a.MayRepeat = true
+
+	pgtest.WantKind(t, e.Store.Run(t.Context(), a), txn.OutcomeTaken)
+	pgtest.WantKind(t, e.Store.Prepare(t.Context(), pgtest.External(a)), txn.OutcomeTaken)
 }
 
 // A list has a message that moves from txsvc.published to txsvc.transactions

@@ -2,9 +2,13 @@ package rows
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"strconv"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/txsvc/txsvc/internal/postgres"
 )
@@ -21,6 +25,34 @@ const selectKnown = `SELECT r.id FROM unnest($1::text[], $2::bigint[]) AS r (id,
 // selectKnownRows is selectKnown for the usual case that no id can name a
 // published message. PostgreSQL starts it much faster.
 const selectKnownRows = `SELECT id FROM txsvc.transactions WHERE id = ANY ($1)`
+
+// RequireNewID fails if an id has an answer; see IsTaken. PostgreSQL then skips the
+// rest of the round trip. IDArgs returns its arguments.
+const RequireNewID = `SELECT txsvc.require_new_id($1, $2)`
+
+// IDArgs returns the arguments of RequireNewID.
+func IDArgs(id string) []any {
+	if place, ok := placeOf(id); ok {
+		return []any{id, place}
+	}
+	return []any{id, nil}
+}
+
+// RequireNewIDText returns RequireNewID with literals in place of its parameters.
+func RequireNewIDText(id string) string {
+	placeText := "NULL"
+	if place, ok := placeOf(id); ok {
+		placeText = strconv.FormatInt(place, 10)
+	}
+
+	return strings.NewReplacer("$1", Literal(id), "$2", placeText).Replace(RequireNewID)
+}
+
+// IsTaken reports whether RequireNewID or the insert of a row has found its id in use.
+func IsTaken(err error) bool {
+	e, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && e.Code == "23505" && e.SchemaName == "txsvc" && e.TableName == "transactions"
+}
 
 // KnownIDs returns the ids for which Find has an answer; see txn.Store.
 func (s *Table) KnownIDs(ctx context.Context, ids []string) (map[string]bool, error) {

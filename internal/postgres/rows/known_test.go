@@ -1,9 +1,12 @@
 package rows_test
 
 import (
+	"errors"
 	"maps"
+	"strings"
 	"testing"
 
+	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
@@ -22,5 +25,21 @@ func TestKnownIDsOfRows(t *testing.T) {
 	want := map[string]bool{"tx-1": true, "tx-3": true}
 	if !maps.Equal(got, want) {
 		t.Errorf("got the known ids %v, want %v", got, want)
+	}
+}
+
+func TestFindTakesOneRoundTrip(t *testing.T) {
+	t.Parallel()
+	p := pgtest.NewProxy(t)
+	e := pgtest.New(t, pgtest.WithURL(p.Through))
+
+	for _, id := range []string{"tx-1", strings.Repeat("a1", 16), strings.Repeat("A1", 16)} {
+		_, _ = e.Store.Find(t.Context(), id) // prepares the statements
+
+		before := p.Requests()
+		_, err := e.Store.Find(t.Context(), id)
+		if got := p.Requests() - before; got != 1 || !errors.Is(err, txn.ErrNotFound) {
+			t.Errorf("%s: got %v after %d round trips, want not found after 1", id, err, got)
+		}
 	}
 }

@@ -94,9 +94,9 @@ func (s *Table) read(ctx context.Context, id string) (*txn.Transaction, error) {
 	// Marks are read before and after the row, because a mark may be written
 	// and forgotten in between.
 	before := s.marks.lookup(id)
-	t, doubtful, err := scanRow(s.db.Pool().QueryRow(ctx, selectRow, id, txn.MaxResultLimit))
+	t, doubtful, err := s.readRowOrUnsent(ctx, id)
 	if errors.Is(err, pgx.ErrNoRows) {
-		return s.findUnsent(ctx, id)
+		return nil, txn.ErrNotFound
 	}
 	if err != nil {
 		return nil, fmt.Errorf("reading transaction %s: %w", id, err)

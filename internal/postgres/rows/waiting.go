@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -40,47 +39,51 @@ const (
 )
 
 // placeOf extracts the place in txsvc.published from a message id that
-// txsvc.publish has made.
+// txsvc.publish has made. Such an id has 32 hex digits, in upper case.
 func placeOf(id string) (place int64, ok bool) {
 	id = id[strings.LastIndexByte(id, '/')+1:]
+	if len(id) != 32 || strings.ContainsAny(id, "abcdef") {
+		return 0, false
+	}
+
 	raw, err := hex.DecodeString(id)
-	if err != nil || len(raw) != 16 {
+	if err != nil {
 		return 0, false
 	}
 
 	return int64(binary.BigEndian.Uint32(raw[6:]))<<16 | int64(binary.BigEndian.Uint16(raw[14:])), true
 }
 
-// findUnsent returns the unsent message with the id, or txn.ErrNotFound.
-func (s *Table) findUnsent(ctx context.Context, id string) (*txn.Transaction, error) {
+// readRowOrUnsent returns the row with the id, or else the unsent message, or else
+// pgx.ErrNoRows. It takes one round trip. doubtful is as for scanRow.
+func (s *Table) readRowOrUnsent(ctx context.Context, id string) (t *txn.Transaction, doubtful bool, err error) {
 	place, ok := placeOf(id)
 	if !ok {
-		return nil, txn.ErrNotFound
+		return scanRow(s.db.Pool().QueryRow(ctx, selectRow, id, txn.MaxResultLimit))
 	}
 
-	found, err := postgres.Collect(ctx, s.db, scanWaiting, findWaiting, place, id)
-	switch {
-	case err != nil:
-		return nil, fmt.Errorf("reading published message %s: %w", id, err)
-	case len(found) == 0:
-		return s.findArchived(ctx, id)
+	// In this order, the queries cannot miss a message that is sent between them.
+	var unsent []*txn.Transaction
+	batch := &pgx.Batch{}
+	batch.Queue(findWaiting, place, id).Query(func(rows pgx.Rows) (err error) {
+		unsent, err = pgx.CollectRows(rows, scanWaiting)
+		return err
+	})
+
+	var rowErr error
+	batch.Queue(selectRow, id, txn.MaxResultLimit).QueryRow(func(row pgx.Row) error {
+		t, doubtful, rowErr = scanRow(row)
+		return nil // after an error, pgx would prepare the statements again
+	})
+
+	if err := s.db.BatchUnconfirmed(ctx, batch); err != nil {
+		return nil, false, err
+	}
+	if errors.Is(rowErr, pgx.ErrNoRows) && len(unsent) > 0 {
+		return unsent[0], false, nil
 	}
 
-	return found[0], nil
-}
-
-// findArchived looks in txsvc.transactions again, because the message may have been
-// sent between the two queries.
-func (s *Table) findArchived(ctx context.Context, id string) (*txn.Transaction, error) {
-	t, _, err := scanRow(s.db.Pool().QueryRow(ctx, selectRow, id, txn.MaxResultLimit))
-	if errors.Is(err, pgx.ErrNoRows) {
-		return nil, txn.ErrNotFound
-	}
-	if err != nil {
-		return nil, fmt.Errorf("reading transaction %s: %w", id, err)
-	}
-
-	return t, nil
+	return t, doubtful, rowErr
 }
 
 func scanWaiting(row pgx.CollectableRow) (*txn.Transaction, error) {

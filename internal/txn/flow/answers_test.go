@@ -139,6 +139,7 @@ func TestFollowerLeads(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t)
+				w.service.kinds["plain"].caution.requestsLeft.Store(cautiousRequests)
 				tc.hold(w)
 
 				ctx, hangUp := context.WithCancel(t.Context())

@@ -14,8 +14,9 @@ import (
 	"github.com/txsvc/txsvc/internal/txn/metrics"
 )
 
-// This file has the stages of a request, from top to bottom: validate, replay,
-// turn, route, half, local, finish. Budget sets their deadlines.
+// This file has the stages of a request, from top to bottom: validate, turn,
+// route, half, local, finish. Budget sets their deadlines. replay.go says when a
+// repeated request leaves these stages.
 
 // Submit runs one transaction. It returns when the outcome is known, or with
 // StateUnknown when the outcome cannot be found out in time. Once a half
@@ -104,6 +105,7 @@ type submission struct {
 	pass    *gate.Pass
 	sizes   *provenSize
 
+	mayRepeat bool // the client has chosen the id, and the database was not asked about it yet
 	arrivedAt time.Time
 	endTurn   func() // lets the next request of the key begin; safe to repeat; nil without a turn
 }
@@ -144,62 +146,17 @@ func (s *Service) lead(ctx context.Context, flight *flight, r *submission) (t *t
 
 	flight.fingerprint = r.fingerprint
 
-	t, err = s.replay(ctx, r)
-	if t != nil || err != nil {
-		return t, err
-	}
+	t, err = s.replayOrAttempt(ctx, r)
+	s.kinds[r.Kind].caution.observe(t, err)
 
-	return s.attempt(ctx, r)
+	return t, err
 }
 
-// replay returns the answer of an earlier request with the same id, or nil when
-// there is none. If the outcome of an earlier request is still unknown, replay
-// waits a moment for it.
-func (s *Service) replay(ctx context.Context, r *submission) (*txn.Transaction, error) {
-	ctx, cancel := context.WithDeadline(ctx, r.deadlines.replay)
-	defer cancel()
-
-	if s.deliveries.Find(r.ID) == nil && s.lookups.isNew(ctx, s.store, r.ID, s.gate.Working()) {
-		return nil, nil
-	}
-
-	var settleTimeout <-chan time.Time
-	for {
-		// Look for the attempt before the row is read, because an undecided
-		// attempt is forgotten only after its row exists.
-		undecided := s.deliveries.Find(r.ID)
-		t, err := s.store.Find(ctx, r.ID)
-		switch {
-		case err != nil && !errors.Is(err, txn.ErrNotFound):
-			return nil, txn.WithNote(databaseError(err), nothingChanged)
-		case err == nil && !t.Abandoned:
-			updatePendingReasons(t, s.deliveries)
-			return replayAnswer(t, fingerprint.For(r.original, r.kind, t))
-		case undecided == nil:
-			return nil, nil
-		}
-
-		if settleTimeout == nil {
-			settleTimeout = time.After(s.config.Timing.SettleTimeout)
-		}
-		select {
-		case <-undecided.Done():
-			continue
-		case <-settleTimeout:
-		case <-ctx.Done():
-		}
-
-		t = unknownTransaction(undecided)
-		t.Fingerprint = undecided.Fingerprint
-		return replayAnswer(t, r.fingerprint)
-	}
-}
-
-// attempt is one try at a request whose id has no answer yet. If the process
+// attempt is one try at a request whose id has no known answer. If the process
 // dies after any step, a check-back or the dispatcher reads the row and finishes
 // the work: see the diagram in doc.go.
 func (s *Service) attempt(ctx context.Context, r *submission) (*txn.Transaction, error) {
-	// The tag is checked after the replay, because a request that was stored
+	// The tag is no part of the validation, because a request that was stored
 	// before its kind got fixed_tag keeps its answer.
 	if err := r.CheckFixedTag(r.kind); err != nil {
 		return nil, err
@@ -246,18 +203,17 @@ func (s *Service) attempt(ctx context.Context, r *submission) (*txn.Transaction,
 	ctx = context.WithoutCancel(ctx)
 	r.sent = true
 	a.Route = route
-	err = s.prepareMessage(ctx, r, a, writable)
-	if a.Via == txn.ViaHalf {
-		s.metrics.Tracer.Step(ctx, &a.Message, "half message", routedAt, err)
-	}
-	if err != nil {
-		return nil, err
+	earlier, err := s.prepareOrReplay(ctx, r, a, writable)
+	if earlier != nil || err != nil {
+		return earlier, err
 	}
 	storedAt := metrics.Observe(r.metrics.Half, routedAt)
 	s.reached("half-sent")
 
 	// Local: the row is written with the business change, or neither is.
 	ran = true
+	a.MayRepeat = r.mayRepeat
+	r.mayRepeat = false
 	outcome := s.run(ctx, a)
 	s.metrics.Tracer.Step(ctx, &a.Message, "local transaction", storedAt, outcome.Err)
 	ranAt := metrics.Observe(r.metrics.Local, storedAt)

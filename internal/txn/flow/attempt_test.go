@@ -49,7 +49,7 @@ func TestCommitIsEndedAndMarked(t *testing.T) {
 		if !got.Replayed {
 			t.Error("the second answer does not say that it repeats the first")
 		}
-		w.wantNotes()
+		w.wantNotes("half key-2", "reached half-sent", "rollback key-2")
 	})
 }
 
@@ -380,7 +380,7 @@ func TestNoStageOutlastsItsTime(t *testing.T) {
 		within func(txn.Budget) time.Duration
 		code   txn.Code // "": committed and pending
 	}{
-		"replay": {"plain", func(w *world) {
+		"replay": {"handler", func(w *world) {
 			w.find = func(ctx context.Context, _ string) (*txn.Transaction, error) { return nil, hang(ctx) }
 		}, func(b txn.Budget) time.Duration { return b.Replay }, txn.CodeDatabaseUnavailable},
 		"route": {"plain", func(w *world) {

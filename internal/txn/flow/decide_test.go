@@ -54,6 +54,7 @@ func TestPreparedThenCommitted(t *testing.T) {
 	if again, err := w.submit("external", "tx"); err != nil || !again.Replayed || again.State != txn.StatePrepared {
 		t.Errorf("the same request: got %+v, %v, want it prepared, and replayed", again, err)
 	}
+	w.wantNotes("half key-2", "reached half-sent", "rollback key-2")
 
 	wantAnswer(t, w.decide(txn.DecisionCommit, "tx")[0], txn.StateCommitted, txn.DeliveryDelivered)
 	w.wantNotes("reached deciding", "reached decided", "commit key-1", "reached end-answered", "mark")

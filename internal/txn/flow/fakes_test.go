@@ -53,8 +53,8 @@ type world struct {
 
 var testQueue = txn.Queue{Broker: "broker-a", ID: 1}
 
-// newWorld has the kinds plain, ordered, fallback, outbox, external and
-// external-outbox, each with a timeout of five seconds.
+// newWorld has the kinds plain, ordered, fallback, outbox, handler, handler-outbox,
+// external and external-outbox, each with a timeout of five seconds.
 func newWorld(t *testing.T) *world {
 	w := &world{
 		t:         t,
@@ -72,6 +72,11 @@ func newWorld(t *testing.T) *world {
 			k.Local = txn.LocalExternal
 			k.Via = txn.ViaOutbox
 			k.ResultLimit = 20
+		},
+		"handler": func(k *txn.Kind) { k.Local = txn.LocalHandler },
+		"handler-outbox": func(k *txn.Kind) {
+			k.Local = txn.LocalHandler
+			k.Via = txn.ViaOutbox
 		},
 		"fallback": func(k *txn.Kind) { k.Fallback = txn.FallbackOutbox },
 		"outbox":   func(k *txn.Kind) { k.Via = txn.ViaOutbox },
@@ -194,10 +199,29 @@ func (w *world) Run(ctx context.Context, a *txn.Attempt) txn.Outcome {
 	if _, bounded := ctx.Deadline(); bounded || ctx.Done() != nil {
 		w.t.Error("the local transaction can be cancelled, and with it its COMMIT")
 	}
+	if a.MayRepeat && a.Kind.Local == txn.LocalHandler {
+		w.t.Error("a handler runs before its id is looked up")
+	}
+
+	if o, taken := w.checkID(a); taken {
+		return o
+	}
 	if w.run != nil {
 		return w.run(a)
 	}
 	return w.commit(a)
+}
+
+// checkID is the store's own check of an id.
+func (w *world) checkID(a *txn.Attempt) (o txn.Outcome, taken bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	row := w.rows[a.Request.ID]
+	if !a.MayRepeat || row == nil || row.Abandoned {
+		return o, false
+	}
+	return txn.Outcome{Kind: txn.OutcomeTaken, Transaction: new(*row)}, true
 }
 
 // commit writes the attempt's row.
@@ -337,6 +361,9 @@ func (w *world) IsHeld(txn.Waiting, txn.Lease) bool { return w.held }
 func (w *world) WakeAll(txn.Waiting) { w.note("wake all") }
 
 func (w *world) Prepare(_ context.Context, a *txn.Attempt) txn.Outcome {
+	if o, taken := w.checkID(a); taken {
+		return o
+	}
 	if w.prepare != nil {
 		return w.prepare(a)
 	}

@@ -123,20 +123,17 @@ func TestRepeatsUnderLoadRunNothing(t *testing.T) {
 		const requests = 40
 		w := newWorld(t)
 		for n := 0; n < requests; n += 2 {
-			if _, err := w.submit("plain", fmt.Sprint("tx-", n)); err != nil {
+			if _, err := w.submit("handler", fmt.Sprint("tx-", n)); err != nil {
 				t.Fatal(err)
 			}
 		}
 
-		// A slow broker keeps all requests running at once.
-		var halves []string
-		w.sendHalf = func(_ context.Context, m txn.Message) (txn.Half, error) {
-			w.mu.Lock()
-			halves = append(halves, m.TxID)
-			w.mu.Unlock()
-
+		// Slow transactions keep all requests running at once.
+		var runs atomic.Int32
+		w.run = func(a *txn.Attempt) txn.Outcome {
+			runs.Add(1)
 			time.Sleep(time.Millisecond)
-			return txn.Half{UniqKey: m.UniqKey}, nil
+			return w.commit(a)
 		}
 		store := &countingStore{world: w}
 		w.service.store = store
@@ -145,7 +142,7 @@ func TestRepeatsUnderLoadRunNothing(t *testing.T) {
 		for _, first := range []int{1, 0} { // the new ids, and then the repeated ones
 			for n := first; n < requests; n += 2 {
 				posting.Go(func() {
-					got, err := w.submit("plain", fmt.Sprint("tx-", n))
+					got, err := w.submit("handler", fmt.Sprint("tx-", n))
 					if want := n%2 == 0; err != nil || got.Replayed != want {
 						t.Errorf("tx-%d: got %+v (%v), want replayed: %t", n, got, err, want)
 					}
@@ -155,8 +152,8 @@ func TestRepeatsUnderLoadRunNothing(t *testing.T) {
 		}
 		posting.Wait()
 
-		if got := len(halves); got != requests/2 {
-			t.Errorf("got %d half messages, want %d", got, requests/2)
+		if got := runs.Load(); got != requests/2 {
+			t.Errorf("got %d local transactions, want %d", got, requests/2)
 		}
 		if !slices.Contains(slices.Concat(store.queries...), "tx-2") {
 			t.Errorf("got the queries %v, want repeated ids among them", store.queries)

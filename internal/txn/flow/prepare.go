@@ -10,7 +10,14 @@ import (
 // prepareMessage stores the half message of an attempt. The outbox sends the message
 // instead if the kind uses no half messages, if a half message could only wait, or
 // if none can be stored and the kind has a fallback.
-func (s *Service) prepareMessage(ctx context.Context, r *submission, a *txn.Attempt, writable bool) error {
+func (s *Service) prepareMessage(ctx context.Context, r *submission, a *txn.Attempt, writable bool) (err error) {
+	start := time.Now()
+	defer func() {
+		if a.Via == txn.ViaHalf {
+			s.metrics.Tracer.Step(ctx, &a.Message, "half message", start, err)
+		}
+	}()
+
 	if a.Kind.Via == txn.ViaOutbox {
 		s.chooseOutbox(a)
 		return s.checkProxyLimits(ctx, a)
@@ -30,7 +37,7 @@ func (s *Service) prepareMessage(ctx context.Context, r *submission, a *txn.Atte
 	}
 
 	answered := s.watchCall(a, r.endTurn)
-	err := s.storeHalf(ctx, a, r.deadlines.half)
+	err = s.storeHalf(ctx, a, r.deadlines.half)
 	answered()
 
 	switch {
@@ -63,8 +70,8 @@ func (s *Service) fallBack(ctx context.Context, a *txn.Attempt, cause error) {
 }
 
 // checkProxyLimits returns the error of an attempt with a message that the
-// proxy would never take, or nil. It runs after the replay, because a request
-// that was accepted without a proxy must get the same answer behind one.
+// proxy would never take, or nil. It is no part of the validation, because a
+// request that was accepted without a proxy must get the same answer behind one.
 func (s *Service) checkProxyLimits(ctx context.Context, a *txn.Attempt) error {
 	if s.config.Refusals == nil {
 		return nil

@@ -52,6 +52,7 @@ type kindState struct {
 	metrics   *metrics.KindSeries
 	gateGroup *gate.Group
 	sizes     *provenSize
+	caution   *caution
 }
 
 // NewService returns a Service for the given kinds.
@@ -90,6 +91,7 @@ func NewService(
 			metrics:   metrics.ForKind(kind),
 			gateGroup: s.gate.NewGroup(),
 			sizes:     new(provenSize),
+			caution:   new(caution),
 		}
 	}
 	metrics.InFlightLimit.Set(float64(config.MaxInFlight))

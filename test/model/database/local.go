@@ -37,8 +37,20 @@ func (d *Database) open(a *txn.Attempt) (*session, error) {
 	return &session{d: d, e: d.era, a: a, lineKey: a.Kind.Topic + " " + a.Request.ShardKey}, nil
 }
 
-// begin takes the lock of the line, if the kind is ordered.
+// isRepeat reports whether the attempt's id has an answer.
+func (s *session) isRepeat() bool {
+	s.d.mu.Lock()
+	defer s.d.mu.Unlock()
+
+	existing := s.d.rows[s.a.Request.ID]
+	return existing != nil && !existing.Abandoned
+}
+
+// begin checks the id, and takes the lock of the line if the kind is ordered.
 func (s *session) begin() error {
+	if s.a.MayRepeat && s.isRepeat() {
+		return errTaken
+	}
 	if !s.a.Kind.Ordered || s.d.bugs.LineLock {
 		return nil
 	}

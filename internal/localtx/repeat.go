@@ -1,0 +1,52 @@
+package localtx
+
+import (
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/txsvc/txsvc/internal/postgres/rows"
+)
+
+// If an attempt may repeat an earlier request, its first round trip begins with
+// rows.RequireNewID. So a repeated request takes no lock and runs none of its SQL.
+//
+// The check stays outside of a transaction with a single snapshot. It would take
+// that snapshot too early, and make serializable transactions conflict.
+
+const beginReadCommitted = `BEGIN ISOLATION LEVEL READ COMMITTED`
+
+// queueCheckedBegin adds BEGIN, the check of the id if the attempt needs it, and
+// the settings: calls of set_config, with commas between, or "".
+func (r *run) queueCheckedBegin(queries *pgx.Batch, settings string) {
+	id := r.attempt.Request.ID
+	checksWithin := r.attempt.MayRepeat && !r.hasSnapshot()
+
+	if r.attempt.MayRepeat && !checksWithin {
+		queries.Queue(beginReadCommitted)
+		queries.Queue(rows.RequireNewID, rows.IDArgs(id)...)
+		queries.Queue(`COMMIT`)
+	}
+
+	queries.Queue(r.begin())
+
+	switch {
+	case checksWithin && settings != "": // one statement costs less than two
+		queries.Queue(rows.RequireNewID+`, `+settings, rows.IDArgs(id)...)
+	case checksWithin:
+		queries.Queue(rows.RequireNewID, rows.IDArgs(id)...)
+	case settings != "":
+		queries.Queue(`SELECT ` + settings)
+	}
+}
+
+// checkIDBefore returns the text of a round trip that checks the id, if the
+// attempt needs it, and then runs sql.
+func (r *run) checkIDBefore(sql string) string {
+	if !r.attempt.MayRepeat {
+		return sql
+	}
+
+	check := rows.RequireNewIDText(r.attempt.Request.ID)
+	return strings.Join([]string{beginReadCommitted, check, `COMMIT`, sql}, "; ")
+}

@@ -1,0 +1,125 @@
+package flow
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+func (w *world) mustSubmit(kind, id string) *txn.Transaction {
+	w.t.Helper()
+	got, err := w.submit(kind, id)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return got
+}
+
+func TestNewIDAddsNoRoundTrip(t *testing.T) {
+	const trip = time.Millisecond
+	for kind, want := range map[string]time.Duration{
+		"plain": trip, "ordered": trip, "fallback": trip, "external": trip, "handler": trip, // the half message
+		"outbox": 0, "external-outbox": 0,
+		"handler-outbox": trip, // the lookup, which has nothing to travel with
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t)
+			w.find = func(context.Context, string) (*txn.Transaction, error) {
+				time.Sleep(trip)
+				return nil, txn.ErrNotFound
+			}
+			w.sendHalf = func(_ context.Context, m txn.Message) (txn.Half, error) {
+				time.Sleep(trip)
+				return txn.Half{UniqKey: m.UniqKey}, nil
+			}
+
+			if got := <-w.submitInBackground(newRequest(kind, "tx-1")); got.err != nil || got.took != want {
+				t.Errorf("%s: got %v after %s, want an answer after %s", kind, got.err, got.took, want)
+			}
+		})
+	}
+}
+
+// userSelector stands for a selector that a user has written.
+type userSelector struct{ txn.Selector }
+
+func (userSelector) RunsUserCode() bool { return true }
+
+// A repeated request gets its answer whatever holds a new one up, and leaves no half message.
+func TestRepeatPassesObstacles(t *testing.T) {
+	slowBroker := func(w *world) {
+		w.sendHalf = func(_ context.Context, m txn.Message) (txn.Half, error) {
+			time.Sleep(2 * time.Second)
+			return txn.Half{UniqKey: m.UniqKey}, nil
+		}
+	}
+	rolledBack := []string{"half key-2", "rollback key-2"}
+
+	for name, tc := range map[string]struct {
+		kind     string
+		obstruct func(w *world)
+		took     time.Duration
+		notes    []string
+	}{
+		"slow broker":         {"plain", slowBroker, 50 * time.Millisecond, rolledBack},
+		"slow broker with Go": {"handler", slowBroker, 0, rolledBack},
+		"no queue": {"plain", func(w *world) {
+			w.route = func(context.Context) (txn.Route, error) {
+				return txn.Route{}, txn.BrokerUnavailable(nil, "no queue")
+			}
+		}, 0, nil},
+		"held key":        {"ordered", func(w *world) { _, _ = w.service.turns.join(turnKey{"orders", "acme"}) }, 0, nil},
+		"user's selector": {"plain", func(w *world) { w.service.kinds["plain"].kind.Selector = userSelector{} }, 0, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorld(t)
+				w.mustSubmit(tc.kind, "tx-1")
+				w.notes()
+				tc.obstruct(w)
+
+				got := <-w.submitInBackground(newRequest(tc.kind, "tx-1"))
+				if got.err != nil || !got.t.Replayed || got.took != tc.took {
+					t.Errorf("got %+v, %v after %s; want the first answer after %s", got.t, got.err, got.took, tc.took)
+				}
+
+				time.Sleep(time.Minute)
+				w.wantNotes(tc.notes...)
+			})
+		})
+	}
+}
+
+// A wave of retries wastes one half message, and few later requests pay for it.
+func TestWaveOfRepeats(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		for n := range 50 {
+			w.mustSubmit("plain", fmt.Sprint("old-", n))
+		}
+		w.notes()
+
+		for n := range 50 {
+			if !w.mustSubmit("plain", fmt.Sprint("old-", n)).Replayed {
+				t.Errorf("request %d ran again", n)
+			}
+		}
+		w.wantNotes("half key-51", "reached half-sent", "rollback key-51")
+
+		lookups := 0
+		w.find = func(context.Context, string) (*txn.Transaction, error) {
+			lookups++
+			return nil, txn.ErrNotFound
+		}
+		for n := range 50 {
+			w.mustSubmit("plain", fmt.Sprint("new-", n))
+		}
+		if lookups != 8 {
+			t.Errorf("got %d lookups of new ids, want 8", lookups)
+		}
+	})
+}
