@@ -77,7 +77,7 @@ bench: ## compare the service with handlers that send no messages (see docs/benc
 
 bench-quick: ## the same in three minutes, with fewer contenders and shorter turns
 	go build -o bin/bench ./test/bench
-	@exec bin/bench -only plain,sql,go,ordered,outbox -rounds 3 -duration 2s -warm 1s -cold 3s -rates 0.5 -open-rounds 1 -linger 5s $(BENCH)
+	@exec bin/bench -only plain,sql,go,ordered,outbox -rounds 3 -duration 2s -warm 1s -cold 3s -rates 0.5 -open-rounds 1 -network 0 -linger 5s $(BENCH)
 
 bench-incidents: ## check in a few minutes that the service catches up after incidents; BENCH="-incidents all -ways all" takes about an hour
 	go build -o bin/bench ./test/bench

@@ -82,6 +82,10 @@ func run(ctx context.Context, o options) (*results, error) {
 		return nil, err
 	}
 
+	if err := b.delayedLoop(ctx); err != nil {
+		return nil, err
+	}
+
 	b.stopAll()
 	if err := b.verify(ctx); err != nil {
 		return nil, err

@@ -147,3 +147,12 @@ func (d *deployment) address(n int) string {
 		return p.address
 	}
 }
+
+// delayBroker delays the service's calls to the broker.
+func (d *deployment) delayBroker(ctx context.Context) (err error) {
+	proxies := &network{}
+	d.onClose(proxies.close)
+
+	d.nameserver, err = proxies.proxyBroker(ctx, d.nameserver, copyLate(d.delay), copyPlain)
+	return err
+}

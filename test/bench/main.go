@@ -40,6 +40,7 @@ type options struct {
 	Connections int           `json:"connections"`
 	Rates       string        `json:"rates"`
 	OpenRounds  int           `json:"open_rounds"`
+	Delay       time.Duration `json:"delay"`
 	Linger      time.Duration `json:"linger"`
 	JSON        string        `json:"-"`
 	SVG         string        `json:"-"`
@@ -76,6 +77,8 @@ func measure(ctx context.Context, args []string) error {
 	flags.StringVar(&o.Rates, "rates", "0.25,0.5,0.75",
 		"rates of the open loop, as parts of what each contender reached in the closed loop; empty: no open loop")
 	flags.IntVar(&o.OpenRounds, "open-rounds", 3, "rounds of the open loop, for each rate")
+	flags.DurationVar(&o.Delay, "network", time.Millisecond,
+		"in each direction to PostgreSQL and the broker, for further rounds with one connection; 0: no such rounds")
 	flags.DurationVar(&o.Linger, "linger", 40*time.Second,
 		"how long after the last answer the topics are read, because copies may come late")
 	flags.BoolVar(&o.NoVerify, "no-verify", false, "do not compare answers, rows and messages at the end")

@@ -29,6 +29,7 @@ func TestShortRun(t *testing.T) {
 		Connections: 8,
 		Rates:       "0.5",
 		OpenRounds:  1,
+		Delay:       5 * time.Millisecond,
 		Root:        "../..",
 		JSON:        filepath.Join(dir, "bench.json"),
 		SVG:         filepath.Join(dir, "bench.svg"),
@@ -41,6 +42,11 @@ func TestShortRun(t *testing.T) {
 
 	for _, c := range r.Contenders {
 		checkFloor(t, &c)
+
+		roundTrips := map[string]float64{"plain": 1, "sql": 3, "outbox": 1}[c.Name]
+		if got, least := c.Delayed[0].P50, roundTrips*milliseconds(2*o.Delay); got < least {
+			t.Errorf("%s: got %g ms across the network, want at least %g", c.Name, got, least)
+		}
 	}
 
 	var text strings.Builder

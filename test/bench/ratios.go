@@ -12,6 +12,8 @@ var comparisons = [][2]string{
 	{"sql", "noid"},
 	{"sql", "java"},
 	{"batch", "java"},
+	{"outbox", "java"},
+	{"outbatch", "java"},
 	{"ordered", "sql"},
 	{"outbox", "plain"},
 	{"go", "strict"},
@@ -78,11 +80,11 @@ type comparison struct {
 	Quotients *quotients `json:"quotients"` // nil: one side was not measured
 }
 
-// compare returns the comparisons of the contenders.
-func compare(list []*contender) (all []comparison) {
+// compare returns the comparisons of the contenders in the turns that pick returns.
+func compare(list []*contender, pick func(*contender) []turn) (all []comparison) {
 	turns := make(map[string][]turn)
 	for _, c := range list {
-		turns[c.name] = c.closed()
+		turns[c.name] = pick(c)
 	}
 
 	for _, pair := range comparisons {

@@ -21,17 +21,19 @@ type results struct {
 	Machine    machine      `json:"machine"`
 	Contenders []outcome    `json:"contenders"`
 	Compared   []comparison `json:"compared"`
+	Delayed    []comparison `json:"compared_with_delay"`
 }
 
 // outcome has the results for one contender: all turns, and their medians.
 type outcome struct {
-	Name   string           `json:"name"`
-	Does   string           `json:"does"`
-	Keys   int              `json:"keys"`
-	Closed summary          `json:"closed"`
-	Open   []summary        `json:"open,omitempty"`
-	Found  *verify.Findings `json:"verified,omitempty"`
-	Turns  []turn           `json:"turns"`
+	Name    string           `json:"name"`
+	Does    string           `json:"does"`
+	Keys    int              `json:"keys"`
+	Closed  summary          `json:"closed"`
+	Open    []summary        `json:"open,omitempty"`
+	Found   *verify.Findings `json:"verified,omitempty"`
+	Turns   []turn           `json:"turns"`
+	Delayed []turn           `json:"turns_with_delay,omitempty"`
 
 	ours bool // it is the service, and not another program
 }
@@ -76,13 +78,14 @@ func (r *results) add(list []*contender) {
 
 	for _, c := range list {
 		o := outcome{
-			Name:   c.name,
-			Does:   c.description,
-			Keys:   c.keys,
-			Found:  c.found,
-			Turns:  c.turns,
-			Closed: summarize(c.closed()),
-			ours:   c.kind != "",
+			Name:    c.name,
+			Does:    c.description,
+			Keys:    c.keys,
+			Found:   c.found,
+			Turns:   c.turns,
+			Delayed: c.delayed,
+			Closed:  summarize(c.closed()),
+			ours:    c.kind != "",
 		}
 		o.Closed.OfPlain = quotientsOf(c.closed(), plain.closed())
 		o.Closed.OfOther = quotientsOf(c.closed(), c.against)
@@ -95,7 +98,8 @@ func (r *results) add(list []*contender) {
 		r.Contenders = append(r.Contenders, o)
 	}
 
-	r.Compared = compare(list)
+	r.Compared = compare(list, (*contender).closed)
+	r.Delayed = compare(list, func(c *contender) []turn { return c.delayed })
 }
 
 func summarize(turns []turn) summary {
@@ -227,6 +231,7 @@ func (r *results) text() string {
 		_ = w.Flush()
 	}
 
+	r.appendDelayed(&b)
 	r.appendFindings(&b)
 	return b.String()
 }

@@ -17,6 +17,13 @@ create schema bench_strict;
 create table bench_strict.orders (like public.orders including all);
 create table bench_strict.order_items (like public.order_items including all,
   foreign key (order_id) references bench_strict.orders (id) on delete cascade);
+
+-- Most real databases have functions like these, which no request calls.
+create function bench.next_number() returns int language sql as $$ /* create a number */ select 1 $$;
+create function bench.add_archive(name text) returns void language plpgsql as $$
+begin
+  execute format('create table bench.%I (like bench.plain_tx)', name);
+end $$;
 `
 
 // notesTable creates the table for the business changes of one contender, whose

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/url"
 	"slices"
 	"sync"
 	"time"
@@ -14,24 +15,49 @@ import (
 	"github.com/txsvc/txsvc/test/harness/proxy"
 )
 
-// delayBroker puts a delaying proxy before the broker. The service learns that
-// proxy's address from a second proxy, which stands before the name server.
-func (d *deployment) delayBroker(ctx context.Context) error {
-	broker, err := d.topic.brokerAddress(ctx)
-	if err != nil {
-		return err
-	}
+// network puts proxies before the servers. The zero value is ready.
+type network struct{ closers []func() }
 
-	delayed, err := d.startProxy(ctx, broker, copyLate(d.delay), copyPlain)
-	if err != nil {
-		return err
+func (n *network) close() {
+	for _, closeProxy := range n.closers {
+		closeProxy()
 	}
-
-	d.nameserver, err = d.startProxy(ctx, d.nameserver, copyPlain, copyReplacing(broker, delayed))
-	return err
 }
 
-func (d *deployment) startProxy(ctx context.Context, target string, requests, replies copier) (string, error) {
+// proxyBroker puts a proxy before the broker. Clients learn that proxy's address
+// from a second proxy before the name server, whose address it returns.
+func (n *network) proxyBroker(ctx context.Context, nameserver string, requests, replies copier) (string, error) {
+	reader := &topicReader{nameserver: nameserver}
+	defer reader.disconnect(ctx)
+
+	if err := reader.connect(ctx); err != nil {
+		return "", err
+	}
+	broker, err := reader.brokerAddress(ctx)
+	if err != nil {
+		return "", err
+	}
+
+	proxied, err := n.startProxy(ctx, broker, requests, replies)
+	if err != nil {
+		return "", err
+	}
+
+	return n.startProxy(ctx, nameserver, copyPlain, copyReplacing(broker, proxied))
+}
+
+// proxyDatabase puts a proxy before PostgreSQL, and returns the URL that uses it.
+func (n *network) proxyDatabase(ctx context.Context, databaseURL string, both copier) (string, error) {
+	u, err := url.Parse(databaseURL)
+	if err != nil {
+		return "", err
+	}
+
+	u.Host, err = n.startProxy(ctx, u.Host, both, both)
+	return u.String(), err
+}
+
+func (n *network) startProxy(ctx context.Context, target string, requests, replies copier) (string, error) {
 	p, err := proxy.New(ctx, target, proxy.Hooks[*link]{Open: func(client, server net.Conn) *link {
 		return &link{client: client, server: server, requests: requests, replies: replies}
 	}})
@@ -39,7 +65,7 @@ func (d *deployment) startProxy(ctx context.Context, target string, requests, re
 		return "", err
 	}
 
-	d.onClose(p.Close)
+	n.closers = append(n.closers, p.Close)
 	return p.Addr(), nil
 }
 
