@@ -3,6 +3,7 @@ package repo
 import (
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -56,7 +57,6 @@ func TestReadmeFigures(t *testing.T) {
 		requests = "docs/benchmark.md#http-requests"
 		backlog  = "docs/benchmark.md#messages-that-are-published-in-sql"
 		powerCut = "docs/faults.md#beside-java-and-debezium"
-		faults   = "docs/faults.md#results"
 	)
 
 	at := func(section, row string, column int) string { return cell(t, section, row, column) }
@@ -65,14 +65,77 @@ func TestReadmeFigures(t *testing.T) {
 		at(backlog, "backlog, messages", 1), at(backlog, "backlog, messages", 2),
 		at(powerCut, "txsvc", 1), at(powerCut, "txsvc", 3), at(powerCut, "Java", 3), at(powerCut, "Debezium", 3),
 		at(powerCut, "txsvc", 4), at(powerCut, "Java", 4), at(powerCut, "Debezium", 4),
-		at(faults, "the six ways", 1), at(faults, "the six ways", 4),
-		at(faults, "package `producer`", 3), at(faults, "behind a proxy", 3), at(faults, "behind a proxy", 4),
 	}
 
 	_, table, _ := strings.Cut(manual.Text(t, root+readme), "\n|")
 	if got := number.FindAllString(link.ReplaceAllString(table, ""), -1); !slices.Equal(got, want) {
 		t.Errorf("%s: got the figures %q, want %q", readme, got, want)
 	}
+}
+
+// TestReadmeFaults: the README reports the fault run, and the slowest recovery
+// from a broker's outage.
+func TestReadmeFaults(t *testing.T) {
+	const (
+		readme    = "README.md#tested-under-faults"
+		faults    = "docs/faults.md#results"
+		incidents = "docs/benchmark.md#incidents"
+	)
+
+	if lost := cell(t, faults, "the six ways", 3); lost != "0" {
+		t.Errorf("%s: got %s lost messages, want 0, as the README says", faults, lost)
+	}
+
+	want := []string{cell(t, faults, "the six ways", 1), largest(t, incidents, "broker down for 60 s")}
+	text := link.ReplaceAllString(manual.Text(t, root+readme), "")
+	if got := number.FindAllString(text, -1); !slices.Equal(got, want) {
+		t.Errorf("%s: got the figures %q, want %q", readme, got, want)
+	}
+}
+
+// TestReadmeSpringCall: the README shows an example of docs/java.md, and
+// TestSpring in test/e2e runs the call in that example.
+func TestReadmeSpringCall(t *testing.T) {
+	const tested = "clients/spring/shop/src/test/java/shop/SwitchTest.java"
+
+	shown := manual.Blocks(t, root+"README.md", "java")
+	if len(shown) != 1 || !slices.Contains(manual.Blocks(t, root+"docs/java.md", "java"), shown[0]) {
+		t.Fatalf("got the examples %q, want one that is in docs/java.md", shown)
+	}
+
+	call := regexp.MustCompile(`txsvc\.publish\(.*`).FindString(shown[0])
+	if call == "" || !strings.Contains(string(readFile(t, tested)), call) {
+		t.Errorf("got the call %q, want one that is in %s", call, tested)
+	}
+}
+
+// largest returns the largest figure in the table column that has this title.
+func largest(t *testing.T, section, title string) string {
+	t.Helper()
+
+	header, rows, found := strings.Cut(manual.Text(t, root+section), "| "+title+" |")
+	if !found {
+		t.Fatalf("%s: got no column %q", section, title)
+	}
+	column := strings.Count(header[strings.LastIndex(header, "\n")+1:], "|") + 1
+	rows, _, _ = strings.Cut(strings.TrimSpace(rows), "\n\n")
+	_, rows, _ = strings.Cut(rows, "---|\n")
+
+	var figure string
+	var highest float64
+	for row := range strings.Lines(rows) {
+		text := strings.TrimSpace(strings.Split(row, "|")[column])
+		value, err := strconv.ParseFloat(text, 64)
+		if err != nil {
+			t.Fatalf("%s: got %q in the column %q, want a figure", section, text, title)
+		}
+
+		if value > highest {
+			figure, highest = text, value
+		}
+	}
+
+	return figure
 }
 
 // cell returns one column of the table rows that begin with the given text. If
