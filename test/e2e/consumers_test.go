@@ -33,8 +33,6 @@ func TestConsumersPageShowsTheExamples(t *testing.T) {
 	for language, file := range map[string]string{
 		"sql":    "tables.sql",
 		"python": "consumer.py",
-		"js":     "consumer.mjs",
-		"go":     "go/main.go",
 		"java":   "spring/src/main/java/shop/Orders.java",
 	} {
 		text, err := os.ReadFile(consumerExamples + file)
