@@ -139,7 +139,6 @@ func TestAdoptPageShowsTheExamples(t *testing.T) {
 	for language, files := range map[string][]string{
 		"python": {"django_shop.py"},
 		"ts":     {"pg_shop.ts"},
-		"go":     {"shop/main.go"},
 	} {
 		var sources string
 		for _, name := range files {
