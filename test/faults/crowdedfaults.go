@@ -2,13 +2,13 @@ package faults
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
-	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 var crowdedFaults = []fault{
@@ -70,18 +70,12 @@ func (w *world) crowd(ctx context.Context, messages, rows int) error {
 	return nil
 }
 
-// crowdedTimeout is how long awaitAdopted waits for the delivery of messages that
-// were pending at the crash. The fault runs alone, because each restart of a
-// broker holds that broker's messages until its queues are compared.
-const crowdedTimeout = 2 * time.Minute
-
 func crowdedCrash(r *rand.Rand) event {
 	down := between(r, 0, 3*time.Second)
 
 	return event{
 		detail:   fmt.Sprintf("down for %s", down),
 		reserves: append(eachReplica(partReplica), partBeside),
-		alone:    true,
 		length:   down + 15*time.Second,
 		run: func(ctx context.Context, w *world) (string, error) {
 			victims := append(w.sideProcesses(), w.replicas...)
@@ -93,7 +87,7 @@ func crowdedCrash(r *rand.Rand) event {
 				return "", err
 			}
 
-			left, took, err := awaitAdopted(ctx, killed, w.pendingBefore)
+			left, took, err := w.awaitAdopted(ctx, killed, w.pendingBefore)
 			if err != nil || left == 0 {
 				return "", err
 			}
@@ -110,31 +104,30 @@ func (w *world) pendingBefore(ctx context.Context, before time.Time) (n int, err
 	return n, err
 }
 
-// awaitAdopted waits until every transaction from before the crash is delivered,
-// and fails after crowdedTimeout. It returns the largest number of messages that
-// waited at the same time.
-func awaitAdopted(
+// awaitAdopted waits until every transaction from before the crash is delivered.
+// It returns the largest number of messages that waited at the same time.
+func (w *world) awaitAdopted(
 	ctx context.Context, killed time.Time, pendingBefore func(context.Context, time.Time) (int, error),
 ) (maxPending int, took time.Duration, err error) {
 	started := time.Now()
 
-	for pause.For(ctx, 200*time.Millisecond) {
+	err = w.active.awaitRecovery(ctx, settleTimeout, func() error {
 		pending, err := pendingBefore(ctx, killed)
-		maxPending = max(maxPending, pending)
 		if pending > 0 {
+			maxPending = max(maxPending, pending)
 			took = time.Since(started)
-			err = fmt.Errorf("%d messages from before the crash are pending", pending)
-		}
-
-		if err != nil && time.Since(started) >= crowdedTimeout {
-			return maxPending, took, fmt.Errorf("after %s: %w", crowdedTimeout, err)
+			return fmt.Errorf("%d messages from before the crash are pending", pending)
 		}
 
 		// Rows turn pending only when a replica adopts them.
 		allAdopted := time.Since(started) > took+5*time.Second && time.Since(killed) > 15*time.Second
-		if err == nil && allAdopted {
-			break
+		if err == nil && !allAdopted {
+			return errors.New("the replicas may still adopt messages")
 		}
+		return err
+	})
+	if err != nil && ctx.Err() == nil {
+		return maxPending, took, fmt.Errorf("%s after the last fault: %w", settleTimeout, err)
 	}
 
 	return maxPending, took, nil

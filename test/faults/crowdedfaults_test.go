@@ -12,15 +12,27 @@ import (
 func TestCrowdedCrashFailsWhenItsTimeIsOver(t *testing.T) {
 	for _, tc := range []struct {
 		pendingFor time.Duration
+		otherFault time.Duration
 		queryErr   error
 		want       string
 	}{
 		{pendingFor: time.Minute, want: "<nil>"},
-		{pendingFor: time.Hour, want: "after 2m0s: 7 messages from before the crash are pending"},
-		{queryErr: errors.New("no database"), want: "after 2m0s: no database"},
+		{pendingFor: time.Hour, want: "2m0s after the last fault: 7 messages from before the crash are pending"},
+		{pendingFor: 6 * time.Minute, otherFault: 5 * time.Minute, want: "<nil>"},
+		{
+			pendingFor: 8 * time.Minute,
+			otherFault: 5 * time.Minute,
+			want:       "2m0s after the last fault: 7 messages from before the crash are pending",
+		},
+		{queryErr: errors.New("no database"), want: "2m0s after the last fault: no database"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			_, _, err := awaitAdopted(t.Context(), time.Now(), func(_ context.Context, killed time.Time) (int, error) {
+			w := new(world)
+			w.active.begin() // the crash
+			w.active.begin()
+			time.AfterFunc(tc.otherFault, w.active.end)
+
+			_, _, err := w.awaitAdopted(t.Context(), time.Now(), func(_ context.Context, killed time.Time) (int, error) {
 				if time.Since(killed) < tc.pendingFor {
 					return 7, nil
 				}

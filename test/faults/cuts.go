@@ -109,8 +109,8 @@ func (w *world) keepDelivered(ctx context.Context, messages []remoting.Message) 
 	}), err
 }
 
-// repairTimeout is how long a fault waits for a repair. The check of the round
-// reports the messages that are still missing.
+// repairTimeout is how long a fault waits for a repair, from the end of the last
+// fault. The check of the round reports the messages that are still missing.
 const repairTimeout = 90 * time.Second // the hold for the groups takes up to 50 s of it
 
 // awaitRepaired waits until the broker's queues lack no more than maxMissing of
@@ -133,7 +133,7 @@ func (w *world) awaitRepaired(ctx context.Context, broker string, lost []remotin
 		}
 	}
 
-	return retry(ctx, repairTimeout, func() error {
+	return w.active.awaitRecovery(ctx, repairTimeout, func() error {
 		// Each pass ends at the first queue that has nothing new, so that
 		// waiting costs little.
 		for _, q := range missing {

@@ -25,7 +25,6 @@ type event struct {
 	fault    string
 	detail   string        // the parameters as text, for logs and reports
 	reserves []string      // the servers, replicas and links that no other event may touch meanwhile
-	alone    bool          // no other event may run meanwhile
 	length   time.Duration // the expected duration, for the plan
 	// run injects the fault, waits, and repairs what it has broken, even if ctx
 	// ends. proof describes an observed effect, such as "3 sessions ended", or

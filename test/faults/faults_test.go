@@ -100,27 +100,6 @@ func TestSchedule(t *testing.T) {
 	}
 }
 
-// An event that runs alone waits for all others, and they wait for it.
-func TestScheduleOfEventThatRunsAlone(t *testing.T) {
-	t.Parallel()
-	s := newSchedule([]plannedEvent{
-		{event: event{fault: "before", reserves: []string{"a"}}},
-		{event: event{fault: "alone", reserves: []string{"b"}, alone: true}},
-		{event: event{fault: "after", reserves: []string{"a"}}},
-	})
-
-	for _, want := range []string{"before", "alone", "after"} {
-		e, _ := s.take()
-		if e.fault != want {
-			t.Fatalf("took %q, want %q", e.fault, want)
-		}
-		if other, ok := s.take(); ok {
-			t.Fatalf("took %q while %q runs", other.fault, want)
-		}
-		s.release(e)
-	}
-}
-
 func TestOptions(t *testing.T) {
 	t.Parallel()
 	for name, o := range map[string]Options{

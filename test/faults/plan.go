@@ -66,11 +66,10 @@ func splitRounds(all []plannedEvent, length time.Duration) [][]plannedEvent {
 }
 
 // schedule hands out the events of a round in order. It postpones an event
-// while another one has reserved any of its parts, or either has to run alone.
+// while another one has reserved any of its parts.
 type schedule struct {
-	left      []plannedEvent
-	held      map[string]bool
-	exclusive bool // an event runs alone
+	left []plannedEvent
+	held map[string]bool
 }
 
 func newSchedule(round []plannedEvent) *schedule {
@@ -84,7 +83,6 @@ func (s *schedule) take() (plannedEvent, bool) {
 			continue
 		}
 
-		s.exclusive = e.alone
 		for _, part := range e.reserves {
 			s.held[part] = true
 		}
@@ -95,14 +93,10 @@ func (s *schedule) take() (plannedEvent, bool) {
 }
 
 func (s *schedule) mustWait(e plannedEvent) bool {
-	if s.exclusive || e.alone && len(s.held) > 0 {
-		return true
-	}
 	return slices.ContainsFunc(e.reserves, func(part string) bool { return s.held[part] })
 }
 
 func (s *schedule) release(e plannedEvent) {
-	s.exclusive = false
 	for _, part := range e.reserves {
 		delete(s.held, part)
 	}

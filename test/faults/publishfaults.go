@@ -34,7 +34,7 @@ func publishLoad(run string, seed uint64, sessions int) verify.PublishLoad {
 		Run:       run,
 		Seed:      seed,
 		Sessions:  sessions,
-		Duration:  time.Hour,
+		Duration:  untilCancelled,
 		Keys:      200,
 		Topics:    publishedTopics,
 		Triggers:  true,

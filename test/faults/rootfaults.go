@@ -111,6 +111,12 @@ func clockSkew(r *rand.Rand) event {
 				"LD_PRELOAD=" + library, "FAKETIME=" + skew, "FAKETIME_DONT_FAKE_MONOTONIC=1",
 				"DONT_FAKE_MONOTONIC=1", "FAKETIME_FORCE_MONOTONIC_FIX=0",
 			}
+			defer func() {
+				if caughtUp := time.Now().Add(offset); caughtUp.After(w.clocksCaughtUp[i]) {
+					w.clocksCaughtUp[i] = caughtUp
+				}
+			}()
+
 			return "", w.withBrokerConfig(i, nil, env, func() error {
 				pause.For(ctx, held)
 				return nil

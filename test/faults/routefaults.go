@@ -109,7 +109,7 @@ func brokerGone(r *rand.Rand) event {
 				return "", err
 			}
 
-			err = retry(detached, settleTimeout, func() error {
+			err = w.active.awaitRecovery(detached, settleTimeout, func() error {
 				waiting := 0
 				err := w.db.QueryRow(detached, `SELECT count(*) FROM txsvc.transactions
 					WHERE delivery = 'pending' AND broker = $1`, name).Scan(&waiting)

@@ -252,7 +252,9 @@ func (w *world) runEvent(ctx context.Context, number int, e plannedEvent, t *tri
 		watch := w.watch(e.fault)
 
 		w.log.InfoContext(ctx, "fault", "round", number, "fault", e.fault, "detail", e.detail, "repeat", repeat)
+		w.active.begin()
 		proof, err := e.run(context.WithValue(ctx, watchKey{}, watch), w)
+		w.active.end()
 		if err != nil {
 			return err
 		}

@@ -106,7 +106,8 @@ func (w *world) finishLoads(ctx context.Context, result *Result) error {
 	// The shop has no rows that say what is pending. Messages of a killed
 	// process wait for a check-back. A broker whose clock was ahead asks about
 	// nothing until its clock has caught up with its oldest half message.
-	for until := time.Now().Add(maxBrokerSkew + settleTimeout); time.Now().Before(until); pause.For(ctx, time.Second) {
+	ahead := max(time.Until(slices.MaxFunc(w.clocksCaughtUp[:], time.Time.Compare)), 0)
+	for until := time.Now().Add(ahead + settleTimeout); time.Now().Before(until); pause.For(ctx, time.Second) {
 		if c, err := w.compare(ctx, w.shopLedger(), excuses{cuts: w.cuts.all()}); err == nil && c.Lost == 0 {
 			break
 		}

@@ -46,6 +46,10 @@ const (
 	steadySessions = 8
 )
 
+// untilCancelled is the duration of a load that its round ends. A round can take
+// much longer than planned, because faults wait for each other.
+const untilCancelled = 30 * 24 * time.Hour
+
 // retryFor is how long a client repeats a request. It is short, because
 // otherwise all clients would soon wait for the broken part.
 const retryFor = 6 * time.Second
@@ -58,7 +62,7 @@ func newTrial(ctx context.Context, w *world, o Options, number int) (t *trial, e
 		Seed:           o.Seed + uint64(number),
 		Kinds:          loads(kinds),
 		Keys:           keyCount,
-		Duration:       time.Hour, // the round cancels the load earlier
+		Duration:       untilCancelled,
 		Rate:           o.Rate,
 		Concurrency:    o.Concurrency,
 		RequestTimeout: 15 * time.Second,

@@ -35,34 +35,36 @@ const (
 
 // world has the servers and the replicas. It reaches the servers without the proxies.
 type world struct {
-	dir           string
-	stack         *devstack.Stack
-	group         *rig.Group // the replicated broker; nil if the plan has no fault for it
-	pair          *rig.Group // see pairName
-	consumers     *consumers.Process
-	disk          *smallDisk        // the disk of the second broker; nil if it is not possible or not needed
-	primary       *rig.Server       // the database server that accepts writes
-	standby       *rig.Server       // runs only during the faults of standbys
-	writableURL   string            // leads to the server that accepts writes
-	firstDatabase string            // address of the server that accepts writes at the start
-	proxy         *rig.Proxy        // RocketMQ's proxy, in front of all brokers
-	slave         *devstack.Process // runs only during slaveComesAndGoes
-	standIn       *devstack.Process // runs only during masterMoves; nil if the plan does not have that fault
-	standInAddr   string
-	replicas      []*replica
-	shop          *replica     // the program with package producer
-	proxied       *replica     // the replica of another service, behind RocketMQ's proxy
-	participant   *participant // the participant of external transactions
-	foreign       *replica     // another service in the same producer group; runs only during sharedGroup
-	db            *pgxpool.Pool
-	proxiedDB     *pgxpool.Pool
-	mq            *remoting.Client
-	tallies       map[Way]*tally
-	cuts          cuts
-	refilling     atomic.Bool // decoys are taking lost offsets, so the other producer waits
-	retires       bool        // the plan declares brokers gone
-	log           *slog.Logger
-	closers       []func()
+	dir            string
+	stack          *devstack.Stack
+	group          *rig.Group // the replicated broker; nil if the plan has no fault for it
+	pair           *rig.Group // see pairName
+	consumers      *consumers.Process
+	disk           *smallDisk        // the disk of the second broker; nil if it is not possible or not needed
+	primary        *rig.Server       // the database server that accepts writes
+	standby        *rig.Server       // runs only during the faults of standbys
+	writableURL    string            // leads to the server that accepts writes
+	firstDatabase  string            // address of the server that accepts writes at the start
+	proxy          *rig.Proxy        // RocketMQ's proxy, in front of all brokers
+	slave          *devstack.Process // runs only during slaveComesAndGoes
+	standIn        *devstack.Process // runs only during masterMoves; nil if the plan does not have that fault
+	standInAddr    string
+	replicas       []*replica
+	shop           *replica     // the program with package producer
+	proxied        *replica     // the replica of another service, behind RocketMQ's proxy
+	participant    *participant // the participant of external transactions
+	foreign        *replica     // another service in the same producer group; runs only during sharedGroup
+	db             *pgxpool.Pool
+	proxiedDB      *pgxpool.Pool
+	mq             *remoting.Client
+	tallies        map[Way]*tally
+	cuts           cuts
+	active         activeFaults
+	clocksCaughtUp [brokerCount]time.Time // from then on, a broker has no message from the future
+	refilling      atomic.Bool            // decoys are taking lost offsets, so the other producer waits
+	retires        bool                   // the plan declares brokers gone
+	log            *slog.Logger
+	closers        []func()
 }
 
 // newWorld builds the service and starts everything. After an error, nothing is
