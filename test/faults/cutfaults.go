@@ -158,9 +158,7 @@ func (o outage) run(ctx context.Context, w *world) (proof string, err error) {
 		return "", err
 	}
 
-	if !w.awaitRepaired(ctx, c.name, c.lost, 0) {
-		w.log.WarnContext(ctx, "timed out waiting for the repair of lost messages", "broker", c.name)
-	}
+	c.awaitAllBack(ctx)
 
 	proof = strings.Join(c.seen, "; ")
 	if c.unproved {
@@ -187,28 +185,11 @@ func (c *cutter) addProof(holds bool, format string, args ...any) {
 func (c *cutter) cutUnderLock(ctx context.Context) error {
 	w := c.w
 	detached := context.WithoutCancel(ctx)
-	err := retry(detached, settleTimeout, func() error {
-		stored, err := w.mq.Sender().Send(detached, c.name, decoy(scratchTopic, 1))
-		c.mark = stored.CommitLogOffset
-		return err
-	})
-	if err != nil {
-		return fmt.Errorf("marking the log before the cut: %w", err)
-	}
-
-	free, err := w.closeGates(detached)
+	openGates, err := c.aim(ctx)
 	if err != nil {
 		return err
 	}
-	defer free()
-
-	hold(ctx, minCut)
-	_ = retry(ctx, holdTimeout, func() error { // without waiters, the cut still happens, and lacks its proof
-		if _, closed, _ := w.waitingSince(ctx, time.Now()); closed < gateCount {
-			return errors.New("nobody waits at a gate")
-		}
-		return nil
-	})
+	defer openGates()
 
 	killed := time.Now()
 	mark := c.mark
@@ -293,7 +274,13 @@ func (c *cutter) awaitSequel(ctx context.Context) {
 	case whileSending:
 		c.addProof(c.w.awaitRepaired(ctx, c.name, c.delivered, len(c.delivered)-1), "the first message came back")
 	case afterRepair:
-		c.addProof(c.w.awaitRepaired(ctx, c.name, c.lost, 0), "all came back")
+		c.awaitAllBack(ctx)
 	case noSequel:
 	}
+}
+
+// awaitAllBack waits for the repair of all cuts so far.
+func (c *cutter) awaitAllBack(ctx context.Context) {
+	back := c.w.awaitRepaired(ctx, c.name, c.lost, 0)
+	c.addProof(back, "all came back within %s", time.Since(c.protectedUntil).Round(time.Second))
 }

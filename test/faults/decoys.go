@@ -69,7 +69,12 @@ func (w *world) refill(
 		}
 	}()
 
+	var halfEnd int64 // of the queue of half messages
 	for n, half := range halves {
+		if half.QueueOffset < halfEnd { // a client without a link has taken an offset
+			continue
+		}
+
 		group := half.Properties.Get(remoting.PropGroup)
 		topic := realTopic(&half)
 		size := 1
@@ -92,6 +97,7 @@ func (w *world) refill(
 			break
 		}
 		end = stored.CommitLogOffset + int64(bare+len(topic)+len(group)+size)
+		halfEnd = stored.QueueOffset + 1
 
 		rollBacks = append(rollBacks, func() {
 			// A decoy that stays undecided is never committed either.

@@ -175,7 +175,15 @@ func (r *Result) addInjection(h Happened) (shown bool) {
 		row.Ways[way] += n
 	}
 
-	return (row.Proved > 0 || !row.Provable) && len(unreached(row.Ways)) == 0
+	hasProof := row.Proved > 0 || !row.Provable
+	return hasProof && !row.lacksProvedCuts() && len(unreached(row.Ways)) == 0
+}
+
+// lacksProvedCuts reports whether the fault cuts a log, and has done so less often
+// than planned. A cut counts only with its whole proof.
+func (row *Row) lacksProvedCuts() bool {
+	f, _ := faultNamed(row.Fault)
+	return f.cuts && row.Proved < row.Count
 }
 
 func (r *Result) add(number int, round []plannedEvent, v *verdict) {
@@ -204,7 +212,7 @@ func (r *Result) add(number int, round []plannedEvent, v *verdict) {
 // counts of its rounds, and the ways that it has met.
 func (r *Result) Print(w io.Writer) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(t, "fault\tcount\tproved\tseconds\tposted during\tcommitted\tvisible\tcut off\t"+
+	fmt.Fprintln(t, "fault\tinjected\tproved\tseconds\tposted during\tcommitted\tvisible\tcut off\t"+
 		"lost\tdoubled\tghost\twrong queue\tinversions\tfalse answers\tother\t")
 	line := func(name string, count int, proved string, took time.Duration, posted int, c Counts) {
 		fmt.Fprintf(t, "%s\t%d\t%s\t%.0f\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t\n",

@@ -68,7 +68,7 @@ func slowKinds() []kind {
 }
 
 // waiterCount is the number of requests of each slow kind that closeGates posts.
-// Their keys lead to both brokers.
+// Their keys are random, because any fixed keys can miss one of up to four brokers.
 const waiterCount = 5
 
 // closeGates makes the local transactions of the slow kinds and of the shop
@@ -111,7 +111,7 @@ func (w *world) postWaiter(ctx context.Context, k kind, n int) {
 	defer w.tallies[k.way].begin()()
 
 	body := fmt.Sprintf(`{"kind": %q, "id": "waiter-%s", "shard_key": "waiter-%d", "payload": {"n": 1, %s}}`,
-		k.name, remoting.UniqKey(), n, itemsJSON)
+		k.name, remoting.UniqKey(), rand.Uint32(), itemsJSON)
 	_ = retry(ctx, settleTimeout, func() error { // the sweep judges the transaction, whatever the answer is
 		n++
 		_, err := postWithTimeout(ctx, settleTimeout, w.replicas[n%replicaCount].url()+"/v1/transactions", body)

@@ -29,12 +29,16 @@ func (r *Result) addSweep(way Way, s Sweep, findings []string) {
 	r.Findings = append(r.Findings, findings...)
 }
 
-// judgeTable adds a finding for each cell that is empty without a reason, and
-// for each way that has committed nothing.
+// judgeTable adds a finding for each cell that is empty without a reason, for
+// each fault with too few proved cuts, and for each way that has committed nothing.
 func (r *Result) judgeTable() {
 	for _, row := range r.Rows {
 		for _, way := range unreached(row.Ways) {
 			r.addFinding("table: %s has met no message of the way %q, and no reason is given", row.Fault, way)
+		}
+		if row.lacksProvedCuts() {
+			r.addFinding("table: %s gave its whole proof in %d of %d injections, want %d",
+				row.Fault, row.Proved, row.Count+row.Repeats, row.Count)
 		}
 	}
 

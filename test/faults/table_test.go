@@ -75,6 +75,27 @@ func TestTable(t *testing.T) {
 	}
 }
 
+func TestCutsCountOnlyWithProof(t *testing.T) {
+	t.Parallel()
+
+	r := new(Result)
+	r.initRows([]string{"power-cut"})
+	r.addInjection(Happened{Fault: "power-cut", Proof: "all came back"})
+	if r.addInjection(Happened{Fault: "power-cut"}) {
+		t.Error("a second cut without a proof is not repeated")
+	}
+
+	r.judgeTable()
+	want := "table: power-cut gave its whole proof in 1 of 2 injections, want 2"
+	if !slices.Contains(r.Findings, want) {
+		t.Errorf("got %q, want %q among them", r.Findings, want)
+	}
+
+	if !r.addInjection(Happened{Fault: "power-cut", Proof: "all came back", Repeat: true}) {
+		t.Error("a repeated cut with a proof is repeated again")
+	}
+}
+
 // The sweep excuses a missing message only if it was visible in a lost span and
 // its way has no repair, and a copy only if the service has announced it.
 func TestComparison(t *testing.T) {

@@ -29,7 +29,7 @@ func main() {
 }
 
 var errFound = errors.New("something was lost, doubled, invented, misrouted, out of order or untrue, " +
-	"or a cell of the table is empty")
+	"or a fault has missed its target")
 
 func run(ctx context.Context, args []string) error {
 	o := faults.Options{}
