@@ -5,47 +5,69 @@ import (
 	"slices"
 )
 
-// The ceilings of the excuses, in percent of a way's committed messages. Each
-// excused message needs evidence, but most evidence comes from the service
+// Ceilings bound the excuses by the messages that were in flight at the faults.
+// Each excused message needs evidence, but most evidence comes from the service
 // itself, which could double and announce every message.
-const (
-	maxSentAgainPercent    = 25 // a run that has only long pauses of brokers doubles a fifth
-	maxLeftBehindPercent   = 2
-	maxRepairedLatePercent = 2
-	maxCutOffPercent       = 25 // a run that has only power cuts erases an eighth
+type Ceilings struct {
+	// SentAgain counts the unconfirmed sends behind the proxy at the worst moment
+	// of each fault. A message counts once, even if faults overlap.
+	SentAgain int `json:"sent_again"`
+	// Stranded counts the messages in flight to brokers when they were retired.
+	Stranded int `json:"stranded"`
+	// CutOff counts, for each cut, the messages that a way begins within maxCut.
+	// Behind the proxy, it adds the backlog of that time.
+	CutOff map[Way]int `json:"cut_off"`
+}
 
-	// shortRunAllowance is added to each ceiling, because one fault can hit a
-	// large share of a short run.
-	shortRunAllowance = 20
-)
+// inFlight has the measurements of a run that its ceilings depend on.
+type inFlight struct {
+	proxied  samples
+	stranded int
+	cuts     []cut
+	sideRate float64
+}
 
-// exception counts the messages of one way that have the same excuse.
+func newCeilings(injections []Happened, measured inFlight) Ceilings {
+	sent := make(map[string]bool)
+	for _, h := range injections {
+		// The first sample after a fault also counts, because the database may have been down.
+		for _, id := range measured.proxied.peak(h.Began, h.Began.Add(h.Took+sampleInterval)).sent {
+			sent[id] = true
+		}
+	}
+
+	cutOff := make(map[Way]int)
+	perCut := int(measured.sideRate * maxCut.Seconds())
+	for _, lost := range measured.cuts {
+		cutOff[Producer] += perCut
+		cutOff[Proxied] += perCut + measured.proxied.peak(lost.at.Add(-maxCut), lost.at).pending
+	}
+
+	return Ceilings{SentAgain: len(sent), Stranded: measured.stranded, CutOff: cutOff}
+}
+
+// exception counts the messages that have the same excuse.
 type exception struct {
-	way     Way
 	excuse  string
 	count   int
 	ceiling int
 }
 
 func (e exception) String() string {
-	return fmt.Sprintf("%s: %d %s, of at most %d", e.way, e.count, e.excuse, e.ceiling)
+	return fmt.Sprintf("%d %s, of at most %d", e.count, e.excuse, e.ceiling)
 }
 
 // exceptions returns the excuses that the run has used.
 func (r *Result) exceptions() []exception {
-	var list []exception
-	add := func(way Way, excuse string, count, percent int) {
-		ceiling := shortRunAllowance + r.Ways[way].Sweep.Committed*percent/100
-		list = append(list, exception{way, excuse, count, ceiling})
+	list := []exception{
+		{"announced copies behind a proxy", r.Sweep.SentAgain, r.Ceilings.SentAgain},
+		{"copies on retired brokers", r.Sweep.LeftBehind, r.Ceilings.Stranded},
+		{"messages repaired late", r.Total.RepairedLate, r.Ceilings.Stranded},
 	}
-
 	for _, way := range ways {
-		sweep := r.Ways[way].Sweep
-		add(way, "announced copies", sweep.SentAgain, maxSentAgainPercent)
-		add(way, "copies on retired brokers", sweep.LeftBehind, maxLeftBehindPercent)
-		add(way, "messages cut off", sweep.CutOff, maxCutOffPercent)
+		excuse := fmt.Sprintf("messages cut off (%s)", way)
+		list = append(list, exception{excuse, r.Ways[way].Sweep.CutOff, r.Ceilings.CutOff[way]})
 	}
-	add(Ordered, "messages repaired late", r.Total.RepairedLate, maxRepairedLatePercent)
 
 	return slices.DeleteFunc(list, func(e exception) bool { return e.count == 0 })
 }

@@ -3,10 +3,25 @@ package faults
 import (
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestExcusesHaveCeilings(t *testing.T) {
 	t.Parallel()
+
+	second := func(n int64) time.Time { return time.Unix(n, 0) }
+	overlapping := []Happened{{Began: second(10), Took: 5 * time.Second}, {Began: second(13), Took: 9 * time.Second}}
+	ceilings := newCeilings(overlapping, inFlight{
+		proxied: samples{
+			{second(1), 90, []string{"in", "flight", "without", "any", "fault"}},
+			{second(11), 1, []string{"a"}},
+			{second(12), 2, []string{"b", "c"}},
+			{second(20), 7, []string{"c", "d", "e"}},
+		},
+		stranded: 40,
+		cuts:     []cut{{at: second(21)}},
+		sideRate: 5,
+	})
 
 	for _, tc := range []struct {
 		way          Way
@@ -14,16 +29,16 @@ func TestExcusesHaveCeilings(t *testing.T) {
 		repairedLate int
 		want         string
 	}{
-		{way: Proxied, sweep: Sweep{SentAgain: 270, CutOff: 270}},
+		{way: Proxied, sweep: Sweep{SentAgain: 4, CutOff: 57}},
 		{way: Ordered, sweep: Sweep{LeftBehind: 40}, repairedLate: 40},
-		{way: Proxied, sweep: Sweep{SentAgain: 1000}, want: "behind a proxy: 1000 announced copies, of at most 270"},
-		{way: Outbox, sweep: Sweep{LeftBehind: 41}, want: "outbox: 41 copies on retired brokers, of at most 40"},
-		{way: Producer, sweep: Sweep{CutOff: 271}, want: "package producer: 271 messages cut off, of at most 270"},
-		{way: Ordered, repairedLate: 41, want: "ordered: 41 messages repaired late, of at most 40"},
+		{way: Proxied, sweep: Sweep{SentAgain: 5}, want: "5 announced copies behind a proxy, of at most 4"},
+		{way: Proxied, sweep: Sweep{CutOff: 58}, want: "58 messages cut off (behind a proxy), of at most 57"},
+		{way: Producer, sweep: Sweep{CutOff: 51}, want: "51 messages cut off (package producer), of at most 50"},
+		{way: Outbox, sweep: Sweep{LeftBehind: 41}, want: "41 copies on retired brokers, of at most 40"},
+		{way: Ordered, repairedLate: 41, want: "41 messages repaired late, of at most 40"},
 	} {
-		r := new(Result)
+		r := &Result{Ceilings: ceilings}
 		r.initRows(nil)
-		tc.sweep.Committed = 1000
 		r.addSweep(tc.way, tc.sweep, nil)
 		r.add(1, nil, &verdict{counts: Counts{RepairedLate: tc.repairedLate}})
 

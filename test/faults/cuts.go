@@ -15,6 +15,7 @@ import (
 // cut is the part of its log that a broker has lost.
 type cut struct {
 	broker   string
+	at       time.Time
 	from     int64              // the offset in the commit log
 	messages []remoting.Message // all records, including half messages
 }
@@ -35,7 +36,7 @@ func (c *cuts) add(broker string, lost []remoting.Message) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	c.list = append(c.list, cut{broker, lost[0].CommitLogOffset, lost})
+	c.list = append(c.list, cut{broker, time.Now(), lost[0].CommitLogOffset, lost})
 	if c.visible == nil {
 		c.visible = make(map[string]bool)
 	}

@@ -117,6 +117,7 @@ type Result struct {
 	Total     Counts             `json:"total"`
 	Sweep     Sweep              `json:"sweep"`
 	Ways      map[Way]*WayResult `json:"ways"`
+	Ceilings  Ceilings           `json:"ceilings"`
 	Consumers []Consumed         `json:"consumers"`
 	Findings  []string           `json:"findings"`
 	Happened  []Happened         `json:"happened"`

@@ -99,6 +99,9 @@ func brokerGone(r *rand.Rand) event {
 			detached := context.WithoutCancel(ctx)
 			w.stack.Broker(i).Kill()
 			pause.For(ctx, before)
+			if err := w.countStranded(detached, name); err != nil {
+				return "", err
+			}
 
 			answer, err := w.operate(detached, "/v1/brokers/"+name+"/gone")
 			if err != nil {

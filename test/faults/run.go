@@ -135,6 +135,7 @@ func Run(ctx context.Context, o Options) (*Result, error) {
 	}
 
 	result.initRows(o.Faults)
+	stopSampling := w.sampleProxied(ctx)
 	rounds := plan(o.Seed, o.Faults, o.PerFault, o.Round)
 	for i, round := range rounds {
 		if o.Only > 0 && o.Only != i+1 {
@@ -146,6 +147,13 @@ func Run(ctx context.Context, o Options) (*Result, error) {
 			break
 		}
 	}
+
+	result.Ceilings = newCeilings(result.Happened, inFlight{
+		proxied:  stopSampling(),
+		stranded: int(w.stranded.Load()),
+		cuts:     w.cuts.all(),
+		sideRate: o.sideRate(),
+	})
 
 	if err == nil {
 		err = w.sweep(context.WithoutCancel(ctx), result)

@@ -170,7 +170,7 @@ func TestComparison(t *testing.T) {
 	} {
 		entries := map[string]entry{"a": {true, true, "broker:0", 1}, "b": {true, true, "broker:0", 2}}
 		c := newComparison(tc.way, "t", entries, excuses{
-			cuts:      []cut{{"broker", cutAt, tc.cut}},
+			cuts:      []cut{{broker: "broker", from: cutAt, messages: tc.cut}},
 			announced: tc.announced,
 		})
 

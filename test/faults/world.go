@@ -59,6 +59,7 @@ type world struct {
 	mq             *remoting.Client
 	tallies        map[Way]*tally
 	cuts           cuts
+	stranded       atomic.Int64 // see countStranded
 	active         activeFaults
 	clocksCaughtUp [brokerCount]time.Time // from then on, a broker has no message from the future
 	refilling      atomic.Bool            // decoys are taking lost offsets, so the other producer waits
