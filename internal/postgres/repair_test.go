@@ -281,3 +281,44 @@ func TestRepairBesideUpdate(t *testing.T) {
 		}
 	})
 }
+
+// The reads that a repair repeats do not grow with the finished losses.
+func TestRepairReadsFewLosses(t *testing.T) {
+	t.Parallel()
+	e := pgtest.New(t)
+	r := losses.New(e.Store.DB, txn.Bodies{}, slog.New(slog.DiscardHandler))
+
+	// The number of missing messages is also the age of a loss in hours.
+	e.Exec(`INSERT INTO txsvc.losses (missing, broker, state, cuts, noticed_at,
+			first_at, last_at, without_body, empty_store, groups, rewound)
+		SELECT n, broker, state, cuts::jsonb, now() - n * interval '1 hour', now(), now(), 0, false, '[]', '[{}]'
+		FROM (VALUES
+			(1, 'b', 'repairing', '[]'),
+			(2, 'a', 'repaired', '[]'),
+			(3, 'a', 'repaired', '[]'),
+			(4, 'a', 'repaired', '[{}]'),
+			(5, 'a', 'handled', '[]'),
+			(6, 'a', 'groups_ahead', '[]'),
+			(900, 'a', 'waiting', '[]')) AS l (n, broker, state, cuts)`)
+
+	type summary struct{ age, rewound int }
+	summarize := func(found []txn.Loss, err error) (list []summary) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, l := range found {
+			list = append(list, summary{int(l.Missing), len(l.Rewound)})
+		}
+		return list
+	}
+
+	got := summarize(r.OpenLosses(t.Context()))
+	if want := []summary{{1, 0}, {4, 1}, {6, 0}, {900, 0}}; !slices.Equal(got, want) {
+		t.Errorf("open losses: got %+v, want %+v", got, want)
+	}
+
+	got = summarize(r.LossesOf(t.Context(), "a", time.Now().Add(-150*time.Minute)))
+	if want := []summary{{2, 1}, {4, 1}}; !slices.Equal(got, want) {
+		t.Errorf("losses of one broker: got %+v, want %+v", got, want)
+	}
+}

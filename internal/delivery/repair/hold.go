@@ -62,7 +62,7 @@ func (w *Watch) repair(ctx context.Context, known txn.KnownBroker, b *watchedBro
 // that they take their old offsets. The usual workers get the rows that it cannot
 // send within two leases.
 func (w *Watch) resendFirst(ctx context.Context, known txn.KnownBroker) error {
-	losses, err := w.store.Losses(ctx)
+	losses, err := w.store.OpenLosses(ctx)
 	isRepairing := func(l txn.Loss) bool { return l.Broker == known.Name && l.State == txn.LossRepairing }
 	if err != nil || !slices.ContainsFunc(losses, isRepairing) {
 		return err

@@ -128,6 +128,12 @@ type Store interface {
 	AuditRewind(ctx context.Context, group, reason string, rewind func() bool) error
 	// Losses returns the recent losses and all that wait, newest first.
 	Losses(ctx context.Context) ([]txn.Loss, error)
+	// OpenLosses is Losses without the finished ones. Only a loss whose review is
+	// due has its Rewound.
+	OpenLosses(ctx context.Context) ([]txn.Loss, error)
+	// LossesOf is Losses for one broker. It leaves out the losses that were noticed
+	// before since, unless they still have cuts.
+	LossesOf(ctx context.Context, broker string, since time.Time) ([]txn.Loss, error)
 	// EndRepairs gives a loss its next state when all its messages are visible again.
 	EndRepairs(ctx context.Context) error
 	// HandleLosses ends the wait of the losses that were noticed before a time.
@@ -207,12 +213,6 @@ func NewReconciler(ports Ports, config Config, timing txn.Timing) *Reconciler {
 // Losses returns the losses of the last 30 days and all that wait, newest first.
 func (r *Reconciler) Losses(ctx context.Context) ([]txn.Loss, error) {
 	return r.ports.Store.Losses(ctx)
-}
-
-// lossesOf is Losses for one broker.
-func (r *Reconciler) lossesOf(ctx context.Context, broker string) ([]txn.Loss, error) {
-	losses, err := r.Losses(ctx)
-	return slices.DeleteFunc(losses, func(l txn.Loss) bool { return l.Broker != broker }), err
 }
 
 // topics is Store.AllTopics with the topics of this service, which may not be

@@ -176,6 +176,12 @@ func (*world) Unsettled(context.Context, string, time.Time) ([]txn.Unsettled, er
 
 func (w *world) Losses(context.Context) ([]txn.Loss, error) { return []txn.Loss{w.recorded}, nil }
 
+func (w *world) OpenLosses(ctx context.Context) ([]txn.Loss, error) { return w.Losses(ctx) }
+
+func (w *world) LossesOf(context.Context, string, time.Time) ([]txn.Loss, error) {
+	return []txn.Loss{w.recorded}, nil
+}
+
 func (w *world) RecordLoss(_ context.Context, l *txn.Loss) error {
 	w.recorded = *l
 	return nil

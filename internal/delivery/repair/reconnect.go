@@ -26,7 +26,7 @@ const (
 // protectGroups looks at the consumer groups while the broker's messages are
 // held. It also finds losses that took no delivered message of the service.
 func (p *repair) protectGroups(ctx context.Context) error {
-	losses, err := p.reconciler.lossesOf(ctx, p.known.Name)
+	losses, err := p.reconciler.ports.Store.LossesOf(ctx, p.known.Name, earlier(p.known.SeenAt, p.known.NoticedAt))
 	if err != nil {
 		return err
 	}
@@ -113,7 +113,7 @@ func (p *repair) awaitGroups(ctx context.Context, cuts []*cutQueue) error {
 			return err
 		}
 
-		losses, err := p.reconciler.lossesOf(ctx, p.known.Name)
+		losses, err := p.reconciler.ports.Store.LossesOf(ctx, p.known.Name, p.known.NoticedAt)
 		if err != nil {
 			return err
 		}

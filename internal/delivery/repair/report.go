@@ -106,7 +106,7 @@ func (w *Watch) followLosses(ctx context.Context) {
 
 func (w *Watch) readLosses(ctx context.Context) {
 	began := time.Now()
-	all, err := w.store.Losses(ctx)
+	open, err := w.store.OpenLosses(ctx)
 	if err != nil {
 		w.log.DebugContext(ctx, "failed to read the losses of brokers", "error", err)
 		return
@@ -120,7 +120,7 @@ func (w *Watch) readLosses(ctx context.Context) {
 	}
 
 	before := w.losses
-	w.losses = slices.DeleteFunc(all, func(l txn.Loss) bool { return !l.IsOpen() })
+	w.losses = open
 	w.lossesReadAt = began
 	w.setGauges(before)
 }

@@ -96,7 +96,7 @@ func (r *rewinder) retryUnreadable(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		losses, err := r.reconciler.lossesOf(ctx, loss.Broker)
+		losses, err := r.reconciler.ports.Store.LossesOf(ctx, loss.Broker, loss.NoticedAt)
 		if err != nil {
 			return err
 		}
@@ -116,7 +116,7 @@ func (r *rewinder) retryUnreadable(ctx context.Context) error {
 func (r *Reconciler) knownAt(ctx context.Context, loss *txn.Loss) (txn.KnownBroker, error) {
 	known := txn.KnownBroker{Name: loss.Broker, NoticedAt: loss.NoticedAt, SeenAt: loss.SeenAt, RunChanged: true}
 
-	others, err := r.lossesOf(ctx, loss.Broker)
+	others, err := r.ports.Store.LossesOf(ctx, loss.Broker, time.Time{})
 	for i := range others {
 		other := &others[i]
 		leftToOperator := other.State == txn.LossWaiting || other.State == txn.LossHandled
@@ -180,7 +180,7 @@ func (r *rewinder) openCuts(ctx context.Context) ([]*cutQueue, error) {
 	}
 
 	// A newer cut of a queue has taken its groups over.
-	others, err := r.reconciler.lossesOf(ctx, loss.Broker)
+	others, err := r.reconciler.ports.Store.LossesOf(ctx, loss.Broker, loss.NoticedAt)
 	if err != nil {
 		return nil, err
 	}

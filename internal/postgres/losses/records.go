@@ -90,6 +90,39 @@ func (r *Repairs) Losses(ctx context.Context) ([]txn.Loss, error) {
 	return found, postgres.Wrap(err, "reading the losses of brokers")
 }
 
+// selectOpenLosses has the condition of txn.Loss.IsOpen. Each replica runs it twice
+// a second while a loss is open, and rewound is most of a row.
+const selectOpenLosses = `SELECT broker, state, noticed_at, first_at, last_at, missing, without_body, empty_store,
+		groups, CASE WHEN due THEN rewound ELSE '[]' END, coalesce(seen_at, noticed_at), cuts, unreadable, due
+	FROM txsvc.losses, LATERAL (SELECT (cuts <> '[]' OR unreadable <> '[]')
+		AND review_at NOT BETWEEN now() AND now() + interval '1 minute') AS review (due)
+	WHERE (state NOT IN ('handled', 'repaired') OR cuts <> '[]')
+		AND (state = 'waiting' OR noticed_at > now() - interval '30 days')
+		AND (missing > 0 OR groups || rewound || cuts || unreadable <> '[]')
+	ORDER BY noticed_at DESC, broker LIMIT 1000`
+
+// OpenLosses returns the losses that still need work; see repair.Store.
+func (r *Repairs) OpenLosses(ctx context.Context) ([]txn.Loss, error) {
+	found, err := postgres.Collect(ctx, r.db, scanLoss, selectOpenLosses)
+	return found, postgres.Wrap(err, "reading the open losses of brokers")
+}
+
+const selectLossesOf = `SELECT broker, state, noticed_at, first_at, last_at, missing, without_body, empty_store, groups,
+		rewound, coalesce(seen_at, noticed_at), cuts, unreadable,
+		cuts || unreadable <> '[]' AND review_at NOT BETWEEN now() AND now() + interval '1 minute'
+	FROM txsvc.losses
+	WHERE broker = $1 AND (noticed_at >= $2 OR cuts <> '[]')
+		AND (state = 'waiting' OR noticed_at > now() - interval '30 days')
+		AND (missing > 0 OR groups || rewound || cuts || unreadable <> '[]')
+	ORDER BY noticed_at DESC LIMIT 1000`
+
+// LossesOf returns the broker's losses from a time on, and its older losses that
+// still have cuts, newest first.
+func (r *Repairs) LossesOf(ctx context.Context, broker string, since time.Time) ([]txn.Loss, error) {
+	found, err := postgres.Collect(ctx, r.db, scanLoss, selectLossesOf, broker, since)
+	return found, postgres.Wrap(err, "reading the losses of broker %s", broker)
+}
+
 func scanLoss(row pgx.CollectableRow) (txn.Loss, error) {
 	l, err := pgx.RowToStructByPos[txn.Loss](row)
 	l.NoticedAt = l.NoticedAt.UTC()

@@ -222,6 +222,21 @@ func (s *Store) Losses(ctx context.Context) ([]txn.Loss, error) {
 	})
 }
 
+// OpenLosses implements repair.Store.
+func (s *Store) OpenLosses(ctx context.Context) ([]txn.Loss, error) {
+	all, err := s.Losses(ctx)
+	return slices.DeleteFunc(all, func(l txn.Loss) bool { return !l.IsOpen() }), err
+}
+
+// LossesOf implements repair.Store.
+func (s *Store) LossesOf(ctx context.Context, broker string, since time.Time) ([]txn.Loss, error) {
+	all, err := s.Losses(ctx)
+	return slices.DeleteFunc(all, func(l txn.Loss) bool {
+		isOver := l.NoticedAt.Before(since) && len(l.Cuts) == 0
+		return l.Broker != broker || isOver
+	}), err
+}
+
 // EndRepairs implements repair.Store.
 func (s *Store) EndRepairs(ctx context.Context) error {
 	return s.write(ctx, "end repairs", "", func() {
