@@ -134,8 +134,8 @@ func TestNotes(t *testing.T) {
 		t.Errorf("got %d events, %+v, %v", len(events), events, err)
 	}
 
-	if n := e.Count(`txsvc.history WHERE transaction_id = 'tx-1'`); n > 190 {
-		t.Errorf("%d events are kept, want about 100", n)
+	if n := e.Count(`txsvc.history WHERE transaction_id = 'tx-1'`); n != 100 {
+		t.Errorf("%d events are kept, want 100", n)
 	}
 	wantHistory(e, "tx-2", "delivery_unconfirmed/relay/")
 }

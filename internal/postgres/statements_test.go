@@ -40,10 +40,6 @@ var built = []string{
 var rules = map[string]string{
 	"p.exceptions": `t.created_at >= p.visible_before
 		AND (t.created_at >= coalesce(p.passed_before, p.visible_before) OR t.created_at = ANY (p.exceptions))`,
-	"INSERT INTO txsvc.history": `DELETE FROM txsvc.history h USING noted
-	WHERE h.transaction_id = noted.transaction_id AND h.n <= (
-		SELECT o.n FROM txsvc.history o WHERE o.transaction_id = noted.transaction_id
-		ORDER BY o.n DESC OFFSET 99 LIMIT 1)`,
 }
 
 var (

@@ -1,12 +1,11 @@
 // Package history stores the unusual events of transactions: check-backs,
 // failed deliveries, and actions of operators. An event that belongs to a
-// change of the row is written by the same statement, in a part named "noted".
+// change of the row is written by the same statement.
 // Events at brokers are written later, in batches, by a Log, so that they delay
 // nothing.
 //
-// A transaction keeps its newest 100 events: each statement that adds events
-// deletes older ones, in a part named "trimmed". A batch may leave a few more,
-// which the next write for that transaction deletes.
+// A transaction keeps its newest 100 events. The trigger trim_history deletes
+// older ones.
 package history
 
 import (
@@ -76,19 +75,12 @@ func (l *Log) FlushNotes(ctx context.Context) error { return l.buffer.Flush(ctx)
 // insertEvents inserts a batch of events. It skips events of transactions without a
 // row, because nothing would ever delete such events. The lock on the row keeps
 // retention from deleting the row meanwhile.
-const insertEvents = `WITH noted AS (
-		INSERT INTO txsvc.history (transaction_id, at, event, by, detail)
-		SELECT t.id, e.at, e.event, nullif(e.by, ''), nullif(e.detail, '')
-		FROM unnest($1::text[], $2::timestamptz[], $3::text[], $4::text[], $5::text[])
-			WITH ORDINALITY AS e (id, at, event, by, detail, place),
-			LATERAL (SELECT id FROM txsvc.transactions WHERE id = e.id FOR KEY SHARE) AS t
-		ORDER BY e.place RETURNING transaction_id),
-	trimmed AS (
-		DELETE FROM txsvc.history h USING noted
-		WHERE h.transaction_id = noted.transaction_id AND h.n <= (
-			SELECT o.n FROM txsvc.history o WHERE o.transaction_id = noted.transaction_id
-			ORDER BY o.n DESC OFFSET 99 LIMIT 1))
-	SELECT`
+const insertEvents = `INSERT INTO txsvc.history (transaction_id, at, event, by, detail)
+	SELECT t.id, e.at, e.event, nullif(e.by, ''), nullif(e.detail, '')
+	FROM unnest($1::text[], $2::timestamptz[], $3::text[], $4::text[], $5::text[])
+		WITH ORDINALITY AS e (id, at, event, by, detail, place),
+		LATERAL (SELECT id FROM txsvc.transactions WHERE id = e.id FOR KEY SHARE) AS t
+	ORDER BY e.place`
 
 func (l *Log) write(ctx context.Context, _ []uint64, notes []bufferedEvent) error {
 	var ids, events, by, details []string

@@ -115,18 +115,10 @@ const park = `WITH parked AS (
 		UPDATE txsvc.transactions
 		SET delivery = 'pending', attempts = CASE delivery WHEN 'tracked' THEN 1 ELSE attempts END,
 			lease_until = 'infinity', last_error = $3
-		WHERE id = $1 AND lease_epoch = $2 AND delivery IN ('pending', 'tracked') RETURNING id),
-	noted AS (
-		INSERT INTO txsvc.history (transaction_id, event, by, detail)
-		SELECT id, 'parked', NULL, $3
-		FROM parked
-		RETURNING transaction_id),
-	trimmed AS (
-		DELETE FROM txsvc.history h USING noted
-		WHERE h.transaction_id = noted.transaction_id AND h.n <= (
-			SELECT o.n FROM txsvc.history o WHERE o.transaction_id = noted.transaction_id
-			ORDER BY o.n DESC OFFSET 99 LIMIT 1))
-	SELECT`
+		WHERE id = $1 AND lease_epoch = $2 AND delivery IN ('pending', 'tracked') RETURNING id)
+	INSERT INTO txsvc.history (transaction_id, event, by, detail)
+	SELECT id, 'parked', NULL, $3
+	FROM parked`
 
 // Park gives a lease back, and keeps everybody from claiming the row until an
 // operator asks for it. The holder must have sent nothing that the broker could
@@ -152,13 +144,7 @@ const reroute = `WITH rerouted AS (
 	noted AS (
 		INSERT INTO txsvc.history (transaction_id, event, by, detail)
 		SELECT id, 'rerouted', NULL, last_error
-		FROM rerouted
-		RETURNING transaction_id),
-	trimmed AS (
-		DELETE FROM txsvc.history h USING noted
-		WHERE h.transaction_id = noted.transaction_id AND h.n <= (
-			SELECT o.n FROM txsvc.history o WHERE o.transaction_id = noted.transaction_id
-			ORDER BY o.n DESC OFFSET 99 LIMIT 1))
+		FROM rerouted)
 	SELECT id FROM rerouted`
 
 // Reroute gives pending rows other queues and UNIQ_KEYs, and ends their leases.
@@ -211,18 +197,10 @@ const reopen = `WITH reopened AS (
 		SET delivery = 'pending', delivered_at = NULL, body = coalesce(body, @body), last_error = @reason,
 			lease_until = clock_timestamp() + @lease::interval, lease_epoch = lease_epoch + 1, attempts = 1
 		WHERE id = @id AND uniq_key = @uniq_key AND delivery IN ('delivered', 'tracked')
-		RETURNING id),
-	noted AS (
-		INSERT INTO txsvc.history (transaction_id, event, by, detail)
-		SELECT id, 'redelivered', 'checkback', @reason
-		FROM reopened
-		RETURNING transaction_id),
-	trimmed AS (
-		DELETE FROM txsvc.history h USING noted
-		WHERE h.transaction_id = noted.transaction_id AND h.n <= (
-			SELECT o.n FROM txsvc.history o WHERE o.transaction_id = noted.transaction_id
-			ORDER BY o.n DESC OFFSET 99 LIMIT 1))
-	SELECT`
+		RETURNING id)
+	INSERT INTO txsvc.history (transaction_id, event, by, detail)
+	SELECT id, 'redelivered', 'checkback', @reason
+	FROM reopened`
 
 // Reopen makes the delivered row of the message pending again; see delivery.Store.
 func (s *Leases) Reopen(ctx context.Context, m txn.Message, reason string) error {

@@ -41,13 +41,7 @@ const resend = `WITH lost AS MATERIALIZED (
 		UNION ALL
 		SELECT t.id, 'delivery_failed', nullif(@by, ''),
 			'the broker has lost the message, and the row has no body any more'
-		FROM lost l, LATERAL (SELECT id FROM txsvc.transactions WHERE id = l.id FOR KEY SHARE) AS t WHERE NOT l.has_body
-		RETURNING transaction_id),
-	trimmed AS (
-		DELETE FROM txsvc.history h USING noted
-		WHERE h.transaction_id = noted.transaction_id AND h.n <= (
-			SELECT o.n FROM txsvc.history o WHERE o.transaction_id = noted.transaction_id
-			ORDER BY o.n DESC OFFSET 99 LIMIT 1))
+		FROM lost l, LATERAL (SELECT id FROM txsvc.transactions WHERE id = l.id FOR KEY SHARE) AS t WHERE NOT l.has_body)
 	SELECT FROM reopened`
 
 // Resend makes the rows of lost messages pending again, and returns how many it

@@ -65,13 +65,7 @@ const decide = `WITH asked AS MATERIALIZED (
 	noted AS (
 		INSERT INTO txsvc.history (transaction_id, event, by, detail)
 		SELECT id, 'decided', by, CASE state WHEN 'committed' THEN 'commit' ELSE 'rollback' END
-		FROM decided
-		RETURNING transaction_id),
-	trimmed AS (
-		DELETE FROM txsvc.history h USING noted
-		WHERE h.transaction_id = noted.transaction_id AND h.n <= (
-			SELECT o.n FROM txsvc.history o WHERE o.transaction_id = noted.transaction_id
-			ORDER BY o.n DESC OFFSET 99 LIMIT 1))
+		FROM decided)
 	SELECT id, tenant, kind, state, delivery, shard_key, topic, tag, broker, queue_id, selector, reason, uniq_key,
 		commit_log_offset, queue_offset, result, created_at, decided_at, ordered, outbox, lease_epoch FROM decided`
 

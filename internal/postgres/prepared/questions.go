@@ -75,18 +75,10 @@ const postpone = `WITH postponed AS (
 		SET due_at = least(clock_timestamp() + $2::interval, greatest(expires_at, clock_timestamp())), answer = $3,
 			asked = CASE WHEN $4 THEN asked ELSE greatest(asked - 1, 0) END
 		WHERE id = $1 RETURNING id, asked > 0 AND $4 AS was_asked),
-	told AS (SELECT id FROM postponed WHERE was_asked),
-	noted AS (
-		INSERT INTO txsvc.history (transaction_id, event, by, detail)
-		SELECT id, 'asked', NULL, $3
-		FROM told
-		RETURNING transaction_id),
-	trimmed AS (
-		DELETE FROM txsvc.history h USING noted
-		WHERE h.transaction_id = noted.transaction_id AND h.n <= (
-			SELECT o.n FROM txsvc.history o WHERE o.transaction_id = noted.transaction_id
-			ORDER BY o.n DESC OFFSET 99 LIMIT 1))
-	SELECT`
+	told AS (SELECT id FROM postponed WHERE was_asked)
+	INSERT INTO txsvc.history (transaction_id, event, by, detail)
+	SELECT id, 'asked', NULL, $3
+	FROM told`
 
 // PostponePrepared stores the participant's answer, and makes the transaction
 // due again after the pause, or at its expiry if that is earlier; see

@@ -15,16 +15,10 @@ const cancelMessage = `WITH cancelled AS (
 		SET delivery = 'none', decided_at = clock_timestamp(), lease_until = NULL, lease_epoch = lease_epoch + 1,
 			last_error = NULL, selector_arg = NULL, body = CASE WHEN delivery = 'pending' THEN body END
 		WHERE id = $1 AND (delivery || '' = 'scheduled' OR delivery || '' = 'pending' AND lease_until = 'infinity')
-		RETURNING id),
-	noted AS (
-		INSERT INTO txsvc.history (transaction_id, event, by, detail)
-		SELECT id, 'decided', nullif($2, ''), 'the message was cancelled: ' || $3
-		FROM cancelled
-		RETURNING transaction_id)
-	DELETE FROM txsvc.history h USING noted
-	WHERE h.transaction_id = noted.transaction_id AND h.n <= (
-		SELECT o.n FROM txsvc.history o WHERE o.transaction_id = noted.transaction_id
-		ORDER BY o.n DESC OFFSET 99 LIMIT 1)`
+		RETURNING id)
+	INSERT INTO txsvc.history (transaction_id, event, by, detail)
+	SELECT id, 'decided', nullif($2, ''), 'the message was cancelled: ' || $3
+	FROM cancelled`
 
 // Cancel gives up a scheduled or parked message, and returns its transaction; see
 // txn.RecordStore.

@@ -88,18 +88,10 @@ const fence = `WITH fenced AS (
 		VALUES ($1, $2, 'rolled_back', 'none', true, ARRAY[$3::text], $4, $5, $6, $7, $8, '', '', $3, $9, $10, $11, $11)
 		ON CONFLICT (id) DO UPDATE SET fenced = array_append(transactions.fenced, $3), decided_at = $11
 		WHERE transactions.abandoned AND NOT ($3 = ANY (coalesce(transactions.fenced, '{}')))
-		RETURNING id),
-	noted AS (
-		INSERT INTO txsvc.history (transaction_id, event, by, detail)
-		SELECT id, 'fenced', NULL, $3
-		FROM fenced
-		RETURNING transaction_id),
-	trimmed AS (
-		DELETE FROM txsvc.history h USING noted
-		WHERE h.transaction_id = noted.transaction_id AND h.n <= (
-			SELECT o.n FROM txsvc.history o WHERE o.transaction_id = noted.transaction_id
-			ORDER BY o.n DESC OFFSET 99 LIMIT 1))
-	SELECT`
+		RETURNING id)
+	INSERT INTO txsvc.history (transaction_id, event, by, detail)
+	SELECT id, 'fenced', NULL, $3
+	FROM fenced`
 
 func (s *Table) putFence(ctx context.Context, m txn.Message, h txn.Half) (*txn.Transaction, error) {
 	batch := &pgx.Batch{}

@@ -71,13 +71,7 @@ const unpark = `WITH due AS MATERIALIZED (
 	noted AS (
 		INSERT INTO txsvc.history (transaction_id, event, by, detail)
 		SELECT id, 'redelivered', NULL, 'it was parked without a queue, and now waits for one'
-		FROM asked
-		RETURNING transaction_id),
-	trimmed AS (
-		DELETE FROM txsvc.history h USING noted
-		WHERE h.transaction_id = noted.transaction_id AND h.n <= (
-			SELECT o.n FROM txsvc.history o WHERE o.transaction_id = noted.transaction_id
-			ORDER BY o.n DESC OFFSET 99 LIMIT 1))
+		FROM asked)
 	SELECT FROM asked`
 
 // Unpark lets published messages wait for a queue again that an earlier release
@@ -129,16 +123,9 @@ const redeliver = `WITH asked AS (
 		FROM txsvc.transactions t
 		JOIN asked USING (id)
 		WHERE (t.kind = 'txsvc.publish' AND t.broker = '')
-		ORDER BY t.created_at),
-	noted AS (
-		INSERT INTO txsvc.history (transaction_id, event, by, detail)
-		SELECT id, 'redelivered', nullif($2, ''), NULL FROM asked RETURNING transaction_id),
-	trimmed AS (
-		DELETE FROM txsvc.history h USING noted
-		WHERE h.transaction_id = noted.transaction_id AND h.n <= (
-			SELECT o.n FROM txsvc.history o WHERE o.transaction_id = noted.transaction_id
-			ORDER BY o.n DESC OFFSET 99 LIMIT 1))
-	SELECT`
+		ORDER BY t.created_at)
+	INSERT INTO txsvc.history (transaction_id, event, by, detail)
+	SELECT id, 'redelivered', nullif($2, ''), NULL FROM asked`
 
 // Redeliver makes a parked row due, and returns it; see txn.Store. It does not
 // change other rows, which are tried again anyway.
@@ -187,12 +174,7 @@ const redeliverMany = `WITH due AS MATERIALIZED (
 		ORDER BY t.created_at),
 	noted AS (
 		INSERT INTO txsvc.history (transaction_id, event, by, detail)
-		SELECT id, 'redelivered', nullif(@by, ''), nullif(@reason, '') FROM asked RETURNING transaction_id),
-	trimmed AS (
-		DELETE FROM txsvc.history h USING noted
-		WHERE h.transaction_id = noted.transaction_id AND h.n <= (
-			SELECT o.n FROM txsvc.history o WHERE o.transaction_id = noted.transaction_id
-			ORDER BY o.n DESC OFFSET 99 LIMIT 1))
+		SELECT id, 'redelivered', nullif(@by, ''), nullif(@reason, '') FROM asked)
 	SELECT id, topic, broker, shard_key, ordered FROM asked ORDER BY created_at, id`
 
 // oldestParked returns the oldest parked rows that match a filter. The sum in
