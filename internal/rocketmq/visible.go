@@ -157,10 +157,10 @@ func (ix *Index) indexIsComplete(ctx context.Context, m txn.Message, first int64
 	}
 
 	original := txn.Half{UniqKey: m.UniqKey, Broker: m.Queue.Broker, Topic: m.Topic, CommitLogOffset: first}
-	findHalfCopies, err := ix.findHalfCopies(ctx, original, since)
+	copies, err := ix.findHalfCopies(ctx, original, since)
 	if remoting.IsGarbled(err) {
 		return false, nil
 	}
 
-	return slices.ContainsFunc(findHalfCopies, func(h remoting.Message) bool { return h.CommitLogOffset == first }), err
+	return slices.ContainsFunc(copies, func(h remoting.Message) bool { return h.CommitLogOffset == first }), err
 }

@@ -194,7 +194,10 @@ func (c *checker) findInversionsByAnswers(places []place, inverted map[uint32]st
 	for i := len(places) - 1; i >= 0; i-- {
 		n := places[i].n
 		f := c.journal.facts.at(n)
-		if _, found := inverted[n]; f.sent != 0 && earliest < f.sent && !found {
+
+		_, isReported := inverted[n]
+		overtookEarlierCommit := f.sent != 0 && earliest < f.sent
+		if overtookEarlierCommit && !isReported {
 			inverted[n] = fmt.Sprintf("it comes before %s, which was answered \"committed\" before this one was sent: %s",
 				c.plan.id(holder), c.describe(f))
 		}
