@@ -179,9 +179,8 @@ configs:
       storePathCommitLog = /home/rocketmq/store/commitlog
       autoCreateTopicEnable = false
       enablePropertyFilter = true
-      # Without these two, a broker of 5.5.0 keeps a core busy after its first transaction:
-      transactionOpBatchInterval = 2000000000
-      transactionOpMsgMaxSize = 1
+      # This broker keeps a core busy after its first transaction. Do not raise transactionOpBatchInterval
+      # against that: 5.5.0 can then stall under load (see docs/compatibility.md).
       # The defaults, named because txsvc relies on their meaning:
       transactionTimeOut = 6000
       transactionCheckInterval = 30000

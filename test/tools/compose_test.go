@@ -58,9 +58,9 @@ func TestCompose(t *testing.T) {
 		t.Errorf("the broker's image: got %s, want %s", broker.Image, want)
 	}
 
-	for setting, value := range devstack.IdleBrokerConfig() {
-		if line := setting + " = " + value + "\n"; !strings.Contains(project.Configs["broker"].Content, line) {
-			t.Errorf("the broker lacks %q, and so keeps a core busy", line)
+	for setting := range devstack.IdleBrokerConfig() {
+		if strings.Contains(project.Configs["broker"].Content, setting+" =") {
+			t.Errorf("the broker sets %s, with which %s can stall under load", setting, composeVersion)
 		}
 	}
 
