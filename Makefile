@@ -33,8 +33,8 @@ test-long: ## test damaged stores, the alerts' incidents, and millions of rows; 
 
 test-quick: test
 
-compat: ## try each supported version of PostgreSQL and RocketMQ under faults, and write docs/compatibility.md; COMPAT=4.9.7 runs only the matching cells
-	go test -tags long -count=1 -v -timeout 3h -parallel 2 ./test/e2e -run 'TestCompatibility/$(COMPAT)' -compat-page "$$PWD/docs/compatibility.md"
+compat: ## try each supported version of PostgreSQL and RocketMQ under faults, and write docs/compatibility.md; COMPAT="ends|setup" runs only the oldest and newest versions, and the broker setups
+	go test -tags long -count=1 -v -timeout 3h -parallel 2 ./test/e2e -run 'TestCompatibility/($(COMPAT))' -compat-page "$$PWD/docs/compatibility.md"
 
 upgrade-test: ## upgrade from each released commit under load, and go back
 	go test -tags long -count=1 -v -timeout 30m ./test/e2e -run 'TestUpgrade$$'

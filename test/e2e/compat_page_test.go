@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"os"
@@ -10,16 +11,21 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/txsvc/txsvc/internal/devstack"
 )
 
-var compatFile = flag.String("compat-page", "", "the page whose tables get the results of TestCompatibility")
+var compatFile = flag.String("compat-page", "", "the page whose table gets the results of TestCompatibility")
 
-// compatPage writes results into the tables of docs/compatibility.md. A table
-// cell whose subtest did not run keeps its result, so that a single subtest can
-// be run again.
+const compatHeader = "| RocketMQ | PostgreSQL | broker setup | transactions |\n|---|---|---|---|\n"
+
+// compatPage replaces the table of docs/compatibility.md by the results of this
+// run, so that the page never mixes results of different code.
 type compatPage struct {
-	mu    sync.Mutex
-	lines []string
+	before, after string // the text around the rows
+
+	mu   sync.Mutex
+	rows []string
 }
 
 func newCompatPage(t *testing.T) *compatPage {
@@ -31,17 +37,27 @@ func newCompatPage(t *testing.T) *compatPage {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &compatPage{lines: strings.Split(string(text), "\n")}
+	before, after, found := strings.Cut(string(text), compatHeader)
+	if !found {
+		t.Fatalf("%s has no table with the header %q", *compatFile, compatHeader)
+	}
+
+	for strings.HasPrefix(after, "|") {
+		_, after, _ = strings.Cut(after, "\n")
+	}
+	return &compatPage{before: before + compatHeader, after: after}
 }
 
-// record stores the result of a test in a row and a column, counted from 0 after
-// the row's title.
-func (p *compatPage) record(t *testing.T, row string, column int, committed uint64) {
+// record adds the result of a test to the table.
+func (p *compatPage) record(t *testing.T, o devstack.Options, setup string, committed uint64) {
 	result := fmt.Sprintf("%d,%03d", committed/1000, committed%1000)
 	if t.Failed() {
 		result = "**failed**"
 	}
-	t.Log(row, result)
+
+	version := cmp.Or(o.RocketMQVersion, devstack.RocketMQVersion)
+	row := fmt.Sprintf("| %s | %s | %s | %s |\n", version, o.PostgresVersion, setup, result)
+	t.Log(row)
 	if p == nil {
 		return
 	}
@@ -49,17 +65,9 @@ func (p *compatPage) record(t *testing.T, row string, column int, committed uint
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	i := slices.IndexFunc(p.lines, func(line string) bool { return strings.HasPrefix(line, "| "+row+" |") })
-	if i < 0 || strings.Count(p.lines[i], "|") < column+3 {
-		t.Errorf("%s has no row %q with %d columns for results", *compatFile, row, column+1)
-		return
-	}
-
-	cells := strings.Split(p.lines[i], "|")
-	cells[column+2] = " " + result + " "
-	p.lines[i] = strings.Join(cells, "|")
-
-	if err := os.WriteFile(*compatFile, []byte(strings.Join(p.lines, "\n")), 0o644); err != nil {
+	p.rows = append(p.rows, row)
+	slices.Sort(p.rows)
+	if err := os.WriteFile(*compatFile, []byte(p.before+strings.Join(p.rows, "")+p.after), 0o644); err != nil {
 		t.Error(err)
 	}
 }

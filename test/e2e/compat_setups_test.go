@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -20,36 +19,30 @@ import (
 
 // brokerSetups are the ways to run brokers that TestCompatibility tries.
 var brokerSetups = []struct {
-	name, about string
-	start       func(*testing.T, devstack.Options) *site
+	name, version, about string // an empty version is the default, with checksums against torn messages
+	start                func(*testing.T, devstack.Options) *site
 }{
-	{"acl1-4", "access control 1.0, RocketMQ 4.9.7", guardedSite("4.9.7")},
-	{"acl1-5", "access control 1.0, RocketMQ 5.1.4", guardedSite("5.1.4")},
-	{"acl2", "access control 2.0", guardedSite("")},
-	{"tls", "TLS with client certificates, to name server and broker", tlsSite},
-	{"rocksdb", "half messages in RocksDB", rocksDBSite},
-	{"slave", "`SYNC_MASTER` with a slave", slaveSite},
-	{"dledger", "DLedger; the leader is killed, and stays away", dledgerSite},
-	{"controller", "controller mode; the master is killed, and stays away", controllerSite},
+	{"acl1-4", "4.9.7", "access control 1.0", guardedSite(1)},
+	{"acl1-5", "5.1.4", "access control 1.0", guardedSite(1)},
+	{"acl2", "", "access control 2.0", guardedSite(2)},
+	{"tls", "", "TLS with client certificates, to name server and broker", tlsSite},
+	{"rocksdb", "", "half messages in RocksDB", rocksDBSite},
+	{"slave", "", "`SYNC_MASTER` with a slave", slaveSite},
+	{"dledger", "", "DLedger; the leader is killed, and stays away", dledgerSite},
+	{"controller", "", "controller mode; the master is killed, and stays away", controllerSite},
 }
 
 func plainSite(t *testing.T, o devstack.Options) *site {
-	return newSite(t, stacktest.Private(t, withDatabase(o)))
-}
-
-// withDatabase gives the stack a database server of its own, which the faults stop.
-func withDatabase(o devstack.Options) devstack.Options {
-	o.PostgresVersion = cmp.Or(o.PostgresVersion, postgresVersions[len(postgresVersions)-1])
-	return o
+	return newSite(t, stacktest.Private(t, o))
 }
 
 // guardedSite starts a broker with access control, and gives the service only
 // the rights that it needs. Before the load, it takes each right away in turn,
 // and /readyz has to name the missing one.
-func guardedSite(version string) func(*testing.T, devstack.Options) *site {
+func guardedSite(aclVersion int) func(*testing.T, devstack.Options) *site {
 	return func(t *testing.T, o devstack.Options) *site {
 		rights := stacktest.SmallestRights(compatTopic)
-		if version != "" {
+		if aclVersion == 1 {
 			rights = stacktest.WithoutGet(rights)
 		}
 		users := map[string][]stacktest.Right{"permitted": rights}
@@ -61,8 +54,7 @@ func guardedSite(version string) func(*testing.T, devstack.Options) *site {
 			return []string{"TXSVC_ROCKETMQ_ACCESS_KEY=" + user, "TXSVC_ROCKETMQ_SECRET_KEY=" + stacktest.Secret}
 		}
 
-		o.RocketMQVersion = version
-		s := newSite(t, stacktest.Guarded(t, withDatabase(o), users))
+		s := newSite(t, stacktest.Guarded(t, o, users))
 		s.settings = as("permitted")
 		s.reader.AccessKey = stacktest.Administrator
 		s.reader.SecretKey = stacktest.Secret

@@ -22,7 +22,7 @@ import (
 
 var (
 	rocketMQVersions = []string{"4.9.7", "5.1.4", "5.3.3", "5.4.0", "5.5.0", "5.5.1"}
-	postgresVersions = []string{"14.20", "15.15", "16.11", "17.7", "18.1"}
+	postgresVersions = []string{"14.20", "15.15", "16.11", "17.7", devstack.PostgresVersion}
 )
 
 const (
@@ -40,14 +40,15 @@ kinds:
 
 // TestCompatibility runs the same trial on each pair of versions and on each
 // setup of brokers. `make compat` runs it, and writes the results to
-// docs/compatibility.md.
+// docs/compatibility.md. The pairs of the oldest and newest versions have "ends"
+// in their names.
 func TestCompatibility(t *testing.T) {
 	page := newCompatPage(t)
-	run := func(name, row string, column int, o devstack.Options, start func(*testing.T, devstack.Options) *site) {
+	run := func(name, setup string, o devstack.Options, start func(*testing.T, devstack.Options) *site) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var committed uint64
-			defer func() { page.record(t, row, column, committed) }()
+			defer func() { page.record(t, o, setup, committed) }()
 
 			o.BrokerConfig = maps.Clone(servicetest.Impatient)
 			o.BrokerConfig["transactionCheckMax"] = "1000"
@@ -56,16 +57,26 @@ func TestCompatibility(t *testing.T) {
 	}
 
 	for _, setup := range brokerSetups {
-		// Replication polls, so late timers would slow it down.
-		run(setup.name, setup.about, 0, devstack.Options{TimerSlack: 50 * time.Microsecond}, setup.start)
+		run("setup-"+setup.name, setup.about, devstack.Options{
+			RocketMQVersion: setup.version,
+			PostgresVersion: devstack.PostgresVersion,
+			TimerSlack:      50 * time.Microsecond, // replication polls, so late timers would slow it down
+		}, setup.start)
 	}
 
 	for _, mq := range rocketMQVersions {
-		for column, pg := range postgresVersions {
-			run(mq+"-"+pg, "RocketMQ "+mq, column,
-				devstack.Options{RocketMQVersion: mq, PostgresVersion: pg}, plainSite)
+		for _, pg := range postgresVersions {
+			name := mq + "-" + pg
+			if isAtEnd(rocketMQVersions, mq) && isAtEnd(postgresVersions, pg) {
+				name = "ends-" + name
+			}
+			run(name, "one broker", devstack.Options{RocketMQVersion: mq, PostgresVersion: pg}, plainSite)
 		}
 	}
+}
+
+func isAtEnd(versions []string, version string) bool {
+	return version == versions[0] || version == versions[len(versions)-1]
 }
 
 // site is a running stack, with the settings and hooks that the test needs for
