@@ -134,11 +134,13 @@ func (c *Client) missingRights(ctx context.Context, broker string, topics []stri
 			result.fatal = true
 		}
 
+		// RocketMQ 5.5.1 accepts Sub for the end of a queue, but not for its start.
+		_, startErr := c.remote.Reader().MinOffset(ctx, broker, topic, 0)
 		end, endErr := c.remote.Reader().MaxOffset(ctx, broker, topic, 0)
 		_, pullErr := c.remote.Reader().Pull(ctx, broker, recoveryGroup, topic, 0, end, 1, 0)
 
-		err = errors.Join(record("Pub", resource, err), record("Get", resource, endErr),
-			record("Sub", resource, pullErr))
+		err = errors.Join(record("Pub", resource, err), record("Get", resource, startErr),
+			record("Get", resource, endErr), record("Sub", resource, pullErr))
 		if err != nil {
 			return err
 		}
@@ -147,9 +149,9 @@ func (c *Client) missingRights(ctx context.Context, broker string, topics []stri
 	halfTopic := c.halfTopicOf(broker)
 	_, queryErr := c.remote.Reader().QueryByUniqKey(ctx, broker, halfTopic, remoting.UniqKey(), time.Time{},
 		time.Time{})
-	_, endErr := c.remote.Reader().MaxOffset(ctx, broker, halfTopic, 0)
+	_, startErr := c.remote.Reader().MinOffset(ctx, broker, halfTopic, 0)
 
-	return errors.Join(record("Sub", "Topic:"+halfTopic, queryErr), record("Get", "Topic:"+halfTopic, endErr))
+	return errors.Join(record("Sub", "Topic:"+halfTopic, queryErr), record("Get", "Topic:"+halfTopic, startErr))
 }
 
 // rightsChecks returns a check for each broker where rights are missing.
