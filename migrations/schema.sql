@@ -1381,6 +1381,21 @@ BEGIN
     END IF;
 END $function$;
 
+CREATE OR REPLACE FUNCTION txsvc.trim_history()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+AS $function$
+BEGIN
+    DELETE FROM txsvc.history h
+        WHERE h.transaction_id = NEW.transaction_id AND h.n <= (
+            SELECT o.n FROM txsvc.history o WHERE o.transaction_id = NEW.transaction_id
+            ORDER BY o.n DESC OFFSET 100 LIMIT 1);
+    RETURN NULL;
+END $function$;
+
 CREATE OR REPLACE FUNCTION txsvc.try_lines(lines bigint[])
  RETURNS bigint[]
  LANGUAGE plpgsql
@@ -1514,6 +1529,9 @@ CREATE VIEW txsvc.unsent AS
 CREATE TRIGGER protect_audit AFTER DELETE OR UPDATE ON txsvc.audit
     FOR EACH ROW EXECUTE FUNCTION txsvc.protect_audit();
 
+CREATE TRIGGER trim_history AFTER INSERT ON txsvc.history
+    FOR EACH ROW EXECUTE FUNCTION txsvc.trim_history();
+
 CREATE TRIGGER skip_known_sender BEFORE INSERT ON txsvc.senders
     FOR EACH ROW EXECUTE FUNCTION txsvc.skip_known_sender();
 
@@ -1583,6 +1601,6 @@ END $$;
 INSERT INTO txsvc.retention DEFAULT VALUES;
 
 INSERT INTO txsvc.migrations_core (version_id, is_applied)
-    SELECT unnest('{0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124}'::bigint[]), true;
+    SELECT unnest('{0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125}'::bigint[]), true;
 
 RESET check_function_bodies;

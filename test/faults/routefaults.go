@@ -99,6 +99,9 @@ func brokerGone(r *rand.Rand) event {
 			detached := context.WithoutCancel(ctx)
 			w.stack.Broker(i).Kill()
 			pause.For(ctx, before)
+			if err := w.countStranded(detached, name); err != nil {
+				return "", err
+			}
 
 			answer, err := w.operate(detached, "/v1/brokers/"+name+"/gone")
 			if err != nil {
@@ -109,7 +112,7 @@ func brokerGone(r *rand.Rand) event {
 				return "", err
 			}
 
-			err = retry(detached, settleTimeout, func() error {
+			err = w.active.awaitRecovery(detached, settleTimeout, func() error {
 				waiting := 0
 				err := w.db.QueryRow(detached, `SELECT count(*) FROM txsvc.transactions
 					WHERE delivery = 'pending' AND broker = $1`, name).Scan(&waiting)
