@@ -59,9 +59,10 @@ func TestReadmeFigures(t *testing.T) {
 		powerCut = "docs/faults.md#beside-java-and-debezium"
 	)
 
-	at := func(section, row string, column int) string { return cell(t, section, row, column) }
+	at := func(section, row string, column int) string { return number.FindString(cell(t, section, row, column)) }
 	want := []string{
-		at(requests, "`sql`", 1), at(requests, "`batch`", 1), at(requests, "`outbox`", 1), at(requests, "`java`", 1),
+		at(requests, "`sql`", 1), at(requests, "`outbatch`", 1), at(requests, "`java`", 1),
+		at(requests, "`sql`", 5), at(requests, "`outbox`", 5), at(requests, "`java`", 5),
 		at(backlog, "backlog, messages", 1), at(backlog, "backlog, messages", 2),
 		at(powerCut, "txsvc", 1), at(powerCut, "txsvc", 3), at(powerCut, "Java", 3), at(powerCut, "Debezium", 3),
 		at(powerCut, "txsvc", 4), at(powerCut, "Java", 4), at(powerCut, "Debezium", 4),
