@@ -42,7 +42,8 @@ func (c *cutter) aim(ctx context.Context) (openGates func(), err error) {
 		hold(ctx, minCut)
 
 		missed := retry(ctx, aimTimeout, func() error { return c.checkAim(ctx, mark.QueueOffset, markedAt) })
-		if missed == nil || ctx.Err() != nil || time.Now().After(deadline) {
+		outOfTime := ctx.Err() != nil || time.Now().After(deadline)
+		if missed == nil || outOfTime {
 			return openGates, nil
 		}
 
