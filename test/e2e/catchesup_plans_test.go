@@ -218,6 +218,10 @@ func sendOnEachWay(e *servicetest.Env, s *servicetest.Service) {
 	}
 	s.MustPost("/v1/transactions/external"+round+"/commit", `{}`, http.StatusOK)
 
+	// This id looks like that of a published message.
+	request := fmt.Sprintf(`{"kind": "half", "id": "%032X", "shard_key": "half", "payload": {}}`, requestCounter.Add(1))
+	s.MustPost("/v1/transactions", request, http.StatusCreated)
+
 	// The inserted rows are late messages of another replica.
 	late := strings.Replace(insertOutboxRows, "2 hours", "1 second", 1)
 	e.Exec(fmt.Sprintf(late, e.Topic, "broker-a", "pending", 2) + `; NOTIFY txsvc_relay`)

@@ -19,7 +19,8 @@ import (
 const selectKnown = `SELECT r.id FROM unnest($1::text[], $2::bigint[]) AS r (id, place)
 	WHERE (SELECT true FROM txsvc.transactions t WHERE t.id = r.id LIMIT 1)
 		OR r.place IS NOT NULL AND (
-			SELECT true FROM txsvc.topics t JOIN txsvc.published p ON p.topic = t.name AND p.n = r.place
+			SELECT true FROM txsvc.topics t,
+				LATERAL (SELECT * FROM txsvc.published WHERE topic = t.name AND n = r.place LIMIT 1) AS p
 			WHERE coalesce(p.id, p.uniq_key) = r.id LIMIT 1)`
 
 // selectKnownRows is selectKnown for the usual case that no id can name a

@@ -145,9 +145,11 @@ func (s *Table) confirm(ctx context.Context, read []*txn.Transaction, doubtful .
 
 // selectBody also finds a published message that waits, by its place. That is $2, or
 // is in the message id of the row that reserves its id; see placeOf.
-const selectBody = `SELECT coalesce(r.body, (SELECT p.body FROM txsvc.topics t JOIN txsvc.published p ON p.topic = t.name
-		WHERE coalesce(p.id, p.uniq_key) = $1 AND p.n = CASE WHEN r.uniq_key ~ '^[0-9A-F]{32}$'
-			THEN ('x' || substr(r.uniq_key, 13, 8) || right(r.uniq_key, 4))::bit(48)::bigint ELSE $2 END))
+const selectBody = `SELECT coalesce(r.body, (SELECT p.body FROM txsvc.topics t, LATERAL (
+			SELECT * FROM txsvc.published WHERE topic = t.name AND n = CASE WHEN r.uniq_key ~ '^[0-9A-F]{32}$'
+				THEN ('x' || substr(r.uniq_key, 13, 8) || right(r.uniq_key, 4))::bit(48)::bigint ELSE $2 END
+			LIMIT 1) AS p
+		WHERE coalesce(p.id, p.uniq_key) = $1))
 	FROM (SELECT) AS one LEFT JOIN txsvc.transactions r ON r.id = $1`
 
 // Payload returns the body of the transaction's message; nil if the body is not

@@ -20,10 +20,11 @@ import (
 
 const (
 	// findWaiting searches by the message's place (see placeOf), because
-	// txsvc.published has no index on ids.
+	// txsvc.published has no index on ids. With a plain join, PostgreSQL may read the
+	// whole backlog.
 	findWaiting = `SELECT coalesce(p.id, p.uniq_key), coalesce(p.tenant, ''), p.shard_key, p.topic, coalesce(p.tag, ''),
 			p.keys, p.properties, p.uniq_key, p.created_at, p.ordered
-		FROM txsvc.topics t JOIN txsvc.published p ON p.topic = t.name AND p.n = $1
+		FROM txsvc.topics t, LATERAL (SELECT * FROM txsvc.published WHERE topic = t.name AND n = $1 LIMIT 1) AS p
 		WHERE coalesce(p.id, p.uniq_key) = $2`
 
 	listWaiting = `SELECT coalesce(p.id, p.uniq_key), coalesce(p.tenant, ''), p.shard_key, p.topic, coalesce(p.tag, ''),
@@ -65,6 +66,7 @@ func (s *Table) readRowOrUnsent(ctx context.Context, id string) (t *txn.Transact
 	// In this order, the queries cannot miss a message that is sent between them.
 	var unsent []*txn.Transaction
 	batch := &pgx.Batch{}
+	batch.Queue(postgres.FixedPlans)
 	batch.Queue(findWaiting, place, id).Query(func(rows pgx.Rows) (err error) {
 		unsent, err = pgx.CollectRows(rows, scanWaiting)
 		return err
