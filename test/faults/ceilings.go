@@ -9,8 +9,8 @@ import (
 // Each excused message needs evidence, but most evidence comes from the service
 // itself, which could double and announce every message.
 type Ceilings struct {
-	// SentAgain counts the unconfirmed sends behind the proxy at the worst moment
-	// of each fault. A message counts once, even if faults overlap.
+	// SentAgain counts the messages that had passed the proxy, and were unconfirmed at
+	// the worst moment of a fault. A message counts once, even if faults overlap.
 	SentAgain int `json:"sent_again"`
 	// Stranded counts the messages in flight to brokers when they were retired.
 	Stranded int `json:"stranded"`
@@ -22,16 +22,18 @@ type Ceilings struct {
 // inFlight has the measurements of a run that its ceilings depend on.
 type inFlight struct {
 	proxied  samples
+	sentAt   sendTimes
 	stranded int
 	cuts     []cut
 	sideRate float64
 }
 
 func newCeilings(injections []Happened, measured inFlight) Ceilings {
+	unconfirmed := measured.proxied.withoutBacklog(measured.sentAt)
 	sent := make(map[string]bool)
 	for _, h := range injections {
 		// The first sample after a fault also counts, because the database may have been down.
-		for _, id := range measured.proxied.peak(h.Began, h.Began.Add(h.Took+sampleInterval)).sent {
+		for _, id := range unconfirmed.peak(h.Began, h.Began.Add(h.Took+sampleInterval)) {
 			sent[id] = true
 		}
 	}
@@ -40,7 +42,7 @@ func newCeilings(injections []Happened, measured inFlight) Ceilings {
 	perCut := int(measured.sideRate * maxCut.Seconds())
 	for _, lost := range measured.cuts {
 		cutOff[Producer] += perCut
-		cutOff[Proxied] += perCut + measured.proxied.peak(lost.at.Add(-maxCut), lost.at).pending
+		cutOff[Proxied] += perCut + len(measured.proxied.peak(lost.at.Add(-maxCut), lost.at))
 	}
 
 	return Ceilings{SentAgain: len(sent), Stranded: measured.stranded, CutOff: cutOff}

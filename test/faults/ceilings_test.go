@@ -13,10 +13,22 @@ func TestExcusesHaveCeilings(t *testing.T) {
 	overlapping := []Happened{{Began: second(10), Took: 5 * time.Second}, {Began: second(13), Took: 9 * time.Second}}
 	ceilings := newCeilings(overlapping, inFlight{
 		proxied: samples{
-			{second(1), 90, []string{"in", "flight", "without", "any", "fault"}},
-			{second(11), 1, []string{"a"}},
-			{second(12), 2, []string{"b", "c"}},
-			{second(20), 7, []string{"c", "d", "e"}},
+			{second(1), []string{"early-1", "early-2", "early-3"}},
+			{second(11), []string{"a", "waits-1", "waits-2"}},
+			{second(12), []string{"b", "c"}},
+			{second(20), []string{"c", "d", "e", "waits-1", "waits-2", "erased-1", "erased-2"}},
+		},
+		sentAt: sendTimes{
+			"early-1": second(1),
+			"early-2": second(1),
+			"early-3": second(1),
+			"a":       second(10),
+			"b":       second(12),
+			"c":       second(12),
+			"d":       second(19),
+			"e":       second(19),
+			"waits-1": second(23),
+			"waits-2": second(23),
 		},
 		stranded: 40,
 		cuts:     []cut{{at: second(21)}},

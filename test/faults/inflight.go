@@ -2,9 +2,12 @@ package faults
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
@@ -13,36 +16,67 @@ import (
 
 const sampleInterval = 500 * time.Millisecond
 
-// sample has the messages in flight behind the proxy at one moment.
+// sample has the unconfirmed messages behind the proxy at one moment.
 type sample struct {
-	at      time.Time
-	pending int      // committed messages that are not confirmed
-	sent    []string // the ids of those that the service has begun to send
+	at  time.Time
+	ids []string
 }
 
 // samples are sorted by their time.
 type samples []sample
 
-// peak returns the highest values in a span of time.
-func (list samples) peak(from, until time.Time) (peak sample) {
+// peak returns the ids of the largest sample in a span of time.
+func (list samples) peak(from, until time.Time) (ids []string) {
 	for _, s := range list {
-		if s.at.Before(from) || s.at.After(until) {
-			continue
-		}
-
-		peak.pending = max(peak.pending, s.pending)
-		if len(s.sent) > len(peak.sent) {
-			peak.sent = s.sent
+		isWithin := !s.at.Before(from) && !s.at.After(until)
+		if isWithin && len(s.ids) > len(ids) {
+			ids = s.ids
 		}
 	}
-	return peak
+	return ids
+}
+
+// withoutBacklog leaves out the messages that were only waiting. A fault cannot
+// double a message unless a copy is in a queue or on its way there.
+func (list samples) withoutBacklog(sentAt sendTimes) samples {
+	var sent samples
+	for _, s := range list {
+		ids := slices.DeleteFunc(slices.Clone(s.ids), func(id string) bool {
+			first, ok := sentAt[id]
+			return !ok || first.After(s.at)
+		})
+		sent = append(sent, sample{s.at, ids})
+	}
+	return sent
+}
+
+// sendTimes has, by TX_ID, the time of the first send that reached a queue.
+type sendTimes map[string]time.Time
+
+func (t sendTimes) see(_ string, m *remoting.Message) {
+	id := m.Properties.Get(propTxID)
+	at := time.UnixMilli(m.BornAt) // the broker's own clock may be skewed
+	if first, ok := t[id]; !ok || at.Before(first) {
+		t[id] = at
+	}
+}
+
+// readSendTimes reads the topic of the service behind the proxy.
+func (w *world) readSendTimes(ctx context.Context) (sendTimes, error) {
+	ctx, cancel := context.WithTimeout(ctx, sweepTimeout)
+	defer cancel()
+
+	times := make(sendTimes)
+	if err := w.readTopic(ctx, proxiedTopic, times.see); err != nil {
+		return nil, fmt.Errorf("reading when messages passed the proxy: %w", err)
+	}
+	return times, nil
 }
 
 // sampleProxied takes samples until stop is called. It skips the moments at which
 // the database does not answer.
 func (w *world) sampleProxied(ctx context.Context) (stop func() samples) {
-	const query = `SELECT count(*), array_agg(id) FILTER (WHERE t.delivery = 'tracked' OR t.attempts > 0)
-		FROM txsvc.current c JOIN txsvc.transactions t USING (id) WHERE c.delivery = 'pending'`
+	const query = `SELECT array_agg(id) FROM txsvc.current WHERE delivery = 'pending'`
 
 	ctx, cancel := context.WithCancel(ctx)
 	var list samples
@@ -50,7 +84,7 @@ func (w *world) sampleProxied(ctx context.Context) (stop func() samples) {
 	sampler.Go(func() {
 		for pause.For(ctx, sampleInterval) {
 			s := sample{at: time.Now()}
-			if w.proxiedDB.QueryRow(ctx, query).Scan(&s.pending, &s.sent) == nil {
+			if w.proxiedDB.QueryRow(ctx, query).Scan(&s.ids) == nil {
 				list = append(list, s)
 			}
 		}

@@ -148,16 +148,21 @@ func Run(ctx context.Context, o Options) (*Result, error) {
 		}
 	}
 
-	result.Ceilings = newCeilings(result.Happened, inFlight{
+	measured := inFlight{
 		proxied:  stopSampling(),
 		stranded: int(w.stranded.Load()),
 		cuts:     w.cuts.all(),
 		sideRate: o.sideRate(),
-	})
+	}
 
 	if err == nil {
 		err = w.sweep(context.WithoutCancel(ctx), result)
 	}
+	if err == nil {
+		measured.sentAt, err = w.readSendTimes(context.WithoutCancel(ctx))
+	}
+
+	result.Ceilings = newCeilings(result.Happened, measured)
 	if err == nil && ctx.Err() == nil {
 		result.judgeTable()
 		result.judgeExceptions()

@@ -150,22 +150,30 @@ func (w *world) compare(ctx context.Context, l ledger, known excuses) (*comparis
 	if err != nil {
 		return nil, err
 	}
-	c := newComparison(l.way, l.topic, entries, known)
 
-	route, err := w.mq.RefreshRoute(ctx, l.topic)
-	if err != nil {
+	c := newComparison(l.way, l.topic, entries, known)
+	if err := w.readTopic(ctx, l.topic, c.see); err != nil {
 		return nil, err
-	}
-	for _, q := range route.Queues {
-		for id := range q.Read {
-			if err := w.readQueue(ctx, q.Broker, l.topic, id, c.see); err != nil {
-				return nil, err
-			}
-		}
 	}
 
 	c.judge()
 	return c, nil
+}
+
+func (w *world) readTopic(ctx context.Context, topic string, see func(broker string, m *remoting.Message)) error {
+	route, err := w.mq.RefreshRoute(ctx, topic)
+	if err != nil {
+		return err
+	}
+
+	for _, q := range route.Queues {
+		for id := range q.Read {
+			if err := w.readQueue(ctx, q.Broker, topic, id, see); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // pullBatchSize is the number of messages that the suite asks a broker for at once.
