@@ -87,7 +87,7 @@ func (b *bench) fill(ctx context.Context) error {
 	do(indexes, true)
 	do("reindex table txsvc.transactions")
 	do("vacuum analyze txsvc.transactions")
-	do("reset synchronous_commit") // the report reads the server's settings in this session
+	do("reset synchronous_commit") // the report reads the server's settings on this connection
 	if failed != nil {
 		return fmt.Errorf("making rows: %w", failed)
 	}
