@@ -5,104 +5,16 @@ package sessions_test
 import (
 	"context"
 	"fmt"
-	"net"
-	"net/url"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/txsvc/txsvc/internal/localtx/task"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/migrations"
-	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
-
-// pgbouncer starts a real PgBouncer in front of the database, and returns its URL.
-func pgbouncer(t *testing.T, database, mode string, settings ...string) string {
-	t.Helper()
-	path, err := exec.LookPath("pgbouncer")
-	if err != nil {
-		path = "/usr/sbin/pgbouncer" // Debian's path, which ordinary users do not have in PATH
-	}
-
-	u, err := url.Parse(database)
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, port, _ := net.SplitHostPort(listener.Addr().String())
-	_ = listener.Close()
-
-	// Not t.TempDir, which PgBouncer cannot read when it runs as the user nobody.
-	dir, err := os.MkdirTemp("", "txsvc-pgbouncer-")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	if err := os.Chmod(dir, 0o755); err != nil {
-		t.Fatal(err)
-	}
-
-	password, _ := u.User.Password()
-	const configFormat = `[databases]
-%s = host=%s port=%s user=%s password=%s
-[pgbouncer]
-listen_addr = 127.0.0.1
-listen_port = %s
-unix_socket_dir =
-auth_type = any
-pool_mode = %s
-default_pool_size = %d
-max_client_conn = 100
-%s
-`
-	config := fmt.Sprintf(configFormat,
-		strings.TrimPrefix(u.Path, "/"), u.Hostname(), u.Port(), u.User.Username(), password, port, mode,
-		map[string]int{"session": 20}[mode]+4, strings.Join(settings, "\n"))
-	file := filepath.Join(dir, "pgbouncer.ini")
-	if err := os.WriteFile(file, []byte(config), 0o644); err != nil {
-		t.Fatal(err)
-	}
-
-	args := []string{file}
-	if os.Geteuid() == 0 {
-		args = []string{"-u", "nobody", file}
-	}
-	command := exec.Command(path, args...)
-	var log strings.Builder
-	command.Stderr = &log
-	if err := command.Start(); err != nil {
-		t.Fatalf("starting PgBouncer (Debian: apt-get install pgbouncer): %v", err)
-	}
-	t.Cleanup(func() {
-		_ = command.Process.Kill()
-		_ = command.Wait()
-		if t.Failed() {
-			t.Logf("PgBouncer: %s", log.String())
-		}
-	})
-
-	u.Host = "127.0.0.1:" + port
-	await.True(t, pgtest.Patience, "PgBouncer", func() bool {
-		conn, err := net.DialTimeout("tcp", u.Host, time.Second)
-		if err == nil {
-			_ = conn.Close()
-		}
-		return err == nil
-	})
-
-	return u.String()
-}
 
 // tenants is a statement that fails if an earlier transaction has left the
 // setting app.tenant in the session.
@@ -136,7 +48,7 @@ func TestPgBouncer(t *testing.T) {
 			}
 
 			throughPooler := func(database string) string {
-				return pgbouncer(t, database, tt.mode, tt.settings...) + "&pool_max_conns=8"
+				return pgtest.PgBouncer(t, database, tt.mode, tt.settings...) + "&pool_max_conns=8"
 			}
 			note := func(ctx context.Context, tx pgx.Tx, in task.Input) (any, error) {
 				_, err := tx.Exec(ctx, `INSERT INTO public.notes (id) VALUES ($1)`, in.ID)
@@ -190,7 +102,7 @@ func TestPgBouncer(t *testing.T) {
 func TestPgBouncerOfStatements(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t, pgtest.WithoutResidueCheck(), pgtest.WithURL(func(database string) string {
-		return pgbouncer(t, database, "statement")
+		return pgtest.PgBouncer(t, database, "statement")
 	}))
 
 	const why = "the connection pooler gives each statement another session: " +
@@ -204,7 +116,7 @@ func TestPgBouncerOfStatements(t *testing.T) {
 
 func TestDefaultsBehindPgBouncer(t *testing.T) {
 	t.Parallel()
-	assertDefaults(t, func(database string) string { return pgbouncer(t, database, "transaction") },
+	assertDefaults(t, func(database string) string { return pgtest.PgBouncer(t, database, "transaction") },
 		"01.01.1970 08:00:00")
 }
 
@@ -213,7 +125,7 @@ func TestDefaultsBehindPgBouncer(t *testing.T) {
 func TestDeferredTriggerBehindPgBouncer(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t, pgtest.WithoutResidueCheck(), pgtest.WithURL(func(database string) string {
-		return pgbouncer(t, database, "transaction")
+		return pgtest.PgBouncer(t, database, "transaction")
 	}),
 		pgtest.WithProgram("note", pgtest.SQL(t, `INSERT INTO notes VALUES (@id)`)),
 		pgtest.WithTables(`CREATE TABLE notes (id text);
