@@ -543,30 +543,57 @@ BEGIN
     END IF;
 
     FOREACH owner IN ARRAY tenants LOOP
-        SELECT t.id, t.tenant, t.topic INTO message FROM txsvc.transactions t
+        SELECT t.id, t.tenant, t.topic, t.delivery INTO message FROM txsvc.transactions t
             WHERE t.id = concat(owner || '/', id) AND t.tenant IS NOT DISTINCT FROM owner AND t.deliver_at IS NOT NULL;
         CONTINUE WHEN NOT FOUND;
         CONTINUE WHEN NOT txsvc.is_own_message(caller, message.tenant, message.topic);
 
-        -- An UPDATE that has waited keeps the row's lock even if the row no longer
-        -- matches. Only a rollback releases that lock.
-        BEGIN
-            -- The empty text keeps PostgreSQL on the primary key.
-            UPDATE txsvc.transactions t
-                SET delivery = 'none', cancelled_in = pg_current_xact_id(), line = NULL, selector_arg = NULL,
-                    decided_at = coalesce(t.decided_at, clock_timestamp()), body = CASE t.delivery WHEN 'none' THEN t.body END
-                WHERE t.id = message.id AND t.delivery || '' IN ('scheduled', 'none')
-                    AND (t.topic = message.topic OR txsvc.is_own_message(caller, t.tenant, t.topic));
-            IF NOT FOUND THEN
-                RAISE SQLSTATE 'TX015';
-            END IF;
+        IF message.delivery = 'none' THEN
+            PERFORM txsvc.swap_cancel_note(message.id, true);
             RETURN true;
-        EXCEPTION WHEN SQLSTATE 'TX015' THEN
-            RETURN false;
-        END;
+        END IF;
+
+        RETURN message.delivery = 'scheduled' AND txsvc.cancel_row(caller, message.id);
     END LOOP;
 
     RETURN false;
+END $function$;
+
+CREATE OR REPLACE FUNCTION txsvc.cancel_row(caller name, message text)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+AS $function$
+BEGIN
+    PERFORM FROM txsvc.transactions t
+        WHERE t.id = message AND t.delivery || '' IN ('scheduled', 'none') AND t.deliver_at IS NOT NULL
+            AND txsvc.is_own_message(caller, t.tenant, t.topic)
+        FOR NO KEY UPDATE SKIP LOCKED;
+
+    -- A statement that has waited keeps the row's lock even if the row no longer
+    -- matches. Only a rollback releases that lock, so a wait needs a subtransaction.
+    IF NOT FOUND THEN
+        BEGIN
+            PERFORM FROM txsvc.transactions t
+                WHERE t.id = message AND t.delivery || '' IN ('scheduled', 'none') AND t.deliver_at IS NOT NULL
+                    AND txsvc.is_own_message(caller, t.tenant, t.topic)
+                FOR NO KEY UPDATE;
+            IF NOT FOUND THEN
+                RAISE SQLSTATE 'TX015';
+            END IF;
+        EXCEPTION WHEN SQLSTATE 'TX015' THEN
+            RETURN false;
+        END;
+    END IF;
+
+    UPDATE txsvc.transactions t
+        SET delivery = 'none', cancelled_in = pg_current_xact_id(), line = NULL, selector_arg = NULL,
+            decided_at = coalesce(t.decided_at, clock_timestamp()), body = CASE t.delivery WHEN 'none' THEN t.body END
+        WHERE t.id = message;
+
+    RETURN true;
 END $function$;
 
 CREATE OR REPLACE FUNCTION txsvc.check_labels(shard_key text, body bytea, tag text, keys text[], properties jsonb, id text)
@@ -841,6 +868,16 @@ EXCEPTION WHEN OTHERS THEN
     RETURN true;
 END $function$;
 
+CREATE OR REPLACE FUNCTION txsvc.free_cancelled_id(caller name, message text)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    IF txsvc.swap_cancel_note(message, false) THEN
+        PERFORM txsvc.cancel_row(caller, message);
+    END IF;
+END $function$;
+
 CREATE OR REPLACE FUNCTION txsvc.further_of(owner_id text)
  RETURNS json
  LANGUAGE plpgsql
@@ -1087,6 +1124,10 @@ DECLARE
     message  text; -- the id, if it differs from made
     content  bytea;
 BEGIN
+    IF id IS NOT NULL THEN
+        PERFORM txsvc.free_cancelled_id(caller, concat(admitted.owner || '/', id));
+    END IF;
+
     IF admitted.in_order THEN
         PERFORM txsvc.take_line(txsvc.line_lock(admitted.seed, shard_key));
     END IF;
@@ -1288,6 +1329,10 @@ BEGIN
     content := substring(sha256(convert_to(
         jsonb_build_array('schedule', topic, shard_key, tag, keys, properties, selector_arg)::text, 'UTF8') || body) FROM 1 FOR 16);
 
+    IF id IS NOT NULL THEN
+        PERFORM txsvc.free_cancelled_id(caller, message);
+    END IF;
+
     INSERT INTO txsvc.transactions (id, kind, state, delivery, tenant, topic, shard_key, tag, keys, properties, fingerprint,
             broker, queue_id, selector, reason, uniq_key, commit_log_offset, queue_offset, outbox,
             created_at, deliver_at, requested_at, line, parent, traceparent, selector_arg, body)
@@ -1357,6 +1402,24 @@ BEGIN
         RETURN NULL;
     END IF;
     RETURN NEW;
+END $function$;
+
+CREATE OR REPLACE FUNCTION txsvc.swap_cancel_note(message text, noted boolean)
+ RETURNS boolean
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    hash      bigint := hashtextextended(message COLLATE "C", 0);
+    setting   text := 'txsvc.cancelled_' || (hash & 63)::text;
+    note      text := '<' || to_hex(hash) || '>';
+    notes     text := coalesce(current_setting(setting, true), '');
+    was_noted boolean := strpos(notes, note) > 0;
+BEGIN
+    IF noted <> was_noted THEN
+        PERFORM set_config(setting, CASE WHEN noted THEN notes || note ELSE replace(notes, note, '') END, true);
+    END IF;
+
+    RETURN was_noted;
 END $function$;
 
 CREATE OR REPLACE FUNCTION txsvc.take_line(line bigint)
@@ -1548,6 +1611,8 @@ REVOKE EXECUTE ON FUNCTION txsvc.admit(name, text, text, bytea, text, text[], js
 
 REVOKE EXECUTE ON FUNCTION txsvc.apply_binding(name, text, text, text) FROM PUBLIC;
 
+REVOKE EXECUTE ON FUNCTION txsvc.cancel_row(name, text) FROM PUBLIC;
+
 REVOKE EXECUTE ON FUNCTION txsvc.check_labels(text, bytea, text, text[], jsonb, text) FROM PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION txsvc.check_message(text, bytea, text, text[], jsonb, text, text) FROM PUBLIC;
@@ -1561,6 +1626,8 @@ REVOKE EXECUTE ON FUNCTION txsvc.check_tenant(text, text) FROM PUBLIC;
 REVOKE EXECUTE ON FUNCTION txsvc.count_revival() FROM PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION txsvc.declare_topic(text, boolean, text) FROM PUBLIC;
+
+REVOKE EXECUTE ON FUNCTION txsvc.free_cancelled_id(name, text) FROM PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION txsvc.grant_publish(name) FROM PUBLIC;
 
@@ -1584,6 +1651,8 @@ REVOKE EXECUTE ON FUNCTION txsvc.reserve(text, text, text, text, text, text, tex
 
 REVOKE EXECUTE ON FUNCTION txsvc.restrict_service(name) FROM PUBLIC;
 
+REVOKE EXECUTE ON FUNCTION txsvc.swap_cancel_note(text, boolean) FROM PUBLIC;
+
 DO $$
 BEGIN
     BEGIN
@@ -1601,6 +1670,6 @@ END $$;
 INSERT INTO txsvc.retention DEFAULT VALUES;
 
 INSERT INTO txsvc.migrations_core (version_id, is_applied)
-    SELECT unnest('{0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125}'::bigint[]), true;
+    SELECT unnest('{0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125,128,129}'::bigint[]), true;
 
 RESET check_function_bodies;

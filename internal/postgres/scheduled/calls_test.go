@@ -2,6 +2,7 @@ package scheduled_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -50,6 +51,10 @@ func TestCancelFreesTheIDInItsTransaction(t *testing.T) {
 		"cancelled before":    {calls: cancel + commit + cancel + repeat, published: "old"},
 		"moved and cancelled": {calls: cancel + repeat + cancel},
 		"cancel undone":       {calls: `SAVEPOINT s;` + cancel + `ROLLBACK TO s;` + repeat},
+		"published later":     {calls: cancel + commit + cancel + `SELECT txsvc.publish('plain', 'k', 'new', id => 'r');`, published: "new"},
+		"freed once":          {calls: cancel + commit + cancel + repeat + strings.Replace(repeat, "now()", "interval '1 day'", 1), published: "old"},
+		"repeat undone":       {calls: cancel + commit + `SAVEPOINT s;` + cancel + `ROLLBACK TO s;` + repeat, warnings: []string{"01TX1"}},
+		"repeat committed":    {calls: cancel + commit + cancel + commit + repeat, warnings: []string{"01TX1"}},
 		"a lone repeat":       {calls: cancel + commit + repeat, warnings: []string{"01TX1"}},
 	} {
 		t.Run(name, func(t *testing.T) {
