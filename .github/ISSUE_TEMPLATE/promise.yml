@@ -32,7 +32,8 @@ body:
       label: The rows
       description: |
         select id, kind, state, delivery, topic, broker, queue_id, attempts, lease_until, last_error, created_at, decided_at, delivered_at
-        from txsvc.current where id in (…)
+        from txsvc.current where id in (…);
+        select id, topic, deliver_at, created_at from txsvc.unsent where id in (…)
       render: text
   - type: textarea
     id: verify

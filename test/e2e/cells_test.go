@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -15,6 +16,8 @@ import (
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
+
+const cellsSection = "docs/deploy.md#scale-beyond-one-database"
 
 var cellTransactions = flag.Int("cell-transactions", 320, "transactions in TestCells")
 
@@ -33,7 +36,7 @@ func (c *cells) post(t *testing.T, key, n int) {
 
 	id := fmt.Sprintf("%d-%d", key, n)
 	a, err := c.of[key].Post("/v1/transactions",
-		fmt.Sprintf(`{"kind": "step", "id": %q, "shard_key": "key-%d", "payload": {}}`, id, key))
+		fmt.Sprintf(`{"kind": "step", "id": %q, "shard_key": "key-%02d", "payload": {}}`, id, key))
 	if err != nil || a.HTTPStatus != http.StatusCreated {
 		t.Errorf("%s: got %d %s, %v", id, a.HTTPStatus, a.Raw, err)
 	}
@@ -83,10 +86,10 @@ func TestCells(t *testing.T) {
 		<-half
 	}
 
+	countWaiting := strings.NewReplacer(`'m'`, `'key-16'`, `'z'`, `'key-31'`).Replace(sqlOf(t, cellsSection)[0])
 	balancer.mu.Lock() // waits until running requests have ended, and makes new ones wait
 	await.Success(t, time.Minute, func() error {
-		if n := first.Value(`SELECT count(*) FROM txsvc.current
-			WHERE delivery = 'pending' AND substr(shard_key, 5)::int >= 16`); n > 0 {
+		if n := first.Value(countWaiting); n > 0 {
 			return fmt.Errorf("%d messages of the range are pending", n)
 		}
 		return nil

@@ -94,7 +94,7 @@ class SwitchTest {
             + " do update set n = numbers.n + 1 returning customer || ' ' || n";
     String order = jdbc.queryForObject(next, String.class, customer);
 
-    if (jdbc.queryForObject("select * from use_txsvc", Boolean.class)) {
+    if (jdbc.queryForObject("select * from cutover.use_txsvc", Boolean.class)) {
       txsvc.publish("orders:placed", order, customer);
     } else {
       rocketmq.syncSendOrderly("orders:placed", order, customer);
