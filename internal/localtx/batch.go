@@ -141,13 +141,12 @@ func (r *run) endingFor(err error, lost bool) ending {
 	}
 
 	return failure{
-		err:       err,
-		at:        r.at,
-		sent:      r.sent,
-		lost:      lost,
-		mayRepeat: r.attempt.MayRepeat,
-		rules:     r.task.Rules,
-		request:   &r.attempt.Request,
+		err:     err,
+		at:      r.at,
+		sent:    r.sent,
+		lost:    lost,
+		rules:   r.task.Rules,
+		request: &r.attempt.Request,
 	}.ending()
 }
 

@@ -64,8 +64,6 @@ type failure struct {
 	sent phase // the last phase that was sent; in a pipeline, it is ahead of at
 	lost bool  // the connection broke
 
-	mayRepeat bool // see txn.Attempt; preparing the statements can fail before the id is checked
-
 	rules   sqlstate.Rules // the kind's own answers to SQLSTATEs
 	request *txn.Request   // nil if no statement has run
 }
@@ -86,7 +84,7 @@ var (
 // failed runs go through this function.
 func (f failure) ending() ending {
 	e := f.classify()
-	e.checkOtherAttempt = e.kind == endFailed && (f.at >= phaseBody || f.mayRepeat) && !f.lost
+	e.checkOtherAttempt = e.kind == endFailed && f.at >= phaseBody && !f.lost
 
 	if reported, ok := errors.AsType[*pgconn.PgError](f.err); ok && len(f.rules.Fields) > 0 {
 		e.addFields(f.rules.Blame(reported, f.request))

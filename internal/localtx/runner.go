@@ -80,13 +80,6 @@ func (s *Runner) Close() {
 // the kind's whole timeout, because PostgreSQL needs a second to detect a
 // deadlock.
 func (s *Runner) Run(ctx context.Context, a *txn.Attempt) txn.Outcome {
-	// A repeated request does not wait behind transactions that hang.
-	if a.MayRepeat && s.slots.isStalled(a.Kind.Name, s.timing.LookupAfter) {
-		if o, _ := s.findExisting(ctx, a); o.Kind == txn.OutcomeTaken {
-			return o
-		}
-	}
-
 	w, err := task.New(s.programs[a.Kind.Name], task.InputOf(a), a.Kind.ResultBytes())
 	if err != nil {
 		return s.answer(ctx, a, failure{err: err}.ending())

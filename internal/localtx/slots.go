@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/txsvc/txsvc/internal/util/budget"
 )
@@ -17,9 +16,8 @@ type slots struct {
 
 	mu      sync.Mutex
 	used    int
-	held    map[string]int       // by kind
-	freedAt map[string]time.Time // by kind
-	waiting []*slotWaiter        // oldest first
+	held    map[string]int // by kind
+	waiting []*slotWaiter  // oldest first
 }
 
 type slotWaiter struct {
@@ -28,7 +26,7 @@ type slotWaiter struct {
 }
 
 func newSlots(conns func() int32, shared bool) *slots {
-	return &slots{conns: conns, shared: shared, held: make(map[string]int), freedAt: make(map[string]time.Time)}
+	return &slots{conns: conns, shared: shared, held: make(map[string]int)}
 }
 
 // size is the number of connections that local transactions may use at once. The
@@ -45,15 +43,6 @@ func (s *slots) mayTake(holder string) bool {
 		return s.used < size
 	}
 	return budget.IsFair(s.held[holder], size-s.used, size)
-}
-
-// isStalled reports whether the holder would have to wait, and has freed no slot
-// for the given time.
-func (s *slots) isStalled(holder string, limit time.Duration) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	return !s.mayTake(holder) && time.Since(s.freedAt[holder]) > limit
 }
 
 // take waits for a slot, and reports whether it got one before ctx ended.
@@ -88,7 +77,6 @@ func (s *slots) free(holder string) {
 
 	s.used--
 	s.held[holder]--
-	s.freedAt[holder] = time.Now()
 	s.grant()
 }
 

@@ -50,6 +50,7 @@ type generation struct {
 	store             *store.Store
 	mq                *generationClient
 	router            *routing.Router
+	service           *flow.Service
 	deliveries        *delivery.Service
 	participantClient *participant.Client
 	participants      *participants.Participants
@@ -154,6 +155,7 @@ func (p *process) newGeneration(plan *Plan) (*generation, error) {
 	ports.LastRequest = func() time.Time { return service.LastRequest() }
 	g.deliveries = delivery.New(ports, timing, metrics, g.registry, countingLog)
 	service = flow.NewService(flowConfig, kinds, router, mq, store, g.deliveries, metrics, countingLog)
+	g.service = service
 
 	g.participantClient = participant.New(plan.endpoints, p.allowList, g.registry, log)
 	g.participants = participants.New(store, service, g.participantClient, kinds, timing, g.registry, log)
@@ -290,6 +292,7 @@ const closeTimeout = 5 * time.Second
 func (g *generation) stop(ctx context.Context, stopStart time.Time) error {
 	ctx = context.WithoutCancel(ctx)
 	g.drain(ctx, g.sender, g.log, stopStart)
+	g.service.Wait()
 	g.stopBackground()
 
 	return g.close(ctx)

@@ -53,8 +53,8 @@ type Timing struct {
 	// A kind with a fallback stores no half message for a request that has queued
 	// for this long, or while the broker has owed a reply for this long.
 	FallbackAfter time.Duration
-	// LookupAfter is how long a request waits for the broker or a connection before
-	// it looks its id up, because a repeated request needs neither.
+	// LookupAfter is how long an attempt may take before its id is looked up,
+	// because a repeated request need not wait for the attempt.
 	LookupAfter time.Duration
 
 	// Local transactions.

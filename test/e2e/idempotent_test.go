@@ -6,11 +6,13 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
@@ -46,6 +48,62 @@ func TestIdempotentWhenRepeated(t *testing.T) {
 
 	if got := e.Settle(10 * time.Second); got != 1 {
 		t.Errorf("got %d committed rows, want 1", got)
+	}
+}
+
+// A replica that has not prepared a kind's SQL answers a repeat while the kind's
+// table is locked. The lock outlasts the answers, and no timeout ends the wait.
+func TestIdempotentBesideALockedTable(t *testing.T) {
+	t.Parallel()
+	e := servicetest.NewEnv(t)
+	e.Exec(`CREATE TABLE public.locked (id text)`)
+
+	options := map[string]string{
+		"half":    "delivery: half",
+		"outbox":  "delivery: outbox",
+		"ordered": "ordered: true",
+		"batch":   "batch: true",
+	}
+	config := "kinds:\n"
+	for kind, option := range options {
+		config += fmt.Sprintf("  %s: {path: /v1/%[1]s, topic: %s, %s, local: {sql: 'INSERT INTO public.locked VALUES (@id)'}}\n",
+			kind, e.Topic, option)
+	}
+	e.Config = e.WriteConfig(config)
+
+	replicas := e.Replicas(2)
+	for kind := range options {
+		replicas[0].MustPost("/v1/"+kind, servicetest.Order(kind, "k"), http.StatusCreated)
+	}
+
+	lock, err := e.DB.Begin(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer lock.Rollback(t.Context()) //nolint:errcheck // only needed after a failure
+	if _, err := lock.Exec(t.Context(), `LOCK TABLE public.locked`); err != nil {
+		t.Fatal(err)
+	}
+
+	for kind := range options {
+		var replayed atomic.Bool
+		go func() {
+			again, err := replicas[1].Post("/v1/"+kind, servicetest.Order(kind, "k"))
+			replayed.Store(err == nil && again.Replayed)
+		}()
+		await.True(t, 10*time.Second, "the replay of "+kind, replayed.Load)
+	}
+
+	if err := lock.Rollback(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	replicas[1].Stop()
+
+	if got := e.Value(`SELECT count(*) FROM public.locked`); got != len(options) {
+		t.Errorf("got %d business rows, want %d", got, len(options))
+	}
+	if got := e.SettleExternal(10 * time.Second); got != len(options) {
+		t.Errorf("got %d committed rows, want %d", got, len(options))
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -60,7 +61,7 @@ func (s *Service) Submit(ctx context.Context, r txn.Request) (*txn.Transaction, 
 		return nil, err
 	}
 	var t *txn.Transaction
-	defer func() { pass.Leave(didAllStages(t)) }()
+	defer func() { s.leaveGate(request, t) }()
 	request.pass = pass
 
 	s.metrics.InFlight.Inc()
@@ -79,6 +80,20 @@ func (s *Service) Submit(ctx context.Context, r txn.Request) (*txn.Transaction, 
 	}
 
 	return t, err
+}
+
+// leaveGate ends the pass of a request with the answer t. An attempt that outlasts
+// the answer keeps the pass, so that the gate bounds such attempts too.
+func (s *Service) leaveGate(r *submission, t *txn.Transaction) {
+	if r.unfinished == nil {
+		r.pass.Leave(didAllStages(t))
+		return
+	}
+
+	s.background.Go(func() {
+		<-r.unfinished
+		r.pass.Leave(false)
+	})
 }
 
 // didAllStages reports whether a request with the answer t did the usual work,
@@ -100,12 +115,14 @@ type submission struct {
 	deadlines   stageDeadlines
 	// A half message was sent, or the local transaction began: a client that
 	// hangs up no longer stops the request.
-	sent    bool
+	sent    atomic.Bool
 	metrics *metrics.KindSeries
 	pass    *gate.Pass
 	sizes   *provenSize
 
-	mayRepeat bool // the client has chosen the id, and the database was not asked about it yet
+	check      *idCheck        // nil: the id is known to be new
+	unfinished <-chan struct{} // closed when an attempt that outlasts the answer ends; nil: there is none
+
 	arrivedAt time.Time
 	endTurn   func() // lets the next request of the key begin; safe to repeat; nil without a turn
 }
@@ -140,7 +157,7 @@ func (s *Service) submitOnce(ctx context.Context, r *submission) (*txn.Transacti
 // lead works on a request and gives the answer to its followers.
 func (s *Service) lead(ctx context.Context, flight *flight, r *submission) (t *txn.Transaction, err error) {
 	defer func() {
-		flight.leaderLeft = err != nil && !r.sent && ctx.Err() != nil
+		flight.leaderLeft = err != nil && !r.sent.Load() && ctx.Err() != nil
 		s.flights.finish(r.ID, flight, t, err)
 	}()
 
@@ -201,20 +218,22 @@ func (s *Service) attempt(ctx context.Context, r *submission) (*txn.Transaction,
 	// Half: from here on, a client that hangs up does not stop the request,
 	// because a sent half message cannot be taken back.
 	ctx = context.WithoutCancel(ctx)
-	r.sent = true
+	r.sent.Store(true)
 	a.Route = route
-	earlier, err := s.prepareOrReplay(ctx, r, a, writable)
-	if earlier != nil || err != nil {
-		return earlier, err
+	if err := s.prepareMessage(ctx, r, a, writable); err != nil {
+		return nil, err
+	}
+	if err := r.check.beforeRun(a); err != nil {
+		s.abort(ctx, r, a)
+		return nil, err
 	}
 	storedAt := metrics.Observe(r.metrics.Half, routedAt)
 	s.reached("half-sent")
 
 	// Local: the row is written with the business change, or neither is.
 	ran = true
-	a.MayRepeat = r.mayRepeat
-	r.mayRepeat = false
 	outcome := s.run(ctx, a)
+	r.check.afterRun()
 	s.metrics.Tracer.Step(ctx, &a.Message, "local transaction", storedAt, outcome.Err)
 	ranAt := metrics.Observe(r.metrics.Local, storedAt)
 

@@ -37,11 +37,13 @@ type world struct {
 	renew     func(ctx context.Context, l txn.Lease) (txn.Lease, bool, error)
 	awaitHead func(ctx context.Context) bool
 	find      func(ctx context.Context, id string) (*txn.Transaction, error)
-	silent    bool
-	late      bool // new messages would wait
-	held      bool // a repair holds the messages
-	leaseLost bool
-	full      bool // the outbox's memory is full
+	// beforeCheck stands for the work of the store before it checks an id, such as preparing statements.
+	beforeCheck func() error
+	silent      bool
+	late        bool // new messages would wait
+	held        bool // a repair holds the messages
+	leaseLost   bool
+	full        bool // the outbox's memory is full
 
 	mu        sync.Mutex
 	log       []string
@@ -203,6 +205,11 @@ func (w *world) Run(ctx context.Context, a *txn.Attempt) txn.Outcome {
 		w.t.Error("a handler runs before its id is looked up")
 	}
 
+	if w.beforeCheck != nil {
+		if err := w.beforeCheck(); err != nil {
+			return txn.Outcome{Kind: txn.OutcomeFailed, Err: err}
+		}
+	}
 	if o, taken := w.checkID(a); taken {
 		return o
 	}

@@ -10,98 +10,49 @@ import (
 	"github.com/txsvc/txsvc/internal/txn/fingerprint"
 )
 
-// This file finds the answer of a repeated request. Nearly all ids are new, so a
-// request does not wait for a lookup of its id:
+// This file finds the answer of a repeated request. Nearly all ids are new, so
+// the store checks the id in the round trip of the local transaction; see
+// txn.Attempt.MayRepeat. A request looks its id up in three cases:
 //
-//   - The store checks the id in the round trip of the local transaction, before
-//     the kind's SQL; see txn.Attempt.MayRepeat.
-//   - A handler in Go runs before that round trip, so its id is looked up while
-//     the half message travels.
-//   - A request that fails or is held up on its way looks its id up then.
+//  1. Before a user's Go code runs, because a repeat must not run that code.
+//  2. First of all, after a sign of trouble; see caution.
+//  3. When the attempt is slow or has failed, whatever the cause.
 
 // replayOrAttempt answers a request whose id the client has chosen.
 func (s *Service) replayOrAttempt(ctx context.Context, r *submission) (*txn.Transaction, error) {
-	r.mayRepeat = true
-	if s.shouldLookUpFirst(r) {
-		if earlier, err := s.replay(ctx, r); earlier != nil || err != nil {
-			return earlier, err
-		}
+	if !s.shouldLookUpFirst(r) {
+		return s.attemptBesideLookup(ctx, r)
 	}
 
-	t, err := s.attempt(ctx, r)
-
-	// The attempt has failed before it reached the database.
-	if r.mayRepeat && ctx.Err() == nil {
-		if earlier, err := s.replay(ctx, r); earlier != nil || err != nil {
-			return earlier, err
-		}
+	earlier, err := s.findEarlier(ctx, r)
+	if earlier != nil || err != nil {
+		return r.replay(earlier, err)
 	}
 
-	return t, err
+	return s.attempt(ctx, r)
 }
 
 // shouldLookUpFirst reports whether the id is looked up before the attempt begins.
 func (s *Service) shouldLookUpFirst(r *submission) bool {
-	kind := r.kind
-	hasHandlerFirst := kind.Local == txn.LocalHandler && kind.Via == txn.ViaOutbox
-	if hasHandlerFirst || txn.RunsUserCode(kind.Selector) {
-		return true
-	}
-
 	isUndecided := s.deliveries.Find(r.ID) != nil
-	wouldQueue := kind.Ordered && s.turns.isHeld(turnKey{kind.Topic, r.ShardKey})
-
-	return isUndecided || wouldQueue || s.kinds[r.Kind].caution.take()
+	return txn.RunsUserCode(r.kind.Selector) || isUndecided || s.kinds[r.Kind].caution.take()
 }
 
-// prepareOrReplay calls prepareMessage, and meanwhile looks the id up if the kind
-// has a handler or the broker is slow. It returns the earlier answer of the id, if
-// it finds one. The caller must not use the attempt's message after an answer or
-// an error.
-func (s *Service) prepareOrReplay(
-	ctx context.Context, r *submission, a *txn.Attempt, writable bool,
-) (*txn.Transaction, error) {
-	if !r.mayRepeat || r.kind.Via == txn.ViaOutbox {
-		return nil, s.prepareMessage(ctx, r, a, writable)
+// replay turns the result of findEarlier into the request's answer.
+func (r *submission) replay(earlier *txn.Transaction, err error) (*txn.Transaction, error) {
+	if err != nil {
+		return nil, err
 	}
-
-	prepared := make(chan error, 1)
-	go func() { prepared <- s.prepareMessage(ctx, r, a, writable) }()
-
-	if r.kind.Local != txn.LocalHandler {
-		overdue := time.NewTimer(s.config.Timing.LookupAfter)
-		defer overdue.Stop()
-
-		select {
-		case err := <-prepared:
-			return nil, err
-		case <-overdue.C:
-		}
-	}
-
-	earlier, err := s.replay(ctx, r)
-	if earlier == nil && err == nil {
-		return nil, <-prepared
-	}
-
-	// The answer does not wait for the broker.
-	go func() {
-		if <-prepared == nil {
-			s.rollBack(ctx, a, r.deadlines.end)
-		}
-	}()
-
-	return earlier, err
+	return replayAnswer(earlier, fingerprint.For(r.original, r.kind, earlier))
 }
 
-// replay returns the answer of an earlier request with the same id, or nil when
-// there is none. If the outcome of an earlier request is still unknown, replay
-// waits a moment for it.
-func (s *Service) replay(ctx context.Context, r *submission) (*txn.Transaction, error) {
+// findEarlier returns the transaction of an earlier request with the same id, or
+// nil when there is none. If the outcome of an earlier request is still unknown,
+// findEarlier waits a moment for it.
+func (s *Service) findEarlier(ctx context.Context, r *submission) (*txn.Transaction, error) {
 	ctx, cancel := withTimeoutBefore(ctx, s.kinds[r.Kind].budget.Replay, r.deadlines.end)
 	defer cancel()
 
-	r.mayRepeat = false
 	if s.deliveries.Find(r.ID) == nil && s.lookups.isNew(ctx, s.store, r.ID, s.gate.Working()) {
 		return nil, nil
 	}
@@ -117,7 +68,7 @@ func (s *Service) replay(ctx context.Context, r *submission) (*txn.Transaction, 
 			return nil, txn.WithNote(databaseError(err), nothingChanged)
 		case err == nil && !t.Abandoned:
 			updatePendingReasons(t, s.deliveries)
-			return replayAnswer(t, fingerprint.For(r.original, r.kind, t))
+			return t, nil
 		case undecided == nil:
 			return nil, nil
 		}
@@ -134,7 +85,7 @@ func (s *Service) replay(ctx context.Context, r *submission) (*txn.Transaction, 
 
 		t = unknownTransaction(undecided)
 		t.Fingerprint = undecided.Fingerprint
-		return replayAnswer(t, r.fingerprint)
+		return t, nil
 	}
 }
 

@@ -2,6 +2,7 @@ package flow
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"testing/synctest"
@@ -58,6 +59,10 @@ func TestRepeatPassesObstacles(t *testing.T) {
 		}
 	}
 	rolledBack := []string{"half key-2", "rollback key-2"}
+	ran := []string{"half key-2", "reached half-sent", "rollback key-2"}
+
+	lockedTable := func(w *world) { w.beforeCheck = func() error { time.Sleep(5 * time.Second); return nil } }
+	brokenKind := func(w *world) { w.beforeCheck = func() error { return txn.Errorf(txn.CodeInternal, "no table") } }
 
 	for name, tc := range map[string]struct {
 		kind     string
@@ -72,8 +77,11 @@ func TestRepeatPassesObstacles(t *testing.T) {
 				return txn.Route{}, txn.BrokerUnavailable(nil, "no queue")
 			}
 		}, 0, nil},
-		"held key":        {"ordered", func(w *world) { _, _ = w.service.turns.join(turnKey{"orders", "acme"}) }, 0, nil},
-		"user's selector": {"plain", func(w *world) { w.service.kinds["plain"].kind.Selector = userSelector{} }, 0, nil},
+		"held key":                     {"ordered", func(w *world) { _, _ = w.service.turns.join(turnKey{"orders", "acme"}) }, 50 * time.Millisecond, nil},
+		"locked table":                 {"plain", lockedTable, 50 * time.Millisecond, ran},
+		"locked table with the outbox": {"outbox", lockedTable, 50 * time.Millisecond, []string{"reached half-sent"}},
+		"broken kind":                  {"plain", brokenKind, 0, ran},
+		"user's selector":              {"plain", func(w *world) { w.service.kinds["plain"].kind.Selector = userSelector{} }, 0, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -92,6 +100,72 @@ func TestRepeatPassesObstacles(t *testing.T) {
 			})
 		})
 	}
+}
+
+// An attempt that outlasts its answer counts towards the limits, and Wait waits for it.
+func TestAttemptOutlastsItsAnswer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.mustSubmit("plain", "tx-1")
+		w.beforeCheck = func() error { time.Sleep(5 * time.Second); return nil }
+
+		began := time.Now()
+		w.mustSubmit("plain", "tx-1")
+		synctest.Wait()
+		if got := w.service.gate.Working(); got != 1 {
+			t.Errorf("after the answer: got %d requests at work, want 1", got)
+		}
+
+		w.service.Wait()
+		if got := time.Since(began); got != 5*time.Second {
+			t.Errorf("Wait returned after %s, want 5s", got)
+		}
+		if got := w.service.gate.Working(); got != 0 {
+			t.Errorf("after Wait: got %d requests at work, want 0", got)
+		}
+	})
+}
+
+// The lookup of a slow request can find the request's own row.
+func TestOwnRowIsNoRepeat(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.run = func(a *txn.Attempt) txn.Outcome {
+			defer time.Sleep(time.Second)
+			return w.commit(a)
+		}
+
+		got := w.mustSubmit("plain", "tx-1")
+		if got.Replayed || got.Delivery != txn.DeliveryDelivered {
+			t.Errorf("got %+v, want a first answer that says delivered", got)
+		}
+	})
+}
+
+// Another replica's row that is not durable can vanish, and then the attempt commits.
+func TestRowInDoubtDoesNotAnswer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.beforeCheck = func() error { time.Sleep(time.Second); return nil }
+		w.find = func(_ context.Context, id string) (*txn.Transaction, error) {
+			return &txn.Transaction{ID: id, State: txn.StateUnknown}, nil
+		}
+
+		got, err := w.submit("plain", "tx-1")
+		wantState(t, got, err, txn.StateCommitted, txn.DeliveryDelivered)
+	})
+}
+
+func TestPanicOfAnAttemptIsAnError(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.sendHalf = func(context.Context, txn.Message) (txn.Half, error) { panic("broken") }
+
+		_, err := w.submit("plain", "tx-1")
+		if _, ok := errors.AsType[*txn.Panic](err); !ok || txn.CodeOf(err) != txn.CodeInternal {
+			t.Errorf("got %v, want an internal error with the panic", err)
+		}
+	})
 }
 
 // A wave of retries wastes one half message, and few later requests pay for it.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
@@ -43,6 +44,7 @@ type Service struct {
 	lookups       lookups
 	turns         turns
 	overdue       overdueCalls
+	background    sync.WaitGroup // attempts and lookups, which can outlast their requests
 }
 
 // kindState is a kind with its time budget and metrics.
@@ -98,6 +100,10 @@ func NewService(
 
 	return s
 }
+
+// Wait returns when the work that answered requests have left behind has ended.
+// Call it after the last request.
+func (s *Service) Wait() { s.background.Wait() }
 
 // Refusal returns the error with which Submit would refuse a request right now
 // because too many are in flight, or nil. Callers use it to save themselves

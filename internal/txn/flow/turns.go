@@ -64,15 +64,6 @@ func (t *turns) take(ctx context.Context, key turnKey, timeout time.Duration, ga
 	return nil // the turn came just as the wait ended
 }
 
-// isHeld reports whether a request with the key would have to wait.
-func (t *turns) isHeld(key turnKey) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-
-	_, held := t.waiting[key]
-	return held
-}
-
 // join takes the turn and returns nil if the key is free. Otherwise it returns
 // a channel that is closed when the turn comes.
 func (t *turns) join(key turnKey) (turn chan struct{}, err error) {
