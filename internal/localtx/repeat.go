@@ -12,7 +12,8 @@ import (
 // rows.RequireNewID. So a repeated request takes no lock and runs none of its SQL.
 //
 // The check stays outside of a transaction with a single snapshot. It would take
-// that snapshot too early, and make serializable transactions conflict.
+// that snapshot too early, and make serializable transactions conflict. It also
+// stays outside if the program sets its transaction's mode; see task.Mode.
 
 const beginReadCommitted = `BEGIN ISOLATION LEVEL READ COMMITTED`
 
@@ -20,7 +21,7 @@ const beginReadCommitted = `BEGIN ISOLATION LEVEL READ COMMITTED`
 // the settings: calls of set_config, with commas between, or "".
 func (r *run) queueCheckedBegin(queries *pgx.Batch, settings string) {
 	id := r.attempt.Request.ID
-	checksWithin := r.attempt.MayRepeat && !r.hasSnapshot()
+	checksWithin := r.attempt.MayRepeat && !r.hasSnapshot() && !r.task.SetsMode
 
 	if r.attempt.MayRepeat && !checksWithin {
 		queries.Queue(beginReadCommitted)

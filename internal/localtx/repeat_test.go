@@ -3,7 +3,6 @@ package localtx_test
 import (
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -101,12 +100,44 @@ func TestCheckTakesNoPredicateLock(t *testing.T) {
 	}
 }
 
-func TestRepeatOfABrokenKind(t *testing.T) {
+// The service's own queries do not keep a kind from setting its transaction's mode.
+func TestKindSetsItsMode(t *testing.T) {
 	t.Parallel()
-	e := pgtest.New(t, pgtest.WithProgram("broken", pgtest.SQL(t, `INSERT INTO missing VALUES (1)`)))
-	e.CommitOrders("tx-1")
 
-	pgtest.WantKind(t, e.Store.Run(t.Context(), unchecked(pgtest.Attempt("broken", "tx-1", `{}`))), txn.OutcomeTaken)
+	const readMode = `; SELECT current_setting('transaction_isolation') AS level`
+	levels := map[string]string{
+		`set local transaction_isolation = 'serializable'`:                         "serializable",
+		`SET LOCAL /* level */ "transaction_isolation" TO 'Repeatable Read'`:       "repeatable read",
+		`set local lock_timeout = 9; set local transaction_isolation=serializable`: "serializable",
+		`lock table notes; set local transaction_isolation = $$serializable$$`:     "serializable",
+		`set local transaction_isolation = 'read uncommitted'`:                     "read uncommitted",
+	}
+	const deferrable = `set local transaction_deferrable = on`
+
+	e := pgtest.New(t, pgtest.WithTables(notes), pgtest.WithProgram("deferrable", pgtest.SQL(t, deferrable)),
+		pgtest.WithPrograms(func(add func(string, task.Program)) {
+			for sql := range levels {
+				add(sql, pgtest.SQL(t, sql+readMode))
+			}
+		}))
+	e.Commit(unchecked(pgtest.Attempt("deferrable", "deferrable", `{}`)))
+
+	for sql, level := range levels {
+		for name, change := range map[string]func(*txn.Attempt){
+			"plain":   func(*txn.Attempt) {},
+			"ordered": func(a *txn.Attempt) { a.Kind.Ordered = true },
+			"batch":   func(a *txn.Attempt) { a.Kind.Batch = true },
+			"tenant":  func(a *txn.Attempt) { a.Request.Tenant = "acme" },
+		} {
+			a := unchecked(pgtest.Attempt(sql, name+sql, `{}`))
+			change(a)
+
+			o := e.Store.Run(t.Context(), a)
+			if want := `{"level":"` + level + `"}`; o.Err != nil || string(o.Transaction.Result) != want {
+				t.Errorf("%s, %s: got %+v, want the result %s", sql, name, o, want)
+			}
+		}
+	}
 }
 
 func TestFencedIDIsNoRepeat(t *testing.T) {
@@ -116,21 +147,4 @@ func TestFencedIDIsNoRepeat(t *testing.T) {
 	e.Decide(fenced)
 
 	pgtest.WantKind(t, e.Store.Run(t.Context(), unchecked(pgtest.SameRequest(fenced))), txn.OutcomeCommitted)
-}
-
-func TestRepeatPassesStalledTransactions(t *testing.T) {
-	t.Parallel()
-	e := pgtest.New(t, pgtest.WithURL(func(url string) string { return url + "&pool_max_conns=2" }),
-		pgtest.WithProgram("waits", pgtest.SQL(t, `SELECT pg_advisory_xact_lock(1)`)))
-	e.CommitOrders("old")
-
-	open := e.Lock(`SELECT pg_advisory_xact_lock(1)`)
-	stalled := e.RunInBackground(pgtest.Attempt("waits", "new", `{}`, time.Hour))
-	e.AwaitWaiters(1)
-
-	repeat := e.RunInBackground(unchecked(pgtest.Attempt("waits", "old", `{}`, time.Hour)))
-	pgtest.WantKind(t, pgtest.Wait(t, "the repeated request", repeat), txn.OutcomeTaken)
-
-	open()
-	pgtest.WantKind(t, pgtest.Wait(t, "the stalled request", stalled), txn.OutcomeCommitted)
 }

@@ -65,10 +65,18 @@ type Statement struct {
 type SQL struct {
 	Statements  []Template
 	Isolation   string        // the level, as in SQL; empty: the database's default
+	Mode        Mode          // what the statements themselves set
 	Last        *Last         // the last statement; nil if it returns no rows or is a check
 	Apart       *Apart        // nil: the statements always run in a pipeline
 	LockTimeout time.Duration // longest wait for each lock, in whole milliseconds; 0: the database's setting
 	Rules       sqlstate.Rules
+}
+
+// Mode has the properties of the transaction that a program sets with SET LOCAL.
+// PostgreSQL accepts a change only before the transaction's first query.
+type Mode struct {
+	IsSet bool           // a statement sets such a property
+	Level pgx.TxIsoLevel // empty: no statement sets the isolation level
 }
 
 // Template is one statement with named arguments: id, tenant, shard_key,

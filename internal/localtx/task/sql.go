@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/txsvc/txsvc/internal/localtx/sqlstate"
 	"github.com/txsvc/txsvc/internal/localtx/sqltext"
 	"github.com/txsvc/txsvc/internal/postgres/rows"
@@ -41,6 +43,7 @@ func NewChecked(statements []sqltext.Statement, checks map[int]txn.Rejection) SQ
 		}
 		p.Statements = append(p.Statements, t)
 		p.Rules.Fields = append(p.Rules.Fields, s.Fields()...)
+		p.Mode.add(s)
 	}
 
 	p.Apart = &Apart{}
@@ -50,6 +53,22 @@ func NewChecked(statements []sqltext.Statement, checks map[int]txn.Rejection) SQ
 	}
 
 	return p
+}
+
+// add notes the property of the transaction that the statement sets, if any.
+func (m *Mode) add(s sqltext.Statement) {
+	name, value := s.TransactionSetting()
+	if name == "" {
+		return
+	}
+
+	m.IsSet = true
+
+	// The level becomes part of BEGIN, so it must be one of these.
+	levels := []pgx.TxIsoLevel{pgx.ReadUncommitted, pgx.ReadCommitted, pgx.RepeatableRead, pgx.Serializable}
+	if level := pgx.TxIsoLevel(value); name == "transaction_isolation" && slices.Contains(levels, level) {
+		m.Level = level
+	}
 }
 
 // checkOf puts SQL around a query, so that the transaction ends if the query

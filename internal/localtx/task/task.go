@@ -1,6 +1,7 @@
 package task
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -25,6 +26,7 @@ type Task struct {
 
 	Apart *Apart // nil: the statements never have to run one by one
 
+	SetsMode      bool // see Mode
 	MayChangeRole bool // the program may take another role, so the service's statements have to run apart from it
 
 	Further []txn.FurtherMessage // messages that a Planner adds
@@ -82,7 +84,8 @@ func New(p Program, in Input, resultLimit int) (w Task, err error) {
 		w.Statements = p.bind(in)
 		w.Last = p.Last
 		w.MaxResultSize = resultLimit
-		w.Level = pgx.TxIsoLevel(p.Isolation)
+		w.Level = cmp.Or(p.Mode.Level, pgx.TxIsoLevel(p.Isolation))
+		w.SetsMode = p.Mode.IsSet
 		w.Apart = p.Apart
 		w.LockTimeout = p.LockTimeout
 		w.Rules = p.Rules
