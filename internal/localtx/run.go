@@ -178,9 +178,9 @@ func (r *run) lockTimeout() string {
 
 // queueCommit adds COMMIT to a pipeline that is about to be sent, and resets
 // the session in the same round trip. From then on COMMIT may be running, and
-// the service must not cancel it.
-func (r *run) queueCommit(queries *pgx.Batch) {
-	r.reset.QueueCommit(queries)
+// the service must not cancel it. For settings, see residue.Reset.QueueCommit.
+func (r *run) queueCommit(queries *pgx.Batch, settings string) {
+	r.reset.QueueCommit(queries, settings)
 	r.session.TakeUnconfirmed() // forget whether an earlier COMMIT of this session was unconfirmed
 	r.session.CommitStarts()
 	r.sent = phaseCommit

@@ -25,11 +25,18 @@ type storedCode struct {
 // Expressions are parse trees, which name functions by OID. They are returned only
 // if they call a built-in function that matches $1, and then count like a function
 // in an unknown language.
+//
+// So does a volatile function in C that SQL can call, because the scan cannot know
+// what it does. The libraries in $2 are exempt.
 const selectCode = `WITH calls AS MATERIALIZED (
 		SELECT ':(funcid|opfuncid) (' || string_agg(oid::text, '|') || ') ' AS lasting
 		FROM pg_catalog.pg_proc WHERE oid < 16384 AND proname ~ $1),
 	functions AS (
-		SELECT p.tableoid AS catalog, p.oid, l.lanname, p.prosrc, p.prosqlbody, p.proargdefaults
+		SELECT p.tableoid AS catalog, p.oid, l.lanname, p.prosrc, p.prosqlbody, p.proargdefaults,
+			l.lanname = 'c' AND p.provolatile = 'v' AND regexp_replace(p.probin, '.*/', '') <> ALL ($2::text[])
+				AND 'internal'::regtype <> ALL (p.proargtypes::oid[]::regtype[])
+				AND p.prorettype::regtype <> ALL ('{internal, language_handler}'::regtype[])
+				AND p.oid NOT IN (SELECT lanvalidator FROM pg_catalog.pg_language) AS is_opaque
 		FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_language l ON l.oid = p.prolang
 		WHERE p.oid >= 16384 AND p.pronamespace IS DISTINCT FROM to_regnamespace('txsvc')),
 	trees (catalog, oid, tree) AS (
@@ -42,10 +49,14 @@ const selectCode = `WITH calls AS MATERIALIZED (
 		UNION ALL SELECT 'pg_class'::regclass::oid, indrelid, concat(indexprs::text, indpred::text)
 			FROM pg_catalog.pg_index WHERE indexrelid >= 16384
 		UNION ALL SELECT tableoid, oid, typdefaultbin::text FROM pg_catalog.pg_type WHERE oid >= 16384)
-	SELECT catalog, oid, lanname::text, prosrc FROM functions
+	SELECT catalog, oid, CASE WHEN is_opaque THEN '' ELSE lanname::text END, prosrc FROM functions
 	UNION ALL SELECT tableoid, oid, 'c', replace(encode(tgargs, 'escape'), chr(92) || '000', ' ')
 		FROM pg_catalog.pg_trigger WHERE tgnargs > 0
 	UNION ALL SELECT catalog, oid, '', '' FROM trees, calls WHERE tree ~ lasting`
+
+// statelessLibraries come with PostgreSQL, and leave nothing in a session. Many
+// tables use them in defaults and triggers.
+var statelessLibraries = []string{"uuid-ossp", "pgcrypto", "moddatetime", "insert_username", "autoinc", "tcn", "lo"}
 
 func readCode(ctx context.Context, db *postgres.DB) (*storedCode, error) {
 	type definition struct {
@@ -56,7 +67,7 @@ func readCode(ctx context.Context, db *postgres.DB) (*storedCode, error) {
 	all, err := postgres.Collect(ctx, db, func(row pgx.CollectableRow) (d definition, err error) {
 		err = row.Scan(&d.catalog, &d.oid, &d.language, &d.body)
 		return d, err
-	}, selectCode, stateNames+"|"+anyNames)
+	}, selectCode, stateNames+"|"+anyNames, statelessLibraries)
 	if err != nil {
 		return nil, err
 	}

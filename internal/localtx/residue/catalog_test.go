@@ -28,15 +28,21 @@ func TestReach(t *testing.T) {
 
 	for want, cases := range map[residue.Residue]map[string]string{
 		residue.None: {
-			"unrelated":         table,
-			"foreign key to":    `CREATE TABLE mine (n int REFERENCES leaky ON DELETE CASCADE)`,
-			"foreign key from":  table + `ALTER TABLE leaky ADD FOREIGN KEY (n) REFERENCES mine`,
-			"view of both":      table + `CREATE VIEW joined AS SELECT n FROM mine JOIN leaky USING (n)`,
-			"event trigger":     table + event,
+			"unrelated":        table,
+			"foreign key to":   `CREATE TABLE mine (n int REFERENCES leaky ON DELETE CASCADE)`,
+			"foreign key from": table + `ALTER TABLE leaky ADD FOREIGN KEY (n) REFERENCES mine`,
+			"view of both":     table + `CREATE VIEW joined AS SELECT n FROM mine JOIN leaky USING (n)`,
+			"event trigger":    table + event,
+			"stateless C": `CREATE EXTENSION "uuid-ossp"; CREATE EXTENSION pgcrypto;
+				CREATE TABLE mine (id uuid DEFAULT uuid_generate_v4(), salt text DEFAULT gen_salt('bf'))`,
+			"types in C": `CREATE EXTENSION citext; CREATE EXTENSION pg_trgm; CREATE EXTENSION bloom; CREATE EXTENSION hstore;
+				CREATE TABLE mine (name citext, note text, more hstore); CREATE INDEX ON mine USING gin (note gin_trgm_ops)`,
 			"columns of others": table + `ALTER TABLE leaky ADD id serial, ADD note text; CREATE STATISTICS s ON n, id FROM leaky`,
 		},
 		residue.State: {
 			"setting": `CREATE FUNCTION mine() RETURNS void LANGUAGE sql AS 'SET app.tenant = 1'`,
+			"pg_settings": `CREATE FUNCTION mine() RETURNS void LANGUAGE sql
+				AS $$ UPDATE pg_settings SET setting = '1' WHERE name = 'lock_timeout' $$`,
 		},
 		residue.Any: {
 			"trigger":      table + `CREATE TRIGGER t AFTER INSERT ON mine EXECUTE FUNCTION leak_row()`,
@@ -61,6 +67,11 @@ func TestReach(t *testing.T) {
 			"DDL":          event + `CREATE FUNCTION mine() RETURNS void LANGUAGE sql AS 'ALTER TABLE x ADD n int'`,
 			"trigger's argument": table + `CREATE TRIGGER t BEFORE UPDATE ON mine
 				FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger('a', 'leaky')`,
+			"truncate": `CREATE TABLE parent (n int PRIMARY KEY); ALTER TABLE leaky ADD FOREIGN KEY (n) REFERENCES parent;
+				CREATE FUNCTION mine() RETURNS void LANGUAGE plpgsql AS $$ BEGIN TRUNCATE parent CASCADE; END $$`,
+			"volatile C":    `CREATE EXTENSION pg_trgm; CREATE FUNCTION mine() RETURNS real LANGUAGE sql AS 'SELECT set_limit(0.9)'`,
+			"C as default":  `CREATE EXTENSION pg_trgm; CREATE TABLE mine (n real DEFAULT set_limit(0.9))`,
+			"query as text": `CREATE FUNCTION mine(q text) RETURNS tsquery LANGUAGE sql AS $$ SELECT ts_rewrite('a', q) $$`,
 			"odd names": `CREATE FUNCTION "Two Words"() RETURNS void LANGUAGE sql AS 'DELETE FROM reach.LEAKY';
 				CREATE FUNCTION ` + long + `() RETURNS void LANGUAGE sql AS 'SELECT "Two Words"()';
 				CREATE FUNCTION mine() RETURNS void LANGUAGE sql AS 'SELECT ` + long + `()'`,

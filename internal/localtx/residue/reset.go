@@ -45,10 +45,13 @@ func (s *Watcher) After(session *sessions.Session, own Residue) Reset {
 	}
 
 	switch {
+	case session.Pooled():
+		// Code that is newer than the scan can leave anything, and the service
+		// cannot close a pooler's sessions afterwards.
+		r.residue = Any
+		r.when = resetBeforeCommit
 	case r.residue == None:
 		r.when = resetNever
-	case session.Pooled():
-		r.when = resetBeforeCommit
 	case r.residue == Any && stored.dblink != "":
 		// Statements about dblink need a round trip of their own. If dblink was
 		// dropped, they cannot be prepared, and then the rest of their round
@@ -66,7 +69,9 @@ const resetAll = `RESET ALL`
 // not look for other leftovers, because the service could not close the session
 // anyway. Deferred triggers run first, because they need the transaction's
 // settings, such as its tenant.
-var resetPooled = []string{`SET CONSTRAINTS ALL IMMEDIATE`, resetAll, `UNLISTEN *`, `CLOSE ALL`, `DISCARD TEMP`}
+var resetPooled = []string{
+	`SET CONSTRAINTS ALL IMMEDIATE`, `RESET ROLE`, resetAll, `UNLISTEN *`, `CLOSE ALL`, `DISCARD TEMP`,
+}
 
 // inspect returns a query that releases the session's locks and restores the
 // service's own settings. The last column says whether nothing else is left:
@@ -91,12 +96,14 @@ func inspect(session *sessions.Session, leaves Residue, dblink string) string {
 }
 
 // QueueCommit adds COMMIT to a pipeline, with the reset before or after it.
-func (r *Reset) QueueCommit(batch *pgx.Batch) {
+// commitSettings are those that COMMIT needs and a reset would undo, in the form
+// of sessions.Session.LocalSettings.
+func (r *Reset) QueueCommit(batch *pgx.Batch, commitSettings string) {
 	if r.when == resetBeforeCommit {
 		for _, sql := range resetPooled {
 			batch.Queue(sql)
 		}
-		batch.Queue(`SELECT pg_advisory_unlock_all()` + r.session.OwnSettings() + r.session.LocalSettings())
+		batch.Queue(`SELECT pg_advisory_unlock_all()` + r.session.OwnSettings() + r.session.LocalSettings() + commitSettings)
 	}
 
 	batch.Queue(`COMMIT`)

@@ -4,7 +4,8 @@
 // plain, and so is the stored code that they can reach, for example through
 // triggers. After every other transaction, the session is reset in the same
 // round trip. The reset also looks for leftovers that it cannot remove; if it
-// finds any, the session is closed.
+// finds any, the session is closed. Behind a pooler, every transaction ends with
+// a reset.
 package residue
 
 import (

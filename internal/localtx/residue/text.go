@@ -15,8 +15,8 @@ import (
 // Patterns for names in SQL: functions whose effect outlasts the transaction,
 // and functions that run or hide other SQL.
 const (
-	stateNames = `advisory_lock|advisory_unlock|set_config|setseed`
-	anyNames   = `dblink|_to_xml|ts_stat|crosstab|connectby|xpath_table|replication_slot|pg_temp|u&"`
+	stateNames = `advisory_lock|advisory_unlock|set_config|pg_settings|setseed`
+	anyNames   = `dblink|_to_xml|ts_stat|ts_rewrite|crosstab|connectby|xpath_table|replication_slot|pg_temp|u&"`
 	// forTransaction finds a setting that ends with its transaction.
 	forTransaction = `set_config\s*\(([^()]|\([^()]*\))*,\s*true\s*\)`
 )
@@ -45,11 +45,13 @@ func leaves(sql string) Residue {
 var harmlessSet = regexp.MustCompile(
 	`\b(update\s+(only\s+)?[\w.$"]+(\s+(as\s+)?[\w$"]+)?\s+set|update\s+set|set\s+(local|constraints))\b`)
 
-// Commands in a function whose effect can outlast the transaction.
+// Commands in a function whose effect can outlast the transaction. CASCADE counts
+// because it reaches tables that the text does not name, and fires their triggers.
 var (
 	stateCommands = []string{"set", "reset"}
 	anyCommands   = []string{
 		"execute", "create", "listen", "load", "prepare", "deallocate", "discard", "hold", "temp", "temporary",
+		"cascade",
 	}
 )
 

@@ -147,3 +147,41 @@ func TestDeferredTriggerBehindPgBouncer(t *testing.T) {
 		t.Errorf("got %d messages of the tenant, want 1", got)
 	}
 }
+
+// Closing a connection to a pooler ends no session, so a new trigger must leave
+// nothing, also before the service has noticed that trigger.
+func TestNewTriggerBehindPgBouncer(t *testing.T) {
+	t.Parallel()
+	const look = `SELECT coalesce(current_setting('app.tenant', true), '') AS tenant, current_user = session_user AS own,
+		to_regclass('pg_temp.left_behind') AS temporary`
+
+	e := pgtest.New(t, pgtest.WithoutResidueCheck(),
+		pgtest.WithURL(func(database string) string {
+			return pgtest.PgBouncer(t, database, "transaction", "default_pool_size = 1")
+		}),
+		pgtest.WithTables(`CREATE TABLE public.notes (id text); GRANT USAGE ON SCHEMA txsvc TO pg_monitor;
+			GRANT ALL ON ALL TABLES IN SCHEMA txsvc TO pg_monitor`),
+		pgtest.WithProgram("note", pgtest.SQL(t, `INSERT INTO notes VALUES (@id)`)),
+		pgtest.WithProgram("look", pgtest.SQL(t, look)))
+	if err := e.Store.Residue.Refresh(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+
+	e.Exec(`CREATE FUNCTION public.leave() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+			PERFORM set_config('app.tenant', 'acme', false);
+			CREATE TEMP TABLE left_behind (n int);
+			SET ROLE pg_monitor;
+			RETURN NULL;
+		END $$;
+		CREATE TRIGGER leave AFTER INSERT ON public.notes FOR EACH ROW EXECUTE FUNCTION public.leave()`)
+
+	for _, batch := range []bool{false, true} {
+		note := pgtest.Attempt("note", fmt.Sprint("note-", batch), `{}`)
+		note.Kind.Batch = batch
+
+		outcomes := e.Commit(note, pgtest.Attempt("look", fmt.Sprint("look-", batch), `{}`))
+		if got, want := string(outcomes[1].Transaction.Result), `{"tenant":"","own":true,"temporary":null}`; got != want {
+			t.Errorf("batch %t: got %s, want %s", batch, got, want)
+		}
+	}
+}
