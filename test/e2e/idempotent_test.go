@@ -66,14 +66,18 @@ func TestIdempotentBesideALockedTable(t *testing.T) {
 	}
 	config := "kinds:\n"
 	for kind, option := range options {
-		config += fmt.Sprintf("  %s: {path: /v1/%[1]s, topic: %s, %s, local: {sql: 'INSERT INTO public.locked VALUES (@id)'}}\n",
+		config += fmt.Sprintf("  %s: {topic: %s, %s, local: {sql: 'INSERT INTO public.locked VALUES (@id)'}}\n",
 			kind, e.Topic, option)
 	}
 	e.Config = e.WriteConfig(config)
 
+	request := func(kind string) string {
+		return fmt.Sprintf(`{"kind": %q, "id": %[1]q, "shard_key": "k", "payload": {}}`, kind)
+	}
+
 	replicas := e.Replicas(2)
 	for kind := range options {
-		replicas[0].MustPost("/v1/"+kind, servicetest.Order(kind, "k"), http.StatusCreated)
+		replicas[0].MustPost("/v1/transactions", request(kind), http.StatusCreated)
 	}
 
 	lock, err := e.DB.Begin(t.Context())
@@ -88,7 +92,7 @@ func TestIdempotentBesideALockedTable(t *testing.T) {
 	for kind := range options {
 		var replayed atomic.Bool
 		go func() {
-			again, err := replicas[1].Post("/v1/"+kind, servicetest.Order(kind, "k"))
+			again, err := replicas[1].Post("/v1/transactions", request(kind))
 			replayed.Store(err == nil && again.Replayed)
 		}()
 		await.True(t, 10*time.Second, "the replay of "+kind, replayed.Load)
