@@ -115,6 +115,11 @@ paths:
           description: With this shard key.
           schema: {$ref: '#/components/schemas/FilterText'}
           example: acme
+        - name: key
+          in: query
+          description: Whose own message has this among its `keys`. No index serves this filter, so follow `next_cursor` through empty pages.
+          schema: {$ref: '#/components/schemas/FilterText'}
+          example: order-17
         - name: created_after
           in: query
           description: Those that began later than this. (In a URL, a `+` is written as `%2B`.)
@@ -125,6 +130,10 @@ paths:
           description: Those that began earlier than this.
           schema: {type: string, format: date-time}
           example: '2024-05-18T09:30:00Z'
+        - name: order
+          in: query
+          description: '`deliver_at` lists only the messages that wait for their time, earliest first, and counts them in `remaining`.'
+          schema: {type: string, enum: [created_at, deliver_at]}
         - name: limit
           in: query
           description: How many items a page has at most.
@@ -2083,7 +2092,7 @@ components:
     Transaction:
       type: object
       description: |
-        A transaction, as far as it is known. All fields but `deliver_at`, `messages`, `payload`, `verdict` and `history` are always there; one that is not known or not set is null. While
+        A transaction, as far as it is known. All fields but `deliver_at`, `messages`, `payload`, `payload_base64`, `keys`, `properties`, `verdict` and `history` are always there; one that is not known or not set is null. While
         the `state` is `unknown` and the instance that is asked knows nothing else of the id, only `id`, `state` and
         `delivery` are set.
       additionalProperties: false
@@ -2148,6 +2157,17 @@ components:
           description: |
             The message's body. Only in answers of `GET /v1/transactions/{id}`, and only to keys with the scope `read:payload`; null where it is not
             kept any more, or is a published body that is not JSON.
+        payload_base64:
+          type: string
+          description: A body that is not JSON, in Base64. Only where `payload` is null for that reason.
+        keys:
+          type: array
+          items: {type: string}
+          description: The keys that the caller gave the message, if any. Only together with `payload`.
+        properties:
+          type: object
+          additionalProperties: {type: string}
+          description: The properties that the caller gave the message, if any. Only together with `payload`.
         error:
           oneOf: [{$ref: '#/components/schemas/TransactionError'}, {type: 'null'}]
         created_at:
@@ -2245,6 +2265,16 @@ components:
         next_cursor:
           type: [string, 'null']
           description: Where the next page begins; null on the last one.
+        remaining:
+          type: object
+          description: Only with `order=deliver_at`. The number of items on this page and on all later ones.
+          additionalProperties: false
+          required: [count, exact]
+          properties:
+            count: {type: integer}
+            exact:
+              type: boolean
+              description: False if the search has ended after 20,000 messages, so that there may be more.
     Event:
       type: object
       additionalProperties: false
@@ -2951,6 +2981,9 @@ components:
         batch:
           type: boolean
           description: Whether its local transactions may share a round trip to the database with those of other requests.
+        id_in_keys:
+          type: boolean
+          description: Only where it is false. The messages of the kind then have only the keys of their requests.
         fixed_tag:
           type: boolean
           description: Whether a request that gives a tag other than the kind's is refused (400).

@@ -37,6 +37,7 @@ var releases = []release{
 	{commit: "37de344", schema: 101, external: true, tracks: true},
 	{commit: "f7a5da4", schema: 110, external: true, tracks: true},
 	{commit: "f7d63c5", schema: 116, external: true, tracks: true},
+	{commit: "a72306a", schema: 125, external: true, tracks: true},
 }
 
 // The check for breaking changes sees only the paths of the released document,
