@@ -5,6 +5,7 @@ GOVULNCHECK_VERSION := latest
 CYCLONEDX_VERSION := v1.10.0
 MODEL ?= -count 20000
 FUZZTIME ?= 1m
+STAGES ?= e2e first packages tools faults
 
 .DEFAULT_GOAL := help
 .PHONY: help run test test-all test-long test-quick compat upgrade-test release-test model faults screenshot lint generate manifests clients bench bench-quick bench-incidents vuln sbom release fuzz tools
@@ -18,18 +19,19 @@ run: ## run PostgreSQL, RocketMQ and the service on this machine; data is kept i
 
 test: ## test the packages, and each promise on a real PostgreSQL and RocketMQ; needs only Go, Java and Maven
 	go build -o bin/withstack ./test/harness/withstack
-	@exec bin/withstack .ci/test
+	@exec bin/withstack .ci/test first
 
-test-all: ## the same with the race detector, large sizes, outside tools, and once each fault that needs neither root nor an idle machine
+test-all: ## the same with the race detector, large sizes, outside tools, and once each fault that needs neither root nor an idle machine; STAGES=e2e runs one stage of .ci/test
 	@.ci/tools
 	go build -o bin/withstack ./test/harness/withstack
-	@PATH="$$(.ci/tools --path):$$PATH" exec bin/withstack .ci/test all
+	@PATH="$$(.ci/tools --path):$$PATH" RACE=1 exec bin/withstack .ci/test $(STAGES)
 
-test-long: ## test damaged stores, the alerts' incidents, and millions of rows; needs root
+test-long: ## test damaged stores, the alerts' incidents, millions of rows, and an unusual database; needs root
 	@.ci/tools
 	go test -tags long -count=1 -v -timeout 1h ./test/faults -run 'Test(LastByteOfTheDisk|LeaderReturnsWithItsStore|LeadersReturnUnderLoad)$$'
 	PATH="$$(.ci/tools --path):$$PATH" go test -tags long -count=1 -v -timeout 1h ./test/e2e -run 'Test(Incidents|RepairAtScale)$$'
 	PATH="$$(.ci/tools --path):$$PATH" go test -C test/tools -tags long -count=1 -v -timeout 1h -run 'TestConsoleAtScale$$'
+	$(MAKE) test-all STAGES=unusual
 
 test-quick: test
 

@@ -1,4 +1,4 @@
-# Tests each pull request, and each push to main: .ci/run has the steps.
+# Tests each pull request, and each push to main: the stages of .ci/run run side by side.
 name: test
 on:
   pull_request:
@@ -13,10 +13,14 @@ jobs:
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        stages: [lint generated, test, e2e, packages tools, faults]
     # .ci/run works as root. The init process reaps the servers that tests kill.
     container: {image: "golang:1.26-bookworm", options: --init --shm-size=2g}
     steps:
       - uses: actions/checkout@v4
         with: {fetch-depth: 0, persist-credentials: false} # tests build the released commits
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.stages }}

@@ -14,6 +14,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
+// schedules is the number of schedules in `make test`.
+const schedules = 500
+
 var (
 	seedFlag  = flag.Uint64("seed", 0, "repeat the schedule of this seed, and print its trace")
 	fromFlag  = flag.Uint64("from", 1, "the first seed")
@@ -56,15 +59,20 @@ func TestPromises(t *testing.T) {
 		return
 	}
 
+	exploreSeeds(t, *fromFlag, *countFlag)
+}
+
+// exploreSeeds checks the promises in count schedules, beginning with the seed from.
+func exploreSeeds(t *testing.T, from, count uint64) {
 	start := time.Now()
 	busy := cpuTime()
 	var next, explored, committed, took atomic.Int64
-	next.Store(int64(*fromFlag) - 1)
+	next.Store(int64(from) - 1)
 
 	var workers sync.WaitGroup
 	for range 2 {
 		workers.Go(func() {
-			for seed := uint64(next.Add(1)); seed < *fromFlag+*countFlag && !t.Failed(); seed = uint64(next.Add(1)) {
+			for seed := uint64(next.Add(1)); seed < from+count && !t.Failed(); seed = uint64(next.Add(1)) {
 				if !isSelected(seed) {
 					continue
 				}

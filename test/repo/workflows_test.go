@@ -9,8 +9,8 @@ import (
 	"github.com/goccy/go-yaml"
 )
 
-// TestPullRequestsAreTested: a workflow runs .ci/run for each pull request,
-// with the Go of go.mod and without the right to write.
+// TestPullRequestsAreTested: a workflow runs all stages of .ci/run for each pull
+// request, with the Go of go.mod and without the right to write.
 func TestPullRequestsAreTested(t *testing.T) {
 	type step struct{ Run string }
 	var workflow struct {
@@ -18,6 +18,7 @@ func TestPullRequestsAreTested(t *testing.T) {
 		Permissions map[string]string
 		Jobs        map[string]struct {
 			Container struct{ Image string }
+			Strategy  struct{ Matrix struct{ Stages []string } }
 			Steps     []step
 		}
 	}
@@ -26,8 +27,13 @@ func TestPullRequestsAreTested(t *testing.T) {
 	}
 
 	job := workflow.Jobs["test"]
-	if _, ok := workflow.On["pull_request"]; !ok || !slices.Contains(job.Steps, step{".ci/run"}) {
+	if _, ok := workflow.On["pull_request"]; !ok || !slices.Contains(job.Steps, step{".ci/run ${{ matrix.stages }}"}) {
 		t.Errorf("got the events %v and the steps %v, want .ci/run for pull requests", workflow.On, job.Steps)
+	}
+
+	all := regexp.MustCompile(`(?m)^all=\((.*)\)$`).FindSubmatch(readFile(t, ".ci/run"))[1]
+	if got := strings.Join(job.Strategy.Matrix.Stages, " "); got != string(all) {
+		t.Errorf("got the stages %s, want %s", got, all)
 	}
 
 	if len(workflow.Permissions) != 1 || workflow.Permissions["contents"] != "read" {

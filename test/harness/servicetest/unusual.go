@@ -9,7 +9,7 @@ import (
 	"github.com/txsvc/txsvc/migrations"
 )
 
-// wantsUnusualDatabase is true in the run of `make test-all` that gives each
+// wantsUnusualDatabase is true in the stage of .ci/test that gives each
 // environment a database unlike a new one.
 func wantsUnusualDatabase() bool { return os.Getenv("TXSVC_TEST_DATABASE") == "unusual" }
 
