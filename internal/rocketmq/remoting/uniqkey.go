@@ -16,18 +16,24 @@ import (
 // has 32 upper-case hex digits: the IPv4 address (4 bytes), the process id (2),
 // a constant of the process (4), the milliseconds since the month began (4),
 // and a counter (2). The constant is random here, because replicas often have
-// the same address and process id. UniqKey is safe for concurrent use. A
-// process never returns the same id twice, even if the clock is set back.
+// the same address and process id. The counter begins with the month, because
+// an inbox would skip a message whose id was used a month earlier. UniqKey is
+// safe for concurrent use. A process returns no id twice within five years, even
+// if the clock is set back.
 func UniqKey() string {
 	g := uniqKeys()
 	for {
 		last := g.last.Load()
-		next := max(last+1, uint64(time.Now().UnixMilli())<<16)
+		next := max(last+1, uint64(time.Now().UnixMilli())<<counterBits)
 		if g.last.CompareAndSwap(last, next) {
-			return g.format(int64(next>>16), uint16(next))
+			return g.format(int64(next>>counterBits), uint16(next%(1<<counterBits)))
 		}
 	}
 }
+
+// counterBits of the counter's 16 bits count the ids of one millisecond. The
+// other bits count months.
+const counterBits = 10
 
 // uniqKeys returns the process's only generator of message ids.
 var uniqKeys = sync.OnceValue(func() *uniqKeyGenerator {
@@ -40,12 +46,15 @@ var uniqKeys = sync.OnceValue(func() *uniqKeyGenerator {
 
 type uniqKeyGenerator struct {
 	prefix [10]byte
-	last   atomic.Uint64 // of the last id: milliseconds << 16 | counter
+	last   atomic.Uint64 // of the last id: milliseconds << counterBits | counter
 	month  atomic.Pointer[month]
 }
 
 // month is a calendar month in the local time zone, in milliseconds.
-type month struct{ begin, end int64 }
+type month struct {
+	begin, end int64
+	number     uint16 // since the year 0
+}
 
 func (g *uniqKeyGenerator) format(ms int64, counter uint16) string {
 	m := g.month.Load()
@@ -57,7 +66,7 @@ func (g *uniqKeyGenerator) format(ms int64, counter uint16) string {
 	var raw [16]byte
 	copy(raw[:], g.prefix[:])
 	binary.BigEndian.PutUint32(raw[10:], uint32(ms-m.begin))
-	binary.BigEndian.PutUint16(raw[14:], counter)
+	binary.BigEndian.PutUint16(raw[14:], m.number<<counterBits|counter)
 
 	return upperHex(raw)
 }
@@ -66,7 +75,7 @@ func monthOf(ms int64) *month {
 	t := time.UnixMilli(ms)
 	begin := time.Date(t.Year(), t.Month(), 1, 0, 0, 0, 0, time.Local)
 	end := time.Date(t.Year(), t.Month()+1, 1, 0, 0, 0, 0, time.Local)
-	return &month{begin: begin.UnixMilli(), end: end.UnixMilli()}
+	return &month{begin: begin.UnixMilli(), end: end.UnixMilli(), number: uint16(t.Year()*12 + int(t.Month()))}
 }
 
 func upperHex(raw [16]byte) string {

@@ -49,8 +49,21 @@ func TestUniqKeyAcrossMonths(t *testing.T) {
 
 		month := time.Date(at.Year(), at.Month(), 1, 0, 0, 0, 0, time.Local)
 		got := month.Add(time.Duration(binary.BigEndian.Uint32(raw[10:])) * time.Millisecond)
-		if !got.Equal(at) || binary.BigEndian.Uint16(raw[14:]) != 7 {
+		if !got.Equal(at) || binary.BigEndian.Uint16(raw[14:])%(1<<counterBits) != 7 {
 			t.Errorf("got %v, counter %d; want %v", got, binary.BigEndian.Uint16(raw[14:]), at)
 		}
+	}
+}
+
+func TestUniqKeysOfOtherMonthsDiffer(t *testing.T) {
+	g := &uniqKeyGenerator{}
+	ids := make(map[string]bool)
+	for months := range 60 {
+		at := time.Date(2026, time.Month(1+months), 1, 0, 0, 5, 0, time.Local)
+		ids[g.format(at.UnixMilli(), 0)] = true
+	}
+
+	if len(ids) != 60 {
+		t.Errorf("got %d ids for the same moment of 60 months, want 60", len(ids))
 	}
 }
