@@ -16,14 +16,17 @@ import (
 // checkbacks answers check-backs. It is safe for concurrent use.
 type checkbacks struct {
 	store    Store
+	broker   Broker
+	index    Index // nil behind a proxy
 	evidence Evidence
 	courier  *courier.Courier
 	timing   txn.Timing
 	metrics  *metrics.Metrics
 	log      *slog.Logger
 
-	lastForeign     atomic.Int64 // when a broker last asked about another service's half message, in Unix nanoseconds
-	foreignWarnings rate.Sometimes
+	lastForeign      atomic.Int64 // when a broker last asked about another service's half message, in Unix nanoseconds
+	foreignWarnings  rate.Sometimes
+	passedOnWarnings rate.Sometimes
 }
 
 // answer answers one check-back; see Service.Checkback.
@@ -36,6 +39,11 @@ func (cb *checkbacks) answer(ctx context.Context, m txn.Message, h txn.Half) {
 		return
 	}
 
+	if h.Consumed && m.TxID != "" {
+		cb.letThrough(ctx, m, h)
+		return
+	}
+
 	answer := "unknown"
 	began := time.Now()
 	own, err := cb.isOwn(ctx, m, h)
@@ -44,6 +52,10 @@ func (cb *checkbacks) answer(ctx context.Context, m txn.Message, h txn.Half) {
 		answer, err = cb.decide(ctx, m, h)
 	case err == nil:
 		cb.ignoreForeign(ctx, m, h)
+		return
+	}
+	if answer == answerPassedOn {
+		cb.letThrough(ctx, m, h)
 		return
 	}
 	if err != nil {
@@ -92,9 +104,14 @@ func (cb *checkbacks) decide(ctx context.Context, m txn.Message, h txn.Half) (an
 		return "unknown", err
 	}
 
-	// With enableRemoteEscape, a slave passes half messages on to any queue of
-	// another broker. The row delivers the message to the answered queue instead.
 	committed := resolution == txn.ResolutionCommit || resolution == txn.ResolutionDelivered
+	if committed && cb.isPassedOn(ctx, m, h, t) {
+		return answerPassedOn, nil
+	}
+
+	// The row has left a removed queue or a retired broker. Or a slave with
+	// enableRemoteEscape has moved the half message to any queue of another
+	// broker. Either way, the row delivers the message to its own queue.
 	if committed && m.Queue != t.Route.Queue {
 		resolution = txn.ResolutionRollback
 	}
@@ -106,6 +123,7 @@ func (cb *checkbacks) decide(ctx context.Context, m txn.Message, h txn.Half) (an
 		}
 		fallthrough
 	case txn.ResolutionRollback:
+		cb.warnIfPassedOn(ctx, m, h)
 		cb.courier.RollBack(ctx, h)
 		return "rollback", nil
 	case txn.ResolutionCommit:
@@ -132,6 +150,11 @@ func (cb *checkbacks) commit(ctx context.Context, m txn.Message, h txn.Half) (an
 
 	claim, ok, err := cb.store.ClaimOne(ctx, m.TxID, h.UniqKey)
 	if err != nil || !ok {
+		return "unknown"
+	}
+
+	if claim.Message.Queue != m.Queue { // the row was rerouted after it was read
+		cb.courier.GiveBack(ctx, []txn.Claim{claim}, 0, nil)
 		return "unknown"
 	}
 

@@ -12,8 +12,8 @@ import (
 var askedHalf = txn.Half{UniqKey: "half", Broker: "a", FromCheck: true}
 
 func TestCheckback(t *testing.T) {
-	ours := txn.Message{TxID: "1", Kind: "k", Queue: txn.Queue{Broker: "a"}}
-	escaped := txn.Message{TxID: "1", Kind: "k", Queue: txn.Queue{Broker: "b"}}
+	ours := txn.Message{TxID: "1", Kind: "k", Topic: "t", Queue: txn.Queue{Broker: "a", ID: 1}}
+	escaped := txn.Message{TxID: "1", Kind: "k", Topic: "t", Queue: txn.Queue{Broker: "b"}}
 
 	const (
 		decide   = "decide half for 1"
@@ -34,6 +34,11 @@ func TestCheckback(t *testing.T) {
 			&world{Resolution: txn.ResolutionCommit, Held: true},
 			ours,
 			[]string{decide, claim, answered + "unknown"},
+		},
+		"committed, and rerouted meanwhile": {
+			&world{Resolution: txn.ResolutionCommit, Rerouted: true},
+			ours,
+			[]string{decide, claim, "give 1 back", answered + "unknown"},
 		},
 		"committed, and the evidence is too old": {
 			&world{Resolution: txn.ResolutionCommit, Behind: true},

@@ -111,6 +111,11 @@ type Broker interface {
 type Index interface {
 	evidence.Index
 	courier.Index
+
+	// CommittedHalves returns when each half message was sent whose commit the
+	// index shows with m's UNIQ_KEY in m's queue. The broker's copies of a half
+	// message and its commit keep that time, and a new send does not.
+	CommittedHalves(ctx context.Context, m txn.Message) (sentAt []time.Time, err error)
 }
 
 // Router knows the queues of topics, and picks among them.

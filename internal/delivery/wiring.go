@@ -113,13 +113,16 @@ func (s *Service) addParts(ports Ports, metrics *metrics.Metrics) {
 	}
 
 	s.checkbacks = &checkbacks{
-		store:           ports.Store,
-		evidence:        s.evidence,
-		courier:         s.courier,
-		timing:          s.timing,
-		metrics:         metrics,
-		log:             s.log,
-		foreignWarnings: rate.Sometimes{Interval: foreignReportTime},
+		store:            ports.Store,
+		broker:           ports.Broker,
+		index:            ports.Index,
+		evidence:         s.evidence,
+		courier:          s.courier,
+		timing:           s.timing,
+		metrics:          metrics,
+		log:              s.log,
+		foreignWarnings:  rate.Sometimes{Interval: foreignReportTime},
+		passedOnWarnings: rate.Sometimes{Interval: foreignReportTime},
 	}
 
 	s.attempts = &attempts{

@@ -82,7 +82,7 @@ func TestStatementsNote(t *testing.T) {
 	to := txn.Route{Queue: txn.Queue{Broker: "broker-b", ID: 1}, Selector: "hash"}
 	for _, lease := range []txn.Lease{lost, o.Lease} {
 		held, err := e.Store.Reroute(t.Context(), []txn.Move{
-			{Lease: lease, To: to, UniqKey: "0A0000010001FFFFFFFF000000000001", Why: "queue broker-a:1 was removed"},
+			{Lease: lease, To: to, Why: "queue broker-a:1 was removed"},
 		})
 		if err != nil || held["tx-1"] != (lease == o.Lease) {
 			t.Fatalf("got %v, %v", held, err)

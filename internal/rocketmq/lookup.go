@@ -35,6 +35,10 @@ func (ix *Index) findInIndex(
 	var found indexResult
 	for i := range indexed {
 		m := &indexed[i]
+		if int(m.QueueID) != q.ID { // the message has left a removed queue, or somebody has sent it again
+			continue
+		}
+
 		if at := time.UnixMilli(m.StoredAt); at.After(found.loggedAt) {
 			found.loggedAt = at
 		}
@@ -76,4 +80,21 @@ func (ix *Index) Locate(ctx context.Context, topic string, q txn.Queue, uniqKey 
 	}
 
 	return txn.Located{InQueue: len(found.offsets) > 0, LoggedAt: found.loggedAt}, nil
+}
+
+// CommittedHalves returns when each half message was sent whose commit the
+// index shows with m's UNIQ_KEY in m's queue; see delivery.Index.
+func (ix *Index) CommittedHalves(ctx context.Context, m txn.Message) (sentAt []time.Time, err error) {
+	indexed, err := ix.remote.Reader().QueryByUniqKey(ctx, m.Queue.Broker, m.Topic, m.UniqKey, time.Time{}, time.Time{})
+	if err != nil {
+		return nil, queryError(err, "looking for committed half messages in the index")
+	}
+
+	for _, found := range indexed {
+		if int(found.QueueID) == m.Queue.ID && found.Properties.Get(remoting.PropPrepared) != "" {
+			sentAt = append(sentAt, time.UnixMilli(found.BornAt))
+		}
+	}
+
+	return sentAt, nil
 }

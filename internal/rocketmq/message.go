@@ -24,6 +24,10 @@ const (
 // messages. Java's MessageExt.getTransactionId reads it.
 const propTransactionID = "__transactionId__"
 
+// propMaxOffset is a property that consumers' clients add to each message that
+// they pull. No release has let users set it.
+const propMaxOffset = "MAX_OFFSET"
+
 // properties returns the properties that half messages and normal ones have in
 // common.
 func properties(m *txn.Message) remoting.Properties {
@@ -159,6 +163,7 @@ func fromCheckback(cb *remoting.Checkback) (txn.Message, txn.Half) {
 		Connection:      cb.Connection,
 		FromCheck:       true,
 		StoredAt:        time.UnixMilli(cb.Message.BornAt),
+		Consumed:        cb.Message.Properties.Get(propMaxOffset) != "",
 	}
 
 	return m, h

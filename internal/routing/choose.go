@@ -22,9 +22,6 @@ func (r *Router) Removed(ctx context.Context, topic string, q txn.Queue) (bool, 
 	return r.broker.Removed(ctx, topic, q)
 }
 
-// NewUniqKey returns a fresh UNIQ_KEY.
-func (r *Router) NewUniqKey() string { return r.broker.NewUniqKey() }
-
 // Choose picks a live queue for a message whose own queue was removed. It asks
 // the selector of the message's kind. The selector gets the payload, but
 // neither selector_arg nor headers, because the row does not have them. With

@@ -40,10 +40,9 @@ type Broker interface {
 	Lists(broker string) bool
 	// Readable is described in txn.QueueWatch.
 	Readable(topic string, q txn.Queue) bool
-	// Unread, Removed and NewUniqKey are described in delivery.Router.
+	// Unread and Removed are described in delivery.Router.
 	Unread(topic string, q txn.Queue) bool
 	Removed(ctx context.Context, topic string, q txn.Queue) (bool, error)
-	NewUniqKey() string
 }
 
 // Store stores the accepted lists and the last known queues.

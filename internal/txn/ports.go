@@ -286,12 +286,11 @@ type Claim struct {
 // that was never sent says so: it has no half message and no earlier claim.
 func (c *Claim) IsInDoubt() bool { return !c.Outbox || c.Attempts > 1 }
 
-// Move gives a claimed row another queue, and a UNIQ_KEY for it.
+// Move gives a claimed row another queue.
 type Move struct {
-	Lease   Lease
-	To      Route
-	UniqKey string
-	Why     string // the reason for the move, for users
+	Lease Lease
+	To    Route
+	Why   string // the reason for the move, for users
 }
 
 // Pending counts the committed messages that are not known to be visible.

@@ -115,6 +115,9 @@ type Half struct {
 	// StoredAt is when the process sent the half message, on that process's
 	// clock, in milliseconds. It is set only in a check-back.
 	StoredAt time.Time
+	// Consumed says that a consumer had received the message before it was sent;
+	// see PassedOnAdvice. It is set only in a check-back.
+	Consumed bool
 }
 
 // producerDigits is the length of the part of a UNIQ_KEY that identifies a

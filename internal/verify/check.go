@@ -198,7 +198,7 @@ func (c *checker) addMessage(m *Message) {
 	id := hashOfID(packMessageID(m.MessageID))
 
 	// The service has announced that a retired broker may have this copy.
-	if f.flags.has(rowMoved|rowMayBeTwice) && id != f.messageID {
+	if f.flags.has(rowMoved|rowMayBeTwice) && queue != f.Queue {
 		c.leftBehind++
 		return
 	}

@@ -234,7 +234,6 @@ func (s *scene) moveAway(why string) {
 	old := s.messages[victim]
 	r := s.rows[victim]
 	r.Broker = "broker-b"
-	r.MessageID = "FF" + r.MessageID[2:]
 	r.Reason = "another"
 	r.Moved = why
 

@@ -97,11 +97,17 @@ func (r *routingFixture) pendingRemoved(t *testing.T) {
 		})
 	}
 
+	r.Exec(`CREATE TABLE ids_before AS SELECT id, uniq_key FROM txsvc.transactions`)
 	s := r.Start().Ready()
 	r.replicas = []*servicetest.Service{s}
 	r.assertSettled(t, topics...)
 	if n := count(fmt.Sprintf(`queue_id >= %d`, left)); n != 0 {
 		t.Errorf("%d rows still name a queue that was removed", n)
+	}
+
+	if n := r.Value(`SELECT count(*) FROM ids_before b JOIN txsvc.transactions t USING (id)
+		WHERE t.uniq_key <> b.uniq_key`); n != 0 {
+		t.Errorf("%d messages have another message id, so an inbox would not recognize them", n)
 	}
 
 	if got := s.AwaitLog("the queue of a message that waits was removed", removed); got != removed {

@@ -190,12 +190,9 @@ func (j *judge) Rerouted(r database.Row) {
 	o := j.committed[r.ID]
 	j.w.Trace("database", "%s goes to %s as %s", r.ID, r.Route.Queue, r.MessageID)
 
-	delete(j.byKey, o.uniqKey)
-	o.uniqKey = r.MessageID
 	o.queue = r.Route.Queue
 	o.rerouted = true
 	o.confirmed = o.confirmed && o.visible > 0
-	j.byKey[o.uniqKey] = o
 }
 
 // Released implements database.Observer.
@@ -222,7 +219,7 @@ func (j *judge) Ended(h txn.Half, m txn.Message, d txn.Decision) {
 	}
 
 	j.rolledBack[m.UniqKey] = true
-	if o := j.byKey[m.UniqKey]; o != nil && o.visible == 0 && !o.released {
+	if o := j.byKey[m.UniqKey]; o != nil && o.visible == 0 && !o.released && !o.rerouted {
 		j.violate("final", "half message %s of %s is rolled back, and the row that names it is committed and not visible",
 			m.UniqKey, m.TxID)
 	}
@@ -242,7 +239,7 @@ func (j *judge) Visible(c broker.Copy) {
 	case c.Removed:
 		o.lost++
 		return
-	case o.uniqKey != c.UniqKey && !o.rerouted:
+	case o.uniqKey != c.UniqKey:
 		j.violate("atomic", "message %s of %s is visible: it is of an attempt that did not commit", c.UniqKey, c.TxID)
 	case c.Queue != o.queue && !o.rerouted:
 		j.violate("routed", "the message of %s is in queue %s, the row says %s", c.TxID, c.Queue, o.queue)

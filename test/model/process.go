@@ -244,9 +244,6 @@ func (r *routes) Choose(_ context.Context, m txn.Message) (txn.Route, error) {
 // RetiredBrokers implements delivery.Router.
 func (*routes) RetiredBrokers() []string { return nil }
 
-// NewUniqKey implements delivery.Router.
-func (r *routes) NewUniqKey() string { return r.client.NewUniqKey() }
-
 // byKey is a selector that uses the shard key alone.
 type byKey struct{}
 

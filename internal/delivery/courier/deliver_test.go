@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	movedOut  = " to b:2 as fresh: queue a:1 was removed, or is not read any more"
-	movedGone = " to b:2 as fresh: broker a was declared gone for good"
+	movedOut  = " to b:2: queue a:1 was removed, or is not read any more"
+	movedGone = " to b:2: broker a was declared gone for good"
 )
 
 func TestEndHalf(t *testing.T) {

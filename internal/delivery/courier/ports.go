@@ -37,7 +37,7 @@ type Store interface {
 	// Park releases a lease, and prevents further claims of the row until an
 	// operator asks for a redelivery.
 	Park(ctx context.Context, lease txn.Lease, reason string) error
-	// Reroute gives rows other queues and UNIQ_KEYs, and releases their leases.
+	// Reroute gives rows other queues, and releases their leases.
 	// From then on, the rows have no half messages. It returns the ids of the
 	// rows whose leases were not lost.
 	Reroute(ctx context.Context, moves []txn.Move) (map[string]bool, error)
@@ -94,8 +94,6 @@ type Router interface {
 	// RetiredBrokers returns, from memory, the brokers that operators have
 	// declared gone for good.
 	RetiredBrokers() []string
-	// NewUniqKey returns a fresh UNIQ_KEY.
-	NewUniqKey() string
 }
 
 // Evidence knows which brokers answer, and whether earlier requests to them are

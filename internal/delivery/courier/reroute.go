@@ -13,9 +13,8 @@ import (
 // a half message is ended, because the broker makes half messages visible even
 // in removed queues, where no consumer finds them.
 //
-// The row gets another UNIQ_KEY. It then no longer names its old half message,
-// so check-backs roll that one back, and a copy in the removed queue is not
-// taken for the new message.
+// The row keeps its UNIQ_KEY, so that an inbox recognizes the copy. Check-backs
+// roll the old half message back, because its queue is no longer the row's.
 func (d *Courier) reroute(ctx context.Context, c txn.Claim, by string) bool {
 	m := &c.Message
 	removed, err := d.router.Removed(ctx, m.Topic, m.Queue)
@@ -45,7 +44,7 @@ func (d *Courier) reroute(ctx context.Context, c txn.Claim, by string) bool {
 	if retired {
 		why = goneForGood(m.Queue.Broker)
 	}
-	move := txn.Move{Lease: c.Lease, To: route, UniqKey: d.router.NewUniqKey(), Why: why}
+	move := txn.Move{Lease: c.Lease, To: route, Why: why}
 	if moved := d.move(ctx, []txn.Claim{c}, []txn.Move{move}, by); len(moved) == 0 {
 		return true
 	}
@@ -72,8 +71,8 @@ func goneForGood(broker string) string { return "broker " + broker + " was decla
 // releases their leases, and returns the other claims. Nobody can find out what
 // that broker has executed. If an earlier holder may have made a message
 // visible there, it counts as a suspected duplicate; both copies have the same
-// TX_ID. If the broker comes back after all, it asks about its half messages,
-// and they are rolled back, because their rows name other messages.
+// ids. If the broker comes back after all, it asks about its half messages, and
+// they are rolled back, because their rows name other queues.
 func (d *Courier) RerouteGone(ctx context.Context, claims []txn.Claim, by string) (rest []txn.Claim) {
 	if len(d.router.RetiredBrokers()) == 0 {
 		return claims
@@ -99,7 +98,7 @@ func (d *Courier) RerouteGone(ctx context.Context, claims []txn.Claim, by string
 		if c.IsInDoubt() {
 			detail += "; it may have made the message visible before"
 		}
-		moves = append(moves, txn.Move{Lease: c.Lease, To: route, UniqKey: d.router.NewUniqKey(), Why: detail})
+		moves = append(moves, txn.Move{Lease: c.Lease, To: route, Why: detail})
 		leaving = append(leaving, c)
 	}
 

@@ -133,12 +133,12 @@ func (s *Leases) Park(ctx context.Context, lease txn.Lease, reason string) error
 const reroute = `WITH rerouted AS (
 		UPDATE txsvc.transactions t
 		SET delivery = 'pending', broker = m.broker, queue_id = m.queue_id, selector = m.selector,
-			reason = m.reason, uniq_key = m.uniq_key,
+			reason = m.reason,
 			outbox = true, commit_log_offset = @no_half, queue_offset = @no_half, attempts = 0,
 			lease_until = clock_timestamp(), last_error = m.why
 		FROM unnest(@ids::text[], @epochs::bigint[], @brokers::text[], @queue_ids::integer[], @selectors::text[],
-			@reasons::text[], @uniq_keys::text[], @whys::text[])
-			AS m (id, epoch, broker, queue_id, selector, reason, uniq_key, why)
+			@reasons::text[], @whys::text[])
+			AS m (id, epoch, broker, queue_id, selector, reason, why)
 		WHERE t.id = m.id AND t.lease_epoch = m.epoch AND t.delivery || '' IN ('pending', 'tracked')
 		RETURNING t.id, t.last_error),
 	noted AS (
@@ -147,18 +147,17 @@ const reroute = `WITH rerouted AS (
 		FROM rerouted)
 	SELECT id FROM rerouted`
 
-// Reroute gives pending rows other queues and UNIQ_KEYs, and ends their leases.
+// Reroute gives pending rows other queues, and ends their leases.
 // The rows are then sent like those without a half message. It returns the ids
 // of the rows whose leases were not lost. The holder must have sent nothing
 // that the broker could still execute.
 func (s *Leases) Reroute(ctx context.Context, moves []txn.Move) (map[string]bool, error) {
-	var ids, brokers, selectors, reasons, uniqKeys, causes []string
+	var ids, brokers, selectors, reasons, causes []string
 	var epochs []int64
 	var queues []int
 	for _, m := range moves {
 		ids = append(ids, m.Lease.ID)
 		epochs = append(epochs, m.Lease.Epoch)
-		uniqKeys = append(uniqKeys, m.UniqKey)
 		causes = append(causes, m.Why)
 		brokers = append(brokers, m.To.Queue.Broker)
 		queues = append(queues, m.To.Queue.ID)
@@ -173,7 +172,6 @@ func (s *Leases) Reroute(ctx context.Context, moves []txn.Move) (map[string]bool
 		"queue_ids": queues,
 		"selectors": selectors,
 		"reasons":   reasons,
-		"uniq_keys": uniqKeys,
 		"whys":      causes,
 		"no_half":   txn.NoHalf,
 	})

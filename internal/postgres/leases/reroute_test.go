@@ -11,8 +11,7 @@ import (
 )
 
 // TestReroute: the row continues without a half message, in its new queue and
-// with its new UNIQ_KEY. Its old half message now belongs to a losing attempt.
-// Only the holder of the lease can do this.
+// with the same UNIQ_KEY. Only the holder of the lease can do this.
 func TestReroute(t *testing.T) {
 	t.Parallel()
 	e := setup(t)
@@ -28,23 +27,22 @@ func TestReroute(t *testing.T) {
 
 	lost := c.Lease
 	lost.Epoch--
-	if held, err := e.Store.Reroute(t.Context(), []txn.Move{{Lease: lost, To: route, UniqKey: "NEW"}}); err != nil ||
+	if held, err := e.Store.Reroute(t.Context(), []txn.Move{{Lease: lost, To: route}}); err != nil ||
 		len(held) > 0 {
 		t.Errorf("with a lease that was lost: got %v, %v, want no row", held, err)
 	}
 
-	held, err := e.Store.Reroute(t.Context(), []txn.Move{{Lease: c.Lease, To: route, UniqKey: "NEW"}})
+	held, err := e.Store.Reroute(t.Context(), []txn.Move{{Lease: c.Lease, To: route}})
 	if err != nil || !held["tx-1"] {
 		t.Fatalf("got %v, %v, want the row", held, err)
 	}
 
 	got := e.Find("tx-1")
-	if diff := cmp.Diff(route, got.Route); diff != "" || got.MessageID != "NEW" || got.Delivery != txn.DeliveryPending {
+	if diff := cmp.Diff(route, got.Route); diff != "" || got.MessageID != a.Half.UniqKey ||
+		got.Delivery != txn.DeliveryPending {
 		t.Errorf("got message %s, %s; route (-want +got):\n%s", got.MessageID, got.Delivery, diff)
 	}
 
-	resolution, _ := e.Decide(a)
-	pgtest.WantResolution(t, resolution, txn.ResolutionRollback)
 	if claims := e.claimDue([]string{"broker-a", "broker-b"}, 10); len(claims) != 0 {
 		t.Errorf("it is claimed as a half message: %+v", claims)
 	}
@@ -54,7 +52,7 @@ func TestReroute(t *testing.T) {
 		t.Fatalf("got %+v, %v, want it once", claims, err)
 	}
 	m := claims[0].Message
-	isRerouted := m.Queue == route.Queue && m.UniqKey == "NEW"
+	isRerouted := m.Queue == route.Queue && m.UniqKey == a.Half.UniqKey
 	if claims[0].Attempts != 1 || !isRerouted || string(m.Body) != string(c.Message.Body) {
 		t.Errorf("got %+v, %v, want it once, to be sent to its new queue", claims, err)
 	}
@@ -77,10 +75,9 @@ func TestRerouteMany(t *testing.T) {
 	for i, c := range claims {
 		c.Lease.Epoch -= int64(i) // the second lease is lost
 		moves = append(moves, txn.Move{
-			Lease:   c.Lease,
-			To:      txn.Route{Queue: txn.Queue{Broker: "broker-b", ID: i}, Selector: "hash"},
-			UniqKey: "NEW" + c.Lease.ID,
-			Why:     "gone",
+			Lease: c.Lease,
+			To:    txn.Route{Queue: txn.Queue{Broker: "broker-b", ID: i}, Selector: "hash"},
+			Why:   "gone",
 		})
 	}
 	moved, err := e.Store.Reroute(t.Context(), moves)
@@ -89,7 +86,7 @@ func TestRerouteMany(t *testing.T) {
 	}
 
 	again, err := e.Store.ClaimOutbox(t.Context(), "broker-b", claims[0].Message.Topic, 10)
-	onlyFirst := len(again) == 1 && again[0].Message.UniqKey == "NEW"+claims[0].Lease.ID
+	onlyFirst := len(again) == 1 && again[0].Message.UniqKey == claims[0].Message.UniqKey
 	if err != nil || !onlyFirst || again[0].IsInDoubt() {
 		t.Errorf("got %+v, %v, want the first one, as never sent", again, err)
 	}

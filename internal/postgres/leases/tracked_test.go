@@ -48,10 +48,9 @@ func TestLeaseOfTrackedRow(t *testing.T) {
 			func(s *pgtest.Store, lease txn.Lease) error {
 				_, err := s.Reroute(t.Context(), []txn.Move{
 					{
-						Lease:   lease,
-						To:      txn.Route{Queue: txn.Queue{Broker: "broker-b"}},
-						UniqKey: "0A0000010001FFFFFFFF000000000001",
-						Why:     "why",
+						Lease: lease,
+						To:    txn.Route{Queue: txn.Queue{Broker: "broker-b"}},
+						Why:   "why",
 					},
 				})
 				return err

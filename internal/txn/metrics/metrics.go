@@ -59,7 +59,8 @@ func New(in Instruments) *Metrics {
 			[]float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10}, "kind", "stage"),
 		Checkbacks: in.Counters("txsvc_checkbacks_total",
 			"Check-backs by answer: commit, rollback, unknown, prepared (another service has not decided yet), "+
-				"foreign (the half message belongs to another installation).",
+				"foreign (the half message belongs to another installation), "+
+				"passed_on (somebody has sent a received message again, with TRAN_MSG).",
 			"kind", "answer"),
 		Fallbacks: in.Counters("txsvc_fallbacks_total",
 			"Transactions that fell back to the outbox because no half message could be stored.", "kind"),

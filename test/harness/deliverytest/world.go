@@ -40,6 +40,7 @@ type World struct {
 
 	// The database:
 	Foreign, Held, LeaseLost              bool
+	Rerouted                              bool // the row has left its queue since Decide
 	Resolution                            txn.Resolution
 	DueSizes                              []int // sizes of the next results of ClaimDue
 	OutboxRows                            []txn.Claim
@@ -50,9 +51,10 @@ type World struct {
 	GroupsErr, CountErr                   error
 
 	// The brokers:
-	RefusedID, StuckID   string         // the ids of a message that is refused for good, and of one that cannot be sent
-	SendErrs             []error        // results of the next sends and ends; nil: done
-	Copies               map[string]int // by id
+	RefusedID, StuckID   string                    // the ids of a message that is refused for good, and of one that cannot be sent
+	SendErrs             []error                   // results of the next sends and ends; nil: done
+	Copies               map[string]int            // by id
+	HalvesSentAt         map[txn.Queue][]time.Time // of the committed half messages in each queue
 	FindErr              error
 	UnsureID             string // the id of a message whose search is unfinished
 	SendTime, SearchTime time.Duration
@@ -154,11 +156,13 @@ func (w *World) OwnHalf(context.Context, string, string) (bool, error) { return 
 // Decide implements delivery.Store.
 func (w *World) Decide(_ context.Context, m txn.Message, h txn.Half) (txn.Resolution, *txn.Transaction, error) {
 	w.Record("decide %s for %s", h.UniqKey, m.TxID)
-	return w.Resolution, &txn.Transaction{
-		ID:    m.TxID,
-		Topic: "t",
-		Route: txn.Route{Queue: txn.Queue{Broker: "a"}},
-	}, w.DecideErr
+
+	t := &txn.Transaction{ID: m.TxID, Topic: "t", Route: txn.Route{Queue: txn.Queue{Broker: "a", ID: 1}}}
+	if w.Resolution == txn.ResolutionDelivered {
+		t.Delivery = txn.DeliveryDelivered
+	}
+
+	return w.Resolution, t, w.DecideErr
 }
 
 // EndAttempt implements delivery.Store.
@@ -204,6 +208,9 @@ func (w *World) ClaimDue(_ context.Context, brokers []string, _ int) ([]txn.Clai
 // ClaimOne implements delivery.Store.
 func (w *World) ClaimOne(_ context.Context, id, uniqKey string) (txn.Claim, bool, error) {
 	w.Record("claim %s with %s", id, uniqKey)
+	if w.Rerouted {
+		return Claims(id + "@")[0], true, nil
+	}
 	return Claims(id + "h")[0], !w.Held, nil
 }
 
@@ -267,7 +274,7 @@ func (w *World) Park(_ context.Context, l txn.Lease, reason string) error {
 func (w *World) Reroute(_ context.Context, moves []txn.Move) (map[string]bool, error) {
 	held := make(map[string]bool)
 	for _, m := range moves {
-		w.Record("move %s to %s as %s: %s", m.Lease.ID, m.To.Queue, m.UniqKey, m.Why)
+		w.Record("move %s to %s: %s", m.Lease.ID, m.To.Queue, m.Why)
 		held[m.Lease.ID] = !w.LeaseLost
 	}
 
@@ -387,6 +394,11 @@ func (w *World) Visible(_ context.Context, m txn.Message, _ int64, _ time.Time, 
 	return w.Copies[m.TxID], w.FindErr
 }
 
+// CommittedHalves implements delivery.Index.
+func (w *World) CommittedHalves(_ context.Context, m txn.Message) ([]time.Time, error) {
+	return w.HalvesSentAt[m.Queue], w.FindErr
+}
+
 // Choose implements courier.Router.
 func (w *World) Choose(context.Context, txn.Message) (txn.Route, error) {
 	return txn.Route{Queue: txn.Queue{Broker: "b", ID: 2}}, w.ChooseErr
@@ -406,9 +418,6 @@ func (w *World) Unread(string, txn.Queue) bool { return w.QueueUnread }
 
 // RetiredBrokers implements courier.Router.
 func (w *World) RetiredBrokers() []string { return w.Retired }
-
-// NewUniqKey implements courier.Router.
-func (*World) NewUniqKey() string { return "fresh" }
 
 // MayBeAlive implements delivery.Evidence.
 func (w *World) MayBeAlive(broker string) bool { return broker != w.Silent }

@@ -299,7 +299,7 @@ func (c *Client) SendBatch(ctx context.Context, messages []txn.Message, writeBef
 				return answer{}, noQueue(q)
 			}
 			for _, m := range messages {
-				c.cluster.makeVisible(b, m)
+				c.cluster.makeVisible(b, m, time.Time{})
 			}
 			c.cluster.sync(b)
 			return answer{}, nil
@@ -329,13 +329,13 @@ func (c *Client) Visible(ctx context.Context, m txn.Message, first int64, _ time
 		inIndex := 0
 		inQueue := 0
 		for _, shown := range b.copies {
-			if shown.UniqKey != m.UniqKey {
+			if shown.UniqKey != m.UniqKey || shown.Queue != m.Queue {
 				continue
 			}
 			if c.cluster.isIndexed(b, shown.position) {
 				inIndex++
 			}
-			if !shown.queuedAt.After(now) && shown.Queue == m.Queue {
+			if !shown.queuedAt.After(now) {
 				inQueue++
 			}
 		}
@@ -407,3 +407,20 @@ func (c *Client) Brokers() []string { return slices.Clone(c.cluster.config.Broke
 
 // Refuses always returns false, because the model has no breakers.
 func (*Client) Refuses(string) bool { return false }
+
+// CommittedHalves implements delivery.Index.
+func (c *Client) CommittedHalves(ctx context.Context, m txn.Message) ([]time.Time, error) {
+	a, err := c.query(ctx, m.Queue.Broker, "committed halves", m.TxID, func(b *broker) (answer, error) {
+		var sentAt []time.Time
+		for _, shown := range b.copies {
+			isCopy := shown.UniqKey == m.UniqKey && shown.Queue == m.Queue
+			if isCopy && !shown.halfSentAt.IsZero() && c.cluster.isIndexed(b, shown.position) {
+				sentAt = append(sentAt, shown.halfSentAt)
+			}
+		}
+		return answer{value: sentAt}, nil
+	})
+
+	sentAt, _ := a.value.([]time.Time) // nil after an error
+	return sentAt, err
+}

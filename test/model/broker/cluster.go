@@ -31,7 +31,8 @@ type Config struct {
 type Copy struct {
 	UniqKey, TxID string
 	Queue         txn.Queue
-	Removed       bool // it was written more than RemovalNoticeTime after the removal of its queue
+	Removed       bool      // it was written more than RemovalNoticeTime after the removal of its queue
+	halfSentAt    time.Time // zero: it was sent as a normal message
 	position
 }
 
@@ -202,7 +203,7 @@ func (c *Cluster) end(b *broker, entry *half, h txn.Half, d txn.Decision) {
 	}
 
 	if d == txn.DecisionCommit {
-		c.makeVisible(b, entry.message)
+		c.makeVisible(b, entry.message, entry.sentAt)
 	}
 
 	if !entry.done {
@@ -213,13 +214,14 @@ func (c *Cluster) end(b *broker, entry *half, h txn.Half, d txn.Decision) {
 }
 
 // makeVisible makes a message visible.
-func (c *Cluster) makeVisible(b *broker, m txn.Message) {
+func (c *Cluster) makeVisible(b *broker, m txn.Message, halfSentAt time.Time) {
 	shown := &Copy{
-		UniqKey:  m.UniqKey,
-		TxID:     m.TxID,
-		Queue:    m.Queue,
-		Removed:  c.isUnread(m.Queue),
-		position: c.append(b),
+		UniqKey:    m.UniqKey,
+		TxID:       m.TxID,
+		Queue:      m.Queue,
+		Removed:    c.isUnread(m.Queue),
+		halfSentAt: halfSentAt,
+		position:   c.append(b),
 	}
 	b.copies = append(b.copies, shown)
 	c.observer.Visible(*shown)

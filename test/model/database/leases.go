@@ -113,7 +113,7 @@ func (s *Store) Park(ctx context.Context, lease txn.Lease, reason string) error 
 	return err
 }
 
-// Reroute gives pending rows other queues and UNIQ_KEYs, and moves them to the
+// Reroute gives pending rows other queues, and moves them to the
 // outbox.
 func (s *Store) Reroute(ctx context.Context, moves []txn.Move) (map[string]bool, error) {
 	moved, err := statement(ctx, s, "reroute", moves[0].Lease.ID, func() map[string]bool {
@@ -126,14 +126,12 @@ func (s *Store) Reroute(ctx context.Context, moves []txn.Move) (map[string]bool,
 				r.PendingReason = m.Why
 
 				r.Route = m.To
-				r.MessageID = m.UniqKey
 				r.Half = txn.Half{
-					UniqKey:         m.UniqKey,
+					UniqKey:         r.MessageID,
 					Broker:          m.To.Queue.Broker,
 					CommitLogOffset: txn.NoHalf,
 					QueueOffset:     txn.NoHalf,
 				}
-				r.Message.UniqKey = m.UniqKey
 				r.Message.Queue = m.To.Queue
 
 				s.d.observer.Rerouted(*r)

@@ -1,0 +1,74 @@
+package delivery
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// This file handles half messages that a consumer or an operator has made by
+// sending one of our visible messages again; see txn.PassedOnAdvice. They belong
+// to no attempt, so their check-backs change no row.
+
+const answerPassedOn = "passed_on"
+
+// isPassedOn reports whether there is proof that the half message is not the one
+// of the committed transaction t, although it has the same UNIQ_KEY. The
+// service sends only one half message with each UNIQ_KEY, so another topic or
+// another time of sending is proof.
+func (cb *checkbacks) isPassedOn(ctx context.Context, m txn.Message, h txn.Half, t *txn.Transaction) bool {
+	if m.Topic != t.Topic {
+		return true
+	}
+
+	// For a pending row, the usual check-back is about its own half message,
+	// and is never rolled back. So a backlog pays for no further lookup.
+	isUsual := t.Delivery != txn.DeliveryDelivered && m.Queue == t.Route.Queue
+	if isUsual || cb.index == nil {
+		return false
+	}
+
+	m.Queue = t.Route.Queue
+	sentAt, err := cb.index.CommittedHalves(ctx, m)
+	return err == nil && len(sentAt) > 0 && !slices.ContainsFunc(sentAt, h.StoredAt.Equal)
+}
+
+// letThrough commits a half message that was passed on, unless the answer to an
+// earlier check-back has done so. If the index does not answer, a copy is better
+// than a loss.
+func (cb *checkbacks) letThrough(ctx context.Context, m txn.Message, h txn.Half) {
+	if cb.courier.Holds().HoldsBroker(h.Broker) { // the broker asks again
+		return
+	}
+
+	if cb.index != nil {
+		sentAt, _ := cb.index.CommittedHalves(ctx, m)
+		if slices.ContainsFunc(sentAt, h.StoredAt.Equal) {
+			cb.courier.RollBack(ctx, h)
+			return
+		}
+	}
+
+	if err := cb.broker.End(ctx, h, txn.DecisionCommit, time.Now().Add(cb.timing.WriteTimeout)); err != nil {
+		cb.log.WarnContext(ctx, "failed to commit a message that was passed on; the broker will retry",
+			"id", m.TxID, "topic", m.Topic, "advice", txn.PassedOnAdvice, "error", err)
+		return
+	}
+
+	cb.metrics.Checkbacks.WithLabelValues("", answerPassedOn).Inc()
+	cb.passedOnWarnings.Do(func() {
+		cb.log.WarnContext(ctx, "messages that were passed on are delayed until their check-backs",
+			"id", m.TxID, "topic", m.Topic, "advice", txn.PassedOnAdvice)
+	})
+}
+
+// warnIfPassedOn is called before a rollback, for which a passed-on message
+// cannot be ruled out: its row may be deleted, or the index may be off.
+func (cb *checkbacks) warnIfPassedOn(ctx context.Context, m txn.Message, h txn.Half) {
+	if h.MayBePassedOn() {
+		cb.log.WarnContext(ctx, "rolling back a half message that somebody may have passed on",
+			"id", m.TxID, "message_id", h.UniqKey, "topic", m.Topic, "advice", txn.PassedOnAdvice)
+	}
+}

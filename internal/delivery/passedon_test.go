@@ -1,0 +1,84 @@
+package delivery
+
+import (
+	"bytes"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/deliverytest"
+)
+
+func TestPassedOn(t *testing.T) {
+	original, again := time.UnixMilli(1000), time.UnixMilli(9000)
+	own, other := txn.Queue{Broker: "a", ID: 1}, txn.Queue{Broker: "a", ID: 2}
+	type halves = map[txn.Queue][]time.Time
+
+	const (
+		decide   = "decide half for 1"
+		look     = "look for 1"
+		commit   = "commit half"
+		rollback = "rollback half"
+		noted    = "event checkback of 1: rollback"
+	)
+
+	for name, tc := range map[string]struct {
+		resolution txn.Resolution
+		topic      string
+		queue      txn.Queue
+		consumed   bool
+		committed  halves
+		log        []string
+	}{
+		"by a consumer, whatever the row says": {txn.ResolutionRollback, "t", own, true, nil, []string{commit}},
+		"to another topic":                     {txn.ResolutionDelivered, "next", own, false, nil, []string{decide, commit}},
+		"to another topic, while the row is pending": {
+			txn.ResolutionCommit, "next", own, false, nil, []string{decide, commit},
+		},
+		"to the same queue": {
+			txn.ResolutionDelivered, "t", own, false, halves{own: {original}}, []string{decide, commit},
+		},
+		"to another queue": {
+			txn.ResolutionDelivered, "t", other, false, halves{own: {original}}, []string{decide, commit},
+		},
+		"and committed by an earlier answer": {
+			txn.ResolutionDelivered, "t", other, false, halves{own: {original}, other: {again}},
+			[]string{decide, rollback},
+		},
+		"not: the service's own surplus": {
+			txn.ResolutionDelivered, "t", own, false, halves{own: {again}}, []string{decide, look, rollback, noted},
+		},
+		"not: the row has sent its body": {
+			txn.ResolutionDelivered, "t", own, false, nil, []string{decide, look, rollback, noted},
+		},
+		"not: an attempt that has lost": {
+			txn.ResolutionRollback, "next", own, false, halves{own: {original}}, []string{decide, rollback, noted},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := &world{Resolution: tc.resolution, HalvesSentAt: tc.committed, Copies: map[string]int{"1": 1}}
+			half := txn.Half{UniqKey: "half", Broker: "a", FromCheck: true, StoredAt: again, Consumed: tc.consumed}
+
+			setup(w).Checkback(t.Context(), txn.Message{TxID: "1", Topic: tc.topic, Queue: tc.queue}, half)
+			w.Want(t, tc.log...)
+		})
+	}
+}
+
+// Without a row, the service cannot tell a resent message from an orphan.
+func TestPassedOnWithoutProofWarns(t *testing.T) {
+	for delay, want := range map[time.Duration]bool{time.Millisecond: false, time.Minute: true} {
+		var log bytes.Buffer
+		s := setup(&world{Resolution: txn.ResolutionRollback})
+		s.checkbacks.log = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+
+		half := txn.Half{UniqKey: strings.Repeat("0", 32), Broker: "a", StoredAt: time.Unix(0, 0).Add(delay)}
+		s.Checkback(t.Context(), deliverytest.Claims("1")[0].Message, half)
+
+		if got := strings.Contains(log.String(), "TRAN_MSG"); got != want {
+			t.Errorf("sent after %s: got the log %q, want a warning: %t", delay, &log, want)
+		}
+	}
+}

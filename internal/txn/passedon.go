@@ -1,0 +1,39 @@
+package txn
+
+import (
+	"strconv"
+	"time"
+)
+
+// PassedOnAdvice names a trap for the log. A committed half message keeps
+// TRAN_MSG and the producer group. Whoever sends that message again stores a
+// new half message, and the broker asks the original's group about it.
+const PassedOnAdvice = "a received message that is sent on with its property TRAN_MSG becomes a half message; " +
+	"remove TRAN_MSG before sending, or build a new message"
+
+const (
+	// A UNIQ_KEY has the milliseconds since the month began in these digits.
+	idTimeStart, idTimeEnd = 20, 28
+	// A month begins at a multiple of zoneStep in every time zone.
+	zoneStep = 15 * time.Minute
+	// maxSendDelay exceeds the usual time from making an id to sending its half
+	// message.
+	maxSendDelay = 5 * time.Second
+)
+
+// MayBePassedOn guesses whether a check-back is about a message that somebody
+// has sent again: a consumer had it, or it was sent long after its id was made.
+// The guess is good enough for a warning, but not for a commit.
+func (h *Half) MayBePassedOn() bool {
+	if h.Consumed || len(h.UniqKey) < idTimeEnd {
+		return h.Consumed
+	}
+
+	madeAt, err := strconv.ParseInt(h.UniqKey[idTimeStart:idTimeEnd], 16, 64)
+	if err != nil {
+		return false
+	}
+
+	delay := time.Duration((h.StoredAt.UnixMilli()-madeAt)%zoneStep.Milliseconds()) * time.Millisecond
+	return delay > maxSendDelay && delay < zoneStep-maxSendDelay
+}

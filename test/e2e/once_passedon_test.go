@@ -1,0 +1,92 @@
+//go:build full || long
+
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
+)
+
+// TestPassedOnByAConsumer: a committed half message keeps its topic and id on
+// RocketMQ's retry, and appears in the topic to which a consumer sends it.
+func TestPassedOnByAConsumer(t *testing.T) {
+	t.Parallel()
+	e := servicetest.NewImpatientEnv(t)
+	s := e.Start().Ready()
+	id := postHalfMessage(t, e, s).MessageID
+
+	next := *e
+	next.Topic += "-next"
+	group := e.Group + "-relay"
+	for topic, queues := range map[string]int{next.Topic: servicetest.Queues, "%RETRY%" + group: 1} {
+		if err := e.MQ.Admin().CreateTopic(t.Context(), topic, queues); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	out, err := exec.CommandContext(t.Context(), "java", "-XX:TieredStopAtLevel=1", "-Duser.home="+t.TempDir(),
+		"-cp", stacktest.Shared(t).Classpath, "testdata/PassOn.java",
+		strings.Join(e.Nameservers, ";"), group, e.Topic, next.Topic).CombinedOutput()
+	if want := "got " + e.Topic + " " + id + "\n"; err != nil || strings.Count(string(out), want) != 2 {
+		t.Fatalf("got %v and %s, want %q twice", err, out, want)
+	}
+
+	if got := len(awaitMessages(&next, 1)[id]); got != 1 {
+		t.Errorf("got %d messages with the original's id in the next topic, want 1", got)
+	}
+	s.AwaitLog(txn.PassedOnAdvice, 1)
+	s.AwaitMetric(`txsvc_checkbacks_total{answer="passed_on"`, 1)
+	settleAfterCheckbacks(e, "order-1")
+}
+
+// TestPassedOnByAnOperator: mqadmin sends a committed half message to its own
+// topic again, without a consumer's marks.
+func TestPassedOnByAnOperator(t *testing.T) {
+	t.Parallel()
+	e := servicetest.NewImpatientEnv(t)
+	s := e.Start().Ready()
+	id := postHalfMessage(t, e, s).MessageID
+
+	m := e.AwaitOneMessage("order-1")
+	offsetID := fmt.Sprintf("%X%08X%016X", m.StoreHost.Addr().AsSlice(), m.StoreHost.Port(), m.CommitLogOffset)
+
+	// On a busy machine, mqadmin can give up before or after it has sent.
+	await.Success(t, time.Minute, func() error {
+		out, err := devstack.MQAdmin(t.Context(), stacktest.Shared(t).Classpath, e.Nameservers,
+			"queryMsgById", "-t", e.Topic, "-i", offsetID, "-s", "true")
+		if !strings.Contains(out, "SEND_OK") {
+			return fmt.Errorf("mqadmin: %w: %s", err, out)
+		}
+		return nil
+	})
+
+	sends := make(map[int64]bool)
+	for _, half := range halvesSince(e, 0) {
+		sends[half.BornAt] = true
+	}
+	if got := len(awaitMessages(e, len(sends))[id]); got < 2 {
+		t.Errorf("got %d messages with the original's id, want the original and a copy", got)
+	}
+}
+
+// postHalfMessage commits the transaction order-1, and makes sure that its
+// message came from a half message.
+func postHalfMessage(t *testing.T, e *servicetest.Env, s *servicetest.Service) servicetest.Answer {
+	t.Helper()
+
+	a := s.MustPost("/v1/orders", servicetest.Order("order-1", "k"), http.StatusCreated)
+	if m := e.AwaitOneMessage("order-1"); m.Properties.Get("TRAN_MSG") != "true" {
+		t.Fatal("the message has no TRAN_MSG")
+	}
+	return a
+}
