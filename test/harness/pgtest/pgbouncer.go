@@ -1,6 +1,7 @@
 package pgtest
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"net/url"
@@ -40,7 +41,7 @@ func PgBouncer(t *testing.T, database, mode string, settings ...string) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	if err := os.Chmod(dir, 0o755); err != nil {
+	if err := os.Chmod(dir, 0o755); err != nil { //nolint:gosec // for the user nobody
 		t.Fatal(err)
 	}
 
@@ -61,7 +62,7 @@ max_client_conn = 100
 		strings.TrimPrefix(u.Path, "/"), u.Hostname(), u.Port(), u.User.Username(), password, port, mode,
 		map[string]int{"session": 20}[mode]+4, strings.Join(settings, "\n"))
 	file := filepath.Join(dir, "pgbouncer.ini")
-	if err := os.WriteFile(file, []byte(config), 0o644); err != nil {
+	if err := os.WriteFile(file, []byte(config), 0o644); err != nil { //nolint:gosec // for the user nobody
 		t.Fatal(err)
 	}
 
@@ -69,7 +70,7 @@ max_client_conn = 100
 	if os.Geteuid() == 0 {
 		args = []string{"-u", "nobody", file}
 	}
-	command := exec.Command(path, args...)
+	command := exec.CommandContext(context.Background(), path, args...) // the cleanup stops it
 	var log strings.Builder
 	command.Stderr = &log
 	if err := command.Start(); err != nil {
@@ -85,7 +86,7 @@ max_client_conn = 100
 
 	u.Host = "127.0.0.1:" + port
 	await.True(t, Patience, "PgBouncer", func() bool {
-		conn, err := net.DialTimeout("tcp", u.Host, time.Second)
+		conn, err := (&net.Dialer{Timeout: time.Second}).DialContext(t.Context(), "tcp", u.Host)
 		if err == nil {
 			_ = conn.Close()
 		}
