@@ -2,11 +2,13 @@
 
 import json
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from urllib.parse import urlsplit
 
 import django
 from django.conf import settings
-from django.db import connection, models, transaction
+from django.db import DatabaseError, connection, models, transaction
 
 url = urlsplit(sys.argv[1])
 settings.configure(DATABASES={"default": {
@@ -31,13 +33,26 @@ def publish(topic, key, body):
         cursor.execute("select txsvc.publish(%s, %s, %s::text)", [topic, key, json.dumps(body)])
 
 
-def place_order(id, customer, total):
+@contextmanager
+def atomic() -> Iterator[None]:
     with transaction.atomic():
+        yield
+        with connection.cursor() as cursor:
+            cursor.execute("select 1")  # fails if a caught error has aborted the transaction
+
+
+def place_order(id, customer, total):
+    with atomic():
         Order.objects.create(id=id, customer=customer, total=total)
         publish("orders", customer, {"order": id})
         if total < 0:
             raise ValueError("an order is not negative")  # rolls back both the order and its message
 
+
+with suppress(DatabaseError):
+    with atomic(), suppress(DatabaseError):
+        publish("ordrs", "customer-7", {})
+    sys.exit("an aborted transaction reported success")
 
 place_order("django", "customer-7", 900)
 try:

@@ -15,6 +15,11 @@ async function placeOrder(db: postgres.Sql, id: string, customer: string, total:
 }
 
 const db = postgres(process.argv[2] ?? "");
+const careless = db.begin(async (sql) => {
+  await publish(sql, "ordrs", "customer-7", {}).catch(() => undefined);
+});
+if (await careless.then(() => true, () => false)) throw new Error("an aborted transaction reported success");
+
 await placeOrder(db, "postgres", "customer-7", 900);
 await placeOrder(db, "postgres-refused", "customer-7", -1).catch((error: unknown) => {
   if (!(error instanceof RangeError)) throw error;

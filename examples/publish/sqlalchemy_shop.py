@@ -2,8 +2,11 @@
 
 import json
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 
 from sqlalchemy import create_engine, text
+from sqlalchemy.exc import DBAPIError
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
 
 engine = create_engine(sys.argv[1].replace("postgresql://", "postgresql+psycopg://").replace("postgres://", "postgresql+psycopg://"))
@@ -24,13 +27,25 @@ def publish(session, topic, key, body):
     session.execute(text("select txsvc.publish(:topic, :key, cast(:body as text))"), {"topic": topic, "key": key, "body": json.dumps(body)})
 
 
-def place_order(id, customer, total):
+@contextmanager
+def transaction() -> Iterator[Session]:
     with Session(engine) as session, session.begin():
+        yield session
+        session.execute(text("select 1"))  # fails if a caught error has aborted the transaction
+
+
+def place_order(id, customer, total):
+    with transaction() as session:
         session.add(Order(id=id, customer=customer, total=total))
         publish(session, "orders", customer, {"order": id})
         if total < 0:
             raise ValueError("an order is not negative")  # rolls back both the order and its message
 
+
+with suppress(DBAPIError):
+    with transaction() as careless, suppress(DBAPIError):
+        publish(careless, "ordrs", "customer-7", {})
+    sys.exit("an aborted transaction reported success")
 
 place_order("sqlalchemy", "customer-7", 900)
 try:

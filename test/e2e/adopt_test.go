@@ -23,7 +23,8 @@ const publishExamples = "../../examples/publish/"
 // TestAdopt runs the examples of
 // docs/publish.md#adopt-txsvc-in-an-existing-service. Programs in several
 // languages publish messages within their own transactions. If a transaction
-// rolls back, no consumer sees its messages.
+// rolls back, no consumer sees its messages. After a caught error, each program's
+// commit fails.
 func TestAdopt(t *testing.T) {
 	t.Parallel()
 	e := withPublishing(servicetest.NewEnv(t), true)
@@ -66,9 +67,10 @@ func TestAdopt(t *testing.T) {
 
 	file("pg_shop.ts")
 	file("postgres_shop.ts")
-	const node = `ln -s "$(realpath "$(command -v tsc-shop)" | sed 's|/node_modules/.*|/node_modules|')" node_modules
+	const node = `ln -sfn "$(realpath "$(command -v tsc-shop)" | sed 's|/node_modules/.*|/node_modules|')" node_modules
 		tsc-shop && node pg_shop.js "$0" && node postgres_shop.js "$0"`
 
+	commands := map[string][]string{}
 	for name, program := range map[string][]string{
 		"django":     {"python-shop", "django_shop.py", e.DatabaseURL},
 		"sqlalchemy": {"python-shop", "sqlalchemy_shop.py", e.DatabaseURL},
@@ -100,6 +102,28 @@ func TestAdopt(t *testing.T) {
 		cmd.Dir = home
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v\n%s", name, err, out)
+		}
+		commands[name] = program
+	}
+
+	// The page says that these drivers report success without their guard.
+	for _, guard := range []struct{ program, file, code, harmless string }{
+		{"django", "django_shop.py", `cursor.execute("select 1")`, "pass"},
+		{"sqlalchemy", "sqlalchemy_shop.py", `session.execute(text("select 1"))`, "pass"},
+		{"jdbc", "Shop.java", `check.execute("select 1");`, ""},
+		{"node", "pg_shop.ts", `command !== "COMMIT"`, "!command"},
+	} {
+		unguarded := strings.Replace(file(guard.file), guard.code, guard.harmless, 1)
+		if err := os.WriteFile(filepath.Join(home, guard.file), []byte(unguarded), 0o600); err != nil {
+			t.Fatal(err)
+		}
+
+		program := commands[guard.program]
+		cmd := exec.CommandContext(t.Context(), program[0], program[1:]...)
+		cmd.Dir = home
+		out, err := cmd.CombinedOutput()
+		if err == nil || !strings.Contains(string(out), "an aborted transaction reported success") {
+			t.Errorf("%s without its guard: got %v, want a false success\n%s", guard.file, err, out)
 		}
 	}
 

@@ -40,6 +40,15 @@ func run(ctx context.Context, database string) error {
 	}
 	defer db.Close(ctx)
 
+	// pgx fails the commit after an ignored error.
+	err = pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
+		_, _ = tx.Exec(ctx, `select txsvc.publish('ordrs', 'customer-7', '{}')`)
+		return nil
+	})
+	if !errors.Is(err, pgx.ErrTxCommitRollback) {
+		return errors.New("an aborted transaction reported success")
+	}
+
 	if err := placeOrder(ctx, db, "pgx", "customer-7", 900); err != nil {
 		return err
 	}

@@ -2,7 +2,9 @@ import jakarta.persistence.Entity;
 import jakarta.persistence.GeneratedValue;
 import jakarta.persistence.GenerationType;
 import jakarta.persistence.Id;
+import jakarta.persistence.PersistenceException;
 import java.util.UUID;
+import org.hibernate.SessionFactory;
 import org.hibernate.annotations.ColumnTransformer;
 import org.hibernate.cfg.Configuration;
 
@@ -29,10 +31,32 @@ public class Orms {
         @ColumnTransformer(write = "?::jsonb") String payload = "\"hibernate\"";
     }
 
+    /** Reports whether the commit seems to succeed after a caught error of txsvc.publish. */
+    static boolean commitsAfterError(SessionFactory sessions, boolean guarded) {
+        try {
+            sessions.inTransaction(session -> {
+                try {
+                    session.createNativeQuery("select txsvc.publish('ordrs', 'k', 'x')", String.class).getSingleResult();
+                } catch (PersistenceException ignored) {
+                    // The transaction is aborted now.
+                }
+                if (guarded) {
+                    session.createNativeQuery("select 1", Integer.class).getSingleResult();
+                }
+            });
+            return true;
+        } catch (PersistenceException failure) {
+            return false;
+        }
+    }
+
     public static void main(String[] args) {
         var configuration = new Configuration().setProperty("hibernate.connection.url", args[0])
                 .addAnnotatedClass(Order.class).addAnnotatedClass(Outbox.class).addAnnotatedClass(Event.class);
         try (var sessions = configuration.buildSessionFactory()) {
+            if (!commitsAfterError(sessions, false) || commitsAfterError(sessions, true)) {
+                throw new AssertionError("docs/publish.md is wrong about a caught error in Hibernate");
+            }
             sessions.inTransaction(session -> {
                 session.persist(new Order());
                 var outbox = new Outbox();

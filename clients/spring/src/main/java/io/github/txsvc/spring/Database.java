@@ -15,6 +15,7 @@ import org.springframework.dao.InvalidDataAccessApiUsageException;
 import org.springframework.dao.InvalidDataAccessResourceUsageException;
 import org.springframework.jdbc.core.ConnectionCallback;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.datasource.DataSourceUtils;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
@@ -29,8 +30,27 @@ final class Database extends JdbcTemplate {
     super(dataSource);
   }
 
-  /** Refuses a call whose message would not commit together with the caller's changes. */
-  void requireTransaction() {
+  /** Runs a call in the current transaction, which cannot commit if the call fails. */
+  <T> T inTransaction(Supplier<T> call) {
+    try {
+      requireTransaction();
+    } catch (RuntimeException refusal) {
+      FailedCall.guardOtherDataSource(refusal);
+      throw refusal;
+    }
+
+    try {
+      return call.get();
+    } catch (Throwable failure) {
+      Connection connection = DataSourceUtils.getConnection(obtainDataSource());
+      FailedCall.guard(connection, failure);
+      DataSourceUtils.releaseConnection(connection, obtainDataSource()); // the transaction keeps it
+      throw failure;
+    }
+  }
+
+  /** Refuses a call whose effect would not commit together with the caller's changes. */
+  private void requireTransaction() {
     if (CommitMark.isSet()) {
       throw new IllegalTransactionStateException(
           "txsvc: the transaction has committed already; call it before the commit");

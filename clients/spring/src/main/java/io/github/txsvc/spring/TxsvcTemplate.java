@@ -2,6 +2,7 @@ package io.github.txsvc.spring;
 
 import java.time.Duration;
 import java.time.Instant;
+import java.time.OffsetDateTime;
 import java.time.ZoneOffset;
 import java.util.ArrayList;
 import java.util.Collections;
@@ -19,8 +20,10 @@ import org.springframework.util.Assert;
  * "topic:tag"}, and a payload is any object, or a Spring {@code Message} with headers.
  *
  * <p>Outside a transaction, each method throws {@code IllegalTransactionStateException}. If the
- * database refuses a message, the method throws a {@code DataAccessException} with the cause, and
- * the transaction cannot commit.
+ * database refuses a message, the method throws a {@code DataAccessException} with the cause.
+ *
+ * <p>After any failed call, the commit throws, even if you have caught the call's exception. Only a
+ * rollback to an earlier savepoint lets the transaction go on.
  */
 public class TxsvcTemplate {
   private static final String PUBLISH =
@@ -49,7 +52,7 @@ public class TxsvcTemplate {
 
   /** Publishes a message to the queue of a key, like {@code syncSendOrderly}. Returns its id. */
   public String publish(String destination, Object payload, String hashKey) {
-    return call(PUBLISH, destination, payload, hashKey);
+    return database.inTransaction(() -> call(PUBLISH, destination, payload, hashKey));
   }
 
   /**
@@ -59,8 +62,11 @@ public class TxsvcTemplate {
    */
   public String schedule(
       String destination, Object payload, String hashKey, Duration delay, String id) {
-    Assert.notNull(delay, "txsvc: the delay must not be null");
-    return call(SCHEDULE, destination, payload, hashKey, id, null, delay.toString());
+    return database.inTransaction(
+        () -> {
+          Assert.notNull(delay, "txsvc: the delay must not be null");
+          return call(SCHEDULE, destination, payload, hashKey, id, null, delay.toString());
+        });
   }
 
   /**
@@ -70,8 +76,12 @@ public class TxsvcTemplate {
    */
   public String schedule(
       String destination, Object payload, String hashKey, Instant time, String id) {
-    Assert.notNull(time, "txsvc: the time must not be null");
-    return call(SCHEDULE, destination, payload, hashKey, id, time.atOffset(ZoneOffset.UTC), null);
+    return database.inTransaction(
+        () -> {
+          Assert.notNull(time, "txsvc: the time must not be null");
+          OffsetDateTime utc = time.atOffset(ZoneOffset.UTC);
+          return call(SCHEDULE, destination, payload, hashKey, id, utc, null);
+        });
   }
 
   /**
@@ -80,14 +90,12 @@ public class TxsvcTemplate {
    * @return true if the message will never be sent; this transaction can then use the id again
    */
   public boolean cancel(String id) {
-    database.requireTransaction();
-    return Boolean.TRUE.equals(
-        database.queryForObject("select txsvc.cancel(?::text)", Boolean.class, id));
+    return database.inTransaction(
+        () -> database.queryForObject("select txsvc.cancel(?::text)", Boolean.class, id));
   }
 
   private String call(
       String sql, String destination, Object payload, String hashKey, Object... further) {
-    database.requireTransaction();
     Assert.hasLength(hashKey, "txsvc: the hash key must not be null or empty");
     Converter.Converted message = converter.convert(destination, payload);
 
