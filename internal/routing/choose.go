@@ -24,7 +24,7 @@ func (r *Router) Removed(ctx context.Context, topic string, q txn.Queue) (bool, 
 
 // Choose picks a live queue for a message whose own queue was removed. It asks
 // the selector of the message's kind. The selector gets the payload, but
-// neither selector_arg nor headers, because the row does not have them. With
+// neither selector_arg nor a request's headers, because the row lacks them. With
 // on_change: refuse, it chooses from the accepted list first, so that later
 // messages of the key go to the same queue, and from the live queues if that
 // queue is missing. If the selector cannot choose, or the kind is no longer
@@ -58,11 +58,16 @@ func (r *Router) Choose(ctx context.Context, m txn.Message) (txn.Route, error) {
 			}
 		}
 
+		in := txn.SelectorInput{ShardKey: m.ShardKey, Payload: m.Body}
+		if m.Kind == txn.PublishKind {
+			in.Header = m.Header
+		}
+
 		for _, list := range lists {
 			if err != nil || len(list) == 0 {
 				continue
 			}
-			route, err := d.Selector.Select(list, txn.SelectorInput{ShardKey: m.ShardKey, Payload: m.Body})
+			route, err := d.Selector.Select(list, in)
 			if err == nil && contains(live, route.Queue) {
 				return route, nil
 			}

@@ -13,7 +13,7 @@ type SelectorInput struct {
 	Arg      json.RawMessage // selector_arg; nil when not given
 	Payload  json.RawMessage // the payload, or a message's body; nil if there is none or it is not JSON
 	// Header returns the first value of a request's header, or "" if it is
-	// missing; nil: there is no request.
+	// missing. For a published message, it reads the properties. It may be nil.
 	Header func(name string) string
 }
 

@@ -91,7 +91,12 @@ func (w *spySelector) Select(queues []txn.Queue, in txn.SelectorInput) (txn.Rout
 func (pub *Publisher) choose(
 	ctx context.Context, d txn.Destination, p *txn.Publication, removed map[txn.Queue]bool,
 ) (txn.Route, error) {
-	in := txn.SelectorInput{ShardKey: p.Message.ShardKey, Arg: p.SelectorArg, Payload: p.Message.Body}
+	in := txn.SelectorInput{
+		ShardKey: p.Message.ShardKey,
+		Arg:      p.SelectorArg,
+		Payload:  p.Message.Body,
+		Header:   p.Message.Header,
+	}
 	route, unavailable := pub.router.Route(ctx, d, in)
 	if txn.CodeOf(unavailable) != txn.CodeBrokerUnavailable {
 		return route, unavailable
