@@ -822,6 +822,23 @@ BEGIN
     END IF;
 END $function$;
 
+CREATE OR REPLACE FUNCTION txsvc.clear_messages()
+ RETURNS void
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+BEGIN
+    IF EXISTS (SELECT FROM txsvc.known_queues) OR EXISTS (SELECT FROM txsvc.brokers) THEN
+        RAISE EXCEPTION 'txsvc.clear_messages: a service has used this database, so its messages may be real'
+            USING ERRCODE = 'object_not_in_prerequisite_state',
+                HINT = 'Give the tests a database of their own, or let them use new ids.';
+    END IF;
+
+    DELETE FROM txsvc.published;
+    DELETE FROM txsvc.transactions;
+END $function$;
+
 CREATE OR REPLACE FUNCTION txsvc.count_revival()
  RETURNS trigger
  LANGUAGE plpgsql
@@ -1623,6 +1640,8 @@ REVOKE EXECUTE ON FUNCTION txsvc.check_sizes(text[], jsonb, jsonb) FROM PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION txsvc.check_tenant(text, text) FROM PUBLIC;
 
+REVOKE EXECUTE ON FUNCTION txsvc.clear_messages() FROM PUBLIC;
+
 REVOKE EXECUTE ON FUNCTION txsvc.count_revival() FROM PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION txsvc.declare_topic(text, boolean, text) FROM PUBLIC;
@@ -1670,6 +1689,6 @@ END $$;
 INSERT INTO txsvc.retention DEFAULT VALUES;
 
 INSERT INTO txsvc.migrations_core (version_id, is_applied)
-    SELECT unnest('{0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125,128,129}'::bigint[]), true;
+    SELECT unnest('{0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125,128,129,134}'::bigint[]), true;
 
 RESET check_function_bodies;
