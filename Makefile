@@ -8,7 +8,7 @@ FUZZTIME ?= 1m
 STAGES ?= e2e first packages tools faults
 
 .DEFAULT_GOAL := help
-.PHONY: help run test test-all test-long test-quick compat upgrade-test release-test model faults screenshot lint generate manifests clients bench bench-quick bench-incidents vuln sbom release fuzz tools
+.PHONY: help run test test-all test-long test-quick compat upgrade-test release-test spring-test model faults screenshot lint generate manifests clients bench bench-quick bench-incidents vuln sbom release fuzz tools
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | sort | column -t -s $$'\t'
@@ -40,6 +40,9 @@ compat: ## try each supported version of PostgreSQL and RocketMQ under faults, a
 
 upgrade-test: ## upgrade from each released commit under load, and go back
 	go test -tags long -count=1 -v -timeout 30m ./test/e2e -run 'TestUpgrade$$'
+
+spring-test: ## run the library for Spring on each version of Spring Boot and with each client; needs Java 8 too, or its program in JAVA8
+	go test -tags long -count=1 -v -timeout 30m ./test/e2e -run 'TestSpring(Versions|Released)$$'
 
 model: ## test many interleavings of requests and deliveries, with a database and brokers in memory; MODEL="-from 1 -count 100000" explores more
 	go test -count=1 -v -run 'TestPromises$$' ./test/model -args $(MODEL)
@@ -97,7 +100,7 @@ release: ## make all that a release has, in dist/: VERSION=v1.2.3
 
 release-test: ## install each artifact of a release in an empty directory, and post an order with it
 	@.ci/tools
-	PATH="$$(.ci/tools --path):$$PATH" go test -tags long -count=1 -v -timeout 30m ./test/e2e -run 'Test(Release|Install)$$'
+	PATH="$$(.ci/tools --path):$$PATH" go test -tags long -count=1 -v -timeout 30m ./test/e2e -run 'Test(Release|Install|InstallSpring)$$'
 
 tools: ## install the linter
 	go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)

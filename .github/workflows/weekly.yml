@@ -19,6 +19,7 @@ jobs:
           - compat
           - test-long
           - release-test
+          - spring-test # the runner has Java 8 in /usr/lib/jvm
     steps:
       - uses: actions/checkout@v4
         with: {fetch-depth: 0, persist-credentials: false} # tests build the released commits

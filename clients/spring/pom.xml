@@ -10,7 +10,31 @@
   <groupId>io.github.txsvc</groupId>
   <artifactId>txsvc-spring</artifactId>
   <version>0.1.0</version>
+  <name>txsvc for Spring</name>
   <description>Publishes RocketMQ messages in Spring's database transactions, through txsvc</description>
+  <url>https://github.com/txsvc/txsvc</url>
+  <licenses>
+    <license>
+      <name>Apache-2.0</name>
+      <url>https://www.apache.org/licenses/LICENSE-2.0</url>
+    </license>
+  </licenses>
+  <developers>
+    <developer>
+      <name>The txsvc authors</name>
+      <url>https://github.com/txsvc/txsvc</url>
+    </developer>
+  </developers>
+  <scm>
+    <connection>scm:git:https://github.com/txsvc/txsvc.git</connection>
+    <developerConnection>scm:git:ssh://git@github.com/txsvc/txsvc.git</developerConnection>
+    <url>https://github.com/txsvc/txsvc</url>
+  </scm>
+
+  <properties>
+    <!-- The jar also runs on Spring 5.3 and 7. The project in apps checks that. -->
+    <java.version>8</java.version>
+  </properties>
 
   <dependencies>
     <dependency>
@@ -18,31 +42,74 @@
       <artifactId>spring-boot-starter-jdbc</artifactId>
     </dependency>
     <dependency>
+      <groupId>org.springframework</groupId>
+      <artifactId>spring-messaging</artifactId>
+    </dependency>
+    <dependency>
+      <groupId>com.fasterxml.jackson.core</groupId>
+      <artifactId>jackson-databind</artifactId>
+    </dependency>
+    <dependency>
+      <groupId>com.fasterxml.jackson.datatype</groupId>
+      <artifactId>jackson-datatype-jsr310</artifactId>
+    </dependency>
+
+    <!-- The library works without this starter, but builds rely on getting it from here. -->
+    <dependency>
       <groupId>org.apache.rocketmq</groupId>
       <artifactId>rocketmq-spring-boot-starter</artifactId>
       <version>2.3.6</version>
+      <exclusions>
+        <!-- Only servers use these classes, and they hide those of the gRPC client. -->
+        <exclusion>
+          <groupId>org.apache.rocketmq</groupId>
+          <artifactId>rocketmq-proto</artifactId>
+        </exclusion>
+      </exclusions>
+    </dependency>
+
+    <dependency>
+      <groupId>org.apache.rocketmq</groupId>
+      <artifactId>rocketmq-client-java</artifactId>
+      <version>5.0.7</version>
+      <optional>true</optional>
+    </dependency>
+    <dependency>
+      <groupId>io.micrometer</groupId>
+      <artifactId>micrometer-tracing</artifactId>
+      <optional>true</optional>
     </dependency>
   </dependencies>
 
   <build>
-    <resources>
-      <resource>
-        <directory>src/main/resources</directory>
-      </resource>
-      <resource>
-        <directory>../../migrations</directory>
-        <includes>
-          <include>schema.sql</include>
-        </includes>
-        <targetPath>txsvc</targetPath>
-      </resource>
-    </resources>
     <plugins>
+      <plugin>
+        <artifactId>maven-antrun-plugin</artifactId>
+        <executions>
+          <execution>
+            <phase>generate-resources</phase>
+            <goals>
+              <goal>run</goal>
+            </goals>
+            <configuration>
+              <target>
+                <ant antfile="sql.xml"/>
+              </target>
+            </configuration>
+          </execution>
+        </executions>
+      </plugin>
+      <plugin>
+        <artifactId>maven-javadoc-plugin</artifactId>
+        <configuration>
+          <doclint>all,-missing</doclint>
+        </configuration>
+      </plugin>
       <plugin>
         <artifactId>maven-compiler-plugin</artifactId>
         <configuration>
           <compilerArgs>
-            <arg>-Xlint:all,-processing,-path,-classfile</arg>
+            <arg>-Xlint:all,-processing,-path,-classfile,-options</arg>
             <arg>-Werror</arg>
           </compilerArgs>
         </configuration>
@@ -56,6 +123,7 @@
           <sourceDirectories>
             <directory>src/main/java</directory>
             <directory>shop/src</directory>
+            <directory>apps/src</directory>
           </sourceDirectories>
         </configuration>
         <dependencies>

@@ -5,7 +5,10 @@ package e2e
 import (
 	"os"
 	"os/exec"
+	"path/filepath"
+	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/txsvc/txsvc/internal/devstack"
@@ -16,12 +19,35 @@ import (
 
 const javaPage = "docs/java.md"
 
-// TestSpring lints and installs clients/spring, and runs the tests of its shop outside
-// the checkout. The command, the configuration and the SQL are those of the manual.
+// installed is the result of the one installation that all tests share.
+var installed struct {
+	sync.Once
+	ok bool
+}
+
+// springLibrary lints clients/spring, installs it with the manual's command, and
+// returns the path of its jar.
+func springLibrary(t *testing.T) string {
+	t.Helper()
+	installed.Do(func() {
+		install := strings.Fields(fenced(t, javaPage, "sh")[0])
+		maven(t, "../..", nil, append(install[1:], "checkstyle:check")...)
+		installed.ok = true
+	})
+
+	jar, err := filepath.Abs("../../clients/spring/target/txsvc-spring-0.1.0.jar")
+	if err != nil || !installed.ok {
+		t.Fatalf("the library for Spring is not installed (%v)", err)
+	}
+
+	return jar
+}
+
+// TestSpring runs the tests of the library's shop outside the checkout. The
+// configuration and the SQL are those of the manual.
 func TestSpring(t *testing.T) {
 	t.Parallel()
-	install := strings.Fields(fenced(t, javaPage, "sh")[0])
-	maven(t, "../..", nil, append(install[1:], "checkstyle:check")...)
+	springLibrary(t)
 
 	e, _ := servicetest.NewPrivateEnv(t, devstack.Options{Brokers: 2})
 	for _, topic := range []string{"orders", "accounts"} {
@@ -32,25 +58,65 @@ func TestSpring(t *testing.T) {
 	e.Config = e.WriteConfig(fenced(t, javaPage, "yaml")[0])
 	e.Start().Ready()
 
-	shop := t.TempDir()
-	if err := os.CopyFS(shop, os.DirFS("../../clients/spring/shop")); err != nil {
-		t.Fatal(err)
-	}
+	shop := copyProject(t, "shop")
 	assertHasCode(t, shop+"/pom.xml", fenced(t, javaPage, "xml")[0])
 	assertHasCode(t, shop+"/src/test/java/shop/SwitchTest.java", fenced(t, javaPage, "java")[2])
 
-	empty := stacktest.NewDatabase(t)
-	_, emptyURL := jdbc(t, empty)
+	_, emptyURL := jdbc(t, stacktest.NewDatabase(t))
 	_, servedURL := jdbc(t, e.DatabaseURL)
 	steps := fenced(t, javaPage, "sql")
 	maven(t, shop, []string{
 		"JDBC_URL=" + servedURL, "EMPTY_JDBC_URL=" + emptyURL, "NAMESERVER=" + e.Nameservers[0],
 		"SQL_PREPARE=" + steps[0], "SQL_SWITCH=" + steps[1], "SQL_BACK=" + steps[2],
 	}, "test", "-DfailIfNoTests", "-DargLine=-Duser.home="+shop)
+}
+
+// TestSpringNewestBoot runs the manual's test on the newest Spring Boot.
+// TestSpringVersions runs the other versions.
+func TestSpringNewestBoot(t *testing.T) {
+	t.Parallel()
+	springLibrary(t)
+
+	const apps = "../../clients/spring/apps/"
+	assertHasCode(t, apps+"pom.xml", fenced(t, javaPage, "xml")[1])
+	assertHasCode(t, apps+"src/test/java/app/ShopTest.java", fenced(t, "docs/testing.md", "java")[0])
+
+	testSpringApp(t, "boot4,classic", nil)
+}
+
+// testSpringApp runs the tests of clients/spring/apps with these Maven profiles,
+// on an empty database.
+func testSpringApp(t *testing.T, profiles string, env []string, args ...string) {
+	t.Helper()
+	app := copyProject(t, "apps")
+	empty := stacktest.NewDatabase(t)
+
+	// The driver of Spring Boot 2.7 refuses the cheap password hashes of the test server.
+	owner := newRole(t, empty, "")
+	execIn(t, owner, `set scram_iterations = 4096; alter role current_user password 'secret'`)
+	_, url := jdbc(t, owner)
+
+	hasClassic := strconv.FormatBool(!strings.Contains(profiles, "no-classic"))
+	env = append([]string{"JDBC_URL=" + url, "JAVA=.*", "HAS_CLASSIC=" + hasClassic}, env...)
+	maven(t, app, env, append(args, "test", "-P"+profiles, "-DfailIfNoTests", "-DargLine=-Duser.home="+app)...)
 
 	if err := migrations.Up(t.Context(), empty, migrations.Core); err != nil {
 		t.Errorf("migrating the database of Flyway: %v", err)
 	}
+}
+
+// copyProject copies the sources of a project in clients/spring out of the checkout.
+func copyProject(t *testing.T, name string) string {
+	t.Helper()
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, os.DirFS("../../clients/spring/"+name)); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.RemoveAll(dir + "/target"); err != nil {
+		t.Fatal(err)
+	}
+
+	return dir
 }
 
 func maven(t *testing.T, dir string, env []string, args ...string) {

@@ -71,7 +71,8 @@ func TestLongTestsRunWeekly(t *testing.T) {
 		}
 	}
 
-	if want := []string{"faults", "upgrade-test", "compat", "test-long", "release-test"}; !slices.Equal(got, want) {
+	want := []string{"faults", "upgrade-test", "compat", "test-long", "release-test", "spring-test"}
+	if !slices.Equal(got, want) {
 		t.Errorf("got the targets %q, want %q", got, want)
 	}
 }

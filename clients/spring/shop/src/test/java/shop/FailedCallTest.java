@@ -4,6 +4,7 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.assertj.core.api.Assertions.catchThrowable;
 
+import io.github.txsvc.spring.TxsvcInbox;
 import io.github.txsvc.spring.TxsvcTemplate;
 import jakarta.persistence.EntityManager;
 import java.time.Duration;
@@ -20,7 +21,6 @@ import org.springframework.boot.test.context.SpringBootTest;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
-import org.springframework.messaging.converter.StringMessageConverter;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionTemplate;
@@ -31,6 +31,7 @@ class FailedCallTest {
   private static final String CANNOT_COMMIT = "the transaction cannot commit";
 
   @Autowired TxsvcTemplate txsvc;
+  @Autowired TxsvcInbox inbox;
   @Autowired TransactionTemplate transaction;
   @Autowired DataSource dataSource;
   @Autowired JdbcTemplate jdbc;
@@ -39,7 +40,8 @@ class FailedCallTest {
   private final String id = UUID.randomUUID().toString();
 
   static Stream<Arguments> failures() {
-    List<String> calls = List.of("topic", "payload", "delay", "schedule", "cancel");
+    List<String> calls =
+        List.of("topic", "payload", "delay", "list", "schedule", "cancel", "inbox");
     return Stream.of("jdbc", "jpa", "autosave")
         .flatMap(way -> calls.stream().map(call -> Arguments.of(way, call)));
   }
@@ -133,7 +135,8 @@ class FailedCallTest {
     if (way.equals("autosave")) {
       dataSource = new DriverManagerDataSource(System.getenv("JDBC_URL") + "&autosave=always");
       jdbc = new JdbcTemplate(dataSource);
-      txsvc = new TxsvcTemplate(dataSource, new StringMessageConverter(), "UTF-8");
+      txsvc = new TxsvcTemplate(dataSource);
+      inbox = new TxsvcInbox(dataSource);
     }
     if (!way.equals("jpa")) {
       transaction = new TransactionTemplate(new DataSourceTransactionManager(dataSource));
@@ -160,6 +163,8 @@ class FailedCallTest {
             case "payload" -> txsvc.publish("orders", "");
             case "delay" -> txsvc.schedule("orders", "x", "k", (Duration) null, null);
             case "schedule" -> txsvc.schedule("orders", "x", "k", Duration.ofDays(9999), null);
+            case "list" -> txsvc.publishAll("orders:a||b", List.of("x", "y"));
+            case "inbox" -> inbox.firstTime("g", "not a message");
             default -> txsvc.cancel("\0");
           }
         });

@@ -3,50 +3,52 @@ package shop;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import io.github.txsvc.spring.TxsvcInbox;
 import io.github.txsvc.spring.TxsvcTemplate;
-import java.io.IOException;
-import java.io.InputStream;
-import java.nio.file.Files;
-import java.nio.file.Path;
 import javax.sql.DataSource;
-import org.apache.rocketmq.spring.support.RocketMQMessageConverter;
-import org.flywaydb.core.Flyway;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.io.TempDir;
+import org.springframework.beans.factory.annotation.Autowired;
+import org.springframework.boot.test.autoconfigure.jdbc.AutoConfigureTestDatabase;
+import org.springframework.boot.test.autoconfigure.orm.jpa.DataJpaTest;
+import org.springframework.core.io.ClassPathResource;
 import org.springframework.jdbc.core.JdbcTemplate;
-import org.springframework.jdbc.datasource.DriverManagerDataSource;
-import org.springframework.jdbc.support.JdbcTransactionManager;
+import org.springframework.jdbc.datasource.init.ResourceDatabasePopulator;
 import org.springframework.messaging.Message;
 import org.springframework.messaging.support.MessageBuilder;
-import org.springframework.transaction.support.TransactionTemplate;
 
-/** A build that has only PostgreSQL and the library's jar. */
+/** A build that has only PostgreSQL and the library's jar. Its database starts with an inbox. */
+@DataJpaTest(
+    properties = {
+      "spring.datasource.url=${EMPTY_JDBC_URL}",
+      "spring.sql.init.schema-locations=classpath:txsvc/inbox.sql"
+    },
+    showSql = false)
+@AutoConfigureTestDatabase(replace = AutoConfigureTestDatabase.Replace.NONE)
 class SchemaTest {
-  private final DataSource empty = new DriverManagerDataSource(System.getenv("EMPTY_JDBC_URL"));
-  private final TransactionTemplate transaction =
-      new TransactionTemplate(new JdbcTransactionManager(empty));
-  private final TxsvcTemplate txsvc =
-      new TxsvcTemplate(empty, new RocketMQMessageConverter().getMessageConverter(), "UTF-8");
+  @Autowired TxsvcTemplate txsvc;
+  @Autowired TxsvcInbox inbox;
+  @Autowired DataSource dataSource;
+  @Autowired JdbcTemplate jdbc;
 
   @Test
-  void flywayInstallsTheSchema(@TempDir Path dir) throws IOException {
+  void inboxNeedsNothingElse() {
+    assertThat(inbox.firstTime("g", InboxTest.message("orders", "AB", null))).isTrue();
     assertThatThrownBy(this::publish).hasMessageContaining("the schema txsvc is missing");
+  }
 
-    try (InputStream schema = TxsvcTemplate.class.getResourceAsStream("/txsvc/schema.sql")) {
-      Files.copy(schema, dir.resolve("V1__txsvc.sql"));
-    }
-    Files.writeString(dir.resolve("V2__topics.sql"), "select txsvc.declare_topic('orders');");
-    Flyway.configure().dataSource(empty).locations("filesystem:" + dir).load().migrate();
+  @Test
+  void springLoadsTheSchema() {
+    new ResourceDatabasePopulator(new ClassPathResource("txsvc/schema.sql")).execute(dataSource);
+    jdbc.execute("select txsvc.declare_topic('orders')");
     publish();
 
     String unsent = "select concat_ws(' ', tag, keys, properties ->> 'shop') from txsvc.unsent";
-    assertThat(new JdbcTemplate(empty).queryForList(unsent, String.class))
-        .containsExactly("paid {order-1} 7");
+    assertThat(jdbc.queryForList(unsent, String.class)).containsExactly("paid {order-1} 7");
   }
 
   private void publish() {
     Message<String> message =
         MessageBuilder.withPayload("x").setHeader("KEYS", "order-1").setHeader("shop", 7).build();
-    transaction.execute(status -> txsvc.publish("orders:paid", message));
+    txsvc.publish("orders:paid", message);
   }
 }

@@ -2,6 +2,11 @@ package shop;
 
 import static org.awaitility.Awaitility.await;
 
+import brave.Tracing;
+import brave.handler.SpanHandler;
+import io.micrometer.tracing.Tracer;
+import io.micrometer.tracing.brave.bridge.BraveCurrentTraceContext;
+import io.micrometer.tracing.brave.bridge.BraveTracer;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.List;
@@ -13,12 +18,20 @@ import org.apache.rocketmq.spring.annotation.ConsumeMode;
 import org.apache.rocketmq.spring.annotation.RocketMQMessageListener;
 import org.apache.rocketmq.spring.core.RocketMQListener;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
+import org.springframework.context.annotation.Bean;
 import org.springframework.stereotype.Service;
 
 /** An application whose listeners know nothing of txsvc. */
 @SpringBootApplication
 class Shop {
   static final Duration PATIENCE = Duration.ofMinutes(2);
+
+  @Bean
+  Tracer tracer() {
+    Tracing brave = Tracing.newBuilder().addSpanHandler(new SpanHandler() {}).build();
+    return new BraveTracer(
+        brave.tracer(), new BraveCurrentTraceContext(brave.currentTraceContext()));
+  }
 
   /** Remembers the messages of a topic, in the order of each queue. */
   static class Inbox implements RocketMQListener<MessageExt> {

@@ -2,11 +2,13 @@ package shop;
 
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
+import static org.assertj.core.api.Assertions.catchThrowable;
 
 import io.github.txsvc.spring.TxsvcTemplate;
 import jakarta.persistence.EntityManager;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.ArrayList;
 import java.util.List;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
@@ -20,6 +22,7 @@ import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.messaging.Message;
 import org.springframework.messaging.support.MessageBuilder;
 import org.springframework.transaction.IllegalTransactionStateException;
+import org.springframework.transaction.TransactionExecutionListener;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionTemplate;
@@ -33,6 +36,7 @@ class TransactionTest {
   @Autowired EntityManager entities;
   @Autowired Purchases purchases;
   @Autowired Shop.OrderInbox orders;
+  @Autowired List<TransactionExecutionListener> listeners;
 
   @ParameterizedTest
   @ValueSource(strings = {"jdbc", "jpa", "mybatis"})
@@ -96,13 +100,39 @@ class TransactionTest {
         .hasMessageContaining("has committed already");
   }
 
+  /** A plain TransactionalEventListener runs in afterCompletion, whose errors Spring only logs. */
+  @ParameterizedTest
+  @ValueSource(booleans = {false, true})
+  void refusalAfterCompletionNamesThePhase(boolean jpa) {
+    JdbcTransactionManager plain = new JdbcTransactionManager(dataSource);
+    plain.setTransactionExecutionListeners(listeners);
+    TransactionTemplate chosen = jpa ? transaction : new TransactionTemplate(plain);
+
+    List<Throwable> refusals = new ArrayList<>();
+    TransactionSynchronization late =
+        new TransactionSynchronization() {
+          @Override
+          public void afterCompletion(int status) {
+            refusals.add(catchThrowable(() -> txsvc.publish("orders:late", "x")));
+            refusals.add(
+                catchThrowable(() -> chosen.execute(joined -> txsvc.publish("orders:late", "x"))));
+          }
+        };
+    chosen.executeWithoutResult(
+        status -> TransactionSynchronizationManager.registerSynchronization(late));
+
+    assertThat(refusals)
+        .hasSize(2)
+        .allSatisfy(refusal -> assertThat(refusal).hasMessageContaining("BEFORE_COMMIT"));
+  }
+
   @Test
   void errorsNameTheirCause() {
     assertRefused("ordrs", "x", "topic 'ordrs'");
     assertRefused("orders:a||b", "x", "tag must not contain ||");
     assertRefused("accounts", "x", "key_type");
     assertRefused("orders", "", "must not be empty");
-    assertRefused("orders", withHeader("TX_ID"), "TX_ID: the name is reserved");
+    assertRefused("orders", withHeader("__mine"), "__mine: the name is reserved");
     assertRefused("orders", withHeader("FLAG"), "FLAG");
     assertRefused("orders", List.of(withHeader("a")), "batch");
   }

@@ -1,31 +1,61 @@
 package io.github.txsvc.spring;
 
+import java.util.Collections;
+import java.util.Set;
+import java.util.WeakHashMap;
+import org.springframework.jdbc.datasource.JdbcTransactionObjectSupport;
 import org.springframework.transaction.TransactionExecution;
 import org.springframework.transaction.TransactionExecutionListener;
+import org.springframework.transaction.support.DefaultTransactionStatus;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
-/** Notes a commit, because Spring still reports an active transaction during afterCommit. */
+/**
+ * Notes the end of a transaction. During the callbacks after the end, Spring still reports an
+ * active transaction, and lets other transactional methods join it.
+ */
 final class CommitMark implements TransactionSynchronization {
-  private boolean committed;
+  /** The connection holders of the transactions that have ended. */
+  private static final Set<Object> ENDED =
+      Collections.synchronizedSet(Collections.newSetFromMap(new WeakHashMap<>()));
 
-  /** Gives each new transaction a mark. */
+  private final Object holder;
+
+  private CommitMark(Object holder) {
+    this.holder = holder;
+  }
+
+  /** Gives each new transaction a mark. It needs Spring 6.1. */
   static final class Listener implements TransactionExecutionListener {
     @Override
-    public void afterBegin(TransactionExecution transaction, Throwable failure) {
-      if (failure == null
-          && transaction.isNewTransaction()
-          && TransactionSynchronizationManager.isSynchronizationActive()) {
-        TransactionSynchronizationManager.registerSynchronization(new CommitMark());
+    public void afterBegin(TransactionExecution execution, Throwable failure) {
+      if (failure != null
+          || !execution.isNewTransaction()
+          || !(execution instanceof DefaultTransactionStatus)
+          || !TransactionSynchronizationManager.isSynchronizationActive()) {
+        return;
+      }
+
+      Object transaction = ((DefaultTransactionStatus) execution).getTransaction();
+      if (transaction instanceof JdbcTransactionObjectSupport) {
+        mark((JdbcTransactionObjectSupport) transaction);
       }
     }
   }
 
-  /** Reports whether the current transaction has committed already. */
-  static boolean isSet() {
-    return TransactionSynchronizationManager.isSynchronizationActive()
-        && TransactionSynchronizationManager.getSynchronizations().stream()
-            .anyMatch(s -> s instanceof CommitMark mark && mark.committed);
+  private static void mark(JdbcTransactionObjectSupport transaction) {
+    if (!transaction.hasConnectionHolder()) {
+      return;
+    }
+
+    Object holder = transaction.getConnectionHolder();
+    ENDED.remove(holder); // an application can bind one holder for several transactions
+    TransactionSynchronizationManager.registerSynchronization(new CommitMark(holder));
+  }
+
+  /** Reports whether the transaction of this connection holder has ended. */
+  static boolean isSet(Object holder) {
+    return ENDED.contains(holder);
   }
 
   @Override
@@ -35,6 +65,11 @@ final class CommitMark implements TransactionSynchronization {
 
   @Override
   public void afterCommit() {
-    committed = true;
+    ENDED.add(holder);
+  }
+
+  @Override
+  public void afterCompletion(int status) {
+    ENDED.add(holder);
   }
 }

@@ -1,64 +1,132 @@
 package io.github.txsvc.spring;
 
+import com.fasterxml.jackson.core.JsonProcessingException;
+import com.fasterxml.jackson.databind.ObjectMapper;
+import com.fasterxml.jackson.databind.SerializationFeature;
+import com.fasterxml.jackson.datatype.jsr310.JavaTimeModule;
+import java.nio.charset.Charset;
+import java.util.Arrays;
 import java.util.Collection;
-import java.util.HashMap;
 import java.util.Map;
-import org.apache.rocketmq.common.message.MessageConst;
-import org.apache.rocketmq.spring.core.RocketMQTemplate;
-import org.apache.rocketmq.spring.support.RocketMQUtil;
+import org.apache.commons.logging.Log;
+import org.apache.commons.logging.LogFactory;
 import org.springframework.messaging.Message;
+import org.springframework.messaging.MessageHeaders;
+import org.springframework.messaging.converter.ByteArrayMessageConverter;
+import org.springframework.messaging.converter.CompositeMessageConverter;
+import org.springframework.messaging.converter.MappingJackson2MessageConverter;
+import org.springframework.messaging.converter.MessageConversionException;
 import org.springframework.messaging.converter.MessageConverter;
+import org.springframework.messaging.converter.StringMessageConverter;
 import org.springframework.messaging.support.MessageBuilder;
 import org.springframework.util.Assert;
-import org.springframework.util.StringUtils;
+import org.springframework.util.MimeTypeUtils;
 
-/** Converts a payload with the code of RocketMQTemplate. It has no producer, and sends nothing. */
-final class Converter extends RocketMQTemplate {
-  /** A message as txsvc takes it. The tag, the keys and the trace context may be null. */
-  record Converted(
-      String topic,
-      byte[] body,
-      String tag,
-      String[] keys,
-      Map<String, String> properties,
-      String traceparent) {}
+/** Gives a payload the bytes and properties that RocketMQTemplate would send. */
+final class Converter {
+  private static final Log LOG = LogFactory.getLog(TxsvcTemplate.class);
+  private static final ObjectMapper JSON = new ObjectMapper();
 
-  Converter(MessageConverter converter, String charset) {
-    setMessageConverter(converter);
-    setCharset(charset);
+  /** A message as txsvc takes it. The keys and the trace context may be null. */
+  static final class Converted {
+    final byte[] body;
+    final String keys; // separated by spaces
+    final String properties; // a JSON object
+    final String traceparent;
+
+    private Converted(byte[] body, String keys, String properties, String traceparent) {
+      this.body = body;
+      this.keys = keys;
+      this.properties = properties;
+      this.traceparent = traceparent;
+    }
   }
 
-  Converted convert(String destination, Object payload) {
-    Assert.hasLength(destination, "txsvc: the destination must be \"topic\" or \"topic:tag\"");
+  private final MessageConverter converter;
+  private final Charset charset;
+
+  Converter(MessageConverter converter, String charset) {
+    Assert.notNull(converter, "txsvc: the converter must not be null");
+    this.converter = converter;
+    this.charset = Charset.forName(charset);
+  }
+
+  /** Returns the equivalent of the converter that both RocketMQ starters have by default. */
+  static MessageConverter standard() {
+    ByteArrayMessageConverter bytes = new ByteArrayMessageConverter();
+    bytes.setContentTypeResolver(null);
+
+    MappingJackson2MessageConverter json = new MappingJackson2MessageConverter();
+    json.getObjectMapper().disable(SerializationFeature.WRITE_DATES_AS_TIMESTAMPS);
+    json.getObjectMapper().registerModule(new JavaTimeModule());
+
+    return new CompositeMessageConverter(Arrays.asList(bytes, new StringMessageConverter(), json));
+  }
+
+  /** Converts a payload, or a Message. Without a header traceparent, it gets the given one. */
+  Converted convert(Object payload, String traceparent) {
     Assert.notNull(payload, "txsvc: the payload must not be null");
-    Assert.isTrue(!isBatch(payload), "txsvc: publish each message of a batch by itself");
+    Assert.isTrue(!isBatch(payload), "txsvc: pass a batch of messages to publishAll");
 
-    Message<?> given =
-        payload instanceof Message<?> whole ? whole : MessageBuilder.withPayload(payload).build();
-    Message<?> encoded = doConvert(given.getPayload(), given.getHeaders(), null);
-    org.apache.rocketmq.common.message.Message message =
-        RocketMQUtil.convertToRocketMessage(
-            getMessageConverter(), getCharset(), destination, encoded);
+    Message<?> message = encode(payload);
+    byte[] body = bodyOf(message);
+    Assert.isTrue(body.length > 0, "txsvc: the payload must not be empty");
 
-    Assert.notNull(message, "txsvc: the payload must not be empty");
-    Assert.isTrue(message.getFlag() == 0, "txsvc: the header FLAG is not supported");
+    Headers headers = new Headers(message.getHeaders());
+    Assert.isTrue(!headers.hasFlag(), "txsvc: the header FLAG is not supported");
+    for (String name : headers.delays()) {
+      LOG.warn("txsvc: the header " + name + " has no effect; pass the delay to schedule");
+    }
 
-    Map<String, String> properties = new HashMap<>(message.getProperties());
-    properties.remove(MessageConst.PROPERTY_WAIT_STORE_MSG_OK);
-    String tag = properties.remove(MessageConst.PROPERTY_TAGS);
-    String keys = properties.remove(MessageConst.PROPERTY_KEYS);
-    String traceparent = properties.remove("traceparent");
+    Map<String, String> properties = headers.properties();
+    String given = properties.remove("traceparent");
 
     return new Converted(
-        message.getTopic(), message.getBody(), tag, split(keys), properties, traceparent);
+        body, headers.keys(), toJson(properties), given == null ? traceparent : given);
+  }
+
+  private Message<?> encode(Object payload) {
+    Message<?> given =
+        payload instanceof Message
+            ? (Message<?>) payload
+            : MessageBuilder.withPayload(payload).build();
+
+    Message<?> encoded = converter.toMessage(given.getPayload(), given.getHeaders());
+    if (encoded == null) {
+      throw new MessageConversionException(
+          "txsvc: no converter takes a payload of the type "
+              + given.getPayload().getClass().getName()
+              + " with the contentType "
+              + given.getHeaders().get(MessageHeaders.CONTENT_TYPE));
+    }
+
+    return MessageBuilder.fromMessage(encoded)
+        .setHeaderIfAbsent(MessageHeaders.CONTENT_TYPE, MimeTypeUtils.TEXT_PLAIN)
+        .build();
+  }
+
+  private byte[] bodyOf(Message<?> message) {
+    Object body = message.getPayload();
+    if (body instanceof byte[]) {
+      return (byte[]) body;
+    }
+
+    Object text = body instanceof String ? body : converter.fromMessage(message, body.getClass());
+    Assert.isTrue(text instanceof String, "txsvc: the converter must return bytes or a string");
+
+    return ((String) text).getBytes(charset);
   }
 
   private static boolean isBatch(Object payload) {
-    return payload instanceof Collection<?> items
-        && items.stream().anyMatch(Message.class::isInstance);
+    return payload instanceof Collection
+        && ((Collection<?>) payload).stream().anyMatch(Message.class::isInstance);
   }
 
-  private static String[] split(String keys) {
-    return keys == null ? null : StringUtils.tokenizeToStringArray(keys, " ", false, true);
+  private static String toJson(Map<String, String> properties) {
+    try {
+      return JSON.writeValueAsString(properties);
+    } catch (JsonProcessingException e) {
+      throw new MessageConversionException("txsvc: cannot write the headers as JSON", e);
+    }
   }
 }

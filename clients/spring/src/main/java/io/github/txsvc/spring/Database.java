@@ -5,7 +5,6 @@ import java.sql.SQLException;
 import java.sql.SQLWarning;
 import java.sql.Statement;
 import java.util.Objects;
-import java.util.Set;
 import java.util.function.Supplier;
 import javax.sql.DataSource;
 import org.apache.commons.logging.Log;
@@ -23,11 +22,17 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
 final class Database extends JdbcTemplate {
   private static final Log LOG = LogFactory.getLog(TxsvcTemplate.class);
 
-  /** The SQLSTATEs of a missing schema and a missing function. */
-  private static final Set<String> NOT_INSTALLED = Set.of("3F000", "42883");
+  private static final String BEFORE_COMMIT =
+      "call it before the commit. A @TransactionalEventListener needs phase = BEFORE_COMMIT";
 
-  Database(DataSource dataSource) {
+  private final String notInstalled;
+  private final String notAllowed;
+
+  /** Takes the advice for a missing function, and for a missing right. */
+  Database(DataSource dataSource, String notInstalled, String notAllowed) {
     super(dataSource);
+    this.notInstalled = notInstalled;
+    this.notAllowed = notAllowed;
   }
 
   /** Runs a call in the current transaction, which cannot commit if the call fails. */
@@ -51,58 +56,37 @@ final class Database extends JdbcTemplate {
 
   /** Refuses a call whose effect would not commit together with the caller's changes. */
   private void requireTransaction() {
-    if (CommitMark.isSet()) {
+    Object holder = TransactionSynchronizationManager.getResource(obtainDataSource());
+    if (holder == null || !TransactionSynchronizationManager.isActualTransactionActive()) {
       throw new IllegalTransactionStateException(
-          "txsvc: the transaction has committed already; call it before the commit");
+          "txsvc: no transaction runs on its data source; call it in a @Transactional method."
+              + " JTA and @DSTransactional are not supported");
     }
 
-    boolean hasConnection =
-        TransactionSynchronizationManager.isActualTransactionActive()
-            && TransactionSynchronizationManager.isSynchronizationActive() // not completed
-            && TransactionSynchronizationManager.hasResource(obtainDataSource());
+    if (!TransactionSynchronizationManager.isSynchronizationActive() || CommitMark.isSet(holder)) {
+      throw new IllegalTransactionStateException(
+          "txsvc: the transaction has committed already or was rolled back; " + BEFORE_COMMIT);
+    }
+
     ConnectionCallback<Boolean> autoCommit = Connection::getAutoCommit;
-
-    if (!hasConnection || Boolean.TRUE.equals(execute(autoCommit))) {
+    if (Boolean.TRUE.equals(execute(autoCommit))) {
       throw new IllegalTransactionStateException(
-          "txsvc: no transaction runs on its data source; call it in a @Transactional method");
+          "txsvc: the transaction runs on another data source, or has ended; " + BEFORE_COMMIT);
     }
-  }
-
-  /** Runs a call with a trace context, which later messages of the transaction do not get. */
-  String withTrace(String traceparent, Supplier<String> call) {
-    if (traceparent == null) {
-      return call.get();
-    }
-
-    final String before =
-        queryForObject("select current_setting('txsvc.traceparent', true)", String.class);
-    setTrace(traceparent);
-
-    // An error aborts the transaction, which also ends the setting.
-    String id = call.get();
-    setTrace(before);
-
-    return id;
-  }
-
-  private void setTrace(String traceparent) {
-    queryForObject("select set_config('txsvc.traceparent', ?, true)", String.class, traceparent);
   }
 
   @Override
   protected DataAccessException translateException(String task, String sql, SQLException cause) {
-    String state = Objects.requireNonNullElse(cause.getSQLState(), "");
+    String state = Objects.toString(cause.getSQLState(), "");
 
     if (state.startsWith("TX") || state.equals("25006")) {
       return new InvalidDataAccessApiUsageException(cause.getMessage(), cause);
     }
-    if (NOT_INSTALLED.contains(state)) {
-      return new InvalidDataAccessResourceUsageException(
-          "txsvc: the schema txsvc is missing or old; run txsvc migrate up", cause);
+    if (state.equals("3F000") || state.equals("42883")) { // no such schema, no such function
+      return new InvalidDataAccessResourceUsageException(notInstalled, cause);
     }
     if (state.equals("42501")) {
-      return new InvalidDataAccessResourceUsageException(
-          "txsvc: the database role may not publish; see txsvc.grant_publish", cause);
+      return new InvalidDataAccessResourceUsageException(notAllowed, cause);
     }
 
     return super.translateException(task, sql, cause);

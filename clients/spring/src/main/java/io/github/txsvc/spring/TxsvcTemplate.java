@@ -1,23 +1,30 @@
 package io.github.txsvc.spring;
 
+import io.github.txsvc.spring.Converter.Converted;
 import java.time.Duration;
 import java.time.Instant;
 import java.time.OffsetDateTime;
 import java.time.ZoneOffset;
 import java.util.ArrayList;
+import java.util.Collection;
 import java.util.Collections;
 import java.util.List;
 import java.util.concurrent.ThreadLocalRandom;
+import java.util.function.Supplier;
 import javax.sql.DataSource;
+import org.springframework.beans.factory.BeanFactory;
+import org.springframework.beans.factory.BeanFactoryAware;
 import org.springframework.messaging.converter.MessageConverter;
 import org.springframework.util.Assert;
+import org.springframework.util.ClassUtils;
 
 /**
  * Publishes RocketMQ messages in the current database transaction. Consumers get a message if and
  * only if that transaction commits. The class is safe for concurrent use.
  *
  * <p>The arguments are those of RocketMQTemplate: a destination is {@code "topic"} or {@code
- * "topic:tag"}, and a payload is any object, or a Spring {@code Message} with headers.
+ * "topic:tag"}, and a payload is any object, or a Spring {@code Message} with headers. Each call
+ * takes one round trip to the database.
  *
  * <p>Outside a transaction, each method throws {@code IllegalTransactionStateException}. If the
  * database refuses a message, the method throws a {@code DataAccessException} with the cause.
@@ -25,34 +32,81 @@ import org.springframework.util.Assert;
  * <p>After any failed call, the commit throws, even if you have caught the call's exception. Only a
  * rollback to an earlier savepoint lets the transaction go on.
  */
-public class TxsvcTemplate {
-  private static final String PUBLISH =
-      "select txsvc.publish(?::text, ?::text, ?::bytea, tag => ?::text, keys => ?::text[],"
-          + " properties => jsonb_object(?::text[], ?::text[]))";
+public class TxsvcTemplate implements BeanFactoryAware {
+  /**
+   * Calls a function for each message, and returns the ids. The functions read the trace context
+   * from a setting. PostgreSQL evaluates the arguments of concat in order, so the statement sets
+   * the context, makes the call, and restores the setting. OFFSET 0 reads the setting before that.
+   */
+  private static final String FOR_EACH =
+      "select concat("
+          + " substr(set_config('txsvc.traceparent', coalesce(m.trace, s.trace), true), 1, 0),"
+          + " %s(?::text, ?::text, m.body, tag => ?::text,"
+          + " keys => string_to_array(m.labels, ' '), properties => m.properties::jsonb%s),"
+          + " substr(set_config('txsvc.traceparent', s.trace, true), 1, 0))"
+          + " from (select concat(current_setting('txsvc.traceparent', true)) as trace offset 0) s,"
+          + " unnest(?::bytea[], ?::text[], ?::text[], ?::text[])"
+          + " with ordinality as m (body, labels, properties, trace, place)"
+          + " order by m.place";
+
+  private static final String PUBLISH = String.format(FOR_EACH, "txsvc.publish", "");
 
   private static final String SCHEDULE =
-      "select txsvc.schedule(?::text, ?::text, ?::bytea, tag => ?::text, keys => ?::text[],"
-          + " properties => jsonb_object(?::text[], ?::text[]), id => ?::text,"
-          + " deliver_at => coalesce(?::timestamptz, clock_timestamp() + ?::interval))";
+      String.format(
+          FOR_EACH,
+          "txsvc.schedule",
+          ", id => ?::text,"
+              + " deliver_at => coalesce(?::timestamptz, clock_timestamp() + ?::interval)");
 
   private final Database database;
   private final Converter converter;
+  private volatile Supplier<String> currentSpan = () -> null;
+
+  /** Creates a template that converts payloads as RocketMQTemplate does by default. */
+  public TxsvcTemplate(DataSource dataSource) {
+    this(dataSource, Converter.standard(), "UTF-8");
+  }
 
   /** Creates a template for the data source of the database with the schema txsvc. */
   public TxsvcTemplate(DataSource dataSource, MessageConverter converter, String charset) {
-    this.database = new Database(dataSource);
+    this.database =
+        new Database(
+            dataSource,
+            "txsvc: the schema txsvc is missing or old; run txsvc migrate up",
+            "txsvc: the database role may not publish; see txsvc.grant_publish");
     this.converter = new Converter(converter, charset);
+  }
+
+  /** Lets messages carry the current span, if the application has a Micrometer tracer. */
+  @Override
+  public void setBeanFactory(BeanFactory beans) {
+    if (ClassUtils.isPresent("io.micrometer.tracing.Tracer", Converter.class.getClassLoader())) {
+      currentSpan = new CurrentSpan(beans);
+    }
   }
 
   /** Publishes a message to any queue, like {@code syncSend}, and returns its id. */
   public String publish(String destination, Object payload) {
-    // A number suits each key_type.
-    return publish(destination, payload, Integer.toString(ThreadLocalRandom.current().nextInt()));
+    return publish(destination, payload, anyKey());
   }
 
   /** Publishes a message to the queue of a key, like {@code syncSendOrderly}. Returns its id. */
   public String publish(String destination, Object payload, String hashKey) {
-    return database.inTransaction(() -> call(PUBLISH, destination, payload, hashKey));
+    return database.inTransaction(() -> callOnce(PUBLISH, destination, payload, hashKey));
+  }
+
+  /** Publishes messages to any one queue, like {@code syncSend}, and returns their ids. */
+  public List<String> publishAll(String destination, Collection<?> messages) {
+    return publishAll(destination, messages, anyKey());
+  }
+
+  /**
+   * Publishes messages in their order to the queue of a key, and returns their ids.
+   *
+   * @param messages payloads, or Spring messages; the collection may be empty
+   */
+  public List<String> publishAll(String destination, Collection<?> messages, String hashKey) {
+    return database.inTransaction(() -> call(PUBLISH, destination, messages, hashKey));
   }
 
   /**
@@ -65,7 +119,7 @@ public class TxsvcTemplate {
     return database.inTransaction(
         () -> {
           Assert.notNull(delay, "txsvc: the delay must not be null");
-          return call(SCHEDULE, destination, payload, hashKey, id, null, delay.toString());
+          return callOnce(SCHEDULE, destination, payload, hashKey, id, null, delay.toString());
         });
   }
 
@@ -80,7 +134,7 @@ public class TxsvcTemplate {
         () -> {
           Assert.notNull(time, "txsvc: the time must not be null");
           OffsetDateTime utc = time.atOffset(ZoneOffset.UTC);
-          return call(SCHEDULE, destination, payload, hashKey, id, utc, null);
+          return callOnce(SCHEDULE, destination, payload, hashKey, id, utc, null);
         });
   }
 
@@ -94,19 +148,39 @@ public class TxsvcTemplate {
         () -> database.queryForObject("select txsvc.cancel(?::text)", Boolean.class, id));
   }
 
-  private String call(
+  /** Returns a number, which suits each key_type. */
+  private static String anyKey() {
+    return Integer.toString(ThreadLocalRandom.current().nextInt());
+  }
+
+  private String callOnce(
       String sql, String destination, Object payload, String hashKey, Object... further) {
+    return call(sql, destination, Collections.singleton(payload), hashKey, further).get(0);
+  }
+
+  private List<String> call(
+      String sql, String destination, Collection<?> payloads, String hashKey, Object... further) {
+    Assert.hasLength(destination, "txsvc: the destination must be \"topic\" or \"topic:tag\"");
     Assert.hasLength(hashKey, "txsvc: the hash key must not be null or empty");
-    Converter.Converted message = converter.convert(destination, payload);
+    Assert.notNull(payloads, "txsvc: the messages must not be null");
+
+    String traceparent = currentSpan.get();
+    List<Converted> messages = new ArrayList<>();
+    for (Object payload : payloads) {
+      messages.add(converter.convert(payload, traceparent));
+    }
+
+    String[] parts = destination.split(":", 2);
+    String tag = parts.length == 2 && !parts[1].isEmpty() ? parts[1] : null;
 
     List<Object> args = new ArrayList<>();
-    Collections.addAll(args, message.topic(), hashKey, message.body(), message.tag());
-    args.add(message.keys());
-    args.add(message.properties().keySet().toArray(String[]::new));
-    args.add(message.properties().values().toArray(String[]::new));
+    Collections.addAll(args, parts[0], hashKey, tag);
     Collections.addAll(args, further);
+    args.add(messages.stream().map(m -> m.body).toArray(byte[][]::new));
+    args.add(messages.stream().map(m -> m.keys).toArray(String[]::new));
+    args.add(messages.stream().map(m -> m.properties).toArray(String[]::new));
+    args.add(messages.stream().map(m -> m.traceparent).toArray(String[]::new));
 
-    return database.withTrace(
-        message.traceparent(), () -> database.queryForObject(sql, String.class, args.toArray()));
+    return database.queryForList(sql, String.class, args.toArray());
   }
 }

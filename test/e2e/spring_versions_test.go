@@ -1,0 +1,126 @@
+//go:build long
+
+package e2e
+
+import (
+	"archive/zip"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/test/harness/servicetest"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
+)
+
+// TestSpringVersions runs one application on the supported versions of Spring
+// Boot, with each RocketMQ starter and with none.
+func TestSpringVersions(t *testing.T) {
+	t.Parallel()
+	springLibrary(t)
+
+	t.Run("boot2", func(t *testing.T) {
+		testSpringApp(t, "boot2,classic", []string{`JAVA=1\.8`}, "-Djvm="+java8(t))
+	})
+	t.Run("boot2 without a client", func(t *testing.T) {
+		testSpringApp(t, "boot2,no-classic", []string{`JAVA=1\.8`}, "-Djvm="+java8(t))
+	})
+	t.Run("boot4 without a client", func(t *testing.T) {
+		testSpringApp(t, "boot4,no-classic", nil)
+	})
+
+	t.Run("grpc", func(t *testing.T) {
+		e, stack := servicetest.NewPrivateEnv(t, devstack.Options{Proxy: true})
+		if err := e.MQ.Admin().CreateTopic(t.Context(), "orders", 1); err != nil {
+			t.Fatal(err)
+		}
+		e.Config = e.WriteConfig("topics: {orders: {}}\n")
+		e.Start().Ready()
+
+		_, served := jdbc(t, e.DatabaseURL)
+		env := []string{"SERVED_JDBC_URL=" + served, "PROXY=" + stack.ProxyAddress()}
+		testSpringApp(t, "boot3,classic,grpc", env)
+		testSpringApp(t, "boot4,no-classic,grpc", env)
+	})
+}
+
+// TestSpringReleased compiles code against the released jar, and runs it with today's.
+func TestSpringReleased(t *testing.T) {
+	t.Parallel()
+	springLibrary(t)
+
+	// The released library gets a version of its own in the local repository.
+	const unpack = `git archive a72306a clients/spring migrations/schema.sql | tar -x -C "$0"
+		sed -i 's|<version>0.1.0<|<version>0.1.0-a72306a<|' "$0/clients/spring/pom.xml"`
+	released := t.TempDir()
+	cmd := exec.CommandContext(t.Context(), "bash", "-euo", "pipefail", "-c", unpack, released)
+	cmd.Dir = "../.."
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	maven(t, released+"/clients/spring", nil, "install")
+
+	const profiles = "-Pboot3,classic,released"
+	app := copyProject(t, "apps")
+	maven(t, app, nil, "test-compile", profiles, "-Dtxsvc.version=0.1.0-a72306a")
+
+	_, url := jdbc(t, stacktest.NewDatabase(t))
+	maven(t, app, []string{"JDBC_URL=" + url}, "surefire:test", profiles, "-DfailIfNoTests")
+}
+
+// java8 returns the program in JAVA8, or the system's Java 8.
+func java8(t *testing.T) string {
+	t.Helper()
+	if program := os.Getenv("JAVA8"); program != "" {
+		return program
+	}
+
+	found, _ := filepath.Glob("/usr/lib/jvm/*-8-*/jre/bin/java")
+	if len(found) == 0 {
+		t.Fatal("Java 8 is missing: install it, such as conda-forge's openjdk=8, and set JAVA8 to its bin/java")
+	}
+
+	return found[0]
+}
+
+// TestInstallSpring builds the library's files of a release, and deploys them to
+// a Maven repository.
+func TestInstallSpring(t *testing.T) {
+	t.Parallel()
+	dist := t.TempDir()
+
+	build := exec.CommandContext(t.Context(), "../../.ci/release", "v9.8.7", dist)
+	build.Env = append(os.Environ(), "PARTS=spring")
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	checkSums(t, dist)
+
+	const name = "txsvc-spring-9.8.7"
+	repository := t.TempDir()
+	maven(t, dist, nil, "org.apache.maven.plugins:maven-deploy-plugin:3.1.4:deploy-file", "-Durl=file://"+repository,
+		"-Dfile="+name+".jar", "-DpomFile="+name+".pom", "-Dsources="+name+"-sources.jar", "-Djavadoc="+name+"-javadoc.jar")
+
+	deployed := filepath.Join(repository, "io/github/txsvc/txsvc-spring/9.8.7", name)
+	for suffix, want := range map[string]string{
+		".jar":         "txsvc/inbox.sql",
+		"-sources.jar": "io/github/txsvc/spring/TxsvcTemplate.java",
+		"-javadoc.jar": "io/github/txsvc/spring/TxsvcInbox.html",
+	} {
+		jar, err := zip.OpenReader(deployed + suffix)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := fs.Stat(jar, want); err != nil {
+			t.Errorf("%s: %v", name+suffix, err)
+		}
+		_ = jar.Close()
+	}
+
+	// Maven Central requires these elements.
+	for _, element := range []string{"<name>", "<description>", "<url>", "<license>", "<developer>", "<scm>"} {
+		assertHasCode(t, deployed+".pom", element)
+	}
+}
