@@ -49,8 +49,12 @@ func TestAccessControlOfOldVersions(t *testing.T) {
 	t.Parallel()
 	for _, version := range []string{"4.9.7", "5.0.0", "5.1.4"} {
 		t.Run(version, func(t *testing.T) {
-			testAccessControlled(t, stacktest.Guarded(t, devstack.Options{RocketMQVersion: version}, accessUsers()),
-				false)
+			// Resets on the server are the default from 5.2 on.
+			o := devstack.Options{
+				RocketMQVersion: version,
+				BrokerConfig:    map[string]string{"useServerSideResetOffset": "true"},
+			}
+			testAccessControlled(t, stacktest.Guarded(t, o, accessUsers()), false)
 		})
 	}
 }
@@ -113,6 +117,7 @@ func testAccessControlled(t *testing.T, stack *devstack.Stack, guardsOffsets boo
 	})
 
 	wantGroupsShown(t, admin, c, m, guardsOffsets)
+	wantMovesGuarded(t, c, m, guardsOffsets)
 
 	restricted := signedClient(t, stack, "hindered", stacktest.Secret)
 	checks := restricted.rightsChecks()
@@ -153,17 +158,34 @@ func wantGroupsShown(t *testing.T, admin *remoting.Client, c *Client, m txn.Mess
 		t.Errorf("the consumers of the message: got %+v, want two groups and the detail %q", got, detail)
 	}
 
-	cut := &txn.Cut{Topic: m.Topic, Queue: m.Queue, Time: time.Now()}
-	refusal, err := c.Rewind(t.Context(), cut, "hidden", 1)
-	if err != nil || guarded && !strings.Contains(refusal, "lacks the right Update") {
-		t.Errorf("a rewind without the right: got %q (%v), want a refusal that names the right", refusal, err)
-	}
-
 	lags := c.Lags(t.Context(), m.Topic, []txn.Queue{m.Queue})
 	lagsShown := len(lags.Groups) == 2 &&
 		(len(lags.Groups[0].Queues) == 0) == guarded && len(lags.Groups[1].Queues) == 1
 	if lags.Detail != detail || !lagsShown {
 		t.Errorf("the lags: got %+v, want two groups and the detail %q", lags, detail)
+	}
+}
+
+// wantMovesGuarded moves a group on which the client has no right. Each refusal
+// has to name a right of the broker's version of access control.
+func wantMovesGuarded(t *testing.T, c *Client, m txn.Message, guarded bool) {
+	t.Helper()
+	const lacks = "the service's user lacks the right %s on the group or the topic"
+
+	wantStore, wantReset := fmt.Sprintf(lacks, "SUB"), ""
+	if guarded {
+		wantStore, wantReset = fmt.Sprintf(lacks, "Update"), fmt.Sprintf(lacks, "Update")
+	}
+	if !c.resetsOnServer(m.Queue.Broker) {
+		wantReset = "brokers before RocketMQ 5.1 cannot reset the offset of one queue"
+	}
+
+	cut := &txn.Cut{Topic: m.Topic, Queue: m.Queue, Time: time.Now()}
+	if got, err := c.StoreOffset(t.Context(), cut, "hidden", 0); err != nil || got != wantStore {
+		t.Errorf("storing an offset: got the refusal %q (%v), want %q", got, err, wantStore)
+	}
+	if got, err := c.Rewind(t.Context(), cut, "hidden", 0); err != nil || got != wantReset {
+		t.Errorf("a reset: got the refusal %q (%v), want %q", got, err, wantReset)
 	}
 }
 

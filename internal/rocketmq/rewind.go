@@ -38,11 +38,14 @@ func refusalOf(err error) (string, error) {
 	}
 
 	answer, _ := errors.AsType[*remoting.BrokerError](err)
-	if answer.Code == remoting.CodeNoPermission {
+	switch {
+	case answer.Code != remoting.CodeNoPermission:
+		return "the broker refuses the reset: " + describeAnswer(answer), nil
+	case strings.Contains(answer.Remark, "AclException"): // access control 1.0
+		return "the service's user lacks the right SUB on the group or the topic", nil
+	default:
 		return "the service's user lacks the right Update on the group or the topic", nil
 	}
-
-	return "the broker refuses the reset: " + describeAnswer(answer), nil
 }
 
 func (ix *Index) resetsOnServer(broker string) bool {

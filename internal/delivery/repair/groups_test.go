@@ -21,7 +21,7 @@ type groupWorld struct {
 	known    txn.KnownBroker
 	group    txn.GroupOffset
 	noRewind []string
-	refusal  string
+	refusals map[string]string // by the way of the move
 	inDoubt  bool
 	ordered  bool
 
@@ -127,11 +127,11 @@ func (w *groupWorld) move(how, group string, offset int64) (refusal string) {
 	}
 
 	w.moves = append(w.moves, fmt.Sprintf("%s %s to %d", how, group, offset))
-	if w.refusal == "" {
+	if w.refusals[how] == "" {
 		w.group.Offset = &offset
 	}
 
-	return w.refusal
+	return w.refusals[how]
 }
 
 func (*groupWorld) RewindCommand(_ *txn.Cut, _ string, offset int64) string {
@@ -228,13 +228,33 @@ func TestSlowGroupReadsItsPulledMessages(t *testing.T) {
 	})
 }
 
+// TestStoppedGroupIsResetWithoutTheRightToStore: that is how access control 1.0
+// treats a user without rights on the group.
+func TestStoppedGroupIsResetWithoutTheRightToStore(t *testing.T) {
+	withGroup(t, func(w *groupWorld) {
+		w.refusals = map[string]string{"lower": "no right"}
+		w.show(3600)
+
+		w.lose(10)
+		w.review(time.Minute)
+
+		w.assertMoves(lowered, reset)
+		if got := w.recorded; len(got.Groups) > 0 || len(got.Rewound) != 1 {
+			t.Errorf("got %+v, want one moved group, and none for an operator", got)
+		}
+	})
+}
+
 func TestImmovableGroupIsNamed(t *testing.T) {
 	for reason, tc := range map[string]struct {
 		change func(w *groupWorld)
 		tries  []string
 	}{
 		"the topic has rewind_consumers: false": {change: func(w *groupWorld) { w.noRewind = []string{"t"} }},
-		"no right":                              {change: func(w *groupWorld) { w.refusal = "no right" }, tries: []string{lowered}},
+		"no right": {
+			change: func(w *groupWorld) { w.refusals = map[string]string{"lower": "no right", "reset": "too old"} },
+			tries:  []string{lowered, reset},
+		},
 	} {
 		withGroup(t, func(w *groupWorld) {
 			tc.change(w)

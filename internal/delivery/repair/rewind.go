@@ -161,25 +161,45 @@ func (r *rewinder) moveAll(ctx context.Context, queues []position) (bool, error)
 	return all, nil
 }
 
-// move resets only a running group. For a stopped group, a reset would wait in the
-// broker, and override a later seek.
+// move prefers to lower the offset of a stopped group, because a reset would wait
+// in the broker, and override a later seek.
 func (r *rewinder) move(ctx context.Context, at position) (refusal string, err error) {
-	consumers := r.reconciler.ports.Consumers
-	isRunning := r.isRunning(at)
-	w := r.watched(at)
+	if r.isRunning(at) {
+		return r.reset(ctx, at)
+	}
 
-	if !isRunning {
-		refusal, err = consumers.StoreOffset(ctx, &at.cut.Cut, at.Group, w.Target)
-		if err == nil && refusal == "" {
-			w.LoweredAt = r.comparison.now()
-		}
+	refusal, err = r.lower(ctx, at)
+	if err != nil || refusal == "" {
 		return refusal, err
 	}
 
-	refusal, err = consumers.Rewind(ctx, &at.cut.Cut, at.Group, w.Target)
+	// Access control 1.0 demands a right for storing an offset, and none for a reset.
+	if second, err := r.reset(ctx, at); err != nil || second == "" {
+		return "", err
+	}
+
+	return refusal, nil
+}
+
+func (r *rewinder) lower(ctx context.Context, at position) (refusal string, err error) {
+	w := r.watched(at)
+
+	refusal, err = r.reconciler.ports.Consumers.StoreOffset(ctx, &at.cut.Cut, at.Group, w.Target)
+	if err == nil && refusal == "" {
+		w.LoweredAt = r.comparison.now()
+	}
+
+	return refusal, err
+}
+
+func (r *rewinder) reset(ctx context.Context, at position) (refusal string, err error) {
+	w := r.watched(at)
+
+	refusal, err = r.reconciler.ports.Consumers.Rewind(ctx, &at.cut.Cut, at.Group, w.Target)
 	if err == nil && refusal == "" {
 		w.ResetsLeft = max(w.ResetsLeft-1, 0)
 	}
+
 	return refusal, err
 }
 
