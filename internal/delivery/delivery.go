@@ -108,7 +108,7 @@ func (s *Service) IsStarting() bool { return s.watch.IsStarting() }
 
 // IsHeld reports whether a message has to wait for a repair; see txn.Deliveries.
 func (s *Service) IsHeld(w txn.Waiting, lease txn.Lease) bool {
-	return s.courier.Holds().HoldsLease(w.Broker, w.Ordered, lease)
+	return s.courier.Holds().HoldsLease(txn.Group{Broker: w.Broker, Topic: w.Topic}, w.Ordered, lease)
 }
 
 // Declare stores the topics in the database, so that txsvc.publish accepts
@@ -132,12 +132,13 @@ func (s *Service) Find(id string) *txn.Attempt { return s.attempts.find(id) }
 
 // Outlook says how a new message at w would fare; see txn.Deliveries.
 func (s *Service) Outlook(w txn.Waiting) txn.Outlook {
-	waits := s.courier.Holds().HoldsBroker(w.Broker) || s.dispatcher.hasBacklog(w)
+	g := txn.Group{Broker: w.Broker, Topic: w.Topic}
+	waits := s.courier.Holds().HoldsTopic(g) || s.dispatcher.hasBacklog(w)
 
 	switch {
 	case !waits && s.evidence.MayBeAlive(w.Broker):
 		return txn.OutlookPrompt
-	case waits && s.availability.Works(txn.Group{Broker: w.Broker, Topic: w.Topic}):
+	case waits && s.availability.Works(g):
 		return txn.OutlookLate
 	default:
 		return txn.OutlookDown

@@ -132,6 +132,12 @@ func TestHoldAppliesToAllRequests(t *testing.T) {
 			t.Errorf("ordered %t: got a message that may go on during the hold", ordered)
 		}
 
+		s.courier.Holds().Release("a", 1, "t")
+		whole := txn.Waiting{Topic: "whole", Broker: "a", Ordered: ordered}
+		if !s.IsHeld(at, lease) || s.Takes(at) || s.IsHeld(whole, lease) || s.Outlook(whole) != txn.OutlookPrompt {
+			t.Errorf("ordered %t: got a partial hold that does not tell the topics apart", ordered)
+		}
+
 		s.courier.Holds().Release("a", 1)
 		if s.IsHeld(at, lease) || s.Outlook(at) != txn.OutlookPrompt {
 			t.Errorf("ordered %t: got a message that waits after the hold", ordered)

@@ -45,7 +45,7 @@ func (s *Service) whyBlocked(w txn.Waiting) string {
 		return "the proxy cannot connect to broker " + w.Broker
 	case !stores:
 		return "broker " + w.Broker + " cannot store messages as safely as it is configured to"
-	case s.courier.Holds().HoldsBroker(w.Broker):
+	case s.courier.Holds().HoldsTopic(txn.Group{Broker: w.Broker, Topic: w.Topic}):
 		return cmp.Or(s.watch.Degraded()[w.Broker],
 			"messages wait while the service checks whether broker "+w.Broker+" has lost messages")
 	}

@@ -158,6 +158,10 @@ func wantGroupsShown(t *testing.T, admin *remoting.Client, c *Client, m txn.Mess
 		t.Errorf("the consumers of the message: got %+v, want two groups and the detail %q", got, detail)
 	}
 
+	if got, err := c.TopicGroups(t.Context(), m.Topic, m.Queue.Broker); err != nil || got != (txn.TopicGroups{Exist: true}) {
+		t.Errorf("the groups of the topic: got %+v (%v), want groups that are not ahead", got, err)
+	}
+
 	lags := c.Lags(t.Context(), m.Topic, []txn.Queue{m.Queue})
 	lagsShown := len(lags.Groups) == 2 &&
 		(len(lags.Groups[0].Queues) == 0) == guarded && len(lags.Groups[1].Queues) == 1

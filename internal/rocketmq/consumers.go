@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -143,6 +144,50 @@ func (ix *Index) GroupOffsets(ctx context.Context, topic string, q txn.Queue) ([
 	}
 
 	return groups, nil
+}
+
+// TopicGroups sums up the topic's consumer groups at the broker, with one request
+// for the topic and one for each group; see repair.Consumers.
+func (ix *Index) TopicGroups(ctx context.Context, topic, broker string) (txn.TopicGroups, error) {
+	names, err := ix.remote.Reader().Groups(ctx, broker, topic)
+	if isDenial(err) {
+		return txn.TopicGroups{Exist: true}, nil
+	}
+	if err != nil {
+		return txn.TopicGroups{}, queryError(err, "listing consumer groups")
+	}
+	names = slices.DeleteFunc(names, func(name string) bool { return name == recoveryGroup })
+
+	var isAhead atomic.Bool
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(maxConcurrentOffsetReads)
+	for _, name := range names {
+		g.Go(func() error {
+			found, err := ix.mayBeAhead(ctx, topic, broker, name)
+			if found {
+				isAhead.Store(true)
+			}
+			return err
+		})
+	}
+
+	err = g.Wait()
+	return txn.TopicGroups{Exist: len(names) > 0, MayBeAhead: isAhead.Load()}, err
+}
+
+// mayBeAhead reports whether the group's offsets in single queues are worth a look.
+func (ix *Index) mayBeAhead(ctx context.Context, topic, broker, group string) (bool, error) {
+	queues, err := ix.remote.Reader().Progress(ctx, broker, group, topic)
+	switch {
+	case remoting.IsForbidden(err): // single offsets need the same rights
+		return false, nil
+	case isDenial(err): // the broker can fail to read the message at an offset beyond the end
+		return true, nil
+	case err != nil:
+		return false, queryError(err, "reading a consumer group's offsets")
+	}
+
+	return slices.ContainsFunc(queues, func(q remoting.QueueProgress) bool { return q.Offset > q.End }), nil
 }
 
 // isDenial reports whether the broker has refused a request, and would refuse a

@@ -27,7 +27,12 @@ func (ix *Index) Rewind(ctx context.Context, cut *txn.Cut, group string, offset 
 // repair.Consumers.
 func (ix *Index) StoreOffset(ctx context.Context, cut *txn.Cut, group string, offset int64) (string, error) {
 	q := cut.Queue
-	return refusalOf(ix.remote.Admin().UpdateConsumerOffset(ctx, q.Broker, group, cut.Topic, q.ID, offset))
+	err := ix.remote.Admin().UpdateConsumerOffset(ctx, q.Broker, group, cut.Topic, q.ID, offset)
+	if errors.Is(err, remoting.ErrResetWaits) {
+		return "", txn.ErrResetWaits
+	}
+
+	return refusalOf(err)
 }
 
 // refusalOf tells a broker's refusal to move a group from an error that a retry

@@ -59,7 +59,6 @@ type Unsettled struct {
 	QueueID int    // negative: all queues
 	InDoubt bool   // the present run may or may not have the messages
 	Lost    bool   // a comparison has found them missing
-	Ordered bool
 }
 
 // BrokerRun describes the process that is a broker's master now. Its times are

@@ -1,6 +1,9 @@
 package txn
 
-import "time"
+import (
+	"errors"
+	"time"
+)
 
 // Consumption says how far the consumer groups of a topic are, compared with
 // one message.
@@ -21,6 +24,16 @@ type GroupOffset struct {
 	Broadcasting bool     // each consumer keeps its own offsets
 	Denied       bool     // the broker refuses to show the offset
 }
+
+// TopicGroups sums up the consumer groups in a topic's queues on one broker.
+type TopicGroups struct {
+	Exist      bool
+	MayBeAhead bool // a group may have an offset beyond the end of its queue
+}
+
+// ErrResetWaits means that a broker keeps a group's offset, because somebody has
+// reset the group, and no consumer has pulled since.
+var ErrResetWaits = errors.New("a reset waits for the consumer group")
 
 // Lags says how far the consumer groups of a topic are behind the ends of its queues.
 type Lags struct {

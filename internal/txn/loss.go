@@ -68,6 +68,9 @@ type Cut struct {
 	// Unproven means that a failed repair has not noted whether this queue is among
 	// those with a loss. Its groups are named, and not moved.
 	Unproven bool
+	// Suspected means that the queue may have lost unconfirmed messages. Its topic
+	// waits with the others, but its groups are not moved without a proof.
+	Suspected bool
 }
 
 // WatchedGroup is a consumer group that can still skip messages after a cut.
@@ -76,15 +79,20 @@ type WatchedGroup struct {
 	Cut    int64 // the offset of the cut, or of an earlier cut that the group has not passed
 	Target int64 // where a move takes the group; at most Cut
 
+	// Settled means that none of the Consumers has a position from before the loss,
+	// and that the broker has saved no such position. A restart does not change that.
+	Settled bool
+
 	// Run is the broker's run, for which the other fields hold.
-	Run        string
-	Consumers  []string  // the client ids that were connected at the last look
-	JoinedAt   time.Time // when the last of them was first seen
-	LoweredAt  time.Time // when the stored offset was last lowered
-	ResetsLeft int
-	PassedAt   time.Time // since when the group is beyond the cut and needs no move; zero: not yet
-	PassedTo   int64     // its offset at that time
-	Refusal    string    // why the group cannot be moved
+	Run         string
+	Consumers   []string  // the client ids that were connected at the last look
+	DisturbedAt time.Time // when a consumer last joined, or may have had an old position
+	LoweredAt   time.Time // when the stored offset was last lowered
+	Hidden      bool      // a consumer that the broker does not see has overwritten that offset
+	ResetsLeft  int
+	PassedAt    time.Time // since when the group reads on from the cut; zero: not yet
+	PassedTo    int64     // the first offset beyond Cut that needed no move, or else at most Cut
+	Refusal     string    // why the group cannot be moved
 }
 
 // UnreadableQueue is a queue that a comparison could not read. An empty Topic

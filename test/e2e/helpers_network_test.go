@@ -138,6 +138,16 @@ func (n *network) readReply(r io.Reader) ([]byte, error) {
 		return readBytes(r)
 	}
 
+	frame, err := readFrame(r)
+	if frame == nil {
+		return nil, err
+	}
+
+	return n.reply(frame), err
+}
+
+// readFrame reads a RocketMQ frame, with its length.
+func readFrame(r io.Reader) ([]byte, error) {
 	frame := make([]byte, 4)
 	if _, err := io.ReadFull(r, frame); err != nil {
 		return nil, err
@@ -145,7 +155,7 @@ func (n *network) readReply(r io.Reader) ([]byte, error) {
 
 	rest := make([]byte, bigendian.BigEndian.Uint32(frame))
 	_, err := io.ReadFull(r, rest)
-	return n.reply(append(frame, rest...)), err
+	return append(frame, rest...), err
 }
 
 // behindNetwork puts a proxy in front of the broker, and returns it with an

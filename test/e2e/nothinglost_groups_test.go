@@ -84,6 +84,14 @@ func (g *groupLoss) start(names ...string) {
 // client sends while it shuts down.
 func (g *groupLoss) stop(name string) {
 	g.T.Helper()
+	g.awaitSaved(name)
+	g.must(g.groups.Stop(name))
+}
+
+// awaitSaved waits until the broker has the group's offset at the end of the queue
+// on the disk.
+func (g *groupLoss) awaitSaved(name string) {
+	g.T.Helper()
 	end, err := g.MQ.Reader().MaxOffset(g.T.Context(), "broker-a", g.Topic, 0)
 	g.must(err)
 
@@ -95,8 +103,6 @@ func (g *groupLoss) stop(name string) {
 		}
 		return nil
 	})
-
-	g.must(g.groups.Stop(name))
 }
 
 // post commits a transaction, and returns its answer.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/consumers"
 )
 
@@ -101,6 +102,75 @@ func TestNothingLostForTwoConsumers(t *testing.T) {
 
 	g.assertConsumed("close", "apart", "late")
 	g.assertLosses("repaired 24")
+
+	for name := range returns {
+		got := g.repeats(name)
+		t.Logf("group %s got %d repeats", name, got)
+
+		if ceiling := 5 * 24; got > ceiling && name != "late" {
+			t.Errorf("group %s got %d repeats, want at most %d", name, got, ceiling)
+		}
+	}
+}
+
+// repeats counts the deliveries of messages that the group had got before.
+func (g *groupLoss) repeats(name string) int {
+	messages := g.groups.Messages(name)
+
+	seen := make(map[string]bool)
+	for _, m := range messages {
+		seen[m.ID] = true
+	}
+
+	return len(messages) - len(seen)
+}
+
+// TestWholeTopicGoesOn: while a topic with a loss waits for its consumers, another
+// topic flows through each replica, also after a further restart.
+func TestWholeTopicGoesOn(t *testing.T) {
+	t.Parallel()
+	g := newGroupLoss(t, true)
+	whole := g.Topic + "-whole"
+	g.must(g.MQ.Admin().CreateTopic(t.Context(), whole, 1))
+
+	g.service.Stop()
+	g.Config = g.WriteConfig(fmt.Sprintf(`
+kinds:
+  half: {topic: %[1]s, local: {sql: SELECT 1}}
+  ordered: {topic: %[1]s, ordered: true, local: {sql: SELECT 1}}
+  outbox: {topic: %[1]s, delivery: outbox, local: {sql: SELECT 1}}
+  whole: {topic: %[2]s, ordered: true, local: {sql: SELECT 1}}
+`, g.Topic, whole))
+	replicas := g.Replicas(2)
+	g.service = replicas[0]
+
+	g.deliver(3)
+	end := g.logEnd()
+	g.deliver(3)
+	g.must(g.MQ.Admin().SetConsumerOffset(t.Context(), "broker-a", "stopped", g.Topic, 0, 6))
+	g.awaitSaved("stopped")
+	g.stack.Broker(0).Kill()
+	held := g.post("outbox")
+
+	for round, restart := range []func(){func() { g.cut(end) }, g.restartBroker} {
+		restart()
+
+		for i, s := range replicas {
+			await.True(t, time.Minute, "only the topic with the loss waits", func() bool {
+				_, text := s.Page("/readyz")
+				return strings.Contains(text, "reconnected: "+g.Topic+`"`) &&
+					g.Value(`SELECT count(*) FROM txsvc.losses WHERE cuts <> '[]'`) == round+1
+			})
+
+			id := fmt.Sprint("whole-", round, i)
+			s.MustPost("/v1/transactions", countedRequest("whole", id, "key"), http.StatusCreated)
+			s.AwaitDelivery(id)
+		}
+
+		if got, err := g.service.Get(held.ID); err != nil || got.Delivery != "pending" {
+			t.Fatalf("got %s (%v), want the message of the topic with the loss pending", got.Raw, err)
+		}
+	}
 }
 
 func buildPushConsumer(t *testing.T) string {

@@ -84,7 +84,7 @@ func (r *repairFixture) awaitCompared(restart func()) {
 	}
 
 	restart()
-	await.True(r.T, time.Minute, "the new run is compared", func() bool {
+	await.True(r.T, 90*time.Second, "the new run is compared", func() bool { // consumer groups can take a minute
 		return r.Value(`SELECT count(*) FROM txsvc.brokers WHERE NOT comparing AND run <> '`+before+`'`) == 1
 	})
 }

@@ -60,7 +60,7 @@ func (a *Availability) WithGone(brokers []string) []string {
 // IsOpen reports whether the broker takes messages or is gone, and the topic is
 // not paused there.
 func (a *Availability) IsOpen(g txn.Group) bool {
-	takes := a.evidence.MayBeAlive(g.Broker) && a.broker.Stores(g.Broker) && !a.holds.HoldsBroker(g.Broker)
+	takes := a.evidence.MayBeAlive(g.Broker) && a.broker.Stores(g.Broker) && !a.holds.HoldsTopic(g)
 	if !takes && !a.IsGone(g.Broker) {
 		return false
 	}

@@ -300,7 +300,7 @@ func (pub *Publisher) drain(
 // taken first.
 func (pub *Publisher) hasReconnected(b *batch) bool {
 	return slices.ContainsFunc(pub.broker.Brokers(), func(broker string) bool {
-		return !pub.holds.InOrder(broker, b.began) &&
+		return !pub.holds.InOrder(txn.Group{Broker: broker, Topic: b.topic()}, b.began) &&
 			slices.ContainsFunc(b.taken, func(p txn.Publication) bool { return p.Route.Queue.Broker == broker })
 	})
 }

@@ -72,10 +72,10 @@ func (pub *Publisher) sendPart(
 		p := &taken[i]
 		queue := p.Route.Queue
 		earlier, follows := queues[p.Message.ShardKey]
-		held := p.Ordered && !pub.holds.InOrder(queue.Broker, b.began)
+		group := txn.Group{Broker: queue.Broker, Topic: p.Message.Topic}
+		held := p.Ordered && !pub.holds.InOrder(group, b.began)
 		changesQueue := follows && earlier != queue
 		keepsOrder := !p.Behind && !held && !changesQueue
-		group := txn.Group{Broker: queue.Broker, Topic: p.Message.Topic}
 
 		if !keepsOrder || p.Refused != "" || !pub.availability.Accepts(group) {
 			queue = txn.Queue{}

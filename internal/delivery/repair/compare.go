@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	maxConcurrentQueues  = 16
+	maxConcurrentQueues  = 64
 	maxConcurrentLookups = 32
 	// maxSeen is the number of messages above which a comparison forgets what
 	// it has read, between two pages.

@@ -32,7 +32,7 @@ type cutQueue struct {
 
 	lost    bool        // a row or a group's offset proves that the queue has lost messages
 	shared  bool        // the queue gets messages that the repair neither holds nor resends
-	ordered bool        // some of its lost or unconfirmed messages are ordered
+	inDoubt bool        // the queue may have lost unconfirmed messages
 	resent  []time.Time // see repair.resent
 }
 
@@ -91,12 +91,7 @@ func (p *repair) allPlaces() []place {
 }
 
 // findCuts returns the cuts of the readable queues among the places.
-func (p *repair) findCuts(ctx context.Context, places []place) ([]*cutQueue, error) {
-	unsettled, err := p.reconciler.ports.Store.Unsettled(ctx, p.known.Name, p.known.NoticedAt)
-	if err != nil {
-		return nil, err
-	}
-
+func (p *repair) findCuts(ctx context.Context, places []place, unsettled []txn.Unsettled) ([]*cutQueue, error) {
 	return gather(ctx, places, func(ctx context.Context, queue place) ([]*cutQueue, error) {
 		cut := &cutQueue{
 			Cut:    txn.Cut{Topic: queue.topic, Queue: queue.Queue, Time: p.cutTime(), Held: !p.late},
@@ -116,14 +111,19 @@ func (p *repair) findCuts(ctx context.Context, places []place) ([]*cutQueue, err
 		isWaiting := p.loss.State == txn.LossWaiting
 		unaccounted := shared || p.lacking[queue] || isWaiting || pending.InDoubt
 
-		_, lacksMessages := p.lacking[queue]
-		cut.lost = lacksMessages || pending.Lost || p.loss.EmptyStore
+		cut.lost = p.hasLost(queue, pending)
 		cut.shared = shared
-		cut.ordered = pending.Ordered
+		cut.inDoubt = pending.InDoubt
 		cut.Refilled = !unaccounted && !p.late
 
 		return []*cutQueue{cut}, nil
 	})
+}
+
+// hasLost reports whether the rows prove that the queue has lost messages.
+func (p *repair) hasLost(queue place, pending txn.Unsettled) bool {
+	_, lacksMessages := p.lacking[queue]
+	return lacksMessages || pending.Lost || p.loss.EmptyStore
 }
 
 // unsettledIn sums up the entries that cover the queue.
@@ -133,7 +133,6 @@ func unsettledIn(all []txn.Unsettled, queue place) (sum txn.Unsettled) {
 		if u.Topic == "" || inQueue {
 			sum.InDoubt = sum.InDoubt || u.InDoubt
 			sum.Lost = sum.Lost || u.Lost
-			sum.Ordered = sum.Ordered || u.Ordered
 		}
 	}
 
@@ -165,6 +164,17 @@ func (p *repair) locate(ctx context.Context, cut *txn.Cut) (shared bool, err err
 
 	return shared || end > cut.Offset, err
 }
+
+// provenCut returns the cut of the same queue among the cuts, or nil if there is
+// none, or if its loss is only suspected.
+func provenCut(cuts []txn.Cut, of *txn.Cut) *txn.Cut {
+	if i := indexOf(cuts, of.Topic, of.Queue); i >= 0 && !cuts[i].Suspected {
+		return &cuts[i]
+	}
+	return nil
+}
+
+func isSuspected(cut txn.Cut) bool { return cut.Suspected }
 
 func indexOf(cuts []txn.Cut, topic string, q txn.Queue) int {
 	return slices.IndexFunc(cuts, func(c txn.Cut) bool { return c.Topic == topic && c.Queue == q })

@@ -23,7 +23,10 @@ type groupWorld struct {
 	noRewind []string
 	refusals map[string]string // by the way of the move
 	inDoubt  bool
-	ordered  bool
+
+	// onLook gets the time since the restart, whenever the broker is asked for the group.
+	onLook     func(age time.Duration)
+	resetWaits bool // an operator has reset the group
 
 	isAudited bool
 	moves     []string
@@ -44,6 +47,13 @@ func (w *groupWorld) show(offset int64, consumers ...string) {
 	w.group = txn.GroupOffset{Group: "g", Offset: &offset, Consumers: consumers}
 }
 
+// setShared says whether the messages so far are from another producer.
+func (w *groupWorld) setShared(shared bool) {
+	for i := range w.queue {
+		w.queue[i].Own = !shared
+	}
+}
+
 func (w *groupWorld) newReconciler() *Reconciler {
 	ports := Ports{Store: w, Logs: w, Consumers: w, Evidence: w, Wake: func() {}}
 	return NewReconciler(ports, Config{}, txn.DefaultTiming())
@@ -57,6 +67,7 @@ func (w *groupWorld) lose(messages int) time.Duration {
 	if _, err := w.newReconciler().Repair(w.t.Context(), w.known); err != nil {
 		w.t.Fatal(err)
 	}
+	w.onLook = nil
 	w.queue = append(w.queue, slices.Repeat([]txn.Queued{{At: time.Now()}}, 100)...)
 
 	return time.Since(w.known.NoticedAt)
@@ -95,14 +106,23 @@ func (*groupWorld) AllQueues(context.Context, string) ([]txn.Queue, error) {
 }
 
 func (w *groupWorld) Unsettled(context.Context, string, time.Time) ([]txn.Unsettled, error) {
-	return []txn.Unsettled{{Topic: "t", InDoubt: w.inDoubt, Ordered: w.ordered}}, nil
+	return []txn.Unsettled{{Topic: "t", InDoubt: w.inDoubt}}, nil
 }
 
 func (w *groupWorld) GroupOffsets(_ context.Context, topic string, _ txn.Queue) ([]txn.GroupOffset, error) {
 	if topic == "other" {
 		return []txn.GroupOffset{{Group: "bystander", Offset: new(int64(len(w.queue)))}}, nil
 	}
+
+	if w.onLook != nil {
+		w.onLook(time.Since(w.known.NoticedAt))
+	}
 	return []txn.GroupOffset{w.group}, nil
+}
+
+func (w *groupWorld) TopicGroups(ctx context.Context, topic, _ string) (txn.TopicGroups, error) {
+	groups, err := w.GroupOffsets(ctx, topic, txn.Queue{})
+	return txn.TopicGroups{Exist: true, MayBeAhead: *groups[0].Offset > int64(len(w.queue))}, err
 }
 
 func (w *groupWorld) AuditRewind(_ context.Context, _, _ string, rewind func() bool) error {
@@ -118,6 +138,9 @@ func (w *groupWorld) Rewind(_ context.Context, _ *txn.Cut, group string, offset 
 }
 
 func (w *groupWorld) StoreOffset(_ context.Context, _ *txn.Cut, group string, offset int64) (string, error) {
+	if w.resetWaits {
+		return "", txn.ErrResetWaits
+	}
 	return w.move("lower", group, offset), nil
 }
 
@@ -201,18 +224,143 @@ func TestLateConsumerMovesItsGroup(t *testing.T) {
 	})
 }
 
+// TestDeploymentEndsItsMoves: new consumers do not prolong the time in which they move
+// their group.
+func TestDeploymentEndsItsMoves(t *testing.T) {
+	withGroup(t, func(w *groupWorld) {
+		w.show(3590, "old")
+		w.lose(10)
+		w.show(3650, "old")
+		w.review(10 * time.Second)
+
+		for _, want := range [][]string{{reset}, {reset}, nil, nil} {
+			w.show(3650, fmt.Sprint("started at ", time.Now()))
+			w.review(20 * time.Second)
+			w.assertMoves(want...)
+		}
+	})
+}
+
+// TestRefilledQueueNeedsNoMove: an old position is right again in such a queue.
+func TestRefilledQueueNeedsNoMove(t *testing.T) {
+	withGroup(t, func(w *groupWorld) {
+		w.setShared(false)
+		w.show(3590, "first")
+		w.lose(10)
+		w.show(3650, "first")
+		w.review(groupsInterval)
+
+		w.show(3650, "first", "second")
+		w.review(time.Minute)
+		w.assertMoves()
+	})
+}
+
+// TestReturningConsumersRepeatNoBacklog: each move of consumers that return within the
+// timeout comes before the first new message.
+func TestReturningConsumersRepeatNoBacklog(t *testing.T) {
+	type step struct {
+		age       time.Duration
+		offset    int64
+		consumers []string
+	}
+
+	for name, tc := range map[string]struct {
+		steps []step
+		moves []string
+		hold  time.Duration
+	}{
+		"one after the other": {
+			steps: []step{{0, 3600, nil}, {16, 3600, []string{"a"}}, {30, 3600, []string{"a", "b"}}},
+			moves: []string{lowered, reset, reset},
+			hold:  42 * time.Second,
+		},
+		"with an old position again": {
+			steps: []step{{0, 3600, []string{"a"}}, {35, 3600, []string{"a"}}},
+			moves: []string{reset, reset},
+			hold:  47 * time.Second,
+		},
+		"beyond the saved offset": {
+			steps: []step{{0, 3500, nil}, {20, 3600, []string{"a"}}},
+			moves: []string{reset},
+			hold:  40 * time.Second,
+		},
+		"corrected before its first report": {
+			steps: []step{{0, 3585, nil}, {20, 3590, []string{"a"}}},
+			moves: []string{"reset g to 3585"},
+			hold:  40 * time.Second,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withGroup(t, func(w *groupWorld) {
+				w.onLook = func(age time.Duration) {
+					if len(tc.steps) > 0 && age >= tc.steps[0].age*time.Second {
+						w.show(tc.steps[0].offset, tc.steps[0].consumers...)
+						tc.steps = tc.steps[1:]
+					}
+				}
+
+				if got := w.lose(10).Truncate(time.Second); got != tc.hold {
+					t.Errorf("got a hold of %s, want %s", got, tc.hold)
+				}
+				w.assertMoves(tc.moves...)
+
+				w.show(3690, w.group.Consumers...)
+				w.review(time.Minute)
+				w.assertMoves()
+			})
+		})
+	}
+}
+
+// TestSettledGroupSurvivesRestart: its consumers are the same after the next restart.
+func TestSettledGroupSurvivesRestart(t *testing.T) {
+	withGroup(t, func(w *groupWorld) {
+		w.show(3590, "a")
+		w.lose(10)
+
+		w.known.Run = "third"
+		w.show(3590)
+		w.review(4 * time.Second)
+		w.show(3690, "a")
+		w.review(10 * time.Second)
+		w.assertMoves()
+
+		w.show(3690, "a", "late")
+		w.review(10 * time.Second)
+		w.assertMoves(reset, reset)
+	})
+}
+
 func TestGroupBehindProxyMovesInEachRun(t *testing.T) {
 	withGroup(t, func(w *groupWorld) {
 		w.show(3590)
 		w.lose(10)
 
 		w.show(3600)
-		w.review(20 * time.Second)
-		w.assertMoves(lowered, reset)
+		w.review(6 * time.Second)
+		w.assertMoves(lowered, lowered, reset)
 
 		w.known.Run = "third"
 		w.review(20 * time.Second)
-		w.assertMoves(lowered, reset)
+		w.assertMoves(lowered, lowered, reset)
+	})
+}
+
+func TestOperatorHasTheLastWord(t *testing.T) {
+	withGroup(t, func(w *groupWorld) {
+		w.show(3600)
+		w.lose(10)
+		w.assertMoves(lowered)
+
+		w.resetWaits = true
+		w.show(3650)
+		w.review(10 * time.Second)
+
+		w.resetWaits = false
+		w.show(3660, "started later")
+		w.review(time.Minute)
+		w.assertMoves()
 	})
 }
 
@@ -276,22 +424,18 @@ func TestImmovableGroupIsNamed(t *testing.T) {
 
 func TestHoldWaitsForConsumers(t *testing.T) {
 	for name, tc := range map[string]struct {
-		shared, inDoubt, ordered bool
-		consumers                []string
-		want                     time.Duration
+		shared, inDoubt bool
+		consumers       []string
+		want            time.Duration
 	}{
-		"refilled":              {ordered: true, want: 5 * time.Second},
-		"unordered":             {inDoubt: true, want: 5 * time.Second},
-		"ordered and connected": {inDoubt: true, ordered: true, consumers: []string{"a"}, want: 10 * time.Second},
-		"ordered and absent":    {inDoubt: true, ordered: true, want: 40 * time.Second},
-		"another producer":      {shared: true, consumers: []string{"a"}, want: 40 * time.Second},
+		"refilled":            {consumers: []string{"a"}, want: 10 * time.Second},
+		"refilled and absent": {want: 40 * time.Second},
+		"in doubt":            {inDoubt: true, consumers: []string{"a"}, want: 40 * time.Second},
+		"another producer":    {shared: true, consumers: []string{"a"}, want: 40 * time.Second},
 	} {
 		withGroup(t, func(w *groupWorld) {
-			for i := range w.queue {
-				w.queue[i].Own = !tc.shared
-			}
+			w.setShared(tc.shared)
 			w.inDoubt = tc.inDoubt
-			w.ordered = tc.ordered
 			w.show(3600, tc.consumers...)
 
 			if got := w.lose(10).Round(5 * time.Second); got != tc.want {

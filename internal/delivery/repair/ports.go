@@ -2,8 +2,8 @@
 // and has them sent again.
 //
 // The [Watch] notices when a broker may have lost messages (watch.go), holds
-// other messages back, and resends the lost ones first (hold.go). Behind a proxy
-// nothing can be repaired, and the Watch is nil.
+// other messages back, and resends the lost ones first (hold.go, partial.go).
+// Behind a proxy nothing can be repaired, and the Watch is nil.
 //
 // The [Reconciler] compares delivered rows with the brokers' queues, and makes
 // the rows of missing messages pending again.
@@ -11,8 +11,8 @@
 //
 //   - Repair runs after a broker has started again, and first finds out how far
 //     back the loss goes (repair.go, seal.go). It also keeps consumer groups
-//     from skipping messages (reconnect.go, watched.go, rewind.go), and Review
-//     finishes its open work later (review.go);
+//     from skipping messages (suspects.go, reconnect.go, watched.go, rewind.go),
+//     and Review finishes its open work later (review.go);
 //   - Reconcile compares a span of time for an operator (reconcile.go), and
 //     finds messages without a row (surplus.go);
 //   - Restore compares one row.
@@ -174,12 +174,16 @@ type Consumers interface {
 	// broker refuses to list the groups, the result is one group without a
 	// name.
 	GroupOffsets(ctx context.Context, topic string, q txn.Queue) ([]txn.GroupOffset, error)
+	// TopicGroups sums up the groups in all of the topic's queues on the broker. Its
+	// cost does not depend on the number of queues.
+	TopicGroups(ctx context.Context, topic, broker string) (txn.TopicGroups, error)
 	// Rewind sets a group's offset in the queue of the cut, and makes its
 	// running consumer follow. refusal says why that is impossible. After an
 	// error, a retry may succeed.
 	Rewind(ctx context.Context, cut *txn.Cut, group string, offset int64) (refusal string, err error)
 	// StoreOffset is like Rewind, but changes only the offset at which the group
-	// starts. A running consumer overwrites that offset.
+	// starts. A running consumer overwrites that offset. StoreOffset returns
+	// txn.ErrResetWaits if the broker keeps the offset of a reset instead.
 	StoreOffset(ctx context.Context, cut *txn.Cut, group string, offset int64) (refusal string, err error)
 	// RewindCommand returns the shell command with which an operator does what
 	// Rewind does.

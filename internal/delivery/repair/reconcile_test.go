@@ -168,6 +168,10 @@ func (*world) GroupOffsets(context.Context, string, txn.Queue) ([]txn.GroupOffse
 	return nil, nil
 }
 
+func (*world) TopicGroups(context.Context, string, string) (txn.TopicGroups, error) {
+	return txn.TopicGroups{}, nil
+}
+
 func (*world) AllQueues(context.Context, string) ([]txn.Queue, error) { return nil, nil }
 
 func (*world) AllTopics(context.Context) (all, noRewind []string, err error) { return nil, nil, nil }

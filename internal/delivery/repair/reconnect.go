@@ -12,15 +12,21 @@ import (
 
 // This file keeps the hold while consumers reconnect. A consumer that pulls during
 // the hold skips no message of the service, because the broker moves it back to
-// the end of the queue.
+// the end of the queue. That costs no repeats. A consumer that comes later needs a
+// reset, which repeats the whole backlog that has followed the cut.
 
 const (
 	// reconnectTimeout is how long consumers can take to pull again. Their routes,
 	// their heartbeats, and their pulls that hang are renewed every 30 s.
 	reconnectTimeout = 40 * time.Second
 
-	// maxGroupsWait also leaves the last consumer the time to report its offset.
-	maxGroupsWait = reconnectTimeout + 2*reportInterval
+	// quietTime is how long an old position can stay unseen. rocketmq-client-go keeps
+	// its position for 10 s after the broker has corrected it. The broker has saved the
+	// group's offset after that time, too.
+	quietTime = 2*reportInterval + groupsInterval
+
+	// maxGroupsWait also leaves the last consumer the time to become quiet.
+	maxGroupsWait = time.Minute
 )
 
 // protectGroups looks at the consumer groups while the broker's messages are
@@ -43,7 +49,15 @@ func (p *repair) protectGroups(ctx context.Context) error {
 	if err := p.awaitReports(ctx); err != nil {
 		return err
 	}
-	cuts, err := p.findCuts(ctx, p.allPlaces())
+	unsettled, err := p.reconciler.ports.Store.Unsettled(ctx, p.known.Name, p.known.NoticedAt)
+	if err != nil {
+		return err
+	}
+	places, err := p.suspects(ctx, losses, unsettled)
+	if err != nil {
+		return err
+	}
+	cuts, err := p.findCuts(ctx, places, unsettled)
 	if err != nil {
 		return err
 	}
@@ -64,17 +78,6 @@ func (p *repair) protectGroups(ctx context.Context) error {
 func (p *repair) isUnfinished(l txn.Loss) bool {
 	return l.Missing+int64(len(l.Cuts)) > 0 &&
 		(l.NoticedAt.After(p.known.SeenAt) || l.NoticedAt.Equal(p.known.NoticedAt))
-}
-
-// hasGroups reports whether the broker knows a consumer group of any topic of
-// the service.
-func (p *repair) hasGroups(ctx context.Context) (bool, error) {
-	firstQueues := slices.CompactFunc(p.allPlaces(), func(a, b place) bool { return a.topic == b.topic })
-	groups, err := gather(ctx, firstQueues, func(ctx context.Context, q place) ([]txn.GroupOffset, error) {
-		return p.reconciler.ports.Consumers.GroupOffsets(ctx, q.topic, q.Queue)
-	})
-
-	return len(groups) > 0, err
 }
 
 // awaitReports gives running consumers the time to pull or to report their
@@ -143,6 +146,13 @@ func (p *repair) lookAtGroups(ctx context.Context, rewinds *rewinder, cuts []*cu
 		return nil
 	}
 
+	// The other topics wait for the first cuts, so those are stored before any move.
+	if len(rewinds.loss.Cuts) == 0 {
+		rewinds.addCuts(cuts)
+		rewinds.addSuspects(cuts)
+		return nil
+	}
+
 	groups, err := p.survey(ctx, cuts)
 	if err != nil {
 		return err
@@ -161,28 +171,43 @@ func (p *repair) lookAtGroups(ctx context.Context, rewinds *rewinder, cuts []*cu
 
 // awaits reports whether the hold has to wait for a group.
 //
-// A later rewind brings skipped messages out of order. So a queue with ordered
-// messages waits for groups that are not connected. With another producer, a
-// consumer can skip many messages, and a connected group may lack some of its
-// consumers. So such a queue waits for the whole timeout.
+// The broker does not say whether a group lacks some of its consumers, so the hold
+// lasts for the whole timeout. Only a refilled queue needs no more than one consumer,
+// because an old position is right again there.
 func (r *rewinder) awaits(at position) bool {
 	age := r.since(r.loss.NoticedAt)
-	if at.cut.Refilled || age > maxGroupsWait {
+
+	switch {
+	case age > maxGroupsWait:
 		return false
+	case !at.isConnected():
+		return age < reconnectTimeout
+	case age < reconnectTimeout && !at.cut.Refilled:
+		return true
+	default:
+		return at.provesLoss() || !r.isQuiet(at)
 	}
+}
 
-	if !at.isConnected() {
-		return age < reconnectTimeout && (at.cut.shared || at.cut.ordered)
-	}
-
+// isQuiet reports whether the group's consumers have had the time to show an old
+// position.
+func (r *rewinder) isQuiet(at position) bool {
 	w := r.watched(at)
-	hasJustJoined := w != nil && r.since(w.JoinedAt) < reportInterval
-	return hasJustJoined || at.provesLoss() || at.cut.shared && age < reconnectTimeout
+
+	switch {
+	case w == nil:
+		return true
+	case at.cut.Refilled:
+		return r.since(w.DisturbedAt) >= reportInterval
+	default:
+		return r.since(w.DisturbedAt) >= quietTime
+	}
 }
 
 // endWait notes that messages will follow the cuts from now on. It names the groups
 // that are still ahead and cannot be moved.
 func (r *rewinder) endWait(groups []position) {
+	r.loss.Cuts = slices.DeleteFunc(r.loss.Cuts, isSuspected)
 	for i := range r.loss.Cuts {
 		r.loss.Cuts[i].Held = false
 	}
@@ -194,9 +219,13 @@ func (r *rewinder) endWait(groups []position) {
 		}
 
 		isCorrected := at.Offset != nil && at.isConnected() && !at.provesLoss()
+		owesNothing := w.Target == at.cut.Offset || w.ResetsLeft == 0
 		switch {
-		case isCorrected && w.Target == at.cut.Offset:
+		case isCorrected && owesNothing:
 			w.ResetsLeft = 0
+			w.Settled = r.isQuiet(at)
+			w.PassedAt = r.comparison.now()
+			w.PassedTo = w.Cut
 		case w.Refusal != "" && needsMove(w, at):
 			r.leaveToOperator(at)
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -87,11 +88,13 @@ func advice(l *txn.Loss) string {
 		"and with --repair --reason TEXT it sends them again"
 }
 
-// followLosses reads the losses now and then, and often during a repair.
+// followLosses reads the losses now and then, and often during a comparison or a
+// repair.
 func (w *Watch) followLosses(ctx context.Context) {
 	w.mu.RLock()
 	repairing := slices.ContainsFunc(w.losses, func(l txn.Loss) bool { return l.State == txn.LossRepairing })
-	due := len(w.losses) > 0 || time.Since(w.lossesReadAt) >= heartbeatInterval
+	compared := w.comparedBrokers()
+	due := len(w.losses)+len(compared) > 0 || time.Since(w.lossesReadAt) >= heartbeatInterval
 	w.mu.RUnlock()
 
 	if repairing {
@@ -101,6 +104,12 @@ func (w *Watch) followLosses(ctx context.Context) {
 	}
 	if due {
 		w.readLosses(ctx)
+	}
+
+	for _, b := range compared {
+		if err := w.releaseWholeTopics(ctx, b); err != nil {
+			w.log.DebugContext(ctx, "failed to release the topics without a loss", "broker", b.name, "error", err)
+		}
 	}
 }
 
@@ -184,7 +193,12 @@ func (w *Watch) Degraded() map[string]string {
 
 	reasons := make(map[string]string)
 	for name, b := range w.brokers {
-		if b.reason != "" && w.logs.Connection(name) != 0 {
+		switch {
+		case b.reason == "" || w.logs.Connection(name) == 0:
+		case len(b.partial.topics) > 0 && b.reason == comparingReason:
+			reasons[name] = "the broker has lost messages; new messages of these topics wait until " +
+				"their consumers have reconnected: " + strings.Join(b.partial.topics, ", ")
+		default:
 			reasons[name] = b.reason
 		}
 	}

@@ -92,7 +92,11 @@ func (r *rewinder) retryUnreadable(ctx context.Context) error {
 
 	if loss.Missing > 0 {
 		retried := slices.DeleteFunc(p.allPlaces(), func(q place) bool { return !isAmong(loss.Unreadable, q) })
-		cuts, err := p.findCuts(ctx, retried)
+		unsettled, err := r.reconciler.ports.Store.Unsettled(ctx, loss.Broker, loss.NoticedAt)
+		if err != nil {
+			return err
+		}
+		cuts, err := p.findCuts(ctx, retried, unsettled)
 		if err != nil {
 			return err
 		}
@@ -185,7 +189,9 @@ func (r *rewinder) openCuts(ctx context.Context) ([]*cutQueue, error) {
 		return nil, err
 	}
 	newer := slices.DeleteFunc(others, func(l txn.Loss) bool { return !l.NoticedAt.After(loss.NoticedAt) })
-	loss.Cuts = slices.DeleteFunc(loss.Cuts, func(cut txn.Cut) bool { return newestCut(newer, &cut) != nil })
+	loss.Cuts = slices.DeleteFunc(loss.Cuts, func(cut txn.Cut) bool {
+		return cut.Suspected || newestCut(newer, &cut) != nil
+	})
 
 	cuts := make([]*cutQueue, len(loss.Cuts))
 	for i := range loss.Cuts {

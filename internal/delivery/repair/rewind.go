@@ -33,6 +33,7 @@ type rewinder struct {
 
 	loss    *txn.Loss
 	session Session
+	hidden  map[string]bool // see hiddenGroups
 }
 
 // since is never negative, so that a clock that was set back prolongs no wait.
@@ -51,8 +52,21 @@ func (r *rewinder) addCuts(cuts []*cutQueue) {
 		switch i := indexOf(r.loss.Cuts, cut.Topic, cut.Queue); {
 		case i < 0 && (cut.lost || cut.Unproven):
 			r.loss.Cuts = append(r.loss.Cuts, cut.Cut)
-		case i >= 0 && !cut.Refilled:
-			r.loss.Cuts[i].Refilled = false
+		case i >= 0:
+			stored := &r.loss.Cuts[i]
+			stored.Refilled = stored.Refilled && cut.Refilled
+			stored.Suspected = stored.Suspected && !cut.lost
+		}
+	}
+}
+
+// addSuspects stores the cuts of the other queues that may have lost messages.
+func (r *rewinder) addSuspects(cuts []*cutQueue) {
+	for _, cut := range cuts {
+		if cut.inDoubt && !cut.lost {
+			suspect := cut.Cut
+			suspect.Suspected = true
+			r.loss.Cuts = append(r.loss.Cuts, suspect)
 		}
 	}
 }
@@ -67,6 +81,7 @@ func (r *rewinder) follow(ctx context.Context, groups []position) error {
 		return err
 	}
 
+	r.hidden = r.hiddenGroups()
 	byGroup := make(map[string][]position)
 	for _, at := range groups {
 		if !r.observe(at) {
@@ -141,6 +156,11 @@ func (r *rewinder) moveAll(ctx context.Context, queues []position) (bool, error)
 		}
 
 		refusal, err := r.move(ctx, at)
+		if errors.Is(err, txn.ErrResetWaits) { // an operator has chosen the group's offset
+			all = false
+			r.stopWatching(at)
+			continue
+		}
 		if err != nil {
 			return false, err
 		}
@@ -162,15 +182,26 @@ func (r *rewinder) moveAll(ctx context.Context, queues []position) (bool, error)
 }
 
 // move prefers to lower the offset of a stopped group, because a reset would wait
-// in the broker, and override a later seek.
+// in the broker, and override a later seek. It returns txn.ErrResetWaits if an
+// operator has reset a stopped group to an offset beyond the cut.
 func (r *rewinder) move(ctx context.Context, at position) (refusal string, err error) {
-	if r.isRunning(at) {
+	w := r.watched(at)
+	if at.isConnected() || at.offset() <= w.Cut {
 		return r.reset(ctx, at)
 	}
 
+	// The broker tells of an operator's reset only when it gets an offset to store.
+	hasOverwritten := r.since(w.LoweredAt) < 3*reportInterval
 	refusal, err = r.lower(ctx, at)
-	if err != nil || refusal == "" {
-		return refusal, err
+
+	switch {
+	case err != nil:
+		return "", err
+	case hasOverwritten || r.hidden[at.Group]:
+		w.Hidden = true
+		return r.reset(ctx, at)
+	case refusal == "":
+		return "", nil
 	}
 
 	// Access control 1.0 demands a right for storing an offset, and none for a reset.

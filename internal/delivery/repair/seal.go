@@ -106,7 +106,7 @@ func (w *Watch) sealLog(ctx context.Context, broker string, b *watchedBroker) er
 	w.courier.RollBack(ctx, half)
 
 	// After a reconnect, the seal may follow a loss that is not repaired yet.
-	if w.holds.InOrder(broker, began) {
+	if w.holds.InOrder(txn.Group{Broker: broker}, began) {
 		w.reconciler.seals.put(broker, seal{half: half, topic: topic, at: now, sentAt: began})
 	}
 

@@ -1,7 +1,6 @@
 package repair
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -40,8 +39,8 @@ const (
 // Each new connection may lead to another run of the broker. The replica that
 // stores that run first compares the recent deliveries with the queues, and
 // resends the lost messages. Until that is done, all replicas hold their other
-// messages, because those would take offsets that consumers have passed. A nil
-// Watch does nothing.
+// messages, because those would take offsets that consumers have passed. Topics
+// that have lost nothing go on earlier. A nil Watch does nothing.
 type Watch struct {
 	store     Store
 	logs      Logs
@@ -85,6 +84,10 @@ type watchedBroker struct {
 	reconnected  bool      // this replica has had another connection before
 	failingSince time.Time // of the tries to compare; zero: the last one has not failed
 
+	// The mutex guards these fields, which releaseWholeTopics writes outside of the steps.
+	partial      partialHold // zero: all topics wait, or none
+	partialUntil time.Time   // no message has passed a partial hold later
+
 	sealRefusedOn atomic.Uint64 // a connection; sealLog writes it outside of the steps
 }
 
@@ -119,6 +122,7 @@ func (w *Watch) hold(b *watchedBroker, connection uint64, reason string) {
 	b.connection = connection
 	b.released = false
 	b.reason = reason
+	b.partial = partialHold{}
 	w.holds.Hold(b.name, connection)
 }
 
@@ -210,7 +214,9 @@ func (w *Watch) follow(ctx context.Context, name string, b *watchedBroker) error
 		return w.endHold(ctx, b)
 	}
 
-	w.hold(b, b.connection, cmp.Or(b.reason, comparingReason))
+	if b.reason == "" { // otherwise the hold exists, and may have become partial
+		w.hold(b, b.connection, comparingReason)
+	}
 	if time.Now().Before(b.compareAt) {
 		return nil
 	}
@@ -263,7 +269,7 @@ func (w *Watch) recordRun(ctx context.Context, name string, b *watchedBroker, co
 
 	var otherRunLeftAt time.Time
 	if run.ID() != b.run {
-		otherRunLeftAt = b.answeredAt
+		w.withLock(func() { otherRunLeftAt = later(b.answeredAt, b.partialUntil) })
 	}
 
 	// Flush first, because the database refuses older marks once it knows the
@@ -310,6 +316,7 @@ func (w *Watch) endHold(ctx context.Context, b *watchedBroker) error {
 		w.holds.Release(b.name, b.connection)
 		b.released = true
 		b.reason = ""
+		b.partial = partialHold{}
 	})
 	w.wake()
 

@@ -10,11 +10,11 @@ import (
 // This file decides when a consumer group is moved. In a queue with a proven
 // loss, a group that is beyond the cut goes back. That happens again whenever the
 // broker gets another consumer of the group, because each consumer can bring a
-// position from before the loss.
+// position from before the loss. It ends when the group has read on for a while.
 
 const (
-	// settleTime is how long a group has to read on without a new consumer to count
-	// as safe. Its offsets are on the broker's disk by then.
+	// settleTime is how long a group reads on before new consumers no longer move it.
+	// They are far more likely to come from a deployment than from before the loss.
 	settleTime = 45 * time.Second
 
 	// maxPrefetch is how far a consumer pulls ahead of its offset by default.
@@ -23,12 +23,7 @@ const (
 
 // storedCut returns the loss's cut of the group's queue, or nil if that queue has
 // no proven loss.
-func (r *rewinder) storedCut(at position) *txn.Cut {
-	if i := indexOf(r.loss.Cuts, at.cut.Topic, at.cut.Queue); i >= 0 {
-		return &r.loss.Cuts[i]
-	}
-	return nil
-}
+func (r *rewinder) storedCut(at position) *txn.Cut { return provenCut(r.loss.Cuts, &at.cut.Cut) }
 
 // watched returns what the loss knows about a group, or nil if the group has to
 // be left alone. The next call may invalidate the pointer.
@@ -46,7 +41,7 @@ func (r *rewinder) watched(at position) *txn.WatchedGroup {
 
 	// A broker keeps resets only in memory, and saves offsets only now and then.
 	w := &cut.Watched[i]
-	if run := r.session.runID(); w.Run != run {
+	if run := r.session.runID(); w.Run != run && !w.Settled {
 		*w = txn.WatchedGroup{Group: w.Group, Cut: w.Cut, Target: w.Target, Run: run, ResetsLeft: 1}
 	}
 
@@ -61,30 +56,86 @@ func (r *rewinder) observe(at position) bool {
 	}
 	isHeld := r.storedCut(at).Held
 
-	isNew := func(id string) bool { return !slices.Contains(w.Consumers, id) }
-	if slices.ContainsFunc(at.Consumers, isNew) {
-		w.JoinedAt = r.comparison.now()
-		w.ResetsLeft = resetsFor(at, isHeld)
-	}
-	w.Consumers = at.Consumers
+	r.noteConsumers(w, at)
+	noteTarget(w, at)
 
-	// A slow consumer drops the messages that it has pulled when the broker moves it.
-	if behind := w.Cut - at.offset(); behind > 0 && behind < maxPrefetch {
-		w.Target = at.offset()
-	}
-
-	mustMove := needsMove(w, at)
+	mustMove := needsMove(w, at) || isHeld && r.needsEarlyMove(w, at)
 	switch {
-	case mustMove || isHeld || at.offset() <= w.Cut:
-		w.PassedAt = time.Time{}
-	case w.PassedAt.IsZero():
-		w.PassedAt = r.comparison.now()
-		w.PassedTo = at.offset()
-	case r.since(w.PassedAt) > settleTime:
-		r.stopWatching(at)
+	case at.provesLoss(), mustMove && !isHeld:
+		r.disturb(w)
+	case !isHeld && at.offset() > w.Cut:
+		r.noteProgress(w, at)
 	}
 
 	return mustMove
+}
+
+// noteConsumers gives a group its resets if a consumer has joined in time.
+func (r *rewinder) noteConsumers(w *txn.WatchedGroup, at position) {
+	isNew := func(id string) bool { return !slices.Contains(w.Consumers, id) }
+	if slices.ContainsFunc(at.Consumers, isNew) && !r.hasReadOn(w, at) {
+		r.disturb(w)
+		w.ResetsLeft = resetsFor(at, r.storedCut(at).Held)
+	}
+
+	if !w.Settled { // the consumers of a settled group may come and go
+		w.Consumers = at.Consumers
+	}
+}
+
+// noteTarget follows a slow consumer, which drops the messages that it has pulled when
+// the broker moves it. The offset may also be an old one from the broker's disk.
+func noteTarget(w *txn.WatchedGroup, at position) {
+	switch behind := w.Cut - at.offset(); {
+	case behind > 0 && behind < maxPrefetch:
+		w.Target = at.offset()
+	case at.provesLoss() && w.Cut == at.cut.Offset: // it has consumed all that has survived
+		w.Target = w.Cut
+	}
+}
+
+func (r *rewinder) disturb(w *txn.WatchedGroup) {
+	w.Run = r.session.runID()
+	w.DisturbedAt = r.comparison.now()
+	w.Settled = false
+}
+
+// noteProgress notes a group that is beyond the cut, and needs no move.
+func (r *rewinder) noteProgress(w *txn.WatchedGroup, at position) {
+	if w.PassedAt.IsZero() {
+		w.PassedAt = r.comparison.now()
+	}
+	if w.PassedTo <= w.Cut {
+		w.PassedTo = at.offset()
+	}
+
+	w.Settled = w.Settled || r.since(w.DisturbedAt) >= quietTime
+	if w.Settled && r.hasReadOn(w, at) {
+		r.stopWatching(at)
+	}
+}
+
+// hasReadOn reports whether new consumers no longer move the group.
+func (r *rewinder) hasReadOn(w *txn.WatchedGroup, at position) bool {
+	if w.PassedAt.IsZero() || w.PassedTo <= w.Cut {
+		return false
+	}
+
+	isRefilled := r.storedCut(at).Refilled && w.Cut == at.cut.Offset
+	return r.since(w.PassedAt) > settleTime || isRefilled && w.Settled
+}
+
+// needsEarlyMove reports whether a running group at the cut would be moved as soon as it
+// reads on. During the hold, that move repeats no backlog.
+func (r *rewinder) needsEarlyMove(w *txn.WatchedGroup, at position) bool {
+	if w.ResetsLeft == 0 || at.offset() != w.Cut {
+		return false
+	}
+	if at.isConnected() {
+		return w.Target < at.cut.Offset
+	}
+
+	return r.hidden[at.Group]
 }
 
 func needsMove(w *txn.WatchedGroup, at position) bool {
@@ -112,10 +163,19 @@ func resetsFor(at position, isHeld bool) int {
 	return resets
 }
 
-// isRunning reports whether a consumer has the group's position in memory. Behind a
-// proxy, a consumer shows only by overwriting a lowered offset.
-func (r *rewinder) isRunning(at position) bool {
-	return at.isConnected() || r.since(r.watched(at).LoweredAt) < 3*reportInterval
+// hiddenGroups returns the groups that run although the broker does not see them. Behind
+// a proxy, a consumer shows only by overwriting a lowered offset, in any of its queues.
+func (r *rewinder) hiddenGroups() map[string]bool {
+	hidden := make(map[string]bool)
+	for _, cut := range r.loss.Cuts {
+		for _, w := range cut.Watched {
+			if w.Hidden && w.Run == r.session.runID() {
+				hidden[w.Group] = true
+			}
+		}
+	}
+
+	return hidden
 }
 
 func (r *rewinder) stopWatching(at position) {
@@ -124,7 +184,7 @@ func (r *rewinder) stopWatching(at position) {
 	cut.Watched = slices.DeleteFunc(cut.Watched, func(w txn.WatchedGroup) bool { return w.Group == at.Group })
 }
 
-// inherit lets cuts take over the groups that are still watched at the last cut of
+// inherit lets cuts take over the groups that are not settled at the last cut of
 // the same queue. The losses are sorted, newest first.
 func inherit(cuts []*cutQueue, losses []txn.Loss) {
 	for _, cut := range cuts {
@@ -139,11 +199,7 @@ func inherit(cuts []*cutQueue, losses []txn.Loss) {
 		}
 
 		for _, w := range last.Watched {
-			if !w.PassedAt.IsZero() { // the broker may not have saved that progress
-				w.Cut = w.PassedTo
-				w.Target = w.PassedTo
-			}
-			if w.Target < cut.Offset {
+			if !w.Settled && w.Target < cut.Offset {
 				cut.Watched = append(cut.Watched,
 					txn.WatchedGroup{Group: w.Group, Cut: min(w.Cut, cut.Offset), Target: w.Target})
 			}
@@ -151,11 +207,11 @@ func inherit(cuts []*cutQueue, losses []txn.Loss) {
 	}
 }
 
-// newestCut returns the first cut of the same queue among the losses, or nil.
+// newestCut returns the first proven cut of the same queue among the losses, or nil.
 func newestCut(losses []txn.Loss, of *txn.Cut) *txn.Cut {
 	for n := range losses {
-		if i := indexOf(losses[n].Cuts, of.Topic, of.Queue); i >= 0 {
-			return &losses[n].Cuts[i]
+		if cut := provenCut(losses[n].Cuts, of); cut != nil {
+			return cut
 		}
 	}
 	return nil

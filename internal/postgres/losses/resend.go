@@ -126,17 +126,17 @@ func (r *Repairs) ResentIDs(ctx context.Context, broker string, noticedAt time.T
 // unsettled leaves out the rows that were certainly not sent; see txn.Claim.IsInDoubt.
 // It does not read a large backlog to its end, and doubts all queues then.
 const unsettled = `WITH pending AS MATERIALIZED (
-		SELECT broker, topic, queue_id, ordered, decided_at, resent_at IS NOT NULL AS lost,
+		SELECT broker, topic, queue_id, decided_at, resent_at IS NOT NULL AS lost,
 			(resent_at < $2 OR NOT outbox OR attempts > 0) IS TRUE AS in_doubt
 		FROM txsvc.transactions
 		WHERE delivery = 'pending' AND ordered = ANY ('{f,t}')
 			AND outbox = ANY ('{f,t}') AND lease_until < 'infinity' LIMIT 100000)
-	SELECT topic, queue_id, in_doubt, lost, ordered FROM pending
+	SELECT topic, queue_id, in_doubt, lost FROM pending
 	WHERE broker = $1 AND decided_at < $2 AND (in_doubt OR lost)
 	UNION
-	SELECT topic COLLATE "default", -1, true, false, topic IN (SELECT name FROM txsvc.topics WHERE ordered)
+	SELECT topic COLLATE "default", -1, true, false
 	FROM txsvc.senders WHERE places IS NOT NULL AND until < $2 + $3::interval
-	UNION SELECT '', -1, true, false, bool_or(ordered) FROM pending HAVING count(*) = 100000`
+	UNION SELECT '', -1, true, false FROM pending HAVING count(*) = 100000`
 
 // Unsettled returns the queues with pending messages that the broker has lost, or
 // that may have been sent to it before a time.

@@ -2,8 +2,12 @@ package remoting
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
+	"regexp"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -38,6 +42,40 @@ func (r Reader) ConsumerOffset(ctx context.Context, broker, group, topic string,
 		Field{"consumerGroup", group}, Field{"setZeroIfNotFound", "false"})
 }
 
+// QueueProgress is a group's position in one queue.
+type QueueProgress struct {
+	Offset int64 `json:"consumerOffset"` // 0 if the group has none
+	End    int64 `json:"brokerOffset"`   // the broker reads it before the offset
+}
+
+// progressPattern finds the values of the reply's table. That table is no JSON,
+// because its keys are objects.
+var progressPattern = regexp.MustCompile(`\{[^{}]*"brokerOffset"\s*:[^{}]*\}`)
+
+// Progress returns the group's position in each queue that the topic has on the
+// broker, in no particular order.
+func (r Reader) Progress(ctx context.Context, broker, group, topic string) ([]QueueProgress, error) {
+	const op = "consumer offsets"
+	reply, err := r.client.callBroker(ctx, broker, &request{
+		op:     op,
+		code:   codeConsumeStats,
+		header: fieldList{{"consumerGroup", group}, {fieldTopic, topic}},
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	values := progressPattern.FindAll(reply.Body, -1)
+	queues := make([]QueueProgress, len(values))
+	for i, value := range values {
+		if err := json.Unmarshal(value, &queues[i]); err != nil {
+			return nil, fmt.Errorf("%s: %w", op, err)
+		}
+	}
+
+	return queues, nil
+}
+
 // SetConsumerOffset stores a group's offset in a queue, as a consumer does. It
 // pulls first, because that makes the broker create the group.
 func (a Admin) SetConsumerOffset(ctx context.Context, broker, group, topic string, queueID int, offset int64) error {
@@ -48,9 +86,13 @@ func (a Admin) SetConsumerOffset(ctx context.Context, broker, group, topic strin
 	return a.UpdateConsumerOffset(ctx, broker, group, topic, queueID, offset)
 }
 
+// ErrResetWaits means that the broker has ignored an offset, because a reset waits
+// for the group's next pull.
+var ErrResetWaits = errors.New("the broker keeps the offset of a reset")
+
 // UpdateConsumerOffset stores the offset of a group that exists.
 func (a Admin) UpdateConsumerOffset(ctx context.Context, broker, group, topic string, queueID int, offset int64) error {
-	_, err := a.client.callBroker(ctx, broker, &request{
+	reply, err := a.client.callBroker(ctx, broker, &request{
 		op:   "set consumer offset",
 		code: codeSetOffset,
 		header: fieldList{
@@ -60,6 +102,10 @@ func (a Admin) UpdateConsumerOffset(ctx context.Context, broker, group, topic st
 			{fieldTopic, topic},
 		},
 	})
+	if err == nil && strings.Contains(reply.Remark, "previously reset") {
+		return ErrResetWaits
+	}
+
 	return err
 }
 

@@ -21,6 +21,7 @@ const (
 	codeRoute            = 105
 	codeClusterInfo      = 106
 	codeGroupConnections = 203
+	codeConsumeStats     = 208
 	codeDeleteTopic      = 215
 	codeForgetTopic      = 216 // for name servers
 	codeResetOffset      = 222

@@ -369,9 +369,7 @@ func (c *Cluster) crash(b *broker, keptUntil time.Time) {
 	b.changes++
 	close(b.crashed)
 
-	for _, r := range b.readers {
-		r.crash()
-	}
+	b.crashReaders()
 	for _, entry := range b.halves {
 		if entry.done && entry.doneAt.After(keptUntil) {
 			entry.done = false

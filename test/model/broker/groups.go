@@ -14,16 +14,18 @@ const (
 	Running = "running" // stays up, and keeps its position in memory
 	Stopped = "stopped" // goes down with its broker, and returns at the end
 	Proxied = "proxied" // is like Running, but its pull hangs after a crash, and the broker never sees it online
+	Late    = "late"    // is like Running, but cannot reach a restarted broker until the hold is over
 )
 
 // Groups lists the model's consumer groups.
-var Groups = []string{Running, Stopped, Proxied}
+var Groups = []string{Running, Stopped, Proxied, Late}
 
 const (
 	pullInterval   = 200 * time.Millisecond
 	pullRetry      = 3 * time.Second  // after a failed pull
 	pullTimeout    = 30 * time.Second // of a pull that hangs
 	reportInterval = 5 * time.Second  // of a consumer's offset while its pull hangs
+	lateTime       = 55 * time.Second // from the last sight of a crashed broker
 	saveInterval   = 2 * time.Second  // of the broker's offsets
 )
 
@@ -39,6 +41,7 @@ type reader struct {
 
 	crashedAt  time.Time
 	reportedAt time.Time
+	sawDownAt  time.Time
 
 	reset   bool // the next pull sets the position to the offset
 	online  bool
@@ -76,11 +79,12 @@ func (c *Cluster) step(b *broker, r *reader) time.Duration {
 	defer c.mu.Unlock()
 
 	if b.down {
+		r.sawDownAt = time.Now()
 		return pullRetry
 	}
 
 	switch {
-	case r.stopped:
+	case r.stopped, r.group == Late && time.Since(r.sawDownAt) < lateTime:
 	case r.group == Proxied && time.Since(r.crashedAt) < pullTimeout:
 		r.report()
 	default:
@@ -128,6 +132,24 @@ func (r *reader) report() {
 	}
 }
 
+// crashReaders keeps the late group from being further than the stopped one. The
+// service has to see a loss to move a group, and the late group shows it nothing.
+func (b *broker) crashReaders() {
+	stoppedAt := make(map[txn.Queue]int64)
+	for _, r := range b.readers {
+		r.crash()
+		if r.group == Stopped {
+			stoppedAt[r.queue] = r.position
+		}
+	}
+
+	for _, r := range b.readers {
+		if r.group == Late {
+			r.position = min(r.position, stoppedAt[r.queue])
+		}
+	}
+}
+
 // crash drops what the broker has only in memory.
 func (r *reader) crash() {
 	if r.group == Stopped && !r.stopped { // it has stopped in time to have its offset saved
@@ -139,6 +161,7 @@ func (r *reader) crash() {
 		r.crashedAt = time.Now()
 	}
 
+	r.sawDownAt = time.Now()
 	r.offset = r.saved
 	r.reset = false
 	r.online = false
@@ -175,6 +198,17 @@ func (c *Client) GroupOffsets(ctx context.Context, _ string, q txn.Queue) ([]txn
 				group.Consumers = []string{"consumer"}
 			}
 			groups = append(groups, group)
+		}
+		return groups
+	})
+}
+
+// TopicGroups implements repair.Consumers.
+func (c *Client) TopicGroups(ctx context.Context, _, name string) (txn.TopicGroups, error) {
+	return ask(ctx, c, name, "groups of the topic", func(b *broker) (groups txn.TopicGroups) {
+		for _, r := range b.readers {
+			groups.Exist = true
+			groups.MayBeAhead = groups.MayBeAhead || r.offset > int64(len(b.queue(r.queue)))
 		}
 		return groups
 	})

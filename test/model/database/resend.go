@@ -118,7 +118,7 @@ func (s *Store) Doubt(ctx context.Context, ids []string) error {
 func (s *Store) Unsettled(ctx context.Context, broker string, before time.Time) ([]txn.Unsettled, error) {
 	return statement(ctx, s, "in doubt", broker, func() (list []txn.Unsettled) {
 		for _, r := range s.d.where((*Row).isExplicitPending) {
-			u := txn.Unsettled{Topic: r.Topic, QueueID: r.Route.Queue.ID, Lost: !r.ResentAt.IsZero(), Ordered: r.Ordered}
+			u := txn.Unsettled{Topic: r.Topic, QueueID: r.Route.Queue.ID, Lost: !r.ResentAt.IsZero()}
 			u.InDoubt = r.Attempts > 0 || !r.Outbox || u.Lost && r.ResentAt.Before(before)
 
 			if (u.InDoubt || u.Lost) && r.Route.Queue.Broker == broker && r.DecidedAt.Before(before) {
