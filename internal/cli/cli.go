@@ -95,6 +95,7 @@ type commands struct {
 type output struct {
 	stdout, stderr io.Writer
 	json           bool // print JSON instead of text
+	hasLogFormat   bool // the user has chosen a format for the log
 }
 
 // notify prints a remark to standard error.
@@ -145,7 +146,7 @@ func run(ctx context.Context, code server.Code, args []string, stdout, stderr io
 		return err
 	}
 
-	out := output{stdout: stdout, stderr: stderr, json: c.JSON}
+	out := output{stdout: stdout, stderr: stderr, json: c.JSON, hasLogFormat: hasLogFormat(command)}
 	for _, warning := range unknownVariableWarnings(parser.Model, os.Environ()) {
 		if command.Command() == "serve" {
 			c.Serve.Logger(stderr).WarnContext(ctx, "unknown environment variable", "variable", warning)

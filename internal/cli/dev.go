@@ -70,7 +70,7 @@ func (c *devCommand) Run(ctx context.Context, code server.Code, out output) (err
 		return err
 	}
 
-	log := c.Logger(out.stderr)
+	log := out.logger(c.Logging, out.stderr)
 	progress := func(step string) {
 		if out.json {
 			_ = writeJSON(out.stdout, map[string]string{"step": step})

@@ -174,7 +174,7 @@ func (c *reconcileCommand) compareDirectly(
 	}
 
 	settings := server.Settings{Code: code, Database: c.Database, Broker: c.Broker, Options: c.Options, File: file}
-	log := slog.New(slog.NewTextHandler(report.status, &slog.HandlerOptions{Level: slog.LevelError}))
+	log := slog.New(&plainHandler{w: report.status, level: slog.LevelError})
 	if account, err := user.Current(); err == nil {
 		q.By = account.Username
 	}

@@ -91,12 +91,12 @@ func (s *routeSource) destinations(
 
 // withTopics calls do with a client that can list the queues of topics.
 func (s *routeSource) withTopics(ctx context.Context, out output, do func(topicReader) error) error {
-	return withTopics(ctx, s.Cluster, s.Dir, "txsvc-route", s.Logger(out.stderr), do)
+	return withTopics(ctx, s.Cluster, s.Dir, "txsvc-route", out.logger(s.Logging, out.stderr), do)
 }
 
 // withAccepted opens the database, and calls do with its store of accepted queues.
 func (s *routeSource) withAccepted(ctx context.Context, out output, do func(*accepted.Lists) error) error {
-	db, err := server.OpenDatabase(ctx, s.DatabaseURL, txn.DefaultTiming(), s.Logger(out.stderr))
+	db, err := server.OpenDatabase(ctx, s.DatabaseURL, txn.DefaultTiming(), out.logger(s.Logging, out.stderr))
 	if err != nil {
 		return err
 	}

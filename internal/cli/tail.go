@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 
 	"github.com/txsvc/txsvc/internal/rocketmq"
 	"github.com/txsvc/txsvc/internal/server"
+	"github.com/txsvc/txsvc/internal/util/repeats"
 )
 
 type tailCommand struct {
@@ -29,7 +31,8 @@ func (c *tailCommand) Run(ctx context.Context, out output) error {
 		c.LogLevel = "warn" // keep the terminal quiet
 	}
 
-	return withClient(ctx, c.Cluster, c.Dir, "txsvc-tail", c.Logger(out.stderr), func(mq *rocketmq.Client) error {
+	log := slog.New(repeats.New(out.logger(c.Logging, out.stderr).Handler())) // all queues fail together
+	return withClient(ctx, c.Cluster, c.Dir, "txsvc-tail", log, func(mq *rocketmq.Client) error {
 		return c.print(ctx, mq, out)
 	})
 }

@@ -134,7 +134,7 @@ func (c *verifyCommand) publish(ctx context.Context, out output) (*verify.Publis
 		Count:    load.Count,
 		Duration: load.Duration,
 		Keys:     load.Keys,
-	}, verify.Options{Settle: c.Settle, Linger: c.Linger, Logger: c.Logger(out.stderr)})
+	}, verify.Options{Settle: c.Settle, Linger: c.Linger, Logger: out.logger(c.Logging, out.stderr)})
 }
 
 func (c *verifyCommand) run(ctx context.Context, out output) (*verify.Report, error) {
@@ -146,13 +146,10 @@ func (c *verifyCommand) run(ctx context.Context, out output) (*verify.Report, er
 		return nil, err
 	}
 
-	if c.LogFormat == "json" && !out.json {
-		c.LogFormat = "text" // easier to read in a terminal
-	}
-
 	status := out.progress()
 	defer status.done()
-	options := verify.Options{Journal: c.Journal, Settle: c.Settle, Linger: c.Linger, Logger: c.Logger(status)}
+	log := out.logger(c.Logging, status)
+	options := verify.Options{Journal: c.Journal, Settle: c.Settle, Linger: c.Linger, Logger: log}
 	run, loadErr, err := c.postLoad(ctx, stack, options, status)
 	if err != nil {
 		return nil, err

@@ -271,15 +271,20 @@ func IsLoopback(host string) bool {
 // Logging has the settings of the log, which goes to standard error.
 type Logging struct {
 	LogLevel  string `env:"TXSVC_LOG_LEVEL" default:"info" enum:"debug,info,warn,error" help:"Log level: debug, info, warn or error."`
-	LogFormat string `env:"TXSVC_LOG_FORMAT" default:"json" enum:"json,text" help:"Log format: json or text."`
+	LogFormat string `env:"TXSVC_LOG_FORMAT" default:"json" enum:"json,text" help:"Log format: json or text. Unless it is set, commands other than serve print plain sentences."`
+}
+
+// Level returns the lowest level that is logged.
+func (l Logging) Level() slog.Level {
+	var level slog.Level
+	_ = level.UnmarshalText([]byte(strings.ToUpper(l.LogLevel))) // the command line accepts only valid levels
+
+	return level
 }
 
 // Logger returns the command's logger.
 func (l Logging) Logger(w io.Writer) *slog.Logger {
-	var level slog.Level
-	_ = level.UnmarshalText([]byte(strings.ToUpper(l.LogLevel))) // the command line accepts only valid levels
-
-	options := &slog.HandlerOptions{Level: level}
+	options := &slog.HandlerOptions{Level: l.Level()}
 	if l.LogFormat == "text" {
 		return slog.New(slog.NewTextHandler(w, options))
 	}

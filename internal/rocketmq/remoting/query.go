@@ -211,16 +211,23 @@ type PullResult struct {
 	MaxOffset  int64
 }
 
+// heldPullInterval is how often a broker looks for pulls whose wait has ended
+// (PullRequestHoldService).
+const heldPullInterval = 5 * time.Second
+
 // Pull reads up to limit messages of a queue, beginning at offset. If there is
-// none, it waits for up to wait, in whole milliseconds. It commits no offset
-// for the group, whose name matters only to the broker's access control.
+// none, it waits for up to wait, in whole milliseconds, plus heldPullInterval. It
+// commits no offset for the group, whose name matters only to the broker's access
+// control.
 func (r Reader) Pull(
 	ctx context.Context, broker, group, topic string, queueID int, offset int64, limit int, wait time.Duration,
 ) (PullResult, error) {
 	const subscribed, suspend = 1 << 2, 1 << 1
 	flag := subscribed
+	timeout := r.client.cfg.ReplyTimeout
 	if wait > 0 {
 		flag |= suspend
+		timeout += wait + heldPullInterval
 	}
 
 	req := &request{op: "pull", code: codePull, header: fieldList{
@@ -237,7 +244,7 @@ func (r Reader) Pull(
 		{fieldTopic, topic},
 	}}
 
-	ctx, cancel := context.WithTimeout(ctx, wait+r.client.cfg.ReplyTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
 	reply, err := r.client.callBroker(ctx, broker, req)
