@@ -35,6 +35,9 @@ type delivery struct {
 	rival    int64     // the newest claim of another program that the delivery has seen
 }
 
+// warnInterval is the shortest time between two warnings about one message.
+const warnInterval = 30 * time.Second
+
 // errWaiting means that a delivery waits for earlier requests, which is no failure.
 var errWaiting = errors.New("earlier requests about the message may still be executed")
 
@@ -42,6 +45,7 @@ var errWaiting = errors.New("earlier requests about the message may still be exe
 func (d *delivery) run(ctx context.Context) {
 	timing := &d.manager.timing
 	backoff := pause.Backoff{First: timing.FirstBackoff, Max: timing.MaxBackoff}
+	var warnedAt time.Time
 
 	for failures := 0; ; {
 		d.useNewerHalf()
@@ -52,8 +56,11 @@ func (d *delivery) run(ctx context.Context) {
 		case err == nil:
 			return
 		case !errors.Is(err, errWaiting) && txn.ReasonOf(err) != txn.ReasonSearching:
-			d.manager.log.WarnContext(ctx, "failed to deliver message; retrying",
-				"message_id", d.message.UniqKey, "error", err)
+			if time.Since(warnedAt) >= warnInterval {
+				warnedAt = time.Now()
+				d.manager.log.WarnContext(ctx, "failed to deliver message; retrying",
+					"message_id", d.message.UniqKey, "error", err)
+			}
 			wait = backoff.After(failures)
 			failures++
 		}

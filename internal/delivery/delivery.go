@@ -186,6 +186,7 @@ func (s *Service) Degraded() (list []Degraded) {
 	add("delivery:", s.evidence.Degraded())
 	add("repair:", s.watch.Degraded())
 	add("stranded:", s.gauges.strandedReasons())
+	add("refused:", s.availability.Refusals())
 	add("published:", s.publisher.Degraded())
 
 	if s.checkbacks.hasForeign() {

@@ -311,6 +311,9 @@ func (d *dispatcher) adjustLimit(ctx context.Context, g *group, claims []txn.Cla
 	fitsOneBatch := claims[0].Outbox && 2*g.limit <= courier.MaxBatchCount
 
 	switch {
+	case visible == 0 && d.availability.IsRefused(courier.GroupOf(&claims[0].Message)):
+		// Each try writes its rows twice, and a few rows show when the refusal ends.
+		g.limit = min(g.limit, courier.MaxParallel)
 	case timeLeft < 0 && visible < len(claims):
 		g.limit = cmp.Or(visible, len(claims)/4, 1)
 		d.log.WarnContext(ctx, "failed to deliver all claimed messages in time; claiming fewer",

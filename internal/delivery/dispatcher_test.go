@@ -99,7 +99,7 @@ func TestLateMessagesShareBrokerCalls(t *testing.T) {
 				s, store := setupBacklog(w, suffix, rows)
 
 				store.drain(t, s)
-				time.Sleep(timing.RecountAfter())
+				time.Sleep(timing.RecountAfter)
 				s.courier.RecountDue(t.Context())
 
 				if got := len(w.Calls("flush")); got != want || store.claimed != rows {
@@ -173,6 +173,25 @@ func TestClaimsGrowWithSlowReplies(t *testing.T) {
 		store.drain(t, s)
 
 		if want := []int{1, 2, 4, 8, 16, 32, 64, 128}; !slices.Equal(store.limits, want) {
+			t.Errorf("got claims of %v rows, want %v", store.limits, want)
+		}
+	})
+}
+
+// A long refusal costs only a few rows for each try, however many rows wait.
+func TestClaimsAreSmallDuringARefusal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		refusal := &txn.SendError{Outcome: txn.Unsent, Reason: txn.ReasonSettings}
+		w := &world{SendErrs: slices.Repeat([]error{refusal}, 3)}
+		s, store := setupBacklog(w, "", 5000)
+
+		for range 5 {
+			s.dispatcher.wakeGroup(onA)
+			s.dispatcher.Step(t.Context(), onA)
+			time.Sleep(timing.MaxBackoff + 1)
+		}
+
+		if want := []int{worker.ClaimLimit, 32, 32, 32, 64}; !slices.Equal(store.limits, want) {
 			t.Errorf("got claims of %v rows, want %v", store.limits, want)
 		}
 	})

@@ -119,6 +119,10 @@ var proxyAnswers = map[proxy.Code]struct {
 // remarkNotConnected appears in a proxy's answer when it could not reach the broker.
 const remarkNotConnected = "RemotingConnectException"
 
+// remarkUnavailable begins a broker's text for remoting.CodeServiceUnavailable, as
+// with a full disk (SendMessageProcessor).
+const remarkUnavailable = "service not available now"
+
 // brokerIsDown reports whether the proxy answered that it cannot connect to the
 // broker.
 func brokerIsDown(err error) bool {
@@ -148,7 +152,7 @@ func proxiedError(m *txn.Message, err error) *txn.SendError {
 	case ok:
 	case answer.Code/100 == 400:
 		known.meaning = invalid
-	case brokerIsDown(err):
+	case brokerIsDown(err), strings.Contains(answer.Message, remarkUnavailable):
 		known.meaning = notStored
 	case refused:
 		known.meaning = refusal.meaning

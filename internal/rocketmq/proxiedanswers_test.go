@@ -29,6 +29,10 @@ func TestProxiedError(t *testing.T) {
 		},
 		"broker did not answer": {answered(proxy.CodeProxyTimeout, ""), maybeStored},
 		"broker out of disk":    {answered(50001, "create mapped file failed, server is busy or broken."), notStored},
+		"disk full": {
+			answered(50001, "CODE: 14  DESC: service not available now. It may be caused by one of the following reasons"),
+			notStored,
+		},
 		"few replicas":          {answered(50001, "the in-sync replicas not enough"), maybeStored},
 		"an answer of tomorrow": {answered(59999, ""), maybeStored},
 		"another type of topic": {answered(proxy.CodeTypeConflict, ""), refusedBySettings},

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
-	"log/slog"
 	nethttp "net/http"
 	"strings"
 	"sync"
@@ -30,7 +29,6 @@ import (
 	"github.com/txsvc/txsvc/internal/txn/metrics"
 	"github.com/txsvc/txsvc/internal/util/cursor"
 	"github.com/txsvc/txsvc/internal/util/failpoint"
-	"github.com/txsvc/txsvc/internal/util/repeats"
 )
 
 // generation has the parts of a service that depend on its kinds. After a
@@ -61,7 +59,6 @@ type generation struct {
 
 	loops          errgroup.Group
 	stopBackground context.CancelFunc
-	warnings       *repeats.Handler
 }
 
 // generationClient is a generation's RocketMQ client. Each generation has its
@@ -147,14 +144,10 @@ func (p *process) newGeneration(plan *Plan) (*generation, error) {
 	ports.Router = router
 	ports.Memory = p.backlogMemory
 
-	// In an incident, these two have the same warning for each message.
-	g.warnings = repeats.New(log.Handler())
-	countingLog := slog.New(g.warnings)
-
 	var service *flow.Service // set below, because the service and the deliveries refer to each other
 	ports.LastRequest = func() time.Time { return service.LastRequest() }
-	g.deliveries = delivery.New(ports, timing, metrics, g.registry, countingLog)
-	service = flow.NewService(flowConfig, kinds, router, mq, store, g.deliveries, metrics, countingLog)
+	g.deliveries = delivery.New(ports, timing, metrics, g.registry, log)
+	service = flow.NewService(flowConfig, kinds, router, mq, store, g.deliveries, metrics, log)
 	g.service = service
 
 	g.participantClient = participant.New(plan.endpoints, p.allowList, g.registry, log)
@@ -192,7 +185,7 @@ func (p *process) newGeneration(plan *Plan) (*generation, error) {
 		OpenAPI:      p.Code.OpenAPI,
 		Gatherer:     prometheus.Gatherers{p.registry, g.registry},
 		Registerer:   g.registry,
-		Log:          log,
+		Log:          p.requestLog,
 		Hosts:        p.hosts(),
 		Access:       p.guard.access,
 		Audit:        p.auditRecords,
@@ -305,7 +298,6 @@ func (g *generation) close(ctx context.Context) error {
 	err := errors.Join(g.connection.leave(closeCtx, g), g.loops.Wait())
 	g.participantClient.Close()
 	g.store.Close()
-	g.warnings.Flush()
 
 	return err
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/txn/tally"
 	"github.com/txsvc/txsvc/internal/util/budget"
+	"github.com/txsvc/txsvc/internal/util/repeats"
 )
 
 // process has the parts of a service that survive a reload: the database, the
@@ -26,7 +27,9 @@ import (
 type process struct {
 	Settings
 	timing        txn.Timing
-	log           *slog.Logger
+	log           *slog.Logger // counts repeated warnings
+	requestLog    *slog.Logger // has one record for each request
+	warnings      *repeats.Handler
 	registry      *registry
 	db            *postgres.DB
 	floors        *floors.Raiser // it outlasts reloads
@@ -51,16 +54,21 @@ type process struct {
 
 // newProcess reads keys and certificates. It does not connect to anything but
 // the issuer of tokens.
-func newProcess(ctx context.Context, s Settings, timing txn.Timing, log *slog.Logger) (*process, error) {
+func newProcess(ctx context.Context, s Settings, timing txn.Timing, requestLog *slog.Logger) (*process, error) {
 	allowList, err := s.allowList()
 	if err != nil {
 		return nil, err
 	}
 
+	warnings := repeats.New(requestLog.Handler())
+	log := slog.New(warnings)
+
 	p := &process{
 		Settings:      s,
 		timing:        timing,
 		log:           log,
+		requestLog:    requestLog,
+		warnings:      warnings,
 		registry:      newRegistry(),
 		limiter:       s.limiter(),
 		allowList:     allowList,
@@ -118,6 +126,7 @@ func newProcess(ctx context.Context, s Settings, timing txn.Timing, log *slog.Lo
 func (p *process) close(ctx context.Context) {
 	p.tracer.Close(ctx)
 	p.db.Close()
+	p.warnings.Flush()
 }
 
 // startFirst reads the API keys from the database, if it is configured to hold any,

@@ -96,7 +96,12 @@ type Timing struct {
 	PublishedPollInterval time.Duration
 	CallTimeout           time.Duration // for one delivery, or the answer to one check-back
 	FirstBackoff          time.Duration // pause after the first failed delivery; it doubles
-	MaxBackoff            time.Duration
+	// Longest pause between two tries. Nothing tells when a refusal ends, so
+	// waiting messages follow up to this much later.
+	MaxBackoff time.Duration
+	// Delay before a message that was taken over from another lease holder is
+	// checked for duplicates. A duplicate that arrives even later is not counted.
+	RecountAfter time.Duration
 
 	// Evidence of what happened to requests of earlier lease holders.
 	ProbeInterval time.Duration // interval at which each broker is asked for a sign of life
@@ -213,7 +218,8 @@ func DefaultTiming() Timing {
 		PublishedPollInterval: 4 * time.Millisecond,
 		CallTimeout:           3 * time.Second,
 		FirstBackoff:          500 * time.Millisecond,
-		MaxBackoff:            30 * time.Second,
+		MaxBackoff:            2 * time.Second,
+		RecountAfter:          30 * time.Second,
 
 		ProbeInterval:     500 * time.Millisecond,
 		IndexProbeTimeout: 5 * time.Second,
@@ -252,14 +258,6 @@ func (t Timing) EvidenceStuck() time.Duration { return 4 * t.EvidenceLag() }
 
 // SearchPause is the pause of a row while its message is searched in a long queue.
 func (t Timing) SearchPause() time.Duration { return 2 * t.FirstBackoff }
-
-// TopicBackoff is the longest pause of a topic on a broker that refuses its messages.
-func (t Timing) TopicBackoff() time.Duration { return 2 * t.MaxBackoff }
-
-// RecountAfter is the delay before a message that was taken over from another
-// lease holder is checked for duplicates. A duplicate that arrives even later
-// is not counted.
-func (t Timing) RecountAfter() time.Duration { return t.MaxBackoff }
 
 // backoffSum is the sum of n pauses, each twice as long as the one before.
 func backoffSum(first time.Duration, n int) time.Duration { return first * (1<<n - 1) }

@@ -136,7 +136,7 @@ func TestOnceCannotHoldBeyondTheLease(t *testing.T) {
 	t.Parallel()
 	e := servicetest.NewEnv(t)
 	e.UseDeadlines()
-	e.Timing.MaxBackoff = 10 * time.Second // the copies are counted after this time
+	e.Timing.RecountAfter = 10 * time.Second
 	broker, nameserverSetting := behindNetwork(e)
 	cutOff := e.Start(nameserverSetting).Ready()
 	other := e.Start().Ready()

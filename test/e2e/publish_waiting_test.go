@@ -65,8 +65,6 @@ func TestPublishBeforeTopic(t *testing.T) {
 func TestPublishWhileBrokerIsAway(t *testing.T) {
 	t.Parallel()
 	e, stack := servicetest.NewLentEnv(t, devstack.Options{})
-	const longestBackoff = 2 * time.Second
-	e.Timing.MaxBackoff = longestBackoff
 	withPublishing(e, true).Start().Ready().Stop()
 
 	stack.Broker(0).Kill()
@@ -75,7 +73,7 @@ func TestPublishWhileBrokerIsAway(t *testing.T) {
 
 	s := e.Start()
 	awaitReadiness(s, http.StatusServiceUnavailable, `"name":"broker","ok":false`)
-	<-time.After(longestBackoff + 5*time.Second) // the outage is longer than any pause of a delivery
+	<-time.After(e.Timing.MaxBackoff + 5*time.Second) // the outage is longer than any pause of a delivery
 
 	if err := stack.Broker(0).Start(t.Context()); err != nil {
 		t.Fatal(err)

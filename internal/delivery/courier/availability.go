@@ -13,6 +13,10 @@ import (
 // wait this long before it reports that it is busy.
 const busyPause = 200 * time.Millisecond
 
+// refusalTTL is how long a refusal counts after its pause. Without this limit, it
+// would stay when another process sends the messages.
+const refusalTTL = 5 * time.Second
+
 // Availability knows for which topics on which brokers rows can be delivered
 // now. It is safe for concurrent use.
 type Availability struct {
@@ -31,7 +35,11 @@ type backoff struct {
 	failures int
 	until    time.Time
 	why      string // the last failure, for users
+	refused  bool   // the last failure was the broker's answer, and not "busy"
 }
+
+// isRefusal reports whether the broker has refused the topic's latest send.
+func (p *backoff) isRefusal() bool { return p != nil && p.refused && time.Since(p.until) < refusalTTL }
 
 // IsRetired reports whether an operator has declared the broker gone for good,
 // even if it answers.
@@ -109,13 +117,16 @@ func (a *Availability) BackOff(g txn.Group, failure error) time.Duration {
 		a.paused[g] = p
 	}
 
+	reason := txn.ReasonOf(failure)
 	p.why = txn.FailureReason(failure)
+	p.refused = reason == txn.ReasonFailed || reason == txn.ReasonNoQueue || reason == txn.ReasonSettings
+
 	switch now := time.Now(); {
 	case !now.After(p.until): // another queue of the topic has already failed
-	case txn.ReasonOf(failure) == txn.ReasonBusy:
+	case reason == txn.ReasonBusy:
 		p.until = now.Add(busyPause)
 	default:
-		delays := pause.Backoff{First: a.timing.FirstBackoff, Max: a.timing.TopicBackoff()}
+		delays := pause.Backoff{First: a.timing.FirstBackoff, Max: a.timing.MaxBackoff}
 		p.until = now.Add(delays.After(p.failures))
 		p.failures++
 	}
@@ -134,6 +145,31 @@ func (a *Availability) WhyPaused(g txn.Group) string {
 	}
 
 	return ""
+}
+
+// IsRefused reports whether the broker refuses the topic's messages now.
+func (a *Availability) IsRefused(g txn.Group) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	return a.paused[g].isRefusal()
+}
+
+// Refusals returns, by topic, why a broker refuses its messages now. The texts are
+// safe to show to anybody.
+func (a *Availability) Refusals() map[string]string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	reasons := make(map[string]string)
+	for g, p := range a.paused {
+		if p.isRefusal() {
+			why := "messages wait, because broker " + g.Broker + " refuses them: " + p.why
+			reasons[g.Topic] = max(reasons[g.Topic], why) // the same one of several brokers each time
+		}
+	}
+
+	return reasons
 }
 
 // Reopen ends the pause of the topic on the broker, and forgets its failures.

@@ -184,7 +184,7 @@ func TestRecount(t *testing.T) {
 		w.Calls() // forgets the calls so far
 		w.Copies = map[string]int{"1": 3}
 
-		time.Sleep(timing.RecountAfter() - 1)
+		time.Sleep(timing.RecountAfter - 1)
 		d.RecountDue(t.Context())
 		w.Want(t)
 
@@ -224,7 +224,7 @@ func TestRerouteGone(t *testing.T) {
 
 	w.ChooseErr = deliverytest.ErrNoQueue
 	s.RerouteGone(t.Context(), all, ByResolver)
-	w.Want(t, "give 1 2 back for 30s: no queue")
+	w.Want(t, "give 1 2 back for 2s: no queue")
 }
 
 // The time to write can also end inside the broker's client, which first reads
@@ -263,7 +263,7 @@ func TestEndHalfOfUnsentRow(t *testing.T) {
 		d := setup(w)
 
 		d.EndHalf(t.Context(), deliverytest.Claims("1")[0], ByCheckback)
-		time.Sleep(timing.RecountAfter())
+		time.Sleep(timing.RecountAfter)
 		d.RecountDue(t.Context())
 
 		w.Want(t, "commit 1", "mark 1", "event delivered of 1")

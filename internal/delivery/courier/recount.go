@@ -53,7 +53,7 @@ func (d *Courier) recount(c txn.Claim) {
 	defer d.recounts.mu.Unlock()
 
 	if d.index != nil && len(d.recounts.list) < maxRecounts {
-		d.recounts.list = append(d.recounts.list, recount{c, time.Now().Add(d.timing.RecountAfter())})
+		d.recounts.list = append(d.recounts.list, recount{c, time.Now().Add(d.timing.RecountAfter)})
 	}
 }
 

@@ -2,6 +2,7 @@ package courier
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -224,8 +225,8 @@ func TestBackOffGrows(t *testing.T) {
 		for range 20 {
 			time.Sleep(a.BackOff(g, deliverytest.ErrUnsent) + 1)
 		}
-		if got := a.BackOff(g, deliverytest.ErrUnsent); got != timing.TopicBackoff() {
-			t.Errorf("got a pause of %s after many failures, want %s", got, timing.TopicBackoff())
+		if got := a.BackOff(g, deliverytest.ErrUnsent); got != 2*time.Second {
+			t.Errorf("got a pause of %s after many failures, want 2s", got)
 		}
 
 		a.Reopen(g)
@@ -241,6 +242,26 @@ func TestBackOffGrows(t *testing.T) {
 		d.Send(t.Context(), deliverytest.Claims("1"))
 		if got := a.BackOff(g, deliverytest.ErrUnsent); got != timing.FirstBackoff {
 			t.Errorf("got a pause of %s for the first failure after a delivery, want %s", got, timing.FirstBackoff)
+		}
+	})
+}
+
+func TestRefusalsAreReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := setup(new(world)).availability
+		a.BackOff(txn.Group{Broker: "a", Topic: "busy"}, deliverytest.ErrBusy)
+		a.BackOff(txn.Group{Broker: "a", Topic: "away"}, deliverytest.ErrUnsent)
+		pause := a.BackOff(txn.Group{Broker: "a", Topic: "t"}, deliverytest.ErrNoQueue)
+
+		time.Sleep(pause + time.Second)
+		want := map[string]string{"t": "messages wait, because broker a refuses them: no queue"}
+		if got := a.Refusals(); !maps.Equal(got, want) {
+			t.Errorf("between two tries: got %q, want %q", got, want)
+		}
+
+		time.Sleep(refusalTTL)
+		if got := a.Refusals(); len(got) > 0 {
+			t.Errorf("without further tries: got %q, want no refusal", got)
 		}
 	})
 }

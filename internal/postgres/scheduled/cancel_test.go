@@ -109,7 +109,7 @@ func TestCancelNoteGivesNoRight(t *testing.T) {
 	e.Exec(scheduleAndCancel)
 
 	tx := e.begin(pgx.ReadCommitted)
-	defer tx.Rollback(t.Context())
+	defer func() { _ = tx.Rollback(t.Context()) }()
 	_, err := tx.Exec(t.Context(), `SELECT txsvc.swap_cancel_note('r', true); SET LOCAL ROLE `+role+`;
 		SELECT txsvc.schedule('lines', 'k', 'new', now(), id => 'r')`)
 

@@ -1,6 +1,8 @@
 package upkeep
 
 import (
+	"time"
+
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
@@ -10,6 +12,9 @@ type repair struct {
 	sql  string
 	args []any
 }
+
+// releasedMaxBackoff is the longest pause that a replica of a release gives a row.
+const releasedMaxBackoff = 30 * time.Second
 
 // repairs returns one repair for each sort of stored time. The statements use
 // now(), because PostgreSQL uses no index for a comparison with
@@ -27,7 +32,7 @@ func repairs(timing txn.Timing, limit int) []repair {
 			WHERE id = ANY (ARRAY(SELECT id FROM txsvc.pending_since(now() + $2::interval, parked => false) LIMIT $3))
 				AND lease_until > now() + $2::interval AND lease_until < 'infinity'
 			FOR UPDATE SKIP LOCKED))`,
-			[]any{lease, max(lease, timing.MaxBackoff, timing.EvidenceWait) + jumpTolerance, limit},
+			[]any{lease, max(lease, releasedMaxBackoff, timing.MaxBackoff, timing.EvidenceWait) + jumpTolerance, limit},
 		},
 		{
 			"leases of published messages",

@@ -45,7 +45,7 @@ func (c *Client) onRequest(conn *conn, f Frame) {
 	if f.Code == codeCheckTransaction {
 		cb, err := decodeCheckback(conn, &f)
 		if err != nil {
-			c.log.WarnContext(c.ctx, "failed to decode a check-back", "broker", conn.broker, "err", err)
+			c.log.WarnContext(c.ctx, "failed to decode a check-back", "broker", conn.broker, "error", err)
 			return
 		}
 

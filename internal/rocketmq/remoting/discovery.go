@@ -34,7 +34,7 @@ func (c *Client) refreshLoop(refreshed func()) {
 		wait := c.cfg.RefreshInterval*9/10 + rand.N(c.cfg.RefreshInterval/5+1)
 		if err := c.refreshAll(); err != nil {
 			wait = min(wait, discoveryRetryInterval)
-			c.log.DebugContext(ctx, "failed to refresh brokers and routes; retrying", "err", err)
+			c.log.DebugContext(ctx, "failed to refresh brokers and routes; retrying", "error", err)
 		} else if len(c.nameservers.disagreement()) > 0 {
 			// Probably a name server has just started, and is learning the
 			// brokers now.

@@ -110,7 +110,7 @@ func (c *Client) identifyLoop(identified func()) {
 			if !slices.Contains(before, s) {
 				c.log.ErrorContext(ctx,
 					"invalid name server address: it is another kind of server; refusing all requests",
-					"addr", s.Addr, "position", s.Position, "err", s.Err)
+					"addr", s.Addr, "position", s.Position, "error", s.Err)
 			}
 		}
 

@@ -66,13 +66,19 @@ func (l *link) run(ctx context.Context) {
 	defer settle()
 
 	for failures := 0; ; failures++ {
+		began := time.Now()
 		c, err := dial(ctx, l.name, l.addr, l.opts)
 		if err == nil {
-			failures = 0
 			err = l.serve(ctx, c, settle)
 		}
 		if ctx.Err() != nil {
 			return
+		}
+
+		// A connection alone proves nothing, because a forwarded port accepts
+		// connections while its broker is down.
+		if l.hasAnsweredSince(began) {
+			failures = 0
 		}
 
 		l.recordResult(ctx, err)
@@ -97,7 +103,6 @@ func (l *link) serve(ctx context.Context, c *conn, settle func()) error {
 	l.current.Store(c)
 	defer l.current.Store(nil)
 
-	l.log.InfoContext(ctx, "broker connected", "broker", l.name, "addr", l.addr)
 	for missed := 0; missed < maxMissedHeartbeats; {
 		err := l.awaitHeartbeat(ctx, c, beat)
 		settle()
@@ -141,21 +146,33 @@ func (l *link) awaitHeartbeat(ctx context.Context, c *conn, beat *call) error {
 	return err
 }
 
-// recordResult stores the outcome of a connection attempt or heartbeat. It logs a
-// failure only if it differs from the one before.
+// recordResult stores the outcome of a connection attempt or heartbeat. It logs the
+// beginning and the end of an outage, and each new answer of the broker.
 func (l *link) recordResult(ctx context.Context, err error) {
 	l.mu.Lock()
 	before := l.lastErr
+	isFirstSuccess := err == nil && (before != nil || l.lastHeartbeatAt.IsZero())
 	l.lastErr = err
 	if err == nil {
 		l.lastHeartbeatAt = time.Now()
 	}
 	l.mu.Unlock()
 
-	if err != nil && (before == nil || before.Error() != err.Error()) {
+	answer, answered := errors.AsType[*BrokerError](err)
+	switch {
+	case isFirstSuccess:
+		l.log.InfoContext(ctx, "broker connected", "broker", l.name, "addr", l.addr)
+	case err == nil, errors.Is(err, context.Canceled):
+	case before == nil, answered && !IsCode(before, answer.Code):
 		l.log.WarnContext(ctx, "broker connection or heartbeat failed; retrying",
-			"broker", l.name, "addr", l.addr, "err", err)
+			"broker", l.name, "addr", l.addr, "error", err)
 	}
+}
+
+func (l *link) hasAnsweredSince(t time.Time) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.lastHeartbeatAt.After(t)
 }
 
 // stop ends run, and waits until it has returned.

@@ -16,7 +16,7 @@ import (
 // Interval is the time between two records about one cause.
 const Interval = 30 * time.Second
 
-// maxCauses bounds the memory. Warnings with further causes are all logged.
+// maxCauses bounds the memory. Further warnings are counted by their message alone.
 const maxCauses = 1000
 
 // Handler is a slog.Handler that counts repeated warnings with an attribute "error".
@@ -56,15 +56,17 @@ func (h *Handler) countRepeat(cause string, r slog.Record) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
+	if h.byCause[cause] == nil && len(h.byCause) >= maxCauses {
+		cause = r.Message
+	}
+
 	if s := h.byCause[cause]; s != nil {
 		s.count++
 		s.last = r.Clone()
 		return true
 	}
 
-	if len(h.byCause) < maxCauses {
-		h.byCause[cause] = &series{timer: time.AfterFunc(Interval, func() { h.endInterval(cause) })}
-	}
+	h.byCause[cause] = &series{timer: time.AfterFunc(Interval, func() { h.endInterval(cause) })}
 
 	return false
 }

@@ -59,3 +59,17 @@ func TestHandler(t *testing.T) {
 		check("failed error=full", "failed error=full repeated=2")
 	})
 }
+
+func TestManyCauses(t *testing.T) {
+	var out strings.Builder
+	h := New(slog.NewTextHandler(&out, nil))
+	defer h.Flush()
+
+	for topic := range 5 * maxCauses {
+		slog.New(h).Warn("failed", "topic", topic, "error", errors.New("full"))
+	}
+
+	if got := strings.Count(out.String(), "\n"); got != maxCauses+1 {
+		t.Errorf("got %d records, want %d", got, maxCauses+1)
+	}
+}
