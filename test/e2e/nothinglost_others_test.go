@@ -162,7 +162,7 @@ kinds:
 					g.Value(`SELECT count(*) FROM txsvc.losses WHERE cuts <> '[]'`) == round+1
 			})
 
-			id := fmt.Sprint("whole-", round, i)
+			id := fmt.Sprintf("whole-%d-%d", round, i)
 			s.MustPost("/v1/transactions", countedRequest("whole", id, "key"), http.StatusCreated)
 			s.AwaitDelivery(id)
 		}
