@@ -26,6 +26,11 @@ type Message struct {
 	DelayLevel int
 	DeliverAt  time.Time
 
+	// Immunity is the time until the first check-back, at most an hour. Set it if
+	// the local transaction can outlast the broker's transactionTimeOut (6 s by
+	// default). It is rounded up to seconds, and only SendInTransaction uses it.
+	Immunity time.Duration
+
 	// The producer sets these fields for a Listener, and ignores them when it sends.
 	ID       string // RocketMQ's message id, of 32 hexadecimal digits; all copies of the message have it
 	ShardKey string // the key that the selector used
@@ -43,6 +48,10 @@ func (q Queue) String() string { return q.Broker + ":" + strconv.Itoa(q.ID) }
 
 // traceparent is reserved in the service, but users of this package may set it.
 const traceparent = "traceparent"
+
+// maxImmunity is also the limit for a kind. After a crash, a committed message
+// stays invisible for as long as its immunity lasts.
+const maxImmunity = time.Hour
 
 // validate returns why the messages cannot be sent together.
 func (p *Producer) validate(ctx context.Context, shardKey string, ms ...*Message) error {
@@ -99,6 +108,8 @@ func (m *Message) validate(shardKey string, limits txn.Limits) error {
 		return refused("the body has %d bytes, the broker accepts %d", v.Size, v.MaxSize)
 	case len(v.Errors) > 0:
 		return refused("%s: %s", v.Errors[0].Pointer[1:], v.Errors[0].Message)
+	case m.Immunity < 0 || m.Immunity > maxImmunity:
+		return refused("the immunity must be from 0 to %s", maxImmunity)
 	case m.DelayLevel < 0:
 		return refused("the delay level is negative")
 	case m.DelayLevel > 0 && !m.DeliverAt.IsZero():

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/txsvc/txsvc/internal/rocketmq"
 	"github.com/txsvc/txsvc/internal/txn"
@@ -24,6 +25,10 @@ type Config struct {
 	// Listener runs local transactions and answers check-backs. Only
 	// SendInTransaction needs it.
 	Listener Listener
+
+	// SendTimeout limits the wait for the broker's answer to one try of a send,
+	// also of a half message. A call tries for at most twice as long. Zero means 3.5 s.
+	SendTimeout time.Duration
 
 	AccessKey string // with SecretKey: requests are signed, for brokers with access control
 	SecretKey string
@@ -62,6 +67,9 @@ func newWithTiming(c Config, timing txn.Timing) (*Producer, error) {
 	if len(c.NameServers) == 0 || c.Group == "" {
 		return nil, errors.New("producer: name servers and a producer group are required")
 	}
+	if c.SendTimeout < 0 {
+		return nil, errors.New("producer: the send timeout is negative")
+	}
 	if c.Logger == nil {
 		c.Logger = slog.Default()
 	}
@@ -92,6 +100,8 @@ func newWithTiming(c Config, timing txn.Timing) (*Producer, error) {
 		log:        c.Logger,
 		deliveries: newDeliveries(mq, timing, c.Logger),
 	}
+	// Only the caller's sends get this timeout, because probes and leases rely on the default.
+	p.timing.SendTimeout = cmp.Or(c.SendTimeout, timing.SendTimeout)
 	p.halves = flow.Halves{Broker: mq, Queues: queueWatch{mq.Routes, p.log}, Timing: &p.timing, Log: p.log}
 	p.topics.Store(&map[string]*topic{})
 	p.deliveries.chooseQueue = func(ctx context.Context, m txn.Message) (txn.Route, error) {

@@ -135,6 +135,7 @@ func (p *Producer) storeHalf(
 	}
 
 	stored = m.toInternal("", shardKey, route.Queue)
+	stored.Immunity = (m.Immunity + time.Second - 1).Truncate(time.Second)
 	half, _, err = p.halves.Store(ctx, &stored, route, flow.StoreOptions{
 		Deadline: deadline,
 		Reroute: func(ctx context.Context, refused error) (txn.Route, error) {

@@ -33,6 +33,7 @@ func TestCheckbacks(t *testing.T) {
 		"after a restart":                    testRestart,
 		"while the transaction runs":         testSlowTransaction,
 		"after a listener that returns late": testLateListener,
+		"after the immunity":                 testImmunity,
 		"of several programs":                testSeveralPrograms,
 		"about a removed queue":              testRemovedWhileAsked,
 		"of the largest message":             testLargest,
