@@ -35,6 +35,11 @@
       <groupId>io.micrometer</groupId>
       <artifactId>micrometer-tracing-bridge-brave</artifactId>
     </dependency>
+    <dependency>
+      <groupId>com.alibaba</groupId>
+      <artifactId>druid</artifactId>
+      <version>1.2.23</version>
+    </dependency>
     <!-- The tests use only its conversion of messages. -->
     <dependency>
       <groupId>com.alibaba.cloud</groupId>

@@ -4,14 +4,20 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.assertj.core.api.Assertions.catchThrowable;
 
+import com.alibaba.druid.pool.DruidDataSource;
 import io.github.txsvc.spring.TxsvcInbox;
 import io.github.txsvc.spring.TxsvcTemplate;
 import jakarta.persistence.EntityManager;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.sql.Savepoint;
 import java.time.Duration;
 import java.util.List;
 import java.util.UUID;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
+import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.Arguments;
@@ -29,6 +35,7 @@ import org.springframework.transaction.support.TransactionTemplate;
 @SpringBootTest
 class FailedCallTest {
   private static final String CANNOT_COMMIT = "the transaction cannot commit";
+  private static final DruidDataSource DRUID = new DruidDataSource();
 
   @Autowired TxsvcTemplate txsvc;
   @Autowired TxsvcInbox inbox;
@@ -39,10 +46,21 @@ class FailedCallTest {
 
   private final String id = UUID.randomUUID().toString();
 
+  @BeforeAll
+  static void openDruid() throws SQLException {
+    DRUID.setUrl(System.getenv("JDBC_URL"));
+    DRUID.setFilters("wall");
+  }
+
+  @AfterAll
+  static void closeDruid() {
+    DRUID.close();
+  }
+
   static Stream<Arguments> failures() {
     List<String> calls =
         List.of("topic", "payload", "delay", "list", "schedule", "cancel", "inbox");
-    return Stream.of("jdbc", "jpa", "autosave")
+    return Stream.of("jdbc", "jpa", "autosave", "wall")
         .flatMap(way -> calls.stream().map(call -> Arguments.of(way, call)));
   }
 
@@ -85,9 +103,7 @@ class FailedCallTest {
     transaction.executeWithoutResult(
         status -> {
           insert(way);
-          jdbc.execute("savepoint attempt");
-          failAndCatch(call);
-          jdbc.execute("rollback to attempt");
+          rollBackAfter(() -> failAndCatch(call));
           txsvc.schedule("orders", "x", "k", Duration.ofDays(1), id);
         });
 
@@ -101,9 +117,7 @@ class FailedCallTest {
         () -> {
           insert("jpa");
           failAndCatch("payload");
-          jdbc.execute("savepoint attempt");
-          failAndCatch("topic");
-          jdbc.execute("rollback to attempt");
+          rollBackAfter(() -> failAndCatch("topic"));
         });
   }
 
@@ -130,10 +144,14 @@ class FailedCallTest {
         });
   }
 
-  /** With autosave, the driver undoes each failed statement, and the transaction stays usable. */
+  /**
+   * With autosave, the driver undoes each failed statement, and the transaction stays usable.
+   * Druid's wall refuses the statements that it does not know.
+   */
   private void use(String way) {
-    if (way.equals("autosave")) {
-      dataSource = new DriverManagerDataSource(System.getenv("JDBC_URL") + "&autosave=always");
+    if (way.equals("autosave") || way.equals("wall")) {
+      String autosave = System.getenv("JDBC_URL") + "&autosave=always";
+      dataSource = way.equals("wall") ? DRUID : new DriverManagerDataSource(autosave);
       jdbc = new JdbcTemplate(dataSource);
       txsvc = new TxsvcTemplate(dataSource);
       inbox = new TxsvcInbox(dataSource);
@@ -153,6 +171,16 @@ class FailedCallTest {
     purchase.id = id;
     entities.persist(purchase);
     entities.flush();
+  }
+
+  private void rollBackAfter(Runnable work) {
+    jdbc.execute(
+        (Connection connection) -> {
+          Savepoint attempt = connection.setSavepoint();
+          work.run();
+          connection.rollback(attempt);
+          return null;
+        });
   }
 
   private void failAndCatch(String call) {

@@ -16,17 +16,20 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  * in the database's transaction, so a rollback to a savepoint removes it.
  */
 final class FailedCall implements TransactionSynchronization {
-  /** PostgreSQL runs the query of such a cursor during COMMIT, and this query fails. */
+  /** This query fails, because there is no such setting. */
+  private static final String FAIL =
+      "select current_setting('txsvc: a call failed, so the transaction cannot commit')";
+
+  /** PostgreSQL runs the query of such a cursor during COMMIT. */
   private static final String BLOCK_COMMIT =
-      "declare txsvc_failed_call cursor with hold for"
-          + " select current_setting('txsvc: a call failed, so the transaction cannot commit')";
+      "declare txsvc_failed_call cursor with hold for " + FAIL;
 
   private static final String FIND_BLOCK =
       "select 1 from pg_catalog.pg_cursors where name = 'txsvc_failed_call'";
 
   private final Connection connection;
   private final Throwable failure;
-  private boolean checked;
+  private boolean undone;
 
   private FailedCall(Connection connection, Throwable failure) {
     this.connection = connection;
@@ -74,8 +77,8 @@ final class FailedCall implements TransactionSynchronization {
    */
   @Override
   public void beforeCompletion() {
-    checked = true;
-    if (!stillCounts()) {
+    undone = !stillCounts();
+    if (undone) {
       return;
     }
 
@@ -90,16 +93,25 @@ final class FailedCall implements TransactionSynchronization {
   /** Covers a call that failed even later, such as in an entity listener during JPA's flush. */
   @Override
   public void afterCommit() {
-    if (!checked) {
+    if (!undone) {
       throw cannotCommit(failure);
     }
   }
 
   private void blockCommit() {
+    // The transaction may be aborted already. Or a filter, such as Druid's wall, refuses the
+    // cursor, and then the query aborts the transaction.
+    if (!succeeds(BLOCK_COMMIT)) {
+      succeeds(FAIL);
+    }
+  }
+
+  private boolean succeeds(String sql) {
     try (Statement statement = connection.createStatement()) {
-      statement.execute(BLOCK_COMMIT);
+      statement.execute(sql);
+      return true;
     } catch (SQLException expected) {
-      // The transaction is aborted or blocked already.
+      return false;
     }
   }
 
