@@ -112,10 +112,10 @@ class HeadersTest {
               assertThat(counting.statements).hasValue(2);
 
               String stored =
-                  "select uniq_key from txsvc.published where shard_key = 'list' order by n";
+                  "select uniq_key || traceparent from txsvc.published"
+                      + " where shard_key = 'list' order by n";
               assertThat(new JdbcTemplate(counting).queryForList(stored, String.class))
-                  .hasSize(500)
-                  .isEqualTo(ids);
+                  .isEqualTo(IntStream.range(0, 500).mapToObj(n -> ids.get(n) + "t" + n).toList());
             });
   }
 
