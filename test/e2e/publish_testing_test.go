@@ -23,7 +23,7 @@ func TestClearMessages(t *testing.T) {
 	}
 	assertUnsent := func(want int) {
 		t.Helper()
-		if got := e.Value(`SELECT count(*) FROM txsvc.unsent`); int(got) != want {
+		if got := e.Value(`SELECT count(*) FROM txsvc.unsent`); got != want {
 			t.Errorf("got %d unsent messages, want %d", got, want)
 		}
 	}
