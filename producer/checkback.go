@@ -2,6 +2,7 @@ package producer
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/rocketmq"
@@ -26,22 +27,60 @@ func (p *Producer) checkback(ctx context.Context, m txn.Message, half txn.Half) 
 		return
 	}
 
-	if p.deliveries.renew(half) {
+	if p.deliveries.renew(m, half) {
 		return
 	}
 
-	if p.resolve(ctx, m, half) == halfObsolete {
-		p.rollBack(ctx, half)
+	switch p.resolve(ctx, m, half) {
+	case alreadyVisible:
+		p.endBesideVisible(ctx, m, half)
+	case rolledBack:
+		p.rollBackAsked(ctx, m, half)
+	case undecided, delivering:
 	}
+}
+
+// endBesideVisible ends a half message whose queue shows a message with its id.
+// Usually that message is its own commit. But the producer sends only one half
+// message with each id, so another time of sending proves that somebody has
+// passed the visible message on; see txn.PassedOnAdvice.
+func (p *Producer) endBesideVisible(ctx context.Context, m txn.Message, half txn.Half) {
+	ctx, cancel := context.WithTimeout(ctx, checkbackTimeout)
+	defer cancel()
+
+	sentAt, err := p.mq.CommittedHalves(ctx, m)
+	switch {
+	case err != nil || len(sentAt) == 0:
+		p.rollBackAsked(ctx, m, half)
+	case slices.ContainsFunc(sentAt, half.StoredAt.Equal):
+		p.rollBack(ctx, half)
+	default:
+		if err := p.mq.End(ctx, half, txn.DecisionCommit, time.Now().Add(p.timing.WriteTimeout)); err != nil {
+			p.log.WarnContext(ctx, "failed to commit a message that was passed on; the broker asks again",
+				"message_id", half.UniqKey, "topic", m.Topic, "advice", txn.PassedOnAdvice, "error", err)
+		}
+	}
+}
+
+// rollBackAsked rolls back the half message of a check-back, and warns if it may
+// be somebody else's copy.
+func (p *Producer) rollBackAsked(ctx context.Context, m txn.Message, half txn.Half) {
+	if half.MayBePassedOn() {
+		p.log.WarnContext(ctx, "rolling back a half message that somebody may have passed on",
+			"message_id", half.UniqKey, "topic", m.Topic, "advice", txn.PassedOnAdvice)
+	}
+
+	p.rollBack(ctx, half)
 }
 
 // resolution is the result of asking the listener about a half message.
 type resolution int
 
 const (
-	undecided    resolution = iota // the question has to be asked again
-	halfObsolete                   // the transaction is rolled back, or its message is visible
-	delivering                     // a delivery has taken the message over
+	undecided      resolution = iota // the question has to be asked again
+	rolledBack                       // the transaction is rolled back
+	alreadyVisible                   // the transaction has committed, and the queue has a message with its id
+	delivering                       // a delivery has taken the message over
 )
 
 // resolve asks the listener about a half message, and starts a delivery if the
@@ -58,11 +97,12 @@ func (p *Producer) resolve(ctx context.Context, m txn.Message, half txn.Half) re
 	p.log.InfoContext(ctx, "check-back answered", "message_id", half.UniqKey, "answer", state.String())
 
 	switch {
-	// A commit can cross the broker's scan.
-	case state == Rollback, state == Commit && p.indexShowsVisible(ctx, m, txn.NoHalf, half.StoredAt):
-		return halfObsolete
+	case state == Rollback:
+		return rolledBack
 	case state != Commit:
 		return undecided
+	case p.indexShowsVisible(ctx, m, txn.NoHalf, half.StoredAt): // a commit can cross the broker's scan
+		return alreadyVisible
 	}
 
 	d := p.deliveries.newDelivery(m, half, half.StoredAt)

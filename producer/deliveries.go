@@ -108,8 +108,9 @@ func (ds *deliveries) start(d *delivery) bool {
 }
 
 // renew passes the half message of a check-back to its running delivery. It
-// returns false if there is none.
-func (ds *deliveries) renew(half txn.Half) bool {
+// returns false if there is none. A message that was passed on has the same id,
+// and waits for a later check-back.
+func (ds *deliveries) renew(m txn.Message, half txn.Half) bool {
 	ds.mu.Lock()
 	defer ds.mu.Unlock()
 
@@ -118,7 +119,9 @@ func (ds *deliveries) renew(half txn.Half) bool {
 		return false
 	}
 
-	d.newerHalf = &half
+	if m.Topic == d.message.Topic && m.Queue == d.message.Queue {
+		d.newerHalf = &half
+	}
 	return true
 }
 

@@ -37,6 +37,7 @@ func TestCheckbacks(t *testing.T) {
 		"of several programs":                testSeveralPrograms,
 		"about a removed queue":              testRemovedWhileAsked,
 		"of the largest message":             testLargest,
+		"about a message that was passed on": testPassedOn,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
