@@ -32,7 +32,10 @@ func TestSpringVersions(t *testing.T) {
 	})
 
 	t.Run("grpc", func(t *testing.T) {
-		e, stack := servicetest.NewPrivateEnv(t, devstack.Options{Proxy: true})
+		e, stack := servicetest.NewPrivateEnv(t, devstack.Options{
+			Proxy:        true,
+			BrokerConfig: map[string]string{"timerWheelEnable": "true"}, // gRPC consumers need it
+		})
 		if err := e.MQ.Admin().CreateTopic(t.Context(), "orders", 1); err != nil {
 			t.Fatal(err)
 		}
