@@ -6,6 +6,7 @@ import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Savepoint;
+import java.util.Objects;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeOrderlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerOrderly;
@@ -54,7 +55,7 @@ public final class Inbox {
                 try {
                     inbox.receive(message);
                 } catch (SQLException e) {
-                    System.err.println(id(message) + " is tried again: " + e.getMessage());
+                    System.err.println(message.getMsgId() + " is tried again: " + e.getMessage());
                     return ConsumeOrderlyStatus.SUSPEND_CURRENT_QUEUE_A_MOMENT;
                 }
             }
@@ -63,19 +64,13 @@ public final class Inbox {
         consumer.start();
     }
 
-    /** The transaction's id, or that of a message without one: all copies of a message have it. */
-    private static String id(MessageExt message) {
-        String id = message.getUserProperty("TX_ID");
-        return id != null ? id : message.getMsgId();
-    }
-
     /** Deals with a message, unless it was dealt with before. After an exception nothing was changed. */
     void receive(MessageExt message) throws SQLException {
-        String id = id(message);
-        String key = message.getProperty("SHARDING_KEY");
+        String id = Objects.toString(message.getProperty("TX_ID"), "");
+        String key = Objects.toString(message.getProperty("SHARDING_KEY"), "");
         try (Connection db = DriverManager.getConnection(url)) { // a pool's, in your program
             db.setAutoCommit(false);
-            if (change(db, "insert into inbox (consumer_group, tx_id) values (?, ?) on conflict do nothing", group, id) == 0) {
+            if (!exists(db, "select 1 where txsvc_inbox.first_time(?, ?, ?)", group, message.getTopic(), message.getMsgId())) {
                 return; // a copy, or a message that was not acknowledged
             }
             // The lock keeps a retry from ending before it sees this message behind the others.

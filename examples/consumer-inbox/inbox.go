@@ -13,7 +13,7 @@ import (
 
 // Message is a message that the service has published.
 type Message struct {
-	TxID     string // the transaction's id, or else the message's; the same in all copies of a message
+	TxID     string // the transaction's id; empty without a transaction
 	ShardKey string
 	Body     []byte
 }
@@ -37,11 +37,12 @@ func (p *Poison) Error() string { return p.Reason }
 // Receive deals with a message, unless it was dealt with before. A message that
 // cannot be dealt with is set aside, and so are the later ones of its key.
 // After an error nothing was changed, and the message has to be tried again.
-func (i *Inbox) Receive(ctx context.Context, m Message) error {
+// id is RocketMQ's message id, which all copies share.
+func (i *Inbox) Receive(ctx context.Context, topic, id string, m Message) error {
 	return pgx.BeginFunc(ctx, i.DB, func(tx pgx.Tx) error {
-		noted, err := tx.Exec(ctx, `insert into inbox (consumer_group, tx_id) values ($1, $2) on conflict do nothing`,
-			i.Group, m.TxID)
-		if err != nil || noted.RowsAffected() == 0 { // a copy, or a message that was not acknowledged
+		var first bool
+		err := tx.QueryRow(ctx, `select txsvc_inbox.first_time($1, $2, $3)`, i.Group, topic, id).Scan(&first)
+		if err != nil || !first { // a copy, or a message that was not acknowledged
 			return err
 		}
 
@@ -77,14 +78,20 @@ func (i *Inbox) Retry(ctx context.Context) (done int, err error) {
 	}
 }
 
+// asideMessage is a row of inbox_aside.
+type asideMessage struct {
+	Place int64
+	Message
+}
+
 // retry makes one pass over the messages that are set aside.
 func (i *Inbox) retry(ctx context.Context) (done int, err error) {
 	rows, err := i.DB.Query(ctx,
-		`select tx_id, shard_key, body from inbox_aside where consumer_group = $1 order by place`, i.Group)
+		`select place, tx_id, shard_key, body from inbox_aside where consumer_group = $1 order by place`, i.Group)
 	if err != nil {
 		return 0, err
 	}
-	messages, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Message])
+	messages, err := pgx.CollectRows(rows, pgx.RowToStructByPos[asideMessage])
 	if err != nil {
 		return 0, err
 	}
@@ -96,12 +103,11 @@ func (i *Inbox) retry(ctx context.Context) (done int, err error) {
 		}
 
 		err := pgx.BeginFunc(ctx, i.DB, func(tx pgx.Tx) error {
-			gone, err := tx.Exec(ctx,
-				`delete from inbox_aside where consumer_group = $1 and tx_id = $2`, i.Group, m.TxID)
+			gone, err := tx.Exec(ctx, `delete from inbox_aside where place = $1`, m.Place)
 			if err != nil || gone.RowsAffected() == 0 { // another Retry was faster
 				return err
 			}
-			return i.handle(ctx, tx, m)
+			return i.handle(ctx, tx, m.Message)
 		})
 		if _, ok := poisonReason(err); ok {
 			stuck[m.ShardKey] = true

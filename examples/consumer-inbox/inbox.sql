@@ -1,23 +1,15 @@
--- The inbox: the transactions that each consumer group has dealt with. A row is written in the transaction of what was made of
--- the message, so that both are there or neither is.
-create table inbox (
-    consumer_group text not null, -- each group gets every message
-    tx_id          text not null, -- the message's TX_ID
-    received_at    timestamptz not null default now(),
-    primary key (consumer_group, tx_id)
-);
+-- The tables of this example. Load clients/inbox/inbox.sql first.
 
 -- Messages that could not be dealt with, and later ones of the same key, which must not overtake them. They are dealt with
 -- again, in this order, when their cause is mended.
 create table inbox_aside (
     place          bigint generated always as identity primary key,
     consumer_group text not null,
-    tx_id          text not null,
+    tx_id          text not null, -- the message's TX_ID, which other messages may have too
     shard_key      text not null, -- the message's SHARDING_KEY
     body           bytea not null,
     reason         text not null,
-    aside_at       timestamptz not null default now(),
-    unique (consumer_group, tx_id)
+    aside_at       timestamptz not null default now()
 );
 create index on inbox_aside (consumer_group, shard_key, place);
 

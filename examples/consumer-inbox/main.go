@@ -2,7 +2,7 @@
 //
 // RocketMQ delivers each message at least once: a consumer that dies between
 // its COMMIT and its acknowledgement gets the message again. So the consumer
-// stores the transaction's id in the same database transaction as its own
+// stores the message's id in the same database transaction as its own
 // changes. Inbox implements this pattern, and Orders is an example of a
 // consumer that uses it.
 //
@@ -73,15 +73,9 @@ func run(ctx context.Context, args []string) error {
 
 	receive := func(ctx context.Context, messages ...*primitive.MessageExt) (consumer.ConsumeResult, error) {
 		for _, m := range messages {
-			// Messages without a transaction have no TX_ID, so their message id
-			// is used.
-			message := Message{
-				TxID:     cmp.Or(m.GetProperty("TX_ID"), m.MsgId),
-				ShardKey: m.GetShardingKey(),
-				Body:     m.Body,
-			}
-			if err := inbox.Receive(ctx, message); err != nil {
-				log.Printf("%s is tried again: %v", message.TxID, err)
+			message := Message{TxID: m.GetProperty("TX_ID"), ShardKey: m.GetShardingKey(), Body: m.Body}
+			if err := inbox.Receive(ctx, m.Topic, m.MsgId, message); err != nil {
+				log.Printf("%s is tried again: %v", m.MsgId, err)
 				return consumer.SuspendCurrentQueueAMoment, nil
 			}
 		}

@@ -12,8 +12,8 @@ await consumer.startup();
 for (;;) {
   for (const message of await consumer.receive(16, 15_000)) { // without an ack, they come again after 15 s
     await db.query('begin');
-    const { rowCount } = await db.query('insert into inbox values ($1, $2) on conflict do nothing', [group, message.properties.get('TX_ID') ?? message.messageId]);
-    if (rowCount) {
+    const { rows } = await db.query('select txsvc_inbox.first_time($1, $2, $3)', [group, message.topic, message.messageId]);
+    if (rows[0].first_time) {
       await db.query('insert into handled (shard_key, body) values ($1, $2)', [message.properties.get('SHARDING_KEY'), message.body]);
     }
     await db.query('commit');

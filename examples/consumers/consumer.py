@@ -11,9 +11,9 @@ try:
     with psycopg.connect(os.environ["DATABASE_URL"], autocommit=True) as db:
         while True:
             for message in consumer.receive(16, 15) or []:  # without an ack, they come again after 15 s
-                tx_id: str = message.properties.get("TX_ID", message.message_id)
                 with db.transaction():
-                    if db.execute("insert into inbox values (%s, %s) on conflict do nothing", [group, tx_id]).rowcount:
+                    first = db.execute("select txsvc_inbox.first_time(%s, %s, %s)", [group, message.topic, message.message_id])
+                    if first.fetchone() == (True,):
                         db.execute("insert into handled (shard_key, body) values (%s, %s)", [message.properties.get("SHARDING_KEY"), message.body])
                 consumer.ack(message)
 finally:

@@ -20,6 +20,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/manual"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
@@ -31,7 +32,6 @@ const consumerExamples = "../../examples/consumers/"
 func TestConsumersPageShowsTheExamples(t *testing.T) {
 	t.Parallel()
 	for language, file := range map[string]string{
-		"sql":    "tables.sql",
 		"python": "consumer.py",
 		"java":   "spring/src/main/java/shop/Orders.java",
 	} {
@@ -55,12 +55,12 @@ create trigger fail_once before insert on handled for each row
 when (new.shard_key = 'key-0' and new.body like '%"sku": "1"%') execute function fail_once();`
 
 // handledByOthers says that another group in the same database has handled the
-// transactions of sendTwice.
-const handledByOthers = `insert into inbox values ('other', 'first'), ('other', 'last');`
+// messages of sendTwice.
+const handledByOthers = `select txsvc_inbox.first_time('other', 'orders', id) from unnest('{FIRST,LAST}'::text[]) id;`
 
 // runDocumentedConsumers runs the consumers of docs/consumers.md against the txsvc
 // dev in dir, which has the ordered groups "ordered" and "node". Each consumer
-// fails once, and gets one transaction twice. It has to handle each transaction
+// fails once, and gets one message twice. It has to handle each message
 // once, and each key in order.
 func runDocumentedConsumers(t *testing.T, s *servicetest.Service, dir string) {
 	const keys, each = 3, 6
@@ -101,7 +101,8 @@ func runDocumentedConsumers(t *testing.T, s *servicetest.Service, dir string) {
 	eventually(`select convert_from(body, 'UTF8') from handled where shard_key = 'twice' order by n`, "first", "last")
 }
 
-// sendTwice sends one transaction twice, and then another one to the same queue.
+// sendTwice sends one message twice, and then another one with the same TX_ID to
+// the same queue.
 func sendTwice(t *testing.T, nameserver string) {
 	e := &servicetest.Env{T: t, DatabaseURL: stacktest.Shared(t).URL, Nameservers: []string{nameserver}, Group: "twice"}
 	e.Connect(remoting.Config{})
@@ -109,8 +110,9 @@ func sendTwice(t *testing.T, nameserver string) {
 	for _, id := range []string{"first", "first", "last"} {
 		_, err := e.MQ.Sender().Send(t.Context(), "broker-a", &remoting.SendRequest{
 			Topic:      "orders",
+			UniqKey:    strings.ToUpper(id),
 			Body:       []byte(id),
-			Properties: remoting.Properties{{Name: "TX_ID", Value: id}, {Name: "SHARDING_KEY", Value: "twice"}},
+			Properties: remoting.Properties{{Name: "TX_ID", Value: "same"}, {Name: "SHARDING_KEY", Value: "twice"}},
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -140,7 +142,7 @@ func consumerCommands(t *testing.T) map[string][]string {
 	}
 
 	const spring, quick = consumerExamples + "spring/src/main/", "-XX:TieredStopAtLevel=1"
-	jars := tools + "/spring/*"
+	jars := springLibrary(t) + ":" + tools + "/spring/*"
 	javac := exec.CommandContext(t.Context(), "javac", "-J"+quick, "-proc:none", "-cp", jars, "-d", built,
 		spring+"java/shop/Shop.java", spring+"java/shop/Orders.java")
 	if out, err := javac.CombinedOutput(); err != nil {
@@ -168,7 +170,8 @@ func startConsumer(t *testing.T, name, dir string, command []string) *pgxpool.Po
 	}
 	t.Cleanup(db.Close)
 
-	if _, err := db.Exec(t.Context(), fenced(t, "docs/consumers.md", "sql")[0]+failOnce+handledByOthers); err != nil {
+	tables := manual.Text(t, inboxFile) + manual.Text(t, consumerExamples+"tables.sql")
+	if _, err := db.Exec(t.Context(), tables+failOnce+handledByOthers); err != nil {
 		t.Fatal(err)
 	}
 

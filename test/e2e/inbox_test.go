@@ -17,11 +17,15 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/manual"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
-const inboxExample = "../../examples/consumer-inbox"
+const (
+	inboxFile    = "../../clients/inbox/inbox.sql"
+	inboxExample = "../../examples/consumer-inbox"
+)
 
 // TestConsumerInbox runs the consumers of examples/consumer-inbox, and kills
 // them several times. Each order is booked once, in the order of its key. An
@@ -68,13 +72,11 @@ func javaInbox(e *servicetest.Env, t *testing.T, database string) []string {
 	}
 }
 
-// otherGroup has seen two of the orders before the test's consumer, and has set
-// them aside.
+// otherGroup has set two of the orders aside.
 const otherGroup = `
 	INSERT INTO inbox_aside (consumer_group, tx_id, shard_key, body, reason) VALUES
 		('other', '%[1]s-c0-8', '%[1]s-c0', '{"customer": "%[1]s-c0"}', 'failed'),
-		('other', '%[1]s-c1-0', '%[1]s-c1', '{"customer": "%[1]s-c1"}', 'failed');
-	INSERT INTO inbox (consumer_group, tx_id) SELECT consumer_group, tx_id FROM inbox_aside`
+		('other', '%[1]s-c1-0', '%[1]s-c1', '{"customer": "%[1]s-c1"}', 'failed')`
 
 // consumeInto posts orders, and runs a consumer that stores the whole topic in
 // its own database.
@@ -92,11 +94,8 @@ func consumeInto(
 	}
 	defer func() { _ = db.Close(context.WithoutCancel(t.Context())) }()
 
-	tables, err := os.ReadFile(inboxExample + "/inbox.sql")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := db.Exec(t.Context(), string(tables)); err != nil {
+	tables := manual.Text(t, inboxFile) + manual.Text(t, inboxExample+"/inbox.sql")
+	if _, err := db.Exec(t.Context(), tables); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := db.Exec(t.Context(), fmt.Sprintf(otherGroup, name)); err != nil {
@@ -104,7 +103,7 @@ func consumeInto(
 	}
 
 	group := e.Group + "-inbox-" + name
-	inbox := `FROM inbox WHERE consumer_group = '` + group + `'`
+	inbox := `FROM txsvc_inbox.messages WHERE consumer_group = '` + group + `'`
 	aside := `FROM inbox_aside WHERE consumer_group = '` + group + `'`
 	args := program(t, database)
 
@@ -141,14 +140,14 @@ func consumeInto(
 	}
 
 	const customers, each = 4, 8
-	posted := 0
+	var posted []string // message ids
 	post := func(customer string, n, amount int) {
 		id := fmt.Sprintf("%s-%s-%d", name, customer, n)
-		s.MustPost("/v1/orders", fmt.Sprintf(
+		a := s.MustPost("/v1/orders", fmt.Sprintf(
 			`{"id": %q, "shard_key": %q, `+
 				`"payload": {"customer": %q, "currency": "EUR", "items": [{"sku": "a", "quantity": 2, "amount_minor": %d}]}}`,
 			id, name+"-"+customer, name+"-"+customer, amount), http.StatusCreated)
-		posted++
+		posted = append(posted, a.MessageID)
 	}
 
 	consumer := start()
@@ -184,8 +183,12 @@ func consumeInto(
 	plain("c2", `[{"quantity": 1, "amount_minor": 50}]`)
 	plain("c2", `[{"quantity": 1, "amount_minor": 50}]`)
 
-	ours := inbox + ` AND tx_id LIKE '` + name + `-%'`
-	await("messages noted", `SELECT count(*) `+ours, posted)
+	awaitPosted := func() {
+		t.Helper()
+		await("messages noted", `SELECT count(*) `+inbox+` AND message_id = ANY ('{`+strings.Join(posted, ",")+`}')`,
+			len(posted))
+	}
+	awaitPosted()
 
 	wantBooked := func(customer string, orders, total int, last string) {
 		t.Helper()
@@ -243,7 +246,7 @@ func consumeInto(
 		t.Fatalf("retry: %v\n%s", err, &out)
 	}
 
-	await("messages noted", `SELECT count(*) `+ours, posted)
+	awaitPosted()
 	wantBooked("c0", each+3, each*200+1_200_000+400, fmt.Sprint(each+2))
 	if n := count(`SELECT count(*) ` + aside + ` AND shard_key NOT LIKE '%-c3'`); n != 0 {
 		t.Errorf("%d messages are still set aside", n)

@@ -26,6 +26,9 @@ func TestTutorial(t *testing.T) {
 	if err := os.CopyFS(filepath.Join(home, "examples", "consumer-inbox"), os.DirFS(inboxExample)); err != nil {
 		t.Fatal(err)
 	}
+	if err := os.CopyFS(filepath.Join(home, "clients", "inbox"), os.DirFS(filepath.Dir(inboxFile))); err != nil {
+		t.Fatal(err)
+	}
 	if err := os.MkdirAll(filepath.Join(home, "bin"), 0o755); err != nil {
 		t.Fatal(err)
 	}

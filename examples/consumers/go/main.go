@@ -1,9 +1,8 @@
-// Command go is the consumer of docs/consumers.md. It handles each transaction
+// Command go is the consumer of docs/consumers.md. It handles each message
 // once, and the messages of a key in order.
 package main
 
 import (
-	"cmp"
 	"context"
 	"log"
 	"os"
@@ -65,9 +64,9 @@ func consume(db *pgxpool.Pool, nameservers []string) (rocketmq.PushConsumer, err
 	handle := func(ctx context.Context, batch ...*primitive.MessageExt) (consumer.ConsumeResult, error) {
 		m := batch[0] // a batch has one message by default
 		err := pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
-			id := cmp.Or(m.GetProperty("TX_ID"), m.MsgId)
-			added, err := tx.Exec(ctx, "insert into inbox values ($1, $2) on conflict do nothing", group, id)
-			if err != nil || added.RowsAffected() == 0 {
+			var first bool
+			err := tx.QueryRow(ctx, "select txsvc_inbox.first_time($1, $2, $3)", group, m.Topic, m.MsgId).Scan(&first)
+			if err != nil || !first {
 				return err
 			}
 

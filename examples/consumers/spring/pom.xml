@@ -24,4 +24,22 @@
       <artifactId>postgresql</artifactId>
     </dependency>
   </dependencies>
+  <profiles>
+    <!-- Install the library first: mvn -f clients/spring install. The tests add its jar themselves. -->
+    <profile>
+      <id>txsvc</id>
+      <activation>
+        <property>
+          <name>!withoutLibrary</name>
+        </property>
+      </activation>
+      <dependencies>
+        <dependency>
+          <groupId>io.github.txsvc</groupId>
+          <artifactId>txsvc-spring</artifactId>
+          <version>0.1.0</version>
+        </dependency>
+      </dependencies>
+    </profile>
+  </profiles>
 </project>

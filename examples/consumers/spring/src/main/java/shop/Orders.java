@@ -1,6 +1,6 @@
 package shop;
 
-import java.util.Objects;
+import io.github.txsvc.spring.TxsvcInbox;
 import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.spring.annotation.ConsumeMode;
 import org.apache.rocketmq.spring.annotation.RocketMQMessageListener;
@@ -14,17 +14,18 @@ import org.springframework.transaction.annotation.Transactional;
 public class Orders implements RocketMQListener<MessageExt> {
     static final String GROUP = "shop-spring";
 
+    private final TxsvcInbox inbox;
     private final JdbcTemplate db;
 
-    public Orders(JdbcTemplate db) {
+    public Orders(TxsvcInbox inbox, JdbcTemplate db) {
+        this.inbox = inbox;
         this.db = db;
     }
 
     @Override
     @Transactional // after an exception, the queue waits, and this message comes again
     public void onMessage(MessageExt message) {
-        String id = Objects.requireNonNullElse(message.getProperty("TX_ID"), message.getMsgId());
-        if (db.update("insert into inbox values (?, ?) on conflict do nothing", GROUP, id) == 1) {
+        if (inbox.firstTime(GROUP, message)) {
             db.update("insert into handled (shard_key, body) values (?, ?)", message.getProperty("SHARDING_KEY"), message.getBody());
         }
     }
