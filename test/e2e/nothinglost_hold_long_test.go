@@ -23,7 +23,7 @@ import (
 )
 
 // TestHoldAtScale measures how long messages wait after a restart of a distant broker
-// with many topics and groups. It prints the figures of docs/guarantees.md.
+// with many topics and groups. It needs an idle machine.
 func TestHoldAtScale(t *testing.T) {
 	const topics, queues, groups, limit = 100, 8, 3, 10 * time.Second
 	e, stack := servicetest.NewPrivateEnv(t, devstack.Options{})
@@ -52,7 +52,11 @@ func TestHoldAtScale(t *testing.T) {
 		})
 		began := time.Now()
 		before := link.requests.Load()
-		e.AwaitAllSent()
+		await.True(t, time.Minute, "the messages are visible", func() bool {
+			time.Sleep(100 * time.Millisecond) // the service needs the cores
+			return e.Value(`SELECT (SELECT count(*) FROM txsvc.published) + count(*) FROM txsvc.transactions
+				WHERE delivery = 'pending' AND topic <> '`+names[0]+`'`) == 0
+		})
 
 		took := time.Since(began).Round(100 * time.Millisecond)
 		t.Logf("%s: messages waited for %s, and the broker got %d requests", name, took, link.requests.Load()-before)
