@@ -20,13 +20,7 @@ func (b batch) pipeline(ctx context.Context, all batch, statementLimit time.Dura
 	beginReplies := make([]int, len(b)) // number of replies to BEGIN and settings
 
 	for i, r := range b {
-		// Only the last COMMIT waits for the disk and the standbys.
-		commitSettings := ""
-		if i < len(b)-1 {
-			commitSettings = `, set_config('synchronous_commit', 'off', true)`
-		}
-
-		beginReplies[i] = r.queueBegin(queries, len(all) > 1, statementLimit, commitSettings)
+		beginReplies[i] = r.queueBegin(queries, len(all) > 1, statementLimit, i == len(b)-1)
 		r.queueLock(queries)
 		r.prepareRow(r.task.Result)
 
@@ -41,7 +35,7 @@ func (b batch) pipeline(ctx context.Context, all batch, statementLimit time.Dura
 			return i, err
 		}
 
-		r.queueCommit(queries, commitSettings)
+		r.queueCommit(queries)
 	}
 
 	all.queueAhead(queries)
@@ -60,12 +54,12 @@ func (b batch) pipeline(ctx context.Context, all batch, statementLimit time.Dura
 
 // queueBegin adds BEGIN and the transaction's settings, and returns the number
 // of these statements. If the run shares its batch, statementLimit applies to
-// each statement, and commitSettings to its COMMIT.
-func (r *run) queueBegin(queries *pgx.Batch, shared bool, statementLimit time.Duration, commitSettings string) int {
+// each statement, and last says whether it is the last run of the round trip.
+func (r *run) queueBegin(queries *pgx.Batch, shared bool, statementLimit time.Duration, last bool) int {
 	before := queries.Len()
 
 	if shared {
-		r.queueCheckedBegin(queries, r.batchLimits(statementLimit)+commitSettings)
+		r.queueCheckedBegin(queries, r.batchLimits(statementLimit, last))
 	} else {
 		r.queueCheckedBegin(queries, "")
 		for _, setting := range r.limits() {
@@ -95,11 +89,15 @@ func (r *run) limits() (settings []string) {
 
 // batchLimits returns the calls that set the time limits of a transaction
 // in a batch. statement_timeout does not bound deferred triggers, but
-// lock_timeout bounds their waits for locks.
-func (r *run) batchLimits(statementLimit time.Duration) string {
+// lock_timeout bounds their waits for locks. Only the last COMMIT waits for the
+// disk and the standbys.
+func (r *run) batchLimits(statementLimit time.Duration, last bool) string {
 	ms := max(statementLimit.Milliseconds(), 1)
 	text := fmt.Sprintf(`set_config('statement_timeout', '%d', true), set_config('lock_timeout', '%d', true)`,
 		ms, 2*ms)
+	if !last {
+		text += `, set_config('synchronous_commit', 'off', true)`
+	}
 
 	return text + r.session.LocalSettings()
 }

@@ -178,9 +178,10 @@ func (r *run) lockTimeout() string {
 
 // queueCommit adds COMMIT to a pipeline that is about to be sent, and resets
 // the session in the same round trip. From then on COMMIT may be running, and
-// the service must not cancel it. For settings, see residue.Reset.QueueCommit.
-func (r *run) queueCommit(queries *pgx.Batch, settings string) {
-	r.reset.QueueCommit(queries, settings)
+// the service must not cancel it.
+func (r *run) queueCommit(queries *pgx.Batch) {
+	queries.Queue(`COMMIT`)
+	r.reset.Queue(queries)
 	r.session.TakeUnconfirmed() // forget whether an earlier COMMIT of this session was unconfirmed
 	r.session.CommitStarts()
 	r.sent = phaseCommit
@@ -188,18 +189,13 @@ func (r *run) queueCommit(queries *pgx.Batch, settings string) {
 
 // readCommit reads the replies to the statements of queueCommit.
 func (r *run) readCommit(results pgx.BatchResults) error {
-	r.at = phaseBody // deferred triggers may run before COMMIT
-	if err := r.reset.ReadBefore(results); err != nil {
-		return err
-	}
-
 	r.at = phaseCommit
 	if err := r.checkCommitReply(results.Exec()); err != nil {
 		return err
 	}
 	r.committed = true
 
-	r.reset.ReadAfter(results)
+	r.reset.Read(results)
 	return nil
 }
 

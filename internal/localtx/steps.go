@@ -146,7 +146,7 @@ func (r *run) finish(ctx context.Context, result json.RawMessage) error {
 		return err
 	}
 	r.queueRole(queries)
-	r.queueCommit(queries, "")
+	r.queueCommit(queries)
 	batch{r}.queueAhead(queries)
 
 	results := r.conn.SendBatch(ctx, queries)

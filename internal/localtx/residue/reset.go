@@ -13,22 +13,22 @@ import (
 
 // Reset says how a session is cleaned after one transaction.
 type Reset struct {
-	residue Residue
-	db      *postgres.DB
-	session *sessions.Session
-	dblink  string // SQL that lists the session's open dblink connections; empty: dblink is not installed
-	when    when
-	dirty   bool // the reset was not enough, so the session has to be closed
+	residue  Residue
+	db       *postgres.DB
+	session  *sessions.Session
+	dblink   string // SQL that lists the session's open dblink connections; empty: dblink is not installed
+	when     when
+	removals int  // how many statements Queue has added before its check
+	dirty    bool // the reset was not enough, so the session has to be closed
 }
 
-// when is the time of a reset, relative to COMMIT.
+// when is the time of a reset.
 type when int
 
 const (
-	resetNever        when = iota
-	resetBeforeCommit      // before COMMIT, because a pooler then gives the session to another client
-	resetAfterCommit       // after COMMIT, in the same round trip
-	resetSeparately        // after COMMIT, in a separate round trip
+	resetNever      when = iota
+	resetWithCommit      // after COMMIT, in the same round trip
+	resetSeparately      // in a separate round trip
 )
 
 // After returns the reset that the session needs after a transaction. The
@@ -41,7 +41,7 @@ func (s *Watcher) After(session *sessions.Session, own Residue) Reset {
 		db:      s.db,
 		session: session,
 		dblink:  stored.dblink,
-		when:    resetAfterCommit,
+		when:    resetWithCommit,
 	}
 
 	switch {
@@ -49,7 +49,6 @@ func (s *Watcher) After(session *sessions.Session, own Residue) Reset {
 		// Code that is newer than the scan can leave anything, and the service
 		// cannot close a pooler's sessions afterwards.
 		r.residue = Any
-		r.when = resetBeforeCommit
 	case r.residue == None:
 		r.when = resetNever
 	case r.residue == Any && stored.dblink != "":
@@ -64,14 +63,10 @@ func (s *Watcher) After(session *sessions.Session, own Residue) Reset {
 
 const resetAll = `RESET ALL`
 
-// resetPooled resets a session behind a connection pooler. It runs before
-// COMMIT, because the pooler then gives the session to another client. It does
-// not look for other leftovers, because the service could not close the session
-// anyway. Deferred triggers run first, because they need the transaction's
-// settings, such as its tenant.
-var resetPooled = []string{
-	`SET CONSTRAINTS ALL IMMEDIATE`, `RESET ROLE`, resetAll, `UNLISTEN *`, `CLOSE ALL`, `DISCARD TEMP`,
-}
+// resetPooled resets a session behind a connection pooler, which lends the session
+// until the round trip ends. These statements remove all that they can, because
+// the service could not close the session for a leftover.
+var resetPooled = []string{`RESET ROLE`, resetAll, `UNLISTEN *`, `CLOSE ALL`, `DISCARD TEMP`}
 
 // inspect returns a query that releases the session's locks and restores the
 // service's own settings. The last column says whether nothing else is left:
@@ -95,55 +90,44 @@ func inspect(session *sessions.Session, leaves Residue, dblink string) string {
 	return `SELECT pg_advisory_unlock_all()` + session.OwnSettings() + `, ` + strings.Join(parts, ` AND `)
 }
 
-// QueueCommit adds COMMIT to a pipeline, with the reset before or after it.
-// commitSettings are those that COMMIT needs and a reset would undo, in the form
-// of sessions.Session.LocalSettings.
-func (r *Reset) QueueCommit(batch *pgx.Batch, commitSettings string) {
-	if r.when == resetBeforeCommit {
-		for _, sql := range resetPooled {
-			batch.Queue(sql)
-		}
-		batch.Queue(`SELECT pg_advisory_unlock_all()` + r.session.OwnSettings() + r.session.LocalSettings() + commitSettings)
+// statements returns the statements that remove residue, and a query whose last
+// column says whether the connection may be used again.
+func (r *Reset) statements() (removals []string, check string) {
+	if r.session.Pooled() {
+		return resetPooled, `SELECT pg_advisory_unlock_all()` + r.session.OwnSettings() + `, true`
+	}
+	return []string{resetAll}, inspect(r.session, r.residue, "")
+}
+
+// Queue adds the reset to a pipeline that ends with COMMIT.
+func (r *Reset) Queue(batch *pgx.Batch) {
+	if r.when != resetWithCommit {
+		return
 	}
 
+	// A rollback would undo the reset, so no later statement may share its
+	// transaction.
+	removals, check := r.statements()
+	batch.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`)
+	for _, sql := range removals {
+		batch.Queue(sql)
+	}
+	batch.Queue(check)
 	batch.Queue(`COMMIT`)
-
-	if r.when == resetAfterCommit {
-		// A rollback would undo the reset, so no later statement may share its
-		// transaction.
-		batch.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`)
-		batch.Queue(resetAll)
-		batch.Queue(inspect(r.session, r.residue, ""))
-		batch.Queue(`COMMIT`)
-	}
+	r.removals = len(removals)
 }
 
-// ReadBefore reads the replies to the statements that QueueCommit adds before COMMIT.
-func (r *Reset) ReadBefore(results pgx.BatchResults) error {
-	if r.when != resetBeforeCommit {
-		return nil
-	}
-
-	for range len(resetPooled) + 1 {
-		if _, err := results.Exec(); err != nil {
-			return err
-		}
-	}
-
-	return nil
-}
-
-// ReadAfter reads the replies to the statements that QueueCommit adds after
-// COMMIT. An error cannot undo the transaction any more, but the session is not
-// used again.
-func (r *Reset) ReadAfter(results pgx.BatchResults) {
-	if r.when != resetAfterCommit {
+// Read reads the replies to the statements of Queue. An error cannot undo the
+// transaction any more, but the session is not used again.
+func (r *Reset) Read(results pgx.BatchResults) {
+	if r.when != resetWithCommit {
 		return
 	}
 
 	// After an error, each later reply has that error, too.
-	_, _ = results.Exec()
-	_, _ = results.Exec()
+	for range 1 + r.removals {
+		_, _ = results.Exec()
+	}
 	rows, _ := results.Query()
 	clean, err := pgx.CollectOneRow(rows, func(row pgx.CollectableRow) (bool, error) {
 		values := row.RawValues()

@@ -120,8 +120,7 @@ func TestDefaultsBehindPgBouncer(t *testing.T) {
 		"01.01.1970 08:00:00")
 }
 
-// Behind a pooler, the session is reset before COMMIT. A deferred trigger still
-// publishes for the request's tenant.
+// Behind a pooler, too, a deferred trigger publishes for the request's tenant.
 func TestDeferredTriggerBehindPgBouncer(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t, pgtest.WithoutResidueCheck(), pgtest.WithURL(func(database string) string {
