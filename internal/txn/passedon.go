@@ -9,7 +9,7 @@ import (
 // TRAN_MSG and the producer group. Whoever sends that message again stores a
 // new half message, and the broker asks the original's group about it.
 const PassedOnAdvice = "a received message that is sent on with its property TRAN_MSG becomes a half message; " +
-	"remove TRAN_MSG before sending, or build a new message"
+	"build a new message, or remove TRAN_MSG and UNIQ_KEY before sending"
 
 const (
 	// A UNIQ_KEY has the milliseconds since the month began in these digits.
