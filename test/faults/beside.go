@@ -55,7 +55,7 @@ func (w *world) newShop(ctx context.Context, binary string, rate float64, broker
 // messages.
 func (w *world) drainShop(ctx context.Context) error { return w.restart(ctx, w.shop) }
 
-// prepareProxied creates the database and the topic of the service behind the proxy.
+// prepareProxied creates the database and the topics of the service behind the proxy.
 func (w *world) prepareProxied(ctx context.Context) error {
 	if _, err := w.db.Exec(ctx, "CREATE DATABASE "+proxiedDatabase); err != nil {
 		return err
@@ -75,8 +75,10 @@ func (w *world) prepareProxied(ctx context.Context) error {
 		return err
 	}
 	for _, share := range route.Queues {
-		if err := w.mq.Admin().ChangeTopic(ctx, proxiedTopic, share, "+message.type=FIFO"); err != nil {
-			return err
+		for _, topic := range []string{proxiedTopic, sameIDsTopic} { // both have the same queues
+			if err := w.mq.Admin().ChangeTopic(ctx, topic, share, "+message.type=FIFO"); err != nil {
+				return err
+			}
 		}
 	}
 
@@ -91,7 +93,7 @@ func inProxiedDatabase(url string) string {
 // the place of the links to all brokers.
 func (w *world) newProxied(ctx context.Context, binary string) (*replica, error) {
 	config := filepath.Join(w.dir, "proxied.yaml")
-	text := "topics:\n  " + proxiedTopic + ": {}\n" + kindsYAML(proxiedKinds)
+	text := "topics:\n  " + proxiedTopic + ": {}\n  " + sameIDsTopic + ": {}\n" + kindsYAML(proxiedKinds)
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		return nil, err
 	}

@@ -1,28 +1,74 @@
 package faults
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/txsvc/txsvc/test/harness/consumers"
 )
 
+// messages returns a message for each letter. "A" is derived from "a", and "B" is
+// the second installation's "b".
+func messages(letters string) (list []consumers.Message) {
+	for _, letter := range letters {
+		origin := map[rune]string{'A': originInvoice, 'B': originSecond}[letter]
+		list = append(list, consumers.Message{ID: strings.ToLower(string(letter)), Origin: origin})
+	}
+	return list
+}
+
 func TestCountConsumed(t *testing.T) {
 	committed := map[string]expected{"a": {"key", 1}, "b": {"key", 2}, "c": {"key", 0}}
 
-	for deliveries, want := range map[string]Consumed{
-		"abc":  {Committed: 3},
-		"abac": {Committed: 3, Repeats: 1},
-		"bac":  {Committed: 3, Inversions: 1},
-		"b":    {Committed: 3, Missed: 2},
+	for _, tc := range []struct {
+		deliveries, effects string
+		want                Consumed
+	}{
+		{"abc", "abc", Consumed{Once: 3}},
+		{"abac", "abc", Consumed{Once: 3, Repeats: 1}},
+		{"abac", "abac", Consumed{Once: 2, Doubled: 1, Repeats: 1}},
+		{"bac", "bac", Consumed{Once: 3, Inversions: 1}},
+		{"b", "b", Consumed{Once: 1, Missed: 2}},
+		{"abc", "ab", Consumed{Once: 2, Skipped: 1}},
+		{"abABBc", "abABc", Consumed{Once: 3, Derived: 1, Second: 1}},
+		{"abABc", "abc", Consumed{Once: 3, Skipped: 2}},
+		{"Abc", "Abc", Consumed{Once: 2, Missed: 1, Derived: 1}},
 	} {
-		var messages []consumers.Message
-		for _, id := range deliveries {
-			messages = append(messages, consumers.Message{ID: string(id)})
-		}
+		want := tc.want
+		want.Committed = 3
 
-		got, findings := countConsumed("", committed, messages)
-		if got != want || len(findings) != want.Missed+want.Inversions {
-			t.Errorf("%s: got %+v and %q, want %+v", deliveries, got, findings, want)
+		got, findings := countConsumed("", committed, messages(tc.deliveries), messages(tc.effects))
+		if got != want || len(findings) != want.Missed+want.Skipped+want.Doubled+want.Inversions {
+			t.Errorf("%s, %s: got %+v and %q, want %+v", tc.deliveries, tc.effects, got, findings, want)
+		}
+	}
+}
+
+func TestJudgeRepeats(t *testing.T) {
+	const allCuts = "power-cut master-moves slave-takes-over deployment "
+
+	for _, tc := range []struct {
+		faults, group     string
+		repeats, replayed int
+		want              int
+	}{
+		{"power-cut", groupUp, 50, 0, 0},
+		{"power-cut", groupUp, 51, 0, 1},
+		{"power-cut", groupGo, 51, 0, 1},
+		{"power-cut", groupDown, 51, 0, 0},
+		{"power-cut broker-kill", groupUp, 51, 0, 0},
+		{allCuts + "broker-kill", groupUp, 51, 0, 1},
+		{"deployment broker-kill", groupUp, 0, 1, 1},
+	} {
+		r := &Result{
+			Erased:      10,
+			Consumers:   []Consumed{{Group: tc.group, Repeats: tc.repeats}},
+			Deployments: []Deployment{{Replayed: tc.replayed}},
+		}
+		r.initRows(strings.Fields(tc.faults))
+
+		if r.judgeRepeats(); len(r.Findings) != tc.want {
+			t.Errorf("%+v: got %q, want %d findings", tc, r.Findings, tc.want)
 		}
 	}
 }

@@ -42,6 +42,14 @@ var cutFaults = []fault{
 		heavy:  true,
 		draw:   slaveTakesOver,
 	},
+	{
+		name:   deploymentFault,
+		about:  "a power cut, and a minute after its repair, new consumers replace those of a running group",
+		proves: true,
+		cuts:   true,
+		heavy:  true,
+		draw:   deployment,
+	},
 }
 
 const (

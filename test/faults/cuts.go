@@ -112,7 +112,7 @@ func (w *world) keepDelivered(ctx context.Context, messages []remoting.Message) 
 
 // repairTimeout is how long a fault waits for a repair, from the end of the last
 // fault. The check of the round reports the messages that are still missing.
-const repairTimeout = 90 * time.Second // the hold for the groups takes up to 50 s of it
+const repairTimeout = 90 * time.Second // the hold for the groups takes up to a minute of it
 
 // awaitRepaired waits until the broker's queues lack no more than maxMissing of
 // the lost messages, and reports whether that happened.

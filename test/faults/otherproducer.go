@@ -32,7 +32,7 @@ func (w *world) startOtherProducer(ctx context.Context) {
 	for topic := range topics() {
 		senders.Go(func() {
 			for pause.For(ctx, otherInterval) {
-				w.sendAsOther(ctx, topic)
+				w.sendAsOther(ctx, topic, nil)
 			}
 		})
 	}
@@ -44,7 +44,7 @@ func (w *world) startOtherProducer(ctx context.Context) {
 }
 
 // sendAsOther sends a message to any queue. It ignores errors, which faults cause.
-func (w *world) sendAsOther(ctx context.Context, topic string) {
+func (w *world) sendAsOther(ctx context.Context, topic string, properties remoting.Properties) {
 	if w.refilling.Load() {
 		return
 	}
@@ -58,6 +58,10 @@ func (w *world) sendAsOther(ctx context.Context, topic string) {
 	}
 
 	broker := route.Queues[rand.IntN(len(route.Queues))].Broker
-	_, _ = w.mq.Sender().Send(ctx, broker,
-		&remoting.SendRequest{Topic: topic, QueueID: rand.IntN(queueCount), Body: []byte(otherBody)})
+	_, _ = w.mq.Sender().Send(ctx, broker, &remoting.SendRequest{
+		Topic:      topic,
+		QueueID:    rand.IntN(queueCount),
+		Properties: properties,
+		Body:       []byte(otherBody),
+	})
 }

@@ -119,8 +119,12 @@ type Result struct {
 	Ways      map[Way]*WayResult `json:"ways"`
 	Ceilings  Ceilings           `json:"ceilings"`
 	Consumers []Consumed         `json:"consumers"`
-	Findings  []string           `json:"findings"`
-	Happened  []Happened         `json:"happened"`
+	// Erased counts the messages that cuts took from the groups' topics, without
+	// those of the other producer.
+	Erased      int          `json:"erased"`
+	Deployments []Deployment `json:"deployments"`
+	Findings    []string     `json:"findings"`
+	Happened    []Happened   `json:"happened"`
 
 	mu sync.Mutex
 }
@@ -248,10 +252,7 @@ func (r *Result) Print(w io.Writer) error {
 		r.Seed, r.Rounds, r.Took.Round(time.Second), float64(r.Total.Posted)/max(r.Took.Seconds(), 1),
 		r.Total.Unknown, r.Total.LeftBehind)
 
-	for _, c := range r.Consumers {
-		fmt.Fprintf(w, "group %s: committed %d, missed %d, inversions %d, repeats %d\n",
-			c.Group, c.Committed, c.Missed, c.Inversions, c.Repeats)
-	}
+	r.printConsumers(w)
 	for _, e := range r.exceptions() {
 		fmt.Fprintf(w, "excused: %s\n", e)
 	}

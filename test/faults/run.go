@@ -136,6 +136,7 @@ func Run(ctx context.Context, o Options) (*Result, error) {
 
 	result.initRows(o.Faults)
 	stopSampling := w.sampleProxied(ctx)
+	stopApplying := w.startApplying(ctx)
 	rounds := plan(o.Seed, o.Faults, o.PerFault, o.Round)
 	for i, round := range rounds {
 		if o.Only > 0 && o.Only != i+1 {
@@ -148,6 +149,7 @@ func Run(ctx context.Context, o Options) (*Result, error) {
 		}
 	}
 
+	stopApplying()
 	measured := inFlight{
 		proxied:  stopSampling(),
 		stranded: int(w.stranded.Load()),
@@ -166,6 +168,8 @@ func Run(ctx context.Context, o Options) (*Result, error) {
 	if err == nil && ctx.Err() == nil {
 		result.judgeTable()
 		result.judgeExceptions()
+		result.judgeSameIDs()
+		result.judgeRepeats()
 	}
 
 	result.Took = time.Since(result.Began)

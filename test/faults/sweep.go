@@ -151,6 +151,10 @@ func (w *world) compare(ctx context.Context, l ledger, known excuses) (*comparis
 		return nil, err
 	}
 
+	if l.way != Proxied { // that service also announces copies in sameIDsTopic, with the ids of other ways
+		known.announced = announced{}
+	}
+
 	c := newComparison(l.way, l.topic, entries, known)
 	if err := w.readTopic(ctx, l.topic, c.see); err != nil {
 		return nil, err

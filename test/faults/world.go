@@ -40,6 +40,8 @@ type world struct {
 	group          *rig.Group // the replicated broker; nil if the plan has no fault for it
 	pair           *rig.Group // see pairName
 	consumers      *consumers.Process
+	consumerGroups []string
+	deployments    []Deployment      // only one event at a time adds to them
 	disk           *smallDisk        // the disk of the second broker; nil if it is not possible or not needed
 	primary        *rig.Server       // the database server that accepts writes
 	standby        *rig.Server       // runs only during the faults of standbys
@@ -56,6 +58,7 @@ type world struct {
 	foreign        *replica     // another service in the same producer group; runs only during sharedGroup
 	db             *pgxpool.Pool
 	proxiedDB      *pgxpool.Pool
+	effectsDB      *pgxpool.Pool
 	mq             *remoting.Client
 	tallies        map[Way]*tally
 	cuts           cuts
@@ -111,6 +114,7 @@ func newWorld(ctx context.Context, o Options) (_ *world, err error) {
 		return nil, err
 	}
 	w.startOtherProducer(ctx)
+	w.startSameIDs(ctx)
 
 	return w, w.startReplicas(ctx, o, binary, shop)
 }
@@ -230,7 +234,8 @@ func (w *world) prepareStack(ctx context.Context) error {
 	}
 	w.atClose(func() { _ = w.mq.Close(context.Background()) })
 
-	for _, topic := range append(slices.Collect(maps.Keys(topics())), shopTopic, proxiedTopic, scratchTopic) {
+	sideTopics := []string{shopTopic, proxiedTopic, sameIDsTopic, scratchTopic}
+	for _, topic := range slices.AppendSeq(sideTopics, maps.Keys(topics())) {
 		if err := w.mq.Admin().CreateTopic(ctx, topic, queueCount); err != nil {
 			return fmt.Errorf("creating topic %s: %w", topic, err)
 		}
@@ -238,9 +243,12 @@ func (w *world) prepareStack(ctx context.Context) error {
 	if err := w.prepareProxied(ctx); err != nil {
 		return fmt.Errorf("preparing the service behind the proxy: %w", err)
 	}
+	if err := w.prepareEffects(ctx); err != nil {
+		return fmt.Errorf("preparing the consumers' database: %w", err)
+	}
 
 	for _, g := range w.replicated() {
-		err := retry(ctx, restartTimeout, func() error { return g.HaveTopics(proxiedTopic, scratchTopic) })
+		err := retry(ctx, restartTimeout, func() error { return g.HaveTopics(proxiedTopic, sameIDsTopic, scratchTopic) })
 		if err != nil {
 			return err
 		}

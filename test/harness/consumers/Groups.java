@@ -28,6 +28,8 @@ class Groups {
                 if (words[0].equals("start")) {
                     DefaultMQPushConsumer consumer = startWithRetries(words[1], words[2], MessageModel.valueOf(words[3]), words[4].split(","));
                     running.computeIfAbsent(words[1], group -> new ArrayList<>()).add(consumer);
+                } else if (words[0].equals("stop-oldest")) {
+                    running.get(words[1]).remove(0).shutdown();
                 } else {
                     running.remove(words[1]).forEach(DefaultMQPushConsumer::shutdown);
                 }
@@ -83,7 +85,8 @@ class Groups {
     private static void print(String group, MessageExt message) {
         String queue = message.getBrokerName() + ":" + message.getQueueId();
         String id = Objects.toString(message.getProperty("TX_ID"), message.getMsgId());
+        String origin = Objects.toString(message.getProperty("origin"), "");
 
-        System.out.println(String.join("\t", "message", group, message.getTopic(), queue, id));
+        System.out.println(String.join("\t", "message", group, message.getTopic(), queue, id, message.getMsgId(), origin));
     }
 }

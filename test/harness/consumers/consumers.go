@@ -34,6 +34,20 @@ type Message struct {
 	Topic string
 	Queue string // for example broker-a:3
 	ID    string // the TX_ID, or else the message id
+
+	MessageID string
+	Origin    string // the property PropOrigin, by which tests tell messages with one TX_ID apart
+}
+
+// PropOrigin is a property that the consumers report.
+const PropOrigin = "origin"
+
+// parseMessage takes the fields of a Message, in their order.
+func parseMessage(fields []string) (m Message, ok bool) {
+	if len(fields) != 5 {
+		return m, false
+	}
+	return Message{Topic: fields[0], Queue: fields[1], ID: fields[2], MessageID: fields[3], Origin: fields[4]}, true
 }
 
 // Process is a JVM with any number of groups. It is safe for concurrent use.
@@ -83,8 +97,10 @@ func (p *Process) read(stdout io.Reader) {
 		switch fields := strings.Split(lines.Text(), "\t"); {
 		case fields[0] == "done":
 			p.done <- struct{}{}
-		case fields[0] == "message" && len(fields) == 5:
-			p.record(fields[1], Message{fields[2], fields[3], fields[4]})
+		case fields[0] == "message" && len(fields) > 2:
+			if m, ok := parseMessage(fields[2:]); ok {
+				p.record(fields[1], m)
+			}
 		}
 	}
 
@@ -113,6 +129,9 @@ func (p *Process) Start(g Group) error {
 // Stop shuts a group down. The group sends its offsets to the brokers first.
 func (p *Process) Stop(group string) error { return p.command("stop", group) }
 
+// StopOldest shuts down the group's oldest consumer in Java, as a deployment does.
+func (p *Process) StopOldest(group string) error { return p.command("stop-oldest", group) }
+
 func (p *Process) command(words ...string) error {
 	p.commands.Lock()
 	defer p.commands.Unlock()
@@ -126,11 +145,14 @@ func (p *Process) command(words ...string) error {
 }
 
 // Messages returns all deliveries to the group so far, in their order.
-func (p *Process) Messages(group string) []Message {
+func (p *Process) Messages(group string) []Message { return p.MessagesFrom(group, 0) }
+
+// MessagesFrom is Messages without the first n deliveries.
+func (p *Process) MessagesFrom(group string, n int) []Message {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	return slices.Clone(p.messages[group])
+	return slices.Clone(p.messages[group][n:])
 }
 
 // Missing returns the ids that the group has not got.

@@ -39,8 +39,8 @@ func (p *Process) StartGo(binary string, g Group) (*GoConsumer, error) {
 		defer close(c.ended)
 
 		for lines := bufio.NewScanner(stdout); lines.Scan(); {
-			if fields := strings.Split(lines.Text(), "\t"); len(fields) == 3 {
-				p.record(g.Name, Message{fields[0], fields[1], fields[2]})
+			if m, ok := parseMessage(strings.Split(lines.Text(), "\t")); ok {
+				p.record(g.Name, m)
 			}
 		}
 		_ = cmd.Wait() // an early end shows as missing messages

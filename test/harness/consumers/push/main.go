@@ -51,7 +51,8 @@ func run(group, nameserver string, topics []string) error {
 func printMessages(_ context.Context, batch ...*primitive.MessageExt) (consumer.ConsumeResult, error) {
 	for _, m := range batch {
 		id := cmp.Or(m.GetProperty("TX_ID"), m.MsgId)
-		fmt.Printf("%s\t%s:%d\t%s\n", m.Topic, m.Queue.BrokerName, m.Queue.QueueId, id)
+		fmt.Printf("%s\t%s:%d\t%s\t%s\t%s\n",
+			m.Topic, m.Queue.BrokerName, m.Queue.QueueId, id, m.MsgId, m.GetProperty("origin"))
 	}
 
 	return consumer.ConsumeSuccess, nil

@@ -1,0 +1,215 @@
+package faults
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/txsvc/txsvc/test/harness/consumers"
+)
+
+// maxRepeatsPerErased is the ceiling for a group that stays up.
+const maxRepeatsPerErased = 5
+
+// Consumed counts what one consumer group got of the ways with a repair, and the
+// effects in its table.
+type Consumed struct {
+	Group      string `json:"group"`
+	Committed  int    `json:"committed"`
+	Once       int    `json:"once"`       // committed messages with exactly one effect
+	Missed     int    `json:"missed"`     // committed messages that the group never got
+	Skipped    int    `json:"skipped"`    // messages that the group got, and that had no effect
+	Doubled    int    `json:"doubled"`    // effects beyond the first of a message
+	Inversions int    `json:"inversions"` // effects after that of a later message of the same key and queue
+	Repeats    int    `json:"repeats"`    // deliveries beyond the first of a message in the replicas' topics
+	Derived    int    `json:"derived"`    // effects of derived messages
+	Second     int    `json:"second"`     // effects of the second installation's messages
+}
+
+// expected is a committed message that each group has to get.
+type expected struct {
+	shardKey string
+	line     int64 // 0: it has no order
+}
+
+// judgeConsumers waits until the groups have caught up, and counts what they got.
+func (w *world) judgeConsumers(ctx context.Context, known excuses, result *Result) error {
+	committed, err := w.readExpected(ctx, known)
+	if err != nil {
+		return fmt.Errorf("reading what the consumers have to get: %w", err)
+	}
+
+	result.Deployments = w.deployments
+	for _, lost := range known.cuts {
+		result.Erased += len(repairable(lost.messages))
+	}
+
+	ids := slices.Collect(maps.Keys(committed))
+	deadline := time.Now().Add(settleTimeout)
+	for _, name := range w.consumerGroups {
+		for len(w.consumers.Missing(name, ids)) > 0 && time.Now().Before(deadline) {
+			time.Sleep(time.Second)
+		}
+
+		deliveries, effects, err := w.readEffects(ctx, name)
+		if err != nil {
+			return fmt.Errorf("reading the effects of group %s: %w", name, err)
+		}
+
+		counts, findings := countConsumed(name, committed, deliveries, effects)
+		result.Consumers = append(result.Consumers, counts)
+		for _, finding := range findings {
+			result.addFinding("group %s %s", name, finding)
+		}
+	}
+
+	return nil
+}
+
+func (w *world) readExpected(ctx context.Context, known excuses) (map[string]expected, error) {
+	var id string
+	var row expected
+	committed := make(map[string]expected)
+
+	// The rounds have checked that only cancelled messages have the delivery "none".
+	rows, _ := w.db.Query(ctx, `SELECT id, shard_key, coalesce(line, 0) FROM txsvc.transactions
+		WHERE state = 'committed' AND delivery <> 'none' AND kind <> 'crowd'`)
+	// ForEachRow also returns the error of Query.
+	_, err := pgx.ForEachRow(rows, []any{&id, &row.shardKey, &row.line}, func() error {
+		if known.leftBehind[id] {
+			row.line = 0
+		}
+		committed[id] = row
+		return nil
+	})
+
+	return committed, err
+}
+
+// identity tells messages apart without the message id that txsvc gave them,
+// because the inbox relies on that one.
+type identity struct{ id, origin string }
+
+func identityOf(m consumers.Message) identity { return identity{m.ID, m.Origin} }
+
+func countConsumed(
+	group string, committed map[string]expected, deliveries, effects []consumers.Message,
+) (counts Consumed, findings []string) {
+	counts = Consumed{Group: group, Committed: len(committed)}
+	found := func(count *int, format string, args ...any) {
+		*count++
+		findings = append(findings, fmt.Sprintf(format, args...))
+	}
+
+	applied := make(map[identity]int)
+	lines := make(map[[3]string]int64)
+	for _, m := range effects {
+		applied[identityOf(m)]++
+
+		switch row := committed[m.ID]; {
+		case applied[identityOf(m)] > 1:
+			found(&counts.Doubled, "applied %v again", identityOf(m))
+		case m.Origin == originSecond:
+			counts.Second++
+		case m.Origin != "":
+			counts.Derived++
+		case row.line > 0:
+			key := [3]string{m.Topic, m.Queue, row.shardKey}
+			if row.line < lines[key] {
+				found(&counts.Inversions, "applied %s after a later message of its key in %s %s", m.ID, m.Topic, m.Queue)
+			}
+			lines[key] = max(lines[key], row.line)
+		}
+	}
+
+	got := make(map[identity]bool)
+	for _, m := range deliveries {
+		switch {
+		case got[identityOf(m)] && m.Origin == "":
+			counts.Repeats++
+		case !got[identityOf(m)] && applied[identityOf(m)] == 0:
+			found(&counts.Skipped, "took %v for a repeat", identityOf(m))
+		}
+		got[identityOf(m)] = true
+	}
+
+	for _, id := range slices.Sorted(maps.Keys(committed)) {
+		switch {
+		case !got[identity{id: id}]:
+			found(&counts.Missed, "never got %s", id)
+		case applied[identity{id: id}] == 1:
+			counts.Once++
+		}
+	}
+
+	return counts, findings
+}
+
+// judgeSameIDs adds a finding if the inbox has not met both sorts of messages
+// with the ids of others.
+func (r *Result) judgeSameIDs() {
+	for _, c := range r.Consumers {
+		if c.Group == groupUp && (c.Derived == 0 || c.Second == 0) {
+			r.addFinding("group %s applied %d derived messages and %d of the second installation, want some of each",
+				c.Group, c.Derived, c.Second)
+		}
+	}
+}
+
+// judgeRepeats adds a finding for each group and deployment with too many repeats.
+func (r *Result) judgeRepeats() {
+	for _, d := range r.Deployments {
+		if d.Replayed > 0 {
+			r.addFinding("a deployment a minute after a repair replayed %d messages", d.Replayed)
+		}
+	}
+
+	if !r.hasRepeatsCeiling() {
+		return
+	}
+	for _, c := range r.Consumers {
+		staysUp := c.Group != groupDown && c.Group != groupDeployed
+		if staysUp && c.Repeats > maxRepeatsPerErased*r.Erased {
+			r.addFinding("group %s got %d repeats for %d erased messages, want at most %d for each",
+				c.Group, c.Repeats, r.Erased, maxRepeatsPerErased)
+		}
+	}
+}
+
+// hasRepeatsCeiling reports whether the run has all faults that erase messages,
+// or no others. RocketMQ also repeats messages whenever queues change their
+// owner, and those repeats would outweigh a small share of cuts.
+func (r *Result) hasRepeatsCeiling() bool {
+	cuts := 0
+	for _, row := range r.Rows {
+		if f, _ := faultNamed(row.Fault); f.cuts {
+			cuts++
+		}
+	}
+
+	return r.Erased > 0 && (cuts == len(cutFaults) || cuts == len(r.Rows))
+}
+
+func (r *Result) printConsumers(w io.Writer) {
+	for _, c := range r.Consumers {
+		fmt.Fprintf(w, "group %s: committed %d, applied once %d, missed %d, skipped %d, doubled %d, inversions %d, "+
+			"repeats %d", c.Group, c.Committed, c.Once, c.Missed, c.Skipped, c.Doubled, c.Inversions, c.Repeats)
+		if r.Erased > 0 {
+			fmt.Fprintf(w, " (%.1f for each of %d erased messages)", float64(c.Repeats)/float64(r.Erased), r.Erased)
+		}
+		if c.Group == groupUp {
+			fmt.Fprintf(w, "; with the same ids: %d derived, %d of a second installation", c.Derived, c.Second)
+		}
+		fmt.Fprintln(w)
+	}
+
+	for _, d := range r.Deployments {
+		fmt.Fprintf(w, "deployment a minute after a repair: replayed %d; repeats of its own handovers: %d\n",
+			d.Replayed, d.HandedOver)
+	}
+}
