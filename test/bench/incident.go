@@ -98,7 +98,8 @@ func (b *bench) prepareIncidents(ctx context.Context) (err error) {
 
 // measureWay lets the incidents hit one deployment in turn, so that each finds
 // earlier traffic. The deployment is replaced when a cell leaves trouble that
-// would spoil the next one, and when the delay to the broker changes.
+// would spoil the next one, and when the delay to the broker or the need for a
+// consumer group changes.
 func (b *bench) measureWay(ctx context.Context, w way, incidents []incident, m machine) (cells []cell, err error) {
 	var d *deployment
 	defer func() { d.close() }()
@@ -110,9 +111,9 @@ func (b *bench) measureWay(ctx context.Context, w way, incidents []incident, m m
 			delay = b.Incidents.delay
 		}
 
-		if d == nil || spoiled || d.delay != delay {
+		if d == nil || spoiled || d.delay != delay || d.hasGroup == i.isSnapshot {
 			d.close()
-			d = &deployment{bench: b, way: w, delay: delay}
+			d = &deployment{bench: b, way: w, delay: delay, hasGroup: !i.isSnapshot}
 			if err := d.start(ctx); err != nil {
 				return cells, err
 			}

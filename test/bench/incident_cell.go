@@ -17,21 +17,23 @@ const cellsFile = "cells.jsonl"
 // cell is the record of one incident on one way. It holds only measurements, so
 // that a report can judge old cells by today's limits.
 type cell struct {
-	Way        string    `json:"way"`
-	Incident   string    `json:"incident"`
-	Outage     float64   `json:"outage_s,omitempty"`
-	Delay      float64   `json:"delay_ms,omitempty"`
-	MustAccept bool      `json:"must_accept"` // the limit on refusals applies
-	IsSnapshot bool      `json:"is_snapshot,omitempty"`
-	Capacity   float64   `json:"capacity"`
-	Rate       float64   `json:"rate"`
-	Started    time.Time `json:"started"`
-	Began      float64   `json:"began_s"` // the incident, counted from Started
-	Ended      float64   `json:"ended_s"` // the server is back
-	Defects    defects   `json:"defects"`
-	Log        string    `json:"log"`
-	Machine    machine   `json:"machine"`
-	Series     []second  `json:"series"`
+	Way         string    `json:"way"`
+	Incident    string    `json:"incident"`
+	Outage      float64   `json:"outage_s,omitempty"`
+	Delay       float64   `json:"delay_ms,omitempty"`
+	MustAccept  bool      `json:"must_accept"` // the limit on refusals applies
+	IsSnapshot  bool      `json:"is_snapshot,omitempty"`
+	AwaitsGroup bool      `json:"awaits_group,omitempty"` // a repair waits for the consumer group
+	Capacity    float64   `json:"capacity"`
+	Rate        float64   `json:"rate"`
+	Started     time.Time `json:"started"`
+	Began       float64   `json:"began_s"` // the incident, counted from Started
+	Ended       float64   `json:"ended_s"` // the server is back
+	Defects     defects   `json:"defects"`
+	Repeats     int       `json:"repeats"` // that the consumer group got
+	Log         string    `json:"log"`
+	Machine     machine   `json:"machine"`
+	Series      []second  `json:"series"`
 
 	// These answers came after the last second.
 	LastAccepted int      `json:"last_accepted"`

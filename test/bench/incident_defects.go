@@ -17,6 +17,7 @@ type defects struct {
 	Doubled     int `json:"doubled"`      // copies beyond the first
 	OutOfOrder  int `json:"out_of_order"` // behind a later commit of their key, or in another queue
 	Uncommitted int `json:"uncommitted"`  // in the topic, but without a row
+	Missed      int `json:"missed"`       // in the topic, but the consumer group never got it
 }
 
 // noteRow is the business change of one request. An ordered kind inserts it

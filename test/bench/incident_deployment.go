@@ -15,16 +15,19 @@ import (
 )
 
 // deployment is a service for one way, with its clients. It has its own
-// database, topic and producer group on the shared stack.
+// database, topic, producer group and consumer group on the shared stack.
 type deployment struct {
 	bench *bench
 	way   way
 	delay time.Duration // added to each call to the broker
+	// A snapshot's cell has no group, because it measures the database's cost.
+	hasGroup bool
 
 	name        string // of the topic, the producer group and the log
 	databaseURL string
 	nameserver  string
 	topic       *topicReader
+	group       *consumerGroup // nil without hasGroup
 	replicas    []atomic.Pointer[process]
 	clients     *clients
 	capacity    float64 // delivered messages per second
@@ -47,6 +50,12 @@ func (d *deployment) start(ctx context.Context) error {
 	if d.delay > 0 {
 		if err := d.delayBroker(ctx); err != nil {
 			return fmt.Errorf("delaying the broker: %w", err)
+		}
+	}
+
+	if d.hasGroup {
+		if err := d.startGroup(); err != nil {
+			return err
 		}
 	}
 

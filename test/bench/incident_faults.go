@@ -20,6 +20,7 @@ const (
 type incident struct {
 	name       string
 	ofBroker   bool
+	erases     bool // the broker loses messages
 	isOutage   bool // -outage sets its length
 	isSnapshot bool // nothing fails, so the service has to keep up meanwhile
 	delayed    bool // calls to the broker take longer before, during and after it
@@ -38,7 +39,7 @@ var allIncidents = []incident{
 	{name: "replica", cause: (*deployment).killReplica},
 	{name: "postgres", cause: (*deployment).restartPostgres},
 	{name: "restart", ofBroker: true, cause: (*deployment).restartBroker},
-	{name: "power-cut", ofBroker: true, cause: (*deployment).cutPower},
+	{name: "power-cut", ofBroker: true, erases: true, cause: (*deployment).cutPower},
 	{name: "outage", ofBroker: true, isOutage: true, cause: (*deployment).keepBrokerDown},
 	{name: "outage-delay", ofBroker: true, isOutage: true, delayed: true, cause: (*deployment).keepBrokerDown},
 }

@@ -57,15 +57,16 @@ func (d *deployment) deliverFlatOut(ctx context.Context, length time.Duration) (
 func (d *deployment) measureCell(ctx context.Context, i incident) (cell, error) {
 	o := d.bench.Incidents
 	c := cell{
-		Way:        d.way.name,
-		Incident:   i.name,
-		MustAccept: d.way.hasOutbox && i.ofBroker,
-		IsSnapshot: i.isSnapshot,
-		Capacity:   d.capacity,
-		Rate:       cmp.Or(o.rate, d.capacity/2),
-		Delay:      milliseconds(d.delay),
-		Started:    time.Now().UTC(),
-		Log:        d.name + ".log",
+		Way:         d.way.name,
+		Incident:    i.name,
+		MustAccept:  d.way.hasOutbox && i.ofBroker,
+		IsSnapshot:  i.isSnapshot,
+		AwaitsGroup: d.hasGroup && i.erases,
+		Capacity:    d.capacity,
+		Rate:        cmp.Or(o.rate, d.capacity/2),
+		Delay:       milliseconds(d.delay),
+		Started:     time.Now().UTC(),
+		Log:         d.name + ".log",
 	}
 	if i.isOutage {
 		c.Outage = o.outage.Seconds()
@@ -97,7 +98,13 @@ func (d *deployment) measureCell(ctx context.Context, i incident) (cell, error) 
 	c.LastRefused = last.refused
 
 	c.Defects, err = d.findDefects(ctx)
-	return c, err
+	if err != nil || !d.hasGroup {
+		return c, err
+	}
+
+	c.Defects.Missed = d.group.countMissed(ctx, d.topic.ids)
+	c.Repeats = d.group.takeRepeats()
+	return c, nil
 }
 
 // observe samples each second, from the lead-in until the cell's result is known.

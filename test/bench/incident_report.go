@@ -65,8 +65,9 @@ func writeIncidents(w io.Writer, cells []cell, plotFile string) error {
 	}
 
 	fmt.Fprintln(w, "\n| way | incident | per second | backlog at its end | peak | caught up after | "+
-		"refused | during | after | lost / doubled / out of order | MiB | verdict |")
-	fmt.Fprintln(w, strings.Repeat("|---", 12)+"|")
+		"refused | during | after | lost / doubled / out of order | "+
+		"missed by the group | repeats | MiB | verdict |")
+	fmt.Fprintln(w, strings.Repeat("|---", 14)+"|")
 
 	missed := 0
 	for _, c := range cells {
@@ -133,10 +134,11 @@ func (c *cell) tableRow() string {
 	sum := c.totals()
 	number := func(n int) string { return thousands(float64(n)) }
 
-	return fmt.Sprintf("| %s | %s | %s | %s | %s | %s | %.2f %% | %s | %s | %d / %d / %d | %d | %s |",
+	return fmt.Sprintf("| %s | %s | %s | %s | %s | %s | %.2f %% | %s | %s | %d / %d / %d | %d | %s | %d | %s |",
 		c.Way, c.incidentText(), thousands(c.Rate), number(sum.endBacklog), number(sum.peakBacklog), c.catchUpText(),
 		100*sum.refusedShare, number(sum.refused[phaseDuring].count()), number(sum.refused[phaseAfter].count()),
-		c.Defects.Lost, c.Defects.Doubled, c.Defects.OutOfOrder, sum.peakMiB, c.verdictText())
+		c.Defects.Lost, c.Defects.Doubled, c.Defects.OutOfOrder, c.Defects.Missed, number(c.Repeats),
+		sum.peakMiB, c.verdictText())
 }
 
 func (c *cell) summary() string {
@@ -151,6 +153,9 @@ func (c *cell) summary() string {
 	if c.IsSnapshot {
 		fmt.Fprintf(&text, "  µs of PostgreSQL's CPU per message, by minute: %.0f; last to first: %.2f\n",
 			c.costsByMinute(), c.costGrowth())
+	}
+	if !c.IsSnapshot {
+		fmt.Fprintf(&text, "  the consumer group missed %d, and got %d repeats\n", c.Defects.Missed, c.Repeats)
 	}
 	fmt.Fprintf(&text, "  lost %d, undelivered %d, doubled %d, out of order %d, uncommitted %d; %s",
 		c.Defects.Lost, c.Defects.Undelivered, c.Defects.Doubled, c.Defects.OutOfOrder, c.Defects.Uncommitted, c.Log)

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -22,6 +24,7 @@ type topicReader struct {
 	client  *remoting.Client // nil: not connected
 	offsets [queues]int64    // where reading continues
 	numbers [queues][]int    // the request of each message that was read
+	ids     []string         // of the messages that were read
 }
 
 func (t *topicReader) connect(ctx context.Context) (err error) {
@@ -106,9 +109,13 @@ func (t *topicReader) awaitCount(ctx context.Context, want int) error {
 	}
 }
 
-// readNew adds the messages that have arrived since its last call to t.numbers.
+// readNew adds the messages that have arrived since its last call to t.numbers
+// and t.ids.
 func (t *topicReader) readNew(ctx context.Context) error {
 	const batch = 32 // a broker's default limit
+
+	var ids [queues][]string
+	defer func() { t.ids = append(t.ids, slices.Concat(ids[:]...)...) }()
 
 	return t.eachQueue(ctx, func(queue int) error {
 		for {
@@ -121,6 +128,7 @@ func (t *topicReader) readNew(ctx context.Context) error {
 				var body struct{ N int }
 				_ = json.Unmarshal(result.Messages[i].Body, &body) // no request has the number 0, so damage is counted
 				t.numbers[queue] = append(t.numbers[queue], body.N)
+				ids[queue] = append(ids[queue], strings.Clone(result.Messages[i].UniqKey())) // frees the reply
 			}
 			t.offsets[queue] = result.NextOffset
 		}

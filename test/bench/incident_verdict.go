@@ -10,6 +10,10 @@ const (
 	catchUpSeconds  = 30
 	maxRefusedShare = 0.01
 	maxMemoryMiB    = 256
+
+	// After a loss, the service holds a topic at most this long for its
+	// consumers to reconnect. The time to catch up begins afterwards.
+	groupHoldSeconds = 60
 )
 
 const (
@@ -49,6 +53,7 @@ func (c *cell) misses() (names []string) {
 		{"doubled", c.Defects.Doubled > 0},
 		{"order", c.Defects.OutOfOrder > 0},
 		{"uncommitted", c.Defects.Uncommitted > 0},
+		{"missed", c.Defects.Missed > 0},
 		{"memory", sum.peakMiB >= maxMemoryMiB},
 	} {
 		if limit.missed {
@@ -61,6 +66,9 @@ func (c *cell) misses() (names []string) {
 // timeLimit returns the seconds that the service has to catch up. They grow in
 // proportion to an outage that is longer than the standard one.
 func (c *cell) timeLimit() float64 {
+	if c.AwaitsGroup {
+		return groupHoldSeconds + catchUpSeconds
+	}
 	return catchUpSeconds * max(1, c.Outage/standardOutage.Seconds())
 }
 

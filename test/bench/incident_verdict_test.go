@@ -56,7 +56,10 @@ func TestIncidentVerdict(t *testing.T) {
 		{"late timeouts", func(c *cell) { c.LastRefused = refusals{"timeout": 40} }, "refusals"},
 		{"may refuse", func(c *cell) { c.Series[during].Refused = refusals{"503": 99}; c.MustAccept = false }, ""},
 		{"memory", func(c *cell) { c.Series[during].PeakMiB = 256 }, "memory"},
-		{"defects", func(c *cell) { c.Defects = defects{1, 1, 1, 1, 1} }, "lost undelivered doubled order uncommitted"},
+		{"defects", func(c *cell) { c.Defects = defects{1, 1, 1, 1, 1, 0} }, "lost undelivered doubled order uncommitted"},
+		{"the group skips", func(c *cell) { c.Defects.Missed = 1 }, "missed"},
+		{"held for the group", func(c *cell) { *c = *cellBehind(89, 5); c.AwaitsGroup = true }, ""},
+		{"late after the hold", func(c *cell) { *c = *cellBehind(90, 5); c.AwaitsGroup = true }, "catch-up"},
 	} {
 		c := cellBehind(29, 5)
 		tt.change(c)
