@@ -68,8 +68,9 @@ type Cut struct {
 	// Unproven means that a failed repair has not noted whether this queue is among
 	// those with a loss. Its groups are named, and not moved.
 	Unproven bool
-	// Suspected means that the queue may have lost unconfirmed messages. Its topic
-	// waits with the others, but its groups are not moved without a proof.
+	// Suspected means that the queue may have lost unconfirmed messages, or another
+	// producer's. Its topic waits with the others, but its groups are not moved
+	// without a proof.
 	Suspected bool
 }
 

@@ -63,7 +63,7 @@ func (r *rewinder) addCuts(cuts []*cutQueue) {
 // addSuspects stores the cuts of the other queues that may have lost messages.
 func (r *rewinder) addSuspects(cuts []*cutQueue) {
 	for _, cut := range cuts {
-		if cut.inDoubt && !cut.lost {
+		if !cut.lost && (cut.inDoubt || cut.shared) {
 			suspect := cut.Cut
 			suspect.Suspected = true
 			r.loss.Cuts = append(r.loss.Cuts, suspect)

@@ -4,12 +4,13 @@ import (
 	"context"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// This file picks the topics whose queues are worth a look. All other topics cost
-// the broker a few requests each, however many queues they have.
+// This file picks the topics whose queues are worth a look. Without a loss, topics
+// cost the broker a few requests each, however many queues they have.
 
 // ownTopics returns the topics that have queues on the broker.
 func (p *repair) ownTopics() []string {
@@ -40,9 +41,11 @@ func (p *repair) hasGroups(ctx context.Context) (bool, error) {
 	return found.Load(), err
 }
 
-// suspects returns all queues of the topics that may have lost messages. An
-// unconfirmed message makes its topic a suspect only if the broker seems to have
-// lost other messages, because most restarts leave some messages unconfirmed.
+// suspects returns all queues of the topics that may have lost messages.
+//
+// No row shows the loss of an unconfirmed message, or of another producer's, but
+// consumers may have passed its offset. Such a topic is a suspect only if it has
+// groups, and if the broker seems to have lost other messages.
 func (p *repair) suspects(ctx context.Context, losses []txn.Loss, unsettled []txn.Unsettled) ([]place, error) {
 	places := p.allPlaces()
 	isSuspect := make(map[string]bool)
@@ -55,33 +58,83 @@ func (p *repair) suspects(ctx context.Context, losses []txn.Loss, unsettled []tx
 	}
 
 	others := slices.DeleteFunc(p.ownTopics(), func(topic string) bool { return isSuspect[topic] })
-	ahead, err := p.withGroupsAhead(ctx, others)
+	consumed, err := p.consumedTopics(ctx, others)
 	if err != nil {
 		return nil, err
 	}
-	for _, topic := range ahead {
-		isSuspect[topic] = true
+	for _, topic := range consumed {
+		if topic.MayBeAhead {
+			isSuspect[topic.name] = true
+		}
 	}
 	if len(isSuspect) == 0 {
 		return nil, nil
 	}
 
-	for _, queue := range places {
-		if unsettledIn(unsettled, queue).InDoubt {
-			isSuspect[queue.topic] = true
+	hiding, err := gather(ctx, consumed, func(ctx context.Context, topic consumedTopic) ([]string, error) {
+		queues := slices.DeleteFunc(slices.Clone(places), func(queue place) bool { return queue.topic != topic.name })
+		if found, err := p.mayHideLoss(ctx, queues, unsettled); !found {
+			return nil, err
 		}
+		return []string{topic.name}, nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, topic := range hiding {
+		isSuspect[topic] = true
 	}
 
 	return slices.DeleteFunc(places, func(queue place) bool { return !isSuspect[queue.topic] }), nil
 }
 
-// withGroupsAhead returns the topics in which a group may be beyond the end of a queue.
-func (p *repair) withGroupsAhead(ctx context.Context, topics []string) ([]string, error) {
-	return gather(ctx, topics, func(ctx context.Context, topic string) ([]string, error) {
+// consumedTopic is a topic that has consumer groups.
+type consumedTopic struct {
+	txn.TopicGroups
+	name string
+}
+
+func (p *repair) consumedTopics(ctx context.Context, topics []string) ([]consumedTopic, error) {
+	return gather(ctx, topics, func(ctx context.Context, topic string) ([]consumedTopic, error) {
 		groups, err := p.reconciler.ports.Consumers.TopicGroups(ctx, topic, p.known.Name)
-		if !groups.MayBeAhead {
+		if !groups.Exist {
 			return nil, err
 		}
-		return []string{topic}, err
+		return []consumedTopic{{groups, topic}}, err
 	})
+}
+
+// mayHideLoss reports whether one of the queues has unconfirmed messages, or another
+// producer.
+func (p *repair) mayHideLoss(ctx context.Context, queues []place, unsettled []txn.Unsettled) (bool, error) {
+	for _, queue := range queues {
+		if unsettledIn(unsettled, queue).InDoubt {
+			return true, nil
+		}
+
+		shared, err := p.endsWithOthers(ctx, queue)
+		if reason := txn.ReasonOf(err); reason == txn.ReasonNoQueue || reason == txn.ReasonWithheld {
+			continue
+		}
+		if shared || err != nil {
+			return err == nil, err
+		}
+	}
+
+	return false, nil
+}
+
+// endsWithOthers reports whether another producer has sent one of the queue's last messages.
+func (p *repair) endsWithOthers(ctx context.Context, queue place) (found bool, err error) {
+	logs := p.reconciler.ports.Logs
+	end, err := logs.Offset(ctx, queue.topic, queue.Queue, time.Time{})
+	if err != nil {
+		return false, err
+	}
+
+	err = logs.Read(ctx, queue.topic, queue.Queue, max(end-sampleSize, 0), end, func(m txn.Queued) {
+		found = found || !m.Own
+	})
+
+	return found, err
 }

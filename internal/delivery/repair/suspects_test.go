@@ -22,6 +22,8 @@ type company struct {
 	*world
 	inDoubt string // a topic with an unconfirmed message
 	ahead   string // a topic whose group is beyond the end
+	shared  string // a topic with another producer in its last queue
+	unread  string // a topic without groups
 
 	topicLooks, queueLooks atomic.Int64
 	held                   []string // the topics of the first partial hold
@@ -47,7 +49,7 @@ func (c *company) Unsettled(context.Context, string, time.Time) ([]txn.Unsettled
 
 func (c *company) TopicGroups(_ context.Context, topic, _ string) (txn.TopicGroups, error) {
 	c.topicLooks.Add(1)
-	return txn.TopicGroups{Exist: true, MayBeAhead: topic == c.ahead}, nil
+	return txn.TopicGroups{Exist: topic != c.unread, MayBeAhead: topic == c.ahead}, nil
 }
 
 func (c *company) GroupOffsets(_ context.Context, topic string, _ txn.Queue) ([]txn.GroupOffset, error) {
@@ -58,6 +60,13 @@ func (c *company) GroupOffsets(_ context.Context, topic string, _ txn.Queue) ([]
 		offset = 5000
 	}
 	return []txn.GroupOffset{{Group: "g", Offset: &offset}}, nil
+}
+
+func (c *company) Read(ctx context.Context, topic string, q txn.Queue, from, to int64, visit func(txn.Queued)) error {
+	return c.world.Read(ctx, topic, q, from, to, func(m txn.Queued) {
+		m.Own = topic != c.shared || q.ID < companyQueues-1
+		visit(m)
+	})
 }
 
 func (*company) RewindCommand(*txn.Cut, string, int64) string { return "" }
@@ -99,14 +108,18 @@ func TestOnlySuspectsWait(t *testing.T) {
 	for name, tc := range map[string]struct {
 		lost           int
 		inDoubt, ahead string
+		shared, unread string
 		want           []string
 	}{
 		"lost rows":              {lost: 10, want: []string{"t"}},
 		"an unconfirmed message": {lost: 10, inDoubt: "t7", want: []string{"t", "t7"}},
+		"another producer":       {lost: 10, shared: "t7", want: []string{"t", "t7"}},
+		"no consumers":           {lost: 10, inDoubt: "t7", shared: "t7", unread: "t7", want: []string{"t"}},
+		"no loss":                {inDoubt: "t7", shared: "t7"},
 		"only an offset":         {ahead: "t3", want: []string{"t3"}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			c := &company{world: newWorld(), inDoubt: tc.inDoubt, ahead: tc.ahead}
+			c := &company{world: newWorld(), inDoubt: tc.inDoubt, ahead: tc.ahead, shared: tc.shared, unread: tc.unread}
 			c.cut(tc.lost)
 
 			c.restart(t)
