@@ -213,17 +213,19 @@ func TestNewRowsDoNotStarveOldOnes(t *testing.T) {
 }
 
 func TestDispatcherGoesOnWhileItFindsRows(t *testing.T) {
-	w := &world{DueSizes: []int{worker.ClaimLimit, 1}, ClaimErr: deliverytest.ErrAway}
-	d := setup(w).dispatcher
-	d.wakeGroup(txn.Group{})
+	synctest.Test(t, func(t *testing.T) { // on the real clock, a slow machine lets the leases expire
+		w := &world{DueSizes: []int{worker.ClaimLimit, 1}, ClaimErr: deliverytest.ErrAway}
+		d := setup(w).dispatcher
+		d.wakeGroup(txn.Group{})
 
-	for i, want := range []bool{true, true, false} {
-		if got := d.Step(t.Context(), txn.Group{}); got != want {
-			t.Errorf("step %d: got more: %t, want %t", i, got, want)
+		for i, want := range []bool{true, true, false} {
+			if got := d.Step(t.Context(), txn.Group{}); got != want {
+				t.Errorf("step %d: got more: %t, want %t", i, got, want)
+			}
 		}
-	}
 
-	if got := len(w.Calls("claim", "look", "mark", "event", "flush")); got != worker.ClaimLimit+1 {
-		t.Errorf("got %d commits, want %d", got, worker.ClaimLimit+1)
-	}
+		if got := len(w.Calls("claim", "look", "mark", "event", "flush")); got != worker.ClaimLimit+1 {
+			t.Errorf("got %d commits, want %d", got, worker.ClaimLimit+1)
+		}
+	})
 }
