@@ -31,7 +31,7 @@ var built = []string{
 	// Timeouts.
 	"localtx.takeLineBefore", "localtx.timeoutOf", "localtx.lockTimeout", "rows.putFence",
 	// The settings of a session.
-	"localtx.begin", "localtx.beginSteps", "residue.inspect", "residue.QueueCommit", "residue.clean",
+	"localtx.begin", "localtx.beginSteps", "residue.inspect", "residue.statements", "residue.clean",
 	"localtx.queueCheckedBegin",
 }
 

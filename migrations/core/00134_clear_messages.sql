@@ -13,8 +13,8 @@ BEGIN
                 HINT = 'Give the tests a database of their own, or let them use new ids.';
     END IF;
 
-    DELETE FROM txsvc.published;
-    DELETE FROM txsvc.transactions;
+    DELETE FROM txsvc.published WHERE true;
+    DELETE FROM txsvc.transactions WHERE true;
 END $$;
 -- +goose StatementEnd
 
