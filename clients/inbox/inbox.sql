@@ -109,6 +109,6 @@ BEGIN
         RETURN true;
     END $$;
 
-    -- Whoever can call first_time can make a group skip a message.
+    -- A role that can call first_time can make a group skip a message.
     REVOKE ALL ON FUNCTION txsvc_inbox.first_time, txsvc_inbox.delete_expired FROM PUBLIC;
 END $install$;
