@@ -134,7 +134,7 @@ func sessionInCommit(r *rand.Rand) event {
 // endSessions terminates database sessions with the statement (endWaitingSQL or
 // endRandomSQL), and returns their number. One execution hits only the sessions
 // that are busy at that moment, so it is repeated every 20 ms for the duration
-// held.
+// held, and until it has hit a session.
 func endSessions(ctx context.Context, db *pgxpool.Pool, statement string, held time.Duration) (ended int, err error) {
 	holding, release := context.WithCancel(ctx)
 	defer release()
@@ -143,7 +143,8 @@ func endSessions(ctx context.Context, db *pgxpool.Pool, statement string, held t
 		release()
 	}()
 
-	for holding.Err() == nil {
+	giveUp := time.Now().Add(held + holdTimeout)
+	for holding.Err() == nil || ended == 0 && time.Now().Before(giveUp) && ctx.Err() == nil {
 		n := 0
 		if err = db.QueryRow(ctx, statement).Scan(&n); err != nil && !errors.Is(err, context.Canceled) {
 			return ended, fmt.Errorf("ending sessions: %w", err)

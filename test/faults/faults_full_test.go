@@ -17,8 +17,9 @@ const minRaceCores = 4
 
 // TestShort injects each fault once, except those that need root or a machine
 // of their own. Up to three run at a time, against three replicas. There must be
-// no findings, so each way has run under each fault that can touch it. `make
-// faults` runs the long form.
+// no findings, so each way has run under each fault that can touch it. A fault
+// waits until it strikes, and is repeated alone if other faults keep the load from
+// it. `make faults` runs the long form.
 func TestShort(t *testing.T) {
 	dir, err := os.MkdirTemp("", "txsvc-faults-")
 	if err != nil {
@@ -64,7 +65,7 @@ func TestShort(t *testing.T) {
 			t.Errorf("%s was injected %d times, want once", row.Fault, row.Count)
 		}
 		if row.Provable && row.Proved == 0 {
-			t.Errorf("%s was not seen to strike, although it was repeated %d times", row.Fault, row.Repeats)
+			t.Errorf("%s was not seen to strike, although it was repeated %d times, at last alone", row.Fault, row.Repeats)
 		}
 	}
 	if got := result.Total.Committed; got < 1000 {

@@ -264,12 +264,32 @@ func (w *world) inject(ctx context.Context, number int, round []plannedEvent, t 
 	return nil
 }
 
-// maxRepeats is how often an event is repeated while its fault lacks a proof,
-// or has an empty cell. The other lanes can keep the load from it.
-const maxRepeats = 3
+const (
+	// maxRepeats is how often an event is repeated while its fault lacks a proof,
+	// or has an empty cell.
+	maxRepeats = 3
+
+	// firstLoneRepeat is the first repeat that runs alone, because the faults of
+	// the other lanes can keep the load from it.
+	firstLoneRepeat = 2
+)
+
+// awaitTurn waits until an injection may begin. A lone repeat waits until all
+// other faults are healed, and each of its ways has a message under way.
+func (w *world) awaitTurn(ctx context.Context, fault string, repeat int) (done func()) {
+	if repeat < firstLoneRepeat {
+		w.injecting.RLock()
+		return w.injecting.RUnlock
+	}
+
+	w.injecting.Lock()
+	w.watch(fault).await(ctx, settleTimeout)
+	return w.injecting.Unlock
+}
 
 func (w *world) runEvent(ctx context.Context, number int, e plannedEvent, t *trial, result *Result) error {
 	for repeat := 0; repeat <= maxRepeats && pause.For(ctx, e.delay); repeat++ {
+		done := w.awaitTurn(ctx, e.fault, repeat)
 		began := time.Now()
 		posted := t.posted()
 		watch := w.watch(e.fault)
@@ -278,6 +298,7 @@ func (w *world) runEvent(ctx context.Context, number int, e plannedEvent, t *tri
 		w.active.begin()
 		proof, err := e.run(context.WithValue(ctx, watchKey{}, watch), w)
 		w.active.end()
+		done()
 		if err != nil {
 			return err
 		}

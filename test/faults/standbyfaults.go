@@ -99,8 +99,8 @@ func (w *world) addStandby(ctx context.Context) error {
 }
 
 // waitUnconfirmed counts the COMMITs that wait for the standby, for the
-// duration away. If cancelled is true, it cancels some of them, so that other
-// sessions see rows that no standby has.
+// duration away, and until it has seen one. If cancelled is true, it cancels some
+// of them, so that other sessions see rows that no standby has.
 func (w *world) waitUnconfirmed(ctx context.Context, away time.Duration, cancelled bool) (proof string, err error) {
 	statement := `SELECT count(*), 0 FROM pg_stat_activity WHERE wait_event = 'SyncRep'`
 	if cancelled {
@@ -111,7 +111,8 @@ func (w *world) waitUnconfirmed(ctx context.Context, away time.Duration, cancell
 	maxWaiting := 0
 	ended := 0
 	until := time.Now().Add(away)
-	for time.Now().Before(until) && ctx.Err() == nil {
+	giveUp := until.Add(holdTimeout)
+	for (time.Now().Before(until) || maxWaiting == 0 && time.Now().Before(giveUp)) && ctx.Err() == nil {
 		waiting := 0
 		struck := 0
 		if err := w.db.QueryRow(ctx, statement).Scan(&waiting, &struck); err != nil && ctx.Err() == nil {

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -64,6 +65,7 @@ type world struct {
 	cuts           cuts
 	stranded       atomic.Int64 // see countStranded
 	active         activeFaults
+	injecting      sync.RWMutex           // shared by the injections under way; see awaitTurn
 	clocksCaughtUp [brokerCount]time.Time // from then on, a broker has no message from the future
 	refilling      atomic.Bool            // decoys are taking lost offsets, so the other producer waits
 	retires        bool                   // the plan declares brokers gone
