@@ -13,6 +13,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 )
 
@@ -181,6 +183,10 @@ func (t *topicReader) list(ctx context.Context) ([]queueKey, error) {
 	return keys, nil
 }
 
+// maxConcurrentStarts is the number of queues whose ends are asked for at once.
+// One by one, a few hundred queues in another zone would exceed startTimeout.
+const maxConcurrentStarts = 32
+
 // starts returns the current end offsets of all queues, from which the check
 // later starts to read.
 func (t *topicReader) starts(ctx context.Context) (list []queueStart, err error) {
@@ -190,15 +196,23 @@ func (t *topicReader) starts(ctx context.Context) (list []queueStart, err error)
 			return err
 		}
 
-		list = list[:0]
-		for _, k := range keys {
-			offset, err := t.remote.Reader().MaxOffset(ctx, k.broker, k.topic, k.queue)
-			if err != nil {
-				return fmt.Errorf("asking where queue %s ends: %w", k, err)
-			}
-			list = append(list, queueStart{k.topic, k.broker, k.queue, offset})
+		var asking errgroup.Group
+		asking.SetLimit(maxConcurrentStarts)
+
+		list = make([]queueStart, len(keys))
+		for i, k := range keys {
+			asking.Go(func() error {
+				offset, err := t.remote.Reader().MaxOffset(ctx, k.broker, k.topic, k.queue)
+				if err != nil {
+					return fmt.Errorf("asking where queue %s ends: %w", k, err)
+				}
+
+				list[i] = queueStart{k.topic, k.broker, k.queue, offset}
+				return nil
+			})
 		}
-		return nil
+
+		return asking.Wait()
 	})
 	return list, err
 }

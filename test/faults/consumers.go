@@ -38,6 +38,16 @@ func (w *world) startConsumers(ctx context.Context, o Options) (err error) {
 		return err
 	}
 
+	w.consumerGroups = []string{groupUp, groupDown, groupProxied, groupGo}
+	if o.needs(deploymentFault) {
+		w.consumerGroups = append(w.consumerGroups, groupDeployed)
+	}
+	if o.needs("crowded-crash") {
+		if err := w.skipCrowd(ctx, o.Messages); err != nil {
+			return err
+		}
+	}
+
 	second := time.Now().Add(goConsumersGap)
 	err = errors.Join(w.startGoConsumer(binary),
 		w.startConsumer(groupUp), w.startConsumer(groupDown), w.startConsumer(groupProxied))
@@ -45,9 +55,7 @@ func (w *world) startConsumers(ctx context.Context, o Options) (err error) {
 		return err
 	}
 
-	w.consumerGroups = []string{groupUp, groupDown, groupProxied, groupGo}
 	if o.needs(deploymentFault) {
-		w.consumerGroups = append(w.consumerGroups, groupDeployed)
 		if err := w.startConsumer(groupDeployed); err != nil {
 			return err
 		}

@@ -70,6 +70,21 @@ func (w *world) crowd(ctx context.Context, messages, rows int) error {
 	return nil
 }
 
+// skipCrowd lets the consumer groups begin behind the messages of crowd. Reading
+// them would keep the brokers from answering during the first faults.
+func (w *world) skipCrowd(ctx context.Context, messages int) error {
+	for _, name := range w.consumerGroups {
+		err := retry(ctx, time.Minute, func() error {
+			return w.mq.Admin().SetConsumerOffset(ctx, devstack.BrokerName(0), name, crowdedTopic, 0, int64(messages))
+		})
+		if err != nil {
+			return fmt.Errorf("moving group %s behind the filled queue: %w", name, err)
+		}
+	}
+
+	return nil
+}
+
 func crowdedCrash(r *rand.Rand) event {
 	down := between(r, 0, 3*time.Second)
 
