@@ -4,6 +4,7 @@ import (
 	"io/fs"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/txsvc/txsvc/internal/selector"
 	"github.com/txsvc/txsvc/internal/util/nearest"
@@ -19,7 +20,7 @@ type fileReader struct {
 }
 
 func newFileReader(text string, dir fs.FS, types selector.Registry) *fileReader {
-	r := &reader{text: text}
+	r := &reader{text: text, lines: strings.Split(text, "\n")}
 	selectors := &selectorReader{reader: r, types: types}
 	kinds := &kindReader{
 		reader:     r,

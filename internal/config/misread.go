@@ -43,7 +43,7 @@ func textOf(n ast.Node) string {
 // cause, and returns true if it finds one.
 func (r *reader) reportLookalikeNear(line int) bool {
 	for _, number := range []int{line, line - 1} {
-		text := lineOf(r.text, max(number, 1))
+		text := lineOf(r.lines, max(number, 1))
 		if comment := strings.Index(text, "#"); comment >= 0 {
 			text = text[:comment]
 		}
@@ -102,10 +102,9 @@ func (r *sqlReader) reportMisreadSQL(f field, text string) bool {
 // reportFoldedComment finds an SQL comment that swallows the next line, because
 // YAML has folded the lines into one.
 func (r *sqlReader) reportFoldedComment(f field, text string, start int) bool {
-	lines := strings.Split(r.text, "\n")
 	for _, comment := range sqltext.Comments(text) {
-		for number := start; number <= len(lines); number++ {
-			before, rest, found := strings.Cut(lines[number-1], "--")
+		for number := start; number <= len(r.lines); number++ {
+			before, rest, found := strings.Cut(r.lines[number-1], "--")
 			rest = strings.TrimRight(rest, " \t\r")
 			if !found || !strings.HasPrefix(comment, "--"+rest) {
 				continue
@@ -132,12 +131,7 @@ var commentLikeOperator = regexp.MustCompile(`\s(#>>?|#-)`)
 // the operator #>, because it looks like a comment.
 func (r *sqlReader) reportTruncatedSQL(f field, text string) bool {
 	line, column := position(f.node)
-	rest := strings.SplitAfterN(r.text, "\n", line)
-	if len(rest) < line {
-		return false
-	}
-
-	source := []rune(rest[line-1])
+	source := []rune(r.linesWith(line, column, len(strings.Fields(text))+1))
 	if column > len(source) {
 		return false
 	}
@@ -164,4 +158,22 @@ func (r *sqlReader) reportTruncatedSQL(f field, text string) bool {
 	r.addProblemAt(line, column+len([]rune(before)), f.path,
 		"YAML takes %s and the rest of the line for a comment: write the SQL after a |", written[at[2]:at[3]])
 	return true
+}
+
+// linesWith returns the file's lines from one on, until they have that many words
+// from a column on.
+func (r *reader) linesWith(line, column, words int) string {
+	if line < 1 || line > len(r.lines) {
+		return ""
+	}
+
+	first := []rune(r.lines[line-1])
+	words -= len(strings.Fields(string(first[min(column-1, len(first)):])))
+
+	end := line
+	for ; words > 0 && end < len(r.lines); end++ {
+		words -= len(strings.Fields(r.lines[end]))
+	}
+
+	return strings.Join(r.lines[line-1:end], "\n")
 }

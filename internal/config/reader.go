@@ -18,6 +18,7 @@ import (
 // embed it.
 type reader struct {
 	text     string
+	lines    []string // of text
 	problems []Problem
 	warnings []Problem
 }
@@ -93,7 +94,7 @@ func (r *reader) addSyntaxError(err error) {
 		return
 	}
 
-	line := lineOf(r.text, at.Line)
+	line := lineOf(r.lines, at.Line)
 	indent := line[:len(line)-len(strings.TrimLeft(line, " \t"))]
 
 	switch {
@@ -188,8 +189,7 @@ func placeOf(f field) Place {
 }
 
 // lineOf returns the line with this number, counted from 1, without its line break.
-func lineOf(text string, number int) string {
-	lines := strings.Split(text, "\n")
+func lineOf(lines []string, number int) string {
 	if number > len(lines) {
 		return ""
 	}

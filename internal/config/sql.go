@@ -127,14 +127,14 @@ func (r *sqlReader) addSQLProblem(f field, text string, err error) {
 func (r *sqlReader) placeInSQL(f field, text string, line, column int) (place Place, exact bool) {
 	if block, isBlock := f.node.(*ast.LiteralNode); isBlock {
 		number := block.Start.Position.Line + line
-		indent, found := strings.CutSuffix(lineOf(r.text, number), lineOf(text, line))
+		indent, found := strings.CutSuffix(lineOf(r.lines, number), lineOf(strings.Split(text, "\n"), line))
 		if found && strings.Trim(indent, " ") == "" {
 			return Place{number, len(indent) + column, f.path}, true
 		}
 	}
 
 	number, begin := position(f.node)
-	if inFile := lineOf(r.text, number); begin <= len(inFile) && line == 1 {
+	if inFile := lineOf(r.lines, number); begin <= len(inFile) && line == 1 {
 		inFile = inFile[begin-1:]
 		rest := strings.TrimLeft(inFile, `"'`)
 		if quotes := len(inFile) - len(rest); quotes <= 1 && strings.HasPrefix(rest, text) {
