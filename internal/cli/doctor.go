@@ -95,7 +95,7 @@ func (e *examination) examine(ctx context.Context, out output, status *progress)
 	var db *postgres.DB
 	if e.expectNoError("settings", e.Database.Check()) {
 		var err error
-		db, err = server.OpenDatabase(ctx, e.DatabaseURL, txn.DefaultTiming(), e.log)
+		db, err = server.OpenDatabase(ctx, e.PoolURL(e.DatabaseURL), txn.DefaultTiming(), e.log)
 		if e.expectNoError("settings", err) {
 			defer db.Close()
 

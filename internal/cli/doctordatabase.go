@@ -53,6 +53,11 @@ func (e *examination) examineDatabase(ctx context.Context, db *postgres.DB) {
 	e.examineOwners(ctx, db)
 	e.examineHealth(ctx, db)
 
+	if size, err := db.ReadSize(ctx); err == nil { // missing tables and rights are reported above
+		disk := doctor.Size{Bytes: size.Bytes, Rows: size.Rows, PerSecond: size.PerSecond, Retention: e.Retention}
+		e.report.Add(disk.Judge())
+	}
+
 	overdue, _ := published.New(db).Overdue(ctx) // missing tables and rights are reported above
 	for _, topic := range overdue {
 		e.report.Add(doctor.Overdue(topic))

@@ -47,6 +47,7 @@ type group struct {
 
 	mayHaveRows atomic.Bool // the database may have unordered rows to claim
 	lines       lines       // only in a group of ordered rows
+	awaited     sync.Map    // the slow brokers that still work on an earlier claim
 
 	// Only the group's steps use these fields.
 	limit    int  // rows of the next claim
@@ -54,6 +55,11 @@ type group struct {
 }
 
 func (g *group) isOrdered() bool { return g.Topic != "" && g.Broker == "" }
+
+func (g *group) awaits(broker string) bool {
+	_, isAwaited := g.awaited.Load(broker)
+	return isAwaited
+}
 
 func (d *dispatcher) group(name txn.Group) *group {
 	d.mu.Lock()
@@ -142,7 +148,7 @@ func (d *dispatcher) sweep(ctx context.Context) {
 // Step delivers some rows of the group, and reports whether there may be more.
 func (d *dispatcher) Step(ctx context.Context, name txn.Group) (more bool) {
 	g := d.group(name)
-	brokers := d.openBrokers(g)
+	brokers := slices.DeleteFunc(d.openBrokers(g), g.awaits)
 	if len(brokers) == 0 {
 		return false
 	}
@@ -268,8 +274,9 @@ func (d *dispatcher) scanLines(ctx context.Context, g *group, brokers []string) 
 func (d *dispatcher) dispatch(
 	ctx context.Context, g *group, query func() ([]txn.Claim, error),
 ) (claims []txn.Claim, visible map[string]bool, ok bool) {
+	var late []courier.LateDelivery
 	memory := d.memory.Share()
-	defer memory.Free()
+	defer func() { d.finishLater(ctx, g, late, memory) }()
 
 	claims, err := worker.Claim(ctx, memory, func() ([]txn.Claim, error) {
 		defer d.scheduler.AcquireQuerySlot()()
@@ -285,11 +292,40 @@ func (d *dispatcher) dispatch(
 	}
 
 	ctx = context.WithoutCancel(ctx)
-	visible = d.courier.Deliver(ctx, claims)
+	if g.Broker == "" {
+		visible, late = d.courier.DeliverPromptly(ctx, claims)
+	} else {
+		visible = d.courier.Deliver(ctx, claims)
+	}
 	d.adjustLimit(ctx, g, claims, len(visible))
 
 	// Without the marks, leases could end, and lines could not move on.
 	return claims, visible, d.courier.FlushMarks(ctx)
+}
+
+// finishLater frees the memory of a claim when its late deliveries have ended. The
+// group claims no further rows of their brokers meanwhile, and then looks for them.
+func (d *dispatcher) finishLater(ctx context.Context, g *group, late []courier.LateDelivery, memory *budget.Share) {
+	if len(late) == 0 {
+		memory.Free()
+		return
+	}
+
+	var deliveries sync.WaitGroup
+	for _, l := range late {
+		g.awaited.Store(l.Broker, true)
+		deliveries.Go(func() {
+			<-l.Done
+			d.courier.FlushMarks(ctx)
+			g.awaited.Delete(l.Broker)
+			d.wakeGroup(g.Group)
+		})
+	}
+
+	d.scheduler.Go(func() {
+		deliveries.Wait()
+		memory.Free()
+	})
 }
 
 func (d *dispatcher) warn(ctx context.Context, g *group, err error) {

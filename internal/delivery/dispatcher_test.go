@@ -229,3 +229,39 @@ func TestDispatcherGoesOnWhileItFindsRows(t *testing.T) {
 		}
 	})
 }
+
+// slowBroker takes seconds to answer for broker a.
+type slowBroker struct{ fakePorts }
+
+func (b slowBroker) Send(ctx context.Context, m txn.Message, writeBefore time.Time) error {
+	if m.Queue.Broker == "a" {
+		time.Sleep(3 * time.Second)
+	}
+	return b.fakePorts.Send(ctx, m, writeBefore)
+}
+
+// A step ends with the healthy broker's lines, and the group claims no further rows
+// of the slow broker until it has answered.
+func TestLinesDoNotWaitForASlowBroker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		onB := deliverytest.Claims("2/l")
+		onB[0].Message.Queue.Broker = "b"
+		w := &world{Lines: map[string][]txn.Claim{"k": deliverytest.Claims("1/k"), "l": onB}}
+		s := setup(w, func(p *Ports) { p.Broker = slowBroker{fakePorts{world: w}} })
+		group := txn.Group{Topic: "t"}
+		others := []string{"scan", "claim", "flush"}
+
+		s.dispatcher.wakeGroup(group)
+		s.dispatcher.Step(t.Context(), group)
+		deliverytest.WantCalls(t, w.Calls(others...), "send 2", "mark 2")
+		if !s.dispatcher.group(group).awaits("a") {
+			t.Error("got an open broker a, want the group to await it")
+		}
+
+		time.Sleep(5 * time.Second)
+		deliverytest.WantCalls(t, w.Calls(others...), "send 1", "mark 1")
+		if s.dispatcher.group(group).awaits("a") {
+			t.Error("got an awaited broker a after its answer, want it open")
+		}
+	})
+}

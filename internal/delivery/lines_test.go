@@ -160,7 +160,9 @@ func TestBacklogOfBusyKeyEnds(t *testing.T) {
 	})
 }
 
-func TestOutlook(t *testing.T) {
+func TestOutlook(t *testing.T) { synctest.Test(t, testOutlook) }
+
+func testOutlook(t *testing.T) {
 	w := &world{Lines: map[string][]txn.Claim{"k": deliverytest.Claims("1/k")}}
 	s := setup(w)
 	check := func(when, key string, want txn.Outlook) {
@@ -187,6 +189,10 @@ func TestOutlook(t *testing.T) {
 	check("after the delivery", "k", txn.OutlookPrompt)
 
 	s.Wake(inLine("k"))
+	s.poll(t.Context())
+	check("while another replica may have claimed the row", "k", txn.OutlookLate)
+
+	time.Sleep(txn.BacklogAge + time.Millisecond)
 	s.poll(t.Context())
 	check("after another replica's delivery", "k", txn.OutlookPrompt)
 }

@@ -73,7 +73,7 @@ type Store interface {
 
 	// Groups returns a group for each topic and broker with waiting outbox
 	// rows, a group with an empty Broker for each topic with lines, and the
-	// zero group if ClaimDue may find rows.
+	// zero group if ClaimDue may find rows. It returns none while no row is due.
 	Groups(ctx context.Context) ([]txn.Group, error)
 	// Adopt makes the rows of dead processes pending, unless their messages are
 	// known to be visible, and returns their number.

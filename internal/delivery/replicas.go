@@ -32,7 +32,8 @@ func (s *Service) poll(ctx context.Context) {
 		return
 	}
 
-	s.dispatcher.wakeOnly(found, began)
+	// A backlog can have no due rows for a moment, because all of them are claimed.
+	s.dispatcher.wakeOnly(found, began.Add(-txn.BacklogAge))
 }
 
 // pollNow starts a poll, because the database may have new rows.

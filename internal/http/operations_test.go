@@ -30,15 +30,15 @@ func TestReadiness(t *testing.T) {
 
 	h.checks[1] = httpapi.Check{Name: "topic:orders", Detail: "the topic orders does not exist"}
 	wantBody(t, h.get("/readyz").want(http.StatusServiceUnavailable),
-		`{"status":"not_ready","checks":[{"name":"postgresql","ok":true,"detail":""},`+
-			`{"name":"topic:orders","ok":false,"detail":"the topic orders does not exist"}]}`)
+		`{"status":"not_ready","checks":[{"name":"topic:orders","ok":false,"detail":"the topic orders does not exist"},`+
+			`{"name":"postgresql","ok":true,"detail":""}]}`)
 
 	// A failed check that only degrades the service is shown, and the service
 	// stays ready. If an essential check fails too, the service is not ready.
 	h.checks[1] = httpapi.Check{Name: "broker:b", Detail: "does not answer", Degrades: true}
 	wantBody(t, h.get("/readyz").want(http.StatusOK),
-		`{"status":"degraded","checks":[{"name":"postgresql","ok":true,"detail":""},`+
-			`{"name":"broker:b","ok":false,"detail":"does not answer"}]}`)
+		`{"status":"degraded","checks":[{"name":"broker:b","ok":false,"detail":"does not answer"},`+
+			`{"name":"postgresql","ok":true,"detail":""}]}`)
 	h.checks[0].OK = false
 	wantBody(t, h.get("/readyz").want(http.StatusServiceUnavailable),
 		`{"status":"not_ready","checks":[{"name":"postgresql","ok":false,"detail":""},`+

@@ -77,10 +77,13 @@ func (h *serviceHandlers) ready(w http.ResponseWriter, r *http.Request) error {
 	ctx, cancel := context.WithTimeout(r.Context(), h.Timing.ConnectTimeout)
 	defer cancel()
 
-	answer := readyJSON{Status: "ready", Checks: h.Readiness.Ready(ctx)}
+	answer := readyJSON{Status: "ready", Checks: slices.Clone(h.Readiness.Ready(ctx))}
 	if h.stopping() {
 		answer.Checks = append(answer.Checks, Check{Name: "service", Detail: "is stopping"})
 	}
+
+	// With many topics, a failed check would be hard to find.
+	slices.SortStableFunc(answer.Checks, func(a, b Check) int { return severityOf(b) - severityOf(a) })
 
 	status := http.StatusOK
 	switch {
@@ -92,6 +95,18 @@ func (h *serviceHandlers) ready(w http.ResponseWriter, r *http.Request) error {
 	}
 
 	return reply.WriteJSON(w, status, reply.TypeJSON, answer)
+}
+
+// severityOf is 0 for a check that passes, 1 if it degrades the service, and 2 if it fails.
+func severityOf(c Check) int {
+	switch {
+	case c.OK:
+		return 0
+	case c.Degrades:
+		return 1
+	default:
+		return 2
+	}
 }
 
 // checkBalancer answers /balancerz, the check of load balancers. It fails only

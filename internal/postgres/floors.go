@@ -6,6 +6,10 @@ import (
 	"time"
 )
 
+// FewTopics is the number of topics up to which a search looks each one up. Beyond
+// it, a search first finds the topics that have messages.
+const FewTopics = 16
+
 // Floors say where searches for waiting messages begin: no message waits below a
 // floor, and none can come. Package floors finds them. With the zero value, all
 // searches begin at the front. Nobody may change a value that a DB has.
@@ -14,6 +18,11 @@ type Floors struct {
 	// unless the server and the sequence txsvc.line still have this Origin.
 	Published map[string]int64
 	Origin    string
+	// Common is the floor of the topics that had no waiting message.
+	Common int64
+	// ScansTopics says that one scan of txsvc.published costs less than a lookup for
+	// each topic, because there are many topics and few dead rows.
+	ScansTopics bool
 
 	Rows RowFloors
 
@@ -31,6 +40,8 @@ type RowFloors struct {
 
 	// Unordered and Ordered are the earliest lease_until of such pending rows.
 	Unordered, Ordered time.Time
+	// HasOverdue says that a pending row has been due for some seconds.
+	HasOverdue bool
 	// Scheduled has the earliest deliver_at, by topic.
 	Scheduled map[string]time.Time
 	// Prepared has the earliest due_at in txsvc.prepared, by kind.
@@ -48,6 +59,8 @@ type RowFloors struct {
 	Outbox map[string]map[string]time.Time
 	// HasFewLines is false if many lines are unknown, as in a backlog.
 	HasFewLines bool
+	// Searches counts how often the floors in Lines and Outbox are used.
+	Searches *Searches
 
 	encoded encodedFloors
 }
@@ -94,8 +107,31 @@ func (f *Floors) OfTopics(topics []string) []int64 {
 	return places
 }
 
+// Lookups returns those of the topics that a search has to look up one by one, with
+// their floors. With ScansTopics, a scan from Common on finds the others.
+func (f *Floors) Lookups(topics []string) (names []string, places []int64) {
+	if !f.ScansTopics {
+		return topics, f.OfTopics(topics)
+	}
+
+	for _, topic := range topics {
+		if place := f.Published[topic]; place < f.Common {
+			names = append(names, topic)
+			places = append(places, place)
+		}
+	}
+
+	return names, places
+}
+
+// ScansFromFront is ScansTopics for a search without floors, which would read each
+// row that an old snapshot keeps.
+func (f *Floors) ScansFromFront() bool { return f.ScansTopics && !f.IsVacuumBlocked }
+
 // OfLine returns a place up to which neither table has a waiting message of the line.
 func (f *RowFloors) OfLine(topic, shardKey string) int64 {
+	f.Searches.count(topic, shardKey)
+
 	if place, isKnown := f.Lines[topic][shardKey]; isKnown {
 		return min(place, f.Topics[topic])
 	}
@@ -117,6 +153,7 @@ func (f *RowFloors) OfOutbox(broker, topic string) time.Time {
 	if !f.HasFewLines {
 		return f.Unordered
 	}
+	f.Searches.count(broker, topic)
 
 	if first, isKnown := f.Outbox[broker][topic]; isKnown && first.Before(f.Since) {
 		return first

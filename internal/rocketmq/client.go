@@ -6,6 +6,8 @@ import (
 	"crypto/tls"
 	"log/slog"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/pause"
@@ -81,7 +83,8 @@ func New(c Config) (*Client, error) {
 		Routes:  &Routes{cluster: shared, queues: make(map[string]queueList)},
 		Index:   &Index{cluster: shared, serviceGroup: cmp.Or(c.ServiceGroup, c.Group), nameservers: c.Nameservers},
 	}
-	client.rights.byBroker = make(map[string]testedRights)
+	client.rights.byBroker = make(map[string]*testedRights)
+	client.rights.hasUser = c.AccessKey != ""
 	client.startTimes.byBroker = make(map[string]*startQuery)
 	client.searches.of = make(map[queueKey]*search)
 
@@ -121,7 +124,7 @@ func (c *Client) Start(ctx context.Context, topics []string, handle CheckbackHan
 }
 
 // Follow replaces the topics of Start. It loads the routes that are not known
-// yet, and tests the access rights again.
+// yet, and begins to test the access rights again.
 func (c *Client) Follow(ctx context.Context, topics []string) {
 	c.loadRoutes(ctx, topics)
 	c.rights.setTopics(topics)
@@ -129,11 +132,28 @@ func (c *Client) Follow(ctx context.Context, topics []string) {
 }
 
 func (c *Client) loadRoutes(ctx context.Context, topics []string) {
-	for _, topic := range topics {
+	forEachTopic(topics, func(topic string) {
 		if _, err := c.remote.Route(ctx, topic); err != nil {
 			c.log.WarnContext(ctx, "failed to load the topic's route; will retry", "topic", topic, "error", err)
 		}
+	})
+}
+
+// maxConcurrentTopics is the number of topics about which a server is asked at once.
+const maxConcurrentTopics = 16
+
+// forEachTopic calls do for several topics at a time, and waits for all calls.
+func forEachTopic(topics []string, do func(topic string)) {
+	var calls errgroup.Group
+	calls.SetLimit(maxConcurrentTopics)
+
+	for _, topic := range topics {
+		calls.Go(func() error {
+			do(topic)
+			return nil
+		})
 	}
+	_ = calls.Wait() // no call returns an error
 }
 
 // Close unregisters from all brokers and closes the connections.

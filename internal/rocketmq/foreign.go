@@ -35,7 +35,9 @@ func (c *Client) ForeignBrokers() []string {
 
 		own = append(own, route.Absent...)
 		for _, share := range route.Queues {
-			own = append(own, share.Broker)
+			if !slices.Contains(own, share.Broker) {
+				own = append(own, share.Broker)
+			}
 		}
 	}
 	if len(own) == 0 {

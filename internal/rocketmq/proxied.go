@@ -74,11 +74,11 @@ func (p *Proxied) Follow(ctx context.Context, topics []string) {
 	p.topics = topics
 	p.mu.Unlock()
 
-	for _, topic := range topics {
+	forEachTopic(topics, func(topic string) {
 		if _, err := p.loadRoute(ctx, topic); err != nil {
 			p.log.WarnContext(ctx, "failed to load the topic's route; will retry", "topic", topic, "error", err)
 		}
-	}
+	})
 }
 
 // Close ends the connection.

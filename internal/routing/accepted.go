@@ -156,16 +156,18 @@ func (r *Router) poll(ctx context.Context) {
 	// The retired brokers are read first and set last. So a router that knows
 	// of a retirement also knows the lists that were accepted with it.
 	brokers, retiredErr := r.readRetired(ctx)
-	r.pollLists(ctx)
+	r.LoadAccepted(ctx)
 	if retiredErr == nil {
 		r.setRetired(ctx, brokers)
 	}
 }
 
-func (r *Router) pollLists(ctx context.Context) {
+// LoadAccepted reads the accepted lists of all topics at once. Without it, the first
+// use of each topic asks the database.
+func (r *Router) LoadAccepted(ctx context.Context) {
 	var topics []string
 	before := make(map[string]*acceptance)
-	for _, topic := range r.Topics() {
+	for _, topic := range r.topics {
 		if v := r.views[topic]; v.refuses {
 			topics = append(topics, topic)
 			before[topic] = v.accepted.Load()

@@ -254,29 +254,20 @@ func (r *Router) queueHealth(ctx context.Context, v *view) Health {
 	}
 
 	h := r.acceptedHealth(a, live, v.remaps, changed)
-
-	destinations := slices.Clone(r.config.Published)
-	for _, kind := range r.kinds {
-		destinations = append(destinations, kind.Destination)
+	if v.guarded == nil {
+		return h
 	}
 
-	for _, d := range destinations {
-		if d.Topic != v.topic || d.OrderedSelector == "" || d.OnChange != txn.OnChangeRefuse {
-			continue
+	var java txn.JavaQueues
+	if v.guarded.Java {
+		java, err = r.javaQueues(ctx, v)
+		if err != nil {
+			return Health{Err: err}
 		}
+	}
 
-		var java txn.JavaQueues
-		if d.Java {
-			java, err = r.javaQueues(ctx, v)
-			if err != nil {
-				return Health{Err: err}
-			}
-		}
-
-		if _, err := r.guardedAcceptance(ctx, v, d, live, java.Order); err != nil {
-			return h.degrade(errorDetail(err))
-		}
-		break // all ordered messages of a topic have one selector
+	if _, err := r.guardedAcceptance(ctx, v, *v.guarded, live, java.Order); err != nil {
+		return h.degrade(errorDetail(err))
 	}
 
 	return h

@@ -79,6 +79,7 @@ type Router struct {
 	store         Store
 	log           *slog.Logger
 	views         map[string]*view // by topic; the map never changes
+	topics        []string         // sorted
 	kinds         map[string]*txn.Kind
 	config        Config
 	acceptedReads singleflight.Group // reads accepted lists, by topic
@@ -123,6 +124,14 @@ func New(config Config, broker Broker, store Store, reg prometheus.Registerer, l
 	for _, d := range config.Published {
 		r.addDestination(d.Topic, d)
 	}
+	r.topics = slices.Sorted(maps.Keys(r.views))
+
+	for _, kind := range config.Kinds {
+		r.views[kind.Topic].noteGuarded(kind.Destination)
+	}
+	for _, d := range config.Published {
+		r.views[d.Topic].noteGuarded(d)
+	}
 
 	return r
 }
@@ -145,7 +154,7 @@ func (r *Router) addDestination(topic string, d txn.Destination) {
 }
 
 // Topics returns the names of all topics, sorted.
-func (r *Router) Topics() []string { return slices.Sorted(maps.Keys(r.views)) }
+func (r *Router) Topics() []string { return slices.Clone(r.topics) }
 
 // Route implements txn.Router.
 func (r *Router) Route(ctx context.Context, d txn.Destination, in txn.SelectorInput) (txn.Route, error) {
@@ -286,7 +295,7 @@ func (r *Router) watch(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, r.config.Timing.AcceptedQueryTimeout)
 	defer cancel()
 
-	for _, topic := range r.Topics() {
+	for _, topic := range r.topics {
 		v := r.views[topic]
 		live, err := r.liveQueues(ctx, v)
 		if err == nil && v.java {
@@ -305,6 +314,10 @@ func (r *Router) watch(ctx context.Context) {
 
 // without returns the queues that are not in the sorted list.
 func without(queues, list []txn.Queue) []txn.Queue {
+	if sameQueues(queues, list) {
+		return nil
+	}
+
 	var rest []txn.Queue
 	for _, q := range queues {
 		if !contains(list, q) {

@@ -19,7 +19,7 @@ func (r *Router) Load(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, r.config.Timing.AcceptedQueryTimeout)
 	defer cancel()
 
-	lists, err := r.store.KnownQueues(ctx, r.Topics())
+	lists, err := r.store.KnownQueues(ctx, r.topics)
 	if err != nil {
 		r.log.DebugContext(ctx, "failed to read the last known queues; retrying", "error", err)
 		return

@@ -16,6 +16,9 @@ type view struct {
 	remaps  bool // there is a destination with OnChangeRemap
 	refuses bool // there is a destination with OnChangeRefuse
 	java    bool // there is a destination that chooses like Java producers
+	// guarded is a destination of ordered messages with OnChangeRefuse, or nil. All
+	// ordered messages of a topic have one selector.
+	guarded *txn.Destination
 
 	live        atomic.Pointer[liveSnapshot]
 	accepted    atomic.Pointer[acceptance]
@@ -24,6 +27,12 @@ type view struct {
 	last     atomic.Pointer[[]txn.Queue]    // last live queues that were not empty
 	lastJava atomic.Pointer[txn.JavaQueues] // last list of Java producers; empty: the settings allow none
 	saved    txn.KnownQueues                // what the database has; only Load and syncKnown use it
+}
+
+func (v *view) noteGuarded(d txn.Destination) {
+	if d.OrderedSelector != "" && d.OnChange == txn.OnChangeRefuse {
+		v.guarded = &d
+	}
 }
 
 // liveSnapshot is a list of live queues, with the time at which it replaced the

@@ -114,6 +114,7 @@ func (p *process) newGeneration(plan *Plan) (*generation, error) {
 
 	g.store = store.New(p.db, plan.Programs, plan.Bodies(), time.Now(), log)
 	g.store.Raiser = p.floors
+	g.store.ShareTopics(plan.publishedNames())
 	store := g.store
 
 	flowConfig := flow.Config{
@@ -226,6 +227,7 @@ func (g *generation) start(ctx context.Context) error {
 
 	// Must precede the first request; router.Run retries.
 	g.router.Load(ctx)
+	g.router.LoadAccepted(ctx)
 
 	err := g.connection.join(ctx, g)
 	g.ready.logFailedChecks(ctx, g.log)

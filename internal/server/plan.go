@@ -132,3 +132,13 @@ func (p *Plan) repairConfig(retention time.Duration) repair.Config {
 
 	return c
 }
+
+// publishedNames returns the names of the topics to which messages can be published.
+func (p *Plan) publishedNames() []string {
+	names := make([]string, len(p.published))
+	for i, t := range p.published {
+		names[i] = t.Declared.Name
+	}
+
+	return names
+}

@@ -78,7 +78,7 @@ func newProcess(ctx context.Context, s Settings, timing txn.Timing, requestLog *
 		tracer:        traces.New(ctx, Version(), log),
 	}
 
-	p.db, err = OpenDatabase(ctx, s.DatabaseURL, timing, log)
+	p.db, err = OpenDatabase(ctx, s.PoolURL(s.DatabaseURL), timing, log)
 	if err != nil {
 		p.tracer.Close(ctx)
 		return nil, err

@@ -27,6 +27,13 @@ type Publication struct {
 // with all their columns.
 const PublishedBytes = 2 * MaxMessageSize
 
+// Poll is the result of a look for published messages.
+type Poll struct {
+	Topics    []string // have messages, and no process is sending them; sorted
+	IsSending bool     // a process is sending messages of another topic
+	HasLeader bool     // that process also polls for this one
+}
+
 // Taken has the publications that a process has taken at once.
 type Taken struct {
 	ByTopic     [][]Publication // a list for each topic that has any, sorted by place

@@ -51,7 +51,8 @@ type Timing struct {
 	RollbackTimeout time.Duration // for the broker's answer to a rollback
 
 	// A kind with a fallback stores no half message for a request that has queued
-	// for this long, or while the broker has owed a reply for this long.
+	// for this long, or while the broker has owed a reply for this long. A batch
+	// waits this much longer for one broker than for twice the time of another.
 	FallbackAfter time.Duration
 	// LookupAfter is how long an attempt may take before its id is looked up,
 	// because a repeated request need not wait for the attempt.

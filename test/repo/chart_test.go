@@ -136,3 +136,24 @@ func TestChartPlacesTheJob(t *testing.T) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
+
+// TestChartFitsADefaultServer: the most replicas, and one for a rolling update, stay
+// within database.maxConnections.
+func TestChartFitsADefaultServer(t *testing.T) {
+	for values, want := range map[string]string{
+		"replicas=2":                             "21",
+		"autoscaling.enabled=true":               "8",
+		"replicas=2,database.maxConnections=500": "32",
+	} {
+		got := ""
+		for _, v := range manifests.Parse(t, render(t, "--set", values))["Deployment"].Spec.Template.Spec.Containers[0].Env {
+			if v.Name == "TXSVC_POOL_MAX_CONNS" {
+				got = v.Value
+			}
+		}
+
+		if got != want {
+			t.Errorf("%s: got pools of %q connections, want %s", values, got, want)
+		}
+	}
+}

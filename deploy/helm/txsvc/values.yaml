@@ -12,6 +12,8 @@ database:
   secret: txsvc-database
   urlKey: url            # of the role that the service uses
   migrateUrlKey: owner-url # of the role that owns the tables; a direct connection, not through PgBouncer
+  # Of all replicas together, with the autoscaler's most and one for a rolling update. PostgreSQL allows 100 by default.
+  maxConnections: 70
 
 rocketmq:
   nameservers: [] # host:port; or

@@ -92,17 +92,40 @@ func plural(n int, what string) string {
 	return fmt.Sprintf("%d %ss", n, what)
 }
 
+// maxListedTopics is the number of topics without a problem that a report names.
+const maxListedTopics = 10
+
+// forPeople returns the findings with the worst ones first. It counts many topics
+// without a problem instead of naming them.
+func (r *Report) forPeople() []Finding {
+	order := []Severity{Problem, Warning, Note, OK}
+	findings := slices.SortedStableFunc(slices.Values(r.Findings), func(a, b Finding) int {
+		return slices.Index(order, a.Severity) - slices.Index(order, b.Severity)
+	})
+
+	others := slices.DeleteFunc(slices.Clone(findings), func(f Finding) bool {
+		return f.Severity == OK && strings.HasPrefix(f.About, "topic:")
+	})
+	if topics := len(findings) - len(others); topics > maxListedTopics {
+		return append(others, Finding{Severity: OK, About: "topics", Found: fmt.Sprintf("%d have their queues", topics)})
+	}
+
+	return findings
+}
+
 // WriteText prints the report for people.
 func (r *Report) WriteText(w io.Writer) error {
+	findings := r.forPeople()
+
 	const severityWidth = len(Warning)
 	aboutWidth := 0
-	for _, f := range r.Findings {
+	for _, f := range findings {
 		aboutWidth = max(aboutWidth, len(f.About))
 	}
 	indent := strings.Repeat(" ", severityWidth+aboutWidth+4)
 
 	var b strings.Builder
-	for _, f := range r.Findings {
+	for _, f := range findings {
 		found := strings.ReplaceAll(f.Found, "\n", "\n"+indent)
 		fmt.Fprintf(&b, "%-*s  %-*s  %s\n", severityWidth, f.Severity, aboutWidth, f.About, found)
 

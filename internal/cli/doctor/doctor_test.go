@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -254,5 +255,42 @@ func TestExitCode(t *testing.T) {
 	encoded, err := json.Marshal(&r)
 	if err != nil || !strings.HasPrefix(string(encoded), want) {
 		t.Errorf("got %s (%v), want %s…", encoded, err, want)
+	}
+}
+
+func TestTextLeadsWithProblems(t *testing.T) {
+	t.Parallel()
+
+	var r Report
+	for i := range 1000 {
+		r.Add(Finding{Severity: OK, About: fmt.Sprint("topic:t", i), Found: "4 queues"})
+	}
+	r.Add(Finding{Severity: Problem, About: "topic:x", Found: "is missing"})
+
+	var text strings.Builder
+	if err := r.WriteText(&text); err != nil {
+		t.Fatal(err)
+	}
+
+	const want = "problem  topic:x  is missing\nok       topics   1000 have their queues\n"
+	if got := text.String(); !strings.HasPrefix(got, want) || strings.Count(got, "\n") > 5 {
+		t.Errorf("got\n%s\nwant a short report that begins with\n%s", got, want)
+	}
+}
+
+func TestSize(t *testing.T) {
+	t.Parallel()
+	const week = 7 * 24 * time.Hour
+
+	for want, size := range map[string]Size{
+		"the tables take 2.0 MB": {Bytes: 2e6, Rows: 10, PerSecond: 1, Retention: week},
+		"settle at about 1.0 TB, with a TXSVC_RETENTION of 168h0m0s": {
+			Bytes: 840e6, Rows: 1e6, PerSecond: 2000, Retention: week,
+		},
+		"grow by 8.6 GB a day, because TXSVC_RETENTION is 0": {Bytes: 1e9, Rows: 1e6, PerSecond: 100},
+	} {
+		if got := size.Judge().Found; !strings.HasSuffix(got, want) {
+			t.Errorf("got %q, want the end %q", got, want)
+		}
 	}
 }

@@ -3,7 +3,8 @@
 //
 // It ends half messages (deliver.go) or sends bodies (send.go). If an earlier
 // holder may have sent a message, it first looks for that message on the broker
-// (doubt.go). It keeps the order of each key across both ways (lines.go).
+// (doubt.go). It keeps the order of each key across both ways (lines.go), and
+// lets workers go on without a slow broker (prompt.go).
 package courier
 
 import (
@@ -31,6 +32,7 @@ type Courier struct {
 	log      *slog.Logger
 
 	availability *Availability
+	pace         *pace
 	goals        goals
 	recounts     recounts
 }
@@ -50,6 +52,7 @@ func New(ports Ports, timing txn.Timing, metrics *metrics.Metrics, log *slog.Log
 		timing:   timing,
 		metrics:  metrics,
 		log:      log,
+		pace:     &pace{margin: timing.FallbackAfter, byBroker: make(map[string]*brokerPace)},
 		availability: &Availability{
 			broker:   ports.Broker,
 			router:   ports.Router,

@@ -44,7 +44,10 @@ func (d *Courier) EndHalf(ctx context.Context, c txn.Claim, by string) bool {
 		return false
 	}
 
+	end := d.pace.begin(c.Message.Queue.Broker)
 	err = d.broker.End(ctx, c.Half, txn.DecisionCommit, c.Lease.WriteBefore)
+	end(err)
+
 	if txn.ReasonOf(err) == txn.ReasonHalfGone {
 		// Each message keeps its record, because package repeats ignores a text.
 		d.log.WarnContext(ctx, "the broker no longer has the half message, sending the stored body",

@@ -45,6 +45,8 @@ type Outcome struct {
 	// one, or its lease was too old.
 	Err error
 
+	confirmedAt time.Time // with the fate Sent
+
 	goal time.Time     // the requests of earlier holders before this time have to be settled; zero: not asked yet
 	wait time.Duration // the pause of a row that is given back; 0 with Postponed: it is released already
 }
@@ -215,8 +217,10 @@ func (s *stream) sendBatch(ctx context.Context, batch []*Outcome) {
 
 	switch err := s.transmit(ctx, batch); {
 	case err == nil:
+		now := time.Now()
 		for _, o := range batch {
 			o.Fate = Sent
+			o.confirmedAt = now
 			s.courier.metrics.Delivered(byRelay, m.Topic, m.Queue)
 			s.courier.metrics.Tally.Visible(o.CommittedAt)
 		}
@@ -265,6 +269,9 @@ func (s *stream) hasQueue(ctx context.Context, m *txn.Message) bool {
 func (s *stream) transmit(ctx context.Context, batch []*Outcome) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.courier.timing.SendTimeout)
 	defer cancel()
+
+	end := s.courier.pace.begin(s.group.Broker)
+	defer func() { end(err) }()
 
 	began := time.Now()
 	if len(batch) == 1 {

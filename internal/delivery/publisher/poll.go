@@ -8,7 +8,6 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/txsvc/txsvc/internal/delivery/worker"
-	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
@@ -42,6 +41,11 @@ const (
 	pauseGrowth = 4
 )
 
+// standbyTime is how long a replica polls slowly after it has seen the leader send.
+// The leader is one of the replicas with the same topics. It only saves the others
+// their polls: any replica sends the messages that it finds.
+const standbyTime = time.Second
+
 // polling is the state of the publisher's polls. Only poll uses it.
 type polling struct {
 	sparse        *rate.Limiter // allows the rounds of sparse traffic
@@ -50,6 +54,7 @@ type polling struct {
 	notifiedSince time.Time     // zero: the publisher does not rely on notifications
 	turnOnAt      time.Time     // notifications are not turned on before this time
 	turnedOffAt   time.Time
+	announcedAt   time.Time // when a poll last had a notification
 }
 
 // pollResult is what one poll has found.
@@ -57,6 +62,7 @@ type pollResult struct {
 	busy      bool // some topic has messages, which any process may be sending
 	sent      int  // messages of this poll's round
 	announced bool // the poll had a notification
+	hasLeader bool // see standbyTime
 }
 
 // poll sends the messages of the topics that have any, and returns the pause
@@ -70,19 +76,46 @@ func (pub *Publisher) poll(ctx context.Context) time.Duration {
 		return slowPollInterval
 	}
 
+	if found.announced {
+		pub.polling.announcedAt = time.Now()
+	}
+	if found.hasLeader {
+		pub.followLeader()
+	}
+	if pub.isOnStandby() {
+		return max(pub.pollInterval(false), slowPollInterval)
+	}
+
 	pub.switchNotifications(ctx, found)
 
 	return max(pub.pollInterval(found.busy), worker.GatherPause(found.sent))
 }
 
+// followLeader begins or prolongs the standby, in which the leader switches the
+// notifications.
+func (pub *Publisher) followLeader() {
+	p := &pub.polling
+	now := time.Now()
+
+	pub.leaderSeenAt.Store(now.UnixNano())
+	pub.lastTaken.Store(now.UnixNano())
+	p.busySince = time.Time{}
+
+	// The leader has turned them off, and this replica must not undo that.
+	if now.Sub(p.announcedAt) > standbyTime {
+		p.notifiedSince = time.Time{}
+		p.turnOnAt = now.Add(notifyAfter)
+	}
+}
+
+func (pub *Publisher) isOnStandby() bool {
+	return time.Since(time.Unix(0, pub.leaderSeenAt.Load())) < standbyTime
+}
+
 func (pub *Publisher) sendWaiting(ctx context.Context) (pollResult, error) {
 	announced := pub.announced.Swap(false)
 
-	running := pub.scheduler.Running(pub) // a running topic finds its own messages
-	resting := slices.DeleteFunc(slices.Clone(pub.names), func(topic string) bool {
-		_, inRound := pub.inRounds.Load(topic)
-		return inRound || running[txn.Group{Topic: topic}]
-	})
+	resting := pub.restingTopics()
 	if len(resting) == 0 {
 		return pollResult{busy: true, announced: announced}, nil
 	}
@@ -92,16 +125,34 @@ func (pub *Publisher) sendWaiting(ctx context.Context) (pollResult, error) {
 		return pollResult{}, err
 	}
 
-	sent := pub.startRound(ctx, waiting)
+	sent := pub.startRound(ctx, waiting.Topics)
 	if sent > 0 {
 		pub.polling.lastRound = time.Now()
 	}
 
 	return pollResult{
-		busy:      len(waiting) > 0 || len(resting) < len(pub.names),
+		busy:      len(waiting.Topics) > 0 || waiting.IsSending || len(resting) < len(pub.names),
 		sent:      sent,
+		hasLeader: waiting.HasLeader,
 		announced: announced || pub.announced.Load(), // a poll can be faster than the notification
 	}, nil
+}
+
+// restingTopics returns the topics that this process is not sending. A topic with
+// its own batches finds its own messages.
+func (pub *Publisher) restingTopics() []string {
+	sending := make(map[string]bool)
+	for g := range pub.scheduler.Running(pub) {
+		sending[g.Topic] = true
+	}
+	for topic := range pub.inRounds.Range {
+		sending[topic.(string)] = true //nolint:forcetypeassert // the map holds nothing else
+	}
+
+	if len(sending) == 0 {
+		return pub.names
+	}
+	return slices.DeleteFunc(slices.Clone(pub.names), func(topic string) bool { return sending[topic] })
 }
 
 // switchNotifications turns notifications on or off, to fit the recent traffic.

@@ -3,6 +3,7 @@ package publisher
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,12 +22,12 @@ type shop struct {
 	maxWait time.Duration
 }
 
-func (s *shop) WaitingTopics(_ context.Context, topics []string) ([]string, error) {
+func (s *shop) WaitingTopics(_ context.Context, topics []string) (txn.Poll, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	s.polls++
-	return topics[:min(len(s.unsent), 1)], nil
+	return txn.Poll{Topics: topics[:min(len(s.unsent), 1)]}, nil
 }
 
 func (s *shop) TakePublished(_ context.Context, topics []string, limit int, _ func([]txn.Publication)) (txn.Taken, error) {
@@ -101,5 +102,42 @@ func TestPollsFollowTheTraffic(t *testing.T) {
 		check("the first missed message", s.publish(pub, 1, sparse), traffic{polls: 1500, maxWait: idlePollInterval})
 		check("the next ones", s.publish(pub, 2, sparse), traffic{polls: 2500, maxWait: timing.PublishedPollInterval})
 		check("sparse at last", s.publish(pub, 10, sparse), quiet)
+	})
+}
+
+// ledShop is a store in which a leader sends all messages, until it dies.
+type ledShop struct {
+	shop
+
+	isDead atomic.Bool
+}
+
+func (s *ledShop) WaitingTopics(ctx context.Context, topics []string) (txn.Poll, error) {
+	poll, err := s.shop.WaitingTopics(ctx, topics)
+	if s.isDead.Load() {
+		return poll, err
+	}
+	return txn.Poll{IsSending: true, HasLeader: true}, err
+}
+
+func TestStandbyPollsSlowly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := new(ledShop)
+		pub := newPublisher(new(world), s, nil, Topic{Declared: txn.DeclaredTopic{Name: "a"}})
+		schedule(t, pub.scheduler)
+		go pause.Loop(t.Context(), pub.woken, pub.poll)
+
+		time.Sleep(10 * time.Second)
+		if got := s.publish(pub, 0, 0).polls; got > 41 {
+			t.Errorf("got %d polls in 10 s beside the leader, want at most 41", got)
+		}
+
+		s.isDead.Store(true)
+		if got := s.publish(pub, 200, 10*time.Millisecond).maxWait; got == 0 || got > slowPollInterval {
+			t.Errorf("after the leader's death: got a wait of %s, want at most %s", got, slowPollInterval)
+		}
+		if got := s.publish(pub, 200, 10*time.Millisecond).maxWait; got > timing.PublishedPollInterval {
+			t.Errorf("after the standby: got a wait of %s, want at most %s", got, timing.PublishedPollInterval)
+		}
 	})
 }

@@ -39,8 +39,8 @@ type Store interface {
 	DeclaredTopics(ctx context.Context, names []string) ([]txn.DeclaredTopic, error)
 	// Declare stores the topics to which messages can be published.
 	Declare(ctx context.Context, topics []txn.DeclaredTopic) error
-	// WaitingTopics returns the topics that have messages to send.
-	WaitingTopics(ctx context.Context, topics []string) ([]string, error)
+	// WaitingTopics looks for the topics that have messages to send.
+	WaitingTopics(ctx context.Context, topics []string) (txn.Poll, error)
 	// TakePublished takes up to limit messages from the front of each topic,
 	// and calls route for each topic to choose their queues. It returns the
 	// messages that have a queue or are refused. It returns none of a topic
@@ -67,6 +67,8 @@ type Store interface {
 	// that are neither in sent nor in moved were certainly not sent, and stay
 	// in place.
 	FinishPublished(ctx context.Context, topics []string, sent []txn.Publication, at time.Time, moved []txn.Moved) error
+	// MessageIDs returns the UNIQ_KEY of each committed transaction among the ids.
+	MessageIDs(ctx context.Context, ids []string) (map[string]string, error)
 	// AdoptPublished makes the messages that dead processes were sending
 	// pending transactions, and returns their number.
 	AdoptPublished(ctx context.Context) (int64, error)

@@ -45,7 +45,7 @@ const noQueuePause = time.Second
 //
 // It takes the first messages of a topic, sends them, and stores in bulk which
 // ones are visible. Some messages cannot be sent like that: they may already
-// have been sent, their broker does not answer while others do, the broker
+// have been sent, their broker is slow or silent while others answer, the broker
 // refuses them, or they are behind such a message in an ordered topic. These
 // become pending rows for the other workers.
 type Publisher struct {
@@ -76,6 +76,7 @@ type Publisher struct {
 	turns        *semaphore.Weighted // see maxConcurrentBacklogs
 	backlogs     atomic.Int32        // topics that have a turn, or wait for one
 	lastTaken    atomic.Int64        // when messages were last found or taken, in Unix nanoseconds
+	leaderSeenAt atomic.Int64        // in Unix nanoseconds; see standbyTime
 	stalls       stalls
 	removed      atomic.Int64  // messages since the last vacuum
 	vacuumNeeded chan struct{} // asks for a vacuum

@@ -124,11 +124,11 @@ type notifying struct {
 	on atomic.Bool
 }
 
-func (n *notifying) WaitingTopics(_ context.Context, topics []string) ([]string, error) {
+func (n *notifying) WaitingTopics(_ context.Context, topics []string) (txn.Poll, error) {
 	if n.waiting > 0 && topics[0] == "a" {
-		return topics[:1], nil
+		return txn.Poll{Topics: topics[:1]}, nil
 	}
-	return nil, nil
+	return txn.Poll{}, nil
 }
 
 func (n *notifying) NotifyOn(context.Context, []string) (bool, error) {

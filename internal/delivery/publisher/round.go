@@ -83,7 +83,7 @@ func (r *round) run(running context.Context, topics []string) (messages int) {
 	for _, list := range taken.ByTopic {
 		messages += len(list)
 		go func() {
-			b := &batch{taken: list, began: began, writeBefore: taken.WriteBefore}
+			b := &batch{taken: list, began: began, writeBefore: taken.WriteBefore, isPrompt: true}
 			a := newArchive(r.pub.store)
 			r.pub.sendInParts(ctx, b, a)
 			ended <- sentBatch{b, a.wait()}
@@ -168,20 +168,25 @@ func (r *round) finishTogether(ctx context.Context, wave []sentBatch) {
 	r.pub.noteRemoved(len(sent)+len(moved), len(r.backlogged) == 0)
 	if err == nil {
 		r.pub.wakeMoved(moved)
-		for _, topic := range topics {
-			r.leave(topic)
+		for _, b := range wave {
+			r.end(ctx, b.batch, true)
 		}
 		return
 	}
 
 	var alone sync.WaitGroup
 	for _, b := range wave {
-		alone.Go(func() {
-			r.pub.finish(ctx, b.batch, b.sent)
-			r.leave(b.topic())
-		})
+		alone.Go(func() { r.end(ctx, b.batch, r.pub.finish(ctx, b.batch, b.sent)) })
 	}
 	alone.Wait()
+}
+
+// end ends the round for a batch. isStored says whether the database has its results.
+func (r *round) end(ctx context.Context, b *batch, isStored bool) {
+	if isStored && b.late != nil {
+		r.pub.scheduler.Go(func() { r.pub.settleLate(ctx, b) })
+	}
+	r.leave(b.topic())
 }
 
 // leave ends the round for a topic.

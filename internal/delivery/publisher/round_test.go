@@ -38,9 +38,9 @@ func (d *table) do(change func()) {
 	change()
 }
 
-func (d *table) WaitingTopics(_ context.Context, topics []string) (waiting []string, _ error) {
+func (d *table) WaitingTopics(_ context.Context, topics []string) (waiting txn.Poll, _ error) {
 	d.do(func() {
-		waiting = slices.DeleteFunc(slices.Clone(topics), func(topic string) bool { return d.left[topic] == 0 })
+		waiting.Topics = slices.DeleteFunc(slices.Clone(topics), func(topic string) bool { return d.left[topic] == 0 })
 	})
 	return waiting, nil
 }

@@ -39,6 +39,11 @@ func (pub *Publisher) releaseScheduled(ctx context.Context) {
 			}
 		}
 
+		if pub.isOnStandby() { // the leader releases the messages at their times
+			pause.For(ctx, standbyTime)
+			continue
+		}
+
 		rest := min(wait, minScheduleInterval)
 		pause.For(ctx, rest)
 		pause.Until(ctx, wait-rest, pub.polled)

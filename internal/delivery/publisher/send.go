@@ -21,6 +21,13 @@ type batch struct {
 	writeBefore time.Time
 	visible     int
 	moved       []txn.Moved
+
+	// isPrompt makes the batch leave the messages of slow brokers to the dispatcher.
+	// A backlog waits for them instead, because moving it would cost more.
+	isPrompt bool
+	// late waits for the outcomes of the moved messages that are still being sent; nil:
+	// there are none.
+	late func() []courier.Outcome
 }
 
 func (b *batch) topic() string { return b.taken[0].Message.Topic }
@@ -68,6 +75,12 @@ func (pub *Publisher) sendPart(
 ) (visible []txn.Publication, moved []txn.Moved, failed bool) {
 	claims := make([]txn.Claim, 0, len(taken))
 	claimed := make([]*txn.Publication, 0, len(taken))
+
+	var slow []string
+	if b.isPrompt {
+		slow = pub.courier.SlowBrokers()
+	}
+
 	for i := range taken {
 		p := &taken[i]
 		queue := p.Route.Queue
@@ -76,13 +89,14 @@ func (pub *Publisher) sendPart(
 		held := p.Ordered && !pub.holds.InOrder(group, b.began)
 		changesQueue := follows && earlier != queue
 		keepsOrder := !p.Behind && !held && !changesQueue
+		isOpen := pub.availability.Accepts(group) && !slices.Contains(slow, queue.Broker)
 
-		if !keepsOrder || p.Refused != "" || !pub.availability.Accepts(group) {
+		if !keepsOrder || p.Refused != "" || !isOpen {
 			queue = txn.Queue{}
 			moved = append(moved, txn.Moved{Publication: *p, Parked: p.Refused != "", Reason: p.Refused})
 		} else {
 			claims = append(claims, txn.Claim{
-				Lease:       txn.Lease{WriteBefore: b.writeBefore},
+				Lease:       txn.Lease{ID: p.Message.TxID, WriteBefore: b.writeBefore},
 				Message:     p.Message,
 				Outbox:      true,
 				Ordered:     p.Ordered,
@@ -96,7 +110,13 @@ func (pub *Publisher) sendPart(
 		}
 	}
 
-	outcomes := pub.courier.Send(ctx, claims)
+	var outcomes []courier.Outcome
+	if b.isPrompt {
+		outcomes, b.late = pub.courier.SendPromptly(ctx, claims)
+	} else {
+		outcomes = pub.courier.Send(ctx, claims)
+	}
+
 	failed = slices.ContainsFunc(outcomes, func(o courier.Outcome) bool { return o.Fate != courier.Sent })
 	if !failed && len(moved) == 0 {
 		return taken, nil, false

@@ -64,9 +64,9 @@ type Store interface {
 	// LastSent returns the broker's last row in a span of time, if a short
 	// search finds one.
 	LastSent(ctx context.Context, broker string, since, until time.Time) ([]txn.Sent, error)
-	// BusyTopic returns a topic of the broker, if a short search finds that many
-	// deliveries to the broker in a span of time. Otherwise it returns "".
-	BusyTopic(ctx context.Context, broker string, since, until time.Time, rows int) (string, error)
+	// BusyTopics returns a topic of each broker for which a short search finds that
+	// many deliveries in a span of time.
+	BusyTopics(ctx context.Context, brokers []string, since, until time.Time, rows int) (map[string]string, error)
 	// Resend makes rows pending that have a body and have not changed since
 	// they were read, and returns their number. Their next holder sends them
 	// without looking for them.

@@ -61,35 +61,48 @@ func (s *seals) put(broker string, newest seal) {
 	s.byBroker[broker] = newest
 }
 
+// sealLogs stores a seal wherever it would vouch for many recent deliveries.
 func (w *Watch) sealLogs(ctx context.Context) {
+	began := time.Now()
+
+	now, topics, err := w.findBusy(ctx)
+	if err != nil {
+		w.log.DebugContext(ctx, "failed to look for brokers whose logs need a seal", "error", err)
+		return
+	}
+
 	w.forEachBroker(ctx, func(ctx context.Context, broker string, b *watchedBroker) error {
-		if err := w.sealLog(ctx, broker, b); err != nil {
+		if err := w.sealLog(ctx, broker, b, seal{topic: topics[broker], at: now, sentAt: began}); err != nil {
 			w.log.DebugContext(ctx, "failed to seal the log of a broker", "broker", broker, "error", err)
 		}
 		return nil
 	})
 }
 
-// sealLog stores a seal if it would vouch for many recent deliveries.
-func (w *Watch) sealLog(ctx context.Context, broker string, b *watchedBroker) error {
-	began := time.Now()
+// findBusy returns the database's time, and a topic of each busy broker.
+func (w *Watch) findBusy(ctx context.Context) (now time.Time, topics map[string]string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, min(w.timing.LeaseUpdateTimeout, w.timing.CallTimeout))
+	defer cancel()
+
+	now, err = w.store.Now(ctx)
+	if err != nil {
+		return now, nil, err
+	}
+
+	until := now.Add(-w.reconciler.margin())
+	topics, err = w.store.BusyTopics(ctx, w.logs.Brokers(), until.Add(-sealWindow), until, minSealedRows)
+	return now, topics, err
+}
+
+// sealLog sends the half message of a seal, unless the seal has no topic.
+func (w *Watch) sealLog(ctx context.Context, broker string, b *watchedBroker, s seal) (err error) {
 	connection := w.logs.Connection(broker)
-	if w.holds.HoldsBroker(broker) || b.sealRefusedOn.Load() == connection {
+	if s.topic == "" || w.holds.HoldsBroker(broker) || b.sealRefusedOn.Load() == connection {
 		return nil
 	}
 
-	now, err := w.store.Now(ctx)
-	if err != nil {
-		return err
-	}
-	until := now.Add(-w.reconciler.margin())
-	topic, err := w.store.BusyTopic(ctx, broker, until.Add(-sealWindow), until, minSealedRows)
-	if err != nil || topic == "" {
-		return err
-	}
-
-	half, err := w.logs.SendHalf(ctx, txn.Message{
-		Topic:   topic,
+	s.half, err = w.logs.SendHalf(ctx, txn.Message{
+		Topic:   s.topic,
 		Queue:   txn.Queue{Broker: broker},
 		Kind:    txn.ProbeKind,
 		UniqKey: w.logs.NewUniqKey(),
@@ -103,11 +116,11 @@ func (w *Watch) sealLog(ctx context.Context, broker string, b *watchedBroker) er
 		}
 		return err
 	}
-	w.courier.RollBack(ctx, half)
+	w.courier.RollBack(ctx, s.half)
 
 	// After a reconnect, the seal may follow a loss that is not repaired yet.
-	if w.holds.InOrder(txn.Group{Broker: broker}, began) {
-		w.reconciler.seals.put(broker, seal{half: half, topic: topic, at: now, sentAt: began})
+	if w.holds.InOrder(txn.Group{Broker: broker}, s.sentAt) {
+		w.reconciler.seals.put(broker, s)
 	}
 
 	return nil

@@ -123,11 +123,14 @@ func (w *busyWorld) SentPage(ctx context.Context, q txn.SentQuery) ([]txn.Sent, 
 	return rows, next, err
 }
 
-func (w *busyWorld) BusyTopic(_ context.Context, _ string, since, until time.Time, rows int) (string, error) {
-	if len(w.between(since, until)) < rows {
-		return "", nil
+func (w *busyWorld) BusyTopics(
+	_ context.Context, brokers []string, since, until time.Time, rows int,
+) (map[string]string, error) {
+	topics := make(map[string]string)
+	if len(w.between(since, until)) >= rows {
+		topics[brokers[0]] = "t"
 	}
-	return "t", nil
+	return topics, nil
 }
 
 func (w *busyWorld) Unsettled(context.Context, string, time.Time) ([]txn.Unsettled, error) {

@@ -12,6 +12,8 @@ import (
 
 const findKnown = `SELECT topic, queues, java_queues, java_order FROM txsvc.known_queues WHERE topic = ANY ($1)`
 
+var selectKnownRevision = stmt.New(`SELECT concat_ws(' ', {row_versions}) FROM txsvc.known_queues`)
+
 var saveKnown = stmt.New(`INSERT INTO txsvc.known_queues (topic, queues, java_queues, java_order)
 	VALUES (@topic, @queues, @java_queues, @java_order)
 	ON CONFLICT (topic) DO UPDATE
@@ -20,7 +22,9 @@ var saveKnown = stmt.New(`INSERT INTO txsvc.known_queues (topic, queues, java_qu
 // KnownQueues returns the last known queues of the topics. A topic that no
 // replica has seen is missing in the result.
 func (s *Lists) KnownQueues(ctx context.Context, topics []string) (map[string]txn.KnownQueues, error) {
-	lists, err := postgres.CollectMap(ctx, s.db, scanKnown, findKnown, topics)
+	lists, err := s.known.Get(ctx, s.db, selectKnownRevision, topics, func() (map[string]txn.KnownQueues, error) {
+		return postgres.CollectMap(ctx, s.db, scanKnown, findKnown, topics)
+	})
 	return lists, postgres.Wrap(err, "reading the last known queues")
 }
 

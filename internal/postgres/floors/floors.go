@@ -42,6 +42,9 @@ const (
 	searchInterval = time.Minute
 	// clockTolerance is how far the database's clock may be set back unnoticed.
 	clockTolerance = time.Second
+	// linesInterval is how long lines keep their floors while none is searched often.
+	// Finding these floors reads the dead rows of a whole lease.
+	linesInterval = 5 * time.Second
 )
 
 // Raiser keeps the floors of a database close to the waiting messages. A DB must
@@ -57,6 +60,8 @@ type Raiser struct {
 	searchAt time.Time // when the whole indexes are searched again, on the database's clock
 	linesAt  time.Time // when the lines are read again, if they were too many
 	deniedAt time.Time // when the server has last refused pg_locks
+
+	linesReadAt time.Time // on the database's clock
 }
 
 // New returns a Raiser for the database.
@@ -96,7 +101,7 @@ func (r *Raiser) raise(ctx context.Context, topics []string) error {
 	if err != nil {
 		return err
 	}
-	known := r.keepValid(now)
+	known := r.keepValid(now, len(topics))
 
 	mustSearch := !now.at.Before(r.searchAt)
 	isClose := slices.Min(known.OfTopics(topics)) >= now.place-placeSlack
@@ -112,6 +117,7 @@ func (r *Raiser) raise(ctx context.Context, topics []string) error {
 	if mustSearch {
 		r.searchAt = now.at.Add(max(searchInterval, r.horizon.blockedTime()))
 		known.Published = nil
+		known.Common = 0
 		known.Rows = postgres.RowFloors{}
 	}
 
@@ -125,7 +131,7 @@ func (r *Raiser) raise(ctx context.Context, topics []string) error {
 }
 
 // keepValid drops the floors that no longer hold, and returns the others.
-func (r *Raiser) keepValid(now moment) postgres.Floors {
+func (r *Raiser) keepValid(now moment, topics int) postgres.Floors {
 	known := *r.db.Floors()
 
 	if !now.follows(r.latest) {
@@ -140,6 +146,7 @@ func (r *Raiser) keepValid(now moment) postgres.Floors {
 	}
 	known.Origin = now.origin
 	known.IsVacuumBlocked = r.horizon.blockedTime() > 0
+	known.ScansTopics = r.horizon.favoursScan(topics)
 
 	r.db.SetFloors(known)
 	return known
@@ -165,10 +172,7 @@ func (r *Raiser) read(ctx context.Context, known postgres.Floors, topics []strin
 	}
 
 	// Messages move from txsvc.published to txsvc.transactions, so this comes first.
-	published := make(map[string]int64, len(topics))
-	batch.Queue(selectPublished, stmt.Args{
-		"topics": topics, "floors": known.OfTopics(topics), "settled_place": settled.place,
-	}).Query(scanInto(published))
+	published := queuePublished(batch, &known, topics, settled.place)
 
 	var found *survey
 	if readsRows {
@@ -179,7 +183,7 @@ func (r *Raiser) read(ctx context.Context, known postgres.Floors, topics []strin
 	}
 
 	began := time.Now()
-	readsLines := readsRows && began.After(r.linesAt)
+	readsLines := readsRows && began.After(r.linesAt) && r.needsLines(&known.Rows)
 	if readsLines {
 		found.queueLines(batch)
 	}
@@ -200,16 +204,51 @@ func (r *Raiser) read(ctx context.Context, known postgres.Floors, topics []strin
 	})
 
 	known.Published = published
+	known.Common = settled.place
 	if readsRows {
 		known.Rows = found.floors(&r.db.Floors().Rows, published)
 		known.Rows.Encode()
 	}
 
+	if readsLines {
+		r.linesReadAt = r.latest.at
+	}
 	if readsLines && !known.Rows.HasFewLines {
 		r.linesAt = time.Now().Add(pause.Rest(began, 0))
 	}
 
 	return known, err
+}
+
+// needsLines reports whether new floors for the lines are worth their cost.
+func (r *Raiser) needsLines(known *postgres.RowFloors) bool {
+	return !known.HasFewLines || known.Searches.IsHot() || r.latest.at.Sub(r.linesReadAt) >= linesInterval
+}
+
+// queuePublished adds the statement that finds the topics' floors in txsvc.published.
+// The batch fills in the result.
+func queuePublished(batch *pgx.Batch, known *postgres.Floors, topics []string, settled int64) map[string]int64 {
+	published := make(map[string]int64, len(topics))
+	for _, topic := range topics {
+		published[topic] = settled
+	}
+
+	names, floors := known.Lookups(topics)
+	batch.Queue(selectPublished, stmt.Args{
+		"topics": names, "floors": floors, "scans": known.ScansTopics, "common": known.Common,
+	}).Query(func(found pgx.Rows) error {
+		var topic string
+		var place int64
+		_, err := pgx.ForEachRow(found, []any{&topic, &place}, func() error {
+			if floor, isOwn := published[topic]; isOwn {
+				published[topic] = min(floor, place-1)
+			}
+			return nil
+		})
+		return err
+	})
+
+	return published
 }
 
 // scanInto returns a function that reads topics and their floors into the map.

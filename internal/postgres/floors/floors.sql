@@ -1,25 +1,29 @@
 -- The statements that raise the floors. They run with postgres.FixedPlans. Each
 -- search begins at the known floor, and stops at the first waiting message.
 --
--- No running transaction has a place up to @settled_place, or gives a row a time
--- before @settled_time; see settler.
+-- No running transaction gives a row a time before @settled_time; see settler.
 
 
 -- name: selectPublished
--- Returns the new floor of each topic in txsvc.published. It reads both tables in
--- one statement, because a message may move between them.
+-- Returns places that the floors of their topics have to stay below. It reads both
+-- tables in one statement, because a message may move between them.
 WITH parked AS MATERIALIZED (
     -- A redelivery puts these messages back at their old places.
     SELECT topic, line FROM txsvc.transactions AS t
     WHERE delivery = 'pending' AND ordered AND outbox
         AND {equals_keeping_order(lease_until, {parked_lease})} AND {has_no_queue(t)}
     ORDER BY lease_until
+),
+topics AS (
+    SELECT name, floor FROM unnest(@topics::text[], @floors::bigint[]) AS t (name, floor)
+    UNION ALL
+    SELECT topic, @common::bigint FROM {published_topics(@common)} AS t WHERE @scans::boolean
 )
-SELECT t.name, least(
-    @settled_place::bigint,
-    (SELECT min(line) - 1 FROM parked WHERE topic = t.name),
-    (SELECT n - 1 FROM txsvc.published WHERE topic = t.name AND n > t.floor ORDER BY n LIMIT 1))
-FROM unnest(@topics::text[], @floors::bigint[]) AS t (name, floor);
+SELECT topic, line FROM parked WHERE line IS NOT NULL
+UNION ALL
+SELECT t.name, first.n
+FROM topics AS t,
+    LATERAL (SELECT n FROM txsvc.published WHERE topic = t.name AND n > t.floor ORDER BY n LIMIT 1) AS first;
 
 
 -- name: selectLeases
@@ -42,7 +46,7 @@ FROM coming, parts
     LEFT JOIN LATERAL (
         SELECT lease_until FROM txsvc.transactions
         WHERE delivery = 'pending' AND ordered = parts.ordered AND outbox = parts.outbox
-            AND lease_until >= parts.floor
+            AND lease_until BETWEEN parts.floor AND since
         ORDER BY lease_until LIMIT 1
     ) AS first ON true;
 

@@ -17,6 +17,9 @@ const (
 	// After the snapshot, the entries of dead rows stay in the indexes until the
 	// next vacuum. Searches may pass maxLeftRows of them.
 	maxLeftRows = 10_000
+	// deadRowsPerLookup is the number of index entries that a scan passes for the cost
+	// of one topic's lookup.
+	deadRowsPerLookup = 200
 )
 
 // horizon finds out whether an old snapshot keeps dead rows in the tables.
@@ -24,6 +27,9 @@ type horizon struct {
 	blockedSince time.Time // zero: no snapshot is old
 	blockedXID   int64     // the next transaction id at that time
 	hasDeadRows  bool      // txsvc.transactions needs floors
+
+	isKnown       bool  // the server has answered the last check
+	deadPublished int64 // rows of txsvc.published
 
 	checkAt time.Time
 	nextXID int64 // at the last check
@@ -39,8 +45,8 @@ func (h *horizon) check(ctx context.Context, db *postgres.DB) error {
 	ctx, cancel := db.Bounded(ctx)
 	defer cancel()
 
-	var nextXID, age, deadMessages, deadWatermarks int64
-	err := db.Pool().QueryRow(ctx, selectHorizon).Scan(&nextXID, &age, &deadMessages, &deadWatermarks)
+	var nextXID, age, deadRows, deadWatermarks int64
+	err := db.Pool().QueryRow(ctx, selectHorizon).Scan(&nextXID, &age, &deadRows, &h.deadPublished, &deadWatermarks)
 	if sessions.IsDenied(err) {
 		*h = horizon{checkAt: now.Add(sessions.HiddenTTL)}
 		return nil
@@ -49,6 +55,9 @@ func (h *horizon) check(ctx context.Context, db *postgres.DB) error {
 		return err
 	}
 
+	h.isKnown = true
+
+	deadMessages := deadRows + h.deadPublished
 	isBlocked := nextXID-age < h.nextXID && deadMessages+deadWatermarks >= minDeadRows
 	h.nextXID = nextXID
 	h.hasDeadRows = isBlocked || h.hasDeadRows && deadMessages > maxLeftRows
@@ -70,4 +79,9 @@ func (h *horizon) blockedTime() time.Duration {
 		return 0
 	}
 	return max(time.Since(h.blockedSince), time.Nanosecond)
+}
+
+// favoursScan returns the value of postgres.Floors.ScansTopics.
+func (h *horizon) favoursScan(topics int) bool {
+	return h.isKnown && topics > postgres.FewTopics && h.deadPublished < int64(topics)*deadRowsPerLookup
 }

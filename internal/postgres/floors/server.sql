@@ -24,7 +24,7 @@ WHERE locktype = 'relation' AND mode = 'RowExclusiveLock'
 
 -- name: selectHorizon
 -- Returns the next transaction id, the age of the oldest snapshot in transactions,
--- and the numbers of dead messages and dead watermarks.
+-- and the numbers of dead rows, dead published messages and dead watermarks.
 WITH snapshots AS (
     SELECT max(age(xmin)) AS age FROM pg_catalog.pg_replication_slots
     UNION ALL
@@ -35,5 +35,6 @@ WITH snapshots AS (
 )
 SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint,
     greatest(0, (SELECT max(age) FROM snapshots)),
-    pg_stat_get_dead_tuples('txsvc.transactions'::regclass) + pg_stat_get_dead_tuples('txsvc.published'::regclass),
+    pg_stat_get_dead_tuples('txsvc.transactions'::regclass),
+    pg_stat_get_dead_tuples('txsvc.published'::regclass),
     pg_stat_get_dead_tuples('txsvc.producers'::regclass);

@@ -71,6 +71,7 @@ func (s *survey) queuePrepared(batch *pgx.Batch, kinds []string) {
 func (s *survey) queueLines(batch *pgx.Batch) {
 	s.found.Lines = make(map[string]map[string]int64)
 	s.found.Outbox = make(map[string]map[string]time.Time)
+	s.found.Searches = new(postgres.Searches)
 
 	batch.Queue(selectLines, stmt.Args{"since": s.known.Since, "lines": s.known.LinesJSON(), "limit": maxLines + 1}).
 		Query(scanPairsInto(s.found.Lines))
@@ -95,15 +96,19 @@ func scanPairsInto[V any](floors map[string]map[string]V) func(pgx.Rows) error {
 }
 
 // floors returns the result. published has the floors of txsvc.published from
-// just before the survey. While too many lines wait, all lines keep their known floors.
+// just before the survey. All lines keep their known floors if the survey has not read
+// them, or if too many wait.
 func (s *survey) floors(known *postgres.RowFloors, published map[string]int64) postgres.RowFloors {
 	f := s.found
+	f.HasOverdue = f.OfLeases().Before(f.Since)
 
 	lines := 0
 	for _, keys := range f.Lines {
 		lines += len(keys)
 	}
 	if f.Lines == nil || lines > maxLines {
+		f.HasFewLines = f.Lines == nil && known.HasFewLines
+		f.Searches = known.Searches
 		f.Outbox = known.Outbox
 		f.Lines = known.Lines
 		f.Topics = known.Topics

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -20,11 +21,13 @@ import (
 type Claims struct {
 	db    *postgres.DB
 	clock *upkeep.Clock
+
+	dueSince atomic.Pointer[time.Time] // where the next search of hasDue begins
 }
 
 // NewClaims returns the Claims of a database. clock must watch the same
 // database, whose Timing says how long a lease lasts.
-func NewClaims(db *postgres.DB, clock *upkeep.Clock) *Claims { return &Claims{db, clock} }
+func NewClaims(db *postgres.DB, clock *upkeep.Clock) *Claims { return &Claims{db: db, clock: clock} }
 
 var (
 	leaseDue = statements.Get("leaseDue")

@@ -56,9 +56,12 @@ claimed AS (
         coalesce(t.decided_at, t.created_at) AS committed_at,
         t.lease_epoch, t.attempts,
         ((SELECT list FROM due) -> t.id ->> 1)::timestamptz AS due_at,
-        t.outbox, t.ordered, coalesce(t.line, 0),
-        t.topic = ANY (ARRAY(SELECT name FROM txsvc.topics WHERE only_own_keys)) AS only_own_keys)
-SELECT *, clock_timestamp() FROM claimed ORDER BY ((SELECT list FROM due) -> id -> 0)::int;
+        t.outbox, t.ordered, coalesce(t.line, 0)),
+with_own_keys AS MATERIALIZED (
+    SELECT name FROM txsvc.topics WHERE name = ANY (ARRAY(SELECT topic FROM claimed)) AND only_own_keys)
+SELECT *, topic = ANY (ARRAY(TABLE with_own_keys)), clock_timestamp()
+FROM claimed
+ORDER BY ((SELECT list FROM due) -> id -> 0)::int;
 
 
 -- name: claimDue

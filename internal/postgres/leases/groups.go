@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -43,27 +44,27 @@ var (
 	selectFewGroups = statements.Get("selectFewGroups")
 )
 
-// anyPending takes a floor. It costs a fraction of selectGroups, above all behind a
-// pooler, where PostgreSQL plans each call. It leaves out reservations.
-const anyPending = `SELECT EXISTS (SELECT FROM txsvc.pending_since($1))`
-
 var selectIdle = statements.Get("selectIdle")
 
 // Idle reports whether no row is pending, and no process may soon have to be
 // taken over; see delivery.Store.
 func (s *Claims) Idle(ctx context.Context) (bool, error) {
+	floors := s.db.Floors()
 	isIdle, err := postgres.CollectFixed(ctx, s.db, pgx.RowTo[bool], selectIdle,
-		stmt.Args{"lease": s.db.Timing().Lease(), "floor": s.db.Floors().Rows.OfLeases()})
+		stmt.Args{"lease": s.db.Timing().Lease(), "floor": floors.Rows.OfLeases(), "scans": floors.ScansFromFront()})
 	return err == nil && isIdle[0], postgres.Wrap(err, "looking for pending rows and silent processes")
 }
 
 // Groups returns the groups that have pending rows: a topic for rows in lines,
 // a broker and topic for other rows without a half message, and the zero group
-// if any of the remaining rows is due.
+// if any of the remaining rows is due. It returns none while no row is due.
 func (s *Claims) Groups(ctx context.Context) ([]txn.Group, error) {
-	scan := pgx.RowToStructByPos[txn.Group]
-
 	floors := &s.db.Floors().Rows
+	if hasDue, err := s.hasDue(ctx, floors); err != nil || !hasDue {
+		return nil, postgres.Wrap(err, "looking for due rows")
+	}
+
+	scan := pgx.RowToStructByPos[txn.Group]
 	if floors.HasFewLines {
 		found, err := postgres.CollectFixed(ctx, s.db, scan, selectFewGroups, stmt.Args{
 			"floor":  floors.Unordered,
@@ -74,11 +75,40 @@ func (s *Claims) Groups(ctx context.Context) ([]txn.Group, error) {
 		return found, postgres.Wrap(err, "looking for pending groups")
 	}
 
-	hasPending, err := postgres.CollectFixed(ctx, s.db, pgx.RowTo[bool], anyPending, floors.OfLeases())
-	if err != nil || !hasPending[0] {
-		return nil, postgres.Wrap(err, "looking for pending rows")
-	}
-
 	found, err := postgres.CollectFixed(ctx, s.db, scan, selectGroups, stmt.Args{"floor": floors.Unordered})
 	return found, postgres.Wrap(err, "looking for pending groups")
+}
+
+var selectFirstDue = statements.Get("selectFirstDue")
+
+// commitSlack is how long after its lease_until a row usually commits.
+const commitSlack = 500 * time.Millisecond
+
+// hasDue reports whether a row is due. In a healthy service, none is: the pending
+// rows belong to requests that are under way.
+//
+// Among dead rows, it looks only at the times since its last call. It overlooks a
+// row that commits later than commitSlack, until the floors have found that row.
+func (s *Claims) hasDue(ctx context.Context, floors *postgres.RowFloors) (bool, error) {
+	if floors.HasOverdue {
+		return true, nil
+	}
+
+	since := floors.OfLeases()
+	if last := s.dueSince.Load(); last != nil && floors.Revision != "" && last.After(since) {
+		since = *last
+	}
+
+	type look struct {
+		HasDue bool
+		Next   time.Time
+	}
+	found, err := postgres.CollectFixed(ctx, s.db, pgx.RowToStructByPos[look], selectFirstDue,
+		stmt.Args{"since": since, "slack": commitSlack})
+	if err != nil {
+		return false, err
+	}
+
+	s.dueSince.Store(&found[0].Next)
+	return found[0].HasDue, nil
 }

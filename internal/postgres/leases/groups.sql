@@ -53,6 +53,17 @@ FROM keys AS k, LATERAL (
 ORDER BY k.shard_key LIMIT @limit;
 
 
+-- name: selectFirstDue
+-- Returns whether a row is due, and the time from which the next call has to search.
+SELECT count(first.lease_until) > 0, least(min(first.lease_until), now() - @slack::interval)
+FROM (VALUES (false, false), (false, true), (true, false), (true, true)) AS part (ordered, outbox),
+    LATERAL (
+        SELECT lease_until FROM txsvc.transactions
+        WHERE delivery = 'pending' AND ordered = part.ordered AND outbox = part.outbox
+            AND lease_until BETWEEN @since AND now()
+        ORDER BY lease_until LIMIT 1) AS first;
+
+
 -- name: selectGroups
 WITH RECURSIVE outbox_groups AS (
     ({first_outbox_group(broker > {no_broker})})
@@ -80,7 +91,7 @@ UNION ALL {half_group};
 -- name: selectIdle
 SELECT NOT EXISTS (SELECT FROM txsvc.pending_since(@floor))
     -- No sender of published messages has used up half of its lease.
-    AND NOT EXISTS (SELECT FROM txsvc.sending_topics() WHERE until < now() + @lease::interval / 2)
+    AND NOT EXISTS (SELECT FROM {batches(@scans)} AS b WHERE until < now() + @lease::interval / 2)
     -- No process has lately fallen silent. A process that has stopped in order has
     -- no rows below its ceiling.
     AND NOT EXISTS (SELECT FROM txsvc.producers

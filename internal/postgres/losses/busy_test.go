@@ -22,8 +22,8 @@ func TestBusyTopic(t *testing.T) {
 		rows   int
 		want   string
 	}{{"broker-a", 2, "t"}, {"broker-a", 3, ""}, {"broker-b", 1, ""}} {
-		got, err := e.Store.BusyTopic(t.Context(), tc.broker, second(100), second(200), tc.rows)
-		if got != tc.want || err != nil {
+		got, err := e.Store.BusyTopics(t.Context(), []string{"broker-a", "broker-b"}, second(100), second(200), tc.rows)
+		if got[tc.broker] != tc.want || err != nil {
 			t.Errorf("%d rows of %s: got %q (%v), want %q", tc.rows, tc.broker, got, err, tc.want)
 		}
 	}
@@ -37,8 +37,8 @@ func TestBusyTopicReadsFewRows(t *testing.T) {
 
 	const entries = `SELECT sum(idx_tup_read)::int FROM pg_stat_user_indexes WHERE relname = 'transactions'`
 	before := e.Statistic(entries)
-	topic, err := e.Store.BusyTopic(t.Context(), "broker-a", second(0), second(30), 100)
-	if got := e.Statistic(entries) - before; got > 200 || topic != "t" {
-		t.Errorf("got %q (%v) from %d index entries, want t from at most 200", topic, err, got)
+	topics, err := e.Store.BusyTopics(t.Context(), []string{"broker-a"}, second(0), second(30), 100)
+	if got := e.Statistic(entries) - before; got > 200 || topics["broker-a"] != "t" {
+		t.Errorf("got %q (%v) from %d index entries, want t from at most 200", topics, err, got)
 	}
 }

@@ -123,22 +123,31 @@ func (r *Repairs) LastSent(ctx context.Context, broker string, since, until time
 	return r.SentRow(ctx, id)
 }
 
-var busyTopic = statements.Get("busyTopic")
+var busyTopics = statements.Get("busyTopics")
 
-// BusyTopic returns a topic of the broker if the broker got about that many
-// messages or more in a span of time, and otherwise "".
-func (r *Repairs) BusyTopic(ctx context.Context, broker string, since, until time.Time, rows int) (string, error) {
-	var topic string
+// BusyTopics returns a topic of each broker that got about that many messages or more
+// in a span of time.
+func (r *Repairs) BusyTopics(
+	ctx context.Context, brokers []string, since, until time.Time, rows int,
+) (map[string]string, error) {
+	topics := make(map[string]string)
 	err := r.db.ByIndex(ctx, func(ctx context.Context, tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, postgres.NoSorts); err != nil {
 			return err
 		}
 
-		return tx.QueryRow(ctx, busyTopic, stmt.Args{"broker": broker, "since": since, "until": until, "rows": rows}).
-			Scan(&topic)
+		// ForEachRow also returns the error of Query.
+		found, _ := tx.Query(ctx, busyTopics, stmt.Args{"brokers": brokers, "since": since, "until": until, "rows": rows})
+
+		var broker, topic string
+		_, err := pgx.ForEachRow(found, []any{&broker, &topic}, func() error {
+			topics[broker] = topic
+			return nil
+		})
+		return err
 	})
 
-	return topic, postgres.Wrap(err, "counting the recent deliveries to broker %s", broker)
+	return topics, postgres.Wrap(err, "counting the recent deliveries")
 }
 
 // messageIDs also finds published messages that are visible and have no row

@@ -80,16 +80,17 @@ SELECT coalesce((
     ORDER BY at DESC LIMIT 1), '');
 
 
--- name: busyTopic
--- Returns the topic of the broker's row number @rows, and stops at that row. It
--- reads only the newest entries of each index, like lastSent.
+-- name: busyTopics
+-- Returns a topic of each broker that has @rows rows. It reads only the newest entries
+-- of each index, like lastSent, and stops when the brokers have twice that on average.
 WITH newest AS (
     (SELECT topic, broker, delivery FROM txsvc.transactions
         WHERE {in_span(created_at)} ORDER BY created_at DESC LIMIT 10000)
     UNION ALL
     (SELECT topic, broker, delivery FROM txsvc.transactions
-        WHERE {is_late_in_span} ORDER BY {finished_at} DESC LIMIT 10000))
-SELECT coalesce((
-    SELECT topic FROM newest
-    WHERE broker = @broker AND delivery IN ('delivered', 'tracked')
-    OFFSET @rows::int - 1 LIMIT 1), '');
+        WHERE {is_late_in_span} ORDER BY {finished_at} DESC LIMIT 10000)),
+sent AS (
+    SELECT topic, broker FROM newest
+    WHERE broker = ANY (@brokers::text[]) AND delivery IN ('delivered', 'tracked')
+    LIMIT 2 * @rows::int * cardinality(@brokers))
+SELECT broker, min(topic) FROM sent GROUP BY broker HAVING count(*) >= @rows;

@@ -14,13 +14,14 @@ import (
 )
 
 // abandonedTopics finds the topics that dead processes were sending.
-const abandonedTopics = `SELECT array_agg(topic) FROM txsvc.sending_topics() WHERE until < clock_timestamp()`
+var abandonedTopics = stmt.New(`SELECT topic FROM {batches(@scans)} AS b WHERE until < statement_timestamp()`)
 
 // AdoptPublished takes over the messages that dead processes were sending, and
 // makes them pending transactions, because they may be visible. It returns how
 // many. A topic that fails does not hold up the others.
 func (m *Messages) AdoptPublished(ctx context.Context) (adopted int64, err error) {
-	topics, err := postgres.Value[[]string](ctx, m.db, abandonedTopics)
+	topics, err := postgres.CollectFixed(ctx, m.db, pgx.RowTo[string], abandonedTopics,
+		stmt.Args{"scans": m.db.Floors().ScansFromFront()})
 	if err != nil {
 		return 0, fmt.Errorf("looking for the batches of dead processes: %w", err)
 	}

@@ -216,7 +216,7 @@ func TestOldSnapshot(t *testing.T) {
 	}
 
 	before := entries()
-	if got, err := e.Store.WaitingTopics(t.Context(), []string{"lines", "plain"}); err != nil || len(got) > 0 {
+	if got, err := e.Store.WaitingTopics(t.Context(), []string{"lines", "plain"}); err != nil || len(got.Topics) > 0 {
 		t.Fatalf("got the topics %v, %v, want none", got, err)
 	}
 	sendMany(e, "plain", 1)
@@ -337,7 +337,8 @@ func skipPlaces(e *pgtest.Env) {
 func wantLowMessage(e *pgtest.Env, topic string) {
 	e.T.Helper()
 
-	topics, err := e.Store.WaitingTopics(e.T.Context(), []string{topic})
+	poll, err := e.Store.WaitingTopics(e.T.Context(), []string{topic})
+	topics := poll.Topics
 	if got := bodies(take(e, topic)); err != nil || len(topics) != 1 || !slices.Equal(got, []string{"low"}) {
 		e.T.Errorf("got the topics %v (%v) and the messages %q, want %s and low", topics, err, got, topic)
 	}

@@ -189,7 +189,10 @@ func TestFloorsKeepTheOrder(t *testing.T) {
 			raiseRows(e)
 			e.Exec(insertRows, "other", "a#", 20_000, time.Duration(0))
 			e.Exec(insertRows, "low", "k", 1, time.Duration(0))
-			raiseRows(e)
+			await.True(e.T, pgtest.Patience, "the survey gives up", func() bool {
+				raise(e)
+				return !e.Store.Floors().Rows.HasFewLines
+			})
 		},
 		"a repair": func(e *pgtest.Env) {
 			raiseRows(e)

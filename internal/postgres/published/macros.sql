@@ -1,18 +1,9 @@
 -- The macros that several files of this package use.
 
--- macro: note_of(topic)
--- Follows FROM, and ends the query: the topic's row in txsvc.sending. Each batch
--- raises the row's key, so this scan finds the live version before any dead one.
-txsvc.sending WHERE topic = {topic} ORDER BY batch DESC LIMIT 1
-
 -- macro: is_note_of(topic)
 -- note_of as a condition, for a statement that changes or locks the row. With
 -- ">=", the row still matches after a concurrent statement has raised its key.
 (topic = {topic} AND batch >= (SELECT batch FROM {note_of({topic})}))
-
--- macro: is_idle
--- For a row of txsvc.sending: no process is sending messages of the topic.
-(places IS NULL)
 
 -- macro: valid_floor(floor)
 -- A topic's floor in txsvc.published, or 0 if the floors were found on another

@@ -15,14 +15,10 @@
 package published
 
 import (
-	"context"
-	"fmt"
 	"sync"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/txsvc/txsvc/internal/postgres"
-	"github.com/txsvc/txsvc/internal/postgres/stmt"
+	"github.com/txsvc/txsvc/internal/txn"
 )
 
 // Messages are the published messages of a database. They are safe for
@@ -33,8 +29,10 @@ type Messages struct {
 	// tokens has, by topic, the token in txsvc.sending under which this process
 	// has last taken messages. Each TakePublished makes a new one, so that a
 	// FinishPublished that arrives late cannot release the next batch.
-	tokens  sync.Map
-	waiters waiters
+	tokens   sync.Map
+	rank     rank
+	waiters  waiters
+	declared postgres.Memo[[]txn.DeclaredTopic]
 }
 
 // New returns the published messages of the database. The rows of keptTopics
@@ -47,32 +45,4 @@ func (m *Messages) token(topic string) string {
 	stored, _ := m.tokens.Load(topic)
 	token, _ := stored.(string)
 	return token
-}
-
-// WaitingTopics returns the topics that have messages to send.
-func (m *Messages) WaitingTopics(ctx context.Context, topics []string) ([]string, error) {
-	var names []string
-	known := m.db.Floors()
-
-	batch := &pgx.Batch{}
-	batch.Queue(postgres.FixedPlans)
-	batch.Queue(selectWaiting, stmt.Args{
-		"topics": topics, "floors": known.OfTopics(topics), "origin": known.Origin,
-	}).Query(func(found pgx.Rows) error {
-		var topic string
-		var newest int64
-		_, err := pgx.ForEachRow(found, []any{&topic, &newest}, func() error {
-			if m.waiters.hasWork(topic, newest) {
-				names = append(names, topic)
-			}
-			return nil
-		})
-		return err
-	})
-
-	if err := m.db.BatchUnconfirmed(ctx, batch); err != nil {
-		return nil, fmt.Errorf("looking for published messages: %w", err)
-	}
-
-	return names, nil
 }

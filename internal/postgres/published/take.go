@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -116,7 +115,7 @@ func (m *Messages) noteSending(ctx context.Context, conn sessions.Conn, w readRe
 	for _, f := range fronts {
 		observed := f.token
 		if w.held == "" {
-			f.token = uuid.NewString()
+			f.token = m.rank.newToken()
 		}
 
 		args := routesOf(w.unarchived, f.messages).addTo(stmt.Args{

@@ -296,7 +296,7 @@ func TestBatchDoesNotReadTheBacklog(t *testing.T) {
 	for _, messages := range []string{"1", "10000"} {
 		e.Exec(`SELECT count(txsvc.publish('plain', 'k', 'x')) FROM generate_series(1, ` + messages + `)`)
 		if got, err := e.Store.WaitingTopics(t.Context(), []string{"lines", "plain"}); err != nil ||
-			!slices.Equal(got, []string{"plain"}) {
+			!slices.Equal(got.Topics, []string{"plain"}) {
 			t.Fatalf("got %v, %v, want plain", got, err)
 		}
 		finish(e, e.Store, "plain", take(e, "plain"))

@@ -8,6 +8,12 @@ WHERE name = ANY (@names)
 ORDER BY name;
 
 
+-- name: selectTopicsRevision
+-- The notes change with each batch, so it shows only whether all of them are gone.
+SELECT concat_ws(' ', {row_versions}, (SELECT topic FROM txsvc.sending ORDER BY topic DESC, batch DESC LIMIT 1))
+FROM txsvc.topics;
+
+
 -- name: declare
 -- Adds a topic, or updates its row if a setting differs. A NULL @no_rewind keeps
 -- the stored value. result_kinds only grows, because other services have their

@@ -21,8 +21,8 @@ func TestWaitersArePassed(t *testing.T) {
 	var sent []string
 	sendUntil := func(last string, stuck bool) {
 		await.True(t, pgtest.Patience, "the message "+last, func() bool {
-			topics, err := e.Store.WaitingTopics(t.Context(), []string{"lines"})
-			if err != nil || len(topics) == 0 {
+			poll, err := e.Store.WaitingTopics(t.Context(), []string{"lines"})
+			if err != nil || len(poll.Topics) == 0 {
 				return false
 			}
 

@@ -22,19 +22,22 @@ func (s *Table) Pending(ctx context.Context) (txn.Pending, error) {
 	var p txn.Pending
 	var oldest, late float64
 	floors := &s.db.Floors().Rows
+	scans := s.db.Floors().ScansFromFront()
 
 	err := s.db.ByIndex(ctx, func(ctx context.Context, tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, postgres.NoSorts); err != nil {
 			return err
 		}
 
-		if err := tx.QueryRow(ctx, selectOverdue, stmt.Args{"floors": floors.ScheduledJSON()}).Scan(&late); err != nil {
+		err := tx.QueryRow(ctx, selectOverdue, stmt.Args{"floors": floors.ScheduledJSON(), "scans": scans}).Scan(&late)
+		if err != nil {
 			return err
 		}
 
 		return tx.QueryRow(ctx, countPending, stmt.Args{
 			"topic_floors": floors.TopicsJSON(),
 			"lease_floor":  floors.OfLeases(),
+			"scans":        scans,
 		}).Scan(&p.Count, &p.Parked, &oldest)
 	})
 

@@ -5,8 +5,12 @@ SELECT t.* FROM txsvc.producers p, LATERAL (
     SELECT {columns} FROM txsvc.transactions t WHERE {awaits_watermark(t, p)} {planned_alone}) AS t
 WHERE p.visible_before < p.ceiling
 
--- macro: all_topics
-(SELECT name FROM txsvc.topics UNION SELECT topic FROM txsvc.sending_topics())
+-- macro: all_topics_or(found)
+-- All topics, or with @scans only the found ones; see postgres.Floors.ScansFromFront.
+(SELECT name FROM (SELECT name FROM txsvc.topics UNION SELECT topic FROM txsvc.sending_topics()) AS t
+    WHERE NOT @scans::boolean
+UNION ALL
+SELECT topic FROM {found} AS t WHERE @scans)
 
 
 -- name: countPending
@@ -16,7 +20,7 @@ WHERE p.visible_before < p.ceiling
 -- backlog from 400 pages, because reading all of it would slow requests down.
 WITH fronts AS (
     SELECT sum(seen) AS counted, max(seen) = 10000 AS has_more, min(oldest) AS oldest
-    FROM {all_topics} AS t, LATERAL (
+    FROM {all_topics_or({published_topics(0)})} AS t, LATERAL (
         SELECT count(*) AS seen, min(created_at) AS oldest
         FROM (SELECT created_at FROM txsvc.published
             WHERE topic = t.name AND n > coalesce((@topic_floors::jsonb -> t.name)::bigint, 0)
@@ -45,7 +49,7 @@ FROM waiting_rows;
 -- name: selectOverdue
 -- Returns for how many seconds the first scheduled message has been due.
 SELECT greatest(extract(epoch FROM clock_timestamp() - min(first.deliver_at)), 0)::float8
-FROM {all_topics} AS t, LATERAL (
+FROM {all_topics_or({scheduled_topics})} AS t, LATERAL (
     SELECT deliver_at FROM txsvc.transactions
     WHERE delivery = 'scheduled' AND topic = t.name
         AND deliver_at BETWEEN coalesce((@floors::jsonb ->> t.name)::timestamptz, '-infinity') AND now()

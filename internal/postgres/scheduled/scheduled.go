@@ -30,6 +30,9 @@ type Releaser struct {
 	db     *postgres.DB
 	passes map[string]*pass // by topic
 	waiter *lockWaiter
+
+	found  map[string]bool // the topics that had scheduled messages at the last scan
+	scanAt time.Time       // no scan begins before this time
 }
 
 // New returns a Releaser for the database.
@@ -42,10 +45,16 @@ func New(db *postgres.DB) *Releaser {
 // are due now, and pause.Forever if none is scheduled. A topic that fails does
 // not hold up the others. Waits for busy keys go on until ctx is done.
 func (r *Releaser) ReleaseDue(ctx context.Context, topics []string) (released int, wait time.Duration, err error) {
+	topics, untilScan, err := r.withMessages(ctx, topics)
+	if err != nil {
+		return 0, 0, fmt.Errorf("looking for topics with scheduled messages: %w", err)
+	}
+
 	due, wait, err := r.findDue(ctx, topics)
 	if err != nil {
 		return 0, 0, fmt.Errorf("looking for due messages: %w", err)
 	}
+	wait = min(wait, untilScan)
 
 	for _, topic := range due {
 		n, failure := r.releaseBatch(ctx, topic)
@@ -77,6 +86,40 @@ const gatherTime = 20 * time.Millisecond
 // messages stay in the index at their times.
 const shortLook = 2 * time.Second
 
+// withMessages leaves out the topics without scheduled messages, if one scan costs
+// less than their lookups. A scan passes dead rows, so it rests like a pass, and its
+// last result counts meanwhile. wait is then the rest of that pause.
+func (r *Releaser) withMessages(ctx context.Context, topics []string) (own []string, wait time.Duration, err error) {
+	hasFloors := r.db.Floors().Rows.Scheduled != nil
+	if len(topics) <= postgres.FewTopics || hasFloors {
+		return topics, pause.Forever, nil
+	}
+
+	began := time.Now()
+	wait = r.scanAt.Sub(began)
+	if wait <= 0 {
+		names, err := postgres.CollectFixed(ctx, r.db, pgx.RowTo[string], selectTopics)
+		if err != nil {
+			return nil, 0, err
+		}
+
+		r.found = make(map[string]bool, len(names))
+		for _, name := range names {
+			r.found[name] = true
+		}
+		r.scanAt = began.Add(min(pauseFactor*time.Since(began), shortLook))
+		wait = pause.Forever
+	}
+
+	for _, topic := range topics {
+		if r.found[topic] {
+			own = append(own, topic)
+		}
+	}
+
+	return own, wait, nil
+}
+
 type topicState struct {
 	Topic string
 	Now   time.Time
@@ -86,6 +129,10 @@ type topicState struct {
 // findDue returns the topics with due messages, and the time until another topic
 // needs a look.
 func (r *Releaser) findDue(ctx context.Context, topics []string) (due []string, wait time.Duration, err error) {
+	if len(topics) == 0 {
+		return nil, pause.Forever, nil
+	}
+
 	began := time.Now()
 	floors := &r.db.Floors().Rows
 	times := make([]time.Time, len(topics))

@@ -3,6 +3,10 @@
 -- transactions_scheduled.
 
 
+-- name: selectTopics
+SELECT topic FROM {scheduled_topics} AS t;
+
+
 -- name: selectNext
 -- Returns the database's time, and for each topic the time of the first message
 -- behind its position. A NULL @look_ahead sets no limit.

@@ -13,6 +13,7 @@ var statements = stmt.Load(sqlFiles)
 
 // The statements of scheduled.sql.
 var (
+	selectTopics     = statements.Get("selectTopics")
 	selectNext       = statements.Get("selectNext")
 	selectDue        = statements.Get("selectDue")
 	releaseFreeLines = statements.Get("releaseFreeLines")

@@ -27,7 +27,10 @@ func NewPool(ctx context.Context, url string, timing txn.Timing, log *slog.Logge
 	if !strings.Contains(url, "pool_max_conns") {
 		config.MaxConns = defaultMaxConns
 	}
-	config.MaxConnIdleTime = maxConnIdle
+	if !strings.Contains(url, "pool_max_conn_idle_time") {
+		config.MaxConnIdleTime = maxConnIdle
+	}
+	config.HealthCheckPeriod = maxConnIdle
 	config.MaxConnLifetime = maxConnLife
 	config.MaxConnLifetimeJitter = maxConnLifeJitter
 
@@ -60,7 +63,13 @@ func NewPool(ctx context.Context, url string, timing txn.Timing, log *slog.Logge
 	}
 	guard.watch(pool)
 
-	return &Pool{Pool: pool, size: config.MaxConns, limit: &guard.limit, standing: &guard.standing}, nil
+	return &Pool{
+		Pool:     pool,
+		size:     config.MaxConns,
+		limit:    &guard.limit,
+		standing: &guard.standing,
+		turn:     make(chan struct{}, 1),
+	}, nil
 }
 
 // renewCredentials reads the password file and the certificates again. It keeps

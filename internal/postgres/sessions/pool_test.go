@@ -3,6 +3,7 @@ package sessions_test
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/txsvc/txsvc/internal/localtx/task"
 	"github.com/txsvc/txsvc/internal/postgres"
@@ -87,5 +88,17 @@ func TestPoolURL(t *testing.T) {
 	if _, err := postgres.Open(t.Context(), "postgres://someone:secret@host:port/", pgtest.Quick, nil); err == nil ||
 		strings.Contains(err.Error(), "secret") {
 		t.Errorf("got %v, want an error without the password", err)
+	}
+}
+
+func TestIdleConnectionsGoBack(t *testing.T) {
+	t.Parallel()
+	e := pgtest.New(t)
+
+	if got := e.Pool.Config().MaxConnIdleTime; got != 10*time.Second {
+		t.Errorf("got an idle time of %s, want 10s", got)
+	}
+	if got := pgtest.NewPool(t, e.URL+"&pool_max_conn_idle_time=1h").Config().MaxConnIdleTime; got != time.Hour {
+		t.Errorf("got an idle time of %s, want the URL's 1h", got)
 	}
 }

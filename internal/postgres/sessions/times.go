@@ -12,7 +12,14 @@ const (
 	// closeTimeout bounds the time to close a connection.
 	closeTimeout = time.Second
 
-	maxConnIdle       = 5 * time.Minute
+	// maxConnIdle is short, because the application shares the server's connections.
+	// It is also the interval at which the pool looks for idle connections. Each look
+	// reverses their order, so with a shorter interval they would all stay in use.
+	maxConnIdle = 10 * time.Second
+	// maxRestingWait is how long a pool at rest lets a statement wait for one of its
+	// connections, before it opens another.
+	maxRestingWait = 50 * time.Millisecond
+
 	maxConnLife       = time.Hour
 	maxConnLifeJitter = 10 * time.Minute
 

@@ -20,6 +20,9 @@ type Pool struct {
 	size     int32
 	limit    *limit
 	standing *standing
+
+	demand demand
+	turn   chan struct{} // see awaitTurn
 }
 
 // Capacity returns how many connections the pool can have: its size, or fewer if
@@ -63,6 +66,14 @@ func retryWhileFull[T any](ctx context.Context, p *Pool, do func() (T, error)) (
 
 // Acquire returns a connection, which the caller has to release.
 func (p *Pool) Acquire(ctx context.Context) (*pgxpool.Conn, error) {
+	defer p.awaitTurn(ctx)()
+	return p.AcquireNow(ctx)
+}
+
+// AcquireNow is Acquire for a client's request, which does not wait for the
+// connection of a pool at rest.
+func (p *Pool) AcquireNow(ctx context.Context) (*pgxpool.Conn, error) {
+	p.demand.add()
 	return retryWhileFull(ctx, p, func() (*pgxpool.Conn, error) { return p.Pool.Acquire(ctx) })
 }
 
@@ -84,6 +95,9 @@ func (p *Pool) Begin(ctx context.Context) (pgx.Tx, error) {
 
 // BeginTx begins a transaction with options.
 func (p *Pool) BeginTx(ctx context.Context, options pgx.TxOptions) (pgx.Tx, error) {
+	defer p.awaitTurn(ctx)()
+	p.demand.add()
+
 	return retryWhileFull(ctx, p, func() (pgx.Tx, error) { return p.Pool.BeginTx(ctx, options) })
 }
 

@@ -66,6 +66,48 @@ NOT EXISTS (SELECT FROM txsvc.producers p WHERE p.prefix = {producer_of({row})} 
     AND {producer_of({row})} = {producer}.prefix AND {row}.delivery = 'tracked')
 
 
+-- TOPICS
+
+-- macro: note_of(topic)
+-- Follows FROM, and ends the query: the topic's row in txsvc.sending. Each batch
+-- raises the row's key, so this scan finds the live version before any dead one.
+txsvc.sending WHERE topic = {topic} ORDER BY batch DESC LIMIT 1
+
+-- macro: is_idle
+-- For a row of txsvc.sending: no process is sending messages of the topic.
+(places IS NULL)
+
+-- macro: topics_in(table, condition)
+-- A subquery with the topics that have rows. It jumps from one topic to the next in
+-- an index, so neither a backlog nor an idle topic costs anything. It goes
+-- backwards, because a topic's dead rows are at its front.
+(WITH RECURSIVE found AS (
+    (SELECT topic FROM {table} WHERE {condition} ORDER BY topic DESC LIMIT 1)
+    UNION ALL
+    SELECT next.topic FROM found, LATERAL (
+        SELECT topic FROM {table} WHERE {condition} AND topic < found.topic ORDER BY topic DESC LIMIT 1) AS next)
+SELECT topic FROM found)
+
+-- macro: published_topics(floor)
+-- The topics that have a published message above a place; see postgres.Floors.
+{topics_in(txsvc.published, n > {floor})}
+
+-- macro: scheduled_topics
+{topics_in(txsvc.transactions, delivery = 'scheduled')}
+
+-- macro: row_versions
+-- Aggregates that change with each change of their table; see postgres.Memo.
+count(*), sum(xmin::text::bigint)
+
+-- macro: batches(scans)
+-- Like txsvc.sending_topics(). With postgres.Floors.ScansFromFront as its argument,
+-- it leaves out the topics without messages.
+(SELECT topic, until FROM txsvc.sending_topics() WHERE NOT {scans}::boolean
+UNION ALL
+SELECT t.topic, (SELECT CASE WHEN NOT {is_idle} THEN until END FROM {note_of(t.topic)})
+FROM {published_topics(0)} AS t WHERE {scans})
+
+
 -- FLOORS
 
 -- macro: floors_origin

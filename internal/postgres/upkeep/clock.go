@@ -109,7 +109,7 @@ func (c *Clock) repair(ctx context.Context) (more bool, err error) {
 func (c *Clock) repairRows(ctx context.Context, limit int) (more bool, err error) {
 	batch := &pgx.Batch{}
 	batch.Queue(postgres.FixedPlans)
-	for _, r := range repairs(c.db.Timing(), limit) {
+	for _, r := range repairs(c.db, limit) {
 		batch.Queue(r.sql, r.args).Exec(func(tag pgconn.CommandTag) error {
 			if n := tag.RowsAffected(); n > 0 {
 				more = more || n == int64(limit)

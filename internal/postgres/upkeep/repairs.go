@@ -3,6 +3,7 @@ package upkeep
 import (
 	"time"
 
+	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/postgres/stmt"
 	"github.com/txsvc/txsvc/internal/txn"
 )
@@ -27,13 +28,17 @@ var (
 )
 
 // repairs returns one repair for each sort of stored time.
-func repairs(timing txn.Timing, limit int) []repair {
+func repairs(db *postgres.DB, limit int) []repair {
+	timing := db.Timing()
 	lease := timing.Lease()
 	longest := max(lease, releasedMaxBackoff, timing.MaxBackoff, timing.EvidenceWait) + jumpTolerance
 
 	return []repair{
 		{"leases and pauses of messages", repairLeases, stmt.Args{"lease": lease, "longest": longest, "limit": limit}},
-		{"leases of published messages", repairSenders, stmt.Args{"lease": lease, "tolerance": jumpTolerance}},
+		{
+			"leases of published messages", repairSenders,
+			stmt.Args{"lease": lease, "tolerance": jumpTolerance, "scans": db.Floors().ScansFromFront()},
+		},
 		{"signs of life of processes", repairProducers, stmt.Args{"tolerance": jumpTolerance}},
 		{"comparisons with brokers", repairBrokers, stmt.Args{"skew": txn.ClockSkew, "tolerance": jumpTolerance}},
 		{"questions to participants", repairQuestions, stmt.Args{"tolerance": jumpTolerance}},

@@ -13,7 +13,7 @@ UPDATE txsvc.transactions SET lease_until = now() + @lease::interval WHERE id = 
 
 -- name: repairSenders
 UPDATE txsvc.sending SET until = now() + @lease::interval WHERE topic = ANY (ARRAY(
-    SELECT topic FROM txsvc.sending_topics() WHERE until > now() + @lease::interval + @tolerance::interval));
+    SELECT topic FROM {batches(@scans)} AS b WHERE until > now() + @lease::interval + @tolerance::interval));
 
 -- name: repairProducers
 UPDATE txsvc.producers SET seen_at = now() WHERE seen_at > now() + @tolerance::interval;

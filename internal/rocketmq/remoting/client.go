@@ -100,12 +100,14 @@ type Client struct {
 	cancel  context.CancelFunc
 	loops   sync.WaitGroup
 	refresh chan struct{}
+	masters []string // their names and addresses at the last refresh; only refreshLoop uses it
 
 	fetching singleflight.Group
-	routes   atomic.Pointer[map[string]*Route] // by topic; copy-on-write
-	links    atomic.Pointer[map[string]*link]  // by broker name; copy-on-write
-	mu       sync.Mutex                        // guards the replacement of routes and links, and the fields below
-	vanished map[topicShare]time.Time          // since when name servers have not listed a topic's queues on a broker
+	routes   sync.Map                         // of *Route, by topic
+	refused  sync.Map                         // the topics whose routes a broker has contradicted since their refresh
+	links    atomic.Pointer[map[string]*link] // by broker name; copy-on-write
+	mu       sync.Mutex                       // guards the replacement of links, and the fields below
+	vanished map[topicShare]time.Time         // since when name servers have not listed a topic's queues on a broker
 	started  bool
 	closed   bool
 }
@@ -137,7 +139,6 @@ func New(cfg Config) (*Client, error) {
 
 	c.nameservers = newNameservers(cfg.Nameservers, c.opts, cfg.DialTimeout)
 	c.heartbeat = heartbeatRequest(cfg.ClientID, cfg.Group)
-	c.routes.Store(&map[string]*Route{})
 	c.links.Store(&map[string]*link{})
 
 	return c, nil

@@ -187,7 +187,7 @@ func TestDeletedTopicIsNoticedWithoutTraffic(t *testing.T) {
 
 	deleteTopic(t, topic)
 	await.Success(t, 10*time.Second, func() error {
-		if route := (*c.routes.Load())[topic]; route != nil {
+		if route := c.KnownRoute(topic); route != nil {
 			return fmt.Errorf("still kept: %+v", route)
 		}
 		return nil

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
@@ -17,6 +19,13 @@ const (
 	disagreementRetryInterval = 2 * time.Second        // while the name servers know different brokers
 	minRefreshGap             = 100 * time.Millisecond // between two refreshes that callers ask for
 	forgetBrokerAfter         = 10 * time.Minute
+)
+
+// Name servers answer for one topic at a time. Beyond fewRoutes topics, a refresh asks
+// for a third of the routes, which makes them as old as those of Java's client.
+const (
+	fewRoutes           = 100
+	maxConcurrentRoutes = 8
 )
 
 // refreshSoon triggers a refresh of brokers and routes, and does not wait for it.
@@ -72,13 +81,62 @@ func (c *Client) refreshAll() error {
 	}
 
 	c.syncLinks(masters)
-	for topic := range *c.routes.Load() {
-		if _, err := c.fetchRoute(topic); err != nil && !IsCode(err, CodeTopicNotExist) {
-			return err
+
+	names := make([]string, len(masters))
+	for i, m := range masters {
+		names[i] = m.Name + " " + m.Addr
+	}
+	slices.Sort(names)
+
+	if err := c.fetchRoutes(c.dueRoutes(!slices.Equal(names, c.masters))); err != nil {
+		return err
+	}
+	c.masters = names
+
+	return nil
+}
+
+// dueRoutes returns the topics whose routes have to be refreshed now.
+func (c *Client) dueRoutes(haveMastersChanged bool) []string {
+	var routes []*Route
+	for _, value := range c.routes.Range {
+		route, _ := value.(*Route)
+		routes = append(routes, route)
+	}
+	slices.SortFunc(routes, func(a, b *Route) int { return a.Fetched.Compare(b.Fetched) })
+
+	var due []string
+	wantsAll := haveMastersChanged || len(routes) <= fewRoutes
+	for i, route := range routes {
+		_, wasRefused := c.refused.LoadAndDelete(route.Topic)
+		hasTurn := 3*i < len(routes) && time.Since(route.Fetched) > c.cfg.RefreshInterval/2
+
+		if wantsAll || wasRefused || hasTurn {
+			due = append(due, route.Topic)
 		}
 	}
 
-	return nil
+	return due
+}
+
+// fetchRoutes stops at the first error. A missing topic is none.
+func (c *Client) fetchRoutes(topics []string) error {
+	fetches, ctx := errgroup.WithContext(c.ctx)
+	fetches.SetLimit(maxConcurrentRoutes)
+
+	for _, topic := range topics {
+		fetches.Go(func() error {
+			if ctx.Err() != nil {
+				return ctx.Err()
+			}
+			if _, err := c.fetchRoute(topic); !IsCode(err, CodeTopicNotExist) {
+				return err
+			}
+			return nil
+		})
+	}
+
+	return fetches.Wait()
 }
 
 // missesBroker reports whether the list of masters is empty, or lacks a broker
@@ -98,14 +156,19 @@ func (c *Client) missesBroker(masters []Master) bool {
 // error is a BrokerError with CodeTopicNotExist. All callers share the result,
 // so they must not change it.
 func (c *Client) Route(ctx context.Context, topic string) (*Route, error) {
-	if r := (*c.routes.Load())[topic]; r != nil {
+	if r := c.KnownRoute(topic); r != nil {
 		return r, nil
 	}
 	return c.RefreshRoute(ctx, topic)
 }
 
 // KnownRoute returns the route from memory, or nil.
-func (c *Client) KnownRoute(topic string) *Route { return (*c.routes.Load())[topic] }
+func (c *Client) KnownRoute(topic string) *Route {
+	value, _ := c.routes.Load(topic)
+	route, _ := value.(*Route)
+
+	return route
+}
 
 // Masters asks the name servers for the names of all brokers that have a master.
 func (c *Client) Masters(ctx context.Context) ([]string, error) {
@@ -149,6 +212,7 @@ func (c *Client) refreshIfStale(topic string, err error) {
 		return
 	}
 
+	c.refused.Store(topic, true)
 	c.refreshSoon()
 }
 
@@ -169,12 +233,7 @@ func (c *Client) fetchRoute(topic string) (*Route, error) {
 		c.ensureLink(Master{Name: q.Broker, Addr: q.Addr, Others: q.Others})
 	}
 
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	routes := maps.Clone(*c.routes.Load())
-	routes[topic] = &route
-	c.routes.Store(&routes)
+	c.routes.Store(topic, &route)
 
 	return &route, nil
 }
@@ -184,10 +243,7 @@ func (c *Client) forgetRoute(topic string) {
 	defer c.mu.Unlock()
 
 	maps.DeleteFunc(c.vanished, func(s topicShare, _ time.Time) bool { return s.topic == topic })
-
-	routes := maps.Clone(*c.routes.Load())
-	delete(routes, topic)
-	c.routes.Store(&routes)
+	c.routes.Delete(topic)
 }
 
 // syncLinks connects to new masters. It drops a master that is disconnected and

@@ -397,7 +397,7 @@ func (c *Client) watchRoute(topic string) (lost chan int, stop func()) {
 				return
 			case <-time.After(5 * time.Millisecond):
 			}
-			if (*c.routes.Load())[topic] == nil {
+			if c.KnownRoute(topic) == nil {
 				count++
 			}
 		}

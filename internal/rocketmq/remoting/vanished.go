@@ -25,7 +25,7 @@ type topicShare struct{ topic, broker string }
 // not connected, or it has not registered yet.
 func (c *Client) askRoute(ctx context.Context, topic string) (Route, error) {
 	route, err := c.nameservers.fetchRoute(ctx, topic)
-	known := (*c.routes.Load())[topic]
+	known := c.KnownRoute(topic)
 
 	failed := err != nil && !IsCode(err, CodeTopicNotExist)
 	complete := known != nil && err == nil && len(missingQueues(known, &route)) == 0
@@ -122,7 +122,7 @@ func (c *Client) expireVanished(topic string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if route := (*c.routes.Load())[topic]; route != nil {
+	if route := c.KnownRoute(topic); route != nil {
 		for _, q := range route.Queues {
 			c.vanished[topicShare{topic, q.Broker}] = time.Time{}
 		}

@@ -3,6 +3,7 @@ package database
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -380,6 +381,10 @@ func (s *Store) Idle(ctx context.Context) (bool, error) {
 // Groups returns the groups that have pending rows; see delivery.Store.
 func (s *Store) Groups(ctx context.Context) ([]txn.Group, error) {
 	return statement(ctx, s, "groups", "", func() (groups []txn.Group) {
+		if !slices.ContainsFunc(slices.Collect(maps.Values(s.d.rows)), s.d.isDue) {
+			return nil
+		}
+
 		for _, r := range s.d.rows {
 			var g txn.Group
 			switch {

@@ -173,6 +173,17 @@ func TestClaimsTakeTheirOwnRows(t *testing.T) {
 	})
 }
 
+func TestNoGroupWhileAllRowsAreLeased(t *testing.T) {
+	onBoth(t, func(f *fixture) {
+		f.commit("outbox", outbox)
+		f.claimOutbox("a").want("outbox")
+		f.got(f.store.Groups(f.ctx)).want([]txn.Group{})
+
+		f.advance(leaseTime)
+		f.got(f.store.Groups(f.ctx)).want([]txn.Group{{Broker: "a", Topic: topic}})
+	})
+}
+
 func TestCountsAndNotes(t *testing.T) {
 	onBoth(t, func(f *fixture) {
 		f.got(f.store.Pending(f.ctx)).want(txn.Pending{})

@@ -17,7 +17,7 @@ import (
 // leftOut lists the methods of the ports that no schedule reaches. They panic
 // in the fake, so there is nothing to compare.
 var leftOut = []string{
-	"SentRow", "Unsent", "MessageIDs", "DeletedUntil", "HandleLosses", // the model has no operator
+	"SentRow", "Unsent", "DeletedUntil", "HandleLosses", // the model has no operator
 	"TakeMorePublished", "ArchivePublished", // and no large batches
 }
 

@@ -80,7 +80,7 @@ func (s *Store) Declare(ctx context.Context, topics []txn.DeclaredTopic) error {
 // WaitingTopics implements publisher.Store. The service polls every few
 // milliseconds, which would take most of the model's CPU time. So a poll is
 // slow while the tables are the same as at the process's previous poll.
-func (s *Store) WaitingTopics(ctx context.Context, topics []string) ([]string, error) {
+func (s *Store) WaitingTopics(ctx context.Context, topics []string) (txn.Poll, error) {
 	timer := time.NewTimer(s.w.Roll(s.life.Name, "polls", "").Within(2 * s.d.config.Timing.PollInterval))
 	defer timer.Stop()
 	if s.polled != nil {
@@ -94,10 +94,17 @@ func (s *Store) WaitingTopics(ctx context.Context, topics []string) ([]string, e
 	s.polled = s.d.changed
 	s.d.mu.Unlock()
 
-	return statement(ctx, s, "waiting", "", func() []string {
-		return slices.DeleteFunc(slices.Clone(topics), func(topic string) bool {
-			return len(s.d.publishedIn(topic)) == 0
-		})
+	return statement(ctx, s, "waiting", "", func() (poll txn.Poll) {
+		for _, topic := range slices.Sorted(slices.Values(topics)) {
+			switch {
+			case len(s.d.publishedIn(topic)) == 0:
+			case s.d.senders[topic].routes != nil:
+				poll.IsSending = true
+			default:
+				poll.Topics = append(poll.Topics, topic)
+			}
+		}
+		return poll
 	})
 }
 
@@ -323,6 +330,19 @@ func (d *Database) endSending(topic string, moved []txn.Moved) {
 
 	d.token++
 	d.senders[topic] = sender{token: d.token}
+}
+
+// MessageIDs implements publisher.Store.
+func (s *Store) MessageIDs(ctx context.Context, ids []string) (map[string]string, error) {
+	return statement(ctx, s, "message ids", "", func() map[string]string {
+		found := make(map[string]string)
+		for _, id := range ids {
+			if r := s.d.rows[id]; r != nil && r.State == txn.StateCommitted {
+				found[id] = r.MessageID
+			}
+		}
+		return found
+	})
 }
 
 // AdoptPublished implements publisher.Store.

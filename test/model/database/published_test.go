@@ -89,10 +89,10 @@ func TestTopicHasOneSender(t *testing.T) {
 	onBoth(t, func(f *fixture) {
 		other := f.otherProcess()
 		f.declare()
-		f.got(f.store.WaitingTopics(f.ctx, bothTopics)).want([]string{})
+		f.got(f.store.WaitingTopics(f.ctx, bothTopics)).want(txn.Poll{})
 
 		first, second, third := f.publish(topic, "k"), f.publish(topic, "l"), f.publish(topic, "k")
-		f.got(f.store.WaitingTopics(f.ctx, bothTopics)).want(ordersOnly)
+		f.got(f.store.WaitingTopics(f.ctx, bothTopics)).want(txn.Poll{Topics: ordersOnly})
 		f.got(f.store.Pending(f.ctx)).want(txn.Pending{Count: 3}, inHours)
 		f.got(f.store.KnownIDs(f.ctx, []string{first})).want(map[string]bool{first: true})
 		f.wantDelivery(first, pending)
@@ -120,14 +120,17 @@ func TestTopicHasOneSender(t *testing.T) {
 		// Another process can neither take a topic that is being sent, nor free it.
 		other.finish(topic, nil, txn.Moved{Publication: taken.ByTopic[0][0]})
 		other.take(topic)
+		f.got(f.store.WaitingTopics(f.ctx, bothTopics)).want(txn.Poll{IsSending: true})
 		f.claimLines("k").wantNone()
 
 		// A message that was neither sent nor moved stays at the front.
 		f.do(f.store.FinishPublished(f.ctx, bothTopics, taken.ByTopic[0][:1], time.Now(), nil))
 		f.wantDelivery(first, delivered)
 		f.equal(f.find(first).Route, routeA)
+		f.got(f.store.MessageIDs(f.ctx, []string{first, "unknown"})).
+			want(map[string]string{first: taken.ByTopic[0][0].Message.UniqKey})
 		other.finish(topic, other.take(topic, second, third))
-		f.got(f.store.WaitingTopics(f.ctx, bothTopics)).want([]string{"payments"})
+		f.got(f.store.WaitingTopics(f.ctx, bothTopics)).want(txn.Poll{Topics: []string{"payments"}})
 
 		// Of two processes that have read the same messages, the faster one sends them.
 		taken, err = f.store.TakePublished(f.ctx, []string{"payments"}, 100, func(batch []txn.Publication) {

@@ -17,7 +17,6 @@ import (
 type forOperators interface {
 	SentRow(ctx context.Context, id string) ([]txn.Sent, error)
 	Unsent(ctx context.Context, since time.Time) (int64, error)
-	MessageIDs(ctx context.Context, ids []string) (map[string]string, error)
 	DeletedUntil(ctx context.Context) (time.Time, error)
 	HandleLosses(ctx context.Context, before time.Time) error
 }
@@ -71,15 +70,21 @@ func (s *Store) LastSent(ctx context.Context, broker string, since, until time.T
 	return page[max(len(page)-1, 0):], err
 }
 
-// BusyTopic implements repair.Store. Unlike the real store, it is content with
+// BusyTopics implements repair.Store. Unlike the real store, it is content with
 // one row, because a schedule has few messages and would get no seal.
-func (s *Store) BusyTopic(ctx context.Context, broker string, since, until time.Time, _ int) (string, error) {
-	last, err := s.LastSent(ctx, broker, since, until)
-	if len(last) == 0 {
-		return "", err
+func (s *Store) BusyTopics(
+	ctx context.Context, brokers []string, since, until time.Time, _ int,
+) (map[string]string, error) {
+	page, _, err := s.SentPage(ctx, txn.SentQuery{Reconciliation: txn.Reconciliation{Since: since, Until: until}})
+
+	topics := make(map[string]string)
+	for i := range page {
+		if broker := page[i].Queue.Broker; slices.Contains(brokers, broker) {
+			topics[broker] = page[i].Topic
+		}
 	}
 
-	return last[0].Topic, err
+	return topics, err
 }
 
 // Resend implements repair.Store.

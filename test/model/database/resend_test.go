@@ -75,8 +75,8 @@ func TestSentRows(t *testing.T) {
 		f.got(f.store.LastSent(f.ctx, "b", at(0), at(20))).want([]txn.Sent{})
 
 		// The fake ignores the number of rows, so that short schedules get seals.
-		f.got(f.store.BusyTopic(f.ctx, "b", at(20), at(40), 1)).want(topic)
-		f.got(f.store.BusyTopic(f.ctx, "b", at(10), at(20), 1)).want("")
+		f.got(f.store.BusyTopics(f.ctx, []string{"b"}, at(20), at(40), 1)).want(map[string]string{"b": topic})
+		f.got(f.store.BusyTopics(f.ctx, []string{"a", "b"}, at(10), at(20), 1)).want(map[string]string{"a": topic})
 
 		// The watermark confirms a tracked row, and Doubt makes it pending.
 		f.store.MarkDelivered("tracked", time.Now(), false)

@@ -6,6 +6,11 @@ then settings, then extraEnv. A later one replaces an earlier one, because Kuber
 {{- $plain := dict "TXSVC_LISTEN" ":8080" "TXSVC_ROCKETMQ_GROUP" .Values.rocketmq.group "TXSVC_CONFIG" "/etc/txsvc/kinds/kinds.yaml" }}
 {{- $_ := set $plain "TXSVC_DRAIN_DELAY" (printf "%ds" (int .Values.drainDelay)) }}
 {{- $_ = set $plain "TXSVC_SHUTDOWN_TIMEOUT" (printf "%ds" (int .Values.shutdownTimeout)) }}
+{{- /* Each replica has two connections beside its pool, and a pool has 2 to 32. */}}
+{{- $replicas := add1 (ternary .Values.autoscaling.maxReplicas .Values.replicas .Values.autoscaling.enabled) }}
+{{- with .Values.database.maxConnections }}
+{{- $_ = set $plain "TXSVC_POOL_MAX_CONNS" (sub (div . $replicas) 2 | max 2 | min 32 | toString) }}
+{{- end }}
 {{- if .Values.rocketmq.proxy }}
 {{- $_ = set $plain "TXSVC_PROXY" .Values.rocketmq.proxy }}
 {{- else if not .Values.settings.TXSVC_PROXY }}
