@@ -8,7 +8,7 @@ FUZZTIME ?= 1m
 STAGES ?= e2e first packages tools faults
 
 .DEFAULT_GOAL := help
-.PHONY: help run test test-all test-long test-quick compat upgrade-test release-test spring-test model faults screenshot lint generate manifests clients bench bench-quick bench-incidents vuln sbom release fuzz tools
+.PHONY: help run test test-all test-long test-quick compat upgrade-test release-test spring-test model faults screenshot lint generate manifests clients bench bench-quick bench-incidents bench-company vuln sbom release fuzz tools
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | sort | column -t -s $$'\t'
@@ -87,6 +87,10 @@ bench-quick: ## the same in three minutes, with fewer contenders and shorter tur
 bench-incidents: ## check in a few minutes that the service catches up after incidents; BENCH="-incidents all -ways all" takes about an hour
 	go build -o bin/bench ./test/bench
 	@exec bin/bench -incidents restart,power-cut -ways half-fallback,ordered-64,ordered-fallback-1,ordered-fallback-5000 -svg bin/incidents.svg $(BENCH)
+
+bench-company: ## compare a small installation with one of 1,000 topics and 8 replicas; BENCH="-company cost" measures less
+	go build -o bin/bench ./test/bench
+	@exec bin/bench -company all -out bin/company $(BENCH)
 
 vuln: ## check dependencies for known vulnerabilities (needs the Internet)
 	go run golang.org/x/vuln/cmd/govulncheck@$(GOVULNCHECK_VERSION) ./...

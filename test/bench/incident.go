@@ -63,7 +63,24 @@ func measureIncidents(ctx context.Context, o options) error {
 }
 
 // prepareIncidents builds the service, and starts the stack that all cells share.
-func (b *bench) prepareIncidents(ctx context.Context) (err error) {
+func (b *bench) prepareIncidents(ctx context.Context) error {
+	if err := b.prepareService(ctx); err != nil {
+		return err
+	}
+
+	settings := maps.Clone(postgresConfig)
+	settings["hot_standby_feedback"] = "on" // for the incident "standby"
+
+	return b.startStackWith(ctx, devstack.Options{
+		PostgresConfig: settings,
+		JavaOptions:    lightJavaOptions,
+		BrokerConfig:   lightBrokerConfig,
+		WholeChecksums: true,
+	})
+}
+
+// prepareService builds the service unless -txsvc names one, and creates its API key.
+func (b *bench) prepareService(ctx context.Context) (err error) {
 	if err := os.MkdirAll(b.logDir, 0o750); err != nil {
 		return fmt.Errorf("making the directory for results: %w", err)
 	}
@@ -81,19 +98,8 @@ func (b *bench) prepareIncidents(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if err := b.ensureAPIKey(ctx); err != nil {
-		return err
-	}
 
-	settings := maps.Clone(postgresConfig)
-	settings["hot_standby_feedback"] = "on" // for the incident "standby"
-
-	return b.startStackWith(ctx, devstack.Options{
-		PostgresConfig: settings,
-		JavaOptions:    lightJavaOptions,
-		BrokerConfig:   lightBrokerConfig,
-		WholeChecksums: true,
-	})
+	return b.ensureAPIKey(ctx)
 }
 
 // measureWay lets the incidents hit one deployment in turn, so that each finds

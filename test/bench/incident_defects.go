@@ -20,6 +20,10 @@ type defects struct {
 	Missed      int `json:"missed"`       // in the topic, but the consumer group never got it
 }
 
+func (d defects) count() int {
+	return d.Lost + d.Undelivered + d.Doubled + d.OutOfOrder + d.Uncommitted + d.Missed
+}
+
 // noteRow is the business change of one request. An ordered kind inserts it
 // under its key's lock, so seq gives the order of that key's commits.
 type noteRow struct {

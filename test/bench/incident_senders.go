@@ -47,29 +47,33 @@ func (d *deployment) newHTTPSender(w way) sender {
 	notes := &contender{fields: appendNote, keys: w.keys, apiKey: d.bench.apiKey}
 
 	return func(ctx context.Context, n int) string {
-		body := bytes.NewReader(notes.appendBody(nil, n))
-		request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+d.address(n)+"/v1/notes/"+w.name, body)
-		if err != nil {
-			return err.Error()
-		}
-		request.Header.Set("Content-Type", "application/json")
-		request.Header.Set("Authorization", "Bearer "+notes.apiKey)
-
-		response, err := transport.RoundTrip(request)
-		if err != nil {
-			return refusalOf(err)
-		}
-		defer response.Body.Close()
-
-		text, err := io.ReadAll(response.Body)
-		if err != nil || response.StatusCode == http.StatusCreated {
-			return refusalOf(err)
-		}
-
-		var answer struct{ Code, State string }
-		_ = json.Unmarshal(text, &answer) // without a code, the status has to do
-		return fmt.Sprint(response.StatusCode, " ", cmp.Or(answer.Code, answer.State))
+		return post(ctx, transport, "http://"+d.address(n)+"/v1/notes/"+w.name, notes.apiKey, notes.appendBody(nil, n))
 	}
+}
+
+// post sends a request once, and returns the result of a sender.
+func post(ctx context.Context, transport *http.Transport, url, apiKey string, body []byte) (refusal string) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
+	if err != nil {
+		return err.Error()
+	}
+	request.Header.Set("Content-Type", "application/json")
+	request.Header.Set("Authorization", "Bearer "+apiKey)
+
+	response, err := transport.RoundTrip(request)
+	if err != nil {
+		return refusalOf(err)
+	}
+	defer response.Body.Close()
+
+	text, err := io.ReadAll(response.Body)
+	if err != nil || response.StatusCode == http.StatusCreated {
+		return refusalOf(err)
+	}
+
+	var answer struct{ Code, State string }
+	_ = json.Unmarshal(text, &answer) // without a code, the status has to do
+	return fmt.Sprint(response.StatusCode, " ", cmp.Or(answer.Code, answer.State))
 }
 
 func (d *deployment) newSQLSender(ctx context.Context, w way) (sender, error) {

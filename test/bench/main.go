@@ -60,6 +60,7 @@ type options struct {
 	Scheduled           int           `json:"-"`
 
 	Incidents incidentOptions `json:"-"`
+	Company   string          `json:"-"`
 }
 
 func measure(ctx context.Context, args []string) error {
@@ -106,6 +107,9 @@ func measure(ctx context.Context, args []string) error {
 		"messages that wait when the service starts, for the contenders publish and debezium")
 	flags.IntVar(&o.Scheduled, "scheduled", 1_000_000,
 		"messages that wait for next week, for the contender schedule; a tenth as many are due at once")
+	flags.StringVar(&o.Company, "company", "",
+		fmt.Sprintf("compare only a small installation with a large one: all, or some of %v; "+
+			"-ways takes some of %v, and -txsvc applies", companyParts, companyWays))
 	o.Incidents.addFlags(flags)
 	if err := flags.Parse(args); err != nil {
 		return err
@@ -116,6 +120,8 @@ func measure(ctx context.Context, args []string) error {
 		return reportIncidents(o)
 	case o.Incidents.names != "":
 		return measureIncidents(ctx, o)
+	case o.Company != "":
+		return measureCompany(ctx, o)
 	case o.Overload > 0:
 		return measureOverload(ctx, o)
 	case o.PowerCut > 0:

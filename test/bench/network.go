@@ -9,7 +9,9 @@ import (
 	"net"
 	"net/url"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/txsvc/txsvc/test/harness/proxy"
@@ -43,7 +45,7 @@ func (n *network) proxyBroker(ctx context.Context, nameserver string, requests, 
 		return "", err
 	}
 
-	return n.startProxy(ctx, nameserver, copyPlain, copyReplacing(broker, proxied))
+	return n.startProxy(ctx, nameserver, copyPlain, copyReplacing(strings.NewReplacer(broker, proxied)))
 }
 
 // proxyDatabase puts a proxy before PostgreSQL, and returns the URL that uses it.
@@ -99,6 +101,11 @@ func copyPlain(to io.Writer, from io.Reader) { _, _ = io.Copy(to, from) }
 // copyLate delays all bytes. It keeps reading meanwhile, so that the delay does
 // not limit the throughput.
 func copyLate(delay time.Duration) copier {
+	return copyDelayed(func() time.Duration { return delay })
+}
+
+// copyDelayed is copyLate with a delay that can change.
+func copyDelayed(delay func() time.Duration) copier {
 	type piece struct {
 		due   time.Time
 		bytes []byte
@@ -115,7 +122,7 @@ func copyLate(delay time.Duration) copier {
 				if err != nil {
 					return
 				}
-				pieces <- piece{time.Now().Add(delay), bytes.Clone(buffer[:n])}
+				pieces <- piece{time.Now().Add(delay()), bytes.Clone(buffer[:n])}
 			}
 		}()
 
@@ -126,9 +133,9 @@ func copyLate(delay time.Duration) copier {
 	}
 }
 
-// copyReplacing replaces an address in RocketMQ's frames. A frame begins with
+// copyReplacing replaces addresses in RocketMQ's frames. A frame begins with
 // the length of its rest, and a name server has addresses only in the body.
-func copyReplacing(address, replacement string) copier {
+func copyReplacing(addresses *strings.Replacer) copier {
 	return func(to io.Writer, from io.Reader) {
 		for {
 			var size uint32
@@ -140,11 +147,45 @@ func copyReplacing(address, replacement string) copier {
 				return
 			}
 
-			rest = bytes.ReplaceAll(rest, []byte(address), []byte(replacement))
+			rest = []byte(addresses.Replace(string(rest)))
 			length := binary.BigEndian.AppendUint32(nil, uint32(len(rest)))
 			if _, err := to.Write(slices.Concat(length, rest)); err != nil {
 				return
 			}
 		}
 	}
+}
+
+// countingFrames adds the number of RocketMQ's frames that a copier reads to count.
+func countingFrames(count *atomic.Int64, inner copier) copier {
+	return func(to io.Writer, from io.Reader) { inner(to, io.TeeReader(from, &frameCounter{count: count})) }
+}
+
+// frameCounter counts the frames that are written to it.
+type frameCounter struct {
+	count  *atomic.Int64
+	length []byte // the first bytes of the next frame
+	left   int    // bytes of the present frame
+}
+
+// Write implements io.Writer.
+func (f *frameCounter) Write(b []byte) (int, error) {
+	for rest := b; len(rest) > 0; {
+		if f.left > 0 {
+			n := min(f.left, len(rest))
+			f.left -= n
+			rest = rest[n:]
+			continue
+		}
+
+		f.length = append(f.length, rest[0])
+		rest = rest[1:]
+		if len(f.length) == 4 {
+			f.count.Add(1)
+			f.left = int(binary.BigEndian.Uint32(f.length))
+			f.length = f.length[:0]
+		}
+	}
+
+	return len(b), nil
 }

@@ -1,0 +1,217 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+)
+
+// The brokers that both installations use, and the traffic of each measurement.
+const (
+	companyBrokers  = 4
+	companyQueues   = 16 // of each topic on each broker
+	companyDistance = 15 * time.Millisecond
+	companyRate     = 200 // messages per second
+)
+
+// size describes an installation. Every second topic is ordered.
+type size struct {
+	name             string
+	topics, replicas int
+}
+
+var (
+	smallSize = size{name: "small", topics: 10, replicas: 2}
+	largeSize = size{name: "large", topics: 1000, replicas: 8}
+)
+
+func (s size) topic(i int) string { return fmt.Sprintf("%s-%d", s.name, i) }
+
+// companyPart is a part of the comparison.
+type companyPart string
+
+func (p companyPart) String() string { return string(p) }
+
+const (
+	partCost    companyPart = "cost"    // at rest, and for each message
+	partBrokers companyPart = "brokers" // one broker is slow, frozen or restarting
+	partScaling companyPart = "scaling"
+)
+
+var companyParts = []companyPart{partCost, partBrokers, partScaling}
+
+// company is a run that compares a small installation with a large one.
+type company struct {
+	*bench
+	ways []companyWay
+
+	nameserver string                       // leads to the brokers' proxies
+	delays     [companyBrokers]atomic.Int64 // added to each call to a broker
+	calls      atomic.Int64                 // of the services, to brokers and name servers
+	report     companyReport
+}
+
+func measureCompany(ctx context.Context, o options) error {
+	parts, partsErr := matching(companyParts, o.Company)
+	ways, waysErr := matching(companyWays, o.Incidents.ways)
+	if err := errors.Join(partsErr, waysErr); err != nil {
+		return err
+	}
+
+	c := &company{bench: &bench{options: o, logDir: o.Incidents.dir}, ways: ways}
+	defer c.close()
+	if err := c.start(ctx); err != nil {
+		return err
+	}
+
+	m := c.machine(ctx)
+	m.Broker = fmt.Sprintf("%d light brokers, %s away", companyBrokers, companyDistance)
+	fmt.Printf("%s\nlogs: %s\n", m, c.logDir)
+
+	err := c.measure(ctx, parts)
+	return errors.Join(err, c.report.write(os.Stdout))
+}
+
+// measure runs one installation at a time, because they share the cores.
+func (c *company) measure(ctx context.Context, parts []companyPart) error {
+	var small costs
+	if slices.Contains(parts, partCost) {
+		err := c.withInstallation(ctx, smallSize, func(in *installation) (err error) {
+			small, err = in.measureCosts(ctx)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+
+	return c.withInstallation(ctx, largeSize, func(in *installation) error {
+		for _, part := range parts {
+			var err error
+			switch part {
+			case partCost:
+				err = in.compareCosts(ctx, small)
+			case partBrokers:
+				err = in.measureBrokers(ctx)
+			case partScaling:
+				err = in.measureScaling(ctx)
+			}
+			if err != nil {
+				return fmt.Errorf("%s: %w", part, err)
+			}
+		}
+
+		return in.judgeMemory()
+	})
+}
+
+// start starts the servers, and puts proxies before the brokers.
+func (c *company) start(ctx context.Context) (err error) {
+	if err := c.prepareService(ctx); err != nil {
+		return err
+	}
+	if err := c.writeTopics(); err != nil {
+		return fmt.Errorf("creating the topics: %w", err)
+	}
+
+	settings := maps.Clone(postgresConfig)
+	settings["shared_preload_libraries"] = "pg_stat_statements"
+	settings["max_connections"] = "800" // enough for the pools of the most replicas
+
+	brokerConfig := maps.Clone(lightBrokerConfig)
+	brokerConfig["mappedFileSizeConsumeQueue"] = "120000" // each queue with a message has such a file
+
+	err = c.startStackWith(ctx, devstack.Options{
+		Brokers:        companyBrokers,
+		PostgresConfig: settings,
+		JavaOptions:    lightJavaOptions,
+		BrokerConfig:   brokerConfig,
+	})
+	if err != nil {
+		return err
+	}
+	if _, err := c.db.Exec(ctx, `CREATE EXTENSION pg_stat_statements`); err != nil {
+		return err
+	}
+
+	c.mq, err = remoting.New(remoting.Config{Nameservers: c.stack.Nameservers(), Group: "bench-admin"})
+	if err != nil {
+		return err
+	}
+	c.onClose(func() { _ = c.mq.Close(context.WithoutCancel(ctx)) })
+	if err := c.mq.Start(ctx); err != nil {
+		return err
+	}
+
+	return c.startProxies(ctx)
+}
+
+// writeTopics puts the topics into the stores of the brokers before they start. A
+// running broker would rewrite that file for each topic.
+func (c *company) writeTopics() error {
+	table := make(map[string]any)
+	for _, s := range []size{smallSize, largeSize} {
+		for i := range s.topics {
+			table[s.topic(i)] = map[string]any{
+				"topicName":      s.topic(i),
+				"readQueueNums":  companyQueues,
+				"writeQueueNums": companyQueues,
+				"perm":           remoting.PermRead | remoting.PermWrite,
+			}
+		}
+	}
+
+	text, err := json.Marshal(map[string]any{"topicConfigTable": table, "dataVersion": map[string]int{"counter": 1}})
+	if err != nil {
+		return err
+	}
+
+	for i := range companyBrokers {
+		dir := filepath.Join(c.dir, "stack", "rocketmq", devstack.BrokerName(i), "store", "config")
+		if err := os.MkdirAll(dir, 0o755); err != nil { //nolint:gosec // PostgreSQL's user has to pass
+			return err
+		}
+		if err := os.WriteFile(filepath.Join(dir, "topics.json"), text, 0o600); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+func (c *company) startProxies(ctx context.Context) error {
+	masters, err := c.mq.Admin().Masters(ctx)
+	if err != nil {
+		return err
+	}
+
+	proxies := &network{}
+	c.onClose(proxies.close)
+
+	var pairs []string
+	for i, m := range masters {
+		c.delays[i].Store(int64(companyDistance))
+		delayed := copyDelayed(func() time.Duration { return time.Duration(c.delays[i].Load()) })
+
+		address, err := proxies.startProxy(ctx, m.Addr, countingFrames(&c.calls, delayed), copyPlain)
+		if err != nil {
+			return err
+		}
+		pairs = append(pairs, m.Addr, address)
+	}
+
+	c.nameserver, err = proxies.startProxy(ctx, c.stack.Nameservers()[0],
+		countingFrames(&c.calls, copyPlain), copyReplacing(strings.NewReplacer(pairs...)))
+	return err
+}

@@ -1,0 +1,196 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/test/bench/usage"
+)
+
+// The limits of the large installation.
+const (
+	maxMessageFactor   = 2 // of a message's cost and time in the small one
+	maxRestFactor      = 3 // of a replica's CPU time in the small one
+	maxRestConnections = 4
+	maxReadyMillis     = 20
+)
+
+// restTime is how long after its last request an installation counts as resting, and
+// how long it is measured then.
+const restTime = 30 * time.Second
+
+// work has counters of an installation and its servers, or their growth per second.
+type work struct {
+	statements, buffers, calls float64
+	cpu                        float64 // of the replicas and PostgreSQL, in ms
+}
+
+const selectWork = `SELECT coalesce(sum(calls), 0), coalesce(sum(shared_blks_hit + shared_blks_read), 0)
+	FROM pg_stat_statements(showtext => false) WHERE dbid = (SELECT oid FROM pg_database WHERE datname = $1)`
+
+func (in *installation) readWork(ctx context.Context) (w work, err error) {
+	c := in.company
+	w.calls = float64(c.calls.Load())
+
+	cpu, err := usage.Tree(c.stack.Postgres().PID())
+	for _, p := range in.running() {
+		own, failure := usage.Process(p.cmd.Process.Pid)
+		cpu += own
+		err = errors.Join(err, failure)
+	}
+	w.cpu = milliseconds(cpu)
+
+	return w, errors.Join(err, c.db.QueryRow(ctx, selectWork, in.name).Scan(&w.statements, &w.buffers))
+}
+
+// watchWork returns the work per second during the given time.
+func (in *installation) watchWork(ctx context.Context, length time.Duration) (work, error) {
+	before, err := in.readWork(ctx)
+	if err != nil {
+		return work{}, err
+	}
+
+	began := time.Now()
+	pause.For(ctx, length)
+	after, err := in.readWork(ctx)
+
+	return after.minus(before, time.Since(began).Seconds()), err
+}
+
+// minus returns the difference, divided by a number.
+func (w work) minus(other work, divisor float64) work {
+	return work{
+		statements: (w.statements - other.statements) / divisor,
+		buffers:    (w.buffers - other.buffers) / divisor,
+		calls:      (w.calls - other.calls) / divisor,
+		cpu:        (w.cpu - other.cpu) / divisor,
+	}
+}
+
+// costs are the measurements of one installation.
+type costs struct {
+	rest        work    // per second
+	connections float64 // of a replica at rest
+	readyMillis float64 // CPU time for one call of /readyz
+	messages    []messageCost
+}
+
+// messageCost is the cost of a message, beyond the work at rest.
+type messageCost struct {
+	work
+	traffic traffic
+	median  float64 // ms until it is visible
+}
+
+func (in *installation) measureCosts(ctx context.Context) (c costs, err error) {
+	if err := in.measureRest(ctx, &c); err != nil {
+		return c, fmt.Errorf("at rest: %w", err)
+	}
+	logf("%s at rest, per second: %.1f", in.name, c.rest)
+
+	for _, w := range in.company.ways {
+		for _, isSpread := range []bool{false, true} {
+			t := traffic{ways: []companyWay{w}, isSpread: isSpread}
+
+			var busy work
+			turn, err := in.takeTurn(ctx, t, func() (err error) {
+				busy, err = in.watchWork(ctx, in.company.Duration)
+				return err
+			})
+			if err != nil {
+				return c, fmt.Errorf("%s: %w", t, err)
+			}
+
+			cost := messageCost{work: busy.minus(c.rest, companyRate), traffic: t, median: turn.visibleAfter(0.5, "")}
+			c.messages = append(c.messages, cost)
+			in.company.report.addTurn(in.name+", "+t.String(), &turn, true)
+			logf("%s, %s: %.1f, visible after %.0f ms", in.name, t, cost.work, cost.median)
+		}
+	}
+
+	return c, nil
+}
+
+// measureRest sends some requests first, so that the replicas have opened connections.
+func (in *installation) measureRest(ctx context.Context, c *costs) (err error) {
+	if _, err := in.takeTurn(ctx, traffic{ways: companyWays, isSpread: true}, func() error { return nil }); err != nil {
+		return err
+	}
+
+	pause.For(ctx, restTime)
+	c.rest, err = in.watchWork(ctx, restTime)
+	if err != nil {
+		return err
+	}
+
+	err = in.company.db.QueryRow(ctx, `SELECT count(*)::float8 / $2 FROM pg_stat_activity
+		WHERE datname = $1 AND application_name = 'txsvc'`, in.name, in.replicas).Scan(&c.connections)
+	if err != nil {
+		return err
+	}
+
+	c.readyMillis, err = in.measureReadiness(ctx, c.rest)
+	return err
+}
+
+// measureReadiness returns the CPU time for one call of /readyz, in ms.
+func (in *installation) measureReadiness(ctx context.Context, rest work) (float64, error) {
+	const calls = 100
+
+	before, err := in.readWork(ctx)
+	if err != nil {
+		return 0, err
+	}
+
+	began := time.Now()
+	for range calls {
+		if err := in.running()[0].askReady(ctx); err != nil {
+			return 0, err
+		}
+	}
+	after, err := in.readWork(ctx)
+
+	return (after.cpu - before.cpu - rest.cpu*time.Since(began).Seconds()) / calls, err
+}
+
+// compareCosts measures the large installation, and reports it beside the small one.
+func (in *installation) compareCosts(ctx context.Context, small costs) error {
+	large, err := in.measureCosts(ctx)
+	if err != nil {
+		return err
+	}
+
+	r := &in.company.report
+	r.addRatio("at rest: ms of CPU per second and replica", maxRestFactor,
+		small.rest.cpu/float64(smallSize.replicas), large.rest.cpu/float64(in.replicas))
+	r.addValue("at rest: connections of a replica", maxRestConnections, large.connections)
+	r.addValue("/readyz: ms of CPU", maxReadyMillis, large.readyMillis)
+
+	for i, l := range large.messages {
+		s := small.messages[i]
+		r.addRatio(l.traffic.String()+": statements", maxMessageFactor, s.statements, l.statements)
+		r.addRatio(l.traffic.String()+": buffers", maxMessageFactor, s.buffers, l.buffers)
+		r.addRatio(l.traffic.String()+": broker calls", maxMessageFactor, s.calls, l.calls)
+		r.addRatio(l.traffic.String()+": median ms until visible", maxMessageFactor, s.median, l.median)
+	}
+
+	return nil
+}
+
+// judgeMemory reports the peak of the largest replica.
+func (in *installation) judgeMemory() error {
+	most := 0
+	for _, p := range in.running() {
+		peak, err := peakMemory(p.cmd.Process.Pid)
+		if err != nil {
+			return err
+		}
+		most = max(most, peak)
+	}
+
+	in.company.report.addValue("MiB of a replica", maxMemoryMiB, float64(most))
+	return nil
+}

@@ -1,0 +1,131 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/util/pause"
+)
+
+const (
+	troubledBroker = companyBrokers - 1
+	slowDistance   = 200 * time.Millisecond
+	maxTailFactor  = 2 // of the other brokers' p99, beside a troubled broker
+
+	mostReplicas   = 20
+	fewestReplicas = 2
+)
+
+// brokerTrouble lasts for at least -duration, and has ended when cause returns.
+type brokerTrouble struct {
+	name  string
+	cause func(*company, context.Context) error
+}
+
+var brokerTroubles = []brokerTrouble{
+	{"slow", (*company).slowBroker},
+	{"frozen", (*company).freezeBroker},
+	{"restarting", (*company).restartBroker},
+}
+
+func (c *company) slowBroker(ctx context.Context) error {
+	c.delays[troubledBroker].Store(int64(slowDistance))
+	defer c.delays[troubledBroker].Store(int64(companyDistance))
+
+	return c.keepCalm(ctx)
+}
+
+func (c *company) freezeBroker(ctx context.Context) error {
+	broker := c.stack.Broker(troubledBroker)
+	broker.Pause()
+	defer broker.Resume()
+
+	return c.keepCalm(ctx)
+}
+
+func (c *company) restartBroker(ctx context.Context) error {
+	broker := c.stack.Broker(troubledBroker)
+	if err := broker.Stop(ctx); err != nil {
+		return err
+	}
+	if err := broker.Start(ctx); err != nil {
+		return err
+	}
+
+	return c.keepCalm(ctx)
+}
+
+// measureBrokers compares the p99 of the other brokers' messages with that in a calm
+// time. All messages of a way go to one topic, because they meet in its batches.
+func (in *installation) measureBrokers(ctx context.Context) error {
+	c := in.company
+	troubled := devstack.BrokerName(troubledBroker)
+
+	for _, w := range c.ways {
+		t := traffic{ways: []companyWay{w}}
+		calm, err := in.takeTurn(ctx, t, func() error { return c.keepCalm(ctx) })
+		if err != nil {
+			return fmt.Errorf("%s: %w", w, err)
+		}
+
+		for _, trouble := range brokerTroubles {
+			name := fmt.Sprintf("%s, one broker %s", w, trouble.name)
+			turn, err := in.takeTurn(ctx, t, func() error { return trouble.cause(c, ctx) })
+			if err != nil {
+				return fmt.Errorf("%s: %w", name, err)
+			}
+
+			before, after := calm.visibleAfter(0.99, troubled), turn.visibleAfter(0.99, troubled)
+			c.report.addTurn(name, &turn, false)
+			c.report.addRatio(name+": the others' p99 in ms, calm and troubled", maxTailFactor, before, after)
+			logf("%s: p99 %.0f ms, median %.0f ms; calm: p99 %.0f ms", name, after, turn.visibleAfter(0.5, troubled), before)
+		}
+	}
+
+	return nil
+}
+
+// keepCalm waits for -duration.
+func (c *company) keepCalm(ctx context.Context) error {
+	pause.For(ctx, c.Duration)
+	return ctx.Err()
+}
+
+// measureScaling changes the number of replicas while all ways send.
+func (in *installation) measureScaling(ctx context.Context) error {
+	c := in.company
+	stopEach(in.takeReplicas(fewestReplicas))
+
+	steps := []func() error{
+		func() error { return in.addReplicas(ctx, mostReplicas-fewestReplicas) },
+		func() error {
+			stopEach(in.takeReplicas(fewestReplicas))
+			return nil
+		},
+		func() error {
+			stopEach(in.takeReplicas(0))
+			return in.addReplicas(ctx, fewestReplicas)
+		},
+	}
+
+	// A way has few keys in one topic, so that their order is at stake.
+	turn, err := in.takeTurn(ctx, traffic{ways: c.ways, keys: 16}, func() error {
+		for _, step := range steps {
+			if err := errors.Join(step(), c.keepCalm(ctx)); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+
+	c.report.addValue("scaling: messages that are lost, doubled or out of order", 0, float64(turn.defects.count()))
+	logf("scaling: %d messages, %+v; refused: %s", len(turn.messages), turn.defects, turn.refused)
+
+	return nil
+}

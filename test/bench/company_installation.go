@@ -1,0 +1,152 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+	"golang.org/x/sync/errgroup"
+)
+
+// installation is a service with its own database and topics, and its clients.
+type installation struct {
+	size
+	company     *company
+	databaseURL string
+	pool        *pgxpool.Pool // of the clients that publish in SQL
+	transport   *http.Transport
+	requests    int                    // sent so far
+	offsets     map[companyQueue]int64 // where reading continues
+
+	mu      sync.Mutex
+	serving []*process
+}
+
+// withInstallation calls do while an installation runs.
+func (c *company) withInstallation(ctx context.Context, s size, do func(*installation) error) error {
+	in := &installation{
+		size:        s,
+		company:     c,
+		databaseURL: strings.Replace(c.databaseURL, "/txsvc?", "/"+s.name+"?", 1),
+		transport:   &http.Transport{MaxIdleConnsPerHost: maxClientConnections},
+		offsets:     make(map[companyQueue]int64),
+	}
+	defer in.transport.CloseIdleConnections()
+
+	err := in.createDatabase(ctx)
+	if err != nil {
+		return err
+	}
+	in.pool, err = pgxpool.New(ctx, in.databaseURL+"&pool_max_conns=16")
+	if err != nil {
+		return fmt.Errorf("connecting to the database: %w", err)
+	}
+	defer in.pool.Close()
+
+	defer func() { stopEach(in.takeReplicas(0)) }()
+	began := time.Now()
+	if err := in.addReplicas(ctx, s.replicas); err != nil {
+		return err
+	}
+	logf("%s: %d replicas are ready after %.0f s", s.name, s.replicas, time.Since(began).Seconds())
+
+	if err := do(in); err != nil {
+		return fmt.Errorf("%s installation: %w", s.name, err)
+	}
+	return nil
+}
+
+func (in *installation) createDatabase(ctx context.Context) error {
+	c := in.company
+	if err := os.WriteFile(c.kinds, in.config(), 0o600); err != nil {
+		return fmt.Errorf("writing the kinds: %w", err)
+	}
+	if err := execute(ctx, c.databaseURL, "CREATE DATABASE "+in.name); err != nil {
+		return err
+	}
+
+	migrate := exec.CommandContext(ctx, c.txsvc, "migrate", "up")
+	migrate.Env = []string{"TXSVC_DATABASE_URL=" + in.databaseURL}
+	if out, err := migrate.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s migrate up: %w: %s", c.txsvc, err, out)
+	}
+
+	return execute(ctx, in.databaseURL, `CREATE SCHEMA bench`, fmt.Sprintf(notesTable, "incident"))
+}
+
+// addReplicas starts replicas at the same time. Each gets requests when it is ready.
+func (in *installation) addReplicas(ctx context.Context, n int) error {
+	c := in.company
+	start := func(address string) (command, error) {
+		service, err := c.service("native")(address)
+		service.env = append(service.env,
+			"TXSVC_DATABASE_URL="+in.databaseURL,
+			"TXSVC_NAMESERVERS="+c.nameserver,
+			"TXSVC_ROCKETMQ_GROUP="+in.name,
+			"TXSVC_LOG_LEVEL="+c.Incidents.logLevel,
+		)
+		return service, err
+	}
+
+	var starts errgroup.Group
+	for range n {
+		starts.Go(func() error {
+			p, err := c.serveOne(ctx, &contender{name: in.name, start: start})
+			if err != nil {
+				return err
+			}
+
+			in.mu.Lock()
+			defer in.mu.Unlock()
+			in.serving = append(in.serving, p)
+			return nil
+		})
+	}
+
+	return starts.Wait()
+}
+
+// takeReplicas gives the oldest replicas no further requests, and returns them. The
+// given number of replicas stays.
+func (in *installation) takeReplicas(keep int) []*process {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+
+	n := len(in.serving) - keep
+	taken := slices.Clone(in.serving[:n])
+	in.serving = in.serving[n:]
+
+	return taken
+}
+
+func stopEach(replicas []*process) {
+	var stops sync.WaitGroup
+	for _, p := range replicas {
+		stops.Go(p.stop)
+	}
+	stops.Wait()
+}
+
+func (in *installation) running() []*process {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+
+	return slices.Clone(in.serving)
+}
+
+// address returns the replica for the n-th request, or an address without a server.
+func (in *installation) address(n int) string {
+	replicas := in.running()
+	if len(replicas) == 0 {
+		return "127.0.0.1:0"
+	}
+
+	return replicas[n%len(replicas)].address
+}

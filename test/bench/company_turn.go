@@ -1,0 +1,201 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/internal/util/pause"
+)
+
+// companyWarmUp is the traffic before a measurement. The replicas open their
+// connections meanwhile, and turn notifications off.
+const companyWarmUp = 2 * time.Second
+
+// dispatchTimeout is the time after which a missing message counts as lost.
+const dispatchTimeout = 30 * time.Second
+
+type companyQueue struct {
+	Topic, Broker string
+	ID            int
+}
+
+// visibleMessage is a message that was read from its queue.
+type visibleMessage struct {
+	broker string
+	after  time.Duration // from the time at which it was due
+}
+
+// companyTurn is the result of one measurement under steady traffic.
+type companyTurn struct {
+	messages []visibleMessage // of the requests after the warm-up
+	refused  refusals
+	defects  defects
+}
+
+// visibleAfter returns a quantile of the times until the messages were visible, in ms.
+// It leaves out the messages of one broker.
+func (t *companyTurn) visibleAfter(quantile float64, exceptBroker string) float64 {
+	var times []float64
+	for _, m := range t.messages {
+		if m.broker != exceptBroker {
+			times = append(times, milliseconds(m.after))
+		}
+	}
+	if len(times) == 0 {
+		return math.Inf(1)
+	}
+
+	slices.Sort(times)
+	return times[int(quantile*float64(len(times)-1))]
+}
+
+// takeTurn sends steady traffic while during runs. Then it compares the answers, the
+// rows and the messages.
+func (in *installation) takeTurn(ctx context.Context, t traffic, during func() error) (turn companyTurn, err error) {
+	first := in.requests + 1
+
+	var mu sync.Mutex
+	sentAt := make(map[int]time.Time)
+	c := &clients{send: func(ctx context.Context, n int) string {
+		mu.Lock()
+		sentAt[n] = time.Now().Add(t.ways[n%len(t.ways)].delay)
+		mu.Unlock()
+
+		return in.send(ctx, t, n)
+	}}
+	c.last.Store(int64(in.requests))
+
+	began := time.Now()
+	stop := c.sendSteadily(ctx, companyRate)
+	pause.For(ctx, companyWarmUp)
+	warmedUp := int(c.last.Load())
+	err = during()
+	stop()
+	in.requests = int(c.last.Load())
+	if err != nil {
+		return turn, err
+	}
+	turn.refused = c.takeAnswers().refused
+
+	e := evidence{way: t.asWay(), accepted: c.accepted}
+	if err := in.readRows(ctx, first, &e); err != nil {
+		return turn, err
+	}
+
+	// A message is in its queue some time after its row says so.
+	offsets := maps.Clone(in.offsets)
+	for deadline := time.Now().Add(dispatchTimeout); ; pause.For(ctx, time.Second) {
+		in.offsets = maps.Clone(offsets)
+		turn.messages = nil
+
+		err = in.readQueues(ctx, began, &e, func(broker string, n int, storedAt time.Time) {
+			if n > warmedUp {
+				turn.messages = append(turn.messages, visibleMessage{broker, storedAt.Sub(sentAt[n])})
+			}
+		})
+		turn.defects = e.defects()
+		if err != nil || turn.defects.Lost == 0 || time.Now().After(deadline) {
+			return turn, err
+		}
+	}
+}
+
+// readRows waits until the service has sent its messages, and adds the rows of the
+// requests from the given one on to the evidence.
+func (in *installation) readRows(ctx context.Context, first int, e *evidence) error {
+	deadline := time.Now().Add(settleTimeout)
+	for {
+		if err := in.pool.QueryRow(ctx, countWaiting).Scan(&e.waiting); err != nil {
+			return fmt.Errorf("counting the waiting messages: %w", err)
+		}
+		if e.waiting == 0 || time.Now().After(deadline) || !pause.For(ctx, 200*time.Millisecond) {
+			break
+		}
+	}
+
+	var n int
+	var row noteRow
+	e.rows = make(map[int]noteRow)
+
+	// ForEachRow also returns the error of Query.
+	rows, _ := in.pool.Query(ctx, `SELECT n, shard_key, seq FROM bench.incident_notes WHERE n >= $1`, first)
+	_, err := pgx.ForEachRow(rows, []any{&n, &row.key, &row.seq}, func() error {
+		e.rows[n] = row
+		return nil
+	})
+
+	return err
+}
+
+// readQueues adds the new messages to the evidence, and calls visit with each. It
+// reads only the queues that the rows since a time name, because there are 64,000.
+func (in *installation) readQueues(
+	ctx context.Context, since time.Time, e *evidence, visit func(broker string, n int, storedAt time.Time),
+) error {
+	// CollectRows also returns the error of Query.
+	rows, _ := in.pool.Query(ctx, `SELECT DISTINCT topic, broker, queue_id FROM txsvc.transactions
+		WHERE created_at >= $1 AND broker <> ''`, since)
+	queues, err := pgx.CollectRows(rows, pgx.RowToStructByPos[companyQueue])
+	if err != nil {
+		return err
+	}
+
+	offsets := make([]int64, len(queues))
+	messages := make([][]remoting.Message, len(queues))
+	var reads errgroup.Group
+	reads.SetLimit(16)
+	for i, q := range queues {
+		offsets[i] = in.offsets[q]
+		reads.Go(func() (err error) {
+			messages[i], offsets[i], err = in.readQueue(ctx, q, offsets[i])
+			return err
+		})
+	}
+	if err := reads.Wait(); err != nil {
+		return err
+	}
+
+	e.queues = make([][]int, len(queues))
+	for i, q := range queues {
+		in.offsets[q] = offsets[i]
+		for _, m := range messages[i] {
+			var body struct{ N int }
+			_ = json.Unmarshal(m.Body, &body) // no request has the number 0, so damage is counted
+
+			e.queues[i] = append(e.queues[i], body.N)
+			visit(q.Broker, body.N, time.UnixMilli(m.StoredAt))
+		}
+	}
+
+	return nil
+}
+
+// readQueue returns the messages from an offset on, and the offset behind them.
+func (in *installation) readQueue(
+	ctx context.Context, q companyQueue, offset int64,
+) (messages []remoting.Message, next int64, err error) {
+	const batch = 32 // a broker's default limit
+
+	for {
+		result, err := in.company.mq.Reader().Pull(ctx, q.Broker, "bench-reader", q.Topic, q.ID, offset, batch, 0)
+		if err != nil {
+			return nil, 0, fmt.Errorf("reading topic %s: %w", q.Topic, err)
+		}
+
+		messages = append(messages, result.Messages...)
+		offset += int64(len(result.Messages))
+		if len(result.Messages) == 0 || offset >= result.MaxOffset {
+			return messages, offset, nil
+		}
+	}
+}
