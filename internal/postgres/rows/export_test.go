@@ -29,7 +29,7 @@ func (s *Table) Plan(ctx context.Context, f txn.Filter, limit int, after *txn.Po
 
 // PlanPending returns PostgreSQL's plan for the count of pending rows.
 func (s *Table) PlanPending(ctx context.Context) (string, error) {
-	return s.explain(ctx, countPending, stmt.Args{"topic_floors": "null", "lease_floor": time.Time{}})
+	return s.explain(ctx, countPending, stmt.Args{"topic_floors": "null", "lease_floor": time.Time{}, "scans": false})
 }
 
 func (s *Table) explain(ctx context.Context, text string, named stmt.Args) (string, error) {
