@@ -91,10 +91,12 @@ func TestUnusedConnections(t *testing.T) {
 }
 
 // TestSlowClientsAreBounded: a thousand clients begin to send large bodies, and
-// then stop.
+// then stop. No timeout ends them, because on a busy machine the first bodies
+// would be gone before the last ones arrive.
 func TestSlowClientsAreBounded(t *testing.T) {
 	s := serveHarness(t, setupConcurrent(t), 2000, func(timing *txn.Timing, _ *listener.Transport) {
-		timing.BodyTimeout = 15 * time.Second
+		timing.HeaderTimeout = time.Hour
+		timing.BodyTimeout = time.Hour
 	})
 	goroutines := s.goroutines(t)
 	before := heap()
@@ -104,27 +106,14 @@ func TestSlowClientsAreBounded(t *testing.T) {
 		"Content-Length: %d\r\n\r\n", bodyLimit)
 	request := []byte(head + strings.Repeat("[", part))
 
-	var all sync.WaitGroup
-	var mu sync.Mutex
-	statuses := make(map[int]int)
-	for range clients {
-		conn := s.dial(t)
-		all.Go(func() {
-			defer conn.Close()
-			go func() { _, _ = conn.Write(request) }()
-
-			response, err := http.ReadResponse(bufio.NewReader(conn), nil)
-			if err != nil {
-				t.Errorf("reading the answer: %v", err)
-				return
-			}
-			response.Body.Close()
-
-			mu.Lock()
-			statuses[response.StatusCode]++
-			mu.Unlock()
-		})
+	var writers sync.WaitGroup
+	slow := make([]net.Conn, clients)
+	for i := range slow {
+		slow[i] = s.dial(t)
+		_ = slow[i].SetDeadline(time.Time{})
+		writers.Go(func() { _, _ = slow[i].Write(request) }) // a failure shows in the answer
 	}
+	writers.Wait()
 
 	await.True(t, time.Minute, "the bodies to be as many as may be", func() bool {
 		return s.gauge(t, "txsvc_bodies_bytes") > 100<<20
@@ -139,16 +128,38 @@ func TestSlowClientsAreBounded(t *testing.T) {
 	}
 	_ = small.Close()
 
-	all.Wait()
+	statuses := make(map[int]int)
+	for _, conn := range slow {
+		statuses[breakOff(t, conn)]++
+	}
 	if statuses[http.StatusServiceUnavailable] == 0 || statuses[http.StatusBadRequest] == 0 ||
 		statuses[http.StatusServiceUnavailable]+statuses[http.StatusBadRequest] != clients {
-		t.Errorf("got %v, want some refused (503), and the others to have taken too long (400)", statuses)
+		t.Errorf("got %v, want some refused (503), and the others incomplete (400)", statuses)
 	}
 
 	s.awaitSettled(t, goroutines)
 	if grown := heap() - before; grown > 64<<20 {
 		t.Errorf("%d MiB are left", grown>>20)
 	}
+}
+
+// breakOff ends a request in the middle of its body, and returns the status of
+// the answer.
+func breakOff(t *testing.T, conn net.Conn) int {
+	t.Helper()
+	defer conn.Close()
+
+	if err := conn.(*net.TCPConn).CloseWrite(); err != nil {
+		t.Fatal(err)
+	}
+
+	response, err := http.ReadResponse(bufio.NewReader(conn), nil)
+	if err != nil {
+		t.Fatalf("reading the answer: %v", err)
+	}
+	defer response.Body.Close()
+
+	return response.StatusCode
 }
 
 func heap() int64 {
