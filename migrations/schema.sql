@@ -405,53 +405,76 @@ DECLARE
     binds   boolean; -- some role has a binding
 BEGIN
     IF has_function_privilege(caller,
-            'txsvc.publish(text, text, bytea, text, text[], jsonb, jsonb, text)'::regprocedure::oid, 'EXECUTE') IS NOT TRUE THEN
-        RAISE EXCEPTION 'txsvc.publish: the role % may not publish', caller USING ERRCODE = 'insufficient_privilege';
+            'txsvc.publish(text, text, bytea, text, text[], jsonb, jsonb, text)'::regprocedure::oid,
+            'EXECUTE') IS NOT TRUE THEN
+        RAISE EXCEPTION 'txsvc.publish: the role % may not publish', caller
+            USING ERRCODE = 'insufficient_privilege';
     END IF;
 
     SELECT t.ordered, t.asleep, t.proxied, t.line_seed, t.origin, EXISTS (SELECT FROM txsvc.publishers),
             split_part(split_part(t.selector, '{"type":"java_hash","key_type":"', 2), '"', 1)
-        INTO in_order, notifies, proxied, seed, origin, binds, numbers FROM txsvc.topics t WHERE t.name = topic;
+        INTO in_order, notifies, proxied, seed, origin, binds, numbers
+        FROM txsvc.topics t
+        WHERE t.name = topic;
+
     IF in_order IS NULL THEN
-        RAISE EXCEPTION 'txsvc.publish: topic % is not one that a service of this database has configured',
+        RAISE EXCEPTION 'txsvc.publish: topic % is not configured for this database',
             coalesce(quote_literal(left(topic, 200)), 'null')
-            USING ERRCODE = 'TX020', HINT = 'Add it to topics in the file of TXSVC_CONFIG. Then run txsvc migrate up, or start txsvc. In a test, call txsvc.declare_topic.';
-    ELSIF coalesce(shard_key, '') = '' OR char_length(shard_key) > 255 OR strpos(shard_key, E'\x01') + strpos(shard_key, E'\x02') > 0 THEN
-        RAISE EXCEPTION 'txsvc.publish: shard_key must have 1 to 255 characters, without U+0001 and U+0002' USING ERRCODE = 'TX021';
+            USING ERRCODE = 'TX020',
+                HINT = 'Add it to topics in the file of TXSVC_CONFIG. Then run txsvc migrate up, or start txsvc. In a test, call txsvc.declare_topic.';
+    ELSIF coalesce(shard_key, '') = '' OR char_length(shard_key) > 255
+            OR strpos(shard_key, E'\x01') + strpos(shard_key, E'\x02') > 0 THEN
+        RAISE EXCEPTION 'txsvc.publish: shard_key must have 1 to 255 characters, without U+0001 and U+0002'
+            USING ERRCODE = 'TX021';
     ELSIF coalesce(length(body), 0) = 0 THEN
-        RAISE EXCEPTION 'txsvc.publish: body must not be null or empty: RocketMQ has no empty messages' USING ERRCODE = 'TX022';
+        RAISE EXCEPTION 'txsvc.publish: body must not be null or empty: RocketMQ has no empty messages'
+            USING ERRCODE = 'TX022';
     ELSIF current_setting('transaction_read_only') = 'on' THEN
-        RAISE EXCEPTION 'txsvc.publish: this transaction is read-only, so it cannot publish' USING ERRCODE = 'read_only_sql_transaction';
-    ELSIF strpos(nullif(current_setting('txsvc.key_topics', true), ''), ',' || topic || ',') = 0 THEN -- the service sets it for an API key
-        RAISE EXCEPTION 'txsvc.publish: the key may not use the topic %', topic USING ERRCODE = 'insufficient_privilege', CONSTRAINT = 'key_topics';
+        RAISE EXCEPTION 'txsvc.publish: this transaction is read-only, so it cannot publish'
+            USING ERRCODE = 'read_only_sql_transaction';
+    -- The service sets txsvc.key_topics to the topics of the request's API key.
+    ELSIF strpos(nullif(current_setting('txsvc.key_topics', true), ''), ',' || topic || ',') = 0 THEN
+        RAISE EXCEPTION 'txsvc.publish: the key may not use the topic %', topic
+            USING ERRCODE = 'insufficient_privilege', CONSTRAINT = 'key_topics';
     END IF;
 
+    -- The selector java_hash with a key_type needs a number that Java can parse.
     IF numbers <> '' AND (CASE WHEN shard_key COLLATE "C" !~ '^(0|-?[1-9][0-9]*)$' THEN true
             WHEN numbers = 'int' THEN shard_key::numeric NOT BETWEEN -2147483648 AND 2147483647
             ELSE shard_key::numeric NOT BETWEEN -9223372036854775808 AND 9223372036854775807 END) THEN
-        RAISE EXCEPTION 'txsvc.publish: shard_key must be a whole number of Java''s type %, without a plus sign or leading zeros (key_type)', numbers
-            USING ERRCODE = 'TX021';
+        RAISE EXCEPTION 'txsvc.publish: shard_key must be a whole number of Java''s type %, without a plus sign or leading zeros (key_type)',
+            numbers USING ERRCODE = 'TX021';
     END IF;
 
+    -- Find the tenant.
     owner := nullif(current_setting('txsvc.tenant', true), '');
     parent := nullif(current_setting('txsvc.parent', true), '');
     IF binds THEN
         owner := txsvc.apply_binding(caller, topic, owner, parent);
-        IF caller <> session_user THEN -- neither SET ROLE nor a function of another role frees a session from its binding
+        -- Neither SET ROLE nor a function of another role frees a session from its
+        -- binding.
+        IF caller <> session_user THEN
             owner := txsvc.apply_binding(session_user, topic, owner, parent);
         END IF;
     END IF;
 
-    IF tag IS NOT NULL OR keys IS NOT NULL OR properties IS NOT NULL OR selector_arg IS NOT NULL OR id IS NOT NULL OR length(body) > 4000000
-            OR octet_length(parent) > 319 OR strpos(parent, E'\x01') + strpos(parent, E'\x02') > 0 OR getdatabaseencoding() <> 'UTF8' THEN
-        IF selector_arg IS NOT NULL OR cardinality(keys) > 1000 OR pg_column_size(properties #> '{}') > 1000 THEN
+    -- A small message without optional fields skips these calls.
+    IF tag IS NOT NULL OR keys IS NOT NULL OR properties IS NOT NULL OR selector_arg IS NOT NULL
+            OR id IS NOT NULL OR length(body) > 4000000
+            OR octet_length(parent) > 319 OR strpos(parent, E'\x01') + strpos(parent, E'\x02') > 0
+            OR getdatabaseencoding() <> 'UTF8' THEN
+        IF selector_arg IS NOT NULL OR cardinality(keys) > 1000
+                OR pg_column_size(properties #> '{}') > 1000 THEN
             PERFORM txsvc.check_sizes(keys, properties, selector_arg);
         END IF;
-        -- Some encodings have characters that UTF-8 lacks. convert_to refuses them, because the service could not read the row.
+        -- Some encodings have characters that UTF-8 lacks. convert_to refuses them,
+        -- because the service could not read the row.
         PERFORM txsvc.check_message(shard_key, body, tag, keys, properties, id, parent);
     END IF;
+
     IF proxied THEN
-        PERFORM txsvc.check_proxied(shard_key, tag, keys, properties, concat(owner || '/', coalesce(id, repeat('0', 32))), parent);
+        PERFORM txsvc.check_proxied(shard_key, tag, keys, properties,
+            concat(owner || '/', coalesce(id, repeat('0', 32))), parent);
     END IF;
     IF id IS NOT NULL OR owner IS NOT NULL THEN
         PERFORM txsvc.check_tenant(owner, id);
@@ -676,28 +699,32 @@ DECLARE
     separators CONSTANT text := '[' || chr(1) || chr(2) || ']';
     spaces     CONSTANT text := ' ' || chr(9) || chr(10) || chr(11) || chr(12) || chr(13);
     -- The limit leaves room for a parent that is as long as the id of a transaction can be.
-    size       bigint := length(convert_to(concat(shard_key, id), 'UTF8')) + greatest(length(convert_to(parent, 'UTF8')) - 319, 0);
+    size       bigint := length(convert_to(concat(shard_key, id), 'UTF8'))
+        + greatest(length(convert_to(parent, 'UTF8')) - 319, 0);
     entry      record;
     wrong      text;
 BEGIN
     IF tag IS NOT NULL THEN
         size := size + length(convert_to(tag, 'UTF8'));
         IF length(convert_to(tag, 'UTF8')) > 127 THEN
-            RAISE EXCEPTION 'txsvc.publish: tag has % bytes, at most 127 are allowed', length(convert_to(tag, 'UTF8')) USING ERRCODE = 'TX023';
+            RAISE EXCEPTION 'txsvc.publish: tag has % bytes, at most 127 are allowed',
+                length(convert_to(tag, 'UTF8')) USING ERRCODE = 'TX023';
         ELSIF strpos(tag, '||') > 0 OR btrim(tag, spaces) <> tag OR tag = '*' OR tag ~ separators THEN
             RAISE EXCEPTION 'txsvc.publish: tag must not contain ||, U+0001 or U+0002, begin or end with a space, or be *: consumers could not subscribe to it'
                 USING ERRCODE = 'TX023';
         END IF;
     END IF;
+
     IF keys IS NOT NULL THEN
         FOR entry IN SELECT key, n FROM unnest(keys) WITH ORDINALITY AS k (key, n) LOOP
             IF coalesce(entry.key, '') = '' OR entry.key ~ E'[ \t\r\n]' OR entry.key ~ separators THEN
-                RAISE EXCEPTION 'txsvc.publish: keys[%] must not be null or empty, or contain spaces, U+0001 or U+0002: RocketMQ separates keys with spaces', entry.n
-                    USING ERRCODE = 'TX024';
+                RAISE EXCEPTION 'txsvc.publish: keys[%] must not be null or empty, or contain spaces, U+0001 or U+0002: RocketMQ separates keys with spaces',
+                    entry.n USING ERRCODE = 'TX024';
             END IF;
             size := size + length(convert_to(entry.key, 'UTF8')) + 1;
         END LOOP;
     END IF;
+
     IF properties IS NOT NULL THEN
         IF jsonb_typeof(properties) <> 'object' THEN
             RAISE EXCEPTION 'txsvc.publish: properties must be a JSON object' USING ERRCODE = 'TX025';
@@ -711,27 +738,36 @@ BEGIN
                     CONSUME_START_TIME,1ST_POP_TIME,CORRELATION_ID,REPLY_TO_CLIENT,TTL,ARRIVE_TIME,PUSH_REPLY_TIME,TRACE_ON,TRACE_CONTEXT,MSG_REGION,MSG_TYPE,
                     PROPERTY_MESSAGE_TYPE,INSTANCE_ID,TRANSIENT_GROUP_CONFIG,LITE_TOPIC,BORN_HOST,BORN_TIMESTAMP,CLUSTER,TRANSFER_FLAG,CORRECTION_FLAG,MQ2_FLAG,
                     PROPERTY_FORWARD_QUEUE_ID,REDIRECT,CRC32,E_T}'::text[])
-                    OR entry.name ~ '^(__|_SYS_|RMQ_SYS_|TIMER_|INNER_|POP_CK|DLQ_ORIGIN_)' THEN 'the name is reserved: RocketMQ or txsvc uses it'
+                    OR entry.name ~ '^(__|_SYS_|RMQ_SYS_|TIMER_|INNER_|POP_CK|DLQ_ORIGIN_)'
+                    THEN 'the name is reserved: RocketMQ or txsvc uses it'
                 WHEN jsonb_typeof(entry.value) <> 'string' THEN 'must be a string'
                 WHEN entry.text = '' THEN 'must not be empty: RocketMQ drops properties without a value'
-                WHEN entry.name ~ separators OR entry.text ~ separators THEN 'must not contain the characters U+0001 or U+0002'
+                WHEN entry.name ~ separators OR entry.text ~ separators
+                    THEN 'must not contain the characters U+0001 or U+0002'
             END;
             IF wrong IS NOT NULL THEN
-                RAISE EXCEPTION 'txsvc.publish: properties.%: %', left(entry.name, 100), wrong USING ERRCODE = 'TX025';
+                RAISE EXCEPTION 'txsvc.publish: properties.%: %', left(entry.name, 100), wrong
+                    USING ERRCODE = 'TX025';
             END IF;
             size := size + length(convert_to(entry.name || entry.text, 'UTF8')) + 2;
         END LOOP;
     END IF;
+
     IF id IS NOT NULL AND (id = '' OR octet_length(id) > 255 OR id IN ('.', '..') OR id !~ '^[!-~]+$') THEN
-        RAISE EXCEPTION 'txsvc.publish: id must have 1 to 255 printable ASCII characters without spaces, and not be . or ..' USING ERRCODE = 'TX027';
+        RAISE EXCEPTION 'txsvc.publish: id must have 1 to 255 printable ASCII characters without spaces, and not be . or ..'
+            USING ERRCODE = 'TX027';
     END IF;
     IF parent ~ separators THEN
-        RAISE EXCEPTION 'txsvc.publish: the setting txsvc.parent must not contain the characters U+0001 or U+0002' USING ERRCODE = 'TX027';
+        RAISE EXCEPTION 'txsvc.publish: the setting txsvc.parent must not contain the characters U+0001 or U+0002'
+            USING ERRCODE = 'TX027';
     END IF;
+
     IF size > 30719 THEN
-        RAISE EXCEPTION 'txsvc.publish: properties, keys, tag, id, parent and shard_key have % bytes together, at most 30719 are allowed', size USING ERRCODE = 'TX025';
+        RAISE EXCEPTION 'txsvc.publish: properties, keys, tag, id, parent and shard_key have % bytes together, at most 30719 are allowed',
+            size USING ERRCODE = 'TX025';
     ELSIF size + octet_length(body) > 4192256 THEN
-        RAISE EXCEPTION 'txsvc.publish: body has % bytes, with its properties %: RocketMQ accepts 4192256', octet_length(body), size + octet_length(body)
+        RAISE EXCEPTION 'txsvc.publish: body has % bytes, and % with its properties; at most 4192256 are allowed',
+            octet_length(body), size + octet_length(body)
             USING ERRCODE = 'TX026';
     END IF;
 END $function$;
@@ -744,31 +780,39 @@ CREATE OR REPLACE FUNCTION txsvc.check_proxied(shard_key text, tag text, keys te
 AS $function$
 #variable_conflict use_variable
 DECLARE
-    -- These patterns read UTF-8 as hexadecimal digits, so they mean the same in each encoding and locale of a database.
+    -- These patterns read UTF-8 as hexadecimal digits, so they mean the same in each
+    -- encoding and locale of a database.
     control CONSTANT text := '^(?:..)*(?:[01].|7f|c2[89].)';
     blank   CONSTANT text := '^(?:20|e19a80|e1a08e|e2808[0-689a]|e280a[89]|e2819f|e38080)+$';
     -- All properties that the proxy counts, with those that the service adds. The id is also the first key.
-    named   jsonb := coalesce(properties, '{}')
-        || jsonb_strip_nulls(jsonb_build_object('SHARDING_KEY', shard_key, 'TX_ID', full_id, 'TX_KIND', 'txsvc.publish', 'TX_PARENT', parent));
+    named   jsonb := coalesce(properties, '{}') || jsonb_strip_nulls(jsonb_build_object(
+        'SHARDING_KEY', shard_key, 'TX_ID', full_id, 'TX_KIND', 'txsvc.publish', 'TX_PARENT', parent));
     in_tag  bytea := convert_to(coalesce(tag, ''), 'UTF8');
     in_keys bytea := convert_to(concat(full_id, array_to_string(keys, '')), 'UTF8');
     in_all  bytea;
     n       bigint;
 BEGIN
-    SELECT convert_to(string_agg(e.key || e.value, ''), 'UTF8'), count(*) INTO in_all, n FROM jsonb_each_text(named) AS e;
+    SELECT convert_to(string_agg(e.key || e.value, ''), 'UTF8'), count(*)
+        INTO in_all, n FROM jsonb_each_text(named) AS e;
+
     IF strpos(tag, '|') > 0 OR encode(in_tag, 'hex') ~ control OR encode(in_tag, 'hex') ~ blank THEN
-        RAISE EXCEPTION 'txsvc.publish: tag must have neither | nor control characters behind a proxy, and not only spaces' USING ERRCODE = 'TX023';
+        RAISE EXCEPTION 'txsvc.publish: tag must have neither | nor control characters behind a proxy, and not only spaces'
+            USING ERRCODE = 'TX023';
     ELSIF encode(in_keys, 'hex') ~ control THEN
-        RAISE EXCEPTION 'txsvc.publish: keys must not have control characters behind a proxy' USING ERRCODE = 'TX024';
+        RAISE EXCEPTION 'txsvc.publish: keys must not have control characters behind a proxy'
+            USING ERRCODE = 'TX024';
     ELSIF encode(in_all, 'hex') ~ control THEN
         IF encode(convert_to(shard_key, 'UTF8'), 'hex') ~ control THEN
-            RAISE EXCEPTION 'txsvc.publish: shard_key must not have control characters behind a proxy' USING ERRCODE = 'TX021';
+            RAISE EXCEPTION 'txsvc.publish: shard_key must not have control characters behind a proxy'
+                USING ERRCODE = 'TX021';
         ELSIF encode(convert_to(parent, 'UTF8'), 'hex') ~ control THEN
-            RAISE EXCEPTION 'txsvc.publish: the setting txsvc.parent must not have control characters behind a proxy' USING ERRCODE = 'TX027';
+            RAISE EXCEPTION 'txsvc.publish: the setting txsvc.parent must not have control characters behind a proxy'
+                USING ERRCODE = 'TX027';
         END IF;
-        RAISE EXCEPTION 'txsvc.publish: properties must not have control characters behind a proxy' USING ERRCODE = 'TX025';
+        RAISE EXCEPTION 'txsvc.publish: properties must not have control characters behind a proxy'
+            USING ERRCODE = 'TX025';
     ELSIF n > 128 OR length(in_tag) + length(in_keys) + length(in_all) > 16384 THEN
-        RAISE EXCEPTION 'txsvc.publish: properties are too many: with those of txsvc they are %, and have % bytes with tag and keys; a proxy takes 128, and 16384 bytes',
+        RAISE EXCEPTION 'txsvc.publish: properties exceed a proxy''s limit of 128 entries and 16384 bytes: there are % with those of txsvc, and % bytes with tag and keys',
             n, length(in_tag) + length(in_keys) + length(in_all) USING ERRCODE = 'TX025';
     END IF;
 END $function$;
@@ -1690,6 +1734,6 @@ END $$;
 INSERT INTO txsvc.retention DEFAULT VALUES;
 
 INSERT INTO txsvc.migrations_core (version_id, is_applied)
-    SELECT unnest('{0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125,128,129,134}'::bigint[]), true;
+    SELECT unnest('{0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125,128,129,134,135}'::bigint[]), true;
 
 RESET check_function_bodies;

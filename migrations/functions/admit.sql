@@ -33,7 +33,7 @@ BEGIN
         WHERE t.name = topic;
 
     IF in_order IS NULL THEN
-        RAISE EXCEPTION 'txsvc.publish: topic % is not one that a service of this database has configured',
+        RAISE EXCEPTION 'txsvc.publish: topic % is not configured for this database',
             coalesce(quote_literal(left(topic, 200)), 'null')
             USING ERRCODE = 'TX020',
                 HINT = 'Add it to topics in the file of TXSVC_CONFIG. Then run txsvc migrate up, or start txsvc. In a test, call txsvc.declare_topic.';

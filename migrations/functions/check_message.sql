@@ -84,7 +84,7 @@ BEGIN
         RAISE EXCEPTION 'txsvc.publish: properties, keys, tag, id, parent and shard_key have % bytes together, at most 30719 are allowed',
             size USING ERRCODE = 'TX025';
     ELSIF size + octet_length(body) > 4192256 THEN
-        RAISE EXCEPTION 'txsvc.publish: body has % bytes, with its properties %: RocketMQ accepts 4192256',
+        RAISE EXCEPTION 'txsvc.publish: body has % bytes, and % with its properties; at most 4192256 are allowed',
             octet_length(body), size + octet_length(body)
             USING ERRCODE = 'TX026';
     END IF;

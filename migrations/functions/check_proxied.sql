@@ -40,7 +40,7 @@ BEGIN
         RAISE EXCEPTION 'txsvc.publish: properties must not have control characters behind a proxy'
             USING ERRCODE = 'TX025';
     ELSIF n > 128 OR length(in_tag) + length(in_keys) + length(in_all) > 16384 THEN
-        RAISE EXCEPTION 'txsvc.publish: properties are too many: with those of txsvc they are %, and have % bytes with tag and keys; a proxy takes 128, and 16384 bytes',
+        RAISE EXCEPTION 'txsvc.publish: properties exceed a proxy''s limit of 128 entries and 16384 bytes: there are % with those of txsvc, and % bytes with tag and keys',
             n, length(in_tag) + length(in_keys) + length(in_all) USING ERRCODE = 'TX025';
     END IF;
 END $$;
