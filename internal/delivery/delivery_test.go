@@ -62,6 +62,24 @@ func TestPoll(t *testing.T) {
 	})
 }
 
+// TestPollsLeaveTimeForDeliveries: on a slow database, a backlog is not searched
+// all the time, however often other replicas notify.
+func TestPollsLeaveTimeForDeliveries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &world{WaitingGroups: []txn.Group{onA}, GroupsTime: 200 * time.Millisecond}
+		s := setup(w)
+
+		polls := 0
+		for began := time.Now(); time.Since(began) < 6*time.Second; polls++ {
+			s.poll(t.Context())
+		}
+
+		if polls != 5 {
+			t.Errorf("got %d polls in 6 s, want 5", polls)
+		}
+	})
+}
+
 // TestGauges: while pending rows cannot be read, the age of the oldest grows,
 // and the counts are absent. Rows of a silent broker get a reason.
 func TestGauges(t *testing.T) {

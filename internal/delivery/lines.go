@@ -15,10 +15,6 @@ const (
 	minRowsPerLine  = 2      // in a claim; with one, the claim could not tell that a line has ended
 	maxLinesPerScan = 500    // lines that one call of LineHeads reads
 	maxKnownLines   = 20_000 // lines of a topic that are kept in memory
-
-	// scanRest is the pause between two scans, for each full page without a due
-	// line. The lines of a broker that is down would otherwise be read all the time.
-	scanRest = 20 * time.Millisecond
 )
 
 // lines remembers which lines of one topic may have pending rows. A line contains
@@ -42,8 +38,8 @@ type lines struct {
 	aheadOfScan int    // keys in the queue whose turns come before the scan's
 	after       string // the shard key behind which the scan continues
 	scanBegan   time.Time
-	idlePages   int       // full pages of this scan that had no due line
-	restUntil   time.Time // no scan begins before this time
+	wasted      time.Duration // the time that this scan has spent on stuck lines
+	restUntil   time.Time     // no scan begins before this time
 }
 
 // addBacklog adds a line that has just got a pending row.
@@ -193,35 +189,34 @@ func (l *lines) nextScan() (after string, ok bool) {
 	return l.after, l.needsScan && l.aheadOfScan == 0
 }
 
-// addScanned adds the lines that the scan has found next.
-func (l *lines) addScanned(heads []txn.LineHead) {
+// addScanned adds the lines that the scan has found next, with a query that took
+// the given time.
+func (l *lines) addScanned(heads []txn.LineHead, took time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	anyDue := false
 	for _, head := range heads {
 		if head.Due {
-			anyDue = true
 			l.enqueue(head.ShardKey)
 		}
 		if head.Late {
 			l.noteBacklog(head.ShardKey)
+		}
+		if head.Late && !head.Due {
+			l.wasted += took / time.Duration(len(heads))
 		}
 	}
 	l.aheadOfScan = len(l.queue)
 
 	if len(heads) == maxLinesPerScan {
 		l.after = heads[len(heads)-1].ShardKey
-		if !anyDue {
-			l.idlePages++
-		}
 		return
 	}
 
 	// The scan is complete. A newer backlog was too young for it to confirm.
 	l.needsScan = false
 	l.after = ""
-	l.restUntil = time.Now().Add(time.Duration(l.idlePages) * scanRest)
-	l.idlePages = 0
+	l.restUntil = time.Now().Add(restAfterSearch(l.wasted))
+	l.wasted = 0
 	l.dropBacklogsLocked(l.scanBegan.Add(-txn.BacklogAge))
 }

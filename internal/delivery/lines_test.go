@@ -151,7 +151,7 @@ func TestBacklogOfBusyKeyEnds(t *testing.T) {
 			time.Sleep(2 * txn.BacklogAge)
 			l.addBacklog("k")
 			l.nextScan()
-			l.addScanned([]txn.LineHead{{ShardKey: "k", Late: late}})
+			l.addScanned([]txn.LineHead{{ShardKey: "k", Late: late}}, 0)
 
 			if got := l.hasBacklog("k"); got != late {
 				t.Errorf("got a backlog: %t, want %t", got, late)
@@ -240,18 +240,37 @@ func TestEmptyLinesArePassedQuickly(t *testing.T) {
 	})
 }
 
+// TestScanRestsAfterBlockedLines: the rest follows the time that a scan has spent on
+// stuck lines. Lines that are due, or that belong to a new request, cause none.
 func TestScanRestsAfterBlockedLines(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var l lines
-		l.addScanned(make([]txn.LineHead, maxLinesPerScan))
-		l.addScanned(nil)
+	stuck := txn.LineHead{Late: true}
+	due := txn.LineHead{Late: true, Due: true}
 
-		for _, want := range []bool{false, true} {
-			l.requestScan()
-			if _, got := l.nextScan(); got != want {
-				t.Errorf("got a scan: %t, want %t", got, want)
+	for name, tt := range map[string]struct {
+		heads      []txn.LineHead
+		took, want time.Duration
+	}{
+		"stuck":         {[]txn.LineHead{stuck}, 10 * time.Millisecond, 50 * time.Millisecond},
+		"half stuck":    {[]txn.LineHead{stuck, due}, 10 * time.Millisecond, 25 * time.Millisecond},
+		"slow database": {[]txn.LineHead{stuck}, time.Minute, time.Second},
+		"due or new":    {[]txn.LineHead{due, {}}, time.Minute, 0},
+		"a full page":   {slices.Repeat([]txn.LineHead{stuck}, maxLinesPerScan), time.Millisecond, 5 * time.Millisecond},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var l lines
+			l.addScanned(tt.heads, tt.took)
+			if len(tt.heads) == maxLinesPerScan {
+				l.addScanned(nil, tt.took)
 			}
-			time.Sleep(scanRest)
-		}
-	})
+
+			began := time.Now()
+			for l.requestScan(); !l.needsScan; l.requestScan() {
+				time.Sleep(time.Millisecond)
+			}
+
+			if got := time.Since(began); got != tt.want {
+				t.Errorf("%s: got a rest of %s, want %s", name, got, tt.want)
+			}
+		})
+	}
 }

@@ -24,7 +24,9 @@ func (s *Service) poll(ctx context.Context) {
 
 	began := time.Now()
 	release := s.scheduler.AcquireQuerySlot()
+	asked := time.Now()
 	found, err := s.store.Groups(ctx)
+	took := time.Since(asked)
 	release()
 	if err != nil {
 		s.log.DebugContext(ctx, "failed to poll for pending rows", "error", err)
@@ -34,6 +36,19 @@ func (s *Service) poll(ctx context.Context) {
 
 	// A backlog can have no due rows for a moment, because all of them are claimed.
 	s.dispatcher.wakeOnly(found, began.Add(-txn.BacklogAge))
+
+	if len(found) > 0 {
+		pause.For(ctx, restAfterSearch(took))
+	}
+}
+
+// restAfterSearch returns the pause after a search for pending rows that took the
+// given time. While a broker is down, each search reads its backlog again. Without
+// the pause, those searches would keep a busy database from catching up.
+func restAfterSearch(took time.Duration) time.Duration {
+	const factor, longest = 5, time.Second
+
+	return min(factor*took, longest)
 }
 
 // pollNow starts a poll, because the database may have new rows.

@@ -49,6 +49,7 @@ type World struct {
 	Count                                 txn.Pending
 	OwnErr, DecideErr, ClaimErr, FlushErr error
 	GroupsErr, CountErr                   error
+	GroupsTime                            time.Duration // that a call of Groups takes
 
 	// The brokers:
 	RefusedID, StuckID   string                    // the ids of a message that is refused for good, and of one that cannot be sent
@@ -177,6 +178,8 @@ func (w *World) Reopen(_ context.Context, m txn.Message, _ string) error {
 // Groups implements delivery.Store.
 func (w *World) Groups(context.Context) ([]txn.Group, error) {
 	w.Record("groups")
+	time.Sleep(w.GroupsTime)
+
 	return w.WaitingGroups, w.GroupsErr
 }
 
