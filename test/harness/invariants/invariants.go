@@ -69,7 +69,11 @@ func CheckAfter(tb testing.TB, url string) {
 		defer watchedURLs.Delete(url)
 
 		violations, err := checkAt(url)
-		if err != nil && !lacksSchema(err) {
+		switch {
+		case err == nil, lacksSchema(err):
+		case isQueryAtFault(err):
+			tb.Errorf("the query of invariants.sql failed: %v", err)
+		default:
 			tb.Logf("the invariants were not checked: %v", err)
 		}
 
@@ -115,6 +119,15 @@ func lacksSchema(err error) bool {
 
 	e, ok := errors.AsType[*pgconn.PgError](err)
 	return ok && (e.Code == undefinedTable || e.Code == undefinedColumn)
+}
+
+// isQueryAtFault reports whether the server has run the query, and the query could
+// not cope with the rows or their types.
+func isQueryAtFault(err error) bool {
+	const cardinality, data, syntaxOrType, noPrivilege = "21", "22", "42", "42501"
+
+	e, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && e.Code != noPrivilege && slices.Contains([]string{cardinality, data, syntaxOrType}, e.Code[:2])
 }
 
 type waiver struct{ test, rule string }

@@ -149,6 +149,21 @@ func (r *recorder) Errorf(format string, args ...any) {
 	r.errors = append(r.errors, fmt.Sprintf(format, args...))
 }
 
+func TestFailingQueryFailsTheTest(t *testing.T) {
+	t.Parallel()
+
+	r := &recorder{}
+	t.Run("with another type", func(t *testing.T) {
+		r.TB = t
+		connect(t, stacktest.NewMigrated(r), `ALTER TABLE txsvc.published RENAME reserved TO old;
+			ALTER TABLE txsvc.published ADD reserved text`)
+	})
+
+	if len(r.errors) != 1 || !strings.Contains(r.errors[0], "the query of invariants.sql failed") {
+		t.Errorf("got the errors %q, want the failure of the query", r.errors)
+	}
+}
+
 func TestHarnessChecksAfterTheTest(t *testing.T) {
 	t.Parallel()
 
