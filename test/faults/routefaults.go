@@ -51,6 +51,11 @@ func (w *world) operate(ctx context.Context, path string) (answer []byte, err er
 	err = retry(ctx, operateTimeout, func() error {
 		n++
 		answer, err = post(ctx, w.replicas[n%replicaCount].url()+path, `{"dry_run": false, "reason": "fault"}`)
+
+		// An earlier try can have taken the broker back, and lost its answer.
+		if n > 1 && strings.HasSuffix(path, "/back") && bytes.Contains(answer, []byte(`"code":"not_found"`)) {
+			return nil
+		}
 		return err
 	})
 	return answer, err
