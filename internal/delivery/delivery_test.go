@@ -14,8 +14,8 @@ import (
 	"github.com/txsvc/txsvc/test/harness/deliverytest"
 )
 
-// TestAnnounce: this replica asks others for help if it has not delivered new
-// rows soon, but at most once per announceDelay. It asks at once if an operator
+// TestAnnounce: this replica asks others for help if new rows wait behind its
+// slow step, but at most once per announceDelay. It asks at once if an operator
 // wants that.
 func TestAnnounce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -35,6 +35,9 @@ func TestAnnounce(t *testing.T) {
 		after(announceDelay) // nothing was left to deliver
 
 		w.OutboxRows = deliverytest.Claims("1")
+		s.Wake(txn.Waiting{Topic: "t", Broker: "a"})
+		after(announceDelay) // the only row is on its way
+
 		s.Wake(txn.Waiting{Topic: "t", Broker: "a"})
 		after(announceDelay - 1)
 		pause.Wake(s.maybeBehind)

@@ -9,7 +9,7 @@ import (
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
-// announceDelay is how long this process tries to deliver new rows alone before
+// announceDelay is how long new rows wait for the dispatcher of this process before
 // it asks other replicas for help. It also limits the notifications to twenty
 // per second.
 const announceDelay = 50 * time.Millisecond
@@ -93,9 +93,9 @@ func (s *Service) adoptRows(ctx context.Context) int64 {
 	return rows
 }
 
-// announce asks other replicas for help if this one has not delivered new rows
-// at once. It does not ask if this replica keeps up, or if no broker accepts
-// messages anyway. NOTIFY is never part of a business transaction, because
+// announce asks other replicas for help if new rows wait behind an earlier step of
+// this one. Nobody can help with rows that are on their way already, or if no broker
+// accepts messages. NOTIFY is never part of a business transaction, because
 // there it would make all COMMITs wait for one another.
 func (s *Service) announce(ctx context.Context) {
 	for {
@@ -105,7 +105,7 @@ func (s *Service) announce(ctx context.Context) {
 		case <-s.announceNow:
 		case <-s.maybeBehind:
 			pause.For(ctx, announceDelay)
-			if len(s.scheduler.Running(s.dispatcher)) == 0 {
+			if s.scheduler.LongestWait(s.dispatcher) < announceDelay {
 				continue
 			}
 		}

@@ -5,6 +5,7 @@ package worker
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
 )
@@ -32,14 +33,16 @@ type Scheduler struct {
 	queries chan struct{}
 	working sync.WaitGroup
 
-	mu   sync.Mutex
-	ctx  context.Context // nil: no job begins
-	jobs map[job]bool    // the jobs under way; true if the job was woken after its step began
+	mu  sync.Mutex
+	ctx context.Context // nil: no job begins
+	// jobs has the jobs under way, each with the time of its first wake-up since its
+	// step began, or zero.
+	jobs map[job]time.Time
 }
 
 // NewScheduler returns a Scheduler. It runs no job before Start.
 func NewScheduler() *Scheduler {
-	return &Scheduler{queries: make(chan struct{}, maxConcurrentQueries), jobs: make(map[job]bool)}
+	return &Scheduler{queries: make(chan struct{}, maxConcurrentQueries), jobs: make(map[job]time.Time)}
 }
 
 // Start lets jobs run until ctx is done. Earlier calls of Wake have no effect,
@@ -68,13 +71,15 @@ func (s *Scheduler) Wake(w Worker, g txn.Group) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if _, running := s.jobs[j]; running {
-		s.jobs[j] = true
+	if wokenAt, running := s.jobs[j]; running {
+		if wokenAt.IsZero() {
+			s.jobs[j] = time.Now()
+		}
 		return
 	}
 
 	if ctx := s.ctx; ctx != nil {
-		s.jobs[j] = true
+		s.jobs[j] = time.Now()
 		s.working.Go(func() {
 			for more := true; s.hasNextStep(ctx, j, more); {
 				more = w.Step(ctx, g)
@@ -92,12 +97,12 @@ func (s *Scheduler) hasNextStep(ctx context.Context, j job, more bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if ctx.Err() != nil || !more && !s.jobs[j] {
+	if ctx.Err() != nil || !more && s.jobs[j].IsZero() {
 		delete(s.jobs, j)
 		return false
 	}
 
-	s.jobs[j] = false
+	s.jobs[j] = time.Time{}
 	return true
 }
 
@@ -114,6 +119,21 @@ func (s *Scheduler) Running(w Worker) map[txn.Group]bool {
 	}
 
 	return groups
+}
+
+// LongestWait returns how long a wake-up of the worker has waited for the end of an
+// earlier step, or 0 if none waits.
+func (s *Scheduler) LongestWait(w Worker) (longest time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	for j, wokenAt := range s.jobs {
+		if j.worker == w && !wokenAt.IsZero() {
+			longest = max(longest, time.Since(wokenAt))
+		}
+	}
+
+	return longest
 }
 
 // AcquireQuerySlot waits until fewer than maxConcurrentQueries queries run.
