@@ -69,7 +69,7 @@ func TestPoll(t *testing.T) {
 // all the time, however often other replicas notify.
 func TestPollsLeaveTimeForDeliveries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{WaitingGroups: []txn.Group{onA}, GroupsTime: 200 * time.Millisecond}
+		w := &world{WaitingGroups: []txn.Group{onA}, QueryTime: 200 * time.Millisecond}
 		s := setup(w)
 
 		polls := 0

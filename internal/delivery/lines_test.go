@@ -274,3 +274,18 @@ func TestScanRestsAfterBlockedLines(t *testing.T) {
 		})
 	}
 }
+
+func TestStuckLinesAreScannedRarely(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &world{Lines: map[string][]txn.Claim{"k": nil}, AreLinesStuck: true, QueryTime: 100 * time.Millisecond}
+		s := setup(w)
+		topic := txn.Group{Topic: "t"}
+
+		for began := time.Now(); time.Since(began) < time.Second; time.Sleep(10 * time.Millisecond) {
+			s.dispatcher.group(topic).lines.requestScan()
+			s.dispatcher.Step(t.Context(), topic)
+		}
+
+		deliverytest.WantCalls(t, w.Calls(), `scan after ""`, `scan after ""`)
+	})
+}

@@ -45,11 +45,12 @@ type World struct {
 	DueSizes                              []int // sizes of the next results of ClaimDue
 	OutboxRows                            []txn.Claim
 	Lines                                 map[string][]txn.Claim // by shard key
+	AreLinesStuck                         bool                   // their heads are late, and not due
 	WaitingGroups                         []txn.Group
 	Count                                 txn.Pending
 	OwnErr, DecideErr, ClaimErr, FlushErr error
 	GroupsErr, CountErr                   error
-	GroupsTime                            time.Duration // that a call of Groups takes
+	QueryTime                             time.Duration // that a call of Groups or LineHeads takes
 
 	// The brokers:
 	RefusedID, StuckID   string                    // the ids of a message that is refused for good, and of one that cannot be sent
@@ -178,7 +179,7 @@ func (w *World) Reopen(_ context.Context, m txn.Message, _ string) error {
 // Groups implements delivery.Store.
 func (w *World) Groups(context.Context) ([]txn.Group, error) {
 	w.Record("groups")
-	time.Sleep(w.GroupsTime)
+	time.Sleep(w.QueryTime)
 
 	return w.WaitingGroups, w.GroupsErr
 }
@@ -186,10 +187,11 @@ func (w *World) Groups(context.Context) ([]txn.Group, error) {
 // LineHeads implements delivery.Store.
 func (w *World) LineHeads(_ context.Context, _, after string, _ []string, limit int) (heads []txn.LineHead, _ error) {
 	w.Record("scan after %q", after)
+	time.Sleep(w.QueryTime)
 
 	for _, key := range slices.Sorted(maps.Keys(w.Lines)) {
 		if key > after && len(heads) < limit {
-			heads = append(heads, txn.LineHead{ShardKey: key, Due: true})
+			heads = append(heads, txn.LineHead{ShardKey: key, Due: !w.AreLinesStuck, Late: w.AreLinesStuck})
 		}
 	}
 
