@@ -3,6 +3,7 @@ package flow
 import (
 	"context"
 	"errors"
+	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -97,10 +98,21 @@ func (s *Service) startAttempt(ctx context.Context, r *submission) *runningAttem
 		defer close(attempt.done)
 		defer recoverInto(&attempt.err)
 
+		growStack()
 		attempt.transaction, attempt.err = s.attempt(ctx, r)
 	})
 
 	return attempt
+}
+
+// growStack gives a new goroutine the stack that an attempt needs. The runtime
+// would otherwise move it in the middle of the attempt, with all its frames, which
+// costs twice as much.
+//
+//go:noinline
+func growStack() {
+	var frame [10 << 10]byte
+	runtime.KeepAlive(&frame)
 }
 
 var errGoroutineEnded = txn.Errorf(txn.CodeInternal, "the request ended without an answer")
