@@ -3,9 +3,11 @@
 package e2e
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -59,7 +61,9 @@ func runDocumentedConsumers(t *testing.T, s *servicetest.Service, dir string) {
 	post(0, each/2)
 
 	databases := make(map[string]*pgxpool.Pool)
-	for name, command := range consumerCommands(t) {
+	commands := consumerCommands(t)
+	wantEndWithoutNameserver(t, commands["spring"])
+	for name, command := range commands {
 		databases[name] = startConsumer(t, name, dir, command)
 	}
 
@@ -83,6 +87,24 @@ func runDocumentedConsumers(t *testing.T, s *servicetest.Service, dir string) {
 	eventually(`select string_agg(convert_from(body, 'UTF8')::json->'items'->0->>'sku', '' order by n)
 		from handled where shard_key like 'key-%' group by shard_key`, "012345", "012345", "012345")
 	eventually(`select convert_from(body, 'UTF8') from handled where shard_key = 'twice' order by n`, "first", "last")
+}
+
+// wantEndWithoutNameserver checks that a consumer that cannot start ends, so that a
+// supervisor can start it again. Its name server does not speak RocketMQ's protocol.
+func wantEndWithoutNameserver(t *testing.T, command []string) {
+	nameserver := httptest.NewServer(nil)
+	defer nameserver.Close()
+
+	_, jdbcURL := jdbc(t, stacktest.NewDatabase(t))
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+	defer cancel()
+
+	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
+	cmd.Env = append(os.Environ(), "JDBC_URL="+jdbcURL, "TXSVC_NAMESERVERS="+nameserver.Listener.Addr().String())
+	out, err := cmd.CombinedOutput()
+	if cmd.ProcessState.ExitCode() != 1 || !strings.Contains(string(out), "updateTopicRouteInfoFromNameServer") {
+		t.Errorf("without a name server: got %v, want exit status 1:\n%s", err, servicetest.Tail(string(out), 3000))
+	}
 }
 
 // sendTwice sends one message twice, and then another one with the same TX_ID to
