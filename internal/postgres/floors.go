@@ -3,6 +3,7 @@ package postgres
 import (
 	"cmp"
 	"encoding/json"
+	"slices"
 	"time"
 )
 
@@ -38,8 +39,7 @@ type RowFloors struct {
 	// overlook a row until the floors are raised again.
 	Revision string
 
-	// Unordered and Ordered are the earliest lease_until of such pending rows.
-	Unordered, Ordered time.Time
+	Leases LeaseFloors
 	// HasOverdue says that a pending row has been due for some seconds.
 	HasOverdue bool
 	// Scheduled has the earliest deliver_at, by topic.
@@ -63,6 +63,13 @@ type RowFloors struct {
 	Searches *Searches
 
 	encoded encodedFloors
+}
+
+// LeaseFloors has the earliest lease_until of the pending rows in each part of the
+// index transactions_due. So a row that is stuck in one part makes no search pass
+// the dead rows of another.
+type LeaseFloors struct {
+	Half, Outbox, OrderedHalf, OrderedOutbox time.Time
 }
 
 // encodedFloors has the maps of RowFloors as JSON. Statements run far more often
@@ -151,7 +158,7 @@ func (f *RowFloors) OfAllLines(topic string) int64 {
 // and topic.
 func (f *RowFloors) OfOutbox(broker, topic string) time.Time {
 	if !f.HasFewLines {
-		return f.Unordered
+		return f.Leases.Outbox
 	}
 	f.Searches.count(broker, topic)
 
@@ -163,10 +170,8 @@ func (f *RowFloors) OfOutbox(broker, topic string) time.Time {
 
 // OfLeases returns the earliest lease_until of all pending rows.
 func (f *RowFloors) OfLeases() time.Time {
-	if f.Ordered.Before(f.Unordered) {
-		return f.Ordered
-	}
-	return f.Unordered
+	l := f.Leases
+	return slices.MinFunc([]time.Time{l.Half, l.Outbox, l.OrderedHalf, l.OrderedOutbox}, time.Time.Compare)
 }
 
 // Encode prepares the results of the methods that return JSON. Call it when the

@@ -27,8 +27,8 @@ FROM topics AS t,
 
 
 -- name: selectLeases
--- Returns the time from which rows may still come, and the new floors of the
--- unordered and the ordered rows.
+-- Returns the time from which rows may still come, and the fields of
+-- postgres.LeaseFloors.
 WITH coming AS MATERIALIZED (
     -- A batch of published messages can become pending rows with any time of its lease.
     SELECT least(@settled_time::timestamptz, min(until) - @lease::interval) AS since
@@ -36,12 +36,14 @@ WITH coming AS MATERIALIZED (
 ),
 parts (ordered, outbox, floor) AS (
     -- The four parts of the index transactions_due.
-    VALUES (false, false, @unordered::timestamptz), (false, true, @unordered),
-        (true, false, @ordered::timestamptz), (true, true, @ordered)
+    VALUES (false, false, @half::timestamptz), (false, true, @outbox::timestamptz),
+        (true, false, @ordered_half::timestamptz), (true, true, @ordered_outbox::timestamptz)
 )
 SELECT min(since),
-    min(least(since, first.lease_until)) FILTER (WHERE NOT parts.ordered),
-    min(least(since, first.lease_until)) FILTER (WHERE parts.ordered)
+    min(least(since, first.lease_until)) FILTER (WHERE NOT parts.ordered AND NOT parts.outbox),
+    min(least(since, first.lease_until)) FILTER (WHERE NOT parts.ordered AND parts.outbox),
+    min(least(since, first.lease_until)) FILTER (WHERE parts.ordered AND NOT parts.outbox),
+    min(least(since, first.lease_until)) FILTER (WHERE parts.ordered AND parts.outbox)
 FROM coming, parts
     LEFT JOIN LATERAL (
         SELECT lease_until FROM txsvc.transactions

@@ -36,9 +36,19 @@ func newSurvey(known *postgres.RowFloors, settled moment) *survey {
 
 // queueLeases adds the statement that finds the floors of all pending rows.
 func (s *survey) queueLeases(batch *pgx.Batch, lease time.Duration) {
+	known := s.known.Leases
+	found := &s.found.Leases
+
 	batch.Queue(selectLeases, stmt.Args{
-		"settled_time": s.settledTime, "lease": lease, "unordered": s.known.Unordered, "ordered": s.known.Ordered,
-	}).QueryRow(func(row pgx.Row) error { return row.Scan(&s.found.Since, &s.found.Unordered, &s.found.Ordered) })
+		"settled_time":   s.settledTime,
+		"lease":          lease,
+		"half":           known.Half,
+		"outbox":         known.Outbox,
+		"ordered_half":   known.OrderedHalf,
+		"ordered_outbox": known.OrderedOutbox,
+	}).QueryRow(func(row pgx.Row) error {
+		return row.Scan(&s.found.Since, &found.Half, &found.Outbox, &found.OrderedHalf, &found.OrderedOutbox)
+	})
 }
 
 // queueScheduled adds the statement that finds the floors of scheduled messages.

@@ -39,7 +39,7 @@ var (
 // that have been due longest come first.
 func (s *Claims) ClaimDue(ctx context.Context, brokers []string, limit int) ([]txn.Claim, error) {
 	return s.claim(ctx, claimDue, stmt.Args{
-		"brokers": brokers, "floor": s.db.Floors().Rows.Unordered, "limit": limit, "bytes": txn.ClaimBytes,
+		"brokers": brokers, "floor": s.db.Floors().Rows.Leases.Half, "limit": limit, "bytes": txn.ClaimBytes,
 	})
 }
 

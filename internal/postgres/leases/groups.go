@@ -67,7 +67,7 @@ func (s *Claims) Groups(ctx context.Context) ([]txn.Group, error) {
 	scan := pgx.RowToStructByPos[txn.Group]
 	if floors.HasFewLines {
 		found, err := postgres.CollectFixed(ctx, s.db, scan, selectFewGroups, stmt.Args{
-			"floor":  floors.Unordered,
+			"floor":  floors.Leases.Half,
 			"since":  floors.Since,
 			"topics": slices.Collect(maps.Keys(floors.Lines)),
 			"outbox": floors.OutboxJSON(),
@@ -75,7 +75,8 @@ func (s *Claims) Groups(ctx context.Context) ([]txn.Group, error) {
 		return found, postgres.Wrap(err, "looking for pending groups")
 	}
 
-	found, err := postgres.CollectFixed(ctx, s.db, scan, selectGroups, stmt.Args{"floor": floors.Unordered})
+	found, err := postgres.CollectFixed(ctx, s.db, scan, selectGroups,
+		stmt.Args{"floor": floors.Leases.Half, "outbox_floor": floors.Leases.Outbox})
 	return found, postgres.Wrap(err, "looking for pending groups")
 }
 

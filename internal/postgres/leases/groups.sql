@@ -15,7 +15,7 @@ ORDER BY shard_key, line LIMIT 1
 
 -- macro: first_outbox_group(condition)
 SELECT broker, topic FROM txsvc.transactions
-WHERE delivery = 'pending' AND outbox AND NOT ordered AND {condition} AND lease_until >= @floor
+WHERE delivery = 'pending' AND outbox AND NOT ordered AND {condition} AND lease_until >= @outbox_floor
 ORDER BY broker, topic LIMIT 1
 
 -- macro: first_ordered_topic(condition)

@@ -103,10 +103,6 @@ func TestSearchesSkipDeadRows(t *testing.T) {
 
 	ctx := t.Context()
 	s := e.Store
-	entries := func() int {
-		return e.Statistic(`SELECT sum(idx_tup_read) FROM pg_stat_user_indexes WHERE schemaname = 'txsvc'`)
-	}
-
 	for name, search := range map[string]func() error{
 		"idle":     func() error { return errorOf(s.Idle(ctx)) },
 		"groups":   func() error { return errorOf(s.Groups(ctx)) },
@@ -121,11 +117,43 @@ func TestSearchesSkipDeadRows(t *testing.T) {
 		"ahead":    func() error { isHead(e, "k", "new-1"); return nil },
 		"batch":    func() error { sendMany(e, "plain", 1); return nil },
 	} {
-		before := entries()
-		err := search()
-		if got := entries() - before; got > 30 || err != nil {
-			t.Errorf("%s: got %d index entries read, %v, want at most 30", name, got, err)
-		}
+		checkFewEntries(e, name, search)
+	}
+}
+
+// TestStuckRowHoldsOneFloor: the searches for half messages begin behind their dead
+// rows, although an older row of the outbox waits for its broker.
+func TestStuckRowHoldsOneFloor(t *testing.T) {
+	t.Parallel()
+	e := newSnapshotEnv(t)
+	e.Exec(insertRows, "stuck", "", 1, 30*time.Minute)
+	e.Exec(insertRows, "stuck-line", "stuck", 1, 30*time.Minute)
+
+	asHalf := strings.Replace(insertRows, "true, $2", "false, $2", 1)
+	e.Exec(asHalf, "half", "", deadRows, time.Minute)
+	e.Exec(asHalf, "half-line", "k", deadRows, time.Minute)
+	e.Exec(`DELETE FROM txsvc.transactions WHERE NOT outbox`)
+	raiseRows(e)
+
+	ctx := t.Context()
+	for name, search := range map[string]func() error{
+		"due":    func() error { return errorOf(e.Store.ClaimDue(ctx, brokerA, 10)) },
+		"groups": func() error { return errorOf(e.Store.Groups(ctx)) },
+		"floors": func() error { return errorOf(e.Store.RaiseFloors(ctx, []string{"lines"})) },
+	} {
+		checkFewEntries(e, name, search)
+	}
+}
+
+// checkFewEntries fails the test if the search reads more than a few index entries.
+func checkFewEntries(e *pgtest.Env, name string, search func() error) {
+	e.T.Helper()
+	const entries = `SELECT sum(idx_tup_read) FROM pg_stat_user_indexes WHERE schemaname = 'txsvc'`
+
+	before := e.Statistic(entries)
+	err := search()
+	if got := e.Statistic(entries) - before; got > 30 || err != nil {
+		e.T.Errorf("%s: got %d index entries read, %v, want at most 30", name, got, err)
 	}
 }
 
