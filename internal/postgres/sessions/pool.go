@@ -64,11 +64,12 @@ func NewPool(ctx context.Context, url string, timing txn.Timing, log *slog.Logge
 	guard.watch(pool)
 
 	return &Pool{
-		Pool:     pool,
-		size:     config.MaxConns,
-		limit:    &guard.limit,
-		standing: &guard.standing,
-		turn:     make(chan struct{}, 1),
+		Pool:        pool,
+		size:        config.MaxConns,
+		limit:       &guard.limit,
+		standing:    &guard.standing,
+		turn:        make(chan struct{}, 1),
+		restingTurn: make(chan struct{}, 1),
 	}, nil
 }
 

@@ -102,3 +102,28 @@ func TestIdleConnectionsGoBack(t *testing.T) {
 		t.Errorf("got an idle time of %s, want the URL's 1h", got)
 	}
 }
+
+// TestSurplusStaysIdle: at rest, a statement waits for the connection in use before it
+// takes one of several idle ones, because those would never be closed otherwise.
+func TestSurplusStaysIdle(t *testing.T) {
+	t.Parallel()
+	e := pgtest.New(t)
+	e.OpenConnections(4)
+
+	inUse, err := e.Store.Pool().Acquire(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer inUse.Release()
+
+	began := time.Now()
+	other, err := e.Store.Pool().Acquire(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer other.Release()
+
+	if got, want := time.Since(began), 10*time.Millisecond; got < want {
+		t.Errorf("got an idle connection after %s, want a wait of %s", got, want)
+	}
+}

@@ -68,9 +68,10 @@ type standing struct {
 	enforced atomic.Bool
 	deniedAt sync.Map // by query, when the server has last refused it
 
-	mu      sync.Mutex
-	expires time.Time
-	passive error
+	mu         sync.Mutex
+	expires    time.Time
+	isRenewing bool
+	passive    error
 }
 
 // StayPassiveOnCopies makes the pool refuse all work while [Pool.WhyPassive]
@@ -99,11 +100,8 @@ func (s *standing) expire() {
 
 // read returns why the service has to stay passive, or nil.
 func (s *standing) read(ctx context.Context, conn *pgx.Conn) error {
-	s.mu.Lock()
-	fresh := time.Now().Before(s.expires)
-	passive := s.passive
-	s.mu.Unlock()
-	if fresh {
+	isUsable, passive := s.last()
+	if isUsable {
 		return passive
 	}
 
@@ -137,8 +135,24 @@ func (s *standing) read(ctx context.Context, conn *pgx.Conn) error {
 	defer s.mu.Unlock()
 	s.passive = passive
 	s.expires = time.Now().Add(standingTTL)
+	s.isRenewing = false
 
 	return passive
+}
+
+// last returns the last result. The first caller after its end has to renew it, and
+// the others may go on using it for another standingTTL.
+func (s *standing) last() (isUsable bool, passive error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	overdue := time.Since(s.expires)
+	if overdue < 0 || s.isRenewing && overdue < standingTTL {
+		return true, s.passive
+	}
+
+	s.isRenewing = true
+	return false, s.passive
 }
 
 // ask runs a query of the catalogs. If the role may not read them, it logs a

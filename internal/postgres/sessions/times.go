@@ -19,6 +19,12 @@ const (
 	// maxRestingWait is how long a pool at rest lets a statement wait for one of its
 	// connections, before it opens another.
 	maxRestingWait = 50 * time.Millisecond
+	// maxSurplusWait is that time while several connections are idle. They are closed
+	// only if no statement takes them.
+	maxSurplusWait = 10 * time.Millisecond
+	// maxGrowthWait is how long a statement waits for a connection while the pool is
+	// opening one for another statement.
+	maxGrowthWait = 250 * time.Millisecond
 
 	maxConnLife       = time.Hour
 	maxConnLifeJitter = 10 * time.Minute

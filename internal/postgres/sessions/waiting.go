@@ -2,6 +2,7 @@ package sessions
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -21,8 +22,10 @@ type Pool struct {
 	limit    *limit
 	standing *standing
 
-	demand demand
-	turn   chan struct{} // see awaitTurn
+	// These fields belong to awaitTurn.
+	demand            demand
+	turn, restingTurn chan struct{}
+	opening           atomic.Int32 // callers that open a connection now
 }
 
 // Capacity returns how many connections the pool can have: its size, or fewer if
@@ -66,14 +69,19 @@ func retryWhileFull[T any](ctx context.Context, p *Pool, do func() (T, error)) (
 
 // Acquire returns a connection, which the caller has to release.
 func (p *Pool) Acquire(ctx context.Context) (*pgxpool.Conn, error) {
-	defer p.awaitTurn(ctx)()
-	return p.AcquireNow(ctx)
+	return p.acquire(ctx, false)
 }
 
 // AcquireNow is Acquire for a client's request, which does not wait for the
 // connection of a pool at rest.
 func (p *Pool) AcquireNow(ctx context.Context) (*pgxpool.Conn, error) {
+	return p.acquire(ctx, true)
+}
+
+func (p *Pool) acquire(ctx context.Context, isUrgent bool) (*pgxpool.Conn, error) {
+	defer p.awaitTurn(ctx, isUrgent)()
 	p.demand.add()
+
 	return retryWhileFull(ctx, p, func() (*pgxpool.Conn, error) { return p.Pool.Acquire(ctx) })
 }
 
@@ -95,7 +103,7 @@ func (p *Pool) Begin(ctx context.Context) (pgx.Tx, error) {
 
 // BeginTx begins a transaction with options.
 func (p *Pool) BeginTx(ctx context.Context, options pgx.TxOptions) (pgx.Tx, error) {
-	defer p.awaitTurn(ctx)()
+	defer p.awaitTurn(ctx, false)()
 	p.demand.add()
 
 	return retryWhileFull(ctx, p, func() (pgx.Tx, error) { return p.Pool.BeginTx(ctx, options) })
