@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -15,11 +16,11 @@ import (
 )
 
 // TestAnnounce: this replica asks others for help if new rows wait behind its
-// slow step, but at most once per announceDelay. It asks at once if an operator
+// slow step, but at most once per announceInterval. It asks at once if an operator
 // wants that.
 func TestAnnounce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{SendTime: time.Second}
+		w := &world{SendTime: 2 * announceInterval}
 		s := setup(w)
 		schedule(t, s.scheduler)
 		deliverytest.RunInBackground(t, s.announce)
@@ -42,8 +43,10 @@ func TestAnnounce(t *testing.T) {
 		after(announceDelay - 1)
 		pause.Wake(s.maybeBehind)
 		after(time.Nanosecond, "notify")
-		after(announceDelay, "notify") // for the rows that came meanwhile
-		after(time.Second)
+		after(announceInterval) // not for the rows that came meanwhile
+
+		pause.Wake(s.maybeBehind)
+		after(announceDelay, "notify")
 
 		pause.Wake(s.announceNow)
 		after(0, "notify")
@@ -79,6 +82,33 @@ func TestPollsLeaveTimeForDeliveries(t *testing.T) {
 
 		if polls != 5 {
 			t.Errorf("got %d polls in 6 s, want 5", polls)
+		}
+	})
+}
+
+// TestOwnRowsDoNotWaitForAPoll: a poll finds many topics, and each has a slow scan. A
+// new row of this process waits for a few of those, and all topics get their scan.
+func TestOwnRowsDoNotWaitForAPoll(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const topics = 200
+		w := &world{QueryTime: 10 * time.Millisecond}
+		for i := range topics {
+			w.WaitingGroups = append(w.WaitingGroups, txn.Group{Topic: fmt.Sprint("other-", i)})
+		}
+		s := setup(w)
+		schedule(t, s.scheduler)
+
+		go s.poll(t.Context())
+		time.Sleep(2 * w.QueryTime)
+		s.Wake(txn.Waiting{Topic: "t", Broker: "a"})
+		time.Sleep(time.Minute)
+
+		calls := w.Calls("groups")
+		if got := slices.Index(calls, "claim t of a"); got < 0 || got > 2*waveSize {
+			t.Errorf("got the new row's claim after %d scans, want at most %d", got, 2*waveSize)
+		}
+		if got := len(calls) - 1; got != topics {
+			t.Errorf("got %d scans, want %d", got, topics)
 		}
 	})
 }

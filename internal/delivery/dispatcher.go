@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -20,6 +21,12 @@ import (
 // blockedPause is the pause after repeated claims of lines that found no row.
 // Each new request of a blocked key would otherwise cause another claim.
 const blockedPause = 20 * time.Millisecond
+
+// A poll wakes waveSize groups at a time. wavePause lets them queue their queries.
+const (
+	waveSize  = 8
+	wavePause = 5 * time.Millisecond
+)
 
 // dispatcher is the worker for all pending rows. Each step claims rows of one
 // group, hands them to the courier, and writes their delivered marks. Groups
@@ -99,18 +106,42 @@ func (d *dispatcher) wakeGroup(name txn.Group) {
 
 // wakeOnly wakes the groups that had pending rows at a time, and notes that the
 // keys of all other groups had no backlog then.
-func (d *dispatcher) wakeOnly(pending []txn.Group, at time.Time) {
+func (d *dispatcher) wakeOnly(ctx context.Context, pending []txn.Group, at time.Time) {
+	d.wakeInWaves(ctx, pending)
+
+	isPending := make(map[txn.Group]bool, len(pending))
 	for _, name := range pending {
-		d.wakeGroup(name)
+		isPending[name] = true
 	}
 
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
 	for name, g := range d.groups {
-		if g.isOrdered() && !slices.Contains(pending, name) {
+		if g.isOrdered() && !isPending[name] {
 			g.lines.dropBacklogs(at)
 		}
+	}
+}
+
+// wakeInWaves wakes a few groups at a time, and lets their first queries begin before
+// it wakes more. All replicas find the same groups, so each takes another order. If all
+// groups woke at once, the new rows of this process would wait behind their queries,
+// and the next poll would find even more groups.
+func (d *dispatcher) wakeInWaves(ctx context.Context, groups []txn.Group) {
+	if len(groups) > waveSize {
+		groups = slices.Clone(groups)
+		rand.Shuffle(len(groups), func(i, j int) { groups[i], groups[j] = groups[j], groups[i] })
+	}
+
+	for i, name := range groups {
+		if i > 0 && i%waveSize == 0 {
+			if !pause.For(ctx, wavePause) {
+				return
+			}
+			d.scheduler.AwaitQueuedQueries()
+		}
+		d.wakeGroup(name)
 	}
 }
 

@@ -5,20 +5,26 @@ import (
 	"errors"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
-// announceDelay is how long new rows wait for the dispatcher of this process before
-// it asks other replicas for help. It also limits the notifications to twenty
-// per second.
-const announceDelay = 50 * time.Millisecond
+const (
+	// announceDelay is how long new rows wait for the dispatcher of this process before
+	// it asks other replicas for help.
+	announceDelay = 50 * time.Millisecond
+	// announceInterval is the shortest time between two such requests. Each makes all
+	// replicas poll, and they go on by themselves while they find rows.
+	announceInterval = time.Second
+)
 
 // poll wakes the dispatcher for the rows that wait in the database, whichever
 // replica has written them.
 func (s *Service) poll(ctx context.Context) {
 	if s.idleness.check(ctx) {
-		s.dispatcher.wakeOnly(nil, time.Now())
+		s.dispatcher.wakeOnly(ctx, nil, time.Now())
 		return
 	}
 
@@ -26,7 +32,6 @@ func (s *Service) poll(ctx context.Context) {
 	release := s.scheduler.AcquireQuerySlot()
 	asked := time.Now()
 	found, err := s.store.Groups(ctx)
-	took := time.Since(asked)
 	release()
 	if err != nil {
 		s.log.DebugContext(ctx, "failed to poll for pending rows", "error", err)
@@ -35,10 +40,10 @@ func (s *Service) poll(ctx context.Context) {
 	}
 
 	// A backlog can have no due rows for a moment, because all of them are claimed.
-	s.dispatcher.wakeOnly(found, began.Add(-txn.BacklogAge))
+	s.dispatcher.wakeOnly(ctx, found, began.Add(-txn.BacklogAge))
 
 	if len(found) > 0 {
-		pause.For(ctx, restAfterSearch(took))
+		pause.For(ctx, restAfterSearch(time.Since(asked)))
 	}
 }
 
@@ -98,6 +103,8 @@ func (s *Service) adoptRows(ctx context.Context) int64 {
 // accepts messages. NOTIFY is never part of a business transaction, because
 // there it would make all COMMITs wait for one another.
 func (s *Service) announce(ctx context.Context) {
+	askForHelp := rate.NewLimiter(rate.Every(announceInterval), 1)
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -105,7 +112,7 @@ func (s *Service) announce(ctx context.Context) {
 		case <-s.announceNow:
 		case <-s.maybeBehind:
 			pause.For(ctx, announceDelay)
-			if s.scheduler.LongestWait(s.dispatcher) < announceDelay {
+			if s.scheduler.LongestWait(s.dispatcher) < announceDelay || !askForHelp.Allow() {
 				continue
 			}
 		}

@@ -142,3 +142,6 @@ func (s *Scheduler) AcquireQuerySlot() (release func()) {
 	s.queries <- struct{}{}
 	return func() { <-s.queries }
 }
+
+// AwaitQueuedQueries waits until the queries that wait for a slot now have begun.
+func (s *Scheduler) AwaitQueuedQueries() { s.AcquireQuerySlot()() }
