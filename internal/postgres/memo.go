@@ -5,10 +5,13 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
-// maxMemoAge limits how long a change stays unnoticed that a revision does not show.
-const maxMemoAge = time.Minute
+// memoAge is about how long a change stays unnoticed that a revision does not show. The
+// age varies, because replicas that start together would all read at the same moment.
+const memoAge = 2 * time.Minute
 
 // Memo keeps the result of a query about many topics while their table stays the
 // same. Replicas repeat such queries every few seconds, and the rows rarely change.
@@ -21,7 +24,7 @@ type Memo[T any] struct {
 type memoEntry[T any] struct {
 	topics   []string
 	revision string
-	readAt   time.Time
+	expires  time.Time
 	value    T
 }
 
@@ -44,7 +47,7 @@ func (m *Memo[T]) Get(
 	m.mu.Lock()
 	last := m.last
 	m.mu.Unlock()
-	if last.revision == revision && time.Since(last.readAt) < maxMemoAge && slices.Equal(last.topics, topics) {
+	if last.revision == revision && time.Now().Before(last.expires) && slices.Equal(last.topics, topics) {
 		return last.value, nil
 	}
 
@@ -55,7 +58,12 @@ func (m *Memo[T]) Get(
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.last = memoEntry[T]{topics: slices.Clone(topics), revision: revision, readAt: time.Now(), value: value}
+	m.last = memoEntry[T]{
+		topics:   slices.Clone(topics),
+		revision: revision,
+		expires:  time.Now().Add(pause.Jitter(memoAge)),
+		value:    value,
+	}
 
 	return value, nil
 }

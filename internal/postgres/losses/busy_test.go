@@ -29,16 +29,19 @@ func TestBusyTopic(t *testing.T) {
 	}
 }
 
-// Each replica asks at each heartbeat, so the cost must not grow with the traffic.
-func TestBusyTopicReadsFewRows(t *testing.T) {
+// Each replica asks at each heartbeat, so a row must cost far less than a page, also
+// if the rows of one moment are spread over the table.
+func TestBusyTopicReadsFewPages(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t)
-	sentRows(e, `SELECT n::text, 'k', 'delivered', 'x', n / 1000.0, n / 1000.0 FROM generate_series(1, 5000) AS n`)
+	sentRows(e, `SELECT n::text, 'k', 'delivered', 'x', at, at
+		FROM generate_series(1, 20000) AS n, LATERAL (SELECT n % 200 / 10.0 + n / 1e6) AS t (at)`)
 
-	const entries = `SELECT sum(idx_tup_read)::int FROM pg_stat_user_indexes WHERE relname = 'transactions'`
-	before := e.Statistic(entries)
-	topics, err := e.Store.BusyTopics(t.Context(), []string{"broker-a"}, second(0), second(30), 100)
-	if got := e.Statistic(entries) - before; got > 200 || topics["broker-a"] != "t" {
-		t.Errorf("got %q (%v) from %d index entries, want t from at most 200", topics, err, got)
+	const pages = `SELECT heap_blks_hit + heap_blks_read + idx_blks_hit + idx_blks_read
+		FROM pg_statio_user_tables WHERE relname = 'transactions'`
+	before := e.Statistic(pages)
+	topics, err := e.Store.BusyTopics(t.Context(), []string{"broker-a"}, second(0), second(30), 1000)
+	if got := e.Statistic(pages) - before; got > 250 || topics["broker-a"] != "t" {
+		t.Errorf("got %q (%v) from %d pages, want t from at most 250", topics, err, got)
 	}
 }

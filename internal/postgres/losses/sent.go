@@ -125,6 +125,10 @@ func (r *Repairs) LastSent(ctx context.Context, broker string, since, until time
 
 var busyTopics = statements.Get("busyTopics")
 
+// bitmapPlans makes a scan read each page once. Sessions fill different pages at the
+// same time, so in the order of an index nearly each row would cost a page.
+const bitmapPlans = `SELECT set_config('enable_indexscan', 'off', true), set_config('enable_bitmapscan', 'on', true)`
+
 // BusyTopics returns a topic of each broker that got about that many messages or more
 // in a span of time.
 func (r *Repairs) BusyTopics(
@@ -132,7 +136,7 @@ func (r *Repairs) BusyTopics(
 ) (map[string]string, error) {
 	topics := make(map[string]string)
 	err := r.db.ByIndex(ctx, func(ctx context.Context, tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, postgres.NoSorts); err != nil {
+		if _, err := tx.Exec(ctx, bitmapPlans); err != nil {
 			return err
 		}
 

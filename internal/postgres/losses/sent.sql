@@ -81,16 +81,14 @@ SELECT coalesce((
 
 
 -- name: busyTopics
--- Returns a topic of each broker that has @rows rows. It reads only the newest entries
--- of each index, like lastSent, and stops when the brokers have twice that on average.
-WITH newest AS (
-    (SELECT topic, broker, delivery FROM txsvc.transactions
-        WHERE {in_span(created_at)} ORDER BY created_at DESC LIMIT 10000)
+-- Returns a topic of each broker that has @rows rows. It reads only a sample of the
+-- span, and stops when the brokers have twice that on average.
+WITH sample AS (
+    (SELECT topic, broker, delivery FROM txsvc.transactions WHERE {in_span(created_at)} LIMIT 10000)
     UNION ALL
-    (SELECT topic, broker, delivery FROM txsvc.transactions
-        WHERE {is_late_in_span} ORDER BY {finished_at} DESC LIMIT 10000)),
+    (SELECT topic, broker, delivery FROM txsvc.transactions WHERE {is_late_in_span} LIMIT 10000)),
 sent AS (
-    SELECT topic, broker FROM newest
+    SELECT topic, broker FROM sample
     WHERE broker = ANY (@brokers::text[]) AND delivery IN ('delivered', 'tracked')
     LIMIT 2 * @rows::int * cardinality(@brokers))
 SELECT broker, min(topic) FROM sent GROUP BY broker HAVING count(*) >= @rows;

@@ -176,7 +176,7 @@ func TestOneReplicaLeads(t *testing.T) {
 }
 
 // TestDeclaredTopicsFollowChanges: many topics come from memory only while their
-// rows stay the same.
+// settings stay the same.
 func TestDeclaredTopicsFollowChanges(t *testing.T) {
 	t.Parallel()
 	e, names := newManyTopicsEnv(t, 50)
@@ -192,10 +192,11 @@ func TestDeclaredTopicsFollowChanges(t *testing.T) {
 
 	const lookups = `SELECT idx_scan + seq_scan FROM pg_stat_user_tables WHERE relname = 'sending'`
 	orderedAmong(51)
+	e.Exec(`UPDATE txsvc.topics SET asleep = NOT asleep`)
 	before := e.Statistic(lookups)
 	orderedAmong(51)
 	if got := e.Statistic(lookups) - before; got > 1 {
-		t.Errorf("got %d lookups without a change, want at most 1", got)
+		t.Errorf("got %d lookups with the same settings, want at most 1", got)
 	}
 
 	e.Exec(`UPDATE txsvc.topics SET ordered = true WHERE name = 't3'`)

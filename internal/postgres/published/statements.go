@@ -42,5 +42,6 @@ var (
 	moveSenders          = statements.Get("moveSenders")
 	declareMissing       = statements.Get("declareMissing")
 	notifyOn             = statements.Get("notifyOn")
+	notifyOff            = statements.Get("notifyOff")
 	selectOverdue        = statements.Get("selectOverdue")
 )

@@ -79,8 +79,7 @@ func (m *Messages) NotifyOn(ctx context.Context, topics []string) (notified bool
 
 // NotifyOff turns the notifications off again.
 func (m *Messages) NotifyOff(ctx context.Context, topics []string) error {
-	_, err := m.db.ExecUnconfirmed(ctx, `UPDATE txsvc.topics SET asleep = false WHERE name = ANY ($1) AND asleep`,
-		topics)
+	_, err := m.db.ExecUnconfirmed(ctx, notifyOff, stmt.Args{"topics": topics})
 	return postgres.Wrap(err, "turning off notifications for published messages")
 }
 

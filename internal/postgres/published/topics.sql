@@ -1,16 +1,24 @@
 -- The statements about the topics to which messages can be published.
 
 
+-- macro: declared_columns
+-- The fields of txn.DeclaredTopic.
+name, ordered, selector, proxied, no_rewind, result_kinds, only_own_keys
+
+
 -- name: selectDeclared
-SELECT name, ordered, selector, proxied, no_rewind, result_kinds, only_own_keys
+SELECT {declared_columns}
 FROM txsvc.topics JOIN txsvc.sending_topics() ON topic = name
 WHERE name = ANY (@names)
 ORDER BY name;
 
 
 -- name: selectTopicsRevision
+-- The column asleep changes with the traffic, so the versions of the rows are no use.
 -- The notes change with each batch, so it shows only whether all of them are gone.
-SELECT concat_ws(' ', {row_versions}, (SELECT topic FROM txsvc.sending ORDER BY topic DESC, batch DESC LIMIT 1))
+SELECT concat_ws(' ',
+    sum(hashtextextended(concat_ws(' ', {declared_columns}), 0)),
+    (SELECT topic FROM txsvc.sending ORDER BY topic DESC, batch DESC LIMIT 1))
 FROM txsvc.topics;
 
 
@@ -55,19 +63,27 @@ VALUES (@name, @ordered, @selector, @line_seed, @proxied, @only_own_keys)
 ON CONFLICT (name) DO NOTHING;
 
 
+-- macro: is_listed
+-- A service usually has most topics, so one scan costs less than a lookup for each.
+{unindexed(name)} = ANY (@topics::text[])
+
 -- name: notifyOn
 -- Turns notifications on for the topics. It returns false if txsvc.publish would
 -- send none for some topic; see txsvc.may_notify.
 WITH switched AS (
     UPDATE txsvc.topics SET asleep = true
-    WHERE name = ANY (@topics) AND NOT asleep AND (SELECT txsvc.may_notify())
+    WHERE NOT asleep AND {is_listed} AND (SELECT txsvc.may_notify())
     RETURNING name
 ),
 notifying AS (
     SELECT name FROM switched
-    UNION SELECT name FROM txsvc.topics WHERE name = ANY (@topics) AND asleep
+    UNION SELECT name FROM txsvc.topics WHERE asleep AND {is_listed}
 )
 SELECT count(*) = cardinality(@topics) AND txsvc.may_notify() FROM notifying;
+
+
+-- name: notifyOff
+UPDATE txsvc.topics SET asleep = false WHERE asleep AND {is_listed};
 
 
 -- name: selectOverdue

@@ -66,11 +66,12 @@ DELETE FROM txsvc.visible WHERE ctid = ANY (ARRAY(
 
 
 -- name: selectOldestAge
--- Returns the age in seconds of the oldest decision among the 1,000 oldest rows. It
--- skips pending rows, prepared rows and fences, because they may outlast the
--- retention; other alerts cover rows that wait.
+-- Returns the age in seconds of the oldest decision among the 1,000 oldest rows that
+-- were created before the retention. It skips pending rows, prepared rows and fences,
+-- because they may outlast the retention; other alerts cover rows that wait.
 WITH sample AS (
-    (SELECT decided_at, delivery, state, abandoned FROM txsvc.transactions ORDER BY created_at LIMIT 1000)
+    (SELECT decided_at, delivery, state, abandoned FROM txsvc.transactions
+        WHERE created_at < now() - @retention::interval ORDER BY created_at LIMIT 1000)
     UNION ALL
     -- The oldest rows may all be scheduled, so it also reads rows that have been
     -- overdue for half a day.
