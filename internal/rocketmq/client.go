@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"log/slog"
+	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
@@ -132,11 +133,27 @@ func (c *Client) Follow(ctx context.Context, topics []string) {
 }
 
 func (c *Client) loadRoutes(ctx context.Context, topics []string) {
+	loadEachRoute(ctx, topics, c.log, func(topic string) error {
+		_, err := c.remote.Route(ctx, topic)
+		return err
+	})
+}
+
+// maxLoggedRoutes keeps a silent server from causing a line for each topic.
+const maxLoggedRoutes = 20
+
+// loadEachRoute calls load for the topics, and logs the first errors.
+func loadEachRoute(ctx context.Context, topics []string, log *slog.Logger, load func(topic string) error) {
+	var failed atomic.Int64
 	forEachTopic(topics, func(topic string) {
-		if _, err := c.remote.Route(ctx, topic); err != nil {
-			c.log.WarnContext(ctx, "failed to load the topic's route; will retry", "topic", topic, "error", err)
+		if err := load(topic); err != nil && failed.Add(1) <= maxLoggedRoutes {
+			log.WarnContext(ctx, "failed to load the topic's route; will retry", "topic", topic, "error", err)
 		}
 	})
+
+	if further := failed.Load() - maxLoggedRoutes; further > 0 {
+		log.WarnContext(ctx, "failed to load the routes of further topics; will retry", "topics", further)
+	}
 }
 
 // maxConcurrentTopics is the number of topics about which a server is asked at once.

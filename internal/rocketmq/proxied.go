@@ -74,10 +74,9 @@ func (p *Proxied) Follow(ctx context.Context, topics []string) {
 	p.topics = topics
 	p.mu.Unlock()
 
-	forEachTopic(topics, func(topic string) {
-		if _, err := p.loadRoute(ctx, topic); err != nil {
-			p.log.WarnContext(ctx, "failed to load the topic's route; will retry", "topic", topic, "error", err)
-		}
+	loadEachRoute(ctx, topics, p.log, func(topic string) error {
+		_, err := p.loadRoute(ctx, topic)
+		return err
 	})
 }
 

@@ -51,6 +51,12 @@ func (r *Router) loadAcceptance(ctx context.Context, v *view, live []txn.Queue, 
 		return a, nil
 	}
 
+	// The query outlasts ctx. So a loop that is out of time would ask for all its
+	// remaining topics at once.
+	if err := ctx.Err(); err != nil {
+		return nil, acceptedUnknownError(v.topic, err)
+	}
+
 	result := r.acceptedReads.DoChan(v.topic+" "+selector, func() (any, error) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.config.Timing.AcceptedQueryTimeout)
 		defer cancel()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/singleflight"
+	"golang.org/x/time/rate"
 
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/pause"
@@ -91,18 +92,21 @@ type Router struct {
 
 	changes *prometheus.CounterVec
 	missing *prometheus.GaugeVec
+
+	changeWarnings *rate.Limiter
 }
 
 // New returns a Router and registers its metrics. The Router only notices
 // changes while Run is running.
 func New(config Config, broker Broker, store Store, reg prometheus.Registerer, log *slog.Logger) *Router {
 	r := &Router{
-		broker: codedBroker{broker},
-		store:  store,
-		log:    log,
-		config: config,
-		views:  make(map[string]*view),
-		kinds:  make(map[string]*txn.Kind),
+		changeWarnings: rate.NewLimiter(1, maxChangeWarnings),
+		broker:         codedBroker{broker},
+		store:          store,
+		log:            log,
+		config:         config,
+		views:          make(map[string]*view),
+		kinds:          make(map[string]*txn.Kind),
 		changes: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "txsvc_route_changes_total",
 			Help: "Changes of a topic's usable queues. A change moves or refuses shard keys.",
@@ -260,11 +264,24 @@ func (r *Router) liveQueues(ctx context.Context, v *view) ([]txn.Queue, error) {
 
 	if before, changed := v.updateLive(live, time.Now()); changed {
 		r.changes.WithLabelValues(v.topic).Inc()
-		r.log.WarnContext(ctx, "the queues of a topic have changed",
-			"topic", v.topic, "before", Describe(before), "after", Describe(live))
+		r.logChange(ctx, v.topic, before, live)
 	}
 
 	return live, err
+}
+
+// maxChangeWarnings is the number of warnings about changed queues that may come at once.
+// A broker's restart changes all its topics, so the further lines have the level debug.
+const maxChangeWarnings = 50
+
+func (r *Router) logChange(ctx context.Context, topic string, before, after []txn.Queue) {
+	level := slog.LevelDebug
+	if r.changeWarnings.Allow() {
+		level = slog.LevelWarn
+	}
+
+	r.log.Log(ctx, level, "the queues of a topic have changed",
+		"topic", topic, "before", Describe(before), "after", Describe(after))
 }
 
 // Refresh implements txn.QueueWatch.

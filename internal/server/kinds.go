@@ -122,6 +122,13 @@ func (c Code) Topics(file *config.File) (map[string]txn.Destination, error) {
 // publishTopics makes the topics to which messages can be published in SQL, sorted
 // by name.
 func (c Code) publishTopics(file *config.File) ([]publisher.Topic, error) {
+	resultKinds := make(map[string][]string) // by topic
+	for _, name := range slices.Sorted(maps.Keys(file.Kinds)) {
+		if kind := file.Kinds[name]; kind.Body == txn.BodyResult {
+			resultKinds[kind.Topic] = append(resultKinds[kind.Topic], name)
+		}
+	}
+
 	topics := make([]publisher.Topic, 0, len(file.Topics))
 	for _, name := range slices.Sorted(maps.Keys(file.Topics)) {
 		topic := file.Topics[name]
@@ -134,11 +141,7 @@ func (c Code) publishTopics(file *config.File) ([]publisher.Topic, error) {
 		if err != nil {
 			return nil, err
 		}
-		for _, kind := range slices.Sorted(maps.Keys(file.Kinds)) {
-			if k := file.Kinds[kind]; k.Topic == name && k.Body == txn.BodyResult {
-				declared.ResultKinds = append(declared.ResultKinds, kind)
-			}
-		}
+		declared.ResultKinds = resultKinds[name]
 
 		topics = append(topics, publisher.Topic{Destination: d, Declared: declared})
 	}

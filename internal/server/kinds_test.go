@@ -1,6 +1,9 @@
 package server
 
 import (
+	"fmt"
+	"runtime"
+	"slices"
 	"testing"
 
 	"github.com/txsvc/txsvc/internal/config"
@@ -40,5 +43,36 @@ func TestOnChangeIsSettled(t *testing.T) {
 		if got := kinds[0].OnChange; got != tt.want {
 			t.Errorf("on_change %q, ordered %t: got %s, want %s", tt.given, tt.ordered, got, tt.want)
 		}
+	}
+}
+
+// TestTopicsArePlannedInLinearTime counts allocated bytes, because a pass over all kinds
+// for each topic would copy their names.
+func TestTopicsArePlannedInLinearTime(t *testing.T) {
+	bytesFor := func(n int) uint64 {
+		file := &config.File{Topics: make(map[string]config.Topic), Kinds: make(map[string]config.Kind)}
+		for i := range n {
+			name := fmt.Sprint("t", i)
+			file.Topics[name] = config.Topic{Selector: selector.Spec{Type: "hash"}}
+
+			var kind config.Kind
+			kind.Topic = name
+			kind.Body = txn.BodyResult
+			file.Kinds[name] = kind
+		}
+
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		topics, err := Code{}.publishTopics(file)
+		runtime.ReadMemStats(&after)
+
+		if err != nil || !slices.Equal(topics[0].Declared.ResultKinds, []string{"t0"}) {
+			t.Fatalf("got the error %v, or other result kinds than t0", err)
+		}
+		return after.TotalAlloc - before.TotalAlloc
+	}
+
+	if few, many := bytesFor(200), bytesFor(2000); many > 20*few {
+		t.Errorf("got %d bytes for 2,000 topics and %d for 200, want at most 20 times as many", many, few)
 	}
 }

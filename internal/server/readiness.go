@@ -206,11 +206,24 @@ func DescribeParked(ctx context.Context, db *postgres.DB) string {
 	}
 }
 
-// logFailedChecks logs the failed checks of /readyz at the start.
+// maxLoggedChecks keeps one fault from causing a line for each topic.
+const maxLoggedChecks = 20
+
+// logFailedChecks logs the first failed checks of /readyz at the start.
 func (r readiness) logFailedChecks(ctx context.Context, log *slog.Logger) {
+	failed := 0
 	for _, c := range r.Ready(ctx) {
-		if !c.OK {
+		if c.OK {
+			continue
+		}
+
+		failed++
+		if failed <= maxLoggedChecks {
 			log.WarnContext(ctx, "not ready yet", "dependency", c.Name, "detail", c.Detail)
 		}
+	}
+
+	if failed > maxLoggedChecks {
+		log.WarnContext(ctx, "further checks fail; /readyz lists them", "checks", failed-maxLoggedChecks)
 	}
 }

@@ -187,6 +187,12 @@ func (c *Client) Masters(ctx context.Context) ([]string, error) {
 
 // RefreshRoute asks the name servers for the route, even if it is in memory.
 func (c *Client) RefreshRoute(ctx context.Context, topic string) (*Route, error) {
+	// The request outlasts ctx. So a loop that is out of time would ask for all its
+	// remaining topics at once.
+	if ctx.Err() != nil {
+		return nil, notSent("route", "name servers", context.Cause(ctx))
+	}
+
 	result := c.fetching.DoChan(topic, func() (any, error) { return c.fetchRoute(topic) })
 	select {
 	case r := <-result:

@@ -1,6 +1,7 @@
 package remoting
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"testing/synctest"
@@ -36,4 +37,27 @@ func TestDueRoutes(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A check of all topics that is out of time must not start a request for each of the rest.
+func TestNoRouteIsFetchedOutOfTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+
+		// The fake request stays under way, so a further one would join it.
+		c := &Client{}
+		release := make(chan struct{})
+		first := c.fetching.DoChan("t", func() (any, error) {
+			<-release
+			return &Route{}, nil
+		})
+
+		_, err := c.RefreshRoute(ctx, "t")
+		close(release)
+
+		if wasJoined := (<-first).Shared; wasJoined || err == nil {
+			t.Errorf("got a request: %t, and the error %v, want only an error", wasJoined, err)
+		}
+	})
 }
