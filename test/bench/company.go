@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -22,7 +23,7 @@ const (
 	companyBrokers  = 4
 	companyQueues   = 16 // of each topic on each broker
 	companyDistance = 15 * time.Millisecond
-	companyRate     = 200 // messages per second
+	companyRate     = 200 // messages per second, without -rate
 )
 
 // size describes an installation. Every second topic is ordered.
@@ -55,6 +56,7 @@ var companyParts = []companyPart{partCost, partBrokers, partScaling}
 type company struct {
 	*bench
 	ways []companyWay
+	rate float64
 
 	nameserver string                       // leads to the brokers' proxies
 	delays     [companyBrokers]atomic.Int64 // added to each call to a broker
@@ -69,7 +71,7 @@ func measureCompany(ctx context.Context, o options) error {
 		return err
 	}
 
-	c := &company{bench: &bench{options: o, logDir: o.Incidents.dir}, ways: ways}
+	c := &company{bench: &bench{options: o, logDir: o.Incidents.dir}, ways: ways, rate: cmp.Or(o.Incidents.rate, companyRate)}
 	defer c.close()
 	if err := c.start(ctx); err != nil {
 		return err
@@ -85,34 +87,32 @@ func measureCompany(ctx context.Context, o options) error {
 
 // measure runs one installation at a time, because they share the cores.
 func (c *company) measure(ctx context.Context, parts []companyPart) error {
+	hasCost := slices.Contains(parts, partCost)
+	hasBrokers := slices.Contains(parts, partBrokers)
+
 	var small costs
-	if slices.Contains(parts, partCost) {
-		err := c.withInstallation(ctx, smallSize, func(in *installation) (err error) {
+	err := c.withInstallation(ctx, smallSize, func(in *installation) (err error) {
+		if hasCost {
 			small, err = in.measureCosts(ctx)
-			return err
-		})
-		if err != nil {
-			return err
 		}
+		// Twenty replicas with the topics of the large one would fill two cores at rest.
+		if err == nil && slices.Contains(parts, partScaling) {
+			err = in.measureScaling(ctx)
+		}
+		return err
+	})
+	if err != nil || !hasCost && !hasBrokers {
+		return err
 	}
 
-	return c.withInstallation(ctx, largeSize, func(in *installation) error {
-		for _, part := range parts {
-			var err error
-			switch part {
-			case partCost:
-				err = in.compareCosts(ctx, small)
-			case partBrokers:
-				err = in.measureBrokers(ctx)
-			case partScaling:
-				err = in.measureScaling(ctx)
-			}
-			if err != nil {
-				return fmt.Errorf("%s: %w", part, err)
-			}
+	return c.withInstallation(ctx, largeSize, func(in *installation) (err error) {
+		if hasCost {
+			err = in.compareCosts(ctx, small)
 		}
-
-		return in.judgeMemory()
+		if err == nil && hasBrokers {
+			err = in.measureBrokers(ctx)
+		}
+		return errors.Join(err, in.judgeMemory())
 	})
 }
 

@@ -104,7 +104,7 @@ func (in *installation) measureCosts(ctx context.Context) (c costs, err error) {
 				return c, fmt.Errorf("%s: %w", t, err)
 			}
 
-			cost := messageCost{work: busy.minus(c.rest, companyRate), traffic: t, median: turn.visibleAfter(0.5, "")}
+			cost := messageCost{work: busy.minus(c.rest, in.company.rate), traffic: t, median: turn.visibleAfter(0.5, "")}
 			c.messages = append(c.messages, cost)
 			in.company.report.addTurn(in.name+", "+t.String(), &turn, true)
 			logf("%s, %s: %.1f, visible after %.0f ms", in.name, t, cost.work, cost.median)

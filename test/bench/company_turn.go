@@ -76,7 +76,7 @@ func (in *installation) takeTurn(ctx context.Context, t traffic, during func() e
 	c.last.Store(int64(in.requests))
 
 	began := time.Now()
-	stop := c.sendSteadily(ctx, companyRate)
+	stop := c.sendSteadily(ctx, in.company.rate)
 	pause.For(ctx, companyWarmUp)
 	warmedUp := int(c.last.Load())
 	err = during()

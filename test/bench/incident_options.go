@@ -43,7 +43,8 @@ func (o *incidentOptions) addFlags(flags *flag.FlagSet) {
 		"for -incidents: keep sending at least this long after each incident, even if the service has caught up")
 	flags.DurationVar(&o.drain, "drain", 40*time.Second,
 		"for -incidents: longest wait for the remaining messages after the clients have stopped")
-	flags.Float64Var(&o.rate, "rate", 0, "for -incidents: requests per second; default: half of the measured capacity")
+	flags.Float64Var(&o.rate, "rate", 0, "requests per second; default: for -incidents half of the measured capacity, "+
+		fmt.Sprintf("for -company %d", companyRate))
 	flags.BoolVar(&o.verbose, "v", false, "for -incidents and -report: print each second")
 	flags.StringVar(&o.report, "report", "",
 		"measure nothing, and print the table of these "+cellsFile+" files; -ways, -incidents and -svg apply")

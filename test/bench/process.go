@@ -143,6 +143,7 @@ func (p *process) awaitReady(ctx context.Context) error {
 	defer cancel()
 
 	for {
+		began := time.Now()
 		err := p.askReady(ctx)
 		if err == nil {
 			return nil
@@ -153,7 +154,7 @@ func (p *process) awaitReady(ctx context.Context) error {
 			return fmt.Errorf("it has ended: %s", p.cmd.ProcessState)
 		case <-ctx.Done():
 			return fmt.Errorf("not ready: %w", err)
-		case <-time.After(20 * time.Millisecond):
+		case <-time.After(20*time.Millisecond + time.Since(began)): // the checks must not slow the start
 		}
 	}
 }
