@@ -10,11 +10,10 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/singleflight"
-
 	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/flight"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
@@ -27,8 +26,8 @@ type Proxied struct {
 	timing      txn.Timing
 	loops       sync.WaitGroup
 	stop        context.CancelFunc
-	inflight    singleflight.Group // merges concurrent route queries for one topic
-	oneWaySlots chan struct{}      // has an element for each one-way message under way
+	inflight    flight.Group[struct{}] // merges concurrent route queries for one topic
+	oneWaySlots chan struct{}          // has an element for each one-way message under way
 
 	mu       sync.RWMutex
 	topics   []string                       // whose routes are refreshed

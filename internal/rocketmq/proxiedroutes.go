@@ -41,7 +41,9 @@ func (p *Proxied) refreshAll(ctx context.Context) {
 // Refresh asks the proxy for the topic's queues now. If the proxy does not
 // answer, or fails, the cached route stays.
 func (p *Proxied) Refresh(ctx context.Context, topic string) error {
-	err := p.awaitFetch(ctx, topic)
+	_, err := p.inflight.Do(ctx, topic, func(ctx context.Context) (struct{}, error) {
+		return struct{}{}, p.fetchRoute(ctx, topic)
+	})
 	if e, ok := errors.AsType[*proxy.StatusError](err); ok && e.Code == proxy.CodeTopicNotFound {
 		return p.notFoundError(topic, err)
 	}
@@ -55,26 +57,6 @@ func (p *Proxied) Refresh(ctx context.Context, topic string) error {
 	}
 
 	return nil
-}
-
-// awaitFetch shares one call of fetchRoute among the callers for a topic.
-func (p *Proxied) awaitFetch(ctx context.Context, topic string) error {
-	// The request outlasts ctx. So a loop that is out of time would ask for all its
-	// remaining topics at once.
-	if err := ctx.Err(); err != nil {
-		return err
-	}
-
-	fetched := p.inflight.DoChan(topic, func() (any, error) {
-		return nil, p.fetchRoute(context.WithoutCancel(ctx), topic)
-	})
-
-	select {
-	case answer := <-fetched:
-		return answer.Err
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 // notFoundError returns the error for a topic that the proxy does not know. A proxy

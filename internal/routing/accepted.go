@@ -2,6 +2,7 @@ package routing
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"time"
 
@@ -51,27 +52,16 @@ func (r *Router) loadAcceptance(ctx context.Context, v *view, live []txn.Queue, 
 		return a, nil
 	}
 
-	// The query outlasts ctx. So a loop that is out of time would ask for all its
-	// remaining topics at once.
-	if err := ctx.Err(); err != nil {
-		return nil, acceptedUnknownError(v.topic, err)
-	}
-
-	result := r.acceptedReads.DoChan(v.topic+" "+selector, func() (any, error) {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.config.Timing.AcceptedQueryTimeout)
+	a, err := r.acceptedReads.Do(ctx, v.topic+" "+selector, func(ctx context.Context) (*acceptance, error) {
+		ctx, cancel := context.WithTimeout(ctx, r.config.Timing.AcceptedQueryTimeout)
 		defer cancel()
 		return r.readOrRecord(ctx, v, live, selector)
 	})
-
-	select {
-	case answer := <-result:
-		if answer.Err != nil {
-			return nil, answer.Err
-		}
-		return answer.Val.(*acceptance), nil //nolint:forcetypeassert // the function above returns nothing else
-	case <-ctx.Done():
+	if err != nil && errors.Is(err, ctx.Err()) {
 		return nil, acceptedUnknownError(v.topic, ctx.Err())
 	}
+
+	return a, err
 }
 
 func (r *Router) readOrRecord(ctx context.Context, v *view, live []txn.Queue, selector string) (*acceptance, error) {

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sync/singleflight"
 	"golang.org/x/time/rate"
 
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/flight"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
@@ -83,7 +83,7 @@ type Router struct {
 	topics        []string         // sorted
 	kinds         map[string]*txn.Kind
 	config        Config
-	acceptedReads singleflight.Group // reads accepted lists, by topic
+	acceptedReads flight.Group[*acceptance] // reads accepted lists, by topic
 	// retired are the brokers that are gone for good, sorted; nil: none. The
 	// slice is replaced, and never changed.
 	retired atomic.Pointer[[]string]

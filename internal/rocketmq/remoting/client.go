@@ -14,7 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/singleflight"
+	"github.com/txsvc/txsvc/internal/util/flight"
 )
 
 // Config has a client's settings. Nameservers and Group are required. Other
@@ -102,7 +102,7 @@ type Client struct {
 	refresh chan struct{}
 	masters []string // their names and addresses at the last refresh; only refreshLoop uses it
 
-	fetching singleflight.Group
+	fetching flight.Group[*Route]
 	routes   sync.Map                         // of *Route, by topic
 	refused  sync.Map                         // the topics whose routes a broker has contradicted since their refresh
 	links    atomic.Pointer[map[string]*link] // by broker name; copy-on-write

@@ -2,6 +2,7 @@ package remoting
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -187,22 +188,12 @@ func (c *Client) Masters(ctx context.Context) ([]string, error) {
 
 // RefreshRoute asks the name servers for the route, even if it is in memory.
 func (c *Client) RefreshRoute(ctx context.Context, topic string) (*Route, error) {
-	// The request outlasts ctx. So a loop that is out of time would ask for all its
-	// remaining topics at once.
-	if ctx.Err() != nil {
+	route, err := c.fetching.Do(ctx, topic, func(context.Context) (*Route, error) { return c.fetchRoute(topic) })
+	if err != nil && errors.Is(err, ctx.Err()) {
 		return nil, notSent("route", "name servers", context.Cause(ctx))
 	}
 
-	result := c.fetching.DoChan(topic, func() (any, error) { return c.fetchRoute(topic) })
-	select {
-	case r := <-result:
-		if r.Err != nil {
-			return nil, r.Err
-		}
-		return r.Val.(*Route), nil
-	case <-ctx.Done():
-		return nil, notSent("route", "name servers", context.Cause(ctx))
-	}
+	return route, err
 }
 
 // refreshIfStale is called when a broker refuses a topic or queue that it should

@@ -2,6 +2,7 @@ package remoting
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"testing/synctest"
@@ -45,19 +46,12 @@ func TestNoRouteIsFetchedOutOfTime(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 
-		// The fake request stays under way, so a further one would join it.
-		c := &Client{}
-		release := make(chan struct{})
-		first := c.fetching.DoChan("t", func() (any, error) {
-			<-release
-			return &Route{}, nil
-		})
+		// This client has no name servers, so a request would panic.
+		_, err := (&Client{}).RefreshRoute(ctx, "t")
+		synctest.Wait()
 
-		_, err := c.RefreshRoute(ctx, "t")
-		close(release)
-
-		if wasJoined := (<-first).Shared; wasJoined || err == nil {
-			t.Errorf("got a request: %t, and the error %v, want only an error", wasJoined, err)
+		if !errors.Is(err, ErrNotSent) {
+			t.Errorf("got %v, want ErrNotSent", err)
 		}
 	})
 }
