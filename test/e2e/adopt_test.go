@@ -5,7 +5,6 @@ package e2e
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -98,7 +97,7 @@ func TestAdopt(t *testing.T) {
 			program = []string{"go", "run", "-C", filepath.Join(home, "shop"), ".", e.DatabaseURL}
 		}
 
-		cmd := exec.CommandContext(t.Context(), program[0], program[1:]...)
+		cmd := await.Command(t, program[0], program[1:]...)
 		cmd.Dir = home
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v\n%s", name, err, out)
@@ -119,7 +118,7 @@ func TestAdopt(t *testing.T) {
 		}
 
 		program := commands[guard.program]
-		cmd := exec.CommandContext(t.Context(), program[0], program[1:]...)
+		cmd := await.Command(t, program[0], program[1:]...)
 		cmd.Dir = home
 		out, err := cmd.CombinedOutput()
 		if err == nil || !strings.Contains(string(out), "an aborted transaction reported success") {

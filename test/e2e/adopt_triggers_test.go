@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"net/url"
 	"os"
-	"os/exec"
 	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
@@ -140,7 +140,7 @@ func TestAdoptTriggers(t *testing.T) {
 		},
 		{"java", "-XX:TieredStopAtLevel=1", "-cp", classes + ":" + hibernate + ":" + driver, "Orms", jdbcURL, e.Topic},
 	} {
-		if out, err := exec.CommandContext(t.Context(), program[0], program[1:]...).CombinedOutput(); err != nil {
+		if out, err := await.Command(t, program[0], program[1:]...).CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v\n%s", program[0], err, servicetest.Tail(string(out), 4000))
 		}
 	}

@@ -145,7 +145,7 @@ monitoring: {tlsConfig: {serverName: 127.0.0.1}}
 			"settings.TXSVC_TLS_CLIENT_CA=/etc/txsvc/tls/ca.crt",
 	} {
 		t.Run(name, func(t *testing.T) {
-			rendered, err := exec.CommandContext(t.Context(), "helm", "template", "txsvc", "../../deploy/helm/txsvc",
+			rendered, err := await.Command(t, "helm", "template", "txsvc", "../../deploy/helm/txsvc",
 				"--values", dir+"/example.yaml",
 				"--values", dir+"/own.yaml", "--set", "settings.TXSVC_LISTEN=127.0.0.1:0"+values).CombinedOutput()
 			if err != nil {

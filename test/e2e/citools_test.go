@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/txsvc/txsvc/test/harness/await"
 )
 
 // TestToolsAreNamed: if .ci/tools, the first step of `make test-all`, cannot
@@ -32,7 +34,7 @@ func TestToolsAreNamed(t *testing.T) {
 		}
 	}
 
-	cmd := exec.CommandContext(t.Context(), "../../.ci/tools")
+	cmd := await.Command(t, "../../.ci/tools")
 	cmd.Env = []string{"HOME=" + home, "PATH=" + bin}
 	out, err := cmd.CombinedOutput()
 	if err == nil ||

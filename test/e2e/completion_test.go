@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
@@ -44,7 +45,7 @@ func TestCompletion(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			cmd := exec.CommandContext(t.Context(), program, "-c", ask)
+			cmd := await.Command(t, program, "-c", ask)
 			cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(path)+":"+os.Getenv("PATH"), "HOME="+t.TempDir())
 			out, err := cmd.CombinedOutput()
 			want := []string{"redeliver", "json", "text"}

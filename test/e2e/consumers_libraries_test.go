@@ -218,7 +218,7 @@ func consume(e *servicetest.Env, t *testing.T, cmd *exec.Cmd, subscriptions []su
 
 	t.Cleanup(func() {
 		_ = stdin.Close()
-		if err := errors.Join(cmd.Wait(), b.err); err != nil || t.Failed() {
+		if err := errors.Join(await.Exit(cmd), b.err); err != nil || t.Failed() {
 			t.Errorf("%s: %v\n%s", cmd.Path, err, servicetest.Tail(b.otherOutput.String(), 4000))
 		}
 	})

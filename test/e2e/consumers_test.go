@@ -149,7 +149,7 @@ func consumerCommands(t *testing.T) map[string][]string {
 
 	const spring, quick = consumerExamples + "spring/src/main/", "-XX:TieredStopAtLevel=1"
 	jars := springLibrary(t) + ":" + tools + "/spring/*"
-	javac := exec.CommandContext(t.Context(), "javac", "-J"+quick, "-proc:none", "-cp", jars, "-d", built,
+	javac := await.Command(t, "javac", "-J"+quick, "-proc:none", "-cp", jars, "-d", built,
 		spring+"java/shop/Shop.java", spring+"java/shop/Orders.java")
 	if out, err := javac.CombinedOutput(); err != nil {
 		t.Fatalf("javac: %v\n%s", err, out)

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -22,7 +21,7 @@ const customExample = "../../examples/custom"
 // goInCustomExample runs the Go tool in the module of examples/custom.
 func goInCustomExample(t *testing.T, args ...string) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "go", args...)
+	cmd := await.Command(t, "go", args...)
 	cmd.Dir = customExample
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("go %s: %v\n%s", strings.Join(args, " "), err, out)
@@ -112,7 +111,7 @@ func TestCustomBinary(t *testing.T) {
 		if args == nil {
 			args = []string{"check-config", e.WriteConfig(strings.Replace(text, tt.old, tt.new, 1))}
 		}
-		out, _ := exec.CommandContext(t.Context(), e.Binary, args...).CombinedOutput()
+		out, _ := await.Command(t, e.Binary, args...).CombinedOutput()
 		if !strings.Contains(string(out), tt.want) {
 			t.Errorf("%s: got %s, want %s", tt.name, out, tt.want)
 		}

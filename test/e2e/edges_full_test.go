@@ -6,10 +6,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"os/exec"
 	"strings"
 	"testing"
 
+	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
@@ -56,7 +56,7 @@ func TestEveryIDCanBeFollowed(t *testing.T) {
 		}
 	}
 
-	out, err := exec.CommandContext(t.Context(), "curl",
+	out, err := await.Command(t, "curl",
 		append([]string{"-sS", "--globoff", "-w", "\n"}, urls...)...).Output()
 	if err != nil {
 		t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
@@ -26,7 +27,7 @@ func runDoctor(e *servicetest.Env, extra ...string) (int, []finding) {
 		e.T.Fatal(err)
 	}
 
-	cmd := exec.CommandContext(e.T.Context(), path, "doctor", "--json", "--dir", e.T.TempDir())
+	cmd := await.Command(e.T, path, "doctor", "--json", "--dir", e.T.TempDir())
 	cmd.Env = append(cmd.Environ(), "TXSVC_DATABASE_URL="+e.DatabaseURL,
 		"TXSVC_NAMESERVERS="+strings.Join(e.Nameservers, ","), "TXSVC_CONFIG="+e.Config)
 	cmd.Env = append(cmd.Env, extra...)

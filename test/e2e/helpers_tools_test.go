@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/manual"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
@@ -86,8 +87,7 @@ func startDev(t *testing.T, path, dir string, args ...string) (address, output s
 
 	t.Cleanup(func() {
 		_ = cmd.Process.Signal(os.Interrupt)
-		<-read
-		if err := cmd.Wait(); err != nil {
+		if err := await.Exit(cmd); err != nil {
 			t.Errorf("txsvc dev ended with %v\n%s", err, servicetest.Tail(log.String(), 3000))
 		}
 	})

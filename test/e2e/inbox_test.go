@@ -35,7 +35,7 @@ const (
 func TestConsumerInbox(t *testing.T) {
 	t.Parallel()
 	binary := filepath.Join(t.TempDir(), "consumer-inbox")
-	build := exec.CommandContext(t.Context(), "go", "build", "-o", binary, ".")
+	build := await.Command(t, "go", "build", "-o", binary, ".")
 	build.Dir = inboxExample
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("building the example: %v\n%s", err, out)
@@ -129,7 +129,7 @@ func consumeInto(
 		return n
 	}
 
-	await := func(what, sql string, atLeast int) {
+	awaitCount := func(what, sql string, atLeast int) {
 		t.Helper()
 		await.Success(t, time.Minute, func() error {
 			if n := count(sql); n < atLeast {
@@ -162,7 +162,7 @@ func consumeInto(
 			// Kill only a consumer that works. If one dies while it registers,
 			// the broker can list it for two more minutes, and gives its
 			// successor only half of the queues.
-			await("messages noted", `SELECT count(*) `+inbox, noted+1)
+			awaitCount("messages noted", `SELECT count(*) `+inbox, noted+1)
 			kill(consumer)
 			noted = count(`SELECT count(*) ` + inbox)
 			consumer = start()
@@ -185,7 +185,7 @@ func consumeInto(
 
 	awaitPosted := func() {
 		t.Helper()
-		await("messages noted", `SELECT count(*) `+inbox+` AND message_id = ANY ('{`+strings.Join(posted, ",")+`}')`,
+		awaitCount("messages noted", `SELECT count(*) `+inbox+` AND message_id = ANY ('{`+strings.Join(posted, ",")+`}')`,
 			len(posted))
 	}
 	awaitPosted()
@@ -205,8 +205,8 @@ func consumeInto(
 
 	wantBooked("c0", each, each*200, fmt.Sprint(each-1))
 	wantBooked("c1", each+1, (each+1)*200, fmt.Sprint(each))
-	await("plain messages booked", `SELECT orders FROM turnover WHERE customer = '`+name+`-c2'`, each+2)
-	await("plain messages set aside", `SELECT count(*) `+aside+` AND shard_key = '`+name+`-c3'`, 1)
+	awaitCount("plain messages booked", `SELECT orders FROM turnover WHERE customer = '`+name+`-c2'`, each+2)
+	awaitCount("plain messages set aside", `SELECT count(*) `+aside+` AND shard_key = '`+name+`-c3'`, 1)
 	if n := count(`SELECT count(*) ` + aside + ` AND tx_id LIKE '` + name + `-c0-%'`); n != 2 {
 		t.Errorf("%d messages are set aside, want 2", n)
 	}
@@ -226,7 +226,7 @@ func consumeInto(
 		t.Fatal(err)
 	}
 
-	retry := exec.CommandContext(t.Context(), binary, "-", "-", group, database, "retry")
+	retry := await.Command(t, binary, "-", "-", group, database, "retry")
 	var out bytes.Buffer
 	retry.Stdout = &out
 	retry.Stderr = &out
@@ -235,9 +235,9 @@ func consumeInto(
 	}
 
 	const waiting = `SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'`
-	await("sessions wait: the retry's", waiting, 1)
+	awaitCount("sessions wait: the retry's", waiting, 1)
 	post("c0", each+2, 100)
-	await("sessions wait: the consumer's, too", waiting, 2)
+	awaitCount("sessions wait: the consumer's, too", waiting, 2)
 
 	if _, err := booking.Exec(t.Context(), `ROLLBACK`); err != nil {
 		t.Fatal(err)

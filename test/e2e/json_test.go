@@ -3,11 +3,11 @@ package e2e
 import (
 	"bytes"
 	"encoding/json"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
@@ -37,7 +37,7 @@ func TestJSON(t *testing.T) {
 		{"keys revoke shop --file " + keys, `"removed":1`},
 		{"completion bash", `"script":`},
 	} {
-		cmd := exec.CommandContext(t.Context(), path, append(strings.Fields(tt.args), "--json")...)
+		cmd := await.Command(t, path, append(strings.Fields(tt.args), "--json")...)
 		cmd.Env = append(cmd.Environ(), database)
 		out, err := cmd.Output()
 		if err != nil {

@@ -5,7 +5,6 @@ package e2e
 import (
 	"fmt"
 	"net/http"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -177,7 +176,7 @@ func buildPushConsumer(t *testing.T) string {
 	t.Helper()
 	binary := filepath.Join(t.TempDir(), "push")
 
-	out, err := exec.CommandContext(t.Context(), "go", "build", "-o", binary, "../../"+consumers.GoProgram).CombinedOutput()
+	out, err := await.Command(t, "go", "build", "-o", binary, "../../"+consumers.GoProgram).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}

@@ -5,7 +5,6 @@ package e2e
 import (
 	"fmt"
 	"net/http"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -34,7 +33,7 @@ func TestPassedOnByAConsumer(t *testing.T) {
 		}
 	}
 
-	out, err := exec.CommandContext(t.Context(), "java", "-XX:TieredStopAtLevel=1", "-Duser.home="+t.TempDir(),
+	out, err := await.Command(t, "java", "-XX:TieredStopAtLevel=1", "-Duser.home="+t.TempDir(),
 		"-cp", stacktest.Shared(t).Classpath, "testdata/PassOn.java",
 		strings.Join(e.Nameservers, ";"), group, e.Topic, next.Topic).CombinedOutput()
 	if want := "got " + e.Topic + " " + id + "\n"; err != nil || strings.Count(string(out), want) != 2 {

@@ -5,7 +5,6 @@ package e2e
 import (
 	"fmt"
 	"net/http"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -25,7 +24,7 @@ func TestPrometheus(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	check := exec.CommandContext(t.Context(), "promtool", "check", "metrics")
+	check := await.Command(t, "promtool", "check", "metrics")
 	check.Stdin = response.Body
 	out, err := check.CombinedOutput()
 	response.Body.Close()

@@ -84,7 +84,7 @@ func (r *reconcileFixture) reconcile(env []string, args string, wantCode int, wa
 		r.T.Fatal(err)
 	}
 
-	cmd := exec.CommandContext(r.T.Context(), path, strings.Fields("reconcile --json "+args)...)
+	cmd := await.Command(r.T, path, strings.Fields("reconcile --json "+args)...)
 	var stderr strings.Builder
 	cmd.Env = append(os.Environ(), env...)
 	cmd.Stderr = &stderr

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -139,7 +138,7 @@ func (r *routingFixture) command(t *testing.T, args ...string) string {
 		t.Fatal(err)
 	}
 
-	cmd := exec.CommandContext(t.Context(), path, args...)
+	cmd := await.Command(t, path, args...)
 	cmd.Env = append(os.Environ(), "TXSVC_DATABASE_URL="+r.DatabaseURL,
 		"TXSVC_NAMESERVERS="+strings.Join(r.Nameservers, ","), "TXSVC_CONFIG="+r.Config)
 	out, err := cmd.CombinedOutput()

@@ -5,13 +5,13 @@ package e2e
 import (
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
@@ -45,7 +45,7 @@ func TestRunbook(t *testing.T) {
 				continue
 			}
 			ran++
-			cmd := exec.CommandContext(t.Context(), "bash", "-euo", "pipefail", "-c", here.Replace(block))
+			cmd := await.Command(t, "bash", "-euo", "pipefail", "-c", here.Replace(block))
 			cmd.Env = append(os.Environ(), "TXSVC_URL="+s.URL, "TXSVC_API_KEY="+key,
 				"PATH="+filepath.Dir(s.Cmd.Path)+":"+os.Getenv("PATH"))
 			if out, err := cmd.CombinedOutput(); err != nil {

@@ -5,11 +5,11 @@ package e2e
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
@@ -42,7 +42,7 @@ kinds:
 		"--scope", "operate")
 	s := e.Start("TXSVC_API_KEYS_FILE=" + file).Ready()
 
-	cmd := exec.CommandContext(t.Context(), "schemathesis", "--config-file", "testdata/schemathesis.toml",
+	cmd := await.Command(t, "schemathesis", "--config-file", "testdata/schemathesis.toml",
 		"run", s.URL+"/openapi.yaml", "--url", s.URL,
 		"--header", "Authorization: Bearer "+key, "--checks", "all", "--phases", "examples,coverage,fuzzing,stateful",
 		"--max-examples", "10",

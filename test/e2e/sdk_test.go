@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -54,7 +53,7 @@ func TestClientsOfOtherLanguages(t *testing.T) {
 		for language, commands := range generatedClients {
 			t.Run(language, func(t *testing.T) {
 				t.Parallel()
-				cmd := exec.CommandContext(t.Context(), "bash", "-euo", "pipefail", "-c", commands)
+				cmd := await.Command(t, "bash", "-euo", "pipefail", "-c", commands)
 				cmd.Dir = t.TempDir()
 
 				blocks := fenced(t, "clients/README.md", language)
@@ -95,7 +94,7 @@ func TestCurlRecipes(t *testing.T) {
 
 	dir := t.TempDir()
 	for i, block := range blocks {
-		cmd := exec.CommandContext(t.Context(), "bash", "-euo", "pipefail", "-c", block)
+		cmd := await.Command(t, "bash", "-euo", "pipefail", "-c", block)
 		cmd.Dir = dir
 		cmd.Env = append(os.Environ(), "TXSVC_URL="+s.URL, "TXSVC_API_KEY="+key)
 		if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), want[i]) {

@@ -4,11 +4,11 @@ package e2e
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
@@ -28,7 +28,7 @@ func TestShopExample(t *testing.T) {
 	e.Config = e.WriteConfig(strings.ReplaceAll(read("shop.yaml"), "shop-events", e.Topic))
 	s := e.Start().Ready()
 
-	cmd := exec.CommandContext(t.Context(), "../../examples/shop/test.sh")
+	cmd := await.Command(t, "../../examples/shop/test.sh")
 	cmd.Env = append(os.Environ(), "TXSVC_URL="+s.URL, "TXSVC_API_KEY=none", "TXSVC_DATABASE_URL="+e.DatabaseURL,
 		"PATH="+filepath.Dir(s.Cmd.Path)+":"+os.Getenv("PATH"))
 	if out, err := cmd.CombinedOutput(); err != nil {

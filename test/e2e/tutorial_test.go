@@ -4,13 +4,16 @@ package e2e
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
+
+// killJobsAtExit ends the programs that a failing script has put in the background.
+const killJobsAtExit = `trap 'kill $(jobs -p) 2>/dev/null || true' EXIT` + "\n"
 
 // TestTutorial runs all commands in docs/tutorial.md in their order, like a
 // reader. The service restarts with another configuration in the middle, and is
@@ -73,7 +76,7 @@ func TestTutorial(t *testing.T) {
 			}
 
 			script := strings.ReplaceAll(strings.Join(blocks, ""), "127.0.0.1:8082", servicetest.FreeAddress(t))
-			cmd := exec.CommandContext(t.Context(), "bash", "-eu", "-c", script)
+			cmd := await.Command(t, "bash", "-eu", "-c", killJobsAtExit+script)
 			cmd.Dir = home
 			out, err := cmd.CombinedOutput()
 			if err != nil {

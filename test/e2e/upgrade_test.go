@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
-	"os/exec"
 	"slices"
 	"strings"
 	"sync"
@@ -173,7 +172,7 @@ func (f *fleet) upgrade(program, databaseURL string) {
 }
 
 func (f *fleet) migrateUp(program, databaseURL string) {
-	up := exec.CommandContext(f.T.Context(), program, "migrate", "up")
+	up := await.Command(f.T, program, "migrate", "up")
 	up.Env = []string{"TXSVC_DATABASE_URL=" + databaseURL}
 	if out, err := up.CombinedOutput(); err != nil {
 		f.T.Fatalf("migrate up: %v\n%s", err, out)

@@ -62,7 +62,7 @@ func startVerify(e *servicetest.Env, urls []string, args ...string) *runningVeri
 		all = append(all, "--url="+strings.Join(urls, ","))
 	}
 
-	v := &runningVerify{t: e.T, cmd: exec.CommandContext(e.T.Context(), path, append(all, args...)...)}
+	v := &runningVerify{t: e.T, cmd: await.Command(e.T, path, append(all, args...)...)}
 	v.cmd.Stdout = &v.stdout
 	v.cmd.Stderr = &v.stderr
 	if err := v.cmd.Start(); err != nil {
@@ -345,7 +345,7 @@ func TestVerifyCannotCheck(t *testing.T) {
 		"journal not named": {"", "--check-only", "--check-only needs --journal"},
 	} {
 		cases.Go(func() {
-			cmd := exec.CommandContext(t.Context(), path,
+			cmd := await.Command(t, path,
 				append([]string{"verify", "--count=10"}, strings.Fields(tc.args)...)...)
 			// If a variable occurs twice, the last one counts.
 			cmd.Env = append(os.Environ(), "TXSVC_VERIFY_URL="+s.URL, "TXSVC_DATABASE_URL="+e.DatabaseURL,
