@@ -1,4 +1,4 @@
-//go:build full || long
+//go:build long
 
 package devstack_test
 

@@ -14,7 +14,7 @@ import (
 // them in the outbox. Each program delivers the rows of both, once and in order.
 func TestCatchesUpBesideRelease(t *testing.T) {
 	t.Parallel()
-	released := buildRelease(t, "f7d63c5")
+	released := buildRelease(t, "f7d63c5", unoptimized)
 
 	for name, stopped := range map[string][]int{"side by side": nil, "only new": {0}, "only old": {1}} {
 		t.Run(name, func(t *testing.T) {

@@ -46,7 +46,7 @@ func TestReleasedDocumentIsCurrent(t *testing.T) {
 	t.Parallel()
 
 	source := releases[len(releases)-1].commit + ":openapi.yaml"
-	want, err := exec.CommandContext(t.Context(), "git", "show", source).Output()
+	want, err := await.Command(t, "git", "show", source).Output()
 	if err != nil {
 		t.Fatalf("git show %s: %v", source, err)
 	}
@@ -146,7 +146,7 @@ func TestIdempotentForRowsOfReleases(t *testing.T) {
 	for _, release := range releases {
 		t.Run(release.commit, func(t *testing.T) {
 			t.Parallel()
-			program := buildRelease(t, release.commit)
+			program := buildRelease(t, release.commit, unoptimized)
 			e := servicetest.NewEnvOn(t, stacktest.NewDatabase(t), stacktest.Shared(t).Nameservers)
 			kinds := releasedKinds
 			if release.external {
@@ -209,9 +209,13 @@ func TestIdempotentForRowsOfReleases(t *testing.T) {
 	}
 }
 
+// unoptimized halves the time to compile a release. Its dependencies keep their
+// flags, because the cache has them already.
+const unoptimized = "-gcflags=./...=-N -l -dwarf=false"
+
 // buildRelease builds the program of a released commit, from the history of this
-// repository.
-func buildRelease(t *testing.T, commit string) string {
+// repository. flags are for go build.
+func buildRelease(t *testing.T, commit string, flags ...string) string {
 	t.Helper()
 	dir := t.TempDir()
 	top, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()
@@ -220,7 +224,7 @@ func buildRelease(t *testing.T, commit string) string {
 	}
 	git := func(args ...string) *exec.Cmd {
 		args = append([]string{"-C", strings.TrimSpace(string(top))}, args...)
-		return exec.CommandContext(t.Context(), "git", args...)
+		return await.Command(t, "git", args...)
 	}
 
 	if out, err := git("cat-file", "-e", commit+"^{commit}").CombinedOutput(); err != nil {
@@ -242,9 +246,10 @@ func buildRelease(t *testing.T, commit string) string {
 		t.Fatalf("tar: %v\n%s", err, out)
 	}
 
-	build := exec.CommandContext(t.Context(), "go", "build", "-race=false", "-buildvcs=false", "-o", program,
-		"./cmd/txsvc")
+	args := append([]string{"build", "-race=false", "-buildvcs=false", "-ldflags=-s", "-o", program}, flags...)
+	build := await.Command(t, "go", append(args, "./cmd/txsvc")...)
 	build.Dir = source
+	build.Env = append(os.Environ(), "GOGC=400") // compilers collect garbage less often
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("building commit %s: %v\n%s", commit, err, out)
 	}

@@ -1,4 +1,4 @@
-//go:build full || long
+//go:build long
 
 package e2e
 
@@ -8,13 +8,13 @@ import (
 	"encoding/json"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
@@ -27,7 +27,7 @@ func TestRelease(t *testing.T) {
 	const version = "v9.8.7-test.1"
 	dist := t.TempDir()
 
-	build := exec.CommandContext(t.Context(), "../../.ci/release", version, dist)
+	build := await.Command(t, "../../.ci/release", version, dist)
 	build.Env = append(os.Environ(), "PLATFORMS=linux/"+runtime.GOARCH, "PARTS=programs image chart")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
@@ -46,7 +46,7 @@ func TestRelease(t *testing.T) {
 		"the image":   filepath.Join(image, config.Entrypoint[0]),
 	} {
 		t.Run(from, func(t *testing.T) {
-			out, err := exec.CommandContext(t.Context(), program, "version").Output()
+			out, err := await.Command(t, program, "version").Output()
 			if want := "txsvc " + version + "\n"; err != nil || string(out) != want {
 				t.Fatalf("got %q, %v, want %q", out, err, want)
 			}
@@ -94,7 +94,7 @@ func checkSums(t *testing.T, dist string) {
 
 func untar(t *testing.T, archive, into string) {
 	t.Helper()
-	if out, err := exec.CommandContext(t.Context(), "tar", "-xf", archive, "-C", into).CombinedOutput(); err != nil {
+	if out, err := await.Command(t, "tar", "-xf", archive, "-C", into).CombinedOutput(); err != nil {
 		t.Fatalf("tar: %v\n%s", err, out)
 	}
 }

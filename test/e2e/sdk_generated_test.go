@@ -5,18 +5,17 @@ package e2e
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
 // generators has commands that generate a client from openapi.yaml in an empty
 // directory, build it together with a program in testdata/generated, and run
-// that program. .ci/tools installs the tools and libraries; $JARS has those for
-// Java.
+// that program. .ci/tools installs the tools and libraries.
 var generators = map[string]string{
 	"typescript": `openapi-typescript openapi.yaml -o api.ts >&2
 		cp "$PROGRAMS/order.ts" . && echo '{"type": "module"}' > package.json
@@ -26,18 +25,6 @@ var generators = map[string]string{
 	"python": `PATH=$(dirname "$(realpath "$(command -v openapi-python-client)")"):$PATH
 		openapi-python-client generate --path openapi.yaml --meta none --output-path api >&2
 		cp "$PROGRAMS/order.py" . && python order.py`,
-	"go": `mkdir api && cp "$PROGRAMS/order.go.txt" main.go && cp "$PROGRAMS/go.mod.txt" go.mod && cp "$PROGRAMS/go.sum.txt" go.sum
-		oapi-codegen -generate types,client -package api -o api/api.go openapi.yaml
-		go run .`,
-	"java": `java -XX:TieredStopAtLevel=1 -jar "$JARS"/openapi-generator-cli-*.jar generate -i openapi.yaml -g java --library native -o . >&2
-		rm -r src/test
-		find src -name '*.java' > files
-		javac -nowarn -proc:none -d out -cp "$JARS/*" @files "$PROGRAMS/Order.java"
-		java -cp "out:$JARS/*" Order`,
-	"kotlin": `java -XX:TieredStopAtLevel=1 -jar "$JARS"/openapi-generator-cli-*.jar generate -i openapi.yaml -g kotlin -o . >&2
-		java -XX:TieredStopAtLevel=1 -cp "$JARS/*" org.jetbrains.kotlin.cli.jvm.K2JVMCompiler -no-stdlib -no-reflect -nowarn \
-			-cp "$(printf '%s:' "$JARS"/*.jar)" -d out src/main/kotlin "$PROGRAMS/Order.kt"
-		java -cp "out:$JARS/*" OrderKt`,
 }
 
 // TestClientsOfOwnKinds generates clients from the OpenAPI document of a
@@ -45,6 +32,12 @@ var generators = map[string]string{
 // with the same names. Each client has to compile, and posts a typed order.
 func TestClientsOfOwnKinds(t *testing.T) {
 	t.Parallel()
+	testGenerators(t, generators)
+}
+
+func testGenerators(t *testing.T, generators map[string]string) {
+	t.Helper()
+
 	programs, err := filepath.Abs("testdata/generated")
 	if err != nil {
 		t.Fatal(err)
@@ -74,7 +67,7 @@ kinds:
 
 	for language, commands := range generators { // one after the other, because each uses the whole machine
 		t.Run(language, func(t *testing.T) {
-			cmd := exec.CommandContext(t.Context(), "bash", "-euo", "pipefail", "-c", commands)
+			cmd := await.Command(t, "bash", "-euo", "pipefail", "-c", commands)
 			cmd.Dir = t.TempDir()
 			if err := os.WriteFile(filepath.Join(cmd.Dir, "openapi.yaml"), []byte(document), 0o600); err != nil {
 				t.Fatal(err)

@@ -1,4 +1,4 @@
-//go:build linux && (full || long)
+//go:build linux && long
 
 package main
 
