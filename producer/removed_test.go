@@ -12,6 +12,7 @@ import (
 	"github.com/txsvc/txsvc/producer"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
+	"github.com/txsvc/txsvc/test/harness/topictest"
 )
 
 // A message whose queue is removed during its transaction goes to another one,
@@ -82,7 +83,7 @@ func (s *shop) removeQueues() {
 		Write:  2,
 		Perm:   remoting.PermRead | remoting.PermWrite,
 	}
-	if err := s.reader.Admin().ChangeTopic(s.t.Context(), s.topic, left); err != nil {
+	if err := topictest.Change(s.t.Context(), s.reader, s.topic, left); err != nil {
 		s.t.Error(err)
 	}
 

@@ -15,6 +15,7 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
+	"github.com/txsvc/txsvc/test/harness/topictest"
 )
 
 // publishNumbered publishes messages from several sessions, and returns how
@@ -197,7 +198,7 @@ func TestPublishToRemovedQueue(t *testing.T) {
 
 	resize := func(n int) {
 		share := remoting.QueueData{Broker: "broker-a", Read: n, Write: n, Perm: remoting.PermRead | remoting.PermWrite}
-		if err := e.MQ.Admin().ChangeTopic(t.Context(), e.Topic, share); err != nil {
+		if err := topictest.Change(t.Context(), e.MQ, e.Topic, share); err != nil {
 			t.Fatal(err)
 		}
 	}

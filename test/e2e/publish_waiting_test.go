@@ -11,6 +11,7 @@ import (
 	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
+	"github.com/txsvc/txsvc/test/harness/topictest"
 )
 
 // publishRange publishes the messages with the ids m<from> to m<to>, for
@@ -108,7 +109,7 @@ func TestPublishToEmptyLane(t *testing.T) {
 		Write:  servicetest.Queues + 1,
 		Perm:   remoting.PermRead | remoting.PermWrite,
 	}
-	if err := e.MQ.Admin().ChangeTopic(t.Context(), e.Topic, share); err != nil {
+	if err := topictest.Change(t.Context(), e.MQ, e.Topic, share); err != nil {
 		t.Fatal(err)
 	}
 	if got := e.SettleInOrder(2 * time.Minute); got != waiting+1 {

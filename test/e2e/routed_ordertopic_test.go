@@ -15,6 +15,7 @@ import (
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
+	"github.com/txsvc/txsvc/test/harness/topictest"
 )
 
 // TestRoutedLikeJavaOnOrderTopic: java_hash chooses the same queue as a
@@ -110,7 +111,7 @@ kinds:
 	// Without an order configuration, java_hash chooses among all writable
 	// queues. Messages for queues that nobody reads are refused.
 	admin("updateOrderConf", "-m", "delete", "-t", e.Topic)
-	if err := e.MQ.Admin().ChangeTopic(t.Context(), e.Topic, remoting.QueueData{
+	if err := topictest.Change(t.Context(), e.MQ, e.Topic, remoting.QueueData{
 		Broker: "broker-a",
 		Read:   7,
 		Write:  8,

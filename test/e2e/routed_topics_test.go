@@ -18,6 +18,7 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
+	"github.com/txsvc/txsvc/test/harness/topictest"
 )
 
 // topicsChange changes several topics at the same time, because each change
@@ -147,7 +148,7 @@ func (r *routingFixture) readOnly(t *testing.T) {
 
 func (r *routingFixture) change(t *testing.T, topic string, share remoting.QueueData) {
 	t.Helper()
-	if err := r.MQ.Admin().ChangeTopic(t.Context(), topic, share); err != nil {
+	if err := topictest.Change(t.Context(), r.MQ, topic, share); err != nil {
 		t.Fatal(err)
 	}
 }

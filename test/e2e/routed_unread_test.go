@@ -13,6 +13,7 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
+	"github.com/txsvc/txsvc/test/harness/topictest"
 )
 
 // TestRoutedPastUnreadQueues: a topic has more queues for writing than for
@@ -77,16 +78,9 @@ kinds:
 		Write:  written,
 		Perm:   remoting.PermRead | remoting.PermWrite,
 	}
-	if err := e.MQ.Admin().ChangeTopic(t.Context(), e.Topic, share); err != nil {
+	if err := topictest.Change(t.Context(), e.MQ, e.Topic, share); err != nil {
 		t.Fatal(err)
 	}
-	await.Success(t, pickUpTimeout, func() error {
-		route, err := e.MQ.RefreshRoute(t.Context(), e.Topic)
-		if err == nil && route.Queues[0].Read != readable {
-			err = fmt.Errorf("the name server still tells %d queues to read", route.Queues[0].Read)
-		}
-		return err
-	})
 
 	// The selector of this kind keeps keys in their queues, so the service has
 	// to know the topic's current queues first.

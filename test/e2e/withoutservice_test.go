@@ -8,6 +8,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
+	"github.com/txsvc/txsvc/test/harness/topictest"
 )
 
 // TestMigrateDeclaresTopics publishes with only PostgreSQL, as a user's CI does.
@@ -91,7 +92,7 @@ func TestTailUntilEnd(t *testing.T) {
 		Write:  1,
 		Perm:   remoting.PermRead | remoting.PermWrite,
 	}
-	if err := e.MQ.Admin().ChangeTopic(t.Context(), e.Topic, share); err != nil {
+	if err := topictest.Change(t.Context(), e.MQ, e.Topic, share); err != nil {
 		t.Fatal(err)
 	}
 
