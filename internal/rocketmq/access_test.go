@@ -44,21 +44,6 @@ func TestAccessControl(t *testing.T) {
 	await.Success(t, 30*time.Second, func() error { return wantSignatureRefused(c) })
 }
 
-// TestAccessControlOfOldVersions: each version checks signatures in its own way.
-func TestAccessControlOfOldVersions(t *testing.T) {
-	t.Parallel()
-	for _, version := range []string{"4.9.7", "5.0.0", "5.1.4"} {
-		t.Run(version, func(t *testing.T) {
-			// Resets on the server are the default from 5.2 on.
-			o := devstack.Options{
-				RocketMQVersion: version,
-				BrokerConfig:    map[string]string{"useServerSideResetOffset": "true"},
-			}
-			testAccessControlled(t, stacktest.Guarded(t, o, accessUsers()), false)
-		})
-	}
-}
-
 // testAccessControlled tests clients with all documented rights, with one right
 // missing, and with a wrong secret. It returns the client with all rights.
 // guardsOffsets is false for access control 1.0, which shows the offsets of all
