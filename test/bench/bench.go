@@ -199,7 +199,18 @@ func (b *bench) startStack(ctx context.Context, settings map[string]string) erro
 	config := maps.Clone(postgresConfig)
 	maps.Copy(config, settings)
 
-	return b.startStackWith(ctx, devstack.Options{PostgresConfig: config, JavaOptions: javaOptions})
+	return b.startStackWith(ctx, devstack.Options{
+		PostgresConfig: config,
+		BrokerConfig:   map[string]string{"flushDiskType": b.flushDiskType()},
+		JavaOptions:    javaOptions,
+	})
+}
+
+func (b *bench) flushDiskType() string {
+	if b.SyncFlush {
+		return "SYNC_FLUSH"
+	}
+	return "ASYNC_FLUSH" // RocketMQ's default
 }
 
 // startStackWith adds the options that all measurements share, and starts the stack.

@@ -120,7 +120,9 @@ func (b *bench) contenders() []*contender {
 
 	return []*contender{
 		plain, strict, sql, noID, batch, goKind, ordered, outbox, outbatch, library,
-		b.javaProducer(), b.riverInsert(),
+		b.javaProducer("java", "two inserts and a commit"),
+		b.javaProducer("tuned", "both inserts in one autocommitted statement"),
+		b.riverInsert(),
 	}
 }
 

@@ -45,7 +45,7 @@ func (b *bench) machine(ctx context.Context) machine {
 		PostgreSQL: devstack.PostgresVersion,
 		RocketMQ:   rig.BaselineVersion,
 		Settings:   map[string]string{},
-		Broker:     "default settings (flushDiskType ASYNC_FLUSH), " + strings.Join(javaOptions, " "),
+		Broker:     "default settings, flushDiskType " + b.flushDiskType() + ", " + strings.Join(javaOptions, " "),
 		Java:       firstLine(ctx, "java", "-version"),
 		Commit:     firstLine(ctx, "git", "-C", b.Root, "describe", "--always", "--dirty"),
 	}

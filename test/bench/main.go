@@ -48,6 +48,7 @@ type options struct {
 	Against     string        `json:"-"`
 	Profile     string        `json:"-"`
 	NoVerify    bool          `json:"no_verify,omitempty"`
+	SyncFlush   bool          `json:"sync_flush,omitempty"`
 	Replicas    int           `json:"replicas"`
 	Rows        int           `json:"rows,omitempty"`
 	RowsAge     time.Duration `json:"rows_age,omitempty"`
@@ -83,6 +84,8 @@ func measure(ctx context.Context, args []string) error {
 	flags.DurationVar(&o.Linger, "linger", 40*time.Second,
 		"how long after the last answer the topics are read, because copies may come late")
 	flags.BoolVar(&o.NoVerify, "no-verify", false, "do not compare answers, rows and messages at the end")
+	flags.BoolVar(&o.SyncFlush, "sync-flush", false,
+		"the broker confirms a message only when it is on the disk; not with -power-cut, -incidents or -company")
 	flags.IntVar(&o.Replicas, "replicas", 1, "processes of each contender, which share the connections")
 	flags.IntVar(&o.Rows, "rows", 0, "of delivered transactions that the service's table has before")
 	flags.DurationVar(&o.RowsAge, "rows-age", time.Hour,
@@ -116,6 +119,8 @@ func measure(ctx context.Context, args []string) error {
 	}
 
 	switch {
+	case o.SyncFlush && (o.PowerCut > 0 || o.Incidents.names != "" || o.Company != ""):
+		return errors.New("-sync-flush does not apply to -power-cut, -incidents and -company")
 	case o.Incidents.report != "":
 		return reportIncidents(o)
 	case o.Incidents.names != "":

@@ -19,19 +19,20 @@ const (
 	hikariVersion   = "7.1.0"
 )
 
-// javaProducer uses RocketMQ's own producer for half messages.
-func (b *bench) javaProducer() *contender {
+// javaProducer uses RocketMQ's own producer for half messages. The name chooses the
+// statements in Producer.java.
+func (b *bench) javaProducer(name, statements string) *contender {
 	return &contender{
-		name:        "java",
-		description: "Java: TransactionMQProducer, JDBC, Undertow; the queues are the producer's choice",
+		name:        name,
+		description: "Java: TransactionMQProducer, JDBC, Undertow; " + statements,
 		path:        "/v1/notes",
 		fields:      appendNote,
 		keys:        defaultKeys,
-		table:       "bench.java_notes",
-		topic:       "bench-java",
+		table:       "bench." + name + "_notes",
+		topic:       "bench-" + name,
 		keepRunning: true,
 		isJVM:       true,
-		tables:      "create table bench.java_tx (like bench.plain_tx including all);",
+		tables:      "create table bench." + name + "_tx (like bench.plain_tx including all);",
 		build: func(ctx context.Context) (err error) {
 			b.javaClasspath, err = devstack.Classpath(ctx,
 				"bench-java-"+rig.BaselineVersion+"-"+undertowVersion+"-"+jdbcVersion+"-"+hikariVersion,
@@ -46,11 +47,11 @@ func (b *bench) javaProducer() *contender {
 				devstack.Artifact{Group: "com.zaxxer", Name: "HikariCP", Version: hikariVersion})
 			return err
 		},
-		start: b.startJava,
+		start: func(address string) (command, error) { return b.startJava(name, address) },
 	}
 }
 
-func (b *bench) startJava(address string) (command, error) {
+func (b *bench) startJava(name, address string) (command, error) {
 	_, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return command{}, fmt.Errorf("the address: %w", err)
@@ -70,6 +71,7 @@ func (b *bench) startJava(address string) (command, error) {
 		"-cp",
 		b.javaClasspath,
 		filepath.Join(b.Root, "test/bench/java/Producer.java"),
+		name,
 		port,
 		b.nameserver,
 		"jdbc:postgresql://" + database.Host + database.Path + "?sslmode=disable",

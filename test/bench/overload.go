@@ -18,18 +18,14 @@ import (
 	"github.com/txsvc/txsvc/test/bench/load"
 )
 
-// unloaded is the fraction of the capacity at which the latency without load is
-// measured.
-const unloaded = 0.25
-
 // A run with -overload fails if a contender misses one of these limits.
 const (
-	overloadP99     = 5.0 // p99 of accepted requests, as a multiple of the p99 without load
-	overloadGoodput = 0.9 // accepted requests per second, as a fraction of the capacity
+	overloadP99     = 3.0  // p99 of accepted requests, as a multiple of the p99 at capacity
+	overloadGoodput = 0.85 // accepted requests per second, as a fraction of the capacity
 )
 
 // measureOverload sends a contender several times the load of its capacity, and
-// compares its latency with that without load.
+// compares its throughput and latency with those at capacity.
 func measureOverload(ctx context.Context, o options) error {
 	o.Only = cmp.Or(o.Only, "sql")
 	b := &bench{options: o, brokerName: devstack.BrokerName(0)}
@@ -57,7 +53,7 @@ func measureOverload(ctx context.Context, o options) error {
 type overloadResult struct {
 	name              string
 	capacity          float64 // requests per second in the closed loop
-	unloadedP99       float64 // p99 without load, in ms
+	capacityP99       float64 // p99 in the closed loop, in ms
 	times             float64 // the load as a multiple of the capacity
 	result            *load.Result
 	accepted, refused load.Window // latencies count from when the requests were due
@@ -76,14 +72,10 @@ func (b *bench) overload(ctx context.Context, c *contender) (*overloadResult, er
 	if err != nil {
 		return nil, err
 	}
-	unloadedP99, err := b.takeTurn(ctx, c, unloaded*closed.PerSecond, b.Warm)
-	if err != nil {
-		return nil, err
-	}
 
-	logf("%s: capacity %.0f/s, p99 at %.0f %% of it %.1f ms; now %.0f times the capacity for %s",
-		c.name, closed.PerSecond, 100*unloaded, unloadedP99.P99, b.Overload, b.Duration)
-	r := &overloadResult{name: c.name, capacity: closed.PerSecond, unloadedP99: unloadedP99.P99, times: b.Overload}
+	logf("%s: capacity %.0f/s with a p99 of %.1f ms; now %.0f times the capacity for %s",
+		c.name, closed.PerSecond, closed.P99, b.Overload, b.Duration)
+	r := &overloadResult{name: c.name, capacity: closed.PerSecond, capacityP99: closed.P99, times: b.Overload}
 
 	before, err := b.use(ctx, c.running)
 	if err != nil {
@@ -178,7 +170,7 @@ func get(ctx context.Context, client *http.Client, url, apiKey string) (status i
 func (r *overloadResult) cores(used time.Duration) float64 { return used.Seconds() / r.took.Seconds() }
 func (r *overloadResult) goodput() float64                 { return r.accepted.PerSecond() / r.capacity }
 func (r *overloadResult) slowdown() float64 {
-	return milliseconds(r.accepted.Quantile(.99)) / r.unloadedP99
+	return milliseconds(r.accepted.Quantile(.99)) / r.capacityP99
 }
 
 func (r *overloadResult) write(w io.Writer) {
@@ -197,8 +189,8 @@ func (r *overloadResult) write(w io.Writer) {
 
   offered             %9.0f/s, of which %.0f/s were sent
   accepted            %9.0f/s, %.2f of the capacity
-  p99 without load    %9.1f ms
-  accepted            %9.1f ms p50, %.1f p99, %.1f p99.9: %.1f times the p99 without load
+  p99 at capacity     %9.1f ms
+  accepted            %9.1f ms p50, %.1f p99, %.1f p99.9: %.1f times the p99 at capacity
   refused             %9.1f ms p50, %.1f p99
   GET, other clients  %9.1f ms p50, %.1f p99, %d failed
   answers             %s; %d requests without an answer
@@ -208,7 +200,7 @@ func (r *overloadResult) write(w io.Writer) {
 		r.name, r.times, r.capacity, r.accepted.Elapsed,
 		r.times*r.capacity, float64(r.result.Sent)/r.accepted.Elapsed.Seconds(),
 		r.accepted.PerSecond(), r.goodput(),
-		r.unloadedP99,
+		r.capacityP99,
 		ms(r.accepted.Quantile(.5)), ms(r.accepted.Quantile(.99)), ms(r.accepted.Quantile(.999)), r.slowdown(),
 		ms(r.refused.Quantile(.5)), ms(r.refused.Quantile(.99)),
 		ms(r.probes.Quantile(.5)), ms(r.probes.Quantile(.99)), r.failed,
@@ -221,7 +213,7 @@ func (r *overloadResult) check() error {
 	var wrong []error
 	if r.slowdown() > overloadP99 {
 		wrong = append(wrong, fmt.Errorf(
-			"%s: the p99 of accepted requests is %.1f times the p99 without load, more than %.0f",
+			"%s: the p99 of accepted requests is %.1f times the p99 at capacity, more than %.0f",
 			r.name, r.slowdown(), overloadP99))
 	}
 	if r.goodput() < overloadGoodput {

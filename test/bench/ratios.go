@@ -10,10 +10,11 @@ import (
 // comparisons are the pairs of contenders that docs/benchmark.md compares.
 var comparisons = [][2]string{
 	{"sql", "noid"},
-	{"sql", "java"},
-	{"batch", "java"},
-	{"outbox", "java"},
-	{"outbatch", "java"},
+	{"tuned", "java"},
+	{"sql", "tuned"},
+	{"batch", "tuned"},
+	{"outbox", "tuned"},
+	{"outbatch", "tuned"},
 	{"ordered", "sql"},
 	{"outbox", "plain"},
 	{"go", "strict"},

@@ -25,25 +25,42 @@ import org.apache.rocketmq.common.message.MessageExt;
  * itself. JDBC makes the local transaction, which is that of the plain handler: a row by which check-backs are answered, and the
  * note. Undertow serves.
  *
- * Arguments: PORT NAMESERVERS JDBC-URL USER PASSWORD
+ * The contender "java" makes two inserts and a commit. The contender "tuned" sends both inserts as one autocommitted statement.
+ *
+ * Arguments: CONTENDER PORT NAMESERVERS JDBC-URL USER PASSWORD
  */
 public final class Producer implements TransactionListener {
     private static final int CONNECTIONS = 32; // as all contenders
 
     private record Note(String id, String shardKey, String payload) {}
 
+    private final String topic;
+    private final boolean tuned;
+    private final String insertRow;
+    private final String insertNote;
+    private final String insertBoth;
+    private final String selectRow;
     private final HikariDataSource pool;
     private final TransactionMQProducer producer;
 
-    private Producer(String nameservers, String url, String user, String password) throws Exception {
+    private Producer(String contender, String nameservers, String url, String user, String password) throws Exception {
+        topic = "bench-" + contender;
+        tuned = contender.equals("tuned");
+
+        insertRow = "insert into bench." + contender + "_tx (id, shard_key, body) values (?, ?, ?)";
+        insertNote = "insert into bench." + contender + "_notes (id, shard_key, n) values (?, ?, (?::jsonb->>'n')::int)";
+        insertBoth = "with tx as (" + insertRow + ") " + insertNote;
+        selectRow = "select 1 from bench." + contender + "_tx where id = ?";
+
         HikariConfig config = new HikariConfig();
         config.setJdbcUrl(url);
         config.setUsername(user);
         config.setPassword(password);
-        config.setAutoCommit(false);
+        config.setAutoCommit(tuned);
         config.setMaximumPoolSize(CONNECTIONS);
         pool = new HikariDataSource(config);
-        producer = new TransactionMQProducer("bench-java");
+
+        producer = new TransactionMQProducer(topic);
         producer.setNamesrvAddr(nameservers);
         producer.setTransactionListener(this);
         producer.start();
@@ -53,34 +70,36 @@ public final class Producer implements TransactionListener {
     public LocalTransactionState executeLocalTransaction(Message message, Object argument) {
         Note note = (Note) argument;
         try (Connection connection = pool.getConnection()) {
-            try (PreparedStatement row = connection.prepareStatement("insert into bench.java_tx (id, shard_key, body) values (?, ?, ?)");
-                 PreparedStatement change = connection.prepareStatement(
-                     "insert into bench.java_notes (id, shard_key, n) values (?, ?, (?::jsonb->>'n')::int)")) {
-                row.setString(1, note.id);
-                row.setString(2, note.shardKey);
-                row.setBytes(3, message.getBody());
-                row.executeUpdate();
-                change.setString(1, note.id);
-                change.setString(2, note.shardKey);
-                change.setString(3, note.payload);
-                change.executeUpdate();
+            if (tuned) {
+                execute(connection, insertBoth, note.id, note.shardKey, message.getBody(), note.id, note.shardKey, note.payload);
+            } else {
+                execute(connection, insertRow, note.id, note.shardKey, message.getBody());
+                execute(connection, insertNote, note.id, note.shardKey, note.payload);
+                connection.commit();
             }
-            connection.commit();
             return LocalTransactionState.COMMIT_MESSAGE;
         } catch (SQLException e) {
             return LocalTransactionState.UNKNOW; // the check-back finds out
         }
     }
 
+    private static void execute(Connection connection, String sql, Object... values) throws SQLException {
+        try (PreparedStatement statement = connection.prepareStatement(sql)) {
+            for (int i = 0; i < values.length; i++) {
+                statement.setObject(i + 1, values[i]);
+            }
+            statement.executeUpdate();
+        }
+    }
+
     @Override
     public LocalTransactionState checkLocalTransaction(MessageExt message) {
         try (Connection connection = pool.getConnection();
-             PreparedStatement row = connection.prepareStatement("select 1 from bench.java_tx where id = ?")) {
+             PreparedStatement row = connection.prepareStatement(selectRow)) {
             row.setString(1, message.getKeys());
             try (ResultSet found = row.executeQuery()) {
-                boolean committed = found.next();
-                connection.commit();
-                return committed ? LocalTransactionState.COMMIT_MESSAGE : LocalTransactionState.UNKNOW;
+                // Closing the connection ends an open transaction.
+                return found.next() ? LocalTransactionState.COMMIT_MESSAGE : LocalTransactionState.UNKNOW;
             }
         } catch (SQLException e) {
             return LocalTransactionState.UNKNOW;
@@ -91,7 +110,7 @@ public final class Producer implements TransactionListener {
         JSONObject request = JSON.parseObject(exchange.getInputStream().readAllBytes());
         String payload = request.getJSONObject("payload").toString();
         Note note = new Note(timeOrdered().toString(), request.getString("shard_key"), payload);
-        Message message = new Message("bench-java", "", note.id, payload.getBytes(StandardCharsets.UTF_8));
+        Message message = new Message(topic, "", note.id, payload.getBytes(StandardCharsets.UTF_8));
         message.putUserProperty("SHARDING_KEY", note.shardKey);
         TransactionSendResult result = producer.sendMessageInTransaction(message, note);
         exchange.setStatusCode(result.getLocalTransactionState() == LocalTransactionState.COMMIT_MESSAGE ? 201 : 500);
@@ -106,9 +125,9 @@ public final class Producer implements TransactionListener {
     }
 
     public static void main(String[] args) throws Exception {
-        Producer producer = new Producer(args[1], args[2], args[3], args[4]);
+        Producer producer = new Producer(args[0], args[2], args[3], args[4], args[5]);
         Undertow.builder()
-            .addHttpListener(Integer.parseInt(args[0]), "127.0.0.1")
+            .addHttpListener(Integer.parseInt(args[1]), "127.0.0.1")
             .setWorkerThreads(CONNECTIONS)
             .setHandler(new BlockingHandler(exchange -> {
                 if (exchange.getRequestPath().equals("/readyz")) {
