@@ -61,8 +61,8 @@ func TestReadmeFigures(t *testing.T) {
 
 	at := func(section, row string, column int) string { return number.FindString(cell(t, section, row, column)) }
 	want := []string{
-		at(requests, "`sql`", 1), at(requests, "`outbatch`", 1), at(requests, "`java`", 1),
-		at(requests, "`sql`", 5), at(requests, "`outbox`", 5), at(requests, "`java`", 5),
+		at(requests, "`sql`", 1), at(requests, "`outbatch`", 1), at(requests, "`tuned`", 1),
+		at(requests, "`sql`", 5), at(requests, "`outbox`", 5), at(requests, "`tuned`", 5),
 		at(backlog, "backlog, messages", 1), at(backlog, "backlog, messages", 2),
 		at(powerCut, "txsvc", 1), at(powerCut, "txsvc", 3), at(powerCut, "Java", 3), at(powerCut, "Debezium", 3),
 		at(powerCut, "txsvc", 4), at(powerCut, "Java", 4), at(powerCut, "Debezium", 4),
