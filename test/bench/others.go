@@ -33,22 +33,20 @@ func (b *bench) javaProducer(name, statements string) *contender {
 		keepRunning: true,
 		isJVM:       true,
 		tables:      "create table bench." + name + "_tx (like bench.plain_tx including all);",
-		build: func(ctx context.Context) (err error) {
-			b.javaClasspath, err = devstack.Classpath(ctx,
-				"bench-java-"+rig.BaselineVersion+"-"+undertowVersion+"-"+jdbcVersion+"-"+hikariVersion,
-				func(step string) { logf("%s", step) },
-				devstack.Artifact{
-					Group:   "org.apache.rocketmq",
-					Name:    "rocketmq-client",
-					Version: rig.BaselineVersion,
-				},
-				devstack.Artifact{Group: "io.undertow", Name: "undertow-core", Version: undertowVersion},
-				devstack.Artifact{Group: "org.postgresql", Name: "postgresql", Version: jdbcVersion},
-				devstack.Artifact{Group: "com.zaxxer", Name: "HikariCP", Version: hikariVersion})
-			return err
-		},
-		start: func(address string) (command, error) { return b.startJava(name, address) },
+		build:       b.fetchJavaLibraries,
+		start:       func(address string) (command, error) { return b.startJava(name, address) },
 	}
+}
+
+func (b *bench) fetchJavaLibraries(ctx context.Context) (err error) {
+	b.javaClasspath, err = devstack.Classpath(ctx,
+		"bench-java-"+rig.BaselineVersion+"-"+undertowVersion+"-"+jdbcVersion+"-"+hikariVersion,
+		func(step string) { logf("%s", step) },
+		devstack.Artifact{Group: "org.apache.rocketmq", Name: "rocketmq-client", Version: rig.BaselineVersion},
+		devstack.Artifact{Group: "io.undertow", Name: "undertow-core", Version: undertowVersion},
+		devstack.Artifact{Group: "org.postgresql", Name: "postgresql", Version: jdbcVersion},
+		devstack.Artifact{Group: "com.zaxxer", Name: "HikariCP", Version: hikariVersion})
+	return err
 }
 
 func (b *bench) startJava(name, address string) (command, error) {
