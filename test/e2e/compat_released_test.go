@@ -209,8 +209,8 @@ func TestIdempotentForRowsOfReleases(t *testing.T) {
 	}
 }
 
-// unoptimized halves the time to compile a release. Its dependencies keep their
-// flags, because the cache has them already.
+// unoptimized makes a release compile faster. Its dependencies keep their flags,
+// because the cache has them already.
 const unoptimized = "-gcflags=./...=-N -l -dwarf=false"
 
 // buildRelease builds the program of a released commit, from the history of this
