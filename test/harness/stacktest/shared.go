@@ -122,9 +122,15 @@ func startShared(tb testing.TB, o devstack.Options) *devstack.Stack {
 func SharedOptions() devstack.Options {
 	return devstack.Options{
 		BrokerConfig: map[string]string{"timerWheelEnable": "true"},
-		// Several tests run at once, each with several replicas, and a replica
-		// opens more than 32 connections under load. Reading through I/O
-		// workers would only add context switches.
-		PostgresConfig: map[string]string{"max_connections": "1000", "io_method": "sync"},
+		PostgresConfig: map[string]string{
+			// Several tests run at once, each with several replicas, and a
+			// replica opens more than 32 connections under load.
+			"max_connections": "1000",
+			// Reading through I/O workers would only add context switches.
+			"io_method": "sync",
+			// Autovacuum comes at a random moment. It adds to the pages that a
+			// test counts, changes plans, and removes a test's dead rows.
+			"autovacuum": "off",
+		},
 	}
 }
