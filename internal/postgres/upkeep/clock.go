@@ -50,6 +50,7 @@ type Clock struct {
 	mu          sync.Mutex
 	known       bool
 	ahead       time.Duration // how far the database's clock is ahead of this process's clock
+	uncertainty time.Duration // of ahead: the time that its query took
 	steadySince time.Time
 }
 
@@ -133,13 +134,21 @@ func (c *Clock) Observe(now, askedAt time.Time) {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.known && (ahead-c.ahead).Abs() > jumpTolerance+took {
+
+	switch {
+	case !c.known:
+	case (ahead - c.ahead).Abs() > jumpTolerance+max(took, c.uncertainty):
 		c.steadySince = received
 		c.log.Warn("the database's clock was set", "by", (ahead - c.ahead).Round(time.Millisecond).String())
+	case took > max(c.uncertainty, jumpTolerance/2):
+		// A slow reading can hide a jump, so the next reading is compared with
+		// the earlier one.
+		return
 	}
 
 	c.known = true
 	c.ahead = ahead
+	c.uncertainty = took
 }
 
 // SteadySince returns when Clock last noticed that the database's clock was

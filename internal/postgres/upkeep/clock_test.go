@@ -3,6 +3,7 @@ package upkeep_test
 import (
 	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/postgres/upkeep"
@@ -106,6 +107,36 @@ func TestSteadySince(t *testing.T) {
 		if w.SteadySince().Before(before) {
 			t.Errorf("a step to %s was not noticed", off)
 		}
+	}
+}
+
+// TestLateAnswers: an answer that arrives late neither looks like a jump of the
+// clock, nor hides one.
+func TestLateAnswers(t *testing.T) {
+	t.Parallel()
+
+	type reading struct{ off, late time.Duration }
+	const stall = 5 * time.Second
+	for name, tc := range map[string]struct {
+		readings []reading
+		wantJump bool
+	}{
+		"the first is late":     {[]reading{{0, stall}, {0, 0}, {0, 0}}, false},
+		"the second is late":    {[]reading{{0, 0}, {0, stall}, {0, 0}}, false},
+		"a jump during a stall": {[]reading{{0, 0}, {3 * time.Second, stall}, {3 * time.Second, 0}}, true},
+		"a jump after a stall":  {[]reading{{0, 0}, {0, stall}, {-3 * time.Second, 0}}, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			clock := upkeep.NewClock(nil, time.Time{}, slog.New(slog.DiscardHandler))
+			for _, r := range tc.readings {
+				readAt := time.Now().Add(-r.late)
+				clock.Observe(readAt.Add(r.off), readAt)
+			}
+
+			if got := !clock.SteadySince().IsZero(); got != tc.wantJump {
+				t.Errorf("%s: got a jump: %t, want %t", name, got, tc.wantJump)
+			}
+		})
 	}
 }
 
