@@ -113,16 +113,17 @@ func sendTwice(t *testing.T, nameserver string) {
 	e := &servicetest.Env{T: t, DatabaseURL: stacktest.Shared(t).URL, Nameservers: []string{nameserver}, Group: "twice"}
 	e.Connect(remoting.Config{})
 
+	// The broker of txsvc dev refuses a message as busy after 0.2 s in its queue.
 	for _, id := range []string{"first", "first", "last"} {
-		_, err := e.MQ.Sender().Send(t.Context(), "broker-a", &remoting.SendRequest{
-			Topic:      "orders",
-			UniqKey:    strings.ToUpper(id),
-			Body:       []byte(id),
-			Properties: remoting.Properties{{Name: "TX_ID", Value: "same"}, {Name: "SHARDING_KEY", Value: "twice"}},
+		await.Success(t, servicetest.ReadyTimeout, func() error {
+			_, err := e.MQ.Sender().Send(t.Context(), "broker-a", &remoting.SendRequest{
+				Topic:      "orders",
+				UniqKey:    strings.ToUpper(id),
+				Body:       []byte(id),
+				Properties: remoting.Properties{{Name: "TX_ID", Value: "same"}, {Name: "SHARDING_KEY", Value: "twice"}},
+			})
+			return err
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
 	}
 }
 
