@@ -12,6 +12,7 @@ import (
 	"github.com/txsvc/txsvc/internal/postgres/rows"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
+	"github.com/txsvc/txsvc/test/harness/topictest"
 )
 
 // TestOrderedTopicWithoutKinds: the commands and the API follow its accepted list.
@@ -44,7 +45,8 @@ func TestOrderedTopicWithoutKinds(t *testing.T) {
 	}
 
 	s.Stop()
-	if err := e.MQ.Admin().CreateTopic(t.Context(), e.Topic, 8); err != nil {
+	share := remoting.QueueData{Broker: "broker-a", Read: 8, Write: 8, Perm: remoting.PermRead | remoting.PermWrite}
+	if err := topictest.Change(t.Context(), e.MQ, e.Topic, share); err != nil {
 		t.Fatal(err)
 	}
 	assertPrints("% of keys, of messages without a kind", "route", "accept", e.Topic, "--dry-run")

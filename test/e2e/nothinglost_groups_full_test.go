@@ -15,6 +15,7 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
+	"github.com/txsvc/txsvc/test/harness/topictest"
 )
 
 // TestHoldAloneProtectsGroups: on a topic that only the service writes, each lost
@@ -200,7 +201,7 @@ func TestUnreadableQueueIsRetried(t *testing.T) {
 	g := newGroupLoss(t, true)
 	permit := func(perm int) {
 		await.Success(t, time.Minute, func() error {
-			return g.MQ.Admin().ChangeTopic(t.Context(), g.Topic, remoting.QueueData{
+			return topictest.Change(t.Context(), g.MQ, g.Topic, remoting.QueueData{
 				Broker: "broker-a",
 				Read:   1,
 				Write:  1,

@@ -19,6 +19,7 @@ import (
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/consumers"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
+	"github.com/txsvc/txsvc/test/harness/topictest"
 )
 
 // groupLoss has a service, consumer groups of Java's client, and a broker that
@@ -49,7 +50,8 @@ func newGroupLossOn(e *servicetest.Env, stack *devstack.Stack, rewind bool) *gro
 	e.Config = e.WriteConfig(fmt.Sprintf(groupLossKinds, e.Topic, rewind))
 
 	g := &groupLoss{repairFixture: &repairFixture{cuttableBroker: cuttableBroker{e, stack}}}
-	g.must(e.MQ.Admin().CreateTopic(e.T.Context(), e.Topic, 1))
+	share := remoting.QueueData{Broker: "broker-a", Read: 1, Write: 1, Perm: remoting.PermRead | remoting.PermWrite}
+	g.must(topictest.Change(e.T.Context(), e.MQ, e.Topic, share))
 	g.service = e.Start().Ready()
 
 	return g
