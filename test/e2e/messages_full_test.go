@@ -17,12 +17,20 @@ import (
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
+// storeFirstMessage stores a message in another topic. A broker that has just started
+// can need longer for its first message than the product's SendTimeout allows.
+func storeFirstMessage(e *servicetest.Env) {
+	e.T.Helper()
+	await.Success(e.T, servicetest.ReadyTimeout, func() error { return e.AwaitDispatch(e.T.Context(), "broker-a") })
+}
+
 // TestTruthfulWhenBrokerIsStopped: a broker that does not answer may still store
 // the message, and the answer says so.
 func TestTruthfulWhenBrokerIsStopped(t *testing.T) {
 	t.Parallel()
 	e, stack := servicetest.NewLentEnv(t, devstack.Options{})
 	e.UseDeadlines()
+	storeFirstMessage(e)
 	s := e.Start().Ready()
 	mustSendMessage(e, s, "k", `"body": "before"`, http.StatusCreated)
 
@@ -60,6 +68,7 @@ func TestBoundedAsyncMessages(t *testing.T) {
 	t.Parallel()
 	e, stack := servicetest.NewLentEnv(t, devstack.Options{})
 	e.UseDeadlines()
+	storeFirstMessage(e)
 	s := e.Start().Ready()
 	mustSendMessage(e, s, "k", `"body": "before"`, http.StatusCreated)
 
