@@ -39,5 +39,8 @@ func TestReloadReadsSecrets(t *testing.T) {
 	}
 	reloadService(s)
 
+	// The reload may have interrupted a question about the first transaction, which
+	// then stays claimed for Timing.AskLease.
+	s.MustPost("/v1/transactions", prepareRequest("ext", "after", "k"), http.StatusCreated)
 	await.True(t, servicetest.RecoverLimit, "two signatures", func() bool { return signatures.Load() == 2 })
 }
