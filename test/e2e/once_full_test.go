@@ -13,6 +13,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/patient"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
@@ -65,6 +66,11 @@ func TestOnceWhenBrokerIsPaused(t *testing.T) {
 	t.Parallel()
 	e, stack := servicetest.NewLentEnv(t, devstack.Options{})
 	e.UseDeadlines()
+
+	// No request may fail before the pause, although the burst opens dozens of
+	// database connections, and the broker may have just started.
+	e.Timing.ConnectTimeout = patient.Timeout
+	e.Timing.SendTimeout = patient.Timeout
 	s := e.Start().Ready()
 
 	const load = 64
