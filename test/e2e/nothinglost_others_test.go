@@ -13,6 +13,7 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/consumers"
+	"github.com/txsvc/txsvc/test/harness/topictest"
 )
 
 // These tests are about the consumers and services of other teams.
@@ -47,7 +48,10 @@ func TestNothingLostForTwoConsumers(t *testing.T) {
 	const queues = 4
 	g := newGroupLoss(t, true)
 	g.service.Stop()
-	g.must(g.MQ.Admin().CreateTopic(t.Context(), g.Topic, queues))
+	share := remoting.QueueData{
+		Broker: "broker-a", Read: queues, Write: queues, Perm: remoting.PermRead | remoting.PermWrite,
+	}
+	g.must(topictest.Change(t.Context(), g.MQ, g.Topic, share))
 	g.service = g.Start().Ready()
 
 	// The last group returns only after the hold.
