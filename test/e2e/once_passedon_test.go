@@ -69,6 +69,11 @@ func TestPassedOnByAnOperator(t *testing.T) {
 		return nil
 	})
 
+	// The broker confirms a half message before its queue shows it.
+	if err := e.AwaitDispatch(t.Context(), "broker-a"); err != nil {
+		t.Fatal(err)
+	}
+
 	sends := make(map[int64]bool)
 	for _, half := range halvesSince(e, 0) {
 		sends[half.BornAt] = true
