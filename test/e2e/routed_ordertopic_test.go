@@ -40,7 +40,9 @@ func TestRoutedLikeJavaOnOrderTopic(t *testing.T) {
 
 	// This setting does not affect topics without an order configuration.
 	admin("updateNamesrvConfig", "-k", "orderMessageEnable", "-v", "true")
-	if err := e.MQ.Admin().CreateTopic(t.Context(), e.Topic, 8); err != nil {
+
+	share := remoting.QueueData{Broker: "broker-a", Read: 8, Write: 8, Perm: remoting.PermRead | remoting.PermWrite}
+	if err := topictest.Change(t.Context(), e.MQ, e.Topic, share); err != nil {
 		t.Fatal(err)
 	}
 
@@ -111,12 +113,8 @@ kinds:
 	// Without an order configuration, java_hash chooses among all writable
 	// queues. Messages for queues that nobody reads are refused.
 	admin("updateOrderConf", "-m", "delete", "-t", e.Topic)
-	if err := topictest.Change(t.Context(), e.MQ, e.Topic, remoting.QueueData{
-		Broker: "broker-a",
-		Read:   7,
-		Write:  8,
-		Perm:   remoting.PermRead | remoting.PermWrite,
-	}); err != nil {
+	share.Read = 7
+	if err := topictest.Change(t.Context(), e.MQ, e.Topic, share); err != nil {
 		t.Fatal(err)
 	}
 

@@ -75,8 +75,16 @@ func (r *routingFixture) queuesAdded(t *testing.T) {
 	before := r.previews(t, r.replicas[0], "keepgrow", all)
 
 	start := time.Now()
-	r.create(t, "grow", servicetest.Queues+2)
-	r.create(t, "keepgrow", servicetest.Queues+2)
+	for _, topic := range []string{"grow", "keepgrow"} {
+		for i := range 2 {
+			r.change(t, topic, remoting.QueueData{
+				Broker: devstack.BrokerName(i),
+				Read:   servicetest.Queues + 2,
+				Write:  servicetest.Queues + 2,
+				Perm:   remoting.PermRead | remoting.PermWrite,
+			})
+		}
+	}
 	awaitNoticed(t, start, "queues added", func() error {
 		for _, s := range r.replicas {
 			if n := previewRoute(s, "grow", "k").Queues; n != 2*(servicetest.Queues+2) {

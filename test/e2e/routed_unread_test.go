@@ -24,7 +24,14 @@ func TestRoutedPastUnreadQueues(t *testing.T) {
 	t.Parallel()
 	const written, readable, each = 8, 4, 16
 	e := servicetest.NewEnv(t)
-	if err := e.MQ.Admin().CreateTopic(t.Context(), e.Topic, written); err != nil {
+
+	share := remoting.QueueData{
+		Broker: devstack.BrokerName(0),
+		Read:   written,
+		Write:  written,
+		Perm:   remoting.PermRead | remoting.PermWrite,
+	}
+	if err := topictest.Change(t.Context(), e.MQ, e.Topic, share); err != nil {
 		t.Fatal(err)
 	}
 
@@ -72,12 +79,7 @@ kinds:
 		t.Fatalf("%d messages wait for queues that are not read (%v), want at least %d", waited, err, each)
 	}
 
-	share := remoting.QueueData{
-		Broker: devstack.BrokerName(0),
-		Read:   readable,
-		Write:  written,
-		Perm:   remoting.PermRead | remoting.PermWrite,
-	}
+	share.Read = readable
 	if err := topictest.Change(t.Context(), e.MQ, e.Topic, share); err != nil {
 		t.Fatal(err)
 	}
