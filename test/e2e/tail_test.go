@@ -9,6 +9,7 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
+	"github.com/txsvc/txsvc/test/harness/topictest"
 )
 
 // TestTailWarnsInPlainWords: tail cannot read any queue of its topic for a while.
@@ -39,7 +40,7 @@ func TestTailWarnsInPlainWords(t *testing.T) {
 	permit := func(permission int) {
 		t.Helper()
 		share := remoting.QueueData{Broker: "broker-a", Read: servicetest.Queues, Write: servicetest.Queues, Perm: permission}
-		if err := e.MQ.Admin().ChangeTopic(t.Context(), e.Topic, share); err != nil {
+		if err := topictest.Change(t.Context(), e.MQ, e.Topic, share); err != nil {
 			t.Fatal(err)
 		}
 	}
