@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/util/pause"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
@@ -20,6 +21,15 @@ func (e *env) waiters() int {
 // wait has ended.
 func (e *env) awaitLongWait() {
 	e.T.Helper()
+	e.release()
+
+	// On a slow machine, the short wait can look as old as a long one. A call
+	// without topics starts no wait, and asks for another call while one runs.
+	await.True(e.T, time.Minute, "the end of the short wait", func() bool {
+		_, wait, err := e.releaser.ReleaseDue(e.T.Context(), nil)
+		return err == nil && wait == pause.Forever
+	})
+
 	await.True(e.T, time.Minute, "the long wait", func() bool {
 		e.release()
 		return e.Count(`pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'
