@@ -196,7 +196,7 @@ func TestFirstUseOfATopic(t *testing.T) {
 func TestQueueThatCameLater(t *testing.T) {
 	eachTransport(t, func(t *testing.T, f *fixture) {
 		f.end(f.sendHalf(f.message(0)), txn.DecisionRollback) // from now on, the library knows the route
-		f.createTopic(f.topic, topicQueues+2)
+		f.growTopic(f.reader, topicQueues+2)
 
 		m := f.message(topicQueues + 1)
 		f.end(f.sendHalf(m), txn.DecisionCommit)

@@ -26,7 +26,7 @@ func TestQueuesAreKeptFresh(t *testing.T) {
 	f := newFixture(t, stacktest.Shared(t).Nameservers, transportNative, nil)
 	f.assertQueues(f.topic, queuesOf(devstack.BrokerName(0), topicQueues))
 
-	f.createTopic(f.topic, topicQueues+1)
+	f.growTopic(f.reader, topicQueues+1)
 	await.Success(t, 20*time.Second, func() error {
 		if got, err := f.client.Queues(t.Context(), f.topic); len(got) != topicQueues+1 {
 			return fmt.Errorf("got %d queues, %w", len(got), err)

@@ -34,9 +34,7 @@ func TestQueues(t *testing.T) {
 		broker := devstack.BrokerName(0)
 		f.assertQueues(f.topic, queuesOf(broker, topicQueues))
 
-		if err := f.client.remote.Admin().CreateTopic(t.Context(), f.topic, 12); err != nil {
-			t.Fatal(err)
-		}
+		f.growTopic(f.client.remote, 12)
 		f.assertQueues(f.topic, queuesOf(broker, 12))
 
 		created := "adapter-" + f.client.NewUniqKey()

@@ -10,6 +10,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
+	"github.com/txsvc/txsvc/test/harness/topictest"
 )
 
 // TestEndAfterTheTopicChanged checks an assumption of package routing against
@@ -96,7 +97,23 @@ func (f *fixture) changeTopic(share *remoting.QueueData) {
 	}
 
 	share.Broker = devstack.BrokerName(0)
-	if err := f.reader.Admin().ChangeTopic(f.t.Context(), f.topic, *share); err != nil {
+	if err := topictest.Change(f.t.Context(), f.reader, f.topic, *share); err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+// growTopic gives the topic this number of queues, and returns when the client
+// mq has the new route.
+func (f *fixture) growTopic(mq *remoting.Client, queues int) {
+	f.t.Helper()
+
+	share := remoting.QueueData{
+		Broker: devstack.BrokerName(0),
+		Read:   queues,
+		Write:  queues,
+		Perm:   remoting.PermRead | remoting.PermWrite,
+	}
+	if err := topictest.Change(f.t.Context(), mq, f.topic, share); err != nil {
 		f.t.Fatal(err)
 	}
 }

@@ -132,9 +132,24 @@ func TestRoute(t *testing.T) {
 		t.Fatalf("got %+v, %v", route, err)
 	}
 
-	if err := other.Admin().CreateTopic(t.Context(), topic, 5); err != nil { // more queues than before
-		t.Fatal(err)
-	}
+	// A name server can miss a change, and a broker ignores a repeated one; see
+	// topictest.Change, which imports this package. So each try flips a bit that
+	// has no effect.
+	const permInherit = 1
+	more := QueueData{Broker: broker, Read: 5, Write: 5, Perm: PermRead | PermWrite}
+	await.Success(t, 30*time.Second, func() error {
+		if err := other.Admin().ChangeTopic(t.Context(), topic, more); err != nil {
+			return err
+		}
+		more.Perm ^= permInherit
+
+		route, err := other.RefreshRoute(t.Context(), topic)
+		if err == nil && !allHaveQueues(route, 5) {
+			err = fmt.Errorf("the name server lists %+v, want 5 queues", route)
+		}
+		return err
+	})
+
 	await.Success(t, 10*time.Second, func() error { // the first client notices the change without being asked
 		route, err := c.Route(t.Context(), topic)
 		if err == nil && route.Queues[0].Writable() != 5 {
