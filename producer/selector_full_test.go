@@ -3,14 +3,12 @@
 package producer_test
 
 import (
-	"context"
 	"fmt"
-	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/txsvc/txsvc/producer"
+	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -25,9 +23,7 @@ func TestJavaHashEqualsJava(t *testing.T) {
 		keys[i] = fmt.Sprintf("%s-%d", []string{"customer", "größe", "東京", "🚚", "polygenelubricants"}[i%5], i/5)
 	}
 
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
-	java := exec.CommandContext(ctx, "java", append([]string{
+	java := await.Command(t, "java", append([]string{
 		"-XX:TieredStopAtLevel=1", "-Dfile.encoding=UTF-8", "-Dsun.jnu.encoding=UTF-8", "-cp", stack.Classpath,
 		"../test/e2e/testdata/OrderProducer.java", strings.Join(stack.Nameservers, ";"), s.topic,
 	}, keys...)...)

@@ -42,10 +42,22 @@ func startStack(t *testing.T, o devstack.Options) *devstack.Stack {
 	return s
 }
 
+// contextWithTimeout returns a context that ends after d on the clock of package
+// await, because a JVM can need a minute to start on a busy machine.
 func contextWithTimeout(t *testing.T, d time.Duration) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), d)
-	t.Cleanup(cancel)
+	ctx, cancel := context.WithCancelCause(context.Background())
+	t.Cleanup(func() { cancel(nil) })
+
+	go func() {
+		cancel(await.Poll(d, func() error {
+			if ctx.Err() == nil {
+				return context.DeadlineExceeded
+			}
+			return nil
+		}))
+	}()
+
 	return ctx
 }
 

@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/txsvc/txsvc/test/harness/await"
 )
 
 // The guard uses SIGKILL if a child ignores all signals that it can ignore.
@@ -23,9 +25,6 @@ func TestGuardKillsAStubbornChild(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	select {
-	case <-p.Done():
-	case <-time.After(30 * time.Second):
-		t.Error("it lives")
-	}
+	// The guard counts 120 runs of sleep, and each starts late on a busy machine.
+	await.True(t, 30*time.Second, "the end of the child", func() bool { return p.PID() == 0 })
 }

@@ -175,7 +175,9 @@ func breakPostgres(t *testing.T, s *devstack.Stack) {
 			_, err := session.Exec(context.Background(), "select 1")
 			asked <- err
 		}()
-		if v, err := query[int](t, contextWithTimeout(t, 300*time.Millisecond), url, "select 1"); err == nil {
+		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+		defer cancel()
+		if v, err := query[int](t, ctx, url, "select 1"); err == nil {
 			t.Errorf("got %d from a paused PostgreSQL, want no answer", v)
 		}
 

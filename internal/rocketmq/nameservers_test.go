@@ -3,7 +3,6 @@
 package rocketmq
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -31,9 +30,11 @@ func TestNameserversKnowDifferentBrokers(t *testing.T) {
 
 	start := func(p *devstack.Process) {
 		t.Helper()
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		if err := p.Start(ctx); err != nil {
+		started := make(chan error, 1)
+		go func() { started <- p.Start(t.Context()) }()
+
+		await.True(t, time.Minute, "the start of a server", func() bool { return len(started) > 0 })
+		if err := <-started; err != nil {
 			t.Fatal(err)
 		}
 	}
