@@ -14,6 +14,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/producer"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/patient"
@@ -27,14 +28,29 @@ type shop struct {
 	*producer.Producer
 	t      *testing.T
 	config producer.Config
+	timing txn.Timing
 	reader *remoting.Client // belongs to another group, so it gets no check-backs
 	topic  string
 }
 
 func newShop(t *testing.T, nameservers []string, l producer.Listener) *shop {
 	t.Helper()
+	return newShopWithTiming(t, nameservers, l, patient.Timing())
+}
 
-	s := &shop{t: t, topic: "producer-" + remoting.UniqKey()}
+// patientCommits returns the timing for tests that expect Result.Visible. A commit
+// that misses WriteTimeout goes on in the background. Other tests keep that
+// timeout, because it is a part of the lease for which their deliveries wait.
+func patientCommits() txn.Timing {
+	timing := patient.Timing()
+	timing.WriteTimeout = patient.Timeout
+	return timing
+}
+
+func newShopWithTiming(t *testing.T, nameservers []string, l producer.Listener, timing txn.Timing) *shop {
+	t.Helper()
+
+	s := &shop{t: t, timing: timing, topic: "producer-" + remoting.UniqKey()}
 
 	var err error
 	s.reader, err = remoting.New(remoting.Config{
@@ -66,7 +82,7 @@ func newShop(t *testing.T, nameservers []string, l producer.Listener) *shop {
 // open returns another producer of the same group.
 func (s *shop) open() *producer.Producer {
 	s.t.Helper()
-	p, err := producer.NewWithTiming(s.config, patient.Timing())
+	p, err := producer.NewWithTiming(s.config, s.timing)
 	if err != nil {
 		s.t.Fatal(err)
 	}

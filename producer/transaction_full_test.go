@@ -118,7 +118,7 @@ func testRestart(t *testing.T, nameservers []string) {
 // does not ask the listener.
 func testSlowTransaction(t *testing.T, nameservers []string) {
 	l := &listener{check: func(*producer.Message) producer.State { return producer.Rollback }}
-	s := newShop(t, nameservers, l)
+	s := newShopWithTiming(t, nameservers, l, patientCommits())
 	l.execute = func(_ *producer.Message, arg any) producer.State {
 		if arg == nil {
 			return producer.Unknown

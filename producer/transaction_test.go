@@ -23,7 +23,7 @@ func TestTransaction(t *testing.T) {
 		received = m
 		return answerWithArg(m, arg)
 	}}
-	s := newShop(t, stacktest.Shared(t).Nameservers, l)
+	s := newShopWithTiming(t, stacktest.Shared(t).Nameservers, l, patientCommits())
 
 	sent := s.message("one")
 	r, err := s.SendInTransaction(t.Context(), sent, producer.Hash(), "customer-7", producer.Commit)
