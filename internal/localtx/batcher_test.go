@@ -120,7 +120,7 @@ func TestBatcher(t *testing.T) {
 // Each ordered transaction learns whether it is the head of its own line.
 func TestBatcherLines(t *testing.T) {
 	t.Parallel()
-	e := newBatching(t)
+	e := newBatching(t, unhurried())
 	pgtest.WantKind(t, e.Store.Run(t.Context(), ordered("counted", "b1", "b")), txn.OutcomeCommitted) // stays pending
 	outcomes := together(t, e, ordered("counted", "c1", "c"), positive("other", 1), ordered("counted", "b2", "b"),
 		ordered("counted", "a1", "a"))
