@@ -107,6 +107,7 @@ func TestProxyLosesReplies(t *testing.T) {
 		t.Errorf("got %q, want nothing", got)
 	}
 	await.True(t, 10*time.Second, "the request arrives", func() bool { return s.heard() == "one two" })
+	awaitLoss(t, p)
 
 	p.heal()
 	_ = conn.SetReadDeadline(time.Now().Add(5 * time.Second))
@@ -132,6 +133,7 @@ func TestProxyLosesRequests(t *testing.T) {
 	if got := say(t, conn, "two", moment); got != "" {
 		t.Errorf("got %q, want nothing", got)
 	}
+	awaitLoss(t, p)
 
 	conn.Close()
 	p.set(pass, pass)
@@ -142,6 +144,16 @@ func TestProxyLosesRequests(t *testing.T) {
 	if got := s.heard(); got != "one" {
 		t.Errorf("the server heard %q, want one", got)
 	}
+}
+
+// awaitLoss waits until the link has dropped bytes. It looks at its mode only
+// when it has read them, so an earlier repair would let them pass.
+func awaitLoss(t *testing.T, l *link) {
+	t.Helper()
+	await.True(t, 10*time.Second, "bytes are dropped", func() (lost bool) {
+		l.proxy.Each(func(c *pair) { lost = lost || c.hasLostBytes() })
+		return lost
+	})
 }
 
 func pairsOf(l *link) (n int) {
