@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/txsvc/txsvc/test/harness/await"
@@ -161,23 +162,35 @@ func pairsOf(l *link) (n int) {
 	return n
 }
 
+// The clock is fake, because a link that stalls reads bytes in a later mode, or
+// drops them for being late.
 func TestProxyIsSlowInOrder(t *testing.T) {
 	t.Parallel()
 
-	s, p, dial := newLinkedServer(t)
-	conn := dial()
-	say(t, conn, "one", 5*time.Second)
+	synctest.Test(t, func(t *testing.T) {
+		s, p := new(server), new(link)
+		conn, fromClient := net.Pipe()
+		toServer, accepted := net.Pipe()
+		c := &pair{link: p, client: fromClient, server: toServer}
 
-	p.set(slow, pass)
-	begin := time.Now()
-	say(t, conn, "two", moment)
-	p.set(pass, pass)
-	say(t, conn, "three", moment)
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		defer c.Cut()
+		wg.Go(c.Carry)
+		wg.Go(func() { s.serve(accepted) })
+		say(t, conn, "one", 5*time.Second)
 
-	await.True(t, 10*time.Second, "all arrives", func() bool { return s.heard() == "one two three" })
-	if took := time.Since(begin); took < slowDelay {
-		t.Errorf("it arrived after %s, want at least %s", took, slowDelay)
-	}
+		p.set(slow, pass)
+		begin := time.Now()
+		say(t, conn, "two", moment)
+		p.set(pass, pass)
+		say(t, conn, "three", moment)
+
+		await.True(t, 10*time.Second, "all arrives", func() bool { return s.heard() == "one two three" })
+		if took := time.Since(begin); took < slowDelay {
+			t.Errorf("it arrived after %s, want at least %s", took, slowDelay)
+		}
+	})
 }
 
 func TestProxyRefuses(t *testing.T) {
