@@ -17,6 +17,11 @@ import (
 func shortGrace() txn.Timing {
 	timing := txn.DefaultTiming()
 	timing.HangGrace = 300 * time.Millisecond
+
+	// The answer "unknown" waits for neither of these.
+	timing.ConnectTimeout = pgtest.Patience
+	timing.StatementTimeout = pgtest.Patience
+
 	return timing
 }
 
@@ -69,6 +74,14 @@ func TestCommitArrivesAfterTheFence(t *testing.T) {
 			pgtest.WantKind(t, b.run(a, pgtest.Hold), txn.OutcomeUnknown)
 
 			b.proxy.Heal()
+
+			// Decide needs a confirmation, and a new connection for it may take
+			// longer than ConfirmTimeout.
+			await.Success(t, pgtest.Patience, func() error {
+				_, err := b.Store.DB.AwaitDurable(t.Context())
+				return err
+			})
+
 			resolution, _ := b.Decide(a)
 			pgtest.WantResolution(t, resolution, txn.ResolutionRollback)
 
