@@ -250,8 +250,7 @@ func TestColumnChangesType(t *testing.T) {
 		e.OpenConnections(sessions)
 		release := e.Lock(`LOCK TABLE ord IN EXCLUSIVE MODE`)
 		for i := range outcomes {
-			outcomes[i] = e.RunInBackground(pgtest.Attempt("order", fmt.Sprintf("tx-%d-%d", change, i), `{}`,
-				10*time.Second))
+			outcomes[i] = e.RunInBackground(pgtest.Attempt("order", fmt.Sprintf("tx-%d-%d", change, i), `{}`))
 		}
 		e.AwaitWaiters(sessions)
 		release()
