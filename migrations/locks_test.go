@@ -26,9 +26,7 @@ const waitTimeout = 60 * time.Second
 func TestUpBesideAReader(t *testing.T) {
 	t.Parallel()
 	url := stacktest.NewDatabase(t)
-	if err := migrations.UpTo(t.Context(), url, migrations.Core, 1); err != nil {
-		t.Fatal(err)
-	}
+	upToFirst(t, url)
 
 	reader := connect(t, url)
 	exec := func(sql string) {
@@ -74,9 +72,7 @@ func TestUpBesideAReader(t *testing.T) {
 func TestUpGivesUp(t *testing.T) {
 	t.Parallel()
 	url := stacktest.NewDatabase(t)
-	if err := migrations.UpTo(t.Context(), url, migrations.Core, 1); err != nil {
-		t.Fatal(err)
-	}
+	upToFirst(t, url)
 
 	exec := func(conn *pgx.Conn, statements ...string) {
 		t.Helper()
@@ -170,6 +166,18 @@ func TestMigrationsAreMadeBesideWriters(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+// upToFirst applies the first migration, and waits until its session has given up
+// the migration lock. Otherwise the next migration's first notice could be about
+// that lock.
+func upToFirst(t *testing.T, url string) {
+	t.Helper()
+	if err := migrations.UpTo(t.Context(), url, migrations.Core, 1); err != nil {
+		t.Fatal(err)
+	}
+
+	execSQL(t, url, `SELECT pg_advisory_xact_lock(7819001)`)
 }
 
 // startWriters writes rows that fit version 1 of the schema, from four
