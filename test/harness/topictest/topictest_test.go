@@ -8,6 +8,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/test/harness/patient"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
@@ -16,7 +17,12 @@ func TestMain(m *testing.M) { stacktest.With(m).Run() }
 // The broker has the wanted queues already, and only the name server is wrong.
 func TestChangeCorrectsTheNameserver(t *testing.T) {
 	stack := stacktest.Private(t, devstack.Options{})
-	mq, err := remoting.New(remoting.Config{Nameservers: stack.Nameservers(), Group: "admin"})
+	mq, err := remoting.New(remoting.Config{
+		Nameservers:  stack.Nameservers(),
+		Group:        "admin",
+		DialTimeout:  patient.Timeout,
+		ReplyTimeout: patient.Timeout, // a broker that has just started answers slowly on a busy machine
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
