@@ -5,6 +5,7 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -56,6 +57,26 @@ func (d participantDB) balance(t *testing.T) (n int) {
 		t.Fatal(err)
 	}
 	return n
+}
+
+// hasLockWaiter returns an error unless a session waits for a lock.
+func (d participantDB) hasLockWaiter(ctx context.Context) error {
+	query := `show status like 'Innodb_row_lock_current_waits'`
+	if d.numbered {
+		query = `SELECT 'waits', count(*) FROM pg_stat_activity
+			WHERE datname = current_database() AND wait_event_type = 'Lock'`
+	}
+
+	var name string
+	var waits int
+	if err := d.QueryRowContext(ctx, query).Scan(&name, &waits); err != nil {
+		return err
+	}
+	if waits == 0 {
+		return errors.New("no session waits for a lock")
+	}
+
+	return nil
 }
 
 func newPostgres(t *testing.T) participantDB {
@@ -204,6 +225,11 @@ func runParticipant(t *testing.T, language string, command []string, db particip
 	e := servicetest.NewEnv(t)
 	address := servicetest.FreeAddress(t)
 	_, port, _ := net.SplitHostPort(address)
+
+	checks := &frontProxy{onPath: make(map[string]func())}
+	checkServer := httptest.NewServer(checks.handler("http://" + address))
+	defer checkServer.Close()
+
 	e.Config = e.WriteConfig(fmt.Sprintf(`
 topics: {%[1]s: {selector: {type: hash}}}
 kinds:
@@ -211,12 +237,12 @@ kinds:
     topic: %[1]s
     local:
       external:
-        check_url: http://%[2]s/check
+        check_url: %[2]s/check
         secret: {env: WEBHOOK_SECRET}
         expires_after: 1h
         check_after: 1s
         check_every: 1s
-`, e.Topic, address))
+`, e.Topic, checkServer.URL))
 	s := e.Start("WEBHOOK_SECRET="+servicetest.WebhookSecret, "TXSVC_CHECK_URL_ALLOW=127.0.0.1").Ready()
 
 	b := &frontProxy{onPath: make(map[string]func()), onAnswer: make(map[string]func())}
@@ -368,6 +394,16 @@ kinds:
 	if err != nil {
 		t.Fatal(err)
 	}
+
+	// Hold the question until that transaction has begun, which may take longer
+	// than the grace.
+	checks.mu.Lock()
+	checks.onPath["/check"] = sync.OnceFunc(func() {
+		if err := await.Poll(time.Minute, func() error { return db.hasLockWaiter(t.Context()) }); err != nil {
+			t.Error(err)
+		}
+	})
+	checks.mu.Unlock()
 
 	slow := make(chan string, 1)
 	go func() {
