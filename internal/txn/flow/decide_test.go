@@ -47,7 +47,11 @@ func wantConflict(t *testing.T, a txn.DecisionAnswer, state txn.State) {
 	}
 }
 
-func TestPreparedThenCommitted(t *testing.T) {
+// The clock is fake, because after Timing.LookupAfter a repeated request gets its
+// answer before its half message is rolled back.
+func TestPreparedThenCommitted(t *testing.T) { synctest.Test(t, testPreparedThenCommitted) }
+
+func testPreparedThenCommitted(t *testing.T) {
 	w := newWorld(t)
 	w.prepared("external", "tx")
 	w.wantNotes("half key-1", "reached half-sent", "reached prepared")
