@@ -15,6 +15,7 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/patient"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
+	"github.com/txsvc/txsvc/test/harness/topictest"
 )
 
 // twoBrokers is a topic on two brokers, and a client that sends to it.
@@ -198,7 +199,7 @@ func testReadToTheEnds(t *testing.T, b *twoBrokers) {
 	sending.Wait()
 
 	change := func(q remoting.QueueData) {
-		if err := b.mq.Admin().ChangeTopic(t.Context(), b.topic, q); err != nil {
+		if err := topictest.Change(t.Context(), b.mq, b.topic, q); err != nil {
 			t.Fatal(err)
 		}
 	}
