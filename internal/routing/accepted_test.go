@@ -180,6 +180,14 @@ func TestAcceptanceIsTakenOver(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	if _, n, err := r.route(t.Context(), d, txn.SelectorInput{ShardKey: "k"}); err != nil || n != 1 {
+		t.Fatalf("got %d queues, %v, want the accepted one", n, err)
+	}
+
+	// The outage comes first, because a poll that is under way could still read
+	// the next list.
+	store.down.Store(true)
+
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- r.Run(ctx) }()
@@ -190,11 +198,6 @@ func TestAcceptanceIsTakenOver(t *testing.T) {
 		}
 	}()
 
-	if _, n, err := r.route(t.Context(), d, txn.SelectorInput{ShardKey: "k"}); err != nil || n != 1 {
-		t.Fatalf("got %d queues, %v, want the accepted one", n, err)
-	}
-
-	store.down.Store(true)
 	if _, err := realStore.Accept(t.Context(), "orders", list("a", 0, 1), "", 1, time.Millisecond); err != nil {
 		t.Fatal(err)
 	}
