@@ -50,15 +50,23 @@ func (p *Producer) endBesideVisible(ctx context.Context, m txn.Message, half txn
 
 	sentAt, err := p.mq.CommittedHalves(ctx, m)
 	switch {
-	case err != nil || len(sentAt) == 0:
+	case err != nil: // a rollback could lose somebody's message, so the broker has to ask again
+	case len(sentAt) == 0:
 		p.rollBackAsked(ctx, m, half)
 	case slices.ContainsFunc(sentAt, half.StoredAt.Equal):
 		p.rollBack(ctx, half)
 	default:
-		if err := p.mq.End(ctx, half, txn.DecisionCommit, time.Now().Add(p.timing.WriteTimeout)); err != nil {
-			p.log.WarnContext(ctx, "failed to commit a message that was passed on; the broker asks again",
-				"message_id", half.UniqKey, "topic", m.Topic, "advice", txn.PassedOnAdvice, "error", err)
-		}
+		p.commitPassedOn(ctx, m, half)
+	}
+}
+
+func (p *Producer) commitPassedOn(ctx context.Context, m txn.Message, half txn.Half) {
+	_, err := p.passedOn.Commit(m, half, p.timing.Lease(), func() error {
+		return p.mq.End(ctx, half, txn.DecisionCommit, time.Now().Add(p.timing.WriteTimeout))
+	})
+	if err != nil {
+		p.log.WarnContext(ctx, "failed to commit a message that was passed on; the broker asks again",
+			"message_id", half.UniqKey, "topic", m.Topic, "advice", txn.PassedOnAdvice, "error", err)
 	}
 }
 

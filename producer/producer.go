@@ -50,6 +50,7 @@ type Producer struct {
 	topics     atomic.Pointer[map[string]*topic] // replaced, never changed
 	running    sync.Map                          // message ids of the transactions that this producer is working on
 	deliveries *deliveries
+	passedOn   txn.PassedOnClaims
 
 	mu     sync.Mutex
 	closed bool

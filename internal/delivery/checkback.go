@@ -27,6 +27,7 @@ type checkbacks struct {
 	lastForeign      atomic.Int64 // when a broker last asked about another service's half message, in Unix nanoseconds
 	foreignWarnings  rate.Sometimes
 	passedOnWarnings rate.Sometimes
+	passedOnClaims   txn.PassedOnClaims
 }
 
 // answer answers one check-back; see Service.Checkback.

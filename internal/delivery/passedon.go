@@ -51,7 +51,13 @@ func (cb *checkbacks) letThrough(ctx context.Context, m txn.Message, h txn.Half)
 		}
 	}
 
-	if err := cb.broker.End(ctx, h, txn.DecisionCommit, time.Now().Add(cb.timing.WriteTimeout)); err != nil {
+	called, err := cb.passedOnClaims.Commit(m, h, cb.timing.Lease(), func() error {
+		return cb.broker.End(ctx, h, txn.DecisionCommit, time.Now().Add(cb.timing.WriteTimeout))
+	})
+	if !called {
+		return
+	}
+	if err != nil {
 		cb.log.WarnContext(ctx, "failed to commit a message that was passed on; the broker will retry",
 			"id", m.TxID, "topic", m.Topic, "advice", txn.PassedOnAdvice, "error", err)
 		return

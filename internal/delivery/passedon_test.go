@@ -67,6 +67,19 @@ func TestPassedOn(t *testing.T) {
 	}
 }
 
+// The second check-back comes before the index shows the first one's commit.
+func TestPassedOnIsCommittedOnce(t *testing.T) {
+	w := &world{}
+	s := setup(w)
+	half := txn.Half{UniqKey: "half", Broker: "a", FromCheck: true, Consumed: true}
+
+	for _, topic := range []string{"invoices", "invoices", "parcels"} {
+		half.CommitLogOffset++
+		s.Checkback(t.Context(), txn.Message{TxID: "1", Topic: topic}, half)
+	}
+	w.Want(t, "commit half", "commit half")
+}
+
 // Without a row, the service cannot tell a resent message from an orphan.
 func TestPassedOnWithoutProofWarns(t *testing.T) {
 	for delay, want := range map[time.Duration]bool{time.Millisecond: false, time.Minute: true} {

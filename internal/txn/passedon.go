@@ -2,6 +2,7 @@ package txn
 
 import (
 	"strconv"
+	"sync"
 	"time"
 )
 
@@ -36,4 +37,35 @@ func (h *Half) MayBePassedOn() bool {
 
 	delay := time.Duration((h.StoredAt.UnixMilli()-madeAt)%zoneStep.Milliseconds()) * time.Millisecond
 	return delay > maxSendDelay && delay < zoneStep-maxSendDelay
+}
+
+// PassedOnClaims keeps a process from committing a passed-on message twice.
+// Check-backs can overlap, and the broker's index shows a commit only after a
+// delay. The zero value is ready, and it is safe for concurrent use.
+type PassedOnClaims struct{ held sync.Map }
+
+// passedOnKey identifies a half message. Its offsets cannot, because the broker
+// stores it again for each check-back.
+type passedOnKey struct {
+	uniqKey  string
+	topic    string
+	queue    Queue
+	storedAt int64
+}
+
+// Commit calls commit, unless another call for the same half message is running
+// or has succeeded within the lease. It reports whether it has called commit.
+func (c *PassedOnClaims) Commit(m Message, h Half, lease time.Duration, commit func() error) (called bool, err error) {
+	key := passedOnKey{uniqKey: h.UniqKey, topic: m.Topic, queue: m.Queue, storedAt: h.StoredAt.UnixMilli()}
+	if _, isHeld := c.held.LoadOrStore(key, nil); isHeld {
+		return false, nil
+	}
+
+	if err := commit(); err != nil {
+		c.held.Delete(key) // the broker asks only a few times, and a copy is better than a loss
+		return true, err
+	}
+
+	time.AfterFunc(lease, func() { c.held.Delete(key) })
+	return true, nil
 }

@@ -1,8 +1,10 @@
 package txn
 
 import (
+	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -23,4 +25,28 @@ func TestMayBePassedOn(t *testing.T) {
 			t.Errorf("sent after %s: got %t, want %t", delay, got, want)
 		}
 	}
+}
+
+func TestPassedOnClaims(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var claims PassedOnClaims
+		wantCalled := func(when string, want bool, commit func() error) {
+			t.Helper()
+			if got, _ := claims.Commit(Message{}, Half{}, time.Minute, commit); got != want {
+				t.Errorf("%s: got a call: %t, want %t", when, got, want)
+			}
+		}
+		succeed := func() error { return nil }
+
+		wantCalled("at first", true, func() error {
+			wantCalled("during a commit", false, succeed)
+			return errors.New("no answer")
+		})
+		wantCalled("after a failure", true, succeed)
+		wantCalled("after a success", false, succeed)
+
+		<-time.After(time.Minute)
+		synctest.Wait()
+		wantCalled("after the lease", true, succeed)
+	})
 }
