@@ -72,6 +72,7 @@ type Timing struct {
 	LeaseUpdateTimeout  time.Duration // for a request to extend or release a lease
 	FenceTimeout        time.Duration // how long a fence waits for a running local transaction with the same id
 	ConfirmWriteTimeout time.Duration // for one write that asks standbys for a confirmation
+	CountsTimeout       time.Duration // for a connection to write the console's counts, and again for the write
 	PingAfter           time.Duration // idle time after which a connection is tested before use
 	PingTimeout         time.Duration
 	IdleInTransaction   time.Duration // how long an open transaction may be idle
@@ -203,6 +204,7 @@ func DefaultTiming() Timing {
 		LeaseUpdateTimeout:  2 * time.Second, // a lease that is not released ends by itself
 		FenceTimeout:        time.Second,
 		ConfirmWriteTimeout: statement,
+		CountsTimeout:       time.Second,     // the write takes a connection from requests, and delays a stop
 		PingAfter:           5 * time.Second, // a connection may have been cut without notice
 		PingTimeout:         time.Second,
 		IdleInTransaction:   MaxLocalTimeout,

@@ -23,7 +23,6 @@ import (
 const (
 	retention     = 25 * time.Hour
 	writeInterval = 2 * time.Second
-	writeTimeout  = time.Second // short, because the write takes a connection from requests, and delays a stop
 	pruneInterval = 10 * time.Minute
 	// sameCommitTolerance is the difference up to which two measured times mean
 	// the same commit. A measurement includes the wait for its answer.
@@ -172,7 +171,9 @@ func (c *Counts) batch(backlog *tally.Backlog, shouldPrune bool, now time.Time) 
 // send runs the batch. hadNoEffect means that it has failed, and certainly had
 // no effect.
 func (c *Counts) send(ctx context.Context, batch *pgx.Batch) (hadNoEffect bool, err error) {
-	acquiring, cancel := context.WithTimeout(ctx, writeTimeout)
+	timeout := c.db.Timing().CountsTimeout
+
+	acquiring, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	conn, err := c.db.Pool().Acquire(acquiring)
 	if err != nil {
@@ -180,7 +181,7 @@ func (c *Counts) send(ctx context.Context, batch *pgx.Batch) (hadNoEffect bool, 
 	}
 	defer conn.Release()
 
-	sending, cancel := context.WithTimeout(ctx, writeTimeout)
+	sending, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if err = conn.SendBatch(sending, batch).Close(); err == nil {
 		return false, nil
