@@ -16,6 +16,7 @@ import (
 	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/manual"
+	"github.com/txsvc/txsvc/test/harness/patient"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
 
@@ -61,6 +62,7 @@ func serveKey(e *servicetest.Env) (s *servicetest.Service, key string) {
 func startDev(t *testing.T, path, dir string, args ...string) (address, output string) {
 	t.Helper()
 	cmd := exec.Command(path, append([]string{"dev", "--dir", dir, "--listen", "127.0.0.1:0"}, args...)...)
+	cmd.Env = append(cmd.Environ(), servicetest.TimingVariable(patient.Timing()))
 	stdout, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)

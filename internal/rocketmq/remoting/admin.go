@@ -21,9 +21,9 @@ func (c *Client) Admin() Admin { return Admin{c} }
 // servers again.
 const topicPollInterval = 20 * time.Millisecond
 
-// CreateTopic creates or changes a topic, with this number of queues on every
-// master. It waits until the name servers know the new route, or until ctx
-// ends.
+// CreateTopic creates a topic with this number of queues on every master. It
+// waits until the name servers know the route, or until ctx ends. Do not resize
+// a topic with it, because a name server can miss a change (rocketmq#10438).
 func (a Admin) CreateTopic(ctx context.Context, topic string, queues int) error {
 	masters, err := a.Masters(ctx)
 	if err != nil {

@@ -52,7 +52,7 @@ func (e *Env) Start(extra ...string) *Service {
 		"TXSVC_CONFIG="+e.Config,
 		"TXSVC_ROCKETMQ_TRANSPORT="+e.Transport,
 		"GORACE=halt_on_error=1",
-		"TXSVC_TEST_TIMING="+encodeTiming(e.Timing))
+		TimingVariable(e.Timing))
 	s.Cmd.Env = append(s.Cmd.Env, extra...)
 	s.Cmd.Stderr = s.Log
 

@@ -37,13 +37,14 @@ func (e *Env) ShortenLease() {
 	e.Timing = patient.WithLease(e.Timing, 1500*time.Millisecond, 800*time.Millisecond)
 }
 
-// encodeTiming returns the durations that are set, as TXSVC_TEST_TIMING has them.
-func encodeTiming(timing txn.Timing) string {
+// TimingVariable returns the environment variable that gives the program those
+// durations that are set.
+func TimingVariable(timing txn.Timing) string {
 	var changes []string
 	for field, value := range reflect.ValueOf(timing).Fields() {
 		if d, ok := value.Interface().(time.Duration); ok && d > 0 {
 			changes = append(changes, fmt.Sprint(field.Name, "=", d))
 		}
 	}
-	return strings.Join(changes, ",")
+	return "TXSVC_TEST_TIMING=" + strings.Join(changes, ",")
 }

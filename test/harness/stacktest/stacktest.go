@@ -61,6 +61,9 @@ var (
 		// RocketMQ's 0.2 s are too short when several tests run at once, and
 		// clients give up after 3 s.
 		"waitTimeMillsInSendQueue": "2500",
+		// A thread that stalls for 1 s while it appends to the log would make the
+		// broker refuse the messages of all tests.
+		"osPageCacheBusyTimeOutMills": "60000",
 
 		// Turn off the timer store, and most of the support for pop consumers.
 		// Brokers then start with half the CPU time, and need a quarter less

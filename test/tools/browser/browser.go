@@ -26,6 +26,7 @@ func Start(t *testing.T) context.Context {
 	// to it after the browser has ended. chromedp ends them before it removes a
 	// directory of its own.
 	options := slices.Clone(chromedp.DefaultExecAllocatorOptions[:])
+	options = append(options, chromedp.WSURLReadTimeout(timeout)) // a start on a busy machine can exceed the default
 	if os.Getuid() == 0 {
 		options = append(options, chromedp.NoSandbox)
 	}
