@@ -63,7 +63,8 @@ type second struct {
 	PostgresCPU  int64    `json:"postgres_cpu_ms"`
 	BrokerCPU    int64    `json:"broker_cpu_ms"`
 	ClientsCPU   int64    `json:"clients_cpu_ms"`
-	PeakMiB      int      `json:"peak_mib"` // resident memory of the largest replica
+	Buffers      int64    `json:"buffers,omitempty"` // that PostgreSQL has read; only in a snapshot's cell
+	PeakMiB      int      `json:"peak_mib"`          // resident memory of the largest replica
 }
 
 // refusals counts requests that were not answered as committed, by their cause.

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -81,7 +82,7 @@ func (d *deployment) measureCell(ctx context.Context, i incident) (cell, error) 
 		}
 	}
 
-	s, err := d.newSampler(ctx)
+	s, err := d.newSampler(ctx, i.isSnapshot)
 	if err != nil {
 		return c, err
 	}
@@ -119,7 +120,11 @@ func (d *deployment) observe(ctx context.Context, i incident, s *sampler, c *cel
 		}
 	}
 
-	for range leadSeconds {
+	lead := leadSeconds
+	if i.isSnapshot {
+		lead = secondsPerMinute
+	}
+	for range lead {
 		record(phaseBefore)
 	}
 
@@ -145,5 +150,5 @@ func (d *deployment) observe(ctx context.Context, i incident, s *sampler, c *cel
 	for ctx.Err() == nil && !c.isDecided(o.watch) {
 		record(phaseAfter)
 	}
-	return ctx.Err()
+	return errors.Join(ctx.Err(), s.buffersErr)
 }

@@ -151,8 +151,10 @@ func (c *cell) summary() string {
 	fmt.Fprintf(&text, "  refused %.2f %%; before: %s; during: %s; after: %s\n",
 		100*sum.refusedShare, sum.refused[phaseBefore], sum.refused[phaseDuring], sum.refused[phaseAfter])
 	if c.IsSnapshot {
-		fmt.Fprintf(&text, "  µs of PostgreSQL's CPU per message, by minute: %.0f; last to first: %.2f\n",
-			c.costsByMinute(), c.costGrowth())
+		fmt.Fprintf(&text, "  µs of PostgreSQL's CPU per message, before and by minute: %.0f; last to before: %.2f\n",
+			c.costsByMinute(cpuMicroseconds), c.costGrowth(cpuMicroseconds))
+		fmt.Fprintf(&text, "  buffers per message, before and by minute: %.0f; last to before: %.2f\n",
+			c.costsByMinute(buffersRead), c.costGrowth(buffersRead))
 	}
 	if !c.IsSnapshot {
 		fmt.Fprintf(&text, "  the consumer group missed %d, and got %d repeats\n", c.Defects.Missed, c.Repeats)

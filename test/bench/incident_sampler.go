@@ -6,6 +6,8 @@ import (
 	"os"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/txsvc/txsvc/internal/util/pause"
 	"github.com/txsvc/txsvc/test/bench/load"
 	"github.com/txsvc/txsvc/test/bench/usage"
@@ -23,9 +25,13 @@ type sampler struct {
 	expected   int                   // messages that the topic would have without a backlog
 	visible    int                   // messages in the topic when the broker last answered
 	cpu        map[int]time.Duration // by process id, at the last sample
+
+	db         *pgx.Conn // for reading the buffers; nil if they are not counted
+	buffers    int64     // at the last sample
+	buffersErr error     // spoils the cell
 }
 
-func (d *deployment) newSampler(ctx context.Context) (*sampler, error) {
+func (d *deployment) newSampler(ctx context.Context, countsBuffers bool) (*sampler, error) {
 	visible, err := d.topic.count(ctx)
 	if err != nil {
 		return nil, err
@@ -40,7 +46,15 @@ func (d *deployment) newSampler(ctx context.Context) (*sampler, error) {
 	}
 
 	s := &sampler{deployment: d, began: time.Now(), expected: visible, visible: visible, cpu: map[int]time.Duration{}}
+	if countsBuffers {
+		if s.db, err = pgx.Connect(ctx, d.databaseURL); err != nil {
+			return nil, fmt.Errorf("connecting to the database: %w", err)
+		}
+		d.onClose(func() { _ = s.db.Close(ctx) })
+	}
+
 	s.readUsage(new(second))
+	s.newBuffers(ctx)
 	return s, nil
 }
 
@@ -60,6 +74,7 @@ func (s *sampler) next(ctx context.Context) second {
 		P99:      milliseconds(window.Quantile(0.99)),
 	}
 	s.readUsage(&sample)
+	sample.Buffers = s.newBuffers(ctx)
 
 	ctx, cancel := context.WithTimeout(ctx, countTimeout)
 	defer cancel()
@@ -100,4 +115,21 @@ func (s *sampler) newCPUTime(read func(pid int) (time.Duration, error), pid int)
 	used := total - s.cpu[pid]
 	s.cpu[pid] = total
 	return used.Milliseconds()
+}
+
+// newBuffers returns the buffers that PostgreSQL has read since the last sample.
+func (s *sampler) newBuffers(ctx context.Context) int64 {
+	if s.db == nil {
+		return 0
+	}
+
+	total, err := readBuffers(ctx, s.db)
+	if err != nil {
+		s.buffersErr = err
+		return 0
+	}
+
+	read := total - s.buffers
+	s.buffers = total
+	return read
 }

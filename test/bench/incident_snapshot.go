@@ -13,9 +13,11 @@ import (
 	"github.com/txsvc/txsvc/test/harness/rig"
 )
 
-// maxCostGrowth limits PostgreSQL's CPU time for a message in the last minute of
-// a snapshot, relative to the first minute.
+// maxCostGrowth limits PostgreSQL's CPU time and buffers for a message in the last
+// minute of a snapshot, relative to the minute before the snapshot.
 const maxCostGrowth = 1.5
+
+const secondsPerMinute = 60
 
 // snapshotIncidents keep vacuum from removing dead rows.
 var snapshotIncidents = []incident{
@@ -106,29 +108,51 @@ func (d *deployment) holdSnapshot(ctx context.Context) error {
 	return err
 }
 
-// costsByMinute returns PostgreSQL's CPU time for a message, in µs, in each whole
-// minute of the incident.
-func (c *cell) costsByMinute() (costs []float64) {
-	const secondsPerMinute = 60
+// readBuffers returns the buffers that all sessions of the database have read.
+// A session reports them once per second.
+func readBuffers(ctx context.Context, db *pgx.Conn) (buffers int64, err error) {
+	const query = `SELECT blks_hit + blks_read FROM pg_stat_database WHERE datname = current_database()`
+	if err := db.QueryRow(ctx, query).Scan(&buffers); err != nil {
+		return 0, fmt.Errorf("reading the database's buffers: %w", err)
+	}
+	return buffers, nil
+}
 
-	during := slices.DeleteFunc(slices.Clone(c.Series), func(s second) bool { return s.Phase != phaseDuring })
-	for minute := range slices.Chunk(during[:len(during)-len(during)%secondsPerMinute], secondsPerMinute) {
-		var cpu, accepted float64
-		for _, s := range minute {
-			cpu += float64(s.PostgresCPU)
-			accepted += float64(s.Accepted)
+// resource returns how much of something PostgreSQL has used in a second.
+type resource func(second) int64
+
+func cpuMicroseconds(s second) int64 { return 1000 * s.PostgresCPU }
+func buffersRead(s second) int64     { return s.Buffers }
+
+// costsByMinute returns the cost of a message before the snapshot, and then in each
+// whole minute of the snapshot.
+func (c *cell) costsByMinute(used resource) []float64 {
+	inPhase := func(p phase) []second {
+		return slices.DeleteFunc(slices.Clone(c.Series), func(s second) bool { return s.Phase != p })
+	}
+
+	costs := []float64{costPerMessage(inPhase(phaseBefore), used)}
+	for minute := range slices.Chunk(inPhase(phaseDuring), secondsPerMinute) {
+		if len(minute) == secondsPerMinute {
+			costs = append(costs, costPerMessage(minute, used))
 		}
-		costs = append(costs, 1000*cpu/max(accepted, 1))
 	}
 
 	return costs
 }
 
-// costGrowth compares the last minute with the first. It is 1 for a shorter incident.
-func (c *cell) costGrowth() float64 {
-	costs := c.costsByMinute()
-	if len(costs) == 0 {
-		return 1
+func costPerMessage(seconds []second, used resource) float64 {
+	var sum, accepted int64
+	for _, s := range seconds {
+		sum += used(s)
+		accepted += int64(s.Accepted)
 	}
+	return float64(sum) / float64(max(accepted, 1))
+}
+
+// costGrowth compares the snapshot's last minute with the time before the snapshot.
+// It is 1 for a shorter incident.
+func (c *cell) costGrowth(used resource) float64 {
+	costs := c.costsByMinute(used)
 	return costs[len(costs)-1] / costs[0]
 }
