@@ -233,7 +233,7 @@ func (s *Service) attempt(ctx context.Context, r *submission) (*txn.Transaction,
 	// Local: the row is written with the business change, or neither is.
 	ran = true
 	outcome := s.run(ctx, a)
-	r.check.afterRun()
+	r.check.afterRun(outcome)
 	s.metrics.Tracer.Step(ctx, &a.Message, "local transaction", storedAt, outcome.Err)
 	ranAt := metrics.Observe(r.metrics.Local, storedAt)
 

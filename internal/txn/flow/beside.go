@@ -53,7 +53,7 @@ func (s *Service) attemptBesideLookup(ctx context.Context, r *submission) (*txn.
 // that keeps the attempt from committing. It starts the lookup when the attempt
 // is overdue.
 func (s *Service) awaitEither(ctx context.Context, r *submission, attempt *runningAttempt) (isRepeat bool) {
-	overdue := time.NewTimer(s.config.Timing.LookupAfter)
+	overdue := time.NewTimer(s.overdueAfter(r))
 	defer overdue.Stop()
 
 	check := r.check
@@ -77,6 +77,20 @@ func (s *Service) awaitEither(ctx context.Context, r *submission, attempt *runni
 			return false
 		}
 	}
+}
+
+// Under load, an attempt is overdue after this multiple of the usual time, but no
+// later than after this multiple of Timing.LookupAfter.
+const (
+	overdueFactor    = 4
+	maxOverdueFactor = 10
+)
+
+// overdueAfter returns how long the attempt may take before its id is looked up. In
+// a busy database all attempts are slow, and their lookups would add to its load.
+func (s *Service) overdueAfter(r *submission) time.Duration {
+	shortest := s.config.Timing.LookupAfter
+	return min(max(shortest, overdueFactor*r.pass.UsualTime()), maxOverdueFactor*shortest)
 }
 
 // isFailure reports whether err ends a request without telling what its id has.
@@ -131,6 +145,7 @@ var errSuperfluous = errors.New("the lookup of the id answers the request")
 type idCheck struct {
 	rowTime       atomic.Pointer[time.Time] // the attempt's CreatedAt, once the attempt may write its row
 	storeAnswered atomic.Bool               // the local transaction has ended
+	wroteRow      atomic.Bool               // it has committed
 
 	started atomic.Bool
 	done    chan struct{} // closed when the lookup has set the fields below
@@ -189,8 +204,15 @@ func (c *idCheck) beforeRun(a *txn.Attempt) error {
 
 // afterRun notes that the store has checked the id, so a slow END_TRANSACTION
 // causes no lookup. c may be nil.
-func (c *idCheck) afterRun() {
-	if c != nil {
-		c.storeAnswered.Store(true)
+func (c *idCheck) afterRun(outcome txn.Outcome) {
+	if c == nil {
+		return
 	}
+
+	c.wroteRow.Store(outcome.Kind == txn.OutcomeCommitted || outcome.Kind == txn.OutcomePrepared)
+	c.storeAnswered.Store(true)
 }
+
+// hasOwnRow reports whether the attempt has committed its row, so that a lookup
+// could only find that row. c may be nil.
+func (c *idCheck) hasOwnRow() bool { return c != nil && c.wroteRow.Load() }

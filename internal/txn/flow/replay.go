@@ -56,6 +56,9 @@ func (s *Service) findEarlier(ctx context.Context, r *submission) (*txn.Transact
 	if s.deliveries.Find(r.ID) == nil && s.lookups.isNew(ctx, s.store, r.ID, s.gate.Working()) {
 		return nil, nil
 	}
+	if r.check.hasOwnRow() { // committed while the shared query waited
+		return nil, nil
+	}
 
 	var settleTimeout <-chan time.Time
 	for {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -194,6 +195,74 @@ func TestWaveOfRepeats(t *testing.T) {
 		}
 		if lookups != 8 {
 			t.Errorf("got %d lookups of new ids, want 8", lookups)
+		}
+	})
+}
+
+// A database that is slow for all requests gets no lookups on top, and a repeat
+// still passes a lock within half a second.
+func TestSlowDatabaseGetsNoLookups(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.beforeCheck = func() error { time.Sleep(200 * time.Millisecond); return nil }
+		for n := range 20 { // the gate learns the usual time
+			w.mustSubmit("plain", fmt.Sprint("old-", n))
+		}
+
+		var lookups atomic.Int32
+		w.find = func(context.Context, string) (*txn.Transaction, error) {
+			lookups.Add(1)
+			return nil, txn.ErrNotFound
+		}
+		for n := range 20 {
+			w.mustSubmit("plain", fmt.Sprint("new-", n))
+		}
+		if got := lookups.Load(); got != 0 {
+			t.Errorf("got %d lookups, want 0", got)
+		}
+
+		w.find = nil
+		w.beforeCheck = func() error { time.Sleep(5 * time.Second); return nil }
+		got := <-w.submitInBackground(newRequest("plain", "old-0"))
+		if got.err != nil || !got.t.Replayed || got.took != 500*time.Millisecond {
+			t.Errorf("got %+v, %v after %s; want the first answer after 500ms", got.t, got.err, got.took)
+		}
+		w.service.Wait()
+	})
+}
+
+// slowQueryStore answers shared queries after a second, and counts the reads of rows.
+type slowQueryStore struct {
+	*world
+	reads atomic.Int32
+}
+
+func (s *slowQueryStore) KnownIDs(ctx context.Context, ids []string) (map[string]bool, error) {
+	time.Sleep(time.Second)
+	return s.world.KnownIDs(ctx, ids)
+}
+
+func (s *slowQueryStore) Find(ctx context.Context, id string) (*txn.Transaction, error) {
+	s.reads.Add(1)
+	return s.world.Find(ctx, id)
+}
+
+// Requests that commit while their shared query waits do not read their own rows.
+func TestLateQueryReadsNoRows(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		store := &slowQueryStore{world: w}
+		w.service.store = store
+		w.beforeCheck = func() error { time.Sleep(100 * time.Millisecond); return nil }
+
+		for n := range 40 {
+			w.submitInBackground(newRequest("plain", fmt.Sprint("tx-", n)))
+		}
+		time.Sleep(time.Minute)
+
+		// The first lookup has no other to share a query with.
+		if got := store.reads.Load(); got != 1 {
+			t.Errorf("got %d reads of rows, want 1", got)
 		}
 	})
 }

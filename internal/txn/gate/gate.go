@@ -112,6 +112,7 @@ type Pass struct {
 	gate     *Gate
 	group    *Group
 	begin    time.Time
+	usual    time.Duration // Group.recent at the admission
 	index    int           // in Gate.counted; -1: not counted
 	excluded bool          // the request waited for something other than capacity, so it is left out of Group.ratios
 	decided  chan struct{} // closed when a waiting request is admitted or refused
@@ -305,6 +306,7 @@ func (g *Gate) refuse(reason metrics.Counter, now time.Time) error {
 
 func (g *Gate) admit(p *Pass) {
 	p.begin = time.Now()
+	p.usual = time.Duration(p.group.recent * float64(time.Second))
 	g.inside++
 	p.group.inside++
 	g.count(p)
@@ -345,6 +347,10 @@ func (g *Gate) admitWaiting() {
 	g.waiting = slices.Delete(g.waiting, 0, n)
 	g.metrics.Waiting.Set(float64(len(g.waiting)))
 }
+
+// UsualTime returns how long the requests of the pass's group have taken lately, or
+// 0 if that is not known.
+func (p *Pass) UsualTime() time.Duration { return p.usual }
 
 // Leave ends a pass. measure says whether the request did all the work that is
 // usual for its group, so that its time can be compared.
