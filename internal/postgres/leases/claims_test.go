@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
@@ -218,6 +219,44 @@ func TestGroups(t *testing.T) {
 	e.Exec(`UPDATE txsvc.transactions SET outbox = false WHERE id = 'o1-1'`)
 	if got, err := e.Store.Groups(t.Context()); err != nil || !cmp.Equal(got, append(want, txn.Group{})) {
 		t.Errorf("with a due half message: got %v, %v, want the zero group, too", got, err)
+	}
+}
+
+// Polls leave a new row of the ordered outbox to its writer, but no other row.
+func TestWriterHasAHeadStart(t *testing.T) {
+	t.Parallel()
+
+	for name, tc := range map[string]struct {
+		change string
+		want   []txn.Group
+	}{
+		"new":       {`attempts = 0`, nil},
+		"left over": {`lease_until = now() - interval '300 ms'`, []txn.Group{{Topic: "t"}}},
+		"retried":   {`attempts = 1`, []txn.Group{{Topic: "t"}}},
+		"unordered": {`ordered = false, line = NULL`, []txn.Group{{Broker: "broker-a", Topic: "t"}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			e := setup(t)
+			e.standing(1, 1)
+
+			// A try counts only if it ends within the head start.
+			await.True(t, pgtest.Patience, "the poll's result", func() bool {
+				began := time.Now()
+				e.Exec(`UPDATE txsvc.transactions SET lease_until = now()`)
+				e.Exec(`UPDATE txsvc.transactions SET ` + tc.change)
+
+				got, err := e.Store.Groups(t.Context())
+				if time.Since(began) > 200*time.Millisecond {
+					return false
+				}
+
+				if err != nil || !slices.Equal(got, tc.want) {
+					t.Errorf("got the groups %v, %v, want %v", got, err, tc.want)
+				}
+				return true
+			})
+		})
 	}
 }
 

@@ -82,8 +82,14 @@ func (s *Claims) Groups(ctx context.Context) ([]txn.Group, error) {
 
 var selectFirstDue = statements.Get("selectFirstDue")
 
-// commitSlack is how long after its lease_until a row usually commits.
-const commitSlack = 500 * time.Millisecond
+const (
+	// commitSlack is how long after its lease_until a row usually commits.
+	commitSlack = 500 * time.Millisecond
+	// headStart is how long polls leave a new row of the ordered outbox to the process
+	// that wrote it. Otherwise each poll of each replica would search the lines of a
+	// busy topic. It must be shorter than commitSlack.
+	headStart = 250 * time.Millisecond
+)
 
 // hasDue reports whether a row is due. In a healthy service, none is: the pending
 // rows belong to requests that are under way.
@@ -105,7 +111,7 @@ func (s *Claims) hasDue(ctx context.Context, floors *postgres.RowFloors) (bool, 
 		Next   time.Time
 	}
 	found, err := postgres.CollectFixed(ctx, s.db, pgx.RowToStructByPos[look], selectFirstDue,
-		stmt.Args{"since": since, "slack": commitSlack})
+		stmt.Args{"since": since, "slack": commitSlack, "head_start": headStart})
 	if err != nil {
 		return false, err
 	}

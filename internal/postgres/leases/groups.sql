@@ -55,12 +55,14 @@ ORDER BY k.shard_key LIMIT @limit;
 
 -- name: selectFirstDue
 -- Returns whether a row is due, and the time from which the next call has to search.
+-- A new row of the ordered outbox is due at once, but counts only after @head_start.
 SELECT count(first.lease_until) > 0, least(min(first.lease_until), now() - @slack::interval)
 FROM (VALUES (false, false), (false, true), (true, false), (true, true)) AS part (ordered, outbox),
     LATERAL (
         SELECT lease_until FROM txsvc.transactions
         WHERE delivery = 'pending' AND ordered = part.ordered AND outbox = part.outbox
             AND lease_until BETWEEN @since AND now()
+            AND NOT (ordered AND outbox AND attempts = 0 AND lease_until > now() - @head_start::interval)
         ORDER BY lease_until LIMIT 1) AS first;
 
 

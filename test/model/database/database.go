@@ -330,6 +330,16 @@ func (r *Row) waitsInLine(topic, shardKey string) bool {
 // isDue reports whether a pending row can be delivered. The caller holds the mutex.
 func (d *Database) isDue(r *Row) bool { return r.isExplicitPending() && d.isClaimable(r) }
 
+// headStart is how long polls leave a new row of the ordered outbox to its writer.
+const headStart = 250 * time.Millisecond
+
+// needsPoll reports whether the row makes a poll search for groups. The caller holds
+// the mutex.
+func (d *Database) needsPoll(r *Row) bool {
+	isNew := r.Ordered && r.Outbox && r.Attempts == 0 && d.now().Sub(r.Lease) < headStart
+	return d.isDue(r) && !isNew
+}
+
 // isClaimable reports whether the row is pending, not parked, and not leased. The
 // caller holds the mutex.
 func (d *Database) isClaimable(r *Row) bool {

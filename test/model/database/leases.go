@@ -381,7 +381,7 @@ func (s *Store) Idle(ctx context.Context) (bool, error) {
 // Groups returns the groups that have pending rows; see delivery.Store.
 func (s *Store) Groups(ctx context.Context) ([]txn.Group, error) {
 	return statement(ctx, s, "groups", "", func() (groups []txn.Group) {
-		if !slices.ContainsFunc(slices.Collect(maps.Values(s.d.rows)), s.d.isDue) {
+		if !slices.ContainsFunc(slices.Collect(maps.Values(s.d.rows)), s.d.needsPoll) {
 			return nil
 		}
 
