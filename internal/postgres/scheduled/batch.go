@@ -1,9 +1,6 @@
 package scheduled
 
 import (
-	"context"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -12,16 +9,17 @@ import (
 	"github.com/txsvc/txsvc/internal/postgres/rows"
 	"github.com/txsvc/txsvc/internal/postgres/stmt"
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/failpoint"
 )
 
-// The limits of one batch, beside txn.PublishedBytes.
+// The limits of one transaction, beside txn.PublishedBytes.
 const (
 	maxMessages = 2000
 	maxLines    = 256 // each takes an entry in the server's lock table
+	maxTopics   = 16
 )
 
 type dueMessage struct {
+	Topic     string
 	ID        string
 	ShardKey  string
 	DeliverAt time.Time
@@ -42,58 +40,25 @@ type batch struct {
 	end    position // of the last message that was looked at
 	seen   int      // messages up to end, including those of busy lines
 	isFull bool
+
+	// The result of the release. busy is nil if the batch has to be read again.
+	busy     []int64 // the lines that were not free
+	released int
 }
 
-// releaseBatch publishes the next due messages of a topic, and returns their number.
-func (r *Releaser) releaseBatch(ctx context.Context, topic string) (released int, err error) {
-	p := r.passes[topic]
-	p.isBehind = false
-
-	err = r.db.Shrinking("due messages of "+topic, maxMessages, func(limit int) error {
-		began := time.Now()
-		due, err := postgres.CollectFixed(ctx, r.db, pgx.RowToStructByPos[dueMessage], selectDue,
-			stmt.Args{"topic": topic, "deliver_at": p.position.deliverAt, "line": p.position.line, "limit": limit})
-		if err != nil || len(due) == 0 {
-			return err
-		}
-
-		b := newBatch(topic, due, p.busyLines)
-		busy, n, err := r.release(ctx, b)
-		if err != nil || busy == nil {
-			return err
-		}
-		released = n
-
-		for _, line := range busy {
-			p.busyLines[line] = true
-		}
-		r.waiter.offer(ctx, b, busy)
-
-		p.position = b.end
-		p.isBehind = b.isFull || len(due) == limit
-
-		if skipped := b.seen - released; skipped > 0 {
-			p.hasSkipped = true
-			p.extend(time.Since(began) * time.Duration(skipped) / time.Duration(b.seen))
-		}
-
-		return nil
-	})
-
-	return released, err
-}
-
-func newBatch(topic string, due []dueMessage, busyLines map[int64]bool) *batch {
-	b := &batch{topic: topic, lines: make(map[int64]bool), ordered: due[0].Ordered}
+// newBatch takes the first of a topic's due messages. The batches of one
+// transaction share the limits; sharers is their number.
+func newBatch(due []dueMessage, busyLines map[int64]bool, sharers int) *batch {
+	b := &batch{topic: due[0].Topic, lines: make(map[int64]bool), ordered: due[0].Ordered}
 	size := 0
 	for _, m := range due {
 		var lock int64
 		if b.ordered {
-			lock = rows.LineLock(topic, m.ShardKey)
+			lock = rows.LineLock(b.topic, m.ShardKey)
 		}
 
-		hasTooManyLines := len(b.lines) == maxLines && !b.lines[lock]
-		if hasTooManyLines || size >= txn.PublishedBytes {
+		hasTooManyLines := len(b.lines) == maxLines/sharers && !b.lines[lock]
+		if hasTooManyLines || size >= txn.PublishedBytes/sharers {
 			b.isFull = true
 			break
 		}
@@ -114,29 +79,6 @@ func newBatch(topic string, due []dueMessage, busyLines map[int64]bool) *batch {
 	}
 
 	return b
-}
-
-// release publishes the messages whose lines are free, and returns the busy lines.
-// busy is nil if the batch has to be read again.
-func (r *Releaser) release(ctx context.Context, b *batch) (busy []int64, released int, err error) {
-	if len(b.ids) == 0 {
-		return []int64{}, 0, nil
-	}
-
-	args := b.args()
-	args["lines"] = slices.AppendSeq([]int64{}, maps.Keys(b.lines))
-
-	queries := &pgx.Batch{}
-	queueSettings(queries)
-	queries.Queue(releaseFreeLines, args).QueryRow(func(row pgx.Row) error { return row.Scan(&busy, &released) })
-
-	failpoint.Hit("schedule-due")
-	if err := r.db.BatchUnconfirmed(ctx, queries); err != nil {
-		return nil, 0, err
-	}
-	failpoint.Hit("schedule-released")
-
-	return busy, released, nil
 }
 
 // queueSettings prepares a transaction that releases messages.

@@ -5,6 +5,14 @@ import "time"
 // pauseFactor keeps the work that each pass repeats within a tenth of the time.
 const pauseFactor = 10
 
+// Among dead rows, a pass from the floor reads all messages of the last seconds. So
+// only one pass per floorInterval begins there. The others find the messages that
+// have committed within commitSlack after their times.
+const (
+	floorInterval = time.Second
+	commitSlack   = 500 * time.Millisecond
+)
+
 // position is the place of a message in the index transactions_scheduled. The
 // zero value is before all messages.
 type position struct {
@@ -22,6 +30,8 @@ type pass struct {
 	front    position // where the pass began
 	position position
 	endsAt   time.Time
+	floorAt  time.Time // from then on, the next pass begins at the floor
+	isShort  bool      // it began behind the floor
 	// busyLines were locked during this pass. Their later messages wait for the
 	// next pass too, so that they do not overtake earlier ones.
 	busyLines  map[int64]bool
@@ -31,7 +41,27 @@ type pass struct {
 
 func newPass(now, floor time.Time) *pass {
 	front := position{deliverAt: floor}
-	return &pass{front: front, position: front, endsAt: now, busyLines: make(map[int64]bool)}
+	return &pass{
+		front:     front,
+		position:  front,
+		endsAt:    now,
+		floorAt:   now.Add(floorInterval),
+		busyLines: make(map[int64]bool),
+	}
+}
+
+// next returns the pass that follows p. The floor is zero without dead rows.
+func (p *pass) next(now, floor time.Time) *pass {
+	recent := p.position.deliverAt.Add(-commitSlack)
+	if floor.IsZero() || floor.After(recent) || p.hasSkipped || !now.Before(p.floorAt) {
+		return newPass(now, floor)
+	}
+
+	short := newPass(now, recent)
+	short.floorAt = p.floorAt
+	short.isShort = true
+
+	return short
 }
 
 func (p *pass) hasEnded(now time.Time) bool {
@@ -41,6 +71,21 @@ func (p *pass) hasEnded(now time.Time) bool {
 // extend delays the next pass, which would spend the same time again.
 func (p *pass) extend(spent time.Duration) {
 	p.endsAt = p.endsAt.Add(pauseFactor * spent)
+}
+
+// advance moves the position behind a batch whose release took the given time.
+func (p *pass) advance(b *batch, took time.Duration) {
+	for _, line := range b.busy {
+		p.busyLines[line] = true
+	}
+
+	p.position = b.end
+	p.isBehind = b.isFull
+
+	if skipped := b.seen - b.released; skipped > 0 {
+		p.hasSkipped = true
+		p.extend(took * time.Duration(skipped) / time.Duration(b.seen))
+	}
 }
 
 // catchUp moves the position to the database's time, up to which nothing is due.

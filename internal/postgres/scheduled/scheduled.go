@@ -13,7 +13,6 @@ package scheduled
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -27,9 +26,10 @@ import (
 // Releaser publishes the due messages of a database. Only one goroutine at a
 // time may use it, but all replicas may have one.
 type Releaser struct {
-	db     *postgres.DB
-	passes map[string]*pass // by topic
-	waiter *lockWaiter
+	db      *postgres.DB
+	passes  map[string]*pass // by topic
+	failing map[string]bool  // the topics whose last batch has failed
+	waiter  *lockWaiter
 
 	found  map[string]bool // the topics that had scheduled messages at the last scan
 	scanAt time.Time       // no scan begins before this time
@@ -37,7 +37,7 @@ type Releaser struct {
 
 // New returns a Releaser for the database.
 func New(db *postgres.DB) *Releaser {
-	return &Releaser{db: db, passes: make(map[string]*pass), waiter: newLockWaiter(db)}
+	return &Releaser{db: db, passes: make(map[string]*pass), failing: make(map[string]bool), waiter: newLockWaiter(db)}
 }
 
 // ReleaseDue publishes one batch of due messages for each of the topics. It
@@ -56,13 +56,9 @@ func (r *Releaser) ReleaseDue(ctx context.Context, topics []string) (released in
 	}
 	wait = min(wait, untilScan)
 
-	for _, topic := range due {
-		n, failure := r.releaseBatch(ctx, topic)
-		released += n
-		if failure != nil {
-			err = errors.Join(err, fmt.Errorf("publishing the due messages of topic %s: %w", topic, failure))
-		}
+	released, err = r.releaseTopics(ctx, due)
 
+	for _, topic := range due {
 		// The topic's next time is not known yet.
 		wait = min(wait, gatherTime)
 		if r.passes[topic].isBehind {
@@ -135,17 +131,15 @@ func (r *Releaser) findDue(ctx context.Context, topics []string) (due []string, 
 
 	began := time.Now()
 	floors := &r.db.Floors().Rows
-	times := make([]time.Time, len(topics))
-	lines := make([]int64, len(topics))
-	for i, topic := range topics {
-		p := r.passes[topic]
-		if p == nil || p.hasEnded(began) {
-			p = newPass(began, floors.Scheduled[topic])
-			r.passes[topic] = p
+	for _, topic := range topics {
+		switch p := r.passes[topic]; {
+		case p == nil:
+			r.passes[topic] = newPass(began, floors.Scheduled[topic])
+		case p.hasEnded(began):
+			r.passes[topic] = p.next(began, floors.Scheduled[topic])
 		}
-		times[i] = p.position.deliverAt
-		lines[i] = p.position.line
 	}
+	times, lines := r.positions(topics)
 
 	wait = pause.Forever
 	var look *time.Duration
@@ -180,7 +174,21 @@ func (r *Releaser) findDue(ctx context.Context, topics []string) (due []string, 
 		if p.hasSkipped || !sawFront {
 			wait = min(wait, max(time.Until(p.endsAt), gatherTime))
 		}
+		if p.isShort {
+			wait = min(wait, max(time.Until(p.floorAt), gatherTime))
+		}
 	}
 
 	return due, wait, nil
+}
+
+// positions returns the position of each topic's pass, as arguments of a statement.
+func (r *Releaser) positions(topics []string) (times []time.Time, lines []int64) {
+	for _, topic := range topics {
+		at := r.passes[topic].position
+		times = append(times, at.deliverAt)
+		lines = append(lines, at.line)
+	}
+
+	return times, lines
 }

@@ -21,15 +21,19 @@ FROM unnest(@topics::text[], @times::timestamptz[], @lines::bigint[]) AS t (name
 
 
 -- name: selectDue
--- Returns the due messages of a topic behind a position. octet_length does not
--- read the bodies.
-SELECT id, shard_key, deliver_at, line, coalesce(octet_length(body), 0),
-    (SELECT ordered FROM txsvc.topics WHERE name = @topic) IS TRUE
-FROM txsvc.transactions
-WHERE delivery = 'scheduled' AND topic = @topic
-    AND (deliver_at, line) > (@deliver_at::timestamptz, @line::bigint)
-    AND deliver_at <= statement_timestamp()
-ORDER BY deliver_at, line LIMIT @limit;
+-- Returns up to @limit due messages behind the position of each topic. octet_length
+-- does not read the bodies.
+SELECT t.name, due.*
+FROM unnest(@topics::text[], @times::timestamptz[], @lines::bigint[]) AS t (name, deliver_at, line),
+    LATERAL (
+        SELECT id, shard_key, deliver_at, line, coalesce(octet_length(body), 0),
+            (SELECT ordered FROM txsvc.topics WHERE name = t.name) IS TRUE
+        FROM txsvc.transactions
+        WHERE delivery = 'scheduled' AND topic = t.name
+            AND (deliver_at, line) > (t.deliver_at, t.line)
+            AND deliver_at <= statement_timestamp()
+        ORDER BY deliver_at, line LIMIT @limit
+    ) AS due;
 
 
 -- name: releaseFreeLines

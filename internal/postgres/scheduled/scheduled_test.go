@@ -193,9 +193,12 @@ func TestManyKeysAndLargeBodies(t *testing.T) {
 	e.Exec(`SELECT txsvc.schedule('lines', 'k' || n, 'x', now()) FROM generate_series(1, 1000) AS n;
 		SELECT txsvc.schedule('plain', 'k', repeat('x', 4000000), now()) FROM generate_series(1, 5)`)
 
-	released, wait, err := e.releaser.ReleaseDue(t.Context(), []string{"plain", "lines"})
-	if released != 256+3 || wait != 0 || err != nil {
-		t.Errorf("got %d messages and a wait of %s (%v), want 259 and no wait", released, wait, err)
+	// The topics share the limits of one transaction, until they turn out to have backlogs.
+	for _, want := range []int{128 + 2, 256 + 3} {
+		released, wait, err := e.releaser.ReleaseDue(t.Context(), []string{"plain", "lines"})
+		if released != want || wait != 0 || err != nil {
+			t.Errorf("got %d messages and a wait of %s (%v), want %d and no wait", released, wait, err, want)
+		}
 	}
 
 	e.release()
