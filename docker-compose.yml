@@ -5,12 +5,17 @@
 #     "payload": {"customer": "customer-7", "currency": "EUR", "items": [{"sku": "tea", "quantity": 2, "amount_minor": 450}]}}'
 #   docker compose run --rm tail
 #
+# txsvc is on port 8080, Prometheus on 9090 and Grafana on 3000.
 # Everything is published on loopback only. The passwords are for trying things out: set POSTGRES_PASSWORD.
+# To serve your own kinds, set KINDS_FILE; see docs/deploy.md#compose.
 name: txsvc
 
+# These services start java themselves, because the image's scripts do not pass SIGTERM on. Docker would then kill the broker
+# before it has flushed its store. The image has Java 8, and sets ROCKETMQ_HOME.
 x-rocketmq: &rocketmq
   image: apache/rocketmq:5.5.0
   restart: unless-stopped
+  stop_grace_period: 60s
 
 services:
   postgres:
@@ -31,9 +36,13 @@ services:
 
   namesrv:
     <<: *rocketmq
-    command: [sh, mqnamesrv]
-    environment:
-      JAVA_OPT_EXT: -Xms256m -Xmx256m -Xmn128m
+    command:
+      - bash
+      - -ec
+      - |
+        exec java -Xmx256m -cp "$$ROCKETMQ_HOME/conf:$$ROCKETMQ_HOME/lib/*" \
+          -Drmq.logback.configurationFile="$$ROCKETMQ_HOME/conf/rmq.namesrv.logback.xml" \
+          org.apache.rocketmq.namesrv.NamesrvStartup
     ports: ["127.0.0.1:9876:9876"]
     healthcheck:
       test: [CMD, bash, -c, "echo > /dev/tcp/127.0.0.1/9876"]
@@ -43,12 +52,22 @@ services:
 
   broker:
     <<: *rocketmq
-    command: [sh, mqbroker, -c, /etc/rocketmq/broker.conf]
+    # A new store begins with the consumer group "ordered", which gets the messages of each queue in order through the proxy.
+    command:
+      - bash
+      - -ec
+      - |
+        config=/home/rocketmq/store/config
+        [ -d $$config ] || install -D -m 644 /etc/rocketmq/groups.json $$config/subscriptionGroup.json
+        exec java -Xmx512m -Xmn256m -XX:MaxDirectMemorySize=1g -XX:+UseG1GC -cp "$$ROCKETMQ_HOME/conf:$$ROCKETMQ_HOME/lib/*" \
+          -Drmq.logback.configurationFile="$$ROCKETMQ_HOME/conf/rmq.broker.logback.xml" \
+          org.apache.rocketmq.broker.BrokerStartup -c /etc/rocketmq/broker.conf
     user: "0:0" # a new volume belongs to root, and the image's own user could not write to it
     environment:
       NAMESRV_ADDR: namesrv:9876
-      JAVA_OPT_EXT: -Xms512m -Xmx512m -Xmn256m
-    configs: [{source: broker, target: /etc/rocketmq/broker.conf}]
+    configs:
+      - {source: broker, target: /etc/rocketmq/broker.conf}
+      - {source: groups, target: /etc/rocketmq/groups.json}
     # Name servers give all clients the same address of the broker. This name leads containers here, and the host to its loopback.
     networks: {default: {aliases: [broker.localhost]}}
     ports: ["127.0.0.1:10911:10911"]
@@ -56,40 +75,43 @@ services:
     depends_on:
       namesrv: {condition: service_healthy}
     healthcheck:
-      test: [CMD, bash, -c, "echo > /dev/tcp/127.0.0.1/10911"]
+      # The broker opens its port before it registers, and topics and proxy need a registered broker. So ask the name server
+      # for its brokers, without the slow mqadmin: the request has two lengths (16 and 12) and the code GET_BROKER_CLUSTER_INFO.
+      test:
+        - CMD
+        - bash
+        - -ec
+        - |
+          exec 3<>/dev/tcp/namesrv/9876
+          printf '\x00\x00\x00\x10\x00\x00\x00\x0c{"code":106}' >&3
+          timeout 1 cat <&3 | grep -aq broker-a
       interval: 2s
       timeout: 3s
       retries: 60
 
   # Topics are created here, never by sending: the first sender would get another list of queues than the topic then has.
-  # So is the consumer group "ordered", which gets the messages of each queue in order through the proxy.
   topics:
-    <<: *rocketmq
-    restart: "no"
+    build: &build .
+    command: [topics, create]
+    environment:
+      TXSVC_NAMESERVERS: namesrv:9876
+      TXSVC_CONFIG: /etc/txsvc/txsvc.yaml
+    configs: &kinds
+      - {source: kinds, target: /etc/txsvc/txsvc.yaml}
+      - {source: payment_schema, target: /etc/txsvc/schemas/payment.json}
     depends_on:
       broker: {condition: service_healthy}
-    command:
-      - bash
-      - -ec
-      - |
-        admin() {
-          for attempt in $$(seq 30); do
-            sh mqadmin "$$@" -n namesrv:9876 -c DefaultCluster | tee /tmp/out
-            grep -q success /tmp/out && return
-            sleep 2
-          done
-          echo "mqadmin $$* failed" >&2
-          exit 1
-        }
-        for topic in orders payments; do admin updateTopic -t $$topic -r 8 -w 8; done
-        admin updateSubGroup -g ordered -o true
 
   # For consumers that speak gRPC, such as RocketMQ's clients for Python, Node.js, C# and Rust: 127.0.0.1:8081.
   proxy:
     <<: *rocketmq
-    command: [sh, mqproxy, -pc, /etc/rocketmq/proxy.json]
-    environment:
-      JAVA_OPT_EXT: -Xms256m -Xmx256m -Xmn128m
+    command:
+      - bash
+      - -ec
+      - |
+        exec java -Xmx256m -cp "$$ROCKETMQ_HOME/conf:$$ROCKETMQ_HOME/lib/*" \
+          -Drmq.logback.configurationFile="$$ROCKETMQ_HOME/conf/rmq.proxy.logback.xml" \
+          org.apache.rocketmq.proxy.ProxyStartup -pc /etc/rocketmq/proxy.json
     configs: [{source: proxy, target: /etc/rocketmq/proxy.json}]
     ports: ["127.0.0.1:8081:8081"]
     depends_on:
@@ -101,7 +123,7 @@ services:
       retries: 60
 
   migrate:
-    build: &build .
+    build: *build
     command: [migrate, up, --example]
     environment: &database
       TXSVC_DATABASE_URL: postgres://txsvc@postgres:5432/txsvc?sslmode=disable
@@ -120,9 +142,7 @@ services:
       TXSVC_ALLOWED_HOSTS: txsvc # and localhost: a page in a browser may have a name of its own point there
       TXSVC_NAMESERVERS: namesrv:9876
       TXSVC_CONFIG: /etc/txsvc/txsvc.yaml
-    configs:
-      - {source: kinds, target: /etc/txsvc/txsvc.yaml}
-      - {source: payment_schema, target: /etc/txsvc/schemas/payment.json}
+    configs: *kinds
     ports: ["127.0.0.1:8080:8080"]
     stop_grace_period: 40s # longer than TXSVC_SHUTDOWN_TIMEOUT
     depends_on:
@@ -186,11 +206,14 @@ configs:
       transactionCheckInterval = 30000
       transactionCheckMax = 15
       waitTimeMillsInTransactionQueue = 3000
+  groups:
+    content: |
+      {"subscriptionGroupTable": {"ordered": {"groupName": "ordered", "consumeMessageOrderly": true}}}
   proxy:
     content: |
       {"rocketMQClusterName": "DefaultCluster", "namesrvAddr": "namesrv:9876", "proxyMode": "CLUSTER", "grpcServerPort": 8081, "remotingListenPort": 8079}
   kinds:
-    file: ./internal/config/dev.yaml
+    file: ${KINDS_FILE:-./internal/config/dev.yaml}
   payment_schema:
     file: ./internal/config/schemas/payment.json
   prometheus:

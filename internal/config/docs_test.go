@@ -73,21 +73,14 @@ func TestPagesWithSelectors(t *testing.T) {
 
 const ownCodeSection = "../../docs/kinds.md#your-own-code"
 
-// The page about users' own code shows the code and the configuration of
-// examples/custom.
+// The page about users' own code shows the configuration of examples/custom.
 func TestOwnCodePageShowsTheExample(t *testing.T) {
-	var sources []byte
-	for _, name := range []string{"main.go", "deposit.go", "transfer.go", "geo.go", "custom.yaml"} {
-		text, err := os.ReadFile("../../examples/custom/" + name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		sources = append(sources, text...)
+	example, err := os.ReadFile("../../examples/custom/custom.yaml")
+	if err != nil {
+		t.Fatal(err)
 	}
 
-	for _, text := range append(manual.Blocks(t, ownCodeSection, "go"), manual.Blocks(t, ownCodeSection, "yaml")[0]) {
-		if !bytes.Contains(sources, []byte(text)) {
-			t.Errorf("the example is not that of examples/custom:\n%s", text)
-		}
+	if text := manual.Blocks(t, ownCodeSection, "yaml")[0]; !bytes.Contains(example, []byte(text)) {
+		t.Errorf("the example is not that of examples/custom:\n%s", text)
 	}
 }

@@ -22,7 +22,7 @@ const composeVersion = "5.5.0"
 // fixed versions, and ports may only be published on loopback.
 func TestCompose(t *testing.T) {
 	t.Parallel()
-	project := composeProject(t, "")
+	project := composeProject(t, newCheckout(t), "")
 
 	for _, want := range []string{
 		"postgres", "namesrv", "broker", "topics", "proxy", "migrate", "txsvc", "prometheus",
@@ -77,7 +77,7 @@ func TestCompose(t *testing.T) {
 func TestComposeWaitsForTheRealServer(t *testing.T) {
 	t.Parallel()
 
-	got := strings.Join(composeProject(t, "").Services["postgres"].HealthCheck.Test, " ")
+	got := strings.Join(composeProject(t, newCheckout(t), "").Services["postgres"].HealthCheck.Test, " ")
 	if want := "CMD pg_isready -h 127.0.0.1 "; !strings.HasPrefix(got, want) {
 		t.Errorf("got the health check %q, want %q…", got, want)
 	}
@@ -88,19 +88,37 @@ func TestComposePasswords(t *testing.T) {
 	t.Parallel()
 
 	for _, password := range []string{"", "P@ssw0rd", "100%safe", "a%41", `a/b?c#d:e&f $HOME 'ü" \`} {
-		c := newContainers(t, password)
-		if out, err := c.command("migrate", c.commandLine("migrate")...).CombinedOutput(); err != nil {
-			t.Errorf("with the password %q: %v\n%s", password, err, out)
-		}
+		t.Logf("with the password %q", password)
+		newContainers(t, password).run("migrate")
 	}
 }
 
-// composeProject loads the file with this POSTGRES_PASSWORD.
-func composeProject(t *testing.T, password string) *types.Project {
+// newCheckout returns a directory with the files that Compose reads, and without
+// a developer's own .env.
+func newCheckout(t *testing.T) string {
 	t.Helper()
 
-	options, err := cli.NewProjectOptions([]string{"../../docker-compose.yml"},
-		cli.WithProfiles([]string{"*"}), cli.WithEnv([]string{"POSTGRES_PASSWORD=" + password}))
+	dir := t.TempDir()
+	for _, name := range []string{"docker-compose.yml", "Dockerfile", "internal", "deploy"} {
+		original, err := filepath.Abs("../../" + name)
+		if err == nil {
+			err = os.Symlink(original, filepath.Join(dir, name))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	return dir
+}
+
+// composeProject loads the file in dir with this POSTGRES_PASSWORD.
+func composeProject(t *testing.T, dir, password string) *types.Project {
+	t.Helper()
+
+	options, err := cli.NewProjectOptions([]string{filepath.Join(dir, "docker-compose.yml")},
+		cli.WithProfiles([]string{"*"}), cli.WithEnv([]string{"POSTGRES_PASSWORD=" + password}),
+		cli.WithEnvFiles(), cli.WithDotEnv)
 	if err != nil {
 		t.Fatal(err)
 	}
