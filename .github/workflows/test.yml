@@ -24,3 +24,11 @@ jobs:
         with: {fetch-depth: 0, persist-credentials: false} # tests build the released commits
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run ${{ matrix.stages }}
+  # This job needs the runner's Docker, so it runs in no container.
+  compose:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v4
+        with: {persist-credentials: false}
+      - run: .ci/compose

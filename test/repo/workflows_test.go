@@ -31,6 +31,10 @@ func TestPullRequestsAreTested(t *testing.T) {
 		t.Errorf("got the events %v and the steps %v, want .ci/run for pull requests", workflow.On, job.Steps)
 	}
 
+	if steps := workflow.Jobs["compose"].Steps; !slices.Contains(steps, step{".ci/compose"}) {
+		t.Errorf("got the steps %v in the job compose, want .ci/compose", steps)
+	}
+
 	all := regexp.MustCompile(`(?m)^all=\((.*)\)$`).FindSubmatch(readFile(t, ".ci/run"))[1]
 	if got := strings.Join(job.Strategy.Matrix.Stages, " "); got != string(all) {
 		t.Errorf("got the stages %s, want %s", got, all)
