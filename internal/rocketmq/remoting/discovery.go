@@ -22,10 +22,12 @@ const (
 	forgetBrokerAfter         = 10 * time.Minute
 )
 
-// Name servers answer for one topic at a time. Beyond fewRoutes topics, a refresh asks
-// for a third of the routes, which makes them as old as those of Java's client.
+// Name servers answer for one topic at a time. Beyond fewRoutes topics, refreshes
+// come ten times as often, and each asks for the oldest of routeShares shares. So the
+// calls do not come in bursts, and routes get no older than those of Java's client.
 const (
 	fewRoutes           = 100
+	routeShares         = 25
 	maxConcurrentRoutes = 8
 )
 
@@ -41,7 +43,7 @@ func (c *Client) refreshLoop(refreshed func()) {
 	defer refreshed()
 
 	pause.Loop(c.ctx, c.refresh, func(ctx context.Context) time.Duration {
-		wait := c.cfg.RefreshInterval*9/10 + rand.N(c.cfg.RefreshInterval/5+1)
+		wait := c.refreshPause()
 		if err := c.refreshAll(); err != nil {
 			wait = min(wait, discoveryRetryInterval)
 			c.log.DebugContext(ctx, "failed to refresh brokers and routes; retrying", "error", err)
@@ -55,6 +57,16 @@ func (c *Client) refreshLoop(refreshed func()) {
 		pause.For(ctx, minRefreshGap)
 		return wait
 	})
+}
+
+// refreshPause returns the usual time between two refreshes, with jitter.
+func (c *Client) refreshPause() time.Duration {
+	interval := c.cfg.RefreshInterval
+	if len(c.routesByAge()) > fewRoutes {
+		interval /= 10
+	}
+
+	return interval*9/10 + rand.N(interval/5+1)
 }
 
 // reviveLoop asks silent name servers whether they are back. If one answers, it
@@ -97,8 +109,8 @@ func (c *Client) refreshAll() error {
 	return nil
 }
 
-// dueRoutes returns the topics whose routes have to be refreshed now.
-func (c *Client) dueRoutes(haveMastersChanged bool) []string {
+// routesByAge returns the routes in memory, the oldest first.
+func (c *Client) routesByAge() []*Route {
 	var routes []*Route
 	for _, value := range c.routes.Range {
 		route, _ := value.(*Route)
@@ -106,11 +118,18 @@ func (c *Client) dueRoutes(haveMastersChanged bool) []string {
 	}
 	slices.SortFunc(routes, func(a, b *Route) int { return a.Fetched.Compare(b.Fetched) })
 
+	return routes
+}
+
+// dueRoutes returns the topics whose routes have to be refreshed now.
+func (c *Client) dueRoutes(haveMastersChanged bool) []string {
+	routes := c.routesByAge()
+
 	var due []string
 	wantsAll := haveMastersChanged || len(routes) <= fewRoutes
 	for i, route := range routes {
 		_, wasRefused := c.refused.LoadAndDelete(route.Topic)
-		hasTurn := 3*i < len(routes) && time.Since(route.Fetched) > c.cfg.RefreshInterval/2
+		hasTurn := routeShares*i < len(routes) && time.Since(route.Fetched) > c.cfg.RefreshInterval/2
 
 		if wantsAll || wasRefused || hasTurn {
 			due = append(due, route.Topic)

@@ -17,7 +17,7 @@ func TestDueRoutes(t *testing.T) {
 		isRefused, isMoved   bool
 	}{
 		"few topics":       {topics: 100, rounds: 1, want: 100},
-		"many topics":      {topics: 900, rounds: 1, want: 300},
+		"many topics":      {topics: 900, rounds: 1, want: 36},
 		"fresh routes":     {topics: 900},
 		"a refused topic":  {topics: 900, isRefused: true, want: 1},
 		"a changed master": {topics: 900, isMoved: true, want: 900},
@@ -38,6 +38,34 @@ func TestDueRoutes(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Many routes are refreshed evenly, and none gets older than with Java's client.
+func TestManyRoutesStayFresh(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &Client{cfg: Config{RefreshInterval: 10 * time.Second}}
+		fetch := func(topic string) { c.routes.Store(topic, &Route{Topic: topic, Fetched: time.Now()}) }
+		for i := range 1000 {
+			fetch(fmt.Sprint("t", i))
+		}
+
+		time.Sleep(10 * time.Second)
+		for round := range 100 {
+			if age := time.Since(c.routesByAge()[0].Fetched); round > routeShares && age > 30*time.Second {
+				t.Fatalf("got a route of the age %s, want at most 30s", age)
+			}
+
+			due := c.dueRoutes(false)
+			if len(due) != 40 {
+				t.Fatalf("got %d due routes, want 40", len(due))
+			}
+			for _, topic := range due {
+				fetch(topic)
+			}
+
+			time.Sleep(minRefreshGap + c.refreshPause())
+		}
+	})
 }
 
 // A check of all topics that is out of time must not start a request for each of the rest.
