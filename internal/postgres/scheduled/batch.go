@@ -58,7 +58,9 @@ func newBatch(due []dueMessage, busyLines map[int64]bool, sharers int) *batch {
 		}
 
 		hasTooManyLines := len(b.lines) == maxLines/sharers && !b.lines[lock]
-		if hasTooManyLines || size >= txn.PublishedBytes/sharers {
+		// Only a batch with its own transaction may end beyond its bytes.
+		isTooLarge := size >= txn.PublishedBytes || sharers > 1 && size+m.Size > txn.PublishedBytes/sharers
+		if hasTooManyLines || isTooLarge {
 			b.isFull = true
 			break
 		}

@@ -5,12 +5,16 @@ import "time"
 // pauseFactor keeps the work that each pass repeats within a tenth of the time.
 const pauseFactor = 10
 
-// Among dead rows, a pass from the floor reads all messages of the last seconds. So
-// only one pass per floorInterval begins there. The others find the messages that
-// have committed within commitSlack after their times.
+// Among dead rows, a pass from the floor reads all messages of the last seconds, so
+// such passes have to be rare.
 const (
+	// Without order, one pass per floorInterval begins at the floor. The others find
+	// the messages that have committed within commitSlack after their times.
 	floorInterval = time.Second
 	commitSlack   = 500 * time.Millisecond
+	// In an ordered topic, such a short pass could let a message overtake an earlier
+	// one. So each pass begins at the floor, and rests after it has found messages.
+	orderedRest = 150 * time.Millisecond
 )
 
 // position is the place of a message in the index transactions_scheduled. The
@@ -32,6 +36,9 @@ type pass struct {
 	endsAt   time.Time
 	floorAt  time.Time // from then on, the next pass begins at the floor
 	isShort  bool      // it began behind the floor
+	// isUnordered is true if the topic's latest batch had no order.
+	isUnordered bool
+	restUntil   time.Time // among dead rows, the next pass begins no sooner
 	// busyLines were locked during this pass. Their later messages wait for the
 	// next pass too, so that they do not overtake earlier ones.
 	busyLines  map[int64]bool
@@ -53,15 +60,17 @@ func newPass(now, floor time.Time) *pass {
 // next returns the pass that follows p. The floor is zero without dead rows.
 func (p *pass) next(now, floor time.Time) *pass {
 	recent := p.position.deliverAt.Add(-commitSlack)
-	if floor.IsZero() || floor.After(recent) || p.hasSkipped || !now.Before(p.floorAt) {
-		return newPass(now, floor)
+	hasRecentDeadRows := !floor.IsZero() && floor.Before(recent)
+
+	next := newPass(now, floor)
+	if hasRecentDeadRows && p.isUnordered && !p.hasSkipped && now.Before(p.floorAt) {
+		next = newPass(now, recent)
+		next.floorAt = p.floorAt
+		next.isShort = true
 	}
+	next.isUnordered = p.isUnordered
 
-	short := newPass(now, recent)
-	short.floorAt = p.floorAt
-	short.isShort = true
-
-	return short
+	return next
 }
 
 func (p *pass) hasEnded(now time.Time) bool {
@@ -81,6 +90,10 @@ func (p *pass) advance(b *batch, took time.Duration) {
 
 	p.position = b.end
 	p.isBehind = b.isFull
+	p.isUnordered = !b.ordered
+	if b.ordered {
+		p.restUntil = time.Now().Add(orderedRest)
+	}
 
 	if skipped := b.seen - b.released; skipped > 0 {
 		p.hasSkipped = true

@@ -22,6 +22,7 @@ func TestFrontOfTheNextPass(t *testing.T) {
 		"without any dead row": {time.Time{}, 20 * time.Millisecond, false, time.Time{}},
 	} {
 		p := newPass(began, tc.floor)
+		p.isUnordered = true
 		p.hasSkipped = tc.hasSkipped
 		p.catchUp(began)
 

@@ -35,8 +35,9 @@ func (r *Releaser) releaseTopics(ctx context.Context, topics []string) (released
 			continue
 		}
 
-		n, failure := r.releaseBatches(ctx, part, maxMessages/len(part))
+		n, failure := r.releaseTogether(ctx, part)
 		released += n
+		err = errors.Join(err, failure)
 		if failure != nil {
 			alone = append(alone, part...)
 		}
@@ -49,6 +50,16 @@ func (r *Releaser) releaseTopics(ctx context.Context, topics []string) (released
 	}
 
 	return released, err
+}
+
+// releaseTogether publishes a batch of each topic. The batches shrink after a timeout.
+func (r *Releaser) releaseTogether(ctx context.Context, topics []string) (released int, err error) {
+	err = r.db.Shrinking("due messages", maxMessages, func(limit int) (err error) {
+		released, err = r.releaseBatches(ctx, topics, max(limit/len(topics), 1))
+		return err
+	})
+
+	return released, postgres.Wrap(err, "publishing the due messages of several topics")
 }
 
 // releaseAlone publishes a batch of one topic. The batch shrinks after a timeout.
@@ -116,6 +127,11 @@ func (r *Releaser) readBatches(ctx context.Context, topics []string, limit int) 
 		})
 
 		b := newBatch(due, r.passes[topic].busyLines, len(byTopic))
+		if b.seen == 0 { // its first message needs a transaction of its own
+			r.passes[topic].isBehind = true
+			continue
+		}
+
 		b.isFull = b.isFull || len(due) == limit
 		batches = append(batches, b)
 	}

@@ -50,11 +50,13 @@ func (r *Releaser) ReleaseDue(ctx context.Context, topics []string) (released in
 		return 0, 0, fmt.Errorf("looking for topics with scheduled messages: %w", err)
 	}
 
+	topics, untilRested := r.withoutResting(topics)
+
 	due, wait, err := r.findDue(ctx, topics)
 	if err != nil {
 		return 0, 0, fmt.Errorf("looking for due messages: %w", err)
 	}
-	wait = min(wait, untilScan)
+	wait = min(wait, untilScan, untilRested)
 
 	released, err = r.releaseTopics(ctx, due)
 
@@ -114,6 +116,26 @@ func (r *Releaser) withMessages(ctx context.Context, topics []string) (own []str
 	}
 
 	return own, wait, nil
+}
+
+// withoutResting leaves out the topics that rest among dead rows; see orderedRest.
+// wait is the time until the first rest ends.
+func (r *Releaser) withoutResting(topics []string) (awake []string, wait time.Duration) {
+	if r.db.Floors().Rows.Scheduled == nil {
+		return topics, pause.Forever
+	}
+
+	now := time.Now()
+	wait = pause.Forever
+	for _, topic := range topics {
+		if p := r.passes[topic]; p != nil && !p.isBehind && p.restUntil.After(now) {
+			wait = min(wait, p.restUntil.Sub(now))
+		} else {
+			awake = append(awake, topic)
+		}
+	}
+
+	return awake, wait
 }
 
 type topicState struct {

@@ -194,7 +194,7 @@ func TestManyKeysAndLargeBodies(t *testing.T) {
 		SELECT txsvc.schedule('plain', 'k', repeat('x', 4000000), now()) FROM generate_series(1, 5)`)
 
 	// The topics share the limits of one transaction, until they turn out to have backlogs.
-	for _, want := range []int{128 + 2, 256 + 3} {
+	for _, want := range []int{128 + 1, 256 + 3} {
 		released, wait, err := e.releaser.ReleaseDue(t.Context(), []string{"plain", "lines"})
 		if released != want || wait != 0 || err != nil {
 			t.Errorf("got %d messages and a wait of %s (%v), want %d and no wait", released, wait, err, want)

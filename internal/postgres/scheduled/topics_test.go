@@ -71,20 +71,61 @@ func TestFailingTopicStopsNoOther(t *testing.T) {
 	}
 }
 
-// Among dead rows, most passes begin near the present. A message that commits long
-// after its time is still found.
-func TestLateCommitAmongDeadRows(t *testing.T) {
+// setFloors makes the releaser work as among dead rows, and lets it see a first
+// message of the topic.
+func (e *env) setFloors(topic string) {
+	e.T.Helper()
+	floor := time.Now().Add(-time.Hour)
+	e.Store.SetFloors(postgres.Floors{Rows: postgres.RowFloors{Scheduled: map[string]time.Time{topic: floor}}})
+
+	e.Exec(`SELECT txsvc.schedule($1, 'k', 'first', now())`, topic)
+	e.awaitPublished("first")
+}
+
+// scheduleLate imitates a transaction that commits a minute after its first call.
+func (e *env) scheduleLate(topic string) {
+	e.T.Helper()
+	e.Exec(fmt.Sprintf(`SELECT txsvc.schedule('%[1]s', 'k', 'late', now());
+		UPDATE txsvc.transactions SET deliver_at = now() - interval '1 minute' WHERE delivery = 'scheduled';
+		SELECT txsvc.schedule('%[1]s', 'k', 'last', now())`, topic))
+}
+
+func TestLateCommitAmongDeadRowsIsFound(t *testing.T) {
 	t.Parallel()
 	e := setup(t)
-	floor := time.Now().Add(-time.Hour)
-	e.Store.SetFloors(postgres.Floors{Rows: postgres.RowFloors{Scheduled: map[string]time.Time{"plain": floor}}})
-	e.release()
-
-	e.Exec(`SELECT txsvc.schedule('plain', 'k', 'late', now());
-		UPDATE txsvc.transactions SET deliver_at = now() - interval '1 minute'`)
+	e.setFloors("plain")
+	e.scheduleLate("plain")
 
 	await.True(t, pgtest.Patience, "the late message is published", func() bool {
 		e.release()
-		return e.published() == "late"
+		return strings.Contains(e.published(), "late")
 	})
+}
+
+func TestLateCommitAmongDeadRowsKeepsTheOrder(t *testing.T) {
+	t.Parallel()
+	e := setup(t)
+	e.setFloors("lines")
+
+	// A pass that has not ended would miss the late message, with or without dead rows.
+	await.True(t, pgtest.Patience, "the pass has ended", func() bool { return e.releaser.HasEndedPass("lines") })
+	e.scheduleLate("lines")
+
+	e.awaitPublished("first late last")
+}
+
+func TestLargeMessagesShareNoTransaction(t *testing.T) {
+	t.Parallel()
+	e := setup(t)
+	names := e.scheduleInTopics(4)
+	e.Exec(`UPDATE txsvc.transactions SET body = repeat('x', 3000000)::bytea`)
+
+	for _, want := range []int{0, 8} {
+		if got, _, err := e.releaser.ReleaseDue(t.Context(), names); err != nil || got != want {
+			t.Errorf("got %d released messages, %v, want %d", got, err, want)
+		}
+	}
+	if got := e.Count(`(SELECT DISTINCT xmin::text FROM txsvc.published) AS transactions`); got != 4 {
+		t.Errorf("got %d transactions, want 4", got)
+	}
 }
