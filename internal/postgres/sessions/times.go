@@ -23,8 +23,13 @@ const (
 	// only if no statement takes them.
 	maxSurplusWait = 10 * time.Millisecond
 	// maxGrowthWait is how long a statement waits for a connection while the pool is
-	// opening one for another statement.
+	// opening one for another statement, or while that one warms up.
 	maxGrowthWait = 250 * time.Millisecond
+	// maxLoginWait is that time while the server leaves maxLogins unanswered.
+	maxLoginWait = 2 * time.Second
+	// maxTurnTime is enough to take an idle connection. The next statement does not
+	// wait for a ping of that connection.
+	maxTurnTime = 2 * time.Millisecond
 
 	maxConnLife       = time.Hour
 	maxConnLifeJitter = 10 * time.Minute

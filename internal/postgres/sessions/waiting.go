@@ -2,7 +2,6 @@ package sessions
 
 import (
 	"context"
-	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -25,7 +24,7 @@ type Pool struct {
 	// These fields belong to awaitTurn.
 	demand            demand
 	turn, restingTurn chan struct{}
-	opening           atomic.Int32 // callers that open a connection now
+	growth            growth
 }
 
 // Capacity returns how many connections the pool can have: its size, or fewer if
