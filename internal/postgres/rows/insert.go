@@ -33,25 +33,28 @@ type Text struct {
 // shape has everything that changes the text of an Insert. There are only a few
 // shapes, so each statement is prepared once.
 type shape struct {
-	kind, topic, tag string
-	first            int  // number of the first parameter
-	tracked          bool // the process tracks the message; otherwise the row has a lease
+	kind, topic, tag string // the literals; all empty if they are parameters
+	first            int    // number of the first parameter
+	tracked          bool   // the process tracks the message; otherwise the row has a lease
 	outbox, ordered  bool
 	extras           bool // the request has keys, properties, a trace or its own tag, which most have not
 	tenant           bool // there is a tenant
 }
 
+func (s shape) standsAlone() bool { return s.first == 1 }
+
+func (s shape) hasTagParameter() bool { return s.standsAlone() || s.extras }
+
 var textsByShape sync.Map // caches the *Text of each shape
 
 // InsertOf returns the Insert of an attempt. first is the number of its first
 // SQL parameter. A row that is not tracked gets the lease. Each parameter slows
-// every transaction down, so the Insert leaves out unused columns, and has
-// literals for values that all rows of a kind share.
+// every transaction down, so the Insert leaves out unused columns.
+//
+// Within a kind's own statement, the values that all its rows share are literals. A
+// statement of its own has parameters, so that a session prepares it once for all kinds.
 func InsertOf(a *txn.Attempt, first int, tracked bool, lease time.Duration) (Insert, error) {
 	s := shape{
-		kind:    a.Kind.Name,
-		topic:   a.Kind.Topic,
-		tag:     a.Request.Tag,
 		first:   first,
 		tracked: tracked,
 		outbox:  a.Via == txn.ViaOutbox,
@@ -60,13 +63,22 @@ func InsertOf(a *txn.Attempt, first int, tracked bool, lease time.Duration) (Ins
 	}
 	r := &a.Request
 	s.extras = len(r.Keys) > 0 || len(r.Properties) > 0 || r.Traceparent != "" || r.Tag != a.Kind.Tag
-	if s.extras {
-		s.tag = ""
-	}
 
-	args := append(make([]any, 0, 19),
+	args := append(make([]any, 0, 21),
 		r.ID, r.ShardKey, a.Route.Queue.Broker, a.Route.Queue.ID, SelectorText(a.Route), a.Route.Reason, a.Half.UniqKey,
 		a.Half.CommitLogOffset, a.Half.QueueOffset, bodyOf(a), Stamp(a.CreatedAt), []byte(a.Fingerprint))
+	if s.standsAlone() {
+		args = append(args, a.Kind.Name, a.Kind.Topic)
+	} else {
+		s.kind = a.Kind.Name
+		s.topic = a.Kind.Topic
+	}
+	if s.hasTagParameter() {
+		args = append(args, r.Tag)
+	} else {
+		s.tag = r.Tag
+	}
+
 	if !tracked {
 		args = append(args, lease)
 	}
@@ -75,7 +87,7 @@ func InsertOf(a *txn.Attempt, first int, tracked bool, lease time.Duration) (Ins
 		if err != nil {
 			return Insert{}, err
 		}
-		args = append(args, r.Tag, r.Keys, properties, orNull(r.Traceparent))
+		args = append(args, r.Keys, properties, orNull(r.Traceparent))
 	}
 	if s.tenant {
 		args = append(args, r.Tenant)
@@ -119,8 +131,19 @@ func (s shape) text() *Text {
 		param(c[0], c[1])
 	}
 
-	add("kind", Literal(s.kind))
-	add("topic", Literal(s.topic))
+	if s.standsAlone() {
+		param("kind", "text")
+		param("topic", "text")
+	} else {
+		add("kind", Literal(s.kind))
+		add("topic", Literal(s.topic))
+	}
+	if s.hasTagParameter() {
+		param("tag", "text")
+	} else {
+		add("tag", Literal(s.tag))
+	}
+
 	// During a restore, the table lacks its key, and would take an id twice. Naming
 	// the key makes the statement fail then, and costs nothing once it is planned.
 	add("state", "CASE WHEN 'txsvc.transactions_pkey'::regclass IS NOT NULL THEN 'committed' END")
@@ -136,12 +159,9 @@ func (s shape) text() *Text {
 	}
 
 	if s.extras {
-		param("tag", "text")
 		param("keys", "text[]")
 		param("properties", "jsonb")
 		param("traceparent", "text")
-	} else {
-		add("tag", Literal(s.tag))
 	}
 	if s.tenant {
 		param("tenant", "text")

@@ -3,21 +3,30 @@ package rows_test
 import (
 	"testing"
 
+	"github.com/txsvc/txsvc/internal/localtx/task"
+	"github.com/txsvc/txsvc/internal/postgres/rows"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
-// Values that all rows of a kind share are literals in the statement. They may
-// contain any character, whether standard_conforming_strings is on or off.
+// Values that all rows of a kind share are literals in a statement with a result, and
+// parameters otherwise. They may contain any character, whether
+// standard_conforming_strings is on or off.
 func TestInsertLiterals(t *testing.T) {
 	t.Parallel()
+	checkSharedValues(t, pgtest.Statements())
+	checkSharedValues(t, pgtest.SQL(t, `select 1 as n`))
+}
+
+func checkSharedValues(t *testing.T, program task.Program) {
+	t.Helper()
 	const odd = `it's \' or \\'' $1 -- ` + "\n" + `E'é`
-	e := pgtest.New(t, pgtest.WithProgram(odd, pgtest.Statements()))
+	e := pgtest.New(t, pgtest.WithProgram(odd, program))
 
 	for _, conforming := range []string{"on", "off"} {
 		e.Exec(`DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET standard_conforming_strings TO ` + conforming +
 			`', current_database()); END $$`)
-		s := e.NewReplicaStore(pgtest.WithProgram(odd, pgtest.Statements()))
+		s := e.NewReplicaStore(pgtest.WithProgram(odd, program))
 		s.StartTracking(t)
 
 		for _, extras := range []bool{false, true} {
@@ -50,5 +59,25 @@ func TestInsertLiterals(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// A session prepares the row's own statement once, however many kinds there are.
+func TestKindsShareTheInsert(t *testing.T) {
+	t.Parallel()
+
+	texts := make(map[string]bool)
+	for _, kind := range []string{"a", "b", "c"} {
+		insert, err := rows.InsertOf(pgtest.Attempt(kind, "id", `{}`), 1, true, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		sql, _ := insert.Statement(nil)
+		texts[sql] = true
+	}
+
+	if len(texts) != 1 {
+		t.Errorf("got %d statements for three kinds, want 1", len(texts))
 	}
 }
