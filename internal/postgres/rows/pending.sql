@@ -1,9 +1,14 @@
 -- macro: unconfirmed_rows(columns)
--- The tracked rows t whose messages are not known to be visible. They are found
--- process by process, because any other order would read the whole table.
-SELECT t.* FROM txsvc.producers p, LATERAL (
-    SELECT {columns} FROM txsvc.transactions t WHERE {awaits_watermark(t, p)} {planned_alone}) AS t
-WHERE p.visible_before < p.ceiling
+-- The tracked rows t whose messages are not known to be visible. They lie between the
+-- watermark and the ceiling of their process. These spans are merged, because those of
+-- all running replicas have the same rows.
+(WITH unfinished AS MATERIALIZED (
+    SELECT * FROM txsvc.producers WHERE visible_before < ceiling)
+SELECT {columns}
+FROM unnest((SELECT range_agg(tstzrange(visible_before, ceiling)) FROM unfinished)) AS span, LATERAL (
+    SELECT * FROM txsvc.transactions
+    WHERE created_at >= lower(span) AND created_at < upper(span) AND delivery = 'tracked' {planned_alone}) AS t
+WHERE EXISTS (SELECT FROM unfinished AS p WHERE {awaits_watermark(t, p)}))
 
 -- macro: all_topics_or(found)
 -- All topics, or with @scans only the found ones; see postgres.Floors.ScansFromFront.
@@ -38,7 +43,7 @@ published AS (
 waiting_rows AS (
     SELECT lease_until, decided_at FROM txsvc.pending_since(@lease_floor)
     UNION ALL
-    SELECT NULL, decided_at FROM ({unconfirmed_rows(t.decided_at)}) AS tracked)
+    SELECT NULL, decided_at FROM {unconfirmed_rows(t.decided_at)} AS tracked)
 
 SELECT count(*) + (SELECT messages FROM published),
     count(*) FILTER (WHERE lease_until = {parked_lease}),
