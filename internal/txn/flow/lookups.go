@@ -42,15 +42,16 @@ type lookup struct {
 	err   error
 }
 
-// isNew reports whether a shared query has shown that no transaction has the id.
+// isNew reports whether a query has shown that no transaction has the id.
 // running is the number of requests that are being worked on.
 //
-// After false, the caller has to read the row itself. That is also the answer
-// under light load, and after an error, which another request may have caused.
-func (l *lookups) isNew(ctx context.Context, store txn.Store, id string, running int) bool {
+// After false, the caller has to read the row itself. That is also the answer after an
+// error, which another request may have caused. Under light load, only an id that is
+// likely new gets a query, because a repeat needs its row anyway.
+func (l *lookups) isNew(ctx context.Context, store txn.Store, id string, running int, isLikelyNew bool) bool {
 	shared, isFirst := l.join(id, running)
 	if shared == nil {
-		return false
+		return isLikelyNew && isNewAlone(ctx, store, id)
 	}
 
 	if isFirst {
@@ -63,6 +64,12 @@ func (l *lookups) isNew(ctx context.Context, store txn.Store, id string, running
 	case <-ctx.Done():
 		return false
 	}
+}
+
+// isNewAlone asks about one id, which costs a fraction of the query for its row.
+func isNewAlone(ctx context.Context, store txn.Store, id string) bool {
+	known, err := store.KnownIDs(ctx, []string{id})
+	return err == nil && !known[id]
 }
 
 // join adds the id to the next query. It returns nil if no other request is

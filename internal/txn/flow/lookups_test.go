@@ -36,7 +36,7 @@ func askTogether(ctx context.Context, store txn.Store, running int, ids ...strin
 	isNew := make([]bool, len(ids))
 	var asking sync.WaitGroup
 	for i, id := range ids {
-		asking.Go(func() { isNew[i] = l.isNew(ctx, store, id, running) })
+		asking.Go(func() { isNew[i] = l.isNew(ctx, store, id, running, false) })
 	}
 	asking.Wait()
 
@@ -89,6 +89,18 @@ func TestLookupsShareAQuery(t *testing.T) {
 	}
 }
 
+// The lookup beside a slow attempt reads no row for a new id, even under light load.
+func TestLikelyNewIDNeedsNoRow(t *testing.T) {
+	store := newWorld(t)
+	store.rows["stored"] = &txn.Transaction{ID: "stored"}
+
+	for id, want := range map[string]bool{"new": true, "stored": false} {
+		if got := new(lookups).isNew(t.Context(), store, id, 1, true); got != want {
+			t.Errorf("%s: got new: %t, want %t", id, got, want)
+		}
+	}
+}
+
 // A row can appear after a query has begun, so a later request must not use its
 // answer. Nor may that request wait for a query that hangs.
 func TestLookupNeverJoinsARunningQuery(t *testing.T) {
@@ -102,12 +114,12 @@ func TestLookupNeverJoinsARunningQuery(t *testing.T) {
 		}
 
 		l := &lookups{lastArrival: time.Now()}
-		go l.isNew(t.Context(), store, "hangs", 32)
+		go l.isNew(t.Context(), store, "hangs", 32, false)
 		time.Sleep(lookupWait)
 		synctest.Wait()
 
 		l.lastArrival = time.Now()
-		if !l.isNew(t.Context(), store, "later", 32) {
+		if !l.isNew(t.Context(), store, "later", 32, false) {
 			t.Error("got no answer, want the id to be new")
 		}
 		want := "[[hangs] [later]]"

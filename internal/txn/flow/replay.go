@@ -53,7 +53,8 @@ func (s *Service) findEarlier(ctx context.Context, r *submission) (*txn.Transact
 	ctx, cancel := withTimeoutBefore(ctx, s.kinds[r.Kind].budget.Replay, r.deadlines.end)
 	defer cancel()
 
-	if s.deliveries.Find(r.ID) == nil && s.lookups.isNew(ctx, s.store, r.ID, s.gate.Working()) {
+	isLikelyNew := r.check != nil // the attempt has begun without a sign of a repeat
+	if s.deliveries.Find(r.ID) == nil && s.lookups.isNew(ctx, s.store, r.ID, s.gate.Working(), isLikelyNew) {
 		return nil, nil
 	}
 	if r.check.hasOwnRow() { // committed while the shared query waited

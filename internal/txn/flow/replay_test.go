@@ -260,9 +260,8 @@ func TestLateQueryReadsNoRows(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 
-		// The first lookup has no other to share a query with.
-		if got := store.reads.Load(); got != 1 {
-			t.Errorf("got %d reads of rows, want 1", got)
+		if got := store.reads.Load(); got != 0 {
+			t.Errorf("got %d reads of rows, want none", got)
 		}
 	})
 }
