@@ -135,14 +135,23 @@ func (d *dispatcher) wakeInWaves(ctx context.Context, groups []txn.Group) {
 	}
 
 	for i, name := range groups {
-		if i > 0 && i%waveSize == 0 {
-			if !pause.For(ctx, wavePause) {
-				return
-			}
-			d.scheduler.AwaitQueuedQueries()
+		if i > 0 && i%waveSize == 0 && !d.restAfterWave(ctx) {
+			return
 		}
 		d.wakeGroup(name)
 	}
+}
+
+// restAfterWave waits until the queries of a wave have begun, and then rests in
+// proportion. In a busy database, the replicas would otherwise spend their time on rows
+// that the writers are about to claim. It returns false if ctx has ended.
+func (d *dispatcher) restAfterWave(ctx context.Context) bool {
+	pause.For(ctx, wavePause)
+
+	began := time.Now()
+	d.scheduler.AwaitQueuedQueries()
+
+	return pause.For(ctx, restAfterSearch(time.Since(began)))
 }
 
 // hasBacklog reports whether a new message at w would wait for earlier ones of
@@ -269,7 +278,8 @@ func (d *dispatcher) stepLines(ctx context.Context, g *group, brokers []string) 
 		return false
 	}
 
-	caughtUp := g.lines.endTurns(lineClaim{keys: keys, perLine: perLine, crowded: crowded}, claims, visible)
+	asked := lineClaim{keys: keys, perLine: perLine, crowded: crowded, isBusy: d.scheduler.AreQuerySlotsTaken()}
+	caughtUp := g.lines.endTurns(asked, claims, visible)
 	if caughtUp {
 		gather(ctx, len(claims))
 	}

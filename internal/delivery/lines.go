@@ -15,6 +15,11 @@ const (
 	minRowsPerLine  = 2      // in a claim; with one, the claim could not tell that a line has ended
 	maxLinesPerScan = 500    // lines that one call of LineHeads reads
 	maxKnownLines   = 20_000 // lines of a topic that are kept in memory
+
+	// stuckRestFactor is the rest after a scan, as a multiple of its time on stuck lines.
+	// All replicas pass the lines of a silent broker, and the topic's other lines wait
+	// meanwhile.
+	stuckRestFactor = 100
 )
 
 // lines remembers which lines of one topic may have pending rows. A line contains
@@ -102,6 +107,7 @@ type lineClaim struct {
 	keys    []string
 	perLine int  // the most rows of one line
 	crowded bool // other lines had to wait
+	isBusy  bool // the claims of other groups are running
 }
 
 // endTurns queues those of the taken keys again whose lines may have more rows
@@ -133,9 +139,9 @@ func (l *lines) endTurns(asked lineClaim, claims []txn.Claim, visible map[string
 			delete(l.backlogs, last.ShardKey)
 		}
 
-		// Another replica may have added a row meanwhile. While other lines wait,
-		// that rare row is left to the scan.
-		if !drained || !asked.crowded {
+		// Another replica may have added a row meanwhile. While other lines or
+		// groups wait, that rare row is left to the scan.
+		if !drained || !asked.crowded && !asked.isBusy {
 			l.enqueue(last.ShardKey)
 		}
 	}
@@ -216,7 +222,7 @@ func (l *lines) addScanned(heads []txn.LineHead, took time.Duration) {
 	// The scan is complete. A newer backlog was too young for it to confirm.
 	l.needsScan = false
 	l.after = ""
-	l.restUntil = time.Now().Add(restAfterSearch(l.wasted))
+	l.restUntil = time.Now().Add(min(stuckRestFactor*l.wasted, maxSearchRest))
 	l.wasted = 0
 	l.dropBacklogsLocked(l.scanBegan.Add(-txn.BacklogAge))
 }

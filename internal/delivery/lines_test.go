@@ -250,11 +250,11 @@ func TestScanRestsAfterBlockedLines(t *testing.T) {
 		heads      []txn.LineHead
 		took, want time.Duration
 	}{
-		"stuck":         {[]txn.LineHead{stuck}, 10 * time.Millisecond, 50 * time.Millisecond},
-		"half stuck":    {[]txn.LineHead{stuck, due}, 10 * time.Millisecond, 25 * time.Millisecond},
+		"stuck":         {[]txn.LineHead{stuck}, 2 * time.Millisecond, 200 * time.Millisecond},
+		"half stuck":    {[]txn.LineHead{stuck, due}, 2 * time.Millisecond, 100 * time.Millisecond},
 		"slow database": {[]txn.LineHead{stuck}, time.Minute, time.Second},
 		"due or new":    {[]txn.LineHead{due, {}}, time.Minute, 0},
-		"a full page":   {slices.Repeat([]txn.LineHead{stuck}, maxLinesPerScan), time.Millisecond, 5 * time.Millisecond},
+		"a full page":   {slices.Repeat([]txn.LineHead{stuck}, maxLinesPerScan), time.Millisecond, 100 * time.Millisecond},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var l lines
@@ -277,7 +277,7 @@ func TestScanRestsAfterBlockedLines(t *testing.T) {
 
 func TestStuckLinesAreScannedRarely(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{Lines: map[string][]txn.Claim{"k": nil}, AreLinesStuck: true, QueryTime: 100 * time.Millisecond}
+		w := &world{Lines: map[string][]txn.Claim{"k": nil}, AreLinesStuck: true, QueryTime: 6 * time.Millisecond}
 		s := setup(w)
 		topic := txn.Group{Topic: "t"}
 
@@ -287,5 +287,46 @@ func TestStuckLinesAreScannedRarely(t *testing.T) {
 		}
 
 		deliverytest.WantCalls(t, w.Calls(), `scan after ""`, `scan after ""`)
+	})
+}
+
+// While other topics wait for the database, a line that has ended gets no second claim.
+func TestBusyDispatcherClaimsOnce(t *testing.T) {
+	w := &world{SendTime: 10 * time.Millisecond}
+	calls := runLines(t, w, 1, func(d *dispatcher) {
+		d.wake(inLine("0"))
+		synctest.Wait()
+
+		defer d.scheduler.AcquireQuerySlot()()
+		defer d.scheduler.AcquireQuerySlot()()
+		time.Sleep(2 * w.SendTime)
+	})
+
+	deliverytest.WantCalls(t, calls, "claim 1 lines, 1000 each", "send 0", "flush")
+}
+
+// In a slow database, the search for other replicas' rows leaves most of the time to
+// the rows of this one. Without a rest, two slots would scan 200 topics in a second.
+func TestPollOfManyTopicsRests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &world{QueryTime: 10 * time.Millisecond}
+		s := setup(w)
+		schedule(t, s.scheduler)
+
+		topics := make([]txn.Group, 250)
+		for i := range topics {
+			topics[i].Topic = fmt.Sprint("t", i)
+		}
+		go s.dispatcher.wakeInWaves(t.Context(), topics)
+
+		time.Sleep(time.Second)
+		if got := len(w.Calls()); got != 40 {
+			t.Errorf("got %d scans in the first second, want 40", got)
+		}
+
+		time.Sleep(7 * time.Second)
+		if got := len(w.Calls()); got != 210 {
+			t.Errorf("got %d further scans, want the other 210", got)
+		}
 	})
 }

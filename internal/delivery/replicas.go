@@ -18,6 +18,8 @@ const (
 	// announceInterval is the shortest time between two such requests. Each makes all
 	// replicas poll, and they go on by themselves while they find rows.
 	announceInterval = time.Second
+	// maxSearchRest is the longest pause after a costly search.
+	maxSearchRest = time.Second
 )
 
 // poll wakes the dispatcher for the rows that wait in the database, whichever
@@ -51,9 +53,9 @@ func (s *Service) poll(ctx context.Context) {
 // given time. While a broker is down, each search reads its backlog again. Without
 // the pause, those searches would keep a busy database from catching up.
 func restAfterSearch(took time.Duration) time.Duration {
-	const factor, longest = 5, time.Second
+	const factor = 5
 
-	return min(factor*took, longest)
+	return min(factor*took, maxSearchRest)
 }
 
 // pollNow starts a poll, because the database may have new rows.

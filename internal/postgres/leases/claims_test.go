@@ -222,6 +222,24 @@ func TestGroups(t *testing.T) {
 	}
 }
 
+// A due row makes no replica search the topics whose rows are all on their way.
+func TestDueRowWakesOnlyItsTopic(t *testing.T) {
+	t.Parallel()
+	e := setup(t)
+	e.standing(1, 3)
+
+	// The rows of "new" stay new, however long the test takes.
+	e.Exec(`UPDATE txsvc.transactions SET topic = 'new', decided_at = now() + interval '1 h',
+			lease_until = now() + interval '2 h', attempts = 1 WHERE shard_key = 'k2';
+		UPDATE txsvc.transactions SET topic = 'late', decided_at = now() - interval '1 s',
+			lease_until = now() + interval '2 h', attempts = 1 WHERE shard_key = 'k3'`)
+
+	want := []txn.Group{{Topic: "late"}, {Topic: "t"}}
+	if got, err := e.Store.Groups(t.Context()); err != nil || !slices.Equal(got, want) {
+		t.Errorf("got the groups %v, %v, want %v", got, err, want)
+	}
+}
+
 // Polls leave a new row of the ordered outbox to its writer, but no other row.
 func TestWriterHasAHeadStart(t *testing.T) {
 	t.Parallel()

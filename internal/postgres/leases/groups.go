@@ -57,7 +57,8 @@ func (s *Claims) Idle(ctx context.Context) (bool, error) {
 
 // Groups returns the groups that have pending rows: a topic for rows in lines,
 // a broker and topic for other rows without a half message, and the zero group
-// if any of the remaining rows is due. It returns none while no row is due.
+// if any of the remaining rows is due. It returns none while no row is due, and
+// leaves new ordered rows to their writers; see headStart.
 func (s *Claims) Groups(ctx context.Context) ([]txn.Group, error) {
 	floors := &s.db.Floors().Rows
 	if hasDue, err := s.hasDue(ctx, floors); err != nil || !hasDue {
@@ -67,16 +68,17 @@ func (s *Claims) Groups(ctx context.Context) ([]txn.Group, error) {
 	scan := pgx.RowToStructByPos[txn.Group]
 	if floors.HasFewLines {
 		found, err := postgres.CollectFixed(ctx, s.db, scan, selectFewGroups, stmt.Args{
-			"floor":  floors.Leases.Half,
-			"since":  floors.Since,
-			"topics": slices.Collect(maps.Keys(floors.Lines)),
-			"outbox": floors.OutboxJSON(),
+			"floor":      floors.Leases.Half,
+			"since":      floors.Since,
+			"topics":     slices.Collect(maps.Keys(floors.Lines)),
+			"outbox":     floors.OutboxJSON(),
+			"head_start": headStart,
 		})
 		return found, postgres.Wrap(err, "looking for pending groups")
 	}
 
 	found, err := postgres.CollectFixed(ctx, s.db, scan, selectGroups,
-		stmt.Args{"floor": floors.Leases.Half, "outbox_floor": floors.Leases.Outbox})
+		stmt.Args{"floor": floors.Leases.Half, "outbox_floor": floors.Leases.Outbox, "head_start": headStart})
 	return found, postgres.Wrap(err, "looking for pending groups")
 }
 

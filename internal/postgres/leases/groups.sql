@@ -18,9 +18,17 @@ SELECT broker, topic FROM txsvc.transactions
 WHERE delivery = 'pending' AND outbox AND NOT ordered AND {condition} AND lease_until >= @outbox_floor
 ORDER BY broker, topic LIMIT 1
 
+-- macro: has_head_start
+-- A new row of the ordered outbox is due at once, but its writer usually claims it.
+(ordered AND outbox AND attempts = 0 AND lease_until > now() - @head_start::interval)
+
+-- macro: is_left_to_writer
+-- The ordered row is new, and a process works on it.
+(ordered AND decided_at > now() - @head_start::interval AND (lease_until > now() OR {has_head_start})) IS TRUE
+
 -- macro: first_ordered_topic(condition)
 SELECT topic FROM txsvc.transactions
-WHERE delivery = 'pending' AND ordered AND {condition}
+WHERE delivery = 'pending' AND ordered AND {condition} AND NOT {is_left_to_writer}
 ORDER BY topic LIMIT 1
 
 -- macro: half_group
@@ -55,14 +63,13 @@ ORDER BY k.shard_key LIMIT @limit;
 
 -- name: selectFirstDue
 -- Returns whether a row is due, and the time from which the next call has to search.
--- A new row of the ordered outbox is due at once, but counts only after @head_start.
 SELECT count(first.lease_until) > 0, least(min(first.lease_until), now() - @slack::interval)
 FROM (VALUES (false, false), (false, true), (true, false), (true, true)) AS part (ordered, outbox),
     LATERAL (
         SELECT lease_until FROM txsvc.transactions
         WHERE delivery = 'pending' AND ordered = part.ordered AND outbox = part.outbox
             AND lease_until BETWEEN @since AND now()
-            AND NOT (ordered AND outbox AND attempts = 0 AND lease_until > now() - @head_start::interval)
+            AND NOT {has_head_start}
         ORDER BY lease_until LIMIT 1) AS first;
 
 
@@ -84,7 +91,7 @@ UNION ALL {half_group};
 -- name: selectFewGroups
 -- The groups of the recent rows, and of the older rows that the floors know.
 SELECT CASE WHEN ordered THEN '' ELSE broker END, topic
-FROM txsvc.pending_since(@since, parked => false) WHERE ordered OR outbox
+FROM txsvc.pending_since(@since, parked => false) WHERE (ordered OR outbox) AND NOT {is_left_to_writer}
 UNION SELECT '', unnest(@topics::text[])
 UNION SELECT key, jsonb_object_keys(value) FROM jsonb_each(nullif(@outbox::jsonb, 'null'))
 UNION ALL {half_group};

@@ -336,8 +336,16 @@ const headStart = 250 * time.Millisecond
 // needsPoll reports whether the row makes a poll search for groups. The caller holds
 // the mutex.
 func (d *Database) needsPoll(r *Row) bool {
-	isNew := r.Ordered && r.Outbox && r.Attempts == 0 && d.now().Sub(r.Lease) < headStart
-	return d.isDue(r) && !isNew
+	return d.isDue(r) && !d.hasHeadStart(r)
+}
+
+func (d *Database) hasHeadStart(r *Row) bool {
+	return r.Ordered && r.Outbox && r.Attempts == 0 && d.now().Sub(r.Lease) < headStart
+}
+
+// isLeftToWriter reports whether the ordered row is new, and a process works on it.
+func (d *Database) isLeftToWriter(r *Row) bool {
+	return r.Ordered && d.now().Sub(r.DecidedAt) < headStart && !d.needsPoll(r)
 }
 
 // isClaimable reports whether the row is pending, not parked, and not leased. The

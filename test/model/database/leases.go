@@ -388,6 +388,8 @@ func (s *Store) Groups(ctx context.Context) ([]txn.Group, error) {
 		for _, r := range s.d.rows {
 			var g txn.Group
 			switch {
+			case s.d.isLeftToWriter(r):
+				continue
 			case r.isExplicitPending() && r.Ordered:
 				g = txn.Group{Topic: r.Topic}
 			case r.isExplicitPending() && r.Outbox && r.Route.Queue.Broker != "":

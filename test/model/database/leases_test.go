@@ -153,6 +153,7 @@ func TestClaimsTakeTheirOwnRows(t *testing.T) {
 		f.commit("outbox of payments", outbox, inTopic("payments"))
 		f.commit("ordered", inLine("k"))
 		f.commit("ordered outbox", inLine("l"), outbox)
+		f.advance(time.Second) // the writers' head start ends
 
 		// Rows with a half message count only when they are due.
 		groups := []txn.Group{
