@@ -8,7 +8,8 @@ import (
 
 // remember stores the live queues for RouteKnown. The caller passes no empty list.
 func (v *view) remember(live []txn.Queue) {
-	if last := v.last.Load(); last == nil || !sameQueues(*last, live) {
+	// An equal list from the database is replaced too, because comparing it costs more.
+	if last := v.last.Load(); last == nil || !sameSlice(*last, live) {
 		kept := live
 		v.last.Store(&kept)
 	}

@@ -3,13 +3,18 @@ package routing
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/patient"
 )
 
 // countingStore counts the reads of accepted lists, which all fail.
@@ -55,4 +60,46 @@ func TestChangesOfManyTopicsWarnBriefly(t *testing.T) {
 			t.Errorf("got %d warnings, want %d", got, maxChangeWarnings)
 		}
 	})
+}
+
+// savingStore counts the statements that save known queues.
+type savingStore struct {
+	Store
+	saves int
+}
+
+func (s *savingStore) SaveKnownQueues(ctx context.Context, topics []string, known txn.KnownQueues) error {
+	s.saves++
+	return s.Store.SaveKnownQueues(ctx, topics, known)
+}
+
+func TestChangedBrokerCostsOneStatement(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+
+	for _, n := range []int{20, 200} {
+		config := Config{Topics: make(map[string]txn.Destination), Timing: patient.Timing()}
+		for i := range n {
+			config.Topics[fmt.Sprint("t", i)] = txn.Destination{}
+		}
+		store := &savingStore{Store: newStore(t)}
+		broker := &fakeBroker{}
+		r := New(config, broker, store, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
+
+		for _, name := range []string{"a", "b", "b"} {
+			broker.setQueues(list(name, 0))
+			r.watch(ctx)
+			r.syncKnown(ctx)
+		}
+		if store.saves != 2 {
+			t.Errorf("%d topics: got %d statements, want one for each of two changes", n, store.saves)
+		}
+
+		saved, err := store.KnownQueues(ctx, r.topics)
+		for _, topic := range r.topics {
+			if got, want := saved[topic].Live, list("b", 0); err != nil || !slices.Equal(got, want) {
+				t.Fatalf("%s: got %v, %v, want %v", topic, got, err, want)
+			}
+		}
+	}
 }

@@ -57,8 +57,8 @@ type Store interface {
 	AcceptFirst(ctx context.Context, topic string, queues []txn.Queue, selector string) (txn.AcceptedQueues, error)
 	// KnownQueues returns the last known queues of the topics that have any.
 	KnownQueues(ctx context.Context, topics []string) (map[string]txn.KnownQueues, error)
-	// SaveKnownQueues replaces the last known queues of a topic.
-	SaveKnownQueues(ctx context.Context, topic string, known txn.KnownQueues) error
+	// SaveKnownQueues replaces the last known queues of the topics.
+	SaveKnownQueues(ctx context.Context, topics []string, known txn.KnownQueues) error
 	Retirements
 }
 
@@ -279,6 +279,9 @@ func (r *Router) logChange(ctx context.Context, topic string, before, after []tx
 	if r.changeWarnings.Allow() {
 		level = slog.LevelWarn
 	}
+	if !r.log.Enabled(ctx, level) {
+		return
+	}
 
 	r.log.Log(ctx, level, "the queues of a topic have changed",
 		"topic", topic, "before", Describe(before), "after", Describe(after))
@@ -324,9 +327,26 @@ func (r *Router) watch(ctx context.Context) {
 		case err != nil && txn.ReasonOf(err) != txn.ReasonNoQueue:
 			r.missing.DeleteLabelValues(topic) // the number of missing queues is unknown now
 		default:
-			r.missing.WithLabelValues(topic).Set(float64(len(without(accepted.inEffect(time.Now()), live))))
+			r.missing.WithLabelValues(topic).Set(float64(v.missing.count(accepted.inEffect(time.Now()), live)))
 		}
 	}
+}
+
+// missingQueues remembers how many of a topic's accepted queues are not live, because
+// the lists rarely change. The zero value is ready.
+type missingQueues struct {
+	accepted, live []txn.Queue
+	n              int
+}
+
+func (m *missingQueues) count(accepted, live []txn.Queue) int {
+	if !sameQueues(accepted, m.accepted) || !sameQueues(live, m.live) {
+		m.n = len(without(accepted, live))
+	}
+	m.accepted = accepted
+	m.live = live
+
+	return m.n
 }
 
 // without returns the queues that are not in the sorted list.

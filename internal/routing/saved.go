@@ -50,18 +50,52 @@ func (r *Router) syncKnown(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, r.config.Timing.AcceptedQueryTimeout)
 	defer cancel()
 
-	for topic, v := range r.views {
-		known, ok := v.unsaved()
+	for _, change := range r.unsavedChanges() {
+		if err := r.store.SaveKnownQueues(ctx, change.topics, change.known); err != nil {
+			r.log.DebugContext(ctx, "failed to save the last known queues; retrying",
+				"topic", change.topics[0], "error", err)
+			return
+		}
+
+		for _, topic := range change.topics {
+			r.views[topic].saved = change.known
+		}
+	}
+}
+
+// knownChange has topics that now have the same queues. A broker that comes or goes
+// changes all its topics, but leaves only a few different lists.
+type knownChange struct {
+	topics []string
+	known  txn.KnownQueues
+}
+
+// unsavedChanges returns the last known queues that the database should get.
+func (r *Router) unsavedChanges() (changes []knownChange) {
+	for _, topic := range r.topics {
+		v := r.views[topic]
+		known, ok := v.worthSaving()
 		if !ok {
 			continue
 		}
-
-		if err := r.store.SaveKnownQueues(ctx, topic, known); err != nil {
-			r.log.DebugContext(ctx, "failed to save the last known queues; retrying", "topic", topic, "error", err)
-			return
+		if sameKnown(known, v.saved) {
+			v.saved = known // the same slices are compared faster next time
+			continue
 		}
-		v.saved = known
+
+		i := slices.IndexFunc(changes, func(c knownChange) bool { return sameKnown(c.known, known) })
+		if i < 0 {
+			i = len(changes)
+			changes = append(changes, knownChange{known: known})
+		}
+		changes[i].topics = append(changes[i].topics, topic)
 	}
+
+	return changes
+}
+
+func sameKnown(a, b txn.KnownQueues) bool {
+	return sameQueues(a.Live, b.Live) && sameJava(a.Java, b.Java)
 }
 
 // lacksQueues reports whether a topic has no last known queues.
@@ -74,8 +108,8 @@ func (r *Router) lacksQueues() bool {
 	return false
 }
 
-// unsaved returns the last known queues, if the database should get them.
-func (v *view) unsaved() (txn.KnownQueues, bool) {
+// worthSaving returns the last known queues, unless the database may have newer ones.
+func (v *view) worthSaving() (txn.KnownQueues, bool) {
 	last := v.last.Load()
 	if last == nil {
 		return txn.KnownQueues{}, false
@@ -93,5 +127,5 @@ func (v *view) unsaved() (txn.KnownQueues, bool) {
 		known.Java = *java
 	}
 
-	return known, !slices.Equal(known.Live, v.saved.Live) || !sameJava(known.Java, v.saved.Java)
+	return known, true
 }

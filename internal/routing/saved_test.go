@@ -112,7 +112,7 @@ func TestHealthNamesAbsentBroker(t *testing.T) {
 		"a": "it is unknown whether topic orders exists, because broker a is not available",
 		"b": "topic orders does not exist",
 	} {
-		if err := store.SaveKnownQueues(ctx, "orders", txn.KnownQueues{Live: list(broker, 0)}); err != nil {
+		if err := store.SaveKnownQueues(ctx, []string{"orders"}, txn.KnownQueues{Live: list(broker, 0)}); err != nil {
 			t.Fatal(err)
 		}
 

@@ -27,6 +27,7 @@ type view struct {
 	last     atomic.Pointer[[]txn.Queue]    // last live queues that were not empty
 	lastJava atomic.Pointer[txn.JavaQueues] // last list of Java producers; empty: the settings allow none
 	saved    txn.KnownQueues                // what the database has; only Load and syncKnown use it
+	missing  missingQueues                  // only watch uses it
 }
 
 func (v *view) noteGuarded(d txn.Destination) {
@@ -70,8 +71,10 @@ func (v *view) updateLive(queues []txn.Queue, now time.Time) (before []txn.Queue
 // sameQueues reports whether two lists are equal. It is fast if both are the
 // same slice.
 func sameQueues(a, b []txn.Queue) bool {
-	return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0] || slices.Equal(a, b))
+	return sameSlice(a, b) || slices.Equal(a, b)
 }
+
+func sameSlice(a, b []txn.Queue) bool { return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0]) }
 
 func sameJava(a, b txn.JavaQueues) bool { return a.Order == b.Order && sameQueues(a.Queues, b.Queues) }
 

@@ -14,10 +14,14 @@ const findKnown = `SELECT topic, queues, java_queues, java_order FROM txsvc.know
 
 var selectKnownRevision = stmt.New(`SELECT concat_ws(' ', {row_versions}) FROM txsvc.known_queues`)
 
-var saveKnown = stmt.New(`INSERT INTO txsvc.known_queues (topic, queues, java_queues, java_order)
-	VALUES (@topic, @queues, @java_queues, @java_order)
+// saveKnown locks the rows in the same order in all replicas. Only the first replica
+// changes them, because each change makes all replicas read the table again.
+var saveKnown = stmt.New(`INSERT INTO txsvc.known_queues AS k (topic, queues, java_queues, java_order)
+	SELECT topic, @queues, @java_queues, @java_order FROM unnest(@topics::text[]) AS topic ORDER BY topic
 	ON CONFLICT (topic) DO UPDATE
-	SET queues = EXCLUDED.queues, java_queues = EXCLUDED.java_queues, java_order = EXCLUDED.java_order`)
+	SET queues = EXCLUDED.queues, java_queues = EXCLUDED.java_queues, java_order = EXCLUDED.java_order
+	WHERE (k.queues, k.java_queues, k.java_order)
+		IS DISTINCT FROM (EXCLUDED.queues, EXCLUDED.java_queues, EXCLUDED.java_order)`)
 
 // KnownQueues returns the last known queues of the topics. A topic that no
 // replica has seen is missing in the result.
@@ -28,15 +32,15 @@ func (s *Lists) KnownQueues(ctx context.Context, topics []string) (map[string]tx
 	return lists, postgres.Wrap(err, "reading the last known queues")
 }
 
-// SaveKnownQueues replaces the last known queues of a topic.
-func (s *Lists) SaveKnownQueues(ctx context.Context, topic string, known txn.KnownQueues) error {
+// SaveKnownQueues replaces the last known queues of the topics.
+func (s *Lists) SaveKnownQueues(ctx context.Context, topics []string, known txn.KnownQueues) error {
 	_, err := s.db.Exec(ctx, saveKnown, stmt.Args{
-		"topic":       topic,
+		"topics":      topics,
 		"queues":      formatQueues(known.Live),
 		"java_queues": formatQueues(known.Java.Queues),
 		"java_order":  known.Java.Order,
 	})
-	return postgres.Wrap(err, "saving the last known queues of topic %s", topic)
+	return postgres.Wrap(err, "saving the last known queues of %d topics", len(topics))
 }
 
 func scanKnown(row pgx.Row) (topic string, known txn.KnownQueues, err error) {

@@ -96,11 +96,12 @@ type Client struct {
 	counters    counters
 	checkbacks  *checkbackPool
 
-	ctx     context.Context // ends with Close
-	cancel  context.CancelFunc
-	loops   sync.WaitGroup
-	refresh chan struct{}
-	masters []string // their names and addresses at the last refresh; only refreshLoop uses it
+	ctx              context.Context // ends with Close
+	cancel           context.CancelFunc
+	loops            sync.WaitGroup
+	refresh          chan struct{}
+	masters          []string // their names and addresses at the last refresh; only refreshLoop uses it
+	mastersChangedAt time.Time
 
 	fetching flight.Group[*Route]
 	routes   sync.Map                         // of *Route, by topic

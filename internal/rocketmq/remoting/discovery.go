@@ -25,10 +25,13 @@ const (
 // Name servers answer for one topic at a time. Beyond fewRoutes topics, refreshes
 // come ten times as often, and each asks for the oldest of routeShares shares. So the
 // calls do not come in bursts, and routes get no older than those of Java's client.
+// After a broker has come or gone, all routes follow within about one RefreshInterval,
+// as with few topics.
 const (
-	fewRoutes           = 100
-	routeShares         = 25
-	maxConcurrentRoutes = 8
+	refreshesPerInterval = 10
+	fewRoutes            = 100
+	routeShares          = 25
+	maxConcurrentRoutes  = 8
 )
 
 // refreshSoon triggers a refresh of brokers and routes, and does not wait for it.
@@ -62,8 +65,8 @@ func (c *Client) refreshLoop(refreshed func()) {
 // refreshPause returns the usual time between two refreshes, with jitter.
 func (c *Client) refreshPause() time.Duration {
 	interval := c.cfg.RefreshInterval
-	if len(c.routesByAge()) > fewRoutes {
-		interval /= 10
+	if len(c.knownRoutes()) > fewRoutes {
+		interval /= refreshesPerInterval
 	}
 
 	return interval*9/10 + rand.N(interval/5+1)
@@ -101,37 +104,43 @@ func (c *Client) refreshAll() error {
 	}
 	slices.Sort(names)
 
-	if err := c.fetchRoutes(c.dueRoutes(!slices.Equal(names, c.masters))); err != nil {
-		return err
+	if !slices.Equal(names, c.masters) {
+		c.masters = names
+		c.mastersChangedAt = time.Now()
 	}
-	c.masters = names
 
-	return nil
+	return c.fetchRoutes(c.dueRoutes())
 }
 
-// routesByAge returns the routes in memory, the oldest first.
-func (c *Client) routesByAge() []*Route {
-	var routes []*Route
+func (c *Client) knownRoutes() (routes []*Route) {
 	for _, value := range c.routes.Range {
 		route, _ := value.(*Route)
 		routes = append(routes, route)
 	}
+
+	return routes
+}
+
+// routesByAge returns the routes in memory, the oldest first.
+func (c *Client) routesByAge() []*Route {
+	routes := c.knownRoutes()
 	slices.SortFunc(routes, func(a, b *Route) int { return a.Fetched.Compare(b.Fetched) })
 
 	return routes
 }
 
 // dueRoutes returns the topics whose routes have to be refreshed now.
-func (c *Client) dueRoutes(haveMastersChanged bool) []string {
+func (c *Client) dueRoutes() []string {
 	routes := c.routesByAge()
 
 	var due []string
-	wantsAll := haveMastersChanged || len(routes) <= fewRoutes
+	wantsAll := len(routes) <= fewRoutes
 	for i, route := range routes {
 		_, wasRefused := c.refused.LoadAndDelete(route.Topic)
 		hasTurn := routeShares*i < len(routes) && time.Since(route.Fetched) > c.cfg.RefreshInterval/2
+		isOutdated := refreshesPerInterval*i < len(routes) && route.Fetched.Before(c.mastersChangedAt)
 
-		if wantsAll || wasRefused || hasTurn {
+		if wantsAll || wasRefused || hasTurn || isOutdated {
 			due = append(due, route.Topic)
 		}
 	}

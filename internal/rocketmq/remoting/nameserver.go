@@ -41,6 +41,7 @@ type nameservers struct {
 
 	strangers atomic.Pointer[[]Stranger] // copy-on-write, with mu held
 	stamps    stamps
+	decoder   routeDecoder
 }
 
 func newNameservers(addrs []string, opts *connOptions, timeout time.Duration) *nameservers {

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"time"
 )
 
@@ -122,6 +123,38 @@ func decodeRoute(topic string, body []byte) (Route, error) {
 	return route, nil
 }
 
+// routeDecoder remembers the last answer. An answer does not name its topic, so the
+// topics with the same brokers and queues get the same bytes. The zero value is ready,
+// and it is safe for concurrent use.
+type routeDecoder struct{ last atomic.Pointer[decodedRoute] }
+
+type decodedRoute struct {
+	body  string
+	route Route
+}
+
+// decode is like decodeRoute.
+func (d *routeDecoder) decode(topic string, body []byte) (Route, error) {
+	last := d.last.Load()
+	if last == nil || last.body != string(body) {
+		route, err := decodeRoute(topic, body)
+		if err != nil {
+			return Route{}, err
+		}
+
+		last = &decodedRoute{body: string(body), route: route}
+		d.last.Store(last)
+	}
+
+	route := last.route
+	route.Topic = topic
+	route.Fetched = time.Now()
+	route.Queues = slices.Clone(route.Queues)
+	route.Absent = slices.Clone(route.Absent)
+
+	return route, nil
+}
+
 // decodeMasters reads ClusterInfo of RocketMQ.
 func decodeMasters(body []byte) ([]Master, error) {
 	var data struct {
@@ -153,7 +186,7 @@ func (n *nameservers) fetchRoute(ctx context.Context, topic string) (Route, erro
 	routes := make([]Route, len(answers))
 	names := make([][]string, len(answers))
 	for i, a := range answers {
-		routes[i], err = decodeRoute(topic, a.body)
+		routes[i], err = n.decoder.decode(topic, a.body)
 		if err != nil {
 			return Route{}, err
 		}

@@ -28,7 +28,7 @@ func (c *Client) askRoute(ctx context.Context, topic string) (Route, error) {
 	known := c.KnownRoute(topic)
 
 	failed := err != nil && !IsCode(err, CodeTopicNotExist)
-	complete := known != nil && err == nil && len(missingQueues(known, &route)) == 0
+	complete := known != nil && err == nil && !slices.ContainsFunc(missingQueues(known, &route), c.isConnectedTo)
 	if known == nil || failed || complete {
 		c.markListed(topic, &route)
 		return route, err
@@ -81,14 +81,17 @@ func (c *Client) keepVanished(topic string, vanished []QueueData, masters []Mast
 	var kept []QueueData
 	for _, q := range vanished {
 		listed := slices.ContainsFunc(masters, func(m Master) bool { return m.Name == q.Broker })
-		l := (*c.links.Load())[q.Broker]
-		connected := l != nil && l.current.Load() != nil
-		if !listed && connected && c.vanishedFor(topicShare{topic, q.Broker}) < vanishedGracePeriod {
+		if !listed && c.isConnectedTo(q) && c.vanishedFor(topicShare{topic, q.Broker}) < vanishedGracePeriod {
 			kept = append(kept, q)
 		}
 	}
 
 	return kept
+}
+
+func (c *Client) isConnectedTo(q QueueData) bool {
+	l := (*c.links.Load())[q.Broker]
+	return l != nil && l.current.Load() != nil
 }
 
 // vanishedFor returns for how long the name servers have not listed a broker's
