@@ -45,6 +45,8 @@ const (
 	// linesInterval is how long lines keep their floors while none is searched often.
 	// Finding these floors reads the dead rows of a whole lease.
 	linesInterval = 5 * time.Second
+	// shortWriterTime is how long most transactions last after they have taken a place.
+	shortWriterTime = 3 * time.Millisecond
 )
 
 // Raiser keeps the floors of a database close to the waiting messages. A DB must
@@ -109,7 +111,7 @@ func (r *Raiser) raise(ctx context.Context, topics []string) error {
 		return nil
 	}
 
-	if err := r.settler.settle(ctx, r.db, now); err != nil {
+	if err := r.settle(ctx, now); err != nil {
 		return err
 	}
 
@@ -128,6 +130,22 @@ func (r *Raiser) raise(ctx context.Context, topics []string) error {
 
 	r.db.SetFloors(raised)
 	return nil
+}
+
+// settle moves the settled moment on. A busy database always has running writers, so
+// that moment stays one call behind. Among dead rows, each search pays for the
+// distance, so settle looks again when short transactions have ended.
+func (r *Raiser) settle(ctx context.Context, now moment) error {
+	err := r.settler.settle(ctx, r.db, now)
+
+	isClose := r.settler.settled.place >= now.place-placeSlack
+	hasLongWriter := r.settler.next.place != now.place
+	if err != nil || isClose || hasLongWriter || !r.horizon.hasDeadRows {
+		return err
+	}
+
+	pause.For(ctx, shortWriterTime)
+	return r.settler.settle(ctx, r.db, now)
 }
 
 // keepValid drops the floors that no longer hold, and returns the others.
