@@ -26,6 +26,10 @@ const (
 	companyRate     = 200 // messages per second, without -rate
 )
 
+// companyTimerSlack keeps the polling threads of four brokers from using a fifth of a
+// core. It does not change the times at which the brokers store messages.
+const companyTimerSlack = 25 * time.Millisecond
+
 // size describes an installation. Every second topic is ordered.
 type size struct {
 	name             string
@@ -60,7 +64,8 @@ type company struct {
 
 	nameserver string                       // leads to the brokers' proxies
 	delays     [companyBrokers]atomic.Int64 // added to each call to a broker
-	calls      atomic.Int64                 // of the services, to brokers and name servers
+	calls      atomic.Int64                 // of the services, to brokers
+	routeCalls atomic.Int64                 // to name servers
 	report     companyReport
 }
 
@@ -137,6 +142,7 @@ func (c *company) start(ctx context.Context) (err error) {
 		PostgresConfig: settings,
 		JavaOptions:    lightJavaOptions,
 		BrokerConfig:   brokerConfig,
+		TimerSlack:     companyTimerSlack,
 	})
 	if err != nil {
 		return err
@@ -212,6 +218,6 @@ func (c *company) startProxies(ctx context.Context) error {
 	}
 
 	c.nameserver, err = proxies.startProxy(ctx, c.stack.Nameservers()[0],
-		countingFrames(&c.calls, copyPlain), copyReplacing(strings.NewReplacer(pairs...)))
+		countingFrames(&c.routeCalls, copyPlain), copyReplacing(strings.NewReplacer(pairs...)))
 	return err
 }

@@ -25,6 +25,7 @@ const restTime = 30 * time.Second
 // work has counters of an installation and its servers, or their growth per second.
 type work struct {
 	statements, buffers, calls float64
+	routeCalls                 float64 // to name servers
 	cpu                        float64 // of the replicas and PostgreSQL, in ms
 }
 
@@ -34,6 +35,7 @@ const selectWork = `SELECT coalesce(sum(calls), 0), coalesce(sum(shared_blks_hit
 func (in *installation) readWork(ctx context.Context) (w work, err error) {
 	c := in.company
 	w.calls = float64(c.calls.Load())
+	w.routeCalls = float64(c.routeCalls.Load())
 
 	cpu, err := usage.Tree(c.stack.Postgres().PID())
 	for _, p := range in.running() {
@@ -66,6 +68,7 @@ func (w work) minus(other work, divisor float64) work {
 		statements: (w.statements - other.statements) / divisor,
 		buffers:    (w.buffers - other.buffers) / divisor,
 		calls:      (w.calls - other.calls) / divisor,
+		routeCalls: (w.routeCalls - other.routeCalls) / divisor,
 		cpu:        (w.cpu - other.cpu) / divisor,
 	}
 }
@@ -105,6 +108,7 @@ func (in *installation) measureCosts(ctx context.Context) (c costs, err error) {
 			}
 
 			cost := messageCost{work: busy.minus(c.rest, in.company.rate), traffic: t, median: turn.visibleAfter(0.5, "")}
+			cost.calls += max(cost.routeCalls, 0) // a busy machine refreshes routes less often
 			c.messages = append(c.messages, cost)
 			in.company.report.addTurn(in.name+", "+t.String(), &turn, true)
 			logf("%s, %s: %.1f, visible after %.0f ms", in.name, t, cost.work, cost.median)
@@ -114,9 +118,9 @@ func (in *installation) measureCosts(ctx context.Context) (c costs, err error) {
 	return c, nil
 }
 
-// measureRest sends some requests first, so that the replicas have opened connections.
+// measureRest measures an installation whose traffic has ended.
 func (in *installation) measureRest(ctx context.Context, c *costs) (err error) {
-	if _, err := in.takeTurn(ctx, traffic{ways: companyWays, isSpread: true}, func() error { return nil }); err != nil {
+	if err := in.warmUp(ctx); err != nil {
 		return err
 	}
 

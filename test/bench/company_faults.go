@@ -48,14 +48,17 @@ func (c *company) freezeBroker(ctx context.Context) error {
 
 func (c *company) restartBroker(ctx context.Context) error {
 	broker := c.stack.Broker(troubledBroker)
-	if err := broker.Stop(ctx); err != nil {
-		return err
-	}
-	if err := broker.Start(ctx); err != nil {
-		return err
-	}
 
-	return c.keepCalm(ctx)
+	return onSpareCores(ctx, broker, func() error {
+		if err := broker.Stop(ctx); err != nil {
+			return err
+		}
+		if err := broker.Start(ctx); err != nil {
+			return err
+		}
+
+		return c.keepCalm(ctx)
+	})
 }
 
 // measureBrokers compares the p99 of the other brokers' messages with that in a calm
@@ -63,6 +66,10 @@ func (c *company) restartBroker(ctx context.Context) error {
 func (in *installation) measureBrokers(ctx context.Context) error {
 	c := in.company
 	troubled := devstack.BrokerName(troubledBroker)
+
+	if err := in.warmUp(ctx); err != nil {
+		return err
+	}
 
 	for _, w := range c.ways {
 		t := traffic{ways: []companyWay{w}}

@@ -59,6 +59,13 @@ func (t *companyTurn) visibleAfter(quantile float64, exceptBroker string) float6
 	return times[int(quantile*float64(len(times)-1))]
 }
 
+// warmUp sends in all ways for -duration, so that the replicas have opened connections,
+// and the brokers have compiled their code.
+func (in *installation) warmUp(ctx context.Context) error {
+	_, err := in.takeTurn(ctx, traffic{ways: companyWays, isSpread: true}, func() error { return in.company.keepCalm(ctx) })
+	return err
+}
+
 // takeTurn sends steady traffic while during runs. Then it compares the answers, the
 // rows and the messages.
 func (in *installation) takeTurn(ctx context.Context, t traffic, during func() error) (turn companyTurn, err error) {

@@ -34,7 +34,8 @@ var companyWays = []companyWay{
 	{way: way{name: "scheduled", statement: scheduleNote}, first: 0, step: 1, delay: 100 * time.Millisecond},
 }
 
-// config returns the service's configuration file.
+// config returns the service's configuration file. The alias gives each kind a statement
+// of its own, as in a real installation.
 func (s size) config() []byte {
 	text := []byte("topics:\n")
 	for i := range s.topics {
@@ -51,7 +52,9 @@ func (s size) config() []byte {
     ordered: %[2]t
     %[3]s
     local:
-      sql: insert into bench.incident_notes (id, shard_key, n) values (@id, @shard_key, (@payload->>'n')::int)
+      sql: |
+        insert into bench.incident_notes as "%[1]s" (id, shard_key, n)
+        values (@id, @shard_key, (@payload->>'n')::int)
 `, s.topic(i), w.ordered, w.option)
 	}
 
