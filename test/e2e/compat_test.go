@@ -22,7 +22,7 @@ import (
 
 var (
 	rocketMQVersions = []string{"4.9.7", "5.1.4", "5.3.3", "5.4.0", "5.5.0", "5.5.1"}
-	postgresVersions = []string{"14.20", "15.15", "16.11", "17.7", devstack.PostgresVersion}
+	postgresVersions = []string{"14.20", "15.15", "16.11", "17.7", devstack.PostgresVersion, repackVersion}
 )
 
 const (
@@ -64,6 +64,9 @@ func TestCompatibility(t *testing.T) {
 		}, setup.start)
 	}
 
+	run("setup-repack", "one broker; `REPACK (CONCURRENTLY)` on txsvc's tables",
+		devstack.Options{PostgresVersion: repackVersion}, repackingSite)
+
 	for _, mq := range rocketMQVersions {
 		for _, pg := range postgresVersions {
 			name := mq + "-" + pg
@@ -87,6 +90,7 @@ type site struct {
 	reader       verify.Broker          // how package verify connects to the broker
 	settings     []string               // environment variables of the service
 	onTopicReady func(*servicetest.Env) // runs when the topic exists
+	onLoad       func(*servicetest.Env) // runs under load, while deliveries of dead replicas are pending
 	breakBroker  func()                 // causes a broker failure from which the stack recovers
 }
 
@@ -96,6 +100,7 @@ func newSite(t *testing.T, stack *devstack.Stack) *site {
 		broker:       devstack.BrokerName(0),
 		reader:       verify.Broker{Nameservers: stack.Nameservers()},
 		onTopicReady: func(*servicetest.Env) {},
+		onLoad:       func(*servicetest.Env) {},
 		breakBroker: func() {
 			stack.Broker(0).Kill()
 			startAgain(t, stack.Broker(0))
@@ -190,6 +195,7 @@ func (s *site) runTrial(t *testing.T) uint64 {
 		t.Fatal(err)
 	}
 
+	s.onLoad(e)
 	s.breakBroker()
 	awaitCommitted(countCommitted(e) + compatTransactions/10)
 
@@ -213,12 +219,17 @@ func (s *site) runTrial(t *testing.T) uint64 {
 		t.Errorf("got the verdict %s, want %s", report.Verdict, verify.Proved)
 	}
 
+	checkPublishing(t, stack, "sql", 300)
+	return report.Committed
+}
+
+// checkPublishing publishes messages in SQL, and compares them with the queues.
+func checkPublishing(t *testing.T, stack verify.Stack, run string, count int) {
 	published, err := verify.Publish(t.Context(), stack,
-		verify.PublishLoad{Run: "sql", Sessions: 4, Count: 300, Keys: 20, Triggers: true}, verify.Options{})
+		verify.PublishLoad{Run: run, Sessions: 4, Count: count, Keys: 20, Triggers: true}, verify.Options{})
 	if err != nil || published.Verdict != verify.Proved {
 		t.Errorf("published in SQL: got %+v, %v, want %s", published, err, verify.Proved)
 	}
-	return report.Committed
 }
 
 // countCommitted returns the number of committed rows. It retries, because the

@@ -10,7 +10,7 @@ import (
 // The newest versions in docs/compatibility.md. PostgreSQL's minor releases only
 // fix bugs, but RocketMQ's patch releases have changed how transactions work.
 const (
-	newestTestedPostgres = 18
+	newestTestedPostgres = 19
 	newestTestedRocketMQ = "5.5.1"
 )
 

@@ -36,9 +36,9 @@ func TestNewerPostgres(t *testing.T) {
 		want    string
 	}{
 		{"14.20", 140_020, ""},
-		{"18.99", 180_099, ""},
-		{"19.0", 190_000, "PostgreSQL 19.0 is newer than 18"},
-		{"20beta1", 200_000, "PostgreSQL 20beta1 is newer than 18"},
+		{"19.99", 190_099, ""},
+		{"20.0", 200_000, "PostgreSQL 20.0 is newer than 19"},
+		{"20beta1", 200_000, "PostgreSQL 20beta1 is newer than 19"},
 	} {
 		d := Database{Version: tc.version, VersionNumber: tc.number}
 		assertNote(t, d.Judge(), tc.want)
