@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -89,7 +90,13 @@ func (d *dispatcher) wake(w txn.Waiting) {
 	}
 
 	g := d.group(txn.Group{Topic: w.Topic})
-	g.lines.addBacklog(w.ShardKey)
+
+	var writtenAt time.Time
+	if !g.awaits(w.Broker) && d.availability.IsOpen(txn.Group{Broker: w.Broker, Topic: w.Topic}) {
+		writtenAt = time.Now()
+	}
+
+	g.lines.addBacklog(w.ShardKey, writtenAt)
 	d.scheduler.Wake(d, g.Group)
 }
 
@@ -265,22 +272,21 @@ func (d *dispatcher) stepLines(ctx context.Context, g *group, brokers []string) 
 		return false
 	}
 
-	keys, crowded := g.lines.take(max(g.limit/minRowsPerLine, 1))
-	if len(keys) == 0 {
+	asked := g.lines.take(g.limit)
+	if len(asked.keys) == 0 {
 		return g.lines.hasWork()
 	}
 
-	perLine := g.limit / len(keys)
 	claims, visible, ok := d.dispatch(ctx, g, func() ([]txn.Claim, error) {
-		return d.store.ClaimLines(ctx, g.Topic, keys, brokers, perLine)
+		return d.store.ClaimLines(ctx, g.Topic, asked.keys, brokers, asked.perLine)
 	})
 	if !ok {
 		return false
 	}
 
-	asked := lineClaim{keys: keys, perLine: perLine, crowded: crowded, isBusy: d.scheduler.AreQuerySlotsTaken()}
 	caughtUp := g.lines.endTurns(asked, claims, visible)
 	if caughtUp {
+		d.retryLater(g, asked.blocked(claims))
 		gather(ctx, len(claims))
 	}
 	if caughtUp && len(claims) == 0 && g.wasEmpty {
@@ -289,6 +295,20 @@ func (d *dispatcher) stepLines(ctx context.Context, g *group, brokers []string) 
 	g.wasEmpty = len(claims) == 0
 
 	return g.lines.hasWork()
+}
+
+// retryLater claims the blocked lines again, after pauses that double. Usually another
+// replica is sending their heads, and that replica does not know of the new rows.
+func (d *dispatcher) retryLater(g *group, blocked map[string]time.Time) {
+	if len(blocked) == 0 {
+		return
+	}
+
+	newest := slices.MaxFunc(slices.Collect(maps.Values(blocked)), time.Time.Compare)
+	time.AfterFunc(max(time.Since(newest), blockedPause), func() {
+		g.lines.retry(blocked)
+		d.scheduler.Wake(d, g.Group)
+	})
 }
 
 // scanLines reads the next heads of lines from the database, if it is the scan's turn.

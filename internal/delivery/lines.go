@@ -20,6 +20,10 @@ const (
 	// All replicas pass the lines of a silent broker, and the topic's other lines wait
 	// meanwhile.
 	stuckRestFactor = 100
+
+	// retryPeriod is how long the writer of a row keeps trying to claim it. Then the
+	// polls of all replicas take over.
+	retryPeriod = 250 * time.Millisecond
 )
 
 // lines remembers which lines of one topic may have pending rows. A line contains
@@ -31,9 +35,11 @@ const (
 //
 // The zero value is ready, and it is safe for concurrent use.
 type lines struct {
-	mu     sync.Mutex
-	queue  []string // shard keys, in the order of their turns
-	queued map[string]bool
+	mu    sync.Mutex
+	queue []string // shard keys, in the order of their turns
+	// queued has the same keys, each with the time when this process last gave the line
+	// a row that could be sent at once, or with zero.
+	queued map[string]time.Time
 
 	// backlogs has the keys whose new messages would have to wait, with the time
 	// when that was last seen.
@@ -47,13 +53,14 @@ type lines struct {
 	restUntil   time.Time     // no scan begins before this time
 }
 
-// addBacklog adds a line that has just got a pending row.
-func (l *lines) addBacklog(key string) {
+// addBacklog adds a line that has just got a pending row. writtenAt is zero if the
+// row's broker is not open.
+func (l *lines) addBacklog(key string, writtenAt time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
 	if len(l.queue) < maxKnownLines {
-		l.enqueue(key)
+		l.enqueueWritten(key, writtenAt)
 	} else {
 		l.needsScan = true
 	}
@@ -64,16 +71,38 @@ func (l *lines) addBacklog(key string) {
 	}
 }
 
+// retry gives the lines of lineClaim.blocked another turn.
+func (l *lines) retry(blocked map[string]time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	for _, key := range slices.Sorted(maps.Keys(blocked)) {
+		l.enqueueWritten(key, blocked[key])
+	}
+}
+
+func (l *lines) enqueueWritten(key string, writtenAt time.Time) {
+	l.enqueue(key)
+	if writtenAt.After(l.queued[key]) {
+		l.queued[key] = writtenAt
+	}
+}
+
 func (l *lines) enqueue(key string) {
-	if l.queued[key] {
+	if l.isQueued(key) {
 		return
 	}
 
 	if l.queued == nil {
-		l.queued = make(map[string]bool)
+		l.queued = make(map[string]time.Time)
 	}
-	l.queued[key] = true
+	l.queued[key] = time.Time{}
 	l.queue = append(l.queue, key)
+}
+
+func (l *lines) isQueued(key string) bool {
+	_, ok := l.queued[key]
+	return ok
 }
 
 func (l *lines) noteBacklog(key string) {
@@ -86,20 +115,27 @@ func (l *lines) noteBacklog(key string) {
 	}
 }
 
-// take removes and returns the first keys of the queue. crowded says that more
-// keys wait.
-func (l *lines) take(limit int) (keys []string, crowded bool) {
+// take removes the first keys of the queue, and returns their claim of up to limit rows.
+func (l *lines) take(limit int) lineClaim {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	keys = slices.Clone(l.queue[:min(limit, len(l.queue))])
-	l.queue = l.queue[len(keys):]
-	l.aheadOfScan = max(l.aheadOfScan-len(keys), 0)
-	for _, key := range keys {
+	n := min(max(limit/minRowsPerLine, 1), len(l.queue))
+	asked := lineClaim{
+		keys:      slices.Clone(l.queue[:n]),
+		perLine:   limit / max(n, 1),
+		crowded:   len(l.queue) > n,
+		writtenAt: make(map[string]time.Time, n),
+	}
+
+	l.queue = l.queue[n:]
+	l.aheadOfScan = max(l.aheadOfScan-n, 0)
+	for _, key := range asked.keys {
+		asked.writtenAt[key] = l.queued[key]
 		delete(l.queued, key)
 	}
 
-	return keys, len(l.queue) > 0
+	return asked
 }
 
 // lineClaim describes one claim of lines.
@@ -107,7 +143,19 @@ type lineClaim struct {
 	keys    []string
 	perLine int  // the most rows of one line
 	crowded bool // other lines had to wait
-	isBusy  bool // the claims of other groups are running
+
+	writtenAt map[string]time.Time // see lines.queued
+}
+
+// blocked returns the lines that have a new row of this process, and none in the claim.
+func (c lineClaim) blocked(claims []txn.Claim) map[string]time.Time {
+	blocked := maps.Clone(c.writtenAt)
+	for i := range claims {
+		delete(blocked, claims[i].Message.ShardKey)
+	}
+	maps.DeleteFunc(blocked, func(_ string, at time.Time) bool { return time.Since(at) > retryPeriod })
+
+	return blocked
 }
 
 // endTurns queues those of the taken keys again whose lines may have more rows
@@ -135,13 +183,10 @@ func (l *lines) endTurns(asked lineClaim, claims []txn.Claim, visible map[string
 			continue
 		}
 
-		if drained && !l.queued[last.ShardKey] {
+		if drained && !l.isQueued(last.ShardKey) {
 			delete(l.backlogs, last.ShardKey)
 		}
-
-		// Another replica may have added a row meanwhile. While other lines or
-		// groups wait, that rare row is left to the scan.
-		if !drained || !asked.crowded && !asked.isBusy {
+		if !drained {
 			l.enqueue(last.ShardKey)
 		}
 	}

@@ -57,11 +57,13 @@ func TestStepOfLines(t *testing.T) {
 		wake  func(*dispatcher)
 		log   []string
 	}{
-		"a known line, until it is empty": {&world{}, 2, line, []string{claim, "send 0", "flush", claim}},
-		"a scan finds the others":         {&world{}, 1, wakeTopic, []string{scan, claim, "send 0", "flush", claim}},
-		"no broker can be sent to":        {&world{Full: "ab"}, 3, line, nil},
-		"the database is away for claims": {&world{ClaimErr: deliverytest.ErrAway}, 3, line, []string{claim}},
-		"and for scans":                   {&world{GroupsErr: deliverytest.ErrAway}, 3, wakeTopic, []string{scan}},
+		"a known line costs one claim":        {&world{}, 2, line, []string{claim, "send 0", "flush"}},
+		"a scan finds the others":             {&world{}, 1, wakeTopic, []string{scan, claim, "send 0", "flush"}},
+		"a blocked line is tried for a while": {&world{}, 0, line, slices.Repeat([]string{claim}, 6)},
+		"but not if its broker is silent":     {&world{Silent: "a"}, 0, line, []string{claim}},
+		"no broker can be sent to":            {&world{Full: "ab"}, 3, line, nil},
+		"the database is away for claims":     {&world{ClaimErr: deliverytest.ErrAway}, 3, line, []string{claim}},
+		"and for scans":                       {&world{GroupsErr: deliverytest.ErrAway}, 3, wakeTopic, []string{scan}},
 		"without marks, nothing is claimed": {
 			&world{FlushErr: deliverytest.ErrAway}, 1, line, []string{claim, "send 0", "flush"},
 		},
@@ -98,13 +100,13 @@ func TestManyLines(t *testing.T) {
 func TestTooManyLinesToKnow(t *testing.T) {
 	top := &lines{}
 	for i := range maxKnownLines {
-		top.addBacklog(fmt.Sprint(i))
+		top.addBacklog(fmt.Sprint(i), time.Now())
 	}
 	if top.needsScan {
 		t.Error("a scan is wanted although all lines are known")
 	}
 
-	top.addBacklog("one more")
+	top.addBacklog("one more", time.Now())
 	if !top.needsScan || len(top.queue) != maxKnownLines {
 		t.Errorf("scan: %t with %d lines known, want a scan and %d", top.needsScan, len(top.queue), maxKnownLines)
 	}
@@ -145,11 +147,11 @@ func TestLargeBodiesDoNotStarveOtherKeys(t *testing.T) {
 func TestBacklogOfBusyKeyEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var l lines
-		l.addBacklog("k")
+		l.addBacklog("k", time.Now())
 
 		for _, late := range []bool{true, true, false} {
 			time.Sleep(2 * txn.BacklogAge)
-			l.addBacklog("k")
+			l.addBacklog("k", time.Now())
 			l.nextScan()
 			l.addScanned([]txn.LineHead{{ShardKey: "k", Late: late}}, 0)
 
@@ -215,8 +217,8 @@ func TestShortLinesShareBrokerCalls(t *testing.T) {
 
 	calls := strings.Join(w.Calls(), " ")
 	claims, sends := strings.Count(calls, "claim"), strings.Count(calls, "send")
-	if len(w.Lines) > 0 || claims != 11 || sends != 20 {
-		t.Errorf("got %d lines left after %d claims and %d sends, want 0, 11 and 20", len(w.Lines), claims, sends)
+	if len(w.Lines) > 0 || claims != 10 || sends != 20 {
+		t.Errorf("got %d lines left after %d claims and %d sends, want 0, 10 and 20", len(w.Lines), claims, sends)
 	}
 }
 
@@ -290,19 +292,21 @@ func TestStuckLinesAreScannedRarely(t *testing.T) {
 	})
 }
 
-// While other topics wait for the database, a line that has ended gets no second claim.
-func TestBusyDispatcherClaimsOnce(t *testing.T) {
-	w := &world{SendTime: 10 * time.Millisecond}
-	calls := runLines(t, w, 1, func(d *dispatcher) {
-		d.wake(inLine("0"))
+// A row behind another replica's row follows soon, without a poll.
+func TestWriterRetriesBlockedLine(t *testing.T) {
+	const claim = "claim 1 lines, 1000 each"
+
+	w := &world{}
+	calls := runLines(t, w, 0, func(d *dispatcher) {
+		d.wake(inLine("k"))
 		synctest.Wait()
 
 		defer d.scheduler.AcquireQuerySlot()()
 		defer d.scheduler.AcquireQuerySlot()()
-		time.Sleep(2 * w.SendTime)
+		w.Lines["k"] = deliverytest.Claims("1/k")
 	})
 
-	deliverytest.WantCalls(t, calls, "claim 1 lines, 1000 each", "send 0", "flush")
+	deliverytest.WantCalls(t, calls, claim, claim, "send 1", "flush")
 }
 
 // In a slow database, the search for other replicas' rows leaves most of the time to

@@ -145,6 +145,3 @@ func (s *Scheduler) AcquireQuerySlot() (release func()) {
 
 // AwaitQueuedQueries waits until the queries that wait for a slot now have begun.
 func (s *Scheduler) AwaitQueuedQueries() { s.AcquireQuerySlot()() }
-
-// AreQuerySlotsTaken reports whether a further query would have to wait.
-func (s *Scheduler) AreQuerySlotsTaken() bool { return len(s.queries) == maxConcurrentQueries }
