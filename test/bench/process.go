@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -13,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/txsvc/txsvc/internal/devstack"
 )
 
 const (
@@ -61,7 +62,7 @@ func (b *bench) serve(ctx context.Context, c *contender) (*process, error) {
 }
 
 func (b *bench) serveOne(ctx context.Context, c *contender) (*process, error) {
-	address, err := freeAddress(ctx)
+	address, err := freeAddress()
 	if err != nil {
 		return nil, err
 	}
@@ -79,7 +80,7 @@ func (b *bench) serveOne(ctx context.Context, c *contender) (*process, error) {
 
 	profiles := ""
 	if b.Profile != "" && command.args[0] == b.txsvc {
-		if profiles, err = freeAddress(ctx); err != nil {
+		if profiles, err = freeAddress(); err != nil {
 			return nil, err
 		}
 		command.env = append(command.env, "PROFILE_LISTEN="+profiles)
@@ -180,10 +181,12 @@ func (p *process) askReady(ctx context.Context) error {
 	return nil
 }
 
-func freeAddress(ctx context.Context) (string, error) {
-	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", "127.0.0.1:0")
+// freeAddress returns a port that the kernel gives to no outgoing connection. Otherwise
+// a replica could take the port of another one that is still starting.
+func freeAddress() (string, error) {
+	ports, err := devstack.FreePorts(1, 0)
 	if err != nil {
 		return "", fmt.Errorf("choosing an address: %w", err)
 	}
-	return l.Addr().String(), l.Close()
+	return fmt.Sprintf("127.0.0.1:%d", ports[0]), nil
 }
