@@ -87,7 +87,12 @@ func (d *deployment) stopBrokerUntil(ctx context.Context, start time.Time) error
 	}
 
 	pause.For(ctx, time.Until(start))
-	return broker.Start(ctx)
+	return d.startBroker(ctx)
+}
+
+func (d *deployment) startBroker(ctx context.Context) error {
+	broker := d.bench.stack.Broker(0)
+	return onSpareCores(ctx, broker, func() error { return broker.Start(ctx) })
 }
 
 func (d *deployment) cutPower(ctx context.Context) error {
@@ -103,5 +108,5 @@ func (d *deployment) cutPower(ctx context.Context) error {
 		return err
 	}
 
-	return stack.Broker(0).Start(ctx)
+	return d.startBroker(ctx)
 }
