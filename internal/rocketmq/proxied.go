@@ -35,6 +35,10 @@ type Proxied struct {
 	down     map[string]time.Time           // by broker: when the proxy last failed to connect to it
 	routes   map[string]*proxiedRoute       // by topic
 	lastErr  error                          // the error of the last request to the proxy; nil: it answered
+
+	// topicCounts has the number of routes that list each broker. Each message asks
+	// for the brokers, and must not pay for all topics.
+	topicCounts map[string]int
 }
 
 // maxOneWay limits the number of one-way messages under way.
@@ -52,6 +56,7 @@ func NewProxied(remote *proxy.Client, timing txn.Timing, log *slog.Logger) *Prox
 		accepted:    func(string) []txn.Queue { return nil },
 		down:        make(map[string]time.Time),
 		routes:      make(map[string]*proxiedRoute),
+		topicCounts: make(map[string]int),
 	}
 }
 

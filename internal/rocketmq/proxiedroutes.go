@@ -84,12 +84,31 @@ func (p *Proxied) fetchRoute(ctx context.Context, topic string) error {
 
 	switch {
 	case err == nil:
-		p.routes[topic] = newProxiedRoute(route, p.routes[topic], began)
+		p.replaceRoute(topic, newProxiedRoute(route, p.routes[topic], began))
 	case answered && answer.Code < proxy.CodeTooManyRequests: // the topic is missing or forbidden
-		delete(p.routes, topic)
+		p.replaceRoute(topic, nil)
 	}
 
 	return err
+}
+
+// replaceRoute stores or, with nil, removes a topic's route. The caller holds mu.
+func (p *Proxied) replaceRoute(topic string, next *proxiedRoute) {
+	if old := p.routes[topic]; old != nil {
+		delete(p.routes, topic)
+		for _, s := range old.Brokers {
+			p.topicCounts[s.Broker]--
+		}
+	}
+
+	if next != nil {
+		p.routes[topic] = next
+		for _, s := range next.Brokers {
+			p.topicCounts[s.Broker]++
+		}
+	}
+
+	maps.DeleteFunc(p.topicCounts, func(_ string, topics int) bool { return topics == 0 })
 }
 
 func newProxiedRoute(route *proxy.Route, before *proxiedRoute, at time.Time) *proxiedRoute {
@@ -224,18 +243,11 @@ func (p *Proxied) Topic(ctx context.Context, topic string) (txn.TopicLayout, err
 }
 
 // Brokers implements delivery.Broker. It returns the brokers of all known topics.
-func (p *Proxied) Brokers() (names []string) {
+func (p *Proxied) Brokers() []string {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 
-	for _, known := range p.routes {
-		for _, s := range known.Brokers {
-			names = append(names, s.Broker)
-		}
-	}
-
-	slices.Sort(names)
-	return slices.Compact(names)
+	return slices.Sorted(maps.Keys(p.topicCounts))
 }
 
 // Lists implements routing.Broker.

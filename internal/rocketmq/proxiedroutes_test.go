@@ -1,0 +1,38 @@
+package rocketmq
+
+import (
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
+	"github.com/txsvc/txsvc/internal/txn"
+)
+
+// A broker is known as long as any topic lists it. Each letter is a broker.
+func TestProxiedBrokersFollowTheRoutes(t *testing.T) {
+	t.Parallel()
+	p := NewProxied(nil, txn.DefaultTiming(), slog.New(slog.DiscardHandler))
+
+	for _, step := range []struct{ topic, brokers, want string }{
+		{"t", "ba", "ab"},
+		{"u", "bc", "abc"},
+		{"t", "a", "abc"},
+		{"u", "", "a"},
+		{"u", "", "a"},
+		{"t", "", ""},
+	} {
+		var route *proxiedRoute
+		if step.brokers != "" {
+			route = &proxiedRoute{Route: &proxy.Route{}}
+			for _, name := range step.brokers {
+				route.Brokers = append(route.Brokers, proxy.Share{Broker: string(name)})
+			}
+		}
+
+		p.replaceRoute(step.topic, route)
+		if got := strings.Join(p.Brokers(), ""); got != step.want {
+			t.Errorf("with %s on %q: got the brokers %q, want %q", step.topic, step.brokers, got, step.want)
+		}
+	}
+}
