@@ -2,6 +2,7 @@ package participants
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"slices"
 	"testing"
@@ -13,19 +14,20 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// counted is a world that counts its rows, and logs the searches that find nothing.
+// counted is a world that counts its rows, and logs the searches of kinds without any.
 type counted struct{ *world }
 
 func (c counted) CountPrepared(context.Context, time.Duration) ([]txn.PreparedCount, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	return make([]txn.PreparedCount, len(c.rows)), nil
+	return c.countRows(), nil
 }
 
 func (c counted) ClaimPrepared(ctx context.Context, kind string, limit int) ([]txn.Prepared, error) {
 	c.mu.Lock()
-	if len(c.rows) == 0 && time.Since(c.start) > 0 {
+	hasRows := slices.ContainsFunc(c.countRows(), func(n txn.PreparedCount) bool { return n.Kind == kind })
+	if !hasRows && time.Since(c.start) > 0 {
 		c.note("search")
 	}
 	c.mu.Unlock()
@@ -35,10 +37,27 @@ func (c counted) ClaimPrepared(ctx context.Context, kind string, limit int) ([]t
 
 // TestEmptyTable: nobody searches an empty table, and the first row is still
 // claimed within askInterval of its earliest possible time.
-func TestEmptyTable(t *testing.T) {
+func TestEmptyTable(t *testing.T) { checkFirstRow(t, 0) }
+
+// TestIdleKinds: the same holds for the kinds beside one that has a row.
+func TestIdleKinds(t *testing.T) {
+	checkFirstRow(t, 10)
+	checkFirstRow(t, 100)
+}
+
+func checkFirstRow(t *testing.T, otherKinds int) {
+	t.Helper()
+
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		kinds := []*txn.Kind{{Name: "a", Local: txn.LocalExternal}}
+		for i := range otherKinds {
+			kinds = append(kinds, &txn.Kind{Name: fmt.Sprint("other-", i), Local: txn.LocalExternal})
+		}
+		if otherKinds > 0 {
+			w.add("waiting", "other-0", time.Hour, time.Hour)
+		}
+
 		p := New(counted{w}, w, w, kinds, w.timing, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
 
 		const prepared = 10*time.Second + time.Millisecond // just after a count

@@ -81,25 +81,31 @@ func (g *gauges) set(counts []txn.PreparedCount, err error) {
 }
 
 // measure counts the prepared transactions, and returns the pause before the
-// next count. It stops the searches for due rows while there are no rows.
+// next count. It pauses the searches of the kinds that have no rows.
 func (p *Participants) measure(ctx context.Context) time.Duration {
 	began := time.Now()
 	counts, err := p.rows.CountPrepared(ctx, expiringSoon)
 	p.gauges.set(counts, err)
 
-	empty := err == nil && len(counts) == 0
-	if p.empty.Swap(empty) && !empty {
-		for _, wake := range p.wakes {
-			pause.Wake(wake)
+	isEmpty := err == nil && len(counts) == 0
+	p.others.setPaused(isEmpty)
+
+	hasRows := make(map[string]bool, len(counts))
+	for _, c := range counts {
+		hasRows[c.Kind] = true
+	}
+
+	// The count of a large table is too costly to be repeated in time.
+	replacesSearches := isEmpty || err == nil && pause.Rest(began, 0) <= emptyInterval
+
+	next := pause.Rest(began, gaugesInterval)
+	for kind, s := range p.searches {
+		isIdle := replacesSearches && !hasRows[kind]
+		s.setPaused(isIdle)
+		if isIdle {
+			next = emptyInterval
 		}
 	}
 
-	switch {
-	case empty && len(p.kinds) > 0:
-		return emptyInterval
-	case empty:
-		return gaugesInterval
-
-	}
-	return pause.Rest(began, gaugesInterval)
+	return next
 }

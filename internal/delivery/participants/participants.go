@@ -32,8 +32,8 @@ const (
 	// othersInterval is the same for the kinds that this process does not have.
 	// Their rows have expired minutes ago.
 	othersInterval = 10 * time.Second
-	// emptyInterval is the interval of the count that replaces all searches while
-	// no transaction is prepared. A new row is not due at once, so its first
+	// emptyInterval is the interval of the count that replaces the searches of the
+	// kinds without transactions. A new row is not due at once, so its first
 	// question comes no later than with the searches.
 	emptyInterval = min(txn.MinCheckAfter, txn.MinExpiresAfter) + askInterval
 )
@@ -92,9 +92,26 @@ type Participants struct {
 	log     *slog.Logger
 	gauges  *gauges
 
-	empty    atomic.Bool     // the last count has found no prepared transaction
-	wakes    []chan struct{} // one for each loop; they end the pauses when empty becomes false
+	searches map[string]*search // by kind
+	others   *search            // for the kinds that this process does not have
 	warnings rate.Sometimes
+}
+
+// search is the state of one loop that looks for due transactions.
+type search struct {
+	interval time.Duration
+	isPaused atomic.Bool
+	wake     chan struct{}
+}
+
+func newSearch(interval time.Duration) *search {
+	return &search{interval: interval, wake: make(chan struct{}, 1)}
+}
+
+func (s *search) setPaused(isPaused bool) {
+	if s.isPaused.Swap(isPaused) && !isPaused {
+		pause.Wake(s.wake)
+	}
 }
 
 // New returns the Participants of the external kinds among the given ones, and
@@ -115,11 +132,14 @@ func New(
 		timing:   timing,
 		log:      log,
 		warnings: rate.Sometimes{Interval: warnInterval},
+		searches: make(map[string]*search),
+		others:   newSearch(othersInterval),
 	}
 
 	for _, kind := range kinds {
 		if kind.IsExternal() {
 			p.kinds = append(p.kinds, kind)
+			p.searches[kind.Name] = newSearch(askInterval)
 		}
 	}
 	p.gauges = newGauges(reg, p.kinds)
@@ -132,21 +152,16 @@ func New(
 // repeats the interrupted questions.
 func (p *Participants) Run(ctx context.Context) {
 	var loops sync.WaitGroup
-	start := func(interval time.Duration, claim func(limit int) ([]txn.Prepared, error), work func(txn.Prepared)) {
-		wake := make(chan struct{}, 1)
-		p.wakes = append(p.wakes, wake)
-		loops.Go(func() { p.loop(ctx, interval, wake, claim, work) })
-	}
 
 	names := make([]string, 0, len(p.kinds))
 	for _, kind := range p.kinds {
 		names = append(names, kind.Name)
 		claim := func(limit int) ([]txn.Prepared, error) { return p.rows.ClaimPrepared(ctx, kind.Name, limit) }
-		start(askInterval, claim, func(t txn.Prepared) { p.ask(ctx, kind, t) })
+		loops.Go(func() { p.loop(ctx, p.searches[kind.Name], claim, func(t txn.Prepared) { p.ask(ctx, kind, t) }) })
 	}
 
 	claimOthers := func(limit int) ([]txn.Prepared, error) { return p.rows.ClaimOthers(ctx, names, limit) }
-	start(othersInterval, claimOthers, func(t txn.Prepared) { p.expire(ctx, t) })
+	loops.Go(func() { p.loop(ctx, p.others, claimOthers, func(t txn.Prepared) { p.expire(ctx, t) }) })
 
 	pause.Loop(ctx, nil, p.measure)
 	loops.Wait()
@@ -156,8 +171,7 @@ func (p *Participants) Run(ctx context.Context) {
 // maxQuestionsPerKind at a time, until ctx is done.
 func (p *Participants) loop(
 	ctx context.Context,
-	interval time.Duration,
-	wake <-chan struct{},
+	s *search,
 	claim func(limit int) ([]txn.Prepared, error),
 	work func(txn.Prepared),
 ) {
@@ -165,8 +179,8 @@ func (p *Participants) loop(
 	defer running.Wait()
 
 	slots := make(chan struct{}, maxQuestionsPerKind)
-	pause.Loop(ctx, wake, func(ctx context.Context) time.Duration {
-		if p.empty.Load() {
+	pause.Loop(ctx, s.wake, func(ctx context.Context) time.Duration {
+		if s.isPaused.Load() {
 			return pause.Forever
 		}
 
@@ -188,7 +202,7 @@ func (p *Participants) loop(
 		}
 
 		if len(claimed) < limit {
-			return interval
+			return s.interval
 		}
 		return 0
 	})

@@ -157,7 +157,16 @@ func (w *world) CountPrepared(context.Context, time.Duration) ([]txn.PreparedCou
 		return nil, errors.New("away")
 	}
 
-	return []txn.PreparedCount{{Kind: "a", Count: 3, Expiring: 2, Oldest: time.Minute}, {Kind: "gone", Count: 1}}, nil
+	fixed := []txn.PreparedCount{{Kind: "a", Count: 3, Expiring: 2, Oldest: time.Minute}, {Kind: "gone", Count: 1}}
+	return append(w.countRows(), fixed...), nil
+}
+
+// countRows returns a count for each row. The caller holds mu.
+func (w *world) countRows() (counts []txn.PreparedCount) {
+	for _, r := range w.rows {
+		counts = append(counts, txn.PreparedCount{Kind: r.Kind, Count: 1})
+	}
+	return counts
 }
 
 func (w *world) DecideOne(_ context.Context, decider txn.Decider, d txn.DecisionRequest) error {
