@@ -77,6 +77,7 @@ func NewService(
 		metrics:       metrics,
 		log:           log,
 		decisionSlots: make(chan struct{}, config.MaxInFlight),
+		keyLocks:      keyLocks{maxWaiting: config.MaxInFlight / 2},
 		gate: gate.New(gate.Config{
 			MaxInFlight:    config.MaxInFlight,
 			MinConcurrency: config.MinConcurrency,

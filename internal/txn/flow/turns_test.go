@@ -61,8 +61,8 @@ func TestTurnsLetOneThrough(t *testing.T) {
 		}
 
 		l.release(other)
-		if len(order) != 5 || len(l.waiting) > 0 {
-			t.Errorf("%d went through, and %d keys are left", len(order), len(l.waiting))
+		if len(order) != 5 || len(l.held) > 0 {
+			t.Errorf("%d went through, and %d keys are left", len(order), len(l.held))
 		}
 	})
 }
@@ -76,8 +76,8 @@ func TestTurnsAreBounded(t *testing.T) {
 		}
 
 		gone, leave := context.WithCancel(t.Context())
-		errs := make(chan error, maxWaiting)
-		for i := range maxWaiting {
+		errs := make(chan error, assuredPlaces)
+		for i := range assuredPlaces {
 			ctx := t.Context()
 			if i == 0 {
 				ctx = gone
@@ -92,7 +92,7 @@ func TestTurnsAreBounded(t *testing.T) {
 		wantRefused(t, <-errs, txn.CodeConflict)
 
 		begin := time.Now()
-		for range maxWaiting - 1 {
+		for range assuredPlaces - 1 {
 			wantRefused(t, <-errs, txn.CodeOverloaded)
 		}
 		if took := time.Since(begin); took != time.Second {
@@ -100,11 +100,56 @@ func TestTurnsAreBounded(t *testing.T) {
 		}
 
 		l.release(key)
-		if len(l.waiting) > 0 {
-			t.Errorf("%d keys are left", len(l.waiting))
+		if len(l.held) > 0 || l.waiting != 0 {
+			t.Errorf("%d keys and %d requests are left", len(l.held), l.waiting)
 		}
 		if err := l.take(t.Context(), key, time.Second, nil); err != nil {
 			t.Errorf("after all have gone: %v", err)
+		}
+	})
+}
+
+// countPlaces lets a key serve some turns at a pace, and returns how many requests
+// may then wait for it.
+func countPlaces(l *keyLocks, key turnKey, turns int, pace time.Duration) (places int) {
+	joins := func() bool {
+		_, err := l.join(key, maxExpectedWait)
+		return err == nil
+	}
+
+	joins()
+	for range turns {
+		joins()
+		time.Sleep(pace)
+		l.release(key)
+	}
+
+	for joins() {
+		places++
+	}
+	return places
+}
+
+func TestFastKeysHaveFurtherPlaces(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := keyLocks{maxWaiting: 512}
+
+		// The requests of each key stay while the next keys are tried.
+		for _, c := range []struct {
+			key   string
+			turns int
+			pace  time.Duration
+			want  int
+		}{
+			{"stuck", 0, 0, 64},
+			{"slow", 10, 100 * time.Millisecond, 64},
+			{"fast", 10, 10 * time.Millisecond, 200},
+			{"takes the rest", 10, time.Millisecond, 512 - 328},
+			{"finds no rest", 10, time.Millisecond, 64},
+		} {
+			if got := countPlaces(&l, turnKey{"t", c.key}, c.turns, c.pace); got != c.want {
+				t.Errorf("%s: %d requests may wait, want %d", c.key, got, c.want)
+			}
 		}
 	})
 }
