@@ -20,10 +20,6 @@ const (
 	// All replicas pass the lines of a silent broker, and the topic's other lines wait
 	// meanwhile.
 	stuckRestFactor = 100
-
-	// retryPeriod is how long the writer of a row keeps trying to claim it. Then the
-	// polls of all replicas take over.
-	retryPeriod = 250 * time.Millisecond
 )
 
 // lines remembers which lines of one topic may have pending rows. A line contains
@@ -153,7 +149,7 @@ func (c lineClaim) blocked(claims []txn.Claim) map[string]time.Time {
 	for i := range claims {
 		delete(blocked, claims[i].Message.ShardKey)
 	}
-	maps.DeleteFunc(blocked, func(_ string, at time.Time) bool { return time.Since(at) > retryPeriod })
+	maps.DeleteFunc(blocked, func(_ string, at time.Time) bool { return time.Since(at) > txn.HeadStart })
 
 	return blocked
 }

@@ -141,6 +141,11 @@ const (
 	// a backlog. Requests do not wait for such a key's messages.
 	BacklogAge = time.Second
 
+	// HeadStart is how long the writer of a row in the ordered outbox keeps trying to
+	// claim it. Polls skip the row meanwhile, or each poll of each replica would search
+	// the lines of a busy topic.
+	HeadStart = 250 * time.Millisecond
+
 	// DecisionWait is how long a decision waits for its message to become
 	// visible, if the client asks for that.
 	DecisionWait = 10 * time.Second

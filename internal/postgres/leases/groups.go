@@ -58,7 +58,7 @@ func (s *Claims) Idle(ctx context.Context) (bool, error) {
 // Groups returns the groups that have pending rows: a topic for rows in lines,
 // a broker and topic for other rows without a half message, and the zero group
 // if any of the remaining rows is due. It returns none while no row is due, and
-// leaves new ordered rows to their writers; see headStart.
+// leaves new ordered rows to their writers; see txn.HeadStart.
 func (s *Claims) Groups(ctx context.Context) ([]txn.Group, error) {
 	floors := &s.db.Floors().Rows
 	if hasDue, err := s.hasDue(ctx, floors); err != nil || !hasDue {
@@ -72,26 +72,21 @@ func (s *Claims) Groups(ctx context.Context) ([]txn.Group, error) {
 			"since":      floors.Since,
 			"topics":     slices.Collect(maps.Keys(floors.Lines)),
 			"outbox":     floors.OutboxJSON(),
-			"head_start": headStart,
+			"head_start": txn.HeadStart,
 		})
 		return found, postgres.Wrap(err, "looking for pending groups")
 	}
 
 	found, err := postgres.CollectFixed(ctx, s.db, scan, selectGroups,
-		stmt.Args{"floor": floors.Leases.Half, "outbox_floor": floors.Leases.Outbox, "head_start": headStart})
+		stmt.Args{"floor": floors.Leases.Half, "outbox_floor": floors.Leases.Outbox, "head_start": txn.HeadStart})
 	return found, postgres.Wrap(err, "looking for pending groups")
 }
 
 var selectFirstDue = statements.Get("selectFirstDue")
 
-const (
-	// commitSlack is how long after its lease_until a row usually commits.
-	commitSlack = 500 * time.Millisecond
-	// headStart is how long polls leave a new row of the ordered outbox to the process
-	// that wrote it. Otherwise each poll of each replica would search the lines of a
-	// busy topic. It must be shorter than commitSlack.
-	headStart = 250 * time.Millisecond
-)
+// commitSlack is how long after its lease_until a row usually commits. It must be
+// longer than txn.HeadStart.
+const commitSlack = 500 * time.Millisecond
 
 // hasDue reports whether a row is due. In a healthy service, none is: the pending
 // rows belong to requests that are under way.
@@ -113,7 +108,7 @@ func (s *Claims) hasDue(ctx context.Context, floors *postgres.RowFloors) (bool, 
 		Next   time.Time
 	}
 	found, err := postgres.CollectFixed(ctx, s.db, pgx.RowToStructByPos[look], selectFirstDue,
-		stmt.Args{"since": since, "slack": commitSlack, "head_start": headStart})
+		stmt.Args{"since": since, "slack": commitSlack, "head_start": txn.HeadStart})
 	if err != nil {
 		return false, err
 	}
