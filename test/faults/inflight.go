@@ -101,7 +101,7 @@ func (w *world) sampleProxied(ctx context.Context) (stop func() samples) {
 // retired. Published messages have no broker in the database yet, so all count.
 func (w *world) countStranded(ctx context.Context, broker string) error {
 	var n int64
-	err := retry(ctx, operateTimeout, func() error {
+	err := w.active.awaitRecovery(ctx, operateTimeout, func() error {
 		return w.db.QueryRow(ctx, `SELECT (SELECT count(*) FROM txsvc.published)
 			+ (SELECT count(*) FROM txsvc.current WHERE delivery = 'pending' AND broker = $1)`, broker).Scan(&n)
 	})

@@ -39,7 +39,7 @@ func (a *activeFaults) calmFor() time.Duration {
 	return time.Since(a.endedAt)
 }
 
-// awaitRecovery lets a running event wait for pending rows. It calls try until it
+// awaitRecovery lets a running event wait for the service. It calls try until it
 // succeeds, or until the timeout has passed since the end of the last fault. The
 // event is no fault meanwhile, so that two events cannot wait for each other.
 func (a *activeFaults) awaitRecovery(ctx context.Context, timeout time.Duration, try func() error) error {

@@ -40,15 +40,15 @@ func eachBroker() (parts []string) {
 	return parts
 }
 
-// operateTimeout is how long an operator's request may take, because other faults
-// may disturb some replicas.
+// operateTimeout is how long an operator's request may take after the last fault.
+// Faults that follow each other can keep the database away for longer.
 const operateTimeout = time.Minute
 
 // operate sends an operator's request to one replica after another until one
 // has carried it out.
 func (w *world) operate(ctx context.Context, path string) (answer []byte, err error) {
 	n := 0
-	err = retry(ctx, operateTimeout, func() error {
+	err = w.active.awaitRecovery(ctx, operateTimeout, func() error {
 		n++
 		answer, err = post(ctx, w.replicas[n%replicaCount].url()+path, `{"dry_run": false, "reason": "fault"}`)
 
