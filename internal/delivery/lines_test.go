@@ -231,6 +231,7 @@ func TestEmptyLinesArePassedQuickly(t *testing.T) {
 		for i := range 5000 {
 			d.wake(inLine(fmt.Sprint(i)))
 		}
+		time.Sleep(2 * txn.HeadStart) // other replicas take no row earlier, and its writer would retry
 
 		began := time.Now()
 		for d.Step(t.Context(), txn.Group{Topic: "t"}) {
