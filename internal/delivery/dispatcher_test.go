@@ -149,8 +149,9 @@ func TestDispatcherKeepsPaceWithSlowSearches(t *testing.T) {
 		}
 
 		// The first claim finds out how many rows fit; later ones lease no others.
-		if slices.Max(store.limits[1:]) > 3*courier.MaxParallel {
-			t.Errorf("got claims of %v rows, want at most %d after the first", store.limits, 3*courier.MaxParallel)
+		// Four rounds begin in time, and the last ones renew their leases.
+		if slices.Max(store.limits[1:]) > 4*courier.MaxParallel {
+			t.Errorf("got claims of %v rows, want at most %d after the first", store.limits, 4*courier.MaxParallel)
 		}
 
 		// Claims grow back when searches are fast again.

@@ -24,18 +24,21 @@ func (d *Courier) EndHalf(ctx context.Context, c txn.Claim, by string) bool {
 	var err error
 	defer func(began time.Time) { d.metrics.Tracer.Later(&c.Message, by, began, err) }(time.Now())
 
-	ctx, cancel := context.WithTimeout(ctx, d.timing.CallTimeout)
+	searching, cancel := context.WithTimeout(ctx, d.timing.CallTimeout)
 	defer cancel()
 
 	o := Outcome{Claim: &c}
 	if settled, indexed := d.settled(&o); settled {
-		if d.reroute(ctx, c, by) {
+		if d.reroute(searching, c, by) {
 			return false
 		}
-		d.find(ctx, &o, by, indexed)
+		d.find(searching, &o, by, indexed)
 	}
 	if o.Fate == Found {
 		return true
+	}
+	if o.Fate == Unsent {
+		c.Lease = d.renewIfShort(ctx, c.Lease)
 	}
 
 	// A slow search is no failure of the broker, and needs no backoff.
@@ -44,15 +47,13 @@ func (d *Courier) EndHalf(ctx context.Context, c txn.Claim, by string) bool {
 		return false
 	}
 
-	end := d.pace.begin(c.Message.Queue.Broker)
-	err = d.broker.End(ctx, c.Half, txn.DecisionCommit, c.Lease.WriteBefore)
-	end(err)
-
+	err = d.commit(ctx, c)
 	if txn.ReasonOf(err) == txn.ReasonHalfGone {
 		// Each message keeps its record, because package repeats ignores a text.
 		d.log.WarnContext(ctx, "the broker no longer has the half message, sending the stored body",
 			"id", c.Message.TxID, "error", err.Error())
-		err = d.broker.Send(ctx, c.Message, c.Lease.WriteBefore)
+		c.Lease = d.renewIfShort(ctx, c.Lease)
+		err = d.sendBody(ctx, c)
 	}
 
 	if missedWriteDeadline(c, err) {
@@ -75,6 +76,25 @@ func (d *Courier) EndHalf(ctx context.Context, c txn.Claim, by string) bool {
 	d.metrics.Tally.Visible(c.CommittedAt)
 
 	return true
+}
+
+func (d *Courier) commit(ctx context.Context, c txn.Claim) error {
+	ctx, cancel := context.WithTimeout(ctx, d.timing.CallTimeout)
+	defer cancel()
+
+	end := d.pace.begin(c.Message.Queue.Broker)
+	err := d.broker.End(ctx, c.Half, txn.DecisionCommit, c.Lease.WriteBefore)
+	end(err)
+
+	return err
+}
+
+// sendBody sends the message of a row whose half message is gone.
+func (d *Courier) sendBody(ctx context.Context, c txn.Claim) error {
+	ctx, cancel := context.WithTimeout(ctx, d.timing.SendTimeout)
+	defer cancel()
+
+	return d.broker.Send(ctx, c.Message, c.Lease.WriteBefore)
 }
 
 // missedWriteDeadline reports whether a request was dropped because the lease's

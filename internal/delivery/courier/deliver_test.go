@@ -112,17 +112,47 @@ func TestEndHalf(t *testing.T) {
 	}
 }
 
-// TestEndHalfTooLate: a claim whose time to write has passed is given back.
+// TestEndHalfTooLate: a claim whose lease cannot be renewed in time is given back.
 // A late claim is no failure, so the row has no backoff.
 func TestEndHalfTooLate(t *testing.T) {
-	w := &world{}
+	w := &world{LeaseLost: true}
 	c := deliverytest.Claims("1h**")[0]
 	c.Lease.WriteBefore = time.Now().Add(-time.Millisecond)
 
 	if setup(w).EndHalf(t.Context(), c, ByResolver) {
 		t.Error("got the message delivered, want it given back")
 	}
-	w.Want(t, "look for 1", "give 1 back")
+	w.Want(t, "look for 1", "renew 1", "give 1 back")
+}
+
+// TestSlowSearchEndsHalf: the search and the look at the half message together take
+// longer than the time to write.
+func TestSlowSearchEndsHalf(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &world{SearchTime: 2 * time.Second, SendTime: time.Second, SendErrs: []error{deliverytest.ErrHalfGone}}
+
+		setup(w).EndHalf(t.Context(), deliverytest.Claims("1h**")[0], ByResolver)
+
+		w.Want(t, "look for 1", "renew 1", "commit 1", "renew 1", "send 1", "mark 1", "event delivered of 1")
+	})
+}
+
+// TestSlowSearchSendsFirstRows: each claim delivers some rows, unless it has lost them.
+func TestSlowSearchSendsFirstRows(t *testing.T) {
+	for isLost, want := range map[bool][]Fate{
+		false: {Sent, Sent, Sent, Sent, Unsent},
+		true:  {Unsent, Unsent, Unsent, Unsent, Unsent},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w := &world{SearchTime: 2 * time.Second, LeaseLost: isLost}
+
+			for i, o := range setup(w).SendRows(t.Context(), deliverytest.Claims("1*", "2", "3*", "4", "5")) {
+				if o.Fate != want[i] {
+					t.Errorf("lost leases: %t: row %s has the fate %d, want %d", isLost, o.Lease.ID, o.Fate, want[i])
+				}
+			}
+		})
+	}
 }
 
 // TestGoal: the evidence has to cover all requests that the previous holder

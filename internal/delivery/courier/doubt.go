@@ -123,6 +123,24 @@ func (d *Courier) find(ctx context.Context, o *Outcome, by string, indexed bool)
 	}
 }
 
+// renewIfShort renews a lease that has used half of its time to write. A search takes
+// several calls. With a slow broker, each holder would otherwise search again, and none
+// would send. It returns the old lease if the renewal fails.
+func (d *Courier) renewIfShort(ctx context.Context, lease txn.Lease) txn.Lease {
+	if time.Until(lease.WriteBefore) > d.timing.WriteTimeout/2 {
+		return lease
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, d.timing.LeaseUpdateTimeout)
+	defer cancel()
+
+	renewed, isHeld, err := d.store.Renew(ctx, lease)
+	if err != nil || !isHeld {
+		return lease
+	}
+	return renewed
+}
+
 // markFound records that an earlier holder has made n copies of the message visible.
 func (d *Courier) markFound(ctx context.Context, c txn.Claim, by string, n int) {
 	d.reportCopies(ctx, c, n)

@@ -52,7 +52,7 @@ func TestDeliverLines(t *testing.T) {
 			&world{SendTime: timing.WriteTimeout/2 + 1},
 			"1h/k 2h/k 3h/k 4h/k",
 			"1 2",
-			[]string{"commit 1", "commit 2", "give 3 4 back"},
+			[]string{"commit 1", "renew 2", "commit 2", "give 3 4 back"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -28,6 +28,8 @@ type Store interface {
 	MarkDelivered(id string, at time.Time, ordered bool)
 	// FlushMarks returns when all delivered marks are in the database.
 	FlushMarks(ctx context.Context) error
+	// Renew extends a lease that has not ended yet; see txn.Store.
+	Renew(ctx context.Context, lease txn.Lease) (txn.Lease, bool, error)
 	// Defer releases a lease, and keeps the row from being claimed during wait.
 	// The holder must have sent nothing that the broker could still execute.
 	Defer(ctx context.Context, lease txn.Lease, wait time.Duration, reason string) error

@@ -21,6 +21,8 @@ const (
 	// proxiedStreams is the number of streams per queue behind a proxy, which
 	// accepts no batches.
 	proxiedStreams = 8
+	// maxRenewals is low, because each renewal in each stream takes a connection.
+	maxRenewals = 4
 )
 
 // Fate says what became of a message.
@@ -116,13 +118,20 @@ type stream struct {
 func (s *stream) run(ctx context.Context) {
 	for rest := s.outcomes; len(rest) > 0; {
 		n := lookupGroupSize(rest)
-		for todo := s.findMissing(ctx, rest[:n]); len(todo) > 0; {
+		todo := s.findMissing(ctx, rest[:n])
+		rest = rest[n:]
+
+		if s.isStalledBySearch(todo) {
+			todo = s.renewFirst(ctx, todo)
+			rest = nil
+		}
+
+		for len(todo) > 0 {
 			size := s.batchSize(todo)
 			s.sendBatch(ctx, todo[:size])
 			todo = todo[size:]
 		}
 
-		rest = rest[n:]
 		if len(rest) > 0 && (s.haltErr != nil || isLate(rest)) {
 			s.setFate(rest, Unsent, s.haltErr)
 			break
@@ -175,6 +184,32 @@ func (s *stream) findMissing(ctx context.Context, list []*Outcome) (todo []*Outc
 	}
 
 	return todo
+}
+
+// isStalledBySearch reports whether the time to write has passed before the stream has
+// delivered anything, and the next claim would repeat a search.
+func (s *stream) isStalledBySearch(todo []*Outcome) bool {
+	return slices.ContainsFunc(todo, (*Outcome).IsInDoubt) && isLate(todo) &&
+		!slices.ContainsFunc(s.outcomes, (*Outcome).IsVisible)
+}
+
+// renewFirst renews the leases of the first few messages, and returns those messages.
+// The others wait for the next claim.
+func (s *stream) renewFirst(ctx context.Context, list []*Outcome) []*Outcome {
+	first := list[:min(len(list), maxRenewals)]
+
+	var renewals sync.WaitGroup
+	for _, o := range first {
+		renewals.Go(func() {
+			// The caller sizes its next claim by the old deadline.
+			claim := *o.Claim
+			claim.Lease = s.courier.renewIfShort(ctx, claim.Lease)
+			o.Claim = &claim
+		})
+	}
+	renewals.Wait()
+
+	return first
 }
 
 // batchSize returns how many of the first messages fit into one request.

@@ -269,6 +269,14 @@ func (w *World) GiveBack(_ context.Context, leases []txn.Lease, wait time.Durati
 	return nil
 }
 
+// Renew implements courier.Store.
+func (w *World) Renew(_ context.Context, l txn.Lease) (txn.Lease, bool, error) {
+	w.Record("renew %s", l.ID)
+	l.WriteBefore = time.Now().Add(txn.DefaultTiming().WriteTimeout)
+
+	return l, !w.LeaseLost, nil
+}
+
 // Park implements courier.Store.
 func (w *World) Park(_ context.Context, l txn.Lease, reason string) error {
 	w.Record("park %s: %s", l.ID, reason)
