@@ -57,6 +57,13 @@ func (n *network) set(held, dropReplies bool) {
 	n.changed.Broadcast()
 }
 
+// changeReplies sets n.reply. Call it before the first connection.
+func (n *network) changeReplies(reply func([]byte) []byte) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.reply = reply
+}
+
 // refuseNext closes that many new connections at once.
 func (n *network) refuseNext(connections int) {
 	n.mu.Lock()

@@ -3,13 +3,16 @@
 package e2e
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"maps"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 )
@@ -112,5 +115,28 @@ func TestNothingLostWhenHalfMessageIsDiscarded(t *testing.T) {
 	e.Start().Ready()
 	if got := e.Settle(servicetest.RecoverLimit); got != count {
 		t.Errorf("%d transactions are committed, want %d", got, count)
+	}
+}
+
+// TestNothingLostWhenSearchIsSlow: the broker needs longer than a lease's time to write
+// to say that it lacks a message.
+func TestNothingLostWhenSearchIsSlow(t *testing.T) {
+	t.Parallel()
+	e := servicetest.NewEnv(t)
+	dieAfterCommits(e, 1)
+
+	var delayed atomic.Int32
+	broker, variable := behindNetwork(e)
+	broker.changeReplies(func(frame []byte) []byte {
+		if bytes.Contains(frame, []byte("can not find message")) {
+			delayed.Add(1)
+			time.Sleep(txn.DefaultTiming().WriteTimeout)
+		}
+		return frame
+	})
+
+	e.Start(variable).Ready()
+	if got := e.Settle(servicetest.RecoverLimit); got != 1 || delayed.Load() == 0 {
+		t.Errorf("got %d messages after %d slow replies, want 1 after some", got, delayed.Load())
 	}
 }
