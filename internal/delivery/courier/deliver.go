@@ -53,6 +53,10 @@ func (d *Courier) EndHalf(ctx context.Context, c txn.Claim, by string) bool {
 		d.log.WarnContext(ctx, "the broker no longer has the half message, sending the stored body",
 			"id", c.Message.TxID, "error", err.Error())
 		c.Lease = d.renewIfShort(ctx, c.Lease)
+		if d.holds.HoldsClaim(&c) { // the broker may have restarted since the last check
+			d.giveBackUnsent(ctx, []Outcome{o})
+			return false
+		}
 		err = d.sendBody(ctx, c)
 	}
 
