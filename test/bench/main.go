@@ -85,7 +85,7 @@ func measure(ctx context.Context, args []string) error {
 		"how long after the last answer the topics are read, because copies may come late")
 	flags.BoolVar(&o.NoVerify, "no-verify", false, "do not compare answers, rows and messages at the end")
 	flags.BoolVar(&o.SyncFlush, "sync-flush", false,
-		"the broker confirms a message only when it is on the disk; not with -power-cut, -incidents or -company")
+		"the broker confirms a message only when it is on the disk; not with -incidents or -company")
 	flags.IntVar(&o.Replicas, "replicas", 1, "processes of each contender, which share the connections")
 	flags.IntVar(&o.Rows, "rows", 0, "of delivered transactions that the service's table has before")
 	flags.DurationVar(&o.RowsAge, "rows-age", time.Hour,
@@ -119,8 +119,8 @@ func measure(ctx context.Context, args []string) error {
 	}
 
 	switch {
-	case o.SyncFlush && (o.PowerCut > 0 || o.Incidents.names != "" || o.Company != ""):
-		return errors.New("-sync-flush does not apply to -power-cut, -incidents and -company")
+	case o.SyncFlush && (o.Incidents.names != "" || o.Company != ""):
+		return errors.New("-sync-flush does not apply to -incidents and -company")
 	case o.Incidents.report != "":
 		return reportIncidents(o)
 	case o.Incidents.names != "":

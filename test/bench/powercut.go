@@ -85,7 +85,7 @@ func measurePowerCut(ctx context.Context, o options) error {
 	logf("waiting %s for messages to come back", cutLinger)
 	pause.For(ctx, cutLinger)
 
-	fmt.Printf("%s\n\nthe broker has lost %s of the load\n\n", b.machine(ctx), o.PowerCut)
+	fmt.Printf("%s\n\nthe broker has lost up to %s of the load\n\n", b.machine(ctx), o.PowerCut)
 	return b.writeLosses(ctx, os.Stdout, groups, list)
 }
 
@@ -105,7 +105,8 @@ func (b *bench) startGroups(groups *consumers.Process, list []*cutContender, nam
 	return err
 }
 
-// loadAndCut runs the load twice, and erases the messages of the second time.
+// loadAndCut runs the load twice, and erases the messages of the second time. With
+// SYNC_FLUSH, it erases only those that were not on the disk when the load ended.
 func (b *bench) loadAndCut(ctx context.Context, groups *consumers.Process, list []*cutContender) (err error) {
 	var kept int64
 	for _, length := range []time.Duration{cutLead, b.PowerCut} {
@@ -119,6 +120,12 @@ func (b *bench) loadAndCut(ctx context.Context, groups *consumers.Process, list 
 			err = errors.Join(err, b.drain(ctx, c.contender))
 		}
 		if err != nil {
+			return err
+		}
+	}
+
+	if b.SyncFlush {
+		if kept, err = rig.FlushedLogEnd(b.stack, 0); err != nil {
 			return err
 		}
 	}
@@ -149,7 +156,7 @@ func (b *bench) preparePowerCut(ctx context.Context) (list []*cutContender, err 
 		return nil, err
 	}
 
-	b.list, err = choose(b.contenders(), []string{"sql", "ordered", "outbox", "java"})
+	b.list, err = choose(b.contenders(), []string{"sql", "ordered", "outbox", "tuned"})
 	if err != nil {
 		return nil, err
 	}

@@ -110,6 +110,19 @@ func LogOffsetAt(s *devstack.Stack, i int, at time.Time) (end int64, err error) 
 	return end, nil
 }
 
+// FlushedLogEnd returns the offset up to which the i-th broker has written its commit
+// log to the disk. The broker may be running.
+func FlushedLogEnd(s *devstack.Stack, i int) (end int64, err error) {
+	checkpoint, err := os.ReadFile(filepath.Join(storeDir(s, devstack.BrokerName(i)), "checkpoint"))
+	if err != nil {
+		return 0, fmt.Errorf("rig: reading the checkpoint: %w", err)
+	}
+
+	// The file begins with the time of the last flushed message, in milliseconds.
+	flushed := int64(binary.BigEndian.Uint64(checkpoint))
+	return LogOffsetAt(s, i, time.UnixMilli(flushed+1))
+}
+
 // CutLog kills the i-th broker and zeroes its commit log, as a power cut does
 // that comes before the log is on the disk. The cut begins with the message
 // that contains the offset. CutLog returns the lost messages in the broker's
