@@ -99,9 +99,8 @@ func (r *replica) launch(extra []string) error {
 	defer log.Close()
 	fmt.Fprintf(log, "--- started at %s %s\n", time.Now().UTC().Format(time.RFC3339Nano), strings.Join(extra, " "))
 
-	// The replicas have a lower priority than the servers. Otherwise, restarted
-	// servers would not get ready on a busy machine, because the load
-	// continues.
+	// Where sessions have no shares of their own, as in containers, the replicas need a
+	// lower priority. Otherwise, restarted servers would not get ready under the load.
 	cmd := exec.CommandContext(context.Background(), "nice", "-n", "8", r.binary, "serve")
 	cmd.Env = slices.Concat(os.Environ(), r.env, extra)
 	cmd.Stdout = log

@@ -24,6 +24,7 @@ import (
 	"github.com/txsvc/txsvc/migrations"
 	"github.com/txsvc/txsvc/test/harness/consumers"
 	"github.com/txsvc/txsvc/test/harness/rig"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 const (
@@ -171,7 +172,7 @@ func (w *world) startStack(ctx context.Context, o Options) error {
 	w.stack, err = devstack.Start(ctx, devstack.Options{
 		Dir: dir, Brokers: brokerCount, WholeChecksums: true, RocketMQVersion: rig.BaselineVersion,
 		PostgresConfig: map[string]string{"max_connections": "300", "checkpoint_timeout": "60s", "max_wal_size": "2GB"},
-		JavaOptions:    []string{"-XX:TieredStopAtLevel=1", "-XX:NewRatio=1"},
+		JavaOptions:    append([]string{"-XX:TieredStopAtLevel=1", "-XX:NewRatio=1"}, stacktest.QuickStart...),
 		ClassArchive:   true,
 		BrokerConfig:   quietBrokerConfig,
 		TimerSlack:     timerSlack,

@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -81,6 +82,7 @@ func Launch(dir, classpath string) (*Process, error) {
 	p.cmd = exec.CommandContext(context.Background(), "java",
 		"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-Duser.home="+dir, "-cp", classpath, path)
 	p.cmd.Stderr = &p.stderr
+	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // its many threads would starve the caller's session
 
 	stdout, err := p.cmd.StdoutPipe()
 	if err != nil {

@@ -9,11 +9,11 @@ import (
 	"github.com/txsvc/txsvc/internal/devstack"
 )
 
-// quickStart has options with which a JVM needs a third less CPU time to start.
+// QuickStart has options with which a JVM needs a third less CPU time to start.
 // It compiles only methods that run eight times as often as usual, verifies no
 // bytecode, and has fewer page faults. Only Linux has the option for huge
 // pages.
-var quickStart = []string{
+var QuickStart = []string{
 	"-XX:+IgnoreUnrecognizedVMOptions",
 	"-XX:+UnlockDiagnosticVMOptions",
 	"-XX:CompileThresholdScaling=8",
@@ -54,5 +54,5 @@ func javaOptions(o devstack.Options) ([]string, error) {
 		os.WriteFile(logging, []byte(errorsOnly), 0o600),
 		os.WriteFile(directives, []byte(onlyTimerWheel), 0o600),
 	)
-	return slices.Concat(quickStart, own, o.JavaOptions), err
+	return slices.Concat(QuickStart, own, o.JavaOptions), err
 }
