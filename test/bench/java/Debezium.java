@@ -7,7 +7,9 @@ import java.net.InetSocketAddress;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.Properties;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicReference;
@@ -27,6 +29,7 @@ import org.apache.rocketmq.common.message.MessageQueue;
  */
 public final class Debezium {
     private static final int BATCH = 256; // messages that are sent at once
+    private static final int MAX_RESENDS = 5;
 
     private final DefaultMQProducer producer = new DefaultMQProducer("bench-debezium");
     private final String topic = "bench-debezium";
@@ -73,8 +76,10 @@ public final class Debezium {
                 return;
             }
             CountDownLatch done = new CountDownLatch(next.size());
+            Map<MessageQueue, List<Message>> unsent = new ConcurrentHashMap<>();
             for (int i : next) {
                 List<Message> all = byQueue.get(i);
+                List<Message> batch = all.subList(from, Math.min(from + BATCH, all.size()));
                 SendCallback callback = new SendCallback() {
                     @Override
                     public void onSuccess(SendResult result) {
@@ -86,12 +91,13 @@ public final class Debezium {
 
                     @Override
                     public void onException(Throwable e) {
-                        failed.set(e);
+                        e.printStackTrace();
+                        unsent.put(queues.get(i), batch);
                         done.countDown();
                     }
                 };
                 try {
-                    producer.send(all.subList(from, Math.min(from + BATCH, all.size())), queues.get(i), callback, 30_000);
+                    producer.send(batch, queues.get(i), callback, 30_000);
                 } catch (Exception e) {
                     callback.onException(e);
                 }
@@ -99,6 +105,24 @@ public final class Debezium {
             done.await();
             if (failed.get() != null) {
                 throw new IllegalStateException("sending", failed.get());
+            }
+            unsent.forEach(this::resend);
+        }
+    }
+
+    /** A busy broker refuses requests that have waited for 200 ms, and the producer retries no batch for a chosen queue. */
+    private void resend(MessageQueue queue, List<Message> batch) {
+        for (int tries = 1; ; tries++) {
+            try {
+                SendResult result = producer.send(batch, queue, 30_000);
+                if (result.getSendStatus() != SendStatus.SEND_OK) {
+                    throw new IllegalStateException(result.toString());
+                }
+                return;
+            } catch (Exception e) {
+                if (tries == MAX_RESENDS) {
+                    throw new IllegalStateException("resending", e);
+                }
             }
         }
     }
