@@ -106,7 +106,7 @@ func (b *bench) startGroups(groups *consumers.Process, list []*cutContender, nam
 }
 
 // loadAndCut runs the load twice, and erases the messages of the second time. With
-// SYNC_FLUSH, it erases only those that were not on the disk when the load ended.
+// SYNC_FLUSH, it erases only what may not have been on the disk when the load ended.
 func (b *bench) loadAndCut(ctx context.Context, groups *consumers.Process, list []*cutContender) (err error) {
 	var kept int64
 	for _, length := range []time.Duration{cutLead, b.PowerCut} {

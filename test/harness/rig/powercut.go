@@ -19,6 +19,8 @@ import (
 const (
 	recordHeader  = 8
 	fillerMagic   = 0xcbd43194
+	sysFlagField  = 36
+	commitFlag    = 8  // in that field
 	storedAtField = 56 // where a record from an IPv4 address has the broker's time, in milliseconds
 )
 
@@ -76,11 +78,20 @@ func LogEnd(s *devstack.Stack, i int) (end int64, err error) {
 }
 
 func logEndOf(s *devstack.Stack, process string) (end int64, err error) {
+	return endOfLast(s, process, func([]byte) bool { return true })
+}
+
+// endOfLast returns the offset behind the last record that matches, or 0.
+func endOfLast(s *devstack.Stack, process string, matches func(record []byte) bool) (end int64, err error) {
 	files, err := logFilesOf(s, process)
 
 	// The broker creates the next file before it needs it.
 	for n := len(files) - 1; err == nil && n >= 0 && end == 0; n-- {
-		err = files[n].records(func(offset int64, record []byte) { end = offset + int64(len(record)) })
+		err = files[n].records(func(offset int64, record []byte) {
+			if matches(record) {
+				end = offset + int64(len(record))
+			}
+		})
 	}
 	if err != nil {
 		return 0, fmt.Errorf("rig: reading the commit log: %w", err)
@@ -93,34 +104,19 @@ func logEndOf(s *devstack.Stack, process string) (end int64, err error) {
 // ended at that time. Messages from the future count as older ones, because the
 // broker may have had a wrong clock.
 func LogOffsetAt(s *devstack.Stack, i int, at time.Time) (end int64, err error) {
-	files, err := logFiles(s, i)
-
-	for n := len(files) - 1; err == nil && n >= 0 && end == 0; n-- {
-		err = files[n].records(func(offset int64, record []byte) {
-			stored := time.UnixMilli(int64(binary.BigEndian.Uint64(record[storedAtField:])))
-			if stored.Before(at) || stored.After(time.Now()) {
-				end = offset + int64(len(record))
-			}
-		})
-	}
-	if err != nil {
-		return 0, fmt.Errorf("rig: reading the commit log: %w", err)
-	}
-
-	return end, nil
+	return endOfLast(s, devstack.BrokerName(i), func(record []byte) bool {
+		stored := time.UnixMilli(int64(binary.BigEndian.Uint64(record[storedAtField:])))
+		return stored.Before(at) || stored.After(time.Now())
+	})
 }
 
-// FlushedLogEnd returns the offset up to which the i-th broker has written its commit
-// log to the disk. The broker may be running.
+// FlushedLogEnd returns the offset up to which the log of an idle broker with SYNC_FLUSH
+// is certainly on the disk. That broker waits for each message, except the one that a
+// commit makes. Its checkpoint file is of no use, because it lags behind the disk.
 func FlushedLogEnd(s *devstack.Stack, i int) (end int64, err error) {
-	checkpoint, err := os.ReadFile(filepath.Join(storeDir(s, devstack.BrokerName(i)), "checkpoint"))
-	if err != nil {
-		return 0, fmt.Errorf("rig: reading the checkpoint: %w", err)
-	}
-
-	// The file begins with the time of the last flushed message, in milliseconds.
-	flushed := int64(binary.BigEndian.Uint64(checkpoint))
-	return LogOffsetAt(s, i, time.UnixMilli(flushed+1))
+	return endOfLast(s, devstack.BrokerName(i), func(record []byte) bool {
+		return binary.BigEndian.Uint32(record[sysFlagField:])&commitFlag == 0
+	})
 }
 
 // CutLog kills the i-th broker and zeroes its commit log, as a power cut does
