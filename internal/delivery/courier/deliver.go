@@ -38,7 +38,7 @@ func (d *Courier) EndHalf(ctx context.Context, c txn.Claim, by string) bool {
 		return true
 	}
 	if o.Fate == Unsent {
-		c.Lease = d.renewIfShort(ctx, c.Lease)
+		c.Lease = d.renewIfShort(ctx, &c)
 	}
 
 	// A slow search is no failure of the broker, and needs no backoff.
@@ -52,7 +52,7 @@ func (d *Courier) EndHalf(ctx context.Context, c txn.Claim, by string) bool {
 		// Each message keeps its record, because package repeats ignores a text.
 		d.log.WarnContext(ctx, "the broker no longer has the half message, sending the stored body",
 			"id", c.Message.TxID, "error", err.Error())
-		c.Lease = d.renewIfShort(ctx, c.Lease)
+		c.Lease = d.renewIfShort(ctx, &c)
 		if d.holds.HoldsClaim(&c) { // the broker may have restarted since the last check
 			d.giveBackUnsent(ctx, []Outcome{o})
 			return false

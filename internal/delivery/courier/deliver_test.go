@@ -137,6 +137,44 @@ func TestSlowSearchEndsHalf(t *testing.T) {
 	})
 }
 
+// setupWithHolds returns a courier whose broker is released.
+func setupWithHolds(w *world) *Courier {
+	d := setup(w, func(p *Ports) { p.Connection = func(string) uint64 { return 1 } })
+	d.holds.Release("a", 1)
+
+	return d
+}
+
+// TestRenewalKeepsOrderAcrossRepair: a repair that ends during the search may have made
+// earlier messages of the key pending again.
+func TestRenewalKeepsOrderAcrossRepair(t *testing.T) {
+	for _, spec := range []string{"1h**/k", "1**/k"} {
+		synctest.Test(t, func(t *testing.T) {
+			w := &world{SearchTime: 2 * time.Second}
+			d := setupWithHolds(w)
+			time.AfterFunc(w.SearchTime/2, func() { d.holds.Release("a", 1) })
+
+			d.deliverParts(t.Context(), SplitByLine(deliverytest.Claims(spec)), map[string]bool{})
+
+			w.Want(t, "look for 1", "renew 1", "give 1 back")
+		})
+	}
+}
+
+// TestBodyWaitsForNewHold: the half message is gone because the broker has just lost
+// its log. The body must not overtake the messages that the repair resends.
+func TestBodyWaitsForNewHold(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &world{SendTime: time.Second, SendErrs: []error{deliverytest.ErrHalfGone}}
+		d := setupWithHolds(w)
+		time.AfterFunc(w.SendTime/2, func() { d.holds.Hold("a", 1) })
+
+		d.EndHalf(t.Context(), deliverytest.Claims("1h**/k")[0], ByResolver)
+
+		w.Want(t, "look for 1", "commit 1", "renew 1", "give 1 back")
+	})
+}
+
 // TestSlowSearchSendsFirstRows: each claim delivers some rows, unless it has lost them.
 func TestSlowSearchSendsFirstRows(t *testing.T) {
 	for isLost, want := range map[bool][]Fate{

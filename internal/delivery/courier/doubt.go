@@ -126,17 +126,22 @@ func (d *Courier) find(ctx context.Context, o *Outcome, by string, indexed bool)
 // renewIfShort renews a lease that has used half of its time to write. A search takes
 // several calls. With a slow broker, each holder would otherwise search again, and none
 // would send. It returns the old lease if the renewal fails.
-func (d *Courier) renewIfShort(ctx context.Context, lease txn.Lease) txn.Lease {
-	if time.Until(lease.WriteBefore) > d.timing.WriteTimeout/2 {
-		return lease
+func (d *Courier) renewIfShort(ctx context.Context, c *txn.Claim) txn.Lease {
+	if time.Until(c.Lease.WriteBefore) > d.timing.WriteTimeout/2 {
+		return c.Lease
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, d.timing.LeaseUpdateTimeout)
 	defer cancel()
 
-	renewed, isHeld, err := d.store.Renew(ctx, lease)
+	renewed, isHeld, err := d.store.Renew(ctx, c.Lease)
 	if err != nil || !isHeld {
-		return lease
+		return c.Lease
+	}
+
+	// Only the old lease shows whether a repair has ended since the claim.
+	if d.holds.HoldsClaim(c) {
+		return c.Lease
 	}
 	return renewed
 }

@@ -203,7 +203,7 @@ func (s *stream) renewFirst(ctx context.Context, list []*Outcome) []*Outcome {
 		renewals.Go(func() {
 			// The caller sizes its next claim by the old deadline.
 			claim := *o.Claim
-			claim.Lease = s.courier.renewIfShort(ctx, claim.Lease)
+			claim.Lease = s.courier.renewIfShort(ctx, o.Claim)
 			o.Claim = &claim
 		})
 	}
