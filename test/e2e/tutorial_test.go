@@ -83,6 +83,10 @@ func TestTutorial(t *testing.T) {
 				t.Fatalf("%v\n%s", err, servicetest.Tail(string(out), 6000))
 			}
 
+			if strings.Contains(string(out), "id p-2") {
+				t.Errorf("got %s, want no message of the refused request", out)
+			}
+
 			rest := string(out)
 			for _, text := range want[i] {
 				_, after, found := strings.Cut(rest, text)
