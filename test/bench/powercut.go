@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"text/tabwriter"
 	"time"
 
@@ -35,7 +36,12 @@ const (
 	cutLinger = 70 * time.Second
 	// saveOffsets is longer than the interval at which the broker saves offsets.
 	saveOffsets = 6 * time.Second
+	// refusalPause is how long a client waits before it repeats a refused request.
+	refusalPause = time.Second
 )
+
+// errRefused means that a request has certainly changed nothing.
+var errRefused = errors.New("refused")
 
 // The consumer groups of the comparison.
 const (
@@ -50,6 +56,7 @@ type cutContender struct {
 	message string // SQL that stores one message with the shard key $1; empty: the contender takes requests
 	address string
 	cutOff  int
+	refused atomic.Int64
 }
 
 // measurePowerCut lets all contenders send to one broker at the same time. The
@@ -242,7 +249,7 @@ func (b *bench) loadAll(ctx context.Context, list []*cutContender, length time.D
 		<-tick.C
 		for _, c := range list {
 			c.answered++
-			load.Go(func() error { return c.commit(ctx, db, n+1) })
+			load.Go(func() error { return c.commitUntilAccepted(ctx, db, n+1) })
 		}
 	}
 
@@ -257,6 +264,25 @@ func (c *cutContender) commitFirst(ctx context.Context, db *pgxpool.Pool) error 
 	for {
 		err := c.commit(ctx, db, 0)
 		if err == nil || !pause.For(ctx, cutGap) {
+			return err
+		}
+	}
+}
+
+// commitUntilAccepted repeats only refused requests. Any other failed request may
+// have committed, and its extra message would hide a lost one.
+func (c *cutContender) commitUntilAccepted(ctx context.Context, db *pgxpool.Pool, n int) error {
+	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
+	defer cancel()
+
+	for {
+		err := c.commit(ctx, db, n)
+		if !errors.Is(err, errRefused) {
+			return err
+		}
+
+		c.refused.Add(1)
+		if !pause.For(ctx, refusalPause) {
 			return err
 		}
 	}
@@ -284,11 +310,20 @@ func (c *cutContender) commit(ctx context.Context, db *pgxpool.Pool, n int) erro
 	defer response.Body.Close()
 
 	text, err := io.ReadAll(response.Body)
+	if err == nil && isRefusal(response.StatusCode, text) {
+		return fmt.Errorf("%s %w with %s: %s", c.name, errRefused, response.Status, text)
+	}
 	if response.StatusCode >= http.StatusMultipleChoices {
 		return fmt.Errorf("%s answered %s: %s", c.name, response.Status, text)
 	}
 
 	return err
+}
+
+// isRefusal recognizes txsvc's 503, and the empty 500 of a Java contender whose
+// half message has failed.
+func isRefusal(status int, body []byte) bool {
+	return status == http.StatusServiceUnavailable || status == http.StatusInternalServerError && len(body) == 0
 }
 
 // cutAt makes the broker lose its log from an offset on, and starts it again.
@@ -338,7 +373,7 @@ func (b *bench) copies(ctx context.Context, topic string) (map[string]int, error
 // writeLosses compares what the groups got with the commits.
 func (b *bench) writeLosses(ctx context.Context, w io.Writer, groups *consumers.Process, list []*cutContender) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(t, "contender\tcommitted\terased\tdoubled in the queue\tnever got: running\tahead\tbehind\t")
+	fmt.Fprintln(t, "contender\trefused\tcommitted\terased\tdoubled in the queue\tnever got: running\tahead\tbehind\t")
 
 	for _, c := range list {
 		copies, err := b.copies(ctx, c.topic)
@@ -349,7 +384,7 @@ func (b *bench) writeLosses(ctx context.Context, w io.Writer, groups *consumers.
 		for _, n := range copies {
 			doubled += n - 1
 		}
-		fmt.Fprintf(t, "%s\t%d\t%d\t%d\t", c.name, c.answered, c.cutOff, doubled)
+		fmt.Fprintf(t, "%s\t%d\t%d\t%d\t%d\t", c.name, c.refused.Load(), c.answered, c.cutOff, doubled)
 
 		for _, name := range []string{groupRunning, groupAhead, groupBehind} {
 			got := make(map[string]bool)
