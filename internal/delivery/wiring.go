@@ -30,7 +30,7 @@ func New(
 		proxied:     ports.Index == nil,
 		timing:      timing,
 		log:         log,
-		scheduler:   worker.NewScheduler(),
+		scheduler:   worker.NewScheduler(ports.HasCrowdedKey),
 		notified:    make(chan struct{}, 1),
 		maybeBehind: make(chan struct{}, 1),
 		announceNow: make(chan struct{}, 1),

@@ -89,14 +89,15 @@ func (m *model) start() *process {
 	}
 
 	ports := delivery.Ports{
-		Store:       used.store,
-		Broker:      used.broker,
-		Index:       used.broker,
-		Tamper:      used.evidence,
-		Published:   used.store,
-		Router:      routing,
-		Topics:      m.topics,
-		LastRequest: func() time.Time { return p.service.LastRequest() },
+		Store:         used.store,
+		Broker:        used.broker,
+		Index:         used.broker,
+		Tamper:        used.evidence,
+		Published:     used.store,
+		Router:        routing,
+		Topics:        m.topics,
+		LastRequest:   func() time.Time { return p.service.LastRequest() },
+		HasCrowdedKey: func() bool { return p.service.HasCrowdedKey() },
 	}
 	if m.repair != nil {
 		ports.Logs = used.broker

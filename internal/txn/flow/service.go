@@ -114,6 +114,9 @@ func (s *Service) Refusal() error { return s.gate.Refusal() }
 // LastRequest returns when the last transaction was submitted.
 func (s *Service) LastRequest() time.Time { return s.gate.LastArrival() }
 
+// HasCrowdedKey reports whether requests pile up at an ordered shard key.
+func (s *Service) HasCrowdedKey() bool { return s.keyLocks.hasCrowdedKey() }
+
 // Get returns the transaction with the id, with StateUnknown while its outcome
 // is being found out. Errors are *Error.
 func (s *Service) Get(ctx context.Context, id string) (*txn.Transaction, error) {

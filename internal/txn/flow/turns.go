@@ -155,3 +155,18 @@ func (l *keyLocks) release(key turnKey) {
 	k.served++
 	l.waiting--
 }
+
+// hasCrowdedKey reports whether a key uses more than its assured places. A stuck or
+// slow key gets no further places, and would gain nothing from free cores.
+func (l *keyLocks) hasCrowdedKey() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	for _, k := range l.held {
+		if len(k.waiting) > assuredPlaces {
+			return true
+		}
+	}
+
+	return false
+}

@@ -153,3 +153,19 @@ func TestFastKeysHaveFurtherPlaces(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyFastKeysAreCrowded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := keyLocks{maxWaiting: 512}
+		countPlaces(&l, turnKey{"t", "stuck"}, 0, 0)
+		countPlaces(&l, turnKey{"t", "slow"}, 10, 100*time.Millisecond)
+
+		fast := turnKey{"t", "fast"}
+		for waiting := countPlaces(&l, fast, 10, time.Millisecond); waiting > 0; waiting-- {
+			if got, want := l.hasCrowdedKey(), waiting > 64; got != want {
+				t.Fatalf("%d requests wait for the fast key: got crowded %t, want %t", waiting, got, want)
+			}
+			l.release(fast)
+		}
+	})
+}
