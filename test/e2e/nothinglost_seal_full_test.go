@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -18,7 +19,8 @@ func TestNothingLostBehindSeal(t *testing.T) {
 	t.Parallel()
 	stack, databaseURL := stacktest.Lent(t, smallLogFiles)
 	r := newRepairFixture(t, stack, databaseURL)
-	r.Start().Ready()
+	service := r.Start()
+	service.Ready()
 
 	publish := func(from, to int) {
 		r.Exec(fmt.Sprintf(`INSERT INTO numbers
@@ -43,12 +45,7 @@ func TestNothingLostBehindSeal(t *testing.T) {
 	const disguise = `UPDATE txsvc.transactions SET uniq_key = reverse(uniq_key)
 		WHERE id = (SELECT id FROM numbers WHERE n = 1500)`
 	r.Exec(disguise)
-	r.awaitCompared(func() {
-		if err := r.stack.Broker(0).Stop(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		r.startBroker()
-	})
+	r.awaitCompared(func() { r.restartUnlisted(service) })
 	r.assertLosses()
 	r.Exec(disguise)
 
@@ -56,5 +53,37 @@ func TestNothingLostBehindSeal(t *testing.T) {
 	r.assertLosses("repaired 10")
 	if got := r.SettleInOrder(servicetest.RecoverLimit); got != 1510 {
 		t.Errorf("got %d messages, want 1510", got)
+	}
+}
+
+// restartUnlisted restarts the broker, and lets it register with the name server only
+// after the service has noticed the new run.
+func (r *repairFixture) restartUnlisted(service *servicetest.Service) {
+	r.T.Helper()
+
+	broker := r.stack.Broker(0)
+	if err := broker.Stop(r.T.Context()); err != nil {
+		r.T.Fatal(err)
+	}
+	await.True(r.T, time.Minute, "the service has forgotten the route", func() bool {
+		return strings.Contains(service.Log.String(), `"after":"none"`)
+	})
+	stoppedAt := r.Value(`SELECT floor(extract(epoch FROM now()))::bigint`)
+
+	names := newNetwork(r.T, r.Nameservers[0], nil)
+	names.set(true, false)
+	r.stack.ReconfigureBroker(0, map[string]string{"namesrvAddr": names.Addr()}, nil)
+	defer r.stack.ReconfigureBroker(0, nil, nil)
+
+	started := make(chan error, 1)
+	go func() { started <- broker.Start(r.T.Context()) }()
+	await.True(r.T, time.Minute, "the repair has begun", func() bool {
+		return r.Value(fmt.Sprintf(`SELECT count(*) FROM txsvc.brokers
+			WHERE noticed_at BETWEEN to_timestamp(%d) AND now() - interval '300 ms'`, stoppedAt)) == 1
+	})
+
+	names.set(false, false)
+	if err := <-started; err != nil {
+		r.T.Fatal(err)
 	}
 }

@@ -47,6 +47,8 @@ type repair struct {
 //
 // Repair records the loss and returns it. If nothing is lost, its State is empty.
 func (r *Reconciler) Repair(ctx context.Context, known txn.KnownBroker) (txn.Loss, error) {
+	r.awaitListing(ctx, known.Name)
+
 	p, err := r.beginRepair(ctx, known)
 	if err != nil {
 		return txn.Loss{}, err

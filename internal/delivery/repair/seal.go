@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // This file spares a repair the comparison of a burst that ended long ago.
@@ -27,6 +28,8 @@ const (
 	sealWindow = 3 * heartbeatInterval
 	// minSealedRows is the number of deliveries in that span that are worth a seal.
 	minSealedRows = 1000
+	// maxListingWait is how long a repair waits for the name servers to list a broker.
+	maxListingWait = 5 * time.Second
 )
 
 // seal is a half message in a broker's log.
@@ -124,6 +127,26 @@ func (w *Watch) sealLog(ctx context.Context, broker string, b *watchedBroker, s 
 	}
 
 	return nil
+}
+
+// awaitListing waits until the name servers list a broker with a seal, because findSeal
+// needs that. A starting broker accepts connections before it registers.
+func (r *Reconciler) awaitListing(ctx context.Context, broker string) {
+	newest, ok := r.seals.get(broker)
+	if !ok {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, maxListingWait)
+	defer cancel()
+
+	for {
+		queues, err := r.ports.Logs.AllQueues(ctx, newest.topic) // the repair reports a lasting error
+		isListed := slices.ContainsFunc(queues, func(q txn.Queue) bool { return q.Broker == broker })
+		if err != nil || isListed || !pause.For(ctx, r.timing.PollInterval) {
+			return
+		}
+	}
 }
 
 // findSeal returns the time of the newest seal, or zero unless the present run

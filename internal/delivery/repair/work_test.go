@@ -27,7 +27,8 @@ type busyWorld struct {
 
 	sealedAt    int // the length of the queue at the last seal; -1: there is none
 	onSeal      func() error
-	indexedFrom int // the index lacks earlier offsets
+	indexedFrom int       // the index lacks earlier offsets
+	listedAt    time.Time // from when on the name servers list the broker
 	offsets     func() map[string]int
 
 	rowsRead     int
@@ -92,6 +93,8 @@ func (w *busyWorld) deliver(ctx context.Context, n int, during time.Duration) {
 	}
 }
 
+const restartTime = 20 * time.Second
+
 // restart makes the broker lose its last messages, and checks that the repair
 // finds exactly those. It returns how long the repair has waited.
 func (w *busyWorld) restart(t *testing.T, lost int) time.Duration {
@@ -105,7 +108,7 @@ func (w *busyWorld) restart(t *testing.T, lost int) time.Duration {
 	slices.SortStableFunc(w.rows, func(a, b txn.Sent) int { return a.At.Compare(b.At) })
 
 	known := txn.KnownBroker{Name: "a", RunChanged: true, SeenAt: time.Now()}
-	time.Sleep(20 * time.Second)
+	time.Sleep(restartTime)
 	w.run.Started = time.Now()
 	known.NoticedAt = time.Now()
 
@@ -161,7 +164,10 @@ func (w *busyWorld) ClaimResent(_ context.Context, _ string, ids []string) (clai
 	return claims, nil
 }
 
-func (*busyWorld) AllQueues(context.Context, string) ([]txn.Queue, error) {
+func (w *busyWorld) AllQueues(context.Context, string) ([]txn.Queue, error) {
+	if time.Now().Before(w.listedAt) {
+		return nil, nil
+	}
 	return []txn.Queue{{Broker: "a"}}, nil
 }
 
@@ -211,6 +217,30 @@ func TestRestartAfterBurst(t *testing.T) {
 			t.Errorf("got the work below and a wait of %s, want only the lookup of the seal", waited)
 		}
 	})
+}
+
+func TestRestartBeforeBrokerIsListed(t *testing.T) {
+	for name, c := range map[string]struct {
+		burst       int
+		unlistedFor time.Duration
+		wantWait    time.Duration
+		wantRows    int
+	}{
+		"listed soon":  {6000, time.Second, time.Second, 0},
+		"never listed": {6000, time.Hour, 5 * time.Second, 6000},
+		"no seal":      {600, time.Hour, 0, 600},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newBusyWorld()
+			w.deliver(t.Context(), c.burst, 10*time.Second)
+			w.deliver(t.Context(), 0, 20*time.Second)
+			w.listedAt = time.Now().Add(restartTime + c.unlistedFor)
+
+			if waited := w.restart(t, 0); waited != c.wantWait || w.rowsRead != c.wantRows {
+				t.Errorf("%s: got a wait of %s and %d rows, want %s and %d", name, waited, w.rowsRead, c.wantWait, c.wantRows)
+			}
+		})
+	}
 }
 
 // A clock that was set may hide a message, so a loss is confirmed by reading a
