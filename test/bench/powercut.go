@@ -235,7 +235,7 @@ func (b *bench) loadAll(ctx context.Context, list []*cutContender, length time.D
 	defer db.Close()
 
 	for _, c := range list { // the first transaction of a JVM takes seconds
-		if err := c.commitFirst(ctx, db); err != nil {
+		if err := c.commitUntilAccepted(ctx, db, 0); err != nil {
 			return fmt.Errorf("%s: %w", c.name, err)
 		}
 		c.answered++
@@ -254,19 +254,6 @@ func (b *bench) loadAll(ctx context.Context, list []*cutContender, length time.D
 	}
 
 	return load.Wait()
-}
-
-// commitFirst retries until the contender has connected to the broker.
-func (c *cutContender) commitFirst(ctx context.Context, db *pgxpool.Pool) error {
-	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
-	defer cancel()
-
-	for {
-		err := c.commit(ctx, db, 0)
-		if err == nil || !pause.For(ctx, cutGap) {
-			return err
-		}
-	}
 }
 
 // commitUntilAccepted repeats only refused requests. Any other failed request may
