@@ -51,9 +51,10 @@ type Timing struct {
 	RollbackTimeout time.Duration // for the broker's answer to a rollback
 
 	// A kind with a fallback stores no half message for a request that has queued
-	// for this long, or while the broker has owed a reply for this long. A batch
-	// waits this much longer for one broker than for twice the time of another.
+	// for this long, or while the broker has owed a reply for this long.
 	FallbackAfter time.Duration
+	// A batch waits this much longer for one broker than for twice the time of another.
+	PaceMargin time.Duration
 	// LookupAfter is how long an attempt may take before its id is looked up,
 	// because a repeated request need not wait for the attempt.
 	LookupAfter time.Duration
@@ -193,6 +194,7 @@ func DefaultTiming() Timing {
 		RollbackTimeout: time.Second, // an unconfirmed rollback is repeated after a check-back
 
 		FallbackAfter: 50 * time.Millisecond, // the queue of a busy key fills in twice this time
+		PaceMargin:    20 * time.Millisecond, // the next messages for all other brokers wait meanwhile
 		LookupAfter:   50 * time.Millisecond, // healthy servers answer sooner
 
 		LocalTimeout: DefaultLocalTimeout,

@@ -52,7 +52,7 @@ func New(ports Ports, timing txn.Timing, metrics *metrics.Metrics, log *slog.Log
 		timing:   timing,
 		metrics:  metrics,
 		log:      log,
-		pace:     &pace{margin: timing.FallbackAfter, byBroker: make(map[string]*brokerPace)},
+		pace:     &pace{margin: timing.PaceMargin, byBroker: make(map[string]*brokerPace)},
 		availability: &Availability{
 			broker:   ports.Broker,
 			router:   ports.Router,

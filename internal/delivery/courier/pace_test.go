@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/deliverytest"
 )
 
@@ -17,14 +18,14 @@ func TestSlowBrokers(t *testing.T) {
 		errOfB      error
 		want        []string
 	}{
-		"one is slow":           {a: 200 * ms, b: 15 * ms, want: []string{"a"}},
-		"a little slower":       {a: 70 * ms, b: 15 * ms},
+		"one is slow":           {a: 55 * ms, b: 15 * ms, want: []string{"a"}},
+		"a little slower":       {a: 45 * ms, b: 15 * ms},
 		"both are far away":     {a: 300 * ms, b: 200 * ms},
 		"the other one refuses": {a: 200 * ms, errOfB: deliverytest.ErrBusy},
 		"long ago":              {a: 200 * ms, b: 15 * ms, later: answerTTL},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			p := &pace{margin: 50 * ms, byBroker: make(map[string]*brokerPace)}
+			p := &pace{margin: txn.DefaultTiming().PaceMargin, byBroker: make(map[string]*brokerPace)}
 
 			end := p.begin("a")
 			time.Sleep(tc.a)

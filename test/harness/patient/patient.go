@@ -23,7 +23,7 @@ func Timing() txn.Timing {
 		&t.HeaderTimeout, &t.BodyTimeout, &t.AdmissionTimeout, &t.LineHeadTimeout, &t.ShardKeyTimeout,
 		&t.ConnectTimeout, &t.ReplyTimeout, &t.RefreshTimeout, &t.SendTimeout, &t.RollbackTimeout,
 		&t.LocalTimeout, &t.HangGrace, &t.SettleTimeout, &t.StatementTimeout, &t.ConfirmWriteTimeout, &t.PingTimeout,
-		&t.FallbackAfter, &t.CountsTimeout,
+		&t.FallbackAfter, &t.PaceMargin, &t.CountsTimeout,
 	} {
 		*timeout = Timeout
 	}

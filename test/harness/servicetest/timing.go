@@ -28,6 +28,7 @@ func (e *Env) UseDeadlines() *Env {
 	e.Timing.LineHeadTimeout = 2 * time.Second
 	e.Timing.RefreshTimeout = 2 * time.Second
 	e.Timing.FallbackAfter = 2 * time.Second
+	e.Timing.PaceMargin = 2 * time.Second
 	return e
 }
 
