@@ -31,7 +31,7 @@ type Proxied struct {
 
 	mu       sync.RWMutex
 	topics   []string                       // whose routes are refreshed
-	accepted func(topic string) []txn.Queue // see Expect
+	accepted func(topic string) []txn.Queue // see SetAcceptedQueues
 	down     map[string]time.Time           // by broker: when the proxy last failed to connect to it
 	routes   map[string]*proxiedRoute       // by topic
 	lastErr  error                          // the error of the last request to the proxy; nil: it answered

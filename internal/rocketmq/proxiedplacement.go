@@ -1,6 +1,7 @@
 package rocketmq
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -18,8 +19,8 @@ import (
 //  2. The message's group leads to its queue with and without each other
 //     broker, where such a group exists.
 //  3. Messages wait while a change that would mislead them is foreseeable.
-//  4. The route is read again afterwards. If the group now leads elsewhere, the
-//     message counts as unconfirmed.
+//  4. The route is read again afterwards. If the group now leads elsewhere, or
+//     may lead to another broker, the message counts as unconfirmed.
 
 const (
 	// maxRouteAge is the age up to which a route is used to send.
@@ -44,54 +45,98 @@ func (p *Proxied) SetAcceptedQueues(accepted func(topic string) []txn.Queue) {
 	p.accepted = accepted
 }
 
+func (p *Proxied) acceptedQueues(topic string) []txn.Queue {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	return p.accepted(topic)
+}
+
 // sendAll sends messages of one topic one by one, because a proxy would choose
 // the queue of a batch itself.
 func (p *Proxied) sendAll(
 	ctx context.Context, list []txn.Message, send func(m *txn.Message, group string) error,
 ) error {
-	groups := make([]string, 0, len(list)) // of the messages that are stored
+	groups := make([]string, 0, len(list)) // of the messages that may be stored
 	var last *proxiedRoute
+	var failure error
 
 	for i := range list {
 		m := &list[i]
 		route, err := p.currentRoute(ctx, m.Topic)
-		if err == nil && route != last {
-			last = route
-			err = p.checkQueues(ctx, route, list, groups)
+		if err != nil {
+			failure = batchError(i, err)
+			break
 		}
 
-		var group string
-		if err == nil {
-			group, err = p.groupFor(route, m)
+		if route != last {
+			last = route
+			if err := p.checkQueues(ctx, route, list, groups); err != nil {
+				return err
+			}
 		}
+
+		group, err := p.groupFor(route, m)
 		if err == nil {
 			err = send(m, group)
 		}
-
-		if err != nil {
-			return batchError(i, err)
+		if err == nil || txn.IsMaybeSent(err) {
+			groups = append(groups, group)
 		}
-
-		groups = append(groups, group)
+		if err != nil {
+			failure = batchError(i, err)
+			break
+		}
 	}
 
-	if len(list) == 0 {
+	if len(groups) == 0 {
+		return failure
+	}
+
+	doubt := p.confirmQueues(ctx, last, list, groups)
+	return cmp.Or(failure, doubt)
+}
+
+// confirmQueues reads the route again after messages were sent by the route
+// before. It returns an error if one of them may be in another queue.
+func (p *Proxied) confirmQueues(ctx context.Context, before *proxiedRoute, list []txn.Message, groups []string) error {
+	topic := list[0].Topic
+	route, queryErr := p.routeSince(ctx, topic, time.Now())
+	if queryErr != nil { // other queries may have seen a change meanwhile
+		route = cmp.Or(p.cachedRoute(topic), before)
+	}
+
+	if err := p.checkQueues(ctx, route, list, groups); err != nil {
+		return err
+	}
+
+	// With one broker, only an operator changes the route. That is too rare to
+	// justify the certain copy from sending the messages again.
+	if queryErr == nil || !p.hasSeveralBrokers(route, topic) {
 		return nil
 	}
 
-	// Without an answer there is no sign of a change, and sending the messages
-	// again would certainly double them.
-	if route, err := p.routeSince(ctx, list[0].Topic, time.Now()); err == nil {
-		return p.checkQueues(ctx, route, list, groups)
+	return &txn.SendError{
+		Outcome: txn.MaybeSent,
+		Reason:  txn.ReasonSilent,
+		Detail:  "the proxy stored the message, but did not tell its route, so the message may be in another queue",
+		Cause:   queryErr,
+	}
+}
+
+// hasSeveralBrokers reports whether the topic has more than one broker. It counts
+// those that are away, even if they left before this process started.
+func (p *Proxied) hasSeveralBrokers(route *proxiedRoute, topic string) bool {
+	if len(route.Brokers)+len(route.away) > 1 {
+		return true
 	}
 
-	return nil
+	return slices.ContainsFunc(p.acceptedQueues(topic), func(q txn.Queue) bool { return !route.isWritable(q.Broker) })
 }
 
 // currentRoute returns the route by which the proxy is about to pick queues.
 func (p *Proxied) currentRoute(ctx context.Context, topic string) (*proxiedRoute, error) {
 	route, err := p.routeSince(ctx, topic, time.Now().Add(-maxRouteAge))
-	if err != nil || len(route.Brokers) < 2 || route.at.Sub(route.watchedSince) >= routeSettleTime {
+	if err != nil || !p.hasSeveralBrokers(route, topic) || route.at.Sub(route.watchedSince) >= routeSettleTime {
 		return route, err
 	}
 
@@ -113,9 +158,10 @@ func (p *Proxied) routeSince(ctx context.Context, topic string, since time.Time)
 }
 
 // checkQueues returns an error if the route leads one of the groups to another
-// queue than that of its message. The proxy may have had this route already
-// when the message arrived.
+// queue than that of its message, and logs each such message. The proxy may have
+// had this route already when the message arrived.
 func (p *Proxied) checkQueues(ctx context.Context, route *proxiedRoute, list []txn.Message, groups []string) error {
+	var err error
 	for i, group := range groups {
 		m := &list[i]
 		if place, writable := route.Place(m.Queue.Broker, m.Queue.ID); writable && place.Receives(group) {
@@ -124,7 +170,7 @@ func (p *Proxied) checkQueues(ctx context.Context, route *proxiedRoute, list []t
 
 		p.log.WarnContext(ctx, "the proxy's route changed while a message was sent: a copy may be in another queue",
 			"id", m.TxID, "message_id", m.UniqKey, "topic", m.Topic, "queue", m.Queue.String())
-		return &txn.SendError{
+		err = &txn.SendError{
 			Outcome: txn.MaybeSent,
 			Reason:  txn.ReasonFailed,
 			Answer:  "OK (while the proxy's route changed, so the message may be in another queue)",
@@ -132,7 +178,7 @@ func (p *Proxied) checkQueues(ctx context.Context, route *proxiedRoute, list []t
 		}
 	}
 
-	return nil
+	return err
 }
 
 // groupFor returns the message group that leads to the message's queue, or an
@@ -177,10 +223,7 @@ func (p *Proxied) routeChanges(route *proxiedRoute, topic string) (foreseen, pos
 		}
 	}
 
-	p.mu.RLock()
-	accepted := p.accepted(topic)
-	p.mu.RUnlock()
-
+	accepted := p.acceptedQueues(topic)
 	for i, q := range accepted {
 		// The list is sorted: look at each broker's last queue.
 		if i+1 < len(accepted) && accepted[i+1].Broker == q.Broker || route.isWritable(q.Broker) {
@@ -201,7 +244,7 @@ func (p *Proxied) routeChanges(route *proxiedRoute, topic string) (foreseen, pos
 // retry could arrive just after the proxy has dropped the broker, and would
 // then be stored on another one.
 func (p *Proxied) markDown(ctx context.Context, m *txn.Message) {
-	if route := p.cachedRoute(m.Topic); route == nil || len(route.Brokers)+len(route.away) < 2 {
+	if route := p.cachedRoute(m.Topic); route == nil || !p.hasSeveralBrokers(route, m.Topic) {
 		return
 	}
 

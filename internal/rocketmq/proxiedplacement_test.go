@@ -6,9 +6,11 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"io"
 	"log/slog"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,12 +24,18 @@ import (
 // choose with a real one. Each broker has four queues. A broker's name is one
 // letter.
 type scriptedProxy struct {
+	mu sync.Mutex // is held during a call, unless that hangs
+
 	listed string // the brokers of the route
 	down   string // the brokers to which the proxy cannot connect
 	next   string // replaces listed just before the next message; empty: no change
 	stored []txn.Queue
 
 	untyped bool // the proxy cannot ask a broker for the topic's type
+
+	timesOut      bool // a stored message gets the answer PROXY_TIMEOUT
+	hangs         bool // a stored message gets no answer
+	hidesNewRoute bool // route queries fail once a message is stored
 
 	successor *scriptedProxy // gets new connections; nil: this proxy does
 	opened    int            // number of new connections
@@ -43,6 +51,9 @@ func (s *scriptedProxy) Redial() (proxy.Conn, error) {
 func (s *scriptedProxy) Call(ctx context.Context, method string, request []byte) ([]byte, error) {
 	pause.For(ctx, time.Millisecond)
 
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
 	number := func(field, n int) []byte { return binary.AppendUvarint([]byte{byte(field << 3)}, uint64(n)) }
 	part := func(field int, parts ...[]byte) []byte {
 		value := slices.Concat(parts...)
@@ -55,6 +66,10 @@ func (s *scriptedProxy) Call(ctx context.Context, method string, request []byte)
 	}
 
 	if strings.HasSuffix(method, "QueryRoute") {
+		if s.hidesNewRoute && len(s.stored) > 0 {
+			return nil, io.ErrUnexpectedEOF
+		}
+
 		topicType := proxy.TypeFIFO
 		if s.untyped {
 			topicType = proxy.TypeUnspecified
@@ -88,7 +103,18 @@ func (s *scriptedProxy) Call(ctx context.Context, method string, request []byte)
 	}
 
 	s.stored = append(s.stored, q)
-	return answer, nil
+	switch {
+	case s.timesOut:
+		return part(1, number(1, int(proxy.CodeProxyTimeout))), nil
+	case s.hangs:
+		s.mu.Unlock()
+		defer s.mu.Lock()
+
+		<-ctx.Done()
+		return nil, ctx.Err()
+	default:
+		return answer, nil
+	}
 }
 
 func (s *scriptedProxy) client(accepted string) *Proxied {
@@ -170,6 +196,93 @@ func TestNoRetryWhileProxyMayDropBroker(t *testing.T) {
 		err := p.Send(t.Context(), keyedMessage(1, a), time.Time{})
 		if err != nil || !slices.Equal(remote.stored, []txn.Queue{b, a}) {
 			t.Errorf("got %v, stored in %v, want %v and %v", err, remote.stored, b, a)
+		}
+	})
+}
+
+// TestLastListedBrokerIsDown: a client starts while the proxy lists only one
+// broker, which is down. A retry waits if another broker could get the message.
+func TestLastListedBrokerIsDown(t *testing.T) {
+	b := txn.Queue{Broker: "b"}
+
+	for name, tc := range map[string]struct {
+		accepted, next string
+		want           []txn.Queue
+	}{
+		"another broker comes back":  {accepted: "ab", next: "a"},
+		"the only broker comes back": {accepted: "b", next: "b", want: []txn.Queue{b}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				remote := &scriptedProxy{listed: "b", down: "b"}
+				p := remote.client(tc.accepted)
+				if err := p.Send(t.Context(), keyedMessage(1, b), time.Time{}); !txn.IsUnsent(err) {
+					t.Fatalf("got %v, want the message unsent", err)
+				}
+
+				remote.down = ""
+				remote.next = tc.next
+				err := p.Send(t.Context(), keyedMessage(1, b), time.Time{})
+				if !slices.Equal(remote.stored, tc.want) {
+					t.Errorf("got %v, stored in %v, want %v", err, remote.stored, tc.want)
+				}
+			})
+		})
+	}
+}
+
+// TestEachStrayIsLogged: the log names each message that may be in another
+// queue, whatever the proxy has answered, and no other message.
+func TestEachStrayIsLogged(t *testing.T) {
+	for name, tc := range map[string]struct {
+		remote *scriptedProxy
+		want   int
+	}{
+		"confirmed":                  {&scriptedProxy{listed: "ab", next: "a"}, 2},
+		"timeout":                    {&scriptedProxy{listed: "ab", next: "a", timesOut: true}, 1},
+		"no answer":                  {&scriptedProxy{listed: "ab", next: "a", hangs: true}, 1},
+		"timeout without a change":   {&scriptedProxy{listed: "ab", timesOut: true}, 0},
+		"no answer without a change": {&scriptedProxy{listed: "ab", hangs: true}, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var log bytes.Buffer
+				p := tc.remote.client("ab")
+				p.log = slog.New(slog.NewTextHandler(&log, nil))
+				if err := p.Start(t.Context(), []string{"t"}, nil); err != nil {
+					t.Fatal(err)
+				}
+				defer func() { _ = p.Close(t.Context()) }()
+
+				ctx, cancel := context.WithTimeout(t.Context(), p.timing.SendTimeout)
+				defer cancel()
+
+				b := txn.Queue{Broker: "b"}
+				err := p.SendBatch(ctx, []txn.Message{keyedMessage(1, b), keyedMessage(2, b)}, time.Time{})
+
+				got := strings.Count(log.String(), "a copy may be in another queue")
+				if !txn.IsMaybeSent(err) || got != tc.want {
+					t.Errorf("got %v and %d warnings, want an unconfirmed batch and %d", err, got, tc.want)
+				}
+			})
+		})
+	}
+}
+
+// TestNoRouteAfterMessage: the proxy confirms a message, but then does not tell
+// its route. The message counts as delivered only if no other broker can have it.
+func TestNoRouteAfterMessage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := keyedMessage(1, txn.Queue{Broker: "b"})
+
+		remote := &scriptedProxy{listed: "ab", next: "a", hidesNewRoute: true}
+		if err := remote.client("ab").Send(t.Context(), m, time.Time{}); !txn.IsMaybeSent(err) {
+			t.Errorf("two brokers: got %v, stored in %v, want the message unconfirmed", err, remote.stored)
+		}
+
+		remote = &scriptedProxy{listed: "b", hidesNewRoute: true}
+		if err := remote.client("b").Send(t.Context(), m, time.Time{}); err != nil {
+			t.Errorf("one broker: got %v, want the message confirmed", err)
 		}
 	})
 }

@@ -98,6 +98,59 @@ func TestBrokersRestartBehindProxy(t *testing.T) {
 	checkNumbers(e)
 }
 
+// TestBrokersSwapBehindProxy: a replica starts while one broker is away. Then the
+// other broker dies, and the first one returns. The replica holds the dead
+// broker's messages back, so that the proxy cannot store them on the wrong one.
+func TestBrokersSwapBehindProxy(t *testing.T) {
+	t.Parallel()
+	const keys = 16
+	stack, databaseURL := stacktest.Lent(t, devstack.Options{Brokers: 2})
+	e, proxy := newProxiedEnvOn(t, stack, databaseURL)
+	withCountedKinds(e)
+	e.Config = e.WriteConfig(fmt.Sprintf(countedKinds+"topics: {%[1]s: {ordered: true}}\n", e.Topic, countSQL))
+
+	postAll := func(s *servicetest.Service, round string) {
+		t.Helper()
+		for key := range keys {
+			request := countedRequest("outbox", fmt.Sprint(round, key), fmt.Sprint("key-", key))
+			s.MustPost("/v1/transactions", request, http.StatusCreated)
+		}
+	}
+
+	setting := "TXSVC_PROXY=" + proxy.GRPC
+	first := e.Start(setting).Ready()
+	e.AwaitTopic()
+	awaitHealth(first, fmt.Sprintf(`"%d queues"`, 2*servicetest.Queues))
+	postAll(first, "before-")
+	e.SettleInOrder(time.Minute)
+
+	stack.Broker(0).Kill()
+	awaitHealth(first, "missing broker-a")
+	first.Kill()
+	second := e.Start(setting).Ready()
+
+	// Without the name server, the proxy goes on listing the dead broker.
+	stack.Namesrv().Pause()
+	defer stack.Namesrv().Resume()
+	stack.Broker(1).Kill()
+	postAll(second, "after-")
+	awaitHealth(second, "the proxy recently failed to connect to the broker")
+	stack.Namesrv().Resume()
+
+	if err := stack.Broker(0).Start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	awaitHealth(second, "missing broker-b")
+	if err := stack.Broker(1).Start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+
+	if got := e.Check(3*time.Minute, servicetest.Scope{Rows: `true`}); got != 2*keys {
+		t.Errorf("got %d messages, want %d", got, 2*keys)
+	}
+	checkNumbers(e)
+}
+
 // awaitHealth waits until the answer of /readyz contains the text.
 func awaitHealth(s *servicetest.Service, text string) {
 	s.T.Helper()
