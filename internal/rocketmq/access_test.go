@@ -170,6 +170,9 @@ func wantMovesGuarded(t *testing.T, c *Client, m txn.Message, guarded bool) {
 	}
 
 	cut := &txn.Cut{Topic: m.Topic, Queue: m.Queue, Time: time.Now()}
+	if _, err := c.HasHiddenConsumer(t.Context(), cut, "hidden"); err != nil {
+		t.Errorf("asking for hidden consumers: got %v, want no error that would stop a repair", err)
+	}
 	if got, err := c.StoreOffset(t.Context(), cut, "hidden", 0); err != nil || got != wantStore {
 		t.Errorf("storing an offset: got the refusal %q (%v), want %q", got, err, wantStore)
 	}

@@ -190,6 +190,27 @@ func (ix *Index) mayBeAhead(ctx context.Context, topic, broker, group string) (b
 	return slices.ContainsFunc(queues, func(q remoting.QueueProgress) bool { return q.Offset > q.End }), nil
 }
 
+// HasHiddenConsumer reports whether a group pulls without a connection; see
+// repair.Consumers.
+func (ix *Index) HasHiddenConsumer(ctx context.Context, cut *txn.Cut, group string) (bool, error) {
+	broker := cut.Queue.Broker
+	isSubscribed, err := ix.remote.Reader().IsSubscribed(ctx, broker, group, cut.Topic)
+	if err != nil && !isDenial(err) {
+		return false, queryError(err, "reading a consumer group's subscription")
+	}
+	if !isSubscribed {
+		return false, nil
+	}
+
+	// The subscription may be that of a consumer that has just connected.
+	state, err := ix.remote.Reader().GroupState(ctx, broker, group)
+	if err != nil && !isDenial(err) {
+		return false, queryError(err, "reading a consumer group's connections")
+	}
+
+	return err == nil && len(state.Clients) == 0, nil
+}
+
 // isDenial reports whether the broker has refused a request, and would refuse a
 // retry, too.
 func isDenial(err error) bool {

@@ -57,3 +57,20 @@ func TestStoreOffsetNoticesReset(t *testing.T) {
 		}
 	})
 }
+
+func TestHasHiddenConsumer(t *testing.T) {
+	eachTransport(t, func(t *testing.T, f *fixture) {
+		cut := &txn.Cut{Topic: f.newTopic(1), Queue: txn.Queue{Broker: devstack.BrokerName(0)}}
+		if got, err := f.client.HasHiddenConsumer(t.Context(), cut, "pulling"); err != nil || got {
+			t.Errorf("before the first pull: got %t (%v), want false", got, err)
+		}
+
+		// Like a proxy, the reader sends its subscription with the pull, and no heartbeat.
+		if _, err := f.reader.Reader().Pull(t.Context(), cut.Queue.Broker, "pulling", cut.Topic, 0, 0, 1, 0); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := f.client.HasHiddenConsumer(t.Context(), cut, "pulling"); err != nil || !got {
+			t.Errorf("after the pull: got %t (%v), want true", got, err)
+		}
+	})
+}

@@ -89,8 +89,9 @@ type WatchedGroup struct {
 	Consumers   []string  // the client ids that were connected at the last look
 	DisturbedAt time.Time // when a consumer last joined, or may have had an old position
 	LoweredAt   time.Time // when the stored offset was last lowered
-	Hidden      bool      // a consumer that the broker does not see has overwritten that offset
+	Hidden      bool      // a consumer that the broker does not see has pulled, or overwritten that offset
 	ResetsLeft  int
+	ResetTaken  bool      // a hidden consumer has pulled since the last reset
 	PassedAt    time.Time // since when the group reads on from the cut; zero: not yet
 	PassedTo    int64     // the first offset beyond Cut that needed no move, or else at most Cut
 	Refusal     string    // why the group cannot be moved

@@ -70,6 +70,39 @@ func TestNothingLostInSecondCrash(t *testing.T) {
 	g.assertConsumed(names...)
 }
 
+// TestNothingLostBehindProxyRepeatsNoBacklog: the broker corrects the group before
+// the service looks, so no offset shows that the group runs. It gets the messages
+// that have waited for the repair only once.
+func TestNothingLostBehindProxyRepeatsNoBacklog(t *testing.T) {
+	t.Parallel()
+	const name = "corrected"
+	g := newGroupLoss(t, true)
+	g.startBehindProxy(name)
+	g.deliver(6)
+
+	end := g.logEnd()
+	g.deliver(6)
+	g.awaitSaved(name)
+
+	g.service.Stop()
+	g.stack.Broker(0).Kill()
+	for range 12 {
+		g.Publish(`'key', 'new'`)
+	}
+	g.awaitCompared(func() {
+		g.cut(end)
+		g.awaitOffsets(6, name)
+		g.service = g.Start()
+	})
+	g.assertConsumed(name)
+	g.awaitOffsets(24, name)
+
+	g.assertLoss(shownLoss{State: "repaired", Missing: 6, Rewound: []shownGroup{{Group: name, Offset: 6, Cut: 6}}})
+	if got := len(g.groups.Messages(name)); got != 24+6 {
+		t.Errorf("got %d deliveries, want 24 messages and 6 repeats of the erased ones", got)
+	}
+}
+
 // startBehindProxy starts a proxy, and groups that read through it.
 func (g *groupLoss) startBehindProxy(names ...string) *rig.Proxy {
 	g.T.Helper()

@@ -26,7 +26,8 @@ type groupWorld struct {
 
 	// onLook gets the time since the restart, whenever the broker is asked for the group.
 	onLook     func(age time.Duration)
-	resetWaits bool // an operator has reset the group
+	resetWaits bool // the group has not pulled since a reset
+	hasPulled  bool // through a proxy
 
 	isAudited bool
 	moves     []string
@@ -125,6 +126,10 @@ func (w *groupWorld) TopicGroups(ctx context.Context, topic, _ string) (txn.Topi
 	return txn.TopicGroups{Exist: true, MayBeAhead: *groups[0].Offset > int64(len(w.queue))}, err
 }
 
+func (w *groupWorld) HasHiddenConsumer(context.Context, *txn.Cut, string) (bool, error) {
+	return w.hasPulled, nil
+}
+
 func (w *groupWorld) AuditRewind(_ context.Context, _, _ string, rewind func() bool) error {
 	w.isAudited = true
 	rewind()
@@ -141,6 +146,10 @@ func (w *groupWorld) StoreOffset(_ context.Context, _ *txn.Cut, group string, of
 	if w.resetWaits {
 		return "", txn.ErrResetWaits
 	}
+	if offset == *w.group.Offset {
+		return w.refusals["lower"], nil
+	}
+
 	return w.move("lower", group, offset), nil
 }
 
@@ -363,6 +372,7 @@ func TestGroupBehindProxySettlesDuringHold(t *testing.T) {
 					switch {
 					case slices.Contains(w.moves, reset):
 						w.show(tc.afterReset)
+						w.resetWaits = tc.afterReset == 3590
 					case age > 35*time.Second:
 						w.show(3595)
 					}
@@ -379,6 +389,7 @@ func TestGroupBehindProxySettlesDuringHold(t *testing.T) {
 				w.assertMoves(lowered, lowered, reset)
 
 				w.known.Run = "third"
+				w.resetWaits = false
 				w.show(3690)
 				w.review(20 * time.Second)
 				w.assertMoves(tc.want...)

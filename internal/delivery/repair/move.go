@@ -166,6 +166,7 @@ func (r *rewinder) reset(ctx context.Context, m *move) (refusal string, err erro
 	}
 
 	m.watched.ResetsLeft = max(m.watched.ResetsLeft-1, 0)
+	m.watched.ResetTaken = false
 	if r.isHidden(m.watched) { // the reset takes the place of a join, which the broker does not see
 		r.disturb(m.watched)
 	}

@@ -177,6 +177,10 @@ type Consumers interface {
 	// TopicGroups sums up the groups in all of the topic's queues on the broker. Its
 	// cost does not depend on the number of queues.
 	TopicGroups(ctx context.Context, topic, broker string) (txn.TopicGroups, error)
+	// HasHiddenConsumer reports whether the group has recently pulled from the topic
+	// of the cut, and has no connection to its broker. The result is false if the
+	// broker refuses to tell.
+	HasHiddenConsumer(ctx context.Context, cut *txn.Cut, group string) (bool, error)
 	// Rewind sets a group's offset in the queue of the cut, and makes its
 	// running consumer follow. refusal says why that is impossible. After an
 	// error, a retry may succeed.

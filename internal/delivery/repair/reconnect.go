@@ -159,6 +159,12 @@ func (p *repair) lookAtGroups(ctx context.Context, rewinds *rewinder, cuts []*cu
 	}
 
 	rewinds.addCuts(cuts)
+	if err := rewinds.findHidden(ctx, groups); err != nil {
+		return err
+	}
+	if err := rewinds.noteTakenResets(ctx, groups); err != nil {
+		return err
+	}
 	if err := rewinds.follow(ctx, groups); err != nil {
 		return err
 	}
@@ -240,6 +246,6 @@ func (r *rewinder) isCorrected(w *txn.WatchedGroup, at position) bool {
 		return w.Target == at.cut.Offset || w.ResetsLeft == 0
 	default:
 		// While a reset waits, the broker keeps the offset at the target.
-		return r.isHidden(w) && w.ResetsLeft == 0 && at.offset() > w.Target
+		return r.isHidden(w) && w.ResetsLeft == 0 && (w.ResetTaken || at.offset() > w.Target)
 	}
 }

@@ -52,6 +52,8 @@ func (c *company) TopicGroups(_ context.Context, topic, _ string) (txn.TopicGrou
 	return txn.TopicGroups{Exist: topic != c.unread, MayBeAhead: topic == c.ahead}, nil
 }
 
+func (*company) HasHiddenConsumer(context.Context, *txn.Cut, string) (bool, error) { return false, nil }
+
 func (c *company) GroupOffsets(_ context.Context, topic string, _ txn.Queue) ([]txn.GroupOffset, error) {
 	c.queueLooks.Add(1)
 

@@ -125,17 +125,18 @@ func (r *rewinder) hasReadOn(w *txn.WatchedGroup, at position) bool {
 	return r.since(w.PassedAt) > settleTime || isRefilled && w.Settled
 }
 
-// needsEarlyMove reports whether a running group at the cut would be moved as soon as it
-// reads on. During the hold, that move repeats no backlog.
+// needsEarlyMove reports whether a running group near the cut would be moved as soon as
+// it reads on. During the hold, that move repeats no backlog.
 func (r *rewinder) needsEarlyMove(w *txn.WatchedGroup, at position) bool {
-	if w.ResetsLeft == 0 || at.offset() != w.Cut {
+	if w.ResetsLeft == 0 {
 		return false
 	}
 	if at.isConnected() {
-		return w.Target < at.cut.Offset
+		return at.offset() == w.Cut && w.Target < at.cut.Offset
 	}
 
-	return r.hidden[at.Group]
+	// The queue's consumer may return only after the hold, and then finds its reset.
+	return r.hidden[at.Group] && (at.offset() == w.Cut || at.offset() == w.Target)
 }
 
 func needsMove(w *txn.WatchedGroup, at position) bool {
@@ -162,26 +163,6 @@ func resetsFor(at position, isHeld bool) int {
 
 	return resets
 }
-
-// hiddenGroups returns the groups that run although the broker does not see them. Behind
-// a proxy, a consumer shows only by overwriting a lowered offset, in any of its queues.
-func (r *rewinder) hiddenGroups() map[string]bool {
-	hidden := make(map[string]bool)
-	for _, cut := range r.loss.Cuts {
-		for _, w := range cut.Watched {
-			if w.Hidden && w.Run == r.session.runID() {
-				hidden[w.Group] = true
-			}
-		}
-	}
-
-	return hidden
-}
-
-func (r *rewinder) isHidden(w *txn.WatchedGroup) bool { return w.Hidden || r.hidden[w.Group] }
-
-// isRunning reports whether the group is known to have a consumer.
-func (r *rewinder) isRunning(at position) bool { return at.isConnected() || r.hidden[at.Group] }
 
 func (r *rewinder) stopWatching(at position) {
 	cut := r.storedCut(at)

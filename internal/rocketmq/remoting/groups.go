@@ -147,6 +147,30 @@ func (r Reader) GroupState(ctx context.Context, broker, group string) (GroupStat
 	return state, nil
 }
 
+// IsSubscribed reports whether the broker knows the group's subscription of the topic.
+// It learns that from a heartbeat, or from a pull that has passed a proxy. The latter
+// counts for ten minutes, or until the broker restarts.
+func (r Reader) IsSubscribed(ctx context.Context, broker, group, topic string) (bool, error) {
+	const op = "group's subscription"
+	reply, err := r.client.callBroker(ctx, broker, &request{
+		op:     op,
+		code:   codeSubscription,
+		header: fieldList{{"group", group}, {fieldTopic, topic}},
+	})
+	if err != nil {
+		return false, err
+	}
+
+	var body struct {
+		Subscription *struct{} `json:"subscriptionData"`
+	}
+	if err := unmarshalLoose(reply.Body, &body); err != nil {
+		return false, fmt.Errorf("%s: %w", op, err)
+	}
+
+	return body.Subscription != nil, nil
+}
+
 // VersionServerReset is V5_1_0, the first version that resets offsets without
 // the help of the group's consumers.
 const VersionServerReset = 433

@@ -27,5 +27,6 @@ const (
 	codeResetOffset      = 222
 	codeSendV2           = 310
 	codeSendBatch        = 320
+	codeSubscription     = 345
 	codeTopicConfig      = 351
 )

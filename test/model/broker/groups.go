@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
@@ -44,6 +45,7 @@ type reader struct {
 	sawDownAt  time.Time
 
 	reset   bool // the next pull sets the position to the offset
+	pulled  bool // in this run of the broker
 	online  bool
 	stopped bool
 }
@@ -116,6 +118,7 @@ func (c *Cluster) pull(b *broker, r *reader) {
 	r.position = int64(len(queue))
 	r.offset = r.position
 	r.reset = false
+	r.pulled = true
 	r.online = r.group != Proxied
 }
 
@@ -164,6 +167,7 @@ func (r *reader) crash() {
 	r.sawDownAt = time.Now()
 	r.offset = r.saved
 	r.reset = false
+	r.pulled = false
 	r.online = false
 }
 
@@ -214,6 +218,13 @@ func (c *Client) TopicGroups(ctx context.Context, _, name string) (txn.TopicGrou
 	})
 }
 
+// HasHiddenConsumer implements repair.Consumers.
+func (c *Client) HasHiddenConsumer(ctx context.Context, cut *txn.Cut, group string) (bool, error) {
+	return ask(ctx, c, cut.Queue.Broker, "subscription of "+group, func(b *broker) bool {
+		return slices.ContainsFunc(b.readers, func(r *reader) bool { return r.group == group && r.pulled && !r.online })
+	})
+}
+
 // Rewind implements repair.Consumers.
 func (c *Client) Rewind(ctx context.Context, cut *txn.Cut, group string, offset int64) (string, error) {
 	q := cut.Queue
@@ -235,15 +246,19 @@ func (c *Client) Rewind(ctx context.Context, cut *txn.Cut, group string, offset 
 func (c *Client) StoreOffset(ctx context.Context, cut *txn.Cut, group string, offset int64) (string, error) {
 	q := cut.Queue
 
-	return ask(ctx, c, q.Broker, "store offset in "+q.String(), func(b *broker) string {
-		for _, r := range b.readers {
-			if r.queue == q && r.group == group && !r.reset {
-				c.w.Trace(b.name, "lowers group %s in %s from %d to %d", group, q, r.offset, offset)
-				r.offset = offset
-			}
+	resetWaits, err := ask(ctx, c, q.Broker, "store offset in "+q.String(), func(b *broker) bool {
+		r := b.readers[slices.IndexFunc(b.readers, func(r *reader) bool { return r.queue == q && r.group == group })]
+		if !r.reset {
+			c.w.Trace(b.name, "lowers group %s in %s from %d to %d", group, q, r.offset, offset)
+			r.offset = offset
 		}
-		return ""
+		return r.reset
 	})
+	if err == nil && resetWaits {
+		return "", txn.ErrResetWaits
+	}
+
+	return "", err
 }
 
 // RewindCommand implements repair.Consumers. The model has no operator.
