@@ -45,6 +45,7 @@ func main() {
 type options struct {
 	rounds         int
 	duration, warm time.Duration
+	warmJava       time.Duration
 	send           string
 	nameserver     string
 }
@@ -54,6 +55,7 @@ func run(ctx context.Context) error {
 	flag.IntVar(&o.rounds, "rounds", 3, "turns of each producer")
 	flag.DurationVar(&o.duration, "duration", 5*time.Second, "of one measurement")
 	flag.DurationVar(&o.warm, "warm", 10*time.Second, "load before each measurement")
+	flag.DurationVar(&o.warmJava, "warm-java", 90*time.Second, "-warm for Java, whose JVM must finish compiling")
 	flag.StringVar(&o.send, "send", "", "only send, with this producer in Go: for the processes that the command starts")
 	flag.StringVar(&o.nameserver, "nameserver", "", "for -send")
 	flag.Parse()
@@ -113,7 +115,7 @@ func measure(ctx context.Context, o *options) error {
 		"java", "-Xms512m", "-Xmx512m", "-Duser.home=" + dir, "-cp", stack.Classpath(),
 		"test/bench/producers/Transactions.java",
 		nameserver, topic, fmt.Sprint(concurrency),
-		fmt.Sprint(o.warm.Milliseconds()), fmt.Sprint(o.duration.Milliseconds()),
+		fmt.Sprint(o.warmJava.Milliseconds()), fmt.Sprint(o.duration.Milliseconds()),
 	}}
 	all := []*contender{inGo(nameOwn), inGo(nameLibrary), java}
 
