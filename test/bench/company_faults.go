@@ -49,10 +49,12 @@ func (c *company) freezeBroker(ctx context.Context) error {
 func (c *company) restartBroker(ctx context.Context) error {
 	broker := c.stack.Broker(troubledBroker)
 
+	// On spare cores, the broker might get too little CPU time to stop before it is killed.
+	if err := broker.Stop(ctx); err != nil {
+		return err
+	}
+
 	return onSpareCores(ctx, broker, func() error {
-		if err := broker.Stop(ctx); err != nil {
-			return err
-		}
 		if err := broker.Start(ctx); err != nil {
 			return err
 		}
