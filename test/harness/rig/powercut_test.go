@@ -1,0 +1,94 @@
+//go:build full || long
+
+package rig_test
+
+import (
+	"context"
+	"testing"
+
+	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/test/harness/patient"
+	"github.com/txsvc/txsvc/test/harness/rig"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
+)
+
+// A cut that erased more would blame Java and Debezium for messages that SYNC_FLUSH keeps.
+func TestCutAtFlushedLogEndErasesOnlyTheLastCommit(t *testing.T) {
+	const topic = "flushed"
+
+	s := stacktest.Private(t, devstack.Options{BrokerConfig: map[string]string{
+		"flushDiskType": "SYNC_FLUSH",
+		// The broker's record of ended half messages would flush the last commit too.
+		"transactionOpBatchInterval": "3600000",
+		"transactionOpMsgMaxSize":    "4096",
+	}})
+	mq := connect(t, s)
+	if err := mq.Admin().CreateTopic(t.Context(), topic, 1); err != nil {
+		t.Fatal(err)
+	}
+
+	commit(t, mq, topic, "first")
+	commit(t, mq, topic, "last")
+
+	flushed, err := rig.FlushedLogEnd(s, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	records, err := rig.CutLog(s, 0, flushed)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	erased, err := remoting.DecodeMessages(records)
+	if err != nil || len(erased) != 1 {
+		t.Fatalf("got %d erased messages and the error %v, want 1 message", len(erased), err)
+	}
+	if got := erased[0]; got.Topic != topic || string(got.Body) != "last" {
+		t.Errorf("got %q in topic %s, want %q in %s", got.Body, got.Topic, "last", topic)
+	}
+}
+
+func connect(t *testing.T, s *devstack.Stack) *remoting.Client {
+	t.Helper()
+
+	mq, err := remoting.New(remoting.Config{
+		Nameservers:  s.Nameservers(),
+		Group:        "rig-test",
+		DialTimeout:  patient.Timeout,
+		ReplyTimeout: patient.Timeout,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = mq.Close(context.Background()) })
+
+	if err := mq.Start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+
+	return mq
+}
+
+// commit sends a half message, and commits it.
+func commit(t *testing.T, mq *remoting.Client, topic, body string) {
+	t.Helper()
+
+	broker := devstack.BrokerName(0)
+	half, err := mq.Sender().Send(t.Context(), broker, &remoting.SendRequest{Topic: topic, Half: true, Body: []byte(body)})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	err = mq.Sender().EndTransaction(t.Context(), broker, &remoting.EndRequest{
+		Topic:           topic,
+		UniqKey:         half.UniqKey,
+		CommitLogOffset: half.CommitLogOffset,
+		HalfQueueOffset: half.QueueOffset,
+		Connection:      half.Connection,
+		Decision:        remoting.Commit,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
