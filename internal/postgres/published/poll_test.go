@@ -102,6 +102,24 @@ func TestIdleTopicsCostNothing(t *testing.T) {
 	}
 }
 
+func TestPollLooksUpEachBusyTopicOnce(t *testing.T) {
+	t.Parallel()
+	const busy = 40
+	e, names := newManyTopicsEnv(t, 50)
+	e.Exec(`SELECT txsvc.publish(topic, 'k', 'x') FROM unnest($1::text[]) AS topic`, names[:busy])
+
+	const lookups = `SELECT idx_scan FROM pg_stat_user_tables WHERE relname = 'published'`
+	before := e.Statistic(lookups)
+	if got := poll(e, e.Store, names...).Topics; len(got) != busy {
+		t.Errorf("got %d topics, want %d", len(got), busy)
+	}
+
+	// The last lookup finds no further topic.
+	if got := e.Statistic(lookups) - before; got > busy+1 {
+		t.Errorf("got %d lookups, want at most %d", got, busy+1)
+	}
+}
+
 // TestScanFindsEachTopic: a poll finds old messages, whose topics have floors of
 // their own, and new ones. It leaves out the topics of other services.
 func TestScanFindsEachTopic(t *testing.T) {
@@ -206,6 +224,39 @@ func TestDeclaredTopicsFollowChanges(t *testing.T) {
 
 	e.Exec(`DELETE FROM txsvc.sending`)
 	orderedAmong(0)
+}
+
+func TestDeclaredTopicsReadFewPages(t *testing.T) {
+	t.Parallel()
+	const topics = 200
+
+	for name, tc := range map[string]struct{ deadNotes, maxPages int }{
+		"compact table": {deadNotes: 0, maxPages: topics / 4},
+		"bloated table": {deadNotes: 4000, maxPages: 4 * topics},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			e, names := newManyTopicsEnv(t, topics)
+
+			// Two of these notes fill a page. The topic t7 loses its note.
+			e.Exec(`ALTER TABLE txsvc.sending SET (autovacuum_enabled = off)`)
+			e.Exec(`INSERT INTO txsvc.sending (topic, batch, sender)
+				SELECT 'plain', -i, repeat('x', 1800) FROM generate_series(1, $1::int) AS i`, tc.deadNotes)
+			e.Exec(`DELETE FROM txsvc.sending WHERE batch < 0 OR topic = 't7'`)
+
+			const pages = `SELECT heap_blks_hit + heap_blks_read + idx_blks_hit + idx_blks_read
+				FROM pg_statio_user_tables WHERE relname = 'sending'`
+			before := e.Statistic(pages)
+			got, err := e.Store.DeclaredTopics(t.Context(), names)
+			if err != nil || len(got) != len(names)-1 {
+				t.Fatalf("got %d topics, %v, want %d", len(got), err, len(names)-1)
+			}
+
+			if read := e.Statistic(pages) - before; read > tc.maxPages {
+				t.Errorf("got %d reads of pages, want at most %d", read, tc.maxPages)
+			}
+		})
+	}
 }
 
 // TestPollsPassNoNewDeadRows: beside a snapshot, a poll for due rows reads only the

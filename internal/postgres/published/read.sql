@@ -6,20 +6,21 @@
 -- Returns the topics that have messages: the place of the newest message, whether a
 -- process is sending the topic, and that process's token if its lease has at least
 -- @fresh left. A topic can appear twice; see postgres.Floors.Lookups.
-WITH topics AS (
-    SELECT name, {valid_floor(floor)} AS floor FROM unnest(@topics::text[], @floors::bigint[]) AS t (name, floor)
+WITH waiting AS MATERIALIZED (
+    SELECT t.name, newest.n
+    FROM unnest(@topics::text[], @floors::bigint[]) AS t (name, floor),
+        LATERAL (
+            SELECT n FROM txsvc.published WHERE topic = t.name AND n > {valid_floor(t.floor)}
+            ORDER BY n DESC LIMIT 1
+        ) AS newest
     UNION ALL
-    SELECT topic, 0 FROM {published_topics({valid_floor(@common::bigint)})} AS t WHERE @scans::boolean
+    SELECT topic, n FROM {published_topics({valid_floor(@common::bigint)})} AS t WHERE @scans::boolean
 )
-SELECT t.name, newest.n, note.is_sending IS TRUE,
+SELECT t.name, t.n, note.is_sending IS TRUE,
     CASE WHEN note.is_sending AND note.until > statement_timestamp() + @fresh::interval THEN note.sender ELSE '' END
-FROM topics AS t
-    CROSS JOIN LATERAL (
-        SELECT n FROM txsvc.published WHERE topic = t.name AND n > t.floor ORDER BY n DESC LIMIT 1
-    ) AS newest
+FROM waiting AS t
     LEFT JOIN LATERAL (
-        -- The reference to newest keeps PostgreSQL from reading the notes of idle topics.
-        SELECT sender, until, NOT {is_idle} AND newest.n IS NOT NULL AS is_sending FROM {note_of(t.name)}
+        SELECT sender, until, NOT {is_idle} AS is_sending FROM {note_of(t.name)}
     ) AS note ON true;
 
 

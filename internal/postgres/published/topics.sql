@@ -7,9 +7,22 @@ name, ordered, selector, proxied, no_rewind, result_kinds, only_own_keys
 
 
 -- name: selectDeclared
+WITH notes AS (
+    SELECT pg_relation_size('txsvc.sending') / current_setting('block_size')::int
+        < cardinality(@names::text[]) AS is_compact
+),
+with_note AS (
+    -- One scan costs less than a lookup for each topic, unless an old snapshot
+    -- has bloated the table.
+    SELECT topic FROM txsvc.sending WHERE (SELECT is_compact FROM notes)
+    UNION ALL
+    SELECT topic FROM txsvc.sending_topics() WHERE NOT (SELECT is_compact FROM notes)
+)
 SELECT {declared_columns}
-FROM txsvc.topics JOIN txsvc.sending_topics() ON topic = name
-WHERE name = ANY (@names)
+FROM txsvc.topics
+-- IS TRUE makes PostgreSQL hash the names. With wrong statistics, a join could
+-- compare each name with each topic.
+WHERE (name IN (SELECT unnest(@names) INTERSECT SELECT topic FROM with_note)) IS TRUE
 ORDER BY name;
 
 

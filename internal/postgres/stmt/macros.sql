@@ -77,23 +77,26 @@ txsvc.sending WHERE topic = {topic} ORDER BY batch DESC LIMIT 1
 -- For a row of txsvc.sending: no process is sending messages of the topic.
 (places IS NULL)
 
--- macro: topics_in(table, condition)
--- A subquery with the topics that have rows. It jumps from one topic to the next in
--- an index, so neither a backlog nor an idle topic costs anything. It goes
--- backwards, because a topic's dead rows are at its front.
+-- macro: topics_in(table, column, condition)
+-- A subquery with the topics that have rows, each with the highest value of the
+-- column. It jumps from one topic to the next in an index, so neither a backlog nor
+-- an idle topic costs anything. It goes backwards, because a topic's dead rows are
+-- at its front.
 (WITH RECURSIVE found AS (
-    (SELECT topic FROM {table} WHERE {condition} ORDER BY topic DESC LIMIT 1)
+    (SELECT topic, {column} FROM {table} WHERE {condition}
+        ORDER BY topic DESC, {column} DESC LIMIT 1)
     UNION ALL
-    SELECT next.topic FROM found, LATERAL (
-        SELECT topic FROM {table} WHERE {condition} AND topic < found.topic ORDER BY topic DESC LIMIT 1) AS next)
-SELECT topic FROM found)
+    SELECT next.* FROM found, LATERAL (
+        SELECT topic, {column} FROM {table} WHERE {condition} AND topic < found.topic
+        ORDER BY topic DESC, {column} DESC LIMIT 1) AS next)
+SELECT * FROM found)
 
 -- macro: published_topics(floor)
 -- The topics that have a published message above a place; see postgres.Floors.
-{topics_in(txsvc.published, n > {floor})}
+{topics_in(txsvc.published, n, n > {floor})}
 
 -- macro: scheduled_topics
-{topics_in(txsvc.transactions, delivery = 'scheduled')}
+{topics_in(txsvc.transactions, deliver_at, delivery = 'scheduled')}
 
 -- macro: row_versions
 -- Aggregates that change with each change of their table; see postgres.Memo.
