@@ -78,7 +78,7 @@ func (s *Service) Run(ctx context.Context) {
 	every(s.timing.PollInterval, nil, s.attempts.decideAll)
 	every(s.timing.PollInterval, nil, s.courier.RecountDue)
 
-	loops.Go(func() { pause.Loop(ctx, nil, s.gauges.measure) })
+	loops.Go(func() { pause.Staggered(ctx, s.gauges.measure) })
 	loops.Go(func() {
 		s.store.Listen(ctx, func() {
 			s.pollNow()

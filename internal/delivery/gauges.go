@@ -61,7 +61,7 @@ var (
 )
 
 const (
-	gaugesInterval = 5 * time.Second // the shortest time between two counts
+	gaugesInterval = 5 * time.Second // the usual time between two counts
 	noteLimit      = 500             // rows of one broker that get a pending reason after each count
 )
 

@@ -128,7 +128,7 @@ func (pub *Publisher) Run(ctx context.Context) {
 	}
 
 	var loops sync.WaitGroup
-	loops.Go(func() { pause.Every(ctx, declareInterval, nil, pub.keepDeclared) })
+	loops.Go(func() { pause.Staggered(ctx, pause.Periodic(declareInterval, pub.keepDeclared)) })
 	loops.Go(func() { pause.Loop(ctx, pub.woken, pub.poll) })
 	loops.Go(func() { pub.vacuum(ctx) })
 	loops.Go(func() { pause.Loop(ctx, nil, pub.raiseFloors) })

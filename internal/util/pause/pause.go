@@ -36,9 +36,12 @@ func Wake(c chan<- struct{}) {
 // Forever is a pause that only a wake-up or the end of the context ends.
 const Forever = time.Duration(1<<63 - 1)
 
+// A Step does the work of a [Loop] once, and returns the pause that follows.
+type Step func(context.Context) (next time.Duration)
+
 // Loop calls step at once, and again after each pause that step returns, until
 // ctx ends. A value from wake ends a pause early; wake may be nil.
-func Loop(ctx context.Context, wake <-chan struct{}, step func(context.Context) (next time.Duration)) {
+func Loop(ctx context.Context, wake <-chan struct{}, step Step) {
 	if ctx.Err() != nil {
 		return
 	}
@@ -53,11 +56,32 @@ func Loop(ctx context.Context, wake <-chan struct{}, step func(context.Context) 
 
 // Every is a [Loop] whose calls begin an interval apart.
 func Every(ctx context.Context, interval time.Duration, wake <-chan struct{}, do func(context.Context)) {
-	Loop(ctx, wake, func(ctx context.Context) time.Duration {
+	Loop(ctx, wake, Periodic(interval, do))
+}
+
+// Periodic returns a step whose calls begin an interval apart.
+func Periodic(interval time.Duration, do func(context.Context)) Step {
+	return func(ctx context.Context) time.Duration {
 		began := time.Now()
 		do(ctx)
 		return interval - time.Since(began)
-	})
+	}
+}
+
+// Staggered is a [Loop] that waits only a random part of its first pause.
+// Replicas that start together would otherwise keep doing the step at the same
+// moment, and delay the requests that share their database.
+func Staggered(ctx context.Context, step Step) {
+	if ctx.Err() != nil {
+		return
+	}
+
+	first := step(ctx)
+	if first > 0 {
+		For(ctx, rand.N(first))
+	}
+
+	Loop(ctx, nil, step)
 }
 
 // Later is [Every] without the call at the start, for callers that have just

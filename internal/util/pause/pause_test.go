@@ -61,6 +61,31 @@ func TestEvery(t *testing.T) {
 	})
 }
 
+func TestStaggeredLoopsDriftApart(t *testing.T) {
+	const replicas, interval = 200, 5 * time.Second
+
+	var startsBySecond [5]int
+	for range replicas {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), 2*interval)
+			defer cancel()
+
+			start := time.Now()
+			var got []time.Duration
+			Staggered(ctx, Periodic(interval, func(context.Context) { got = append(got, time.Since(start)) }))
+
+			if len(got) != 3 || got[0] != 0 || got[1] >= interval || got[2]-got[1] != interval {
+				t.Fatalf("got calls at %v, want one at once, one within the interval, and one an interval later", got)
+			}
+			startsBySecond[got[1]/time.Second]++
+		})
+	}
+
+	if slices.Contains(startsBySecond[:], 0) {
+		t.Errorf("got %v loops in each second of the interval, want some in each", startsBySecond)
+	}
+}
+
 func TestBackoff(t *testing.T) {
 	b := Backoff{First: time.Second, Max: 5 * time.Second}
 	for earlier, want := range map[int]time.Duration{
