@@ -18,12 +18,6 @@ import (
 	"github.com/txsvc/txsvc/test/bench/load"
 )
 
-// A run with -overload fails if a contender misses one of these limits.
-const (
-	overloadP99     = 3.0  // p99 of accepted requests, as a multiple of the p99 at capacity
-	overloadGoodput = 0.85 // accepted requests per second, as a fraction of the capacity
-)
-
 // measureOverload sends a contender several times the load of its capacity, and
 // compares its throughput and latency with those at capacity.
 func measureOverload(ctx context.Context, o options) error {
@@ -38,18 +32,39 @@ func measureOverload(ctx context.Context, o options) error {
 
 	var failed []error
 	for _, c := range b.list {
-		r, err := b.overload(ctx, c)
+		summary, err := b.overloadInRounds(ctx, c)
 		if err != nil {
 			return fmt.Errorf("%s: %w", c.name, err)
 		}
-		r.write(os.Stdout)
-		failed = append(failed, r.check())
+		summary.write(os.Stdout)
+		failed = append(failed, summary.check())
 	}
 
 	return errors.Join(failed...)
 }
 
-// overloadResult has the results for one contender.
+// overloadInRounds measures the capacity again in each round, because the speed
+// of a shared machine drifts by more than the limits allow.
+func (b *bench) overloadInRounds(ctx context.Context, c *contender) (*overloadSummary, error) {
+	c.keepRunning = true // uses one process from the beginning to the end
+	if _, err := b.takeTurn(ctx, c, 0, max(b.Warm, b.Cold)); err != nil {
+		return nil, err
+	}
+
+	summary := &overloadSummary{name: c.name}
+	for range max(b.Rounds, 1) {
+		r, err := b.overload(ctx, c)
+		if err != nil {
+			return nil, err
+		}
+		r.write(os.Stdout)
+		summary.add(r)
+	}
+
+	return summary, nil
+}
+
+// overloadResult has the results of one round.
 type overloadResult struct {
 	name              string
 	capacity          float64 // requests per second in the closed loop
@@ -64,10 +79,6 @@ type overloadResult struct {
 }
 
 func (b *bench) overload(ctx context.Context, c *contender) (*overloadResult, error) {
-	c.keepRunning = true // uses one process from the beginning to the end
-	if _, err := b.takeTurn(ctx, c, 0, max(b.Warm, b.Cold)); err != nil {
-		return nil, err
-	}
 	closed, err := b.takeTurn(ctx, c, 0, b.Warm)
 	if err != nil {
 		return nil, err
@@ -206,26 +217,4 @@ func (r *overloadResult) write(w io.Writer) {
 		ms(r.probes.Quantile(.5)), ms(r.probes.Quantile(.99)), r.failed,
 		strings.Join(statuses, ", "), r.result.Sent-answered,
 		r.cores(r.service), r.cores(r.postgres), r.cores(r.broker), r.cores(r.generator))
-}
-
-// check returns an error for each limit that the contender exceeds.
-func (r *overloadResult) check() error {
-	var wrong []error
-	if r.slowdown() > overloadP99 {
-		wrong = append(wrong, fmt.Errorf(
-			"%s: the p99 of accepted requests is %.1f times the p99 at capacity, more than %.0f",
-			r.name, r.slowdown(), overloadP99))
-	}
-	if r.goodput() < overloadGoodput {
-		wrong = append(wrong, fmt.Errorf("%s: %.2f of the capacity was accepted, less than %.2f",
-			r.name, r.goodput(), overloadGoodput))
-	}
-
-	for status := range r.result.Status {
-		if status/100 != 2 && status != http.StatusTooManyRequests && status != http.StatusServiceUnavailable {
-			wrong = append(wrong, fmt.Errorf("%s: answers with status %d", r.name, status))
-		}
-	}
-
-	return errors.Join(wrong...)
 }
