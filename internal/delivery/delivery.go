@@ -39,6 +39,7 @@ type Service struct {
 	evidence  Evidence
 	proxied   bool
 	timing    txn.Timing
+	stagger   pause.Stagger
 	log       *slog.Logger
 
 	prober       *evidence.Prober
@@ -78,7 +79,7 @@ func (s *Service) Run(ctx context.Context) {
 	every(s.timing.PollInterval, nil, s.attempts.decideAll)
 	every(s.timing.PollInterval, nil, s.courier.RecountDue)
 
-	loops.Go(func() { pause.Staggered(ctx, s.gauges.measure) })
+	loops.Go(func() { pause.Staggered(ctx, s.stagger, s.gauges.measure) })
 	loops.Go(func() {
 		s.store.Listen(ctx, func() {
 			s.pollNow()

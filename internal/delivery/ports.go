@@ -10,6 +10,7 @@ import (
 	"github.com/txsvc/txsvc/internal/delivery/repair"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/budget"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // Ports are the interfaces that deliveries use.
@@ -38,6 +39,9 @@ type Ports struct {
 	HasCrowdedKey func() bool
 	// Tamper lets tests replace the gathered evidence. It is nil in the service.
 	Tamper func(Evidence) Evidence
+
+	// Stagger spreads the periodic checks of replicas over time. It may be nil.
+	Stagger pause.Stagger
 }
 
 // Store has the rows of transactions. The service keeps them in PostgreSQL, and

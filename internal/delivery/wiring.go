@@ -29,6 +29,7 @@ func New(
 		evidence:    gathered,
 		proxied:     ports.Index == nil,
 		timing:      timing,
+		stagger:     ports.Stagger,
 		log:         log,
 		scheduler:   worker.NewScheduler(ports.HasCrowdedKey),
 		notified:    make(chan struct{}, 1),
@@ -71,6 +72,7 @@ func New(
 		Memory:      ports.Memory,
 		Topics:      ports.Topics,
 		LastRequest: ports.LastRequest,
+		Stagger:     ports.Stagger,
 		Wake:        s.Wake,
 	}, timing, metrics, log)
 

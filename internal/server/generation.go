@@ -29,6 +29,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn/metrics"
 	"github.com/txsvc/txsvc/internal/util/cursor"
 	"github.com/txsvc/txsvc/internal/util/failpoint"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // generation has the parts of a service that depend on its kinds. After a
@@ -130,6 +131,7 @@ func (p *process) newGeneration(plan *Plan) (*generation, error) {
 		Topics:    plan.published,
 		Repair:    plan.repairConfig(p.Retention),
 		Scheduled: scheduled.New(store.DB),
+		Stagger:   pause.RandomPart,
 	}
 	g.adaptToClient(&flowConfig, &ports)
 

@@ -36,7 +36,7 @@ var (
 
 // run repeats the readiness checks every readinessInterval until ctx is done.
 func (m *readyMetrics) run(ctx context.Context) {
-	pause.Staggered(ctx, pause.Periodic(readinessInterval, m.refresh))
+	pause.Staggered(ctx, pause.RandomPart, pause.Periodic(readinessInterval, m.refresh))
 }
 
 func (m *readyMetrics) refresh(ctx context.Context) {

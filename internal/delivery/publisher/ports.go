@@ -8,6 +8,7 @@ import (
 	"github.com/txsvc/txsvc/internal/delivery/worker"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/budget"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // Ports has everything that a Publisher uses.
@@ -24,6 +25,9 @@ type Ports struct {
 	LastRequest func() time.Time
 	// Wake starts the delivery of a message that has become a pending row.
 	Wake func(txn.Waiting)
+
+	// Stagger spreads the periodic checks of replicas over time. It may be nil.
+	Stagger pause.Stagger
 }
 
 // Topic is a topic to which messages can be published.

@@ -61,6 +61,7 @@ type Publisher struct {
 	lastRequest  func() time.Time
 	wake         func(txn.Waiting)
 	timing       txn.Timing
+	stagger      pause.Stagger
 	metrics      *metrics.Metrics
 	log          *slog.Logger
 
@@ -100,6 +101,7 @@ func New(ports Ports, timing txn.Timing, metrics *metrics.Metrics, log *slog.Log
 		lastRequest:  ports.LastRequest,
 		wake:         ports.Wake,
 		timing:       timing,
+		stagger:      ports.Stagger,
 		metrics:      metrics,
 		log:          log,
 
@@ -128,7 +130,7 @@ func (pub *Publisher) Run(ctx context.Context) {
 	}
 
 	var loops sync.WaitGroup
-	loops.Go(func() { pause.Staggered(ctx, pause.Periodic(declareInterval, pub.keepDeclared)) })
+	loops.Go(func() { pause.Staggered(ctx, pub.stagger, pause.Periodic(declareInterval, pub.keepDeclared)) })
 	loops.Go(func() { pause.Loop(ctx, pub.woken, pub.poll) })
 	loops.Go(func() { pub.vacuum(ctx) })
 	loops.Go(func() { pause.Loop(ctx, nil, pub.raiseFloors) })

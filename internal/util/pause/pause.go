@@ -68,18 +68,26 @@ func Periodic(interval time.Duration, do func(context.Context)) Step {
 	}
 }
 
-// Staggered is a [Loop] that waits only a random part of its first pause.
-// Replicas that start together would otherwise keep doing the step at the same
-// moment, and delay the requests that share their database.
-func Staggered(ctx context.Context, step Step) {
+// A Stagger shortens the first pause of a loop. Replicas that start together
+// would otherwise keep doing a step at the same moment, and delay the requests
+// that share their database. A nil Stagger keeps the whole pause, so that a
+// model can repeat its schedules.
+type Stagger func(time.Duration) time.Duration
+
+// RandomPart is a Stagger that returns a random duration below d.
+func RandomPart(d time.Duration) time.Duration { return rand.N(max(d, 1)) }
+
+// Staggered is a [Loop] with a shorter first pause.
+func Staggered(ctx context.Context, stagger Stagger, step Step) {
 	if ctx.Err() != nil {
 		return
 	}
 
 	first := step(ctx)
-	if first > 0 {
-		For(ctx, rand.N(first))
+	if stagger != nil {
+		first = stagger(first)
 	}
+	For(ctx, first)
 
 	Loop(ctx, nil, step)
 }

@@ -72,7 +72,7 @@ func TestStaggeredLoopsDriftApart(t *testing.T) {
 
 			start := time.Now()
 			var got []time.Duration
-			Staggered(ctx, Periodic(interval, func(context.Context) { got = append(got, time.Since(start)) }))
+			Staggered(ctx, RandomPart, Periodic(interval, func(context.Context) { got = append(got, time.Since(start)) }))
 
 			if len(got) != 3 || got[0] != 0 || got[1] >= interval || got[2]-got[1] != interval {
 				t.Fatalf("got calls at %v, want one at once, one within the interval, and one an interval later", got)
