@@ -291,6 +291,14 @@ func TestEachFaultIsFound(t *testing.T) {
 			s.answer(victim, s.committed(victim))
 			s.answer(victim, Answer{Class: Mismatch, Status: 422, Purpose: Other})
 		}},
+		"another request with an unknown outcome": {story: func(s *scene) {
+			s.answer(victim, s.committed(victim))
+			s.answer(victim, Answer{Class: Unknown, Status: 202, Purpose: Other})
+		}},
+		"another request with an unknown outcome changed the message": {story: func(s *scene) {
+			alterMessage(func(m *Message) { m.Body[5]++ })(s)
+			s.answer(victim, Answer{Class: Unknown, Status: 202, Purpose: Other})
+		}, want: countsOf(WrongContent)},
 		"mismatch without another": {story: func(s *scene) {
 			s.answer(victim, s.committed(victim))
 			s.answer(victim, Answer{Class: Mismatch, Status: 422})

@@ -197,10 +197,12 @@ func (f *fact) addFinalAnswer(what flags, hash uint64) {
 }
 
 // addOtherAnswer records the answer to the different request with the same id. That
-// request is sent after the first one is decided.
+// request is sent after the first one is decided. The answer "unknown" does not
+// accept it: the database's reply about the id may have been lost. If the request
+// took effect, the row and the messages show that.
 func (f *fact) addOtherAnswer(a *Answer) {
 	switch a.Class {
-	case Committed, Rejected, Prepared, Unknown:
+	case Committed, Rejected, Prepared:
 		f.flags |= otherExecuted
 	case Malformed:
 		f.flags |= answeredMalformed
