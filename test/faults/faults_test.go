@@ -112,3 +112,25 @@ func TestOptions(t *testing.T) {
 		}
 	}
 }
+
+func TestOptionsLeaveFaultsOut(t *testing.T) {
+	t.Parallel()
+
+	o := Options{PerFault: 1, Round: time.Minute, Without: []string{"power-cut", "election"}}
+	if err := o.validate(); err != nil {
+		t.Fatal(err)
+	}
+	if got, want := len(o.Faults), len(faults)-2; got != want || o.needs("power-cut", "election") {
+		t.Errorf("got the %d faults %v, want %d, without power-cut and election", got, o.Faults, want)
+	}
+
+	for without, want := range map[string]string{
+		"powercut":  `no fault has the name "powercut"`,
+		"power-cut": "all chosen faults are left out",
+	} {
+		o := Options{PerFault: 1, Round: time.Minute, Faults: []string{"power-cut"}, Without: []string{without}}
+		if err := o.validate(); err == nil || err.Error() != want {
+			t.Errorf("without %s: got the error %v, want %q", without, err, want)
+		}
+	}
+}

@@ -14,12 +14,13 @@ import (
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
-// Options are the options of a run. Seed, PerFault, Faults and Round determine
-// the plan.
+// Options are the options of a run. Seed, PerFault, Faults, Without and Round
+// determine the plan.
 type Options struct {
 	Seed     uint64
 	PerFault int           // how many times each fault is injected
 	Faults   []string      // names of faults; empty: all that are possible on this machine
+	Without  []string      // names of faults to leave out
 	Round    time.Duration // about how long faults are injected between two checks
 	Only     int           // run only the round with this number, counted from 1; 0: all rounds
 
@@ -67,7 +68,7 @@ func Faults() []Fault {
 }
 
 func (o *Options) validate() error {
-	for _, name := range o.Faults {
+	for _, name := range slices.Concat(o.Faults, o.Without) {
 		if _, ok := faultNamed(name); !ok {
 			return fmt.Errorf("no fault has the name %q", name)
 		}
@@ -82,7 +83,16 @@ func (o *Options) validate() error {
 			o.Faults = append(o.Faults, f.name)
 		}
 	}
+
+	o.remove(o.Without)
+	if len(o.Faults) == 0 {
+		return errors.New("all chosen faults are left out")
+	}
 	return nil
+}
+
+func (o *Options) remove(names []string) {
+	o.Faults = slices.DeleteFunc(slices.Clone(o.Faults), func(name string) bool { return slices.Contains(names, name) })
 }
 
 // needs reports whether the run has any of these faults.
@@ -95,9 +105,7 @@ func (o *Options) needs(names ...string) bool {
 func (o *Options) leaveOut(ctx context.Context) (reasons []string) {
 	drop := func(why string, names ...string) {
 		if o.needs(names...) {
-			o.Faults = slices.DeleteFunc(slices.Clone(o.Faults), func(name string) bool {
-				return slices.Contains(names, name)
-			})
+			o.remove(names)
 			reasons = append(reasons, fmt.Sprintf("%v: %s", names, why))
 		}
 	}

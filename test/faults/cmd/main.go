@@ -37,6 +37,7 @@ func run(ctx context.Context, args []string) error {
 	flags.Uint64Var(&o.Seed, "seed", rand.Uint64N(1e9), "of the plan and of the load")
 	flags.IntVar(&o.PerFault, "each", 20, "how often each fault is injected")
 	names := flags.String("faults", "", "comma-separated names; all when empty")
+	without := flags.String("without", "", "comma-separated names of faults to leave out")
 	flags.DurationVar(&o.Round, "round", 2*time.Minute, "about how long faults are injected between two checks")
 	flags.IntVar(&o.Only, "only", 0, "number of the one round to run; 0 runs all")
 	flags.Float64Var(&o.Rate, "rate", 800, "transactions per second")
@@ -66,6 +67,9 @@ func run(ctx context.Context, args []string) error {
 	if *names != "" {
 		o.Faults = strings.Split(*names, ",")
 	}
+	if *without != "" {
+		o.Without = strings.Split(*without, ",")
+	}
 	o.Log = slog.New(slog.NewTextHandler(os.Stderr, nil))
 
 	temporary := o.Dir == ""
@@ -82,8 +86,8 @@ func run(ctx context.Context, args []string) error {
 		return err
 	}
 	result.Command = fmt.Sprintf("bin/faults -seed %d -each %d -round %s -rate %g -external %g "+
-		"-concurrency %d -messages %d -rows %d -faults '%s'",
-		o.Seed, o.PerFault, o.Round, o.Rate, o.External, o.Concurrency, o.Messages, o.Rows, *names)
+		"-concurrency %d -messages %d -rows %d -faults '%s' -without '%s'",
+		o.Seed, o.PerFault, o.Round, o.Rate, o.External, o.Concurrency, o.Messages, o.Rows, *names, *without)
 
 	if temporary && err == nil && len(result.Findings) == 0 {
 		_ = os.RemoveAll(o.Dir)
