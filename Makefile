@@ -92,7 +92,7 @@ bench-incidents: ## check in a few minutes that the service catches up after inc
 
 bench-company: ## compare a small installation with one of 1,000 topics and 8 replicas; BENCH="-company cost" measures less
 	go build -o bin/bench ./test/bench
-	@exec bin/bench -company all -out bin/company $(BENCH)
+	@exec bin/bench -company all -rounds 3 -out bin/company $(BENCH)
 
 vuln: ## check dependencies for known vulnerabilities (needs the Internet)
 	go run golang.org/x/vuln/cmd/govulncheck@$(GOVULNCHECK_VERSION) ./...

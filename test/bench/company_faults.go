@@ -25,6 +25,8 @@ type brokerTrouble struct {
 	cause func(*company, context.Context) error
 }
 
+var noTrouble = brokerTrouble{"calm", (*company).keepCalm}
+
 var brokerTroubles = []brokerTrouble{
 	{"slow", (*company).slowBroker},
 	{"frozen", (*company).freezeBroker},
@@ -66,35 +68,57 @@ func (c *company) restartBroker(ctx context.Context) error {
 // measureBrokers compares the p99 of the other brokers' messages with that in a calm
 // time. All messages of a way go to one topic, because they meet in its batches.
 func (in *installation) measureBrokers(ctx context.Context) error {
-	c := in.company
-	troubled := devstack.BrokerName(troubledBroker)
-
 	if err := in.warmUp(ctx); err != nil {
 		return err
 	}
 
-	for _, w := range c.ways {
-		t := traffic{ways: []companyWay{w}}
-		calm, err := in.takeTurn(ctx, t, func() error { return c.keepCalm(ctx) })
+	for _, w := range in.company.ways {
+		p99s, err := in.takeRounds(ctx, w)
 		if err != nil {
-			return fmt.Errorf("%s: %w", w, err)
+			return err
 		}
 
-		for _, trouble := range brokerTroubles {
-			name := fmt.Sprintf("%s, one broker %s", w, trouble.name)
-			turn, err := in.takeTurn(ctx, t, func() error { return trouble.cause(c, ctx) })
-			if err != nil {
-				return fmt.Errorf("%s: %w", name, err)
-			}
-
-			before, after := calm.visibleAfter(0.99, troubled), turn.visibleAfter(0.99, troubled)
-			c.report.addTurn(name, &turn, false)
-			c.report.addRatio(name+": the others' p99 in ms, calm and troubled", maxTailFactor, before, after)
-			logf("%s: p99 %.0f ms, median %.0f ms; calm: p99 %.0f ms", name, after, turn.visibleAfter(0.5, troubled), before)
-		}
+		in.company.report.addTails(w.name, p99s)
 	}
 
 	return nil
+}
+
+// takeRounds alternates between calm and troubled turns. It returns the other
+// brokers' p99 of each round, in ms, by the name of the trouble.
+func (in *installation) takeRounds(ctx context.Context, w companyWay) (map[string][]float64, error) {
+	c := in.company
+	t := traffic{ways: []companyWay{w}}
+	troubled := devstack.BrokerName(troubledBroker)
+	p99s := make(map[string][]float64)
+
+	for range c.Rounds {
+		for _, trouble := range append([]brokerTrouble{noTrouble}, brokerTroubles...) {
+			name := fmt.Sprintf("%s, one broker %s", w, trouble.name)
+			turn, err := in.takeTurn(ctx, t, func() error { return trouble.cause(c, ctx) })
+			if err != nil {
+				return nil, fmt.Errorf("%s: %w", name, err)
+			}
+			c.report.addTurn(name, &turn, false)
+
+			p99 := turn.visibleAfter(0.99, troubled)
+			p99s[trouble.name] = append(p99s[trouble.name], p99)
+			logf("%s: p99 %.0f ms, median %.0f ms", name, p99, turn.visibleAfter(0.5, troubled))
+		}
+	}
+
+	return p99s, nil
+}
+
+// addTails compares the medians of the rounds. A single pause of the machine
+// decides the p99 of a turn. Such a pause would fail a troubled turn, and in a
+// calm turn it would excuse any delay.
+func (r *companyReport) addTails(way string, p99s map[string][]float64) {
+	calm := medianOf(p99s[noTrouble.name])
+	for _, trouble := range brokerTroubles {
+		name := fmt.Sprintf("%s, one broker %s: the others' p99 in ms, calm and troubled", way, trouble.name)
+		r.addRatio(name, maxTailFactor, calm, medianOf(p99s[trouble.name]))
+	}
 }
 
 // keepCalm waits for -duration.

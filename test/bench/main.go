@@ -68,7 +68,8 @@ func measure(ctx context.Context, args []string) error {
 	var o options
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.StringVar(&o.Only, "only", "", "names of contenders, with commas between; default: all")
-	flags.IntVar(&o.Rounds, "rounds", 5, "rounds of the closed loop, each of all contenders in turn; also of -overload")
+	flags.IntVar(&o.Rounds, "rounds", 5,
+		"rounds of the closed loop, each of all contenders in turn; also of -overload and -company brokers")
 	flags.DurationVar(&o.Duration, "duration", 5*time.Second, "of one measurement")
 	flags.DurationVar(&o.Warm, "warm", 2*time.Second, "load before each measurement")
 	flags.DurationVar(&o.Cold, "cold", 5*time.Second,
