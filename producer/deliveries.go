@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/txsvc/txsvc/internal/delivery/evidence"
 	"github.com/txsvc/txsvc/internal/rocketmq"
 	"github.com/txsvc/txsvc/internal/txn"
@@ -16,6 +18,11 @@ import (
 // maxDeliveries limits the deliveries in the background. Further messages wait for a
 // later check-back.
 const maxDeliveries = 4096
+
+// maxTriesPerBroker limits the deliveries that call one broker at the same time.
+// More calls would queue in a busy broker until their claims have expired, and
+// their retries would keep the broker busy.
+const maxTriesPerBroker = 8
 
 // deliveries runs a delivery for each committed transaction whose message is
 // not known to be visible, because the broker's reply was lost or the sender
@@ -34,9 +41,10 @@ type deliveries struct {
 	cancel context.CancelFunc
 	loops  sync.WaitGroup
 
-	mu   sync.Mutex
-	open map[string]*delivery // by the id of the half message
-	idle chan struct{}        // closed when the last delivery ends; nil unless close is waiting
+	mu    sync.Mutex
+	open  map[string]*delivery           // by the id of the half message
+	turns map[string]*semaphore.Weighted // by broker
+	idle  chan struct{}                  // closed when the last delivery ends; nil unless close is waiting
 }
 
 func newDeliveries(mq *rocketmq.Client, timing txn.Timing, log *slog.Logger) *deliveries {
@@ -47,6 +55,7 @@ func newDeliveries(mq *rocketmq.Client, timing txn.Timing, log *slog.Logger) *de
 		timing:   timing,
 		log:      log,
 		open:     make(map[string]*delivery),
+		turns:    make(map[string]*semaphore.Weighted),
 	}
 	ds.prober = evidence.NewProber(ds.evidence, mq, mq, ds.rollBack, log)
 
@@ -105,6 +114,17 @@ func (ds *deliveries) start(d *delivery) bool {
 	})
 
 	return true
+}
+
+// turnsAt returns the semaphore that limits the tries at a broker.
+func (ds *deliveries) turnsAt(broker string) *semaphore.Weighted {
+	ds.mu.Lock()
+	defer ds.mu.Unlock()
+
+	if ds.turns[broker] == nil {
+		ds.turns[broker] = semaphore.NewWeighted(maxTriesPerBroker)
+	}
+	return ds.turns[broker]
 }
 
 // renew passes the half message of a check-back to its running delivery. It

@@ -19,7 +19,7 @@ import (
 //  2. Claim the message in the broker's log. A claim of another program sends
 //     the delivery back to step 1.
 //  3. Commit the half message, or send the body, within Timing.WriteTimeout of
-//     the claim.
+//     the claim or of its renewal.
 //
 // Only the sender of a half message may commit without a claim, within
 // Timing.WriteTimeout of sending it.
@@ -48,8 +48,7 @@ func (d *delivery) run(ctx context.Context) {
 	var warnedAt time.Time
 
 	for failures := 0; ; {
-		d.useNewerHalf()
-		err := d.try(ctx)
+		err := d.tryInTurn(ctx)
 
 		wait := timing.ProbeInterval
 		switch {
@@ -82,8 +81,21 @@ func (d *delivery) useNewerHalf() {
 	}
 }
 
+// tryInTurn waits until the broker has room for another try, and runs it.
+func (d *delivery) tryInTurn(ctx context.Context) error {
+	turns := d.manager.turnsAt(d.half.Broker)
+	if err := turns.Acquire(ctx, 1); err != nil {
+		return errWaiting // the producer is closing
+	}
+	defer turns.Release(1)
+
+	d.useNewerHalf()
+	return d.try(ctx)
+}
+
 func (d *delivery) try(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, d.manager.timing.Lease())
+	// The search and the claim can each take a lease.
+	ctx, cancel := context.WithTimeout(ctx, 2*d.manager.timing.Lease())
 	defer cancel()
 
 	visible, err := d.isVisible(ctx, d.message)
@@ -171,20 +183,34 @@ func (d *delivery) claim(ctx context.Context) (writeBefore time.Time, err error)
 
 	// Asked first, because a losing claim would delay the winner.
 	rival, err := d.manager.mq.NewestRivalClaim(ctx, d.message, d.manager.owner)
-	if err == nil && rival == d.rival {
-		writeBefore = time.Now().Add(timing.WriteTimeout)
-		claimCtx, cancel := context.WithDeadline(ctx, writeBefore)
-		defer cancel()
-		rival, err = d.manager.mq.Claim(claimCtx, d.message, d.manager.owner)
+	if err != nil {
+		return time.Time{}, err
+	}
+	if rival != d.rival {
+		return time.Time{}, d.yieldTo(rival)
 	}
 
-	if err == nil && rival != d.rival {
-		d.rival = rival
-		d.leaseEnd = time.Now().Add(timing.Lease())
-		err = errWaiting
+	claim, err := d.manager.mq.Claim(ctx, d.message, d.manager.owner)
+	if err != nil {
+		return time.Time{}, err
+	}
+	if claim.Rival != d.rival {
+		return time.Time{}, d.yieldTo(claim.Rival)
 	}
 
-	return writeBefore, err
+	// A slow index would use up the time of the next claim too.
+	if time.Until(claim.WriteBefore) < timing.WriteTimeout/2 {
+		return d.manager.mq.RenewClaim(ctx, d.message, d.manager.owner, claim)
+	}
+	return claim.WriteBefore, nil
+}
+
+// yieldTo makes the delivery wait for the lease of another program's claim, and
+// returns errWaiting.
+func (d *delivery) yieldTo(rival int64) error {
+	d.rival = rival
+	d.leaseEnd = time.Now().Add(d.manager.timing.Lease())
+	return errWaiting
 }
 
 // newDelivery returns the delivery of a message about which no request is under

@@ -77,7 +77,7 @@ func TestInvalidOptions(t *testing.T) {
 func TestSendTimeout(t *testing.T) {
 	t.Parallel()
 	s := newShop(t, stacktest.Shared(t).Nameservers, nil)
-	wire := s.newNetwork()
+	wire := s.newNetwork(passAtOnce)
 	s.config.NameServers = []string{wire.nameserver.Addr()}
 	s.config.SendTimeout = 200 * time.Millisecond
 	p := s.open()

@@ -172,7 +172,11 @@ func (p *Producer) commit(ctx context.Context, m txn.Message, half txn.Half, beg
 
 		err = errWaiting
 		if p.deliveries.evidence.Indexed(half.Broker) {
-			writeBefore, err = p.deliveries.newDelivery(m, half, began).claim(ctx)
+			// The caller waits, so a slow claim is left to the background.
+			claimCtx, cancel := context.WithTimeout(ctx, p.timing.WriteTimeout)
+			defer cancel()
+
+			writeBefore, err = p.deliveries.newDelivery(m, half, began).claim(claimCtx)
 		}
 	}
 

@@ -34,10 +34,67 @@ func (c *Client) NewestRivalClaim(ctx context.Context, m txn.Message, owner stri
 	return newestRival(claims, owner), queryError(err, "looking for claims on the message")
 }
 
-// Claim stores a claim on the message, and returns the offset of the newest
-// claim of another owner before it. After an error, the owner must not rely on
-// the claim.
-func (c *Client) Claim(ctx context.Context, m txn.Message, owner string) (rival int64, err error) {
+// Claim is a claim that the broker's index has confirmed.
+type Claim struct {
+	// Rival is the offset of the newest claim of another owner before this one.
+	Rival int64
+	// WriteBefore ends the time in which the owner may write its request.
+	WriteBefore time.Time
+
+	renewBefore time.Time // no rival can win before this time
+	connection  uint64
+}
+
+// Claim stores a claim on the message, and waits until the index shows it. After
+// an error, the owner must not rely on the claim.
+func (c *Client) Claim(ctx context.Context, m txn.Message, owner string) (Claim, error) {
+	now := time.Now()
+	claim := Claim{
+		WriteBefore: now.Add(c.timing.WriteTimeout),
+		renewBefore: now.Add(c.timing.Lease() - c.timing.Slack),
+	}
+
+	ctx, cancel := context.WithDeadline(ctx, claim.renewBefore)
+	defer cancel()
+
+	own, err := c.storeClaim(ctx, m, owner)
+	if err != nil {
+		return Claim{}, err
+	}
+
+	claim.connection = own.Connection
+	claim.Rival, err = c.rivalBefore(ctx, own, owner)
+	return claim, err
+}
+
+// RenewClaim gives the winner of a claim more time to write its request.
+//
+// It stores a second claim, and need not wait for the index. Rivals still wait
+// because of the first claim, so their next claims follow the second one in the
+// log, and make them wait again.
+func (c *Client) RenewClaim(
+	ctx context.Context, m txn.Message, owner string, won Claim,
+) (writeBefore time.Time, err error) {
+	writeBefore = time.Now().Add(c.timing.WriteTimeout)
+	if writeBefore.After(won.renewBefore) {
+		writeBefore = won.renewBefore
+	}
+
+	ctx, cancel := context.WithDeadline(ctx, writeBefore)
+	defer cancel()
+
+	renewal, err := c.storeClaim(ctx, m, owner)
+	if err != nil {
+		return time.Time{}, err
+	}
+	if renewal.Connection != won.connection {
+		return time.Time{}, queryError(errors.New("the broker may have lost it in a restart"), "renewing the claim")
+	}
+
+	return writeBefore, nil
+}
+
+func (c *Client) storeClaim(ctx context.Context, m txn.Message, owner string) (txn.Half, error) {
 	own, err := c.SendHalf(ctx, txn.Message{
 		Topic:   m.Topic,
 		Queue:   txn.Queue{Broker: m.Queue.Broker},
@@ -46,11 +103,19 @@ func (c *Client) Claim(ctx context.Context, m txn.Message, owner string) (rival 
 		Body:    []byte(owner),
 	})
 	if err != nil {
-		return NoRival, err
+		return txn.Half{}, err
 	}
 
-	_ = c.rollBack(ctx, own) // if this fails, a check-back rolls the claim back
+	// The rollback must not use up the claim's time. If it fails, a check-back
+	// rolls the claim back.
+	c.goBackground(func() { _ = c.rollBack(ctx, own) })
 
+	return own, nil
+}
+
+// rivalBefore waits until the index shows a claim, and returns the offset of the
+// newest claim of another owner before it.
+func (c *Client) rivalBefore(ctx context.Context, own txn.Half, owner string) (int64, error) {
 	for attempt := 0; ; attempt++ {
 		claims, err := c.findHalfCopies(ctx, own, time.Time{})
 		if err != nil {
