@@ -167,6 +167,32 @@ func TestDropSendsNothingLate(t *testing.T) {
 	}
 }
 
+func TestSendTime(t *testing.T) {
+	t.Parallel()
+
+	now := time.Now()
+	for _, c := range []struct {
+		name      string
+		drop      bool
+		due, want time.Duration // from now
+	}{
+		{"imminent", true, 30 * time.Microsecond, 0},
+		{"imminent, without Drop", false, 30 * time.Microsecond, 30 * time.Microsecond},
+		{"later", true, time.Millisecond, time.Millisecond},
+		{"overdue", true, -time.Millisecond, -time.Millisecond},
+	} {
+		g := generator{
+			Options: Options{Rate: 1000, Drop: c.drop},
+			result:  &Result{Begin: now.Add(c.due)},
+			end:     now.Add(time.Minute),
+		}
+
+		if got := g.sendTime(now).Sub(now); got != c.want {
+			t.Errorf("%s: got a send in %s, want %s", c.name, got, c.want)
+		}
+	}
+}
+
 func TestBrokenConnectionsAreFailuresAndMadeAnew(t *testing.T) {
 	t.Parallel()
 

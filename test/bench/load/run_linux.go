@@ -22,6 +22,11 @@ const (
 	tick       = 20 * time.Millisecond
 	bufferSize = 64 << 10 // for one connection; an answer must fit into it
 	timerFD    = -1       // marks the timer in the list of connections
+
+	// maxLead is how early a load with Drop may send a request. Under overload, the
+	// next request is always due in microseconds, and a timer for each request would
+	// take CPU time from the server.
+	maxLead = 250 * time.Microsecond
 )
 
 // The statuses with which a server refuses requests because of too much load.
@@ -233,10 +238,7 @@ func (g *generator) send() error {
 	}
 
 	for len(g.free) > 0 {
-		due := now
-		if g.Rate > 0 {
-			due = g.due()
-		}
+		due := g.sendTime(now)
 		if !due.Before(g.end) {
 			return nil
 		}
@@ -257,6 +259,20 @@ func (g *generator) send() error {
 	}
 
 	return nil
+}
+
+// sendTime returns when to send the next request. Its latency counts from then.
+func (g *generator) sendTime(now time.Time) time.Time {
+	if g.Rate == 0 {
+		return now
+	}
+
+	due := g.due()
+	isImminent := due.After(now) && due.Sub(now) <= maxLead && due.Before(g.end)
+	if g.Drop && isImminent {
+		return now
+	}
+	return due
 }
 
 // due returns the time at which the next request of an open loop is due.
