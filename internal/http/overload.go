@@ -130,26 +130,28 @@ func isOverloadRefusal(err error, status int) bool {
 }
 
 const (
-	// minRefusalDelay is the shortest delay of a delayed refusal. The delay
-	// is random, up to twice as long, so that the clients do not all come back
-	// together.
-	minRefusalDelay = 500 * time.Millisecond
-	// maxUndelayedRefusals is the number of refusals that are answered at once
-	// even if no request was accepted in between.
-	maxUndelayedRefusals = 1000
-	// undelayedRefusalCost is the number of requests that have to be accepted
-	// for each further refusal that is answered at once.
-	undelayedRefusalCost = 4
+	// The delay of a refusal is random between these bounds, so that the clients
+	// do not all come back together.
+	minRefusalDelay = 750 * time.Millisecond
+	maxRefusalDelay = time.Second
+
+	// refusalCost is the number of accepted requests that pay for one refusal.
+	refusalCost = 4
+	// maxUndelayedDebt lets a thousand refusals be answered at once, even if no
+	// request was accepted in between.
+	maxUndelayedDebt = 1000 * refusalCost
+	// maxDebt lets the delays end soon after an overload, however long it was.
+	maxDebt = maxUndelayedDebt + 25*refusalCost
 )
 
 // refusalDelayer delays answers to refused requests, to slow down clients that
 // repeat a request at once and ignore Retry-After. They would otherwise use up
-// the processor time that other requests need. It answers up to one refusal at
-// once for every undelayedRefusalCost accepted requests, and delays the others.
-// The limit of connections also limits the delayed answers. The zero value is
-// ready to use.
+// the processor time that other requests need. It answers at once while there
+// are refusalCost accepted requests for each refusal. Delayed refusals count too,
+// because they cost as much. The limit of connections also limits the delayed
+// answers. The zero value is ready to use.
 type refusalDelayer struct {
-	debt atomic.Int64 // each undelayed refusal adds undelayedRefusalCost, and each accepted request pays off 1
+	debt atomic.Int64 // each refusal adds refusalCost, and each accepted request pays off 1
 }
 
 // countAccepted counts an accepted request.
@@ -161,10 +163,13 @@ func (h *refusalDelayer) countAccepted() {
 
 // delay returns when the refusal may be answered, or when ctx ends.
 func (h *refusalDelayer) delay(ctx context.Context) {
-	if h.debt.Add(undelayedRefusalCost) <= maxUndelayedRefusals*undelayedRefusalCost {
+	debt := h.debt.Add(refusalCost)
+	if debt <= maxUndelayedDebt {
 		return
 	}
 
-	h.debt.Add(-undelayedRefusalCost)
-	pause.For(ctx, minRefusalDelay+rand.N(minRefusalDelay))
+	if debt > maxDebt {
+		h.debt.Add(-refusalCost)
+	}
+	pause.For(ctx, minRefusalDelay+rand.N(maxRefusalDelay-minRefusalDelay))
 }

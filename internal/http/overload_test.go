@@ -176,7 +176,7 @@ func TestNoRoomNoBody(t *testing.T) {
 }
 
 // TestRefusalsAreHeld: after a thousand refusals in a row, further ones are
-// delayed. Every four accepted requests allow one more refusal without a delay.
+// delayed. Four accepted requests pay for one refusal, delayed or not.
 func TestRefusalsAreHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var full atomic.Bool
@@ -205,21 +205,32 @@ func TestRefusalsAreHeld(t *testing.T) {
 		}
 
 		one := post(1, http.StatusServiceUnavailable)
-		if one < 500*time.Millisecond || one >= time.Second {
-			t.Errorf("one more took %s, want 0.5 to 1s", one)
+		if one < 750*time.Millisecond || one >= time.Second {
+			t.Errorf("one more took %s, want 0.75 to 1s", one)
 		}
 		if again := post(1, http.StatusServiceUnavailable); again == one {
 			t.Errorf("two took exactly %s: those that come together are answered together", one)
 		}
 
-		full.Store(false)
-		post(8, http.StatusCreated)
-		full.Store(true)
-		if took := post(2, http.StatusServiceUnavailable); took > 0 {
-			t.Errorf("after eight requests that were served, two refusals took %s, want none to be held", took)
+		// undelayedAfter counts the refusals without a delay that follow accepted requests.
+		undelayedAfter := func(accepted int) (n int) {
+			full.Store(false)
+			post(accepted, http.StatusCreated)
+
+			full.Store(true)
+			for post(1, http.StatusServiceUnavailable) == 0 {
+				n++
+			}
+			return n
 		}
-		if took := post(1, http.StatusServiceUnavailable); took < 500*time.Millisecond {
-			t.Errorf("the next one took %s, want at least 0.5s", took)
+
+		if got := undelayedAfter(20); got != 3 {
+			t.Errorf("after 2 delayed refusals and 20 accepted requests: got %d without a delay, want 3", got)
+		}
+
+		post(500, http.StatusServiceUnavailable)
+		if got := undelayedAfter(108); got != 2 {
+			t.Errorf("after a long overload and 108 accepted requests: got %d without a delay, want 2", got)
 		}
 	})
 }
