@@ -3,8 +3,11 @@
 
 -- name: selectMoment
 -- Returns the fields of a moment.
+--
+-- The column last_value is 32 places ahead while a nextval writes to the write-ahead
+-- log. pg_sequence_last_value waits for that, but is NULL for an unused sequence.
 SELECT {floors_origin},
-    CASE WHEN is_called THEN last_value ELSE last_value - 1 END,
+    coalesce(pg_catalog.pg_sequence_last_value('txsvc.line'), last_value - 1),
     CASE WHEN @with_rows THEN txsvc.revision() ELSE '' END,
     clock_timestamp()
 FROM txsvc.line;

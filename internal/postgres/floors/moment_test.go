@@ -1,0 +1,70 @@
+package floors_test
+
+import (
+	"sync"
+	"testing"
+
+	"github.com/txsvc/txsvc/internal/postgres/floors"
+	"github.com/txsvc/txsvc/test/harness/pgtest"
+)
+
+func lastPlace(e *pgtest.Env) int64 {
+	e.T.Helper()
+
+	place, err := floors.LastPlace(e.T.Context(), e.Store.DB)
+	if err != nil {
+		e.T.Fatal(err)
+	}
+	return place
+}
+
+func TestLastPlace(t *testing.T) {
+	e := pgtest.New(t)
+
+	for _, c := range []struct {
+		change string
+		want   int64
+	}{
+		{`ALTER SEQUENCE txsvc.line RESTART`, 0},
+		{`SELECT nextval('txsvc.line')`, 1},
+		{`SELECT setval('txsvc.line', 50, false)`, 49},
+		{`SELECT setval('txsvc.line', 50)`, 50},
+	} {
+		e.Exec(c.change)
+		if got := lastPlace(e); got != c.want {
+			t.Errorf("%s: got place %d, want %d", c.change, got, c.want)
+		}
+	}
+}
+
+// takeSecondPlace gives out the place 2 again and again. After setval, each nextval
+// writes to the write-ahead log.
+const takeSecondPlace = `SELECT count(setval('txsvc.line', 1) + nextval('txsvc.line'))
+	FROM generate_series(1, 500000)`
+
+// While nextval writes to the log, the sequence's row is 32 places ahead. A floor at
+// that place would hide the next messages.
+func TestLastPlaceIsNeverAhead(t *testing.T) {
+	e := pgtest.New(t)
+	e.Exec(`SELECT setval('txsvc.line', 1)`)
+
+	written := make(chan struct{})
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	writer.Go(func() {
+		defer close(written)
+		e.Exec(takeSecondPlace)
+	})
+
+	for reads := 1; ; reads++ {
+		if got := lastPlace(e); got > 2 {
+			t.Fatalf("read %d: got place %d, want at most 2", reads, got)
+		}
+
+		select {
+		case <-written:
+			return
+		default:
+		}
+	}
+}
