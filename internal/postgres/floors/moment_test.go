@@ -1,7 +1,6 @@
 package floors_test
 
 import (
-	"sync"
 	"testing"
 
 	"github.com/txsvc/txsvc/internal/postgres/floors"
@@ -49,12 +48,11 @@ func TestLastPlaceIsNeverAhead(t *testing.T) {
 	e.Exec(`SELECT setval('txsvc.line', 1)`)
 
 	written := make(chan struct{})
-	var writer sync.WaitGroup
-	defer writer.Wait()
-	writer.Go(func() {
+	go func() {
 		defer close(written)
 		e.Exec(takeSecondPlace)
-	})
+	}()
+	defer func() { <-written }()
 
 	for reads := 1; ; reads++ {
 		if got := lastPlace(e); got > 2 {
