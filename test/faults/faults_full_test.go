@@ -3,6 +3,8 @@
 package faults
 
 import (
+	"context"
+	"errors"
 	"log/slog"
 	"os"
 	"runtime"
@@ -77,6 +79,38 @@ func TestShort(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Log("\n" + table.String())
+}
+
+// A run that is interrupted has skipped faults and ceilings. It must not look
+// like a pass, although its rounds have no findings.
+func TestInterruptedRunFails(t *testing.T) {
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+
+	interruptAfterRound := func(_ []string, a slog.Attr) slog.Attr {
+		if a.Key == slog.MessageKey && a.Value.String() == "round checked" {
+			interrupt()
+		}
+		return a
+	}
+
+	result, err := Run(ctx, Options{
+		Seed:        207,
+		PerFault:    20,
+		Faults:      []string{"cut-database"},
+		Round:       time.Millisecond,
+		Rate:        25,
+		External:    16,
+		Concurrency: 96,
+		Dir:         t.TempDir(),
+		Log:         slog.New(slog.NewTextHandler(logTo{t}, &slog.HandlerOptions{ReplaceAttr: interruptAfterRound})),
+	})
+	if !errors.Is(err, errInterrupted) {
+		t.Fatalf("got the error %v, want %q", err, errInterrupted)
+	}
+	if result.Rounds != 1 || len(result.Findings) != 0 {
+		t.Errorf("got %d rounds and the findings %v, want one round without findings", result.Rounds, result.Findings)
+	}
 }
 
 type logTo struct{ t *testing.T }

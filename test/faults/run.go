@@ -121,8 +121,10 @@ func (o *Options) leaveOut(ctx context.Context) (reasons []string) {
 	return reasons
 }
 
+var errInterrupted = errors.New("the run was interrupted, so its result is incomplete")
+
 // Run makes a plan, injects the faults, and checks each round. Violations are
-// in Result.Findings. An error means that the run itself has failed.
+// in Result.Findings. An error means that the run itself has failed, or was interrupted.
 func Run(ctx context.Context, o Options) (*Result, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
@@ -172,8 +174,12 @@ func Run(ctx context.Context, o Options) (*Result, error) {
 		measured.sentAt, err = w.readSendTimes(context.WithoutCancel(ctx))
 	}
 
+	if ctx.Err() != nil {
+		err = errors.Join(errInterrupted, err)
+	}
+
 	result.Ceilings = newCeilings(result.Happened, measured)
-	if err == nil && ctx.Err() == nil {
+	if err == nil {
 		result.judgeTable()
 		result.judgeExceptions()
 		result.judgeSameIDs()
