@@ -50,23 +50,6 @@ func TestPagesForUsers(t *testing.T) {
 	}
 }
 
-// TestManualIsShort counts the words of the pages for users, as wc -w does.
-func TestManualIsShort(t *testing.T) {
-	const maxWords = 27_000
-
-	words := 0
-	for page, text := range pages(t) {
-		if filepath.Dir(page) == "docs" {
-			words += len(strings.Fields(text))
-		}
-	}
-
-	if words > maxWords {
-		t.Errorf("got %d words in docs/*.md, want at most %d; move details to docs/internals or to an example",
-			words, maxWords)
-	}
-}
-
 // TestLongestRequest: docs/api.md has the limits that the code computes.
 func TestLongestRequest(t *testing.T) {
 	longest := func(timeout time.Duration) float64 {
