@@ -40,17 +40,17 @@ func (cb *checkbacks) answer(ctx context.Context, m txn.Message, h txn.Half) {
 		return
 	}
 
-	if h.Consumed && m.TxID != "" {
-		cb.letThrough(ctx, m, h)
-		return
-	}
-
 	answer := "unknown"
 	began := time.Now()
 	own, err := cb.isOwn(ctx, m, h)
 	switch {
 	case own && err == nil:
 		answer, err = cb.decide(ctx, m, h)
+	case err == nil && h.Consumed && m.TxID != "":
+		// Whoever sent it again may have given it a new UNIQ_KEY, so it is no
+		// sign of another service in the producer group.
+		cb.log.WarnContext(ctx, "ignoring a half message that somebody has passed on, because no row names it",
+			"id", m.TxID, "message_id", h.UniqKey, "topic", m.Topic, "advice", txn.PassedOnAdvice)
 	case err == nil:
 		cb.ignoreForeign(ctx, m, h)
 		return

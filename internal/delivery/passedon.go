@@ -11,6 +11,10 @@ import (
 // This file handles half messages that a consumer or an operator has made by
 // sending one of our visible messages again; see txn.PassedOnAdvice. They belong
 // to no attempt, so their check-backs change no row.
+//
+// Only the row proves that the transaction has committed. No property of the
+// message does, because programs can also read undecided and rolled-back half
+// messages from the broker's own topics, and send those again.
 
 const answerPassedOn = "passed_on"
 
@@ -32,7 +36,12 @@ func (cb *checkbacks) isPassedOn(ctx context.Context, m txn.Message, h txn.Half,
 
 	m.Queue = t.Route.Queue
 	sentAt, err := cb.index.CommittedHalves(ctx, m)
-	return err == nil && len(sentAt) > 0 && !slices.ContainsFunc(sentAt, h.StoredAt.Equal)
+	if err != nil || !cb.evidence.Indexed(m.Queue.Broker) {
+		// The service never sends a message that a consumer's client has marked.
+		return h.Consumed && t.Delivery == txn.DeliveryDelivered
+	}
+
+	return len(sentAt) > 0 && !slices.ContainsFunc(sentAt, h.StoredAt.Equal)
 }
 
 // letThrough commits a half message that was passed on, unless the answer to an

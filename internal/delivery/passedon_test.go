@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"bytes"
+	"errors"
 	"log/slog"
 	"strings"
 	"testing"
@@ -32,8 +33,7 @@ func TestPassedOn(t *testing.T) {
 		committed  halves
 		log        []string
 	}{
-		"by a consumer, whatever the row says": {txn.ResolutionRollback, "t", own, true, nil, []string{commit}},
-		"to another topic":                     {txn.ResolutionDelivered, "next", own, false, nil, []string{decide, commit}},
+		"to another topic": {txn.ResolutionDelivered, "next", own, false, nil, []string{decide, commit}},
 		"to another topic, while the row is pending": {
 			txn.ResolutionCommit, "next", own, false, nil, []string{decide, commit},
 		},
@@ -53,6 +53,15 @@ func TestPassedOn(t *testing.T) {
 		"not: the row has sent its body": {
 			txn.ResolutionDelivered, "t", own, false, nil, []string{decide, look, rollback, noted},
 		},
+		"not: pulled, but never committed": {
+			txn.ResolutionRollback, "next", own, true, nil, []string{decide, rollback, noted},
+		},
+		"not: pulled, but still running": {
+			txn.ResolutionUndecided, "next", own, true, nil, []string{decide, "event checkback of 1: unknown"},
+		},
+		"not: pulled, but the row has sent its body": {
+			txn.ResolutionDelivered, "t", own, true, nil, []string{decide, look, rollback, noted},
+		},
 		"not: an attempt that has lost": {
 			txn.ResolutionRollback, "next", own, false, halves{own: {original}}, []string{decide, rollback, noted},
 		},
@@ -69,7 +78,7 @@ func TestPassedOn(t *testing.T) {
 
 // The second check-back comes before the index shows the first one's commit.
 func TestPassedOnIsCommittedOnce(t *testing.T) {
-	w := &world{}
+	w := &world{Resolution: txn.ResolutionDelivered}
 	s := setup(w)
 	half := txn.Half{UniqKey: "half", Broker: "a", FromCheck: true, Consumed: true}
 
@@ -77,7 +86,30 @@ func TestPassedOnIsCommittedOnce(t *testing.T) {
 		half.CommitLogOffset++
 		s.Checkback(t.Context(), txn.Message{TxID: "1", Topic: topic}, half)
 	}
-	w.Want(t, "commit half", "commit half")
+
+	const decide = "decide half for 1"
+	w.Want(t, decide, "commit half", decide, decide, "commit half")
+}
+
+// Without the index, a consumer's mark tells a copy from the delivered original.
+func TestPassedOnWithoutIndex(t *testing.T) {
+	w := &world{Resolution: txn.ResolutionDelivered, FindErr: errors.New("no index")}
+	half := txn.Half{UniqKey: "half", Broker: "a", FromCheck: true, Consumed: true}
+
+	setup(w).Checkback(t.Context(), txn.Message{TxID: "1", Topic: "t"}, half)
+	w.Want(t, "decide half for 1", "commit half")
+}
+
+// A copy with a new UNIQ_KEY is neither committed nor blamed on another service.
+func TestPassedOnWithAnotherID(t *testing.T) {
+	w := &world{Foreign: true}
+	s := setup(w)
+
+	s.Checkback(t.Context(), txn.Message{TxID: "1", Topic: "t"}, txn.Half{UniqKey: "new", Broker: "a", Consumed: true})
+	w.Want(t, "event checkback of 1: unknown")
+	if s.checkbacks.hasForeign() {
+		t.Error("the service reports another service in its producer group")
+	}
 }
 
 // Without a row, the service cannot tell a resent message from an orphan.

@@ -115,8 +115,9 @@ type Half struct {
 	// StoredAt is when the process sent the half message, on that process's
 	// clock, in milliseconds. It is set only in a check-back.
 	StoredAt time.Time
-	// Consumed says that a consumer had received the message before it was sent;
-	// see PassedOnAdvice. It is set only in a check-back.
+	// Consumed says that a program had pulled the message before it was sent;
+	// see PassedOnAdvice. That is no proof of a commit, because programs can
+	// pull half messages too. It is set only in a check-back.
 	Consumed bool
 }
 

@@ -107,10 +107,20 @@ func countHalves(e *servicetest.Env) int64 {
 }
 
 // settleAfterCheckbacks is Env.Check for the one transaction with this id, when
-// the broker's scan has passed all half messages of the test. The broker stores
-// an open half message again behind the scan, so no further check-back can come
-// then.
+// no further check-back can come.
 func settleAfterCheckbacks(e *servicetest.Env, id string) {
+	e.T.Helper()
+	awaitCheckbacksEnded(e)
+
+	if got := e.Check(servicetest.RecoverLimit, servicetest.Scope{Rows: `id = '` + id + `'`}); got != 1 {
+		e.T.Errorf("got %d committed transactions %s, want 1", got, id)
+	}
+}
+
+// awaitCheckbacksEnded waits until the broker's scan has passed all half
+// messages of the test. The broker stores an open half message again behind the
+// scan, so no further check-back can come then.
+func awaitCheckbacksEnded(e *servicetest.Env) {
 	e.T.Helper()
 	await.Success(e.T, time.Minute, func() error {
 		scanned, err := e.MQ.Reader().ConsumerOffset(e.T.Context(), "broker-a", "CID_RMQ_SYS_TRANS",
@@ -121,8 +131,4 @@ func settleAfterCheckbacks(e *servicetest.Env, id string) {
 		}
 		return err
 	})
-
-	if got := e.Check(servicetest.RecoverLimit, servicetest.Scope{Rows: `id = '` + id + `'`}); got != 1 {
-		e.T.Errorf("got %d committed transactions %s, want 1", got, id)
-	}
 }

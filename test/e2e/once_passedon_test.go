@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -10,8 +11,10 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/patient"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
@@ -80,6 +83,61 @@ func TestPassedOnByAnOperator(t *testing.T) {
 	}
 	if got := len(awaitMessages(e, len(sends))[id]); got < 2 {
 		t.Errorf("got %d messages with the original's id, want the original and a copy", got)
+	}
+}
+
+// TestAtomicWhenUndecidedHalfIsSentAgain: a program pulls the half message of a
+// transaction that never committed from one of the broker's own topics, and
+// sends it again with the properties that its client has added.
+func TestAtomicWhenUndecidedHalfIsSentAgain(t *testing.T) {
+	t.Parallel()
+	e := servicetest.NewImpatientEnv(t)
+	before := countHalves(e)
+	leaveOrphan(e, "order-1")
+
+	if err := e.AwaitDispatch(t.Context(), "broker-a"); err != nil {
+		t.Fatal(err)
+	}
+	orphan := halvesSince(e, before)[0]
+
+	// This client joins the producer group, but takes no check-backs.
+	program, err := remoting.New(remoting.Config{
+		Nameservers: e.Nameservers, Group: e.Group,
+		DialTimeout: patient.Timeout, ReplyTimeout: patient.Timeout,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := program.Start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := program.RefreshRoute(t.Context(), e.Topic); err != nil {
+		t.Fatal(err)
+	}
+
+	_, err = program.Sender().Send(t.Context(), "broker-a", &remoting.SendRequest{
+		Topic:   e.Topic,
+		UniqKey: orphan.UniqKey(),
+		Half:    true,
+		Body:    orphan.Body,
+		Properties: remoting.Properties{
+			{Name: "TX_ID", Value: "order-1"},
+			{Name: "TX_KIND", Value: orphan.Properties.Get("TX_KIND")},
+			{Name: "MIN_OFFSET", Value: "0"},
+			{Name: "MAX_OFFSET", Value: "1"},
+			{Name: "CONSUME_START_TIME", Value: "1"},
+		},
+	})
+	if err := errors.Join(err, program.Close(t.Context())); err != nil {
+		t.Fatal(err)
+	}
+
+	s := e.Start().Ready()
+	s.AwaitLog(txn.PassedOnAdvice, 1)
+	awaitCheckbacksEnded(e)
+
+	if got := len(e.Visible()); got != 0 {
+		t.Errorf("got %d visible messages, want none", got)
 	}
 }
 

@@ -16,8 +16,8 @@ import (
 // Decide returns the resolution of a half message, and makes it final. If no
 // attempt with the id was decided, Decide first puts a fence on this half
 // message. ResolutionUndecided means that the local transaction is still
-// running; only then is the row nil. Half messages of dead processes are only
-// rolled back by this function.
+// running. The row is nil then, and for a copy that needs no fence. Half
+// messages of dead processes are only rolled back by this function.
 func (s *Table) Decide(ctx context.Context, m txn.Message, h txn.Half) (txn.Resolution, *txn.Transaction, error) {
 	ctx, cancel := s.db.Bounded(ctx)
 	defer cancel()
@@ -28,6 +28,13 @@ func (s *Table) Decide(ctx context.Context, m txn.Message, h txn.Half) (txn.Reso
 	}
 	if err == nil && !t.Abandoned {
 		return t.Resolve(h), t, nil
+	}
+
+	// A copy that somebody has sent again belongs to no attempt. A fence would
+	// call the transaction rolled back, although retention may have deleted
+	// its committed row.
+	if h.Consumed {
+		return txn.ResolutionRollback, nil, nil
 	}
 
 	if !h.StoredAt.IsZero() {

@@ -50,6 +50,20 @@ func TestDecideByTheRow(t *testing.T) {
 	pgtest.WantResolution(t, resolution, txn.ResolutionPrepared)
 }
 
+// A copy that somebody has sent again does not decide about the transaction.
+func TestDecideFencesNoCopy(t *testing.T) {
+	t.Parallel()
+	e := pgtest.New(t)
+	a := pgtest.Attempt("orders", "tx-1", pgtest.Order)
+
+	resent := *a
+	resent.Half.Consumed = true
+	resolution, _ := e.Decide(&resent)
+	pgtest.WantResolution(t, resolution, txn.ResolutionRollback)
+
+	pgtest.WantKind(t, e.Store.Run(t.Context(), a), txn.OutcomeCommitted)
+}
+
 // fenceTimeout sets how long a fence waits for a running local transaction.
 func fenceTimeout(d time.Duration) pgtest.Option {
 	timing := patient.Timing()
