@@ -90,10 +90,10 @@ type keysNew struct {
 	Kind     []string `help:"A kind that the key may use; default: all. Repeatable. To restrict messages without a transaction (scope send), use --topic."`
 	Topic    []string `help:"A topic that the key may use; default: all. Repeatable."`
 	Tenant   string   `help:"Tenant that owns the key's transactions. Each tenant has its own ids."`
-	Expires  string   `placeholder:"TIME" help:"How long the key is valid, e.g. 90d or 12h; default: until it is revoked."`
+	Expires  string   `placeholder:"TIME" help:"How long the key is valid, e.g. 90d or 12h; default: until it is revoked, or with --rotate as long as the old key."`
 	InFlight *int     `name:"max-in-flight" placeholder:"N" help:"Maximum concurrent requests; default: TXSVC_MAX_IN_FLIGHT_PER_KEY; 0: no limit."`
 	Rate     string   `placeholder:"RATE" help:"Maximum request rate, e.g. 100/s or 100/s,burst=200; default: TXSVC_RATE_PER_KEY; 0: no limit."`
-	Rotate   bool     `help:"Create a second key with the same name and rights. Both are valid until keys revoke --old."`
+	Rotate   bool     `help:"Create a second key with the same name, rights, limits and lifetime. Both are valid until keys revoke --old."`
 }
 
 // Run creates an API key, stores its hash, and prints the key.
@@ -122,6 +122,9 @@ func (c *keysNew) Run(ctx context.Context, out output) error {
 	}
 
 	note := fmt.Sprintf("the key %s (%s) is in %s; it is shown only here", k.Name, joinWords(k.Scopes), c.keyStore)
+	if !k.Expires.IsZero() {
+		note += ". It expires at " + k.Expires.UTC().Format(time.RFC3339)
+	}
 	if c.InDatabase {
 		note += ". The service accepts it only with TXSVC_API_KEYS_DATABASE=1"
 	}

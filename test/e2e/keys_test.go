@@ -6,14 +6,73 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
+
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
+
+// TestRotationKeepsEverything: a key's successor differs only in its hash and
+// its dates, and lives as long as the key.
+func TestRotationKeepsEverything(t *testing.T) {
+	t.Parallel()
+	const day = 24 * time.Hour
+	const rights = "--scope send --scope read --kind k --topic t --tenant acme"
+	database := []string{"TXSVC_API_KEYS_DATABASE=1", "TXSVC_DATABASE_URL=" + stacktest.NewMigrated(t)}
+	file := []string{"TXSVC_API_KEYS_FILE=" + filepath.Join(t.TempDir(), "keys.yaml")}
+
+	for name, tc := range map[string]struct {
+		env           []string
+		first, rotate string
+		want          time.Duration // 0: the key never expires
+	}{
+		"file":      {file, "--expires 90d --max-in-flight 3 --rate 5/s,burst=7", "", 90 * day},
+		"unlimited": {file, "--max-in-flight 0 --rate 0", "", 0},
+		"shorter":   {file, "--expires 90d", "--expires 1d", day},
+		"database":  {database, "--expires 90d", "", 90 * day},
+	} {
+		run := func(args string) string {
+			out, err := servicetest.Command(t, tc.env, strings.Fields("keys "+args)...)
+			if err != nil {
+				t.Fatalf("keys %s: %s (%v)", args, out, err)
+			}
+			return out
+		}
+
+		run("new --name " + name + " " + rights + " " + tc.first)
+		out := run("new --name " + name + " --rotate " + tc.rotate)
+		if got := strings.Contains(out, "It expires at"); got != (tc.want > 0) {
+			t.Errorf("%s: got %q, want the date in it: %t", name, out, tc.want > 0)
+		}
+
+		type listed struct {
+			Name, Tenant, Rate    string
+			Scopes, Kinds, Topics []string
+			MaxInFlight           *int `json:"max_in_flight"`
+			Created, Expires      time.Time
+		}
+		var keys []listed
+		if err := json.Unmarshal([]byte(run("list --json")), &keys); err != nil {
+			t.Fatal(err)
+		}
+		keys = slices.DeleteFunc(keys, func(k listed) bool { return k.Name != name })
+
+		if diff := cmp.Diff(keys[0], keys[1], cmpopts.IgnoreTypes(time.Time{})); diff != "" {
+			t.Errorf("%s (-old +new):\n%s", name, diff)
+		}
+		if got := max(0, keys[1].Expires.Sub(keys[1].Created)); got != tc.want {
+			t.Errorf("%s: got a lifetime of %s, want %s", name, got, tc.want)
+		}
+	}
+}
 
 // TestKeysFromTheCommandLine creates, uses, rotates and revokes keys while the
 // service runs. The service listens on an address that other machines can

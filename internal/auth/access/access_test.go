@@ -62,6 +62,22 @@ func key(name string, created time.Duration) access.Key {
 	}
 }
 
+func TestRotationRenewsLifetime(t *testing.T) {
+	for name, tc := range map[string]struct{ created, want time.Time }{
+		"made an hour ago":           {now.Add(-time.Hour), now.Add(3 * time.Hour)},
+		"without a time of creation": {time.Time{}, now.Add(2 * time.Hour)},
+	} {
+		old := key("shop", 1)
+		old.Created = tc.created
+		old.Expires = now.Add(2 * time.Hour)
+
+		_, got, err := access.Add([]access.Key{old}, key("shop", 0), true, now)
+		if err != nil || !got.Expires.Equal(tc.want) {
+			t.Errorf("%s: got %s (%v), want %s", name, got.Expires, err, tc.want)
+		}
+	}
+}
+
 func TestKeysOfOneNameRotate(t *testing.T) {
 	first := key("shop", 0)
 	first.Kinds = []string{"k"}

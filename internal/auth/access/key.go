@@ -172,7 +172,8 @@ const maxKeysPerName = 2
 
 // Add adds a key. A name has one valid key, or two during a rotation: both are
 // valid until every client uses the new one. With rotate, the new key gets the
-// rights of the newest key with this name.
+// rights and limits of the newest key with this name, and also its lifetime
+// unless k has an expiry of its own.
 func Add(keys []Key, k Key, rotate bool, now time.Time) ([]Key, Key, error) {
 	var valid []Key
 	for _, other := range keys {
@@ -192,12 +193,13 @@ func Add(keys []Key, k Key, rotate bool, now time.Time) ([]Key, Key, error) {
 			"txsvc keys revoke %s --old revokes all but the newest", len(valid), k.Name, k.Name)
 	case rotate:
 		previous := newest(valid)
-		k.Scopes = previous.Scopes
-		k.Kinds = previous.Kinds
-		k.Topics = previous.Topics
-		k.Tenant = previous.Tenant
-		k.MaxInFlight = previous.MaxInFlight
-		k.Rate = previous.Rate
+		expires := k.Expires
+		if expires.IsZero() {
+			expires = previous.renewedExpiry(k.Created)
+		}
+
+		k.Principal = previous.Principal
+		k.Expires = expires
 	}
 
 	if err := k.Check(); err != nil {
@@ -205,6 +207,16 @@ func Add(keys []Key, k Key, rotate bool, now time.Time) ([]Key, Key, error) {
 	}
 
 	return append(slices.Clone(keys), k), k, nil
+}
+
+// renewedExpiry returns when a successor that is created now expires, if it
+// lives as long as this key. A key that somebody wrote into the file may have
+// no time of creation. Its lifetime is unknown, so the successor keeps its date.
+func (k *Key) renewedExpiry(now time.Time) time.Time {
+	if k.Expires.IsZero() || k.Created.IsZero() || k.Created.After(now) {
+		return k.Expires
+	}
+	return now.Add(k.Expires.Sub(k.Created))
 }
 
 // Revoke removes the keys with this name: all of them, or, with old, all but
