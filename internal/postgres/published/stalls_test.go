@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -51,6 +52,72 @@ func TestEachBatchHasAToken(t *testing.T) {
 	}
 	if tokens[0] == tokens[1] {
 		t.Errorf("got the token %s for two batches", tokens[0])
+	}
+}
+
+// TestInDoubtKeepsTheLease: a broker may execute an unanswered request until the
+// batch's lease ends. A claim before that time could miss the message, and send
+// it again.
+func TestInDoubtKeepsTheLease(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	inDoubt := publish(e, `'plain', 'k', 'in doubt'`)
+	publish(e, `'plain', 'l', 'unsent'`)
+
+	taken := take(e, "plain")
+	e.Exec(`UPDATE txsvc.senders SET until = now() + interval '1 hour'`) // outlasts a slow test
+	want := pgtest.Value[time.Time](e, `SELECT until FROM txsvc.senders WHERE topic = 'plain'`)
+	finish(e, e.Store, "plain", nil, txn.Moved{Publication: taken[0], Sent: true}, txn.Moved{Publication: taken[1]})
+
+	got := pgtest.Value[time.Time](e, `SELECT lease_until FROM txsvc.transactions WHERE id = $1`, inDoubt)
+	if !got.Equal(want) {
+		t.Errorf("got a lease until %s, want %s", got, want)
+	}
+
+	claims, err := e.NewReplicaStore().ClaimOutbox(t.Context(), "broker-a", "plain", 10)
+	if err != nil || len(claims) != 1 || string(claims[0].Message.Body) != "unsent" {
+		t.Errorf("got the claims %+v, %v, want only the unsent message", claims, err)
+	}
+}
+
+// TestNewBatchIsNotAdopted: a process finds a topic whose lease has ended. Before
+// it locks the topic, the sender begins a new batch, which must stay the sender's.
+func TestNewBatchIsNotAdopted(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	other := e.NewReplicaStore()
+	publish(e, `'plain', 'k', '1'`)
+	take(e, "plain")
+	e.Exec(`UPDATE txsvc.senders SET until = now() - interval '1 second'`)
+
+	// The search can read the table and sees the old lease, but FOR UPDATE waits.
+	sender, err := e.Side.Begin(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = sender.Rollback(t.Context()) }()
+
+	_, err = sender.Exec(t.Context(), `LOCK TABLE txsvc.sending IN EXCLUSIVE MODE;
+		UPDATE txsvc.senders SET sender = gen_random_uuid(), until = now() + interval '1 hour' WHERE topic = 'plain'`)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	adopted := make(chan int64, 1)
+	go func() {
+		n, err := other.AdoptPublished(t.Context())
+		if err != nil {
+			t.Error(err)
+		}
+		adopted <- n
+	}()
+	e.AwaitWaiters(1)
+	if err := sender.Commit(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+
+	if got := pgtest.Wait(t, "the adoption", adopted); got != 0 {
+		t.Errorf("got %d adopted messages, want none", got)
 	}
 }
 
