@@ -3659,7 +3659,7 @@ components:
             type: urn:txsvc:problem:keys_unavailable
             title: Keys unavailable
             status: 503
-            detail: the keys could not be read since this instance was started, so no key can be checked
+            detail: this instance has not been able to read its keys since it started, so it cannot check any key
             code: keys_unavailable
             request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
     NoTransaction:
@@ -3692,7 +3692,7 @@ components:
             type: urn:txsvc:problem:not_found
             title: Not found
             status: 404
-            detail: the configuration has no topic of this name
+            detail: the configuration has no topic with this name
             code: not_found
             request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
     NoBroker:
@@ -3784,7 +3784,7 @@ components:
             type: urn:txsvc:problem:forbidden
             title: Forbidden
             status: 403
-            detail: the header Origin names another origin than the one that is asked
+            detail: the header Origin names a different origin
             code: forbidden
             request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
     UnknownKind:
@@ -3914,7 +3914,7 @@ components:
                 type: urn:txsvc:problem:idempotency_mismatch
                 title: Id used for another request
                 status: 422
-                detail: this id was used for a request with another content
+                detail: this id was used for a request with different content
                 code: idempotency_mismatch
                 request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
     Internal:
@@ -3930,7 +3930,7 @@ components:
             type: urn:txsvc:problem:internal
             title: Internal error
             status: 500
-            detail: something went wrong here; the log has the cause under this request_id
+            detail: an internal error occurred; the log has the cause under this request_id
             code: internal
             request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
     Unroutable:
@@ -4027,8 +4027,8 @@ components:
               value:
                 status: ACCEPTED
                 advice: >-
-                  It waits in this process's memory and is sent in the background: it is lost if the process dies before.
-                  Metrics and log tell the outcome.
+                  It waits in this process's memory and is sent in the background: it is lost if the process dies first.
+                  Metrics and the log show the outcome.
                 mode: async
                 topic: orders
                 shard_key: acme
@@ -4053,7 +4053,7 @@ components:
             title: Broker unavailable
             status: 503
             detail: >-
-              the broker did not take this for queue broker-a:3: the broker answered SYSTEM_ERROR (in-sync replicas not
+              the broker did not accept this for queue broker-a:3: the broker answered SYSTEM_ERROR (in-sync replicas not
               enough); nothing was sent
             code: broker_unavailable
             request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
@@ -4089,7 +4089,7 @@ components:
             type: urn:txsvc:problem:internal
             title: Internal error
             status: 500
-            detail: something went wrong here; the log has the cause under this request_id
+            detail: an internal error occurred; the log has the cause under this request_id
             code: internal
             request_id: 4XZRUF5K2QYJ7D3MOTWPEA6NHC
 
