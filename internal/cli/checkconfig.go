@@ -12,7 +12,6 @@ import (
 	"github.com/alecthomas/kong"
 
 	"github.com/txsvc/txsvc/internal/config"
-	"github.com/txsvc/txsvc/internal/localtx/task"
 	"github.com/txsvc/txsvc/internal/server"
 	"github.com/txsvc/txsvc/internal/txn"
 )
@@ -20,7 +19,7 @@ import (
 type checkConfigCommand struct {
 	Config     string       `env:"TXSVC_CONFIG" placeholder:"FILE" help:"YAML file of kinds and topics."`
 	File       string       `arg:"" optional:"" help:"The file to check, instead of --config."`
-	OnDatabase databaseFlag `name:"database" help:"Have PostgreSQL check each SQL statement without running it. Uses TXSVC_DATABASE_URL, or --database=URL."`
+	OnDatabase databaseFlag `name:"database" help:"Have PostgreSQL check each SQL statement and the role's rights, without running it. Uses TXSVC_DATABASE_URL, or --database=URL."`
 	Topics     bool         `help:"Check that the topics exist and can be used. Uses TXSVC_NAMESERVERS."`
 	server.Database
 	server.Cluster
@@ -76,7 +75,7 @@ func (c *checkConfigCommand) Run(ctx context.Context, code server.Code, out outp
 	}
 
 	if c.OnDatabase.given {
-		if err := c.checkSQL(ctx, out, file, plan.Programs); err != nil {
+		if err := c.checkSQL(ctx, out, plan); err != nil {
 			return err
 		}
 	}
@@ -155,9 +154,7 @@ func (c *checkConfigCommand) printJSON(
 
 // checkSQL lets the database check the statements of all kinds, and returns all
 // its errors.
-func (c *checkConfigCommand) checkSQL(
-	ctx context.Context, out output, file *config.File, programs map[string]task.Program,
-) error {
+func (c *checkConfigCommand) checkSQL(ctx context.Context, out output, plan *server.Plan) error {
 	if c.OnDatabase.url != "" {
 		c.DatabaseURL = c.OnDatabase.url
 	}
@@ -168,11 +165,11 @@ func (c *checkConfigCommand) checkSQL(
 		return err
 	}
 
-	problems, err := findSQLMistakes(ctx, c.DatabaseURL, file, programs)
+	problems, err := findSQLMistakes(ctx, c.DatabaseURL, plan)
 	if err != nil {
 		return err
 	}
-	return file.Errors(problems)
+	return plan.File.Errors(problems)
 }
 
 // checkTopics returns an error that names each topic to which no message can
@@ -196,34 +193,20 @@ func (c *checkConfigCommand) checkTopics(ctx context.Context, out output, file *
 
 // findSQLMistakes lets the database check the statements of all kinds, without
 // running them.
-func findSQLMistakes(
-	ctx context.Context, databaseURL string, file *config.File, programs map[string]task.Program,
-) (problems []config.Problem, err error) {
+func findSQLMistakes(ctx context.Context, databaseURL string, plan *server.Plan) ([]config.Problem, error) {
 	db, err := server.OpenDatabase(ctx, databaseURL, txn.DefaultTiming(), slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, err
 	}
 	defer db.Close()
 
-	for name, program := range programs {
-		statements, ok := program.(task.SQL)
-		if !ok {
-			continue
-		}
-
-		mistakes, err := task.Prepare(ctx, db, statements)
+	var problems []config.Problem
+	for _, kind := range plan.Kinds {
+		mistakes, err := plan.SQLMistakes(ctx, db, kind.Name)
 		if err != nil {
-			return nil, fmt.Errorf("kind %s: %w", name, err)
+			return nil, err
 		}
-		for _, m := range mistakes {
-			at := file.Kinds[name].Local.PlaceInSQL(m.Statement, m.Character)
-			problems = append(problems, config.Problem{
-				Line:    at.Line,
-				Column:  at.Column,
-				Path:    at.Path,
-				Message: m.Message,
-			})
-		}
+		problems = append(problems, mistakes...)
 	}
 
 	return problems, nil
@@ -254,8 +237,8 @@ func (c *checkConfigCommand) unchecked(kinds []*txn.Kind) []string {
 		skipped = append(skipped, "whether PostgreSQL accepts the SQL (add --database)")
 	}
 	if sql > 0 && c.OnDatabase.given {
-		skipped = append(skipped, "database permissions",
-			"table and column names in statements that neither query nor change rows")
+		skipped = append(skipped, "the bodies of functions and triggers",
+			"names and rights in statements that neither query nor change rows")
 	}
 
 	return skipped

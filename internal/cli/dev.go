@@ -128,7 +128,7 @@ func (c *devCommand) Run(ctx context.Context, code server.Code, out output) (err
 		}
 	}
 
-	mistakes, err := findSQLMistakes(startCtx, s.DatabaseURL, file, plan.Programs)
+	mistakes, err := findSQLMistakes(startCtx, s.DatabaseURL, plan)
 	if err != nil {
 		return err
 	}

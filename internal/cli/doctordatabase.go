@@ -74,7 +74,7 @@ func (e *examination) examineDatabase(ctx context.Context, db *postgres.DB) {
 
 // examineSQL lets the database check the statements of all kinds.
 func (e *examination) examineSQL(ctx context.Context) {
-	mistakes, err := findSQLMistakes(ctx, e.DatabaseURL, e.plan.File, e.plan.Programs)
+	mistakes, err := findSQLMistakes(ctx, e.DatabaseURL, e.plan)
 	if err != nil {
 		e.report.Add(doctor.Finding{
 			Severity: doctor.Note,
@@ -89,7 +89,7 @@ func (e *examination) examineSQL(ctx context.Context) {
 			About:    "kinds",
 			Found:    e.plan.File.Name + ":" + m.String(),
 			Why:      "requests of this kind get 500",
-			Do:       "correct the statement, or create the missing table, column or function",
+			Do:       "correct the statement, create the missing table, column or function, or grant the missing right",
 		})
 	}
 }

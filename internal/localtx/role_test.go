@@ -96,4 +96,16 @@ func TestAnotherRole(t *testing.T) {
 			t.Errorf("checking a kind with the role %s: got %v (%v), want %d mistakes", role, mistakes, err, want)
 		}
 	}
+
+	for _, kind := range []string{"set_config", "function", "checked"} {
+		program, _ := commits[kind].(task.SQL)
+		if mistakes, err := task.Prepare(t.Context(), s.DB, program); err != nil || len(mistakes) > 0 {
+			t.Errorf("checking the kind %s: got %v (%v), want no mistakes", kind, mistakes, err)
+		}
+	}
+
+	denied := statements(t, none, set, `SELECT FROM pg_authid`)
+	if mistakes, err := task.Prepare(t.Context(), s.DB, denied); err != nil || len(mistakes) != 1 {
+		t.Errorf("checking a right that the other role lacks: got %v (%v), want one mistake", mistakes, err)
+	}
 }

@@ -164,6 +164,7 @@ func (p *process) newGeneration(plan *Plan) (*generation, error) {
 		deliveries:   g.deliveries,
 		guardChecks:  p.guard.Checks,
 		reload:       &p.reloadFailure,
+		sql:          &sqlCheck{plan: plan, db: p.db, log: log},
 	}
 	g.readyMetrics = &readyMetrics{readiness: g.ready, timeout: timing.ConnectTimeout, stopping: p.stopping}
 	g.registry.MustRegister(g.readyMetrics)
@@ -268,6 +269,7 @@ func (g *generation) startLoops(ctx context.Context) {
 		})
 	}
 
+	run(background, g.ready.sql.run)
 	run(background, g.participants.Run)
 	run(background, g.readyMetrics.run)
 	run(background, g.store.Marks.Write)

@@ -136,6 +136,7 @@ type readiness struct {
 	deliveries  *delivery.Service
 	guardChecks []func() http.Check
 	reload      *reloadFailure
+	sql         *sqlCheck
 }
 
 // Ready implements http.Readiness.
@@ -152,6 +153,7 @@ func (r readiness) Ready(ctx context.Context) []http.Check {
 		checks = append(checks, check())
 	}
 	checks = append(checks, r.reload.check()...)
+	checks = append(checks, r.sql.checks()...)
 
 	for _, d := range r.deliveries.Degraded() {
 		if !IsAboutBroker(d.Name, foreign) {

@@ -106,6 +106,10 @@ func (rl *reloader) reload(ctx context.Context) error {
 	}
 
 	old := rl.current // no lock needed: only reload writes rl.current
+	if err := refuseBrokenChanges(ctx, rl.db, old.plan, plan); err != nil {
+		return err
+	}
+
 	next, err := rl.newGeneration(plan)
 	if err != nil {
 		return err

@@ -21,7 +21,7 @@ func TestCheckConfigTellsPlaces(t *testing.T) {
 		ok = "not checked: whether the topics exist and can be used (add --topics), " +
 			"whether PostgreSQL accepts the SQL (add --database)\n"
 		okDB = "not checked: whether the topics exist and can be used (add --topics), " +
-			"database permissions, table and column names in statements that neither query nor change rows\n"
+			"the bodies of functions and triggers, names and rights in statements that neither query nor change rows\n"
 	)
 
 	for _, tt := range []struct{ name, text, plain, database string }{
@@ -101,6 +101,12 @@ func TestCheckConfigTellsPlaces(t *testing.T) {
 			"kinds:\n  a: {topic: t, local: {sql: 'select nosuch(@payload)'}}\n",
 			ok,
 			".yaml:2:38: kinds.a.local.sql: function nosuch(jsonb) does not exist",
+		},
+		{
+			"function of txsvc",
+			"kinds:\n  a: {topic: t, local: {sql: 'select txsvc.publsh(@id)'}}\n",
+			ok,
+			"kinds.a.local.sql: function txsvc.publsh(text) does not exist",
 		},
 		{
 			"result",

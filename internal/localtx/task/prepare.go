@@ -23,11 +23,13 @@ type Mistake struct {
 var (
 	setsRole    = regexp.MustCompile(`(?i)^set\s+local\s+role\b`)
 	changesRole = regexp.MustCompile(`(?i)^set\s+local\s+role\b|set_config\s*\(\s*'role'`)
+	setsValue   = regexp.MustCompile(`(?i)^set\b`)
+	hasPlan     = regexp.MustCompile(`(?i)^(\(|(select|insert|update|delete|merge|with|values|table)\b)`)
 )
 
 // Prepare lets PostgreSQL check the statements of an SQL kind in a session like
 // the service's, without running them. For queries and changes of rows, it
-// checks names, types and grammar; for other statements, only the grammar.
+// checks grammar, names, types and rights; for other statements, only the grammar.
 // Wrong statements are returned as mistakes; an error means that the check
 // itself failed.
 func Prepare(ctx context.Context, db *postgres.DB, program SQL) ([]Mistake, error) {
@@ -53,12 +55,12 @@ func Prepare(ctx context.Context, db *postgres.DB, program SQL) ([]Mistake, erro
 		switch {
 		case err == nil:
 			return nil
-		case !ok || conn.Conn().IsClosed():
+		case !ok || isTransient(pgErr) || conn.Conn().IsClosed():
 			return fmt.Errorf("preparing a statement: %w", err)
-		case pgErr.Code == "42501" && afterRoleChange && !setsRole.MatchString(text):
+		case pgErr.Code == insufficientPrivilege && afterRoleChange && !setsRole.MatchString(text):
 			// The other role may have the right.
 			return nil
-		case postgres.TablesMissing(pgErr):
+		case postgres.TablesMissing(pgErr) && db.Check(ctx) != nil: // otherwise the kind has misspelled a name
 			return postgres.ErrNoTables
 		}
 
@@ -96,5 +98,20 @@ func Prepare(ctx context.Context, db *postgres.DB, program SQL) ([]Mistake, erro
 	for i := range mistakes {
 		mistakes[i].Character = 0 // PostgreSQL's position refers to the wrapped text, not the user's
 	}
+	if len(mistakes) > 0 {
+		return mistakes, nil
+	}
+
+	mistakes, err = findMissingRight(ctx, conn.Conn(), program)
+	if err != nil {
+		return nil, fmt.Errorf("checking rights: %w", err)
+	}
 	return mistakes, nil
+}
+
+// isTransient reports whether an error says nothing about the statement, such as
+// a timeout while somebody locks its table.
+func isTransient(e *pgconn.PgError) bool {
+	return slices.Contains([]string{"08", "40", "53", "57", "58"}, e.Code[:min(2, len(e.Code))]) ||
+		e.Code == "55P03" // lock_not_available
 }

@@ -1,0 +1,129 @@
+package task
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/txsvc/txsvc/internal/localtx/sqltext"
+)
+
+const insufficientPrivilege = "42501"
+
+var (
+	// setsPath matches a statement after which names may mean other tables.
+	setsPath = regexp.MustCompile(`(?i)^set\s+local\s+(search_path|schema)\b|set_config\s*\(\s*'search_path'`)
+
+	// usesSequence finds the sequences in a plan. Those of identity columns need
+	// no right, and are printed without the cast.
+	usesSequence = regexp.MustCompile(`nextval\('([^']+)'::regclass\)`)
+)
+
+// hasOtherRoles tells whether the session can take a role whose rights it does
+// not have already.
+const hasOtherRoles = `SELECT EXISTS (SELECT FROM pg_catalog.pg_roles
+	WHERE pg_catalog.pg_has_role(session_user, oid, 'MEMBER') AND NOT pg_catalog.pg_has_role(oid, 'USAGE'))`
+
+// selectDeniedSequence compares names instead of looking them up, because a
+// column's default needs no right on the schema of its sequence.
+const selectDeniedSequence = `SELECT min(seqrelid::regclass::text) FROM pg_catalog.pg_sequence
+	WHERE seqrelid::regclass::text = ANY ($1::text[])
+		AND NOT pg_catalog.has_sequence_privilege(seqrelid, 'USAGE, UPDATE')`
+
+// findMissingRight returns the first statement for which the session lacks a
+// right, as a list of at most one mistake. A false alarm could keep a correct
+// kind from being reloaded, so the search ends at a statement that may change
+// the rights or the names in a way that only a real request shows.
+func findMissingRight(ctx context.Context, conn *pgx.Conn, program SQL) ([]Mistake, error) {
+	tx, err := conn.BeginTx(ctx, pgx.TxOptions{IsoLevel: pgx.ReadCommitted, AccessMode: pgx.ReadOnly})
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = tx.Rollback(ctx) }()
+
+	// Any statement can call a function that takes another role.
+	var mayChangeRole bool
+	if err := tx.QueryRow(ctx, hasOtherRoles, pgx.QueryExecModeExec).Scan(&mayChangeRole); err != nil {
+		return nil, err
+	}
+
+	for n, s := range program.Statements {
+		text := cmp.Or(s.CheckQuery, s.Text)
+		if setsRole.MatchString(text) {
+			if _, err := tx.Exec(ctx, text); err != nil {
+				return nil, err
+			}
+			continue
+		}
+
+		denial, err := findDenial(ctx, tx, sqltext.Statement{Text: text, Args: s.Args})
+		if err != nil {
+			return nil, err
+		}
+		if denial != "" {
+			return []Mistake{{Statement: n, Message: denial}}, nil
+		}
+
+		isUnknownFromHere := changesRole.MatchString(text) || setsPath.MatchString(text) ||
+			mayChangeRole && !setsValue.MatchString(text)
+		if isUnknownFromHere {
+			break
+		}
+	}
+
+	return nil, nil
+}
+
+// findDenial returns why the statement is not permitted, or "". PostgreSQL checks
+// rights on tables and functions for EXPLAIN, but not when it only prepares a
+// statement. It checks those on sequences only when it draws a number.
+func findDenial(ctx context.Context, tx pgx.Tx, s sqltext.Statement) (string, error) {
+	if !hasPlan.MatchString(s.Text) {
+		return "", nil
+	}
+
+	savepoint, err := tx.Begin(ctx)
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = savepoint.Rollback(ctx) }()
+
+	nulls := make([][]byte, len(s.Args))
+	plan := tx.Conn().PgConn().ExecParams(ctx, "EXPLAIN (VERBOSE) "+s.Text, nulls, nil, nil, nil).Read()
+
+	pgErr, _ := errors.AsType[*pgconn.PgError](plan.Err)
+	switch {
+	case plan.Err == nil:
+	case pgErr == nil || isTransient(pgErr):
+		return "", fmt.Errorf("planning a statement: %w", plan.Err)
+	case pgErr.Code == insufficientPrivilege:
+		return pgErr.Message, nil
+	default: // the planner has evaluated an expression that refuses null
+		return "", nil
+	}
+
+	var sequences []string
+	for _, line := range slices.Concat(plan.Rows...) {
+		for _, match := range usesSequence.FindAllSubmatch(line, -1) {
+			sequences = append(sequences, string(match[1]))
+		}
+	}
+	if len(sequences) == 0 {
+		return "", nil
+	}
+
+	var denied *string
+	if err := tx.QueryRow(ctx, selectDeniedSequence, pgx.QueryExecModeExec, sequences).Scan(&denied); err != nil {
+		return "", err
+	}
+	if denied == nil {
+		return "", nil
+	}
+	return "permission denied for sequence " + *denied, nil
+}
