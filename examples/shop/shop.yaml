@@ -14,14 +14,14 @@ kinds:
     local:
       sql:
         - check: |
-            update shop.stock set available = available - (@payload->'quantity')::integer
-            where sku = @payload->>'sku' and available >= (@payload->'quantity')::integer
+            update shop.stock set available = available - (@payload->'quantity')::text::integer
+            where sku = @payload->>'sku' and available >= (@payload->'quantity')::text::integer
             returning 1
           reason: out_of_stock
           message: the item is out of stock
         - |
           insert into shop.orders (id, sku, quantity)
-          values (@shard_key, @payload->>'sku', (@payload->'quantity')::integer)
+          values (@shard_key, @payload->>'sku', (@payload->'quantity')::text::integer)
           returning status
     messages:
       - topic: shop-events
@@ -44,7 +44,7 @@ kinds:
         - check: update shop.orders set status = 'paid' where id = @shard_key and status = 'open' returning 1
           reason: not_open
           message: the order is paid or has expired
-        - insert into shop.payments values (@shard_key, (@payload->'amount_minor')::bigint)
+        - insert into shop.payments values (@shard_key, (@payload->'amount_minor')::text::bigint)
         - select txsvc.cancel('due-' || @shard_key) as timer_cancelled
 
   # A consumer of the tag "due" calls this kind. The order's status decides, so a

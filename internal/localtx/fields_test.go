@@ -18,7 +18,17 @@ func TestMisfitNamesItsField(t *testing.T) {
 	t.Parallel()
 
 	const insert = `INSERT INTO fits (id, other) VALUES ((@payload->'x')::bigint, (@payload->'other')::bigint)`
+	const exact = `INSERT INTO fits (id, other)
+		VALUES ((@payload->'x')::text::bigint, (@payload->'other')::text::integer)` // the manual's form
+
 	tests := []struct{ sql, payload, want string }{
+		{exact, `{"x": 1.5, "other": 1}`, "/payload/x"},
+		{exact, `{"x": 15e-1, "other": 1.5e1}`, "/payload/x"},
+		{exact, `{"x": 1, "other": 2.0}`, "/payload/other"},
+		{exact, `{"x": "2", "other": "secret"}`, "/payload/x /payload/other"},
+		{exact, `{"x": null, "other": 1}`, "/payload/x"},
+		{exact, `{"other": 1}`, "/payload/x"},
+		{exact, `{"x": 1, "other": 2147483648}`, "/payload/other"},
 		{insert, `{"x": "2", "other": 1}`, "/payload/x"},
 		{insert, `{"x": null, "other": 1}`, "/payload/x"},
 		{insert, `{"other": 1}`, "/payload/x"},

@@ -58,7 +58,10 @@ func (r Rules) Blame(e *pgconn.PgError, request *txn.Request) (wrong []txn.Field
 	return wrong
 }
 
-const notNull = "23502"
+const (
+	notNull     = "23502"
+	invalidText = "22P02"
+)
 
 // explain returns why a member causes the error, or "" if it does not. It never
 // quotes the value.
@@ -80,11 +83,23 @@ func explain(e *pgconn.PgError, f sqltext.Field, value jsontext.Value) string {
 		return "must be true or false"
 	case e.Code == "22003" && kind == '0' && bits > 0 && !fits(string(value), bits):
 		return "is out of range for the type " + f.Cast
+	case e.Code == invalidText && f.ViaText && !f.Text && bits > 0 && value != nil && !isInteger(value):
+		return "must be an integer, without quotes or a decimal point"
 	case f.Text && f.Cast != "" && f.Cast != "text" && isQuoted(e, value):
 		return "is not valid for the type " + f.Cast
 	}
 
 	return ""
+}
+
+// isInteger reports whether jsonb prints the value as an integer. It prints as
+// many decimals as remain after the exponent: 1.5e1 becomes 15, and 2.0 stays.
+func isInteger(value jsontext.Value) bool {
+	digits, exponent, _ := strings.Cut(strings.ToLower(string(value)), "e")
+	_, decimals, _ := strings.Cut(digits, ".")
+	shift, _ := strconv.Atoi(exponent) // 0 if there is none
+
+	return value.Kind() == '0' && len(decimals) <= shift
 }
 
 // fits reports whether an integer type holds the number. PostgreSQL rounds fractions.

@@ -7,12 +7,14 @@ import (
 )
 
 // Field is a place where a statement reads a member of a JSON parameter, such
-// as (@payload->'amount')::bigint.
+// as (@payload->'amount')::text::bigint.
 type Field struct {
 	Param string   // Payload, LocalArg or SelectorArg
 	Path  []string // names of members, and indexes of arrays
 	Text  bool     // the member is read as text, with ->> or #>>
 	Cast  string   // the first word of the type that the member is cast to, in lower case; empty: there is no cast
+	// ViaText says that the member's JSON is cast to text first, and then to Cast.
+	ViaText bool
 	// Column is the column that gets the member: its place in the VALUES of an
 	// INSERT, or the left side of =, or else its own name.
 	Column string
@@ -34,7 +36,7 @@ func (s Statement) Fields() (fields []Field) {
 
 			f := Field{Param: name}
 			behind := w.path(&f, i+len([]string{"$1", ":", ":", "jsonb", ")"}))
-			f.Cast = w.cast(i-2, behind)
+			f.Cast, f.ViaText = w.cast(i-2, behind)
 			if len(f.Path) > 0 {
 				f.Column = cmp.Or(w.column(i), f.Path[len(f.Path)-1])
 				fields = append(fields, f)
@@ -84,20 +86,25 @@ func (w words) path(f *Field, i int) int {
 }
 
 // cast returns the type that the expression between two tokens is cast to, or "".
-func (w words) cast(before, behind int) string {
+// For ::text::bigint, it returns bigint and true.
+func (w words) cast(before, behind int) (name string, viaText bool) {
 	castAt := func(i int) bool { return w.at(i) == ":" && w.at(i+1) == ":" }
 
+	at := -1
 	switch {
 	case w.at(behind-1) == "]" && castAt(behind):
-		return strings.ToLower(w.at(behind + 2))
+		at = behind + 2
 	case w.at(before) != "(":
-		return ""
 	case w.at(behind) == ")" && castAt(behind+1):
-		return strings.ToLower(w.at(behind + 3))
+		at = behind + 3
 	case strings.EqualFold(w.at(before-1), "cast") && strings.EqualFold(w.at(behind), "as"):
-		return strings.ToLower(w.at(behind + 1))
+		at = behind + 1
 	}
-	return ""
+
+	if strings.EqualFold(w.at(at), "text") && castAt(at+1) {
+		return strings.ToLower(w.at(at + 3)), true
+	}
+	return strings.ToLower(w.at(at)), false
 }
 
 // column returns the column that the expression with token i is assigned to, or "".
