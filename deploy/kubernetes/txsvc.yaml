@@ -128,7 +128,7 @@ spec:
             - {name: TXSVC_DRAIN_DELAY, value: "10s"}
             - {name: TXSVC_LISTEN, value: ":8080"}
             - {name: TXSVC_NAMESERVERS, value: "rocketmq-namesrv:9876"}
-            - {name: TXSVC_POOL_MAX_CONNS, value: "21"}
+            - {name: TXSVC_POOL_MAX_CONNS, value: "20"}
             - {name: TXSVC_ROCKETMQ_GROUP, value: "txsvc"}
             - {name: TXSVC_SHUTDOWN_TIMEOUT, value: "30s"}
           startupProbe:

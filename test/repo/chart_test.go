@@ -137,13 +137,15 @@ func TestChartPlacesTheJob(t *testing.T) {
 	}
 }
 
-// TestChartFitsADefaultServer: the most replicas, and one for a rolling update, stay
-// within database.maxConnections.
+// TestChartFitsADefaultServer: the most replicas, and as many terminating pods
+// of a rollout, stay within database.maxConnections.
 func TestChartFitsADefaultServer(t *testing.T) {
 	for values, want := range map[string]string{
-		"replicas=2":                             "21",
-		"autoscaling.enabled=true":               "8",
-		"replicas=2,database.maxConnections=500": "32",
+		"replicas=2":               "20",
+		"autoscaling.enabled=true": "5",
+		"replicas=10,database.maxConnections=140":     "5",
+		"replicas=14,settings.TXSVC_POOL_MAX_CONNS=3": "3",
+		"replicas=2,database.maxConnections=500":      "32",
 	} {
 		got := ""
 		for _, v := range manifests.Parse(t, render(t, "--set", values))["Deployment"].Spec.Template.Spec.Containers[0].Env {

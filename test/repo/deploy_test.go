@@ -72,6 +72,21 @@ func TestChart(t *testing.T) {
 	}
 }
 
+// A budget that leaves a useless pool is refused, with the value that would do.
+func TestChartRefusesASmallBudget(t *testing.T) {
+	for values, want := range map[string]string{
+		"replicas=10":                "Raise database.maxConnections to 140 ",
+		"replicas=14":                "Raise database.maxConnections to 196 ",
+		"database.maxConnections=27": "Raise database.maxConnections to 28 ",
+		"autoscaling.enabled=true,autoscaling.maxReplicas=7": "or lower autoscaling.maxReplicas",
+	} {
+		template := exec.CommandContext(t.Context(), "helm", "template", chart, "--values", chartValues, "--set", values)
+		if out, err := template.CombinedOutput(); err == nil || !strings.Contains(string(out), want) {
+			t.Errorf("%s: got %.300s (%v), want a refusal with %q", values, out, err, want)
+		}
+	}
+}
+
 // TestManifests: the plain manifests and the chart's copy of the alerts are up
 // to date.
 func TestManifests(t *testing.T) {

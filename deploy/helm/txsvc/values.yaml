@@ -12,8 +12,9 @@ database:
   secret: txsvc-database
   urlKey: url            # of the role that the service uses
   migrateUrlKey: owner-url # of the role that owns the tables; a direct connection, not through PgBouncer
-  # Of all replicas together, with the autoscaler's most and one for a rolling update. PostgreSQL allows 100 by default.
-  maxConnections: 70
+  # Of all pods together at the peak of a rollout, when old pods terminate beside the new ones; half of it at other times.
+  # It must be at least 14 for each replica, counting the autoscaler's maxReplicas. PostgreSQL allows 100 by default.
+  maxConnections: 90
 
 rocketmq:
   nameservers: [] # host:port; or

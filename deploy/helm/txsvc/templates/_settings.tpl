@@ -6,11 +6,6 @@ then settings, then extraEnv. A later one replaces an earlier one, because Kuber
 {{- $plain := dict "TXSVC_LISTEN" ":8080" "TXSVC_ROCKETMQ_GROUP" .Values.rocketmq.group "TXSVC_CONFIG" "/etc/txsvc/kinds/kinds.yaml" }}
 {{- $_ := set $plain "TXSVC_DRAIN_DELAY" (printf "%ds" (int .Values.drainDelay)) }}
 {{- $_ = set $plain "TXSVC_SHUTDOWN_TIMEOUT" (printf "%ds" (int .Values.shutdownTimeout)) }}
-{{- /* Each replica has two connections beside its pool, and a pool has 2 to 32. */}}
-{{- $replicas := add1 (ternary .Values.autoscaling.maxReplicas .Values.replicas .Values.autoscaling.enabled) }}
-{{- with .Values.database.maxConnections }}
-{{- $_ = set $plain "TXSVC_POOL_MAX_CONNS" (sub (div . $replicas) 2 | max 2 | min 32 | toString) }}
-{{- end }}
 {{- if .Values.rocketmq.proxy }}
 {{- $_ = set $plain "TXSVC_PROXY" .Values.rocketmq.proxy }}
 {{- else if not .Values.settings.TXSVC_PROXY }}
@@ -32,7 +27,28 @@ then settings, then extraEnv. A later one replaces an earlier one, because Kuber
 {{- end }}
 {{- end }}
 {{- range .Values.extraEnv }}{{ $_ = set $env .name (omit . "name") }}{{ end }}
+{{- if and .Values.database.maxConnections (not (hasKey $env "TXSVC_POOL_MAX_CONNS")) }}
+{{- $_ = set $env "TXSVC_POOL_MAX_CONNS" (dict "value" (include "txsvc.poolSize" .)) }}
+{{- end }}
 {{- toJson $env }}
+{{- end }}
+
+{{/*
+A pod's share of database.maxConnections, without the two connections that it has beside its pool. Each replica counts twice:
+maxSurge ignores terminating pods, and a new pod is ready long before an old one has ended, so a rollout can run all of both.
+A pool below five would leave local transactions only three connections or fewer.
+*/}}
+{{- define "txsvc.poolSize" -}}
+{{- $smallest := 5 }}
+{{- $name := ternary "autoscaling.maxReplicas" "replicas" .Values.autoscaling.enabled }}
+{{- $replicas := ternary .Values.autoscaling.maxReplicas .Values.replicas .Values.autoscaling.enabled | int }}
+{{- $pods := mul $replicas 2 }}
+{{- $budget := int .Values.database.maxConnections }}
+{{- $needed := mul $pods (add $smallest 2) }}
+{{- if lt $budget $needed }}
+{{- fail (printf "database.maxConnections is %d, but %d replicas need %d: a rollout can run %d pods, each with a pool of at least %d connections and two more. Raise database.maxConnections to %d or more, if max_connections of PostgreSQL has room, or lower %s" $budget $replicas $needed $pods $smallest $needed $name) }}
+{{- end }}
+{{- sub (div $budget $pods) 2 | min 32 }}
 {{- end }}
 
 {{/* The variables that are not empty, as a JSON object of texts. The value of a variable from a secret is unknown, and is "?". */}}
