@@ -1296,6 +1296,30 @@ BEGIN
     RETURN true;
 END $function$;
 
+CREATE OR REPLACE FUNCTION txsvc.restore_settings()
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    saved json := nullif(current_setting('txsvc.saved_settings', true), '');
+    saved_role text := current_setting('txsvc.saved_role', true);
+    -- A user's RESET ALL removes the note, too.
+    resets_all boolean := current_setting('txsvc.resets_all', true) IS DISTINCT FROM 'false';
+BEGIN
+    IF resets_all THEN
+        RESET ALL;
+    END IF;
+
+    -- The pooler may have made some settings with the rights of the login role.
+    RESET ROLE;
+
+    PERFORM set_config(s.key, s.value, false)
+    FROM json_each_text(saved) AS s
+    WHERE current_setting(s.key, true) IS DISTINCT FROM s.value;
+
+    PERFORM set_config('role', nullif(saved_role, ''), false);
+END $function$;
+
 CREATE OR REPLACE FUNCTION txsvc.restrict_service(service name)
  RETURNS void
  LANGUAGE plpgsql
@@ -1321,6 +1345,31 @@ AS $function$
 BEGIN
     RETURN pg_catalog.concat_ws(' ', pg_catalog.date_part('epoch', pg_catalog.pg_postmaster_start_time())::bigint,
         pg_catalog.pg_relation_filenode('txsvc.line'), (SELECT last_value + is_called::int FROM txsvc.revivals));
+END $function$;
+
+CREATE OR REPLACE FUNCTION txsvc.save_settings(resets_all boolean)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    names text[] := '{}';
+BEGIN
+    IF has_table_privilege('pg_catalog.pg_proc', 'SELECT') THEN
+        names := txsvc.settings_in_functions();
+    ELSE
+        resets_all := true;
+    END IF;
+
+    IF resets_all THEN
+        names := names || '{txsvc.settings_in_functions}'::text[]
+            || ARRAY(SELECT s.name FROM pg_show_all_settings() AS s WHERE s.source = 'session');
+    END IF;
+
+    PERFORM set_config('txsvc.saved_role', current_setting('role'), false),
+        set_config('txsvc.resets_all', resets_all::text, false),
+        set_config('txsvc.saved_settings',
+            json_object_agg(name, current_setting(name, true))::text, false)
+    FROM unnest(names) AS name;
 END $function$;
 
 CREATE OR REPLACE FUNCTION txsvc.schedule(topic text, shard_key text, body anycompatible, deliver_at interval, tag text DEFAULT NULL::text, keys text[] DEFAULT NULL::text[], properties jsonb DEFAULT NULL::jsonb, selector_arg jsonb DEFAULT NULL::jsonb, id text DEFAULT NULL::text)
@@ -1452,6 +1501,47 @@ BEGIN
                 SELECT s.topic, s.until, s.places IS NOT NULL FROM txsvc.sending s WHERE s.topic < n.topic
                 ORDER BY s.topic DESC, s.batch DESC LIMIT 1) AS next)
         SELECT n.topic, CASE WHEN n.busy THEN n.until END FROM newest n;
+END $function$;
+
+CREATE OR REPLACE FUNCTION txsvc.settings_in_functions()
+ RETURNS text[]
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    kept text[] := nullif(current_setting('txsvc.settings_in_functions', true), '');
+    version text;
+    name text;
+    -- Commands such as SET SCHEMA and SET TIME ZONE do not name their setting.
+    names text[] := '{search_path, timezone, default_transaction_isolation, default_transaction_read_only,
+        default_transaction_deferrable}';
+BEGIN
+    SELECT concat(count(*), ' ', sum(hashtextextended(p.xmin::text, 0))) INTO version
+    FROM pg_catalog.pg_proc p WHERE p.oid >= 16384;
+
+    IF kept[1] = version THEN
+        RETURN kept[2:];
+    END IF;
+
+    FOR name IN
+        SELECT DISTINCT lower(replace(parts[1], '"', ''))
+        FROM pg_catalog.pg_proc p, regexp_matches(p.prosrc,
+            '(?:set_config\s*\(\s*''+|\m(?:re)?set\s+(?:session\s+)?|current_setting\s*\(\s*''+(?=\w+\.))([\w."]+)',
+            'gi') AS parts
+        WHERE p.oid >= 16384 AND p.pronamespace <> 'txsvc'::regnamespace
+    LOOP
+        -- The role is saved apart. Other words after SET can be columns.
+        BEGIN
+            IF name NOT IN ('role', 'is_superuser')
+                AND (current_setting(name, true) IS NOT NULL OR name LIKE '%.%') THEN
+                names := names || name;
+            END IF;
+        EXCEPTION WHEN insufficient_privilege THEN
+            CONTINUE;
+        END;
+    END LOOP;
+
+    PERFORM set_config('txsvc.settings_in_functions', (version || names)::text, false);
+    RETURN names;
 END $function$;
 
 CREATE OR REPLACE FUNCTION txsvc.skip_known_sender()
@@ -1734,6 +1824,6 @@ END $$;
 INSERT INTO txsvc.retention DEFAULT VALUES;
 
 INSERT INTO txsvc.migrations_core (version_id, is_applied)
-    SELECT unnest('{0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125,128,129,134,135}'::bigint[]), true;
+    SELECT unnest('{0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125,128,129,134,135,136}'::bigint[]), true;
 
 RESET check_function_bodies;

@@ -52,11 +52,15 @@ func (b batch) pipeline(ctx context.Context, all batch, statementLimit time.Dura
 	return len(b), nil
 }
 
-// queueBegin adds BEGIN and the transaction's settings, and returns the number
-// of these statements. If the run shares its batch, statementLimit applies to
-// each statement, and last says whether it is the last run of the round trip.
+// queueBegin adds BEGIN and the statements around it, and returns their number.
+// If the run shares its batch, statementLimit applies to each statement, and last
+// says whether it is the last run of the round trip.
 func (r *run) queueBegin(queries *pgx.Batch, shared bool, statementLimit time.Duration, last bool) int {
 	before := queries.Len()
+
+	for _, sql := range r.reset.Before() {
+		queries.Queue(sql)
+	}
 
 	if shared {
 		r.queueCheckedBegin(queries, r.batchLimits(statementLimit, last))

@@ -23,11 +23,12 @@ var errRole = errors.New("permission denied, perhaps because the local transacti
 func lacksRight(e *pgconn.PgError) bool { return e.Code == "42501" && e.Routine == "aclcheck_error" }
 
 const (
-	// leaveRole switches to the session's default role, and returns the role
-	// before and after. It sets the role for the session, and so also undoes a
-	// SET ROLE without LOCAL.
-	leaveRole = `SELECT pg_catalog.current_setting('role'), pg_catalog.set_config('role', NULL, false)`
-	takeRole  = `SELECT pg_catalog.set_config('role', $1, true)`
+	// leaveRole switches to the session's default role, or to the one that a pooler
+	// has given it; see txsvc.save_settings. It returns the role before and after.
+	// It sets the role for the session, and so also undoes a SET ROLE without LOCAL.
+	leaveRole = `SELECT pg_catalog.current_setting('role'),
+		pg_catalog.set_config('role', nullif(pg_catalog.current_setting('txsvc.saved_role', true), ''), false)`
+	takeRole = `SELECT pg_catalog.set_config('role', $1, true)`
 )
 
 // useOwnRole returns to the service's role. It needs its own round trip,

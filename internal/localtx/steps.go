@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -21,7 +22,8 @@ func (r *run) runInSteps(ctx context.Context) error {
 	}
 
 	r.enter(phaseBegin)
-	tx, err := r.conn.BeginTx(ctx, pgx.TxOptions{BeginQuery: r.checkIDBefore(r.beginSteps())})
+	begin := slices.Concat(r.reset.Before(), []string{r.checkIDBefore(r.beginSteps())})
+	tx, err := r.conn.BeginTx(ctx, pgx.TxOptions{BeginQuery: strings.Join(begin, "; ")})
 	if err != nil {
 		return err
 	}

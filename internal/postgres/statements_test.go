@@ -28,7 +28,7 @@ var built = []string{
 	// Timeouts.
 	"localtx.takeLineBefore", "localtx.timeoutOf", "localtx.lockTimeout", "rows.putFence",
 	// The settings of a session.
-	"localtx.begin", "localtx.beginSteps", "residue.inspect", "residue.statements", "residue.clean",
+	"localtx.begin", "localtx.beginSteps", "residue.inspect", "residue.rollbackPooled", "residue.clean",
 	"localtx.queueCheckedBegin",
 }
 

@@ -41,10 +41,15 @@ func TestReach(t *testing.T) {
 		},
 		residue.State: {
 			"setting": `CREATE FUNCTION mine() RETURNS void LANGUAGE sql AS 'SET app.tenant = 1'`,
-			"pg_settings": `CREATE FUNCTION mine() RETURNS void LANGUAGE sql
-				AS $$ UPDATE pg_settings SET setting = '1' WHERE name = 'lock_timeout' $$`,
+			"named setting": `CREATE FUNCTION mine(v text) RETURNS text LANGUAGE sql
+				AS $$ SELECT set_config('app.tenant', v, false) $$`,
 		},
 		residue.Any: {
+			"computed setting": `CREATE FUNCTION mine(k text) RETURNS text LANGUAGE sql
+				AS $$ SELECT set_config('app.' || k, '1', false) $$`,
+			"pg_settings": `CREATE FUNCTION mine() RETURNS void LANGUAGE sql
+				AS $$ UPDATE pg_settings SET setting = '1' WHERE name = 'lock_timeout' $$`,
+
 			"trigger":      table + `CREATE TRIGGER t AFTER INSERT ON mine EXECUTE FUNCTION leak_row()`,
 			"default":      `CREATE TABLE mine (n int DEFAULT leak(1))`,
 			"generated":    `CREATE TABLE mine (n int, m int GENERATED ALWAYS AS (leak(n)) STORED)`,

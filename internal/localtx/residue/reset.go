@@ -13,13 +13,12 @@ import (
 
 // Reset says how a session is cleaned after one transaction.
 type Reset struct {
-	residue  Residue
-	db       *postgres.DB
-	session  *sessions.Session
-	dblink   string // SQL that lists the session's open dblink connections; empty: dblink is not installed
-	when     when
-	removals int  // how many statements Queue has added before its check
-	dirty    bool // the reset was not enough, so the session has to be closed
+	residue Residue
+	db      *postgres.DB
+	session *sessions.Session
+	dblink  string // SQL that lists the session's open dblink connections; empty: dblink is not installed
+	when    when
+	dirty   bool // the reset was not enough, so the session has to be closed
 }
 
 // when is the time of a reset.
@@ -44,11 +43,16 @@ func (s *Watcher) After(session *sessions.Session, own Residue) Reset {
 		when:    resetWithCommit,
 	}
 
-	switch {
-	case session.Pooled():
-		// Code that is newer than the scan can leave anything, and the service
-		// cannot close a pooler's sessions afterwards.
+	// Behind a pooler, a failed scan does not count, because a needless full reset can
+	// remove the pooler's own settings for good.
+	if session.Pooled() {
+		return r
+	}
+	if stored.hasFailed {
 		r.residue = Any
+	}
+
+	switch {
 	case r.residue == None:
 		r.when = resetNever
 	case r.residue == Any && stored.dblink != "":
@@ -61,12 +65,10 @@ func (s *Watcher) After(session *sessions.Session, own Residue) Reset {
 	return r
 }
 
-const resetAll = `RESET ALL`
-
-// resetPooled resets a session behind a connection pooler, which lends the session
-// until the round trip ends. These statements remove all that they can, because
-// the service could not close the session for a leftover.
-var resetPooled = []string{`RESET ROLE`, resetAll, `UNLISTEN *`, `CLOSE ALL`, `DISCARD TEMP`}
+const (
+	beginReadCommitted = `BEGIN ISOLATION LEVEL READ COMMITTED`
+	resetAll           = `RESET ALL`
+)
 
 // inspect returns a query that releases the session's locks and restores the
 // service's own settings. The last column says whether nothing else is left:
@@ -90,15 +92,6 @@ func inspect(session *sessions.Session, leaves Residue, dblink string) string {
 	return `SELECT pg_advisory_unlock_all()` + session.OwnSettings() + `, ` + strings.Join(parts, ` AND `)
 }
 
-// statements returns the statements that remove residue, and a query whose last
-// column says whether the connection may be used again.
-func (r *Reset) statements() (removals []string, check string) {
-	if r.session.Pooled() {
-		return resetPooled, `SELECT pg_advisory_unlock_all()` + r.session.OwnSettings() + `, true`
-	}
-	return []string{resetAll}, inspect(r.session, r.residue, "")
-}
-
 // Queue adds the reset to a pipeline that ends with COMMIT.
 func (r *Reset) Queue(batch *pgx.Batch) {
 	if r.when != resetWithCommit {
@@ -107,14 +100,22 @@ func (r *Reset) Queue(batch *pgx.Batch) {
 
 	// A rollback would undo the reset, so no later statement may share its
 	// transaction.
-	removals, check := r.statements()
-	batch.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`)
-	for _, sql := range removals {
+	batch.Queue(beginReadCommitted)
+	for _, sql := range r.removals() {
 		batch.Queue(sql)
 	}
-	batch.Queue(check)
+	if !r.session.Pooled() {
+		batch.Queue(inspect(r.session, r.residue, ""))
+	}
 	batch.Queue(`COMMIT`)
-	r.removals = len(removals)
+}
+
+// removals returns the statements that remove residue.
+func (r *Reset) removals() []string {
+	if r.session.Pooled() {
+		return pooledRemovals[r.residue]
+	}
+	return []string{resetAll}
 }
 
 // Read reads the replies to the statements of Queue. An error cannot undo the
@@ -125,17 +126,25 @@ func (r *Reset) Read(results pgx.BatchResults) {
 	}
 
 	// After an error, each later reply has that error, too.
-	for range 1 + r.removals {
+	for range 1 + len(r.removals()) {
 		_, _ = results.Exec()
 	}
+	isClean := r.session.Pooled() || readInspection(results)
+	_, err := results.Exec()
+
+	r.dirty = !isClean || err != nil
+}
+
+// readInspection reads the reply to the query of inspect, and reports whether nothing
+// is left.
+func readInspection(results pgx.BatchResults) bool {
 	rows, _ := results.Query()
-	clean, err := pgx.CollectOneRow(rows, func(row pgx.CollectableRow) (bool, error) {
+	isClean, err := pgx.CollectOneRow(rows, func(row pgx.CollectableRow) (bool, error) {
 		values := row.RawValues()
 		return isTrue(values[len(values)-1]), nil
 	})
-	_, commitErr := results.Exec()
 
-	r.dirty = !clean || err != nil || commitErr != nil
+	return isClean && err == nil
 }
 
 // isTrue reads a boolean in either of PostgreSQL's formats.
@@ -163,6 +172,8 @@ func (r *Reset) Rollback(ctx context.Context, conn *pgxpool.Conn) {
 	case c.IsClosed():
 	case r.residue == None:
 		r.db.EndTransaction(ctx, c)
+	case r.session.Pooled():
+		r.rollbackPooled(ctx, c)
 	case c.PgConn().TxStatus() == 'I':
 		r.clean(ctx, c, "")
 	default:

@@ -4,8 +4,8 @@
 // plain, and so is the stored code that they can reach, for example through
 // triggers. After every other transaction, the session is reset in the same
 // round trip. The reset also looks for leftovers that it cannot remove; if it
-// finds any, the session is closed. Behind a pooler, every transaction ends with
-// a reset.
+// finds any, the session is closed. Behind a pooler, the service saves the
+// session's settings before every transaction, and restores them afterwards.
 package residue
 
 import (
@@ -25,8 +25,8 @@ type Residue int
 // The sorts of residue.
 const (
 	None  Residue = iota
-	State         // settings, a role, locks of the session
-	Any           // also temporary objects, cursors, LISTEN, and whatever else SQL can leave
+	State         // settings that a stored function names, a role, locks of the session
+	Any           // also other settings, temporary objects, cursors, LISTEN, and whatever else SQL can leave
 )
 
 // Watcher knows what statements and the code in the database can leave in a
@@ -42,7 +42,7 @@ type Watcher struct {
 // session.
 func New(db *postgres.DB, log *slog.Logger) *Watcher {
 	s := &Watcher{db: db, log: log}
-	s.latestScan.Store(&codeScan{everywhere: Any})
+	s.latestScan.Store(&codeScan{hasFailed: true})
 
 	return s
 }
@@ -50,6 +50,10 @@ func New(db *postgres.DB, log *slog.Logger) *Watcher {
 // Of returns what a statement, and the stored code that it can reach, can leave in
 // a session.
 func (s *Watcher) Of(sql string) Residue { return s.latestScan.Load().of(sql) }
+
+// KnowsCode reports whether the last search of the database's code has succeeded.
+// Otherwise Of may miss stored code.
+func (s *Watcher) KnowsCode() bool { return !s.latestScan.Load().hasFailed }
 
 const (
 	scanInterval = 10 * time.Second
@@ -107,7 +111,8 @@ func (s *Watcher) Run(ctx context.Context) {
 func (s *Watcher) Refresh(ctx context.Context) error {
 	scan, err := scanCode(ctx, s.db)
 	if err != nil {
-		scan = &codeScan{everywhere: Any}
+		last := s.latestScan.Load()
+		scan = &codeScan{byWord: last.byWord, everywhere: last.everywhere, hasFailed: true}
 		err = fmt.Errorf("reading the database's catalogs: %w", err)
 	}
 

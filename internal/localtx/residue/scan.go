@@ -16,6 +16,7 @@ type codeScan struct {
 	byWord     map[string]Residue
 	everywhere Residue // of code that runs without being named, such as a cast
 	dblink     string  // SQL that lists the open connections of dblink; empty: it is not installed
+	hasFailed  bool    // the other fields come from an earlier scan, if there was one
 
 	statements sync.Map // caches the Residue of each text, because programs repeat their statements
 	cached     atomic.Int32
@@ -45,6 +46,13 @@ func (c *codeScan) of(sql string) Residue {
 // exceeds reports whether c allows more residue than a previous scan. If so, earlier
 // resets may have missed some.
 func (c *codeScan) exceeds(previous *codeScan) bool {
+	if previous.hasFailed { // each transaction has had a full reset
+		return c.dblink != "" && previous.dblink == ""
+	}
+	if c.hasFailed {
+		return previous.everywhere < Any
+	}
+
 	for word, residue := range c.byWord {
 		if residue > max(previous.everywhere, previous.byWord[word]) {
 			return true

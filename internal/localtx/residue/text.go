@@ -15,14 +15,16 @@ import (
 // Patterns for names in SQL: functions whose effect outlasts the transaction,
 // and functions that run or hide other SQL.
 const (
-	stateNames = `advisory_lock|advisory_unlock|set_config|pg_settings|setseed`
-	anyNames   = `dblink|_to_xml|ts_stat|ts_rewrite|crosstab|connectby|xpath_table|replication_slot|pg_temp|u&"`
+	stateNames = `advisory_lock|advisory_unlock|set_config|setseed`
+	anyNames   = `dblink|_to_xml|ts_stat|ts_rewrite|crosstab|connectby|xpath_table|replication_slot|pg_temp|u&"|` +
+		`pg_settings`
 	// forTransaction finds a setting that ends with its transaction.
 	forTransaction = `set_config\s*\(([^()]|\([^()]*\))*,\s*true\s*\)`
 )
 
 var (
 	localSetting   = regexp.MustCompile(`(?i)` + forTransaction)
+	namedSetting   = regexp.MustCompile(`set_config\s*\(\s*'[\w.]+'\s*,`)
 	stateName      = regexp.MustCompile(`(?i)` + stateNames)
 	anyName        = regexp.MustCompile(`(?i)` + anyNames + `|\binto\s+(local\s+|global\s+)?temp`)
 	plainStatement = regexp.MustCompile(
@@ -31,10 +33,12 @@ var (
 
 // leaves returns what a statement itself can leave behind.
 func leaves(sql string) Residue {
+	lasting := strings.ToLower(localSetting.ReplaceAllStringFunc(sql, withoutFunctionName))
+
 	switch {
-	case !plainStatement.MatchString(sql) || anyName.MatchString(sql):
+	case !plainStatement.MatchString(sql) || anyName.MatchString(sql) || strings.Contains(lasting, "set_config"):
 		return Any
-	case stateName.MatchString(localSetting.ReplaceAllStringFunc(sql, withoutFunctionName)):
+	case stateName.MatchString(lasting):
 		return State
 	default:
 		return None
@@ -70,6 +74,11 @@ func bodyLeaves(language, body string) Residue {
 
 	if strings.Contains(body, "set_config") {
 		body = localSetting.ReplaceAllStringFunc(body, withoutFunctionName)
+
+		computesName := strings.Contains(namedSetting.ReplaceAllString(body, ""), "set_config")
+		if computesName {
+			return Any
+		}
 	}
 
 	uses := func(command string) bool { return slices.Contains(commands, command) }

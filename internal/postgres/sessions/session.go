@@ -57,9 +57,9 @@ func (s *Session) Snapshot() bool {
 // another; see [Conn].
 func (s *Session) Level() pgx.TxIsoLevel { return s.level }
 
-// OwnSettings returns SQL that restores the service's settings of this session
-// after RESET ALL: calls of set_config, each with a comma in front, to append
-// to a SELECT list.
+// OwnSettings returns SQL that restores the service's settings of a direct
+// session after RESET ALL: calls of set_config, each with a comma in front, to
+// append to a SELECT list.
 func (s *Session) OwnSettings() string { return s.own }
 
 // LocalSettings returns SQL that applies, for one transaction, the settings
@@ -178,18 +178,6 @@ func prepareSession(ctx context.Context, conn *pgx.Conn) error {
 		return txn.DatabaseUnavailable(nil, "%s", textNotDurable)
 	}
 
-	// The pooler assumes that the session keeps these values.
-	reported := make(map[string]*string)
-	for _, name := range []string{
-		"application_name", "client_encoding", "standard_conforming_strings", "TimeZone",
-		"DateStyle", "IntervalStyle",
-	} {
-		if value := conn.PgConn().ParameterStatus(name); value != "" {
-			reported[name] = &value
-		}
-	}
-
-	session.own = setConfigCalls(reported, false)
 	session.local = setConfigCalls(map[string]*string{"search_path": path, "client_min_messages": messages}, true)
 
 	return nil

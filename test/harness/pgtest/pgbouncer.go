@@ -18,6 +18,12 @@ import (
 // PgBouncer starts a real PgBouncer in front of the database, and returns its URL.
 func PgBouncer(t *testing.T, database, mode string, settings ...string) string {
 	t.Helper()
+	return PgBouncerWithSetup(t, database, mode, "", settings...)
+}
+
+// PgBouncerWithSetup is like PgBouncer, and runs setup in each new session of the server.
+func PgBouncerWithSetup(t *testing.T, database, mode, setup string, settings ...string) string {
+	t.Helper()
 	path, err := exec.LookPath("pgbouncer")
 	if err != nil {
 		path = "/usr/sbin/pgbouncer" // Debian's path, which ordinary users do not have in PATH
@@ -45,9 +51,13 @@ func PgBouncer(t *testing.T, database, mode string, settings ...string) string {
 		t.Fatal(err)
 	}
 
+	if setup != "" {
+		setup = "connect_query='" + strings.ReplaceAll(setup, "'", "''") + "'"
+	}
+
 	password, _ := u.User.Password()
 	const configFormat = `[databases]
-%s = host=%s port=%s user=%s password=%s
+%s = host=%s port=%s user=%s password=%s %s
 [pgbouncer]
 listen_addr = 127.0.0.1
 listen_port = %s
@@ -59,7 +69,7 @@ max_client_conn = 100
 %s
 `
 	config := fmt.Sprintf(configFormat,
-		strings.TrimPrefix(u.Path, "/"), u.Hostname(), u.Port(), u.User.Username(), password, port, mode,
+		strings.TrimPrefix(u.Path, "/"), u.Hostname(), u.Port(), u.User.Username(), password, setup, port, mode,
 		map[string]int{"session": 20}[mode]+4, strings.Join(settings, "\n"))
 	file := filepath.Join(dir, "pgbouncer.ini")
 	if err := os.WriteFile(file, []byte(config), 0o644); err != nil { //nolint:gosec // for the user nobody

@@ -1,0 +1,44 @@
+-- Returns the settings that the database's functions change by name, and the custom
+-- settings that they read. PostgreSQL has no list of a session's custom settings.
+--
+-- The session keeps the result until a function is created, replaced or dropped.
+-- PostgreSQL's own functions have OIDs below 16384.
+CREATE FUNCTION txsvc.settings_in_functions() RETURNS text[]
+LANGUAGE plpgsql
+AS $$
+DECLARE
+    kept text[] := nullif(current_setting('txsvc.settings_in_functions', true), '');
+    version text;
+    name text;
+    -- Commands such as SET SCHEMA and SET TIME ZONE do not name their setting.
+    names text[] := '{search_path, timezone, default_transaction_isolation, default_transaction_read_only,
+        default_transaction_deferrable}';
+BEGIN
+    SELECT concat(count(*), ' ', sum(hashtextextended(p.xmin::text, 0))) INTO version
+    FROM pg_catalog.pg_proc p WHERE p.oid >= 16384;
+
+    IF kept[1] = version THEN
+        RETURN kept[2:];
+    END IF;
+
+    FOR name IN
+        SELECT DISTINCT lower(replace(parts[1], '"', ''))
+        FROM pg_catalog.pg_proc p, regexp_matches(p.prosrc,
+            '(?:set_config\s*\(\s*''+|\m(?:re)?set\s+(?:session\s+)?|current_setting\s*\(\s*''+(?=\w+\.))([\w."]+)',
+            'gi') AS parts
+        WHERE p.oid >= 16384 AND p.pronamespace <> 'txsvc'::regnamespace
+    LOOP
+        -- The role is saved apart. Other words after SET can be columns.
+        BEGIN
+            IF name NOT IN ('role', 'is_superuser')
+                AND (current_setting(name, true) IS NOT NULL OR name LIKE '%.%') THEN
+                names := names || name;
+            END IF;
+        EXCEPTION WHEN insufficient_privilege THEN
+            CONTINUE;
+        END;
+    END LOOP;
+
+    PERFORM set_config('txsvc.settings_in_functions', (version || names)::text, false);
+    RETURN names;
+END $$;
