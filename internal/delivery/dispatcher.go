@@ -255,18 +255,12 @@ func (d *dispatcher) sendBuffered(ctx context.Context, name txn.Group) int {
 // sendUnordered delivers the rows that have been due longest, and reports whether
 // there may be more.
 func (d *dispatcher) sendUnordered(ctx context.Context, g *group, brokers []string) (more bool) {
-	began := time.Now()
-	limit := g.limit
 	claims, _, ok := d.dispatch(ctx, g, func() ([]txn.Claim, error) {
 		if g.Topic == "" {
-			return d.store.ClaimDue(ctx, brokers, limit)
+			return d.store.ClaimDue(ctx, brokers, g.limit)
 		}
-		return d.store.ClaimOutbox(ctx, g.Broker, g.Topic, limit)
+		return d.store.ClaimOutbox(ctx, g.Broker, g.Topic, g.limit)
 	})
-
-	if len(claims) == limit || worker.BodyBytes(claims) >= txn.ClaimBytes {
-		d.scheduler.GiveWay(ctx, began)
-	}
 
 	return ok && len(claims) > 0
 }
@@ -283,7 +277,6 @@ func (d *dispatcher) stepLines(ctx context.Context, g *group, brokers []string) 
 		return g.lines.hasWork()
 	}
 
-	began := time.Now()
 	claims, visible, ok := d.dispatch(ctx, g, func() ([]txn.Claim, error) {
 		return d.store.ClaimLines(ctx, g.Topic, asked.keys, brokers, asked.perLine)
 	})
@@ -295,8 +288,6 @@ func (d *dispatcher) stepLines(ctx context.Context, g *group, brokers []string) 
 	if caughtUp {
 		d.retryLater(g, asked.blocked(claims))
 		gather(ctx, len(claims))
-	} else {
-		d.scheduler.GiveWay(ctx, began)
 	}
 	if caughtUp && len(claims) == 0 && g.wasEmpty {
 		pause.For(ctx, blockedPause)

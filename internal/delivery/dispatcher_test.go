@@ -266,35 +266,3 @@ func TestLinesDoNotWaitForASlowBroker(t *testing.T) {
 		}
 	})
 }
-
-func TestBacklogGivesWayToCrowdedKey(t *testing.T) {
-	for name, c := range map[string]struct {
-		isCrowded bool
-		rows      int
-		rowTime   time.Duration
-		wantRest  time.Duration
-	}{
-		"no crowded key": {false, 3000, 100 * time.Microsecond, 0},
-		"no backlog":     {true, 900, 100 * time.Microsecond, 0},
-		"backlog":        {true, 3000, 100 * time.Microsecond, 300 * time.Millisecond},
-		"slow batch":     {true, 1000, 800 * time.Microsecond, 500 * time.Millisecond},
-	} {
-		for suffix := range groupsBySuffix {
-			synctest.Test(t, func(t *testing.T) {
-				w := &world{}
-				store := &backlog{fakePorts: fakePorts{world: w}, suffix: suffix, rows: c.rows, rowTime: c.rowTime}
-				s := setup(w, func(p *Ports) {
-					p.Store = store
-					p.HasCrowdedKey = func() bool { return c.isCrowded }
-				})
-
-				began := time.Now()
-				store.drain(t, s)
-
-				if got := time.Since(began) - time.Duration(c.rows)*c.rowTime; got != c.wantRest {
-					t.Errorf("%s, rows %q: got a rest of %s, want %s", name, suffix, got, c.wantRest)
-				}
-			})
-		}
-	}
-}

@@ -35,8 +35,6 @@ type Ports struct {
 	Topics []publisher.Topic
 	// LastRequest returns when this process last got a request.
 	LastRequest func() time.Time
-	// HasCrowdedKey reports whether requests pile up at an ordered shard key.
-	HasCrowdedKey func() bool
 	// Tamper lets tests replace the gathered evidence. It is nil in the service.
 	Tamper func(Evidence) Evidence
 

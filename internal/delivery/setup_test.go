@@ -34,13 +34,12 @@ type fakePorts struct {
 func setup(w *world, change ...func(*Ports)) *Service {
 	fake := fakePorts{world: w}
 	ports := Ports{
-		Store:         fake,
-		Broker:        fake,
-		Index:         fake,
-		Router:        fake,
-		LastRequest:   time.Now,
-		HasCrowdedKey: func() bool { return false },
-		Tamper:        func(Evidence) Evidence { return w },
+		Store:       fake,
+		Broker:      fake,
+		Index:       fake,
+		Router:      fake,
+		LastRequest: time.Now,
+		Tamper:      func(Evidence) Evidence { return w },
 	}
 	for _, f := range change {
 		f(&ports)

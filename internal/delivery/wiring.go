@@ -31,7 +31,7 @@ func New(
 		timing:      timing,
 		stagger:     ports.Stagger,
 		log:         log,
-		scheduler:   worker.NewScheduler(ports.HasCrowdedKey),
+		scheduler:   worker.NewScheduler(),
 		notified:    make(chan struct{}, 1),
 		maybeBehind: make(chan struct{}, 1),
 		announceNow: make(chan struct{}, 1),

@@ -149,7 +149,6 @@ func (p *process) newGeneration(plan *Plan) (*generation, error) {
 
 	var service *flow.Service // set below, because the service and the deliveries refer to each other
 	ports.LastRequest = func() time.Time { return service.LastRequest() }
-	ports.HasCrowdedKey = func() bool { return service.HasCrowdedKey() }
 	g.deliveries = delivery.New(ports, timing, metrics, g.registry, log)
 	service = flow.NewService(flowConfig, kinds, router, mq, store, g.deliveries, metrics, log)
 	g.service = service

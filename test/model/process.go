@@ -89,15 +89,14 @@ func (m *model) start() *process {
 	}
 
 	ports := delivery.Ports{
-		Store:         used.store,
-		Broker:        used.broker,
-		Index:         used.broker,
-		Tamper:        used.evidence,
-		Published:     used.store,
-		Router:        routing,
-		Topics:        m.topics,
-		LastRequest:   func() time.Time { return p.service.LastRequest() },
-		HasCrowdedKey: func() bool { return p.service.HasCrowdedKey() },
+		Store:       used.store,
+		Broker:      used.broker,
+		Index:       used.broker,
+		Tamper:      used.evidence,
+		Published:   used.store,
+		Router:      routing,
+		Topics:      m.topics,
+		LastRequest: func() time.Time { return p.service.LastRequest() },
 	}
 	if m.repair != nil {
 		ports.Logs = used.broker

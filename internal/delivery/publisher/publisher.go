@@ -178,11 +178,7 @@ func (pub *Publisher) Step(ctx context.Context, g txn.Group) (more bool) {
 		return false
 	}
 
-	began := time.Now()
 	more, rest := pub.sendFirstBatch(ctx, g.Topic)
-	if more {
-		pub.scheduler.GiveWay(ctx, began) // within the turn, so that no other backlog fills the rest
-	}
 	release()
 
 	if rest > 0 {

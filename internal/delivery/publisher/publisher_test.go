@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/delivery/courier"
-	"github.com/txsvc/txsvc/internal/delivery/worker"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/pause"
 	"github.com/txsvc/txsvc/test/harness/deliverytest"
@@ -411,26 +410,5 @@ func TestWhyUnrouted(t *testing.T) {
 	const want = "published messages wait for a queue, and are sent when they have one: no topic"
 	if got := s.WhyUnrouted("t", ""); got != want {
 		t.Errorf("got %q, want %q", got, want)
-	}
-}
-
-func TestBacklogGivesWayToCrowdedKey(t *testing.T) {
-	const batchTime = 100 * time.Millisecond
-
-	for waiting, want := range map[int]time.Duration{busyBatchSize / 2: 0, 2 * busyBatchSize: batchTime} {
-		synctest.Test(t, func(t *testing.T) {
-			w := &world{}
-			pub := setup(w, w, func(p *Ports) {
-				p.Store = &backlog{waiting: waiting, takes: batchTime}
-				p.Scheduler = worker.NewScheduler(func() bool { return true })
-			})
-
-			began := time.Now()
-			pub.Step(t.Context(), topicT)
-
-			if got := time.Since(began) - batchTime; got != want {
-				t.Errorf("%d messages: got a rest of %s, want %s", waiting, got, want)
-			}
-		})
 	}
 }

@@ -27,7 +27,7 @@ func setup(w *world, broker courier.Broker, change ...func(*Ports)) *Publisher {
 		Broker:      broker,
 		Router:      router{w},
 		Courier:     courier.New(sending, timing, metrics, log),
-		Scheduler:   worker.NewScheduler(func() bool { return false }),
+		Scheduler:   worker.NewScheduler(),
 		LastRequest: time.Now,
 		Wake:        w.Wake,
 	}

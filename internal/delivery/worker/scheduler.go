@@ -30,8 +30,6 @@ type job struct {
 // Scheduler runs many jobs at the same time, but only one step of each. So a
 // group that is stuck does not delay the others. It is safe for concurrent use.
 type Scheduler struct {
-	hasCrowdedKey func() bool // see GiveWay
-
 	queries chan struct{}
 	working sync.WaitGroup
 
@@ -43,12 +41,8 @@ type Scheduler struct {
 }
 
 // NewScheduler returns a Scheduler. It runs no job before Start.
-func NewScheduler(hasCrowdedKey func() bool) *Scheduler {
-	return &Scheduler{
-		hasCrowdedKey: hasCrowdedKey,
-		queries:       make(chan struct{}, maxConcurrentQueries),
-		jobs:          make(map[job]time.Time),
-	}
+func NewScheduler() *Scheduler {
+	return &Scheduler{queries: make(chan struct{}, maxConcurrentQueries), jobs: make(map[job]time.Time)}
 }
 
 // Start lets jobs run until ctx is done. Earlier calls of Wake have no effect,

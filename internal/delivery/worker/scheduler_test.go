@@ -25,7 +25,7 @@ func (s *stepper) Step(_ context.Context, g txn.Group) bool {
 // wake-up is lost, and no step begins after the stop.
 func TestScheduler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := NewScheduler(func() bool { return false })
+		s := NewScheduler()
 		w := &stepper{results: make(chan bool)}
 		held := txn.Group{Topic: "held"}
 		want := func(steps ...string) {

@@ -78,7 +78,7 @@ func TestRepeatPassesObstacles(t *testing.T) {
 				return txn.Route{}, txn.BrokerUnavailable(nil, "no queue")
 			}
 		}, 0, nil},
-		"held key":                     {"ordered", func(w *world) { _, _ = w.service.keyLocks.join(turnKey{"orders", "acme"}, 0) }, 50 * time.Millisecond, nil},
+		"held key":                     {"ordered", func(w *world) { _, _ = w.service.keyLocks.join(turnKey{"orders", "acme"}) }, 50 * time.Millisecond, nil},
 		"locked table":                 {"plain", lockedTable, 50 * time.Millisecond, ran},
 		"locked table with the outbox": {"outbox", lockedTable, 50 * time.Millisecond, []string{"reached half-sent"}},
 		"broken kind":                  {"plain", brokenKind, 0, ran},

@@ -77,7 +77,6 @@ func NewService(
 		metrics:       metrics,
 		log:           log,
 		decisionSlots: make(chan struct{}, config.MaxInFlight),
-		keyLocks:      keyLocks{maxWaiting: config.MaxInFlight / 2},
 		gate: gate.New(gate.Config{
 			MaxInFlight:    config.MaxInFlight,
 			MinConcurrency: config.MinConcurrency,
@@ -113,9 +112,6 @@ func (s *Service) Refusal() error { return s.gate.Refusal() }
 
 // LastRequest returns when the last transaction was submitted.
 func (s *Service) LastRequest() time.Time { return s.gate.LastArrival() }
-
-// HasCrowdedKey reports whether requests pile up at an ordered shard key.
-func (s *Service) HasCrowdedKey() bool { return s.keyLocks.hasCrowdedKey() }
 
 // Get returns the transaction with the id, with StateUnknown while its outcome
 // is being found out. Errors are *Error.

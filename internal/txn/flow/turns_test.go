@@ -61,8 +61,8 @@ func TestTurnsLetOneThrough(t *testing.T) {
 		}
 
 		l.release(other)
-		if len(order) != 5 || len(l.held) > 0 {
-			t.Errorf("%d went through, and %d keys are left", len(order), len(l.held))
+		if len(order) != 5 || len(l.waiting) > 0 {
+			t.Errorf("%d went through, and %d keys are left", len(order), len(l.waiting))
 		}
 	})
 }
@@ -76,8 +76,8 @@ func TestTurnsAreBounded(t *testing.T) {
 		}
 
 		gone, leave := context.WithCancel(t.Context())
-		errs := make(chan error, assuredPlaces)
-		for i := range assuredPlaces {
+		errs := make(chan error, maxWaiting)
+		for i := range maxWaiting {
 			ctx := t.Context()
 			if i == 0 {
 				ctx = gone
@@ -92,7 +92,7 @@ func TestTurnsAreBounded(t *testing.T) {
 		wantRefused(t, <-errs, txn.CodeConflict)
 
 		begin := time.Now()
-		for range assuredPlaces - 1 {
+		for range maxWaiting - 1 {
 			wantRefused(t, <-errs, txn.CodeOverloaded)
 		}
 		if took := time.Since(begin); took != time.Second {
@@ -100,8 +100,8 @@ func TestTurnsAreBounded(t *testing.T) {
 		}
 
 		l.release(key)
-		if len(l.held) > 0 || l.waiting != 0 {
-			t.Errorf("%d keys and %d requests are left", len(l.held), l.waiting)
+		if len(l.waiting) > 0 {
+			t.Errorf("%d keys are left", len(l.waiting))
 		}
 		if err := l.take(t.Context(), key, time.Second, nil); err != nil {
 			t.Errorf("after all have gone: %v", err)
@@ -109,63 +109,30 @@ func TestTurnsAreBounded(t *testing.T) {
 	})
 }
 
-// countPlaces lets a key serve some turns at a pace, and returns how many requests
-// may then wait for it.
-func countPlaces(l *keyLocks, key turnKey, turns int, pace time.Duration) (places int) {
-	joins := func() bool {
-		_, err := l.join(key, maxExpectedWait)
-		return err == nil
-	}
-
-	joins()
-	for range turns {
-		joins()
-		time.Sleep(pace)
-		l.release(key)
-	}
-
-	for joins() {
-		places++
-	}
-	return places
-}
-
-func TestFastKeysHaveFurtherPlaces(t *testing.T) {
+// Waiting requests count towards their API key's limit. So even a key that is served
+// quickly must not let more of them wait.
+func TestFastKeyHasNoFurtherPlaces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := keyLocks{maxWaiting: 512}
-
-		// The requests of each key stay while the next keys are tried.
-		for _, c := range []struct {
-			key   string
-			turns int
-			pace  time.Duration
-			want  int
-		}{
-			{"stuck", 0, 0, 64},
-			{"slow", 10, 100 * time.Millisecond, 64},
-			{"fast", 10, 10 * time.Millisecond, 200},
-			{"takes the rest", 10, time.Millisecond, 512 - 328},
-			{"finds no rest", 10, time.Millisecond, 64},
-		} {
-			if got := countPlaces(&l, turnKey{"t", c.key}, c.turns, c.pace); got != c.want {
-				t.Errorf("%s: %d requests may wait, want %d", c.key, got, c.want)
-			}
+		var l keyLocks
+		key := turnKey{"t", "hot"}
+		joins := func() bool {
+			_, err := l.join(key)
+			return err == nil
 		}
-	})
-}
 
-func TestOnlyFastKeysAreCrowded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := keyLocks{maxWaiting: 512}
-		countPlaces(&l, turnKey{"t", "stuck"}, 0, 0)
-		countPlaces(&l, turnKey{"t", "slow"}, 10, 100*time.Millisecond)
+		joins()
+		for range 10 {
+			joins()
+			time.Sleep(time.Millisecond)
+			l.release(key)
+		}
 
-		fast := turnKey{"t", "fast"}
-		for waiting := countPlaces(&l, fast, 10, time.Millisecond); waiting > 0; waiting-- {
-			if got, want := l.hasCrowdedKey(), waiting > 64; got != want {
-				t.Fatalf("%d requests wait for the fast key: got crowded %t, want %t", waiting, got, want)
-			}
-			l.release(fast)
+		places := 0
+		for places < 1000 && joins() {
+			places++
+		}
+		if places != 64 {
+			t.Errorf("got %d waiting requests, want 64", places)
 		}
 	})
 }
