@@ -319,13 +319,12 @@ func (d *dispatcher) scanLines(ctx context.Context, g *group, brokers []string) 
 	}
 
 	defer d.scheduler.AcquireQuerySlot()()
-	began := time.Now()
 	heads, err := d.store.LineHeads(ctx, g.Topic, after, brokers, maxLinesPerScan)
 	if err != nil {
 		return err
 	}
 
-	g.lines.addScanned(heads, time.Since(began))
+	g.lines.addScanned(heads)
 
 	return nil
 }

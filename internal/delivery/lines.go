@@ -15,11 +15,6 @@ const (
 	minRowsPerLine  = 2      // in a claim; with one, the claim could not tell that a line has ended
 	maxLinesPerScan = 500    // lines that one call of LineHeads reads
 	maxKnownLines   = 20_000 // lines of a topic that are kept in memory
-
-	// stuckRestFactor is the rest after a scan, as a multiple of its time on stuck lines.
-	// All replicas pass the lines of a silent broker, and the topic's other lines wait
-	// meanwhile.
-	stuckRestFactor = 100
 )
 
 // lines remembers which lines of one topic may have pending rows. A line contains
@@ -45,8 +40,6 @@ type lines struct {
 	aheadOfScan int    // keys in the queue whose turns come before the scan's
 	after       string // the shard key behind which the scan continues
 	scanBegan   time.Time
-	wasted      time.Duration // the time that this scan has spent on stuck lines
-	restUntil   time.Time     // no scan begins before this time
 }
 
 // addBacklog adds a line that has just got a pending row. writtenAt is zero if the
@@ -221,7 +214,7 @@ func (l *lines) requestScan() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	l.needsScan = l.needsScan || !time.Now().Before(l.restUntil)
+	l.needsScan = true
 }
 
 // nextScan reports whether it is the scan's turn, and where the scan continues.
@@ -236,9 +229,8 @@ func (l *lines) nextScan() (after string, ok bool) {
 	return l.after, l.needsScan && l.aheadOfScan == 0
 }
 
-// addScanned adds the lines that the scan has found next, with a query that took
-// the given time.
-func (l *lines) addScanned(heads []txn.LineHead, took time.Duration) {
+// addScanned adds the lines that the scan has found next.
+func (l *lines) addScanned(heads []txn.LineHead) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -248,9 +240,6 @@ func (l *lines) addScanned(heads []txn.LineHead, took time.Duration) {
 		}
 		if head.Late {
 			l.noteBacklog(head.ShardKey)
-		}
-		if head.Late && !head.Due {
-			l.wasted += took / time.Duration(len(heads))
 		}
 	}
 	l.aheadOfScan = len(l.queue)
@@ -263,7 +252,5 @@ func (l *lines) addScanned(heads []txn.LineHead, took time.Duration) {
 	// The scan is complete. A newer backlog was too young for it to confirm.
 	l.needsScan = false
 	l.after = ""
-	l.restUntil = time.Now().Add(min(stuckRestFactor*l.wasted, maxSearchRest))
-	l.wasted = 0
 	l.dropBacklogsLocked(l.scanBegan.Add(-txn.BacklogAge))
 }

@@ -153,7 +153,7 @@ func TestBacklogOfBusyKeyEnds(t *testing.T) {
 			time.Sleep(2 * txn.BacklogAge)
 			l.addBacklog("k", time.Now())
 			l.nextScan()
-			l.addScanned([]txn.LineHead{{ShardKey: "k", Late: late}}, 0)
+			l.addScanned([]txn.LineHead{{ShardKey: "k", Late: late}})
 
 			if got := l.hasBacklog("k"); got != late {
 				t.Errorf("got a backlog: %t, want %t", got, late)
@@ -245,51 +245,20 @@ func TestEmptyLinesArePassedQuickly(t *testing.T) {
 
 // TestScanRestsAfterBlockedLines: the rest follows the time that a scan has spent on
 // stuck lines. Lines that are due, or that belong to a new request, cause none.
-func TestScanRestsAfterBlockedLines(t *testing.T) {
-	stuck := txn.LineHead{Late: true}
-	due := txn.LineHead{Late: true, Due: true}
-
-	for name, tt := range map[string]struct {
-		heads      []txn.LineHead
-		took, want time.Duration
-	}{
-		"stuck":         {[]txn.LineHead{stuck}, 2 * time.Millisecond, 200 * time.Millisecond},
-		"half stuck":    {[]txn.LineHead{stuck, due}, 2 * time.Millisecond, 100 * time.Millisecond},
-		"slow database": {[]txn.LineHead{stuck}, time.Minute, time.Second},
-		"due or new":    {[]txn.LineHead{due, {}}, time.Minute, 0},
-		"a full page":   {slices.Repeat([]txn.LineHead{stuck}, maxLinesPerScan), time.Millisecond, 100 * time.Millisecond},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			var l lines
-			l.addScanned(tt.heads, tt.took)
-			if len(tt.heads) == maxLinesPerScan {
-				l.addScanned(nil, tt.took)
-			}
-
-			began := time.Now()
-			for l.requestScan(); !l.needsScan; l.requestScan() {
-				time.Sleep(time.Millisecond)
-			}
-
-			if got := time.Since(began); got != tt.want {
-				t.Errorf("%s: got a rest of %s, want %s", name, got, tt.want)
-			}
-		})
-	}
-}
-
-func TestStuckLinesAreScannedRarely(t *testing.T) {
+// The lines of a late broker look stuck. When that broker answers, its wake-up must
+// find them at once, or its backlog would crawl.
+func TestEachWakeUpScans(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{Lines: map[string][]txn.Claim{"k": nil}, AreLinesStuck: true, QueryTime: 6 * time.Millisecond}
 		s := setup(w)
 		topic := txn.Group{Topic: "t"}
 
-		for began := time.Now(); time.Since(began) < time.Second; time.Sleep(10 * time.Millisecond) {
-			s.dispatcher.group(topic).lines.requestScan()
+		for range 3 {
+			s.dispatcher.wakeGroup(topic)
 			s.dispatcher.Step(t.Context(), topic)
 		}
 
-		deliverytest.WantCalls(t, w.Calls(), `scan after ""`, `scan after ""`)
+		deliverytest.WantCalls(t, w.Calls(), `scan after ""`, `scan after ""`, `scan after ""`)
 	})
 }
 
