@@ -16,21 +16,16 @@ import (
 )
 
 var (
-	selectLists         = statements.Get("selectLists")
-	selectListsRevision = statements.Get("selectListsRevision")
-	acceptFirst         = statements.Get("acceptFirst")
-	accept              = statements.Get("accept")
+	selectLists = statements.Get("selectLists")
+	acceptFirst = statements.Get("acceptFirst")
+	accept      = statements.Get("accept")
 )
 
 // ErrOtherVersion says that somebody else has accepted another list meanwhile.
 var ErrOtherVersion = errors.New("another list of queues was accepted meanwhile")
 
 // Lists is the table of accepted lists. It is safe for concurrent use.
-type Lists struct {
-	db       *postgres.DB
-	accepted postgres.Memo[map[string]txn.AcceptedQueues]
-	known    postgres.Memo[map[string]txn.KnownQueues]
-}
+type Lists struct{ db *postgres.DB }
 
 // New returns the accepted lists of the database.
 func New(db *postgres.DB) *Lists { return &Lists{db: db} }
@@ -38,9 +33,7 @@ func New(db *postgres.DB) *Lists { return &Lists{db: db} }
 // AcceptedQueues returns the accepted lists of the topics. A topic without one
 // is missing in the result.
 func (s *Lists) AcceptedQueues(ctx context.Context, topics []string) (map[string]txn.AcceptedQueues, error) {
-	lists, err := s.accepted.Get(ctx, s.db, selectListsRevision, topics, func() (map[string]txn.AcceptedQueues, error) {
-		return postgres.CollectMap(ctx, s.db, scanList, selectLists, stmt.Args{"topics": topics})
-	})
+	lists, err := postgres.CollectMap(ctx, s.db, scanList, selectLists, stmt.Args{"topics": topics})
 	return lists, postgres.Wrap(err, "reading accepted queues")
 }
 

@@ -8,11 +8,6 @@ coalesce(selector, ''), coalesce(previous_selector, '')
 SELECT {list_columns} FROM txsvc.topic_queues WHERE topic = ANY (@topics);
 
 
--- name: selectListsRevision
--- During a pause, each call has another result, because the rest of the pause changes.
-SELECT concat_ws(' ', {row_versions}, CASE WHEN max(in_use_from) > now() THEN now() END) FROM txsvc.topic_queues;
-
-
 -- name: selectListsWithBroker
 -- A queue is written as "broker:id".
 SELECT {list_columns} FROM txsvc.topic_queues

@@ -12,10 +12,8 @@ import (
 
 const findKnown = `SELECT topic, queues, java_queues, java_order FROM txsvc.known_queues WHERE topic = ANY ($1)`
 
-var selectKnownRevision = stmt.New(`SELECT concat_ws(' ', {row_versions}) FROM txsvc.known_queues`)
-
-// saveKnown locks the rows in the same order in all replicas. Only the first replica
-// changes them, because each change makes all replicas read the table again.
+// saveKnown locks the rows in the same order in all replicas. All replicas save the
+// same queues, so only the first one writes.
 var saveKnown = stmt.New(`INSERT INTO txsvc.known_queues AS k (topic, queues, java_queues, java_order)
 	SELECT topic, @queues, @java_queues, @java_order FROM unnest(@topics::text[]) AS topic ORDER BY topic
 	ON CONFLICT (topic) DO UPDATE
@@ -26,9 +24,7 @@ var saveKnown = stmt.New(`INSERT INTO txsvc.known_queues AS k (topic, queues, ja
 // KnownQueues returns the last known queues of the topics. A topic that no
 // replica has seen is missing in the result.
 func (s *Lists) KnownQueues(ctx context.Context, topics []string) (map[string]txn.KnownQueues, error) {
-	lists, err := s.known.Get(ctx, s.db, selectKnownRevision, topics, func() (map[string]txn.KnownQueues, error) {
-		return postgres.CollectMap(ctx, s.db, scanKnown, findKnown, topics)
-	})
+	lists, err := postgres.CollectMap(ctx, s.db, scanKnown, findKnown, topics)
 	return lists, postgres.Wrap(err, "reading the last known queues")
 }
 

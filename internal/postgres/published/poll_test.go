@@ -193,8 +193,8 @@ func TestOneReplicaLeads(t *testing.T) {
 	}
 }
 
-// TestDeclaredTopicsFollowChanges: many topics come from memory only while their
-// settings stay the same.
+// TestDeclaredTopicsFollowChanges: each call shows the present state, also among many
+// topics.
 func TestDeclaredTopicsFollowChanges(t *testing.T) {
 	t.Parallel()
 	e, names := newManyTopicsEnv(t, 50)
@@ -208,22 +208,15 @@ func TestDeclaredTopicsFollowChanges(t *testing.T) {
 		return len(slices.DeleteFunc(slices.Clone(topics), func(d txn.DeclaredTopic) bool { return !d.Ordered }))
 	}
 
-	const lookups = `SELECT idx_scan + seq_scan FROM pg_stat_user_tables WHERE relname = 'sending'`
 	orderedAmong(51)
-	e.Exec(`UPDATE txsvc.topics SET asleep = NOT asleep`)
-	before := e.Statistic(lookups)
-	orderedAmong(51)
-	if got := e.Statistic(lookups) - before; got > 1 {
-		t.Errorf("got %d lookups with the same settings, want at most 1", got)
-	}
 
 	e.Exec(`UPDATE txsvc.topics SET ordered = true WHERE name = 't3'`)
 	if got := orderedAmong(51); got != 1 {
 		t.Errorf("got %d ordered topics, want 1", got)
 	}
 
-	e.Exec(`DELETE FROM txsvc.sending`)
-	orderedAmong(0)
+	e.Exec(`DELETE FROM txsvc.sending WHERE topic = 't1'`)
+	orderedAmong(50)
 }
 
 func TestDeclaredTopicsReadFewPages(t *testing.T) {

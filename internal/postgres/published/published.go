@@ -18,7 +18,6 @@ import (
 	"sync"
 
 	"github.com/txsvc/txsvc/internal/postgres"
-	"github.com/txsvc/txsvc/internal/txn"
 )
 
 // Messages are the published messages of a database. They are safe for
@@ -29,10 +28,9 @@ type Messages struct {
 	// tokens has, by topic, the token in txsvc.sending under which this process
 	// has last taken messages. Each TakePublished makes a new one, so that a
 	// FinishPublished that arrives late cannot release the next batch.
-	tokens   sync.Map
-	rank     rank
-	waiters  waiters
-	declared postgres.Memo[[]txn.DeclaredTopic]
+	tokens  sync.Map
+	rank    rank
+	waiters waiters
 }
 
 // New returns the published messages of the database. The rows of keptTopics

@@ -36,12 +36,11 @@ var (
 
 // The statements of topics.sql.
 var (
-	selectDeclared       = statements.Get("selectDeclared")
-	selectTopicsRevision = statements.Get("selectTopicsRevision")
-	declare              = statements.Get("declare")
-	moveSenders          = statements.Get("moveSenders")
-	declareMissing       = statements.Get("declareMissing")
-	notifyOn             = statements.Get("notifyOn")
-	notifyOff            = statements.Get("notifyOff")
-	selectOverdue        = statements.Get("selectOverdue")
+	selectDeclared = statements.Get("selectDeclared")
+	declare        = statements.Get("declare")
+	moveSenders    = statements.Get("moveSenders")
+	declareMissing = statements.Get("declareMissing")
+	notifyOn       = statements.Get("notifyOn")
+	notifyOff      = statements.Get("notifyOff")
+	selectOverdue  = statements.Get("selectOverdue")
 )

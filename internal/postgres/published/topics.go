@@ -18,10 +18,8 @@ import (
 // of the process that declared them last. A topic without its row in
 // txsvc.sending counts as undeclared, because nobody can send its messages.
 func (m *Messages) DeclaredTopics(ctx context.Context, names []string) ([]txn.DeclaredTopic, error) {
-	topics, err := m.declared.Get(ctx, m.db, selectTopicsRevision, names, func() ([]txn.DeclaredTopic, error) {
-		return postgres.Collect(ctx, m.db, pgx.RowToStructByPos[txn.DeclaredTopic],
-			selectDeclared, stmt.Args{"names": names})
-	})
+	topics, err := postgres.Collect(ctx, m.db, pgx.RowToStructByPos[txn.DeclaredTopic],
+		selectDeclared, stmt.Args{"names": names})
 	return topics, postgres.Wrap(err, "reading the declared topics")
 }
 

@@ -1,12 +1,8 @@
 -- The statements about the topics to which messages can be published.
 
 
--- macro: declared_columns
--- The fields of txn.DeclaredTopic.
-name, ordered, selector, proxied, no_rewind, result_kinds, only_own_keys
-
-
 -- name: selectDeclared
+-- Returns the fields of txn.DeclaredTopic.
 WITH notes AS (
     SELECT pg_relation_size('txsvc.sending') / current_setting('block_size')::int
         < cardinality(@names::text[]) AS is_compact
@@ -18,21 +14,12 @@ with_note AS (
     UNION ALL
     SELECT topic FROM txsvc.sending_topics() WHERE NOT (SELECT is_compact FROM notes)
 )
-SELECT {declared_columns}
+SELECT name, ordered, selector, proxied, no_rewind, result_kinds, only_own_keys
 FROM txsvc.topics
 -- IS TRUE makes PostgreSQL hash the names. With wrong statistics, a join could
 -- compare each name with each topic.
 WHERE (name IN (SELECT unnest(@names) INTERSECT SELECT topic FROM with_note)) IS TRUE
 ORDER BY name;
-
-
--- name: selectTopicsRevision
--- The column asleep changes with the traffic, so the versions of the rows are no use.
--- The notes change with each batch, so it shows only whether all of them are gone.
-SELECT concat_ws(' ',
-    sum(hashtextextended(concat_ws(' ', {declared_columns}), 0)),
-    (SELECT topic FROM txsvc.sending ORDER BY topic DESC, batch DESC LIMIT 1))
-FROM txsvc.topics;
 
 
 -- name: declare

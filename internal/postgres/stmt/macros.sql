@@ -98,10 +98,6 @@ SELECT * FROM found)
 -- macro: scheduled_topics
 {topics_in(txsvc.transactions, deliver_at, delivery = 'scheduled')}
 
--- macro: row_versions
--- Aggregates that change with each change of their table; see postgres.Memo.
-count(*), sum(xmin::text::bigint)
-
 -- macro: batches(scans)
 -- Like txsvc.sending_topics(). With postgres.Floors.ScansFromFront as its argument,
 -- it leaves out the topics without messages.
