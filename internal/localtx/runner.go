@@ -358,7 +358,7 @@ func (s *Runner) acquire(ctx context.Context, holder string, timeout time.Durati
 		return nil, errAllInUse
 	}
 
-	conn, err := s.db.Pool().AcquireNow(ctx)
+	conn, err := s.db.Pool().Acquire(ctx)
 	if err != nil {
 		s.slots.free(holder)
 		return nil, fmt.Errorf("acquiring a connection: %w", err)

@@ -156,12 +156,17 @@ func (c *confirmer) logRecovery(w *confirmation) {
 }
 
 func (c *confirmer) write() (waits bool, err error) {
-	ctx, cancel := context.WithTimeout(c.ctx, c.timing.ConfirmWriteTimeout)
-	defer cancel()
-
 	if c.conn != nil && (c.conn.IsClosed() || !sessions.Silent(c.conn.PgConn().Conn())) {
 		c.disconnect()
 	}
+
+	timeout := c.timing.ConfirmWriteTimeout
+	if c.conn == nil {
+		timeout += c.pool.Config().ConnConfig.ConnectTimeout
+	}
+
+	ctx, cancel := context.WithTimeout(c.ctx, timeout)
+	defer cancel()
 
 	if c.conn == nil {
 		c.conn, err = sessions.Connect(ctx, c.pool)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/postgres/upkeep"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
@@ -155,6 +156,8 @@ func TestNotesWaitForTheDatabase(t *testing.T) {
 	}
 
 	proxy.SetDown(false)
+	await.Success(t, pgtest.Patience, func() error { return e.Store.Check(t.Context()) })
+
 	ctx, cancel := context.WithCancel(t.Context())
 	var writer sync.WaitGroup
 	cancel()

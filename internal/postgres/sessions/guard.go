@@ -47,17 +47,16 @@ func PlansStale(e *pgconn.PgError) bool {
 // read-only, because they do not recover. When a new session reaches a
 // different server, as after a failover, it closes all older sessions.
 type guard struct {
-	mu        sync.Mutex
-	pool      *pgxpool.Pool // nil until it is made
-	server    string        // server of the newest session
-	resetAt   time.Time
-	refused   error // why the last new session was refused
-	refusedAt time.Time
+	mu      sync.Mutex
+	pool    *pgxpool.Pool // nil until it is made
+	server  string        // server of the newest session
+	resetAt time.Time
 
 	probing sync.Mutex // one caller at a time looks for a pooler
 	way     way
 
 	url      string
+	logins   logins
 	limit    limit
 	standing standing
 }
@@ -65,6 +64,7 @@ type guard struct {
 // install adds the guard to the configuration of a pool.
 func (g *guard) install(config *pgxpool.Config) {
 	config.BeforeConnect = g.beforeConnect
+	config.AfterConnect = g.afterConnect
 	config.PrepareConn = g.usable
 
 	conn := &config.ConnConfig.Config
@@ -98,28 +98,35 @@ func (g *guard) watch(pool *pgxpool.Pool) {
 	g.pool = pool
 }
 
-// beforeConnect fails without connecting if a session was refused within
-// refusalTTL. Otherwise it adapts the connection to a pooler, if there is
-// one, and applies protectCommits.
+// beforeConnect fails without connecting if the server refuses logins. Otherwise it
+// adapts the connection to a pooler, if there is one, and applies protectCommits.
 func (g *guard) beforeConnect(ctx context.Context, config *pgx.ConnConfig) error {
-	g.mu.Lock()
-	fresh := time.Since(g.refusedAt) < refusalTTL
-	refused := g.refused
-	g.mu.Unlock()
-	if fresh && refused != nil {
-		return refused
+	if err := g.logins.admit(ctx); err != nil {
+		return err
 	}
-
 	if !g.limit.mayConnect() {
 		return ErrFull
 	}
 
 	renewCredentials(g.url, config)
 	way, err := g.detectPooler(ctx, config)
+	if err != nil {
+		g.logins.note(err)
+		return err
+	}
+
 	if way == wayPooled {
 		adaptToPooler(config)
 	}
 	protectCommits(config)
+
+	return nil
+}
+
+// afterConnect is the last step of a login.
+func (g *guard) afterConnect(ctx context.Context, conn *pgx.Conn) error {
+	err := prepareSession(ctx, conn)
+	g.logins.note(err)
 
 	return err
 }
@@ -172,9 +179,9 @@ func (g *guard) validate(ctx context.Context, conn *pgconn.PgConn) error {
 	row := results[0].Rows[0]
 	switch {
 	case string(row[0]) == "t":
-		return g.refuse(errStandby)
+		return txn.DatabaseUnavailable(nil, "%s", errStandby)
 	case string(row[1]) == "t":
-		return g.refuse(ErrReadOnly)
+		return txn.DatabaseUnavailable(nil, "%s", ErrReadOnly)
 	}
 
 	direct := string(row[3]) == strconv.FormatUint(uint64(conn.PID()), 10)
@@ -187,7 +194,6 @@ func (g *guard) validate(ctx context.Context, conn *pgconn.PgConn) error {
 	sessionOf(conn).pooled = g.way == wayPooled
 	changed := g.server != "" && g.server != string(row[2])
 	g.server = string(row[2])
-	g.refused = nil
 	g.mu.Unlock()
 
 	var connLimit int64 // behind a pooler, the server's limits do not apply to the pool
@@ -202,17 +208,6 @@ func (g *guard) validate(ctx context.Context, conn *pgconn.PgConn) error {
 	}
 
 	return nil
-}
-
-func (g *guard) refuse(why error) error {
-	err := txn.DatabaseUnavailable(nil, "%s", why)
-
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.refused = err
-	g.refusedAt = time.Now()
-
-	return err
 }
 
 // closeAllThrottled calls closeAll at most once per minResetInterval, because many

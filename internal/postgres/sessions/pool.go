@@ -2,9 +2,7 @@ package sessions
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -12,9 +10,6 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/pgurl"
 )
-
-// defaultMaxConns is the pool's size if the URL does not set pool_max_conns.
-const defaultMaxConns = 32
 
 // NewPool returns a pool for the URL, with the limits on which local
 // transactions rely. It does not connect yet.
@@ -24,15 +19,8 @@ func NewPool(ctx context.Context, url string, timing txn.Timing, log *slog.Logge
 		return nil, err
 	}
 
-	if !strings.Contains(url, "pool_max_conns") {
-		config.MaxConns = defaultMaxConns
-	}
-	if !strings.Contains(url, "pool_max_conn_idle_time") {
-		config.MaxConnIdleTime = maxConnIdle
-	}
-	config.HealthCheckPeriod = maxConnIdle
-	config.MaxConnLifetime = maxConnLife
-	config.MaxConnLifetimeJitter = maxConnLifeJitter
+	applyDefaults(config, url, timing)
+	applyOwnSettings(ctx, config.ConnConfig, timing, log)
 
 	// Ping a connection before use if it has been idle for long, or if anything
 	// has arrived on it. So the service notices that a server is gone before it
@@ -40,20 +28,7 @@ func NewPool(ctx context.Context, url string, timing txn.Timing, log *slog.Logge
 	config.ShouldPing = func(_ context.Context, p pgxpool.ShouldPingParams) bool {
 		return p.IdleDuration > timing.PingAfter || !Silent(p.Conn.PgConn().Conn())
 	}
-	config.PingTimeout = timing.PingTimeout
-	config.AfterConnect = prepareSession
 	config.ConnConfig.OnNotice = noticeHandler(log)
-	config.ConnConfig.ConnectTimeout = timing.ConnectTimeout
-
-	params := config.ConnConfig.RuntimeParams
-	params["application_name"] = "txsvc"
-	params["statement_timeout"] = fmt.Sprint(timing.StatementTimeout.Milliseconds())
-	params["idle_in_transaction_session_timeout"] = fmt.Sprint(timing.IdleInTransaction.Milliseconds())
-	// Compiling a statement takes 100 ms or more, and the service's statements
-	// run for a fraction of that.
-	if params["jit"] == "" {
-		params["jit"] = "off"
-	}
 
 	guard := &guard{url: url, standing: standing{log: log}}
 	guard.install(config)
@@ -64,12 +39,11 @@ func NewPool(ctx context.Context, url string, timing txn.Timing, log *slog.Logge
 	guard.watch(pool)
 
 	return &Pool{
-		Pool:        pool,
-		size:        config.MaxConns,
-		limit:       &guard.limit,
-		standing:    &guard.standing,
-		turn:        make(chan struct{}, 1),
-		restingTurn: make(chan struct{}, 1),
+		Pool:     pool,
+		size:     config.MaxConns,
+		limit:    &guard.limit,
+		standing: &guard.standing,
+		logins:   &guard.logins,
 	}, nil
 }
 
@@ -92,7 +66,11 @@ func Dial(ctx context.Context, pool *Pool) (*pgx.Conn, error) {
 	if err := config.BeforeConnect(ctx, config.ConnConfig); err != nil {
 		return nil, err
 	}
-	return pgx.ConnectConfig(ctx, config.ConnConfig)
+
+	conn, err := pgx.ConnectConfig(ctx, config.ConnConfig)
+	pool.logins.note(err)
+
+	return conn, err
 }
 
 // Connect is Dial for a connection that writes. It prepares the session like

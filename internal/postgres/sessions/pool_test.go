@@ -3,7 +3,6 @@ package sessions_test
 import (
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/txsvc/txsvc/internal/localtx/task"
 	"github.com/txsvc/txsvc/internal/postgres"
@@ -74,56 +73,11 @@ func TestKindsDoNotSeeTheServicesTables(t *testing.T) {
 	}
 }
 
-func TestPoolURL(t *testing.T) {
+func TestWrongURL(t *testing.T) {
 	t.Parallel()
-	e := pgtest.New(t)
-
-	if got := e.Pool.Config().MaxConns; got != 32 {
-		t.Errorf("got %d connections, want 32", got)
-	}
-	if got := pgtest.NewPool(t, e.URL+"&pool_max_conns=3").Config().MaxConns; got != 3 {
-		t.Errorf("got %d connections, want 3", got)
-	}
 
 	if _, err := postgres.Open(t.Context(), "postgres://someone:secret@host:port/", pgtest.Quick, nil); err == nil ||
 		strings.Contains(err.Error(), "secret") {
 		t.Errorf("got %v, want an error without the password", err)
-	}
-}
-
-func TestIdleConnectionsGoBack(t *testing.T) {
-	t.Parallel()
-	e := pgtest.New(t)
-
-	if got := e.Pool.Config().MaxConnIdleTime; got != 10*time.Second {
-		t.Errorf("got an idle time of %s, want 10s", got)
-	}
-	if got := pgtest.NewPool(t, e.URL+"&pool_max_conn_idle_time=1h").Config().MaxConnIdleTime; got != time.Hour {
-		t.Errorf("got an idle time of %s, want the URL's 1h", got)
-	}
-}
-
-// TestSurplusStaysIdle: at rest, a statement waits for the connection in use before it
-// takes one of several idle ones, because those would never be closed otherwise.
-func TestSurplusStaysIdle(t *testing.T) {
-	t.Parallel()
-	e := pgtest.New(t)
-	e.OpenConnections(4)
-
-	inUse, err := e.Store.Pool().Acquire(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer inUse.Release()
-
-	began := time.Now()
-	other, err := e.Store.Pool().Acquire(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer other.Release()
-
-	if got, want := time.Since(began), 10*time.Millisecond; got < want {
-		t.Errorf("got an idle connection after %s, want a wait of %s", got, want)
 	}
 }

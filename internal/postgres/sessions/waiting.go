@@ -2,6 +2,7 @@ package sessions
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -20,11 +21,7 @@ type Pool struct {
 	size     int32
 	limit    *limit
 	standing *standing
-
-	// These fields belong to awaitTurn.
-	demand            demand
-	turn, restingTurn chan struct{}
-	growth            growth
+	logins   *logins
 }
 
 // Capacity returns how many connections the pool can have: its size, or fewer if
@@ -47,6 +44,9 @@ func retryWhileFull[T any](ctx context.Context, p *Pool, do func() (T, error)) (
 	var lastConnAt time.Time
 	for n := 0; ; n++ {
 		value, err := do()
+		if _, isLogin := errors.AsType[*pgconn.ConnectError](err); isLogin {
+			p.logins.note(err)
+		}
 		if err == nil || !IsFull(err) {
 			return value, err
 		}
@@ -60,7 +60,7 @@ func retryWhileFull[T any](ctx context.Context, p *Pool, do func() (T, error)) (
 		if openConns > 0 || n == 0 {
 			lastConnAt = time.Now()
 		}
-		if time.Since(lastConnAt) > emptyPoolTimeout || !pause.For(ctx, serverFullBackoff.After(n)) {
+		if time.Since(lastConnAt) > emptyPoolTimeout || !pause.For(ctx, waitBackoff.After(n)) {
 			return value, ErrFull
 		}
 	}
@@ -68,19 +68,6 @@ func retryWhileFull[T any](ctx context.Context, p *Pool, do func() (T, error)) (
 
 // Acquire returns a connection, which the caller has to release.
 func (p *Pool) Acquire(ctx context.Context) (*pgxpool.Conn, error) {
-	return p.acquire(ctx, false)
-}
-
-// AcquireNow is Acquire for a client's request, which does not wait for the
-// connection of a pool at rest.
-func (p *Pool) AcquireNow(ctx context.Context) (*pgxpool.Conn, error) {
-	return p.acquire(ctx, true)
-}
-
-func (p *Pool) acquire(ctx context.Context, isUrgent bool) (*pgxpool.Conn, error) {
-	defer p.awaitTurn(ctx, isUrgent)()
-	p.demand.add()
-
 	return retryWhileFull(ctx, p, func() (*pgxpool.Conn, error) { return p.Pool.Acquire(ctx) })
 }
 
@@ -102,9 +89,6 @@ func (p *Pool) Begin(ctx context.Context) (pgx.Tx, error) {
 
 // BeginTx begins a transaction with options.
 func (p *Pool) BeginTx(ctx context.Context, options pgx.TxOptions) (pgx.Tx, error) {
-	defer p.awaitTurn(ctx, false)()
-	p.demand.add()
-
 	return retryWhileFull(ctx, p, func() (pgx.Tx, error) { return p.Pool.BeginTx(ctx, options) })
 }
 

@@ -42,6 +42,9 @@ func Parse(url string) (*pgxpool.Config, error) {
 	return config, nil
 }
 
+// Sets reports whether the URL has a value for a parameter.
+func Sets(url, key string) bool { return split(url).get(key) != "" }
+
 func parse(s connString) (*pgxpool.Config, error) {
 	if err := s.check(); err != nil {
 		return nil, err

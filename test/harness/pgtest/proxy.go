@@ -28,6 +28,7 @@ type Proxy struct {
 	replied      chan struct{} // closed when the server has answered the held request
 	silent       bool
 	down         bool
+	connections  int
 	refused      int // connections that were refused while the proxy was down
 }
 
@@ -89,10 +90,18 @@ func (p *Proxy) admit() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
+	p.connections++
 	if p.down {
 		p.refused++
 	}
 	return !p.down
+}
+
+// Connections returns how many connections have arrived, including refused ones.
+func (p *Proxy) Connections() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.connections
 }
 
 // Refusals returns how many connections were refused while the proxy was down.
