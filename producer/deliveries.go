@@ -60,7 +60,7 @@ func newDeliveries(mq *rocketmq.Client, timing txn.Timing, log *slog.Logger) *de
 	ds.prober = evidence.NewProber(ds.evidence, mq, mq, ds.rollBack, log)
 
 	ds.ctx, ds.cancel = context.WithCancel(context.Background())
-	ds.loops.Go(func() { ds.whileOpen(ds.prober.Probe) })
+	ds.loops.Go(func() { ds.whileOpen(ds.probe) })
 	ds.loops.Go(func() { ds.whileOpen(ds.prober.FollowIndexes) })
 
 	return ds
@@ -78,6 +78,10 @@ func (ds *deliveries) whileOpen(gather func(context.Context)) {
 		}
 	})
 }
+
+// probe also waits for a slow broker, such as one that has just restarted. Without
+// its answer, no delivery begins, and a message may exist only in this process.
+func (ds *deliveries) probe(ctx context.Context) { ds.prober.ProbeWithin(ctx, ds.timing.CallTimeout) }
 
 func (ds *deliveries) rollBack(ctx context.Context, half txn.Half) {
 	if err := ds.mq.End(ctx, half, txn.DecisionRollback, time.Time{}); err != nil {
@@ -159,9 +163,7 @@ func (ds *deliveries) close(ctx context.Context) (err error) {
 	select {
 	case <-idle:
 	case <-ctx.Done():
-		ds.mu.Lock()
-		err = fmt.Errorf("%d committed messages are left to check-backs: %w", len(ds.open), ctx.Err())
-		ds.mu.Unlock()
+		err = ds.reportLeft(ctx)
 	}
 
 	ds.mu.Lock()
@@ -170,6 +172,23 @@ func (ds *deliveries) close(ctx context.Context) (err error) {
 
 	ds.loops.Wait()
 	return err
+}
+
+// reportLeft logs each open delivery, because only the program's owner can send a
+// message again whose half message is lost. It returns nil if none is open.
+func (ds *deliveries) reportLeft(ctx context.Context) error {
+	ds.mu.Lock()
+	defer ds.mu.Unlock()
+
+	if len(ds.open) == 0 {
+		return nil
+	}
+	for id, d := range ds.open {
+		ds.log.WarnContext(ctx, "closing before a committed message is known to be visible; it is left to a check-back",
+			"message_id", id, "topic", d.message.Topic, "queue", d.message.Queue.String())
+	}
+
+	return fmt.Errorf("%d committed messages are left to check-backs: %w", len(ds.open), ctx.Err())
 }
 
 // targetQueue returns the queue of a message that waits: its own, or another one if

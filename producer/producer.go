@@ -164,10 +164,10 @@ func (p *Producer) endCall() { p.calls.Done() }
 
 // Close refuses new messages, waits until running calls have returned and
 // committed messages are visible, and disconnects. If ctx ends first, the error
-// says how many messages are left. Any program of the group delivers them after
-// a check-back, unless the broker has lost their half messages in a power cut,
-// or has switched their store to or from RocksDB. Those messages are then lost,
-// so give Close time for a broker's restart.
+// says how many messages are left, and the log has their ids. Any program of the
+// group delivers them after a check-back, unless the broker has lost their half
+// messages in a power cut, or has switched their store to or from RocksDB. Those
+// messages are then lost, so give Close time for a broker's restart.
 func (p *Producer) Close(ctx context.Context) error {
 	p.mu.Lock()
 	alreadyClosed := p.closed

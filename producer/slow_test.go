@@ -4,6 +4,7 @@ package producer_test
 
 import (
 	"bytes"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -24,6 +25,11 @@ type slowShop struct {
 // loseCommits commits transactions, and drops their END_TRANSACTION requests. So
 // each message needs a delivery with a claim.
 func loseCommits(t *testing.T, transactions int, filter requestFilter) slowShop {
+	t.Helper()
+	return loseCommitsWithLog(t, transactions, filter, slog.New(slog.DiscardHandler))
+}
+
+func loseCommitsWithLog(t *testing.T, transactions int, filter requestFilter, log *slog.Logger) slowShop {
 	t.Helper()
 
 	var wire *network
@@ -47,6 +53,7 @@ func loseCommits(t *testing.T, transactions int, filter requestFilter) slowShop 
 	direct := s.config
 	wire = s.newNetwork(filter)
 	s.config.NameServers = []string{wire.nameserver.Addr()}
+	s.config.Logger = log
 	s.Producer = s.open()
 	s.config = direct
 

@@ -49,9 +49,13 @@ func NewProber(
 	return &Prober{evidence: e, broker: broker, index: index, rollback: rollback, log: log}
 }
 
-// Probe asks all brokers for a sign of life.
-func (p *Prober) Probe(ctx context.Context) {
-	p.eachBroker(ctx, p.evidence.timing.ProbeInterval, func(ctx context.Context, broker string) {
+// Probe asks all brokers for a sign of life, and waits until the next probe is due.
+func (p *Prober) Probe(ctx context.Context) { p.ProbeWithin(ctx, p.evidence.timing.ProbeInterval) }
+
+// ProbeWithin is Probe with another timeout. A longer one also gets evidence from a
+// slow broker, but a silent broker then makes Evidence.Answers false for all others.
+func (p *Prober) ProbeWithin(ctx context.Context, timeout time.Duration) {
+	p.eachBroker(ctx, timeout, func(ctx context.Context, broker string) {
 		p.evidence.noteProbing(broker)
 
 		sent := time.Now()
