@@ -20,7 +20,7 @@ type GroupOffset struct {
 	Detail string // for users: why the offset is not known
 
 	Consumers    []string // the client ids of the consumers that are connected to the broker
-	DropsResets  bool     // one of them can lose a reset that it has received
+	DropsResets  bool     // one of them can lose a reset that it has received, and pauses after each reset
 	Broadcasting bool     // each consumer keeps its own offsets
 	Denied       bool     // the broker refuses to show the offset
 }

@@ -92,6 +92,7 @@ type WatchedGroup struct {
 	Hidden      bool      // a consumer that the broker does not see has pulled, or overwritten that offset
 	ResetsLeft  int
 	ResetTaken  bool      // a hidden consumer has pulled since the last reset
+	Pinned      bool      // its reset is renewed, because its consumers can drop resets
 	PassedAt    time.Time // since when the group reads on from the cut; zero: not yet
 	PassedTo    int64     // the first offset beyond Cut that needed no move, or else at most Cut
 	Refusal     string    // why the group cannot be moved

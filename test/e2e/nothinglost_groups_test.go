@@ -166,10 +166,15 @@ func (g *groupLoss) column(query string) []string {
 // assertConsumed waits until each of the groups has each committed message.
 func (g *groupLoss) assertConsumed(names ...string) {
 	g.T.Helper()
+	g.assertConsumedWithin(90*time.Second, names...)
+}
+
+func (g *groupLoss) assertConsumedWithin(limit time.Duration, names ...string) {
+	g.T.Helper()
 	ids := g.column(`SELECT id FROM txsvc.transactions WHERE state = 'committed'`)
 
 	for _, name := range names {
-		await.Success(g.T, 90*time.Second, func() error {
+		await.Success(g.T, limit, func() error {
 			if missing := g.groups.Missing(name, ids); len(missing) > 0 {
 				return fmt.Errorf("group %s never got %d of %d messages: %q", name, len(missing), len(ids), missing)
 			}

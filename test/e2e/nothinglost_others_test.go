@@ -3,14 +3,19 @@
 package e2e
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/internal/util/pause"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/consumers"
 	"github.com/txsvc/txsvc/test/harness/topictest"
@@ -42,7 +47,8 @@ func TestRestartsTouchNoGroup(t *testing.T) {
 }
 
 // TestNothingLostForTwoConsumers: the two consumers of each group return at
-// different times. They use rocketmq-client-go, which pauses after a reset.
+// different times. They use rocketmq-client-go, which pauses after a reset. One
+// further group has a single consumer, and loses its first resets to other pulls.
 func TestNothingLostForTwoConsumers(t *testing.T) {
 	t.Parallel()
 	const queues = 4
@@ -54,21 +60,33 @@ func TestNothingLostForTwoConsumers(t *testing.T) {
 	g.must(topictest.Change(t.Context(), g.MQ, g.Topic, share))
 	g.service = g.Start().Ready()
 
-	// The last group returns only after the hold.
+	// The early groups return during the hold. The delays of the others count from
+	// its end, when new messages have taken the lost offsets.
+	early := []string{"close", "apart"}
+	late := []string{"late", "robbed"}
 	returns := map[string][]time.Duration{
-		"close": {6 * time.Second, 10 * time.Second},
-		"apart": {6 * time.Second, 20 * time.Second},
-		"late":  {50 * time.Second, 57 * time.Second},
+		"close":  {6 * time.Second, 10 * time.Second},
+		"apart":  {6 * time.Second, 20 * time.Second},
+		"late":   {0, 4 * time.Second},
+		"robbed": {0},
 	}
-	delays := make(map[*consumers.GoConsumer]time.Duration)
+	members := make(map[string][]*consumers.GoConsumer)
 	binary := buildPushConsumer(t)
 	g.start()
 	for name, times := range returns {
-		for _, delay := range times {
+		for range times {
 			c, err := g.groups.StartGo(binary, consumers.Group{Name: name, Address: g.Nameservers[0], Topics: []string{g.Topic}})
 			g.must(err)
 			t.Cleanup(c.Kill)
-			delays[c] = delay
+			members[name] = append(members[name], c)
+		}
+	}
+
+	resume := func(names []string) {
+		for _, name := range names {
+			for i, c := range members[name] {
+				time.AfterFunc(returns[name][i], func() { _ = c.Resume() }) // it fails only after the test has ended
+			}
 		}
 	}
 
@@ -85,10 +103,12 @@ func TestNothingLostForTwoConsumers(t *testing.T) {
 	end := g.logEnd()
 	sendForeign(60)
 	g.deliver(24)
-	g.assertConsumed("close", "apart", "late")
+	g.assertConsumed(slices.Concat(early, late)...)
 
-	for c := range delays {
-		g.must(c.Pause())
+	for _, group := range members {
+		for _, c := range group {
+			g.must(c.Pause())
+		}
 	}
 	g.stack.Broker(0).Kill()
 	for range 68 {
@@ -97,22 +117,56 @@ func TestNothingLostForTwoConsumers(t *testing.T) {
 
 	g.awaitCompared(func() {
 		g.cut(end)
-		for c, delay := range delays {
-			time.AfterFunc(delay, func() { _ = c.Resume() }) // it fails only after the test has ended
-		}
+		resume(early)
 	})
 	g.AwaitAllSent()
 
-	g.assertConsumed("close", "apart", "late")
+	const robberies = 3
+	stolen := g.stealResets("robbed", queues, robberies)
+	resume(late)
+
+	g.assertConsumed(early...)
+	g.assertConsumedWithin(150*time.Second, late...)
 	g.assertLosses("repaired 24")
+	if got, want := stolen(), queues*robberies; got != want {
+		t.Errorf("got %d stolen resets, want %d", got, want)
+	}
 
 	for name := range returns {
 		got := g.repeats(name)
 		t.Logf("group %s got %d repeats", name, got)
 
-		if ceiling := 5 * 24; got > ceiling && name != "late" {
+		if ceiling := 5 * 24; got > ceiling && slices.Contains(early, name) {
 			t.Errorf("group %s got %d repeats, want at most %d", name, got, ceiling)
 		}
+	}
+}
+
+// stealResets takes the group's next resets in each queue, as do the pulls that a
+// rebalance leaves behind. The result stops it, and returns the number of resets.
+func (g *groupLoss) stealResets(name string, queues, perQueue int) (stop func() int) {
+	ctx, cancel := context.WithCancel(g.T.Context())
+	var thieves sync.WaitGroup
+	var stolen atomic.Int64
+
+	for queue := range queues {
+		thieves.Go(func() {
+			for left := perQueue; left > 0 && pause.For(ctx, 100*time.Millisecond); {
+				// Only a reset answers a pull of the first message without that message.
+				got, err := g.MQ.Reader().Pull(ctx, "broker-a", name, g.Topic, queue, 0, 1, 0)
+				if err == nil && len(got.Messages) == 0 {
+					left--
+					stolen.Add(1)
+				}
+			}
+		})
+	}
+	g.T.Cleanup(thieves.Wait)
+
+	return func() int {
+		cancel()
+		thieves.Wait()
+		return int(stolen.Load())
 	}
 }
 

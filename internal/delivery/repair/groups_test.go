@@ -222,10 +222,9 @@ func TestLateConsumerMovesItsGroup(t *testing.T) {
 		w.review(20 * time.Second)
 		w.assertMoves(reset, reset)
 
-		w.show(3650, "first", "second", "in Go")
-		w.group.DropsResets = true
+		w.show(3650, "first", "second", "third")
 		w.review(time.Minute)
-		w.assertMoves(reset, reset, reset)
+		w.assertMoves(reset, reset)
 
 		w.show(3650, "of the next deployment")
 		w.review(time.Minute)
@@ -320,6 +319,21 @@ func TestReturningConsumersRepeatNoBacklog(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestConsumerAtTheHoldsLimitIsMoved: the hold ends before the consumer has shown its
+// position.
+func TestConsumerAtTheHoldsLimitIsMoved(t *testing.T) {
+	withGroup(t, func(w *groupWorld) {
+		w.onLook = func(age time.Duration) { // each consumer prolongs the hold
+			w.show(3590, fmt.Sprint("started at ", age.Truncate(8*time.Second)))
+		}
+		w.lose(10)
+
+		w.show(3690, w.group.Consumers...)
+		w.review(time.Minute)
+		w.assertMoves(reset)
+	})
 }
 
 // TestSettledGroupSurvivesRestart: its consumers are the same after the next restart.

@@ -24,6 +24,7 @@ const maxConcurrentGroups = 8
 type move struct {
 	position
 	watched *txn.WatchedGroup // no other move has the same
+	pins    bool              // a reset pins the group; see pin.go
 
 	result  moveResult
 	refusal string // with moveRefused
@@ -43,7 +44,8 @@ func (r *rewinder) moveAll(ctx context.Context, due []position) error {
 	moves := make([]*move, len(due))
 	byGroup := make(map[string][]*move)
 	for i, at := range due {
-		moves[i] = &move{position: at, watched: r.watched(at)}
+		w := r.watched(at)
+		moves[i] = &move{position: at, watched: w, pins: at.DropsResets && !r.holdProtects(w, at)}
 		byGroup[at.Group] = append(byGroup[at.Group], moves[i])
 	}
 
@@ -167,7 +169,11 @@ func (r *rewinder) reset(ctx context.Context, m *move) (refusal string, err erro
 
 	m.watched.ResetsLeft = max(m.watched.ResetsLeft-1, 0)
 	m.watched.ResetTaken = false
-	if r.isHidden(m.watched) { // the reset takes the place of a join, which the broker does not see
+	m.watched.Pinned = m.pins
+
+	// For a hidden consumer, the reset takes the place of a join, which the broker
+	// does not see.
+	if m.pins || r.isHidden(m.watched) {
 		r.disturb(m.watched)
 	}
 

@@ -11,8 +11,8 @@
 //
 //   - Repair runs after a broker has started again, and first finds out how far
 //     back the loss goes (repair.go, seal.go). It also keeps consumer groups
-//     from skipping messages (suspects.go, reconnect.go, watched.go, rewind.go),
-//     and Review finishes its open work later (review.go);
+//     from skipping messages (suspects.go, reconnect.go, watched.go, rewind.go,
+//     pin.go), and Review finishes its open work later (review.go);
 //   - Reconcile compares a span of time for an operator (reconcile.go), and
 //     finds messages without a row (surplus.go);
 //   - Restore compares one row.

@@ -225,6 +225,9 @@ func (r *rewinder) endWait(groups []position) {
 		}
 
 		switch {
+		case at.isConnected() && w.Refusal == "" && !r.isQuiet(at):
+			// The hold has reached its limit, and an old position may still be unseen.
+			w.ResetsLeft = resetsFor(at, false)
 		case r.isCorrected(w, at):
 			w.ResetsLeft = 0
 			w.Settled = r.isQuiet(at)

@@ -58,7 +58,10 @@ func (r *Reconciler) withLoss(
 // releaseLoss ignores a cancellation, so that no group is rewound twice.
 func (r *Reconciler) releaseLoss(ctx context.Context, loss *txn.Loss) error {
 	interval := retryInterval
-	if len(loss.Cuts) > 0 {
+	switch {
+	case slices.ContainsFunc(loss.Cuts, hasPins): // an old pull can slip through between two resets
+		interval = 0
+	case len(loss.Cuts) > 0:
 		interval = groupsInterval
 	}
 

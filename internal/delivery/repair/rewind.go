@@ -3,6 +3,7 @@ package repair
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -78,20 +79,24 @@ func (r *rewinder) follow(ctx context.Context, groups []position) error {
 	}
 
 	r.hidden = r.hiddenGroups()
-	var due []position
+	var due, pinned []position
 	for _, at := range groups {
-		if !r.observe(at) {
+		mustMove := r.observe(at)
+		if w := r.watched(at); w == nil || !mustMove && !isPinned(w, at) {
 			continue
 		}
 
-		if reason := r.whyImmovable(at, noRewind); reason != "" {
+		switch reason := r.whyImmovable(at, noRewind); {
+		case reason != "":
 			r.noteRefusal(at, reason)
-			continue
+		case mustMove:
+			due = append(due, at)
+		default:
+			pinned = append(pinned, at)
 		}
-		due = append(due, at)
 	}
 
-	return r.moveAll(ctx, due)
+	return errors.Join(r.renewPins(ctx, pinned), r.moveAll(ctx, due))
 }
 
 // whyImmovable returns why the service does not try to move a group, or "".
@@ -105,6 +110,8 @@ func (r *rewinder) whyImmovable(at position, noRewind []string) string {
 		return "the repair has failed before it noted which queues have lost messages"
 	case r.isTooLate():
 		return "the loss is more than ten minutes old"
+	case escapesPin(r.watched(at), at):
+		return "the group's consumers do not stay at the offset of a reset"
 	default:
 		return cmp.Or(at.Detail, r.watched(at).Refusal)
 	}

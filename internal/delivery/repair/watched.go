@@ -75,7 +75,7 @@ func (r *rewinder) noteConsumers(w *txn.WatchedGroup, at position) {
 	isNew := func(id string) bool { return !slices.Contains(w.Consumers, id) }
 	if slices.ContainsFunc(at.Consumers, isNew) && !r.hasReadOn(w, at) {
 		r.disturb(w)
-		w.ResetsLeft = resetsFor(at, r.storedCut(at).Held)
+		w.ResetsLeft = resetsFor(at, r.holdProtects(w, at))
 	}
 
 	if !w.Settled { // the consumers of a settled group may come and go
@@ -128,7 +128,7 @@ func (r *rewinder) hasReadOn(w *txn.WatchedGroup, at position) bool {
 // needsEarlyMove reports whether a running group near the cut would be moved as soon as
 // it reads on. During the hold, that move repeats no backlog.
 func (r *rewinder) needsEarlyMove(w *txn.WatchedGroup, at position) bool {
-	if w.ResetsLeft == 0 {
+	if w.ResetsLeft == 0 || w.Pinned {
 		return false
 	}
 	if at.isConnected() {
@@ -143,25 +143,28 @@ func needsMove(w *txn.WatchedGroup, at position) bool {
 	if at.Offset == nil {
 		return true
 	}
-	return at.offset() > w.Cut && (w.ResetsLeft > 0 || at.provesLoss())
+	return at.offset() > w.Cut && (w.ResetsLeft > 0 || isPinned(w, at) || at.provesLoss())
+}
+
+// holdProtects reports whether a consumer that misses its reset is still beyond the
+// end of the queue, and so gets another. New messages follow an earlier cut already.
+func (r *rewinder) holdProtects(w *txn.WatchedGroup, at position) bool {
+	return r.storedCut(at).Held && w.Cut >= at.cut.Offset
 }
 
 // resetsFor returns the number of resets that a group with a new consumer needs.
 // A reset serves only one pull, and the broker does not say whose pull it was.
-func resetsFor(at position, isHeld bool) int {
-	resets := 1
-	if isHeld { // a consumer that misses its reset is still beyond the end, and gets another
-		return resets
+func resetsFor(at position, isProtected bool) int {
+	switch {
+	case isProtected:
+		return 1
+	case at.DropsResets: // the end of a pin cancels the unused resets
+		return maxPins
+	case len(at.Consumers) > 1: // the queue's former owner may have left a pull behind
+		return 2
+	default:
+		return 1
 	}
-
-	if len(at.Consumers) > 1 { // the queue's former owner may have left a pull behind
-		resets++
-	}
-	if at.DropsResets { // the next reset waits in the broker while the consumer pauses
-		resets++
-	}
-
-	return resets
 }
 
 func (r *rewinder) stopWatching(at position) {
