@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"time"
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/txn"
@@ -59,7 +60,7 @@ func (ix *Index) resetsOnServer(broker string) bool {
 
 // RewindCommand returns the shell command with which an operator does what
 // Rewind does.
-func (ix *Index) RewindCommand(cut *txn.Cut, group string, offset int64) string {
+func (ix *Index) RewindCommand(ctx context.Context, cut *txn.Cut, group string, offset int64) string {
 	command := fmt.Sprintf("sh mqadmin resetOffsetByTime -n %s -g %s -t %s",
 		shellWord(strings.Join(ix.nameservers, ";")), shellWord(cmp.Or(group, "GROUP")), shellWord(cut.Topic))
 
@@ -67,16 +68,65 @@ func (ix *Index) RewindCommand(cut *txn.Cut, group string, offset int64) string 
 		return fmt.Sprintf("%s -s %d -f false", command, cut.Time.UnixMilli())
 	}
 
-	// RocketMQ 5 ignores -f, so a time could move the group forward in other
-	// queues. mqadmin also ignores -o 0; all queues then start over.
-	command += " -s 0"
 	for _, broker := range ix.remote.Status().Brokers {
-		if broker.Name == cut.Queue.Broker && offset > 0 {
-			command += fmt.Sprintf(" -b %s -q %d -o %d", shellWord(broker.Addr), cut.Queue.ID, offset)
+		if broker.Name == cut.Queue.Broker && offset > 0 { // mqadmin ignores -o 0
+			return fmt.Sprintf("%s -s %d -b %s -q %d -o %d",
+				command, cut.Time.UnixMilli(), shellWord(broker.Addr), cut.Queue.ID, offset)
 		}
 	}
 
+	// A time moves the group in all queues, and also forward, because RocketMQ 5
+	// ignores -f. So the time must not pass a message that the group has yet to read.
+	since, err := ix.oldestUnread(ctx, cut, group, offset)
+	command = fmt.Sprintf("%s -s %d", command, since.UnixMilli())
+	if err != nil {
+		command += " # moves all queues, so let the group catch up first"
+	}
+
 	return command
+}
+
+// oldestUnread returns when the oldest message of the topic was stored that the group
+// has to read after a move to the offset, or else the time of the cut. After an error,
+// the result covers only some queues.
+func (ix *Index) oldestUnread(ctx context.Context, cut *txn.Cut, group string, offset int64) (time.Time, error) {
+	ctx, cancel := context.WithTimeout(ctx, ix.timing.CallTimeout)
+	defer cancel()
+
+	oldest := cut.Time
+	queues, failures := ix.AllQueues(ctx, cut.Topic)
+	for _, q := range queues {
+		var err error
+		next := offset
+		if q != cut.Queue {
+			next, err = ix.remote.Reader().ConsumerOffset(ctx, q.Broker, group, cut.Topic, q.ID)
+		}
+
+		var storedAt time.Time
+		if err == nil {
+			storedAt, err = ix.storedAt(ctx, cut.Topic, q, next)
+		}
+		if !storedAt.IsZero() && storedAt.Before(oldest) {
+			oldest = storedAt
+		}
+		failures = errors.Join(failures, err)
+	}
+
+	return oldest, failures
+}
+
+// storedAt returns when the first message from the offset on was stored, or zero if
+// there is none.
+func (ix *Index) storedAt(ctx context.Context, topic string, q txn.Queue, offset int64) (time.Time, error) {
+	pulled, err := ix.remote.Reader().Pull(ctx, q.Broker, recoveryGroup, topic, q.ID, offset, 1, 0)
+	if err == nil && offset < pulled.MinOffset { // the message has expired
+		pulled, err = ix.remote.Reader().Pull(ctx, q.Broker, recoveryGroup, topic, q.ID, pulled.MinOffset, 1, 0)
+	}
+	if len(pulled.Messages) == 0 {
+		return time.Time{}, err
+	}
+
+	return time.UnixMilli(pulled.Messages[0].StoredAt), nil
 }
 
 var plainWord = regexp.MustCompile(`^[\w.:%-]+$`)

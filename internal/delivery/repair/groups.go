@@ -48,10 +48,10 @@ func (at position) describe() txn.GroupAhead {
 }
 
 // forOperator describes a group, with the command that moves it to the target.
-func (r *Reconciler) forOperator(at position, target int64, reason string) txn.GroupAhead {
+func (r *Reconciler) forOperator(ctx context.Context, at position, target int64, reason string) txn.GroupAhead {
 	group := at.describe()
 	group.Reason = reason
-	group.Command = r.ports.Consumers.RewindCommand(&at.cut.Cut, at.Group, target)
+	group.Command = r.ports.Consumers.RewindCommand(ctx, &at.cut.Cut, at.Group, target)
 
 	return group
 }

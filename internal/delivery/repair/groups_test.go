@@ -166,7 +166,7 @@ func (w *groupWorld) move(how, group string, offset int64) (refusal string) {
 	return w.refusals[how]
 }
 
-func (*groupWorld) RewindCommand(_ *txn.Cut, _ string, offset int64) string {
+func (*groupWorld) RewindCommand(_ context.Context, _ *txn.Cut, _ string, offset int64) string {
 	return fmt.Sprint(offset)
 }
 

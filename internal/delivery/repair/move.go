@@ -58,7 +58,7 @@ func (r *rewinder) moveAll(ctx context.Context, due []position) error {
 
 	// A result can remove a watched group, so no move may still point to one.
 	for _, m := range moves {
-		r.noteResult(m)
+		r.noteResult(ctx, m)
 	}
 
 	return err
@@ -105,13 +105,13 @@ func (r *rewinder) carryOut(ctx context.Context, m *move) error {
 	return nil
 }
 
-func (r *rewinder) noteResult(m *move) {
+func (r *rewinder) noteResult(ctx context.Context, m *move) {
 	switch m.result {
 	case moveOpen:
 	case moveOverruled:
 		r.stopWatching(m.position)
 	case moveRefused:
-		r.noteRefusal(m.position, m.refusal)
+		r.noteRefusal(ctx, m.position, m.refusal)
 	case moveDone:
 		isListed := slices.ContainsFunc(r.loss.Rewound, func(g txn.GroupAhead) bool {
 			return g.Group == m.Group && g.Topic == m.cut.Topic && g.Queue == m.cut.Queue

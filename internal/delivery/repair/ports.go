@@ -191,7 +191,7 @@ type Consumers interface {
 	StoreOffset(ctx context.Context, cut *txn.Cut, group string, offset int64) (refusal string, err error)
 	// RewindCommand returns the shell command with which an operator does what
 	// Rewind does.
-	RewindCommand(cut *txn.Cut, group string, offset int64) string
+	RewindCommand(ctx context.Context, cut *txn.Cut, group string, offset int64) string
 }
 
 // Evidence knows which brokers answer, and how far their queues have followed

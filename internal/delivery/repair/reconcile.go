@@ -184,7 +184,7 @@ func (job *reconciliation) noteGroupsAfter(ctx context.Context, q *queue, delive
 		at := position{GroupOffset: group, cut: &cutQueue{Cut: cut}}
 		if at.offset() > cut.Offset {
 			job.result.Groups = append(job.result.Groups,
-				job.reconciler.forOperator(at, cut.Offset, "the service has not noticed this loss by itself"))
+				job.reconciler.forOperator(ctx, at, cut.Offset, "the service has not noticed this loss by itself"))
 		}
 	}
 

@@ -170,7 +170,7 @@ func (p *repair) lookAtGroups(ctx context.Context, rewinds *rewinder, cuts []*cu
 	}
 
 	if !slices.ContainsFunc(groups, rewinds.awaits) {
-		rewinds.endWait(groups)
+		rewinds.endWait(ctx, groups)
 	}
 	return nil
 }
@@ -212,7 +212,7 @@ func (r *rewinder) isQuiet(at position) bool {
 
 // endWait notes that messages will follow the cuts from now on. It names the groups
 // that are still ahead and cannot be moved.
-func (r *rewinder) endWait(groups []position) {
+func (r *rewinder) endWait(ctx context.Context, groups []position) {
 	r.loss.Cuts = slices.DeleteFunc(r.loss.Cuts, isSuspected)
 	for i := range r.loss.Cuts {
 		r.loss.Cuts[i].Held = false
@@ -234,7 +234,7 @@ func (r *rewinder) endWait(groups []position) {
 			w.PassedAt = r.comparison.now()
 			w.PassedTo = w.Cut
 		case w.Refusal != "" && needsMove(w, at):
-			r.leaveToOperator(at)
+			r.leaveToOperator(ctx, at)
 		}
 	}
 }

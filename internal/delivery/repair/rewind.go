@@ -88,7 +88,7 @@ func (r *rewinder) follow(ctx context.Context, groups []position) error {
 
 		switch reason := r.whyImmovable(at, noRewind); {
 		case reason != "":
-			r.noteRefusal(at, reason)
+			r.noteRefusal(ctx, at, reason)
 		case mustMove:
 			due = append(due, at)
 		default:
@@ -128,22 +128,22 @@ func (r *rewinder) awaitsTopics() bool { return r.loss.EmptyStore && r.loss.Stat
 
 // noteRefusal gives a group up, unless the broker can still correct it during the
 // hold.
-func (r *rewinder) noteRefusal(at position, reason string) {
+func (r *rewinder) noteRefusal(ctx context.Context, at position, reason string) {
 	r.watched(at).Refusal = reason
 
 	if !r.storedCut(at).Held {
-		r.leaveToOperator(at)
+		r.leaveToOperator(ctx, at)
 	}
 }
 
 // leaveToOperator names a group that cannot be moved, unless it skips only messages
 // that it has read.
-func (r *rewinder) leaveToOperator(at position) {
+func (r *rewinder) leaveToOperator(ctx context.Context, at position) {
 	w := r.watched(at)
 	cut := r.storedCut(at)
 
 	if hasEarlierCut := w.Cut < cut.Offset; hasEarlierCut || !cut.Refilled {
-		r.loss.Groups = append(r.loss.Groups, r.reconciler.forOperator(at, w.Target, w.Refusal))
+		r.loss.Groups = append(r.loss.Groups, r.reconciler.forOperator(ctx, at, w.Target, w.Refusal))
 	}
 	r.stopWatching(at)
 }

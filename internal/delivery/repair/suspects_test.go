@@ -71,7 +71,7 @@ func (c *company) Read(ctx context.Context, topic string, q txn.Queue, from, to 
 	})
 }
 
-func (*company) RewindCommand(*txn.Cut, string, int64) string { return "" }
+func (*company) RewindCommand(context.Context, *txn.Cut, string, int64) string { return "" }
 
 func (c *company) ReleaseLoss(_ context.Context, l *txn.Loss, _ time.Duration) error {
 	if c.held == nil {

@@ -262,4 +262,4 @@ func (c *Client) StoreOffset(ctx context.Context, cut *txn.Cut, group string, of
 }
 
 // RewindCommand implements repair.Consumers. The model has no operator.
-func (*Client) RewindCommand(*txn.Cut, string, int64) string { return "" }
+func (*Client) RewindCommand(context.Context, *txn.Cut, string, int64) string { return "" }
