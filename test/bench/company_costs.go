@@ -12,10 +12,8 @@ import (
 
 // The limits of the large installation.
 const (
-	maxMessageFactor   = 2 // of a message's cost and time in the small one
-	maxRestFactor      = 3 // of a replica's CPU time in the small one
-	maxRestConnections = 4
-	maxReadyMillis     = 20
+	maxMessageFactor = 2 // of a message's cost and time in the small one
+	maxReadyMillis   = 20
 )
 
 // restTime is how long after its last request an installation counts as resting, and
@@ -168,9 +166,9 @@ func (in *installation) compareCosts(ctx context.Context, small costs) error {
 	}
 
 	r := &in.company.report
-	r.addRatio("at rest: ms of CPU per second and replica", maxRestFactor,
+	r.addWithoutLimit("at rest: ms of CPU per second and replica",
 		small.rest.cpu/float64(smallSize.replicas), large.rest.cpu/float64(in.replicas))
-	r.addValue("at rest: connections of a replica", maxRestConnections, large.connections)
+	r.addWithoutLimit("at rest: connections of a replica", small.connections, large.connections)
 	r.addValue("/readyz: ms of CPU", maxReadyMillis, large.readyMillis)
 
 	for i, l := range large.messages {

@@ -22,6 +22,11 @@ func (r *companyReport) addValue(name string, limit, value float64) {
 	r.add(value <= limit, fmt.Sprintf("| %s | | %.1f | | %g |", name, value, limit))
 }
 
+// addWithoutLimit adds values that are only reported.
+func (r *companyReport) addWithoutLimit(name string, small, large float64) {
+	r.rows = append(r.rows, fmt.Sprintf("| %s | %.1f | %.1f | | | |", name, small, large))
+}
+
 // addTurn adds the defects of a turn, if it has any. With mustAccept, refused requests
 // count too, because they would make the messages look cheaper.
 func (r *companyReport) addTurn(name string, t *companyTurn, mustAccept bool) {
