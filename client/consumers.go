@@ -23,6 +23,9 @@ type ConsumerGroup struct {
 	// filters out, or that it will retry later.
 	Passed *bool  `json:"passed"`
 	Detail string `json:"detail"` // why Passed is nil
+	// GaveUp says that the message is among the group's dead letters, where it stays
+	// after a replay. It is nil if that is not known.
+	GaveUp *bool `json:"gave_up"`
 }
 
 // Consumers asks the broker which consumer groups have passed the message of a

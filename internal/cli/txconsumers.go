@@ -72,6 +72,7 @@ func (c *txGet) messageConsumerLines(ctx context.Context, id string) (lines []st
 			Group, Detail string
 			Offset        int64
 			Passed        *bool
+			GaveUp        *bool `json:"gave_up"`
 		}
 	}
 
@@ -91,8 +92,13 @@ func (c *txGet) messageConsumerLines(ctx context.Context, id string) (lines []st
 
 	for _, g := range answer.Groups {
 		switch offsets := fmt.Sprintf(" (group at offset %d, message at %d)", g.Offset, answer.Offset); {
+		case g.GaveUp != nil && *g.GaveUp:
+			lines = append(lines, g.Group+" has given the message up: it is a dead letter in %DLQ%"+g.Group+
+				", and stays there after a replay (docs/consumers.md#dead-letters)")
 		case g.Passed == nil:
 			lines = append(lines, g.Group+" is not known: "+g.Detail)
+		case *g.Passed && g.GaveUp == nil:
+			lines = append(lines, g.Group+" has passed the message"+offsets+"; its dead letters cannot be read")
 		case *g.Passed:
 			lines = append(lines, g.Group+" has passed the message"+offsets)
 		default:

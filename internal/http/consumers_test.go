@@ -3,8 +3,10 @@ package http_test
 import (
 	"context"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/txsvc/txsvc/internal/auth/access"
 	"github.com/txsvc/txsvc/internal/txn"
@@ -17,6 +19,13 @@ func (partialConsumers) Consumption(context.Context, string, txn.Queue, string) 
 	return txn.Consumption{Offset: new(int64(4)), Detail: "no right", Groups: []txn.GroupOffset{
 		{Group: "at", Offset: new(int64(4))}, {Group: "beyond", Offset: new(int64(5))},
 		{Group: "hidden", Detail: "no right"},
+	}, GaveUp: map[string]bool{"at": false, "beyond": true}}
+}
+
+func (partialConsumers) DeadLetters(_ context.Context, isWanted func(string) bool) txn.DeadLetters {
+	topics := slices.DeleteFunc([]string{"foreign", "orders"}, func(topic string) bool { return !isWanted(topic) })
+	return txn.DeadLetters{Detail: "no right", Groups: []txn.GroupDeadLetters{
+		{Group: "beyond", Topics: topics, Count: 2, NewestAt: time.Unix(0, 0)},
 	}}
 }
 
@@ -44,9 +53,13 @@ func TestConsumers(t *testing.T) {
 
 	for path, parts := range map[string][]string{
 		"/v1/transactions/o-1/consumers": {
-			`{"group":"at","offset":4,"passed":false,"detail":null}`,
-			`{"group":"beyond","offset":5,"passed":true,"detail":null}`,
-			`{"group":"hidden","offset":null,"passed":null,"detail":"no right"}`,
+			`{"group":"at","offset":4,"passed":false,"gave_up":false,"detail":null}`,
+			`{"group":"beyond","offset":5,"passed":true,"gave_up":true,"detail":null}`,
+			`{"group":"hidden","offset":null,"passed":null,"gave_up":null,"detail":"no right"}`,
+			`"complete":false,"detail":"no right"`,
+		},
+		"/v1/dead-letters": {
+			`{"group":"beyond","topics":["orders"],"count":2,"newest_at":"1970-01-01T00:00:00`,
 			`"complete":false,"detail":"no right"`,
 		},
 		"/v1/topics/orders/usage": {

@@ -95,10 +95,11 @@ func addRoutes(r chi.Router, c *Config) error {
 	r.Get("/v1/topics", g.handle(access.ScopeRead, apps.ListTopics))
 	r.Get("/v1/topics/{topic}/queues", g.handle(access.ScopeRead, apps.GetTopicQueues))
 
-	// Consumer groups: whether they have passed a message, and their lags
-	// beside each queue's share of the shard keys.
+	// Consumer groups: whether they have passed a message, their lags beside
+	// each queue's share of the shard keys, and the messages that they have given up.
 	r.Get("/v1/transactions/{id}/consumers", g.handle(access.ScopeRead, apps.GetConsumers))
 	r.Get("/v1/topics/{topic}/usage", g.handle(access.ScopeRead, apps.GetTopicUsage))
+	r.Get("/v1/dead-letters", g.handle(access.ScopeRead, apps.ListDeadLetters))
 
 	// Half messages that nobody has committed or rolled back yet.
 	r.Get("/v1/half-messages", g.handle(access.ScopeRead, apps.ListHalfMessages))

@@ -45,6 +45,10 @@ func (ix *Index) Consumption(ctx context.Context, topic string, q txn.Queue, uni
 	c.Groups, err = ix.readOffsets(ctx, topic, q, groups)
 	c.Detail = cmp.Or(c.Detail, describeReadError(q.Broker, "the offsets of all groups", err))
 
+	if len(groups) > 0 {
+		c.GaveUp = ix.findGivenUp(ctx, groups, uniqKey)
+	}
+
 	return c
 }
 

@@ -122,6 +122,7 @@ var accessMatrix = []struct {
 	{"GET /v1/topics/{topic}/queues", "", "", false, "401 401 401  403 200 403 403 403  200 403 200 200"},
 	{"GET /v1/topics/{topic}/usage", "", "", false, "401 401 401  403 200 403 403 403  200 403 200 200"},
 	{"GET /v1/transactions/{id}/consumers", "", "", false, "401 401 401  403 200 403 403 403  404 404 404 200"},
+	{"GET /v1/dead-letters", "", "", false, "401 401 401  403 200 403 403 403  200 200 200 200"},
 	{"GET /v1/half-messages", "", "", false, "401 401 401  403 200 403 403 403  200 200 200 200"},
 	{
 		"POST /v1/reconciliations",

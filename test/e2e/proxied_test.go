@@ -90,7 +90,9 @@ func TestBehindProxy(t *testing.T) {
 		t.Errorf("%d transactions are committed and visible, %d and %d were answered so", got, created, published)
 	}
 
-	for _, path := range []string{"/v1/transactions/reloaded/consumers", "/v1/topics/" + e.Topic + "/usage"} {
+	for _, path := range []string{
+		"/v1/transactions/reloaded/consumers", "/v1/topics/" + e.Topic + "/usage", "/v1/dead-letters",
+	} {
 		onCall{Env: e, s: replicas[1]}.wantPage(path, `"groups":\[\],"complete":false,"detail":"a proxy does not show`)
 	}
 	sendMessagesBehindProxy(e, replicas[1])

@@ -17,7 +17,7 @@ import (
 )
 
 // Consumers asks brokers how far consumer groups have come; rocketmq.Client
-// implements it. Both methods return when ctx ends, and their results say what
+// implements it. All methods return when ctx ends, and their results say what
 // could not be read.
 type Consumers interface {
 	// Consumption returns the offsets of a delivered message and of the topic's
@@ -25,6 +25,8 @@ type Consumers interface {
 	Consumption(ctx context.Context, topic string, q txn.Queue, uniqKey string) txn.Consumption
 	// Lags returns the lags of the topic's groups in the sorted queues.
 	Lags(ctx context.Context, topic string, queues []txn.Queue) txn.Lags
+	// DeadLetters returns the dead letters of the groups that read a wanted topic.
+	DeadLetters(ctx context.Context, isWanted func(topic string) bool) txn.DeadLetters
 }
 
 // consumersTimeout is how long a request waits for the offsets. A person waits
@@ -45,6 +47,7 @@ type consumerJSON struct {
 	Group  string         `json:"group"`
 	Offset *int64         `json:"offset"`
 	Passed *bool          `json:"passed"`
+	GaveUp *bool          `json:"gave_up"`
 	Detail reply.Optional `json:"detail"`
 }
 
@@ -79,6 +82,9 @@ func (h *Handlers) GetConsumers(w http.ResponseWriter, r *http.Request) error {
 			group.Passed = new(*g.Offset > *c.Offset)
 		} else {
 			group.Detail = cmp.Or(group.Detail, "the offset of the message is not known")
+		}
+		if gaveUp, isKnown := c.GaveUp[g.Group]; isKnown {
+			group.GaveUp = &gaveUp
 		}
 		answer.Groups = append(answer.Groups, group)
 	}

@@ -2,7 +2,6 @@ package remoting
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"regexp"
@@ -65,15 +64,7 @@ func (r Reader) Progress(ctx context.Context, broker, group, topic string) ([]Qu
 		return nil, err
 	}
 
-	values := progressPattern.FindAll(reply.Body, -1)
-	queues := make([]QueueProgress, len(values))
-	for i, value := range values {
-		if err := json.Unmarshal(value, &queues[i]); err != nil {
-			return nil, fmt.Errorf("%s: %w", op, err)
-		}
-	}
-
-	return queues, nil
+	return decodeTable[QueueProgress](op, progressPattern, reply.Body)
 }
 
 // SetConsumerOffset stores a group's offset in a queue, as a consumer does. It

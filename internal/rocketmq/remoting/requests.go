@@ -20,13 +20,16 @@ const (
 	codeCheckTransaction = 39 // brokers send it
 	codeRoute            = 105
 	codeClusterInfo      = 106
+	codeTopicStats       = 202
 	codeGroupConnections = 203
+	codeAllTopics        = 206 // for name servers
 	codeConsumeStats     = 208
 	codeDeleteTopic      = 215
 	codeForgetTopic      = 216 // for name servers
 	codeResetOffset      = 222
 	codeSendV2           = 310
 	codeSendBatch        = 320
+	codeTopicsOfGroup    = 343
 	codeSubscription     = 345
 	codeTopicConfig      = 351
 )

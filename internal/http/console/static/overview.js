@@ -8,7 +8,7 @@ import { when, zone } from './time.js';
 import { count, counted, duration, sentence, sum } from './words.js';
 
 const every = 5000; // milliseconds between two readings
-const dayEvery = 30000; // the counts of a day cost more, and change slowly
+const dayEvery = 30000; // the counts of a day and of dead letters cost more, and change slowly
 
 /** @type {import('./chart.js').Look[]} */
 const looks = [
@@ -56,7 +56,7 @@ export async function overview(main, left, query) {
   const answer = (/** @type {string} */ name) => (known[name] instanceof Error ? null : known[name]);
 
   const show = (/** @type {string} */ changed) => {
-    const [first, ...others] = known.ready && known.hour ? stateOf(known.ready, answer('hour'), answer('losses')?.items ?? []) : [loading('Checking the database and the brokers…')];
+    const [first, ...others] = known.ready && known.hour && known.dead ? stateOf(known.ready, answer('hour'), answer('losses')?.items ?? [], answer('dead')?.groups ?? []) : [loading('Checking the database and the brokers…')];
     update(state, first);
     update(more, others.length > 0 && h('ul', { class: 'more', 'aria-label': 'Further problems' }, others));
     if (answer('ready')) update(parts, dependencies(known.ready.checks));
@@ -75,17 +75,17 @@ export async function overview(main, left, query) {
   show('');
   await Promise.all([
     follow('ready', '/readyz', every), follow('hour', '/v1/activity', every), follow('losses', '/v1/losses', every),
-    follow('day', '/v1/activity?span=day', dayEvery),
+    follow('day', '/v1/activity?span=day', dayEvery), follow('dead', '/v1/dead-letters', dayEvery),
   ]);
 }
 
 /**
  * Returns the sentence at the top, and a list item for each further problem.
- * @param {any} ready @param {any} hour @param {any[]} losses
+ * @param {any} ready @param {any} hour @param {any[]} losses @param {any[]} deadLetters
  */
-function stateOf(ready, hour, losses) {
+function stateOf(ready, hour, losses, deadLetters) {
   if (ready instanceof Error) return [notice('bad', [h('strong', {}, sentence(ready.message)), ' Check that a replica runs, and that you can reach it.'])];
-  const [first, ...others] = problems(ready, hour, losses);
+  const [first, ...others] = problems(ready, hour, losses, deadLetters);
   if (!first) return [notice('good', [h('strong', {}, 'All is well.'), ' The database and the brokers answer', hour ? ', and no message is late.' : '.'])];
   return [
     notice(first.tone, [h('strong', {}, first.what), ` ${first.advice}`], first.link && h('a', { class: 'button', href: first.link[1] }, first.link[0])),

@@ -6,6 +6,7 @@ import { counted, duration, sentence, sum } from './words.js';
 
 const late = 60; // seconds after which a waiting message is a problem
 const recent = 5; // minutes in which a failure is a problem
+const day = 86400; // seconds in which a dead letter is a problem; it stays in its topic after a replay
 
 /** @type {[string, string]} */
 const waitingList = ['Show waiting messages', '#/transactions?delivery=pending'];
@@ -51,9 +52,10 @@ export const failedLately = (hour) => (hour?.steps ?? []).slice(-recent).reduce(
  * @param {any} ready the answer of /readyz
  * @param {any} hour the answer of /v1/activity, or null
  * @param {any[]} losses
+ * @param {any[]} deadLetters the groups of /v1/dead-letters
  * @returns {Problem[]}
  */
-export function problems(ready, hour, losses) {
+export function problems(ready, hour, losses, deadLetters) {
   const found = ready.checks.filter((/** @type {any} */ c) => !c.ok).map((/** @type {any} */ c) => ofCheck(c, hour?.backlog));
   const urgent = found.filter((/** @type {Problem} */ p) => p.tone === 'bad').length;
   found.sort((/** @type {Problem} */ a, /** @type {Problem} */ b) => Number(b.tone === 'bad') - Number(a.tone === 'bad'));
@@ -64,6 +66,14 @@ export function problems(ready, hour, losses) {
   const backlog = hour?.backlog;
   if (backlog?.oldest_seconds > late && !backlog.parked) { // otherwise the oldest one may be a parked one
     found.push({ tone: 'warn', what: `A message has waited for ${duration(backlog.oldest_seconds)}.`, advice: 'The list gives the reason.', link: waitingList });
+  }
+  for (const { group, count, newest_at: newestAt } of deadLetters) {
+    const age = Math.max(0, (Date.now() - Date.parse(newestAt)) / 1000);
+    if (age > day) continue;
+    found.push({
+      tone: 'warn', what: `Consumer group ${group} has ${counted(count, 'dead letter')}. It gave the newest one up ${duration(age)} ago.`,
+      advice: 'Fix the consumer, and replay them as docs/consumers.md describes.', link: ['Show consumer groups', '#/queues'],
+    });
   }
   const failed = failedLately(hour);
   if (failed) {

@@ -112,8 +112,13 @@ function actions(t, path, refresh) {
 function consumers(path) {
   const place = h('div', {}, loading('Asking the broker…'));
   /** @param {any} group */
-  const passed = (group) => (group.passed === null ? [badge('plain', 'Unknown'), group.detail && h('span', { class: 'why' }, sentence(group.detail))]
-    : group.passed ? badge('good', 'Passed') : badge('warn', 'Not yet'));
+  const passed = (group) => {
+    const why = (/** @type {string} */ text) => h('span', { class: 'why' }, sentence(text));
+    if (group.gave_up) return [badge('bad', 'Given up'), why(`the message is a dead letter in %DLQ%${group.group}, and stays there after a replay`)];
+    if (group.passed === null) return [badge('plain', 'Unknown'), group.detail && why(group.detail)];
+    if (!group.passed) return badge('warn', 'Not yet');
+    return [badge('good', 'Passed'), group.gave_up === null && why('its dead letters cannot be read')];
+  };
   get(`${path}/consumers`).then(({ groups, complete, detail, offset, queue }) => update(place,
     groups.length > 0 && table('Consumer groups', ['Group', 'Message', 'Offset#'], groups.map((/** @type {any} */ g) => [g.group, passed(g), g.offset === null ? '–' : count(g.offset)]), 'grid'),
     detail && faint(sentence(detail)),
