@@ -24,6 +24,10 @@ func (e *examination) examineDatabase(ctx context.Context, db *postgres.DB) {
 		return
 	}
 
+	// The check of the standbys comes later, and needs a connection of its own. Open
+	// it now, because a slow login would look like a standby that does not answer.
+	_, _ = db.AwaitDurable(ctx)
+
 	database := doctor.Database{
 		Version:          facts.Version,
 		VersionNumber:    facts.Number,
