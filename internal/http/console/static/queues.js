@@ -26,8 +26,9 @@ function deadLetters(left) {
     const { groups: all, detail } = await get('/v1/dead-letters').catch((error) => ({ groups: [], detail: error.message }));
     update(place,
       all.length > 0 && card('Dead letters',
-        table('Dead letters of consumer groups', ['Consumer group', 'Newest', 'Dead letters#'],
-          all.map((/** @type {any} */ g) => [[g.group, h('span', { class: 'why' }, `Reads ${g.topics.join(', ')}.`)], when(g.newest_at), count(g.count)]), 'grid'),
+        table('Dead letters of consumer groups', ['Consumer group', 'Dead letters#'],
+          all.map((/** @type {any} */ g) => [
+            [g.group, h('span', { class: 'why' }, `Reads ${g.topics.join(', ')}. The newest is from `, when(g.newest_at), '.')], count(g.count)]), 'grid'),
         faint('These groups have given messages up. A replayed message stays in the count until the broker deletes it by age.')),
       detail && faint(`The dead letters are not fully known: ${detail}.`));
   });
