@@ -2,6 +2,7 @@ package inbox_test
 
 import (
 	"crypto/rand"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -31,6 +32,36 @@ func TestOnceForEachGroupTopicAndID(t *testing.T) {
 				t.Errorf("%v: got %t and %v, want %t", m, got, err, want)
 			}
 		}
+	}
+}
+
+// Each row of the table is a list of calls for one id. An empty digest stands for
+// a call of first_time, such as that of an instance with earlier code.
+func TestMessagesThatShareAnID(t *testing.T) {
+	t.Parallel()
+	s := setup(t)
+
+	for id, tt := range map[string]struct {
+		digests []string
+		want    []bool
+	}{
+		"different messages":      {[]string{"a", "b", "a", "b", "c"}, []bool{true, true, false, false, true}},
+		"stored without a digest": {[]string{"", "a", "a", "b"}, []bool{true, false, false, true}},
+		"asked without a digest":  {[]string{"a", "", "b"}, []bool{true, false, true}},
+	} {
+		var got []bool
+		for _, digest := range tt.digests {
+			got = append(got, s.isNew(id, digest))
+		}
+		if !slices.Equal(got, tt.want) {
+			t.Errorf("%s: got %v, want %v", id, got, tt.want)
+		}
+	}
+
+	// The rows of the first message expire before the row of the second.
+	s.exec("DELETE FROM txsvc_inbox.messages WHERE message_id NOT LIKE '%#b'")
+	if s.isNew("different messages", "b") {
+		t.Error("got a new message after the first one with its id has expired, want a repeat")
 	}
 }
 
@@ -107,6 +138,11 @@ func TestMinimalRights(t *testing.T) {
 	if _, err := s.firstTime("billing", "orders", "A1"); sqlState(err) != "42501" {
 		t.Errorf("without EXECUTE: got %v, want SQLSTATE 42501", err)
 	}
+	for _, call := range []string{"is_new('billing', 'orders', 'A1', 'a')", "set_retention('1 day')"} {
+		if _, err := s.conn.Exec(t.Context(), "SELECT txsvc_inbox."+call); sqlState(err) != "42501" {
+			t.Errorf("%s: got %v, want SQLSTATE 42501", call, err)
+		}
+	}
 
 	s.exec("SET ROLE " + owner + "; GRANT EXECUTE ON FUNCTION txsvc_inbox.first_time TO " + consumer)
 	s.exec(inboxSQL)
@@ -114,6 +150,9 @@ func TestMinimalRights(t *testing.T) {
 
 	s.exec("SET ROLE " + consumer + "; SET search_path = ''")
 	s.wantFirstTime("A1", true)
+	if !s.isNew("A2", "a") {
+		t.Error("got a repeat from is_new, want a new message")
+	}
 	s.receive(2000)
 
 	s.exec("RESET ROLE")

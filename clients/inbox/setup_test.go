@@ -80,6 +80,12 @@ func (s *session) firstTime(group, topic, id any) (first bool, err error) {
 	return first, err
 }
 
+// isNew calls is_new for a message of the usual group and topic.
+func (s *session) isNew(id, digest string) bool {
+	s.t.Helper()
+	return s.count("txsvc_inbox.is_new('billing', 'orders', $1, $2) AS answer WHERE answer", id, digest) == 1
+}
+
 // wantFirstTime checks the result for a message of the usual group and topic.
 func (s *session) wantFirstTime(id string, want bool) {
 	s.t.Helper()
