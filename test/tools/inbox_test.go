@@ -11,7 +11,7 @@ import (
 
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/manual"
-	"github.com/txsvc/txsvc/test/tools/mariadb"
+	"github.com/txsvc/txsvc/test/harness/mariadb"
 )
 
 // mariaInbox has the statements of docs/consumers.md, and a database with their table.

@@ -23,9 +23,9 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/producer"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/mariadb"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
-	"github.com/txsvc/txsvc/test/tools/mariadb"
 )
 
 var transactions = flag.Int("transactions", 3000, "orders that TestProgram places in each database")
