@@ -90,19 +90,27 @@ func testSpringApp(t *testing.T, profiles string, env []string, args ...string) 
 	t.Helper()
 	app := copyProject(t, "apps")
 	empty := stacktest.NewDatabase(t)
-
-	// The driver of Spring Boot 2.7 refuses the cheap password hashes of the test server.
-	owner := newRole(t, empty, "")
-	execIn(t, owner, `set scram_iterations = 4096; alter role current_user password 'secret'`)
-	_, url := jdbc(t, owner)
+	url := ownerURL(t, empty)
+	flywayURL := ownerURL(t, stacktest.NewDatabase(t))
 
 	hasClassic := strconv.FormatBool(!strings.Contains(profiles, "no-classic"))
-	env = append([]string{"JDBC_URL=" + url, "JAVA=.*", "HAS_CLASSIC=" + hasClassic}, env...)
+	env = append([]string{"JDBC_URL=" + url, "FLYWAY_JDBC_URL=" + flywayURL, "JAVA=.*", "HAS_CLASSIC=" + hasClassic}, env...)
 	maven(t, app, env, append(args, "test", "-P"+profiles, "-DfailIfNoTests", "-DargLine=-Duser.home="+app)...)
 
 	if err := migrations.Up(t.Context(), empty, migrations.Core); err != nil {
 		t.Errorf("migrating the database of Flyway: %v", err)
 	}
+}
+
+// ownerURL returns the JDBC URL of a new role that owns the database. The driver
+// of Spring Boot 2.7 refuses the cheap password hashes of the test server.
+func ownerURL(t *testing.T, database string) string {
+	t.Helper()
+	owner := newRole(t, database, "")
+	execIn(t, owner, `set scram_iterations = 4096; alter role current_user password 'secret'`)
+
+	_, url := jdbc(t, owner)
+	return url
 }
 
 // copyProject copies the sources of a project in clients/spring out of the checkout.

@@ -49,28 +49,55 @@ func TestSpringVersions(t *testing.T) {
 	})
 }
 
-// TestSpringReleased compiles code against the released jar, and runs it with today's.
+// TestSpringReleased compiles code against released jars, and runs it with today's.
 func TestSpringReleased(t *testing.T) {
 	t.Parallel()
 	springLibrary(t)
 
-	// The released library gets a version of its own in the local repository.
-	const unpack = `git archive a72306a clients/spring migrations/schema.sql | tar -x -C "$0"
-		sed -i 's|<version>0.1.0<|<version>0.1.0-a72306a<|' "$0/clients/spring/pom.xml"`
+	t.Run("a72306a", func(t *testing.T) {
+		installReleased(t, "a72306a")
+		runCompiledAgainst(t, "a72306a", copyProject(t, "apps"), "-Pboot3,classic,released")
+	})
+
+	// That release's own tests call firstTime, and name its Flyway location and its files.
+	apps := installReleased(t, "3c446493") + "/apps"
+	for _, boot := range []string{"boot2", "boot3", "boot4"} {
+		t.Run("3c446493 on "+boot, func(t *testing.T) {
+			app := t.TempDir()
+			if err := os.CopyFS(app, os.DirFS(apps)); err != nil {
+				t.Fatal(err)
+			}
+			runCompiledAgainst(t, "3c446493", app, "-Pclassic,"+boot)
+		})
+	}
+}
+
+// installReleased installs a commit's library with a version of its own, and
+// returns the directory of its sources.
+func installReleased(t *testing.T, commit string) string {
+	t.Helper()
+
+	const unpack = `git archive "$1" clients migrations/schema.sql | tar -x -C "$0"
+		sed -i "s|<version>0.1.0<|<version>0.1.0-$1<|" "$0/clients/spring/pom.xml"`
 	released := t.TempDir()
-	cmd := exec.CommandContext(t.Context(), "bash", "-euo", "pipefail", "-c", unpack, released)
+	cmd := exec.CommandContext(t.Context(), "bash", "-euo", "pipefail", "-c", unpack, released, commit)
 	cmd.Dir = "../.."
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
+
 	maven(t, released+"/clients/spring", nil, "install")
+	return released + "/clients/spring"
+}
 
-	const profiles = "-Pboot3,classic,released"
-	app := copyProject(t, "apps")
-	maven(t, app, nil, "test-compile", profiles, "-Dtxsvc.version=0.1.0-a72306a")
+// runCompiledAgainst compiles an application against a commit's jar, and runs its
+// tests with today's jar.
+func runCompiledAgainst(t *testing.T, commit, app, profiles string) {
+	t.Helper()
+	maven(t, app, nil, "test-compile", profiles, "-Dtxsvc.version=0.1.0-"+commit)
 
-	_, url := jdbc(t, stacktest.NewDatabase(t))
-	maven(t, app, []string{"JDBC_URL=" + url}, "surefire:test", profiles, "-DfailIfNoTests")
+	env := []string{"JDBC_URL=" + ownerURL(t, stacktest.NewDatabase(t)), "JAVA=.*", "HAS_CLASSIC=true"}
+	maven(t, app, env, "surefire:test", profiles, "-DfailIfNoTests", "-DargLine=-Duser.home="+app)
 }
 
 // java8 returns the program in JAVA8, or the system's Java 8.

@@ -3,6 +3,7 @@ package tools
 import (
 	"database/sql"
 	"errors"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -27,6 +28,10 @@ func newMariaInbox(t *testing.T) *mariaInbox {
 	blocks := manual.Blocks(t, "../../docs/consumers.md", "mysql")
 	if len(blocks) != 3 {
 		t.Fatalf("got %d blocks, want the table, the insert and the cleanup", len(blocks))
+	}
+
+	if shipped := manual.Text(t, "../../clients/inbox/inbox-mysql.sql"); !strings.HasSuffix(shipped, blocks[0]) {
+		t.Errorf("got the file\n%s\nwant the manual's table", shipped)
 	}
 
 	db, err := sql.Open("mysql", "root@tcp("+mariadb.Start(t)+")/shop")

@@ -128,6 +128,30 @@
       </dependencies>
     </profile>
 
+    <!-- Consumers on PostgreSQL and MariaDB. -->
+    <profile>
+      <id>billing</id>
+      <properties>
+        <boot.tests>billing/*.java</boot.tests>
+        <client.tests>billing/*.java</client.tests>
+        <common.tests>billing/*.java</common.tests>
+      </properties>
+      <dependencies>
+        <dependency>
+          <groupId>org.mariadb.jdbc</groupId>
+          <artifactId>mariadb-java-client</artifactId>
+        </dependency>
+        <dependency>
+          <groupId>org.flywaydb</groupId>
+          <artifactId>flyway-mysql</artifactId>
+        </dependency>
+        <dependency>
+          <groupId>org.liquibase</groupId>
+          <artifactId>liquibase-core</artifactId>
+        </dependency>
+      </dependencies>
+    </profile>
+
     <!-- Only the test that the first release of the library can compile. -->
     <profile>
       <id>released</id>

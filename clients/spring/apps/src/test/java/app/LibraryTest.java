@@ -5,10 +5,12 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.github.txsvc.spring.TxsvcInbox;
 import io.github.txsvc.spring.TxsvcTemplate;
+import java.io.IOException;
 import java.math.BigDecimal;
 import java.time.Duration;
 import java.time.Instant;
 import java.time.LocalDate;
+import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
@@ -17,6 +19,7 @@ import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.boot.test.context.SpringBootTest;
+import org.springframework.core.ParameterizedTypeReference;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.messaging.Message;
 import org.springframework.messaging.support.MessageBuilder;
@@ -100,5 +103,27 @@ class LibraryTest {
 
     transaction.executeWithoutResult(status -> assertThat(inbox.firstTime("g", message)).isTrue());
     transaction.executeWithoutResult(status -> assertThat(inbox.firstTime("g", message)).isFalse());
+  }
+
+  @Test
+  void onceConvertsAndRollsBack() {
+    Message<String> message =
+        MessageBuilder.withPayload("[\"2026-01-02\"]")
+            .setHeader("rocketmq_TOPIC", "orders")
+            .setHeader("rocketmq_MESSAGE_ID", "CD")
+            .build();
+    TxsvcInbox.Work failing =
+        () -> {
+          throw new IOException();
+        };
+    ParameterizedTypeReference<List<LocalDate>> type =
+        new ParameterizedTypeReference<List<LocalDate>>() {};
+    List<LocalDate> got = new ArrayList<>();
+
+    assertThatThrownBy(() -> inbox.once("g", message, failing))
+        .hasCauseInstanceOf(IOException.class);
+    assertThat(inbox.once("g", message, type, got::addAll)).isTrue();
+    assertThat(inbox.once("g", message, type, got::addAll)).isFalse();
+    assertThat(got).containsExactly(LocalDate.of(2026, 1, 2));
   }
 }

@@ -21,6 +21,7 @@ import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.boot.test.context.SpringBootTest;
 import org.springframework.boot.test.system.CapturedOutput;
 import org.springframework.boot.test.system.OutputCaptureExtension;
+import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.messaging.Message;
 import org.springframework.messaging.support.MessageBuilder;
 import org.springframework.transaction.IllegalTransactionStateException;
@@ -33,6 +34,7 @@ class InboxTest {
   @Autowired TxsvcTemplate txsvc;
   @Autowired RocketMQTemplate rocketmq;
   @Autowired TransactionTemplate transaction;
+  @Autowired JdbcTemplate jdbc;
   @Autowired Shop.OrderInbox orders;
 
   /** The group, and the tag of the test's first message. */
@@ -52,6 +54,9 @@ class InboxTest {
     assertThat(firstTime(order)).isFalse();
     assertThat(firstTime(toSpring("starter", order))).isFalse();
     assertThat(firstTime(toSpring("stream", order))).isFalse();
+
+    String rows = "select message_id from txsvc_inbox.messages where consumer_group = ?";
+    assertThat(jdbc.queryForList(rows, String.class, name)).containsExactly(order.getMsgId());
 
     Boolean forOthers = transaction.execute(status -> inbox.firstTime(name + "-other", order));
     assertThat(forOthers).isTrue();

@@ -8,7 +8,10 @@ import io.github.txsvc.spring.TxsvcTemplate;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.time.LocalDate;
+import java.util.ArrayList;
+import java.util.Collections;
 import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.UUID;
 import org.apache.rocketmq.client.apis.message.MessageView;
@@ -62,7 +65,14 @@ class GrpcTest {
     assertThat(firstTime(view)).isTrue();
     assertThat(firstTime(view)).isFalse();
     String stored = "select topic || ' ' || message_id from txsvc_inbox.messages";
-    assertThat(jdbc.queryForList(stored, String.class)).contains("orders " + published);
+    assertThat(jdbc.queryForList(stored, String.class))
+        .contains("orders " + published)
+        .doesNotContain("orders " + published + "#");
+
+    List<Object> got = new ArrayList<>();
+    inbox.once("app", receive(direct), Map.class, got::add);
+    inbox.once("app", receive(direct), Map.class, got::add);
+    assertThat(got).containsExactly(Collections.singletonMap("at", "2026-01-02"));
 
     Object copied = MessageBuilder.withPayload("{}").copyHeaders(view.getProperties()).build();
     String derived = transaction.execute(status -> txsvc.publish("orders:" + tag, copied));

@@ -54,6 +54,14 @@ final class Database extends JdbcTemplate {
     }
   }
 
+  /** Reports whether the current transaction runs in MySQL or MariaDB. It needs no round trip. */
+  boolean isMysql() {
+    ConnectionCallback<String> product = c -> c.getMetaData().getDatabaseProductName();
+    String name = execute(product);
+
+    return "MySQL".equals(name) || "MariaDB".equals(name);
+  }
+
   /** Refuses a call whose effect would not commit together with the caller's changes. */
   private void requireTransaction() {
     Object holder = TransactionSynchronizationManager.getResource(obtainDataSource());
@@ -68,11 +76,16 @@ final class Database extends JdbcTemplate {
           "txsvc: the transaction has committed already or was rolled back; " + BEFORE_COMMIT);
     }
 
-    ConnectionCallback<Boolean> autoCommit = Connection::getAutoCommit;
-    if (Boolean.TRUE.equals(execute(autoCommit))) {
+    execute((ConnectionCallback<Void>) Database::checkConnection);
+  }
+
+  private static Void checkConnection(Connection connection) throws SQLException {
+    if (connection.getAutoCommit()) {
       throw new IllegalTransactionStateException(
           "txsvc: the transaction runs on another data source, or has ended; " + BEFORE_COMMIT);
     }
+
+    return null;
   }
 
   @Override
@@ -82,7 +95,8 @@ final class Database extends JdbcTemplate {
     if (state.startsWith("TX") || state.equals("25006")) {
       return new InvalidDataAccessApiUsageException(cause.getMessage(), cause);
     }
-    if (state.equals("3F000") || state.equals("42883")) { // no such schema, no such function
+    // PostgreSQL has no such schema or function, or MySQL has no such table.
+    if (state.equals("3F000") || state.equals("42883") || state.equals("42S02")) {
       return new InvalidDataAccessResourceUsageException(notInstalled, cause);
     }
     if (state.equals("42501")) {

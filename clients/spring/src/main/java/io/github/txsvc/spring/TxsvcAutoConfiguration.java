@@ -1,7 +1,6 @@
 package io.github.txsvc.spring;
 
 import javax.sql.DataSource;
-import org.springframework.beans.BeanWrapperImpl;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
@@ -10,7 +9,6 @@ import org.springframework.boot.autoconfigure.condition.ConditionalOnSingleCandi
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.messaging.converter.MessageConverter;
-import org.springframework.util.ClassUtils;
 
 /**
  * Gives an application with one primary data source a {@link TxsvcTemplate} and a {@link
@@ -26,32 +24,20 @@ public class TxsvcAutoConfiguration {
   /** The names of the templates of the classic starter and of the gRPC starter. */
   private static final String[] TEMPLATES = {"rocketMQTemplate", "rocketMQClientTemplate"};
 
-  /** The types of the starters' converters, which an application can replace. */
-  private static final String[] CONVERTERS = {
-    "org.apache.rocketmq.spring.support.RocketMQMessageConverter",
-    "org.apache.rocketmq.client.support.RocketMQMessageConverter"
-  };
-
   /** Converts messages like the application's RocketMQ template, if it still has one. */
   @Bean
   @ConditionalOnMissingBean
   TxsvcTemplate txsvcTemplate(DataSource dataSource, BeanFactory beans) {
     for (String name : TEMPLATES) {
       Object template = beans.containsBean(name) ? beans.getBean(name) : null;
-      MessageConverter converter = converterOf(template);
+      MessageConverter converter = Beans.converterOf(template);
       if (converter != null) {
-        return new TxsvcTemplate(dataSource, converter, (String) property(template, "charset"));
+        String charset = (String) Beans.property(template, "charset");
+        return new TxsvcTemplate(dataSource, converter, charset);
       }
     }
 
-    for (String type : CONVERTERS) {
-      MessageConverter converter = converterOf(beanOfType(beans, type));
-      if (converter != null) {
-        return new TxsvcTemplate(dataSource, converter, "UTF-8");
-      }
-    }
-
-    return new TxsvcTemplate(dataSource);
+    return new TxsvcTemplate(dataSource, Beans.listenerConverter(beans), "UTF-8");
   }
 
   @Bean
@@ -68,22 +54,5 @@ public class TxsvcAutoConfiguration {
     CommitMark.Listener txsvcCommitListener() {
       return new CommitMark.Listener();
     }
-  }
-
-  /** Returns null without a bean, and for a mock. */
-  private static MessageConverter converterOf(Object bean) {
-    return bean == null ? null : (MessageConverter) property(bean, "messageConverter");
-  }
-
-  private static Object property(Object bean, String name) {
-    return new BeanWrapperImpl(bean).getPropertyValue(name);
-  }
-
-  private static Object beanOfType(BeanFactory beans, String type) {
-    if (!ClassUtils.isPresent(type, null)) {
-      return null;
-    }
-
-    return beans.getBeanProvider(ClassUtils.resolveClassName(type, null)).getIfAvailable();
   }
 }

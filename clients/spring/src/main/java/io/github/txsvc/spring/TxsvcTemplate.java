@@ -163,6 +163,7 @@ public class TxsvcTemplate implements BeanFactoryAware {
     Assert.hasLength(destination, "txsvc: the destination must be \"topic\" or \"topic:tag\"");
     Assert.hasLength(hashKey, "txsvc: the hash key must not be null or empty");
     Assert.notNull(payloads, "txsvc: the messages must not be null");
+    Assert.state(!database.isMysql(), "txsvc: publishing needs PostgreSQL, but this is MySQL");
 
     String traceparent = currentSpan.get();
     List<Converted> messages = new ArrayList<>();
