@@ -31,6 +31,15 @@ func TestSpringVersions(t *testing.T) {
 		testSpringApp(t, "boot4,no-classic", nil)
 	})
 
+	t.Run("proxies", func(t *testing.T) {
+		app := copyProject(t, "apps")
+		env := []string{
+			"JDBC_URL=" + ownerURL(t, stacktest.NewDatabase(t)),
+			"SECOND_JDBC_URL=" + ownerURL(t, stacktest.NewDatabase(t)),
+		}
+		maven(t, app, env, "test", "-Pboot3,classic,proxies", "-DfailIfNoTests", "-DargLine=-Duser.home="+app)
+	})
+
 	t.Run("grpc", func(t *testing.T) {
 		e, stack := servicetest.NewPrivateEnv(t, devstack.Options{
 			Proxy:        true,

@@ -152,6 +152,36 @@
       </dependencies>
     </profile>
 
+    <!-- Proxies around the data source. -->
+    <profile>
+      <id>proxies</id>
+      <properties>
+        <boot.tests>proxies/*.java</boot.tests>
+        <client.tests>proxies/*.java</client.tests>
+        <common.tests>proxies/*.java</common.tests>
+        <shardingsphere.version>5.5.2</shardingsphere.version>
+      </properties>
+      <dependencies>
+        <dependency>
+          <groupId>org.apache.shardingsphere</groupId>
+          <artifactId>shardingsphere-jdbc</artifactId>
+          <version>${shardingsphere.version}</version>
+        </dependency>
+        <dependency>
+          <groupId>org.apache.seata</groupId>
+          <artifactId>seata-all</artifactId>
+          <version>2.5.0</version>
+          <exclusions>
+            <!-- ShardingSphere needs a newer version. -->
+            <exclusion>
+              <groupId>org.antlr</groupId>
+              <artifactId>*</artifactId>
+            </exclusion>
+          </exclusions>
+        </dependency>
+      </dependencies>
+    </profile>
+
     <!-- Only the test that the first release of the library can compile. -->
     <profile>
       <id>released</id>

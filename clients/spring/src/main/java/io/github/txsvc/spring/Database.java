@@ -4,6 +4,7 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.SQLWarning;
 import java.sql.Statement;
+import java.util.List;
 import java.util.Objects;
 import java.util.function.Supplier;
 import javax.sql.DataSource;
@@ -14,6 +15,7 @@ import org.springframework.dao.InvalidDataAccessApiUsageException;
 import org.springframework.dao.InvalidDataAccessResourceUsageException;
 import org.springframework.jdbc.core.ConnectionCallback;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.core.RowMapperResultSetExtractor;
 import org.springframework.jdbc.datasource.DataSourceUtils;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
@@ -54,6 +56,14 @@ final class Database extends JdbcTemplate {
     }
   }
 
+  /** Runs a query that the SQL parser of a proxy would refuse, and returns its one column. */
+  List<String> queryUnparsed(String sql, Object[] args) {
+    return query(
+        connection -> Proxies.behind(connection).prepareStatement(sql),
+        newArgPreparedStatementSetter(args),
+        new RowMapperResultSetExtractor<>((row, number) -> row.getString(1)));
+  }
+
   /** Reports whether the current transaction runs in MySQL or MariaDB. It needs no round trip. */
   boolean isMysql() {
     ConnectionCallback<String> product = c -> c.getMetaData().getDatabaseProductName();
@@ -85,6 +95,7 @@ final class Database extends JdbcTemplate {
           "txsvc: the transaction runs on another data source, or has ended; " + BEFORE_COMMIT);
     }
 
+    Proxies.requireOneTransaction(connection);
     return null;
   }
 

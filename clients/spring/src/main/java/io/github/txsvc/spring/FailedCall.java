@@ -83,7 +83,7 @@ final class FailedCall implements TransactionSynchronization {
     }
 
     try {
-      connection.rollback();
+      Proxies.behind(connection).rollback();
       blockCommit();
     } catch (SQLException expected) {
       // The connection is broken, so the commit fails too.
@@ -107,7 +107,7 @@ final class FailedCall implements TransactionSynchronization {
   }
 
   private boolean succeeds(String sql) {
-    try (Statement statement = connection.createStatement()) {
+    try (Statement statement = Proxies.behind(connection).createStatement()) {
       statement.execute(sql);
       return true;
     } catch (SQLException expected) {
@@ -117,7 +117,7 @@ final class FailedCall implements TransactionSynchronization {
 
   /** Reports whether the transaction is aborted or blocked. */
   private boolean stillCounts() {
-    try (Statement statement = connection.createStatement();
+    try (Statement statement = Proxies.behind(connection).createStatement();
         ResultSet blocks = statement.executeQuery(FIND_BLOCK)) {
       return blocks.next();
     } catch (SQLException aborted) {

@@ -182,6 +182,6 @@ public class TxsvcTemplate implements BeanFactoryAware {
     args.add(messages.stream().map(m -> m.properties).toArray(String[]::new));
     args.add(messages.stream().map(m -> m.traceparent).toArray(String[]::new));
 
-    return database.queryForList(sql, String.class, args.toArray());
+    return database.queryUnparsed(sql, args.toArray());
   }
 }
