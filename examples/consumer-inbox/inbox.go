@@ -37,11 +37,12 @@ func (p *Poison) Error() string { return p.Reason }
 // Receive deals with a message, unless it was dealt with before. A message that
 // cannot be dealt with is set aside, and so are the later ones of its key.
 // After an error nothing was changed, and the message has to be tried again.
-// id is RocketMQ's message id, which all copies share.
-func (i *Inbox) Receive(ctx context.Context, topic, id string, m Message) error {
+// id is RocketMQ's message id, which all copies share. digest tells apart
+// different messages with the same id, and may be empty.
+func (i *Inbox) Receive(ctx context.Context, topic, id, digest string, m Message) error {
 	return pgx.BeginFunc(ctx, i.DB, func(tx pgx.Tx) error {
 		var first bool
-		err := tx.QueryRow(ctx, `select txsvc_inbox.first_time($1, $2, $3)`, i.Group, topic, id).Scan(&first)
+		err := tx.QueryRow(ctx, `select txsvc_inbox.is_new($1, $2, $3, $4)`, i.Group, topic, id, digest).Scan(&first)
 		if err != nil || !first { // a copy, or a message that was not acknowledged
 			return err
 		}

@@ -12,11 +12,13 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"log"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -74,7 +76,7 @@ func run(ctx context.Context, args []string) error {
 	receive := func(ctx context.Context, messages ...*primitive.MessageExt) (consumer.ConsumeResult, error) {
 		for _, m := range messages {
 			message := Message{TxID: m.GetProperty("TX_ID"), ShardKey: m.GetShardingKey(), Body: m.Body}
-			if err := inbox.Receive(ctx, m.Topic, m.MsgId, message); err != nil {
+			if err := inbox.Receive(ctx, m.Topic, m.MsgId, digest(m), message); err != nil {
 				log.Printf("%s is tried again: %v", m.MsgId, err)
 				return consumer.SuspendCurrentQueueAMoment, nil
 			}
@@ -91,6 +93,20 @@ func run(ctx context.Context, args []string) error {
 
 	<-ctx.Done()
 	return c.Shutdown()
+}
+
+// digest tells apart the messages of other producers, whose ids can collide. It
+// is empty if txsvc has made the id.
+func digest(m *primitive.MessageExt) string {
+	if m.GetProperty("TX_ID") != "" && m.GetProperty("__transactionId__") == m.MsgId {
+		return ""
+	}
+
+	keys := strings.Fields(m.GetKeys())
+	slices.Sort(keys)
+	labels := m.GetTags() + "\n" + strings.Join(slices.Compact(keys), " ") + "\n"
+
+	return fmt.Sprintf("%x", sha256.Sum256(append([]byte(labels), m.Body...)))
 }
 
 // instance names this consumer among the ones of its group on this host. Keep

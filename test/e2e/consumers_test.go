@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +21,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/manual"
@@ -44,17 +46,28 @@ when (new.shard_key = 'key-0' and new.body like '%"sku": "1"%') execute function
 // messages of sendTwice.
 const handledByOthers = `select txsvc_inbox.first_time('other', 'orders', id) from unnest('{FIRST,LAST}'::text[]) id;`
 
+// handledBefore says that each consumer has handled two messages of sendTwice: one
+// with first_time, and one with the manual's digest.
+const handledBefore = `
+select txsvc_inbox.first_time(name, 'orders', 'OLD'),
+	txsvc_inbox.is_new(name, 'orders', 'KNOWN', encode(sha256(E'a\nk1 k2\nstored with a digest'), 'hex'))
+from unnest('{ordered,node,shop-go,shop-spring}'::text[]) name;`
+
 // runDocumentedConsumers runs the consumers of examples/consumers against the txsvc
 // dev in dir, which has the ordered groups "ordered" and "node". Each consumer
-// fails once, and gets one message twice. It has to handle each message
-// once, and each key in order.
+// fails once, gets one message twice, and gets messages that share an id. It has to
+// handle each message once, and each key in order. The work of Python and Node.js
+// ignores its failure, because their drivers would then report a commit.
 func runDocumentedConsumers(t *testing.T, s *servicetest.Service, dir string) {
 	const keys, each = 3, 6
+	started := time.Now()
+
+	var posted []string // message ids
 	post := func(from, to int) {
 		for n := from; n < to; n++ {
 			for key := range keys {
 				order := strings.Replace(servicetest.Order("", fmt.Sprint("key-", key)), "tea", fmt.Sprint(n), 1)
-				s.MustPost("/v1/orders", order, http.StatusCreated)
+				posted = append(posted, s.MustPost("/v1/orders", order, http.StatusCreated).MessageID)
 			}
 		}
 	}
@@ -86,7 +99,37 @@ func runDocumentedConsumers(t *testing.T, s *servicetest.Service, dir string) {
 
 	eventually(`select string_agg(convert_from(body, 'UTF8')::json->'items'->0->>'sku', '' order by n)
 		from handled where shard_key like 'key-%' group by shard_key`, "012345", "012345", "012345")
-	eventually(`select convert_from(body, 'UTF8') from handled where shard_key = 'twice' order by n`, "first", "last")
+	eventually(`select convert_from(body, 'UTF8') from handled where shard_key = 'twice' order by n`,
+		"first", "other body", "first", "first", "last")
+
+	// The messages of txsvc take one row each, because they need no digest.
+	eventually(`select count(*)::text from txsvc_inbox.messages where message_id ~ '`+strings.Join(posted, "|")+`'`,
+		fmt.Sprint(keys*each))
+
+	// The consumers behind the proxy get a dead letter back by a reset of their group.
+	for name, group := range map[string]string{"python": "ordered", "node": "node"} {
+		forgetAndReset(t, databases[name], devSetting(t, dir, "TXSVC_NAMESERVERS"), group, started)
+	}
+	eventually(`select convert_from(body, 'UTF8') from handled where shard_key = 'twice' order by n`,
+		"first", "other body", "first", "first", "last")
+	eventually(`select count(*)::text from handled where shard_key like 'key-%'`, fmt.Sprint(keys*each))
+}
+
+// forgetAndReset makes the last message look like a dead letter, which has neither
+// a row in the inbox nor an effect. Then it resets the group, as the manual says.
+func forgetAndReset(t *testing.T, db *pgxpool.Pool, nameserver, group string, to time.Time) {
+	t.Helper()
+
+	const forget = `delete from txsvc_inbox.messages where message_id like 'LAST%'; delete from handled where body = 'last'`
+	if _, err := db.Exec(t.Context(), forget); err != nil {
+		t.Fatal(err)
+	}
+
+	out, err := devstack.MQAdmin(t.Context(), stacktest.Shared(t).Classpath, []string{nameserver},
+		"resetOffsetByTime", "-g", group, "-t", "orders", "-s", fmt.Sprint(to.UnixMilli()))
+	if err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
 }
 
 // wantEndWithoutNameserver checks that a consumer that cannot start ends, so that a
@@ -107,24 +150,50 @@ func wantEndWithoutNameserver(t *testing.T, command []string) {
 	}
 }
 
-// sendTwice sends one message twice, and then another one with the same TX_ID to
-// the same queue.
+// sendTwice sends one message twice, then other messages with the same id, and
+// then one with another id. All have the same TX_ID, and go to the same queue.
 func sendTwice(t *testing.T, nameserver string) {
 	e := &servicetest.Env{T: t, DatabaseURL: stacktest.Shared(t).URL, Nameservers: []string{nameserver}, Group: "twice"}
 	e.Connect(remoting.Config{})
 
-	// The broker of txsvc dev refuses a message as busy after 0.2 s in its queue.
-	for _, id := range []string{"first", "first", "last"} {
+	for _, m := range []struct{ id, body, tag, keys string }{
+		{"FIRST", "first", "a", "k2 k1"},
+		{"FIRST", "first", "a", "k2 k1"},
+		{"FIRST", "other body", "a", "k2 k1"},
+		{"FIRST", "first", "other-tag", "k2 k1"},
+		{"FIRST", "first", "a", "other-key"},
+		{"OLD", "stored without a digest", "a", "k"},
+		{"KNOWN", "stored with a digest", "a", "k2 k1"},
+		{"LAST", "last", "a", "k"},
+	} {
+		// The broker of txsvc dev refuses a message as busy after 0.2 s in its queue.
 		await.Success(t, servicetest.ReadyTimeout, func() error {
 			_, err := e.MQ.Sender().Send(t.Context(), "broker-a", &remoting.SendRequest{
-				Topic:      "orders",
-				UniqKey:    strings.ToUpper(id),
-				Body:       []byte(id),
-				Properties: remoting.Properties{{Name: "TX_ID", Value: "same"}, {Name: "SHARDING_KEY", Value: "twice"}},
+				Topic:   "orders",
+				UniqKey: m.id,
+				Body:    []byte(m.body),
+				Properties: remoting.Properties{
+					{Name: "TX_ID", Value: "same"},
+					{Name: "SHARDING_KEY", Value: "twice"},
+					{Name: remoting.PropTags, Value: m.tag},
+					{Name: remoting.PropKeys, Value: m.keys},
+				},
 			})
 			return err
 		})
 	}
+}
+
+// careless returns an example's source with a change, after which its work ignores
+// the errors of the database.
+func careless(t *testing.T, file, code, changed string) []byte {
+	t.Helper()
+	source := manual.Text(t, file)
+	if strings.Count(source, code) != 1 {
+		t.Fatalf("%s: want the code %q once", file, code)
+	}
+
+	return []byte(strings.Replace(source, code, changed, 1))
 }
 
 // consumerCommands builds the consumers with the libraries of .ci/tools, and
@@ -137,10 +206,14 @@ func consumerCommands(t *testing.T) map[string][]string {
 
 	tools := filepath.Join(cache, "txsvc", "ci", "consumers")
 	built := t.TempDir()
-	node, err := os.ReadFile(consumerExamples + "consumer.mjs")
-	script := strings.Replace(string(node), "'ordered'", "'node'", 1) // Python has the group "ordered"
-	err = errors.Join(err,
-		os.WriteFile(built+"/consumer.mjs", []byte(script), 0o600),
+	node := careless(t, consumerExamples+"consumer.mjs", "await work(message);", "await work(message).catch(() => {});")
+	node = bytes.Replace(node, []byte("'ordered'"), []byte("'node'"), 1) // Python has the group "ordered"
+	python := careless(t, consumerExamples+"consumer.py", "    work(db, message)",
+		`    with __import__("contextlib").suppress(psycopg.Error): work(db, message)`)
+
+	err = errors.Join(
+		os.WriteFile(built+"/consumer.mjs", node, 0o600),
+		os.WriteFile(built+"/consumer.py", python, 0o600),
 		os.Symlink(tools+"/node/node_modules", built+"/node_modules"),
 		servicetest.Build(built+"/go", "./examples/consumers/go"),
 	)
@@ -157,7 +230,7 @@ func consumerCommands(t *testing.T) map[string][]string {
 	}
 
 	return map[string][]string{
-		"python": {tools + "/python/bin/python", consumerExamples + "consumer.py"},
+		"python": {tools + "/python/bin/python", built + "/consumer.py"},
 		"node":   {"node", built + "/consumer.mjs"},
 		"go":     {built + "/go"},
 		"spring": {
@@ -178,7 +251,7 @@ func startConsumer(t *testing.T, name, dir string, command []string) *pgxpool.Po
 	t.Cleanup(db.Close)
 
 	tables := manual.Text(t, inboxFile) + manual.Text(t, consumerExamples+"tables.sql")
-	if _, err := db.Exec(t.Context(), tables+failOnce+handledByOthers); err != nil {
+	if _, err := db.Exec(t.Context(), tables+failOnce+handledByOthers+handledBefore); err != nil {
 		t.Fatal(err)
 	}
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/manual"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
@@ -183,6 +184,18 @@ func consumeInto(
 	plain("c2", `[{"quantity": 1, "amount_minor": 50}]`)
 	plain("c2", `[{"quantity": 1, "amount_minor": 50}]`)
 
+	// Another producer gives two orders one id, and sends the first one twice.
+	for _, amount := range []int{1, 1, 20} {
+		_, err := e.MQ.Sender().Send(t.Context(), "broker-a", &remoting.SendRequest{
+			Topic:   e.Topic,
+			UniqKey: "SAME-" + name,
+			Body:    fmt.Appendf(nil, `{"customer": "%s-other", "items": [{"quantity": 1, "amount_minor": %d}]}`, name, amount),
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+
 	awaitPosted := func() {
 		t.Helper()
 		awaitCount("messages noted", `SELECT count(*) `+inbox+` AND message_id = ANY ('{`+strings.Join(posted, ",")+`}')`,
@@ -206,6 +219,12 @@ func consumeInto(
 	wantBooked("c0", each, each*200, fmt.Sprint(each-1))
 	wantBooked("c1", each+1, (each+1)*200, fmt.Sprint(each))
 	awaitCount("plain messages booked", `SELECT orders FROM turnover WHERE customer = '`+name+`-c2'`, each+2)
+	otherTotal := `SELECT coalesce(sum(total_minor), 0)::int FROM turnover WHERE customer = '` + name + `-other'`
+	awaitCount("booked for the other producer", otherTotal, 21)
+	if got := count(otherTotal); got != 21 {
+		t.Errorf("got a total of %d for the other producer, want 21", got)
+	}
+
 	awaitCount("plain messages set aside", `SELECT count(*) `+aside+` AND shard_key = '`+name+`-c3'`, 1)
 	if n := count(`SELECT count(*) ` + aside + ` AND tx_id LIKE '` + name + `-c0-%'`); n != 2 {
 		t.Errorf("%d messages are set aside, want 2", n)

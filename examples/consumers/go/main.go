@@ -4,9 +4,12 @@ package main
 
 import (
 	"context"
+	"crypto/sha256"
+	"fmt"
 	"log"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -18,6 +21,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 )
+
+const group = "shop-go"
 
 func main() {
 	rlog.SetLogLevel("error") // the library's warnings contain message bodies
@@ -49,7 +54,6 @@ func run() error {
 }
 
 func consume(db *pgxpool.Pool, nameservers []string) (rocketmq.PushConsumer, error) {
-	const group = "shop-go"
 	c, err := rocketmq.NewPushConsumer(
 		consumer.WithGroupName(group),
 		consumer.WithNameServer(nameservers),
@@ -62,22 +66,47 @@ func consume(db *pgxpool.Pool, nameservers []string) (rocketmq.PushConsumer, err
 	}
 
 	handle := func(ctx context.Context, batch ...*primitive.MessageExt) (consumer.ConsumeResult, error) {
-		m := batch[0] // a batch has one message by default
-		err := pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
-			var first bool
-			err := tx.QueryRow(ctx, "select txsvc_inbox.first_time($1, $2, $3)", group, m.Topic, m.MsgId).Scan(&first)
-			if err != nil || !first {
-				return err
+		for _, m := range batch {
+			if err := once(ctx, db, m); err != nil {
+				log.Print(err)
+				return consumer.SuspendCurrentQueueAMoment, nil // the queue waits, and this message comes again
 			}
-
-			_, err = tx.Exec(ctx, "insert into handled (shard_key, body) values ($1, $2)", m.GetShardingKey(), m.Body)
-			return err
-		})
-		if err != nil {
-			log.Print(err)
-			return consumer.SuspendCurrentQueueAMoment, nil // the queue waits, and this message comes again
 		}
 		return consumer.ConsumeSuccess, nil
 	}
 	return c, c.Subscribe("orders", consumer.MessageSelector{}, handle)
+}
+
+// once does the work unless the message is a repeat. BeginFunc rolls back after
+// an error or a panic, and fails if the work has ignored an error of the database.
+func once(ctx context.Context, db *pgxpool.Pool, m *primitive.MessageExt) error {
+	return pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
+		var isNew bool
+		err := tx.QueryRow(ctx, "select txsvc_inbox.is_new($1, $2, $3, $4)", group, m.Topic, m.MsgId, digest(m)).Scan(&isNew)
+		if err != nil || !isNew {
+			return err
+		}
+
+		return work(ctx, tx, m)
+	})
+}
+
+// work is the place for your code.
+func work(ctx context.Context, tx pgx.Tx, m *primitive.MessageExt) error {
+	_, err := tx.Exec(ctx, "insert into handled (shard_key, body) values ($1, $2)", m.GetShardingKey(), m.Body)
+	return err
+}
+
+// digest tells apart the messages of other producers, whose ids can collide. It
+// is empty if txsvc has made the id.
+func digest(m *primitive.MessageExt) string {
+	if m.GetProperty("TX_ID") != "" && m.GetProperty("__transactionId__") == m.MsgId {
+		return ""
+	}
+
+	keys := strings.Fields(m.GetKeys())
+	slices.Sort(keys)
+	labels := m.GetTags() + "\n" + strings.Join(slices.Compact(keys), " ") + "\n"
+
+	return fmt.Sprintf("%x", sha256.Sum256(append([]byte(labels), m.Body...)))
 }

@@ -7,7 +7,6 @@ import org.apache.rocketmq.spring.annotation.RocketMQMessageListener;
 import org.apache.rocketmq.spring.core.RocketMQListener;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.stereotype.Service;
-import org.springframework.transaction.annotation.Transactional;
 
 @Service
 @RocketMQMessageListener(topic = "orders", consumerGroup = Orders.GROUP, consumeMode = ConsumeMode.ORDERLY)
@@ -23,10 +22,13 @@ public class Orders implements RocketMQListener<MessageExt> {
     }
 
     @Override
-    @Transactional // after an exception, the queue waits, and this message comes again
     public void onMessage(MessageExt message) {
-        if (inbox.firstTime(GROUP, message)) {
-            db.update("insert into handled (shard_key, body) values (?, ?)", message.getProperty("SHARDING_KEY"), message.getBody());
-        }
+        // After any exception, the work rolls back, the queue waits, and this message comes again.
+        inbox.once(GROUP, message, () -> work(message));
+    }
+
+    /** Your code takes the place of this method. */
+    private void work(MessageExt message) {
+        db.update("insert into handled (shard_key, body) values (?, ?)", message.getProperty("SHARDING_KEY"), message.getBody());
     }
 }
