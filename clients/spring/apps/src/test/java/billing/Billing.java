@@ -48,8 +48,11 @@ public class Billing {
     public void prepareStart(DefaultMQPushConsumer consumer) {
       consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
       consumer.setInstanceName(instance + "-" + consumer.getConsumerGroup());
-      consumer.setPollNameServerInterval(1000); // finds the new retry topic sooner
       consumer.setMqClientApiTimeout(60_000);
+
+      // The group gets its retry topic sooner.
+      consumer.setHeartbeatBrokerInterval(1000);
+      consumer.setPollNameServerInterval(1000);
     }
 
     void book(String group, Order order) {

@@ -100,6 +100,21 @@ class MysqlTest {
   }
 
   @Test
+  void cleanupWaitsForNoConsumer() throws SQLException {
+    addRows("old", 3, 15);
+    jdbc.execute("set innodb_lock_wait_timeout = 1");
+
+    try (Connection slow = DriverManager.getConnection(pool.getJdbcUrl());
+        Statement statement = slow.createStatement()) {
+      slow.setAutoCommit(false);
+      statement.execute("insert into txsvc_inbox values ('a', 'b', 'c', now() - interval 1 hour)");
+
+      isNew("A");
+      assertThat(count("consumer_group = 'old'")).isZero();
+    }
+  }
+
+  @Test
   void retentionIsSetting() {
     String setting = "txsvc.inbox.mysql-retention-days";
     inbox.setEnvironment(new MockEnvironment().withProperty(setting, "21"));

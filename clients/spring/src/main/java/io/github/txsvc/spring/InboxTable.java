@@ -24,9 +24,12 @@ final class InboxTable {
       "insert into txsvc_inbox (consumer_group, topic, message_id) values (?, ?, ?)";
   private static final String MYSQL_COUNT =
       "select count(*) from txsvc_inbox where consumer_group = ? and topic = ? and message_id = ?";
+  private static final String MYSQL_COUNT_EXPIRED =
+      "select count(*) from (select 1 from txsvc_inbox"
+          + " where received_at < now() - interval ? day limit 500) expired";
   private static final String MYSQL_DELETE_EXPIRED =
       "delete from txsvc_inbox where received_at < now() - interval ? day"
-          + " order by received_at limit 500";
+          + " order by received_at limit ?";
 
   private static final int MYSQL_DUPLICATE_ENTRY = 1062;
   private static final int MYSQL_COLUMN_BYTES = 255;
@@ -161,7 +164,12 @@ final class InboxTable {
 
     private Void deleteExpired(Connection connection) throws SQLException {
       try {
-        database.update(MYSQL_DELETE_EXPIRED, mysqlRetentionDays);
+        // With a higher limit, the delete would lock the next row too, and wait for its consumer.
+        int days = mysqlRetentionDays;
+        int expired = database.queryForObject(MYSQL_COUNT_EXPIRED, Integer.class, days);
+        if (expired > 0) {
+          database.update(MYSQL_DELETE_EXPIRED, days, expired);
+        }
       } finally {
         // A failed delete has changed nothing, but its transaction must end too.
         if (!connection.getAutoCommit()) {
