@@ -56,7 +56,7 @@ func TestSpring(t *testing.T) {
 		}
 	}
 	e.Config = e.WriteConfig(fenced(t, javaPage, "yaml")[0])
-	e.Start().Ready()
+	s := e.Start().Ready()
 
 	shop := copyProject(t, "shop")
 	assertHasCode(t, shop+"/pom.xml", fenced(t, javaPage, "xml")[0])
@@ -69,6 +69,14 @@ func TestSpring(t *testing.T) {
 		"JDBC_URL=" + servedURL, "EMPTY_JDBC_URL=" + emptyURL, "NAMESERVER=" + e.Nameservers[0],
 		"SQL_PREPARE=" + steps[0], "SQL_SWITCH=" + steps[1], "SQL_BACK=" + steps[2],
 	}, "test", "-DfailIfNoTests", "-DargLine=-Duser.home="+shop)
+
+	// SwitchTest has published as the README does.
+	for _, filter := range [][]string{{"--key", "of-customer-1"}, {"--shard-key", "customer-1"}} {
+		out, err := servicetest.Command(t, nil, append([]string{"tx", "list", "--url", s.URL}, filter...)...)
+		if err != nil || !strings.Contains(out, "committed") {
+			t.Errorf("tx list %s: got %s (%v), want the customer's messages", filter, out, err)
+		}
+	}
 }
 
 // TestSpringNewestBoot runs the manual's test on the newest Spring Boot.

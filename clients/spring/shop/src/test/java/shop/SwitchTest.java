@@ -19,6 +19,7 @@ import org.junit.jupiter.api.Test;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.boot.test.context.SpringBootTest;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.messaging.support.MessageBuilder;
 import org.springframework.transaction.support.TransactionTemplate;
 
 /** Runs the steps of docs/java.md under traffic, there and back. */
@@ -93,11 +94,12 @@ class SwitchTest {
         "insert into numbers values (?, 1) on conflict (customer)"
             + " do update set n = numbers.n + 1 returning customer || ' ' || n";
     String order = jdbc.queryForObject(next, String.class, customer);
+    var message = MessageBuilder.withPayload(order).setHeader("KEYS", "of-" + customer).build();
 
     if (jdbc.queryForObject("select * from cutover.use_txsvc", Boolean.class)) {
-      txsvc.publish("orders:placed", order, customer);
+      txsvc.publish("orders:placed", message, customer);
     } else {
-      rocketmq.syncSendOrderly("orders:placed", order, customer);
+      rocketmq.syncSendOrderly("orders:placed", message, customer);
     }
   }
 }
