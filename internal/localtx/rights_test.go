@@ -61,6 +61,12 @@ func TestPrepareFindsMissingRights(t *testing.T) {
 		}
 	}
 
+	e.Exec(`REVOKE SELECT ON pg_roles FROM PUBLIC`)
+	mistakes, err := task.Prepare(t.Context(), db, pgtest.SQL(t, `INSERT INTO forgotten VALUES (@id)`))
+	if err != nil || len(mistakes) != 1 {
+		t.Errorf("with hidden roles: got %v (%v), want the missing right", mistakes, err)
+	}
+
 	if got := e.Count(`app.granted`); got != 0 {
 		t.Errorf("the check has written %d rows", got)
 	}

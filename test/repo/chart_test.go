@@ -141,8 +141,8 @@ func TestChartPlacesTheJob(t *testing.T) {
 // of a rollout, stay within database.maxConnections.
 func TestChartFitsADefaultServer(t *testing.T) {
 	for values, want := range map[string]string{
-		"replicas=2":               "20",
-		"autoscaling.enabled=true": "5",
+		"replicas=2":                                  "20",
+		"autoscaling.enabled=true":                    "5",
 		"replicas=10,database.maxConnections=140":     "5",
 		"replicas=14,settings.TXSVC_POOL_MAX_CONNS=3": "3",
 		"replicas=2,database.maxConnections=500":      "32",

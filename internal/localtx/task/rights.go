@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/txsvc/txsvc/internal/localtx/sqltext"
+	"github.com/txsvc/txsvc/internal/postgres/sessions"
 )
 
 const insufficientPrivilege = "42501"
@@ -41,17 +42,19 @@ const selectDeniedSequence = `SELECT min(seqrelid::regclass::text) FROM pg_catal
 // kind from being reloaded, so the search ends at a statement that may change
 // the rights or the names in a way that only a real request shows.
 func findMissingRight(ctx context.Context, conn *pgx.Conn, program SQL) ([]Mistake, error) {
+	// Any statement can call a function that takes another role. If the roles are
+	// hidden, the check assumes that there is one.
+	mayChangeRole := true
+	err := conn.QueryRow(ctx, hasOtherRoles, pgx.QueryExecModeExec).Scan(&mayChangeRole)
+	if err != nil && !sessions.IsDenied(err) {
+		return nil, err
+	}
+
 	tx, err := conn.BeginTx(ctx, pgx.TxOptions{IsoLevel: pgx.ReadCommitted, AccessMode: pgx.ReadOnly})
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = tx.Rollback(ctx) }()
-
-	// Any statement can call a function that takes another role.
-	var mayChangeRole bool
-	if err := tx.QueryRow(ctx, hasOtherRoles, pgx.QueryExecModeExec).Scan(&mayChangeRole); err != nil {
-		return nil, err
-	}
 
 	for n, s := range program.Statements {
 		text := cmp.Or(s.CheckQuery, s.Text)
