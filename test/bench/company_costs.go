@@ -10,11 +10,8 @@ import (
 	"github.com/txsvc/txsvc/test/bench/usage"
 )
 
-// The limits of the large installation.
-const (
-	maxMessageFactor = 2 // of a message's cost and time in the small one
-	maxReadyMillis   = 20
-)
+// maxReadyMillis limits the CPU time for /readyz in the large installation.
+const maxReadyMillis = 20
 
 // restTime is how long after its last request an installation counts as resting, and
 // how long it is measured then.
@@ -173,10 +170,10 @@ func (in *installation) compareCosts(ctx context.Context, small costs) error {
 
 	for i, l := range large.messages {
 		s := small.messages[i]
-		r.addRatio(l.traffic.String()+": statements", maxMessageFactor, s.statements, l.statements)
-		r.addRatio(l.traffic.String()+": buffers", maxMessageFactor, s.buffers, l.buffers)
-		r.addRatio(l.traffic.String()+": broker calls", maxMessageFactor, s.calls, l.calls)
-		r.addRatio(l.traffic.String()+": median ms until visible", maxMessageFactor, s.median, l.median)
+		r.addRatio(l.traffic.String()+": statements", s.statements, l.statements)
+		r.addRatio(l.traffic.String()+": buffers", s.buffers, l.buffers)
+		r.addRatio(l.traffic.String()+": broker calls", s.calls, l.calls)
+		r.addRatio(l.traffic.String()+": median ms until visible", s.median, l.median)
 	}
 
 	return nil

@@ -13,7 +13,6 @@ import (
 const (
 	troubledBroker = companyBrokers - 1
 	slowDistance   = 200 * time.Millisecond
-	maxTailFactor  = 2 // of the other brokers' p99, beside a troubled broker
 
 	mostReplicas   = 20
 	fewestReplicas = 2
@@ -117,7 +116,7 @@ func (r *companyReport) addTails(way string, p99s map[string][]float64) {
 	calm := medianOf(p99s[noTrouble.name])
 	for _, trouble := range brokerTroubles {
 		name := fmt.Sprintf("%s, one broker %s: the others' p99 in ms, calm and troubled", way, trouble.name)
-		r.addRatio(name, maxTailFactor, calm, medianOf(p99s[trouble.name]))
+		r.addRatio(name, calm, medianOf(p99s[trouble.name]))
 	}
 }
 

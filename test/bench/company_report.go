@@ -11,11 +11,15 @@ type companyReport struct {
 	missed int
 }
 
-// addRatio adds a value that may be at most a multiple of its base.
-func (r *companyReport) addRatio(name string, limit, base, value float64) {
+// maxFactor limits a message's cost and time in the large installation, or beside a
+// troubled broker, as a multiple of its base.
+const maxFactor = 2
+
+// addRatio adds a value that may be at most maxFactor times its base.
+func (r *companyReport) addRatio(name string, base, value float64) {
 	ratio := value / base
-	isMet := base > 0 && ratio <= limit
-	r.add(isMet, fmt.Sprintf("| %s | %.1f | %.1f | %.2f | %g |", name, base, value, ratio, limit))
+	isMet := base > 0 && ratio <= maxFactor
+	r.add(isMet, fmt.Sprintf("| %s | %.1f | %.1f | %.2f | %d |", name, base, value, ratio, maxFactor))
 }
 
 func (r *companyReport) addValue(name string, limit, value float64) {
