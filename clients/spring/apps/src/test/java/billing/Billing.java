@@ -64,7 +64,7 @@ public class Billing {
   @RocketMQMessageListener(
       topic = "${topic}",
       consumerGroup = "${groups}-billing",
-      maxReconsumeTimes = 2,
+      maxReconsumeTimes = 4,
       delayLevelWhenNextConsume = 1)
   static class Invoices extends Listener {
     @Override
@@ -97,7 +97,10 @@ public class Billing {
   static class Parcels extends Listener {
     @Override
     public void onMessage(MessageExt message) {
-      jdbc.update("insert into delivery values (?)", message.getCommitLogOffset());
+      if (message.getReconsumeTimes() == 0) {
+        jdbc.update("insert into delivery values (?)", message.getCommitLogOffset());
+      }
+
       inbox.once("shipping", message, Order.class, order -> book("shipping", order));
     }
   }
