@@ -40,7 +40,7 @@ final class Orders {
 
     new JdbcTemplate(DIRECT)
         .execute(
-            "create table if not exists purchase (id text); truncate purchase;"
+            "create table if not exists purchase (id text primary key); truncate purchase;"
                 + " select txsvc.declare_topic('orders'), txsvc.clear_messages()");
   }
 

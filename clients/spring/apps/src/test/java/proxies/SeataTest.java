@@ -67,4 +67,24 @@ class SeataTest {
     assertThat(Orders.messages()).isEmpty();
     assertThat(orders.receive("o-1", () -> {})).isTrue();
   }
+
+  /** The call leaves the global transaction, but its local transaction becomes a branch. */
+  @Test
+  void callInBranchIsRefused() {
+    Runnable publish = () -> orders.publish("o-1");
+    Runnable saveGlobally =
+        () -> {
+          RootContext.bind("coordinator:1");
+          orders.save("o-1");
+          RootContext.unbind();
+        };
+
+    for (List<Runnable> steps :
+        Arrays.asList(Arrays.asList(saveGlobally, publish), Arrays.asList(publish, saveGlobally))) {
+      assertThatThrownBy(() -> orders.commit(() -> steps.forEach(Runnable::run)))
+          .hasMessageContaining(REFUSAL);
+    }
+
+    assertThat(Orders.messages()).isEmpty();
+  }
 }

@@ -7,13 +7,19 @@ import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
 import java.util.stream.Collectors;
-import org.springframework.transaction.IllegalTransactionStateException;
+import org.springframework.dao.InvalidDataAccessApiUsageException;
+import org.springframework.jdbc.datasource.DataSourceUtils;
+import org.springframework.transaction.support.TransactionSynchronization;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils;
 
 /**
  * Keeps a call in the transaction of the caller's changes, although a proxy wraps the data source.
  * The proxies are reached by reflection, because each may be absent, or have another version.
+ *
+ * <p>A refusal is no TransactionException, because Spring would not roll back after one in
+ * beforeCommit.
  */
 final class Proxies {
   private static final List<Class<?>> SEATA_CONTEXTS =
@@ -28,8 +34,17 @@ final class Proxies {
 
   /** Throws unless a call on this connection shares the fate of the caller's changes. */
   static void requireOneTransaction(Connection connection) throws SQLException {
-    for (Class<?> context : SEATA_CONTEXTS) {
-      refuseGlobalTransaction(context);
+    if (!SEATA_CONTEXTS.isEmpty()) {
+      refuseGlobalTransaction(connection);
+
+      // A later statement can still make the local transaction a branch.
+      TransactionSynchronizationManager.registerSynchronization(
+          new TransactionSynchronization() {
+            @Override
+            public void beforeCommit(boolean readOnly) {
+              refuseGlobalTransaction(connection);
+            }
+          });
     }
 
     for (Class<?> type : SHARDING_CONNECTIONS) {
@@ -51,13 +66,24 @@ final class Proxies {
   }
 
   /** Seata commits each branch at once, and its undo log knows nothing of a function's rows. */
-  private static void refuseGlobalTransaction(Class<?> context) {
-    Object id = ReflectionUtils.invokeMethod(ClassUtils.getMethod(context, "getXID"), null);
-    if (id != null) {
-      throw new IllegalTransactionStateException(
+  private static void refuseGlobalTransaction(Connection connection) {
+    if (isBranch(connection) || SEATA_CONTEXTS.stream().anyMatch(Proxies::hasGlobalTransaction)) {
+      throw new InvalidDataAccessApiUsageException(
           "txsvc: a global transaction of Seata is running, and its rollback would not undo this"
               + " call; make the call in a local transaction, outside @GlobalTransactional");
     }
+  }
+
+  private static boolean hasGlobalTransaction(Class<?> context) {
+    return ReflectionUtils.invokeMethod(ClassUtils.getMethod(context, "getXID"), null) != null;
+  }
+
+  /** A connection stays a branch even if its thread has left the global transaction. */
+  private static boolean isBranch(Connection connection) {
+    Connection target = DataSourceUtils.getTargetConnection(connection);
+
+    return target.getClass().getName().endsWith("seata.rm.datasource.ConnectionProxy")
+        && get(get(target, "getContext"), "getXid") != null;
   }
 
   /** ShardingSphere sends a statement without a table to any database, even to a replica. */
@@ -66,14 +92,14 @@ final class Proxies {
     try {
       databases = countDatabases(connection);
     } catch (RuntimeException unknownVersion) {
-      throw new IllegalTransactionStateException(
+      throw new InvalidDataAccessApiUsageException(
           "txsvc: cannot tell how many databases this version of ShardingSphere has; use a data"
               + " source that connects to the database directly",
           unknownVersion);
     }
 
     if (databases != 1) {
-      throw new IllegalTransactionStateException(
+      throw new InvalidDataAccessApiUsageException(
           "txsvc: ShardingSphere has several databases, and could send this call to another one"
               + " than your changes; use a data source for one database");
     }
