@@ -12,9 +12,13 @@ import (
 	"github.com/txsvc/txsvc/migrations"
 )
 
+// databaseLogins is the number of logins that the checks of the database need.
+const databaseLogins = 8
+
 func (e *examination) examineDatabase(ctx context.Context, db *postgres.DB) {
 	const about = "database"
-	ctx, cancel := context.WithTimeout(ctx, serverTimeout)
+	loginTime := databaseLogins * db.Pool().Config().ConnConfig.ConnectTimeout
+	ctx, cancel := context.WithTimeout(ctx, serverTimeout+loginTime)
 	defer cancel()
 
 	facts, err := db.Inspect(ctx)
@@ -92,7 +96,7 @@ func (e *examination) examineSQL(ctx context.Context) {
 			Severity: doctor.Problem,
 			About:    "kinds",
 			Found:    e.plan.File.Name + ":" + m.String(),
-			Why:      "requests of this kind get 500",
+			Why:      "with this file, requests of this kind get 500",
 			Do:       "correct the statement, create the missing table, column or function, or grant the missing right",
 		})
 	}

@@ -56,14 +56,14 @@ func applyDefaults(config *pgxpool.Config, url string, timing txn.Timing) {
 func applyOwnSettings(ctx context.Context, config *pgx.ConnConfig, timing txn.Timing, log *slog.Logger) {
 	own := map[string]string{
 		"application_name":                    "txsvc",
-		"statement_timeout":                   fmt.Sprint(timing.StatementTimeout.Milliseconds()),
-		"idle_in_transaction_session_timeout": fmt.Sprint(timing.IdleInTransaction.Milliseconds()),
+		"statement_timeout":                   fmt.Sprintf("%dms", timing.StatementTimeout.Milliseconds()),
+		"idle_in_transaction_session_timeout": fmt.Sprintf("%dms", timing.IdleInTransaction.Milliseconds()),
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(own)) {
 		if setsForSession(config, name) && config.RuntimeParams[name] != own[name] {
 			log.WarnContext(ctx, "a setting in the database's URL has no effect, because txsvc needs its own value",
-				"setting", name, "value", own[name])
+				"setting", name, "txsvc_uses", own[name])
 		}
 		config.RuntimeParams[name] = own[name]
 	}

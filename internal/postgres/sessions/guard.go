@@ -52,7 +52,7 @@ type guard struct {
 	server  string        // server of the newest session
 	resetAt time.Time
 
-	probing sync.Mutex // one caller at a time looks for a pooler
+	probing chan struct{} // one caller at a time looks for a pooler
 	way     way
 
 	url      string

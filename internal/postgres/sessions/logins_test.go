@@ -2,7 +2,9 @@ package sessions_test
 
 import (
 	"context"
+	"errors"
 	"log/slog"
+	"net"
 	"net/url"
 	"runtime"
 	"sync"
@@ -120,4 +122,37 @@ func TestLoginsResume(t *testing.T) {
 		})
 	}
 	callers.Wait()
+}
+
+// A caller that waits for another's look for a pooler can give up. Otherwise a stop
+// would wait for the timeouts of all logins, one after the other.
+func TestWaitForSilentServerEnds(t *testing.T) {
+	t.Parallel()
+	silent, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer silent.Close()
+	pool := newPool(t, "postgres://txsvc@"+silent.Addr().String()+"/shop?sslmode=disable&connect_timeout=3600")
+
+	var first sync.WaitGroup
+	t.Cleanup(first.Wait)
+	first.Go(func() { _ = use(t.Context(), pool) })
+	accepted, err := silent.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer accepted.Close()
+
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	second := make(chan error, 1)
+	go func() {
+		_, err := sessions.Dial(ended, pool)
+		second <- err
+	}()
+
+	if err := pgtest.Wait(t, "the second caller", second); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v, want the caller's cancellation", err)
+	}
 }

@@ -30,7 +30,7 @@ func NewPool(ctx context.Context, url string, timing txn.Timing, log *slog.Logge
 	}
 	config.ConnConfig.OnNotice = noticeHandler(log)
 
-	guard := &guard{url: url, standing: standing{log: log}}
+	guard := &guard{url: url, probing: make(chan struct{}, 1), standing: standing{log: log}}
 	guard.install(config)
 	pool, err := pgxpool.NewWithConfig(ctx, config)
 	if err != nil {

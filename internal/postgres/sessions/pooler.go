@@ -37,8 +37,12 @@ const textStatementMode = "the connection pooler gives each statement another se
 
 // detectPooler finds out once whether there is a pooler in front of the server.
 func (g *guard) detectPooler(ctx context.Context, config *pgx.ConnConfig) (way, error) {
-	g.probing.Lock()
-	defer g.probing.Unlock()
+	select {
+	case g.probing <- struct{}{}:
+		defer func() { <-g.probing }()
+	case <-ctx.Done():
+		return wayUnknown, ctx.Err()
+	}
 
 	g.mu.Lock()
 	known := g.way
