@@ -86,7 +86,14 @@ func (s *shop) open() *producer.Producer {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	s.t.Cleanup(func() { _ = p.Close(context.Background()) })
+
+	// After a failed test, a delivery may never end.
+	s.t.Cleanup(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), patient.Timeout)
+		defer cancel()
+		_ = p.Close(ctx)
+	})
+
 	return p
 }
 

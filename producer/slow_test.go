@@ -68,6 +68,8 @@ func isClaim(frame []byte) bool {
 	return bytes.Contains(frame, []byte("UNIQ_KEY\x01CLAIM"))
 }
 
+func isHeartbeat(frame []byte) bool { return bytes.Contains(frame, []byte("producerDataSet")) }
+
 func isLookup(frame []byte) bool { return bytes.Contains(frame, []byte("_UNIQUE_KEY_QUERY")) }
 
 func isClaimLookup(frame []byte) bool {
@@ -144,6 +146,11 @@ func TestLateRenewal(t *testing.T) {
 	renewal := make(chan func(), 1)
 	s := loseCommits(t, 1, func(frame []byte, pass func()) {
 		switch {
+		case isHeartbeat(frame):
+			// The broker asks any program of a group, and may ask the same one each
+			// time. So this program joins another group, and the other one is asked.
+			copy(frame, bytes.ReplaceAll(frame, []byte(`"group-`), []byte(`"other-`)))
+			pass()
 		case isClaim(frame) && claims.Add(1) == 2:
 			renewal <- pass
 		case isClaimLookup(frame) && claims.Load() >= 2: // keeps the program from claiming again
