@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/txsvc/txsvc/internal/auth/access"
+	"github.com/txsvc/txsvc/internal/util/pgurl"
 )
 
 // loadLimits has the settings that limit the load.
@@ -40,7 +41,7 @@ func (b loadLimits) validate() error {
 
 // PoolURL returns the database's URL with the size of the pool.
 func (b loadLimits) PoolURL(url string) string {
-	if b.PoolMaxConns == 0 || strings.Contains(url, "pool_max_conns") {
+	if b.PoolMaxConns == 0 || pgurl.Sets(url, "pool_max_conns") {
 		return url
 	}
 

@@ -8,6 +8,8 @@ func TestPoolURL(t *testing.T) {
 		"postgresql://db/shop?sslmode=require": "postgresql://db/shop?sslmode=require&pool_max_conns=8",
 		"host=db dbname=shop":                  "host=db dbname=shop pool_max_conns=8",
 		"postgres://db/shop?pool_max_conns=20": "postgres://db/shop?pool_max_conns=20",
+		"host=db pool_max_conns = 20":          "host=db pool_max_conns = 20",
+		"host=db dbname=pool_max_conns":        "host=db dbname=pool_max_conns pool_max_conns=8",
 	} {
 		if got := (loadLimits{PoolMaxConns: 8}).PoolURL(url); got != want {
 			t.Errorf("got %q, want %q", got, want)
