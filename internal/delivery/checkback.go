@@ -47,7 +47,7 @@ func (cb *checkbacks) answer(ctx context.Context, m txn.Message, h txn.Half) {
 	case own && err == nil:
 		answer, err = cb.decide(ctx, m, h)
 	case err == nil && h.Consumed && m.TxID != "":
-		// Whoever sent it again may have given it a new UNIQ_KEY, so it is no
+		// The sender of a copy may have given it a new UNIQ_KEY, so the copy is no
 		// sign of another service in the producer group.
 		cb.log.WarnContext(ctx, "ignoring a half message that somebody has passed on, because no row names it",
 			"id", m.TxID, "message_id", h.UniqKey, "topic", m.Topic, "advice", txn.PassedOnAdvice)

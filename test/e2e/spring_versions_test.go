@@ -68,7 +68,7 @@ func TestSpringReleased(t *testing.T) {
 		runCompiledAgainst(t, "a72306a", copyProject(t, "apps"), "-Pboot3,classic,released")
 	})
 
-	// That release's own tests call firstTime, and name its Flyway location and its files.
+	// The release's own tests call firstTime, and name its Flyway location and its files.
 	apps := installReleased(t, "3c446493") + "/apps"
 	for _, boot := range []string{"boot2", "boot3", "boot4"} {
 		t.Run("3c446493 on "+boot, func(t *testing.T) {

@@ -46,7 +46,7 @@ func (c *codeScan) of(sql string) Residue {
 // exceeds reports whether c allows more residue than a previous scan. If so, earlier
 // resets may have missed some.
 func (c *codeScan) exceeds(previous *codeScan) bool {
-	if previous.hasFailed { // each transaction has had a full reset
+	if previous.hasFailed { // each transaction of a direct session has had a full reset
 		return c.dblink != "" && previous.dblink == ""
 	}
 	if c.hasFailed {
