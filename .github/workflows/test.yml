@@ -1,4 +1,4 @@
-# Tests each pull request, and each push to main: the stages of .ci/run run side by side.
+# A pull request waits only for the job test. A push to main runs all jobs, and so each stage of .ci/run once.
 name: test
 on:
   pull_request:
@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stages: [lint generated, test, e2e, packages tools, faults]
+        stages: [lint generated, test]
     # .ci/run works as root. The init process reaps the servers that tests kill.
     container: {image: "golang:1.26-bookworm", options: --init --shm-size=2g}
     steps:
@@ -24,8 +24,23 @@ jobs:
         with: {fetch-depth: 0, persist-credentials: false} # tests build the released commits
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run ${{ matrix.stages }}
+  full:
+    if: github.event_name == 'push'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        stages: [e2e, packages tools, faults]
+    container: {image: "golang:1.26-bookworm", options: --init --shm-size=2g}
+    steps:
+      - uses: actions/checkout@v4
+        with: {fetch-depth: 0, persist-credentials: false}
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: .ci/run ${{ matrix.stages }}
   # This job needs the runner's Docker, so it runs in no container.
   compose:
+    if: github.event_name == 'push'
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     steps:

@@ -9,14 +9,16 @@ import (
 	"github.com/goccy/go-yaml"
 )
 
-// TestPullRequestsAreTested: a workflow runs all stages of .ci/run for each pull
-// request, with the Go of go.mod and without the right to write.
+// TestPullRequestsAreTested: a pull request waits for lint, generated code and
+// `make test`, and a push to main runs the other stages of .ci/run too. All run
+// with the Go of go.mod and without the right to write.
 func TestPullRequestsAreTested(t *testing.T) {
 	type step struct{ Run string }
 	var workflow struct {
 		On          map[string]any
 		Permissions map[string]string
 		Jobs        map[string]struct {
+			If        string
 			Container struct{ Image string }
 			Strategy  struct{ Matrix struct{ Stages []string } }
 			Steps     []step
@@ -26,27 +28,48 @@ func TestPullRequestsAreTested(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	job := workflow.Jobs["test"]
-	if _, ok := workflow.On["pull_request"]; !ok || !slices.Contains(job.Steps, step{".ci/run ${{ matrix.stages }}"}) {
-		t.Errorf("got the events %v and the steps %v, want .ci/run for pull requests", workflow.On, job.Steps)
+	for _, event := range []string{"pull_request", "push"} {
+		if _, ok := workflow.On[event]; !ok {
+			t.Errorf("got the events %v, want %s among them", workflow.On, event)
+		}
+	}
+	for name, job := range workflow.Jobs {
+		want := "github.event_name == 'push'"
+		if name == "test" {
+			want = ""
+		}
+		if job.If != want {
+			t.Errorf("job %s: got the condition %q, want %q", name, job.If, want)
+		}
+	}
+
+	gate := strings.Join(workflow.Jobs["test"].Strategy.Matrix.Stages, " ")
+	if want := "lint generated test"; gate != want {
+		t.Errorf("got the stages %s for a pull request, want %s", gate, want)
+	}
+
+	all := regexp.MustCompile(`(?m)^all=\((.*)\)$`).FindSubmatch(readFile(t, ".ci/run"))[1]
+	if got := gate + " " + strings.Join(workflow.Jobs["full"].Strategy.Matrix.Stages, " "); got != string(all) {
+		t.Errorf("got the stages %s on main, want %s", got, all)
+	}
+
+	version := regexp.MustCompile(`(?m)^go (\d+\.\d+)`).FindSubmatch(readFile(t, "go.mod"))[1]
+	for _, name := range []string{"test", "full"} {
+		job := workflow.Jobs[name]
+		if !slices.Contains(job.Steps, step{".ci/run ${{ matrix.stages }}"}) {
+			t.Errorf("job %s: got the steps %v, want .ci/run", name, job.Steps)
+		}
+		if want := "golang:" + string(version) + "-"; !strings.HasPrefix(job.Container.Image, want) {
+			t.Errorf("job %s: got the image %s, want %s…", name, job.Container.Image, want)
+		}
 	}
 
 	if steps := workflow.Jobs["compose"].Steps; !slices.Contains(steps, step{".ci/compose"}) {
 		t.Errorf("got the steps %v in the job compose, want .ci/compose", steps)
 	}
 
-	all := regexp.MustCompile(`(?m)^all=\((.*)\)$`).FindSubmatch(readFile(t, ".ci/run"))[1]
-	if got := strings.Join(job.Strategy.Matrix.Stages, " "); got != string(all) {
-		t.Errorf("got the stages %s, want %s", got, all)
-	}
-
 	if len(workflow.Permissions) != 1 || workflow.Permissions["contents"] != "read" {
 		t.Errorf("got the permissions %v, want only to read the contents", workflow.Permissions)
-	}
-
-	version := regexp.MustCompile(`(?m)^go (\d+\.\d+)`).FindSubmatch(readFile(t, "go.mod"))[1]
-	if want := "golang:" + string(version) + "-"; !strings.HasPrefix(job.Container.Image, want) {
-		t.Errorf("got the image %s, want %s…", job.Container.Image, want)
 	}
 }
 
