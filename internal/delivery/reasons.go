@@ -47,7 +47,7 @@ func (s *Service) whyBlocked(w txn.Waiting) string {
 		return "broker " + w.Broker + " cannot store messages as safely as it is configured to"
 	case s.courier.Holds().HoldsTopic(txn.Group{Broker: w.Broker, Topic: w.Topic}):
 		return cmp.Or(s.watch.Degraded()[w.Broker],
-			"messages wait while the service checks whether broker "+w.Broker+" has lost messages")
+			"messages wait until the routine check of broker "+w.Broker+" ends, usually after a few seconds")
 	}
 
 	if why := s.availability.WhyPaused(txn.Group{Broker: w.Broker, Topic: w.Topic}); why != "" {

@@ -175,8 +175,9 @@ func (w *Watch) Step(ctx context.Context, g txn.Group) (more bool) {
 	return false
 }
 
-const comparingReason = "the broker may have lost messages, so the recent deliveries are compared with its queues; " +
-	"new messages wait meanwhile"
+// comparingReason also follows a clean restart, so it must not suggest a loss.
+const comparingReason = "the service checks the broker's queues after each restart or reconnection; " +
+	"new messages wait until this routine check ends, usually after a few seconds"
 
 // follow stores the run of a new connection, has the recent deliveries compared
 // if the database asks for that, and then releases the connection.
