@@ -1,7 +1,3 @@
--- macro: in_schema(namespace)
-{namespace} = to_regnamespace('txsvc')
-
-
 -- name: inspectRights
 -- Lists the privileges that migrations.Grants gives to the service's role, and that
 -- this role lacks. The service only reads views, API keys, the bindings of
@@ -13,7 +9,7 @@ WITH needed AS (
             THEN ARRAY['SELECT']
         ELSE ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE'] END) AS privilege
     FROM pg_class c
-    WHERE {in_schema(c.relnamespace)} AND c.relkind IN ('r', 'p', 'v', 'S')
+    WHERE c.relnamespace = to_regnamespace('txsvc') AND c.relkind IN ('r', 'p', 'v', 'S')
         AND c.relname NOT LIKE 'migrations%seq' AND c.relname <> 'pending_roles')
 
 SELECT 'USAGE on the schema txsvc' WHERE NOT has_schema_privilege(to_regnamespace('txsvc')::oid, 'USAGE')
@@ -22,7 +18,7 @@ SELECT privilege || ' on ' || name FROM needed
 WHERE NOT CASE WHEN is_sequence THEN has_sequence_privilege(oid, privilege) ELSE has_table_privilege(oid, privilege) END
 UNION ALL
 SELECT 'EXECUTE on ' || p.proname FROM pg_proc p
-WHERE {in_schema(p.pronamespace)} AND NOT has_function_privilege(p.oid, 'EXECUTE')
+WHERE p.pronamespace = to_regnamespace('txsvc') AND NOT has_function_privilege(p.oid, 'EXECUTE')
 ORDER BY 1;
 
 
@@ -30,7 +26,7 @@ ORDER BY 1;
 SELECT
     -- Inspection.Surplus
     ARRAY(SELECT relname::text FROM pg_class
-        WHERE {in_schema(relnamespace)} AND relname IN ('api_keys', 'publishers', 'migrations_core')
+        WHERE relnamespace = to_regnamespace('txsvc') AND relname IN ('api_keys', 'publishers', 'migrations_core')
             AND has_table_privilege(oid, 'INSERT, UPDATE, DELETE, TRUNCATE') AND NOT pg_has_role(relowner, 'USAGE')
         ORDER BY 1),
 
@@ -39,14 +35,14 @@ SELECT
     ARRAY(SELECT DISTINCT pg_get_userbyid(m.member)::text FROM pg_auth_members m
         WHERE m.roleid = to_regrole('txsvc_publisher')
             AND NOT to_jsonb(m) @> '{"inherit_option": false, "set_option": false}'
-            AND EXISTS (SELECT FROM pg_proc p WHERE {in_schema(p.pronamespace)} AND p.proname = 'publish'
+            AND EXISTS (SELECT FROM pg_proc p WHERE p.pronamespace = to_regnamespace('txsvc') AND p.proname = 'publish'
                 AND has_function_privilege(m.roleid, p.oid, 'EXECUTE')
                 AND has_schema_privilege(m.roleid, p.pronamespace, 'USAGE'))
         ORDER BY 1),
 
     -- Inspection.BlockedPublishers
     ARRAY(SELECT DISTINCT pg_get_userbyid(a.grantee)::text FROM pg_proc p, aclexplode(p.proacl) a, pg_proc behind
-        WHERE {in_schema(p.pronamespace)} AND p.proname = 'publish' AND a.grantee <> 0
+        WHERE p.pronamespace = to_regnamespace('txsvc') AND p.proname = 'publish' AND a.grantee <> 0
             AND behind.pronamespace = p.pronamespace
             AND behind.proname IN ('publish_as', 'schedule', 'schedule_as', 'cancel', 'cancel_as')
             AND NOT has_function_privilege(a.grantee, behind.oid, 'EXECUTE')

@@ -76,6 +76,31 @@ func TestStatementsAreWhole(t *testing.T) {
 	t.Logf("prepared %d statements", prepared)
 }
 
+// The expanded statements must run as they stand, as in psql.
+func TestExpandedStatementsPrepare(t *testing.T) {
+	t.Parallel()
+	conn, err := pgtest.New(t).Side.Acquire(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Release()
+
+	paths, _ := filepath.Glob("stmt/expanded/*.sql") // the pattern is valid
+	if len(paths) == 0 {
+		t.Fatal("got no expanded statements")
+	}
+
+	for _, path := range paths {
+		script, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := conn.Conn().PgConn().Exec(t.Context(), string(script)).Close(); err != nil {
+			t.Errorf("%s: %v", path, err)
+		}
+	}
+}
+
 // Each statement of a .sql file needs a variable of its name. Otherwise it is
 // unused, or the other tests overlook it.
 func TestStatementsOfFilesAreUsed(t *testing.T) {

@@ -14,20 +14,14 @@ SELECT set_config('txsvc.due', json_object_agg(id, json_build_array(turn, lease_
 -- macro: body_size
 coalesce(octet_length(body), octet_length(result::text), 0)
 
--- macro: list_first_bytes(rows, sort_key)
--- Ends a claim with the rows that begin within @bytes, so a row that is larger
--- than @bytes is still claimed.
+-- macro: list_first_bytes(rows, first_key, second_key)
+-- Sorts the rows by the two keys, and ends a claim with those that begin within
+-- @bytes. So a row that is larger than @bytes is still claimed.
 sized AS (
     SELECT id, lease_until, row_number() OVER earlier AS turn, sum(size) OVER earlier - size AS bytes_before
     FROM {rows}
-    WINDOW earlier AS (ORDER BY {sort_key}))
+    WINDOW earlier AS (ORDER BY {first_key}, {second_key}))
 {list_as_due} FROM sized WHERE bytes_before < @bytes
-
--- macro: oldest_first
-lease_until, id
-
--- macro: line_by_line
-key_number, number_in_line
 
 -- macro: is_due_half
 -- The row is due, has a half message, and is in no line.
@@ -71,7 +65,7 @@ WITH locked AS MATERIALIZED (
     WHERE {is_due_half} AND broker = ANY (@brokers)
     ORDER BY lease_until LIMIT @limit
     FOR UPDATE SKIP LOCKED),
-{list_first_bytes(locked, {oldest_first})};
+{list_first_bytes(locked, lease_until, id)};
 
 
 -- name: claimOutbox
@@ -83,7 +77,7 @@ WITH locked AS MATERIALIZED (
         AND lease_until BETWEEN @floor AND now()
     ORDER BY broker, lease_until LIMIT @limit
     FOR UPDATE SKIP LOCKED),
-{list_first_bytes(locked, {oldest_first})};
+{list_first_bytes(locked, lease_until, id)};
 
 
 -- name: claimOne
@@ -151,7 +145,7 @@ before_gaps AS (
         FROM locked) AS l
     WHERE number_in_line = locked_number),
 
-{list_first_bytes(before_gaps, {line_by_line})};
+{list_first_bytes(before_gaps, key_number, number_in_line)};
 
 
 -- name: claimResent

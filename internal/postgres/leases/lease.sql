@@ -8,14 +8,11 @@ coalesce(lease_until, decided_at + @lease::interval)
 -- macro: is_held
 id = @id AND lease_epoch = @epoch AND delivery IN ('pending', 'tracked')
 
--- macro: end_lease(due_at, why)
--- Ends a lease after a try. The first lease of a tracked row counts as a claim.
-UPDATE txsvc.transactions
-SET delivery = 'pending',
-    attempts = CASE delivery WHEN 'tracked' THEN 1 ELSE attempts END,
-    lease_until = {due_at},
-    last_error = {why}
-WHERE {is_held}
+-- macro: to_tried
+-- The assignments that end a lease after a try. The first lease of a tracked row
+-- counts as a claim.
+delivery = 'pending',
+    attempts = CASE delivery WHEN 'tracked' THEN 1 ELSE attempts END
 
 
 -- name: renew
@@ -31,11 +28,19 @@ WHERE {is_held};
 
 
 -- name: deferRow
-{end_lease(clock_timestamp() + @pause::interval, nullif(@reason, ''))};
+UPDATE txsvc.transactions
+SET {to_tried},
+    lease_until = clock_timestamp() + @pause::interval,
+    last_error = nullif(@reason, '')
+WHERE {is_held};
 
 
 -- name: park
-WITH parked AS ({end_lease({parked_lease}, @reason)} RETURNING id)
+WITH parked AS (
+    UPDATE txsvc.transactions
+    SET {to_tried}, lease_until = {parked_lease}, last_error = @reason
+    WHERE {is_held}
+    RETURNING id)
 INSERT INTO txsvc.history (transaction_id, event, by, detail)
 SELECT id, 'parked', NULL, @reason FROM parked;
 

@@ -1,5 +1,6 @@
 -- macro: loss_columns(rewound, is_due)
--- The fields of txn.Loss.
+-- The fields of txn.Loss. The arguments are the values of its fields for the rewound
+-- groups, and for whether a review is due.
 broker, state, noticed_at, first_at, last_at, missing, without_body, empty_store, groups, {rewound},
 coalesce(seen_at, noticed_at), cuts, unreadable, {is_due}
 

@@ -54,7 +54,12 @@ front AS (
         LATERAL (
             SELECT n, uniq_key, id, reserved, shard_key, created_at, ordered,
                 parent, tag, keys, properties, traceparent, selector_arg, body,
-                {size_without_arg} + {size_of_small_arg} AS size
+                -- The size is NULL if selectSizes has to measure selector_arg. Below
+                -- 256 stored bytes, a value has too few numbers and levels to do harm.
+                {size_without_arg} + CASE
+                    WHEN selector_arg IS NULL THEN 0
+                    WHEN pg_column_size(selector_arg) < 256 AND pg_column_compression(selector_arg) IS NULL
+                        THEN octet_length(selector_arg::text) END AS size
             FROM txsvc.published
             WHERE topic = t.name AND n > t.start
                 -- The scan cannot begin behind the messages that are taken
@@ -65,8 +70,37 @@ front AS (
         ) AS p
 )
 SELECT position, n, uniq_key, coalesce(id, ''), shard_key, created_at, ordered,
-    {follows_pending_row(front)} AS behind,
-    {follows_waiter(front)} OR {is_reservation_locked(front)} AS waits,
+
+    -- The key has an earlier pending row in txsvc.transactions. The search begins
+    -- at the key's floor, as in postgres.RowFloors.OfLine, while the floors hold.
+    (front.ordered AND front.n > (
+        SELECT head.line FROM txsvc.transactions AS head
+        WHERE head.topic = front.topic AND head.shard_key = front.shard_key
+            AND head.ordered AND head.delivery = 'pending'
+            AND head.line > CASE WHEN {row_floors_hold(@revision)}
+                THEN least(
+                    coalesce((@topic_floors::jsonb -> front.topic)::bigint, 0),
+                    (@line_floors::jsonb #> ARRAY[front.topic, front.shard_key])::bigint)
+                ELSE 0 END
+        ORDER BY head.line LIMIT 1
+    )) IS TRUE AS behind,
+
+    -- The message waits for one of two reasons. First, the head of its key lies
+    -- before the batch, and waits for a queue.
+    (front.after > 0 AND front.ordered AND front.after >= (
+        SELECT head.n FROM txsvc.published AS head
+        WHERE head.topic = front.topic AND head.ordered
+            AND {equals_keeping_order(head.shard_key, front.shard_key)}
+        ORDER BY head.shard_key, head.n LIMIT 1
+    ))
+    -- Second, another transaction has locked the row that reserves the message's id.
+    -- That lock would stop the archiving of the whole batch. Only a row with the
+    -- xmax of another transaction can be locked, so few locks are tried.
+    OR CASE WHEN front.reserved
+            AND (SELECT r.xmax <> 0 AND r.xmax <> r.xmin FROM txsvc.transactions AS r WHERE r.id = front.id)
+        THEN NOT EXISTS (SELECT FROM txsvc.transactions AS r WHERE r.id = front.id FOR NO KEY UPDATE SKIP LOCKED)
+        ELSE false END AS waits,
+
     size, octet_length(body),
     -- The content of other messages is left to selectContent, because only a
     -- part of them may fit into the batch.
@@ -77,42 +111,6 @@ FROM front;
 -- macro: if_small(column)
 CASE WHEN size <= @small_size THEN {column} END
 
--- macro: follows_pending_row(message)
--- The head of the message's line in txsvc.transactions has an earlier place.
-({message}.ordered AND {message}.n > (
-    SELECT head.line FROM txsvc.transactions AS head
-    WHERE head.topic = {message}.topic AND head.shard_key = {message}.shard_key
-        AND head.ordered AND head.delivery = 'pending'
-        AND head.line > {line_floor({message})}
-    ORDER BY head.line LIMIT 1
-)) IS TRUE
-
--- macro: line_floor(message)
--- postgres.RowFloors.OfLine for the message's line, or 0 if the floors have ended.
-CASE WHEN {row_floors_hold(@revision)}
-    THEN least(
-        coalesce((@topic_floors::jsonb -> {message}.topic)::bigint, 0),
-        (@line_floors::jsonb #> ARRAY[{message}.topic, {message}.shard_key])::bigint)
-    ELSE 0 END
-
--- macro: follows_waiter(message)
--- The first message of the line lies before the batch, and waits for a queue.
-({message}.after > 0 AND {message}.ordered AND {message}.after >= (
-    SELECT head.n FROM txsvc.published AS head
-    WHERE head.topic = {message}.topic AND head.ordered
-        AND {equals_keeping_order(head.shard_key, {message}.shard_key)}
-    ORDER BY head.shard_key, head.n LIMIT 1
-))
-
--- macro: is_reservation_locked(message)
--- Another transaction has locked the row that reserves the message's id. That
--- lock would stop the archiving of the whole batch. Only a row with the xmax of
--- another transaction can be locked, so few locks are tried.
-CASE WHEN {message}.reserved
-        AND (SELECT r.xmax <> 0 AND r.xmax <> r.xmin FROM txsvc.transactions AS r WHERE r.id = {message}.id)
-    THEN NOT EXISTS (SELECT FROM txsvc.transactions AS r WHERE r.id = {message}.id FOR NO KEY UPDATE SKIP LOCKED)
-    ELSE false END
-
 
 -- macro: size_without_arg
 -- The bytes that the service reads of a message, except for its selector_arg.
@@ -122,13 +120,6 @@ CASE WHEN {message}.reserved
     + coalesce(octet_length(keys::text), 0)
     + coalesce(octet_length(properties::text), 0)
     + coalesce(octet_length(traceparent), 0))
-
--- macro: size_of_small_arg
--- The bytes of selector_arg as text, or NULL if selectSizes has to measure it.
--- Below 256 stored bytes, a value has too few numbers and levels to do harm.
-CASE WHEN selector_arg IS NULL THEN 0
-    WHEN pg_column_size(selector_arg) < 256 AND pg_column_compression(selector_arg) IS NULL
-        THEN octet_length(selector_arg::text) END
 
 -- name: selectSizes
 -- Measures the messages at the sorted @places, which have a large selector_arg.

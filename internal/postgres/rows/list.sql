@@ -12,41 +12,29 @@
 -- macro: allows_any(wanted, column)
 ({wanted}::text[] IS NULL OR {column} = ANY ({wanted}))
 
--- macro: matches_filter
-{allows(@kind, t.kind)} AND {allows(@topic, t.topic)}
-AND {allows(@shard_key, t.shard_key)} AND {allows(@state, t.state)}
--- A fence has no tenant, because the broker knows only the full id. So the id's
--- prefix is compared instead.
-AND (@tenant::text IS NULL OR CASE
-    WHEN t.tenant IS NOT NULL OR NOT t.abandoned THEN coalesce(t.tenant, '') = @tenant
-    WHEN @tenant = '' THEN strpos(t.id, '/') = 0
-    ELSE starts_with(t.id, @tenant || '/') END)
-AND (@key::text IS NULL OR (@key = ANY (t.keys)) IS TRUE)
-AND {allows_any(@kinds, t.kind)} AND {allows_any(@topics, t.topic)}
-AND (@parked::bool IS NULL OR {is_parked(t)} IS TRUE = @parked)
-AND (@scheduled::bool IS NULL OR (t.delivery = 'scheduled') = @scheduled)
--- This process knows that the messages @visible are visible, although their rows
--- do not say so yet.
-AND {allows(@delivery, CASE
-    WHEN t.delivery IN ('pending', 'tracked') AND t.id = ANY (@visible) THEN 'delivered'
-    ELSE {shown_delivery(t)} END)}
-
--- macro: short_rejection
-CASE WHEN octet_length(t.rejection::text) <= 4000 THEN t.rejection::jsonb
-    ELSE jsonb_set(t.rejection::jsonb, '{message}', to_jsonb(left(t.rejection->>'message', 1000) || '…')) END
-
--- macro: short_pending_reason
-left(coalesce(CASE t.state
-    WHEN 'prepared' THEN (SELECT a.answer FROM txsvc.prepared a WHERE a.id = t.id)
-    ELSE t.last_error END, ''), 1000)
-
 -- macro: page_of(source)
 -- Walks through the rows of a query, from the position (@at, @id) on. It returns
 -- the columns for scanRow, whether the row matches, and whether the page ends
 -- early. Long columns are left out or shortened, to bound the size of a page.
 WITH walk AS (
     SELECT t.id, t.created_at, row_number() OVER (ORDER BY t.created_at DESC, t.id DESC) AS n,
-        {matches_filter} AS matches
+        {allows(@kind, t.kind)} AND {allows(@topic, t.topic)}
+            AND {allows(@shard_key, t.shard_key)} AND {allows(@state, t.state)}
+            -- A fence has no tenant, because the broker knows only the full id. So
+            -- the id's prefix is compared instead.
+            AND (@tenant::text IS NULL OR CASE
+                WHEN t.tenant IS NOT NULL OR NOT t.abandoned THEN coalesce(t.tenant, '') = @tenant
+                WHEN @tenant = '' THEN strpos(t.id, '/') = 0
+                ELSE starts_with(t.id, @tenant || '/') END)
+            AND (@key::text IS NULL OR (@key = ANY (t.keys)) IS TRUE)
+            AND {allows_any(@kinds, t.kind)} AND {allows_any(@topics, t.topic)}
+            AND (@parked::bool IS NULL OR {is_parked(t)} IS TRUE = @parked)
+            AND (@scheduled::bool IS NULL OR (t.delivery = 'scheduled') = @scheduled)
+            -- This process knows that the messages @visible are visible, although
+            -- their rows do not say so yet.
+            AND (@delivery::text IS NULL OR CASE
+                WHEN t.delivery IN ('pending', 'tracked') AND t.id = ANY (@visible) THEN 'delivered'
+                ELSE {shown_delivery(t)} END = @delivery) AS matches
     FROM ({source}) AS t
     WHERE t.created_at > @after AND t.created_at < @before
         AND (@id::text IS NULL OR t.created_at <= @at AND (t.created_at, t.id) < (@at, @id))
@@ -64,8 +52,18 @@ found AS MATERIALIZED (
 page AS (
     SELECT *, sum(messages) OVER (ORDER BY created_at DESC, id DESC) AS messages_so_far FROM found)
 
-SELECT {row_columns(NULL::text[], NULL::jsonb, NULL::json, 0, {short_rejection}, {short_pending_reason},
-        (SELECT txsvc.may_be_lost()))},
+SELECT {row_columns},
+    NULL::text[] AS keys,
+    NULL::jsonb AS properties,
+    NULL::json AS result,
+    0 AS oversize,
+    CASE WHEN octet_length(t.rejection::text) <= 4000 THEN t.rejection::jsonb
+        ELSE jsonb_set(t.rejection::jsonb, '{message}', to_jsonb(left(t.rejection->>'message', 1000) || '…'))
+        END AS rejection,
+    left(coalesce(CASE t.state
+        WHEN 'prepared' THEN (SELECT a.answer FROM txsvc.prepared a WHERE a.id = t.id)
+        ELSE t.last_error END, ''), 1000) AS pending_reason,
+    (SELECT txsvc.may_be_lost()),
     page.matches, page.ends_walk OR page.messages_so_far >= @messages
 FROM page JOIN txsvc.transactions t ON t.id = page.id
 WHERE page.messages_so_far - page.messages < @messages
@@ -74,11 +72,6 @@ ORDER BY page.created_at DESC, page.id DESC
 -- macro: filtered_columns
 t.id, t.kind, t.state, t.delivery, t.shard_key, t.topic, t.uniq_key, t.created_at,
 t.tenant, t.abandoned, t.lease_until, t.keys
-
--- macro: pending_rows
-SELECT {filtered_columns} FROM txsvc.transactions t WHERE t.delivery = 'pending'
-UNION ALL
-{unconfirmed_rows({filtered_columns})}
 
 
 -- name: listAll
@@ -102,7 +95,9 @@ UNION ALL
 
 -- name: listPending
 -- Sorts all rows that may be pending. There are usually few.
-{page_of({pending_rows})};
+{page_of(SELECT {filtered_columns} FROM txsvc.transactions t WHERE t.delivery = 'pending'
+    UNION ALL
+    {unconfirmed_rows({filtered_columns})})};
 
 -- name: listParked
 {page_of(SELECT {filtered_columns} FROM txsvc.transactions t

@@ -1,10 +1,6 @@
 -- macro: confirmed_at
 (@times::jsonb ->> t.id)::timestamptz
 
--- macro: last_comparison
--- When the last comparison with the row's broker was asked for.
-((SELECT jsonb_object_agg(broker, noticed_at) FROM txsvc.brokers) ->> t.broker)::timestamptz
-
 
 -- name: markDelivered
 -- @times has the time of each id's confirmation. Those times and @now are on the
@@ -17,6 +13,7 @@ SET delivery = 'delivered', delivered_at = {confirmed_at}, lease_until = NULL, l
         WHEN t.body IS NOT NULL AND (t.kind = ANY (@kept_kinds) OR t.topic = ANY (@kept_topics)) IS NOT TRUE
             THEN true END
 WHERE t.id = ANY (@ids) AND {unindexed(t.delivery)} = 'pending'
-    -- A confirmation from before a comparison is refused, because that comparison
-    -- has not seen the row.
-    AND ({last_comparison} > clock_timestamp() - (@now::timestamptz - {confirmed_at})) IS NOT TRUE;
+    -- A confirmation from before the last comparison with the row's broker is
+    -- refused, because that comparison has not seen the row.
+    AND (((SELECT jsonb_object_agg(broker, noticed_at) FROM txsvc.brokers) ->> t.broker)::timestamptz
+        > clock_timestamp() - (@now::timestamptz - {confirmed_at})) IS NOT TRUE;

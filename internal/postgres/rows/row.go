@@ -117,13 +117,12 @@ func scanRow(row pgx.Row, more ...any) (t *txn.Transaction, doubtful bool, err e
 	var rejection, properties, times, further []byte
 	var decided, delivered, expires, deliverAt *time.Time
 	err = row.Scan(append([]any{
-		&t.ID, &t.Tenant, &t.Kind, &t.State, &t.Delivery, &times, &t.Abandoned, &t.ShardKey,
-		&t.Topic, &t.Tag, &t.Keys, &properties,
+		&t.ID, &t.Tenant, &t.Kind, &t.State, &t.Delivery, &times,
+		&t.Abandoned, &t.ShardKey, &t.Topic, &t.Tag,
 		&t.Route.Queue.Broker, &t.Route.Queue.ID, &t.Route.Selector, &t.Route.Reason, &t.MessageID,
-		&result, &t.ResultTooLarge,
-		&rejection, &t.PendingReason, &t.CreatedAt, &decided, &delivered, &expires, &t.Ordered,
-		&t.Parked, &t.Fingerprint,
-		&further, &deliverAt, &doubtful,
+		&t.CreatedAt, &decided, &delivered, &expires, &t.Ordered,
+		&t.Parked, &t.Fingerprint, &further, &deliverAt,
+		&t.Keys, &properties, &result, &t.ResultTooLarge, &rejection, &t.PendingReason, &doubtful,
 	}, more...)...)
 	if err != nil {
 		return nil, false, err

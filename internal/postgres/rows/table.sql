@@ -4,27 +4,23 @@ CASE WHEN {row}.delivery <> 'tracked' THEN {row}.delivery
     WHEN {watermark_confirms({row})} THEN 'delivered'
     ELSE 'pending' END
 
--- macro: visible_times(row)
+-- macro: row_columns
+-- The first columns for scanRow, from the row t. The long columns follow in each
+-- statement, because a list leaves them out or shortens them.
+t.id, coalesce(t.tenant, ''), t.kind, t.state, {shown_delivery(t)},
 -- The entry of txsvc.visible that says when a tracked message became visible; see
 -- watermarks.VisibleAt. A former exception has an entry of its own, with a "+".
-CASE WHEN {row}.delivery = 'tracked' THEN coalesce(
+CASE WHEN t.delivery = 'tracked' THEN coalesce(
     (SELECT v.times FROM txsvc.visible v
-        WHERE v.producer = {producer_of({row})} || '+' AND v.before = {row}.created_at),
+        WHERE v.producer = {producer_of(t)} || '+' AND v.before = t.created_at),
     (SELECT v.times FROM txsvc.visible v
-        WHERE v.producer = {producer_of({row})} AND v.before > {row}.created_at
-        ORDER BY v.before LIMIT 1)) END
-
--- macro: row_columns(keys, properties, result, oversize, rejection, pending_reason, may_be_lost)
--- The columns for scanRow, from the row t. The arguments are the columns that a
--- list leaves out or shortens.
-t.id, coalesce(t.tenant, ''), t.kind, t.state, {shown_delivery(t)}, {visible_times(t)}, t.abandoned,
-t.shard_key, t.topic, t.tag, {keys}, {properties},
+        WHERE v.producer = {producer_of(t)} AND v.before > t.created_at
+        ORDER BY v.before LIMIT 1)) END,
+t.abandoned, t.shard_key, t.topic, t.tag,
 t.broker, t.queue_id, t.selector, t.reason, t.uniq_key,
-{result}, {oversize}, {rejection}, {pending_reason},
 t.created_at, t.decided_at, t.delivered_at, t.expires_at, t.ordered,
 coalesce(t.lease_until = {parked_lease}, false),
-coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id), coalesce(t.requested_at, t.deliver_at),
-{may_be_lost}
+coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id), coalesce(t.requested_at, t.deliver_at)
 
 -- macro: published_at(place)
 -- The messages p at a place. txsvc.published has no index on ids, so a message is
@@ -45,14 +41,14 @@ p.keys, p.properties, p.uniq_key, p.created_at, p.ordered
 -- Rows of earlier releases can have results above @max_result bytes. The statement
 -- returns only their size, because reading such a result would take several times
 -- its size in memory.
-SELECT {row_columns(
+SELECT {row_columns},
     keys,
     properties,
-    CASE WHEN octet_length(result::text) <= @max_result THEN result END,
-    CASE WHEN octet_length(result::text) > @max_result THEN octet_length(result::text) ELSE 0 END,
+    CASE WHEN octet_length(result::text) <= @max_result THEN result END AS result,
+    CASE WHEN octet_length(result::text) > @max_result THEN octet_length(result::text) ELSE 0 END AS oversize,
     rejection,
-    coalesce(last_error, ''),
-    txsvc.may_be_lost())}
+    coalesce(last_error, '') AS pending_reason,
+    txsvc.may_be_lost()
 FROM txsvc.transactions t WHERE id = @id;
 
 
@@ -61,15 +57,17 @@ SELECT {waiting_columns} FROM {published_at(@place)} WHERE {published_id} = @id;
 
 
 -- name: selectBody
--- Also finds a published message that waits. If a row reserves the id, the place
--- is in the UNIQ_KEY of that row; this is placeOf in SQL.
-SELECT coalesce(r.body, (
-    SELECT p.body
-    FROM {published_at(CASE WHEN r.uniq_key ~ '^[0-9A-F]{32}$'
-        THEN ('x' || substr(r.uniq_key, 13, 8) || right(r.uniq_key, 4))::bit(48)::bigint
-        ELSE @place END)}
-    WHERE {published_id} = @id))
-FROM (SELECT) AS one LEFT JOIN txsvc.transactions r ON r.id = @id;
+-- Returns the body from the id's row, or else from a published message that waits.
+WITH wanted AS (
+    -- This step has one row, also if txsvc.transactions has none. If a row reserves
+    -- the id, its UNIQ_KEY has the message's sequence number; this is placeOf in SQL.
+    SELECT r.body,
+        CASE WHEN r.uniq_key ~ '^[0-9A-F]{32}$'
+            THEN ('x' || substr(r.uniq_key, 13, 8) || right(r.uniq_key, 4))::bit(48)::bigint
+            ELSE @place END AS seq
+    FROM (SELECT) AS one LEFT JOIN txsvc.transactions r ON r.id = @id)
+SELECT coalesce(wanted.body, (SELECT p.body FROM {published_at(wanted.seq)} WHERE {published_id} = @id))
+FROM wanted;
 
 
 -- name: selectKnown

@@ -39,16 +39,13 @@ FROM unnest(@topics::text[], @times::timestamptz[], @lines::bigint[]) AS t (name
 -- name: releaseFreeLines
 -- Tries to lock the @lines, and releases the messages of those that were free.
 -- The busy lines are NULL if another replica works on the topic, because two
--- replicas would keep finding each other's locks.
-{release(CASE WHEN {try_topic_lock} THEN txsvc.try_lines(@lines) END)};
+-- replicas would keep finding each other's locks. 7819003 is the class of the
+-- topics' advisory locks.
+{release(CASE WHEN pg_try_advisory_xact_lock(7819003, hashtext(@topic)) THEN txsvc.try_lines(@lines) END)};
 
 -- name: releaseHeldLine
 -- Releases messages of a line whose lock the transaction has already.
 {release('{}'::bigint[])};
-
--- macro: try_topic_lock
--- The first number is the class of these advisory locks.
-pg_try_advisory_xact_lock(7819003, hashtext(@topic))
 
 -- macro: release(busy_lines)
 -- Turns scheduled messages into published ones, in the order of @ids. @locks has

@@ -16,7 +16,8 @@ type macro struct {
 // maxDepth ends the expansion of a macro that uses itself.
 const maxDepth = 10
 
-// compile returns plain SQL, and the names of $1, $2 and so on.
+// compile returns plain SQL with the lines of its source, and the names of $1, $2
+// and so on.
 func compile(text string, macros map[string]macro) (sql string, params []string, err error) {
 	tokens, err := expand(tokenize(tidy(text)), macros, nil, 0)
 	if err != nil {
@@ -40,21 +41,39 @@ func compile(text string, macros map[string]macro) (sql string, params []string,
 	return strings.Join(tokens, ""), params, nil
 }
 
-// tidy drops comments, and puts the text on one line. pg_stat_activity shows only
-// the first kilobyte of a statement.
+// tidy drops comments and empty lines. Each remaining gap is one space, or a line
+// break with its indentation.
 func tidy(text string) string {
-	var kept []string
+	var kept strings.Builder
+	gap := ""
 	for _, token := range tokenize(text) {
-		isBlank := strings.HasPrefix(token, "--") || strings.TrimSpace(token) == ""
 		switch {
-		case !isBlank:
-			kept = append(kept, token)
-		case len(kept) > 0 && kept[len(kept)-1] != " ":
-			kept = append(kept, " ")
+		case strings.HasPrefix(token, "--"):
+		case !isGap(token):
+			kept.WriteString(gap)
+			kept.WriteString(token)
+			gap = ""
+		case strings.Contains(token, "\n"):
+			gap = token[strings.LastIndexByte(token, '\n'):]
+		default:
+			gap = " "
 		}
 	}
 
-	return strings.TrimSpace(strings.Join(kept, ""))
+	return strings.TrimSpace(kept.String())
+}
+
+// oneLine puts the SQL on one line, because pg_stat_activity shows only the first
+// kilobyte of a statement.
+func oneLine(sql string) string {
+	tokens := tokenize(sql)
+	for i, token := range tokens {
+		if isGap(token) {
+			tokens[i] = " "
+		}
+	}
+
+	return strings.Join(tokens, "")
 }
 
 // expand replaces the macros among the tokens. If the tokens are a macro's text,
@@ -75,7 +94,7 @@ func expand(tokens []string, macros map[string]macro, bound map[string][]string,
 		tokens = rest
 
 		if value, ok := bound[name]; ok && len(args) == 0 {
-			expanded = append(expanded, value...)
+			expanded = appendIndented(expanded, value)
 			continue
 		}
 
@@ -100,10 +119,31 @@ func expand(tokens []string, macros map[string]macro, bound map[string][]string,
 		if err != nil {
 			return nil, err
 		}
-		expanded = append(expanded, text...)
+		expanded = appendIndented(expanded, text)
 	}
 
 	return expanded, nil
+}
+
+// appendIndented appends a macro's text, and indents its further lines like the
+// line that uses the macro.
+func appendIndented(tokens, text []string) []string {
+	indentation := ""
+	for _, token := range slices.Backward(tokens) {
+		if token[0] == '\n' {
+			indentation = token[1:]
+			break
+		}
+	}
+
+	for _, token := range text {
+		if token[0] == '\n' {
+			token += indentation
+		}
+		tokens = append(tokens, token)
+	}
+
+	return tokens
 }
 
 // cutCall reads {name} or {name(a, b)} from the front of the tokens.
@@ -123,7 +163,7 @@ func cutCall(tokens []string) (name string, args [][]string, rest []string, err 
 			args = append(args, arg)
 			arg = nil
 			continue
-		case token == " " && arg == nil:
+		case isGap(token) && arg == nil:
 			continue
 		case token == "(" || token == "[":
 			depth++

@@ -18,6 +18,9 @@
 //
 // A long statement stands in a .sql file of its package; see [Load].
 //
+// The folder "expanded" has each statement as PostgreSQL gets it, for reviews and
+// for EXPLAIN. "make generate" writes it.
+//
 // A mistake in a text panics at startup. TestStatementsAreWhole prepares each
 // statement, and TestCallsNameTheirParameters compares it with its callers.
 package stmt
@@ -62,6 +65,7 @@ func mustCompile(name, text string, macros map[string]macro) string {
 	if err != nil {
 		panic(fmt.Sprintf("statement %s: %v", name, err))
 	}
+	sql = oneLine(sql)
 
 	signatures.LoadOrStore(sql, signature{name, params})
 	if other, _ := signatureOf(sql); !slices.Equal(other.params, params) {

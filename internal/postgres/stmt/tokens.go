@@ -56,6 +56,9 @@ func runLength(text string, matches func(byte) bool) int {
 	return n
 }
 
+// isGap reports whether a token is white space.
+func isGap(token string) bool { return isSpace(token[0]) }
+
 func isSpace(c byte) bool    { return c == ' ' || c == '\t' || c == '\n' || c == '\f' || c == '\r' }
 func beginsName(c byte) bool { return c == '_' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' }
 func isInWord(c byte) bool   { return beginsName(c) || '0' <= c && c <= '9' }

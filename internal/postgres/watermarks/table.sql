@@ -3,25 +3,19 @@
 -- minutes, so they count as gone after eleven.
 NOT EXISTS (SELECT FROM txsvc.producers WHERE format < 2 AND seen_at > clock_timestamp() - interval '11 minutes')
 
--- macro: hand_over(condition)
--- Makes tracked rows explicitly pending. attempts = 1 tells the next holder to find
--- out what was already sent. The lease counts from the decision, or from now if the
--- database's clock was set back to before the decision.
-UPDATE txsvc.transactions
-SET delivery = 'pending', attempts = 1, lease_until = least(decided_at, clock_timestamp()) + @lease::interval
-WHERE delivery = 'tracked' AND {condition}
+-- macro: to_pending
+-- The assignments that make a tracked row explicitly pending. attempts = 1 tells the
+-- next holder to find out what was already sent. The lease counts from the decision,
+-- or from now if the database's clock was set back to before the decision.
+delivery = 'pending', attempts = 1, lease_until = least(decided_at, clock_timestamp()) + @lease::interval
 
--- macro: tracked_ids(condition)
--- The tracked rows of the process @prefix.
-SELECT id FROM txsvc.transactions t WHERE {condition} AND delivery = 'tracked' AND {producer_of(t)} = @prefix
+-- macro: is_tracked_by_prefix
+-- The row t is a tracked row of the process @prefix.
+delivery = 'tracked' AND {producer_of(t)} = @prefix
 
--- macro: adopt(condition)
--- Hands over rows of a dead process. It skips locked rows, and rows whose first
--- lease may still last; a later call takes them.
-{hand_over(id IN (
-    {tracked_ids({condition})}
-        AND (decided_at < clock_timestamp() - @lease::interval OR decided_at > clock_timestamp())
-    LIMIT @limit FOR UPDATE SKIP LOCKED))}
+-- macro: first_lease_ended
+-- A decision in the future is from a clock that was set back since.
+(decided_at < clock_timestamp() - @lease::interval OR decided_at > clock_timestamp())
 
 
 -- name: register
@@ -53,16 +47,35 @@ RETURNING {all_understand_tracking};
 
 
 -- name: HandOver
-{hand_over(id = ANY (@ids))};
+UPDATE txsvc.transactions SET {to_pending}
+WHERE delivery = 'tracked' AND id = ANY (@ids);
+
 
 -- name: handOverSince
-{hand_over(id IN ({tracked_ids(created_at >= @from AND created_at < @to)} LIMIT @limit FOR UPDATE))};
+UPDATE txsvc.transactions SET {to_pending}
+WHERE delivery = 'tracked' AND id IN (
+    SELECT id FROM txsvc.transactions t
+    WHERE created_at >= @from AND created_at < @to AND {is_tracked_by_prefix}
+    LIMIT @limit FOR UPDATE);
+
 
 -- name: adoptRange
-{adopt(created_at >= @from AND created_at < @to)};
+-- Hands over rows of a dead process. It skips locked rows, and rows whose first
+-- lease may still last; a later call takes them.
+UPDATE txsvc.transactions SET {to_pending}
+WHERE delivery = 'tracked' AND id IN (
+    SELECT id FROM txsvc.transactions t
+    WHERE created_at >= @from AND created_at < @to AND {is_tracked_by_prefix} AND {first_lease_ended}
+    LIMIT @limit FOR UPDATE SKIP LOCKED);
+
 
 -- name: adoptExceptions
-{adopt(created_at = ANY (@exceptions))};
+-- Like adoptRange, for the exceptions of the dead process's watermark.
+UPDATE txsvc.transactions SET {to_pending}
+WHERE delivery = 'tracked' AND id IN (
+    SELECT id FROM txsvc.transactions t
+    WHERE created_at = ANY (@exceptions) AND {is_tracked_by_prefix} AND {first_lease_ended}
+    LIMIT @limit FOR UPDATE SKIP LOCKED);
 
 
 -- name: forget
