@@ -166,7 +166,7 @@ func (r *reconcileResult) text(repair bool) string {
 
 	for _, g := range r.Groups {
 		printIf(true, "group ahead:  %s was at offset %d of %s %s:%d, which was cut at %d",
-			g.Group, g.Offset, g.Topic, g.Queue.Broker, g.Queue.ID, g.Cut)
+			g.Group, g.Offset, g.Topic, g.Queue.Broker, g.Queue.ID, g.TruncationOffset)
 		printIf(g.Command != "", "              %s", g.Command)
 	}
 	printIf(len(r.Groups) > 0, "              Such a group can skip messages. Reset its offset to the cut with "+

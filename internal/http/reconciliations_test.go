@@ -53,8 +53,8 @@ var (
 	lostAt      = time.Date(2030, 1, 31, 12, 0, 0, 0, time.UTC)
 	queueA3     = txn.Queue{Broker: "broker-a", ID: 3}
 	groupsAhead = []txn.GroupAhead{
-		{Group: "billing", Topic: "orders", Queue: queueA3, Offset: 90, Cut: 60},
-		{Group: "secret", Topic: "payments", Queue: queueA3, Offset: 2, Cut: 1},
+		{Group: "billing", Topic: "orders", Queue: queueA3, Offset: 90, TruncationOffset: 60},
+		{Group: "secret", Topic: "payments", Queue: queueA3, Offset: 2, TruncationOffset: 1},
 	}
 )
 

@@ -169,7 +169,7 @@ func wantMovesGuarded(t *testing.T, c *Client, m txn.Message, guarded bool) {
 		wantReset = "brokers before RocketMQ 5.1 cannot reset the offset of one queue"
 	}
 
-	cut := &txn.Cut{Topic: m.Topic, Queue: m.Queue, Time: time.Now()}
+	cut := &txn.Truncation{Topic: m.Topic, Queue: m.Queue, Time: time.Now()}
 	if _, err := c.HasHiddenConsumer(t.Context(), cut, "hidden"); err != nil {
 		t.Errorf("asking for hidden consumers: got %v, want no error that would stop a repair", err)
 	}

@@ -196,7 +196,7 @@ func (ix *Index) mayBeAhead(ctx context.Context, topic, broker, group string) (b
 
 // HasHiddenConsumer reports whether a group pulls without a connection; see
 // repair.Consumers.
-func (ix *Index) HasHiddenConsumer(ctx context.Context, cut *txn.Cut, group string) (bool, error) {
+func (ix *Index) HasHiddenConsumer(ctx context.Context, cut *txn.Truncation, group string) (bool, error) {
 	broker := cut.Queue.Broker
 	isSubscribed, err := ix.remote.Reader().IsSubscribed(ctx, broker, group, cut.Topic)
 	if err != nil && !isDenial(err) {

@@ -41,7 +41,7 @@ func TestTopicGroups(t *testing.T) {
 
 func TestStoreOffsetNoticesReset(t *testing.T) {
 	eachTransport(t, func(t *testing.T, f *fixture) {
-		cut := &txn.Cut{Topic: f.newTopic(1), Queue: txn.Queue{Broker: devstack.BrokerName(0)}, Time: time.Now()}
+		cut := &txn.Truncation{Topic: f.newTopic(1), Queue: txn.Queue{Broker: devstack.BrokerName(0)}, Time: time.Now()}
 		if err := f.reader.Admin().SetConsumerOffset(t.Context(), cut.Queue.Broker, "stopped", cut.Topic, 0, 5); err != nil {
 			t.Fatal(err)
 		}
@@ -60,7 +60,7 @@ func TestStoreOffsetNoticesReset(t *testing.T) {
 
 func TestHasHiddenConsumer(t *testing.T) {
 	eachTransport(t, func(t *testing.T, f *fixture) {
-		cut := &txn.Cut{Topic: f.newTopic(1), Queue: txn.Queue{Broker: devstack.BrokerName(0)}}
+		cut := &txn.Truncation{Topic: f.newTopic(1), Queue: txn.Queue{Broker: devstack.BrokerName(0)}}
 		if got, err := f.client.HasHiddenConsumer(t.Context(), cut, "pulling"); err != nil || got {
 			t.Errorf("before the first pull: got %t (%v), want false", got, err)
 		}

@@ -21,9 +21,9 @@ import (
 // does not restart during a connection.
 func (ix *Index) Connection(broker string) uint64 { return ix.remote.ConnectionID(broker) }
 
-// Run asks the broker to describe itself. The result is zero if the broker
+// Incarnation asks the broker to describe itself. The result is zero if the broker
 // refuses that.
-func (ix *Index) Run(ctx context.Context, broker string) (txn.BrokerRun, error) {
+func (ix *Index) Incarnation(ctx context.Context, broker string) (txn.Incarnation, error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeTimeout)
 	defer cancel()
 
@@ -32,12 +32,12 @@ func (ix *Index) Run(ctx context.Context, broker string) (txn.BrokerRun, error) 
 	connected, _ := ix.remote.ConnectedSince(broker)
 	starting := time.Since(connected) < ix.timing.ConnectTimeout && !remoting.IsCode(err, remoting.CodeNoPermission)
 	if err != nil && (starting || !refusesInfo(err)) {
-		return txn.BrokerRun{}, queryError(err, "asking when the broker started")
+		return txn.Incarnation{}, queryError(err, "asking when the broker started")
 	}
 
 	now, err := brokerTime(info)
 	if err != nil {
-		return txn.BrokerRun{}, nil //nolint:nilerr // the broker refuses to describe itself
+		return txn.Incarnation{}, nil //nolint:nilerr // the broker refuses to describe itself
 	}
 
 	number := func(name string) int64 {
@@ -45,7 +45,7 @@ func (ix *Index) Run(ctx context.Context, broker string) (txn.BrokerRun, error) 
 		return n
 	}
 
-	run := txn.BrokerRun{
+	run := txn.Incarnation{
 		Started:    time.UnixMilli(number("bootTimestamp")),
 		Trimmed:    number("commitLogMinOffset") > 0,
 		ClockAhead: now.Sub(askedAt.Add(time.Since(askedAt) / 2)),

@@ -15,7 +15,7 @@ import (
 
 // Rewind sets a consumer group's offset in the queue of a cut; see
 // repair.Consumers.
-func (ix *Index) Rewind(ctx context.Context, cut *txn.Cut, group string, offset int64) (refusal string, err error) {
+func (ix *Index) Rewind(ctx context.Context, cut *txn.Truncation, group string, offset int64) (refusal string, err error) {
 	q := cut.Queue
 	if !ix.resetsOnServer(q.Broker) {
 		return "brokers before RocketMQ 5.1 cannot reset the offset of one queue", nil
@@ -26,7 +26,7 @@ func (ix *Index) Rewind(ctx context.Context, cut *txn.Cut, group string, offset 
 
 // StoreOffset sets the offset at which a consumer group starts; see
 // repair.Consumers.
-func (ix *Index) StoreOffset(ctx context.Context, cut *txn.Cut, group string, offset int64) (string, error) {
+func (ix *Index) StoreOffset(ctx context.Context, cut *txn.Truncation, group string, offset int64) (string, error) {
 	q := cut.Queue
 	err := ix.remote.Admin().UpdateConsumerOffset(ctx, q.Broker, group, cut.Topic, q.ID, offset)
 	if errors.Is(err, remoting.ErrResetWaits) {
@@ -60,7 +60,7 @@ func (ix *Index) resetsOnServer(broker string) bool {
 
 // RewindCommand returns the shell command with which an operator does what
 // Rewind does.
-func (ix *Index) RewindCommand(ctx context.Context, cut *txn.Cut, group string, offset int64) string {
+func (ix *Index) RewindCommand(ctx context.Context, cut *txn.Truncation, group string, offset int64) string {
 	command := fmt.Sprintf("sh mqadmin resetOffsetByTime -n %s -g %s -t %s",
 		shellWord(strings.Join(ix.nameservers, ";")), shellWord(cmp.Or(group, "GROUP")), shellWord(cut.Topic))
 
@@ -89,7 +89,7 @@ func (ix *Index) RewindCommand(ctx context.Context, cut *txn.Cut, group string, 
 // oldestUnread returns when the oldest message of the topic was stored that the group
 // has to read after a move to the offset, or else the time of the cut. After an error,
 // the result covers only some queues.
-func (ix *Index) oldestUnread(ctx context.Context, cut *txn.Cut, group string, offset int64) (time.Time, error) {
+func (ix *Index) oldestUnread(ctx context.Context, cut *txn.Truncation, group string, offset int64) (time.Time, error) {
 	ctx, cancel := context.WithTimeout(ctx, ix.timing.CallTimeout)
 	defer cancel()
 

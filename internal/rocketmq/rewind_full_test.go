@@ -39,7 +39,7 @@ func TestRewindCommandStartsAtTheLoss(t *testing.T) {
 	const caughtUp, lagging, emptied, unused = 0, 1, 2, 3
 	store(caughtUp, 3)
 	store(lagging, 2)
-	cut := &txn.Cut{Topic: f.topic, Queue: txn.Queue{Broker: broker, ID: emptied}, Time: time.Now()}
+	cut := &txn.Truncation{Topic: f.topic, Queue: txn.Queue{Broker: broker, ID: emptied}, Time: time.Now()}
 	store(emptied, 2)
 
 	for queue, offset := range []int64{caughtUp: 3, lagging: 1, emptied: 2, unused: 0} {

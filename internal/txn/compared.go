@@ -52,41 +52,41 @@ type Located struct {
 	LoggedAt time.Time
 }
 
-// Unsettled names queues with pending messages that the broker's earlier run may
+// PendingQueue names queues with pending messages that the broker's earlier incarnation may
 // have shown to consumers.
-type Unsettled struct {
+type PendingQueue struct {
 	Topic   string // empty: all topics
 	QueueID int    // negative: all queues
-	InDoubt bool   // the present run may or may not have the messages
+	InDoubt bool   // the present incarnation may or may not have the messages
 	Lost    bool   // a comparison has found them missing
 }
 
-// BrokerRun describes the process that is a broker's master now. Its times are
+// Incarnation describes the process that is a broker's master now. Its times are
 // by the broker's clock. All fields are zero if the broker does not describe
 // itself.
-type BrokerRun struct {
+type Incarnation struct {
 	Started    time.Time
 	Oldest     time.Time     // when the oldest message of its log was stored; zero: the log is empty
 	Trimmed    bool          // it has deleted older messages
 	ClockAhead time.Duration // of this process's clock, to a second
 }
 
-// ID is the same for all replicas, and differs between runs. It is empty if the
+// ID is the same for all replicas, and differs between incarnations. It is empty if the
 // broker does not describe itself.
-func (r BrokerRun) ID() string {
-	if r.Started.IsZero() {
+func (i Incarnation) ID() string {
+	if i.Started.IsZero() {
 		return ""
 	}
-	return r.Started.UTC().Format(time.RFC3339Nano)
+	return i.Started.UTC().Format(time.RFC3339Nano)
 }
 
 // KnownBroker is what the replicas know about a broker. Its times are by the
 // database's clock.
 type KnownBroker struct {
-	Name, Run  string
-	Comparing  bool      // the run may lack messages
-	NoticedAt  time.Time // when the comparison was asked for
-	SeenAt     time.Time // when a run that needed no further comparison last answered
-	KnownSince time.Time // only an operator compares earlier deliveries
-	RunChanged bool      // the comparison is for another run than the last one
+	Name, Incarnation  string
+	Comparing          bool      // the incarnation may lack messages
+	NoticedAt          time.Time // when the comparison was asked for
+	SeenAt             time.Time // when a incarnation that needed no further comparison last answered
+	KnownSince         time.Time // only an operator compares earlier deliveries
+	IncarnationChanged bool      // the comparison is for another incarnation than the last one
 }

@@ -37,20 +37,20 @@ type Loss struct {
 	Groups      []GroupAhead // may have skipped messages, and need an operator
 	Rewound     []GroupAhead // were moved back to the cut
 
-	SeenAt     time.Time // when the earlier run last answered
-	Cuts       []Cut     // queues whose consumer groups are still watched
-	Unreadable []UnreadableQueue
-	ReviewDue  bool // the loss has cuts or unreadable queues, and a replica can claim it now
+	SeenAt      time.Time    // when the earlier run last answered
+	Truncations []Truncation // queues whose consumer groups are still watched
+	Unreadable  []UnreadableQueue
+	ReviewDue   bool // the loss has cuts or unreadable queues, and a replica can claim it now
 }
 
 // IsOpen reports whether the service or an operator still has work to do.
 func (l *Loss) IsOpen() bool {
-	return l.State != LossHandled && l.State != LossRepaired || len(l.Cuts) > 0
+	return l.State != LossHandled && l.State != LossRepaired || len(l.Truncations) > 0
 }
 
-// Cut is the place in a queue at which a new run of its broker began. The
+// Truncation is the place in a queue at which a new run of its broker began. The
 // earlier run may have had other messages at the offsets from there on.
-type Cut struct {
+type Truncation struct {
 	Topic  string
 	Queue  Queue
 	Offset int64
@@ -76,16 +76,16 @@ type Cut struct {
 
 // WatchedGroup is a consumer group that can still skip messages after a cut.
 type WatchedGroup struct {
-	Group  string
-	Cut    int64 // the offset of the cut, or of an earlier cut that the group has not passed
-	Target int64 // where a move takes the group; at most Cut
+	Group            string
+	TruncationOffset int64 `json:"Cut"` // the offset of the cut, or of an earlier cut that the group has not passed
+	Target           int64 // where a move takes the group; at most Cut
 
 	// Settled means that none of the Consumers has a position from before the loss,
 	// and that the broker has saved no such position. A restart does not change that.
 	Settled bool
 
 	// Run is the broker's run, for which the other fields hold.
-	Run         string
+	Incarnation string    `json:"Run"`
 	Consumers   []string  // the client ids that were connected at the last look
 	DisturbedAt time.Time // when a consumer last joined, or may have had an old position
 	LoweredAt   time.Time // when the stored offset was last lowered
@@ -118,11 +118,12 @@ func (u UnreadableQueue) String() string {
 // cut. The broker gives the offsets after Cut out again, so the group can skip
 // new messages.
 type GroupAhead struct {
-	Group, Topic string
-	Queue        Queue
-	Offset, Cut  int64
-	Reason       string // why the service has not moved the group
-	Command      string // moves the group back
+	Group, Topic     string
+	Queue            Queue
+	Offset           int64
+	TruncationOffset int64  `json:"Cut"`
+	Reason           string // why the service has not moved the group
+	Command          string // moves the group back
 }
 
 // Reconciliation asks for a comparison of the delivered rows with the queues.

@@ -571,19 +571,21 @@ func (noResend) Resend(context.Context, []txn.Sent, string, string) (int64, erro
 // noRewind reports success without asking the broker.
 type noRewind struct{ brokers }
 
-func (noRewind) Rewind(context.Context, *txn.Cut, string, int64) (string, error) { return "", nil }
+func (noRewind) Rewind(context.Context, *txn.Truncation, string, int64) (string, error) {
+	return "", nil
+}
 
 // noLowering leaves the offsets of stopped groups alone.
 type noLowering struct{ brokers }
 
-func (b noLowering) StoreOffset(ctx context.Context, cut *txn.Cut, group string, offset int64) (string, error) {
+func (b noLowering) StoreOffset(ctx context.Context, cut *txn.Truncation, group string, offset int64) (string, error) {
 	if group == broker.Stopped {
 		return "", nil
 	}
 	return b.Client.StoreOffset(ctx, cut, group, offset)
 }
 
-func (b noLowering) Rewind(ctx context.Context, cut *txn.Cut, group string, offset int64) (string, error) {
+func (b noLowering) Rewind(ctx context.Context, cut *txn.Truncation, group string, offset int64) (string, error) {
 	if group == broker.Stopped {
 		return "", nil
 	}
@@ -594,10 +596,10 @@ func (b noLowering) Rewind(ctx context.Context, cut *txn.Cut, group string, offs
 type noReview struct{ rows }
 
 func (s noReview) ReleaseLoss(ctx context.Context, l *txn.Loss, pause time.Duration) error {
-	for i := range l.Cuts {
-		if !l.Cuts[i].Held {
-			l.Cuts[i].Checked = broker.Groups
-			l.Cuts[i].Watched = nil
+	for i := range l.Truncations {
+		if !l.Truncations[i].Held {
+			l.Truncations[i].Checked = broker.Groups
+			l.Truncations[i].Watched = nil
 		}
 	}
 
@@ -607,8 +609,8 @@ func (s noReview) ReleaseLoss(ctx context.Context, l *txn.Loss, pause time.Durat
 // noHold releases the other replicas as soon as a comparison begins.
 type noHold struct{ rows }
 
-func (s noHold) SeeRun(ctx context.Context, name, run string, at time.Time) (txn.KnownBroker, error) {
-	known, err := s.Store.SeeRun(ctx, name, run, at)
+func (s noHold) TouchIncarnation(ctx context.Context, name, run string, at time.Time) (txn.KnownBroker, error) {
+	known, err := s.Store.TouchIncarnation(ctx, name, run, at)
 	if known.Comparing {
 		err = s.EndComparison(ctx, txn.Loss{Broker: name, NoticedAt: known.NoticedAt})
 	}

@@ -176,7 +176,7 @@ func explore(seed uint64, traced bool, mutated mutant) Result {
 		m.addConsumers(own)
 	}
 	m.database = database.New(w, config, m.judge)
-	m.database.KnowRuns(m.cluster.Runs())
+	m.database.KnowIncarnations(m.cluster.Runs())
 
 	for range 1 + roll.Below(3) {
 		m.processes = append(m.processes, m.start())

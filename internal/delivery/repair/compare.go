@@ -73,7 +73,7 @@ type broker struct {
 	name       string
 	connection uint64 // 0: it does not answer
 	gone       bool
-	run        txn.BrokerRun
+	run        txn.Incarnation
 	ahead      time.Duration // how far its clock is ahead of the database's
 	queued     time.Time     // the messages that were stored before this time are in their queues
 }
@@ -128,7 +128,7 @@ func (c *comparison) broker(ctx context.Context, name string) (*broker, error) {
 }
 
 func (c *comparison) describe(ctx context.Context, b *broker) (err error) {
-	b.run, err = c.reconciler.ports.Logs.Run(ctx, b.name)
+	b.run, err = c.reconciler.ports.Logs.Incarnation(ctx, b.name)
 	b.ahead = b.run.ClockAhead - c.ahead
 
 	return err

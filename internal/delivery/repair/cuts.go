@@ -28,7 +28,7 @@ const (
 
 // cutQueue is a cut, with the facts that only its comparison knows.
 type cutQueue struct {
-	txn.Cut
+	txn.Truncation
 
 	lost    bool        // a row or a group's offset proves that the queue has lost messages
 	shared  bool        // the queue gets messages that the repair neither holds nor resends
@@ -91,14 +91,14 @@ func (p *repair) allPlaces() []place {
 }
 
 // findCuts returns the cuts of the readable queues among the places.
-func (p *repair) findCuts(ctx context.Context, places []place, unsettled []txn.Unsettled) ([]*cutQueue, error) {
+func (p *repair) findCuts(ctx context.Context, places []place, unsettled []txn.PendingQueue) ([]*cutQueue, error) {
 	return gather(ctx, places, func(ctx context.Context, queue place) ([]*cutQueue, error) {
 		cut := &cutQueue{
-			Cut:    txn.Cut{Topic: queue.topic, Queue: queue.Queue, Time: p.cutTime(), Held: !p.late},
-			resent: p.resent[queue],
+			Truncation: txn.Truncation{Topic: queue.topic, Queue: queue.Queue, Time: p.cutTime(), Held: !p.late},
+			resent:     p.resent[queue],
 		}
 
-		shared, err := p.locate(ctx, &cut.Cut)
+		shared, err := p.locate(ctx, &cut.Truncation)
 		switch reason := txn.ReasonOf(err); {
 		case reason == txn.ReasonNoQueue && p.loss.EmptyStore: // an operator will create the topic again
 		case reason == txn.ReasonNoQueue, reason == txn.ReasonWithheld:
@@ -121,13 +121,13 @@ func (p *repair) findCuts(ctx context.Context, places []place, unsettled []txn.U
 }
 
 // hasLost reports whether the rows prove that the queue has lost messages.
-func (p *repair) hasLost(queue place, pending txn.Unsettled) bool {
+func (p *repair) hasLost(queue place, pending txn.PendingQueue) bool {
 	_, lacksMessages := p.lacking[queue]
 	return lacksMessages || pending.Lost || p.loss.EmptyStore
 }
 
 // unsettledIn sums up the entries that cover the queue.
-func unsettledIn(all []txn.Unsettled, queue place) (sum txn.Unsettled) {
+func unsettledIn(all []txn.PendingQueue, queue place) (sum txn.PendingQueue) {
 	for _, u := range all {
 		inQueue := u.Topic == queue.topic && (u.QueueID < 0 || u.QueueID == queue.ID)
 		if u.Topic == "" || inQueue {
@@ -141,7 +141,7 @@ func unsettledIn(all []txn.Unsettled, queue place) (sum txn.Unsettled) {
 
 // locate sets the offset of the cut from its time. It reports whether the queue
 // gets messages that the repair neither holds nor resends.
-func (p *repair) locate(ctx context.Context, cut *txn.Cut) (shared bool, err error) {
+func (p *repair) locate(ctx context.Context, cut *txn.Truncation) (shared bool, err error) {
 	logs := p.reconciler.ports.Logs
 	offset, err := logs.Offset(ctx, cut.Topic, cut.Queue, cut.Time)
 	if err != nil {
@@ -167,15 +167,15 @@ func (p *repair) locate(ctx context.Context, cut *txn.Cut) (shared bool, err err
 
 // provenCut returns the cut of the same queue among the cuts, or nil if there is
 // none, or if its loss is only suspected.
-func provenCut(cuts []txn.Cut, of *txn.Cut) *txn.Cut {
+func provenCut(cuts []txn.Truncation, of *txn.Truncation) *txn.Truncation {
 	if i := indexOf(cuts, of.Topic, of.Queue); i >= 0 && !cuts[i].Suspected {
 		return &cuts[i]
 	}
 	return nil
 }
 
-func isSuspected(cut txn.Cut) bool { return cut.Suspected }
+func isSuspected(cut txn.Truncation) bool { return cut.Suspected }
 
-func indexOf(cuts []txn.Cut, topic string, q txn.Queue) int {
-	return slices.IndexFunc(cuts, func(c txn.Cut) bool { return c.Topic == topic && c.Queue == q })
+func indexOf(cuts []txn.Truncation, topic string, q txn.Queue) int {
+	return slices.IndexFunc(cuts, func(c txn.Truncation) bool { return c.Topic == topic && c.Queue == q })
 }

@@ -39,11 +39,11 @@ func (at position) provesLoss() bool { return at.Offset != nil && *at.Offset > a
 
 func (at position) describe() txn.GroupAhead {
 	return txn.GroupAhead{
-		Group:  at.Group,
-		Topic:  at.cut.Topic,
-		Queue:  at.cut.Queue,
-		Offset: at.offset(),
-		Cut:    at.cut.Offset,
+		Group:            at.Group,
+		Topic:            at.cut.Topic,
+		Queue:            at.cut.Queue,
+		Offset:           at.offset(),
+		TruncationOffset: at.cut.Offset,
 	}
 }
 
@@ -51,7 +51,7 @@ func (at position) describe() txn.GroupAhead {
 func (r *Reconciler) forOperator(ctx context.Context, at position, target int64, reason string) txn.GroupAhead {
 	group := at.describe()
 	group.Reason = reason
-	group.Command = r.ports.Consumers.RewindCommand(ctx, &at.cut.Cut, at.Group, target)
+	group.Command = r.ports.Consumers.RewindCommand(ctx, &at.cut.Truncation, at.Group, target)
 
 	return group
 }

@@ -37,7 +37,7 @@ func withGroup(t *testing.T, test func(w *groupWorld)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &groupWorld{world: newWorld(), t: t}
 		w.known = txn.KnownBroker{
-			Name: "a", Run: "second", RunChanged: true, NoticedAt: time.Now(), SeenAt: time.Now().Add(-time.Minute),
+			Name: "a", Incarnation: "second", IncarnationChanged: true, NoticedAt: time.Now(), SeenAt: time.Now().Add(-time.Minute),
 		}
 		test(w)
 	})
@@ -106,8 +106,8 @@ func (*groupWorld) AllQueues(context.Context, string) ([]txn.Queue, error) {
 	return []txn.Queue{{Broker: "a"}}, nil
 }
 
-func (w *groupWorld) Unsettled(context.Context, string, time.Time) ([]txn.Unsettled, error) {
-	return []txn.Unsettled{{Topic: "t", InDoubt: w.inDoubt}}, nil
+func (w *groupWorld) PendingQueues(context.Context, string, time.Time) ([]txn.PendingQueue, error) {
+	return []txn.PendingQueue{{Topic: "t", InDoubt: w.inDoubt}}, nil
 }
 
 func (w *groupWorld) GroupOffsets(_ context.Context, topic string, _ txn.Queue) ([]txn.GroupOffset, error) {
@@ -126,7 +126,7 @@ func (w *groupWorld) TopicGroups(ctx context.Context, topic, _ string) (txn.Topi
 	return txn.TopicGroups{Exist: true, MayBeAhead: *groups[0].Offset > int64(len(w.queue))}, err
 }
 
-func (w *groupWorld) HasHiddenConsumer(context.Context, *txn.Cut, string) (bool, error) {
+func (w *groupWorld) HasHiddenConsumer(context.Context, *txn.Truncation, string) (bool, error) {
 	return w.hasPulled, nil
 }
 
@@ -138,11 +138,11 @@ func (w *groupWorld) AuditRewind(_ context.Context, _, _ string, rewind func() b
 	return nil
 }
 
-func (w *groupWorld) Rewind(_ context.Context, _ *txn.Cut, group string, offset int64) (string, error) {
+func (w *groupWorld) Rewind(_ context.Context, _ *txn.Truncation, group string, offset int64) (string, error) {
 	return w.move("reset", group, offset), nil
 }
 
-func (w *groupWorld) StoreOffset(_ context.Context, _ *txn.Cut, group string, offset int64) (string, error) {
+func (w *groupWorld) StoreOffset(_ context.Context, _ *txn.Truncation, group string, offset int64) (string, error) {
 	if w.resetWaits {
 		return "", txn.ErrResetWaits
 	}
@@ -166,7 +166,7 @@ func (w *groupWorld) move(how, group string, offset int64) (refusal string) {
 	return w.refusals[how]
 }
 
-func (*groupWorld) RewindCommand(_ context.Context, _ *txn.Cut, _ string, offset int64) string {
+func (*groupWorld) RewindCommand(_ context.Context, _ *txn.Truncation, _ string, offset int64) string {
 	return fmt.Sprint(offset)
 }
 
@@ -200,7 +200,7 @@ func TestWhichGroupsMove(t *testing.T) {
 				w.review(11 * time.Minute)
 
 				w.assertMoves(tc.want...)
-				if got := w.recorded; len(got.Cuts)+len(got.Groups) > 0 {
+				if got := w.recorded; len(got.Truncations)+len(got.Groups) > 0 {
 					t.Errorf("got %+v, want a loss without open work", got)
 				}
 			})
@@ -342,7 +342,7 @@ func TestSettledGroupSurvivesRestart(t *testing.T) {
 		w.show(3590, "a")
 		w.lose(10)
 
-		w.known.Run = "third"
+		w.known.Incarnation = "third"
 		w.show(3590)
 		w.review(4 * time.Second)
 		w.show(3690, "a")
@@ -364,7 +364,7 @@ func TestGroupBehindProxyMovesInEachRun(t *testing.T) {
 		w.review(6 * time.Second)
 		w.assertMoves(lowered, lowered, reset)
 
-		w.known.Run = "third"
+		w.known.Incarnation = "third"
 		w.review(20 * time.Second)
 		w.assertMoves(lowered, lowered, reset)
 	})
@@ -402,7 +402,7 @@ func TestGroupBehindProxySettlesDuringHold(t *testing.T) {
 				}
 				w.assertMoves(lowered, lowered, reset)
 
-				w.known.Run = "third"
+				w.known.Incarnation = "third"
 				w.resetWaits = false
 				w.show(3690)
 				w.review(20 * time.Second)
@@ -478,7 +478,7 @@ func TestImmovableGroupIsNamed(t *testing.T) {
 
 			w.assertMoves(tc.tries...)
 			want := []txn.GroupAhead{{
-				Group: "g", Topic: "t", Queue: txn.Queue{Broker: "a"}, Offset: 3600, Cut: 3590, Reason: reason, Command: "3590",
+				Group: "g", Topic: "t", Queue: txn.Queue{Broker: "a"}, Offset: 3600, TruncationOffset: 3590, Reason: reason, Command: "3590",
 			}}
 			if got := w.recorded.Groups; !slices.Equal(got, want) {
 				t.Errorf("got %+v, want %+v", got, want)

@@ -14,9 +14,9 @@ import (
 // hiddenGroups returns the groups that have shown a hidden consumer in any queue.
 func (r *rewinder) hiddenGroups() map[string]bool {
 	hidden := make(map[string]bool)
-	for _, cut := range r.loss.Cuts {
+	for _, cut := range r.loss.Truncations {
 		for _, w := range cut.Watched {
-			if w.Hidden && w.Run == r.session.runID() {
+			if w.Hidden && w.Incarnation == r.session.runID() {
 				hidden[w.Group] = true
 			}
 		}
@@ -46,7 +46,7 @@ func (r *rewinder) findHidden(ctx context.Context, groups []position) error {
 	}
 
 	found, err := filterGroups(ctx, silent, func(ctx context.Context, at position) (bool, error) {
-		return r.reconciler.ports.Consumers.HasHiddenConsumer(ctx, &at.cut.Cut, at.Group)
+		return r.reconciler.ports.Consumers.HasHiddenConsumer(ctx, &at.cut.Truncation, at.Group)
 	})
 	for _, at := range found {
 		r.watched(at).Hidden = true
@@ -91,7 +91,7 @@ func (r *rewinder) hasTakenReset(ctx context.Context, at position) (bool, error)
 		return false, err
 	}
 
-	refusal, err := r.reconciler.ports.Consumers.StoreOffset(ctx, &at.cut.Cut, at.Group, at.offset())
+	refusal, err := r.reconciler.ports.Consumers.StoreOffset(ctx, &at.cut.Truncation, at.Group, at.offset())
 	if errors.Is(err, txn.ErrResetWaits) {
 		return false, nil
 	}

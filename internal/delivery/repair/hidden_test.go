@@ -61,7 +61,7 @@ func TestHiddenGroupSettlesWithoutNewMessages(t *testing.T) {
 				}
 				w.assertMoves(reset)
 
-				w.known.Run = "third"
+				w.known.Incarnation = "third"
 				w.resetWaits = false
 				w.refusals = nil
 				w.show(3690)

@@ -30,7 +30,7 @@ func (w *Watch) repair(ctx context.Context, known txn.KnownBroker, b *watchedBro
 	defer cancel()
 
 	// Only a new connection hints at the restart of a broker without a known run.
-	known.RunChanged = known.RunChanged || known.Run == "" && b.reconnected
+	known.IncarnationChanged = known.IncarnationChanged || known.Incarnation == "" && b.reconnected
 
 	loss, err := w.reconciler.Repair(holding, known)
 	if err == nil {
@@ -160,8 +160,8 @@ func (w *Watch) review(ctx context.Context, loss *txn.Loss) (*txn.Loss, error) {
 	w.mu.RUnlock()
 
 	// Another replica may know of a new run already.
-	known, err := w.store.SeeRun(ctx, loss.Broker, run, answered)
-	if err != nil || known.Comparing || known.Run != run {
+	known, err := w.store.TouchIncarnation(ctx, loss.Broker, run, answered)
+	if err != nil || known.Comparing || known.Incarnation != run {
 		return nil, err
 	}
 

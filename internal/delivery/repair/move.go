@@ -126,7 +126,7 @@ func (r *rewinder) noteResult(ctx context.Context, m *move) {
 // wait in the broker, and override a later seek. It returns txn.ErrResetWaits if an
 // operator has reset a stopped group to an offset beyond the cut.
 func (r *rewinder) lowerOrReset(ctx context.Context, m *move) (refusal string, err error) {
-	if m.isConnected() || m.offset() <= m.watched.Cut {
+	if m.isConnected() || m.offset() <= m.watched.TruncationOffset {
 		return r.reset(ctx, m)
 	}
 
@@ -153,7 +153,7 @@ func (r *rewinder) lowerOrReset(ctx context.Context, m *move) (refusal string, e
 }
 
 func (r *rewinder) lower(ctx context.Context, m *move) (refusal string, err error) {
-	refusal, err = r.reconciler.ports.Consumers.StoreOffset(ctx, &m.cut.Cut, m.Group, m.watched.Target)
+	refusal, err = r.reconciler.ports.Consumers.StoreOffset(ctx, &m.cut.Truncation, m.Group, m.watched.Target)
 	if err == nil && refusal == "" {
 		m.watched.LoweredAt = r.comparison.now()
 	}
@@ -162,7 +162,7 @@ func (r *rewinder) lower(ctx context.Context, m *move) (refusal string, err erro
 }
 
 func (r *rewinder) reset(ctx context.Context, m *move) (refusal string, err error) {
-	refusal, err = r.reconciler.ports.Consumers.Rewind(ctx, &m.cut.Cut, m.Group, m.watched.Target)
+	refusal, err = r.reconciler.ports.Consumers.Rewind(ctx, &m.cut.Truncation, m.Group, m.watched.Target)
 	if err != nil || refusal != "" {
 		return refusal, err
 	}

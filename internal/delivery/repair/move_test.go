@@ -49,7 +49,7 @@ func (*crowd) AuditRewind(_ context.Context, _, _ string, rewind func() bool) er
 	return nil
 }
 
-func (c *crowd) Rewind(context.Context, *txn.Cut, string, int64) (string, error) {
+func (c *crowd) Rewind(context.Context, *txn.Truncation, string, int64) (string, error) {
 	time.Sleep(crowdRoundTrip)
 	c.resets.Add(1)
 
@@ -75,7 +75,7 @@ func TestMovesEndWithinTheLease(t *testing.T) {
 		timing := txn.DefaultTiming()
 		timing.ProbeInterval = 20 * time.Second // few looks keep the test short
 		ports := Ports{Store: c, Logs: c, Consumers: c, Evidence: c, Wake: func() {}}
-		known := txn.KnownBroker{Name: "a", RunChanged: true, NoticedAt: time.Now(), SeenAt: time.Now().Add(-time.Minute)}
+		known := txn.KnownBroker{Name: "a", IncarnationChanged: true, NoticedAt: time.Now(), SeenAt: time.Now().Add(-time.Minute)}
 		if _, err := NewReconciler(ports, Config{}, timing).Repair(t.Context(), known); err != nil {
 			t.Fatal(err)
 		}

@@ -45,13 +45,13 @@ func (w *Watch) releaseWholeTopics(ctx context.Context, b *watchedBroker) error 
 	isPartial := len(b.partial.topics) > 0
 	w.mu.RUnlock()
 
-	known, err := w.store.SeeRun(ctx, b.name, run, time.Now())
-	if err != nil || known.Run == run && !known.Comparing { // the next step ends the hold
+	known, err := w.store.TouchIncarnation(ctx, b.name, run, time.Now())
+	if err != nil || known.Incarnation == run && !known.Comparing { // the next step ends the hold
 		return err
 	}
 
 	var next partialHold
-	if known.Run == run {
+	if known.Incarnation == run {
 		next = holdFor(known, losses)
 	}
 	if !isPartial && len(next.topics) > 0 {
@@ -75,8 +75,8 @@ func holdFor(known txn.KnownBroker, losses []txn.Loss) partialHold {
 		return partialHold{}
 	}
 
-	topics := make([]string, len(losses[i].Cuts))
-	for n, cut := range losses[i].Cuts {
+	topics := make([]string, len(losses[i].Truncations))
+	for n, cut := range losses[i].Truncations {
 		topics[n] = cut.Topic
 	}
 	slices.Sort(topics)

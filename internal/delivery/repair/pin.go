@@ -28,13 +28,13 @@ const (
 
 func isPinned(w *txn.WatchedGroup, at position) bool { return w.Pinned && at.DropsResets }
 
-func hasPins(cut txn.Cut) bool {
+func hasPins(cut txn.Truncation) bool {
 	return slices.ContainsFunc(cut.Watched, func(w txn.WatchedGroup) bool { return w.Pinned && len(w.Consumers) > 0 })
 }
 
 // escapesPin reports whether the group has used up its pins, and is beyond the cut again.
 func escapesPin(w *txn.WatchedGroup, at position) bool {
-	return isPinned(w, at) && w.ResetsLeft == 0 && at.offset() > w.Cut
+	return isPinned(w, at) && w.ResetsLeft == 0 && at.offset() > w.TruncationOffset
 }
 
 // renewPins renews the resets of pinned groups that are not beyond the cut. That moves
@@ -61,7 +61,7 @@ func (r *rewinder) renewPin(ctx context.Context, m *move) error {
 			return err
 		}
 
-		refusal, err := r.reconciler.ports.Consumers.Rewind(ctx, &m.cut.Cut, m.Group, w.Target)
+		refusal, err := r.reconciler.ports.Consumers.Rewind(ctx, &m.cut.Truncation, m.Group, w.Target)
 		w.Refusal = refusal
 		if err != nil || refusal != "" {
 			return err

@@ -36,7 +36,7 @@ const (
 	heldPullSeconds  = 25
 )
 
-func (c *goClient) Rewind(_ context.Context, _ *txn.Cut, _ string, offset int64) (string, error) {
+func (c *goClient) Rewind(_ context.Context, _ *txn.Truncation, _ string, offset int64) (string, error) {
 	c.hasReset = true
 	c.group.Offset = &offset
 
@@ -99,7 +99,7 @@ func TestPinOutlastsOldPulls(t *testing.T) {
 				if c.reads != 1 {
 					w.t.Errorf("the group has read the queue %d times, want once", c.reads)
 				}
-				if got := w.recorded; len(got.Cuts)+len(got.Groups) > 0 {
+				if got := w.recorded; len(got.Truncations)+len(got.Groups) > 0 {
 					w.t.Errorf("got %+v, want a loss without open work", got)
 				}
 			})
@@ -119,7 +119,7 @@ func TestGroupThatEscapesItsPinIsNamed(t *testing.T) {
 
 		w.assertMoves(slices.Repeat([]string{reset}, 6)...)
 		want := []txn.GroupAhead{{
-			Group: "g", Topic: "t", Queue: txn.Queue{Broker: "a"}, Offset: pinEnd, Cut: pinCut,
+			Group: "g", Topic: "t", Queue: txn.Queue{Broker: "a"}, Offset: pinEnd, TruncationOffset: pinCut,
 			Reason: "the group's consumers do not stay at the offset of a reset", Command: "3590",
 		}}
 		if got := w.recorded.Groups; !slices.Equal(got, want) {
@@ -147,10 +147,10 @@ func TestPinKeepsAnEarlierOffset(t *testing.T) {
 type afterEarlierLoss struct{ *groupWorld }
 
 func (w afterEarlierLoss) LossesOf(context.Context, string, time.Time) ([]txn.Loss, error) {
-	watched := []txn.WatchedGroup{{Group: "g", Cut: 3500, Target: 3500}}
-	cut := txn.Cut{Topic: "t", Queue: txn.Queue{Broker: "a"}, Offset: 3500, Watched: watched}
+	watched := []txn.WatchedGroup{{Group: "g", TruncationOffset: 3500, Target: 3500}}
+	cut := txn.Truncation{Topic: "t", Queue: txn.Queue{Broker: "a"}, Offset: 3500, Watched: watched}
 
-	return []txn.Loss{w.recorded, {Cuts: []txn.Cut{cut}}}, nil
+	return []txn.Loss{w.recorded, {Truncations: []txn.Truncation{cut}}}, nil
 }
 
 // TestPinDuringLaterHold: a group that drops its reset to an earlier cut is not beyond
@@ -179,7 +179,7 @@ func TestPinDuringLaterHold(t *testing.T) {
 // renewable takes a reset to the group's own offset without an audit record.
 type renewable struct{ *groupWorld }
 
-func (w renewable) Rewind(ctx context.Context, cut *txn.Cut, group string, offset int64) (string, error) {
+func (w renewable) Rewind(ctx context.Context, cut *txn.Truncation, group string, offset int64) (string, error) {
 	if offset == *w.group.Offset {
 		return "", nil
 	}

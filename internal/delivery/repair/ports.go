@@ -71,16 +71,16 @@ type Store interface {
 	// they were read, and returns their number. Their next holder sends them
 	// without looking for them.
 	Resend(ctx context.Context, rows []txn.Sent, by, reason string) (int64, error)
-	// Doubt makes tracked rows pending. Their next holder looks for their messages.
-	Doubt(ctx context.Context, ids []string) error
+	// MarkInDoubt makes tracked rows pending. Their next holder looks for their messages.
+	MarkInDoubt(ctx context.Context, ids []string) error
 	// Unsent counts the rows that Resend has changed since a time, and that are
 	// still pending.
 	Unsent(ctx context.Context, since time.Time) (int64, error)
 	// Pending counts the committed messages that are not known to be visible.
 	Pending(ctx context.Context) (txn.Pending, error)
-	// Unsettled returns the queues with pending messages that the broker has lost,
+	// PendingQueues returns the queues with pending messages that the broker has lost,
 	// or that may have been sent to it before a time.
-	Unsettled(ctx context.Context, broker string, before time.Time) ([]txn.Unsettled, error)
+	PendingQueues(ctx context.Context, broker string, before time.Time) ([]txn.PendingQueue, error)
 	// AllTopics returns the topics of all services of the database, and those among
 	// them whose consumer groups must not be moved.
 	AllTopics(ctx context.Context) (all, noRewind []string, err error)
@@ -100,17 +100,17 @@ type Store interface {
 	// FlushMarks returns when all delivered marks are in the database.
 	FlushMarks(ctx context.Context) error
 
-	// NoticeRun stores the run to which this process has connected, and reports
+	// RecordIncarnation stores the run to which this process has connected, and reports
 	// whether that has changed anything. It asks for a comparison unless
 	// replicas have seen the same run within unseen. leftOther is when this
 	// process last used another run; zero: never. Delivered marks from before a
 	// comparison was asked for are refused.
-	NoticeRun(
+	RecordIncarnation(
 		ctx context.Context, broker, run string, unseen time.Duration, leftOther time.Time,
 	) (asked bool, err error)
-	// SeeRun stores that the run has answered at this time, unless it needs a
+	// TouchIncarnation stores that the run has answered at this time, unless it needs a
 	// comparison. The result is zero for an unknown broker.
-	SeeRun(ctx context.Context, broker, run string, at time.Time) (txn.KnownBroker, error)
+	TouchIncarnation(ctx context.Context, broker, run string, at time.Time) (txn.KnownBroker, error)
 	// EndComparison ends the comparison that was asked for at the loss's
 	// NoticedAt, and so the hold.
 	EndComparison(ctx context.Context, l txn.Loss) error
@@ -152,8 +152,8 @@ type Logs interface {
 	// Connection identifies the present connection to the broker, or is 0. A
 	// broker does not restart during a connection.
 	Connection(broker string) uint64
-	// Run asks the broker to describe itself, which is costly for the broker.
-	Run(ctx context.Context, broker string) (txn.BrokerRun, error)
+	// Incarnation asks the broker to describe itself, which is costly for the broker.
+	Incarnation(ctx context.Context, broker string) (txn.Incarnation, error)
 	// Offset returns the offset of the first message that was stored at this
 	// time or later, or else the end of the queue. The zero time asks for the
 	// end.
@@ -180,18 +180,18 @@ type Consumers interface {
 	// HasHiddenConsumer reports whether the group has recently pulled from the topic
 	// of the cut, and has no connection to its broker. The result is false if the
 	// broker refuses to tell.
-	HasHiddenConsumer(ctx context.Context, cut *txn.Cut, group string) (bool, error)
+	HasHiddenConsumer(ctx context.Context, cut *txn.Truncation, group string) (bool, error)
 	// Rewind sets a group's offset in the queue of the cut, and makes its
 	// running consumer follow. refusal says why that is impossible. After an
 	// error, a retry may succeed.
-	Rewind(ctx context.Context, cut *txn.Cut, group string, offset int64) (refusal string, err error)
+	Rewind(ctx context.Context, cut *txn.Truncation, group string, offset int64) (refusal string, err error)
 	// StoreOffset is like Rewind, but changes only the offset at which the group
 	// starts. A running consumer overwrites that offset. StoreOffset returns
 	// txn.ErrResetWaits if the broker keeps the offset of a reset instead.
-	StoreOffset(ctx context.Context, cut *txn.Cut, group string, offset int64) (refusal string, err error)
+	StoreOffset(ctx context.Context, cut *txn.Truncation, group string, offset int64) (refusal string, err error)
 	// RewindCommand returns the shell command with which an operator does what
 	// Rewind does.
-	RewindCommand(ctx context.Context, cut *txn.Cut, group string, offset int64) string
+	RewindCommand(ctx context.Context, cut *txn.Truncation, group string, offset int64) string
 }
 
 // Evidence knows which brokers answer, and how far their queues have followed

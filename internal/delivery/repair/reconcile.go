@@ -174,14 +174,14 @@ func (job *reconciliation) noteGroupsAfter(ctx context.Context, q *queue, delive
 		return err
 	}
 
-	cut := txn.Cut{Topic: q.topic, Queue: q.Queue, Time: delivered.Add(q.broker.ahead + clockError/2)}
+	cut := txn.Truncation{Topic: q.topic, Queue: q.Queue, Time: delivered.Add(q.broker.ahead + clockError/2)}
 	cut.Offset, err = job.reconciler.ports.Logs.Offset(ctx, q.topic, q.Queue, cut.Time)
 	if err != nil {
 		return err
 	}
 
 	for _, group := range groups {
-		at := position{GroupOffset: group, cut: &cutQueue{Cut: cut}}
+		at := position{GroupOffset: group, cut: &cutQueue{Truncation: cut}}
 		if at.offset() > cut.Offset {
 			job.result.Groups = append(job.result.Groups,
 				job.reconciler.forOperator(ctx, at, cut.Offset, "the service has not noticed this loss by itself"))

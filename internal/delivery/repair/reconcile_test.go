@@ -22,7 +22,7 @@ type world struct {
 	Consumers
 	rows   []txn.Sent
 	queue  []txn.Queued
-	run    txn.BrokerRun
+	run    txn.Incarnation
 	skew   time.Duration // of the broker's clock
 	index  bool          // the index works
 	hidden int           // the last messages are not in the queue before an index probe
@@ -61,7 +61,7 @@ func newWorld() *world {
 		w.queue = append(w.queue, txn.Queued{UniqKey: id, TxID: id, At: at})
 	}
 
-	w.run = txn.BrokerRun{Started: time.Now().Add(-5 * time.Second), Oldest: w.queue[0].At}
+	w.run = txn.Incarnation{Started: time.Now().Add(-5 * time.Second), Oldest: w.queue[0].At}
 	return w
 }
 
@@ -80,10 +80,10 @@ func (w *world) reconciler() *Reconciler {
 
 func (w *world) repair(ctx context.Context) (txn.Loss, error) {
 	return w.reconciler().Repair(ctx, txn.KnownBroker{
-		Name:       "a",
-		RunChanged: true,
-		NoticedAt:  time.Now(),
-		SeenAt:     time.Now().Add(-time.Minute),
+		Name:               "a",
+		IncarnationChanged: true,
+		NoticedAt:          time.Now(),
+		SeenAt:             time.Now().Add(-time.Minute),
 	})
 }
 
@@ -117,7 +117,7 @@ func (w *world) Resend(_ context.Context, rows []txn.Sent, _, _ string) (n int64
 	return n, nil
 }
 
-func (w *world) Doubt(_ context.Context, ids []string) error {
+func (w *world) MarkInDoubt(_ context.Context, ids []string) error {
 	w.doubted = append(w.doubted, ids...)
 	return nil
 }
@@ -127,7 +127,7 @@ func (*world) Answers(string) bool { return true }
 
 func (w *world) Connection(string) uint64 { return w.connection.Load() }
 
-func (w *world) Run(context.Context, string) (txn.BrokerRun, error) { return w.run, nil }
+func (w *world) Incarnation(context.Context, string) (txn.Incarnation, error) { return w.run, nil }
 
 func (w *world) shown() []txn.Queued { return w.queue[:len(w.queue)-w.hidden] }
 
@@ -176,7 +176,9 @@ func (*world) AllQueues(context.Context, string) ([]txn.Queue, error) { return n
 
 func (*world) AllTopics(context.Context) (all, noRewind []string, err error) { return nil, nil, nil }
 
-func (*world) Unsettled(context.Context, string, time.Time) ([]txn.Unsettled, error) { return nil, nil }
+func (*world) PendingQueues(context.Context, string, time.Time) ([]txn.PendingQueue, error) {
+	return nil, nil
+}
 
 func (w *world) Losses(context.Context) ([]txn.Loss, error) { return []txn.Loss{w.recorded}, nil }
 
@@ -259,7 +261,7 @@ func TestRepair(t *testing.T) {
 		"a clock that is ahead": {change: func(w *world) {
 			w.cut(5)
 			w.skew = 9 * time.Minute
-			w.run = txn.BrokerRun{
+			w.run = txn.Incarnation{
 				Started:    w.run.Started.Add(w.skew),
 				Oldest:     w.run.Oldest.Add(w.skew),
 				ClockAhead: w.skew,

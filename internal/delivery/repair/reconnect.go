@@ -38,7 +38,7 @@ func (p *repair) protectGroups(ctx context.Context) error {
 	}
 
 	if p.loss.Missing == 0 && !slices.ContainsFunc(losses, p.isUnfinished) {
-		if !p.known.RunChanged {
+		if !p.known.IncarnationChanged {
 			return nil
 		}
 		if found, err := p.hasGroups(ctx); err != nil || !found {
@@ -49,7 +49,7 @@ func (p *repair) protectGroups(ctx context.Context) error {
 	if err := p.awaitReports(ctx); err != nil {
 		return err
 	}
-	unsettled, err := p.reconciler.ports.Store.Unsettled(ctx, p.known.Name, p.known.NoticedAt)
+	unsettled, err := p.reconciler.ports.Store.PendingQueues(ctx, p.known.Name, p.known.NoticedAt)
 	if err != nil {
 		return err
 	}
@@ -76,7 +76,7 @@ func (p *repair) protectGroups(ctx context.Context) error {
 // isUnfinished reports whether the hold for a loss has not ended yet. After an
 // interrupted repair, a comparison does not find the pending rows again.
 func (p *repair) isUnfinished(l txn.Loss) bool {
-	return l.Missing+int64(len(l.Cuts)) > 0 &&
+	return l.Missing+int64(len(l.Truncations)) > 0 &&
 		(l.NoticedAt.After(p.known.SeenAt) || l.NoticedAt.Equal(p.known.NoticedAt))
 }
 
@@ -123,7 +123,7 @@ func (p *repair) awaitGroups(ctx context.Context, cuts []*cutQueue) error {
 		i := slices.IndexFunc(losses, func(l txn.Loss) bool { return l.NoticedAt.Equal(p.known.NoticedAt) })
 		if i >= 0 && hasWaited(&losses[i]) {
 			// The counts stay, so that each replica reports only the messages that it has found.
-			p.loss.Cuts = losses[i].Cuts
+			p.loss.Truncations = losses[i].Truncations
 			p.loss.Rewound = losses[i].Rewound
 			p.loss.Groups = losses[i].Groups
 			return nil
@@ -138,7 +138,7 @@ func (p *repair) awaitGroups(ctx context.Context, cuts []*cutQueue) error {
 
 // hasWaited reports whether a replica has ended the wait for the groups.
 func hasWaited(loss *txn.Loss) bool {
-	return len(loss.Cuts) > 0 && !slices.ContainsFunc(loss.Cuts, func(cut txn.Cut) bool { return cut.Held })
+	return len(loss.Truncations) > 0 && !slices.ContainsFunc(loss.Truncations, func(cut txn.Truncation) bool { return cut.Held })
 }
 
 func (p *repair) lookAtGroups(ctx context.Context, rewinds *rewinder, cuts []*cutQueue) error {
@@ -147,7 +147,7 @@ func (p *repair) lookAtGroups(ctx context.Context, rewinds *rewinder, cuts []*cu
 	}
 
 	// The other topics wait for the first cuts, so those are stored before any move.
-	if len(rewinds.loss.Cuts) == 0 {
+	if len(rewinds.loss.Truncations) == 0 {
 		rewinds.addCuts(cuts)
 		rewinds.addSuspects(cuts)
 		return nil
@@ -213,9 +213,9 @@ func (r *rewinder) isQuiet(at position) bool {
 // endWait notes that messages will follow the cuts from now on. It names the groups
 // that are still ahead and cannot be moved.
 func (r *rewinder) endWait(ctx context.Context, groups []position) {
-	r.loss.Cuts = slices.DeleteFunc(r.loss.Cuts, isSuspected)
-	for i := range r.loss.Cuts {
-		r.loss.Cuts[i].Held = false
+	r.loss.Truncations = slices.DeleteFunc(r.loss.Truncations, isSuspected)
+	for i := range r.loss.Truncations {
+		r.loss.Truncations[i].Held = false
 	}
 
 	for _, at := range groups {
@@ -232,7 +232,7 @@ func (r *rewinder) endWait(ctx context.Context, groups []position) {
 			w.ResetsLeft = 0
 			w.Settled = r.isQuiet(at)
 			w.PassedAt = r.comparison.now()
-			w.PassedTo = w.Cut
+			w.PassedTo = w.TruncationOffset
 		case w.Refusal != "" && needsMove(w, at):
 			r.leaveToOperator(ctx, at)
 		}

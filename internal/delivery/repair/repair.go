@@ -239,7 +239,7 @@ func (p *repair) count(ctx context.Context, rows []txn.Sent) error {
 			doubted = append(doubted, anomalies[i].ID)
 		}
 	}
-	if err := p.reconciler.ports.Store.Doubt(ctx, doubted); err != nil {
+	if err := p.reconciler.ports.Store.MarkInDoubt(ctx, doubted); err != nil {
 		return err
 	}
 
@@ -285,7 +285,7 @@ func (p *repair) wasDeleted(ctx context.Context, j *judged) (bool, error) {
 	}
 
 	loggedAt := j.loggedAt
-	if sameRun := p.known.Run != "" && !p.known.RunChanged; sameRun && loggedAt.IsZero() {
+	if sameRun := p.known.Incarnation != "" && !p.known.IncarnationChanged; sameRun && loggedAt.IsZero() {
 		// The index may be off, but the log of a running master does not shrink.
 		loggedAt = j.Earliest.Add(p.broker.ahead - clockError)
 	}

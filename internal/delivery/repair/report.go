@@ -68,7 +68,7 @@ func describeGroups(groups []txn.GroupAhead) []string {
 	texts := make([]string, len(groups))
 	for i, g := range groups {
 		texts[i] = fmt.Sprintf("%s is at %d in queue %s of topic %s, which was cut at %d",
-			g.Group, g.Offset, g.Queue, g.Topic, g.Cut)
+			g.Group, g.Offset, g.Queue, g.Topic, g.TruncationOffset)
 		if g.Command != "" {
 			texts[i] += "; " + g.Reason + "; run: " + g.Command
 		}

@@ -59,9 +59,9 @@ func (r *Reconciler) withLoss(
 func (r *Reconciler) releaseLoss(ctx context.Context, loss *txn.Loss) error {
 	interval := retryInterval
 	switch {
-	case slices.ContainsFunc(loss.Cuts, hasPins): // an old pull can slip through between two resets
+	case slices.ContainsFunc(loss.Truncations, hasPins): // an old pull can slip through between two resets
 		interval = 0
-	case len(loss.Cuts) > 0:
+	case len(loss.Truncations) > 0:
 		interval = groupsInterval
 	}
 
@@ -90,12 +90,12 @@ func (r *rewinder) retryUnreadable(ctx context.Context) error {
 	if err := p.findLost(ctx); err != nil {
 		return err
 	}
-	lacksCuts := loss.Missing > 0 && len(loss.Cuts) == 0 && isAmong(loss.Unreadable, place{})
+	lacksCuts := loss.Missing > 0 && len(loss.Truncations) == 0 && isAmong(loss.Unreadable, place{})
 	loss.Missing += p.loss.Missing
 
 	if loss.Missing > 0 {
 		retried := slices.DeleteFunc(p.allPlaces(), func(q place) bool { return !isAmong(loss.Unreadable, q) })
-		unsettled, err := r.reconciler.ports.Store.Unsettled(ctx, loss.Broker, loss.NoticedAt)
+		unsettled, err := r.reconciler.ports.Store.PendingQueues(ctx, loss.Broker, loss.NoticedAt)
 		if err != nil {
 			return err
 		}
@@ -121,7 +121,7 @@ func (r *rewinder) retryUnreadable(ctx context.Context) error {
 
 // knownAt returns the broker as the replicas knew it when they noticed the loss.
 func (r *Reconciler) knownAt(ctx context.Context, loss *txn.Loss) (txn.KnownBroker, error) {
-	known := txn.KnownBroker{Name: loss.Broker, NoticedAt: loss.NoticedAt, SeenAt: loss.SeenAt, RunChanged: true}
+	known := txn.KnownBroker{Name: loss.Broker, NoticedAt: loss.NoticedAt, SeenAt: loss.SeenAt, IncarnationChanged: true}
 
 	others, err := r.ports.Store.LossesOf(ctx, loss.Broker, time.Time{})
 	for i := range others {
@@ -166,8 +166,8 @@ func (r *rewinder) watchGroups(ctx context.Context) error {
 
 	// A broker can have lost a young group, which then appears with its consumers.
 	if !r.awaitsTopics() && r.since(r.loss.NoticedAt) > maxGroupsWait+settleTime {
-		isDone := func(cut txn.Cut) bool { return len(cut.Watched) == 0 || r.isTooLate() }
-		r.loss.Cuts = slices.DeleteFunc(r.loss.Cuts, isDone)
+		isDone := func(cut txn.Truncation) bool { return len(cut.Watched) == 0 || r.isTooLate() }
+		r.loss.Truncations = slices.DeleteFunc(r.loss.Truncations, isDone)
 	}
 
 	return nil
@@ -182,7 +182,7 @@ func (r *rewinder) openCuts(ctx context.Context) ([]*cutQueue, error) {
 			return nil, err
 		}
 		for _, p := range places {
-			r.addCuts([]*cutQueue{{Cut: txn.Cut{Topic: p.topic, Queue: p.Queue, Time: loss.SeenAt}, lost: true}})
+			r.addCuts([]*cutQueue{{Truncation: txn.Truncation{Topic: p.topic, Queue: p.Queue, Time: loss.SeenAt}, lost: true}})
 		}
 	}
 
@@ -192,18 +192,18 @@ func (r *rewinder) openCuts(ctx context.Context) ([]*cutQueue, error) {
 		return nil, err
 	}
 	newer := slices.DeleteFunc(others, func(l txn.Loss) bool { return !l.NoticedAt.After(loss.NoticedAt) })
-	loss.Cuts = slices.DeleteFunc(loss.Cuts, func(cut txn.Cut) bool {
+	loss.Truncations = slices.DeleteFunc(loss.Truncations, func(cut txn.Truncation) bool {
 		return cut.Suspected || newestCut(newer, &cut) != nil
 	})
 
-	cuts := make([]*cutQueue, len(loss.Cuts))
-	for i := range loss.Cuts {
-		cut := &loss.Cuts[i]
+	cuts := make([]*cutQueue, len(loss.Truncations))
+	for i := range loss.Truncations {
+		cut := &loss.Truncations[i]
 		if cut.Held { // the repair has given up, so new messages came first
 			cut.Held = false
 			cut.Refilled = false
 		}
-		cuts[i] = &cutQueue{Cut: *cut}
+		cuts[i] = &cutQueue{Truncation: *cut}
 	}
 
 	return cuts, nil

@@ -19,7 +19,7 @@ type Session struct {
 // runID differs between the runs of a broker. If the broker does not describe
 // itself, each comparison counts as a run.
 func (s *Session) runID() string {
-	return cmp.Or(s.Known.Run, s.Known.NoticedAt.UTC().String())
+	return cmp.Or(s.Known.Incarnation, s.Known.NoticedAt.UTC().String())
 }
 
 // rewinder moves consumer groups back to the cuts of a claimed loss. It notes the
@@ -46,11 +46,11 @@ func (r *rewinder) checkSession() error {
 // addCuts stores the cuts of the queues with a proven loss.
 func (r *rewinder) addCuts(cuts []*cutQueue) {
 	for _, cut := range cuts {
-		switch i := indexOf(r.loss.Cuts, cut.Topic, cut.Queue); {
+		switch i := indexOf(r.loss.Truncations, cut.Topic, cut.Queue); {
 		case i < 0 && (cut.lost || cut.Unproven):
-			r.loss.Cuts = append(r.loss.Cuts, cut.Cut)
+			r.loss.Truncations = append(r.loss.Truncations, cut.Truncation)
 		case i >= 0:
-			stored := &r.loss.Cuts[i]
+			stored := &r.loss.Truncations[i]
 			stored.Refilled = stored.Refilled && cut.Refilled
 			stored.Suspected = stored.Suspected && !cut.lost
 		}
@@ -61,9 +61,9 @@ func (r *rewinder) addCuts(cuts []*cutQueue) {
 func (r *rewinder) addSuspects(cuts []*cutQueue) {
 	for _, cut := range cuts {
 		if !cut.lost && (cut.inDoubt || cut.shared) {
-			suspect := cut.Cut
+			suspect := cut.Truncation
 			suspect.Suspected = true
-			r.loss.Cuts = append(r.loss.Cuts, suspect)
+			r.loss.Truncations = append(r.loss.Truncations, suspect)
 		}
 	}
 }
@@ -142,7 +142,7 @@ func (r *rewinder) leaveToOperator(ctx context.Context, at position) {
 	w := r.watched(at)
 	cut := r.storedCut(at)
 
-	if hasEarlierCut := w.Cut < cut.Offset; hasEarlierCut || !cut.Refilled {
+	if hasEarlierCut := w.TruncationOffset < cut.Offset; hasEarlierCut || !cut.Refilled {
 		r.loss.Groups = append(r.loss.Groups, r.reconciler.forOperator(ctx, at, w.Target, w.Refusal))
 	}
 	r.stopWatching(at)

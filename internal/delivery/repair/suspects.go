@@ -46,12 +46,12 @@ func (p *repair) hasGroups(ctx context.Context) (bool, error) {
 // No row shows the loss of an unconfirmed message, or of another producer's, but
 // consumers may have passed its offset. Such a topic is a suspect only if it has
 // groups, and if the broker seems to have lost other messages.
-func (p *repair) suspects(ctx context.Context, losses []txn.Loss, unsettled []txn.Unsettled) ([]place, error) {
+func (p *repair) suspects(ctx context.Context, losses []txn.Loss, unsettled []txn.PendingQueue) ([]place, error) {
 	places := p.allPlaces()
 	isSuspect := make(map[string]bool)
 
 	for _, queue := range places {
-		last := newestCut(losses, &txn.Cut{Topic: queue.topic, Queue: queue.Queue})
+		last := newestCut(losses, &txn.Truncation{Topic: queue.topic, Queue: queue.Queue})
 		if p.hasLost(queue, unsettledIn(unsettled, queue)) || last != nil && last.Held {
 			isSuspect[queue.topic] = true
 		}
@@ -106,7 +106,7 @@ func (p *repair) consumedTopics(ctx context.Context, topics []string) ([]consume
 
 // mayHideLoss reports whether one of the queues has unconfirmed messages, or another
 // producer.
-func (p *repair) mayHideLoss(ctx context.Context, queues []place, unsettled []txn.Unsettled) (bool, error) {
+func (p *repair) mayHideLoss(ctx context.Context, queues []place, unsettled []txn.PendingQueue) (bool, error) {
 	for _, queue := range queues {
 		if unsettledIn(unsettled, queue).InDoubt {
 			return true, nil

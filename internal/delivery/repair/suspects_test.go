@@ -43,8 +43,8 @@ func (*company) AllQueues(context.Context, string) (queues []txn.Queue, _ error)
 	return queues, nil
 }
 
-func (c *company) Unsettled(context.Context, string, time.Time) ([]txn.Unsettled, error) {
-	return []txn.Unsettled{{Topic: c.inDoubt, InDoubt: c.inDoubt != ""}}, nil
+func (c *company) PendingQueues(context.Context, string, time.Time) ([]txn.PendingQueue, error) {
+	return []txn.PendingQueue{{Topic: c.inDoubt, InDoubt: c.inDoubt != ""}}, nil
 }
 
 func (c *company) TopicGroups(_ context.Context, topic, _ string) (txn.TopicGroups, error) {
@@ -52,7 +52,9 @@ func (c *company) TopicGroups(_ context.Context, topic, _ string) (txn.TopicGrou
 	return txn.TopicGroups{Exist: topic != c.unread, MayBeAhead: topic == c.ahead}, nil
 }
 
-func (*company) HasHiddenConsumer(context.Context, *txn.Cut, string) (bool, error) { return false, nil }
+func (*company) HasHiddenConsumer(context.Context, *txn.Truncation, string) (bool, error) {
+	return false, nil
+}
 
 func (c *company) GroupOffsets(_ context.Context, topic string, _ txn.Queue) ([]txn.GroupOffset, error) {
 	c.queueLooks.Add(1)
@@ -71,7 +73,7 @@ func (c *company) Read(ctx context.Context, topic string, q txn.Queue, from, to 
 	})
 }
 
-func (*company) RewindCommand(context.Context, *txn.Cut, string, int64) string { return "" }
+func (*company) RewindCommand(context.Context, *txn.Truncation, string, int64) string { return "" }
 
 func (c *company) ReleaseLoss(_ context.Context, l *txn.Loss, _ time.Duration) error {
 	if c.held == nil {
@@ -83,7 +85,7 @@ func (c *company) ReleaseLoss(_ context.Context, l *txn.Loss, _ time.Duration) e
 // restart returns how long the repair has taken.
 func (c *company) restart(t *testing.T) time.Duration {
 	t.Helper()
-	known := txn.KnownBroker{Name: "a", RunChanged: true, NoticedAt: time.Now(), SeenAt: time.Now().Add(-time.Minute)}
+	known := txn.KnownBroker{Name: "a", IncarnationChanged: true, NoticedAt: time.Now(), SeenAt: time.Now().Add(-time.Minute)}
 	ports := Ports{Store: c, Logs: c, Consumers: c, Evidence: c, Wake: func() {}}
 
 	if _, err := NewReconciler(ports, Config{}, txn.DefaultTiming()).Repair(t.Context(), known); err != nil {
@@ -128,8 +130,8 @@ func TestOnlySuspectsWait(t *testing.T) {
 			if !slices.Equal(c.held, tc.want) {
 				t.Errorf("%s: got the waiting topics %q, want %q", name, c.held, tc.want)
 			}
-			if slices.ContainsFunc(c.recorded.Cuts, func(cut txn.Cut) bool { return cut.Topic == tc.inDoubt }) {
-				t.Errorf("%s: got the cuts %+v, want none without a proof after the hold", name, c.recorded.Cuts)
+			if slices.ContainsFunc(c.recorded.Truncations, func(cut txn.Truncation) bool { return cut.Topic == tc.inDoubt }) {
+				t.Errorf("%s: got the cuts %+v, want none without a proof after the hold", name, c.recorded.Truncations)
 			}
 		})
 	}

@@ -80,7 +80,7 @@ type watchedBroker struct {
 	storedAt   time.Time // the last value of answeredAt that the database has
 	compareAt  time.Time // from when on this replica compares, if nobody else has done it
 
-	recordFailed bool      // NoticeRun has failed, so the others may wait for this replica to compare
+	recordFailed bool      // RecordIncarnation has failed, so the others may wait for this replica to compare
 	reconnected  bool      // this replica has had another connection before
 	failingSince time.Time // of the tries to compare; zero: the last one has not failed
 
@@ -197,7 +197,7 @@ func (w *Watch) follow(ctx context.Context, name string, b *watchedBroker) error
 		return nil
 	}
 
-	known, err := w.store.SeeRun(ctx, name, b.run, b.answeredAt)
+	known, err := w.store.TouchIncarnation(ctx, name, b.run, b.answeredAt)
 	if err != nil {
 		return err
 	}
@@ -205,7 +205,7 @@ func (w *Watch) follow(ctx context.Context, name string, b *watchedBroker) error
 	case known.Name == "": // somebody has deleted the row
 		w.hold(b, 0, b.reason)
 		return nil
-	case known.Run != b.run:
+	case known.Incarnation != b.run:
 		w.holdForOtherRun(b)
 		return nil
 	}
@@ -250,7 +250,7 @@ func (w *Watch) recordLastSeen(ctx context.Context, name string, b *watchedBroke
 		return nil
 	}
 
-	_, err := w.store.SeeRun(ctx, name, b.run, b.answeredAt)
+	_, err := w.store.TouchIncarnation(ctx, name, b.run, b.answeredAt)
 	if err == nil {
 		b.storedAt = b.answeredAt
 	}
@@ -260,7 +260,7 @@ func (w *Watch) recordLastSeen(ctx context.Context, name string, b *watchedBroke
 
 // recordRun stores the run to which a new connection leads.
 func (w *Watch) recordRun(ctx context.Context, name string, b *watchedBroker, connection uint64) error {
-	run, err := w.logs.Run(ctx, name)
+	run, err := w.logs.Incarnation(ctx, name)
 	if err != nil && !b.keepsFailing() { // in the end, the broker counts as one that does not describe itself
 		return err
 	}
@@ -278,7 +278,7 @@ func (w *Watch) recordRun(ctx context.Context, name string, b *watchedBroker, co
 	_ = w.store.FlushMarks(ctx)
 
 	// An earlier call may have committed although it failed.
-	mustCompare, err := w.store.NoticeRun(ctx, name, run.ID(), maxUnseen, otherRunLeftAt)
+	mustCompare, err := w.store.RecordIncarnation(ctx, name, run.ID(), maxUnseen, otherRunLeftAt)
 	mustCompare = mustCompare || b.recordFailed
 	b.recordFailed = err != nil
 	if err != nil {

@@ -23,7 +23,9 @@ const (
 
 // storedCut returns the loss's cut of the group's queue, or nil if that queue has
 // no proven loss.
-func (r *rewinder) storedCut(at position) *txn.Cut { return provenCut(r.loss.Cuts, &at.cut.Cut) }
+func (r *rewinder) storedCut(at position) *txn.Truncation {
+	return provenCut(r.loss.Truncations, &at.cut.Truncation)
+}
 
 // watched returns what the loss knows about a group, or nil if the group has to
 // be left alone. The next call may invalidate the pointer.
@@ -36,13 +38,13 @@ func (r *rewinder) watched(at position) *txn.WatchedGroup {
 	i := slices.IndexFunc(cut.Watched, func(w txn.WatchedGroup) bool { return w.Group == at.Group })
 	if i < 0 {
 		i = len(cut.Watched)
-		cut.Watched = append(cut.Watched, txn.WatchedGroup{Group: at.Group, Cut: cut.Offset, Target: cut.Offset})
+		cut.Watched = append(cut.Watched, txn.WatchedGroup{Group: at.Group, TruncationOffset: cut.Offset, Target: cut.Offset})
 	}
 
 	// A broker keeps resets only in memory, and saves offsets only now and then.
 	w := &cut.Watched[i]
-	if run := r.session.runID(); w.Run != run && !w.Settled {
-		*w = txn.WatchedGroup{Group: w.Group, Cut: w.Cut, Target: w.Target, Run: run, ResetsLeft: 1}
+	if run := r.session.runID(); w.Incarnation != run && !w.Settled {
+		*w = txn.WatchedGroup{Group: w.Group, TruncationOffset: w.TruncationOffset, Target: w.Target, Incarnation: run, ResetsLeft: 1}
 	}
 
 	return w
@@ -63,7 +65,7 @@ func (r *rewinder) observe(at position) bool {
 	switch {
 	case at.provesLoss(), mustMove && !isHeld:
 		r.disturb(w)
-	case !isHeld && at.offset() > w.Cut:
+	case !isHeld && at.offset() > w.TruncationOffset:
 		r.noteProgress(w, at)
 	}
 
@@ -86,16 +88,16 @@ func (r *rewinder) noteConsumers(w *txn.WatchedGroup, at position) {
 // noteTarget follows a slow consumer, which drops the messages that it has pulled when
 // the broker moves it. The offset may also be an old one from the broker's disk.
 func noteTarget(w *txn.WatchedGroup, at position) {
-	switch behind := w.Cut - at.offset(); {
+	switch behind := w.TruncationOffset - at.offset(); {
 	case behind > 0 && behind < maxPrefetch:
 		w.Target = at.offset()
-	case at.provesLoss() && w.Cut == at.cut.Offset: // it has consumed all that has survived
-		w.Target = w.Cut
+	case at.provesLoss() && w.TruncationOffset == at.cut.Offset: // it has consumed all that has survived
+		w.Target = w.TruncationOffset
 	}
 }
 
 func (r *rewinder) disturb(w *txn.WatchedGroup) {
-	w.Run = r.session.runID()
+	w.Incarnation = r.session.runID()
 	w.DisturbedAt = r.comparison.now()
 	w.Settled = false
 }
@@ -105,7 +107,7 @@ func (r *rewinder) noteProgress(w *txn.WatchedGroup, at position) {
 	if w.PassedAt.IsZero() {
 		w.PassedAt = r.comparison.now()
 	}
-	if w.PassedTo <= w.Cut {
+	if w.PassedTo <= w.TruncationOffset {
 		w.PassedTo = at.offset()
 	}
 
@@ -117,11 +119,11 @@ func (r *rewinder) noteProgress(w *txn.WatchedGroup, at position) {
 
 // hasReadOn reports whether new consumers no longer move the group.
 func (r *rewinder) hasReadOn(w *txn.WatchedGroup, at position) bool {
-	if w.PassedAt.IsZero() || w.PassedTo <= w.Cut {
+	if w.PassedAt.IsZero() || w.PassedTo <= w.TruncationOffset {
 		return false
 	}
 
-	isRefilled := r.storedCut(at).Refilled && w.Cut == at.cut.Offset
+	isRefilled := r.storedCut(at).Refilled && w.TruncationOffset == at.cut.Offset
 	return r.since(w.PassedAt) > settleTime || isRefilled && w.Settled
 }
 
@@ -132,24 +134,24 @@ func (r *rewinder) needsEarlyMove(w *txn.WatchedGroup, at position) bool {
 		return false
 	}
 	if at.isConnected() {
-		return at.offset() == w.Cut && w.Target < at.cut.Offset
+		return at.offset() == w.TruncationOffset && w.Target < at.cut.Offset
 	}
 
 	// The queue's consumer may return only after the hold, and then finds its reset.
-	return r.hidden[at.Group] && (at.offset() == w.Cut || at.offset() == w.Target)
+	return r.hidden[at.Group] && (at.offset() == w.TruncationOffset || at.offset() == w.Target)
 }
 
 func needsMove(w *txn.WatchedGroup, at position) bool {
 	if at.Offset == nil {
 		return true
 	}
-	return at.offset() > w.Cut && (w.ResetsLeft > 0 || isPinned(w, at) || at.provesLoss())
+	return at.offset() > w.TruncationOffset && (w.ResetsLeft > 0 || isPinned(w, at) || at.provesLoss())
 }
 
 // holdProtects reports whether a consumer that misses its reset is still beyond the
 // end of the queue, and so gets another. New messages follow an earlier cut already.
 func (r *rewinder) holdProtects(w *txn.WatchedGroup, at position) bool {
-	return r.storedCut(at).Held && w.Cut >= at.cut.Offset
+	return r.storedCut(at).Held && w.TruncationOffset >= at.cut.Offset
 }
 
 // resetsFor returns the number of resets that a group with a new consumer needs.
@@ -177,7 +179,7 @@ func (r *rewinder) stopWatching(at position) {
 // the same queue. The losses are sorted, newest first.
 func inherit(cuts []*cutQueue, losses []txn.Loss) {
 	for _, cut := range cuts {
-		last := newestCut(losses, &cut.Cut)
+		last := newestCut(losses, &cut.Truncation)
 		if last == nil {
 			continue
 		}
@@ -190,16 +192,16 @@ func inherit(cuts []*cutQueue, losses []txn.Loss) {
 		for _, w := range last.Watched {
 			if !w.Settled && w.Target < cut.Offset {
 				cut.Watched = append(cut.Watched,
-					txn.WatchedGroup{Group: w.Group, Cut: min(w.Cut, cut.Offset), Target: w.Target})
+					txn.WatchedGroup{Group: w.Group, TruncationOffset: min(w.TruncationOffset, cut.Offset), Target: w.Target})
 			}
 		}
 	}
 }
 
 // newestCut returns the first proven cut of the same queue among the losses, or nil.
-func newestCut(losses []txn.Loss, of *txn.Cut) *txn.Cut {
+func newestCut(losses []txn.Loss, of *txn.Truncation) *txn.Truncation {
 	for n := range losses {
-		if cut := provenCut(losses[n].Cuts, of); cut != nil {
+		if cut := provenCut(losses[n].Truncations, of); cut != nil {
 			return cut
 		}
 	}

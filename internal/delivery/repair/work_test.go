@@ -107,7 +107,7 @@ func (w *busyWorld) restart(t *testing.T, lost int) time.Duration {
 	w.cut(lost)
 	slices.SortStableFunc(w.rows, func(a, b txn.Sent) int { return a.At.Compare(b.At) })
 
-	known := txn.KnownBroker{Name: "a", RunChanged: true, SeenAt: time.Now()}
+	known := txn.KnownBroker{Name: "a", IncarnationChanged: true, SeenAt: time.Now()}
 	time.Sleep(restartTime)
 	w.run.Started = time.Now()
 	known.NoticedAt = time.Now()
@@ -136,7 +136,7 @@ func (w *busyWorld) BusyTopics(
 	return topics, nil
 }
 
-func (w *busyWorld) Unsettled(context.Context, string, time.Time) ([]txn.Unsettled, error) {
+func (w *busyWorld) PendingQueues(context.Context, string, time.Time) ([]txn.PendingQueue, error) {
 	w.backlogScans++
 	return nil, nil
 }

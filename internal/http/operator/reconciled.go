@@ -166,7 +166,7 @@ func encodeGroups(who *access.Principal, groups []txn.GroupAhead) (list []groupA
 				Topic:   g.Topic,
 				Queue:   reply.QueueOf(g.Queue),
 				Offset:  g.Offset,
-				Cut:     g.Cut,
+				Cut:     g.TruncationOffset,
 				Reason:  g.Reason,
 				Command: g.Command,
 			})

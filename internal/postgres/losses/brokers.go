@@ -48,8 +48,8 @@ func (r *Repairs) AllTopics(ctx context.Context) (all, noRewind []string, err er
 
 var noticeRun = statements.Get("noticeRun")
 
-// NoticeRun stores the run to which this process has connected; see repair.Store.
-func (r *Repairs) NoticeRun(
+// RecordIncarnation stores the run to which this process has connected; see repair.Store.
+func (r *Repairs) RecordIncarnation(
 	ctx context.Context, broker, run string, unseen time.Duration, leftOther time.Time,
 ) (asked bool, err error) {
 	args := stmt.Args{
@@ -70,9 +70,9 @@ func (r *Repairs) NoticeRun(
 
 var seeRun = statements.Get("seeRun")
 
-// SeeRun stores that the run has answered at a time of this process's clock;
+// TouchIncarnation stores that the run has answered at a time of this process's clock;
 // see repair.Store.
-func (r *Repairs) SeeRun(ctx context.Context, broker, run string, at time.Time) (txn.KnownBroker, error) {
+func (r *Repairs) TouchIncarnation(ctx context.Context, broker, run string, at time.Time) (txn.KnownBroker, error) {
 	found, err := postgres.Collect(ctx, r.db, pgx.RowToStructByPos[txn.KnownBroker], seeRun, stmt.Args{
 		"broker": broker,
 		"run":    run,

@@ -63,7 +63,7 @@ func (r *Repairs) ReleaseLoss(ctx context.Context, l *txn.Loss, pause time.Durat
 		"pause":      pause,
 		"groups":     l.Groups,
 		"rewound":    l.Rewound,
-		"cuts":       l.Cuts,
+		"cuts":       l.Truncations,
 		"unreadable": l.Unreadable,
 	})
 	return postgres.Wrap(err, "updating a loss of broker %s", l.Broker)

@@ -106,7 +106,7 @@ func TestSentPages(t *testing.T) {
 }
 
 // A connection asks for a comparison only if the broker may have lost messages.
-func TestNoticeRun(t *testing.T) {
+func TestRecordIncarnation(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t)
 
@@ -138,11 +138,11 @@ func TestNoticeRun(t *testing.T) {
 			left = time.Now().Add(-step.leftOther)
 		}
 
-		if _, err := e.Store.NoticeRun(t.Context(), "broker-a", step.run, time.Minute, left); err != nil {
+		if _, err := e.Store.RecordIncarnation(t.Context(), "broker-a", step.run, time.Minute, left); err != nil {
 			t.Fatal(err)
 		}
 
-		known, err := e.Store.SeeRun(t.Context(), "broker-a", step.run, time.Now())
+		known, err := e.Store.TouchIncarnation(t.Context(), "broker-a", step.run, time.Now())
 		if err != nil || known.Comparing != step.want {
 			t.Errorf("%s: got %+v (%v), want comparing %t", step.name, known, err, step.want)
 		}
@@ -161,11 +161,11 @@ func TestRunsAfterClockWasSetBack(t *testing.T) {
 		SET comparing = false, seen_at = now() + interval '200 s', known_since = now() + interval '190 s'`
 	e := pgtest.New(t)
 	connect := func(run string) txn.KnownBroker {
-		_, err := e.Store.NoticeRun(t.Context(), "broker-a", run, time.Minute, time.Time{})
+		_, err := e.Store.RecordIncarnation(t.Context(), "broker-a", run, time.Minute, time.Time{})
 		if err == nil {
-			_, err = e.Store.SeeRun(t.Context(), "broker-a", run, time.Now())
+			_, err = e.Store.TouchIncarnation(t.Context(), "broker-a", run, time.Now())
 		}
-		known, again := e.Store.SeeRun(t.Context(), "broker-a", run, time.Now())
+		known, again := e.Store.TouchIncarnation(t.Context(), "broker-a", run, time.Now())
 		if err != nil || again != nil {
 			t.Fatal(err, again)
 		}

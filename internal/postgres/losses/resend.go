@@ -61,9 +61,9 @@ func (r *Repairs) Unsent(ctx context.Context, since time.Time) (n int64, err err
 	return n, postgres.Wrap(err, "counting the lost messages that still wait to be resent")
 }
 
-// Doubt makes tracked rows pending, so that their messages are looked for when
+// MarkInDoubt makes tracked rows pending, so that their messages are looked for when
 // their first leases have ended.
-func (r *Repairs) Doubt(ctx context.Context, ids []string) error {
+func (r *Repairs) MarkInDoubt(ctx context.Context, ids []string) error {
 	if len(ids) == 0 {
 		return nil
 	}
@@ -84,10 +84,10 @@ func (r *Repairs) ResentIDs(ctx context.Context, broker string, noticedAt time.T
 
 var unsettled = statements.Get("unsettled")
 
-// Unsettled returns the queues with pending messages that the broker has lost, or
+// PendingQueues returns the queues with pending messages that the broker has lost, or
 // that may have been sent to it before a time.
-func (r *Repairs) Unsettled(ctx context.Context, broker string, before time.Time) ([]txn.Unsettled, error) {
-	found, err := collectByIndex(ctx, r.db, pgx.RowToStructByPos[txn.Unsettled], unsettled, stmt.Args{
+func (r *Repairs) PendingQueues(ctx context.Context, broker string, before time.Time) ([]txn.PendingQueue, error) {
+	found, err := collectByIndex(ctx, r.db, pgx.RowToStructByPos[txn.PendingQueue], unsettled, stmt.Args{
 		"broker": broker,
 		"before": before,
 		"lease":  r.db.Timing().Lease(),

@@ -63,7 +63,7 @@ func TestResentRowIsInDoubtForTheNextRun(t *testing.T) {
 }
 
 // Each row has a topic with its own name.
-func TestUnsettledQueues(t *testing.T) {
+func TestPendingQueues(t *testing.T) {
 	t.Parallel()
 	e := setup(t)
 	sentRows(e.Env, `SELECT id, 'k', 'delivered', 'x', 1, 1
@@ -78,11 +78,11 @@ func TestUnsettledQueues(t *testing.T) {
 		UPDATE txsvc.transactions SET decided_at = now() WHERE id = 'later'`)
 	e.resend(e.sent(txn.SentQuery{Reconciliation: txn.Reconciliation{Topic: "lost"}}))
 
-	got, err := e.Store.Unsettled(t.Context(), broker, e.now().Add(-time.Hour))
+	got, err := e.Store.PendingQueues(t.Context(), broker, e.now().Add(-time.Hour))
 	e.must(err)
-	slices.SortFunc(got, func(a, b txn.Unsettled) int { return strings.Compare(a.Topic, b.Topic) })
+	slices.SortFunc(got, func(a, b txn.PendingQueue) int { return strings.Compare(a.Topic, b.Topic) })
 
-	want := []txn.Unsettled{{Topic: "claimed", InDoubt: true}, {Topic: "half", InDoubt: true}, {Topic: "lost", Lost: true}}
+	want := []txn.PendingQueue{{Topic: "claimed", InDoubt: true}, {Topic: "half", InDoubt: true}, {Topic: "lost", Lost: true}}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("(-want +got)\n%s", diff)
 	}

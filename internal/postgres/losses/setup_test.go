@@ -41,7 +41,7 @@ func (e env) now() time.Time {
 // connect notices a run of the broker, and returns what is known then.
 func (e env) connect(run string) txn.KnownBroker {
 	e.T.Helper()
-	_, err := e.Store.NoticeRun(e.T.Context(), broker, run, time.Hour, time.Time{})
+	_, err := e.Store.RecordIncarnation(e.T.Context(), broker, run, time.Hour, time.Time{})
 	e.must(err)
 	return e.see(run)
 }
@@ -49,9 +49,9 @@ func (e env) connect(run string) txn.KnownBroker {
 // see stores that a run has answered, and returns what is known then.
 func (e env) see(run string) (known txn.KnownBroker) {
 	e.T.Helper()
-	for range 2 { // SeeRun returns the row as it was before
+	for range 2 { // TouchIncarnation returns the row as it was before
 		var err error
-		known, err = e.Store.SeeRun(e.T.Context(), broker, run, time.Now())
+		known, err = e.Store.TouchIncarnation(e.T.Context(), broker, run, time.Now())
 		e.must(err)
 	}
 	return known

@@ -219,14 +219,14 @@ func (c *Client) TopicGroups(ctx context.Context, _, name string) (txn.TopicGrou
 }
 
 // HasHiddenConsumer implements repair.Consumers.
-func (c *Client) HasHiddenConsumer(ctx context.Context, cut *txn.Cut, group string) (bool, error) {
+func (c *Client) HasHiddenConsumer(ctx context.Context, cut *txn.Truncation, group string) (bool, error) {
 	return ask(ctx, c, cut.Queue.Broker, "subscription of "+group, func(b *broker) bool {
 		return slices.ContainsFunc(b.readers, func(r *reader) bool { return r.group == group && r.pulled && !r.online })
 	})
 }
 
 // Rewind implements repair.Consumers.
-func (c *Client) Rewind(ctx context.Context, cut *txn.Cut, group string, offset int64) (string, error) {
+func (c *Client) Rewind(ctx context.Context, cut *txn.Truncation, group string, offset int64) (string, error) {
 	q := cut.Queue
 
 	return ask(ctx, c, q.Broker, "rewind in "+q.String(), func(b *broker) string {
@@ -243,7 +243,7 @@ func (c *Client) Rewind(ctx context.Context, cut *txn.Cut, group string, offset 
 
 // StoreOffset implements repair.Consumers. Like a report, it changes nothing while
 // a reset waits.
-func (c *Client) StoreOffset(ctx context.Context, cut *txn.Cut, group string, offset int64) (string, error) {
+func (c *Client) StoreOffset(ctx context.Context, cut *txn.Truncation, group string, offset int64) (string, error) {
 	q := cut.Queue
 
 	resetWaits, err := ask(ctx, c, q.Broker, "store offset in "+q.String(), func(b *broker) bool {
@@ -262,4 +262,4 @@ func (c *Client) StoreOffset(ctx context.Context, cut *txn.Cut, group string, of
 }
 
 // RewindCommand implements repair.Consumers. The model has no operator.
-func (*Client) RewindCommand(context.Context, *txn.Cut, string, int64) string { return "" }
+func (*Client) RewindCommand(context.Context, *txn.Truncation, string, int64) string { return "" }

@@ -23,8 +23,8 @@ func (b *broker) queue(q txn.Queue) []*Copy {
 	return queued
 }
 
-func (b *broker) run() txn.BrokerRun {
-	return txn.BrokerRun{Started: b.startedAt, Oldest: time.Unix(0, 0)}
+func (b *broker) run() txn.Incarnation {
+	return txn.Incarnation{Started: b.startedAt, Oldest: time.Unix(0, 0)}
 }
 
 // Runs returns the id of each broker's present run.
@@ -59,8 +59,8 @@ func (c *Client) Connection(name string) uint64 {
 	return 0
 }
 
-// Run implements repair.Logs.
-func (c *Client) Run(ctx context.Context, name string) (txn.BrokerRun, error) {
+// Incarnation implements repair.Logs.
+func (c *Client) Incarnation(ctx context.Context, name string) (txn.Incarnation, error) {
 	return ask(ctx, c, name, "run", (*broker).run)
 }
 

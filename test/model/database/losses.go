@@ -31,7 +31,7 @@ func (l *lossRow) stateAfterRepair() txn.LossState {
 
 // isEmpty reports whether the comparison has found nothing after all.
 func (l *lossRow) isEmpty() bool {
-	return l.Missing == 0 && len(l.Groups)+len(l.Rewound)+len(l.Cuts)+len(l.Unreadable) == 0
+	return l.Missing == 0 && len(l.Groups)+len(l.Rewound)+len(l.Truncations)+len(l.Unreadable) == 0
 }
 
 // cloneLoss returns a copy that shares no slice with the original.
@@ -40,12 +40,12 @@ func cloneLoss(l *txn.Loss) txn.Loss {
 	c.Groups = slices.Clone(l.Groups)
 	c.Rewound = slices.Clone(l.Rewound)
 	c.Unreadable = slices.Clone(l.Unreadable)
-	c.Cuts = slices.Clone(l.Cuts)
-	for i := range c.Cuts {
-		c.Cuts[i].Checked = slices.Clone(c.Cuts[i].Checked)
-		c.Cuts[i].Watched = slices.Clone(c.Cuts[i].Watched)
-		for n, w := range c.Cuts[i].Watched {
-			c.Cuts[i].Watched[n].Consumers = slices.Clone(w.Consumers)
+	c.Truncations = slices.Clone(l.Truncations)
+	for i := range c.Truncations {
+		c.Truncations[i].Checked = slices.Clone(c.Truncations[i].Checked)
+		c.Truncations[i].Watched = slices.Clone(c.Truncations[i].Watched)
+		for n, w := range c.Truncations[i].Watched {
+			c.Truncations[i].Watched[n].Consumers = slices.Clone(w.Consumers)
 		}
 	}
 
@@ -63,10 +63,10 @@ func (s *Store) write(ctx context.Context, op, subject string, execute func()) e
 	return err
 }
 
-// KnowRuns stores the brokers' runs, as earlier replicas would have done.
-func (d *Database) KnowRuns(runs map[string]string) {
+// KnowIncarnations stores the brokers' runs, as earlier replicas would have done.
+func (d *Database) KnowIncarnations(runs map[string]string) {
 	for name, run := range runs {
-		d.brokers[name] = txn.KnownBroker{Name: name, Run: run, SeenAt: d.now(), KnownSince: d.now().Add(-time.Minute)}
+		d.brokers[name] = txn.KnownBroker{Name: name, Incarnation: run, SeenAt: d.now(), KnownSince: d.now().Add(-time.Minute)}
 	}
 }
 
@@ -76,14 +76,14 @@ func (d *Database) HasCompared(runs map[string]string) bool {
 	defer d.mu.Unlock()
 
 	for name, run := range runs {
-		if known := d.brokers[name]; known.Run != run || known.Comparing {
+		if known := d.brokers[name]; known.Incarnation != run || known.Comparing {
 			return false
 		}
 	}
 
 	for _, l := range d.losses {
-		for _, cut := range l.Cuts {
-			if slices.ContainsFunc(cut.Watched, func(w txn.WatchedGroup) bool { return w.Run != runs[l.Broker] }) {
+		for _, cut := range l.Truncations {
+			if slices.ContainsFunc(cut.Watched, func(w txn.WatchedGroup) bool { return w.Incarnation != runs[l.Broker] }) {
 				return false
 			}
 		}
@@ -97,7 +97,7 @@ func (d *Database) WatchesGroups() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	return slices.ContainsFunc(d.losses, func(l *lossRow) bool { return len(l.Cuts) > 0 })
+	return slices.ContainsFunc(d.losses, func(l *lossRow) bool { return len(l.Truncations) > 0 })
 }
 
 // NamedGroups returns the groups that the service has left to an operator.
@@ -117,8 +117,8 @@ func (d *Database) predatesComparison(r *Row, confirmed time.Time) bool {
 	return !noticed.IsZero() && noticed.After(confirmed)
 }
 
-// NoticeRun implements repair.Store.
-func (s *Store) NoticeRun(
+// RecordIncarnation implements repair.Store.
+func (s *Store) RecordIncarnation(
 	ctx context.Context, name, run string, unseen time.Duration, leftOther time.Time,
 ) (bool, error) {
 	return statement(ctx, s, "notice", name, func() bool {
@@ -127,21 +127,21 @@ func (s *Store) NoticeRun(
 		now := s.d.now()
 		b, known := s.d.brokers[name]
 		if !known {
-			s.d.brokers[name] = txn.KnownBroker{Name: name, Run: run, SeenAt: now, KnownSince: s.d.aLeaseAgo()}
+			s.d.brokers[name] = txn.KnownBroker{Name: name, Incarnation: run, SeenAt: now, KnownSince: s.d.aLeaseAgo()}
 			return true
 		}
 
 		usedOther := !leftOther.IsZero() && !b.NoticedAt.IsZero() && b.NoticedAt.Before(s.d.onOwnClock(leftOther))
 		seenLately := b.Comparing || now.Sub(b.SeenAt) <= unseen
-		if b.Run == run && run != "" && seenLately && !usedOther {
+		if b.Incarnation == run && run != "" && seenLately && !usedOther {
 			return false
 		}
 
-		if compared := later(b.NoticedAt, b.KnownSince); b.Run == run && usedOther && compared.Before(b.SeenAt) {
+		if compared := later(b.NoticedAt, b.KnownSince); b.Incarnation == run && usedOther && compared.Before(b.SeenAt) {
 			b.SeenAt = compared
 		}
-		b.RunChanged = b.Run != run || !leftOther.IsZero() || b.Comparing && b.RunChanged
-		b.Run = run
+		b.IncarnationChanged = b.Incarnation != run || !leftOther.IsZero() || b.Comparing && b.IncarnationChanged
+		b.Incarnation = run
 		b.Comparing = true
 		b.NoticedAt = now
 		s.d.brokers[name] = b
@@ -151,13 +151,13 @@ func (s *Store) NoticeRun(
 	})
 }
 
-// SeeRun implements repair.Store. It returns the row as it was before, and skips
+// TouchIncarnation implements repair.Store. It returns the row as it was before, and skips
 // changes of less than a second.
-func (s *Store) SeeRun(ctx context.Context, name, run string, at time.Time) (txn.KnownBroker, error) {
+func (s *Store) TouchIncarnation(ctx context.Context, name, run string, at time.Time) (txn.KnownBroker, error) {
 	return statement(ctx, s, "see", name, func() txn.KnownBroker {
 		before, known := s.d.brokers[name]
 		seenAt := s.d.onOwnClock(at)
-		if known && before.Run == run && !before.Comparing && seenAt.Sub(before.SeenAt) > time.Second {
+		if known && before.Incarnation == run && !before.Comparing && seenAt.Sub(before.SeenAt) > time.Second {
 			b := before
 			b.SeenAt = seenAt
 			s.d.brokers[name] = b
@@ -197,7 +197,7 @@ func (s *Store) RecordLoss(ctx context.Context, loss *txn.Loss) error {
 	l := cloneLoss(loss)
 	l.Groups = nil
 	l.Rewound = nil
-	l.Cuts = nil
+	l.Truncations = nil
 
 	return s.write(ctx, "record", l.Broker, func() {
 		row := s.d.loss(l.Broker, l.NoticedAt)
@@ -249,7 +249,7 @@ func (s *Store) ReleaseLoss(ctx context.Context, loss *txn.Loss, pause time.Dura
 		row := s.d.loss(l.Broker, l.NoticedAt)
 		row.Groups = l.Groups
 		row.Rewound = l.Rewound
-		row.Cuts = l.Cuts
+		row.Truncations = l.Truncations
 		row.Unreadable = l.Unreadable
 		row.reviewAt = s.d.now().Add(pause)
 		if row.State != txn.LossRepairing && row.State != txn.LossWaiting {
@@ -267,7 +267,7 @@ func (s *Store) Losses(ctx context.Context) ([]txn.Loss, error) {
 			}
 
 			l := cloneLoss(&row.Loss)
-			l.ReviewDue = len(l.Cuts)+len(l.Unreadable) > 0 && !row.reviewAt.After(s.d.now())
+			l.ReviewDue = len(l.Truncations)+len(l.Unreadable) > 0 && !row.reviewAt.After(s.d.now())
 			list = append(list, l)
 		}
 
@@ -294,7 +294,7 @@ func (s *Store) OpenLosses(ctx context.Context) ([]txn.Loss, error) {
 func (s *Store) LossesOf(ctx context.Context, broker string, since time.Time) ([]txn.Loss, error) {
 	all, err := s.Losses(ctx)
 	return slices.DeleteFunc(all, func(l txn.Loss) bool {
-		isOver := l.NoticedAt.Before(since) && len(l.Cuts) == 0
+		isOver := l.NoticedAt.Before(since) && len(l.Truncations) == 0
 		return l.Broker != broker || isOver
 	}), err
 }

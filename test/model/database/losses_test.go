@@ -10,14 +10,14 @@ import (
 // noticeRun connects to a run of broker "a", which may be unseen for an hour.
 func (f *fixture) noticeRun(run string) result {
 	f.t.Helper()
-	return f.got(f.store.NoticeRun(f.ctx, "a", run, time.Hour, time.Time{}))
+	return f.got(f.store.RecordIncarnation(f.ctx, "a", run, time.Hour, time.Time{}))
 }
 
 // known reads what is known of broker "a", and changes nothing.
 func (f *fixture) known() txn.KnownBroker {
 	f.t.Helper()
 
-	b, err := f.store.SeeRun(f.ctx, "a", "no such run", time.Now())
+	b, err := f.store.TouchIncarnation(f.ctx, "a", "no such run", time.Now())
 	f.do(err)
 	return b
 }
@@ -32,7 +32,7 @@ func (f *fixture) wantRun(want run) {
 	f.t.Helper()
 
 	b := f.known()
-	f.equal(run{b.Run, b.Comparing, b.RunChanged}, want)
+	f.equal(run{b.Incarnation, b.Comparing, b.IncarnationChanged}, want)
 }
 
 func (f *fixture) endComparison(state txn.LossState) {
@@ -52,10 +52,10 @@ func TestRunsOfABroker(t *testing.T) {
 		f.equal(first.NoticedAt, first.KnownSince)
 		f.equal(f.now().Sub(first.KnownSince), leaseTime, inHours)
 
-		// A run that was unseen may have been a slave. SeeRun returns the earlier time.
+		// A run that was unseen may have been a slave. TouchIncarnation returns the earlier time.
 		f.advance(50 * time.Minute)
 		seenAt := f.known().SeenAt
-		b, err := f.store.SeeRun(f.ctx, "a", "1", time.Now())
+		b, err := f.store.TouchIncarnation(f.ctx, "a", "1", time.Now())
 		f.got(b.SeenAt, err).want(seenAt)
 		f.advance(50 * time.Minute)
 		f.noticeRun("1").want(false)
@@ -69,7 +69,7 @@ func TestRunsOfABroker(t *testing.T) {
 		f.noticeRun("2").want(true)
 		f.do(f.store.EndComparison(f.ctx, txn.Loss{Broker: "a", NoticedAt: earlier.NoticedAt}))
 		f.wantRun(run{ID: "2", Comparing: true, Changed: true})
-		_, err = f.store.SeeRun(f.ctx, "a", "2", time.Now())
+		_, err = f.store.TouchIncarnation(f.ctx, "a", "2", time.Now())
 		f.got(f.known().SeenAt, err).want(earlier.SeenAt)
 
 		f.endComparison(txn.LossRepairing)
@@ -79,8 +79,8 @@ func TestRunsOfABroker(t *testing.T) {
 
 		// A process that has used another run since the comparison asks for a new one.
 		f.advance(10 * time.Minute)
-		f.got(f.store.NoticeRun(f.ctx, "a", "2", time.Hour, time.Now().Add(-time.Hour))).want(false)
-		f.got(f.store.NoticeRun(f.ctx, "a", "2", time.Hour, time.Now())).want(true)
+		f.got(f.store.RecordIncarnation(f.ctx, "a", "2", time.Hour, time.Now().Add(-time.Hour))).want(false)
+		f.got(f.store.RecordIncarnation(f.ctx, "a", "2", time.Hour, time.Now())).want(true)
 
 		// The deliveries before a loss that waits are left to the operator.
 		f.endComparison(txn.LossWaiting)
@@ -129,8 +129,8 @@ func newLoss(broker string, noticedAt time.Time) txn.Loss {
 
 var (
 	unreadable = []txn.UnreadableQueue{{Topic: topic, Queue: routeA.Queue, Reason: "denied"}}
-	groups     = []txn.GroupAhead{{Group: "billing", Topic: topic, Queue: routeA.Queue, Offset: 9, Cut: 6}}
-	cuts       = []txn.Cut{{Topic: topic, Queue: routeA.Queue, Offset: 6, Watched: []txn.WatchedGroup{{Group: "billing"}}}}
+	groups     = []txn.GroupAhead{{Group: "billing", Topic: topic, Queue: routeA.Queue, Offset: 9, TruncationOffset: 6}}
+	cuts       = []txn.Truncation{{Topic: topic, Queue: routeA.Queue, Offset: 6, Watched: []txn.WatchedGroup{{Group: "billing"}}}}
 )
 
 func TestLossesAreRecorded(t *testing.T) {
@@ -151,7 +151,7 @@ func TestLossesAreRecorded(t *testing.T) {
 			again.From = l.From.Add(-time.Second)
 			again.Until = l.Until.Add(time.Second)
 			again.Groups = groups
-			again.Cuts = cuts
+			again.Truncations = cuts
 			f.do(f.store.RecordLoss(f.ctx, &again))
 		}
 
@@ -201,7 +201,7 @@ func TestLifeOfALoss(t *testing.T) {
 		f.got(f.store.ClaimLoss(f.ctx, "a", loss.NoticedAt, time.Minute)).want(&loss)
 		f.got(f.store.ClaimLoss(f.ctx, "a", loss.NoticedAt, time.Minute)).want((*txn.Loss)(nil))
 
-		loss.Groups, loss.Rewound, loss.Cuts = groups, groups, cuts
+		loss.Groups, loss.Rewound, loss.Truncations = groups, groups, cuts
 		f.do(f.store.ReleaseLoss(f.ctx, &loss, time.Minute))
 		resting := loss
 		resting.ReviewDue = false
@@ -217,7 +217,7 @@ func TestLifeOfALoss(t *testing.T) {
 		wantState(txn.LossGroupsAhead)
 
 		// From then on, each review says what is left to do.
-		loss.Groups, loss.Cuts, loss.Unreadable = nil, nil, unreadable
+		loss.Groups, loss.Truncations, loss.Unreadable = nil, nil, unreadable
 		f.do(f.store.ReleaseLoss(f.ctx, &loss, 0))
 		wantState(txn.LossUnchecked)
 		loss.Unreadable = nil

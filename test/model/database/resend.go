@@ -117,8 +117,8 @@ func (s *Store) Resend(ctx context.Context, lost []txn.Sent, _, reason string) (
 	})
 }
 
-// Doubt implements repair.Store.
-func (s *Store) Doubt(ctx context.Context, ids []string) error {
+// MarkInDoubt implements repair.Store.
+func (s *Store) MarkInDoubt(ctx context.Context, ids []string) error {
 	if len(ids) == 0 {
 		return nil
 	}
@@ -130,11 +130,11 @@ func (s *Store) Doubt(ctx context.Context, ids []string) error {
 	})
 }
 
-// Unsettled implements repair.Store.
-func (s *Store) Unsettled(ctx context.Context, broker string, before time.Time) ([]txn.Unsettled, error) {
-	return statement(ctx, s, "in doubt", broker, func() (list []txn.Unsettled) {
+// PendingQueues implements repair.Store.
+func (s *Store) PendingQueues(ctx context.Context, broker string, before time.Time) ([]txn.PendingQueue, error) {
+	return statement(ctx, s, "in doubt", broker, func() (list []txn.PendingQueue) {
 		for _, r := range s.d.where((*Row).isWaiting) {
-			u := txn.Unsettled{Topic: r.Topic, QueueID: r.Route.Queue.ID, Lost: !r.ResentAt.IsZero()}
+			u := txn.PendingQueue{Topic: r.Topic, QueueID: r.Route.Queue.ID, Lost: !r.ResentAt.IsZero()}
 			u.InDoubt = r.Attempts > 0 || !r.Outbox || u.Lost && r.ResentAt.Before(before)
 
 			matches := r.Route.Queue.Broker == broker && r.DecidedAt.Before(before)
@@ -145,7 +145,7 @@ func (s *Store) Unsettled(ctx context.Context, broker string, before time.Time) 
 
 		for topic, sender := range s.d.senders {
 			if sender.routes != nil && sender.until.Before(before.Add(s.d.config.Timing.Lease())) {
-				list = append(list, txn.Unsettled{Topic: topic, QueueID: -1, InDoubt: true})
+				list = append(list, txn.PendingQueue{Topic: topic, QueueID: -1, InDoubt: true})
 			}
 		}
 		return list

@@ -83,7 +83,7 @@ func TestSentRows(t *testing.T) {
 		f.do(f.store.Flush(f.ctx))
 		f.equal(f.allSent("a")[0].Confirmed, true)
 
-		f.do(f.store.Doubt(f.ctx, []string{"tracked", "prompt"}))
+		f.do(f.store.MarkInDoubt(f.ctx, []string{"tracked", "prompt"}))
 		f.wantSent(f.allSent("a"), "doubted", "prompt")
 		f.claimHalves().wantNone()
 		f.advance(leaseTime)
@@ -118,7 +118,7 @@ func TestLostMessagesAreResentInOrder(t *testing.T) {
 		f.do(f.store.Park(f.ctx, claim.Lease, "too large"))
 		f.got(f.store.ResentIDs(f.ctx, "a", noticedAt)).want([]string{"unordered", "k2", "k1"})
 		f.got(f.store.ResentIDs(f.ctx, "b", noticedAt)).want([]string{})
-		f.got(f.store.Unsettled(f.ctx, "a", noticedAt)).want([]txn.Unsettled{{Topic: topic, QueueID: 1, Lost: true}})
+		f.got(f.store.PendingQueues(f.ctx, "a", noticedAt)).want([]txn.PendingQueue{{Topic: topic, QueueID: 1, Lost: true}})
 
 		// Claims follow the order of the ids, except within a line.
 		f.claims(f.store.ClaimResent(f.ctx, "a", []string{"k1"})).wantNone()
@@ -133,7 +133,7 @@ func TestLostMessagesAreResentInOrder(t *testing.T) {
 	})
 }
 
-func TestUnsettledQueues(t *testing.T) {
+func TestPendingQueues(t *testing.T) {
 	onBoth(t, func(f *fixture) {
 		f.declare()
 		f.commit("never sent", outbox, inTopic("never sent"))
@@ -149,10 +149,10 @@ func TestUnsettledQueues(t *testing.T) {
 		f.commit("later", inTopic("later"))
 		f.take(topic, f.publish(topic, "k"))
 
-		f.got(f.store.Unsettled(f.ctx, "a", before)).want([]txn.Unsettled{
+		f.got(f.store.PendingQueues(f.ctx, "a", before)).want([]txn.PendingQueue{
 			{Topic: "halves", QueueID: 1, InDoubt: true},
 			{Topic: topic, QueueID: 1, InDoubt: true},
 			{Topic: "payments", QueueID: -1, InDoubt: true},
-		}, anyOrder[txn.Unsettled]())
+		}, anyOrder[txn.PendingQueue]())
 	})
 }
