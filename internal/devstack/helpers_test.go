@@ -16,6 +16,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/test/harness/await"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // fastOptions returns options for tests that do not test durability or speed.
@@ -33,6 +34,8 @@ func fastOptions(dir string) devstack.Options {
 // startStack starts a stack that is killed when the test ends.
 func startStack(t *testing.T, o devstack.Options) *devstack.Stack {
 	t.Helper()
+	stacktest.SkipIfShort(t)
+
 	s, err := devstack.Start(contextWithTimeout(t, 2*time.Minute), o)
 	if err != nil {
 		t.Fatal(err)

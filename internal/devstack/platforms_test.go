@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 // nativeLibraries has the files that a broker loads from its jars, by platform:
@@ -26,6 +27,7 @@ var nativeLibraries = map[string][]string{
 // released.
 func TestLibrariesOfAllPlatforms(t *testing.T) {
 	t.Parallel()
+	stacktest.SkipIfShort(t) // Maven fetches the jars
 
 	classpath, err := devstack.RocketMQClasspath(t.Context(), devstack.RocketMQVersion)
 	if err != nil {

@@ -78,6 +78,8 @@ var (
 // topics automatically.
 func impatient(t *testing.T) []string {
 	t.Helper()
+	stacktest.SkipIfShort(t)
+
 	stack, err := startImpatient()
 	if err != nil {
 		t.Fatal(err)

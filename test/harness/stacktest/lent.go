@@ -41,6 +41,7 @@ var lent struct {
 // server, unless the stack has its own; see [StartTemporary].
 func Lent(tb testing.TB, o devstack.Options) (s *devstack.Stack, databaseURL string) {
 	tb.Helper()
+	SkipIfShort(tb)
 
 	l := takeLent(tb, fmt.Sprintf("%+v", o), o)
 	tb.Cleanup(func() {

@@ -82,6 +82,7 @@ func Shared(tb testing.TB) *Stack {
 // serverURL returns the URL of the shared database server.
 func serverURL(tb testing.TB) string {
 	tb.Helper()
+	SkipIfShort(tb)
 
 	shared.Lock()
 	defer shared.Unlock()

@@ -1,7 +1,8 @@
 // Package stacktest gives tests a real PostgreSQL and a real RocketMQ. It uses
 // the stack that the environment variable TXSVC_TEST_STACK describes (command
 // withstack sets it). If the variable is not set, it starts a stack when the
-// first test needs one, and removes it when the test binary ends.
+// first test needs one, and removes it when the test binary ends. With -short,
+// it skips each test that asks for a server.
 //
 // A package that uses it needs this function:
 //
@@ -29,6 +30,15 @@ const Env = "TXSVC_TEST_STACK"
 
 // startTimeout includes the time to download the binaries on a new machine.
 const startTimeout = 20 * time.Minute
+
+// SkipIfShort skips a test that needs a server or Java, if go test has the flag
+// -short. Each function of this package that gives a test a server calls it.
+func SkipIfShort(tb testing.TB) {
+	tb.Helper()
+	if testing.Short() {
+		tb.Skip("-short starts no server")
+	}
+}
 
 // Stack describes the shared stack. Tests must not stop or pause its processes.
 // A test that has to do so uses [Lent] or [Private].
@@ -96,7 +106,7 @@ func killable(o devstack.Options) devstack.Options {
 //
 // The stack has a database server only if o has DatabaseOnly, PostgresConfig or
 // PostgresVersion. A test that breaks only brokers uses a database of the
-// shared stack.
+// shared stack. A test calls [SkipIfShort] first.
 func StartTemporary(ctx context.Context, o devstack.Options) (s *devstack.Stack, release func(), err error) {
 	remove := func() {}
 	if o.Dir == "" {
@@ -163,6 +173,7 @@ const timerSlack = 25 * time.Millisecond
 // the test.
 func Private(tb testing.TB, o devstack.Options) *devstack.Stack {
 	tb.Helper()
+	SkipIfShort(tb)
 
 	ctx, cancel := context.WithTimeout(tb.Context(), startTimeout)
 	defer cancel()

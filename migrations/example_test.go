@@ -1,4 +1,4 @@
-package config_test
+package migrations_test
 
 import (
 	"context"
@@ -8,14 +8,11 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-	"go.uber.org/goleak"
 
 	"github.com/txsvc/txsvc/internal/config"
 	"github.com/txsvc/txsvc/migrations"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
-
-func TestMain(m *testing.M) { goleak.VerifyTestMain(stacktest.With(m)) }
 
 // The shipped kind payment.capture needs an existing order, and stores a
 // payment once per transaction id.
