@@ -4,24 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 )
 
 // prepareAgainst gives the build that -against names a database with that
 // build's own migrations. On a newer schema it would work, but more slowly.
-func (b *bench) prepareAgainst(ctx context.Context) error {
-	if _, err := b.db.Exec(ctx, `CREATE DATABASE against`); err != nil {
-		return fmt.Errorf("creating a database for %s: %w", b.Against, err)
-	}
-	b.againstURL = strings.Replace(b.databaseURL, "/txsvc?", "/against?", 1)
-
-	migrate := exec.CommandContext(ctx, b.Against, "migrate", "up", "--example")
-	migrate.Env = []string{"TXSVC_DATABASE_URL=" + b.againstURL}
-	if out, err := migrate.CombinedOutput(); err != nil {
-		return fmt.Errorf("%s migrate up: %w: %s", b.Against, err, out)
+func (b *bench) prepareAgainst(ctx context.Context) (err error) {
+	b.againstURL, err = b.createDatabase(ctx, "against", b.Against, "--example")
+	if err != nil {
+		return err
 	}
 
 	db, err := pgx.Connect(ctx, b.againstURL)

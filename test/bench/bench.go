@@ -8,7 +8,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -28,6 +27,9 @@ var kinds []byte
 
 // queues is the number of queues of each topic.
 const queues = 8
+
+// adminGroup is the producer group of the benchmark's own clients.
+const adminGroup = "bench-admin"
 
 // settleTimeout is how long the final verification waits for pending rows to be
 // delivered.
@@ -185,13 +187,7 @@ func (b *bench) prepare(ctx context.Context) (err error) {
 // build builds a Go program of the module in dir. It is always without the race
 // detector, even if a test of this package runs with it.
 func (b *bench) build(ctx context.Context, dir, binary, program string) error {
-	cmd := exec.CommandContext(ctx, "go", "build", "-race=false", "-o", binary, program)
-	cmd.Dir = dir
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("building %s: %w\n%s", program, err, out)
-	}
-
-	return nil
+	return rig.Build(ctx, dir, binary, program, "-race=false")
 }
 
 // startStack starts PostgreSQL, with further settings, and RocketMQ.
@@ -235,20 +231,16 @@ func (b *bench) startStackWith(ctx context.Context, o devstack.Options) (err err
 	}
 	b.onClose(func() { _ = b.db.Close(context.WithoutCancel(ctx)) })
 
-	return nil
-}
-
-func (b *bench) makeTopics(ctx context.Context) (err error) {
-	b.mq, err = remoting.New(remoting.Config{Nameservers: b.stack.Nameservers(), Group: "bench-admin"})
+	b.mq, err = rig.Connect(ctx, b.stack.Nameservers(), adminGroup)
 	if err != nil {
-		return err
+		return fmt.Errorf("connecting to the brokers: %w", err)
 	}
 	b.onClose(func() { _ = b.mq.Close(context.WithoutCancel(ctx)) })
 
-	if err := b.mq.Start(ctx); err != nil {
-		return err
-	}
+	return nil
+}
 
+func (b *bench) makeTopics(ctx context.Context) error {
 	made := map[string]bool{}
 	for _, c := range b.contenders() { // all of them, because the service's configuration names each topic
 		if c.topic == "" || made[c.topic] {

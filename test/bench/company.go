@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -62,10 +61,8 @@ type company struct {
 	ways []companyWay
 	rate float64
 
-	nameserver string                       // leads to the brokers' proxies
-	delays     [companyBrokers]atomic.Int64 // added to each call to a broker
-	calls      atomic.Int64                 // of the services, to brokers
-	routeCalls atomic.Int64                 // to name servers
+	network    network
+	nameserver string // leads to the network's links
 	report     companyReport
 }
 
@@ -121,7 +118,7 @@ func (c *company) measure(ctx context.Context, parts []companyPart) error {
 	})
 }
 
-// start starts the servers, and puts proxies before the brokers.
+// start starts the servers, and puts links before the brokers.
 func (c *company) start(ctx context.Context) (err error) {
 	if err := c.prepareService(ctx); err != nil {
 		return err
@@ -151,16 +148,11 @@ func (c *company) start(ctx context.Context) (err error) {
 		return err
 	}
 
-	c.mq, err = remoting.New(remoting.Config{Nameservers: c.stack.Nameservers(), Group: "bench-admin"})
-	if err != nil {
-		return err
-	}
-	c.onClose(func() { _ = c.mq.Close(context.WithoutCancel(ctx)) })
-	if err := c.mq.Start(ctx); err != nil {
-		return err
-	}
+	c.network = network{calls: new(atomic.Int64), routeCalls: new(atomic.Int64)}
+	c.onClose(c.network.close)
 
-	return c.startProxies(ctx)
+	c.nameserver, err = c.network.linkBrokers(ctx, c.bench, companyDistance, 0)
+	return err
 }
 
 // writeTopics puts the topics into the stores of the brokers before they start. A
@@ -194,30 +186,4 @@ func (c *company) writeTopics() error {
 	}
 
 	return nil
-}
-
-func (c *company) startProxies(ctx context.Context) error {
-	masters, err := c.mq.Admin().Masters(ctx)
-	if err != nil {
-		return err
-	}
-
-	proxies := &network{}
-	c.onClose(proxies.close)
-
-	var pairs []string
-	for i, m := range masters {
-		c.delays[i].Store(int64(companyDistance))
-		delayed := copyDelayed(func() time.Duration { return time.Duration(c.delays[i].Load()) })
-
-		address, err := proxies.startProxy(ctx, m.Addr, countingFrames(&c.calls, delayed), copyPlain)
-		if err != nil {
-			return err
-		}
-		pairs = append(pairs, m.Addr, address)
-	}
-
-	c.nameserver, err = proxies.startProxy(ctx, c.stack.Nameservers()[0],
-		countingFrames(&c.routeCalls, copyPlain), copyReplacing(strings.NewReplacer(pairs...)))
-	return err
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/util/pause"
 	"github.com/txsvc/txsvc/test/bench/usage"
+	"github.com/txsvc/txsvc/test/harness/rig"
 )
 
 // maxReadyMillis limits the CPU time for /readyz in the large installation.
@@ -29,12 +30,12 @@ const selectWork = `SELECT coalesce(sum(calls), 0), coalesce(sum(shared_blks_hit
 
 func (in *installation) readWork(ctx context.Context) (w work, err error) {
 	c := in.company
-	w.calls = float64(c.calls.Load())
-	w.routeCalls = float64(c.routeCalls.Load())
+	w.calls = float64(c.network.calls.Load())
+	w.routeCalls = float64(c.network.routeCalls.Load())
 
 	cpu, err := usage.Tree(c.stack.Postgres().PID())
 	for _, p := range in.running() {
-		own, failure := usage.Process(p.cmd.Process.Pid)
+		own, failure := usage.Process(p.PID())
 		cpu += own
 		err = errors.Join(err, failure)
 	}
@@ -146,7 +147,7 @@ func (in *installation) measureReadiness(ctx context.Context, rest work) (float6
 
 	began := time.Now()
 	for range calls {
-		if err := in.running()[0].askReady(ctx); err != nil {
+		if _, err := rig.Get(ctx, in.address(0), "/readyz"); err != nil {
 			return 0, err
 		}
 	}
@@ -183,7 +184,7 @@ func (in *installation) compareCosts(ctx context.Context, small costs) error {
 func (in *installation) judgeMemory() error {
 	most := 0
 	for _, p := range in.running() {
-		peak, err := peakMemory(p.cmd.Process.Pid)
+		peak, err := peakMemory(p.PID())
 		if err != nil {
 			return err
 		}

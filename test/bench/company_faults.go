@@ -8,6 +8,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/test/harness/rig"
 )
 
 const (
@@ -33,18 +34,16 @@ var brokerTroubles = []brokerTrouble{
 }
 
 func (c *company) slowBroker(ctx context.Context) error {
-	c.delays[troubledBroker].Store(int64(slowDistance))
-	defer c.delays[troubledBroker].Store(int64(companyDistance))
+	link := c.network.brokers[troubledBroker]
+	link.SetLatency(slowDistance, 0)
+	defer link.SetLatency(companyDistance, 0)
 
 	return c.keepCalm(ctx)
 }
 
 func (c *company) freezeBroker(ctx context.Context) error {
-	broker := c.stack.Broker(troubledBroker)
-	broker.Pause()
-	defer broker.Resume()
-
-	return c.keepCalm(ctx)
+	rig.Freeze(c.stack.Broker(troubledBroker), func() { pause.For(ctx, c.Duration) })
+	return ctx.Err()
 }
 
 func (c *company) restartBroker(ctx context.Context) error {
@@ -56,7 +55,7 @@ func (c *company) restartBroker(ctx context.Context) error {
 	}
 
 	return onSpareCores(ctx, broker, func() error {
-		if err := broker.Start(ctx); err != nil {
+		if err := rig.Start(broker); err != nil {
 			return err
 		}
 

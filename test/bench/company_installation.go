@@ -4,15 +4,14 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"os"
-	"os/exec"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/txsvc/txsvc/test/harness/rig"
 )
 
 // installation is a service with its own database and topics, and its clients.
@@ -22,25 +21,24 @@ type installation struct {
 	databaseURL string
 	pool        *pgxpool.Pool // of the clients that publish in SQL
 	transport   *http.Transport
-	requests    int                    // sent so far
-	offsets     map[companyQueue]int64 // where reading continues
+	requests    int                 // sent so far
+	offsets     map[rig.Queue]int64 // where reading continues
 
 	mu      sync.Mutex
 	serving []*process
 }
 
 // withInstallation calls do while an installation runs.
-func (c *company) withInstallation(ctx context.Context, s size, do func(*installation) error) error {
+func (c *company) withInstallation(ctx context.Context, s size, do func(*installation) error) (err error) {
 	in := &installation{
-		size:        s,
-		company:     c,
-		databaseURL: strings.Replace(c.databaseURL, "/txsvc?", "/"+s.name+"?", 1),
-		transport:   &http.Transport{MaxIdleConnsPerHost: maxClientConnections},
-		offsets:     make(map[companyQueue]int64),
+		size:      s,
+		company:   c,
+		transport: &http.Transport{MaxIdleConnsPerHost: maxClientConnections},
+		offsets:   make(map[rig.Queue]int64),
 	}
 	defer in.transport.CloseIdleConnections()
 
-	err := in.createDatabase(ctx)
+	in.databaseURL, err = c.deploy(ctx, s.name, s.config())
 	if err != nil {
 		return err
 	}
@@ -63,42 +61,14 @@ func (c *company) withInstallation(ctx context.Context, s size, do func(*install
 	return nil
 }
 
-func (in *installation) createDatabase(ctx context.Context) error {
-	c := in.company
-	if err := os.WriteFile(c.kinds, in.config(), 0o600); err != nil {
-		return fmt.Errorf("writing the kinds: %w", err)
-	}
-	if err := execute(ctx, c.databaseURL, "CREATE DATABASE "+in.name); err != nil {
-		return err
-	}
-
-	migrate := exec.CommandContext(ctx, c.txsvc, "migrate", "up")
-	migrate.Env = []string{"TXSVC_DATABASE_URL=" + in.databaseURL}
-	if out, err := migrate.CombinedOutput(); err != nil {
-		return fmt.Errorf("%s migrate up: %w: %s", c.txsvc, err, out)
-	}
-
-	return execute(ctx, in.databaseURL, `CREATE SCHEMA bench`, fmt.Sprintf(notesTable, "incident"))
-}
-
 // addReplicas starts replicas at the same time. Each gets requests when it is ready.
 func (in *installation) addReplicas(ctx context.Context, n int) error {
 	c := in.company
-	start := func(address string) (command, error) {
-		service, err := c.service("native")(address)
-		service.env = append(service.env,
-			"TXSVC_DATABASE_URL="+in.databaseURL,
-			"TXSVC_NAMESERVERS="+c.nameserver,
-			"TXSVC_ROCKETMQ_GROUP="+in.name,
-			"TXSVC_LOG_LEVEL="+c.Incidents.logLevel,
-		)
-		return service, err
-	}
 
 	var starts errgroup.Group
 	for range n {
 		starts.Go(func() error {
-			p, err := c.serveOne(ctx, &contender{name: in.name, start: start})
+			p, err := c.startReplica(ctx, in.name, in.databaseURL, c.nameserver)
 			if err != nil {
 				return err
 			}
@@ -148,5 +118,5 @@ func (in *installation) address(n int) string {
 		return "127.0.0.1:0"
 	}
 
-	return replicas[n%len(replicas)].address
+	return replicas[n%len(replicas)].Address
 }

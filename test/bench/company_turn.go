@@ -15,6 +15,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/test/harness/rig"
 )
 
 // companyWarmUp is the traffic before a measurement. The replicas open their
@@ -23,11 +24,6 @@ const companyWarmUp = 2 * time.Second
 
 // dispatchTimeout is the time after which a missing message counts as lost.
 const dispatchTimeout = 30 * time.Second
-
-type companyQueue struct {
-	Topic, Broker string
-	ID            int
-}
 
 // visibleMessage is a message that was read from its queue.
 type visibleMessage struct {
@@ -152,7 +148,7 @@ func (in *installation) readQueues(
 	// CollectRows also returns the error of Query.
 	rows, _ := in.pool.Query(ctx, `SELECT DISTINCT topic, broker, queue_id FROM txsvc.transactions
 		WHERE created_at >= $1 AND broker <> ''`, since)
-	queues, err := pgx.CollectRows(rows, pgx.RowToStructByPos[companyQueue])
+	queues, err := pgx.CollectRows(rows, pgx.RowToStructByPos[rig.Queue])
 	if err != nil {
 		return err
 	}
@@ -162,9 +158,9 @@ func (in *installation) readQueues(
 	var reads errgroup.Group
 	reads.SetLimit(16)
 	for i, q := range queues {
-		offsets[i] = in.offsets[q]
+		keep := func(m *remoting.Message) { messages[i] = append(messages[i], *m) }
 		reads.Go(func() (err error) {
-			messages[i], offsets[i], err = in.readQueue(ctx, q, offsets[i])
+			offsets[i], err = q.Read(ctx, in.company.mq, in.offsets[q], keep)
 			return err
 		})
 	}
@@ -185,24 +181,4 @@ func (in *installation) readQueues(
 	}
 
 	return nil
-}
-
-// readQueue returns the messages from an offset on, and the offset behind them.
-func (in *installation) readQueue(
-	ctx context.Context, q companyQueue, offset int64,
-) (messages []remoting.Message, next int64, err error) {
-	const batch = 32 // a broker's default limit
-
-	for {
-		result, err := in.company.mq.Reader().Pull(ctx, q.Broker, "bench-reader", q.Topic, q.ID, offset, batch, 0)
-		if err != nil {
-			return nil, 0, fmt.Errorf("reading topic %s: %w", q.Topic, err)
-		}
-
-		messages = append(messages, result.Messages...)
-		offset += int64(len(result.Messages))
-		if len(result.Messages) == 0 || offset >= result.MaxOffset {
-			return messages, offset, nil
-		}
-	}
 }

@@ -17,12 +17,11 @@ func (b *bench) delayedLoop(ctx context.Context) (err error) {
 	proxies := &network{}
 	b.onClose(proxies.close)
 
-	late := copyLate(b.Delay)
-	b.databaseURL, err = proxies.proxyDatabase(ctx, b.databaseURL, late)
+	b.databaseURL, err = proxies.linkDatabase(ctx, b.databaseURL, b.Delay)
 	if err != nil {
 		return err
 	}
-	b.nameserver, err = proxies.proxyBroker(ctx, b.nameserver, late, late)
+	b.nameserver, err = proxies.linkBrokers(ctx, b, b.Delay, b.Delay)
 	if err != nil {
 		return err
 	}

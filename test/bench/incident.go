@@ -79,29 +79,6 @@ func (b *bench) prepareIncidents(ctx context.Context) error {
 	})
 }
 
-// prepareService builds the service unless -txsvc names one, and creates its API key.
-func (b *bench) prepareService(ctx context.Context) (err error) {
-	if err := os.MkdirAll(b.logDir, 0o750); err != nil {
-		return fmt.Errorf("making the directory for results: %w", err)
-	}
-	b.dir, err = os.MkdirTemp("", "txsvc-bench-*")
-	if err != nil {
-		return fmt.Errorf("making a directory: %w", err)
-	}
-	b.onClose(func() { _ = os.RemoveAll(b.dir) })
-
-	b.kinds = filepath.Join(b.dir, "kinds.yaml")
-	b.txsvc = b.Incidents.program
-	if b.txsvc == "" {
-		b.txsvc = filepath.Join(b.dir, "txsvc")
-		if err := b.build(ctx, b.Root, b.txsvc, "./cmd/txsvc"); err != nil {
-			return err
-		}
-	}
-
-	return b.ensureAPIKey(ctx)
-}
-
 // measureWay lets the incidents hit one deployment in turn, so that each finds
 // earlier traffic. The deployment is replaced when a cell leaves trouble that
 // would spoil the next one, and when the delay to the broker or the need for a

@@ -2,16 +2,10 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"os"
-	"os/exec"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 )
 
 // deployment is a service for one way, with its clients. It has its own
@@ -35,7 +29,7 @@ type deployment struct {
 }
 
 // start returns when the service is ready. Call close even after an error.
-func (d *deployment) start(ctx context.Context) error {
+func (d *deployment) start(ctx context.Context) (err error) {
 	b := d.bench
 	d.name = d.way.name + time.Now().UTC().Format("-0102-150405")
 	d.nameserver = b.nameserver
@@ -43,10 +37,14 @@ func (d *deployment) start(ctx context.Context) error {
 	d.topic = &topicReader{name: d.name, nameserver: b.nameserver, broker: b.brokerName}
 	d.onClose(func() { d.topic.disconnect(ctx) })
 
-	err := errors.Join(d.topic.create(ctx), d.createDatabase(ctx), os.WriteFile(b.kinds, d.way.config(d.name), 0o600))
+	if err := d.topic.create(ctx); err != nil {
+		return err
+	}
+	d.databaseURL, err = b.deploy(ctx, "incident", d.way.config(d.name))
 	if err != nil {
 		return err
 	}
+
 	if d.delay > 0 {
 		if err := d.delayBroker(ctx); err != nil {
 			return fmt.Errorf("delaying the broker: %w", err)
@@ -89,54 +87,8 @@ func (d *deployment) close() {
 	}
 }
 
-// createDatabase replaces the previous deployment's database. The measured
-// program migrates it, because that program may have another schema.
-func (d *deployment) createDatabase(ctx context.Context) error {
-	b := d.bench
-	err := execute(ctx, b.databaseURL, `DROP DATABASE IF EXISTS incident WITH (FORCE)`, `CREATE DATABASE incident`)
-	if err != nil {
-		return err
-	}
-	d.databaseURL = strings.Replace(b.databaseURL, "/txsvc?", "/incident?", 1)
-
-	migrate := exec.CommandContext(ctx, b.txsvc, "migrate", "up")
-	migrate.Env = []string{"TXSVC_DATABASE_URL=" + d.databaseURL}
-	if out, err := migrate.CombinedOutput(); err != nil {
-		return fmt.Errorf("%s migrate up: %w: %s", b.txsvc, err, out)
-	}
-
-	return execute(ctx, d.databaseURL, `CREATE SCHEMA bench`, fmt.Sprintf(notesTable, "incident"))
-}
-
-// execute uses a new connection, because PostgreSQL may have been restarted.
-func execute(ctx context.Context, databaseURL string, statements ...string) error {
-	db, err := pgx.Connect(ctx, databaseURL)
-	if err != nil {
-		return fmt.Errorf("connecting to the database: %w", err)
-	}
-	defer db.Close(ctx)
-
-	for _, statement := range statements {
-		if _, err := db.Exec(ctx, statement); err != nil {
-			return fmt.Errorf("%s: %w", statement, err)
-		}
-	}
-	return nil
-}
-
 func (d *deployment) startReplica(ctx context.Context, i int) error {
-	start := func(address string) (command, error) {
-		c, err := d.bench.service("native")(address)
-		c.env = append(c.env,
-			"TXSVC_DATABASE_URL="+d.databaseURL,
-			"TXSVC_NAMESERVERS="+d.nameserver,
-			"TXSVC_ROCKETMQ_GROUP="+d.name,
-			"TXSVC_LOG_LEVEL="+d.bench.Incidents.logLevel,
-		)
-		return c, err
-	}
-
-	p, err := d.bench.serveOne(ctx, &contender{name: d.name, start: start})
+	p, err := d.bench.startReplica(ctx, d.name, d.databaseURL, d.nameserver)
 	if err != nil {
 		return err
 	}
@@ -149,12 +101,10 @@ func (d *deployment) startReplica(ctx context.Context, i int) error {
 // skips a replica that has ended.
 func (d *deployment) address(n int) string {
 	p := d.replicas[n%len(d.replicas)].Load()
-	select {
-	case <-p.ended:
-		return d.replicas[(n+1)%len(d.replicas)].Load().address
-	default:
-		return p.address
+	if p.State() != nil {
+		p = d.replicas[(n+1)%len(d.replicas)].Load()
 	}
+	return p.Address
 }
 
 // delayBroker delays the service's calls to the broker.
@@ -162,6 +112,6 @@ func (d *deployment) delayBroker(ctx context.Context) (err error) {
 	proxies := &network{}
 	d.onClose(proxies.close)
 
-	d.nameserver, err = proxies.proxyBroker(ctx, d.nameserver, copyLate(d.delay), copyPlain)
+	d.nameserver, err = proxies.linkBrokers(ctx, d.bench, d.delay, 0)
 	return err
 }

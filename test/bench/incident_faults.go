@@ -45,22 +45,13 @@ var allIncidents = []incident{
 }
 
 func (d *deployment) pauseBroker(ctx context.Context) error {
-	broker := d.bench.stack.Broker(0)
-	broker.Pause()
-	defer broker.Resume()
-
-	pause.For(ctx, brokerPause)
+	rig.Freeze(d.bench.stack.Broker(0), func() { pause.For(ctx, brokerPause) })
 	return ctx.Err()
 }
 
 // killReplica kills the first replica, and starts another in its place.
 func (d *deployment) killReplica(ctx context.Context) error {
-	old := d.replicas[0].Load()
-	if err := old.cmd.Process.Kill(); err != nil {
-		return err
-	}
-	old.stop()
-
+	d.replicas[0].Load().Kill()
 	return d.startReplica(ctx, 0)
 }
 
@@ -69,7 +60,7 @@ func (d *deployment) restartPostgres(ctx context.Context) error {
 	if err := postgres.Stop(ctx); err != nil {
 		return err
 	}
-	return postgres.Start(ctx)
+	return rig.Start(postgres)
 }
 
 func (d *deployment) restartBroker(ctx context.Context) error {
@@ -92,7 +83,7 @@ func (d *deployment) stopBrokerUntil(ctx context.Context, start time.Time) error
 
 func (d *deployment) startBroker(ctx context.Context) error {
 	broker := d.bench.stack.Broker(0)
-	return onSpareCores(ctx, broker, func() error { return broker.Start(ctx) })
+	return onSpareCores(ctx, broker, func() error { return rig.Start(broker) })
 }
 
 func (d *deployment) cutPower(ctx context.Context) error {

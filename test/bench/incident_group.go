@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/util/pause"
 	"github.com/txsvc/txsvc/test/harness/consumers"
 )
 
@@ -18,10 +17,7 @@ const groupTimeout = time.Minute
 type consumerGroup struct {
 	name    string
 	process *consumers.Process
-
-	read    int             // deliveries that are counted
-	got     map[string]bool // by message id
-	repeats int             // since the last call of takeRepeats
+	repeats int // in earlier cells
 }
 
 func (d *deployment) startGroup() error {
@@ -31,49 +27,17 @@ func (d *deployment) startGroup() error {
 	}
 	d.onClose(process.Kill)
 
-	d.group = &consumerGroup{name: d.name + "-consumers", process: process, got: map[string]bool{}}
+	d.group = &consumerGroup{name: d.name + "-consumers", process: process}
 	return process.Start(consumers.Group{Name: d.group.name, Address: d.bench.nameserver, Topics: []string{d.name}})
 }
 
-// countMissed waits until the group has the messages with these ids, or gets no
-// more of them. It returns the number that the group lacks.
-func (g *consumerGroup) countMissed(ctx context.Context, ids []string) int {
-	missed := len(ids)
-	for deadline := time.Now().Add(groupTimeout); time.Now().Before(deadline); {
-		g.count(g.process.MessagesFrom(g.name, g.read))
-		if lacking := g.lacking(ids); lacking < missed {
-			missed = lacking
-			deadline = time.Now().Add(groupTimeout)
-		}
-		if missed == 0 || !pause.For(ctx, 500*time.Millisecond) {
-			break
-		}
-	}
+// judge waits until the group has the messages with these ids, or gets no more of
+// them. It returns the number that the group lacks, and its repeats since the last call.
+func (g *consumerGroup) judge(ctx context.Context, ids []string) (missed, repeats int) {
+	missed = len(g.process.Await(ctx, g.name, ids, groupTimeout))
 
-	return missed
-}
+	repeats = consumers.Count(g.process.Messages(g.name)).Repeats() - g.repeats
+	g.repeats += repeats
 
-func (g *consumerGroup) count(deliveries []consumers.Message) {
-	g.read += len(deliveries)
-	for _, m := range deliveries {
-		if g.got[m.MessageID] {
-			g.repeats++
-		}
-		g.got[m.MessageID] = true
-	}
-}
-
-func (g *consumerGroup) lacking(ids []string) (n int) {
-	for _, id := range ids {
-		if !g.got[id] {
-			n++
-		}
-	}
-	return n
-}
-
-func (g *consumerGroup) takeRepeats() int {
-	repeats := g.repeats
-	g.repeats = 0
-	return repeats
+	return missed, repeats
 }

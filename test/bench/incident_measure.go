@@ -103,8 +103,7 @@ func (d *deployment) measureCell(ctx context.Context, i incident) (cell, error) 
 		return c, err
 	}
 
-	c.Defects.Missed = d.group.countMissed(ctx, d.topic.ids)
-	c.Repeats = d.group.takeRepeats()
+	c.Defects.Missed, c.Repeats = d.group.judge(ctx, d.topic.ids)
 	return c, nil
 }
 

@@ -39,7 +39,7 @@ func (d *deployment) newSampler(ctx context.Context, countsBuffers bool) (*sampl
 
 	for i := range d.replicas {
 		// The value 5 resets the peak of resident memory; see proc(5).
-		file := fmt.Sprintf("/proc/%d/clear_refs", d.replicas[i].Load().cmd.Process.Pid)
+		file := fmt.Sprintf("/proc/%d/clear_refs", d.replicas[i].Load().PID())
 		if err := os.WriteFile(file, []byte("5"), 0o600); err != nil {
 			return nil, fmt.Errorf("resetting the service's peak memory: %w", err)
 		}
@@ -97,7 +97,7 @@ func (s *sampler) readUsage(sample *second) {
 	sample.ClientsCPU = s.newCPUTime(usage.Process, os.Getpid())
 
 	for i := range d.replicas {
-		pid := d.replicas[i].Load().cmd.Process.Pid
+		pid := d.replicas[i].Load().PID()
 		sample.ServiceCPU += s.newCPUTime(usage.Process, pid)
 
 		peak, _ := peakMemory(pid)

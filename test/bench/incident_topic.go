@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,6 +13,8 @@ import (
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/test/harness/consumers"
+	"github.com/txsvc/txsvc/test/harness/rig"
 )
 
 // topicReader counts and reads the messages of a deployment's topic. It talks
@@ -32,11 +33,8 @@ func (t *topicReader) connect(ctx context.Context) (err error) {
 		return nil
 	}
 
-	t.client, err = remoting.New(remoting.Config{Nameservers: []string{t.nameserver}, Group: "bench-admin"})
-	if err != nil {
-		return err
-	}
-	return t.client.Start(ctx)
+	t.client, err = rig.Connect(ctx, []string{t.nameserver}, adminGroup)
+	return err
 }
 
 func (t *topicReader) disconnect(ctx context.Context) {
@@ -51,17 +49,6 @@ func (t *topicReader) create(ctx context.Context) error {
 		return err
 	}
 	return t.client.Admin().CreateTopic(ctx, t.name, queues)
-}
-
-func (t *topicReader) brokerAddress(ctx context.Context) (string, error) {
-	masters, err := t.client.Admin().Masters(ctx)
-	if err != nil {
-		return "", err
-	}
-	if len(masters) == 0 {
-		return "", errors.New("the name server knows no broker")
-	}
-	return masters[0].Addr, nil
 }
 
 // eachQueue calls do for all queues at once. After a failure it drops the
@@ -112,25 +99,17 @@ func (t *topicReader) awaitCount(ctx context.Context, want int) error {
 // readNew adds the messages that have arrived since its last call to t.numbers
 // and t.ids.
 func (t *topicReader) readNew(ctx context.Context) error {
-	const batch = 32 // a broker's default limit
-
 	var ids [queues][]string
 	defer func() { t.ids = append(t.ids, slices.Concat(ids[:]...)...) }()
 
-	return t.eachQueue(ctx, func(queue int) error {
-		for {
-			result, err := t.client.Reader().Pull(ctx, t.broker, "bench-reader", t.name, queue, t.offsets[queue], batch, 0)
-			if err != nil || len(result.Messages) == 0 {
-				return err
-			}
-
-			for i := range result.Messages {
-				var body struct{ N int }
-				_ = json.Unmarshal(result.Messages[i].Body, &body) // no request has the number 0, so damage is counted
-				t.numbers[queue] = append(t.numbers[queue], body.N)
-				ids[queue] = append(ids[queue], strings.Clone(result.Messages[i].UniqKey())) // frees the reply
-			}
-			t.offsets[queue] = result.NextOffset
-		}
+	return t.eachQueue(ctx, func(queue int) (err error) {
+		q := rig.Queue{Topic: t.name, Broker: t.broker, ID: queue}
+		t.offsets[queue], err = q.Read(ctx, t.client, t.offsets[queue], func(m *remoting.Message) {
+			var body struct{ N int }
+			_ = json.Unmarshal(m.Body, &body) // no request has the number 0, so damage is counted
+			t.numbers[queue] = append(t.numbers[queue], body.N)
+			ids[queue] = append(ids[queue], strings.Clone(consumers.IDOf(m))) // frees the reply
+		})
+		return err
 	})
 }

@@ -1,191 +1,75 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"encoding/binary"
-	"errors"
-	"io"
-	"net"
 	"net/url"
-	"slices"
-	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/txsvc/txsvc/test/harness/proxy"
+	"github.com/txsvc/txsvc/test/harness/rig"
 )
 
-// network puts proxies before the servers. The zero value is ready.
-type network struct{ closers []func() }
+// network puts links before the servers. The zero value is ready.
+type network struct {
+	links   []*rig.Link
+	brokers []*rig.Link // in the order of their names
+
+	// These count the calls to brokers and to the name server. They may be nil.
+	calls, routeCalls *atomic.Int64
+}
 
 func (n *network) close() {
-	for _, closeProxy := range n.closers {
-		closeProxy()
+	for _, l := range n.links {
+		l.Close()
 	}
 }
 
-// proxyBroker puts a proxy before the broker. Clients learn that proxy's address
-// from a second proxy before the name server, whose address it returns.
-func (n *network) proxyBroker(ctx context.Context, nameserver string, requests, replies copier) (string, error) {
-	reader := &topicReader{nameserver: nameserver}
-	defer reader.disconnect(ctx)
-
-	if err := reader.connect(ctx); err != nil {
-		return "", err
-	}
-	broker, err := reader.brokerAddress(ctx)
+// linkBrokers puts a link with this latency before each broker. Clients learn those
+// links' addresses from a link before the name server, whose address it returns.
+func (n *network) linkBrokers(ctx context.Context, b *bench, requests, replies time.Duration) (string, error) {
+	masters, err := b.mq.Admin().Masters(ctx)
 	if err != nil {
 		return "", err
 	}
 
-	proxied, err := n.startProxy(ctx, broker, requests, replies)
+	for _, m := range masters {
+		l, err := n.link(ctx, m.Addr, rig.LinkOptions{Calls: n.calls})
+		if err != nil {
+			return "", err
+		}
+		l.SetLatency(requests, replies)
+		n.brokers = append(n.brokers, l)
+	}
+
+	l, err := n.link(ctx, b.stack.Nameservers()[0], rig.LinkOptions{Rewrite: rig.Redirect(n.brokers), Calls: n.routeCalls})
 	if err != nil {
 		return "", err
 	}
-
-	return n.startProxy(ctx, nameserver, copyPlain, copyReplacing(strings.NewReplacer(broker, proxied)))
+	return l.Addr(), nil
 }
 
-// proxyDatabase puts a proxy before PostgreSQL, and returns the URL that uses it.
-func (n *network) proxyDatabase(ctx context.Context, databaseURL string, both copier) (string, error) {
+// linkDatabase puts a link before PostgreSQL, with this latency in each direction.
+// It returns the URL that uses the link.
+func (n *network) linkDatabase(ctx context.Context, databaseURL string, latency time.Duration) (string, error) {
 	u, err := url.Parse(databaseURL)
 	if err != nil {
 		return "", err
 	}
 
-	u.Host, err = n.startProxy(ctx, u.Host, both, both)
-	return u.String(), err
-}
-
-func (n *network) startProxy(ctx context.Context, target string, requests, replies copier) (string, error) {
-	p, err := proxy.New(ctx, target, proxy.Hooks[*link]{Open: func(client, server net.Conn) *link {
-		return &link{client: client, server: server, requests: requests, replies: replies}
-	}})
+	l, err := n.link(ctx, u.Host, rig.LinkOptions{})
 	if err != nil {
 		return "", err
 	}
+	l.SetLatency(latency, latency)
 
-	n.closers = append(n.closers, p.Close)
-	return p.Addr(), nil
+	u.Host = l.Addr()
+	return u.String(), nil
 }
 
-// copier copies one direction of a connection, until the connection ends.
-type copier func(to io.Writer, from io.Reader)
-
-// link is a connection through a proxy.
-type link struct {
-	client, server    net.Conn
-	requests, replies copier
-}
-
-// Carry copies both directions, until one of them ends.
-func (l *link) Carry() {
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		l.requests(l.server, l.client)
-		l.Cut()
-	})
-
-	l.replies(l.client, l.server)
-	l.Cut()
-	wg.Wait()
-}
-
-// Cut closes both sides.
-func (l *link) Cut() { _ = errors.Join(l.client.Close(), l.server.Close()) }
-
-func copyPlain(to io.Writer, from io.Reader) { _, _ = io.Copy(to, from) }
-
-// copyLate delays all bytes. It keeps reading meanwhile, so that the delay does
-// not limit the throughput.
-func copyLate(delay time.Duration) copier {
-	return copyDelayed(func() time.Duration { return delay })
-}
-
-// copyDelayed is copyLate with a delay that can change.
-func copyDelayed(delay func() time.Duration) copier {
-	type piece struct {
-		due   time.Time
-		bytes []byte
+func (n *network) link(ctx context.Context, target string, o rig.LinkOptions) (*rig.Link, error) {
+	l, err := rig.NewLink(ctx, target, o)
+	if err == nil {
+		n.links = append(n.links, l)
 	}
-
-	return func(to io.Writer, from io.Reader) {
-		pieces := make(chan piece, 1024)
-		go func() {
-			defer close(pieces)
-
-			buffer := make([]byte, 64<<10)
-			for {
-				n, err := from.Read(buffer)
-				if err != nil {
-					return
-				}
-				pieces <- piece{time.Now().Add(delay()), bytes.Clone(buffer[:n])}
-			}
-		}()
-
-		for p := range pieces {
-			time.Sleep(time.Until(p.due))
-			_, _ = to.Write(p.bytes) // the other direction notices a broken connection
-		}
-	}
-}
-
-// copyReplacing replaces addresses in RocketMQ's frames. A frame begins with
-// the length of its rest, and a name server has addresses only in the body.
-func copyReplacing(addresses *strings.Replacer) copier {
-	return func(to io.Writer, from io.Reader) {
-		for {
-			var size uint32
-			if binary.Read(from, binary.BigEndian, &size) != nil {
-				return
-			}
-			rest := make([]byte, size)
-			if _, err := io.ReadFull(from, rest); err != nil {
-				return
-			}
-
-			rest = []byte(addresses.Replace(string(rest)))
-			length := binary.BigEndian.AppendUint32(nil, uint32(len(rest)))
-			if _, err := to.Write(slices.Concat(length, rest)); err != nil {
-				return
-			}
-		}
-	}
-}
-
-// countingFrames adds the number of RocketMQ's frames that a copier reads to count.
-func countingFrames(count *atomic.Int64, inner copier) copier {
-	return func(to io.Writer, from io.Reader) { inner(to, io.TeeReader(from, &frameCounter{count: count})) }
-}
-
-// frameCounter counts the frames that are written to it.
-type frameCounter struct {
-	count  *atomic.Int64
-	length []byte // the first bytes of the next frame
-	left   int    // bytes of the present frame
-}
-
-// Write implements io.Writer.
-func (f *frameCounter) Write(b []byte) (int, error) {
-	for rest := b; len(rest) > 0; {
-		if f.left > 0 {
-			n := min(f.left, len(rest))
-			f.left -= n
-			rest = rest[n:]
-			continue
-		}
-
-		f.length = append(f.length, rest[0])
-		rest = rest[1:]
-		if len(f.length) == 4 {
-			f.count.Add(1)
-			f.left = int(binary.BigEndian.Uint32(f.length))
-			f.length = f.length[:0]
-		}
-	}
-
-	return len(b), nil
+	return l, err
 }

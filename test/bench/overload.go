@@ -150,7 +150,7 @@ func (r *overloadResult) probe(ctx context.Context, c *contender) {
 		}
 
 		start := time.Now()
-		status, err := get(ctx, client, "http://"+c.running.address+path, c.apiKey)
+		status, err := get(ctx, client, "http://"+c.running.Address+path, c.apiKey)
 		if ctx.Err() == nil && (err != nil || status != want) {
 			r.failed++
 			continue

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -143,24 +142,19 @@ func (b *bench) loadAndCut(ctx context.Context, groups *consumers.Process, list 
 	}
 	pause.For(ctx, saveOffsets)
 
-	return b.cutAt(ctx, kept, list)
+	return b.cutAt(kept, list)
 }
 
 // preparePowerCut starts the stack and the contenders. One process of the
 // service serves all of its ways.
 func (b *bench) preparePowerCut(ctx context.Context) (list []*cutContender, err error) {
-	b.dir, err = os.MkdirTemp("", "txsvc-bench-*")
-	if err != nil {
-		return nil, fmt.Errorf("making a directory: %w", err)
-	}
-	b.onClose(func() { _ = os.RemoveAll(b.dir) })
-
-	b.txsvc = filepath.Join(b.dir, "txsvc")
-	b.kinds = filepath.Join(b.dir, "kinds.yaml")
-	config := strings.Replace(string(kinds), "topics:\n", "topics:\n  bench-publish: {}\n", 1)
-	err = errors.Join(os.WriteFile(b.kinds, []byte(config), 0o600), b.build(ctx, b.Root, b.txsvc, "./cmd/txsvc"))
-	if err != nil {
+	if err := b.prepareService(ctx); err != nil {
 		return nil, err
+	}
+
+	config := strings.Replace(string(kinds), "topics:\n", "topics:\n  bench-publish: {}\n", 1)
+	if err := os.WriteFile(b.kinds, []byte(config), 0o600); err != nil {
+		return nil, fmt.Errorf("writing the kinds: %w", err)
 	}
 
 	b.list, err = choose(b.contenders(), []string{"sql", "ordered", "outbox", "tuned"})
@@ -220,7 +214,7 @@ func (b *bench) startAll(ctx context.Context, list []*cutContender) (err error) 
 		if err != nil {
 			return err
 		}
-		c.address = c.running.address
+		c.address = c.running.Address
 	}
 
 	return nil
@@ -314,13 +308,12 @@ func isRefusal(status int, body []byte) bool {
 }
 
 // cutAt makes the broker lose its log from an offset on, and starts it again.
-func (b *bench) cutAt(ctx context.Context, offset int64, list []*cutContender) error {
-	records, err := rig.CutLog(b.stack, 0, offset)
+func (b *bench) cutAt(offset int64, list []*cutContender) error {
+	lost, err := rig.CutLog(b.stack, 0, offset)
 	if err != nil {
 		return err
 	}
 
-	lost, _ := remoting.DecodeMessages(records) // the kill may have torn the last record
 	for _, c := range list {
 		for i := range lost {
 			if lost[i].Topic == c.topic {
@@ -329,28 +322,16 @@ func (b *bench) cutAt(ctx context.Context, offset int64, list []*cutContender) e
 		}
 	}
 
-	return b.stack.Broker(0).Start(ctx)
+	return rig.Start(b.stack.Broker(0))
 }
 
 // copies reads a topic, and returns the number of copies of each message id.
-func (b *bench) copies(ctx context.Context, topic string) (map[string]int, error) {
-	const batch = 32
-
-	copies := make(map[string]int)
-	for queue := range queues {
-		for offset := int64(0); ; {
-			result, err := b.mq.Reader().Pull(ctx, b.brokerName, "bench-reader", topic, queue, offset, batch, 0)
-			if err != nil {
-				return nil, fmt.Errorf("reading topic %s: %w", topic, err)
-			}
-			if len(result.Messages) == 0 {
-				break
-			}
-
-			for i := range result.Messages {
-				copies[result.Messages[i].UniqKey()]++
-			}
-			offset = result.NextOffset
+func (b *bench) copies(ctx context.Context, topic string) (consumers.Tally, error) {
+	copies := make(consumers.Tally)
+	for id := range queues {
+		q := rig.Queue{Topic: topic, Broker: b.brokerName, ID: id}
+		if _, err := q.Read(ctx, b.mq, 0, func(m *remoting.Message) { copies[m.UniqKey()]++ }); err != nil {
+			return nil, err
 		}
 	}
 
@@ -367,20 +348,11 @@ func (b *bench) writeLosses(ctx context.Context, w io.Writer, groups *consumers.
 		if err != nil {
 			return err
 		}
-		doubled := 0
-		for _, n := range copies {
-			doubled += n - 1
-		}
-		fmt.Fprintf(t, "%s\t%d\t%d\t%d\t%d\t", c.name, c.refused.Load(), c.answered, c.cutOff, doubled)
+		fmt.Fprintf(t, "%s\t%d\t%d\t%d\t%d\t", c.name, c.refused.Load(), c.answered, c.cutOff, copies.Repeats())
 
 		for _, name := range []string{groupRunning, groupAhead, groupBehind} {
-			got := make(map[string]bool)
-			for _, m := range groups.Messages(name) {
-				if m.Topic == c.topic {
-					got[m.ID] = true
-				}
-			}
-			fmt.Fprintf(t, "%d\t", c.answered-len(got))
+			got := slices.DeleteFunc(groups.Messages(name), func(m consumers.Message) bool { return m.Topic != c.topic })
+			fmt.Fprintf(t, "%d\t", c.answered-len(consumers.Count(got)))
 		}
 		fmt.Fprintln(t)
 	}

@@ -4,16 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
-	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/test/harness/rig"
 )
 
 const (
@@ -23,13 +19,10 @@ const (
 
 // process is a running contender.
 type process struct {
-	cmd     *exec.Cmd
-	address string
+	*rig.Process
 	// profiles is the address for CPU profiles. It is empty unless the process
 	// is the service and the run writes a profile.
 	profiles      string
-	log           *os.File
-	ended         chan struct{}
 	otherReplicas []*process // more replicas
 }
 
@@ -40,7 +33,7 @@ func (p *process) replicas() []*process { return append([]*process{p}, p.otherRe
 func (p *process) addresses() string {
 	list := make([]string, 0, 1+len(p.otherReplicas))
 	for _, one := range p.replicas() {
-		list = append(list, one.address)
+		list = append(list, one.Address)
 	}
 	return strings.Join(list, ",")
 }
@@ -62,7 +55,7 @@ func (b *bench) serve(ctx context.Context, c *contender) (*process, error) {
 }
 
 func (b *bench) serveOne(ctx context.Context, c *contender) (*process, error) {
-	address, err := freeAddress()
+	address, err := rig.FreeAddress()
 	if err != nil {
 		return nil, err
 	}
@@ -80,113 +73,37 @@ func (b *bench) serveOne(ctx context.Context, c *contender) (*process, error) {
 
 	profiles := ""
 	if b.Profile != "" && command.args[0] == b.txsvc {
-		if profiles, err = freeAddress(); err != nil {
+		if profiles, err = rig.FreeAddress(); err != nil {
 			return nil, err
 		}
 		command.env = append(command.env, "PROFILE_LISTEN="+profiles)
 	}
 
-	logFile := filepath.Join(cmp.Or(b.logDir, b.dir), c.name+".log")
-	log, err := os.OpenFile(logFile, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600) //nolint:gosec // in our own directory
+	launched, err := rig.Launch(rig.Program{
+		Args:    command.args,
+		Env:     command.env,
+		Address: address,
+		Log:     filepath.Join(cmp.Or(b.logDir, b.dir), c.name+".log"),
+	})
 	if err != nil {
-		return nil, fmt.Errorf("the log of %s: %w", c.name, err)
-	}
-
-	p := &process{
-		cmd:      exec.CommandContext(context.WithoutCancel(ctx), command.args[0], command.args[1:]...),
-		address:  address,
-		profiles: profiles,
-		log:      log,
-		ended:    make(chan struct{}),
-	}
-	p.cmd.Env = append(os.Environ(), command.env...)
-	p.cmd.Stdout = log
-	p.cmd.Stderr = log
-	p.cmd.SysProcAttr = endWithParent()
-
-	if err := p.cmd.Start(); err != nil {
-		_ = log.Close()
 		return nil, fmt.Errorf("starting %s: %w", c.name, err)
 	}
-	go func() {
-		_ = p.cmd.Wait()
-		close(p.ended)
-	}()
 
-	if err := p.awaitReady(ctx); err != nil {
+	p := &process{Process: launched, profiles: profiles}
+	if err := p.Await(ctx, "/readyz", readyTimeout); err != nil {
 		p.stop()
-		text, _ := os.ReadFile(log.Name())
+		text, _ := os.ReadFile(p.Log)
 		return nil, fmt.Errorf("starting %s: %w\n%s", c.name, err, text[max(0, len(text)-2000):])
 	}
 
 	return p, nil
 }
 
-// stop sends SIGTERM to each replica in turn, and kills a replica that has not
-// exited after stopTimeout.
+// stop stops each replica in turn.
 func (p *process) stop() {
 	for _, one := range p.otherReplicas {
 		one.stop()
 	}
-	defer p.log.Close()
 
-	_ = p.cmd.Process.Signal(syscall.SIGTERM)
-	select {
-	case <-p.ended:
-	case <-time.After(stopTimeout):
-		_ = p.cmd.Process.Kill()
-		<-p.ended
-	}
-}
-
-func (p *process) awaitReady(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
-	defer cancel()
-
-	for {
-		began := time.Now()
-		err := p.askReady(ctx)
-		if err == nil {
-			return nil
-		}
-
-		select {
-		case <-p.ended:
-			return fmt.Errorf("it has ended: %s", p.cmd.ProcessState)
-		case <-ctx.Done():
-			return fmt.Errorf("not ready: %w", err)
-		case <-time.After(20*time.Millisecond + time.Since(began)): // the checks must not slow the start
-		}
-	}
-}
-
-func (p *process) askReady(ctx context.Context) error {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.address+"/readyz", http.NoBody)
-	if err != nil {
-		return err
-	}
-	request.Close = true
-
-	response, err := http.DefaultClient.Do(request) //nolint:gosec // loopback
-	if err != nil {
-		return err
-	}
-	defer response.Body.Close()
-
-	text, _ := io.ReadAll(io.LimitReader(response.Body, 1<<12))
-	if response.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s: %s", response.Status, text)
-	}
-
-	return nil
-}
-
-// freeAddress returns a port that the kernel gives to no outgoing connection. Otherwise
-// a replica could take the port of another one that is still starting.
-func freeAddress() (string, error) {
-	ports, err := devstack.FreePorts(1, 0)
-	if err != nil {
-		return "", fmt.Errorf("choosing an address: %w", err)
-	}
-	return fmt.Sprintf("127.0.0.1:%d", ports[0]), nil
+	_ = p.Stop(stopTimeout) // a JVM never exits with 0 on SIGTERM
 }

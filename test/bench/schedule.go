@@ -73,7 +73,7 @@ func (r *relayRun) reportDueAtOnce(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		mib, err := peakMemory(r.process.cmd.Process.Pid)
+		mib, err := peakMemory(r.process.PID())
 		if err != nil {
 			return err
 		}

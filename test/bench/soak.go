@@ -73,7 +73,7 @@ func (b *bench) soak(ctx context.Context, c *contender) error {
 	watching, stop := context.WithCancel(ctx)
 	defer stop()
 	watched := make(chan *history, 1)
-	go func() { watched <- watchMetrics(watching, "http://"+c.running.address+"/metrics") }()
+	go func() { watched <- watchMetrics(watching, "http://"+c.running.Address+"/metrics") }()
 
 	base := c.answered
 	scratch := []byte(nil)

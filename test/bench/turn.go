@@ -115,7 +115,7 @@ func (b *bench) measure(
 	if err != nil {
 		return t, err
 	}
-	t.PeakMiB, err = peakMemory(p.cmd.Process.Pid)
+	t.PeakMiB, err = peakMemory(p.PID())
 	if err != nil {
 		return t, err
 	}

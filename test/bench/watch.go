@@ -64,7 +64,7 @@ func (b *bench) use(ctx context.Context, p *process) (u use, err error) {
 		{&u.generator, usage.Process, os.Getpid()},
 	}
 	for _, one := range p.replicas() {
-		parts = append(parts, part{&u.service, usage.Process, one.cmd.Process.Pid})
+		parts = append(parts, part{&u.service, usage.Process, one.PID()})
 	}
 
 	for _, of := range parts {

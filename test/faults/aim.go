@@ -8,6 +8,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/test/harness/rig"
 )
 
 // This file finds the moment for a first cut. A cut at a random moment often
@@ -62,7 +63,7 @@ func (c *cutter) checkAim(ctx context.Context, halfOffset int64, markedAt time.T
 
 	var halves []remoting.Message
 	for !hitsWaiters(halves, c.mark) {
-		page, err := c.w.mq.Reader().Pull(ctx, c.name, readerGroup, remoting.HalfTopic, 0, halfOffset, pullBatchSize, 0)
+		page, err := c.w.mq.Reader().Pull(ctx, c.name, rig.ReaderGroup, remoting.HalfTopic, 0, halfOffset, rig.PullBatchSize, 0)
 		if err != nil || len(page.Messages) == 0 {
 			return errors.Join(err, errors.New("the broker lacks a half message of the shop or of a slow kind"))
 		}

@@ -111,7 +111,7 @@ func (w *world) newProxied(ctx context.Context, binary string) (*replica, error)
 		r.links[devstack.BrokerName(i)] = r.links[linkProxy]
 	}
 
-	r.env = append(r.env, "TXSVC_PROXY="+r.links[linkProxy].addr(), "TXSVC_CONFIG="+config,
+	r.env = append(r.env, "TXSVC_PROXY="+r.links[linkProxy].Addr(), "TXSVC_CONFIG="+config,
 		"TXSVC_ROCKETMQ_GROUP=faults-proxied", "TXSVC_LOG_LEVEL=debug",
 		"TXSVC_DATABASE_URL="+inProxiedDatabase(w.databaseURL(r.links[linkDatabase])))
 	return r, nil

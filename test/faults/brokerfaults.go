@@ -9,6 +9,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/test/harness/rig"
 )
 
 var brokerFaults = []fault{
@@ -56,9 +57,7 @@ func brokerPause(stopped time.Duration) func(r *rand.Rand) event {
 		return event{
 			detail: devstack.BrokerName(i), reserves: []string{partBroker(i)}, length: stopped,
 			run: func(ctx context.Context, w *world) (string, error) {
-				w.stack.Broker(i).Pause()
-				hold(ctx, stopped)
-				w.stack.Broker(i).Resume()
+				rig.Freeze(w.stack.Broker(i), func() { hold(ctx, stopped) })
 				return "", nil
 			},
 		}
@@ -74,7 +73,7 @@ func nameserverRestart(r *rand.Rand) event {
 		run: func(ctx context.Context, w *world) (string, error) {
 			w.stack.Namesrv().Kill()
 			hold(ctx, away)
-			return "", startProcess(w.stack.Namesrv())
+			return "", rig.Start(w.stack.Namesrv())
 		},
 	}
 }
@@ -85,14 +84,14 @@ func (w *world) withBrokerConfig(i int, config map[string]string, env []string, 
 	broker := w.stack.Broker(i)
 	broker.Kill()
 	w.stack.ReconfigureBroker(i, config, env)
-	err := startProcess(broker)
+	err := rig.Start(broker)
 	if err == nil {
 		err = do()
 	}
 
 	broker.Kill()
 	w.stack.ReconfigureBroker(i, nil, nil)
-	return errors.Join(err, startProcess(broker))
+	return errors.Join(err, rig.Start(broker))
 }
 
 // fastCheckConfig returns the settings of a broker that checks back every second, at
@@ -152,15 +151,15 @@ func discard(r *rand.Rand) event {
 				links := w.links(name, allReplicas...)
 				for _, link := range links {
 					if vanishes {
-						link.set(vanish, pass)
+						link.Set(rig.Vanish, rig.Pass)
 					} else {
-						link.refuse()
+						link.Refuse()
 					}
 				}
 
 				pause.For(ctx, held)
 				givenUp = w.maxOffset(ctx, name, givenUpTopic) - before
-				each(links, (*link).heal)
+				each(links, (*rig.Link).Heal)
 				return nil
 			})
 

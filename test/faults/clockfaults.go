@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/test/harness/rig"
 )
 
 var clockFaults = []fault{
@@ -88,7 +89,7 @@ func (w *world) restartDatabase(ctx context.Context, env []string) error {
 		return err
 	}
 	w.primary.SetEnv(env)
-	return startProcess(w.primary.Process)
+	return rig.Start(w.primary.Process)
 }
 
 // databaseAhead returns how far the database's clock is ahead of this process's

@@ -236,13 +236,11 @@ func (c *cutter) cut(ctx context.Context, span time.Duration) (reused []remoting
 	if first {
 		offset = min(offset, c.mark)
 	}
-	records, err := rig.CutLog(w.stack, c.broker, offset)
+	lost, err := rig.CutLog(w.stack, c.broker, offset)
 	if err != nil {
 		return nil, err
 	}
 
-	// The kill may have torn the last record, which no consumer has seen then.
-	lost, _ := remoting.DecodeMessages(records)
 	w.cuts.add(c.name, lost)
 	w.cuts.protect(c.broker) // the rest is on the disk
 	c.protectedUntil = time.Now()
@@ -259,14 +257,14 @@ func (c *cutter) cut(ctx context.Context, span time.Duration) (reused []remoting
 		span.Round(100*time.Millisecond), len(delivered))
 
 	links := slices.Concat(w.links(c.name, allReplicas...), w.links(linkStandIn, allReplicas...))
-	each(links, (*link).refuse)
-	defer each(links, (*link).heal)
+	each(links, (*rig.Link).Refuse)
+	defer each(links, (*rig.Link).Heal)
 
 	w.refilling.Store(true)
 	defer w.refilling.Store(false)
 
 	c.master, c.next = c.next, c.master
-	if err = errors.Join(failed, startProcess(c.master)); err != nil {
+	if err = errors.Join(failed, rig.Start(c.master)); err != nil {
 		return nil, err
 	}
 

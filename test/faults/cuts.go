@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/test/harness/rig"
 )
 
 // cut is the part of its log that a broker has lost.
@@ -138,7 +139,7 @@ func (w *world) awaitRepaired(ctx context.Context, broker string, lost []remotin
 		// Each pass ends at the first queue that has nothing new, so that
 		// waiting costs little.
 		for _, q := range missing {
-			result, err := w.mq.Reader().Pull(ctx, broker, readerGroup, q.topic, int(q.id), next[q], pullBatchSize, 0)
+			result, err := w.mq.Reader().Pull(ctx, broker, rig.ReaderGroup, q.topic, int(q.id), next[q], rig.PullBatchSize, 0)
 			if err != nil {
 				_, _ = w.mq.RefreshRoute(ctx, q.topic) // the master may have another address
 				return err
@@ -167,7 +168,7 @@ func (w *world) awaitComparison(ctx context.Context, broker string) bool {
 	return retry(ctx, repairTimeout, func() error {
 		n++
 		answer, err := w.replicas[n%replicaCount].get(ctx, "/readyz")
-		if strings.Contains(string(answer), "repair:"+broker) {
+		if strings.Contains(answer, "repair:"+broker) {
 			return nil
 		}
 		return errors.Join(err, errors.New("no repair runs"))

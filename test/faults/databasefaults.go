@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/test/harness/rig"
 )
 
 var databaseFaults = []fault{
@@ -49,7 +50,7 @@ func postgresImmediate(r *rand.Rand) event {
 				return "", err
 			}
 			hold(ctx, down)
-			return "", startProcess(w.primary.Process)
+			return "", rig.Start(w.primary.Process)
 		},
 	}
 }
@@ -73,7 +74,7 @@ func postgresCrash(*rand.Rand) event {
 			}
 
 			hold(ctx, time.Second)
-			return "", retry(ctx, restartTimeout, func() error {
+			return "", retry(ctx, rig.RestartTimeout, func() error {
 				_, err := w.db.Exec(ctx, "SELECT 1")
 				return err
 			})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
+	"github.com/txsvc/txsvc/test/harness/rig"
 )
 
 // hitsWaiters reports whether the half messages behind the offset include one
@@ -38,7 +39,7 @@ func bareSize(lost []remoting.Message, mark int64) int {
 	if next < 0 {
 		return 0
 	}
-	return int(lost[next].CommitLogOffset-mark) - len(scratchTopic) - len(readerGroup) - 1
+	return int(lost[next].CommitLogOffset-mark) - len(scratchTopic) - len(rig.ReaderGroup) - 1
 }
 
 // refill stores a decoy at the offsets of each lost half message, in the same

@@ -8,11 +8,12 @@ import (
 	"io/fs"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/txsvc/txsvc/test/harness/rig"
 )
 
 // A separate process, the participant, makes the transactions of external
@@ -92,9 +93,9 @@ func (p *participant) externalKinds() string {
 type participant struct {
 	binary, listen, file, log string
 	urls                      []string
-	rate                      float64 // transactions per second
-	marks                     *tally  // takes its output
-	cmd                       *exec.Cmd
+	rate                      float64      // transactions per second
+	marks                     *tally       // takes its output
+	process                   *rig.Process // nil before the first start
 }
 
 func (w *world) newParticipant(ctx context.Context, rate float64) (*participant, error) {
@@ -107,46 +108,41 @@ func (w *world) newParticipant(ctx context.Context, rate float64) (*participant,
 	}
 
 	const command = "github.com/txsvc/txsvc/test/faults/participant"
-	cmd := exec.CommandContext(ctx, "go", "build", "-o", p.binary, command) //nolint:gosec // the suite's own path
-	out, err := cmd.CombinedOutput()
+	err := rig.Build(ctx, "", p.binary, command)
 	if err != nil {
-		return nil, fmt.Errorf("building the participant: %w\n%s", err, out)
+		return nil, err
 	}
 
-	p.listen, err = freePort()
+	p.listen, err = rig.FreeAddress()
 	return p, err
 }
 
-func (p *participant) start() error {
-	log, err := os.OpenFile(p.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	defer log.Close()
-
-	p.cmd = exec.CommandContext(context.Background(), p.binary)
-	p.cmd.Env = append(os.Environ(), "PARTICIPANT_LISTEN="+p.listen, "PARTICIPANT_FILE="+p.file,
-		fmt.Sprint("PARTICIPANT_RATE=", p.rate), "PARTICIPANT_URLS="+strings.Join(p.urls, ","))
-	p.cmd.Stdout = p.marks
-	p.cmd.Stderr = log
-	p.cmd.SysProcAttr = childProcAttr()
-
-	return p.cmd.Start()
+func (p *participant) start() (err error) {
+	p.process, err = rig.Launch(rig.Program{
+		Args: []string{p.binary},
+		Env: []string{
+			"PARTICIPANT_LISTEN=" + p.listen,
+			"PARTICIPANT_FILE=" + p.file,
+			fmt.Sprint("PARTICIPANT_RATE=", p.rate),
+			"PARTICIPANT_URLS=" + strings.Join(p.urls, ","),
+		},
+		Log:    p.log,
+		Stdout: p.marks,
+	})
+	return err
 }
 
 func (p *participant) signal(s syscall.Signal) {
-	if p.cmd != nil && p.cmd.Process != nil {
-		_ = p.cmd.Process.Signal(s) // the process may be gone
+	if p.process != nil {
+		p.process.Signal(s)
 	}
 }
 
 func (p *participant) kill() {
-	p.signal(syscall.SIGKILL)
-	if p.cmd != nil {
-		_ = p.cmd.Wait()
+	if p.process != nil {
+		p.process.Kill()
 		p.marks.endAll()
 	}
-	p.cmd = nil
 }
 
 // decisions reads the participant's file. It returns the decisions by id, and

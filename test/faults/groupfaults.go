@@ -137,7 +137,7 @@ func election(r *rand.Rand) event {
 			defer old.Resume()
 
 			next := before
-			err = retry(ctx, restartTimeout, func() (err error) {
+			err = retry(ctx, rig.RestartTimeout, func() (err error) {
 				next, err = w.group.Leader(ctx)
 				if err == nil && next == before {
 					err = errors.New("nobody else was elected")
@@ -153,7 +153,7 @@ func election(r *rand.Rand) event {
 
 // leader waits until the replicated broker has a leader.
 func (w *world) leader(ctx context.Context) (leader int, err error) {
-	err = retry(ctx, restartTimeout, func() error {
+	err = retry(ctx, rig.RestartTimeout, func() error {
 		leader, err = w.group.Leader(ctx)
 		return err
 	})

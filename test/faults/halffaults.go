@@ -18,6 +18,7 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/util/pause"
 	"github.com/txsvc/txsvc/migrations"
+	"github.com/txsvc/txsvc/test/harness/rig"
 )
 
 // halfFaults change how brokers store half messages, or which service gets the
@@ -111,13 +112,13 @@ func transientStorePool(r *rand.Rand) event {
 				// The default of 200 ms is too short to observe on a busy machine.
 				"commitIntervalCommitLog": "500", "commitCommitLogThoroughInterval": "500",
 			}, nil)
-			err := startProcess(broker)
+			err := rig.Start(broker)
 
 			refused := false
 			if err == nil {
 				refused = w.refusesFreshHalves(ctx, devstack.BrokerName(i))
 				pause.For(ctx, held)
-				stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), restartTimeout)
+				stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rig.RestartTimeout)
 				err = broker.Stop(stopCtx)
 				cancel()
 			}
@@ -126,7 +127,7 @@ func transientStorePool(r *rand.Rand) event {
 			}
 
 			w.stack.ReconfigureBroker(i, nil, nil)
-			if err = startProcess(broker); err != nil || !refused {
+			if err = rig.Start(broker); err != nil || !refused {
 				return "", err
 			}
 			return "an end of a fresh half message was refused", nil
@@ -285,7 +286,7 @@ func (w *world) newForeign(ctx context.Context, binary, config string) (*replica
 	database.RawQuery = query.Encode()
 
 	r := &replica{name: "foreign", binary: binary, log: filepath.Join(w.dir, "foreign.log")}
-	r.listen, err = freePort()
+	r.listen, err = rig.FreeAddress()
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/test/harness/rig"
 )
 
 // networkFaults break the network to one server: for one replica or, in a third
@@ -33,21 +34,21 @@ var networkFaults = func() []fault {
 type breakage struct {
 	name, about string
 	low, high   time.Duration
-	do          func(*link)
+	do          func(*rig.Link)
 }
 
 var breakages = []breakage{
-	{"cut", "connections are reset, new ones too", 0, 6 * time.Second, (*link).refuse},
-	{"slow", "all arrives 2 s later", 3 * time.Second, 8 * time.Second, func(l *link) { l.set(slow, slow) }},
+	{"cut", "connections are reset, new ones too", 0, 6 * time.Second, (*rig.Link).Refuse},
+	{"slow", "all arrives 2 s later", 3 * time.Second, 8 * time.Second, func(l *rig.Link) { l.Set(rig.Slow, rig.Slow) }},
 	{
 		"half-open", "nothing arrives, either way", 2 * time.Second, 12 * time.Second,
-		func(l *link) { l.set(vanish, vanish) },
+		func(l *rig.Link) { l.Set(rig.Vanish, rig.Vanish) },
 	},
 	{
 		"replies-lost", "requests arrive, replies do not", time.Second, 8 * time.Second,
-		func(l *link) { l.set(pass, vanish) },
+		func(l *rig.Link) { l.Set(rig.Pass, rig.Vanish) },
 	},
-	{"requests-lost", "requests do not arrive", time.Second, 8 * time.Second, func(l *link) { l.set(vanish, pass) }},
+	{"requests-lost", "requests do not arrive", time.Second, 8 * time.Second, func(l *rig.Link) { l.Set(rig.Vanish, rig.Pass) }},
 }
 
 func drawReplicas(r *rand.Rand) (list []int, name string) {
@@ -88,7 +89,7 @@ func breakLink(r *rand.Rand, to string, b breakage) event {
 
 			each(links, b.do)
 			hold(ctx, held)
-			each(links, (*link).heal)
+			each(links, (*rig.Link).Heal)
 			return "", nil
 		},
 	}
@@ -99,7 +100,7 @@ var allReplicas = []int{0, 1, 2}
 
 // links returns the links to a server: those of the given replicas, and those
 // of the processes beside the replicas.
-func (w *world) links(to string, replicas ...int) (links []*link) {
+func (w *world) links(to string, replicas ...int) (links []*rig.Link) {
 	processes := w.sideProcesses()
 	for _, i := range replicas {
 		processes = append(processes, w.replicas[i])

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/test/harness/rig"
 )
 
 // proxiedFaults last until the RocketMQ proxy has noticed them, because its
@@ -57,7 +58,7 @@ func slaveComesAndGoes(r *rand.Rand) event {
 		reserves: []string{partSlave},
 		length:   held + 40*time.Second,
 		run: func(ctx context.Context, w *world) (string, error) {
-			if err := startProcess(w.slave); err != nil {
+			if err := rig.Start(w.slave); err != nil {
 				return "", err
 			}
 

@@ -4,20 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
-	"os"
-	"os/exec"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/test/harness/rig"
 )
 
 // replica is a process of the service, or the shop, with its own port and its
@@ -29,14 +23,14 @@ type replica struct {
 	env    []string
 	log    string // name of its log file
 	marks  *tally // takes the output of the shop; nil for the service
-	links  map[string]*link
+	links  map[string]*rig.Link
 	hidden atomic.Pointer[string] // the broker that linkOther currently removes from the name server's replies
 
 	mu        sync.Mutex
-	cmd       *exec.Cmd
-	done      chan struct{}
-	exits     []string // descriptions of unexpected exits
-	shouldRun bool     // the process should be running
+	process   *rig.Process  // the latest; nil before the first start
+	done      chan struct{} // closed when its exit is recorded
+	exits     []string      // descriptions of unexpected exits
+	shouldRun bool          // the process should be running
 }
 
 // The names of the links to servers that are not brokers.
@@ -55,76 +49,55 @@ const startTimeout = 60 * time.Second
 // cannot reach all servers. extra has more variables for its environment, in
 // the form NAME=value.
 func (r *replica) start(ctx context.Context, extra ...string) error {
-	if err := r.launch(extra); err != nil {
+	p, err := r.launch(extra)
+	if err != nil {
 		return fmt.Errorf("starting %s: %w", r.name, err)
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, startTimeout)
-	defer cancel()
-	for {
-		err := r.probe(ctx, "/healthz")
-		if err == nil {
-			return nil
-		}
-
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("%s does not serve: %w", r.name, err)
-		case <-r.ended():
-			if len(extra) > 0 { // the process has already died at its failpoint
-				return nil
-			}
-			return fmt.Errorf("%s ended at its start, see %s", r.name, r.log)
-		case <-time.After(50 * time.Millisecond):
-		}
+	err = p.Await(ctx, "/healthz", startTimeout)
+	diedAtFailpoint := len(extra) > 0 && p.State() != nil
+	if err != nil && !diedAtFailpoint {
+		return fmt.Errorf("starting %s: %w; see %s", r.name, err, r.log)
 	}
+	return nil
 }
 
-func (r *replica) launch(extra []string) error {
+func (r *replica) launch(extra []string) (*rig.Process, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if r.done != nil {
-		select {
-		case <-r.done:
-		default:
-			return errors.New("it runs already")
-		}
+	if r.process != nil && r.process.State() == nil {
+		return nil, errors.New("it runs already")
 	}
-
-	log, err := os.OpenFile(r.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	defer log.Close()
-	fmt.Fprintf(log, "--- started at %s %s\n", time.Now().UTC().Format(time.RFC3339Nano), strings.Join(extra, " "))
 
 	// Where sessions have no shares of their own, as in containers, the replicas need a
 	// lower priority. Otherwise, restarted servers would not get ready under the load.
-	cmd := exec.CommandContext(context.Background(), "nice", "-n", "8", r.binary, "serve")
-	cmd.Env = slices.Concat(os.Environ(), r.env, extra)
-	cmd.Stdout = log
-	cmd.Stderr = log
+	program := rig.Program{
+		Args:    []string{"nice", "-n", "8", r.binary, "serve"},
+		Env:     slices.Concat(r.env, extra),
+		Address: r.listen,
+		Log:     r.log,
+	}
 	if r.marks != nil {
-		cmd.Stdout = r.marks
-	}
-	cmd.SysProcAttr = childProcAttr()
-
-	if err := cmd.Start(); err != nil {
-		return err
+		program.Stdout = r.marks
 	}
 
-	r.cmd = cmd
+	p, err := rig.Launch(program)
+	if err != nil {
+		return nil, err
+	}
+
+	r.process = p
 	r.done = make(chan struct{})
 	r.shouldRun = len(extra) == 0
-	go r.reap(cmd, r.done)
-	return nil
+	go r.reap(p, r.done)
+	return p, nil
 }
 
 // reap waits for the process, and records its exit if that was unexpected: a
 // panic, a data race, or a service that gives up.
-func (r *replica) reap(cmd *exec.Cmd, done chan struct{}) {
-	_ = cmd.Wait()
+func (r *replica) reap(p *rig.Process, done chan struct{}) {
+	<-p.Ended()
 	if r.marks != nil {
 		r.marks.endAll()
 	}
@@ -133,7 +106,7 @@ func (r *replica) reap(cmd *exec.Cmd, done chan struct{}) {
 	defer r.mu.Unlock()
 	if r.shouldRun {
 		r.exits = append(r.exits, fmt.Sprintf("%s ended by itself at %s: %s (see %s)",
-			r.name, time.Now().UTC().Format(time.RFC3339), cmd.ProcessState, r.log))
+			r.name, time.Now().UTC().Format(time.RFC3339), p.State(), r.log))
 	}
 	close(done)
 }
@@ -155,25 +128,11 @@ func (r *replica) probe(ctx context.Context, path string) error {
 }
 
 // get returns the answer to a GET of the path. Any status but 200 is also an error.
-func (r *replica) get(ctx context.Context, path string) ([]byte, error) {
+func (r *replica) get(ctx context.Context, path string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, r.url()+path, http.NoBody)
-	if err != nil {
-		return nil, err
-	}
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return nil, err
-	}
-	defer response.Body.Close()
-
-	answer, err := io.ReadAll(response.Body)
-	if response.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s: %d", path, response.StatusCode)
-	}
-	return answer, err
+	return rig.Get(ctx, r.listen, path)
 }
 
 func (r *replica) ended() <-chan struct{} {
@@ -182,25 +141,20 @@ func (r *replica) ended() <-chan struct{} {
 	return r.done
 }
 
-// signal sends a signal. expectExit says that the process is expected to end
-// because of it.
-func (r *replica) signal(s syscall.Signal, expectExit bool) {
+// expectExit notes that the process is about to be ended, and returns it. The
+// result is nil before the first start.
+func (r *replica) expectExit() *rig.Process {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if r.cmd == nil {
-		return
-	}
-	if expectExit {
-		r.shouldRun = false
-	}
-	_ = r.cmd.Process.Signal(s) // the process may be gone
+	r.shouldRun = false
+	return r.process
 }
 
 func (r *replica) kill() {
-	r.signal(syscall.SIGKILL, true)
-	if done := r.ended(); done != nil {
-		<-done
+	if p := r.expectExit(); p != nil {
+		p.Kill()
+		<-r.ended()
 	}
 }
 
@@ -219,22 +173,10 @@ const stopTimeout = 60 * time.Second
 
 // stop ends the process with SIGTERM, like an operator.
 func (r *replica) stop() error {
-	r.signal(syscall.SIGTERM, true)
-
-	select {
-	case <-r.ended():
-		if !r.cmd.ProcessState.Success() {
-			return fmt.Errorf("%s ended with %s on SIGTERM, see %s", r.name, r.cmd.ProcessState, r.log)
-		}
-		return nil
-	case <-time.After(stopTimeout):
-		r.kill()
-		return fmt.Errorf("%s did not end on SIGTERM within %s", r.name, stopTimeout)
+	err := r.expectExit().Stop(stopTimeout)
+	<-r.ended()
+	if err != nil {
+		return fmt.Errorf("stopping %s: %w", r.name, err)
 	}
-}
-
-// freePort returns an address that stays free while a replica restarts.
-func freePort() (string, error) {
-	ports, err := devstack.FreePorts(1, 0)
-	return fmt.Sprint("127.0.0.1:", ports[0]), err
+	return nil
 }

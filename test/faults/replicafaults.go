@@ -84,9 +84,9 @@ func replicaPause(r *rand.Rand) event {
 		length:   stopped,
 		run: func(ctx context.Context, w *world) (string, error) {
 			victims := w.victims(ctx, i)
-			each(victims, func(r *replica) { r.signal(syscall.SIGSTOP, false) })
+			each(victims, func(r *replica) { r.process.Signal(syscall.SIGSTOP) })
 			hold(ctx, stopped)
-			each(victims, func(r *replica) { r.signal(syscall.SIGCONT, false) })
+			each(victims, func(r *replica) { r.process.Signal(syscall.SIGCONT) })
 			return "", nil
 		},
 	}
@@ -146,7 +146,7 @@ func (r *replica) dieAt(ctx context.Context, failpoint string) (died bool, err e
 
 	select {
 	case <-r.ended():
-		died = r.cmd.ProcessState.ExitCode() == -1 // by a signal, and not by a panic or a data race
+		died = r.process.State().ExitCode() == -1 // by a signal, and not by a panic or a data race
 	case <-ctx.Done():
 	case <-time.After(failpointTimeout):
 	}

@@ -57,7 +57,7 @@ func losePacketsTo(to string) func(r *rand.Rand) event {
 			reserves: linkParts(link, i), length: held,
 			run: func(ctx context.Context, w *world) (_ string, failed error) {
 				for _, l := range w.links(link, i) {
-					_, port, _ := net.SplitHostPort(l.addr()) // a listener's address has a port
+					_, port, _ := net.SplitHostPort(l.Addr()) // a listener's address has a port
 					table := tableName() + "_" + port
 					if err := dropPackets(ctx, table, port, requests, replies); err != nil {
 						return "", err

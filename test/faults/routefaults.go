@@ -186,12 +186,12 @@ func nameserversDisagree(r *rand.Rand) event {
 			}
 
 			started := w.replicas[replica]
-			started.links[linkNameserver].refuse()
+			started.links[linkNameserver].Refuse()
 			started.kill()
 			err = started.start(detached)
 			pause.For(ctx, away)
 			smaller, _ := w.queueOf(detached, started, "1")
-			started.links[linkNameserver].heal()
+			started.links[linkNameserver].Heal()
 			if err != nil {
 				return "", err
 			}

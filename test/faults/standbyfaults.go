@@ -69,7 +69,7 @@ func loseStandby(r *rand.Rand, promoted bool) event {
 			case stopped:
 				w.standby.Resume()
 			default:
-				err = errors.Join(err, startProcess(w.standby.Process))
+				err = errors.Join(err, rig.Start(w.standby.Process))
 			}
 			return proof, errors.Join(err, w.removeStandby(detached))
 		},
@@ -77,7 +77,7 @@ func loseStandby(r *rand.Rand, promoted bool) event {
 }
 
 func (w *world) addStandby(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, restartTimeout)
+	ctx, cancel := context.WithTimeout(ctx, rig.RestartTimeout)
 	defer cancel()
 
 	if err := w.standby.Follow(ctx, w.primary); err != nil {
@@ -87,7 +87,7 @@ func (w *world) addStandby(ctx context.Context) error {
 		return err
 	}
 
-	return retry(ctx, restartTimeout, func() error {
+	return retry(ctx, rig.RestartTimeout, func() error {
 		n := 0
 		err := w.db.QueryRow(ctx, `SELECT count(*) FROM pg_stat_replication
 			WHERE application_name = $1 AND sync_state = 'sync'`, rig.StandbyName).Scan(&n)
@@ -137,7 +137,7 @@ func (w *world) waitUnconfirmed(ctx context.Context, away time.Duration, cancell
 func (w *world) failOver(ctx context.Context) error {
 	w.primary.Kill()
 	w.standby.Kill()
-	if err := startProcess(w.standby.Process); err != nil {
+	if err := rig.Start(w.standby.Process); err != nil {
 		return err
 	}
 	if err := w.standby.Promote(ctx); err != nil {
@@ -146,7 +146,7 @@ func (w *world) failOver(ctx context.Context) error {
 
 	w.primary, w.standby = w.standby, w.primary
 	for _, l := range w.links(linkDatabase, allReplicas...) {
-		l.retarget(net.JoinHostPort("127.0.0.1", strconv.Itoa(w.primary.Port())))
+		l.Retarget(net.JoinHostPort("127.0.0.1", strconv.Itoa(w.primary.Port())))
 	}
 	return nil
 }

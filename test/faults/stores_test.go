@@ -65,7 +65,7 @@ func TestLeaderReturnsWithItsStore(t *testing.T) {
 	})
 
 	leader.Kill()
-	s.must(startProcess(leader))
+	s.must(rig.Start(leader))
 	s.awaitLeader(0)
 
 	s.assertRepaired()
@@ -84,7 +84,7 @@ func TestLeadersReturnUnderLoad(t *testing.T) {
 		s.group.Member(leader).Kill()
 		s.publishFor(3 * time.Second)
 
-		s.must(startProcess(s.group.Member(leader)))
+		s.must(rig.Start(s.group.Member(leader)))
 		s.awaitDelivered()
 	}
 
@@ -153,7 +153,7 @@ func newGroupTest(t *testing.T, config map[string]string) *storeTest {
 	s.must(err)
 
 	s.serve(groupName)
-	s.must(retry(t.Context(), restartTimeout, func() error { return s.group.HaveTopics(storeTopic) }))
+	s.must(retry(t.Context(), rig.RestartTimeout, func() error { return s.group.HaveTopics(storeTopic) }))
 
 	return s
 }
@@ -181,7 +181,7 @@ func (s *storeTest) serve(broker string) {
 	}
 
 	var err error
-	s.mq, err = s.connect(ctx, readerGroup)
+	s.mq, err = s.connect(ctx, rig.ReaderGroup)
 	s.must(err)
 	s.atClose(func() { _ = s.mq.Close(context.Background()) })
 	s.must(retry(ctx, settleTimeout, func() error { return s.mq.Admin().CreateTopic(ctx, storeTopic, queueCount) }))
@@ -190,7 +190,7 @@ func (s *storeTest) serve(broker string) {
 	s.service = &replica{name: "service", log: filepath.Join(s.dir, "service.log")}
 	s.service.binary, err = build(ctx, Options{Dir: s.dir}, "cmd/txsvc")
 	s.must(err)
-	s.service.listen, err = freePort()
+	s.service.listen, err = rig.FreeAddress()
 	s.must(err)
 	s.service.env = []string{
 		"TXSVC_LISTEN=" + s.service.listen,

@@ -2,7 +2,6 @@ package faults
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/test/harness/rig"
 )
 
 // Sweep is the final count over all rounds, without package verify. It reads
@@ -180,38 +180,23 @@ func (w *world) readTopic(ctx context.Context, topic string, see func(broker str
 	return nil
 }
 
-// pullBatchSize is the number of messages that the suite asks a broker for at once.
-const pullBatchSize = 256
-
 func (w *world) readQueue(
 	ctx context.Context, broker, topic string, id int, see func(broker string, m *remoting.Message),
 ) error {
-	var end int64
-	err := retry(ctx, settleTimeout, func() (err error) { // the broker may have just started
-		end, err = w.mq.Reader().MaxOffset(ctx, broker, topic, id)
+	err := retry(ctx, settleTimeout, func() error { // the broker may have just started
+		_, err := w.mq.Reader().MaxOffset(ctx, broker, topic, id)
 		return err
 	})
 	if err != nil {
 		return err
 	}
 
-	for offset := int64(0); offset < end; {
-		result, err := w.mq.Reader().Pull(ctx, broker, readerGroup, topic, id, offset, pullBatchSize, 0)
-		if err != nil {
-			return err
+	_, err = rig.Queue{Topic: topic, Broker: broker, ID: id}.Read(ctx, w.mq, 0, func(m *remoting.Message) {
+		if string(m.Body) != crowdBody && !isOthers(m) {
+			see(broker, m)
 		}
-		if result.NextOffset <= offset {
-			return errors.New("a queue ends before its end")
-		}
-
-		for i := range result.Messages {
-			if m := &result.Messages[i]; string(m.Body) != crowdBody && !isOthers(m) {
-				see(broker, m)
-			}
-		}
-		offset = result.NextOffset
-	}
-	return nil
+	})
+	return err
 }
 
 // comparison compares the messages of one topic with its ledger.

@@ -50,7 +50,7 @@ func (t takeover) run(ctx context.Context, w *world) (string, error) {
 	detached := context.WithoutCancel(ctx)
 
 	var master int
-	err := retry(detached, restartTimeout, func() (err error) {
+	err := retry(detached, rig.RestartTimeout, func() (err error) {
 		master, err = w.pair.Leader(detached)
 		if err != nil {
 			return err
@@ -96,7 +96,7 @@ func (t takeover) failOver(ctx context.Context, w *world, master int) ([]remotin
 	lost, _ := remoting.DecodeMessages(records) // the kill may have torn the last record
 	w.cuts.add(pairName, lost)
 
-	err = retry(ctx, restartTimeout, func() error {
+	err = retry(ctx, rig.RestartTimeout, func() error {
 		next, err := w.pair.Leader(ctx)
 		if err == nil && next == master {
 			return errors.New("the slave has not taken over")

@@ -1,13 +1,11 @@
 package faults
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"log/slog"
 	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -32,7 +30,6 @@ const (
 	brokerCount  = 2
 	queueCount   = 4 // of each topic on each broker
 	group        = "faults"
-	readerGroup  = "faults-reader" // of the suite itself
 )
 
 // world has the servers and the replicas. It reaches the servers without the proxies.
@@ -135,16 +132,8 @@ func (w *world) atClose(f func()) { w.closers = append(w.closers, f) }
 // of the binary.
 func build(ctx context.Context, o Options, command string) (string, error) {
 	path := filepath.Join(o.Dir, filepath.Base(command))
-	args := []string{"build", "-tags", "failpoints", "-o", path}
-	if o.Race {
-		args = append(args, "-race")
-	}
-
-	out, err := exec.CommandContext(ctx, "go", append(args, "github.com/txsvc/txsvc/"+command)...).CombinedOutput()
-	if err != nil {
-		return "", fmt.Errorf("building %s: %w\n%s", command, err, out)
-	}
-	return path, nil
+	return path, rig.Build(ctx, "", path, "github.com/txsvc/txsvc/"+command,
+		"-tags=failpoints", fmt.Sprint("-race=", o.Race))
 }
 
 // All faults together need ten JVMs. With RocketMQ's defaults, their polling
@@ -231,7 +220,7 @@ func (w *world) prepareStack(ctx context.Context) error {
 		return err
 	}
 
-	w.mq, err = w.connect(ctx, readerGroup)
+	w.mq, err = w.connect(ctx, rig.ReaderGroup)
 	if err != nil {
 		return err
 	}
@@ -251,7 +240,7 @@ func (w *world) prepareStack(ctx context.Context) error {
 	}
 
 	for _, g := range w.replicated() {
-		err := retry(ctx, restartTimeout, func() error { return g.HaveTopics(proxiedTopic, sameIDsTopic, scratchTopic) })
+		err := retry(ctx, rig.RestartTimeout, func() error { return g.HaveTopics(proxiedTopic, sameIDsTopic, scratchTopic) })
 		if err != nil {
 			return err
 		}
@@ -275,15 +264,7 @@ func (w *world) openPool(ctx context.Context, url, tables string) (*pgxpool.Pool
 
 // connect returns a client of the brokers in the producer group.
 func (w *world) connect(ctx context.Context, group string) (*remoting.Client, error) {
-	c, err := remoting.New(remoting.Config{
-		Nameservers: w.stack.Nameservers(),
-		Group:       group,
-		Logger:      slog.New(slog.DiscardHandler),
-	})
-	if err != nil {
-		return nil, err
-	}
-	return c, c.Start(ctx)
+	return rig.Connect(ctx, w.stack.Nameservers(), group)
 }
 
 func (w *world) startReplicas(ctx context.Context, o Options, binary, shop string) error {
@@ -306,7 +287,7 @@ func (w *world) startReplicas(ctx context.Context, o Options, binary, shop strin
 
 	// All processes get their ports before the first one starts. A new process
 	// holds every open socket for an instant, and that may be the socket with
-	// which freePort tests a port.
+	// which FreeAddress tests a port.
 	for i := range replicaCount {
 		r, err := w.newReplica(ctx, partReplica(i), binary, config, brokers)
 		if err != nil {
@@ -372,8 +353,8 @@ func (w *world) brokerAddresses(ctx context.Context) (map[string]string, error) 
 
 // newProcess returns a process with a port and a link to the database.
 func (w *world) newProcess(ctx context.Context, name, binary string) (r *replica, err error) {
-	r = &replica{name: name, binary: binary, log: filepath.Join(w.dir, name+".log"), links: make(map[string]*link)}
-	r.listen, err = freePort()
+	r = &replica{name: name, binary: binary, log: filepath.Join(w.dir, name+".log"), links: make(map[string]*rig.Link)}
+	r.listen, err = rig.FreeAddress()
 	if err != nil {
 		return nil, err
 	}
@@ -387,8 +368,8 @@ func (w *world) newProcess(ctx context.Context, name, binary string) (r *replica
 func (w *world) databaseAddr() string { return w.firstDatabase }
 
 // databaseURL returns the URL of the database behind the link.
-func (w *world) databaseURL(l *link) string {
-	return strings.Replace(w.stack.DatabaseURL(), w.databaseAddr(), l.addr(), 1) + "&pool_max_conns=24"
+func (w *world) databaseURL(l *rig.Link) string {
+	return strings.Replace(w.stack.DatabaseURL(), w.databaseAddr(), l.Addr(), 1) + "&pool_max_conns=24"
 }
 
 // newReplica returns a replica with a link to each server. The link to the name
@@ -401,23 +382,15 @@ func (w *world) newReplica(
 		return nil, err
 	}
 
-	var replacements [][2][]byte
+	var brokerLinks []*rig.Link
 	for name, addr := range brokers {
 		r.links[name], err = w.newLink(ctx, addr, nil)
 		if err != nil {
 			return nil, err
 		}
-		replacements = append(replacements, [2][]byte{
-			[]byte(`"` + addr + `"`), []byte(`"` + r.links[name].addr() + `"`),
-		})
+		brokerLinks = append(brokerLinks, r.links[name])
 	}
-
-	proxied := func(body []byte) []byte {
-		for _, pair := range replacements {
-			body = bytes.ReplaceAll(body, pair[0], pair[1])
-		}
-		return body
-	}
+	proxied := rig.Redirect(brokerLinks)
 
 	r.links[linkNameserver], err = w.newLink(ctx, w.stack.Nameservers()[0], proxied)
 	if err != nil {
@@ -425,7 +398,7 @@ func (w *world) newReplica(
 	}
 	r.links[linkSecondNameserver], err = w.newLink(ctx, w.stack.Nameservers()[0], func(body []byte) []byte {
 		if name := r.hidden.Load(); name != nil {
-			return hideMaster(proxied(body), r.links[*name].addr())
+			return hideMaster(proxied(body), r.links[*name].Addr())
 		}
 		return proxied(body)
 	})
@@ -435,16 +408,16 @@ func (w *world) newReplica(
 
 	r.env = append(r.env,
 		"TXSVC_DATABASE_URL="+w.databaseURL(r.links[linkDatabase]),
-		"TXSVC_NAMESERVERS="+r.links[linkNameserver].addr()+","+r.links[linkSecondNameserver].addr(),
+		"TXSVC_NAMESERVERS="+r.links[linkNameserver].Addr()+","+r.links[linkSecondNameserver].Addr(),
 		"TXSVC_ROCKETMQ_GROUP="+group, "TXSVC_CONFIG="+config, externalSecret, "TXSVC_CHECK_URL_ALLOW=127.0.0.1",
 	)
 	return r, nil
 }
 
-func (w *world) newLink(ctx context.Context, target string, rewrite func([]byte) []byte) (*link, error) {
-	l, err := newLink(ctx, target, rewrite)
+func (w *world) newLink(ctx context.Context, target string, rewrite func([]byte) []byte) (*rig.Link, error) {
+	l, err := rig.NewLink(ctx, target, rig.LinkOptions{Rewrite: rewrite})
 	if err == nil {
-		w.atClose(l.close)
+		w.atClose(l.Close)
 	}
 	return l, err
 }
@@ -467,20 +440,8 @@ func (w *world) unexpectedExits() []string {
 	return ends
 }
 
-// restartTimeout is how long a server may take to start, stop or elect a leader.
-// It allows for a busy machine on which the name server is down, too.
-const restartTimeout = 6 * time.Minute
-
-// startBroker starts the broker even if the suite is interrupted, because the
-// round's check needs all servers. All other restarts ignore interrupts for the
-// same reason.
-func (w *world) startBroker(i int) error { return startProcess(w.stack.Broker(i)) }
-
-func startProcess(p *devstack.Process) error {
-	ctx, cancel := context.WithTimeout(context.Background(), restartTimeout)
-	defer cancel()
-	return p.Start(ctx)
-}
+// startBroker starts the broker again after a fault.
+func (w *world) startBroker(i int) error { return rig.Start(w.stack.Broker(i)) }
 
 // exec runs statements without the proxies. It retries, because the database
 // may have just restarted.

@@ -1,6 +1,9 @@
 // Package rig adds test-only parts to a development stack: a database standby,
-// replicated brokers, a proxy, and faults such as a power cut. All its
-// processes end with the stack. Add them before other goroutines use the stack.
+// replicated brokers, a proxy, and faults such as a power cut. Its servers end
+// with the stack. Add them before other goroutines use the stack.
+//
+// The fault suite and the benchmark both use it to run programs ([Launch]), to
+// delay or break their networks ([Link]), and to read what is visible ([Queue]).
 package rig
 
 import (

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 )
 
 // A record of the commit log begins with its size and a magic number. A filler
@@ -121,11 +122,12 @@ func FlushedLogEnd(s *devstack.Stack, i int) (end int64, err error) {
 
 // CutLog kills the i-th broker and zeroes its commit log, as a power cut does
 // that comes before the log is on the disk. The cut begins with the message
-// that contains the offset. CutLog returns the lost messages in the broker's
-// own encoding. The caller starts the broker again.
-func CutLog(s *devstack.Stack, i int, offset int64) (lost []byte, err error) {
+// that contains the offset. CutLog returns the lost messages, including half
+// messages. The caller starts the broker again.
+func CutLog(s *devstack.Stack, i int, offset int64) ([]remoting.Message, error) {
 	s.Broker(i).Kill()
 
+	var records []byte
 	files, err := logFiles(s, i)
 	for n := 0; err == nil && n < len(files); n++ {
 		if n+1 < len(files) && files[n+1].first <= offset {
@@ -133,7 +135,7 @@ func CutLog(s *devstack.Stack, i int, offset int64) (lost []byte, err error) {
 		}
 		var part []byte
 		part, err = files[n].cut(offset)
-		lost = append(lost, part...)
+		records = append(records, part...)
 	}
 
 	if err == nil {
@@ -143,6 +145,8 @@ func CutLog(s *devstack.Stack, i int, offset int64) (lost []byte, err error) {
 		return nil, fmt.Errorf("rig: cutting the commit log: %w", err)
 	}
 
+	// The kill may have torn the last record, which no consumer has seen then.
+	lost, _ := remoting.DecodeMessages(records)
 	return lost, nil
 }
 

@@ -35,12 +35,7 @@ func TestCutAtFlushedLogEndErasesOnlyTheLastCommit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	records, err := rig.CutLog(s, 0, flushed)
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	erased, err := remoting.DecodeMessages(records)
+	erased, err := rig.CutLog(s, 0, flushed)
 	if err != nil || len(erased) != 1 {
 		t.Fatalf("got %d erased messages and the error %v, want 1 message", len(erased), err)
 	}

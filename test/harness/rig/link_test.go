@@ -1,4 +1,4 @@
-package faults
+package rig
 
 import (
 	"bufio"
@@ -64,17 +64,17 @@ func (s *server) heard() string {
 	return strings.Join(s.lines, " ")
 }
 
-func newLinkedServer(t *testing.T) (*server, *link, func() net.Conn) {
+func newLinkedServer(t *testing.T) (*server, *Link, func() net.Conn) {
 	t.Helper()
 	s := newServer(t)
-	p, err := newLink(t.Context(), s.listener.Addr().String(), nil)
+	p, err := NewLink(t.Context(), s.listener.Addr().String(), LinkOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(p.close)
+	t.Cleanup(p.Close)
 
 	return s, p, func() net.Conn {
-		conn, err := net.Dial("tcp", p.addr())
+		conn, err := net.Dial("tcp", p.Addr())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -94,7 +94,7 @@ func say(t *testing.T, conn net.Conn, line string, within time.Duration) string 
 
 const moment = 100 * time.Millisecond
 
-func TestProxyLosesReplies(t *testing.T) {
+func TestLinkLosesReplies(t *testing.T) {
 	t.Parallel()
 
 	s, p, dial := newLinkedServer(t)
@@ -103,14 +103,14 @@ func TestProxyLosesReplies(t *testing.T) {
 		t.Fatalf("got %q, want one", got)
 	}
 
-	p.set(pass, vanish)
+	p.Set(Pass, Vanish)
 	if got := say(t, conn, "two", moment); got != "" {
 		t.Errorf("got %q, want nothing", got)
 	}
 	await.True(t, 10*time.Second, "the request arrives", func() bool { return s.heard() == "one two" })
 	awaitLoss(t, p)
 
-	p.heal()
+	p.Heal()
 	_ = conn.SetReadDeadline(time.Now().Add(5 * time.Second))
 	if n, err := conn.Read(make([]byte, 10)); err == nil {
 		t.Errorf("read %d bytes of a connection that has lost something, want it broken", n)
@@ -121,26 +121,26 @@ func TestProxyLosesReplies(t *testing.T) {
 	}
 }
 
-// Bytes that a link drops in the mode vanish never arrive. The server sees a
+// Bytes that a link drops in the mode Vanish never arrive. The server sees a
 // closed connection only after the link is repaired.
-func TestProxyLosesRequests(t *testing.T) {
+func TestLinkLosesRequests(t *testing.T) {
 	t.Parallel()
 
 	s, p, dial := newLinkedServer(t)
 	conn := dial()
 	say(t, conn, "one", 5*time.Second)
 
-	p.set(vanish, pass)
+	p.Set(Vanish, Pass)
 	if got := say(t, conn, "two", moment); got != "" {
 		t.Errorf("got %q, want nothing", got)
 	}
 	awaitLoss(t, p)
 
 	conn.Close()
-	p.set(pass, pass)
+	p.Set(Pass, Pass)
 	await.True(t, 10*time.Second, "the end is read", func() bool { return pairsOf(p) == 1 })
 
-	p.heal()
+	p.Heal()
 	await.True(t, 10*time.Second, "the connection is gone", func() bool { return pairsOf(p) == 0 })
 	if got := s.heard(); got != "one" {
 		t.Errorf("the server heard %q, want one", got)
@@ -149,7 +149,7 @@ func TestProxyLosesRequests(t *testing.T) {
 
 // awaitLoss waits until the link has dropped bytes. It looks at its mode only
 // when it has read them, so an earlier repair would let them pass.
-func awaitLoss(t *testing.T, l *link) {
+func awaitLoss(t *testing.T, l *Link) {
 	t.Helper()
 	await.True(t, 10*time.Second, "bytes are dropped", func() (lost bool) {
 		l.proxy.Each(func(c *pair) { lost = lost || c.hasLostBytes() })
@@ -157,18 +157,18 @@ func awaitLoss(t *testing.T, l *link) {
 	})
 }
 
-func pairsOf(l *link) (n int) {
+func pairsOf(l *Link) (n int) {
 	l.proxy.Each(func(*pair) { n++ })
 	return n
 }
 
 // The clock is fake, because a link that stalls reads bytes in a later mode, or
 // drops them for being late.
-func TestProxyIsSlowInOrder(t *testing.T) {
+func TestLinkIsSlowInOrder(t *testing.T) {
 	t.Parallel()
 
 	synctest.Test(t, func(t *testing.T) {
-		s, p := new(server), new(link)
+		s, p := new(server), new(Link)
 		conn, fromClient := net.Pipe()
 		toServer, accepted := net.Pipe()
 		c := &pair{link: p, client: fromClient, server: toServer}
@@ -180,10 +180,10 @@ func TestProxyIsSlowInOrder(t *testing.T) {
 		wg.Go(func() { s.serve(accepted) })
 		say(t, conn, "one", 5*time.Second)
 
-		p.set(slow, pass)
+		p.Set(Slow, Pass)
 		begin := time.Now()
 		say(t, conn, "two", moment)
-		p.set(pass, pass)
+		p.Set(Pass, Pass)
 		say(t, conn, "three", moment)
 
 		await.True(t, 10*time.Second, "all arrives", func() bool { return s.heard() == "one two three" })
@@ -193,14 +193,42 @@ func TestProxyIsSlowInOrder(t *testing.T) {
 	})
 }
 
-func TestProxyRefuses(t *testing.T) {
+// A link's latency applies in both directions, and outlasts a fault.
+func TestLinkKeepsItsLatency(t *testing.T) {
+	t.Parallel()
+
+	s, p, _ := newLinkedServer(t)
+	p.SetLatency(10*time.Millisecond, 20*time.Millisecond)
+	p.Set(Slow, Slow)
+	p.Heal()
+
+	synctest.Test(t, func(t *testing.T) {
+		conn, fromClient := net.Pipe()
+		toServer, accepted := net.Pipe()
+		c := &pair{link: p, client: fromClient, server: toServer}
+
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		defer c.Cut()
+		wg.Go(c.Carry)
+		wg.Go(func() { s.serve(accepted) })
+
+		begin := time.Now()
+		got := say(t, conn, "one", time.Second)
+		if took := time.Since(begin); got != "one" || took != 30*time.Millisecond {
+			t.Errorf("got %q after %s, want one after 30ms", got, took)
+		}
+	})
+}
+
+func TestLinkRefuses(t *testing.T) {
 	t.Parallel()
 
 	_, p, dial := newLinkedServer(t)
 	conn := dial()
 	say(t, conn, "one", 5*time.Second)
 
-	p.refuse()
+	p.Refuse()
 	isBroken := func(name string, conn net.Conn) {
 		_ = conn.SetReadDeadline(time.Now().Add(5 * time.Second))
 		if _, err := conn.Read(make([]byte, 1)); err == nil || strings.Contains(err.Error(), "timeout") {
@@ -208,19 +236,19 @@ func TestProxyRefuses(t *testing.T) {
 		}
 	}
 	isBroken("open", conn)
-	if another, err := net.Dial("tcp", p.addr()); err == nil { // the connection may be closed before Dial returns
+	if another, err := net.Dial("tcp", p.Addr()); err == nil { // the connection may be closed before Dial returns
 		defer another.Close()
 		isBroken("new", another)
 	}
 
-	p.heal()
+	p.Heal()
 	if got := say(t, dial(), "two", 5*time.Second); got != "two" {
 		t.Errorf("got %q, want two", got)
 	}
 }
 
 // If the server stops reading, bytes for it are dropped, and never arrive late.
-func TestProxyHoldsNothing(t *testing.T) {
+func TestLinkHoldsNothing(t *testing.T) {
 	t.Parallel()
 
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -229,13 +257,13 @@ func TestProxyHoldsNothing(t *testing.T) {
 	}
 	defer l.Close()
 
-	p, err := newLink(t.Context(), l.Addr().String(), nil)
+	p, err := NewLink(t.Context(), l.Addr().String(), LinkOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer p.close()
+	defer p.Close()
 
-	conn, err := net.Dial("tcp", p.addr())
+	conn, err := net.Dial("tcp", p.Addr())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package faults
+package rig
 
 import (
 	"context"
@@ -6,19 +6,22 @@ import (
 	"errors"
 	"io"
 	"net"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/txsvc/txsvc/test/harness/proxy"
 )
 
-// mode says what a link does with the bytes in one direction.
-type mode int
+// Mode says what a link does with the bytes in one direction.
+type Mode int
 
+// The modes.
 const (
-	pass   mode = iota
-	slow        // bytes arrive after slowDelay, in their order
-	vanish      // bytes are acknowledged but never arrive, and neither do later ones of the same connection
+	Pass   Mode = iota
+	Slow        // bytes arrive two seconds later, in their order
+	Vanish      // bytes are acknowledged but never arrive, and neither do later ones of the same connection
 )
 
 const (
@@ -28,21 +31,41 @@ const (
 	writeTimeout = time.Second
 )
 
-// link is a proxy between one replica and one server.
-type link struct {
-	proxy *proxy.Proxy[*pair]
-	// rewrite changes the body of each reply in RocketMQ's protocol. If it is
-	// nil, replies stay unchanged.
-	rewrite func(body []byte) []byte
+// Link is a proxy before one server, whose network can be long, slow or broken.
+type Link struct {
+	proxy   *proxy.Proxy[*pair]
+	server  string // the first target
+	options LinkOptions
 
 	mu       sync.Mutex
-	requests mode
-	replies  mode
+	requests direction
+	replies  direction
 	refused  bool
 }
 
-func newLink(ctx context.Context, target string, rewrite func([]byte) []byte) (*link, error) {
-	l := &link{rewrite: rewrite}
+// direction is the state of the network in one direction.
+type direction struct {
+	mode    Mode
+	latency time.Duration // in each mode
+}
+
+// delay returns how much later bytes arrive.
+func (d direction) delay() time.Duration {
+	if d.mode == Slow {
+		return d.latency + slowDelay
+	}
+	return d.latency
+}
+
+// LinkOptions are for links that carry RocketMQ's protocol. Each may be nil.
+type LinkOptions struct {
+	Rewrite func(body []byte) []byte // changes the body of each reply
+	Calls   *atomic.Int64            // counts the requests
+}
+
+// NewLink returns a link to the server at target. It listens until Close.
+func NewLink(ctx context.Context, target string, o LinkOptions) (*Link, error) {
+	l := &Link{server: target, options: o}
 	var err error
 	l.proxy, err = proxy.New(ctx, target, proxy.Hooks[*pair]{
 		Open:   func(client, server net.Conn) *pair { return &pair{link: l, client: client, server: server} },
@@ -53,40 +76,63 @@ func newLink(ctx context.Context, target string, rewrite func([]byte) []byte) (*
 	return l, err
 }
 
-func (l *link) addr() string { return l.proxy.Addr() }
+// Redirect returns a Rewrite for the link to a name server. The clients of that
+// link then reach the brokers through these links.
+func Redirect(brokers []*Link) func(body []byte) []byte {
+	var pairs []string
+	for _, l := range brokers {
+		pairs = append(pairs, `"`+l.server+`"`, `"`+l.Addr()+`"`)
+	}
+	addresses := strings.NewReplacer(pairs...)
 
-func (l *link) close() {
-	l.heal()
+	return func(body []byte) []byte { return []byte(addresses.Replace(string(body))) }
+}
+
+// Addr returns the address that clients use instead of the server's.
+func (l *Link) Addr() string { return l.proxy.Addr() }
+
+// Close ends the link and its connections.
+func (l *Link) Close() {
+	l.Heal()
 	l.proxy.Close()
 }
 
-// set changes the modes, also for open connections.
-func (l *link) set(requests, replies mode) {
+// Set changes the modes, also for open connections.
+func (l *Link) Set(requests, replies Mode) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.requests = requests
-	l.replies = replies
+	l.requests.mode = requests
+	l.replies.mode = replies
 }
 
-// retarget closes all connections. New ones lead to another server.
-func (l *link) retarget(target string) {
+// SetLatency sets the time that bytes take in each direction, also for open
+// connections. It does not limit the throughput, and Heal keeps it.
+func (l *Link) SetLatency(requests, replies time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.requests.latency = requests
+	l.replies.latency = replies
+}
+
+// Retarget closes all connections. New ones lead to another server.
+func (l *Link) Retarget(target string) {
 	l.proxy.Retarget(target)
-	l.cut()
+	l.proxy.Cut()
 }
 
-// refuse closes all connections, and every new one at once.
-func (l *link) refuse() {
+// Refuse closes all connections, and every new one at once.
+func (l *Link) Refuse() {
 	l.mu.Lock()
 	l.refused = true
 	l.mu.Unlock()
-	l.cut()
+	l.proxy.Cut()
 }
 
-// heal repairs the network. It closes connections that have lost bytes.
-func (l *link) heal() {
+// Heal repairs the network. It closes connections that have lost bytes.
+func (l *Link) Heal() {
 	l.mu.Lock()
-	l.requests = pass
-	l.replies = pass
+	l.requests.mode = Pass
+	l.replies.mode = Pass
 	l.refused = false
 	l.mu.Unlock()
 
@@ -97,16 +143,13 @@ func (l *link) heal() {
 	})
 }
 
-// cut closes all connections and drops the bytes in them.
-func (l *link) cut() { l.proxy.Cut() }
-
-func (l *link) admits() bool {
+func (l *Link) admits() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return !l.refused
 }
 
-func (l *link) currentMode(replies bool) mode {
+func (l *Link) direction(replies bool) direction {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if replies {
@@ -117,7 +160,7 @@ func (l *link) currentMode(replies bool) mode {
 
 // pair is a connection through a link.
 type pair struct {
-	link           *link
+	link           *Link
 	client, server net.Conn
 
 	mu     sync.Mutex
@@ -161,7 +204,7 @@ func (c *pair) isClosed() bool {
 	return c.closed
 }
 
-// forward copies bytes in one direction. In the mode vanish, the end of a
+// forward copies bytes in one direction. In the mode Vanish, the end of a
 // connection is hidden, too: the other side sees it only when the network is
 // repaired.
 func (c *pair) forward(from, to net.Conn, replies bool) {
@@ -172,23 +215,23 @@ func (c *pair) forward(from, to net.Conn, replies bool) {
 	lost := false
 	for {
 		piece, err := c.read(from, buffer, replies)
-		m := c.link.currentMode(replies)
+		network := c.link.direction(replies)
 		readSomething := len(piece) > 0 || err != nil
-		if m == vanish && !lost && readSomething {
+		if network.mode == Vanish && !lost && readSomething {
 			lost = true
 			c.mu.Lock()
 			c.lost = true
 			c.mu.Unlock()
 		}
 
-		if !lost && len(piece) > 0 && !out.write(piece, m == slow) {
+		if !lost && len(piece) > 0 && !out.write(piece, network.delay()) {
 			c.Cut()
 			return
 		}
 
 		switch {
 		case err == nil:
-		case lost && !c.isClosed(): // heal will close the connection
+		case lost && !c.isClosed(): // Heal will close the connection
 			return
 		default:
 			out.close()
@@ -199,9 +242,16 @@ func (c *pair) forward(from, to net.Conn, replies bool) {
 }
 
 func (c *pair) read(from net.Conn, buffer []byte, replies bool) ([]byte, error) {
-	if replies && c.link.rewrite != nil {
-		return readFrame(from, c.link.rewrite)
+	switch o := c.link.options; {
+	case replies && o.Rewrite != nil:
+		return readFrame(from, o.Rewrite)
+	case !replies && o.Calls != nil:
+		return readFrame(from, func(body []byte) []byte {
+			o.Calls.Add(1)
+			return body
+		})
 	}
+
 	n, err := from.Read(buffer)
 	return buffer[:n], err
 }
@@ -235,13 +285,13 @@ func readFrame(r io.Reader, rewrite func([]byte) []byte) ([]byte, error) {
 	return append(frame, body...), nil
 }
 
-// writer writes directly until the network becomes slow for the first time.
+// writer writes directly until the network delays bytes for the first time.
 // After that, another goroutine does all the writing, so that the bytes stay in
 // their order.
 type writer struct {
 	pair  *pair
 	to    net.Conn
-	queue chan delayed // nil: the network has not been slow yet
+	queue chan delayed // nil: the network has not delayed bytes yet
 	last  time.Time    // when the last queued piece has to be written
 	done  chan struct{}
 }
@@ -255,8 +305,8 @@ type delayed struct {
 // is full, the link stops reading.
 const maxQueuedPieces = 4096
 
-func (w *writer) write(piece []byte, slowly bool) bool {
-	if w.queue == nil && !slowly {
+func (w *writer) write(piece []byte, delay time.Duration) bool {
+	if w.queue == nil && delay == 0 {
 		return writeNow(w.to, piece)
 	}
 
@@ -266,10 +316,7 @@ func (w *writer) write(piece []byte, slowly bool) bool {
 		go w.writeDue()
 	}
 
-	d := delayed{due: time.Now(), bytes: append([]byte(nil), piece...)}
-	if slowly {
-		d.due = d.due.Add(slowDelay)
-	}
+	d := delayed{due: time.Now().Add(delay), bytes: append([]byte(nil), piece...)}
 	if d.due.Before(w.last) { // do not overtake earlier pieces that are still delayed
 		d.due = w.last
 	}
