@@ -36,7 +36,7 @@ linters:
         # The packages below the domain import only the domain, one another and helpers.
         below-domain:
           list-mode: lax
-          files: ["**/internal/txn/{fingerprint,flow,gate,metrics,tally}/*.go", "!$test"]
+          files: ["**/internal/txn/{fingerprint,flow,gate,health,metrics,tally}/*.go", "!$test"]
           allow: [github.com/txsvc/txsvc/internal/txn, github.com/txsvc/txsvc/internal/util]
           deny:
             - pkg: github.com/txsvc/txsvc

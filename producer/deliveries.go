@@ -57,10 +57,10 @@ func newDeliveries(mq *rocketmq.Client, timing txn.Timing, log *slog.Logger) *de
 		open:     make(map[string]*delivery),
 		turns:    make(map[string]*semaphore.Weighted),
 	}
-	ds.prober = evidence.NewProber(ds.evidence, mq, mq, ds.rollBack, log)
+	ds.prober = evidence.NewProber(ds.evidence, mq.Health(), mq, mq, ds.rollBack, log)
 
 	ds.ctx, ds.cancel = context.WithCancel(context.Background())
-	ds.loops.Go(func() { ds.whileOpen(ds.probe) })
+	ds.loops.Go(func() { ds.whileOpen(ds.prober.Probe) })
 	ds.loops.Go(func() { ds.whileOpen(ds.prober.FollowIndexes) })
 
 	return ds
@@ -78,10 +78,6 @@ func (ds *deliveries) whileOpen(gather func(context.Context)) {
 		}
 	})
 }
-
-// probe also waits for a slow broker, such as one that has just restarted. Without
-// its answer, no delivery begins, and a message may exist only in this process.
-func (ds *deliveries) probe(ctx context.Context) { ds.prober.ProbeWithin(ctx, ds.timing.CallTimeout) }
 
 func (ds *deliveries) rollBack(ctx context.Context, half txn.Half) {
 	if err := ds.mq.End(ctx, half, txn.DecisionRollback, time.Time{}); err != nil {
@@ -171,6 +167,7 @@ func (ds *deliveries) close(ctx context.Context) (err error) {
 	ds.mu.Unlock()
 
 	ds.loops.Wait()
+	ds.prober.Wait()
 	return err
 }
 

@@ -37,6 +37,7 @@ type Service struct {
 	published publisher.Store // nil without topics
 	broker    Broker
 	evidence  Evidence
+	health    Health
 	proxied   bool
 	timing    txn.Timing
 	stagger   pause.Stagger
@@ -91,6 +92,7 @@ func (s *Service) Run(ctx context.Context) {
 	loops.Go(func() { s.publisher.Run(ctx) })
 	loops.Wait()
 
+	s.prober.Wait()
 	s.scheduler.Wait()
 	s.courier.GiveBack(context.WithoutCancel(ctx), s.dispatcher.buffer.close(), 0, nil)
 	s.watch.Stop(context.WithoutCancel(ctx))
@@ -133,17 +135,7 @@ func (s *Service) Find(id string) *txn.Attempt { return s.attempts.find(id) }
 
 // Outlook says how a new message at w would fare; see txn.Deliveries.
 func (s *Service) Outlook(w txn.Waiting) txn.Outlook {
-	g := txn.Group{Broker: w.Broker, Topic: w.Topic}
-	waits := s.courier.Holds().HoldsTopic(g) || s.dispatcher.hasBacklog(w)
-
-	switch {
-	case !waits && s.evidence.MayBeAlive(w.Broker):
-		return txn.OutlookPrompt
-	case waits && s.availability.Works(g):
-		return txn.OutlookLate
-	default:
-		return txn.OutlookDown
-	}
+	return s.availability.Outlook(txn.Group{Broker: w.Broker, Topic: w.Topic}, s.dispatcher.hasBacklog(w))
 }
 
 // Takes reports whether Buffer is likely to accept rows for w's topic and broker now.
@@ -164,7 +156,7 @@ func (s *Service) Wake(w txn.Waiting) {
 
 // WakeAll is Wake for all replicas; see txn.Deliveries.
 func (s *Service) WakeAll(w txn.Waiting) {
-	s.availability.Reopen(txn.Group{Broker: w.Broker, Topic: w.Topic})
+	s.health.ResumeTopic(txn.Group{Broker: w.Broker, Topic: w.Topic})
 	s.Wake(w)
 	pause.Wake(s.announceNow)
 }
@@ -187,7 +179,7 @@ func (s *Service) Degraded() (list []Degraded) {
 	add("delivery:", s.evidence.Degraded())
 	add("repair:", s.watch.Degraded())
 	add("stranded:", s.gauges.strandedReasons())
-	add("refused:", s.availability.Refusals())
+	add("refused:", s.health.RefusedTopics())
 	add("published:", s.publisher.Degraded())
 
 	if s.checkbacks.hasForeign() {

@@ -223,8 +223,10 @@ func (d *dispatcher) openBrokers(g *group) []string {
 	case g.isOrdered():
 		return d.availability.Brokers(g.Topic)
 	case g.Topic == "": // all these rows are in doubt, so they need evidence
-		claimable := d.evidence.Claimable(d.broker.Brokers())
-		return d.availability.WithGone(slices.DeleteFunc(claimable, d.courier.Holds().HoldsBroker))
+		claimable := slices.DeleteFunc(d.evidence.Claimable(d.broker.Brokers()), func(broker string) bool {
+			return !d.courier.Health().State(broker).Answers() || d.courier.Holds().HoldsBroker(broker)
+		})
+		return d.availability.WithGone(claimable)
 	case d.availability.IsOpen(g.Group):
 		return []string{g.Broker}
 	default:
@@ -408,7 +410,7 @@ func (d *dispatcher) adjustLimit(ctx context.Context, g *group, claims []txn.Cla
 	fitsOneBatch := claims[0].Outbox && 2*g.limit <= courier.MaxBatchCount
 
 	switch {
-	case visible == 0 && d.availability.IsRefused(courier.GroupOf(&claims[0].Message)):
+	case visible == 0 && d.courier.Health().Topic(courier.GroupOf(&claims[0].Message)).Refused:
 		// Each try writes its rows twice, and a few rows show when the refusal ends.
 		g.limit = min(g.limit, courier.MaxParallel)
 	case timeLeft < 0 && visible < len(claims):

@@ -22,13 +22,13 @@ import (
 // But the age of the oldest row keeps growing, so that an alert on it fires: as
 // far as known, that row is still pending, and there may be others.
 type gauges struct {
-	store    Store
-	router   Router
-	evidence Evidence
-	proxied  bool
-	timing   txn.Timing
-	metrics  *metrics.Metrics
-	log      *slog.Logger
+	store   Store
+	router  Router
+	health  Health
+	proxied bool
+	timing  txn.Timing
+	metrics *metrics.Metrics
+	log     *slog.Logger
 
 	notesCleared map[string]bool // brokers that answer, and whose rows do not say otherwise; only measure uses it
 
@@ -143,7 +143,7 @@ func (m *gauges) findStranded(ctx context.Context, p txn.Pending) (err error) {
 	}
 
 	brokers := slices.Sorted(maps.Keys(waiting))
-	maps.DeleteFunc(waiting, func(broker string, _ int64) bool { return m.evidence.Answers(broker) })
+	maps.DeleteFunc(waiting, func(broker string, _ int64) bool { return m.health.State(broker).Answers() })
 
 	m.mu.Lock()
 	m.stranded = waiting

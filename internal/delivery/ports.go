@@ -20,6 +20,7 @@ type Ports struct {
 	Published publisher.Store
 	Scheduled publisher.Scheduled // nil: scheduled messages are not released
 	Broker    Broker
+	Health    Health
 	// Index is nil behind a RocketMQ proxy, which accepts no batches and cannot
 	// look messages up. An unconfirmed message is then sent again.
 	Index Index
@@ -128,8 +129,15 @@ type Router interface {
 	publisher.Router
 }
 
-// Evidence knows which brokers answer, and whether earlier requests to them are
-// settled; see [evidence.Evidence].
+// Health knows how the brokers are doing; see health.Board.
+type Health interface {
+	courier.Health
+	evidence.Health
+	RefusedTopics() map[string]string
+}
+
+// Evidence knows whether earlier requests to a broker have expired; see
+// [evidence.Evidence].
 type Evidence interface {
 	courier.Evidence
 	KeepsUp(broker string) bool

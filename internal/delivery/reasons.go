@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/txn/health"
 )
 
 // Explain returns why the messages at w wait now; see txn.Deliveries.
@@ -13,7 +14,7 @@ func (s *Service) Explain(w txn.Waiting, stored string) string {
 		return s.publisher.WhyUnrouted(w.Topic, stored)
 	}
 
-	// Only the evidence says whether this note is still true.
+	// Only the broker's state says whether this note is still true.
 	if stored == txn.SilentBrokerReason(w.Broker) || stored == silentProxy {
 		stored = ""
 	}
@@ -31,27 +32,24 @@ func (s *Service) Explain(w txn.Waiting, stored string) string {
 // isSilent reports whether the broker does not answer. A broker that no name
 // server lists is never asked, and counts as silent.
 func (s *Service) isSilent(broker string) bool {
-	if s.evidence.Answers(broker) {
-		return false
-	}
-
-	return !s.evidence.MayBeAlive(broker) || !slices.Contains(s.broker.Brokers(), broker)
+	state := s.health.State(broker)
+	return state == health.Silent || state == health.Unknown && !slices.Contains(s.broker.Brokers(), broker)
 }
 
 // whyBlocked returns why nothing is sent to a broker that answers, or "".
 func (s *Service) whyBlocked(w txn.Waiting) string {
-	switch stores := s.broker.Stores(w.Broker); {
-	case !stores && s.proxied:
+	switch isFailing := s.health.State(w.Broker) == health.Failing; {
+	case isFailing && s.proxied:
 		return "the proxy cannot connect to broker " + w.Broker
-	case !stores:
+	case isFailing:
 		return "broker " + w.Broker + " cannot store messages as safely as it is configured to"
 	case s.courier.Holds().HoldsTopic(txn.Group{Broker: w.Broker, Topic: w.Topic}):
 		return cmp.Or(s.watch.Degraded()[w.Broker],
 			"messages wait until the routine check of broker "+w.Broker+" ends, usually after a few seconds")
 	}
 
-	if why := s.availability.WhyPaused(txn.Group{Broker: w.Broker, Topic: w.Topic}); why != "" {
-		return "the topic pauses after a failed send: " + why
+	if topic := s.health.Topic(txn.Group{Broker: w.Broker, Topic: w.Topic}); topic.Paused {
+		return "the topic pauses after a failed send: " + topic.Why
 	}
 
 	return ""

@@ -48,7 +48,7 @@ func TestExplain(t *testing.T) {
 			world:  &world{},
 			broker: "a",
 			before: func(s *Service) {
-				s.availability.BackOff(txn.Group{Broker: "a", Topic: "t"}, deliverytest.ErrNoQueue)
+				s.health.PauseTopic(txn.Group{Broker: "a", Topic: "t"}, deliverytest.ErrNoQueue)
 			},
 			want: "the topic pauses after a failed send: no queue",
 		},
@@ -56,7 +56,7 @@ func TestExplain(t *testing.T) {
 		"published, and no broker takes it": {
 			world: &world{}, before: func(s *Service) {
 				for _, broker := range s.broker.Brokers() {
-					s.availability.BackOff(txn.Group{Broker: broker, Topic: "t"}, deliverytest.ErrUnsent)
+					s.health.PauseTopic(txn.Group{Broker: broker, Topic: "t"}, deliverytest.ErrUnsent)
 				}
 			},
 			want: "no broker takes messages of topic t now; /readyz gives the reason",

@@ -36,6 +36,7 @@ func setup(w *world, change ...func(*Ports)) *Service {
 	ports := Ports{
 		Store:       fake,
 		Broker:      fake,
+		Health:      w.Health(),
 		Index:       fake,
 		Router:      fake,
 		LastRequest: time.Now,

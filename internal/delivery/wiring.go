@@ -27,6 +27,7 @@ func New(
 		store:       ports.Store,
 		broker:      ports.Broker,
 		evidence:    gathered,
+		health:      ports.Health,
 		proxied:     ports.Index == nil,
 		timing:      timing,
 		stagger:     ports.Stagger,
@@ -53,11 +54,12 @@ func New(
 		Index:      ports.Index,
 		Router:     ports.Router,
 		Evidence:   s.evidence,
+		Health:     ports.Health,
 		Connection: connection,
 		Wake:       s.Wake,
 	}, timing, metrics, log)
 	s.availability = s.courier.Availability()
-	s.prober = evidence.NewProber(gathered, ports.Broker, ports.Index, s.courier.RollBack, log)
+	s.prober = evidence.NewProber(gathered, ports.Health, ports.Broker, ports.Index, s.courier.RollBack, log)
 	if ports.Logs != nil {
 		s.watch = s.newWatch(ports, gathered, reg)
 	}
@@ -139,7 +141,7 @@ func (s *Service) addParts(ports Ports, metrics *metrics.Metrics) {
 	s.gauges = &gauges{
 		store:        ports.Store,
 		router:       ports.Router,
-		evidence:     s.evidence,
+		health:       ports.Health,
 		proxied:      s.proxied,
 		timing:       s.timing,
 		metrics:      metrics,

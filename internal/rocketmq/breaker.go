@@ -12,66 +12,45 @@ import (
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/txn/health"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
-// maxRefusals is the number of consecutive refusals after which the breaker opens.
-const maxRefusals = 3
+// This file tells the health board what the results of sends say about a broker, and
+// acts on the broker's outages as a circuit breaker.
 
 // trialPauses are the pauses between trials: half messages that test whether a
 // broker stores messages again.
 var trialPauses = pause.Backoff{First: 100 * time.Millisecond, Max: 2 * time.Second}
 
-// breaker stops half messages to a broker that does not store them, or stores
-// them less safely than it is configured to. An example is a master whose slave
-// is away: each half message waits for the timeout, although the broker answers
-// everything else at once. While the breaker is open, the service tries half
-// messages of its own, one at a time. The breaker closes as soon as the broker
-// stores any message. Each broker has its own breaker. It is safe for
-// concurrent use.
+// breaker is open while its broker has an outage; see [health.Outage]. Requests
+// then send no half messages. The service tries half messages of its own instead,
+// one at a time. The outage ends as soon as the broker stores any message.
 type breaker struct {
-	broker       string
-	start        time.Time
-	lastStoredAt atomic.Int64 // when the last stored message was sent, counted from start
-	refusals     atomic.Int32 // consecutive refusals
-	trials       atomic.Int64
-	outage       atomic.Pointer[outage] // nil: the breaker is closed; only set while mu is held
+	broker   string
+	trials   atomic.Int64
+	allowOne atomic.Bool // lets one more request through after the breaker has opened
 
 	mu            sync.Mutex
 	trialsRunning bool // a goroutine sends trials until the breaker closes
 }
 
-// outage says why a breaker is open.
-type outage struct {
-	since    time.Time
-	why      string
-	slow     bool        // opened by verdictSlow, which affects normal messages as well as half messages
-	allowOne atomic.Bool // lets one more request through after the breaker has opened
-}
-
-// verdict is what the result of one message says about its broker.
-type verdict int
-
-const (
-	verdictNone verdict = iota
-	verdictStored
-	verdictRefused // the broker refused, for a reason that applies to all messages and topics
-	verdictSlow    // the answer took long, and the message may not be stored as safely as configured
-)
-
-func verdictOf(took, slow time.Duration, status remoting.SendStatus, err error) verdict {
+// verdictOf returns what the result of one message says about its broker: Healthy,
+// Refusing, Failing, or Unknown if it says nothing. tookLong means that the
+// result took Timing.SlowAnswer or longer.
+func verdictOf(status remoting.SendStatus, err error, tookLong bool) health.State {
 	answer, ok := errors.AsType[*remoting.BrokerError](err)
 	switch {
 	case err == nil && status == remoting.SendOK:
-		return verdictStored
+		return health.Healthy
 	case err == nil:
-		return verdictSlow
-	case took >= slow && (!ok || classify(answer).dledgerMeaning != answerMeaning{}):
-		return verdictSlow
+		return health.Failing
+	case tookLong && (!ok || classify(answer).dledgerMeaning != answerMeaning{}):
+		return health.Failing
 	case ok && refusesAll(answer):
-		return verdictRefused
+		return health.Refusing
 	default:
-		return verdictNone
+		return health.Unknown
 	}
 }
 
@@ -93,8 +72,8 @@ func refusesAll(answer *remoting.BrokerError) bool {
 // admit returns an error if the breaker is open. Without a connection it
 // returns nil, because sending will then fail with a better reason.
 func (s *Sender) admit(broker string) error {
-	o := s.breakerOf(broker).outage.Load()
-	if o == nil || o.allowOne.CompareAndSwap(true, false) {
+	outage, isOpen := s.health.Outage(broker)
+	if !isOpen || s.breakerOf(broker).allowOne.Swap(false) {
 		return nil
 	}
 
@@ -102,86 +81,16 @@ func (s *Sender) admit(broker string) error {
 		return nil
 	}
 
-	return o.error(broker)
+	return outageError(broker, outage)
 }
 
-func (o *outage) error(broker string) *txn.SendError {
+func outageError(broker string, o health.Outage) *txn.SendError {
 	return &txn.SendError{
 		Outcome: txn.Unsent,
 		Reason:  txn.ReasonSuspended,
 		Detail: fmt.Sprintf("no half message could be stored by %s since %s: %s",
-			broker, o.since.UTC().Format(time.TimeOnly), o.why),
+			broker, o.Since.UTC().Format(time.TimeOnly), o.Why),
 	}
-}
-
-// observe records what a message has shown about the broker; sent is when the
-// message was sent. It returns true if the breaker has just opened, and the
-// caller has to start the trials.
-func (b *breaker) observe(sent time.Time, v verdict, err *txn.SendError) (needsTrials bool) {
-	at := int64(sent.Sub(b.start))
-	if v == verdictStored {
-		b.recordStored(at)
-	}
-
-	o := b.outage.Load()
-	if v == verdictNone || v == verdictStored && o == nil {
-		return false
-	}
-
-	b.mu.Lock()
-	defer b.mu.Unlock()
-
-	o = b.outage.Load()
-	switch {
-	case v == verdictStored:
-		if o != nil && sent.After(o.since) {
-			b.outage.Store(nil)
-		}
-	case b.lastStoredAt.Load() > at: // the broker has stored a later message
-	case o != nil: // the reason may have changed
-		b.outage.Store(&outage{since: o.since, why: err.Answered(), slow: v == verdictSlow})
-	case v == verdictSlow || b.refusals.Add(1) >= maxRefusals:
-		o = &outage{since: time.Now(), why: err.Answered(), slow: v == verdictSlow}
-		o.allowOne.Store(true)
-		b.outage.Store(o)
-		needsTrials = !b.trialsRunning
-		b.trialsRunning = true
-	}
-
-	return needsTrials
-}
-
-// recordStored resets the count of refusals, and advances the send time of the
-// last stored message. It takes no lock, because every message calls it.
-func (b *breaker) recordStored(at int64) {
-	if b.refusals.Load() != 0 {
-		b.refusals.Store(0)
-	}
-
-	for {
-		last := b.lastStoredAt.Load()
-		if last >= at || b.lastStoredAt.CompareAndSwap(last, at) {
-			return
-		}
-	}
-}
-
-func (b *breaker) close() {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-
-	b.refusals.Store(0)
-	b.outage.Store(nil)
-}
-
-// isClosed reports whether the breaker is closed. If so, it also records that
-// the trials have ended, so the caller must stop sending them.
-func (b *breaker) isClosed() bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-
-	b.trialsRunning = b.outage.Load() != nil
-	return !b.trialsRunning
 }
 
 // breakerOf returns the broker's breaker.
@@ -190,15 +99,13 @@ func (s *Sender) breakerOf(broker string) *breaker {
 		return b.(*breaker)
 	}
 
-	b, _ := s.breakers.LoadOrStore(broker, &breaker{broker: broker, start: time.Now()})
+	b, _ := s.breakers.LoadOrStore(broker, &breaker{broker: broker})
 	return b.(*breaker)
 }
 
 // recordResult returns the error of a message, or nil if the broker stored it
-// with any status. It also informs the broker's breaker.
+// with any status. It also informs the health board.
 func (s *Sender) recordResult(m *txn.Message, sent time.Time, status remoting.SendStatus, err error) error {
-	v := verdictOf(time.Since(sent), s.timing.SlowAnswer, status, err)
-
 	var why *txn.SendError
 	switch {
 	case err != nil:
@@ -209,8 +116,14 @@ func (s *Sender) recordResult(m *txn.Message, sent time.Time, status remoting.Se
 		why = unsafeStoreError(status, txn.Unsent)
 	}
 
-	if b := s.breakerOf(m.Queue.Broker); b.observe(sent, v, why) {
-		s.startTrials(b, m, why)
+	switch verdict := verdictOf(status, err, time.Since(sent) >= s.timing.SlowAnswer); verdict {
+	case health.Healthy:
+		s.health.RecordStored(m.Queue.Broker, sent)
+	case health.Refusing, health.Failing:
+		if s.health.RecordNotStored(m.Queue.Broker, sent, verdict, why.Answered()) {
+			s.openBreaker(m, why)
+		}
+	default:
 	}
 
 	if err == nil {
@@ -219,8 +132,20 @@ func (s *Sender) recordResult(m *txn.Message, sent time.Time, status remoting.Se
 	return why
 }
 
-// startTrials starts to send trials until the breaker closes.
-func (s *Sender) startTrials(b *breaker, m *txn.Message, why *txn.SendError) {
+// openBreaker starts the trials after m has begun an outage, unless those of the
+// previous outage still run.
+func (s *Sender) openBreaker(m *txn.Message, why *txn.SendError) {
+	b := s.breakerOf(m.Queue.Broker)
+	b.allowOne.Store(true)
+
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	if b.trialsRunning {
+		return
+	}
+	b.trialsRunning = true
+
 	s.log.WarnContext(s.ctx, "breaker opened; no half messages are sent to the broker until it stores one",
 		"broker", b.broker, "why", why.Answered(), "error", why)
 
@@ -232,13 +157,13 @@ func (s *Sender) startTrials(b *breaker, m *txn.Message, why *txn.SendError) {
 func (s *Sender) runTrials(b *breaker, m txn.Message) {
 	began := time.Now()
 	for trials := 0; ; trials++ {
-		if !pause.For(s.ctx, pause.Jitter(trialPauses.After(trials))) || b.isClosed() {
+		if !pause.For(s.ctx, pause.Jitter(trialPauses.After(trials))) || !s.needsTrial(b) {
 			break
 		}
 
 		// A broker that no name server lists gets no more messages.
 		if !slices.Contains(s.Brokers(), b.broker) || s.sendTrial(b, m) {
-			b.close()
+			s.health.EndOutage(b.broker)
 		}
 	}
 
@@ -246,6 +171,16 @@ func (s *Sender) runTrials(b *breaker, m txn.Message) {
 		s.log.InfoContext(s.ctx, "breaker closed; half messages are sent to the broker again",
 			"broker", b.broker, "after", time.Since(began).Round(time.Millisecond).String())
 	}
+}
+
+// needsTrial reports whether the outage lasts. If not, it also records that the
+// trials have ended, so the caller must stop sending them.
+func (s *Sender) needsTrial(b *breaker) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	_, b.trialsRunning = s.health.Outage(b.broker)
+	return b.trialsRunning
 }
 
 // sendTrial sends one trial: it stores a half message of the service's own, and rolls
@@ -272,16 +207,6 @@ func (s *Sender) sendTrial(b *breaker, m txn.Message) bool {
 	return true
 }
 
-// Stores returns false while the broker is known to store messages less safely
-// than it is configured to.
-func (s *Sender) Stores(broker string) bool {
-	o := s.breakerOf(broker).outage.Load()
-	return o == nil || !o.slow
-}
-
-// Refuses reports whether the broker's breaker is open, for any reason.
-func (s *Sender) Refuses(broker string) bool { return s.breakerOf(broker).outage.Load() != nil }
-
 // Breaker is the state of the circuit breaker for one broker.
 type Breaker struct {
 	Broker string
@@ -294,8 +219,8 @@ func (s *Sender) Breakers() []Breaker {
 	names := s.Brokers()
 	all := make([]Breaker, len(names))
 	for i, name := range names {
-		b := s.breakerOf(name)
-		all[i] = Breaker{Broker: name, Open: b.outage.Load() != nil, Trials: b.trials.Load()}
+		_, isOpen := s.health.Outage(name)
+		all[i] = Breaker{Broker: name, Open: isOpen, Trials: s.breakerOf(name).trials.Load()}
 	}
 
 	return all

@@ -8,6 +8,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/txn/health"
 )
 
 // cluster has the connections and the facts about brokers that all parts of a
@@ -16,6 +17,7 @@ type cluster struct {
 	remote *remoting.Client
 	log    *slog.Logger
 	timing txn.Timing
+	health *health.Board
 
 	settings     settings
 	featureCache featureCache
@@ -27,13 +29,16 @@ type cluster struct {
 }
 
 func newCluster(remote *remoting.Client, timing txn.Timing, log *slog.Logger) *cluster {
-	c := &cluster{remote: remote, log: log, timing: timing}
+	c := &cluster{remote: remote, log: log, timing: timing, health: health.NewBoard(timing)}
 	c.settings.known = make(map[brokerTopic]topicSetting)
 	c.featureCache.byBroker = make(map[string]features)
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 
 	return c
 }
+
+// Health returns the board on which the client records the results of its sends.
+func (c *cluster) Health() *health.Board { return c.health }
 
 // Probe asks the broker for a sign of life; see delivery.Broker.
 func (c *cluster) Probe(ctx context.Context, broker string) error {

@@ -13,6 +13,7 @@ import (
 	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/txn/health"
 	"github.com/txsvc/txsvc/internal/util/flight"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
@@ -24,6 +25,7 @@ type Proxied struct {
 	remote      *proxy.Client
 	log         *slog.Logger
 	timing      txn.Timing
+	health      *health.Board
 	loops       sync.WaitGroup
 	stop        context.CancelFunc
 	inflight    flight.Group[struct{}] // merges concurrent route queries for one topic
@@ -32,7 +34,6 @@ type Proxied struct {
 	mu       sync.RWMutex
 	topics   []string                       // whose routes are refreshed
 	accepted func(topic string) []txn.Queue // see SetAcceptedQueues
-	down     map[string]time.Time           // by broker: when the proxy last failed to connect to it
 	routes   map[string]*proxiedRoute       // by topic
 	lastErr  error                          // the error of the last request to the proxy; nil: it answered
 
@@ -54,7 +55,7 @@ func NewProxied(remote *proxy.Client, timing txn.Timing, log *slog.Logger) *Prox
 		stop:        func() {},
 		oneWaySlots: make(chan struct{}, maxOneWay),
 		accepted:    func(string) []txn.Queue { return nil },
-		down:        make(map[string]time.Time),
+		health:      health.NewBoard(timing),
 		routes:      make(map[string]*proxiedRoute),
 		topicCounts: make(map[string]int),
 	}
@@ -91,6 +92,9 @@ func (p *Proxied) Close(context.Context) error {
 	return p.remote.Close()
 }
 
+// Health returns the board on which the client suspends brokers that are down.
+func (p *Proxied) Health() *health.Board { return p.health }
+
 // NewUniqKey returns a fresh UNIQ_KEY; see txn.Broker.
 func (*Proxied) NewUniqKey() string { return remoting.UniqKey() }
 
@@ -125,7 +129,7 @@ func (p *Proxied) Check(ctx context.Context, topics []string) []Check {
 	checks := []Check{{Name: "proxy", Err: lastErr}}
 
 	for _, broker := range p.Brokers() {
-		if !p.Stores(broker) {
+		if p.isDown(broker) {
 			checks = append(checks, Check{
 				Name:     "broker:" + broker,
 				Degrades: true,

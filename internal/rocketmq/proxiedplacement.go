@@ -216,7 +216,7 @@ func (p *Proxied) groupFor(route *proxiedRoute, m *txn.Message) (string, error) 
 func (p *Proxied) routeChanges(route *proxiedRoute, topic string) (foreseen, possible []proxy.Share) {
 	for _, s := range route.Brokers {
 		gone := proxy.Share{Broker: s.Broker}
-		if p.Stores(s.Broker) {
+		if !p.isDown(s.Broker) {
 			possible = append(possible, gone)
 		} else {
 			foreseen = append(foreseen, gone)
@@ -248,25 +248,17 @@ func (p *Proxied) markDown(ctx context.Context, m *txn.Message) {
 		return
 	}
 
-	if p.Stores(m.Queue.Broker) {
+	if !p.isDown(m.Queue.Broker) {
 		p.log.WarnContext(ctx, "the proxy failed to connect to a broker; delaying its messages",
 			"broker", m.Queue.Broker, "at_least", brokerDownPeriod.String())
 	}
 
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.down[m.Queue.Broker] = time.Now()
+	p.health.Suspend(m.Queue.Broker, brokerDownPeriod)
 }
 
-// Stores implements delivery.Broker. It is false for brokerDownPeriod after the proxy
-// has failed to connect to the broker.
-func (p *Proxied) Stores(broker string) bool {
-	p.mu.RLock()
-	defer p.mu.RUnlock()
-
-	since, down := p.down[broker]
-	return !down || time.Since(since) >= brokerDownPeriod
+// isDown is true for brokerDownPeriod after the proxy has failed to connect to
+// the broker.
+func (p *Proxied) isDown(broker string) bool {
+	_, isSuspended := p.health.Outage(broker)
+	return isSuspended
 }
-
-// Refuses implements delivery.Broker. There are no breakers behind a proxy.
-func (*Proxied) Refuses(string) bool { return false }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/txn/health"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
@@ -26,14 +27,13 @@ func TestPublishToASlowDisk(t *testing.T) {
 	}})
 
 	testPublishUnsafely(t, stack.Nameservers(), txn.FlushDiskTimeout,
-		"NO_PERMISSION (the broker sending transaction message is forbidden)", false)
+		"NO_PERMISSION (the broker sending transaction message is forbidden)", health.Refusing)
 }
 
 // testPublishUnsafely checks the answers of a broker that cannot store messages
 // as safely as it is configured to. The broker has no timers, and accepts 64
-// KiB. why is its answer to half messages, and slow says that normal messages
-// get the same answer.
-func testPublishUnsafely(t *testing.T, nameservers []string, status txn.SendStatus, why string, slow bool) {
+// KiB. why is its answer to half messages, and want is its state afterwards.
+func testPublishUnsafely(t *testing.T, nameservers []string, status txn.SendStatus, why string, want health.State) {
 	f := newFixture(t, nameservers, transportNative, nil)
 
 	stored := f.publishUntil(status, f.plain(0))
@@ -59,12 +59,12 @@ func testPublishUnsafely(t *testing.T, nameservers []string, status txn.SendStat
 	}
 
 	f.awaitVisible(f.plain(0).Queue, stored)
-	f.awaitOpenBreaker(why, slow)
+	f.awaitOpenBreaker(why, want)
 }
 
 // awaitOpenBreaker sends half messages until the breaker opens, and checks the
 // reason that the client gives.
-func (f *fixture) awaitOpenBreaker(why string, slow bool) {
+func (f *fixture) awaitOpenBreaker(why string, want health.State) {
 	f.t.Helper()
 	broker := f.message(0).Queue.Broker
 	await.Success(f.t, 30*time.Second, func() error {
@@ -77,8 +77,8 @@ func (f *fixture) awaitOpenBreaker(why string, slow bool) {
 		return fmt.Errorf("got %w, want %q, in the check of the broker, too", err, why)
 	})
 
-	if f.client.Stores(broker) == slow {
-		f.t.Errorf("normal messages may be sent: %t", slow)
+	if got := f.client.Health().State(broker); got != want {
+		f.t.Errorf("got a broker that is %s, want %s", got, want)
 	}
 
 	b := f.client.breakerOf(broker)

@@ -15,6 +15,7 @@ import (
 	"github.com/txsvc/txsvc/internal/devstack"
 	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/txn/health"
 	"github.com/txsvc/txsvc/test/harness/await"
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
@@ -55,7 +56,7 @@ func TestBrokersThatFail(t *testing.T) {
 
 	t.Run("publishing without a slave", func(t *testing.T) {
 		testPublishUnsafely(t, stack.Nameservers(), txn.FlushSlaveTimeout,
-			"FLUSH_SLAVE_TIMEOUT (no slave confirmed it in time)", true)
+			"FLUSH_SLAVE_TIMEOUT (no slave confirmed it in time)", health.Failing)
 	})
 
 	var fixtures []*fixture

@@ -64,8 +64,8 @@ func (c *Client) Check(ctx context.Context, topics []string) []Check {
 		if !b.Ready() && check.Err == nil {
 			check.Err = fmt.Errorf("no heartbeat was answered yet")
 		}
-		if o := c.breakerOf(b.Name).outage.Load(); o != nil && check.Err == nil {
-			check.Err = o.error(b.Name)
+		if outage, ok := c.health.Outage(b.Name); ok && check.Err == nil {
+			check.Err = outageError(b.Name, outage)
 			check.Half = true
 		}
 		checks = append(checks, check)

@@ -26,6 +26,7 @@ import (
 	"github.com/txsvc/txsvc/internal/telemetry/instruments"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/txn/flow"
+	"github.com/txsvc/txsvc/internal/txn/health"
 	"github.com/txsvc/txsvc/internal/txn/metrics"
 	"github.com/txsvc/txsvc/test/harness/patient"
 )
@@ -192,7 +193,7 @@ func newAPI(t *testing.T, b *brokerWithOneAnswer) nethttp.Handler {
 	sender := messages.New(config, topics, router, mq, registry, metrics.QueueMessages, log)
 	t.Cleanup(func() { _ = sender.Close(context.Background()) })
 
-	flowConfig := flow.Config{MaxInFlight: 8, Timing: timing}
+	flowConfig := flow.Config{MaxInFlight: 8, Timing: timing, Health: health.NewBoard(timing)}
 	service := flow.NewService(flowConfig, kinds, router, mq, stubStore{}, stubDeliveries{}, metrics, log)
 
 	handler, err := http.New(http.Config{

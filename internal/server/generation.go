@@ -144,6 +144,8 @@ func (p *process) newGeneration(plan *Plan) (*generation, error) {
 
 	mq := g.mq
 	router := g.router
+	flowConfig.Health = mq.Health()
+	ports.Health = mq.Health()
 	ports.Router = router
 	ports.Memory = p.backlogMemory
 

@@ -14,6 +14,7 @@ import (
 	"github.com/txsvc/txsvc/internal/routing"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/txn/flow"
+	"github.com/txsvc/txsvc/internal/txn/health"
 )
 
 // Messaging is a connection to RocketMQ, through name servers or through a proxy.
@@ -28,6 +29,9 @@ type Messaging interface {
 	// Start connects. handle gets the check-backs, if the connection supports
 	// half messages.
 	Start(ctx context.Context, topics []string, handle rocketmq.CheckbackHandler) error
+
+	// Health returns how the brokers are doing.
+	Health() *health.Board
 
 	// Follow replaces the topics of Start.
 	Follow(ctx context.Context, topics []string)

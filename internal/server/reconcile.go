@@ -69,7 +69,8 @@ func Reconcile(ctx context.Context, s Settings, log *slog.Logger, use func(*repa
 
 	gathered := evidence.New(timing)
 	rollBack := func(ctx context.Context, h txn.Half) { _ = mq.End(ctx, h, txn.DecisionRollback, time.Time{}) }
-	prober := evidence.NewProber(gathered, mq, mq, rollBack, log)
+	prober := evidence.NewProber(gathered, mq.Health(), mq, mq, rollBack, log)
+	defer prober.Wait()
 
 	var probing sync.WaitGroup
 	defer probing.Wait()

@@ -18,6 +18,7 @@ import (
 	"github.com/txsvc/txsvc/internal/telemetry/instruments"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/txn/flow"
+	"github.com/txsvc/txsvc/internal/txn/health"
 	txnmetrics "github.com/txsvc/txsvc/internal/txn/metrics"
 	"github.com/txsvc/txsvc/test/model/broker"
 	"github.com/txsvc/txsvc/test/model/world"
@@ -88,7 +89,9 @@ func (m *model) start() *process {
 		log = slog.New(&traceHandler{w: m.w, who: life.Name})
 	}
 
+	board := health.NewBoard(m.timing)
 	ports := delivery.Ports{
+		Health:      board,
 		Store:       used.store,
 		Broker:      used.broker,
 		Index:       used.broker,
@@ -106,7 +109,7 @@ func (m *model) start() *process {
 	}
 	p.deliveries = delivery.New(ports, m.timing, metrics(), nopRegisterer{}, log)
 
-	config := flow.Config{MaxInFlight: 1024, Timing: m.timing}
+	config := flow.Config{MaxInFlight: 1024, Timing: m.timing, Health: board}
 	p.service = flow.NewService(config, m.kinds, routing, used.broker, used.store, p.deliveries, metrics(), log)
 	asking := participants.New(used.store, p.service, m.asker(life), m.kinds, m.timing, nopRegisterer{}, log)
 	client.Checkback = func(message txn.Message, h txn.Half) {

@@ -4,7 +4,7 @@
 // It ends half messages (deliver.go) or sends bodies (send.go). If an earlier
 // holder may have sent a message, it first looks for that message on the broker
 // (doubt.go). It keeps the order of each key across both ways (lines.go), and
-// lets workers go on without a slow broker (prompt.go).
+// lets workers go on without a lagging broker (prompt.go).
 package courier
 
 import (
@@ -25,6 +25,7 @@ type Courier struct {
 	index    Index // nil behind a proxy
 	router   Router
 	evidence Evidence
+	health   Health
 	holds    *Holds
 	wake     func(txn.Waiting)
 	timing   txn.Timing
@@ -32,7 +33,6 @@ type Courier struct {
 	log      *slog.Logger
 
 	availability *Availability
-	pace         *pace
 	goals        goals
 	recounts     recounts
 }
@@ -47,25 +47,22 @@ func New(ports Ports, timing txn.Timing, metrics *metrics.Metrics, log *slog.Log
 		index:    ports.Index,
 		router:   ports.Router,
 		evidence: ports.Evidence,
+		health:   ports.Health,
 		holds:    holds,
 		wake:     ports.Wake,
 		timing:   timing,
 		metrics:  metrics,
 		log:      log,
-		pace:     &pace{margin: timing.PaceMargin, byBroker: make(map[string]*brokerPace)},
-		availability: &Availability{
-			broker:   ports.Broker,
-			router:   ports.Router,
-			evidence: ports.Evidence,
-			holds:    holds,
-			timing:   timing,
-			paused:   make(map[txn.Group]*backoff),
-		},
+
+		availability: &Availability{broker: ports.Broker, router: ports.Router, health: ports.Health, holds: holds},
 	}
 }
 
 // Holds returns which brokers are held for a repair.
 func (d *Courier) Holds() *Holds { return d.holds }
+
+// Health returns how the brokers are doing.
+func (d *Courier) Health() Health { return d.health }
 
 // Availability returns where the courier can deliver now.
 func (d *Courier) Availability() *Availability { return d.availability }

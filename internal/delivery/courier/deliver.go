@@ -86,9 +86,9 @@ func (d *Courier) commit(ctx context.Context, c txn.Claim) error {
 	ctx, cancel := context.WithTimeout(ctx, d.timing.CallTimeout)
 	defer cancel()
 
-	end := d.pace.begin(c.Message.Queue.Broker)
+	end := d.health.BeginCall(c.Message.Queue.Broker)
 	err := d.broker.End(ctx, c.Half, txn.DecisionCommit, c.Lease.WriteBefore)
-	end(err)
+	end(err == nil)
 
 	return err
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/txn/health"
 )
 
 // Ports are the interfaces that a Courier uses.
@@ -14,6 +15,7 @@ type Ports struct {
 	Index    Index // nil behind a proxy; an unconfirmed message is then sent again
 	Router   Router
 	Evidence Evidence
+	Health   Health
 	// Connection identifies the present connection to a broker, or is 0. If it
 	// is nil, as behind a proxy, no message is held.
 	Connection func(broker string) uint64
@@ -54,11 +56,6 @@ type Store interface {
 type Broker interface {
 	// Brokers returns the names of the known brokers.
 	Brokers() []string
-	// Stores returns false while a broker is known not to store messages, or
-	// not as safely as it is configured to.
-	Stores(broker string) bool
-	// Refuses reports whether the broker is known to refuse all half messages.
-	Refuses(broker string) bool
 	// End ends a half message; see txn.Broker.
 	End(ctx context.Context, h txn.Half, d txn.Decision, writeBefore time.Time) error
 	// Send sends the message as a normal one, with its UNIQ_KEY, to its queue.
@@ -98,11 +95,19 @@ type Router interface {
 	RetiredBrokers() []string
 }
 
-// Evidence knows which brokers answer, and whether earlier requests to them are
-// settled. Package evidence describes the methods.
+// Health knows how the brokers are doing; see [health.Board].
+type Health interface {
+	State(broker string) health.State
+	BeginCall(broker string) (end func(succeeded bool))
+
+	Topic(g txn.Group) health.Topic
+	PauseTopic(g txn.Group, failure error) time.Duration
+	ResumeTopic(g txn.Group)
+}
+
+// Evidence knows whether earlier requests to a broker have expired. Package
+// evidence describes the methods.
 type Evidence interface {
-	MayBeAlive(broker string) bool
-	Answers(broker string) bool
 	Settled(broker, topic string, before time.Time) (wait time.Duration, indexed bool)
 	Indexed(broker string) bool
 }

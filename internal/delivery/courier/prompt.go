@@ -7,16 +7,34 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/txn/health"
 )
 
-// This file keeps a slow broker from delaying the messages of the others. Each broker
-// gets its part of a batch, and the caller goes on when only slow brokers are left.
+// This file keeps a lagging broker from delaying the messages of the others. Each broker
+// gets its part of a batch, and the caller goes on when only lagging brokers are left.
 
-// slowCheckInterval is the pause between two checks whether a broker has become slow.
-const slowCheckInterval = 10 * time.Millisecond
+// lagCheckInterval is the pause between two checks whether a broker has begun to lag.
+const lagCheckInterval = 10 * time.Millisecond
 
-// SlowBrokers returns the brokers that answer much later than another one.
-func (d *Courier) SlowBrokers() []string { return d.pace.slow() }
+// LaggingBrokers returns the brokers for which the messages of other brokers do not
+// wait: those that are distant or worse, unless no other broker does better.
+func (d *Courier) LaggingBrokers() (lagging []string) {
+	brokers := d.broker.Brokers()
+	states := make([]health.State, len(brokers))
+	best := health.Silent
+	for i, broker := range brokers {
+		states[i] = d.health.State(broker)
+		best = min(best, states[i])
+	}
+
+	for i, state := range states {
+		if state >= health.Distant && state > best {
+			lagging = append(lagging, brokers[i])
+		}
+	}
+
+	return lagging
+}
 
 // brokerPart is the work for one broker. Its result is set when done is closed.
 type brokerPart[R any] struct {
@@ -46,19 +64,19 @@ func startParts[R any](claims []txn.Claim, brokers []string, work func([]txn.Cla
 	return parts
 }
 
-// awaitParts waits until the parts have ended, except those of slow brokers, which
+// awaitParts waits until the parts have ended, except those of lagging brokers, which
 // it returns.
-func awaitParts[R any](p *pace, parts map[string]*brokerPart[R]) (late map[string]*brokerPart[R]) {
+func awaitParts[R any](d *Courier, parts map[string]*brokerPart[R]) (late map[string]*brokerPart[R]) {
 	late = maps.Clone(parts)
-	check := time.NewTicker(slowCheckInterval)
+	check := time.NewTicker(lagCheckInterval)
 	defer check.Stop()
 
 	for {
 		maps.DeleteFunc(late, func(_ string, part *brokerPart[R]) bool { return part.hasEnded() })
 
-		slow := p.slow()
+		lagging := d.LaggingBrokers()
 		brokers := slices.Sorted(maps.Keys(late))
-		i := slices.IndexFunc(brokers, func(broker string) bool { return !slices.Contains(slow, broker) })
+		i := slices.IndexFunc(brokers, func(broker string) bool { return !slices.Contains(lagging, broker) })
 		if i < 0 {
 			return late
 		}
@@ -79,7 +97,7 @@ func (part *brokerPart[R]) hasEnded() bool {
 	}
 }
 
-// SendPromptly is like Send, but does not wait for slow brokers. Their messages count
+// SendPromptly is like Send, but does not wait for lagging brokers. Their messages count
 // as unconfirmed. late waits for their true outcomes, and is nil if there are none.
 func (d *Courier) SendPromptly(ctx context.Context, claims []txn.Claim) (outcomes []Outcome, late func() []Outcome) {
 	if len(d.broker.Brokers()) < 2 {
@@ -91,12 +109,12 @@ func (d *Courier) SendPromptly(ctx context.Context, claims []txn.Claim) (outcome
 		brokers[i] = claims[i].Message.Queue.Broker
 	}
 	parts := startParts(claims, brokers, func(own []txn.Claim) []Outcome { return d.Send(ctx, own) })
-	slow := awaitParts(d.pace, parts)
+	lagging := awaitParts(d, parts)
 
 	outcomes = make([]Outcome, len(claims))
 	next := make(map[string]int) // by broker, the index in its part
 	for i, broker := range brokers {
-		if slow[broker] != nil {
+		if lagging[broker] != nil {
 			outcomes[i] = Outcome{Claim: &claims[i], Fate: Unconfirmed}
 			continue
 		}
@@ -104,13 +122,13 @@ func (d *Courier) SendPromptly(ctx context.Context, claims []txn.Claim) (outcome
 		next[broker]++
 	}
 
-	if len(slow) == 0 {
+	if len(lagging) == 0 {
 		return outcomes, nil
 	}
 	return outcomes, func() (rest []Outcome) {
-		for _, broker := range slices.Sorted(maps.Keys(slow)) {
-			<-slow[broker].done
-			rest = append(rest, slow[broker].result...)
+		for _, broker := range slices.Sorted(maps.Keys(lagging)) {
+			<-lagging[broker].done
+			rest = append(rest, lagging[broker].result...)
 		}
 		return rest
 	}
@@ -134,14 +152,14 @@ func (d *Courier) Settle(ctx context.Context, outcomes []Outcome) {
 	d.FlushMarks(ctx)
 }
 
-// LateDelivery is a delivery to a slow broker that has not ended yet.
+// LateDelivery is a delivery to a lagging broker that has not ended yet.
 type LateDelivery struct {
 	Broker string
 	Done   <-chan struct{}
 }
 
 // DeliverPromptly is like Deliver, but does not wait for the lines whose heads go to
-// slow brokers. visible lacks the messages of those lines.
+// lagging brokers. visible lacks the messages of those lines.
 func (d *Courier) DeliverPromptly(
 	ctx context.Context, claims []txn.Claim,
 ) (visible map[string]bool, late []LateDelivery) {
@@ -156,12 +174,12 @@ func (d *Courier) DeliverPromptly(
 		}
 	}
 	parts := startParts(claims, brokers, func(own []txn.Claim) map[string]bool { return d.Deliver(ctx, own) })
-	slow := awaitParts(d.pace, parts)
+	lagging := awaitParts(d, parts)
 
 	visible = make(map[string]bool, len(claims))
 	for _, broker := range slices.Sorted(maps.Keys(parts)) {
-		if slow[broker] != nil {
-			late = append(late, LateDelivery{Broker: broker, Done: slow[broker].done})
+		if lagging[broker] != nil {
+			late = append(late, LateDelivery{Broker: broker, Done: lagging[broker].done})
 		} else {
 			maps.Copy(visible, parts[broker].result)
 		}

@@ -61,7 +61,7 @@ func (d *Courier) recount(c txn.Claim) {
 // answer now, only the count is lost, not a message.
 func (d *Courier) RecountDue(ctx context.Context) {
 	for c, ok := d.recounts.next(); ok && ctx.Err() == nil; c, ok = d.recounts.next() {
-		if !d.evidence.Answers(c.Half.Broker) {
+		if !d.health.State(c.Half.Broker).Answers() {
 			continue
 		}
 

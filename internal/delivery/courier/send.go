@@ -139,7 +139,7 @@ func (s *stream) run(ctx context.Context) {
 	}
 
 	if s.haltErr == nil && slices.ContainsFunc(s.outcomes, (*Outcome).IsVisible) {
-		s.courier.availability.Reopen(s.group)
+		s.courier.health.ResumeTopic(s.group)
 	}
 }
 
@@ -305,8 +305,8 @@ func (s *stream) transmit(ctx context.Context, batch []*Outcome) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.courier.timing.SendTimeout)
 	defer cancel()
 
-	end := s.courier.pace.begin(s.group.Broker)
-	defer func() { end(err) }()
+	end := s.courier.health.BeginCall(s.group.Broker)
+	defer func() { end(err == nil) }()
 
 	began := time.Now()
 	if len(batch) == 1 {
@@ -329,7 +329,7 @@ func (s *stream) transmit(ctx context.Context, batch []*Outcome) (err error) {
 // halt ends the work on the queue, and pauses the topic on this broker.
 func (s *stream) halt(ctx context.Context, batch []*Outcome, err error) {
 	s.haltErr = err
-	wait := s.courier.availability.BackOff(s.group, err)
+	wait := s.courier.health.PauseTopic(s.group, err)
 
 	if txn.IsMaybeSent(err) {
 		s.setFate(batch, Unconfirmed, err)

@@ -2,7 +2,6 @@ package courier
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -198,70 +197,20 @@ func TestManyInDoubt(t *testing.T) {
 	})
 }
 
-func TestBackOffGrows(t *testing.T) {
+func TestPausedTopic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := setup(new(world))
-		a := d.availability
 		g := txn.Group{Broker: "a", Topic: "t"}
 
-		for _, want := range []time.Duration{timing.FirstBackoff, 2 * timing.FirstBackoff, 4 * timing.FirstBackoff} {
-			got := a.BackOff(g, deliverytest.ErrUnsent)
-			again := a.BackOff(g, deliverytest.ErrUnsent)
-			if got != want || again != want {
-				t.Errorf("got a pause of %s, and %s after a second queue has failed, want %s", got, again, want)
-			}
-
-			time.Sleep(want)
-			if !slices.Equal(a.Brokers("t"), []string{"b"}) || len(a.Brokers("other")) != 2 {
-				t.Error("want this topic on this broker paused, and nothing else")
-			}
-
-			time.Sleep(time.Nanosecond)
-			if !a.IsOpen(g) {
-				t.Error("paused for too long")
-			}
+		time.Sleep(d.health.PauseTopic(g, deliverytest.ErrUnsent))
+		if a := d.availability; !slices.Equal(a.Brokers("t"), []string{"b"}) || len(a.Brokers("other")) != 2 {
+			t.Error("want this topic on this broker paused, and nothing else")
 		}
 
-		for range 20 {
-			time.Sleep(a.BackOff(g, deliverytest.ErrUnsent) + 1)
-		}
-		if got := a.BackOff(g, deliverytest.ErrUnsent); got != 2*time.Second {
-			t.Errorf("got a pause of %s after many failures, want 2s", got)
-		}
-
-		a.Reopen(g)
-		for range 3 {
-			if got := a.BackOff(g, deliverytest.ErrBusy); got != busyPause {
-				t.Errorf("got a pause of %s after busy, want %s each time", got, busyPause)
-			}
-			time.Sleep(busyPause + 1)
-		}
-
-		a.BackOff(g, deliverytest.ErrUnsent)
-		time.Sleep(timing.FirstBackoff + 1)
+		time.Sleep(time.Nanosecond)
 		d.Send(t.Context(), deliverytest.Claims("1"))
-		if got := a.BackOff(g, deliverytest.ErrUnsent); got != timing.FirstBackoff {
+		if got := d.health.PauseTopic(g, deliverytest.ErrUnsent); got != timing.FirstBackoff {
 			t.Errorf("got a pause of %s for the first failure after a delivery, want %s", got, timing.FirstBackoff)
-		}
-	})
-}
-
-func TestRefusalsAreReported(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := setup(new(world)).availability
-		a.BackOff(txn.Group{Broker: "a", Topic: "busy"}, deliverytest.ErrBusy)
-		a.BackOff(txn.Group{Broker: "a", Topic: "away"}, deliverytest.ErrUnsent)
-		pause := a.BackOff(txn.Group{Broker: "a", Topic: "t"}, deliverytest.ErrNoQueue)
-
-		time.Sleep(pause + time.Second)
-		want := map[string]string{"t": "messages wait, because broker a refuses them: no queue"}
-		if got := a.Refusals(); !maps.Equal(got, want) {
-			t.Errorf("between two tries: got %q, want %q", got, want)
-		}
-
-		time.Sleep(refusalTTL)
-		if got := a.Refusals(); len(got) > 0 {
-			t.Errorf("without further tries: got %q, want no refusal", got)
 		}
 	})
 }

@@ -17,7 +17,7 @@ var timing = txn.DefaultTiming()
 
 // setup returns a Courier on the world.
 func setup(w *world, change ...func(*Ports)) *Courier {
-	ports := Ports{Store: w, Broker: w, Index: w, Router: w, Evidence: w, Wake: w.Wake}
+	ports := Ports{Store: w, Broker: w, Index: w, Router: w, Evidence: w, Health: w.Health(), Wake: w.Wake}
 	for _, f := range change {
 		f(&ports)
 	}

@@ -27,13 +27,8 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-const (
-	// maxMissedProbes is the number of unanswered probes after which a broker no
-	// longer counts as answering.
-	maxMissedProbes = 4
-	// maxProbes is how many answered probes are kept per broker.
-	maxProbes = 128
-)
+// maxProbes is how many answered probes are kept per broker.
+const maxProbes = 128
 
 // Evidence has the evidence about all brokers. A Prober collects it. It is safe
 // for concurrent use.
@@ -46,8 +41,7 @@ type Evidence struct {
 // broker has the evidence about one broker. The mutex of Evidence guards it.
 type broker struct {
 	timing *txn.Timing
-	asked  time.Time // when the first probe was sent
-	probes []probe   // answered ones, oldest first
+	probes []probe // answered ones, oldest first
 	index  index
 }
 
@@ -69,16 +63,6 @@ func (e *Evidence) stateOf(name string) *broker {
 	return b
 }
 
-// noteProbing notes that probes are now sent to the broker.
-func (e *Evidence) noteProbing(name string) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-
-	if b := e.stateOf(name); b.asked.IsZero() {
-		b.asked = time.Now()
-	}
-}
-
 // addProbe notes an answered probe.
 func (e *Evidence) addProbe(name string, sent, answered time.Time) {
 	e.mu.Lock()
@@ -89,35 +73,6 @@ func (e *Evidence) addProbe(name string, sent, answered time.Time) {
 		b.probes = slices.Delete(b.probes, 0, 1)
 	}
 	b.probes = append(b.probes, probe{sent, answered})
-}
-
-// MayBeAlive reports whether the broker has answered one of its last
-// maxMissedProbes probes. A new broker counts as answering until it has missed
-// that many.
-func (e *Evidence) MayBeAlive(name string) bool {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-
-	b := e.stateOf(name)
-	now := time.Now()
-	if len(b.probes) > 0 {
-		return b.answeredLately(now)
-	}
-
-	return b.asked.IsZero() || now.Sub(b.asked) < maxMissedProbes*e.timing.ProbeInterval
-}
-
-// Answers is like MayBeAlive, but returns false for a new broker that has not
-// answered any probe yet.
-func (e *Evidence) Answers(name string) bool {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-
-	return e.stateOf(name).answeredLately(time.Now())
-}
-
-func (b *broker) answeredLately(now time.Time) bool {
-	return len(b.probes) > 0 && now.Sub(b.probes[len(b.probes)-1].answered) < maxMissedProbes*b.timing.ProbeInterval
 }
 
 // Settled returns wait = 0 if all requests that reached the broker before the
@@ -143,11 +98,10 @@ func (e *Evidence) Settled(name, topic string, before time.Time) (wait time.Dura
 		b.index.waiting = now
 	}
 	if first := 2 * e.timing.ProbeInterval; upTo.IsZero() || now.Sub(b.index.begun) < first {
-
 		return first, false // by then, the first index probe is found
 	}
-	return min(before.Sub(upTo)+e.timing.ProbeInterval, e.timing.EvidenceWait), false
 
+	return min(before.Sub(upTo)+e.timing.ProbeInterval, e.timing.EvidenceWait), false
 }
 
 // Queued reports whether all messages that the broker's log had at the given
@@ -201,8 +155,8 @@ func (b *broker) keepsUp(now time.Time) bool {
 	return !b.index.isWanted(now) || now.Sub(b.settledUpTo(now)) <= b.index.maxLag()
 }
 
-// Claimable returns the brokers whose rows can be claimed: KeepsUp and Answers
-// are true, and a probe was answered at least Timing.Settled ago.
+// Claimable returns the brokers whose rows can be claimed: KeepsUp is true, and
+// a probe was answered at least Timing.WaitAfterProbe ago.
 func (e *Evidence) Claimable(names []string) (claimable []string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -210,7 +164,7 @@ func (e *Evidence) Claimable(names []string) (claimable []string) {
 	now := time.Now()
 	for _, name := range names {
 		b := e.stateOf(name)
-		if b.answeredLately(now) && !b.probes[0].answered.Add(e.timing.WaitAfterProbe()).After(now) && b.keepsUp(now) {
+		if len(b.probes) > 0 && !b.probes[0].answered.Add(e.timing.WaitAfterProbe()).After(now) && b.keepsUp(now) {
 			claimable = append(claimable, name)
 		}
 	}

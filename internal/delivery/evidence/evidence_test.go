@@ -319,49 +319,20 @@ func TestLeaseOutlivesItsFrames(t *testing.T) {
 	}
 }
 
-// TestClaimable: rows are claimed if their broker answers, and has done so for
-// long enough to settle a request.
+// TestClaimable: rows are claimed if their broker has answered long enough ago
+// for a request to expire.
 func TestClaimable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := New(timing)
 		e.addProbe("fresh", at(9000), at(9001))
 		e.addProbe("old and fresh", at(1000), at(1001))
 		e.addProbe("old and fresh", at(9000), at(9001))
-		e.addProbe("silent", at(1000), at(1001))
 
 		sleepUntil(9100)
-		got := e.Claimable([]string{"fresh", "never", "old and fresh", "silent"})
+		got := e.Claimable([]string{"fresh", "never", "old and fresh"})
 		if diff := cmp.Diff([]string{"old and fresh"}, got); diff != "" {
 			t.Errorf("brokers whose rows are claimed (-want +got):\n%s", diff)
 		}
-	})
-}
-
-// TestAnswering: a broker has the same time to answer its first probe as any
-// later one.
-func TestAnswering(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		e := New(timing)
-		within := int((maxMissedProbes * timing.ProbeInterval).Milliseconds())
-		answers := func(now int, want bool) {
-			t.Helper()
-			sleepUntil(now)
-			if got := e.MayBeAlive("broker-a"); got != want {
-				t.Errorf("at %d ms: got %t, want %t", now, got, want)
-			}
-		}
-
-		answers(10_000, true) // no probe was sent yet
-
-		e.noteProbing("broker-a")
-		sleepUntil(10_500)
-		e.noteProbing("broker-a") // a repeated call does not extend the time to answer
-		answers(10_000+within-1, true)
-		answers(10_000+within, false)
-
-		e.addProbe("broker-a", at(15_000), at(15_000))
-		answers(15_000+within-1, true)
-		answers(15_000+within, false)
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/txn/health"
 )
 
 // cluster has two fake brokers: broker-a stores index probes and reports how
@@ -51,7 +52,7 @@ func (c *cluster) Reach(context.Context, txn.Half) (txn.Reach, error) { return c
 
 func (c *cluster) prober(e *Evidence) *Prober {
 	rollback := func(_ context.Context, h txn.Half) { c.back = append(c.back, h) }
-	return NewProber(e, c, c, rollback, slog.New(slog.DiscardHandler))
+	return NewProber(e, health.NewBoard(timing), c, c, rollback, slog.New(slog.DiscardHandler))
 }
 
 // TestProbesSettle: for a broker that answers, earlier requests are settled
@@ -63,8 +64,10 @@ func TestProbesSettle(t *testing.T) {
 		p := c.prober(e)
 		start := time.Now()
 		round := func() {
-			p.Probe(t.Context()) // takes until the timeout, because broker-b never answers
+			p.Probe(t.Context())
+			time.Sleep(timing.ProbeInterval)
 			p.FollowIndexes(t.Context())
+			synctest.Wait()
 		}
 
 		wait := time.Duration(1)
@@ -79,9 +82,8 @@ func TestProbesSettle(t *testing.T) {
 		if wait, _ := e.Settled("broker-a", "t", time.Now()); wait == 0 {
 			t.Error("what comes now is settled at once")
 		}
-		if wait, _ := e.Settled("broker-b", "t", start); wait == 0 || e.MayBeAlive("broker-b") ||
-			!e.MayBeAlive("broker-a") {
-			t.Error("the broker that never answers has settled something, or is taken to answer")
+		if wait, _ := e.Settled("broker-b", "t", start); wait == 0 {
+			t.Error("the broker that never answers has settled something")
 		}
 
 		allRolledBack := len(c.sent) > 0 && len(c.back) == len(c.sent)
@@ -117,6 +119,7 @@ func TestFollowIndexes(t *testing.T) {
 				for range int(timing.IndexProbeTimeout/timing.ProbeInterval) + 2 {
 					e.Settled("broker-a", "t", time.Now())
 					p.FollowIndexes(t.Context())
+					synctest.Wait()
 					time.Sleep(timing.ProbeInterval)
 				}
 
@@ -138,6 +141,7 @@ func TestAnIndexThatDidNotTell(t *testing.T) {
 
 		e.Settled("broker-a", "t", time.Now())
 		p.FollowIndexes(t.Context())
+		synctest.Wait()
 		if e.Indexed("broker-a") || len(e.Degraded()) != 1 {
 			t.Error("the index is believed although the broker does not tell")
 		}
@@ -146,12 +150,14 @@ func TestAnIndexThatDidNotTell(t *testing.T) {
 		c.reachErr = nil
 		time.Sleep(timing.IndexProbePeriod())
 		p.FollowIndexes(t.Context())
+		synctest.Wait()
 		if e.Indexed("broker-a") {
 			t.Error("looked at although nobody asks and little time has passed")
 		}
 
 		time.Sleep(recheckInterval)
 		p.FollowIndexes(t.Context())
+		synctest.Wait()
 		if !e.Indexed("broker-a") || len(e.Degraded()) > 0 {
 			t.Error("it was not noticed that the index tells again")
 		}
@@ -166,9 +172,11 @@ func TestNobodyAsks(t *testing.T) {
 		p := c.prober(e)
 
 		p.FollowIndexes(t.Context())
+		synctest.Wait()
 		e.Settled("broker-a", "t", time.Now())
 		time.Sleep(timing.IndexProbePeriod())
 		p.FollowIndexes(t.Context())
+		synctest.Wait()
 
 		if len(c.sent) > 0 {
 			t.Errorf("%d index probes were sent, want none", len(c.sent))

@@ -75,7 +75,7 @@ func TestRoundLeavesASlowBroker(t *testing.T) {
 
 			runRound := func() []string {
 				pub.startRound(t.Context(), []string{"t"})
-				time.Sleep(2 * timing.PaceMargin)
+				time.Sleep(2 * timing.FallbackAfter)
 				return w.Calls("flush", "wake")
 			}
 			deliverytest.WantCalls(t, runRound(), "send b", "archive b", "move a, in doubt: true")

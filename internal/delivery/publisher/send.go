@@ -78,7 +78,7 @@ func (pub *Publisher) sendPart(
 
 	var slow []string
 	if b.isPrompt {
-		slow = pub.courier.SlowBrokers()
+		slow = pub.courier.LaggingBrokers()
 	}
 
 	for i := range taken {

@@ -21,7 +21,7 @@ var timing = txn.DefaultTiming()
 func setup(w *world, broker courier.Broker, change ...func(*Ports)) *Publisher {
 	metrics := deliverytest.NewMetrics()
 	log := slog.New(slog.DiscardHandler)
-	sending := courier.Ports{Store: w, Broker: broker, Index: w, Router: w, Evidence: w, Wake: w.Wake}
+	sending := courier.Ports{Store: w, Broker: broker, Index: w, Router: w, Evidence: w, Health: w.Health(), Wake: w.Wake}
 
 	ports := Ports{
 		Broker:      broker,

@@ -197,8 +197,6 @@ type Consumers interface {
 // Evidence knows which brokers answer, and how far their queues have followed
 // their logs.
 type Evidence interface {
-	// Answers reports whether the broker has answered a recent probe.
-	Answers(broker string) bool
 	// Queued reports whether all messages that the broker's log had at a time
 	// of this process's clock are in their queues. It starts index probes to
 	// the topic.

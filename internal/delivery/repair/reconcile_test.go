@@ -122,8 +122,7 @@ func (w *world) MarkInDoubt(_ context.Context, ids []string) error {
 	return nil
 }
 
-func (*world) Brokers() []string   { return []string{"a"} }
-func (*world) Answers(string) bool { return true }
+func (*world) Brokers() []string { return []string{"a"} }
 
 func (w *world) Connection(string) uint64 { return w.connection.Load() }
 

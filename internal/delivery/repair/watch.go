@@ -155,7 +155,7 @@ func (w *Watch) Step(ctx context.Context, g txn.Group) (more bool) {
 	err := w.follow(ctx, g.Broker, b)
 
 	// Nothing could be sent to a silent broker, so its failures do not count.
-	if err == nil || !w.evidence.Answers(g.Broker) {
+	if err == nil || !w.courier.Health().State(g.Broker).Answers() {
 		b.failingSince = time.Time{}
 	} else if b.failingSince.IsZero() {
 		b.failingSince = time.Now()

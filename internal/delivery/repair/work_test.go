@@ -64,7 +64,8 @@ func newBusyWorld() *busyWorld {
 	timing := txn.DefaultTiming()
 	log := slog.New(slog.DiscardHandler)
 	sending := courier.New(courier.Ports{
-		Store: fake, Broker: sender{fake, &w.batches}, Index: fake, Router: fake, Evidence: fake, Connection: w.Connection,
+		Store: fake, Broker: sender{fake, &w.batches}, Index: fake, Router: fake, Evidence: fake,
+		Health: fake.Health(), Connection: w.Connection,
 	}, timing, deliverytest.NewMetrics(), log)
 	sending.Holds().Release("a", 1)
 

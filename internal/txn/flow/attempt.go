@@ -347,9 +347,9 @@ func (s *Service) deliver(ctx context.Context, r *submission, a *txn.Attempt, o 
 	}
 
 	stored := StoredHalf{Half: a.Half, Topic: a.Kind.Topic, Queue: a.Route.Queue, Since: a.CreatedAt}
-	answered := s.watchCall(a, r.endTurn)
+	endCall := s.watchCall(a, r.endTurn)
 	err := s.halves.Commit(ctx, stored, lease.WriteBefore, deadline)
-	answered()
+	endCall(err == nil)
 	s.reached("end-answered")
 	if err == nil {
 		s.metrics.Tally.Visible(committedAt)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/telemetry/instruments"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/txn/health"
 	"github.com/txsvc/txsvc/internal/txn/metrics"
 )
 
@@ -18,7 +19,7 @@ import (
 // broker and store are fakes that return at once.
 func BenchmarkSubmit(b *testing.B) {
 	kind := &txn.Kind{Name: "order.create", Destination: txn.Destination{Topic: "orders"}, Timeout: 5 * time.Second}
-	config := Config{MaxInFlight: 1, Timing: txn.DefaultTiming()}
+	config := Config{MaxInFlight: 1, Timing: txn.DefaultTiming(), Health: health.NewBoard(txn.DefaultTiming())}
 	service := NewService(config, []*txn.Kind{kind}, instantPorts{}, instantPorts{}, instantPorts{}, unusedDeliveries{},
 		metrics.New(instruments.In(prometheus.NewRegistry())), slog.New(slog.DiscardHandler))
 	request := txn.Request{

@@ -80,9 +80,9 @@ func (s *Service) moveToOutbox(ctx context.Context, r *submission, a *txn.Attemp
 func (s *Service) abort(ctx context.Context, r *submission, a *txn.Attempt) {
 	s.store.EndAttempt(a.CreatedAt, false)
 
-	answered := s.watchCall(a, r.endTurn)
+	endCall := s.watchCall(a, r.endTurn)
 	s.rollBack(ctx, a, r.deadlines.end)
-	answered()
+	endCall(false) // the result is not known here, so the time is no measure
 }
 
 // rollBack drops the half message of an attempt, if it has one.

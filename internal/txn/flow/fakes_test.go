@@ -15,6 +15,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/telemetry/instruments"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/txn/health"
 	"github.com/txsvc/txsvc/internal/txn/metrics"
 )
 
@@ -88,7 +89,12 @@ func newWorld(t *testing.T) *world {
 		w.kinds = append(w.kinds, kind)
 	}
 
-	config := Config{MaxInFlight: 100, Timing: w.timing, Reached: func(point string) { w.note("reached " + point) }}
+	config := Config{
+		MaxInFlight: 100,
+		Timing:      w.timing,
+		Health:      health.NewBoard(w.timing),
+		Reached:     func(point string) { w.note("reached " + point) },
+	}
 	w.service = NewService(config, w.kinds, w, w, w, fakeDeliveries{w},
 		metrics.New(instruments.In(prometheus.NewRegistry())),
 		slog.New(slog.DiscardHandler))

@@ -1,68 +1,39 @@
 package flow
 
 import (
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/txn/health"
 )
 
 // This file finds out when a request should do without its half message,
 // although the broker might store one.
 
-// isSlow reports whether half messages hold requests up: this request has queued
-// behind others, or the broker's reply to another one is overdue.
-func (s *Service) isSlow(r *submission, broker string) bool {
-	return time.Since(r.arrivedAt) > s.config.Timing.FallbackAfter || s.overdue.exist(broker)
+// isLate reports whether a request with a fallback should use it: the request has
+// queued behind others, or its broker is slow.
+func (s *Service) isLate(r *submission, broker string) bool {
+	return time.Since(r.arrivedAt) > s.config.Timing.FallbackAfter || s.config.Health.State(broker) == health.Slow
 }
 
-// watchCall keeps a slow call to the broker from holding up other requests, if
-// the attempt's kind has a fallback. Once the reply is overdue, those requests
-// use the outbox, and the next one of the key gets its turn. The call itself goes
-// on, because giving it up would leave its message in doubt. endTurn may be nil.
-func (s *Service) watchCall(a *txn.Attempt, endTurn func()) (answered func()) {
-	if a.Kind.Fallback != txn.FallbackOutbox {
-		return func() {}
+// watchCall reports a call of the attempt to the broker's health record. If the kind
+// has a fallback, a long call also releases the key lock for the next request. The
+// call itself goes on, because giving it up would leave its message in doubt.
+// unlockKey may be nil.
+func (s *Service) watchCall(a *txn.Attempt, unlockKey func()) (end func(succeeded bool)) {
+	endCall := s.config.Health.BeginCall(a.Route.Queue.Broker)
+	if unlockKey == nil || a.Kind.Fallback != txn.FallbackOutbox {
+		return endCall
 	}
 
-	broker := a.Route.Queue.Broker
-	timer := time.AfterFunc(s.config.Timing.FallbackAfter, func() {
-		s.overdue.add(broker, 1)
-		if endTurn != nil {
-			endTurn() // the lock in the database keeps the order, not the turn
-		}
-	})
+	// The lock in the database keeps the order, not the one in this process.
+	timer := time.AfterFunc(s.config.Timing.FallbackAfter, unlockKey)
 
-	return func() {
-		if !timer.Stop() {
-			s.overdue.add(broker, -1)
-		}
+	return func(succeeded bool) {
+		timer.Stop()
+		endCall(succeeded)
 	}
-}
-
-// overdueCalls counts the calls to each broker whose replies are overdue. The
-// zero value is ready, and it is safe for concurrent use.
-type overdueCalls struct {
-	mu       sync.Mutex
-	byBroker map[string]int
-}
-
-func (o *overdueCalls) add(broker string, n int) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-
-	if o.byBroker == nil {
-		o.byBroker = make(map[string]int)
-	}
-	o.byBroker[broker] += n
-}
-
-func (o *overdueCalls) exist(broker string) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-
-	return o.byBroker[broker] > 0
 }
 
 // smallBodySize is the size in bytes of a body that every broker is expected to take.

@@ -86,15 +86,19 @@ func TestHalfMessageStaysWithLostLease(t *testing.T) {
 // the broker is slow, and half messages return afterwards.
 func TestSlowBrokerRefusesNothing(t *testing.T) {
 	for name, delay := range map[string]struct{ half, end time.Duration }{
-		"a half message hangs": {half: time.Second},
-		"a commit hangs":       {end: time.Second},
-		"all calls are slow":   {half: 20 * time.Millisecond, end: 20 * time.Millisecond},
+		"a half message hangs":   {half: time.Second},
+		"a commit hangs":         {end: time.Second},
+		"the broker is far away": {half: 60 * time.Millisecond, end: 60 * time.Millisecond},
+		"all calls are slow":     {half: 20 * time.Millisecond, end: 20 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t)
 				w.service.kinds["fallback"].kind.Ordered = true
+				var broker string
+				var first sync.Once
 				w.sendHalf = func(_ context.Context, m txn.Message) (txn.Half, error) {
+					first.Do(func() { broker = m.Queue.Broker })
 					time.Sleep(delay.half)
 					return txn.Half{UniqKey: m.UniqKey}, nil
 				}
@@ -117,6 +121,11 @@ func TestSlowBrokerRefusesNothing(t *testing.T) {
 
 				if got := refused.Load(); got != 0 {
 					t.Errorf("got %d refusals, want none", got)
+				}
+
+				// The outbox sends the late messages, and the broker answers at once.
+				for range 3 {
+					w.service.config.Health.BeginCall(broker)(true)
 				}
 
 				got, err := w.submit("fallback", "")

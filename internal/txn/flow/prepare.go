@@ -30,15 +30,15 @@ func (s *Service) prepareMessage(ctx context.Context, r *submission, a *txn.Atte
 		return nil
 	}
 
-	isLate := outlook == txn.OutlookLate || hasFallback && s.isSlow(r, a.Route.Queue.Broker)
+	isLate := outlook == txn.OutlookLate || hasFallback && s.isLate(r, a.Route.Queue.Broker)
 	if isLate && r.sizes.covers(len(r.Payload)) {
 		s.chooseOutbox(a)
 		return nil
 	}
 
-	answered := s.watchCall(a, r.endTurn)
+	endCall := s.watchCall(a, r.endTurn)
 	err = s.storeHalf(ctx, a, r.deadlines.half)
-	answered()
+	endCall(err == nil)
 
 	switch {
 	case err == nil:

@@ -9,6 +9,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/txn/gate"
+	"github.com/txsvc/txsvc/internal/txn/health"
 	"github.com/txsvc/txsvc/internal/txn/metrics"
 )
 
@@ -19,6 +20,7 @@ type Config struct {
 	// have to wait for a moment, see gate.Gate. 0: no transaction waits.
 	MinConcurrency int
 	Timing         txn.Timing
+	Health         *health.Board // shared with the deliveries
 	// Refusals returns the reasons why the proxy would never accept a message,
 	// so that the request fails before its commit. It is nil if there is no
 	// proxy.
@@ -43,7 +45,6 @@ type Service struct {
 	flights       flights
 	lookups       lookups
 	keyLocks      keyLocks
-	overdue       overdueCalls
 	background    sync.WaitGroup // attempts and lookups, which can outlast their requests
 }
 

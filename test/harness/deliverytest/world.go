@@ -18,6 +18,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/telemetry/instruments"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/txn/health"
 	"github.com/txsvc/txsvc/internal/txn/metrics"
 )
 
@@ -35,8 +36,9 @@ var (
 // World is a fake of the database, the brokers, the router and the evidence. It
 // gives the answers that the test wants, and records the calls.
 type World struct {
-	mu  sync.Mutex
-	log []string
+	mu    sync.Mutex
+	log   []string
+	board *health.Board
 
 	// The database:
 	Foreign, Held, LeaseLost              bool
@@ -334,18 +336,6 @@ func (*World) Brokers() []string { return []string{"a", "b"} }
 // Probe implements delivery.Broker.
 func (*World) Probe(context.Context, string) error { return nil }
 
-// Stores implements delivery.Broker.
-func (w *World) Stores(broker string) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-
-	w.FullFor--
-	return w.FullFor < 0 && !strings.Contains(w.Full, broker)
-}
-
-// Refuses implements delivery.Broker.
-func (w *World) Refuses(broker string) bool { return broker == w.Refusing }
-
 // End implements delivery.Broker.
 func (w *World) End(_ context.Context, h txn.Half, d txn.Decision, writeBefore time.Time) error {
 	w.Record("%s %s", d, h.UniqKey)
@@ -432,11 +422,43 @@ func (w *World) Unread(string, txn.Queue) bool { return w.QueueUnread }
 // RetiredBrokers implements courier.Router.
 func (w *World) RetiredBrokers() []string { return w.Retired }
 
-// MayBeAlive implements delivery.Evidence.
-func (w *World) MayBeAlive(broker string) bool { return broker != w.Silent }
+// Health is a real health board, except that the world's fields set the worst states.
+type Health struct {
+	*health.Board
+	world *World
+}
 
-// Answers implements delivery.Evidence.
-func (w *World) Answers(broker string) bool { return broker != w.Silent }
+// Health returns the health board of the world's brokers.
+func (w *World) Health() Health {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	if w.board == nil {
+		w.board = health.NewBoard(txn.DefaultTiming())
+	}
+
+	return Health{Board: w.board, world: w}
+}
+
+// State implements delivery.Health. A broker answers even if no probe was sent.
+func (h Health) State(broker string) health.State {
+	w := h.world
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	w.FullFor--
+
+	switch {
+	case broker == w.Silent:
+		return health.Silent
+	case w.FullFor >= 0 || strings.Contains(w.Full, broker):
+		return health.Failing
+	case broker == w.Refusing:
+		return health.Refusing
+	default:
+		return max(h.Board.State(broker), health.Healthy)
+	}
+}
 
 // Indexed implements delivery.Evidence.
 func (*World) Indexed(string) bool { return true }

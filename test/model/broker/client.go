@@ -398,15 +398,8 @@ func (c *Client) TxID(h txn.Half) string {
 	return ""
 }
 
-// Stores always returns true: these brokers store every message as safely as
-// configured.
-func (*Client) Stores(string) bool { return true }
-
 // Brokers returns the names of the masters.
 func (c *Client) Brokers() []string { return slices.Clone(c.cluster.config.Brokers) }
-
-// Refuses always returns false, because the model has no breakers.
-func (*Client) Refuses(string) bool { return false }
 
 // CommittedHalves implements delivery.Index.
 func (c *Client) CommittedHalves(ctx context.Context, m txn.Message) ([]time.Time, error) {
