@@ -1515,8 +1515,14 @@ DECLARE
     names text[] := '{search_path, timezone, default_transaction_isolation, default_transaction_read_only,
         default_transaction_deferrable}';
 BEGIN
-    SELECT concat(count(*), ' ', sum(hashtextextended(p.xmin::text, 0))) INTO version
-    FROM pg_catalog.pg_proc p WHERE p.oid >= 16384;
+    SELECT concat_ws(' ',
+        hash_array_extended(ARRAY(
+            SELECT p.xmin FROM pg_catalog.pg_proc p
+            WHERE p.oid >= 16384 AND p.pronamespace <> 'txsvc'::regnamespace
+            ORDER BY p.oid DESC LIMIT 100), 0),
+        pg_stat_get_tuples_inserted('pg_catalog.pg_proc'::regclass),
+        pg_stat_get_tuples_updated('pg_catalog.pg_proc'::regclass))
+    INTO version;
 
     IF kept[1] = version THEN
         RETURN kept[2:];
@@ -1824,6 +1830,6 @@ END $$;
 INSERT INTO txsvc.retention DEFAULT VALUES;
 
 INSERT INTO txsvc.migrations_core (version_id, is_applied)
-    SELECT unnest('{0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125,128,129,134,135,136}'::bigint[]), true;
+    SELECT unnest('{0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125,128,129,134,135,136,137}'::bigint[]), true;
 
 RESET check_function_bodies;

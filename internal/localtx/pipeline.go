@@ -58,19 +58,21 @@ func (b batch) pipeline(ctx context.Context, all batch, statementLimit time.Dura
 func (r *run) queueBegin(queries *pgx.Batch, shared bool, statementLimit time.Duration, last bool) int {
 	before := queries.Len()
 
-	for _, sql := range r.reset.Before() {
-		queries.Queue(sql)
-	}
-
-	if shared {
-		r.queueCheckedBegin(queries, r.batchLimits(statementLimit, last))
-	} else {
+	switch {
+	case shared:
+		r.queueCheckedBegin(queries, r.localSettings(batchLimits(statementLimit, last)))
+	case r.session.Pooled():
+		r.queueCheckedBegin(queries, r.localSettings(r.pooledTimeout()))
+	default:
 		r.queueCheckedBegin(queries, "")
-		for _, setting := range r.limits() {
-			queries.Queue(setting)
+		if r.attempt.Kind.Timeout != r.runner.timing.StatementTimeout {
+			queries.Queue(r.directTimeout())
 		}
 	}
 
+	if r.task.LockTimeout > 0 { // such a kind does not batch
+		queries.Queue(r.lockTimeout())
+	}
 	if r.needsContext() {
 		request := &r.attempt.Request
 		queries.Queue(setParentSQL, r.parent(), request.Tenant, request.Traceparent, keyTopics(request))
@@ -79,23 +81,20 @@ func (r *run) queueBegin(queries *pgx.Batch, shared bool, statementLimit time.Du
 	return queries.Len() - before
 }
 
-// limits returns the settings that bound the statements of the transaction.
-func (r *run) limits() (settings []string) {
-	if r.session.Pooled() || r.attempt.Kind.Timeout != r.runner.timing.StatementTimeout {
-		settings = append(settings, r.timeoutOf(r.attempt.Kind.Timeout))
+// localSettings returns the calls that set up a transaction with these limits.
+// Behind a pooler, the first call saves the settings that the others override.
+func (r *run) localSettings(limits string) string {
+	if !r.session.Pooled() {
+		return limits
 	}
-	if r.task.LockTimeout > 0 {
-		settings = append(settings, r.lockTimeout())
-	}
-
-	return settings
+	return r.reset.Save() + `, ` + limits + r.session.LocalSettings()
 }
 
 // batchLimits returns the calls that set the time limits of a transaction
 // in a batch. statement_timeout does not bound deferred triggers, but
 // lock_timeout bounds their waits for locks. Only the last COMMIT waits for the
 // disk and the standbys.
-func (r *run) batchLimits(statementLimit time.Duration, last bool) string {
+func batchLimits(statementLimit time.Duration, last bool) string {
 	ms := max(statementLimit.Milliseconds(), 1)
 	text := fmt.Sprintf(`set_config('statement_timeout', '%d', true), set_config('lock_timeout', '%d', true)`,
 		ms, 2*ms)
@@ -103,7 +102,7 @@ func (r *run) batchLimits(statementLimit time.Duration, last bool) string {
 		text += `, set_config('synchronous_commit', 'off', true)`
 	}
 
-	return text + r.session.LocalSettings()
+	return text
 }
 
 // queueBody adds the kind's statements and the insert of the row. If the kind's

@@ -161,14 +161,16 @@ func (r *run) startLease(now time.Time) {
 // enforces it, so a cancelled statement has certainly changed nothing.
 func (r *run) statementTimeout() int64 { return max(r.attempt.Kind.Timeout.Milliseconds(), 1) }
 
-// timeoutOf returns the statement that sets statement_timeout to d. The text is
+// directTimeout returns the statement that sets statement_timeout. The text is
 // the same for all transactions of a kind, so it is prepared only once.
-func (r *run) timeoutOf(d time.Duration) string {
-	ms := max(d.Milliseconds(), 1)
-	if r.session.Pooled() {
-		return fmt.Sprintf(`SELECT set_config('statement_timeout', '%d', true)`, ms) + r.session.LocalSettings()
-	}
-	return fmt.Sprintf(`SET LOCAL statement_timeout = %d`, ms)
+func (r *run) directTimeout() string {
+	return fmt.Sprintf(`SET LOCAL statement_timeout = %d`, r.statementTimeout())
+}
+
+// pooledTimeout is directTimeout as a function call, which can share a statement
+// with the other settings of a pooled session.
+func (r *run) pooledTimeout() string {
+	return fmt.Sprintf(`set_config('statement_timeout', '%d', true)`, r.statementTimeout())
 }
 
 // lockTimeout returns the statement that bounds each wait for a lock.

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -22,8 +21,8 @@ func (r *run) runInSteps(ctx context.Context) error {
 	}
 
 	r.enter(phaseBegin)
-	begin := slices.Concat(r.reset.Before(), []string{r.checkIDBefore(r.beginSteps())})
-	tx, err := r.conn.BeginTx(ctx, pgx.TxOptions{BeginQuery: strings.Join(begin, "; ")})
+	begin := r.saveSettingsBefore(r.checkIDBefore(r.beginSteps()))
+	tx, err := r.conn.BeginTx(ctx, pgx.TxOptions{BeginQuery: begin})
 	if err != nil {
 		return err
 	}
@@ -50,6 +49,16 @@ func (r *run) runInSteps(ctx context.Context) error {
 func (r *run) enter(p phase) {
 	r.at = p
 	r.sent = p
+}
+
+// saveSettingsBefore returns the text of a round trip that saves a pooled session's
+// settings, and then runs sql. The save has its own database transaction, because
+// a handler may have to act before the local transaction takes its snapshot.
+func (r *run) saveSettingsBefore(sql string) string {
+	if !r.session.Pooled() {
+		return sql
+	}
+	return strings.Join([]string{beginReadCommitted, `SELECT ` + r.reset.Save(), `COMMIT`, sql}, "; ")
 }
 
 // beginSteps returns BEGIN and the transaction's time limits as one text. If

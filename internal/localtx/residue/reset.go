@@ -43,16 +43,14 @@ func (s *Watcher) After(session *sessions.Session, own Residue) Reset {
 		when:    resetWithCommit,
 	}
 
-	// Behind a pooler, a failed scan does not count, because a needless full reset can
-	// remove the pooler's own settings for good.
-	if session.Pooled() {
-		return r
-	}
-	if stored.hasFailed {
+	// Behind a pooler, a passing failure of the scan does not count, because a needless
+	// full reset can remove the pooler's own settings for good.
+	if stored.isDenied || stored.hasFailed && !session.Pooled() {
 		r.residue = Any
 	}
 
 	switch {
+	case session.Pooled(): // even plain statements get a reset; see pooled.go
 	case r.residue == None:
 		r.when = resetNever
 	case r.residue == Any && stored.dblink != "":

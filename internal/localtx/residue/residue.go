@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/postgres"
+	"github.com/txsvc/txsvc/internal/postgres/sessions"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
@@ -113,6 +114,7 @@ func (s *Watcher) Refresh(ctx context.Context) error {
 	if err != nil {
 		last := s.latestScan.Load()
 		scan = &codeScan{byWord: last.byWord, everywhere: last.everywhere, hasFailed: true}
+		scan.isDenied = last.isDenied || sessions.IsDenied(err)
 		err = fmt.Errorf("reading the database's catalogs: %w", err)
 	}
 

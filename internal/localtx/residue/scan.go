@@ -17,6 +17,7 @@ type codeScan struct {
 	everywhere Residue // of code that runs without being named, such as a cast
 	dblink     string  // SQL that lists the open connections of dblink; empty: it is not installed
 	hasFailed  bool    // the other fields come from an earlier scan, if there was one
+	isDenied   bool    // it has failed for good, because the role may not read a catalog
 
 	statements sync.Map // caches the Residue of each text, because programs repeat their statements
 	cached     atomic.Int32

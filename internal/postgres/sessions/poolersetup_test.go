@@ -3,6 +3,7 @@
 package sessions_test
 
 import (
+	"context"
 	"fmt"
 	"testing"
 
@@ -38,6 +39,41 @@ const (
 	withoutRegion = "pg_monitor shop 7s 4MB region= zone=a tenant= locks=0"
 )
 
+// manyFunctions creates 2,000 functions that no kind uses.
+const manyFunctions = `DO $do$ BEGIN FOR n IN 1..2000 LOOP
+	EXECUTE format('CREATE FUNCTION shop.f%s() RETURNS int LANGUAGE sql AS $$ SELECT 1 $$', n);
+END LOOP; END $do$`
+
+// scanEnd says how the service's search of the stored code ends.
+type scanEnd int
+
+const (
+	scanSucceeds scanEnd = iota
+	scanNotBegun
+	scanInterrupted
+	scanDenied // and is interrupted the next time
+)
+
+// scan searches the stored code, with the wanted end.
+func scan(t *testing.T, e *pgtest.Env, end scanEnd) {
+	t.Helper()
+
+	cancelled, cancel := context.WithCancel(t.Context())
+	cancel()
+
+	if end == scanSucceeds || end == scanDenied {
+		err := e.Store.Residue.Refresh(t.Context())
+		if (err != nil) != (end == scanDenied) {
+			t.Fatalf("scanning: got the error %v, want one only for a hidden catalog", err)
+		}
+	}
+	if end == scanInterrupted || end == scanDenied {
+		if err := e.Store.Residue.Refresh(cancelled); err == nil {
+			t.Fatal("got no error from an interrupted scan")
+		}
+	}
+}
+
 // trigger returns a trigger on the notes that runs the statements.
 func trigger(statements string) string {
 	return `CREATE OR REPLACE FUNCTION shop.leave() RETURNS trigger LANGUAGE plpgsql
@@ -53,6 +89,7 @@ func TestPoolerKeepsItsSetup(t *testing.T) {
 		insert  = `INSERT INTO notes VALUES ($1)`
 		changes = `PERFORM set_config('app.tenant', 'acme', false); SET lock_timeout = 1; SET work_mem = '9MB';
 			SET "app"."zone" TO 'b'; SET SCHEMA 'public';`
+		lockAndTable = `PERFORM pg_advisory_lock(4711); CREATE TEMP TABLE IF NOT EXISTS left_behind (n int);`
 	)
 	plain := pgtest.SQL(t, `INSERT INTO notes VALUES (@id)`)
 
@@ -60,15 +97,22 @@ func TestPoolerKeepsItsSetup(t *testing.T) {
 		program task.Program
 		before  string // DDL before the service scans the database's code
 		after   string // DDL after that scan
-		noScan  bool
+		scan    scanEnd
 		want    string
 	}{
-		"plain insert":          {program: plain, want: asSetUp},
-		"before the first scan": {program: plain, before: trigger(changes), noScan: true, want: asSetUp},
-		"known trigger":         {program: plain, before: trigger(changes + `PERFORM pg_advisory_lock(4711);`), want: asSetUp},
-		"new trigger":           {program: plain, after: trigger(changes), want: asSetUp},
-		"replaced trigger":      {program: plain, before: trigger(``), after: trigger(changes), want: asSetUp},
-		"role without rights":   {program: plain, after: trigger(`SET ROLE pg_signal_backend;`), want: asSetUp},
+		"plain insert":                     {program: plain, want: asSetUp},
+		"before the first scan":            {program: plain, before: trigger(changes), scan: scanNotBegun, want: asSetUp},
+		"interrupted scan":                 {program: plain, before: trigger(changes), scan: scanInterrupted, want: asSetUp},
+		"known trigger":                    {program: plain, before: trigger(changes + `PERFORM pg_advisory_lock(4711);`), want: asSetUp},
+		"new trigger":                      {program: plain, after: trigger(changes), want: asSetUp},
+		"replaced trigger":                 {program: plain, before: trigger(``), after: trigger(changes), want: asSetUp},
+		"role without rights":              {program: plain, after: trigger(`SET ROLE pg_signal_backend;`), want: asSetUp},
+		"new trigger among many functions": {program: plain, before: manyFunctions, after: trigger(changes), want: asSetUp},
+		"old trigger, replaced": {
+			program: plain, want: asSetUp,
+			before: trigger(``) + `; ` + manyFunctions,
+			after:  trigger(changes) + `; SELECT pg_stat_force_next_flush()`,
+		},
 
 		// PostgreSQL cannot list custom settings, so a full reset loses those that no function names.
 		"computed name": {
@@ -78,6 +122,14 @@ func TestPoolerKeepsItsSetup(t *testing.T) {
 		"dynamic SQL": {
 			program: plain, want: withoutRegion,
 			before: trigger(`EXECUTE 'SE' || 'T work_mem = 9000'; CREATE TEMP TABLE left_behind (n int);`),
+		},
+		"hidden policies": {
+			program: plain, scan: scanDenied, want: withoutRegion,
+			before: trigger(changes+lockAndTable) + `; REVOKE SELECT ON pg_catalog.pg_policy FROM PUBLIC`,
+		},
+		"hidden functions": {
+			program: plain, scan: scanDenied, want: "pg_monitor shop 7s 4MB region= zone= tenant= locks=0",
+			before: trigger(changes+lockAndTable) + `; REVOKE SELECT ON pg_catalog.pg_proc FROM PUBLIC`,
 		},
 		"handler": {
 			program: pgtest.Each(`SET app.tenant = 'acme'`, insert, `SET search_path = public`), want: withoutRegion,
@@ -94,11 +146,7 @@ func TestPoolerKeepsItsSetup(t *testing.T) {
 					return pooler
 				}))
 
-			if !tt.noScan {
-				if err := e.Store.Residue.Refresh(t.Context()); err != nil {
-					t.Fatal(err)
-				}
-			}
+			scan(t, e, tt.scan)
 			e.Commit(pgtest.Attempt("note", "first", `{}`))
 			if tt.after != "" {
 				e.Exec(tt.after)
@@ -121,6 +169,32 @@ func TestPoolerKeepsItsSetup(t *testing.T) {
 				t.Errorf("got %d notes in the pooler's schema, want 3", got)
 			}
 		})
+	}
+}
+
+// Each request behind a pooler saves the settings, so that must not read all functions.
+func TestSavingSettingsReadsFewFunctions(t *testing.T) {
+	t.Parallel()
+	e := pgtest.New(t, pgtest.WithTables(shopTables+`; `+manyFunctions))
+
+	tx, err := e.Side.Begin(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tx.Rollback(t.Context()) //nolint:errcheck // nothing has to be kept
+
+	// The first calls find the names, and fill the session's caches.
+	const saveAndCount = `SELECT pg_stat_get_xact_tuples_returned('pg_proc'::regclass)
+		+ pg_stat_get_xact_tuples_returned('pg_proc_oid_index'::regclass) FROM txsvc.save_settings(resets_all => false)`
+	var reads [3]int
+	for i := range reads {
+		if err := tx.QueryRow(t.Context(), saveAndCount).Scan(&reads[i]); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	if got := reads[2] - reads[1]; got != 100 {
+		t.Errorf("got %d rows of pg_proc, want 100", got)
 	}
 }
 
