@@ -10,8 +10,8 @@ import (
 )
 
 // TestShortStartsNoServer keeps `go test -short ./...` free of servers and Java.
-// Package stacktest skips the tests that ask it for a server, so only the files
-// that start one in another way need a look.
+// Package stacktest skips the tests that ask it for a server, so only the tests
+// and helpers that start one in another way need a look.
 func TestShortStartsNoServer(t *testing.T) {
 	laterTier := regexp.MustCompile(`\A//go:build .*\b(full|long)\b`)
 	starts := regexp.MustCompile(`\b(devstack\.(Start|\w*Classpath)|StartTemporary|mariadb\.Start)\(` +
@@ -22,18 +22,21 @@ func TestShortStartsNoServer(t *testing.T) {
 		if path == "test/tools" { // a module of its own, in the second tier
 			return fs.SkipDir
 		}
-		if err != nil || !strings.HasSuffix(path, "_test.go") {
+		if err != nil || !strings.HasSuffix(path, ".go") {
 			return err
 		}
 
 		text := readFile(t, path)
+		if !bytes.Contains(text, []byte(`"testing"`)) || laterTier.Match(text) {
+			return nil
+		}
 		call := starts.Find(text)
-		if call == nil || laterTier.Match(text) {
+		if call == nil {
 			return nil
 		}
 
 		starters++
-		if !bytes.Contains(text, []byte("stacktest.SkipIfShort(")) {
+		if !bytes.Contains(text, []byte("SkipIfShort(")) {
 			t.Errorf("%s has %s…, want a call of stacktest.SkipIfShort before it", path, call)
 		}
 		return nil

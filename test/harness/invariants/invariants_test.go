@@ -151,6 +151,7 @@ func (r *recorder) Errorf(format string, args ...any) {
 
 func TestFailingQueryFailsTheTest(t *testing.T) {
 	t.Parallel()
+	stacktest.SkipIfShort(t) // the check below needs the subtest
 
 	r := &recorder{}
 	t.Run("with another type", func(t *testing.T) {
@@ -166,6 +167,7 @@ func TestFailingQueryFailsTheTest(t *testing.T) {
 
 func TestHarnessChecksAfterTheTest(t *testing.T) {
 	t.Parallel()
+	stacktest.SkipIfShort(t) // the check below needs the subtest
 
 	r := &recorder{}
 	t.Run("broken", func(t *testing.T) {

@@ -30,6 +30,8 @@ var impatientStack = sync.OnceValues(func() (*devstack.Stack, error) {
 // ImpatientBrokers returns the name servers of impatientStack.
 func ImpatientBrokers(t *testing.T) []string {
 	t.Helper()
+	stacktest.SkipIfShort(t)
+
 	s, err := impatientStack()
 	if err != nil {
 		t.Fatal(err)
