@@ -6,7 +6,6 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -50,11 +49,11 @@ func (w *world) judgeConsumers(ctx context.Context, known excuses, result *Resul
 	}
 
 	ids := slices.Collect(maps.Keys(committed))
-	deadline := time.Now().Add(settleTimeout)
+	catchingUp, cancel := context.WithTimeout(ctx, settleTimeout)
+	defer cancel()
+
 	for _, name := range w.consumerGroups {
-		for len(w.consumers.Missing(name, ids)) > 0 && time.Now().Before(deadline) {
-			time.Sleep(time.Second)
-		}
+		w.consumers.Await(catchingUp, name, ids, settleTimeout) // countConsumed reports the missing ones
 
 		deliveries, effects, err := w.readEffects(ctx, name)
 		if err != nil {
@@ -129,18 +128,17 @@ func countConsumed(
 
 	got := make(map[identity]bool)
 	for _, m := range deliveries {
-		switch {
-		case got[identityOf(m)] && m.Origin == "":
-			counts.Repeats++
-		case !got[identityOf(m)] && applied[identityOf(m)] == 0:
+		if !got[identityOf(m)] && applied[identityOf(m)] == 0 {
 			found(&counts.Skipped, "took %v for a repeat", identityOf(m))
 		}
 		got[identityOf(m)] = true
 	}
 
+	delivered := consumers.Count(deliveries)
+	counts.Repeats = delivered.Repeats()
 	for _, id := range slices.Sorted(maps.Keys(committed)) {
 		switch {
-		case !got[identity{id: id}]:
+		case delivered[id] == 0:
 			found(&counts.Missed, "never got %s", id)
 		case applied[identity{id: id}] == 1:
 			counts.Once++
