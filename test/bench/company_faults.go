@@ -27,10 +27,26 @@ type brokerTrouble struct {
 
 var noTrouble = brokerTrouble{"calm", (*company).keepCalm}
 
+var restartTrouble = brokerTrouble{"restarting", (*company).restartBroker}
+
 var brokerTroubles = []brokerTrouble{
 	{"slow", (*company).slowBroker},
 	{"frozen", (*company).freezeBroker},
-	{"restarting", (*company).restartBroker},
+	restartTrouble,
+}
+
+// troubleTurns returns the turns of one way. Each round begins with a calm turn. A
+// restart's p99 differs most between rounds, so restarts may have further rounds.
+func troubleTurns(rounds, restarts int) (turns []brokerTrouble) {
+	for range rounds {
+		turns = append(turns, noTrouble)
+		turns = append(turns, brokerTroubles...)
+	}
+	for range restarts - rounds {
+		turns = append(turns, noTrouble, restartTrouble)
+	}
+
+	return turns
 }
 
 func (c *company) slowBroker(ctx context.Context) error {
@@ -90,19 +106,17 @@ func (in *installation) takeRounds(ctx context.Context, w companyWay) (map[strin
 	troubled := devstack.BrokerName(troubledBroker)
 	p99s := make(map[string][]float64)
 
-	for range c.Rounds {
-		for _, trouble := range append([]brokerTrouble{noTrouble}, brokerTroubles...) {
-			name := fmt.Sprintf("%s, one broker %s", w, trouble.name)
-			turn, err := in.takeTurn(ctx, t, func() error { return trouble.cause(c, ctx) })
-			if err != nil {
-				return nil, fmt.Errorf("%s: %w", name, err)
-			}
-			c.report.addTurn(name, &turn, false)
-
-			p99 := turn.visibleAfter(0.99, troubled)
-			p99s[trouble.name] = append(p99s[trouble.name], p99)
-			logf("%s: p99 %.0f ms, median %.0f ms", name, p99, turn.visibleAfter(0.5, troubled))
+	for _, trouble := range troubleTurns(c.Rounds, c.Restarts) {
+		name := fmt.Sprintf("%s, one broker %s", w, trouble.name)
+		turn, err := in.takeTurn(ctx, t, func() error { return trouble.cause(c, ctx) })
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", name, err)
 		}
+		c.report.addTurn(name, &turn, false)
+
+		p99 := turn.visibleAfter(0.99, troubled)
+		p99s[trouble.name] = append(p99s[trouble.name], p99)
+		logf("%s: p99 %.0f ms, median %.0f ms", name, p99, turn.visibleAfter(0.5, troubled))
 	}
 
 	return p99s, nil

@@ -1,9 +1,27 @@
 package main
 
 import (
+	"maps"
 	"slices"
 	"testing"
 )
+
+func TestOnlyRestartsHaveFurtherRounds(t *testing.T) {
+	t.Parallel()
+
+	for rounds, want := range map[int]map[string]int{
+		3:  {"calm": 12, "slow": 3, "frozen": 3, "restarting": 12},
+		20: {"calm": 20, "slow": 20, "frozen": 20, "restarting": 20},
+	} {
+		got := make(map[string]int)
+		for _, trouble := range troubleTurns(rounds, 12) {
+			got[trouble.name]++
+		}
+		if !maps.Equal(got, want) {
+			t.Errorf("%d rounds: got the turns %v, want %v", rounds, got, want)
+		}
+	}
+}
 
 func TestTailsAreJudgedByMedians(t *testing.T) {
 	t.Parallel()

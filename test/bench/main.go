@@ -62,6 +62,7 @@ type options struct {
 
 	Incidents incidentOptions `json:"-"`
 	Company   string          `json:"-"`
+	Restarts  int             `json:"-"`
 }
 
 func measure(ctx context.Context, args []string) error {
@@ -114,6 +115,8 @@ func measure(ctx context.Context, args []string) error {
 	flags.StringVar(&o.Company, "company", "",
 		fmt.Sprintf("compare only a small installation with a large one: all, or some of %v; "+
 			"-ways takes some of %v, and -txsvc applies", companyParts, companyWays))
+	flags.IntVar(&o.Restarts, "restarts", 12,
+		"for -company brokers: rounds beside a restarting broker, if these are more than -rounds")
 	o.Incidents.addFlags(flags)
 	if err := flags.Parse(args); err != nil {
 		return err
