@@ -9,9 +9,9 @@
 //   - the watch of package repair resends the messages that a broker has lost,
 //     and holds all others meanwhile.
 //
-// All of them hand their messages to the courier. The courier, the publisher and
-// the scheduler (package worker) have packages of their own; wiring.go connects
-// them.
+// All of them hand their messages to the courier. The courier and the publisher
+// have packages of their own, and package worker has the scheduler and the poller;
+// wiring.go connects them.
 package delivery
 
 import (
@@ -28,6 +28,7 @@ import (
 	"github.com/txsvc/txsvc/internal/delivery/repair"
 	"github.com/txsvc/txsvc/internal/delivery/worker"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/budget"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
@@ -43,6 +44,9 @@ type Service struct {
 	stagger   pause.Stagger
 	log       *slog.Logger
 
+	budget      *budget.Time
+	lastRequest func() time.Time
+
 	prober       *evidence.Prober
 	scheduler    *worker.Scheduler
 	courier      *courier.Courier
@@ -53,13 +57,12 @@ type Service struct {
 	attempts     *attempts
 	checkbacks   *checkbacks
 	gauges       *gauges
-	idleness     *idleness
+	poller       *worker.Poller // finds the dispatcher's work
 
+	hadWorkAt time.Time // when Store.Idle was last false; only the poller uses it
 	adoptedAt time.Time // when adopt has last searched
 
-	notified    chan struct{} // another replica asks for help
-	maybeBehind chan struct{} // this process may need help with new rows
-	announceNow chan struct{} // makes announce notify the replicas at once, even if this one keeps up
+	mustNotify chan struct{} // wakes notifyReplicas
 }
 
 // Run works until ctx is done, and waits for the deliveries under way. The
@@ -68,26 +71,26 @@ func (s *Service) Run(ctx context.Context) {
 	s.scheduler.Start(ctx)
 
 	var loops sync.WaitGroup
-	every := func(interval time.Duration, wake <-chan struct{}, do func(context.Context)) {
-		loops.Go(func() { pause.Every(ctx, interval, wake, do) })
+	every := func(interval time.Duration, do func(context.Context)) {
+		loops.Go(func() { pause.Every(ctx, interval, nil, do) })
 	}
 
-	every(s.timing.ProbeInterval, nil, s.prober.Probe)
-	every(s.timing.ProbeInterval, nil, s.prober.FollowIndexes)
-	every(2*s.timing.ProbeInterval, nil, s.adopt)
-	every(s.timing.PollInterval, s.notified, s.poll)
-	every(s.timing.PollInterval, nil, s.dispatcher.sweep)
-	every(s.timing.PollInterval, nil, s.attempts.decideAll)
-	every(s.timing.PollInterval, nil, s.courier.RecountDue)
+	every(s.timing.ProbeInterval, s.prober.Probe)
+	every(s.timing.ProbeInterval, s.prober.FollowIndexes)
+	every(2*s.timing.ProbeInterval, s.adopt)
+	every(s.timing.PollInterval, s.dispatcher.sweep)
+	every(s.timing.PollInterval, s.attempts.decideAll)
+	every(s.timing.PollInterval, s.courier.RecountDue)
 
+	loops.Go(func() { s.poller.Run(ctx, s.poll) })
 	loops.Go(func() { pause.Staggered(ctx, s.stagger, s.gauges.measure) })
 	loops.Go(func() {
 		s.store.Listen(ctx, func() {
-			s.pollNow()
+			s.poller.Wake()
 			s.publisher.Wake()
 		})
 	})
-	loops.Go(func() { s.announce(ctx) })
+	loops.Go(func() { s.notifyReplicas(ctx) })
 	loops.Go(func() { s.watch.Run(ctx) })
 	loops.Go(func() { s.publisher.Run(ctx) })
 	loops.Wait()
@@ -150,15 +153,14 @@ func (s *Service) Buffer(c txn.Claim) bool { return s.dispatcher.add(c) }
 // Wake starts the delivery of a committed row soon; see txn.Deliveries.
 func (s *Service) Wake(w txn.Waiting) {
 	s.dispatcher.wake(w)
-	s.idleness.invalidate()
-	pause.Wake(s.maybeBehind)
+	s.endSleep()
 }
 
 // WakeAll is Wake for all replicas; see txn.Deliveries.
 func (s *Service) WakeAll(w txn.Waiting) {
 	s.health.ResumeTopic(txn.Group{Broker: w.Broker, Topic: w.Topic})
 	s.Wake(w)
-	pause.Wake(s.announceNow)
+	pause.Wake(s.mustNotify)
 }
 
 // Degraded is a reason why deliveries are slower or less certain, although

@@ -11,45 +11,23 @@ import (
 
 	"github.com/txsvc/txsvc/internal/delivery/repair"
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/pause"
 	"github.com/txsvc/txsvc/test/harness/deliverytest"
 )
 
-// TestAnnounce: this replica asks others for help if new rows wait behind its
-// slow step, but at most once per announceInterval. It asks at once if an operator
-// wants that.
-func TestAnnounce(t *testing.T) {
+// TestWakeAllNotifies: only WakeAll asks other replicas to poll.
+func TestWakeAllNotifies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{SendTime: 2 * announceInterval}
+		w := &world{}
 		s := setup(w)
-		schedule(t, s.scheduler)
-		deliverytest.RunInBackground(t, s.announce)
-
-		after := func(d time.Duration, want ...string) {
-			t.Helper()
-			time.Sleep(d)
-			synctest.Wait()
-			deliverytest.WantCalls(t, w.Calls("claim", "send", "mark", "flush"), want...)
-		}
+		deliverytest.RunInBackground(t, s.notifyReplicas)
 
 		s.Wake(txn.Waiting{Topic: "t", Broker: "a"})
-		after(announceDelay) // nothing was left to deliver
+		time.Sleep(time.Second)
+		w.Want(t)
 
-		w.OutboxRows = deliverytest.Claims("1")
-		s.Wake(txn.Waiting{Topic: "t", Broker: "a"})
-		after(announceDelay) // the only row is on its way
-
-		s.Wake(txn.Waiting{Topic: "t", Broker: "a"})
-		after(announceDelay - 1)
-		pause.Wake(s.maybeBehind)
-		after(time.Nanosecond, "notify")
-		after(announceInterval) // not for the rows that came meanwhile
-
-		pause.Wake(s.maybeBehind)
-		after(announceDelay, "notify")
-
-		pause.Wake(s.announceNow)
-		after(0, "notify")
+		s.WakeAll(txn.Waiting{Topic: "t", Broker: "a"})
+		synctest.Wait()
+		w.Want(t, "notify")
 	})
 }
 
@@ -60,7 +38,7 @@ func TestPoll(t *testing.T) {
 		s := setup(w)
 		schedule(t, s.scheduler)
 
-		s.poll(t.Context())
+		s.poll(t.Context(), false)
 		synctest.Wait()
 
 		calls := slices.Sorted(slices.Values(w.Calls()))
@@ -77,17 +55,17 @@ func TestPollsLeaveTimeForDeliveries(t *testing.T) {
 
 		polls := 0
 		for began := time.Now(); time.Since(began) < 6*time.Second; polls++ {
-			s.poll(t.Context())
+			s.poll(t.Context(), false)
 		}
 
-		if polls != 5 {
-			t.Errorf("got %d polls in 6 s, want 5", polls)
+		if polls != 3 {
+			t.Errorf("got %d polls in 6 s, want 3", polls)
 		}
 	})
 }
 
 // TestOwnRowsDoNotWaitForAPoll: a poll finds many topics, and each has a slow scan. A
-// new row of this process waits for a few of those, and all topics get their scan.
+// new row of this process waits only for the running one, and all topics get their scan.
 func TestOwnRowsDoNotWaitForAPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const topics = 200
@@ -98,14 +76,14 @@ func TestOwnRowsDoNotWaitForAPoll(t *testing.T) {
 		s := setup(w)
 		schedule(t, s.scheduler)
 
-		go s.poll(t.Context())
+		go s.poll(t.Context(), false)
 		time.Sleep(2 * w.QueryTime)
 		s.Wake(txn.Waiting{Topic: "t", Broker: "a"})
 		time.Sleep(time.Minute)
 
 		calls := w.Calls("groups")
-		if got := slices.Index(calls, "claim t of a"); got < 0 || got > 2*waveSize {
-			t.Errorf("got the new row's claim after %d scans, want at most %d", got, 2*waveSize)
+		if got := slices.Index(calls, "claim t of a"); got < 0 || got > 2 {
+			t.Errorf("got the new row's claim after %d scans, want at most 2", got)
 		}
 		if got := len(calls) - 1; got != topics {
 			t.Errorf("got %d scans, want %d", got, topics)

@@ -1,12 +1,10 @@
 package delivery
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"log/slog"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -17,17 +15,12 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/budget"
 	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/internal/util/stepsize"
 )
 
 // blockedPause is the pause after repeated claims of lines that found no row.
 // Each new request of a blocked key would otherwise cause another claim.
 const blockedPause = 20 * time.Millisecond
-
-// A poll wakes waveSize groups at a time. wavePause lets them queue their queries.
-const (
-	waveSize  = 8
-	wavePause = 5 * time.Millisecond
-)
 
 // dispatcher is the worker for all pending rows. Each step claims rows of one
 // group, hands them to the courier, and writes their delivered marks. Groups
@@ -58,11 +51,23 @@ type group struct {
 	awaited     sync.Map    // the slow brokers that still work on an earlier claim
 
 	// Only the group's steps use these fields.
-	limit    int  // rows of the next claim
-	wasEmpty bool // the last claim has found no row
+	size     stepsize.Size // of the next claim
+	wasEmpty bool          // the last claim has found no row
 }
 
+// limit returns the number of rows in the next claim.
+func (g *group) limit() int { return g.size.Next(worker.ClaimLimit) }
+
 func (g *group) isOrdered() bool { return g.Topic != "" && g.Broker == "" }
+
+// requestSearch makes the group's next step look for rows in the database.
+func (g *group) requestSearch() {
+	if g.isOrdered() {
+		g.lines.requestScan()
+	} else {
+		g.mayHaveRows.Store(true)
+	}
+}
 
 func (g *group) awaits(broker string) bool {
 	_, isAwaited := g.awaited.Load(broker)
@@ -75,7 +80,7 @@ func (d *dispatcher) group(name txn.Group) *group {
 
 	g := d.groups[name]
 	if g == nil {
-		g = &group{Group: name, limit: worker.ClaimLimit}
+		g = &group{Group: name}
 		d.groups[name] = g
 	}
 
@@ -102,23 +107,18 @@ func (d *dispatcher) wake(w txn.Waiting) {
 
 // wakeGroup starts the delivery of all rows of the group.
 func (d *dispatcher) wakeGroup(name txn.Group) {
-	if g := d.group(name); g.isOrdered() {
-		g.lines.requestScan()
-	} else {
-		g.mayHaveRows.Store(true)
-	}
-
+	d.group(name).requestSearch()
 	d.scheduler.Wake(d, name)
 }
 
 // wakeOnly wakes the groups that had pending rows at a time, and notes that the
 // keys of all other groups had no backlog then.
-func (d *dispatcher) wakeOnly(ctx context.Context, pending []txn.Group, at time.Time) {
-	d.wakeInWaves(ctx, pending)
-
+func (d *dispatcher) wakeOnly(pending []txn.Group, at time.Time) {
 	isPending := make(map[txn.Group]bool, len(pending))
 	for _, name := range pending {
 		isPending[name] = true
+		d.group(name).requestSearch()
+		d.scheduler.WakeAndWait(d, name)
 	}
 
 	d.mu.Lock()
@@ -129,36 +129,6 @@ func (d *dispatcher) wakeOnly(ctx context.Context, pending []txn.Group, at time.
 			g.lines.dropBacklogs(at)
 		}
 	}
-}
-
-// wakeInWaves wakes a few groups at a time, and lets their first queries begin before
-// it wakes more. All replicas find the same groups, so each takes another order. If all
-// groups woke at once, the new rows of this process would wait behind their queries,
-// and the next poll would find even more groups.
-func (d *dispatcher) wakeInWaves(ctx context.Context, groups []txn.Group) {
-	if len(groups) > waveSize {
-		groups = slices.Clone(groups)
-		rand.Shuffle(len(groups), func(i, j int) { groups[i], groups[j] = groups[j], groups[i] })
-	}
-
-	for i, name := range groups {
-		if i > 0 && i%waveSize == 0 && !d.restAfterWave(ctx) {
-			return
-		}
-		d.wakeGroup(name)
-	}
-}
-
-// restAfterWave waits until the queries of a wave have begun, and then rests in
-// proportion. In a busy database, the replicas would otherwise spend their time on rows
-// that the writers are about to claim. It returns false if ctx has ended.
-func (d *dispatcher) restAfterWave(ctx context.Context) bool {
-	pause.For(ctx, wavePause)
-
-	began := time.Now()
-	d.scheduler.AwaitQueuedQueries()
-
-	return pause.For(ctx, restAfterSearch(time.Since(began)))
 }
 
 // hasBacklog reports whether a new message at w would wait for earlier ones of
@@ -259,9 +229,9 @@ func (d *dispatcher) sendBuffered(ctx context.Context, name txn.Group) int {
 func (d *dispatcher) sendUnordered(ctx context.Context, g *group, brokers []string) (more bool) {
 	claims, _, ok := d.dispatch(ctx, g, func() ([]txn.Claim, error) {
 		if g.Topic == "" {
-			return d.store.ClaimDue(ctx, brokers, g.limit)
+			return d.store.ClaimDue(ctx, brokers, g.limit())
 		}
-		return d.store.ClaimOutbox(ctx, g.Broker, g.Topic, g.limit)
+		return d.store.ClaimOutbox(ctx, g.Broker, g.Topic, g.limit())
 	})
 
 	return ok && len(claims) > 0
@@ -274,7 +244,7 @@ func (d *dispatcher) stepLines(ctx context.Context, g *group, brokers []string) 
 		return false
 	}
 
-	asked := g.lines.take(g.limit)
+	asked := g.lines.take(g.limit())
 	if len(asked.keys) == 0 {
 		return g.lines.hasWork()
 	}
@@ -320,7 +290,7 @@ func (d *dispatcher) scanLines(ctx context.Context, g *group, brokers []string) 
 		return nil
 	}
 
-	defer d.scheduler.AcquireQuerySlot()()
+	defer d.scheduler.AcquireQuerySlot(d, g.Group)()
 	heads, err := d.store.LineHeads(ctx, g.Topic, after, brokers, maxLinesPerScan)
 	if err != nil {
 		return err
@@ -342,7 +312,7 @@ func (d *dispatcher) dispatch(
 	defer func() { d.finishLater(ctx, g, late, memory) }()
 
 	claims, err := worker.Claim(ctx, memory, func() ([]txn.Claim, error) {
-		defer d.scheduler.AcquireQuerySlot()()
+		defer d.scheduler.AcquireQuerySlot(d, g.Group)()
 		return query()
 	})
 	if err != nil {
@@ -350,7 +320,7 @@ func (d *dispatcher) dispatch(
 		return nil, nil, false
 	}
 	if len(claims) == 0 {
-		g.limit = min(2*g.limit, worker.ClaimLimit)
+		g.size.Grow(worker.ClaimLimit)
 		return nil, nil, true
 	}
 
@@ -407,17 +377,21 @@ func (d *dispatcher) adjustLimit(ctx context.Context, g *group, claims []txn.Cla
 
 	// Small claims always grow, because a slow reply takes as long for
 	// one message as for a batch, or for many in parallel.
-	fitsOneBatch := claims[0].Outbox && 2*g.limit <= courier.MaxBatchCount
+	fitsOneBatch := claims[0].Outbox && 2*g.limit() <= courier.MaxBatchCount
 
 	switch {
 	case visible == 0 && d.courier.Health().Topic(courier.GroupOf(&claims[0].Message)).Refused:
 		// Each try writes its rows twice, and a few rows show when the refusal ends.
-		g.limit = min(g.limit, courier.MaxParallel)
+		g.size.Set(min(g.limit(), courier.MaxParallel))
 	case timeLeft < 0 && visible < len(claims):
-		g.limit = cmp.Or(visible, len(claims)/4, 1)
+		if visible > 0 {
+			g.size.Set(visible)
+		} else {
+			g.size.Shrink(len(claims))
+		}
 		d.log.WarnContext(ctx, "failed to deliver all claimed messages in time; claiming fewer",
 			"topic", g.Topic, "claimed", len(claims), "delivered", visible, "error", errClaimTooSlow)
-	case timeLeft > d.timing.WriteTimeout/2, fitsOneBatch, g.limit < courier.MaxParallel:
-		g.limit = min(2*g.limit, worker.ClaimLimit)
+	case timeLeft > d.timing.WriteTimeout/2, fitsOneBatch, g.limit() < courier.MaxParallel:
+		g.size.Grow(worker.ClaimLimit)
 	}
 }

@@ -169,7 +169,7 @@ func TestDispatcherKeepsPaceWithSlowSearches(t *testing.T) {
 func TestClaimsGrowWithSlowReplies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, store := setupBacklog(&world{SendTime: time.Second}, "", 255)
-		s.dispatcher.group(onA).limit = 1
+		s.dispatcher.group(onA).size.Set(1)
 
 		store.drain(t, s)
 

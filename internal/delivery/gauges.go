@@ -14,7 +14,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/txn/metrics"
 	"github.com/txsvc/txsvc/internal/txn/tally"
-	"github.com/txsvc/txsvc/internal/util/pause"
+	"github.com/txsvc/txsvc/internal/util/budget"
 )
 
 // gauges counts the pending rows for the metrics and /readyz. While the
@@ -29,6 +29,7 @@ type gauges struct {
 	timing  txn.Timing
 	metrics *metrics.Metrics
 	log     *slog.Logger
+	budget  *budget.Time
 
 	notesCleared map[string]bool // brokers that answer, and whose rows do not say otherwise; only measure uses it
 
@@ -129,7 +130,7 @@ func (m *gauges) measure(ctx context.Context) time.Duration {
 		return gaugesInterval
 	}
 
-	return pause.Rest(began, gaugesInterval)
+	return max(gaugesInterval, m.budget.Charge("count pending", time.Since(began)))
 }
 
 // findStranded counts the rows of brokers that do not answer, and keeps the

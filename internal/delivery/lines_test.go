@@ -191,11 +191,11 @@ func testOutlook(t *testing.T) {
 	check("after the delivery", "k", txn.OutlookPrompt)
 
 	s.Wake(inLine("k"))
-	s.poll(t.Context())
+	s.poll(t.Context(), false)
 	check("while another replica may have claimed the row", "k", txn.OutlookLate)
 
 	time.Sleep(txn.BacklogAge + time.Millisecond)
-	s.poll(t.Context())
+	s.poll(t.Context(), false)
 	check("after another replica's delivery", "k", txn.OutlookPrompt)
 }
 
@@ -227,7 +227,7 @@ func TestEmptyLinesArePassedQuickly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{}
 		d := setup(w).dispatcher
-		d.group(txn.Group{Topic: "t"}).limit = 1
+		d.group(txn.Group{Topic: "t"}).size.Set(1)
 		for i := range 5000 {
 			d.wake(inLine(fmt.Sprint(i)))
 		}
@@ -243,8 +243,6 @@ func TestEmptyLinesArePassedQuickly(t *testing.T) {
 	})
 }
 
-// TestScanRestsAfterBlockedLines: the rest follows the time that a scan has spent on
-// stuck lines. Lines that are due, or that belong to a new request, cause none.
 // The lines of a late broker look stuck. When that broker answers, its wake-up must
 // find them at once, or its backlog would crawl.
 func TestEachWakeUpScans(t *testing.T) {
@@ -271,36 +269,10 @@ func TestWriterRetriesBlockedLine(t *testing.T) {
 		d.wake(inLine("k"))
 		synctest.Wait()
 
-		defer d.scheduler.AcquireQuerySlot()()
-		defer d.scheduler.AcquireQuerySlot()()
+		defer d.scheduler.AcquireQuerySlot(nil, txn.Group{})()
+		defer d.scheduler.AcquireQuerySlot(nil, txn.Group{})()
 		w.Lines["k"] = deliverytest.Claims("1/k")
 	})
 
 	deliverytest.WantCalls(t, calls, claim, claim, "send 1", "flush")
-}
-
-// In a slow database, the search for other replicas' rows leaves most of the time to
-// the rows of this one. Without a rest, two slots would scan 200 topics in a second.
-func TestPollOfManyTopicsRests(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := &world{QueryTime: 10 * time.Millisecond}
-		s := setup(w)
-		schedule(t, s.scheduler)
-
-		topics := make([]txn.Group, 250)
-		for i := range topics {
-			topics[i].Topic = fmt.Sprint("t", i)
-		}
-		go s.dispatcher.wakeInWaves(t.Context(), topics)
-
-		time.Sleep(time.Second)
-		if got := len(w.Calls()); got != 40 {
-			t.Errorf("got %d scans in the first second, want 40", got)
-		}
-
-		time.Sleep(7 * time.Second)
-		if got := len(w.Calls()); got != 210 {
-			t.Errorf("got %d further scans, want the other 210", got)
-		}
-	})
 }

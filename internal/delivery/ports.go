@@ -16,6 +16,7 @@ import (
 // Ports are the interfaces that deliveries use.
 type Ports struct {
 	Memory    *budget.Pool // for the bodies that are read from the database; nil: no limit
+	Budget    *budget.Time // for searches, counts and upkeep
 	Store     Store
 	Published publisher.Store
 	Scheduled publisher.Scheduled // nil: scheduled messages are not released

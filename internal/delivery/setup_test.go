@@ -9,6 +9,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/delivery/worker"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/budget"
 	"github.com/txsvc/txsvc/test/harness/deliverytest"
 )
 
@@ -39,6 +40,7 @@ func setup(w *world, change ...func(*Ports)) *Service {
 		Health:      w.Health(),
 		Index:       fake,
 		Router:      fake,
+		Budget:      new(budget.Time),
 		LastRequest: time.Now,
 		Tamper:      func(Evidence) Evidence { return w },
 	}

@@ -33,9 +33,11 @@ func New(
 		stagger:     ports.Stagger,
 		log:         log,
 		scheduler:   worker.NewScheduler(),
-		notified:    make(chan struct{}, 1),
-		maybeBehind: make(chan struct{}, 1),
-		announceNow: make(chan struct{}, 1),
+		poller:      worker.NewPoller(timing.PollInterval, timing),
+		budget:      ports.Budget,
+		lastRequest: ports.LastRequest,
+		hadWorkAt:   time.Now(),
+		mustNotify:  make(chan struct{}, 1),
 	}
 	if ports.Tamper != nil {
 		s.evidence = ports.Tamper(gathered)
@@ -72,6 +74,7 @@ func New(
 		Courier:     s.courier,
 		Scheduler:   s.scheduler,
 		Memory:      ports.Memory,
+		Budget:      ports.Budget,
 		Topics:      ports.Topics,
 		LastRequest: ports.LastRequest,
 		Stagger:     ports.Stagger,
@@ -93,10 +96,10 @@ func (s *Service) newWatch(ports Ports, gathered *evidence.Evidence, reg prometh
 		Courier:   s.courier,
 		Scheduler: s.scheduler,
 		Memory:    ports.Memory,
-		Wake:      s.pollNow,
+		Wake:      s.poller.Wake,
 		WakeAll: func() {
-			s.pollNow()
-			pause.Wake(s.announceNow)
+			s.poller.Wake()
+			pause.Wake(s.mustNotify)
 		},
 	}, ports.Repair, s.timing, reg, s.log)
 }
@@ -142,19 +145,12 @@ func (s *Service) addParts(ports Ports, metrics *metrics.Metrics) {
 		store:        ports.Store,
 		router:       ports.Router,
 		health:       ports.Health,
+		budget:       ports.Budget,
 		proxied:      s.proxied,
 		timing:       s.timing,
 		metrics:      metrics,
 		log:          s.log,
 		notesCleared: make(map[string]bool),
 		countedAt:    time.Now(),
-	}
-
-	s.idleness = &idleness{
-		store:       ports.Store,
-		lastRequest: ports.LastRequest,
-		timing:      s.timing,
-		log:         s.log,
-		nextCheck:   time.Now().Add(s.timing.Lease()),
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/postgres/sessions"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/budget"
 )
 
 // DB is the service's database. It is safe for concurrent use.
@@ -20,6 +21,7 @@ type DB struct {
 	log       *slog.Logger
 	confirmer *confirmer
 	sizes     sync.Map // by statement; see Shrinking
+	budget    budget.Time
 	cancel    context.CancelFunc
 
 	cannotListen  atomic.Bool
@@ -54,6 +56,9 @@ func (db *DB) Close() {
 // Pool returns the connections for reads, and for writes that nothing depends
 // on: without Write, they are not confirmed.
 func (db *DB) Pool() *sessions.Pool { return db.pool }
+
+// Budget returns the time that this process may spend on searches and upkeep.
+func (db *DB) Budget() *budget.Time { return &db.budget }
 
 // Timing returns the durations that were given to Open.
 func (db *DB) Timing() txn.Timing { return db.timing }

@@ -125,6 +125,7 @@ func (p *process) newGeneration(plan *Plan) (*generation, error) {
 		Reached:        failpoint.Hook(),
 	}
 	ports := delivery.Ports{
+		Budget:    store.Budget(),
 		Store:     store,
 		Published: store,
 		Losses:    store,
@@ -156,7 +157,8 @@ func (p *process) newGeneration(plan *Plan) (*generation, error) {
 	g.service = service
 
 	g.participantClient = participant.New(plan.endpoints, p.allowList, g.registry, log)
-	g.participants = participants.New(store, service, g.participantClient, kinds, timing, g.registry, log)
+	g.participants = participants.New(store, service, g.participantClient, kinds, timing, ports.Budget,
+		g.registry, log)
 	g.sender = newMessages(p.Settings, plan.topics, router, mq, metrics, g.registry, log)
 	g.sequences = upkeep.NewSequences(store.DB, log)
 

@@ -93,9 +93,9 @@ type Timing struct {
 	AcceptPause time.Duration
 
 	// Deliveries that their requests did not finish.
-	PollInterval time.Duration // interval of the search for due rows
-	// Interval of the search for published messages, until publishers are asked
-	// for notifications.
+	PollInterval time.Duration // interval of the search for due rows, and of each quiet poller
+	// Interval of the search for published messages, while no notifications
+	// announce them.
 	PublishedPollInterval time.Duration
 	CallTimeout           time.Duration // for one delivery, or the answer to one check-back
 	FirstBackoff          time.Duration // pause after the first failed delivery; it doubles
@@ -225,7 +225,7 @@ func DefaultTiming() Timing {
 		AcceptPause:          10 * time.Second,
 
 		PollInterval:          250 * time.Millisecond,
-		PublishedPollInterval: 4 * time.Millisecond,
+		PublishedPollInterval: 3 * time.Millisecond,
 		CallTimeout:           3 * time.Second,
 		FirstBackoff:          500 * time.Millisecond,
 		MaxBackoff:            2 * time.Second,
@@ -244,6 +244,10 @@ func DefaultTiming() Timing {
 func (t Timing) Lease() time.Duration {
 	return t.WriteTimeout + t.ArrivalTimeout + t.BrokerQueueTimeout + t.Slack
 }
+
+// AsleepInterval is the interval of a search for work while wake-ups announce new
+// work. It is short enough to notice a silent process before its leases end.
+func (t Timing) AsleepInterval() time.Duration { return min(t.MaxBackoff, t.Lease()/4) }
 
 // QuietPeriod is the time before the end of a lease in which no frame of its holder
 // can reach the broker any more.

@@ -174,9 +174,9 @@ func TestPublishManyInDoubt(t *testing.T) {
 	}
 }
 
-// TestPublishKilledBetweenBatches: the service dies after it has taken the
-// second batch, while it archives the first.
-func TestPublishKilledBetweenBatches(t *testing.T) { killInBacklog(t, "relay-took-more", 9100) }
+// TestPublishKilledAfterArchiving: the service dies after it has archived both
+// halves of a batch, while txsvc.sending still names the messages.
+func TestPublishKilledAfterArchiving(t *testing.T) { killInBacklog(t, "relay-archived@2", 9100) }
 
 // TestPublishToRemovedQueue: the selector keeps a key in a queue that was
 // removed. Many messages of that key do not hold up a later one for another

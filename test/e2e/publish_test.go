@@ -119,12 +119,12 @@ topics: {%[1]s: {ordered: true}}
 }
 
 // TestNothingLostWhenKilledInBacklog: the service dies after it has archived
-// the first part of a batch, while it sends later parts.
+// one half of a batch, while it archives the other.
 func TestNothingLostWhenKilledInBacklog(t *testing.T) { killInBacklog(t, "relay-archived", 3500) }
 
 // killInBacklog checks that each message becomes visible once and in the order
 // of its key, although the service dies at the point. The first 1,000 messages
-// are sent in a round, before the topic gets its own batches.
+// are sent in a shared round, before the topic gets its own.
 func killInBacklog(t *testing.T, point string, backlog int) {
 	t.Helper()
 	e := withPublishing(withCountedKinds(servicetest.NewEnv(t)), true)

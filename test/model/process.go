@@ -20,6 +20,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn/flow"
 	"github.com/txsvc/txsvc/internal/txn/health"
 	txnmetrics "github.com/txsvc/txsvc/internal/txn/metrics"
+	"github.com/txsvc/txsvc/internal/util/budget"
 	"github.com/txsvc/txsvc/test/model/broker"
 	"github.com/txsvc/txsvc/test/model/world"
 )
@@ -92,6 +93,7 @@ func (m *model) start() *process {
 	board := health.NewBoard(m.timing)
 	ports := delivery.Ports{
 		Health:      board,
+		Budget:      new(budget.Time),
 		Store:       used.store,
 		Broker:      used.broker,
 		Index:       used.broker,
@@ -111,7 +113,8 @@ func (m *model) start() *process {
 
 	config := flow.Config{MaxInFlight: 1024, Timing: m.timing, Health: board}
 	p.service = flow.NewService(config, m.kinds, routing, used.broker, used.store, p.deliveries, metrics(), log)
-	asking := participants.New(used.store, p.service, m.asker(life), m.kinds, m.timing, nopRegisterer{}, log)
+	asking := participants.New(used.store, p.service, m.asker(life), m.kinds, m.timing, ports.Budget,
+		nopRegisterer{}, log)
 	client.Checkback = func(message txn.Message, h txn.Half) {
 		p.deliveries.Checkback(context.Background(), message, h)
 	}

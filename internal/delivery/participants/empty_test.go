@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/budget"
 )
 
 // counted is a world that counts its rows, and logs the searches of kinds without any.
@@ -58,7 +59,7 @@ func checkFirstRow(t *testing.T, otherKinds int) {
 			w.add("waiting", "other-0", time.Hour, time.Hour)
 		}
 
-		p := New(counted{w}, w, w, kinds, w.timing, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
+		p := New(counted{w}, w, w, kinds, w.timing, new(budget.Time), prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
 
 		const prepared = 10*time.Second + time.Millisecond // just after a count
 		time.AfterFunc(prepared, func() {

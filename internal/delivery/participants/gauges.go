@@ -8,7 +8,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 var (
@@ -96,9 +95,10 @@ func (p *Participants) measure(ctx context.Context) time.Duration {
 	}
 
 	// The count of a large table is too costly to be repeated in time.
-	replacesSearches := isEmpty || err == nil && pause.Rest(began, 0) <= emptyInterval
+	throttle := p.budget.Charge("count prepared", time.Since(began))
+	replacesSearches := isEmpty || err == nil && throttle <= emptyInterval
 
-	next := pause.Rest(began, gaugesInterval)
+	next := max(gaugesInterval, throttle)
 	for kind, s := range p.searches {
 		isIdle := replacesSearches && !hasRows[kind]
 		s.setPaused(isIdle)

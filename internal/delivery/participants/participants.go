@@ -23,6 +23,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/budget"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
@@ -89,6 +90,7 @@ type Participants struct {
 	asker   Asker
 	kinds   []*txn.Kind
 	timing  txn.Timing
+	budget  *budget.Time
 	log     *slog.Logger
 	gauges  *gauges
 
@@ -122,6 +124,7 @@ func New(
 	asker Asker,
 	kinds []*txn.Kind,
 	timing txn.Timing,
+	budget *budget.Time,
 	reg prometheus.Registerer,
 	log *slog.Logger,
 ) *Participants {
@@ -130,6 +133,7 @@ func New(
 		decider:  decider,
 		asker:    asker,
 		timing:   timing,
+		budget:   budget,
 		log:      log,
 		warnings: rate.Sometimes{Interval: warnInterval},
 		searches: make(map[string]*search),

@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/budget"
 )
 
 // world is a fake Rows, Asker and Decider. It logs the calls of Participants
@@ -72,7 +73,7 @@ func (w *world) run(d time.Duration) []string {
 		}
 	}
 	kinds := []*txn.Kind{kind("a", true), kind("b", true), kind("unasked", false), {Name: "sql", Local: txn.LocalSQL}}
-	p := New(w, w, w, kinds, w.timing, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
+	p := New(w, w, w, kinds, w.timing, new(budget.Time), prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
 
 	ctx, cancel := context.WithTimeout(w.t.Context(), d)
 	defer cancel()
@@ -374,7 +375,7 @@ func TestGauges(t *testing.T) {
 			{Name: "a", Local: txn.LocalExternal}, {Name: "b", Local: txn.LocalExternal},
 			{Name: "sql"},
 		}
-		p := New(w, w, w, kinds, w.timing, reg, slog.New(slog.DiscardHandler))
+		p := New(w, w, w, kinds, w.timing, new(budget.Time), reg, slog.New(slog.DiscardHandler))
 
 		ctx, cancel := context.WithCancel(t.Context())
 		var done sync.WaitGroup

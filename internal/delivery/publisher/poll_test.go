@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // shop is a store whose messages come one by one.
@@ -44,13 +43,13 @@ func (s *shop) TakePublished(_ context.Context, topics []string, limit int, _ fu
 	return only(topics[0], messages, limit), nil
 }
 
-// traffic is the result of some messages.
-type traffic struct {
+// cost is what some messages have cost.
+type cost struct {
 	polls, notifications int
 	maxWait              time.Duration
 }
 
-func (s *shop) publish(pub *Publisher, messages int, interval time.Duration) (got traffic) {
+func (s *shop) publish(pub *Publisher, messages int, interval time.Duration) (got cost) {
 	for range messages {
 		s.mu.Lock()
 		s.unsent = append(s.unsent, time.Now())
@@ -76,31 +75,31 @@ func (s *shop) publish(pub *Publisher, messages int, interval time.Duration) (go
 func TestPollsFollowTheTraffic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := new(shop)
-		pub := newPublisher(new(world), s, nil, Topic{Declared: txn.DeclaredTopic{Name: "a"}})
+		pub := newPublisher(new(world), s, Topic{Declared: txn.DeclaredTopic{Name: "a"}})
 		schedule(t, pub.scheduler)
-		go pause.Loop(t.Context(), pub.woken, pub.poll)
+		go pub.poller.Run(t.Context(), pub.poll)
 		synctest.Wait()
 
-		check := func(name string, got, most traffic) {
+		check := func(name string, got, most cost) {
 			t.Helper()
 			if got.polls > most.polls || got.notifications > most.notifications || got.maxWait > most.maxWait {
 				t.Errorf("%s: got %+v, want at most %+v", name, got, most)
 			}
 		}
 		const sparse = 5 * time.Second
-		quiet := traffic{polls: 50, notifications: 10}
+		quiet := cost{polls: 50, notifications: 10}
 
 		check("sparse", s.publish(pub, 10, sparse), quiet)
 		check("dense", s.publish(pub, 3000, 10*time.Millisecond),
-			traffic{polls: 16_000, notifications: 25, maxWait: timing.PublishedPollInterval})
+			cost{polls: 16_000, notifications: 25, maxWait: timing.PublishedPollInterval})
 		check("slowing down", s.publish(pub, 3, sparse),
-			traffic{polls: 3500, notifications: 1, maxWait: timing.PublishedPollInterval})
+			cost{polls: 3500, notifications: 1, maxWait: timing.PublishedPollInterval})
 		check("sparse again", s.publish(pub, 10, sparse), quiet)
 
 		// Another replica has turned the notifications off, and has died.
 		s.on.Store(false)
-		check("the first missed message", s.publish(pub, 1, sparse), traffic{polls: 1500, maxWait: idlePollInterval})
-		check("the next ones", s.publish(pub, 2, sparse), traffic{polls: 2500, maxWait: timing.PublishedPollInterval})
+		check("the first missed message", s.publish(pub, 1, sparse), cost{polls: 1500, maxWait: timing.AsleepInterval()})
+		check("the next ones", s.publish(pub, 2, sparse), cost{polls: 2500, maxWait: timing.PublishedPollInterval})
 		check("sparse at last", s.publish(pub, 10, sparse), quiet)
 	})
 }
@@ -123,9 +122,9 @@ func (s *ledShop) WaitingTopics(ctx context.Context, topics []string) (txn.Poll,
 func TestStandbyPollsSlowly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := new(ledShop)
-		pub := newPublisher(new(world), s, nil, Topic{Declared: txn.DeclaredTopic{Name: "a"}})
+		pub := newPublisher(new(world), s, Topic{Declared: txn.DeclaredTopic{Name: "a"}})
 		schedule(t, pub.scheduler)
-		go pause.Loop(t.Context(), pub.woken, pub.poll)
+		go pub.poller.Run(t.Context(), pub.poll)
 
 		time.Sleep(10 * time.Second)
 		if got := s.publish(pub, 0, 0).polls; got > 41 {
@@ -133,8 +132,8 @@ func TestStandbyPollsSlowly(t *testing.T) {
 		}
 
 		s.isDead.Store(true)
-		if got := s.publish(pub, 200, 10*time.Millisecond).maxWait; got == 0 || got > slowPollInterval {
-			t.Errorf("after the leader's death: got a wait of %s, want at most %s", got, slowPollInterval)
+		if got := s.publish(pub, 200, 10*time.Millisecond).maxWait; got == 0 || got > timing.PollInterval {
+			t.Errorf("after the leader's death: got a wait of %s, want at most %s", got, timing.PollInterval)
 		}
 		if got := s.publish(pub, 200, 10*time.Millisecond).maxWait; got > timing.PublishedPollInterval {
 			t.Errorf("after the standby: got a wait of %s, want at most %s", got, timing.PublishedPollInterval)

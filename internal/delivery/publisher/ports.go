@@ -20,6 +20,7 @@ type Ports struct {
 	Courier   *courier.Courier
 	Scheduler *worker.Scheduler
 	Memory    *budget.Pool // for the bodies that are read from the database; nil: no limit
+	Budget    *budget.Time // for upkeep
 	Topics    []Topic
 	// LastRequest returns when this process last got a request.
 	LastRequest func() time.Time
@@ -51,16 +52,6 @@ type Store interface {
 	// that another process sends. Later calls pass over messages that route has
 	// marked with Waits, and retry them now and then.
 	TakePublished(ctx context.Context, topics []string, limit int, route func([]txn.Publication)) (txn.Taken, error)
-	// TakeMorePublished takes further messages, after all that this process has
-	// taken have become visible. unarchived has those for which
-	// ArchivePublished has not succeeded yet. It returns none if another
-	// process has taken over.
-	TakeMorePublished(
-		ctx context.Context, topic string, limit int, unarchived []txn.Publication, route func([]txn.Publication),
-	) (txn.Taken, error)
-	// ArchivePublished stores that some of the taken messages are visible,
-	// while others are still being sent.
-	ArchivePublished(ctx context.Context, sent []txn.Publication, at time.Time) error
 	// RaiseFloors lets later searches of the topics begin behind the messages
 	// that were sent. It reports whether anything has changed.
 	RaiseFloors(ctx context.Context, topics []string) (changed bool, err error)

@@ -1,32 +1,25 @@
 package publisher
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/txsvc/txsvc/internal/delivery/courier"
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/pause"
 	"github.com/txsvc/txsvc/test/harness/deliverytest"
 )
 
-// newPublisher returns a publisher on the store. lastRequest may be nil.
-func newPublisher(w *world, store Store, lastRequest func() time.Time, topics ...Topic) *Publisher {
+// newPublisher returns a publisher on the store.
+func newPublisher(w *world, store Store, topics ...Topic) *Publisher {
 	return setup(w, w, func(p *Ports) {
 		p.Store = store
 		p.Topics = topics
-		if lastRequest != nil {
-			p.LastRequest = lastRequest
-		}
 	})
 }
 
@@ -69,42 +62,29 @@ func (b *backlog) TakePublished(
 	return only(topics[0], slices.Repeat([]txn.Publication{message}, b.taken), limit), nil
 }
 
-func (*backlog) TakeMorePublished(
-	context.Context, string, int, []txn.Publication, func([]txn.Publication),
-) (txn.Taken, error) {
-	return txn.Taken{}, nil
-}
-
-func (*backlog) ArchivePublished(context.Context, []txn.Publication, time.Time) error { return nil }
-
 func (*backlog) FinishPublished(context.Context, []string, []txn.Publication, time.Time, []txn.Moved) error {
 	return nil
 }
 
-// TestBudget: a backlog is sent without rests, and in smaller batches beside
-// requests.
-func TestBudget(t *testing.T) {
-	for quiet, want := range map[time.Duration]int{time.Minute: idleBatchSize, 0: busyBatchSize} {
-		synctest.Test(t, func(t *testing.T) {
-			store := &backlog{waiting: 9000, takes: 10 * time.Millisecond}
-			began := time.Now()
-			s := newPublisher(new(world), store, func() time.Time { return began.Add(-quiet) })
+// TestBacklogGoesOn: a topic with a backlog gets large rounds, without a pause.
+func TestBacklogGoesOn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := &backlog{waiting: 9000, takes: 10 * time.Millisecond}
+		began := time.Now()
 
-			more := s.Step(t.Context(), topicT)
+		more := newPublisher(new(world), store).Step(t.Context(), topicT)
 
-			if rest := time.Since(began) - store.takes; store.taken != want || rest != 0 || !more {
-				t.Errorf("%s after a request: got %d messages, a rest of %s and more: %t, want %d, none and true",
-					quiet, store.taken, rest, more, want)
-			}
-		})
-	}
+		if paused := time.Since(began) - store.takes; store.taken != 4000 || paused != 0 || !more {
+			t.Errorf("got %d messages, a pause of %s and more: %t, want 4000, none and true", store.taken, paused, more)
+		}
+	})
 }
 
 // TestVacuumAfterBacklog: the publisher asks for a vacuum when it has caught
 // up, and not before.
 func TestVacuumAfterBacklog(t *testing.T) {
-	store := &backlog{waiting: busyBatchSize}
-	s := newPublisher(new(world), store, nil)
+	store := &backlog{waiting: backlogRoundSize}
+	s := newPublisher(new(world), store)
 	s.removed.Store(vacuumThreshold - 1)
 
 	s.Step(t.Context(), topicT)
@@ -141,32 +121,6 @@ func (n *notifying) NotifyOff(context.Context, []string) error {
 	return nil
 }
 
-// TestNotificationsAtStart: a new publisher has notifications on only if it has
-// no work, however the previous one left them.
-func TestNotificationsAtStart(t *testing.T) {
-	for _, tc := range []struct {
-		waiting      int
-		before, want bool
-	}{{0, false, true}, {100, false, false}, {100, true, false}} {
-		synctest.Test(t, func(t *testing.T) {
-			store := &notifying{backlog: backlog{waiting: tc.waiting, takes: time.Second}}
-			store.on.Store(tc.before)
-			s := newPublisher(new(world), store, nil, Topic{Declared: txn.DeclaredTopic{Name: "a"}},
-				Topic{Declared: txn.DeclaredTopic{Name: "b"}})
-
-			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
-			defer cancel()
-			s.scheduler.Start(ctx)
-			pause.Loop(ctx, nil, s.poll)
-			s.scheduler.Wait()
-
-			if got := store.on.Load(); got != tc.want {
-				t.Errorf("%+v: got %t", tc, got)
-			}
-		})
-	}
-}
-
 // TestNoOvertaking: when the first message of an ordered key cannot be sent, a
 // later one that was taken with it is not sent either.
 func TestNoOvertaking(t *testing.T) {
@@ -188,7 +142,7 @@ func TestNoOvertaking(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newPublisher(&world{FullFor: tc.closedFor}, nil, nil)
+			s := newPublisher(&world{FullFor: tc.closedFor}, nil)
 			all := []txn.Publication{
 				{
 					Ordered:     !tc.unordered,
@@ -204,11 +158,11 @@ func TestNoOvertaking(t *testing.T) {
 				return p.Route.Queue.Broker == "" && p.Refused == ""
 			})
 
-			a := newArchive(nil)
-			s.sendInParts(t.Context(), &batch{taken: taken, writeBefore: soon()}, a)
+			b := &batch{taken: taken, writeBefore: soon()}
+			s.send(t.Context(), b)
 
 			var got []string
-			for _, p := range a.wait() {
+			for _, p := range b.visible {
 				got = append(got, p.Message.TxID)
 			}
 			if !slices.Equal(got, tc.want) {
@@ -227,7 +181,7 @@ func TestWithoutQueue(t *testing.T) {
 		why  string
 	}{"lost": {true, "the lane has no queue"}, "no topic": {false, "the topic does not exist"}} {
 		synctest.Test(t, func(t *testing.T) {
-			s := newPublisher(new(world), nil, nil)
+			s := newPublisher(new(world), nil)
 			began := time.Now()
 
 			for range 3 {
@@ -247,8 +201,8 @@ func TestWithoutQueue(t *testing.T) {
 				want := map[string]string{
 					"t": "published messages wait for a queue, and are sent when they have one: " + tc.why,
 				}
-				if got := s.stalls.reasons(); !maps.Equal(got, want) {
-					t.Errorf("%s: got the stalls %v, want %v", arg, got, want)
+				if got := s.obstacles.reasons(); !maps.Equal(got, want) {
+					t.Errorf("%s: got the reasons %v, want %v", arg, got, want)
 				}
 
 				time.Sleep(time.Hour)
@@ -256,156 +210,85 @@ func TestWithoutQueue(t *testing.T) {
 
 			s.route(t.Context(), "t", []txn.Publication{{Place: 1, SelectorArg: []byte(arg)}})
 			s.route(t.Context(), "t", []txn.Publication{{Place: 1}})
-			if got := s.stalls.reasons(); len(got) > 0 {
-				t.Errorf("%s: got the stalls %v after the message has a queue", arg, got)
+			if got := s.obstacles.reasons(); len(got) > 0 {
+				t.Errorf("%s: got the reasons %v after the message has a queue", arg, got)
 			}
 		})
 	}
 }
 
-// failing is a slow database with a backlog. A test can make it fail at one message.
-type failing struct {
+// ordered is a backlog of 100 ordered keys, which counts what leaves it.
+type ordered struct {
 	Store
-	unarchived string
-	behind     bool // the first message is behind a pending row
-	noMore     error
 
-	mu              sync.Mutex
-	left            [3 * idleBatchSize]bool // by place: the message has left the table
+	isBehind        bool // the first message is behind a pending row
 	archived, moved int
 }
 
-func (f *failing) TakePublished(
+func (o *ordered) TakePublished(
 	_ context.Context, topics []string, limit int, _ func([]txn.Publication),
 ) (txn.Taken, error) {
-	return only(topics[0], f.first(limit, nil), limit), nil
-}
-
-func (f *failing) TakeMorePublished(
-	_ context.Context, topic string, limit int, unarchived []txn.Publication, _ func([]txn.Publication),
-) (txn.Taken, error) {
-	if f.noMore != nil {
-		return txn.Taken{}, f.noMore
-	}
-	return only(topic, f.first(limit, unarchived), limit), nil
-}
-
-func (f *failing) first(limit int, except []txn.Publication) (taken []txn.Publication) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-
-	passed := f.left
-	for i := range except {
-		passed[except[i].Place] = true
-	}
-
-	for i := 0; i < len(passed) && len(taken) < limit; i++ {
-		if !passed[i] {
-			taken = append(taken, txn.Publication{
-				Place:   int64(i),
-				Ordered: true,
-				Behind:  f.behind && i == 0,
-				Route:   txn.Route{Queue: txn.Queue{Broker: "b"}},
-				Message: txn.Message{TxID: strconv.Itoa(i), ShardKey: strconv.Itoa(i % 100)},
-			})
+	taken := make([]txn.Publication, limit)
+	for i := range taken {
+		taken[i] = txn.Publication{
+			Place:   int64(i),
+			Ordered: true,
+			Behind:  o.isBehind && i == 0,
+			Route:   txn.Route{Queue: txn.Queue{Broker: "b"}},
+			Message: txn.Message{TxID: strconv.Itoa(i), ShardKey: strconv.Itoa(i % 100)},
 		}
 	}
 
-	return taken
+	return only(topics[0], taken, limit), nil
 }
 
-func (f *failing) ArchivePublished(ctx context.Context, sent []txn.Publication, at time.Time) error {
-	if sent[0].Message.TxID == f.unarchived {
-		return deliverytest.ErrAway
-	}
-
-	time.Sleep(time.Millisecond)
-	return f.FinishPublished(ctx, nil, sent, at, nil)
-}
-
-func (f *failing) FinishPublished(
+func (o *ordered) FinishPublished(
 	_ context.Context, _ []string, sent []txn.Publication, _ time.Time, moved []txn.Moved,
 ) error {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-
-	for i := range sent {
-		f.left[sent[i].Place] = true
-	}
-	f.archived += len(sent)
-	f.moved += len(moved)
+	o.archived += len(sent)
+	o.moved += len(moved)
 
 	return nil
 }
 
-// TestDrain: one step sends each message of a backlog once, and archives each
-// visible one. It sends no part after one that has failed, and takes no further
-// batch after any failure, a request or a shutdown.
-func TestDrain(t *testing.T) {
-	type counts struct{ sent, archived, moved int }
-	const line = idleBatchSize / 100 // messages of one key in a batch
+// TestRoundOfABacklog: a round sends each message once, and archives each visible
+// one. It sends nothing to a queue after a failure there.
+func TestRoundOfABacklog(t *testing.T) {
+	type result struct {
+		sent, archived, moved int
+		more                  bool
+	}
 	for name, tc := range map[string]struct {
-		store          *failing
-		world          *world
-		request, stops bool // during the first batch
-		want           counts
+		world    *world
+		isBehind bool
+		want     result
 	}{
-		"nothing fails": {want: counts{3 * idleBatchSize, 3 * idleBatchSize, 0}},
-		"the broker is silent": {
-			world: &world{StuckID: strconv.Itoa(idleBatchSize + courier.MaxBatchCount)},
-			want: counts{
-				idleBatchSize + 2*courier.MaxBatchCount, idleBatchSize + courier.MaxBatchCount,
-				courier.MaxBatchCount,
-			},
-		},
-		"the broker is busy": {
-			world: &world{SendErrs: []error{nil, deliverytest.ErrBusy}},
-			want:  counts{2 * courier.MaxBatchCount, courier.MaxBatchCount, 0},
-		},
-		"archiving fails": {store: &failing{unarchived: "0"}, want: counts{idleBatchSize, idleBatchSize, 0}},
-		"taking more fails": {
-			store: &failing{noMore: deliverytest.ErrAway},
-			want:  counts{idleBatchSize, idleBatchSize, 0},
-		},
-		"a key has to wait": {
-			store: &failing{behind: true},
-			want:  counts{idleBatchSize - line, idleBatchSize - line, line},
-		},
-		"a request comes":       {request: true, want: counts{idleBatchSize, idleBatchSize, 0}},
-		"the service is ending": {stops: true, want: counts{idleBatchSize, idleBatchSize, 0}},
+		"nothing fails":        {world: &world{}, want: result{4000, 4000, 0, true}},
+		"the broker is silent": {world: &world{StuckID: "256"}, want: result{512, 256, 256, true}},
+		"the broker gets busy": {world: &world{SendErrs: []error{nil, deliverytest.ErrBusy}}, want: result{512, 256, 0, true}},
+		"the broker is busy":   {world: &world{SendErrs: []error{deliverytest.ErrBusy}}, want: result{256, 0, 0, false}},
+		"a key has to wait":    {world: &world{}, isBehind: true, want: result{3960, 3960, 40, true}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			f := cmp.Or(tc.store, &failing{})
-			w := cmp.Or(tc.world, &world{})
-			w.SendTime = time.Millisecond // the parts reach the database in their order
-			ctx, stop := context.WithCancel(t.Context())
-			defer stop()
+			store := &ordered{isBehind: tc.isBehind}
 
-			newPublisher(w, f, func() (at time.Time) {
-				if tc.stops && len(w.Deadlines) > 0 {
-					stop()
-				}
-				if tc.request && len(w.Deadlines) > 0 {
-					at = time.Now()
-				}
-				return at
-			}).Step(ctx, topicT)
+			more := newPublisher(tc.world, store).Step(t.Context(), topicT)
 
 			sent := 0
-			for _, call := range w.Calls("event", "wake") {
+			for _, call := range tc.world.Calls("event", "wake") {
 				sent += strings.Count(call, " ")
 			}
-			if got := (counts{sent, f.archived, f.moved}); got != tc.want {
+			if got := (result{sent, store.archived, store.moved, more}); got != tc.want {
 				t.Errorf("%s: got %+v, want %+v", name, got, tc.want)
 			}
 		})
 	}
 }
 
-// TestWhyUnrouted: a published message without a queue shows its topic's stall.
+// TestWhyUnrouted: a published message without a queue shows its topic's obstacle.
 func TestWhyUnrouted(t *testing.T) {
-	s := newPublisher(new(world), nil, nil, Topic{Declared: txn.DeclaredTopic{Name: "t"}})
-	s.stalls.note("t", 1, "no topic")
+	s := newPublisher(new(world), nil, Topic{Declared: txn.DeclaredTopic{Name: "t"}})
+	s.obstacles.addUnrouted("t", 1, "no topic")
 
 	const want = "published messages wait for a queue, and are sent when they have one: no topic"
 	if got := s.WhyUnrouted("t", ""); got != want {

@@ -7,55 +7,64 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 const (
-	// roundSize is the number of messages that the topics of a round share. A
+	// sharedRoundSize is the number of messages that the topics of a round share. A
 	// topic with more has a backlog.
-	roundSize = 1000
+	sharedRoundSize = 1000
 	// minPerTopic is the number of messages that each topic may have in a round,
 	// however many topics there are.
 	minPerTopic = 32
+	// backlogRoundSize is the number of messages in a round of one topic.
+	backlogRoundSize = 4000
 	// maxRoundWait is how long the topics of a round wait for a slow one, and
 	// the next poll for the round.
 	maxRoundWait = 50 * time.Millisecond
 )
 
-// round has topics that share the database transactions in which their messages
-// are taken and archived. So a message costs about the same whether it has its
-// own topic or not. A topic leaves the rounds for its own batches while it has
-// a backlog or a stall.
+// round is the way in which published messages leave. It takes a batch of each of
+// its topics, sends the batches, and stores the results.
+//
+// Usually, all topics with messages share a round and its database transactions. So a
+// message costs about the same whether it has its own topic or not. A topic with a
+// backlog or an obstacle gets rounds of its own, so that it delays no other topic.
 type round struct {
-	pub        *Publisher
-	backlogged []string // the topics with a backlog
+	pub      *Publisher
+	topics   []string
+	limit    int // messages of each topic
+	isShared bool
+
+	// These are set when the messages are taken.
+	backlogged []string // the topics with further messages
+	isBlocked  bool     // the round's own topic cannot be read, or has no queue
 }
 
-// sentBatch is a batch whose messages were sent, but not archived.
-type sentBatch struct {
-	*batch
-	sent []txn.Publication
-}
-
-// startRound starts a round for the topics. It returns the number of its messages,
-// or 0 if the round goes on after maxRoundWait.
+// startRound starts a shared round. It returns the number of its messages, or 0 if
+// the round goes on after maxRoundWait.
 func (pub *Publisher) startRound(ctx context.Context, topics []string) (messages int) {
-	var sharing []string
+	r := &round{pub: pub, isShared: true}
 	for _, topic := range topics {
-		if pub.stalls.has(topic) {
+		if pub.obstacles.has(topic) {
 			pub.scheduler.Wake(pub, txn.Group{Topic: topic})
 		} else if pub.canSend(topic) {
-			pub.inRounds.Store(topic, true)
-			sharing = append(sharing, topic)
+			pub.sharing.Store(topic, true)
+			r.topics = append(r.topics, topic)
 		}
 	}
-	if len(sharing) == 0 {
+	if len(r.topics) == 0 {
 		return 0
 	}
+	r.limit = max(sharedRoundSize/len(r.topics), minPerTopic)
 
 	done := make(chan int, 1)
 	late := time.NewTimer(maxRoundWait)
 	defer late.Stop()
-	pub.scheduler.Go(func() { done <- (&round{pub: pub}).run(ctx, sharing) })
+	pub.scheduler.Go(func() {
+		taken, _ := r.run(ctx)
+		done <- taken
+	})
 
 	select {
 	case messages = <-done:
@@ -65,63 +74,107 @@ func (pub *Publisher) startRound(ctx context.Context, topics []string) (messages
 	return messages
 }
 
-// run takes, sends and archives the first messages of the topics, and returns
-// their number.
-func (r *round) run(running context.Context, topics []string) (messages int) {
+// Step runs a round of one topic, and reports whether there may be more messages.
+func (pub *Publisher) Step(ctx context.Context, g txn.Group) (more bool) {
+	if !pub.canSend(g.Topic) {
+		return false
+	}
+
+	// A topic with an obstacle takes no slot, because it might keep it for long.
+	release := func() {}
+	if !pub.obstacles.has(g.Topic) {
+		release = pub.scheduler.AcquireBacklogSlot()
+	}
+
+	r := &round{pub: pub, topics: []string{g.Topic}, limit: pub.obstacles.limit(g.Topic)}
+	_, removed := r.run(ctx)
+	release()
+
+	if r.isBlocked {
+		pause.For(ctx, pub.timing.FirstBackoff)
+	}
+
+	return len(r.backlogged) > 0 && removed > 0
+}
+
+// run returns how many messages the round has taken, and how many of them have left
+// txsvc.published.
+func (r *round) run(running context.Context) (messages, removed int) {
 	memory := r.pub.memory.Share()
 	defer memory.Free()
-	if memory.Wait(running, txn.PublishedBytes) != nil {
-		return 0
+	if running.Err() != nil || memory.Wait(running, txn.PublishedBytes) != nil {
+		return 0, 0
 	}
 
 	ctx := context.WithoutCancel(running) // messages that were taken have to be finished
 	began := time.Now()
-	taken := r.take(ctx, topics)
+	taken := r.take(ctx)
 	memory.Keep(taken.Bytes)
 
-	ended := make(chan sentBatch, len(taken.ByTopic))
+	var batches []*batch
+	sent := make(chan *batch, len(taken.ByTopic))
 	for _, list := range taken.ByTopic {
-		messages += len(list)
+		b := &batch{taken: list, began: began, writeBefore: taken.WriteBefore, isPrompt: r.isShared}
+		batches = append(batches, b)
+
 		go func() {
-			b := &batch{taken: list, began: began, writeBefore: taken.WriteBefore, isPrompt: true}
-			a := newArchive(r.pub.store)
-			r.pub.sendInParts(ctx, b, a)
-			ended <- sentBatch{b, a.wait()}
+			r.pub.send(ctx, b)
+			sent <- b
 		}()
 	}
 
 	var finishing sync.WaitGroup
-	for left := len(taken.ByTopic); left > 0; {
-		wave := nextWave(ended, left)
-		left -= len(wave)
-		finishing.Go(func() { r.finishTogether(ctx, wave) })
+	for left := len(batches); left > 0; {
+		together := gather(sent, left)
+		left -= len(together)
+		finishing.Go(func() { r.finish(ctx, together) })
 	}
 	finishing.Wait()
 
-	return messages
+	for _, b := range batches {
+		messages += len(b.taken)
+		if b.isStored {
+			removed += len(b.visible) + len(b.moved)
+		}
+	}
+	r.pub.countRemoved(removed, len(r.backlogged) == 0)
+
+	return messages, removed
 }
 
-// take takes the messages, and lets the topics leave that have none. After an
-// error each topic tries alone, so that only the topic with the cause waits.
-func (r *round) take(ctx context.Context, topics []string) txn.Taken {
-	routing, cancel := context.WithTimeout(ctx, r.pub.timing.ReplyTimeout)
+// take takes the messages, and lets the topics leave that have none.
+func (r *round) take(ctx context.Context) txn.Taken {
+	pub := r.pub
+	routing, cancel := context.WithTimeout(ctx, pub.timing.ReplyTimeout)
 	defer cancel()
 
-	limit := max(roundSize/len(topics), minPerTopic)
-	taken, err := r.pub.store.TakePublished(ctx, topics, limit, func(all []txn.Publication) {
-		r.pub.route(routing, all[0].Message.Topic, all)
+	hasQueues := true
+	taken, err := pub.store.TakePublished(ctx, r.topics, r.limit, func(all []txn.Publication) {
+		hasQueues = pub.route(routing, all[0].Message.Topic, all)
 	})
 	r.backlogged = taken.More
-	if err != nil {
-		r.pub.log.DebugContext(ctx, "failed to take published messages; retrying each topic alone", "error", err)
-		r.backlogged = topics
+
+	switch {
+	case err != nil && r.isShared: // only the topic with the cause should wait
+		pub.log.DebugContext(ctx, "failed to take published messages; retrying each topic alone", "error", err)
+		r.backlogged = r.topics
+	case err != nil:
+		r.isBlocked = true
+		if isNew := pub.obstacles.shrink(r.topics[0], r.limit); isNew {
+			pub.log.WarnContext(ctx, "failed to read published messages from the database; "+
+				"retrying with smaller batches",
+				"topic", r.topics[0], "error", err)
+		}
+	case !r.isShared:
+		r.isBlocked = !hasQueues
+		pub.obstacles.grow(r.topics[0], len(taken.More) > 0)
 	}
 
 	stays := make(map[string]bool, len(taken.ByTopic))
 	for _, list := range taken.ByTopic {
 		stays[list[0].Message.Topic] = true
 	}
-	for _, topic := range topics {
+	for _, topic := range r.topics {
 		if !stays[topic] {
 			r.leave(topic)
 		}
@@ -130,69 +183,57 @@ func (r *round) take(ctx context.Context, topics []string) txn.Taken {
 	return taken
 }
 
-// nextWave waits for one batch, and then up to maxRoundWait for the others
-// that are left.
-func nextWave(ended <-chan sentBatch, left int) []sentBatch {
-	wave := []sentBatch{<-ended}
+// gather waits for one batch, and then up to maxRoundWait for the others that are left.
+func gather(sent <-chan *batch, left int) []*batch {
+	together := []*batch{<-sent}
 	late := time.NewTimer(maxRoundWait)
 	defer late.Stop()
 
-	for len(wave) < left {
+	for len(together) < left {
 		select {
-		case b := <-ended:
-			wave = append(wave, b)
+		case b := <-sent:
+			together = append(together, b)
 		case <-late.C:
-			return wave
+			return together
 		}
 	}
 
-	return wave
+	return together
 }
 
-// finishTogether stores the results of the batches in one transaction. After an
-// error each topic tries alone.
-func (r *round) finishTogether(ctx context.Context, wave []sentBatch) {
-	var topics []string
-	var sent []txn.Publication
-	var moved []txn.Moved
-	for _, b := range wave {
-		topics = append(topics, b.topic())
-		sent = append(sent, b.sent...)
-		moved = append(moved, b.moved...)
+// finish stores the results of the batches in one transaction, and ends the round for
+// their topics. After an error, each topic tries alone.
+func (r *round) finish(ctx context.Context, batches []*batch) {
+	if len(batches) > 1 {
+		together, cancel := context.WithTimeout(ctx, r.pub.timing.LeaseUpdateTimeout) // leaves time for the tries alone
+		_ = r.pub.storeResults(together, batches...)
+		cancel()
 	}
 
-	together, cancel := context.WithTimeout(ctx, r.pub.timing.LeaseUpdateTimeout) // leaves time for the tries alone
-	err := r.pub.store.FinishPublished(together, topics, sent, time.Now(), moved)
-	cancel()
+	var ending sync.WaitGroup
+	for _, b := range batches {
+		ending.Go(func() {
+			if !b.isStored {
+				r.pub.storeAlone(ctx, b)
+			}
+			if b.isStored && b.late != nil {
+				r.pub.scheduler.Go(func() { r.pub.settleLate(ctx, b) })
+			}
 
-	r.pub.noteRemoved(len(sent)+len(moved), len(r.backlogged) == 0)
-	if err == nil {
-		r.pub.wakeMoved(moved)
-		for _, b := range wave {
-			r.end(ctx, b.batch, true)
-		}
+			r.leave(b.topic())
+		})
+	}
+	ending.Wait()
+}
+
+// leave ends a shared round for a topic. A topic with a backlog goes on alone.
+func (r *round) leave(topic string) {
+	if !r.isShared {
 		return
 	}
 
-	var alone sync.WaitGroup
-	for _, b := range wave {
-		alone.Go(func() { r.end(ctx, b.batch, r.pub.finish(ctx, b.batch, b.sent)) })
-	}
-	alone.Wait()
-}
-
-// end ends the round for a batch. isStored says whether the database has its results.
-func (r *round) end(ctx context.Context, b *batch, isStored bool) {
-	if isStored && b.late != nil {
-		r.pub.scheduler.Go(func() { r.pub.settleLate(ctx, b) })
-	}
-	r.leave(b.topic())
-}
-
-// leave ends the round for a topic.
-func (r *round) leave(topic string) {
 	if slices.Contains(r.backlogged, topic) {
 		r.pub.scheduler.Wake(r.pub, txn.Group{Topic: topic})
 	}
-	r.pub.inRounds.Delete(topic)
+	r.pub.sharing.Delete(topic)
 }

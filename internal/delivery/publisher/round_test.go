@@ -11,7 +11,6 @@ import (
 
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/budget"
-	"github.com/txsvc/txsvc/internal/util/pause"
 	"github.com/txsvc/txsvc/test/harness/deliverytest"
 )
 
@@ -136,7 +135,7 @@ func publishing(t *testing.T, d *table, topics, each int, change func(*Ports)) *
 	})
 
 	schedule(t, s.scheduler)
-	deliverytest.RunInBackground(t, func(ctx context.Context) { pause.Loop(ctx, nil, s.poll) })
+	deliverytest.RunInBackground(t, func(ctx context.Context) { s.poller.Run(ctx, s.poll) })
 
 	return s
 }
@@ -163,7 +162,7 @@ func TestOneTopicHoldsUpNoOther(t *testing.T) {
 	}{
 		"taking fails":       {table: &table{troubled: "t0"}},
 		"the broker is slow": {table: &table{}, slow: "t0"},
-		"finishing fails":    {table: &table{troubled: "t0", readable: idleBatchSize, locked: true}},
+		"finishing fails":    {table: &table{troubled: "t0", readable: backlogRoundSize, locked: true}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			d := tc.table
@@ -189,30 +188,29 @@ func TestFailingBatchShrinks(t *testing.T) {
 		s := publishing(t, d, 1, 3, func(*Ports) {})
 
 		time.Sleep(timing.FirstBackoff)
-		during := s.stalls.reasons()
+		during := s.obstacles.reasons()
 
 		time.Sleep(10 * timing.FirstBackoff)
-		if after := s.stalls.reasons(); during["t0"] == "" || len(after) > 0 || d.waiting() > 0 {
+		if after := s.obstacles.reasons(); during["t0"] == "" || len(after) > 0 || d.waiting() > 0 {
 			t.Errorf("got the reasons %v, and later %v with %d topics left, want one reason, and later none",
 				during, after, d.waiting())
 		}
 	})
 }
 
-// TestBacklogsTakeTurns: sixty backlogs of 20 MB hold little memory at a time,
+// TestBacklogsAlternate: sixty backlogs of 20 MB hold little memory at a time,
 // and all are sent.
-func TestBacklogsTakeTurns(t *testing.T) {
+func TestBacklogsAlternate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &table{size: 1_000_000}
 		memory := budget.New(budget.Backlogs)
 		publishing(t, d, 60, 20, func(p *Ports) {
 			p.Memory = memory
-			p.LastRequest = func() time.Time { return time.Time{} }
 		})
 
 		time.Sleep(5 * time.Second)
 		got := d.waiting()
-		want := maxConcurrentBacklogs * txn.PublishedBytes
+		want := txn.PublishedBytes
 		if got > 0 || d.maxSending > want || memory.Held() > 0 {
 			t.Errorf("got %d topics left, %d bytes at a time and %d still held, want none, at most %d and none",
 				got, d.maxSending, memory.Held(), want)

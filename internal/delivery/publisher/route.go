@@ -13,9 +13,7 @@ import (
 // other error, it waits. route returns false if the whole topic has no queue
 // now.
 func (pub *Publisher) route(ctx context.Context, topic string, all []txn.Publication) (open bool) {
-	ctx, cancel := context.WithTimeout(ctx, pub.timing.ReplyTimeout)
-	defer cancel()
-	defer pub.stalls.end(topic, all)
+	defer pub.obstacles.dropRouted(topic, all)
 
 	d := pub.topics[topic].Destination
 	selector := &spySelector{Selector: d.Selector}
@@ -47,7 +45,7 @@ func (pub *Publisher) route(ctx context.Context, topic string, all []txn.Publica
 			pub.log.WarnContext(ctx, "a published message is parked, because its selector refuses it",
 				"id", p.Message.TxID, "topic", topic, "error", err)
 			continue
-		case len(waits) == 0 && pub.stalls.note(topic, p.Place, stallReason(err)):
+		case len(waits) == 0 && pub.obstacles.addUnrouted(topic, p.Place, unroutedReason(err)):
 			pub.log.WarnContext(ctx, "failed to choose a queue for published messages; retrying",
 				"topic", topic, "error", err)
 		}
@@ -62,9 +60,9 @@ func (pub *Publisher) route(ctx context.Context, topic string, all []txn.Publica
 	return true
 }
 
-// stallReason returns the reason for /readyz. The text of an invalid message
+// unroutedReason returns the reason for /readyz. The text of an invalid message
 // may quote its selector_arg.
-func stallReason(err error) string {
+func unroutedReason(err error) string {
 	if errors.Is(err, txn.ErrBrokerAbsent) {
 		return txn.ErrBrokerAbsent.Error()
 	}

@@ -4,48 +4,43 @@ import (
 	"context"
 	"time"
 
-	"golang.org/x/time/rate"
-
+	"github.com/txsvc/txsvc/internal/delivery/worker"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 const (
-	// minScheduleInterval is the shortest time between two looks for new
-	// scheduled messages. Known messages are released at their time.
-	minScheduleInterval = 100 * time.Millisecond
-	releaseRetryPause   = time.Second
-	warnInterval        = 30 * time.Second
+	// scheduledInterval is the interval of the search for new scheduled messages,
+	// while no notifications announce them. Known messages are released at their time.
+	scheduledInterval = 100 * time.Millisecond
+	warnInterval      = 30 * time.Second
 )
 
-// releaseScheduled publishes scheduled messages when they are due, until ctx is
-// done. It looks for new ones when the publisher polls, so both follow the same
-// notifications, and slow down together in an idle service.
-func (pub *Publisher) releaseScheduled(ctx context.Context) {
-	warnings := rate.Sometimes{Interval: warnInterval}
+// releaseScheduled is the search of the poller for scheduled messages. It publishes
+// the due ones. Both kinds of messages have the same notifications, so this poller
+// follows the publisher's mode.
+func (pub *Publisher) releaseScheduled(ctx context.Context, _ bool) (next worker.State, due time.Duration) {
+	released, due, err := pub.scheduled.ReleaseDue(ctx, pub.names)
+	if released > 0 {
+		pub.poller.Wake()
+	}
 
-	for ctx.Err() == nil {
-		released, wait, err := pub.scheduled.ReleaseDue(ctx, pub.names)
-		if released > 0 {
-			pub.Wake()
+	if err != nil && ctx.Err() == nil {
+		pub.warnings.Do(func() {
+			pub.log.WarnContext(ctx, "failed to publish scheduled messages; retrying", "error", err)
+		})
+		if released == 0 {
+			return worker.Quiet, pause.Forever
 		}
+	}
 
-		if err != nil && ctx.Err() == nil {
-			warnings.Do(func() {
-				pub.log.WarnContext(ctx, "failed to publish scheduled messages; retrying", "error", err)
-			})
-			if released == 0 {
-				pause.For(ctx, releaseRetryPause)
-				continue
-			}
-		}
-
-		if pub.isOnStandby() { // the leader releases the messages at their times
-			pause.For(ctx, standbyTime)
-			continue
-		}
-
-		rest := min(wait, minScheduleInterval)
-		pause.For(ctx, rest)
-		pause.Until(ctx, wait-rest, pub.polled)
+	switch current := mode(pub.mode.Load()); {
+	case current == modeStandby: // the leader releases the messages at their times
+		return worker.Asleep, pause.Forever
+	case current == modeListening:
+		return worker.Asleep, due
+	case pub.idleTime() > pollingTime:
+		return worker.Quiet, due
+	default:
+		return worker.Active, due
 	}
 }

@@ -9,18 +9,16 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// partSize is the number of messages that are sent at once. With eight queues,
-// each gets one full request.
-const partSize = 2000
-
 // batch has messages of one topic that were taken together, and their outcomes.
 // Those that are neither visible nor moved stay in place.
 type batch struct {
 	taken       []txn.Publication
 	began       time.Time // before they were taken
 	writeBefore time.Time
-	visible     int
-	moved       []txn.Moved
+
+	visible  []txn.Publication
+	moved    []txn.Moved
+	isStored bool // the database has these results
 
 	// isPrompt makes the batch leave the messages of slow brokers to the dispatcher.
 	// A backlog waits for them instead, because moving it would cost more.
@@ -32,57 +30,57 @@ type batch struct {
 
 func (b *batch) topic() string { return b.taken[0].Message.Topic }
 
-// sendInParts sends a batch, and hands the visible messages to the archive. The
-// batch ends when a message fails at the broker, so that no later message of
-// the same key overtakes it.
-func (pub *Publisher) sendInParts(ctx context.Context, b *batch, a *archive) {
-	pub.lastTaken.Store(time.Now().UnixNano())
-
+// send sends a batch, and fills in its results.
+func (pub *Publisher) send(ctx context.Context, b *batch) {
 	onlyOwnKeys := pub.topics[b.topic()].Declared.OnlyOwnKeys
 	for i := range b.taken {
 		b.taken[i].Message.OnlyOwnKeys = onlyOwnKeys
 	}
 
-	queues := make(map[string]txn.Queue)
-	for part := range slices.Chunk(b.taken, partSize) {
-		visible, moved, failed := pub.sendPart(ctx, b, part, queues)
-		b.visible += len(visible)
-		b.moved = append(b.moved, moved...)
-		pub.metrics.Tally.Committed(countCommits(visible, moved))
+	claims, claimed := pub.chooseSendable(b)
 
-		if len(b.taken) > partSize {
-			a.start(ctx, visible)
-		} else {
-			a.keep(visible) // saves a database transaction
-		}
+	var outcomes []courier.Outcome
+	if b.isPrompt {
+		outcomes, b.late = pub.courier.SendPromptly(ctx, claims)
+	} else {
+		outcomes = pub.courier.Send(ctx, claims)
+	}
 
-		if failed {
-			return
+	b.visible = make([]txn.Publication, 0, len(outcomes))
+	for i, o := range outcomes {
+		switch p := claimed[i]; o.Fate {
+		case courier.Sent:
+			b.visible = append(b.visible, *p)
+		case courier.Unconfirmed:
+			b.moved = append(b.moved, txn.Moved{Publication: *p, Sent: true})
+		case courier.Refused:
+			b.moved = append(b.moved, txn.Moved{Publication: *p, Parked: true, Reason: txn.FailureReason(o.Err)})
 		}
 	}
+
+	pub.metrics.Tally.Committed(countCommits(b.visible, b.moved))
 }
 
-// sendPart sends messages. It returns the visible ones, and the ones that have
-// to wait as rows. All others were not sent, and stay in place. failed means
-// that a message was tried and is not known to be visible.
+// chooseSendable returns the messages that can be sent now, each with its claim. It
+// adds the others to b.moved.
 //
 // The courier keeps the order only within a queue, so an ordered message can be
 // sent only if all earlier ones of its key are sent with it, to the same queue.
-// queues has the queue of each ordered key in the batch so far, or the zero
-// queue after a message that is not sent.
-func (pub *Publisher) sendPart(
-	ctx context.Context, b *batch, taken []txn.Publication, queues map[string]txn.Queue,
-) (visible []txn.Publication, moved []txn.Moved, failed bool) {
-	claims := make([]txn.Claim, 0, len(taken))
-	claimed := make([]*txn.Publication, 0, len(taken))
+func (pub *Publisher) chooseSendable(b *batch) (claims []txn.Claim, claimed []*txn.Publication) {
+	claims = make([]txn.Claim, 0, len(b.taken))
+	claimed = make([]*txn.Publication, 0, len(b.taken))
+
+	// The queue of each ordered key so far, or the zero queue after a message that is
+	// not sent.
+	queues := make(map[string]txn.Queue)
 
 	var slow []string
 	if b.isPrompt {
 		slow = pub.courier.LaggingBrokers()
 	}
 
-	for i := range taken {
-		p := &taken[i]
+	for i := range b.taken {
+		p := &b.taken[i]
 		queue := p.Route.Queue
 		earlier, follows := queues[p.Message.ShardKey]
 		group := txn.Group{Broker: queue.Broker, Topic: p.Message.Topic}
@@ -93,7 +91,7 @@ func (pub *Publisher) sendPart(
 
 		if !keepsOrder || p.Refused != "" || !isOpen {
 			queue = txn.Queue{}
-			moved = append(moved, txn.Moved{Publication: *p, Parked: p.Refused != "", Reason: p.Refused})
+			b.moved = append(b.moved, txn.Moved{Publication: *p, Parked: p.Refused != "", Reason: p.Refused})
 		} else {
 			claims = append(claims, txn.Claim{
 				Lease:       txn.Lease{ID: p.Message.TxID, WriteBefore: b.writeBefore},
@@ -110,30 +108,7 @@ func (pub *Publisher) sendPart(
 		}
 	}
 
-	var outcomes []courier.Outcome
-	if b.isPrompt {
-		outcomes, b.late = pub.courier.SendPromptly(ctx, claims)
-	} else {
-		outcomes = pub.courier.Send(ctx, claims)
-	}
-
-	failed = slices.ContainsFunc(outcomes, func(o courier.Outcome) bool { return o.Fate != courier.Sent })
-	if !failed && len(moved) == 0 {
-		return taken, nil, false
-	}
-
-	for i, o := range outcomes {
-		switch p := *claimed[i]; o.Fate {
-		case courier.Sent:
-			visible = append(visible, p)
-		case courier.Unconfirmed:
-			moved = append(moved, txn.Moved{Publication: p, Sent: true})
-		case courier.Refused:
-			moved = append(moved, txn.Moved{Publication: p, Parked: true, Reason: txn.FailureReason(o.Err)})
-		}
-	}
-
-	return visible, moved, failed
+	return claims, claimed
 }
 
 // countCommits counts the messages that leave txsvc.published, except further

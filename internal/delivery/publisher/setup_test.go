@@ -9,6 +9,7 @@ import (
 	"github.com/txsvc/txsvc/internal/delivery/courier"
 	"github.com/txsvc/txsvc/internal/delivery/worker"
 	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/budget"
 	"github.com/txsvc/txsvc/test/harness/deliverytest"
 )
 
@@ -28,6 +29,7 @@ func setup(w *world, broker courier.Broker, change ...func(*Ports)) *Publisher {
 		Router:      router{w},
 		Courier:     courier.New(sending, timing, metrics, log),
 		Scheduler:   worker.NewScheduler(),
+		Budget:      new(budget.Time),
 		LastRequest: time.Now,
 		Wake:        w.Wake,
 	}

@@ -12,9 +12,9 @@ import (
 // then.
 const vacuumThreshold = 20_000
 
-// noteRemoved counts messages that have left the table. A vacuum reads the
+// countRemoved counts messages that have left the table. A vacuum reads the
 // whole index, so it waits for the end of a backlog.
-func (pub *Publisher) noteRemoved(messages int, caughtUp bool) {
+func (pub *Publisher) countRemoved(messages int, caughtUp bool) {
 	if pub.removed.Add(int64(messages)) >= vacuumThreshold && caughtUp {
 		pub.removed.Store(0)
 		pause.Wake(pub.vacuumNeeded)
@@ -28,7 +28,7 @@ func (pub *Publisher) vacuum(ctx context.Context) {
 			pub.log.DebugContext(ctx, "failed to vacuum published messages; leaving it to autovacuum", "error", err)
 		}
 
-		pause.For(ctx, pause.Rest(began, 0))
+		pause.For(ctx, pub.budget.Charge("vacuum", time.Since(began)))
 	}
 }
 
@@ -54,10 +54,12 @@ func (pub *Publisher) raiseFloors(ctx context.Context) time.Duration {
 		return idleRaiseInterval
 	}
 
+	// Searches get slower while the floors stand still, hence the limit.
+	throttle := min(pub.budget.Charge("floors", time.Since(began)), rareRaiseInterval/2)
 	if changed {
-		return min(pause.Rest(began, busyRaiseInterval), rareRaiseInterval/2)
+		return max(busyRaiseInterval, throttle)
 	}
 
 	pub.floorsIdleAt = began
-	return min(pause.Rest(began, idleRaiseInterval), rareRaiseInterval)
+	return max(idleRaiseInterval, throttle)
 }

@@ -1,18 +1,20 @@
-// Package worker has what all delivery workers share: the scheduler that runs
-// their steps, and the limits of a claim.
+// Package worker has what all delivery workers share: the poller that finds
+// their work, the scheduler that runs their steps, and the limits of a claim.
 package worker
 
 import (
 	"context"
 	"sync"
-	"time"
 
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// maxConcurrentQueries bounds the concurrent claims of the dispatcher, because
-// requests need the connections of the pool.
-const maxConcurrentQueries = 2
+// These limits leave connections and CPU time to requests. Jobs get the slots in
+// the order in which they ask, and each job asks for one at a time.
+const (
+	querySlots   = 2 // claims and searches of the dispatcher
+	backlogSlots = 1 // rounds that send a backlog of published messages
+)
 
 // A Worker delivers the messages of a group: a topic on one broker, a whole
 // topic, or everything.
@@ -22,27 +24,37 @@ type Worker interface {
 	Step(ctx context.Context, g txn.Group) (more bool)
 }
 
-type job struct {
+type jobKey struct {
 	worker Worker
 	group  txn.Group
+}
+
+// job is a worker's series of steps for a group.
+type job struct {
+	isWoken bool          // since its step began
+	begun   chan struct{} // closed after its first query or step
+	begin   func()        // closes begun, once
 }
 
 // Scheduler runs many jobs at the same time, but only one step of each. So a
 // group that is stuck does not delay the others. It is safe for concurrent use.
 type Scheduler struct {
-	queries chan struct{}
-	working sync.WaitGroup
+	queries  chan struct{}
+	backlogs chan struct{}
+	working  sync.WaitGroup
 
-	mu  sync.Mutex
-	ctx context.Context // nil: no job begins
-	// jobs has the jobs under way, each with the time of its first wake-up since its
-	// step began, or zero.
-	jobs map[job]time.Time
+	mu   sync.Mutex
+	ctx  context.Context // nil: no job begins
+	jobs map[jobKey]*job
 }
 
 // NewScheduler returns a Scheduler. It runs no job before Start.
 func NewScheduler() *Scheduler {
-	return &Scheduler{queries: make(chan struct{}, maxConcurrentQueries), jobs: make(map[job]time.Time)}
+	return &Scheduler{
+		queries:  make(chan struct{}, querySlots),
+		backlogs: make(chan struct{}, backlogSlots),
+		jobs:     make(map[jobKey]*job),
+	}
 }
 
 // Start lets jobs run until ctx is done. Earlier calls of Wake have no effect,
@@ -65,27 +77,45 @@ func (s *Scheduler) Wait() {
 
 // Wake makes the worker do steps for the group, until one reports that nothing
 // is left. It returns at once.
-func (s *Scheduler) Wake(w Worker, g txn.Group) {
-	j := job{w, g}
+func (s *Scheduler) Wake(w Worker, g txn.Group) { s.wake(jobKey{w, g}) }
 
+// WakeAndWait is like Wake, but returns only when the job has made its first
+// query, or has ended a step without one. So a poll that finds many groups takes
+// one query slot at a time, and other jobs do not wait behind all those groups.
+func (s *Scheduler) WakeAndWait(w Worker, g txn.Group) {
+	if j := s.wake(jobKey{w, g}); j != nil {
+		<-j.begun
+	}
+}
+
+// wake returns the job if it is new.
+func (s *Scheduler) wake(key jobKey) *job {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if wokenAt, running := s.jobs[j]; running {
-		if wokenAt.IsZero() {
-			s.jobs[j] = time.Now()
-		}
-		return
+	if running := s.jobs[key]; running != nil {
+		running.isWoken = true
+		return nil
 	}
 
-	if ctx := s.ctx; ctx != nil {
-		s.jobs[j] = time.Now()
-		s.working.Go(func() {
-			for more := true; s.hasNextStep(ctx, j, more); {
-				more = w.Step(ctx, g)
-			}
-		})
+	ctx := s.ctx
+	if ctx == nil {
+		return nil
 	}
+
+	j := &job{begun: make(chan struct{})}
+	j.begin = sync.OnceFunc(func() { close(j.begun) })
+	s.jobs[key] = j
+
+	s.working.Go(func() {
+		defer j.begin()
+
+		for more := true; s.hasNextStep(ctx, key, more); j.begin() {
+			more = key.worker.Step(ctx, key.group)
+		}
+	})
+
+	return j
 }
 
 // Go runs a function that is no job, and makes Wait wait for it. It must
@@ -93,16 +123,17 @@ func (s *Scheduler) Wake(w Worker, g txn.Group) {
 func (s *Scheduler) Go(do func()) { s.working.Go(do) }
 
 // hasNextStep reports whether the job has another step, and ends the job otherwise.
-func (s *Scheduler) hasNextStep(ctx context.Context, j job, more bool) bool {
+func (s *Scheduler) hasNextStep(ctx context.Context, key jobKey, more bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if ctx.Err() != nil || !more && s.jobs[j].IsZero() {
-		delete(s.jobs, j)
+	j := s.jobs[key]
+	if ctx.Err() != nil || !more && !j.isWoken {
+		delete(s.jobs, key)
 		return false
 	}
 
-	s.jobs[j] = time.Time{}
+	j.isWoken = false
 	return true
 }
 
@@ -112,36 +143,36 @@ func (s *Scheduler) Running(w Worker) map[txn.Group]bool {
 	defer s.mu.Unlock()
 
 	groups := make(map[txn.Group]bool)
-	for j := range s.jobs {
-		if j.worker == w {
-			groups[j.group] = true
+	for key := range s.jobs {
+		if key.worker == w {
+			groups[key.group] = true
 		}
 	}
 
 	return groups
 }
 
-// LongestWait returns how long a wake-up of the worker has waited for the end of an
-// earlier step, or 0 if none waits.
-func (s *Scheduler) LongestWait(w Worker) (longest time.Duration) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+// AcquireQuerySlot waits until the worker may make a query for the group. Call
+// release after the query.
+func (s *Scheduler) AcquireQuerySlot(w Worker, g txn.Group) (release func()) {
+	s.queries <- struct{}{}
 
-	for j, wokenAt := range s.jobs {
-		if j.worker == w && !wokenAt.IsZero() {
-			longest = max(longest, time.Since(wokenAt))
+	return func() {
+		<-s.queries
+
+		s.mu.Lock()
+		defer s.mu.Unlock()
+
+		if j := s.jobs[jobKey{w, g}]; j != nil {
+			j.begin()
 		}
 	}
-
-	return longest
 }
 
-// AcquireQuerySlot waits until fewer than maxConcurrentQueries queries run.
-// Call release after the query.
-func (s *Scheduler) AcquireQuerySlot() (release func()) {
-	s.queries <- struct{}{}
-	return func() { <-s.queries }
-}
+// AcquireBacklogSlot waits until a job may send a large batch. Call release
+// after the batch.
+func (s *Scheduler) AcquireBacklogSlot() (release func()) {
+	s.backlogs <- struct{}{}
 
-// AwaitQueuedQueries waits until the queries that wait for a slot now have begun.
-func (s *Scheduler) AwaitQueuedQueries() { s.AcquireQuerySlot()() }
+	return func() { <-s.backlogs }
+}

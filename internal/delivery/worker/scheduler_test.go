@@ -40,13 +40,9 @@ func TestScheduler(t *testing.T) {
 		want("step held")
 
 		s.Wake(w, held)
-		time.Sleep(time.Second)
 		s.Wake(w, held)
 		s.Wake(w, txn.Group{Topic: "other"})
 		want("step other")
-		if got := s.LongestWait(w); got != time.Second {
-			t.Errorf("got a wait of %s, want the second since the first wake-up", got)
-		}
 
 		w.results <- false
 		want("step held") // it was woken during its first step

@@ -232,7 +232,7 @@ func (r *Raiser) read(ctx context.Context, known postgres.Floors, topics []strin
 		r.linesReadAt = r.latest.at
 	}
 	if readsLines && !known.Rows.HasFewLines {
-		r.linesAt = time.Now().Add(pause.Rest(began, 0))
+		r.linesAt = time.Now().Add(r.db.Budget().Charge("floors of keys", time.Since(began)))
 	}
 
 	return known, err

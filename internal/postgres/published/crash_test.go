@@ -28,7 +28,8 @@ func TestServerDiesAfterArchiving(t *testing.T) {
 	}
 
 	publish(e, `'plain', 'k', 'visible'`)
-	if err := e.Store.ArchivePublished(t.Context(), take(e, "plain"), time.Now()); err != nil {
+	err := e.Store.ArchiveInHalves(t.Context(), []string{"plain"}, take(e, "plain"), time.Now())
+	if err != nil {
 		t.Fatal(err)
 	}
 

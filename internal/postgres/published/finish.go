@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/postgres/rows"
@@ -19,23 +19,35 @@ import (
 	"github.com/txsvc/txsvc/internal/util/failpoint"
 )
 
-// ArchivePublished stores that some of the taken messages are visible, while
-// others are still being sent. It waits for the disk, because txsvc.sending
-// soon stops naming the messages. If a crash brought their rows back, they
-// would be sent again.
-func (m *Messages) ArchivePublished(ctx context.Context, sent []txn.Publication, at time.Time) error {
-	batch := &pgx.Batch{}
-	batch.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`)
-	batch.Queue(postgres.FixedPlans)
-	m.queueArchive(batch, sent, at)
-	batch.Queue(`COMMIT`)
+// maxArchiveSize is the number of visible messages beyond which two connections
+// archive half of them each. Archiving takes most of a large batch's time.
+const maxArchiveSize = 2000
 
-	if err := m.db.WriteBatch(ctx, batch); err != nil {
-		return fmt.Errorf("archiving published messages: %w", err)
+// archiveInHalves stores that the messages are visible. It waits for the disk,
+// because txsvc.sending soon stops naming the messages. If a crash brought their
+// rows back, they would be sent again.
+func (m *Messages) archiveInHalves(ctx context.Context, topics []string, sent []txn.Publication, at time.Time) error {
+	var halves errgroup.Group
+	for half := range slices.Chunk(sent, (len(sent)+1)/2) {
+		write := func(ctx context.Context, conn sessions.Conn) error {
+			batch := &pgx.Batch{}
+			batch.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`)
+			batch.Queue(postgres.FixedPlans)
+			m.queueArchive(batch, half, at)
+			batch.Queue(`COMMIT`)
+
+			if err := conn.SendBatch(ctx, batch).Close(); err != nil {
+				return err
+			}
+
+			failpoint.Hit("relay-archived")
+			return nil
+		}
+
+		halves.Go(func() error { return m.writeRows(ctx, topics, m.db.Timing().StatementTimeout, write) })
 	}
 
-	failpoint.Hit("relay-archived")
-	return nil
+	return postgres.Wrap(halves.Wait(), "archiving published messages")
 }
 
 func (m *Messages) queueArchive(batch *pgx.Batch, sent []txn.Publication, at time.Time) {
@@ -55,6 +67,13 @@ func (m *Messages) FinishPublished(
 	tokens := make([]string, len(topics))
 	for i, topic := range topics {
 		tokens[i] = m.token(topic)
+	}
+
+	if len(sent) > maxArchiveSize {
+		if err := m.archiveInHalves(ctx, topics, sent, at); err != nil {
+			return err
+		}
+		sent = nil
 	}
 
 	err := m.writeRows(ctx, topics, m.db.Timing().StatementTimeout,

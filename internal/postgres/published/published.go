@@ -36,7 +36,7 @@ type Messages struct {
 // New returns the published messages of the database. The rows of keptTopics
 // keep their bodies for the retention.
 func New(db *postgres.DB, keptTopics ...string) *Messages {
-	return &Messages{db: db, keptTopics: keptTopics}
+	return &Messages{db: db, keptTopics: keptTopics, waiters: waiters{budget: db.Budget()}}
 }
 
 func (m *Messages) token(topic string) string {

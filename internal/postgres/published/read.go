@@ -19,9 +19,6 @@ type readRequest struct {
 	topics     []string
 	limit      int // messages of each topic
 	maxArgSize int // selectSizes refuses a larger selector_arg
-	// These are set only to take more messages of one topic.
-	held       string // the token of this process
-	unarchived []txn.Publication
 }
 
 // front has the first messages of an available topic.
@@ -74,13 +71,11 @@ func (m *Messages) readFronts(ctx context.Context, conn sessions.Conn, w readReq
 	batch := &pgx.Batch{}
 	batch.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`)
 	batch.Queue(postgres.FixedPlans)
-	batch.Queue(selectSenders, stmt.Args{"topics": w.topics, "held": w.held}).
+	batch.Queue(selectSenders, stmt.Args{"topics": w.topics}).
 		Query(func(found pgx.Rows) error { return scanTokens(found, tokens) })
 	batch.Queue(selectFront, stmt.Args{
 		"topics":     w.topics,
 		"afters":     afters,
-		"held":       w.held,
-		"taken":      routesOf(w.unarchived).places,
 		"limit":      w.limit,
 		"small_size": smallSize,
 

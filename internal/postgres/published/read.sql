@@ -24,24 +24,18 @@ FROM waiting AS t
     ) AS note ON true;
 
 
--- macro: is_available
--- For a row of txsvc.sending: this process may take messages of the topic. A new
--- batch has an empty @held, and needs an idle topic. A process that takes more
--- messages passes its token, and must still be the sender.
-CASE WHEN {is_idle} THEN @held::text = '' ELSE sender = @held END
-
 -- name: selectSenders
--- Returns the tokens of the available topics. A token changes whenever sending
+-- Returns the tokens of the idle topics. A token changes whenever sending
 -- begins or ends. The statement takes no lock, because a paused process would
 -- keep that lock.
 SELECT t.name, coalesce(note.sender, '')
 FROM unnest(@topics::text[]) AS t (name),
     LATERAL (SELECT sender, places FROM {note_of(t.name)}) AS note
-WHERE {is_available};
+WHERE {is_idle};
 
 
 -- name: selectFront
--- Reads the first messages of each available topic, in the order of their places.
+-- Reads the first messages of each idle topic, in the order of their places.
 WITH topics AS (
     -- The messages up to "after" wait for a queue; see waiters.
     SELECT name, position, after, greatest(after, {valid_floor(floor)}) AS start
@@ -62,10 +56,7 @@ front AS (
                         THEN octet_length(selector_arg::text) END AS size
             FROM txsvc.published
             WHERE topic = t.name AND n > t.start
-                -- The scan cannot begin behind the messages that are taken
-                -- already, because a late COMMIT may have added an earlier one.
-                AND {is_among(n, @taken)} IS NOT TRUE
-                AND (SELECT {is_available} FROM {note_of(t.name)})
+                AND (SELECT {is_idle} FROM {note_of(t.name)})
             ORDER BY n LIMIT @limit
         ) AS p
 )

@@ -24,9 +24,9 @@ type routes struct {
 	known map[txn.Route]int32 // the number of each route
 }
 
-// routesOf returns the routes of one topic's messages in all lists, sorted by place.
-func routesOf(lists ...[]txn.Publication) *routes {
-	all := sortedByPlace(lists...)
+// routesOf returns the routes of one topic's messages, sorted by place.
+func routesOf(messages []txn.Publication) *routes {
+	all := sortedByPlace(messages)
 	r := &routes{places: make([]int64, 0, len(all)), numbers: make([]int32, 0, len(all))}
 	for _, p := range all {
 		r.add(p.Place, p.Route)
@@ -64,13 +64,11 @@ func spansOf(messages []txn.Publication) (*routes, spans) {
 	return r, s
 }
 
-// sortedByPlace returns the messages of all lists by topic and place.
-func sortedByPlace(lists ...[]txn.Publication) (all []*txn.Publication) {
-	for _, list := range lists {
-		all = slices.Grow(all, len(list))
-		for i := range list {
-			all = append(all, &list[i])
-		}
+// sortedByPlace returns the messages by topic and place.
+func sortedByPlace(messages []txn.Publication) []*txn.Publication {
+	all := make([]*txn.Publication, len(messages))
+	for i := range messages {
+		all[i] = &messages[i]
 	}
 
 	slices.SortFunc(all, func(a, b *txn.Publication) int {

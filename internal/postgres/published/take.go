@@ -14,7 +14,6 @@ import (
 	"github.com/txsvc/txsvc/internal/postgres/sessions"
 	"github.com/txsvc/txsvc/internal/postgres/stmt"
 	"github.com/txsvc/txsvc/internal/txn"
-	"github.com/txsvc/txsvc/internal/util/failpoint"
 )
 
 // errNothingToSend ends a transaction without work.
@@ -44,23 +43,6 @@ func (m *Messages) TakePublished(
 // deeply nested.
 const limitExceeded = "54"
 
-// TakeMorePublished takes further messages, after all that this process has
-// taken have become visible. unarchived has those for which ArchivePublished
-// has not succeeded yet: it passes them over, and txsvc.sending goes on naming
-// them. It returns none if another process has taken over.
-func (m *Messages) TakeMorePublished(
-	ctx context.Context, topic string, limit int, unarchived []txn.Publication, route func([]txn.Publication),
-) (txn.Taken, error) {
-	defer failpoint.Hit("relay-took-more")
-	return m.take(ctx, readRequest{
-		topics:     []string{topic},
-		limit:      limit,
-		maxArgSize: maxExtrasSize,
-		held:       m.token(topic),
-		unarchived: unarchived,
-	}, route)
-}
-
 func (m *Messages) take(
 	ctx context.Context, w readRequest, route func([]txn.Publication),
 ) (taken txn.Taken, err error) {
@@ -78,8 +60,7 @@ func (m *Messages) take(
 		for _, f := range fronts {
 			o := batchOutcome{after: f.after}
 			f.messages = o.route(f.messages, route)
-			o.took = time.Since(began)
-			m.waiters.note(f.topic, o)
+			m.waiters.note(f.topic, o, began)
 			if f.more {
 				taken.More = append(taken.More, f.topic)
 			}
@@ -91,7 +72,7 @@ func (m *Messages) take(
 		}
 
 		taken.WriteBefore = time.Now().Add(m.db.Timing().WriteTimeout)
-		return m.noteSending(ctx, conn, w, fronts)
+		return m.noteSending(ctx, conn, fronts)
 	})
 	if err != nil && !errors.Is(err, errNothingToSend) {
 		return txn.Taken{}, fmt.Errorf("taking published messages: %w", err)
@@ -110,15 +91,13 @@ func (m *Messages) take(
 
 // noteSending ends the transaction of read. A front stays without a note if
 // another process was faster.
-func (m *Messages) noteSending(ctx context.Context, conn sessions.Conn, w readRequest, fronts []*front) error {
+func (m *Messages) noteSending(ctx context.Context, conn sessions.Conn, fronts []*front) error {
 	batch := &pgx.Batch{}
 	for _, f := range fronts {
 		observed := f.token
-		if w.held == "" {
-			f.token = m.rank.newToken()
-		}
+		f.token = m.rank.newToken()
 
-		args := routesOf(w.unarchived, f.messages).addTo(stmt.Args{
+		args := routesOf(f.messages).addTo(stmt.Args{
 			"topic": f.topic, "lease": m.db.Timing().Lease(), "observed_token": observed, "token": f.token,
 		})
 		batch.Queue(markSending, args).Exec(func(tag pgconn.CommandTag) error {
@@ -151,12 +130,9 @@ func (o *batchOutcome) route(all []txn.Publication, choose func([]txn.Publicatio
 		choose(all)
 	}
 
-	all = slices.DeleteFunc(all, func(p txn.Publication) bool {
+	return slices.DeleteFunc(all, func(p txn.Publication) bool {
 		return waits(p) || p.Route.Queue.Broker == noBroker && p.Refused == ""
 	})
-
-	o.routed = len(all) > 0
-	return all
 }
 
 // holdLines makes the ordered messages wait that follow a waiting one of their key.

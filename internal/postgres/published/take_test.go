@@ -1,7 +1,6 @@
 package published_test
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -344,44 +343,24 @@ func TestEachKeepsItsFields(t *testing.T) {
 	}
 }
 
-// TestTakeMore: a process takes no message twice, and finds one that has
-// committed late. If it dies, its unarchived messages are adopted with the new
-// ones. From then on it gets nothing.
-func TestTakeMore(t *testing.T) {
+// TestLargeBatchIsArchived: both halves of a large batch leave the table, and the
+// topic is free afterwards.
+func TestLargeBatchIsArchived(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
-	long, err := e.Side.Begin(t.Context())
+	e.Exec(`SELECT txsvc.publish('plain', 'k', n::text) FROM generate_series(1, 2502) AS n`)
+
+	taken, err := takeFrom(e, e.Store, "plain", 2501, toFirstQueue)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := long.Exec(t.Context(), `SELECT txsvc.publish('lines', 'l', 'late')`); err != nil {
-		t.Fatal(err)
-	}
+	finish(e, e.Store, "plain", taken)
 
-	publish(e, `'lines', 'k', 'archived'`)
-	unarchived := publish(e, `'lines', 'k', 'unarchived'`)
-	taken := take(e, "lines")
-	if err := errors.Join(long.Commit(t.Context()),
-		e.Store.ArchivePublished(t.Context(), taken[:1], time.Now())); err != nil {
-		t.Fatal(err)
+	if got := e.Count(`txsvc.transactions WHERE delivery = 'delivered'`); got != 2501 {
+		t.Errorf("got %d delivered rows, want 2501", got)
 	}
-
-	publish(e, `'lines', 'l', 'next'`)
-	more, err := e.Store.TakeMorePublished(t.Context(), "lines", 10, taken[1:], toFirstQueue)
-	got := bodies(slices.Concat(more.ByTopic...))
-	if want := []string{"late", "next"}; err != nil || !slices.Equal(got, want) {
-		t.Errorf("got %q, %v, want %q", got, err, want)
-	}
-
-	publish(e, `'lines', 'm', 'last'`)
-	adopt(e, 3)
-	if got, want := e.Find(unarchived).Route.Queue, taken[1].Route.Queue; got != want {
-		t.Errorf("got the queue %v for the unarchived message, want %v", got, want)
-	}
-	if more, err := e.Store.TakeMorePublished(t.Context(), "lines", 10, nil, toFirstQueue); err != nil ||
-		len(more.ByTopic) > 0 {
-		t.Errorf("got %q, %v, want nothing after another process has taken over",
-			bodies(slices.Concat(more.ByTopic...)), err)
+	if got, want := bodies(take(e, "plain")), []string{"2502"}; !slices.Equal(got, want) {
+		t.Errorf("got %q in the next batch, want %q", got, want)
 	}
 }
 

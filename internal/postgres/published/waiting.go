@@ -3,23 +3,22 @@ package published
 import (
 	"sync"
 	"time"
+
+	"github.com/txsvc/txsvc/internal/util/budget"
 )
 
-const (
-	// retryInterval is the pause between two passes over the messages that wait
-	// for a queue.
-	retryInterval = time.Second
-	// retryPauseFactor is the pause after a batch in which all messages still
-	// wait, as a multiple of the batch's time.
-	retryPauseFactor = 4
-)
+// retryInterval is the shortest pause between two passes over the messages that wait
+// for a queue.
+const retryInterval = time.Second
 
 // waiters remembers where the messages are for which the selector finds no
 // queue now. They stay in txsvc.published, and may fill many batches. So
 // batches begin behind them, and now and then a batch retries the next part of
 // them. That retry also finds messages that a late COMMIT has added among them.
-// It is safe for concurrent use. The zero value is ready.
+// It is safe for concurrent use.
 type waiters struct {
+	budget *budget.Time
+
 	mu      sync.Mutex
 	byTopic map[string]waitingPart
 }
@@ -59,12 +58,10 @@ type batchOutcome struct {
 	after      int64 // the batch began behind this place
 	end        int64 // place of its last message; 0: it was empty
 	lastWaiter int64 // place of its last message that waits; 0: there is none
-	routed     bool  // at least one message goes on
-	took       time.Duration
 }
 
-// note moves the places of a topic on after a batch.
-func (w *waiters) note(topic string, o batchOutcome) {
+// note moves the places of a topic on after a batch that began at the given time.
+func (w *waiters) note(topic string, o batchOutcome, began time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
@@ -74,18 +71,15 @@ func (w *waiters) note(topic string, o batchOutcome) {
 	}
 
 	part := w.byTopic[topic]
-	now := time.Now()
-	switch {
-	case o.after != part.retried: // no retry
-	case o.end == 0 || o.end >= part.last:
-		part.retried = 0
-		part.due = now.Add(max(retryInterval, retryPauseFactor*o.took))
-	case o.routed:
+	if isRetry := o.after == part.retried; isRetry {
+		throttle := w.budget.Charge("unrouted messages", time.Since(began))
 		part.retried = o.end
-		part.due = now.Add(o.took)
-	default:
-		part.retried = o.end
-		part.due = now.Add(retryPauseFactor * o.took)
+
+		if o.end == 0 || o.end >= part.last {
+			part.retried = 0
+			throttle = max(throttle, retryInterval)
+		}
+		part.due = time.Now().Add(throttle)
 	}
 	part.last = max(part.last, o.lastWaiter)
 

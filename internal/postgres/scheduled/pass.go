@@ -2,9 +2,6 @@ package scheduled
 
 import "time"
 
-// pauseFactor keeps the work that each pass repeats within a tenth of the time.
-const pauseFactor = 10
-
 // Among dead rows, a pass from the floor reads all messages of the last seconds, so
 // such passes have to be rare.
 const (
@@ -13,8 +10,8 @@ const (
 	floorInterval = time.Second
 	commitSlack   = 500 * time.Millisecond
 	// In an ordered topic, such a short pass could let a message overtake an earlier
-	// one. So each pass begins at the floor, and rests after it has found messages.
-	orderedRest = 150 * time.Millisecond
+	// one. So each pass begins at the floor, and waits after it has found messages.
+	orderedInterval = 150 * time.Millisecond
 )
 
 // position is the place of a message in the index transactions_scheduled. The
@@ -38,7 +35,7 @@ type pass struct {
 	isShort  bool      // it began behind the floor
 	// isUnordered is true if the topic's latest batch had no order.
 	isUnordered bool
-	restUntil   time.Time // among dead rows, the next pass begins no sooner
+	nextAt      time.Time // among dead rows, the next pass begins no sooner
 	// busyLines were locked during this pass. Their later messages wait for the
 	// next pass too, so that they do not overtake earlier ones.
 	busyLines  map[int64]bool
@@ -77,13 +74,11 @@ func (p *pass) hasEnded(now time.Time) bool {
 	return !p.isBehind && !now.Before(p.endsAt)
 }
 
-// extend delays the next pass, which would spend the same time again.
-func (p *pass) extend(spent time.Duration) {
-	p.endsAt = p.endsAt.Add(pauseFactor * spent)
-}
+// extend delays the next pass by the throttle of work that it would repeat.
+func (p *pass) extend(throttle time.Duration) { p.endsAt = p.endsAt.Add(throttle) }
 
-// advance moves the position behind a batch whose release took the given time.
-func (p *pass) advance(b *batch, took time.Duration) {
+// advance moves the position behind a batch.
+func (p *pass) advance(b *batch) {
 	for _, line := range b.busy {
 		p.busyLines[line] = true
 	}
@@ -92,13 +87,9 @@ func (p *pass) advance(b *batch, took time.Duration) {
 	p.isBehind = b.isFull
 	p.isUnordered = !b.ordered
 	if b.ordered {
-		p.restUntil = time.Now().Add(orderedRest)
+		p.nextAt = time.Now().Add(orderedInterval)
 	}
-
-	if skipped := b.seen - b.released; skipped > 0 {
-		p.hasSkipped = true
-		p.extend(took * time.Duration(skipped) / time.Duration(b.seen))
-	}
+	p.hasSkipped = p.hasSkipped || b.released < b.seen
 }
 
 // catchUp moves the position to the database's time, up to which nothing is due.

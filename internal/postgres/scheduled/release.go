@@ -99,8 +99,14 @@ func (r *Releaser) releaseBatches(ctx context.Context, topics []string, limit in
 		}
 
 		r.waiter.offer(ctx, b, b.busy)
-		r.passes[b.topic].advance(b, took/time.Duration(len(batches)))
+		r.passes[b.topic].advance(b)
 		released += b.released
+
+		// The next pass reads the skipped messages again.
+		if skipped := b.seen - b.released; skipped > 0 {
+			wasted := took * time.Duration(skipped) / time.Duration(b.seen*len(batches))
+			r.passes[b.topic].extend(r.db.Budget().Charge(searchJob, wasted))
+		}
 	}
 
 	return released, nil

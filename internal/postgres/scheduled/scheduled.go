@@ -50,13 +50,13 @@ func (r *Releaser) ReleaseDue(ctx context.Context, topics []string) (released in
 		return 0, 0, fmt.Errorf("looking for topics with scheduled messages: %w", err)
 	}
 
-	topics, untilRested := r.withoutResting(topics)
+	topics, untilNextPass := r.withoutWaiting(topics)
 
 	due, wait, err := r.findDue(ctx, topics)
 	if err != nil {
 		return 0, 0, fmt.Errorf("looking for due messages: %w", err)
 	}
-	wait = min(wait, untilScan, untilRested)
+	wait = min(wait, untilScan, untilNextPass)
 
 	released, err = r.releaseTopics(ctx, due)
 
@@ -76,6 +76,9 @@ func (r *Releaser) ReleaseDue(ctx context.Context, topics []string) (released in
 	return released + afterWait, wait, err
 }
 
+// searchJob is the name under which the work that each pass repeats is charged.
+const searchJob = "scheduled messages"
+
 // gatherTime is the shortest wait after a topic has caught up. Messages that
 // become due meanwhile share a batch.
 const gatherTime = 20 * time.Millisecond
@@ -85,8 +88,8 @@ const gatherTime = 20 * time.Millisecond
 const shortLook = 2 * time.Second
 
 // withMessages leaves out the topics without scheduled messages, if one scan costs
-// less than their lookups. A scan passes dead rows, so it rests like a pass, and its
-// last result counts meanwhile. wait is then the rest of that pause.
+// less than their lookups. A scan passes dead rows, so it is throttled, and its last
+// result counts meanwhile. wait is then the time until the next scan.
 func (r *Releaser) withMessages(ctx context.Context, topics []string) (own []string, wait time.Duration, err error) {
 	hasFloors := r.db.Floors().Rows.Scheduled != nil
 	if len(topics) <= postgres.FewTopics || hasFloors {
@@ -105,7 +108,8 @@ func (r *Releaser) withMessages(ctx context.Context, topics []string) (own []str
 		for _, name := range names {
 			r.found[name] = true
 		}
-		r.scanAt = began.Add(min(pauseFactor*time.Since(began), shortLook))
+		throttle := r.db.Budget().Charge(searchJob, time.Since(began))
+		r.scanAt = time.Now().Add(min(throttle, shortLook))
 		wait = pause.Forever
 	}
 
@@ -118,9 +122,9 @@ func (r *Releaser) withMessages(ctx context.Context, topics []string) (own []str
 	return own, wait, nil
 }
 
-// withoutResting leaves out the topics that rest among dead rows; see orderedRest.
-// wait is the time until the first rest ends.
-func (r *Releaser) withoutResting(topics []string) (awake []string, wait time.Duration) {
+// withoutWaiting leaves out the topics that wait for their next pass; see
+// orderedInterval. wait is the time until the first of those passes.
+func (r *Releaser) withoutWaiting(topics []string) (ready []string, wait time.Duration) {
 	if r.db.Floors().Rows.Scheduled == nil {
 		return topics, pause.Forever
 	}
@@ -128,14 +132,14 @@ func (r *Releaser) withoutResting(topics []string) (awake []string, wait time.Du
 	now := time.Now()
 	wait = pause.Forever
 	for _, topic := range topics {
-		if p := r.passes[topic]; p != nil && !p.isBehind && p.restUntil.After(now) {
-			wait = min(wait, p.restUntil.Sub(now))
+		if p := r.passes[topic]; p != nil && !p.isBehind && p.nextAt.After(now) {
+			wait = min(wait, p.nextAt.Sub(now))
 		} else {
-			awake = append(awake, topic)
+			ready = append(ready, topic)
 		}
 	}
 
-	return awake, wait
+	return ready, wait
 }
 
 type topicState struct {
@@ -175,13 +179,13 @@ func (r *Releaser) findDue(ctx context.Context, topics []string) (due []string, 
 	if err != nil {
 		return nil, 0, err
 	}
-	searchTime := time.Since(began)
+	throttle := r.db.Budget().Charge(searchJob, time.Since(began))
 
 	for _, s := range states {
 		p := r.passes[s.Topic]
 		sawFront := p.position == p.front
 		if sawFront {
-			p.extend(searchTime)
+			p.extend(throttle)
 		}
 
 		if s.Next != nil && !s.Next.After(s.Now) {

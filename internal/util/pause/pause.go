@@ -100,13 +100,6 @@ func Later(ctx context.Context, interval time.Duration, do func(context.Context)
 	}
 }
 
-// Rest returns the pause after background work that began at the given time:
-// minPause, or as long as it takes to keep the work within a twentieth
-// of the time.
-func Rest(began time.Time, minPause time.Duration) time.Duration {
-	return max(minPause, 20*time.Since(began))
-}
-
 // Backoff is a series of pauses that double from First up to Max.
 type Backoff struct{ First, Max time.Duration }
 

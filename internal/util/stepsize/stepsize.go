@@ -13,26 +13,56 @@ import (
 // as large.
 const fastStepLimit = time.Second
 
-// Size is the size of one sort of step. The zero value is ready, and it is safe
-// for concurrent use.
+// Size is the size of one sort of step. It falls to a quarter after a failure,
+// and doubles after a success. The zero value is ready, and it is safe for
+// concurrent use.
 type Size struct {
-	halvings atomic.Int32
+	reduced atomic.Int64 // 0: steps have their usual size
 }
 
-// Run calls step once, with a size from 1 to limit. A timeout divides the next
-// size by four.
-func (s *Size) Run(limit int, step func(size int) error) error {
-	halvings := s.halvings.Load()
-	size := max(limit>>halvings, 1)
+// Next returns the size of the next step, from 1 to usual.
+func (s *Size) Next(usual int) int {
+	if reduced := int(s.reduced.Load()); reduced > 0 {
+		return min(reduced, usual)
+	}
+
+	return usual
+}
+
+// IsReduced reports whether steps are smaller than usual.
+func (s *Size) IsReduced() bool { return s.reduced.Load() > 0 }
+
+// Set gives the next steps a size, for callers that know what fits.
+func (s *Size) Set(size int) { s.reduced.Store(int64(max(size, 1))) }
+
+// Shrink records that a step of the given size has failed.
+func (s *Size) Shrink(failed int) { s.Set(failed / 4) }
+
+// Grow records that a step has succeeded.
+func (s *Size) Grow(usual int) {
+	if next := 2 * s.Next(usual); next < usual {
+		s.Set(next)
+	} else {
+		s.Reset()
+	}
+}
+
+// Reset gives the next steps their usual size.
+func (s *Size) Reset() { s.reduced.Store(0) }
+
+// Run calls step once with the next size. The size shrinks after a timeout, and
+// grows after a fast step.
+func (s *Size) Run(usual int, step func(size int) error) error {
+	size := s.Next(usual)
 
 	began := time.Now()
 	err := step(size)
 
 	switch {
-	case IsTimeout(err) && size > 1:
-		s.halvings.Store(halvings + 2)
-	case err == nil && halvings > 0 && time.Since(began) < fastStepLimit:
-		s.halvings.Store(halvings - 1)
+	case IsTimeout(err):
+		s.Shrink(size)
+	case err == nil && time.Since(began) < fastStepLimit:
+		s.Grow(usual)
 	}
 
 	return err

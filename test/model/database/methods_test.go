@@ -18,7 +18,6 @@ import (
 // in the fake, so there is nothing to compare.
 var leftOut = []string{
 	"SentRow", "Unsent", "DeletedUntil", "HandleLosses", // the model has no operator
-	"TakeMorePublished", "ArchivePublished", // and no large batches
 }
 
 // TestEachMethodIsCompared fails if the fake has a method that no test calls

@@ -373,19 +373,6 @@ func (s *Store) AdoptPublished(ctx context.Context) (int64, error) {
 	})
 }
 
-// TakeMorePublished implements publisher.Store. It is only called for
-// batches of thousands of messages, which no schedule has.
-func (*Store) TakeMorePublished(
-	context.Context, string, int, []txn.Publication, func([]txn.Publication),
-) (txn.Taken, error) {
-	panic("the model has no large batches")
-}
-
-// ArchivePublished implements publisher.Store; see TakeMorePublished.
-func (*Store) ArchivePublished(context.Context, []txn.Publication, time.Time) error {
-	panic("the model has no large batches")
-}
-
 // RaiseFloors implements publisher.Store. The fake has no deleted rows to pass.
 func (*Store) RaiseFloors(context.Context, []string) (bool, error) { return false, nil }
 

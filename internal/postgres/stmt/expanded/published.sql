@@ -364,13 +364,11 @@ ORDER BY name;
 -- $2: topics
 -- $3: afters
 -- $4: floors
--- $5: taken
--- $6: held
--- $7: limit
--- $8: revision
--- $9: topic_floors
--- $10: line_floors
--- $11: small_size
+-- $5: limit
+-- $6: revision
+-- $7: topic_floors
+-- $8: line_floors
+-- $9: small_size
 PREPARE published_selectFront AS
 WITH topics AS (
     SELECT name, position, after, greatest(after, CASE WHEN (SELECT concat(pg_postmaster_start_time(), pg_relation_filenode('txsvc.line')) = $1) THEN floor ELSE 0 END) AS start
@@ -394,9 +392,8 @@ front AS (
                         THEN octet_length(selector_arg::text) END AS size
             FROM txsvc.published
             WHERE topic = t.name AND n > t.start
-                AND (n = ($5::bigint[])[width_bucket(n, $5::bigint[])]) IS NOT TRUE
-                AND (SELECT CASE WHEN (places IS NULL) THEN $6::text = '' ELSE sender = $6 END FROM txsvc.sending WHERE topic = t.name ORDER BY batch DESC LIMIT 1)
-            ORDER BY n LIMIT $7
+                AND (SELECT (places IS NULL) FROM txsvc.sending WHERE topic = t.name ORDER BY batch DESC LIMIT 1)
+            ORDER BY n LIMIT $5
         ) AS p
 )
 SELECT position, n, uniq_key, coalesce(id, ''), shard_key, created_at, ordered,
@@ -404,10 +401,10 @@ SELECT position, n, uniq_key, coalesce(id, ''), shard_key, created_at, ordered,
         SELECT head.line FROM txsvc.transactions AS head
         WHERE head.topic = front.topic AND head.shard_key = front.shard_key
             AND head.ordered AND head.delivery = 'pending'
-            AND head.line > CASE WHEN (SELECT $8::text <> '' AND txsvc.revision() = $8)
+            AND head.line > CASE WHEN (SELECT $6::text <> '' AND txsvc.revision() = $6)
                 THEN least(
-                    coalesce(($9::jsonb -> front.topic)::bigint, 0),
-                    ($10::jsonb #> ARRAY[front.topic, front.shard_key])::bigint)
+                    coalesce(($7::jsonb -> front.topic)::bigint, 0),
+                    ($8::jsonb #> ARRAY[front.topic, front.shard_key])::bigint)
                 ELSE 0 END
         ORDER BY head.line LIMIT 1
     )) IS TRUE AS behind,
@@ -422,8 +419,8 @@ SELECT position, n, uniq_key, coalesce(id, ''), shard_key, created_at, ordered,
         THEN NOT EXISTS (SELECT FROM txsvc.transactions AS r WHERE r.id = front.id FOR NO KEY UPDATE SKIP LOCKED)
         ELSE false END AS waits,
     size, octet_length(body),
-    CASE WHEN size <= $11 THEN parent END, CASE WHEN size <= $11 THEN tag END, CASE WHEN size <= $11 THEN keys END, CASE WHEN size <= $11 THEN properties END,
-    CASE WHEN size <= $11 THEN traceparent END, CASE WHEN size <= $11 THEN selector_arg END, CASE WHEN size <= $11 THEN body END
+    CASE WHEN size <= $9 THEN parent END, CASE WHEN size <= $9 THEN tag END, CASE WHEN size <= $9 THEN keys END, CASE WHEN size <= $9 THEN properties END,
+    CASE WHEN size <= $9 THEN traceparent END, CASE WHEN size <= $9 THEN selector_arg END, CASE WHEN size <= $9 THEN body END
 FROM front;
 
 
@@ -441,12 +438,11 @@ WHERE now() - interval '1 minute' > least(
 
 
 -- $1: topics
--- $2: held
 PREPARE published_selectSenders AS
 SELECT t.name, coalesce(note.sender, '')
 FROM unnest($1::text[]) AS t (name),
     LATERAL (SELECT sender, places FROM txsvc.sending WHERE topic = t.name ORDER BY batch DESC LIMIT 1) AS note
-WHERE CASE WHEN (places IS NULL) THEN $2::text = '' ELSE sender = $2 END;
+WHERE (places IS NULL);
 
 
 -- $1: max_arg_size

@@ -1,0 +1,75 @@
+package delivery
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/deliverytest"
+)
+
+// quiet is a store without work. It logs the searches, and reports what the
+// test wants from Idle.
+type quiet struct {
+	fakePorts
+	idle        bool
+	err         error
+	lastRequest time.Time
+}
+
+func (q *quiet) Idle(context.Context) (bool, error) {
+	q.Record("idle")
+	return q.idle, q.err
+}
+
+func (q *quiet) Adopt(context.Context) (int64, error) {
+	q.Record("adopt")
+	return 0, nil
+}
+
+// TestSleep: an idle service replaces its searches by one rare query. Any sign of
+// work brings the searches back.
+func TestSleep(t *testing.T) {
+	for name, tc := range map[string]struct {
+		event  func(s *Service, q *quiet)
+		within time.Duration
+	}{
+		"a request":                 {func(_ *Service, q *quiet) { q.lastRequest = time.Now() }, timing.AsleepInterval()},
+		"a notification":            {event: func(s *Service, q *quiet) { q.idle = false; s.poller.Wake() }},
+		"an own row":                {event: func(s *Service, q *quiet) { q.idle = false; s.Wake(txn.Waiting{}) }},
+		"a row or a silent process": {func(_ *Service, q *quiet) { q.idle = false }, timing.AsleepInterval()},
+		"an error":                  {func(_ *Service, q *quiet) { q.idle = false; q.err = deliverytest.ErrAway }, timing.AsleepInterval()},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				q := &quiet{fakePorts: fakePorts{world: &world{}}, idle: true}
+				s := setup(q.world, func(p *Ports) {
+					p.Store = q
+					p.LastRequest = func() time.Time { return q.lastRequest }
+				})
+				deliverytest.RunInBackground(t, func(ctx context.Context) { s.poller.Run(ctx, s.poll) })
+
+				// callsIn lets the poller run, and then tries to adopt rows twice.
+				callsIn := func(d time.Duration) []string {
+					time.Sleep(d)
+					synctest.Wait()
+					s.adopt(t.Context())
+					s.adopt(t.Context())
+
+					return q.Calls()
+				}
+
+				callsIn(timing.Lease())
+				deliverytest.WantCalls(t, callsIn(4*time.Second), "idle", "idle")
+
+				tc.event(s, q)
+				got := slices.DeleteFunc(callsIn(tc.within), func(call string) bool { return call == "idle" })
+				deliverytest.WantCalls(t, got, "groups", "adopt", "adopt")
+				deliverytest.WantCalls(t, callsIn(2*timing.PollInterval), "groups", "groups", "adopt", "adopt")
+			})
+		})
+	}
+}
