@@ -196,9 +196,9 @@ func (ix *Index) mayBeAhead(ctx context.Context, topic, broker, group string) (b
 
 // HasHiddenConsumer reports whether a group pulls without a connection; see
 // repair.Consumers.
-func (ix *Index) HasHiddenConsumer(ctx context.Context, cut *txn.Truncation, group string) (bool, error) {
-	broker := cut.Queue.Broker
-	isSubscribed, err := ix.remote.Reader().IsSubscribed(ctx, broker, group, cut.Topic)
+func (ix *Index) HasHiddenConsumer(ctx context.Context, t *txn.Truncation, group string) (bool, error) {
+	broker := t.Queue.Broker
+	isSubscribed, err := ix.remote.Reader().IsSubscribed(ctx, broker, group, t.Topic)
 	if err != nil && !isDenial(err) {
 		return false, queryError(err, "reading a consumer group's subscription")
 	}

@@ -45,7 +45,7 @@ func (ix *Index) Incarnation(ctx context.Context, broker string) (txn.Incarnatio
 		return n
 	}
 
-	run := txn.Incarnation{
+	incarnation := txn.Incarnation{
 		Started:    time.UnixMilli(number("bootTimestamp")),
 		Trimmed:    number("commitLogMinOffset") > 0,
 		ClockAhead: now.Sub(askedAt.Add(time.Since(askedAt) / 2)),
@@ -57,12 +57,12 @@ func (ix *Index) Incarnation(ctx context.Context, broker string) (txn.Incarnatio
 		// The log is empty.
 	case oldest.After(now.Add(txn.ClockSkew)) || oldest.Before(time.Unix(0, 0)):
 		// Some stores read this time at the wrong place.
-		run.Oldest = time.Unix(0, 0)
+		incarnation.Oldest = time.Unix(0, 0)
 	default:
-		run.Oldest = oldest
+		incarnation.Oldest = oldest
 	}
 
-	return run, nil
+	return incarnation, nil
 }
 
 // refusesInfo reports whether the broker will not give its runtime information

@@ -13,22 +13,22 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// Rewind sets a consumer group's offset in the queue of a cut; see
+// Rewind sets a consumer group's offset in the queue of a truncation; see
 // repair.Consumers.
-func (ix *Index) Rewind(ctx context.Context, cut *txn.Truncation, group string, offset int64) (refusal string, err error) {
-	q := cut.Queue
+func (ix *Index) Rewind(ctx context.Context, t *txn.Truncation, group string, offset int64) (refusal string, err error) {
+	q := t.Queue
 	if !ix.resetsOnServer(q.Broker) {
 		return "brokers before RocketMQ 5.1 cannot reset the offset of one queue", nil
 	}
 
-	return refusalOf(ix.remote.Admin().ResetConsumerOffset(ctx, q.Broker, group, cut.Topic, q.ID, offset, cut.Time))
+	return refusalOf(ix.remote.Admin().ResetConsumerOffset(ctx, q.Broker, group, t.Topic, q.ID, offset, t.Time))
 }
 
 // StoreOffset sets the offset at which a consumer group starts; see
 // repair.Consumers.
-func (ix *Index) StoreOffset(ctx context.Context, cut *txn.Truncation, group string, offset int64) (string, error) {
-	q := cut.Queue
-	err := ix.remote.Admin().UpdateConsumerOffset(ctx, q.Broker, group, cut.Topic, q.ID, offset)
+func (ix *Index) StoreOffset(ctx context.Context, t *txn.Truncation, group string, offset int64) (string, error) {
+	q := t.Queue
+	err := ix.remote.Admin().UpdateConsumerOffset(ctx, q.Broker, group, t.Topic, q.ID, offset)
 	if errors.Is(err, remoting.ErrResetWaits) {
 		return "", txn.ErrResetWaits
 	}
@@ -60,24 +60,24 @@ func (ix *Index) resetsOnServer(broker string) bool {
 
 // RewindCommand returns the shell command with which an operator does what
 // Rewind does.
-func (ix *Index) RewindCommand(ctx context.Context, cut *txn.Truncation, group string, offset int64) string {
+func (ix *Index) RewindCommand(ctx context.Context, t *txn.Truncation, group string, offset int64) string {
 	command := fmt.Sprintf("sh mqadmin resetOffsetByTime -n %s -g %s -t %s",
-		shellWord(strings.Join(ix.nameservers, ";")), shellWord(cmp.Or(group, "GROUP")), shellWord(cut.Topic))
+		shellWord(strings.Join(ix.nameservers, ";")), shellWord(cmp.Or(group, "GROUP")), shellWord(t.Topic))
 
-	if !ix.resetsOnServer(cut.Queue.Broker) {
-		return fmt.Sprintf("%s -s %d -f false", command, cut.Time.UnixMilli())
+	if !ix.resetsOnServer(t.Queue.Broker) {
+		return fmt.Sprintf("%s -s %d -f false", command, t.Time.UnixMilli())
 	}
 
 	for _, broker := range ix.remote.Status().Brokers {
-		if broker.Name == cut.Queue.Broker && offset > 0 { // mqadmin ignores -o 0
+		if broker.Name == t.Queue.Broker && offset > 0 { // mqadmin ignores -o 0
 			return fmt.Sprintf("%s -s %d -b %s -q %d -o %d",
-				command, cut.Time.UnixMilli(), shellWord(broker.Addr), cut.Queue.ID, offset)
+				command, t.Time.UnixMilli(), shellWord(broker.Addr), t.Queue.ID, offset)
 		}
 	}
 
 	// A time moves the group in all queues, and also forward, because RocketMQ 5
 	// ignores -f. So the time must not pass a message that the group has yet to read.
-	since, err := ix.oldestUnread(ctx, cut, group, offset)
+	since, err := ix.oldestUnread(ctx, t, group, offset)
 	command = fmt.Sprintf("%s -s %d", command, since.UnixMilli())
 	if err != nil {
 		command += " # moves all queues, so let the group catch up first"
@@ -87,24 +87,24 @@ func (ix *Index) RewindCommand(ctx context.Context, cut *txn.Truncation, group s
 }
 
 // oldestUnread returns when the oldest message of the topic was stored that the group
-// has to read after a move to the offset, or else the time of the cut. After an error,
+// has to read after a move to the offset, or else the time of the truncation. After an error,
 // the result covers only some queues.
-func (ix *Index) oldestUnread(ctx context.Context, cut *txn.Truncation, group string, offset int64) (time.Time, error) {
+func (ix *Index) oldestUnread(ctx context.Context, t *txn.Truncation, group string, offset int64) (time.Time, error) {
 	ctx, cancel := context.WithTimeout(ctx, ix.timing.CallTimeout)
 	defer cancel()
 
-	oldest := cut.Time
-	queues, failures := ix.AllQueues(ctx, cut.Topic)
+	oldest := t.Time
+	queues, failures := ix.AllQueues(ctx, t.Topic)
 	for _, q := range queues {
 		var err error
 		next := offset
-		if q != cut.Queue {
-			next, err = ix.remote.Reader().ConsumerOffset(ctx, q.Broker, group, cut.Topic, q.ID)
+		if q != t.Queue {
+			next, err = ix.remote.Reader().ConsumerOffset(ctx, q.Broker, group, t.Topic, q.ID)
 		}
 
 		var storedAt time.Time
 		if err == nil {
-			storedAt, err = ix.storedAt(ctx, cut.Topic, q, next)
+			storedAt, err = ix.storedAt(ctx, t.Topic, q, next)
 		}
 		if !storedAt.IsZero() && storedAt.Before(oldest) {
 			oldest = storedAt

@@ -52,8 +52,8 @@ type Located struct {
 	LoggedAt time.Time
 }
 
-// PendingQueue names queues with pending messages that the broker's earlier incarnation may
-// have shown to consumers.
+// PendingQueue names queues with pending messages that the broker's earlier
+// incarnation may have shown to consumers.
 type PendingQueue struct {
 	Topic   string // empty: all topics
 	QueueID int    // negative: all queues
@@ -71,8 +71,8 @@ type Incarnation struct {
 	ClockAhead time.Duration // of this process's clock, to a second
 }
 
-// ID is the same for all replicas, and differs between incarnations. It is empty if the
-// broker does not describe itself.
+// ID is the same for all replicas, and differs between incarnations. It is empty
+// if the broker does not describe itself.
 func (i Incarnation) ID() string {
 	if i.Started.IsZero() {
 		return ""

@@ -35,67 +35,17 @@ type Loss struct {
 	WithoutBody int64        // of these, messages that cannot be sent again
 	EmptyStore  bool         // the broker has no message from before the loss
 	Groups      []GroupAhead // may have skipped messages, and need an operator
-	Rewound     []GroupAhead // were moved back to the cut
+	Rewound     []GroupAhead // were moved back to the truncation
 
-	SeenAt      time.Time    // when the earlier run last answered
+	SeenAt      time.Time    // when the earlier incarnation last answered
 	Truncations []Truncation // queues whose consumer groups are still watched
 	Unreadable  []UnreadableQueue
-	ReviewDue   bool // the loss has cuts or unreadable queues, and a replica can claim it now
+	ReviewDue   bool // the loss has truncations or unreadable queues, and a replica can claim it now
 }
 
 // IsOpen reports whether the service or an operator still has work to do.
 func (l *Loss) IsOpen() bool {
 	return l.State != LossHandled && l.State != LossRepaired || len(l.Truncations) > 0
-}
-
-// Truncation is the place in a queue at which a new run of its broker began. The
-// earlier run may have had other messages at the offsets from there on.
-type Truncation struct {
-	Topic  string
-	Queue  Queue
-	Offset int64
-	Time   time.Time // by the broker's clock
-
-	// Refilled means that the resent messages take all the lost offsets.
-	Refilled bool
-	// Checked lists the consumer groups that need no further look.
-	Checked []string
-	// Watched has the other groups.
-	Watched []WatchedGroup
-	// Held means that the repair still waits for consumers, so no message of the
-	// service follows the cut yet.
-	Held bool
-	// Unproven means that a failed repair has not noted whether this queue is among
-	// those with a loss. Its groups are named, and not moved.
-	Unproven bool
-	// Suspected means that the queue may have lost unconfirmed messages, or another
-	// producer's. Its topic waits with the others, but its groups are not moved
-	// without a proof.
-	Suspected bool
-}
-
-// WatchedGroup is a consumer group that can still skip messages after a cut.
-type WatchedGroup struct {
-	Group            string
-	TruncationOffset int64 `json:"Cut"` // the offset of the cut, or of an earlier cut that the group has not passed
-	Target           int64 // where a move takes the group; at most Cut
-
-	// Settled means that none of the Consumers has a position from before the loss,
-	// and that the broker has saved no such position. A restart does not change that.
-	Settled bool
-
-	// Run is the broker's run, for which the other fields hold.
-	Incarnation string    `json:"Run"`
-	Consumers   []string  // the client ids that were connected at the last look
-	DisturbedAt time.Time // when a consumer last joined, or may have had an old position
-	LoweredAt   time.Time // when the stored offset was last lowered
-	Hidden      bool      // a consumer that the broker does not see has pulled, or overwritten that offset
-	ResetsLeft  int
-	ResetTaken  bool      // a hidden consumer has pulled since the last reset
-	Pinned      bool      // its reset is renewed, because its consumers can drop resets
-	PassedAt    time.Time // since when the group reads on from the cut; zero: not yet
-	PassedTo    int64     // the first offset beyond Cut that needed no move, or else at most Cut
-	Refusal     string    // why the group cannot be moved
 }
 
 // UnreadableQueue is a queue that a comparison could not read. An empty Topic
@@ -114,9 +64,9 @@ func (u UnreadableQueue) String() string {
 	return fmt.Sprintf("queue %s of topic %s: %s", u.Queue, u.Topic, u.Reason)
 }
 
-// GroupAhead is a consumer group that may be beyond the place where a queue was
-// cut. The broker gives the offsets after Cut out again, so the group can skip
-// new messages.
+// GroupAhead is a consumer group that may be beyond the truncation of a queue.
+// The broker gives the offsets from there on out again, so the group can skip
+// new messages. It is stored as JSON, so its keys must not change.
 type GroupAhead struct {
 	Group, Topic     string
 	Queue            Queue

@@ -597,7 +597,7 @@ type noReview struct{ rows }
 
 func (s noReview) ReleaseLoss(ctx context.Context, l *txn.Loss, pause time.Duration) error {
 	for i := range l.Truncations {
-		if !l.Truncations[i].Held {
+		if l.Truncations[i].State == txn.TruncationReleased {
 			l.Truncations[i].Checked = broker.Groups
 			l.Truncations[i].Watched = nil
 		}

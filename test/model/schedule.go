@@ -176,7 +176,7 @@ func explore(seed uint64, traced bool, mutated mutant) Result {
 		m.addConsumers(own)
 	}
 	m.database = database.New(w, config, m.judge)
-	m.database.KnowIncarnations(m.cluster.Runs())
+	m.database.KnowIncarnations(m.cluster.Incarnations())
 
 	for range 1 + roll.Below(3) {
 		m.processes = append(m.processes, m.start())
@@ -501,7 +501,7 @@ func (m *model) finish() Result {
 }
 
 func (m *model) isAtRest() bool {
-	if m.repair != nil && !m.database.HasCompared(m.cluster.Runs()) {
+	if m.repair != nil && !m.database.HasCompared(m.cluster.Incarnations()) {
 		return false
 	}
 	return m.w.InFlight() == 0 && m.cluster.Undecided() == 0 &&

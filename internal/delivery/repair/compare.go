@@ -57,36 +57,36 @@ type comparison struct {
 	automatic bool
 	// nearFirst makes step 1 read back a whole margin only for messages that are
 	// not near the times of their rows. It can overlook second copies.
-	nearFirst     bool
-	witnessBefore time.Time // see queue.witness
+	nearFirst       bool
+	survivorsBefore time.Time // see queueScan.newestSurvivor
 
 	ahead   time.Duration // how far the database's clock is ahead of this process's
 	brokers map[string]*broker
-	queues  map[place]*queue
+	queues  map[topicQueue]*queueScan
 
 	// onRead gets each message of a transaction, if it is not nil.
-	onRead func(*queue, txn.Queued)
+	onRead func(*queueScan, txn.Queued)
 }
 
 // broker is what a comparison knows about a broker.
 type broker struct {
-	name       string
-	connection uint64 // 0: it does not answer
-	gone       bool
-	run        txn.Incarnation
-	ahead      time.Duration // how far its clock is ahead of the database's
-	queued     time.Time     // the messages that were stored before this time are in their queues
+	name        string
+	connection  uint64 // 0: it does not answer
+	gone        bool
+	incarnation txn.Incarnation
+	ahead       time.Duration // how far its clock is ahead of the database's
+	queued      time.Time     // the messages that were stored before this time are in their queues
 }
 
-// judged is a row that is not simply in its queue once.
-type judged struct {
+// anomaly is a row that is not simply in its queue once.
+type anomaly struct {
 	txn.Sent
 	verdict  txn.Verdict
 	copies   int
 	loggedAt time.Time // see txn.Located
 }
 
-func (j *judged) isMissing() bool {
+func (j *anomaly) isMissing() bool {
 	return j.verdict == txn.VerdictMissing || j.verdict == txn.VerdictWithoutBody
 }
 
@@ -97,7 +97,7 @@ func (r *Reconciler) begin(ctx context.Context) (*comparison, error) {
 		reconciler: r,
 		ahead:      time.Until(now),
 		brokers:    make(map[string]*broker),
-		queues:     make(map[place]*queue),
+		queues:     make(map[topicQueue]*queueScan),
 	}, err
 }
 
@@ -120,7 +120,7 @@ func (c *comparison) broker(ctx context.Context, name string) (*broker, error) {
 
 	err := c.describe(ctx, b)
 	old := c.now().Add(-c.reconciler.timing.AssumedIndexLag)
-	if !b.run.Started.IsZero() && b.run.Started.Add(-b.ahead).Before(old) {
+	if !b.incarnation.Started.IsZero() && b.incarnation.Started.Add(-b.ahead).Before(old) {
 		b.queued = old
 	}
 
@@ -128,8 +128,8 @@ func (c *comparison) broker(ctx context.Context, name string) (*broker, error) {
 }
 
 func (c *comparison) describe(ctx context.Context, b *broker) (err error) {
-	b.run, err = c.reconciler.ports.Logs.Incarnation(ctx, b.name)
-	b.ahead = b.run.ClockAhead - c.ahead
+	b.incarnation, err = c.reconciler.ports.Logs.Incarnation(ctx, b.name)
+	b.ahead = b.incarnation.ClockAhead - c.ahead
 
 	return err
 }
@@ -137,11 +137,11 @@ func (c *comparison) describe(ctx context.Context, b *broker) (err error) {
 // hasExpired reports whether the broker has deleted the messages of the row's
 // time because of their age.
 func (c *comparison) hasExpired(b *broker, row *txn.Sent) bool {
-	if b.run.Started.IsZero() {
+	if b.incarnation.Started.IsZero() {
 		return !b.gone && c.now().Sub(row.At) > minRetention
 	}
 
-	return b.run.Trimmed && row.Earliest.Add(b.ahead-c.reconciler.margin()).Before(b.run.Oldest)
+	return b.incarnation.Trimmed && row.Earliest.Add(b.ahead-c.reconciler.margin()).Before(b.incarnation.Oldest)
 }
 
 // walk calls page with the rows that match, oldest first, and with the time
@@ -177,7 +177,7 @@ func (c *comparison) walk(
 // judge compares rows with their queues, and returns those that are not there
 // exactly once, in the same order. An unconfirmed row that is not there has no
 // verdict.
-func (c *comparison) judge(ctx context.Context, rows []txn.Sent) (anomalies []judged, err error) {
+func (c *comparison) judge(ctx context.Context, rows []txn.Sent) (anomalies []anomaly, err error) {
 	began := time.Now()
 	if err := c.search(ctx, rows); err != nil {
 		return nil, err
@@ -185,7 +185,7 @@ func (c *comparison) judge(ctx context.Context, rows []txn.Sent) (anomalies []ju
 
 	var unseen []txn.Sent
 	for i := range rows {
-		q := c.queues[placeOf(&rows[i])]
+		q := c.queues[queueOf(&rows[i])]
 		if rows[i].Confirmed && q.isRead() && q.seen[keyOf(rows[i].UniqKey)].copies == 0 {
 			unseen = append(unseen, rows[i])
 		}
@@ -196,8 +196,8 @@ func (c *comparison) judge(ctx context.Context, rows []txn.Sent) (anomalies []ju
 
 	for i := range rows {
 		row := &rows[i]
-		q := c.queues[placeOf(row)]
-		j := judged{Sent: *row, copies: q.copies(row)}
+		q := c.queues[queueOf(row)]
+		j := anomaly{Sent: *row, copies: q.copies(row)}
 		switch {
 		case j.copies == 1:
 			continue
@@ -223,7 +223,7 @@ func (c *comparison) judge(ctx context.Context, rows []txn.Sent) (anomalies []ju
 	return anomalies, c.checkConnections()
 }
 
-func (q *queue) isRead() bool { return q.seen != nil && !q.absent && q.unreadable == nil }
+func (q *queueScan) isRead() bool { return q.seen != nil && !q.absent && q.unreadable == nil }
 
 // search is step 1.
 func (c *comparison) search(ctx context.Context, rows []txn.Sent) error {
@@ -239,7 +239,7 @@ func (c *comparison) search(ctx context.Context, rows []txn.Sent) error {
 
 	var unseen []txn.Sent
 	for i := range rows {
-		if c.queues[placeOf(&rows[i])].seen[keyOf(rows[i].UniqKey)].copies == 0 {
+		if c.queues[queueOf(&rows[i])].seen[keyOf(rows[i].UniqKey)].copies == 0 {
 			unseen = append(unseen, rows[i])
 		}
 	}
@@ -253,15 +253,15 @@ func (c *comparison) cover(ctx context.Context, rows []txn.Sent) error {
 }
 
 // spansOf returns the span of the rows in each queue.
-func spansOf(rows []txn.Sent, since func(*txn.Sent) time.Time) map[place]span {
-	spans := make(map[place]span)
+func spansOf(rows []txn.Sent, since func(*txn.Sent) time.Time) map[topicQueue]span {
+	spans := make(map[topicQueue]span)
 	for i := range rows {
 		row := &rows[i]
-		s, ok := spans[placeOf(row)]
+		s, ok := spans[queueOf(row)]
 		if !ok {
 			s = span{since(row), row.At}
 		}
-		spans[placeOf(row)] = span{earlier(s.since, since(row)), later(s.until, row.At)}
+		spans[queueOf(row)] = span{earlier(s.since, since(row)), later(s.until, row.At)}
 	}
 
 	return spans
@@ -270,14 +270,14 @@ func spansOf(rows []txn.Sent, since func(*txn.Sent) time.Time) map[place]span {
 type span struct{ since, until time.Time }
 
 // coverSpans reads each queue around its span.
-func (c *comparison) coverSpans(ctx context.Context, spans map[place]span) error {
+func (c *comparison) coverSpans(ctx context.Context, spans map[topicQueue]span) error {
 	for p := range spans {
 		b, err := c.broker(ctx, p.Broker)
 		if err != nil {
 			return err
 		}
 		if c.queues[p] == nil {
-			c.queues[p] = &queue{place: p, broker: b}
+			c.queues[p] = &queueScan{topicQueue: p, broker: b}
 			if b.connection == 0 && !b.gone {
 				c.queues[p].unreadable = &txn.SendError{
 					Outcome: txn.Unsent,
@@ -333,14 +333,14 @@ func (c *comparison) awaitQueues(ctx context.Context, rows []txn.Sent, began tim
 
 // withoutMisdated removes the missing messages that the broker has at other
 // times than their rows say; these are steps 3 and 4.
-func (c *comparison) withoutMisdated(ctx context.Context, anomalies []judged) ([]judged, error) {
+func (c *comparison) withoutMisdated(ctx context.Context, anomalies []anomaly) ([]anomaly, error) {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxConcurrentLookups)
 
-	widened := make(map[*queue]bool)
+	widened := make(map[*queueScan]bool)
 	for i := range anomalies {
 		j := &anomalies[i]
-		q := c.queues[placeOf(&anomalies[i].Sent)]
+		q := c.queues[queueOf(&anomalies[i].Sent)]
 		if !j.isMissing() || !q.isRead() {
 			continue
 		}
@@ -364,8 +364,8 @@ func (c *comparison) withoutMisdated(ctx context.Context, anomalies []judged) ([
 		return nil, err
 	}
 
-	return slices.DeleteFunc(anomalies, func(j judged) bool {
-		return j.verdict == txn.VerdictThere || j.isMissing() && c.queues[placeOf(&j.Sent)].copies(&j.Sent) > 0
+	return slices.DeleteFunc(anomalies, func(j anomaly) bool {
+		return j.verdict == txn.VerdictThere || j.isMissing() && c.queues[queueOf(&j.Sent)].copies(&j.Sent) > 0
 	}), nil
 }
 
@@ -383,7 +383,7 @@ func (c *comparison) checkConnections() error {
 
 // resend makes the rows of the missing messages pending, oldest first, and
 // returns how many it has changed.
-func (c *comparison) resend(ctx context.Context, anomalies []judged, by, reason string) (resent int64, err error) {
+func (c *comparison) resend(ctx context.Context, anomalies []anomaly, by, reason string) (resent int64, err error) {
 	byBroker := make(map[string][]txn.Sent)
 	for i := range anomalies {
 		if anomalies[i].isMissing() {
@@ -415,7 +415,7 @@ func (c *comparison) resend(ctx context.Context, anomalies []judged, by, reason 
 // unreadable returns the queues that could not be read, sorted.
 func (c *comparison) unreadable() []txn.UnreadableQueue {
 	var list []txn.UnreadableQueue
-	for _, p := range slices.SortedFunc(maps.Keys(c.queues), place.compare) {
+	for _, p := range slices.SortedFunc(maps.Keys(c.queues), topicQueue.compare) {
 		if err := c.queues[p].unreadable; err != nil {
 			list = append(list, txn.UnreadableQueue{Topic: p.topic, Queue: p.Queue, Reason: txn.FailureReason(err)})
 		}
@@ -424,18 +424,18 @@ func (c *comparison) unreadable() []txn.UnreadableQueue {
 	return list
 }
 
-// places returns all queues of the topics, sorted.
-func (c *comparison) places(ctx context.Context, topics []string) ([]place, error) {
-	places, err := gather(ctx, topics, func(ctx context.Context, topic string) (own []place, err error) {
+// queuesOf returns all queues of the topics, sorted.
+func (c *comparison) queuesOf(ctx context.Context, topics []string) ([]topicQueue, error) {
+	all, err := gather(ctx, topics, func(ctx context.Context, topic string) (own []topicQueue, err error) {
 		queues, err := c.reconciler.ports.Logs.AllQueues(ctx, topic)
 		for _, q := range queues {
-			own = append(own, place{topic, q})
+			own = append(own, topicQueue{topic, q})
 		}
 		return own, err
 	})
-	slices.SortFunc(places, place.compare)
+	slices.SortFunc(all, topicQueue.compare)
 
-	return places, err
+	return all, err
 }
 
 // gather calls ask for several items at once, and joins the results in order.

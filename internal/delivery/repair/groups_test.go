@@ -24,8 +24,8 @@ type groupWorld struct {
 	refusals map[string]string // by the way of the move
 	inDoubt  bool
 
-	// onLook gets the time since the restart, whenever the broker is asked for the group.
-	onLook     func(age time.Duration)
+	// onCheck gets the time since the restart, whenever the broker is asked for the group.
+	onCheck    func(age time.Duration)
 	resetWaits bool // the group has not pulled since a reset
 	hasPulled  bool // through a proxy
 
@@ -37,7 +37,8 @@ func withGroup(t *testing.T, test func(w *groupWorld)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &groupWorld{world: newWorld(), t: t}
 		w.known = txn.KnownBroker{
-			Name: "a", Incarnation: "second", IncarnationChanged: true, NoticedAt: time.Now(), SeenAt: time.Now().Add(-time.Minute),
+			Name: "a", Incarnation: "second", IncarnationChanged: true,
+			NoticedAt: time.Now(), SeenAt: time.Now().Add(-time.Minute),
 		}
 		test(w)
 	})
@@ -63,12 +64,12 @@ func (w *groupWorld) newReconciler() *Reconciler {
 // lose repairs a loss, and lets new messages follow. It returns the length of the hold.
 func (w *groupWorld) lose(messages int) time.Duration {
 	w.t.Helper()
-	w.cut(messages)
+	w.truncate(messages)
 
 	if _, err := w.newReconciler().Repair(w.t.Context(), w.known); err != nil {
 		w.t.Fatal(err)
 	}
-	w.onLook = nil
+	w.onCheck = nil
 	w.queue = append(w.queue, slices.Repeat([]txn.Queued{{At: time.Now()}}, 100)...)
 
 	return time.Since(w.known.NoticedAt)
@@ -115,8 +116,8 @@ func (w *groupWorld) GroupOffsets(_ context.Context, topic string, _ txn.Queue) 
 		return []txn.GroupOffset{{Group: "bystander", Offset: new(int64(len(w.queue)))}}, nil
 	}
 
-	if w.onLook != nil {
-		w.onLook(time.Since(w.known.NoticedAt))
+	if w.onCheck != nil {
+		w.onCheck(time.Since(w.known.NoticedAt))
 	}
 	return []txn.GroupOffset{w.group}, nil
 }
@@ -186,7 +187,7 @@ func TestWhichGroupsMove(t *testing.T) {
 		"no loss, running":       {offset: 3600, consumers: []string{"a"}},
 		"ahead, stopped":         {lost: 10, offset: 3600, want: []string{lowered}},
 		"ahead, running":         {lost: 10, offset: 3600, consumers: []string{"a"}, want: []string{reset}},
-		"at the cut":             {lost: 10, offset: 3590, consumers: []string{"a"}},
+		"at the truncation":      {lost: 10, offset: 3590, consumers: []string{"a"}},
 		"behind, stopped":        {lost: 10, offset: 3580},
 		"behind, running":        {lost: 10, offset: 3580, consumers: []string{"a"}},
 		"far behind":             {lost: 10, offset: 20, consumers: []string{"a"}},
@@ -208,8 +209,8 @@ func TestWhichGroupsMove(t *testing.T) {
 	}
 }
 
-// TestLateConsumerMovesItsGroup: an offset beyond the cut proves nothing, because
-// a second consumer can have brought it.
+// TestLateConsumerMovesItsGroup: an offset beyond the truncation proves nothing,
+// because a second consumer can have brought it.
 func TestLateConsumerMovesItsGroup(t *testing.T) {
 	withGroup(t, func(w *groupWorld) {
 		w.show(3590, "first")
@@ -301,7 +302,7 @@ func TestReturningConsumersRepeatNoBacklog(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withGroup(t, func(w *groupWorld) {
-				w.onLook = func(age time.Duration) {
+				w.onCheck = func(age time.Duration) {
 					if len(tc.steps) > 0 && age >= tc.steps[0].age*time.Second {
 						w.show(tc.steps[0].offset, tc.steps[0].consumers...)
 						tc.steps = tc.steps[1:]
@@ -325,7 +326,7 @@ func TestReturningConsumersRepeatNoBacklog(t *testing.T) {
 // position.
 func TestConsumerAtTheHoldsLimitIsMoved(t *testing.T) {
 	withGroup(t, func(w *groupWorld) {
-		w.onLook = func(age time.Duration) { // each consumer prolongs the hold
+		w.onCheck = func(age time.Duration) { // each consumer prolongs the hold
 			w.show(3590, fmt.Sprint("started at ", age.Truncate(8*time.Second)))
 		}
 		w.lose(10)
@@ -336,8 +337,8 @@ func TestConsumerAtTheHoldsLimitIsMoved(t *testing.T) {
 	})
 }
 
-// TestSettledGroupSurvivesRestart: its consumers are the same after the next restart.
-func TestSettledGroupSurvivesRestart(t *testing.T) {
+// TestStableGroupSurvivesRestart: its consumers are the same after the next restart.
+func TestStableGroupSurvivesRestart(t *testing.T) {
 	withGroup(t, func(w *groupWorld) {
 		w.show(3590, "a")
 		w.lose(10)
@@ -370,9 +371,9 @@ func TestGroupBehindProxyMovesInEachRun(t *testing.T) {
 	})
 }
 
-// TestGroupBehindProxySettlesDuringHold: a restart right after the hold repeats no
+// TestGroupBehindProxyIsStableAfterHold: a restart right after the hold repeats no
 // backlog, unless it erases a reset that no consumer has got.
-func TestGroupBehindProxySettlesDuringHold(t *testing.T) {
+func TestGroupBehindProxyIsStableAfterHold(t *testing.T) {
 	for name, tc := range map[string]struct {
 		afterReset int64
 		want       []string
@@ -382,7 +383,7 @@ func TestGroupBehindProxySettlesDuringHold(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withGroup(t, func(w *groupWorld) {
-				w.onLook = func(age time.Duration) {
+				w.onCheck = func(age time.Duration) {
 					switch {
 					case slices.Contains(w.moves, reset):
 						w.show(tc.afterReset)
@@ -393,8 +394,8 @@ func TestGroupBehindProxySettlesDuringHold(t *testing.T) {
 				}
 				w.show(3590)
 
-				// The other producer has written to the new run already.
-				w.cut(10)
+				// The other producer has written to the new incarnation already.
+				w.truncate(10)
 				w.queue = append(w.queue, slices.Repeat([]txn.Queued{{At: time.Now()}}, 20)...)
 
 				if got, want := w.lose(0).Round(5*time.Second), 50*time.Second; got != want {
@@ -478,7 +479,8 @@ func TestImmovableGroupIsNamed(t *testing.T) {
 
 			w.assertMoves(tc.tries...)
 			want := []txn.GroupAhead{{
-				Group: "g", Topic: "t", Queue: txn.Queue{Broker: "a"}, Offset: 3600, TruncationOffset: 3590, Reason: reason, Command: "3590",
+				Group: "g", Topic: "t", Queue: txn.Queue{Broker: "a"}, Offset: 3600, TruncationOffset: 3590,
+				Reason: reason, Command: "3590",
 			}}
 			if got := w.recorded.Groups; !slices.Equal(got, want) {
 				t.Errorf("got %+v, want %+v", got, want)

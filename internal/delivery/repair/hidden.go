@@ -7,17 +7,17 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// This file follows hidden consumers, which read without a connection of their own,
+// This file observes hidden consumers, which read without a connection of their own,
 // as they do behind a proxy. Such a consumer shows by its pulls, or by overwriting a
 // lowered offset. Until then, its group looks like a stopped one.
 
 // hiddenGroups returns the groups that have shown a hidden consumer in any queue.
-func (r *rewinder) hiddenGroups() map[string]bool {
+func (m *mover) hiddenGroups() map[string]bool {
 	hidden := make(map[string]bool)
-	for _, cut := range r.loss.Truncations {
-		for _, w := range cut.Watched {
-			if w.Hidden && w.Incarnation == r.session.runID() {
-				hidden[w.Group] = true
+	for _, t := range m.loss.Truncations {
+		for _, g := range t.Watched {
+			if g.Hidden && g.Incarnation == m.session.incarnation() {
+				hidden[g.Group] = true
 			}
 		}
 	}
@@ -25,73 +25,59 @@ func (r *rewinder) hiddenGroups() map[string]bool {
 	return hidden
 }
 
-func (r *rewinder) isHidden(w *txn.WatchedGroup) bool { return w.Hidden || r.hidden[w.Group] }
-
 // isRunning reports whether the group is known to have a consumer.
-func (r *rewinder) isRunning(at position) bool { return at.isConnected() || r.hidden[at.Group] }
+func (m *mover) isRunning(at position) bool { return at.isConnected() || m.hidden[at.Group] }
 
-// findHidden asks the broker whether the groups that look stopped have pulled.
-func (r *rewinder) findHidden(ctx context.Context, groups []position) error {
-	r.hidden = r.hiddenGroups()
+// findHiddenPulls asks the broker whether the groups that look stopped have pulled.
+func (m *mover) findHiddenPulls(ctx context.Context, groups []position) error {
+	m.hidden = m.hiddenGroups()
 
 	type subscription struct{ group, topic string }
-	seen := make(map[subscription]bool)
-	var silent []position
+	asked := make(map[subscription]bool)
+	var silent []*groupStep
 	for _, at := range groups {
-		key := subscription{at.Group, at.cut.Topic}
-		if at.Offset != nil && !r.isRunning(at) && !seen[key] && r.watched(at) != nil {
-			seen[key] = true
-			silent = append(silent, at)
+		key := subscription{at.Group, at.truncation.Topic}
+		if s := m.load(at); s != nil && at.Offset != nil && !m.isRunning(at) && !asked[key] {
+			asked[key] = true
+			silent = append(silent, s)
 		}
 	}
 
-	found, err := filterGroups(ctx, silent, func(ctx context.Context, at position) (bool, error) {
-		return r.reconciler.ports.Consumers.HasHiddenConsumer(ctx, &at.cut.Truncation, at.Group)
+	return m.advanceIf(ctx, silent, eventHiddenPull, func(ctx context.Context, at position) (bool, error) {
+		return m.reconciler.ports.Consumers.HasHiddenConsumer(ctx, &at.truncation.Truncation, at.Group)
 	})
-	for _, at := range found {
-		r.watched(at).Hidden = true
-	}
-
-	return err
 }
 
-// noteTakenResets finds the hidden consumers that have got their resets. Their offsets
-// cannot show that during the hold, because no message follows the cut.
-func (r *rewinder) noteTakenResets(ctx context.Context, groups []position) error {
-	var open []position
+// findTakenResets finds the hidden consumers that have got their resets. Their offsets
+// cannot show that during the hold, because no message follows the truncation.
+func (m *mover) findTakenResets(ctx context.Context, groups []position) error {
+	var unconfirmed []*groupStep
 	for _, at := range groups {
-		if r.mayResetWait(at) {
-			open = append(open, at)
+		if s := m.load(at); s != nil && s.mayResetWait() {
+			unconfirmed = append(unconfirmed, s)
 		}
 	}
 
-	taken, err := filterGroups(ctx, open, r.hasTakenReset)
-	for _, at := range taken {
-		w := r.watched(at)
-		w.ResetTaken = true
-		r.disturb(w) // an older client can still report its old position
-	}
-
-	return err
+	return m.advanceIf(ctx, unconfirmed, eventResetTaken, m.hasTakenReset)
 }
 
-func (r *rewinder) mayResetWait(at position) bool {
-	w := r.watched(at)
-	if w == nil || at.Offset == nil || at.isConnected() || !r.isHidden(w) {
-		return false
-	}
+// mayResetWait reports whether the broker may still have a reset for a hidden consumer.
+func (s *groupStep) mayResetWait() bool {
+	wasReset := s.group.State == txn.GroupMoved && s.group.Incarnation == s.seen.incarnation
+	isHidden := !s.at.isConnected() && (s.group.Hidden || s.seen.hidden)
+	isAtTarget := s.at.Offset != nil && *s.at.Offset == s.group.Target
 
-	return w.ResetsLeft == 0 && !w.ResetTaken && at.offset() == w.Target
+	return wasReset && isHidden && isAtTarget
 }
 
 // hasTakenReset stores the offset that the group has already, because only the
 // answer to that request tells of a waiting reset.
-func (r *rewinder) hasTakenReset(ctx context.Context, at position) (bool, error) {
-	if err := r.checkSession(); err != nil {
+func (m *mover) hasTakenReset(ctx context.Context, at position) (bool, error) {
+	if err := m.checkSession(); err != nil {
 		return false, err
 	}
 
-	refusal, err := r.reconciler.ports.Consumers.StoreOffset(ctx, &at.cut.Truncation, at.Group, at.offset())
+	refusal, err := m.reconciler.ports.Consumers.StoreOffset(ctx, &at.truncation.Truncation, at.Group, at.offset())
 	if errors.Is(err, txn.ErrResetWaits) {
 		return false, nil
 	}
@@ -99,14 +85,21 @@ func (r *rewinder) hasTakenReset(ctx context.Context, at position) (bool, error)
 	return err == nil && refusal == "", err
 }
 
-// filterGroups returns the groups for which ask says true. It asks side by side.
-func filterGroups(
-	ctx context.Context, groups []position, ask func(context.Context, position) (bool, error),
-) ([]position, error) {
-	return gather(ctx, groups, func(ctx context.Context, at position) ([]position, error) {
-		if ok, err := ask(ctx, at); err != nil || !ok {
+// advanceIf passes an event to the groups for which ask says true. It asks side by side.
+func (m *mover) advanceIf(
+	ctx context.Context, steps []*groupStep, e event, ask func(context.Context, position) (bool, error),
+) error {
+	found, err := gather(ctx, steps, func(ctx context.Context, s *groupStep) ([]*groupStep, error) {
+		if ok, err := ask(ctx, s.at); err != nil || !ok {
 			return nil, err
 		}
-		return []position{at}, nil
+		return []*groupStep{s}, nil
 	})
+
+	for _, s := range found {
+		m.advance(s, e)
+		m.save(ctx, s)
+	}
+
+	return err
 }

@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// TestHiddenGroupMovesDuringHold: the group never overwrites a lowered offset, so only
-// its pulls show that it runs. It does not repeat the backlog that follows the hold.
+// TestHiddenGroupMovesDuringHold: the group never overwrites a lowered offset, so
+// only its pulls show that it incarnations. It does not repeat the backlog that
+// follows the hold.
 func TestHiddenGroupMovesDuringHold(t *testing.T) {
 	for name, tc := range map[string]struct {
 		offset, later int64
@@ -35,9 +36,9 @@ func TestHiddenGroupMovesDuringHold(t *testing.T) {
 	}
 }
 
-// TestHiddenGroupSettlesWithoutNewMessages: a restart right after the hold moves the
+// TestHiddenGroupIsStableWithoutNewMessages: a restart right after the hold moves the
 // group again, unless the broker has confirmed that the consumer got its reset.
-func TestHiddenGroupSettlesWithoutNewMessages(t *testing.T) {
+func TestHiddenGroupIsStableWithoutNewMessages(t *testing.T) {
 	again := []string{lowered, lowered, reset}
 	for name, tc := range map[string]struct {
 		takenAt, hold time.Duration
@@ -53,7 +54,7 @@ func TestHiddenGroupSettlesWithoutNewMessages(t *testing.T) {
 			withGroup(t, func(w *groupWorld) {
 				w.hasPulled = true
 				w.refusals = map[string]string{"lower": tc.refusal}
-				w.onLook = func(age time.Duration) { w.resetWaits = age < tc.takenAt }
+				w.onCheck = func(age time.Duration) { w.resetWaits = age < tc.takenAt }
 				w.show(3590)
 
 				if got := w.lose(10).Truncate(time.Second); got != tc.hold {

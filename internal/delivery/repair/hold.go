@@ -29,7 +29,8 @@ func (w *Watch) repair(ctx context.Context, known txn.KnownBroker, b *watchedBro
 	holding, cancel := context.WithTimeout(ctx, maxRepairTime)
 	defer cancel()
 
-	// Only a new connection hints at the restart of a broker without a known run.
+	// Only a new connection hints at the restart of a broker without a known
+	// incarnation.
 	known.IncarnationChanged = known.IncarnationChanged || known.Incarnation == "" && b.reconnected
 
 	loss, err := w.reconciler.Repair(holding, known)
@@ -156,12 +157,12 @@ func (w *Watch) review(ctx context.Context, loss *txn.Loss) (*txn.Loss, error) {
 	}
 
 	w.mu.RLock()
-	run := w.brokers[loss.Broker].run
+	incarnation := w.brokers[loss.Broker].incarnation
 	w.mu.RUnlock()
 
-	// Another replica may know of a new run already.
-	known, err := w.store.TouchIncarnation(ctx, loss.Broker, run, answered)
-	if err != nil || known.Comparing || known.Incarnation != run {
+	// Another replica may know of a new incarnation already.
+	known, err := w.store.TouchIncarnation(ctx, loss.Broker, incarnation, answered)
+	if err != nil || known.Comparing || known.Incarnation != incarnation {
 		return nil, err
 	}
 

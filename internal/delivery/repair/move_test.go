@@ -70,12 +70,14 @@ func (c *crowd) ReleaseLoss(context.Context, *txn.Loss, time.Duration) error {
 func TestMovesEndWithinTheLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &crowd{company: &company{world: newWorld()}}
-		c.cut(10)
+		c.truncate(10)
 
 		timing := txn.DefaultTiming()
-		timing.ProbeInterval = 20 * time.Second // few looks keep the test short
+		timing.ProbeInterval = 20 * time.Second // few checks keep the test short
 		ports := Ports{Store: c, Logs: c, Consumers: c, Evidence: c, Wake: func() {}}
-		known := txn.KnownBroker{Name: "a", IncarnationChanged: true, NoticedAt: time.Now(), SeenAt: time.Now().Add(-time.Minute)}
+		known := txn.KnownBroker{
+			Name: "a", IncarnationChanged: true, NoticedAt: time.Now(), SeenAt: time.Now().Add(-time.Minute),
+		}
 		if _, err := NewReconciler(ports, Config{}, timing).Repair(t.Context(), known); err != nil {
 			t.Fatal(err)
 		}

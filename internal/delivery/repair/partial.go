@@ -9,8 +9,9 @@ import (
 )
 
 // This file lets the topics that have lost nothing go on, while the repair waits
-// for the consumers of the others. A loss gets its first cuts when all queues are
-// compared, so each replica learns from the cuts which topics have to wait.
+// for the consumers of the others. A loss gets its first truncations when all
+// queues are compared, so each replica learns from the truncations which topics
+// have to wait.
 
 // partialHold has the topics that wait during one comparison.
 type partialHold struct {
@@ -35,23 +36,23 @@ func (w *Watch) comparedBrokers() []*watchedBroker {
 	return list
 }
 
-// releaseWholeTopics brings the hold of a broker up to date with the losses. It
+// releaseIntactTopics brings the hold of a broker up to date with the losses. It
 // runs beside the broker's steps, because one step lasts as long as the repair.
-func (w *Watch) releaseWholeTopics(ctx context.Context, b *watchedBroker) error {
+func (w *Watch) releaseIntactTopics(ctx context.Context, b *watchedBroker) error {
 	w.mu.RLock()
-	run := b.run
+	incarnation := b.incarnation
 	connection := b.connection
 	losses := w.losses
 	isPartial := len(b.partial.topics) > 0
 	w.mu.RUnlock()
 
-	known, err := w.store.TouchIncarnation(ctx, b.name, run, time.Now())
-	if err != nil || known.Incarnation == run && !known.Comparing { // the next step ends the hold
+	known, err := w.store.TouchIncarnation(ctx, b.name, incarnation, time.Now())
+	if err != nil || known.Incarnation == incarnation && !known.Comparing { // the next step ends the hold
 		return err
 	}
 
 	var next partialHold
-	if known.Incarnation == run {
+	if known.Incarnation == incarnation {
 		next = holdFor(known, losses)
 	}
 	if !isPartial && len(next.topics) > 0 {
@@ -76,8 +77,8 @@ func holdFor(known txn.KnownBroker, losses []txn.Loss) partialHold {
 	}
 
 	topics := make([]string, len(losses[i].Truncations))
-	for n, cut := range losses[i].Truncations {
-		topics[n] = cut.Topic
+	for n, truncation := range losses[i].Truncations {
+		topics[n] = truncation.Topic
 	}
 	slices.Sort(topics)
 

@@ -12,8 +12,8 @@ import (
 
 // The offsets of the queue in these tests.
 const (
-	pinCut = 3590
-	pinEnd = 3690
+	pinTruncation = 3590
+	pinEnd        = 3690
 )
 
 // goClient is a late consumer of rocketmq-client-go that has skipped to the end of
@@ -27,7 +27,7 @@ type goClient struct {
 	pausedUntil int
 
 	hasReset bool // a reset waits in the broker
-	reads    int  // how often it has read the queue from the cut
+	reads    int  // how often it has read the queue from the truncation
 }
 
 const (
@@ -46,7 +46,7 @@ func (c *goClient) Rewind(_ context.Context, _ *txn.Truncation, _ string, offset
 func (c *goClient) step(second int) {
 	if second%rebalanceSeconds == 0 && second >= c.pausedUntil && c.pausedUntil > 0 {
 		c.pausedUntil = 0
-		if !c.hasReset && *c.group.Offset == pinCut {
+		if !c.hasReset && *c.group.Offset == pinTruncation {
 			c.reads++
 		}
 		c.pull(second)
@@ -107,7 +107,8 @@ func TestPinOutlastsOldPulls(t *testing.T) {
 	}
 }
 
-// TestGroupThatEscapesItsPinIsNamed: nothing shows that such a group has read from the cut.
+// TestGroupThatEscapesItsPinIsNamed: nothing shows that such a group has read from
+// the truncation.
 func TestGroupThatEscapesItsPinIsNamed(t *testing.T) {
 	withGroup(t, func(w *groupWorld) {
 		w.show(3600)
@@ -119,7 +120,7 @@ func TestGroupThatEscapesItsPinIsNamed(t *testing.T) {
 
 		w.assertMoves(slices.Repeat([]string{reset}, 6)...)
 		want := []txn.GroupAhead{{
-			Group: "g", Topic: "t", Queue: txn.Queue{Broker: "a"}, Offset: pinEnd, TruncationOffset: pinCut,
+			Group: "g", Topic: "t", Queue: txn.Queue{Broker: "a"}, Offset: pinEnd, TruncationOffset: pinTruncation,
 			Reason: "the group's consumers do not stay at the offset of a reset", Command: "3590",
 		}}
 		if got := w.recorded.Groups; !slices.Equal(got, want) {
@@ -143,29 +144,31 @@ func TestPinKeepsAnEarlierOffset(t *testing.T) {
 	})
 }
 
-// afterEarlierLoss is a world whose group has not passed an earlier cut.
+// afterEarlierLoss is a world whose group has not passed an earlier truncation.
 type afterEarlierLoss struct{ *groupWorld }
 
 func (w afterEarlierLoss) LossesOf(context.Context, string, time.Time) ([]txn.Loss, error) {
-	watched := []txn.WatchedGroup{{Group: "g", TruncationOffset: 3500, Target: 3500}}
-	cut := txn.Truncation{Topic: "t", Queue: txn.Queue{Broker: "a"}, Offset: 3500, Watched: watched}
+	watched := []txn.WatchedGroup{{Group: "g", State: txn.GroupMoved, TruncationOffset: 3500, Target: 3500}}
+	truncation := txn.Truncation{
+		Topic: "t", Queue: txn.Queue{Broker: "a"}, Offset: 3500, State: txn.TruncationReleased, Watched: watched,
+	}
 
-	return []txn.Loss{w.recorded, {Truncations: []txn.Truncation{cut}}}, nil
+	return []txn.Loss{w.recorded, {Truncations: []txn.Truncation{truncation}}}, nil
 }
 
-// TestPinDuringLaterHold: a group that drops its reset to an earlier cut is not beyond
-// the end of the queue, so the hold does not protect it.
+// TestPinDuringLaterHold: a group that drops its reset to an earlier truncation is
+// not beyond the end of the queue, so the hold does not protect it.
 func TestPinDuringLaterHold(t *testing.T) {
 	withGroup(t, func(w *groupWorld) {
 		drops := 3
-		w.onLook = func(time.Duration) {
+		w.onCheck = func(time.Duration) {
 			if *w.group.Offset == 3500 && drops > 0 {
 				drops--
 				w.showGoClient(3550)
 			}
 		}
 		w.showGoClient(3550)
-		w.cut(10)
+		w.truncate(10)
 
 		ports := Ports{Store: afterEarlierLoss{w}, Logs: w, Consumers: renewable{w}, Evidence: w, Wake: func() {}}
 		if _, err := NewReconciler(ports, Config{}, txn.DefaultTiming()).Repair(w.t.Context(), w.known); err != nil {
@@ -179,9 +182,9 @@ func TestPinDuringLaterHold(t *testing.T) {
 // renewable takes a reset to the group's own offset without an audit record.
 type renewable struct{ *groupWorld }
 
-func (w renewable) Rewind(ctx context.Context, cut *txn.Truncation, group string, offset int64) (string, error) {
+func (w renewable) Rewind(ctx context.Context, t *txn.Truncation, group string, offset int64) (string, error) {
 	if offset == *w.group.Offset {
 		return "", nil
 	}
-	return w.groupWorld.Rewind(ctx, cut, group, offset)
+	return w.groupWorld.Rewind(ctx, t, group, offset)
 }

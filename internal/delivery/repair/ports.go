@@ -10,11 +10,12 @@
 // Three callers share one comparison (compare.go):
 //
 //   - Repair runs after a broker has started again, and first finds out how far
-//     back the loss goes (repair.go, seal.go). It also keeps consumer groups
-//     from skipping messages (suspects.go, reconnect.go, watched.go, rewind.go,
-//     pin.go), and Review finishes its open work later (review.go);
+//     back the loss goes (repair.go, checkpoint.go). It then finds the truncated
+//     queues (suspects.go, truncations.go), and keeps consumer groups from
+//     skipping messages (reconnect.go, states.go). Review finishes its open work
+//     later (review.go);
 //   - Reconcile compares a span of time for an operator (reconcile.go), and
-//     finds messages without a row (surplus.go);
+//     finds messages without a row (orphans.go);
 //   - Restore compares one row.
 //
 // All times are by the database's clock, unless a comment names another.
@@ -52,7 +53,7 @@ type Ports struct {
 	Lost metrics.Counters
 }
 
-// Store has the rows, and the runs and losses of brokers.
+// Store has the rows, and the incarnations and losses of brokers.
 type Store interface {
 	// Now returns the database's time.
 	Now(ctx context.Context) (time.Time, error)
@@ -95,22 +96,22 @@ type Store interface {
 	// before noticedAt are looked for again.
 	ResentIDs(ctx context.Context, broker string, noticedAt time.Time) ([]string, error)
 	// ClaimResent leases such rows, except those that have to wait for another
-	// row of their line.
+	// row of their ordered key.
 	ClaimResent(ctx context.Context, broker string, ids []string) ([]txn.Claim, error)
 	// FlushMarks returns when all delivered marks are in the database.
 	FlushMarks(ctx context.Context) error
 
-	// RecordIncarnation stores the run to which this process has connected, and reports
-	// whether that has changed anything. It asks for a comparison unless
-	// replicas have seen the same run within unseen. leftOther is when this
-	// process last used another run; zero: never. Delivered marks from before a
-	// comparison was asked for are refused.
+	// RecordIncarnation stores the incarnation to which this process has connected,
+	// and reports whether that has changed anything. It asks for a comparison unless
+	// replicas have seen the same incarnation within unseen. leftOther is when this
+	// process last used another incarnation; zero: never. Delivered marks from
+	// before a comparison was asked for are refused.
 	RecordIncarnation(
-		ctx context.Context, broker, run string, unseen time.Duration, leftOther time.Time,
+		ctx context.Context, broker, incarnation string, unseen time.Duration, leftOther time.Time,
 	) (asked bool, err error)
-	// TouchIncarnation stores that the run has answered at this time, unless it needs a
-	// comparison. The result is zero for an unknown broker.
-	TouchIncarnation(ctx context.Context, broker, run string, at time.Time) (txn.KnownBroker, error)
+	// TouchIncarnation stores that the incarnation has answered at this time, unless
+	// it needs a comparison. The result is zero for an unknown broker.
+	TouchIncarnation(ctx context.Context, broker, incarnation string, at time.Time) (txn.KnownBroker, error)
 	// EndComparison ends the comparison that was asked for at the loss's
 	// NoticedAt, and so the hold.
 	EndComparison(ctx context.Context, l txn.Loss) error
@@ -132,7 +133,7 @@ type Store interface {
 	// due has its Rewound.
 	OpenLosses(ctx context.Context) ([]txn.Loss, error)
 	// LossesOf is Losses for one broker. It leaves out the losses that were noticed
-	// before since, unless they still have cuts.
+	// before since, unless they still have truncations.
 	LossesOf(ctx context.Context, broker string, since time.Time) ([]txn.Loss, error)
 	// EndRepairs gives a loss its next state when all its messages are visible again.
 	EndRepairs(ctx context.Context) error
@@ -144,7 +145,7 @@ type Store interface {
 // error has txn.ReasonNoQueue if the broker lacks the topic, and
 // txn.ReasonWithheld if it does not let the service read the queue.
 type Logs interface {
-	// Index stores and finds seals, which are index probes to the broker.
+	// Index stores and finds checkpoints, which are index probes to the broker.
 	evidence.Index
 
 	// Brokers returns the names of the known brokers.
@@ -178,20 +179,20 @@ type Consumers interface {
 	// cost does not depend on the number of queues.
 	TopicGroups(ctx context.Context, topic, broker string) (txn.TopicGroups, error)
 	// HasHiddenConsumer reports whether the group has recently pulled from the topic
-	// of the cut, and has no connection to its broker. The result is false if the
+	// of the truncation, and has no connection to its broker. The result is false if the
 	// broker refuses to tell.
-	HasHiddenConsumer(ctx context.Context, cut *txn.Truncation, group string) (bool, error)
-	// Rewind sets a group's offset in the queue of the cut, and makes its
+	HasHiddenConsumer(ctx context.Context, truncation *txn.Truncation, group string) (bool, error)
+	// Rewind sets a group's offset in the queue of the truncation, and makes its
 	// running consumer follow. refusal says why that is impossible. After an
 	// error, a retry may succeed.
-	Rewind(ctx context.Context, cut *txn.Truncation, group string, offset int64) (refusal string, err error)
+	Rewind(ctx context.Context, truncation *txn.Truncation, group string, offset int64) (refusal string, err error)
 	// StoreOffset is like Rewind, but changes only the offset at which the group
 	// starts. A running consumer overwrites that offset. StoreOffset returns
 	// txn.ErrResetWaits if the broker keeps the offset of a reset instead.
-	StoreOffset(ctx context.Context, cut *txn.Truncation, group string, offset int64) (refusal string, err error)
+	StoreOffset(ctx context.Context, truncation *txn.Truncation, group string, offset int64) (refusal string, err error)
 	// RewindCommand returns the shell command with which an operator does what
 	// Rewind does.
-	RewindCommand(ctx context.Context, cut *txn.Truncation, group string, offset int64) string
+	RewindCommand(ctx context.Context, truncation *txn.Truncation, group string, offset int64) string
 }
 
 // Evidence knows which brokers answer, and how far their queues have followed
@@ -205,10 +206,10 @@ type Evidence interface {
 
 // Reconciler compares rows with queues. It is safe for concurrent use.
 type Reconciler struct {
-	ports  Ports
-	config Config
-	timing txn.Timing
-	seals  seals
+	ports       Ports
+	config      Config
+	timing      txn.Timing
+	checkpoints checkpoints
 }
 
 // NewReconciler returns a Reconciler.

@@ -11,33 +11,33 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// place names a queue of a topic.
-type place struct {
+// topicQueue names a queue of a topic.
+type topicQueue struct {
 	topic string
 	txn.Queue
 }
 
-func placeOf(row *txn.Sent) place { return place{row.Topic, row.Queue} }
+func queueOf(row *txn.Sent) topicQueue { return topicQueue{row.Topic, row.Queue} }
 
-func (p place) compare(other place) int {
+func (p topicQueue) compare(other topicQueue) int {
 	return cmp.Or(cmp.Compare(p.topic, other.topic), p.Compare(other.Queue))
 }
 
-// queue has the messages that a comparison has read from one queue. It reads
+// queueScan has the messages that a comparison has read from one queue. It reads
 // each offset once.
-type queue struct {
-	place
+type queueScan struct {
+	topicQueue
 	broker *broker
 
-	since, until time.Time // all messages of this span are read; zero: none
-	from, to     int64     // the offsets that are read
-	seen         map[uint64]sighting
-	late         []txn.Queued // second copies that were read after their rows were compared
-	unmatched    []txn.Queued // own messages that may have no row; see surplus.go
-	witness      time.Time    // when the newest message before witnessBefore was stored
-	began        *time.Time   // the result of beganAt
-	absent       bool         // the broker does not have the topic
-	unreadable   error
+	since, until   time.Time // all messages of this span are read; zero: none
+	from, to       int64     // the offsets that are read
+	seen           map[uint64]sighting
+	late           []txn.Queued // second copies that were read after their rows were compared
+	unmatched      []txn.Queued // own messages that may have no row; see orphans.go
+	newestSurvivor time.Time    // when the newest message before survivorsBefore was stored
+	began          *time.Time   // the result of beganAt
+	absent         bool         // the broker does not have the topic
+	unreadable     error
 }
 
 // sighting counts the copies of a message. A map of these needs about 25 bytes
@@ -53,7 +53,7 @@ func keyOf(uniqKey string) uint64 { return maphash.String(seed, uniqKey) }
 
 // cover reads the messages of a span that are not read yet, and the last one
 // before the span.
-func (q *queue) cover(ctx context.Context, c *comparison, since, until time.Time) error {
+func (q *queueScan) cover(ctx context.Context, c *comparison, since, until time.Time) error {
 	if q.absent || q.unreadable != nil || q.broker.gone {
 		return nil //nolint:nilerr // the rows of the queue are reported as unchecked
 	}
@@ -71,7 +71,7 @@ func (q *queue) cover(ctx context.Context, c *comparison, since, until time.Time
 	return nil
 }
 
-func (q *queue) read(ctx context.Context, c *comparison, since, until time.Time) error {
+func (q *queueScan) read(ctx context.Context, c *comparison, since, until time.Time) error {
 	logs := c.reconciler.ports.Logs
 	first := q.since.IsZero()
 	visit := func(m txn.Queued) { q.add(c, m) }
@@ -124,7 +124,7 @@ const maxExtraReads = 20_000
 
 // widen reads the messages before and after the part that is read. A clock that
 // was set may have hidden a message among them.
-func (q *queue) widen(ctx context.Context, c *comparison) error {
+func (q *queueScan) widen(ctx context.Context, c *comparison) error {
 	logs := c.reconciler.ports.Logs
 	visit := func(m txn.Queued) { q.add(c, m) }
 
@@ -149,19 +149,19 @@ func (q *queue) widen(ctx context.Context, c *comparison) error {
 }
 
 // forget frees the memory of the messages that were read.
-func (q *queue) forget() {
+func (q *queueScan) forget() {
 	q.since = time.Time{}
 	q.until = time.Time{}
 	q.seen = nil
 }
 
-func (q *queue) add(c *comparison, m txn.Queued) {
+func (q *queueScan) add(c *comparison, m txn.Queued) {
 	if m.TxID == "" { // another program has sent it
 		return
 	}
 
-	if at := m.At.Add(-q.broker.ahead); at.Before(c.witnessBefore) && at.After(q.witness) {
-		q.witness = at
+	if at := m.At.Add(-q.broker.ahead); at.Before(c.survivorsBefore) && at.After(q.newestSurvivor) {
+		q.newestSurvivor = at
 	}
 
 	key := keyOf(m.UniqKey)
@@ -180,7 +180,7 @@ func (q *queue) add(c *comparison, m txn.Queued) {
 }
 
 // copies returns how often the part that was read has the row's message.
-func (q *queue) copies(row *txn.Sent) int {
+func (q *queueScan) copies(row *txn.Sent) int {
 	key := keyOf(row.UniqKey)
 	s, ok := q.seen[key]
 	if ok {
@@ -191,12 +191,12 @@ func (q *queue) copies(row *txn.Sent) int {
 }
 
 // storedAt returns the time of a message by the database's clock.
-func (q *queue) storedAt(m txn.Queued) time.Time { return m.At.Add(-q.broker.ahead).UTC() }
+func (q *queueScan) storedAt(m txn.Queued) time.Time { return m.At.Add(-q.broker.ahead).UTC() }
 
 // beganAt returns when the message at offset 0 was stored, by the broker's
 // clock. The time is zero if that message has expired, and in the future if the
 // queue is empty.
-func (q *queue) beganAt(ctx context.Context, c *comparison) (time.Time, error) {
+func (q *queueScan) beganAt(ctx context.Context, c *comparison) (time.Time, error) {
 	if q.began != nil {
 		return *q.began, nil
 	}

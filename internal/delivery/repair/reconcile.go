@@ -19,9 +19,9 @@ type reconciliation struct {
 	result txn.Reconciled
 	found  func(txn.Finding)
 
-	losses []txn.Loss     // the recorded ones
-	scope  []place        // the queues in which messages without a row are looked for
-	asked  map[place]bool // queues whose consumer groups were asked for their offsets
+	losses []txn.Loss          // the recorded ones
+	scope  []topicQueue        // the queues in which messages without a row are looked for
+	asked  map[topicQueue]bool // queues whose consumer groups were asked for their offsets
 }
 
 // Reconcile compares the rows of a span with their queues. It calls found with
@@ -85,8 +85,8 @@ func (r *Reconciler) Reconcile(
 
 // prepare checks the topic, and reads what all pages need.
 func (job *reconciliation) prepare(ctx context.Context) (err error) {
-	job.asked = make(map[place]bool)
-	job.comparison.onRead = job.noteUnmatched
+	job.asked = make(map[topicQueue]bool)
+	job.comparison.onRead = job.recordUnmatched
 
 	topics := job.reconciler.config.Topics
 	if job.Topic != "" {
@@ -94,7 +94,7 @@ func (job *reconciliation) prepare(ctx context.Context) (err error) {
 	}
 	topics = slices.DeleteFunc(slices.Clone(topics), func(topic string) bool { return !allows(job.Topics, topic) })
 
-	job.scope, err = job.comparison.places(ctx, topics)
+	job.scope, err = job.comparison.queuesOf(ctx, topics)
 	if err != nil {
 		return err
 	}
@@ -127,7 +127,7 @@ func (job *reconciliation) page(ctx context.Context, rows []txn.Sent, reached ti
 	if err != nil {
 		return err
 	}
-	if err := job.noteGroups(ctx, anomalies); err != nil {
+	if err := job.nameGroups(ctx, anomalies); err != nil {
 		return err
 	}
 
@@ -143,24 +143,24 @@ func (job *reconciliation) page(ctx context.Context, rows []txn.Sent, reached ti
 	}
 	job.countLate()
 
-	return job.findSurplus(ctx, reached)
+	return job.findOrphans(ctx, reached)
 }
 
-// noteGroups names the consumer groups that are beyond a missing message. It
+// nameGroups names the consumer groups that are beyond a missing message. It
 // skips the messages of recorded losses, whose records know the groups better.
-func (job *reconciliation) noteGroups(ctx context.Context, anomalies []judged) error {
+func (job *reconciliation) nameGroups(ctx context.Context, anomalies []anomaly) error {
 	for _, j := range slices.Backward(anomalies) {
-		q := job.comparison.queues[placeOf(&j.Sent)]
-		if !j.isMissing() || job.asked[q.place] || !q.isRead() {
+		q := job.comparison.queues[queueOf(&j.Sent)]
+		if !j.isMissing() || job.asked[q.topicQueue] || !q.isRead() {
 			continue
 		}
-		job.asked[q.place] = true
+		job.asked[q.topicQueue] = true
 
 		explains := func(l txn.Loss) bool { return l.Broker == q.Broker && l.NoticedAt.After(j.At) }
 		if slices.ContainsFunc(job.losses, explains) {
 			continue
 		}
-		if err := job.noteGroupsAfter(ctx, q, j.At); err != nil {
+		if err := job.nameGroupsAfter(ctx, q, j.At); err != nil {
 			return err
 		}
 	}
@@ -168,30 +168,30 @@ func (job *reconciliation) noteGroups(ctx context.Context, anomalies []judged) e
 	return nil
 }
 
-func (job *reconciliation) noteGroupsAfter(ctx context.Context, q *queue, delivered time.Time) error {
+func (job *reconciliation) nameGroupsAfter(ctx context.Context, q *queueScan, delivered time.Time) error {
 	groups, err := job.reconciler.ports.Consumers.GroupOffsets(ctx, q.topic, q.Queue)
 	if err != nil || len(groups) == 0 {
 		return err
 	}
 
-	cut := txn.Truncation{Topic: q.topic, Queue: q.Queue, Time: delivered.Add(q.broker.ahead + clockError/2)}
-	cut.Offset, err = job.reconciler.ports.Logs.Offset(ctx, q.topic, q.Queue, cut.Time)
+	truncation := txn.Truncation{Topic: q.topic, Queue: q.Queue, Time: delivered.Add(q.broker.ahead + clockError/2)}
+	truncation.Offset, err = job.reconciler.ports.Logs.Offset(ctx, q.topic, q.Queue, truncation.Time)
 	if err != nil {
 		return err
 	}
 
 	for _, group := range groups {
-		at := position{GroupOffset: group, cut: &cutQueue{Truncation: cut}}
-		if at.offset() > cut.Offset {
+		at := position{GroupOffset: group, truncation: &candidate{Truncation: truncation}}
+		if at.offset() > truncation.Offset {
 			job.result.Groups = append(job.result.Groups,
-				job.reconciler.forOperator(ctx, at, cut.Offset, "the service has not noticed this loss by itself"))
+				job.reconciler.forOperator(ctx, at, truncation.Offset, "the service has not noticed this loss by itself"))
 		}
 	}
 
 	return nil
 }
 
-func (job *reconciliation) count(j *judged) {
+func (job *reconciliation) count(j *anomaly) {
 	r := &job.result
 	verdict := j.verdict
 	switch verdict {
@@ -240,9 +240,9 @@ func (job *reconciliation) countLate() {
 	}
 }
 
-func (job *reconciliation) countMessage(q *queue, m txn.Queued, verdict txn.Verdict, copies int) {
+func (job *reconciliation) countMessage(q *queueScan, m txn.Queued, verdict txn.Verdict, copies int) {
 	sent := txn.Sent{ID: m.TxID, UniqKey: m.UniqKey, Topic: q.topic, Queue: q.Queue, At: q.storedAt(m)}
-	job.count(&judged{Sent: sent, verdict: verdict, copies: copies})
+	job.count(&anomaly{Sent: sent, verdict: verdict, copies: copies})
 }
 
 // finish reads the rest of the queues for late copies, and adds the facts that
@@ -263,7 +263,7 @@ func (job *reconciliation) finish(ctx context.Context) error {
 			continue
 		}
 		for _, g := range loss.Groups {
-			if job.comparison.queues[place{g.Topic, g.Queue}] != nil {
+			if job.comparison.queues[topicQueue{g.Topic, g.Queue}] != nil {
 				job.result.Groups = append(job.result.Groups, g)
 			}
 		}
@@ -314,7 +314,7 @@ func (r *Reconciler) Restore(ctx context.Context, id, by string) (txn.Verdict, e
 	c.needsEvidence = true
 
 	var rows []txn.Sent
-	var anomalies []judged
+	var anomalies []anomaly
 	// The caller may know of a delivery that is not recorded yet. On a busy
 	// database, that write can take a statement's time.
 	for end := time.Now().Add(r.timing.StatementTimeout); ; pause.For(ctx, r.timing.PollInterval) {

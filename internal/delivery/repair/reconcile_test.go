@@ -20,14 +20,14 @@ type world struct {
 	Store
 	Logs
 	Consumers
-	rows   []txn.Sent
-	queue  []txn.Queued
-	run    txn.Incarnation
-	skew   time.Duration // of the broker's clock
-	index  bool          // the index works
-	hidden int           // the last messages are not in the queue before an index probe
-	denied bool
-	gone   bool
+	rows        []txn.Sent
+	queue       []txn.Queued
+	incarnation txn.Incarnation
+	skew        time.Duration // of the broker's clock
+	index       bool          // the index works
+	hidden      int           // the last messages are not in the queue before an index probe
+	denied      bool
+	gone        bool
 
 	connection atomic.Uint64
 	onRead     func()
@@ -61,11 +61,11 @@ func newWorld() *world {
 		w.queue = append(w.queue, txn.Queued{UniqKey: id, TxID: id, At: at})
 	}
 
-	w.run = txn.Incarnation{Started: time.Now().Add(-5 * time.Second), Oldest: w.queue[0].At}
+	w.incarnation = txn.Incarnation{Started: time.Now().Add(-5 * time.Second), Oldest: w.queue[0].At}
 	return w
 }
 
-func (w *world) cut(n int) { w.queue = w.queue[:len(w.queue)-n] }
+func (w *world) truncate(n int) { w.queue = w.queue[:len(w.queue)-n] }
 
 func (w *world) reconciler() *Reconciler {
 	return NewReconciler(Ports{
@@ -126,7 +126,9 @@ func (*world) Brokers() []string { return []string{"a"} }
 
 func (w *world) Connection(string) uint64 { return w.connection.Load() }
 
-func (w *world) Incarnation(context.Context, string) (txn.Incarnation, error) { return w.run, nil }
+func (w *world) Incarnation(context.Context, string) (txn.Incarnation, error) {
+	return w.incarnation, nil
+}
 
 func (w *world) shown() []txn.Queued { return w.queue[:len(w.queue)-w.hidden] }
 
@@ -214,27 +216,27 @@ func TestRepair(t *testing.T) {
 	}{
 		"an orderly restart":              {change: func(*world) {}, maxRead: 50},
 		"back after it was declared gone": {change: func(w *world) { w.gone = true }, maxRead: 50},
-		"a power cut": {
-			change:  func(w *world) { w.cut(5) },
+		"a power truncation": {
+			change:  func(w *world) { w.truncate(5) },
 			state:   txn.LossRepairing,
 			resent:  5,
 			maxRead: 650,
 		},
 		"a slave far behind": {
-			change:  func(w *world) { w.cut(590) },
+			change:  func(w *world) { w.truncate(590) },
 			state:   txn.LossRepairing,
 			resent:  590,
 			maxRead: 650,
 		},
 		"too long": {
-			change:  func(w *world) { w.cut(620) },
+			change:  func(w *world) { w.truncate(620) },
 			state:   txn.LossWaiting,
 			maxRead: 50,
 		},
 		"too long, then quiet": {
 			change: func(w *world) {
 				w.rows = w.rows[:2000]
-				w.cut(1605)
+				w.truncate(1605)
 			},
 			state:   txn.LossWaiting,
 			maxRead: 50,
@@ -242,35 +244,35 @@ func TestRepair(t *testing.T) {
 		"quiet for long": {
 			change: func(w *world) {
 				w.rows = w.rows[:2000]
-				w.cut(1600)
+				w.truncate(1600)
 			},
 			maxRead: 50,
 		},
 		"an empty store": {change: func(w *world) {
 			w.rows = w.rows[3590:]
 			w.queue = nil
-			w.run.Oldest = time.Time{}
+			w.incarnation.Oldest = time.Time{}
 		}, state: txn.LossWaiting},
 		"deleted for their age": {change: func(w *world) {
 			w.queue = w.queue[3595:]
-			w.run.Oldest = w.queue[0].At
-			w.run.Trimmed = true
+			w.incarnation.Oldest = w.queue[0].At
+			w.incarnation.Trimmed = true
 		}, maxRead: 50},
 		"the queue lags": {change: func(w *world) { w.hidden = 5 }, maxRead: 50},
 		"a clock that is ahead": {change: func(w *world) {
-			w.cut(5)
+			w.truncate(5)
 			w.skew = 9 * time.Minute
-			w.run = txn.Incarnation{
-				Started:    w.run.Started.Add(w.skew),
-				Oldest:     w.run.Oldest.Add(w.skew),
+			w.incarnation = txn.Incarnation{
+				Started:    w.incarnation.Started.Add(w.skew),
+				Oldest:     w.incarnation.Oldest.Add(w.skew),
 				ClockAhead: w.skew,
 			}
 		}, state: txn.LossRepairing, resent: 5, maxRead: 650},
 		"a clock that was set forward at the start": {
 			change: func(w *world) {
-				w.cut(5)
+				w.truncate(5)
 				w.index = true
-				w.run.ClockAhead = 5 * time.Minute
+				w.incarnation.ClockAhead = 5 * time.Minute
 			}, state: txn.LossRepairing, resent: 5, maxRead: 650,
 		},
 		"rows from a clock that was ahead, and a lost index": {change: func(w *world) {
@@ -280,17 +282,17 @@ func TestRepair(t *testing.T) {
 			}
 		}, maxRead: 650},
 		"a broker's clock that was set back, and a lost index": {
-			change:  func(w *world) { w.run.ClockAhead = -5 * time.Minute },
+			change:  func(w *world) { w.incarnation.ClockAhead = -5 * time.Minute },
 			maxRead: 1250,
 		},
-		"a power cut in a busy queue": {change: func(w *world) {
-			w.cut(5)
+		"a power truncation in a busy queue": {change: func(w *world) {
+			w.truncate(5)
 			w.queue = slices.Insert(w.queue, 3300,
 				slices.Repeat([]txn.Queued{{At: w.queue[3300].At}}, 5*maxExtraReads)...)
 		}, state: txn.LossRepairing, resent: 5, maxRead: 50 + maxExtraReads},
 		"a confirmation in memory": {
 			change: func(w *world) {
-				w.cut(1)
+				w.truncate(1)
 				w.rows[3599].Confirmed = false
 			},
 			doubted: []string{"3599"},
@@ -298,7 +300,7 @@ func TestRepair(t *testing.T) {
 		},
 		"no right to read": {
 			change: func(w *world) {
-				w.cut(5)
+				w.truncate(5)
 				w.denied = true
 			},
 			state:      txn.LossRepairing,
@@ -331,11 +333,12 @@ func TestRepair(t *testing.T) {
 	}
 }
 
-// TestRestartDuringRepair: what was read from one run says nothing about the next.
+// TestRestartDuringRepair: what was read from one incarnation says nothing about
+// the next.
 func TestRestartDuringRepair(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld()
-		w.cut(5)
+		w.truncate(5)
 		w.onRead = func() { w.connection.Store(2) }
 
 		if _, err := w.repair(t.Context()); err == nil || len(w.resent) > 0 {

@@ -13,23 +13,18 @@ import (
 // This file keeps the hold while consumers reconnect. A consumer that pulls during
 // the hold skips no message of the service, because the broker moves it back to
 // the end of the queue. That costs no repeats. A consumer that comes later needs a
-// reset, which repeats the whole backlog that has followed the cut.
+// reset, which repeats the whole backlog that has followed the truncation.
 
 const (
 	// reconnectTimeout is how long consumers can take to pull again. Their routes,
 	// their heartbeats, and their pulls that hang are renewed every 30 s.
 	reconnectTimeout = 40 * time.Second
 
-	// quietTime is how long an old position can stay unseen. rocketmq-client-go keeps
-	// its position for 10 s after the broker has corrected it. The broker has saved the
-	// group's offset after that time, too.
-	quietTime = 2*reportInterval + groupsInterval
-
 	// maxGroupsWait also leaves the last consumer the time to become quiet.
 	maxGroupsWait = time.Minute
 )
 
-// protectGroups looks at the consumer groups while the broker's messages are
+// protectGroups checks the consumer groups while the broker's messages are
 // held. It also finds losses that took no delivered message of the service.
 func (p *repair) protectGroups(ctx context.Context) error {
 	losses, err := p.reconciler.ports.Store.LossesOf(ctx, p.known.Name, earlier(p.known.SeenAt, p.known.NoticedAt))
@@ -49,28 +44,27 @@ func (p *repair) protectGroups(ctx context.Context) error {
 	if err := p.awaitReports(ctx); err != nil {
 		return err
 	}
-	unsettled, err := p.reconciler.ports.Store.PendingQueues(ctx, p.known.Name, p.known.NoticedAt)
+	pending, err := p.reconciler.ports.Store.PendingQueues(ctx, p.known.Name, p.known.NoticedAt)
 	if err != nil {
 		return err
 	}
-	places, err := p.suspects(ctx, losses, unsettled)
+	queues, err := p.suspects(ctx, losses, pending)
 	if err != nil {
 		return err
 	}
-	cuts, err := p.findCuts(ctx, places, unsettled)
+	candidates, err := p.findCandidates(ctx, queues, pending, losses)
 	if err != nil {
 		return err
 	}
-	inherit(cuts, losses)
 
-	if _, err := p.survey(ctx, cuts); err != nil {
+	if _, err := p.survey(ctx, candidates); err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(cuts, func(cut *cutQueue) bool { return cut.lost }) {
+	if !slices.ContainsFunc(candidates, (*candidate).isHeld) {
 		return nil
 	}
 
-	return p.awaitGroups(ctx, cuts)
+	return p.awaitGroups(ctx, candidates)
 }
 
 // isUnfinished reports whether the hold for a loss has not ended yet. After an
@@ -89,20 +83,20 @@ func (p *repair) awaitReports(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// survey returns the groups in the queues, and notes what their offsets show
-// about the cuts.
-func (p *repair) survey(ctx context.Context, cuts []*cutQueue) ([]position, error) {
-	groups, err := p.reconciler.positions(ctx, cuts)
+// survey returns the groups in the queues, and records what their offsets show
+// about the candidates.
+func (p *repair) survey(ctx context.Context, candidates []*candidate) ([]position, error) {
+	groups, err := p.reconciler.positions(ctx, candidates)
 	for _, at := range groups {
-		at.cut.learn(at)
+		at.truncation.learn(at)
 	}
 
 	return groups, errors.Join(err, p.comparison.checkConnections())
 }
 
-// awaitGroups moves groups back until the hold can end. Several replicas can take
-// turns, because each look has the lease of the loss.
-func (p *repair) awaitGroups(ctx context.Context, cuts []*cutQueue) error {
+// awaitGroups moves groups back until the hold can end. Several replicas can do so
+// at once, because each pass has the lease of the loss.
+func (p *repair) awaitGroups(ctx context.Context, candidates []*candidate) error {
 	if p.loss.State == "" {
 		if err := p.record(ctx); err != nil {
 			return err
@@ -110,9 +104,9 @@ func (p *repair) awaitGroups(ctx context.Context, cuts []*cutQueue) error {
 	}
 
 	session := Session{p.known, p.broker.connection}
-	look := func(rewinds *rewinder) error { return p.lookAtGroups(ctx, rewinds, cuts) }
+	pass := func(m *mover) error { return p.checkDuringHold(ctx, m, candidates) }
 	for {
-		if _, err := p.reconciler.withLoss(ctx, &p.loss, session, look); err != nil {
+		if _, err := p.reconciler.withLoss(ctx, &p.loss, session, pass); err != nil {
 			return err
 		}
 
@@ -138,39 +132,42 @@ func (p *repair) awaitGroups(ctx context.Context, cuts []*cutQueue) error {
 
 // hasWaited reports whether a replica has ended the wait for the groups.
 func hasWaited(loss *txn.Loss) bool {
-	return len(loss.Truncations) > 0 && !slices.ContainsFunc(loss.Truncations, func(cut txn.Truncation) bool { return cut.Held })
+	waits := func(t txn.Truncation) bool { return t.State == txn.TruncationHeld || isSuspected(t) }
+	return len(loss.Truncations) > 0 && !slices.ContainsFunc(loss.Truncations, waits)
 }
 
-func (p *repair) lookAtGroups(ctx context.Context, rewinds *rewinder, cuts []*cutQueue) error {
-	if hasWaited(rewinds.loss) {
+// checkDuringHold is one pass over the groups. It ends the wait if no group needs it.
+func (p *repair) checkDuringHold(ctx context.Context, m *mover, candidates []*candidate) error {
+	if hasWaited(m.loss) {
 		return nil
 	}
 
-	// The other topics wait for the first cuts, so those are stored before any move.
-	if len(rewinds.loss.Truncations) == 0 {
-		rewinds.addCuts(cuts)
-		rewinds.addSuspects(cuts)
+	// The other topics wait for the first truncations, so those are stored before
+	// any move.
+	if len(m.loss.Truncations) == 0 {
+		addTruncations(m.loss, candidates)
+		addSuspects(m.loss, candidates)
 		return nil
 	}
 
-	groups, err := p.survey(ctx, cuts)
+	groups, err := p.survey(ctx, candidates)
 	if err != nil {
 		return err
 	}
+	addTruncations(m.loss, candidates)
 
-	rewinds.addCuts(cuts)
-	if err := rewinds.findHidden(ctx, groups); err != nil {
+	if err := m.findHiddenPulls(ctx, groups); err != nil {
 		return err
 	}
-	if err := rewinds.noteTakenResets(ctx, groups); err != nil {
+	if err := m.findTakenResets(ctx, groups); err != nil {
 		return err
 	}
-	if err := rewinds.follow(ctx, groups); err != nil {
+	if err := m.checkGroups(ctx, groups); err != nil {
 		return err
 	}
 
-	if !slices.ContainsFunc(groups, rewinds.awaits) {
-		rewinds.endWait(ctx, groups)
+	if !slices.ContainsFunc(groups, m.awaits) {
+		m.endWait(ctx, groups)
 	}
 	return nil
 }
@@ -180,75 +177,47 @@ func (p *repair) lookAtGroups(ctx context.Context, rewinds *rewinder, cuts []*cu
 // The broker does not say whether a group lacks some of its consumers, so the hold
 // lasts for the whole timeout. Only a refilled queue needs no more than one consumer,
 // because an old position is right again there.
-func (r *rewinder) awaits(at position) bool {
-	age := r.since(r.loss.NoticedAt)
+func (m *mover) awaits(at position) bool {
+	age := m.since(m.loss.NoticedAt)
 
 	switch {
 	case age > maxGroupsWait:
 		return false
-	case !r.isRunning(at):
+	case !m.isRunning(at):
 		return age < reconnectTimeout
-	case age < reconnectTimeout && (!at.cut.Refilled || !at.isConnected()):
+	case age < reconnectTimeout && (!at.truncation.Refilled || !at.isConnected()):
+		return true
+	case at.isBeyondEnd():
 		return true
 	default:
-		return at.provesLoss() || !r.isQuiet(at)
+		s := m.load(at)
+		return s != nil && !m.isQuiet(s)
 	}
 }
 
 // isQuiet reports whether the group's consumers have had the time to show an old
 // position.
-func (r *rewinder) isQuiet(at position) bool {
-	w := r.watched(at)
-
-	switch {
-	case w == nil:
-		return true
-	case at.cut.Refilled:
-		return r.since(w.DisturbedAt) >= reportInterval
-	default:
-		return r.since(w.DisturbedAt) >= quietTime
+func (m *mover) isQuiet(s *groupStep) bool {
+	if s.at.truncation.Refilled {
+		return m.since(s.group.QuietSince) >= reportInterval
 	}
+	return m.since(s.group.QuietSince) >= quietTime
 }
 
-// endWait notes that messages will follow the cuts from now on. It names the groups
-// that are still ahead and cannot be moved.
-func (r *rewinder) endWait(ctx context.Context, groups []position) {
-	r.loss.Truncations = slices.DeleteFunc(r.loss.Truncations, isSuspected)
-	for i := range r.loss.Truncations {
-		r.loss.Truncations[i].Held = false
+// endWait records that messages will follow the truncations from now on.
+func (m *mover) endWait(ctx context.Context, groups []position) {
+	m.loss.Truncations = slices.DeleteFunc(m.loss.Truncations, isSuspected)
+	for i := range m.loss.Truncations {
+		if t := &m.loss.Truncations[i]; t.State == txn.TruncationHeld {
+			t.State = txn.TruncationReleased
+		}
 	}
 
 	for _, at := range groups {
-		w := r.watched(at)
-		if w == nil {
-			continue
+		if s := m.load(at); s != nil {
+			s.seen.quiet = m.isQuiet(s)
+			m.advance(s, eventHoldEnded)
+			m.save(ctx, s)
 		}
-
-		switch {
-		case at.isConnected() && w.Refusal == "" && !r.isQuiet(at):
-			// The hold has reached its limit, and an old position may still be unseen.
-			w.ResetsLeft = resetsFor(at, false)
-		case r.isCorrected(w, at):
-			w.ResetsLeft = 0
-			w.Settled = r.isQuiet(at)
-			w.PassedAt = r.comparison.now()
-			w.PassedTo = w.TruncationOffset
-		case w.Refusal != "" && needsMove(w, at):
-			r.leaveToOperator(ctx, at)
-		}
-	}
-}
-
-// isCorrected reports whether the group runs, and needs no move to read the messages
-// that will follow the cut.
-func (r *rewinder) isCorrected(w *txn.WatchedGroup, at position) bool {
-	switch {
-	case at.Offset == nil || at.provesLoss():
-		return false
-	case at.isConnected():
-		return w.Target == at.cut.Offset || w.ResetsLeft == 0
-	default:
-		// While a reset waits, the broker keeps the offset at the target.
-		return r.isHidden(w) && w.ResetsLeft == 0 && (w.ResetTaken || at.offset() > w.Target)
 	}
 }

@@ -19,7 +19,8 @@ const (
 // errEmptyStore ends a walk early.
 var errEmptyStore = errors.New("the store is empty")
 
-// repair is a comparison of the deliveries that a new run of a broker may lack.
+// repair is a comparison of the deliveries that a new incarnation of a broker may
+// lack.
 type repair struct {
 	reconciler *Reconciler
 	comparison *comparison
@@ -28,20 +29,20 @@ type repair struct {
 	broker *broker
 	loss   txn.Loss
 
-	// late means that the hold has ended, so new messages follow the cut.
+	// late means that the hold has ended, so new messages follow the truncation.
 	late bool
-	// sealedAt is the time of a seal that has survived; zero: none.
-	sealedAt time.Time
+	// checkpointAt is the time of a checkpoint that has survived; zero: none.
+	checkpointAt time.Time
 	// own lists the broker's queues of the service's topics.
-	own []place
+	own []topicQueue
 	// resent has the times at which the resent messages were first delivered.
-	resent map[place][]time.Time
+	resent map[topicQueue][]time.Time
 	// lacking has the queues with missing messages; true if some are not resent.
-	lacking map[place]bool
+	lacking map[topicQueue]bool
 }
 
-// Repair finds the messages that the broker's present run lacks, and makes their
-// rows pending, unless the loss has to wait for an operator. It then keeps
+// Repair finds the messages that the broker's present incarnation lacks, and makes
+// their rows pending, unless the loss has to wait for an operator. It then keeps
 // consumer groups from skipping messages. The caller has to hold all messages to
 // the broker meanwhile.
 //
@@ -72,7 +73,7 @@ func (r *Reconciler) beginRepair(ctx context.Context, known txn.KnownBroker) (*r
 	c.automatic = true
 
 	// A replica can see a master for a moment after another has taken over.
-	c.witnessBefore = known.SeenAt.Add(-r.margin() / 2)
+	c.survivorsBefore = known.SeenAt.Add(-r.margin() / 2)
 
 	b, err := c.broker(ctx, known.Name)
 	if err != nil {
@@ -82,7 +83,7 @@ func (r *Reconciler) beginRepair(ctx context.Context, known txn.KnownBroker) (*r
 		return nil, ErrReconnected
 	}
 
-	own, err := c.placesOn(ctx, known.Name)
+	own, err := c.queuesOn(ctx, known.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -94,20 +95,20 @@ func (r *Reconciler) beginRepair(ctx context.Context, known txn.KnownBroker) (*r
 		broker:     b,
 		loss:       newLoss(known),
 		own:        own,
-		resent:     make(map[place][]time.Time),
-		lacking:    make(map[place]bool),
+		resent:     make(map[topicQueue][]time.Time),
+		lacking:    make(map[topicQueue]bool),
 	}, nil
 }
 
-// placesOn returns the broker's queues of the database's topics.
-func (c *comparison) placesOn(ctx context.Context, broker string) ([]place, error) {
+// queuesOn returns the broker's queues of the database's topics.
+func (c *comparison) queuesOn(ctx context.Context, broker string) ([]topicQueue, error) {
 	topics, _, err := c.reconciler.topics(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	all, err := c.places(ctx, topics)
-	return slices.DeleteFunc(all, func(p place) bool { return p.Broker != broker }), err
+	all, err := c.queuesOf(ctx, topics)
+	return slices.DeleteFunc(all, func(p topicQueue) bool { return p.Broker != broker }), err
 }
 
 func newLoss(known txn.KnownBroker) txn.Loss {
@@ -131,7 +132,7 @@ func (p *repair) findLost(ctx context.Context) error {
 	}
 
 	for _, q := range p.comparison.unreadable() {
-		if !p.isRemoved(place{q.Topic, q.Queue}) {
+		if !p.isRemoved(topicQueue{q.Topic, q.Queue}) {
 			p.loss.Unreadable = append(p.loss.Unreadable, q)
 		}
 	}
@@ -148,25 +149,25 @@ func (p *repair) record(ctx context.Context) error {
 }
 
 // isRemoved reports whether the topic has shrunk, and no longer has the queue.
-func (p *repair) isRemoved(queue place) bool {
-	hasTopic := slices.ContainsFunc(p.own, func(other place) bool { return other.topic == queue.topic })
+func (p *repair) isRemoved(queue topicQueue) bool {
+	hasTopic := slices.ContainsFunc(p.own, func(other topicQueue) bool { return other.topic == queue.topic })
 	return hasTopic && !slices.Contains(p.own, queue)
 }
 
 // measure finds the span of the loss. A broker loses the end of its log, so
-// each message that it still has from the earlier run is a witness for all
-// before it. measure goes back in growing steps until it has passed a witness.
+// each message that it still has from the earlier incarnation vouches for all
+// before it. measure goes back in growing steps until it has passed a survivor.
 // So its work grows with the lost span, and not with the table or the queues.
 //
-// All rows within a margin before the witness are compared, too. Rows do not
+// All rows within a margin before the survivor are compared, too. Rows do not
 // show the order of the log: the message of a slow request can be the last one
 // in the log, and be lost although the messages of all newer rows survive.
 func (p *repair) measure(ctx context.Context) error {
-	p.sealedAt = p.findSeal(ctx)
+	p.checkpointAt = p.findCheckpoint(ctx)
 	p.comparison.nearFirst = !p.late
 
-	floor := later(p.known.KnownSince, p.known.SeenAt.Add(-txn.RepairedSpan-p.reconciler.margin()))
-	since := later(p.comparison.witnessBefore.Add(-p.reconciler.margin()), floor)
+	limit := later(p.known.KnownSince, p.known.SeenAt.Add(-txn.RepairedSpan-p.reconciler.margin()))
+	since := later(p.comparison.survivorsBefore.Add(-p.reconciler.margin()), limit)
 	until := p.comparison.now().Add(txn.ClockSkew)
 	if p.late {
 		until = p.known.NoticedAt.Add(p.reconciler.margin())
@@ -182,10 +183,10 @@ func (p *repair) measure(ctx context.Context) error {
 		switch {
 		case !safe.Before(since):
 			return nil
-		case since.After(floor):
+		case since.After(limit):
 			step := p.known.SeenAt.Sub(since)
 			until = since
-			since = later(later(safe, floor), since.Add(-step))
+			since = later(later(safe, limit), since.Add(-step))
 			continue
 		}
 
@@ -204,14 +205,14 @@ func (p *repair) measure(ctx context.Context) error {
 
 // safeBefore returns the time before which no delivery is lost.
 func (p *repair) safeBefore() (safe time.Time) {
-	oldest := p.broker.run.Oldest.Add(-p.broker.ahead)
-	if !p.broker.run.Oldest.IsZero() && oldest.Before(p.comparison.witnessBefore) {
+	oldest := p.broker.incarnation.Oldest.Add(-p.broker.ahead)
+	if !p.broker.incarnation.Oldest.IsZero() && oldest.Before(p.comparison.survivorsBefore) {
 		safe = oldest
 	}
 
-	safe = later(safe, p.sealedAt)
+	safe = later(safe, p.checkpointAt)
 	for _, q := range p.comparison.queues {
-		safe = later(safe, q.witness)
+		safe = later(safe, q.newestSurvivor)
 	}
 	if p.loss.Missing > 0 { // matters if the broker's clock was set
 		safe = earlier(safe, p.loss.From)
@@ -226,7 +227,7 @@ func (p *repair) query(since, until time.Time) txn.SentQuery {
 
 // count adds the missing messages among the rows to the loss. A tracked row
 // that is not confirmed yet is left to its next holder, because its process may
-// have had the confirmation from the earlier run.
+// have had the confirmation from the earlier incarnation.
 func (p *repair) count(ctx context.Context, rows []txn.Sent) error {
 	anomalies, err := p.comparison.judge(ctx, rows)
 	if err != nil {
@@ -257,8 +258,8 @@ func (p *repair) count(ctx context.Context, rows []txn.Sent) error {
 }
 
 // lost returns the missing messages that no operator has deleted.
-func (p *repair) lost(ctx context.Context, anomalies []judged) ([]judged, error) {
-	var lost []judged
+func (p *repair) lost(ctx context.Context, anomalies []anomaly) ([]anomaly, error) {
+	var lost []anomaly
 	for i := range anomalies {
 		if !anomalies[i].isMissing() {
 			continue
@@ -278,14 +279,14 @@ func (p *repair) lost(ctx context.Context, anomalies []judged) ([]judged, error)
 
 // wasDeleted reports whether a missing message was deleted with its topic. The
 // log then still has the message, and its queue is gone or has started over.
-func (p *repair) wasDeleted(ctx context.Context, j *judged) (bool, error) {
-	q := p.comparison.queues[placeOf(&j.Sent)]
+func (p *repair) wasDeleted(ctx context.Context, j *anomaly) (bool, error) {
+	q := p.comparison.queues[queueOf(&j.Sent)]
 	if q.absent {
 		return !p.isEmpty(j.At), nil
 	}
 
 	loggedAt := j.loggedAt
-	if sameRun := p.known.Incarnation != "" && !p.known.IncarnationChanged; sameRun && loggedAt.IsZero() {
+	if isSame := p.known.Incarnation != "" && !p.known.IncarnationChanged; isSame && loggedAt.IsZero() {
 		// The index may be off, but the log of a running master does not shrink.
 		loggedAt = j.Earliest.Add(p.broker.ahead - clockError)
 	}
@@ -299,18 +300,19 @@ func (p *repair) wasDeleted(ctx context.Context, j *judged) (bool, error) {
 
 // isEmpty reports whether the broker's log started over after a delivery.
 func (p *repair) isEmpty(delivered time.Time) bool {
-	run := p.broker.run
-	if run.Started.IsZero() || run.Trimmed {
+	incarnation := p.broker.incarnation
+	if incarnation.Started.IsZero() || incarnation.Trimmed {
 		return false
 	}
-	if run.Oldest.IsZero() {
+	if incarnation.Oldest.IsZero() {
 		return true
 	}
 
-	return !run.Oldest.Before(run.Started) && run.Oldest.After(delivered.Add(p.broker.ahead+clockError))
+	hasStartedOver := !incarnation.Oldest.Before(incarnation.Started)
+	return hasStartedOver && incarnation.Oldest.After(delivered.Add(p.broker.ahead+clockError))
 }
 
-func (p *repair) add(lost []judged) {
+func (p *repair) add(lost []anomaly) {
 	for i := range lost {
 		if p.loss.Missing == 0 {
 			p.loss.From = lost[i].At
@@ -323,7 +325,7 @@ func (p *repair) add(lost []judged) {
 			p.loss.WithoutBody++
 		}
 
-		queue := placeOf(&lost[i].Sent)
+		queue := queueOf(&lost[i].Sent)
 		p.lacking[queue] = p.lacking[queue] || !lost[i].HasBody
 	}
 }
@@ -348,7 +350,7 @@ func (p *repair) resendAll(ctx context.Context) error {
 		}
 
 		p.add(anomalies)
-		p.noteResent(anomalies)
+		p.recordResent(anomalies)
 
 		n, err := p.comparison.resend(ctx, anomalies, byRepair, whyLost)
 		resent += n
@@ -359,9 +361,9 @@ func (p *repair) resendAll(ctx context.Context) error {
 	return err
 }
 
-func (p *repair) noteResent(lost []judged) {
+func (p *repair) recordResent(lost []anomaly) {
 	for i := range lost {
-		queue := placeOf(&lost[i].Sent)
+		queue := queueOf(&lost[i].Sent)
 		p.resent[queue] = append(p.resent[queue], lost[i].At)
 	}
 }

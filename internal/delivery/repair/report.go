@@ -30,7 +30,7 @@ func (w *Watch) registerMetrics(reg prometheus.Registerer) {
 	}, []string{"broker"})
 	w.groupsAhead = prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "txsvc_consumer_groups_ahead",
-		Help: "1 for each command that an operator has to run, " +
+		Help: "1 for each command that an operator has to incarnation, " +
 			"so that a consumer group skips no messages after a broker's loss.",
 	}, []string{"broker", "group", "command"})
 
@@ -107,7 +107,7 @@ func (w *Watch) followLosses(ctx context.Context) {
 	}
 
 	for _, b := range compared {
-		if err := w.releaseWholeTopics(ctx, b); err != nil {
+		if err := w.releaseIntactTopics(ctx, b); err != nil {
 			w.log.DebugContext(ctx, "failed to release the topics without a loss", "broker", b.name, "error", err)
 		}
 	}

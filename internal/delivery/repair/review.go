@@ -27,19 +27,19 @@ func (r *Reconciler) GiveUp(ctx context.Context, known txn.KnownBroker, reason s
 	return loss, r.ports.Store.RecordLoss(ctx, &loss)
 }
 
-// Review compares the unreadable queues of a loss again, and rewinds consumer
+// Review compares the unreadable queues of a loss again, and moves consumer
 // groups that have reconnected late. It returns the changed loss, or nil if
 // another replica does the work.
 func (r *Reconciler) Review(ctx context.Context, due *txn.Loss, session Session) (*txn.Loss, error) {
-	return r.withLoss(ctx, due, session, func(rewinds *rewinder) error {
-		return errors.Join(rewinds.retryUnreadable(ctx), rewinds.watchGroups(ctx))
+	return r.withLoss(ctx, due, session, func(m *mover) error {
+		return errors.Join(m.retryUnreadable(ctx), m.watchGroups(ctx))
 	})
 }
 
 // withLoss runs work under the lease of a loss, and returns the changed loss. It
 // returns nil if the loss is not due.
 func (r *Reconciler) withLoss(
-	ctx context.Context, due *txn.Loss, session Session, work func(*rewinder) error,
+	ctx context.Context, due *txn.Loss, session Session, work func(*mover) error,
 ) (*txn.Loss, error) {
 	c, err := r.begin(ctx)
 	if err != nil {
@@ -50,12 +50,12 @@ func (r *Reconciler) withLoss(
 		return nil, err
 	}
 
-	err = work(&rewinder{reconciler: r, comparison: c, loss: loss, session: session})
+	err = work(&mover{reconciler: r, comparison: c, loss: loss, session: session})
 
 	return loss, errors.Join(err, r.releaseLoss(ctx, loss))
 }
 
-// releaseLoss ignores a cancellation, so that no group is rewound twice.
+// releaseLoss ignores a cancellation, so that no group is moved twice.
 func (r *Reconciler) releaseLoss(ctx context.Context, loss *txn.Loss) error {
 	interval := retryInterval
 	switch {
@@ -68,20 +68,26 @@ func (r *Reconciler) releaseLoss(ctx context.Context, loss *txn.Loss) error {
 	return r.ports.Store.ReleaseLoss(context.WithoutCancel(ctx), loss, interval)
 }
 
+func hasPins(t txn.Truncation) bool {
+	return slices.ContainsFunc(t.Watched, func(g txn.WatchedGroup) bool {
+		return g.State == txn.GroupPinned && len(g.Consumers) > 0
+	})
+}
+
 // retryUnreadable repeats the comparison if a queue has become readable. It adds
-// the cuts of such queues to the loss.
-func (r *rewinder) retryUnreadable(ctx context.Context) error {
-	loss := r.loss
-	worthRetry := func(q txn.UnreadableQueue) bool { return r.reconciler.isWorthRetry(ctx, q) }
+// the truncations of such queues to the loss.
+func (m *mover) retryUnreadable(ctx context.Context) error {
+	loss := m.loss
+	worthRetry := func(q txn.UnreadableQueue) bool { return m.reconciler.isWorthRetry(ctx, q) }
 	if !slices.ContainsFunc(loss.Unreadable, worthRetry) {
 		return nil
 	}
 
-	known, err := r.reconciler.knownAt(ctx, loss)
+	known, err := m.reconciler.knownAt(ctx, loss)
 	if err != nil {
 		return err
 	}
-	p, err := r.reconciler.beginRepair(ctx, known)
+	p, err := m.reconciler.beginRepair(ctx, known)
 	if err != nil {
 		return err
 	}
@@ -90,38 +96,61 @@ func (r *rewinder) retryUnreadable(ctx context.Context) error {
 	if err := p.findLost(ctx); err != nil {
 		return err
 	}
-	lacksCuts := loss.Missing > 0 && len(loss.Truncations) == 0 && isAmong(loss.Unreadable, place{})
+
+	// A failed repair may have resent messages without recording their queues.
+	lacksQueues := loss.Missing > 0 && len(loss.Truncations) == 0 && isAmong(loss.Unreadable, topicQueue{})
 	loss.Missing += p.loss.Missing
 
 	if loss.Missing > 0 {
-		retried := slices.DeleteFunc(p.allPlaces(), func(q place) bool { return !isAmong(loss.Unreadable, q) })
-		unsettled, err := r.reconciler.ports.Store.PendingQueues(ctx, loss.Broker, loss.NoticedAt)
-		if err != nil {
+		if err := p.addLateTruncations(ctx, loss, lacksQueues); err != nil {
 			return err
 		}
-		cuts, err := p.findCuts(ctx, retried, unsettled)
-		if err != nil {
-			return err
-		}
-		losses, err := r.reconciler.ports.Store.LossesOf(ctx, loss.Broker, loss.NoticedAt)
-		if err != nil {
-			return err
-		}
-
-		inherit(cuts, losses)
-		for _, cut := range cuts {
-			cut.Unproven = lacksCuts && !cut.lost
-		}
-		r.addCuts(cuts)
 	}
 	loss.Unreadable = p.loss.Unreadable
 
 	return nil
 }
 
+// addLateTruncations stores the truncations of the queues that were unreadable.
+// With lacksQueues, any of them may have lost messages.
+func (p *repair) addLateTruncations(ctx context.Context, loss *txn.Loss, lacksQueues bool) error {
+	store := p.reconciler.ports.Store
+	pending, err := store.PendingQueues(ctx, loss.Broker, loss.NoticedAt)
+	if err != nil {
+		return err
+	}
+	losses, err := store.LossesOf(ctx, loss.Broker, loss.NoticedAt)
+	if err != nil {
+		return err
+	}
+
+	retried := slices.DeleteFunc(p.allQueues(), func(q topicQueue) bool { return !isAmong(loss.Unreadable, q) })
+	candidates, err := p.findCandidates(ctx, retried, pending, losses)
+	if err != nil {
+		return err
+	}
+
+	for _, c := range candidates {
+		switch {
+		case c.isHeld(): // the loss is proven, but the hold has ended
+			c.State = txn.TruncationReleased
+		case lacksQueues:
+			c.State = txn.TruncationUnproven
+		}
+	}
+	addTruncations(loss, candidates)
+
+	return nil
+}
+
 // knownAt returns the broker as the replicas knew it when they noticed the loss.
 func (r *Reconciler) knownAt(ctx context.Context, loss *txn.Loss) (txn.KnownBroker, error) {
-	known := txn.KnownBroker{Name: loss.Broker, NoticedAt: loss.NoticedAt, SeenAt: loss.SeenAt, IncarnationChanged: true}
+	known := txn.KnownBroker{
+		Name:               loss.Broker,
+		NoticedAt:          loss.NoticedAt,
+		SeenAt:             loss.SeenAt,
+		IncarnationChanged: true,
+	}
 
 	others, err := r.ports.Store.LossesOf(ctx, loss.Broker, time.Time{})
 	for i := range others {
@@ -144,67 +173,69 @@ func (r *Reconciler) isWorthRetry(ctx context.Context, q txn.UnreadableQueue) bo
 	return txn.ReasonOf(err) != txn.ReasonWithheld
 }
 
-func isAmong(unreadable []txn.UnreadableQueue, queue place) bool {
+func isAmong(unreadable []txn.UnreadableQueue, queue topicQueue) bool {
 	return slices.ContainsFunc(unreadable, func(q txn.UnreadableQueue) bool {
-		return q.Topic == "" || queue == place{q.Topic, q.Queue}
+		return q.Topic == "" || queue == topicQueue{q.Topic, q.Queue}
 	})
 }
 
-// watchGroups follows the groups, and drops the cuts that need no further look.
-func (r *rewinder) watchGroups(ctx context.Context) error {
-	cuts, err := r.openCuts(ctx)
+// watchGroups checks the groups, and drops the truncations that need no further
+// check.
+func (m *mover) watchGroups(ctx context.Context) error {
+	truncations, err := m.openTruncations(ctx)
 	if err != nil {
 		return err
 	}
-	groups, err := r.reconciler.positions(ctx, cuts)
+	groups, err := m.reconciler.positions(ctx, truncations)
 	if err != nil {
 		return err
 	}
-	if err := r.follow(ctx, groups); err != nil {
+	if err := m.checkGroups(ctx, groups); err != nil {
 		return err
 	}
 
 	// A broker can have lost a young group, which then appears with its consumers.
-	if !r.awaitsTopics() && r.since(r.loss.NoticedAt) > maxGroupsWait+settleTime {
-		isDone := func(cut txn.Truncation) bool { return len(cut.Watched) == 0 || r.isTooLate() }
-		r.loss.Truncations = slices.DeleteFunc(r.loss.Truncations, isDone)
+	if !m.awaitsTopics() && m.since(m.loss.NoticedAt) > maxGroupsWait+readOnTime {
+		isDone := func(t txn.Truncation) bool { return len(t.Watched) == 0 || m.isTooLate() }
+		m.loss.Truncations = slices.DeleteFunc(m.loss.Truncations, isDone)
 	}
 
 	return nil
 }
 
-// openCuts brings the cuts of the loss up to date, and returns them.
-func (r *rewinder) openCuts(ctx context.Context) ([]*cutQueue, error) {
-	loss := r.loss
-	if r.awaitsTopics() {
-		places, err := r.comparison.placesOn(ctx, loss.Broker)
+// openTruncations brings the truncations of the loss up to date, and returns them.
+func (m *mover) openTruncations(ctx context.Context) ([]*candidate, error) {
+	loss := m.loss
+	if m.awaitsTopics() {
+		queues, err := m.comparison.queuesOn(ctx, loss.Broker)
 		if err != nil {
 			return nil, err
 		}
-		for _, p := range places {
-			r.addCuts([]*cutQueue{{Truncation: txn.Truncation{Topic: p.topic, Queue: p.Queue, Time: loss.SeenAt}, lost: true}})
+		for _, q := range queues {
+			t := txn.Truncation{Topic: q.topic, Queue: q.Queue, Time: loss.SeenAt, State: txn.TruncationReleased}
+			addTruncations(loss, []*candidate{{Truncation: t}})
 		}
 	}
 
-	// A newer cut of a queue has taken its groups over.
-	others, err := r.reconciler.ports.Store.LossesOf(ctx, loss.Broker, loss.NoticedAt)
+	// A newer truncation of a queue has taken its groups over.
+	others, err := m.reconciler.ports.Store.LossesOf(ctx, loss.Broker, loss.NoticedAt)
 	if err != nil {
 		return nil, err
 	}
 	newer := slices.DeleteFunc(others, func(l txn.Loss) bool { return !l.NoticedAt.After(loss.NoticedAt) })
-	loss.Truncations = slices.DeleteFunc(loss.Truncations, func(cut txn.Truncation) bool {
-		return cut.Suspected || newestCut(newer, &cut) != nil
+	loss.Truncations = slices.DeleteFunc(loss.Truncations, func(t txn.Truncation) bool {
+		return isSuspected(t) || findNewest(newer, topicQueue{t.Topic, t.Queue}) != nil
 	})
 
-	cuts := make([]*cutQueue, len(loss.Truncations))
+	open := make([]*candidate, len(loss.Truncations))
 	for i := range loss.Truncations {
-		cut := &loss.Truncations[i]
-		if cut.Held { // the repair has given up, so new messages came first
-			cut.Held = false
-			cut.Refilled = false
+		t := &loss.Truncations[i]
+		if t.State == txn.TruncationHeld { // the repair has given up, so new messages came first
+			t.State = txn.TruncationReleased
+			t.Refilled = false
 		}
-		cuts[i] = &cutQueue{Truncation: *cut}
+		open[i] = &candidate{Truncation: *t}
 	}
 
-	return cuts, nil
+	return open, nil
 }

@@ -15,7 +15,7 @@ import (
 // ownTopics returns the topics that have queues on the broker.
 func (p *repair) ownTopics() []string {
 	var topics []string
-	for _, queue := range p.allPlaces() {
+	for _, queue := range p.allQueues() {
 		topics = append(topics, queue.topic)
 	}
 
@@ -46,13 +46,13 @@ func (p *repair) hasGroups(ctx context.Context) (bool, error) {
 // No row shows the loss of an unconfirmed message, or of another producer's, but
 // consumers may have passed its offset. Such a topic is a suspect only if it has
 // groups, and if the broker seems to have lost other messages.
-func (p *repair) suspects(ctx context.Context, losses []txn.Loss, unsettled []txn.PendingQueue) ([]place, error) {
-	places := p.allPlaces()
+func (p *repair) suspects(ctx context.Context, losses []txn.Loss, pending []txn.PendingQueue) ([]topicQueue, error) {
+	queues := p.allQueues()
 	isSuspect := make(map[string]bool)
 
-	for _, queue := range places {
-		last := newestCut(losses, &txn.Truncation{Topic: queue.topic, Queue: queue.Queue})
-		if p.hasLost(queue, unsettledIn(unsettled, queue)) || last != nil && last.Held {
+	for _, queue := range queues {
+		last := findNewest(losses, queue)
+		if p.hasLost(queue, pendingIn(pending, queue)) || last != nil && last.State == txn.TruncationHeld {
 			isSuspect[queue.topic] = true
 		}
 	}
@@ -72,8 +72,8 @@ func (p *repair) suspects(ctx context.Context, losses []txn.Loss, unsettled []tx
 	}
 
 	hiding, err := gather(ctx, consumed, func(ctx context.Context, topic consumedTopic) ([]string, error) {
-		queues := slices.DeleteFunc(slices.Clone(places), func(queue place) bool { return queue.topic != topic.name })
-		if found, err := p.mayHideLoss(ctx, queues, unsettled); !found {
+		ofTopic := slices.DeleteFunc(slices.Clone(queues), func(q topicQueue) bool { return q.topic != topic.name })
+		if found, err := p.mayHideLoss(ctx, ofTopic, pending); !found {
 			return nil, err
 		}
 		return []string{topic.name}, nil
@@ -85,7 +85,7 @@ func (p *repair) suspects(ctx context.Context, losses []txn.Loss, unsettled []tx
 		isSuspect[topic] = true
 	}
 
-	return slices.DeleteFunc(places, func(queue place) bool { return !isSuspect[queue.topic] }), nil
+	return slices.DeleteFunc(queues, func(queue topicQueue) bool { return !isSuspect[queue.topic] }), nil
 }
 
 // consumedTopic is a topic that has consumer groups.
@@ -106,9 +106,9 @@ func (p *repair) consumedTopics(ctx context.Context, topics []string) ([]consume
 
 // mayHideLoss reports whether one of the queues has unconfirmed messages, or another
 // producer.
-func (p *repair) mayHideLoss(ctx context.Context, queues []place, unsettled []txn.PendingQueue) (bool, error) {
+func (p *repair) mayHideLoss(ctx context.Context, queues []topicQueue, pending []txn.PendingQueue) (bool, error) {
 	for _, queue := range queues {
-		if unsettledIn(unsettled, queue).InDoubt {
+		if pendingIn(pending, queue).InDoubt {
 			return true, nil
 		}
 
@@ -125,7 +125,7 @@ func (p *repair) mayHideLoss(ctx context.Context, queues []place, unsettled []tx
 }
 
 // endsWithOthers reports whether another producer has sent one of the queue's last messages.
-func (p *repair) endsWithOthers(ctx context.Context, queue place) (found bool, err error) {
+func (p *repair) endsWithOthers(ctx context.Context, queue topicQueue) (found bool, err error) {
 	logs := p.reconciler.ports.Logs
 	end, err := logs.Offset(ctx, queue.topic, queue.Queue, time.Time{})
 	if err != nil {

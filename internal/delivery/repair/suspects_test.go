@@ -85,7 +85,9 @@ func (c *company) ReleaseLoss(_ context.Context, l *txn.Loss, _ time.Duration) e
 // restart returns how long the repair has taken.
 func (c *company) restart(t *testing.T) time.Duration {
 	t.Helper()
-	known := txn.KnownBroker{Name: "a", IncarnationChanged: true, NoticedAt: time.Now(), SeenAt: time.Now().Add(-time.Minute)}
+	known := txn.KnownBroker{
+		Name: "a", IncarnationChanged: true, NoticedAt: time.Now(), SeenAt: time.Now().Add(-time.Minute),
+	}
 	ports := Ports{Store: c, Logs: c, Consumers: c, Evidence: c, Wake: func() {}}
 
 	if _, err := NewReconciler(ports, Config{}, txn.DefaultTiming()).Repair(t.Context(), known); err != nil {
@@ -124,14 +126,14 @@ func TestOnlySuspectsWait(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c := &company{world: newWorld(), inDoubt: tc.inDoubt, ahead: tc.ahead, shared: tc.shared, unread: tc.unread}
-			c.cut(tc.lost)
+			c.truncate(tc.lost)
 
 			c.restart(t)
 			if !slices.Equal(c.held, tc.want) {
 				t.Errorf("%s: got the waiting topics %q, want %q", name, c.held, tc.want)
 			}
-			if slices.ContainsFunc(c.recorded.Truncations, func(cut txn.Truncation) bool { return cut.Topic == tc.inDoubt }) {
-				t.Errorf("%s: got the cuts %+v, want none without a proof after the hold", name, c.recorded.Truncations)
+			if slices.ContainsFunc(c.recorded.Truncations, func(t txn.Truncation) bool { return t.Topic == tc.inDoubt }) {
+				t.Errorf("%s: got the truncations %+v, want none without a proof after the hold", name, c.recorded.Truncations)
 			}
 		})
 	}

@@ -22,8 +22,8 @@ const (
 	// heartbeatInterval is the interval at which a replica stores that a broker still
 	// answers, and reads the losses.
 	heartbeatInterval = 10 * time.Second
-	// maxUnseen is how long a run may be without any replica and still count
-	// as compared. Replicas that disagree about a broker's run wait as long for
+	// maxUnseen is how long an incarnation may be without any replica and still count
+	// as compared. Replicas that disagree about a broker's incarnation wait as long for
 	// their name servers to agree.
 	maxUnseen = 3 * heartbeatInterval
 
@@ -36,8 +36,8 @@ const (
 // Watch is the worker that notices when a broker may have lost the end of its
 // log, and has the loss repaired. Its groups are brokers.
 //
-// Each new connection may lead to another run of the broker. The replica that
-// stores that run first compares the recent deliveries with the queues, and
+// Each new connection may lead to another incarnation of the broker. The replica that
+// stores that incarnation first compares the recent deliveries with the queues, and
 // resends the lost messages. Until that is done, all replicas hold their other
 // messages, because those would take offsets that consumers have passed. Topics
 // that have lost nothing go on earlier. A nil Watch does nothing.
@@ -71,24 +71,24 @@ type Watch struct {
 // lock the mutex for the fields that others read.
 type watchedBroker struct {
 	name       string
-	connection uint64 // the last one whose run was stored
+	connection uint64 // the last one whose incarnation was stored
 	released   bool   // messages may use that connection
 	reason     string // why they wait
 
-	run        string
-	answeredAt time.Time // when the run was last connected
-	storedAt   time.Time // the last value of answeredAt that the database has
-	compareAt  time.Time // from when on this replica compares, if nobody else has done it
+	incarnation string
+	answeredAt  time.Time // when the incarnation was last connected
+	storedAt    time.Time // the last value of answeredAt that the database has
+	compareAt   time.Time // from when on this replica compares, if nobody else has done it
 
 	recordFailed bool      // RecordIncarnation has failed, so the others may wait for this replica to compare
 	reconnected  bool      // this replica has had another connection before
 	failingSince time.Time // of the tries to compare; zero: the last one has not failed
 
-	// The mutex guards these fields, which releaseWholeTopics writes outside of the steps.
+	// The mutex guards these fields, which releaseIntactTopics writes outside of the steps.
 	partial      partialHold // zero: all topics wait, or none
 	partialUntil time.Time   // no message has passed a partial hold later
 
-	sealRefusedOn atomic.Uint64 // a connection; sealLog writes it outside of the steps
+	checkpointRefusedOn atomic.Uint64 // a connection; storeCheckpoint writes it outside of the steps
 }
 
 // IsStarting reports whether messages wait only because the watch has not looked
@@ -114,7 +114,7 @@ func (w *Watch) IsStarting() bool {
 }
 
 // hold makes the broker's messages wait. The connection 0 makes the next step
-// store the broker's run again.
+// store the broker's incarnation again.
 func (w *Watch) hold(b *watchedBroker, connection uint64, reason string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -179,15 +179,15 @@ func (w *Watch) Step(ctx context.Context, g txn.Group) (more bool) {
 const comparingReason = "the service checks the broker's queues after each restart or reconnection; " +
 	"new messages wait until this routine check ends, usually after a few seconds"
 
-// follow stores the run of a new connection, has the recent deliveries compared
-// if the database asks for that, and then releases the connection.
+// follow stores the incarnation of a new connection, has the recent deliveries
+// compared if the database asks for that, and then releases the connection.
 func (w *Watch) follow(ctx context.Context, name string, b *watchedBroker) error {
 	connection := w.logs.Connection(name)
 	if connection == 0 || connection != b.connection {
 		if err := w.recordLastSeen(ctx, name, b); err != nil || connection == 0 {
 			return err
 		}
-		if err := w.recordRun(ctx, name, b, connection); err != nil {
+		if err := w.recordIncarnation(ctx, name, b, connection); err != nil {
 			return err
 		}
 	}
@@ -197,7 +197,7 @@ func (w *Watch) follow(ctx context.Context, name string, b *watchedBroker) error
 		return nil
 	}
 
-	known, err := w.store.TouchIncarnation(ctx, name, b.run, b.answeredAt)
+	known, err := w.store.TouchIncarnation(ctx, name, b.incarnation, b.answeredAt)
 	if err != nil {
 		return err
 	}
@@ -205,8 +205,8 @@ func (w *Watch) follow(ctx context.Context, name string, b *watchedBroker) error
 	case known.Name == "": // somebody has deleted the row
 		w.hold(b, 0, b.reason)
 		return nil
-	case known.Incarnation != b.run:
-		w.holdForOtherRun(b)
+	case known.Incarnation != b.incarnation:
+		w.holdForOtherIncarnation(b)
 		return nil
 	}
 
@@ -229,9 +229,10 @@ func (w *Watch) follow(ctx context.Context, name string, b *watchedBroker) error
 	return w.follow(ctx, name, b)
 }
 
-// holdForOtherRun holds messages back while another replica is connected to another
-// master. After maxUnseen, this replica stores its own run again.
-func (w *Watch) holdForOtherRun(b *watchedBroker) {
+// holdForOtherIncarnation holds messages back while another replica is connected
+// to another master. After maxUnseen, this replica stores its own incarnation
+// again.
+func (w *Watch) holdForOtherIncarnation(b *watchedBroker) {
 	if b.released {
 		b.storedAt = b.answeredAt
 	}
@@ -243,14 +244,14 @@ func (w *Watch) holdForOtherRun(b *watchedBroker) {
 	w.hold(b, connection, comparingReason)
 }
 
-// recordLastSeen stores when the last run answered, so that the comparison for
-// the next one need not go further back than necessary.
+// recordLastSeen stores when the last incarnation answered, so that the comparison
+// for the next one need not go further back than necessary.
 func (w *Watch) recordLastSeen(ctx context.Context, name string, b *watchedBroker) error {
 	if !b.storedAt.Before(b.answeredAt) {
 		return nil
 	}
 
-	_, err := w.store.TouchIncarnation(ctx, name, b.run, b.answeredAt)
+	_, err := w.store.TouchIncarnation(ctx, name, b.incarnation, b.answeredAt)
 	if err == nil {
 		b.storedAt = b.answeredAt
 	}
@@ -258,9 +259,9 @@ func (w *Watch) recordLastSeen(ctx context.Context, name string, b *watchedBroke
 	return err
 }
 
-// recordRun stores the run to which a new connection leads.
-func (w *Watch) recordRun(ctx context.Context, name string, b *watchedBroker, connection uint64) error {
-	run, err := w.logs.Incarnation(ctx, name)
+// recordIncarnation stores the incarnation to which a new connection leads.
+func (w *Watch) recordIncarnation(ctx context.Context, name string, b *watchedBroker, connection uint64) error {
+	incarnation, err := w.logs.Incarnation(ctx, name)
 	if err != nil && !b.keepsFailing() { // in the end, the broker counts as one that does not describe itself
 		return err
 	}
@@ -268,17 +269,17 @@ func (w *Watch) recordRun(ctx context.Context, name string, b *watchedBroker, co
 		return ErrReconnected
 	}
 
-	var otherRunLeftAt time.Time
-	if run.ID() != b.run {
-		w.withLock(func() { otherRunLeftAt = later(b.answeredAt, b.partialUntil) })
+	var otherLeftAt time.Time
+	if incarnation.ID() != b.incarnation {
+		w.withLock(func() { otherLeftAt = later(b.answeredAt, b.partialUntil) })
 	}
 
 	// Flush first, because the database refuses older marks once it knows the
-	// new run. A failed flush only costs a lookup, so its error is ignored.
+	// new incarnation. A failed flush only costs a lookup, so its error is ignored.
 	_ = w.store.FlushMarks(ctx)
 
 	// An earlier call may have committed although it failed.
-	mustCompare, err := w.store.RecordIncarnation(ctx, name, run.ID(), maxUnseen, otherRunLeftAt)
+	mustCompare, err := w.store.RecordIncarnation(ctx, name, incarnation.ID(), maxUnseen, otherLeftAt)
 	mustCompare = mustCompare || b.recordFailed
 	b.recordFailed = err != nil
 	if err != nil {
@@ -292,7 +293,7 @@ func (w *Watch) recordRun(ctx context.Context, name string, b *watchedBroker, co
 	}
 
 	w.withLock(func() {
-		b.run = run.ID()
+		b.incarnation = incarnation.ID()
 		b.reconnected = b.connection != 0
 	})
 	w.hold(b, connection, "")

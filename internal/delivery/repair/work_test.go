@@ -25,11 +25,11 @@ type busyWorld struct {
 	*world
 	watch *Watch
 
-	sealedAt    int // the length of the queue at the last seal; -1: there is none
-	onSeal      func() error
-	indexedFrom int       // the index lacks earlier offsets
-	listedAt    time.Time // from when on the name servers list the broker
-	offsets     func() map[string]int
+	checkpointAt int // the length of the queue at the last checkpoint; -1: there is none
+	onCheckpoint func() error
+	indexedFrom  int       // the index lacks earlier offsets
+	listedAt     time.Time // from when on the name servers list the broker
+	offsets      func() map[string]int
 
 	rowsRead     int
 	backlogScans int
@@ -49,9 +49,9 @@ func (s sender) SendBatch(context.Context, []txn.Message, time.Time) error {
 }
 
 func newBusyWorld() *busyWorld {
-	w := &busyWorld{world: &world{}, sealedAt: -1, onSeal: func() error { return nil }}
+	w := &busyWorld{world: &world{}, checkpointAt: -1, onCheckpoint: func() error { return nil }}
 	w.connection.Store(1)
-	w.run.Oldest = time.Now().Add(-time.Hour)
+	w.incarnation.Oldest = time.Now().Add(-time.Hour)
 	w.offsets = sync.OnceValue(func() map[string]int {
 		offsets := make(map[string]int)
 		for i, m := range w.queue {
@@ -75,7 +75,8 @@ func newBusyWorld() *busyWorld {
 	return w
 }
 
-// deliver spreads n messages over a time, during which the watch stores its seals.
+// deliver spreads n messages over a time, during which the watch stores its
+// checkpoints.
 func (w *busyWorld) deliver(ctx context.Context, n int, during time.Duration) {
 	beats := int(during / heartbeatInterval)
 	for range beats {
@@ -90,7 +91,7 @@ func (w *busyWorld) deliver(ctx context.Context, n int, during time.Duration) {
 		}
 
 		time.Sleep(heartbeatInterval)
-		w.watch.sealLogs(ctx)
+		w.watch.storeCheckpoints(ctx)
 	}
 }
 
@@ -105,12 +106,12 @@ func (w *busyWorld) restart(t *testing.T, lost int) time.Duration {
 	for _, m := range w.queue[len(w.queue)-lost:] {
 		want = append(want, m.TxID)
 	}
-	w.cut(lost)
+	w.truncate(lost)
 	slices.SortStableFunc(w.rows, func(a, b txn.Sent) int { return a.At.Compare(b.At) })
 
 	known := txn.KnownBroker{Name: "a", IncarnationChanged: true, SeenAt: time.Now()}
 	time.Sleep(restartTime)
-	w.run.Started = time.Now()
+	w.incarnation.Started = time.Now()
 	known.NoticedAt = time.Now()
 
 	_, err := w.watch.reconciler.Repair(t.Context(), known)
@@ -173,11 +174,11 @@ func (w *busyWorld) AllQueues(context.Context, string) ([]txn.Queue, error) {
 }
 
 func (*busyWorld) FlushMarks(context.Context) error { return nil }
-func (*busyWorld) NewUniqKey() string               { return "seal" }
+func (*busyWorld) NewUniqKey() string               { return "checkpoint" }
 
 func (w *busyWorld) SendHalf(context.Context, txn.Message) (txn.Half, error) {
-	w.sealedAt = len(w.queue)
-	return txn.Half{QueueOffset: int64(w.sealedAt)}, w.onSeal()
+	w.checkpointAt = len(w.queue)
+	return txn.Half{QueueOffset: int64(w.checkpointAt)}, w.onCheckpoint()
 }
 
 func (w *busyWorld) Reach(_ context.Context, h txn.Half) (txn.Reach, error) {
@@ -194,7 +195,7 @@ func (w *busyWorld) Locate(_ context.Context, _ string, _ txn.Queue, uniqKey str
 	return txn.Located{InQueue: ok && offset >= w.indexedFrom}, nil
 }
 
-// withSizes runs a test with n and with ten times n earlier messages.
+// withSizes incarnations a test with n and with ten times n earlier messages.
 func withSizes(t *testing.T, test func(t *testing.T, w *busyWorld, n int)) {
 	for _, n := range []int{6000, 60_000} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
@@ -215,7 +216,7 @@ func TestRestartAfterBurst(t *testing.T) {
 
 		waited := w.restart(t, 0)
 		if w.rowsRead+w.read+w.backlogScans > 0 || w.lookups.Load() != 1 || waited > 0 {
-			t.Errorf("got the work below and a wait of %s, want only the lookup of the seal", waited)
+			t.Errorf("got the work below and a wait of %s, want only the lookup of the checkpoint", waited)
 		}
 	})
 }
@@ -227,9 +228,9 @@ func TestRestartBeforeBrokerIsListed(t *testing.T) {
 		wantWait    time.Duration
 		wantRows    int
 	}{
-		"listed soon":  {6000, time.Second, time.Second, 0},
-		"never listed": {6000, time.Hour, 5 * time.Second, 6000},
-		"no seal":      {600, time.Hour, 0, 600},
+		"listed soon":   {6000, time.Second, time.Second, 0},
+		"never listed":  {6000, time.Hour, 5 * time.Second, 6000},
+		"no checkpoint": {600, time.Hour, 0, 600},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newBusyWorld()
@@ -258,7 +259,7 @@ func TestPowerCutAfterBurst(t *testing.T) {
 	})
 }
 
-// Under steady traffic, no witness vouches for the last 16 s. The comparison
+// Under steady traffic, no surviving message vouches for the last 16 s. The comparison
 // goes no further back, even if the messages had waited for long.
 func TestRestartUnderTraffic(t *testing.T) {
 	for name, waited := range map[string]time.Duration{"prompt": 0, "late": time.Minute} {
@@ -310,26 +311,26 @@ func TestMisdatedRowInBusyQueue(t *testing.T) {
 	}
 }
 
-func TestSealOfNewRunIsIgnored(t *testing.T) {
+func TestCheckpointOfNewRunIsIgnored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newBusyWorld()
-		w.onSeal = func() error {
+		w.onCheckpoint = func() error {
 			w.connection.Store(2)
 			return nil
 		}
 		w.deliver(t.Context(), 6000, time.Minute)
 
-		if _, kept := w.watch.reconciler.seals.get("a"); kept || w.sealedAt < 0 {
-			t.Errorf("got a seal at %d, kept: %t; want one that is not kept", w.sealedAt, kept)
+		if _, kept := w.watch.reconciler.checkpoints.get("a"); kept || w.checkpointAt < 0 {
+			t.Errorf("got a checkpoint at %d, kept: %t; want one that is not kept", w.checkpointAt, kept)
 		}
 	})
 }
 
-func TestRefusedSealIsNotRepeated(t *testing.T) {
+func TestRefusedCheckpointIsNotRepeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newBusyWorld()
 		tries := 0
-		w.onSeal = func() error {
+		w.onCheckpoint = func() error {
 			tries++
 			return &txn.SendError{Outcome: txn.Unsent, Answer: "sending transaction message is forbidden"}
 		}
@@ -341,13 +342,13 @@ func TestRefusedSealIsNotRepeated(t *testing.T) {
 	})
 }
 
-func TestQuietBrokerGetsNoSeal(t *testing.T) {
+func TestQuietBrokerGetsNoCheckpoint(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newBusyWorld()
 		w.deliver(t.Context(), 600, time.Minute)
 
-		if w.sealedAt >= 0 {
-			t.Errorf("got a seal at %d, want none", w.sealedAt)
+		if w.checkpointAt >= 0 {
+			t.Errorf("got a checkpoint at %d, want none", w.checkpointAt)
 		}
 	})
 }

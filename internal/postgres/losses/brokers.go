@@ -46,40 +46,43 @@ func (r *Repairs) AllTopics(ctx context.Context) (all, noRewind []string, err er
 	return all, noRewind, postgres.Wrap(err, "reading the topics of all services")
 }
 
-var noticeRun = statements.Get("noticeRun")
+var recordIncarnation = statements.Get("recordIncarnation")
 
-// RecordIncarnation stores the run to which this process has connected; see repair.Store.
+// RecordIncarnation stores the incarnation to which this process has connected;
+// see repair.Store.
 func (r *Repairs) RecordIncarnation(
-	ctx context.Context, broker, run string, unseen time.Duration, leftOther time.Time,
+	ctx context.Context, broker, incarnation string, unseen time.Duration, leftOther time.Time,
 ) (asked bool, err error) {
 	args := stmt.Args{
-		"broker": broker,
-		"run":    run,
-		"unseen": unseen,
-		"lease":  r.db.Timing().Lease(),
-		"skew":   txn.ClockSkew,
-		"left":   nil,
+		"broker":      broker,
+		"incarnation": incarnation,
+		"unseen":      unseen,
+		"lease":       r.db.Timing().Lease(),
+		"skew":        txn.ClockSkew,
+		"left":        nil,
 	}
 	if !leftOther.IsZero() {
 		args["left"] = time.Since(leftOther)
 	}
 
-	n, err := r.db.Exec(ctx, noticeRun, args)
-	return n > 0, postgres.Wrap(err, "storing the run of broker %s", broker)
+	n, err := r.db.Exec(ctx, recordIncarnation, args)
+	return n > 0, postgres.Wrap(err, "storing the incarnation of broker %s", broker)
 }
 
-var seeRun = statements.Get("seeRun")
+var touchIncarnation = statements.Get("touchIncarnation")
 
-// TouchIncarnation stores that the run has answered at a time of this process's clock;
-// see repair.Store.
-func (r *Repairs) TouchIncarnation(ctx context.Context, broker, run string, at time.Time) (txn.KnownBroker, error) {
-	found, err := postgres.Collect(ctx, r.db, pgx.RowToStructByPos[txn.KnownBroker], seeRun, stmt.Args{
-		"broker": broker,
-		"run":    run,
-		"age":    time.Since(at),
+// TouchIncarnation stores that the incarnation has answered at a time of this
+// process's clock; see repair.Store.
+func (r *Repairs) TouchIncarnation(
+	ctx context.Context, broker, incarnation string, at time.Time,
+) (txn.KnownBroker, error) {
+	found, err := postgres.Collect(ctx, r.db, pgx.RowToStructByPos[txn.KnownBroker], touchIncarnation, stmt.Args{
+		"broker":      broker,
+		"incarnation": incarnation,
+		"age":         time.Since(at),
 	})
 	if len(found) == 0 {
-		return txn.KnownBroker{}, postgres.Wrap(err, "reading the stored run of broker %s", broker)
+		return txn.KnownBroker{}, postgres.Wrap(err, "reading the stored incarnation of broker %s", broker)
 	}
 	return found[0], nil
 }

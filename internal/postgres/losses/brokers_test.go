@@ -17,17 +17,17 @@ func TestRestartDuringComparison(t *testing.T) {
 
 	e.must(e.Store.EndComparison(t.Context(), txn.Loss{Broker: broker, NoticedAt: first.NoticedAt}))
 	if !e.see("c").Comparing {
-		t.Error("the comparison with the earlier run has ended the hold")
+		t.Error("the comparison with the earlier incarnation has ended the hold")
 	}
 
 	e.must(e.Store.EndComparison(t.Context(), txn.Loss{Broker: broker, NoticedAt: next.NoticedAt}))
 	if e.see("c").Comparing {
-		t.Error("the comparison with the present run has not ended the hold")
+		t.Error("the comparison with the present incarnation has not ended the hold")
 	}
 }
 
-// A comparison looks for the messages around SeenAt. So only the answers of a run
-// that lacks nothing may move that time.
+// A comparison looks for the messages around SeenAt. So only the answers of an
+// incarnation that lacks nothing may move that time.
 func TestOnlyACheckedRunIsSeen(t *testing.T) {
 	t.Parallel()
 	e := setup(t)
@@ -35,14 +35,14 @@ func TestOnlyACheckedRunIsSeen(t *testing.T) {
 
 	e.Exec(`UPDATE txsvc.brokers SET seen_at = $1`, second(0))
 	if got := e.see("a").SeenAt; !got.After(second(0)) {
-		t.Errorf("the known run has answered: got %s, want the present", got)
+		t.Errorf("the known incarnation has answered: got %s, want the present", got)
 	}
 
 	e.Exec(`UPDATE txsvc.brokers SET seen_at = $1`, second(0))
 	if got := e.see("b").SeenAt; !got.Equal(second(0)) {
-		t.Errorf("an unknown run has answered: got %s, want %s", got, second(0))
+		t.Errorf("an unknown incarnation has answered: got %s, want %s", got, second(0))
 	}
 	if got := e.connect("b").SeenAt; !got.Equal(second(0)) {
-		t.Errorf("a run has answered during its comparison: got %s, want %s", got, second(0))
+		t.Errorf("an incarnation has answered during its comparison: got %s, want %s", got, second(0))
 	}
 }

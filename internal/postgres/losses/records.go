@@ -88,7 +88,7 @@ func (r *Repairs) OpenLosses(ctx context.Context) ([]txn.Loss, error) {
 var selectLossesOf = statements.Get("selectLossesOf")
 
 // LossesOf returns the broker's losses from a time on, and its older losses that
-// still have cuts, newest first.
+// still have truncations, newest first.
 func (r *Repairs) LossesOf(ctx context.Context, broker string, since time.Time) ([]txn.Loss, error) {
 	found, err := postgres.Collect(ctx, r.db, scanLoss, selectLossesOf, stmt.Args{"broker": broker, "since": since})
 	return found, postgres.Wrap(err, "reading the losses of broker %s", broker)

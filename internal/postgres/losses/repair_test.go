@@ -111,22 +111,22 @@ func TestRecordIncarnation(t *testing.T) {
 	e := pgtest.New(t)
 
 	for _, step := range []struct {
-		name, before, run string
-		leftOther         time.Duration // ago
-		want              bool
+		name, before, incarnation string
+		leftOther                 time.Duration // ago
+		want                      bool
 	}{
-		{name: "the first run", run: "a"},
-		{name: "a second replica", run: "a"},
-		{name: "a restart", run: "b", want: true},
-		{name: "a second replica after the restart", run: "b", leftOther: time.Minute},
+		{name: "the first incarnation", incarnation: "a"},
+		{name: "a second replica", incarnation: "a"},
+		{name: "a restart", incarnation: "b", want: true},
+		{name: "a second replica after the restart", incarnation: "b", leftOther: time.Minute},
 		{
-			name:      "a replica that has used the old master since",
-			before:    `noticed_at = noticed_at - interval '2 s'`,
-			run:       "b",
-			leftOther: time.Second,
-			want:      true,
+			name:        "a replica that has used the old master since",
+			before:      `noticed_at = noticed_at - interval '2 s'`,
+			incarnation: "b",
+			leftOther:   time.Second,
+			want:        true,
 		},
-		{name: "no replica has run", before: `seen_at = now() - interval '1 hour'`, run: "b", want: true},
+		{name: "no replica has run", before: `seen_at = now() - interval '1 hour'`, incarnation: "b", want: true},
 		{name: "a broker that does not say when it started", want: true},
 		{name: "the same again", want: true},
 	} {
@@ -138,11 +138,11 @@ func TestRecordIncarnation(t *testing.T) {
 			left = time.Now().Add(-step.leftOther)
 		}
 
-		if _, err := e.Store.RecordIncarnation(t.Context(), "broker-a", step.run, time.Minute, left); err != nil {
+		if _, err := e.Store.RecordIncarnation(t.Context(), "broker-a", step.incarnation, time.Minute, left); err != nil {
 			t.Fatal(err)
 		}
 
-		known, err := e.Store.TouchIncarnation(t.Context(), "broker-a", step.run, time.Now())
+		known, err := e.Store.TouchIncarnation(t.Context(), "broker-a", step.incarnation, time.Now())
 		if err != nil || known.Comparing != step.want {
 			t.Errorf("%s: got %+v (%v), want comparing %t", step.name, known, err, step.want)
 		}
@@ -160,12 +160,12 @@ func TestRunsAfterClockWasSetBack(t *testing.T) {
 	const wasAhead = `UPDATE txsvc.brokers
 		SET comparing = false, seen_at = now() + interval '200 s', known_since = now() + interval '190 s'`
 	e := pgtest.New(t)
-	connect := func(run string) txn.KnownBroker {
-		_, err := e.Store.RecordIncarnation(t.Context(), "broker-a", run, time.Minute, time.Time{})
+	connect := func(incarnation string) txn.KnownBroker {
+		_, err := e.Store.RecordIncarnation(t.Context(), "broker-a", incarnation, time.Minute, time.Time{})
 		if err == nil {
-			_, err = e.Store.TouchIncarnation(t.Context(), "broker-a", run, time.Now())
+			_, err = e.Store.TouchIncarnation(t.Context(), "broker-a", incarnation, time.Now())
 		}
-		known, again := e.Store.TouchIncarnation(t.Context(), "broker-a", run, time.Now())
+		known, again := e.Store.TouchIncarnation(t.Context(), "broker-a", incarnation, time.Now())
 		if err != nil || again != nil {
 			t.Fatal(err, again)
 		}
@@ -173,24 +173,25 @@ func TestRunsAfterClockWasSetBack(t *testing.T) {
 	}
 
 	connect("a")
-	// The run continues, or has ended before a replica looked at the clock again.
-	for _, run := range []string{"a", "b"} {
+	// The incarnation continues, or has ended before a replica looked at the clock
+	// again.
+	for _, incarnation := range []string{"a", "b"} {
 		e.Exec(wasAhead)
-		if run == "a" {
+		if incarnation == "a" {
 			if err := e.Store.Clock.Check(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
 
-		known := connect(run)
-		if known.SeenAt.After(time.Now()) || known.KnownSince.After(known.SeenAt) || known.Comparing != (run == "b") {
-			t.Errorf("run %s: got %+v, want times in the past", run, known)
+		known := connect(incarnation)
+		if known.SeenAt.After(time.Now()) || known.KnownSince.After(known.SeenAt) || known.Comparing != (incarnation == "b") {
+			t.Errorf("incarnation %s: got %+v, want times in the past", incarnation, known)
 		}
 	}
 }
 
 // Resent rows are claimed in the order of their first delivery, except where the
-// order of a line says otherwise.
+// order of an ordered key says otherwise.
 func TestClaimResent(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t)
@@ -221,7 +222,7 @@ func TestClaimResent(t *testing.T) {
 	}
 }
 
-// A repair sends all lost messages, and those of a line in order, although
+// A repair sends all lost messages, and those of an ordered key in order, although
 // another statement changes some of their rows at the same moment.
 func TestRepairBesideUpdate(t *testing.T) {
 	t.Parallel()

@@ -82,12 +82,12 @@ func (r *Repairs) ResentIDs(ctx context.Context, broker string, noticedAt time.T
 	return ids, postgres.Wrap(err, "listing the lost messages of broker %s", broker)
 }
 
-var unsettled = statements.Get("unsettled")
+var pendingQueues = statements.Get("pendingQueues")
 
 // PendingQueues returns the queues with pending messages that the broker has lost, or
 // that may have been sent to it before a time.
 func (r *Repairs) PendingQueues(ctx context.Context, broker string, before time.Time) ([]txn.PendingQueue, error) {
-	found, err := collectByIndex(ctx, r.db, pgx.RowToStructByPos[txn.PendingQueue], unsettled, stmt.Args{
+	found, err := collectByIndex(ctx, r.db, pgx.RowToStructByPos[txn.PendingQueue], pendingQueues, stmt.Args{
 		"broker": broker,
 		"before": before,
 		"lease":  r.db.Timing().Lease(),

@@ -46,7 +46,7 @@ WITH resent AS MATERIALIZED (
     WHERE delivery = 'pending' AND ordered = ANY ('{f,t}') AND outbox AND lease_until < {parked_lease}
         AND broker = @broker AND resent_at IS NOT NULL),
 
--- The present run may have a message that an earlier comparison missed, so the next
+-- The present incarnation may have a message that an earlier comparison missed, so the next
 -- holder must look for it. That happens when a master returns after its slave has
 -- stood in for it.
 doubted AS (
@@ -56,8 +56,8 @@ doubted AS (
 SELECT id FROM resent ORDER BY resent_at;
 
 
--- name: unsettled
--- Returns the fields of txn.Unsettled. The queue -1 stands for all queues of a
+-- name: pendingQueues
+-- Returns the fields of txn.PendingQueue. The queue -1 stands for all queues of a
 -- topic, and the empty topic for all topics.
 WITH pending AS MATERIALIZED (
     SELECT broker, topic, queue_id, decided_at, resent_at IS NOT NULL AS lost,

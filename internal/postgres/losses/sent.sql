@@ -57,7 +57,7 @@ page AS (
         AND (@tenant::text IS NULL OR coalesce(tenant, '') = @tenant)
     ORDER BY at FETCH FIRST (@rows::bigint) ROWS WITH TIES)
 
--- Rows that were delivered together keep the order of their line.
+-- Rows that were delivered together keep the order of their key.
 SELECT {sent_columns(at)}, has_body FROM page AS t ORDER BY at, line, created_at;
 
 

@@ -38,20 +38,20 @@ func (e env) now() time.Time {
 	return now.UTC()
 }
 
-// connect notices a run of the broker, and returns what is known then.
-func (e env) connect(run string) txn.KnownBroker {
+// connect notices an incarnation of the broker, and returns what is known then.
+func (e env) connect(incarnation string) txn.KnownBroker {
 	e.T.Helper()
-	_, err := e.Store.RecordIncarnation(e.T.Context(), broker, run, time.Hour, time.Time{})
+	_, err := e.Store.RecordIncarnation(e.T.Context(), broker, incarnation, time.Hour, time.Time{})
 	e.must(err)
-	return e.see(run)
+	return e.see(incarnation)
 }
 
-// see stores that a run has answered, and returns what is known then.
-func (e env) see(run string) (known txn.KnownBroker) {
+// see stores that an incarnation has answered, and returns what is known then.
+func (e env) see(incarnation string) (known txn.KnownBroker) {
 	e.T.Helper()
 	for range 2 { // TouchIncarnation returns the row as it was before
 		var err error
-		known, err = e.Store.TouchIncarnation(e.T.Context(), broker, run, time.Now())
+		known, err = e.Store.TouchIncarnation(e.T.Context(), broker, incarnation, time.Now())
 		e.must(err)
 	}
 	return known

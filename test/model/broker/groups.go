@@ -219,15 +219,15 @@ func (c *Client) TopicGroups(ctx context.Context, _, name string) (txn.TopicGrou
 }
 
 // HasHiddenConsumer implements repair.Consumers.
-func (c *Client) HasHiddenConsumer(ctx context.Context, cut *txn.Truncation, group string) (bool, error) {
-	return ask(ctx, c, cut.Queue.Broker, "subscription of "+group, func(b *broker) bool {
+func (c *Client) HasHiddenConsumer(ctx context.Context, t *txn.Truncation, group string) (bool, error) {
+	return ask(ctx, c, t.Queue.Broker, "subscription of "+group, func(b *broker) bool {
 		return slices.ContainsFunc(b.readers, func(r *reader) bool { return r.group == group && r.pulled && !r.online })
 	})
 }
 
 // Rewind implements repair.Consumers.
-func (c *Client) Rewind(ctx context.Context, cut *txn.Truncation, group string, offset int64) (string, error) {
-	q := cut.Queue
+func (c *Client) Rewind(ctx context.Context, t *txn.Truncation, group string, offset int64) (string, error) {
+	q := t.Queue
 
 	return ask(ctx, c, q.Broker, "rewind in "+q.String(), func(b *broker) string {
 		for _, r := range b.readers {
@@ -243,8 +243,8 @@ func (c *Client) Rewind(ctx context.Context, cut *txn.Truncation, group string, 
 
 // StoreOffset implements repair.Consumers. Like a report, it changes nothing while
 // a reset waits.
-func (c *Client) StoreOffset(ctx context.Context, cut *txn.Truncation, group string, offset int64) (string, error) {
-	q := cut.Queue
+func (c *Client) StoreOffset(ctx context.Context, t *txn.Truncation, group string, offset int64) (string, error) {
+	q := t.Queue
 
 	resetWaits, err := ask(ctx, c, q.Broker, "store offset in "+q.String(), func(b *broker) bool {
 		r := b.readers[slices.IndexFunc(b.readers, func(r *reader) bool { return r.queue == q && r.group == group })]

@@ -23,21 +23,21 @@ func (b *broker) queue(q txn.Queue) []*Copy {
 	return queued
 }
 
-func (b *broker) run() txn.Incarnation {
+func (b *broker) incarnation() txn.Incarnation {
 	return txn.Incarnation{Started: b.startedAt, Oldest: time.Unix(0, 0)}
 }
 
-// Runs returns the id of each broker's present run.
-func (c *Cluster) Runs() map[string]string {
+// Incarnations returns the id of each broker's present incarnation.
+func (c *Cluster) Incarnations() map[string]string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	runs := make(map[string]string)
+	incarnations := make(map[string]string)
 	for name, b := range c.brokers {
-		runs[name] = b.run().ID()
+		incarnations[name] = b.incarnation().ID()
 	}
 
-	return runs
+	return incarnations
 }
 
 // ask sends a request whose execution cannot fail.
@@ -61,7 +61,7 @@ func (c *Client) Connection(name string) uint64 {
 
 // Incarnation implements repair.Logs.
 func (c *Client) Incarnation(ctx context.Context, name string) (txn.Incarnation, error) {
-	return ask(ctx, c, name, "run", (*broker).run)
+	return ask(ctx, c, name, "incarnation", (*broker).incarnation)
 }
 
 // Offset implements repair.Logs.

@@ -63,27 +63,27 @@ func (s *Store) write(ctx context.Context, op, subject string, execute func()) e
 	return err
 }
 
-// KnowIncarnations stores the brokers' runs, as earlier replicas would have done.
-func (d *Database) KnowIncarnations(runs map[string]string) {
-	for name, run := range runs {
-		d.brokers[name] = txn.KnownBroker{Name: name, Incarnation: run, SeenAt: d.now(), KnownSince: d.now().Add(-time.Minute)}
+// KnowIncarnations stores the brokers' incarnations, as earlier replicas would have done.
+func (d *Database) KnowIncarnations(incarnations map[string]string) {
+	for name, incarnation := range incarnations {
+		d.brokers[name] = txn.KnownBroker{Name: name, Incarnation: incarnation, SeenAt: d.now(), KnownSince: d.now().Add(-time.Minute)}
 	}
 }
 
-// HasCompared reports whether these runs are compared completely.
-func (d *Database) HasCompared(runs map[string]string) bool {
+// HasCompared reports whether these incarnations are compared completely.
+func (d *Database) HasCompared(incarnations map[string]string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	for name, run := range runs {
-		if known := d.brokers[name]; known.Incarnation != run || known.Comparing {
+	for name, incarnation := range incarnations {
+		if known := d.brokers[name]; known.Incarnation != incarnation || known.Comparing {
 			return false
 		}
 	}
 
 	for _, l := range d.losses {
-		for _, cut := range l.Truncations {
-			if slices.ContainsFunc(cut.Watched, func(w txn.WatchedGroup) bool { return w.Incarnation != runs[l.Broker] }) {
+		for _, truncation := range l.Truncations {
+			if slices.ContainsFunc(truncation.Watched, func(w txn.WatchedGroup) bool { return w.Incarnation != incarnations[l.Broker] }) {
 				return false
 			}
 		}
@@ -119,7 +119,7 @@ func (d *Database) predatesComparison(r *Row, confirmed time.Time) bool {
 
 // RecordIncarnation implements repair.Store.
 func (s *Store) RecordIncarnation(
-	ctx context.Context, name, run string, unseen time.Duration, leftOther time.Time,
+	ctx context.Context, name, incarnation string, unseen time.Duration, leftOther time.Time,
 ) (bool, error) {
 	return statement(ctx, s, "notice", name, func() bool {
 		defer s.d.flush()
@@ -127,21 +127,21 @@ func (s *Store) RecordIncarnation(
 		now := s.d.now()
 		b, known := s.d.brokers[name]
 		if !known {
-			s.d.brokers[name] = txn.KnownBroker{Name: name, Incarnation: run, SeenAt: now, KnownSince: s.d.aLeaseAgo()}
+			s.d.brokers[name] = txn.KnownBroker{Name: name, Incarnation: incarnation, SeenAt: now, KnownSince: s.d.aLeaseAgo()}
 			return true
 		}
 
 		usedOther := !leftOther.IsZero() && !b.NoticedAt.IsZero() && b.NoticedAt.Before(s.d.onOwnClock(leftOther))
 		seenLately := b.Comparing || now.Sub(b.SeenAt) <= unseen
-		if b.Incarnation == run && run != "" && seenLately && !usedOther {
+		if b.Incarnation == incarnation && incarnation != "" && seenLately && !usedOther {
 			return false
 		}
 
-		if compared := later(b.NoticedAt, b.KnownSince); b.Incarnation == run && usedOther && compared.Before(b.SeenAt) {
+		if compared := later(b.NoticedAt, b.KnownSince); b.Incarnation == incarnation && usedOther && compared.Before(b.SeenAt) {
 			b.SeenAt = compared
 		}
-		b.IncarnationChanged = b.Incarnation != run || !leftOther.IsZero() || b.Comparing && b.IncarnationChanged
-		b.Incarnation = run
+		b.IncarnationChanged = b.Incarnation != incarnation || !leftOther.IsZero() || b.Comparing && b.IncarnationChanged
+		b.Incarnation = incarnation
 		b.Comparing = true
 		b.NoticedAt = now
 		s.d.brokers[name] = b
@@ -153,11 +153,11 @@ func (s *Store) RecordIncarnation(
 
 // TouchIncarnation implements repair.Store. It returns the row as it was before, and skips
 // changes of less than a second.
-func (s *Store) TouchIncarnation(ctx context.Context, name, run string, at time.Time) (txn.KnownBroker, error) {
+func (s *Store) TouchIncarnation(ctx context.Context, name, incarnation string, at time.Time) (txn.KnownBroker, error) {
 	return statement(ctx, s, "see", name, func() txn.KnownBroker {
 		before, known := s.d.brokers[name]
 		seenAt := s.d.onOwnClock(at)
-		if known && before.Incarnation == run && !before.Comparing && seenAt.Sub(before.SeenAt) > time.Second {
+		if known && before.Incarnation == incarnation && !before.Comparing && seenAt.Sub(before.SeenAt) > time.Second {
 			b := before
 			b.SeenAt = seenAt
 			s.d.brokers[name] = b

@@ -7,32 +7,32 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// noticeRun connects to a run of broker "a", which may be unseen for an hour.
-func (f *fixture) noticeRun(run string) result {
+// recordIncarnation connects to an incarnation of broker "a", which may be unseen for an hour.
+func (f *fixture) recordIncarnation(incarnation string) result {
 	f.t.Helper()
-	return f.got(f.store.RecordIncarnation(f.ctx, "a", run, time.Hour, time.Time{}))
+	return f.got(f.store.RecordIncarnation(f.ctx, "a", incarnation, time.Hour, time.Time{}))
 }
 
 // known reads what is known of broker "a", and changes nothing.
 func (f *fixture) known() txn.KnownBroker {
 	f.t.Helper()
 
-	b, err := f.store.TouchIncarnation(f.ctx, "a", "no such run", time.Now())
+	b, err := f.store.TouchIncarnation(f.ctx, "a", "no such incarnation", time.Now())
 	f.do(err)
 	return b
 }
 
-// run has the fields of a known broker that are no times.
-type run struct {
+// incarnation has the fields of a known broker that are no times.
+type incarnation struct {
 	ID                 string
 	Comparing, Changed bool
 }
 
-func (f *fixture) wantRun(want run) {
+func (f *fixture) wantRun(want incarnation) {
 	f.t.Helper()
 
 	b := f.known()
-	f.equal(run{b.Incarnation, b.Comparing, b.IncarnationChanged}, want)
+	f.equal(incarnation{b.Incarnation, b.Comparing, b.IncarnationChanged}, want)
 }
 
 func (f *fixture) endComparison(state txn.LossState) {
@@ -44,40 +44,40 @@ func TestRunsOfABroker(t *testing.T) {
 	onBoth(t, func(f *fixture) {
 		f.equal(f.known(), txn.KnownBroker{})
 
-		// The first run has nothing to be compared with.
-		f.noticeRun("1").want(true)
-		f.noticeRun("1").want(false)
-		f.wantRun(run{ID: "1"})
+		// The first incarnation has nothing to be compared with.
+		f.recordIncarnation("1").want(true)
+		f.recordIncarnation("1").want(false)
+		f.wantRun(incarnation{ID: "1"})
 		first := f.known()
 		f.equal(first.NoticedAt, first.KnownSince)
 		f.equal(f.now().Sub(first.KnownSince), leaseTime, inHours)
 
-		// A run that was unseen may have been a slave. TouchIncarnation returns the earlier time.
+		// An incarnation that was unseen may have been a slave. TouchIncarnation returns the earlier time.
 		f.advance(50 * time.Minute)
 		seenAt := f.known().SeenAt
 		b, err := f.store.TouchIncarnation(f.ctx, "a", "1", time.Now())
 		f.got(b.SeenAt, err).want(seenAt)
 		f.advance(50 * time.Minute)
-		f.noticeRun("1").want(false)
+		f.recordIncarnation("1").want(false)
 		f.advance(50 * time.Minute)
-		f.noticeRun("1").want(true)
-		f.noticeRun("1").want(false)
-		f.wantRun(run{ID: "1", Comparing: true})
+		f.recordIncarnation("1").want(true)
+		f.recordIncarnation("1").want(false)
+		f.wantRun(incarnation{ID: "1", Comparing: true})
 
 		// Only the end of the latest comparison counts.
 		earlier := f.known()
-		f.noticeRun("2").want(true)
+		f.recordIncarnation("2").want(true)
 		f.do(f.store.EndComparison(f.ctx, txn.Loss{Broker: "a", NoticedAt: earlier.NoticedAt}))
-		f.wantRun(run{ID: "2", Comparing: true, Changed: true})
+		f.wantRun(incarnation{ID: "2", Comparing: true, Changed: true})
 		_, err = f.store.TouchIncarnation(f.ctx, "a", "2", time.Now())
 		f.got(f.known().SeenAt, err).want(earlier.SeenAt)
 
 		f.endComparison(txn.LossRepairing)
-		f.wantRun(run{ID: "2", Changed: true})
+		f.wantRun(incarnation{ID: "2", Changed: true})
 		b = f.known()
 		f.equal([]time.Time{b.SeenAt, b.KnownSince}, []time.Time{b.NoticedAt, earlier.KnownSince})
 
-		// A process that has used another run since the comparison asks for a new one.
+		// A process that has used another incarnation since the comparison asks for a new one.
 		f.advance(10 * time.Minute)
 		f.got(f.store.RecordIncarnation(f.ctx, "a", "2", time.Hour, time.Now().Add(-time.Hour))).want(false)
 		f.got(f.store.RecordIncarnation(f.ctx, "a", "2", time.Hour, time.Now())).want(true)
@@ -88,22 +88,22 @@ func TestRunsOfABroker(t *testing.T) {
 		f.equal(b.KnownSince, b.SeenAt)
 
 		// Runs without an id cannot be told apart.
-		f.noticeRun("").want(true)
-		f.noticeRun("").want(true)
+		f.recordIncarnation("").want(true)
+		f.recordIncarnation("").want(true)
 	})
 }
 
 func TestComparisonRefusesOlderConfirmations(t *testing.T) {
 	onBoth(t, func(f *fixture) {
 		f.declare()
-		f.noticeRun("1").want(true)
+		f.recordIncarnation("1").want(true)
 		f.commit("on a")
 		f.commit("on b", onB)
 		published := f.publish(topic, "k")
 		batch := f.take(topic, published)
 
 		f.advance(time.Hour)
-		f.noticeRun("2").want(true)
+		f.recordIncarnation("2").want(true)
 
 		f.store.MarkDelivered("on a", time.Now().Add(-time.Minute), false)
 		f.store.MarkDelivered("on b", time.Now().Add(-time.Minute), false)
@@ -128,9 +128,12 @@ func newLoss(broker string, noticedAt time.Time) txn.Loss {
 }
 
 var (
-	unreadable = []txn.UnreadableQueue{{Topic: topic, Queue: routeA.Queue, Reason: "denied"}}
-	groups     = []txn.GroupAhead{{Group: "billing", Topic: topic, Queue: routeA.Queue, Offset: 9, TruncationOffset: 6}}
-	cuts       = []txn.Truncation{{Topic: topic, Queue: routeA.Queue, Offset: 6, Watched: []txn.WatchedGroup{{Group: "billing"}}}}
+	unreadable  = []txn.UnreadableQueue{{Topic: topic, Queue: routeA.Queue, Reason: "denied"}}
+	groups      = []txn.GroupAhead{{Group: "billing", Topic: topic, Queue: routeA.Queue, Offset: 9, TruncationOffset: 6}}
+	truncations = []txn.Truncation{{
+		Topic: topic, Queue: routeA.Queue, Offset: 6, State: txn.TruncationReleased,
+		Watched: []txn.WatchedGroup{{Group: "billing", State: txn.GroupStable}},
+	}}
 )
 
 func TestLossesAreRecorded(t *testing.T) {
@@ -145,13 +148,13 @@ func TestLossesAreRecorded(t *testing.T) {
 		}
 
 		// A second comparison finds the messages without a body again. It adds
-		// nothing to a loss that waits, and stores no groups or cuts.
+		// nothing to a loss that waits, and stores no groups or truncations.
 		for _, l := range []txn.Loss{older, onB} {
 			again := newLoss(l.Broker, l.NoticedAt)
 			again.From = l.From.Add(-time.Second)
 			again.Until = l.Until.Add(time.Second)
 			again.Groups = groups
-			again.Truncations = cuts
+			again.Truncations = truncations
 			f.do(f.store.RecordLoss(f.ctx, &again))
 		}
 
@@ -183,8 +186,8 @@ func TestLifeOfALoss(t *testing.T) {
 		f.commit("1")
 		f.commit("parked")
 		f.deliver("1", "parked")
-		f.noticeRun("1").want(true)
-		f.noticeRun("2").want(true)
+		f.recordIncarnation("1").want(true)
+		f.recordIncarnation("2").want(true)
 		loss := newLoss("a", f.known().NoticedAt)
 		f.got(f.store.ClaimLoss(f.ctx, "a", loss.NoticedAt, time.Minute)).want((*txn.Loss)(nil))
 
@@ -201,7 +204,7 @@ func TestLifeOfALoss(t *testing.T) {
 		f.got(f.store.ClaimLoss(f.ctx, "a", loss.NoticedAt, time.Minute)).want(&loss)
 		f.got(f.store.ClaimLoss(f.ctx, "a", loss.NoticedAt, time.Minute)).want((*txn.Loss)(nil))
 
-		loss.Groups, loss.Rewound, loss.Truncations = groups, groups, cuts
+		loss.Groups, loss.Rewound, loss.Truncations = groups, groups, truncations
 		f.do(f.store.ReleaseLoss(f.ctx, &loss, time.Minute))
 		resting := loss
 		resting.ReviewDue = false

@@ -71,7 +71,7 @@ func (s *Store) LastSent(ctx context.Context, broker string, since, until time.T
 }
 
 // BusyTopics implements repair.Store. Unlike the real store, it is content with
-// one row, because a schedule has few messages and would get no seal.
+// one row, because a schedule has few messages and would get no checkpoint.
 func (s *Store) BusyTopics(
 	ctx context.Context, brokers []string, since, until time.Time, _ int,
 ) (map[string]string, error) {

@@ -74,7 +74,7 @@ func TestSentRows(t *testing.T) {
 		f.got(f.store.LastSent(f.ctx, "a", at(0), at(20))).want(rows[1:2])
 		f.got(f.store.LastSent(f.ctx, "b", at(0), at(20))).want([]txn.Sent{})
 
-		// The fake ignores the number of rows, so that short schedules get seals.
+		// The fake ignores the number of rows, so that short schedules get checkpoints.
 		f.got(f.store.BusyTopics(f.ctx, []string{"b"}, at(20), at(40), 1)).want(map[string]string{"b": topic})
 		f.got(f.store.BusyTopics(f.ctx, []string{"a", "b"}, at(10), at(20), 1)).want(map[string]string{"a": topic})
 

@@ -71,32 +71,6 @@ SELECT coalesce((
     ORDER BY at DESC LIMIT 1), '');
 
 
--- $1: broker
--- $2: run
--- $3: lease
--- $4: left
--- $5: skew
--- $6: unseen
-PREPARE losses_noticeRun AS
-INSERT INTO txsvc.brokers AS b (broker, run, seen_at, known_since)
-VALUES ($1, $2, clock_timestamp(), clock_timestamp() - $3::interval)
-ON CONFLICT (broker) DO UPDATE
-SET run = $2,
-    comparing = true,
-    noticed_at = clock_timestamp(),
-    run_changed = b.run <> $2 OR $4::interval IS NOT NULL OR b.comparing AND b.run_changed,
-    seen_at = CASE
-        WHEN b.run = $2 AND b.noticed_at < clock_timestamp() - $4::interval THEN least(b.seen_at, greatest(b.noticed_at, b.known_since))
-        WHEN b.seen_at BETWEEN clock_timestamp() AND clock_timestamp() + $5::interval
-            THEN b.seen_at - $5::interval
-        ELSE b.seen_at END,
-    known_since = CASE WHEN b.known_since > clock_timestamp() THEN b.known_since - $5::interval
-        ELSE b.known_since END
-WHERE b.run <> $2 OR $2 = ''
-    OR NOT b.comparing AND b.seen_at < clock_timestamp() - $6::interval
-    OR b.noticed_at < clock_timestamp() - $4::interval;
-
-
 -- $1: since
 -- $2: until
 -- $3: rows
@@ -105,6 +79,52 @@ SELECT greatest($1::timestamptz + interval '1 microsecond', least(
     $2::timestamptz,
     (SELECT created_at FROM txsvc.transactions WHERE created_at >= $1 AND created_at < $2 ORDER BY 1 OFFSET $3 LIMIT 1),
     (SELECT greatest(delivered_at, decided_at) FROM txsvc.transactions WHERE greatest(delivered_at, decided_at) - created_at > interval '10 seconds' AND greatest(delivered_at, decided_at) >= $1 AND greatest(delivered_at, decided_at) < $2 ORDER BY 1 OFFSET $3 LIMIT 1)));
+
+
+-- $1: before
+-- $2: broker
+-- $3: lease
+PREPARE losses_pendingQueues AS
+WITH pending AS MATERIALIZED (
+    SELECT broker, topic, queue_id, decided_at, resent_at IS NOT NULL AS lost,
+        (resent_at < $1 OR NOT outbox OR attempts > 0) IS TRUE AS in_doubt
+    FROM txsvc.transactions t
+    WHERE (t.delivery = 'pending' AND t.lease_until < 'infinity') AND (t.ordered = ANY ('{f,t}') AND t.outbox = ANY ('{f,t}'))
+    LIMIT 100000)
+SELECT topic, queue_id, in_doubt, lost FROM pending
+WHERE broker = $2 AND decided_at < $1 AND (in_doubt OR lost)
+UNION
+SELECT topic COLLATE "default", -1, true, false FROM txsvc.senders
+WHERE places IS NOT NULL AND until < $1 + $3::interval
+UNION
+SELECT '', -1, true, false FROM pending HAVING count(*) = 100000;
+
+
+-- $1: broker
+-- $2: incarnation
+-- $3: lease
+-- $4: left
+-- $5: skew
+-- $6: unseen
+PREPARE losses_recordIncarnation AS
+INSERT INTO txsvc.brokers AS b (broker, run, seen_at, known_since)
+VALUES ($1, $2, clock_timestamp(), clock_timestamp() - $3::interval)
+ON CONFLICT (broker) DO UPDATE
+SET run = $2,
+    comparing = true,
+    noticed_at = clock_timestamp(),
+    run_changed = b.run <> $2 OR $4::interval IS NOT NULL OR b.comparing AND b.run_changed,
+    seen_at = CASE
+        WHEN b.run = $2 AND b.noticed_at < clock_timestamp() - $4::interval
+            THEN least(b.seen_at, greatest(b.noticed_at, b.known_since))
+        WHEN b.seen_at BETWEEN clock_timestamp() AND clock_timestamp() + $5::interval
+            THEN b.seen_at - $5::interval
+        ELSE b.seen_at END,
+    known_since = CASE WHEN b.known_since > clock_timestamp() THEN b.known_since - $5::interval
+        ELSE b.known_since END
+WHERE b.run <> $2 OR $2 = ''
+    OR NOT b.comparing AND b.seen_at < clock_timestamp() - $6::interval
+    OR b.noticed_at < clock_timestamp() - $4::interval;
 
 
 -- $1: broker
@@ -201,19 +221,6 @@ doubted AS (
 SELECT id FROM resent ORDER BY resent_at;
 
 
--- $1: age
--- $2: broker
--- $3: run
-PREPARE losses_seeRun AS
-WITH seen AS (
-    UPDATE txsvc.brokers SET seen_at = clock_timestamp() - $1::interval
-    WHERE broker = $2 AND run = $3 AND NOT comparing
-        AND seen_at NOT BETWEEN clock_timestamp() - $1::interval - interval '1 second' AND clock_timestamp()
-    RETURNING set_config('synchronous_commit', 'off', true))
-SELECT broker, run, comparing, greatest(noticed_at, known_since), seen_at, known_since, run_changed
-FROM txsvc.brokers WHERE broker = $2;
-
-
 PREPARE losses_selectLosses AS
 SELECT broker, state, noticed_at, first_at, last_at, missing, without_body, empty_store, groups, rewound,
 coalesce(seen_at, noticed_at), cuts, unreadable, cuts || unreadable <> '[]' AND review_at NOT BETWEEN now() AND now() + interval '1 minute'
@@ -286,20 +293,14 @@ delivery = 'delivered' OR NOT EXISTS (SELECT FROM txsvc.producers p WHERE p.pref
 FROM txsvc.transactions t WHERE id = $2 AND delivery IN ('delivered', 'tracked');
 
 
--- $1: before
+-- $1: age
 -- $2: broker
--- $3: lease
-PREPARE losses_unsettled AS
-WITH pending AS MATERIALIZED (
-    SELECT broker, topic, queue_id, decided_at, resent_at IS NOT NULL AS lost,
-        (resent_at < $1 OR NOT outbox OR attempts > 0) IS TRUE AS in_doubt
-    FROM txsvc.transactions t
-    WHERE (t.delivery = 'pending' AND t.lease_until < 'infinity') AND (t.ordered = ANY ('{f,t}') AND t.outbox = ANY ('{f,t}'))
-    LIMIT 100000)
-SELECT topic, queue_id, in_doubt, lost FROM pending
-WHERE broker = $2 AND decided_at < $1 AND (in_doubt OR lost)
-UNION
-SELECT topic COLLATE "default", -1, true, false FROM txsvc.senders
-WHERE places IS NOT NULL AND until < $1 + $3::interval
-UNION
-SELECT '', -1, true, false FROM pending HAVING count(*) = 100000;
+-- $3: incarnation
+PREPARE losses_touchIncarnation AS
+WITH seen AS (
+    UPDATE txsvc.brokers SET seen_at = clock_timestamp() - $1::interval
+    WHERE broker = $2 AND run = $3 AND NOT comparing
+        AND seen_at NOT BETWEEN clock_timestamp() - $1::interval - interval '1 second' AND clock_timestamp()
+    RETURNING set_config('synchronous_commit', 'off', true))
+SELECT broker, run, comparing, greatest(noticed_at, known_since), seen_at, known_since, run_changed
+FROM txsvc.brokers WHERE broker = $2;

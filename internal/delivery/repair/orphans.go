@@ -17,8 +17,8 @@ import (
 // idsPerQuery is the number of rows that one statement looks for.
 const idsPerQuery = 5000
 
-// noteUnmatched remembers a message until findSurplus has reached its time.
-func (job *reconciliation) noteUnmatched(q *queue, m txn.Queued) {
+// recordUnmatched remembers a message until findOrphans has reached its time.
+func (job *reconciliation) recordUnmatched(q *queueScan, m txn.Queued) {
 	since := later(job.result.Reached, job.retainedSince())
 	if m.Own && !q.storedAt(m).Before(since) && job.maySee(m) {
 		q.unmatched = append(q.unmatched, m)
@@ -43,14 +43,14 @@ func (job *reconciliation) maySee(m txn.Queued) bool {
 	return allows(job.Kinds, m.Kind) && (job.Tenant == nil || *job.Tenant == tenant)
 }
 
-// findSurplus reads all queues up to a time, and counts the messages that no
+// findOrphans reads all queues up to a time, and counts the messages that no
 // compared row has matched.
-func (job *reconciliation) findSurplus(ctx context.Context, until time.Time) error {
+func (job *reconciliation) findOrphans(ctx context.Context, until time.Time) error {
 	if !until.Before(job.Until) {
 		until = until.Add(clockError) // the newest messages can seem to be from the future
 	}
 
-	spans := make(map[place]span)
+	spans := make(map[topicQueue]span)
 	if since := later(job.result.Reached, job.retainedSince()); since.Before(until) {
 		for _, p := range job.scope {
 			spans[p] = span{since, until}
@@ -60,10 +60,10 @@ func (job *reconciliation) findSurplus(ctx context.Context, until time.Time) err
 		return err
 	}
 
-	for _, p := range slices.SortedFunc(maps.Keys(job.comparison.queues), place.compare) {
+	for _, p := range slices.SortedFunc(maps.Keys(job.comparison.queues), topicQueue.compare) {
 		q := job.comparison.queues[p]
 		for messages := range slices.Chunk(q.takeUnmatched(until), idsPerQuery) {
-			if err := job.countSurplus(ctx, q, messages); err != nil {
+			if err := job.countOrphans(ctx, q, messages); err != nil {
 				return err
 			}
 		}
@@ -73,27 +73,27 @@ func (job *reconciliation) findSurplus(ctx context.Context, until time.Time) err
 }
 
 // takeUnmatched removes and returns the unmatched messages before a time.
-func (q *queue) takeUnmatched(until time.Time) []txn.Queued {
-	var taken, rest []txn.Queued
+func (q *queueScan) takeUnmatched(until time.Time) []txn.Queued {
+	var taken, later []txn.Queued
 	for _, m := range q.unmatched {
 		switch {
 		case q.seen[keyOf(m.UniqKey)].compared:
 		case q.storedAt(m).Before(until):
 			taken = append(taken, m)
 		default:
-			rest = append(rest, m)
+			later = append(later, m)
 		}
 	}
-	q.unmatched = rest
+	q.unmatched = later
 
 	// A message is read a second time after forget.
 	slices.SortFunc(taken, func(a, b txn.Queued) int { return cmp.Compare(a.Offset, b.Offset) })
 	return slices.Compact(taken)
 }
 
-// countSurplus asks for the rows by id, because a row can be pending, or
+// countOrphans asks for the rows by id, because a row can be pending, or
 // outside of the span.
-func (job *reconciliation) countSurplus(ctx context.Context, q *queue, messages []txn.Queued) error {
+func (job *reconciliation) countOrphans(ctx context.Context, q *queueScan, messages []txn.Queued) error {
 	ids := make([]string, len(messages))
 	for i, m := range messages {
 		ids[i] = m.TxID

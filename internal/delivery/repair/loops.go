@@ -92,7 +92,7 @@ func (w *Watch) Run(ctx context.Context) {
 	loops.Go(func() { pause.Every(ctx, w.timing.PollInterval, nil, w.scheduleSteps) })
 	loops.Go(func() { pause.Every(ctx, w.timing.ProbeInterval, nil, w.followLosses) })
 	loops.Go(func() { pause.Every(ctx, w.timing.ProbeInterval, nil, w.reviewLosses) })
-	loops.Go(func() { pause.Later(ctx, heartbeatInterval, w.sealLogs) })
+	loops.Go(func() { pause.Later(ctx, heartbeatInterval, w.storeCheckpoints) })
 	loops.Wait()
 }
 
@@ -102,7 +102,8 @@ func (w *Watch) scheduleSteps(context.Context) {
 	}
 }
 
-// RegisterBrokers stores the runs of the connected brokers. Call it before Run.
+// RegisterBrokers stores the incarnations of the connected brokers. Call it before
+// Run.
 func (w *Watch) RegisterBrokers(ctx context.Context) { w.forEachBroker(ctx, w.follow) }
 
 // Stop stores when each broker last answered. Call it after the last step.
