@@ -1,6 +1,10 @@
 package selector
 
-import "github.com/txsvc/txsvc/internal/txn"
+import (
+	"fmt"
+
+	"github.com/txsvc/txsvc/internal/txn"
+)
 
 // consistent gives every queue a score for the shard key, and picks the
 // highest: rendezvous hashing (Thaler and Ravishankar, "Using name-based
@@ -13,8 +17,7 @@ import "github.com/txsvc/txsvc/internal/txn"
 // a number. In a list sorted by broker, then id, a new queue of the first
 // broker changes the numbers of all queues after it.
 type consistent struct {
-	seeds   listCache[[]uint64]
-	reasons reasonCache
+	seeds listCache[[]uint64]
 }
 
 func (c *consistent) Name() string { return TypeConsistent }
@@ -26,7 +29,9 @@ func (c *consistent) Select(queues []txn.Queue, in txn.SelectorInput) (txn.Route
 	}
 
 	i := highestScore(c.seeds.get(queues, seedsOf), fnv1a64(in.ShardKey))
-	return txn.Route{Queue: queues[i], Selector: TypeConsistent, Reason: c.reasons.get(n, i)}, nil
+	reason := fmt.Sprintf("rendezvous(shard_key) of %d = %d", n, i)
+
+	return txn.Route{Queue: queues[i], Selector: TypeConsistent, Reason: reason}, nil
 }
 
 // highestScore returns the index with the highest score for the key. Of equal

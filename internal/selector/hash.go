@@ -2,6 +2,8 @@ package selector
 
 import (
 	"cmp"
+	"fmt"
+	"hash/fnv"
 	"slices"
 	"strconv"
 	"unicode/utf16"
@@ -11,7 +13,7 @@ import (
 )
 
 // hash picks by FNV-1a 64 over the bytes of the shard key.
-type hash struct{ reasons reasonCache }
+type hash struct{}
 
 func (h *hash) Name() string { return TypeHash }
 
@@ -22,18 +24,16 @@ func (h *hash) Select(queues []txn.Queue, in txn.SelectorInput) (txn.Route, erro
 	}
 
 	i := int(fnv1a64(in.ShardKey) % uint64(n))
-	return txn.Route{Queue: queues[i], Selector: TypeHash, Reason: h.reasons.get(n, i)}, nil
+	reason := fmt.Sprintf("fnv1a64(shard_key) mod %d = %d", n, i)
+
+	return txn.Route{Queue: queues[i], Selector: TypeHash, Reason: reason}, nil
 }
 
-// fnv1a64 is hash/fnv's New64a, without its allocations. The constants are the
-// offset basis and the prime of draft-eastlake-fnv, section 5.
 func fnv1a64(s string) uint64 {
-	h := uint64(14695981039346656037)
-	for i := range len(s) {
-		h ^= uint64(s[i])
-		h *= 1099511628211
-	}
-	return h
+	h := fnv.New64a()
+	_, _ = h.Write([]byte(s)) // never fails
+
+	return h.Sum64()
 }
 
 // javaHash picks the same queue as
@@ -43,7 +43,6 @@ func fnv1a64(s string) uint64 {
 // order configuration (orderTopicConf) or is a static topic.
 type javaHash struct {
 	keyType string
-	reasons reasonCache
 }
 
 // The types that the shard key can have in Java.
@@ -59,7 +58,7 @@ func buildJavaHash(_ Registry, spec Spec, _ int) (txn.Selector, []*OptionError) 
 		return nil, []*OptionError{OptionErrorf("/key_type", "must be string, long or int")}
 	}
 
-	return &javaHash{keyType: keyType, reasons: reasonCache{format: "abs(hashCode(shard_key) mod %d) = %d"}}, nil
+	return &javaHash{keyType: keyType}, nil
 }
 
 func (h *javaHash) Name() string { return TypeJavaHash }
@@ -76,7 +75,9 @@ func (h *javaHash) Select(queues []txn.Queue, in txn.SelectorInput) (txn.Route, 
 	}
 
 	i := javaIndex(code, n)
-	return txn.Route{Queue: queues[i], Selector: TypeJavaHash, Reason: h.reasons.get(n, i)}, nil
+	reason := fmt.Sprintf("abs(hashCode(shard_key) mod %d) = %d", n, i)
+
+	return txn.Route{Queue: queues[i], Selector: TypeJavaHash, Reason: reason}, nil
 }
 
 // codeOf returns the hashCode of the key in Java. A number must be written as Java

@@ -39,8 +39,8 @@ type share struct {
 
 // rule is one way to reach a lane: an exact value, a prefix, a share or the default.
 type rule struct {
-	lane    *lane
-	reasons prefixCache
+	lane   *lane
+	reason string // precedes the reason of the lane's selector
 }
 
 // lane is a set of queues with the selector that picks one.
@@ -48,7 +48,6 @@ type lane struct {
 	name  string
 	refs  []QueueRef
 	inner txn.Selector
-	names prefixCache // names of the lanes inside this one
 	parts listCache[[]txn.Queue]
 }
 
@@ -97,7 +96,7 @@ func buildLanes(r Registry, outerSpec Spec, depth int) (txn.Selector, []*OptionE
 
 // add appends a lane.
 func (l *lanes) add(spec *Lane, inner txn.Selector) {
-	to := &lane{name: spec.Name, refs: spec.Queues, inner: inner, names: prefixCache{prefix: spec.Name + "/"}}
+	to := &lane{name: spec.Name, refs: spec.Queues, inner: inner}
 
 	for _, match := range spec.rules() {
 		matched := newRule(to, "match "+match)
@@ -122,7 +121,7 @@ func (l *lanes) add(spec *Lane, inner txn.Selector) {
 }
 
 func newRule(to *lane, why string) *rule {
-	return &rule{lane: to, reasons: prefixCache{prefix: "lane " + to.name + " (" + why + "), "}}
+	return &rule{lane: to, reason: "lane " + to.name + " (" + why + "), "}
 }
 
 func (l *lanes) addPrefix(prefix string, to *rule) {
@@ -223,11 +222,11 @@ func (r *rule) selectQueue(queues []txn.Queue, in txn.SelectorInput, src source)
 	}
 
 	route.Selector = TypeLanes
-	route.Reason = r.reasons.with(route.Reason)
+	route.Reason = r.reason + route.Reason
 	if route.Lane == "" {
 		route.Lane = r.lane.name
 	} else {
-		route.Lane = r.lane.names.with(route.Lane)
+		route.Lane = r.lane.name + "/" + route.Lane
 	}
 
 	return route, nil

@@ -1,6 +1,7 @@
 package selector
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"sync/atomic"
 
@@ -9,14 +10,13 @@ import (
 
 // roundRobin picks the queues in turn, without regard to the shard key.
 type roundRobin struct {
-	next    atomic.Uint64
-	reasons reasonCache
+	next atomic.Uint64
 }
 
 // newRoundRobin starts at a random queue, so that replicas which start together
 // do not all use the same one.
 func newRoundRobin() txn.Selector {
-	r := &roundRobin{reasons: reasonCache{format: "counter mod %d = %d"}}
+	r := &roundRobin{}
 	r.next.Store(rand.Uint64N(1 << 32))
 	return r
 }
@@ -30,5 +30,7 @@ func (r *roundRobin) Select(queues []txn.Queue, _ txn.SelectorInput) (txn.Route,
 	}
 
 	i := int(r.next.Add(1) % uint64(n))
-	return txn.Route{Queue: queues[i], Selector: TypeRoundRobin, Reason: r.reasons.get(n, i)}, nil
+	reason := fmt.Sprintf("counter mod %d = %d", n, i)
+
+	return txn.Route{Queue: queues[i], Selector: TypeRoundRobin, Reason: reason}, nil
 }

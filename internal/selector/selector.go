@@ -65,13 +65,9 @@ func simpleType(create func() txn.Selector) selectorType {
 // shipped returns a new Registry of the shipped types.
 func shipped() Registry {
 	return Registry{map[string]selectorType{
-		TypeHash: simpleType(func() txn.Selector {
-			return &hash{reasons: reasonCache{format: "fnv1a64(shard_key) mod %d = %d"}}
-		}),
-		TypeJavaHash: {build: buildJavaHash},
-		TypeConsistent: simpleType(func() txn.Selector {
-			return &consistent{reasons: reasonCache{format: "rendezvous(shard_key) of %d = %d"}}
-		}),
+		TypeHash:       simpleType(func() txn.Selector { return &hash{} }),
+		TypeJavaHash:   {build: buildJavaHash},
+		TypeConsistent: simpleType(func() txn.Selector { return &consistent{} }),
 		TypeQueue:      simpleType(func() txn.Selector { return namedQueue{} }),
 		TypeRoundRobin: simpleType(newRoundRobin),
 		TypeLanes:      {build: buildLanes},
@@ -81,10 +77,8 @@ func shipped() Registry {
 // New returns the selector of a spec with a shipped type; see Registry.New.
 func New(spec Spec) (txn.Selector, error) { return Registry{}.New(spec) }
 
-// New returns the selector of the spec. It is safe for concurrent use. A
-// selector for a single topic allocates almost nothing per message, because it
-// caches results per list of queues. The error has all mistakes of the spec;
-// see OptionErrors.
+// New returns the selector of the spec. It is safe for concurrent use. The
+// error has all mistakes of the spec; see OptionErrors.
 func (r Registry) New(spec Spec) (txn.Selector, error) {
 	s, mistakes := r.orShipped().build(spec, 0)
 	switch spec.OnChange {

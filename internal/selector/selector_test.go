@@ -510,24 +510,3 @@ func TestQueueFindsEveryQueue(t *testing.T) {
 		}
 	})
 }
-
-func TestHotPathDoesNotAllocate(t *testing.T) {
-	queues := onBroker("broker-a", 8)
-	in := txn.SelectorInput{
-		ShardKey: "customer-0001",
-		Arg:      json.RawMessage("3"),
-		Header:   func(string) string { return "canary" },
-	}
-
-	for _, name := range []string{TypeHash, TypeJavaHash, TypeConsistent, TypeRoundRobin, TypeQueue, TypeLanes} {
-		s := mustNew(t, name)
-		got := testing.AllocsPerRun(100, func() {
-			if _, err := s.Select(queues, in); err != nil {
-				t.Fatal(err)
-			}
-		})
-		if got != 0 {
-			t.Errorf("%s: got %.0f allocations per message, want 0", name, got)
-		}
-	}
-}

@@ -365,10 +365,6 @@ func (c *checker) keys(keys []string) {
 }
 
 func (c *checker) properties(properties map[string]string) {
-	if len(properties) == 0 { // sorting allocates even for an empty map
-		return
-	}
-
 	for _, name := range slices.Sorted(maps.Keys(properties)) {
 		pointer := string(jsontext.Pointer("/properties").AppendToken(name))
 		value := properties[name]

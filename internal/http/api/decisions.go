@@ -257,11 +257,8 @@ func (d *decisionsDecoder) readDecision() error {
 func writeDecisions(
 	w http.ResponseWriter, who *access.Principal, decisions []txn.DecisionRequest, answers []txn.DecisionAnswer,
 ) {
-	buffer := reply.GetBuffer()
-	defer reply.PutBuffer(buffer)
-	buffer.Grow(reply.TypicalSize * len(answers))
-
-	b := append(buffer.AvailableBuffer(), `{"items":[`...)
+	b := make([]byte, 0, reply.TypicalSize*len(answers))
+	b = append(b, `{"items":[`...)
 	for i, answer := range answers {
 		if i > 0 {
 			b = append(b, ',')

@@ -192,11 +192,8 @@ func (q *listRequest) set(name, value string) (mistake string) {
 }
 
 func writePage(w http.ResponseWriter, who *access.Principal, page txn.Page, next string) {
-	buffer := reply.GetBuffer()
-	defer reply.PutBuffer(buffer)
-	buffer.Grow(len(page.Items)*reply.TypicalSize + reply.TypicalSize)
-
-	b := append(buffer.AvailableBuffer(), `{"items":[`...)
+	b := make([]byte, 0, reply.TypicalSize*(len(page.Items)+1))
+	b = append(b, `{"items":[`...)
 	for i, t := range page.Items {
 		if i > 0 {
 			b = append(b, ',')

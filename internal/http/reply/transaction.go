@@ -229,11 +229,8 @@ func rejectionOf(r *txn.Rejection) *rejectionJSON {
 
 // WriteTransaction answers with the transaction.
 func WriteTransaction(w http.ResponseWriter, r *http.Request, status int, t *txn.Transaction) {
-	buffer := GetBuffer()
-	defer PutBuffer(buffer)
-
-	buffer.Grow(TypicalSize + len(t.Result) + len(t.Payload))
-	Write(w, status, TypeJSON, AppendTransaction(buffer.AvailableBuffer(), access.Of(r.Context()), t))
+	b := make([]byte, 0, TypicalSize+len(t.Result)+len(t.Payload))
+	Write(w, status, TypeJSON, AppendTransaction(b, access.Of(r.Context()), t))
 }
 
 // TypicalSize is the size of a buffer that holds most transactions without

@@ -1,11 +1,9 @@
 package reply
 
 import (
-	"bytes"
 	"fmt"
 	"net/http"
 	"strconv"
-	"sync"
 
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
@@ -17,40 +15,18 @@ var (
 	TypeJSON    = []string{"application/json"}
 	typeProblem = []string{"application/problem+json"}
 	TypeYAML    = []string{"application/yaml"}
-	noSniff     = []string{"nosniff"}
-	noStore     = []string{"no-store"}
 )
 
 // SetCommonHeaders sets the headers of every answer: caches must not store it, and
 // browsers must not guess its type.
 func SetCommonHeaders(header http.Header) {
-	header["X-Content-Type-Options"] = noSniff
-	header["Cache-Control"] = noStore
+	header.Set("X-Content-Type-Options", "nosniff")
+	header.Set("Cache-Control", "no-store")
 }
 
 // SetReplayed marks an answer that repeats an earlier one. Most bodies say so
 // too, but rejections do not.
 func SetReplayed(header http.Header) { header.Set("Idempotency-Replayed", "true") }
-
-// buffers are reused to encode answers before the first byte is sent.
-var buffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
-
-// GetBuffer returns an empty buffer. Return it with PutBuffer.
-func GetBuffer() *bytes.Buffer {
-	buffer := buffers.Get().(*bytes.Buffer) //nolint:forcetypeassert // the pool holds nothing else
-	buffer.Reset()
-	return buffer
-}
-
-// PutBuffer keeps a buffer for reuse, unless it has grown too large.
-func PutBuffer(buffer *bytes.Buffer) {
-	if buffer.Cap() <= maxKeptBuffer {
-		buffers.Put(buffer)
-	}
-}
-
-// maxKeptBuffer is the size of the largest buffer that is kept for reuse, in bytes.
-const maxKeptBuffer = 64 << 10
 
 // Lenient encodes everything that a database or a local transaction returned,
 // even duplicate names and invalid UTF-8. An error here would hide the outcome
@@ -60,14 +36,12 @@ var Lenient = json.JoinOptions(jsontext.AllowDuplicateNames(true), jsontext.Allo
 // WriteJSON encodes v before it sends the status, so that an error can still
 // become an answer.
 func WriteJSON(w http.ResponseWriter, status int, contentType []string, v any) error {
-	buffer := GetBuffer()
-	defer PutBuffer(buffer)
-
-	if err := json.MarshalWrite(buffer, v, Lenient); err != nil {
+	body, err := json.Marshal(v, Lenient)
+	if err != nil {
 		return fmt.Errorf("encoding an answer: %w", err)
 	}
 
-	Write(w, status, contentType, buffer.Bytes())
+	Write(w, status, contentType, body)
 	return nil
 }
 

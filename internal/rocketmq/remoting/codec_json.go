@@ -1,27 +1,21 @@
 package remoting
 
 import (
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
 )
 
-// decodeJSONHeader reads a header. It has to be fast, because brokers answer in
-// JSON whatever the codec of the request was, unless they run with
-// -Drocketmq.serialize.type=ROCKETMQ. scanJSONHeader saves about 2 µs for each
-// transaction, compared with the second version of package json. encoding/json
-// reads the headers that scanJSONHeader cannot.
-func decodeJSONHeader(header []byte) (Frame, error) {
-	if frame, ok := scanJSONHeader(string(header)); ok {
-		return frame, nil
-	}
-	return unmarshalJSONHeader(header)
-}
+// headerOptions accept a damaged remark, because an error would end the connection.
+var headerOptions = json.JoinOptions(jsontext.AllowInvalidUTF8(true), jsontext.AllowDuplicateNames(true))
 
-// unmarshalJSONHeader reads every form of JSON in which Java can encode a
-// RemotingCommand.
-func unmarshalJSONHeader(header []byte) (Frame, error) {
+// decodeJSONHeader reads the header of a RemotingCommand. Brokers answer in JSON
+// whatever the codec of the request was, unless they run with
+// -Drocketmq.serialize.type=ROCKETMQ.
+func decodeJSONHeader(header []byte) (Frame, error) {
 	var h struct {
 		Code      int                `json:"code"`
 		Version   int                `json:"version"`
@@ -30,7 +24,7 @@ func unmarshalJSONHeader(header []byte) (Frame, error) {
 		Remark    string             `json:"remark"`
 		ExtFields map[string]*string `json:"extFields"`
 	}
-	if err := json.Unmarshal(header, &h); err != nil {
+	if err := json.Unmarshal(header, &h, headerOptions); err != nil {
 		return Frame{}, fmt.Errorf("%w: JSON header: %w", ErrFrame, err)
 	}
 	if len(h.ExtFields) > maxFields {

@@ -58,10 +58,9 @@ type conn struct {
 }
 
 // call is a request that waits for its reply. Only the goroutine that removes a
-// call from pending may complete it. After that, the call can be reused.
+// call from pending may complete it.
 type call struct {
 	done          chan struct{} // capacity 1
-	timer         *time.Timer   // nil or stopped
 	opaque        int32
 	code          int  // of the request
 	takenByWriter bool // the writer has taken the frame; guarded by conn.mu
@@ -69,8 +68,6 @@ type call struct {
 	kind          error // ErrNotSent or ErrReplyMissing if there is no reply; cause says why
 	cause         error
 }
-
-var callPool = sync.Pool{New: func() any { return &call{done: make(chan struct{}, 1)} }}
 
 // NewDialer returns a dialer of connections that end when the peer leaves bytes
 // unacknowledged for longer than ack.
@@ -171,48 +168,25 @@ func (c *conn) call(ctx context.Context, req *request, writeBefore time.Time) (F
 // wait waits for the reply to an enqueued request until ctx ends. If ctx has no
 // deadline, it waits for replyTimeout at most.
 func (c *conn) wait(ctx context.Context, op string, cl *call) (Frame, error) {
-	if cause := c.await(ctx, cl); cause != nil {
-		if kind := c.abandon(cl); kind != nil {
-			return Frame{}, &CallError{Op: op, Addr: c.addr, Kind: kind, Cause: cause}
-		}
-		<-cl.done
-	}
-
-	reply := cl.reply
-	kind := cl.kind
-	cause := cl.cause
-	*cl = call{done: cl.done, timer: cl.timer}
-	callPool.Put(cl)
-
-	if kind != nil {
-		return Frame{}, &CallError{Op: op, Addr: c.addr, Kind: kind, Cause: cause}
-	}
-	return reply, nil
-}
-
-// await returns nil when the call is complete, or the reason why the wait has
-// ended. It reuses a timer of the call, because a new context for each call
-// would cost more than everything else here.
-func (c *conn) await(ctx context.Context, cl *call) error {
-	var expired <-chan time.Time
 	if _, limited := ctx.Deadline(); !limited {
-		if cl.timer == nil {
-			cl.timer = time.NewTimer(c.opts.replyTimeout)
-		} else {
-			cl.timer.Reset(c.opts.replyTimeout)
-		}
-		defer cl.timer.Stop()
-		expired = cl.timer.C
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, c.opts.replyTimeout)
+		defer cancel()
 	}
 
 	select {
 	case <-cl.done:
-		return nil
 	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-expired:
-		return context.DeadlineExceeded
+		if kind := c.abandon(cl); kind != nil {
+			return Frame{}, &CallError{Op: op, Addr: c.addr, Kind: kind, Cause: context.Cause(ctx)}
+		}
+		<-cl.done
 	}
+
+	if cl.kind != nil {
+		return Frame{}, &CallError{Op: op, Addr: c.addr, Kind: cl.kind, Cause: cl.cause}
+	}
+	return cl.reply, nil
 }
 
 // oneWay queues a request that gets no answer, or a reply to a request of the
@@ -263,9 +237,7 @@ func (c *conn) enqueue(req *request, writeBefore time.Time) (*call, error) {
 		return nil, nil
 	}
 
-	cl := callPool.Get().(*call)
-	cl.opaque = opaque
-	cl.code = req.code
+	cl := &call{done: make(chan struct{}, 1), opaque: opaque, code: req.code}
 	c.pending[opaque] = cl
 	return cl, nil
 }

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"sync"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -82,14 +81,8 @@ func newPeer(t *testing.T, change func(*connOptions)) (*conn, *peer) {
 }
 
 // withFakeClock runs a test of a timeout on a pipe, which takes only the bytes that
-// the peer reads. Time passes only while all goroutines wait. The test must not be
-// parallel.
+// the peer reads. Time passes only while all goroutines wait.
 func withFakeClock(t *testing.T, change func(*connOptions), test func(*testing.T, *conn, *peer)) {
-	// The channels of pooled calls must neither enter nor leave the bubble.
-	emptyPool := func() { callPool = sync.Pool{New: callPool.New} }
-	emptyPool()
-	defer emptyPool()
-
 	synctest.Test(t, func(t *testing.T) {
 		ours, theirs := net.Pipe()
 		c := newConn("broker", "pipe", ours, peerOptions(change))

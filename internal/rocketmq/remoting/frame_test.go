@@ -229,11 +229,11 @@ func TestFramesCutShort(t *testing.T) {
 	}
 }
 
-func TestJSONHeaderWithoutFastPath(t *testing.T) {
+func TestJSONHeader(t *testing.T) {
 	header := ` { "code" : 0, "extFields":{"a":"\u00fc\"","b":null,"c":"世"}, ` +
-		`"remark":null, "new":[1], "opaque":7, "flag":1}`
+		`"remark":"a` + "\xff" + `", "version":null, "new":[1], "opaque":7, "flag":1}`
 	got, err := decodeJSONHeader([]byte(header))
-	want := Frame{Codec: CodecJSON, Opaque: 7, Flag: 1, Fields: []Field{{"a", `ü"`}, {"c", "世"}}}
+	want := Frame{Codec: CodecJSON, Opaque: 7, Flag: 1, Remark: "a\ufffd", Fields: []Field{{"a", `ü"`}, {"c", "世"}}}
 	if diff := cmp.Diff(want, got); err != nil || diff != "" {
 		t.Errorf("%v (-want +got):\n%s", err, diff)
 	}
@@ -338,42 +338,6 @@ func reread(t *testing.T, frame Frame) Frame {
 
 	again.Code = frame.Code
 	return again
-}
-
-// FuzzJSONHeader compares the fast path with encoding/json.
-func FuzzJSONHeader(f *testing.F) {
-	f.Add(`{"code":0,"extFields":{"queueId":"1","remark":null},"flag":1,"language":"JAVA","opaque":2,` +
-		`"remark":"r","serializeTypeCurrentRPC":"JSON","version":493}`)
-	f.Add(`{"code":-0,"flag":01,"opaque":--1}`)
-	f.Add("{\"remark\":\"\xff\"}")
-
-	f.Fuzz(func(t *testing.T, s string) {
-		fast, ok := scanJSONHeader(s)
-		if !ok {
-			return
-		}
-
-		slow, err := unmarshalJSONHeader([]byte(s))
-		if err != nil {
-			t.Fatalf("%q: the fast path took it, encoding/json does not: %v", s, err)
-		}
-
-		values := make(map[string]string)
-		for _, field := range fast.Fields {
-			values[field.Key] = field.Value
-		}
-		for _, field := range slow.Fields {
-			if values[field.Key] != field.Value {
-				t.Errorf("%q: field %q: got %q, want %q", s, field.Key, values[field.Key], field.Value)
-			}
-		}
-
-		fast.Fields = nil
-		slow.Fields = nil
-		if diff := cmp.Diff(slow, fast); diff != "" {
-			t.Errorf("%q (-encoding/json +fast):\n%s", s, diff)
-		}
-	})
 }
 
 // An answer above the limit fails its own request at once, and the next frame

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"slices"
-	"sync"
 
 	"github.com/go-json-experiment/json/jsontext"
 )
@@ -28,18 +27,6 @@ type canonical struct {
 
 // member is a member of an object, as positions in out.
 type member struct{ start, nameEnd, end int }
-
-var scratchPool = sync.Pool{New: func() any { return new(canonical) }}
-
-// maxKeptScratch bounds a buffer that is reused, in bytes.
-const maxKeptScratch = 64 << 10
-
-func (c *canonical) release() {
-	if cap(c.out) <= maxKeptScratch && cap(c.sortBuffer) <= maxKeptScratch {
-		c.src = nil
-		scratchPool.Put(c)
-	}
-}
 
 // raw appends JSON unchanged. It encodes nil differently from an empty value.
 func (*canonical) raw(b, raw []byte) []byte {

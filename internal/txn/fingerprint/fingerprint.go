@@ -55,14 +55,10 @@ func For(r *txn.Request, kind *txn.Kind, t *txn.Transaction) txn.Fingerprint {
 }
 
 func hashWithTag(r *txn.Request, tag string) txn.Fingerprint {
-	scratch := scratchPool.Get().(*canonical) //nolint:forcetypeassert // the pool holds nothing else
-	defer scratch.release()
-
-	b := slices.Grow(scratch.out[:0], len(r.Payload)+len(r.SelectorArg)+len(r.LocalArg)+512)
-	b = appendFields(r, b, scratch, tag, txn.PresentJSON(r.SelectorArg), txn.PresentJSON(r.LocalArg))
+	b := make([]byte, 0, len(r.Payload)+len(r.SelectorArg)+len(r.LocalArg)+512)
+	b = appendFields(r, b, new(canonical), tag, txn.PresentJSON(r.SelectorArg), txn.PresentJSON(r.LocalArg))
 
 	value := sha256.Sum256(b)
-	scratch.out = b
 	return value[:fingerprintLength]
 }
 

@@ -45,10 +45,11 @@ type instantPorts struct {
 }
 
 // unusedDeliveries implements Deliveries. An ordinary request only asks whether
-// its message is held.
+// its message has to wait.
 type unusedDeliveries struct{ txn.Deliveries }
 
 func (unusedDeliveries) IsHeld(txn.Waiting, txn.Lease) bool { return false }
+func (unusedDeliveries) Outlook(txn.Waiting) txn.Outlook    { return txn.OutlookPrompt }
 
 var committed = &txn.Transaction{
 	State:    txn.StateCommitted,
