@@ -10,6 +10,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/txn/health"
+	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
 // cluster has two fake brokers: broker-a stores index probes and reports how
@@ -182,4 +183,69 @@ func TestNobodyAsks(t *testing.T) {
 			t.Errorf("%d index probes were sent, want none", len(c.sent))
 		}
 	})
+}
+
+// slowCluster has a broker whose every answer takes a while, a quick one, and a
+// silent one.
+type slowCluster struct{ delay time.Duration }
+
+func (slowCluster) Brokers() []string  { return []string{"slow", "quick", "silent"} }
+func (slowCluster) NewUniqKey() string { return "fresh" }
+
+func (c slowCluster) Probe(ctx context.Context, broker string) error {
+	delays := map[string]time.Duration{"slow": c.delay, "quick": time.Millisecond, "silent": time.Hour}
+	pause.For(ctx, delays[broker])
+
+	return ctx.Err()
+}
+
+func (c slowCluster) SendHalf(ctx context.Context, m txn.Message) (txn.Half, error) {
+	return txn.Half{Broker: m.Queue.Broker}, c.Probe(ctx, m.Queue.Broker)
+}
+
+func (c slowCluster) Reach(ctx context.Context, h txn.Half) (txn.Reach, error) {
+	return txn.ReachIndex, c.Probe(ctx, h.Broker)
+}
+
+// TestEvidenceFromASlowBroker: a broker gives evidence although its answers take longer
+// than the interval of the probes, and neither it nor a silent one delays another.
+func TestEvidenceFromASlowBroker(t *testing.T) {
+	for _, delay := range []time.Duration{600 * time.Millisecond, 2800 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			e := New(timing)
+			board := health.NewBoard(timing)
+			c := slowCluster{delay}
+			rollback := func(ctx context.Context, h txn.Half) { _ = c.Probe(ctx, h.Broker) }
+			p := NewProber(e, board, c, c, rollback, slog.New(slog.DiscardHandler))
+			defer p.Wait()
+
+			start := time.Now()
+			expired := make(map[string]time.Duration)
+			for time.Since(start) < time.Minute {
+				time.Sleep(timing.ProbeInterval)
+				for _, broker := range c.Brokers() {
+					if wait, _ := e.Settled(broker, "t", start); wait == 0 && expired[broker] == 0 {
+						expired[broker] = time.Since(start)
+					}
+				}
+
+				if got := board.State("slow"); time.Since(start) > 10*time.Second && got != health.Slow {
+					t.Fatalf("%s: got a broker that is %s after %s, want slow", delay, got, time.Since(start))
+				}
+
+				p.Probe(t.Context())
+				p.FollowIndexes(t.Context())
+			}
+
+			limit := timing.QuietPeriod() + 3*timing.ProbeInterval
+			for broker, want := range map[string]time.Duration{"quick": limit, "slow": limit + 7*delay} {
+				if got := expired[broker]; got == 0 || got > want {
+					t.Errorf("%s: got evidence of the %s broker after %s (0: never), want at most %s", delay, broker, got, want)
+				}
+			}
+			if got := board.State("silent"); expired["silent"] != 0 || got != health.Silent {
+				t.Errorf("got a broker that is %s, with evidence after %s; want silent, and none", got, expired["silent"])
+			}
+		})
+	}
 }

@@ -177,3 +177,42 @@ func TestHoldStopsACommittedHalfMessage(t *testing.T) {
 		})
 	}
 }
+
+// TestFarBrokerKeepsItsHalfMessages: replies take longer than Timing.FallbackAfter,
+// but no longer than usual.
+func TestFarBrokerKeepsItsHalfMessages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const distance = 60 * time.Millisecond
+
+		w := newWorld(t)
+		w.sendHalf = func(_ context.Context, m txn.Message) (txn.Half, error) {
+			time.Sleep(distance)
+			return txn.Half{UniqKey: m.UniqKey}, nil
+		}
+		w.end = func(context.Context, txn.Decision, time.Time) error {
+			time.Sleep(distance)
+			return nil
+		}
+
+		for range 2 { // these show the usual time
+			got, err := w.submit("fallback", "")
+			wantState(t, got, err, txn.StateCommitted, txn.DeliveryDelivered)
+		}
+
+		var delivered atomic.Int32
+		var requests sync.WaitGroup
+		for range 100 {
+			requests.Go(func() {
+				if got, err := w.submit("fallback", ""); err == nil && got.Delivery == txn.DeliveryDelivered {
+					delivered.Add(1)
+				}
+			})
+			time.Sleep(5 * time.Millisecond)
+		}
+		requests.Wait()
+
+		if got := delivered.Load(); got != 100 {
+			t.Errorf("got %d delivered messages, want 100", got)
+		}
+	})
+}
