@@ -206,7 +206,7 @@ func (p *Producer) rollBack(ctx context.Context, half txn.Half) {
 // indexShowsVisible asks the broker's index whether the message is visible. A
 // negative answer proves nothing, because the commit may be on its way.
 func (p *Producer) indexShowsVisible(ctx context.Context, m txn.Message, firstOffset int64, began time.Time) bool {
-	ctx, cancel := context.WithTimeout(ctx, p.timing.SlowAnswer)
+	ctx, cancel := context.WithTimeout(ctx, p.timing.ShortTimeout)
 	defer cancel()
 
 	n, err := p.mq.Visible(ctx, m, firstOffset, began.Add(-txn.ClockSkew), true)

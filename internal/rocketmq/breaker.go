@@ -37,7 +37,7 @@ type breaker struct {
 
 // verdictOf returns what the result of one message says about its broker: Healthy,
 // Refusing, Failing, or Unknown if it says nothing. tookLong means that the
-// result took Timing.SlowAnswer or longer.
+// result took Timing.ShortTimeout or longer.
 func verdictOf(status remoting.SendStatus, err error, tookLong bool) health.State {
 	answer, ok := errors.AsType[*remoting.BrokerError](err)
 	switch {
@@ -116,7 +116,7 @@ func (s *Sender) recordResult(m *txn.Message, sent time.Time, status remoting.Se
 		why = unsafeStoreError(status, txn.Unsent)
 	}
 
-	switch verdict := verdictOf(status, err, time.Since(sent) >= s.timing.SlowAnswer); verdict {
+	switch verdict := verdictOf(status, err, time.Since(sent) >= s.timing.ShortTimeout); verdict {
 	case health.Healthy:
 		s.health.RecordStored(m.Queue.Broker, sent)
 	case health.Refusing, health.Failing:

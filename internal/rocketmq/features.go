@@ -51,7 +51,7 @@ func (c *cluster) featuresOf(ctx context.Context, broker string) features {
 	}
 
 	answer, _, _ := cache.inflight.Do(broker, func() (any, error) {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.timing.SlowAnswer)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.timing.ShortTimeout)
 		defer cancel()
 
 		config, err := c.remote.Admin().BrokerConfig(ctx, broker)

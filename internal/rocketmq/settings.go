@@ -69,7 +69,7 @@ func (c *cluster) isCompacted(ctx context.Context, at brokerTopic) bool {
 	}
 
 	answer, _, _ := s.inflight.Do(at.broker+" "+at.topic, func() (any, error) {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.timing.SlowAnswer)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.timing.ShortTimeout)
 		defer cancel()
 
 		config, err := c.remote.Admin().TopicConfig(ctx, at.broker, at.topic)
@@ -92,7 +92,7 @@ func (c *cluster) isCompacted(ctx context.Context, at brokerTopic) bool {
 // It asks the brokers each time, because the setting can change while they run.
 // For a broker that does not tell, it returns the limit of the protocol.
 func (c *cluster) MaxBody(ctx context.Context) int {
-	ctx, cancel := context.WithTimeout(ctx, c.timing.SlowAnswer)
+	ctx, cancel := context.WithTimeout(ctx, c.timing.ShortTimeout)
 	defer cancel()
 
 	largest := txn.MaxMessageSize

@@ -43,17 +43,17 @@ type Timing struct {
 	// before it is used.
 	RefreshAfter time.Duration
 	SendTimeout  time.Duration // for the broker's answer to a message that it has to store
-	// A broker that takes longer is slow: its breaker counts that, a fallback
-	// takes over, and optional questions end.
-	SlowAnswer      time.Duration
-	BusyPause       time.Duration // longest first pause before a busy broker is tried again; it doubles
+	// For questions that are optional. A send that fails only after this time is not
+	// repeated if there is a fallback, and its broker counts as failing.
+	ShortTimeout    time.Duration
+	BusyPause       time.Duration // before a busy broker is tried again; requests double it
 	EndTimeout      time.Duration // for the broker's answer to a commit
 	RollbackTimeout time.Duration // for the broker's answer to a rollback
 
 	// A kind with a fallback stores no half message for a request that has queued
-	// for this long, or while the broker has owed a reply for this long.
+	// for this long. A near broker is slow when it has owed a reply for this long.
 	FallbackAfter time.Duration
-	// A batch waits this much longer for one broker than for twice the time of another.
+	// A broker is distant if it needs this much more than twice the time of another one.
 	PaceMargin time.Duration
 	// LookupAfter is how long an attempt may take before its id is looked up,
 	// because a repeated request need not wait for the attempt.
@@ -188,7 +188,7 @@ func DefaultTiming() Timing {
 		RefreshTimeout:  500 * time.Millisecond, // short, because a half message or a running lease waits meanwhile
 		RefreshAfter:    time.Second,            // lists in memory are refreshed only every few seconds
 		SendTimeout:     slaveTimeout + 500*time.Millisecond,
-		SlowAnswer:      time.Second, // short, because the client waits and the outbox can take the message
+		ShortTimeout:    time.Second, // short, because the client waits and the outbox can take the message
 		BusyPause:       100 * time.Millisecond,
 		EndTimeout:      2 * time.Second,
 		RollbackTimeout: time.Second, // an unconfirmed rollback is repeated after a check-back
@@ -339,7 +339,7 @@ func (t Timing) sendBudget() time.Duration {
 
 // MessageBudget returns the time budget of a request without a transaction.
 func (t Timing) MessageBudget() Budget {
-	return Budget{Route: t.ReplyTimeout + t.SlowAnswer, Half: t.sendBudget()}
+	return Budget{Route: t.ReplyTimeout + t.ShortTimeout, Half: t.sendBudget()}
 }
 
 // DecisionBudget returns the time budget of a request that decides prepared
@@ -389,7 +389,7 @@ func (t Timing) Validate(kinds []*Kind) error {
 		{t.WriteTimeout + t.CallTimeout, t.Lease(), "a delivery ends before its lease does"},
 		{t.WriteTimeout + t.EndTimeout, t.Lease(), "a request waits for END_TRANSACTION's reply while its lease lasts"},
 		{slaveTimeout, t.SendTimeout, "a broker without its slave answers before the send times out"},
-		{t.SlowAnswer, slaveTimeout, "a broker that waits for its slave is noticed"},
+		{t.ShortTimeout, slaveTimeout, "a broker that waits for its slave is noticed"},
 		{t.FenceTimeout, min(t.SettleTimeout, t.CallTimeout), "a fence times out before its caller does"},
 		{t.ConfirmTimeout, t.CallTimeout, "a check-back learns that no standby confirms"},
 		{t.LeaseUpdateTimeout, t.StatementTimeout, "releasing a lease times out before other statements do"},

@@ -35,7 +35,7 @@ func TestTimingIsRefused(t *testing.T) {
 			"reply while its lease lasts",
 		},
 		"impatient of slaves":      {func(t *Timing, _ *Kind) { t.SendTimeout = slaveTimeout }, "without its slave"},
-		"blind to slow slaves":     {func(t *Timing, _ *Kind) { t.SlowAnswer = slaveTimeout }, "is noticed"},
+		"blind to slow slaves":     {func(t *Timing, _ *Kind) { t.ShortTimeout = slaveTimeout }, "is noticed"},
 		"fence for longer than it": {func(t *Timing, _ *Kind) { t.FenceTimeout = t.SettleTimeout }, "a fence times out"},
 		"pause of accepted lists": {
 			func(t *Timing, _ *Kind) { t.AcceptPause = t.AcceptedPollInterval },

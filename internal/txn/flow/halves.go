@@ -84,7 +84,7 @@ func (hs *Halves) storeInQueue(ctx context.Context, m *txn.Message, s StoreOptio
 		if ctx.Err() != nil || !txn.IsWorthRepeating(err) {
 			return false
 		}
-		return !s.Hurried || time.Since(began) <= hs.Timing.SlowAnswer
+		return !s.Hurried || time.Since(began) <= hs.Timing.ShortTimeout
 	}
 
 	err = hs.Timing.Send(s.Deadline, send, shouldRetry)

@@ -31,7 +31,7 @@ func Timing() txn.Timing {
 	// Timing.Validate ties these durations to others.
 	t.LeaseUpdateTimeout = t.StatementTimeout / 2
 	t.AskLease = t.ReplyTimeout + 3*t.StatementTimeout
-	t.SlowAnswer = 2900 * time.Millisecond
+	t.ShortTimeout = 2900 * time.Millisecond
 
 	return WithLease(t, t.ArrivalTimeout, t.BrokerQueueTimeout)
 }
