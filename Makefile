@@ -101,12 +101,12 @@ sbom: ## write bin/sbom.json, a CycloneDX list of the modules in the program
 	@mkdir -p bin
 	go run github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@$(CYCLONEDX_VERSION) app -json -licenses -main cmd/txsvc -output bin/sbom.json .
 
-release: ## make all that a release has, in dist/: VERSION=v1.2.3
+release: ## build the files of a release from the last commit, in dist/: VERSION=v1.2.3; .ci/release has more options
 	.ci/release $(VERSION)
 
-release-test: ## install each artifact of a release in an empty directory, and post an order with it
+release-test: ## follow docs/install.md with a clone and with a release of the last commit, up to a message in its queue
 	@.ci/tools
-	PATH="$$(.ci/tools --path):$$PATH" go test -tags long -count=1 -v -timeout 30m ./test/e2e -run 'Test(Release|Install|InstallSpring)$$'
+	PATH="$$(.ci/tools --path):$$PATH" go test -tags long -count=1 -v -timeout 30m ./test/e2e -run 'Test(Release|Install(Go|Clients|Spring)?)$$'
 
 tools: ## install the linter
 	go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)

@@ -4,6 +4,7 @@ on:
   pull_request:
   push:
     branches: [main]
+  workflow_call: # by release.yml, whose tag counts as a push
 permissions:
   contents: read
 concurrency:
@@ -20,7 +21,7 @@ jobs:
     # .ci/run works as root. The init process reaps the servers that tests kill.
     container: {image: "golang:1.26-bookworm", options: --init --shm-size=2g}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with: {fetch-depth: 0, persist-credentials: false} # tests build the released commits
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run ${{ matrix.stages }}
@@ -34,7 +35,7 @@ jobs:
         stages: [e2e, packages tools, faults]
     container: {image: "golang:1.26-bookworm", options: --init --shm-size=2g}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with: {fetch-depth: 0, persist-credentials: false}
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run ${{ matrix.stages }}
@@ -44,6 +45,6 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with: {persist-credentials: false}
       - run: .ci/compose

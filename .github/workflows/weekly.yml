@@ -21,9 +21,9 @@ jobs:
           - release-test
           - spring-test # the runner has Java 8 in /usr/lib/jvm
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with: {fetch-depth: 0, persist-credentials: false} # tests build the released commits
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v7
         with: {go-version-file: go.mod}
       - run: sudo apt-get update && sudo apt-get install --yes libfaketime nftables # or the suite leaves four faults out
       - run: sudo git config --system --add safe.directory '*'

@@ -12,24 +12,12 @@
   <version>0.1.0</version>
   <name>txsvc for Spring</name>
   <description>Publishes RocketMQ messages in Spring's database transactions, through txsvc</description>
-  <url>https://github.com/txsvc/txsvc</url>
   <licenses>
     <license>
       <name>Apache-2.0</name>
       <url>https://www.apache.org/licenses/LICENSE-2.0</url>
     </license>
   </licenses>
-  <developers>
-    <developer>
-      <name>The txsvc authors</name>
-      <url>https://github.com/txsvc/txsvc</url>
-    </developer>
-  </developers>
-  <scm>
-    <connection>scm:git:https://github.com/txsvc/txsvc.git</connection>
-    <developerConnection>scm:git:ssh://git@github.com/txsvc/txsvc.git</developerConnection>
-    <url>https://github.com/txsvc/txsvc</url>
-  </scm>
 
   <properties>
     <!-- The jar also runs on Spring 5.3 and 7. The project in apps checks that. -->
@@ -124,6 +112,7 @@
             <directory>src/main/java</directory>
             <directory>shop/src</directory>
             <directory>apps/src</directory>
+            <directory>first/src</directory>
           </sourceDirectories>
         </configuration>
         <dependencies>

@@ -3,7 +3,7 @@
 // statically and needs only root certificates. `docker load`, `podman load` and
 // `skopeo copy` read the archive.
 //
-//	image -version v1.2.3 -out image.tar amd64=dist/txsvc-amd64 arm64=dist/txsvc-arm64
+//	image -name registry.example/txsvc -version v1.2.3 -out image.tar amd64=dist/txsvc-amd64 arm64=dist/txsvc-arm64
 //
 // If the programs are the same, the archive is the same, byte for byte.
 package main
@@ -33,20 +33,30 @@ const (
 	nonrootID    = 65532 // the user nonroot, as in the Helm chart
 )
 
+// release says what the image is called, and where it comes from.
+type release struct {
+	name    string // of the image, without a tag
+	version string
+	source  string // the repository's web address; may be empty
+}
+
 func main() {
-	version := flag.String("version", "", "version of the release")
+	var r release
+	flag.StringVar(&r.name, "name", "", "name of the image, without a tag")
+	flag.StringVar(&r.version, "version", "", "version of the release")
+	flag.StringVar(&r.source, "source", "", "web address of the repository, if it has one")
 	out := flag.String("out", "", "archive to write")
 	flag.Parse()
 
-	if err := run(*version, *out, flag.Args()); err != nil {
+	if err := run(r, *out, flag.Args()); err != nil {
 		fmt.Fprintln(os.Stderr, "image:", err)
 		os.Exit(1)
 	}
 }
 
-func run(version, out string, programs []string) error {
-	if version == "" || out == "" || len(programs) == 0 {
-		return errors.New("give -version, -out, and ARCHITECTURE=PROGRAM")
+func run(r release, out string, programs []string) error {
+	if r.name == "" || r.version == "" || out == "" || len(programs) == 0 {
+		return errors.New("give -name, -version, -out, and ARCHITECTURE=PROGRAM")
 	}
 
 	var a archive
@@ -58,7 +68,7 @@ func run(version, out string, programs []string) error {
 			return err
 		}
 
-		m, err := a.addImage(version, architecture, program)
+		m, err := a.addImage(r, architecture, program)
 		if err != nil {
 			return err
 		}
@@ -74,8 +84,8 @@ func run(version, out string, programs []string) error {
 		return err
 	}
 	index.Annotations = map[string]string{
-		"org.opencontainers.image.ref.name": version,
-		"io.containerd.image.name":          "ghcr.io/txsvc/txsvc:" + version,
+		"org.opencontainers.image.ref.name": r.version,
+		"io.containerd.image.name":          r.name + ":" + r.version,
 	}
 
 	file, err := os.Create(out) //nolint:gosec // the caller names it
@@ -121,13 +131,21 @@ func (a *archive) addJSON(mediaType string, value any) (descriptor, error) {
 }
 
 // addImage adds the image for one architecture.
-func (a *archive) addImage(version, architecture string, program []byte) (descriptor, error) {
+func (a *archive) addImage(r release, architecture string, program []byte) (descriptor, error) {
 	var layer bytes.Buffer
 	if err := writeTar(&layer, imageFiles(program)); err != nil {
 		return descriptor{}, err
 	}
 
 	layerBlob := a.add(typeLayer, layer.Bytes())
+
+	labels := map[string]string{
+		"org.opencontainers.image.version":  r.version,
+		"org.opencontainers.image.licenses": "Apache-2.0",
+	}
+	if r.source != "" {
+		labels["org.opencontainers.image.source"] = r.source
+	}
 
 	platform := map[string]string{"os": "linux", "architecture": architecture}
 	config, err := a.addJSON(typeConfig, map[string]any{
@@ -140,11 +158,7 @@ func (a *archive) addImage(version, architecture string, program []byte) (descri
 			"Cmd":          []string{"serve"},
 			"Env":          []string{"PATH=/usr/local/bin", "SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt"},
 			"ExposedPorts": map[string]any{"8080/tcp": struct{}{}},
-			"Labels": map[string]string{
-				"org.opencontainers.image.version":  version,
-				"org.opencontainers.image.licenses": "Apache-2.0",
-				"org.opencontainers.image.source":   "https://github.com/txsvc/txsvc",
-			},
+			"Labels":       labels,
 		},
 	})
 	if err != nil {

@@ -112,7 +112,7 @@ spec:
               app.kubernetes.io/instance: txsvc
       containers:
         - name: txsvc
-          image: ghcr.io/txsvc/txsvc:v0.1.0
+          image: registry.example/txsvc:v0.1.0
           imagePullPolicy: IfNotPresent
           args: [serve]
           ports:
@@ -201,7 +201,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: migrate
-          image: ghcr.io/txsvc/txsvc:v0.1.0
+          image: registry.example/txsvc:v0.1.0
           imagePullPolicy: IfNotPresent
           args: [migrate, up]
           env:

@@ -1,4 +1,6 @@
 # What deploy/kubernetes/txsvc.yaml is made with: make manifests.
+image:
+  repository: registry.example/txsvc # a placeholder; a release puts its own image here
 rocketmq:
   nameservers: [rocketmq-namesrv:9876]
 kinds: |

@@ -14,7 +14,7 @@ tests:
           - exp_labels: {severity: page}
             exp_annotations:
               summary: 'No replica of txsvc is scraped'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcabsent
+              runbook_url: docs/alerts.md#txsvcabsent
   - name: TxsvcNotReady
     interval: 1m
     input_series:
@@ -27,7 +27,7 @@ tests:
           - exp_labels: {instance: 'a:8080', job: txsvc, severity: page}
             exp_annotations:
               summary: 'a:8080 serves no requests'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcnotready
+              runbook_url: docs/alerts.md#txsvcnotready
   - name: TxsvcDegraded
     interval: 1m
     input_series:
@@ -43,7 +43,7 @@ tests:
           - exp_labels: {instance: 'a:8080', job: txsvc, check: 'broker:broker-a', severity: ticket}
             exp_annotations:
               summary: 'The check broker:broker-a fails'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcdegraded
+              runbook_url: docs/alerts.md#txsvcdegraded
   - name: TxsvcDeliveryUncertain
     interval: 1m
     input_series:
@@ -56,7 +56,7 @@ tests:
           - exp_labels: {instance: 'a:8080', job: txsvc, check: 'delivery:broker-a', severity: ticket}
             exp_annotations:
               summary: 'delivery:broker-a: messages in doubt take longer'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcdeliveryuncertain
+              runbook_url: docs/alerts.md#txsvcdeliveryuncertain
   - name: TxsvcPendingUnknown
     interval: 1m
     input_series:
@@ -69,7 +69,7 @@ tests:
           - exp_labels: {instance: 'a:8080', job: txsvc, severity: ticket}
             exp_annotations:
               summary: 'a:8080 cannot read how many messages wait'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcpendingunknown
+              runbook_url: docs/alerts.md#txsvcpendingunknown
   - name: TxsvcDeliveriesWait
     interval: 1m
     input_series:
@@ -82,7 +82,7 @@ tests:
           - exp_labels: {job: txsvc, severity: page}
             exp_annotations:
               summary: 'A committed transaction waits for its message to become visible'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcdeliverieswait
+              runbook_url: docs/alerts.md#txsvcdeliverieswait
   - name: TxsvcMessagesStranded
     interval: 1m
     input_series:
@@ -95,7 +95,7 @@ tests:
           - exp_labels: {broker: broker-b, job: txsvc, severity: page}
             exp_annotations:
               summary: 'Committed messages wait for broker-b, which does not answer'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcmessagesstranded
+              runbook_url: docs/alerts.md#txsvcmessagesstranded
   - name: TxsvcMessagesParked
     interval: 1m
     input_series:
@@ -108,7 +108,7 @@ tests:
           - exp_labels: {job: txsvc, severity: ticket}
             exp_annotations:
               summary: 'A broker refuses messages of committed transactions for good'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcmessagesparked
+              runbook_url: docs/alerts.md#txsvcmessagesparked
   - name: TxsvcScheduledLate
     interval: 1m
     input_series:
@@ -121,7 +121,7 @@ tests:
           - exp_labels: {job: txsvc, severity: page}
             exp_annotations:
               summary: 'Scheduled messages are due and are not published'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcscheduledlate
+              runbook_url: docs/alerts.md#txsvcscheduledlate
   - name: TxsvcLossRepaired
     interval: 1m
     input_series:
@@ -136,11 +136,11 @@ tests:
           - exp_labels: {job: txsvc, broker: broker-a, severity: ticket}
             exp_annotations:
               summary: 'broker-a has lost confirmed messages, and they were sent again'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvclossrepaired
+              runbook_url: docs/alerts.md#txsvclossrepaired
           - exp_labels: {job: txsvc, broker: broker-b, severity: ticket}
             exp_annotations:
               summary: 'broker-b has lost confirmed messages, and they were sent again'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvclossrepaired
+              runbook_url: docs/alerts.md#txsvclossrepaired
       - {alertname: TxsvcLossRepaired, eval_time: 80m}
   - name: TxsvcLossWaits
     interval: 1m
@@ -154,7 +154,7 @@ tests:
           - exp_labels: {job: txsvc, broker: broker-a, severity: page}
             exp_annotations:
               summary: 'broker-a has lost more than the service repairs by itself'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvclosswaits
+              runbook_url: docs/alerts.md#txsvclosswaits
       - {alertname: TxsvcLossWaits, eval_time: 80m}
   - name: TxsvcConsumerGroupAhead
     interval: 1m
@@ -168,7 +168,7 @@ tests:
           - exp_labels: {job: txsvc, broker: broker-a, group: billing, command: sh mqadmin, severity: page}
             exp_annotations:
               summary: 'Group billing can skip messages after a loss of broker-a; run: sh mqadmin'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcconsumergroupahead
+              runbook_url: docs/alerts.md#txsvcconsumergroupahead
       - {alertname: TxsvcConsumerGroupAhead, eval_time: 80m}
   - name: TxsvcLossUnchecked
     interval: 1m
@@ -182,7 +182,7 @@ tests:
           - exp_labels: {job: txsvc, broker: broker-a, severity: ticket}
             exp_annotations:
               summary: 'It is not known whether broker-a has lost messages'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvclossunchecked
+              runbook_url: docs/alerts.md#txsvclossunchecked
       - {alertname: TxsvcLossUnchecked, eval_time: 80m}
   - name: TxsvcLossWithoutBody
     interval: 1m
@@ -198,11 +198,11 @@ tests:
           - exp_labels: {job: txsvc, broker: broker-a, severity: page}
             exp_annotations:
               summary: 'broker-a has lost confirmed messages that cannot be sent again'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvclosswithoutbody
+              runbook_url: docs/alerts.md#txsvclosswithoutbody
           - exp_labels: {job: txsvc, broker: broker-b, severity: page}
             exp_annotations:
               summary: 'broker-b has lost confirmed messages that cannot be sent again'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvclosswithoutbody
+              runbook_url: docs/alerts.md#txsvclosswithoutbody
       - {alertname: TxsvcLossWithoutBody, eval_time: 80m}
   - name: TxsvcDuplicatesSuspected
     interval: 1m
@@ -216,7 +216,7 @@ tests:
           - exp_labels: {job: txsvc, severity: ticket}
             exp_annotations:
               summary: 'A message may be visible more than once, with one id'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcduplicatessuspected
+              runbook_url: docs/alerts.md#txsvcduplicatessuspected
   - name: TxsvcBrokerStoresNothing
     interval: 1m
     input_series:
@@ -229,7 +229,7 @@ tests:
           - exp_labels: {instance: 'a:8080', job: txsvc, broker: broker-a, severity: page}
             exp_annotations:
               summary: 'broker-a answers and stores no half messages'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcbrokerstoresnothing
+              runbook_url: docs/alerts.md#txsvcbrokerstoresnothing
   - name: TxsvcNoHalfMessages
     interval: 1m
     input_series:
@@ -242,7 +242,7 @@ tests:
           - exp_labels: {job: txsvc, kind: order.create, severity: ticket}
             exp_annotations:
               summary: 'order.create goes on without half messages'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcnohalfmessages
+              runbook_url: docs/alerts.md#txsvcnohalfmessages
   - name: TxsvcKeysRefused
     interval: 1m
     input_series:
@@ -255,7 +255,7 @@ tests:
           - exp_labels: {job: txsvc, topic: orders, severity: page}
             exp_annotations:
               summary: 'Shard keys of orders have no queue'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvckeysrefused
+              runbook_url: docs/alerts.md#txsvckeysrefused
   - name: TxsvcNameserversDisagree
     interval: 1m
     input_series:
@@ -268,7 +268,7 @@ tests:
           - exp_labels: {job: txsvc, severity: ticket}
             exp_annotations:
               summary: 'A name server is silent, or misses brokers that another one lists'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcnameserversdisagree
+              runbook_url: docs/alerts.md#txsvcnameserversdisagree
   - name: TxsvcRoutesChange
     interval: 1m
     input_series:
@@ -281,7 +281,7 @@ tests:
           - exp_labels: {job: txsvc, topic: orders, severity: ticket}
             exp_annotations:
               summary: 'Queues of orders come and go'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcrouteschange
+              runbook_url: docs/alerts.md#txsvcrouteschange
   - name: TxsvcQueueSkew
     interval: 1m
     input_series:
@@ -301,7 +301,7 @@ tests:
           - exp_labels: {job: txsvc, topic: orders, broker: broker-a, queue: '0', severity: ticket}
             exp_annotations:
               summary: 'broker-a:0 gets more than four times its share of orders'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcqueueskew
+              runbook_url: docs/alerts.md#txsvcqueueskew
   - name: TxsvcOutcomesUnknown
     interval: 1m
     input_series:
@@ -314,7 +314,7 @@ tests:
           - exp_labels: {job: txsvc, severity: page}
             exp_annotations:
               summary: 'The outcome of COMMITs is not known'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcoutcomesunknown
+              runbook_url: docs/alerts.md#txsvcoutcomesunknown
   - name: TxsvcTransactionsFail
     interval: 1m
     input_series:
@@ -327,7 +327,7 @@ tests:
           - exp_labels: {job: txsvc, kind: order.create, severity: ticket}
             exp_annotations:
               summary: 'Requests of order.create fail'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvctransactionsfail
+              runbook_url: docs/alerts.md#txsvctransactionsfail
   - name: TxsvcPanics
     interval: 1m
     input_series:
@@ -340,7 +340,7 @@ tests:
           - exp_labels: {job: txsvc, in: handler, severity: ticket}
             exp_annotations:
               summary: 'Code panics in handler'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcpanics
+              runbook_url: docs/alerts.md#txsvcpanics
   - name: TxsvcCheckbacksOpen
     interval: 1m
     input_series:
@@ -353,7 +353,7 @@ tests:
           - exp_labels: {job: txsvc, kind: order.create, severity: ticket}
             exp_annotations:
               summary: 'Local transactions of order.create hang'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvccheckbacksopen
+              runbook_url: docs/alerts.md#txsvccheckbacksopen
   - name: TxsvcGroupShared
     interval: 1m
     input_series:
@@ -366,7 +366,7 @@ tests:
           - exp_labels: {job: txsvc, severity: page}
             exp_annotations:
               summary: 'Another service uses the same producer group'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcgroupshared
+              runbook_url: docs/alerts.md#txsvcgroupshared
   - name: TxsvcOverloaded
     interval: 1m
     input_series:
@@ -379,7 +379,7 @@ tests:
           - exp_labels: {job: txsvc, severity: ticket}
             exp_annotations:
               summary: 'Requests are refused because too many come'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcoverloaded
+              runbook_url: docs/alerts.md#txsvcoverloaded
   - name: TxsvcKeysUnknown
     interval: 1m
     input_series:
@@ -392,7 +392,7 @@ tests:
           - exp_labels: {job: txsvc, severity: ticket}
             exp_annotations:
               summary: 'Clients send keys that are unknown or have expired'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvckeysunknown
+              runbook_url: docs/alerts.md#txsvckeysunknown
   - name: TxsvcMessagesLost
     interval: 1m
     input_series:
@@ -405,7 +405,7 @@ tests:
           - exp_labels: {job: txsvc, topic: notes, severity: page}
             exp_annotations:
               summary: 'Messages of mode async to notes were not sent'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcmessageslost
+              runbook_url: docs/alerts.md#txsvcmessageslost
   - name: TxsvcMessagesUnconfirmed
     interval: 1m
     input_series:
@@ -418,7 +418,7 @@ tests:
           - exp_labels: {job: txsvc, topic: notes, severity: ticket}
             exp_annotations:
               summary: 'Messages of mode async to notes may be lost'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcmessagesunconfirmed
+              runbook_url: docs/alerts.md#txsvcmessagesunconfirmed
   - name: TxsvcMessagesWait
     interval: 1m
     input_series:
@@ -431,7 +431,7 @@ tests:
           - exp_labels: {instance: 'a:8080', job: txsvc, severity: ticket}
             exp_annotations:
               summary: 'Messages of mode async wait for a broker'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcmessageswait
+              runbook_url: docs/alerts.md#txsvcmessageswait
   - name: TxsvcDecisionsMissing
     interval: 1m
     input_series:
@@ -444,7 +444,7 @@ tests:
           - exp_labels: {job: txsvc, kind: invoice.issue, severity: page}
             exp_annotations:
               summary: 'Transactions of invoice.issue are about to be rolled back undecided'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcdecisionsmissing
+              runbook_url: docs/alerts.md#txsvcdecisionsmissing
   - name: TxsvcParticipantSilent
     interval: 1m
     input_series:
@@ -457,7 +457,7 @@ tests:
           - exp_labels: {job: txsvc, kind: invoice.issue, result: timeout, severity: ticket}
             exp_annotations:
               summary: 'The participant of invoice.issue does not answer: timeout'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcparticipantsilent
+              runbook_url: docs/alerts.md#txsvcparticipantsilent
   - name: TxsvcDecidedByExpiry
     interval: 1m
     input_series:
@@ -470,7 +470,7 @@ tests:
           - exp_labels: {job: txsvc, kind: invoice.issue, severity: ticket}
             exp_annotations:
               summary: 'Transactions of invoice.issue expired undecided'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcdecidedbyexpiry
+              runbook_url: docs/alerts.md#txsvcdecidedbyexpiry
   - name: TxsvcRetentionBehind
     interval: 1m
     input_series:
@@ -483,4 +483,4 @@ tests:
           - exp_labels: {job: txsvc, severity: ticket}
             exp_annotations:
               summary: 'Transactions that are older than the retention are not deleted'
-              runbook_url: https://github.com/txsvc/txsvc/blob/main/docs/alerts.md#txsvcretentionbehind
+              runbook_url: docs/alerts.md#txsvcretentionbehind

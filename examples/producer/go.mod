@@ -19,5 +19,5 @@ require (
 	golang.org/x/text v0.44.0 // indirect
 )
 
-// In a repository of your own, point this to a copy of txsvc, or delete it and require a release.
+// In a repository of your own, point this to your copy of txsvc. Keep the line: see docs/install.md#in-a-go-program.
 replace github.com/txsvc/txsvc => ../..

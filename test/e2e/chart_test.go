@@ -118,6 +118,7 @@ rocketmq: {nameservers: [%q], group: %s}
 kinds: "kinds: {one: {topic: %s, schema: schemas/one.json, local: {sql: SELECT 1}}}"
 schemas: {schemas/one.json: "{}"}
 monitoring: {tlsConfig: {serverName: 127.0.0.1}}
+image: {repository: registry.example/txsvc}
 `, e.Nameservers[0], e.Group, e.Topic)})
 
 	key := servicetest.NewKey(t, dir+"/keys.yaml", "prometheus", "--scope", "read")

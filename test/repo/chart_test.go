@@ -13,21 +13,6 @@ import (
 	"github.com/txsvc/txsvc/test/harness/manifests"
 )
 
-// TestChartPullsTheReleasedImage: the chart in the repository names the image
-// that the release of its version pushes.
-func TestChartPullsTheReleasedImage(t *testing.T) {
-	version := regexp.MustCompile(`(?m)^version: (\S+)`).FindSubmatch(readFile(t, "deploy/helm/txsvc/Chart.yaml"))[1]
-	pushed := regexp.MustCompile(`docker://([^"]+)`).FindSubmatch(readFile(t, ".github/workflows/release.yml"))[1]
-	want := strings.ReplaceAll(string(pushed), "$GITHUB_REF_NAME", "v"+string(version))
-
-	objects := manifests.Parse(t, render(t))
-	for _, kind := range []string{"Deployment", "Job"} {
-		if got := objects[kind].Spec.Template.Spec.Containers[0].Image; got != want {
-			t.Errorf("%s: got %s, want %s", kind, got, want)
-		}
-	}
-}
-
 // Each valid tag of an image gives a valid label, and reaches the pod unchanged.
 func TestChartLabelsAnyTag(t *testing.T) {
 	digest := strings.Repeat("ab", 32)

@@ -5,5 +5,3 @@ type: application
 version: 0.1.0
 appVersion: v0.1.0 # the tag of the image, as the release pushes it
 kubeVersion: ">=1.25.0-0"
-home: https://github.com/txsvc/txsvc
-sources: [https://github.com/txsvc/txsvc]

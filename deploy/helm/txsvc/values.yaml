@@ -1,7 +1,8 @@
 # docs/deploy.md goes through these values in the order in which you need them.
 
 image:
-  repository: ghcr.io/txsvc/txsvc
+  # Such as registry.example/txsvc. The chart of a release names its publisher's image. See docs/install.md#the-image.
+  repository: ""
   tag: "" # such as v1.2.3 or v1.2.3@sha256:…; default: the chart's appVersion
   pullPolicy: IfNotPresent
 imagePullSecrets: []
@@ -82,6 +83,8 @@ networkPolicy:
 monitoring:
   serviceMonitor: false # of the Prometheus operator
   rules: false          # docs/alerts.md
+  # The address of docs/alerts.md, to which the alerts link. The chart of a release names its publisher's copy.
+  runbookUrl: ""
   labels: {}
   # With TXSVC_METRICS_KEY: a secret whose entry "key" is an API key with the scope read.
   keySecret: txsvc-metrics-key

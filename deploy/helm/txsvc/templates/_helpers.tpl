@@ -20,7 +20,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | include "txsvc.lab
 {{- end }}
 
 {{- define "txsvc.image" -}}
-{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{ required "Set image.repository to your image of txsvc. docs/install.md#the-image shows how to get one." .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
 {{- end }}
 
 {{- define "txsvc.podSecurity" -}}

@@ -36,5 +36,6 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
-  {{- .Files.Get "files/rules.yml" | nindent 2 }}
+  {{- $runbook := .Values.monitoring.runbookUrl | default "docs/alerts.md" }}
+  {{- .Files.Get "files/rules.yml" | replace "runbook_url: docs/alerts.md" (print "runbook_url: " $runbook) | nindent 2 }}
 {{- end }}
