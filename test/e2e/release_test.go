@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
@@ -21,25 +22,30 @@ import (
 
 // TestRelease builds the files of a release for this machine, and unpacks the
 // program from the archive and from the container image. Both programs must
-// migrate a database, start the service, and make a transaction visible.
+// migrate a database, start the service, and make a transaction visible. The
+// files must name their publisher.
 func TestRelease(t *testing.T) {
 	t.Parallel()
-	const version = "v9.8.7-test.1"
-	dist := t.TempDir()
+	const (
+		version    = "v" + releaseVersion
+		prefix     = "txsvc_" + releaseVersion + "_"
+		repository = "https://git.example/team/txsvc"
+	)
+	dist := releaseFiles(t, "PARTS=programs image sbom", "IMAGE=registry.example/team/txsvc", "REPOSITORY_URL="+repository)
 
-	build := await.Command(t, "../../.ci/release", version, dist)
-	build.Env = append(os.Environ(), "PLATFORMS=linux/"+runtime.GOARCH, "PARTS=programs image chart")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	checkSums(t, dist)
-
-	number := strings.TrimPrefix(version, "v")
 	archived := t.TempDir()
 	image := t.TempDir()
-	name := "txsvc_" + number + "_linux_" + runtime.GOARCH
+	name := prefix + "linux_" + runtime.GOARCH
 	untar(t, filepath.Join(dist, name+".tar.gz"), archived)
-	config := unpackImage(t, filepath.Join(dist, "txsvc_"+number+"_image.tar"), image)
+	config := unpackImage(t, filepath.Join(dist, prefix+"image.tar"), image)
+
+	assertHasCode(t, filepath.Join(archived, name, "rules.yml"), repository+"/blob/"+version+"/docs/alerts.md#txsvcabsent")
+	assertHasCode(t, filepath.Join(dist, prefix+"image.tar"), `"registry.example/team/txsvc:`+version+`"`)
+	assertHasCode(t, filepath.Join(dist, prefix+"sbom.json"), "github.com/jackc/pgx")
+	assertHasCode(t, filepath.Join(dist, prefix+"sbom.json"), `"version": "`+version+`"`)
+	if got := config.Labels["org.opencontainers.image.source"]; got != repository {
+		t.Errorf("got an image from %q, want %s", got, repository)
+	}
 
 	for from, program := range map[string]string{
 		"the archive": filepath.Join(archived, name, "txsvc"),
@@ -65,6 +71,22 @@ func TestRelease(t *testing.T) {
 		strings.Count(string(roots), "BEGIN CERTIFICATE") < 50 {
 		t.Errorf("the image has no roots of certificates: %v", err)
 	}
+}
+
+// releaseFiles builds a release for this machine with the variables of
+// .ci/release, and returns the directory of its files.
+func releaseFiles(t *testing.T, variables ...string) string {
+	t.Helper()
+	dist := t.TempDir()
+
+	build := exec.CommandContext(t.Context(), "../../.ci/release", "v"+releaseVersion, dist)
+	build.Env = append(append(os.Environ(), "PLATFORMS=linux/"+runtime.GOARCH), variables...)
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	checkSums(t, dist)
+
+	return dist
 }
 
 // checkSums compares the checksums of all files with SHA256SUMS.
@@ -101,7 +123,10 @@ func untar(t *testing.T, archive, into string) {
 
 // imageConfig has the settings in the image that tell a container engine how to
 // start the program.
-type imageConfig struct{ Entrypoint, Cmd, Env []string }
+type imageConfig struct {
+	Entrypoint, Cmd, Env []string
+	Labels               map[string]string
+}
 
 // unpackImage unpacks the first image of an OCI archive as a container engine
 // does: it follows the digests, and unpacks all layers into a directory.

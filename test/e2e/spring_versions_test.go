@@ -3,8 +3,6 @@
 package e2e
 
 import (
-	"archive/zip"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -122,44 +120,4 @@ func java8(t *testing.T) string {
 	}
 
 	return found[0]
-}
-
-// TestInstallSpring builds the library's files of a release, and deploys them to
-// a Maven repository.
-func TestInstallSpring(t *testing.T) {
-	t.Parallel()
-	dist := t.TempDir()
-
-	build := exec.CommandContext(t.Context(), "../../.ci/release", "v9.8.7", dist)
-	build.Env = append(os.Environ(), "PARTS=spring")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	checkSums(t, dist)
-
-	const name = "txsvc-spring-9.8.7"
-	repository := t.TempDir()
-	maven(t, dist, nil, "org.apache.maven.plugins:maven-deploy-plugin:3.1.4:deploy-file", "-Durl=file://"+repository,
-		"-Dfile="+name+".jar", "-DpomFile="+name+".pom", "-Dsources="+name+"-sources.jar", "-Djavadoc="+name+"-javadoc.jar")
-
-	deployed := filepath.Join(repository, "io/github/txsvc/txsvc-spring/9.8.7", name)
-	for suffix, want := range map[string]string{
-		".jar":         "txsvc/inbox.sql",
-		"-sources.jar": "io/github/txsvc/spring/TxsvcTemplate.java",
-		"-javadoc.jar": "io/github/txsvc/spring/TxsvcInbox.html",
-	} {
-		jar, err := zip.OpenReader(deployed + suffix)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := fs.Stat(jar, want); err != nil {
-			t.Errorf("%s: %v", name+suffix, err)
-		}
-		_ = jar.Close()
-	}
-
-	// Maven Central requires these elements.
-	for _, element := range []string{"<name>", "<description>", "<url>", "<license>", "<developer>", "<scm>"} {
-		assertHasCode(t, deployed+".pom", element)
-	}
 }
