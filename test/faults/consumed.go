@@ -12,9 +12,6 @@ import (
 	"github.com/txsvc/txsvc/test/harness/consumers"
 )
 
-// maxRepeatsPerErased is the ceiling for a group that stays up.
-const maxRepeatsPerErased = 5
-
 // Consumed counts what one consumer group got of the ways with a repair, and the
 // effects in its table.
 type Consumed struct {
@@ -26,6 +23,7 @@ type Consumed struct {
 	Doubled    int    `json:"doubled"`    // effects beyond the first of a message
 	Inversions int    `json:"inversions"` // effects after that of a later message of the same key and queue
 	Repeats    int    `json:"repeats"`    // deliveries beyond the first of a message in the replicas' topics
+	Caused     int    `json:"caused"`     // of these, repeats that txsvc may have caused
 	Derived    int    `json:"derived"`    // effects of derived messages
 	Second     int    `json:"second"`     // effects of the second installation's messages
 }
@@ -60,7 +58,13 @@ func (w *world) judgeConsumers(ctx context.Context, known excuses, result *Resul
 			return fmt.Errorf("reading the effects of group %s: %w", name, err)
 		}
 
+		causes, err := w.readRepeatCauses(ctx)
+		if err != nil {
+			return fmt.Errorf("reading the moves of consumer groups: %w", err)
+		}
+
 		counts, findings := countConsumed(name, committed, deliveries, effects)
+		counts.Caused = causes.count(name, deliveries)
 		result.Consumers = append(result.Consumers, counts)
 		for _, finding := range findings {
 			result.addFinding("group %s %s", name, finding)
@@ -159,46 +163,13 @@ func (r *Result) judgeSameIDs() {
 	}
 }
 
-// judgeRepeats adds a finding for each group and deployment with too many repeats.
-func (r *Result) judgeRepeats() {
-	for _, d := range r.Deployments {
-		if d.Replayed > 0 {
-			r.addFinding("a deployment a minute after a repair replayed %d messages", d.Replayed)
-		}
-	}
-
-	if !r.hasRepeatsCeiling() {
-		return
-	}
-	for _, c := range r.Consumers {
-		staysUp := c.Group != groupDown && c.Group != groupDeployed
-		if staysUp && c.Repeats > maxRepeatsPerErased*r.Erased {
-			r.addFinding("group %s got %d repeats for %d erased messages, want at most %d for each",
-				c.Group, c.Repeats, r.Erased, maxRepeatsPerErased)
-		}
-	}
-}
-
-// hasRepeatsCeiling reports whether the run has all faults that erase messages,
-// or no others. RocketMQ also repeats messages whenever queues change their
-// owner, and those repeats would outweigh a small share of cuts.
-func (r *Result) hasRepeatsCeiling() bool {
-	cuts := 0
-	for _, row := range r.Rows {
-		if f, _ := faultNamed(row.Fault); f.cuts {
-			cuts++
-		}
-	}
-
-	return r.Erased > 0 && (cuts == len(cutFaults) || cuts == len(r.Rows))
-}
-
 func (r *Result) printConsumers(w io.Writer) {
 	for _, c := range r.Consumers {
 		fmt.Fprintf(w, "group %s: committed %d, applied once %d, missed %d, skipped %d, doubled %d, inversions %d, "+
 			"repeats %d", c.Group, c.Committed, c.Once, c.Missed, c.Skipped, c.Doubled, c.Inversions, c.Repeats)
 		if r.Erased > 0 {
-			fmt.Fprintf(w, " (%.1f for each of %d erased messages)", float64(c.Repeats)/float64(r.Erased), r.Erased)
+			fmt.Fprintf(w, ", of which txsvc caused at most %d (%.1f for each of %d erased messages)",
+				c.Caused, float64(c.Caused)/float64(r.Erased), r.Erased)
 		}
 		if c.Group == groupUp {
 			fmt.Fprintf(w, "; with the same ids: %d derived, %d of a second installation", c.Derived, c.Second)

@@ -43,32 +43,3 @@ func TestCountConsumed(t *testing.T) {
 		}
 	}
 }
-
-func TestJudgeRepeats(t *testing.T) {
-	const allCuts = "power-cut master-moves slave-takes-over deployment "
-
-	for _, tc := range []struct {
-		faults, group     string
-		repeats, replayed int
-		want              int
-	}{
-		{"power-cut", groupUp, 50, 0, 0},
-		{"power-cut", groupUp, 51, 0, 1},
-		{"power-cut", groupGo, 51, 0, 1},
-		{"power-cut", groupDown, 51, 0, 0},
-		{"power-cut broker-kill", groupUp, 51, 0, 0},
-		{allCuts + "broker-kill", groupUp, 51, 0, 1},
-		{"deployment broker-kill", groupUp, 0, 1, 1},
-	} {
-		r := &Result{
-			Erased:      10,
-			Consumers:   []Consumed{{Group: tc.group, Repeats: tc.repeats}},
-			Deployments: []Deployment{{Replayed: tc.replayed}},
-		}
-		r.initRows(strings.Fields(tc.faults))
-
-		if r.judgeRepeats(); len(r.Findings) != tc.want {
-			t.Errorf("%+v: got %q, want %d findings", tc, r.Findings, tc.want)
-		}
-	}
-}

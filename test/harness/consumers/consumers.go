@@ -39,12 +39,14 @@ type Message struct {
 
 	MessageID string
 	Origin    string // the property PropOrigin, by which tests tell messages with one TX_ID apart
+
+	At time.Time // when the consumer reported the delivery
 }
 
 // PropOrigin is a property that the consumers report.
 const PropOrigin = "origin"
 
-// parseMessage takes the fields of a Message, in their order.
+// parseMessage takes the fields of a Message but At, in their order.
 func parseMessage(fields []string) (m Message, ok bool) {
 	if len(fields) != 5 {
 		return m, false
@@ -122,8 +124,9 @@ func (p *Process) record(group string, m Message) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
+	m.At = time.Now()
 	p.messages[group] = append(p.messages[group], m)
-	_, _ = fmt.Fprintln(p.log, time.Now().UTC().Format(time.RFC3339Nano), group, m.Topic, m.Queue, m.ID, m.Origin)
+	_, _ = fmt.Fprintln(p.log, m.At.UTC().Format(time.RFC3339Nano), group, m.Topic, m.Queue, m.ID, m.Origin)
 }
 
 // Start adds a consumer in Java to a group. It begins at the group's stored offsets,
