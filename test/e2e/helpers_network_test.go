@@ -9,6 +9,7 @@ import (
 	"net"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/txsvc/txsvc/test/harness/proxy"
 	"github.com/txsvc/txsvc/test/harness/servicetest"
@@ -23,9 +24,10 @@ type network struct {
 
 	mu          sync.Mutex
 	changed     sync.Cond
-	held        bool // hold back all bytes, in both directions
-	dropReplies bool // drop replies
-	refusals    int  // the number of new connections that are still to be closed at once
+	held        bool          // hold back all bytes, in both directions
+	dropReplies bool          // drop replies
+	latency     time.Duration // of each reply
+	refusals    int           // the number of new connections that are still to be closed at once
 }
 
 func newNetwork(t testing.TB, target string, reply func([]byte) []byte) *network {
@@ -64,6 +66,13 @@ func (n *network) changeReplies(reply func([]byte) []byte) {
 	n.reply = reply
 }
 
+// delayReplies makes each reply late by the same time. Call it before the first connection.
+func (n *network) delayReplies(latency time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.latency = latency
+}
+
 // refuseNext closes that many new connections at once.
 func (n *network) refuseNext(connections int) {
 	n.mu.Lock()
@@ -93,8 +102,45 @@ type wire struct {
 func (w *wire) Carry() {
 	var wg sync.WaitGroup
 	wg.Go(func() { w.network.forward(w.client, w.server, readBytes, false) })
-	wg.Go(func() { w.network.forward(w.server, w.client, w.network.readReply, true) })
+	wg.Go(func() { w.network.forward(w.server, w.network.withLatency(w.client), w.network.readReply, true) })
 	wg.Wait()
+}
+
+func (n *network) withLatency(conn net.Conn) net.Conn {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+
+	if n.latency == 0 {
+		return conn
+	}
+
+	written := make(chan struct{})
+	close(written)
+
+	return &lateConn{Conn: conn, latency: n.latency, written: written}
+}
+
+// lateConn passes each write on after a latency, without holding up the next write.
+type lateConn struct {
+	net.Conn
+	latency time.Duration
+	written chan struct{} // closed when the last write is passed on
+}
+
+// Write keeps piece, and never fails.
+func (c *lateConn) Write(piece []byte) (int, error) {
+	previous := c.written
+	written := make(chan struct{})
+	c.written = written
+
+	time.AfterFunc(c.latency, func() {
+		defer close(written)
+
+		<-previous
+		_, _ = c.Conn.Write(piece)
+	})
+
+	return len(piece), nil
 }
 
 // Cut breaks the connection and drops the bytes that it holds.

@@ -140,3 +140,21 @@ func TestNothingLostWhenSearchIsSlow(t *testing.T) {
 		t.Errorf("got %d messages after %d slow replies, want 1 after some", got, delayed.Load())
 	}
 }
+
+// TestNothingLostWhenBrokerIsSlow: each reply takes longer than the interval of the
+// probes. The row in doubt is delivered although the broker stays that slow.
+func TestNothingLostWhenBrokerIsSlow(t *testing.T) {
+	t.Parallel()
+	e := servicetest.NewEnv(t)
+	dieAfterCommits(e, 1)
+
+	broker, variable := behindNetwork(e)
+	broker.delayReplies(txn.DefaultTiming().ProbeInterval + 200*time.Millisecond)
+
+	e.Start(variable).Ready()
+
+	// Each call of the recovery pays the latency.
+	if got := e.Settle(2 * servicetest.RecoverLimit); got != 1 {
+		t.Errorf("got %d messages, want 1", got)
+	}
+}
