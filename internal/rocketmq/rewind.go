@@ -87,8 +87,8 @@ func (ix *Index) RewindCommand(ctx context.Context, t *txn.Truncation, group str
 }
 
 // oldestUnread returns when the oldest message of the topic was stored that the group
-// has to read after a move to the offset, or else the time of the truncation. After an error,
-// the result covers only some queues.
+// has to read after a move to the offset, or else the time of the truncation. After
+// an error, the result covers only some queues.
 func (ix *Index) oldestUnread(ctx context.Context, t *txn.Truncation, group string, offset int64) (time.Time, error) {
 	ctx, cancel := context.WithTimeout(ctx, ix.timing.CallTimeout)
 	defer cancel()

@@ -19,7 +19,7 @@ type Truncation struct {
 	Refilled bool
 
 	Watched []WatchedGroup // the consumer groups that can still skip messages
-	Checked []string       // the groups that have reached GroupDone
+	Done    []string       // the groups that have reached GroupDone
 }
 
 // TruncationState says whether a queue has lost messages, and whether new
@@ -65,8 +65,8 @@ const (
 	// position could still show.
 	GroupMoved GroupState = "moved"
 
-	// GroupConfirmed is GroupMoved for a hidden consumer that has taken its reset.
-	GroupConfirmed GroupState = "confirmed"
+	// GroupResetTaken is GroupMoved for a hidden consumer that has taken its reset.
+	GroupResetTaken GroupState = "reset taken"
 
 	// GroupStable means that neither the known consumers nor the broker's disk have
 	// an old position. A restart of the broker does not change that.

@@ -30,7 +30,7 @@ func (t Truncation) MarshalJSON() ([]byte, error) {
 		Offset:    t.Offset,
 		Time:      t.Time,
 		Refilled:  t.Refilled,
-		Checked:   t.Checked,
+		Checked:   t.Done,
 		Watched:   t.Watched,
 		Held:      t.State == TruncationHeld || t.State == TruncationSuspected,
 		Unproven:  t.State == TruncationUnproven,
@@ -53,7 +53,7 @@ func (t *Truncation) UnmarshalJSON(data []byte) error {
 		State:    s.state(),
 		Refilled: s.Refilled,
 		Watched:  s.Watched,
-		Checked:  s.Checked,
+		Done:     s.Checked,
 	}
 	return nil
 }
@@ -102,7 +102,7 @@ func (g WatchedGroup) MarshalJSON() ([]byte, error) {
 		LoweredAt:   g.LoweredAt,
 		Hidden:      g.Hidden,
 		ResetsLeft:  g.ResetsLeft,
-		ResetTaken:  g.State == GroupConfirmed,
+		ResetTaken:  g.State == GroupResetTaken,
 		Pinned:      g.State == GroupPinned,
 		PassedAt:    g.PassedAt,
 		PassedTo:    g.PassedTo,
@@ -145,7 +145,7 @@ func (s *storedGroup) state() GroupState {
 	case s.Settled:
 		return GroupStable
 	case s.ResetTaken:
-		return GroupConfirmed
+		return GroupResetTaken
 	default:
 		return GroupMoved
 	}

@@ -41,7 +41,7 @@ func TestStoredTruncation(t *testing.T) {
 	} {
 		truncation := txn.Truncation{
 			Topic: "orders", Queue: txn.Queue{Broker: "a", ID: 3}, Offset: 60, Time: minute(0),
-			State: state, Refilled: true, Checked: []string{"audit"},
+			State: state, Refilled: true, Done: []string{"audit"},
 		}
 
 		assertStored(t, truncation, `{"Topic": "orders", "Queue": {"Broker": "a", "ID": 3}, "Offset": 60,
@@ -58,7 +58,7 @@ func TestStoredGroup(t *testing.T) {
 		{txn.GroupAtRisk, 2, "false", `"ResetsLeft": 2, "ResetTaken": false, "Pinned": false`},
 		{txn.GroupPinned, 5, "false", `"ResetsLeft": 5, "ResetTaken": false, "Pinned": true`},
 		{txn.GroupMoved, 0, "false", `"ResetsLeft": 0, "ResetTaken": false, "Pinned": false`},
-		{txn.GroupConfirmed, 0, "false", `"ResetsLeft": 0, "ResetTaken": true, "Pinned": false`},
+		{txn.GroupResetTaken, 0, "false", `"ResetsLeft": 0, "ResetTaken": true, "Pinned": false`},
 		{txn.GroupStable, 0, "true", `"ResetsLeft": 0, "ResetTaken": false, "Pinned": false`},
 	} {
 		group := txn.WatchedGroup{

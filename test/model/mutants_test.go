@@ -578,18 +578,18 @@ func (noRewind) Rewind(context.Context, *txn.Truncation, string, int64) (string,
 // noLowering leaves the offsets of stopped groups alone.
 type noLowering struct{ brokers }
 
-func (b noLowering) StoreOffset(ctx context.Context, cut *txn.Truncation, group string, offset int64) (string, error) {
+func (b noLowering) StoreOffset(ctx context.Context, t *txn.Truncation, group string, offset int64) (string, error) {
 	if group == broker.Stopped {
 		return "", nil
 	}
-	return b.Client.StoreOffset(ctx, cut, group, offset)
+	return b.Client.StoreOffset(ctx, t, group, offset)
 }
 
-func (b noLowering) Rewind(ctx context.Context, cut *txn.Truncation, group string, offset int64) (string, error) {
+func (b noLowering) Rewind(ctx context.Context, t *txn.Truncation, group string, offset int64) (string, error) {
 	if group == broker.Stopped {
 		return "", nil
 	}
-	return b.Client.Rewind(ctx, cut, group, offset)
+	return b.Client.Rewind(ctx, t, group, offset)
 }
 
 // noReview takes all groups for safe when the hold ends.
@@ -598,7 +598,7 @@ type noReview struct{ rows }
 func (s noReview) ReleaseLoss(ctx context.Context, l *txn.Loss, pause time.Duration) error {
 	for i := range l.Truncations {
 		if l.Truncations[i].State == txn.TruncationReleased {
-			l.Truncations[i].Checked = broker.Groups
+			l.Truncations[i].Done = broker.Groups
 			l.Truncations[i].Watched = nil
 		}
 	}

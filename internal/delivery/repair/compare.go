@@ -86,8 +86,8 @@ type anomaly struct {
 	loggedAt time.Time // see txn.Located
 }
 
-func (j *anomaly) isMissing() bool {
-	return j.verdict == txn.VerdictMissing || j.verdict == txn.VerdictWithoutBody
+func (a *anomaly) isMissing() bool {
+	return a.verdict == txn.VerdictMissing || a.verdict == txn.VerdictWithoutBody
 }
 
 func (r *Reconciler) begin(ctx context.Context) (*comparison, error) {
@@ -197,23 +197,23 @@ func (c *comparison) judge(ctx context.Context, rows []txn.Sent) (anomalies []an
 	for i := range rows {
 		row := &rows[i]
 		q := c.queues[queueOf(row)]
-		j := anomaly{Sent: *row, copies: q.copies(row)}
+		a := anomaly{Sent: *row, copies: q.copies(row)}
 		switch {
-		case j.copies == 1:
+		case a.copies == 1:
 			continue
-		case j.copies > 1:
-			j.verdict = txn.VerdictDoubled
+		case a.copies > 1:
+			a.verdict = txn.VerdictDoubled
 		case !row.Confirmed:
 		case q.unreadable != nil:
-			j.verdict = txn.VerdictUnchecked
+			a.verdict = txn.VerdictUnchecked
 		case c.hasExpired(q.broker, row):
-			j.verdict = txn.VerdictExpired
+			a.verdict = txn.VerdictExpired
 		case row.HasBody:
-			j.verdict = txn.VerdictMissing
+			a.verdict = txn.VerdictMissing
 		default:
-			j.verdict = txn.VerdictWithoutBody
+			a.verdict = txn.VerdictWithoutBody
 		}
-		anomalies = append(anomalies, j)
+		anomalies = append(anomalies, a)
 	}
 
 	if anomalies, err = c.withoutMisdated(ctx, anomalies); err != nil {
@@ -271,15 +271,15 @@ type span struct{ since, until time.Time }
 
 // coverSpans reads each queue around its span.
 func (c *comparison) coverSpans(ctx context.Context, spans map[topicQueue]span) error {
-	for p := range spans {
-		b, err := c.broker(ctx, p.Broker)
+	for queue := range spans {
+		b, err := c.broker(ctx, queue.Broker)
 		if err != nil {
 			return err
 		}
-		if c.queues[p] == nil {
-			c.queues[p] = &queueScan{topicQueue: p, broker: b}
+		if c.queues[queue] == nil {
+			c.queues[queue] = &queueScan{topicQueue: queue, broker: b}
 			if b.connection == 0 && !b.gone {
-				c.queues[p].unreadable = &txn.SendError{
+				c.queues[queue].unreadable = &txn.SendError{
 					Outcome: txn.Unsent,
 					Reason:  txn.ReasonUnreachable,
 					Detail:  "the broker does not answer",
@@ -290,9 +290,9 @@ func (c *comparison) coverSpans(ctx context.Context, spans map[topicQueue]span) 
 
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxConcurrentQueues)
-	for p, s := range spans {
+	for queue, s := range spans {
 		g.Go(func() error {
-			return c.queues[p].cover(ctx, c, s.since.Add(-c.reconciler.margin()), s.until.Add(c.reconciler.margin()))
+			return c.queues[queue].cover(ctx, c, s.since.Add(-c.reconciler.margin()), s.until.Add(c.reconciler.margin()))
 		})
 	}
 
@@ -339,9 +339,9 @@ func (c *comparison) withoutMisdated(ctx context.Context, anomalies []anomaly) (
 
 	widened := make(map[*queueScan]bool)
 	for i := range anomalies {
-		j := &anomalies[i]
+		a := &anomalies[i]
 		q := c.queues[queueOf(&anomalies[i].Sent)]
-		if !j.isMissing() || !q.isRead() {
+		if !a.isMissing() || !q.isRead() {
 			continue
 		}
 
@@ -351,10 +351,10 @@ func (c *comparison) withoutMisdated(ctx context.Context, anomalies []anomaly) (
 		}
 
 		g.Go(func() error {
-			found, err := c.reconciler.ports.Logs.Locate(ctx, j.Topic, j.Queue, j.UniqKey)
-			j.loggedAt = found.LoggedAt
+			found, err := c.reconciler.ports.Logs.Locate(ctx, a.Topic, a.Queue, a.UniqKey)
+			a.loggedAt = found.LoggedAt
 			if found.InQueue {
-				j.verdict = txn.VerdictThere
+				a.verdict = txn.VerdictThere
 			}
 			return err
 		})
@@ -364,8 +364,8 @@ func (c *comparison) withoutMisdated(ctx context.Context, anomalies []anomaly) (
 		return nil, err
 	}
 
-	return slices.DeleteFunc(anomalies, func(j anomaly) bool {
-		return j.verdict == txn.VerdictThere || j.isMissing() && c.queues[queueOf(&j.Sent)].copies(&j.Sent) > 0
+	return slices.DeleteFunc(anomalies, func(a anomaly) bool {
+		return a.verdict == txn.VerdictThere || a.isMissing() && c.queues[queueOf(&a.Sent)].copies(&a.Sent) > 0
 	}), nil
 }
 
@@ -415,9 +415,9 @@ func (c *comparison) resend(ctx context.Context, anomalies []anomaly, by, reason
 // unreadable returns the queues that could not be read, sorted.
 func (c *comparison) unreadable() []txn.UnreadableQueue {
 	var list []txn.UnreadableQueue
-	for _, p := range slices.SortedFunc(maps.Keys(c.queues), topicQueue.compare) {
-		if err := c.queues[p].unreadable; err != nil {
-			list = append(list, txn.UnreadableQueue{Topic: p.topic, Queue: p.Queue, Reason: txn.FailureReason(err)})
+	for _, queue := range slices.SortedFunc(maps.Keys(c.queues), topicQueue.compare) {
+		if err := c.queues[queue].unreadable; err != nil {
+			list = append(list, txn.UnreadableQueue{Topic: queue.topic, Queue: queue.Queue, Reason: txn.FailureReason(err)})
 		}
 	}
 

@@ -51,14 +51,14 @@ func (m *mover) findHiddenPulls(ctx context.Context, groups []position) error {
 // findTakenResets finds the hidden consumers that have got their resets. Their offsets
 // cannot show that during the hold, because no message follows the truncation.
 func (m *mover) findTakenResets(ctx context.Context, groups []position) error {
-	var unconfirmed []*groupStep
+	var open []*groupStep
 	for _, at := range groups {
 		if s := m.load(at); s != nil && s.mayResetWait() {
-			unconfirmed = append(unconfirmed, s)
+			open = append(open, s)
 		}
 	}
 
-	return m.advanceIf(ctx, unconfirmed, eventResetTaken, m.hasTakenReset)
+	return m.advanceIf(ctx, open, eventResetTaken, m.hasTakenReset)
 }
 
 // mayResetWait reports whether the broker may still have a reset for a hidden consumer.

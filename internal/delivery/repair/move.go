@@ -37,7 +37,8 @@ func (m *mover) moveAll(ctx context.Context, steps []*groupStep) error {
 	return g.Wait()
 }
 
-// moveGroup moves a group in several queues, with one audit record.
+// moveGroup moves a group in several queues, with one audit record. The fault
+// suite reads the queues from the record's reason.
 func (m *mover) moveGroup(ctx context.Context, name string, steps []*groupStep) error {
 	texts := make([]string, len(steps))
 	for i, s := range steps {

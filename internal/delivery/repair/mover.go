@@ -128,7 +128,7 @@ func (s *groupStep) hasMoved() bool {
 // group is done.
 func (m *mover) load(at position) *groupStep {
 	stored := findProven(m.loss.Truncations, at.truncation.topicQueue())
-	if stored == nil || slices.Contains(stored.Checked, at.Group) {
+	if stored == nil || slices.Contains(stored.Done, at.Group) {
 		return nil
 	}
 
@@ -164,7 +164,7 @@ func (m *mover) save(ctx context.Context, s *groupStep) {
 
 	switch i := indexOfGroup(stored.Watched, s.group.Group); {
 	case s.group.State == txn.GroupDone:
-		stored.Checked = append(stored.Checked, s.group.Group)
+		stored.Done = append(stored.Done, s.group.Group)
 		if i >= 0 {
 			stored.Watched = slices.Delete(stored.Watched, i, i+1)
 		}

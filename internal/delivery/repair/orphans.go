@@ -52,16 +52,16 @@ func (job *reconciliation) findOrphans(ctx context.Context, until time.Time) err
 
 	spans := make(map[topicQueue]span)
 	if since := later(job.result.Reached, job.retainedSince()); since.Before(until) {
-		for _, p := range job.scope {
-			spans[p] = span{since, until}
+		for _, queue := range job.scope {
+			spans[queue] = span{since, until}
 		}
 	}
 	if err := job.comparison.coverSpans(ctx, spans); err != nil {
 		return err
 	}
 
-	for _, p := range slices.SortedFunc(maps.Keys(job.comparison.queues), topicQueue.compare) {
-		q := job.comparison.queues[p]
+	for _, queue := range slices.SortedFunc(maps.Keys(job.comparison.queues), topicQueue.compare) {
+		q := job.comparison.queues[queue]
 		for messages := range slices.Chunk(q.takeUnmatched(until), idsPerQuery) {
 			if err := job.countOrphans(ctx, q, messages); err != nil {
 				return err
@@ -74,17 +74,17 @@ func (job *reconciliation) findOrphans(ctx context.Context, until time.Time) err
 
 // takeUnmatched removes and returns the unmatched messages before a time.
 func (q *queueScan) takeUnmatched(until time.Time) []txn.Queued {
-	var taken, later []txn.Queued
+	var taken, newer []txn.Queued
 	for _, m := range q.unmatched {
 		switch {
 		case q.seen[keyOf(m.UniqKey)].compared:
 		case q.storedAt(m).Before(until):
 			taken = append(taken, m)
 		default:
-			later = append(later, m)
+			newer = append(newer, m)
 		}
 	}
-	q.unmatched = later
+	q.unmatched = newer
 
 	// A message is read a second time after forget.
 	slices.SortFunc(taken, func(a, b txn.Queued) int { return cmp.Compare(a.Offset, b.Offset) })

@@ -19,8 +19,8 @@ type topicQueue struct {
 
 func queueOf(row *txn.Sent) topicQueue { return topicQueue{row.Topic, row.Queue} }
 
-func (p topicQueue) compare(other topicQueue) int {
-	return cmp.Or(cmp.Compare(p.topic, other.topic), p.Compare(other.Queue))
+func (q topicQueue) compare(other topicQueue) int {
+	return cmp.Or(cmp.Compare(q.topic, other.topic), q.Compare(other.Queue))
 }
 
 // queueScan has the messages that a comparison has read from one queue. It reads

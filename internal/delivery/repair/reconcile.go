@@ -149,18 +149,18 @@ func (job *reconciliation) page(ctx context.Context, rows []txn.Sent, reached ti
 // nameGroups names the consumer groups that are beyond a missing message. It
 // skips the messages of recorded losses, whose records know the groups better.
 func (job *reconciliation) nameGroups(ctx context.Context, anomalies []anomaly) error {
-	for _, j := range slices.Backward(anomalies) {
-		q := job.comparison.queues[queueOf(&j.Sent)]
-		if !j.isMissing() || job.asked[q.topicQueue] || !q.isRead() {
+	for _, a := range slices.Backward(anomalies) {
+		q := job.comparison.queues[queueOf(&a.Sent)]
+		if !a.isMissing() || job.asked[q.topicQueue] || !q.isRead() {
 			continue
 		}
 		job.asked[q.topicQueue] = true
 
-		explains := func(l txn.Loss) bool { return l.Broker == q.Broker && l.NoticedAt.After(j.At) }
+		explains := func(l txn.Loss) bool { return l.Broker == q.Broker && l.NoticedAt.After(a.At) }
 		if slices.ContainsFunc(job.losses, explains) {
 			continue
 		}
-		if err := job.nameGroupsAfter(ctx, q, j.At); err != nil {
+		if err := job.nameGroupsAfter(ctx, q, a.At); err != nil {
 			return err
 		}
 	}
@@ -191,9 +191,9 @@ func (job *reconciliation) nameGroupsAfter(ctx context.Context, q *queueScan, de
 	return nil
 }
 
-func (job *reconciliation) count(j *anomaly) {
+func (job *reconciliation) count(a *anomaly) {
 	r := &job.result
-	verdict := j.verdict
+	verdict := a.verdict
 	switch verdict {
 	case txn.VerdictExpired:
 		r.Expired++
@@ -221,12 +221,12 @@ func (job *reconciliation) count(j *anomaly) {
 
 	job.found(txn.Finding{
 		Verdict:   verdict,
-		ID:        j.ID,
-		MessageID: j.UniqKey,
-		Topic:     j.Topic,
-		Queue:     j.Queue,
-		Copies:    j.copies,
-		At:        j.At,
+		ID:        a.ID,
+		MessageID: a.UniqKey,
+		Topic:     a.Topic,
+		Queue:     a.Queue,
+		Copies:    a.copies,
+		At:        a.At,
 	})
 }
 

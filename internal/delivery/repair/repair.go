@@ -108,7 +108,7 @@ func (c *comparison) queuesOn(ctx context.Context, broker string) ([]topicQueue,
 	}
 
 	all, err := c.queuesOf(ctx, topics)
-	return slices.DeleteFunc(all, func(p topicQueue) bool { return p.Broker != broker }), err
+	return slices.DeleteFunc(all, func(q topicQueue) bool { return q.Broker != broker }), err
 }
 
 func newLoss(known txn.KnownBroker) txn.Loss {
@@ -279,16 +279,16 @@ func (p *repair) lost(ctx context.Context, anomalies []anomaly) ([]anomaly, erro
 
 // wasDeleted reports whether a missing message was deleted with its topic. The
 // log then still has the message, and its queue is gone or has started over.
-func (p *repair) wasDeleted(ctx context.Context, j *anomaly) (bool, error) {
-	q := p.comparison.queues[queueOf(&j.Sent)]
+func (p *repair) wasDeleted(ctx context.Context, a *anomaly) (bool, error) {
+	q := p.comparison.queues[queueOf(&a.Sent)]
 	if q.absent {
-		return !p.isEmpty(j.At), nil
+		return !p.isEmpty(a.At), nil
 	}
 
-	loggedAt := j.loggedAt
+	loggedAt := a.loggedAt
 	if isSame := p.known.Incarnation != "" && !p.known.IncarnationChanged; isSame && loggedAt.IsZero() {
 		// The index may be off, but the log of a running master does not shrink.
-		loggedAt = j.Earliest.Add(p.broker.ahead - clockError)
+		loggedAt = a.Earliest.Add(p.broker.ahead - clockError)
 	}
 	if loggedAt.IsZero() {
 		return false, nil

@@ -133,7 +133,7 @@ func nextState(g txn.WatchedGroup, o observation) (txn.WatchedGroup, action) {
 	case eventHiddenPull:
 		t.Hidden = true
 	case eventResetTaken:
-		t.State = txn.GroupConfirmed
+		t.State = txn.GroupResetTaken
 		t.restartQuietTime() // an older client can still report its old position
 	case eventHoldEnded:
 		due = t.onHoldEnded()
@@ -343,7 +343,7 @@ func (t *transition) isCorrected() bool {
 		return t.Target == t.seen.truncationOffset || t.ResetsLeft == 0
 	default:
 		// While a reset waits, the broker keeps the offset at the target.
-		hasTakenReset := t.State == txn.GroupConfirmed || t.seen.offset > t.Target
+		hasTakenReset := t.State == txn.GroupResetTaken || t.seen.offset > t.Target
 		return t.isHidden() && t.ResetsLeft == 0 && hasTakenReset
 	}
 }

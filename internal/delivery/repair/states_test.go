@@ -76,12 +76,12 @@ func afterRestart(o *observation) { o.incarnation = "third" }
 
 func TestNextState(t *testing.T) {
 	const (
-		atRisk    = txn.GroupAtRisk
-		pinned    = txn.GroupPinned
-		moved     = txn.GroupMoved
-		confirmed = txn.GroupConfirmed
-		stable    = txn.GroupStable
-		done      = txn.GroupDone
+		atRisk = txn.GroupAtRisk
+		pinned = txn.GroupPinned
+		moved  = txn.GroupMoved
+		taken  = txn.GroupResetTaken
+		stable = txn.GroupStable
+		done   = txn.GroupDone
 	)
 
 	for _, tc := range []struct {
@@ -220,7 +220,7 @@ func TestNextState(t *testing.T) {
 			groupIn(done, quietFor(0), refusedFor(whyUnpinnable)), actionAlert,
 		},
 
-		// Moved and confirmed.
+		// Moved, and reset taken.
 		{
 			"a moved group reads on",
 			groupIn(moved, quietFor(11)), seen(eventChecked, 150),
@@ -249,7 +249,7 @@ func TestNextState(t *testing.T) {
 		{
 			"a hidden consumer takes its reset",
 			groupIn(moved), seen(eventResetTaken, 100, held, behindProxy),
-			groupIn(confirmed, quietFor(0)), actionNone,
+			groupIn(taken, quietFor(0)), actionNone,
 		},
 
 		// The end of the hold.
@@ -269,8 +269,8 @@ func TestNextState(t *testing.T) {
 			groupIn(atRisk, resets(1)), actionNone,
 		},
 		{
-			"a confirmed group is stable",
-			groupIn(confirmed), seen(eventHoldEnded, 100, quiet, behindProxy),
+			"a hidden consumer that has taken its reset is stable",
+			groupIn(taken), seen(eventHoldEnded, 100, quiet, behindProxy),
 			groupIn(stable, passed(0, 100)), actionNone,
 		},
 		{

@@ -42,7 +42,7 @@ func cloneLoss(l *txn.Loss) txn.Loss {
 	c.Unreadable = slices.Clone(l.Unreadable)
 	c.Truncations = slices.Clone(l.Truncations)
 	for i := range c.Truncations {
-		c.Truncations[i].Checked = slices.Clone(c.Truncations[i].Checked)
+		c.Truncations[i].Done = slices.Clone(c.Truncations[i].Done)
 		c.Truncations[i].Watched = slices.Clone(c.Truncations[i].Watched)
 		for n, w := range c.Truncations[i].Watched {
 			c.Truncations[i].Watched[n].Consumers = slices.Clone(w.Consumers)

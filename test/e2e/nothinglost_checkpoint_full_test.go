@@ -13,9 +13,10 @@ import (
 	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
-// TestNothingLostBehindSeal: a restart does not compare a burst whose seal has
-// survived. If the broker loses the seal, the messages before it are repaired.
-func TestNothingLostBehindSeal(t *testing.T) {
+// TestNothingLostBehindCheckpoint: a restart does not compare a burst whose
+// checkpoint has survived. If the broker loses the checkpoint, the messages before
+// it are repaired.
+func TestNothingLostBehindCheckpoint(t *testing.T) {
 	t.Parallel()
 	stack, databaseURL := stacktest.Lent(t, smallLogFiles)
 	r := newRepairFixture(t, stack, databaseURL)
@@ -39,7 +40,7 @@ func TestNothingLostBehindSeal(t *testing.T) {
 	end := r.logEnd()
 	publish(1501, 1510)
 	before := halves()
-	await.True(t, time.Minute, "two seals follow the burst", func() bool { return halves() >= before+2 })
+	await.True(t, time.Minute, "two checkpoints follow the burst", func() bool { return halves() >= before+2 })
 
 	// A comparison would miss the message of this row.
 	const disguise = `UPDATE txsvc.transactions SET uniq_key = reverse(uniq_key)
