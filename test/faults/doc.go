@@ -11,11 +11,11 @@
 // The world is all servers and replicas of a run. Each replica reaches each
 // server (brokers, name server, PostgreSQL) through its own proxy in this
 // process, called a link, so that the network between one replica and one
-// server can fail. Apart from the delay that a fault asks for, a proxy never
-// delivers acknowledged bytes late: if it cannot write them within a second, it
-// closes the connection and drops them. docs/internals/protocol.md explains why
-// every RocketMQ client has to rely on that. A test in test/e2e has a proxy that
-// does deliver late.
+// server can fail. The links to the second broker have a latency. Apart from that
+// and the delay that a fault asks for, a proxy never delivers acknowledged bytes
+// late: if it cannot write them within a second, it closes the connection and
+// drops them. docs/internals/protocol.md explains why every RocketMQ client has to
+// rely on that. A test in test/e2e has a proxy that does deliver late.
 //
 // # Plan
 //

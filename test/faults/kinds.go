@@ -137,6 +137,9 @@ func tables(list []kind) string {
 // topics returns the topics of the replicas, and whether each is ordered.
 func topics() map[string]bool {
 	ordered := map[string]bool{externalTopic: false, publishedTopics[0]: false, publishedTopics[1]: true}
+	for i, topic := range quietTopics {
+		ordered[topic] = i%2 == 1
+	}
 	for _, k := range kinds {
 		ordered[k.topic] = false
 		if k.way == Further {

@@ -78,7 +78,7 @@ func (w *world) ledgers() []ledger {
 		{External, externalTopic, w.readExternal},
 		sqlLedger(Proxied, proxiedTopic, w.proxiedDB, fmt.Sprintf(kindEntries, proxiedKinds[0].table)),
 	}
-	for _, topic := range publishedTopics {
+	for _, topic := range slices.Concat(publishedTopics, quietTopics) {
 		list = append(list, sqlLedger(Publish, topic, w.db, publishedEntries))
 	}
 

@@ -3,6 +3,7 @@ package faults
 import (
 	"context"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -10,7 +11,7 @@ import (
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
-// Another team's producer writes to the replicas' topics during the whole run. Nobody
+// Another team's producer writes to the replicas' busy topics during the whole run. Nobody
 // holds or resends its messages, so after a loss, new messages take offsets that
 // the consumer groups have passed.
 
@@ -30,6 +31,10 @@ func (w *world) startOtherProducer(ctx context.Context) {
 
 	var senders sync.WaitGroup
 	for topic := range topics() {
+		if slices.Contains(quietTopics, topic) {
+			continue
+		}
+
 		senders.Go(func() {
 			for pause.For(ctx, otherInterval) {
 				w.sendAsOther(ctx, topic, nil)

@@ -26,6 +26,16 @@ var publishFaults = []fault{
 // second one is ordered.
 var publishedTopics = []string{"faults-published", "faults-published-ordered"}
 
+// quietTopics get a second, thin load of published and scheduled messages. Every
+// second one is ordered. They are more than the 16 topics that the service looks up
+// one by one, or releases in one batch.
+var quietTopics = func() (names []string) {
+	for i := range 17 {
+		names = append(names, fmt.Sprint("faults-quiet-", i))
+	}
+	return names
+}()
+
 // loadName is the application_name of the sessions that publish, and of the shop.
 const loadName = "faults-load"
 

@@ -20,7 +20,7 @@ import (
 type trial struct {
 	world           *world
 	direct, proxied *verify.Run
-	publishing      verify.PublishLoad
+	publishing      []verify.PublishLoad
 	published       chan publishResult
 	started         *watch
 }
@@ -42,7 +42,11 @@ const (
 	// proxiedKeys is smaller still, so that each key has messages before,
 	// during and after a fault, even at a low rate.
 	proxiedKeys = 32
-	// steadySessions is the number of sessions that publish all the time.
+	// quietKeys is the number of shard keys in each of quietTopics, for the same
+	// reason.
+	quietKeys = 16
+	// steadySessions is the number of sessions of each load that publishes all the
+	// time.
 	steadySessions = 8
 )
 
@@ -55,7 +59,7 @@ const untilCancelled = 30 * 24 * time.Hour
 const retryFor = 6 * time.Second
 
 func newTrial(ctx context.Context, w *world, o Options, number int) (t *trial, err error) {
-	t = &trial{world: w, published: make(chan publishResult, 1), started: w.watch("")}
+	t = &trial{world: w, started: w.watch("")}
 
 	load := verify.Load{
 		Run:            fmt.Sprintf("s%dr%d", o.Seed, number),
@@ -78,9 +82,17 @@ func newTrial(ctx context.Context, w *world, o Options, number int) (t *trial, e
 		return nil, fmt.Errorf("preparing the load: %w", err)
 	}
 
-	t.publishing = publishLoad(load.Run, load.Seed, steadySessions)
+	busy := publishLoad(load.Run, load.Seed, steadySessions)
 	// A transaction has two messages on average.
-	t.publishing.OpenFor = time.Duration(2 * steadySessions / o.sideRate() * float64(time.Second))
+	busy.OpenFor = time.Duration(2 * steadySessions / o.sideRate() * float64(time.Second))
+
+	quiet := busy
+	quiet.Run += "q"
+	quiet.Topics = quietTopics
+	quiet.Keys = quietKeys
+
+	t.publishing = []verify.PublishLoad{busy, quiet}
+	t.published = make(chan publishResult, len(t.publishing))
 
 	load.Run += "p"
 	load.Kinds = loads(proxiedKinds)
@@ -120,7 +132,9 @@ func (w *world) verifyOptions() verify.Options {
 // load runs the loads until ctx ends. The sessions that publish then begin
 // their check by themselves.
 func (t *trial) load(ctx context.Context) error {
-	go func() { t.published <- t.world.publish(ctx, t.publishing) }()
+	for _, load := range t.publishing {
+		go func() { t.published <- t.world.publish(ctx, load) }()
+	}
 
 	var requests errgroup.Group
 	requests.Go(func() error { return t.direct.Load(ctx) })
@@ -158,11 +172,15 @@ func (t *trial) check(ctx context.Context) (*verdict, error) {
 	v := &verdict{found: make(map[Way]int)}
 	err := errors.Join(v.addRun(ctx, t.direct), v.addRun(ctx, t.proxied))
 
-	published := <-t.published
-	if published.err == nil {
-		v.addPublished(published.report)
+	for range t.publishing {
+		published := <-t.published
+		if published.err == nil {
+			v.addPublished(published.report)
+		}
+		err = errors.Join(err, published.err)
 	}
-	return v, errors.Join(err, published.err)
+
+	return v, err
 }
 
 func (v *verdict) addRun(ctx context.Context, run *verify.Run) error {

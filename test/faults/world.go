@@ -32,6 +32,13 @@ const (
 	group        = "faults"
 )
 
+// One broker is further away from the replicas and the shop than the other. Its
+// bytes take farLatency in each direction, during the whole run.
+const (
+	farBroker  = 1
+	farLatency = 15 * time.Millisecond
+)
+
 // world has the servers and the replicas. It reaches the servers without the proxies.
 type world struct {
 	dir            string
@@ -390,6 +397,7 @@ func (w *world) newReplica(
 		}
 		brokerLinks = append(brokerLinks, r.links[name])
 	}
+	r.links[devstack.BrokerName(farBroker)].SetLatency(farLatency, farLatency)
 	proxied := rig.Redirect(brokerLinks)
 
 	r.links[linkNameserver], err = w.newLink(ctx, w.stack.Nameservers()[0], proxied)
