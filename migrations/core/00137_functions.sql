@@ -3,6 +3,67 @@
 -- +goose Up
 
 -- +goose StatementBegin
+CREATE OR REPLACE FUNCTION txsvc.restore_settings()
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    saved text[] := nullif(current_setting('txsvc.saved_values', true), '');
+    saved_role text := current_setting('role');
+    -- A user's RESET ALL removes the note, too.
+    resets_all boolean := current_setting('txsvc.resets_all', true) IS DISTINCT FROM 'false';
+BEGIN
+    IF resets_all THEN
+        RESET ALL;
+    END IF;
+
+    FOR i IN 1..coalesce(array_length(saved, 1), 0) LOOP
+        CONTINUE WHEN current_setting(saved[i][1], true) IS NOT DISTINCT FROM saved[i][2];
+
+        -- The pooler may have made the setting with the rights of the login role.
+        RESET ROLE;
+        PERFORM set_config(saved[i][1], saved[i][2], false);
+        PERFORM set_config('role', saved_role, false);
+    END LOOP;
+END $function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION txsvc.save_settings(resets_all boolean)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    names text[] := '{}';
+    name text;
+    saved text[] := '{}'; -- pairs of a name and a value
+    ignored text;
+BEGIN
+    IF has_table_privilege('pg_catalog.pg_proc'::regclass, 'SELECT') THEN
+        names := txsvc.settings_in_functions();
+    ELSE
+        resets_all := true;
+    END IF;
+
+    IF resets_all THEN
+        names := names || '{txsvc.settings_in_functions}'::text[]
+            || ARRAY(SELECT s.name FROM pg_show_all_settings() AS s WHERE s.source = 'session');
+    END IF;
+
+    FOREACH name IN ARRAY names LOOP
+        -- These settings belong to the local transaction, in which this function runs.
+        CONTINUE WHEN name IN ('transaction_isolation', 'transaction_read_only', 'transaction_deferrable');
+
+        saved := saved || ARRAY[[name, current_setting(name, true)]];
+    END LOOP;
+
+    ignored := set_config('txsvc.saved_role', current_setting('role'), false);
+    ignored := set_config('txsvc.resets_all', resets_all::text, false);
+    ignored := set_config('txsvc.saved_values', saved::text, false);
+END $function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
 CREATE OR REPLACE FUNCTION txsvc.settings_in_functions()
  RETURNS text[]
  LANGUAGE plpgsql
@@ -35,9 +96,10 @@ BEGIN
             'gi') AS parts
         WHERE p.oid >= 16384 AND p.pronamespace <> 'txsvc'::regnamespace
     LOOP
-        -- The role is saved apart. Other words after SET can be columns.
+        -- The role is saved apart. A note that contains itself would double with
+        -- each request. Other words after SET can be columns.
         BEGIN
-            IF name NOT IN ('role', 'is_superuser')
+            IF name NOT IN ('role', 'is_superuser', 'txsvc.saved_values')
                 AND (current_setting(name, true) IS NOT NULL OR name LIKE '%.%') THEN
                 names := names || name;
             END IF;
@@ -52,6 +114,59 @@ END $function$;
 -- +goose StatementEnd
 
 -- +goose Down
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION txsvc.restore_settings()
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    saved json := nullif(current_setting('txsvc.saved_settings', true), '');
+    saved_role text := current_setting('txsvc.saved_role', true);
+    -- A user's RESET ALL removes the note, too.
+    resets_all boolean := current_setting('txsvc.resets_all', true) IS DISTINCT FROM 'false';
+BEGIN
+    IF resets_all THEN
+        RESET ALL;
+    END IF;
+
+    -- The pooler may have made some settings with the rights of the login role.
+    RESET ROLE;
+
+    PERFORM set_config(s.key, s.value, false)
+    FROM json_each_text(saved) AS s
+    WHERE current_setting(s.key, true) IS DISTINCT FROM s.value;
+
+    PERFORM set_config('role', nullif(saved_role, ''), false);
+END $function$;
+-- +goose StatementEnd
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION txsvc.save_settings(resets_all boolean)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    names text[] := '{}';
+BEGIN
+    IF has_table_privilege('pg_catalog.pg_proc', 'SELECT') THEN
+        names := txsvc.settings_in_functions();
+    ELSE
+        resets_all := true;
+    END IF;
+
+    IF resets_all THEN
+        names := names || '{txsvc.settings_in_functions}'::text[]
+            || ARRAY(SELECT s.name FROM pg_show_all_settings() AS s WHERE s.source = 'session');
+    END IF;
+
+    PERFORM set_config('txsvc.saved_role', current_setting('role'), false),
+        set_config('txsvc.resets_all', resets_all::text, false),
+        set_config('txsvc.saved_settings',
+            json_object_agg(name, current_setting(name, true))::text, false)
+    FROM unnest(names) AS name;
+END $function$;
+-- +goose StatementEnd
 
 -- +goose StatementBegin
 CREATE OR REPLACE FUNCTION txsvc.settings_in_functions()

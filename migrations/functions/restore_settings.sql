@@ -1,10 +1,11 @@
--- Gives the session the settings that txsvc.save_settings has noted.
+-- Gives the session the settings that txsvc.save_settings has noted. The caller has
+-- restored the role already.
 CREATE FUNCTION txsvc.restore_settings() RETURNS void
 LANGUAGE plpgsql
 AS $$
 DECLARE
-    saved json := nullif(current_setting('txsvc.saved_settings', true), '');
-    saved_role text := current_setting('txsvc.saved_role', true);
+    saved text[] := nullif(current_setting('txsvc.saved_values', true), '');
+    saved_role text := current_setting('role');
     -- A user's RESET ALL removes the note, too.
     resets_all boolean := current_setting('txsvc.resets_all', true) IS DISTINCT FROM 'false';
 BEGIN
@@ -12,12 +13,12 @@ BEGIN
         RESET ALL;
     END IF;
 
-    -- The pooler may have made some settings with the rights of the login role.
-    RESET ROLE;
+    FOR i IN 1..coalesce(array_length(saved, 1), 0) LOOP
+        CONTINUE WHEN current_setting(saved[i][1], true) IS NOT DISTINCT FROM saved[i][2];
 
-    PERFORM set_config(s.key, s.value, false)
-    FROM json_each_text(saved) AS s
-    WHERE current_setting(s.key, true) IS DISTINCT FROM s.value;
-
-    PERFORM set_config('role', nullif(saved_role, ''), false);
+        -- The pooler may have made the setting with the rights of the login role.
+        RESET ROLE;
+        PERFORM set_config(saved[i][1], saved[i][2], false);
+        PERFORM set_config('role', saved_role, false);
+    END LOOP;
 END $$;

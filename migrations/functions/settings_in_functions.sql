@@ -37,9 +37,10 @@ BEGIN
             'gi') AS parts
         WHERE p.oid >= 16384 AND p.pronamespace <> 'txsvc'::regnamespace
     LOOP
-        -- The role is saved apart. Other words after SET can be columns.
+        -- The role is saved apart. A note that contains itself would double with
+        -- each request. Other words after SET can be columns.
         BEGIN
-            IF name NOT IN ('role', 'is_superuser')
+            IF name NOT IN ('role', 'is_superuser', 'txsvc.saved_values')
                 AND (current_setting(name, true) IS NOT NULL OR name LIKE '%.%') THEN
                 names := names || name;
             END IF;

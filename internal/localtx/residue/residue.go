@@ -5,7 +5,7 @@
 // triggers. After every other transaction, the session is reset in the same
 // round trip. The reset also looks for leftovers that it cannot remove; if it
 // finds any, the session is closed. Behind a pooler, the service saves the
-// session's settings before every transaction, and restores them afterwards.
+// session's settings when a transaction begins, and restores them afterwards.
 package residue
 
 import (

@@ -92,6 +92,8 @@ func TestPoolerKeepsItsSetup(t *testing.T) {
 		lockAndTable = `PERFORM pg_advisory_lock(4711); CREATE TEMP TABLE IF NOT EXISTS left_behind (n int);`
 	)
 	plain := pgtest.SQL(t, `INSERT INTO notes VALUES (@id)`)
+	serializable := plain
+	serializable.Isolation = "serializable"
 
 	for name, tt := range map[string]struct {
 		program task.Program
@@ -100,12 +102,16 @@ func TestPoolerKeepsItsSetup(t *testing.T) {
 		scan    scanEnd
 		want    string
 	}{
-		"plain insert":                     {program: plain, want: asSetUp},
-		"before the first scan":            {program: plain, before: trigger(changes), scan: scanNotBegun, want: asSetUp},
-		"interrupted scan":                 {program: plain, before: trigger(changes), scan: scanInterrupted, want: asSetUp},
-		"known trigger":                    {program: plain, before: trigger(changes + `PERFORM pg_advisory_lock(4711);`), want: asSetUp},
-		"new trigger":                      {program: plain, after: trigger(changes), want: asSetUp},
-		"replaced trigger":                 {program: plain, before: trigger(``), after: trigger(changes), want: asSetUp},
+		"plain insert":          {program: plain, want: asSetUp},
+		"before the first scan": {program: plain, before: trigger(changes), scan: scanNotBegun, want: asSetUp},
+		"interrupted scan":      {program: plain, before: trigger(changes), scan: scanInterrupted, want: asSetUp},
+		"known trigger":         {program: plain, before: trigger(changes + `PERFORM pg_advisory_lock(4711);`), want: asSetUp},
+		"new trigger":           {program: plain, after: trigger(changes), want: asSetUp},
+		"replaced trigger":      {program: plain, before: trigger(``), after: trigger(changes), want: asSetUp},
+		"serializable": {
+			program: serializable, want: asSetUp,
+			before: trigger(changes + `IF false THEN SET transaction_isolation = 'serializable'; END IF;`),
+		},
 		"role without rights":              {program: plain, after: trigger(`SET ROLE pg_signal_backend;`), want: asSetUp},
 		"new trigger among many functions": {program: plain, before: manyFunctions, after: trigger(changes), want: asSetUp},
 		"old trigger, replaced": {
@@ -122,6 +128,10 @@ func TestPoolerKeepsItsSetup(t *testing.T) {
 		"dynamic SQL": {
 			program: plain, want: withoutRegion,
 			before: trigger(`EXECUTE 'SE' || 'T work_mem = 9000'; CREATE TEMP TABLE left_behind (n int);`),
+		},
+		"serializable, dynamic SQL": {
+			program: serializable, want: withoutRegion,
+			before: trigger(`EXECUTE 'SE' || 'T work_mem = 9000';`),
 		},
 		"hidden policies": {
 			program: plain, scan: scanDenied, want: withoutRegion,
@@ -148,6 +158,7 @@ func TestPoolerKeepsItsSetup(t *testing.T) {
 
 			scan(t, e, tt.scan)
 			e.Commit(pgtest.Attempt("note", "first", `{}`))
+			first := queryPooler(t, pooler, `SELECT pg_backend_pid()::text`)
 			if tt.after != "" {
 				e.Exec(tt.after)
 			}
@@ -160,11 +171,15 @@ func TestPoolerKeepsItsSetup(t *testing.T) {
 				a.Kind.Batch = i > 0
 
 				pgtest.WantKind(t, e.Store.Run(t.Context(), a), want)
-				if got := describe(t, pooler); got != tt.want {
+				if got := queryPooler(t, pooler, describeSession); got != tt.want {
 					t.Errorf("after %s: got the session %q, want %q", a.Request.ID, got, tt.want)
 				}
 			}
 
+			// A failed reset makes the pooler replace its session, which looks as set up.
+			if got := queryPooler(t, pooler, `SELECT pg_backend_pid()::text`); got != first {
+				t.Errorf("got the session %s, want still %s", got, first)
+			}
 			if got := e.Count(`shop.notes`); got != 3 {
 				t.Errorf("got %d notes in the pooler's schema, want 3", got)
 			}
@@ -198,8 +213,8 @@ func TestSavingSettingsReadsFewFunctions(t *testing.T) {
 	}
 }
 
-// describe runs describeSession as the application.
-func describe(t *testing.T, url string) (text string) {
+// queryPooler runs a query as the application.
+func queryPooler(t *testing.T, url, query string) (text string) {
 	t.Helper()
 
 	conn, err := pgx.Connect(t.Context(), url)
@@ -208,7 +223,7 @@ func describe(t *testing.T, url string) (text string) {
 	}
 	defer conn.Close(t.Context())
 
-	if err := conn.QueryRow(t.Context(), describeSession, pgx.QueryExecModeSimpleProtocol).Scan(&text); err != nil {
+	if err := conn.QueryRow(t.Context(), query, pgx.QueryExecModeSimpleProtocol).Scan(&text); err != nil {
 		t.Fatal(err)
 	}
 
