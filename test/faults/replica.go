@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -139,6 +140,13 @@ func (r *replica) ended() <-chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.done
+}
+
+// signal sends a signal that does not end the process.
+func (r *replica) signal(s syscall.Signal) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.process.Signal(s)
 }
 
 // expectExit notes that the process is about to be ended, and returns it. The

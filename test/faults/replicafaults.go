@@ -84,9 +84,9 @@ func replicaPause(r *rand.Rand) event {
 		length:   stopped,
 		run: func(ctx context.Context, w *world) (string, error) {
 			victims := w.victims(ctx, i)
-			each(victims, func(r *replica) { r.process.Signal(syscall.SIGSTOP) })
+			each(victims, func(r *replica) { r.signal(syscall.SIGSTOP) })
 			hold(ctx, stopped)
-			each(victims, func(r *replica) { r.process.Signal(syscall.SIGCONT) })
+			each(victims, func(r *replica) { r.signal(syscall.SIGCONT) })
 			return "", nil
 		},
 	}

@@ -7,6 +7,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -284,12 +285,45 @@ func TestLinkHoldsNothing(t *testing.T) {
 	}
 }
 
+// The server echoes each frame, like a name server that names one broker.
+func TestLinkCountsCallsAndRedirects(t *testing.T) {
+	t.Parallel()
+
+	s, broker, _ := newLinkedServer(t)
+	var calls atomic.Int64
+	l, err := NewLink(t.Context(), s.listener.Addr().String(), LinkOptions{Rewrite: Redirect([]*Link{broker}), Calls: &calls})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+
+	conn, err := net.Dial("tcp", l.Addr())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+
+	naming := func(addr string) string { return frame("head", `{"0":"`+addr+`"}`+"\n") }
+	fmt.Fprint(conn, strings.Repeat(naming(s.listener.Addr().String()), 3))
+
+	want := strings.Repeat(naming(broker.Addr()), 3)
+	got := make([]byte, len(want))
+	_ = conn.SetReadDeadline(time.Now().Add(time.Minute))
+	if _, err := io.ReadFull(conn, got); err != nil || string(got) != want {
+		t.Errorf("got %q, %v, want %q", got, err, want)
+	}
+	if got := calls.Load(); got != 3 {
+		t.Errorf("got %d calls, want 3", got)
+	}
+}
+
+func frame(header, body string) string {
+	return string([]byte{0, 0, 0, byte(4 + len(header) + len(body)), 1, 0, 0, byte(len(header))}) + header + body
+}
+
 func TestFramesAreRewritten(t *testing.T) {
 	t.Parallel()
 
-	frame := func(header, body string) string {
-		return string([]byte{0, 0, 0, byte(4 + len(header) + len(body)), 1, 0, 0, byte(len(header))}) + header + body
-	}
 	in := strings.NewReader(frame("head", "at 10.0.0.1:5") + frame("h", ""))
 	longer := func(body []byte) []byte {
 		return []byte(strings.ReplaceAll(string(body), "10.0.0.1:5", "127.0.0.1:55555"))
