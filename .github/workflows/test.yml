@@ -23,7 +23,7 @@ jobs:
     steps:
       - uses: actions/checkout@v7
         with: {fetch-depth: 0, persist-credentials: false} # tests build the released commits
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: git config --global --add safe.directory '*'
       - run: .ci/run ${{ matrix.stages }}
   full:
     if: github.event_name == 'push'
@@ -37,7 +37,7 @@ jobs:
     steps:
       - uses: actions/checkout@v7
         with: {fetch-depth: 0, persist-credentials: false}
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: git config --global --add safe.directory '*'
       - run: .ci/run ${{ matrix.stages }}
   # This job needs the runner's Docker, so it runs in no container.
   compose:
