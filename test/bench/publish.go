@@ -14,7 +14,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/txsvc/txsvc/internal/rocketmq/remoting"
 	"github.com/txsvc/txsvc/internal/util/pause"
 	"github.com/txsvc/txsvc/migrations"
 )
@@ -74,15 +73,6 @@ func (b *bench) preparePublish(ctx context.Context, topic string) (err error) {
 	}
 	if _, err := b.db.Exec(ctx, publishTables+outboxEvents); err != nil {
 		return fmt.Errorf("making the table: %w", err)
-	}
-
-	b.mq, err = remoting.New(remoting.Config{Nameservers: b.stack.Nameservers(), Group: "bench-admin"})
-	if err != nil {
-		return err
-	}
-	b.onClose(func() { _ = b.mq.Close(context.WithoutCancel(ctx)) })
-	if err := b.mq.Start(ctx); err != nil {
-		return err
 	}
 
 	if err := b.mq.Admin().CreateTopic(ctx, topic, queues); err != nil {
