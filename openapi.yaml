@@ -2086,7 +2086,8 @@ components:
             status they are stored and visible to consumers. `SEND_OK`: as safely as the broker is configured to.
             `FLUSH_DISK_TIMEOUT`: not flushed to disk in time (`flushDiskType=SYNC_FLUSH`). `FLUSH_SLAVE_TIMEOUT`: no slave
             confirmed in time. `SLAVE_NOT_AVAILABLE`: no slave could take them (`brokerRole=SYNC_MASTER`, both). They may be
-            lost with the broker's host then; sending them again makes a second one.
+            lost with the broker's host then; sending them again makes a second one. In a `TRANSACTION` topic behind a RocketMQ
+            proxy, `SEND_OK` says as much as a transaction's `delivered`.
           enum: [SEND_OK, FLUSH_DISK_TIMEOUT, FLUSH_SLAVE_TIMEOUT, SLAVE_NOT_AVAILABLE, ACCEPTED]
         advice:
           type: [string, 'null']
@@ -2099,7 +2100,8 @@ components:
         shard_key:
           type: string
         queue:
-          $ref: '#/components/schemas/Queue'
+          description: Null in a `NORMAL` topic behind a RocketMQ proxy, which picks the queue itself.
+          oneOf: [{$ref: '#/components/schemas/Queue'}, {type: 'null'}]
         route:
           $ref: '#/components/schemas/Route'
         message_ids:
@@ -2170,6 +2172,8 @@ components:
             The message. `none`: there is nothing to deliver, or it is not known yet whether there is. `pending`: it will
             become visible. `delivered`: the broker has confirmed that it is visible to consumers. Of several `messages`: `delivered` when all are,
             apart from further ones that were scheduled or given up. A scheduled message is `pending`, and a cancelled one `none`.
+            In a `TRANSACTION` topic behind a RocketMQ proxy, `delivered` says less: the broker has stored the half message, and the proxy
+            has taken its commit. If that commit gets lost, the message becomes visible only after the broker's check-back.
           enum: [none, pending, delivered]
         shard_key:
           type: [string, 'null']
@@ -2178,6 +2182,7 @@ components:
         tag:
           type: [string, 'null']
         queue:
+          description: Null until it is chosen, and in a `NORMAL` topic behind a RocketMQ proxy, which picks the queue itself.
           oneOf: [{$ref: '#/components/schemas/Queue'}, {type: 'null'}]
         message_id:
           type: [string, 'null']
@@ -2266,7 +2271,7 @@ components:
         tag:
           type: [string, 'null']
         queue:
-          description: Null until it is chosen, just before a further message is sent.
+          description: Null until it is chosen, just before a further message is sent, and in a `NORMAL` topic behind a RocketMQ proxy.
           oneOf: [{$ref: '#/components/schemas/Queue'}, {type: 'null'}]
         delivery:
           type: string
@@ -3121,7 +3126,8 @@ components:
         topic:
           type: string
         queue:
-          $ref: '#/components/schemas/Queue'
+          description: Null in a `NORMAL` topic behind a RocketMQ proxy, which picks the queue itself.
+          oneOf: [{$ref: '#/components/schemas/Queue'}, {type: 'null'}]
         lane:
           type: [string, 'null']
           description: The named set of queues that it was picked from; null without lanes.

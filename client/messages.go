@@ -63,7 +63,7 @@ type Receipt struct {
 	Mode       Mode     `json:"mode"`
 	Topic      string   `json:"topic"`
 	ShardKey   string   `json:"shard_key"`
-	Queue      Queue    `json:"queue"`
+	Queue      Queue    `json:"queue"` // zero in a NORMAL topic behind a proxy
 	Route      Route    `json:"route"`
 	MessageIDs []string `json:"message_ids"` // in the order of the request
 }

@@ -20,7 +20,7 @@ type RouteQuery struct {
 // RoutePreview is the queue that a message would go to, and why.
 type RoutePreview struct {
 	Topic    string `json:"topic"`
-	Queue    Queue  `json:"queue"`
+	Queue    Queue  `json:"queue"` // zero in a NORMAL topic behind a proxy
 	Lane     string `json:"lane"`
 	Selector string `json:"selector"`
 	Reason   string `json:"reason"` // why this queue was chosen, in human-readable form

@@ -112,7 +112,7 @@ type TransactionMessage struct {
 	Topic       string            `json:"topic"`
 	ShardKey    string            `json:"shard_key"`
 	Tag         string            `json:"tag"`
-	Queue       *Queue            `json:"queue"` // nil until it is chosen
+	Queue       *Queue            `json:"queue"` // nil until it is chosen, and in a NORMAL topic behind a proxy
 	Delivery    Delivery          `json:"delivery"`
 	DeliverAt   time.Time         `json:"deliver_at,omitzero"` // zero unless the message was scheduled
 	DeliveredAt time.Time         `json:"delivered_at"`

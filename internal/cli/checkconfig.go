@@ -80,7 +80,7 @@ func (c *checkConfigCommand) Run(ctx context.Context, code server.Code, out outp
 		}
 	}
 	if c.Topics {
-		if err := c.checkTopics(ctx, out, file); err != nil {
+		if err := c.checkTopics(ctx, out, plan); err != nil {
 			return err
 		}
 	}
@@ -174,17 +174,21 @@ func (c *checkConfigCommand) checkSQL(ctx context.Context, out output, plan *ser
 
 // checkTopics returns an error that names each topic to which no message can
 // be sent, and why.
-func (c *checkConfigCommand) checkTopics(ctx context.Context, out output, file *config.File) error {
+func (c *checkConfigCommand) checkTopics(ctx context.Context, out output, plan *server.Plan) error {
 	if err := (devSettings{cluster: &c.Cluster}).fill(ctx, out, c.Dir); err != nil {
 		return err
 	}
 
 	return withTopics(ctx, c.Cluster, c.Dir, "txsvc-check", slog.New(slog.DiscardHandler), func(mq topicReader) error {
 		var errs []error
-		for _, topic := range server.TopicNames(file) {
+		for _, topic := range server.TopicNames(plan.File) {
 			if _, err := mq.Queues(ctx, topic); err != nil {
 				errs = append(errs, withoutCode(err))
 			}
+		}
+
+		if c.Proxy != "" {
+			errs = append(errs, plan.Routes(txn.DefaultTiming()).CheckTypes(ctx, mq))
 		}
 
 		return errors.Join(errs...)

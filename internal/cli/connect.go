@@ -21,6 +21,7 @@ var errNeedsNameservers = errors.New("TXSVC_PROXY: this command reads directly f
 // proxy.
 type topicReader interface {
 	Queues(ctx context.Context, topic string) ([]txn.Queue, error)
+	TopicType(topic string) txn.TopicType
 	JavaQueues(ctx context.Context, topic string) (txn.JavaQueues, error)
 	Topic(ctx context.Context, topic string) (txn.TopicLayout, error)
 }

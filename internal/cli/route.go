@@ -133,6 +133,9 @@ func (c *routeShowCommand) Run(ctx context.Context, code server.Code, out output
 		return err
 	}
 
+	if c.Stdin && txn.IsAnyQueue(queues) {
+		return errors.New("keys have no effect on the spread: " + txn.AnyRoute.Reason)
+	}
 	if c.Stdin {
 		return c.showSpread(os.Stdin, out, d, queues)
 	}
@@ -182,6 +185,10 @@ func (c *routeShowCommand) candidateQueues(
 		return queues, nil
 	}
 
+	if c.isNormalTopic(ctx, out) {
+		return []txn.Queue{txn.AnyQueue}, nil
+	}
+
 	if d.Java {
 		err := c.withTopics(ctx, out, func(mq topicReader) error {
 			java, err := mq.JavaQueues(ctx, c.Topic)
@@ -213,6 +220,22 @@ func (c *routeShowCommand) candidateQueues(
 	return queues, err
 }
 
+// isNormalTopic reports whether a proxy is known to pick the topic's queues.
+func (c *routeShowCommand) isNormalTopic(ctx context.Context, out output) (isNormal bool) {
+	if c.Proxy == "" {
+		return false
+	}
+
+	// The accepted queues may still answer the question, so an error does not count.
+	_ = c.withTopics(ctx, out, func(mq topicReader) error {
+		live, err := mq.Queues(ctx, c.Topic)
+		isNormal = txn.IsAnyQueue(live)
+		return err
+	})
+
+	return isNormal
+}
+
 func (c *routeShowCommand) input(key string) txn.SelectorInput {
 	header := make(http.Header)
 	for name, value := range c.Header {
@@ -235,16 +258,21 @@ func (c *routeShowCommand) showRoute(out output, d txn.Destination, queues []txn
 		return fmt.Errorf("--key %s", mistakes[0].Message)
 	}
 
-	route, err := d.Selector.Select(queues, c.input(c.Key))
-	if err != nil {
-		return withoutCode(err)
+	route, queue := txn.AnyRoute, "-"
+	if !txn.IsAnyQueue(queues) {
+		var err error
+		route, err = d.Selector.Select(queues, c.input(c.Key))
+		if err != nil {
+			return withoutCode(err)
+		}
+		queue = route.Queue.String()
 	}
 
 	if out.json {
 		return printRouteJSON(out.stdout, c.Topic, route, len(queues))
 	}
-	_, err = fmt.Fprintf(out.stdout, "queue     %s\nlane      %s\nselector  %s\nreason    %s\nqueues    %d\n",
-		route.Queue, orDash(route.Lane), route.Selector, route.Reason, len(queues))
+	_, err := fmt.Fprintf(out.stdout, "queue     %s\nlane      %s\nselector  %s\nreason    %s\nqueues    %d\n",
+		queue, orDash(route.Lane), route.Selector, route.Reason, len(queues))
 	return err
 }
 

@@ -68,6 +68,10 @@ func (c *routeAcceptCommand) liveQueues(ctx context.Context, mq topicReader) ([]
 		return nil, withoutCode(err)
 	}
 
+	if txn.IsAnyQueue(queues) {
+		return nil, fmt.Errorf("topic %s has no queues to accept: %s", c.Topic, txn.AnyRoute.Reason)
+	}
+
 	layout, err := mq.Topic(ctx, c.Topic)
 	if err != nil {
 		return nil, withoutCode(err)

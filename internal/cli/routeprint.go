@@ -22,9 +22,14 @@ func printRouteJSON(w io.Writer, topic string, route txn.Route, queues int) erro
 		lane = &route.Lane
 	}
 
+	var queue map[string]any
+	if route.Queue.IsKnown() {
+		queue = map[string]any{"broker": route.Queue.Broker, "id": route.Queue.ID}
+	}
+
 	return json.NewEncoder(w).Encode(map[string]any{
 		"topic":    topic,
-		"queue":    map[string]any{"broker": route.Queue.Broker, "id": route.Queue.ID},
+		"queue":    queue,
 		"lane":     lane,
 		"selector": route.Selector,
 		"reason":   route.Reason,

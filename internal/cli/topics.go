@@ -46,8 +46,8 @@ func (c *topicsCreateCommand) Run(ctx context.Context, code server.Code, out out
 		return err
 	}
 	if c.Proxy != "" {
-		return errors.New("TXSVC_PROXY: a proxy cannot create topics: create them at your provider, " +
-			"with the type FIFO (see docs/deploy.md#behind-a-rocketmq-proxy)")
+		return errors.New("TXSVC_PROXY: a proxy cannot create topics: create them at your provider " +
+			"(docs/managed.md says which type to choose)")
 	}
 
 	spec := rocketmq.TopicSpec{Cluster: c.ClusterName, Queues: queues}

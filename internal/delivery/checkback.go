@@ -35,6 +35,10 @@ func (cb *checkbacks) answer(ctx context.Context, m txn.Message, h txn.Half) {
 	ctx, cancel := context.WithTimeout(ctx, cb.timing.CallTimeout)
 	defer cancel()
 
+	if cb.index == nil {
+		cb.answerProxied(ctx, m, h)
+		return
+	}
 	if m.IsProbe() {
 		cb.courier.RollBack(ctx, h)
 		return

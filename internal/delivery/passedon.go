@@ -30,7 +30,7 @@ func (cb *checkbacks) isPassedOn(ctx context.Context, m txn.Message, h txn.Half,
 	// For a pending row, the usual check-back is about its own half message,
 	// and is never rolled back. So a backlog pays for no further lookup.
 	isUsual := t.Delivery != txn.DeliveryDelivered && m.Queue == t.Route.Queue
-	if isUsual || cb.index == nil {
+	if isUsual {
 		return false
 	}
 
@@ -52,12 +52,10 @@ func (cb *checkbacks) letThrough(ctx context.Context, m txn.Message, h txn.Half)
 		return
 	}
 
-	if cb.index != nil {
-		sentAt, _ := cb.index.CommittedHalves(ctx, m)
-		if slices.ContainsFunc(sentAt, h.StoredAt.Equal) {
-			cb.courier.RollBack(ctx, h)
-			return
-		}
+	sentAt, _ := cb.index.CommittedHalves(ctx, m)
+	if slices.ContainsFunc(sentAt, h.StoredAt.Equal) {
+		cb.courier.RollBack(ctx, h)
+		return
 	}
 
 	called, err := cb.passedOnClaims.Commit(m, h, cb.timing.Lease(), func() error {

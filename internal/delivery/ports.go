@@ -63,7 +63,7 @@ type Store interface {
 	ClaimLines(ctx context.Context, topic string, shardKeys, brokers []string, limit int) ([]txn.Claim, error)
 
 	// OwnHalf reports whether a half message belongs to this database: one of
-	// its processes sent it, or a row names it.
+	// its processes or txsvc.publish made its id, or a row names it.
 	OwnHalf(ctx context.Context, id, uniqKey string) (bool, error)
 	// Decide returns how a half message has to end. If no attempt with its id
 	// was decided, it puts a fence on the half message first.

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
@@ -33,7 +34,7 @@ func TestMessageGroup(t *testing.T) {
 		}
 	}
 
-	m := proxiedMessage(&txn.Message{ShardKey: "k"}, "k~1")
+	m := proxiedMessage(&txn.Message{ShardKey: "k"}, proxy.TypeFIFO, "k~1")
 	if m.Group != "k~1" || m.Properties["__SHARDINGKEY"] != "" {
 		t.Errorf("behind a proxy: got the group %q and the properties %v, want the group only in its own field",
 			m.Group, m.Properties)

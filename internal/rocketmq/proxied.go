@@ -18,9 +18,9 @@ import (
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
-// Proxied reaches a cluster through a RocketMQ 5 proxy. Unlike [Client], it has
-// no half messages, and cannot find out whether a message is visible. It is
-// safe for concurrent use.
+// Proxied reaches a cluster through a RocketMQ 5 proxy. Unlike [Client], it
+// stores no half message before its transaction commits, and cannot find out
+// whether a message is visible. It is safe for concurrent use.
 type Proxied struct {
 	remote      *proxy.Client
 	log         *slog.Logger
@@ -31,11 +31,12 @@ type Proxied struct {
 	inflight    flight.Group[struct{}] // merges concurrent route queries for one topic
 	oneWaySlots chan struct{}          // has an element for each one-way message under way
 
-	mu       sync.RWMutex
-	topics   []string                       // whose routes are refreshed
-	accepted func(topic string) []txn.Queue // see SetAcceptedQueues
-	routes   map[string]*proxiedRoute       // by topic
-	lastErr  error                          // the error of the last request to the proxy; nil: it answered
+	mu        sync.RWMutex
+	topics    []string                       // whose routes are refreshed
+	accepted  func(topic string) []txn.Queue // see SetAcceptedQueues
+	routes    map[string]*proxiedRoute       // by topic
+	lastErr   error                          // the error of the last request to the proxy; nil: it answered
+	listenErr error                          // why the telemetry stream has ended; nil: it works, or no topic needs it
 
 	// topicCounts has the number of routes that list each broker. Each message asks
 	// for the brokers, and must not pay for all topics.
@@ -61,14 +62,19 @@ func NewProxied(remote *proxy.Client, timing txn.Timing, log *slog.Logger) *Prox
 	}
 }
 
-// Start loads the routes of the topics, and refreshes them until Close. It
-// ignores the handler, because there are no check-backs.
-func (p *Proxied) Start(ctx context.Context, topics []string, _ CheckbackHandler) error {
+// Start loads the routes of the topics, and refreshes them until Close. The
+// handler gets the check-backs of TRANSACTION topics. Without a handler, the
+// client does not join their producer groups.
+func (p *Proxied) Start(ctx context.Context, topics []string, handle CheckbackHandler) error {
 	p.Follow(ctx, topics)
 
 	following, stop := context.WithCancel(context.WithoutCancel(ctx))
 	p.stop = stop
 	p.loops.Go(func() { pause.Later(following, proxiedRefreshInterval, p.refreshAll) })
+	if handle != nil {
+		listen := func(ctx context.Context) { p.listen(ctx, handle) }
+		p.loops.Go(func() { pause.Every(following, proxiedRefreshInterval, nil, listen) })
+	}
 
 	return nil
 }
@@ -125,8 +131,18 @@ func (*Proxied) Misconfigured() error { return nil }
 func (p *Proxied) Check(ctx context.Context, topics []string) []Check {
 	p.mu.RLock()
 	lastErr := p.lastErr
+	listenErr := p.listenErr
 	p.mu.RUnlock()
 	checks := []Check{{Name: "proxy", Err: lastErr}}
+
+	if lastErr == nil && listenErr != nil {
+		checks = append(checks, Check{
+			Name:     "checkbacks",
+			Degrades: true,
+			Detail: "the proxy passes no check-backs on, so a lost commit in a TRANSACTION topic " +
+				"would lose its message; the log has the error",
+		})
+	}
 
 	for _, broker := range p.Brokers() {
 		if p.isDown(broker) {
@@ -140,24 +156,20 @@ func (p *Proxied) Check(ctx context.Context, topics []string) []Check {
 
 	for _, topic := range slices.Compact(slices.Sorted(slices.Values(topics))) {
 		queues, err := p.Queues(ctx, topic)
-		checks = append(checks, Check{Name: "topic:" + topic, Err: err, Detail: fmt.Sprintf("%d queues", len(queues))})
+		check := Check{Name: "topic:" + topic, Err: err, Detail: fmt.Sprintf("%d queues", len(queues))}
+		if txn.IsAnyQueue(queues) {
+			check.Detail = txn.AnyRoute.Reason
+		}
+		checks = append(checks, check)
 	}
 
 	return checks
 }
 
-// SendHalf implements txn.Broker, and always fails. A proxy confirms
-// END_TRANSACTION before the broker has executed it, so the service could not
-// notice a lost commit.
+// SendHalf implements txn.Broker, and always fails. A proxy confirms a commit
+// before the broker has executed it, so every kind uses the outbox.
 func (*Proxied) SendHalf(context.Context, txn.Message) (txn.Half, error) {
-	return txn.Half{}, settingsError(nil, "behind a proxy there are no half messages")
-}
-
-// End implements txn.Broker. It always reports the half message as gone, so
-// that the service sends a normal message instead. Such a half message dates
-// from when the service reached the brokers directly.
-func (*Proxied) End(context.Context, txn.Half, txn.Decision, time.Time) error {
-	return halfGoneError(errors.New("behind a proxy there are no half messages"))
+	return txn.Half{}, settingsError(nil, "behind a proxy, no half message precedes its transaction")
 }
 
 // Held returns no half messages, because a proxy cannot list them.
@@ -258,20 +270,43 @@ func (*Proxied) Size(m *txn.Message) int {
 	return b.Size()
 }
 
+// send sends one message in the form that its topic takes.
 func (p *Proxied) send(ctx context.Context, m *txn.Message, group string) (remoting.SendStatus, error) {
-	err := p.remote.Send(ctx, proxiedMessage(m, group))
-	p.recordAnswer(err)
-	if err == nil {
-		return remoting.SendOK, nil
-	}
+	message := proxiedMessage(m, p.messageType(m), group)
+	isHalf := message.Type == proxy.TypeTransaction
 
-	if status, stored := unsafeStoreStatus(err); stored {
+	transactionID, err := p.remote.Send(ctx, message)
+	p.recordAnswer(err)
+	status, storedUnsafely := unsafeStoreStatus(err)
+
+	switch {
+	case err == nil && isHalf:
+		return remoting.SendOK, p.commitSent(ctx, m, transactionID)
+	case err == nil:
+		return remoting.SendOK, nil
+	case storedUnsafely && isHalf: // the proxy has no id for it, so only a check-back can commit it
+		return status, unsafeStoreError(status, txn.MaybeSent)
+	case storedUnsafely:
 		return status, nil
 	}
 
-	if brokerIsDown(err) {
+	if brokerIsDown(err) && m.Queue != txn.AnyQueue {
 		p.markDown(ctx, m)
 	}
 
 	return remoting.SendOK, proxiedError(m, err)
+}
+
+// messageType returns the type with which the message's topic takes it.
+func (p *Proxied) messageType(m *txn.Message) proxy.MessageType {
+	switch {
+	case !m.DeliverAt.IsZero():
+		return proxy.TypeDelay
+	case m.Queue == txn.AnyQueue:
+		return proxy.TypeNormal
+	case p.TopicType(m.Topic) == txn.TopicTransaction:
+		return proxy.TypeTransaction
+	default:
+		return proxy.TypeFIFO
+	}
 }

@@ -14,15 +14,19 @@ import (
 
 // proxiedMessage returns a message as it goes to the proxy, which sets
 // RocketMQ's own properties itself.
-func proxiedMessage(m *txn.Message, group string) *proxy.Message {
+func proxiedMessage(m *txn.Message, t proxy.MessageType, group string) *proxy.Message {
 	message := &proxy.Message{
 		Topic:      m.Topic,
+		Type:       t,
 		UniqKey:    m.UniqKey,
 		Group:      group,
 		Properties: make(map[string]string),
 		Body:       m.Body,
 		BornAt:     time.Now(),
 		DeliverAt:  m.DeliverAt,
+	}
+	if t == proxy.TypeTransaction {
+		message.BornHost = bornHost()
 	}
 
 	for _, p := range properties(m) {
@@ -57,7 +61,7 @@ func (p *Proxied) Refusals(_ context.Context, m *txn.Message) (refusals []*txn.S
 	case known == nil, known.Accepts(proxy.TypeUnspecified): // the type is unknown while a broker is down
 	case delayed && !known.Accepts(proxy.TypeDelay):
 		refuse(txn.FieldDeliverAt, "the topic takes no delayed messages: behind a proxy, its type must be DELAY")
-	case !delayed && !known.Accepts(proxy.TypeFIFO):
+	case !delayed && known.topicType() == txn.TopicDelay:
 		refuse(txn.FieldDeliverAt,
 			"is required: the topic has the type DELAY, and behind a proxy takes delayed messages only")
 	}
@@ -100,7 +104,7 @@ var proxyAnswers = map[proxy.Code]struct {
 	proxy.CodeTypeConflict: {
 		refusedBySettings,
 		"MESSAGE_PROPERTY_CONFLICT_WITH_TYPE",
-		"topic %s has another message type: behind a proxy it must be FIFO",
+		"topic %s has no message type, or another one than the proxy has reported",
 	},
 	proxy.CodeUnauthorized: {
 		refusedBySettings,

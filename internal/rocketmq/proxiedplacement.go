@@ -56,6 +56,10 @@ func (p *Proxied) acceptedQueues(topic string) []txn.Queue {
 func (p *Proxied) sendAll(
 	ctx context.Context, list []txn.Message, send func(m *txn.Message, group string) error,
 ) error {
+	if len(list) > 0 && list[0].Queue == txn.AnyQueue {
+		return sendToAnyQueue(list, send)
+	}
+
 	groups := make([]string, 0, len(list)) // of the messages that may be stored
 	var last *proxiedRoute
 	var failure error
@@ -94,6 +98,18 @@ func (p *Proxied) sendAll(
 
 	doubt := p.confirmQueues(ctx, last, list, groups)
 	return cmp.Or(failure, doubt)
+}
+
+// sendToAnyQueue sends messages of a NORMAL topic. They have no group, and need
+// no route.
+func sendToAnyQueue(list []txn.Message, send func(m *txn.Message, group string) error) error {
+	for i := range list {
+		if err := send(&list[i], ""); err != nil {
+			return batchError(i, err)
+		}
+	}
+
+	return nil
 }
 
 // confirmQueues reads the route again after messages were sent by the route

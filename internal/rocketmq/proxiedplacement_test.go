@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/binary"
 	"fmt"
 	"io"
 	"log/slog"
@@ -43,6 +42,10 @@ type scriptedProxy struct {
 
 func (s *scriptedProxy) Close() error { return nil }
 
+func (*scriptedProxy) Open(context.Context, string) (proxy.Stream, error) {
+	return nil, io.ErrUnexpectedEOF
+}
+
 func (s *scriptedProxy) Redial() (proxy.Conn, error) {
 	s.opened++
 	return cmp.Or(s.successor, s), nil
@@ -54,15 +57,9 @@ func (s *scriptedProxy) Call(ctx context.Context, method string, request []byte)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	number := func(field, n int) []byte { return binary.AppendUvarint([]byte{byte(field << 3)}, uint64(n)) }
-	part := func(field int, parts ...[]byte) []byte {
-		value := slices.Concat(parts...)
-		return append(binary.AppendUvarint([]byte{byte(field<<3 | 2)}, uint64(len(value))), value...)
-	}
-
-	answer := part(1, number(1, int(proxy.CodeOK)))
+	answer := wirePart(1, wireNumber(1, int(proxy.CodeOK)))
 	if s.listed == "" {
-		return part(1, number(1, int(proxy.CodeTopicNotFound))), nil
+		return wirePart(1, wireNumber(1, int(proxy.CodeTopicNotFound))), nil
 	}
 
 	if strings.HasSuffix(method, "QueryRoute") {
@@ -76,7 +73,7 @@ func (s *scriptedProxy) Call(ctx context.Context, method string, request []byte)
 		}
 
 		queues := func(broker byte) []byte {
-			queue := part(2, number(3, 4), part(4, part(1, []byte{broker})), number(5, int(topicType)))
+			queue := wirePart(2, wireNumber(3, 4), wirePart(4, wirePart(1, []byte{broker})), wireNumber(5, int(topicType)))
 			return bytes.Repeat(queue, 4)
 		}
 		for _, broker := range []byte(s.listed) {
@@ -99,13 +96,13 @@ func (s *scriptedProxy) Call(ctx context.Context, method string, request []byte)
 
 	q := txn.Queue{Broker: s.listed[place.Index/4:][:1], ID: place.Index % 4}
 	if strings.Contains(s.down, q.Broker) {
-		return part(1, number(1, 50001), part(2, []byte(remarkNotConnected))), nil
+		return wirePart(1, wireNumber(1, 50001), wirePart(2, []byte(remarkNotConnected))), nil
 	}
 
 	s.stored = append(s.stored, q)
 	switch {
 	case s.timesOut:
-		return part(1, number(1, int(proxy.CodeProxyTimeout))), nil
+		return wirePart(1, wireNumber(1, int(proxy.CodeProxyTimeout))), nil
 	case s.hangs:
 		s.mu.Unlock()
 		defer s.mu.Lock()

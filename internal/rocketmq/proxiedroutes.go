@@ -96,15 +96,15 @@ func (p *Proxied) fetchRoute(ctx context.Context, topic string) error {
 func (p *Proxied) replaceRoute(topic string, next *proxiedRoute) {
 	if old := p.routes[topic]; old != nil {
 		delete(p.routes, topic)
-		for _, s := range old.Brokers {
-			p.topicCounts[s.Broker]--
+		for _, broker := range old.brokerNames() {
+			p.topicCounts[broker]--
 		}
 	}
 
 	if next != nil {
 		p.routes[topic] = next
-		for _, s := range next.Brokers {
-			p.topicCounts[s.Broker]++
+		for _, broker := range next.brokerNames() {
+			p.topicCounts[broker]++
 		}
 	}
 
@@ -141,6 +141,35 @@ func newProxiedRoute(route *proxy.Route, before *proxiedRoute, at time.Time) *pr
 	return next
 }
 
+// topicType returns the type under which the service uses the topic. A topic of
+// the type MIXED takes all messages, and counts as FIFO.
+func (r *proxiedRoute) topicType() txn.TopicType {
+	switch {
+	case r.Accepts(proxy.TypeFIFO):
+		return txn.TopicFIFO
+	case r.Accepts(proxy.TypeTransaction):
+		return txn.TopicTransaction
+	case r.Accepts(proxy.TypeNormal):
+		return txn.TopicNormal
+	case r.Accepts(proxy.TypeDelay):
+		return txn.TopicDelay
+	default:
+		return ""
+	}
+}
+
+// brokerNames returns the brokers for which the topic's messages can wait.
+func (r *proxiedRoute) brokerNames() (names []string) {
+	for _, s := range r.Brokers {
+		names = append(names, s.Broker)
+	}
+	if r.topicType() == txn.TopicNormal {
+		names = append(names, txn.AnyQueue.Broker)
+	}
+
+	return names
+}
+
 // isWritable reports whether the broker has writable queues.
 func (r *proxiedRoute) isWritable(broker string) bool {
 	_, writable := r.Place(broker, 0)
@@ -168,9 +197,22 @@ func (p *Proxied) loadRoute(ctx context.Context, topic string) (*proxiedRoute, e
 	return nil, err
 }
 
-// Queues implements routing.Broker. It fails unless the topic takes FIFO or
-// DELAY messages: in a NORMAL topic the proxy picks the queue, and a
-// TRANSACTION topic takes only half messages.
+// TopicType implements routing.Broker.
+func (p *Proxied) TopicType(topic string) txn.TopicType {
+	known := p.cachedRoute(topic)
+	if known == nil {
+		return ""
+	}
+	return known.topicType()
+}
+
+// TopicType implements routing.Broker. Brokers ignore a topic's type.
+func (*Routes) TopicType(string) txn.TopicType { return "" }
+
+// anyQueue is the list of queues of every NORMAL topic.
+var anyQueue = []txn.Queue{txn.AnyQueue}
+
+// Queues implements routing.Broker. A NORMAL topic has only txn.AnyQueue.
 func (p *Proxied) Queues(ctx context.Context, topic string) ([]txn.Queue, error) {
 	known, err := p.loadRoute(ctx, topic)
 	if err != nil {
@@ -184,22 +226,16 @@ func (p *Proxied) Queues(ctx context.Context, topic string) ([]txn.Queue, error)
 			Reason:  txn.ReasonUnreachable,
 			Detail:  "the proxy does not know the type of topic " + topic + " (UNSPECIFIED), as when a broker is down",
 		}
-	case !known.Accepts(proxy.TypeFIFO) && !known.Accepts(proxy.TypeDelay):
+	case known.topicType() == "":
 		return nil, settingsError(nil,
-			"behind a proxy, queues can be chosen in topics of the type FIFO only, and %s has the type %s: "+
-				"create another one (mqadmin updateTopic -a +message.type=FIFO)", topic, typeName(known))
+			"topic %s has a type that txsvc cannot send to: use a NORMAL, FIFO, TRANSACTION or DELAY topic", topic)
 	case len(known.queues) == 0:
 		return nil, noQueueError(nil, "topic %s has no queue that can be written and is read by consumers", topic)
+	case known.topicType() == txn.TopicNormal:
+		return anyQueue, nil
 	default:
 		return known.queues, nil
 	}
-}
-
-func typeName(r *proxiedRoute) string {
-	if len(r.Types) == 0 {
-		return proxy.TypeUnspecified.String()
-	}
-	return r.Types[0].String()
 }
 
 // JavaQueues implements routing.Broker. It ignores a fixed list of queues in
@@ -208,6 +244,10 @@ func (p *Proxied) JavaQueues(ctx context.Context, topic string) (txn.JavaQueues,
 	known, err := p.loadRoute(ctx, topic)
 	if err != nil {
 		return txn.JavaQueues{}, err
+	}
+
+	if known.topicType() == txn.TopicNormal {
+		return txn.JavaQueues{Queues: anyQueue}, nil
 	}
 
 	var java txn.JavaQueues
@@ -271,7 +311,15 @@ func (p *Proxied) Readable(topic string, q txn.Queue) bool {
 // Unread implements delivery.Router.
 func (p *Proxied) Unread(topic string, q txn.Queue) bool {
 	s, ok := p.shareOf(topic, q.Broker)
-	return ok && q.ID >= s.Readable
+	return ok && q.ID >= s.Readable || p.contradictsType(topic, q)
+}
+
+// contradictsType reports whether a message cannot keep its queue in a topic of
+// this type. Its row dates from before a change of the type, or from when the
+// service reached the brokers directly.
+func (p *Proxied) contradictsType(topic string, q txn.Queue) bool {
+	t := p.TopicType(topic)
+	return t != "" && (t == txn.TopicNormal) != (q == txn.AnyQueue)
 }
 
 func (p *Proxied) shareOf(topic, broker string) (proxy.Share, bool) {
@@ -294,6 +342,13 @@ func (p *Proxied) Removed(ctx context.Context, topic string, q txn.Queue) (bool,
 		if err := p.Refresh(ctx, topic); err != nil {
 			return false, err
 		}
+	}
+
+	if p.contradictsType(topic, q) {
+		return true, nil
+	}
+	if q == txn.AnyQueue {
+		return false, nil
 	}
 
 	s, ok := p.shareOf(topic, q.Broker)

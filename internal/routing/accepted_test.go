@@ -31,6 +31,8 @@ type fakeBroker struct {
 	absent []string
 }
 
+func (*fakeBroker) TopicType(string) txn.TopicType { return "" }
+
 func (b *fakeBroker) setQueues(queues []txn.Queue, absent ...string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

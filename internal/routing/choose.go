@@ -45,6 +45,10 @@ func (r *Router) Choose(ctx context.Context, m txn.Message) (txn.Route, error) {
 		return txn.Route{}, err
 	}
 
+	if txn.IsAnyQueue(live) {
+		return txn.AnyRoute, nil
+	}
+
 	if d, ok := r.destinationOf(&m); ok {
 		java := txn.JavaQueues{Queues: live}
 		if d.Java {

@@ -44,6 +44,14 @@ func (r *Router) RouteKnown(ctx context.Context, d txn.Destination, in txn.Selec
 		return txn.Route{}, *unfit
 	}
 
+	last := v.last.Load()
+	if last != nil && txn.IsAnyQueue(*last) {
+		if err := v.needs.check(v.topic, txn.TopicNormal); err != nil {
+			return txn.Route{}, txn.ToClientError(err, queuesUnknown)
+		}
+		return txn.AnyRoute, nil
+	}
+
 	if java := v.lastJava.Load(); d.Java && java != nil && len(java.Queues) > 0 {
 		route, _, err := r.chooseFrom(ctx, v, d, in, nil, *java)
 		return route, err
@@ -54,7 +62,6 @@ func (r *Router) RouteKnown(ctx context.Context, d txn.Destination, in txn.Selec
 		return route, err
 	}
 
-	last := v.last.Load()
 	if last == nil {
 		return txn.Route{}, txn.BrokerUnavailable(nil, "no queue of topic %s is known", d.Topic)
 	}
@@ -80,6 +87,7 @@ func (r *Router) Inherit(old *Router) {
 			v.lastJava.Store(known.lastJava.Load())
 		}
 		v.settingsErr.Store(known.settingsErr.Load())
+		v.anyQueueLogged.Store(known.anyQueueLogged.Load())
 		if v.refuses { // otherwise nothing would keep the list up to date
 			v.accepted.Store(known.accepted.Load())
 		}

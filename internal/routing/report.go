@@ -73,7 +73,9 @@ func (r *Router) TopicQueues(ctx context.Context, topic string) (txn.TopicQueues
 	}
 
 	var accepted []txn.Queue
-	if v.refuses {
+	if txn.IsAnyQueue(live) {
+		report.Selector = txn.AnyRoute.Selector
+	} else if v.refuses {
 		a, err := r.loadAcceptance(ctx, v, live, "")
 		// This code only means that no list is accepted yet.
 		if err != nil && txn.CodeOf(err) != txn.CodeBrokerUnavailable {
@@ -241,6 +243,10 @@ func (r *Router) queueHealth(ctx context.Context, v *view) Health {
 	live, err := r.liveQueues(ctx, v)
 	if err != nil {
 		return Health{Err: err}
+	}
+
+	if txn.IsAnyQueue(live) {
+		return Health{Detail: "type NORMAL: the proxy picks the queues"}
 	}
 
 	changed := changedText(v.live.Load(), time.Now())

@@ -33,6 +33,8 @@ type Broker interface {
 	// Topic returns the topic's brokers, as name servers know them. Errors are
 	// like those of Queues.
 	Topic(ctx context.Context, topic string) (txn.TopicLayout, error)
+	// TopicType returns the topic's type from memory, after Queues has answered.
+	TopicType(topic string) txn.TopicType
 	// Refresh fetches the topic's route from a name server now.
 	Refresh(ctx context.Context, topic string) error
 	// Answers reports, from memory, whether the broker is connected and has
@@ -136,6 +138,9 @@ func New(config Config, broker Broker, store Store, reg prometheus.Registerer, l
 	for _, d := range config.Published {
 		r.views[d.Topic].noteGuarded(d)
 	}
+	for topic, needs := range config.typeNeeds() {
+		r.views[topic].needs = needs
+	}
 
 	return r
 }
@@ -177,6 +182,9 @@ func (r *Router) route(ctx context.Context, d txn.Destination, in txn.SelectorIn
 	live, err := r.liveQueues(ctx, v)
 	if err != nil && (d.OnChange != txn.OnChangeRefuse || txn.ReasonOf(err) != txn.ReasonNoQueue) {
 		return txn.Route{}, 0, err
+	}
+	if txn.IsAnyQueue(live) {
+		return txn.AnyRoute, 1, nil
 	}
 
 	route, n, err := r.choose(ctx, v, d, in, live)
@@ -238,7 +246,7 @@ func (r *Router) chooseFrom(
 // liveQueues returns the topic's live queues without those of retired brokers. It
 // logs and counts each change of the list.
 func (r *Router) liveQueues(ctx context.Context, v *view) ([]txn.Queue, error) {
-	live, err := r.broker.Queues(ctx, v.topic)
+	live, err := r.usableQueues(ctx, v)
 	if txn.ReasonOf(err) == txn.ReasonSettings {
 		v.settingsErr.Store(&err)
 	} else if err == nil {
@@ -323,7 +331,7 @@ func (r *Router) watch(ctx context.Context) {
 		}
 
 		switch accepted := v.accepted.Load(); {
-		case accepted == nil:
+		case accepted == nil, txn.IsAnyQueue(live):
 		case err != nil && txn.ReasonOf(err) != txn.ReasonNoQueue:
 			r.missing.DeleteLabelValues(topic) // the number of missing queues is unknown now
 		default:

@@ -19,6 +19,9 @@ type view struct {
 	// guarded is a destination of ordered messages with OnChangeRefuse, or nil. All
 	// ordered messages of a topic have one selector.
 	guarded *txn.Destination
+	needs   typeNeeds
+
+	anyQueueLogged atomic.Bool // the log has said that the proxy picks the queues
 
 	live        atomic.Pointer[liveSnapshot]
 	accepted    atomic.Pointer[acceptance]

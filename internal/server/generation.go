@@ -223,6 +223,10 @@ func (p *process) newGeneration(plan *Plan) (*generation, error) {
 // start connects to the brokers, and starts the background work. ctx limits
 // only the time to connect.
 func (g *generation) start(ctx context.Context) error {
+	if err := g.checkTopicTypes(ctx); err != nil {
+		return errors.Join(err, g.close(context.WithoutCancel(ctx)))
+	}
+
 	// Must precede the first half message; KeepTrack retries.
 	_ = g.store.Register(ctx, txn.ProducerOf(g.mq.NewUniqKey()))
 

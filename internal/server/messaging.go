@@ -26,8 +26,7 @@ type Messaging interface {
 	api.HalfMessages
 	api.Consumers
 
-	// Start connects. handle gets the check-backs, if the connection supports
-	// half messages.
+	// Start connects. handle gets the check-backs.
 	Start(ctx context.Context, topics []string, handle rocketmq.CheckbackHandler) error
 
 	// Health returns how the brokers are doing.
@@ -88,4 +87,17 @@ func (g *generation) adaptToClient(flowConfig *flow.Config, ports *delivery.Port
 		ports.Broker = mq
 		flowConfig.Refusals = mq.Refusals
 	}
+}
+
+// checkTopicTypes returns an error if the proxy says that a topic's type cannot
+// honour the configuration. A proxy that does not answer is no error.
+func (g *generation) checkTopicTypes(ctx context.Context) error {
+	if g.Proxy == "" {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, g.timing.ReplyTimeout)
+	defer cancel()
+
+	return g.plan.Routes(g.timing).CheckTypes(ctx, g.mq)
 }

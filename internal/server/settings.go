@@ -41,7 +41,7 @@ func (d Database) Check() error {
 // Cluster has the settings for connections to RocketMQ.
 type Cluster struct {
 	Nameservers   []string `env:"TXSVC_NAMESERVERS" placeholder:"HOST:PORT" help:"RocketMQ name servers, comma-separated."`
-	Proxy         string   `env:"TXSVC_PROXY" placeholder:"HOST:PORT" help:"gRPC address of a RocketMQ 5 proxy. Use it only if you cannot reach name servers; see docs/deploy.md#behind-a-rocketmq-proxy."`
+	Proxy         string   `env:"TXSVC_PROXY" placeholder:"HOST:PORT" help:"gRPC address of a RocketMQ 5 proxy. Use it only if you cannot reach name servers; see docs/managed.md."`
 	Namespace     string   `name:"rocketmq-namespace" env:"TXSVC_ROCKETMQ_NAMESPACE" placeholder:"NAME" help:"Namespace in the requests to the proxy, such as the id of a managed instance."`
 	AccessKey     string   `env:"TXSVC_ROCKETMQ_ACCESS_KEY" placeholder:"KEY" help:"Access key of the broker's access control."`
 	SecretKey     Secret   `env:"TXSVC_ROCKETMQ_SECRET_KEY" placeholder:"KEY" help:"Secret key of the broker's access control."`

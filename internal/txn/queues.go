@@ -136,6 +136,10 @@ type QueueState struct {
 
 // ParseQueue reads what Queue.String writes.
 func ParseQueue(s string) (Queue, error) {
+	if s == AnyQueue.String() {
+		return AnyQueue, nil
+	}
+
 	i := strings.LastIndexByte(s, ':')
 	if i <= 0 {
 		return Queue{}, fmt.Errorf("%q is not a queue: it has the form broker:id", s)

@@ -119,6 +119,9 @@ type Half struct {
 	// see PassedOnAdvice. That is no proof of a commit, because programs can
 	// pull half messages too. It is set only in a check-back.
 	Consumed bool
+	// FromOutbox says that a txsvc behind a proxy has sent the half message, and
+	// so after its transaction had committed. It is set only in a check-back.
+	FromOutbox bool
 }
 
 // producerDigits is the length of the part of a UNIQ_KEY that identifies a

@@ -51,17 +51,17 @@ var advice = map[string]struct{ why, do string }{
 	"topic": {
 		why: "some or all requests for this topic are refused",
 		do: "start the topic's brokers if they are down (behind a proxy, " +
-			"see docs/deploy.md#behind-a-rocketmq-proxy); " +
+			"see docs/managed.md); " +
 			"if its queues have changed, run txsvc route accept {name}",
 	},
 	"missing topic": {
 		why: "requests for this topic are refused, or their messages wait",
-		do:  "run txsvc topics create {name} (behind a proxy, see docs/deploy.md#behind-a-rocketmq-proxy)",
+		do:  "run txsvc topics create {name} (behind a proxy, see docs/managed.md)",
 	},
 	"unknown topic": {
 		why: "name servers forget the topics of a broker that is down; requests are refused, or their messages wait",
 		do: "start the broker, and run this command again; if the brokers behind a proxy run, " +
-			"see docs/deploy.md#behind-a-rocketmq-proxy",
+			"see docs/managed.md",
 	},
 	"api_keys_file": {
 		why: "new and revoked keys have no effect",

@@ -68,12 +68,10 @@ func (h *Handlers) GetConsumers(w http.ResponseWriter, r *http.Request) error {
 
 	answer := consumersJSON{
 		Topic:    reply.Optional(t.Topic),
+		Queue:    reply.OptionalQueue(t.Route.Queue),
 		Offset:   c.Offset,
 		Complete: c.Detail == "",
 		Detail:   reply.Optional(c.Detail),
-	}
-	if q := t.Route.Queue; q.Broker != "" {
-		answer.Queue = new(reply.QueueOf(q))
 	}
 
 	for _, g := range c.Groups {
@@ -176,7 +174,10 @@ func encodeShares(listed []txn.QueueState, samples []txn.QueueSample) (answer us
 
 	total := &answer.Sample
 	for i, s := range samples {
-		byQueue[s.Queue] = s
+		if s.Queue != txn.AnyQueue {
+			byQueue[s.Queue] = s
+		}
+
 		total.Messages += s.Messages
 		total.Keys += s.Keys
 		if i == 0 || s.Since.Before(time.Time(total.Since)) {

@@ -28,7 +28,7 @@ type receiptJSON struct {
 	Mode       messages.Mode  `json:"mode"`
 	Topic      string         `json:"topic"`
 	ShardKey   string         `json:"shard_key"`
-	Queue      reply.Queue    `json:"queue"`
+	Queue      *reply.Queue   `json:"queue"`
 	Route      routeJSON      `json:"route"`
 	MessageIDs []string       `json:"message_ids"`
 }
@@ -74,7 +74,7 @@ func (h *Handlers) SendMessages(w http.ResponseWriter, r *http.Request, data []b
 		Mode:       receipt.Mode,
 		Topic:      receipt.Topic,
 		ShardKey:   receipt.ShardKey,
-		Queue:      reply.QueueOf(receipt.Route.Queue),
+		Queue:      reply.OptionalQueue(receipt.Route.Queue),
 		Route:      routeJSON{receipt.Route.Selector, reply.Optional(receipt.Route.Lane), receipt.Route.Reason},
 		MessageIDs: receipt.MessageIDs,
 	})

@@ -37,7 +37,7 @@ func (h *Handlers) PreviewRoute(w http.ResponseWriter, r *http.Request, data []b
 
 	return reply.WriteJSON(w, http.StatusOK, reply.TypeJSON, previewJSON{
 		Topic:    preview.Topic,
-		Queue:    reply.QueueOf(preview.Route.Queue),
+		Queue:    reply.OptionalQueue(preview.Route.Queue),
 		Lane:     reply.Optional(preview.Route.Lane),
 		Selector: preview.Route.Selector,
 		Reason:   preview.Route.Reason,
@@ -48,7 +48,7 @@ func (h *Handlers) PreviewRoute(w http.ResponseWriter, r *http.Request, data []b
 // previewJSON is the schema RoutePreview of openapi.yaml.
 type previewJSON struct {
 	Topic    string         `json:"topic"`
-	Queue    reply.Queue    `json:"queue"`
+	Queue    *reply.Queue   `json:"queue"`
 	Lane     reply.Optional `json:"lane"`
 	Selector string         `json:"selector"`
 	Reason   string         `json:"reason"`

@@ -17,6 +17,14 @@ type Queue struct {
 // QueueOf returns the JSON form of a queue.
 func QueueOf(q txn.Queue) Queue { return Queue{Broker: q.Broker, ID: q.ID} }
 
+// OptionalQueue returns the JSON form of a queue, or nil if the queue is not known.
+func OptionalQueue(q txn.Queue) *Queue {
+	if !q.IsKnown() {
+		return nil
+	}
+	return new(QueueOf(q))
+}
+
 // Optional is a string that is null in JSON when it is empty.
 type Optional string
 

@@ -146,9 +146,9 @@ func appendHistory(b []byte, events []txn.Event) []byte {
 	return append(b, ']')
 }
 
-// appendQueue and appendRoute append null if no queue was chosen.
+// appendQueue appends null if no queue was chosen, or if a proxy picks it.
 func appendQueue(b []byte, q txn.Queue) []byte {
-	if q.Broker == "" {
+	if !q.IsKnown() {
 		return append(b, "null"...)
 	}
 
@@ -157,6 +157,7 @@ func appendQueue(b []byte, q txn.Queue) []byte {
 	return append(b, '}')
 }
 
+// appendRoute appends null if the message has no route yet.
 func appendRoute(b []byte, r *txn.Route) []byte {
 	if r.Queue.Broker == "" {
 		return append(b, "null"...)

@@ -145,7 +145,8 @@ func (t table) Forget(ctx context.Context, prefix string) error {
 }
 
 var ownHalf = stmt.New(`SELECT EXISTS (SELECT FROM txsvc.producers WHERE prefix = @prefix)
-	OR EXISTS (SELECT FROM txsvc.transactions WHERE id = @id AND (uniq_key = @uniq_key OR @uniq_key = ANY (fenced)))`)
+	OR EXISTS (SELECT FROM txsvc.transactions WHERE id = @id AND (uniq_key = @uniq_key OR @uniq_key = ANY (fenced)))
+	OR EXISTS (SELECT FROM txsvc.topics WHERE upper(encode(origin, 'hex')) = left(@uniq_key, 12))`)
 
 // OwnHalf implements Database.
 func (t table) OwnHalf(ctx context.Context, prefix, id, uniqKey string) (bool, error) {

@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 )
@@ -11,6 +10,8 @@ import (
 // returns an error that wraps ErrNotSent if nothing was sent.
 type Conn interface {
 	Call(ctx context.Context, method string, request []byte) (answer []byte, err error)
+	// Open starts a call with streams in both directions, which ends with ctx.
+	Open(ctx context.Context, method string) (Stream, error)
 	// Redial returns a new connection to the same address, whose name it looks
 	// up again.
 	Redial() (Conn, error)
@@ -114,7 +115,7 @@ func (c *Client) renew(test func(Conn) bool) bool {
 func (c *Client) Ping(ctx context.Context) error {
 	answer, err := c.call(ctx, methodHeartbeat, record{}.number(2, clientProducer))
 	if err == nil && len(answer) == 0 {
-		err = errors.New("the proxy's answer has no status")
+		err = errNoStatus
 	}
 	return err
 }

@@ -18,24 +18,8 @@ const (
 	TypeNormal      MessageType = 1 // without a message group: the proxy picks any queue
 	TypeFIFO        MessageType = 2 // with a message group, whose hash picks the queue
 	TypeDelay       MessageType = 3 // with a time of delivery
-	TypeTransaction MessageType = 4
+	TypeTransaction MessageType = 4 // a half message; a message group picks its queue
 )
-
-// String returns the name that a topic's attribute message.type has.
-func (t MessageType) String() string {
-	switch t {
-	case TypeNormal:
-		return "NORMAL"
-	case TypeFIFO:
-		return "FIFO"
-	case TypeDelay:
-		return "DELAY"
-	case TypeTransaction:
-		return "TRANSACTION"
-	default:
-		return "UNSPECIFIED"
-	}
-}
 
 // Route has a topic's queues.
 type Route struct {

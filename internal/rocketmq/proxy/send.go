@@ -2,13 +2,13 @@ package proxy
 
 import (
 	"context"
-	"errors"
 	"time"
 )
 
 // Message is one message to a queue.
 type Message struct {
 	Topic      string
+	Type       MessageType // must be one that the topic accepts
 	UniqKey    string
 	Group      string // message group, whose hash picks the queue; see GroupFor
 	Tag        string
@@ -16,32 +16,33 @@ type Message struct {
 	Properties map[string]string
 	Body       []byte
 	BornAt     time.Time
+	BornHost   string    // empty: the proxy sets the client's address
 	DeliverAt  time.Time // zero: at once
 }
 
-// Send stores one message. A [StatusError] has the proxy's answer, and
+// Send stores one message. For a half message, it returns the id that
+// [Client.Commit] needs. A [StatusError] has the proxy's answer, and
 // [ErrNotSent] means that nothing was sent. After any other error, the message
 // may be stored now or later.
-func (c *Client) Send(ctx context.Context, m *Message) error {
+func (c *Client) Send(ctx context.Context, m *Message) (transactionID string, err error) {
 	answer, err := c.call(ctx, methodSend, record{}.part(1, m.record(c.namespace)))
 	if err != nil {
-		return err
+		return "", err
 	}
 
-	answered := false
-	var status error
+	// With a single message, the answer's overall status is the message's.
+	if err := readAnswerStatus(answer); err != nil {
+		return "", err
+	}
+
 	err = readFields(answer, func(field uint64, bytes []byte, _ int64) error {
-		if field == 1 { // with a single message, the answer's overall status is the message's
-			answered = true
-			status = readStatus(bytes)
+		if field != 2 {
+			return nil
 		}
-		return nil
+		return readTexts(bytes, map[uint64]*string{3: &transactionID})
 	})
-	if err == nil && !answered {
-		err = errors.New("the proxy's answer has no status")
-	}
 
-	return firstError(err, status)
+	return transactionID, err
 }
 
 // record encodes the message as protocol buffers.
@@ -51,11 +52,7 @@ func (m *Message) record(namespace string) record {
 		system = system.text(2, key)
 	}
 
-	kind := TypeFIFO
-	if !m.DeliverAt.IsZero() {
-		kind = TypeDelay
-	}
-	system = system.text(3, m.UniqKey).number(6, int64(kind)).part(7, timestamp(m.BornAt))
+	system = system.text(3, m.UniqKey).number(6, int64(m.Type)).part(7, timestamp(m.BornAt)).text(8, m.BornHost)
 	if !m.DeliverAt.IsZero() {
 		system = system.part(11, timestamp(m.DeliverAt))
 	}

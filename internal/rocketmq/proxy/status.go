@@ -67,3 +67,19 @@ func readStatus(message []byte) error {
 
 	return &e
 }
+
+var errNoStatus = errors.New("the proxy's answer has no status")
+
+// readAnswerStatus reads the Status in an answer's first field, and returns nil
+// for a success.
+func readAnswerStatus(answer []byte) error {
+	status := errNoStatus
+	err := readFields(answer, func(field uint64, bytes []byte, _ int64) error {
+		if field == 1 {
+			status = readStatus(bytes)
+		}
+		return nil
+	})
+
+	return firstError(err, status)
+}

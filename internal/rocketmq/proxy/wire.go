@@ -10,6 +10,8 @@ const (
 	methodRoute     = "/apache.rocketmq.v2.MessagingService/QueryRoute"
 	methodSend      = "/apache.rocketmq.v2.MessagingService/SendMessage"
 	methodHeartbeat = "/apache.rocketmq.v2.MessagingService/Heartbeat"
+	methodEnd       = "/apache.rocketmq.v2.MessagingService/EndTransaction"
+	methodTelemetry = "/apache.rocketmq.v2.MessagingService/Telemetry"
 )
 
 // clientProducer is ClientType.PRODUCER.
@@ -98,4 +100,14 @@ func readFields(message []byte, visit func(field uint64, bytes []byte, number in
 	}
 
 	return nil
+}
+
+// readTexts copies fields of an encoded message into strings, by their numbers.
+func readTexts(message []byte, into map[uint64]*string) error {
+	return readFields(message, func(field uint64, bytes []byte, _ int64) error {
+		if text := into[field]; text != nil {
+			*text = string(bytes)
+		}
+		return nil
+	})
 }

@@ -93,7 +93,7 @@ func stepAttributes(m *txn.Message, step string) (kind trace.SpanKind, attrs []a
 	if m.UniqKey != "" {
 		attrs = append(attrs, semconv.MessagingMessageID(m.UniqKey))
 	}
-	if m.Queue.Broker != "" {
+	if m.Queue.IsKnown() {
 		attrs = append(attrs, semconv.MessagingDestinationPartitionID(m.Queue.String()))
 	}
 

@@ -60,6 +60,7 @@ func New(in Instruments) *Metrics {
 		Checkbacks: in.Counters("txsvc_checkbacks_total",
 			"Check-backs by answer: commit, rollback, unknown, prepared (another service has not decided yet), "+
 				"foreign (the half message belongs to another installation), "+
+				"other_producer (behind a proxy, it belongs to another producer of the topic), "+
 				"passed_on (somebody has sent a received message again, with TRAN_MSG).",
 			"kind", "answer"),
 		Fallbacks: in.Counters("txsvc_fallbacks_total",

@@ -142,7 +142,7 @@ function preview(kinds, topics) {
         const { of, shard_key } = filled(form);
         const [sort, name] = of.split(/ (.*)/);
         const route = await post('/v1/routes/preview', { [sort]: name, shard_key });
-        answer.replaceChildren(`${shard_key} goes to `, h('strong', {}, queueName(route.queue)), ` of ${route.topic}`, route.lane ? `, lane ${route.lane}` : '', `: ${route.reason}`);
+        answer.replaceChildren(`${shard_key} goes to `, h('strong', {}, queueName(route.queue) ?? 'any queue'), ` of ${route.topic}`, route.lane ? `, lane ${route.lane}` : '', `: ${route.reason}`);
       } catch (error) {
         answer.textContent = sentence(/** @type {Error} */ (error).message);
       }

@@ -117,6 +117,35 @@ func (c *Conn) Call(ctx context.Context, method string, request []byte) (answer 
 	}
 }
 
+// maxStreamMessage is the size of the largest request that a proxy takes by
+// default. A check-back has the whole message, so gRPC's own limit of 4 MiB
+// would let one large message end the stream.
+const maxStreamMessage = 130 << 20
+
+// Open implements proxy.Conn.
+func (c *Conn) Open(ctx context.Context, method string) (proxy.Stream, error) {
+	both := &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
+	opened, err := c.conn.NewStream(c.withSignature(ctx), both, method, grpc.MaxCallRecvMsgSize(maxStreamMessage))
+	if err != nil {
+		return nil, fmt.Errorf("opening a stream to the proxy: %w", err)
+	}
+
+	return stream{opened}, nil
+}
+
+type stream struct{ grpc grpc.ClientStream }
+
+// Send implements proxy.Stream.
+func (s stream) Send(request []byte) error { return s.grpc.SendMsg(request) }
+
+// Receive implements proxy.Stream.
+func (s stream) Receive() (answer []byte, err error) {
+	if err := s.grpc.RecvMsg(&answer); err != nil {
+		return nil, fmt.Errorf("reading the proxy's stream: %w", err)
+	}
+	return answer, nil
+}
+
 // withSignature adds the headers that a proxy requires, and the signature of
 // the access key.
 func (c *Conn) withSignature(ctx context.Context) context.Context {

@@ -48,7 +48,7 @@ func TestNamespace(t *testing.T) {
 
 	// Both calls fail, because the server sends no answer.
 	_, _ = client.Route(t.Context(), "orders")
-	_ = client.Send(t.Context(), &proxy.Message{Topic: "orders"})
+	_, _ = client.Send(t.Context(), &proxy.Message{Topic: "orders"})
 
 	if got := requests.Load(); got < 2 {
 		t.Errorf("got %d requests, want a route query and a send", got)

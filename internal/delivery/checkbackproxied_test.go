@@ -1,0 +1,46 @@
+package delivery
+
+import (
+	"testing"
+
+	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/test/harness/deliverytest"
+)
+
+// TestCheckbackBehindProxy: the service commits its own half messages, whatever
+// their rows say, and never decides another one.
+func TestCheckbackBehindProxy(t *testing.T) {
+	const commit, answered = "commit half", "event checkback of 1: "
+
+	for name, tc := range map[string]struct {
+		world      *world
+		id         string
+		fromOutbox bool
+		want       []string
+	}{
+		"delivered": {&world{Resolution: txn.ResolutionDelivered}, "1", true, []string{commit, answered + "commit"}},
+		"no row":    {&world{Resolution: txn.ResolutionRollback}, "1", true, []string{commit, answered + "commit"}},
+
+		"a message without a transaction": {&world{}, "", true, []string{commit}},
+		"another database's":              {&world{Foreign: true}, "1", true, nil},
+		"sent before its transaction":     {&world{}, "1", false, nil},
+		"an index probe of another txsvc": {&world{Foreign: true}, "", false, nil},
+
+		"the database is down": {&world{OwnErr: deliverytest.ErrAway}, "1", true, []string{answered + "unknown"}},
+		"the proxy is down": {
+			&world{SendErrs: []error{deliverytest.ErrAway}}, "1", true, []string{commit, answered + "unknown"},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := setup(tc.world, func(p *Ports) { p.Index = nil })
+
+			m := txn.Message{TxID: tc.id, Kind: txn.ProbeKind, Topic: "t"}
+			s.Checkback(t.Context(), m, txn.Half{UniqKey: "half", FromCheck: true, FromOutbox: tc.fromOutbox})
+
+			tc.world.Want(t, tc.want...)
+			if got := s.Degraded(); len(got) > 0 {
+				t.Errorf("got %v, want a service that is not degraded", got)
+			}
+		})
+	}
+}

@@ -1,0 +1,195 @@
+package rocketmq
+
+import (
+	"context"
+	"errors"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/txsvc/txsvc/internal/rocketmq/proxy"
+	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/pause"
+)
+
+// This file serves TRANSACTION topics, which take only half messages. The
+// outbox stays in charge: a message is sent after its transaction has
+// committed, and its half message is committed at once. A commit can get lost
+// behind the proxy, so the client also listens for check-backs.
+
+const (
+	// registerInterval is the time between two registrations as a producer, and
+	// the time in which the proxy has to answer one. RocketMQ's own clients send
+	// their heartbeats as often.
+	registerInterval = 10 * time.Second
+	// maxProxiedCheckbacks is the number of check-backs that are answered at the
+	// same time.
+	maxProxiedCheckbacks = 16
+)
+
+// bornHostPrefix marks the half messages of this file. Unlike a property, a
+// born host is not copied when a consumer sends a message on. Checkers of other
+// producers rely on it; see docs/managed.md.
+const bornHostPrefix = "txsvc@"
+
+var bornHost = sync.OnceValue(func() string {
+	host, _ := os.Hostname() // the name is only for people
+	return bornHostPrefix + host
+})
+
+// commitSent commits a half message that was just stored. After an error, the
+// message may still become visible, through this request or through a check-back.
+func (p *Proxied) commitSent(ctx context.Context, m *txn.Message, transactionID string) error {
+	return p.commit(ctx, proxy.Half{Topic: m.Topic, UniqKey: m.UniqKey, TransactionID: transactionID})
+}
+
+func (p *Proxied) commit(ctx context.Context, h proxy.Half) error {
+	err := p.remote.Commit(ctx, h)
+	p.recordAnswer(err)
+	if err == nil {
+		return nil
+	}
+
+	reason := txn.ReasonSilent
+	if _, answered := errors.AsType[*proxy.StatusError](err); answered {
+		reason = txn.ReasonFailed
+	}
+
+	return &txn.SendError{
+		Outcome: txn.MaybeSent,
+		Reason:  reason,
+		Detail:  "the broker has stored the half message, but the proxy did not take its commit",
+		Cause:   err,
+	}
+}
+
+// End implements txn.Broker. It commits a half message that a check-back has
+// asked about. It reports any other half message as gone, so that the service
+// sends the stored body. Such a half message dates from when the service
+// reached the brokers directly.
+func (p *Proxied) End(ctx context.Context, h txn.Half, d txn.Decision, _ time.Time) error {
+	if !h.FromCheck || d != txn.DecisionCommit {
+		return halfGoneError(errors.New("a proxy cannot end a half message that it has not stored"))
+	}
+
+	return p.commit(ctx, proxy.Half{Topic: h.Topic, UniqKey: h.UniqKey, TransactionID: h.TransactionID, FromCheck: true})
+}
+
+// transactionTopics returns the known topics of the type TRANSACTION, sorted.
+func (p *Proxied) transactionTopics() (topics []string) {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+
+	for topic, route := range p.routes {
+		if route.topicType() == txn.TopicTransaction {
+			topics = append(topics, topic)
+		}
+	}
+
+	slices.Sort(topics)
+	return topics
+}
+
+// listen passes check-backs to the handler until the telemetry stream fails. It
+// returns at once if no topic takes half messages.
+func (p *Proxied) listen(ctx context.Context, handle CheckbackHandler) {
+	if len(p.transactionTopics()) == 0 {
+		p.setListenErr(ctx, nil)
+		return
+	}
+
+	var handlers errgroup.Group
+	handlers.SetLimit(maxProxiedCheckbacks)
+	defer func() { _ = handlers.Wait() }()
+
+	err := p.receiveCheckbacks(ctx, func(cb *proxy.Checkback) {
+		handlers.Go(func() error {
+			m, h := fromProxiedCheckback(cb)
+			handle(ctx, m, h)
+			return nil
+		})
+	})
+	if ctx.Err() == nil {
+		p.setListenErr(ctx, err)
+	}
+}
+
+var errSilentStream = errors.New("the proxy does not answer on the telemetry stream")
+
+// receiveCheckbacks runs one telemetry stream, and returns why it has ended.
+func (p *Proxied) receiveCheckbacks(ctx context.Context, pass func(*proxy.Checkback)) error {
+	var registrar sync.WaitGroup
+	defer registrar.Wait()
+
+	streamCtx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+
+	telemetry, err := p.remote.OpenTelemetry(streamCtx)
+	if err != nil {
+		return err
+	}
+
+	// The watchdog also ends a stream that a balancer has dropped without a word.
+	var heard atomic.Bool
+	registrar.Go(func() {
+		for {
+			_ = telemetry.Register(p.transactionTopics(), p.timing.SendTimeout) // Receive reports a broken stream
+			if !pause.For(streamCtx, registerInterval) || !heard.Swap(false) {
+				cancel(errSilentStream)
+				return
+			}
+		}
+	})
+
+	for {
+		cb, err := telemetry.Receive()
+		if err != nil {
+			return errors.Join(err, context.Cause(streamCtx))
+		}
+
+		heard.Store(true)
+		p.setListenErr(ctx, nil)
+		if cb != nil {
+			pass(cb)
+		}
+	}
+}
+
+// setListenErr stores why no check-backs arrive, or nil. It logs the first
+// failure of a series.
+func (p *Proxied) setListenErr(ctx context.Context, err error) {
+	p.mu.Lock()
+	isNew := err != nil && p.listenErr == nil
+	p.listenErr = err
+	p.mu.Unlock()
+
+	if isNew {
+		p.log.WarnContext(ctx, "failed to listen for the proxy's check-backs; retrying", "error", err)
+	}
+}
+
+// fromProxiedCheckback returns the ids of the message that a check-back is
+// about, and its half message.
+func fromProxiedCheckback(cb *proxy.Checkback) (txn.Message, txn.Half) {
+	m := txn.Message{
+		UniqKey:     cb.UniqKey,
+		Topic:       cb.Topic,
+		TxID:        cb.Properties[propTxID],
+		Kind:        cb.Properties[propTxKind],
+		Traceparent: cb.Properties[propTraceparent],
+	}
+	h := txn.Half{
+		UniqKey:       cb.UniqKey,
+		Topic:         cb.Topic,
+		TransactionID: cb.TransactionID,
+		FromCheck:     true,
+		FromOutbox:    strings.HasPrefix(cb.BornHost, bornHostPrefix),
+	}
+
+	return m, h
+}
