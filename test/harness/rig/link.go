@@ -36,6 +36,7 @@ type Link struct {
 	proxy   *proxy.Proxy[*pair]
 	server  string // the first target
 	options LinkOptions
+	commits commitLoss
 
 	mu       sync.Mutex
 	requests direction
@@ -253,6 +254,9 @@ func (c *pair) read(from net.Conn, buffer []byte, replies bool) ([]byte, error) 
 	}
 
 	n, err := from.Read(buffer)
+	if !replies {
+		c.link.commits.erase(buffer[:n])
+	}
 	return buffer[:n], err
 }
 
