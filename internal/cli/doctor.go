@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/txsvc/txsvc/internal/auth/keyfile"
@@ -93,17 +94,21 @@ func (e *examination) examine(ctx context.Context, out output, status *progress)
 	e.examineKinds()
 
 	var db *postgres.DB
+	var connection *pgconn.Config
 	if e.expectNoError("settings", e.Database.Check()) {
 		var err error
 		db, err = server.OpenDatabase(ctx, e.PoolURL(e.DatabaseURL), txn.DefaultTiming(), e.log)
 		if e.expectNoError("settings", err) {
 			defer db.Close()
+			connection = &db.Pool().Config().ConnConfig.Config
 
 			status.show("asking the database")
 			e.examineDatabase(ctx, db)
 			e.examineKeys(ctx, db)
 		}
 	}
+
+	e.report.Add(e.productionSettings(connection).Judge()...)
 
 	if e.expectNoError("settings", e.Broker.Check()) {
 		status.show("asking name servers and brokers")

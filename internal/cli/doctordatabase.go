@@ -38,6 +38,7 @@ func (e *examination) examineDatabase(ctx context.Context, db *postgres.DB) {
 		Settings:         facts.Settings,
 		Role:             facts.Role,
 		Superuser:        facts.Superuser,
+		OwnsSchema:       facts.OwnsSchema,
 		ConnectionLimit:  facts.ConnectionLimit,
 		PoolSize:         facts.Pool,
 		MissingRights:    facts.Missing,

@@ -19,6 +19,8 @@ type Inspection struct {
 	Settings  map[string]string // the settings that inspectServer names
 	Role      string
 	Superuser bool
+	// The role has the rights of the owner of the schema txsvc.
+	OwnsSchema bool
 	// The lowest limit on connections of the server, the database and the role;
 	// 0: a pooler is in between.
 	ConnectionLimit   int
@@ -35,6 +37,7 @@ type Inspection struct {
 const inspectServer = `SELECT
 		current_setting('server_version'), current_setting('server_version_num')::int, current_user::text,
 		current_setting('is_superuser')::bool,
+		EXISTS (SELECT FROM pg_namespace WHERE nspname = 'txsvc' AND pg_has_role(nspowner, 'USAGE')),
 		(SELECT json_object_agg(name, current_setting(name)) FROM unnest(ARRAY['fsync', 'full_page_writes',
 			'synchronous_commit', 'synchronous_standby_names', 'server_encoding']) AS name)`
 
@@ -47,7 +50,8 @@ var (
 // privileges. It changes nothing.
 func (db *DB) Inspect(ctx context.Context) (*Inspection, error) {
 	i := &Inspection{Pool: int(db.pool.Config().MaxConns) + sessions.ConnsOutsidePool}
-	err := db.pool.QueryRow(ctx, inspectServer).Scan(&i.Version, &i.Number, &i.Role, &i.Superuser, &i.Settings)
+	err := db.pool.QueryRow(ctx, inspectServer).
+		Scan(&i.Version, &i.Number, &i.Role, &i.Superuser, &i.OwnsSchema, &i.Settings)
 	if err != nil {
 		return nil, err
 	}

@@ -24,7 +24,7 @@ type rule struct {
 }
 
 // The defaults and meanings are those of RocketMQ's MessageStoreConfig and
-// BrokerConfig. docs/guarantees.md has the same assumptions.
+// BrokerConfig. docs/guarantees.md#broker-settings lists the same assumptions.
 var rules = []rule{
 	{
 		severity: Problem,
@@ -155,6 +155,16 @@ var rules = []rule{
 		setting:  "transactionTimeOut",
 		why:      "half messages of crashed requests stay at the broker for that long",
 		do:       "set transactionTimeOut=6000, the default, if that matters to you",
+	},
+	{
+		severity: Warning,
+		applies: func(b *Broker) bool {
+			return b.Version == "5.5.0" && settingAbove("transactionOpBatchInterval", 60_000)(b)
+		},
+		found:   "it has a setting that is safe only from RocketMQ 5.5.1 on (transactionOpBatchInterval=%s)",
+		setting: "transactionOpBatchInterval",
+		why:     "under load, this version can slow down to about 120 transactions a second until its restart",
+		do:      "upgrade to RocketMQ 5.5.1, or remove transactionOpBatchInterval and transactionOpMsgMaxSize",
 	},
 	{
 		severity: Warning,

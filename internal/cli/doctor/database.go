@@ -13,6 +13,7 @@ type Database struct {
 	Settings         map[string]string // by their names in postgresql.conf
 	Role             string
 	Superuser        bool
+	OwnsSchema       bool     // the role has the rights of the owner of the schema txsvc
 	ConnectionLimit  int      // connections that the server lets the role have; 0: not known
 	PoolSize         int      // connections that one replica may open
 	MissingRights    []string // rights that the role lacks in the schema txsvc
@@ -54,9 +55,14 @@ func (d *Database) Judge() []Finding {
 			"as an administrator: txsvc migrate grants --apply --owner OWNER --service "+d.Role)
 	}
 
-	if d.Superuser {
+	switch {
+	case d.Superuser:
 		add(Note, fmt.Sprintf("the role %s is a superuser", d.Role),
 			"a mistake in a kind's SQL can reach every table of the server",
+			"create a service role with txsvc migrate grants, and connect with that role")
+	case d.OwnsSchema:
+		add(Note, fmt.Sprintf("the role %s owns the schema txsvc", d.Role),
+			"a mistake in a kind's SQL can drop the service's tables, or add an API key",
 			"create a service role with txsvc migrate grants, and connect with that role")
 	}
 
@@ -74,6 +80,11 @@ func (d *Database) Judge() []Finding {
 
 	commit := d.Settings["synchronous_commit"]
 	hasStandbys := d.Settings["synchronous_standby_names"] != ""
+	if !hasStandbys {
+		add(Note, "COMMIT waits for no standby (synchronous_standby_names is empty)",
+			"a failover to an asynchronous standby can lose committed rows whose messages are visible",
+			"nothing, if you never fail over or your provider replicates the storage; otherwise name a standby there")
+	}
 	if hasStandbys && (commit == "local" || commit == "remote_write") {
 		add(Warning,
 			fmt.Sprintf("COMMIT does not wait until standbys have written to their disks (synchronous_commit=%s)",
@@ -102,6 +113,12 @@ func (d *Database) Judge() []Finding {
 				"(connection limit, or max_connections)", d.PoolSize, d.ConnectionLimit),
 			"under load, requests wait for a free connection, and other programs that share the limit may get none",
 			raise+"; or lower pool_max_conns in TXSVC_DATABASE_URL (each replica opens pool_max_conns plus two)")
+	case 2*d.PoolSize > d.ConnectionLimit:
+		add(Note,
+			fmt.Sprintf("two replicas may open %d connections, but the server allows the role only %d",
+				2*d.PoolSize, d.ConnectionLimit),
+			"production needs two replicas, so that one can stop",
+			raise+"; or lower TXSVC_POOL_MAX_CONNS")
 	}
 
 	return append(findings, Clock(about, d.ClockAhead)...)

@@ -116,6 +116,50 @@ func TestBrokerSettings(t *testing.T) {
 	}
 }
 
+func TestSettingsOfAnIdleBroker(t *testing.T) {
+	t.Parallel()
+	settings := safeSettings(map[string]string{"transactionOpBatchInterval": "2000000000"})
+
+	broker := Broker{Name: "a", Version: "5.5.0", Settings: settings}
+	if got := broker.Judge(0)[1:]; len(got) != 1 || !isComplete(got[0], "warning", "transactionOpBatchInterval") {
+		t.Errorf("5.5.0: got %+v, want a warning", got)
+	}
+
+	broker.Version = "5.5.1"
+	if got := broker.Judge(0)[1:]; len(got) > 0 {
+		t.Errorf("5.5.1: got %+v, want nothing", got)
+	}
+}
+
+func TestSettings(t *testing.T) {
+	t.Parallel()
+	const day = 24 * time.Hour
+
+	for _, tc := range []struct {
+		settings Settings
+		want     string
+	}{
+		{Settings{Retention: 7 * day}, ""},
+		{Settings{Retention: 14 * day}, ""},
+		{Settings{Retention: time.Hour}, ""},
+		{Settings{Retention: 10 * time.Minute}, "warning TXSVC_RETENTION=10m0s"},
+		{Settings{Retention: 30 * day}, "note TXSVC_RETENTION=720h0m0s"},
+		{Settings{}, "note TXSVC_RETENTION=0s"},
+		{Settings{Retention: day, Unauthenticated: true}, "note TXSVC_INSECURE"},
+		{Settings{Retention: day, Unprotected: []string{"PostgreSQL", "RocketMQ"}}, "note PostgreSQL, RocketMQ"},
+	} {
+		got := tc.settings.Judge()
+		severity, text, _ := strings.Cut(tc.want, " ")
+		if tc.want == "" {
+			if len(got) > 0 {
+				t.Errorf("%+v: got %+v, want nothing", tc.settings, got)
+			}
+		} else if len(got) != 1 || !isComplete(got[0], severity, text) {
+			t.Errorf("%+v: got %+v, want %s", tc.settings, got, tc.want)
+		}
+	}
+}
+
 // isComplete reports whether the finding has the severity, contains the text,
 // and gives a reason and a remedy.
 func isComplete(f Finding, severity, text string) bool {
@@ -133,7 +177,9 @@ func TestDatabase(t *testing.T) {
 			Role:            "shop",
 			ConnectionLimit: 97,
 			PoolSize:        32,
-			Settings:        map[string]string{"fsync": "on", "full_page_writes": "on", "synchronous_commit": "on"},
+			Settings: map[string]string{
+				"fsync": "on", "full_page_writes": "on", "synchronous_commit": "on", "synchronous_standby_names": "*",
+			},
 		}
 	}
 
@@ -156,10 +202,13 @@ func TestDatabase(t *testing.T) {
 		"fsync":     {func(d *Database) { d.Settings["fsync"] = "off" }, "warning fsync=off"},
 		"pages":     {func(d *Database) { d.Settings["full_page_writes"] = "off" }, "warning full_page_writes=off"},
 		"remote_write": {func(d *Database) {
-			d.Settings["synchronous_standby_names"] = "*"
 			d.Settings["synchronous_commit"] = "remote_write"
 		}, "warning synchronous_commit=remote_write"},
-		"few connections": {func(d *Database) { d.ConnectionLimit = 3 }, "problem the connection limit is 3"},
+		"no standby":            {func(d *Database) { d.Settings["synchronous_standby_names"] = "" }, "note waits for no standby"},
+		"owner":                 {func(d *Database) { d.OwnsSchema = true }, "note owns the schema"},
+		"room for one replica":  {func(d *Database) { d.ConnectionLimit = 63 }, "note two replicas may open 64"},
+		"room for two replicas": {func(d *Database) { d.ConnectionLimit = 64 }, ""},
+		"few connections":       {func(d *Database) { d.ConnectionLimit = 3 }, "problem the connection limit is 3"},
 		"connections": {
 			func(d *Database) { d.ConnectionLimit = 20 }, "warning the server allows the role only 20",
 		},

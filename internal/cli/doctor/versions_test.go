@@ -40,7 +40,11 @@ func TestNewerPostgres(t *testing.T) {
 		{"20.0", 200_000, "PostgreSQL 20.0 is newer than 19"},
 		{"20beta1", 200_000, "PostgreSQL 20beta1 is newer than 19"},
 	} {
-		d := Database{Version: tc.version, VersionNumber: tc.number}
+		d := Database{
+			Version:       tc.version,
+			VersionNumber: tc.number,
+			Settings:      map[string]string{"synchronous_standby_names": "*"},
+		}
 		assertNote(t, d.Judge(), tc.want)
 	}
 }
