@@ -170,7 +170,7 @@ func (r *reconcileResult) text(repair bool) string {
 		printIf(g.Command != "", "              %s", g.Command)
 	}
 	printIf(len(r.Groups) > 0, "              Such a group can skip messages. Reset its offset to the cut with "+
-		"mqadmin resetOffsetByTime (docs/operations.md);")
+		"mqadmin resetOffsetByTime (docs/broker-losses.md);")
 	printIf(len(r.Groups) > 0, "              consumers drop the repeats by TX_ID.")
 
 	printIf(r.Whole && r.Compared > 0, "all is there")

@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"encoding/json"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -59,7 +60,7 @@ func TestReadme(t *testing.T) {
 
 	want := []string{
 		`"delivery":"delivered"`,
-		"shard_key customer-7",
+		`"tag":"created"}`,
 		"publish",
 		`"state":"committed"`,
 		`"reason":"fnv1a64(shard_key) mod 8 = 1","queues":8`,
@@ -70,17 +71,29 @@ func TestReadme(t *testing.T) {
 		t.Fatalf("got %d blocks of commands, want %d", len(commands), len(want))
 	}
 
+	printed := make([]string, len(commands))
 	for i, text := range commands {
 		text = strings.ReplaceAll(text, "127.0.0.1:8080", addr)
 		text = strings.ReplaceAll(text, ".txsvc/", dir+"/")
 		text = regexp.MustCompile(`bin/txsvc \w+`).ReplaceAllString(text, "exec $0 --dir "+dir)
 		text = strings.ReplaceAll(text, "bin/txsvc", path)
-		if out := runUntilPrinted(t, text, want[i]); !strings.Contains(out, want[i]) {
-			t.Errorf("%s\ngot %s, want %s in it", text, out, want[i])
+		printed[i] = runUntilPrinted(t, text, want[i])
+		if !strings.Contains(printed[i], want[i]) {
+			t.Errorf("%s\ngot %s, want %s in it", text, printed[i], want[i])
 		}
 	}
 
-	const published = `{"order": "order-1"}`
+	shown := fenced(t, "README.md", "json")
+	if len(shown) != 2 {
+		t.Fatalf("got the examples %q, want an answer and a message", shown)
+	}
+	for i := range shown {
+		if got, want := withoutIDsAndTimes(t, printed[i]), withoutIDsAndTimes(t, shown[i]); got != want {
+			t.Errorf("got\n%s\nwant the README's\n%s", got, want)
+		}
+	}
+
+	const published = `{"order": "order-2"}`
 	out := runUntilPrinted(t, "exec "+path+" tail orders --from-start --dir "+dir, published)
 	if !strings.Contains(out, published) {
 		t.Errorf("got %s, want the message of the README's SQL, %s", out, published)
@@ -89,6 +102,25 @@ func TestReadme(t *testing.T) {
 	t.Run("consumers", func(t *testing.T) {
 		runDocumentedConsumers(t, &servicetest.Service{T: t, URL: "http://" + addr}, dir)
 	})
+}
+
+// withoutIDsAndTimes returns JSON with sorted fields, and with a placeholder for
+// each message id and each time.
+func withoutIDsAndTimes(t *testing.T, text string) string {
+	t.Helper()
+	text = regexp.MustCompile(`"[0-9A-F]{32}"`).ReplaceAllString(text, `"ID"`)
+	text = regexp.MustCompile(`"\d{4}-[\d-]+T[\d:.]+Z"`).ReplaceAllString(text, `"TIME"`)
+
+	var value any
+	if err := json.Unmarshal([]byte(text), &value); err != nil {
+		t.Fatalf("%s: %v", text, err)
+	}
+	sorted, err := json.Marshal(value)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	return string(sorted)
 }
 
 // runUntilPrinted runs a command until it has printed the text, or has ended, and

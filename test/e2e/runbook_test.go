@@ -33,7 +33,7 @@ func TestRunbook(t *testing.T) {
 	here := strings.NewReplacer(`"orders"`, `"`+e.Topic+`"`, "--topic orders", "--topic "+e.Topic, " ID", " order-1",
 		"curl ", "curl --fail-with-body ")
 	ran := 0
-	for _, page := range []string{"docs/operations.md", "docs/alerts.md"} {
+	for _, page := range []string{"docs/operations.md", "docs/broker-losses.md", "docs/alerts.md"} {
 		for _, query := range fenced(t, page, "sql") {
 			if _, err := e.DB.Exec(t.Context(), query); err != nil {
 				t.Errorf("%s: %s: %v", page, query, err)

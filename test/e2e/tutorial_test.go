@@ -52,8 +52,9 @@ func TestTutorial(t *testing.T) {
 
 	want := [][]string{
 		{
-			`"delivery":"delivered"`, "order-1  customer-7  900", "id order-1", "customer-7  1",
-			"points.change  points  sql",
+			"offset 0  shard_key customer-7", `"amount_minor": 450`, "customer-7  1       450",
+			`"delivery":"delivered"`, "order-1  customer-7  450", "order-2  customer-7  900",
+			"customer-7  2       1350", "points.change  points  sql",
 		},
 		{
 			`"result":{"balance":1000}`, "there are not enough points", `"code":"rejected"`,
@@ -83,18 +84,14 @@ func TestTutorial(t *testing.T) {
 				t.Fatalf("%v\n%s", err, servicetest.Tail(string(out), 6000))
 			}
 
-			if strings.Contains(string(out), "id p-2") {
-				t.Errorf("got %s, want no message of the refused request", out)
+			// The rolled-back order, the refused request, and a false alarm after the restart.
+			for _, unwanted := range []string{`"amount_minor": 9900`, "id p-2", "lost messages"} {
+				if strings.Contains(string(out), unwanted) {
+					t.Errorf("got %s, want no %q in it", out, unwanted)
+				}
 			}
 
-			rest := string(out)
-			for _, text := range want[i] {
-				_, after, found := strings.Cut(rest, text)
-				if !found {
-					t.Fatalf("got %s, want %s in it, in this order", out, text)
-				}
-				rest = after
-			}
+			wantInOrder(t, string(out), want[i]...)
 		})
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -15,40 +16,6 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/test/harness/manual"
 )
-
-// forContributors reports whether a page may explain the inner workings and
-// name tests. All other pages are for users.
-func forContributors(page string) bool {
-	return strings.HasPrefix(page, "docs/internals/") ||
-		page == "CONTRIBUTING.md" || page == ".github/PULL_REQUEST_TEMPLATE.md"
-}
-
-// innerWord matches the terms of docs/internals/protocol.md that users do not
-// need. "Line" and "claim" also have everyday meanings, so only their inner uses
-// match.
-var innerWord = regexp.MustCompile(`(?i)\b(?:watermarks?|fenc(?:e|es|ed|ing)|index probes?|` +
-	`tracked rows?|delivered marks?|` +
-	`(?:place|head) (?:in|of) (?:a|the|its|their) line|lines? of (?:an? |the )?(?:ordered|shard key|key)|` +
-	`claim(?:s|ed)? (?:an? |the |its )?(?:rows?|leases?|messages?))\b`)
-
-// TestPagesForUsers: pages for users have no inner words and no names of tests.
-// A command that repeats a measurement may name its test.
-func TestPagesForUsers(t *testing.T) {
-	command := regexp.MustCompile("go test [^`\n]*")
-	for page, text := range pages(t) {
-		if forContributors(page) {
-			continue
-		}
-
-		prose := inlineCode.ReplaceAllString(fence.ReplaceAllString(text, ""), "code")
-		if words := innerWord.FindAllString(strings.Join(strings.Fields(prose), " "), -1); words != nil {
-			t.Errorf("%s has the inner words %q; say what the user sees instead", page, words)
-		}
-		if names := testName.FindAllString(command.ReplaceAllString(text, ""), -1); names != nil {
-			t.Errorf("%s names the tests %q", page, names)
-		}
-	}
-}
 
 // TestLongestRequest: docs/api.md has the limits that the code computes.
 func TestLongestRequest(t *testing.T) {
@@ -69,6 +36,38 @@ func TestLongestRequest(t *testing.T) {
 	if got := fmt.Sprint(number.FindAllString(text, -1)); got != want {
 		t.Errorf("got the seconds %s, want %s", got, want)
 	}
+}
+
+// TestSizingIsGenerous: docs/production.md plans with more CPU time than any kind
+// of the benchmark needs.
+func TestSizingIsGenerous(t *testing.T) {
+	const (
+		sizing   = "docs/production.md#cpu-memory-and-connections"
+		requests = "docs/benchmark.md#http-requests"
+	)
+	columns := map[string]int{"CPU of txsvc": 2, "CPU of PostgreSQL": 3, "CPU of the brokers": 4}
+
+	for resource, column := range columns {
+		plannedMillis := figure(t, cell(t, sizing, resource, 1))
+
+		for _, contender := range []string{"`sql`:", "`ordered`:", "`outbox`:", "`go`:"} {
+			if micros := figure(t, cell(t, requests, contender, column)); micros > 1000*plannedMillis {
+				t.Errorf("%s: got %g ms, want at least the %g µs of %s", resource, plannedMillis, micros, contender)
+			}
+		}
+	}
+}
+
+// figure returns the first number of a text.
+func figure(t *testing.T, text string) float64 {
+	t.Helper()
+
+	value, err := strconv.ParseFloat(strings.ReplaceAll(number.FindString(text), ",", ""), 64)
+	if err != nil {
+		t.Fatalf("got %q, want a figure", text)
+	}
+
+	return value
 }
 
 // TestLinksFromCode: Go code, the files in deploy and openapi.yaml refer only

@@ -74,23 +74,31 @@ func TestReadmeFigures(t *testing.T) {
 	}
 }
 
-// TestReadmeFaults: the README reports the fault run, and the slowest recovery
-// from a broker's outage.
+// TestReadmeFaults: the README reports the fault suite's losses for each way of
+// sending, and the slowest recoveries from a broker's outage and power cut.
 func TestReadmeFaults(t *testing.T) {
 	const (
 		readme    = "README.md#tested-under-faults"
 		faults    = "docs/faults.md#results"
 		incidents = "docs/benchmark.md#incidents"
+		direct    = "txsvc, connected directly"
+		committed = 1
+		lost      = 3
 	)
 
-	if lost := cell(t, faults, "the six ways", 3); lost != "0" {
-		t.Errorf("%s: got %s lost messages, want 0, as the README says", faults, lost)
+	var want []string
+	for _, way := range []string{direct, "txsvc, behind a proxy", "package `producer`"} {
+		want = append(want, cell(t, faults, way, committed), cell(t, faults, way, lost))
 	}
+	want = append(want, largest(t, incidents, "broker down for 60 s"), largest(t, incidents, "broker's power cut"))
 
-	want := []string{cell(t, faults, "the six ways", 1), largest(t, incidents, "broker down for 60 s")}
 	text := link.ReplaceAllString(manual.Text(t, root+readme), "")
 	if got := number.FindAllString(text, -1); !slices.Equal(got, want) {
 		t.Errorf("%s: got the figures %q, want %q", readme, got, want)
+	}
+
+	if got := cell(t, faults, direct, lost); got != "0" {
+		t.Errorf("%s: got %s lost messages, want 0, as the README promises", faults, got)
 	}
 }
 
@@ -122,7 +130,7 @@ func largest(t *testing.T, section, title string) string {
 	rows, _, _ = strings.Cut(strings.TrimSpace(rows), "\n\n")
 	_, rows, _ = strings.Cut(rows, "---|\n")
 
-	var figure string
+	var largestText string
 	var highest float64
 	for row := range strings.Lines(rows) {
 		text := strings.TrimSpace(strings.Split(row, "|")[column])
@@ -132,11 +140,11 @@ func largest(t *testing.T, section, title string) string {
 		}
 
 		if value > highest {
-			figure, highest = text, value
+			largestText, highest = text, value
 		}
 	}
 
-	return figure
+	return largestText
 }
 
 // cell returns one column of the table rows that begin with the given text. If

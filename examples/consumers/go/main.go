@@ -57,6 +57,10 @@ func consume(db *pgxpool.Pool, nameservers []string) (rocketmq.PushConsumer, err
 	c, err := rocketmq.NewPushConsumer(
 		consumer.WithGroupName(group),
 		consumer.WithNameServer(nameservers),
+		consumer.WithCredentials(primitive.Credentials{ // empty without access control
+			AccessKey: os.Getenv("ROCKETMQ_ACCESS_KEY"),
+			SecretKey: os.Getenv("ROCKETMQ_SECRET_KEY"),
+		}),
 		consumer.WithConsumerOrder(true),
 		consumer.WithConsumeFromWhere(consumer.ConsumeFromFirstOffset),
 		consumer.WithSuspendCurrentQueueTimeMillis(time.Second),
