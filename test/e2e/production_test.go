@@ -86,7 +86,7 @@ func productionServers(t *testing.T, stack *devstack.Stack) string {
 	return strings.Join([]string{
 		"DATABASE='" + server.Host + "/shop?sslmode=disable'",
 		`ADMIN_URL="postgres://admin:secret@$DATABASE"`,
-		"NAMESERVERS=" + strings.Join(stack.Nameservers(), ","),
+		"NAMESERVERS=" + strings.Replace(stack.Nameservers()[0], "127.0.0.1", "localhost", 1), // a name, as on the page
 		"CLUSTER=DefaultCluster",
 		"MQ_ADMIN_KEY=" + stacktest.Administrator,
 		"MQ_ADMIN_SECRET=" + stacktest.Secret,

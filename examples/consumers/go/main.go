@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"log"
+	"net"
 	"os"
 	"os/signal"
 	"slices"
@@ -41,7 +42,12 @@ func run() error {
 	}
 	defer db.Close()
 
-	c, err := consume(db, strings.Split(os.Getenv("TXSVC_NAMESERVERS"), ","))
+	nameservers, err := resolve(os.Getenv("TXSVC_NAMESERVERS"))
+	if err != nil {
+		return err
+	}
+
+	c, err := consume(db, nameservers)
 	if err != nil {
 		return err
 	}
@@ -51,6 +57,19 @@ func run() error {
 
 	<-ctx.Done()
 	return c.Shutdown()
+}
+
+// resolve looks up a list of host:port, because the client accepts only IP addresses.
+func resolve(list string) (addresses []string, err error) {
+	for name := range strings.SplitSeq(list, ",") {
+		address, err := net.ResolveTCPAddr("tcp", name)
+		if err != nil {
+			return nil, err
+		}
+		addresses = append(addresses, address.String())
+	}
+
+	return addresses, nil
 }
 
 func consume(db *pgxpool.Pool, nameservers []string) (rocketmq.PushConsumer, error) {
