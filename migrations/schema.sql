@@ -1523,14 +1523,10 @@ DECLARE
     names text[] := '{search_path, timezone, default_transaction_isolation, default_transaction_read_only,
         default_transaction_deferrable}';
 BEGIN
-    SELECT concat_ws(' ',
-        hash_array_extended(ARRAY(
-            SELECT p.xmin FROM pg_catalog.pg_proc p
-            WHERE p.oid >= 16384 AND p.pronamespace <> 'txsvc'::regnamespace
-            ORDER BY p.oid DESC LIMIT 100), 0),
-        pg_stat_get_tuples_inserted('pg_catalog.pg_proc'::regclass),
-        pg_stat_get_tuples_updated('pg_catalog.pg_proc'::regclass))
-    INTO version;
+    version := hash_array_extended(ARRAY(
+        SELECT p.xmin FROM pg_catalog.pg_proc p
+        WHERE p.oid >= 16384 AND p.pronamespace <> 'txsvc'::regnamespace
+        ORDER BY p.oid), 0);
 
     IF kept[1] = version THEN
         RETURN kept[2:];

@@ -1,10 +1,9 @@
 -- Returns the settings that the database's functions change by name, and the custom
 -- settings that they read. PostgreSQL has no list of a session's custom settings.
 --
--- The session keeps the result until a function is created or replaced. Each request
--- checks that, so the check must not read all functions. It reads the 100 newest,
--- and so notices a new function at once. For the older functions, it relies on
--- PostgreSQL's statistics, which show a change some seconds after its COMMIT.
+-- The session keeps the result until a function is created, replaced or dropped. Each
+-- request checks that by reading the version of each function, because a setting
+-- that it overlooks would reach the pooler's next client.
 -- PostgreSQL's own functions have OIDs below 16384.
 CREATE FUNCTION txsvc.settings_in_functions() RETURNS text[]
 LANGUAGE plpgsql
@@ -17,14 +16,10 @@ DECLARE
     names text[] := '{search_path, timezone, default_transaction_isolation, default_transaction_read_only,
         default_transaction_deferrable}';
 BEGIN
-    SELECT concat_ws(' ',
-        hash_array_extended(ARRAY(
-            SELECT p.xmin FROM pg_catalog.pg_proc p
-            WHERE p.oid >= 16384 AND p.pronamespace <> 'txsvc'::regnamespace
-            ORDER BY p.oid DESC LIMIT 100), 0),
-        pg_stat_get_tuples_inserted('pg_catalog.pg_proc'::regclass),
-        pg_stat_get_tuples_updated('pg_catalog.pg_proc'::regclass))
-    INTO version;
+    version := hash_array_extended(ARRAY(
+        SELECT p.xmin FROM pg_catalog.pg_proc p
+        WHERE p.oid >= 16384 AND p.pronamespace <> 'txsvc'::regnamespace
+        ORDER BY p.oid), 0);
 
     IF kept[1] = version THEN
         RETURN kept[2:];

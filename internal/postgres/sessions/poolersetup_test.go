@@ -117,7 +117,7 @@ func TestPoolerKeepsItsSetup(t *testing.T) {
 		"old trigger, replaced": {
 			program: plain, want: asSetUp,
 			before: trigger(``) + `; ` + manyFunctions,
-			after:  trigger(changes) + `; SELECT pg_stat_force_next_flush()`,
+			after:  trigger(changes),
 		},
 
 		// PostgreSQL cannot list custom settings, so a full reset loses those that no function names.
@@ -184,32 +184,6 @@ func TestPoolerKeepsItsSetup(t *testing.T) {
 				t.Errorf("got %d notes in the pooler's schema, want 3", got)
 			}
 		})
-	}
-}
-
-// Each request behind a pooler saves the settings, so that must not read all functions.
-func TestSavingSettingsReadsFewFunctions(t *testing.T) {
-	t.Parallel()
-	e := pgtest.New(t, pgtest.WithTables(shopTables+`; `+manyFunctions))
-
-	tx, err := e.Side.Begin(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer tx.Rollback(t.Context()) //nolint:errcheck // nothing has to be kept
-
-	// The first calls find the names, and fill the session's caches.
-	const saveAndCount = `SELECT pg_stat_get_xact_tuples_returned('pg_proc'::regclass)
-		+ pg_stat_get_xact_tuples_returned('pg_proc_oid_index'::regclass) FROM txsvc.save_settings(resets_all => false)`
-	var reads [3]int
-	for i := range reads {
-		if err := tx.QueryRow(t.Context(), saveAndCount).Scan(&reads[i]); err != nil {
-			t.Fatal(err)
-		}
-	}
-
-	if got := reads[2] - reads[1]; got != 100 {
-		t.Errorf("got %d rows of pg_proc, want 100", got)
 	}
 }
 
