@@ -95,7 +95,7 @@ func TestState(t *testing.T) {
 		"not stored safely":   {fail, Failing},
 		"the reason changes":  {func(b *Board) { fail(b); refuse(b, 1) }, Refusing},
 		"failing, and silent": {func(b *Board) { fail(b); time.Sleep(silence) }, Silent},
-		"stores again":        {func(b *Board) { fail(b); time.Sleep(1); b.RecordStored("a", time.Now()) }, Healthy},
+		"stores again":        {func(b *Board) { fail(b); time.Sleep(ms); b.RecordStored("a", time.Now()) }, Healthy},
 		"an earlier message is stored": {
 			func(b *Board) { fail(b); b.RecordStored("a", time.Now().Add(-ms)) }, Failing,
 		},
