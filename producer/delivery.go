@@ -134,7 +134,7 @@ func (d *delivery) try(ctx context.Context) error {
 // isVisible reports whether the message is visible on the broker of its queue.
 func (d *delivery) isVisible(ctx context.Context, m txn.Message) (visible bool, err error) {
 	timing := &d.manager.timing
-	wait, indexed := d.manager.evidence.Settled(m.Queue.Broker, m.Topic, d.leaseEnd.Add(-timing.QuietPeriod()))
+	wait, indexed := d.manager.evidence.Expired(m.Queue.Broker, m.Topic, d.leaseEnd.Add(-timing.QuietPeriod()))
 	if wait > 0 {
 		return false, errWaiting
 	}

@@ -68,7 +68,7 @@ func (cb *checkbacks) answer(ctx context.Context, m txn.Message, h txn.Half) {
 	}
 
 	cb.metrics.Tracer.Later(&m, "check-back: "+answer, began, nil)
-	cb.store.Note(m.TxID, txn.Event{Kind: txn.EventCheckback, Detail: answer})
+	cb.store.AddEvent(m.TxID, txn.Event{Kind: txn.EventCheckback, Detail: answer})
 	cb.metrics.Checkbacks.WithLabelValues(m.Kind, answer).Inc()
 	cb.log.InfoContext(ctx, "check-back answered", "id", m.TxID, "message_id", h.UniqKey, "answer", answer)
 }

@@ -48,7 +48,7 @@ func (cb *checkbacks) answerProxied(ctx context.Context, m txn.Message, h txn.Ha
 	cb.metrics.Tracer.Later(&m, "check-back: "+answer, began, nil)
 	cb.metrics.Checkbacks.WithLabelValues(m.Kind, answer).Inc()
 	if m.TxID != "" { // a message without a transaction has no history
-		cb.store.Note(m.TxID, txn.Event{Kind: txn.EventCheckback, Detail: answer})
+		cb.store.AddEvent(m.TxID, txn.Event{Kind: txn.EventCheckback, Detail: answer})
 	}
 }
 

@@ -250,7 +250,7 @@ func (d *dispatcher) stepLines(ctx context.Context, g *group, brokers []string) 
 	}
 
 	claims, visible, ok := d.dispatch(ctx, g, func() ([]txn.Claim, error) {
-		return d.store.ClaimLines(ctx, g.Topic, asked.keys, brokers, asked.perLine)
+		return d.store.ClaimKeys(ctx, g.Topic, asked.keys, brokers, asked.perLine)
 	})
 	if !ok {
 		return false
@@ -291,7 +291,7 @@ func (d *dispatcher) scanLines(ctx context.Context, g *group, brokers []string) 
 	}
 
 	defer d.scheduler.AcquireQuerySlot(d, g.Group)()
-	heads, err := d.store.LineHeads(ctx, g.Topic, after, brokers, maxLinesPerScan)
+	heads, err := d.store.KeyHeads(ctx, g.Topic, after, brokers, maxLinesPerScan)
 	if err != nil {
 		return err
 	}

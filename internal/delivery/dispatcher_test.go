@@ -50,12 +50,12 @@ func (b *backlog) ClaimOutbox(_ context.Context, _, _ string, limit int) ([]txn.
 	return b.claim(limit)
 }
 
-func (b *backlog) ClaimLines(_ context.Context, _ string, _, _ []string, limit int) ([]txn.Claim, error) {
+func (b *backlog) ClaimKeys(_ context.Context, _ string, _, _ []string, limit int) ([]txn.Claim, error) {
 	return b.claim(limit)
 }
 
-func (b *backlog) LineHeads(context.Context, string, string, []string, int) ([]txn.LineHead, error) {
-	return []txn.LineHead{{ShardKey: "k", Due: true}}, nil
+func (b *backlog) KeyHeads(context.Context, string, string, []string, int) ([]txn.KeyHead, error) {
+	return []txn.KeyHead{{ShardKey: "k", Due: true}}, nil
 }
 
 func (b *backlog) MarkDelivered(string, time.Time, bool) {
@@ -247,7 +247,7 @@ func TestLinesDoNotWaitForASlowBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		onB := deliverytest.Claims("2/l")
 		onB[0].Message.Queue.Broker = "b"
-		w := &world{Lines: map[string][]txn.Claim{"k": deliverytest.Claims("1/k"), "l": onB}}
+		w := &world{Keys: map[string][]txn.Claim{"k": deliverytest.Claims("1/k"), "l": onB}}
 		s := setup(w, func(p *Ports) { p.Broker = slowBroker{fakePorts{world: w}} })
 		group := txn.Group{Topic: "t"}
 		others := []string{"scan", "claim", "flush"}

@@ -166,12 +166,12 @@ func (m *gauges) updateNotes(ctx context.Context, broker string, silent bool) er
 	switch {
 	case silent && !slices.Contains(m.router.RetiredBrokers(), broker):
 		delete(m.notesCleared, broker)
-		return m.store.NoteWaiting(ctx, broker, silentReason(broker, m.proxied), noteLimit)
+		return m.store.SetPendingReason(ctx, broker, silentReason(broker, m.proxied), noteLimit)
 	case m.notesCleared[broker]:
 		return nil
 	}
 
-	n, err := m.store.DropNotes(ctx, broker, silentReason(broker, m.proxied), noteLimit)
+	n, err := m.store.ClearPendingReason(ctx, broker, silentReason(broker, m.proxied), noteLimit)
 	m.notesCleared[broker] = n == 0 && err == nil
 
 	return err

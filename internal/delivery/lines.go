@@ -13,7 +13,7 @@ import (
 
 const (
 	minRowsPerLine  = 2      // in a claim; with one, the claim could not tell that a line has ended
-	maxLinesPerScan = 500    // lines that one call of LineHeads reads
+	maxLinesPerScan = 500    // lines that one call of KeyHeads reads
 	maxKnownLines   = 20_000 // lines of a topic that are kept in memory
 )
 
@@ -164,7 +164,7 @@ func (l *lines) endTurns(asked lineClaim, claims []txn.Claim, visible map[string
 	}
 
 	caughtUp = !outOfRoom && !asked.crowded
-	for _, line := range courier.SplitByLine(claims) {
+	for _, line := range courier.SplitByKey(claims) {
 		last := &line[len(line)-1].Message
 		drained := !outOfRoom && len(line) < asked.perLine
 		caughtUp = caughtUp && drained
@@ -230,7 +230,7 @@ func (l *lines) nextScan() (after string, ok bool) {
 }
 
 // addScanned adds the lines that the scan has found next.
-func (l *lines) addScanned(heads []txn.LineHead) {
+func (l *lines) addScanned(heads []txn.KeyHead) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 

@@ -25,9 +25,9 @@ func wakeTopic(d *dispatcher) { d.wakeGroup(txn.Group{Topic: "t"}) }
 // calls until nothing is left to do.
 func runLines(t *testing.T, w *world, count int, wake func(*dispatcher)) (calls []string) {
 	synctest.Test(t, func(t *testing.T) {
-		w.Lines = make(map[string][]txn.Claim)
+		w.Keys = make(map[string][]txn.Claim)
 		for i := range count {
-			w.Lines[fmt.Sprint(i)] = deliverytest.Claims(fmt.Sprintf("%d/%[1]d", i))
+			w.Keys[fmt.Sprint(i)] = deliverytest.Claims(fmt.Sprintf("%d/%[1]d", i))
 		}
 		s := setup(w)
 		schedule(t, s.scheduler)
@@ -84,14 +84,14 @@ func TestManyLines(t *testing.T) {
 
 	scans := strings.Count(calls, "scan")
 	full := strings.Count(calls, fmt.Sprintf("claim %d lines, %d each", maxLinesPerClaim, minRowsPerLine))
-	if len(w.Lines) > 0 || scans != 2 || full < maxLinesPerScan/maxLinesPerClaim {
-		t.Errorf("%d lines are left after %d scans and %d full claims", len(w.Lines), scans, full)
+	if len(w.Keys) > 0 || scans != 2 || full < maxLinesPerScan/maxLinesPerClaim {
+		t.Errorf("%d lines are left after %d scans and %d full claims", len(w.Keys), scans, full)
 	}
 
 	w = &world{FlushErr: deliverytest.ErrAway}
 	runLines(t, w, maxLinesPerClaim+1, wakeTopic)
-	if len(w.Lines) != 1 {
-		t.Errorf("got %d lines left after a failed flush, want 1", len(w.Lines))
+	if len(w.Keys) != 1 {
+		t.Errorf("got %d lines left after a failed flush, want 1", len(w.Keys))
 	}
 }
 
@@ -115,12 +115,12 @@ func TestTooManyLinesToKnow(t *testing.T) {
 // A key that only the database knows gets its turn, although a busy key always
 // has new rows.
 func TestBusyKeyDoesNotStarveTheScan(t *testing.T) {
-	w := &world{Lines: map[string][]txn.Claim{"old": deliverytest.Claims("1/old")}}
+	w := &world{Keys: map[string][]txn.Claim{"old": deliverytest.Claims("1/old")}}
 	d := setup(w).dispatcher
 	wakeTopic(d)
 
 	for range 2 {
-		w.Lines["busy"] = deliverytest.Claims("2/busy")
+		w.Keys["busy"] = deliverytest.Claims("2/busy")
 		d.wake(inLine("busy"))
 		d.Step(t.Context(), txn.Group{Topic: "t"})
 	}
@@ -153,7 +153,7 @@ func TestBacklogOfBusyKeyEnds(t *testing.T) {
 			time.Sleep(2 * txn.BacklogAge)
 			l.addBacklog("k", time.Now())
 			l.nextScan()
-			l.addScanned([]txn.LineHead{{ShardKey: "k", Late: late}})
+			l.addScanned([]txn.KeyHead{{ShardKey: "k", Late: late}})
 
 			if got := l.hasBacklog("k"); got != late {
 				t.Errorf("got a backlog: %t, want %t", got, late)
@@ -165,7 +165,7 @@ func TestBacklogOfBusyKeyEnds(t *testing.T) {
 func TestOutlook(t *testing.T) { synctest.Test(t, testOutlook) }
 
 func testOutlook(t *testing.T) {
-	w := &world{Lines: map[string][]txn.Claim{"k": deliverytest.Claims("1/k")}}
+	w := &world{Keys: map[string][]txn.Claim{"k": deliverytest.Claims("1/k")}}
 	s := setup(w)
 	check := func(when, key string, want txn.Outlook) {
 		t.Helper()
@@ -203,11 +203,11 @@ func testOutlook(t *testing.T) {
 func TestShortLinesShareBrokerCalls(t *testing.T) {
 	const keys = 5000
 
-	w := &world{Lines: make(map[string][]txn.Claim)}
+	w := &world{Keys: make(map[string][]txn.Claim)}
 	synctest.Test(t, func(t *testing.T) {
 		d := setup(w).dispatcher
 		for i := range keys {
-			w.Lines[fmt.Sprint(i)] = deliverytest.Claims(fmt.Sprintf("%d/%[1]d", i))
+			w.Keys[fmt.Sprint(i)] = deliverytest.Claims(fmt.Sprintf("%d/%[1]d", i))
 			d.wake(inLine(fmt.Sprint(i)))
 		}
 
@@ -217,8 +217,8 @@ func TestShortLinesShareBrokerCalls(t *testing.T) {
 
 	calls := strings.Join(w.Calls(), " ")
 	claims, sends := strings.Count(calls, "claim"), strings.Count(calls, "send")
-	if len(w.Lines) > 0 || claims != 10 || sends != 20 {
-		t.Errorf("got %d lines left after %d claims and %d sends, want 0, 10 and 20", len(w.Lines), claims, sends)
+	if len(w.Keys) > 0 || claims != 10 || sends != 20 {
+		t.Errorf("got %d lines left after %d claims and %d sends, want 0, 10 and 20", len(w.Keys), claims, sends)
 	}
 }
 
@@ -247,7 +247,7 @@ func TestEmptyLinesArePassedQuickly(t *testing.T) {
 // find them at once, or its backlog would crawl.
 func TestEachWakeUpScans(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{Lines: map[string][]txn.Claim{"k": nil}, AreLinesStuck: true, QueryTime: 6 * time.Millisecond}
+		w := &world{Keys: map[string][]txn.Claim{"k": nil}, AreKeysStuck: true, QueryTime: 6 * time.Millisecond}
 		s := setup(w)
 		topic := txn.Group{Topic: "t"}
 
@@ -271,7 +271,7 @@ func TestWriterRetriesBlockedLine(t *testing.T) {
 
 		defer d.scheduler.AcquireQuerySlot(nil, txn.Group{})()
 		defer d.scheduler.AcquireQuerySlot(nil, txn.Group{})()
-		w.Lines["k"] = deliverytest.Claims("1/k")
+		w.Keys["k"] = deliverytest.Claims("1/k")
 	})
 
 	deliverytest.WantCalls(t, calls, claim, claim, "send 1", "flush")

@@ -55,12 +55,12 @@ type Store interface {
 	// ClaimOutbox leases rows that have no half message and are in no line. The
 	// rows that are due for longest come first.
 	ClaimOutbox(ctx context.Context, broker, topic string, limit int) ([]txn.Claim, error)
-	// LineHeads returns the heads of up to limit lines, sorted by shard key and
+	// KeyHeads returns the heads of up to limit lines, sorted by shard key and
 	// starting behind the key "after". Only rows of the brokers count as due.
-	LineHeads(ctx context.Context, topic, after string, brokers []string, limit int) ([]txn.LineHead, error)
-	// ClaimLines leases the heads of lines and the rows after them, up to limit
+	KeyHeads(ctx context.Context, topic, after string, brokers []string, limit int) ([]txn.KeyHead, error)
+	// ClaimKeys leases the heads of lines and the rows after them, up to limit
 	// per line. It returns them line by line, in order.
-	ClaimLines(ctx context.Context, topic string, shardKeys, brokers []string, limit int) ([]txn.Claim, error)
+	ClaimKeys(ctx context.Context, topic string, shardKeys, brokers []string, limit int) ([]txn.Claim, error)
 
 	// OwnHalf reports whether a half message belongs to this database: one of
 	// its processes or txsvc.publish made its id, or a row names it.
@@ -99,12 +99,12 @@ type Store interface {
 	// Waiting counts the committed messages that wait for each broker, except
 	// parked ones.
 	Waiting(ctx context.Context) (map[string]int64, error)
-	// NoteWaiting writes the reason into up to limit pending rows of the broker
+	// SetPendingReason writes the reason into up to limit pending rows of the broker
 	// that do not have it yet, except parked ones.
-	NoteWaiting(ctx context.Context, broker, reason string, limit int) error
-	// DropNotes removes the reason from up to limit pending rows of the broker,
+	SetPendingReason(ctx context.Context, broker, reason string, limit int) error
+	// ClearPendingReason removes the reason from up to limit pending rows of the broker,
 	// and returns their number.
-	DropNotes(ctx context.Context, broker, reason string, limit int) (int64, error)
+	ClearPendingReason(ctx context.Context, broker, reason string, limit int) (int64, error)
 }
 
 // Broker is the connection to the brokers.

@@ -40,7 +40,7 @@ func TestHalfMessages(t *testing.T) {
 			},
 			{Message: txn.Message{UniqKey: "M3", Topic: "foreign", Queue: queue}, StoredAt: noon},
 		},
-		Brokers: []txn.HalfLook{{Broker: "broker-a", Complete: true}, {Broker: "broker-b", Detail: "does not answer"}},
+		Brokers: []txn.HalfScan{{Broker: "broker-a", Complete: true}, {Broker: "broker-b", Detail: "does not answer"}},
 	}
 
 	h.transactions.get = func(_ context.Context, id string) (*txn.Transaction, error) {

@@ -90,14 +90,14 @@ func (r *run) listsAfterCommit() bool { return r.publishing && r.level() == pgx.
 // linesOf returns the lock keys of all lines in which the transaction takes
 // places, sorted.
 func linesOf(a *txn.Attempt, further []txn.FurtherMessage) []int64 {
-	var lines []rows.Line
+	var lines []rows.OrderedKey
 	if a.Kind.Ordered {
-		lines = append(lines, rows.Line{Topic: a.Kind.Topic, ShardKey: a.Request.ShardKey})
+		lines = append(lines, rows.OrderedKey{Topic: a.Kind.Topic, ShardKey: a.Request.ShardKey})
 	}
 
 	for i := range further {
 		if f := &further[i]; f.Ordered {
-			lines = append(lines, rows.Line{Topic: f.Topic, ShardKey: f.ShardKey})
+			lines = append(lines, rows.OrderedKey{Topic: f.Topic, ShardKey: f.ShardKey})
 		}
 	}
 

@@ -25,7 +25,7 @@ import (
 // before the snapshot, or the transaction would not see the changes of those
 // for which it waited. There, the session takes the lock before BEGIN.
 
-// takeLineBefore is like rows.TakeLines, but the session holds the lock beyond
+// takeLineBefore is like rows.LockKeys, but the session holds the lock beyond
 // the end of this short transaction. txsvc.take_line also waits for a
 // transaction that has so many lines that it holds this one without the lock.
 const takeLineBefore = `BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = %d;
@@ -38,7 +38,7 @@ const maxSessionLines = 64
 // queueLock adds the locks on the run's lines to a pipeline, if there are any.
 func (r *run) queueLock(queries *pgx.Batch) {
 	if len(r.lines) > 0 {
-		sql, arg := rows.TakeLinesStatement(r.lines)
+		sql, arg := rows.LockKeysStatement(r.lines)
 		queries.Queue(sql, arg)
 	}
 }
@@ -51,7 +51,7 @@ func (r *run) lockLine(ctx context.Context, tx pgx.Tx) error {
 	}
 
 	r.enter(phaseLine)
-	_, err := tx.Exec(ctx, rows.TakeLines, r.lines)
+	_, err := tx.Exec(ctx, rows.LockKeys, r.lines)
 	return err
 }
 
@@ -67,7 +67,7 @@ func (r *run) lockLateLines(ctx context.Context) error {
 	}
 
 	r.enter(phaseLine)
-	_, err := r.conn.Exec(ctx, rows.TakeLines, lines)
+	_, err := r.conn.Exec(ctx, rows.LockKeys, lines)
 
 	return err
 }

@@ -154,8 +154,8 @@ func TestLinesAtTheDefaultIsolation(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer first.Rollback(context.WithoutCancel(t.Context())) //nolint:errcheck // it has ended, unless the test fails
-			if _, err := first.Exec(t.Context(), rows.TakeLines,
-				[]int64{rows.LineLock(second.Kind.Topic, "k")}); err != nil {
+			if _, err := first.Exec(t.Context(), rows.LockKeys,
+				[]int64{rows.KeyLock(second.Kind.Topic, "k")}); err != nil {
 				t.Fatal(err)
 			}
 			if _, err := first.Exec(t.Context(), `INSERT INTO log VALUES ('k', 0)`); err != nil {

@@ -136,7 +136,7 @@ func (s *Runner) listFurther(ctx context.Context, r *run) error {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, s.timing.SettleTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.timing.OutcomeTimeout)
 	defer cancel()
 
 	list, err := postgres.Value[[]byte](ctx, s.db, rows.Further, r.row.ID)
@@ -214,7 +214,7 @@ func (s *Runner) findExisting(ctx context.Context, a *txn.Attempt) (o txn.Outcom
 // resolveUnknown finds the outcome of a run whose COMMIT may have succeeded. Like a
 // check-back, it reads the row, and writes a fence if there is none.
 func (s *Runner) resolveUnknown(ctx context.Context, r *run, cause error) txn.Outcome {
-	ctx, cancel := context.WithTimeout(ctx, s.timing.SettleTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.timing.OutcomeTimeout)
 	defer cancel()
 
 	resolution, t, err := s.rows.Decide(ctx, r.attempt.Message, r.attempt.Half)

@@ -51,14 +51,14 @@ type RowFloors struct {
 	// key. The rows of all other lines have a lease_until from Since on, and lie
 	// behind their topic's place in Topics. So a stuck key holds no other key's
 	// floor back.
-	Lines  map[string]map[string]int64
+	Keys   map[string]map[string]int64
 	Topics map[string]int64
 	Since  time.Time
 	// Outbox is like Lines for the unordered rows of the outbox. It has their
 	// earliest lease_until, by broker and topic.
 	Outbox map[string]map[string]time.Time
-	// HasFewLines is false if many lines are unknown, as in a backlog.
-	HasFewLines bool
+	// HasFewKeys is false if many lines are unknown, as in a backlog.
+	HasFewKeys bool
 	// Searches counts how often the floors in Lines and Outbox are used.
 	Searches *Searches
 
@@ -135,20 +135,20 @@ func (f *Floors) Lookups(topics []string) (names []string, places []int64) {
 // row that an old snapshot keeps.
 func (f *Floors) ScansFromFront() bool { return f.ScansTopics && !f.IsVacuumBlocked }
 
-// OfLine returns a place up to which neither table has a waiting message of the line.
-func (f *RowFloors) OfLine(topic, shardKey string) int64 {
+// OfKey returns a place up to which neither table has a waiting message of the line.
+func (f *RowFloors) OfKey(topic, shardKey string) int64 {
 	f.Searches.count(topic, shardKey)
 
-	if place, isKnown := f.Lines[topic][shardKey]; isKnown {
+	if place, isKnown := f.Keys[topic][shardKey]; isKnown {
 		return min(place, f.Topics[topic])
 	}
 	return f.Topics[topic]
 }
 
-// OfAllLines returns the lowest floor of the topic's lines.
-func (f *RowFloors) OfAllLines(topic string) int64 {
+// OfAllKeys returns the lowest floor of the topic's lines.
+func (f *RowFloors) OfAllKeys(topic string) int64 {
 	lowest := f.Topics[topic]
-	for _, place := range f.Lines[topic] {
+	for _, place := range f.Keys[topic] {
 		lowest = min(lowest, place)
 	}
 	return lowest
@@ -157,7 +157,7 @@ func (f *RowFloors) OfAllLines(topic string) int64 {
 // OfOutbox returns the earliest lease_until of the unordered outbox rows of a broker
 // and topic.
 func (f *RowFloors) OfOutbox(broker, topic string) time.Time {
-	if !f.HasFewLines {
+	if !f.HasFewKeys {
 		return f.Leases.Outbox
 	}
 	f.Searches.count(broker, topic)
@@ -180,12 +180,12 @@ func (f *RowFloors) Encode() {
 	f.encoded = encodedFloors{
 		scheduled:    encodeFloors(f.Scheduled),
 		topics:       encodeFloors(f.Topics),
-		lines:        encodeFloors(f.Lines),
+		lines:        encodeFloors(f.Keys),
 		outbox:       encodeFloors(f.Outbox),
-		linesByTopic: make(map[string]string, len(f.Lines)),
+		linesByTopic: make(map[string]string, len(f.Keys)),
 	}
 
-	for topic, lines := range f.Lines {
+	for topic, lines := range f.Keys {
 		f.encoded.linesByTopic[topic] = encodeFloors(lines)
 	}
 }
@@ -204,11 +204,11 @@ func (f *RowFloors) ScheduledJSON() string { return cmp.Or(f.encoded.scheduled, 
 // TopicsJSON returns Topics as an argument of the type jsonb.
 func (f *RowFloors) TopicsJSON() string { return cmp.Or(f.encoded.topics, noFloors) }
 
-// LinesJSON returns Lines as an argument of the type jsonb.
-func (f *RowFloors) LinesJSON() string { return cmp.Or(f.encoded.lines, noFloors) }
+// KeysJSON returns Lines as an argument of the type jsonb.
+func (f *RowFloors) KeysJSON() string { return cmp.Or(f.encoded.lines, noFloors) }
 
-// LinesOfJSON returns one topic's part of Lines as an argument of the type jsonb.
-func (f *RowFloors) LinesOfJSON(topic string) string {
+// KeysOfJSON returns one topic's part of Lines as an argument of the type jsonb.
+func (f *RowFloors) KeysOfJSON(topic string) string {
 	return cmp.Or(f.encoded.linesByTopic[topic], noFloors)
 }
 

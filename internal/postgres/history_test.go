@@ -49,7 +49,7 @@ func wantHistory(e *pgtest.Env, id string, lines ...string) {
 
 func flushHistory(e *pgtest.Env) {
 	e.T.Helper()
-	if err := e.Store.FlushNotes(e.T.Context()); err != nil {
+	if err := e.Store.FlushEvents(e.T.Context()); err != nil {
 		e.T.Fatal(err)
 	}
 }
@@ -110,10 +110,10 @@ func TestNotes(t *testing.T) {
 	e := pgtest.New(t)
 	e.CommitOrders("tx-1", "tx-2")
 
-	e.Store.Note("tx-1", txn.Event{Kind: txn.EventCheckback, Detail: "unknown"})
-	e.Store.Note("nobody", txn.Event{Kind: txn.EventCheckback, Detail: "unknown"})
-	e.Store.Note("tx-2", txn.Event{Kind: txn.EventUnconfirmed, By: "relay"})
-	e.Store.Note("tx-1", txn.Event{Kind: txn.EventFailed, By: "resolver", Detail: "busy"})
+	e.Store.AddEvent("tx-1", txn.Event{Kind: txn.EventCheckback, Detail: "unknown"})
+	e.Store.AddEvent("nobody", txn.Event{Kind: txn.EventCheckback, Detail: "unknown"})
+	e.Store.AddEvent("tx-2", txn.Event{Kind: txn.EventUnconfirmed, By: "relay"})
+	e.Store.AddEvent("tx-1", txn.Event{Kind: txn.EventFailed, By: "resolver", Detail: "busy"})
 	wantHistory(e, "tx-1")
 
 	flushHistory(e)
@@ -125,7 +125,7 @@ func TestNotes(t *testing.T) {
 
 	for round := range 3 {
 		for n := range 90 {
-			e.Store.Note("tx-1", txn.Event{Kind: txn.EventFailed, Detail: fmt.Sprint(round, n)})
+			e.Store.AddEvent("tx-1", txn.Event{Kind: txn.EventFailed, Detail: fmt.Sprint(round, n)})
 		}
 		flushHistory(e)
 	}
@@ -150,8 +150,8 @@ func TestNotesWaitForTheDatabase(t *testing.T) {
 	e.CommitOrders("tx-1")
 
 	proxy.SetDown(true)
-	e.Store.Note("tx-1", txn.Event{Kind: txn.EventParked})
-	if err := e.Store.FlushNotes(t.Context()); err == nil {
+	e.Store.AddEvent("tx-1", txn.Event{Kind: txn.EventParked})
+	if err := e.Store.FlushEvents(t.Context()); err == nil {
 		t.Fatal("got no error without a database")
 	}
 
@@ -175,7 +175,7 @@ func TestRetentionDeletesHistory(t *testing.T) {
 	e := pgtest.New(t)
 	e.CommitOrders("tx-1", "tx-2")
 	for _, id := range []string{"tx-1", "tx-2"} {
-		e.Store.Note(id, txn.Event{Kind: txn.EventDelivered})
+		e.Store.AddEvent(id, txn.Event{Kind: txn.EventDelivered})
 	}
 	flushHistory(e)
 

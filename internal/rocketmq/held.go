@@ -49,7 +49,7 @@ const (
 // (maxHeld, maxHeldPulls), so the result may be incomplete.
 func (c *Client) Held(ctx context.Context) txn.HeldHalves {
 	brokers := c.Brokers()
-	looks := make([]txn.HalfLook, len(brokers))
+	looks := make([]txn.HalfScan, len(brokers))
 	found := make([][]txn.HeldHalf, len(brokers))
 
 	var g errgroup.Group
@@ -69,8 +69,8 @@ func (c *Client) Held(ctx context.Context) txn.HeldHalves {
 
 // heldByBroker returns the open half messages of one broker, and says whether
 // the list is complete.
-func (c *Client) heldByBroker(ctx context.Context, broker string) (txn.HalfLook, []txn.HeldHalf) {
-	look := txn.HalfLook{Broker: broker}
+func (c *Client) heldByBroker(ctx context.Context, broker string) (txn.HalfScan, []txn.HeldHalf) {
+	look := txn.HalfScan{Broker: broker}
 	if c.featuresOf(ctx, broker).rocksDB {
 		look.Detail = "the broker keeps half messages in RocksDB, which cannot be read from outside"
 		return look, nil

@@ -57,7 +57,7 @@ func TestHeld(t *testing.T) {
 			}
 		}
 
-		look := txn.HalfLook{Broker: devstack.BrokerName(0), Complete: true}
+		look := txn.HalfScan{Broker: devstack.BrokerName(0), Complete: true}
 		if len(got.Brokers) != 1 || got.Brokers[0] != look {
 			t.Errorf("got the looks %+v, want %+v", got.Brokers, look)
 		}

@@ -175,7 +175,7 @@ func (*Proxied) SendHalf(context.Context, txn.Message) (txn.Half, error) {
 // Held returns no half messages, because a proxy cannot list them.
 func (p *Proxied) Held(context.Context) (held txn.HeldHalves) {
 	for _, broker := range p.Brokers() {
-		held.Brokers = append(held.Brokers, txn.HalfLook{
+		held.Brokers = append(held.Brokers, txn.HalfScan{
 			Broker: broker,
 			Detail: "behind a proxy, half messages cannot be read",
 		})

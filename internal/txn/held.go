@@ -14,11 +14,11 @@ type HeldHalf struct {
 // HeldHalves are the held half messages of one producer group.
 type HeldHalves struct {
 	Items   []HeldHalf // oldest first, but the given-up ones last
-	Brokers []HalfLook
+	Brokers []HalfScan
 }
 
-// HalfLook says whether the half messages of one broker could be read.
-type HalfLook struct {
+// HalfScan says whether the half messages of one broker could be read.
+type HalfScan struct {
 	Broker   string
 	Complete bool   // all of them were read
 	Detail   string // why Complete is false; empty: there were too many to read in one call

@@ -270,7 +270,7 @@ type Claim struct {
 	Message   Message
 	Outbox    bool // there is no half message
 	Ordered   bool
-	Line      int64 // place of an ordered row in its line
+	Seq       int64 // place of an ordered row in its line
 	First     int64 // commit-log offset of the first copy of its half message; -1: it has none
 	CreatedAt time.Time
 	// Claims so far, this one included; claims that were released before
@@ -303,8 +303,8 @@ type Pending struct {
 	Overdue time.Duration
 }
 
-// LineHead describes the first pending row of a line.
-type LineHead struct {
+// KeyHead describes the first pending row of a line.
+type KeyHead struct {
 	ShardKey string
 	Due      bool // the row can be claimed
 	Late     bool // the row has waited for longer than BacklogAge

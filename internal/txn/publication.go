@@ -13,7 +13,7 @@ const PublishKind = "txsvc.publish"
 // has to be sent.
 type Publication struct {
 	Message     Message // the queue is in Route
-	Place       int64   // number in txsvc.published; it orders the messages of a topic, and of a line
+	Seq         int64   // number in txsvc.published; it orders the messages of a topic, and of a line
 	Ordered     bool
 	Behind      bool            // an earlier message of its line was moved to txsvc.transactions; see Moved
 	SelectorArg json.RawMessage // nil: none

@@ -29,7 +29,7 @@ type Timing struct {
 	BodyTimeout      time.Duration // for its body to arrive
 	IdleTimeout      time.Duration // how long a connection without a request is kept
 	AdmissionTimeout time.Duration // wait for other requests to end when many are in flight
-	LineHeadTimeout  time.Duration // for the earlier messages of an ordered transaction's line to become visible
+	KeyHeadTimeout   time.Duration // for the earlier messages of an ordered transaction's line to become visible
 	ShardKeyTimeout  time.Duration // for the decision of an earlier prepared transaction that holds the shard key
 	AsyncTimeout     time.Duration // how long a message of mode async is tried, counted from its request
 
@@ -66,7 +66,7 @@ type Timing struct {
 	BatchTimeout   time.Duration // for one statement in a batch; after a timeout, the local transactions run alone
 	HangGrace      time.Duration // after a kind's timeout, the service waits this much longer for the database server
 	ConfirmTimeout time.Duration // for the standbys to confirm what was read
-	SettleTimeout  time.Duration // to find out an unknown outcome; a repeated request waits as long for the first one's
+	OutcomeTimeout time.Duration // to find out an unknown outcome; a repeated request waits as long for the first one's
 
 	// The service's own tables and connections.
 	StatementTimeout    time.Duration // for one statement
@@ -179,7 +179,7 @@ func DefaultTiming() Timing {
 		// Longer than a burst lasts; under overload, requests still wait at
 		// most this long.
 		AdmissionTimeout: 2 * time.Second,
-		LineHeadTimeout:  500 * time.Millisecond,
+		KeyHeadTimeout:   500 * time.Millisecond,
 		ShardKeyTimeout:  2 * time.Second,
 		AsyncTimeout:     30 * time.Second,
 
@@ -205,7 +205,7 @@ func DefaultTiming() Timing {
 		BatchTimeout:   100 * time.Millisecond,
 		HangGrace:      2 * time.Second, // lets the server's statement_timeout fire first, if the server is alive
 		ConfirmTimeout: 2 * time.Second,
-		SettleTimeout:  2 * time.Second, // enough to replace a broken connection
+		OutcomeTimeout: 2 * time.Second, // enough to replace a broken connection
 
 		StatementTimeout:    statement,
 		LeaseUpdateTimeout:  2 * time.Second, // a lease that is not released ends by itself
@@ -280,7 +280,7 @@ func backoffSum(first time.Duration, n int) time.Duration { return first * (1<<n
 // early leaves its time to later ones; no stage can take the time of others.
 type Budget struct {
 	Replay  time.Duration // to look for an earlier request with the same id
-	Turn    time.Duration // to wait for earlier requests of the same ordered shard key
+	KeyLock time.Duration // to wait for earlier requests of the same ordered shard key
 	Route   time.Duration // to pick a queue
 	Half    time.Duration // to store a half message, or the message of a request without a transaction
 	Runs    time.Duration // for all runs of the local transaction
@@ -290,14 +290,14 @@ type Budget struct {
 
 // Total is the longest time of a request.
 func (b Budget) Total() time.Duration {
-	return b.Replay + b.Turn + b.Route + b.Half + b.Runs + b.Outcome + b.End
+	return b.Replay + b.KeyLock + b.Route + b.Half + b.Runs + b.Outcome + b.End
 }
 
 // Budget returns the time budget of a request of the kind. It assumes the worst
 // case in each stage.
 func (t Timing) Budget(kind *Kind) Budget {
 	b := Budget{
-		Replay: t.SettleTimeout + t.StatementTimeout,
+		Replay: t.OutcomeTimeout + t.StatementTimeout,
 		Route:  t.ReplyTimeout,
 		// The request may first wait for a batch and fail in it, and may wait
 		// for a connection for the kind's timeout. Each run then has the whole
@@ -305,7 +305,7 @@ func (t Timing) Budget(kind *Kind) Budget {
 		Runs: 2*t.BatchTimeout + kind.Timeout + time.Duration(t.LocalRuns)*kind.Timeout +
 			backoffSum(2*t.RerunPause, t.LocalRuns-1),
 		Outcome: t.HangGrace + t.ConfirmTimeout + t.StatementTimeout,
-		End: max(t.LineHeadTimeout+t.LeaseUpdateTimeout+t.RefreshTimeout+t.EndTimeout+t.LeaseUpdateTimeout,
+		End: max(t.KeyHeadTimeout+t.LeaseUpdateTimeout+t.RefreshTimeout+t.EndTimeout+t.LeaseUpdateTimeout,
 			t.RollbackTimeout),
 	}
 
@@ -313,11 +313,11 @@ func (t Timing) Budget(kind *Kind) Budget {
 	case kind.IsExternal(): // only its row is written
 		b.Runs = t.StatementTimeout
 		if kind.External.HoldsKey {
-			b.Turn = kind.Timeout
+			b.KeyLock = kind.Timeout
 			b.Runs = t.StatementTimeout + t.ShardKeyTimeout
 		}
 	case kind.Ordered:
-		b.Turn = kind.Timeout
+		b.KeyLock = kind.Timeout
 	}
 
 	// If no queue can be used now, the last known ones are read.
@@ -349,7 +349,7 @@ func (t Timing) DecisionBudget() Budget {
 		Replay:  t.StatementTimeout,
 		Runs:    t.StatementTimeout,
 		Outcome: t.StatementTimeout,
-		End: t.LineHeadTimeout + t.LeaseUpdateTimeout + t.RefreshTimeout + t.EndTimeout +
+		End: t.KeyHeadTimeout + t.LeaseUpdateTimeout + t.RefreshTimeout + t.EndTimeout +
 			t.LeaseUpdateTimeout + DecisionWait,
 	}
 }
@@ -390,7 +390,7 @@ func (t Timing) Validate(kinds []*Kind) error {
 		{t.WriteTimeout + t.EndTimeout, t.Lease(), "a request waits for END_TRANSACTION's reply while its lease lasts"},
 		{slaveTimeout, t.SendTimeout, "a broker without its slave answers before the send times out"},
 		{t.ShortTimeout, slaveTimeout, "a broker that waits for its slave is noticed"},
-		{t.FenceTimeout, min(t.SettleTimeout, t.CallTimeout), "a fence times out before its caller does"},
+		{t.FenceTimeout, min(t.OutcomeTimeout, t.CallTimeout), "a fence times out before its caller does"},
 		{t.ConfirmTimeout, t.CallTimeout, "a check-back learns that no standby confirms"},
 		{t.LeaseUpdateTimeout, t.StatementTimeout, "releasing a lease times out before other statements do"},
 		{t.WaitAfterProbe() + 2*t.ProbeInterval, t.EvidenceLag(), "rows are claimed while evidence arrives on time"},

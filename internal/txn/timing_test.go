@@ -36,7 +36,7 @@ func TestTimingIsRefused(t *testing.T) {
 		},
 		"impatient of slaves":      {func(t *Timing, _ *Kind) { t.SendTimeout = slaveTimeout }, "without its slave"},
 		"blind to slow slaves":     {func(t *Timing, _ *Kind) { t.ShortTimeout = slaveTimeout }, "is noticed"},
-		"fence for longer than it": {func(t *Timing, _ *Kind) { t.FenceTimeout = t.SettleTimeout }, "a fence times out"},
+		"fence for longer than it": {func(t *Timing, _ *Kind) { t.FenceTimeout = t.OutcomeTimeout }, "a fence times out"},
 		"pause of accepted lists": {
 			func(t *Timing, _ *Kind) { t.AcceptPause = t.AcceptedPollInterval },
 			"all replicas know",

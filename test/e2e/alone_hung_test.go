@@ -57,7 +57,7 @@ func TestAloneWhileTransactionsHang(t *testing.T) {
 	s.Ready()
 	s.MustPost("/v1/orders", servicetest.Order("new", "x"), http.StatusCreated)
 
-	if got := e.Settle(servicetest.RecoverLimit); got != before+1 {
+	if got := e.CheckOrders(servicetest.RecoverLimit); got != before+1 {
 		t.Errorf("%d orders are committed, want %d", got, before+1)
 	}
 

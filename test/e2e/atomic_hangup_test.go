@@ -73,7 +73,7 @@ func TestAtomicWhenClientHangsUp(t *testing.T) {
 
 	s.Stop() // finishes the requests whose clients are gone
 	s = e.Start().Ready()
-	e.Settle(servicetest.RecoverLimit)
+	e.CheckOrders(servicetest.RecoverLimit)
 
 	before := e.Committed()
 	repeated := 0
@@ -95,7 +95,7 @@ func TestAtomicWhenClientHangsUp(t *testing.T) {
 		}
 	}
 
-	e.Settle(servicetest.RecoverLimit)
+	e.CheckOrders(servicetest.RecoverLimit)
 	s.Stop()
 }
 

@@ -74,7 +74,7 @@ func TestAtomicWhenKilledAt(t *testing.T) {
 					})
 					restarted.AwaitMetric(`txsvc_checkbacks_total{answer="rollback"`, inFlight)
 				}
-				if got := e.Settle(servicetest.RecoverLimit); got != want {
+				if got := e.CheckOrders(servicetest.RecoverLimit); got != want {
 					t.Errorf("got %d committed transactions, want %d", got, want)
 				}
 
@@ -92,7 +92,7 @@ func TestAtomicWhenKilledAt(t *testing.T) {
 				}
 				wg.Wait()
 
-				if got := e.Settle(servicetest.RecoverLimit); got != inFlight {
+				if got := e.CheckOrders(servicetest.RecoverLimit); got != inFlight {
 					t.Errorf("got %d committed transactions at the end, want %d", got, inFlight)
 				}
 			})

@@ -53,5 +53,5 @@ func TestRefused(t *testing.T) {
 	if got := len(halvesSince(e, from)); got != 1 {
 		t.Errorf("got %d half messages after a good request, want 1", got)
 	}
-	e.Settle(servicetest.RecoverLimit)
+	e.CheckOrders(servicetest.RecoverLimit)
 }

@@ -49,14 +49,14 @@ func TestBlueGreen(t *testing.T) {
 				http.StatusServiceUnavailable)
 
 			load(t, []*servicetest.Service{active}, []string{"half", "outbox", "unordered"}, 5, 200)
-			blue.SettleInOrder(servicetest.RecoverLimit)
+			blue.CheckInOrder(servicetest.RecoverLimit)
 			active.Stop()
 			blue.Exec(`INSERT INTO counters VALUES ('the last change', 1)`)
 			caughtUp(`SELECT coalesce(sum(n), 0) FROM counters`)
 
 			execIn(t, green.DatabaseURL, `DROP SUBSCRIPTION green`)
 			load(t, []*servicetest.Service{passive.Ready()}, []string{"half", "outbox", "unordered"}, 5, 30)
-			if got := green.SettleInOrder(servicetest.RecoverLimit); got != 230 {
+			if got := green.CheckInOrder(servicetest.RecoverLimit); got != 230 {
 				t.Errorf("got %d messages, want 230", got)
 			}
 		})

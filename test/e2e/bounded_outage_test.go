@@ -195,7 +195,7 @@ func TestBoundedWhileBrokerIsGone(t *testing.T) {
 				}
 			}
 
-			got := e.SettleInOrder(60 * time.Second)
+			got := e.CheckInOrder(60 * time.Second)
 			want := run.requests.between(run.began, time.Now()).count(http.StatusCreated)
 			if got < want {
 				t.Errorf("%d messages are delivered, %d transactions were answered 201", got, want)
@@ -272,7 +272,7 @@ func TestBoundedWhileDatabaseIsGone(t *testing.T) {
 			}
 			last.assertNoLeak(t, run.usual, run.samples)
 
-			got := e.SettleInOrder(60 * time.Second)
+			got := e.CheckInOrder(60 * time.Second)
 			want := run.requests.between(run.began, time.Now()).count(http.StatusCreated)
 			if got < want {
 				t.Errorf("%d messages are delivered, %d transactions were answered 201", got, want)

@@ -40,7 +40,7 @@ func TestCatchesUpBesideRelease(t *testing.T) {
 			unblock()
 			created += load(t, replicas, kinds, 1, 120)
 
-			if got := e.SettleInOrder(2 * time.Minute); got != created {
+			if got := e.CheckInOrder(2 * time.Minute); got != created {
 				t.Errorf("got %d messages, want %d", got, created)
 			}
 		})

@@ -117,7 +117,7 @@ func newPlannedEnv(t *testing.T, version string) *servicetest.Env {
 	e.Exec(`CREATE EXTENSION pg_stat_statements; UPDATE txsvc.retention SET next_at = now() + interval '30 minutes'`)
 	e.Exec(fmt.Sprintf(insertOutboxRows, e.Topic, "gone", "delivered", 2000))
 	e.Exec(fmt.Sprintf(`INSERT INTO txsvc.topics (name, ordered, selector, line_seed)
-		VALUES ('%s', true, 'hash', %d), ('other', true, 'hash', 0)`, e.Topic, rows.LineSeed(e.Topic)))
+		VALUES ('%s', true, 'hash', %d), ('other', true, 'hash', 0)`, e.Topic, rows.KeySeed(e.Topic)))
 
 	return e
 }

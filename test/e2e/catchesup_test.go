@@ -61,7 +61,7 @@ func TestCatchesUpAfterLostReply(t *testing.T) {
 	}
 
 	unblock()
-	if got := e.SettleInOrder(servicetest.RecoverLimit); got != requests+2 {
+	if got := e.CheckInOrder(servicetest.RecoverLimit); got != requests+2 {
 		t.Errorf("got %d messages, want %d", got, requests+2)
 	}
 

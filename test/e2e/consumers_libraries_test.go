@@ -69,7 +69,7 @@ func TestConsumersAndToolsOfRocketMQ(t *testing.T) {
 
 	created := postTagged(e, s, "created")
 	amended := postTagged(e, s, "amended") // these come last, so they are behind the others in every queue
-	e.Settle(servicetest.RecoverLimit)
+	e.CheckOrders(servicetest.RecoverLimit)
 
 	for name, program := range map[string]func(*testing.T) *exec.Cmd{"go": goConsumers, "java": javaConsumers} {
 		t.Run(name, func(t *testing.T) {

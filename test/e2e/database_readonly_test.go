@@ -28,7 +28,7 @@ func TestReadOnlyDatabase(t *testing.T) {
 			e.DatabaseURL += fmt.Sprintf("&pool_max_conns=%d", conns)
 			s := e.Start().Ready()
 			postInParallel(s, 2*conns, "before", http.StatusCreated)
-			e.Settle(servicetest.RecoverLimit)
+			e.CheckOrders(servicetest.RecoverLimit)
 
 			e.Exec(`DO $$ BEGIN
 				EXECUTE 'ALTER DATABASE ' || current_database() || ' SET default_transaction_read_only = on'; END $$`)
@@ -61,7 +61,7 @@ func TestReadOnlyDatabase(t *testing.T) {
 			postInParallel(s, 2*conns, "after", http.StatusCreated)
 			assertInTime()
 
-			if got := e.Settle(servicetest.RecoverLimit); got != 4*conns {
+			if got := e.CheckOrders(servicetest.RecoverLimit); got != 4*conns {
 				t.Errorf("%d transactions are committed, want those before and after: %d", got, 4*conns)
 			}
 		})

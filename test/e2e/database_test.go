@@ -146,7 +146,7 @@ func TestPassiveDuringRestore(t *testing.T) {
 	restore(`INSERT INTO txsvc.NAME TABLE dumped_NAME; ALTER TABLE txsvc.NAME ADD PRIMARY KEY (COLUMN)`)
 
 	s.Ready().MustPost("/v1/transactions", countedRequest("half", "second", "k"), http.StatusCreated)
-	if got := e.SettleInOrder(servicetest.RecoverLimit); got != 2 {
+	if got := e.CheckInOrder(servicetest.RecoverLimit); got != 2 {
 		t.Errorf("got %d messages, want 2", got)
 	}
 }

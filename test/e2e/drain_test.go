@@ -148,7 +148,7 @@ func TestDrain(t *testing.T) {
 	second.Signal(syscall.SIGTERM)
 	second.AwaitNotReady(`"name":"service","ok":false,"detail":"is stopping"`)
 	second.MustPost("/v1/orders", servicetest.Order("while-draining", "k"), http.StatusCreated)
-	got := e.Settle(servicetest.RecoverLimit)
+	got := e.CheckOrders(servicetest.RecoverLimit)
 	want := int(taken[0].Load()+taken[1].Load()) + 1
 	if got != want {
 		t.Errorf("%d transactions are committed, want the %d that were answered", got, want)

@@ -86,5 +86,5 @@ func TestEveryIDCanBeFollowed(t *testing.T) {
 		}
 	}
 
-	e.Settle(servicetest.RecoverLimit)
+	e.CheckOrders(servicetest.RecoverLimit)
 }

@@ -124,5 +124,5 @@ func TestEdges(t *testing.T) {
 		}
 	})
 
-	e.Settle(servicetest.RecoverLimit)
+	e.CheckOrders(servicetest.RecoverLimit)
 }

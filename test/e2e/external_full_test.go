@@ -75,7 +75,7 @@ func TestAtomicWhenExternalKilledAt(t *testing.T) {
 						return len(statesByID(e)) == inFlight
 					})
 					restarted.AwaitMetric(`txsvc_checkbacks_total{answer="rollback"`, inFlight)
-					if got := e.SettleExternal(servicetest.RecoverLimit); got != 0 {
+					if got := e.CheckExternal(servicetest.RecoverLimit); got != 0 {
 						t.Errorf("%d transactions are committed, want none", got)
 					}
 				case "prepared", "deciding":
@@ -89,7 +89,7 @@ func TestAtomicWhenExternalKilledAt(t *testing.T) {
 						}
 					}
 				default:
-					if got := e.SettleExternal(servicetest.RecoverLimit); got != inFlight {
+					if got := e.CheckExternal(servicetest.RecoverLimit); got != inFlight {
 						t.Errorf("%d transactions are committed, want %d", got, inFlight)
 					}
 				}
@@ -106,7 +106,7 @@ func TestAtomicWhenExternalKilledAt(t *testing.T) {
 					})
 				}
 				wg.Wait()
-				if got := e.SettleExternal(servicetest.RecoverLimit); got != inFlight {
+				if got := e.CheckExternal(servicetest.RecoverLimit); got != inFlight {
 					t.Errorf("%d transactions are committed at the end, want %d", got, inFlight)
 				}
 			})
@@ -168,7 +168,7 @@ func TestExternalIsAsked(t *testing.T) {
 	p.mu.Unlock()
 
 	s.MustPost("/v1/transactions/later/rollback", ``, http.StatusOK)
-	if got := e.SettleExternal(60 * time.Second); got != 12 {
+	if got := e.CheckExternal(60 * time.Second); got != 12 {
 		t.Errorf("%d transactions are committed, want 12", got)
 	}
 	if got := s.AwaitMetric(`txsvc_decisions_total{by="check",decision="commit",kind="ext"}`, 12); got != 12 {
@@ -199,7 +199,7 @@ func TestFinalWhenExternalExpires(t *testing.T) {
 	}
 	s.MustPost("/v1/transactions", strings.Replace(own, "1h", "2h", 1), http.StatusUnprocessableEntity)
 
-	if got := e.SettleExternal(20 * time.Second); got != 2 {
+	if got := e.CheckExternal(20 * time.Second); got != 2 {
 		t.Errorf("%d transactions are committed, want 2", got)
 	}
 	for _, id := range ids {
@@ -243,7 +243,7 @@ func TestExternalAfterTheHalfIsGone(t *testing.T) {
 	for _, id := range ids {
 		s.MustPost("/v1/transactions/"+id+"/commit", `{}`, http.StatusOK)
 	}
-	if got := e.SettleExternal(servicetest.RecoverLimit); got != count {
+	if got := e.CheckExternal(servicetest.RecoverLimit); got != count {
 		t.Errorf("%d transactions are committed, want %d", got, count)
 	}
 	if got := s.AwaitMetric(`txsvc_deliveries_total{path="relay",result="delivered"`, count/2); got != count/2 {
@@ -331,7 +331,7 @@ func TestExternalRaces(t *testing.T) {
 	}
 	work.Wait()
 
-	committed := e.SettleExternal(60 * time.Second)
+	committed := e.CheckExternal(60 * time.Second)
 	states := statesByID(e)
 	for answer := range reported {
 		if !strings.HasPrefix(states[answer.id], answer.state+" ") {

@@ -173,7 +173,7 @@ func TestExternal(t *testing.T) {
 	}
 
 	decideByCommand(s)
-	if got := e.SettleExternal(servicetest.RecoverLimit); got != 8 {
+	if got := e.CheckExternal(servicetest.RecoverLimit); got != 8 {
 		t.Errorf("got %d committed transactions, want 8", got)
 	}
 }
@@ -240,7 +240,7 @@ func TestExternalIsAskedByItself(t *testing.T) {
 	p.decide("rolled_back", ids[0])
 	startExternal(e)
 
-	if got := e.SettleExternal(60 * time.Second); got != 19 {
+	if got := e.CheckExternal(60 * time.Second); got != 19 {
 		t.Errorf("%d transactions are committed, want 19", got)
 	}
 	for id, copies := range e.Visible() {
@@ -269,7 +269,7 @@ func TestOrderedWhenExternal(t *testing.T) {
 		s.MustPost("/v1/transactions/"+id+"/commit", ``, http.StatusOK)
 		want = append(want, id)
 	}
-	e.SettleExternal(servicetest.RecoverLimit)
+	e.CheckExternal(servicetest.RecoverLimit)
 
 	var got []remoting.Message
 	for copies := range maps.Values(e.Visible()) {

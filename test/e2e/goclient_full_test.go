@@ -52,7 +52,7 @@ func TestGoClientThroughCuts(t *testing.T) {
 	}
 	running.Wait()
 
-	if got := e.Settle(servicetest.RecoverLimit); got != submitters*each {
+	if got := e.CheckOrders(servicetest.RecoverLimit); got != submitters*each {
 		t.Errorf("got %d committed transactions, want %d", got, submitters*each)
 	}
 }
@@ -136,7 +136,7 @@ func TestGoClientAcrossADeath(t *testing.T) {
 	if delivered, err := c.WaitDelivered(ctx, got.ID); err != nil || delivered.MessageID == "" {
 		t.Errorf("got %+v (%v), want it delivered", delivered, err)
 	}
-	if got := e.Settle(servicetest.RecoverLimit); got != 1 {
+	if got := e.CheckOrders(servicetest.RecoverLimit); got != 1 {
 		t.Errorf("got %d committed transactions, want 1", got)
 	}
 }

@@ -51,5 +51,5 @@ func TestHistory(t *testing.T) {
 	if got := fetchHistory(s, "usual"); slices.ContainsFunc(got, unusual) {
 		t.Errorf("the history of a transaction that went well is %q", got)
 	}
-	e.Settle(servicetest.RecoverLimit)
+	e.CheckOrders(servicetest.RecoverLimit)
 }

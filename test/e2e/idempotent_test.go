@@ -46,7 +46,7 @@ func TestIdempotentWhenRepeated(t *testing.T) {
 		t.Errorf("another request with the id: got code %s, want idempotency_mismatch", a.Code)
 	}
 
-	if got := e.Settle(10 * time.Second); got != 1 {
+	if got := e.CheckOrders(10 * time.Second); got != 1 {
 		t.Errorf("got %d committed rows, want 1", got)
 	}
 }
@@ -106,7 +106,7 @@ func TestIdempotentBesideALockedTable(t *testing.T) {
 	if got := e.Value(`SELECT count(*) FROM public.locked`); got != len(options) {
 		t.Errorf("got %d business rows, want %d", got, len(options))
 	}
-	if got := e.SettleExternal(10 * time.Second); got != len(options) {
+	if got := e.CheckExternal(10 * time.Second); got != len(options) {
 		t.Errorf("got %d committed rows, want %d", got, len(options))
 	}
 }
@@ -156,7 +156,7 @@ func TestIdempotentAtTwoReplicas(t *testing.T) {
 			t.Errorf("%s was answered with %d different messages, want 1", id, len(answered))
 		}
 	}
-	if got := e.Settle(servicetest.RecoverLimit); got != ids {
+	if got := e.CheckOrders(servicetest.RecoverLimit); got != ids {
 		t.Errorf("%d transactions are committed, want %d", got, ids)
 	}
 }

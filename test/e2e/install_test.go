@@ -132,7 +132,7 @@ func (r *reader) runExample(language, commands string) {
 	if out := r.run("shop", commands); !strings.Contains(out, "-1001 committed delivered\n") {
 		t.Errorf("got %s, want the order of the example", out)
 	}
-	if got := e.Settle(servicetest.RecoverLimit); got != 1 {
+	if got := e.CheckOrders(servicetest.RecoverLimit); got != 1 {
 		t.Errorf("got %d visible orders, want 1", got)
 	}
 }

@@ -84,7 +84,7 @@ func TestReloadWithoutNameserver(t *testing.T) {
 				}
 			}
 
-			if got := e.SettleInOrder(servicetest.RecoverLimit); got != 7 {
+			if got := e.CheckInOrder(servicetest.RecoverLimit); got != 7 {
 				t.Errorf("got %d messages, want 7", got)
 			}
 		})

@@ -26,7 +26,7 @@ func TestNothingLostBehindCheckpoint(t *testing.T) {
 	publish := func(from, to int) {
 		r.Exec(fmt.Sprintf(`INSERT INTO numbers
 			SELECT txsvc.publish('%s', 'key', 'x'), n FROM generate_series(%d, %d) AS n`, r.Topic, from, to))
-		r.SettleInOrder(servicetest.RecoverLimit)
+		r.CheckInOrder(servicetest.RecoverLimit)
 	}
 	halves := func() int64 {
 		n, err := r.MQ.Reader().MaxOffset(t.Context(), "broker-a", "RMQ_SYS_TRANS_HALF_TOPIC", 0)
@@ -52,7 +52,7 @@ func TestNothingLostBehindCheckpoint(t *testing.T) {
 
 	r.awaitCompared(func() { r.cut(end) })
 	r.assertLosses("repaired 10")
-	if got := r.SettleInOrder(servicetest.RecoverLimit); got != 1510 {
+	if got := r.CheckInOrder(servicetest.RecoverLimit); got != 1510 {
 		t.Errorf("got %d messages, want 1510", got)
 	}
 }

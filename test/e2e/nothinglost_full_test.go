@@ -82,7 +82,7 @@ func TestNothingLostAfterClockWasSetBack(t *testing.T) {
 		r.startBroker()
 		s = r.Start()
 	})
-	if got := r.SettleInOrder(servicetest.RecoverLimit); got != early {
+	if got := r.CheckInOrder(servicetest.RecoverLimit); got != early {
 		t.Errorf("got %d messages, want %d", got, early)
 	}
 
@@ -101,7 +101,7 @@ func TestNothingLostAfterClockWasSetBack(t *testing.T) {
 	})
 
 	r.assertLosses("repaired 1")
-	r.SettleInOrder(servicetest.RecoverLimit)
+	r.CheckInOrder(servicetest.RecoverLimit)
 }
 
 // TestNothingLostWhenReplicaDies: a replica dies with committed transactions.
@@ -111,7 +111,7 @@ func TestNothingLostWhenReplicaDies(t *testing.T) {
 	e := servicetest.NewEnv(t)
 	e.Start().Ready()
 	dieAfterCommits(e, inFlight)
-	if got := e.Settle(servicetest.RecoverLimit); got != inFlight {
+	if got := e.CheckOrders(servicetest.RecoverLimit); got != inFlight {
 		t.Errorf("%d transactions are committed, want %d", got, inFlight)
 	}
 }

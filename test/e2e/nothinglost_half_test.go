@@ -36,7 +36,7 @@ func TestNothingLostWhenHalfMessageIsGone(t *testing.T) {
 	// A broker without the half messages sends no check-backs. This one still
 	// has them, so the replica uses another group.
 	s := e.Start("TXSVC_ROCKETMQ_GROUP=" + e.Group + "-unasked").Ready()
-	if got := e.Settle(servicetest.RecoverLimit); got != count {
+	if got := e.CheckOrders(servicetest.RecoverLimit); got != count {
 		t.Errorf("%d transactions are committed, want %d", got, count)
 	}
 
@@ -84,7 +84,7 @@ func TestNothingLostWhenHalfMessageIsReplaced(t *testing.T) {
 	}
 
 	e.Start().Ready()
-	if got := e.Settle(servicetest.RecoverLimit); got != count {
+	if got := e.CheckOrders(servicetest.RecoverLimit); got != count {
 		t.Errorf("%d transactions are committed, want %d", got, count)
 	}
 }
@@ -113,7 +113,7 @@ func TestNothingLostWhenHalfMessageIsDiscarded(t *testing.T) {
 	})
 
 	e.Start().Ready()
-	if got := e.Settle(servicetest.RecoverLimit); got != count {
+	if got := e.CheckOrders(servicetest.RecoverLimit); got != count {
 		t.Errorf("%d transactions are committed, want %d", got, count)
 	}
 }
@@ -136,7 +136,7 @@ func TestNothingLostWhenSearchIsSlow(t *testing.T) {
 	})
 
 	e.Start(variable).Ready()
-	if got := e.Settle(servicetest.RecoverLimit); got != 1 || delayed.Load() == 0 {
+	if got := e.CheckOrders(servicetest.RecoverLimit); got != 1 || delayed.Load() == 0 {
 		t.Errorf("got %d messages after %d slow replies, want 1 after some", got, delayed.Load())
 	}
 }
@@ -154,7 +154,7 @@ func TestNothingLostWhenBrokerIsSlow(t *testing.T) {
 	e.Start(variable).Ready()
 
 	// Each call of the recovery pays the latency.
-	if got := e.Settle(2 * servicetest.RecoverLimit); got != 1 {
+	if got := e.CheckOrders(2 * servicetest.RecoverLimit); got != 1 {
 		t.Errorf("got %d messages, want 1", got)
 	}
 }

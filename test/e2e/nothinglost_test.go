@@ -42,7 +42,7 @@ topics: {%[1]s: {ordered: true}}
 func (r *repairFixture) deliverOnAllWays(replicas ...*servicetest.Service) int {
 	r.T.Helper()
 	r.rounds++
-	before := r.SettleInOrder(servicetest.RecoverLimit)
+	before := r.CheckInOrder(servicetest.RecoverLimit)
 
 	load(r.T, replicas, []string{"half", "outbox", "unordered", "tracked"}, 3, 40)
 	for i := range 10 {
@@ -60,7 +60,7 @@ func (r *repairFixture) deliverOnAllWays(replicas ...*servicetest.Service) int {
 		r.T.Fatalf("got %s (%v), want %s committed", a.Raw, err, id)
 	}
 
-	return r.SettleInOrder(servicetest.RecoverLimit) - before
+	return r.CheckInOrder(servicetest.RecoverLimit) - before
 }
 
 func (r *repairFixture) storePath(names ...string) string {
@@ -150,7 +150,7 @@ func TestNothingLostWhenBrokerLosesLog(t *testing.T) {
 	}
 
 	r.awaitCompared(func() { r.cut(end) })
-	r.SettleInOrder(servicetest.RecoverLimit)
+	r.CheckInOrder(servicetest.RecoverLimit)
 	r.assertSame(before)
 	r.assertLosses(fmt.Sprint("repaired ", lost))
 
@@ -178,7 +178,7 @@ func TestNothingLostWhenBrokerLosesLog(t *testing.T) {
 		UPDATE txsvc.published SET created_at = created_at - interval '1 hour'`)
 
 	s := r.Start().Ready()
-	r.SettleInOrder(servicetest.RecoverLimit)
+	r.CheckInOrder(servicetest.RecoverLimit)
 	before = r.Visible()
 	s.Kill()
 	r.awaitCompared(func() {
@@ -186,7 +186,7 @@ func TestNothingLostWhenBrokerLosesLog(t *testing.T) {
 		s = r.Start()
 	})
 
-	r.SettleInOrder(servicetest.RecoverLimit)
+	r.CheckInOrder(servicetest.RecoverLimit)
 	r.assertSame(before)
 	losses := []string{fmt.Sprint("repaired ", lost), fmt.Sprint("repaired ", lost+7)}
 	r.assertLosses(losses...)

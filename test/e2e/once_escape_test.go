@@ -48,7 +48,7 @@ func TestOnceWhenHalfMessagesEscape(t *testing.T) {
 	})
 
 	startAgain(t, stack.Broker(0))
-	if got := e.SettleExternal(2 * time.Minute); got != count {
+	if got := e.CheckExternal(2 * time.Minute); got != count {
 		t.Errorf("got %d messages, want %d", got, count)
 	}
 }

@@ -54,7 +54,7 @@ func TestOnceWhenBrokerDiesAfterCommit(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.Ready()
-	if got := e.Settle(30 * time.Second); got < created {
+	if got := e.CheckOrders(30 * time.Second); got < created {
 		t.Errorf("%d transactions are committed, %d were answered so", got, created)
 	}
 }

@@ -92,7 +92,7 @@ func withOutbox(e *servicetest.Env) map[string]*servicetest.Env {
 
 func settleEach(envs map[string]*servicetest.Env) {
 	for kind, e := range envs {
-		if got := e.SettleInOrder(servicetest.RecoverLimit); got == 0 {
+		if got := e.CheckInOrder(servicetest.RecoverLimit); got == 0 {
 			e.T.Errorf("%s: nothing was committed", kind)
 		}
 	}

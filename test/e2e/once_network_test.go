@@ -65,7 +65,7 @@ func TestOnceWhenNetworkFails(t *testing.T) {
 				time.Sleep(2 * time.Second)
 				created, refused := finish()
 
-				e.Settle(40 * time.Second)
+				e.CheckOrders(40 * time.Second)
 				if len(created) == 0 {
 					t.Error("no request was answered 201")
 				}

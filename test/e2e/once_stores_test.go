@@ -38,7 +38,7 @@ func TestOnceWithHalfMessagesInRocksDB(t *testing.T) {
 	if got := postOrders(s, "whole-", 10); got != 10 {
 		t.Errorf("%d of 10 answers say delivered", got)
 	}
-	if got := e.Settle(time.Minute); got < 30 {
+	if got := e.CheckOrders(time.Minute); got < 30 {
 		t.Errorf("%d transactions are committed, want 30 at least", got)
 	}
 
@@ -72,7 +72,7 @@ func TestOnceWithHalfMessagesInRocksDB(t *testing.T) {
 	// message shows that the scan has passed the older ones.
 	leaveOrphan(e, "newest")
 	awaitAbandoned(s, "newest")
-	e.Settle(time.Minute)
+	e.CheckOrders(time.Minute)
 }
 
 // TestOnceWhenIndexIsOff: the broker's index is off, so the service reads the
@@ -90,7 +90,7 @@ func TestOnceWhenIndexIsOff(t *testing.T) {
 	}
 
 	s := e.Start().Ready()
-	if got := e.Settle(time.Minute); got < 20 {
+	if got := e.CheckOrders(time.Minute); got < 20 {
 		t.Errorf("%d transactions are committed, want 20 at least", got)
 	}
 
@@ -115,5 +115,5 @@ func TestOnceWhenIndexIsOff(t *testing.T) {
 		}
 		return nil
 	})
-	e.Settle(servicetest.RecoverLimit)
+	e.CheckOrders(servicetest.RecoverLimit)
 }

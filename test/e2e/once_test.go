@@ -60,7 +60,7 @@ func TestOnceWhenReplicasShareBacklog(t *testing.T) {
 	t.Logf("%d rows were drained in %s, %.0f a second, while %d requests were answered, %.0f a second",
 		rows, time.Since(start).Round(time.Millisecond),
 		float64(rows)/time.Since(start).Seconds(), created, float64(created)/took.Seconds())
-	if got := e.SettleInOrder(60 * time.Second); got != rows+created {
+	if got := e.CheckInOrder(60 * time.Second); got != rows+created {
 		t.Errorf("%d messages are delivered, want %d", got, rows+created)
 	}
 	for _, s := range replicas {

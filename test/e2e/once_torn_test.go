@@ -26,7 +26,7 @@ func TestOnceWhenMessageIsTorn(t *testing.T) {
 	s := e.Start().Ready()
 
 	s.MustPost("/v1/orders", servicetest.Order("whole", "k"), http.StatusCreated)
-	e.Settle(servicetest.RecoverLimit)
+	e.CheckOrders(servicetest.RecoverLimit)
 	s.Stop()
 
 	dying := e.Start("TXSVC_FAILPOINT=end-answered@1").Ready() // so the row does not say that the message is visible
@@ -49,7 +49,7 @@ func TestOnceWhenMessageIsTorn(t *testing.T) {
 	}
 
 	e.Start().Ready()
-	if got := e.Settle(time.Minute); got != 2 {
+	if got := e.CheckOrders(time.Minute); got != 2 {
 		t.Errorf("%d transactions are committed, want 2", got)
 	}
 }

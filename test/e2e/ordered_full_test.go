@@ -36,7 +36,7 @@ func TestOrderedWhenKilledAt(t *testing.T) {
 			dying.AwaitDeath()
 
 			e.Start().Ready()
-			if got := e.SettleInOrder(60 * time.Second); got < created {
+			if got := e.CheckInOrder(60 * time.Second); got < created {
 				t.Errorf("%d transactions are committed, %d were answered so", got, created)
 			}
 		})
@@ -92,7 +92,7 @@ func TestStuckKey(t *testing.T) {
 		meanwhile[len(meanwhile)/2], p99(meanwhile), usual[len(usual)/2],
 		p99(usual), float64(p99(meanwhile))/float64(p99(usual)))
 
-	if got := e.SettleInOrder(servicetest.RecoverLimit); got < created || got > sent {
+	if got := e.CheckInOrder(servicetest.RecoverLimit); got < created || got > sent {
 		t.Errorf("%d transactions are committed, %d of %d were answered so", got, created, sent)
 	}
 }
@@ -191,7 +191,7 @@ kinds:
 		})
 	}
 
-	if got := e.SettleInOrder(servicetest.RecoverLimit); got != 10 {
+	if got := e.CheckInOrder(servicetest.RecoverLimit); got != 10 {
 		t.Errorf("%d transactions are committed, want 10", got)
 	}
 }
@@ -214,7 +214,7 @@ func TestOrderedInBrokerOutage(t *testing.T) {
 
 	created += <-done
 	replicas[0].Ready()
-	if got := e.SettleInOrder(60 * time.Second); got < created || got < 100 {
+	if got := e.CheckInOrder(60 * time.Second); got < created || got < 100 {
 		t.Errorf("%d transactions are committed, %d were answered so", got, created)
 	}
 }

@@ -17,7 +17,7 @@ func TestOrderedOverReplicas(t *testing.T) {
 	created := load(t, e.Replicas(3), []string{"half", "outbox", "fallback"}, 5, requests)
 
 	// On a loaded machine, some requests may time out.
-	if got := e.SettleInOrder(2 * time.Minute); got != created || created < requests*9/10 {
+	if got := e.CheckInOrder(2 * time.Minute); got != created || created < requests*9/10 {
 		t.Errorf("%d of %d transactions are committed, %d were answered so", got, requests, created)
 	}
 }

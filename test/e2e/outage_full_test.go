@@ -42,7 +42,7 @@ func TestBrokerDown(t *testing.T) {
 				return nil
 			})
 
-			if got := e.Settle(servicetest.RecoverLimit); got != 2 {
+			if got := e.CheckOrders(servicetest.RecoverLimit); got != 2 {
 				t.Errorf("%d transactions are committed, want 2", got)
 			}
 			s.Stop()

@@ -37,7 +37,7 @@ kinds:
 
 	s := e.Start().Ready()
 	s.MustPost("/v1/orders", servicetest.Order("before", "k"), http.StatusCreated)
-	e.Settle(servicetest.RecoverLimit)
+	e.CheckOrders(servicetest.RecoverLimit)
 
 	s.Kill() // the accepted queues are stored by now, so the restarted service must not log a change
 	s = e.Start().Ready()
@@ -160,7 +160,7 @@ groups:
 		t.Fatal(err)
 	}
 	stack.Broker(0).Resume()
-	e.Settle(time.Minute)
+	e.CheckOrders(time.Minute)
 	wantSample(`txsvc_delivery_reading_failed`, "0")
 	wantSample(`txsvc_delivery_pending`, "0")
 	wantSample(`txsvc_delivery_oldest_pending_seconds`, "0")

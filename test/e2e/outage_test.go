@@ -26,7 +26,7 @@ func TestDatabaseDown(t *testing.T) {
 	}
 	s.Ready()
 	s.MustPost("/v1/orders", servicetest.Order("order-1", "k"), http.StatusCreated)
-	if got := e.Settle(servicetest.RecoverLimit); got != 2 {
+	if got := e.CheckOrders(servicetest.RecoverLimit); got != 2 {
 		t.Errorf("%d transactions are committed, want 2", got)
 	}
 	s.Stop()

@@ -59,7 +59,7 @@ func TestFallback(t *testing.T) {
 	created += 40
 	stack.Broker(0).Resume()
 
-	if got := e.SettleInOrder(60 * time.Second); got != created || created < 2*each+80 {
+	if got := e.CheckInOrder(60 * time.Second); got != created || created < 2*each+80 {
 		t.Errorf("%d transactions are committed, %d of %d were answered so", got, created, 3*each+80)
 	}
 }
@@ -168,7 +168,7 @@ func TestUndeliverable(t *testing.T) {
 		t.Errorf("the history of another message is %q", got)
 	}
 
-	if got := e.SettleInOrder(servicetest.RecoverLimit); got != 44 {
+	if got := e.CheckInOrder(servicetest.RecoverLimit); got != 44 {
 		t.Errorf("%d transactions are delivered, want 44", got)
 	}
 	line := []remoting.Message{e.AwaitOneMessage("large-line"), e.AwaitOneMessage("behind")}

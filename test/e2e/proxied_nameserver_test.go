@@ -74,7 +74,7 @@ kinds:
 	n.Cut()
 	s.Ready()
 	s.MustPost("/v1/orders", servicetest.Order("after", "k"), http.StatusCreated)
-	if got := e.Settle(time.Minute); got != 2 {
+	if got := e.CheckOrders(time.Minute); got != 2 {
 		t.Errorf("%d orders are committed, want the 2 that were accepted", got)
 	}
 }

@@ -122,7 +122,7 @@ func TestBrokersSwapBehindProxy(t *testing.T) {
 	e.AwaitTopic()
 	awaitHealth(first, fmt.Sprintf(`"%d queues"`, 2*servicetest.Queues))
 	postAll(first, "before-")
-	e.SettleInOrder(time.Minute)
+	e.CheckInOrder(time.Minute)
 
 	stack.Broker(0).Kill()
 	awaitHealth(first, "missing broker-a")

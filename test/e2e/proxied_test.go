@@ -86,7 +86,7 @@ func TestBehindProxy(t *testing.T) {
 
 	both.Wait()
 	created += beside + load(t, replicas[1:], []string{"half", "outbox", "unordered"}, 7, 300)
-	if got := e.SettleInOrder(time.Minute); got < created+published || created == 0 {
+	if got := e.CheckInOrder(time.Minute); got < created+published || created == 0 {
 		t.Errorf("%d transactions are committed and visible, %d and %d were answered so", got, created, published)
 	}
 

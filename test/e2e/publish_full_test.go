@@ -94,7 +94,7 @@ func TestOrderedWhenPublishedInSQL(t *testing.T) {
 				})
 			}
 
-			if got := e.SettleInOrder(time.Minute); got < created+published {
+			if got := e.CheckInOrder(time.Minute); got < created+published {
 				t.Errorf("%d transactions are committed, %d and %d were answered so", got, created, published)
 			}
 		})
@@ -169,7 +169,7 @@ func TestPublishManyInDoubt(t *testing.T) {
 		t.Fatal(err)
 	}
 	e.Start().Ready()
-	if got := e.SettleInOrder(5 * time.Minute); got != earlier+inDoubt {
+	if got := e.CheckInOrder(5 * time.Minute); got != earlier+inDoubt {
 		t.Errorf("got %d messages, want %d", got, earlier+inDoubt)
 	}
 }
@@ -205,7 +205,7 @@ func TestPublishToRemovedQueue(t *testing.T) {
 
 	const keyOf = `(SELECT min(shard_key) FROM txsvc.transactions WHERE queue_id = %d)`
 	publish(`'key-' || n`, 1, 20)
-	e.SettleInOrder(time.Minute)
+	e.CheckInOrder(time.Minute)
 
 	resize(servicetest.Queues - 1)
 	s.AwaitLog("the queues of a topic have changed", 1)
@@ -214,7 +214,7 @@ func TestPublishToRemovedQueue(t *testing.T) {
 	s.AwaitDelivery("m9999")
 
 	resize(servicetest.Queues)
-	if got := e.SettleInOrder(2 * time.Minute); got != 21+waiting {
+	if got := e.CheckInOrder(2 * time.Minute); got != 21+waiting {
 		t.Errorf("got %d messages, want %d", got, 21+waiting)
 	}
 }

@@ -148,7 +148,7 @@ func killInBacklog(t *testing.T, point string, backlog int) {
 
 	t.Parallel() // only now, because other tests would slow the batch down
 	e.Start().Ready()
-	if got := e.SettleInOrder(3 * time.Minute); got != published {
+	if got := e.CheckInOrder(3 * time.Minute); got != published {
 		t.Errorf("got %d messages, want %d", got, published)
 	}
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // publishRange publishes the messages with the ids m<from> to m<to>, for
-// SettleInOrder. key is an SQL expression on their number n.
+// CheckInOrder. key is an SQL expression on their number n.
 func publishRange(e *servicetest.Env, key string, from, to int, more string) {
 	e.T.Helper()
 	e.Exec(fmt.Sprintf(`%s; INSERT INTO numbers SELECT txsvc.publish('%s', %s, 'x', id => 'm' || n%s), n
@@ -54,7 +54,7 @@ func TestPublishBeforeTopic(t *testing.T) {
 	if err := e.MQ.Admin().CreateTopic(t.Context(), e.Topic, servicetest.Queues); err != nil {
 		t.Fatal(err)
 	}
-	if got := e.SettleInOrder(time.Minute); got != 40 {
+	if got := e.CheckInOrder(time.Minute); got != 40 {
 		t.Errorf("got %d messages, want 40", got)
 	}
 	awaitReadiness(s, http.StatusOK, `"status":"ready"`)
@@ -79,7 +79,7 @@ func TestPublishWhileBrokerIsAway(t *testing.T) {
 	if err := stack.Broker(0).Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if got := e.SettleInOrder(time.Minute); got != 20 {
+	if got := e.CheckInOrder(time.Minute); got != 20 {
 		t.Errorf("got %d messages, want 20", got)
 	}
 	awaitReadiness(s, http.StatusOK, `"status":"ready"`)
@@ -112,7 +112,7 @@ func TestPublishToEmptyLane(t *testing.T) {
 	if err := topictest.Change(t.Context(), e.MQ, e.Topic, share); err != nil {
 		t.Fatal(err)
 	}
-	if got := e.SettleInOrder(2 * time.Minute); got != waiting+1 {
+	if got := e.CheckInOrder(2 * time.Minute); got != waiting+1 {
 		t.Errorf("got %d messages, want %d", got, waiting+1)
 	}
 }

@@ -61,7 +61,7 @@ func TestRelease(t *testing.T) {
 			e.Migrate(program)
 			e.Binary = program
 			e.Start().Ready().MustPost("/v1/orders", servicetest.Order("first", "customer-7"), http.StatusCreated)
-			if got := e.Settle(time.Minute); got != 1 {
+			if got := e.CheckOrders(time.Minute); got != 1 {
 				t.Errorf("got %d visible transactions, want 1", got)
 			}
 		})

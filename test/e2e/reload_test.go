@@ -89,5 +89,5 @@ kinds:
 	} else {
 		t.Log(seen)
 	}
-	e.SettleInOrder(servicetest.RecoverLimit)
+	e.CheckInOrder(servicetest.RecoverLimit)
 }

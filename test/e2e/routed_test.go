@@ -22,7 +22,7 @@ func TestRoutedToTheAnsweredQueue(t *testing.T) {
 				t.Errorf("got %s, %s, want committed, delivered", a.State, a.Delivery)
 			}
 
-			e.Settle(10 * time.Second)
+			e.CheckOrders(10 * time.Second)
 			copies := e.Visible()[a.ID]
 			if len(copies) != 1 {
 				t.Fatalf("got %d messages, want 1", len(copies))
@@ -52,7 +52,7 @@ func TestRoutedToTheAnsweredQueue(t *testing.T) {
 				}
 			}
 
-			if got := e.Settle(10 * time.Second); got != 1 {
+			if got := e.CheckOrders(10 * time.Second); got != 1 {
 				t.Errorf("got %d committed rows, want 1", got)
 			}
 			s.Stop()

@@ -60,5 +60,5 @@ kinds:
 	if got := s.Metric(`txsvc_messages_total{mode="sync",status="SEND_OK",topic="orders"}`); got == 0 {
 		t.Error("no message was sent")
 	}
-	e.Settle(servicetest.RecoverLimit)
+	e.CheckOrders(servicetest.RecoverLimit)
 }

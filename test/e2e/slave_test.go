@@ -138,7 +138,7 @@ func TestSlaveAway(t *testing.T) {
 		awaitCreated(s, "/v1/transactions", body, "FLUSH_SLAVE_TIMEOUT")
 	}
 	created += 2 + load(t, []*servicetest.Service{s, strict}, []string{"refused"}, 10, 50)
-	if got := e.SettleInOrder(time.Minute); got != created {
+	if got := e.CheckInOrder(time.Minute); got != created {
 		t.Errorf("%d transactions are committed, %d were answered so", got, created)
 	}
 }

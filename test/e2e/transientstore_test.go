@@ -40,7 +40,7 @@ func TestTransientStorePool(t *testing.T) {
 	if got := strings.Count(s.Log.String(), "rollback not confirmed"); got > count/4 {
 		t.Errorf("%d of %d rollbacks were not confirmed", got, count)
 	}
-	if got := e.Settle(servicetest.RecoverLimit); got != count {
+	if got := e.CheckOrders(servicetest.RecoverLimit); got != count {
 		t.Errorf("%d transactions are committed, want %d", got, count)
 	}
 }

@@ -177,7 +177,7 @@ func TestTruthfulWithSynchronousStandby(t *testing.T) {
 	}
 
 	s.Stop()
-	e.Settle(60 * time.Second)
+	e.CheckOrders(60 * time.Second)
 }
 
 // saysUnknown reports whether one of the replicas answers "unknown". Only the

@@ -67,7 +67,7 @@ func TestTruthfulWhenDatabaseDies(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.Ready()
-	e.Settle(30 * time.Second)
+	e.CheckOrders(30 * time.Second)
 
 	committed := e.Committed()
 	for id := range created {
@@ -94,7 +94,7 @@ func TestTruthfulWhenDatabaseDies(t *testing.T) {
 		})
 	}
 
-	if got := e.Settle(30 * time.Second); got != load {
+	if got := e.CheckOrders(30 * time.Second); got != load {
 		t.Errorf("%d transactions are committed, want %d", got, load)
 	}
 }

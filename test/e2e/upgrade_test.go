@@ -56,7 +56,7 @@ func TestUpgrade(t *testing.T) {
 			stop()
 			f.compareAnswers(f.lookUp)
 
-			got := e.SettleInOrder(2 * time.Minute)
+			got := e.CheckInOrder(2 * time.Minute)
 			if want := len(f.answered()); got != want {
 				t.Errorf("%d messages are visible, want %d", got, want)
 			}

@@ -74,7 +74,7 @@ func (j *judge) Committed(r database.Row) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 
-	j.w.Trace("database", "commits %s with %s, line %d", r.ID, r.MessageID, r.Line)
+	j.w.Trace("database", "commits %s with %s, number %d", r.ID, r.MessageID, r.Seq)
 	request := r.Message.Traceparent
 	switch before := j.committed[r.ID]; {
 	case before != nil:

@@ -67,7 +67,7 @@ var mutants = []bug{
 	{"takes each row for the head of its line", "ordered", 200, store(func(s rows) Store { return pushy{s} })},
 	{"claims lines with gaps", "ordered", 1, breaks(func(b *database.Bugs) { b.Gaps = true })},
 	{"answers check-backs out of order", "ordered", 1360, breaks(func(b *database.Bugs) { b.Ahead = true })},
-	{"takes places in line without a lock", "ordered", 1080, breaks(func(b *database.Bugs) { b.LineLock = true })},
+	{"takes places in line without a lock", "ordered", 1080, breaks(func(b *database.Bugs) { b.KeyLock = true })},
 
 	{"believes rows that a crash can take back", "truthful", 1, breaks(func(b *database.Bugs) { b.Doubt = true })},
 
@@ -263,7 +263,7 @@ type settled struct{ delivery.Evidence }
 
 func allSettled(gathered delivery.Evidence) delivery.Evidence { return settled{gathered} }
 
-func (settled) Settled(string, string, time.Time) (time.Duration, bool) { return 0, true }
+func (settled) Expired(string, string, time.Time) (time.Duration, bool) { return 0, true }
 
 func (settled) Indexed(string) bool { return true }
 
@@ -461,7 +461,7 @@ func (p passing) Write(ctx context.Context, prefix string, w watermarks.Watermar
 // careless does not hand rows over, although their messages may not be visible.
 type careless struct{ rows }
 
-func (s careless) EndAttempt(began time.Time, _ bool) { s.Settle(began) }
+func (s careless) EndAttempt(began time.Time, _ bool) { s.Untrack(began) }
 
 // once adopts the rows of a dead process only once, and so misses rows that
 // commit later.
@@ -516,7 +516,7 @@ func (s forgets) Run(ctx context.Context, a *txn.Attempt) txn.Outcome {
 func (s forgets) Renew(ctx context.Context, lease txn.Lease) (txn.Lease, bool, error) {
 	lease, held, err := s.rows.Renew(ctx, lease)
 	if began, ok := s.began.Load(lease.ID); ok {
-		s.Settle(began.(time.Time))
+		s.Untrack(began.(time.Time))
 	}
 	return lease, held, err
 }

@@ -34,15 +34,15 @@ func (d *Courier) EndHalf(ctx context.Context, c txn.Claim, by string) bool {
 		}
 		d.find(searching, &o, by, indexed)
 	}
-	if o.Fate == Found {
+	if o.Result == Found {
 		return true
 	}
-	if o.Fate == Unsent {
+	if o.Result == Unsent {
 		c.Lease = d.renewIfShort(ctx, &c)
 	}
 
 	// A slow search is no failure of the broker, and needs no backoff.
-	if o.Fate == Postponed || d.holds.HoldsClaim(&c) || time.Now().After(c.Lease.WriteBefore) {
+	if o.Result == Postponed || d.holds.HoldsClaim(&c) || time.Now().After(c.Lease.WriteBefore) {
 		d.giveBackUnsent(ctx, []Outcome{o})
 		return false
 	}
@@ -72,7 +72,7 @@ func (d *Courier) EndHalf(ctx context.Context, c txn.Claim, by string) bool {
 
 	d.store.MarkDelivered(c.Message.TxID, time.Now(), c.Ordered)
 	if !c.Ordered || c.Attempts > 1 { // no event for an ordered row's first claim, because waiting in a line is normal
-		d.store.Note(c.Message.TxID, txn.Event{Kind: txn.EventDelivered, By: by})
+		d.store.AddEvent(c.Message.TxID, txn.Event{Kind: txn.EventDelivered, By: by})
 	}
 
 	d.recount(c)
@@ -117,11 +117,11 @@ func (d *Courier) SendRows(ctx context.Context, claims []txn.Claim) []Outcome {
 	var misrouted []txn.Claim
 	var unsent []Outcome
 	for _, o := range outcomes {
-		switch id := o.Message.TxID; o.Fate {
+		switch id := o.Message.TxID; o.Result {
 		case Sent:
 			d.store.MarkDelivered(id, now, o.Ordered)
 			if o.IsInDoubt() {
-				d.store.Note(id, txn.Event{Kind: txn.EventDelivered, By: byRelay})
+				d.store.AddEvent(id, txn.Event{Kind: txn.EventDelivered, By: byRelay})
 				d.recount(*o.Claim)
 			}
 		case Unsent, Postponed:
@@ -155,7 +155,7 @@ func (d *Courier) giveBackUnsent(ctx context.Context, unsent []Outcome) {
 	leases := make(map[string][]txn.Lease)
 	waits := make(map[string]time.Duration)
 	for _, o := range unsent {
-		if released := o.Fate == Postponed && o.wait == 0; released {
+		if released := o.Result == Postponed && o.wait == 0; released {
 			continue
 		}
 		if o.IsInDoubt() {
@@ -214,7 +214,7 @@ func (d *Courier) noteFailure(id, by string, err error) {
 	}
 
 	d.metrics.Deliveries.WithLabelValues(by, result).Inc()
-	d.store.Note(id, txn.Event{Kind: kind, By: by, Detail: txn.FailureReason(err)})
+	d.store.AddEvent(id, txn.Event{Kind: kind, By: by, Detail: txn.FailureReason(err)})
 }
 
 // deferRow releases the lease, and keeps the row from being claimed during

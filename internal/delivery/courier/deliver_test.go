@@ -154,7 +154,7 @@ func TestRenewalKeepsOrderAcrossRepair(t *testing.T) {
 			d := setupWithHolds(w)
 			time.AfterFunc(w.SearchTime/2, func() { d.holds.Release("a", 1) })
 
-			d.deliverParts(t.Context(), SplitByLine(deliverytest.Claims(spec)), map[string]bool{})
+			d.deliverParts(t.Context(), SplitByKey(deliverytest.Claims(spec)), map[string]bool{})
 
 			w.Want(t, "look for 1", "renew 1", "give 1 back")
 		})
@@ -177,7 +177,7 @@ func TestBodyWaitsForNewHold(t *testing.T) {
 
 // TestSlowSearchSendsFirstRows: each claim delivers some rows, unless it has lost them.
 func TestSlowSearchSendsFirstRows(t *testing.T) {
-	for isLost, want := range map[bool][]Fate{
+	for isLost, want := range map[bool][]Result{
 		false: {Sent, Sent, Sent, Sent, Unsent},
 		true:  {Unsent, Unsent, Unsent, Unsent, Unsent},
 	} {
@@ -185,8 +185,8 @@ func TestSlowSearchSendsFirstRows(t *testing.T) {
 			w := &world{SearchTime: 2 * time.Second, LeaseLost: isLost}
 
 			for i, o := range setup(w).SendRows(t.Context(), deliverytest.Claims("1*", "2", "3*", "4", "5")) {
-				if o.Fate != want[i] {
-					t.Errorf("lost leases: %t: row %s has the fate %d, want %d", isLost, o.Lease.ID, o.Fate, want[i])
+				if o.Result != want[i] {
+					t.Errorf("lost leases: %t: row %s has the fate %d, want %d", isLost, o.Lease.ID, o.Result, want[i])
 				}
 			}
 		})

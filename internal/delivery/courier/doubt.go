@@ -71,7 +71,7 @@ func (d *Courier) settled(o *Outcome) (settled, indexed bool) {
 		return true, false
 	}
 
-	wait, indexed := d.evidence.Settled(o.Half.Broker, o.Message.Topic, d.goalOf(o))
+	wait, indexed := d.evidence.Expired(o.Half.Broker, o.Message.Topic, d.goalOf(o))
 	if wait > 0 {
 		o.postpone(wait, errUnsettled)
 	}
@@ -90,7 +90,7 @@ func (d *Courier) goalOf(o *Outcome) time.Time {
 }
 
 func (o *Outcome) postpone(wait time.Duration, why error) {
-	o.Fate = Postponed
+	o.Result = Postponed
 	o.Err = why
 	o.wait = wait
 }
@@ -119,7 +119,7 @@ func (d *Courier) find(ctx context.Context, o *Outcome, by string, indexed bool)
 		o.postpone(0, err)
 	case n > 0:
 		d.markFound(ctx, c, by, n)
-		o.Fate = Found
+		o.Result = Found
 	}
 }
 
@@ -150,7 +150,7 @@ func (d *Courier) renewIfShort(ctx context.Context, c *txn.Claim) txn.Lease {
 func (d *Courier) markFound(ctx context.Context, c txn.Claim, by string, n int) {
 	d.reportCopies(ctx, c, n)
 	d.store.MarkDelivered(c.Message.TxID, time.Now(), c.Ordered)
-	d.store.Note(c.Message.TxID, txn.Event{
+	d.store.AddEvent(c.Message.TxID, txn.Event{
 		Kind:   txn.EventDelivered,
 		By:     by,
 		Detail: "an earlier attempt had made it visible",

@@ -22,7 +22,7 @@ func (d *Courier) Deliver(ctx context.Context, claims []txn.Claim) (visible map[
 	isStuck := func(c txn.Claim) bool { return !visible[c.Lease.ID] }
 
 	var untried []txn.Claim
-	for lines := SplitByLine(d.withoutGone(ctx, claims)); len(lines) > 0; {
+	for lines := SplitByKey(d.withoutGone(ctx, claims)); len(lines) > 0; {
 		parts := make([][]txn.Claim, len(lines))
 		for i, line := range lines {
 			parts[i] = nextPart(line)
@@ -68,7 +68,7 @@ func (d *Courier) withoutGone(ctx context.Context, claims []txn.Claim) (ready []
 	hasMoved := func(c txn.Claim) bool { return !stay[c.Lease.ID] }
 
 	var behind []txn.Claim
-	for _, line := range SplitByLine(claims) {
+	for _, line := range SplitByKey(claims) {
 		first := slices.IndexFunc(line, hasMoved)
 		if first < 0 {
 			first = len(line)
@@ -82,8 +82,8 @@ func (d *Courier) withoutGone(ctx context.Context, claims []txn.Claim) (ready []
 	return ready
 }
 
-// SplitByLine splits claims into lines. An unordered row is a line of its own.
-func SplitByLine(claims []txn.Claim) (lines [][]txn.Claim) {
+// SplitByKey splits claims into lines. An unordered row is a line of its own.
+func SplitByKey(claims []txn.Claim) (lines [][]txn.Claim) {
 	start := 0
 	for i := 1; i <= len(claims); i++ {
 		if i == len(claims) || !claims[i].Ordered || claims[i].Message.ShardKey != claims[start].Message.ShardKey {

@@ -48,8 +48,8 @@ type Store interface {
 	// Reopen makes the delivered row of the message pending again, with the
 	// message's body. Nobody can claim the row for the length of a lease.
 	Reopen(ctx context.Context, m txn.Message, reason string) error
-	// Note adds an event to the history of a transaction. It returns at once.
-	Note(id string, e txn.Event)
+	// AddEvent adds an event to the history of a transaction. It returns at once.
+	AddEvent(id string, e txn.Event)
 }
 
 // Broker is the connection to the brokers. Errors are as for txn.Broker.
@@ -108,6 +108,6 @@ type Health interface {
 // Evidence knows whether earlier requests to a broker have expired. Package
 // evidence describes the methods.
 type Evidence interface {
-	Settled(broker, topic string, before time.Time) (wait time.Duration, indexed bool)
+	Expired(broker, topic string, before time.Time) (wait time.Duration, indexed bool)
 	Indexed(broker string) bool
 }

@@ -115,7 +115,7 @@ func (d *Courier) SendPromptly(ctx context.Context, claims []txn.Claim) (outcome
 	next := make(map[string]int) // by broker, the index in its part
 	for i, broker := range brokers {
 		if lagging[broker] != nil {
-			outcomes[i] = Outcome{Claim: &claims[i], Fate: Unconfirmed}
+			outcomes[i] = Outcome{Claim: &claims[i], Result: Unconfirmed}
 			continue
 		}
 		outcomes[i] = parts[broker].result[next[broker]]
@@ -134,12 +134,12 @@ func (d *Courier) SendPromptly(ctx context.Context, claims []txn.Claim) (outcome
 	}
 }
 
-// Settle stores late outcomes of SendPromptly in the messages' rows. The rows of unsent
+// StoreLate stores late outcomes of SendPromptly in the messages' rows. The rows of unsent
 // messages become due, and their next holder deals with a refusal or a removed queue.
-func (d *Courier) Settle(ctx context.Context, outcomes []Outcome) {
+func (d *Courier) StoreLate(ctx context.Context, outcomes []Outcome) {
 	var unsent []Outcome
 	for _, o := range outcomes {
-		switch o.Fate {
+		switch o.Result {
 		case Sent:
 			d.store.MarkDelivered(o.Message.TxID, o.confirmedAt, o.Ordered)
 		case Unsent, Refused, Misrouted:
@@ -168,7 +168,7 @@ func (d *Courier) DeliverPromptly(
 	}
 
 	brokers := make([]string, 0, len(claims))
-	for _, line := range SplitByLine(claims) {
+	for _, line := range SplitByKey(claims) {
 		for range line {
 			brokers = append(brokers, line[0].Message.Queue.Broker)
 		}

@@ -25,24 +25,24 @@ const (
 	maxRenewals = 4
 )
 
-// Fate says what became of a message.
-type Fate int
+// Result says what became of a message.
+type Result int
 
 // These are the fates of a message.
 const (
-	Unsent      Fate = iota // the broker certainly does not have it
-	Sent                    // the broker has confirmed it
-	Found                   // an earlier holder has made it visible; its row is marked
-	Postponed               // it is unknown whether an earlier holder has made it visible
-	Unconfirmed             // the broker may have it, or may still get it
-	Refused                 // the broker will never accept it
-	Misrouted               // it is not sent, because its queue was removed or is not read
+	Unsent      Result = iota // the broker certainly does not have it
+	Sent                      // the broker has confirmed it
+	Found                     // an earlier holder has made it visible; its row is marked
+	Postponed                 // it is unknown whether an earlier holder has made it visible
+	Unconfirmed               // the broker may have it, or may still get it
+	Refused                   // the broker will never accept it
+	Misrouted                 // it is not sent, because its queue was removed or is not read
 )
 
 // Outcome is the result of Send for one claim.
 type Outcome struct {
 	*txn.Claim
-	Fate Fate
+	Result Result
 	// Why the message is not visible; nil if it only had to wait for an earlier
 	// one, or its lease was too old.
 	Err error
@@ -54,7 +54,7 @@ type Outcome struct {
 }
 
 // IsVisible reports whether consumers can see the message.
-func (o *Outcome) IsVisible() bool { return o.Fate == Sent || o.Fate == Found }
+func (o *Outcome) IsVisible() bool { return o.Result == Sent || o.Result == Found }
 
 // Send sends messages as normal ones, and returns an outcome for each, in the
 // same order. Messages of one queue keep their order, and no ordered message
@@ -133,7 +133,7 @@ func (s *stream) run(ctx context.Context) {
 		}
 
 		if len(rest) > 0 && (s.haltErr != nil || isLate(rest)) {
-			s.setFate(rest, Unsent, s.haltErr)
+			s.setResult(rest, Unsent, s.haltErr)
 			break
 		}
 	}
@@ -176,9 +176,9 @@ func (s *stream) findMissing(ctx context.Context, list []*Outcome) (todo []*Outc
 
 	for _, o := range list {
 		switch {
-		case o.Fate == Postponed:
-			s.setFate([]*Outcome{o}, Postponed, o.Err)
-		case o.Fate == Unsent && !s.isBlocked(o):
+		case o.Result == Postponed:
+			s.setResult([]*Outcome{o}, Postponed, o.Err)
+		case o.Result == Unsent && !s.isBlocked(o):
 			todo = append(todo, o)
 		}
 	}
@@ -235,7 +235,7 @@ func (s *stream) batchSize(list []*Outcome) int {
 // found that message.
 func (s *stream) sendBatch(ctx context.Context, batch []*Outcome) {
 	if s.haltErr != nil || isLate(batch) {
-		s.setFate(batch, Unsent, s.haltErr)
+		s.setResult(batch, Unsent, s.haltErr)
 		return
 	}
 
@@ -246,7 +246,7 @@ func (s *stream) sendBatch(ctx context.Context, batch []*Outcome) {
 
 	m := &batch[0].Message
 	if s.courier.router.Unread(m.Topic, m.Queue) && !s.hasQueue(ctx, m) {
-		s.setFate(batch, Misrouted, nil)
+		s.setResult(batch, Misrouted, nil)
 		return
 	}
 
@@ -254,7 +254,7 @@ func (s *stream) sendBatch(ctx context.Context, batch []*Outcome) {
 	case err == nil:
 		now := time.Now()
 		for _, o := range batch {
-			o.Fate = Sent
+			o.Result = Sent
 			o.confirmedAt = now
 			s.courier.metrics.Delivered(byRelay, m.Topic, m.Queue)
 			s.courier.metrics.Tally.Visible(o.CommittedAt)
@@ -263,14 +263,14 @@ func (s *stream) sendBatch(ctx context.Context, batch []*Outcome) {
 		s.sendBatch(ctx, batch[:len(batch)/2])
 		s.sendBatch(ctx, batch[len(batch)/2:])
 	case txn.IsRefusedForGood(err):
-		s.setFate(batch, Refused, txn.WithSize(err, m))
+		s.setResult(batch, Refused, txn.WithSize(err, m))
 		s.courier.metrics.Deliveries.WithLabelValues(byRelay, "failed").Inc()
 		s.courier.log.ErrorContext(ctx, "failed to deliver a message; parking it",
 			"id", m.TxID, "topic", m.Topic, "error", err)
 	case txn.ReasonOf(err) == txn.ReasonNoQueue && !s.hasQueue(ctx, m):
-		s.setFate(batch, Misrouted, err)
+		s.setResult(batch, Misrouted, err)
 	case txn.IsUnsent(err) && isLate(batch):
-		s.setFate(batch, Unsent, nil)
+		s.setResult(batch, Unsent, nil)
 	default:
 		s.halt(ctx, batch, err)
 	}
@@ -283,7 +283,7 @@ func (s *stream) withoutHeld(batch []*Outcome) []*Outcome {
 	for i, o := range batch {
 		switch {
 		case s.courier.holds.HoldsClaim(o.Claim):
-			s.setFate(batch[i:i+1], Unsent, nil)
+			s.setResult(batch[i:i+1], Unsent, nil)
 		case !s.isBlocked(o):
 			free = append(free, o)
 		}
@@ -332,9 +332,9 @@ func (s *stream) halt(ctx context.Context, batch []*Outcome, err error) {
 	wait := s.courier.health.PauseTopic(s.group, err)
 
 	if txn.IsMaybeSent(err) {
-		s.setFate(batch, Unconfirmed, err)
+		s.setResult(batch, Unconfirmed, err)
 	} else {
-		s.setFate(batch, Unsent, err)
+		s.setResult(batch, Unsent, err)
 	}
 
 	for _, o := range batch {
@@ -346,11 +346,11 @@ func (s *stream) halt(ctx context.Context, batch []*Outcome, err error) {
 		"messages", len(batch), "again_in", wait, "error", err)
 }
 
-// setFate gives messages a fate other than being visible, and holds back the later
+// setResult gives messages a fate other than being visible, and holds back the later
 // messages of their ordered keys.
-func (s *stream) setFate(list []*Outcome, f Fate, err error) {
+func (s *stream) setResult(list []*Outcome, f Result, err error) {
 	for _, o := range list {
-		o.Fate = f
+		o.Result = f
 		o.Err = err
 		if o.Ordered {
 			s.blockedKeys[o.Message.ShardKey] = true

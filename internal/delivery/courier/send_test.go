@@ -15,7 +15,7 @@ import (
 // fates returns the first letter of each fate: unsent is "-", and unconfirmed "?".
 func fates(outcomes []Outcome) (letters string) {
 	for _, o := range outcomes {
-		letters += string("-sfp?rm"[o.Fate])
+		letters += string("-sfp?rm"[o.Result])
 	}
 	return letters
 }

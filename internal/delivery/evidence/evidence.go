@@ -75,12 +75,12 @@ func (e *Evidence) addProbe(name string, sent, answered time.Time) {
 	b.probes = append(b.probes, probe{sent, answered})
 }
 
-// Settled returns wait = 0 if all requests that reached the broker before the
+// Expired returns wait = 0 if all requests that reached the broker before the
 // given time are settled. Otherwise, wait is the expected time until then.
 // Index probes are sent to the topic, which the broker must have. indexed says
 // whether the broker's index shows visible messages; otherwise queues have to
 // be read.
-func (e *Evidence) Settled(name, topic string, before time.Time) (wait time.Duration, indexed bool) {
+func (e *Evidence) Expired(name, topic string, before time.Time) (wait time.Duration, indexed bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
@@ -105,7 +105,7 @@ func (e *Evidence) Settled(name, topic string, before time.Time) (wait time.Dura
 }
 
 // Queued reports whether all messages that the broker's log had at the given
-// time are in their queues. Like Settled, it starts index probes to the topic.
+// time are in their queues. Like Expired, it starts index probes to the topic.
 func (e *Evidence) Queued(name, topic string, at time.Time) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -143,7 +143,7 @@ func (b *broker) settledUpTo(now time.Time) (upTo time.Time) {
 // KeepsUp reports whether the evidence is recent enough to claim rows of the
 // broker. With older evidence, claims would only be given back. It also returns
 // true while no index probes are wanted, because it takes a claim's call of
-// Settled to start them.
+// Expired to start them.
 func (e *Evidence) KeepsUp(name string) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -22,7 +22,7 @@ func at(ms int) time.Time {
 func sleepUntil(ms int) { time.Sleep(time.Until(at(ms))) }
 
 func isSettled(e *Evidence, broker string, before int) bool {
-	wait, _ := e.Settled(broker, "t", at(before))
+	wait, _ := e.Expired(broker, "t", at(before))
 	return wait == 0
 }
 
@@ -148,7 +148,7 @@ func TestIndexIsSilent(t *testing.T) {
 			t.Fatal("the index had its time, and is not taken to be silent")
 		}
 
-		if wait, indexed := e.Settled("broker-a", "t", at(1000)); wait > 0 || indexed {
+		if wait, indexed := e.Expired("broker-a", "t", at(1000)); wait > 0 || indexed {
 			t.Errorf("got a wait of %s, indexed %t, want none by what is in the queues", wait, indexed)
 		}
 		if got := e.Degraded()["broker-a"]; !strings.Contains(got, "messageIndexEnable") {
@@ -156,14 +156,14 @@ func TestIndexIsSilent(t *testing.T) {
 		}
 
 		e.markIndexed("broker-a", p)
-		if wait, indexed := e.Settled("broker-a", "t", at(1000)); wait > 0 || !indexed || len(e.Degraded()) > 0 {
+		if wait, indexed := e.Expired("broker-a", "t", at(1000)); wait > 0 || !indexed || len(e.Degraded()) > 0 {
 			t.Errorf("got a wait of %s, indexed %t, degraded %v after the index has told", wait, indexed, e.Degraded())
 		}
 	})
 }
 
 // TestStuck: the service is degraded while rows wait for evidence longer than
-// Timing.EvidenceStuck. That ends when a row need not wait, or when Settled has
+// Timing.EvidenceStuck. That ends when a row need not wait, or when Expired has
 // not been called for that long.
 func TestStuck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -202,7 +202,7 @@ func TestStuck(t *testing.T) {
 	})
 }
 
-// TestIndexProbes: after a call of Settled, index probes are sent to that
+// TestIndexProbes: after a call of Expired, index probes are sent to that
 // broker one after the other. A probe that is found also stands for all earlier
 // ones.
 func TestIndexProbes(t *testing.T) {
@@ -222,7 +222,7 @@ func TestIndexProbes(t *testing.T) {
 		wants(0, false)
 
 		e.addProbe("broker-a", at(start-10_000), at(start-10_000))
-		e.Settled("broker-a", "t", at(start-11_000))
+		e.Expired("broker-a", "t", at(start-11_000))
 		wants(0, true)
 
 		probes := []indexProbe{{before: at(start)}, {before: at(start + every)}, {before: at(start + 2*every)}}
@@ -256,7 +256,7 @@ func TestIndexProbes(t *testing.T) {
 	})
 }
 
-// TestKeepsUp: after a call of Settled for a broker, its rows are only claimed
+// TestKeepsUp: after a call of Expired for a broker, its rows are only claimed
 // while its evidence is recent enough.
 func TestKeepsUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -274,7 +274,7 @@ func TestKeepsUp(t *testing.T) {
 
 		e.addProbe("broker-a", at(1000), at(1001))
 		sleepUntil(1001 + settles)
-		e.Settled("broker-a", "t", at(900)) // from now on, the age of the evidence matters
+		e.Expired("broker-a", "t", at(900)) // from now on, the age of the evidence matters
 		keepsUp(1001+settles, false)
 		e.markIndexed("broker-a", indexProbe{before: at(1000 + settles)})
 		keepsUp(1001+settles, false)
@@ -283,7 +283,7 @@ func TestKeepsUp(t *testing.T) {
 
 		time.Sleep(2 * timing.ProbeInterval) // see TestShortWaitWhileProbesBegin
 		wait := func(before int) time.Duration {
-			got, _ := e.Settled("broker-a", "t", at(before))
+			got, _ := e.Expired("broker-a", "t", at(before))
 			return got
 		}
 		if got, want := wait(3000), 2*time.Second+timing.ProbeInterval; got != want {
@@ -300,7 +300,7 @@ func TestKeepsUp(t *testing.T) {
 		}
 		keepsUp(late-1, true)
 		keepsUp(late, false) // the evidence is too old
-		// IndexProbePeriod has passed since the last call of Settled.
+		// IndexProbePeriod has passed since the last call of Expired.
 		keepsUp(late-1+int(timing.IndexProbePeriod().Milliseconds()), true)
 	})
 }
@@ -358,13 +358,13 @@ func TestShortWaitWhileProbesBegin(t *testing.T) {
 		sleepUntil(60_000)
 
 		for row := range 2 {
-			if got, _ := e.Settled("broker-a", "t", at(55_000)); got != 2*timing.ProbeInterval {
+			if got, _ := e.Expired("broker-a", "t", at(55_000)); got != 2*timing.ProbeInterval {
 				t.Errorf("row %d: got a wait of %v, want %v", row, got, 2*timing.ProbeInterval)
 			}
 		}
 
 		time.Sleep(2 * timing.ProbeInterval)
-		if got, _ := e.Settled("broker-a", "t", at(55_000)); got != timing.EvidenceWait {
+		if got, _ := e.Expired("broker-a", "t", at(55_000)); got != timing.EvidenceWait {
 			t.Errorf("the index is behind: got a wait of %v, want %v", got, timing.EvidenceWait)
 		}
 	})

@@ -11,22 +11,22 @@ const (
 	// maxIndexProbes is the largest number of index probes under way per broker.
 	maxIndexProbes = 64
 	// recheckInterval is the time between two checks of a failed index while
-	// Settled is not called.
+	// Expired is not called.
 	recheckInterval = 20 * time.Second
 )
 
 // index says how far a broker's message index has come, as shown by index
 // probes. An index probe is a half message that is rolled back at once, so no
 // consumer sees it, but the index contains it like any other. Index probes are
-// sent only for Timing.IndexProbePeriod after a call of Settled. If the index fails,
+// sent only for Timing.IndexProbePeriod after a call of Expired. If the index fails,
 // they also start every recheckInterval, to notice when it works again.
 type index struct {
 	timing  *txn.Timing
 	wanted  time.Time // index probes are sent for Timing.IndexProbePeriod after this time
 	begun   time.Time // since when index probes have been wanted without a break
-	asked   time.Time // when Settled was last called
-	waiting time.Time // since when every call of Settled has returned a wait; zero: the last call did not
-	topic   string    // where index probes go: the topic of the last call of Settled
+	asked   time.Time // when Expired was last called
+	waiting time.Time // since when every call of Expired has returned a wait; zero: the last call did not
+	topic   string    // where index probes go: the topic of the last call of Expired
 	open    []indexProbe
 	found   time.Time // everything sent before this time is in the index
 	queued  time.Time // everything sent before this time is in its queue
@@ -58,7 +58,7 @@ func (x *index) isWanted(now time.Time) bool {
 	return !x.wanted.IsZero() && now.Sub(x.wanted) < x.timing.IndexProbePeriod()
 }
 
-// want records a call of Settled, which keeps index probes going.
+// want records a call of Expired, which keeps index probes going.
 func (x *index) want(now time.Time) {
 	if now.Sub(x.asked) > x.timing.EvidenceStuck() {
 		x.waiting = time.Time{}
@@ -75,7 +75,7 @@ func (x *index) keepProbing(now time.Time) {
 	x.wanted = now
 }
 
-// isStuck reports whether Settled is still being called, and has returned only
+// isStuck reports whether Expired is still being called, and has returned only
 // waits for longer than Timing.EvidenceStuck.
 func (x *index) isStuck(now time.Time) bool {
 	return !x.waiting.IsZero() && now.Sub(x.waiting) > x.timing.EvidenceStuck() &&

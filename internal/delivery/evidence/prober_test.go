@@ -74,16 +74,16 @@ func TestProbesSettle(t *testing.T) {
 		wait := time.Duration(1)
 		for wait > 0 && time.Since(start) < time.Minute {
 			round()
-			wait, _ = e.Settled("broker-a", "t", start)
+			wait, _ = e.Expired("broker-a", "t", start)
 		}
 
 		if took := time.Since(start); took > timing.QuietPeriod()+3*timing.ProbeInterval {
 			t.Errorf("it took %s until what came before the start was settled", took)
 		}
-		if wait, _ := e.Settled("broker-a", "t", time.Now()); wait == 0 {
+		if wait, _ := e.Expired("broker-a", "t", time.Now()); wait == 0 {
 			t.Error("what comes now is settled at once")
 		}
-		if wait, _ := e.Settled("broker-b", "t", start); wait == 0 {
+		if wait, _ := e.Expired("broker-b", "t", start); wait == 0 {
 			t.Error("the broker that never answers has settled something")
 		}
 
@@ -118,7 +118,7 @@ func TestFollowIndexes(t *testing.T) {
 				p := tc.cluster.prober(e)
 
 				for range int(timing.IndexProbeTimeout/timing.ProbeInterval) + 2 {
-					e.Settled("broker-a", "t", time.Now())
+					e.Expired("broker-a", "t", time.Now())
 					p.FollowIndexes(t.Context())
 					synctest.Wait()
 					time.Sleep(timing.ProbeInterval)
@@ -133,14 +133,14 @@ func TestFollowIndexes(t *testing.T) {
 }
 
 // TestAnIndexThatDidNotTell: a failed index is checked at intervals, even
-// without calls of Settled, to notice when it works again.
+// without calls of Expired, to notice when it works again.
 func TestAnIndexThatDidNotTell(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := New(timing)
 		c := &cluster{reachErr: &txn.SendError{Outcome: txn.Unsent, Reason: txn.ReasonWithheld}}
 		p := c.prober(e)
 
-		e.Settled("broker-a", "t", time.Now())
+		e.Expired("broker-a", "t", time.Now())
 		p.FollowIndexes(t.Context())
 		synctest.Wait()
 		if e.Indexed("broker-a") || len(e.Degraded()) != 1 {
@@ -174,7 +174,7 @@ func TestNobodyAsks(t *testing.T) {
 
 		p.FollowIndexes(t.Context())
 		synctest.Wait()
-		e.Settled("broker-a", "t", time.Now())
+		e.Expired("broker-a", "t", time.Now())
 		time.Sleep(timing.IndexProbePeriod())
 		p.FollowIndexes(t.Context())
 		synctest.Wait()
@@ -224,7 +224,7 @@ func TestEvidenceFromASlowBroker(t *testing.T) {
 			for time.Since(start) < time.Minute {
 				time.Sleep(timing.ProbeInterval)
 				for _, broker := range c.Brokers() {
-					if wait, _ := e.Settled(broker, "t", start); wait == 0 && expired[broker] == 0 {
+					if wait, _ := e.Expired(broker, "t", start); wait == 0 && expired[broker] == 0 {
 						expired[broker] = time.Since(start)
 					}
 				}

@@ -8,10 +8,10 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// settleLate waits for the answers that a finished batch has not waited for, and
+// storeLate waits for the answers that a finished batch has not waited for, and
 // stores them in the rows. Each of these rows is in doubt, and keeps the lease of the
 // batch. So if anything fails here, the row's next holder looks for its message.
-func (pub *Publisher) settleLate(ctx context.Context, b *batch) {
+func (pub *Publisher) storeLate(ctx context.Context, b *batch) {
 	outcomes := b.late()
 
 	ids := make([]string, len(outcomes))
@@ -30,7 +30,7 @@ func (pub *Publisher) settleLate(ctx context.Context, b *batch) {
 		isRenamed := stored[o.Message.TxID] != o.Message.UniqKey
 		return isRenamed || !pub.holds.InOrder(courier.GroupOf(&o.Message), b.began)
 	})
-	pub.courier.Settle(ctx, outcomes)
+	pub.courier.StoreLate(ctx, outcomes)
 
 	for _, o := range outcomes {
 		if m := &o.Message; o.Ordered || !o.IsVisible() {

@@ -67,7 +67,7 @@ func (s *obstacles) dropRouted(topic string, all []txn.Publication) {
 
 	o := s.of(topic)
 	for i := range all {
-		if all[i].Place == o.unroutedSeq && all[i].Route.Queue.Broker != "" {
+		if all[i].Seq == o.unroutedSeq && all[i].Route.Queue.Broker != "" {
 			o.unroutedAt = time.Time{}
 		}
 	}

@@ -186,8 +186,8 @@ func TestWithoutQueue(t *testing.T) {
 
 			for range 3 {
 				all := []txn.Publication{
-					{Place: 1, CreatedAt: began, SelectorArg: []byte(arg)},
-					{Place: 2, CreatedAt: began},
+					{Seq: 1, CreatedAt: began, SelectorArg: []byte(arg)},
+					{Seq: 2, CreatedAt: began},
 				}
 
 				open := s.route(t.Context(), "t", all)
@@ -208,8 +208,8 @@ func TestWithoutQueue(t *testing.T) {
 				time.Sleep(time.Hour)
 			}
 
-			s.route(t.Context(), "t", []txn.Publication{{Place: 1, SelectorArg: []byte(arg)}})
-			s.route(t.Context(), "t", []txn.Publication{{Place: 1}})
+			s.route(t.Context(), "t", []txn.Publication{{Seq: 1, SelectorArg: []byte(arg)}})
+			s.route(t.Context(), "t", []txn.Publication{{Seq: 1}})
 			if got := s.obstacles.reasons(); len(got) > 0 {
 				t.Errorf("%s: got the reasons %v after the message has a queue", arg, got)
 			}
@@ -231,7 +231,7 @@ func (o *ordered) TakePublished(
 	taken := make([]txn.Publication, limit)
 	for i := range taken {
 		taken[i] = txn.Publication{
-			Place:   int64(i),
+			Seq:     int64(i),
 			Ordered: true,
 			Behind:  o.isBehind && i == 0,
 			Route:   txn.Route{Queue: txn.Queue{Broker: "b"}},

@@ -217,7 +217,7 @@ func (r *round) finish(ctx context.Context, batches []*batch) {
 				r.pub.storeAlone(ctx, b)
 			}
 			if b.isStored && b.late != nil {
-				r.pub.scheduler.Go(func() { r.pub.settleLate(ctx, b) })
+				r.pub.scheduler.Go(func() { r.pub.storeLate(ctx, b) })
 			}
 
 			r.leave(b.topic())

@@ -45,7 +45,7 @@ func (pub *Publisher) route(ctx context.Context, topic string, all []txn.Publica
 			pub.log.WarnContext(ctx, "a published message is parked, because its selector refuses it",
 				"id", p.Message.TxID, "topic", topic, "error", err)
 			continue
-		case len(waits) == 0 && pub.obstacles.addUnrouted(topic, p.Place, unroutedReason(err)):
+		case len(waits) == 0 && pub.obstacles.addUnrouted(topic, p.Seq, unroutedReason(err)):
 			pub.log.WarnContext(ctx, "failed to choose a queue for published messages; retrying",
 				"topic", topic, "error", err)
 		}

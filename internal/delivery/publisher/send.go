@@ -48,7 +48,7 @@ func (pub *Publisher) send(ctx context.Context, b *batch) {
 
 	b.visible = make([]txn.Publication, 0, len(outcomes))
 	for i, o := range outcomes {
-		switch p := claimed[i]; o.Fate {
+		switch p := claimed[i]; o.Result {
 		case courier.Sent:
 			b.visible = append(b.visible, *p)
 		case courier.Unconfirmed:

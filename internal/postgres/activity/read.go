@@ -82,12 +82,12 @@ func addBacklog(a *tally.Activity, changes []backlogRow, now time.Time, step tim
 		for len(changes) > 0 && !changes[0].Minute.After(minute) {
 			last = changes[0]
 			changes = changes[1:]
-			p.NoteBacklog(last.Peak, last.PeakAge)
+			p.RecordBacklog(last.Peak, last.PeakAge)
 		}
 
 		if last.Waiting > 0 && last.PeakAge >= stuckAge {
-			p.NoteBacklog(last.Waiting, min(minute.Add(time.Minute).Sub(last.OldestSince), now.Sub(last.OldestSince)))
+			p.RecordBacklog(last.Waiting, min(minute.Add(time.Minute).Sub(last.OldestSince), now.Sub(last.OldestSince)))
 		}
-		a.Total.NoteBacklog(p.Waiting, p.Oldest)
+		a.Total.RecordBacklog(p.Waiting, p.Oldest)
 	}
 }

@@ -231,7 +231,7 @@ func (r *Raiser) read(ctx context.Context, known postgres.Floors, topics []strin
 	if readsLines {
 		r.linesReadAt = r.latest.at
 	}
-	if readsLines && !known.Rows.HasFewLines {
+	if readsLines && !known.Rows.HasFewKeys {
 		r.linesAt = time.Now().Add(r.db.Budget().Charge("floors of keys", time.Since(began)))
 	}
 
@@ -240,7 +240,7 @@ func (r *Raiser) read(ctx context.Context, known postgres.Floors, topics []strin
 
 // needsLines reports whether new floors for the lines are worth their cost.
 func (r *Raiser) needsLines(known *postgres.RowFloors) bool {
-	return !known.HasFewLines || known.Searches.IsHot() || r.latest.at.Sub(r.linesReadAt) >= linesInterval
+	return !known.HasFewKeys || known.Searches.IsHot() || r.latest.at.Sub(r.linesReadAt) >= linesInterval
 }
 
 // queuePublished adds the statement that finds the topics' floors in txsvc.published.

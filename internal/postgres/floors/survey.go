@@ -79,12 +79,12 @@ func (s *survey) queuePrepared(batch *pgx.Batch, kinds []string) {
 // queueLines adds the statements that read all recent rows. In a backlog of many
 // lines, they read the whole backlog.
 func (s *survey) queueLines(batch *pgx.Batch) {
-	s.found.Lines = make(map[string]map[string]int64)
+	s.found.Keys = make(map[string]map[string]int64)
 	s.found.Outbox = make(map[string]map[string]time.Time)
 	s.found.Searches = new(postgres.Searches)
 
-	batch.Queue(selectLines, stmt.Args{"since": s.known.Since, "lines": s.known.LinesJSON(), "limit": maxLines + 1}).
-		Query(scanPairsInto(s.found.Lines))
+	batch.Queue(selectLines, stmt.Args{"since": s.known.Since, "lines": s.known.KeysJSON(), "limit": maxLines + 1}).
+		Query(scanPairsInto(s.found.Keys))
 	batch.Queue(selectOutbox, stmt.Args{"since": s.known.Since, "outbox": s.known.OutboxJSON()}).
 		Query(scanPairsInto(s.found.Outbox))
 }
@@ -113,20 +113,20 @@ func (s *survey) floors(known *postgres.RowFloors, published map[string]int64) p
 	f.HasOverdue = f.OfLeases().Before(f.Since)
 
 	lines := 0
-	for _, keys := range f.Lines {
+	for _, keys := range f.Keys {
 		lines += len(keys)
 	}
-	if f.Lines == nil || lines > maxLines {
-		f.HasFewLines = f.Lines == nil && known.HasFewLines
+	if f.Keys == nil || lines > maxLines {
+		f.HasFewKeys = f.Keys == nil && known.HasFewKeys
 		f.Searches = known.Searches
 		f.Outbox = known.Outbox
-		f.Lines = known.Lines
+		f.Keys = known.Keys
 		f.Topics = known.Topics
 		f.Since = known.Since
 		return f
 	}
 
-	f.HasFewLines = true
+	f.HasFewKeys = true
 	f.Topics = published
 	return f
 }

@@ -51,10 +51,10 @@ func New(db *postgres.DB, log *slog.Logger) *Log {
 	return l
 }
 
-// Note adds an event of the transaction with the present time. It returns at
+// AddEvent adds an event of the transaction with the present time. It returns at
 // once, and the event is written soon. If the process dies before that, the
 // event is lost.
-func (l *Log) Note(id string, e txn.Event) {
+func (l *Log) AddEvent(id string, e txn.Event) {
 	e.At = time.Now()
 	l.buffer.Put(l.count.Add(1), bufferedEvent{id, e}, false)
 }
@@ -70,8 +70,8 @@ func (l *Log) Write(ctx context.Context) {
 	}
 }
 
-// FlushNotes returns when the table has all events that were noted before the call.
-func (l *Log) FlushNotes(ctx context.Context) error { return l.buffer.Flush(ctx) }
+// FlushEvents returns when the table has all events that were noted before the call.
+func (l *Log) FlushEvents(ctx context.Context) error { return l.buffer.Flush(ctx) }
 
 // insertEvents inserts a batch of events. It skips events of transactions without a
 // row, because nothing would ever delete such events. The lock on the row keeps

@@ -104,7 +104,7 @@ func claimNext(b *testing.B, e env) []txn.Claim {
 
 func claimNextLines(b *testing.B, e env, after string) ([]txn.Claim, string) {
 	b.Helper()
-	heads, err := e.Store.LineHeads(b.Context(), "t", after, brokers, 500)
+	heads, err := e.Store.KeyHeads(b.Context(), "t", after, brokers, 500)
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -118,7 +118,7 @@ func claimNextLines(b *testing.B, e env, after string) ([]txn.Claim, string) {
 		last = keys[len(keys)-1]
 	}
 
-	got, err := e.Store.ClaimLines(b.Context(), "t", keys, brokers, 100)
+	got, err := e.Store.ClaimKeys(b.Context(), "t", keys, brokers, 100)
 	if err != nil {
 		b.Fatal(fmt.Errorf("claiming %d lines: %w", len(keys), err))
 	}

@@ -71,16 +71,16 @@ func (s *Claims) ClaimOutbox(ctx context.Context, broker, topic string, limit in
 
 var claimLines = statements.Get("claimLines")
 
-// ClaimLines leases the head of each line, and up to limit-1 rows after it, if
+// ClaimKeys leases the head of each line, and up to limit-1 rows after it, if
 // they are due and belong to the brokers. It returns them line by line, in
 // order.
-func (s *Claims) ClaimLines(
+func (s *Claims) ClaimKeys(
 	ctx context.Context, topic string, shardKeys, brokers []string, limit int,
 ) ([]txn.Claim, error) {
 	known := &s.db.Floors().Rows
 	floors := make([]int64, len(shardKeys))
 	for i, key := range shardKeys {
-		floors[i] = known.OfLine(topic, key)
+		floors[i] = known.OfKey(topic, key)
 	}
 
 	return s.claim(ctx, claimLines, stmt.Args{
@@ -158,7 +158,7 @@ func scanClaim(row pgx.CollectableRow, now *time.Time) (txn.Claim, error) {
 	var properties []byte
 	err := row.Scan(&m.TxID, &m.Parent, &m.Kind, &m.ShardKey, &m.Topic, &m.Tag, &m.Keys, &properties, &m.Traceparent,
 		&m.Queue.Broker, &m.Queue.ID, &m.UniqKey, &c.Half.CommitLogOffset, &c.Half.QueueOffset, &m.Body, &c.CreatedAt,
-		&c.CommittedAt, &c.Lease.Epoch, &c.Attempts, &dueAt, &c.Outbox, &c.Ordered, &c.Line, &m.OnlyOwnKeys, now)
+		&c.CommittedAt, &c.Lease.Epoch, &c.Attempts, &dueAt, &c.Outbox, &c.Ordered, &c.Seq, &m.OnlyOwnKeys, now)
 	if err != nil {
 		return c, err
 	}

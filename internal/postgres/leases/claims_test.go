@@ -71,7 +71,7 @@ func TestClaimLines(t *testing.T) {
 	}
 }
 
-// ClaimLines stops at a row that another session has locked, and claims no
+// ClaimKeys stops at a row that another session has locked, and claims no
 // later row of that line.
 func TestClaimLinesStopsAtALockedRow(t *testing.T) {
 	t.Parallel()
@@ -103,7 +103,7 @@ func TestClaimersKeepTheOrder(t *testing.T) {
 	for range 6 {
 		wg.Go(func() {
 			for {
-				claims, err := e.Store.ClaimLines(context.Background(), "t", []string{"k1", "k2", "k3"}, brokers, 5)
+				claims, err := e.Store.ClaimKeys(context.Background(), "t", []string{"k1", "k2", "k3"}, brokers, 5)
 				if err != nil {
 					t.Error(err)
 					return
@@ -111,7 +111,7 @@ func TestClaimersKeepTheOrder(t *testing.T) {
 
 				mu.Lock()
 				for _, c := range claims {
-					delivered[c.Message.ShardKey] = append(delivered[c.Message.ShardKey], c.Line)
+					delivered[c.Message.ShardKey] = append(delivered[c.Message.ShardKey], c.Seq)
 					e.Store.MarkDelivered(c.Lease.ID, time.Now(), true)
 				}
 				done := len(delivered["k1"])+len(delivered["k2"])+len(delivered["k3"]) >= rows*keys
@@ -168,7 +168,7 @@ func TestLineHeads(t *testing.T) {
 		UPDATE txsvc.transactions SET broker = 'broker-b' WHERE id = 'k4-1';
 		UPDATE txsvc.transactions SET decided_at = now() + interval '1 h';
 		UPDATE txsvc.transactions SET decided_at = now() - interval '2 s' WHERE id IN ('k2-1', 'k5-1')`)
-	all := []txn.LineHead{
+	all := []txn.KeyHead{
 		{ShardKey: "k1", Due: true},
 		{ShardKey: "k2", Late: true},
 		{ShardKey: "k3", Due: true},
@@ -179,7 +179,7 @@ func TestLineHeads(t *testing.T) {
 	for _, tc := range []struct {
 		after string
 		limit int
-		want  []txn.LineHead
+		want  []txn.KeyHead
 	}{
 		{"", 10, all},
 		{"", 2, all[:2]},
@@ -187,7 +187,7 @@ func TestLineHeads(t *testing.T) {
 		{"k4", 2, all[4:]},
 		{"k5", 2, nil},
 	} {
-		got, err := e.Store.LineHeads(t.Context(), "t", tc.after, brokers, tc.limit)
+		got, err := e.Store.KeyHeads(t.Context(), "t", tc.after, brokers, tc.limit)
 		if err != nil || !slices.Equal(got, tc.want) {
 			t.Errorf("after %q: got %v, %v, want %v", tc.after, got, err, tc.want)
 		}
@@ -290,7 +290,7 @@ func TestClaimLinesBesideUpdate(t *testing.T) {
 	const noteReason = `UPDATE txsvc.transactions SET last_error = 'waiting' WHERE id IN ('k1-1', 'k1-2', 'k1-3')`
 	var claims []txn.Claim
 	e.Interleave(noteReason, func() (err error) {
-		claims, err = e.Store.ClaimLines(t.Context(), "t", []string{"k1"}, brokers, 10)
+		claims, err = e.Store.ClaimKeys(t.Context(), "t", []string{"k1"}, brokers, 10)
 		return err
 	})
 

@@ -75,7 +75,7 @@ func (e env) checkReads() {
 	for name, claim := range map[string]func() ([]txn.Claim, error){
 		"outbox": func() ([]txn.Claim, error) { return e.Store.ClaimOutbox(ctx, "broker-a", "t", messages) },
 		"lines": func() ([]txn.Claim, error) {
-			return e.Store.ClaimLines(ctx, "t", []string{"k1", "k2"}, brokers, messages/2)
+			return e.Store.ClaimKeys(ctx, "t", []string{"k1", "k2"}, brokers, messages/2)
 		},
 		"resent": func() ([]txn.Claim, error) { return e.Store.ClaimResent(ctx, "broker-a", resent) },
 	} {

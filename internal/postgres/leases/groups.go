@@ -18,24 +18,24 @@ var (
 	selectFewHeads = statements.Get("selectFewHeads")
 )
 
-// LineHeads returns the heads of up to limit lines of the topic, ordered by shard
+// KeyHeads returns the heads of up to limit lines of the topic, ordered by shard
 // key and starting after the given one.
-func (s *Claims) LineHeads(
+func (s *Claims) KeyHeads(
 	ctx context.Context, topic, after string, brokers []string, limit int,
-) ([]txn.LineHead, error) {
+) ([]txn.KeyHead, error) {
 	floors := &s.db.Floors().Rows
 	args := stmt.Args{"topic": topic, "after": after, "limit": limit, "brokers": brokers, "age": txn.BacklogAge}
 
 	query := selectHeads
-	if floors.HasFewLines {
+	if floors.HasFewKeys {
 		query = selectFewHeads
 		args["since"] = floors.Since
-		args["lines"] = floors.LinesOfJSON(topic)
+		args["lines"] = floors.KeysOfJSON(topic)
 	} else {
-		args["floor"] = floors.OfAllLines(topic)
+		args["floor"] = floors.OfAllKeys(topic)
 	}
 
-	heads, err := postgres.CollectFixed(ctx, s.db, pgx.RowToStructByPos[txn.LineHead], query, args)
+	heads, err := postgres.CollectFixed(ctx, s.db, pgx.RowToStructByPos[txn.KeyHead], query, args)
 	return heads, postgres.Wrap(err, "looking for lines")
 }
 
@@ -66,11 +66,11 @@ func (s *Claims) Groups(ctx context.Context) ([]txn.Group, error) {
 	}
 
 	scan := pgx.RowToStructByPos[txn.Group]
-	if floors.HasFewLines {
+	if floors.HasFewKeys {
 		found, err := postgres.CollectFixed(ctx, s.db, scan, selectFewGroups, stmt.Args{
 			"floor":      floors.Leases.Half,
 			"since":      floors.Since,
-			"topics":     slices.Collect(maps.Keys(floors.Lines)),
+			"topics":     slices.Collect(maps.Keys(floors.Keys)),
 			"outbox":     floors.OutboxJSON(),
 			"head_start": txn.HeadStart,
 		})

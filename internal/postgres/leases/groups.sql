@@ -4,7 +4,7 @@
 -- the values from postgres.RowFloors and from the recent rows.
 
 -- macro: head_facts
--- The fields of txn.LineHead after the shard key.
+-- The fields of txn.KeyHead after the shard key.
 (lease_until <= now() AND broker = ANY (@brokers)) IS TRUE AS is_due,
 (decided_at < now() - @age::interval) IS TRUE AS is_late
 

@@ -234,7 +234,7 @@ func TestBacklogIsNotRead(t *testing.T) {
 		if _, err := e.Store.Groups(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := e.Store.LineHeads(t.Context(), "t", "", brokers, 100); err != nil {
+		if _, err := e.Store.KeyHeads(t.Context(), "t", "", brokers, 100); err != nil {
 			t.Fatal(err)
 		}
 		e.Exec(`UPDATE txsvc.transactions SET lease_until = now() - interval '1 h' WHERE id = ANY ($1) AND delivery = 'pending'`,

@@ -50,7 +50,7 @@ func (e env) standing(rows, keys int) {
 
 func (e env) claimLines(limit int, keys ...string) []txn.Claim {
 	e.T.Helper()
-	claims, err := e.Store.ClaimLines(e.T.Context(), "t", keys, brokers, limit)
+	claims, err := e.Store.ClaimKeys(e.T.Context(), "t", keys, brokers, limit)
 	if err != nil {
 		e.T.Fatal(err)
 	}

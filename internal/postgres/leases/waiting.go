@@ -37,9 +37,9 @@ var noteWaiting = stmt.New(`UPDATE txsvc.transactions SET last_error = @reason W
 		AND last_error IS DISTINCT FROM @reason
 	ORDER BY lease_until LIMIT @limit FOR UPDATE SKIP LOCKED))`)
 
-// NoteWaiting sets the pending reason of up to limit rows that wait for the
+// SetPendingReason sets the pending reason of up to limit rows that wait for the
 // broker and do not have this reason yet.
-func (s *Leases) NoteWaiting(ctx context.Context, broker, reason string, limit int) error {
+func (s *Leases) SetPendingReason(ctx context.Context, broker, reason string, limit int) error {
 	_, err := s.db.ExecShrinking(ctx, noteWaiting, stmt.Args{"broker": broker, "reason": reason, "limit": limit})
 	return postgres.Wrap(err, "storing the pending reason of the rows of broker %s", broker)
 }
@@ -50,9 +50,9 @@ var dropNotes = stmt.New(`UPDATE txsvc.transactions SET last_error = NULL WHERE 
 	WHERE delivery = 'pending' AND broker = @broker AND last_error = @reason
 	LIMIT @limit FOR UPDATE SKIP LOCKED))`)
 
-// DropNotes removes a pending reason from up to limit rows that wait for the
+// ClearPendingReason removes a pending reason from up to limit rows that wait for the
 // broker, and returns their number.
-func (s *Leases) DropNotes(ctx context.Context, broker, reason string, limit int) (n int64, err error) {
+func (s *Leases) ClearPendingReason(ctx context.Context, broker, reason string, limit int) (n int64, err error) {
 	err = s.db.ByIndex(ctx, func(ctx context.Context, tx pgx.Tx) error {
 		tag, err := tx.Exec(ctx, dropNotes, stmt.Args{"broker": broker, "reason": reason, "limit": limit})
 		n = tag.RowsAffected()

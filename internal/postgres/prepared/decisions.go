@@ -44,7 +44,7 @@ func (s *Decisions) TakeDecisions(ctx context.Context, choices []txn.Choice) (de
 	if len(locks) > 0 {
 		// Decide must see changes committed during the wait for the locks.
 		batch.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`)
-		batch.Queue(rows.TakeLines, locks)
+		batch.Queue(rows.LockKeys, locks)
 	}
 	batch.Queue(decide, s.decideArgs(choices)).Query(func(found pgx.Rows) (err error) {
 		decided, err = pgx.CollectRows(found, scanDecided)
@@ -92,10 +92,10 @@ func (s *Decisions) decideArgs(choices []txn.Choice) stmt.Args {
 // lineLocks returns the lock keys of the lines that get new rows. They are sorted,
 // so that concurrent calls lock in the same order.
 func lineLocks(choices []txn.Choice) []int64 {
-	var all []rows.Line
+	var all []rows.OrderedKey
 	for _, c := range choices {
 		if c.Prepared.Ordered && c.Decision == txn.DecisionCommit {
-			all = append(all, rows.Line{Topic: c.Prepared.Topic, ShardKey: c.Prepared.ShardKey})
+			all = append(all, rows.OrderedKey{Topic: c.Prepared.Topic, ShardKey: c.Prepared.ShardKey})
 		}
 	}
 

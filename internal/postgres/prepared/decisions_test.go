@@ -262,7 +262,7 @@ func TestPlacesInLine(t *testing.T) {
 	}
 
 	s.prepare("third", inLine)
-	open := s.Lock(rows.TakeLines, []int64{rows.LineLock(s.Find("third").Topic, "key")})
+	open := s.Lock(rows.LockKeys, []int64{rows.KeyLock(s.Find("third").Topic, "key")})
 	done := make(chan error, 1)
 	go func() {
 		_, err := s.decide(txn.DecisionCommit, false, "third")

@@ -30,7 +30,7 @@ func (s *Decisions) Prepare(ctx context.Context, a *txn.Attempt) txn.Outcome {
 
 	var holds *int64
 	if external.HoldsKey {
-		holds = new(rows.LineLock(a.Kind.Topic, a.Request.ShardKey))
+		holds = new(rows.KeyLock(a.Kind.Topic, a.Request.ShardKey))
 	}
 	args["holds"] = holds
 
@@ -130,7 +130,7 @@ func (s *Decisions) takenOutcome(ctx context.Context, a *txn.Attempt) txn.Outcom
 // settle finds the outcome of a Prepare whose write may have succeeded. Like a
 // check-back, it reads the row, and writes a fence if there is none.
 func (s *Decisions) settle(ctx context.Context, a *txn.Attempt, cause error) txn.Outcome {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.db.Timing().SettleTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.db.Timing().OutcomeTimeout)
 	defer cancel()
 
 	resolution, t, err := s.rows.Decide(ctx, a.Message, a.Half)

@@ -19,7 +19,7 @@ func readLarge(ctx context.Context, conn sessions.Conn, fronts []*front) error {
 		var places []int64
 		for i := range f.messages {
 			if p := &f.messages[i]; lacksContent(p) {
-				places = append(places, p.Place)
+				places = append(places, p.Seq)
 			}
 		}
 

@@ -142,14 +142,14 @@ func queueMoves(batch *pgx.Batch, topic, token string, moved []txn.Moved) {
 	if len(moved) == 0 {
 		return
 	}
-	slices.SortFunc(moved, func(a, b txn.Moved) int { return cmp.Compare(a.Place, b.Place) })
+	slices.SortFunc(moved, func(a, b txn.Moved) int { return cmp.Compare(a.Seq, b.Seq) })
 
 	var r routes
 	inDoubt := make([]bool, len(moved))
 	parked := make([]bool, len(moved))
 	reasons := make([]string, len(moved))
 	for i := range moved {
-		r.add(moved[i].Place, moved[i].Route)
+		r.add(moved[i].Seq, moved[i].Route)
 		inDoubt[i] = moved[i].Sent
 		parked[i] = moved[i].Parked
 		reasons[i] = moved[i].Reason

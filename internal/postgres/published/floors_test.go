@@ -70,7 +70,7 @@ func runAtOnce[C any](t *testing.T, cases map[string]C, run func(*testing.T, C))
 
 func claimLine(e *pgtest.Env, key string) (ids []string) {
 	e.T.Helper()
-	claims, err := e.Store.ClaimLines(e.T.Context(), "lines", []string{key}, brokerA, 10)
+	claims, err := e.Store.ClaimKeys(e.T.Context(), "lines", []string{key}, brokerA, 10)
 	if err != nil {
 		e.T.Fatal(err)
 	}
@@ -106,8 +106,8 @@ func TestSearchesSkipDeadRows(t *testing.T) {
 	for name, search := range map[string]func() error{
 		"idle":     func() error { return errorOf(s.Idle(ctx)) },
 		"groups":   func() error { return errorOf(s.Groups(ctx)) },
-		"heads":    func() error { return errorOf(s.LineHeads(ctx, "lines", "", brokerA, 10)) },
-		"lines":    func() error { return errorOf(s.ClaimLines(ctx, "lines", []string{"k"}, brokerA, 10)) },
+		"heads":    func() error { return errorOf(s.KeyHeads(ctx, "lines", "", brokerA, 10)) },
+		"lines":    func() error { return errorOf(s.ClaimKeys(ctx, "lines", []string{"k"}, brokerA, 10)) },
 		"outbox":   func() error { return errorOf(s.ClaimOutbox(ctx, "broker-a", "lines", 10)) },
 		"prepared": func() error { return errorOf(s.ClaimPrepared(ctx, "external", 10)) },
 		"gauges":   func() error { return errorOf(s.Pending(ctx)) },
@@ -219,7 +219,7 @@ func TestFloorsKeepTheOrder(t *testing.T) {
 			e.Exec(insertRows, "low", "k", 1, time.Duration(0))
 			await.True(e.T, pgtest.Patience, "the survey gives up", func() bool {
 				raise(e)
-				return !e.Store.Floors().Rows.HasFewLines
+				return !e.Store.Floors().Rows.HasFewKeys
 			})
 		},
 		"a repair": func(e *pgtest.Env) {
@@ -263,7 +263,7 @@ func wantLowRowAhead(e *pgtest.Env) {
 		e.T.Error("got a free line for the new row, want it to wait")
 	}
 
-	heads, err := e.Store.LineHeads(e.T.Context(), "lines", "b", brokerA, 10)
+	heads, err := e.Store.KeyHeads(e.T.Context(), "lines", "b", brokerA, 10)
 	if err != nil || len(heads) != 1 || !heads[0].Due {
 		e.T.Errorf("got the heads %v, %v, want one that is due", heads, err)
 	}
@@ -290,7 +290,7 @@ func TestFloorsHideNoRow(t *testing.T) {
 	if got, err := e.Store.Groups(t.Context()); err != nil || !cmp.Equal(got, want, anyOrder) {
 		t.Errorf("got the groups %v, %v, want %v", got, err, want)
 	}
-	if got, err := e.Store.LineHeads(t.Context(), "lines", "", brokerA, 10); err != nil || len(got) != 1 {
+	if got, err := e.Store.KeyHeads(t.Context(), "lines", "", brokerA, 10); err != nil || len(got) != 1 {
 		t.Errorf("got the heads %v, %v, want one", got, err)
 	}
 	if got, err := e.Store.ClaimOutbox(t.Context(), "broker-a", "lines", 10); err != nil || len(got) != 1 {

@@ -90,7 +90,7 @@ func TestFloorsFollowTheClock(t *testing.T) {
 			e.Exec(`DELETE FROM txsvc.transactions WHERE id LIKE 'backlog-%'`)
 			await.True(e.T, pgtest.Patience, "the lines have floors again", func() bool {
 				raise(e)
-				return e.Store.Floors().Rows.HasFewLines
+				return e.Store.Floors().Rows.HasFewKeys
 			})
 		},
 		"old rows are inserted by hand": func(e *pgtest.Env) {

@@ -264,13 +264,13 @@ func TestLineLock(t *testing.T) {
 	e := newEnv(t)
 
 	for _, key := range []string{"k", "customer-7", "Grüße 😀", strings.Repeat("long", 60)} {
-		got := pgtest.Value[int64](e, `SELECT txsvc.line_lock($1, $2)`, rows.LineSeed("lines"), key)
-		if want := rows.LineLock("lines", key); got != want {
+		got := pgtest.Value[int64](e, `SELECT txsvc.line_lock($1, $2)`, rows.KeySeed("lines"), key)
+		if want := rows.KeyLock("lines", key); got != want {
 			t.Errorf("%s: got %d, want %d", key, got, want)
 		}
 	}
 
-	release := e.Lock(`SELECT pg_advisory_xact_lock($1)`, rows.LineLock("lines", "k"))
+	release := e.Lock(`SELECT pg_advisory_xact_lock($1)`, rows.KeyLock("lines", "k"))
 	published := make(chan string)
 	go func() {
 		var id string

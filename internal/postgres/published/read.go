@@ -82,7 +82,7 @@ func (m *Messages) readFronts(ctx context.Context, conn sessions.Conn, w readReq
 		"floors":       floors.OfTopics(w.topics),
 		"origin":       floors.Origin,
 		"topic_floors": floors.Rows.TopicsJSON(),
-		"line_floors":  floors.Rows.LinesJSON(),
+		"line_floors":  floors.Rows.KeysJSON(),
 		"revision":     floors.Rows.Revision,
 	}).Query(func(found pgx.Rows) error { return scanFronts(found, fronts, w.limit) })
 	if err := conn.SendBatch(ctx, batch).Close(); err != nil {
@@ -122,7 +122,7 @@ func scanFronts(found pgx.Rows, fronts []*front, limit int) error {
 	var c content
 	m := &p.Message
 	columns := append([]any{
-		&position, &p.Place, &m.UniqKey, &m.TxID, &m.ShardKey, &p.CreatedAt, &p.Ordered, &p.Behind,
+		&position, &p.Seq, &m.UniqKey, &m.TxID, &m.ShardKey, &p.CreatedAt, &p.Ordered, &p.Behind,
 		&p.Waits, &size, &bodySize,
 	}, c.columns()...)
 

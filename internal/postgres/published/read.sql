@@ -63,7 +63,7 @@ front AS (
 SELECT position, n, uniq_key, coalesce(id, ''), shard_key, created_at, ordered,
 
     -- The key has an earlier pending row in txsvc.transactions. The search begins
-    -- at the key's floor, as in postgres.RowFloors.OfLine, while the floors hold.
+    -- at the key's floor, as in postgres.RowFloors.OfKey, while the floors hold.
     (front.ordered AND front.n > (
         SELECT head.line FROM txsvc.transactions AS head
         WHERE head.topic = front.topic AND head.shard_key = front.shard_key

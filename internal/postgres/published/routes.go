@@ -29,7 +29,7 @@ func routesOf(messages []txn.Publication) *routes {
 	all := sortedByPlace(messages)
 	r := &routes{places: make([]int64, 0, len(all)), numbers: make([]int32, 0, len(all))}
 	for _, p := range all {
-		r.add(p.Place, p.Route)
+		r.add(p.Seq, p.Route)
 	}
 	return r
 }
@@ -50,14 +50,14 @@ func spansOf(messages []txn.Publication) (*routes, spans) {
 	for _, p := range sortedByPlace(messages) {
 		if len(s.topics) == 0 || s.topics[len(s.topics)-1] != p.Message.Topic {
 			s.topics = append(s.topics, p.Message.Topic)
-			s.lows = append(s.lows, p.Place)
+			s.lows = append(s.lows, p.Seq)
 			s.highs = append(s.highs, 0)
-			s.shifts = append(s.shifts, previous+1-p.Place)
+			s.shifts = append(s.shifts, previous+1-p.Seq)
 		}
 
 		last := len(s.topics) - 1
-		s.highs[last] = p.Place
-		previous = p.Place + s.shifts[last]
+		s.highs[last] = p.Seq
+		previous = p.Seq + s.shifts[last]
 		r.add(previous, p.Route)
 	}
 
@@ -72,7 +72,7 @@ func sortedByPlace(messages []txn.Publication) []*txn.Publication {
 	}
 
 	slices.SortFunc(all, func(a, b *txn.Publication) int {
-		return cmp.Or(cmp.Compare(a.Message.Topic, b.Message.Topic), cmp.Compare(a.Place, b.Place))
+		return cmp.Or(cmp.Compare(a.Message.Topic, b.Message.Topic), cmp.Compare(a.Seq, b.Seq))
 	})
 	return all
 }

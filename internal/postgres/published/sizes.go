@@ -47,7 +47,7 @@ func measureLargeArgs(ctx context.Context, conn sessions.Conn, fronts []*front, 
 		var places []int64
 		for i, size := range f.sizes {
 			if size == unmeasured {
-				places = append(places, f.messages[i].Place)
+				places = append(places, f.messages[i].Seq)
 			}
 		}
 
@@ -82,7 +82,7 @@ func (f *front) scanSizes(found pgx.Rows) error {
 // indexOf returns the index of the message at the place. The front must have it.
 func (f *front) indexOf(place int64) int {
 	i, _ := slices.BinarySearchFunc(f.messages, place, func(p txn.Publication, place int64) int {
-		return cmp.Compare(p.Place, place)
+		return cmp.Compare(p.Seq, place)
 	})
 	return i
 }

@@ -115,13 +115,13 @@ func (m *Messages) noteSending(ctx context.Context, conn sessions.Conn, fronts [
 func (o *batchOutcome) route(all []txn.Publication, choose func([]txn.Publication)) []txn.Publication {
 	waits := func(p txn.Publication) bool {
 		if p.Waits {
-			o.lastWaiter = max(o.lastWaiter, p.Place)
+			o.lastWaiter = max(o.lastWaiter, p.Seq)
 		}
 		return p.Waits
 	}
 
 	if len(all) > 0 {
-		o.end = all[len(all)-1].Place
+		o.end = all[len(all)-1].Seq
 	}
 
 	holdLines(all)

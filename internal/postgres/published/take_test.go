@@ -235,7 +235,7 @@ func TestWithoutQueue(t *testing.T) {
 	if _, _, err := e.Store.RedeliverMany(t.Context(), txn.Redelivery{Limit: 10}); err != nil {
 		t.Fatal(err)
 	}
-	if claims, err := e.Store.ClaimLines(t.Context(), "lines", []string{"k"}, []string{"broker-a"}, 10); err != nil ||
+	if claims, err := e.Store.ClaimKeys(t.Context(), "lines", []string{"k"}, []string{"broker-a"}, 10); err != nil ||
 		len(claims) > 0 {
 		t.Errorf("got the claims %+v, %v, before the message that is first in line is sent", claims, err)
 	}
@@ -251,7 +251,7 @@ func TestWithoutQueue(t *testing.T) {
 	if got := e.Find(first); got.Delivery != txn.DeliveryDelivered || got.Parked {
 		t.Errorf("afterwards: got %+v", got)
 	}
-	if claims, err := e.Store.ClaimLines(t.Context(), "lines", []string{"k"}, []string{"broker-a"}, 10); err != nil ||
+	if claims, err := e.Store.ClaimKeys(t.Context(), "lines", []string{"k"}, []string{"broker-a"}, 10); err != nil ||
 		len(claims) != 1 || claims[0].Message.TxID != second {
 		t.Errorf("then the next in line: got %+v, %v", claims, err)
 	}

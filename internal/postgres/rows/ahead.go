@@ -16,51 +16,51 @@ import (
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
 
-// TakeLines is the first statement after BEGIN in a transaction that takes
+// LockKeys is the first statement after BEGIN in a transaction that takes
 // places in lines. It takes the locks of these lines. Its argument comes from
 // SortedLocks.
-const TakeLines = `SELECT txsvc.take_line(line) FROM unnest($1::bigint[]) AS line`
+const LockKeys = `SELECT txsvc.take_line(line) FROM unnest($1::bigint[]) AS line`
 
-// takeLine is TakeLines for the usual case of one line, which needs no array.
+// takeLine is LockKeys for the usual case of one line, which needs no array.
 const takeLine = `SELECT txsvc.take_line($1)`
 
-// TakeLinesStatement returns the cheapest statement that takes the locks, and its
+// LockKeysStatement returns the cheapest statement that takes the locks, and its
 // argument.
-func TakeLinesStatement(locks []int64) (sql string, arg any) {
+func LockKeysStatement(locks []int64) (sql string, arg any) {
 	if len(locks) == 1 {
 		return takeLine, locks[0]
 	}
 
-	return TakeLines, locks
+	return LockKeys, locks
 }
 
-// Line names the ordered messages of one topic and shard key.
-type Line struct{ Topic, ShardKey string }
+// OrderedKey names the ordered messages of one topic and shard key.
+type OrderedKey struct{ Topic, ShardKey string }
 
 // SortedLocks sorts the lines by the bytes of their topics and keys, and returns
 // their locks. Users' own SQL can take keys in the same order, and cannot
 // deadlock with the service then.
-func SortedLocks(lines []Line) []int64 {
-	slices.SortFunc(lines, func(a, b Line) int {
+func SortedLocks(lines []OrderedKey) []int64 {
+	slices.SortFunc(lines, func(a, b OrderedKey) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.ShardKey, b.ShardKey))
 	})
 
 	var locks []int64
 	for _, line := range slices.Compact(lines) {
-		locks = append(locks, LineLock(line.Topic, line.ShardKey))
+		locks = append(locks, KeyLock(line.Topic, line.ShardKey))
 	}
 
 	return locks
 }
 
-// LineLock returns the lock key of a line. Lines with the same hash share a
+// KeyLock returns the lock key of a line. Lines with the same hash share a
 // lock, so their transactions sometimes wait without need. The function
-// txsvc.line_lock computes the same key, starting from LineSeed.
-func LineLock(topic, shardKey string) int64 { return lineHash(topic, shardKey) }
+// txsvc.line_lock computes the same key, starting from KeySeed.
+func KeyLock(topic, shardKey string) int64 { return lineHash(topic, shardKey) }
 
-// LineSeed is the hash of a topic alone, with which the hashes of all its lines
+// KeySeed is the hash of a topic alone, with which the hashes of all its lines
 // begin.
-func LineSeed(topic string) int64 { return lineHash(topic, "") }
+func KeySeed(topic string) int64 { return lineHash(topic, "") }
 
 func lineHash(topic, shardKey string) int64 {
 	h := fnv.New64a()
@@ -84,7 +84,7 @@ func (s *Table) AheadArgs(topic, shardKey string) stmt.Args {
 	return stmt.Args{
 		"topic":     topic,
 		"shard_key": shardKey,
-		"floor":     floors.OfLine(topic, shardKey),
+		"floor":     floors.OfKey(topic, shardKey),
 		"revision":  floors.Revision,
 	}
 }

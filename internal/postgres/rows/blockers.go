@@ -57,7 +57,7 @@ func (s *Table) findBlockers(ctx context.Context, all ...*txn.Transaction) error
 	known := &s.db.Floors().Rows
 	floors := make([]int64, len(l.ids))
 	for i := range floors {
-		floors[i] = known.OfLine(l.topics[i], l.keys[i])
+		floors[i] = known.OfKey(l.topics[i], l.keys[i])
 	}
 
 	args := stmt.Args{"topics": l.topics, "shard_keys": l.keys, "ids": l.ids, "places": l.places, "floors": floors}

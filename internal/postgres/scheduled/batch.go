@@ -23,7 +23,7 @@ type dueMessage struct {
 	ID        string
 	ShardKey  string
 	DeliverAt time.Time
-	Line      int64
+	Seq       int64
 	Size      int
 	Ordered   bool
 }
@@ -54,7 +54,7 @@ func newBatch(due []dueMessage, busyLines map[int64]bool, sharers int) *batch {
 	for _, m := range due {
 		var lock int64
 		if b.ordered {
-			lock = rows.LineLock(b.topic, m.ShardKey)
+			lock = rows.KeyLock(b.topic, m.ShardKey)
 		}
 
 		hasTooManyLines := len(b.lines) == maxLines/sharers && !b.lines[lock]
@@ -65,14 +65,14 @@ func newBatch(due []dueMessage, busyLines map[int64]bool, sharers int) *batch {
 			break
 		}
 
-		b.end = position{deliverAt: m.DeliverAt, line: m.Line}
+		b.end = position{deliverAt: m.DeliverAt, line: m.Seq}
 		b.seen++
 		if busyLines[lock] {
 			continue
 		}
 
 		b.ids = append(b.ids, m.ID)
-		b.numbers = append(b.numbers, m.Line)
+		b.numbers = append(b.numbers, m.Seq)
 		b.locks = append(b.locks, lock)
 		size += m.Size
 		if b.ordered {

@@ -129,7 +129,7 @@ func (r *Releaser) readBatches(ctx context.Context, topics []string, limit int) 
 	var batches []*batch
 	for topic, due := range byTopic {
 		slices.SortFunc(due, func(a, b dueMessage) int {
-			return cmp.Or(a.DeliverAt.Compare(b.DeliverAt), cmp.Compare(a.Line, b.Line))
+			return cmp.Or(a.DeliverAt.Compare(b.DeliverAt), cmp.Compare(a.Seq, b.Seq))
 		})
 
 		b := newBatch(due, r.passes[topic].busyLines, len(byTopic))

@@ -124,7 +124,7 @@ func TestSlowTransactionHoldsUpNoOther(t *testing.T) {
 
 	at := time.Now().Truncate(time.Microsecond).UTC()
 	e.Store.MarkDelivered("slow", at, false)
-	e.Store.Settle(a.CreatedAt)
+	e.Store.Untrack(a.CreatedAt)
 	wantDeliveries(t, e, other, "confirmed", 1, committed)
 	flushed(t, e.Store)
 	committed["slow"] = txn.DeliveryDelivered
@@ -330,7 +330,7 @@ func TestMoreThanTheExceptions(t *testing.T) {
 	})
 	wantDeliveries(t, e, other, "too many", 1, map[string]txn.Delivery{"later": txn.DeliveryPending})
 
-	e.Store.Settle(began[0])
+	e.Store.Untrack(began[0])
 	flushed(t, e.Store)
 	wantDeliveries(t, e, other, "one less", 0, map[string]txn.Delivery{"later": txn.DeliveryDelivered})
 }

@@ -83,7 +83,7 @@ type Watermark struct {
 	// first. There are few, and usually none.
 	Exceptions    []time.Time
 	VisibleBefore time.Time // the oldest exception, or PassedBefore if there is none
-	SettledBefore time.Time // no attempt that began before it is under way
+	EndedBefore   time.Time // no attempt that began before it is under way
 	Ceiling       time.Time // no tracked row begins at or after it until the next flush; it grows with each flush
 	HandOver      []string  // ids of tracked rows that become pending
 	Times         []byte    // when messages became visible, see VisibleAt; empty: nothing is known

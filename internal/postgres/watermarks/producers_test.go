@@ -94,7 +94,7 @@ func TestLateFlush(t *testing.T) {
 			VisibleBefore: at(visible),
 			PassedBefore:  at(visible + 5),
 			Exceptions:    []time.Time{at(visible)},
-			SettledBefore: at(settled),
+			EndedBefore:   at(settled),
 			Ceiling:       at(ceiling),
 		}
 		for _, s := range after {

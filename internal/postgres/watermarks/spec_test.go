@@ -113,7 +113,7 @@ func TestTrack(t *testing.T) {
 		"settled": {func(s *Tracker) time.Time {
 			flushed(s)
 			began := s.Begin()
-			s.Settle(began)
+			s.Untrack(began)
 			return began
 		}, false},
 		"handed over": {func(s *Tracker) time.Time {
@@ -177,7 +177,7 @@ func TestEnds(t *testing.T) {
 			settled: true,
 		},
 		"rolled back": {
-			end:     func(s *Tracker, began time.Time) { s.Settle(began) },
+			end:     func(s *Tracker, began time.Time) { s.Untrack(began) },
 			settled: true,
 		},
 		"handed over": {
@@ -196,10 +196,10 @@ func TestEnds(t *testing.T) {
 			if s.Delivered("tx-1", at(), lease) {
 				t.Error("a row is taken for tracked that is not")
 			}
-			s.Settle(began)
+			s.Untrack(began)
 		}, settled: true},
 		"delivered, then settled": {
-			end:     func(s *Tracker, began time.Time) { s.Delivered("tx-1", at(), lease); s.Settle(began) },
+			end:     func(s *Tracker, began time.Time) { s.Delivered("tx-1", at(), lease); s.Untrack(began) },
 			logged:  true,
 			settled: true,
 		},
@@ -209,7 +209,7 @@ func TestEnds(t *testing.T) {
 			settled: true,
 		},
 		"handed over, then settled": {
-			end:     func(s *Tracker, began time.Time) { s.HandOver(began); s.Settle(began) },
+			end:     func(s *Tracker, began time.Time) { s.HandOver(began); s.Untrack(began) },
 			hand:    true,
 			settled: true,
 		},
@@ -275,7 +275,7 @@ func TestException(t *testing.T) {
 			false,
 			true,
 		},
-		"rolled back":   {exceptionAge, func(s *Tracker, began time.Time) { s.Settle(began) }, false, false},
+		"rolled back":   {exceptionAge, func(s *Tracker, began time.Time) { s.Untrack(began) }, false, false},
 		"handed over":   {exceptionAge, func(s *Tracker, began time.Time) { s.HandOver(began) }, false, false},
 		"given back":    {exceptionAge, func(s *Tracker, _ time.Time) { s.HandOverRow("tx-1") }, false, false},
 		"explicit":      {exceptionAge, func(s *Tracker, began time.Time) { s.Explicit(began) }, true, false},
@@ -384,7 +384,7 @@ func TestMemoryWithoutFlushes(t *testing.T) {
 		if i%2 == 0 && !s.Track(began, fmt.Sprint(i)) {
 			t.Fatal("not tracked")
 		}
-		s.Settle(began)
+		s.Untrack(began)
 	}
 
 	if len(s.attempts)+len(s.tracked) > 0 {
@@ -444,7 +444,7 @@ func TestClockSetBack(t *testing.T) {
 			t.Errorf("got %s, want about the present, and not %s", begun, early)
 		}
 
-		s.Settle(begun)
+		s.Untrack(begun)
 		s.HandOver(begun)
 		if s.find(early) == nil {
 			t.Error("the attempt with that time is gone")
@@ -606,14 +606,14 @@ func runRandomSteps(t *testing.T, seed uint64) {
 				if random.IntN(2) == 0 {
 					s.Track(open[id], id)
 				}
-				s.Settle(open[id])
+				s.Untrack(open[id])
 				delete(open, id)
 			}
 		case 6, 7: // the message is visible
 			if id, ok := pick(true); ok {
 				d.rows[id].visible = micros(time.Now())
 				s.Delivered(id, time.Now(), lease)
-				s.Settle(open[id])
+				s.Untrack(open[id])
 				delete(open, id)
 			}
 		case 8:
@@ -625,7 +625,7 @@ func runRandomSteps(t *testing.T, seed uint64) {
 			if id, ok := pick(true); ok {
 				d.rows[id].tracked = false
 				s.HandOverRow(id)
-				s.Settle(open[id])
+				s.Untrack(open[id])
 				delete(open, id)
 			}
 		case 10:
@@ -669,7 +669,7 @@ func runRandomSteps(t *testing.T, seed uint64) {
 		if d.rows[id] != nil {
 			s.HandOver(began)
 		}
-		s.Settle(began)
+		s.Untrack(began)
 		delete(open, id)
 	}
 

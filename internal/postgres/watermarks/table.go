@@ -59,7 +59,7 @@ func (t table) Write(ctx context.Context, prefix string, w Watermark) (tracks bo
 	args := stmt.Args{
 		"prefix":         prefix,
 		"visible_before": w.VisibleBefore,
-		"settled_before": w.SettledBefore,
+		"settled_before": w.EndedBefore,
 		"passed_before":  w.PassedBefore,
 		"ceiling":        w.Ceiling,
 		"exceptions":     w.Exceptions,

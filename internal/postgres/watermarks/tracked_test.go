@@ -86,7 +86,7 @@ func TestTrackedRowIsDelivered(t *testing.T) {
 
 	at := time.Now().Truncate(time.Microsecond).UTC()
 	e.Store.MarkDelivered("tx-1", at, false)
-	e.Store.Settle(o.Transaction.CreatedAt)
+	e.Store.Untrack(o.Transaction.CreatedAt)
 	want("confirmed", txn.DeliveryDelivered, txn.DeliveryPending)
 	inMemory := find(t, e.Store, "tx-1")
 
@@ -145,7 +145,7 @@ func TestReplacedRowIsMarked(t *testing.T) {
 	}
 
 	e.Store.MarkDelivered("tx-1", time.Now(), false)
-	e.Store.Settle(a.CreatedAt)
+	e.Store.Untrack(a.CreatedAt)
 	flushed(t, e.Store)
 	if err := e.Store.FlushMarks(t.Context()); err != nil || delivery(e, "tx-1") != "delivered" {
 		t.Errorf("got %s, %v, want a mark", delivery(e, "tx-1"), err)
@@ -309,9 +309,9 @@ func TestUnderWay(t *testing.T) {
 		want txn.Resolution
 	}{
 		"under way":              {func(*txn.Attempt) {}, txn.ResolutionUndecided},
-		"the end is not written": {func(a *txn.Attempt) { e.Store.Settle(a.CreatedAt) }, txn.ResolutionUndecided},
+		"the end is not written": {func(a *txn.Attempt) { e.Store.Untrack(a.CreatedAt) }, txn.ResolutionUndecided},
 		"settled": {
-			func(a *txn.Attempt) { e.Store.Settle(a.CreatedAt); flushed(t, e.Store) },
+			func(a *txn.Attempt) { e.Store.Untrack(a.CreatedAt); flushed(t, e.Store) },
 			txn.ResolutionRollback,
 		},
 		"gone": {
@@ -327,7 +327,7 @@ func TestUnderWay(t *testing.T) {
 		if err != nil || resolution != row.want {
 			t.Errorf("%s: got %d, %v, want %d", name, resolution, err, row.want)
 		}
-		e.Store.Settle(a.CreatedAt)
+		e.Store.Untrack(a.CreatedAt)
 		flushed(t, e.Store)
 	}
 
@@ -336,7 +336,7 @@ func TestUnderWay(t *testing.T) {
 	resolution, _ := e.Decide(a)
 	pgtest.WantResolution(t, resolution, txn.ResolutionUndecided)
 
-	e.Store.Settle(a.CreatedAt)
+	e.Store.Untrack(a.CreatedAt)
 	resolution, _ = e.Decide(a)
 	pgtest.WantResolution(t, resolution, txn.ResolutionRollback)
 }

@@ -51,7 +51,7 @@ func NewTracker() *Tracker {
 }
 
 // Begin registers an attempt, and returns its start time, which identifies it
-// among the registered ones. Each attempt has to end with Settle or HandOver.
+// among the registered ones. Each attempt has to end with Untrack or HandOver.
 //
 // If the clock was set back by up to a second, start times continue from the
 // last one. After a larger step, such times would lie far in the future. So the
@@ -137,12 +137,12 @@ func (s *Tracker) EndAttempt(began time.Time, committed bool) {
 	if committed {
 		s.HandOver(began)
 	} else {
-		s.Settle(began)
+		s.Untrack(began)
 	}
 }
 
-// Settle ends an attempt that has no tracked row, and will never have one.
-func (s *Tracker) Settle(began time.Time) {
+// Untrack ends an attempt that has no tracked row, and will never have one.
+func (s *Tracker) Untrack(began time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -280,7 +280,7 @@ func (w snapshot) watermark(durable bool) Watermark {
 		VisibleBefore: fromMicros(w.visible),
 		PassedBefore:  fromMicros(w.passed),
 		Exceptions:    w.exceptions,
-		SettledBefore: fromMicros(w.settled),
+		EndedBefore:   fromMicros(w.settled),
 		Ceiling:       fromMicros(w.ceiling),
 		Times:         w.times,
 		Durable:       durable,

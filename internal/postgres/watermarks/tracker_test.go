@@ -170,7 +170,7 @@ func TestBehindAnException(t *testing.T) {
 			t.Errorf("got %+v, want a watermark after %s", f.last, began)
 		}
 
-		p.Settle(slow)
+		p.Untrack(slow)
 		cancel()
 		<-done
 	})

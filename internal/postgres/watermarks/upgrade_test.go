@@ -67,7 +67,7 @@ func TestUpgradeWithoutPause(t *testing.T) {
 		t.Error("the version before cannot claim a row of this one")
 	}
 	e.Store.MarkDelivered("beside-old", time.Now(), false)
-	e.Store.Settle(a.CreatedAt)
+	e.Store.Untrack(a.CreatedAt)
 
 	e.Exec(oldInsert, "of-old", old+"000000000001")
 	if got := find(t, e.Store, "of-old"); got.Delivery != txn.DeliveryPending || got.MessageID != old+"000000000001" {

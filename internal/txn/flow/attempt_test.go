@@ -209,8 +209,8 @@ func TestNotAtTheHead(t *testing.T) {
 		got, err := w.submit("ordered", "tx-1")
 		wantState(t, got, err, txn.StateCommitted, txn.DeliveryPending)
 		w.wantNotes("half key-1", "reached half-sent", "reached committed", "release", "wake", "rollback key-1")
-		if took := time.Since(began); took != w.timing.LineHeadTimeout {
-			t.Errorf("it waited %s, want %s", took, w.timing.LineHeadTimeout)
+		if took := time.Since(began); took != w.timing.KeyHeadTimeout {
+			t.Errorf("it waited %s, want %s", took, w.timing.KeyHeadTimeout)
 		}
 	})
 }

@@ -18,7 +18,7 @@ type stageDeadlines struct {
 func deadlinesFrom(b txn.Budget, start time.Time) stageDeadlines {
 	var deadlines stageDeadlines
 	deadlines.replay = start.Add(b.Replay)
-	deadlines.turn = deadlines.replay.Add(b.Turn)
+	deadlines.turn = deadlines.replay.Add(b.KeyLock)
 	deadlines.route = deadlines.turn.Add(b.Route)
 	deadlines.half = deadlines.route.Add(b.Half)
 	deadlines.run = deadlines.half.Add(b.Runs)

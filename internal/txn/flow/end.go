@@ -11,7 +11,7 @@ import (
 // are visible, and reports whether they are. The requests behind it wait too, so
 // it does not wait for messages that are known to be late.
 func (s *Service) awaitHead(ctx context.Context, r *submission, t *txn.Transaction) bool {
-	timeout := s.config.Timing.LineHeadTimeout
+	timeout := s.config.Timing.KeyHeadTimeout
 	if r.kind.Fallback == txn.FallbackOutbox {
 		timeout = min(timeout, s.config.Timing.FallbackAfter-time.Since(r.arrivedAt))
 	}

@@ -78,7 +78,7 @@ func (s *Service) findEarlier(ctx context.Context, r *submission) (*txn.Transact
 		}
 
 		if settleTimeout == nil {
-			settleTimeout = time.After(s.config.Timing.SettleTimeout)
+			settleTimeout = time.After(s.config.Timing.OutcomeTimeout)
 		}
 		select {
 		case <-undecided.Done():

@@ -51,8 +51,8 @@ func (p *Period) Add(name string, n int64) {
 	}
 }
 
-// NoteBacklog raises Waiting and Oldest to at least these values.
-func (p *Period) NoteBacklog(n int64, oldest time.Duration) {
+// RecordBacklog raises Waiting and Oldest to at least these values.
+func (p *Period) RecordBacklog(n int64, oldest time.Duration) {
 	p.Waiting = max(p.Waiting, n)
 	p.Oldest = max(p.Oldest, oldest)
 }

@@ -46,13 +46,13 @@ type World struct {
 	Resolution                            txn.Resolution
 	DueSizes                              []int // sizes of the next results of ClaimDue
 	OutboxRows                            []txn.Claim
-	Lines                                 map[string][]txn.Claim // by shard key
-	AreLinesStuck                         bool                   // their heads are late, and not due
+	Keys                                  map[string][]txn.Claim // by shard key
+	AreKeysStuck                          bool                   // their heads are late, and not due
 	WaitingGroups                         []txn.Group
 	Count                                 txn.Pending
 	OwnErr, DecideErr, ClaimErr, FlushErr error
 	GroupsErr, CountErr                   error
-	QueryTime                             time.Duration // that a call of Groups or LineHeads takes
+	QueryTime                             time.Duration // that a call of Groups or KeyHeads takes
 
 	// The brokers:
 	RefusedID, StuckID   string                    // the ids of a message that is refused for good, and of one that cannot be sent
@@ -77,7 +77,7 @@ type World struct {
 	// The evidence:
 	Behind bool
 	Lag    time.Duration // by which the evidence is behind the present
-	Goal   time.Time     // the time of the last call of Settled
+	Goal   time.Time     // the time of the last call of Expired
 }
 
 // RunInBackground runs a loop during the test, and stops it at the end.
@@ -186,14 +186,14 @@ func (w *World) Groups(context.Context) ([]txn.Group, error) {
 	return w.WaitingGroups, w.GroupsErr
 }
 
-// LineHeads implements delivery.Store.
-func (w *World) LineHeads(_ context.Context, _, after string, _ []string, limit int) (heads []txn.LineHead, _ error) {
+// KeyHeads implements delivery.Store.
+func (w *World) KeyHeads(_ context.Context, _, after string, _ []string, limit int) (heads []txn.KeyHead, _ error) {
 	w.Record("scan after %q", after)
 	time.Sleep(w.QueryTime)
 
-	for _, key := range slices.Sorted(maps.Keys(w.Lines)) {
+	for _, key := range slices.Sorted(maps.Keys(w.Keys)) {
 		if key > after && len(heads) < limit {
-			heads = append(heads, txn.LineHead{ShardKey: key, Due: !w.AreLinesStuck, Late: w.AreLinesStuck})
+			heads = append(heads, txn.KeyHead{ShardKey: key, Due: !w.AreKeysStuck, Late: w.AreKeysStuck})
 		}
 	}
 
@@ -229,13 +229,13 @@ func (w *World) ClaimOutbox(_ context.Context, broker, topic string, _ int) (cla
 	return claims, nil
 }
 
-// ClaimLines implements delivery.Store.
-func (w *World) ClaimLines(_ context.Context, _ string, keys, _ []string, limit int) (claims []txn.Claim, err error) {
+// ClaimKeys implements delivery.Store.
+func (w *World) ClaimKeys(_ context.Context, _ string, keys, _ []string, limit int) (claims []txn.Claim, err error) {
 	w.Record("claim %d lines, %d each", len(keys), limit)
 
 	for _, key := range keys {
-		claims = append(claims, w.Lines[key]...)
-		delete(w.Lines, key)
+		claims = append(claims, w.Keys[key]...)
+		delete(w.Keys, key)
 	}
 
 	return claims, w.ClaimErr
@@ -296,8 +296,8 @@ func (w *World) Reroute(_ context.Context, moves []txn.Move) (map[string]bool, e
 	return held, nil
 }
 
-// Note implements courier.Store.
-func (w *World) Note(id string, e txn.Event) {
+// AddEvent implements courier.Store.
+func (w *World) AddEvent(id string, e txn.Event) {
 	w.Record("%s", strings.TrimSuffix(fmt.Sprintf("event %s of %s: %s", e.Kind, id, e.Detail), ": "))
 }
 
@@ -321,14 +321,14 @@ func (w *World) Waiting(context.Context) (map[string]int64, error) {
 	return map[string]int64{"a": 1, "b": w.Count.Count - 1}, nil
 }
 
-// NoteWaiting implements delivery.Store.
-func (w *World) NoteWaiting(_ context.Context, broker, reason string, _ int) error {
+// SetPendingReason implements delivery.Store.
+func (w *World) SetPendingReason(_ context.Context, broker, reason string, _ int) error {
 	w.Record("note in rows of %s: %s", broker, reason)
 	return nil
 }
 
-// DropNotes implements delivery.Store.
-func (*World) DropNotes(context.Context, string, string, int) (int64, error) { return 0, nil }
+// ClearPendingReason implements delivery.Store.
+func (*World) ClearPendingReason(context.Context, string, string, int) (int64, error) { return 0, nil }
 
 // Brokers implements delivery.Broker.
 func (*World) Brokers() []string { return []string{"a", "b"} }
@@ -472,8 +472,8 @@ func (*World) Claimable(brokers []string) []string { return brokers }
 // Degraded implements delivery.Evidence.
 func (*World) Degraded() map[string]string { return nil }
 
-// Settled implements delivery.Evidence.
-func (w *World) Settled(_, _ string, before time.Time) (time.Duration, bool) {
+// Expired implements delivery.Evidence.
+func (w *World) Expired(_, _ string, before time.Time) (time.Duration, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 

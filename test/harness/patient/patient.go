@@ -20,9 +20,9 @@ func Timing() txn.Timing {
 	t := txn.DefaultTiming()
 
 	for _, timeout := range []*time.Duration{
-		&t.HeaderTimeout, &t.BodyTimeout, &t.AdmissionTimeout, &t.LineHeadTimeout, &t.ShardKeyTimeout,
+		&t.HeaderTimeout, &t.BodyTimeout, &t.AdmissionTimeout, &t.KeyHeadTimeout, &t.ShardKeyTimeout,
 		&t.ConnectTimeout, &t.ReplyTimeout, &t.RefreshTimeout, &t.SendTimeout, &t.RollbackTimeout,
-		&t.LocalTimeout, &t.HangGrace, &t.SettleTimeout, &t.StatementTimeout, &t.ConfirmWriteTimeout, &t.PingTimeout,
+		&t.LocalTimeout, &t.HangGrace, &t.OutcomeTimeout, &t.StatementTimeout, &t.ConfirmWriteTimeout, &t.PingTimeout,
 		&t.FallbackAfter, &t.PaceMargin, &t.CountsTimeout,
 	} {
 		*timeout = Timeout

@@ -106,7 +106,7 @@ func (s *Store) BeginTracked(t testing.TB, a *txn.Attempt) *txn.Attempt {
 		if a.CreatedAt.Sub(flushed) < 2*time.Second {
 			return a
 		}
-		s.Settle(a.CreatedAt)
+		s.Untrack(a.CreatedAt)
 	}
 }
 

@@ -18,7 +18,7 @@ import (
 )
 
 // CreateNumbers creates the table that records each published message's
-// sequence number, for SettleInOrder.
+// sequence number, for CheckInOrder.
 const CreateNumbers = `CREATE TABLE IF NOT EXISTS numbers (id text COLLATE "C" PRIMARY KEY, n int NOT NULL)`
 
 // Scope says what [Env.Check] compares. Its texts are SQL about txsvc.current.
@@ -30,17 +30,17 @@ type Scope struct {
 	Removed map[string]Queue // by id: where the test saw messages whose queues it may have removed since
 }
 
-// Settle is [Env.Check] for orders. It also checks that each committed row has
+// CheckOrders is [Env.Check] for orders. It also checks that each committed row has
 // its order, and each order its row.
-func (e *Env) Settle(limit time.Duration) int {
+func (e *Env) CheckOrders(limit time.Duration) int {
 	e.T.Helper()
 	defer e.Committed()
 	return e.Check(limit, Scope{Rows: `kind = 'order.create'`})
 }
 
-// SettleInOrder is [Env.Check] for kinds that return their number as n, and
+// CheckInOrder is [Env.Check] for kinds that return their number as n, and
 // published messages, with the order of each key. It ignores parked messages.
-func (e *Env) SettleInOrder(limit time.Duration) int {
+func (e *Env) CheckInOrder(limit time.Duration) int {
 	e.T.Helper()
 	e.Exec(CreateNumbers) // the line needs the table even if nothing was published
 	return e.Check(limit, Scope{
@@ -49,9 +49,9 @@ func (e *Env) SettleInOrder(limit time.Duration) int {
 	})
 }
 
-// SettleExternal is [Env.Check] for all rows. It also waits until no
+// CheckExternal is [Env.Check] for all rows. It also waits until no
 // transaction is prepared.
-func (e *Env) SettleExternal(limit time.Duration) int {
+func (e *Env) CheckExternal(limit time.Duration) int {
 	e.T.Helper()
 	return e.Check(limit, Scope{Rows: `true`, open: `delivery = 'pending' OR state = 'prepared'`})
 }

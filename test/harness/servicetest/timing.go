@@ -25,7 +25,7 @@ func patientTiming() txn.Timing {
 func (e *Env) UseDeadlines() *Env {
 	e.Timing = txn.DefaultTiming()
 	e.Timing.PublishedPollInterval = publishedInterval
-	e.Timing.LineHeadTimeout = 2 * time.Second
+	e.Timing.KeyHeadTimeout = 2 * time.Second
 	e.Timing.RefreshTimeout = 2 * time.Second
 	e.Timing.FallbackAfter = 2 * time.Second
 	e.Timing.PaceMargin = 2 * time.Second

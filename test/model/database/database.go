@@ -42,7 +42,7 @@ type Bugs struct {
 	FirstLease bool // the row of a request begins without a lease
 	Gaps       bool // claims of a line skip rows that cannot be claimed
 	Ahead      bool // a row is claimed although others are before it in its line
-	LineLock   bool // places in the line are assigned without the line's lock
+	KeyLock    bool // places in the line are assigned without the line's lock
 	Adopt      bool // rows are adopted although their first lease has not ended and their process is alive
 	Ceiling    bool // rows beyond the ceiling are tracked
 	Twice      bool // a row that was rolled back can be decided again
@@ -65,7 +65,7 @@ type Row struct {
 	Half     txn.Half // the attempt's half message; if Outbox is set, its offsets are txn.NoHalf
 	Fenced   []string
 	Outbox   bool
-	Line     int64
+	Seq      int64
 	Epoch    int64
 	Attempts int
 	ResentAt time.Time
@@ -100,7 +100,7 @@ type Database struct {
 	losses  []*lossRow
 
 	topics    map[string]txn.DeclaredTopic
-	published map[int64]*Row // txsvc.published, by place, which is in Row.Line
+	published map[int64]*Row // txsvc.published, by place, which is in Row.Seq
 	senders   map[string]sender
 	token     int64         // the last token of a sender
 	changed   chan struct{} // closed and replaced when published or senders change
@@ -358,7 +358,7 @@ func (d *Database) isClaimable(r *Row) bool {
 // this row in its line.
 func (d *Database) rowsAhead(r *Row) (before []*Row) {
 	add := func(other *Row) {
-		if other.waitsInLine(r.Topic, r.ShardKey) && other.Line < r.Line {
+		if other.waitsInLine(r.Topic, r.ShardKey) && other.Seq < r.Seq {
 			before = append(before, other)
 		}
 	}
@@ -372,7 +372,7 @@ func (d *Database) rowsAhead(r *Row) (before []*Row) {
 		}
 	}
 
-	slices.SortFunc(before, func(a, b *Row) int { return int(a.Line - b.Line) })
+	slices.SortFunc(before, func(a, b *Row) int { return int(a.Seq - b.Seq) })
 	return before
 }
 

@@ -274,7 +274,7 @@ func (f *fixture) claimOutbox(broker string) claims {
 // claimLines claims all due rows of the lines.
 func (f *fixture) claimLines(shardKeys ...string) claims {
 	f.t.Helper()
-	return f.claims(f.store.ClaimLines(f.ctx, topic, shardKeys, bothBrokers, 100))
+	return f.claims(f.store.ClaimKeys(f.ctx, topic, shardKeys, bothBrokers, 100))
 }
 
 // want checks the ids and their order, and returns the claims.

@@ -202,7 +202,7 @@ func (s *Store) claim(ctx context.Context, subject string, find func() []*Row) (
 				Message:   r.Message,
 				Outbox:    r.Outbox,
 				Ordered:   r.Ordered,
-				Line:      r.Line,
+				Seq:       r.Seq,
 				First:     r.Half.CommitLogOffset,
 				CreatedAt: r.CreatedAt,
 				Attempts:  r.Attempts,
@@ -291,13 +291,13 @@ func (s *Store) ClaimOutbox(ctx context.Context, broker, topic string, limit int
 // lineOf returns the pending rows of a line in their order.
 func (d *Database) lineOf(topic, shardKey string) []*Row {
 	rows := d.where(func(r *Row) bool { return r.waitsInLine(topic, shardKey) })
-	slices.SortFunc(rows, func(a, b *Row) int { return int(a.Line - b.Line) })
+	slices.SortFunc(rows, func(a, b *Row) int { return int(a.Seq - b.Seq) })
 	return rows
 }
 
-// ClaimLines leases the first rows of each line, up to the first row that
+// ClaimKeys leases the first rows of each line, up to the first row that
 // cannot be claimed; see delivery.Store.
-func (s *Store) ClaimLines(
+func (s *Store) ClaimKeys(
 	ctx context.Context, topic string, shardKeys, brokers []string, limit int,
 ) ([]txn.Claim, error) {
 	keys := slices.Clone(shardKeys)
@@ -318,11 +318,11 @@ func (s *Store) ClaimLines(
 	})
 }
 
-// LineHeads returns the first rows of lines; see delivery.Store.
-func (s *Store) LineHeads(
+// KeyHeads returns the first rows of lines; see delivery.Store.
+func (s *Store) KeyHeads(
 	ctx context.Context, topic, after string, brokers []string, limit int,
-) ([]txn.LineHead, error) {
-	return statement(ctx, s, "lines", topic, func() (heads []txn.LineHead) {
+) ([]txn.KeyHead, error) {
+	return statement(ctx, s, "lines", topic, func() (heads []txn.KeyHead) {
 		keys := make(map[string]bool)
 		for _, r := range s.d.rows {
 			inLine := r.Ordered && r.isExplicitPending()
@@ -334,7 +334,7 @@ func (s *Store) LineHeads(
 		for _, key := range sortedKeys(keys)[:min(len(keys), limit)] {
 			head := s.d.lineOf(topic, key)[0]
 			claimable := s.d.isDue(head) && slices.Contains(brokers, head.Route.Queue.Broker)
-			heads = append(heads, txn.LineHead{ShardKey: key, Due: claimable || s.d.bugs.Gaps, Late: s.d.isLate(head)})
+			heads = append(heads, txn.KeyHead{ShardKey: key, Due: claimable || s.d.bugs.Gaps, Late: s.d.isLate(head)})
 		}
 
 		return heads

@@ -202,20 +202,20 @@ func TestCountsAndNotes(t *testing.T) {
 		f.got(f.store.Waiting(f.ctx)).want(map[string]int64{"a": 2, "b": 1})
 
 		// A note replaces other reasons, first in the row that is due first.
-		f.do(f.store.NoteWaiting(f.ctx, "a", "silent", 1))
+		f.do(f.store.SetPendingReason(f.ctx, "a", "silent", 1))
 		f.wantDelivery("busy", pendingFor("silent"))
 		f.wantDelivery("leased", pending)
 
-		f.do(f.store.NoteWaiting(f.ctx, "a", "silent", 100))
+		f.do(f.store.SetPendingReason(f.ctx, "a", "silent", 100))
 		f.wantDelivery("leased", pendingFor("silent"))
 		f.wantDelivery("on b", pending)
 		f.wantDelivery("parked", parkedFor("too large"))
 		f.wantDelivery("delivered", delivered)
 
-		f.got(f.store.DropNotes(f.ctx, "b", "silent", 100)).want(int64(0))
-		f.got(f.store.DropNotes(f.ctx, "a", "busy", 100)).want(int64(0))
-		f.got(f.store.DropNotes(f.ctx, "a", "silent", 1)).want(int64(1))
-		f.got(f.store.DropNotes(f.ctx, "a", "silent", 100)).want(int64(1))
+		f.got(f.store.ClearPendingReason(f.ctx, "b", "silent", 100)).want(int64(0))
+		f.got(f.store.ClearPendingReason(f.ctx, "a", "busy", 100)).want(int64(0))
+		f.got(f.store.ClearPendingReason(f.ctx, "a", "silent", 1)).want(int64(1))
+		f.got(f.store.ClearPendingReason(f.ctx, "a", "silent", 100)).want(int64(1))
 		f.wantDelivery("busy", pending)
 	})
 }

@@ -79,21 +79,21 @@ func TestLinesAreClaimedWithoutGaps(t *testing.T) {
 		f.commit("other topic", inLine("k"), outbox, inTopic("payments"))
 
 		f.advance(time.Minute)
-		f.got(f.store.LineHeads(f.ctx, topic, "", brokerA, 100)).want([]txn.LineHead{
+		f.got(f.store.KeyHeads(f.ctx, topic, "", brokerA, 100)).want([]txn.KeyHead{
 			{ShardKey: "k", Due: true, Late: true},
 			{ShardKey: "l", Due: true, Late: true},
 			{ShardKey: "m", Late: true},
 			{ShardKey: "n", Late: true},
 		})
 		f.advance(-time.Hour)
-		f.got(f.store.LineHeads(f.ctx, topic, "k", brokerA, 2)).want([]txn.LineHead{{ShardKey: "l"}, {ShardKey: "m"}})
+		f.got(f.store.KeyHeads(f.ctx, topic, "k", brokerA, 2)).want([]txn.KeyHead{{ShardKey: "l"}, {ShardKey: "m"}})
 		f.advance(time.Hour)
 
 		f.claimOne("k2", 2).wantNone()
 
 		// The lines come in the order of the keys, each up to its first gap.
-		claimed := f.claims(f.store.ClaimLines(f.ctx, topic, []string{"n", "m", "l", "k"}, brokerA, 2)).want("l3", "k3", "k2")
-		f.equal(claimed[1].Ordered && claimed[1].Line < claimed[2].Line, true)
+		claimed := f.claims(f.store.ClaimKeys(f.ctx, topic, []string{"n", "m", "l", "k"}, brokerA, 2)).want("l3", "k3", "k2")
+		f.equal(claimed[1].Ordered && claimed[1].Seq < claimed[2].Seq, true)
 		f.claimLines("k", "l", "m", "n").want("m2", "m1")
 
 		f.deliver("k3", "k2", "l3")

@@ -51,7 +51,7 @@ func (s *session) begin() error {
 	if s.a.MayRepeat && s.isRepeat() {
 		return errTaken
 	}
-	if !s.a.Kind.Ordered || s.d.bugs.LineLock {
+	if !s.a.Kind.Ordered || s.d.bugs.KeyLock {
 		return nil
 	}
 
@@ -87,7 +87,7 @@ func (s *session) write(l rowOptions) error {
 	}
 	if s.a.Kind.Ordered {
 		s.d.lastPlace++
-		s.row.Line = s.d.lastPlace
+		s.row.Seq = s.d.lastPlace
 	}
 
 	return nil

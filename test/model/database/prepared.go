@@ -136,7 +136,7 @@ func (s *Store) TakeDecisions(ctx context.Context, choices []txn.Choice) ([]txn.
 func (d *Database) decide(e *era, choices []txn.Choice, duration time.Duration) (decided []txn.Decided, err error) {
 	lines := make(map[string]bool)
 	for _, c := range choices {
-		if c.Prepared.Ordered && c.Decision == txn.DecisionCommit && !d.bugs.LineLock {
+		if c.Prepared.Ordered && c.Decision == txn.DecisionCommit && !d.bugs.KeyLock {
 			lines[c.Prepared.Topic+" "+c.Prepared.ShardKey] = true
 		}
 	}
@@ -215,7 +215,7 @@ func (d *Database) decidedRows(choices []txn.Choice) (rows []*Row) {
 			}
 			if row.Ordered {
 				d.lastPlace++
-				row.Line = d.lastPlace
+				row.Seq = d.lastPlace
 			}
 		}
 

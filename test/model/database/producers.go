@@ -102,7 +102,7 @@ func (d *Database) writeWatermark(prefix string, w watermarks.Watermark) (lost b
 		format:     2,
 		seenAt:     d.now(),
 		visible:    w.VisibleBefore,
-		settled:    w.SettledBefore,
+		settled:    w.EndedBefore,
 		ceiling:    w.Ceiling,
 		passed:     w.PassedBefore,
 		exceptions: w.Exceptions,

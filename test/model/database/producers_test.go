@@ -82,14 +82,14 @@ func TestWatermarks(t *testing.T) {
 		// From here on the test writes the process's watermarks.
 		ceiling := began["last"].Add(time.Hour)
 		first := watermarks.Watermark{
-			VisibleBefore: began["visible"], PassedBefore: began["visible"], SettledBefore: began["visible"],
+			VisibleBefore: began["visible"], PassedBefore: began["visible"], EndedBefore: began["visible"],
 			Ceiling: ceiling,
 		}
 		f.got(f.watermarks.Write(f.ctx, prefix, first)).want(true)
 
 		second := watermarks.Watermark{
 			VisibleBefore: began["exception"], Exceptions: []time.Time{began["exception"]},
-			PassedBefore: began["open"], SettledBefore: began["exception"], HandOver: []string{"handed over"},
+			PassedBefore: began["open"], EndedBefore: began["exception"], HandOver: []string{"handed over"},
 			Ceiling: ceiling.Add(time.Second), After: []time.Time{ceiling},
 		}
 		f.got(f.watermarks.Write(f.ctx, prefix, second)).want(true)
@@ -98,7 +98,7 @@ func TestWatermarks(t *testing.T) {
 		// is missing is refused.
 		f.got(f.watermarks.Write(f.ctx, prefix, first)).want(true)
 		_, err := f.watermarks.Write(f.ctx, prefix, watermarks.Watermark{
-			VisibleBefore: ceiling, PassedBefore: ceiling, SettledBefore: ceiling,
+			VisibleBefore: ceiling, PassedBefore: ceiling, EndedBefore: ceiling,
 			Ceiling: ceiling.Add(time.Minute), After: []time.Time{ceiling},
 		})
 		f.equal(err, watermarks.ErrLost, cmpopts.EquateErrors())

@@ -101,7 +101,7 @@ func (d *Database) newPublishedRow(topic txn.DeclaredTopic, call Call) *Row {
 			Kind:     txn.PublishKind,
 			Body:     []byte("{}"),
 		},
-		Outbox: true, Line: d.lastPlace, Epoch: 1,
+		Outbox: true, Seq: d.lastPlace, Epoch: 1,
 	}
 }
 
@@ -115,7 +115,7 @@ func (d *Database) commitPublished(e *era, rows []*Row, async bool) error {
 
 	d.changePublished(func() {
 		for _, r := range rows {
-			d.published[r.Line] = r
+			d.published[r.Seq] = r
 			d.unflushedRows = append(d.unflushedRows, *r)
 		}
 	})

@@ -47,7 +47,7 @@ func (d *Database) publishedIn(topic string) (rows []*Row) {
 
 // isPublished reports whether the row is still in txsvc.published. The caller
 // holds the mutex.
-func (d *Database) isPublished(r *Row) bool { return d.published[r.Line] == r }
+func (d *Database) isPublished(r *Row) bool { return d.published[r.Seq] == r }
 
 // DeclaredTopics implements publisher.Store.
 func (s *Store) DeclaredTopics(ctx context.Context, names []string) ([]txn.DeclaredTopic, error) {
@@ -193,7 +193,7 @@ func (d *Database) front(topic string, limit int) *front {
 		})
 		f.taken = append(f.taken, txn.Publication{
 			Message:   r.Message,
-			Place:     r.Line,
+			Seq:       r.Seq,
 			Ordered:   r.Ordered,
 			Behind:    behind,
 			CreatedAt: r.CreatedAt,
@@ -210,7 +210,7 @@ func (d *Database) beginSending(read *front) (token int64) {
 	topic := read.topic
 	routes := make(map[int64]txn.Route)
 	for _, p := range read.taken {
-		routes[p.Place] = p.Route
+		routes[p.Seq] = p.Route
 	}
 
 	if read.era.isOver() || d.senders[topic].token != read.token && !d.bugs.Token {
@@ -224,7 +224,7 @@ func (d *Database) beginSending(read *front) (token int64) {
 	d.flush()
 
 	for _, r := range d.publishedIn(topic) {
-		if route, ok := routes[r.Line]; ok {
+		if route, ok := routes[r.Seq]; ok {
 			d.observer.Routed(withRoute(r, route))
 		}
 	}
@@ -258,7 +258,7 @@ func (s *Store) FinishPublished(
 		s.d.changePublished(func() {
 			for _, p := range sent {
 				taken := s.d.senders[p.Message.Topic].until.Add(-s.d.config.Timing.Lease())
-				switch r := s.d.moveToTransactions(p.Place, p.Route); {
+				switch r := s.d.moveToTransactions(p.Seq, p.Route); {
 				case r == nil:
 				case s.d.predatesComparison(r, taken):
 					r.Attempts = 1
@@ -307,13 +307,13 @@ func (d *Database) moveToTransactions(place int64, route txn.Route) *Row {
 // txsvc.published.
 func (d *Database) publishAgain(r *Row) {
 	delete(d.rows, r.ID)
-	d.changePublished(func() { d.published[r.Line] = r })
+	d.changePublished(func() { d.published[r.Seq] = r })
 }
 
 // endSending makes the moved messages pending transactions, and frees the topic.
 func (d *Database) endSending(topic string, moved []txn.Moved) {
 	for _, m := range moved {
-		r := d.moveToTransactions(m.Place, m.Route)
+		r := d.moveToTransactions(m.Seq, m.Route)
 		if r == nil {
 			continue
 		}
@@ -357,9 +357,9 @@ func (s *Store) AdoptPublished(ctx context.Context) (int64, error) {
 
 			var moved []txn.Moved
 			for _, r := range d.publishedIn(topic) {
-				if route := left.routes[r.Line]; route.Queue.Broker != "" {
+				if route := left.routes[r.Seq]; route.Queue.Broker != "" {
 					moved = append(moved, txn.Moved{
-						Publication: txn.Publication{Place: r.Line, Route: route},
+						Publication: txn.Publication{Seq: r.Seq, Route: route},
 						Sent:        !d.bugs.Unsent,
 					})
 				}

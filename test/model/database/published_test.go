@@ -115,7 +115,7 @@ func TestTopicHasOneSender(t *testing.T) {
 		f.equal(taken.ByTopic[0][0], txn.Publication{
 			Message: txn.Message{Topic: topic, ShardKey: "k", TxID: first, Kind: txn.PublishKind, Body: []byte("{}")},
 			Ordered: true, CreatedAt: someTime, Route: routeA,
-		}, roughTimes, cmpopts.IgnoreFields(txn.Publication{}, "Place", "Message.UniqKey"))
+		}, roughTimes, cmpopts.IgnoreFields(txn.Publication{}, "Seq", "Message.UniqKey"))
 
 		// Another process can neither take a topic that is being sent, nor free it.
 		other.finish(topic, nil, txn.Moved{Publication: taken.ByTopic[0][0]})

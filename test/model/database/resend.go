@@ -46,7 +46,7 @@ func (s *Store) SentPage(ctx context.Context, q txn.SentQuery) ([]txn.Sent, time
 			return r.isSent() && (q.Broker == "" || r.Route.Queue.Broker == q.Broker) && inSpan
 		})
 		slices.SortStableFunc(rows, func(a, b *Row) int {
-			return cmp.Or(a.sentAt().Compare(b.sentAt()), cmp.Compare(a.Line, b.Line))
+			return cmp.Or(a.sentAt().Compare(b.sentAt()), cmp.Compare(a.Seq, b.Seq))
 		})
 
 		for _, r := range rows {
@@ -209,7 +209,7 @@ func (s *Store) ClaimResent(ctx context.Context, broker string, ids []string) ([
 			}
 		}
 
-		slices.SortFunc(rows, func(a, b *Row) int { return cmp.Or(turn[a]-turn[b], cmp.Compare(a.Line, b.Line)) })
+		slices.SortFunc(rows, func(a, b *Row) int { return cmp.Or(turn[a]-turn[b], cmp.Compare(a.Seq, b.Seq)) })
 		return rows
 	})
 }

@@ -137,7 +137,7 @@ func TestDeliveredMarks(t *testing.T) {
 
 		// A mark changes only a pending row, and an event changes no row.
 		f.deliver("1", "rejected", "unknown")
-		f.store.Note("1", txn.Event{})
+		f.store.AddEvent("1", txn.Event{})
 		f.equal(other.find("1").DeliveredAt, at)
 		other.wantDelivery("rejected", delivery{State: txn.DeliveryNone})
 

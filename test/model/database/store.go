@@ -411,11 +411,11 @@ func (s *Store) Waiting(ctx context.Context) (map[string]int64, error) {
 	})
 }
 
-// Note implements delivery.Store. The model keeps no history.
-func (*Store) Note(string, txn.Event) {}
+// AddEvent implements delivery.Store. The model keeps no history.
+func (*Store) AddEvent(string, txn.Event) {}
 
-// NoteWaiting sets the pending reason of the broker's rows; see delivery.Store.
-func (s *Store) NoteWaiting(ctx context.Context, broker, reason string, limit int) error {
+// SetPendingReason sets the pending reason of the broker's rows; see delivery.Store.
+func (s *Store) SetPendingReason(ctx context.Context, broker, reason string, limit int) error {
 	_, err := statement(ctx, s, "note", broker, func() struct{} {
 		rows := s.d.where(func(r *Row) bool {
 			return r.isWaiting() && r.Route.Queue.Broker == broker && r.PendingReason != reason
@@ -428,8 +428,8 @@ func (s *Store) NoteWaiting(ctx context.Context, broker, reason string, limit in
 	return err
 }
 
-// DropNotes undoes NoteWaiting.
-func (s *Store) DropNotes(ctx context.Context, broker, reason string, limit int) (int64, error) {
+// ClearPendingReason undoes SetPendingReason.
+func (s *Store) ClearPendingReason(ctx context.Context, broker, reason string, limit int) (int64, error) {
 	return statement(ctx, s, "note", broker, func() (n int64) {
 		rows := s.d.where(func(r *Row) bool {
 			return r.isExplicitPending() && r.Route.Queue.Broker == broker && r.PendingReason == reason
