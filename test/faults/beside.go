@@ -65,7 +65,7 @@ func (w *world) prepareProxied(ctx context.Context) error {
 	}
 
 	var err error
-	w.proxiedDB, err = w.openPool(ctx, inProxiedDatabase(w.writableURL), tables(proxiedKinds[:1]))
+	w.proxiedDB, err = w.openPool(ctx, inProxiedDatabase(w.writableURL), tables([]kind{proxiedKinds[0], halvesKind}))
 	if err != nil {
 		return err
 	}
@@ -74,9 +74,11 @@ func (w *world) prepareProxied(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
+	types := map[string]string{proxiedTopic: "FIFO", sameIDsTopic: "FIFO", halvesTopic: "TRANSACTION"}
 	for _, share := range route.Queues {
-		for _, topic := range []string{proxiedTopic, sameIDsTopic} { // both have the same queues
-			if err := w.mq.Admin().ChangeTopic(ctx, topic, share, "+message.type=FIFO"); err != nil {
+		for topic, topicType := range types { // all have the same queues
+			if err := w.mq.Admin().ChangeTopic(ctx, topic, share, "+message.type="+topicType); err != nil {
 				return err
 			}
 		}
@@ -93,7 +95,8 @@ func inProxiedDatabase(url string) string {
 // the place of the links to all brokers.
 func (w *world) newProxied(ctx context.Context, binary string) (*replica, error) {
 	config := filepath.Join(w.dir, "proxied.yaml")
-	text := "topics:\n  " + proxiedTopic + ": {}\n  " + sameIDsTopic + ": {}\n" + kindsYAML(proxiedKinds)
+	text := fmt.Sprintf("topics: {%s: {}, %s: {}, %s: {}}\n", proxiedTopic, halvesTopic, sameIDsTopic) +
+		kindsYAML(append([]kind{halvesKind}, proxiedKinds...))
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		return nil, err
 	}
@@ -118,9 +121,9 @@ func (w *world) newProxied(ctx context.Context, binary string) (*replica, error)
 }
 
 // announced has the copies that the replica behind the proxy has announced as
-// possible, by TX_ID; docs/deploy.md#behind-a-rocketmq-proxy allows no others.
+// possible, by TX_ID; docs/managed.md allows no others.
 type announced struct {
-	sentAgain map[string]int // the message had no answer, and was sent again
+	sentAgain map[string]int // the message had no answer and was sent again, or a check-back committed it
 	strayed   map[string]int // the proxy's route changed while the message was sent
 }
 
@@ -137,6 +140,11 @@ func (w *world) announced() (announced, error) {
 			a.sentAgain[record.ID]++
 		case strings.Contains(record.Msg, "route changed while a message was sent"):
 			a.strayed[record.ID]++
+		case strings.Contains(record.Msg, "after a check-back; it may be visible twice"):
+			a.sentAgain[record.ID]++
+			if a.strayed[record.ID] > 0 { // the half message may be the one in another queue
+				a.strayed[record.ID]++
+			}
 		}
 	}
 	return a, err

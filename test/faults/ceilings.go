@@ -3,6 +3,7 @@ package faults
 import (
 	"fmt"
 	"slices"
+	"time"
 )
 
 // Ceilings bound the excuses by the messages that were in flight at the faults.
@@ -12,24 +13,54 @@ type Ceilings struct {
 	// SentAgain counts the messages that had passed the proxy, and were unconfirmed at
 	// the worst moment of a fault. A message counts once, even if faults overlap.
 	SentAgain int `json:"sent_again"`
+	// HalvesSentAgain is SentAgain for the TRANSACTION topic. It adds the messages
+	// whose commits a broker may have forgotten.
+	HalvesSentAgain int `json:"halves_sent_again"`
 	// Stranded counts the messages in flight to brokers when they were retired.
 	Stranded int `json:"stranded"`
 	// CutOff counts, for each cut, the messages that a way begins within maxCut.
-	// Behind the proxy, it adds the backlog of that time.
+	// Behind the proxy, it adds the backlog of that time. For the TRANSACTION topic,
+	// it also adds the half messages that hastyFaults may make a broker give up.
 	CutOff map[Way]int `json:"cut_off"`
 }
 
 // inFlight has the measurements of a run that its ceilings depend on.
 type inFlight struct {
-	proxied  samples
-	sentAt   sendTimes
-	stranded int
-	cuts     []cut
-	sideRate float64
+	proxied      samples
+	sentAt       sendTimes
+	halvesSentAt sendTimes
+	stranded     int
+	cuts         []cut
+	sideRate     float64
 }
 
 func newCeilings(injections []Happened, measured inFlight) Ceilings {
-	unconfirmed := measured.proxied.withoutBacklog(measured.sentAt)
+	c := Ceilings{
+		SentAgain:       countUnconfirmed(injections, measured.proxied.withoutBacklog(measured.sentAt)),
+		HalvesSentAgain: countUnconfirmed(injections, measured.proxied.withoutBacklog(measured.halvesSentAt)),
+		Stranded:        measured.stranded,
+		CutOff:          make(map[Way]int),
+	}
+	begunWithin := func(d time.Duration) int { return int(measured.sideRate * d.Seconds()) }
+
+	for _, lost := range measured.cuts {
+		backlog := len(measured.proxied.peak(lost.at.Add(-maxCut), lost.at))
+		c.CutOff[Producer] += begunWithin(maxCut)
+		c.CutOff[Proxied] += begunWithin(maxCut) + backlog
+		c.CutOff[ProxiedHalves] += begunWithin(maxCut) + backlog
+	}
+
+	for _, h := range injections {
+		copied, lost := halvesAtRisk(h)
+		c.HalvesSentAgain += begunWithin(copied)
+		c.CutOff[ProxiedHalves] += begunWithin(lost)
+	}
+
+	return c
+}
+
+// countUnconfirmed counts the messages of each fault's largest sample.
+func countUnconfirmed(injections []Happened, unconfirmed samples) int {
 	sent := make(map[string]bool)
 	for _, h := range injections {
 		// The first sample after a fault also counts, because the database may have been down.
@@ -38,14 +69,7 @@ func newCeilings(injections []Happened, measured inFlight) Ceilings {
 		}
 	}
 
-	cutOff := make(map[Way]int)
-	perCut := int(measured.sideRate * maxCut.Seconds())
-	for _, lost := range measured.cuts {
-		cutOff[Producer] += perCut
-		cutOff[Proxied] += perCut + len(measured.proxied.peak(lost.at.Add(-maxCut), lost.at))
-	}
-
-	return Ceilings{SentAgain: len(sent), Stranded: measured.stranded, CutOff: cutOff}
+	return len(sent)
 }
 
 // exception counts the messages that have the same excuse.
@@ -62,7 +86,8 @@ func (e exception) String() string {
 // exceptions returns the excuses that the run has used.
 func (r *Result) exceptions() []exception {
 	list := []exception{
-		{"announced copies behind a proxy", r.Sweep.SentAgain, r.Ceilings.SentAgain},
+		{"announced copies behind a proxy", r.Ways[Proxied].Sweep.SentAgain, r.Ceilings.SentAgain},
+		{"announced copies in the TRANSACTION topic", r.Ways[ProxiedHalves].Sweep.SentAgain, r.Ceilings.HalvesSentAgain},
 		{"copies on retired brokers", r.Sweep.LeftBehind, r.Ceilings.Stranded},
 		{"messages repaired late", r.Total.RepairedLate, r.Ceilings.Stranded},
 	}

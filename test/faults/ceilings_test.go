@@ -10,7 +10,10 @@ func TestExcusesHaveCeilings(t *testing.T) {
 	t.Parallel()
 
 	second := func(n int64) time.Time { return time.Unix(n, 0) }
-	overlapping := []Happened{{Began: second(10), Took: 5 * time.Second}, {Began: second(13), Took: 9 * time.Second}}
+	overlapping := []Happened{
+		{Fault: "broker-kill", Began: second(10), Took: 5 * time.Second},
+		{Fault: "lost-commits", Began: second(13), Took: 9 * time.Second},
+	}
 	ceilings := newCeilings(overlapping, inFlight{
 		proxied: samples{
 			{second(1), []string{"early-1", "early-2", "early-3"}},
@@ -45,6 +48,11 @@ func TestExcusesHaveCeilings(t *testing.T) {
 		{way: Ordered, sweep: Sweep{LeftBehind: 40}, repairedLate: 40},
 		{way: Proxied, sweep: Sweep{SentAgain: 5}, want: "5 announced copies behind a proxy, of at most 4"},
 		{way: Proxied, sweep: Sweep{CutOff: 58}, want: "58 messages cut off (behind a proxy), of at most 57"},
+		{
+			way: ProxiedHalves, sweep: Sweep{SentAgain: 51},
+			want: "51 announced copies in the TRANSACTION topic, of at most 50",
+		},
+		{way: ProxiedHalves, sweep: Sweep{CutOff: 58}, want: "58 messages cut off (TRANSACTION topic), of at most 57"},
 		{way: Producer, sweep: Sweep{CutOff: 51}, want: "51 messages cut off (package producer), of at most 50"},
 		{way: Outbox, sweep: Sweep{LeftBehind: 41}, want: "41 copies on retired brokers, of at most 40"},
 		{way: Ordered, repairedLate: 41, want: "41 messages repaired late, of at most 40"},

@@ -67,8 +67,10 @@ func rocksDBHalves(r *rand.Rand) event {
 	return event{
 		detail: fmt.Sprintf("%s, %s, replica-%d, asking after %s ms",
 			name, held, victim, config["transactionTimeOut"]),
-		reserves: []string{partBroker(i), partReplica(victim), partBeside, partDatabase, partBesideLink(linkDatabase)},
-		length:   held + 14*time.Second,
+		reserves: []string{
+			partBroker(i), partReplica(victim), partBeside, partDatabase, partBesideLink(linkDatabase), partProxy,
+		},
+		length: held + 14*time.Second,
 		run: func(ctx context.Context, w *world) (string, error) {
 			stored := int64(0)
 			err := w.withBrokerConfig(i, config, nil, func() error {

@@ -61,13 +61,13 @@ func (t sendTimes) see(_ string, m *remoting.Message) {
 	}
 }
 
-// readSendTimes reads the topic of the service behind the proxy.
-func (w *world) readSendTimes(ctx context.Context) (sendTimes, error) {
+// readSendTimes reads a topic of the service behind the proxy.
+func (w *world) readSendTimes(ctx context.Context, topic string) (sendTimes, error) {
 	ctx, cancel := context.WithTimeout(ctx, sweepTimeout)
 	defer cancel()
 
 	times := make(sendTimes)
-	if err := w.readTopic(ctx, proxiedTopic, times.see); err != nil {
+	if err := w.readTopic(ctx, topic, times.see); err != nil {
 		return nil, fmt.Errorf("reading when messages passed the proxy: %w", err)
 	}
 	return times, nil

@@ -77,6 +77,7 @@ func (w *world) ledgers() []ledger {
 		w.shopLedger(),
 		{External, externalTopic, w.readExternal},
 		sqlLedger(Proxied, proxiedTopic, w.proxiedDB, fmt.Sprintf(kindEntries, proxiedKinds[0].table)),
+		w.halvesLedger(),
 	}
 	for _, topic := range slices.Concat(publishedTopics, quietTopics) {
 		list = append(list, sqlLedger(Publish, topic, w.db, publishedEntries))

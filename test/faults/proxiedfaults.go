@@ -11,8 +11,8 @@ import (
 	"github.com/txsvc/txsvc/test/harness/rig"
 )
 
-// proxiedFaults last until the RocketMQ proxy has noticed them, because its
-// route of a topic changes then.
+// proxiedFaults strike the RocketMQ proxy, or last until it has noticed them,
+// because its route of a topic changes then.
 var proxiedFaults = []fault{
 	{
 		name:   "slave-comes-and-goes",
@@ -26,10 +26,18 @@ var proxiedFaults = []fault{
 		proves: true,
 		draw:   brokerRestart,
 	},
+	{name: "proxy-kill", about: "SIGKILL of the RocketMQ proxy, and its restart", draw: proxyKill},
+	{
+		name:   "lost-commits",
+		about:  "the proxy confirms each EndTransaction, and the broker executes none",
+		proves: true,
+		draw:   lostCommits,
+	},
 }
 
 const (
 	partSlave = "slave"
+	partProxy = "proxy"
 	// slaveBroker is the broker that gets a slave. It is the first one, so the
 	// slave's queues would move those of the other broker.
 	slaveBroker = 0

@@ -171,7 +171,10 @@ func Run(ctx context.Context, o Options) (*Result, error) {
 		err = w.sweep(context.WithoutCancel(ctx), result)
 	}
 	if err == nil {
-		measured.sentAt, err = w.readSendTimes(context.WithoutCancel(ctx))
+		measured.sentAt, err = w.readSendTimes(context.WithoutCancel(ctx), proxiedTopic)
+	}
+	if err == nil {
+		measured.halvesSentAt, err = w.readSendTimes(context.WithoutCancel(ctx), halvesTopic)
 	}
 
 	if ctx.Err() != nil {

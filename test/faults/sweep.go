@@ -24,7 +24,7 @@ type Sweep struct {
 	Committed int `json:"committed"` // messages
 	Visible   int `json:"visible"`
 	// Missing messages of a way without repair that were visible in a lost part
-	// of a log; no violation.
+	// of a log, or whose half message a broker has lost or given up; no violation.
 	CutOff    int `json:"cut_off"`
 	Back      int `json:"back"`       // messages that were visible in a lost part of a log, and are visible again
 	SentAgain int `json:"sent_again"` // extra copies that the service behind the proxy has announced; no violation
@@ -113,6 +113,8 @@ func (w *world) finishLoads(ctx context.Context, result *Result) error {
 		}
 	}
 
+	w.awaitHalves(ctx, time.Now().Add(ahead+settleTimeout))
+
 	_, found, err := w.participant.decisions()
 	result.addSweep(External, Sweep{}, found)
 	return err
@@ -122,6 +124,7 @@ func (w *world) finishLoads(ctx context.Context, result *Result) error {
 type excuses struct {
 	cuts []cut
 	announced
+	lostHalves map[string]bool // by TX_ID; see readLostHalves
 	leftBehind map[string]bool // by TX_ID: the history warns that a retired broker may have made the message visible
 }
 
@@ -129,6 +132,11 @@ func (w *world) readExcuses(ctx context.Context) (e excuses, err error) {
 	e.cuts = w.cuts.all()
 	e.leftBehind = make(map[string]bool)
 	e.announced, err = w.announced()
+	if err != nil {
+		return e, err
+	}
+
+	e.lostHalves, err = w.readLostHalves(ctx, e.cuts)
 	if err != nil {
 		return e, err
 	}
@@ -151,7 +159,7 @@ func (w *world) compare(ctx context.Context, l ledger, known excuses) (*comparis
 		return nil, err
 	}
 
-	if l.way != Proxied { // that service also announces copies in sameIDsTopic, with the ids of other ways
+	if !l.way.isProxied() { // that service also announces copies in sameIDsTopic, with the ids of other ways
 		known.announced = announced{}
 	}
 
@@ -329,6 +337,8 @@ func (c *comparison) judgeCommitted(name string, s *sighting) {
 	}
 
 	switch {
+	case (s == nil || s.copies == 0) && c.known.lostHalves[name]:
+		c.CutOff++
 	case s == nil || s.copies == 0 && !c.excused(s):
 		c.addFinding(&c.Lost, "%s has committed and is not visible", name)
 	case s.doubled && c.known.sentAgain[s.id] == 0:

@@ -65,8 +65,8 @@ func TestTable(t *testing.T) {
 	}
 	got := strings.Join(strings.Fields(table.String()), " ")
 	for _, want := range []string{
-		"broker-kill 1 1 1 2 1 1 1 0",
-		"participant-kill (1) (1) (1) 2 (1) (1) (1) (1)",
+		"broker-kill 1 1 1 2 1 1 1 1 0",
+		"participant-kill (1) (1) (1) 2 (1) (1) (1) (1) (1)",
 		"(1) " + allowedEmptyCells[0].reason,
 	} {
 		if !strings.Contains(got, want) {

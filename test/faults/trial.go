@@ -23,6 +23,7 @@ type trial struct {
 	publishing      []verify.PublishLoad
 	published       chan publishResult
 	started         *watch
+	loadHalves      func(ctx context.Context)
 }
 
 type publishResult struct {
@@ -95,6 +96,7 @@ func newTrial(ctx context.Context, w *world, o Options, number int) (t *trial, e
 	t.published = make(chan publishResult, len(t.publishing))
 
 	load.Run += "p"
+	t.loadHalves = func(ctx context.Context) { w.loadHalves(ctx, load.Run, o.sideRate()) }
 	load.Kinds = loads(proxiedKinds)
 	load.Keys = proxiedKeys
 	load.Rate = o.sideRate()
@@ -139,6 +141,7 @@ func (t *trial) load(ctx context.Context) error {
 	var requests errgroup.Group
 	requests.Go(func() error { return t.direct.Load(ctx) })
 	requests.Go(func() error { return t.proxied.Load(ctx) })
+	t.loadHalves(ctx)
 	return requests.Wait()
 }
 

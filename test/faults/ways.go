@@ -22,15 +22,19 @@ const (
 	Further  Way = "further messages"
 	Producer Way = "package producer"
 	Proxied  Way = "behind a proxy"
+	// ProxiedHalves is a TRANSACTION topic behind a proxy.
+	ProxiedHalves Way = "TRANSACTION topic"
 )
 
 // ways are the columns of the table of faults against ways.
-var ways = []Way{Half, Ordered, Outbox, External, Publish, Further, Producer, Proxied}
+var ways = []Way{Half, Ordered, Outbox, External, Publish, Further, Producer, ProxiedHalves, Proxied}
 
 // isRepaired reports whether the service sends the messages of the way again
 // after a broker has lost them. Package producer has no rows, and a service
 // behind a proxy cannot read the queues.
-func (w Way) isRepaired() bool { return w != Producer && w != Proxied }
+func (w Way) isRepaired() bool { return w != Producer && !w.isProxied() }
+
+func (w Way) isProxied() bool { return w == Proxied || w == ProxiedHalves }
 
 // emptyCells is a set of cells of that table, with the reason why these faults
 // cannot touch these ways.
@@ -45,19 +49,19 @@ type emptyCells struct {
 var allowedEmptyCells = []emptyCells{
 	{
 		[]string{"participant-kill", "participant-pause"},
-		[]Way{Half, Ordered, Outbox, Publish, Further, Producer, Proxied},
+		[]Way{Half, Ordered, Outbox, Publish, Further, Producer, Proxied, ProxiedHalves},
 		"only external kinds have a participant",
 	},
 	{
-		[]string{"die-prepared", "die-deciding", "die-decided"}, []Way{Producer, Proxied},
+		[]string{"die-prepared", "die-deciding", "die-decided"}, []Way{Producer, Proxied, ProxiedHalves},
 		"only external kinds reach this point, and the shop and the replica behind the proxy have none",
 	},
 	{
-		[]string{"die-half-sent", "die-end-sent", "die-end-answered"}, []Way{Proxied},
-		"behind a proxy there are no half messages, so no transaction reaches this point",
+		[]string{"die-half-sent", "die-end-sent", "die-end-answered"}, []Way{Proxied, ProxiedHalves},
+		"behind a proxy no half message precedes its transaction, so no transaction reaches this point",
 	},
 	{
-		[]string{"slow-local"}, []Way{Outbox, Publish, Proxied},
+		[]string{"slow-local"}, []Way{Outbox, Publish, Proxied, ProxiedHalves},
 		"the broker has nothing before the COMMIT, so it has nothing to ask about",
 	},
 	{
@@ -65,7 +69,7 @@ var allowedEmptyCells = []emptyCells{
 		"the participant runs the local transaction; participant-pause makes that slow",
 	},
 	{
-		[]string{"network-nameserver", "nameservers-disagree"}, []Way{Proxied},
+		[]string{"network-nameserver", "nameservers-disagree"}, []Way{Proxied, ProxiedHalves},
 		"the service has no connection to a name server; nameserver-restart takes the name server away from the proxy",
 	},
 }

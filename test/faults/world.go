@@ -233,7 +233,7 @@ func (w *world) prepareStack(ctx context.Context) error {
 	}
 	w.atClose(func() { _ = w.mq.Close(context.Background()) })
 
-	sideTopics := []string{shopTopic, proxiedTopic, sameIDsTopic, scratchTopic}
+	sideTopics := []string{shopTopic, proxiedTopic, halvesTopic, sameIDsTopic, scratchTopic}
 	for _, topic := range slices.AppendSeq(sideTopics, maps.Keys(topics())) {
 		if err := w.mq.Admin().CreateTopic(ctx, topic, queueCount); err != nil {
 			return fmt.Errorf("creating topic %s: %w", topic, err)
@@ -247,7 +247,9 @@ func (w *world) prepareStack(ctx context.Context) error {
 	}
 
 	for _, g := range w.replicated() {
-		err := retry(ctx, rig.RestartTimeout, func() error { return g.HaveTopics(proxiedTopic, sameIDsTopic, scratchTopic) })
+		err := retry(ctx, rig.RestartTimeout, func() error {
+			return g.HaveTopics(proxiedTopic, halvesTopic, sameIDsTopic, scratchTopic)
+		})
 		if err != nil {
 			return err
 		}
