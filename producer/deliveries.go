@@ -43,7 +43,7 @@ type deliveries struct {
 
 	mu    sync.Mutex
 	open  map[string]*delivery           // by the id of the half message
-	turns map[string]*semaphore.Weighted // by broker
+	slots map[string]*semaphore.Weighted // by broker
 	idle  chan struct{}                  // closed when the last delivery ends; nil unless close is waiting
 }
 
@@ -55,7 +55,7 @@ func newDeliveries(mq *rocketmq.Client, timing txn.Timing, log *slog.Logger) *de
 		timing:   timing,
 		log:      log,
 		open:     make(map[string]*delivery),
-		turns:    make(map[string]*semaphore.Weighted),
+		slots:    make(map[string]*semaphore.Weighted),
 	}
 	ds.prober = evidence.NewProber(ds.evidence, mq.Health(), mq, mq, ds.rollBack, log)
 
@@ -116,15 +116,15 @@ func (ds *deliveries) start(d *delivery) bool {
 	return true
 }
 
-// turnsAt returns the semaphore that limits the tries at a broker.
-func (ds *deliveries) turnsAt(broker string) *semaphore.Weighted {
+// slotsAt returns the semaphore that limits the tries at a broker.
+func (ds *deliveries) slotsAt(broker string) *semaphore.Weighted {
 	ds.mu.Lock()
 	defer ds.mu.Unlock()
 
-	if ds.turns[broker] == nil {
-		ds.turns[broker] = semaphore.NewWeighted(maxTriesPerBroker)
+	if ds.slots[broker] == nil {
+		ds.slots[broker] = semaphore.NewWeighted(maxTriesPerBroker)
 	}
-	return ds.turns[broker]
+	return ds.slots[broker]
 }
 
 // renew passes the half message of a check-back to its running delivery. It

@@ -48,7 +48,7 @@ func (d *delivery) run(ctx context.Context) {
 	var warnedAt time.Time
 
 	for failures := 0; ; {
-		err := d.tryInTurn(ctx)
+		err := d.tryInSlot(ctx)
 
 		wait := timing.ProbeInterval
 		switch {
@@ -81,13 +81,13 @@ func (d *delivery) useNewerHalf() {
 	}
 }
 
-// tryInTurn waits until the broker has room for another try, and runs it.
-func (d *delivery) tryInTurn(ctx context.Context) error {
-	turns := d.manager.turnsAt(d.half.Broker)
-	if err := turns.Acquire(ctx, 1); err != nil {
+// tryInSlot waits until the broker has room for another try, and runs it.
+func (d *delivery) tryInSlot(ctx context.Context) error {
+	slots := d.manager.slotsAt(d.half.Broker)
+	if err := slots.Acquire(ctx, 1); err != nil {
 		return errWaiting // the producer is closing
 	}
-	defer turns.Release(1)
+	defer slots.Release(1)
 
 	d.useNewerHalf()
 	return d.try(ctx)

@@ -56,7 +56,7 @@
 // A broker makes another visible copy for every commit of the same half
 // message. So after a lost reply, the producer waits until the first commit can
 // no longer be executed, and commits again only if the message is not visible.
-// The programs of a group take turns by claims in the broker's log. A copy is
+// The programs of a group exclude one another by claims in the broker's log. A copy is
 // still possible if a broker's message index is off or was lost in a crash. All
 // copies have the same message ID.
 package producer

@@ -172,7 +172,7 @@ func (s *shop) awaitVisible(limit time.Duration, want ...producer.Result) {
 	}
 }
 
-// listener answers as its functions do, and notes the message ids of check-backs.
+// listener answers as its functions do, and records the message ids of check-backs.
 type listener struct {
 	execute func(m *producer.Message, arg any) producer.State
 	check   func(m *producer.Message) producer.State

@@ -13,7 +13,7 @@ import (
 )
 
 // Selector picks the queue of a message. The shipped selectors pick the same
-// queues as the service txsvc. With a nil Selector, queues take turns, as in
+// queues as the service txsvc. With a nil Selector, queues are picked by round robin, as in
 // RocketMQ's own producers.
 type Selector interface {
 	// Select returns one of the queues. The list has all queues that are
@@ -43,7 +43,7 @@ func JavaHash() Selector { return shipped(selector.TypeJavaHash) }
 // topic gets or loses queues.
 func Consistent() Selector { return shipped(selector.TypeConsistent) }
 
-// RoundRobin lets the queues take turns, whatever the key.
+// RoundRobin picks one queue after the other, whatever the key.
 func RoundRobin() Selector { return shipped(selector.TypeRoundRobin) }
 
 // InQueue always picks the given queue.

@@ -138,7 +138,7 @@ func TestBusyIndex(t *testing.T) {
 	}
 }
 
-// A program's renewal stalls, and another program delivers the message meanwhile.
+// A program's renewal hangs, and another program delivers the message meanwhile.
 func TestLateRenewal(t *testing.T) {
 	t.Parallel()
 

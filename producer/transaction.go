@@ -68,7 +68,7 @@ type Result struct {
 
 // SendInTransaction stores a half message in the queue that the selector picks,
 // runs the listener's local transaction, and makes the message visible if that
-// commits. A nil selector lets queues take turns. After an error, the listener
+// commits. A nil selector means round robin. After an error, the listener
 // was not called and no consumer sees the message. The one exception is a panic
 // in the listener: State is then Unknown, and a check-back decides.
 func (p *Producer) SendInTransaction(

@@ -60,7 +60,7 @@ func TestTransaction(t *testing.T) {
 	}
 }
 
-// Without a selector, queues take turns.
+// Without a selector, queues are picked by round robin.
 func TestWithoutSelector(t *testing.T) {
 	t.Parallel()
 

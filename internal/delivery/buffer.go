@@ -55,12 +55,12 @@ func (b *buffer) add(name txn.Group, c txn.Claim) bool {
 	}
 
 	all := b.groups[name]
-	place := len(all)
-	for place > 0 && c.Lease.WriteBefore.Before(all[place-1].Lease.WriteBefore) { // rarely more than a few steps
-		place--
+	i := len(all)
+	for i > 0 && c.Lease.WriteBefore.Before(all[i-1].Lease.WriteBefore) { // rarely more than a few steps
+		i--
 	}
 
-	b.groups[name] = slices.Insert(all, place, c)
+	b.groups[name] = slices.Insert(all, i, c)
 	b.count++
 	b.bytes += len(c.Message.Body)
 
@@ -73,10 +73,10 @@ func (b *buffer) take(name txn.Group, limit int) []txn.Claim {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	return b.cut(name, limit)
+	return b.removeFirst(name, limit)
 }
 
-func (b *buffer) cut(name txn.Group, n int) []txn.Claim {
+func (b *buffer) removeFirst(name txn.Group, n int) []txn.Claim {
 	all := b.groups[name]
 	n = min(n, len(all))
 
@@ -110,7 +110,7 @@ func (b *buffer) sweep(isOpen func(txn.Group) bool) (swept []txn.Claim, left []t
 			}
 		}
 
-		swept = append(swept, b.cut(name, n)...)
+		swept = append(swept, b.removeFirst(name, n)...)
 		if n < len(all) {
 			left = append(left, name)
 		}
@@ -126,7 +126,7 @@ func (b *buffer) close() (all []txn.Claim) {
 
 	b.closed = true
 	for name := range b.groups {
-		all = append(all, b.cut(name, len(b.groups[name]))...)
+		all = append(all, b.removeFirst(name, len(b.groups[name]))...)
 	}
 
 	return all

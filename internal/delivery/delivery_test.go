@@ -126,7 +126,7 @@ func TestGauges(t *testing.T) {
 		want(0, 0) // nothing was read yet
 
 		count(txn.Pending{Count: 3, Parked: 1, Oldest: time.Minute, Overdue: 7 * time.Second}, nil)
-		w.Want(t, "count", "note in rows of b: "+txn.SilentBrokerReason("b"))
+		w.Want(t, "count", "reason in rows of b: "+txn.SilentBrokerReason("b"))
 		want(60, 1, 3, 0, 2, 7)
 		if got := s.Degraded(); len(got) != 1 || got[0].Name != "stranded:b" {
 			t.Errorf("got %v, want messages stranded at b", got)

@@ -18,7 +18,7 @@ import (
 	"github.com/txsvc/txsvc/internal/util/stepsize"
 )
 
-// blockedPause is the pause after repeated claims of lines that found no row.
+// blockedPause is the pause after repeated claims of keys that found no row.
 // Each new request of a blocked key would otherwise cause another claim.
 const blockedPause = 20 * time.Millisecond
 
@@ -47,8 +47,8 @@ type group struct {
 	txn.Group
 
 	mayHaveRows atomic.Bool // the database may have unordered rows to claim
-	lines       lines       // only in a group of ordered rows
-	awaited     sync.Map    // the slow brokers that still work on an earlier claim
+	keys        keyQueue    // only in a group of ordered rows
+	awaited     sync.Map    // the lagging brokers that still work on an earlier claim
 
 	// Only the group's steps use these fields.
 	size     stepsize.Size // of the next claim
@@ -63,7 +63,7 @@ func (g *group) isOrdered() bool { return g.Topic != "" && g.Broker == "" }
 // requestSearch makes the group's next step look for rows in the database.
 func (g *group) requestSearch() {
 	if g.isOrdered() {
-		g.lines.requestScan()
+		g.keys.requestScan()
 	} else {
 		g.mayHaveRows.Store(true)
 	}
@@ -101,7 +101,7 @@ func (d *dispatcher) wake(w txn.Waiting) {
 		writtenAt = time.Now()
 	}
 
-	g.lines.addBacklog(w.ShardKey, writtenAt)
+	g.keys.addBacklog(w.ShardKey, writtenAt)
 	d.scheduler.Wake(d, g.Group)
 }
 
@@ -111,7 +111,7 @@ func (d *dispatcher) wakeGroup(name txn.Group) {
 	d.scheduler.Wake(d, name)
 }
 
-// wakeOnly wakes the groups that had pending rows at a time, and notes that the
+// wakeOnly wakes the groups that had pending rows at a time, and records that the
 // keys of all other groups had no backlog then.
 func (d *dispatcher) wakeOnly(pending []txn.Group, at time.Time) {
 	isPending := make(map[txn.Group]bool, len(pending))
@@ -126,7 +126,7 @@ func (d *dispatcher) wakeOnly(pending []txn.Group, at time.Time) {
 
 	for name, g := range d.groups {
 		if g.isOrdered() && !isPending[name] {
-			g.lines.dropBacklogs(at)
+			g.keys.dropBacklogs(at)
 		}
 	}
 }
@@ -134,7 +134,7 @@ func (d *dispatcher) wakeOnly(pending []txn.Group, at time.Time) {
 // hasBacklog reports whether a new message at w would wait for earlier ones of
 // its key, as far as this process knows.
 func (d *dispatcher) hasBacklog(w txn.Waiting) bool {
-	return w.Ordered && d.group(txn.Group{Topic: w.Topic}).lines.hasBacklog(w.ShardKey)
+	return w.Ordered && d.group(txn.Group{Topic: w.Topic}).keys.hasBacklog(w.ShardKey)
 }
 
 // add buffers a row that this process has just committed. If it returns false,
@@ -171,7 +171,7 @@ func (d *dispatcher) Step(ctx context.Context, name txn.Group) (more bool) {
 	}
 
 	if g.isOrdered() {
-		return d.stepLines(ctx, g, brokers)
+		return d.stepOrdered(ctx, g, brokers)
 	}
 
 	// Each step serves both the database and the buffer, so neither starves.
@@ -237,26 +237,26 @@ func (d *dispatcher) sendUnordered(ctx context.Context, g *group, brokers []stri
 	return ok && len(claims) > 0
 }
 
-// stepLines delivers rows of the lines whose turn has come.
-func (d *dispatcher) stepLines(ctx context.Context, g *group, brokers []string) (more bool) {
-	if err := d.scanLines(ctx, g, brokers); err != nil {
+// stepOrdered delivers rows of the keys that are next in the queue.
+func (d *dispatcher) stepOrdered(ctx context.Context, g *group, brokers []string) (more bool) {
+	if err := d.scanKeys(ctx, g, brokers); err != nil {
 		d.warn(ctx, g, err)
 		return false
 	}
 
-	asked := g.lines.take(g.limit())
+	asked := g.keys.take(g.limit())
 	if len(asked.keys) == 0 {
-		return g.lines.hasWork()
+		return g.keys.hasWork()
 	}
 
 	claims, visible, ok := d.dispatch(ctx, g, func() ([]txn.Claim, error) {
-		return d.store.ClaimKeys(ctx, g.Topic, asked.keys, brokers, asked.perLine)
+		return d.store.ClaimKeys(ctx, g.Topic, asked.keys, brokers, asked.perKey)
 	})
 	if !ok {
 		return false
 	}
 
-	caughtUp := g.lines.endTurns(asked, claims, visible)
+	caughtUp := g.keys.requeue(asked, claims, visible)
 	if caughtUp {
 		d.retryLater(g, asked.blocked(claims))
 		gather(ctx, len(claims))
@@ -266,10 +266,10 @@ func (d *dispatcher) stepLines(ctx context.Context, g *group, brokers []string) 
 	}
 	g.wasEmpty = len(claims) == 0
 
-	return g.lines.hasWork()
+	return g.keys.hasWork()
 }
 
-// retryLater claims the blocked lines again, after pauses that double. Usually another
+// retryLater claims the blocked keys again, after pauses that double. Usually another
 // replica is sending their heads, and that replica does not know of the new rows.
 func (d *dispatcher) retryLater(g *group, blocked map[string]time.Time) {
 	if len(blocked) == 0 {
@@ -278,25 +278,25 @@ func (d *dispatcher) retryLater(g *group, blocked map[string]time.Time) {
 
 	newest := slices.MaxFunc(slices.Collect(maps.Values(blocked)), time.Time.Compare)
 	time.AfterFunc(max(time.Since(newest), blockedPause), func() {
-		g.lines.retry(blocked)
+		g.keys.retry(blocked)
 		d.scheduler.Wake(d, g.Group)
 	})
 }
 
-// scanLines reads the next heads of lines from the database, if it is the scan's turn.
-func (d *dispatcher) scanLines(ctx context.Context, g *group, brokers []string) error {
-	after, ok := g.lines.nextScan()
+// scanKeys reads the next heads of keys from the database, if the scan is next.
+func (d *dispatcher) scanKeys(ctx context.Context, g *group, brokers []string) error {
+	after, ok := g.keys.nextScan()
 	if !ok {
 		return nil
 	}
 
 	defer d.scheduler.AcquireQuerySlot(d, g.Group)()
-	heads, err := d.store.KeyHeads(ctx, g.Topic, after, brokers, maxLinesPerScan)
+	heads, err := d.store.KeyHeads(ctx, g.Topic, after, brokers, maxKeysPerScan)
 	if err != nil {
 		return err
 	}
 
-	g.lines.addScanned(heads)
+	g.keys.addScanned(heads)
 
 	return nil
 }
@@ -332,7 +332,7 @@ func (d *dispatcher) dispatch(
 	}
 	d.adjustLimit(ctx, g, claims, len(visible))
 
-	// Without the marks, leases could end, and lines could not move on.
+	// Without the marks, leases could end, and keys could not move on.
 	return claims, visible, d.courier.FlushMarks(ctx)
 }
 
@@ -367,7 +367,7 @@ func (d *dispatcher) warn(ctx context.Context, g *group, err error) {
 	}
 }
 
-var errClaimTooSlow = errors.New("the deadline for sending has passed")
+var errClaimTooLate = errors.New("the deadline for sending has passed")
 
 // adjustLimit sizes the next claim, so that its rows can be sent within their
 // time to write. Otherwise a slow database or a slow search could make the
@@ -390,7 +390,7 @@ func (d *dispatcher) adjustLimit(ctx context.Context, g *group, claims []txn.Cla
 			g.size.Shrink(len(claims))
 		}
 		d.log.WarnContext(ctx, "failed to deliver all claimed messages in time; claiming fewer",
-			"topic", g.Topic, "claimed", len(claims), "delivered", visible, "error", errClaimTooSlow)
+			"topic", g.Topic, "claimed", len(claims), "delivered", visible, "error", errClaimTooLate)
 	case timeLeft > d.timing.WriteTimeout/2, fitsOneBatch, g.limit() < courier.MaxParallel:
 		g.size.Grow(worker.ClaimLimit)
 	}

@@ -231,24 +231,24 @@ func TestDispatcherGoesOnWhileItFindsRows(t *testing.T) {
 	})
 }
 
-// slowBroker takes seconds to answer for broker a.
-type slowBroker struct{ fakePorts }
+// laggingBroker takes seconds to answer for broker a.
+type laggingBroker struct{ fakePorts }
 
-func (b slowBroker) Send(ctx context.Context, m txn.Message, writeBefore time.Time) error {
+func (b laggingBroker) Send(ctx context.Context, m txn.Message, writeBefore time.Time) error {
 	if m.Queue.Broker == "a" {
 		time.Sleep(3 * time.Second)
 	}
 	return b.fakePorts.Send(ctx, m, writeBefore)
 }
 
-// A step ends with the healthy broker's lines, and the group claims no further rows
-// of the slow broker until it has answered.
-func TestLinesDoNotWaitForASlowBroker(t *testing.T) {
+// A step ends with the healthy broker's keys, and the group claims no further rows
+// of the lagging broker until it has answered.
+func TestKeysDoNotWaitForALaggingBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		onB := deliverytest.Claims("2/l")
 		onB[0].Message.Queue.Broker = "b"
 		w := &world{Keys: map[string][]txn.Claim{"k": deliverytest.Claims("1/k"), "l": onB}}
-		s := setup(w, func(p *Ports) { p.Broker = slowBroker{fakePorts{world: w}} })
+		s := setup(w, func(p *Ports) { p.Broker = laggingBroker{fakePorts{world: w}} })
 		group := txn.Group{Topic: "t"}
 		others := []string{"scan", "claim", "flush"}
 

@@ -31,7 +31,7 @@ type gauges struct {
 	log     *slog.Logger
 	budget  *budget.Time
 
-	notesCleared map[string]bool // brokers that answer, and whose rows do not say otherwise; only measure uses it
+	reasonsCleared map[string]bool // brokers that answer, and whose rows do not say otherwise; only measure uses it
 
 	mu        sync.Mutex
 	last      *txn.Pending // nil before the first count
@@ -63,7 +63,7 @@ var (
 
 const (
 	gaugesInterval = 5 * time.Second // the usual time between two counts
-	noteLimit      = 500             // rows of one broker that get a pending reason after each count
+	reasonLimit    = 500             // rows of one broker that get a pending reason after each count
 )
 
 // Describe implements prometheus.Collector.
@@ -151,7 +151,7 @@ func (m *gauges) findStranded(ctx context.Context, p txn.Pending) (err error) {
 	m.mu.Unlock()
 
 	for _, broker := range brokers {
-		if err := m.updateNotes(ctx, broker, waiting[broker] > 0); err != nil {
+		if err := m.updateReasons(ctx, broker, waiting[broker] > 0); err != nil {
 			return err
 		}
 	}
@@ -159,20 +159,20 @@ func (m *gauges) findStranded(ctx context.Context, p txn.Pending) (err error) {
 	return nil
 }
 
-// updateNotes writes into the rows of a silent broker why they wait, and removes that
+// updateReasons writes into the rows of a silent broker why they wait, and removes that
 // reason when the broker answers again. No delivery does either, because nobody
 // claims the rows of a silent broker, or those behind a parked message.
-func (m *gauges) updateNotes(ctx context.Context, broker string, silent bool) error {
+func (m *gauges) updateReasons(ctx context.Context, broker string, silent bool) error {
 	switch {
 	case silent && !slices.Contains(m.router.RetiredBrokers(), broker):
-		delete(m.notesCleared, broker)
-		return m.store.SetPendingReason(ctx, broker, silentReason(broker, m.proxied), noteLimit)
-	case m.notesCleared[broker]:
+		delete(m.reasonsCleared, broker)
+		return m.store.SetPendingReason(ctx, broker, silentReason(broker, m.proxied), reasonLimit)
+	case m.reasonsCleared[broker]:
 		return nil
 	}
 
-	n, err := m.store.ClearPendingReason(ctx, broker, silentReason(broker, m.proxied), noteLimit)
-	m.notesCleared[broker] = n == 0 && err == nil
+	n, err := m.store.ClearPendingReason(ctx, broker, silentReason(broker, m.proxied), reasonLimit)
+	m.reasonsCleared[broker] = n == 0 && err == nil
 
 	return err
 }

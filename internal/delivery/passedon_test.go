@@ -22,7 +22,7 @@ func TestPassedOn(t *testing.T) {
 		look     = "look for 1"
 		commit   = "commit half"
 		rollback = "rollback half"
-		noted    = "event checkback of 1: rollback"
+		recorded = "event checkback of 1: rollback"
 	)
 
 	for name, tc := range map[string]struct {
@@ -48,22 +48,22 @@ func TestPassedOn(t *testing.T) {
 			[]string{decide, rollback},
 		},
 		"not: the service's own surplus": {
-			txn.ResolutionDelivered, "t", own, false, halves{own: {again}}, []string{decide, look, rollback, noted},
+			txn.ResolutionDelivered, "t", own, false, halves{own: {again}}, []string{decide, look, rollback, recorded},
 		},
 		"not: the row has sent its body": {
-			txn.ResolutionDelivered, "t", own, false, nil, []string{decide, look, rollback, noted},
+			txn.ResolutionDelivered, "t", own, false, nil, []string{decide, look, rollback, recorded},
 		},
 		"not: pulled, but never committed": {
-			txn.ResolutionRollback, "next", own, true, nil, []string{decide, rollback, noted},
+			txn.ResolutionRollback, "next", own, true, nil, []string{decide, rollback, recorded},
 		},
 		"not: pulled, but still running": {
 			txn.ResolutionUndecided, "next", own, true, nil, []string{decide, "event checkback of 1: unknown"},
 		},
 		"not: pulled, but the row has sent its body": {
-			txn.ResolutionDelivered, "t", own, true, nil, []string{decide, look, rollback, noted},
+			txn.ResolutionDelivered, "t", own, true, nil, []string{decide, look, rollback, recorded},
 		},
 		"not: an attempt that has lost": {
-			txn.ResolutionRollback, "next", own, false, halves{own: {original}}, []string{decide, rollback, noted},
+			txn.ResolutionRollback, "next", own, false, halves{own: {original}}, []string{decide, rollback, recorded},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

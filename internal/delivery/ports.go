@@ -50,16 +50,16 @@ type Store interface {
 	courier.Store
 
 	// ClaimDue leases rows of the given brokers that have a half message and
-	// are in no line.
+	// are unordered.
 	ClaimDue(ctx context.Context, brokers []string, limit int) ([]txn.Claim, error)
-	// ClaimOutbox leases rows that have no half message and are in no line. The
+	// ClaimOutbox leases rows that have no half message and are unordered. The
 	// rows that are due for longest come first.
 	ClaimOutbox(ctx context.Context, broker, topic string, limit int) ([]txn.Claim, error)
-	// KeyHeads returns the heads of up to limit lines, sorted by shard key and
+	// KeyHeads returns the heads of up to limit ordered keys, sorted by shard key and
 	// starting behind the key "after". Only rows of the brokers count as due.
 	KeyHeads(ctx context.Context, topic, after string, brokers []string, limit int) ([]txn.KeyHead, error)
-	// ClaimKeys leases the heads of lines and the rows after them, up to limit
-	// per line. It returns them line by line, in order.
+	// ClaimKeys leases the heads of ordered keys and the rows after them, up to limit
+	// per key. It returns them key by key, in order.
 	ClaimKeys(ctx context.Context, topic string, shardKeys, brokers []string, limit int) ([]txn.Claim, error)
 
 	// OwnHalf reports whether a half message belongs to this database: one of
@@ -72,13 +72,13 @@ type Store interface {
 	// never asked, or was asked just now.
 	AskSoon(ctx context.Context, id string) error
 	// ClaimOne leases the row of the half message, unless somebody works on it,
-	// or an earlier row of its line is pending.
+	// or an earlier row of its key is pending.
 	ClaimOne(ctx context.Context, id, uniqKey string) (txn.Claim, bool, error)
 	// EndAttempt ends the attempt that began at this time; see txn.Store.
 	EndAttempt(began time.Time, committed bool)
 
 	// Groups returns a group for each topic and broker with waiting outbox
-	// rows, a group with an empty Broker for each topic with lines, and the
+	// rows, a group with an empty Broker for each topic with ordered rows, and the
 	// zero group if ClaimDue may find rows. It returns none while no row is due.
 	Groups(ctx context.Context) ([]txn.Group, error)
 	// Adopt makes the rows of dead processes pending, unless their messages are

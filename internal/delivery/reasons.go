@@ -14,7 +14,7 @@ func (s *Service) Explain(w txn.Waiting, stored string) string {
 		return s.publisher.WhyUnrouted(w.Topic, stored)
 	}
 
-	// Only the broker's state says whether this note is still true.
+	// Only the broker's state says whether this reason is still true.
 	if stored == txn.SilentBrokerReason(w.Broker) || stored == silentProxy {
 		stored = ""
 	}

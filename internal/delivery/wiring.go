@@ -142,15 +142,15 @@ func (s *Service) addParts(ports Ports, metrics *metrics.Metrics) {
 	}
 
 	s.gauges = &gauges{
-		store:        ports.Store,
-		router:       ports.Router,
-		health:       ports.Health,
-		budget:       ports.Budget,
-		proxied:      s.proxied,
-		timing:       s.timing,
-		metrics:      metrics,
-		log:          s.log,
-		notesCleared: make(map[string]bool),
-		countedAt:    time.Now(),
+		store:          ports.Store,
+		router:         ports.Router,
+		health:         ports.Health,
+		budget:         ports.Budget,
+		proxied:        s.proxied,
+		timing:         s.timing,
+		metrics:        metrics,
+		log:            s.log,
+		reasonsCleared: make(map[string]bool),
+		countedAt:      time.Now(),
 	}
 }

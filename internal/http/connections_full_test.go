@@ -137,7 +137,7 @@ func TestSlowClientsAreBounded(t *testing.T) {
 		t.Errorf("got %v, want some refused (503), and the others incomplete (400)", statuses)
 	}
 
-	s.awaitSettled(t, goroutines)
+	s.awaitIdle(t, goroutines)
 	if grown := heap() - before; grown > 64<<20 {
 		t.Errorf("%d MiB are left", grown>>20)
 	}

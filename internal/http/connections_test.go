@@ -53,7 +53,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 	idle := s.dial(t)
 	longer := s.dial(t)
 
-	// The server notes that a connection is idle some time after the answer.
+	// The server records that a connection is idle some time after the answer.
 	for i, conn := range []net.Conn{longer, idle} {
 		exchange(t, conn, getHealth)
 		await.True(t, 10*time.Second, "an idle connection", func() bool { return s.idleCount.Load() > int64(i) })
@@ -256,7 +256,7 @@ func TestRapidReset(t *testing.T) {
 		t.Errorf("there were %d goroutines, %d before", maximum, goroutines)
 	}
 
-	s.awaitSettled(t, goroutines)
+	s.awaitIdle(t, goroutines)
 	if got := exchange(t, s.dial(t), getHealth); got != http.StatusOK {
 		t.Errorf("afterwards: got %d, want 200", got)
 	}

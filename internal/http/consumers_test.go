@@ -84,7 +84,7 @@ func TestConsumers(t *testing.T) {
 	h.get("/v1/topics/others/usage").problem(http.StatusNotFound, "not_found")
 }
 
-// A line can have messages of several tenants and kinds. A key learns only the
+// An ordered key can have messages of several tenants and kinds. An API key learns only the
 // ids that it may read.
 func TestBlockerIsNamedByRights(t *testing.T) {
 	h := setupKeyed(t)

@@ -20,9 +20,9 @@ import (
 // decisions that the fake has received since the last call.
 func decisions(t *testing.T) (h *harness, asked func() []string) {
 	h = setup(t)
-	var notes []string
+	var calls []string
 	h.transactions.decide = func(who txn.Author, wait bool, d txn.DecisionRequest) txn.DecisionAnswer {
-		notes = append(notes, fmt.Sprintf("%s %s %s wait=%t result=%s payload=%s",
+		calls = append(calls, fmt.Sprintf("%s %s %s wait=%t result=%s payload=%s",
 			who.By, d.Decision, d.ID, wait, d.Result, d.Payload))
 
 		switch d.ID {
@@ -50,8 +50,8 @@ func decisions(t *testing.T) (h *harness, asked func() []string) {
 	}
 
 	return h, func() []string {
-		defer func() { notes = nil }()
-		return notes
+		defer func() { calls = nil }()
+		return calls
 	}
 }
 

@@ -41,5 +41,5 @@ func TestUnfinishedRequests(t *testing.T) {
 	}
 	all.Wait()
 
-	s.awaitSettled(t, goroutines)
+	s.awaitIdle(t, goroutines)
 }

@@ -69,9 +69,9 @@ func serveHarness(
 	ctx, stop := context.WithCancel(context.Background())
 	server := listener.NewServer(h.handler, transport, slog.New(slog.DiscardHandler), timing, shippedKinds())
 	idleCount := new(atomic.Int64)
-	note := server.ConnState
+	track := server.ConnState
 	server.ConnState = func(conn net.Conn, state http.ConnState) {
-		note(conn, state)
+		track(conn, state)
 		if state == http.StateIdle {
 			idleCount.Add(1)
 		}
@@ -137,9 +137,9 @@ func (s *testServer) goroutines(t testing.TB) int {
 	return runtime.NumGoroutine()
 }
 
-// awaitSettled waits until all connections and goroutines of the test's requests
+// awaitIdle waits until all connections and goroutines of the test's requests
 // have ended, and checks that no body is counted.
-func (s *testServer) awaitSettled(t testing.TB, goroutines int) {
+func (s *testServer) awaitIdle(t testing.TB, goroutines int) {
 	t.Helper()
 
 	await.True(t, time.Minute, "no connection", func() bool { return s.gauge(t, "txsvc_connections") == 0 })
@@ -336,7 +336,7 @@ func TestHostileRequests(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) { test.send(t, s) })
 	}
 
-	s.awaitSettled(t, goroutines)
+	s.awaitIdle(t, goroutines)
 }
 
 // send sends the request on a new connection, and checks the answer.

@@ -169,14 +169,14 @@ func wantMovesGuarded(t *testing.T, c *Client, m txn.Message, guarded bool) {
 		wantReset = "brokers before RocketMQ 5.1 cannot reset the offset of one queue"
 	}
 
-	cut := &txn.Truncation{Topic: m.Topic, Queue: m.Queue, Time: time.Now()}
-	if _, err := c.HasHiddenConsumer(t.Context(), cut, "hidden"); err != nil {
+	truncation := &txn.Truncation{Topic: m.Topic, Queue: m.Queue, Time: time.Now()}
+	if _, err := c.HasHiddenConsumer(t.Context(), truncation, "hidden"); err != nil {
 		t.Errorf("asking for hidden consumers: got %v, want no error that would stop a repair", err)
 	}
-	if got, err := c.StoreOffset(t.Context(), cut, "hidden", 0); err != nil || got != wantStore {
+	if got, err := c.StoreOffset(t.Context(), truncation, "hidden", 0); err != nil || got != wantStore {
 		t.Errorf("storing an offset: got the refusal %q (%v), want %q", got, err, wantStore)
 	}
-	if got, err := c.Rewind(t.Context(), cut, "hidden", 0); err != nil || got != wantReset {
+	if got, err := c.Rewind(t.Context(), truncation, "hidden", 0); err != nil || got != wantReset {
 		t.Errorf("a reset: got the refusal %q (%v), want %q", got, err, wantReset)
 	}
 }

@@ -9,10 +9,10 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// GivenUpCursor is a reader's place among the half messages that one broker has
+// GivenUpCursor is a reader's position among the half messages that one broker has
 // given up. The zero value is their beginning.
 type GivenUpCursor struct {
-	connection uint64 // offsets are valid only in one run of the broker
+	connection uint64 // offsets are valid only in one incarnation of the broker
 	offset     int64
 }
 

@@ -15,7 +15,7 @@ import (
 )
 
 // A broker stores half messages in queue 0 of one topic. When half messages are
-// ended, it writes their offsets into a note in queue 0 of another topic. For
+// ended, it writes their offsets into a record in queue 0 of another topic. For
 // each check-back, it stores the half message again at the end of the queue.
 // The offsets of a consumer group say how far the broker has processed both
 // queues (TransactionalMessageServiceImpl.check). After transactionCheckMax
@@ -130,7 +130,7 @@ func (h *heldReader) readAll(ctx context.Context) error {
 	return h.readGivenUp(ctx)
 }
 
-// readEnded reads the notes about ended half messages that the broker has not
+// readEnded reads the records about ended half messages that the broker has not
 // processed yet.
 func (h *heldReader) readEnded(ctx context.Context) error {
 	from, err := h.scannedOffset(ctx, endedTopic)
@@ -139,7 +139,7 @@ func (h *heldReader) readEnded(ctx context.Context) error {
 	}
 
 	return h.read(ctx, endedTopic, from, func(m *remoting.Message) bool {
-		// Before RocketMQ 5.0, a note has one offset and no comma.
+		// Before RocketMQ 5.0, a record has one offset and no comma.
 		for offset := range strings.SplitSeq(string(m.Body), ",") {
 			if n, err := strconv.ParseInt(offset, 10, 64); err == nil {
 				h.ended[n] = true

@@ -39,7 +39,7 @@ func TestRewindCommandStartsAtTheLoss(t *testing.T) {
 	const caughtUp, lagging, emptied, unused = 0, 1, 2, 3
 	store(caughtUp, 3)
 	store(lagging, 2)
-	cut := &txn.Truncation{Topic: f.topic, Queue: txn.Queue{Broker: broker, ID: emptied}, Time: time.Now()}
+	truncation := &txn.Truncation{Topic: f.topic, Queue: txn.Queue{Broker: broker, ID: emptied}, Time: time.Now()}
 	store(emptied, 2)
 
 	for queue, offset := range []int64{caughtUp: 3, lagging: 1, emptied: 2, unused: 0} {
@@ -48,7 +48,7 @@ func TestRewindCommandStartsAtTheLoss(t *testing.T) {
 		}
 	}
 
-	command := f.client.RewindCommand(t.Context(), cut, "ahead", 0)
+	command := f.client.RewindCommand(t.Context(), truncation, "ahead", 0)
 	if out, err := stack.MQAdmin(t.Context(), strings.Fields(strings.TrimPrefix(command, "sh mqadmin "))...); err != nil {
 		t.Fatalf("%s: %v: %s", command, err, out)
 	}
@@ -65,7 +65,7 @@ func TestRewindCommandStartsAtTheLoss(t *testing.T) {
 	}
 
 	const warning = " # moves all queues, so let the group catch up first"
-	unknown := f.client.RewindCommand(t.Context(), cut, "without-offsets", 0)
+	unknown := f.client.RewindCommand(t.Context(), truncation, "without-offsets", 0)
 	if strings.Contains(command, warning) || !strings.HasSuffix(unknown, warning) {
 		t.Errorf("got %q and %q, want a warning only for the group without offsets", command, unknown)
 	}

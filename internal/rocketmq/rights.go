@@ -229,7 +229,7 @@ func (c *Client) missingRights(ctx context.Context, broker, topic string) (resul
 	return result, err
 }
 
-// record notes the right if the broker has refused a request for lack of it. It
+// record remembers the right if the broker has refused a request for lack of it. It
 // returns the request's error if the broker did not answer.
 func (r *topicRights) record(right, topic string, err error) error {
 	switch {

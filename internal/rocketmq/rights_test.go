@@ -10,7 +10,7 @@ import (
 )
 
 // TestRightsTestContinues: a test that has run out of time goes on with the topics
-// that are left, and then rests.
+// that are left, and then stops.
 func TestRightsTestContinues(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, stacktest.Shared(t).Nameservers, transportNative, nil)

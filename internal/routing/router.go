@@ -133,10 +133,10 @@ func New(config Config, broker Broker, store Store, reg prometheus.Registerer, l
 	r.topics = slices.Sorted(maps.Keys(r.views))
 
 	for _, kind := range config.Kinds {
-		r.views[kind.Topic].noteGuarded(kind.Destination)
+		r.views[kind.Topic].recordGuarded(kind.Destination)
 	}
 	for _, d := range config.Published {
-		r.views[d.Topic].noteGuarded(d)
+		r.views[d.Topic].recordGuarded(d)
 	}
 	for topic, needs := range config.typeNeeds() {
 		r.views[topic].needs = needs

@@ -33,7 +33,7 @@ type view struct {
 	missing  missingQueues                  // only watch uses it
 }
 
-func (v *view) noteGuarded(d txn.Destination) {
+func (v *view) recordGuarded(d txn.Destination) {
 	if d.OrderedSelector != "" && d.OnChange == txn.OnChangeRefuse {
 		v.guarded = &d
 	}

@@ -13,7 +13,7 @@ import (
 
 // Ordered kinds keep their queues by default. An explicit on_change applies
 // only to the selector in which it stands.
-func TestOnChangeIsSettled(t *testing.T) {
+func TestDefaultOfOnChange(t *testing.T) {
 	for _, tt := range []struct {
 		given   txn.OnChange
 		ordered bool

@@ -38,7 +38,7 @@ const MaxFurtherBytes = 512 << 20
 type FurtherMessage struct {
 	ID          string // without the tenant; empty: it is generated
 	Topic       string
-	Ordered     bool // the transaction takes a place in the message's line
+	Ordered     bool // the transaction draws a sequence number for the message's key
 	ShardKey    string
 	Labels      Labels
 	SelectorArg json.RawMessage // nil: none

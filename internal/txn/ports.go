@@ -49,11 +49,11 @@ type Store interface {
 	// rolled back if Release returns true. The holder must have sent nothing that
 	// the broker has executed, or still could.
 	Release(ctx context.Context, lease Lease) (bool, error)
-	// AwaitHead waits until no earlier row of an ordered transaction's line is
+	// AwaitHead waits until no earlier row of an ordered transaction's key is
 	// pending, and then returns true. It returns false if the wait may be long,
 	// or when ctx is done.
 	AwaitHead(ctx context.Context, t *Transaction) bool
-	// MarkDelivered notes that the broker confirmed the message. It returns at
+	// MarkDelivered records that the broker confirmed the message. It returns at
 	// once: marks are written in batches, but Find and Run of this process see
 	// them at once. The marks of ordered rows are written without delay,
 	// because later rows wait for them.
@@ -150,7 +150,7 @@ type Outcome struct {
 	Kind        OutcomeKind
 	Transaction *Transaction
 	Lease       Lease
-	Head        bool // of an ordered row: no earlier row of its line was pending after the COMMIT
+	Head        bool // of an ordered row: no earlier row of its key was pending after the COMMIT
 	Leased      bool // of a row without a half message: the attempt holds its first lease
 	Err         error
 }
@@ -206,7 +206,7 @@ const (
 	OutlookDown
 )
 
-// Waiting names the place where a committed row waits to be delivered: the line
+// Waiting says where a committed row waits to be delivered: the key
 // of its topic and shard key when it is ordered, else its topic on its broker.
 type Waiting struct {
 	Topic    string
@@ -270,7 +270,7 @@ type Claim struct {
 	Message   Message
 	Outbox    bool // there is no half message
 	Ordered   bool
-	Seq       int64 // place of an ordered row in its line
+	Seq       int64 // sequence number of an ordered row
 	First     int64 // commit-log offset of the first copy of its half message; -1: it has none
 	CreatedAt time.Time
 	// Claims so far, this one included; claims that were released before
@@ -303,7 +303,7 @@ type Pending struct {
 	Overdue time.Duration
 }
 
-// KeyHead describes the first pending row of a line.
+// KeyHead describes the first pending row of an ordered key.
 type KeyHead struct {
 	ShardKey string
 	Due      bool // the row can be claimed
@@ -311,7 +311,7 @@ type KeyHead struct {
 }
 
 // Group is a unit of work for deliveries: the outbox's rows of one broker and
-// topic, or, without a broker, the lines of one topic. The zero Group has the
+// topic, or, without a broker, the ordered keys of one topic. The zero Group has the
 // unordered rows with a half message.
 type Group struct {
 	Broker string

@@ -13,9 +13,9 @@ const PublishKind = "txsvc.publish"
 // has to be sent.
 type Publication struct {
 	Message     Message // the queue is in Route
-	Seq         int64   // number in txsvc.published; it orders the messages of a topic, and of a line
+	Seq         int64   // number in txsvc.published; it orders the messages of a topic, and of an ordered key
 	Ordered     bool
-	Behind      bool            // an earlier message of its line was moved to txsvc.transactions; see Moved
+	Behind      bool            // an earlier message of its key was moved to txsvc.transactions; see Moved
 	SelectorArg json.RawMessage // nil: none
 	CreatedAt   time.Time
 	Route       Route  // empty until a queue is chosen
@@ -36,7 +36,7 @@ type Poll struct {
 
 // Taken has the publications that a process has taken at once.
 type Taken struct {
-	ByTopic     [][]Publication // a list for each topic that has any, sorted by place
+	ByTopic     [][]Publication // a list for each topic that has any, sorted by sequence number
 	Bytes       int             // their size
 	WriteBefore time.Time       // the process may send them until then
 	More        []string        // the topics of which only a part was read

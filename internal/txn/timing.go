@@ -29,7 +29,7 @@ type Timing struct {
 	BodyTimeout      time.Duration // for its body to arrive
 	IdleTimeout      time.Duration // how long a connection without a request is kept
 	AdmissionTimeout time.Duration // wait for other requests to end when many are in flight
-	KeyHeadTimeout   time.Duration // for the earlier messages of an ordered transaction's line to become visible
+	KeyHeadTimeout   time.Duration // for the earlier messages of an ordered transaction's key to become visible
 	ShardKeyTimeout  time.Duration // for the decision of an earlier prepared transaction that holds the shard key
 	AsyncTimeout     time.Duration // how long a message of mode async is tried, counted from its request
 
@@ -144,7 +144,7 @@ const (
 
 	// HeadStart is how long the writer of a row in the ordered outbox keeps trying to
 	// claim it. Polls skip the row meanwhile, or each poll of each replica would search
-	// the lines of a busy topic.
+	// the ordered keys of a busy topic.
 	HeadStart = 250 * time.Millisecond
 
 	// DecisionWait is how long a decision waits for its message to become

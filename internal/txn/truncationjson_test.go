@@ -51,9 +51,9 @@ func TestStoredTruncation(t *testing.T) {
 
 func TestStoredGroup(t *testing.T) {
 	for _, tc := range []struct {
-		state          txn.GroupState
-		resetsLeft     int
-		settled, flags string
+		state         txn.GroupState
+		resetsLeft    int
+		stable, flags string
 	}{
 		{txn.GroupAtRisk, 2, "false", `"ResetsLeft": 2, "ResetTaken": false, "Pinned": false`},
 		{txn.GroupPinned, 5, "false", `"ResetsLeft": 5, "ResetTaken": false, "Pinned": true`},
@@ -67,7 +67,7 @@ func TestStoredGroup(t *testing.T) {
 			QuietSince: minute(1), LoweredAt: minute(2), PassedAt: minute(3), PassedTo: 70,
 		}
 
-		assertStored(t, group, `{"Group": "billing", "Cut": 60, "Target": 55, "Settled": `+tc.settled+`,
+		assertStored(t, group, `{"Group": "billing", "Cut": 60, "Target": 55, "Settled": `+tc.stable+`,
 			"Run": "second", "Consumers": ["c1"], "DisturbedAt": "2026-05-01T12:01:00Z",
 			"LoweredAt": "2026-05-01T12:02:00Z", "Hidden": true, `+tc.flags+`,
 			"PassedAt": "2026-05-01T12:03:00Z", "PassedTo": 70, "Refusal": "denied"}`)

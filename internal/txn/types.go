@@ -108,7 +108,7 @@ type Half struct {
 	TransactionID   string
 	FromCheck       bool // the offsets came with a check-back
 	// Connection identifies the connection over which the offsets came; 0: they
-	// came from a row. Offsets are valid only in the run of the broker that
+	// came from a row. Offsets are valid only in the incarnation of the broker that
 	// gave them, so over any other connection, Broker.End reads the half
 	// message first.
 	Connection uint64
@@ -224,7 +224,7 @@ type Transaction struct {
 	Verdict Verdict
 }
 
-// Waiting names the place where the message of a committed row waits.
+// Waiting says where the message of a committed row waits.
 func (t *Transaction) Waiting() Waiting {
 	return Waiting{Topic: t.Topic, Broker: t.Route.Queue.Broker, ShardKey: t.ShardKey, Ordered: t.Ordered}
 }
@@ -307,7 +307,7 @@ func (a *Attempt) External() External {
 	return e
 }
 
-// Waiting names the place where the message waits once it is committed.
+// Waiting says where the message waits once it is committed.
 func (a *Attempt) Waiting() Waiting {
 	return Waiting{
 		Topic:    a.Kind.Topic,
@@ -324,7 +324,7 @@ func (a *Attempt) IsLast(now time.Time) bool {
 	return !a.RunBy.IsZero() && now.Add(2*a.Kind.Timeout).After(a.RunBy)
 }
 
-// MarkUndecided notes that the outcome of the attempt is unknown. It must be
+// MarkUndecided records that the outcome of the attempt is unknown. It must be
 // called before the attempt is handed to [Undecided].
 func (a *Attempt) MarkUndecided() { a.decided = make(chan struct{}) }
 

@@ -176,7 +176,7 @@ func TestLoadIsChecked(t *testing.T) {
 	}
 }
 
-// TestTargets: the replicas get requests in turn, and one that does not answer
+// TestTargets: the replicas get requests by round robin, and one that does not answer
 // is skipped.
 func TestTargets(t *testing.T) {
 	targets, err := newTargets([]string{"http://a:1/", "http://b:2", "https://c"}, 9)

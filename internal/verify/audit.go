@@ -29,11 +29,11 @@ type Audited struct {
 // compares answers, rows, business tables and messages. It is not safe for
 // concurrent use.
 type Audit struct {
-	db            *database
-	topics        *topicReader
-	settleTimeout time.Duration
-	byTopic       map[string]*auditedKind
-	byKind        map[string]*auditedKind
+	db      *database
+	topics  *topicReader
+	timeout time.Duration
+	byTopic map[string]*auditedKind
+	byKind  map[string]*auditedKind
 }
 
 // auditedKind has the observations about one sort of transaction.
@@ -64,8 +64,8 @@ type Findings struct {
 // StartAudit records the end offsets of the topics' queues. Call it before the
 // load. The audit finds its rows by id, so ids must be UUIDs of version 7, as
 // the service generates them, or the table must be empty.
-func StartAudit(ctx context.Context, stack Stack, settleTimeout time.Duration, sorts ...Audited) (*Audit, error) {
-	a := &Audit{settleTimeout: settleTimeout, byTopic: map[string]*auditedKind{}, byKind: map[string]*auditedKind{}}
+func StartAudit(ctx context.Context, stack Stack, timeout time.Duration, sorts ...Audited) (*Audit, error) {
+	a := &Audit{timeout: timeout, byTopic: map[string]*auditedKind{}, byKind: map[string]*auditedKind{}}
 	var topics []string
 	for _, s := range sorts {
 		k := &auditedKind{Audited: s, seen: map[string]*auditEntry{}}
@@ -76,7 +76,7 @@ func StartAudit(ctx context.Context, stack Stack, settleTimeout time.Duration, s
 		}
 	}
 
-	db, err := openDatabase(ctx, stack.DatabaseURL, "-", settleTimeout)
+	db, err := openDatabase(ctx, stack.DatabaseURL, "-", timeout)
 	if err != nil {
 		return nil, err
 	}
@@ -84,7 +84,7 @@ func StartAudit(ctx context.Context, stack Stack, settleTimeout time.Duration, s
 	a.db.minID = minIDAt(time.Now().Add(-time.Second))
 	a.db.maxID = "~"
 
-	a.topics, err = followTopics(ctx, stack.Broker, topics, settleTimeout)
+	a.topics, err = followTopics(ctx, stack.Broker, topics, timeout)
 	if err != nil {
 		a.db.close()
 		return nil, err
@@ -157,7 +157,7 @@ func (a *Audit) Check(ctx context.Context, linger time.Duration) (map[string]*Fi
 }
 
 func (a *Audit) awaitNothingPending(ctx context.Context) error {
-	return retry(ctx, a.settleTimeout, func(ctx context.Context) error {
+	return retry(ctx, a.timeout, func(ctx context.Context) error {
 		n, err := a.db.pending(ctx)
 		if err == nil && n > 0 {
 			err = fmt.Errorf("%d rows are pending", n)
@@ -222,14 +222,14 @@ func (k *auditedKind) judge() *Findings {
 			f.Answered++
 		}
 
-		// Compare has sorted the list by key and line.
-		sharesLine := i > 0 && list[i-1].Key == s.Key && list[i-1].Line == s.Line
-		lacksOwnLine := s.Line == 0 || sharesLine
+		// Compare has sorted the list by key and sequence number.
+		sharesSeq := i > 0 && list[i-1].Key == s.Key && list[i-1].Line == s.Line
+		lacksOwnSeq := s.Line == 0 || sharesSeq
 		answerDiffers := s.answerQueue != s.Queue || s.answerMessage != s.messageID
 
 		for class, violated := range map[string]bool{
 			HalfDone:       s.Committed != s.changed,
-			Inversion:      s.Ordered && s.Committed && lacksOwnLine,
+			Inversion:      s.Ordered && s.Committed && lacksOwnSeq,
 			FalseCommitted: s.answered && !s.Committed,
 			FalseDiffers:   s.answered && s.Committed && answerDiffers,
 			FalseDelivered: s.delivered && s.copies == 0,

@@ -101,17 +101,17 @@ func TestAuditOfAnotherProgram(t *testing.T) {
 func TestAuditSeesInversions(t *testing.T) {
 	t.Parallel()
 
-	for name, lines := range map[string][3]int64{"swapped": {1, 3, 2}, "one place twice": {1, 2, 2}} {
+	for name, seqs := range map[string][3]int64{"swapped": {1, 3, 2}, "one number twice": {1, 2, 2}} {
 		k := &auditedKind{Audited: Audited{Kind: "note", Ordered: true}, seen: map[string]*auditEntry{}}
 		for i, m := range []struct {
 			id, key string
-			line    int64
-		}{{"a", "k", lines[0]}, {"c", "k", lines[1]}, {"d", "other", 1}, {"b", "k", lines[2]}} {
+			seq     int64
+		}{{"a", "k", seqs[0]}, {"c", "k", seqs[1]}, {"d", "other", 1}, {"b", "k", seqs[2]}} {
 			s := k.entryFor(m.id)
 			s.Committed = true
 			s.changed = true
 			s.Key = m.key
-			s.Line = m.line
+			s.Line = m.seq
 			s.See(&Message{Queue: "a:1", Offset: int64(i)})
 		}
 

@@ -41,7 +41,7 @@ type kindCount struct {
 	ordered                              bool
 	violations                           uint64
 	table                                string // the business table that was read; empty: none
-	inversions, splitKeys, noLine        uint64
+	inversions, splitKeys, noSeq         uint64
 }
 
 func newChecker(p *plan, j *journal) *checker {
@@ -103,7 +103,7 @@ func (c *checker) addCommittedRow(n uint32, f *fact, r *Row) {
 	f.flags |= rowCommitted
 	if r.Line != nil {
 		f.Line = *r.Line
-		f.flags |= hasLine
+		f.flags |= hasSeq
 	}
 
 	if r.Moved != "" {

@@ -11,7 +11,7 @@ import (
 // of it. Q identifies a queue: a [Run] has millions of records and uses an
 // index, and an [Entry] uses the name.
 type record[Q comparable] struct {
-	Line      int64  // the place among the commits of its key
+	Line      int64  // the sequence number, which orders the commits of its key
 	messageID uint64 // hash of the message id in the row; 0: not known
 	seenID    uint64 // hash of the first copy's message id
 	offset    int64  // of the first copy in its queue

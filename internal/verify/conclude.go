@@ -72,10 +72,10 @@ func (e *examination) listUnproven() {
 				"their order cannot be checked", name, k.splitKeys)
 		}
 
-		linesWereRead := e.report.Rows == "database" && e.run.db.hasLineColumn
-		if k.ordered && k.noLine > 0 && linesWereRead {
+		seqsWereRead := e.report.Rows == "database" && e.run.db.hasLineColumn
+		if k.ordered && k.noSeq > 0 && seqsWereRead {
 			e.addUnproven("kind %s is ordered, and %d of its rows have no sequence number: their order cannot be checked",
-				name, k.noLine)
+				name, k.noSeq)
 		}
 	}
 }

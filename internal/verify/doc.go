@@ -11,9 +11,9 @@
 // A run has three steps. Meanwhile, a program may do other things, for example
 // cause faults:
 //
-//	run, err := verify.Start(ctx, stack, load, options) // looks at the stack, notes where the topics end
+//	run, err := verify.Start(ctx, stack, load, options) // looks at the stack, records where the topics end
 //	err = run.Load(ctx)                                 // until count, duration or ctx ends
-//	report, err := run.Check(ctx)                       // waits until all is settled, reads, compares
+//	report, err := run.Check(ctx)                       // waits until nothing is pending, reads, compares
 //
 // The seed and the number of a transaction determine its request, so verify can
 // compute it again to compare. It stores only observations: some 60 bytes for

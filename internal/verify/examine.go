@@ -50,7 +50,7 @@ func (r *Run) Check(ctx context.Context) (*Report, error) {
 	}
 
 	for _, step := range []func(context.Context){
-		e.settle, e.linger, e.settle, e.ask, e.readRows, e.readTopics, e.recheck, e.readTables,
+		e.awaitIdle, e.linger, e.awaitIdle, e.ask, e.readRows, e.readTopics, e.recheck, e.readTables,
 	} {
 		step(ctx)
 		if ctx.Err() != nil {
@@ -77,9 +77,9 @@ func (e *examination) addNote(format string, args ...any) {
 // messages.
 const pollInterval = 250 * time.Millisecond
 
-// settle waits until no row is pending and no replica that answers has a
+// awaitIdle waits until no row is pending and no replica that answers has a
 // request in flight, for Options.Settle at most.
-func (e *examination) settle(ctx context.Context) {
+func (e *examination) awaitIdle(ctx context.Context) {
 	r := e.run
 	begin := time.Now()
 

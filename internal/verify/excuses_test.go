@@ -127,15 +127,15 @@ func TestJudgePublished(t *testing.T) {
 		},
 	} {
 		p := &publisher{
-			load: PublishLoad{KeysMove: tc.keysMove}, ordered: map[string]bool{"": true}, notes: map[string]*note{},
+			load: PublishLoad{KeysMove: tc.keysMove}, ordered: map[string]bool{"": true}, publications: map[string]*publication{},
 		}
 		r := new(PublishReport)
 
 		for i, s := range []seen{tc.first, tc.second} {
-			m := &note{Entry: Entry{Committed: !s.rolledBack}, body: fmt.Sprint("/", i), mayBeTwice: s.mayBeTwice}
+			m := &publication{Entry: Entry{Committed: !s.rolledBack}, body: fmt.Sprint("/", i), mayBeTwice: s.mayBeTwice}
 			m.Line = int64(i)
 			m.Queue = s.row
-			p.notes[m.body] = m
+			p.publications[m.body] = m
 
 			for range s.copies {
 				p.addMessage(r, &Message{Body: []byte(m.body), Queue: s.queue, Offset: s.offset, StoredAt: s.stored})

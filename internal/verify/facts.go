@@ -40,7 +40,7 @@ const (
 	askedUnknown // the last GET still answered "unknown"
 	askedGone    // the last GET answered that the transaction never committed
 	rowDiffers   // the row differs from an answer
-	hasLine
+	hasSeq
 	changed // the business change exists
 	wrongTopic
 	wrongContent
@@ -182,7 +182,7 @@ func (f *fact) addCommitAnswer(a *Answer, queue uint16, clock uint32) {
 	}
 }
 
-// addFinalAnswer stores the content of the first final answer, and notes if a
+// addFinalAnswer stores the content of the first final answer, and records if a
 // later answer differs.
 func (f *fact) addFinalAnswer(what flags, hash uint64) {
 	const final = answeredCommitted | answeredRejected

@@ -32,7 +32,7 @@ const (
 	FalseGone     = "not_found_after_committed"
 	FalseOther    = "other_request_accepted"         // a different request with the same id was not refused
 	FalseMismatch = "mismatch_without_other_request" // answered 422 mismatch to the only request of an id
-	// Answered 202, and still unknown after everything has settled.
+	// Answered 202, and still unknown when nothing is pending any more.
 	FalseUnknown = "unknown_unresolved"
 	// Committed, although the local transaction should have refused it.
 	FalseNotRejected = "committed_though_to_be_rejected"

@@ -29,7 +29,7 @@ func (c *checker) count(t transaction, f *fact) {
 		k.visible++
 	}
 
-	if f.flags.has(hasLine) {
+	if f.flags.has(hasSeq) {
 		k.ordered = true
 	}
 }
@@ -131,7 +131,7 @@ func (c *checker) describe(f *fact) string {
 	if f.flags.has(rowPending) {
 		row += ", delivery pending"
 	}
-	if f.flags.has(hasLine) {
+	if f.flags.has(hasSeq) {
 		row += fmt.Sprintf(", line %d", f.Line)
 	}
 

@@ -8,8 +8,8 @@ import (
 	"slices"
 )
 
-// place is the place of a visible message in its queue.
-type place struct {
+// position says where a visible message is in its queue.
+type position struct {
 	topic  int32 // index of the first kind with the same topic
 	key    uint32
 	n      uint32
@@ -21,20 +21,20 @@ type place struct {
 // judgeOrder compares, for each topic and shard key, the order of visible
 // messages with the order of their commits.
 //
-// For kinds with a line, the line is the order of commits. Answers show a part
+// For ordered kinds, the sequence numbers give the order of commits. Answers show a part
 // of that order for all kinds: if a request was sent after another transaction
 // had been answered "committed", it committed later. Only ordered kinds promise
 // an order. For other kinds, inversions are counted, but are no violation.
 func (c *checker) judgeOrder() {
-	sameKey := func(a, b place) bool { return a.topic == b.topic && a.key == b.key }
-	for key := range groupAdjacent(c.places(), sameKey) {
+	sameKey := func(a, b position) bool { return a.topic == b.topic && a.key == b.key }
+	for key := range groupAdjacent(c.positions(), sameKey) {
 		c.judgeKey(key)
 	}
 }
 
-// groupAdjacent splits the list into the longest parts whose places are alike.
-func groupAdjacent(list []place, alike func(a, b place) bool) iter.Seq[[]place] {
-	return func(yield func([]place) bool) {
+// groupAdjacent splits the list into the longest parts whose positions are alike.
+func groupAdjacent(list []position, alike func(a, b position) bool) iter.Seq[[]position] {
+	return func(yield func([]position) bool) {
 		first := 0
 		for i := 1; i <= len(list); i++ {
 			if i == len(list) || !alike(list[first], list[i]) {
@@ -47,23 +47,23 @@ func groupAdjacent(list []place, alike func(a, b place) bool) iter.Seq[[]place] 
 	}
 }
 
-// places returns all visible and committed transactions, sorted by topic, key
+// positions returns all visible and committed transactions, sorted by topic, key
 // and position.
-func (c *checker) places() []place {
+func (c *checker) positions() []position {
 	topics := make([]int32, len(c.plan.kinds))
 	for i := range c.plan.kinds {
 		topics[i] = int32(slices.IndexFunc(c.plan.kinds, func(k Kind) bool { return k.Topic == c.plan.kinds[i].Topic }))
 	}
 
-	var list []place
+	var list []position
 	c.journal.facts.each(func(n uint32, f *fact) {
 		if f.flags.has(rowCommitted) && f.copies > 0 && !c.excuses.cutOff(c.plan.id(n)) {
 			t := c.plan.transaction(n)
-			list = append(list, place{topics[t.kind], t.key, n, t.kind, f.seenQueue, f.offset})
+			list = append(list, position{topics[t.kind], t.key, n, t.kind, f.seenQueue, f.offset})
 		}
 	})
 
-	slices.SortFunc(list, func(a, b place) int {
+	slices.SortFunc(list, func(a, b position) int {
 		return cmp.Or(
 			cmp.Compare(a.topic, b.topic),
 			cmp.Compare(a.key, b.key),
@@ -78,10 +78,10 @@ func (c *checker) places() []place {
 // judgeKey judges the messages of one key, sorted by queue and offset. It
 // judges ordered kinds separately from the others, because they do not wait for
 // each other.
-func (c *checker) judgeKey(places []place) {
+func (c *checker) judgeKey(positions []position) {
 	for _, ordered := range []bool{true, false} {
-		var group []place
-		for _, p := range places {
+		var group []position
+		for _, p := range positions {
 			if c.kinds[p.kind].ordered == ordered {
 				group = append(group, p)
 			}
@@ -96,7 +96,7 @@ func (c *checker) judgeKey(places []place) {
 			c.kinds[last.kind].splitKeys++
 		}
 
-		for queue := range groupAdjacent(group, func(a, b place) bool { return a.queue == b.queue }) {
+		for queue := range groupAdjacent(group, func(a, b position) bool { return a.queue == b.queue }) {
 			c.judgeQueue(queue, ordered)
 		}
 	}
@@ -104,13 +104,13 @@ func (c *checker) judgeKey(places []place) {
 
 // movedInOrder reports whether a key moved between queues and kept its
 // order. That is so if no message was stored before one that is earlier in the
-// line. Consumers that read the old queue to its end then see the right order.
-func (c *checker) movedInOrder(places []place) bool {
-	lastFirst := slices.SortedFunc(slices.Values(places), func(a, b place) int {
+// sequence. Consumers that read the old queue to its end then see the right order.
+func (c *checker) movedInOrder(positions []position) bool {
+	lastFirst := slices.SortedFunc(slices.Values(positions), func(a, b position) int {
 		return cmp.Compare(c.journal.facts.at(b.n).Line, c.journal.facts.at(a.n).Line)
 	})
 
-	var next *fact // the next message of the line that was not repaired
+	var next *fact // the next message of the key that was not repaired
 	for _, p := range lastFirst {
 		f := c.journal.facts.at(p.n)
 		late := next != nil && f.storedAt > next.storedAt
@@ -122,7 +122,7 @@ func (c *checker) movedInOrder(places []place) bool {
 			continue
 		}
 
-		if late || !f.flags.has(hasLine) || f.storedAt == 0 {
+		if late || !f.flags.has(hasSeq) || f.storedAt == 0 {
 			return false
 		}
 		next = f
@@ -131,19 +131,19 @@ func (c *checker) movedInOrder(places []place) bool {
 	return true
 }
 
-// judgeQueue judges the messages of one key in one queue. If all of them have a
-// line, it compares the messages with the line, and the line with the answers.
+// judgeQueue judges the messages of one key in one queue. If all of them have a sequence
+// number, it compares the messages with the numbers, and the numbers with the answers.
 // Otherwise it compares the messages with the answers.
-func (c *checker) judgeQueue(places []place, ordered bool) {
+func (c *checker) judgeQueue(positions []position, ordered bool) {
 	inverted := make(map[uint32]string)
-	if ordered && c.findInversionsByLine(places, inverted) {
-		places = slices.SortedStableFunc(slices.Values(places), func(a, b place) int {
+	if ordered && c.findInversionsBySeq(positions, inverted) {
+		positions = slices.SortedStableFunc(slices.Values(positions), func(a, b position) int {
 			return cmp.Compare(c.journal.facts.at(a.n).Line, c.journal.facts.at(b.n).Line)
 		})
 	}
-	c.findInversionsByAnswers(places, inverted)
+	c.findInversionsByAnswers(positions, inverted)
 
-	for _, p := range places {
+	for _, p := range positions {
 		detail, ok := inverted[p.n]
 		if !ok {
 			continue
@@ -156,18 +156,18 @@ func (c *checker) judgeQueue(places []place, ordered bool) {
 	}
 }
 
-// findInversionsByLine finds messages whose place in the line is not after that
+// findInversionsBySeq finds messages whose sequence number is not after that
 // of an earlier message in the queue. It returns false if a message has no
-// place.
-func (c *checker) findInversionsByLine(places []place, inverted map[uint32]string) (all bool) {
+// sequence number.
+func (c *checker) findInversionsBySeq(positions []position, inverted map[uint32]string) (all bool) {
 	highest := int64(math.MinInt64)
 	holder := uint32(0)
 	all = true
 
-	for _, p := range places {
+	for _, p := range positions {
 		f := c.journal.facts.at(p.n)
-		if !f.flags.has(hasLine) {
-			c.kinds[p.kind].noLine++
+		if !f.flags.has(hasSeq) {
+			c.kinds[p.kind].noSeq++
 			all = false
 			continue
 		}
@@ -187,12 +187,12 @@ func (c *checker) findInversionsByLine(places []place, inverted map[uint32]strin
 // findInversionsByAnswers finds messages that come before that of another
 // transaction, although their request was sent after that transaction was
 // answered "committed".
-func (c *checker) findInversionsByAnswers(places []place, inverted map[uint32]string) {
+func (c *checker) findInversionsByAnswers(positions []position, inverted map[uint32]string) {
 	earliest := uint32(math.MaxUint32)
 	holder := uint32(0)
 
-	for i := len(places) - 1; i >= 0; i-- {
-		n := places[i].n
+	for i := len(positions) - 1; i >= 0; i-- {
+		n := positions[i].n
 		f := c.journal.facts.at(n)
 
 		_, isReported := inverted[n]

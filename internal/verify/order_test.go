@@ -28,22 +28,22 @@ func TestOrder(t *testing.T) {
 		info   uint64 // inversions that are no violations
 	}{
 		"in order": {change: ordered, story: func(*scene) {}},
-		"two neighbours of a key swapped, by their lines": {change: ordered, story: func(s *scene) {
+		"two neighbours of a key swapped, by their sequence numbers": {change: ordered, story: func(s *scene) {
 			keys := s.sameKey(2)
 			s.swapOffsets(keys[0], keys[1])
 		}, want: map[string]uint64{Inversion: 1}},
-		"two of one line": {change: ordered, story: func(s *scene) {
+		"two with one sequence number": {change: ordered, story: func(s *scene) {
 			keys := s.sameKey(2)
 			*s.rows[keys[1]].Line = *s.rows[keys[0]].Line
 		}, want: map[string]uint64{Inversion: 1}},
-		"without lines, by the answers": {change: ordered, story: func(s *scene) {
+		"without sequence numbers, by the answers": {change: ordered, story: func(s *scene) {
 			for _, r := range s.rows {
 				r.Line = nil
 			}
 			keys := s.sameKey(2)
 			s.swapOffsets(keys[0], keys[1])
 		}, want: map[string]uint64{Inversion: 1}},
-		"without lines, under way at the same time": {change: ordered, story: func(s *scene) {
+		"without sequence numbers, under way at the same time": {change: ordered, story: func(s *scene) {
 			for _, r := range s.rows {
 				r.Line = nil
 			}
@@ -51,7 +51,7 @@ func TestOrder(t *testing.T) {
 			s.swapOffsets(keys[0], keys[1])
 			s.journal.facts.at(keys[1]).sent = 1
 		}},
-		"lines right, against what a client saw": {change: ordered, story: func(s *scene) {
+		"sequence numbers right, against what a client saw": {change: ordered, story: func(s *scene) {
 			keys := s.sameKey(2)
 			s.swapOffsets(keys[0], keys[1])
 			*s.rows[keys[0]].Line, *s.rows[keys[1]].Line = *s.rows[keys[1]].Line, *s.rows[keys[0]].Line
@@ -63,7 +63,7 @@ func TestOrder(t *testing.T) {
 			keys := s.sameKey(2)
 			s.swapOffsets(keys[0], keys[1])
 		}, info: 1},
-		"a line makes a kind ordered": {story: func(s *scene) {
+		"a sequence number makes a kind ordered": {story: func(s *scene) {
 			keys := s.sameKey(2)
 			s.swapOffsets(keys[0], keys[1])
 		}, want: map[string]uint64{Inversion: 1}},

@@ -44,13 +44,13 @@ type PublishLoad struct {
 	KeysMove bool
 }
 
-// note is what a session knows about one message. Its Line comes from
+// publication is what a session knows about one message. Its Line comes from
 // publisher.sequence, while the session holds the lock of an ordered key.
-type note struct {
+type publication struct {
 	Entry
 	body       string
 	xid        string // PostgreSQL's id of the publishing transaction
-	state      noteState
+	state      messageState
 	mayBeTwice bool // its broker was declared gone, and the service has announced a possible copy there
 
 	deliverAt    time.Time // zero: the message is not scheduled
@@ -58,12 +58,12 @@ type note struct {
 	cancellation cancellation
 }
 
-type noteState int
+type messageState int
 
 const (
-	noteUnknown    noteState = iota // the database did not answer COMMIT, or no standby has confirmed it
-	noteCommitted                   // the message has to become visible
-	noteRolledBack                  // the message must not become visible
+	messageUnknown    messageState = iota // the database did not answer COMMIT, or no standby has confirmed it
+	messageCommitted                      // the message has to become visible
+	messageRolledBack                     // the message must not become visible
 )
 
 // publisher is one load and its check.
@@ -74,13 +74,13 @@ type publisher struct {
 	ordered    map[string]bool // by topic
 	topicNames []string
 	sequence   atomic.Int64 // orders messages without a clock, because clocks may jump
-	toCancel   chan *note
+	toCancel   chan *publication
 
-	mu    sync.Mutex
-	notes map[string]*note // by body
-	begun int
+	mu           sync.Mutex
+	publications map[string]*publication // by body
+	begun        int
 
-	unexpected []*note // visible messages whose body or id no session has published
+	unexpected []*publication // visible messages whose body or id no session has published
 }
 
 // Publish opens sessions that publish messages to all topics that the database
@@ -90,11 +90,11 @@ type publisher struct {
 func Publish(ctx context.Context, stack Stack, load PublishLoad, options Options) (*PublishReport, error) {
 	setDefault(&options.Settle, 2*time.Minute)
 	p := &publisher{
-		stack:   stack,
-		load:    load,
-		options: options,
-		ordered: make(map[string]bool),
-		notes:   make(map[string]*note),
+		stack:        stack,
+		load:         load,
+		options:      options,
+		ordered:      make(map[string]bool),
+		publications: make(map[string]*publication),
 	}
 
 	if err := p.readTopics(ctx); err != nil {
@@ -166,7 +166,7 @@ func (p *publisher) drive(ctx context.Context) {
 		defer cancel()
 	}
 
-	p.toCancel = make(chan *note, maxCancellations)
+	p.toCancel = make(chan *publication, maxCancellations)
 	var canceller sync.WaitGroup
 	canceller.Go(func() { p.cancelAll(context.WithoutCancel(ctx)) })
 	defer canceller.Wait()
@@ -255,10 +255,10 @@ func (p *publisher) runSession(ctx context.Context, r *rand.Rand) {
 // runTransaction publishes up to three messages. At random, it rolls back the
 // whole transaction, or single messages to a savepoint.
 func (p *publisher) runTransaction(ctx context.Context, conn *pgx.Conn, n int, r *rand.Rand) {
-	var notes []*note
-	end := func(state noteState) {
-		for _, m := range notes {
-			if m.state == noteUnknown {
+	var publications []*publication
+	end := func(state messageState) {
+		for _, m := range publications {
+			if m.state == messageUnknown {
 				m.state = state
 			}
 		}
@@ -275,15 +275,15 @@ func (p *publisher) runTransaction(ctx context.Context, conn *pgx.Conn, n int, r
 		openFor = pause.Jitter(p.load.OpenFor)
 	}
 
-	planned := make([]*note, 1+r.IntN(3))
+	planned := make([]*publication, 1+r.IntN(3))
 	for i := range planned {
-		planned[i] = &note{
+		planned[i] = &publication{
 			Entry: Entry{Topic: p.topicNames[r.IntN(len(p.topicNames))], Key: fmt.Sprint("key-", r.IntN(p.load.Keys))},
 		}
 	}
 	// All sessions lock ordered keys in the same order, because each deadlock
 	// would stop the load for a second.
-	slices.SortFunc(planned, func(a, b *note) int {
+	slices.SortFunc(planned, func(a, b *publication) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Key, b.Key))
 	})
 
@@ -305,9 +305,9 @@ func (p *publisher) runTransaction(ctx context.Context, conn *pgx.Conn, n int, r
 		}
 
 		p.mu.Lock()
-		p.notes[m.body] = m
+		p.publications[m.body] = m
 		p.mu.Unlock()
-		notes = append(notes, m)
+		publications = append(publications, m)
 
 		ended := p.options.begin(Published)
 		defer ended()
@@ -319,19 +319,19 @@ func (p *publisher) runTransaction(ctx context.Context, conn *pgx.Conn, n int, r
 
 	switch {
 	case err != nil || r.IntN(8) == 0: // roll back after an error, and one in eight transactions on purpose
-		end(noteRolledBack)
+		end(messageRolledBack)
 		if tx.Rollback(ctx) != nil {
 			_ = conn.Close(ctx)
 		}
 	case tx.Commit(ctx) == nil && conn.PgConn().CustomData()[warnedKey] == nil:
-		end(noteCommitted)
-		p.raceCancellations(notes, r)
+		end(messageCommitted)
+		p.raceCancellations(publications, r)
 	default:
 		_ = conn.Close(ctx)
 	}
 }
 
-func (p *publisher) publish(ctx context.Context, tx pgx.Tx, m *note, sql string, rollBack bool) error {
+func (p *publisher) publish(ctx context.Context, tx pgx.Tx, m *publication, sql string, rollBack bool) error {
 	if rollBack {
 		if _, err := tx.Exec(ctx, `SAVEPOINT s`); err != nil {
 			return err
@@ -346,7 +346,7 @@ func (p *publisher) publish(ctx context.Context, tx pgx.Tx, m *note, sql string,
 	m.Line = p.sequence.Add(1)
 
 	if err == nil && rollBack {
-		m.state = noteRolledBack
+		m.state = messageRolledBack
 		_, err = tx.Exec(ctx, `ROLLBACK TO s`)
 	}
 

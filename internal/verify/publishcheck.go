@@ -36,12 +36,12 @@ const messageStored = `SELECT EXISTS (SELECT FROM txsvc.transactions
 		WHERE id = concat(nullif(current_setting('txsvc.tenant', true), '') || '/', $1::text))
 	OR EXISTS (SELECT FROM txsvc.published WHERE uniq_key = $1)`
 
-// settle finds out the outcome of transactions for which the database did not
+// resolveOutcomes finds out the outcome of transactions for which the database did not
 // answer COMMIT.
-func (p *publisher) settle(ctx context.Context) error {
+func (p *publisher) resolveOutcomes(ctx context.Context) error {
 	return p.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		for _, m := range p.notes {
-			if m.state != noteUnknown {
+		for _, m := range p.publications {
+			if m.state != messageUnknown {
 				continue
 			}
 
@@ -61,9 +61,9 @@ func (p *publisher) settle(ctx context.Context) error {
 				return err
 			}
 
-			m.state = noteRolledBack
+			m.state = messageRolledBack
 			if stored {
-				m.state = noteCommitted
+				m.state = messageCommitted
 			}
 		}
 
@@ -75,20 +75,20 @@ func (p *publisher) settle(ctx context.Context) error {
 // Options.Settle has passed, and once more after Options.Linger, to catch late
 // duplicates.
 func (p *publisher) check(ctx context.Context, topics *topicReader) (*PublishReport, error) {
-	if err := p.settle(ctx); err != nil {
+	if err := p.resolveOutcomes(ctx); err != nil {
 		return nil, fmt.Errorf("finding out what was committed: %w", err)
 	}
-	if err := p.settleCancellations(ctx); err != nil {
+	if err := p.resolveCancellations(ctx); err != nil {
 		return nil, fmt.Errorf("finding out which messages were cancelled: %w", err)
 	}
 
 	r := &PublishReport{}
-	for _, m := range p.notes {
-		if m.state == noteCommitted {
+	for _, m := range p.publications {
+		if m.state == messageCommitted {
 			r.countScheduled(m)
 		}
 
-		m.Committed = m.state == noteCommitted && m.cancellation != cancelCommitted
+		m.Committed = m.state == messageCommitted && m.cancellation != cancelCommitted
 		if m.Committed {
 			r.Committed++
 		} else {
@@ -134,9 +134,9 @@ func (p *publisher) addMessage(r *PublishReport, seen *Message) {
 	}
 
 	r.Visible++
-	m := p.notes[body]
+	m := p.publications[body]
 	if m == nil || m.ID != seen.ID { // no session has published it
-		m = &note{Entry: Entry{ID: seen.ID}, body: body}
+		m = &publication{Entry: Entry{ID: seen.ID}, body: body}
 		p.unexpected = append(p.unexpected, m)
 	}
 
@@ -149,7 +149,7 @@ func (p *publisher) addMessage(r *PublishReport, seen *Message) {
 
 // awaitsMessages reports whether a committed message has yet to become visible.
 func (p *publisher) awaitsMessages() bool {
-	for _, m := range p.notes {
+	for _, m := range p.publications {
 		if m.Committed && m.copies == 0 {
 			return true
 		}
@@ -178,7 +178,7 @@ func (p *publisher) readAnnounced(ctx context.Context) error {
 		return err
 	})
 
-	for _, m := range p.notes {
+	for _, m := range p.publications {
 		m.mayBeTwice = announced[m.ID]
 	}
 
@@ -194,8 +194,8 @@ const chosenQueues = `SELECT m.id, t.broker || ':' || t.queue_id FROM unnest($1:
 // readQueues reads the queues that the rows of visible messages name. It waits
 // for rows that are not delivered yet.
 func (p *publisher) readQueues(ctx context.Context) error {
-	open := make(map[string]*note) // by id
-	for _, m := range p.notes {
+	open := make(map[string]*publication) // by id
+	for _, m := range p.publications {
 		if m.Committed && m.copies > 0 && !m.mayBeTwice {
 			open[m.ID] = m
 		}
@@ -222,16 +222,16 @@ func (p *publisher) readQueues(ctx context.Context) error {
 	})
 }
 
-// judge compares the notes, and sets the verdict. Only ordered topics promise
+// judge compares the publications, and sets the verdict. Only ordered topics promise
 // an order and one queue for each key.
 func (p *publisher) judge(r *PublishReport) {
-	list := slices.AppendSeq(p.unexpected, maps.Values(p.notes))
+	list := slices.AppendSeq(p.unexpected, maps.Values(p.publications))
 	for _, m := range list {
-		// Only the service knows the place of a scheduled message.
+		// Only the service knows the sequence number of a scheduled message.
 		m.Ordered = p.ordered[m.Topic] && !m.mayBeTwice && !m.isScheduled()
 	}
 
-	Compare(list, p.load.KeysMove, func(class string, m *note, next *Entry) {
+	Compare(list, p.load.KeysMove, func(class string, m *publication, next *Entry) {
 		switch {
 		case class == Ghost:
 			r.addFinding(&r.Ghosts, int(m.copies), "ghost: %s is visible as %s, and was not committed", m.body, m.ID)

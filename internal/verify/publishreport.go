@@ -76,7 +76,7 @@ func (r *PublishReport) WriteJSON(w io.Writer) error {
 }
 
 // countScheduled adds a committed message to the counts of scheduled messages.
-func (r *PublishReport) countScheduled(m *note) {
+func (r *PublishReport) countScheduled(m *publication) {
 	if !m.isScheduled() {
 		return
 	}

@@ -32,7 +32,7 @@ const (
 	cancelUnknown // the database did not answer COMMIT
 )
 
-func (m *note) isScheduled() bool { return !m.deliverAt.IsZero() }
+func (m *publication) isScheduled() bool { return !m.deliverAt.IsZero() }
 
 // dueTime returns a time for a message whose transaction stays open for the
 // given duration. Most times come after the commit, because only those can be
@@ -47,9 +47,9 @@ func dueTime(openFor time.Duration, r *rand.Rand) time.Time {
 }
 
 // raceCancellations passes half of the committed scheduled messages to cancelAll.
-func (p *publisher) raceCancellations(notes []*note, r *rand.Rand) {
-	for _, m := range notes {
-		if !m.isScheduled() || m.state != noteCommitted || r.IntN(2) == 0 {
+func (p *publisher) raceCancellations(publications []*publication, r *rand.Rand) {
+	for _, m := range publications {
+		if !m.isScheduled() || m.state != messageCommitted || r.IntN(2) == 0 {
 			continue
 		}
 
@@ -83,7 +83,7 @@ func (p *publisher) cancelAll(ctx context.Context) {
 }
 
 // cancel calls txsvc.cancel, and reports whether the connection is still usable.
-func (m *note) cancel(ctx context.Context, conn *pgx.Conn) (usable bool) {
+func (m *publication) cancel(ctx context.Context, conn *pgx.Conn) (usable bool) {
 	tx, err := conn.Begin(ctx)
 	if err != nil {
 		return false
@@ -111,10 +111,10 @@ func (m *note) cancel(ctx context.Context, conn *pgx.Conn) (usable bool) {
 const scheduledRow = `SELECT delivery = 'none', decided_at FROM txsvc.transactions
 	WHERE id = concat(nullif(current_setting('txsvc.tenant', true), '') || '/', $1::text) FOR SHARE`
 
-// settleCancellations finds out the outcome of unconfirmed cancellations.
-func (p *publisher) settleCancellations(ctx context.Context) error {
+// resolveCancellations finds out the outcome of unconfirmed cancellations.
+func (p *publisher) resolveCancellations(ctx context.Context) error {
 	return p.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		for _, m := range p.notes {
+		for _, m := range p.publications {
 			if m.cancellation != cancelUnknown {
 				continue
 			}
@@ -138,7 +138,7 @@ func (p *publisher) settleCancellations(ctx context.Context) error {
 // database's clock decides, so a message may be early on the broker's clock if
 // the database has published it in time.
 func (p *publisher) findEarly(ctx context.Context, r *PublishReport) error {
-	for _, m := range p.notes {
+	for _, m := range p.publications {
 		if !m.seemsEarly || !m.Committed {
 			continue
 		}

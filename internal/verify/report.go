@@ -187,7 +187,7 @@ func (r *Report) fillAnswers(t *tally) {
 	}
 }
 
-// Stopped notes why the load ended early.
+// Stopped records why the load ended early.
 func (r *Report) Stopped(err error) {
 	r.Load.Stopped = err.Error()
 	r.Unproven = append(r.Unproven, fmt.Sprintf("the load ended after %s transactions: %v", formatCount(r.Posted), err))

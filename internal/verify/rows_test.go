@@ -69,9 +69,9 @@ func TestRowsOfTheRunAreRead(t *testing.T) {
 		}
 	}
 
-	rightLine := last.Line != nil && *last.Line == count-1
+	rightSeq := last.Line != nil && *last.Line == count-1
 	rightContent := last.Properties[propertyName] == "of-1" && len(last.Keys) == 2 && string(last.Result) == `{"x":1}`
-	if !d.hasLineColumn || !rightLine || !rightContent {
+	if !d.hasLineColumn || !rightSeq || !rightContent {
 		t.Errorf("got lines %t and the last row %+v", d.hasLineColumn, last)
 	}
 

@@ -86,7 +86,7 @@ type Run struct {
 // startTimeout is how long Start waits for the stack.
 const startTimeout = 10 * time.Second
 
-// Start prepares a load: it reads the service's kinds, and notes the ends of
+// Start prepares a load: it reads the service's kinds, and records the ends of
 // the topics. An error means that the stack or the load cannot be used.
 func Start(ctx context.Context, stack Stack, load Load, options Options) (*Run, error) {
 	now := time.Now()

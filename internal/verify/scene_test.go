@@ -75,7 +75,7 @@ func newScene(t *testing.T, change func(*header)) *scene {
 func (s *scene) rowOf(n uint32) *Row {
 	tx := s.plan.transaction(n)
 	decided := time.UnixMicro(int64(1_000_000 + n))
-	line := int64(n + 1)
+	seq := int64(n + 1)
 
 	r := &Row{
 		ID:        s.plan.id(n),
@@ -93,7 +93,7 @@ func (s *scene) rowOf(n uint32) *Row {
 		Result:    []byte(`{"a": 1, "b": [2]}`),
 		CreatedAt: time.UnixMicro(int64(n)),
 		DecidedAt: &decided,
-		Line:      &line,
+		Line:      &seq,
 	}
 
 	if key := s.plan.key(tx); key != "" {

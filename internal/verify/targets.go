@@ -87,7 +87,7 @@ func (t *targets) current() []*target {
 	return t.list
 }
 
-// pick returns the replicas in turn. It skips a replica that already has its
+// pick returns the replicas by round robin. It skips a replica that already has its
 // share of the requests in flight, because that replica may hang. If all
 // replicas have their share, it skips none.
 func (t *targets) pick() *target {

@@ -66,7 +66,7 @@ func TestFallback(t *testing.T) {
 
 // TestUndeliverable: a message that the broker refuses is parked, and its
 // transaction says so. Other messages are delivered. Those behind it in its
-// line wait until it is delivered.
+// key wait until it is delivered.
 func TestUndeliverable(t *testing.T) {
 	t.Parallel()
 	e, _ := servicetest.NewPrivateEnv(t, devstack.Options{BrokerConfig: map[string]string{"maxMessageSize": "65536"}})

@@ -28,7 +28,7 @@ func publishNumbered(e *servicetest.Env, sessions, each, keys int) int {
 	for session := range sessions {
 		wg.Go(func() {
 			for i := range each {
-				// Lock the line before the counter, in the same order as the
+				// Lock the key before the counter, in the same order as the
 				// local transactions of ordered kinds.
 				end := "COMMIT"
 				id := "NULL"

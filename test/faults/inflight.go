@@ -97,7 +97,7 @@ func (w *world) sampleProxied(ctx context.Context) (stop func() samples) {
 	}
 }
 
-// countStranded notes the messages in flight to a broker that is about to be
+// countStranded records the messages in flight to a broker that is about to be
 // retired. Published messages have no broker in the database yet, so all count.
 func (w *world) countStranded(ctx context.Context, broker string) error {
 	var n int64

@@ -25,7 +25,7 @@ type entry struct {
 	committed bool   // the business change exists
 	recorded  bool   // the row of the service, or the outcome of the shop, says "committed"
 	queue     string // the chosen queue; empty: the rounds have compared it
-	line      int64  // the place among the messages of its key; 0: there is no order, or the rounds have compared it
+	line      int64  // the sequence number; 0: there is no order, or the rounds have compared it
 }
 
 // nameOf returns the name under which a ledger has the message. Nobody but the
@@ -57,7 +57,7 @@ const (
 		FULL JOIN (SELECT parent || ' item ' || tag AS name, broker || ':' || queue_id AS queue
 			FROM txsvc.transactions WHERE topic = $1) t USING (name)`
 
-	// The rounds have compared these rows with the sessions' own notes. A
+	// The rounds have compared these rows with the sessions' own records. A
 	// cancelled message must not be visible.
 	publishedEntries = `SELECT id, delivery <> 'none', delivery <> 'none', '', 0
 		FROM txsvc.transactions WHERE topic = $1`

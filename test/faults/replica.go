@@ -149,7 +149,7 @@ func (r *replica) signal(s syscall.Signal) {
 	r.process.Signal(s)
 }
 
-// expectExit notes that the process is about to be ended, and returns it. The
+// expectExit records that the process is about to be ended, and returns it. The
 // result is nil before the first start.
 func (r *replica) expectExit() *rig.Process {
 	r.mu.Lock()

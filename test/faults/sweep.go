@@ -217,7 +217,7 @@ type comparison struct {
 	entries map[string]entry
 	known   excuses
 	seen    map[string]*sighting // by name
-	lines   map[string]int64     // the highest line so far, by queue and shard key
+	lines   map[string]int64     // the highest sequence number so far, by queue and shard key
 }
 
 // sighting has the observations about the messages with one name.

@@ -185,7 +185,7 @@ func (s subject) conformOffsets() {
 	s.wantCopies("a further commit, with offsets from another connection", m, h.CommitLogOffset, 2)
 }
 
-// conformPowerCut checks a broker that loses the end of its log. mark notes the
+// conformPowerCut checks a broker that loses the end of its log. mark records the
 // present end of the log. Its result cuts the log there, and starts the broker
 // again.
 func (s subject) conformPowerCut(mark func() (cut func())) {

@@ -18,7 +18,7 @@
 // message. The other half shows that check-backs are safe without a repair.
 // There, a confirmed message may stay lost if the broker has no half message
 // left to ask about. In both halves, a lost message that is delivered again may
-// appear after later messages of its line.
+// appear after later messages of its key.
 //
 // The model shows nothing about SQL, the wire, settings of real servers, large
 // backlogs, or ids that a publisher chooses.

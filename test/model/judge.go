@@ -18,29 +18,29 @@ import (
 type judge struct {
 	w *world.World
 
-	mu         sync.Mutex
-	violations []string
-	committed  map[string]*outcome // committed transactions by id
-	byKey      map[string]*outcome // the same by UNIQ_KEY; a transaction may have had several
-	rolledBack map[string]bool     // UNIQ_KEYs of half messages that were rolled back
-	denied     map[string]string   // answers which said that nothing was changed, by the number of their request
-	lines      map[string][]*outcome
-	refusedIDs map[string]bool // ids of prepared transactions that were rolled back
+	mu           sync.Mutex
+	violations   []string
+	committed    map[string]*outcome // committed transactions by id
+	byKey        map[string]*outcome // the same by UNIQ_KEY; a transaction may have had several
+	rolledBack   map[string]bool     // UNIQ_KEYs of half messages that were rolled back
+	denied       map[string]string   // answers which said that nothing was changed, by the number of their request
+	byOrderedKey map[string][]*outcome
+	refusedIDs   map[string]bool // ids of prepared transactions that were rolled back
 }
 
 // outcome is a committed transaction.
 type outcome struct {
-	id, request, line string
-	uniqKey           string
-	queue             txn.Queue
-	visible, lost     int // copies; lost counts those in queues that had been removed
-	rerouted          bool
-	released          bool // the row does not need its half message
-	fingerprint       txn.Fingerprint
-	confirmed         bool     // a broker has told a process that the message is visible
-	groups            []string // the consumer groups that got the message
-	cut               bool     // a power cut has taken a copy
-	traceless         bool     // the broker has nothing to ask about since that cut, and no copy has followed
+	id, request, orderedKey string
+	uniqKey                 string
+	queue                   txn.Queue
+	visible, lost           int // copies; lost counts those in queues that had been removed
+	rerouted                bool
+	released                bool // the row does not need its half message
+	fingerprint             txn.Fingerprint
+	confirmed               bool     // a broker has told a process that the message is visible
+	groups                  []string // the consumer groups that got the message
+	cut                     bool     // a power cut has taken a copy
+	traceless               bool     // the broker has nothing to ask about since that cut, and no copy has followed
 }
 
 // wasVisible reports whether the service may act as if the message were
@@ -52,13 +52,13 @@ func (o *outcome) isExcused() bool { return o.confirmed && o.traceless }
 
 func newJudge(w *world.World) *judge {
 	return &judge{
-		w:          w,
-		committed:  make(map[string]*outcome),
-		byKey:      make(map[string]*outcome),
-		rolledBack: make(map[string]bool),
-		denied:     make(map[string]string),
-		lines:      make(map[string][]*outcome),
-		refusedIDs: make(map[string]bool),
+		w:            w,
+		committed:    make(map[string]*outcome),
+		byKey:        make(map[string]*outcome),
+		rolledBack:   make(map[string]bool),
+		denied:       make(map[string]string),
+		byOrderedKey: make(map[string][]*outcome),
+		refusedIDs:   make(map[string]bool),
 	}
 }
 
@@ -92,8 +92,8 @@ func (j *judge) Committed(r database.Row) {
 	j.committed[r.ID] = o
 	j.byKey[r.MessageID] = o
 	if r.Ordered {
-		o.line = r.Topic + " " + r.ShardKey
-		j.lines[o.line] = append(j.lines[o.line], o)
+		o.orderedKey = r.Topic + " " + r.ShardKey
+		j.byOrderedKey[o.orderedKey] = append(j.byOrderedKey[o.orderedKey], o)
 	}
 }
 
@@ -251,7 +251,7 @@ func (j *judge) Visible(c broker.Copy) {
 		j.violate("once", "the message of %s is visible %d times", c.TxID, o.visible)
 	}
 
-	for _, before := range j.lines[o.line] {
+	for _, before := range j.byOrderedKey[o.orderedKey] {
 		if before == o {
 			break
 		}

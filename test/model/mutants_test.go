@@ -39,10 +39,10 @@ var mutants = []bug{
 	{"claims what another holds", "once", 1, breaks(func(b *database.Bugs) { b.Lease = true })},
 	{"gives requests no lease", "once", 6840, breaks(func(b *database.Bugs) { b.FirstLease = true })},
 	{
-		"takes all for settled",
+		"takes all for expired",
 		"once",
 		480,
-		func(_ *model, s *database.Store, c *broker.Client) parts { return parts{s, c, allSettled} },
+		func(_ *model, s *database.Store, c *broker.Client) parts { return parts{s, c, allExpired} },
 	},
 	{"does not look whether a message is visible", "once", 1, withBroker(func(b brokers) Broker { return blind{b} })},
 	{
@@ -64,10 +64,10 @@ var mutants = []bug{
 	{"calls an unknown COMMIT committed", "truthful", 1, store(func(s rows) Store { return hopeful{s} })},
 	{"aborts after an unknown COMMIT", "final", 580, store(func(s rows) Store { return rash{s} })},
 	{"rolls back what is committed", "final", 1, store(func(s rows) Store { return confused{s} })},
-	{"takes each row for the head of its line", "ordered", 200, store(func(s rows) Store { return pushy{s} })},
-	{"claims lines with gaps", "ordered", 1, breaks(func(b *database.Bugs) { b.Gaps = true })},
+	{"takes each row for the head of its key", "ordered", 200, store(func(s rows) Store { return pushy{s} })},
+	{"claims a key's rows with gaps", "ordered", 1, breaks(func(b *database.Bugs) { b.Gaps = true })},
 	{"answers check-backs out of order", "ordered", 1360, breaks(func(b *database.Bugs) { b.Ahead = true })},
-	{"takes places in line without a lock", "ordered", 1080, breaks(func(b *database.Bugs) { b.KeyLock = true })},
+	{"draws sequence numbers without a lock", "ordered", 1080, breaks(func(b *database.Bugs) { b.KeyLock = true })},
 
 	{"believes rows that a crash can take back", "truthful", 1, breaks(func(b *database.Bugs) { b.Doubt = true })},
 
@@ -82,7 +82,7 @@ var mutants = []bug{
 		1,
 		withWatermarks(func(db watermarks.Database) watermarks.Database { return rushed{db} }),
 	},
-	{"settles what it has to hand over", "nothing lost", 1, store(func(s rows) Store { return careless{s} })},
+	{"confirms what it has to hand over", "nothing lost", 1, store(func(s rows) Store { return careless{s} })},
 	{"adopts before a lease has passed", "once", 1390, breaks(func(b *database.Bugs) { b.Adopt = true })},
 	{
 		"looks once for what a process left",
@@ -257,15 +257,15 @@ func (s unfenced) Decide(ctx context.Context, m txn.Message, h txn.Half) (txn.Re
 	return s.rows.Decide(ctx, m, h)
 }
 
-// settled skips the wait for evidence: it always says that no request of an
+// expired skips the wait for evidence: it always says that no request of an
 // earlier lease holder can still be executed.
-type settled struct{ delivery.Evidence }
+type expired struct{ delivery.Evidence }
 
-func allSettled(gathered delivery.Evidence) delivery.Evidence { return settled{gathered} }
+func allExpired(gathered delivery.Evidence) delivery.Evidence { return expired{gathered} }
 
-func (settled) Expired(string, string, time.Time) (time.Duration, bool) { return 0, true }
+func (expired) Expired(string, string, time.Time) (time.Duration, bool) { return 0, true }
 
-func (settled) Indexed(string) bool { return true }
+func (expired) Indexed(string) bool { return true }
 
 // blind reports every message as not visible.
 type blind struct{ brokers }
@@ -424,7 +424,7 @@ func (s trusting) TakeDecisions(ctx context.Context, choices []txn.Choice) ([]tx
 	return decided, nil
 }
 
-// pushy does not wait for the transactions before it in the line.
+// pushy does not wait for the transactions before it with the same key.
 type pushy struct{ rows }
 
 func (s pushy) Run(ctx context.Context, a *txn.Attempt) txn.Outcome {
@@ -522,7 +522,7 @@ func (s forgets) Renew(ctx context.Context, lease txn.Lease) (txn.Lease, bool, e
 }
 
 // overtaking sends published messages without waiting for the pending rows of
-// their line.
+// their key.
 type overtaking struct{ rows }
 
 func (s overtaking) TakePublished(

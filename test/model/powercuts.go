@@ -63,7 +63,7 @@ func (m *model) powerCut(target string, after time.Duration) {
 }
 
 // minDowntime is an assumption of the repair: a message that was cleared for one
-// run of a broker is too old to be written to the next run.
+// incarnation of a broker is too old to be written to the next one.
 func (m *model) minDowntime() time.Duration {
 	if m.repair == nil {
 		return 0

@@ -11,7 +11,7 @@ import (
 )
 
 // publishedTopics returns the topic for txsvc.publish, ordered or not. The
-// kinds use the same topic and shard keys, so they share its lines.
+// kinds use the same topic and shard keys, so they share one order for each key.
 func publishedTopics(roll *world.Roll) []publisher.Topic {
 	return []publisher.Topic{{
 		Destination: txn.Destination{Topic: topic, Selector: byKey{}},

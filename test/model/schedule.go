@@ -476,7 +476,7 @@ const (
 func (m *model) finish() Result {
 	start := time.Now()
 	m.requests.Wait()
-	for !m.isAtRest() && time.Since(start) < patience {
+	for !m.isIdle() && time.Since(start) < patience {
 		time.Sleep(pollInterval)
 		if time.Since(start) > calmAfter {
 			m.w.Calm()
@@ -500,7 +500,7 @@ func (m *model) finish() Result {
 	return Result{Violations: violations, Trace: m.w.Lines(), Committed: len(m.judge.committed), Took: took}
 }
 
-func (m *model) isAtRest() bool {
+func (m *model) isIdle() bool {
 	if m.repair != nil && !m.database.HasCompared(m.cluster.Incarnations()) {
 		return false
 	}

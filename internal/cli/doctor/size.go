@@ -16,7 +16,7 @@ type Size struct {
 	Retention time.Duration // 0: forever
 }
 
-// Judge returns a finding that says where the size will settle.
+// Judge returns a finding that says where the size will level off.
 func (s Size) Judge() Finding {
 	found := "the tables take " + formatBytes(float64(s.Bytes))
 	if s.Rows < minSizedRows || s.PerSecond == 0 {

@@ -3,7 +3,7 @@
 //
 // It ends half messages (deliver.go) or sends bodies (send.go). If an earlier
 // holder may have sent a message, it first looks for that message on the broker
-// (doubt.go). It keeps the order of each key across both ways (lines.go), and
+// (doubt.go). It keeps the order of each key across both ways (order.go), and
 // lets workers go on without a lagging broker (prompt.go).
 package courier
 

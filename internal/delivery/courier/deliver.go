@@ -28,7 +28,7 @@ func (d *Courier) EndHalf(ctx context.Context, c txn.Claim, by string) bool {
 	defer cancel()
 
 	o := Outcome{Claim: &c}
-	if settled, indexed := d.settled(&o); settled {
+	if expired, indexed := d.hasExpired(&o); expired {
 		if d.reroute(searching, c, by) {
 			return false
 		}
@@ -71,7 +71,8 @@ func (d *Courier) EndHalf(ctx context.Context, c txn.Claim, by string) bool {
 	}
 
 	d.store.MarkDelivered(c.Message.TxID, time.Now(), c.Ordered)
-	if !c.Ordered || c.Attempts > 1 { // no event for an ordered row's first claim, because waiting in a line is normal
+	// An ordered row's first claim gets no event, because waiting behind earlier rows is normal.
+	if !c.Ordered || c.Attempts > 1 {
 		d.store.AddEvent(c.Message.TxID, txn.Event{Kind: txn.EventDelivered, By: by})
 	}
 
@@ -196,7 +197,7 @@ func (d *Courier) park(ctx context.Context, o Outcome) {
 func (d *Courier) handleFailure(ctx context.Context, c txn.Claim, by string, err error) {
 	d.log.WarnContext(ctx, "failed to deliver a message; retrying",
 		"id", c.Message.TxID, "attempts", c.Attempts, "error", err)
-	d.noteFailure(c.Message.TxID, by, err)
+	d.recordFailure(c.Message.TxID, by, err)
 
 	if !txn.IsMaybeSent(err) {
 		delays := pause.Backoff{First: d.timing.FirstBackoff, Max: d.timing.MaxBackoff}
@@ -204,8 +205,8 @@ func (d *Courier) handleFailure(ctx context.Context, c txn.Claim, by string, err
 	}
 }
 
-// noteFailure counts a failed delivery, and adds it to the transaction's history.
-func (d *Courier) noteFailure(id, by string, err error) {
+// recordFailure counts a failed delivery, and adds it to the transaction's history.
+func (d *Courier) recordFailure(id, by string, err error) {
 	result := "failed"
 	kind := txn.EventFailed
 	if txn.IsMaybeSent(err) {

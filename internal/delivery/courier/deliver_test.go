@@ -23,9 +23,9 @@ func TestEndHalf(t *testing.T) {
 		unconfirmed = "event delivery_unconfirmed of 1: silent"
 	)
 
-	waits := "give 1 back for 1s: " + errUnsettled.Detail
+	waits := "give 1 back for 1s: " + errNotExpired.Detail
 	there := map[string]int{"1": 1}
-	unsettled := timing.QuietPeriod() + time.Second
+	unexpired := timing.QuietPeriod() + time.Second
 	failed := func(why string) []string { // the third claim pauses four times as long as the first
 		return []string{"event delivery_failed of 1: " + why, "defer 1 for 2s: " + why[:min(len(why), 24)]}
 	}
@@ -36,7 +36,7 @@ func TestEndHalf(t *testing.T) {
 		log   []string
 	}{
 		"ended":                              {&world{}, true, []string{look, commit, "mark 1", done}},
-		"not settled: the row waits as long": {&world{Lag: unsettled}, false, []string{waits}},
+		"not expired: the row waits as long": {&world{Lag: unexpired}, false, []string{waits}},
 		"visible already: nothing is sent": {
 			&world{Copies: there},
 			true,
@@ -89,7 +89,7 @@ func TestEndHalf(t *testing.T) {
 			false,
 			append([]string{look}, failed("no queue")...),
 		},
-		"removed and not settled": {&world{RemovedFor: 1, Lag: unsettled}, false, []string{waits}},
+		"removed and not expired": {&world{RemovedFor: 1, Lag: unexpired}, false, []string{waits}},
 		"a retired broker is back, and has it": {&world{RemovedFor: 1, Retired: []string{"a"}, Copies: there}, true,
 			[]string{look, look, "mark 1", done + ": an earlier attempt had made it visible"}},
 		"a retired broker is back, and lacks it": {
@@ -186,7 +186,7 @@ func TestSlowSearchSendsFirstRows(t *testing.T) {
 
 			for i, o := range setup(w).SendRows(t.Context(), deliverytest.Claims("1*", "2", "3*", "4", "5")) {
 				if o.Result != want[i] {
-					t.Errorf("lost leases: %t: row %s has the fate %d, want %d", isLost, o.Lease.ID, o.Result, want[i])
+					t.Errorf("lost leases: %t: row %s has the result %d, want %d", isLost, o.Lease.ID, o.Result, want[i])
 				}
 			}
 		})
@@ -310,7 +310,7 @@ func TestEndHalfTooLateInTheClient(t *testing.T) {
 }
 
 // Rows that wait for evidence are released together, and not looked for.
-func TestUnsettledRowsShareOneStatement(t *testing.T) {
+func TestRowsWithoutEvidenceShareOneStatement(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{Lag: timing.QuietPeriod() + time.Second}
 		claims := deliverytest.Claims("1*", "2*", "3*")
@@ -320,7 +320,7 @@ func TestUnsettledRowsShareOneStatement(t *testing.T) {
 
 		setup(w).SendRows(t.Context(), claims)
 
-		w.Want(t, "give 1 2 3 back for 1s: "+errUnsettled.Detail)
+		w.Want(t, "give 1 2 3 back for 1s: "+errNotExpired.Detail)
 	})
 }
 

@@ -15,7 +15,7 @@ import (
 // Reopen). Its next holder
 //
 //  1. waits for evidence that the broker can no longer execute any earlier
-//     request, and has indexed what it executed (settled);
+//     request, and has indexed what it executed (expired);
 //  2. asks the broker whether the message is visible (find);
 //  3. sends the message only if it is not.
 
@@ -46,34 +46,34 @@ func (d *Courier) Reopen(ctx context.Context, m txn.Message, h txn.Half) (shown 
 
 var errNotShown = errors.New("the broker confirmed the message, but the queue does not have it")
 
-// errUnsettled is the reason of a row that waits for evidence.
-var errUnsettled = &txn.SendError{
+// errNotExpired is the reason of a row that waits for evidence.
+var errNotExpired = &txn.SendError{
 	Outcome: txn.Unsent,
 	Reason:  txn.ReasonSearching,
 	Detail:  "waiting until the broker has executed and indexed the earlier attempt, or has dropped it",
 }
 
-// lookUp does steps 1 and 2. It leaves the fate Unsent if the message has to be sent.
+// lookUp does steps 1 and 2. It leaves the result Unsent if the message has to be sent.
 func (d *Courier) lookUp(ctx context.Context, o *Outcome) {
 	ctx, cancel := context.WithTimeout(ctx, d.timing.CallTimeout)
 	defer cancel()
 
-	if settled, indexed := d.settled(o); settled {
+	if expired, indexed := d.hasExpired(o); expired {
 		d.find(ctx, o, byRelay, indexed)
 	}
 }
 
-// settled reports whether the requests of earlier holders are settled, and
+// hasExpired reports whether the requests of earlier holders have expired, and
 // postpones the message if not. indexed says whether the broker's index shows
 // visible messages; otherwise the queue has to be read.
-func (d *Courier) settled(o *Outcome) (settled, indexed bool) {
+func (d *Courier) hasExpired(o *Outcome) (expired, indexed bool) {
 	if d.index == nil || !o.IsInDoubt() { // no lookup will follow, so there is no evidence to wait for
 		return true, false
 	}
 
 	wait, indexed := d.evidence.Expired(o.Half.Broker, o.Message.Topic, d.goalOf(o))
 	if wait > 0 {
-		o.postpone(wait, errUnsettled)
+		o.postpone(wait, errNotExpired)
 	}
 
 	return wait == 0, indexed
@@ -95,7 +95,7 @@ func (o *Outcome) postpone(wait time.Duration, why error) {
 	o.wait = wait
 }
 
-// find looks for a message that an earlier holder may have made visible. The fate
+// find looks for a message that an earlier holder may have made visible. The result
 // is Found after it has marked the row, Postponed if the search has failed or is
 // unfinished, and stays Unsent if the message has to be sent.
 func (d *Courier) find(ctx context.Context, o *Outcome, by string, indexed bool) {
@@ -171,7 +171,7 @@ func (d *Courier) countCopies(ctx context.Context, c txn.Claim, indexed bool) (i
 const maxGoals = 10_000
 
 // goals remembers, for rows that wait for evidence, the time up to which
-// requests have to be settled. Each new claim of a row would otherwise set a
+// requests must have expired. Each new claim of a row would otherwise set a
 // later time, although nothing was sent since the last one. If the evidence
 // always lags a little, it would never reach that time. The zero value is
 // ready.

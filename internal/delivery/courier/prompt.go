@@ -158,8 +158,8 @@ type LateDelivery struct {
 	Done   <-chan struct{}
 }
 
-// DeliverPromptly is like Deliver, but does not wait for the lines whose heads go to
-// lagging brokers. visible lacks the messages of those lines.
+// DeliverPromptly is like Deliver, but does not wait for the keys whose heads go to
+// lagging brokers. visible lacks the messages of those keys.
 func (d *Courier) DeliverPromptly(
 	ctx context.Context, claims []txn.Claim,
 ) (visible map[string]bool, late []LateDelivery) {
@@ -168,9 +168,9 @@ func (d *Courier) DeliverPromptly(
 	}
 
 	brokers := make([]string, 0, len(claims))
-	for _, line := range SplitByKey(claims) {
-		for range line {
-			brokers = append(brokers, line[0].Message.Queue.Broker)
+	for _, rows := range SplitByKey(claims) {
+		for range rows {
+			brokers = append(brokers, rows[0].Message.Queue.Broker)
 		}
 	}
 	parts := startParts(claims, brokers, func(own []txn.Claim) map[string]bool { return d.Deliver(ctx, own) })

@@ -28,7 +28,7 @@ const (
 // Result says what became of a message.
 type Result int
 
-// These are the fates of a message.
+// These are the results of a message.
 const (
 	Unsent      Result = iota // the broker certainly does not have it
 	Sent                      // the broker has confirmed it
@@ -47,9 +47,9 @@ type Outcome struct {
 	// one, or its lease was too old.
 	Err error
 
-	confirmedAt time.Time // with the fate Sent
+	confirmedAt time.Time // with the result Sent
 
-	goal time.Time     // the requests of earlier holders before this time have to be settled; zero: not asked yet
+	goal time.Time     // the requests of earlier holders before this time must have expired; zero: not asked yet
 	wait time.Duration // the pause of a row that is given back; 0 with Postponed: it is released already
 }
 
@@ -121,7 +121,7 @@ func (s *stream) run(ctx context.Context) {
 		todo := s.findMissing(ctx, rest[:n])
 		rest = rest[n:]
 
-		if s.isStalledBySearch(todo) {
+		if s.isOutOfTimeAfterSearch(todo) {
 			todo = s.renewFirst(ctx, todo)
 			rest = nil
 		}
@@ -186,9 +186,9 @@ func (s *stream) findMissing(ctx context.Context, list []*Outcome) (todo []*Outc
 	return todo
 }
 
-// isStalledBySearch reports whether the time to write has passed before the stream has
+// isOutOfTimeAfterSearch reports whether the time to write has passed before the stream has
 // delivered anything, and the next claim would repeat a search.
-func (s *stream) isStalledBySearch(todo []*Outcome) bool {
+func (s *stream) isOutOfTimeAfterSearch(todo []*Outcome) bool {
 	return slices.ContainsFunc(todo, (*Outcome).IsInDoubt) && isLate(todo) &&
 		!slices.ContainsFunc(s.outcomes, (*Outcome).IsVisible)
 }
@@ -338,7 +338,7 @@ func (s *stream) halt(ctx context.Context, batch []*Outcome, err error) {
 	}
 
 	for _, o := range batch {
-		s.courier.noteFailure(o.Message.TxID, byRelay, err)
+		s.courier.recordFailure(o.Message.TxID, byRelay, err)
 	}
 
 	s.courier.log.WarnContext(ctx, "failed to deliver messages; retrying",
@@ -346,7 +346,7 @@ func (s *stream) halt(ctx context.Context, batch []*Outcome, err error) {
 		"messages", len(batch), "again_in", wait, "error", err)
 }
 
-// setResult gives messages a fate other than being visible, and holds back the later
+// setResult gives messages a result other than being visible, and holds back the later
 // messages of their ordered keys.
 func (s *stream) setResult(list []*Outcome, f Result, err error) {
 	for _, o := range list {

@@ -12,8 +12,8 @@ import (
 	"github.com/txsvc/txsvc/test/harness/deliverytest"
 )
 
-// fates returns the first letter of each fate: unsent is "-", and unconfirmed "?".
-func fates(outcomes []Outcome) (letters string) {
+// resultLetters returns the first letter of each result: unsent is "-", and unconfirmed "?".
+func resultLetters(outcomes []Outcome) (letters string) {
 	for _, o := range outcomes {
 		letters += string("-sfp?rm"[o.Result])
 	}
@@ -23,11 +23,11 @@ func fates(outcomes []Outcome) (letters string) {
 func TestSendRows(t *testing.T) {
 	first := map[string]int{"1": maxBatchBytes}
 	for name, tc := range map[string]struct {
-		world  *world
-		claims string
-		fates  string
-		paused bool
-		log    []string
+		world   *world
+		claims  string
+		results string
+		paused  bool
+		log     []string
 	}{
 		"one batch": {&world{}, "1 2 3", "sss", false, []string{"send 1 2 3", "mark 1", "mark 2", "mark 3"}},
 		"claimed before: visible ones are not sent": {&world{Copies: map[string]int{"2": 1}}, "1* 2* 3", "sfs", false,
@@ -39,14 +39,14 @@ func TestSendRows(t *testing.T) {
 				"event delivered of 1",
 				"mark 3",
 			}},
-		"claimed before, unclear: its line waits": {&world{UnsureID: "1"}, "1*/k 2/k 3/m 4", "p-ss", false,
+		"claimed before, unclear: its key waits": {&world{UnsureID: "1"}, "1*/k 2/k 3/m 4", "p-ss", false,
 			[]string{"send 3 4", "mark 3", "mark 4", "give 2 back", "give 1 back for 1s: searching"}},
 		"a refused batch is halved": {&world{RefusedID: "3"}, "1 2 3 4", "ssrs", false,
 			[]string{
 				"send 1 2 3 4", "send 1 2", "send 3 4", "send 3", "send 4", "mark 1", "mark 2",
 				"park 3: " + deliverytest.TooLarge, "mark 4",
 			}},
-		"a parked message stops its line only": {&world{RefusedID: "1"}, "1/k 2/m 3/k 4", "rs-s", false,
+		"a parked message stops its key only": {&world{RefusedID: "1"}, "1/k 2/m 3/k 4", "rs-s", false,
 			[]string{
 				"send 1 2 3 4", "send 1 2", "send 1", "send 2", "send 4", "park 1: " + deliverytest.TooLarge, "mark 2",
 				"mark 4", "give 3 back",
@@ -100,7 +100,7 @@ func TestSendRows(t *testing.T) {
 			false,
 			[]string{"move 1" + movedOut, "wake t on b", "give 2 3 back"},
 		},
-		"it is back: later batches of a line wait": {
+		"it is back: later batches of a key wait": {
 			&world{SendErrs: []error{deliverytest.ErrNoQueue}, RemovedFor: 1, Sizes: first},
 			"1/k 2/k 3",
 			"m-s",
@@ -127,8 +127,8 @@ func TestSendRows(t *testing.T) {
 				d := setup(tc.world)
 				claims := deliverytest.Claims(strings.Fields(tc.claims)...)
 
-				if got := fates(d.SendRows(t.Context(), claims)); got != tc.fates {
-					t.Errorf("got the fates %s, want %s", got, tc.fates)
+				if got := resultLetters(d.SendRows(t.Context(), claims)); got != tc.results {
+					t.Errorf("got the results %s, want %s", got, tc.results)
 				}
 
 				deliverytest.WantCalls(t, tc.world.Calls("look"), tc.log...)
@@ -140,17 +140,17 @@ func TestSendRows(t *testing.T) {
 	}
 }
 
-// TestALateMessageStopsItsLine: later rows of the line wait, even if their
+// TestALateMessageStopsItsKey: later rows of the key wait, even if their
 // leases end later. A batch has the earliest deadline of its rows.
-func TestALateMessageStopsItsLine(t *testing.T) {
+func TestALateMessageStopsItsKey(t *testing.T) {
 	w := &world{Sizes: map[string]int{"1": maxBatchBytes}}
 	all := deliverytest.Claims("1/k", "2/k", "3/m", "4")
 	all[0].Lease.WriteBefore = time.Now().Add(-time.Second)
 	all[2].Lease.WriteBefore = all[3].Lease.WriteBefore.Add(time.Second)
 
-	got := fates(setup(w).Send(t.Context(), all))
+	got := resultLetters(setup(w).Send(t.Context(), all))
 	if got != "--ss" || !slices.Equal(w.Deadlines, []time.Time{all[3].Lease.WriteBefore}) {
-		t.Errorf("got the fates %s, written before %v, want --ss, before %v",
+		t.Errorf("got the results %s, written before %v, want --ss, before %v",
 			got, w.Deadlines, all[3].Lease.WriteBefore)
 	}
 }
@@ -190,9 +190,9 @@ func TestManyInDoubt(t *testing.T) {
 		}
 		w := &world{SearchTime: 400 * time.Millisecond} // three rounds of 32 fit into the time to write
 
-		got := fates(setup(w).Send(t.Context(), all))
+		got := resultLetters(setup(w).Send(t.Context(), all))
 		if want := strings.Repeat("s", 96) + strings.Repeat("-", 904); got != want {
-			t.Errorf("got the fates %s, want the first 96 sent", got)
+			t.Errorf("got the results %s, want the first 96 sent", got)
 		}
 	})
 }

@@ -1,15 +1,15 @@
-// Package evidence finds out whether requests to a broker are settled. A
-// request is settled when the broker has executed it and its message can be
+// Package evidence finds out whether requests to a broker have expired. A
+// request has expired when the broker has executed it and its message can be
 // found, or when the broker has dropped it for good. For each broker, the
-// package knows a time: all requests that reached the broker's host earlier are
-// settled. A row is delivered only after the requests of all earlier holders of
-// its lease are settled.
+// package knows a time: all requests that reached the broker's host earlier have
+// expired. A row is delivered only after the requests of all earlier holders of
+// its lease have expired.
 //
 // A stopped broker leaves requests unread in its sockets, and executes them
 // when it wakes up. If it answers a probe, it is awake and reads its sockets. A
 // request that it has read waits at most BrokerQueueTimeout, because
 // BrokerFastFailure drops older ones. So if a probe was sent at time s and
-// answered at time a, all requests that arrived before s are settled at a +
+// answered at time a, all requests that arrived before s expire at a +
 // BrokerQueueTimeout.
 //
 // Executed requests are in the broker's log. A separate thread adds them to the
@@ -63,7 +63,7 @@ func (e *Evidence) stateOf(name string) *broker {
 	return b
 }
 
-// addProbe notes an answered probe.
+// addProbe records an answered probe.
 func (e *Evidence) addProbe(name string, sent, answered time.Time) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -76,7 +76,7 @@ func (e *Evidence) addProbe(name string, sent, answered time.Time) {
 }
 
 // Expired returns wait = 0 if all requests that reached the broker before the
-// given time are settled. Otherwise, wait is the expected time until then.
+// given time have expired. Otherwise, wait is the expected time until then.
 // Index probes are sent to the topic, which the broker must have. indexed says
 // whether the broker's index shows visible messages; otherwise queues have to
 // be read.
@@ -89,7 +89,7 @@ func (e *Evidence) Expired(name, topic string, before time.Time) (wait time.Dura
 	b.index.want(now)
 	b.index.topic = topic
 
-	upTo := b.settledUpTo(now)
+	upTo := b.expiredUpTo(now)
 	switch {
 	case upTo.After(before):
 		b.index.waiting = time.Time{}
@@ -126,13 +126,13 @@ func (e *Evidence) Indexed(name string) bool {
 	return e.stateOf(name).index.source == byIndex
 }
 
-// settledUpTo returns the time before which all requests are settled; zero:
+// expiredUpTo returns the time before which all requests have expired; zero:
 // there is none.
-func (b *broker) settledUpTo(now time.Time) (upTo time.Time) {
+func (b *broker) expiredUpTo(now time.Time) (upTo time.Time) {
 	for _, p := range b.probes {
 		at := p.answered.Add(b.timing.WaitAfterProbe())
-		settled := !at.After(now) && b.index.covers(at, now)
-		if settled && p.sent.After(upTo) {
+		expired := !at.After(now) && b.index.covers(at, now)
+		if expired && p.sent.After(upTo) {
 			upTo = p.sent
 		}
 	}
@@ -152,7 +152,7 @@ func (e *Evidence) KeepsUp(name string) bool {
 }
 
 func (b *broker) keepsUp(now time.Time) bool {
-	return !b.index.isWanted(now) || now.Sub(b.settledUpTo(now)) <= b.index.maxLag()
+	return !b.index.isWanted(now) || now.Sub(b.expiredUpTo(now)) <= b.index.maxLag()
 }
 
 // Claimable returns the brokers whose rows can be claimed: KeepsUp is true, and

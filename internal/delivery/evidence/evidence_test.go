@@ -21,12 +21,12 @@ func at(ms int) time.Time {
 // sleepUntil sleeps until at(ms), unless that time has passed.
 func sleepUntil(ms int) { time.Sleep(time.Until(at(ms))) }
 
-func isSettled(e *Evidence, broker string, before int) bool {
+func hasExpired(e *Evidence, broker string, before int) bool {
 	wait, _ := e.Expired(broker, "t", at(before))
 	return wait == 0
 }
 
-func TestSettled(t *testing.T) {
+func TestExpired(t *testing.T) {
 	wait := int(timing.WaitAfterProbe().Milliseconds())
 	for name, tc := range map[string]struct {
 		probes [][2]int // sent, answered
@@ -59,10 +59,10 @@ func TestSettled(t *testing.T) {
 				e.markIndexed("broker-a", indexProbe{before: at(200_000)}) // the index contains everything
 
 				sleepUntil(tc.now)
-				if got := isSettled(e, "broker-a", tc.before); got != tc.want {
+				if got := hasExpired(e, "broker-a", tc.before); got != tc.want {
 					t.Errorf("got %t, want %t", got, tc.want)
 				}
-				if isSettled(e, "broker-b", tc.before) {
+				if hasExpired(e, "broker-b", tc.before) {
 					t.Error("another broker's answers count")
 				}
 			})
@@ -70,9 +70,9 @@ func TestSettled(t *testing.T) {
 	}
 }
 
-// TestSettledWhenIndexed: an executed request is settled when the index
+// TestExpiredWhenIndexed: an executed request has expired when the index
 // contains an index probe that was sent after it.
-func TestSettledWhenIndexed(t *testing.T) {
+func TestExpiredWhenIndexed(t *testing.T) {
 	executed := 1002 + int(timing.WaitAfterProbe().Milliseconds())
 	const late = 1_000_000
 	for name, tc := range map[string]struct {
@@ -110,7 +110,7 @@ func TestSettledWhenIndexed(t *testing.T) {
 				}
 
 				sleepUntil(tc.now)
-				if got := isSettled(e, "broker-a", 1000); got != tc.want {
+				if got := hasExpired(e, "broker-a", 1000); got != tc.want {
 					t.Errorf("got %t, want %t", got, tc.want)
 				}
 			})
@@ -127,8 +127,8 @@ func TestIndexIsSilent(t *testing.T) {
 		e.addProbe("broker-a", at(1001), at(1002))
 		late := int(time.Hour.Milliseconds())
 		sleepUntil(late)
-		if isSettled(e, "broker-a", 1000) {
-			t.Error("settled without any index probe")
+		if hasExpired(e, "broker-a", 1000) {
+			t.Error("expired without any index probe")
 		}
 
 		p := indexProbe{before: at(late), half: txn.Half{UniqKey: "1"}}
@@ -139,7 +139,7 @@ func TestIndexIsSilent(t *testing.T) {
 		patience := int(timing.IndexProbeTimeout.Milliseconds())
 
 		sleepUntil(late + patience - 1)
-		if e.indexIsSilent("broker-a") || isSettled(e, "broker-a", 1000) {
+		if e.indexIsSilent("broker-a") || hasExpired(e, "broker-a", 1000) {
 			t.Error("the index may still follow")
 		}
 
@@ -171,7 +171,7 @@ func TestStuck(t *testing.T) {
 		e := New(timing)
 		ask := func(now int) bool {
 			sleepUntil(now)
-			isSettled(e, "broker-a", now)
+			hasExpired(e, "broker-a", now)
 			return len(e.Degraded()) > 0
 		}
 
@@ -195,9 +195,9 @@ func TestStuck(t *testing.T) {
 		e.addProbe("broker-a", at(5*minute-2), at(5*minute-1))
 		e.markIndexed("broker-a", indexProbe{before: at(9 * minute)})
 		sleepUntil(5*minute + minute/2)
-		isSettled(e, "broker-a", 5*minute-3)
+		hasExpired(e, "broker-a", 5*minute-3)
 		if len(e.Degraded()) > 0 {
-			t.Error("degraded although a row was settled")
+			t.Error("degraded although a row's requests have expired")
 		}
 	})
 }
@@ -260,7 +260,7 @@ func TestIndexProbes(t *testing.T) {
 // while its evidence is recent enough.
 func TestKeepsUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		settles := int(timing.WaitAfterProbe().Milliseconds())
+		expiry := int(timing.WaitAfterProbe().Milliseconds())
 		e := New(timing)
 		keepsUp := func(now int, want bool) {
 			t.Helper()
@@ -273,13 +273,13 @@ func TestKeepsUp(t *testing.T) {
 		keepsUp(1000, true)
 
 		e.addProbe("broker-a", at(1000), at(1001))
-		sleepUntil(1001 + settles)
+		sleepUntil(1001 + expiry)
 		e.Expired("broker-a", "t", at(900)) // from now on, the age of the evidence matters
-		keepsUp(1001+settles, false)
-		e.markIndexed("broker-a", indexProbe{before: at(1000 + settles)})
-		keepsUp(1001+settles, false)
-		e.markIndexed("broker-a", indexProbe{before: at(1001 + settles)})
-		keepsUp(1100+settles, true)
+		keepsUp(1001+expiry, false)
+		e.markIndexed("broker-a", indexProbe{before: at(1000 + expiry)})
+		keepsUp(1001+expiry, false)
+		e.markIndexed("broker-a", indexProbe{before: at(1001 + expiry)})
+		keepsUp(1100+expiry, true)
 
 		time.Sleep(2 * timing.ProbeInterval) // see TestShortWaitWhileProbesBegin
 		wait := func(before int) time.Duration {
@@ -315,7 +315,7 @@ func TestLeaseOutlivesItsFrames(t *testing.T) {
 			lastArrival, got)
 	}
 	if timing.QuietPeriod() < timing.WaitAfterProbe()+timing.ProbeInterval {
-		t.Errorf("at the end of a lease no probe can have settled what it sent: a claim would be put back each time")
+		t.Errorf("at the end of a lease no probe can prove that its requests have expired: a claim would be put back each time")
 	}
 }
 
@@ -348,8 +348,8 @@ func TestOldProbesAreForgotten(t *testing.T) {
 
 // TestShortWaitWhileProbesBegin: old evidence does not say how far the index is
 // behind. If any row of a claim waited long because of it, three replicas could
-// take turns forever, each with evidence that has become old since its last
-// turn.
+// alternate forever, each with evidence that has become old since its last
+// try.
 func TestShortWaitWhileProbesBegin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := New(timing)

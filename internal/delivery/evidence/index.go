@@ -145,7 +145,7 @@ func (e *Evidence) openIndexProbes(name string) []indexProbe {
 	return slices.Clone(x.open)
 }
 
-// markIndexed notes that an index probe is in the index. Then all earlier
+// markIndexed records that an index probe is in the index. Then all earlier
 // ones are, too.
 func (e *Evidence) markIndexed(name string, found indexProbe) {
 	e.mu.Lock()
@@ -159,7 +159,7 @@ func (e *Evidence) markIndexed(name string, found indexProbe) {
 	}
 }
 
-// markQueued notes that an index probe is in its queue, but not in the index.
+// markQueued records that an index probe is in its queue, but not in the index.
 func (e *Evidence) markQueued(name string, found indexProbe) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -56,9 +56,9 @@ func (c *cluster) prober(e *Evidence) *Prober {
 	return NewProber(e, health.NewBoard(timing), c, c, rollback, slog.New(slog.DiscardHandler))
 }
 
-// TestProbesSettle: for a broker that answers, earlier requests are settled
+// TestProbesProveExpiry: for a broker that answers, earlier requests have expired
 // within Timing.Quiet and three rounds of the prober.
-func TestProbesSettle(t *testing.T) {
+func TestProbesProveExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := New(timing)
 		c := &cluster{reach: txn.ReachIndex}
@@ -78,13 +78,13 @@ func TestProbesSettle(t *testing.T) {
 		}
 
 		if took := time.Since(start); took > timing.QuietPeriod()+3*timing.ProbeInterval {
-			t.Errorf("it took %s until what came before the start was settled", took)
+			t.Errorf("it took %s until what came before the start had expired", took)
 		}
 		if wait, _ := e.Expired("broker-a", "t", time.Now()); wait == 0 {
-			t.Error("what comes now is settled at once")
+			t.Error("what comes now has expired at once")
 		}
 		if wait, _ := e.Expired("broker-b", "t", start); wait == 0 {
-			t.Error("the broker that never answers has settled something")
+			t.Error("the broker that never answers has an expired request")
 		}
 
 		allRolledBack := len(c.sent) > 0 && len(c.back) == len(c.sent)

@@ -29,7 +29,7 @@ func (c counted) ClaimPrepared(ctx context.Context, kind string, limit int) ([]t
 	c.mu.Lock()
 	hasRows := slices.ContainsFunc(c.countRows(), func(n txn.PreparedCount) bool { return n.Kind == kind })
 	if !hasRows && time.Since(c.start) > 0 {
-		c.note("search")
+		c.record("search")
 	}
 	c.mu.Unlock()
 

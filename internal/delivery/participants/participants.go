@@ -188,7 +188,7 @@ func (p *Participants) loop(
 			return pause.Forever
 		}
 
-		slots <- struct{}{} // waits until at least one place is free
+		slots <- struct{}{} // waits until at least one slot is free
 		limit := maxQuestionsPerKind - len(slots) + 1
 		<-slots
 

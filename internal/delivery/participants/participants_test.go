@@ -85,7 +85,7 @@ func (w *world) run(d time.Duration) []string {
 	return w.log
 }
 
-func (w *world) note(format string, args ...any) {
+func (w *world) record(format string, args ...any) {
 	w.log = append(w.log, fmt.Sprintf("%.0fs ", time.Since(w.start).Seconds())+fmt.Sprintf(format, args...))
 }
 
@@ -146,7 +146,7 @@ func (w *world) PostponePrepared(_ context.Context, id string, pause time.Durati
 		r.due = r.expires
 	}
 
-	w.note("%s waits: %s", id, answer)
+	w.record("%s waits: %s", id, answer)
 	return nil
 }
 
@@ -178,7 +178,7 @@ func (w *world) DecideOne(_ context.Context, decider txn.Decider, d txn.Decision
 		return txn.Invalid(txn.FieldError{Pointer: "/payload", Message: "is wrong"})
 	}
 
-	w.note("%s %s by %s", d.Decision, d.ID, decider)
+	w.record("%s %s by %s", d.Decision, d.ID, decider)
 	if d.Payload != nil {
 		w.log[len(w.log)-1] += " with " + string(d.Payload)
 	}

@@ -20,7 +20,7 @@ func (pub *Publisher) storeLate(ctx context.Context, b *batch) {
 	}
 	stored, err := pub.store.MessageIDs(ctx, ids)
 	if err != nil {
-		pub.log.DebugContext(ctx, "failed to store a slow broker's answers; the messages will be looked up",
+		pub.log.DebugContext(ctx, "failed to store a lagging broker's answers; the messages will be looked up",
 			"topic", b.topic(), "error", err)
 		return
 	}

@@ -11,10 +11,10 @@ import (
 	"github.com/txsvc/txsvc/test/harness/deliverytest"
 )
 
-// slowBroker takes seconds to answer for broker a.
-type slowBroker struct{ *world }
+// laggingBroker takes seconds to answer for broker a.
+type laggingBroker struct{ *world }
 
-func (b slowBroker) Send(ctx context.Context, m txn.Message, writeBefore time.Time) error {
+func (b laggingBroker) Send(ctx context.Context, m txn.Message, writeBefore time.Time) error {
 	if m.Queue.Broker == "a" {
 		time.Sleep(3 * time.Second)
 	}
@@ -61,13 +61,13 @@ func (s *twoBrokers) MessageIDs(_ context.Context, ids []string) (map[string]str
 	return map[string]string{ids[0]: ids[0]}, nil
 }
 
-// TestRoundLeavesASlowBroker: the round ends with the healthy broker's answer. The
-// slow one's answer then goes into the message's row, and into no other row.
-func TestRoundLeavesASlowBroker(t *testing.T) {
+// TestRoundLeavesALaggingBroker: the round ends with the healthy broker's answer. The
+// lagging one's answer then goes into the message's row, and into no other row.
+func TestRoundLeavesALaggingBroker(t *testing.T) {
 	for isRenamed, wantLater := range map[bool][]string{false: {"send a", "mark a"}, true: {"send a"}} {
 		synctest.Test(t, func(t *testing.T) {
 			w := new(world)
-			pub := setup(w, slowBroker{w}, func(p *Ports) {
+			pub := setup(w, laggingBroker{w}, func(p *Ports) {
 				p.Store = &twoBrokers{log: w, isRenamed: isRenamed}
 				p.Topics = []Topic{{Declared: txn.DeclaredTopic{Name: "t"}}}
 			})

@@ -25,7 +25,7 @@ import (
 // poller finds the topics that have messages, and a round sends them; see round.
 //
 // Some messages cannot be sent in a round: they may already have been sent, their
-// broker is slow or silent while others answer, the broker refuses them, or they are
+// broker is lagging or silent while others answer, the broker refuses them, or they are
 // behind such a message in an ordered topic. These become pending rows for the
 // dispatcher.
 type Publisher struct {

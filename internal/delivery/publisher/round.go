@@ -19,7 +19,7 @@ const (
 	minPerTopic = 32
 	// backlogRoundSize is the number of messages in a round of one topic.
 	backlogRoundSize = 4000
-	// maxRoundWait is how long the topics of a round wait for a slow one, and
+	// maxRoundWait is how long the topics of a round wait for one that takes longer, and
 	// the next poll for the round.
 	maxRoundWait = 50 * time.Millisecond
 )

@@ -70,7 +70,7 @@ func unroutedReason(err error) string {
 	return txn.FailureReason(err)
 }
 
-// spySelector is a selector that notes whether the router has asked it.
+// spySelector is a selector that records whether the router has asked it.
 type spySelector struct {
 	txn.Selector
 	asked bool

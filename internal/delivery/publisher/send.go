@@ -20,7 +20,7 @@ type batch struct {
 	moved    []txn.Moved
 	isStored bool // the database has these results
 
-	// isPrompt makes the batch leave the messages of slow brokers to the dispatcher.
+	// isPrompt makes the batch leave the messages of lagging brokers to the dispatcher.
 	// A backlog waits for them instead, because moving it would cost more.
 	isPrompt bool
 	// late waits for the outcomes of the moved messages that are still being sent; nil:
@@ -74,9 +74,9 @@ func (pub *Publisher) chooseSendable(b *batch) (claims []txn.Claim, claimed []*t
 	// not sent.
 	queues := make(map[string]txn.Queue)
 
-	var slow []string
+	var lagging []string
 	if b.isPrompt {
-		slow = pub.courier.LaggingBrokers()
+		lagging = pub.courier.LaggingBrokers()
 	}
 
 	for i := range b.taken {
@@ -87,7 +87,7 @@ func (pub *Publisher) chooseSendable(b *batch) (claims []txn.Claim, claimed []*t
 		held := p.Ordered && !pub.holds.InOrder(group, b.began)
 		changesQueue := follows && earlier != queue
 		keepsOrder := !p.Behind && !held && !changesQueue
-		isOpen := pub.availability.Accepts(group) && !slices.Contains(slow, queue.Broker)
+		isOpen := pub.availability.Accepts(group) && !slices.Contains(lagging, queue.Broker)
 
 		if !keepsOrder || p.Refused != "" || !isOpen {
 			queue = txn.Queue{}

@@ -207,7 +207,7 @@ func (c *Connections) removeFromIdle(conn *connection) {
 	}
 }
 
-// trackState notes which connections are idle. The server calls it as its ConnState.
+// trackState records which connections are idle. The server calls it as its ConnState.
 func (c *Connections) trackState(conn net.Conn, trackState http.ConnState) {
 	if encrypted, ok := conn.(*tls.Conn); ok {
 		conn = encrypted.NetConn()

@@ -102,7 +102,7 @@ func (s *lineStream) send(line []byte) {
 }
 
 // fail returns the error if no line was sent yet. Otherwise it sends the
-// problem document as the last line, and notes the error for the log.
+// problem document as the last line, and records the error for the log.
 func (s *lineStream) fail(err error) error {
 	if !s.started {
 		return err

@@ -103,7 +103,7 @@ func AnswerTo(err error) ErrorAnswer {
 	return ErrorAnswer{answer, e}
 }
 
-// Fail answers with a problem document, and notes the error for the log.
+// Fail answers with a problem document, and records the error for the log.
 func Fail(w http.ResponseWriter, err error) {
 	if rec, ok := w.(*Recorder); ok {
 		rec.Err = err

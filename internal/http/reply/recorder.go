@@ -20,7 +20,7 @@ type Recorder struct {
 	Done        <-chan struct{}                // closed when the client hangs up, or the request is over
 }
 
-// WriteHeader notes the status.
+// WriteHeader records the status.
 func (r *Recorder) WriteHeader(status int) {
 	if r.Status == 0 && status >= http.StatusOK {
 		r.Status = status
@@ -34,7 +34,7 @@ func (r *Recorder) WriteHeader(status int) {
 	r.ResponseWriter.WriteHeader(status)
 }
 
-// Write notes the status 200, unless a header was written.
+// Write records the status 200, unless a header was written.
 func (r *Recorder) Write(p []byte) (int, error) {
 	if r.Status == 0 {
 		r.Status = http.StatusOK

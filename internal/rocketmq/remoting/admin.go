@@ -86,7 +86,7 @@ func (a Admin) ChangeTopic(ctx context.Context, topic string, share QueueData, a
 func (a Admin) callMaster(ctx context.Context, m Master, req *request) error {
 	a.client.ensureLink(m)
 	if l := (*a.client.links.Load())[m.Name]; l != nil {
-		waitFor(ctx, l.settled)
+		waitFor(ctx, l.tried)
 	}
 
 	_, err := a.client.callBroker(ctx, m.Name, req)

@@ -183,7 +183,7 @@ func (c *Client) Start(ctx context.Context) error {
 		return nil
 	}
 	for _, l := range *c.links.Load() {
-		waitFor(ctx, l.settled)
+		waitFor(ctx, l.tried)
 	}
 
 	return nil

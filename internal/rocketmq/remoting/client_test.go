@@ -65,7 +65,7 @@ func sendThrottled(t *testing.T, c *Client, broker string, m *SendRequest) (sent
 	return sent, err
 }
 
-func TestNameserversAreTriedInTurn(t *testing.T) {
+func TestNameserversAreTriedInOrder(t *testing.T) {
 	t.Parallel()
 	_, port, err := net.SplitHostPort(stacktest.Shared(t).Nameservers[0])
 	if err != nil {

@@ -137,10 +137,10 @@ func (c *Client) dueRoutes() []string {
 	wantsAll := len(routes) <= fewRoutes
 	for i, route := range routes {
 		_, wasRefused := c.refused.LoadAndDelete(route.Topic)
-		hasTurn := routeShares*i < len(routes) && time.Since(route.Fetched) > c.cfg.RefreshInterval/2
+		isInShare := routeShares*i < len(routes) && time.Since(route.Fetched) > c.cfg.RefreshInterval/2
 		isOutdated := refreshesPerInterval*i < len(routes) && route.Fetched.Before(c.mastersChangedAt)
 
-		if wantsAll || wasRefused || hasTurn || isOutdated {
+		if wantsAll || wasRefused || isInShare || isOutdated {
 			due = append(due, route.Topic)
 		}
 	}
@@ -324,7 +324,7 @@ func (c *Client) ensureLink(m Master) {
 		log:              c.log,
 		cancel:           cancel,
 		done:             make(chan struct{}),
-		settled:          make(chan struct{}),
+		tried:            make(chan struct{}),
 		listedAt:         time.Now(),
 	}
 

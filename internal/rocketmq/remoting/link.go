@@ -31,7 +31,7 @@ type link struct {
 	log              *slog.Logger
 	cancel           context.CancelFunc
 	done             chan struct{} // closed when run has returned
-	settled          chan struct{} // closed after the first attempt to connect and its heartbeat
+	tried            chan struct{} // closed after the first attempt to connect and its heartbeat
 
 	current atomic.Pointer[conn]
 
@@ -62,14 +62,14 @@ func (l *link) conn() (*conn, error) {
 func (l *link) run(ctx context.Context) {
 	defer close(l.done)
 
-	settle := sync.OnceFunc(func() { close(l.settled) })
-	defer settle()
+	markTried := sync.OnceFunc(func() { close(l.tried) })
+	defer markTried()
 
 	for failures := 0; ; failures++ {
 		began := time.Now()
 		c, err := dial(ctx, l.name, l.addr, l.opts)
 		if err == nil {
-			err = l.serve(ctx, c, settle)
+			err = l.serve(ctx, c, markTried)
 		}
 		if ctx.Err() != nil {
 			return
@@ -82,14 +82,14 @@ func (l *link) run(ctx context.Context) {
 		}
 
 		l.recordResult(ctx, err)
-		settle()
+		markTried()
 		pause.For(ctx, pause.Jitter(redialPauses.After(failures)))
 	}
 }
 
 // serve uses one connection until it breaks or ctx ends. It queues the first
 // heartbeat before other callers can use the connection.
-func (l *link) serve(ctx context.Context, c *conn, settle func()) error {
+func (l *link) serve(ctx context.Context, c *conn, markTried func()) error {
 	defer c.close()
 
 	beat, err := c.enqueue(l.heartbeat, time.Time{})
@@ -105,7 +105,7 @@ func (l *link) serve(ctx context.Context, c *conn, settle func()) error {
 
 	for missed := 0; missed < maxMissedHeartbeats; {
 		err := l.awaitHeartbeat(ctx, c, beat)
-		settle()
+		markTried()
 
 		missed++
 		if !errors.Is(err, ErrReplyMissing) {

@@ -39,7 +39,7 @@ func TestSilentConnectionIsReplaced(t *testing.T) {
 		log:              slog.New(slog.DiscardHandler),
 		cancel:           cancel,
 		done:             make(chan struct{}),
-		settled:          make(chan struct{}),
+		tried:            make(chan struct{}),
 	}
 	go l.run(ctx)
 	defer l.stop()
@@ -48,7 +48,7 @@ func TestSilentConnectionIsReplaced(t *testing.T) {
 		await.Success(t, 30*time.Second, func() error { return acceptHeartbeats(t, listener) })
 	}
 
-	<-l.settled
+	<-l.tried
 	await.Success(t, 30*time.Second, func() error {
 		if _, err := l.conn(); !errors.Is(err, ErrNotConnected) || l.status().Err == nil {
 			return fmt.Errorf("got %+v, want it given up", l.status())

@@ -51,7 +51,7 @@ func TestOutageIsLoggedOnce(t *testing.T) {
 		log:              slog.New(slog.NewTextHandler(&log, nil)),
 		cancel:           cancel,
 		done:             make(chan struct{}),
-		settled:          make(chan struct{}),
+		tried:            make(chan struct{}),
 	}
 
 	began := time.Now()

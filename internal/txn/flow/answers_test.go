@@ -163,8 +163,8 @@ func TestFollowerLeads(t *testing.T) {
 				}
 
 				halves := 0
-				for _, note := range w.notes() {
-					if strings.HasPrefix(note, "half ") {
+				for _, record := range w.takeRecords() {
+					if strings.HasPrefix(record, "half ") {
 						halves++
 					}
 				}
@@ -214,7 +214,7 @@ func TestRepeatedRequestLearnsAnUnknownOutcome(t *testing.T) {
 		committed, never bool
 		state            txn.State
 		took             time.Duration
-		notes            []string
+		records          []string
 	}{
 		"committed": {true, false, txn.StateCommitted, 333 * time.Millisecond, nil},
 		"never was": {
@@ -240,7 +240,7 @@ func TestRepeatedRequestLearnsAnUnknownOutcome(t *testing.T) {
 
 				got, err := w.submit("plain", "tx-1")
 				wantState(t, got, err, txn.StateUnknown, txn.DeliveryNone)
-				w.notes()
+				w.takeRecords()
 
 				w.run = nil
 				again := w.submitInBackground(newRequest("plain", "tx-1"))
@@ -249,7 +249,7 @@ func TestRepeatedRequestLearnsAnUnknownOutcome(t *testing.T) {
 					w.commit(attempt)
 				}
 				if !tc.never {
-					w.settle("tx-1")
+					w.resolve("tx-1")
 				}
 
 				answer := <-again
@@ -257,7 +257,7 @@ func TestRepeatedRequestLearnsAnUnknownOutcome(t *testing.T) {
 					t.Errorf("got %+v, %v after %s; want %s after %s",
 						answer.t, answer.err, answer.took, tc.state, tc.took)
 				}
-				w.wantNotes(tc.notes...)
+				w.wantRecords(tc.records...)
 			})
 		})
 	}
@@ -312,7 +312,7 @@ func TestStoredRefusalIsRepeated(t *testing.T) {
 	})
 }
 
-// TestOneKeyAtATime: requests of one ordered key take turns, and a request that
+// TestOneKeyAtATime: requests of one ordered key run one at a time, and a request that
 // waits longer than the kind's timeout is refused.
 func TestOneKeyAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -329,7 +329,7 @@ func TestOneKeyAtATime(t *testing.T) {
 
 		close(release)
 		wantState(t, (<-first).t, nil, txn.StateCommitted, txn.DeliveryDelivered)
-		w.wantNotes("half key-1", "reached half-sent", "reached committed", "refresh", "commit key-1",
+		w.wantRecords("half key-1", "reached half-sent", "reached committed", "refresh", "commit key-1",
 			"reached end-answered", "mark")
 	})
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn/metrics"
 )
 
-// This file has the stages of a request, from top to bottom: validate, turn,
+// This file has the stages of a request, from top to bottom: validate, key lock,
 // route, half, local, finish. Budget sets their deadlines. replay.go says when a
 // repeated request leaves these stages.
 
@@ -124,7 +124,7 @@ type submission struct {
 	unfinished <-chan struct{} // closed when an attempt that outlasts the answer ends; nil: there is none
 
 	arrivedAt time.Time
-	endTurn   func() // lets the next request of the key begin; safe to repeat; nil without a turn
+	unlockKey func() // releases the key lock; safe to repeat; nil without a lock
 }
 
 // submitOnce works on one request per id at a time. Requests that arrive
@@ -179,15 +179,15 @@ func (s *Service) attempt(ctx context.Context, r *submission) (*txn.Transaction,
 		return nil, err
 	}
 
-	// Turn: one request of an ordered shard key works at a time. An external
-	// kind that does not hold its key takes its turn when it is decided.
+	// Key lock: one request of an ordered shard key works at a time. An external
+	// kind that does not hold its key takes the lock when it is decided.
 	if r.kind.Ordered && (!r.kind.IsExternal() || r.kind.External.HoldsKey) {
-		key := turnKey{r.kind.Topic, r.ShardKey}
-		if err := s.keyLocks.take(ctx, key, min(r.kind.Timeout, time.Until(r.deadlines.turn)), r.pass); err != nil {
+		key := orderedKey{r.kind.Topic, r.ShardKey}
+		if err := s.keyLocks.take(ctx, key, min(r.kind.Timeout, time.Until(r.deadlines.keyLock)), r.pass); err != nil {
 			return nil, err
 		}
-		r.endTurn = sync.OnceFunc(func() { s.keyLocks.release(key) })
-		defer r.endTurn()
+		r.unlockKey = sync.OnceFunc(func() { s.keyLocks.release(key) })
+		defer r.unlockKey()
 	}
 
 	// Route: the queue is chosen before anything is sent.
@@ -347,7 +347,7 @@ func (s *Service) deliver(ctx context.Context, r *submission, a *txn.Attempt, o 
 	}
 
 	stored := StoredHalf{Half: a.Half, Topic: a.Kind.Topic, Queue: a.Route.Queue, Since: a.CreatedAt}
-	endCall := s.watchCall(a, r.endTurn)
+	endCall := s.watchCall(a, r.unlockKey)
 	err := s.halves.Commit(ctx, stored, lease.WriteBefore, deadline)
 	endCall(err == nil)
 	s.reached("end-answered")

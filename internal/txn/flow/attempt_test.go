@@ -41,7 +41,7 @@ func TestCommitIsEndedAndMarked(t *testing.T) {
 
 		got, err := w.submit("plain", "tx-1")
 		wantState(t, got, err, txn.StateCommitted, txn.DeliveryDelivered)
-		w.wantNotes("half key-1", "reached half-sent", "reached committed", "commit key-1",
+		w.wantRecords("half key-1", "reached half-sent", "reached committed", "commit key-1",
 			"reached end-answered", "mark")
 
 		got, err = w.submit("plain", "tx-1")
@@ -49,7 +49,7 @@ func TestCommitIsEndedAndMarked(t *testing.T) {
 		if !got.Replayed {
 			t.Error("the second answer does not say that it repeats the first")
 		}
-		w.wantNotes("half key-2", "reached half-sent", "rollback key-2")
+		w.wantRecords("half key-2", "reached half-sent", "rollback key-2")
 	})
 }
 
@@ -59,9 +59,9 @@ func TestCommitIsEndedAndMarked(t *testing.T) {
 func TestWhatTheHalfMessageIsTold(t *testing.T) {
 	refused := &txn.Transaction{ID: "tx-1", State: txn.StateRolledBack, Rejection: &txn.Rejection{Message: "no"}}
 	for name, tc := range map[string]struct {
-		outcome   txn.Outcome
-		wantNotes []string
-		code      txn.Code
+		outcome     txn.Outcome
+		wantRecords []string
+		code        txn.Code
 	}{
 		"rejected": {
 			txn.Outcome{Kind: txn.OutcomeRejected, Transaction: refused},
@@ -91,7 +91,7 @@ func TestWhatTheHalfMessageIsTold(t *testing.T) {
 				} else {
 					wantCode(t, err, tc.code)
 				}
-				w.wantNotes(append([]string{"half key-1", "reached half-sent"}, tc.wantNotes...)...)
+				w.wantRecords(append([]string{"half key-1", "reached half-sent"}, tc.wantRecords...)...)
 			})
 		})
 	}
@@ -121,7 +121,7 @@ func TestEndThatIsNotConfirmed(t *testing.T) {
 
 				got, err := w.submit("plain", "tx-1")
 				wantState(t, got, err, txn.StateCommitted, txn.DeliveryPending)
-				w.wantNotes(append([]string{"half key-1", "reached half-sent", "reached committed"}, tc.more...)...)
+				w.wantRecords(append([]string{"half key-1", "reached half-sent", "reached committed"}, tc.more...)...)
 			})
 		})
 	}
@@ -180,13 +180,13 @@ func TestLateLeaseIsRenewed(t *testing.T) {
 				}
 
 				got, err := w.submit("plain", "tx-1")
-				notes := []string{"half key-1", "reached half-sent", "reached committed", "renew"}
+				records := []string{"half key-1", "reached half-sent", "reached committed", "renew"}
 				if held {
 					wantState(t, got, err, txn.StateCommitted, txn.DeliveryDelivered)
-					w.wantNotes(append(notes, "refresh", "commit key-1", "reached end-answered", "mark")...)
+					w.wantRecords(append(records, "refresh", "commit key-1", "reached end-answered", "mark")...)
 				} else {
 					wantState(t, got, err, txn.StateCommitted, txn.DeliveryPending)
-					w.wantNotes(notes...)
+					w.wantRecords(records...)
 				}
 			})
 		})
@@ -208,7 +208,7 @@ func TestNotAtTheHead(t *testing.T) {
 		began := time.Now()
 		got, err := w.submit("ordered", "tx-1")
 		wantState(t, got, err, txn.StateCommitted, txn.DeliveryPending)
-		w.wantNotes("half key-1", "reached half-sent", "reached committed", "release", "wake", "rollback key-1")
+		w.wantRecords("half key-1", "reached half-sent", "reached committed", "release", "wake", "rollback key-1")
 		if took := time.Since(began); took != w.timing.KeyHeadTimeout {
 			t.Errorf("it waited %s, want %s", took, w.timing.KeyHeadTimeout)
 		}
@@ -218,10 +218,10 @@ func TestNotAtTheHead(t *testing.T) {
 func TestWithoutAHalfMessage(t *testing.T) {
 	unavailable := txn.BrokerUnavailable(nil, "no queue")
 	for name, tc := range map[string]struct {
-		kind   string
-		change func(*world)
-		notes  []string
-		code   txn.Code
+		kind    string
+		change  func(*world)
+		records []string
+		code    txn.Code
 	}{
 		"outbox, cannot be buffered": {"outbox", func(w *world) { w.silent = true }, nil, ""},
 		"fallback, silent broker":    {"fallback", func(w *world) { w.silent = true }, nil, ""},
@@ -265,13 +265,13 @@ func TestWithoutAHalfMessage(t *testing.T) {
 				got, err := w.submit(tc.kind, "tx-1")
 				if tc.code != "" {
 					wantCode(t, err, tc.code)
-					w.wantNotes(tc.notes...)
+					w.wantRecords(tc.records...)
 					return
 				}
 
 				wantState(t, got, err, txn.StateCommitted, txn.DeliveryPending)
-				w.wantNotes(append(tc.notes, "reached half-sent", "reached committed", "wake")...)
-				last := fmt.Sprintf("key-%d", len(tc.notes)+1)
+				w.wantRecords(append(tc.records, "reached half-sent", "reached committed", "wake")...)
+				last := fmt.Sprintf("key-%d", len(tc.records)+1)
 				if via != txn.ViaOutbox || half.CommitLogOffset != txn.NoHalf || half.UniqKey != last {
 					t.Errorf("the row names %+v by %s, want %s without a half message", half, via, last)
 				}
@@ -284,10 +284,10 @@ func TestWithoutAHalfMessage(t *testing.T) {
 // from memory, unless the memory is full.
 func TestBuffered(t *testing.T) {
 	for name, tc := range map[string]struct {
-		body  txn.BodySource
-		full  bool
-		notes []string
-		left  string
+		body    txn.BodySource
+		full    bool
+		records []string
+		left    string
 	}{
 		"payload":     {txn.BodyPayload, false, []string{`buffer {"n":1}`}, ""},
 		"result":      {txn.BodyResult, false, []string{`buffer null`}, ""},
@@ -303,7 +303,7 @@ func TestBuffered(t *testing.T) {
 
 				got, err := w.submit("outbox", "tx-1")
 				wantState(t, got, err, txn.StateCommitted, txn.DeliveryPending)
-				w.wantNotes(append([]string{"reached half-sent", "reached committed"}, tc.notes...)...)
+				w.wantRecords(append([]string{"reached half-sent", "reached committed"}, tc.records...)...)
 				if left := w.open[got.CreatedAt]; left != tc.left {
 					t.Errorf("the attempt was left %q, want %q", left, tc.left)
 				}
@@ -338,7 +338,7 @@ func TestRefusedQueueIsRoutedAgain(t *testing.T) {
 
 		got, err := w.submit("plain", "tx-1")
 		wantState(t, got, err, txn.StateCommitted, txn.DeliveryDelivered)
-		w.wantNotes("half key-1", "refresh", "half key-2", "reached half-sent", "reached committed", "commit key-2",
+		w.wantRecords("half key-1", "refresh", "half key-2", "reached half-sent", "reached committed", "commit key-2",
 			"reached end-answered", "mark")
 		if got.Route.Queue != queue {
 			t.Errorf("the answer names queue %s, want %s", got.Route.Queue, queue)

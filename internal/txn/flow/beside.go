@@ -202,7 +202,7 @@ func (c *idCheck) beforeRun(a *txn.Attempt) error {
 	return nil
 }
 
-// afterRun notes that the store has checked the id, so a slow END_TRANSACTION
+// afterRun records that the store has checked the id, so a slow END_TRANSACTION
 // causes no lookup. c may be nil.
 func (c *idCheck) afterRun(outcome txn.Outcome) {
 	if c == nil {

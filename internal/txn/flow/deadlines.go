@@ -9,17 +9,17 @@ import (
 
 // stageDeadlines has the deadline of each stage of a request.
 type stageDeadlines struct {
-	replay, turn, route, half time.Time
-	run                       time.Time // the local transaction runs again only if that run can end before this time
-	end                       time.Time
+	replay, keyLock, route, half time.Time
+	run                          time.Time // the local transaction runs again only if that run can end before this time
+	end                          time.Time
 }
 
 // deadlinesFrom returns the deadlines of a request that starts now.
 func deadlinesFrom(b txn.Budget, start time.Time) stageDeadlines {
 	var deadlines stageDeadlines
 	deadlines.replay = start.Add(b.Replay)
-	deadlines.turn = deadlines.replay.Add(b.KeyLock)
-	deadlines.route = deadlines.turn.Add(b.Route)
+	deadlines.keyLock = deadlines.replay.Add(b.KeyLock)
+	deadlines.route = deadlines.keyLock.Add(b.Route)
 	deadlines.half = deadlines.route.Add(b.Half)
 	deadlines.run = deadlines.half.Add(b.Runs)
 	deadlines.end = deadlines.run.Add(b.Outcome + b.End)

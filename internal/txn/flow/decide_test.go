@@ -54,18 +54,18 @@ func TestPreparedThenCommitted(t *testing.T) { synctest.Test(t, testPreparedThen
 func testPreparedThenCommitted(t *testing.T) {
 	w := newWorld(t)
 	w.prepared("external", "tx")
-	w.wantNotes("half key-1", "reached half-sent", "reached prepared")
+	w.wantRecords("half key-1", "reached half-sent", "reached prepared")
 	if again, err := w.submit("external", "tx"); err != nil || !again.Replayed || again.State != txn.StatePrepared {
 		t.Errorf("the same request: got %+v, %v, want it prepared, and replayed", again, err)
 	}
-	w.wantNotes("half key-2", "reached half-sent", "rollback key-2")
+	w.wantRecords("half key-2", "reached half-sent", "rollback key-2")
 
 	wantAnswer(t, w.decide(txn.DecisionCommit, "tx")[0], txn.StateCommitted, txn.DeliveryDelivered)
-	w.wantNotes("reached deciding", "reached decided", "commit key-1", "reached end-answered", "mark")
+	w.wantRecords("reached deciding", "reached decided", "commit key-1", "reached end-answered", "mark")
 
 	wantAnswer(t, w.decide(txn.DecisionCommit, "tx")[0], txn.StateCommitted, txn.DeliveryDelivered)
 	wantConflict(t, w.decide(txn.DecisionRollback, "tx")[0], txn.StateCommitted)
-	w.wantNotes()
+	w.wantRecords()
 	if again, err := w.submit("external", "tx"); err != nil || !again.Replayed || again.State != txn.StateCommitted {
 		t.Errorf("the same request: got %+v, %v, want it as it is now", again, err)
 	}
@@ -79,14 +79,14 @@ func testPreparedThenCommitted(t *testing.T) {
 func TestPreparedThenRolledBack(t *testing.T) {
 	w := newWorld(t)
 	w.prepared("external", "tx")
-	w.notes()
+	w.takeRecords()
 
 	wantAnswer(t, w.decide(txn.DecisionRollback, "tx")[0], txn.StateRolledBack, txn.DeliveryNone)
-	w.wantNotes("reached deciding", "reached decided", "rollback key-1")
+	w.wantRecords("reached deciding", "reached decided", "rollback key-1")
 
 	wantAnswer(t, w.decide(txn.DecisionRollback, "tx")[0], txn.StateRolledBack, txn.DeliveryNone)
 	wantConflict(t, w.decide(txn.DecisionCommit, "tx")[0], txn.StateRolledBack)
-	w.wantNotes()
+	w.wantRecords()
 
 	for at, how := range w.open {
 		if how != "not committed" {
@@ -100,15 +100,15 @@ func TestPreparedThenRolledBack(t *testing.T) {
 func TestDecisionWithoutHalf(t *testing.T) {
 	w := newWorld(t)
 	w.prepared("external-outbox", "tx")
-	w.wantNotes("reached half-sent", "reached prepared")
+	w.wantRecords("reached half-sent", "reached prepared")
 
 	wantAnswer(t, w.decide(txn.DecisionCommit, "tx")[0], txn.StateCommitted, txn.DeliveryPending)
-	w.wantNotes("reached deciding", "reached decided", "wake")
+	w.wantRecords("reached deciding", "reached decided", "wake")
 
 	w.prepared("external-outbox", "no")
-	w.notes()
+	w.takeRecords()
 	wantAnswer(t, w.decide(txn.DecisionRollback, "no")[0], txn.StateRolledBack, txn.DeliveryNone)
-	w.wantNotes("reached deciding", "reached decided")
+	w.wantRecords("reached deciding", "reached decided")
 }
 
 func TestDecisionIsChecked(t *testing.T) {

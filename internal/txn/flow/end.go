@@ -7,7 +7,7 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// awaitHead waits until all earlier messages of an ordered transaction's line
+// awaitHead waits until all earlier messages of an ordered transaction's key
 // are visible, and reports whether they are. The requests behind it wait too, so
 // it does not wait for messages that are known to be late.
 func (s *Service) awaitHead(ctx context.Context, r *submission, t *txn.Transaction) bool {
@@ -61,8 +61,8 @@ func (s *Service) moveToOutbox(ctx context.Context, r *submission, a *txn.Attemp
 		return
 	}
 
-	if r.endTurn != nil {
-		r.endTurn()
+	if r.unlockKey != nil {
+		r.unlockKey()
 	}
 
 	ctx, cancel := withTimeoutBefore(ctx, s.config.Timing.RollbackTimeout, deadline)
@@ -80,7 +80,7 @@ func (s *Service) moveToOutbox(ctx context.Context, r *submission, a *txn.Attemp
 func (s *Service) abort(ctx context.Context, r *submission, a *txn.Attempt) {
 	s.store.EndAttempt(a.CreatedAt, false)
 
-	endCall := s.watchCall(a, r.endTurn)
+	endCall := s.watchCall(a, r.unlockKey)
 	s.rollBack(ctx, a, r.deadlines.end)
 	endCall(false) // the result is not known here, so the time is no measure
 }

@@ -10,7 +10,7 @@ import (
 // updatePendingReasons replaces the stored reasons of a transaction's pending
 // messages with the present ones. A stored reason is from the last attempt,
 // which may be long ago, because nobody tries a message while its broker is
-// silent or its line is blocked.
+// silent or its key is blocked.
 func updatePendingReasons(t *txn.Transaction, deliveries txn.Deliveries) {
 	if t.Delivery == txn.DeliveryPending && !t.Parked {
 		t.PendingReason = currentReason(deliveries, t.Waiting(), t.PendingReason, &t.Blocker)

@@ -20,7 +20,7 @@ import (
 )
 
 // world fakes all dependencies of a Service. A test overrides a method by
-// setting its function field. The method notes returns the recorded calls.
+// setting its function field. The method takeRecords returns the recorded calls.
 type world struct {
 	t       *testing.T
 	service *Service
@@ -93,7 +93,7 @@ func newWorld(t *testing.T) *world {
 		MaxInFlight: 100,
 		Timing:      w.timing,
 		Health:      health.NewBoard(w.timing),
-		Reached:     func(point string) { w.note("reached " + point) },
+		Reached:     func(point string) { w.record("reached " + point) },
 	}
 	w.service = NewService(config, w.kinds, w, w, w, fakeDeliveries{w},
 		metrics.New(instruments.In(prometheus.NewRegistry())),
@@ -101,23 +101,23 @@ func newWorld(t *testing.T) *world {
 	return w
 }
 
-func (w *world) note(what string) {
+func (w *world) record(what string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.log = append(w.log, what)
 }
 
-// notes returns the calls that were recorded since it was last called.
-func (w *world) notes() []string {
+// takeRecords returns the calls that were recorded since it was last called.
+func (w *world) takeRecords() []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	defer func() { w.log = nil }()
 	return w.log
 }
 
-func (w *world) wantNotes(want ...string) {
+func (w *world) wantRecords(want ...string) {
 	w.t.Helper()
-	if got := w.notes(); !slices.Equal(got, want) {
+	if got := w.takeRecords(); !slices.Equal(got, want) {
 		w.t.Errorf("got %q, want %q", got, want)
 	}
 }
@@ -148,7 +148,7 @@ func (w *world) RouteKnown(context.Context, txn.Destination, txn.SelectorInput) 
 	return txn.Route{Queue: testQueue}, nil
 }
 
-func (w *world) Refresh(context.Context, string) { w.note("refresh") }
+func (w *world) Refresh(context.Context, string) { w.record("refresh") }
 
 func (w *world) Readable(string, txn.Queue) bool { return w.readable == nil || w.readable() }
 
@@ -160,7 +160,7 @@ func (w *world) NewUniqKey() string {
 }
 
 func (w *world) SendHalf(ctx context.Context, m txn.Message) (txn.Half, error) {
-	w.note("half " + m.UniqKey)
+	w.record("half " + m.UniqKey)
 	if w.sendHalf != nil {
 		return w.sendHalf(ctx, m)
 	}
@@ -168,7 +168,7 @@ func (w *world) SendHalf(ctx context.Context, m txn.Message) (txn.Half, error) {
 }
 
 func (w *world) End(ctx context.Context, h txn.Half, d txn.Decision, writeBefore time.Time) error {
-	w.note(string(d) + " " + h.UniqKey)
+	w.record(string(d) + " " + h.UniqKey)
 	if w.end != nil {
 		return w.end(ctx, d, writeBefore)
 	}
@@ -276,7 +276,7 @@ func (w *world) Begin() time.Time {
 	return began
 }
 
-// EndAttempt notes how an attempt ended. Only the first call for an attempt counts.
+// EndAttempt records how an attempt ended. Only the first call for an attempt counts.
 func (w *world) EndAttempt(began time.Time, committed bool) {
 	how := map[bool]string{false: "not committed", true: "committed"}[committed]
 
@@ -288,7 +288,7 @@ func (w *world) EndAttempt(began time.Time, committed bool) {
 }
 
 func (w *world) Renew(ctx context.Context, l txn.Lease) (txn.Lease, bool, error) {
-	w.note("renew")
+	w.record("renew")
 	if w.renew != nil {
 		return w.renew(ctx, l)
 	}
@@ -297,7 +297,7 @@ func (w *world) Renew(ctx context.Context, l txn.Lease) (txn.Lease, bool, error)
 }
 
 func (w *world) Release(context.Context, txn.Lease) (bool, error) {
-	w.note("release")
+	w.record("release")
 	return !w.leaseLost, nil
 }
 
@@ -306,7 +306,7 @@ func (w *world) AwaitHead(ctx context.Context, _ *txn.Transaction) bool {
 }
 
 func (w *world) MarkDelivered(id string, at time.Time, _ bool) {
-	w.note("mark")
+	w.record("mark")
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -319,16 +319,16 @@ func (w *world) Redeliver(ctx context.Context, id, _ string) (*txn.Transaction, 
 }
 
 func (w *world) Add(a *txn.Attempt) {
-	w.note("undecided")
+	w.record("undecided")
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.undecided[a.Request.ID] = a
 }
 
-// settle forgets the undecided attempt with the id, as the deliveries do when
+// resolve forgets the undecided attempt with the id, as the deliveries do when
 // the row has the outcome.
-func (w *world) settle(id string) {
+func (w *world) resolve(id string) {
 	w.mu.Lock()
 	a := w.undecided[id]
 	delete(w.undecided, id)
@@ -363,15 +363,15 @@ func (w *world) Explain(_ txn.Waiting, stored string) string { return stored }
 func (w *world) Takes(txn.Waiting) bool { return !w.silent }
 
 func (w *world) Buffer(c txn.Claim) bool {
-	w.note("buffer " + string(c.Message.Body))
+	w.record("buffer " + string(c.Message.Body))
 	return !w.full
 }
 
-func (w *world) Wake(txn.Waiting) { w.note("wake") }
+func (w *world) Wake(txn.Waiting) { w.record("wake") }
 
 func (w *world) IsHeld(txn.Waiting, txn.Lease) bool { return w.held }
 
-func (w *world) WakeAll(txn.Waiting) { w.note("wake all") }
+func (w *world) WakeAll(txn.Waiting) { w.record("wake all") }
 
 func (w *world) Prepare(_ context.Context, a *txn.Attempt) txn.Outcome {
 	if o, taken := w.checkID(a); taken {

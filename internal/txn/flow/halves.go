@@ -91,7 +91,7 @@ func (hs *Halves) storeInQueue(ctx context.Context, m *txn.Message, s StoreOptio
 	return half, err
 }
 
-// StoredHalf is a half message with the place where it becomes visible.
+// StoredHalf is a half message with the queue in which it becomes visible.
 type StoredHalf struct {
 	Half  txn.Half
 	Topic string

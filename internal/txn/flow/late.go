@@ -47,7 +47,7 @@ type provenSize struct{ bytes atomic.Int64 }
 
 func (p *provenSize) covers(size int) bool { return int64(size) <= max(p.bytes.Load(), smallBodySize) }
 
-// add notes a stored body. A race can keep the smaller of two sizes, which only
+// add records a stored body. A race can keep the smaller of two sizes, which only
 // costs another half message.
 func (p *provenSize) add(size int) {
 	if !p.covers(size) {

@@ -16,7 +16,7 @@ import (
 
 // brokerCalls returns the recorded calls to the broker.
 func (w *world) brokerCalls() []string {
-	return slices.DeleteFunc(w.notes(), func(note string) bool { return !strings.Contains(note, " key-") })
+	return slices.DeleteFunc(w.takeRecords(), func(record string) bool { return !strings.Contains(record, " key-") })
 }
 
 func (w *world) wantBrokerCalls(want ...string) {
@@ -135,7 +135,7 @@ func TestSlowBrokerRefusesNothing(t *testing.T) {
 	}
 }
 
-// A request that holds its key's turn does not wait for earlier messages if they
+// A request that holds its key lock does not wait for earlier messages if they
 // are known to be late, or if the request is late itself and has a fallback.
 func TestNoWaitBehindLateMessages(t *testing.T) {
 	for kind, meanwhile := range map[string]func(*world){

@@ -36,7 +36,7 @@ func (s *Service) prepareMessage(ctx context.Context, r *submission, a *txn.Atte
 		return nil
 	}
 
-	endCall := s.watchCall(a, r.endTurn)
+	endCall := s.watchCall(a, r.unlockKey)
 	err = s.storeHalf(ctx, a, r.deadlines.half)
 	endCall(err == nil)
 

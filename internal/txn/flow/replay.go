@@ -61,7 +61,7 @@ func (s *Service) findEarlier(ctx context.Context, r *submission) (*txn.Transact
 		return nil, nil
 	}
 
-	var settleTimeout <-chan time.Time
+	var outcomeTimeout <-chan time.Time
 	for {
 		// Look for the attempt before the row is read, because an undecided
 		// attempt is forgotten only after its row exists.
@@ -77,13 +77,13 @@ func (s *Service) findEarlier(ctx context.Context, r *submission) (*txn.Transact
 			return nil, nil
 		}
 
-		if settleTimeout == nil {
-			settleTimeout = time.After(s.config.Timing.OutcomeTimeout)
+		if outcomeTimeout == nil {
+			outcomeTimeout = time.After(s.config.Timing.OutcomeTimeout)
 		}
 		select {
 		case <-undecided.Done():
 			continue
-		case <-settleTimeout:
+		case <-outcomeTimeout:
 		case <-ctx.Done():
 		}
 
@@ -106,7 +106,7 @@ type caution struct{ requestsLeft atomic.Int32 }
 // take reports whether the next request should be cautious.
 func (c *caution) take() bool { return c.requestsLeft.Load() > 0 && c.requestsLeft.Add(-1) >= 0 }
 
-// observe notes the answer to a request.
+// observe records the answer to a request.
 func (c *caution) observe(t *txn.Transaction, err error) {
 	isTrouble := t != nil && (t.Replayed || t.State == txn.StateUnknown)
 	if e, ok := errors.AsType[*txn.Error](err); ok {

@@ -69,7 +69,7 @@ func TestRepeatPassesObstacles(t *testing.T) {
 		kind     string
 		obstruct func(w *world)
 		took     time.Duration
-		notes    []string
+		records  []string
 	}{
 		"slow broker":         {"plain", slowBroker, 50 * time.Millisecond, rolledBack},
 		"slow broker with Go": {"handler", slowBroker, 0, rolledBack},
@@ -78,7 +78,7 @@ func TestRepeatPassesObstacles(t *testing.T) {
 				return txn.Route{}, txn.BrokerUnavailable(nil, "no queue")
 			}
 		}, 0, nil},
-		"held key":                     {"ordered", func(w *world) { _, _ = w.service.keyLocks.join(turnKey{"orders", "acme"}) }, 50 * time.Millisecond, nil},
+		"held key":                     {"ordered", func(w *world) { _, _ = w.service.keyLocks.join(orderedKey{"orders", "acme"}) }, 50 * time.Millisecond, nil},
 		"locked table":                 {"plain", lockedTable, 50 * time.Millisecond, ran},
 		"locked table with the outbox": {"outbox", lockedTable, 50 * time.Millisecond, []string{"reached half-sent"}},
 		"broken kind":                  {"plain", brokenKind, 0, ran},
@@ -88,7 +88,7 @@ func TestRepeatPassesObstacles(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t)
 				w.mustSubmit(tc.kind, "tx-1")
-				w.notes()
+				w.takeRecords()
 				tc.obstruct(w)
 
 				got := <-w.submitInBackground(newRequest(tc.kind, "tx-1"))
@@ -97,7 +97,7 @@ func TestRepeatPassesObstacles(t *testing.T) {
 				}
 
 				time.Sleep(time.Minute)
-				w.wantNotes(tc.notes...)
+				w.wantRecords(tc.records...)
 			})
 		})
 	}
@@ -169,21 +169,21 @@ func TestPanicOfAnAttemptIsAnError(t *testing.T) {
 	})
 }
 
-// A wave of retries wastes one half message, and few later requests pay for it.
-func TestWaveOfRepeats(t *testing.T) {
+// A burst of retries wastes one half message, and few later requests pay for it.
+func TestBurstOfRepeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		for n := range 50 {
 			w.mustSubmit("plain", fmt.Sprint("old-", n))
 		}
-		w.notes()
+		w.takeRecords()
 
 		for n := range 50 {
 			if !w.mustSubmit("plain", fmt.Sprint("old-", n)).Replayed {
 				t.Errorf("request %d ran again", n)
 			}
 		}
-		w.wantNotes("half key-51", "reached half-sent", "rollback key-51")
+		w.wantRecords("half key-51", "reached half-sent", "rollback key-51")
 
 		lookups := 0
 		w.find = func(context.Context, string) (*txn.Transaction, error) {

@@ -83,7 +83,7 @@ func New(rules []txn.MessageRule, ordered func(topic string) bool) (*Rules, erro
 			to.at = new(read(from.DeliverAt))
 		}
 
-		// A scheduled message takes its place in its line only when it is due.
+		// A scheduled message draws its sequence number only when it is due.
 		if to.delay != nil || to.at != nil {
 			to.ordered = false
 		}

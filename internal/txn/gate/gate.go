@@ -91,7 +91,7 @@ type Gate struct {
 	// adjustment of the limit.
 	windowStart time.Time
 	peak        int  // highest number of counted passes
-	hadWaiters  bool // a request had to wait
+	hasQueued   bool // a request had to wait
 	groups      []*Group
 }
 
@@ -177,7 +177,7 @@ func (g *Gate) Enter(ctx context.Context, group *Group) (*Pass, error) {
 	p.decided = make(chan struct{})
 	g.waiting = append(g.waiting, p)
 	g.metrics.Waiting.Set(float64(len(g.waiting)))
-	g.hadWaiters = true
+	g.hasQueued = true
 	g.scheduleSweep()
 	g.mu.Unlock()
 
@@ -196,7 +196,7 @@ func (g *Gate) Enter(ctx context.Context, group *Group) (*Pass, error) {
 	return p, nil
 }
 
-// isCrowdedBy reports whether the group would take the last places from the others.
+// isCrowdedBy reports whether the group would take the last slots from the others.
 func (g *Gate) isCrowdedBy(group *Group) bool {
 	const minShared = 64 // a smaller limit is exact
 	shared := len(g.groups) > 1 && g.config.MaxInFlight >= minShared
@@ -436,21 +436,21 @@ func (g *Gate) adjust(now time.Time) {
 
 	switch {
 	case measured == 0:
-	case ratios < raiseBelowRatio*float64(measured) && g.hadWaiters:
+	case ratios < raiseBelowRatio*float64(measured) && g.hasQueued:
 		g.limit = min(g.limit+g.limit/stepDivisor, float64(g.config.MaxInFlight))
 	case ratios > lowerAboveRatio*float64(measured):
 		g.limit = max(g.limit-g.limit/stepDivisor, float64(g.config.MinConcurrency))
 	}
 	g.metrics.Limit.Set(float64(int(g.limit)))
 
-	calm := !g.hadWaiters && 2*g.peak <= int(g.limit)
+	calm := !g.hasQueued && 2*g.peak <= int(g.limit)
 	for _, s := range g.groups {
 		s.updateAverages(calm)
 	}
 
 	g.windowStart = now
 	g.peak = len(g.counted)
-	g.hadWaiters = len(g.waiting) > 0
+	g.hasQueued = len(g.waiting) > 0
 }
 
 // updateAverages updates s.baseline and s.recent at the end of a window. Without load

@@ -304,28 +304,28 @@ func TestTrialIsShort(t *testing.T) {
 	for range 2 {
 		g.count(&Pass{gate: g, group: s, begin: now})
 	}
-	places := func() (n int) {
+	slots := func() (n int) {
 		for ; g.refusal(now) == nil; n++ {
 			g.waiting = append(g.waiting, &Pass{gate: g, group: s, begin: now, decided: make(chan struct{})})
 		}
 		return n
 	}
 
-	if got := places(); got != 2*queueFactor {
+	if got := slots(); got != 2*queueFactor {
 		t.Errorf("%d wait, want %d", got, 2*queueFactor)
 	}
 
 	for range 2 * queueFactor {
 		wantCode(t, g.refusal(now), txn.CodeOverloaded)
 	}
-	if got := places(); got != 0 {
+	if got := slots(); got != 0 {
 		t.Errorf("%d wait while it is shut, want none", got)
 	}
 
 	now = now.Add(firstPause / 2)
 	wantCode(t, g.refusal(now), txn.CodeOverloaded) // a refusal, so that the gate does not forget the pause
 	now = now.Add(firstPause / 2)
-	if got := places(); got != 2*trialQueueFactor {
+	if got := slots(); got != 2*trialQueueFactor {
 		t.Errorf("%d wait in a trial, want %d", got, 2*trialQueueFactor)
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/txsvc/txsvc/internal/txn/metrics"
 )
 
-// The requests of a stuck kind do not take the last places from another kind.
-func TestGateKeepsPlacesForOtherSorts(t *testing.T) {
+// The requests of a stuck kind do not take the last slots from another kind.
+func TestGateKeepsSlotsForOtherSorts(t *testing.T) {
 	g := gate.New(gate.Config{MaxInFlight: 64},
 		metrics.NewGate(instruments.In(prometheus.NewRegistry()), "test_", "requests"))
 	stuck := g.NewGroup()

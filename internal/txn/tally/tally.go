@@ -91,7 +91,7 @@ func (t *Tally) Outcome(state txn.State) {
 	}
 }
 
-// SetBacklog notes the latest count of pending messages.
+// SetBacklog records the latest count of pending messages.
 func (t *Tally) SetBacklog(b Backlog) { t.backlog.Store(&b) }
 
 // Backlog returns the latest count of pending messages, or nil before the first one.

@@ -117,7 +117,7 @@ func (s *Share) growLocked(bytes int) bool {
 	return true
 }
 
-// Wait reserves more bytes, and waits in turn until the pool has them. Before a
+// Wait reserves more bytes, and queues until the pool has them. Before a
 // read, wait for the most that the read can return.
 func (s *Share) Wait(ctx context.Context, bytes int) error {
 	if s == nil {

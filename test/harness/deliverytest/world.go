@@ -231,7 +231,7 @@ func (w *World) ClaimOutbox(_ context.Context, broker, topic string, _ int) (cla
 
 // ClaimKeys implements delivery.Store.
 func (w *World) ClaimKeys(_ context.Context, _ string, keys, _ []string, limit int) (claims []txn.Claim, err error) {
-	w.Record("claim %d lines, %d each", len(keys), limit)
+	w.Record("claim %d keys, %d each", len(keys), limit)
 
 	for _, key := range keys {
 		claims = append(claims, w.Keys[key]...)
@@ -323,7 +323,7 @@ func (w *World) Waiting(context.Context) (map[string]int64, error) {
 
 // SetPendingReason implements delivery.Store.
 func (w *World) SetPendingReason(_ context.Context, broker, reason string, _ int) error {
-	w.Record("note in rows of %s: %s", broker, reason)
+	w.Record("reason in rows of %s: %s", broker, reason)
 	return nil
 }
 

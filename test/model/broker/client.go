@@ -110,17 +110,17 @@ func (c *Client) exchange(
 
 	replies := make(chan reply, 1)
 	frame := frame{cluster: cl, b: b, crashed: crashed, execute: execute, replies: replies, replyDelay: replyDelay}
-	fate := roll.Below(5)
+	fault := roll.Below(5)
 	switch {
 	case !faulty:
-	case fate == 0: // the request gets lost together with its connection
+	case fault == 0: // the request gets lost together with its connection
 		c.w.Trace(c.life.Name, "%s %s: the frame is lost", op, subject)
 		cl.mu.Lock()
 		c.disconnects[to]++
 		cl.mu.Unlock()
 		return answer{}, c.awaitLostReply(ctx, to, op, crashed,
 			roll.Between(maxNetworkDelay, cl.config.Timing.ArrivalTimeout))
-	case fate == 1: // the broker executes the request, and its answer gets lost
+	case fault == 1: // the broker executes the request, and its answer gets lost
 		c.w.Trace(c.life.Name, "%s %s: the reply will be lost", op, subject)
 		frame.replies = nil
 	default: // the request is slow

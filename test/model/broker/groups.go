@@ -45,7 +45,7 @@ type reader struct {
 	sawDownAt  time.Time
 
 	reset   bool // the next pull sets the position to the offset
-	pulled  bool // in this run of the broker
+	pulled  bool // in this incarnation of the broker
 	online  bool
 	stopped bool
 }

@@ -13,17 +13,17 @@ import (
 	"github.com/txsvc/txsvc/test/harness/deliverytest"
 )
 
-const maxLinesPerClaim = worker.ClaimLimit / minRowsPerLine
+const maxKeysPerClaim = worker.ClaimLimit / minRowsPerKey
 
-func inLine(key string) txn.Waiting {
+func ofKey(key string) txn.Waiting {
 	return txn.Waiting{Topic: "t", Broker: "a", ShardKey: key, Ordered: true}
 }
 
 func wakeTopic(d *dispatcher) { d.wakeGroup(txn.Group{Topic: "t"}) }
 
-// runLines gives the world lines with one row each, calls wake, and returns the
+// runKeys gives the world keys with one row each, calls wake, and returns the
 // calls until nothing is left to do.
-func runLines(t *testing.T, w *world, count int, wake func(*dispatcher)) (calls []string) {
+func runKeys(t *testing.T, w *world, count int, wake func(*dispatcher)) (calls []string) {
 	synctest.Test(t, func(t *testing.T) {
 		w.Keys = make(map[string][]txn.Claim)
 		for i := range count {
@@ -44,75 +44,75 @@ func runLines(t *testing.T, w *world, count int, wake func(*dispatcher)) (calls 
 	return calls
 }
 
-func TestStepOfLines(t *testing.T) {
-	line := func(d *dispatcher) { d.wake(inLine("0")) }
+func TestStepOfKeys(t *testing.T) {
+	wakeKey := func(d *dispatcher) { d.wake(ofKey("0")) }
 	const (
-		claim = "claim 1 lines, 1000 each"
+		claim = "claim 1 keys, 1000 each"
 		scan  = `scan after ""`
 	)
 
 	for name, tc := range map[string]struct {
 		world *world
-		lines int
+		keys  int
 		wake  func(*dispatcher)
 		log   []string
 	}{
-		"a known line costs one claim":        {&world{}, 2, line, []string{claim, "send 0", "flush"}},
-		"a scan finds the others":             {&world{}, 1, wakeTopic, []string{scan, claim, "send 0", "flush"}},
-		"a blocked line is tried for a while": {&world{}, 0, line, slices.Repeat([]string{claim}, 6)},
-		"but not if its broker is silent":     {&world{Silent: "a"}, 0, line, []string{claim}},
-		"no broker can be sent to":            {&world{Full: "ab"}, 3, line, nil},
-		"the database is away for claims":     {&world{ClaimErr: deliverytest.ErrAway}, 3, line, []string{claim}},
-		"and for scans":                       {&world{GroupsErr: deliverytest.ErrAway}, 3, wakeTopic, []string{scan}},
+		"a known key costs one claim":        {&world{}, 2, wakeKey, []string{claim, "send 0", "flush"}},
+		"a scan finds the others":            {&world{}, 1, wakeTopic, []string{scan, claim, "send 0", "flush"}},
+		"a blocked key is tried for a while": {&world{}, 0, wakeKey, slices.Repeat([]string{claim}, 6)},
+		"but not if its broker is silent":    {&world{Silent: "a"}, 0, wakeKey, []string{claim}},
+		"no broker can be sent to":           {&world{Full: "ab"}, 3, wakeKey, nil},
+		"the database is away for claims":    {&world{ClaimErr: deliverytest.ErrAway}, 3, wakeKey, []string{claim}},
+		"and for scans":                      {&world{GroupsErr: deliverytest.ErrAway}, 3, wakeTopic, []string{scan}},
 		"without marks, nothing is claimed": {
-			&world{FlushErr: deliverytest.ErrAway}, 1, line, []string{claim, "send 0", "flush"},
+			&world{FlushErr: deliverytest.ErrAway}, 1, wakeKey, []string{claim, "send 0", "flush"},
 		},
-		"a stuck line is left to a later scan": {&world{StuckID: "0"}, 1, line, []string{claim, "send 0", "flush"}},
+		"a stuck key is left to a later scan": {&world{StuckID: "0"}, 1, wakeKey, []string{claim, "send 0", "flush"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			deliverytest.WantCalls(t, runLines(t, tc.world, tc.lines, tc.wake), tc.log...)
+			deliverytest.WantCalls(t, runKeys(t, tc.world, tc.keys, tc.wake), tc.log...)
 		})
 	}
 }
 
-// TestManyLines: a scan goes through all lines, maxLinesPerScan at a time, and no
+// TestManyKeys: a scan goes through all keys, maxKeysPerScan at a time, and no
 // claim takes too many rows. After FlushMarks has failed, nothing more is
-// claimed, because later rows would not become the heads of their lines.
-func TestManyLines(t *testing.T) {
+// claimed, because later rows would not become the heads of their keys.
+func TestManyKeys(t *testing.T) {
 	w := &world{}
-	calls := strings.Join(runLines(t, w, maxLinesPerScan+maxLinesPerClaim/2, wakeTopic), "\n")
+	calls := strings.Join(runKeys(t, w, maxKeysPerScan+maxKeysPerClaim/2, wakeTopic), "\n")
 
 	scans := strings.Count(calls, "scan")
-	full := strings.Count(calls, fmt.Sprintf("claim %d lines, %d each", maxLinesPerClaim, minRowsPerLine))
-	if len(w.Keys) > 0 || scans != 2 || full < maxLinesPerScan/maxLinesPerClaim {
-		t.Errorf("%d lines are left after %d scans and %d full claims", len(w.Keys), scans, full)
+	full := strings.Count(calls, fmt.Sprintf("claim %d keys, %d each", maxKeysPerClaim, minRowsPerKey))
+	if len(w.Keys) > 0 || scans != 2 || full < maxKeysPerScan/maxKeysPerClaim {
+		t.Errorf("%d keys are left after %d scans and %d full claims", len(w.Keys), scans, full)
 	}
 
 	w = &world{FlushErr: deliverytest.ErrAway}
-	runLines(t, w, maxLinesPerClaim+1, wakeTopic)
+	runKeys(t, w, maxKeysPerClaim+1, wakeTopic)
 	if len(w.Keys) != 1 {
-		t.Errorf("got %d lines left after a failed flush, want 1", len(w.Keys))
+		t.Errorf("got %d keys left after a failed flush, want 1", len(w.Keys))
 	}
 }
 
-// TestTooManyLinesToKnow: lines beyond maxKnownLines are left to a scan of the
+// TestTooManyKeysToKnow: keys beyond maxKnownKeys are left to a scan of the
 // database.
-func TestTooManyLinesToKnow(t *testing.T) {
-	top := &lines{}
-	for i := range maxKnownLines {
+func TestTooManyKeysToKnow(t *testing.T) {
+	top := &keyQueue{}
+	for i := range maxKnownKeys {
 		top.addBacklog(fmt.Sprint(i), time.Now())
 	}
 	if top.needsScan {
-		t.Error("a scan is wanted although all lines are known")
+		t.Error("a scan is wanted although all keys are known")
 	}
 
 	top.addBacklog("one more", time.Now())
-	if !top.needsScan || len(top.queue) != maxKnownLines {
-		t.Errorf("scan: %t with %d lines known, want a scan and %d", top.needsScan, len(top.queue), maxKnownLines)
+	if !top.needsScan || len(top.queue) != maxKnownKeys {
+		t.Errorf("scan: %t with %d keys known, want a scan and %d", top.needsScan, len(top.queue), maxKnownKeys)
 	}
 }
 
-// A key that only the database knows gets its turn, although a busy key always
+// A key that only the database knows is served, although a busy key always
 // has new rows.
 func TestBusyKeyDoesNotStarveTheScan(t *testing.T) {
 	w := &world{Keys: map[string][]txn.Claim{"old": deliverytest.Claims("1/old")}}
@@ -121,7 +121,7 @@ func TestBusyKeyDoesNotStarveTheScan(t *testing.T) {
 
 	for range 2 {
 		w.Keys["busy"] = deliverytest.Claims("2/busy")
-		d.wake(inLine("busy"))
+		d.wake(ofKey("busy"))
 		d.Step(t.Context(), txn.Group{Topic: "t"})
 	}
 
@@ -134,11 +134,11 @@ func TestLargeBodiesDoNotStarveOtherKeys(t *testing.T) {
 	claims := deliverytest.Claims("1/a")
 	claims[0].Message.Body = make([]byte, txn.ClaimBytes)
 
-	var l lines
-	l.endTurns(lineClaim{keys: []string{"a", "b", "c"}, perLine: 10}, claims, map[string]bool{"1": true})
+	var q keyQueue
+	q.requeue(keyClaim{keys: []string{"a", "b", "c"}, perKey: 10}, claims, map[string]bool{"1": true})
 
-	if got, want := l.queue, []string{"b", "c", "a"}; !slices.Equal(got, want) {
-		t.Errorf("got the next turns %v, want %v", got, want)
+	if got, want := q.queue, []string{"b", "c", "a"}; !slices.Equal(got, want) {
+		t.Errorf("got the next keys %v, want %v", got, want)
 	}
 }
 
@@ -146,16 +146,16 @@ func TestLargeBodiesDoNotStarveOtherKeys(t *testing.T) {
 // so that its requests use half messages again.
 func TestBacklogOfBusyKeyEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var l lines
-		l.addBacklog("k", time.Now())
+		var q keyQueue
+		q.addBacklog("k", time.Now())
 
 		for _, late := range []bool{true, true, false} {
 			time.Sleep(2 * txn.BacklogAge)
-			l.addBacklog("k", time.Now())
-			l.nextScan()
-			l.addScanned([]txn.KeyHead{{ShardKey: "k", Late: late}})
+			q.addBacklog("k", time.Now())
+			q.nextScan()
+			q.addScanned([]txn.KeyHead{{ShardKey: "k", Late: late}})
 
-			if got := l.hasBacklog("k"); got != late {
+			if got := q.hasBacklog("k"); got != late {
 				t.Errorf("got a backlog: %t, want %t", got, late)
 			}
 		}
@@ -169,12 +169,12 @@ func testOutlook(t *testing.T) {
 	s := setup(w)
 	check := func(when, key string, want txn.Outlook) {
 		t.Helper()
-		if got := s.Outlook(inLine(key)); got != want {
+		if got := s.Outlook(ofKey(key)); got != want {
 			t.Errorf("%s: got the outlook %d, want %d", when, got, want)
 		}
 	}
 
-	s.Wake(inLine("k"))
+	s.Wake(ofKey("k"))
 	check("behind a pending row", "k", txn.OutlookLate)
 	check("another key", "m", txn.OutlookPrompt)
 
@@ -190,7 +190,7 @@ func testOutlook(t *testing.T) {
 	s.dispatcher.Step(t.Context(), txn.Group{Topic: "t"})
 	check("after the delivery", "k", txn.OutlookPrompt)
 
-	s.Wake(inLine("k"))
+	s.Wake(ofKey("k"))
 	s.poll(t.Context(), false)
 	check("while another replica may have claimed the row", "k", txn.OutlookLate)
 
@@ -200,7 +200,7 @@ func testOutlook(t *testing.T) {
 }
 
 // With a key for each message, a claim still fills whole batches.
-func TestShortLinesShareBrokerCalls(t *testing.T) {
+func TestShortKeysShareBrokerCalls(t *testing.T) {
 	const keys = 5000
 
 	w := &world{Keys: make(map[string][]txn.Claim)}
@@ -208,7 +208,7 @@ func TestShortLinesShareBrokerCalls(t *testing.T) {
 		d := setup(w).dispatcher
 		for i := range keys {
 			w.Keys[fmt.Sprint(i)] = deliverytest.Claims(fmt.Sprintf("%d/%[1]d", i))
-			d.wake(inLine(fmt.Sprint(i)))
+			d.wake(ofKey(fmt.Sprint(i)))
 		}
 
 		for d.Step(t.Context(), txn.Group{Topic: "t"}) {
@@ -218,18 +218,18 @@ func TestShortLinesShareBrokerCalls(t *testing.T) {
 	calls := strings.Join(w.Calls(), " ")
 	claims, sends := strings.Count(calls, "claim"), strings.Count(calls, "send")
 	if len(w.Keys) > 0 || claims != 10 || sends != 20 {
-		t.Errorf("got %d lines left after %d claims and %d sends, want 0, 10 and 20", len(w.Keys), claims, sends)
+		t.Errorf("got %d keys left after %d claims and %d sends, want 0, 10 and 20", len(w.Keys), claims, sends)
 	}
 }
 
-// After a timeout has shrunk the claims, another replica drains the known lines.
-func TestEmptyLinesArePassedQuickly(t *testing.T) {
+// After a timeout has shrunk the claims, another replica drains the known keys.
+func TestEmptyKeysArePassedQuickly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{}
 		d := setup(w).dispatcher
 		d.group(txn.Group{Topic: "t"}).size.Set(1)
 		for i := range 5000 {
-			d.wake(inLine(fmt.Sprint(i)))
+			d.wake(ofKey(fmt.Sprint(i)))
 		}
 		time.Sleep(2 * txn.HeadStart) // other replicas take no row earlier, and its writer would retry
 
@@ -243,7 +243,7 @@ func TestEmptyLinesArePassedQuickly(t *testing.T) {
 	})
 }
 
-// The lines of a late broker look stuck. When that broker answers, its wake-up must
+// The keys of a late broker look stuck. When that broker answers, its wake-up must
 // find them at once, or its backlog would crawl.
 func TestEachWakeUpScans(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -261,12 +261,12 @@ func TestEachWakeUpScans(t *testing.T) {
 }
 
 // A row behind another replica's row follows soon, without a poll.
-func TestWriterRetriesBlockedLine(t *testing.T) {
-	const claim = "claim 1 lines, 1000 each"
+func TestWriterRetriesBlockedKey(t *testing.T) {
+	const claim = "claim 1 keys, 1000 each"
 
 	w := &world{}
-	calls := runLines(t, w, 0, func(d *dispatcher) {
-		d.wake(inLine("k"))
+	calls := runKeys(t, w, 0, func(d *dispatcher) {
+		d.wake(ofKey("k"))
 		synctest.Wait()
 
 		defer d.scheduler.AcquireQuerySlot(nil, txn.Group{})()

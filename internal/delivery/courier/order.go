@@ -11,8 +11,8 @@ import (
 )
 
 // Deliver makes the messages of claimed rows visible, and returns the ids of
-// those that are. Ordered rows must be of one topic, and sorted by line and place.
-// The rows behind an undelivered one of their line are given back.
+// those that are. Ordered rows must be of one topic, and sorted by key and sequence number.
+// The rows behind an undelivered one of their key are given back.
 func (d *Courier) Deliver(ctx context.Context, claims []txn.Claim) (visible map[string]bool) {
 	if len(claims) == 0 {
 		return nil
@@ -22,24 +22,24 @@ func (d *Courier) Deliver(ctx context.Context, claims []txn.Claim) (visible map[
 	isStuck := func(c txn.Claim) bool { return !visible[c.Lease.ID] }
 
 	var untried []txn.Claim
-	for lines := SplitByKey(d.withoutGone(ctx, claims)); len(lines) > 0; {
-		parts := make([][]txn.Claim, len(lines))
-		for i, line := range lines {
-			parts[i] = nextPart(line)
+	for byKey := SplitByKey(d.withoutGone(ctx, claims)); len(byKey) > 0; {
+		parts := make([][]txn.Claim, len(byKey))
+		for i, rows := range byKey {
+			parts[i] = nextPart(rows)
 		}
 
 		untried = append(untried, d.deliverParts(ctx, parts, visible)...)
 
 		var rest [][]txn.Claim
-		for i, line := range lines {
-			behind := line[len(parts[i]):]
+		for i, rows := range byKey {
+			behind := rows[len(parts[i]):]
 			if slices.ContainsFunc(parts[i], isStuck) {
 				untried = append(untried, behind...)
 			} else if len(behind) > 0 {
 				rest = append(rest, behind)
 			}
 		}
-		lines = rest
+		byKey = rest
 	}
 
 	d.GiveBack(ctx, untried, 0, nil)
@@ -48,7 +48,7 @@ func (d *Courier) Deliver(ctx context.Context, claims []txn.Claim) (visible map[
 }
 
 // withoutGone returns the claims that can be delivered now. A message whose broker
-// is gone for good moves to another queue. Later claims of its line are
+// is gone for good moves to another queue. Later claims of its key are
 // released, because they have to wait for it.
 func (d *Courier) withoutGone(ctx context.Context, claims []txn.Claim) (ready []txn.Claim) {
 	by := ByResolver
@@ -68,45 +68,45 @@ func (d *Courier) withoutGone(ctx context.Context, claims []txn.Claim) (ready []
 	hasMoved := func(c txn.Claim) bool { return !stay[c.Lease.ID] }
 
 	var behind []txn.Claim
-	for _, line := range SplitByKey(claims) {
-		first := slices.IndexFunc(line, hasMoved)
+	for _, rows := range SplitByKey(claims) {
+		first := slices.IndexFunc(rows, hasMoved)
 		if first < 0 {
-			first = len(line)
+			first = len(rows)
 		}
 
-		ready = append(ready, line[:first]...)
-		behind = append(behind, slices.DeleteFunc(slices.Clone(line[first:]), hasMoved)...)
+		ready = append(ready, rows[:first]...)
+		behind = append(behind, slices.DeleteFunc(slices.Clone(rows[first:]), hasMoved)...)
 	}
 
 	d.GiveBack(ctx, behind, 0, nil)
 	return ready
 }
 
-// SplitByKey splits claims into lines. An unordered row is a line of its own.
-func SplitByKey(claims []txn.Claim) (lines [][]txn.Claim) {
+// SplitByKey splits claims into the rows of each ordered key. An unordered row stands alone.
+func SplitByKey(claims []txn.Claim) (byKey [][]txn.Claim) {
 	start := 0
 	for i := 1; i <= len(claims); i++ {
 		if i == len(claims) || !claims[i].Ordered || claims[i].Message.ShardKey != claims[start].Message.ShardKey {
-			lines = append(lines, claims[start:i])
+			byKey = append(byKey, claims[start:i])
 			start = i
 		}
 	}
 
-	return lines
+	return byKey
 }
 
-// nextPart returns the first claims of a line that can be delivered together: to
+// nextPart returns the first claims of a key that can be delivered together: to
 // the same queue, and all with half messages or all without.
-func nextPart(line []txn.Claim) []txn.Claim {
+func nextPart(rows []txn.Claim) []txn.Claim {
 	n := 1
-	for n < len(line) && line[n].Outbox == line[0].Outbox && line[n].Message.Queue == line[0].Message.Queue {
+	for n < len(rows) && rows[n].Outbox == rows[0].Outbox && rows[n].Message.Queue == rows[0].Message.Queue {
 		n++
 	}
 
-	return line[:n]
+	return rows[:n]
 }
 
-// deliverParts delivers parts of different lines at the same time, and adds the
+// deliverParts delivers parts of different keys at the same time, and adds the
 // delivered ids to visible. Rows without half messages are sent together, queue by
 // queue. It returns the half messages that it has not tried.
 func (d *Courier) deliverParts(ctx context.Context, parts [][]txn.Claim, visible map[string]bool) (untried []txn.Claim) {
@@ -158,7 +158,7 @@ func (d *Courier) deliverParts(ctx context.Context, parts [][]txn.Claim, visible
 	return untried
 }
 
-// endInOrder makes the half messages of one line visible, one after the other,
+// endInOrder makes the half messages of one key visible, one after the other,
 // until one fails or the deadline for sending has passed.
 func (d *Courier) endInOrder(ctx context.Context, part []txn.Claim) (ended, tried int) {
 	for i, c := range part {

@@ -15,24 +15,24 @@ import (
 // give up.
 const maxWaiting = 64
 
-// turnKey identifies an ordered shard key: requests with the same topic and key
-// take turns.
-type turnKey struct{ topic, shardKey string }
+// orderedKey identifies an ordered shard key: requests with the same topic and key
+// share one lock.
+type orderedKey struct{ topic, shardKey string }
 
 // keyLocks lets one request per key work at a time, first come first served. So a
 // stuck key uses only one connection and one half message, however many
 // requests wait for it. The zero value is ready.
 type keyLocks struct {
 	mu      sync.Mutex
-	waiting map[turnKey][]chan struct{} // waiting requests; a key with an entry is held, even if the entry is empty
+	waiting map[orderedKey][]chan struct{} // waiting requests; a key with an entry is held, even if the entry is empty
 }
 
-// take returns when it is the caller's turn; the caller must then call l.release.
+// take returns when the caller holds the key lock; the caller must then call l.release.
 // It fails after the timeout, or at once if too many requests wait. A waiting
 // request does not count towards the limit of the Gate.
-func (l *keyLocks) take(ctx context.Context, key turnKey, timeout time.Duration, gatePass *gate.Pass) error {
-	turn, err := l.join(key)
-	if err != nil || turn == nil {
+func (l *keyLocks) take(ctx context.Context, key orderedKey, timeout time.Duration, gatePass *gate.Pass) error {
+	granted, err := l.join(key)
+	if err != nil || granted == nil {
 		return err
 	}
 
@@ -43,7 +43,7 @@ func (l *keyLocks) take(ctx context.Context, key turnKey, timeout time.Duration,
 	defer timer.Stop()
 
 	select {
-	case <-turn:
+	case <-granted:
 		return nil
 	case <-timer.C:
 		err = &txn.Error{
@@ -58,15 +58,15 @@ func (l *keyLocks) take(ctx context.Context, key turnKey, timeout time.Duration,
 			"the request was cancelled while it waited for earlier ones of its shard key; nothing was changed")
 	}
 
-	if l.quit(key, turn) {
+	if l.quit(key, granted) {
 		return err
 	}
-	return nil // the turn came just as the wait ended
+	return nil // the lock was granted just as the wait ended
 }
 
-// join takes the turn and returns nil if the key is free. Otherwise it returns
-// a channel that is closed when the turn comes.
-func (l *keyLocks) join(key turnKey) (turn chan struct{}, err error) {
+// join takes the lock and returns nil if the key is free. Otherwise it returns
+// a channel that is closed when the lock is granted.
+func (l *keyLocks) join(key orderedKey) (granted chan struct{}, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -79,24 +79,24 @@ func (l *keyLocks) join(key turnKey) (turn chan struct{}, err error) {
 			RetryAfter: txn.RetrySoon,
 		}
 	case held:
-		turn = make(chan struct{})
-		l.waiting[key] = append(waiting, turn)
-		return turn, nil
+		granted = make(chan struct{})
+		l.waiting[key] = append(waiting, granted)
+		return granted, nil
 	case l.waiting == nil:
-		l.waiting = make(map[turnKey][]chan struct{})
+		l.waiting = make(map[orderedKey][]chan struct{})
 	}
 
 	l.waiting[key] = nil
 	return nil, nil
 }
 
-// quit removes a waiting request. It returns false if the request already has
-// the turn.
-func (l *keyLocks) quit(key turnKey, turn chan struct{}) bool {
+// quit removes a waiting request. It returns false if the request already holds
+// the lock.
+func (l *keyLocks) quit(key orderedKey, granted chan struct{}) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	i := slices.Index(l.waiting[key], turn)
+	i := slices.Index(l.waiting[key], granted)
 	if i < 0 {
 		return false
 	}
@@ -105,8 +105,8 @@ func (l *keyLocks) quit(key turnKey, turn chan struct{}) bool {
 	return true
 }
 
-// release ends the caller's turn and starts the next one.
-func (l *keyLocks) release(key turnKey) {
+// release passes the lock on to the next request, if one waits.
+func (l *keyLocks) release(key orderedKey) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 

@@ -10,17 +10,17 @@ import (
 	"github.com/txsvc/txsvc/test/harness/deliverytest"
 )
 
-func TestDeliverLines(t *testing.T) {
+func TestDeliverKeepsOrder(t *testing.T) {
 	for name, tc := range map[string]struct {
 		world   *world
 		claims  string
 		visible string
-		log     []string // in order for one line, sorted for several
+		log     []string // in order for one key, sorted for several
 	}{
 		"half messages in their order": {
 			&world{}, "1h/k 2h/k 3h/k", "1 2 3", []string{"commit 1", "commit 2", "commit 3"},
 		},
-		"a stuck message stops its line": {
+		"a stuck message stops its key": {
 			&world{StuckID: "2"},
 			"1h/k 2h/k 3h/k 4/k",
 			"1",
@@ -36,13 +36,13 @@ func TestDeliverLines(t *testing.T) {
 		"and not when the one before is stuck": {
 			&world{StuckID: "1"}, "1/k 2@/k 3/k", "", []string{"send 1", "give 2 3 back"},
 		},
-		"other lines go on": {
+		"other keys go on": {
 			&world{StuckID: "1"},
 			"1h/k 2h/k 3h/m 4/m 5/n",
 			"3 4 5",
 			[]string{"commit 1", "commit 3", "give 2 back", "send 4", "send 5"},
 		},
-		"a refused one holds up its line": {
+		"a refused one holds up its key": {
 			&world{RefusedID: "2"},
 			"1/k 2/k 3@/m",
 			"1 3",

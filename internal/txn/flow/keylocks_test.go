@@ -18,13 +18,13 @@ func wantRefused(t *testing.T, err error, code txn.Code) {
 	}
 }
 
-// TestTurnsLetOneThrough: one request at a time works on a key, first come
+// TestKeyLocksLetOneThrough: one request at a time works on a key, first come
 // first served. Other keys are not affected.
-func TestTurnsLetOneThrough(t *testing.T) {
+func TestKeyLocksLetOneThrough(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var l keyLocks
-		key := turnKey{"t", "a"}
-		other := turnKey{"t", "b"}
+		key := orderedKey{"t", "a"}
+		other := orderedKey{"t", "b"}
 		if err := l.take(t.Context(), key, time.Second, nil); err != nil {
 			t.Fatal(err)
 		}
@@ -67,10 +67,10 @@ func TestTurnsLetOneThrough(t *testing.T) {
 	})
 }
 
-func TestTurnsAreBounded(t *testing.T) {
+func TestKeyLocksAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var l keyLocks
-		key := turnKey{"t", "a"}
+		key := orderedKey{"t", "a"}
 		if err := l.take(t.Context(), key, time.Second, nil); err != nil {
 			t.Fatal(err)
 		}
@@ -111,10 +111,10 @@ func TestTurnsAreBounded(t *testing.T) {
 
 // Waiting requests count towards their API key's limit. So even a key that is served
 // quickly must not let more of them wait.
-func TestFastKeyHasNoFurtherPlaces(t *testing.T) {
+func TestFastKeyHasNoFurtherSlots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var l keyLocks
-		key := turnKey{"t", "hot"}
+		key := orderedKey{"t", "hot"}
 		joins := func() bool {
 			_, err := l.join(key)
 			return err == nil
@@ -127,12 +127,12 @@ func TestFastKeyHasNoFurtherPlaces(t *testing.T) {
 			l.release(key)
 		}
 
-		places := 0
-		for places < 1000 && joins() {
-			places++
+		slots := 0
+		for slots < 1000 && joins() {
+			slots++
 		}
-		if places != 64 {
-			t.Errorf("got %d waiting requests, want 64", places)
+		if slots != 64 {
+			t.Errorf("got %d waiting requests, want 64", slots)
 		}
 	})
 }
