@@ -370,12 +370,12 @@ func (d *dispatcher) warn(ctx context.Context, g *group, err error) {
 var errClaimTooLate = errors.New("the deadline for sending has passed")
 
 // adjustLimit sizes the next claim, so that its rows can be sent within their
-// time to write. Otherwise a slow database or a slow search could make the
+// time to write. Otherwise a busy database or a long search could make the
 // dispatcher claim the same rows again and again, and send none.
 func (d *dispatcher) adjustLimit(ctx context.Context, g *group, claims []txn.Claim, visible int) {
 	timeLeft := time.Until(claims[0].Lease.WriteBefore)
 
-	// Small claims always grow, because a slow reply takes as long for
+	// Small claims always grow, because a late reply takes as long for
 	// one message as for a batch, or for many in parallel.
 	fitsOneBatch := claims[0].Outbox && 2*g.limit() <= courier.MaxBatchCount
 

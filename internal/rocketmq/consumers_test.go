@@ -41,18 +41,18 @@ func TestTopicGroups(t *testing.T) {
 
 func TestStoreOffsetNoticesReset(t *testing.T) {
 	eachTransport(t, func(t *testing.T, f *fixture) {
-		truncation := &txn.Truncation{Topic: f.newTopic(1), Queue: txn.Queue{Broker: devstack.BrokerName(0)}, Time: time.Now()}
-		if err := f.reader.Admin().SetConsumerOffset(t.Context(), truncation.Queue.Broker, "stopped", truncation.Topic, 0, 5); err != nil {
+		tr := &txn.Truncation{Topic: f.newTopic(1), Queue: txn.Queue{Broker: devstack.BrokerName(0)}, Time: time.Now()}
+		if err := f.reader.Admin().SetConsumerOffset(t.Context(), tr.Queue.Broker, "stopped", tr.Topic, 0, 5); err != nil {
 			t.Fatal(err)
 		}
 
-		if refusal, err := f.client.StoreOffset(t.Context(), truncation, "stopped", 0); err != nil || refusal != "" {
+		if refusal, err := f.client.StoreOffset(t.Context(), tr, "stopped", 0); err != nil || refusal != "" {
 			t.Errorf("without a reset: got %q (%v), want success", refusal, err)
 		}
-		if refusal, err := f.client.Rewind(t.Context(), truncation, "stopped", 1); err != nil || refusal != "" {
+		if refusal, err := f.client.Rewind(t.Context(), tr, "stopped", 1); err != nil || refusal != "" {
 			t.Fatalf("the reset: got %q (%v), want success", refusal, err)
 		}
-		if _, err := f.client.StoreOffset(t.Context(), truncation, "stopped", 0); !errors.Is(err, txn.ErrResetWaits) {
+		if _, err := f.client.StoreOffset(t.Context(), tr, "stopped", 0); !errors.Is(err, txn.ErrResetWaits) {
 			t.Errorf("after the reset: got %v, want %v", err, txn.ErrResetWaits)
 		}
 	})
@@ -60,16 +60,16 @@ func TestStoreOffsetNoticesReset(t *testing.T) {
 
 func TestHasHiddenConsumer(t *testing.T) {
 	eachTransport(t, func(t *testing.T, f *fixture) {
-		truncation := &txn.Truncation{Topic: f.newTopic(1), Queue: txn.Queue{Broker: devstack.BrokerName(0)}}
-		if got, err := f.client.HasHiddenConsumer(t.Context(), truncation, "pulling"); err != nil || got {
+		tr := &txn.Truncation{Topic: f.newTopic(1), Queue: txn.Queue{Broker: devstack.BrokerName(0)}}
+		if got, err := f.client.HasHiddenConsumer(t.Context(), tr, "pulling"); err != nil || got {
 			t.Errorf("before the first pull: got %t (%v), want false", got, err)
 		}
 
 		// Like a proxy, the reader sends its subscription with the pull, and no heartbeat.
-		if _, err := f.reader.Reader().Pull(t.Context(), truncation.Queue.Broker, "pulling", truncation.Topic, 0, 0, 1, 0); err != nil {
+		if _, err := f.reader.Reader().Pull(t.Context(), tr.Queue.Broker, "pulling", tr.Topic, 0, 0, 1, 0); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := f.client.HasHiddenConsumer(t.Context(), truncation, "pulling"); err != nil || !got {
+		if got, err := f.client.HasHiddenConsumer(t.Context(), tr, "pulling"); err != nil || !got {
 			t.Errorf("after the pull: got %t (%v), want true", got, err)
 		}
 	})

@@ -127,7 +127,8 @@ func TestJudgePublished(t *testing.T) {
 		},
 	} {
 		p := &publisher{
-			load: PublishLoad{KeysMove: tc.keysMove}, ordered: map[string]bool{"": true}, publications: map[string]*publication{},
+			load: PublishLoad{KeysMove: tc.keysMove}, ordered: map[string]bool{"": true},
+			publications: map[string]*publication{},
 		}
 		r := new(PublishReport)
 

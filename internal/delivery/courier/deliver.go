@@ -41,7 +41,7 @@ func (d *Courier) EndHalf(ctx context.Context, c txn.Claim, by string) bool {
 		c.Lease = d.renewIfShort(ctx, &c)
 	}
 
-	// A slow search is no failure of the broker, and needs no backoff.
+	// A long search is no failure of the broker, and needs no backoff.
 	if o.Result == Postponed || d.holds.HoldsClaim(&c) || time.Now().After(c.Lease.WriteBefore) {
 		d.giveBackUnsent(ctx, []Outcome{o})
 		return false

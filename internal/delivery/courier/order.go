@@ -133,7 +133,7 @@ func (d *Courier) deliverParts(ctx context.Context, parts [][]txn.Claim, visible
 	tried := make([]int, len(halves))
 	for i, part := range halves {
 		g.Go(func() error {
-			// The first parts always begin, so that a slow database cannot keep
+			// The first parts always begin, so that a busy database cannot keep
 			// the courier from finding messages that are visible already.
 			if i < MaxParallel || time.Now().Before(part[0].Lease.WriteBefore) {
 				ended[i], tried[i] = d.endInOrder(ctx, part)

@@ -315,7 +315,7 @@ func TestLeaseOutlivesItsFrames(t *testing.T) {
 			lastArrival, got)
 	}
 	if timing.QuietPeriod() < timing.WaitAfterProbe()+timing.ProbeInterval {
-		t.Errorf("at the end of a lease no probe can prove that its requests have expired: a claim would be put back each time")
+		t.Errorf("no probe proves expiry by the end of a lease: a claim would be put back each time")
 	}
 }
 

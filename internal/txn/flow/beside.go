@@ -87,7 +87,7 @@ const (
 )
 
 // overdueAfter returns how long the attempt may take before its id is looked up. In
-// a busy database all attempts are slow, and their lookups would add to its load.
+// a busy database all attempts take long, and their lookups would add to its load.
 func (s *Service) overdueAfter(r *submission) time.Duration {
 	shortest := s.config.Timing.LookupAfter
 	return min(max(shortest, overdueFactor*r.pass.UsualTime()), maxOverdueFactor*shortest)
@@ -202,7 +202,7 @@ func (c *idCheck) beforeRun(a *txn.Attempt) error {
 	return nil
 }
 
-// afterRun records that the store has checked the id, so a slow END_TRANSACTION
+// afterRun records that the store has checked the id, so a late END_TRANSACTION
 // causes no lookup. c may be nil.
 func (c *idCheck) afterRun(outcome txn.Outcome) {
 	if c == nil {

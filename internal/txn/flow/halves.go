@@ -26,7 +26,7 @@ type Halves struct {
 type StoreOptions struct {
 	Deadline time.Time
 	// Hurried means that the caller has another way to send the message, so a
-	// slow try is not repeated.
+	// long try is not repeated.
 	Hurried bool
 	// Reroute asks the selector again, after the queue has refused the message
 	// and the topic's queues were refreshed.

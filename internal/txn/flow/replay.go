@@ -16,7 +16,7 @@ import (
 //
 //  1. Before a user's Go code runs, because a repeat must not run that code.
 //  2. First of all, after a sign of trouble; see caution.
-//  3. When the attempt is slow or has failed, whatever the cause.
+//  3. When the attempt takes long or has failed, whatever the cause.
 
 // replayOrAttempt answers a request whose id the client has chosen.
 func (s *Service) replayOrAttempt(ctx context.Context, r *submission) (*txn.Transaction, error) {
