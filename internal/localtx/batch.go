@@ -106,7 +106,7 @@ func (b batch) confirmCommits(ctx context.Context) error {
 func (b batch) statementLimit() time.Duration {
 	statements := 0
 	for _, r := range b {
-		statements += len(r.task.Statements) + 2 // plus one to lock the lines and one to write the row
+		statements += len(r.task.Statements) + 2 // plus one for the key locks and one to write the row
 	}
 
 	statementLimit := b[0].runner.timing.BatchTimeout

@@ -117,8 +117,8 @@ func TestBatcher(t *testing.T) {
 	}
 }
 
-// Each ordered transaction learns whether it is the head of its own line.
-func TestBatcherLines(t *testing.T) {
+// Each ordered transaction learns whether it is the head of its own key.
+func TestBatcherOrderedKeys(t *testing.T) {
 	t.Parallel()
 	e := newBatching(t, unhurried())
 	pgtest.WantKind(t, e.Store.Run(t.Context(), ordered("counted", "b1", "b")), txn.OutcomeCommitted) // stays pending
@@ -150,8 +150,8 @@ func TestBatcherFails(t *testing.T) {
 		"does not serialize":        {"unserial", txn.OutcomeCommitted, 2},
 		"its session is terminated": {"terminated", txn.OutcomeCommitted, 2},
 	} {
-		for place := range 3 {
-			t.Run(fmt.Sprint(name, " ", place), func(t *testing.T) {
+		for position := range 3 {
+			t.Run(fmt.Sprint(name, " ", position), func(t *testing.T) {
 				t.Parallel()
 
 				runs := `INSERT INTO runs VALUES (@id, nextval('run'))`
@@ -178,12 +178,12 @@ func TestBatcherFails(t *testing.T) {
 				e.CommitOrders("taken")
 
 				attempts := []*txn.Attempt{positive("one", 1), ordered("counted", "two", "key"), positive("three", 1)}
-				attempts = slices.Insert(attempts[:2], place, pgtest.Attempt(tt.kind, tt.kind, `{}`))
+				attempts = slices.Insert(attempts[:2], position, pgtest.Attempt(tt.kind, tt.kind, `{}`))
 				wantRuns := pgtest.Value[int](e, `SELECT count(*) FROM runs`) + tt.runs
 
 				for i, o := range together(t, e, attempts...) {
 					want := txn.OutcomeCommitted
-					if i == place {
+					if i == position {
 						want = tt.want
 					}
 					if o.Kind != want {

@@ -49,7 +49,7 @@ type phase int
 
 const (
 	phaseBegin   phase = iota // BEGIN, and its settings
-	phaseLine                 // the locks on its lines
+	phaseKeyLock              // the locks on its ordered keys
 	phaseBody                 // the statements of the kind; the last one may also write the row
 	phaseRow                  // its row, and other statements before COMMIT
 	phaseFurther              // its further messages
@@ -218,7 +218,7 @@ const (
 	detailFailed         = "the local transaction failed; nothing was changed"
 	detailEnded          = "the handler ended the transaction, which only the service may do; " +
 		"any changes that the handler committed will have no message"
-	detailInLine = "an earlier transaction of this topic and shard key takes longer than the kind's timeout; " +
+	detailKeyLocked = "an earlier transaction of this topic and shard key takes longer than the kind's timeout; " +
 		"nothing was changed"
 	detailPooled = "ordered kinds at an isolation level above read committed need a direct connection " +
 		"to the database, not a connection pooler; nothing was changed"
@@ -252,8 +252,8 @@ func noAnswer(cause error) *txn.Error {
 
 func (f failure) timedOut() *txn.Error {
 	switch f.at {
-	case phaseLine:
-		return &txn.Error{Code: txn.CodeOverloaded, Detail: detailInLine, RetryAfter: txn.RetryAfter, Cause: f.err}
+	case phaseKeyLock:
+		return &txn.Error{Code: txn.CodeOverloaded, Detail: detailKeyLocked, RetryAfter: txn.RetryAfter, Cause: f.err}
 	case phaseRow:
 		if errors.Is(f.err, errOverdue) {
 			return unavailable(f.err, detailTimeout)

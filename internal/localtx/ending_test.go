@@ -69,7 +69,7 @@ func TestEnding(t *testing.T) {
 		{"given up while COMMIT may run", overdue, phaseBody, phaseCommit, true, endUnknown, ""},
 		{"given up before COMMIT", overdue, phaseBody, phaseBody, true, endFailed, txn.CodeDatabaseUnavailable},
 		{"given up at the row", overdue, phaseRow, phaseRow, true, endFailed, txn.CodeDatabaseUnavailable},
-		{"given up at the line", overdue, phaseLine, phaseLine, true, endFailed, txn.CodeOverloaded},
+		{"given up at the key lock", overdue, phaseKeyLock, phaseKeyLock, true, endFailed, txn.CodeOverloaded},
 		{"never encoded", unsent, phaseBody, phaseCommit, true, endFailed, txn.CodeInternal},
 		{"ended by the program", errEnded, phaseEnded, phaseBody, false, endUnknown, ""},
 		{
@@ -111,7 +111,7 @@ func TestEnding(t *testing.T) {
 		{"statement_timeout", reported("57014"), phaseBody, phaseCommit, false, endFailed, txn.CodeDatabaseUnavailable},
 		{"statement_timeout at the row", reported("57014"), phaseRow, phaseCommit, false, endFailed, txn.CodeConflict},
 		{
-			"statement_timeout in the line", reported("57014"), phaseLine, phaseCommit, false,
+			"statement_timeout at the key lock", reported("57014"), phaseKeyLock, phaseCommit, false,
 			endFailed, txn.CodeOverloaded,
 		},
 		{"read-only", reported("25006"), phaseRow, phaseCommit, false, endFailed, txn.CodeDatabaseUnavailable},
@@ -142,7 +142,7 @@ func TestEnding(t *testing.T) {
 			endFailed, txn.CodeRejected,
 		},
 		{
-			"place of a published message taken", reported("23505", named, published), phaseBody,
+			"sequence number of a published message taken", reported("23505", named, published), phaseBody,
 			phaseCommit, false, endFailed, txn.CodeInternal,
 		},
 

@@ -87,21 +87,21 @@ func knownKeys(a *txn.Attempt) []txn.FurtherMessage {
 // serializable transactions, that read would make all publishers conflict.
 func (r *run) listsAfterCommit() bool { return r.publishing && r.level() == pgx.Serializable }
 
-// linesOf returns the lock keys of all lines in which the transaction takes
-// places, sorted.
-func linesOf(a *txn.Attempt, further []txn.FurtherMessage) []int64 {
-	var lines []rows.OrderedKey
+// keyLocksOf returns the locks of all ordered keys for which the transaction takes
+// sequence numbers, sorted.
+func keyLocksOf(a *txn.Attempt, further []txn.FurtherMessage) []int64 {
+	var keys []rows.OrderedKey
 	if a.Kind.Ordered {
-		lines = append(lines, rows.OrderedKey{Topic: a.Kind.Topic, ShardKey: a.Request.ShardKey})
+		keys = append(keys, rows.OrderedKey{Topic: a.Kind.Topic, ShardKey: a.Request.ShardKey})
 	}
 
 	for i := range further {
 		if f := &further[i]; f.Ordered {
-			lines = append(lines, rows.OrderedKey{Topic: f.Topic, ShardKey: f.ShardKey})
+			keys = append(keys, rows.OrderedKey{Topic: f.Topic, ShardKey: f.ShardKey})
 		}
 	}
 
-	return rows.SortedLocks(lines)
+	return rows.SortedLocks(keys)
 }
 
 // parentText returns the statement setParentSQL with literals in place of its
@@ -237,13 +237,13 @@ func publishArgs(request *txn.Request, all []txn.FurtherMessage) ([]any, error) 
 		}
 	}
 
-	places, bodies := distinctBodies(all)
-	return []any{topics, shardKeys, places, tags, keys, properties, args, bodies, ids, times, delays}, nil
+	indexes, bodies := distinctBodies(all)
+	return []any{topics, shardKeys, indexes, tags, keys, properties, args, bodies, ids, times, delays}, nil
 }
 
-// distinctBodies returns each body once, and for each message the place of its
+// distinctBodies returns each body once, and for each message the index of its
 // body, counted from 1. Bodies are the same if they are the same memory.
-func distinctBodies(all []txn.FurtherMessage) (places []int32, bodies [][]byte) {
+func distinctBodies(all []txn.FurtherMessage) (indexes []int32, bodies [][]byte) {
 	type memory struct {
 		first *byte
 		size  int
@@ -261,8 +261,8 @@ func distinctBodies(all []txn.FurtherMessage) (places []int32, bodies [][]byte) 
 			bodies = append(bodies, body)
 			known[at] = int32(len(bodies)) //nolint:gosec // a transaction has few further messages
 		}
-		places = append(places, known[at])
+		indexes = append(indexes, known[at])
 	}
 
-	return places, bodies
+	return indexes, bodies
 }

@@ -29,7 +29,7 @@ func TestOrderedKindLeavesNoVariable(t *testing.T) {
 
 		o := e.Commit(a)[0]
 		if got := string(o.Transaction.Result); got != `{"before":""}` || !o.Head {
-			t.Errorf("request %d: got %s and head %t, want no customer, and the head of its line", i, got, o.Head)
+			t.Errorf("request %d: got %s and head %t, want no customer, and the head of its key", i, got, o.Head)
 		}
 	}
 }

@@ -165,8 +165,8 @@ func (r *run) read(results pgx.BatchResults, beginReplies int) error {
 		}
 	}
 
-	if len(r.lines) > 0 {
-		r.at = phaseLine
+	if len(r.keyLocks) > 0 {
+		r.at = phaseKeyLock
 		if _, err := results.Exec(); err != nil {
 			return err
 		}

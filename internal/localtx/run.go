@@ -39,7 +39,7 @@ type run struct {
 
 	further    []txn.FurtherMessage
 	publishing bool    // the messages that it publishes name it as their parent
-	lines      []int64 // keys of the locks on its lines, sorted
+	keyLocks   []int64 // the locks of its ordered keys, sorted
 
 	at, sent  phase
 	committed bool  // COMMIT was answered
@@ -47,7 +47,7 @@ type run struct {
 	row       *txn.Transaction
 	lease     txn.Lease
 	tracked   bool // the process tracks its message
-	head      bool // no earlier row of its line was pending
+	head      bool // no earlier row of its key was pending
 }
 
 func newRun(s *Runner, conn *pgxpool.Conn, slot string, a *txn.Attempt, w task.Task, replaces bool) *run {
@@ -63,7 +63,7 @@ func newRun(s *Runner, conn *pgxpool.Conn, slot string, a *txn.Attempt, w task.T
 
 	r.further = furtherOf(a, w)
 	r.publishing = r.publishes()
-	r.lines = linesOf(a, slices.Concat(r.further, knownKeys(a)))
+	r.keyLocks = keyLocksOf(a, slices.Concat(r.further, knownKeys(a)))
 
 	// Some runs need several round trips (inSteps). For example, a run that
 	// replaces an abandoned row has to stop if that row is gone, and a

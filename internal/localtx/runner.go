@@ -367,7 +367,7 @@ func (s *Runner) acquire(ctx context.Context, holder string, timeout time.Durati
 	return conn, nil
 }
 
-// release returns the connection to the pool and frees its place in s.slots. If
+// release returns the connection to the pool and frees its slot in s.slots. If
 // err is not nil, it rolls back first.
 func (s *Runner) release(ctx context.Context, r *run, err error) {
 	defer s.slots.free(r.slot)

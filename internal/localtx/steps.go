@@ -27,7 +27,7 @@ func (r *run) runInSteps(ctx context.Context) error {
 		return err
 	}
 
-	if err := r.lockLine(ctx, tx); err != nil {
+	if err := r.lockKeys(ctx, tx); err != nil {
 		return err
 	}
 
@@ -45,7 +45,7 @@ func (r *run) runInSteps(ctx context.Context) error {
 	return r.finish(ctx, result)
 }
 
-// enter notes that the run has sent this phase and waits for the reply.
+// enter records that the run has sent this phase and waits for the reply.
 func (r *run) enter(p phase) {
 	r.at = p
 	r.sent = p
@@ -134,7 +134,7 @@ func (r *run) finish(ctx context.Context, result json.RawMessage) error {
 	if err := r.makeFurther(result); err != nil {
 		return err
 	}
-	if err := r.lockLateLines(ctx); err != nil {
+	if err := r.lockLateKeys(ctx); err != nil {
 		return err
 	}
 

@@ -91,10 +91,10 @@ func (c *confirmer) await(ctx context.Context) (waits bool, err error) {
 	case <-w.done:
 		return w.waits, w.err
 	case <-timer.C:
-		c.noteUnconfirmedCommit()
+		c.recordUnconfirmedCommit()
 	case <-ctx.Done():
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			c.noteUnconfirmedCommit()
+			c.recordUnconfirmedCommit()
 		}
 	}
 
@@ -215,13 +215,13 @@ func (c *confirmer) disconnect() {
 	c.conn = nil
 }
 
-// noteSlowWrite notes that a write did not end in time. It may have waited for
+// recordSlowWrite remembers that a write did not end in time. It may have waited for
 // standbys, or it may just have been slow; the next confirmation tells.
-func (c *confirmer) noteSlowWrite() { c.doubted.Store(true) }
+func (c *confirmer) recordSlowWrite() { c.doubted.Store(true) }
 
-// noteUnconfirmedCommit notes that a COMMIT was not confirmed in time, and logs
+// recordUnconfirmedCommit remembers that a COMMIT was not confirmed in time, and logs
 // the first case.
-func (c *confirmer) noteUnconfirmedCommit() {
+func (c *confirmer) recordUnconfirmedCommit() {
 	c.doubted.Store(true)
 	if c.warned.CompareAndSwap(false, true) {
 		c.log.WarnContext(c.ctx, "failed to confirm commits: the database waits for a standby, or does not answer; "+

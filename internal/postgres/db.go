@@ -98,9 +98,9 @@ func (db *DB) Write(ctx context.Context, do func(conn sessions.Conn) error) erro
 
 	switch {
 	case errors.Is(err, ErrUnconfirmed):
-		db.confirmer.noteUnconfirmedCommit()
+		db.confirmer.recordUnconfirmedCommit()
 	case err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
-		db.confirmer.noteSlowWrite()
+		db.confirmer.recordSlowWrite()
 	}
 
 	if err != nil {

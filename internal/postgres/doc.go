@@ -12,7 +12,7 @@
 //   - leases: decides who may deliver which row
 //   - prepared: transactions that wait for a participant
 //   - published: messages that were published in SQL
-//   - floors: finds the places where searches for waiting messages begin
+//   - floors: finds the positions where searches for waiting messages begin
 //   - history, audit: what happened to transactions, and what operators did
 //   - accepted: the queues that operators have accepted
 //   - apikeys: API keys and tenants

@@ -15,7 +15,7 @@ const FewTopics = 16
 // floor, and none can come. Package floors finds them. With the zero value, all
 // searches begin at the front. Nobody may change a value that a DB has.
 type Floors struct {
-	// Published has, by topic, a place in txsvc.published. Statements ignore it
+	// Published has, by topic, a sequence number in txsvc.published. Statements ignore it
 	// unless the server and the sequence txsvc.line still have this Origin.
 	Published map[string]int64
 	Origin    string
@@ -35,7 +35,7 @@ type Floors struct {
 // snapshot has left dead rows.
 type RowFloors struct {
 	// Revision is the result of txsvc.revision() for which the floors hold.
-	// Statements that keep the order of a line check it. Other statements may
+	// Statements that keep the order within a key check it. Other statements may
 	// overlook a row until the floors are raised again.
 	Revision string
 
@@ -47,19 +47,19 @@ type RowFloors struct {
 	// Prepared has the earliest due_at in txsvc.prepared, by kind.
 	Prepared map[string]time.Time
 
-	// Lines has the place before the head of each known line, by topic and shard
-	// key. The rows of all other lines have a lease_until from Since on, and lie
-	// behind their topic's place in Topics. So a stuck key holds no other key's
+	// Keys has the sequence number before the head of each known key, by topic and shard
+	// key. The rows of all other keys have a lease_until from Since on, and lie
+	// behind their topic's sequence number in Topics. So a stuck key holds no other key's
 	// floor back.
 	Keys   map[string]map[string]int64
 	Topics map[string]int64
 	Since  time.Time
-	// Outbox is like Lines for the unordered rows of the outbox. It has their
+	// Outbox is like Keys for the unordered rows of the outbox. It has their
 	// earliest lease_until, by broker and topic.
 	Outbox map[string]map[string]time.Time
-	// HasFewKeys is false if many lines are unknown, as in a backlog.
+	// HasFewKeys is false if many keys are unknown, as in a backlog.
 	HasFewKeys bool
-	// Searches counts how often the floors in Lines and Outbox are used.
+	// Searches counts how often the floors in Keys and Outbox are used.
 	Searches *Searches
 
 	encoded encodedFloors
@@ -75,8 +75,8 @@ type LeaseFloors struct {
 // encodedFloors has the maps of RowFloors as JSON. Statements run far more often
 // than the floors change, so the maps are encoded only once.
 type encodedFloors struct {
-	scheduled, topics, lines, outbox string
-	linesByTopic                     map[string]string
+	scheduled, topics, keys, outbox string
+	keysByTopic                     map[string]string
 }
 
 // Floors returns the present floors.
@@ -107,49 +107,50 @@ func (db *DB) PreparedKinds() (kinds []string) {
 
 // OfTopics returns the floor of each topic in txsvc.published.
 func (f *Floors) OfTopics(topics []string) []int64 {
-	places := make([]int64, len(topics))
+	seqs := make([]int64, len(topics))
 	for i, topic := range topics {
-		places[i] = f.Published[topic]
+		seqs[i] = f.Published[topic]
 	}
-	return places
+	return seqs
 }
 
 // Lookups returns those of the topics that a search has to look up one by one, with
 // their floors. With ScansTopics, a scan from Common on finds the others.
-func (f *Floors) Lookups(topics []string) (names []string, places []int64) {
+func (f *Floors) Lookups(topics []string) (names []string, seqs []int64) {
 	if !f.ScansTopics {
 		return topics, f.OfTopics(topics)
 	}
 
 	for _, topic := range topics {
-		if place := f.Published[topic]; place < f.Common {
+		if seq := f.Published[topic]; seq < f.Common {
 			names = append(names, topic)
-			places = append(places, place)
+			seqs = append(seqs, seq)
 		}
 	}
 
-	return names, places
+	return names, seqs
 }
 
 // ScansFromFront is ScansTopics for a search without floors, which would read each
 // row that an old snapshot keeps.
 func (f *Floors) ScansFromFront() bool { return f.ScansTopics && !f.IsVacuumBlocked }
 
-// OfKey returns a place up to which neither table has a waiting message of the line.
+// OfKey returns a sequence number up to which neither table has a waiting message of
+// the key.
 func (f *RowFloors) OfKey(topic, shardKey string) int64 {
 	f.Searches.count(topic, shardKey)
 
-	if place, isKnown := f.Keys[topic][shardKey]; isKnown {
-		return min(place, f.Topics[topic])
+	if seq, isKnown := f.Keys[topic][shardKey]; isKnown {
+		return min(seq, f.Topics[topic])
 	}
 	return f.Topics[topic]
 }
 
-// OfAllKeys returns the lowest floor of the topic's lines.
+// OfAllKeys returns the lowest floor of the topic's keys.
 func (f *RowFloors) OfAllKeys(topic string) int64 {
 	lowest := f.Topics[topic]
-	for _, place := range f.Keys[topic] {
-		lowest = min(lowest, place)
+	for _, seq := range f.Keys[topic] {
+		lowest = min(lowest, seq)
 	}
 	return lowest
 }
@@ -178,15 +179,15 @@ func (f *RowFloors) OfLeases() time.Time {
 // maps are complete.
 func (f *RowFloors) Encode() {
 	f.encoded = encodedFloors{
-		scheduled:    encodeFloors(f.Scheduled),
-		topics:       encodeFloors(f.Topics),
-		lines:        encodeFloors(f.Keys),
-		outbox:       encodeFloors(f.Outbox),
-		linesByTopic: make(map[string]string, len(f.Keys)),
+		scheduled:   encodeFloors(f.Scheduled),
+		topics:      encodeFloors(f.Topics),
+		keys:        encodeFloors(f.Keys),
+		outbox:      encodeFloors(f.Outbox),
+		keysByTopic: make(map[string]string, len(f.Keys)),
 	}
 
-	for topic, lines := range f.Keys {
-		f.encoded.linesByTopic[topic] = encodeFloors(lines)
+	for topic, keys := range f.Keys {
+		f.encoded.keysByTopic[topic] = encodeFloors(keys)
 	}
 }
 
@@ -204,12 +205,12 @@ func (f *RowFloors) ScheduledJSON() string { return cmp.Or(f.encoded.scheduled, 
 // TopicsJSON returns Topics as an argument of the type jsonb.
 func (f *RowFloors) TopicsJSON() string { return cmp.Or(f.encoded.topics, noFloors) }
 
-// KeysJSON returns Lines as an argument of the type jsonb.
-func (f *RowFloors) KeysJSON() string { return cmp.Or(f.encoded.lines, noFloors) }
+// KeysJSON returns Keys as an argument of the type jsonb.
+func (f *RowFloors) KeysJSON() string { return cmp.Or(f.encoded.keys, noFloors) }
 
-// KeysOfJSON returns one topic's part of Lines as an argument of the type jsonb.
+// KeysOfJSON returns one topic's part of Keys as an argument of the type jsonb.
 func (f *RowFloors) KeysOfJSON(topic string) string {
-	return cmp.Or(f.encoded.linesByTopic[topic], noFloors)
+	return cmp.Or(f.encoded.keysByTopic[topic], noFloors)
 }
 
 // OutboxJSON returns Outbox as an argument of the type jsonb.

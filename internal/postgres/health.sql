@@ -20,5 +20,5 @@ WITH holders (name, behind, since, writes) AS (
 SELECT DISTINCT ON (behind) name, behind, greatest(interval '0', now() - coalesce(since,
     (SELECT min(minute) + interval '2 minutes' FROM txsvc.activity WHERE age(xmin) BETWEEN 0 AND behind))) AS open
 FROM holders WHERE behind IS NOT NULL
--- Of several holders with the same horizon, name the writer, or else the oldest.
+-- Of several holders with the same xmin, name the writer, or else the oldest.
 ORDER BY behind DESC, writes DESC, open DESC LIMIT 3;

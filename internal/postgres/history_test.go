@@ -56,7 +56,7 @@ func flushHistory(e *pgtest.Env) {
 
 // A statement that changes a row records its event at once. A statement without
 // effect records none.
-func TestStatementsNote(t *testing.T) {
+func TestStatementsAddEvents(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t)
 
@@ -103,9 +103,9 @@ func TestStatementsNote(t *testing.T) {
 	wantHistory(e, "tx-2", "fenced//"+a.Half.UniqKey)
 }
 
-// Events keep the order in which they were noted. Events of transactions
+// Events keep the order in which they were recorded. Events of transactions
 // without a row are skipped, and only the newest ones are kept.
-func TestNotes(t *testing.T) {
+func TestEvents(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t)
 	e.CommitOrders("tx-1", "tx-2")
@@ -143,7 +143,7 @@ func TestNotes(t *testing.T) {
 
 // Events that cannot be written are written later, and only once. Waiting
 // events are not lost when the process stops.
-func TestNotesWaitForTheDatabase(t *testing.T) {
+func TestEventsWaitForTheDatabase(t *testing.T) {
 	t.Parallel()
 	proxy := pgtest.NewProxy(t)
 	e := pgtest.New(t, pgtest.WithURL(proxy.Through))

@@ -101,17 +101,17 @@ func TestNothingReadsTheWholeTable(t *testing.T) {
 					"claiming for the outbox",
 					func() error { _, err := e.Store.ClaimOutbox(ctx, "broker-a", "t", 500); return err },
 				},
-				{"claiming lines", func() error {
+				{"claiming ordered keys", func() error {
 					_, err := e.Store.ClaimKeys(ctx, "t", []string{"k1", "k2"}, []string{"broker-a"}, 500)
 					return err
 				}},
 				{
-					"looking for lines",
+					"looking for ordered keys",
 					func() error { _, err := e.Store.KeyHeads(ctx, "t", "", []string{"broker-a"}, 500); return err },
 				},
 				{"looking for groups", func() error { _, err := e.Store.Groups(ctx); return err }},
 				{"checking for idleness", func() error { _, err := e.Store.Idle(ctx); return err }},
-				{"noting why rows wait", func() error { return e.Store.SetPendingReason(ctx, "broker-a", "why", 500) }},
+				{"recording why rows wait", func() error { return e.Store.SetPendingReason(ctx, "broker-a", "why", 500) }},
 				{
 					"removing old reasons",
 					func() error { _, err := e.Store.ClearPendingReason(ctx, "broker-a", "why", 500); return err },

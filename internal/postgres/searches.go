@@ -5,12 +5,12 @@ import (
 	"sync/atomic"
 )
 
-// hotSearches is the number of searches from which a line needs a new floor. Each
+// hotSearches is the number of searches from which an ordered key needs a new floor. Each
 // search passes about one dead row for each earlier search.
 const hotSearches = 16
 
-// Searches counts the searches in each line since the lines have got their floors.
-// Lines can share a counter, which only makes new floors come sooner. It is safe for
+// Searches counts the searches in each key since the keys have got their floors.
+// Keys can share a counter, which only makes new floors come sooner. It is safe for
 // concurrent use, and a nil pointer counts nothing.
 type Searches struct {
 	counts [4096]atomic.Int32
@@ -30,5 +30,5 @@ func (s *Searches) count(outer, inner string) {
 	}
 }
 
-// IsHot reports whether the searches in some line pass many dead rows.
+// IsHot reports whether the searches in some key pass many dead rows.
 func (s *Searches) IsHot() bool { return s != nil && s.isHot.Load() }

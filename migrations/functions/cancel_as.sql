@@ -39,7 +39,7 @@ BEGIN
         CONTINUE WHEN NOT txsvc.is_own_message(caller, message.tenant, message.topic);
 
         -- A repeated cancel only reads the row, so it waits for nobody and fails no other
-        -- transaction. Its note still frees the id for this transaction; see
+        -- transaction. Its marker still frees the id for this transaction; see
         -- txsvc.free_cancelled_id.
         IF message.delivery = 'none' THEN
             PERFORM txsvc.swap_cancel_note(message.id, true);

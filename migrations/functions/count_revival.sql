@@ -1,6 +1,6 @@
 -- The trigger on txsvc.transactions that counts the changes that can put a row
 -- below a floor; see package floors. A delivered message becomes pending again at
--- its old place, or a row gets a time that has long passed.
+-- its old sequence number, or a row gets a time that has long passed.
 --
 -- A trigger sees those changes whichever release or person makes them. The
 -- counter is a sequence, so nobody waits for it. txsvc.revision reads it.

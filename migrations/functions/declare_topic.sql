@@ -1,5 +1,5 @@
 -- Lets txsvc.publish accept a topic in a database that no service has seen, as in
--- a test. It leaves a known topic alone. The seed is that of rows.LineSeed.
+-- a test. It leaves a known topic alone. The seed is that of rows.KeySeed.
 CREATE FUNCTION txsvc.declare_topic(
     topic text, ordered boolean DEFAULT false, key_type text DEFAULT NULL
 ) RETURNS void

@@ -1,8 +1,8 @@
--- Finishes a cancel that has only left a note (see txsvc.cancel_as), because the
+-- Finishes a cancel that has only left a marker (see txsvc.cancel_as), because the
 -- transaction now uses the id again.
 --
 -- Another transaction may have scheduled the id again meanwhile. That message is
--- cancelled, so the later move wins. Anybody can write a note, so
+-- cancelled, so the later move wins. Anybody can write a marker, so
 -- txsvc.cancel_row checks the caller's rights again.
 CREATE FUNCTION txsvc.free_cancelled_id(caller name, message text) RETURNS void
 LANGUAGE plpgsql AS $$

@@ -1,6 +1,6 @@
--- Holds a line by its row alone; see txsvc.take_line.
+-- Locks a key by its row alone; see txsvc.take_line.
 --
--- It returns false, and holds nothing, if another transaction has the line's
+-- It returns false, and holds nothing, if another transaction has the key's
 -- advisory lock. That transaction may be waiting for the row, so waiting for it
 -- while holding the row would be a deadlock.
 CREATE FUNCTION txsvc.hold_line_by_row(line bigint) RETURNS boolean

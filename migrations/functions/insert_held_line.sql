@@ -1,9 +1,9 @@
--- Waits until no other transaction has the row of a line, and takes the row; see
+-- Waits until no other transaction has the row of an ordered key, and takes the row; see
 -- txsvc.take_line. It returns false if this transaction has the row already.
 --
 -- Nothing searches the table, because serializable transactions would conflict on
--- its index. So 256 settings remember the lines, with 17 characters for each
--- line.
+-- its index. So 256 settings remember the keys, with 17 characters for each
+-- key.
 CREATE FUNCTION txsvc.insert_held_line(wanted bigint) RETURNS boolean
 LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp

@@ -1,5 +1,5 @@
--- Returns the key of the advisory lock on a line: FNV-1a with 64 bits, as the
--- service computes it for ordered kinds (rows.LineLock). The seed already
+-- Returns the number of the advisory lock on an ordered key: FNV-1a with 64 bits, as the
+-- service computes it for ordered kinds (rows.KeyLock). The seed already
 -- contains the topic.
 --
 -- The two halves are computed separately, because bigint does not wrap around.

@@ -1,8 +1,8 @@
--- Returns the message id for a place from txsvc.line.
+-- Returns the message id for a sequence number from txsvc.line.
 --
 -- The id has RocketMQ's format, because its tools read the time from it: a prefix
 -- of ten bytes, four bytes of milliseconds since the month began, and a counter
--- of two. The place is spread over prefix and counter, and makes the id unique.
+-- of two. The sequence number is spread over prefix and counter, and makes the id unique.
 CREATE FUNCTION txsvc.message_id(origin bytea, place bigint, utc timestamp) RETURNS text
 LANGUAGE sql IMMUTABLE
 RETURN upper(encode(

@@ -24,7 +24,7 @@ BEGIN
         PERFORM txsvc.free_cancelled_id(caller, concat(admitted.owner || '/', id));
     END IF;
 
-    -- Take the line before the place, so that places are in the order of the commits.
+    -- Lock the key first, so that its sequence numbers are in the order of the commits.
     IF admitted.in_order THEN
         PERFORM txsvc.take_line(txsvc.line_lock(admitted.seed, shard_key));
     END IF;

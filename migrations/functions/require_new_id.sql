@@ -1,6 +1,6 @@
 -- Fails as an insert of the id would, if a transaction or message has the id. The
 -- service calls it first in a round trip, so PostgreSQL skips the other
--- statements of a repeated request. place is NULL unless txsvc.publish may have
+-- statements of a repeated request. `place`, a sequence number, is NULL unless txsvc.publish may have
 -- made the id.
 --
 -- A message moves from published to transactions, so the tables are read in that

@@ -1,4 +1,4 @@
--- Gives the session the settings that txsvc.save_settings has noted. The caller has
+-- Gives the session the settings that txsvc.save_settings has saved. The caller has
 -- restored the role already.
 CREATE FUNCTION txsvc.restore_settings() RETURNS void
 LANGUAGE plpgsql
@@ -6,7 +6,7 @@ AS $$
 DECLARE
     saved text[] := nullif(current_setting('txsvc.saved_values', true), '');
     saved_role text := current_setting('role');
-    -- A user's RESET ALL removes the note, too.
+    -- A user's RESET ALL removes the saved copy, too.
     resets_all boolean := current_setting('txsvc.resets_all', true) IS DISTINCT FROM 'false';
 BEGIN
     IF resets_all THEN

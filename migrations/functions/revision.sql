@@ -1,5 +1,5 @@
 -- Returns a text that changes whenever a row may have appeared below a floor: the
--- server has restarted, the sequence of places was replaced, or
+-- server has restarted, the sequence txsvc.line was replaced, or
 -- txsvc.count_revival has fired. Floors hold only while the text stays the same;
 -- see package floors.
 CREATE FUNCTION txsvc.revision() RETURNS text

@@ -1,4 +1,4 @@
--- Notes the session's settings before a local transaction, for
+-- Saves the session's settings before a local transaction, for
 -- txsvc.restore_settings. Behind a connection pooler, the session belongs to other
 -- clients too, and the pooler may have set it up.
 --

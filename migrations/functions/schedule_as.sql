@@ -2,7 +2,7 @@
 -- it, because txsvc.admit checks whether that role may call txsvc.publish.
 -- publish_as.sql explains the type of caller.
 --
--- The message gets its message id, its queue and its place in its line when it is
+-- The message gets its message id, its queue and its sequence number when it is
 -- due; see package scheduled.
 CREATE FUNCTION txsvc.schedule_as(
     caller txsvc.caller, topic text, shard_key text, body bytea, deliver_at timestamptz,

@@ -32,7 +32,7 @@ BEGIN
             'gi') AS parts
         WHERE p.oid >= 16384 AND p.pronamespace <> 'txsvc'::regnamespace
     LOOP
-        -- The role is saved apart. A note that contains itself would double with
+        -- The role is saved apart. A copy that contains itself would double with
         -- each request. Other words after SET can be columns.
         BEGIN
             IF name NOT IN ('role', 'is_superuser', 'txsvc.saved_values')

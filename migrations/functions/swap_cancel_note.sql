@@ -1,7 +1,7 @@
--- Sets or removes this transaction's note that it has cancelled a message, and
--- returns whether the note was there; see txsvc.cancel_as.
+-- Sets or removes this transaction's marker that it has cancelled a message, and
+-- returns whether the marker was there; see txsvc.cancel_as.
 --
--- Notes are local settings, so a rollback to a savepoint removes them. They are
+-- Markers are local settings, so a rollback to a savepoint removes them. They are
 -- spread over 64 settings, because each change copies a whole value.
 CREATE FUNCTION txsvc.swap_cancel_note(message text, noted boolean) RETURNS boolean
 LANGUAGE plpgsql AS $$

@@ -1,11 +1,11 @@
--- Waits for a line, and holds it until the transaction ends, so that places are
--- in the order of the commits.
+-- Locks an ordered key (the parameter `line`) until the transaction ends, so that
+-- sequence numbers are in the order of the commits.
 --
--- Advisory locks hold a transaction's first 64 lines. They share a table of fixed
+-- Advisory locks hold a transaction's first 64 keys. They share a table of fixed
 -- size with all locks of the server, so uncommitted rows of txsvc.held_lines hold
--- further lines. After the first 64, the transaction takes an advisory lock only
--- for a line for which it has to wait. The setting txsvc.locked_lines lists the
--- lines with advisory locks, with 17 characters each.
+-- further keys. After the first 64, the transaction takes an advisory lock only
+-- for a key for which it has to wait. The setting txsvc.locked_lines lists the
+-- keys with advisory locks, with 17 characters each.
 --
 -- Each ordered message calls this function, so it qualifies its names and saves
 -- the cost of a SET clause.
@@ -26,7 +26,7 @@ BEGIN
 
     unused := pg_catalog.pg_advisory_xact_lock(line);
 
-    -- If any transaction holds lines by rows, wait for this line's row too; see
+    -- If any transaction locks keys by rows, wait for this key's row too; see
     -- txsvc.hold_line_by_row.
     IF (CASE WHEN pg_catalog.pg_try_advisory_lock(7819002, 0)
             THEN NOT pg_catalog.pg_advisory_unlock(7819002, 0) ELSE true END) THEN

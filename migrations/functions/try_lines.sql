@@ -1,5 +1,5 @@
--- Takes the lines that are free, as txsvc.take_line does, and returns the others
--- instead of waiting for them. The short lock_timeout ends the wait for a line
+-- Locks the keys that are free, as txsvc.take_line does, and returns the others
+-- instead of waiting for them. The short lock_timeout ends the wait for a key
 -- that another transaction holds by its row.
 CREATE FUNCTION txsvc.try_lines(lines bigint[]) RETURNS bigint[]
 LANGUAGE plpgsql
@@ -10,7 +10,7 @@ DECLARE
     busy bigint[] := ARRAY(SELECT l FROM unnest(lines) AS l WHERE NOT pg_try_advisory_xact_lock(l));
     line bigint;
 BEGIN
-    -- Usually no transaction holds lines by rows; see txsvc.hold_line_by_row.
+    -- Usually no transaction locks keys by rows; see txsvc.hold_line_by_row.
     IF (CASE WHEN pg_try_advisory_lock(7819002, 0) THEN pg_advisory_unlock(7819002, 0) ELSE false END) THEN
         RETURN busy;
     END IF;

@@ -91,7 +91,7 @@ func scanCode(ctx context.Context, db *postgres.DB) (*codeScan, error) {
 	return scan, err
 }
 
-// add notes that the names lead to the residue, and returns the words that are new.
+// add records that the names lead to the residue, and returns the words that are new.
 func (c *codeScan) add(names []string, residue Residue) (added []string) {
 	for _, name := range names {
 		parts := words(name)

@@ -118,13 +118,13 @@ func (w words) column(i int) string {
 		return identifier(w.at(i - 1))
 	}
 
-	open, place := w.list(i)
+	open, position := w.list(i)
 	if !strings.EqualFold(w.at(open-1), "values") || w.at(open-2) != ")" {
 		return ""
 	}
 
 	columns, _ := w.list(open - 3)
-	return identifier(w.at(columns + 1 + 2*place))
+	return identifier(w.at(columns + 1 + 2*position))
 }
 
 // list returns the index of the parenthesis that opens the list with token i,

@@ -107,8 +107,8 @@ func Comments(sql string) []string {
 	}
 
 	comments := make([]string, len(s.lineComments))
-	for i, note := range s.lineComments {
-		comments[i] = sql[note[0]:note[1]]
+	for i, span := range s.lineComments {
+		comments[i] = sql[span[0]:span[1]]
 	}
 	return comments
 }

@@ -16,7 +16,7 @@ import (
 // Mistake is an error that PostgreSQL finds in a statement of a kind.
 type Mistake struct {
 	Statement int // from 0
-	Character int // in the statement's text, from 1; 0: PostgreSQL names no place
+	Character int // in the statement's text, from 1; 0: PostgreSQL names no position
 	Message   string
 }
 

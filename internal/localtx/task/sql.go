@@ -55,7 +55,7 @@ func NewChecked(statements []sqltext.Statement, checks map[int]txn.Rejection) SQ
 	return p
 }
 
-// add notes the property of the transaction that the statement sets, if any.
+// add records the property of the transaction that the statement sets, if any.
 func (m *Mode) add(s sqltext.Statement) {
 	name, value := s.TransactionSetting()
 	if name == "" {

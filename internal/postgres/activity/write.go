@@ -43,9 +43,9 @@ var addCounts = stmt.New(`INSERT INTO txsvc.activity AS a (minute, name, count)
 	SELECT * FROM unnest(@minutes::timestamptz[], @names::text[], @counts::bigint[]) ORDER BY 1, 2
 	ON CONFLICT (minute, name) DO UPDATE SET count = a.count + excluded.count`)
 
-// noteBacklog writes nothing if no message waits and the table says so
+// recordBacklog writes nothing if no message waits and the table says so
 // already, as at the start of an idle replica.
-var noteBacklog = stmt.New(`INSERT INTO txsvc.backlog AS b (minute, peak, peak_age, waiting, oldest_since)
+var recordBacklog = stmt.New(`INSERT INTO txsvc.backlog AS b (minute, peak, peak_age, waiting, oldest_since)
 	SELECT @minute::timestamptz, @waiting::bigint, @age::interval, @waiting, @oldest_since::timestamptz
 	WHERE @waiting > 0 OR (SELECT waiting FROM txsvc.backlog ORDER BY minute DESC LIMIT 1) > 0
 	ON CONFLICT (minute) DO UPDATE
@@ -60,7 +60,7 @@ type Counts struct {
 	log   *slog.Logger
 
 	unwritten map[countKey]int64
-	noted     *tally.Backlog // the last backlog that was written
+	recorded  *tally.Backlog // the last backlog that was written
 	prunedAt  time.Time
 }
 
@@ -95,7 +95,7 @@ func (c *Counts) Write(ctx context.Context, now time.Time) error {
 	}
 
 	backlog := c.tally.Backlog()
-	if isNoted(backlog, c.noted) {
+	if isRecorded(backlog, c.recorded) {
 		backlog = nil
 	}
 
@@ -111,7 +111,7 @@ func (c *Counts) Write(ctx context.Context, now time.Time) error {
 	}
 
 	if err == nil && backlog != nil {
-		c.noted = backlog
+		c.recorded = backlog
 	}
 	if err == nil && shouldPrune {
 		c.prunedAt = now
@@ -120,16 +120,16 @@ func (c *Counts) Write(ctx context.Context, now time.Time) error {
 	return postgres.Wrap(err, "adding counts")
 }
 
-// isNoted reports whether the written backlog still holds: it is the same
+// isRecorded reports whether the written backlog still holds: it is the same
 // count, no message waits, or the same messages are stuck.
-func isNoted(b, noted *tally.Backlog) bool {
-	if b == nil || noted == nil || b == noted {
-		return b == noted
+func isRecorded(b, recorded *tally.Backlog) bool {
+	if b == nil || recorded == nil || b == recorded {
+		return b == recorded
 	}
 
-	moved := b.At.Add(-b.Oldest).Sub(noted.At.Add(-noted.Oldest)).Abs()
-	sameAreStuck := noted.Oldest >= stuckAge && moved < sameCommitTolerance
-	return b.Count == noted.Count && (b.Count == 0 || sameAreStuck)
+	moved := b.At.Add(-b.Oldest).Sub(recorded.At.Add(-recorded.Oldest)).Abs()
+	sameAreStuck := recorded.Oldest >= stuckAge && moved < sameCommitTolerance
+	return b.Count == recorded.Count && (b.Count == 0 || sameAreStuck)
 }
 
 // batch returns one transaction that waits neither for the disk nor for
@@ -153,7 +153,7 @@ func (c *Counts) batch(backlog *tally.Backlog, shouldPrune bool, now time.Time) 
 	}
 
 	if backlog != nil {
-		batch.Queue(noteBacklog, stmt.Args{
+		batch.Queue(recordBacklog, stmt.Args{
 			"minute":       backlog.At.Truncate(time.Minute),
 			"waiting":      backlog.Count,
 			"age":          backlog.Oldest,

@@ -106,7 +106,8 @@ func scanKey(row pgx.CollectableRow) (k access.Key, err error) {
 }
 
 // Change calls change with the present keys and stores the keys that it
-// returns. After an error, nothing is changed. Concurrent callers take turns.
+// returns. After an error, nothing is changed. Concurrent callers run one after the
+// other.
 func (t *Table) Change(ctx context.Context, change func([]access.Key) ([]access.Key, error)) error {
 	ctx, cancel := t.db.Bounded(ctx)
 	defer cancel()

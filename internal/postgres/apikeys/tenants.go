@@ -65,7 +65,7 @@ func (t *Tenants) Run(ctx context.Context) {
 	}
 }
 
-// collect notes the tenants that are not recorded yet.
+// collect gathers the tenants that are not recorded yet.
 func (t *Tenants) collect() {
 	for _, name := range t.current() {
 		if !t.recorded[name] {

@@ -6,8 +6,8 @@ import (
 	"github.com/txsvc/txsvc/internal/postgres"
 )
 
-// LastPlace returns the place of the present moment.
-func LastPlace(ctx context.Context, db *postgres.DB) (int64, error) {
-	m, err := readMoment(ctx, db, false)
-	return m.place, err
+// LastSeq returns the sequence number of the present reading.
+func LastSeq(ctx context.Context, db *postgres.DB) (int64, error) {
+	m, err := readCounters(ctx, db, false)
+	return m.seq, err
 }

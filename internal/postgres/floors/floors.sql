@@ -1,14 +1,14 @@
 -- The statements that raise the floors. They run with postgres.FixedPlans. Each
 -- search begins at the known floor, and stops at the first waiting message.
 --
--- No running transaction gives a row a time before @settled_time; see settler.
+-- No running transaction gives a row a time before @safe_time; see writerWatch.
 
 
 -- name: selectPublished
--- Returns places that the floors of their topics have to stay below. It reads both
--- tables in one statement, because a message may move between them.
+-- Returns sequence numbers that the floors of their topics have to stay below. It
+-- reads both tables in one statement, because a message may move between them.
 WITH parked AS MATERIALIZED (
-    -- A redelivery puts these messages back at their old places.
+    -- A redelivery puts these messages back with their old sequence numbers.
     SELECT topic, line FROM txsvc.transactions AS t
     WHERE delivery = 'pending' AND ordered AND outbox
         AND {equals_keeping_order(lease_until, {parked_lease})} AND {has_no_queue(t)}
@@ -31,7 +31,7 @@ FROM topics AS t,
 -- postgres.LeaseFloors.
 WITH coming AS MATERIALIZED (
     -- A batch of published messages can become pending rows with any time of its lease.
-    SELECT least(@settled_time::timestamptz, min(until) - @lease::interval) AS since
+    SELECT least(@safe_time::timestamptz, min(until) - @lease::interval) AS since
     FROM txsvc.sending_topics()
 ),
 parts (ordered, outbox, floor) AS (
@@ -55,10 +55,10 @@ FROM coming, parts
 
 -- name: selectScheduled
 -- Returns the new floor of each topic's scheduled messages.
-SELECT t.name, least(@settled_time::timestamptz, (
+SELECT t.name, least(@safe_time::timestamptz, (
     SELECT deliver_at FROM txsvc.transactions
     WHERE delivery = 'scheduled' AND topic = t.name
-        AND deliver_at BETWEEN coalesce((@floors::jsonb ->> t.name)::timestamptz, '-infinity') AND @settled_time
+        AND deliver_at BETWEEN coalesce((@floors::jsonb ->> t.name)::timestamptz, '-infinity') AND @safe_time
     ORDER BY deliver_at LIMIT 1
 ))
 FROM unnest(@topics::text[]) AS t (name);
@@ -66,24 +66,24 @@ FROM unnest(@topics::text[]) AS t (name);
 
 -- name: selectPrepared
 -- Returns the new floor of each kind's prepared transactions.
-SELECT k.name, least(@settled_time::timestamptz, (
+SELECT k.name, least(@safe_time::timestamptz, (
     SELECT due_at FROM txsvc.prepared
-    WHERE kind = k.name AND due_at BETWEEN k.floor AND @settled_time
+    WHERE kind = k.name AND due_at BETWEEN k.floor AND @safe_time
     ORDER BY due_at LIMIT 1
 ))
 FROM unnest(@kinds::text[], @floors::timestamptz[]) AS k (name, floor);
 
 
--- name: selectLines
--- Returns the floors of up to @limit lines. Each pending row has a lease_until
--- from @since on, or was pending when the known @lines were read.
+-- name: selectKeys
+-- Returns the floors of up to @limit keys. Each pending row has a lease_until
+-- from @since on, or was pending when the known @key_floors were read.
 WITH recent AS (
     SELECT topic, shard_key, line FROM txsvc.pending_since(@since, in_order => '{t}')
     WHERE line IS NOT NULL
 ),
 known AS (
     SELECT head.*
-    FROM jsonb_each(nullif(@lines::jsonb, 'null')) AS t (name, keys),
+    FROM jsonb_each(nullif(@key_floors::jsonb, 'null')) AS t (name, keys),
         jsonb_each(t.keys) AS k (name, floor),
         LATERAL (
             SELECT topic, shard_key, line FROM txsvc.transactions
@@ -99,7 +99,7 @@ LIMIT @limit;
 
 
 -- name: selectOutbox
--- Like selectLines, for the brokers and topics of unordered outbox rows.
+-- Like selectKeys, for the brokers and topics of unordered outbox rows.
 WITH recent AS (
     SELECT broker, topic, lease_until FROM txsvc.transactions
     WHERE delivery = 'pending' AND ordered = {unknown_to_planner(false)} AND outbox

@@ -1,11 +1,12 @@
 -- The statements that read the state of the server.
 
 
--- name: selectMoment
--- Returns the fields of a moment.
+-- name: selectCounters
+-- Returns the fields of a reading.
 --
--- The column last_value is 32 places ahead while a nextval writes to the write-ahead
--- log. pg_sequence_last_value waits for that, but is NULL for an unused sequence.
+-- The column last_value is 32 sequence numbers ahead while a nextval writes to the
+-- write-ahead log. pg_sequence_last_value waits for that, but is NULL for an unused
+-- sequence.
 SELECT {floors_origin},
     coalesce(pg_catalog.pg_sequence_last_value('txsvc.line'), last_value - 1),
     CASE WHEN @with_rows THEN txsvc.revision() ELSE '' END,
@@ -14,7 +15,7 @@ FROM txsvc.line;
 
 
 -- name: selectWriters
--- Returns the running transactions that have taken places, and whether any of
+-- Returns the running transactions that have taken sequence numbers, and whether any of
 -- them is prepared, and so has no process. @with_rows adds the transactions that
 -- may have given a row a time.
 SELECT array_agg(virtualtransaction), count(*) > count(pid)
@@ -25,7 +26,7 @@ WHERE locktype = 'relation' AND mode = 'RowExclusiveLock'
         OR @with_rows AND relation IN ('txsvc.transactions'::regclass, 'txsvc.prepared'::regclass));
 
 
--- name: selectHorizon
+-- name: selectOldestSnapshot
 -- Returns the next transaction id, the age of the oldest snapshot in transactions,
 -- and the numbers of dead rows, dead published messages and dead watermarks.
 WITH snapshots AS (

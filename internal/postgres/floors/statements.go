@@ -17,13 +17,13 @@ var (
 	selectLeases    = statements.Get("selectLeases")
 	selectScheduled = statements.Get("selectScheduled")
 	selectPrepared  = statements.Get("selectPrepared")
-	selectLines     = statements.Get("selectLines")
+	selectKeys      = statements.Get("selectKeys")
 	selectOutbox    = statements.Get("selectOutbox")
 )
 
 // The statements of server.sql.
 var (
-	selectMoment  = statements.Get("selectMoment")
-	selectWriters = statements.Get("selectWriters")
-	selectHorizon = statements.Get("selectHorizon")
+	selectCounters       = statements.Get("selectCounters")
+	selectWriters        = statements.Get("selectWriters")
+	selectOldestSnapshot = statements.Get("selectOldestSnapshot")
 )

@@ -70,7 +70,7 @@ func (l *Log) Write(ctx context.Context) {
 	}
 }
 
-// FlushEvents returns when the table has all events that were noted before the call.
+// FlushEvents returns when the table has all events that were recorded before the call.
 func (l *Log) FlushEvents(ctx context.Context) error { return l.buffer.Flush(ctx) }
 
 // insertEvents inserts a batch of events. It skips events of transactions without a
@@ -79,14 +79,14 @@ func (l *Log) FlushEvents(ctx context.Context) error { return l.buffer.Flush(ctx
 var insertEvents = stmt.New(`INSERT INTO txsvc.history (transaction_id, at, event, by, detail)
 	SELECT t.id, e.at, e.event, nullif(e.by, ''), nullif(e.detail, '')
 	FROM unnest(@ids::text[], @times::timestamptz[], @events::text[], @by::text[], @details::text[])
-		WITH ORDINALITY AS e (id, at, event, by, detail, place),
+		WITH ORDINALITY AS e (id, at, event, by, detail, position),
 		LATERAL (SELECT id FROM txsvc.transactions WHERE id = e.id FOR KEY SHARE) AS t
-	ORDER BY e.place`)
+	ORDER BY e.position`)
 
-func (l *Log) write(ctx context.Context, _ []uint64, notes []bufferedEvent) error {
+func (l *Log) write(ctx context.Context, _ []uint64, buffered []bufferedEvent) error {
 	var ids, events, by, details []string
 	var at []time.Time
-	for _, n := range notes {
+	for _, n := range buffered {
 		ids = append(ids, n.id)
 		at = append(at, n.event.At)
 		events = append(events, string(n.event.Kind))

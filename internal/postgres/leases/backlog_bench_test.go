@@ -21,9 +21,9 @@ func BenchmarkBacklog(b *testing.B) {
 		rows, keys int // total number of rows, and number of different keys
 		ordered    bool
 	}{
-		"outbox":         {*tableRows / 1000, 1000, false},
-		"one line":       {*tableRows / 10, 1, true},
-		"a row per line": {1, *tableRows / 10, true},
+		"outbox":        {*tableRows / 1000, 1000, false},
+		"one key":       {*tableRows / 10, 1, true},
+		"a row per key": {1, *tableRows / 10, true},
 	} {
 		b.Run(name, func(b *testing.B) {
 			e := setup(b)
@@ -43,7 +43,7 @@ func BenchmarkBacklog(b *testing.B) {
 					begin := time.Now()
 					var got []txn.Claim
 					if shape.ordered {
-						got, after = claimNextLines(b, e, after)
+						got, after = claimNextKeys(b, e, after)
 					} else {
 						got = claimNext(b, e)
 					}
@@ -102,7 +102,7 @@ func claimNext(b *testing.B, e env) []txn.Claim {
 	return got
 }
 
-func claimNextLines(b *testing.B, e env, after string) ([]txn.Claim, string) {
+func claimNextKeys(b *testing.B, e env, after string) ([]txn.Claim, string) {
 	b.Helper()
 	heads, err := e.Store.KeyHeads(b.Context(), "t", after, brokers, 500)
 	if err != nil {
@@ -120,7 +120,7 @@ func claimNextLines(b *testing.B, e env, after string) ([]txn.Claim, string) {
 
 	got, err := e.Store.ClaimKeys(b.Context(), "t", keys, brokers, 100)
 	if err != nil {
-		b.Fatal(fmt.Errorf("claiming %d lines: %w", len(keys), err))
+		b.Fatal(fmt.Errorf("claiming %d keys: %w", len(keys), err))
 	}
 	return got, last
 }

@@ -35,7 +35,7 @@ var (
 )
 
 // ClaimDue leases up to limit due rows that belong to the brokers, have a half
-// message and are in no line. It skips rows that are leased or locked. The rows
+// message and are not ordered. It skips rows that are leased or locked. The rows
 // that have been due longest come first.
 func (s *Claims) ClaimDue(ctx context.Context, brokers []string, limit int) ([]txn.Claim, error) {
 	return s.claim(ctx, claimDue, stmt.Args{
@@ -46,7 +46,7 @@ func (s *Claims) ClaimDue(ctx context.Context, brokers []string, limit int) ([]t
 var claimOne = statements.Get("claimOne")
 
 // ClaimOne leases the row of the half message, unless somebody works on it, or
-// an earlier row of its line is pending.
+// an earlier row of its key is pending.
 func (s *Claims) ClaimOne(ctx context.Context, id, uniqKey string) (txn.Claim, bool, error) {
 	claims, err := s.claim(ctx, claimOne, stmt.Args{"id": id, "uniq_key": uniqKey, "lease": s.db.Timing().Lease()})
 	if err != nil || len(claims) == 0 {
@@ -58,7 +58,7 @@ func (s *Claims) ClaimOne(ctx context.Context, id, uniqKey string) (txn.Claim, b
 var claimOutbox = statements.Get("claimOutbox")
 
 // ClaimOutbox leases up to limit rows of one broker and topic that have no half
-// message and are in no line. The rows that have been due longest come first.
+// message and are not ordered. The rows that have been due longest come first.
 func (s *Claims) ClaimOutbox(ctx context.Context, broker, topic string, limit int) ([]txn.Claim, error) {
 	return s.claim(ctx, claimOutbox, stmt.Args{
 		"broker": broker,
@@ -69,10 +69,10 @@ func (s *Claims) ClaimOutbox(ctx context.Context, broker, topic string, limit in
 	})
 }
 
-var claimLines = statements.Get("claimLines")
+var claimKeys = statements.Get("claimKeys")
 
-// ClaimKeys leases the head of each line, and up to limit-1 rows after it, if
-// they are due and belong to the brokers. It returns them line by line, in
+// ClaimKeys leases the head of each key, and up to limit-1 rows after it, if
+// they are due and belong to the brokers. It returns them key by key, in
 // order.
 func (s *Claims) ClaimKeys(
 	ctx context.Context, topic string, shardKeys, brokers []string, limit int,
@@ -83,7 +83,7 @@ func (s *Claims) ClaimKeys(
 		floors[i] = known.OfKey(topic, key)
 	}
 
-	return s.claim(ctx, claimLines, stmt.Args{
+	return s.claim(ctx, claimKeys, stmt.Args{
 		"floors": floors, "revision": known.Revision,
 		"topic": topic, "shard_keys": shardKeys, "brokers": brokers, "limit": limit, "bytes": txn.ClaimBytes,
 	})

@@ -8,8 +8,8 @@
 
 -- macro: list_as_due
 -- Passes the chosen rows to leaseDue, in the transaction's setting txsvc.due: by
--- id, the row's turn and the end of its last lease.
-SELECT set_config('txsvc.due', json_object_agg(id, json_build_array(turn, lease_until))::text, true) IS NULL
+-- id, the row's claim_order and the end of its last lease.
+SELECT set_config('txsvc.due', json_object_agg(id, json_build_array(claim_order, lease_until))::text, true) IS NULL
 
 -- macro: body_size
 coalesce(octet_length(body), octet_length(result::text), 0)
@@ -18,22 +18,22 @@ coalesce(octet_length(body), octet_length(result::text), 0)
 -- Sorts the rows by the two keys, and ends a claim with those that begin within
 -- @bytes. So a row that is larger than @bytes is still claimed.
 sized AS (
-    SELECT id, lease_until, row_number() OVER earlier AS turn, sum(size) OVER earlier - size AS bytes_before
+    SELECT id, lease_until, row_number() OVER earlier AS claim_order, sum(size) OVER earlier - size AS bytes_before
     FROM {rows}
     WINDOW earlier AS (ORDER BY {first_key}, {second_key}))
 {list_as_due} FROM sized WHERE bytes_before < @bytes
 
 -- macro: is_due_half
--- The row is due, has a half message, and is in no line.
+-- The row is due, has a half message, and is not ordered.
 delivery = 'pending' AND NOT ordered AND NOT outbox AND lease_until BETWEEN @floor AND now()
 
--- macro: in_line(row, topic, shard_key)
+-- macro: is_pending_in_key(row, topic, shard_key)
 {row}.topic = {topic} AND {row}.shard_key = {shard_key} AND {row}.ordered AND {row}.delivery = 'pending'
 
 
 -- name: leaseDue
 -- Leases the listed rows, and returns the columns for scanClaim in the order of
--- their turns.
+-- claim_order.
 WITH due AS MATERIALIZED (
     SELECT nullif(current_setting('txsvc.due'), '')::jsonb AS list),
 claimed AS (
@@ -82,27 +82,27 @@ WITH locked AS MATERIALIZED (
 
 -- name: claimOne
 -- Also takes a tracked row. It does not claim an ordered row behind the head of
--- its line. An old snapshot is safe, because a delivered row stays delivered: the
+-- its key. An old snapshot is safe, because a delivered row stays delivered: the
 -- snapshot can only show too many pending rows.
 WITH due AS MATERIALIZED (
-    SELECT id, {lease_end} AS lease_until, 1 AS turn
+    SELECT id, {lease_end} AS lease_until, 1 AS claim_order
     FROM txsvc.transactions r
     WHERE id = @id AND uniq_key = @uniq_key AND {unindexed(delivery)} IN ('pending', 'tracked')
         AND {lease_end} <= now()
         AND (ordered AND r.line > least(
-            -- The first place of the line in each table.
+            -- The first sequence number of the key in each table.
             (SELECT p.n FROM txsvc.published p
                 WHERE p.topic = r.topic AND {equals_keeping_order(p.shard_key, r.shard_key)} AND p.ordered
                 ORDER BY p.shard_key, p.n LIMIT 1),
             (SELECT t.line FROM txsvc.transactions t
-                WHERE {in_line(t, r.topic, r.shard_key)}
+                WHERE {is_pending_in_key(t, r.topic, r.shard_key)}
                 ORDER BY t.line LIMIT 1))) IS NOT TRUE
     FOR UPDATE SKIP LOCKED)
 {list_as_due} FROM due;
 
 
--- name: claimLines
--- Takes rows from the head of each line, up to the first gap. A gap is a row that
+-- name: claimKeys
+-- Takes rows from the head of each key, up to the first gap. A gap is a row that
 -- another session works on, that is not due, or that comes after a message in
 -- txsvc.published. If bodies are large, the first keys get the bytes of the claim.
 WITH keys AS MATERIALIZED (
@@ -110,7 +110,7 @@ WITH keys AS MATERIALIZED (
         CASE WHEN {row_floors_hold(@revision)} THEN (@floors::bigint[])[key_number] ELSE 0 END AS floor
     FROM unnest(@shard_keys::text[]) WITH ORDINALITY AS k (shard_key, key_number)),
 
--- The lines whose heads are due. A stuck line costs one row, however long it is.
+-- The keys whose heads are due. A stuck key costs one row, however long it is.
 movable AS MATERIALIZED (
     SELECT k.shard_key, k.key_number, k.floor,
         (SELECT p.n FROM txsvc.published p
@@ -118,39 +118,39 @@ movable AS MATERIALIZED (
             ORDER BY p.shard_key, p.n LIMIT 1) AS first_published
     FROM keys AS k
     WHERE (SELECT lease_until <= now() AND broker = ANY (@brokers) FROM txsvc.transactions t
-        WHERE {in_line(t, @topic, k.shard_key)} AND line > k.floor
+        WHERE {is_pending_in_key(t, @topic, k.shard_key)} AND line > k.floor
         ORDER BY line LIMIT 1)),
 
--- The first rows of these lines, numbered from the head.
+-- The first rows of these keys, numbered from the head.
 fronts AS MATERIALIZED (
-    SELECT r.id, k.key_number, row_number() OVER (PARTITION BY k.key_number ORDER BY r.line) AS number_in_line
+    SELECT r.id, k.key_number, row_number() OVER (PARTITION BY k.key_number ORDER BY r.line) AS number_in_key
     FROM movable AS k, LATERAL (
         SELECT id, line FROM txsvc.transactions t
-        WHERE {in_line(t, @topic, k.shard_key)} AND line > k.floor
+        WHERE {is_pending_in_key(t, @topic, k.shard_key)} AND line > k.floor
             AND line <= coalesce(k.first_published, 9223372036854775807) -- the largest bigint
         ORDER BY line LIMIT @limit) AS r),
 
 locked AS MATERIALIZED (
-    SELECT f.id, f.key_number, f.number_in_line, l.lease_until, l.size
+    SELECT f.id, f.key_number, f.number_in_key, l.lease_until, l.size
     FROM fronts AS f, LATERAL (
         SELECT lease_until, {body_size} AS size
         FROM txsvc.transactions
         WHERE id = f.id AND {unindexed(delivery)} = 'pending' AND lease_until <= now() AND broker = ANY (@brokers)
         LIMIT 1 FOR UPDATE SKIP LOCKED) AS l),
 
--- Behind a gap, number_in_line is higher than the number among the locked rows.
+-- Behind a gap, number_in_key is higher than the number among the locked rows.
 before_gaps AS (
     SELECT *
-    FROM (SELECT *, row_number() OVER (PARTITION BY key_number ORDER BY number_in_line) AS locked_number
+    FROM (SELECT *, row_number() OVER (PARTITION BY key_number ORDER BY number_in_key) AS locked_number
         FROM locked) AS l
-    WHERE number_in_line = locked_number),
+    WHERE number_in_key = locked_number),
 
-{list_first_bytes(before_gaps, key_number, number_in_line)};
+{list_first_bytes(before_gaps, key_number, number_in_key)};
 
 
 -- name: claimResent
 -- Takes the rows in the order of @ids. It skips an ordered row if an earlier row
--- of its line is pending and is not part of this claim.
+-- of its key is pending and is not part of this claim.
 WITH locked AS MATERIALIZED (
     SELECT l.*, wanted.n
     FROM unnest((@ids::text[])[1:@limit::int]) WITH ORDINALITY AS wanted (id, n), LATERAL (
@@ -159,29 +159,29 @@ WITH locked AS MATERIALIZED (
         WHERE id = wanted.id AND {unindexed(delivery)} = 'pending' AND broker = @broker AND lease_until <= now()
         LIMIT 1 FOR UPDATE SKIP LOCKED) AS l),
 
--- A row's turn comes no sooner than the turns of the rows before it in its line.
-placed AS (
-    SELECT *, row_number() OVER earlier AS number_in_line, max(n) OVER earlier AS turn
+-- A row's claim_order is no lower than that of the rows before it in its key.
+ranked AS (
+    SELECT *, row_number() OVER earlier AS number_in_key, max(n) OVER earlier AS claim_order
     FROM locked
     WINDOW earlier AS (PARTITION BY ordered, topic, shard_key ORDER BY line, n)),
 
--- Pairs the locked rows of each line with the first pending rows of that line.
+-- Pairs the locked rows of each key with the first pending rows of that key.
 -- Behind a gap, the pairs differ.
 fronts AS MATERIALIZED (
     SELECT unnest(ids) AS locked_id, unnest(ARRAY(
         SELECT t.id FROM txsvc.transactions t
-        WHERE {in_line(t, k.topic, k.shard_key)}
+        WHERE {is_pending_in_key(t, k.topic, k.shard_key)}
         ORDER BY t.line LIMIT cardinality(ids))) AS pending_id
     FROM (SELECT topic, shard_key, array_agg(id ORDER BY line) AS ids FROM locked
         WHERE ordered GROUP BY topic, shard_key) AS k),
 
 sized AS (
-    SELECT id, lease_until, turn, number_in_line, sum(size) OVER (ORDER BY turn, number_in_line) - size AS bytes_before
-    FROM placed
+    SELECT id, lease_until, claim_order, number_in_key, sum(size) OVER (ORDER BY claim_order, number_in_key) - size AS bytes_before
+    FROM ranked
     WHERE NOT ordered OR id IN (SELECT locked_id FROM fronts WHERE locked_id = pending_id)),
 
 due AS MATERIALIZED (
-    SELECT id, lease_until, row_number() OVER (ORDER BY turn, number_in_line) AS turn
+    SELECT id, lease_until, row_number() OVER (ORDER BY claim_order, number_in_key) AS claim_order
     FROM sized WHERE bytes_before < @bytes)
 
 {list_as_due} FROM due;

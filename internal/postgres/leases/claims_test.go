@@ -15,7 +15,7 @@ import (
 	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
-func TestClaimLines(t *testing.T) {
+func TestClaimKeys(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		change string // SQL that changes the rows k1-1 … k1-4, k2-1 … k2-4
@@ -61,10 +61,10 @@ func TestClaimLines(t *testing.T) {
 			e.standing(4, 2)
 			e.Exec(tc.change)
 
-			if got := inOrder(e.claimLines(tc.limit, "k1", "k2", "k3")); got != tc.want {
+			if got := inOrder(e.claimKeys(tc.limit, "k1", "k2", "k3")); got != tc.want {
 				t.Errorf("got %s, want %s", got, tc.want)
 			}
-			if got := inOrder(e.claimLines(10, "k1")); strings.HasPrefix(got, "k1-1") {
+			if got := inOrder(e.claimKeys(10, "k1")); strings.HasPrefix(got, "k1-1") {
 				t.Errorf("claimed twice: %s", got)
 			}
 		})
@@ -72,24 +72,24 @@ func TestClaimLines(t *testing.T) {
 }
 
 // ClaimKeys stops at a row that another session has locked, and claims no
-// later row of that line.
-func TestClaimLinesStopsAtALockedRow(t *testing.T) {
+// later row of that key.
+func TestClaimKeysStopsAtALockedRow(t *testing.T) {
 	t.Parallel()
 	e := setup(t)
 	e.standing(4, 1)
 
 	unlock := e.Lock(`SELECT FROM txsvc.transactions WHERE id = 'k1-3' FOR UPDATE`)
-	if got := inOrder(e.claimLines(10, "k1")); got != "k1-1 k1-2" {
+	if got := inOrder(e.claimKeys(10, "k1")); got != "k1-1 k1-2" {
 		t.Errorf("got %s, want the two before the locked row", got)
 	}
 
 	unlock()
-	if got := inOrder(e.claimLines(10, "k1")); got != "" {
+	if got := inOrder(e.claimKeys(10, "k1")); got != "" {
 		t.Errorf("got %s, although the head is worked on", got)
 	}
 }
 
-// Many processes claim and deliver lines at once. Each row is delivered once
+// Many processes claim and deliver keys at once. Each row is delivered once
 // and in order.
 func TestClaimersKeepTheOrder(t *testing.T) {
 	t.Parallel()
@@ -128,15 +128,15 @@ func TestClaimersKeepTheOrder(t *testing.T) {
 	}
 	wg.Wait()
 
-	for key, lines := range delivered {
-		if !slices.IsSorted(lines) || len(lines) != rows {
-			t.Errorf("%s: %d rows were delivered, in order: %t", key, len(lines), slices.IsSorted(lines))
+	for key, seqs := range delivered {
+		if !slices.IsSorted(seqs) || len(seqs) != rows {
+			t.Errorf("%s: %d rows were delivered, in order: %t", key, len(seqs), slices.IsSorted(seqs))
 		}
 	}
 }
 
-// The claim of a check-back skips a row while an earlier one of its line is pending.
-func TestClaimOneOfALine(t *testing.T) {
+// The claim of a check-back skips a row while an earlier one of its key is pending.
+func TestClaimOneOfAKey(t *testing.T) {
 	t.Parallel()
 	e := setup(t)
 	e.standing(2, 1)
@@ -159,7 +159,7 @@ func TestClaimOneOfALine(t *testing.T) {
 	}
 }
 
-func TestLineHeads(t *testing.T) {
+func TestKeyHeads(t *testing.T) {
 	t.Parallel()
 	e := setup(t)
 	e.standing(3, 5)
@@ -279,17 +279,17 @@ func TestWriterHasAHeadStart(t *testing.T) {
 }
 
 // A claim has no gap, although another statement changes the first rows of the
-// line at the same moment. With a gap, later messages would overtake them.
-func TestClaimLinesBesideUpdate(t *testing.T) {
+// key at the same moment. With a gap, later messages would overtake them.
+func TestClaimKeysBesideUpdate(t *testing.T) {
 	t.Parallel()
 
 	e := env{pgtest.NewWithJoinFault(t)}
-	e.standing(4, 2500) // the other lines make PostgreSQL use the index on id
+	e.standing(4, 2500) // the other keys make PostgreSQL use the index on id
 	e.Exec(`ANALYZE txsvc.transactions`)
 
-	const noteReason = `UPDATE txsvc.transactions SET last_error = 'waiting' WHERE id IN ('k1-1', 'k1-2', 'k1-3')`
+	const setReason = `UPDATE txsvc.transactions SET last_error = 'waiting' WHERE id IN ('k1-1', 'k1-2', 'k1-3')`
 	var claims []txn.Claim
-	e.Interleave(noteReason, func() (err error) {
+	e.Interleave(setReason, func() (err error) {
 		claims, err = e.Store.ClaimKeys(t.Context(), "t", []string{"k1"}, brokers, 10)
 		return err
 	})

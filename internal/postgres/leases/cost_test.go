@@ -45,7 +45,7 @@ func TestRowsReadPerLateMessage(t *testing.T) {
 					e.quietHour()
 				}
 
-				// The oldest rows are of another topic, and the line k4 is blocked.
+				// The oldest rows are of another topic, and the key k4 is blocked.
 				e.Exec(strings.Replace(insertPending, "'t'", "'other'", 1), perKey, 20, 22, false)
 				e.Exec(insertPending, perKey, 10, 12, false)
 				e.standing(perKey, 4)
@@ -94,12 +94,12 @@ func (e env) checkReads() {
 	}
 
 	reads := e.readsOf(func() {
-		claims := e.claimLines(1000, "k4")
+		claims := e.claimKeys(1000, "k4")
 		if _, ok, err := e.Store.ClaimOne(ctx, "k4-50", "4-50"); ok || err != nil || len(claims) > 0 {
-			e.T.Errorf("got %d claims, %t, %v, want nothing claimed of a blocked line", len(claims), ok, err)
+			e.T.Errorf("got %d claims, %t, %v, want nothing claimed of a blocked key", len(claims), ok, err)
 		}
 	})
 	if reads > maxPerMessage {
-		e.T.Errorf("got %d reads for a blocked line, want at most %d", reads, maxPerMessage)
+		e.T.Errorf("got %d reads for a blocked key, want at most %d", reads, maxPerMessage)
 	}
 }

@@ -18,7 +18,7 @@ var (
 	selectFewHeads = statements.Get("selectFewHeads")
 )
 
-// KeyHeads returns the heads of up to limit lines of the topic, ordered by shard
+// KeyHeads returns the heads of up to limit keys of the topic, ordered by shard
 // key and starting after the given one.
 func (s *Claims) KeyHeads(
 	ctx context.Context, topic, after string, brokers []string, limit int,
@@ -30,13 +30,13 @@ func (s *Claims) KeyHeads(
 	if floors.HasFewKeys {
 		query = selectFewHeads
 		args["since"] = floors.Since
-		args["lines"] = floors.KeysOfJSON(topic)
+		args["key_floors"] = floors.KeysOfJSON(topic)
 	} else {
 		args["floor"] = floors.OfAllKeys(topic)
 	}
 
 	heads, err := postgres.CollectFixed(ctx, s.db, pgx.RowToStructByPos[txn.KeyHead], query, args)
-	return heads, postgres.Wrap(err, "looking for lines")
+	return heads, postgres.Wrap(err, "looking for ordered keys")
 }
 
 var (
@@ -55,7 +55,7 @@ func (s *Claims) Idle(ctx context.Context) (bool, error) {
 	return err == nil && isIdle[0], postgres.Wrap(err, "looking for pending rows and silent processes")
 }
 
-// Groups returns the groups that have pending rows: a topic for rows in lines,
+// Groups returns the groups that have pending rows: a topic for ordered rows,
 // a broker and topic for other rows without a half message, and the zero group
 // if any of the remaining rows is due. It returns none while no row is due, and
 // leaves new ordered rows to their writers; see txn.HeadStart.

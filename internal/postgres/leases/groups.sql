@@ -50,13 +50,13 @@ WITH keys AS MATERIALIZED (
     FROM (
         SELECT shard_key, line - 1 AS floor FROM txsvc.pending_since(@since, in_order => '{t}') WHERE topic = @topic
         UNION ALL
-        SELECT key, value::bigint FROM jsonb_each(nullif(@lines::jsonb, 'null'))) AS k
+        SELECT key, value::bigint FROM jsonb_each(nullif(@key_floors::jsonb, 'null'))) AS k
     WHERE shard_key > @after
     GROUP BY shard_key)
 SELECT k.shard_key, {head_facts}
 FROM keys AS k, LATERAL (
     SELECT lease_until, broker, decided_at FROM txsvc.transactions t
-    WHERE {in_line(t, @topic, k.shard_key)} AND line > k.floor
+    WHERE {is_pending_in_key(t, @topic, k.shard_key)} AND line > k.floor
     ORDER BY line LIMIT 1) AS head
 ORDER BY k.shard_key LIMIT @limit;
 

@@ -66,7 +66,7 @@ WITH rerouted AS (
         @reasons::text[], @causes::text[]) AS m (id, epoch, broker, queue_id, selector, reason, cause)
     WHERE t.id = m.id AND t.lease_epoch = m.epoch AND {unindexed(t.delivery)} IN ('pending', 'tracked')
     RETURNING t.id, t.last_error),
-noted AS (
+recorded AS (
     INSERT INTO txsvc.history (transaction_id, event, by, detail)
     SELECT id, 'rerouted', NULL, last_error FROM rerouted)
 SELECT id FROM rerouted;

@@ -7,7 +7,7 @@ import (
 	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
-// A line runs through both tables, so no row may pass an earlier published message.
+// A key's rows lie in both tables, so no row may pass an earlier published message.
 func TestRowsWaitForPublishedMessages(t *testing.T) {
 	t.Parallel()
 	e := setup(t)
@@ -16,7 +16,7 @@ func TestRowsWaitForPublishedMessages(t *testing.T) {
 		SELECT txsvc.publish('t', 'k1', 'between');
 		UPDATE txsvc.transactions SET line = nextval('txsvc.line') WHERE id = 'k1-2'`)
 
-	if got := inOrder(e.claimLines(10, "k1")); got != "k1-1" {
+	if got := inOrder(e.claimKeys(10, "k1")); got != "k1-1" {
 		t.Fatalf("got %s, want k1-1", got)
 	}
 	e.deliver("k1-1")
@@ -33,12 +33,12 @@ func TestRowsWaitForPublishedMessages(t *testing.T) {
 
 	e.Exec(`DELETE FROM txsvc.published`)
 	if !claimOne() {
-		t.Error("the row cannot be claimed although it is the head of its line")
+		t.Error("the row cannot be claimed although it is the head of its key")
 	}
 }
 
-// A repair puts a row below the floor of its line. The later rows must wait for it.
-func TestClaimLinesSeesRowsBelowOldFloors(t *testing.T) {
+// A repair puts a row below the floor of its key. The later rows must wait for it.
+func TestClaimKeysSeesRowsBelowOldFloors(t *testing.T) {
 	t.Parallel()
 	e := setup(t)
 	e.standing(2, 1)
@@ -51,7 +51,7 @@ func TestClaimLinesSeesRowsBelowOldFloors(t *testing.T) {
 	e.Exec(`UPDATE txsvc.transactions SET delivery = 'pending', delivered_at = NULL, lease_until = now(), body = '{}'
 		WHERE id = 'k1-1'`)
 
-	if got := inOrder(e.claimLines(10, "k1")); got != "k1-1 k1-2" {
+	if got := inOrder(e.claimKeys(10, "k1")); got != "k1-1 k1-2" {
 		t.Errorf("got %s, want k1-1 k1-2", got)
 	}
 }

@@ -206,7 +206,7 @@ func TestBacklogIsNotRead(t *testing.T) {
 
 	start := read()
 	for range 5 {
-		claims := append(e.claimOutbox("t", 50), e.claimLines(10, "k1", "k2", "k3")...)
+		claims := append(e.claimOutbox("t", 50), e.claimKeys(10, "k1", "k2", "k3")...)
 		if len(claims) != 80 {
 			t.Fatalf("got %d claims, want 80", len(claims))
 		}

@@ -10,7 +10,7 @@ import (
 var claimResent = statements.Get("claimResent")
 
 // ClaimResent leases rows that a repair has made pending. It returns them in the
-// order of the ids, except where that would break the order of a line.
+// order of the ids, except where that would break the order of a key.
 func (s *Claims) ClaimResent(ctx context.Context, broker string, ids []string) ([]txn.Claim, error) {
 	return s.claim(ctx, claimResent, stmt.Args{
 		"broker": broker,

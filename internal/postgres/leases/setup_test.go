@@ -42,13 +42,13 @@ const insertPending = `INSERT INTO txsvc.transactions (id, kind, state, delivery
 		CASE WHEN $4 THEN nextval('txsvc.line') END
 	FROM generate_series(1, $1::int) AS n, generate_series($2::int + 1, $3::int) AS k`
 
-// standing inserts one line per key, with the given number of rows each.
+// standing inserts the given number of rows for each key.
 func (e env) standing(rows, keys int) {
 	e.T.Helper()
 	e.Exec(insertPending, rows, 0, keys, true)
 }
 
-func (e env) claimLines(limit int, keys ...string) []txn.Claim {
+func (e env) claimKeys(limit int, keys ...string) []txn.Claim {
 	e.T.Helper()
 	claims, err := e.Store.ClaimKeys(e.T.Context(), "t", keys, brokers, limit)
 	if err != nil {

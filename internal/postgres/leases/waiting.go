@@ -29,9 +29,9 @@ func (s *Leases) Waiting(ctx context.Context) (map[string]int64, error) {
 	return counts, postgres.Wrap(err, "counting the messages that wait for brokers")
 }
 
-// noteWaiting sets the pending reason of a broker's rows. It skips parked rows,
+// setPendingReason sets the pending reason of a broker's rows. It skips parked rows,
 // and rows that another session has locked.
-var noteWaiting = stmt.New(`UPDATE txsvc.transactions SET last_error = @reason WHERE id = ANY (ARRAY(
+var setPendingReason = stmt.New(`UPDATE txsvc.transactions SET last_error = @reason WHERE id = ANY (ARRAY(
 	SELECT id FROM txsvc.transactions
 	WHERE delivery = 'pending' AND lease_until <> {parked_lease} AND broker = @broker
 		AND last_error IS DISTINCT FROM @reason
@@ -40,12 +40,12 @@ var noteWaiting = stmt.New(`UPDATE txsvc.transactions SET last_error = @reason W
 // SetPendingReason sets the pending reason of up to limit rows that wait for the
 // broker and do not have this reason yet.
 func (s *Leases) SetPendingReason(ctx context.Context, broker, reason string, limit int) error {
-	_, err := s.db.ExecShrinking(ctx, noteWaiting, stmt.Args{"broker": broker, "reason": reason, "limit": limit})
+	_, err := s.db.ExecShrinking(ctx, setPendingReason, stmt.Args{"broker": broker, "reason": reason, "limit": limit})
 	return postgres.Wrap(err, "storing the pending reason of the rows of broker %s", broker)
 }
 
-// dropNotes undoes noteWaiting.
-var dropNotes = stmt.New(`UPDATE txsvc.transactions SET last_error = NULL WHERE id = ANY (ARRAY(
+// clearPendingReason undoes setPendingReason.
+var clearPendingReason = stmt.New(`UPDATE txsvc.transactions SET last_error = NULL WHERE id = ANY (ARRAY(
 	SELECT id FROM txsvc.transactions
 	WHERE delivery = 'pending' AND broker = @broker AND last_error = @reason
 	LIMIT @limit FOR UPDATE SKIP LOCKED))`)
@@ -54,7 +54,7 @@ var dropNotes = stmt.New(`UPDATE txsvc.transactions SET last_error = NULL WHERE 
 // broker, and returns their number.
 func (s *Leases) ClearPendingReason(ctx context.Context, broker, reason string, limit int) (n int64, err error) {
 	err = s.db.ByIndex(ctx, func(ctx context.Context, tx pgx.Tx) error {
-		tag, err := tx.Exec(ctx, dropNotes, stmt.Args{"broker": broker, "reason": reason, "limit": limit})
+		tag, err := tx.Exec(ctx, clearPendingReason, stmt.Args{"broker": broker, "reason": reason, "limit": limit})
 		n = tag.RowsAffected()
 		return err
 	})

@@ -40,7 +40,7 @@ func (s *Decisions) TakeDecisions(ctx context.Context, choices []txn.Choice) (de
 	}
 
 	batch := &pgx.Batch{}
-	locks := lineLocks(choices)
+	locks := keyLocks(choices)
 	if len(locks) > 0 {
 		// Decide must see changes committed during the wait for the locks.
 		batch.Queue(`BEGIN ISOLATION LEVEL READ COMMITTED`)
@@ -89,9 +89,9 @@ func (s *Decisions) decideArgs(choices []txn.Choice) stmt.Args {
 	}
 }
 
-// lineLocks returns the lock keys of the lines that get new rows. They are sorted,
+// keyLocks returns the locks of the ordered keys that get new rows. They are sorted,
 // so that concurrent calls lock in the same order.
-func lineLocks(choices []txn.Choice) []int64 {
+func keyLocks(choices []txn.Choice) []int64 {
 	var all []rows.OrderedKey
 	for _, c := range choices {
 		if c.Prepared.Ordered && c.Decision == txn.DecisionCommit {

@@ -238,30 +238,30 @@ func TestOutboxBody(t *testing.T) {
 	}
 }
 
-// TestPlacesInLine: ordered rows get their places when they are decided, in the
-// order of the COMMITs. So they wait for a transaction that has the line's
+// TestSeqsFollowTheDecisions: ordered rows get their sequence numbers when they are
+// decided, in the order of the COMMITs. So they wait for a transaction that has the key's
 // lock.
-func TestPlacesInLine(t *testing.T) {
+func TestSeqsFollowTheDecisions(t *testing.T) {
 	s := newSetup(t)
-	inLine := func(a *txn.Attempt) {
+	ordered := func(a *txn.Attempt) {
 		a.Kind.Ordered = true
 		a.Request.ShardKey = "key"
 	}
 
-	s.prepare("first", inLine)
-	s.prepare("second", inLine)
+	s.prepare("first", ordered)
+	s.prepare("second", ordered)
 	s.take(txn.DecisionCommit, "second")
 	s.take(txn.DecisionCommit, "first")
 
 	got := pgtest.Value[[]string](s.Env, `SELECT array_agg(id ORDER BY line) FROM txsvc.transactions`)
 	if want := []string{"second", "first"}; !slices.Equal(got, want) {
-		t.Errorf("got line %v, want %v", got, want)
+		t.Errorf("got the order %v, want %v", got, want)
 	}
 	if first := s.Find("first"); s.Store.AwaitHead(t.Context(), first) {
 		t.Error("nothing is pending before a row that stands behind another")
 	}
 
-	s.prepare("third", inLine)
+	s.prepare("third", ordered)
 	open := s.Lock(rows.LockKeys, []int64{rows.KeyLock(s.Find("third").Topic, "key")})
 	done := make(chan error, 1)
 	go func() {
@@ -475,7 +475,7 @@ func TestOneDecision(t *testing.T) {
 		t.Errorf("got %d entries of work at the end, want none", left)
 	}
 	if gaps := s.Count(`txsvc.transactions WHERE state = 'committed' AND ordered <> (line IS NOT NULL)`); gaps != 0 {
-		t.Errorf("%d committed rows have no place in their line, or one without a line", gaps)
+		t.Errorf("%d committed rows have no sequence number although ordered, or the reverse", gaps)
 	}
 }
 

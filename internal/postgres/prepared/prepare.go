@@ -58,7 +58,7 @@ func (s *Decisions) Prepare(ctx context.Context, a *txn.Attempt) txn.Outcome {
 	case isRefused(err):
 		return failedOutcome(err, "the database failed; nothing was changed")
 	default:
-		return s.settle(ctx, a, err)
+		return s.resolveUnknown(ctx, a, err)
 	}
 }
 
@@ -127,9 +127,9 @@ func (s *Decisions) takenOutcome(ctx context.Context, a *txn.Attempt) txn.Outcom
 	}
 }
 
-// settle finds the outcome of a Prepare whose write may have succeeded. Like a
+// resolveUnknown finds the outcome of a Prepare whose write may have succeeded. Like a
 // check-back, it reads the row, and writes a fence if there is none.
-func (s *Decisions) settle(ctx context.Context, a *txn.Attempt, cause error) txn.Outcome {
+func (s *Decisions) resolveUnknown(ctx context.Context, a *txn.Attempt, cause error) txn.Outcome {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.db.Timing().OutcomeTimeout)
 	defer cancel()
 

@@ -62,7 +62,7 @@ func (m *Messages) adopt(ctx context.Context, tx pgx.Tx, topic string) (adopted 
 	var token string
 	var r routes
 	err = tx.QueryRow(ctx, selectAbandoned, stmt.Args{"topic": topic}).
-		Scan(&token, &r.places, &r.numbers, &r.brokers, &r.queues, &r.selectors, &r.reasons)
+		Scan(&token, &r.seqs, &r.numbers, &r.brokers, &r.queues, &r.selectors, &r.reasons)
 	if errors.Is(err, pgx.ErrNoRows) { // another process has adopted them
 		return 0, nil
 	}
@@ -71,7 +71,7 @@ func (m *Messages) adopt(ctx context.Context, tx pgx.Tx, topic string) (adopted 
 	}
 
 	r.dropUnrouted()
-	n := len(r.places)
+	n := len(r.seqs)
 	args := r.addTo(stmt.Args{
 		"topic":    topic,
 		"token":    token,

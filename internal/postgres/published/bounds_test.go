@@ -13,7 +13,7 @@ import (
 )
 
 // TestTopicsShareRoundTrips: a hundred topics need as many round trips as one.
-// Each message keeps its topic and its route, also if places repeat in other
+// Each message keeps its topic and its route, also if sequence numbers repeat in other
 // topics, as after a logical replication.
 func TestTopicsShareRoundTrips(t *testing.T) {
 	t.Parallel()
@@ -138,7 +138,7 @@ func TestUnreadableIsRefused(t *testing.T) {
 }
 
 // TestLargeSelectorArgs: a selector_arg that has to be measured separately arrives
-// whole, also if PostgreSQL has compressed it, and keeps its place in the batch.
+// whole, also if PostgreSQL has compressed it, and keeps its position in the batch.
 func TestLargeSelectorArgs(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
@@ -191,7 +191,7 @@ func sendMany(e *pgtest.Env, topic string, messages int) {
 // raise lets the floors rise as far as they can.
 func raise(e *pgtest.Env) {
 	e.T.Helper()
-	await.True(e.T, pgtest.Patience, "the floors rest", func() bool {
+	await.True(e.T, pgtest.Patience, "the floors stop moving", func() bool {
 		changed, err := e.Store.RaiseFloors(e.T.Context(), []string{"lines", "plain"})
 		if err != nil {
 			e.T.Fatal(err)
@@ -228,18 +228,18 @@ func TestOldSnapshot(t *testing.T) {
 	}
 }
 
-// TestNothingFallsBelowTheFloor: a message is found that appears at a place
+// TestNothingFallsBelowTheFloor: a message is found that appears at a sequence number
 // which later messages have long passed.
 func TestNothingFallsBelowTheFloor(t *testing.T) {
 	t.Parallel()
 	for name, begin := range map[string]func(*testing.T, *pgtest.Env) (appear func() error){
-		"a late COMMIT": func(_ *testing.T, e *pgtest.Env) func() error { return takePlace(e) },
+		"a late COMMIT": func(_ *testing.T, e *pgtest.Env) func() error { return takeSeq(e) },
 		"a late COMMIT that began before an earlier one ended": func(_ *testing.T, e *pgtest.Env) func() error {
 			endEarlier := e.Lock(`SELECT nextval('txsvc.line')`)
 			return func() error {
-				commit := takePlace(e)
+				commit := takeSeq(e)
 				endEarlier()
-				skipPlaces(e)
+				skipSeqs(e)
 				raise(e)
 				return commit()
 			}
@@ -262,7 +262,7 @@ func TestNothingFallsBelowTheFloor(t *testing.T) {
 			return func() error {
 				e.Exec(`ALTER SEQUENCE txsvc.line RESTART`)
 				publish(e, `'lines', 'k', 'low'`)
-				skipPlaces(e)
+				skipSeqs(e)
 				raise(e)
 				return nil
 			}
@@ -270,8 +270,8 @@ func TestNothingFallsBelowTheFloor(t *testing.T) {
 		"a late COMMIT on a new sequence": func(_ *testing.T, e *pgtest.Env) func() error {
 			return func() error {
 				e.Exec(`ALTER SEQUENCE txsvc.line RESTART`)
-				commit := takePlace(e)
-				skipPlaces(e)
+				commit := takeSeq(e)
+				skipSeqs(e)
 				raise(e)
 				return commit()
 			}
@@ -303,9 +303,9 @@ func TestNothingFallsBelowTheFloor(t *testing.T) {
 	}
 }
 
-// takePlace begins a transaction that takes a place, and writes no row yet. commit
-// publishes the message "low" at that place.
-func takePlace(e *pgtest.Env) (commit func() error) {
+// takeSeq begins a transaction that takes a sequence number, and writes no row yet.
+// commit publishes the message "low" at that sequence number.
+func takeSeq(e *pgtest.Env) (commit func() error) {
 	e.T.Helper()
 	ctx := e.T.Context()
 
@@ -314,20 +314,20 @@ func takePlace(e *pgtest.Env) (commit func() error) {
 		e.T.Fatal(err)
 	}
 
-	var place int64
-	if err := long.QueryRow(ctx, `SELECT nextval('txsvc.line')`).Scan(&place); err != nil {
+	var seq int64
+	if err := long.QueryRow(ctx, `SELECT nextval('txsvc.line')`).Scan(&seq); err != nil {
 		e.T.Fatal(err)
 	}
 
 	return func() error {
 		_, _ = long.Exec(ctx, `INSERT INTO txsvc.published (topic, n, uniq_key, reserved, ordered, shard_key, body, created_at)
-			VALUES ('lines', $1, 'late', false, true, 'k', 'low', now())`, place) // COMMIT fails after an error
+			VALUES ('lines', $1, 'late', false, true, 'k', 'low', now())`, seq) // COMMIT fails after an error
 		return long.Commit(ctx)
 	}
 }
 
-// skipPlaces uses up places, like the traffic of other topics.
-func skipPlaces(e *pgtest.Env) {
+// skipSeqs uses up sequence numbers, like the traffic of other topics.
+func skipSeqs(e *pgtest.Env) {
 	e.T.Helper()
 	e.Exec(`SELECT count(nextval('txsvc.line')) FROM generate_series(1, 2000)`)
 }
@@ -345,9 +345,9 @@ func wantLowMessage(e *pgtest.Env, topic string) {
 	finish(e, e.Store, topic, nil)
 }
 
-// TestLinesBesideABacklog: a line is found without reading the published messages
-// of other keys, even if the index on lines looks costly.
-func TestLinesBesideABacklog(t *testing.T) {
+// TestKeysBesideABacklog: a key is found without reading the published messages
+// of other keys, even if the index on keys looks costly.
+func TestKeysBesideABacklog(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
 	e.Exec(`ANALYZE`)
@@ -359,8 +359,8 @@ func TestLinesBesideABacklog(t *testing.T) {
 	before := e.Statistic(entries)
 
 	e.Find("new-1")
-	if !isHead(e, "k", "new-1") || len(claimLine(e, "k")) != 1 {
-		t.Error("got a row that waits, want it to be the head of its line")
+	if !isHead(e, "k", "new-1") || len(claimKey(e, "k")) != 1 {
+		t.Error("got a row that waits, want it to be the head of its key")
 	}
 	if got := e.Statistic(entries) - before; got > 10 {
 		t.Errorf("got %d published messages read, want at most 10", got)

@@ -17,7 +17,7 @@ import (
 )
 
 // TestBulk: a transaction publishes for more keys than the server has locks.
-// Publishers and ordered kinds of these keys wait for it, and get later places.
+// Publishers and ordered kinds of these keys wait for it, and get later sequence numbers.
 // Other keys do not wait.
 func TestBulk(t *testing.T) {
 	t.Parallel()
@@ -82,7 +82,7 @@ func TestBulk(t *testing.T) {
 		e.Count(`txsvc.held_lines`),
 	}
 	if want := [...]int{1, 2, 0}; got != want {
-		t.Errorf("later messages, later transactions, held lines: got %v, want %v", got, want)
+		t.Errorf("later messages, later transactions, keys locked by rows: got %v, want %v", got, want)
 	}
 }
 

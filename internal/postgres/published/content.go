@@ -16,15 +16,15 @@ import (
 func readLarge(ctx context.Context, conn sessions.Conn, fronts []*front) error {
 	batch := &pgx.Batch{}
 	for _, f := range fronts {
-		var places []int64
+		var seqs []int64
 		for i := range f.messages {
 			if p := &f.messages[i]; lacksContent(p) {
-				places = append(places, p.Seq)
+				seqs = append(seqs, p.Seq)
 			}
 		}
 
-		if len(places) > 0 {
-			batch.Queue(selectContent, stmt.Args{"topic": f.topic, "places": places}).Query(f.scanContent)
+		if len(seqs) > 0 {
+			batch.Queue(selectContent, stmt.Args{"topic": f.topic, "seqs": seqs}).Query(f.scanContent)
 		}
 	}
 
@@ -37,10 +37,10 @@ func readLarge(ctx context.Context, conn sessions.Conn, fronts []*front) error {
 // scanContent reads the rows of selectContent. It drops the messages that have
 // left the table meanwhile.
 func (f *front) scanContent(found pgx.Rows) error {
-	var place int64
+	var seq int64
 	var c content
-	_, err := pgx.ForEachRow(found, append([]any{&place}, c.columns()...), func() error {
-		return c.moveTo(&f.messages[f.indexOf(place)])
+	_, err := pgx.ForEachRow(found, append([]any{&seq}, c.columns()...), func() error {
+		return c.moveTo(&f.messages[f.indexOf(seq)])
 	})
 
 	f.messages = slices.DeleteFunc(f.messages, func(p txn.Publication) bool { return lacksContent(&p) })

@@ -5,7 +5,7 @@
 --  2. "outcomes" adds the columns that say what has become of each message.
 --  3. store_outcomes writes the rows.
 --
--- routes.go describes the arrays @places, @routes, @brokers, @queues, @selectors
+-- routes.go describes the arrays @seqs, @routes, @brokers, @queues, @selectors
 -- and @reasons.
 
 
@@ -19,14 +19,14 @@ WITH spans AS MATERIALIZED (
         -- taken has not seen these messages.
         ARRAY(
             SELECT b.broker FROM txsvc.brokers AS b
-            WHERE b.noticed_at > (SELECT until - @lease::interval FROM {note_of(name)})
+            WHERE b.noticed_at > (SELECT until - @lease::interval FROM {batch_lease_of(name)})
         ) AS doubted_brokers
     FROM unnest(@topics::text[], @lows::bigint[], @highs::bigint[], @shifts::bigint[]) AS t (name, low, high, shift)
 ),
 removed AS (
     DELETE FROM txsvc.published USING spans AS s
     WHERE {equals_by_index(topic, s.name)} AND n BETWEEN s.low AND s.high
-        AND {is_among(n + s.shift, @places)}
+        AND {is_among(n + s.shift, @seqs)}
     RETURNING {message_columns}, s.drops_body, {route_of(n + s.shift)} AS route,
         s.doubted_brokers <> '{}'
             AND (@brokers::text[])[{route_of(n + s.shift)}] = ANY (s.doubted_brokers) AS in_doubt
@@ -47,16 +47,16 @@ SELECT;
 
 -- name: moveToPending
 -- Makes messages of one topic pending or parked, and returns their number.
--- @in_doubt, @parked and @errors have an element for each of the @places.
+-- @in_doubt, @parked and @errors have an element for each of the @seqs.
 WITH removed AS (
     DELETE FROM txsvc.published
-    WHERE topic = @topic AND n = ANY (@places::bigint[]) AND {is_in_range(n, @places)}
+    WHERE topic = @topic AND n = ANY (@seqs::bigint[]) AND {is_in_range(n, @seqs)}
         -- With another token, another process may be sending the messages.
-        AND EXISTS (SELECT FROM txsvc.sending WHERE {is_note_of(@topic)} AND sender = @token FOR NO KEY UPDATE)
+        AND EXISTS (SELECT FROM txsvc.sending WHERE {is_batch_lease_of(@topic)} AND sender = @token FOR NO KEY UPDATE)
     RETURNING {message_columns}, selector_arg, {route_of(n)} AS route,
-        (@in_doubt::boolean[])[{index_in(n, @places)}] AS in_doubt,
-        (@parked::boolean[])[{index_in(n, @places)}] AS parked,
-        (@errors::text[])[{index_in(n, @places)}] AS error
+        (@in_doubt::boolean[])[{index_in(n, @seqs)}] AS in_doubt,
+        (@parked::boolean[])[{index_in(n, @seqs)}] AS parked,
+        (@errors::text[])[{index_in(n, @seqs)}] AS error
 ),
 outcomes AS (
     -- A message in doubt keeps the lease of its batch, because a broker may
@@ -65,7 +65,7 @@ outcomes AS (
         'pending' AS delivery,
         NULL::timestamptz AS delivered_at,
         CASE WHEN parked THEN {parked_lease}
-            WHEN in_doubt THEN (SELECT until FROM {note_of(@topic)})
+            WHEN in_doubt THEN (SELECT until FROM {batch_lease_of(@topic)})
             ELSE clock_timestamp() END AS lease_until,
         NULL::boolean AS drops_body,
         nullif(error, '') AS last_error
@@ -79,8 +79,8 @@ SELECT count(*) FROM removed;
 topic, n, uniq_key, id, reserved, ordered, parent, tenant, shard_key,
 tag, keys, properties, traceparent, created_at, body
 
--- macro: route_of(place)
-(@routes::int[])[{index_in({place}, @places)}]
+-- macro: route_of(seq)
+(@routes::int[])[{index_in({seq}, @seqs)}]
 
 -- macro: store_outcomes
 -- A message with a chosen id has its row already, which gets the missing columns.

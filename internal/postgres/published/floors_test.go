@@ -16,7 +16,7 @@ import (
 	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
-// insertRows adds $3 pending rows with the ids $1-1, $1-2 and so on to the line of
+// insertRows adds $3 pending rows with the ids $1-1, $1-2 and so on to the key of
 // the key $2. Their leases ended $4 ago. An empty key stands for unordered rows.
 const insertRows = `INSERT INTO txsvc.transactions (id, kind, state, delivery, topic, broker, shard_key, tag, queue_id,
 		selector, reason, uniq_key, commit_log_offset, queue_offset, created_at, decided_at, lease_until, outbox, ordered, line)
@@ -68,7 +68,7 @@ func runAtOnce[C any](t *testing.T, cases map[string]C, run func(*testing.T, C))
 	subtests.Wait()
 }
 
-func claimLine(e *pgtest.Env, key string) (ids []string) {
+func claimKey(e *pgtest.Env, key string) (ids []string) {
 	e.T.Helper()
 	claims, err := e.Store.ClaimKeys(e.T.Context(), "lines", []string{key}, brokerA, 10)
 	if err != nil {
@@ -188,8 +188,8 @@ func TestBatchesSkipDeadVersions(t *testing.T) {
 	}
 }
 
-// TestFloorsKeepTheOrder: a row stays ahead of the later messages of its line,
-// however it gets to a place that the floors could have passed.
+// TestFloorsKeepTheOrder: a row stays ahead of the later messages of its key,
+// however it gets to a sequence number that the floors could have passed.
 func TestFloorsKeepTheOrder(t *testing.T) {
 	t.Parallel()
 
@@ -217,7 +217,7 @@ func TestFloorsKeepTheOrder(t *testing.T) {
 			raiseRows(e)
 			e.Exec(insertRows, "other", "a#", 20_000, time.Duration(0))
 			e.Exec(insertRows, "low", "k", 1, time.Duration(0))
-			await.True(e.T, pgtest.Patience, "the survey gives up", func() bool {
+			await.True(e.T, pgtest.Patience, "the search gives up", func() bool {
 				raise(e)
 				return !e.Store.Floors().Rows.HasFewKeys
 			})
@@ -248,7 +248,7 @@ func TestFloorsKeepTheOrder(t *testing.T) {
 }
 
 // wantLowRowAhead checks that later messages of the key "k" wait for the row
-// "low-1", and that the line is claimed in this order.
+// "low-1", and that the key is claimed in this order.
 func wantLowRowAhead(e *pgtest.Env) {
 	e.T.Helper()
 
@@ -260,14 +260,14 @@ func wantLowRowAhead(e *pgtest.Env) {
 
 	e.Exec(insertRows, "new", "k", 1, time.Duration(0))
 	if isHead(e, "k", "new-1") {
-		e.T.Error("got a free line for the new row, want it to wait")
+		e.T.Error("got the new row as the head, want it to wait")
 	}
 
 	heads, err := e.Store.KeyHeads(e.T.Context(), "lines", "b", brokerA, 10)
 	if err != nil || len(heads) != 1 || !heads[0].Due {
 		e.T.Errorf("got the heads %v, %v, want one that is due", heads, err)
 	}
-	if got, want := claimLine(e, "k"), []string{"low-1", "new-1"}; !slices.Equal(got, want) {
+	if got, want := claimKey(e, "k"), []string{"low-1", "new-1"}; !slices.Equal(got, want) {
 		e.T.Errorf("got the claims %v, want %v", got, want)
 	}
 }

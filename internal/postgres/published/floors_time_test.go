@@ -44,7 +44,7 @@ func leaveDeadRows(e *pgtest.Env) {
 	e.Statistic(`SELECT 0`) // the server counts the dead rows
 }
 
-// addRows adds the row "low-1" to the line of the key "k", and an unordered row.
+// addRows adds the row "low-1" to the key "k", and an unordered row.
 func addRows(e *pgtest.Env, age time.Duration) {
 	e.T.Helper()
 	e.Exec(insertRows, "low", "k", 1, age)
@@ -80,7 +80,7 @@ func TestFloorsFollowTheClock(t *testing.T) {
 				UPDATE txsvc.transactions SET lease_until = clock_timestamp() - interval '2.8 seconds'`)
 			setClock(e, 10*time.Second)
 		},
-		"time passes while too many lines wait": func(e *pgtest.Env) {
+		"time passes while too many keys wait": func(e *pgtest.Env) {
 			raiseRows(e)
 			e.Exec(insertRows, "backlog", "a#", 1100, time.Duration(0))
 			addRows(e, 0)
@@ -88,7 +88,7 @@ func TestFloorsFollowTheClock(t *testing.T) {
 			raise(e)
 
 			e.Exec(`DELETE FROM txsvc.transactions WHERE id LIKE 'backlog-%'`)
-			await.True(e.T, pgtest.Patience, "the lines have floors again", func() bool {
+			await.True(e.T, pgtest.Patience, "the keys have floors again", func() bool {
 				raise(e)
 				return e.Store.Floors().Rows.HasFewKeys
 			})
@@ -129,7 +129,7 @@ func wantPreparedClaims(e *pgtest.Env, want int) {
 }
 
 // TestFloorsWaitForSlowWriters: a transaction gives a row a time, and commits long
-// afterwards. It takes no place.
+// afterwards. It takes no sequence number.
 func TestFloorsWaitForSlowWriters(t *testing.T) {
 	t.Parallel()
 	e := newClockEnv(t)

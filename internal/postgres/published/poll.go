@@ -69,7 +69,7 @@ func (m *Messages) WaitingTopics(ctx context.Context, topics []string) (txn.Poll
 
 	var poll txn.Poll
 	for _, t := range found {
-		if !slices.Contains(topics, t.Name) || !m.waiters.hasWork(t.Name, t.Newest) {
+		if !slices.Contains(topics, t.Name) || !m.unrouted.hasWork(t.Name, t.Newest) {
 			continue
 		}
 

@@ -40,7 +40,7 @@ func newManyTopicsEnv(t *testing.T, n int) (e *pgtest.Env, names []string) {
 
 func raiseAll(e *pgtest.Env, topics []string) {
 	e.T.Helper()
-	await.True(e.T, pgtest.Patience, "the floors rest", func() bool {
+	await.True(e.T, pgtest.Patience, "the floors stop moving", func() bool {
 		changed, err := e.Store.RaiseFloors(e.T.Context(), topics)
 		if err != nil {
 			e.T.Fatal(err)
@@ -223,18 +223,18 @@ func TestDeclaredTopicsReadFewPages(t *testing.T) {
 	t.Parallel()
 	const topics = 200
 
-	for name, tc := range map[string]struct{ deadNotes, maxPages int }{
-		"compact table": {deadNotes: 0, maxPages: topics / 4},
-		"bloated table": {deadNotes: 4000, maxPages: 4 * topics},
+	for name, tc := range map[string]struct{ deadLeases, maxPages int }{
+		"compact table": {deadLeases: 0, maxPages: topics / 4},
+		"bloated table": {deadLeases: 4000, maxPages: 4 * topics},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			e, names := newManyTopicsEnv(t, topics)
 
-			// Two of these notes fill a page. The topic t7 loses its note.
+			// Two of these batch leases fill a page. The topic t7 loses its batch lease.
 			e.Exec(`ALTER TABLE txsvc.sending SET (autovacuum_enabled = off)`)
 			e.Exec(`INSERT INTO txsvc.sending (topic, batch, sender)
-				SELECT 'plain', -i, repeat('x', 1800) FROM generate_series(1, $1::int) AS i`, tc.deadNotes)
+				SELECT 'plain', -i, repeat('x', 1800) FROM generate_series(1, $1::int) AS i`, tc.deadLeases)
 			e.Exec(`DELETE FROM txsvc.sending WHERE batch < 0 OR topic = 't7'`)
 
 			const pages = `SELECT heap_blks_hit + heap_blks_read + idx_blks_hit + idx_blks_read

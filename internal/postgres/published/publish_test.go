@@ -257,9 +257,9 @@ func TestReadOnly(t *testing.T) {
 	}
 }
 
-// TestLineLock: a publisher takes the same lock as ordered kinds, and gets a
-// place after theirs.
-func TestLineLock(t *testing.T) {
+// TestKeyLock: a publisher takes the same lock as ordered kinds, and gets a
+// sequence number after theirs.
+func TestKeyLock(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
 

@@ -25,12 +25,12 @@ type readRequest struct {
 type front struct {
 	topic    string
 	token    string // while it stays the same, no other process has sent the messages
-	after    int64  // the messages before this place wait for a queue
+	after    int64  // the messages before this sequence number wait for a queue
 	messages []txn.Publication
 	sizes    []int // of each message, until cut has run
 	bytes    int   // of all messages, after cut has run
 	more     bool  // the topic may have further messages
-	noted    bool  // txsvc.sending names the messages
+	leased   bool  // txsvc.sending names the messages
 }
 
 // read begins a transaction, and returns the fronts of the available topics.
@@ -49,7 +49,7 @@ func (m *Messages) read(ctx context.Context, conn sessions.Conn, w readRequest) 
 	}
 
 	for _, f := range fronts {
-		f.cut(share, len(w.topics) == 1)
+		f.trim(share, len(w.topics) == 1)
 	}
 
 	return fronts, readLarge(ctx, conn, fronts)
@@ -61,7 +61,7 @@ func (m *Messages) readFronts(ctx context.Context, conn sessions.Conn, w readReq
 	fronts := make([]*front, len(w.topics))
 	afters := make([]int64, len(w.topics))
 	for i, topic := range w.topics {
-		afters[i] = m.waiters.after(topic)
+		afters[i] = m.unrouted.after(topic)
 		fronts[i] = &front{topic: topic, after: afters[i]}
 	}
 
@@ -82,7 +82,7 @@ func (m *Messages) readFronts(ctx context.Context, conn sessions.Conn, w readReq
 		"floors":       floors.OfTopics(w.topics),
 		"origin":       floors.Origin,
 		"topic_floors": floors.Rows.TopicsJSON(),
-		"line_floors":  floors.Rows.KeysJSON(),
+		"key_floors":   floors.Rows.KeysJSON(),
 		"revision":     floors.Rows.Revision,
 	}).Query(func(found pgx.Rows) error { return scanFronts(found, fronts, w.limit) })
 	if err := conn.SendBatch(ctx, batch).Close(); err != nil {

@@ -3,9 +3,9 @@
 
 
 -- name: selectWaiting
--- Returns the topics that have messages: the place of the newest message, whether a
--- process is sending the topic, and that process's token if its lease has at least
--- @fresh left. A topic can appear twice; see postgres.Floors.Lookups.
+-- Returns the topics that have messages: the sequence number of the newest message,
+-- whether a process is sending the topic, and that process's token if its lease has
+-- at least @fresh left. A topic can appear twice; see postgres.Floors.Lookups.
 WITH waiting AS MATERIALIZED (
     SELECT t.name, newest.n
     FROM unnest(@topics::text[], @floors::bigint[]) AS t (name, floor),
@@ -16,28 +16,28 @@ WITH waiting AS MATERIALIZED (
     UNION ALL
     SELECT topic, n FROM {published_topics({valid_floor(@common::bigint)})} AS t WHERE @scans::boolean
 )
-SELECT t.name, t.n, note.is_sending IS TRUE,
-    CASE WHEN note.is_sending AND note.until > statement_timestamp() + @fresh::interval THEN note.sender ELSE '' END
+SELECT t.name, t.n, batch_lease.is_sending IS TRUE,
+    CASE WHEN batch_lease.is_sending AND batch_lease.until > statement_timestamp() + @fresh::interval THEN batch_lease.sender ELSE '' END
 FROM waiting AS t
     LEFT JOIN LATERAL (
-        SELECT sender, until, NOT {is_idle} AS is_sending FROM {note_of(t.name)}
-    ) AS note ON true;
+        SELECT sender, until, NOT {is_idle} AS is_sending FROM {batch_lease_of(t.name)}
+    ) AS batch_lease ON true;
 
 
 -- name: selectSenders
 -- Returns the tokens of the idle topics. A token changes whenever sending
 -- begins or ends. The statement takes no lock, because a paused process would
 -- keep that lock.
-SELECT t.name, coalesce(note.sender, '')
+SELECT t.name, coalesce(batch_lease.sender, '')
 FROM unnest(@topics::text[]) AS t (name),
-    LATERAL (SELECT sender, places FROM {note_of(t.name)}) AS note
+    LATERAL (SELECT sender, places FROM {batch_lease_of(t.name)}) AS batch_lease
 WHERE {is_idle};
 
 
 -- name: selectFront
--- Reads the first messages of each idle topic, in the order of their places.
+-- Reads the first messages of each idle topic, in the order of their sequence numbers.
 WITH topics AS (
-    -- The messages up to "after" wait for a queue; see waiters.
+    -- The messages up to "after" wait for a queue; see unrouted.
     SELECT name, position, after, greatest(after, {valid_floor(floor)}) AS start
     FROM unnest(@topics::text[], @afters::bigint[], @floors::bigint[])
         WITH ORDINALITY AS t (name, after, floor, position)
@@ -56,7 +56,7 @@ front AS (
                         THEN octet_length(selector_arg::text) END AS size
             FROM txsvc.published
             WHERE topic = t.name AND n > t.start
-                AND (SELECT {is_idle} FROM {note_of(t.name)})
+                AND (SELECT {is_idle} FROM {batch_lease_of(t.name)})
             ORDER BY n LIMIT @limit
         ) AS p
 )
@@ -71,7 +71,7 @@ SELECT position, n, uniq_key, coalesce(id, ''), shard_key, created_at, ordered,
             AND head.line > CASE WHEN {row_floors_hold(@revision)}
                 THEN least(
                     coalesce((@topic_floors::jsonb -> front.topic)::bigint, 0),
-                    (@line_floors::jsonb #> ARRAY[front.topic, front.shard_key])::bigint)
+                    (@key_floors::jsonb #> ARRAY[front.topic, front.shard_key])::bigint)
                 ELSE 0 END
         ORDER BY head.line LIMIT 1
     )) IS TRUE AS behind,
@@ -113,7 +113,7 @@ CASE WHEN size <= @small_size THEN {column} END
     + coalesce(octet_length(traceparent), 0))
 
 -- name: selectSizes
--- Measures the messages at the sorted @places, which have a large selector_arg.
+-- Measures the messages at the sorted @seqs, which have a large selector_arg.
 -- txsvc.publish limits that value, but older releases stored any. The size is
 -- NULL if the value has more than @max_arg_size bytes.
 --
@@ -132,11 +132,11 @@ SELECT n,
         ELSE coalesce(octet_length(selector_arg::text), 0) END,
     octet_length(body)
 FROM txsvc.published
-WHERE topic = @topic AND {is_in_range(n, @places)} AND {is_among(n, @places)};
+WHERE topic = @topic AND {is_in_range(n, @seqs)} AND {is_among(n, @seqs)};
 
 
 -- name: selectContent
--- Reads the content of the messages at the sorted @places.
+-- Reads the content of the messages at the sorted @seqs.
 SELECT n, parent, tag, keys, properties, traceparent, selector_arg, body
 FROM txsvc.published
-WHERE topic = @topic AND {is_in_range(n, @places)} AND {is_among(n, @places)};
+WHERE topic = @topic AND {is_in_range(n, @seqs)} AND {is_among(n, @seqs)};

@@ -13,7 +13,7 @@ import (
 // messages share a route, so each route is listed only once.
 type routes struct {
 	// These have an element for each message.
-	places  []int64 // sorted
+	seqs    []int64 // sorted
 	numbers []int32 // the position of the message's route in the lists below, from 1
 
 	// These have an element for each route.
@@ -24,30 +24,31 @@ type routes struct {
 	known map[txn.Route]int32 // the number of each route
 }
 
-// routesOf returns the routes of one topic's messages, sorted by place.
+// routesOf returns the routes of one topic's messages, sorted by sequence number.
 func routesOf(messages []txn.Publication) *routes {
-	all := sortedByPlace(messages)
-	r := &routes{places: make([]int64, 0, len(all)), numbers: make([]int32, 0, len(all))}
+	all := sortedBySeq(messages)
+	r := &routes{seqs: make([]int64, 0, len(all)), numbers: make([]int32, 0, len(all))}
 	for _, p := range all {
 		r.add(p.Seq, p.Route)
 	}
 	return r
 }
 
-// spans has the lowest and highest place of each topic's messages. A topic's
-// shift is added to its places, so that those of all topics form one sorted
+// spans has the lowest and highest sequence number of each topic's messages. A topic's
+// shift is added to its sequence numbers, so that those of all topics form one sorted
 // list.
 type spans struct {
 	topics              []string
 	lows, highs, shifts []int64
 }
 
-// spansOf returns the routes of messages of several topics, with shifted places.
+// spansOf returns the routes of messages of several topics, with shifted sequence
+// numbers.
 func spansOf(messages []txn.Publication) (*routes, spans) {
-	r := &routes{places: make([]int64, 0, len(messages)), numbers: make([]int32, 0, len(messages))}
+	r := &routes{seqs: make([]int64, 0, len(messages)), numbers: make([]int32, 0, len(messages))}
 	var s spans
-	previous := int64(0) // the last shifted place
-	for _, p := range sortedByPlace(messages) {
+	previous := int64(0) // the last shifted sequence number
+	for _, p := range sortedBySeq(messages) {
 		if len(s.topics) == 0 || s.topics[len(s.topics)-1] != p.Message.Topic {
 			s.topics = append(s.topics, p.Message.Topic)
 			s.lows = append(s.lows, p.Seq)
@@ -64,8 +65,8 @@ func spansOf(messages []txn.Publication) (*routes, spans) {
 	return r, s
 }
 
-// sortedByPlace returns the messages by topic and place.
-func sortedByPlace(messages []txn.Publication) []*txn.Publication {
+// sortedBySeq returns the messages by topic and sequence number.
+func sortedBySeq(messages []txn.Publication) []*txn.Publication {
 	all := make([]*txn.Publication, len(messages))
 	for i := range messages {
 		all[i] = &messages[i]
@@ -77,7 +78,7 @@ func sortedByPlace(messages []txn.Publication) []*txn.Publication {
 	return all
 }
 
-func (r *routes) add(place int64, route txn.Route) {
+func (r *routes) add(seq int64, route txn.Route) {
 	number, ok := r.known[route]
 	if !ok {
 		if r.known == nil {
@@ -91,13 +92,13 @@ func (r *routes) add(place int64, route txn.Route) {
 		r.known[route] = number
 	}
 
-	r.places = append(r.places, place)
+	r.seqs = append(r.seqs, seq)
 	r.numbers = append(r.numbers, number)
 }
 
 // addTo adds the six arrays to a statement's other arguments, and returns them all.
 func (r *routes) addTo(args stmt.Args) stmt.Args {
-	args["places"] = r.places
+	args["seqs"] = r.seqs
 	args["routes"] = r.numbers
 	args["brokers"] = r.brokers
 	args["queues"] = r.queues
@@ -116,12 +117,12 @@ func (r *routes) dropUnrouted() {
 	kept := 0
 	for i, number := range r.numbers {
 		if r.brokers[number-1] != noBroker {
-			r.places[kept] = r.places[i]
+			r.seqs[kept] = r.seqs[i]
 			r.numbers[kept] = number
 			kept++
 		}
 	}
 
-	r.places = r.places[:kept]
+	r.seqs = r.seqs[:kept]
 	r.numbers = r.numbers[:kept]
 }

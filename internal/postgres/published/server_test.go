@@ -42,7 +42,7 @@ func TestOnOwnServer(t *testing.T) {
 	}{
 		{"a publisher can prepare its transaction", testPrepareTransaction},
 		{"floors wait for a prepared transaction", testFloorsWaitForPrepared},
-		{"floors pass only durable places", testFloorsPassDurablePlaces},
+		{"floors pass only durable sequence numbers", testFloorsPassDurableSeqs},
 		{"floors pass only durable marks", testFloorsPassDurableMarks},
 		{"floors end with a restart", testFloorsEndWithRestart},
 	} {
@@ -153,9 +153,9 @@ func testFloorsWaitForPrepared(e serverEnv) {
 	wantLowMessage(e.Env, "lines")
 }
 
-// testFloorsPassDurablePlaces: a rollback does not wait for the disk, so a crash
-// could give its places out again, below the floor.
-func testFloorsPassDurablePlaces(e serverEnv) {
+// testFloorsPassDurableSeqs: a rollback does not wait for the disk, so a crash
+// could give its sequence numbers out again, below the floor.
+func testFloorsPassDurableSeqs(e serverEnv) {
 	e.Exec(`BEGIN; SELECT txsvc.publish('lines', 'k', 'x') FROM generate_series(1, 200); ROLLBACK`)
 	raise(e.Env)
 
@@ -167,7 +167,7 @@ func testFloorsPassDurablePlaces(e serverEnv) {
 
 // testFloorsPassDurableMarks: a delivered mark does not wait for the disk. If a
 // crash undid a mark that the floors have passed, the row would be pending
-// below them, and the next row of its line would overtake it.
+// below them, and the next row of its key would overtake it.
 func testFloorsPassDurableMarks(e serverEnv) {
 	leaveDeadRows(e.Env)
 	e.Exec(insertRows, "low", "k", 1, time.Hour)
@@ -186,7 +186,7 @@ func testFloorsPassDurableMarks(e serverEnv) {
 
 // testFloorsEndWithRestart: the server comes back with an older state, like a
 // standby that takes over. Traffic passes the old floors before the store's next
-// statement, so only the restart tells that places were given out again.
+// statement, so only the restart tells that sequence numbers were given out again.
 func testFloorsEndWithRestart(e serverEnv) {
 	leaveDeadRows(e.Env)
 	raiseRows(e.Env)
@@ -195,7 +195,7 @@ func testFloorsEndWithRestart(e serverEnv) {
 	e.Exec(`SELECT setval('txsvc.line', 1)`)
 	e.Exec(insertRows, "low", "k", 1, time.Duration(0))
 	publish(e.Env, `'plain', 'k', 'low'`)
-	skipPlaces(e.Env)
+	skipSeqs(e.Env)
 
 	wantLowRowAhead(e.Env)
 	wantLowMessage(e.Env, "plain")

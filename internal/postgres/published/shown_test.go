@@ -11,7 +11,7 @@ import (
 )
 
 // Messages that are still in txsvc.published name the first message of their
-// line, with or without an id of the caller.
+// key, with or without an id of the caller.
 func TestBlockerAmongPublished(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
@@ -43,8 +43,8 @@ func TestKnownIDs(t *testing.T) {
 	publish(e, `'plain', 'k', '{}', id => 'chosen'`)
 	e.CommitOrders("order")
 
-	samePlace := "acme/" + generated
-	ids := []string{"new", generated, samePlace, "chosen", "acme/chosen", "order", "ORDER"}
+	sameSeq := "acme/" + generated
+	ids := []string{"new", generated, sameSeq, "chosen", "acme/chosen", "order", "ORDER"}
 
 	got, err := e.Store.KnownIDs(t.Context(), ids)
 	want := map[string]bool{generated: true, "chosen": true, "order": true}

@@ -44,15 +44,15 @@ func (f *front) refuse(i int) {
 func measureLargeArgs(ctx context.Context, conn sessions.Conn, fronts []*front, maxArgSize int) error {
 	batch := &pgx.Batch{}
 	for _, f := range fronts {
-		var places []int64
+		var seqs []int64
 		for i, size := range f.sizes {
 			if size == unmeasured {
-				places = append(places, f.messages[i].Seq)
+				seqs = append(seqs, f.messages[i].Seq)
 			}
 		}
 
-		if len(places) > 0 {
-			batch.Queue(selectSizes, stmt.Args{"topic": f.topic, "places": places, "max_arg_size": maxArgSize}).
+		if len(seqs) > 0 {
+			batch.Queue(selectSizes, stmt.Args{"topic": f.topic, "seqs": seqs, "max_arg_size": maxArgSize}).
 				Query(f.scanSizes)
 		}
 	}
@@ -65,11 +65,11 @@ func measureLargeArgs(ctx context.Context, conn sessions.Conn, fronts []*front, 
 
 // scanSizes reads the rows of selectSizes.
 func (f *front) scanSizes(found pgx.Rows) error {
-	var place int64
+	var seq int64
 	var size pgtype.Int8
 	var bodySize int
-	_, err := pgx.ForEachRow(found, []any{&place, &size, &bodySize}, func() error {
-		if i := f.indexOf(place); size.Valid {
+	_, err := pgx.ForEachRow(found, []any{&seq, &size, &bodySize}, func() error {
+		if i := f.indexOf(seq); size.Valid {
 			f.setSize(i, int(size.Int64), bodySize)
 		} else {
 			f.refuse(i)
@@ -79,10 +79,11 @@ func (f *front) scanSizes(found pgx.Rows) error {
 	return err
 }
 
-// indexOf returns the index of the message at the place. The front must have it.
-func (f *front) indexOf(place int64) int {
-	i, _ := slices.BinarySearchFunc(f.messages, place, func(p txn.Publication, place int64) int {
-		return cmp.Compare(p.Seq, place)
+// indexOf returns the index of the message with the sequence number. The front must
+// have it.
+func (f *front) indexOf(seq int64) int {
+	i, _ := slices.BinarySearchFunc(f.messages, seq, func(p txn.Publication, seq int64) int {
+		return cmp.Compare(p.Seq, seq)
 	})
 	return i
 }
@@ -90,7 +91,7 @@ func (f *front) indexOf(place int64) int {
 // cut keeps the first messages that fit into the given bytes. The only topic of
 // a batch keeps its first message in any case. A message that is still unmeasured
 // has left the table meanwhile, so the front ends there too.
-func (f *front) cut(bytes int, alone bool) {
+func (f *front) trim(bytes int, alone bool) {
 	for i, size := range f.sizes {
 		fits := f.bytes+size <= bytes || i == 0 && alone
 		if size == unmeasured || !fits {

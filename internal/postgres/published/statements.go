@@ -18,7 +18,7 @@ var (
 	renameTakenIDs = statements.Get("renameTakenIDs")
 )
 
-// The statements of notes.sql.
+// The statements of sending.sql.
 var (
 	markSending     = statements.Get("markSending")
 	endSending      = statements.Get("endSending")

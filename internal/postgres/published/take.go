@@ -60,7 +60,7 @@ func (m *Messages) take(
 		for _, f := range fronts {
 			o := batchOutcome{after: f.after}
 			f.messages = o.route(f.messages, route)
-			m.waiters.note(f.topic, o, began)
+			m.unrouted.record(f.topic, o, began)
 			if f.more {
 				taken.More = append(taken.More, f.topic)
 			}
@@ -72,14 +72,14 @@ func (m *Messages) take(
 		}
 
 		taken.WriteBefore = time.Now().Add(m.db.Timing().WriteTimeout)
-		return m.noteSending(ctx, conn, fronts)
+		return m.leaseBatches(ctx, conn, fronts)
 	})
 	if err != nil && !errors.Is(err, errNothingToSend) {
 		return txn.Taken{}, fmt.Errorf("taking published messages: %w", err)
 	}
 
 	for _, f := range fronts {
-		if f.noted {
+		if f.leased {
 			m.tokens.Store(f.topic, f.token)
 			taken.ByTopic = append(taken.ByTopic, f.messages)
 			taken.Bytes += f.bytes
@@ -89,9 +89,9 @@ func (m *Messages) take(
 	return taken, nil
 }
 
-// noteSending ends the transaction of read. A front stays without a note if
+// leaseBatches ends the transaction of read. A front stays without a batch lease if
 // another process was faster.
-func (m *Messages) noteSending(ctx context.Context, conn sessions.Conn, fronts []*front) error {
+func (m *Messages) leaseBatches(ctx context.Context, conn sessions.Conn, fronts []*front) error {
 	batch := &pgx.Batch{}
 	for _, f := range fronts {
 		observed := f.token
@@ -101,7 +101,7 @@ func (m *Messages) noteSending(ctx context.Context, conn sessions.Conn, fronts [
 			"topic": f.topic, "lease": m.db.Timing().Lease(), "observed_token": observed, "token": f.token,
 		})
 		batch.Queue(markSending, args).Exec(func(tag pgconn.CommandTag) error {
-			f.noted = tag.RowsAffected() > 0
+			f.leased = tag.RowsAffected() > 0
 			return nil
 		})
 	}
@@ -115,7 +115,7 @@ func (m *Messages) noteSending(ctx context.Context, conn sessions.Conn, fronts [
 func (o *batchOutcome) route(all []txn.Publication, choose func([]txn.Publication)) []txn.Publication {
 	waits := func(p txn.Publication) bool {
 		if p.Waits {
-			o.lastWaiter = max(o.lastWaiter, p.Seq)
+			o.lastUnrouted = max(o.lastUnrouted, p.Seq)
 		}
 		return p.Waits
 	}
@@ -124,7 +124,7 @@ func (o *batchOutcome) route(all []txn.Publication, choose func([]txn.Publicatio
 		o.end = all[len(all)-1].Seq
 	}
 
-	holdLines(all)
+	blockKeys(all)
 	all = slices.DeleteFunc(all, waits)
 	if len(all) > 0 {
 		choose(all)
@@ -135,8 +135,8 @@ func (o *batchOutcome) route(all []txn.Publication, choose func([]txn.Publicatio
 	})
 }
 
-// holdLines makes the ordered messages wait that follow a waiting one of their key.
-func holdLines(all []txn.Publication) {
+// blockKeys makes the ordered messages wait that follow a waiting one of their key.
+func blockKeys(all []txn.Publication) {
 	held := make(map[string]bool)
 	for i := range all {
 		if p := &all[i]; p.Ordered && (p.Waits || held[p.Message.ShardKey]) {

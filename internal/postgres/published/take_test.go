@@ -193,8 +193,8 @@ func TestShown(t *testing.T) {
 }
 
 // TestWithoutQueue: a message is parked if its selector finds no queue, and
-// later messages of its line wait. After a redelivery, its queue is chosen
-// again, and it keeps its place.
+// later messages of its key wait. After a redelivery, its queue is chosen
+// again, and it keeps its sequence number.
 func TestWithoutQueue(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
@@ -237,7 +237,7 @@ func TestWithoutQueue(t *testing.T) {
 	}
 	if claims, err := e.Store.ClaimKeys(t.Context(), "lines", []string{"k"}, []string{"broker-a"}, 10); err != nil ||
 		len(claims) > 0 {
-		t.Errorf("got the claims %+v, %v, before the message that is first in line is sent", claims, err)
+		t.Errorf("got the claims %+v, %v, before the message that is the head is sent", claims, err)
 	}
 
 	taken := take(e, "lines")
@@ -253,7 +253,7 @@ func TestWithoutQueue(t *testing.T) {
 	}
 	if claims, err := e.Store.ClaimKeys(t.Context(), "lines", []string{"k"}, []string{"broker-a"}, 10); err != nil ||
 		len(claims) != 1 || claims[0].Message.TxID != second {
-		t.Errorf("then the next in line: got %+v, %v", claims, err)
+		t.Errorf("then the next of the key: got %+v, %v", claims, err)
 	}
 	if n := e.Count(`txsvc.transactions WHERE delivery = 'pending'`); n != 1 {
 		t.Errorf("%d are pending, want 1", n)

@@ -3,22 +3,22 @@
 
 -- name: selectDeclared
 -- Returns the fields of txn.DeclaredTopic.
-WITH notes AS (
+WITH batch_leases AS (
     SELECT pg_relation_size('txsvc.sending') / current_setting('block_size')::int
         < cardinality(@names::text[]) AS is_compact
 ),
-with_note AS (
+with_batch_lease AS (
     -- One scan costs less than a lookup for each topic, unless an old snapshot
     -- has bloated the table.
-    SELECT topic FROM txsvc.sending WHERE (SELECT is_compact FROM notes)
+    SELECT topic FROM txsvc.sending WHERE (SELECT is_compact FROM batch_leases)
     UNION ALL
-    SELECT topic FROM txsvc.sending_topics() WHERE NOT (SELECT is_compact FROM notes)
+    SELECT topic FROM txsvc.sending_topics() WHERE NOT (SELECT is_compact FROM batch_leases)
 )
 SELECT name, ordered, selector, proxied, no_rewind, result_kinds, only_own_keys
 FROM txsvc.topics
 -- IS TRUE makes PostgreSQL hash the names. With wrong statistics, a join could
 -- compare each name with each topic.
-WHERE (name IN (SELECT unnest(@names) INTERSECT SELECT topic FROM with_note)) IS TRUE
+WHERE (name IN (SELECT unnest(@names) INTERSECT SELECT topic FROM with_batch_lease)) IS TRUE
 ORDER BY name;
 
 
@@ -26,9 +26,9 @@ ORDER BY name;
 -- Adds a topic, or updates its row if a setting differs. A NULL @no_rewind keeps
 -- the stored value. result_kinds only grows, because other services have their
 -- own kinds.
-WITH note AS (
+WITH batch_lease AS (
     INSERT INTO txsvc.senders (topic)
-    SELECT @name::text WHERE (SELECT batch FROM {note_of(@name)}) IS NULL
+    SELECT @name::text WHERE (SELECT batch FROM {batch_lease_of(@name)}) IS NULL
 )
 INSERT INTO txsvc.topics AS t (name, ordered, selector, line_seed, proxied, no_rewind, result_kinds, only_own_keys)
 VALUES (@name, @ordered, @selector, @line_seed, @proxied, coalesce(@no_rewind, false), @result_kinds, @only_own_keys)
@@ -43,7 +43,7 @@ WHERE (t.ordered, t.selector, t.proxied, t.only_own_keys) <> (@ordered, @selecto
 
 
 -- name: moveSenders
--- Moves the notes of new topics, and those of older releases, to txsvc.sending.
+-- Moves the batch leases of new topics, and those of older releases, to txsvc.sending.
 -- Migration 118 explains the two tables.
 WITH moved AS (
     DELETE FROM ONLY txsvc.senders WHERE topic IS NOT NULL RETURNING *
@@ -55,7 +55,7 @@ WHERE topic NOT IN (SELECT topic FROM txsvc.sending_topics());
 
 
 -- name: declareMissing
-WITH note AS (
+WITH batch_lease AS (
     INSERT INTO txsvc.senders (topic) VALUES (@name) ON CONFLICT (topic) DO NOTHING
 )
 INSERT INTO txsvc.topics (name, ordered, selector, line_seed, proxied, only_own_keys)
@@ -89,7 +89,7 @@ UPDATE txsvc.topics SET asleep = false WHERE asleep AND {is_listed};
 -- name: selectOverdue
 -- Returns the topics whose first published or due message is over a minute old.
 WITH topics AS (
-    -- A retired topic keeps only its note.
+    -- A retired topic keeps only its batch lease.
     SELECT name FROM txsvc.topics
     UNION SELECT topic FROM txsvc.sending_topics()
     UNION SELECT topic FROM ONLY txsvc.senders

@@ -11,12 +11,12 @@ import (
 // for a queue.
 const retryInterval = time.Second
 
-// waiters remembers where the messages are for which the selector finds no
+// unrouted remembers where the messages are for which the selector finds no
 // queue now. They stay in txsvc.published, and may fill many batches. So
 // batches begin behind them, and now and then a batch retries the next part of
 // them. That retry also finds messages that a late COMMIT has added among them.
 // It is safe for concurrent use.
-type waiters struct {
+type unrouted struct {
 	budget *budget.Time
 
 	mu      sync.Mutex
@@ -26,13 +26,13 @@ type waiters struct {
 // waitingPart is the front of a topic, up to its last message that waits. The
 // zero value means that no message waits.
 type waitingPart struct {
-	last    int64     // place of the last message that waits
-	retried int64     // place behind which the next retry begins
+	last    int64     // sequence number of the last message that waits
+	retried int64     // sequence number behind which the next retry begins
 	due     time.Time // of the next retry
 }
 
-// after returns the place behind which the next batch of the topic begins.
-func (w *waiters) after(topic string) int64 {
+// after returns the sequence number behind which the next batch of the topic begins.
+func (w *unrouted) after(topic string) int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
@@ -43,9 +43,9 @@ func (w *waiters) after(topic string) int64 {
 	return part.retried
 }
 
-// hasWork reports whether a batch is worth reading, given the place of the
+// hasWork reports whether a batch is worth reading, given the sequence number of the
 // topic's newest message.
-func (w *waiters) hasWork(topic string, newest int64) bool {
+func (w *unrouted) hasWork(topic string, newest int64) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
@@ -55,17 +55,18 @@ func (w *waiters) hasWork(topic string, newest int64) bool {
 
 // batchOutcome describes a batch after its queues were chosen.
 type batchOutcome struct {
-	after      int64 // the batch began behind this place
-	end        int64 // place of its last message; 0: it was empty
-	lastWaiter int64 // place of its last message that waits; 0: there is none
+	after        int64 // the batch began behind this sequence number
+	end          int64 // sequence number of its last message; 0: it was empty
+	lastUnrouted int64 // sequence number of its last message that waits; 0: there is none
 }
 
-// note moves the places of a topic on after a batch that began at the given time.
-func (w *waiters) note(topic string, o batchOutcome, began time.Time) {
+// record advances the waiting part of a topic after a batch that began at the
+// given time.
+func (w *unrouted) record(topic string, o batchOutcome, began time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	if o.after == 0 && o.lastWaiter == 0 {
+	if o.after == 0 && o.lastUnrouted == 0 {
 		delete(w.byTopic, topic)
 		return
 	}
@@ -81,7 +82,7 @@ func (w *waiters) note(topic string, o batchOutcome, began time.Time) {
 		}
 		part.due = time.Now().Add(throttle)
 	}
-	part.last = max(part.last, o.lastWaiter)
+	part.last = max(part.last, o.lastUnrouted)
 
 	if w.byTopic == nil {
 		w.byTopic = make(map[string]waitingPart)

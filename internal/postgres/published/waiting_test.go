@@ -9,10 +9,10 @@ import (
 	"github.com/txsvc/txsvc/test/harness/pgtest"
 )
 
-// TestWaitersArePassed: messages without a queue fill several batches. They
+// TestUnroutedMessagesArePassed: messages without a queue fill several batches. They
 // hold up only their own key, also when its later messages could have a queue.
 // When the cause ends, they are taken in their order.
-func TestWaitersArePassed(t *testing.T) {
+func TestUnroutedMessagesArePassed(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t)
 	e.Exec(`SELECT txsvc.publish('lines', 'stuck', n::text) FROM generate_series(1, 7) AS n`)

@@ -17,18 +17,18 @@ import (
 )
 
 // LockKeys is the first statement after BEGIN in a transaction that takes
-// places in lines. It takes the locks of these lines. Its argument comes from
+// sequence numbers of ordered keys. It locks these keys. Its argument comes from
 // SortedLocks.
 const LockKeys = `SELECT txsvc.take_line(line) FROM unnest($1::bigint[]) AS line`
 
-// takeLine is LockKeys for the usual case of one line, which needs no array.
-const takeLine = `SELECT txsvc.take_line($1)`
+// lockKey is LockKeys for the usual case of one key, which needs no array.
+const lockKey = `SELECT txsvc.take_line($1)`
 
 // LockKeysStatement returns the cheapest statement that takes the locks, and its
 // argument.
 func LockKeysStatement(locks []int64) (sql string, arg any) {
 	if len(locks) == 1 {
-		return takeLine, locks[0]
+		return lockKey, locks[0]
 	}
 
 	return LockKeys, locks
@@ -37,44 +37,44 @@ func LockKeysStatement(locks []int64) (sql string, arg any) {
 // OrderedKey names the ordered messages of one topic and shard key.
 type OrderedKey struct{ Topic, ShardKey string }
 
-// SortedLocks sorts the lines by the bytes of their topics and keys, and returns
+// SortedLocks sorts the keys by the bytes of topic and shard key, and returns
 // their locks. Users' own SQL can take keys in the same order, and cannot
 // deadlock with the service then.
-func SortedLocks(lines []OrderedKey) []int64 {
-	slices.SortFunc(lines, func(a, b OrderedKey) int {
+func SortedLocks(keys []OrderedKey) []int64 {
+	slices.SortFunc(keys, func(a, b OrderedKey) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.ShardKey, b.ShardKey))
 	})
 
 	var locks []int64
-	for _, line := range slices.Compact(lines) {
-		locks = append(locks, KeyLock(line.Topic, line.ShardKey))
+	for _, key := range slices.Compact(keys) {
+		locks = append(locks, KeyLock(key.Topic, key.ShardKey))
 	}
 
 	return locks
 }
 
-// KeyLock returns the lock key of a line. Lines with the same hash share a
+// KeyLock returns the advisory lock of an ordered key. Keys with the same hash share a
 // lock, so their transactions sometimes wait without need. The function
 // txsvc.line_lock computes the same key, starting from KeySeed.
-func KeyLock(topic, shardKey string) int64 { return lineHash(topic, shardKey) }
+func KeyLock(topic, shardKey string) int64 { return keyHash(topic, shardKey) }
 
-// KeySeed is the hash of a topic alone, with which the hashes of all its lines
+// KeySeed is the hash of a topic alone, with which the hashes of all its keys
 // begin.
-func KeySeed(topic string) int64 { return lineHash(topic, "") }
+func KeySeed(topic string) int64 { return keyHash(topic, "") }
 
-func lineHash(topic, shardKey string) int64 {
+func keyHash(topic, shardKey string) int64 {
 	h := fnv.New64a()
 	_, _ = h.Write(append(binary.AppendUvarint(nil, uint64(len(topic))), topic+shardKey...)) // it never fails
 	return int64(h.Sum64())
 }
 
-// Before says whether earlier rows of the line are pending.
+// Before says whether earlier rows of the key are pending.
 type Before struct {
 	Free bool // no earlier row is pending, counting delivered marks that this process has not written yet
 	Soon bool // all earlier pending rows are on their way, so a short wait is worthwhile
 }
 
-// Ahead is the query for the front of a line. AheadArgs returns its arguments, and
+// Ahead is the query for the first rows of a key. AheadArgs returns its arguments, and
 // ReadAhead reads its result.
 var Ahead = statements.Get("Ahead")
 
@@ -92,22 +92,22 @@ func (s *Table) AheadArgs(topic, shardKey string) stmt.Args {
 const (
 	// aheadLimit is the LIMIT of rows in Ahead.
 	aheadLimit = 8
-	// hotLineMarks is the number of unwritten marks in one line that makes marks
-	// urgent, before the line reaches aheadLimit and its requests have to wait.
-	hotLineMarks = 3
+	// hotKeyMarks is the number of unwritten marks in one key that makes marks
+	// urgent, before the key reaches aheadLimit and its requests have to wait.
+	hotKeyMarks = 3
 )
 
-// linePlace is a row of the query Ahead.
-type linePlace struct {
-	place int64
-	id    string
-	soon  bool
+// aheadRow is a row of the query Ahead.
+type aheadRow struct {
+	seq  int64
+	id   string
+	soon bool
 }
 
 // ReadAhead reads the result of the query Ahead, and says what stands before the
 // row with the id. If the result lacks that row, all others count as earlier.
 func (s *Table) ReadAhead(found pgx.Rows, id string) (Before, error) {
-	front, err := pgx.CollectRows(found, scanPlace)
+	front, err := pgx.CollectRows(found, scanAheadRow)
 	if err != nil {
 		return Before{}, err
 	}
@@ -115,15 +115,15 @@ func (s *Table) ReadAhead(found pgx.Rows, id string) (Before, error) {
 	return s.before(front, id), nil
 }
 
-func scanPlace(row pgx.CollectableRow) (p linePlace, err error) {
-	err = row.Scan(&p.place, &p.id, &p.soon)
+func scanAheadRow(row pgx.CollectableRow) (p aheadRow, err error) {
+	err = row.Scan(&p.seq, &p.id, &p.soon)
 	return p, err
 }
 
-func (s *Table) before(front []linePlace, id string) Before {
-	if i := slices.IndexFunc(front, func(p linePlace) bool { return p.id == id }); i >= 0 {
-		own := front[i].place
-		front = slices.DeleteFunc(front, func(p linePlace) bool { return p.place >= own })
+func (s *Table) before(front []aheadRow, id string) Before {
+	if i := slices.IndexFunc(front, func(p aheadRow) bool { return p.id == id }); i >= 0 {
+		own := front[i].seq
+		front = slices.DeleteFunc(front, func(p aheadRow) bool { return p.seq >= own })
 	}
 
 	// A full result may hide further rows.
@@ -135,8 +135,8 @@ func (s *Table) before(front []linePlace, id string) Before {
 		}
 	}
 
-	if !before.Free || len(front) >= hotLineMarks {
-		s.marks.pace.noteContention()
+	if !before.Free || len(front) >= hotKeyMarks {
+		s.marks.pace.recordContention()
 	}
 
 	return before
@@ -146,12 +146,12 @@ func (s *Table) before(front []linePlace, id string) Before {
 // pending rows.
 var headPollBackoff = pause.Backoff{First: 2 * time.Millisecond, Max: 20 * time.Millisecond}
 
-// AwaitHead waits until no earlier row of the line is pending, and then returns
+// AwaitHead waits until no earlier row of the key is pending, and then returns
 // true. It returns false after an error, when ctx ends, or if one of those rows
 // is not on its way; see txn.Store.
 func (s *Table) AwaitHead(ctx context.Context, t *txn.Transaction) bool {
 	for n := 0; ; n++ {
-		front, err := postgres.CollectFixed(ctx, s.db, scanPlace, Ahead, s.AheadArgs(t.Topic, t.ShardKey))
+		front, err := postgres.CollectFixed(ctx, s.db, scanAheadRow, Ahead, s.AheadArgs(t.Topic, t.ShardKey))
 		if err != nil {
 			return false
 		}

@@ -1,37 +1,37 @@
--- macro: line_floor
+-- macro: key_floor
 CASE WHEN @floor::bigint > 0 AND txsvc.revision() = @revision THEN @floor ELSE 0 END
 
 
 -- name: Ahead
--- Reads the front of a line: the place and id of each pending row, and whether a
+-- Reads the first rows of a key: the sequence number and id of each pending row, and whether a
 -- short wait for the row is worthwhile. Each ordered request runs this query, so it
--- has only two index scans, and leaves the comparison of places to ReadAhead.
+-- has only two index scans, and leaves the comparison of sequence numbers to ReadAhead.
 SELECT * FROM (
     SELECT line, id,
         last_error IS NULL AND CASE
             WHEN outbox THEN decided_at > clock_timestamp() - interval '1 second' -- txn.BacklogAge
             ELSE attempts = 0 AND lease_until > clock_timestamp() END             -- its request works on it
     FROM txsvc.transactions
-    WHERE topic = @topic AND shard_key = @shard_key AND ordered AND delivery = 'pending' AND line > {line_floor}
+    WHERE topic = @topic AND shard_key = @shard_key AND ordered AND delivery = 'pending' AND line > {key_floor}
     ORDER BY line LIMIT 8) AS pending -- aheadLimit
 UNION ALL
--- An empty id stands for the line's first message in txsvc.published.
+-- An empty id stands for the key's first message in txsvc.published.
 (SELECT n, '', true FROM txsvc.published
-    WHERE topic = @topic AND {equals_keeping_order(shard_key, @shard_key)} AND ordered AND n > {line_floor}
+    WHERE topic = @topic AND {equals_keeping_order(shard_key, @shard_key)} AND ordered AND n > {key_floor}
     ORDER BY shard_key, n LIMIT 1);
 
 
 -- name: blockers
 -- Takes pending messages. For each ordered one, it returns its number, from 1, and
--- the head of its line, if that is another message. A line runs through both tables.
+-- the head of its key, if that is another message. A key's rows lie in both tables.
 WITH asked AS (
-    -- The place in the line is NULL if the message is not ordered.
+    -- The sequence number is NULL if the message is not ordered.
     SELECT r.*, coalesce(
         (SELECT t.line FROM txsvc.transactions t WHERE t.id = r.id AND t.ordered),
         (SELECT CASE WHEN p.ordered THEN p.n END FROM txsvc.published p
-            WHERE p.topic = r.topic AND p.n = r.place)) AS line
-    FROM unnest(@topics::text[], @shard_keys::text[], @ids::text[], @places::bigint[], @floors::bigint[])
-        WITH ORDINALITY AS r (topic, shard_key, id, place, floor, n)
+            WHERE p.topic = r.topic AND p.n = r.seq)) AS line
+    FROM unnest(@topics::text[], @shard_keys::text[], @ids::text[], @seqs::bigint[], @floors::bigint[])
+        WITH ORDINALITY AS r (topic, shard_key, id, seq, floor, n)
     {planned_alone})
 SELECT r.n::int, coalesce(head.id, ''), coalesce(head.tenant, ''), coalesce(head.kind, ''),
     coalesce(head.broker, ''), coalesce(head.parked, false), left(coalesce(head.last_error, ''), 1000)

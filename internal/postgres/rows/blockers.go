@@ -16,23 +16,23 @@ var blockers = statements.Get("blockers")
 // results belong.
 type blockerQuery struct {
 	topics, keys, ids []string
-	places            []int64
+	seqs              []int64
 	ordered           []*bool
 	blockers          []*txn.Blocker
 }
 
 func (l *blockerQuery) add(topic, shardKey, id, uniqKey string, ordered *bool, blocker *txn.Blocker) {
-	place, _ := placeOf(uniqKey)
+	seq, _ := seqOf(uniqKey)
 	l.topics = append(l.topics, topic)
 	l.keys = append(l.keys, shardKey)
 	l.ids = append(l.ids, id)
-	l.places = append(l.places, place)
+	l.seqs = append(l.seqs, seq)
 	l.ordered = append(l.ordered, ordered)
 	l.blockers = append(l.blockers, blocker)
 }
 
 // findBlockers sets the blockers of all pending messages of the transactions.
-// It asks the database only if one of them may be in a line.
+// It asks the database only if one of them may be ordered.
 func (s *Table) findBlockers(ctx context.Context, all ...*txn.Transaction) error {
 	var l blockerQuery
 	for _, t := range all {
@@ -60,7 +60,7 @@ func (s *Table) findBlockers(ctx context.Context, all ...*txn.Transaction) error
 		floors[i] = known.OfKey(l.topics[i], l.keys[i])
 	}
 
-	args := stmt.Args{"topics": l.topics, "shard_keys": l.keys, "ids": l.ids, "places": l.places, "floors": floors}
+	args := stmt.Args{"topics": l.topics, "shard_keys": l.keys, "ids": l.ids, "seqs": l.seqs, "floors": floors}
 
 	batch := &pgx.Batch{}
 	batch.Queue(postgres.FixedPlans)

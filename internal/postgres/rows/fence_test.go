@@ -71,16 +71,16 @@ func fenceTimeout(d time.Duration) pgtest.Option {
 	return pgtest.WithTiming(timing)
 }
 
-// noteFenceTimeout keeps the lock_timeout of the last fence, in milliseconds. A
+// recordFenceTimeout keeps the lock_timeout of the last fence, in milliseconds. A
 // sequence outlives the fence's rollback.
-const noteFenceTimeout = `CREATE SEQUENCE fence_timeout MINVALUE 0;
-	CREATE FUNCTION note_fence_timeout() RETURNS trigger LANGUAGE plpgsql AS $$
+const recordFenceTimeout = `CREATE SEQUENCE fence_timeout MINVALUE 0;
+	CREATE FUNCTION record_fence_timeout() RETURNS trigger LANGUAGE plpgsql AS $$
 	BEGIN
 		PERFORM setval('public.fence_timeout', setting::bigint) FROM pg_settings WHERE name = 'lock_timeout';
 		RETURN NEW;
 	END $$;
-	CREATE TRIGGER note_fence_timeout BEFORE INSERT ON txsvc.transactions
-		FOR EACH ROW WHEN (NEW.abandoned) EXECUTE FUNCTION note_fence_timeout()`
+	CREATE TRIGGER record_fence_timeout BEFORE INSERT ON txsvc.transactions
+		FOR EACH ROW WHEN (NEW.abandoned) EXECUTE FUNCTION record_fence_timeout()`
 
 // While a local transaction has written its row and is stuck in COMMIT, Decide
 // answers "undecided" after FenceTimeout. The transaction can still commit afterwards.
@@ -89,7 +89,7 @@ func TestDecideWhileRunning(t *testing.T) {
 	e := pgtest.New(t, pgtest.WithTables(pgtest.LateGate), fenceTimeout(100*time.Millisecond),
 		pgtest.WithProgram("handler", pgtest.Each(`INSERT INTO late VALUES (1)`)),
 		pgtest.WithProgram("planner", pgtest.Statements(`INSERT INTO late VALUES (1)`)))
-	e.Exec(noteFenceTimeout)
+	e.Exec(recordFenceTimeout)
 
 	for _, kind := range []string{"handler", "planner"} {
 		for _, reopened := range []bool{false, true} {

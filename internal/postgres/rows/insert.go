@@ -171,7 +171,7 @@ func (s shape) text() *Text {
 	}
 	if s.ordered {
 		add("ordered", "true")
-		add("line", "nextval('txsvc.line')") // its place in its line
+		add("line", "nextval('txsvc.line')") // its sequence number
 	}
 
 	t.Columns = strings.Join(columns, ", ")

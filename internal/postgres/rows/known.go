@@ -26,20 +26,20 @@ const RequireNewID = `SELECT txsvc.require_new_id($1, $2)`
 
 // IDArgs returns the arguments of RequireNewID.
 func IDArgs(id string) []any {
-	if place, ok := placeOf(id); ok {
-		return []any{id, place}
+	if seq, ok := seqOf(id); ok {
+		return []any{id, seq}
 	}
 	return []any{id, nil}
 }
 
 // RequireNewIDText returns RequireNewID with literals in place of its parameters.
 func RequireNewIDText(id string) string {
-	placeText := "NULL"
-	if place, ok := placeOf(id); ok {
-		placeText = strconv.FormatInt(place, 10)
+	seqText := "NULL"
+	if seq, ok := seqOf(id); ok {
+		seqText = strconv.FormatInt(seq, 10)
 	}
 
-	return strings.NewReplacer("$1", Literal(id), "$2", placeText).Replace(RequireNewID)
+	return strings.NewReplacer("$1", Literal(id), "$2", seqText).Replace(RequireNewID)
 }
 
 // IsTaken reports whether RequireNewID or the insert of a row has found its id in use.
@@ -52,9 +52,9 @@ func IsTaken(err error) bool {
 func (s *Table) KnownIDs(ctx context.Context, ids []string) (map[string]bool, error) {
 	query := selectKnownRows
 	args := stmt.Args{"ids": ids}
-	if places := placesOf(ids); places != nil {
+	if seqs := seqsOf(ids); seqs != nil {
 		query = selectKnown
-		args["places"] = places
+		args["seqs"] = seqs
 	}
 
 	found, err := postgres.CollectFixed(ctx, s.db, pgx.RowTo[string], query, args)
@@ -70,20 +70,20 @@ func (s *Table) KnownIDs(ctx context.Context, ids []string) (map[string]bool, er
 	return known, nil
 }
 
-// placesOf returns the place that each id would have in txsvc.published, or nil
+// seqsOf returns the sequence number that each id would have in txsvc.published, or nil
 // if none of the ids has one.
-func placesOf(ids []string) (places []*int64) {
+func seqsOf(ids []string) (seqs []*int64) {
 	for i, id := range ids {
-		place, ok := placeOf(id)
+		seq, ok := seqOf(id)
 		if !ok {
 			continue
 		}
 
-		if places == nil {
-			places = make([]*int64, len(ids))
+		if seqs == nil {
+			seqs = make([]*int64, len(ids))
 		}
-		places[i] = &place
+		seqs[i] = &seq
 	}
 
-	return places
+	return seqs
 }

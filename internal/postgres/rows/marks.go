@@ -53,7 +53,7 @@ func NewMarks(db *postgres.DB, tracked *watermarks.Tracker, bodies txn.Bodies, l
 	return m
 }
 
-// MarkDelivered notes that the message is visible; see txn.Store.
+// MarkDelivered records that the message is visible; see txn.Store.
 func (m *Marks) MarkDelivered(id string, at time.Time, ordered bool) {
 	if !m.tracked.Delivered(id, at, m.db.Timing().Lease()) {
 		m.buffer.Put(id, Stamp(at), ordered && m.pace.isUrgent())
@@ -77,7 +77,7 @@ func (m *Marks) Write(ctx context.Context) {
 var markDelivered = statements.Get("markDelivered")
 
 func (m *Marks) write(ctx context.Context, ids []string, at []time.Time) error {
-	m.pace.noteWrite(len(ids))
+	m.pace.recordWrite(len(ids))
 
 	times := make(map[string]time.Time, len(ids))
 	for i, id := range ids {

@@ -17,7 +17,7 @@ const (
 // request of a key may reach another replica, which has to wait for the mark.
 // But urgent marks share their statement with few others, which costs the
 // database more. So a busy process takes its time, as long as its requests find
-// their lines free.
+// their keys free.
 //
 // The zero value is ready, and it is safe for concurrent use.
 type markPace struct {
@@ -27,8 +27,8 @@ type markPace struct {
 	contendedAt time.Time
 }
 
-// noteWrite records that a statement writes this number of marks now.
-func (p *markPace) noteWrite(marks int) {
+// recordWrite records that a statement writes this number of marks now.
+func (p *markPace) recordWrite(marks int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -37,8 +37,8 @@ func (p *markPace) noteWrite(marks int) {
 	p.writtenAt = now
 }
 
-// noteContention records that a request has found earlier rows in its line.
-func (p *markPace) noteContention() {
+// recordContention records that a request has found earlier rows in its key.
+func (p *markPace) recordContention() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 

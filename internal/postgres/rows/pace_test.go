@@ -12,7 +12,7 @@ func TestMarksAreUrgentUnlessBusyAndUncontended(t *testing.T) {
 
 		write := func(marks int) {
 			time.Sleep(20 * time.Millisecond)
-			pace.noteWrite(marks)
+			pace.recordWrite(marks)
 		}
 		wantUrgent := func(when string, want bool) {
 			t.Helper()
@@ -27,7 +27,7 @@ func TestMarksAreUrgentUnlessBusyAndUncontended(t *testing.T) {
 		write(30)
 		wantUrgent("at 1,500 marks per second", false)
 
-		pace.noteContention()
+		pace.recordContention()
 		write(30)
 		wantUrgent("after a request had to wait", true)
 

@@ -112,7 +112,7 @@ func (s *Table) RedeliverMany(
 	}
 	done.More = len(found) > r.Limit
 
-	places := make(map[txn.Waiting]bool)
+	targets := make(map[txn.Waiting]bool)
 	until := time.Now().Add(redeliverTimeout)
 	for part := range slices.Chunk(found[:min(len(found), r.Limit)], redeliverBatchSize) {
 		if time.Now().After(until) {
@@ -128,11 +128,11 @@ func (s *Table) RedeliverMany(
 
 		for _, p := range part {
 			done.IDs = append(done.IDs, p.id)
-			places[p.at] = true
+			targets[p.at] = true
 		}
 	}
 
-	return done, slices.Collect(maps.Keys(places)), nil
+	return done, slices.Collect(maps.Keys(targets)), nil
 }
 
 func (s *Table) oldestParked(ctx context.Context, f txn.Filter, limit int) (found []parkedRow, err error) {

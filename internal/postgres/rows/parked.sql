@@ -3,7 +3,7 @@
 -- of a parked message can be under way, so the row counts as never claimed, and
 -- the next holder does not search the broker for the message.
 --
--- A published message without a queue goes back to its old place in
+-- A published message without a queue goes back, with its old sequence number, to
 -- txsvc.published, so that a queue is chosen again. Its row becomes a reservation.
 redelivered AS (
     UPDATE txsvc.transactions t
@@ -27,7 +27,7 @@ published_again AS (
     WHERE {has_no_queue(t)}
     ORDER BY t.created_at),
 
-noted AS (
+recorded AS (
     INSERT INTO txsvc.history (transaction_id, event, by, detail)
     SELECT id, 'redelivered', {who}, {why} FROM redelivered)
 

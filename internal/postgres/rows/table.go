@@ -121,8 +121,8 @@ var selectBody = statements.Get("selectBody")
 // Payload returns the body of the transaction's message; nil if the body is not
 // kept or the transaction does not exist.
 func (s *Table) Payload(ctx context.Context, id string) (body []byte, err error) {
-	place, _ := placeOf(id)
-	body, err = postgres.Value[[]byte](ctx, s.db, selectBody, postgres.Planned, stmt.Args{"id": id, "place": place})
+	seq, _ := seqOf(id)
+	body, err = postgres.Value[[]byte](ctx, s.db, selectBody, postgres.Planned, stmt.Args{"id": id, "seq": seq})
 
 	return body, postgres.Wrap(err, "reading the payload of transaction %s", id)
 }

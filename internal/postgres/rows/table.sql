@@ -22,11 +22,11 @@ t.created_at, t.decided_at, t.delivered_at, t.expires_at, t.ordered,
 coalesce(t.lease_until = {parked_lease}, false),
 coalesce(t.fingerprint, t.request_hash), txsvc.further_of(t.id), coalesce(t.requested_at, t.deliver_at)
 
--- macro: published_at(place)
--- The messages p at a place. txsvc.published has no index on ids, so a message is
--- found by the place in its id; see placeOf. With a plain join, PostgreSQL may
--- read the whole backlog.
-txsvc.topics t, LATERAL (SELECT * FROM txsvc.published WHERE topic = t.name AND n = {place} LIMIT 1) AS p
+-- macro: published_at(seq)
+-- The messages p with a sequence number. txsvc.published has no index on ids, so a
+-- message is found by the sequence number in its id; see seqOf. With a plain join,
+-- PostgreSQL may read the whole backlog.
+txsvc.topics t, LATERAL (SELECT * FROM txsvc.published WHERE topic = t.name AND n = {seq} LIMIT 1) AS p
 
 -- macro: published_id
 coalesce(p.id, p.uniq_key)
@@ -53,27 +53,27 @@ FROM txsvc.transactions t WHERE id = @id;
 
 
 -- name: findWaiting
-SELECT {waiting_columns} FROM {published_at(@place)} WHERE {published_id} = @id;
+SELECT {waiting_columns} FROM {published_at(@seq)} WHERE {published_id} = @id;
 
 
 -- name: selectBody
 -- Returns the body from the id's row, or else from a published message that waits.
 WITH wanted AS (
     -- This step has one row, also if txsvc.transactions has none. If a row reserves
-    -- the id, its UNIQ_KEY has the message's sequence number; this is placeOf in SQL.
+    -- the id, its UNIQ_KEY has the message's sequence number; this is seqOf in SQL.
     SELECT r.body,
         CASE WHEN r.uniq_key ~ '^[0-9A-F]{32}$'
             THEN ('x' || substr(r.uniq_key, 13, 8) || right(r.uniq_key, 4))::bit(48)::bigint
-            ELSE @place END AS seq
+            ELSE @seq END AS seq
     FROM (SELECT) AS one LEFT JOIN txsvc.transactions r ON r.id = @id)
 SELECT coalesce(wanted.body, (SELECT p.body FROM {published_at(wanted.seq)} WHERE {published_id} = @id))
 FROM wanted;
 
 
 -- name: selectKnown
--- Returns the @ids that Find would find. @places has the place that each id would
+-- Returns the @ids that Find would find. @seqs has the sequence number that each id would
 -- have in txsvc.published, or null. One statement reads both tables, so it cannot
 -- miss a message that moves between them.
-SELECT r.id FROM unnest(@ids::text[], @places::bigint[]) AS r (id, place)
+SELECT r.id FROM unnest(@ids::text[], @seqs::bigint[]) AS r (id, seq)
 WHERE (SELECT true FROM txsvc.transactions t WHERE t.id = r.id LIMIT 1)
-    OR r.place IS NOT NULL AND (SELECT true FROM {published_at(r.place)} WHERE {published_id} = r.id LIMIT 1);
+    OR r.seq IS NOT NULL AND (SELECT true FROM {published_at(r.seq)} WHERE {published_id} = r.id LIMIT 1);

@@ -24,9 +24,9 @@ var (
 	listWaiting = statements.Get("listWaiting")
 )
 
-// placeOf extracts the place in txsvc.published from a message id that
+// seqOf extracts the sequence number in txsvc.published from a message id that
 // txsvc.publish has made. Such an id has 32 hex digits, in upper case.
-func placeOf(id string) (place int64, ok bool) {
+func seqOf(id string) (seq int64, ok bool) {
 	id = id[strings.LastIndexByte(id, '/')+1:]
 	if len(id) != 32 || strings.ContainsAny(id, "abcdef") {
 		return 0, false
@@ -45,7 +45,7 @@ func placeOf(id string) (place int64, ok bool) {
 func (s *Table) readRowOrUnsent(ctx context.Context, id string) (t *txn.Transaction, doubtful bool, err error) {
 	rowArgs := stmt.Args{"id": id, "max_result": txn.MaxResultLimit}
 
-	place, ok := placeOf(id)
+	seq, ok := seqOf(id)
 	if !ok {
 		return scanRow(s.db.Pool().QueryRow(ctx, selectRow, rowArgs))
 	}
@@ -54,7 +54,7 @@ func (s *Table) readRowOrUnsent(ctx context.Context, id string) (t *txn.Transact
 	var unsent []*txn.Transaction
 	batch := &pgx.Batch{}
 	batch.Queue(postgres.FixedPlans)
-	batch.Queue(findWaiting, stmt.Args{"id": id, "place": place}).Query(func(rows pgx.Rows) (err error) {
+	batch.Queue(findWaiting, stmt.Args{"id": id, "seq": seq}).Query(func(rows pgx.Rows) (err error) {
 		unsent, err = pgx.CollectRows(rows, scanWaiting)
 		return err
 	})

@@ -14,7 +14,7 @@ import (
 // The limits of one transaction, beside txn.PublishedBytes.
 const (
 	maxMessages = 2000
-	maxLines    = 256 // each takes an entry in the server's lock table
+	maxKeys     = 256 // each takes an entry in the server's lock table
 	maxTopics   = 16
 )
 
@@ -33,23 +33,23 @@ type batch struct {
 	topic   string
 	ids     []string
 	numbers []int64 // the column line of each message
-	locks   []int64 // of each message's line; 0 in a topic without order
-	lines   map[int64]bool
+	locks   []int64 // the key lock of each message; 0 in a topic without order
+	keys    map[int64]bool
 	ordered bool
 
 	end    position // of the last message that was looked at
-	seen   int      // messages up to end, including those of busy lines
+	seen   int      // messages up to end, including those of busy keys
 	isFull bool
 
 	// The result of the release. busy is nil if the batch has to be read again.
-	busy     []int64 // the lines that were not free
+	busy     []int64 // the keys that were not free
 	released int
 }
 
 // newBatch takes the first of a topic's due messages. The batches of one
 // transaction share the limits; sharers is their number.
-func newBatch(due []dueMessage, busyLines map[int64]bool, sharers int) *batch {
-	b := &batch{topic: due[0].Topic, lines: make(map[int64]bool), ordered: due[0].Ordered}
+func newBatch(due []dueMessage, busyKeys map[int64]bool, sharers int) *batch {
+	b := &batch{topic: due[0].Topic, keys: make(map[int64]bool), ordered: due[0].Ordered}
 	size := 0
 	for _, m := range due {
 		var lock int64
@@ -57,17 +57,17 @@ func newBatch(due []dueMessage, busyLines map[int64]bool, sharers int) *batch {
 			lock = rows.KeyLock(b.topic, m.ShardKey)
 		}
 
-		hasTooManyLines := len(b.lines) == maxLines/sharers && !b.lines[lock]
+		hasTooManyKeys := len(b.keys) == maxKeys/sharers && !b.keys[lock]
 		// Only a batch with its own transaction may end beyond its bytes.
 		isTooLarge := size >= txn.PublishedBytes || sharers > 1 && size+m.Size > txn.PublishedBytes/sharers
-		if hasTooManyLines || isTooLarge {
+		if hasTooManyKeys || isTooLarge {
 			b.isFull = true
 			break
 		}
 
-		b.end = position{deliverAt: m.DeliverAt, line: m.Seq}
+		b.end = position{deliverAt: m.DeliverAt, seq: m.Seq}
 		b.seen++
-		if busyLines[lock] {
+		if busyKeys[lock] {
 			continue
 		}
 
@@ -76,7 +76,7 @@ func newBatch(due []dueMessage, busyLines map[int64]bool, sharers int) *batch {
 		b.locks = append(b.locks, lock)
 		size += m.Size
 		if b.ordered {
-			b.lines[lock] = true
+			b.keys[lock] = true
 		}
 	}
 
@@ -97,11 +97,11 @@ func (b *batch) args() stmt.Args {
 	return stmt.Args{"topic": b.topic, "ordered": b.ordered, "ids": b.ids, "locks": b.locks, "numbers": b.numbers}
 }
 
-// only returns a batch with the messages of one line.
-func (b *batch) only(line int64) *batch {
+// only returns a batch with the messages of one key.
+func (b *batch) only(keyLock int64) *batch {
 	part := &batch{topic: b.topic, ordered: b.ordered}
 	for i, lock := range b.locks {
-		if lock == line {
+		if lock == keyLock {
 			part.ids = append(part.ids, b.ids[i])
 			part.numbers = append(part.numbers, b.numbers[i])
 			part.locks = append(part.locks, lock)

@@ -100,8 +100,8 @@ func TestConcurrentMovesOfACancelledMessage(t *testing.T) {
 	e.awaitPublished("second")
 }
 
-// A publisher can write the settings in which a repeated cancel leaves its note.
-func TestCancelNoteGivesNoRight(t *testing.T) {
+// A publisher can write the settings in which a repeated cancel leaves its marker.
+func TestCancelMarkerGivesNoRight(t *testing.T) {
 	t.Parallel()
 	e := setup(t)
 	role := "shop_" + strings.ToLower(rand.Text())

@@ -37,7 +37,7 @@ func (e *env) awaitLongWait() {
 	})
 }
 
-func TestDueMessageTakesItsTurn(t *testing.T) {
+func TestDueMessageWaitsForItsKeyLock(t *testing.T) {
 	t.Parallel()
 	e := setup(t)
 	unlock := e.Lock(lockKey)
@@ -67,7 +67,7 @@ func TestReleaseChecksEachRowAgain(t *testing.T) {
 	e.Exec(`SELECT txsvc.cancel('replaced'); SELECT txsvc.schedule('plain', 'other', 'new', now(), id => 'replaced')`)
 	unlock()
 
-	await.True(t, 10*time.Second, "the turn", func() bool { return e.published() != "" })
+	await.True(t, 10*time.Second, "the key lock", func() bool { return e.published() != "" })
 	if got := e.published(); got != "kept" {
 		t.Errorf("got %q, want only the unchanged message", got)
 	}
@@ -86,7 +86,7 @@ func TestKeyThatIsFreedDuringAPass(t *testing.T) {
 		}
 	}
 	unlock()
-	e.Lock(lockKey)() // waits for the turn of the first batch
+	e.Lock(lockKey)() // waits for the first batch to have the key lock
 
 	await.True(t, time.Minute, "all are published", func() bool {
 		e.release()

@@ -14,11 +14,11 @@ const (
 	orderedInterval = 150 * time.Millisecond
 )
 
-// position is the place of a message in the index transactions_scheduled. The
+// position is the location of a message in the index transactions_scheduled. The
 // zero value is before all messages.
 type position struct {
 	deliverAt time.Time
-	line      int64
+	seq       int64
 }
 
 // pass is one walk through the messages of a topic, in the order of their times.
@@ -36,9 +36,9 @@ type pass struct {
 	// isUnordered is true if the topic's latest batch had no order.
 	isUnordered bool
 	nextAt      time.Time // among dead rows, the next pass begins no sooner
-	// busyLines were locked during this pass. Their later messages wait for the
+	// busyKeys were locked during this pass. Their later messages wait for the
 	// next pass too, so that they do not overtake earlier ones.
-	busyLines  map[int64]bool
+	busyKeys   map[int64]bool
 	hasSkipped bool // due messages wait for the next pass
 	isBehind   bool // more messages are due behind the position
 }
@@ -46,11 +46,11 @@ type pass struct {
 func newPass(now, floor time.Time) *pass {
 	front := position{deliverAt: floor}
 	return &pass{
-		front:     front,
-		position:  front,
-		endsAt:    now,
-		floorAt:   now.Add(floorInterval),
-		busyLines: make(map[int64]bool),
+		front:    front,
+		position: front,
+		endsAt:   now,
+		floorAt:  now.Add(floorInterval),
+		busyKeys: make(map[int64]bool),
 	}
 }
 
@@ -79,8 +79,8 @@ func (p *pass) extend(throttle time.Duration) { p.endsAt = p.endsAt.Add(throttle
 
 // advance moves the position behind a batch.
 func (p *pass) advance(b *batch) {
-	for _, line := range b.busy {
-		p.busyLines[line] = true
+	for _, keyLock := range b.busy {
+		p.busyKeys[keyLock] = true
 	}
 
 	p.position = b.end

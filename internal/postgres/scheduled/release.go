@@ -114,9 +114,9 @@ func (r *Releaser) releaseBatches(ctx context.Context, topics []string, limit in
 
 // readBatches returns a batch for each of the topics that has due messages.
 func (r *Releaser) readBatches(ctx context.Context, topics []string, limit int) ([]*batch, error) {
-	times, lines := r.positions(topics)
+	times, seqs := r.positions(topics)
 	found, err := postgres.CollectFixed(ctx, r.db, pgx.RowToStructByPos[dueMessage], selectDue,
-		stmt.Args{"topics": topics, "times": times, "lines": lines, "limit": limit})
+		stmt.Args{"topics": topics, "times": times, "seqs": seqs, "limit": limit})
 	if err != nil {
 		return nil, err
 	}
@@ -132,7 +132,7 @@ func (r *Releaser) readBatches(ctx context.Context, topics []string, limit int) 
 			return cmp.Or(a.DeliverAt.Compare(b.DeliverAt), cmp.Compare(a.Seq, b.Seq))
 		})
 
-		b := newBatch(due, r.passes[topic].busyLines, len(byTopic))
+		b := newBatch(due, r.passes[topic].busyKeys, len(byTopic))
 		if b.seen == 0 { // its first message needs a transaction of its own
 			r.passes[topic].isBehind = true
 			continue
@@ -145,7 +145,7 @@ func (r *Releaser) readBatches(ctx context.Context, topics []string, limit int) 
 	return batches, nil
 }
 
-// release publishes the messages whose lines are free, and sets the result of each
+// release publishes the messages whose keys are free, and sets the result of each
 // batch.
 func (r *Releaser) release(ctx context.Context, batches []*batch) error {
 	queries := &pgx.Batch{}
@@ -159,8 +159,8 @@ func (r *Releaser) release(ctx context.Context, batches []*batch) error {
 		}
 
 		args := b.args()
-		args["lines"] = slices.AppendSeq([]int64{}, maps.Keys(b.lines))
-		queries.Queue(releaseFreeLines, args).QueryRow(func(row pgx.Row) error { return row.Scan(&b.busy, &b.released) })
+		args["key_locks"] = slices.AppendSeq([]int64{}, maps.Keys(b.keys))
+		queries.Queue(releaseFreeKeys, args).QueryRow(func(row pgx.Row) error { return row.Scan(&b.busy, &b.released) })
 	}
 	if queries.Len() == settings {
 		return nil

@@ -165,7 +165,7 @@ func (r *Releaser) findDue(ctx context.Context, topics []string) (due []string, 
 			r.passes[topic] = p.next(began, floors.Scheduled[topic])
 		}
 	}
-	times, lines := r.positions(topics)
+	times, seqs := r.positions(topics)
 
 	wait = pause.Forever
 	var look *time.Duration
@@ -175,7 +175,7 @@ func (r *Releaser) findDue(ctx context.Context, topics []string) (due []string, 
 	}
 
 	states, err := postgres.CollectFixed(ctx, r.db, pgx.RowToStructByPos[topicState], selectNext,
-		stmt.Args{"topics": topics, "times": times, "lines": lines, "look_ahead": look})
+		stmt.Args{"topics": topics, "times": times, "seqs": seqs, "look_ahead": look})
 	if err != nil {
 		return nil, 0, err
 	}
@@ -209,12 +209,12 @@ func (r *Releaser) findDue(ctx context.Context, topics []string) (due []string, 
 }
 
 // positions returns the position of each topic's pass, as arguments of a statement.
-func (r *Releaser) positions(topics []string) (times []time.Time, lines []int64) {
+func (r *Releaser) positions(topics []string) (times []time.Time, seqs []int64) {
 	for _, topic := range topics {
 		at := r.passes[topic].position
 		times = append(times, at.deliverAt)
-		lines = append(lines, at.line)
+		seqs = append(seqs, at.seq)
 	}
 
-	return times, lines
+	return times, seqs
 }

@@ -17,14 +17,14 @@ SELECT t.name, statement_timestamp(), (
         AND deliver_at < coalesce(statement_timestamp() + @look_ahead::interval, 'infinity')
     ORDER BY deliver_at, line LIMIT 1
 )
-FROM unnest(@topics::text[], @times::timestamptz[], @lines::bigint[]) AS t (name, deliver_at, line);
+FROM unnest(@topics::text[], @times::timestamptz[], @seqs::bigint[]) AS t (name, deliver_at, line);
 
 
 -- name: selectDue
 -- Returns up to @limit due messages behind the position of each topic. octet_length
 -- does not read the bodies.
 SELECT t.name, due.*
-FROM unnest(@topics::text[], @times::timestamptz[], @lines::bigint[]) AS t (name, deliver_at, line),
+FROM unnest(@topics::text[], @times::timestamptz[], @seqs::bigint[]) AS t (name, deliver_at, line),
     LATERAL (
         SELECT id, shard_key, deliver_at, line, coalesce(octet_length(body), 0),
             (SELECT ordered FROM txsvc.topics WHERE name = t.name) IS TRUE
@@ -36,27 +36,27 @@ FROM unnest(@topics::text[], @times::timestamptz[], @lines::bigint[]) AS t (name
     ) AS due;
 
 
--- name: releaseFreeLines
--- Tries to lock the @lines, and releases the messages of those that were free.
--- The busy lines are NULL if another replica works on the topic, because two
+-- name: releaseFreeKeys
+-- Tries to lock the @key_locks, and releases the messages of those that were free.
+-- The busy keys are NULL if another replica works on the topic, because two
 -- replicas would keep finding each other's locks. 7819003 is the class of the
 -- topics' advisory locks.
-{release(CASE WHEN pg_try_advisory_xact_lock(7819003, hashtext(@topic)) THEN txsvc.try_lines(@lines) END)};
+{release(CASE WHEN pg_try_advisory_xact_lock(7819003, hashtext(@topic)) THEN txsvc.try_lines(@key_locks) END)};
 
--- name: releaseHeldLine
--- Releases messages of a line whose lock the transaction has already.
+-- name: releaseLockedKey
+-- Releases messages of a key whose lock the transaction has already.
 {release('{}'::bigint[])};
 
--- macro: release(busy_lines)
+-- macro: release(busy_keys)
 -- Turns scheduled messages into published ones, in the order of @ids. @locks has
--- the lock of each message's line, and @numbers its column line, which changes
+-- the lock of each message's key, and @numbers its column line, which changes
 -- when the message is replaced.
 --
--- It returns the busy lines, and the number of released messages. If the busy
--- lines are NULL, it has released nothing.
+-- It returns the busy keys, and the number of released messages. If the busy
+-- keys are NULL, it has released nothing.
 WITH topic AS MATERIALIZED (
     -- This step has no row if the topic's order has changed since selectDue.
-    SELECT origin, {busy_lines} AS busy_lines
+    SELECT origin, {busy_keys} AS busy_keys
     FROM txsvc.topics WHERE name = @topic AND ordered = @ordered
 ),
 locked AS MATERIALIZED (
@@ -65,31 +65,31 @@ locked AS MATERIALIZED (
     FROM unnest(@ids::text[], @locks::bigint[], @numbers::bigint[]) AS m (id, lock, number),
         LATERAL (
             SELECT ctid AS address, selector_arg, body FROM txsvc.transactions
-            WHERE id = m.id AND m.lock <> ALL ((SELECT busy_lines FROM topic)::bigint[])
+            WHERE id = m.id AND m.lock <> ALL ((SELECT busy_keys FROM topic)::bigint[])
                 AND {unindexed(delivery)} = 'scheduled' AND line = m.number AND deliver_at <= clock_timestamp()
             FOR NO KEY UPDATE SKIP LOCKED
         ) AS t
 ),
 placed AS MATERIALIZED (
-    SELECT *, nextval('txsvc.line') AS place, clock_timestamp() AS at FROM locked
+    SELECT *, nextval('txsvc.line') AS seq, clock_timestamp() AS at FROM locked
 ),
 reserved AS (
     -- From now on, the row only reserves the message's id.
     UPDATE txsvc.transactions AS t
     SET delivery = 'pending', decided_at = p.at, line = NULL, selector_arg = NULL, body = NULL,
-        uniq_key = txsvc.message_id((SELECT origin FROM topic), p.place, p.at AT TIME ZONE 'UTC')
+        uniq_key = txsvc.message_id((SELECT origin FROM topic), p.seq, p.at AT TIME ZONE 'UTC')
     FROM placed AS p
     WHERE t.ctid = p.address
     RETURNING t.topic, t.uniq_key, t.id, t.parent, t.tenant, t.shard_key, t.tag, t.keys, t.properties, t.traceparent,
-        p.place, p.at, p.selector_arg, p.body
+        p.seq, p.at, p.selector_arg, p.body
 ),
 published AS (
     INSERT INTO txsvc.published (
         topic, n, uniq_key, id, reserved, ordered, parent, tenant, shard_key,
         tag, keys, properties, traceparent, selector_arg, body, created_at)
     SELECT
-        topic, place, uniq_key, id, true, @ordered, parent, tenant, shard_key,
+        topic, seq, uniq_key, id, true, @ordered, parent, tenant, shard_key,
         nullif(tag, ''), keys, properties, traceparent, selector_arg, body, at
     FROM reserved
 )
-SELECT (SELECT busy_lines FROM topic), (SELECT count(*) FROM reserved)
+SELECT (SELECT busy_keys FROM topic), (SELECT count(*) FROM reserved)

@@ -50,7 +50,7 @@ func (e *env) release() (wait time.Duration) {
 }
 
 // published returns the bodies of the published messages, in the order of their
-// places.
+// sequence numbers.
 func (e *env) published() string {
 	return pgtest.Value[string](e.Env, `SELECT coalesce(string_agg(convert_from(body, 'UTF8'), ' ' ORDER BY n), '')
 		FROM txsvc.published`)

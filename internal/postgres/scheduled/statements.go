@@ -16,6 +16,6 @@ var (
 	selectTopics     = statements.Get("selectTopics")
 	selectNext       = statements.Get("selectNext")
 	selectDue        = statements.Get("selectDue")
-	releaseFreeLines = statements.Get("releaseFreeLines")
-	releaseHeldLine  = statements.Get("releaseHeldLine")
+	releaseFreeKeys  = statements.Get("releaseFreeKeys")
+	releaseLockedKey = statements.Get("releaseLockedKey")
 )

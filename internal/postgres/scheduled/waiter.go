@@ -15,7 +15,7 @@ import (
 	"github.com/txsvc/txsvc/internal/postgres/sessions"
 )
 
-// A line gets a short wait first, and long ones if that has failed. One wait of each
+// An ordered key gets a short wait first, and long ones if that has failed. One wait of each
 // length runs at a time, so a key that stays locked does not delay a busy one.
 const (
 	shortWait = time.Second
@@ -25,15 +25,15 @@ const (
 	minPoolForLongWaits = 6
 )
 
-// lockWaiter lets due messages queue for the lock of their line, in the background.
+// lockWaiter lets due messages queue for the lock of their key, in the background.
 // The lock of a busy key passes from one waiting transaction to the next, so a pass
 // never finds it free. A lockWaiter is safe for concurrent use.
 type lockWaiter struct {
 	db *postgres.DB
 
 	mu       sync.Mutex
-	waiting  map[time.Duration]int64 // the line of each running wait, by its timeout
-	failedAt map[int64]time.Time     // by line
+	waiting  map[time.Duration]int64 // the key lock of each running wait, by its timeout
+	failedAt map[int64]time.Time     // by key lock
 	released int                     // messages since the last call of collect
 }
 
@@ -41,8 +41,8 @@ func newLockWaiter(db *postgres.DB) *lockWaiter {
 	return &lockWaiter{db: db, waiting: make(map[time.Duration]int64), failedAt: make(map[int64]time.Time)}
 }
 
-// offer starts waits for some of the busy lines. The batch must have the first due
-// messages of these lines.
+// offer starts waits for some of the busy keys. The batch must have the first due
+// messages of these keys.
 func (w *lockWaiter) offer(ctx context.Context, b *batch, busy []int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -51,12 +51,12 @@ func (w *lockWaiter) offer(ctx context.Context, b *batch, busy []int64) {
 	byLastTry := func(a, b int64) int { return w.failedAt[a].Compare(w.failedAt[b]) }
 	mayWaitLong := w.db.Pool().Stat().MaxConns() >= minPoolForLongWaits
 
-	for _, line := range slices.SortedFunc(slices.Values(busy), byLastTry) {
-		if line == w.waiting[shortWait] || line == w.waiting[longWait] {
+	for _, keyLock := range slices.SortedFunc(slices.Values(busy), byLastTry) {
+		if keyLock == w.waiting[shortWait] || keyLock == w.waiting[longWait] {
 			continue
 		}
 
-		_, hasFailed := w.failedAt[line]
+		_, hasFailed := w.failedAt[keyLock]
 		_, isLongTaken := w.waiting[longWait]
 		timeout := shortWait
 		if hasFailed && mayWaitLong && !isLongTaken {
@@ -64,13 +64,13 @@ func (w *lockWaiter) offer(ctx context.Context, b *batch, busy []int64) {
 		}
 
 		if _, isTaken := w.waiting[timeout]; !isTaken {
-			w.waiting[timeout] = line
-			go w.wait(ctx, b.only(line), timeout)
+			w.waiting[timeout] = keyLock
+			go w.wait(ctx, b.only(keyLock), timeout)
 		}
 	}
 }
 
-// wait publishes the messages of one line. It reports no error, because the passes
+// wait publishes the messages of one key. It reports no error, because the passes
 // keep trying the same messages.
 func (w *lockWaiter) wait(ctx context.Context, b *batch, timeout time.Duration) {
 	released, err := w.lockAndRelease(ctx, b, timeout)
@@ -78,14 +78,14 @@ func (w *lockWaiter) wait(ctx context.Context, b *batch, timeout time.Duration) 
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	line := w.waiting[timeout]
+	keyLock := w.waiting[timeout]
 	delete(w.waiting, timeout)
 	if err != nil {
-		w.failedAt[line] = time.Now()
+		w.failedAt[keyLock] = time.Now()
 		return
 	}
 
-	delete(w.failedAt, line)
+	delete(w.failedAt, keyLock)
 	w.released += released
 }
 
@@ -100,7 +100,7 @@ func (w *lockWaiter) lockAndRelease(ctx context.Context, b *batch, timeout time.
 	queries.Queue(setTimeouts, strconv.FormatInt(timeout.Milliseconds(), 10), strconv.FormatInt(limit.Milliseconds(), 10))
 	queries.Queue(`SELECT txsvc.take_line($1)`, b.locks[0])
 	queueSettings(queries)
-	queries.Queue(releaseHeldLine, b.args()).QueryRow(func(row pgx.Row) error { return row.Scan(nil, &released) })
+	queries.Queue(releaseLockedKey, b.args()).QueryRow(func(row pgx.Row) error { return row.Scan(nil, &released) })
 
 	err = w.db.Pool().AcquireFunc(ctx, func(conn *pgxpool.Conn) error {
 		return sessions.Own(conn.Conn()).SendBatch(ctx, queries).Close()

@@ -111,7 +111,7 @@ func (g *guard) beforeConnect(ctx context.Context, config *pgx.ConnConfig) error
 	renewCredentials(g.url, config)
 	way, err := g.detectPooler(ctx, config)
 	if err != nil {
-		g.logins.note(err)
+		g.logins.record(err)
 		return err
 	}
 
@@ -126,7 +126,7 @@ func (g *guard) beforeConnect(ctx context.Context, config *pgx.ConnConfig) error
 // afterConnect is the last step of a login.
 func (g *guard) afterConnect(ctx context.Context, conn *pgx.Conn) error {
 	err := prepareSession(ctx, conn)
-	g.logins.note(err)
+	g.logins.record(err)
 
 	return err
 }

@@ -64,7 +64,7 @@ func (l *limit) mayConnect() bool {
 	return true
 }
 
-// connected notes a new connection, so that the next one may be tried at once.
+// connected records a new connection, so that the next one may be tried at once.
 func (l *limit) connected(most int32) {
 	l.maxConns.Store(most)
 
@@ -73,7 +73,7 @@ func (l *limit) connected(most int32) {
 	l.nextTry = time.Time{}
 }
 
-// refused notes a refusal, at which the pool had this number of connections. A
+// refused records a refusal, at which the pool had this number of connections. A
 // pool that kept all it has would lock out other replicas, also a new one in a
 // rolling restart. So it gives one up from time to time, and calls reset when
 // the rush is over.

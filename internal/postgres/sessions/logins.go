@@ -53,8 +53,8 @@ func (l *logins) check() (isTrying bool, err error) {
 	return false, nil
 }
 
-// note records the result of a login.
-func (l *logins) note(err error) {
+// record keeps the result of a login.
+func (l *logins) record(err error) {
 	if _, isShared := errors.AsType[sharedRefusal](err); isShared {
 		return
 	}

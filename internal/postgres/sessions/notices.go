@@ -17,7 +17,7 @@ func noticeHandler(log *slog.Logger) pgconn.NoticeHandler {
 	pastTime := rate.Sometimes{Interval: noticeInterval}
 
 	return func(conn *pgconn.PgConn, n *pgconn.Notice) {
-		noteUnconfirmed(conn, n)
+		recordUnconfirmed(conn, n)
 
 		switch n.Code {
 		case "01TX1":

@@ -68,7 +68,7 @@ func Dial(ctx context.Context, pool *Pool) (*pgx.Conn, error) {
 	}
 
 	conn, err := pgx.ConnectConfig(ctx, config.ConnConfig)
-	pool.logins.note(err)
+	pool.logins.record(err)
 
 	return conn, err
 }

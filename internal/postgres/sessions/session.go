@@ -84,10 +84,10 @@ func (s *Session) TakeUnconfirmed() bool {
 	return was
 }
 
-// noteUnconfirmed notices that PostgreSQL no longer waits for standbys.
+// recordUnconfirmed notices that PostgreSQL no longer waits for standbys.
 // PostgreSQL then sends a warning, and still answers that the COMMIT succeeded.
 // The name of the C function in the warning is never translated.
-func noteUnconfirmed(conn *pgconn.PgConn, n *pgconn.Notice) {
+func recordUnconfirmed(conn *pgconn.PgConn, n *pgconn.Notice) {
 	if n.Routine == "SyncRepWaitForLSN" {
 		sessionOf(conn).unconfirmed = true
 	}

@@ -45,7 +45,7 @@ func retryWhileFull[T any](ctx context.Context, p *Pool, do func() (T, error)) (
 	for n := 0; ; n++ {
 		value, err := do()
 		if _, isLogin := errors.AsType[*pgconn.ConnectError](err); isLogin {
-			p.logins.note(err)
+			p.logins.record(err)
 		}
 		if err == nil || !IsFull(err) {
 			return value, err

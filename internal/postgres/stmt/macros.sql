@@ -68,7 +68,7 @@ NOT EXISTS (SELECT FROM txsvc.producers p WHERE p.prefix = {producer_of({row})} 
 
 -- TOPICS
 
--- macro: note_of(topic)
+-- macro: batch_lease_of(topic)
 -- Follows FROM, and ends the query: the topic's row in txsvc.sending. Each batch
 -- raises the row's key, so this scan finds the live version before any dead one.
 txsvc.sending WHERE topic = {topic} ORDER BY batch DESC LIMIT 1
@@ -92,7 +92,7 @@ txsvc.sending WHERE topic = {topic} ORDER BY batch DESC LIMIT 1
 SELECT * FROM found)
 
 -- macro: published_topics(floor)
--- The topics that have a published message above a place; see postgres.Floors.
+-- The topics that have a published message above a sequence number; see postgres.Floors.
 {topics_in(txsvc.published, n, n > {floor})}
 
 -- macro: scheduled_topics
@@ -103,7 +103,7 @@ SELECT * FROM found)
 -- it leaves out the topics without messages.
 (SELECT topic, until FROM txsvc.sending_topics() WHERE NOT {scans}::boolean
 UNION ALL
-SELECT t.topic, (SELECT CASE WHEN NOT {is_idle} THEN until END FROM {note_of(t.topic)})
+SELECT t.topic, (SELECT CASE WHEN NOT {is_idle} THEN until END FROM {batch_lease_of(t.topic)})
 FROM {published_topics(0)} AS t WHERE {scans})
 
 
@@ -111,7 +111,7 @@ FROM {published_topics(0)} AS t WHERE {scans})
 
 -- macro: floors_origin
 -- Changes when the server restarts, or when the sequence txsvc.line starts over.
--- Places may then be given out again; see postgres.Floors.
+-- Sequence numbers may then be given out again; see postgres.Floors.
 concat(pg_postmaster_start_time(), pg_relation_filenode('txsvc.line'))
 
 -- macro: row_floors_hold(revision)

@@ -193,12 +193,12 @@ func (s *Sweeper) step(ctx context.Context, blocks int64) (stepped bool, deleted
 		}
 
 		next := block + blocks
-		rest := time.Duration(0)
+		idle := time.Duration(0)
 		if next >= size {
 			next = 0
-			rest = min(max(s.age/sweepPauseDivisor, minSweepPause), maxSweepPause)
+			idle = min(max(s.age/sweepPauseDivisor, minSweepPause), maxSweepPause)
 		}
-		_, err = tx.Exec(ctx, movePosition, next, rest)
+		_, err = tx.Exec(ctx, movePosition, next, idle)
 		return err
 	})
 	if errors.Is(err, pgx.ErrNoRows) {

@@ -20,7 +20,7 @@ WITH removed AS (
     RETURNING id, greatest(delivered_at, decided_at) AS at),
 
 -- A reconciliation then knows that these messages may lack their rows.
-noted AS (
+recorded AS (
     UPDATE txsvc.retention SET deleted_until = greatest(deleted_until, (SELECT max(at) FROM removed))
     WHERE EXISTS (SELECT FROM removed)),
 

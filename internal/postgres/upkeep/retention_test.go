@@ -170,7 +170,7 @@ func TestRetentionLeavesFencesForADay(t *testing.T) {
 }
 
 // After a sweep, no replica begins another one too early.
-func TestRetentionRests(t *testing.T) {
+func TestRetentionPauses(t *testing.T) {
 	e := setup(t)
 	e.sweep(e.retention())
 

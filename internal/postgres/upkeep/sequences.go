@@ -44,7 +44,7 @@ const lockSequences = `SELECT pg_advisory_xact_lock(7041776029514)`
 
 // Sequences raises the service's sequences above all numbers in use. A logical
 // replication copies rows but not sequences, so a server that takes over would
-// use numbers again. Then new messages of an ordered key would get places
+// use numbers again. Then new messages of an ordered key would get sequence numbers
 // before the ones that already wait. Only one goroutine at a time may use it.
 type Sequences struct {
 	db     *postgres.DB
@@ -70,7 +70,7 @@ func (k *Sequences) Run(ctx context.Context) {
 // Check raises the sequences at the first call, and whenever the sequence
 // txsvc.line is lower than at the previous call.
 func (k *Sequences) Check(ctx context.Context) error {
-	now, err := k.lastPlace(ctx)
+	now, err := k.lastSeq(ctx)
 	if err != nil {
 		return err
 	}
@@ -84,13 +84,13 @@ func (k *Sequences) Check(ctx context.Context) error {
 	}
 	k.raised = true
 
-	k.last, err = k.lastPlace(ctx)
+	k.last, err = k.lastSeq(ctx)
 	return err
 }
 
-func (k *Sequences) lastPlace(ctx context.Context) (int64, error) {
+func (k *Sequences) lastSeq(ctx context.Context) (int64, error) {
 	now, err := postgres.Value[int64](ctx, k.db, `SELECT last_value FROM txsvc.line`)
-	return now, postgres.Wrap(err, "reading the last place in line")
+	return now, postgres.Wrap(err, "reading the last sequence number")
 }
 
 func (k *Sequences) raise(ctx context.Context) error {

@@ -24,9 +24,9 @@ type failureLog struct {
 	warned   bool // there was a warning about the present failures
 }
 
-// note records the result of a flush, and logs a warning or the recovery if one
+// record keeps the result of a flush, and logs a warning or the recovery if one
 // is due.
-func (f *failureLog) note(ctx context.Context, err error) {
+func (f *failureLog) record(ctx context.Context, err error) {
 	now := time.Now()
 	if err == nil {
 		if f.warned {

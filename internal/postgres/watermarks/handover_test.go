@@ -121,22 +121,22 @@ func TestForgetKeepsAProcessWithAnException(t *testing.T) {
 	}
 }
 
-// noteDurability records whether the COMMIT of each watermark waits for the disk.
-const noteDurability = `CREATE TABLE writes (n serial, is_durable boolean);
-	CREATE FUNCTION note_write() RETURNS trigger LANGUAGE plpgsql AS $$
+// recordDurability records whether the COMMIT of each watermark waits for the disk.
+const recordDurability = `CREATE TABLE writes (n serial, is_durable boolean);
+	CREATE FUNCTION record_write() RETURNS trigger LANGUAGE plpgsql AS $$
 	BEGIN
 		INSERT INTO public.writes (is_durable) VALUES (current_setting('synchronous_commit') <> 'off');
 		RETURN NULL;
 	END $$;
-	CREATE CONSTRAINT TRIGGER note_write AFTER INSERT OR UPDATE ON txsvc.producers
-		INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION note_write()`
+	CREATE CONSTRAINT TRIGGER record_write AFTER INSERT OR UPDATE ON txsvc.producers
+		INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION record_write()`
 
 // A crash of the database must undo neither a registration, on which later rows
 // rely, nor a handover, after which the process forgets the row.
 func TestDurableWatermarks(t *testing.T) {
 	t.Parallel()
 	e := pgtest.New(t)
-	e.Exec(noteDurability)
+	e.Exec(recordDurability)
 	want := func(what string, want bool) {
 		t.Helper()
 		if got := pgtest.Value[bool](e, `SELECT is_durable FROM writes ORDER BY n DESC LIMIT 1`); got != want {

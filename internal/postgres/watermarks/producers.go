@@ -162,7 +162,7 @@ func (s *Producers) KeepTrack(ctx context.Context) {
 		}
 
 		if ctx.Err() == nil {
-			failing.note(ctx, err)
+			failing.record(ctx, err)
 		}
 		return max(next-delay, 0)
 	})

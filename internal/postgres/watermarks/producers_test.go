@@ -88,13 +88,13 @@ func TestLateFlush(t *testing.T) {
 	const prefix = "0A000001000111111111"
 	at := func(s int) time.Time { return time.Unix(int64(s), 0).UTC() }
 
-	write := func(visible, settled, ceiling int, wantErr error, after ...int) {
+	write := func(visible, ended, ceiling int, wantErr error, after ...int) {
 		t.Helper()
 		w := watermarks.Watermark{ // with an exception
 			VisibleBefore: at(visible),
 			PassedBefore:  at(visible + 5),
 			Exceptions:    []time.Time{at(visible)},
-			EndedBefore:   at(settled),
+			EndedBefore:   at(ended),
 			Ceiling:       at(ceiling),
 		}
 		for _, s := range after {
@@ -105,13 +105,13 @@ func TestLateFlush(t *testing.T) {
 		}
 	}
 
-	want := func(what string, visible, settled, ceiling int) {
+	want := func(what string, visible, ended, ceiling int) {
 		t.Helper()
 		if n := e.Count(`txsvc.producers
 			WHERE prefix = $1 AND visible_before = $2 AND settled_before = $3 AND ceiling = $4
 			AND passed_before = $2::timestamptz + interval '5 s' AND exceptions = ARRAY[$2]`,
-			prefix, at(visible), at(settled), at(ceiling)); n != 1 {
-			t.Errorf("%s: the watermark is not %d, %d, %d", what, visible, settled, ceiling)
+			prefix, at(visible), at(ended), at(ceiling)); n != 1 {
+			t.Errorf("%s: the watermark is not %d, %d, %d", what, visible, ended, ceiling)
 		}
 	}
 

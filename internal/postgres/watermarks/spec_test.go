@@ -11,7 +11,7 @@ import (
 
 const lease = 8 * time.Second
 
-// flushed takes a snapshot and notes that it is written.
+// flushed takes a snapshot and records that it is written.
 func flushed(s *Tracker) snapshot {
 	w := s.snapshot()
 	s.markWritten(w, true)
@@ -110,7 +110,7 @@ func TestTrack(t *testing.T) {
 			s.stop()
 			return s.Begin()
 		}, false},
-		"settled": {func(s *Tracker) time.Time {
+		"ended": {func(s *Tracker) time.Time {
 			flushed(s)
 			began := s.Begin()
 			s.Untrack(began)
@@ -164,31 +164,31 @@ func TestTrack(t *testing.T) {
 func TestEnds(t *testing.T) {
 	at := time.Now
 	for name, row := range map[string]struct {
-		end     func(s *Tracker, began time.Time)
-		holds   bool // the attempt holds the watermark back
-		hand    bool // it is handed over
-		logged  bool // the flush stores when its message became visible
-		settled bool // its half message may be fenced
+		end    func(s *Tracker, began time.Time)
+		holds  bool // the attempt holds the watermark back
+		hand   bool // it is handed over
+		logged bool // the flush stores when its message became visible
+		ended  bool // its half message may be fenced
 	}{
 		"under way": {end: func(*Tracker, time.Time) {}, holds: true},
 		"delivered": {
-			end:     func(s *Tracker, _ time.Time) { s.Delivered("tx-1", at(), lease) },
-			logged:  true,
-			settled: true,
+			end:    func(s *Tracker, _ time.Time) { s.Delivered("tx-1", at(), lease) },
+			logged: true,
+			ended:  true,
 		},
 		"rolled back": {
-			end:     func(s *Tracker, began time.Time) { s.Untrack(began) },
-			settled: true,
+			end:   func(s *Tracker, began time.Time) { s.Untrack(began) },
+			ended: true,
 		},
 		"handed over": {
-			end:     func(s *Tracker, began time.Time) { s.HandOver(began) },
-			hand:    true,
-			settled: true,
+			end:   func(s *Tracker, began time.Time) { s.HandOver(began) },
+			hand:  true,
+			ended: true,
 		},
 		"explicit": {
-			end:     func(s *Tracker, _ time.Time) { s.HandOverRow("tx-1") },
-			hand:    true,
-			settled: true,
+			end:   func(s *Tracker, _ time.Time) { s.HandOverRow("tx-1") },
+			hand:  true,
+			ended: true,
 		},
 		"in the place of a fence, under way": {end: func(s *Tracker, began time.Time) { s.Explicit(began) }},
 		"in the place of a fence": {end: func(s *Tracker, began time.Time) {
@@ -197,33 +197,33 @@ func TestEnds(t *testing.T) {
 				t.Error("a row is taken for tracked that is not")
 			}
 			s.Untrack(began)
-		}, settled: true},
-		"delivered, then settled": {
-			end:     func(s *Tracker, began time.Time) { s.Delivered("tx-1", at(), lease); s.Untrack(began) },
-			logged:  true,
-			settled: true,
+		}, ended: true},
+		"delivered, then ended": {
+			end:    func(s *Tracker, began time.Time) { s.Delivered("tx-1", at(), lease); s.Untrack(began) },
+			logged: true,
+			ended:  true,
 		},
 		"delivered, then handed over": {
-			end:     func(s *Tracker, began time.Time) { s.Delivered("tx-1", at(), lease); s.HandOver(began) },
-			logged:  true,
-			settled: true,
+			end:    func(s *Tracker, began time.Time) { s.Delivered("tx-1", at(), lease); s.HandOver(began) },
+			logged: true,
+			ended:  true,
 		},
-		"handed over, then settled": {
-			end:     func(s *Tracker, began time.Time) { s.HandOver(began); s.Untrack(began) },
-			hand:    true,
-			settled: true,
+		"handed over, then ended": {
+			end:   func(s *Tracker, began time.Time) { s.HandOver(began); s.Untrack(began) },
+			hand:  true,
+			ended: true,
 		},
 		"handed over twice": {
-			end:     func(s *Tracker, began time.Time) { s.HandOver(began); s.HandOver(began) },
-			hand:    true,
-			settled: true,
+			end:   func(s *Tracker, began time.Time) { s.HandOver(began); s.HandOver(began) },
+			hand:  true,
+			ended: true,
 		},
 		"handed over, then claimed and delivered here": {end: func(s *Tracker, began time.Time) {
 			s.HandOver(began)
 			if s.Delivered("tx-1", at(), lease) {
 				t.Error("a row needs no mark that was handed over")
 			}
-		}, hand: true, settled: true},
+		}, hand: true, ended: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -238,8 +238,8 @@ func TestEnds(t *testing.T) {
 				if holds := w.visible <= micros(began); holds != row.holds {
 					t.Errorf("the watermark is held back: got %t, want %t", holds, row.holds)
 				}
-				if settled := w.settled > micros(began); settled != row.settled {
-					t.Errorf("settled: got %t, want %t", settled, row.settled)
+				if ended := w.ended > micros(began); ended != row.ended {
+					t.Errorf("ended: got %t, want %t", ended, row.ended)
 				}
 				if hand := len(w.handOvers) > 0; hand != row.hand {
 					t.Errorf("handed over: got %t, want %t", hand, row.hand)
@@ -247,8 +247,8 @@ func TestEnds(t *testing.T) {
 				if logged := VisibleAt(w.times, began).Equal(time.Now()); logged != row.logged {
 					t.Errorf("time written: got %t, want %t", logged, row.logged)
 				}
-				if left := len(s.attempts); row.settled != (left == 0) ||
-					row.settled && len(s.tracked)+len(s.handOvers) > 0 {
+				if left := len(s.attempts); row.ended != (left == 0) ||
+					row.ended && len(s.tracked)+len(s.handOvers) > 0 {
 					t.Errorf("in memory: got %d attempts, %d tracked, %d to be handed over",
 						left, len(s.tracked), len(s.handOvers))
 				}
@@ -294,9 +294,9 @@ func TestException(t *testing.T) {
 				if passed := first.passed > micros(later); passed != (row.age >= exceptionAge) {
 					t.Fatalf("the watermark passes what is visible: got %t", passed)
 				}
-				if first.visible != micros(began) || first.settled != micros(began) {
-					t.Errorf("got visible before %d, settled before %d, want %d for both",
-						first.visible, first.settled, micros(began))
+				if first.visible != micros(began) || first.ended != micros(began) {
+					t.Errorf("got visible before %d, ended before %d, want %d for both",
+						first.visible, first.ended, micros(began))
 				}
 
 				row.end(s, began)
@@ -477,13 +477,13 @@ func TestBegin(t *testing.T) {
 
 // spec is a simple model of the state of database and broker.
 type spec struct {
-	rows                      map[string]*specRow
-	visible, settled, ceiling int64
-	passed                    int64
-	exceptions                []time.Time
-	exceptionLimit            int
-	logs                      map[int64][]byte    // entries of txsvc.visible, by their column "before"
-	late                      map[int64]time.Time // when messages of former exceptions became visible, by created
+	rows                    map[string]*specRow
+	visible, ended, ceiling int64
+	passed                  int64
+	exceptions              []time.Time
+	exceptionLimit          int
+	logs                    map[int64][]byte    // entries of txsvc.visible, by their column "before"
+	late                    map[int64]time.Time // when messages of former exceptions became visible, by created
 }
 
 type specRow struct {
@@ -498,7 +498,7 @@ func (d *spec) apply(w snapshot) {
 		d.exceptions = w.exceptions
 	}
 	d.visible = max(d.visible, w.visible)
-	d.settled = max(d.settled, w.settled)
+	d.ended = max(d.ended, w.ended)
 	d.ceiling = max(d.ceiling, w.ceiling)
 
 	for _, a := range w.handOvers {
@@ -553,7 +553,7 @@ func (d *spec) check(open map[string]time.Time) error {
 	}
 
 	for id, began := range open {
-		if micros(began) < d.settled {
+		if micros(began) < d.ended {
 			return fmt.Errorf("%s may be fenced, and is under way", id)
 		}
 	}

@@ -310,7 +310,7 @@ func TestUnderWay(t *testing.T) {
 	}{
 		"under way":              {func(*txn.Attempt) {}, txn.ResolutionUndecided},
 		"the end is not written": {func(a *txn.Attempt) { e.Store.Untrack(a.CreatedAt) }, txn.ResolutionUndecided},
-		"settled": {
+		"ended": {
 			func(a *txn.Attempt) { e.Store.Untrack(a.CreatedAt); flushed(t, e.Store) },
 			txn.ResolutionRollback,
 		},

@@ -35,7 +35,7 @@ type attempt struct {
 	id         string
 	tracked    bool
 	handedOver bool // it has to be handed over
-	settled    bool
+	ended      bool
 	excepted   bool  // each watermark that has passed the attempt names it as an exception
 	visible    int64 // when its message became visible; 0: not yet, or unknown here
 }
@@ -97,7 +97,7 @@ func (s *Tracker) Track(began time.Time, id string) bool {
 
 	a := s.find(began)
 	switch {
-	case a == nil || a.settled || a.handedOver:
+	case a == nil || a.ended || a.handedOver:
 		return false
 	case a.tracked:
 		return true
@@ -122,7 +122,7 @@ func (s *Tracker) Explicit(began time.Time) {
 	defer s.mu.Unlock()
 
 	a := s.find(began)
-	if a == nil || a.settled || a.handedOver {
+	if a == nil || a.ended || a.handedOver {
 		return
 	}
 
@@ -147,14 +147,14 @@ func (s *Tracker) Untrack(began time.Time) {
 	defer s.mu.Unlock()
 
 	if a := s.find(began); a != nil && !a.handedOver {
-		s.settle(a)
+		s.end(a)
 	}
 }
 
-// settle ends an attempt, and forgets it unless its message is visible. The
+// end marks an attempt as ended, and forgets it unless its message is visible. The
 // caller holds the mutex.
-func (s *Tracker) settle(a *attempt) {
-	a.settled = true
+func (s *Tracker) end(a *attempt) {
+	a.ended = true
 	if a.visible != 0 {
 		return
 	}
@@ -191,17 +191,17 @@ func (s *Tracker) HandOverRow(id string) {
 // handOver hands over an attempt, if it is not nil. The caller holds the mutex.
 func (s *Tracker) handOver(a *attempt) {
 	switch {
-	case a == nil || a.settled || a.handedOver:
+	case a == nil || a.ended || a.handedOver:
 	case a.tracked:
 		a.handedOver = true
 		s.handOvers = append(s.handOvers, a)
 		pause.Wake(s.wake)
 	default:
-		s.settle(a)
+		s.end(a)
 	}
 }
 
-// Delivered notes when the message of a tracked row became visible. It returns
+// Delivered records when the message of a tracked row became visible. It returns
 // false if the row may be explicitly pending, and so needs a delivered mark:
 // this process does not track the row, or has handed it over, or its first
 // lease has ended, so that another process may have claimed it.
@@ -214,9 +214,9 @@ func (s *Tracker) Delivered(id string, at time.Time, lease time.Duration) bool {
 		return false
 	}
 
-	if !a.settled {
+	if !a.ended {
 		a.visible = micros(at)
-		a.settled = true
+		a.ended = true
 		pause.Wake(s.wake)
 	}
 
@@ -257,7 +257,7 @@ func (s *Tracker) oldest() int64 {
 	defer s.mu.Unlock()
 
 	for _, a := range s.attempts {
-		if !a.settled {
+		if !a.ended {
 			return a.created
 		}
 	}
@@ -266,12 +266,12 @@ func (s *Tracker) oldest() int64 {
 
 // snapshot is the content of one flush.
 type snapshot struct {
-	now                               int64 // time of the snapshot
-	visible, passed, settled, ceiling int64 // see Watermark
-	handOvers                         []*attempt
-	exceptions                        []time.Time
-	times                             []byte     // when messages became visible, see appendTimes; empty: none did
-	late                              []*attempt // exceptions that have become visible
+	now                             int64 // time of the snapshot
+	visible, passed, ended, ceiling int64 // see Watermark
+	handOvers                       []*attempt
+	exceptions                      []time.Time
+	times                           []byte     // when messages became visible, see appendTimes; empty: none did
+	late                            []*attempt // exceptions that have become visible
 }
 
 // watermark converts the snapshot to the form in which it is written.
@@ -280,7 +280,7 @@ func (w snapshot) watermark(durable bool) Watermark {
 		VisibleBefore: fromMicros(w.visible),
 		PassedBefore:  fromMicros(w.passed),
 		Exceptions:    w.exceptions,
-		EndedBefore:   fromMicros(w.settled),
+		EndedBefore:   fromMicros(w.ended),
 		Ceiling:       fromMicros(w.ceiling),
 		Times:         w.times,
 		Durable:       durable,
@@ -313,7 +313,7 @@ func (s *Tracker) snapshot() snapshot {
 	w := snapshot{
 		now:       now,
 		visible:   now,
-		settled:   now,
+		ended:     now,
 		ceiling:   s.lastCeiling,
 		handOvers: s.handOvers[:min(len(s.handOvers), handOverBatchSize)],
 	}
@@ -330,8 +330,8 @@ func (s *Tracker) snapshot() snapshot {
 	before := int64(0)
 	for _, a := range s.attempts {
 		switch {
-		case !a.settled && !handedOver[a]:
-			w.settled = min(w.settled, a.created)
+		case !a.ended && !handedOver[a]:
+			w.ended = min(w.ended, a.created)
 			s.hold(&w, a)
 		case a.visible == 0 || a.created >= w.passed:
 		case a.excepted:
@@ -371,7 +371,7 @@ func (s *Tracker) hold(w *snapshot, a *attempt) {
 	w.visible = min(w.visible, a.created)
 }
 
-// markWritten notes that a snapshot is in the database. tracks says whether all
+// markWritten records that a snapshot is in the database. tracks says whether all
 // processes on the database understand tracked rows.
 func (s *Tracker) markWritten(w snapshot, tracks bool) {
 	s.mu.Lock()
@@ -381,8 +381,8 @@ func (s *Tracker) markWritten(w snapshot, tracks bool) {
 	s.ceiling = w.ceiling
 
 	for _, a := range w.handOvers {
-		if !a.settled {
-			s.settle(a)
+		if !a.ended {
+			s.end(a)
 		}
 	}
 	s.handOvers = slices.Clone(s.handOvers[len(w.handOvers):])

@@ -33,7 +33,7 @@ checked AS (
         -- A half message that was answered "rollback" never commits.
         CASE WHEN state <> 'rolled_back' AND uniq_key = ANY (fenced) THEN 'fence' END,
 
-        -- A claim ends the tracking, and no line would find a tracked row.
+        -- A claim ends the tracking, and no claim of a key would find a tracked row.
         CASE WHEN stage = 'tracked' AND (ordered OR attempts <> 0 OR lease_epoch <> 1) THEN 'tracked' END,
 
         CASE WHEN outbox AND state = 'committed' AND (commit_log_offset, queue_offset) <> (-1, -1) THEN 'outbox' END,
@@ -48,7 +48,7 @@ checked AS (
             AND (kind <> 'txsvc.publish' OR broker <> '' OR ordered OR deliver_at IS NULL OR line IS NULL)
             THEN 'scheduled' END,
 
-        -- An ordered reservation would stand in the line of its own message.
+        -- An ordered reservation would block its own message.
         CASE WHEN stage = 'reservation'
             AND (kind <> 'txsvc.publish' OR broker <> '' OR ordered OR line IS NOT NULL OR body IS NOT NULL)
             THEN 'reservation' END
@@ -72,7 +72,7 @@ broken (rule, example) AS (
     FULL JOIN txsvc.prepared p USING (id)
     WHERE t.id IS NULL OR p.id IS NULL
 
-    -- A line runs through both tables, and each of its places has one message.
+    -- A key's rows lie in both tables, and each of its sequence numbers has one message.
     UNION ALL
     SELECT 'place', min(id)
     FROM (

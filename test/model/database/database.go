@@ -40,9 +40,9 @@ type Bugs struct {
 	Fence      bool // a fenced attempt can replace an abandoned row
 	Lease      bool // rows are claimed although somebody holds their lease
 	FirstLease bool // the row of a request begins without a lease
-	Gaps       bool // claims of a line skip rows that cannot be claimed
-	Ahead      bool // a row is claimed although others are before it in its line
-	KeyLock    bool // places in the line are assigned without the line's lock
+	Gaps       bool // claims of an ordered key skip rows that cannot be claimed
+	Ahead      bool // a row is claimed although others are before it in its key
+	KeyLock    bool // sequence numbers are assigned without the key's lock
 	Adopt      bool // rows are adopted although their first lease has not ended and their process is alive
 	Ceiling    bool // rows beyond the ceiling are tracked
 	Twice      bool // a row that was rolled back can be decided again
@@ -88,7 +88,7 @@ type Database struct {
 
 	mu            sync.Mutex
 	rows          map[string]*Row
-	lastPlace     int64
+	lastSeq       int64
 	era           *era
 	down          bool
 	producers     map[string]producer // by the prefix of the process's UNIQ_KEYs
@@ -100,7 +100,7 @@ type Database struct {
 	losses  []*lossRow
 
 	topics    map[string]txn.DeclaredTopic
-	published map[int64]*Row // txsvc.published, by place, which is in Row.Seq
+	published map[int64]*Row // txsvc.published, by sequence number, which is in Row.Seq
 	senders   map[string]sender
 	token     int64         // the last token of a sender
 	changed   chan struct{} // closed and replaced when published or senders change
@@ -108,16 +108,16 @@ type Database struct {
 
 // era is the time between two crashes. Locks end with it.
 type era struct {
-	ended chan struct{}
-	keys  map[string]*lock // by id: held by open transactions that have written the row
-	lines map[string]*lock // by topic and shard key
+	ended    chan struct{}
+	keys     map[string]*lock // by id: held by open transactions that have written the row
+	keyLocks map[string]*lock // by topic and shard key
 }
 
 // lock is a held lock with its waiters, which get it in the order of their arrival.
 type lock struct{ waiting []chan struct{} }
 
 func newEra() *era {
-	return &era{ended: make(chan struct{}), keys: make(map[string]*lock), lines: make(map[string]*lock)}
+	return &era{ended: make(chan struct{}), keys: make(map[string]*lock), keyLocks: make(map[string]*lock)}
 }
 
 func (e *era) isOver() bool {
@@ -186,14 +186,14 @@ func (d *Database) acquire(e *era, locks map[string]*lock, key string, wait time
 		return nil
 	}
 
-	turn := make(chan struct{})
-	isPending.waiting = append(isPending.waiting, turn)
+	granted := make(chan struct{})
+	isPending.waiting = append(isPending.waiting, granted)
 	d.mu.Unlock()
 
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
 	select {
-	case <-turn:
+	case <-granted:
 		return nil
 	case <-e.ended:
 		return errCrashed
@@ -202,7 +202,7 @@ func (d *Database) acquire(e *era, locks map[string]*lock, key string, wait time
 
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	i := slices.Index(isPending.waiting, turn)
+	i := slices.Index(isPending.waiting, granted)
 	if i < 0 {
 		return nil
 	}
@@ -321,9 +321,9 @@ func (r *Row) storedHalf() txn.Half {
 	}
 }
 
-// waitsInLine reports whether the row is pending in the line of this topic and
+// isPendingInKey reports whether the row is pending and ordered, with this topic and
 // shard key.
-func (r *Row) waitsInLine(topic, shardKey string) bool {
+func (r *Row) isPendingInKey(topic, shardKey string) bool {
 	return r.Ordered && r.isExplicitPending() && r.Topic == topic && r.ShardKey == shardKey
 }
 
@@ -355,10 +355,10 @@ func (d *Database) isClaimable(r *Row) bool {
 }
 
 // rowsAhead returns the pending rows and the published messages that are before
-// this row in its line.
+// this row in its key.
 func (d *Database) rowsAhead(r *Row) (before []*Row) {
 	add := func(other *Row) {
-		if other.waitsInLine(r.Topic, r.ShardKey) && other.Seq < r.Seq {
+		if other.isPendingInKey(r.Topic, r.ShardKey) && other.Seq < r.Seq {
 			before = append(before, other)
 		}
 	}

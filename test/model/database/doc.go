@@ -1,6 +1,6 @@
 // Package database is a fake of PostgreSQL in memory, with those properties
 // that the service's rows depend on. Transactions wait for each other on a
-// primary key. Each line has a lock. There are fences, leases by the server's
+// primary key. Each ordered key has a lock. There are fences, leases by the server's
 // own clock, and claims that see a snapshot. A crash can lose delivered marks
 // and watermarks, the answer to a COMMIT can get lost, and statements can be
 // executed after their client has given up. Other programs publish messages,

@@ -120,7 +120,7 @@ func rejected(a *txn.Attempt) { a.Request.Payload = []byte(database.Refused) }
 
 func inTopic(name string) option { return func(a *txn.Attempt) { a.Kind.Topic = name } }
 
-func inLine(shardKey string) option {
+func withKey(shardKey string) option {
 	return func(a *txn.Attempt) {
 		a.Kind.Ordered = true
 		a.Request.ShardKey = shardKey
@@ -259,20 +259,20 @@ func (f *fixture) claimOne(id string, n int) claims {
 	return f.claims([]txn.Claim{c}, err)
 }
 
-// claimHalves claims all due rows that have a half message and are in no line.
+// claimHalves claims all due rows that have a half message and are not ordered.
 func (f *fixture) claimHalves() claims {
 	f.t.Helper()
 	return f.claims(f.store.ClaimDue(f.ctx, bothBrokers, 100))
 }
 
-// claimOutbox claims all due outbox rows of the broker that are in no line.
+// claimOutbox claims all due outbox rows of the broker that are not ordered.
 func (f *fixture) claimOutbox(broker string) claims {
 	f.t.Helper()
 	return f.claims(f.store.ClaimOutbox(f.ctx, broker, topic, 100))
 }
 
-// claimLines claims all due rows of the lines.
-func (f *fixture) claimLines(shardKeys ...string) claims {
+// claimKeys claims all due rows of the keys.
+func (f *fixture) claimKeys(shardKeys ...string) claims {
 	f.t.Helper()
 	return f.claims(f.store.ClaimKeys(f.ctx, topic, shardKeys, bothBrokers, 100))
 }

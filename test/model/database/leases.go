@@ -248,7 +248,7 @@ func (d *Database) where(match func(r *Row) bool) (rows []*Row) {
 	return rows
 }
 
-// ClaimDue leases rows that have a half message and are in no line; see
+// ClaimDue leases rows that have a half message and are not ordered; see
 // delivery.Store.
 func (s *Store) ClaimDue(ctx context.Context, brokers []string, limit int) ([]txn.Claim, error) {
 	return s.claim(ctx, "due", func() []*Row {
@@ -260,7 +260,7 @@ func (s *Store) ClaimDue(ctx context.Context, brokers []string, limit int) ([]tx
 }
 
 // ClaimOne leases the row of the half message, unless the row is leased or an
-// earlier row of its line is pending; see delivery.Store.
+// earlier row of its key is pending; see delivery.Store.
 func (s *Store) ClaimOne(ctx context.Context, id, uniqKey string) (txn.Claim, bool, error) {
 	claims, err := s.claim(ctx, id, func() []*Row {
 		return s.d.where(func(r *Row) bool {
@@ -277,7 +277,7 @@ func (s *Store) ClaimOne(ctx context.Context, id, uniqKey string) (txn.Claim, bo
 	return claims[0], true, nil
 }
 
-// ClaimOutbox leases rows that have no half message and are in no line; see
+// ClaimOutbox leases rows that have no half message and are not ordered; see
 // delivery.Store.
 func (s *Store) ClaimOutbox(ctx context.Context, broker, topic string, limit int) ([]txn.Claim, error) {
 	return s.claim(ctx, "outbox "+broker, func() []*Row {
@@ -288,14 +288,14 @@ func (s *Store) ClaimOutbox(ctx context.Context, broker, topic string, limit int
 	})
 }
 
-// lineOf returns the pending rows of a line in their order.
-func (d *Database) lineOf(topic, shardKey string) []*Row {
-	rows := d.where(func(r *Row) bool { return r.waitsInLine(topic, shardKey) })
+// rowsOfKey returns the pending rows of a key in their order.
+func (d *Database) rowsOfKey(topic, shardKey string) []*Row {
+	rows := d.where(func(r *Row) bool { return r.isPendingInKey(topic, shardKey) })
 	slices.SortFunc(rows, func(a, b *Row) int { return int(a.Seq - b.Seq) })
 	return rows
 }
 
-// ClaimKeys leases the first rows of each line, up to the first row that
+// ClaimKeys leases the first rows of each key, up to the first row that
 // cannot be claimed; see delivery.Store.
 func (s *Store) ClaimKeys(
 	ctx context.Context, topic string, shardKeys, brokers []string, limit int,
@@ -304,8 +304,8 @@ func (s *Store) ClaimKeys(
 
 	return s.claim(ctx, "lines", func() (rows []*Row) {
 		for _, key := range keys {
-			line := s.d.lineOf(topic, key)
-			for _, r := range line[:min(len(line), limit)] {
+			keyRows := s.d.rowsOfKey(topic, key)
+			for _, r := range keyRows[:min(len(keyRows), limit)] {
 				if s.d.isDue(r) && slices.Contains(brokers, r.Route.Queue.Broker) &&
 					!slices.ContainsFunc(s.d.rowsAhead(r), s.d.isPublished) {
 					rows = append(rows, r)
@@ -318,21 +318,21 @@ func (s *Store) ClaimKeys(
 	})
 }
 
-// KeyHeads returns the first rows of lines; see delivery.Store.
+// KeyHeads returns the first rows of keys; see delivery.Store.
 func (s *Store) KeyHeads(
 	ctx context.Context, topic, after string, brokers []string, limit int,
 ) ([]txn.KeyHead, error) {
 	return statement(ctx, s, "lines", topic, func() (heads []txn.KeyHead) {
 		keys := make(map[string]bool)
 		for _, r := range s.d.rows {
-			inLine := r.Ordered && r.isExplicitPending()
-			if inLine && r.Topic == topic && r.ShardKey > after {
+			isOrdered := r.Ordered && r.isExplicitPending()
+			if isOrdered && r.Topic == topic && r.ShardKey > after {
 				keys[r.ShardKey] = true
 			}
 		}
 
 		for _, key := range sortedKeys(keys)[:min(len(keys), limit)] {
-			head := s.d.lineOf(topic, key)[0]
+			head := s.d.rowsOfKey(topic, key)[0]
 			claimable := s.d.isDue(head) && slices.Contains(brokers, head.Route.Queue.Broker)
 			heads = append(heads, txn.KeyHead{ShardKey: key, Due: claimable || s.d.bugs.Gaps, Late: s.d.isLate(head)})
 		}

@@ -60,7 +60,7 @@ func TestLeaseHasOneHolder(t *testing.T) {
 
 func TestEndsOfALease(t *testing.T) {
 	onBoth(t, func(f *fixture) {
-		// Defer keeps the attempt, and the row rests for the pause.
+		// Defer keeps the attempt, and the row waits for the pause.
 		f.do(f.store.Defer(f.ctx, f.commit("1").Lease, 0, "first"))
 		lease := f.claimHalves().wantOne("1", held{Epoch: 2, Attempts: 1}).Lease
 		f.do(f.store.Defer(f.ctx, lease, time.Hour, "busy"))
@@ -151,8 +151,8 @@ func TestClaimsTakeTheirOwnRows(t *testing.T) {
 		f.commit("outbox 1", outbox)
 		f.commit("outbox on b", outbox, onB)
 		f.commit("outbox of payments", outbox, inTopic("payments"))
-		f.commit("ordered", inLine("k"))
-		f.commit("ordered outbox", inLine("l"), outbox)
+		f.commit("ordered", withKey("k"))
+		f.commit("ordered outbox", withKey("l"), outbox)
 		f.advance(time.Second) // the writers' head start ends
 
 		// Rows with a half message count only when they are due.
@@ -185,7 +185,7 @@ func TestNoGroupWhileAllRowsAreLeased(t *testing.T) {
 	})
 }
 
-func TestCountsAndNotes(t *testing.T) {
+func TestCountsAndPendingReasons(t *testing.T) {
 	onBoth(t, func(f *fixture) {
 		f.got(f.store.Pending(f.ctx)).want(txn.Pending{})
 
@@ -201,7 +201,7 @@ func TestCountsAndNotes(t *testing.T) {
 		f.got(f.store.Pending(f.ctx)).want(txn.Pending{Count: 4, Parked: 1, Oldest: time.Hour}, inHours)
 		f.got(f.store.Waiting(f.ctx)).want(map[string]int64{"a": 2, "b": 1})
 
-		// A note replaces other reasons, first in the row that is due first.
+		// A new reason replaces other reasons, first in the row that is due first.
 		f.do(f.store.SetPendingReason(f.ctx, "a", "silent", 1))
 		f.wantDelivery("busy", pendingFor("silent"))
 		f.wantDelivery("leased", pending)

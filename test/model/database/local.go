@@ -11,13 +11,13 @@ import (
 // session is a local transaction on the server. It continues without its client
 // until the server notices that the connection is closed.
 type session struct {
-	d       *Database
-	e       *era
-	a       *txn.Attempt
-	lineKey string
-	row     Row
-	locked  bool // it holds the lock of the id
-	inLine  bool
+	d          *Database
+	e          *era
+	a          *txn.Attempt
+	orderedKey string
+	row        Row
+	locked     bool // it holds the lock of the id
+	hasKeyLock bool
 }
 
 // rowOptions has the options for a local transaction's last statement, which writes
@@ -34,7 +34,7 @@ func (d *Database) open(a *txn.Attempt) (*session, error) {
 	if d.down {
 		return nil, errCrashed
 	}
-	return &session{d: d, e: d.era, a: a, lineKey: a.Kind.Topic + " " + a.Request.ShardKey}, nil
+	return &session{d: d, e: d.era, a: a, orderedKey: a.Kind.Topic + " " + a.Request.ShardKey}, nil
 }
 
 // isRepeat reports whether the attempt's id has an answer.
@@ -46,7 +46,7 @@ func (s *session) isRepeat() bool {
 	return existing != nil && !existing.Abandoned
 }
 
-// begin checks the id, and takes the lock of the line if the kind is ordered.
+// begin checks the id, and takes the lock of the key if the kind is ordered.
 func (s *session) begin() error {
 	if s.a.MayRepeat && s.isRepeat() {
 		return errTaken
@@ -55,8 +55,8 @@ func (s *session) begin() error {
 		return nil
 	}
 
-	err := s.d.acquire(s.e, s.e.lines, s.lineKey, s.a.Kind.Timeout)
-	s.inLine = err == nil
+	err := s.d.acquire(s.e, s.e.keyLocks, s.orderedKey, s.a.Kind.Timeout)
+	s.hasKeyLock = err == nil
 	return err
 }
 
@@ -86,8 +86,8 @@ func (s *session) write(l rowOptions) error {
 		s.row.Lease = s.d.now().Add(s.d.config.Timing.Lease())
 	}
 	if s.a.Kind.Ordered {
-		s.d.lastPlace++
-		s.row.Seq = s.d.lastPlace
+		s.d.lastSeq++
+		s.row.Seq = s.d.lastSeq
 	}
 
 	return nil
@@ -166,12 +166,12 @@ func (s *session) end() {
 	if s.locked {
 		release(s.e.keys, s.a.Request.ID)
 	}
-	if s.inLine {
-		release(s.e.lines, s.lineKey)
+	if s.hasKeyLock {
+		release(s.e.keyLocks, s.orderedKey)
 	}
 
 	s.locked = false
-	s.inLine = false
+	s.hasKeyLock = false
 }
 
 func (d *Database) rowOf(a *txn.Attempt, state txn.State) Row {

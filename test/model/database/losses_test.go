@@ -115,7 +115,7 @@ func TestComparisonRefusesOlderConfirmations(t *testing.T) {
 		f.wantDelivery("on a", delivered)
 
 		f.finish(topic, batch)
-		f.claimLines("k").wantOne(published, held{Epoch: 2, Attempts: 2, Outbox: true})
+		f.claimKeys("k").wantOne(published, held{Epoch: 2, Attempts: 2, Outbox: true})
 	})
 }
 

@@ -51,7 +51,7 @@ func (s *Store) Prepare(ctx context.Context, a *txn.Attempt) txn.Outcome {
 
 	switch {
 	case err != nil:
-		return s.settlePrepared(ctx, a, err)
+		return s.resolveUnknownPrepare(ctx, a, err)
 	case stored == nil:
 		o, _ := s.outcomeIfTaken(ctx, a)
 		return o
@@ -60,10 +60,10 @@ func (s *Store) Prepare(ctx context.Context, a *txn.Attempt) txn.Outcome {
 	}
 }
 
-// settlePrepared tries to find out whether the row was written, after the
+// resolveUnknownPrepare tries to find out whether the row was written, after the
 // database did not answer.
-func (s *Store) settlePrepared(ctx context.Context, a *txn.Attempt, cause error) txn.Outcome {
-	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
+func (s *Store) resolveUnknownPrepare(ctx context.Context, a *txn.Attempt, cause error) txn.Outcome {
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 
 	resolution, t, err := s.Decide(ctx, a.Message, a.Half)
@@ -110,7 +110,7 @@ func (d *Database) hasExpired(r *Row, ago time.Duration) bool {
 }
 
 // TakeDecisions commits or rolls back prepared rows; see txn.Store. It holds
-// the locks of their ids and lines until other sessions can see the result.
+// the locks of their ids and keys until other sessions can see the result.
 func (s *Store) TakeDecisions(ctx context.Context, choices []txn.Choice) ([]txn.Decided, error) {
 	if len(choices) == 0 {
 		return nil, nil
@@ -134,10 +134,10 @@ func (s *Store) TakeDecisions(ctx context.Context, choices []txn.Choice) ([]txn.
 // decide is the server's side of TakeDecisions. It holds its locks for the
 // given duration.
 func (d *Database) decide(e *era, choices []txn.Choice, duration time.Duration) (decided []txn.Decided, err error) {
-	lines := make(map[string]bool)
+	keyLocks := make(map[string]bool)
 	for _, c := range choices {
 		if c.Prepared.Ordered && c.Decision == txn.DecisionCommit && !d.bugs.KeyLock {
-			lines[c.Prepared.Topic+" "+c.Prepared.ShardKey] = true
+			keyLocks[c.Prepared.Topic+" "+c.Prepared.ShardKey] = true
 		}
 	}
 
@@ -158,8 +158,8 @@ func (d *Database) decide(e *era, choices []txn.Choice, duration time.Duration) 
 		return nil
 	}
 
-	for _, line := range slices.Sorted(maps.Keys(lines)) {
-		if err := hold(e.lines, line); err != nil {
+	for _, key := range slices.Sorted(maps.Keys(keyLocks)) {
+		if err := hold(e.keyLocks, key); err != nil {
 			return nil, err
 		}
 	}
@@ -181,7 +181,7 @@ func (d *Database) decide(e *era, choices []txn.Choice, duration time.Duration) 
 	return d.applyDecisions(e, rows)
 }
 
-// decidedRows returns the rows with their decisions and their places in the line.
+// decidedRows returns the rows with their decisions and their sequence numbers.
 func (d *Database) decidedRows(choices []txn.Choice) (rows []*Row) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -214,8 +214,8 @@ func (d *Database) decidedRows(choices []txn.Choice) (rows []*Row) {
 				row.Lease = d.now().Add(d.config.Timing.Lease())
 			}
 			if row.Ordered {
-				d.lastPlace++
-				row.Seq = d.lastPlace
+				d.lastSeq++
+				row.Seq = d.lastSeq
 			}
 		}
 

@@ -99,11 +99,11 @@ func TestPreparedRowIsDecidedOnce(t *testing.T) {
 		pgtest.WantKind(f.t, f.store.Prepare(f.ctx, fenced), txn.OutcomeFailed)
 		f.prepare("4")
 
-		// The commit takes the place in the line.
-		early, late := f.prepare("5", inLine("k"), outbox), f.prepare("6", inLine("k"), outbox)
+		// The commit takes the sequence number.
+		early, late := f.prepare("5", withKey("k"), outbox), f.prepare("6", withKey("k"), outbox)
 		f.takeDecisions(choice(late, txn.DecisionCommit, txn.ByAPI))
 		f.takeDecisions(choice(early, txn.DecisionCommit, txn.ByAPI))
-		f.claimLines("k").want("6", "5")
+		f.claimKeys("k").want("6", "5")
 	})
 }
 

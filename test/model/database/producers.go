@@ -11,11 +11,11 @@ import (
 
 // producer is the entry of a process that uses the database.
 type producer struct {
-	format                    int // 1: an older version without tracked rows; 2: the current version
-	seenAt                    time.Time
-	visible, settled, ceiling time.Time // see watermarks.Watermark
-	passed                    time.Time
-	exceptions                []time.Time
+	format                  int // 1: an older version without tracked rows; 2: the current version
+	seenAt                  time.Time
+	visible, ended, ceiling time.Time // see watermarks.Watermark
+	passed                  time.Time
+	exceptions              []time.Time
 }
 
 // coversRow reports whether the message of a tracked row is visible, according to
@@ -102,7 +102,7 @@ func (d *Database) writeWatermark(prefix string, w watermarks.Watermark) (lost b
 		format:     2,
 		seenAt:     d.now(),
 		visible:    w.VisibleBefore,
-		settled:    w.EndedBefore,
+		ended:      w.EndedBefore,
 		ceiling:    w.Ceiling,
 		passed:     w.PassedBefore,
 		exceptions: w.Exceptions,
@@ -115,7 +115,7 @@ func (d *Database) writeWatermark(prefix string, w watermarks.Watermark) (lost b
 			p.exceptions = before.exceptions
 		}
 		p.visible = later(p.visible, before.visible)
-		p.settled = later(p.settled, before.settled)
+		p.ended = later(p.ended, before.ended)
 		p.ceiling = later(p.ceiling, before.ceiling)
 	}
 	if !lost {
@@ -217,7 +217,7 @@ func (t producerTable) OwnHalf(ctx context.Context, prefix, id, uniqKey string) 
 func (t producerTable) UnderWay(ctx context.Context, prefix string, by time.Time) (bool, error) {
 	return statement(ctx, t.s, "under way", prefix, func() bool {
 		p, ok := t.s.d.producers[prefix]
-		return ok && p.format == 2 && !p.settled.After(by) && p.seenAt.After(t.s.d.aLeaseAgo())
+		return ok && p.format == 2 && !p.ended.After(by) && p.seenAt.After(t.s.d.aLeaseAgo())
 	})
 }
 

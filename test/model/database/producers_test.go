@@ -26,7 +26,7 @@ func TestTrackedRows(t *testing.T) {
 		f.got(f.store.Pending(f.ctx)).want(txn.Pending{})
 
 		// Ordered rows are explicit, and so are outbox rows without a lease.
-		for id, option := range map[string]option{"ordered": inLine("k"), "outbox": outbox} {
+		for id, option := range map[string]option{"ordered": withKey("k"), "outbox": outbox} {
 			a := f.attempt(id, option)
 			a.CreatedAt = f.store.Begin()
 			f.equal(f.run(a, txn.OutcomeCommitted).Leased, false)

@@ -23,7 +23,7 @@ type Call struct {
 	WorkAfter    time.Duration // how long the transaction works on after the call
 }
 
-// deadlockTimeout is how long a publisher waits for the lock of a line. The
+// deadlockTimeout is how long a publisher waits for the lock of a key. The
 // fake does not detect deadlocks in any other way.
 const deadlockTimeout = 3 * time.Second
 
@@ -47,18 +47,18 @@ func (d *Database) Publish(p Publisher) error {
 	defer func() {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		for _, line := range locked {
-			release(e.lines, line)
+		for _, key := range locked {
+			release(e.keyLocks, key)
 		}
 	}()
 
 	var rows []*Row
 	for _, call := range p.Calls {
-		if line := p.Topic + " " + call.ShardKey; declared.Ordered && !slices.Contains(locked, line) {
-			if err := d.acquire(e, e.lines, line, deadlockTimeout); err != nil {
+		if key := p.Topic + " " + call.ShardKey; declared.Ordered && !slices.Contains(locked, key) {
+			if err := d.acquire(e, e.keyLocks, key, deadlockTimeout); err != nil {
 				return err
 			}
-			locked = append(locked, line)
+			locked = append(locked, key)
 		}
 
 		rows = append(rows, d.newPublishedRow(declared, call))
@@ -71,14 +71,14 @@ func (d *Database) Publish(p Publisher) error {
 	return d.commitPublished(e, rows, p.Async)
 }
 
-// newPublishedRow returns a row for txsvc.published. Its place is taken before the
-// commit, so rows can appear out of order.
+// newPublishedRow returns a row for txsvc.published. Its sequence number is taken
+// before the commit, so rows can appear out of order.
 func (d *Database) newPublishedRow(topic txn.DeclaredTopic, call Call) *Row {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	d.lastPlace++
-	uniqKey := fmt.Sprintf("F%031d", d.lastPlace)
+	d.lastSeq++
+	uniqKey := fmt.Sprintf("F%031d", d.lastSeq)
 
 	return &Row{
 		Transaction: txn.Transaction{
@@ -101,7 +101,7 @@ func (d *Database) newPublishedRow(topic txn.DeclaredTopic, call Call) *Row {
 			Kind:     txn.PublishKind,
 			Body:     []byte("{}"),
 		},
-		Outbox: true, Seq: d.lastPlace, Epoch: 1,
+		Outbox: true, Seq: d.lastSeq, Epoch: 1,
 	}
 }
 

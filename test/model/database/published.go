@@ -15,7 +15,7 @@ import (
 type sender struct {
 	token  int64               // changes whenever sending begins or ends
 	until  time.Time           // after this time, no broker can execute anything that the process has sent
-	routes map[int64]txn.Route // of the messages that are being sent, by place; nil: the topic is free
+	routes map[int64]txn.Route // of the messages that are being sent, by sequence number; nil: the topic is free
 }
 
 // changePublished makes a change of txsvc.published and txsvc.senders, which a
@@ -34,11 +34,11 @@ func (d *Database) changePublished(change func()) {
 	d.changed = make(chan struct{})
 }
 
-// publishedIn returns the topic's rows in txsvc.published, by place. The caller
+// publishedIn returns the topic's rows in txsvc.published, by sequence number. The caller
 // holds the mutex.
 func (d *Database) publishedIn(topic string) (rows []*Row) {
-	for _, place := range slices.Sorted(maps.Keys(d.published)) {
-		if r := d.published[place]; r.Topic == topic {
+	for _, seq := range slices.Sorted(maps.Keys(d.published)) {
+		if r := d.published[seq]; r.Topic == topic {
 			rows = append(rows, r)
 		}
 	}
@@ -289,21 +289,21 @@ func (s *Store) FinishPublished(
 
 // moveToTransactions turns a published message into a pending row of
 // txsvc.transactions. It returns nil if the message has left already.
-func (d *Database) moveToTransactions(place int64, route txn.Route) *Row {
-	published := d.published[place]
+func (d *Database) moveToTransactions(seq int64, route txn.Route) *Row {
+	published := d.published[seq]
 	if published == nil {
 		return nil
 	}
 
 	r := withRoute(published, route)
-	delete(d.published, place)
+	delete(d.published, seq)
 	d.rows[r.ID] = &r
 	d.undoLog = append(d.undoLog, func() { delete(d.rows, r.ID) })
 	d.observer.Routed(r)
 	return &r
 }
 
-// publishAgain puts a row that never got a queue back at its place in
+// publishAgain puts a row that never got a queue back, with its sequence number, into
 // txsvc.published.
 func (d *Database) publishAgain(r *Row) {
 	delete(d.rows, r.ID)

@@ -121,7 +121,7 @@ func TestTopicHasOneSender(t *testing.T) {
 		other.finish(topic, nil, txn.Moved{Publication: taken.ByTopic[0][0]})
 		other.take(topic)
 		f.got(f.store.WaitingTopics(f.ctx, bothTopics)).want(txn.Poll{IsSending: true})
-		f.claimLines("k").wantNone()
+		f.claimKeys("k").wantNone()
 
 		// A message that was neither sent nor moved stays at the front.
 		f.do(f.store.FinishPublished(f.ctx, bothTopics, taken.ByTopic[0][:1], time.Now(), nil))
@@ -187,7 +187,7 @@ func TestBatchOfADeadProcessIsAdopted(t *testing.T) {
 		// A message without a queue was certainly not sent, and stays.
 		f.advance(leaseTime / 4)
 		f.got(other.store.AdoptPublished(f.ctx)).want(int64(1))
-		other.claimLines("k").wantOne(sent, held{Epoch: 2, Attempts: 2, Outbox: true})
+		other.claimKeys("k").wantOne(sent, held{Epoch: 2, Attempts: 2, Outbox: true})
 		next := other.take(topic, refused, later)
 		f.equal([]bool{next[0].Behind, next[1].Behind}, []bool{false, true})
 
@@ -199,30 +199,30 @@ func TestBatchOfADeadProcessIsAdopted(t *testing.T) {
 	})
 }
 
-func TestLineContinuesOverBothTables(t *testing.T) {
+func TestKeyContinuesOverBothTables(t *testing.T) {
 	onBoth(t, func(f *fixture) {
 		f.declare()
-		f.commit("before", inLine("k"), outbox)
+		f.commit("before", withKey("k"), outbox)
 		between := f.publish(topic, "k")
-		f.commit("after", inLine("k"), outbox)
+		f.commit("after", withKey("k"), outbox)
 
-		f.claimLines("k").want("before")
+		f.claimKeys("k").want("before")
 		batch := f.take(topic, between)
 		f.equal(batch[0].Behind, true)
 		f.finish(topic, nil)
 
 		f.deliver("before")
-		f.claimLines("k").wantNone()
+		f.claimKeys("k").wantNone()
 		f.claimOne("after", 2).wantNone()
 
 		batch = f.take(topic, between)
 		f.equal(batch[0].Behind, false)
 		f.finish(topic, nil, txn.Moved{Publication: batch[0]})
-		f.claimLines("k").want(between, "after")
+		f.claimKeys("k").want(between, "after")
 
 		// A request waits for a published message of its key.
 		ahead := f.publish(topic, "l")
-		request := f.commit("request", inLine("l"))
+		request := f.commit("request", withKey("l"))
 		f.equal(request.Head, false)
 		f.wantAwaitHead(request.Transaction, "waits")
 		f.finish(topic, f.take(topic, ahead))

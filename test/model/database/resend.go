@@ -193,14 +193,14 @@ func (s *Store) ClaimResent(ctx context.Context, broker string, ids []string) ([
 			return slices.Contains(ids, r.ID) && s.d.isDue(r) && r.Route.Queue.Broker == broker
 		})
 
-		// A row's turn is its place among the ids, or that of a row ahead of it.
-		turn := make(map[*Row]int)
+		// A row's rank is its position among the ids, or that of a row ahead of it.
+		rank := make(map[*Row]int)
 		for _, r := range due {
-			turn[r] = slices.Index(ids, r.ID)
+			rank[r] = slices.Index(ids, r.ID)
 			waits := false
 			for _, ahead := range s.d.rowsAhead(r) {
 				if !s.d.isPublished(ahead) {
-					turn[r] = max(turn[r], slices.Index(ids, ahead.ID))
+					rank[r] = max(rank[r], slices.Index(ids, ahead.ID))
 					waits = waits || !slices.Contains(due, ahead)
 				}
 			}
@@ -209,7 +209,7 @@ func (s *Store) ClaimResent(ctx context.Context, broker string, ids []string) ([
 			}
 		}
 
-		slices.SortFunc(rows, func(a, b *Row) int { return cmp.Or(turn[a]-turn[b], cmp.Compare(a.Seq, b.Seq)) })
+		slices.SortFunc(rows, func(a, b *Row) int { return cmp.Or(rank[a]-rank[b], cmp.Compare(a.Seq, b.Seq)) })
 		return rows
 	})
 }

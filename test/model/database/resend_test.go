@@ -94,8 +94,8 @@ func TestSentRows(t *testing.T) {
 func TestLostMessagesAreResentInOrder(t *testing.T) {
 	onBoth(t, func(f *fixture) {
 		f.commit("unordered")
-		f.commit("k2", inLine("k"))
-		f.commit("k1", inLine("k"))
+		f.commit("k2", withKey("k"))
+		f.commit("k1", withKey("k"))
 		f.commit("parked")
 		f.commit("without body")
 		changed := f.attempt("changed")
@@ -120,7 +120,7 @@ func TestLostMessagesAreResentInOrder(t *testing.T) {
 		f.got(f.store.ResentIDs(f.ctx, "b", noticedAt)).want([]string{})
 		f.got(f.store.PendingQueues(f.ctx, "a", noticedAt)).want([]txn.PendingQueue{{Topic: topic, QueueID: 1, Lost: true}})
 
-		// Claims follow the order of the ids, except within a line.
+		// Claims follow the order of the ids, except within a key.
 		f.claims(f.store.ClaimResent(f.ctx, "a", []string{"k1"})).wantNone()
 		f.claims(f.store.ClaimResent(f.ctx, "b", []string{"unordered"})).wantNone()
 		claimed := f.claims(f.store.ClaimResent(f.ctx, "a", []string{"k1", "k2", "unordered"})).want("k2", "k1", "unordered")

@@ -10,11 +10,11 @@ import (
 )
 
 // hangTimeout is how long after a kind's timeout the client still waits for the
-// server. settleTimeout limits the time to find out the outcome of a COMMIT
+// server. resolveTimeout limits the time to find out the outcome of a COMMIT
 // without an answer.
 const (
-	hangTimeout   = 2 * time.Second
-	settleTimeout = 2 * time.Second
+	hangTimeout    = 2 * time.Second
+	resolveTimeout = 2 * time.Second
 )
 
 // Steps is the value of txn.Kind.Local for a local transaction with several
@@ -242,7 +242,7 @@ func (s *Store) toOutcome(
 	case !sent:
 		return unavailable(r.err), false
 	default:
-		return s.settle(ctx, a, r.err, lease), false
+		return s.resolveUnknown(ctx, a, r.err, lease), false
 	}
 }
 
@@ -294,10 +294,10 @@ func (s *Store) refuse(ctx context.Context, a *txn.Attempt, rejection *txn.Rejec
 	}
 }
 
-// settle tries to find out the outcome of a transaction whose COMMIT was not
+// resolveUnknown tries to find out the outcome of a transaction whose COMMIT was not
 // answered.
-func (s *Store) settle(ctx context.Context, a *txn.Attempt, cause error, lease txn.Lease) txn.Outcome {
-	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
+func (s *Store) resolveUnknown(ctx context.Context, a *txn.Attempt, cause error, lease txn.Lease) txn.Outcome {
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 
 	resolution, t, err := s.Decide(ctx, a.Message, a.Half)
@@ -313,7 +313,7 @@ func (s *Store) settle(ctx context.Context, a *txn.Attempt, cause error, lease t
 	}
 }
 
-// AwaitHead waits until nothing before the transaction is pending in its line;
+// AwaitHead waits until nothing before the transaction is pending in its key;
 // see txn.Store.
 func (s *Store) AwaitHead(ctx context.Context, t *txn.Transaction) bool {
 	for interval := 2 * time.Millisecond; ; interval = min(interval*3/2, 20*time.Millisecond) {

@@ -103,20 +103,20 @@ func TestFenceMakesRollbackFinal(t *testing.T) {
 
 func TestOpenTransactionKeepsItsLocks(t *testing.T) {
 	onBoth(t, func(f *fixture) {
-		open := f.attempt("open", inLine("k"))
+		open := f.attempt("open", withKey("k"))
 		commit := f.runUntilCommit(open)
 
 		_, err := f.store.Find(f.ctx, "open")
 		f.equal(err, txn.ErrNotFound, cmpopts.EquateErrors())
 		f.equal(f.decide(open, txn.ResolutionUndecided) == nil, true)
 
-		// Only the transaction's own line waits.
-		f.run(f.attempt("late", inLine("k"), func(a *txn.Attempt) { a.Kind.Timeout = 50 * time.Millisecond }), txn.OutcomeFailed)
-		f.commit("other key", inLine("l"))
+		// Only the transaction's own key waits.
+		f.run(f.attempt("late", withKey("k"), func(a *txn.Attempt) { a.Kind.Timeout = 50 * time.Millisecond }), txn.OutcomeFailed)
+		f.commit("other key", withKey("l"))
 
 		commit()
 		f.decide(open, txn.ResolutionCommit)
-		f.equal(f.commit("next", inLine("k")).Head, false)
+		f.equal(f.commit("next", withKey("k")).Head, false)
 	})
 }
 

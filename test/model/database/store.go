@@ -416,7 +416,7 @@ func (*Store) AddEvent(string, txn.Event) {}
 
 // SetPendingReason sets the pending reason of the broker's rows; see delivery.Store.
 func (s *Store) SetPendingReason(ctx context.Context, broker, reason string, limit int) error {
-	_, err := statement(ctx, s, "note", broker, func() struct{} {
+	_, err := statement(ctx, s, "pending reason", broker, func() struct{} {
 		rows := s.d.where(func(r *Row) bool {
 			return r.isWaiting() && r.Route.Queue.Broker == broker && r.PendingReason != reason
 		})
@@ -430,7 +430,7 @@ func (s *Store) SetPendingReason(ctx context.Context, broker, reason string, lim
 
 // ClearPendingReason undoes SetPendingReason.
 func (s *Store) ClearPendingReason(ctx context.Context, broker, reason string, limit int) (int64, error) {
-	return statement(ctx, s, "note", broker, func() (n int64) {
+	return statement(ctx, s, "pending reason", broker, func() (n int64) {
 		rows := s.d.where(func(r *Row) bool {
 			return r.isExplicitPending() && r.Route.Queue.Broker == broker && r.PendingReason == reason
 		})

@@ -18,7 +18,7 @@ INSERT INTO txsvc.activity AS a (minute, name, count)
 -- $2: waiting
 -- $3: age
 -- $4: oldest_since
-PREPARE activity_noteBacklog AS
+PREPARE activity_recordBacklog AS
 INSERT INTO txsvc.backlog AS b (minute, peak, peak_age, waiting, oldest_since)
     SELECT $1::timestamptz, $2::bigint, $3::interval, $2, $4::timestamptz
     WHERE $2 > 0 OR (SELECT waiting FROM txsvc.backlog ORDER BY minute DESC LIMIT 1) > 0

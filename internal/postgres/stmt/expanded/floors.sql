@@ -5,21 +5,41 @@
 -- Many statements run with the settings of internal/postgres/plans.go.
 
 
-PREPARE floors_selectHorizon AS
-WITH snapshots AS (
-    SELECT max(age(xmin)) AS age FROM pg_catalog.pg_replication_slots
-    UNION ALL
-    SELECT max(age(backend_xmin)) FROM pg_catalog.pg_stat_activity
-    WHERE coalesce(datname = current_database(), true) AND usename IS NOT NULL
+-- $1: with_rows
+PREPARE floors_selectCounters AS
+SELECT concat(pg_postmaster_start_time(), pg_relation_filenode('txsvc.line')),
+    coalesce(pg_catalog.pg_sequence_last_value('txsvc.line'), last_value - 1),
+    CASE WHEN $1 THEN txsvc.revision() ELSE '' END,
+    clock_timestamp()
+FROM txsvc.line;
+
+
+-- $1: since
+-- $2: key_floors
+-- $3: limit
+PREPARE floors_selectKeys AS
+WITH recent AS (
+    SELECT topic, shard_key, line FROM txsvc.pending_since($1, in_order => '{t}')
+    WHERE line IS NOT NULL
+),
+known AS (
+    SELECT head.*
+    FROM jsonb_each(nullif($2::jsonb, 'null')) AS t (name, keys),
+        jsonb_each(t.keys) AS k (name, floor),
+        LATERAL (
+            SELECT topic, shard_key, line FROM txsvc.transactions
+            WHERE topic = t.name AND shard_key = k.name AND ordered AND delivery = 'pending'
+                AND line > k.floor::bigint
+            ORDER BY line LIMIT 1
+        ) AS head
 )
-SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint,
-    greatest(0, (SELECT max(age) FROM snapshots)),
-    pg_stat_get_dead_tuples('txsvc.transactions'::regclass),
-    pg_stat_get_dead_tuples('txsvc.published'::regclass),
-    pg_stat_get_dead_tuples('txsvc.producers'::regclass);
+SELECT topic, shard_key, min(line) - 1
+FROM (TABLE recent UNION ALL TABLE known) AS pending
+GROUP BY topic, shard_key
+LIMIT $3;
 
 
--- $1: settled_time
+-- $1: safe_time
 -- $2: lease
 -- $3: half
 -- $4: outbox
@@ -48,38 +68,18 @@ FROM coming, parts
     ) AS first ON true;
 
 
--- $1: since
--- $2: lines
--- $3: limit
-PREPARE floors_selectLines AS
-WITH recent AS (
-    SELECT topic, shard_key, line FROM txsvc.pending_since($1, in_order => '{t}')
-    WHERE line IS NOT NULL
-),
-known AS (
-    SELECT head.*
-    FROM jsonb_each(nullif($2::jsonb, 'null')) AS t (name, keys),
-        jsonb_each(t.keys) AS k (name, floor),
-        LATERAL (
-            SELECT topic, shard_key, line FROM txsvc.transactions
-            WHERE topic = t.name AND shard_key = k.name AND ordered AND delivery = 'pending'
-                AND line > k.floor::bigint
-            ORDER BY line LIMIT 1
-        ) AS head
+PREPARE floors_selectOldestSnapshot AS
+WITH snapshots AS (
+    SELECT max(age(xmin)) AS age FROM pg_catalog.pg_replication_slots
+    UNION ALL
+    SELECT max(age(backend_xmin)) FROM pg_catalog.pg_stat_activity
+    WHERE coalesce(datname = current_database(), true) AND usename IS NOT NULL
 )
-SELECT topic, shard_key, min(line) - 1
-FROM (TABLE recent UNION ALL TABLE known) AS pending
-GROUP BY topic, shard_key
-LIMIT $3;
-
-
--- $1: with_rows
-PREPARE floors_selectMoment AS
-SELECT concat(pg_postmaster_start_time(), pg_relation_filenode('txsvc.line')),
-    coalesce(pg_catalog.pg_sequence_last_value('txsvc.line'), last_value - 1),
-    CASE WHEN $1 THEN txsvc.revision() ELSE '' END,
-    clock_timestamp()
-FROM txsvc.line;
+SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint,
+    greatest(0, (SELECT max(age) FROM snapshots)),
+    pg_stat_get_dead_tuples('txsvc.transactions'::regclass),
+    pg_stat_get_dead_tuples('txsvc.published'::regclass),
+    pg_stat_get_dead_tuples('txsvc.producers'::regclass);
 
 
 -- $1: since
@@ -107,7 +107,7 @@ FROM (TABLE recent UNION ALL TABLE known) AS pending
 GROUP BY broker, topic;
 
 
--- $1: settled_time
+-- $1: safe_time
 -- $2: kinds
 -- $3: floors
 PREPARE floors_selectPrepared AS
@@ -149,7 +149,7 @@ FROM topics AS t,
     LATERAL (SELECT n FROM txsvc.published WHERE topic = t.name AND n > t.floor ORDER BY n LIMIT 1) AS first;
 
 
--- $1: settled_time
+-- $1: safe_time
 -- $2: floors
 -- $3: topics
 PREPARE floors_selectScheduled AS

@@ -14,6 +14,6 @@ PREPARE history_insertEvents AS
 INSERT INTO txsvc.history (transaction_id, at, event, by, detail)
     SELECT t.id, e.at, e.event, nullif(e.by, ''), nullif(e.detail, '')
     FROM unnest($1::text[], $2::timestamptz[], $3::text[], $4::text[], $5::text[])
-        WITH ORDINALITY AS e (id, at, event, by, detail, place),
+        WITH ORDINALITY AS e (id, at, event, by, detail, position),
         LATERAL (SELECT id FROM txsvc.transactions WHERE id = e.id FOR KEY SHARE) AS t
-    ORDER BY e.place;
+    ORDER BY e.position;

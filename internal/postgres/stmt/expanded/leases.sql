@@ -17,10 +17,10 @@ WITH locked AS MATERIALIZED (
     ORDER BY lease_until LIMIT $3
     FOR UPDATE SKIP LOCKED),
 sized AS (
-    SELECT id, lease_until, row_number() OVER earlier AS turn, sum(size) OVER earlier - size AS bytes_before
+    SELECT id, lease_until, row_number() OVER earlier AS claim_order, sum(size) OVER earlier - size AS bytes_before
     FROM locked
     WINDOW earlier AS (ORDER BY lease_until, id))
-SELECT set_config('txsvc.due', json_object_agg(id, json_build_array(turn, lease_until))::text, true) IS NULL FROM sized WHERE bytes_before < $4;
+SELECT set_config('txsvc.due', json_object_agg(id, json_build_array(claim_order, lease_until))::text, true) IS NULL FROM sized WHERE bytes_before < $4;
 
 
 -- $1: revision
@@ -30,7 +30,7 @@ SELECT set_config('txsvc.due', json_object_agg(id, json_build_array(turn, lease_
 -- $5: brokers
 -- $6: limit
 -- $7: bytes
-PREPARE leases_claimLines AS
+PREPARE leases_claimKeys AS
 WITH keys AS MATERIALIZED (
     SELECT shard_key, key_number,
         CASE WHEN (SELECT $1::text <> '' AND txsvc.revision() = $1) THEN ($2::bigint[])[key_number] ELSE 0 END AS floor
@@ -45,14 +45,14 @@ movable AS MATERIALIZED (
         WHERE t.topic = $4 AND t.shard_key = k.shard_key AND t.ordered AND t.delivery = 'pending' AND line > k.floor
         ORDER BY line LIMIT 1)),
 fronts AS MATERIALIZED (
-    SELECT r.id, k.key_number, row_number() OVER (PARTITION BY k.key_number ORDER BY r.line) AS number_in_line
+    SELECT r.id, k.key_number, row_number() OVER (PARTITION BY k.key_number ORDER BY r.line) AS number_in_key
     FROM movable AS k, LATERAL (
         SELECT id, line FROM txsvc.transactions t
         WHERE t.topic = $4 AND t.shard_key = k.shard_key AND t.ordered AND t.delivery = 'pending' AND line > k.floor
             AND line <= coalesce(k.first_published, 9223372036854775807)
         ORDER BY line LIMIT $6) AS r),
 locked AS MATERIALIZED (
-    SELECT f.id, f.key_number, f.number_in_line, l.lease_until, l.size
+    SELECT f.id, f.key_number, f.number_in_key, l.lease_until, l.size
     FROM fronts AS f, LATERAL (
         SELECT lease_until, coalesce(octet_length(body), octet_length(result::text), 0) AS size
         FROM txsvc.transactions
@@ -60,14 +60,14 @@ locked AS MATERIALIZED (
         LIMIT 1 FOR UPDATE SKIP LOCKED) AS l),
 before_gaps AS (
     SELECT *
-    FROM (SELECT *, row_number() OVER (PARTITION BY key_number ORDER BY number_in_line) AS locked_number
+    FROM (SELECT *, row_number() OVER (PARTITION BY key_number ORDER BY number_in_key) AS locked_number
         FROM locked) AS l
-    WHERE number_in_line = locked_number),
+    WHERE number_in_key = locked_number),
 sized AS (
-    SELECT id, lease_until, row_number() OVER earlier AS turn, sum(size) OVER earlier - size AS bytes_before
+    SELECT id, lease_until, row_number() OVER earlier AS claim_order, sum(size) OVER earlier - size AS bytes_before
     FROM before_gaps
-    WINDOW earlier AS (ORDER BY key_number, number_in_line))
-SELECT set_config('txsvc.due', json_object_agg(id, json_build_array(turn, lease_until))::text, true) IS NULL FROM sized WHERE bytes_before < $7;
+    WINDOW earlier AS (ORDER BY key_number, number_in_key))
+SELECT set_config('txsvc.due', json_object_agg(id, json_build_array(claim_order, lease_until))::text, true) IS NULL FROM sized WHERE bytes_before < $7;
 
 
 -- $1: lease
@@ -75,7 +75,7 @@ SELECT set_config('txsvc.due', json_object_agg(id, json_build_array(turn, lease_
 -- $3: uniq_key
 PREPARE leases_claimOne AS
 WITH due AS MATERIALIZED (
-    SELECT id, coalesce(lease_until, decided_at + $1::interval) AS lease_until, 1 AS turn
+    SELECT id, coalesce(lease_until, decided_at + $1::interval) AS lease_until, 1 AS claim_order
     FROM txsvc.transactions r
     WHERE id = $2 AND uniq_key = $3 AND (delivery || '') IN ('pending', 'tracked')
         AND coalesce(lease_until, decided_at + $1::interval) <= now()
@@ -87,7 +87,7 @@ WITH due AS MATERIALIZED (
                 WHERE t.topic = r.topic AND t.shard_key = r.shard_key AND t.ordered AND t.delivery = 'pending'
                 ORDER BY t.line LIMIT 1))) IS NOT TRUE
     FOR UPDATE SKIP LOCKED)
-SELECT set_config('txsvc.due', json_object_agg(id, json_build_array(turn, lease_until))::text, true) IS NULL FROM due;
+SELECT set_config('txsvc.due', json_object_agg(id, json_build_array(claim_order, lease_until))::text, true) IS NULL FROM due;
 
 
 -- $1: broker
@@ -105,10 +105,10 @@ WITH locked AS MATERIALIZED (
     ORDER BY broker, lease_until LIMIT $4
     FOR UPDATE SKIP LOCKED),
 sized AS (
-    SELECT id, lease_until, row_number() OVER earlier AS turn, sum(size) OVER earlier - size AS bytes_before
+    SELECT id, lease_until, row_number() OVER earlier AS claim_order, sum(size) OVER earlier - size AS bytes_before
     FROM locked
     WINDOW earlier AS (ORDER BY lease_until, id))
-SELECT set_config('txsvc.due', json_object_agg(id, json_build_array(turn, lease_until))::text, true) IS NULL FROM sized WHERE bytes_before < $5;
+SELECT set_config('txsvc.due', json_object_agg(id, json_build_array(claim_order, lease_until))::text, true) IS NULL FROM sized WHERE bytes_before < $5;
 
 
 -- $1: ids
@@ -123,8 +123,8 @@ WITH locked AS MATERIALIZED (
         FROM txsvc.transactions
         WHERE id = wanted.id AND (delivery || '') = 'pending' AND broker = $3 AND lease_until <= now()
         LIMIT 1 FOR UPDATE SKIP LOCKED) AS l),
-placed AS (
-    SELECT *, row_number() OVER earlier AS number_in_line, max(n) OVER earlier AS turn
+ranked AS (
+    SELECT *, row_number() OVER earlier AS number_in_key, max(n) OVER earlier AS claim_order
     FROM locked
     WINDOW earlier AS (PARTITION BY ordered, topic, shard_key ORDER BY line, n)),
 fronts AS MATERIALIZED (
@@ -135,13 +135,23 @@ fronts AS MATERIALIZED (
     FROM (SELECT topic, shard_key, array_agg(id ORDER BY line) AS ids FROM locked
         WHERE ordered GROUP BY topic, shard_key) AS k),
 sized AS (
-    SELECT id, lease_until, turn, number_in_line, sum(size) OVER (ORDER BY turn, number_in_line) - size AS bytes_before
-    FROM placed
+    SELECT id, lease_until, claim_order, number_in_key, sum(size) OVER (ORDER BY claim_order, number_in_key) - size AS bytes_before
+    FROM ranked
     WHERE NOT ordered OR id IN (SELECT locked_id FROM fronts WHERE locked_id = pending_id)),
 due AS MATERIALIZED (
-    SELECT id, lease_until, row_number() OVER (ORDER BY turn, number_in_line) AS turn
+    SELECT id, lease_until, row_number() OVER (ORDER BY claim_order, number_in_key) AS claim_order
     FROM sized WHERE bytes_before < $4)
-SELECT set_config('txsvc.due', json_object_agg(id, json_build_array(turn, lease_until))::text, true) IS NULL FROM due;
+SELECT set_config('txsvc.due', json_object_agg(id, json_build_array(claim_order, lease_until))::text, true) IS NULL FROM due;
+
+
+-- $1: broker
+-- $2: reason
+-- $3: limit
+PREPARE leases_clearPendingReason AS
+UPDATE txsvc.transactions SET last_error = NULL WHERE id = ANY (ARRAY(
+    SELECT id FROM txsvc.transactions
+    WHERE delivery = 'pending' AND broker = $1 AND last_error = $2
+    LIMIT $3 FOR UPDATE SKIP LOCKED));
 
 
 -- $1: pause
@@ -155,16 +165,6 @@ SET delivery = 'pending',
     lease_until = clock_timestamp() + $1::interval,
     last_error = nullif($2, '')
 WHERE id = $3 AND lease_epoch = $4 AND delivery IN ('pending', 'tracked');
-
-
--- $1: broker
--- $2: reason
--- $3: limit
-PREPARE leases_dropNotes AS
-UPDATE txsvc.transactions SET last_error = NULL WHERE id = ANY (ARRAY(
-    SELECT id FROM txsvc.transactions
-    WHERE delivery = 'pending' AND broker = $1 AND last_error = $2
-    LIMIT $3 FOR UPDATE SKIP LOCKED));
 
 
 -- $1: pause
@@ -205,17 +205,6 @@ with_own_keys AS MATERIALIZED (
 SELECT *, topic = ANY (ARRAY(TABLE with_own_keys)), clock_timestamp()
 FROM claimed
 ORDER BY ((SELECT list FROM due) -> id -> 0)::int;
-
-
--- $1: reason
--- $2: broker
--- $3: limit
-PREPARE leases_noteWaiting AS
-UPDATE txsvc.transactions SET last_error = $1 WHERE id = ANY (ARRAY(
-    SELECT id FROM txsvc.transactions
-    WHERE delivery = 'pending' AND lease_until <> 'infinity' AND broker = $2
-        AND last_error IS DISTINCT FROM $1
-    ORDER BY lease_until LIMIT $3 FOR UPDATE SKIP LOCKED));
 
 
 -- $1: reason
@@ -281,7 +270,7 @@ WITH rerouted AS (
         $6::text[], $7::text[]) AS m (id, epoch, broker, queue_id, selector, reason, cause)
     WHERE t.id = m.id AND t.lease_epoch = m.epoch AND (t.delivery || '') IN ('pending', 'tracked')
     RETURNING t.id, t.last_error),
-noted AS (
+recorded AS (
     INSERT INTO txsvc.history (transaction_id, event, by, detail)
     SELECT id, 'rerouted', NULL, last_error FROM rerouted)
 SELECT id FROM rerouted;
@@ -302,7 +291,7 @@ UNION ALL (SELECT '', '' FROM txsvc.transactions WHERE delivery = 'pending' AND 
 
 -- $1: since
 -- $2: topic
--- $3: lines
+-- $3: key_floors
 -- $4: after
 -- $5: brokers
 -- $6: age
@@ -403,3 +392,14 @@ SELECT NOT EXISTS (SELECT FROM txsvc.pending_since($1))
     AND NOT EXISTS (SELECT FROM txsvc.producers
         WHERE visible_before < ceiling
             AND seen_at < now() - $3::interval / 2 AND seen_at > now() - $3::interval * 10);
+
+
+-- $1: reason
+-- $2: broker
+-- $3: limit
+PREPARE leases_setPendingReason AS
+UPDATE txsvc.transactions SET last_error = $1 WHERE id = ANY (ARRAY(
+    SELECT id FROM txsvc.transactions
+    WHERE delivery = 'pending' AND lease_until <> 'infinity' AND broker = $2
+        AND last_error IS DISTINCT FROM $1
+    ORDER BY lease_until LIMIT $3 FOR UPDATE SKIP LOCKED));

@@ -26,7 +26,7 @@ SELECT * FROM found) AS t WHERE $1) AS b WHERE until < statement_timestamp();
 -- $4: lows
 -- $5: highs
 -- $6: shifts
--- $7: places
+-- $7: seqs
 -- $8: routes
 -- $9: brokers
 -- $10: delivered_at
@@ -132,7 +132,7 @@ SELECT;
 -- $7: result_kinds
 -- $8: only_own_keys
 PREPARE published_declare AS
-WITH note AS (
+WITH batch_lease AS (
     INSERT INTO txsvc.senders (topic)
     SELECT $1::text WHERE (SELECT batch FROM txsvc.sending WHERE topic = $1 ORDER BY batch DESC LIMIT 1) IS NULL
 )
@@ -155,7 +155,7 @@ WHERE (t.ordered, t.selector, t.proxied, t.only_own_keys) <> ($2, $3, $5, $8)
 -- $5: proxied
 -- $6: only_own_keys
 PREPARE published_declareMissing AS
-WITH note AS (
+WITH batch_lease AS (
     INSERT INTO txsvc.senders (topic) VALUES ($1) ON CONFLICT (topic) DO NOTHING
 )
 INSERT INTO txsvc.topics (name, ordered, selector, line_seed, proxied, only_own_keys)
@@ -178,7 +178,7 @@ WHERE sender = ANY ($1)
 
 -- $1: token
 -- $2: lease
--- $3: places
+-- $3: seqs
 -- $4: routes
 -- $5: brokers
 -- $6: queues
@@ -205,7 +205,7 @@ WHERE topic NOT IN (SELECT topic FROM txsvc.sending_topics());
 
 
 -- $1: topic
--- $2: places
+-- $2: seqs
 -- $3: token
 -- $4: routes
 -- $5: in_doubt
@@ -336,7 +336,7 @@ FOR UPDATE SKIP LOCKED;
 
 
 -- $1: topic
--- $2: places
+-- $2: seqs
 PREPARE published_selectContent AS
 SELECT n, parent, tag, keys, properties, traceparent, selector_arg, body
 FROM txsvc.published
@@ -345,18 +345,18 @@ WHERE topic = $1 AND (n BETWEEN ($2::bigint[])[1] AND ($2::bigint[])[cardinality
 
 -- $1: names
 PREPARE published_selectDeclared AS
-WITH notes AS (
+WITH batch_leases AS (
     SELECT pg_relation_size('txsvc.sending') / current_setting('block_size')::int
         < cardinality($1::text[]) AS is_compact
 ),
-with_note AS (
-    SELECT topic FROM txsvc.sending WHERE (SELECT is_compact FROM notes)
+with_batch_lease AS (
+    SELECT topic FROM txsvc.sending WHERE (SELECT is_compact FROM batch_leases)
     UNION ALL
-    SELECT topic FROM txsvc.sending_topics() WHERE NOT (SELECT is_compact FROM notes)
+    SELECT topic FROM txsvc.sending_topics() WHERE NOT (SELECT is_compact FROM batch_leases)
 )
 SELECT name, ordered, selector, proxied, no_rewind, result_kinds, only_own_keys
 FROM txsvc.topics
-WHERE (name IN (SELECT unnest($1) INTERSECT SELECT topic FROM with_note)) IS TRUE
+WHERE (name IN (SELECT unnest($1) INTERSECT SELECT topic FROM with_batch_lease)) IS TRUE
 ORDER BY name;
 
 
@@ -367,7 +367,7 @@ ORDER BY name;
 -- $5: limit
 -- $6: revision
 -- $7: topic_floors
--- $8: line_floors
+-- $8: key_floors
 -- $9: small_size
 PREPARE published_selectFront AS
 WITH topics AS (
@@ -439,15 +439,15 @@ WHERE now() - interval '1 minute' > least(
 
 -- $1: topics
 PREPARE published_selectSenders AS
-SELECT t.name, coalesce(note.sender, '')
+SELECT t.name, coalesce(batch_lease.sender, '')
 FROM unnest($1::text[]) AS t (name),
-    LATERAL (SELECT sender, places FROM txsvc.sending WHERE topic = t.name ORDER BY batch DESC LIMIT 1) AS note
+    LATERAL (SELECT sender, places FROM txsvc.sending WHERE topic = t.name ORDER BY batch DESC LIMIT 1) AS batch_lease
 WHERE (places IS NULL);
 
 
 -- $1: max_arg_size
 -- $2: topic
--- $3: places
+-- $3: seqs
 PREPARE published_selectSizes AS
 SELECT n,
     (octet_length(body)::bigint
@@ -494,9 +494,9 @@ WITH waiting AS MATERIALIZED (
             ORDER BY topic DESC, n DESC LIMIT 1) AS next)
     SELECT * FROM found) AS t WHERE $5::boolean
 )
-SELECT t.name, t.n, note.is_sending IS TRUE,
-    CASE WHEN note.is_sending AND note.until > statement_timestamp() + $6::interval THEN note.sender ELSE '' END
+SELECT t.name, t.n, batch_lease.is_sending IS TRUE,
+    CASE WHEN batch_lease.is_sending AND batch_lease.until > statement_timestamp() + $6::interval THEN batch_lease.sender ELSE '' END
 FROM waiting AS t
     LEFT JOIN LATERAL (
         SELECT sender, until, NOT (places IS NULL) AS is_sending FROM txsvc.sending WHERE topic = t.name ORDER BY batch DESC LIMIT 1
-    ) AS note ON true;
+    ) AS batch_lease ON true;

@@ -27,16 +27,16 @@ UNION ALL
 -- $1: topics
 -- $2: shard_keys
 -- $3: ids
--- $4: places
+-- $4: seqs
 -- $5: floors
 PREPARE rows_blockers AS
 WITH asked AS (
     SELECT r.*, coalesce(
         (SELECT t.line FROM txsvc.transactions t WHERE t.id = r.id AND t.ordered),
         (SELECT CASE WHEN p.ordered THEN p.n END FROM txsvc.published p
-            WHERE p.topic = r.topic AND p.n = r.place)) AS line
+            WHERE p.topic = r.topic AND p.n = r.seq)) AS line
     FROM unnest($1::text[], $2::text[], $3::text[], $4::bigint[], $5::bigint[])
-        WITH ORDINALITY AS r (topic, shard_key, id, place, floor, n)
+        WITH ORDINALITY AS r (topic, shard_key, id, seq, floor, n)
     OFFSET 0)
 SELECT r.n::int, coalesce(head.id, ''), coalesce(head.tenant, ''), coalesce(head.kind, ''),
     coalesce(head.broker, ''), coalesce(head.parked, false), left(coalesce(head.last_error, ''), 1000)
@@ -152,7 +152,7 @@ INSERT INTO txsvc.history (transaction_id, event, by, detail)
 SELECT id, 'fenced', NULL, $3 FROM fenced;
 
 
--- $1: place
+-- $1: seq
 -- $2: id
 PREPARE rows_findWaiting AS
 SELECT coalesce(p.id, p.uniq_key), coalesce(p.tenant, ''), p.shard_key, p.topic, coalesce(p.tag, ''),
@@ -808,7 +808,7 @@ published_again AS (
     FROM txsvc.transactions t JOIN redelivered USING (id)
     WHERE (t.kind = 'txsvc.publish' AND t.broker = '')
     ORDER BY t.created_at),
-noted AS (
+recorded AS (
     INSERT INTO txsvc.history (transaction_id, event, by, detail)
     SELECT id, 'redelivered', nullif($2, ''), NULL FROM redelivered)
 SELECT FROM redelivered;
@@ -841,7 +841,7 @@ published_again AS (
     FROM txsvc.transactions t JOIN redelivered USING (id)
     WHERE (t.kind = 'txsvc.publish' AND t.broker = '')
     ORDER BY t.created_at),
-noted AS (
+recorded AS (
     INSERT INTO txsvc.history (transaction_id, event, by, detail)
     SELECT id, 'redelivered', nullif($2, ''), nullif($3, '') FROM redelivered)
 SELECT id, topic, broker, shard_key, ordered FROM redelivered ORDER BY created_at, id;
@@ -946,7 +946,7 @@ WHERE t.topic = $2 AND t.state = 'committed' AND t.broker <> ''
 GROUP BY t.broker, t.queue_id;
 
 
--- $1: place
+-- $1: seq
 -- $2: id
 PREPARE rows_selectBody AS
 WITH wanted AS (
@@ -968,11 +968,11 @@ SELECT coalesce(array_agg(t.id), '{}')
 
 
 -- $1: ids
--- $2: places
+-- $2: seqs
 PREPARE rows_selectKnown AS
-SELECT r.id FROM unnest($1::text[], $2::bigint[]) AS r (id, place)
+SELECT r.id FROM unnest($1::text[], $2::bigint[]) AS r (id, seq)
 WHERE (SELECT true FROM txsvc.transactions t WHERE t.id = r.id LIMIT 1)
-    OR r.place IS NOT NULL AND (SELECT true FROM txsvc.topics t, LATERAL (SELECT * FROM txsvc.published WHERE topic = t.name AND n = r.place LIMIT 1) AS p WHERE coalesce(p.id, p.uniq_key) = r.id LIMIT 1);
+    OR r.seq IS NOT NULL AND (SELECT true FROM txsvc.topics t, LATERAL (SELECT * FROM txsvc.published WHERE topic = t.name AND n = r.seq LIMIT 1) AS p WHERE coalesce(p.id, p.uniq_key) = r.id LIMIT 1);
 
 
 -- $1: ids
@@ -1057,7 +1057,7 @@ published_again AS (
     FROM txsvc.transactions t JOIN redelivered USING (id)
     WHERE (t.kind = 'txsvc.publish' AND t.broker = '')
     ORDER BY t.created_at),
-noted AS (
+recorded AS (
     INSERT INTO txsvc.history (transaction_id, event, by, detail)
     SELECT id, 'redelivered', NULL, 'it was parked without a queue, and now waits for one' FROM redelivered)
 SELECT FROM redelivered;

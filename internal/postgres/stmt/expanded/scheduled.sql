@@ -6,14 +6,14 @@
 
 
 -- $1: topic
--- $2: lines
+-- $2: key_locks
 -- $3: ordered
 -- $4: ids
 -- $5: locks
 -- $6: numbers
-PREPARE scheduled_releaseFreeLines AS
+PREPARE scheduled_releaseFreeKeys AS
 WITH topic AS MATERIALIZED (
-    SELECT origin, CASE WHEN pg_try_advisory_xact_lock(7819003, hashtext($1)) THEN txsvc.try_lines($2) END AS busy_lines
+    SELECT origin, CASE WHEN pg_try_advisory_xact_lock(7819003, hashtext($1)) THEN txsvc.try_lines($2) END AS busy_keys
     FROM txsvc.topics WHERE name = $1 AND ordered = $3
 ),
 locked AS MATERIALIZED (
@@ -21,33 +21,33 @@ locked AS MATERIALIZED (
     FROM unnest($4::text[], $5::bigint[], $6::bigint[]) AS m (id, lock, number),
         LATERAL (
             SELECT ctid AS address, selector_arg, body FROM txsvc.transactions
-            WHERE id = m.id AND m.lock <> ALL ((SELECT busy_lines FROM topic)::bigint[])
+            WHERE id = m.id AND m.lock <> ALL ((SELECT busy_keys FROM topic)::bigint[])
                 AND (delivery || '') = 'scheduled' AND line = m.number AND deliver_at <= clock_timestamp()
             FOR NO KEY UPDATE SKIP LOCKED
         ) AS t
 ),
 placed AS MATERIALIZED (
-    SELECT *, nextval('txsvc.line') AS place, clock_timestamp() AS at FROM locked
+    SELECT *, nextval('txsvc.line') AS seq, clock_timestamp() AS at FROM locked
 ),
 reserved AS (
     UPDATE txsvc.transactions AS t
     SET delivery = 'pending', decided_at = p.at, line = NULL, selector_arg = NULL, body = NULL,
-        uniq_key = txsvc.message_id((SELECT origin FROM topic), p.place, p.at AT TIME ZONE 'UTC')
+        uniq_key = txsvc.message_id((SELECT origin FROM topic), p.seq, p.at AT TIME ZONE 'UTC')
     FROM placed AS p
     WHERE t.ctid = p.address
     RETURNING t.topic, t.uniq_key, t.id, t.parent, t.tenant, t.shard_key, t.tag, t.keys, t.properties, t.traceparent,
-        p.place, p.at, p.selector_arg, p.body
+        p.seq, p.at, p.selector_arg, p.body
 ),
 published AS (
     INSERT INTO txsvc.published (
         topic, n, uniq_key, id, reserved, ordered, parent, tenant, shard_key,
         tag, keys, properties, traceparent, selector_arg, body, created_at)
     SELECT
-        topic, place, uniq_key, id, true, $3, parent, tenant, shard_key,
+        topic, seq, uniq_key, id, true, $3, parent, tenant, shard_key,
         nullif(tag, ''), keys, properties, traceparent, selector_arg, body, at
     FROM reserved
 )
-SELECT (SELECT busy_lines FROM topic), (SELECT count(*) FROM reserved);
+SELECT (SELECT busy_keys FROM topic), (SELECT count(*) FROM reserved);
 
 
 -- $1: topic
@@ -55,9 +55,9 @@ SELECT (SELECT busy_lines FROM topic), (SELECT count(*) FROM reserved);
 -- $3: ids
 -- $4: locks
 -- $5: numbers
-PREPARE scheduled_releaseHeldLine AS
+PREPARE scheduled_releaseLockedKey AS
 WITH topic AS MATERIALIZED (
-    SELECT origin, '{}'::bigint[] AS busy_lines
+    SELECT origin, '{}'::bigint[] AS busy_keys
     FROM txsvc.topics WHERE name = $1 AND ordered = $2
 ),
 locked AS MATERIALIZED (
@@ -65,38 +65,38 @@ locked AS MATERIALIZED (
     FROM unnest($3::text[], $4::bigint[], $5::bigint[]) AS m (id, lock, number),
         LATERAL (
             SELECT ctid AS address, selector_arg, body FROM txsvc.transactions
-            WHERE id = m.id AND m.lock <> ALL ((SELECT busy_lines FROM topic)::bigint[])
+            WHERE id = m.id AND m.lock <> ALL ((SELECT busy_keys FROM topic)::bigint[])
                 AND (delivery || '') = 'scheduled' AND line = m.number AND deliver_at <= clock_timestamp()
             FOR NO KEY UPDATE SKIP LOCKED
         ) AS t
 ),
 placed AS MATERIALIZED (
-    SELECT *, nextval('txsvc.line') AS place, clock_timestamp() AS at FROM locked
+    SELECT *, nextval('txsvc.line') AS seq, clock_timestamp() AS at FROM locked
 ),
 reserved AS (
     UPDATE txsvc.transactions AS t
     SET delivery = 'pending', decided_at = p.at, line = NULL, selector_arg = NULL, body = NULL,
-        uniq_key = txsvc.message_id((SELECT origin FROM topic), p.place, p.at AT TIME ZONE 'UTC')
+        uniq_key = txsvc.message_id((SELECT origin FROM topic), p.seq, p.at AT TIME ZONE 'UTC')
     FROM placed AS p
     WHERE t.ctid = p.address
     RETURNING t.topic, t.uniq_key, t.id, t.parent, t.tenant, t.shard_key, t.tag, t.keys, t.properties, t.traceparent,
-        p.place, p.at, p.selector_arg, p.body
+        p.seq, p.at, p.selector_arg, p.body
 ),
 published AS (
     INSERT INTO txsvc.published (
         topic, n, uniq_key, id, reserved, ordered, parent, tenant, shard_key,
         tag, keys, properties, traceparent, selector_arg, body, created_at)
     SELECT
-        topic, place, uniq_key, id, true, $2, parent, tenant, shard_key,
+        topic, seq, uniq_key, id, true, $2, parent, tenant, shard_key,
         nullif(tag, ''), keys, properties, traceparent, selector_arg, body, at
     FROM reserved
 )
-SELECT (SELECT busy_lines FROM topic), (SELECT count(*) FROM reserved);
+SELECT (SELECT busy_keys FROM topic), (SELECT count(*) FROM reserved);
 
 
 -- $1: topics
 -- $2: times
--- $3: lines
+-- $3: seqs
 -- $4: limit
 PREPARE scheduled_selectDue AS
 SELECT t.name, due.*
@@ -115,7 +115,7 @@ FROM unnest($1::text[], $2::timestamptz[], $3::bigint[]) AS t (name, deliver_at,
 -- $1: look_ahead
 -- $2: topics
 -- $3: times
--- $4: lines
+-- $4: seqs
 PREPARE scheduled_selectNext AS
 SELECT t.name, statement_timestamp(), (
     SELECT deliver_at FROM txsvc.transactions

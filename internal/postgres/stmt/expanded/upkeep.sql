@@ -21,7 +21,7 @@ WITH removed AS (
                 - CASE WHEN abandoned THEN $3::interval ELSE $4::interval END
         FOR UPDATE SKIP LOCKED))
     RETURNING id, greatest(delivered_at, decided_at) AS at),
-noted AS (
+recorded AS (
     UPDATE txsvc.retention SET deleted_until = greatest(deleted_until, (SELECT max(at) FROM removed))
     WHERE EXISTS (SELECT FROM removed)),
 forgotten AS (

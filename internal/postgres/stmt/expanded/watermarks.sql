@@ -90,7 +90,8 @@ INSERT INTO txsvc.visible (producer, before, times)
 -- $3: uniq_key
 PREPARE watermarks_ownHalf AS
 SELECT EXISTS (SELECT FROM txsvc.producers WHERE prefix = $1)
-    OR EXISTS (SELECT FROM txsvc.transactions WHERE id = $2 AND (uniq_key = $3 OR $3 = ANY (fenced)));
+    OR EXISTS (SELECT FROM txsvc.transactions WHERE id = $2 AND (uniq_key = $3 OR $3 = ANY (fenced)))
+    OR EXISTS (SELECT FROM txsvc.topics WHERE upper(encode(origin, 'hex')) = left($3, 12));
 
 
 -- $1: prefix

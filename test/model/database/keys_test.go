@@ -29,17 +29,17 @@ func (f *fixture) wantAwaitHead(t *txn.Transaction, want string) {
 	f.equal(got, want)
 }
 
-func TestRequestFindsItsPlaceInLine(t *testing.T) {
+func TestRequestLearnsWhetherItIsTheHead(t *testing.T) {
 	onBoth(t, func(f *fixture) {
-		first := f.commit("first", inLine("k"))
-		second := f.commit("second", inLine("k"))
+		first := f.commit("first", withKey("k"))
+		second := f.commit("second", withKey("k"))
 		f.equal(first.Head, true)
 		f.equal(second.Head, false)
-		f.equal(f.commit("other key", inLine("l")).Head, true)
-		f.equal(f.commit("other topic", inLine("k"), inTopic("payments")).Head, true)
+		f.equal(f.commit("other key", withKey("l")).Head, true)
+		f.equal(f.commit("other topic", withKey("k"), inTopic("payments")).Head, true)
 
-		// Only a request that commits a half message in a line needs the answer.
-		f.equal(f.commit("outbox", inLine("m"), outbox).Head, false)
+		// Only a request that commits an ordered half message needs the answer.
+		f.equal(f.commit("outbox", withKey("m"), outbox).Head, false)
 		f.equal(f.commit("unordered").Head, false)
 
 		f.wantAwaitHead(first.Transaction, "head")
@@ -50,11 +50,11 @@ func TestRequestFindsItsPlaceInLine(t *testing.T) {
 		// A mark counts before it is written.
 		f.store.MarkDelivered("first", time.Now(), false)
 		f.wantAwaitHead(second.Transaction, "head")
-		third := f.commit("third", inLine("k"))
+		third := f.commit("third", withKey("k"))
 		f.wantAwaitHead(third.Transaction, "waits")
 
 		// An outbox row is on its way only while it is young.
-		behindOutbox := f.commit("behind outbox", inLine("m"))
+		behindOutbox := f.commit("behind outbox", withKey("m"))
 		f.advance(-time.Hour)
 		f.wantAwaitHead(behindOutbox.Transaction, "waits")
 		f.advance(time.Hour + leaseTime)
@@ -63,20 +63,20 @@ func TestRequestFindsItsPlaceInLine(t *testing.T) {
 	})
 }
 
-func TestLinesAreClaimedWithoutGaps(t *testing.T) {
+func TestKeysAreClaimedWithoutGaps(t *testing.T) {
 	onBoth(t, func(f *fixture) {
 		// The ids fall, so that the order of the claims cannot follow from them.
-		f.commit("k3", inLine("k"), outbox)
-		f.commit("k2", inLine("k"), outbox)
-		f.commit("k1", inLine("k"), outbox)
-		f.commit("l3", inLine("l"), outbox)
-		f.commit("l2", inLine("l")) // its request holds the lease
-		f.commit("l1", inLine("l"), outbox)
-		f.commit("m2", inLine("m"), outbox, onB)
-		f.commit("m1", inLine("m"), outbox)
-		f.commit("n2", inLine("n"))
-		f.commit("n1", inLine("n"), outbox)
-		f.commit("other topic", inLine("k"), outbox, inTopic("payments"))
+		f.commit("k3", withKey("k"), outbox)
+		f.commit("k2", withKey("k"), outbox)
+		f.commit("k1", withKey("k"), outbox)
+		f.commit("l3", withKey("l"), outbox)
+		f.commit("l2", withKey("l")) // its request holds the lease
+		f.commit("l1", withKey("l"), outbox)
+		f.commit("m2", withKey("m"), outbox, onB)
+		f.commit("m1", withKey("m"), outbox)
+		f.commit("n2", withKey("n"))
+		f.commit("n1", withKey("n"), outbox)
+		f.commit("other topic", withKey("k"), outbox, inTopic("payments"))
 
 		f.advance(time.Minute)
 		f.got(f.store.KeyHeads(f.ctx, topic, "", brokerA, 100)).want([]txn.KeyHead{
@@ -91,18 +91,18 @@ func TestLinesAreClaimedWithoutGaps(t *testing.T) {
 
 		f.claimOne("k2", 2).wantNone()
 
-		// The lines come in the order of the keys, each up to its first gap.
+		// The keys come in their order, each up to its first gap.
 		claimed := f.claims(f.store.ClaimKeys(f.ctx, topic, []string{"n", "m", "l", "k"}, brokerA, 2)).want("l3", "k3", "k2")
 		f.equal(claimed[1].Ordered && claimed[1].Seq < claimed[2].Seq, true)
-		f.claimLines("k", "l", "m", "n").want("m2", "m1")
+		f.claimKeys("k", "l", "m", "n").want("m2", "m1")
 
 		f.deliver("k3", "k2", "l3")
 		f.claimOne("k1", 3).want("k1")
 		f.advance(leaseTime)
-		f.claimLines("l").want("l2", "l1")
+		f.claimKeys("l").want("l2", "l1")
 
-		// A parked head stops its line.
+		// A parked head stops its key.
 		f.do(f.store.Park(f.ctx, f.claimOne("n2", 9).want("n2")[0].Lease, "too large"))
-		f.claimLines("n").wantNone()
+		f.claimKeys("n").wantNone()
 	})
 }

@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	// horizonInterval is the time between two checks. A snapshot counts as old if
+	// snapshotInterval is the time between two checks. A snapshot counts as old if
 	// it was taken before the previous check.
-	horizonInterval = 3 * time.Second
+	snapshotInterval = 3 * time.Second
 	// minDeadRows is the number of dead rows from which an old snapshot matters.
 	minDeadRows = 200
 	// After the snapshot, the entries of dead rows stay in the indexes until the
@@ -22,8 +22,8 @@ const (
 	deadRowsPerLookup = 200
 )
 
-// horizon finds out whether an old snapshot keeps dead rows in the tables.
-type horizon struct {
+// snapshotWatch finds out whether an old snapshot keeps dead rows in the tables.
+type snapshotWatch struct {
 	blockedSince time.Time // zero: no snapshot is old
 	blockedXID   int64     // the next transaction id at that time
 	hasDeadRows  bool      // txsvc.transactions needs floors
@@ -35,20 +35,20 @@ type horizon struct {
 	nextXID int64 // at the last check
 }
 
-func (h *horizon) check(ctx context.Context, db *postgres.DB) error {
+func (h *snapshotWatch) check(ctx context.Context, db *postgres.DB) error {
 	now := time.Now()
 	if now.Before(h.checkAt) {
 		return nil
 	}
-	h.checkAt = now.Add(horizonInterval)
+	h.checkAt = now.Add(snapshotInterval)
 
 	ctx, cancel := db.Bounded(ctx)
 	defer cancel()
 
 	var nextXID, age, deadRows, deadWatermarks int64
-	err := db.Pool().QueryRow(ctx, selectHorizon).Scan(&nextXID, &age, &deadRows, &h.deadPublished, &deadWatermarks)
+	err := db.Pool().QueryRow(ctx, selectOldestSnapshot).Scan(&nextXID, &age, &deadRows, &h.deadPublished, &deadWatermarks)
 	if sessions.IsDenied(err) {
-		*h = horizon{checkAt: now.Add(sessions.HiddenTTL)}
+		*h = snapshotWatch{checkAt: now.Add(sessions.HiddenTTL)}
 		return nil
 	}
 	if err != nil {
@@ -74,7 +74,7 @@ func (h *horizon) check(ctx context.Context, db *postgres.DB) error {
 }
 
 // blockedTime returns for how long an old snapshot is known, or 0.
-func (h *horizon) blockedTime() time.Duration {
+func (h *snapshotWatch) blockedTime() time.Duration {
 	if h.blockedSince.IsZero() {
 		return 0
 	}
@@ -82,6 +82,6 @@ func (h *horizon) blockedTime() time.Duration {
 }
 
 // favoursScan returns the value of postgres.Floors.ScansTopics.
-func (h *horizon) favoursScan(topics int) bool {
+func (h *snapshotWatch) favoursScan(topics int) bool {
 	return h.isKnown && topics > postgres.FewTopics && h.deadPublished < int64(topics)*deadRowsPerLookup
 }

@@ -10,37 +10,37 @@ import (
 )
 
 const (
-	// timeSlack is how far floors stay behind the settled time. The trigger
+	// timeSlack is how far floors stay behind the safe time. The trigger
 	// count_revival lets a row get a time up to three seconds in the past, and
 	// clockTolerance comes on top.
 	timeSlack = 5 * time.Second
-	// maxLines is the number of lines that can have their own floors.
-	maxLines = 1000
+	// maxKeys is the number of ordered keys that can have their own floors.
+	maxKeys = 1000
 )
 
-// survey is one look at the waiting rows of txsvc.transactions and txsvc.prepared.
+// rowSearch is one look at the waiting rows of txsvc.transactions and txsvc.prepared.
 // Its methods add statements to a batch, which then fills in the new floors.
-type survey struct {
-	known       *postgres.RowFloors // where the searches begin
-	settledTime time.Time           // no row can get an earlier time unnoticed
-	found       postgres.RowFloors
+type rowSearch struct {
+	known    *postgres.RowFloors // where the searches begin
+	safeTime time.Time           // no row can get an earlier time unnoticed
+	found    postgres.RowFloors
 }
 
-func newSurvey(known *postgres.RowFloors, settled moment) *survey {
-	return &survey{
-		known:       known,
-		settledTime: settled.at.Add(-timeSlack),
-		found:       postgres.RowFloors{Revision: settled.revision},
+func newRowSearch(known *postgres.RowFloors, safe reading) *rowSearch {
+	return &rowSearch{
+		known:    known,
+		safeTime: safe.at.Add(-timeSlack),
+		found:    postgres.RowFloors{Revision: safe.revision},
 	}
 }
 
 // queueLeases adds the statement that finds the floors of all pending rows.
-func (s *survey) queueLeases(batch *pgx.Batch, lease time.Duration) {
+func (s *rowSearch) queueLeases(batch *pgx.Batch, lease time.Duration) {
 	known := s.known.Leases
 	found := &s.found.Leases
 
 	batch.Queue(selectLeases, stmt.Args{
-		"settled_time":   s.settledTime,
+		"safe_time":      s.safeTime,
 		"lease":          lease,
 		"half":           known.Half,
 		"outbox":         known.Outbox,
@@ -52,16 +52,16 @@ func (s *survey) queueLeases(batch *pgx.Batch, lease time.Duration) {
 }
 
 // queueScheduled adds the statement that finds the floors of scheduled messages.
-func (s *survey) queueScheduled(batch *pgx.Batch, topics []string) {
+func (s *rowSearch) queueScheduled(batch *pgx.Batch, topics []string) {
 	s.found.Scheduled = make(map[string]time.Time)
 
 	batch.Queue(selectScheduled, stmt.Args{
-		"settled_time": s.settledTime, "topics": topics, "floors": s.known.ScheduledJSON(),
+		"safe_time": s.safeTime, "topics": topics, "floors": s.known.ScheduledJSON(),
 	}).Query(scanInto(s.found.Scheduled))
 }
 
 // queuePrepared adds the statement that finds the floors of prepared transactions.
-func (s *survey) queuePrepared(batch *pgx.Batch, kinds []string) {
+func (s *rowSearch) queuePrepared(batch *pgx.Batch, kinds []string) {
 	if len(kinds) == 0 {
 		return
 	}
@@ -72,18 +72,18 @@ func (s *survey) queuePrepared(batch *pgx.Batch, kinds []string) {
 		floors[i] = s.known.Prepared[kind]
 	}
 
-	batch.Queue(selectPrepared, stmt.Args{"settled_time": s.settledTime, "kinds": kinds, "floors": floors}).
+	batch.Queue(selectPrepared, stmt.Args{"safe_time": s.safeTime, "kinds": kinds, "floors": floors}).
 		Query(scanInto(s.found.Prepared))
 }
 
-// queueLines adds the statements that read all recent rows. In a backlog of many
-// lines, they read the whole backlog.
-func (s *survey) queueLines(batch *pgx.Batch) {
+// queueKeys adds the statements that read all recent rows. In a backlog of many
+// keys, they read the whole backlog.
+func (s *rowSearch) queueKeys(batch *pgx.Batch) {
 	s.found.Keys = make(map[string]map[string]int64)
 	s.found.Outbox = make(map[string]map[string]time.Time)
 	s.found.Searches = new(postgres.Searches)
 
-	batch.Queue(selectLines, stmt.Args{"since": s.known.Since, "lines": s.known.KeysJSON(), "limit": maxLines + 1}).
+	batch.Queue(selectKeys, stmt.Args{"since": s.known.Since, "key_floors": s.known.KeysJSON(), "limit": maxKeys + 1}).
 		Query(scanPairsInto(s.found.Keys))
 	batch.Queue(selectOutbox, stmt.Args{"since": s.known.Since, "outbox": s.known.OutboxJSON()}).
 		Query(scanPairsInto(s.found.Outbox))
@@ -106,17 +106,17 @@ func scanPairsInto[V any](floors map[string]map[string]V) func(pgx.Rows) error {
 }
 
 // floors returns the result. published has the floors of txsvc.published from
-// just before the survey. All lines keep their known floors if the survey has not read
+// just before the search. All keys keep their known floors if the search has not read
 // them, or if too many wait.
-func (s *survey) floors(known *postgres.RowFloors, published map[string]int64) postgres.RowFloors {
+func (s *rowSearch) floors(known *postgres.RowFloors, published map[string]int64) postgres.RowFloors {
 	f := s.found
 	f.HasOverdue = f.OfLeases().Before(f.Since)
 
-	lines := 0
+	count := 0
 	for _, keys := range f.Keys {
-		lines += len(keys)
+		count += len(keys)
 	}
-	if f.Keys == nil || lines > maxLines {
+	if f.Keys == nil || count > maxKeys {
 		f.HasFewKeys = f.Keys == nil && known.HasFewKeys
 		f.Searches = known.Searches
 		f.Outbox = known.Outbox

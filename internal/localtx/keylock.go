@@ -14,72 +14,72 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// Ordered transactions with the same topic and shard key form a line. Each
-// takes an advisory lock on the line before it gets its place, and holds the
-// lock until its COMMIT is visible. So places are in the order of the COMMITs.
-// After its COMMIT, a request checks whether earlier rows of the line are
-// pending. A "no" stays true, because no earlier place can be taken any more,
+// Ordered transactions with the same topic and shard key share an ordered key. Each
+// takes an advisory lock on the key before it gets its sequence number, and holds the
+// lock until its COMMIT is visible. So sequence numbers are in the order of the COMMITs.
+// After its COMMIT, a request checks whether earlier rows of the key are
+// pending. A "no" stays true, because no earlier sequence number can be taken any more,
 // and a delivered row stays delivered.
 //
 // At isolation levels with one snapshot per transaction, the lock has to come
 // before the snapshot, or the transaction would not see the changes of those
 // for which it waited. There, the session takes the lock before BEGIN.
 
-// takeLineBefore is like rows.LockKeys, but the session holds the lock beyond
+// lockKeysBefore is like rows.LockKeys, but the session holds the lock beyond
 // the end of this short transaction. txsvc.take_line also waits for a
-// transaction that has so many lines that it holds this one without the lock.
-const takeLineBefore = `BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = %d;
+// transaction that has so many keys that it holds this one without the lock.
+const lockKeysBefore = `BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = %d;
 	SELECT pg_advisory_lock(line), txsvc.take_line(line) FROM unnest('{%s}'::bigint[]) AS line; COMMIT`
 
-// maxSessionLines is the number of advisory locks that txsvc.take_line allows a
+// maxSessionLocks is the number of advisory locks that txsvc.take_line allows a
 // transaction, too.
-const maxSessionLines = 64
+const maxSessionLocks = 64
 
-// queueLock adds the locks on the run's lines to a pipeline, if there are any.
+// queueLock adds the locks on the run's keys to a pipeline, if there are any.
 func (r *run) queueLock(queries *pgx.Batch) {
-	if len(r.lines) > 0 {
-		sql, arg := rows.LockKeysStatement(r.lines)
+	if len(r.keyLocks) > 0 {
+		sql, arg := rows.LockKeysStatement(r.keyLocks)
 		queries.Queue(sql, arg)
 	}
 }
 
-// lockLine locks the lines of a run that takes several round trips, unless
+// lockKeys locks the keys of a run that takes several round trips, unless
 // lockSession has all.
-func (r *run) lockLine(ctx context.Context, tx pgx.Tx) error {
-	if len(r.lines) == 0 || r.locksSession() && len(r.lines) <= maxSessionLines {
+func (r *run) lockKeys(ctx context.Context, tx pgx.Tx) error {
+	if len(r.keyLocks) == 0 || r.locksSession() && len(r.keyLocks) <= maxSessionLocks {
 		return nil
 	}
 
-	r.enter(phaseLine)
-	_, err := tx.Exec(ctx, rows.LockKeys, r.lines)
+	r.enter(phaseKeyLock)
+	_, err := tx.Exec(ctx, rows.LockKeys, r.keyLocks)
 	return err
 }
 
-// lockLateLines locks the lines whose keys come from the result, in their order.
-func (r *run) lockLateLines(ctx context.Context) error {
+// lockLateKeys locks the ordered keys that come from the result, in their order.
+func (r *run) lockLateKeys(ctx context.Context) error {
 	if !r.attempt.Kind.NeedsResult() {
 		return nil
 	}
 
-	lines := linesOf(r.attempt, r.further)
-	if slices.Equal(lines, r.lines) {
+	keyLocks := keyLocksOf(r.attempt, r.further)
+	if slices.Equal(keyLocks, r.keyLocks) {
 		return nil
 	}
 
-	r.enter(phaseLine)
-	_, err := r.conn.Exec(ctx, rows.LockKeys, lines)
+	r.enter(phaseKeyLock)
+	_, err := r.conn.Exec(ctx, rows.LockKeys, keyLocks)
 
 	return err
 }
 
-// locksSession reports whether the line has to be locked before BEGIN, because
+// locksSession reports whether the key has to be locked before BEGIN, because
 // the transaction uses a single snapshot. The session then holds the lock until
 // it is reset.
 func (r *run) locksSession() bool {
 	return r.attempt.Kind.Ordered && r.hasSnapshot()
 }
 
-// lockSession locks the first lines before BEGIN, if locksSession requires
+// lockSession locks the first keys before BEGIN, if locksSession requires
 // that. It fails behind a connection pooler.
 func (r *run) lockSession(ctx context.Context) error {
 	if !r.locksSession() {
@@ -90,12 +90,12 @@ func (r *run) lockSession(ctx context.Context) error {
 	}
 
 	var locks []string
-	for _, line := range r.lines[:min(len(r.lines), maxSessionLines)] {
-		locks = append(locks, strconv.FormatInt(line, 10))
+	for _, lock := range r.keyLocks[:min(len(r.keyLocks), maxSessionLocks)] {
+		locks = append(locks, strconv.FormatInt(lock, 10))
 	}
 
-	r.enter(phaseLine)
-	sql := fmt.Sprintf(takeLineBefore, r.statementTimeout(), strings.Join(locks, ","))
+	r.enter(phaseKeyLock)
+	sql := fmt.Sprintf(lockKeysBefore, r.statementTimeout(), strings.Join(locks, ","))
 	_, err := r.conn.Exec(ctx, r.checkIDBefore(sql), pgx.QueryExecModeSimpleProtocol)
 
 	return err
@@ -115,7 +115,7 @@ func (b batch) runsNeedingHead() (runs []*run) {
 }
 
 // queueAhead adds a query after the last COMMIT, which finds the pending rows
-// ahead of each run of b.runsNeedingHead in its line. By default, PostgreSQL
+// ahead of each run of b.runsNeedingHead with its key. By default, PostgreSQL
 // would plan the query again for each request, which costs more than the whole
 // transaction.
 func (b batch) queueAhead(queries *pgx.Batch) {

@@ -49,8 +49,8 @@ func counting(t testing.TB, opts ...pgtest.Option) *pgtest.Env {
 	}, opts...)...)
 }
 
-// Places in a line are in the order of the COMMITs, which the counters show.
-func TestLinesAreInTheOrderOfCommits(t *testing.T) {
+// The sequence numbers of a key are in the order of the COMMITs, which the counters show.
+func TestKeysAreInTheOrderOfCommits(t *testing.T) {
 	t.Parallel()
 
 	e := counting(t)
@@ -74,14 +74,14 @@ func TestLinesAreInTheOrderOfCommits(t *testing.T) {
 	inverted := e.Count(`(SELECT (result->>'n')::int - lag((result->>'n')::int) OVER (PARTITION BY shard_key ORDER BY line) AS step
 		FROM txsvc.transactions) AS steps WHERE step <> 1`)
 	if inverted > 0 {
-		t.Errorf("%d of 300 transactions stand at the wrong place of their line", inverted)
+		t.Errorf("%d of 300 transactions are out of order in their key", inverted)
 	}
 }
 
-// At the higher isolation levels, transactions of one key wait for their line
+// At the higher isolation levels, transactions of one key wait for the key lock
 // before they take a snapshot. So they see the changes of earlier ones, and
 // none has a serialization failure.
-func TestLinesAtHigherIsolation(t *testing.T) {
+func TestKeyLocksAtHigherIsolation(t *testing.T) {
 	t.Parallel()
 	for _, level := range []pgx.TxIsoLevel{pgx.RepeatableRead, pgx.Serializable} {
 		t.Run(string(level), func(t *testing.T) {
@@ -124,7 +124,7 @@ func TestLinesAtHigherIsolation(t *testing.T) {
 			}
 			if n := e.Count(`(SELECT (result->>'n')::int - lag((result->>'n')::int) OVER (ORDER BY line) AS step
 				FROM txsvc.transactions WHERE state = 'committed') AS steps WHERE step <> 1`); n > 0 {
-				t.Errorf("%d stand at the wrong place of their line", n)
+				t.Errorf("%d are out of order in their key", n)
 			}
 			if n := e.Count(`pg_locks WHERE locktype = 'advisory'
 				AND database = (SELECT oid FROM pg_database WHERE datname = current_database())`); n > 0 {
@@ -134,9 +134,9 @@ func TestLinesAtHigherIsolation(t *testing.T) {
 	}
 }
 
-// The second transaction of a line sees the changes of the first, even if the
+// The second transaction of a key sees the changes of the first, even if the
 // database's default isolation level has one snapshot per transaction.
-func TestLinesAtTheDefaultIsolation(t *testing.T) {
+func TestKeyLocksAtTheDefaultIsolation(t *testing.T) {
 	t.Parallel()
 	for _, level := range []pgx.TxIsoLevel{pgx.ReadCommitted, pgx.RepeatableRead} {
 		t.Run(string(level), func(t *testing.T) {
@@ -177,9 +177,9 @@ func TestLinesAtTheDefaultIsolation(t *testing.T) {
 	}
 }
 
-// Only the first pending row of a line is its head. This process's delivered
+// Only the first pending row of a key is its head. This process's delivered
 // marks count even before they are written to the table.
-func TestHeadOfALine(t *testing.T) {
+func TestHeadOfAKey(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"counted", "steps"} {
 		t.Run(kind, func(t *testing.T) {
@@ -206,7 +206,7 @@ func TestHeadOfALine(t *testing.T) {
 	}
 }
 
-// The search for earlier rows of a line is planned once per session. A plan for
+// The search for earlier rows of a key is planned once per session. A plan for
 // empty tables does not read the backlog of other keys.
 func TestHeadIsFoundWithOnePlan(t *testing.T) {
 	t.Parallel()
@@ -254,7 +254,7 @@ func TestHeadIsFoundWithOnePlan(t *testing.T) {
 	}
 }
 
-func TestAwaitTurn(t *testing.T) {
+func TestAwaitHead(t *testing.T) {
 	t.Parallel()
 
 	e := counting(t)
@@ -275,21 +275,21 @@ func TestAwaitTurn(t *testing.T) {
 	// Another process delivers the first message, which shows in the table.
 	done := await()
 	e.Exec(`UPDATE txsvc.transactions SET delivery = 'delivered', delivered_at = now(), lease_until = NULL WHERE id = $1`, "a1")
-	if !pgtest.Wait(t, "turn", done) {
-		t.Error("its turn did not come")
+	if !pgtest.Wait(t, "AwaitHead", done) {
+		t.Error("it did not become the head")
 	}
 
 	// If nobody holds a lease on the earlier row, AwaitHead returns false
 	// instead of waiting.
 	e.Exec(`UPDATE txsvc.transactions SET delivery = 'pending', delivered_at = NULL, lease_until = now() WHERE id = $1`, "a1")
 	if pgtest.Wait(t, "end of the wait", await()) {
-		t.Error("its turn came before the one before it")
+		t.Error("it became the head before the one before it")
 	}
 }
 
 // A hanging local transaction keeps the others of its key waiting, and their
 // answer says so. Other keys are not affected.
-func TestStuckLine(t *testing.T) {
+func TestStuckKey(t *testing.T) {
 	t.Parallel()
 
 	e := counting(t, pgtest.WithTables(counters+`; `+pgtest.Gate),
@@ -317,7 +317,7 @@ func TestStuckLine(t *testing.T) {
 	}
 }
 
-// A row that replaces a fence also gets its place in the line.
+// A row that replaces a fence also gets its sequence number.
 func TestOrderedRowReplacesAFence(t *testing.T) {
 	t.Parallel()
 
@@ -327,21 +327,21 @@ func TestOrderedRowReplacesAFence(t *testing.T) {
 
 	o := e.Commit(ordered("counted", "a1", "a"), pgtest.Outbox(ordered("counted", "a2", "a")))
 	if !o[0].Head || e.Count(`txsvc.transactions WHERE ordered AND line IS NOT NULL`) != 2 {
-		t.Errorf("head %t, want the row to stand in line", o[0].Head)
+		t.Errorf("head %t, want the row to have a sequence number", o[0].Head)
 	}
 	if e.Count(`txsvc.transactions WHERE outbox`) != 1 {
 		t.Error("want one row without a half message")
 	}
 }
 
-// A published message stands in the same line as the rows of its key.
+// A published message is ordered together with the rows of its key.
 func TestHeadBesidePublishedMessages(t *testing.T) {
 	t.Parallel()
 
 	e := counting(t)
-	publish := func(key string, place int64) {
+	publish := func(key string, seq int64) {
 		e.Exec(`INSERT INTO txsvc.published (topic, n, uniq_key, reserved, ordered, shard_key, body, created_at)
-			VALUES ('topic-counted', $2, $1, false, true, $1, '', now())`, key, place)
+			VALUES ('topic-counted', $2, $1, false, true, $1, '', now())`, key, seq)
 	}
 	publish("earlier", pgtest.Value[int64](e, `SELECT nextval('txsvc.line')`))
 	publish("later", 1<<40)
@@ -353,9 +353,9 @@ func TestHeadBesidePublishedMessages(t *testing.T) {
 	}
 }
 
-// The query reads only the front of a line. A pending row behind that front
+// The query reads only the front of a key. A pending row behind that front
 // still comes before the new row.
-func TestHeadOfALongLine(t *testing.T) {
+func TestHeadOfAKeyWithManyRows(t *testing.T) {
 	t.Parallel()
 
 	e := counting(t)
@@ -369,6 +369,6 @@ func TestHeadOfALongLine(t *testing.T) {
 	}
 
 	if e.Commit(ordered("counted", "last", "a"))[0].Head {
-		t.Error("got the head of the line, although the ninth row is pending")
+		t.Error("got the head of the key, although the ninth row is pending")
 	}
 }

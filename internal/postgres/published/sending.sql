@@ -1,5 +1,5 @@
--- The statements that begin and end a batch, by changing the topic's note in
--- txsvc.sending. routes.go describes the arrays of a note.
+-- The statements that begin and end a batch, by changing the topic's batch lease in
+-- txsvc.sending. routes.go describes the arrays of a batch lease.
 
 
 -- name: markSending
@@ -8,9 +8,9 @@
 -- process read the messages.
 UPDATE txsvc.sending
 SET batch = batch + 1, sender = @token, until = clock_timestamp() + @lease::interval,
-    places = @places, routes = @routes, brokers = @brokers, queues = @queues,
+    places = @seqs, routes = @routes, brokers = @brokers, queues = @queues,
     selectors = @selectors, reasons = @reasons
-WHERE {is_note_of(@topic)} AND coalesce(sender, '') = @observed_token;
+WHERE {is_batch_lease_of(@topic)} AND coalesce(sender, '') = @observed_token;
 
 
 -- name: endSending
@@ -22,12 +22,12 @@ SET sender = gen_random_uuid(),
     selectors = NULL, reasons = NULL
 WHERE sender = ANY (@tokens)
     AND ctid = ANY (ARRAY(
-        SELECT (SELECT ctid FROM {note_of(t.name)}) FROM unnest(@topics::text[]) AS t (name)
+        SELECT (SELECT ctid FROM {batch_lease_of(t.name)}) FROM unnest(@topics::text[]) AS t (name)
     ));
 
 
 -- name: selectAbandoned
--- Locks and returns the topic's note if its lease has ended.
+-- Locks and returns the topic's batch lease if it has ended.
 SELECT sender, places, routes, brokers, queues, selectors, reasons
 FROM txsvc.sending
 WHERE topic = @topic AND NOT {is_idle} AND until < clock_timestamp()
