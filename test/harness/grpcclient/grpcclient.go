@@ -18,6 +18,7 @@ import (
 	"testing"
 
 	"github.com/txsvc/txsvc/internal/devstack"
+	"github.com/txsvc/txsvc/test/harness/stacktest"
 )
 
 //go:embed Clients.java
@@ -47,6 +48,7 @@ type Process struct {
 // Launch starts a JVM for the proxy at the address. It ends with the test.
 func Launch(tb testing.TB, address string) *Process {
 	tb.Helper()
+	stacktest.SkipIfShort(tb)
 
 	classpath, err := devstack.Classpath(tb.Context(), "rocketmq-client-java-"+version, func(string) {},
 		devstack.Artifact{Group: "org.apache.rocketmq", Name: "rocketmq-client-java", Version: version})
