@@ -128,11 +128,16 @@ func (ix *Index) countVisible(
 	return copies, err
 }
 
-// cannotRead reports whether the queue cannot be read: it is gone, or the
+// cannotRead reports whether the queue cannot be read: it is gone or damaged, or the
 // consumer group or its permission is missing.
 func cannotRead(err error) bool {
 	answer, ok := errors.AsType[*remoting.BrokerError](err)
 	if ok && strings.Contains(answer.Remark, "is illegal") { // the queue's id, before 5.3
+		return true
+	}
+
+	// After a crash, a broker can take the zeros in a queue's new file for an entry.
+	if ok && strings.Contains(answer.Remark, "IndexOutOfBoundsException") {
 		return true
 	}
 

@@ -177,16 +177,8 @@ func (r Reader) MinOffset(ctx context.Context, broker, topic string, queueID int
 // SearchOffset returns the offset of the first message that was stored at this
 // time or later, by the broker's clock.
 func (r Reader) SearchOffset(ctx context.Context, broker, topic string, queueID int, at time.Time) (int64, error) {
-	offset, err := r.offset(ctx, broker, "offset by time", codeSearchOffset, topic, queueID,
+	return r.offset(ctx, broker, "offset by time", codeSearchOffset, topic, queueID,
 		Field{"timestamp", strconv.FormatInt(at.UnixMilli(), 10)})
-
-	// A crash can leave a file of the queue without an entry, and the broker then
-	// fails until the queue gets a message. The queue's start is never too late.
-	if answer, ok := errors.AsType[*BrokerError](err); ok && strings.Contains(answer.Remark, "IndexOutOfBounds") {
-		return r.MinOffset(ctx, broker, topic, queueID)
-	}
-
-	return offset, err
 }
 
 func (r Reader) offset(

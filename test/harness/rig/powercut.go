@@ -194,7 +194,7 @@ func cutQueue(path string, offset int64) error {
 	entries := bufio.NewReader(f)
 	for at := int64(0); ; at += int64(len(entry)) {
 		_, err := io.ReadFull(entries, entry[:])
-		if errors.Is(err, io.EOF) || entry == zero {
+		if errors.Is(err, io.EOF) || entry == zero && at > 0 {
 			return nil
 		}
 		if err != nil {
@@ -202,7 +202,7 @@ func cutQueue(path string, offset int64) error {
 		}
 
 		messageEnd := int64(binary.BigEndian.Uint64(entry[:])) + int64(binary.BigEndian.Uint32(entry[8:]))
-		if messageEnd <= offset {
+		if messageEnd <= offset && entry != zero {
 			continue
 		}
 
