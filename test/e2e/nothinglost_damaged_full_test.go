@@ -19,7 +19,7 @@ import (
 func TestDamagedQueueStopsNoRepair(t *testing.T) {
 	t.Parallel()
 	e, stack := servicetest.NewLentEnv(t, smallLogFiles)
-	e.Config = e.WriteConfig(fmt.Sprintf(`topics: {%s: {selector: queue}}`, e.Topic))
+	e.Config = e.WriteConfig(fmt.Sprintf(`topics: {%s: {selector: {type: queue}}}`, e.Topic))
 
 	g := &groupLoss{repairFixture: &repairFixture{cuttableBroker: cuttableBroker{e, stack}}}
 	share := remoting.QueueData{Broker: "broker-a", Read: 2, Write: 2, Perm: remoting.PermRead | remoting.PermWrite}
@@ -49,7 +49,7 @@ func TestDamagedQueueStopsNoRepair(t *testing.T) {
 	})
 
 	g.assertLoss(shownLoss{State: "repairing", Cause: "unchecked", Missing: 2})
-	g.service.AwaitNotReady("the service retries: queue broker-a:1 of topic " + g.Topic)
+	g.service.AwaitDegraded("repair:broker-a", "the service retries: queue broker-a:1 of topic " + g.Topic)
 	g.AwaitAllSent()
 	g.must(g.AwaitDispatch(t.Context(), "broker-a"))
 

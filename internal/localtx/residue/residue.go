@@ -56,12 +56,7 @@ func (s *Watcher) Of(sql string) Residue { return s.latestScan.Load().of(sql) }
 // Otherwise Of may miss stored code.
 func (s *Watcher) KnowsCode() bool { return !s.latestScan.Load().hasFailed }
 
-const (
-	scanInterval = 10 * time.Second
-	// While the catalogs keep changing, a pause lasts at least scanPauseFactor times
-	// as long as the search, to bound the load on a database with much code.
-	scanPauseFactor = 100
-)
+const scanInterval = 10 * time.Second
 
 // codeVersion returns a text that changes with the rows that scanCode reads.
 // It costs a small part of that search.
@@ -80,29 +75,21 @@ const codeVersion = `SELECT concat(count(*), ' ', sum(hashtextextended(version::
 // Run searches the code in the database whenever it has changed, until ctx is done.
 func (s *Watcher) Run(ctx context.Context) {
 	searched := "" // the version of the last successful search
-	searchesInARow := 0
 
 	pause.Loop(ctx, nil, func(ctx context.Context) time.Duration {
-		start := time.Now()
+		began := time.Now()
 
 		version, err := postgres.Value[string](ctx, s.db, codeVersion)
-		if err == nil && version == searched {
-			searchesInARow = 0
-			return max(scanInterval, scanPauseFactor*time.Since(start))
+		if err != nil || version != searched {
+			searched = version
+			if err := s.Refresh(ctx); err != nil {
+				searched = ""
+				s.log.DebugContext(ctx,
+					"failed to inspect the database's code; resetting sessions after each transaction", "error", err)
+			}
 		}
 
-		searched = version
-		if err := s.Refresh(ctx); err != nil {
-			searched = ""
-			s.log.DebugContext(ctx,
-				"failed to inspect the database's code; resetting sessions after each transaction", "error", err)
-		}
-
-		searchesInARow++
-		if searchesInARow == 1 {
-			return scanInterval
-		}
-		return max(scanInterval, scanPauseFactor*time.Since(start))
+		return max(scanInterval, s.db.Budget().Charge("stored code", time.Since(began)))
 	})
 }
 
