@@ -49,7 +49,7 @@ func TestDamagedQueueStopsNoRepair(t *testing.T) {
 	})
 
 	g.assertLoss(shownLoss{State: "repairing", Cause: "unchecked", Missing: 2})
-	g.service.AwaitDegraded("repair:broker-a", "the service retries: queue broker-a:1 of topic " + g.Topic)
+	g.service.AwaitDegraded("repair:broker-a", "the service retries: queue broker-a:1 of topic "+g.Topic)
 	g.AwaitAllSent()
 	g.must(g.AwaitDispatch(t.Context(), "broker-a"))
 
