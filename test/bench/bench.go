@@ -46,26 +46,27 @@ var javaOptions = []string{"-Xmx512m", "-Xms512m", "-Xmn256m"}
 // bench is a run of the benchmark.
 type bench struct {
 	options
-	dir            string // temporary directory for everything
-	logDir         string // for the logs of contenders; empty: dir
-	txsvc, handler string // binaries
-	kinds          string // the service's configuration file
-	stack          *devstack.Stack
-	standby        *rig.Server // nil unless an incident needs it
-	databaseURL    string
-	nameserver     string
-	javaClasspath  string
-	brokerName     string
-	isBrokerWarm   bool
-	apiKey         string
-	db             *pgx.Conn
-	mq             *remoting.Client
-	audit          *verify.Audit
-	kept           answerBuffer
-	list           []*contender
-	profiles       []string // names of files
-	againstURL     string   // the database of the build that -against names
-	closers        []func()
+	dir              string // temporary directory for everything
+	logDir           string // for the logs of contenders; empty: dir
+	txsvc, handler   string // binaries
+	kinds            string // the service's configuration file
+	stack            *devstack.Stack
+	primary, standby *rig.Server       // nil unless a measurement needs a standby
+	syncBroker       *devstack.Process // see -equal-safety
+	databaseURL      string
+	nameserver       string
+	javaClasspath    string
+	brokerName       string
+	isBrokerWarm     bool
+	apiKey           string
+	db               *pgx.Conn
+	mq               *remoting.Client
+	audit            *verify.Audit
+	kept             answerBuffer
+	list             []*contender
+	profiles         []string // names of files
+	againstURL       string   // the database of the build that -against names
+	closers          []func()
 }
 
 func run(ctx context.Context, o options) (*results, error) {
@@ -170,6 +171,17 @@ func (b *bench) prepare(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+
+	if b.EqualSafety {
+		if err := b.startSyncBroker(ctx); err != nil {
+			return err
+		}
+	}
+	if b.SyncStandby {
+		if err := b.startSyncStandby(ctx); err != nil {
+			return err
+		}
+	}
 	if err := b.makeTopics(ctx); err != nil {
 		return err
 	}
@@ -248,7 +260,7 @@ func (b *bench) makeTopics(ctx context.Context) error {
 		}
 
 		made[c.topic] = true
-		if err := b.mq.Admin().CreateTopic(ctx, c.topic, queues); err != nil {
+		if err := b.makeTopic(ctx, c); err != nil {
 			return fmt.Errorf("making the topic %s: %w", c.topic, err)
 		}
 	}
@@ -290,6 +302,13 @@ func (b *bench) closedLoop(ctx context.Context) error {
 			t, err := b.takeTurn(ctx, c, 0, b.Warm)
 			if err != nil {
 				return fmt.Errorf("%s: %w", c.name, err)
+			}
+
+			if b.SyncStandby {
+				c.against = append(c.against, t)
+				if t, err = b.takeTurnWithStandby(ctx, c); err != nil {
+					return fmt.Errorf("%s with the standby: %w", c.name, err)
+				}
 			}
 			c.turns = append(c.turns, t)
 			logTurn(fmt.Sprint("round ", round+1), c, t)

@@ -38,7 +38,7 @@ type contender struct {
 	answered int // answers 2xx in all turns; the same number of messages has to become visible
 	turns    []turn
 	delayed  []turn           // measurements with one connection, across the delayed network
-	against  []turn           // measurements of the build that -against names
+	against  []turn           // measurements of the build that -against names, or without the standby
 	found    *verify.Findings // nil: it was not checked
 }
 

@@ -49,6 +49,8 @@ type options struct {
 	Profile     string        `json:"-"`
 	NoVerify    bool          `json:"no_verify,omitempty"`
 	SyncFlush   bool          `json:"sync_flush,omitempty"`
+	EqualSafety bool          `json:"equal_safety,omitempty"`
+	SyncStandby bool          `json:"sync_standby,omitempty"`
 	Replicas    int           `json:"replicas"`
 	Rows        int           `json:"rows,omitempty"`
 	RowsAge     time.Duration `json:"rows_age,omitempty"`
@@ -88,6 +90,10 @@ func measure(ctx context.Context, args []string) error {
 	flags.BoolVar(&o.NoVerify, "no-verify", false, "do not compare answers, rows and messages at the end")
 	flags.BoolVar(&o.SyncFlush, "sync-flush", false,
 		"the broker confirms a message only when it is on the disk; not with -incidents or -company")
+	flags.BoolVar(&o.EqualSafety, "equal-safety", false,
+		"java and tuned send to a second broker, which has SYNC_FLUSH; only for HTTP requests, with -network 0")
+	flags.BoolVar(&o.SyncStandby, "sync-standby", false,
+		"each COMMIT of the closed loop waits for a standby; a second turn does not wait")
 	flags.IntVar(&o.Replicas, "replicas", 1, "processes of each contender, which share the connections")
 	flags.IntVar(&o.Rows, "rows", 0, "of delivered transactions that the service's table has before")
 	flags.DurationVar(&o.RowsAge, "rows-age", time.Hour,
@@ -125,6 +131,10 @@ func measure(ctx context.Context, args []string) error {
 	switch {
 	case o.SyncFlush && (o.Incidents.names != "" || o.Company != ""):
 		return errors.New("-sync-flush does not apply to -incidents and -company")
+	case o.EqualSafety && (o.SyncFlush || o.Delay > 0):
+		return errors.New("-equal-safety needs -network 0, and does not work with -sync-flush")
+	case o.SyncStandby && o.Against != "":
+		return errors.New("-sync-standby does not work with -against")
 	case o.Incidents.report != "":
 		return reportIncidents(o)
 	case o.Incidents.names != "":

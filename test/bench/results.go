@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -213,7 +214,7 @@ func (r *results) text() string {
 	}
 	writeRatios(&b, "pairs of contenders", r.Compared)
 	writeRatios(&b, "as multiples of plain", ofPlain)
-	writeRatios(&b, "as multiples of "+r.Options.Against, ofOther)
+	writeRatios(&b, "as multiples of "+cmp.Or(r.Options.Against, "the same without waiting for the standby"), ofOther)
 
 	if len(r.Contenders) > 0 && len(r.Contenders[0].Open) > 0 {
 		fmt.Fprintf(&b, "\nOpen loop, %d rounds: latency in ms from when a request was due\n\n", r.Options.OpenRounds)

@@ -53,6 +53,8 @@ func (b *bench) takeTurn(ctx context.Context, c *contender, rate float64, warm t
 		return t, fmt.Errorf("checkpoint: %w", err)
 	}
 
+	b.brokerName = b.brokerOf(c)
+
 	p := c.running
 	if p == nil {
 		if p, err = b.serve(ctx, c); err != nil {

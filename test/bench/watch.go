@@ -59,7 +59,7 @@ func (b *bench) use(ctx context.Context, p *process) (u use, err error) {
 	}
 	parts := []part{
 		{&u.postgres, usage.Tree, b.stack.Postgres().PID()},
-		{&u.broker, usage.Process, b.stack.Broker(0).PID()},
+		{&u.broker, usage.Process, b.broker().PID()},
 		{&u.broker, usage.Process, b.stack.Namesrv().PID()},
 		{&u.generator, usage.Process, os.Getpid()},
 	}

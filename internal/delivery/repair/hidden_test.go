@@ -6,7 +6,7 @@ import (
 )
 
 // TestHiddenGroupMovesDuringHold: the group never overwrites a lowered offset, so
-// only its pulls show that it incarnations. It does not repeat the backlog that
+// only its pulls show that it runs. It does not repeat the backlog that
 // follows the hold.
 func TestHiddenGroupMovesDuringHold(t *testing.T) {
 	for name, tc := range map[string]struct {

@@ -216,7 +216,7 @@ func TestRepair(t *testing.T) {
 	}{
 		"an orderly restart":              {change: func(*world) {}, maxRead: 50},
 		"back after it was declared gone": {change: func(w *world) { w.gone = true }, maxRead: 50},
-		"a power truncation": {
+		"a power cut": {
 			change:  func(w *world) { w.truncate(5) },
 			state:   txn.LossRepairing,
 			resent:  5,
@@ -285,7 +285,7 @@ func TestRepair(t *testing.T) {
 			change:  func(w *world) { w.incarnation.ClockAhead = -5 * time.Minute },
 			maxRead: 1250,
 		},
-		"a power truncation in a busy queue": {change: func(w *world) {
+		"a power cut in a busy queue": {change: func(w *world) {
 			w.truncate(5)
 			w.queue = slices.Insert(w.queue, 3300,
 				slices.Repeat([]txn.Queued{{At: w.queue[3300].At}}, 5*maxExtraReads)...)

@@ -30,7 +30,7 @@ func (w *Watch) registerMetrics(reg prometheus.Registerer) {
 	}, []string{"broker"})
 	w.groupsAhead = prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "txsvc_consumer_groups_ahead",
-		Help: "1 for each command that an operator has to incarnation, " +
+		Help: "1 for each command that an operator has to run, " +
 			"so that a consumer group skips no messages after a broker's loss.",
 	}, []string{"broker", "group", "command"})
 

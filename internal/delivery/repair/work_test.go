@@ -195,7 +195,7 @@ func (w *busyWorld) Locate(_ context.Context, _ string, _ txn.Queue, uniqKey str
 	return txn.Located{InQueue: ok && offset >= w.indexedFrom}, nil
 }
 
-// withSizes incarnations a test with n and with ten times n earlier messages.
+// withSizes runs a test with n and with ten times n earlier messages.
 func withSizes(t *testing.T, test func(t *testing.T, w *busyWorld, n int)) {
 	for _, n := range []int{6000, 60_000} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
