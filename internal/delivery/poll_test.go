@@ -3,6 +3,7 @@ package delivery
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,14 +16,17 @@ import (
 // test wants from Idle.
 type quiet struct {
 	fakePorts
-	idle        bool
-	err         error
-	lastRequest time.Time
+	hasWork     atomic.Bool
+	isAway      atomic.Bool
+	lastRequest atomic.Int64 // in Unix nanoseconds
 }
 
 func (q *quiet) Idle(context.Context) (bool, error) {
 	q.Record("idle")
-	return q.idle, q.err
+	if q.isAway.Load() {
+		return false, deliverytest.ErrAway
+	}
+	return !q.hasWork.Load(), nil
 }
 
 func (q *quiet) Adopt(context.Context) (int64, error) {
@@ -37,18 +41,18 @@ func TestSleep(t *testing.T) {
 		event  func(s *Service, q *quiet)
 		within time.Duration
 	}{
-		"a request":                 {func(_ *Service, q *quiet) { q.lastRequest = time.Now() }, timing.AsleepInterval()},
-		"a notification":            {event: func(s *Service, q *quiet) { q.idle = false; s.poller.Wake() }},
-		"an own row":                {event: func(s *Service, q *quiet) { q.idle = false; s.Wake(txn.Waiting{}) }},
-		"a row or a silent process": {func(_ *Service, q *quiet) { q.idle = false }, timing.AsleepInterval()},
-		"an error":                  {func(_ *Service, q *quiet) { q.idle = false; q.err = deliverytest.ErrAway }, timing.AsleepInterval()},
+		"a request":                 {func(_ *Service, q *quiet) { q.lastRequest.Store(time.Now().UnixNano()) }, timing.AsleepInterval()},
+		"a notification":            {event: func(s *Service, q *quiet) { q.hasWork.Store(true); s.poller.Wake() }},
+		"an own row":                {event: func(s *Service, q *quiet) { q.hasWork.Store(true); s.Wake(txn.Waiting{}) }},
+		"a row or a silent process": {func(_ *Service, q *quiet) { q.hasWork.Store(true) }, timing.AsleepInterval()},
+		"an error":                  {func(_ *Service, q *quiet) { q.isAway.Store(true) }, timing.AsleepInterval()},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				q := &quiet{fakePorts: fakePorts{world: &world{}}, idle: true}
+				q := &quiet{fakePorts: fakePorts{world: &world{}}}
 				s := setup(q.world, func(p *Ports) {
 					p.Store = q
-					p.LastRequest = func() time.Time { return q.lastRequest }
+					p.LastRequest = func() time.Time { return time.Unix(0, q.lastRequest.Load()) }
 				})
 				deliverytest.RunInBackground(t, func(ctx context.Context) { s.poller.Run(ctx, s.poll) })
 
