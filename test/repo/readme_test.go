@@ -86,8 +86,15 @@ func TestReadmeFaults(t *testing.T) {
 		lost      = 3
 	)
 
+	ways := []string{
+		direct,
+		"txsvc, behind a proxy, to a `FIFO`",
+		"txsvc, behind a proxy, to a `TRANSACTION`",
+		"package `producer`",
+	}
+
 	var want []string
-	for _, way := range []string{direct, "txsvc, behind a proxy", "package `producer`"} {
+	for _, way := range ways {
 		want = append(want, cell(t, faults, way, committed), cell(t, faults, way, lost))
 	}
 	want = append(want, largest(t, incidents, "broker down for 60 s"), largest(t, incidents, "broker's power cut"))
