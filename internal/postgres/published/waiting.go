@@ -73,7 +73,7 @@ func (w *unrouted) record(topic string, o batchOutcome, began time.Time) {
 
 	part := w.byTopic[topic]
 	if isRetry := o.after == part.retried; isRetry {
-		throttle := w.budget.Charge("unrouted messages", time.Since(began))
+		throttle := w.budget.Charge("unrouted messages", time.Since(began), topic)
 		part.retried = o.end
 
 		if o.end == 0 || o.end >= part.last {

@@ -105,7 +105,7 @@ func (r *Releaser) releaseBatches(ctx context.Context, topics []string, limit in
 		// The next pass reads the skipped messages again.
 		if skipped := b.seen - b.released; skipped > 0 {
 			wasted := took * time.Duration(skipped) / time.Duration(b.seen*len(batches))
-			r.passes[b.topic].extend(r.db.Budget().Charge(searchJob, wasted))
+			r.passes[b.topic].extend(r.db.Budget().Charge(skipJob, wasted, b.topic))
 		}
 	}
 

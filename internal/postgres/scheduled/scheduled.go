@@ -76,8 +76,11 @@ func (r *Releaser) ReleaseDue(ctx context.Context, topics []string) (released in
 	return released + afterWait, wait, err
 }
 
-// searchJob is the name under which the work that each pass repeats is charged.
-const searchJob = "scheduled messages"
+// The work that each pass repeats is charged under these names.
+const (
+	searchJob = "scheduled messages"
+	skipJob   = "skipped scheduled messages"
+)
 
 // gatherTime is the shortest wait after a topic has caught up. Messages that
 // become due meanwhile share a batch.
@@ -179,14 +182,11 @@ func (r *Releaser) findDue(ctx context.Context, topics []string) (due []string, 
 	if err != nil {
 		return nil, 0, err
 	}
-	throttle := r.db.Budget().Charge(searchJob, time.Since(began))
+	r.throttleFronts(states, time.Since(began))
 
 	for _, s := range states {
 		p := r.passes[s.Topic]
 		sawFront := p.position == p.front
-		if sawFront {
-			p.extend(throttle)
-		}
 
 		if s.Next != nil && !s.Next.After(s.Now) {
 			due = append(due, s.Topic)
@@ -217,4 +217,23 @@ func (r *Releaser) positions(topics []string) (times []time.Time, seqs []int64) 
 	}
 
 	return times, seqs
+}
+
+// throttleFronts charges a search to the topics whose passes have begun with it,
+// because their next passes will repeat that work.
+func (r *Releaser) throttleFronts(states []topicState, took time.Duration) {
+	var topics []string
+	for _, s := range states {
+		if p := r.passes[s.Topic]; p.position == p.front {
+			topics = append(topics, s.Topic)
+		}
+	}
+	if len(topics) == 0 {
+		return
+	}
+
+	throttle := r.db.Budget().Charge(searchJob, took, topics...)
+	for _, topic := range topics {
+		r.passes[topic].extend(throttle)
+	}
 }
