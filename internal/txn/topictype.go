@@ -24,6 +24,10 @@ var AnyRoute = Route{
 	Reason:   "the topic has the type NORMAL, so the proxy picks the queue",
 }
 
+// IsRealBroker is false for the broker of AnyQueue. That name stands for all brokers
+// behind the proxy, so it must not be compared with one of them.
+func IsRealBroker(name string) bool { return name != AnyQueue.Broker }
+
 // IsAnyQueue reports whether a topic's live queues are those of a NORMAL topic.
 func IsAnyQueue(live []Queue) bool { return len(live) == 1 && live[0] == AnyQueue }
 

@@ -19,7 +19,9 @@ const lagCheckInterval = 10 * time.Millisecond
 // LaggingBrokers returns the brokers for which the messages of other brokers do not
 // wait: those that are distant or worse, unless no other broker does better.
 func (d *Courier) LaggingBrokers() (lagging []string) {
-	brokers := d.broker.Brokers()
+	brokers := slices.DeleteFunc(slices.Clone(d.broker.Brokers()), func(name string) bool {
+		return !txn.IsRealBroker(name)
+	})
 	states := make([]health.State, len(brokers))
 	best := health.Silent
 	for i, broker := range brokers {

@@ -84,3 +84,42 @@ func TestBrokersAtADistance(t *testing.T) {
 		})
 	}
 }
+
+// proxied has one real broker, and the name under which NORMAL topics wait.
+type proxied struct{ distances }
+
+func (proxied) Brokers() []string { return []string{"a", txn.AnyQueue.Broker} }
+
+// The messages of NORMAL topics go to the same brokers as all others, so neither
+// side lags behind the other, whichever takes longer.
+func TestProxyIsNoOtherBroker(t *testing.T) {
+	const ms = time.Millisecond
+
+	for _, tc := range []struct{ fifo, normal time.Duration }{
+		{fifo: 70 * ms, normal: 20 * ms},
+		{fifo: 400 * ms, normal: 20 * ms},
+		{fifo: 20 * ms, normal: 400 * ms},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w := new(world)
+			times := map[string]time.Duration{"a": tc.fifo, txn.AnyQueue.Broker: tc.normal}
+			d := setup(w, func(p *Ports) { p.Broker = proxied{distances{w, times}} })
+
+			for round := range 10 {
+				claims := fullBatches()
+				for i := range MaxBatchCount {
+					claims[MaxBatchCount+i].Message.Queue = txn.AnyQueue
+				}
+
+				_, late := d.SendPromptly(t.Context(), claims)
+				if lagging := d.LaggingBrokers(); len(lagging) > 0 || late != nil {
+					t.Errorf("%+v, round %d: got %q lagging, and late outcomes: %t; want neither",
+						tc, round, lagging, late != nil)
+				}
+				if late != nil {
+					late()
+				}
+			}
+		})
+	}
+}

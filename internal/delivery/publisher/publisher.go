@@ -136,6 +136,9 @@ func (pub *Publisher) Degraded() map[string]string { return pub.obstacles.reason
 // canSend reports whether any broker accepts messages of the topic now.
 func (pub *Publisher) canSend(topic string) bool {
 	return slices.ContainsFunc(pub.broker.Brokers(), func(broker string) bool {
+		if !txn.IsRealBroker(broker) && pub.router.Unread(topic, txn.AnyQueue) { // it is no NORMAL topic
+			return false
+		}
 		return pub.availability.Accepts(txn.Group{Broker: broker, Topic: topic})
 	})
 }

@@ -295,3 +295,19 @@ func TestWhyUnrouted(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+// behindProxy has the broker a, and the name under which NORMAL topics wait.
+type behindProxy struct{ *world }
+
+func (behindProxy) Brokers() []string { return []string{"a", txn.AnyQueue.Broker} }
+
+// While the only broker of a FIFO topic is away, the topic's messages stay in place.
+// A round would turn them all into pending rows.
+func TestProxyTakesOnlyNormalTopics(t *testing.T) {
+	for _, isNormal := range []bool{false, true} {
+		w := &world{Silent: "a", QueueUnread: !isNormal}
+		if got := setup(w, behindProxy{w}).canSend("t"); got != isNormal {
+			t.Errorf("NORMAL topic: %t: got a round: %t, want %t", isNormal, got, isNormal)
+		}
+	}
+}

@@ -53,6 +53,9 @@ func TestState(t *testing.T) {
 		"a little further":        {func(b *Board) { usually(b, "b", 15*ms); usually(b, "a", 50*ms) }, Healthy},
 		"far, like the other one": {func(b *Board) { usually(b, "b", 100*ms); usually(b, "a", 150*ms) }, Healthy},
 		"far, beside an idle one": {func(b *Board) { answerProbe(b, "b"); usually(b, "a", 50*ms) }, Healthy},
+		"far, beside the NORMAL topics of its proxy": {
+			func(b *Board) { usually(b, txn.AnyQueue.Broker, ms); usually(b, "a", 50*ms) }, Healthy,
+		},
 		"far, and the other one refuses": {
 			func(b *Board) { b.BeginCall("b")(false); usually(b, "a", 50*ms) }, Healthy,
 		},

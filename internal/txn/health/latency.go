@@ -3,6 +3,8 @@ package health
 import (
 	"slices"
 	"time"
+
+	"github.com/txsvc/txsvc/internal/txn"
 )
 
 // maxOverdueFactor limits the time that a broker gets for being far away, as a
@@ -48,7 +50,7 @@ func (b *Board) BeginCall(broker string) (end func(succeeded bool)) {
 		now := time.Now()
 		r.usedAt = now
 		r.latencies.add(now.Sub(began))
-		r.isDistant = b.isDistant(r, now)
+		r.isDistant = txn.IsRealBroker(broker) && b.isDistant(r, now)
 	}
 }
 
@@ -118,8 +120,8 @@ func (b *Board) isDistant(r *record, now time.Time) bool {
 	}
 
 	usual := r.latencies.usual()
-	for _, other := range b.records {
-		if other.isInUse(now) && usual > 2*other.latencies.usual()+margin {
+	for name, other := range b.records {
+		if txn.IsRealBroker(name) && other.isInUse(now) && usual > 2*other.latencies.usual()+margin {
 			return true
 		}
 	}
