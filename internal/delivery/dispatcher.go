@@ -227,7 +227,7 @@ func (d *dispatcher) sendBuffered(ctx context.Context, name txn.Group) int {
 // sendUnordered delivers the rows that have been due longest, and reports whether
 // there may be more.
 func (d *dispatcher) sendUnordered(ctx context.Context, g *group, brokers []string) (more bool) {
-	claims, _, ok := d.dispatch(ctx, g, func() ([]txn.Claim, error) {
+	claims, _, ok := d.dispatch(ctx, g, func(ctx context.Context) ([]txn.Claim, error) {
 		if g.Topic == "" {
 			return d.store.ClaimDue(ctx, brokers, g.limit())
 		}
@@ -249,7 +249,7 @@ func (d *dispatcher) stepOrdered(ctx context.Context, g *group, brokers []string
 		return g.keys.hasWork()
 	}
 
-	claims, visible, ok := d.dispatch(ctx, g, func() ([]txn.Claim, error) {
+	claims, visible, ok := d.dispatch(ctx, g, func(ctx context.Context) ([]txn.Claim, error) {
 		return d.store.ClaimKeys(ctx, g.Topic, asked.keys, brokers, asked.perKey)
 	})
 	if !ok {
@@ -305,15 +305,18 @@ func (d *dispatcher) scanKeys(ctx context.Context, g *group, brokers []string) e
 // returns the claims and the ids of the visible messages. ok is false if the
 // database has failed; the next poll then starts the group again.
 func (d *dispatcher) dispatch(
-	ctx context.Context, g *group, query func() ([]txn.Claim, error),
+	ctx context.Context, g *group, query func(context.Context) ([]txn.Claim, error),
 ) (claims []txn.Claim, visible map[string]bool, ok bool) {
 	var late []courier.LateDelivery
 	memory := d.memory.Share()
 	defer func() { d.finishLater(ctx, g, late, memory) }()
 
-	claims, err := worker.Claim(ctx, memory, func() ([]txn.Claim, error) {
+	claims, err := worker.Claim(ctx, memory, func(claiming context.Context) ([]txn.Claim, error) {
 		defer d.scheduler.AcquireQuerySlot(d, g.Group)()
-		return query()
+		if err := ctx.Err(); err != nil { // a stop does not wait for the claims of all groups
+			return nil, err
+		}
+		return query(claiming)
 	})
 	if err != nil {
 		d.warn(ctx, g, err)

@@ -91,3 +91,43 @@ kinds:
 	}
 	e.CheckInOrder(servicetest.RecoverLimit)
 }
+
+// TestReloadLeavesNoLease reloads an unchanged file on two replicas that share
+// ordered keys. A row that a stopping generation has claimed and not sent would
+// stop its key until the lease ends, and then be claimed again.
+func TestReloadLeavesNoLease(t *testing.T) {
+	t.Parallel()
+	e := withCountedKinds(servicetest.NewEnv(t))
+	e.Config = e.WriteConfig(fmt.Sprintf(`
+kinds:
+  outbox: {topic: %s, ordered: true, delivery: outbox, local: {sql: "%s"}}
+`, e.Topic, countSQL))
+	replicas := e.Replicas(2)
+
+	// The claims of both replicas take most of their time, so a reload meets one.
+	e.Exec(`
+		CREATE FUNCTION slow_claim() RETURNS trigger LANGUAGE plpgsql AS $$
+			BEGIN PERFORM pg_sleep(0.005); RETURN NULL; END $$;
+		CREATE TRIGGER slow_claim AFTER UPDATE ON txsvc.transactions
+			FOR EACH ROW WHEN (NEW.attempts > OLD.attempts) EXECUTE FUNCTION slow_claim()`)
+
+	requests := startStream(t, replicas, 100, func(n int) string {
+		return countedRequest("outbox", fmt.Sprint("n-", n), fmt.Sprint("key-", n%5))
+	})
+
+	const delivered = `SELECT count(*) FROM txsvc.transactions WHERE delivery = 'delivered'`
+	for i := range 10 {
+		before := e.Value(delivered)
+		await.True(t, servicetest.RecoverLimit, "deliveries", func() bool { return e.Value(delivered) >= before+20 })
+
+		s := replicas[i%2]
+		s.Signal(syscall.SIGHUP)
+		s.AwaitLog("reloaded the configuration", i/2+1)
+	}
+
+	requests.end()
+	e.CheckInOrder(servicetest.RecoverLimit)
+	if got := e.Value(`SELECT count(*) FROM txsvc.transactions WHERE attempts > 1`); got != 0 {
+		t.Errorf("got %d rows that were claimed again after a lease, want 0", got)
+	}
+}

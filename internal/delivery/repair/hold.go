@@ -113,7 +113,7 @@ func (w *Watch) resend(ctx context.Context, broker string, ids []string) (map[st
 	memory := w.memory.Share()
 	defer memory.Free()
 
-	claims, err := worker.Claim(ctx, memory, func() ([]txn.Claim, error) {
+	claims, err := worker.Claim(ctx, memory, func(ctx context.Context) ([]txn.Claim, error) {
 		return w.store.ClaimResent(ctx, broker, ids)
 	})
 	if err != nil {
@@ -130,7 +130,7 @@ func (w *Watch) resend(ctx context.Context, broker string, ids []string) (map[st
 		}
 	}
 
-	return visible, w.store.FlushMarks(ctx)
+	return visible, w.store.FlushMarks(context.WithoutCancel(ctx))
 }
 
 // reviewLosses continues the work on the losses whose hold has ended.

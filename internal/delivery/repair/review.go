@@ -45,7 +45,9 @@ func (r *Reconciler) withLoss(
 	if err != nil {
 		return nil, err
 	}
-	loss, err := r.ports.Store.ClaimLoss(ctx, due.Broker, due.NoticedAt, 2*r.timing.Lease())
+
+	// A cancelled claim may still commit, and nobody would release its lease.
+	loss, err := r.ports.Store.ClaimLoss(context.WithoutCancel(ctx), due.Broker, due.NoticedAt, 2*r.timing.Lease())
 	if loss == nil {
 		return nil, err
 	}

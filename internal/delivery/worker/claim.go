@@ -14,12 +14,21 @@ const ClaimLimit = 1000
 // Claim runs a query for rows with their bodies, as soon as the share has room
 // for the most that the query can return. Afterwards the share keeps only the
 // size of the bodies.
-func Claim(ctx context.Context, memory *budget.Share, query func() ([]txn.Claim, error)) ([]txn.Claim, error) {
+//
+// The end of ctx does not cancel a query that has begun, and the caller must
+// finish the rows. The database may commit a cancelled claim, and its rows would
+// then wait for their leases to end, as after a crash.
+func Claim(
+	ctx context.Context, memory *budget.Share, query func(context.Context) ([]txn.Claim, error),
+) ([]txn.Claim, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
 	if err := memory.Wait(ctx, txn.ClaimBytes+txn.MaxMessageSize); err != nil {
 		return nil, err
 	}
 
-	claims, err := query()
+	claims, err := query(context.WithoutCancel(ctx))
 	memory.Keep(BodyBytes(claims))
 
 	return claims, err
