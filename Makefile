@@ -88,7 +88,7 @@ bench-quick: ## the same in three minutes, with fewer contenders and shorter tur
 
 bench-incidents: ## check in a few minutes that the service catches up after incidents; BENCH="-incidents all -ways all" takes about an hour
 	go build -o bin/bench ./test/bench
-	@exec bin/bench -incidents restart,power-cut -ways half-fallback,ordered-64,ordered-fallback-1,ordered-fallback-5000 -svg bin/incidents.svg $(BENCH)
+	@exec bin/bench -incidents restart,power-cut -ways half-fallback,ordered-64,ordered-fallback-1,ordered-fallback-5000,outbox,ordered-outbox-64 -svg bin/incidents.svg $(BENCH)
 
 bench-company: ## compare a small installation with one of 1,000 topics and 8 replicas; BENCH="-company cost" measures less
 	go build -o bin/bench ./test/bench

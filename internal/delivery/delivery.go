@@ -49,6 +49,7 @@ type Service struct {
 
 	prober       *evidence.Prober
 	scheduler    *worker.Scheduler
+	backlogs     *worker.Backlogs
 	courier      *courier.Courier
 	availability *courier.Availability
 	watch        *repair.Watch // nil behind a proxy

@@ -32,6 +32,7 @@ type dispatcher struct {
 	courier      *courier.Courier
 	availability *courier.Availability
 	scheduler    *worker.Scheduler
+	backlogs     *worker.Backlogs
 	memory       *budget.Pool
 	timing       txn.Timing
 	log          *slog.Logger
@@ -53,6 +54,7 @@ type group struct {
 	// Only the group's steps use these fields.
 	size     stepsize.Size // of the next claim
 	wasEmpty bool          // the last claim has found no row
+	wasFull  bool          // the last step has left rows behind, so the group has a backlog
 }
 
 // limit returns the number of rows in the next claim.
@@ -165,6 +167,8 @@ func (d *dispatcher) sweep(ctx context.Context) {
 // Step delivers some rows of the group, and reports whether there may be more.
 func (d *dispatcher) Step(ctx context.Context, name txn.Group) (more bool) {
 	g := d.group(name)
+	defer func() { g.wasFull = g.wasFull && more }() // a poll waits for the first claim of a new job
+
 	brokers := slices.DeleteFunc(d.openBrokers(g), g.awaits)
 	if len(brokers) == 0 {
 		return false
@@ -227,12 +231,14 @@ func (d *dispatcher) sendBuffered(ctx context.Context, name txn.Group) int {
 // sendUnordered delivers the rows that have been due longest, and reports whether
 // there may be more.
 func (d *dispatcher) sendUnordered(ctx context.Context, g *group, brokers []string) (more bool) {
+	limit := g.limit()
 	claims, _, ok := d.dispatch(ctx, g, func(ctx context.Context) ([]txn.Claim, error) {
 		if g.Topic == "" {
-			return d.store.ClaimDue(ctx, brokers, g.limit())
+			return d.store.ClaimDue(ctx, brokers, limit)
 		}
-		return d.store.ClaimOutbox(ctx, g.Broker, g.Topic, g.limit())
+		return d.store.ClaimOutbox(ctx, g.Broker, g.Topic, limit)
 	})
+	g.wasFull = ok && (len(claims) >= limit || worker.BodyBytes(claims) >= txn.ClaimBytes)
 
 	return ok && len(claims) > 0
 }
@@ -257,6 +263,7 @@ func (d *dispatcher) stepOrdered(ctx context.Context, g *group, brokers []string
 	}
 
 	caughtUp := g.keys.requeue(asked, claims, visible)
+	g.wasFull = !caughtUp
 	if caughtUp {
 		d.retryLater(g, asked.blocked(claims))
 		gather(ctx, len(claims))
@@ -307,9 +314,22 @@ func (d *dispatcher) scanKeys(ctx context.Context, g *group, brokers []string) e
 func (d *dispatcher) dispatch(
 	ctx context.Context, g *group, query func(context.Context) ([]txn.Claim, error),
 ) (claims []txn.Claim, visible map[string]bool, ok bool) {
+	var permit *worker.Permit
+	if g.wasFull {
+		var err error
+		if permit, err = d.backlogs.Admit(ctx); err != nil {
+			return nil, nil, false
+		}
+	}
+
 	var late []courier.LateDelivery
 	memory := d.memory.Share()
-	defer func() { d.finishLater(ctx, g, late, memory) }()
+	defer func() {
+		d.finishLater(ctx, g, late, func() {
+			memory.Free()
+			permit.End()
+		})
+	}()
 
 	claims, err := worker.Claim(ctx, memory, func(claiming context.Context) ([]txn.Claim, error) {
 		defer d.scheduler.AcquireQuerySlot(d, g.Group)()
@@ -318,6 +338,7 @@ func (d *dispatcher) dispatch(
 		}
 		return query(claiming)
 	})
+	permit.EndRead(len(claims), worker.BodyBytes(claims))
 	if err != nil {
 		d.warn(ctx, g, err)
 		return nil, nil, false
@@ -336,14 +357,16 @@ func (d *dispatcher) dispatch(
 	d.adjustLimit(ctx, g, claims, len(visible))
 
 	// Without the marks, leases could end, and keys could not move on.
-	return claims, visible, d.courier.FlushMarks(ctx)
+	permit.Store(len(visible), func() { ok = d.courier.FlushMarks(ctx) })
+
+	return claims, visible, ok
 }
 
 // finishLater frees the memory of a claim when its late deliveries have ended. The
 // group claims no further rows of their brokers meanwhile, and then looks for them.
-func (d *dispatcher) finishLater(ctx context.Context, g *group, late []courier.LateDelivery, memory *budget.Share) {
+func (d *dispatcher) finishLater(ctx context.Context, g *group, late []courier.LateDelivery, free func()) {
 	if len(late) == 0 {
-		memory.Free()
+		free()
 		return
 	}
 
@@ -360,7 +383,7 @@ func (d *dispatcher) finishLater(ctx context.Context, g *group, late []courier.L
 
 	d.scheduler.Go(func() {
 		deliveries.Wait()
-		memory.Free()
+		free()
 	})
 }
 

@@ -266,3 +266,70 @@ func TestKeysDoNotWaitForALaggingBroker(t *testing.T) {
 		}
 	})
 }
+
+// While requests queue, each sort of backlog rests between its claims, and still
+// ends. A claim that takes all rows is no backlog.
+func TestBacklogsGiveWay(t *testing.T) {
+	const claimTime = 50 * time.Millisecond // of a full claim
+
+	for suffix, g := range groupsBySuffix {
+		for rows, want := range map[int]time.Duration{
+			worker.ClaimLimit / 2: claimTime / 2,
+			5 * worker.ClaimLimit: claimTime + 4*3*claimTime, // the first claim shows the backlog
+		} {
+			synctest.Test(t, func(t *testing.T) {
+				store := &backlog{
+					fakePorts: fakePorts{world: &world{}}, suffix: suffix, rows: rows,
+					rowTime: claimTime / worker.ClaimLimit,
+				}
+				s := setup(store.world, func(p *Ports) {
+					p.Store = store
+					p.RequestLoad = func() (uint64, bool) { return 0, true }
+				})
+
+				began := time.Now()
+				s.dispatcher.wakeGroup(g)
+				for s.dispatcher.Step(t.Context(), g) {
+				}
+
+				if got := time.Since(began); got != want || store.rows > 0 {
+					t.Errorf("%d rows%s: got %d left after %s, want none after %s", rows, suffix, store.rows, got, want)
+				}
+			})
+		}
+	}
+}
+
+// stopping is a store whose process stops during a claim. The database commits the
+// claim, but a cancelled call does not get its rows.
+type stopping struct {
+	*backlog
+	stop context.CancelFunc
+}
+
+func (s stopping) ClaimOutbox(ctx context.Context, _, _ string, limit int) ([]txn.Claim, error) {
+	claims, _ := s.claim(limit)
+	s.stop()
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+
+	return claims, nil
+}
+
+func TestStopFinishesItsClaim(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, stop := context.WithCancel(t.Context())
+		store := &backlog{fakePorts: fakePorts{world: &world{}}, rows: worker.ClaimLimit + 1}
+		s := setup(store.world, func(p *Ports) { p.Store = stopping{store, stop} })
+
+		for range 2 {
+			s.dispatcher.wakeGroup(onA)
+			s.dispatcher.Step(ctx, onA)
+		}
+
+		if store.claimed != worker.ClaimLimit || store.rows != 1 {
+			t.Errorf("got %d claimed rows and %d left, want one full claim and 1", store.claimed, store.rows)
+		}
+	})
+}

@@ -27,6 +27,7 @@ type obstacle struct {
 
 	size     stepsize.Size // of the next batch
 	failedAt time.Time     // zero: the last batch was taken
+	hasMore  bool          // the last batch has left messages behind
 }
 
 func (o *obstacle) isUnrouted() bool { return time.Since(o.unroutedAt) <= obstacleTTL }
@@ -91,6 +92,7 @@ func (s *obstacles) shrink(topic string, size int) (isNew bool) {
 	isNew = !o.size.IsReduced()
 	o.size.Shrink(size)
 	o.failedAt = time.Now()
+	o.hasMore = false
 
 	return isNew
 }
@@ -103,6 +105,7 @@ func (s *obstacles) grow(topic string, more bool) {
 
 	o := s.of(topic)
 	o.failedAt = time.Time{}
+	o.hasMore = more
 	if more {
 		o.size.Grow(backlogRoundSize)
 	} else {
@@ -117,6 +120,14 @@ func (s *obstacles) has(topic string) bool {
 
 	o := s.of(topic)
 	return o.isUnrouted() || o.size.IsReduced()
+}
+
+// hasMore reports whether the topic's last round of its own has left messages behind.
+func (s *obstacles) hasMore(topic string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	return s.of(topic).hasMore
 }
 
 // reasons returns, by topic, why published messages wait now. The texts are

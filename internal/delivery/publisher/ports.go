@@ -19,6 +19,7 @@ type Ports struct {
 	Router    Router
 	Courier   *courier.Courier
 	Scheduler *worker.Scheduler
+	Backlogs  *worker.Backlogs
 	Memory    *budget.Pool // for the bodies that are read from the database; nil: no limit
 	Budget    *budget.Time // for upkeep
 	Topics    []Topic

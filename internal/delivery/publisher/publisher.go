@@ -37,6 +37,7 @@ type Publisher struct {
 	courier      *courier.Courier
 	availability *courier.Availability
 	scheduler    *worker.Scheduler
+	backlogs     *worker.Backlogs
 	memory       *budget.Pool
 	budget       *budget.Time
 	lastRequest  func() time.Time
@@ -78,6 +79,7 @@ func New(ports Ports, timing txn.Timing, metrics *metrics.Metrics, log *slog.Log
 		courier:      ports.Courier,
 		availability: ports.Courier.Availability(),
 		scheduler:    ports.Scheduler,
+		backlogs:     ports.Backlogs,
 		memory:       ports.Memory,
 		budget:       ports.Budget,
 		lastRequest:  ports.LastRequest,

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/delivery/worker"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/pause"
 	"github.com/txsvc/txsvc/internal/util/stepsize"
@@ -34,10 +35,11 @@ func (pub *Publisher) storeResults(ctx context.Context, batches ...*batch) error
 
 // storeAlone stores the results of one batch. While the database does not answer, it
 // tries again until other processes may take over.
-func (pub *Publisher) storeAlone(ctx context.Context, b *batch) {
+func (pub *Publisher) storeAlone(ctx context.Context, b *batch, permit *worker.Permit) {
 	leaseEnd := b.writeBefore.Add(pub.timing.Lease() - pub.timing.WriteTimeout)
 
-	err := pub.storeResults(ctx, b)
+	var err error
+	permit.Store(len(b.visible)+len(b.moved), func() { err = pub.storeResults(ctx, b) })
 	for err != nil && time.Now().Before(leaseEnd) {
 		pause.For(ctx, pub.timing.FirstBackoff)
 		err = pub.storeResults(ctx, b)

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/delivery/courier"
+	"github.com/txsvc/txsvc/internal/delivery/worker"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/pause"
 )
@@ -18,7 +20,10 @@ const (
 	// however many topics there are.
 	minPerTopic = 32
 	// backlogRoundSize is the number of messages in a round of one topic.
-	backlogRoundSize = 4000
+	backlogRoundSize = worker.MaxBacklogStep
+	// allBacklogsSize is the number of messages that the rounds of all backlogs share,
+	// so that the memory lets many of them wait for their brokers at the same time.
+	allBacklogsSize = 6 * backlogRoundSize
 	// maxRoundWait is how long the topics of a round wait for one that takes longer, and
 	// the next poll for the round.
 	maxRoundWait = 50 * time.Millisecond
@@ -35,6 +40,7 @@ type round struct {
 	topics   []string
 	limit    int // messages of each topic
 	isShared bool
+	permit   *worker.Permit // nil: the round sends no backlog
 
 	// These are set when the messages are taken.
 	backlogged []string // the topics with further messages
@@ -80,15 +86,22 @@ func (pub *Publisher) Step(ctx context.Context, g txn.Group) (more bool) {
 		return false
 	}
 
-	// A topic with an obstacle takes no slot, because it might keep it for long.
-	release := func() {}
-	if !pub.obstacles.has(g.Topic) {
-		release = pub.scheduler.AcquireBacklogSlot()
+	r := &round{pub: pub, topics: []string{g.Topic}}
+	hasObstacle := pub.obstacles.has(g.Topic)
+	if !hasObstacle || pub.obstacles.hasMore(g.Topic) {
+		var err error
+		if r.permit, err = pub.backlogs.Admit(ctx); err != nil {
+			return false
+		}
+	}
+	if hasObstacle { // its read may take long
+		r.permit.FreeSlot()
 	}
 
-	r := &round{pub: pub, topics: []string{g.Topic}, limit: pub.obstacles.limit(g.Topic)}
+	share := allBacklogsSize / max(len(pub.scheduler.Running(pub)), 1)
+	r.limit = min(pub.obstacles.limit(g.Topic), max(share, courier.MaxBatchCount))
 	_, removed := r.run(ctx)
-	release()
+	r.permit.End()
 
 	if r.isBlocked {
 		pause.For(ctx, pub.timing.FirstBackoff)
@@ -111,6 +124,11 @@ func (r *round) run(running context.Context) (messages, removed int) {
 	taken := r.take(ctx)
 	memory.Keep(taken.Bytes)
 
+	for _, list := range taken.ByTopic {
+		messages += len(list)
+	}
+	r.permit.EndRead(messages, taken.Bytes)
+
 	var batches []*batch
 	sent := make(chan *batch, len(taken.ByTopic))
 	for _, list := range taken.ByTopic {
@@ -132,7 +150,6 @@ func (r *round) run(running context.Context) (messages, removed int) {
 	finishing.Wait()
 
 	for _, b := range batches {
-		messages += len(b.taken)
 		if b.isStored {
 			removed += len(b.visible) + len(b.moved)
 		}
@@ -150,6 +167,7 @@ func (r *round) take(ctx context.Context) txn.Taken {
 
 	hasQueues := true
 	taken, err := pub.store.TakePublished(ctx, r.topics, r.limit, func(all []txn.Publication) {
+		r.permit.FreeSlot() // the router may ask a name server or a proxy
 		hasQueues = pub.route(routing, all[0].Message.Topic, all)
 	})
 	r.backlogged = taken.More
@@ -214,7 +232,7 @@ func (r *round) finish(ctx context.Context, batches []*batch) {
 	for _, b := range batches {
 		ending.Go(func() {
 			if !b.isStored {
-				r.pub.storeAlone(ctx, b)
+				r.pub.storeAlone(ctx, b, r.permit)
 			}
 			if b.isStored && b.late != nil {
 				r.pub.scheduler.Go(func() { r.pub.storeLate(ctx, b) })

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/txsvc/txsvc/internal/delivery/worker"
 	"github.com/txsvc/txsvc/internal/txn"
 	"github.com/txsvc/txsvc/internal/util/budget"
 	"github.com/txsvc/txsvc/test/harness/deliverytest"
@@ -17,11 +18,12 @@ import (
 // table is a database with several topics. Each call takes a millisecond.
 type table struct {
 	*notifying
-	size      int    // of each message
-	troubled  string // the topic to which the next two fields apply
-	readable  int    // a batch with a higher limit fails
-	locked    bool   // a batch cannot be finished
-	slowTopic string // the topic whose sends take seconds
+	size      int           // of each message
+	troubled  string        // the topic to which the next two fields apply
+	readable  int           // a batch with a higher limit fails
+	locked    bool          // a batch cannot be finished
+	slowTopic string        // the topic whose sends take seconds
+	distance  time.Duration // that a batch of any topic but t0 takes
 
 	mu                      sync.Mutex
 	left                    map[string]int
@@ -110,7 +112,15 @@ func (d *table) waiting() (n int) {
 // slowTopic is a broker that takes seconds to store the messages of one topic.
 type slowTopic struct {
 	*world
-	topic string
+	topic    string
+	distance time.Duration
+}
+
+func (b slowTopic) SendBatch(ctx context.Context, messages []txn.Message, writeBefore time.Time) error {
+	if messages[0].Topic != "t0" {
+		time.Sleep(b.distance)
+	}
+	return b.world.SendBatch(ctx, messages[:1], writeBefore)
 }
 
 func (b slowTopic) Send(ctx context.Context, m txn.Message, writeBefore time.Time) error {
@@ -125,7 +135,7 @@ func (b slowTopic) Send(ctx context.Context, m txn.Message, writeBefore time.Tim
 func publishing(t *testing.T, d *table, topics, each int, change func(*Ports)) *Publisher {
 	d.notifying = &notifying{}
 	d.left = make(map[string]int)
-	s := setup(new(world), slowTopic{new(world), d.slowTopic}, change, func(p *Ports) {
+	s := setup(new(world), slowTopic{new(world), d.slowTopic, d.distance}, change, func(p *Ports) {
 		p.Store = d
 		for i := range topics {
 			name := fmt.Sprint("t", i)
@@ -198,11 +208,11 @@ func TestFailingBatchShrinks(t *testing.T) {
 	})
 }
 
-// TestBacklogsAlternate: sixty backlogs of 20 MB hold little memory at a time,
-// and all are sent.
+// TestBacklogsAlternate: sixty backlogs of 20 MB for a far broker leave memory for
+// the round of another topic, and all are sent.
 func TestBacklogsAlternate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := &table{size: 1_000_000}
+		d := &table{size: 1_000_000, distance: 100 * time.Millisecond}
 		memory := budget.New(budget.Backlogs)
 		publishing(t, d, 60, 20, func(p *Ports) {
 			p.Memory = memory
@@ -210,10 +220,54 @@ func TestBacklogsAlternate(t *testing.T) {
 
 		time.Sleep(5 * time.Second)
 		got := d.waiting()
-		want := txn.PublishedBytes
+		want := budget.Backlogs - 2*txn.PublishedBytes
 		if got > 0 || d.maxSending > want || memory.Held() > 0 {
 			t.Errorf("got %d topics left, %d bytes at a time and %d still held, want none, at most %d and none",
 				got, d.maxSending, memory.Held(), want)
 		}
 	})
+}
+
+// TestBacklogsWaitSideBySide: each far topic needs 3.2 s for its 32 batches, however
+// many others wait for their broker. The near topic does not wait for any of them.
+func TestBacklogsWaitSideBySide(t *testing.T) {
+	for _, far := range []int{1, 3, 20} {
+		synctest.Test(t, func(t *testing.T) {
+			d := &table{size: 200, distance: 100 * time.Millisecond}
+			publishing(t, d, 1+far, 8000, func(p *Ports) { p.Memory = budget.New(budget.Backlogs) })
+
+			time.Sleep(500 * time.Millisecond)
+			if got := d.waiting(); got != far {
+				t.Errorf("%d far topics: got %d topics with messages, want only the far ones", far, got)
+			}
+
+			time.Sleep(3500 * time.Millisecond)
+			if got := d.waiting(); got != 0 {
+				t.Errorf("%d far topics: got %d topics with messages after 4 s, want 0", far, got)
+			}
+		})
+	}
+}
+
+// TestBacklogGivesWay: a round takes 2 ms in the database. While requests queue, it
+// rests twice as long, and so a backlog needs three times as long.
+func TestBacklogGivesWay(t *testing.T) {
+	for areQueueing, want := range map[bool]int{false: 30, true: 10} {
+		synctest.Test(t, func(t *testing.T) {
+			d := &table{}
+			publishing(t, d, 1, 40*backlogRoundSize, func(p *Ports) {
+				p.Backlogs = worker.NewBacklogs(func() (uint64, bool) { return 0, areQueueing }, timing)
+			})
+
+			var got int
+			time.Sleep(61*time.Millisecond + time.Microsecond)
+			d.do(func() { got = d.finishes - 1 }) // the first round is a shared one
+
+			time.Sleep(time.Second)
+			if got < want-1 || got > want || d.waiting() > 0 {
+				t.Errorf("requests queue: %t: got %d rounds in 60 ms and %d topics left, want %d and none",
+					areQueueing, got, d.waiting(), want)
+			}
+		})
+	}
 }

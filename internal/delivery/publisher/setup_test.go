@@ -29,6 +29,7 @@ func setup(w *world, broker courier.Broker, change ...func(*Ports)) *Publisher {
 		Router:      router{w},
 		Courier:     courier.New(sending, timing, metrics, log),
 		Scheduler:   worker.NewScheduler(),
+		Backlogs:    worker.NewBacklogs(nil, timing),
 		Budget:      new(budget.Time),
 		LastRequest: time.Now,
 		Wake:        w.Wake,

@@ -1,5 +1,6 @@
 // Package worker has what all delivery workers share: the poller that finds
-// their work, the scheduler that runs their steps, and the limits of a claim.
+// their work, the scheduler that runs their steps, and the limits of claims and
+// backlogs.
 package worker
 
 import (
@@ -9,12 +10,10 @@ import (
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
-// These limits leave connections and CPU time to requests. Jobs get the slots in
-// the order in which they ask, and each job asks for one at a time.
-const (
-	querySlots   = 2 // claims and searches of the dispatcher
-	backlogSlots = 1 // rounds that send a backlog of published messages
-)
+// querySlots limits the claims and searches of the dispatcher, to leave connections
+// and CPU time to requests. Jobs get the slots in the order in which they ask, and
+// each job asks for one at a time.
+const querySlots = 2
 
 // A Worker delivers the messages of a group: a topic on one broker, a whole
 // topic, or everything.
@@ -39,9 +38,8 @@ type job struct {
 // Scheduler runs many jobs at the same time, but only one step of each. So a
 // group that is stuck does not delay the others. It is safe for concurrent use.
 type Scheduler struct {
-	queries  chan struct{}
-	backlogs chan struct{}
-	working  sync.WaitGroup
+	queries chan struct{}
+	working sync.WaitGroup
 
 	mu   sync.Mutex
 	ctx  context.Context // nil: no job begins
@@ -51,9 +49,8 @@ type Scheduler struct {
 // NewScheduler returns a Scheduler. It runs no job before Start.
 func NewScheduler() *Scheduler {
 	return &Scheduler{
-		queries:  make(chan struct{}, querySlots),
-		backlogs: make(chan struct{}, backlogSlots),
-		jobs:     make(map[jobKey]*job),
+		queries: make(chan struct{}, querySlots),
+		jobs:    make(map[jobKey]*job),
 	}
 }
 
@@ -167,12 +164,4 @@ func (s *Scheduler) AcquireQuerySlot(w Worker, g txn.Group) (release func()) {
 			j.begin()
 		}
 	}
-}
-
-// AcquireBacklogSlot waits until a job may send a large batch. Call release
-// after the batch.
-func (s *Scheduler) AcquireBacklogSlot() (release func()) {
-	s.backlogs <- struct{}{}
-
-	return func() { <-s.backlogs }
 }

@@ -15,6 +15,9 @@ import (
 // give up.
 const maxWaiting = 64
 
+// usualWaiting is how many requests wait for a busy key that keeps up with them.
+const usualWaiting = 4
+
 // orderedKey identifies an ordered shard key: requests with the same topic and key
 // share one lock.
 type orderedKey struct{ topic, shardKey string }
@@ -118,4 +121,19 @@ func (l *keyLocks) release(key orderedKey) {
 
 	close(waiting[0])
 	l.waiting[key] = waiting[1:]
+}
+
+// hasQueue reports whether more requests wait for some key than usual. The gate
+// does not see them.
+func (l *keyLocks) hasQueue() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	for _, waiting := range l.waiting {
+		if len(waiting) > usualWaiting {
+			return true
+		}
+	}
+
+	return false
 }

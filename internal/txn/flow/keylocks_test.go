@@ -136,3 +136,18 @@ func TestFastKeyHasNoFurtherSlots(t *testing.T) {
 		}
 	})
 }
+
+// A few requests wait for each busy key. More are a queue, to which backlogs give way.
+func TestKeyLocksShowAQueue(t *testing.T) {
+	var l keyLocks
+	key := orderedKey{"t", "a"}
+
+	for waiting, want := range []bool{false, false, false, false, false, true, true} {
+		if _, err := l.join(key); err != nil {
+			t.Fatal(err)
+		}
+		if got := l.hasQueue(); got != want {
+			t.Errorf("%d waiting: got a queue: %t, want %t", waiting, got, want)
+		}
+	}
+}

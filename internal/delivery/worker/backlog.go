@@ -1,0 +1,189 @@
+package worker
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/txsvc/txsvc/internal/txn"
+	"github.com/txsvc/txsvc/internal/util/budget"
+	"github.com/txsvc/txsvc/internal/util/pause"
+)
+
+const (
+	// backlogSlots is the number of backlogs that read messages at the same time, and
+	// also the number that store results.
+	backlogSlots = 2
+
+	// backlogMemory leaves room for messages that are in no backlog.
+	backlogMemory = budget.Backlogs - 2*txn.ClaimBytes
+	// messageOverhead is about the memory of a message without its body, in bytes.
+	messageOverhead = 1 << 10
+	// MaxBacklogStep is the largest number of messages in one step of a backlog.
+	MaxBacklogStep = 4000
+	// maxStepMemory is the most that one step can read.
+	maxStepMemory = max(txn.ClaimBytes+txn.MaxMessageSize+ClaimLimit*messageOverhead,
+		txn.PublishedBytes+MaxBacklogStep*messageOverhead)
+
+	// minLead is the number of messages that backlogs send for each request, at least.
+	minLead = 1.5
+	// maxRestFactor limits a rest, as a multiple of the database's time for the steps
+	// before it.
+	maxRestFactor = 2
+	// queueCheckInterval is the pause between two looks at the requests during a rest.
+	queueCheckInterval = 2 * time.Millisecond
+)
+
+// RequestLoad returns how many requests the process has admitted so far, and whether
+// requests are queueing now.
+type RequestLoad func() (admitted uint64, areQueueing bool)
+
+// Backlogs limits the steps of all groups that have more messages than one step
+// takes. It limits their memory and their use of the database, but not their
+// waiting: while one step waits for its broker, the others go on.
+//
+// Requests come first, so no step begins while they queue. Two limits of that rest
+// let a backlog end under any load. Backlogs stay ahead of the requests, which may
+// add to them. And they keep a third of their speed, because messages that are
+// published in SQL come without requests.
+//
+// Backlogs is safe for concurrent use.
+type Backlogs struct {
+	load   RequestLoad
+	timing txn.Timing
+	memory *budget.Pool
+
+	// A step that waits for memory holds a slot for reading. So the steps that are
+	// about to free memory have slots of their own.
+	reading chan struct{}
+	storing chan struct{}
+
+	// These fields describe the time since the last rest.
+	mu       sync.Mutex
+	admitted uint64        // the number of requests at its start
+	sent     int           // messages
+	worked   time.Duration // in the database
+}
+
+// NewBacklogs returns a Backlogs. Without a load, steps never rest.
+func NewBacklogs(load RequestLoad, timing txn.Timing) *Backlogs {
+	return &Backlogs{
+		load:    load,
+		timing:  timing,
+		memory:  budget.New(backlogMemory),
+		reading: make(chan struct{}, backlogSlots),
+		storing: make(chan struct{}, backlogSlots),
+	}
+}
+
+// Admit waits until a step may read its messages. Steps are admitted in the order
+// in which they ask. The caller must call End of the permit.
+func (b *Backlogs) Admit(ctx context.Context) (*Permit, error) {
+	select {
+	case b.reading <- struct{}{}:
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+
+	p := &Permit{backlogs: b, memory: b.memory.Share(), holdsSlot: true}
+	if err := p.memory.Wait(ctx, maxStepMemory); err != nil {
+		p.End()
+		return nil, err
+	}
+
+	for began := time.Now(); !b.endRest(time.Since(began)); {
+		if !pause.For(ctx, queueCheckInterval) {
+			p.End()
+			return nil, ctx.Err()
+		}
+	}
+	p.admittedAt = time.Now()
+
+	return p, nil
+}
+
+// endRest ends a rest of this length, unless the rest has to go on.
+func (b *Backlogs) endRest(rested time.Duration) (hasEnded bool) {
+	if b.load == nil {
+		return true
+	}
+
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	admitted, areQueueing := b.load()
+	isAhead := float64(b.sent) > minLead*float64(admitted-b.admitted)
+	if areQueueing && isAhead && rested < min(maxRestFactor*b.worked, b.timing.PollInterval) {
+		return false
+	}
+
+	b.admitted = admitted
+	b.sent = 0
+	b.worked = 0
+
+	return true
+}
+
+func (b *Backlogs) record(sent int, worked time.Duration) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	b.sent += sent
+	b.worked += worked
+}
+
+// Permit belongs to one step of a backlog. It is not safe for concurrent use. A nil
+// Permit stands for a step without a backlog, and has no limits.
+type Permit struct {
+	backlogs   *Backlogs
+	memory     *budget.Share
+	holdsSlot  bool
+	admittedAt time.Time
+}
+
+// FreeSlot lets another step read. Call it before a wait that may be long.
+func (p *Permit) FreeSlot() {
+	if p != nil && p.holdsSlot {
+		p.holdsSlot = false
+		<-p.backlogs.reading
+	}
+}
+
+// EndRead records what the step has read. It frees the slot and the spare memory.
+func (p *Permit) EndRead(messages, bodyBytes int) {
+	if p == nil {
+		return
+	}
+
+	p.backlogs.record(0, time.Since(p.admittedAt))
+	p.memory.Keep(bodyBytes + messages*messageOverhead)
+	p.FreeSlot()
+}
+
+// Store runs the statements that store the results of the sent messages. It waits
+// for a slot only for a while, because the messages' leases are running.
+func (p *Permit) Store(sent int, store func()) {
+	if p == nil {
+		store()
+		return
+	}
+
+	b := p.backlogs
+	select {
+	case b.storing <- struct{}{}:
+		defer func() { <-b.storing }()
+	case <-time.After(b.timing.LeaseUpdateTimeout):
+	}
+
+	began := time.Now()
+	store()
+	b.record(sent, time.Since(began))
+}
+
+// End frees all that the step holds.
+func (p *Permit) End() {
+	if p != nil {
+		p.FreeSlot()
+		p.memory.Free()
+	}
+}
