@@ -55,6 +55,8 @@ type guard struct {
 	probing chan struct{} // one caller at a time looks for a pooler
 	way     way
 
+	otherRelays sync.Map // a set; see refuseStaleReads
+
 	url      string
 	logins   logins
 	limit    limit
@@ -159,7 +161,7 @@ func (g *guard) usable(ctx context.Context, conn *pgx.Conn) (bool, error) {
 // lowest limit on connections; those of the role and the database do not apply
 // to superusers. That statement may fail for lack of rights.
 const queryNewSession = `SELECT pg_is_in_recovery(), current_setting('transaction_read_only')::bool,
-	pg_postmaster_start_time(), pg_backend_pid();
+	pg_postmaster_start_time(), pg_backend_pid(), inet_client_addr(), inet_client_port();
 	SELECT (SELECT CASE WHEN rolsuper THEN current_setting('max_connections')::int
 		ELSE least(nullif(rolconnlimit, -1), nullif(datconnlimit, -1),
 			current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
@@ -182,6 +184,12 @@ func (g *guard) validate(ctx context.Context, conn *pgconn.PgConn) error {
 		return txn.DatabaseUnavailable(nil, "%s", errStandby)
 	case string(row[1]) == "t":
 		return txn.DatabaseUnavailable(nil, "%s", ErrReadOnly)
+	}
+
+	if isRelayed(conn, string(row[5])) {
+		if err := g.refuseStaleReads(ctx, conn, string(row[4])); err != nil {
+			return err
+		}
 	}
 
 	direct := string(row[3]) == strconv.FormatUint(uint64(conn.PID()), 10)
