@@ -1218,6 +1218,24 @@ BEGIN
     RETURN coalesce(id, made);
 END $function$;
 
+CREATE OR REPLACE FUNCTION txsvc.readable_settings(names text[])
+ RETURNS SETOF text
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    name text;
+BEGIN
+    FOREACH name IN ARRAY names LOOP
+        BEGIN
+            IF current_setting(name, true) IS NOT NULL OR name LIKE '%.%' THEN
+                RETURN NEXT name;
+            END IF;
+        EXCEPTION WHEN insufficient_privilege THEN
+            CONTINUE;
+        END;
+    END LOOP;
+END $function$;
+
 CREATE OR REPLACE FUNCTION txsvc.refuse_check(number integer)
  RETURNS void
  LANGUAGE plpgsql
@@ -1347,29 +1365,21 @@ BEGIN
         pg_catalog.pg_relation_filenode('txsvc.line'), (SELECT last_value + is_called::int FROM txsvc.revivals));
 END $function$;
 
-CREATE OR REPLACE FUNCTION txsvc.save_settings(resets_all boolean)
+CREATE OR REPLACE FUNCTION txsvc.save_settings(resets_all boolean, names text[] DEFAULT '{}'::text[])
  RETURNS void
  LANGUAGE plpgsql
 AS $function$
 DECLARE
-    names text[] := '{}';
     name text;
     saved text[] := '{}'; -- pairs of a name and a value
     ignored text;
 BEGIN
-    IF has_table_privilege('pg_catalog.pg_proc'::regclass, 'SELECT') THEN
-        names := txsvc.settings_in_functions();
-    ELSE
-        resets_all := true;
-    END IF;
-
     IF resets_all THEN
-        names := names || '{txsvc.settings_in_functions}'::text[]
-            || ARRAY(SELECT s.name FROM pg_show_all_settings() AS s WHERE s.source = 'session');
+        names := names || ARRAY(SELECT s.name FROM pg_show_all_settings() AS s WHERE s.source = 'session');
     END IF;
 
     FOREACH name IN ARRAY names LOOP
-        -- These settings belong to the local transaction, in which this function runs.
+        -- These settings belong to the transaction in which this function runs.
         CONTINUE WHEN name IN ('transaction_isolation', 'transaction_read_only', 'transaction_deferrable');
 
         saved := saved || ARRAY[[name, current_setting(name, true)]];
@@ -1509,50 +1519,6 @@ BEGIN
                 SELECT s.topic, s.until, s.places IS NOT NULL FROM txsvc.sending s WHERE s.topic < n.topic
                 ORDER BY s.topic DESC, s.batch DESC LIMIT 1) AS next)
         SELECT n.topic, CASE WHEN n.busy THEN n.until END FROM newest n;
-END $function$;
-
-CREATE OR REPLACE FUNCTION txsvc.settings_in_functions()
- RETURNS text[]
- LANGUAGE plpgsql
-AS $function$
-DECLARE
-    kept text[] := nullif(current_setting('txsvc.settings_in_functions', true), '');
-    version text;
-    name text;
-    -- Commands such as SET SCHEMA and SET TIME ZONE do not name their setting.
-    names text[] := '{search_path, timezone, default_transaction_isolation, default_transaction_read_only,
-        default_transaction_deferrable}';
-BEGIN
-    version := hash_array_extended(ARRAY(
-        SELECT p.xmin FROM pg_catalog.pg_proc p
-        WHERE p.oid >= 16384 AND p.pronamespace <> 'txsvc'::regnamespace
-        ORDER BY p.oid), 0);
-
-    IF kept[1] = version THEN
-        RETURN kept[2:];
-    END IF;
-
-    FOR name IN
-        SELECT DISTINCT lower(replace(parts[1], '"', ''))
-        FROM pg_catalog.pg_proc p, regexp_matches(p.prosrc,
-            '(?:set_config\s*\(\s*''+|\m(?:re)?set\s+(?:session\s+)?|current_setting\s*\(\s*''+(?=\w+\.))([\w."]+)',
-            'gi') AS parts
-        WHERE p.oid >= 16384 AND p.pronamespace <> 'txsvc'::regnamespace
-    LOOP
-        -- The role is saved apart. A note that contains itself would double with
-        -- each request. Other words after SET can be columns.
-        BEGIN
-            IF name NOT IN ('role', 'is_superuser', 'txsvc.saved_values')
-                AND (current_setting(name, true) IS NOT NULL OR name LIKE '%.%') THEN
-                names := names || name;
-            END IF;
-        EXCEPTION WHEN insufficient_privilege THEN
-            CONTINUE;
-        END;
-    END LOOP;
-
-    PERFORM set_config('txsvc.settings_in_functions', (version || names)::text, false);
-    RETURN names;
 END $function$;
 
 CREATE OR REPLACE FUNCTION txsvc.skip_known_sender()
@@ -1835,6 +1801,6 @@ END $$;
 INSERT INTO txsvc.retention DEFAULT VALUES;
 
 INSERT INTO txsvc.migrations_core (version_id, is_applied)
-    SELECT unnest('{0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125,128,129,134,135,136,137}'::bigint[]), true;
+    SELECT unnest('{0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125,128,129,134,135,136,137,138}'::bigint[]), true;
 
 RESET check_function_bodies;

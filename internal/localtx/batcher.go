@@ -94,7 +94,7 @@ func (b *batcher) accepts(a *txn.Attempt, w task.Task) bool {
 
 	needsSteps := w.Handle != nil || w.Apart.Needed() || a.Kind.NeedsResult()
 	hasOwnSettings := w.Level != "" || w.SetsMode || w.LockTimeout > 0 || a.Kind.Timeout < b.runner.timing.BatchTimeout
-	if needsSteps || hasOwnSettings || !b.runner.residue.KnowsCode() || failpoint.Armed("local") {
+	if needsSteps || hasOwnSettings || w.Opening() > 0 || !b.runner.residue.KnowsCode() || failpoint.Armed("local") {
 		return false
 	}
 

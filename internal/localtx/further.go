@@ -104,17 +104,20 @@ func keyLocksOf(a *txn.Attempt, further []txn.FurtherMessage) []int64 {
 	return rows.SortedLocks(keys)
 }
 
-// parentText returns the statement setParentSQL with literals in place of its
-// parameters.
+// setContext returns setParentSQL with its arguments.
+func (r *run) setContext() task.Statement {
+	q := &r.attempt.Request
+	return task.Statement{SQL: setParentSQL, Args: []any{r.parent(), q.Tenant, q.Traceparent, keyTopics(q)}}
+}
+
+// parentText has the effect of setParentSQL without parameters. It takes no snapshot,
+// so that a handler can lock a table first.
 func (r *run) parentText() string {
 	q := &r.attempt.Request
 
-	return strings.NewReplacer(
-		"$1", rows.Literal(r.parent()),
-		"$2", rows.Literal(q.Tenant),
-		"$3", rows.Literal(q.Traceparent),
-		"$4", rows.Literal(keyTopics(q)),
-	).Replace(setParentSQL)
+	return fmt.Sprintf(`SET LOCAL txsvc.parent = %s; SET LOCAL txsvc.tenant = %s;
+		SET LOCAL txsvc.traceparent = %s; SET LOCAL txsvc.key_topics = %s`,
+		rows.Literal(r.parent()), rows.Literal(q.Tenant), rows.Literal(q.Traceparent), rows.Literal(keyTopics(q)))
 }
 
 // keyTopics returns the topics to which txsvc.publish limits the transaction,

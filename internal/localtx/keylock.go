@@ -55,9 +55,17 @@ func (r *run) lockKeys(ctx context.Context, tx pgx.Tx) error {
 	return err
 }
 
-// lockLateKeys locks the ordered keys that come from the result, in their order.
+// locksKeysLate reports whether the keys of further messages are locked only after the
+// kind's statements, because an earlier query would take the snapshot too soon. A
+// handler's statements are unknown, so any handler may begin with LOCK.
+func (r *run) locksKeysLate() bool {
+	return !r.attempt.Kind.Ordered && (r.opening > 0 || r.task.Handle != nil && r.hasSnapshot())
+}
+
+// lockLateKeys locks the ordered keys that are not locked yet, such as those that come
+// from the result, in their order.
 func (r *run) lockLateKeys(ctx context.Context) error {
-	if !r.attempt.Kind.NeedsResult() {
+	if !r.attempt.Kind.NeedsResult() && !r.locksKeysLate() {
 		return nil
 	}
 

@@ -3,11 +3,13 @@ package localtx
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/txsvc/txsvc/internal/localtx/task"
 	"github.com/txsvc/txsvc/internal/postgres/rows"
 )
 
@@ -58,36 +60,37 @@ func (b batch) pipeline(ctx context.Context, all batch, statementLimit time.Dura
 func (r *run) queueBegin(queries *pgx.Batch, shared bool, statementLimit time.Duration, last bool) int {
 	before := queries.Len()
 
-	switch {
-	case shared:
-		r.queueCheckedBegin(queries, r.localSettings(batchLimits(statementLimit, last)))
-	case r.session.Pooled():
-		r.queueCheckedBegin(queries, r.localSettings(r.pooledTimeout()))
-	default:
-		r.queueCheckedBegin(queries, "")
-		if r.attempt.Kind.Timeout != r.runner.timing.StatementTimeout {
-			queries.Queue(r.directTimeout())
-		}
+	limits := ""
+	if shared {
+		limits = batchLimits(statementLimit, last)
 	}
+	r.queueCheckedBegin(queries, limits)
 
+	if !shared && (r.session.Pooled() || r.attempt.Kind.Timeout != r.runner.timing.StatementTimeout) {
+		queries.Queue(r.timeoutSetting())
+	}
 	if r.task.LockTimeout > 0 { // such a kind does not batch
 		queries.Queue(r.lockTimeout())
 	}
-	if r.needsContext() {
-		request := &r.attempt.Request
-		queries.Queue(setParentSQL, r.parent(), request.Tenant, request.Traceparent, keyTopics(request))
+	for _, sql := range r.session.LocalSettings() {
+		queries.Queue(sql)
+	}
+	if r.needsContext() && r.opening == 0 {
+		s := r.setContext()
+		queries.Queue(s.SQL, s.Args...)
 	}
 
 	return queries.Len() - before
 }
 
-// localSettings returns the calls that set up a transaction with these limits.
-// Behind a pooler, the first call saves the settings that the others override.
-func (r *run) localSettings(limits string) string {
-	if !r.session.Pooled() {
-		return limits
+// body returns the kind's statements. If the context cannot precede them, it follows
+// their opening.
+func (r *run) body() []task.Statement {
+	own := r.task.Statements
+	if r.opening == 0 || !r.needsContext() {
+		return own
 	}
-	return r.reset.Save() + `, ` + limits + r.session.LocalSettings()
+	return slices.Concat(own[:r.opening], []task.Statement{r.setContext()}, own[r.opening:])
 }
 
 // batchLimits returns the calls that set the time limits of a transaction
@@ -108,7 +111,7 @@ func batchLimits(statementLimit time.Duration, last bool) string {
 // queueBody adds the kind's statements and the insert of the row. If the kind's
 // last statement returns the result, the insert is merged into that statement.
 func (r *run) queueBody(queries *pgx.Batch) error {
-	own := r.task.Statements
+	own := r.body()
 	if r.task.Last == nil {
 		for _, s := range own {
 			if err := guard(s.SQL); err != nil {
@@ -185,7 +188,7 @@ func (r *run) read(results pgx.BatchResults, beginReplies int) error {
 // readBody reads the replies to the statements of queueBody.
 func (r *run) readBody(results pgx.BatchResults) error {
 	r.at = phaseBody
-	own := r.task.Statements
+	own := r.body()
 	if r.task.Last != nil { // the last statement also writes the row
 		own = own[:len(own)-1]
 	}

@@ -18,15 +18,17 @@ import (
 const beginReadCommitted = `BEGIN ISOLATION LEVEL READ COMMITTED`
 
 // queueCheckedBegin adds BEGIN, the check of the id if the attempt needs it, and
-// the settings: calls of set_config, with commas between, or "".
+// the settings: calls of set_config, with commas between, or "". A pooled session
+// that needs a reset saves its settings first.
 func (r *run) queueCheckedBegin(queries *pgx.Batch, settings string) {
 	id := r.attempt.Request.ID
 	checksWithin := r.attempt.MayRepeat && !r.hasSnapshot() && !r.task.SetsMode
 
 	if r.attempt.MayRepeat && !checksWithin {
-		queries.Queue(beginReadCommitted)
-		queries.Queue(rows.RequireNewID, rows.IDArgs(id)...)
-		queries.Queue(`COMMIT`)
+		queueApart(queries, rows.RequireNewID, rows.IDArgs(id)...)
+	}
+	if save := r.reset.Save(); save != "" {
+		queueApart(queries, save)
 	}
 
 	queries.Queue(r.begin())
@@ -41,13 +43,27 @@ func (r *run) queueCheckedBegin(queries *pgx.Batch, settings string) {
 	}
 }
 
+// queueApart adds a query in a database transaction of its own.
+func queueApart(queries *pgx.Batch, sql string, args ...any) {
+	queries.Queue(beginReadCommitted)
+	queries.Queue(sql, args...)
+	queries.Queue(`COMMIT`)
+}
+
+// apartBefore returns the text of a round trip that runs a query in a database
+// transaction of its own, and then runs sql. The query may be "".
+func apartBefore(query, sql string) string {
+	if query == "" {
+		return sql
+	}
+	return strings.Join([]string{beginReadCommitted, query, `COMMIT`, sql}, "; ")
+}
+
 // checkIDBefore returns the text of a round trip that checks the id, if the
 // attempt needs it, and then runs sql.
 func (r *run) checkIDBefore(sql string) string {
 	if !r.attempt.MayRepeat {
 		return sql
 	}
-
-	check := rows.RequireNewIDText(r.attempt.Request.ID)
-	return strings.Join([]string{beginReadCommitted, check, `COMMIT`, sql}, "; ")
+	return apartBefore(rows.RequireNewIDText(r.attempt.Request.ID), sql)
 }

@@ -23,11 +23,13 @@ var errRole = errors.New("permission denied, perhaps because the local transacti
 func lacksRight(e *pgconn.PgError) bool { return e.Code == "42501" && e.Routine == "aclcheck_error" }
 
 const (
-	// leaveRole switches to the session's default role, or to the one that a pooler
-	// has given it; see txsvc.save_settings. It returns the role before and after.
-	// It sets the role for the session, and so also undoes a SET ROLE without LOCAL.
-	leaveRole = `SELECT pg_catalog.current_setting('role'),
-		pg_catalog.set_config('role', nullif(pg_catalog.current_setting('txsvc.saved_role', true), ''), false)`
+	// leaveRole switches to the session's default role, and returns the role before
+	// and after. It sets the role for the session, and so also undoes a SET ROLE
+	// without LOCAL.
+	leaveRole = `SELECT pg_catalog.current_setting('role'), pg_catalog.set_config('role', NULL, false)`
+	// leaveRolePooled switches to the role that a pooler gives its sessions.
+	leaveRolePooled = `SELECT pg_catalog.current_setting('role'), pg_catalog.set_config('role', $1, true)`
+
 	takeRole = `SELECT pg_catalog.set_config('role', $1, true)`
 )
 
@@ -39,9 +41,14 @@ func (r *run) useOwnRole(ctx context.Context) error {
 		return nil
 	}
 
+	sql, args := leaveRole, []any(nil)
+	if r.session.Pooled() {
+		sql, args = leaveRolePooled, []any{r.session.PooledRole()}
+	}
+
 	r.enter(phaseRow)
 	var taken, own string
-	if err := r.conn.QueryRow(ctx, leaveRole).Scan(&taken, &own); err != nil {
+	if err := r.conn.QueryRow(ctx, sql, args...).Scan(&taken, &own); err != nil {
 		return err
 	}
 

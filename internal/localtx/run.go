@@ -35,6 +35,7 @@ type run struct {
 	slot    string // the holder of its slot
 	role    string // the role that the local transaction has taken; empty: none
 
+	opening  int  // see openingLength
 	replaces bool // the row replaces an abandoned one
 
 	further    []txn.FurtherMessage
@@ -63,7 +64,10 @@ func newRun(s *Runner, conn *pgxpool.Conn, slot string, a *txn.Attempt, w task.T
 
 	r.further = furtherOf(a, w)
 	r.publishing = r.publishes()
-	r.keyLocks = keyLocksOf(a, slices.Concat(r.further, knownKeys(a)))
+	r.opening = r.openingLength()
+	if !r.locksKeysLate() {
+		r.keyLocks = keyLocksOf(a, slices.Concat(r.further, knownKeys(a)))
+	}
 
 	// Some runs need several round trips (inSteps). For example, a run that
 	// replaces an abandoned row has to stop if that row is gone, and a
@@ -73,7 +77,7 @@ func newRun(s *Runner, conn *pgxpool.Conn, slot string, a *txn.Attempt, w task.T
 	serviceNeedsSteps := replaces || r.locksSession() || a.Kind.NeedsResult()
 	r.inSteps = taskNeedsSteps || serviceNeedsSteps || failpoint.Armed("local")
 
-	r.reset = s.residue.After(r.session, r.ownResidue())
+	r.reset = s.residue.After(r.session, r.ownResidue)
 
 	return r
 }
@@ -87,11 +91,21 @@ func (r *run) hasSnapshot() bool {
 	return r.level() == pgx.RepeatableRead || r.level() == pgx.Serializable
 }
 
+// openingLength returns the number of the kind's statements that have to run before
+// the transaction's first query, because that query takes the snapshot. They lock
+// tables or set the transaction's mode. The service runs no query before them.
+func (r *run) openingLength() int {
+	if !r.hasSnapshot() && !r.task.SetsMode {
+		return 0
+	}
+	return r.task.Opening()
+}
+
 // begin returns the statement that begins the local transaction.
 func (r *run) begin() string { return "BEGIN ISOLATION LEVEL " + string(r.level()) }
 
 // ownResidue returns what the run itself can leave in its session.
-func (r *run) ownResidue() residue.Residue {
+func (r *run) ownResidue(of func(sql string) residue.Residue) residue.Residue {
 	if r.task.Handle != nil {
 		return residue.Any
 	}
@@ -101,7 +115,7 @@ func (r *run) ownResidue() residue.Residue {
 		most = residue.State
 	}
 	for _, s := range r.task.Statements {
-		most = max(most, r.runner.residue.Of(s.SQL))
+		most = max(most, of(s.SQL))
 	}
 
 	return most
@@ -161,16 +175,10 @@ func (r *run) startLease(now time.Time) {
 // enforces it, so a cancelled statement has certainly changed nothing.
 func (r *run) statementTimeout() int64 { return max(r.attempt.Kind.Timeout.Milliseconds(), 1) }
 
-// directTimeout returns the statement that sets statement_timeout. The text is
+// timeoutSetting returns the statement that sets statement_timeout. The text is
 // the same for all transactions of a kind, so it is prepared only once.
-func (r *run) directTimeout() string {
+func (r *run) timeoutSetting() string {
 	return fmt.Sprintf(`SET LOCAL statement_timeout = %d`, r.statementTimeout())
-}
-
-// pooledTimeout is directTimeout as a function call, which can share a statement
-// with the other settings of a pooled session.
-func (r *run) pooledTimeout() string {
-	return fmt.Sprintf(`set_config('statement_timeout', '%d', true)`, r.statementTimeout())
 }
 
 // lockTimeout returns the statement that bounds each wait for a lock.

@@ -49,6 +49,15 @@ func New(
 	watcher *residue.Watcher,
 	programs map[string]task.Program,
 ) *Runner {
+	// With these statements, the watcher also cleans up after other processes.
+	for _, p := range programs {
+		if p, isSQL := p.(task.SQL); isSQL {
+			for _, s := range p.Statements {
+				watcher.Of(s.Text)
+			}
+		}
+	}
+
 	closing, cancel := context.WithCancel(context.Background())
 
 	s := &Runner{

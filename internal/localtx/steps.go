@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -21,7 +20,7 @@ func (r *run) runInSteps(ctx context.Context) error {
 	}
 
 	r.enter(phaseBegin)
-	begin := r.saveSettingsBefore(r.checkIDBefore(r.beginSteps()))
+	begin := r.checkIDBefore(apartBefore(r.reset.Save(), r.beginSteps()))
 	tx, err := r.conn.BeginTx(ctx, pgx.TxOptions{BeginQuery: begin})
 	if err != nil {
 		return err
@@ -51,16 +50,6 @@ func (r *run) enter(p phase) {
 	r.sent = p
 }
 
-// saveSettingsBefore returns the text of a round trip that saves a pooled session's
-// settings, and then runs sql. The save has its own database transaction, because
-// a handler may have to act before the local transaction takes its snapshot.
-func (r *run) saveSettingsBefore(sql string) string {
-	if !r.session.Pooled() {
-		return sql
-	}
-	return strings.Join([]string{beginReadCommitted, `SELECT ` + r.reset.Save(), `COMMIT`, sql}, "; ")
-}
-
 // beginSteps returns BEGIN and the transaction's time limits as one text. If
 // this process falls silent, the idle limit makes PostgreSQL end the session.
 // Otherwise the open transaction could block check-backs and other attempts
@@ -73,8 +62,8 @@ func (r *run) beginSteps() string {
 	if r.task.LockTimeout > 0 {
 		begin += `; ` + r.lockTimeout()
 	}
-	if local := r.session.LocalSettings(); local != "" {
-		begin += `; SELECT ` + strings.TrimPrefix(local, ", ")
+	for _, sql := range r.session.LocalSettings() {
+		begin += `; ` + sql
 	}
 	if r.needsContext() {
 		begin += `; ` + r.parentText()

@@ -26,10 +26,10 @@ var built = []string{
 	// A kind's columns and statements.
 	"rows.text", "task.checkOf", "task.within", "task.lastOf", "task.Into", "task.json",
 	// Timeouts.
-	"localtx.lockKeysBefore", "localtx.directTimeout", "localtx.lockTimeout", "rows.putFence",
+	"localtx.lockKeysBefore", "localtx.timeoutSetting", "localtx.lockTimeout", "rows.putFence",
 	// The settings of a session.
-	"localtx.begin", "localtx.beginSteps", "residue.inspect", "residue.rollbackPooled", "residue.clean",
-	"localtx.queueCheckedBegin", "localtx.saveSettingsBefore",
+	"localtx.begin", "residue.inspect", "residue.rollbackPooled", "residue.clean",
+	"localtx.queueCheckedBegin", "localtx.parentText", "residue.Save", "sessions.setLocalPath",
 }
 
 var (

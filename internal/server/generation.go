@@ -113,7 +113,7 @@ func (p *process) newGeneration(plan *Plan) (*generation, error) {
 	timing := p.timing
 	kinds := plan.Kinds
 
-	g.store = store.New(p.db, plan.Programs, plan.Bodies(), time.Now(), log)
+	g.store = store.New(p.db, p.residue, plan.Programs, plan.Bodies(), time.Now(), log)
 	g.store.Raiser = p.floors
 	g.store.ShareTopics(plan.publishedNames())
 	store := g.store
@@ -281,7 +281,6 @@ func (g *generation) startLoops(ctx context.Context) {
 	run(background, g.participants.Run)
 	run(background, g.readyMetrics.run)
 	run(background, g.store.Marks.Write)
-	run(background, g.store.Residue.Run)
 	run(background, g.store.Clock.Run)
 	run(background, g.sequences.Run)
 	run(background, func(ctx context.Context) { g.store.Unpark(ctx, g.log) })

@@ -8,6 +8,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/auth/access"
 	"github.com/txsvc/txsvc/internal/http/listener"
+	"github.com/txsvc/txsvc/internal/localtx/residue"
 	"github.com/txsvc/txsvc/internal/participant"
 	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/postgres/activity"
@@ -33,6 +34,7 @@ type process struct {
 	registry      *registry
 	db            *postgres.DB
 	floors        *floors.Raiser // it outlasts reloads
+	residue       *residue.Watcher
 	connection    *connection
 	databaseKeys  *apikeys.Table
 	auditRecords  *audit.Records
@@ -84,6 +86,7 @@ func newProcess(ctx context.Context, s Settings, timing txn.Timing, requestLog *
 		return nil, err
 	}
 	p.floors = floors.New(p.db)
+	p.residue = residue.New(p.db, log)
 	p.db.Pool().StayPassiveOnCopies()
 
 	p.databaseKeys = apikeys.New(p.db, log)
@@ -143,13 +146,13 @@ func (p *process) startFirst(ctx context.Context, first *generation) error {
 	return first.start(ctx)
 }
 
-// run reloads keys, certificates and tenants in the background, and writes the
-// counts. stop ends that, and waits for it.
+// run reloads keys, certificates and tenants in the background, watches the database's
+// code, and writes the counts. stop ends that, and waits for it.
 func (p *process) run(ctx context.Context) (stop func()) {
 	background, cancel := context.WithCancel(context.WithoutCancel(ctx))
 
 	var loops sync.WaitGroup
-	for _, loop := range append(p.guard.loops, p.tenants.Run, p.counts.Run) {
+	for _, loop := range append(p.guard.loops, p.tenants.Run, p.counts.Run, p.residue.Run) {
 		loops.Go(func() { loop(background) })
 	}
 	if p.sweeper != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/txsvc/txsvc/internal/delivery/evidence"
 	"github.com/txsvc/txsvc/internal/delivery/repair"
+	"github.com/txsvc/txsvc/internal/localtx/residue"
 	"github.com/txsvc/txsvc/internal/rocketmq"
 	"github.com/txsvc/txsvc/internal/server/store"
 	"github.com/txsvc/txsvc/internal/txn"
@@ -40,7 +41,7 @@ func Reconcile(ctx context.Context, s Settings, log *slog.Logger, use func(*repa
 	}
 	defer db.Close()
 
-	rows := store.New(db, nil, plan.Bodies(), time.Now(), log)
+	rows := store.New(db, residue.New(db, log), nil, plan.Bodies(), time.Now(), log)
 	defer rows.Close()
 
 	retired, err := rows.RetiredBrokers(ctx)

@@ -85,6 +85,7 @@ func Serve(ctx context.Context, socket net.Listener, s Settings, log *slog.Logge
 	if err := p.startFirst(ctx, first); err != nil {
 		return err
 	}
+	p.residue.Start(ctx)
 
 	log.InfoContext(ctx, "serving", "address", socket.Addr().String(), "kinds", len(plan.Kinds), "version", Version())
 	if onStarted != nil {

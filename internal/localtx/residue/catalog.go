@@ -18,15 +18,36 @@ type object struct{ catalog, oid uint32 }
 type storedCode struct {
 	sources  map[Residue][]object // by what they leave themselves
 	mentions map[string][]object  // by the words in their text
+	settings settingNames
 }
 
-var selectCode = statements.Get("selectCode")
+func newStoredCode() *storedCode {
+	return &storedCode{
+		sources:  make(map[Residue][]object),
+		mentions: make(map[string][]object),
+		settings: make(settingNames),
+	}
+}
+
+var (
+	selectFunctions = statements.Get("selectFunctions")
+	selectOtherCode = statements.Get("selectOtherCode")
+)
 
 // statelessLibraries come with PostgreSQL, and leave nothing in a session. Many
 // tables use them in defaults and triggers.
 var statelessLibraries = []string{"uuid-ossp", "pgcrypto", "moddatetime", "insert_username", "autoinc", "tcn", "lo"}
 
-func readCode(ctx context.Context, db *postgres.DB) (*storedCode, error) {
+func (c *storedCode) readFunctions(ctx context.Context, db *postgres.DB) error {
+	return c.read(ctx, db, selectFunctions, stmt.Args{"stateless_libraries": statelessLibraries})
+}
+
+func (c *storedCode) readOtherCode(ctx context.Context, db *postgres.DB) error {
+	return c.read(ctx, db, selectOtherCode, stmt.Args{"lasting_names": stateNames + "|" + anyNames})
+}
+
+// read adds the code that a query returns.
+func (c *storedCode) read(ctx context.Context, db *postgres.DB, query string, args stmt.Args) error {
 	type definition struct {
 		object
 		language, body string
@@ -35,24 +56,28 @@ func readCode(ctx context.Context, db *postgres.DB) (*storedCode, error) {
 	all, err := postgres.Collect(ctx, db, func(row pgx.CollectableRow) (d definition, err error) {
 		err = row.Scan(&d.catalog, &d.oid, &d.language, &d.body)
 		return d, err
-	}, selectCode, stmt.Args{"lasting_names": stateNames + "|" + anyNames, "stateless_libraries": statelessLibraries})
+	}, query, args)
 	if err != nil {
-		return nil, err
+		return err
 	}
 
-	code := &storedCode{sources: make(map[Residue][]object), mentions: make(map[string][]object)}
 	for _, d := range all {
+		if err := ctx.Err(); err != nil { // a large catalog takes seconds
+			return err
+		}
+
 		residue := bodyLeaves(d.language, d.body)
-		code.sources[residue] = append(code.sources[residue], d.object)
+		c.sources[residue] = append(c.sources[residue], d.object)
+		c.settings.addFrom(d.body, residue)
 
 		mentioned := words(d.body)
 		slices.Sort(mentioned)
 		for _, word := range slices.Compact(mentioned) {
-			code.mentions[word] = append(code.mentions[word], d.object)
+			c.mentions[word] = append(c.mentions[word], d.object)
 		}
 	}
 
-	return code, nil
+	return nil
 }
 
 var selectReaching = statements.Get("selectReaching")

@@ -3,29 +3,37 @@
 16384
 
 
--- name: selectCode
--- Returns objects with a language and a text. The empty language stands for code
--- that the scan cannot read.
+-- macro: is_user_function
+-- The service's own functions leave nothing.
+p.oid >= {first_user_oid} AND p.pronamespace IS DISTINCT FROM to_regnamespace('txsvc')
+
+
+-- name: selectFunctions
+-- Returns functions with a language and a text. The empty language stands for code
+-- that the scan cannot read: a volatile function in C that SQL can call.
+SELECT p.tableoid, p.oid,
+    CASE WHEN l.lanname = 'c' AND p.provolatile = 'v'
+        AND regexp_replace(p.probin, '.*/', '') <> ALL (@stateless_libraries::text[])
+        AND 'internal'::regtype <> ALL (p.proargtypes::oid[]::regtype[])
+        AND p.prorettype::regtype <> ALL ('{internal, language_handler}'::regtype[])
+        AND p.oid NOT IN (SELECT lanvalidator FROM pg_catalog.pg_language)
+    THEN '' ELSE l.lanname::text END,
+    p.prosrc
+FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_language l ON l.oid = p.prolang
+WHERE {is_user_function};
+
+
+-- name: selectOtherCode
+-- Returns the code outside of functions' texts, in the form of selectFunctions.
 WITH lasting_calls AS MATERIALIZED (
     -- Expressions are parse trees, which name functions by OID. This pattern finds
     -- the calls of the built-in functions that match @lasting_names.
     SELECT ':(funcid|opfuncid) (' || string_agg(oid::text, '|') || ') ' AS pattern
     FROM pg_catalog.pg_proc WHERE oid < {first_user_oid} AND proname ~ @lasting_names),
 
--- A volatile function in C that SQL can call is opaque, because the scan cannot know
--- what it does.
-functions AS (
-    SELECT p.tableoid AS catalog, p.oid, l.lanname, p.prosrc, p.prosqlbody, p.proargdefaults,
-        l.lanname = 'c' AND p.provolatile = 'v'
-            AND regexp_replace(p.probin, '.*/', '') <> ALL (@stateless_libraries::text[])
-            AND 'internal'::regtype <> ALL (p.proargtypes::oid[]::regtype[])
-            AND p.prorettype::regtype <> ALL ('{internal, language_handler}'::regtype[])
-            AND p.oid NOT IN (SELECT lanvalidator FROM pg_catalog.pg_language) AS is_opaque
-    FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_language l ON l.oid = p.prolang
-    WHERE p.oid >= {first_user_oid} AND p.pronamespace IS DISTINCT FROM to_regnamespace('txsvc')),
-
 trees (catalog, oid, tree) AS (
-    SELECT catalog, oid, concat(prosqlbody::text, proargdefaults::text) FROM functions
+    SELECT tableoid, oid, concat(prosqlbody::text, proargdefaults::text)
+        FROM pg_catalog.pg_proc p WHERE {is_user_function}
     UNION ALL SELECT tableoid, oid, ev_action::text || ev_qual::text
         FROM pg_catalog.pg_rewrite WHERE oid >= {first_user_oid}
     UNION ALL SELECT tableoid, oid, adbin::text FROM pg_catalog.pg_attrdef WHERE oid >= {first_user_oid}
@@ -36,8 +44,6 @@ trees (catalog, oid, tree) AS (
         FROM pg_catalog.pg_index WHERE indexrelid >= {first_user_oid}
     UNION ALL SELECT tableoid, oid, typdefaultbin::text FROM pg_catalog.pg_type WHERE oid >= {first_user_oid})
 
-SELECT catalog, oid, CASE WHEN is_opaque THEN '' ELSE lanname::text END, prosrc FROM functions
-UNION ALL
 -- The arguments of a trigger count as compiled code, because they can name a table
 -- for a function in C.
 SELECT tableoid, oid, 'c', replace(encode(tgargs, 'escape'), chr(92) || '000', ' ')

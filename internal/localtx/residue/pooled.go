@@ -2,18 +2,18 @@ package residue
 
 import (
 	"context"
+	"fmt"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 )
 
 // Behind a pooler, a session also serves other clients, and the pooler may have set
 // it up, for example with PgBouncer's connect_query. RESET ALL would remove those
-// settings for everybody. So the service saves the settings when a
-// transaction begins, and restores them after COMMIT. The pooler lends the session
+// settings for everybody. So the service saves the settings before a transaction that
+// can leave residue, and restores them after COMMIT. The pooler lends the session
 // until the round trip ends.
-//
-// Plain statements get this treatment too, because code that is newer than the scan
-// can change settings, and the service cannot close a pooler's sessions afterwards.
 
 const (
 	// restoreRole comes first, because another role may lack the right to call
@@ -26,19 +26,29 @@ const (
 
 // pooledRemovals has the statements after a transaction, by what it can leave.
 var pooledRemovals = map[Residue][]string{
-	None:  {restoreRole, restoreSettings},
 	State: {restoreRole, restoreSettings, unlockAll},
-	Any:   {restoreRole, restoreSettings, unlockAll, `UNLISTEN *`, `CLOSE ALL`, `DISCARD TEMP`},
+	Any:   {restoreRole, restoreSettings, unlockAll, `UNLISTEN *`, `CLOSE ALL`, discardTemp},
 }
 
-// Save returns the function call that saves a pooled session's settings. It has to
-// run before the transaction changes any setting, even with SET LOCAL. A direct
-// session needs no such call.
+// Save returns the statement that saves a pooled session's settings, or "" if the
+// transaction needs none. It has to run before the transaction begins.
 func (r *Reset) Save() string {
-	if r.residue == Any {
-		return `txsvc.save_settings(resets_all => true)`
+	if r.residue == None || !r.session.Pooled() {
+		return ""
 	}
-	return `txsvc.save_settings(resets_all => false)`
+
+	// The names consist of letters, digits, underscores and dots.
+	return fmt.Sprintf(`SELECT txsvc.save_settings(%t, '{%s}')`, r.residue == Any, strings.Join(r.scan.settings, ","))
+}
+
+// release returns the connection to the pool. A transaction that has relied on an
+// outdated scan may have waited for its session until after their replacement.
+func (r *Reset) release(conn *pgxpool.Conn) {
+	conn.Release()
+
+	if r.scan.missedCode.Load() {
+		r.unnoticed.suspect()
+	}
 }
 
 // rollbackPooled ends a failed transaction. ROLLBACK restores the settings, but

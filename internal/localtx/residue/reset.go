@@ -13,12 +13,13 @@ import (
 
 // Reset says how a session is cleaned after one transaction.
 type Reset struct {
-	residue Residue
-	db      *postgres.DB
-	session *sessions.Session
-	dblink  string // SQL that lists the session's open dblink connections; empty: dblink is not installed
-	when    when
-	dirty   bool // the reset was not enough, so the session has to be closed
+	residue   Residue
+	db        *postgres.DB
+	session   *sessions.Session
+	scan      *codeScan
+	unnoticed *unnoticed
+	when      when
+	dirty     bool // the reset was not enough, so the session has to be closed
 }
 
 // when is the time of a reset.
@@ -31,16 +32,17 @@ const (
 )
 
 // After returns the reset that the session needs after a transaction. The
-// parameter own is the residue that the transaction's statements can leave;
-// After also allows for stored code that any statement may run.
-func (s *Watcher) After(session *sessions.Session, own Residue) Reset {
+// parameter own returns the residue that the transaction can leave, with the help of a
+// function like Of. After also allows for stored code that any statement may run.
+func (s *Watcher) After(session *sessions.Session, own func(of func(sql string) Residue) Residue) Reset {
 	stored := s.latestScan.Load()
 	r := Reset{
-		residue: max(stored.everywhere, own),
-		db:      s.db,
-		session: session,
-		dblink:  stored.dblink,
-		when:    resetWithCommit,
+		residue:   max(stored.everywhere, own(stored.of)),
+		db:        s.db,
+		session:   session,
+		scan:      stored,
+		unnoticed: &s.unnoticed,
+		when:      resetWithCommit,
 	}
 
 	// Behind a pooler, a passing failure of the scan does not count, because a needless
@@ -50,10 +52,9 @@ func (s *Watcher) After(session *sessions.Session, own Residue) Reset {
 	}
 
 	switch {
-	case session.Pooled(): // even plain statements get a reset; see pooled.go
 	case r.residue == None:
 		r.when = resetNever
-	case r.residue == Any && stored.dblink != "":
+	case r.residue == Any && stored.dblink != "" && !session.Pooled():
 		// Statements about dblink need a round trip of their own. If dblink was
 		// dropped, they cannot be prepared, and then the rest of their round
 		// trip would fail, too.
@@ -66,18 +67,17 @@ func (s *Watcher) After(session *sessions.Session, own Residue) Reset {
 const (
 	beginReadCommitted = `BEGIN ISOLATION LEVEL READ COMMITTED`
 	resetAll           = `RESET ALL`
+	discardTemp        = `DISCARD TEMP`
 )
 
 // inspect returns a query that releases the session's locks and restores the
 // service's own settings. The last column says whether nothing else is left:
-// another role, temporary objects, LISTEN channels, cursors, prepared
-// statements, or connections of dblink.
+// another role, LISTEN channels, cursors, prepared statements, or connections of
+// dblink.
 func inspect(session *sessions.Session, leaves Residue, dblink string) string {
 	parts := []string{`current_user = session_user`}
 	if leaves == Any {
-		parts = append(parts, `(pg_my_temp_schema() = 0
-			OR NOT EXISTS (SELECT FROM pg_catalog.pg_class WHERE relnamespace = pg_my_temp_schema())
-				AND NOT EXISTS (SELECT FROM pg_catalog.pg_proc WHERE pronamespace = pg_my_temp_schema()))`,
+		parts = append(parts,
 			`NOT EXISTS (SELECT FROM pg_listening_channels())`,
 			`NOT EXISTS (SELECT FROM pg_cursors WHERE is_holdable)`,
 			`NOT EXISTS (SELECT FROM pg_prepared_statements WHERE from_sql)`)
@@ -110,10 +110,14 @@ func (r *Reset) Queue(batch *pgx.Batch) {
 
 // removals returns the statements that remove residue.
 func (r *Reset) removals() []string {
-	if r.session.Pooled() {
+	switch {
+	case r.session.Pooled():
 		return pooledRemovals[r.residue]
+	case r.residue == Any:
+		return []string{resetAll, discardTemp}
+	default:
+		return []string{resetAll}
 	}
-	return []string{resetAll}
 }
 
 // Read reads the replies to the statements of Queue. An error cannot undo the
@@ -150,7 +154,7 @@ func isTrue(value []byte) bool { return string(value) == "t" || string(value) ==
 
 // Release returns the connection of a committed transaction to the pool.
 func (r *Reset) Release(ctx context.Context, conn *pgxpool.Conn) {
-	defer conn.Release()
+	defer r.release(conn)
 
 	switch {
 	case r.dirty:
@@ -163,7 +167,7 @@ func (r *Reset) Release(ctx context.Context, conn *pgxpool.Conn) {
 // Rollback ends a failed transaction and returns its connection to the pool. If
 // that fails, it closes the connection, and then the server rolls back.
 func (r *Reset) Rollback(ctx context.Context, conn *pgxpool.Conn) {
-	defer conn.Release()
+	defer r.release(conn)
 
 	c := conn.Conn()
 	switch {
@@ -186,7 +190,8 @@ func (r *Reset) clean(ctx context.Context, conn *pgx.Conn, begin string) {
 	ctx, cancel := context.WithTimeout(ctx, r.db.Timing().HangGrace)
 	defer cancel()
 
-	results, err := conn.PgConn().Exec(ctx, begin+resetAll+`; `+inspect(r.session, Any, r.dblink)).ReadAll()
+	sql := begin + resetAll + `; ` + discardTemp + `; ` + inspect(r.session, Any, r.scan.dblink)
+	results, err := conn.PgConn().Exec(ctx, sql).ReadAll()
 	if err == nil && len(results) > 0 {
 		if rows := results[len(results)-1].Rows; len(rows) == 1 && isTrue(rows[0][len(rows[0])-1]) {
 			return

@@ -5,13 +5,18 @@
 // triggers. After every other transaction, the session is reset in the same
 // round trip. The reset also looks for leftovers that it cannot remove; if it
 // finds any, the session is closed. Behind a pooler, the service saves the
-// session's settings when a transaction begins, and restores them afterwards.
+// session's settings before such a transaction, and restores them afterwards.
+//
+// A background scan finds the stored code, so requests never search it. When the
+// scan finds new code, the sessions in which that code may have run are replaced.
 package residue
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
+	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -36,13 +41,15 @@ type Watcher struct {
 	db         *postgres.DB
 	log        *slog.Logger
 	latestScan atomic.Pointer[codeScan]
+	unnoticed  unnoticed
+	searched   string // the version of the last successful search; only look uses it
 }
 
 // New returns a Watcher of the database. Until its first look at the database's
 // code, it assumes that every local transaction can leave something in its
 // session.
 func New(db *postgres.DB, log *slog.Logger) *Watcher {
-	s := &Watcher{db: db, log: log}
+	s := &Watcher{db: db, log: log, unnoticed: unnoticed{pool: db.Pool(), wake: make(chan struct{}, 1)}}
 	s.latestScan.Store(&codeScan{hasFailed: true})
 
 	return s
@@ -72,41 +79,89 @@ const codeVersion = `SELECT concat(count(*), ' ', sum(hashtextextended(version::
 		UNION ALL SELECT xmin FROM pg_catalog.pg_index WHERE indexrelid >= 16384
 		UNION ALL SELECT xmin FROM pg_catalog.pg_type WHERE oid >= 16384) AS code (version)`
 
-// Run searches the code in the database whenever it has changed, until ctx is done.
-func (s *Watcher) Run(ctx context.Context) {
-	searched := "" // the version of the last successful search
-
-	pause.Loop(ctx, nil, func(ctx context.Context) time.Duration {
-		began := time.Now()
-
-		version, err := postgres.Value[string](ctx, s.db, codeVersion)
-		if err != nil || version != searched {
-			searched = version
-			if err := s.Refresh(ctx); err != nil {
-				searched = ""
-				s.log.DebugContext(ctx,
-					"failed to inspect the database's code; resetting sessions after each transaction", "error", err)
-			}
-		}
-
-		return max(scanInterval, s.db.Budget().Charge("stored code", time.Since(began)))
-	})
+// Start searches the code before the first request, if the database is behind a
+// pooler. A direct session needs no such wait, because it can be reset fully.
+func (s *Watcher) Start(ctx context.Context) {
+	if s.db.Pool().IsPooled() {
+		s.look(ctx)
+	}
 }
 
-// Refresh searches the code in the database once. If it finds new code that can
-// leave residue, it closes all sessions of the pool, because that code may
-// already have run in them.
+// Run searches the code in the database whenever it has changed, until ctx is done.
+func (s *Watcher) Run(ctx context.Context) {
+	pause.Loop(ctx, s.unnoticed.wake, func(ctx context.Context) time.Duration {
+		took := s.look(ctx)
+		return max(scanInterval, s.db.Budget().Charge("stored code", took))
+	})
+
+	// A pooler's sessions outlast the process, and a deployment often creates new code
+	// just before it stops the service.
+	if s.db.Pool().IsPooled() {
+		last, cancel := s.db.Bounded(context.WithoutCancel(ctx))
+		defer cancel()
+		s.look(last)
+	}
+}
+
+// look searches the code if it has changed, and removes what unnoticed code has left.
+// It returns the time of the search.
+func (s *Watcher) look(ctx context.Context) time.Duration {
+	began := time.Now()
+
+	version, err := postgres.Value[string](ctx, s.db, codeVersion)
+	version += strconv.FormatBool(s.db.Pool().IsPooled()) // a pooler needs more from the search
+	if err != nil || version != s.searched {
+		s.searched = version
+		if err := s.search(ctx); err != nil {
+			s.searched = ""
+			s.log.DebugContext(ctx, "failed to inspect the database's code; retrying", "error", err)
+		}
+	}
+	took := time.Since(began)
+
+	if err := s.removeUnnoticed(ctx); err != nil && ctx.Err() == nil {
+		s.log.WarnContext(ctx, "failed to replace the connection pooler's sessions after new code has run; retrying",
+			"error", err)
+	}
+
+	return took
+}
+
+// Refresh searches the code in the database once, and removes what unnoticed code
+// has left.
 func (s *Watcher) Refresh(ctx context.Context) error {
+	return errors.Join(s.search(ctx), s.removeUnnoticed(ctx))
+}
+
+func (s *Watcher) removeUnnoticed(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, postgres.LongTimeout)
+	defer cancel()
+
+	return s.unnoticed.remove(ctx)
+}
+
+// search makes a new scan. If it finds new code that can leave residue, all sessions
+// have to be replaced, because that code may already have run in them.
+func (s *Watcher) search(ctx context.Context) error {
 	scan, err := scanCode(ctx, s.db)
 	if err != nil {
 		last := s.latestScan.Load()
-		scan = &codeScan{byWord: last.byWord, everywhere: last.everywhere, hasFailed: true}
+		settings := scan.settings
+		if len(settings) == 0 {
+			settings = last.settings
+		}
+
+		scan = &codeScan{byWord: last.byWord, everywhere: last.everywhere, settings: settings, hasFailed: true}
 		scan.isDenied = last.isDenied || sessions.IsDenied(err)
 		err = fmt.Errorf("reading the database's catalogs: %w", err)
 	}
 
 	previous := s.latestScan.Swap(scan)
-	if scan.exceeds(previous) {
+	switch isPooled := s.db.Pool().IsPooled(); {
+	case scan.exceedsPooled(previous) && isPooled:
+		previous.missedCode.Store(true)
+		s.unnoticed.suspect()
+	case !isPooled && scan.exceeds(previous):
 		s.db.Pool().Reset()
 	}
 

@@ -2,6 +2,7 @@ package residue
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -14,13 +15,15 @@ type codeScan struct {
 	// byWord has the names through which SQL can reach code that leaves residue,
 	// such as a table with a trigger. A name counts by its first word, in all schemas.
 	byWord     map[string]Residue
-	everywhere Residue // of code that runs without being named, such as a cast
-	dblink     string  // SQL that lists the open connections of dblink; empty: it is not installed
-	hasFailed  bool    // the other fields come from an earlier scan, if there was one
-	isDenied   bool    // it has failed for good, because the role may not read a catalog
+	everywhere Residue  // of code that runs without being named, such as a cast
+	dblink     string   // SQL that lists the open connections of dblink; empty: it is not installed
+	settings   []string // those that a pooled session saves, sorted; see settings.go
+	hasFailed  bool     // the other fields come from an earlier scan, if there was one
+	isDenied   bool     // it has failed for good, because the role may not read a catalog
 
 	statements sync.Map // caches the Residue of each text, because programs repeat their statements
 	cached     atomic.Int32
+	missedCode atomic.Bool // a later scan has found more that the statements can leave
 }
 
 const maxCachedStatements = 1000
@@ -54,30 +57,64 @@ func (c *codeScan) exceeds(previous *codeScan) bool {
 		return previous.everywhere < Any
 	}
 
+	return c.findsMore(previous) || c.dblink != "" && previous.dblink == ""
+}
+
+// findsMore reports whether any name leads to more residue than in a previous scan.
+func (c *codeScan) findsMore(previous *codeScan) bool {
 	for word, residue := range c.byWord {
 		if residue > max(previous.everywhere, previous.byWord[word]) {
 			return true
 		}
 	}
 
-	return c.everywhere > previous.everywhere || c.dblink != "" && previous.dblink == ""
+	return c.everywhere > previous.everywhere
 }
 
-// scanCode finds the code that can leave residue, and all ways to reach it.
-func scanCode(ctx context.Context, db *postgres.DB) (*codeScan, error) {
-	code, err := readCode(ctx, db)
-	if err != nil {
-		return nil, err
+// exceedsPooled is exceeds for the sessions of a pooler. Those also serve other
+// clients, so new code counts only if a statement of the service can leave residue.
+// It passes the previous scan's statements on to c.
+func (c *codeScan) exceedsPooled(previous *codeScan) bool {
+	mayLeave := previous.cached.Load() >= maxCachedStatements
+	for sql := range previous.statements.Range {
+		if c.of(sql.(string)) > None { //nolint:forcetypeassert // the map has no other keys
+			mayLeave = true
+		}
 	}
 
-	scan := &codeScan{byWord: make(map[string]Residue)}
+	hasNewSetting := slices.ContainsFunc(c.settings, func(name string) bool {
+		_, isKnown := slices.BinarySearch(previous.settings, name)
+		return !isKnown
+	})
+
+	return mayLeave && (hasNewSetting || c.findsMore(previous))
+}
+
+// scanCode finds the code that can leave residue, and all ways to reach it. After an
+// error, the scan may still have the settings.
+func scanCode(ctx context.Context, db *postgres.DB) (scan *codeScan, err error) {
+	scan = &codeScan{byWord: make(map[string]Residue)}
+
+	code := newStoredCode()
+	if err := code.readFunctions(ctx, db); err != nil {
+		return scan, err
+	}
+	if db.Pool().IsPooled() {
+		if scan.settings, err = code.settings.readable(ctx, db); err != nil {
+			return scan, err
+		}
+	}
+	if err := code.readOtherCode(ctx, db); err != nil {
+		return scan, err
+	}
+
 	for _, residue := range []Residue{Any, State} {
 		// The catalogs do not record what the body of a function uses. So each
 		// round adds the functions that mention a name from the round before.
 		for objects := code.sources[residue]; len(objects) > 0; {
 			names, err := namesReaching(ctx, db, objects)
 			if err != nil {
-				return nil, err
+				return scan, err
 			}
 
 			objects = nil

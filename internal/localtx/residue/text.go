@@ -28,7 +28,7 @@ var (
 	stateName      = regexp.MustCompile(`(?i)` + stateNames)
 	anyName        = regexp.MustCompile(`(?i)` + anyNames + `|\binto\s+(local\s+|global\s+)?temp`)
 	plainStatement = regexp.MustCompile(
-		`(?i)^\s*\(*\s*(select|insert|update|delete|merge|with|values|table|set\s+(local|constraints))\b`)
+		`(?i)^\(*\s*(select|insert|update|delete|merge|with|values|table|lock|set\s+(local|constraints))\b`)
 )
 
 // leaves returns what a statement itself can leave behind.
@@ -36,7 +36,7 @@ func leaves(sql string) Residue {
 	lasting := strings.ToLower(localSetting.ReplaceAllStringFunc(sql, withoutFunctionName))
 
 	switch {
-	case !plainStatement.MatchString(sql) || anyName.MatchString(sql) || strings.Contains(lasting, "set_config"):
+	case !plainStatement.MatchString(sqltext.FromFirstToken(sql)) || anyName.MatchString(sql) || strings.Contains(lasting, "set_config"):
 		return Any
 	case stateName.MatchString(lasting):
 		return State
@@ -67,7 +67,10 @@ func bodyLeaves(language, body string) Residue {
 	case "c", "internal":
 	case "sql", "plpgsql":
 		body = strings.ToLower(sqltext.WithoutProse(body))
-		commands = words(harmlessSet.ReplaceAllString(body, " "))
+		commands = words(body)
+		if slices.Contains(commands, "set") { // the pattern is slow
+			commands = words(harmlessSet.ReplaceAllString(body, " "))
+		}
 	default:
 		return Any
 	}

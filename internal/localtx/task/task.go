@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/txsvc/txsvc/internal/localtx/sqlstate"
+	"github.com/txsvc/txsvc/internal/localtx/sqltext"
 	"github.com/txsvc/txsvc/internal/postgres/rows"
 	"github.com/txsvc/txsvc/internal/txn"
 )
@@ -33,6 +34,25 @@ type Task struct {
 
 	LockTimeout time.Duration // 0: the database's setting
 	Rules       sqlstate.Rules
+}
+
+// Opening returns the number of statements at the beginning that lose their effect
+// after a query; see sqltext.Opening.
+func (w *Task) Opening() (length int) {
+	for i, s := range w.Statements {
+		switch sqltext.OpeningOf(s.SQL) {
+		case sqltext.TakesSnapshot:
+			return length
+		case sqltext.MustOpen:
+			length = i + 1
+		case sqltext.MayOpen:
+			if w.SetsMode {
+				length = i + 1
+			}
+		}
+	}
+
+	return length
 }
 
 // InputOf returns the input of an attempt.

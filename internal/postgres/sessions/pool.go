@@ -41,6 +41,7 @@ func NewPool(ctx context.Context, url string, timing txn.Timing, log *slog.Logge
 	return &Pool{
 		Pool:     pool,
 		size:     config.MaxConns,
+		guard:    guard,
 		limit:    &guard.limit,
 		standing: &guard.standing,
 		logins:   &guard.logins,

@@ -44,10 +44,7 @@ func (g *guard) detectPooler(ctx context.Context, config *pgx.ConnConfig) (way, 
 		return wayUnknown, ctx.Err()
 	}
 
-	g.mu.Lock()
-	known := g.way
-	g.mu.Unlock()
-	if known != wayUnknown {
+	if known := g.knownWay(); known != wayUnknown {
 		return known, nil
 	}
 
@@ -76,6 +73,12 @@ func (g *guard) detectPooler(ctx context.Context, config *pgx.ConnConfig) (way, 
 	defer g.mu.Unlock()
 	g.way = found
 	return found, nil
+}
+
+func (g *guard) knownWay() way {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.way
 }
 
 // runsInOtherSession reports whether statements run in another session than the one

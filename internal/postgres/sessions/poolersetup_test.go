@@ -82,7 +82,8 @@ func trigger(statements string) string {
 }
 
 // A request leaves a pooler's session as the pooler has set it up. It neither
-// removes the pooler's settings, nor adds its own.
+// removes the pooler's settings, nor adds its own. If the service did not know the
+// request's code, that holds after the next scan.
 func TestPoolerKeepsItsSetup(t *testing.T) {
 	t.Parallel()
 	const (
@@ -100,22 +101,35 @@ func TestPoolerKeepsItsSetup(t *testing.T) {
 		before  string // DDL before the service scans the database's code
 		after   string // DDL after that scan
 		scan    scanEnd
+		isNew   bool // the first scan misses the code
 		want    string
 	}{
-		"plain insert":          {program: plain, want: asSetUp},
-		"before the first scan": {program: plain, before: trigger(changes), scan: scanNotBegun, want: asSetUp},
-		"interrupted scan":      {program: plain, before: trigger(changes), scan: scanInterrupted, want: asSetUp},
-		"known trigger":         {program: plain, before: trigger(changes + `PERFORM pg_advisory_lock(4711);`), want: asSetUp},
-		"new trigger":           {program: plain, after: trigger(changes), want: asSetUp},
-		"replaced trigger":      {program: plain, before: trigger(``), after: trigger(changes), want: asSetUp},
+		"plain insert":  {program: plain, want: asSetUp},
+		"known trigger": {program: plain, before: trigger(changes + `PERFORM pg_advisory_lock(4711);`), want: asSetUp},
 		"serializable": {
 			program: serializable, want: asSetUp,
 			before: trigger(changes + `IF false THEN SET transaction_isolation = 'serializable'; END IF;`),
 		},
-		"role without rights":              {program: plain, after: trigger(`SET ROLE pg_signal_backend;`), want: asSetUp},
-		"new trigger among many functions": {program: plain, before: manyFunctions, after: trigger(changes), want: asSetUp},
+		"role without rights": {program: plain, before: trigger(`SET ROLE pg_signal_backend;`), want: asSetUp},
+		"local role": {
+			program: pgtest.SQL(t, `SET LOCAL ROLE pg_signal_backend; INSERT INTO notes VALUES (@id)`), want: asSetUp,
+			before: `GRANT INSERT ON shop.notes TO pg_signal_backend`,
+		},
+		"comment and lock": {
+			program: pgtest.Statements(`/* first */ LOCK notes`, "-- then\n"+insert), want: asSetUp,
+		},
+
+		"before the first scan": {program: plain, before: trigger(changes), scan: scanNotBegun, isNew: true, want: asSetUp},
+		"interrupted scan":      {program: plain, before: trigger(changes), scan: scanInterrupted, isNew: true, want: asSetUp},
+		"new trigger":           {program: plain, after: trigger(changes + lockAndTable), isNew: true, want: withoutRegion},
+		"replaced trigger":      {program: plain, before: trigger(``), after: trigger(changes), isNew: true, want: asSetUp},
+		"one more setting": {
+			program: plain, isNew: true, want: asSetUp,
+			before: trigger(`SET work_mem = '9MB';`),
+			after:  trigger(changes),
+		},
 		"old trigger, replaced": {
-			program: plain, want: asSetUp,
+			program: plain, isNew: true, want: asSetUp,
 			before: trigger(``) + `; ` + manyFunctions,
 			after:  trigger(changes),
 		},
@@ -158,10 +172,19 @@ func TestPoolerKeepsItsSetup(t *testing.T) {
 
 			scan(t, e, tt.scan)
 			e.Commit(pgtest.Attempt("note", "first", `{}`))
-			first := queryPooler(t, pooler, `SELECT pg_backend_pid()::text`)
+			committed := 3
 			if tt.after != "" {
 				e.Exec(tt.after)
+				e.Commit(pgtest.Attempt("note", "unnoticed", `{}`))
+				committed++
 			}
+			if tt.isNew {
+				scan(t, e, scanSucceeds)
+				if got := queryPooler(t, pooler, describeSession); got != asSetUp {
+					t.Errorf("after the next scan: got the session %q, want %q", got, asSetUp)
+				}
+			}
+			first := queryPooler(t, pooler, `SELECT pg_backend_pid()::text`)
 
 			for i, want := range []txn.OutcomeKind{txn.OutcomeCommitted, txn.OutcomeRejected, txn.OutcomeCommitted} {
 				a := pgtest.Attempt("note", fmt.Sprint("note-", i), `{}`)
@@ -180,8 +203,8 @@ func TestPoolerKeepsItsSetup(t *testing.T) {
 			if got := queryPooler(t, pooler, `SELECT pg_backend_pid()::text`); got != first {
 				t.Errorf("got the session %s, want still %s", got, first)
 			}
-			if got := e.Count(`shop.notes`); got != 3 {
-				t.Errorf("got %d notes in the pooler's schema, want 3", got)
+			if got := e.Count(`shop.notes`); got != committed {
+				t.Errorf("got %d notes in the pooler's schema, want %d", got, committed)
 			}
 		})
 	}

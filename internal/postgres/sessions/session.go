@@ -1,11 +1,13 @@
 package sessions
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"net"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -25,7 +27,9 @@ type Session struct {
 	unconfirmed bool // a COMMIT ended before the standbys had confirmed it
 	pooled      bool
 	level       pgx.TxIsoLevel // see Level
-	own, local  string
+	own         string
+	local       []string
+	role        string // see PooledRole
 }
 
 const sessionKey = "txsvc"
@@ -62,9 +66,12 @@ func (s *Session) Level() pgx.TxIsoLevel { return s.level }
 // append to a SELECT list.
 func (s *Session) OwnSettings() string { return s.own }
 
-// LocalSettings returns SQL that applies, for one transaction, the settings
-// that a pooled session cannot keep. It has the form of OwnSettings.
-func (s *Session) LocalSettings() string { return s.local }
+// LocalSettings returns the statements that apply, for one transaction, the
+// settings that a pooled session cannot keep. They take no snapshot.
+func (s *Session) LocalSettings() []string { return s.local }
+
+// PooledRole returns the role that the pooler gives its sessions, or "none".
+func (s *Session) PooledRole() string { return s.role }
 
 // CommitStarts says that the COMMIT of a local transaction is about to be sent.
 // From then on, pgx does not cancel it.
@@ -144,7 +151,7 @@ SELECT CASE WHEN has <> had THEN set_config('search_path', has, false) END,
 	CASE WHEN current_setting('client_min_messages') = 'error'
 		THEN set_config('client_min_messages', 'warning', false) END,
 	current_setting('default_transaction_isolation'),
-	set_config('default_transaction_isolation', 'read committed', false)
+	set_config('default_transaction_isolation', 'read committed', false), current_setting('role')
 FROM path`
 
 // textNotDurable is the error text if synchronous_commit is off behind a
@@ -156,13 +163,13 @@ func prepareSession(ctx context.Context, conn *pgx.Conn) error {
 	session := Of(conn)
 	var path, durable, messages, level *string
 	if !session.pooled {
-		err := conn.QueryRow(ctx, beginSession).Scan(&path, &durable, &messages, &session.level, &level)
+		err := conn.QueryRow(ctx, beginSession).Scan(&path, &durable, &messages, &session.level, &level, nil)
 		session.own = setConfigCalls(map[string]*string{
 			"search_path":                   path,
 			"synchronous_commit":            durable,
 			"client_min_messages":           messages,
 			"default_transaction_isolation": level,
-		}, false)
+		})
 		return err
 	}
 
@@ -170,7 +177,7 @@ func prepareSession(ctx context.Context, conn *pgx.Conn) error {
 	if err != nil {
 		return err
 	}
-	err = tx.QueryRow(ctx, beginSession).Scan(&path, &durable, &messages, &session.level, &level)
+	err = tx.QueryRow(ctx, beginSession).Scan(&path, &durable, &messages, &session.level, &level, &session.role)
 	if err := errors.Join(err, tx.Rollback(ctx)); err != nil { // ROLLBACK undoes the settings of this statement
 		return err
 	}
@@ -178,18 +185,41 @@ func prepareSession(ctx context.Context, conn *pgx.Conn) error {
 		return txn.DatabaseUnavailable(nil, "%s", textNotDurable)
 	}
 
-	session.local = setConfigCalls(map[string]*string{"search_path": path, "client_min_messages": messages}, true)
+	if path != nil {
+		session.local = append(session.local, setLocalPath(*path))
+	}
+	if messages != nil {
+		session.local = append(session.local, `SET LOCAL client_min_messages = warning`)
+	}
 
 	return nil
 }
 
+var pathElement = regexp.MustCompile(`"(?:[^"]|"")*"|[^,"\s]+`)
+
+// setLocalPath returns the statement that sets the search path for one transaction.
+// It quotes each schema, because a path may have names such as $user without quotes.
+func setLocalPath(path string) string {
+	var schemas []string
+	for _, schema := range pathElement.FindAllString(path, -1) {
+		if !strings.HasPrefix(schema, `"`) {
+			schema = pgx.Identifier{strings.ToLower(schema)}.Sanitize()
+		}
+		if schema != `""` {
+			schemas = append(schemas, schema)
+		}
+	}
+
+	return `SET LOCAL search_path = ` + cmp.Or(strings.Join(schemas, ", "), `''`)
+}
+
 // setConfigCalls returns the columns of a query that sets all values that are
 // not nil.
-func setConfigCalls(values map[string]*string, local bool) string {
+func setConfigCalls(values map[string]*string) string {
 	var sql strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		if value := values[name]; value != nil {
-			fmt.Fprintf(&sql, `, set_config('%s', '%s', %t)`, name, strings.ReplaceAll(*value, `'`, `''`), local)
+			fmt.Fprintf(&sql, `, set_config('%s', '%s', false)`, name, strings.ReplaceAll(*value, `'`, `''`))
 		}
 	}
 	return sql.String()

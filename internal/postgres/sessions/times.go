@@ -25,6 +25,10 @@ const (
 	// server again.
 	refusalTTL = 250 * time.Millisecond
 
+	// lendingPatience is how long a Replacement waits for one more session of a pooler,
+	// besides the time of a login. The pooler's other clients may have to wait as long.
+	lendingPatience = 100 * time.Millisecond
+
 	// serverFullTTL is how long the server counts as full after it has refused a
 	// connection for being one too many.
 	serverFullTTL = 5 * time.Second

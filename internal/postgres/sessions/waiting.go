@@ -19,6 +19,7 @@ import (
 type Pool struct {
 	*pgxpool.Pool
 	size     int32
+	guard    *guard
 	limit    *limit
 	standing *standing
 	logins   *logins

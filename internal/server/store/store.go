@@ -44,15 +44,19 @@ type Store struct {
 }
 
 // New returns a store on the database. started is the time since which the
-// store watches the database's clock.
+// store watches the database's clock. Stores on the same DB share the watcher.
 func New(
-	db *postgres.DB, programs map[string]task.Program, bodies txn.Bodies, started time.Time, log *slog.Logger,
+	db *postgres.DB,
+	watcher *residue.Watcher,
+	programs map[string]task.Program,
+	bodies txn.Bodies,
+	started time.Time,
+	log *slog.Logger,
 ) *Store {
 	tracker := watermarks.NewTracker()
 	producers := watermarks.New(db, tracker, log)
 	marks := rows.NewMarks(db, tracker, bodies, log)
 	table := rows.New(db, marks, producers)
-	watcher := residue.New(db, log)
 	clock := upkeep.NewClock(db, started, log)
 
 	return &Store{

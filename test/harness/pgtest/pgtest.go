@@ -17,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/txsvc/txsvc/internal/localtx/residue"
 	"github.com/txsvc/txsvc/internal/localtx/task"
 	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/server/store"
@@ -146,7 +147,8 @@ type Store struct {
 // replica. It ignores options that change the database.
 func (e *Env) NewReplicaStore(opts ...Option) *Store {
 	e.T.Helper()
-	return newStore(e.T, e.URL, newOptions(opts))
+	o := newOptions(opts)
+	return newStore(e.T, o.rewriteURL(e.URL), o)
 }
 
 func newStore(t testing.TB, url string, o options) *Store {
@@ -159,7 +161,7 @@ func newStore(t testing.TB, url string, o options) *Store {
 	}
 
 	bodies := txn.Bodies{KeptKinds: o.keptKinds}
-	s := &Store{Store: store.New(db, o.programs, bodies, time.Now().AddDate(-1, 0, 0), log)}
+	s := &Store{Store: store.New(db, residue.New(db, log), o.programs, bodies, time.Now().AddDate(-1, 0, 0), log)}
 	if !o.skipResidueCheck {
 		if err := s.Residue.Refresh(t.Context()); err != nil {
 			t.Fatal(err)
