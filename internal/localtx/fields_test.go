@@ -19,7 +19,7 @@ func TestMisfitNamesItsField(t *testing.T) {
 
 	const insert = `INSERT INTO fits (id, other) VALUES ((@payload->'x')::bigint, (@payload->'other')::bigint)`
 	const exact = `INSERT INTO fits (id, other)
-		VALUES ((@payload->'x')::text::bigint, (@payload->'other')::text::integer)` // the manual's form
+		VALUES ((@payload->'x')::text::bigint, (@payload->'other')::text::integer)`
 
 	tests := []struct{ sql, payload, want string }{
 		{exact, `{"x": 1.5, "other": 1}`, "/payload/x"},
@@ -29,6 +29,8 @@ func TestMisfitNamesItsField(t *testing.T) {
 		{exact, `{"x": null, "other": 1}`, "/payload/x"},
 		{exact, `{"other": 1}`, "/payload/x"},
 		{exact, `{"x": 1, "other": 2147483648}`, "/payload/other"},
+		{insert, `{"x": 1.5, "other": 2.0}`, "/payload/x"},
+		{insert, `{"x": 1.5e1, "other": 15e-1}`, "/payload/other"},
 		{insert, `{"x": "2", "other": 1}`, "/payload/x"},
 		{insert, `{"x": null, "other": 1}`, "/payload/x"},
 		{insert, `{"other": 1}`, "/payload/x"},

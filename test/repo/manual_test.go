@@ -125,20 +125,3 @@ func filesWithLinks(t *testing.T) []string {
 
 	return files
 }
-
-// roundingCast matches a direct cast of jsonb to an integer type.
-var roundingCast = regexp.MustCompile(`(?i)(?:(?:->|#>) *'[^']*' *(?:\) *::|as )|'\] *\)? *::) *(?:big|small)?int`)
-
-// TestExamplesDoNotRound: readers copy the examples, and PostgreSQL rounds a
-// fraction that is cast from jsonb to an integer.
-func TestExamplesDoNotRound(t *testing.T) {
-	texts := pages(t)
-	texts["the YAML files of the program and the examples"] = sources(t, ".yaml")
-	texts["the values for Kubernetes"] = string(readFile(t, "deploy/kubernetes/values.yaml"))
-
-	for name, text := range texts {
-		if casts := roundingCast.FindAllString(text, -1); casts != nil {
-			t.Errorf("%s: got the casts %q, want ::text before the integer type", name, casts)
-		}
-	}
-}

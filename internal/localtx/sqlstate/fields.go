@@ -2,6 +2,7 @@ package sqlstate
 
 import (
 	"math"
+	"math/big"
 	"slices"
 	"strconv"
 	"strings"
@@ -85,6 +86,8 @@ func explain(e *pgconn.PgError, f sqltext.Field, value jsontext.Value) string {
 		return "is out of range for the type " + f.Cast
 	case e.Code == invalidText && f.ViaText && !f.Text && bits > 0 && value != nil && !isInteger(value):
 		return "must be an integer, without quotes or a decimal point"
+	case e.Code == invalidText && !f.Text && bits > 0 && hasFraction(value):
+		return "must be an integer"
 	case f.Text && f.Cast != "" && f.Cast != "text" && isQuoted(e, value):
 		return "is not valid for the type " + f.Cast
 	}
@@ -102,7 +105,13 @@ func isInteger(value jsontext.Value) bool {
 	return value.Kind() == '0' && len(decimals) <= shift
 }
 
-// fits reports whether an integer type holds the number. PostgreSQL rounds fractions.
+// hasFraction reports whether the value is a number that is not whole.
+func hasFraction(value jsontext.Value) bool {
+	number, ok := new(big.Rat).SetString(string(value))
+	return ok && !number.IsInt()
+}
+
+// fits reports whether the number is in the range of an integer type.
 func fits(number string, bits int) bool {
 	if !strings.ContainsAny(number, ".eE") {
 		_, err := strconv.ParseInt(number, 10, bits)

@@ -21,6 +21,7 @@ func FuzzParse(f *testing.F) {
 		`set local a = (1;2); "a;""b", U&'\'`,
 		"\x00\xff@",
 		`select $1 $ $$ $$`,
+		`select cast(@payload->'a' as int), (e['n'])::int8 from jsonb_array_elements(@payload->-1) e`,
 	} {
 		f.Add(seed)
 	}
@@ -57,6 +58,10 @@ func checkStatement(t *testing.T, s Statement) {
 	t.Helper()
 	if s.Text == "" || strings.Trim(s.Text, " \t\n\r\f\v") != s.Text {
 		t.Fatalf("%q is not trimmed", s.Text)
+	}
+
+	if guarded := s.WithoutRounding().Text; s.offsetWithoutGuards(len(guarded)) != len(s.Text) {
+		t.Fatalf("the end of %q is not mapped to the end of %q", guarded, s.Text)
 	}
 
 	q, ok := s.Query()

@@ -113,22 +113,22 @@ func Comments(sql string) []string {
 	return comments
 }
 
-// Locate maps a position in a Statement.Text back to the line and column in
-// sql, the text given to Parse. Statements count from 0; characters count from
-// 1, as in PostgreSQL. For a position outside the text, it returns where the
-// statement begins.
+// Locate maps a position in the text of Statement.WithoutRounding back to the
+// line and column in sql, the text given to Parse. Statements count from 0;
+// characters count from 1, as in PostgreSQL. For a position outside the text, it
+// returns where the statement begins.
 func Locate(sql string, statement, character int) (line, column int) {
 	p, err := parse(sql)
 	if err != nil || statement >= len(p.statements) {
 		return 1, 1
 	}
 
-	text := p.statements[statement].Text
+	s := p.statements[statement]
 	offset := 0
-	for n := range text {
+	for n := range s.WithoutRounding().Text {
 		character--
 		if character == 0 {
-			offset = n
+			offset = s.offsetWithoutGuards(n)
 			break
 		}
 	}

@@ -286,7 +286,8 @@ func TestParseRefuses(t *testing.T) {
 }
 
 func TestLocate(t *testing.T) {
-	const sql = "/* é */ select 1;\n  insert into t (a, é)\n  values (@id, @payload->>'x', nosuch)\n  -- end\n"
+	const sql = "/* é */ select 1;\n  insert into t (a, é)\n  values (@id, @payload->>'x', nosuch)\n  -- end\n" +
+		";select (@payload->first)::int, second, cast(@payload as int), third"
 	for _, tt := range []struct {
 		statement    int
 		at           string // a token of the statement's text
@@ -298,6 +299,9 @@ func TestLocate(t *testing.T) {
 		{1, "é", 2, 21},
 		{1, "($1::text)", 3, 11},
 		{1, "($2::jsonb)", 3, 16},
+		{2, "first", 5, 20},
+		{2, "second", 5, 33},
+		{2, "third", 5, 64},
 		{1, "->>", 3, 24},
 		{1, "nosuch", 3, 32},
 	} {
@@ -306,7 +310,7 @@ func TestLocate(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		before, _, _ := strings.Cut(statements[tt.statement].Text, tt.at)
+		before, _, _ := strings.Cut(statements[tt.statement].WithoutRounding().Text, tt.at)
 		character := utf8.RuneCountInString(before) + 1
 		if line, column := Locate(sql, tt.statement, character); line != tt.line || column != tt.column {
 			t.Errorf("%s of statement %d: got %d:%d, want %d:%d", tt.at, tt.statement, line, column, tt.line, tt.column)

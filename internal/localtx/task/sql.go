@@ -35,6 +35,9 @@ func NewSQL(statements []sqltext.Statement) SQL { return NewChecked(statements, 
 func NewChecked(statements []sqltext.Statement, checks map[int]txn.Rejection) SQL {
 	var p SQL
 	for n, s := range statements {
+		p.Rules.Fields = append(p.Rules.Fields, s.Fields()...)
+		s = s.WithoutRounding()
+
 		t := Template{Text: s.Text, Args: slices.Clone(s.Args)}
 		if refusal, ok := checks[n]; ok {
 			t.Text = checkOf(s, len(p.Rules.Checks))
@@ -42,13 +45,12 @@ func NewChecked(statements []sqltext.Statement, checks map[int]txn.Rejection) SQ
 			p.Rules.Checks = append(p.Rules.Checks, refusal)
 		}
 		p.Statements = append(p.Statements, t)
-		p.Rules.Fields = append(p.Rules.Fields, s.Fields()...)
 		p.Mode.add(s)
 	}
 
 	p.Apart = &Apart{}
 	if last := len(statements) - 1; last >= 0 && p.Statements[last].CheckQuery == "" {
-		p.Last = lastOf(statements[last])
+		p.Last = lastOf(statements[last].WithoutRounding())
 		p.Apart.endsWithCall = statements[last].Calls()
 	}
 
