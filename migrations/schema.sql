@@ -18,6 +18,8 @@ CREATE SCHEMA IF NOT EXISTS txsvc;
 -- Domains
 --
 
+CREATE DOMAIN txsvc.bound_publisher AS boolean;
+
 CREATE DOMAIN txsvc.caller AS name
     CONSTRAINT caller_check CHECK (VALUE = CURRENT_USER);
 
@@ -449,7 +451,7 @@ BEGIN
     -- Find the tenant.
     owner := nullif(current_setting('txsvc.tenant', true), '');
     parent := nullif(current_setting('txsvc.parent', true), '');
-    IF binds THEN
+    IF binds OR txsvc.was_bound(caller) OR caller <> session_user AND txsvc.was_bound(session_user) THEN
         owner := txsvc.apply_binding(caller, topic, owner, parent);
         -- Neither SET ROLE nor a function of another role frees a session from its
         -- binding.
@@ -505,17 +507,39 @@ DECLARE
     allowed  boolean := false;
     chosen   text := wanted;
     wrong    text;
+    unbound  name;
 BEGIN
+    -- No binding holds for a role that can write the table, such as the service's.
     IF has_table_privilege(publisher, 'txsvc.published'::regclass::oid, 'INSERT') THEN
         RETURN wanted;
     END IF;
+
+    -- A role without a binding of its own has those of the roles whose rights it
+    -- inherits.
     bindings := ARRAY(SELECT p FROM txsvc.publishers p WHERE p.name = publisher);
     IF cardinality(bindings) = 0 THEN
+        -- A role with the mark of a binding but without a row has lost its limits.
+        IF txsvc.was_bound(publisher) THEN
+            SELECT pg_get_userbyid(a.grantee) INTO unbound FROM pg_type t, aclexplode(t.typacl) a
+                WHERE t.oid = 'txsvc.bound_publisher'::regtype AND a.is_grantable AND a.grantor = t.typowner
+                    AND a.grantee <> t.typowner AND pg_has_role(publisher, a.grantee, 'USAGE')
+                    AND NOT EXISTS (SELECT FROM txsvc.publishers p WHERE p.name = pg_get_userbyid(a.grantee));
+            IF FOUND THEN
+                RAISE EXCEPTION 'txsvc.publish: the role % has lost its binding, as after a rename or a restore without rows',
+                    unbound USING ERRCODE = 'TX030',
+                        HINT = 'As the owner of the schema, call txsvc.grant_publish with its tenant or topics again. To lift its limits, pass tenant => null.';
+            END IF;
+        END IF;
+
         bindings := ARRAY(WITH RECURSIVE inherited (id) AS (
                 SELECT to_regrole(quote_ident(publisher))::oid
-                UNION SELECT m.roleid FROM inherited i JOIN pg_auth_members m ON m.member = i.id WHERE pg_has_role(publisher, m.roleid, 'USAGE'))
-            SELECT p FROM txsvc.publishers p WHERE p.name = ANY (ARRAY(SELECT pg_get_userbyid(id) FROM inherited)));
+                UNION SELECT m.roleid FROM inherited i JOIN pg_auth_members m ON m.member = i.id
+                    WHERE pg_has_role(publisher, m.roleid, 'USAGE'))
+            SELECT p FROM txsvc.publishers p
+                WHERE p.name = ANY (ARRAY(SELECT pg_get_userbyid(id) FROM inherited)));
     END IF;
+
+    -- One binding that allows the message is enough.
     FOREACH b IN ARRAY bindings LOOP
         IF topic <> ALL (b.topics) THEN
             wrong := format('may not publish to the topic %s', topic);
@@ -524,15 +548,18 @@ BEGIN
         ELSIF NOT starts_with(parent, b.tenant || '/') THEN
             wrong := format('may only have a txsvc.parent that begins with %s/', b.tenant);
         ELSIF allowed AND chosen IS DISTINCT FROM coalesce(wanted, b.tenant) THEN
-            RAISE EXCEPTION 'txsvc.publish: the role % has several tenants, so the setting txsvc.tenant has to name one', publisher USING ERRCODE = 'TX030';
+            RAISE EXCEPTION 'txsvc.publish: the role % has several tenants, so the setting txsvc.tenant has to name one',
+                publisher USING ERRCODE = 'TX030';
         ELSE
             allowed := true;
             chosen := coalesce(wanted, b.tenant);
         END IF;
     END LOOP;
+
     IF wrong IS NOT NULL AND NOT allowed THEN
         RAISE EXCEPTION 'txsvc.publish: the role % %', publisher, wrong USING ERRCODE = 'TX030';
     END IF;
+
     RETURN chosen;
 END $function$;
 
@@ -986,22 +1013,33 @@ CREATE OR REPLACE FUNCTION txsvc.grant_publish(publisher name, tenant text, topi
 AS $function$
 BEGIN
     IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = publisher) THEN
-        RAISE EXCEPTION 'txsvc.grant_publish: there is no role %', publisher USING ERRCODE = 'undefined_object';
+        RAISE EXCEPTION 'txsvc.grant_publish: there is no role %', publisher
+            USING ERRCODE = 'undefined_object';
     ELSIF tenant !~ '^[a-z0-9][a-z0-9._-]{0,62}$' THEN
         RAISE EXCEPTION 'txsvc.grant_publish: tenant must have 1 to 63 characters of a-z 0-9 . _ -, and begin with a letter or digit'
             USING ERRCODE = 'invalid_parameter_value';
     ELSIF cardinality(topics) = 0 OR array_position(topics, NULL) IS NOT NULL THEN
-        RAISE EXCEPTION 'txsvc.grant_publish: topics must not be empty or contain null' USING ERRCODE = 'invalid_parameter_value';
+        RAISE EXCEPTION 'txsvc.grant_publish: topics must not be empty or contain null'
+            USING ERRCODE = 'invalid_parameter_value';
     END IF;
+
+    -- The privilege on the domain marks the role as bound; see txsvc.apply_binding.
     DELETE FROM txsvc.publishers WHERE name = publisher;
+    IF txsvc.was_bound(publisher) THEN
+        EXECUTE format('REVOKE ALL ON DOMAIN txsvc.bound_publisher FROM %I CASCADE', publisher);
+    END IF;
+
     IF tenant IS NOT NULL OR topics IS NOT NULL THEN
         IF has_table_privilege(publisher, 'txsvc.published', 'INSERT') THEN
-            RAISE EXCEPTION 'txsvc.grant_publish: the role % can write the tables of txsvc, so no binding would hold', publisher
+            RAISE EXCEPTION 'txsvc.grant_publish: the role % can write the tables of txsvc, so no binding would hold',
+                publisher
                 USING ERRCODE = 'invalid_parameter_value', HINT = 'Give the program a role of its own.';
         END IF;
         INSERT INTO txsvc.publishers VALUES (publisher, tenant, topics);
+        EXECUTE format('GRANT USAGE ON DOMAIN txsvc.bound_publisher TO %I WITH GRANT OPTION', publisher);
         PERFORM txsvc.check_tenant(tenant, NULL); -- records the tenant
     END IF;
+
     PERFORM txsvc.grant_publish(publisher);
 END $function$;
 
@@ -1066,7 +1104,7 @@ BEGIN
         RETURN false;
     END IF;
 
-    IF EXISTS (SELECT FROM txsvc.publishers) THEN
+    IF EXISTS (SELECT FROM txsvc.publishers) OR txsvc.was_bound(caller) OR txsvc.was_bound(session_user) THEN
         BEGIN
             owner := txsvc.apply_binding(caller, topic, owner, NULL);
             owner := txsvc.apply_binding(session_user, topic, owner, NULL);
@@ -1615,6 +1653,15 @@ BEGIN
     RETURN busy;
 END $function$;
 
+CREATE OR REPLACE FUNCTION txsvc.was_bound(publisher name)
+ RETURNS boolean
+ LANGUAGE sql
+ STABLE
+AS $function$
+    SELECT pg_catalog.has_type_privilege($1, 'txsvc.bound_publisher'::regtype::oid, 'USAGE WITH GRANT OPTION')
+        AND NOT pg_catalog.has_table_privilege($1, 'txsvc.published'::regclass::oid, 'INSERT')
+$function$;
+
 --
 -- Views
 --
@@ -1784,6 +1831,8 @@ REVOKE EXECUTE ON FUNCTION txsvc.restrict_service(name) FROM PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION txsvc.swap_cancel_note(text, boolean) FROM PUBLIC;
 
+REVOKE EXECUTE ON FUNCTION txsvc.was_bound(name) FROM PUBLIC;
+
 DO $$
 BEGIN
     BEGIN
@@ -1801,6 +1850,6 @@ END $$;
 INSERT INTO txsvc.retention DEFAULT VALUES;
 
 INSERT INTO txsvc.migrations_core (version_id, is_applied)
-    SELECT unnest('{0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125,128,129,134,135,136,137,138}'::bigint[]), true;
+    SELECT unnest('{0,1,2,10,20,32,33,34,36,40,50,51,52,53,60,61,76,80,83,90,100,101,102,103,104,105,106,107,108,109,110,111,112,114,115,116,117,118,119,120,121,122,123,124,125,128,129,134,135,136,137,138,139,140}'::bigint[]), true;
 
 RESET check_function_bodies;

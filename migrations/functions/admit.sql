@@ -64,7 +64,7 @@ BEGIN
     -- Find the tenant.
     owner := nullif(current_setting('txsvc.tenant', true), '');
     parent := nullif(current_setting('txsvc.parent', true), '');
-    IF binds THEN
+    IF binds OR txsvc.was_bound(caller) OR caller <> session_user AND txsvc.was_bound(session_user) THEN
         owner := txsvc.apply_binding(caller, topic, owner, parent);
         -- Neither SET ROLE nor a function of another role frees a session from its
         -- binding.

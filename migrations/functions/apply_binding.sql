@@ -17,6 +17,7 @@ DECLARE
     allowed  boolean := false;
     chosen   text := wanted;
     wrong    text;
+    unbound  name;
 BEGIN
     -- No binding holds for a role that can write the table, such as the service's.
     IF has_table_privilege(publisher, 'txsvc.published'::regclass::oid, 'INSERT') THEN
@@ -27,6 +28,19 @@ BEGIN
     -- inherits.
     bindings := ARRAY(SELECT p FROM txsvc.publishers p WHERE p.name = publisher);
     IF cardinality(bindings) = 0 THEN
+        -- A role with the mark of a binding but without a row has lost its limits.
+        IF txsvc.was_bound(publisher) THEN
+            SELECT pg_get_userbyid(a.grantee) INTO unbound FROM pg_type t, aclexplode(t.typacl) a
+                WHERE t.oid = 'txsvc.bound_publisher'::regtype AND a.is_grantable AND a.grantor = t.typowner
+                    AND a.grantee <> t.typowner AND pg_has_role(publisher, a.grantee, 'USAGE')
+                    AND NOT EXISTS (SELECT FROM txsvc.publishers p WHERE p.name = pg_get_userbyid(a.grantee));
+            IF FOUND THEN
+                RAISE EXCEPTION 'txsvc.publish: the role % has lost its binding, as after a rename or a restore without rows',
+                    unbound USING ERRCODE = 'TX030',
+                        HINT = 'As the owner of the schema, call txsvc.grant_publish with its tenant or topics again. To lift its limits, pass tenant => null.';
+            END IF;
+        END IF;
+
         bindings := ARRAY(WITH RECURSIVE inherited (id) AS (
                 SELECT to_regrole(quote_ident(publisher))::oid
                 UNION SELECT m.roleid FROM inherited i JOIN pg_auth_members m ON m.member = i.id

@@ -39,7 +39,12 @@ BEGIN
             USING ERRCODE = 'invalid_parameter_value';
     END IF;
 
+    -- The privilege on the domain marks the role as bound; see txsvc.apply_binding.
     DELETE FROM txsvc.publishers WHERE name = publisher;
+    IF txsvc.was_bound(publisher) THEN
+        EXECUTE format('REVOKE ALL ON DOMAIN txsvc.bound_publisher FROM %I CASCADE', publisher);
+    END IF;
+
     IF tenant IS NOT NULL OR topics IS NOT NULL THEN
         IF has_table_privilege(publisher, 'txsvc.published', 'INSERT') THEN
             RAISE EXCEPTION 'txsvc.grant_publish: the role % can write the tables of txsvc, so no binding would hold',
@@ -47,6 +52,7 @@ BEGIN
                 USING ERRCODE = 'invalid_parameter_value', HINT = 'Give the program a role of its own.';
         END IF;
         INSERT INTO txsvc.publishers VALUES (publisher, tenant, topics);
+        EXECUTE format('GRANT USAGE ON DOMAIN txsvc.bound_publisher TO %I WITH GRANT OPTION', publisher);
         PERFORM txsvc.check_tenant(tenant, NULL); -- records the tenant
     END IF;
 

@@ -11,7 +11,7 @@ BEGIN
         RETURN false;
     END IF;
 
-    IF EXISTS (SELECT FROM txsvc.publishers) THEN
+    IF EXISTS (SELECT FROM txsvc.publishers) OR txsvc.was_bound(caller) OR txsvc.was_bound(session_user) THEN
         BEGIN
             owner := txsvc.apply_binding(caller, topic, owner, NULL);
             owner := txsvc.apply_binding(session_user, topic, owner, NULL);

@@ -133,6 +133,49 @@ func TestBindings(t *testing.T) {
 	}
 }
 
+// TestLostBindingRefuses: a role whose binding has got lost publishes nothing
+// until it is bound or freed again. Other roles go on.
+func TestLostBindingRefuses(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t)
+	named := roles(e, "SHOP", "STORE", "HEIR", "WIDE", "FREE")
+	e.Exec(named(`SELECT txsvc.grant_publish('SHOP', tenant => 'acme', topics => array['plain']);
+		SELECT txsvc.grant_publish('WIDE', tenant => 'globex');
+		SELECT txsvc.grant_publish('FREE');
+		GRANT SHOP TO HEIR; GRANT WIDE TO SHOP;
+		SELECT txsvc.schedule('lines', 'k', 'x', interval '1 hour', id => 'of-another')`))
+
+	const (
+		plain = `SELECT txsvc.publish('plain', 'k', 'x')`
+		lines = `SELECT txsvc.publish('lines', 'k', 'x')`
+		// The division fails if the cancel succeeds.
+		cancel = `SELECT 1 / (NOT txsvc.cancel('of-another'))::int; `
+	)
+	check := func(role, statements, want string) {
+		t.Helper()
+		if got := publishAs(e, named(role), statements); got != want {
+			t.Errorf("%s: %s: got %s, want %s", role, statements, got, want)
+		}
+	}
+
+	// The renamed role keeps its rights, and a new role takes its name.
+	e.Exec(named(`DROP ROLE STORE; ALTER ROLE SHOP RENAME TO STORE; ALTER ROLE STORE PASSWORD 'test'; CREATE ROLE SHOP`))
+	check("STORE", lines, "TX030")
+	check("HEIR", lines, "TX030")
+	check("FREE", lines, "none")
+
+	e.Exec(named(`SELECT txsvc.grant_publish('STORE', tenant => 'acme')`))
+	check("STORE", plain, "acme")
+
+	// A dump of the schema alone has the rights, but no rows.
+	e.Exec(`TRUNCATE txsvc.publishers`)
+	check("WIDE", cancel+plain, "TX030")
+	check("FREE", plain, "none")
+
+	e.Exec(named(`SELECT txsvc.grant_publish('WIDE', tenant => NULL)`))
+	check("WIDE", plain, "none")
+}
+
 // TestNewTenant: the open transaction that has published first for a tenant
 // makes nobody wait, and its rollback loses no tenant.
 func TestNewTenant(t *testing.T) {
