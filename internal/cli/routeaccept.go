@@ -12,15 +12,16 @@ import (
 	"time"
 
 	"github.com/txsvc/txsvc/internal/postgres/accepted"
+	"github.com/txsvc/txsvc/internal/rocketmq"
 	"github.com/txsvc/txsvc/internal/routing"
 	"github.com/txsvc/txsvc/internal/server"
 	"github.com/txsvc/txsvc/internal/txn"
 )
 
 type routeAcceptCommand struct {
-	Topic  string        `arg:"" help:"The topic."`
-	Pause  time.Duration `default:"30s" help:"How long to refuse requests for keys that change their queue; at least 10s."`
-	DryRun bool          `help:"Only show what would change."`
+	Topic  string         `arg:"" help:"The topic."`
+	Pause  *time.Duration `help:"How long to refuse requests for keys that change their queue; at least 10s. By default 30s, or more if a kind has a long timeout."`
+	DryRun bool           `help:"Only show what would change."`
 	routeSource
 }
 
@@ -29,9 +30,9 @@ func (c *routeAcceptCommand) Run(ctx context.Context, code server.Code, out outp
 	if err := c.fillFromDev(ctx, out); err != nil {
 		return err
 	}
-	if minPause := txn.DefaultTiming().AcceptPause; c.Pause < minPause {
+	if minPause := txn.DefaultTiming().AcceptPause; c.Pause != nil && *c.Pause < minPause {
 		return fmt.Errorf("--pause %s is too short for all replicas to see the change: give at least %s",
-			c.Pause, minPause)
+			*c.Pause, minPause)
 	}
 
 	topicDefault, kinds, err := c.destinations(code, c.Topic)
@@ -40,6 +41,9 @@ func (c *routeAcceptCommand) Run(ctx context.Context, code server.Code, out outp
 	}
 	if err := c.Database.Check(); err != nil {
 		return err
+	}
+	if c.Pause == nil {
+		c.Pause = new(defaultPause(kinds))
 	}
 
 	return c.withTopics(ctx, out, func(mq topicReader) error {
@@ -55,9 +59,64 @@ func (c *routeAcceptCommand) Run(ctx context.Context, code server.Code, out outp
 		}
 
 		return c.withAccepted(ctx, out, func(store *accepted.Lists) error {
+			if err := c.checkDropped(ctx, mq, store, queues); err != nil {
+				return err
+			}
 			return c.accept(ctx, out, store, destinations, queues, selector)
 		})
 	})
+}
+
+// consumersPause is the part of the default pause in which consumers finish a
+// key's old queue.
+const consumersPause = 25 * time.Second
+
+// defaultPause returns a pause that also covers a request which has just got the
+// old queue, and then takes its kind's whole timeout.
+func defaultPause(kinds []*txn.Kind) time.Duration {
+	longest := txn.DefaultTiming().LocalTimeout
+	for _, k := range kinds {
+		if k.OnChange == txn.OnChangeRefuse {
+			longest = max(longest, k.Timeout)
+		}
+	}
+
+	return longest + consumersPause
+}
+
+// checkDropped fails if the live queues lack an accepted broker that is down.
+// Name servers forget such a broker. Its keys would move, and overtake the
+// unread messages on its disk.
+func (c *routeAcceptCommand) checkDropped(
+	ctx context.Context, mq topicReader, store *accepted.Lists, live []txn.Queue,
+) error {
+	direct, ok := mq.(*rocketmq.Client)
+	if !ok { // a proxy does not say which brokers run
+		return nil
+	}
+
+	running, err := direct.Masters(ctx)
+	if err != nil {
+		return withoutCode(err)
+	}
+	retired, err := store.RetiredBrokers(ctx)
+	if err != nil {
+		return err
+	}
+	lists, err := store.AcceptedQueues(ctx, []string{c.Topic})
+	if err != nil {
+		return err
+	}
+
+	for _, q := range lists[c.Topic].Queues {
+		if !slices.Contains(live, q) && !slices.Contains(running, q.Broker) && !slices.Contains(retired, q.Broker) {
+			return fmt.Errorf("broker %[1]s has accepted queues of topic %[2]s, but is down, so its keys would "+
+				"overtake their unread messages: start it, or run txsvc route gone %[1]s if it will never return",
+				q.Broker, c.Topic)
+		}
+	}
+
+	return nil
 }
 
 // liveQueues returns the topic's live queues. It fails if one of the topic's
@@ -201,7 +260,7 @@ func (c *routeAcceptCommand) accept(
 	}
 
 	if shown.HasChanged && !c.DryRun {
-		stored, err := store.Accept(ctx, c.Topic, queues, selector, before.Version, c.Pause)
+		stored, err := store.Accept(ctx, c.Topic, queues, selector, before.Version, *c.Pause)
 		if errors.Is(err, accepted.ErrOtherVersion) {
 			return fmt.Errorf("%w: run the command again to see the current state", err)
 		}

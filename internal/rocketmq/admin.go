@@ -71,6 +71,10 @@ func (c *Client) EnsureTopic(ctx context.Context, topic string, spec TopicSpec) 
 	return EnsuredTopic{Queues: spec.Queues, Created: true}, nil
 }
 
+// Masters returns the names of all brokers that have a master now, whichever
+// topics they have.
+func (c *Client) Masters(ctx context.Context) ([]string, error) { return c.remote.Masters(ctx) }
+
 // chooseMasters returns the masters that should have a topic: those of the
 // named cluster, or else of the clusters that have the topic, or else of the
 // only cluster.
