@@ -166,6 +166,7 @@ func (p *process) newGeneration(plan *Plan) (*generation, error) {
 	g.ready = readiness{
 		Dependencies: NewDependencies(store.DB, mq, router, kinds),
 		deliveries:   g.deliveries,
+		sequences:    g.sequences,
 		guardChecks:  p.guard.Checks,
 		reload:       &p.reloadFailure,
 		sql:          &sqlCheck{plan: plan, db: p.db, log: log},

@@ -11,6 +11,7 @@ import (
 	"github.com/txsvc/txsvc/internal/http"
 	"github.com/txsvc/txsvc/internal/postgres"
 	"github.com/txsvc/txsvc/internal/postgres/rows"
+	"github.com/txsvc/txsvc/internal/postgres/upkeep"
 	"github.com/txsvc/txsvc/internal/rocketmq"
 	"github.com/txsvc/txsvc/internal/routing"
 	"github.com/txsvc/txsvc/internal/txn"
@@ -134,6 +135,7 @@ func NewCheck(name string, err error, detail string, degrades bool) http.Check {
 type readiness struct {
 	Dependencies
 	deliveries  *delivery.Service
+	sequences   *upkeep.Sequences
 	guardChecks []func() http.Check
 	reload      *reloadFailure
 	sql         *sqlCheck
@@ -179,6 +181,13 @@ func (r readiness) checkTables(ctx context.Context) (checks []http.Check) {
 			Name: "declared",
 			Detail: "the database does not have all topics yet, so txsvc.publish refuses them; " +
 				"the service declares them by itself",
+		})
+	}
+
+	if !r.sequences.WereChecked() {
+		checks = append(checks, http.Check{
+			Name:   "sequences",
+			Detail: "the service has not checked its sequences yet, so ordered messages could overtake each other",
 		})
 	}
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -45,12 +46,15 @@ const lockSequences = `SELECT pg_advisory_xact_lock(7041776029514)`
 // Sequences raises the service's sequences above all numbers in use. A logical
 // replication copies rows but not sequences, so a server that takes over would
 // use numbers again. Then new messages of an ordered key would get sequence numbers
-// before the ones that already wait. Only one goroutine at a time may use it.
+// before the ones that already wait. Only one goroutine at a time may call Run or
+// Check.
 type Sequences struct {
 	db     *postgres.DB
 	log    *slog.Logger
 	raised bool  // the sequences were raised at least once
 	last   int64 // value of the sequence txsvc.line at the last check
+
+	checked atomic.Bool // see WereChecked
 }
 
 // NewSequences returns the Sequences of a database.
@@ -70,6 +74,18 @@ func (k *Sequences) Run(ctx context.Context) {
 // Check raises the sequences at the first call, and whenever the sequence
 // txsvc.line is lower than at the previous call.
 func (k *Sequences) Check(ctx context.Context) error {
+	err := k.check(ctx)
+	if err == nil || sessions.IsDenied(err) {
+		k.checked.Store(true)
+	}
+	return err
+}
+
+// WereChecked reports whether a check has succeeded, or has found that the role
+// may not read the sequences.
+func (k *Sequences) WereChecked() bool { return k.checked.Load() }
+
+func (k *Sequences) check(ctx context.Context) error {
 	now, err := k.lastSeq(ctx)
 	if err != nil {
 		return err
