@@ -2,6 +2,7 @@ package app;
 
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
+import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
 import io.github.txsvc.spring.TxsvcInbox;
 import io.github.txsvc.spring.TxsvcTemplate;
@@ -18,11 +19,16 @@ import java.util.TreeMap;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.springframework.beans.factory.annotation.Autowired;
+import org.springframework.beans.factory.config.AutowireCapableBeanFactory;
 import org.springframework.boot.test.context.SpringBootTest;
 import org.springframework.core.ParameterizedTypeReference;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.messaging.Message;
 import org.springframework.messaging.support.MessageBuilder;
+import org.springframework.transaction.PlatformTransactionManager;
+import org.springframework.transaction.support.TransactionSynchronization;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionTemplate;
 import org.springframework.util.ClassUtils;
 
@@ -34,6 +40,7 @@ class LibraryTest {
   @Autowired TransactionTemplate transaction;
   @Autowired JdbcTemplate jdbc;
   @Autowired App.Shop shop;
+  @Autowired AutowireCapableBeanFactory beans;
 
   @BeforeEach
   void startWithoutMessages() {
@@ -90,6 +97,70 @@ class LibraryTest {
   void caughtErrorFailsTheCommit() {
     assertThatThrownBy(() -> shop.placeCarelessly("lost")).hasMessageContaining("cannot commit");
     assertThat(jdbc.queryForList("select id from purchase", String.class)).isEmpty();
+  }
+
+  @Test
+  void refusesDelaysThatItWouldIgnore() {
+    Message<String> later = MessageBuilder.withPayload("x").setHeader("DELAY", 3).build();
+    Message<String> retried =
+        MessageBuilder.fromMessage(later).setHeader("rocketmq_MESSAGE_ID", "AB").build();
+
+    assertThatThrownBy(() -> transaction.execute(status -> txsvc.publish("audit", later)))
+        .hasMessageContaining("pass the delay to schedule");
+    transaction.execute(status -> txsvc.publish("audit", retried));
+    transaction.execute(status -> txsvc.schedule("audit", later, "k", Duration.ofHours(1), null));
+
+    assertThat(jdbc.queryForList("select id from txsvc.unsent")).hasSize(2);
+  }
+
+  @Test
+  void innerTransactionDoesNotWaitForItself() {
+    jdbc.execute("select txsvc.declare_topic('ledger', ordered => true)");
+    TransactionTemplate inner = new TransactionTemplate(transaction.getTransactionManager());
+    inner.setPropagationBehavior(TransactionTemplate.PROPAGATION_REQUIRES_NEW);
+    inner.setTimeout(20);
+
+    transaction.executeWithoutResult(
+        outer -> {
+          txsvc.publish("ledger", "outer", "k");
+          txsvc.publish("audit", "outer", "k");
+
+          assertThatThrownBy(() -> inner.execute(status -> txsvc.publish("ledger", "lost", "k")))
+              .hasMessageContaining("only one of the two transactions");
+          inner.executeWithoutResult(
+              status -> {
+                txsvc.publish("ledger", "another key", "other");
+                txsvc.publish("audit", "no order", "k");
+                assertThat(jdbc.queryForObject("show lock_timeout", String.class)).isEqualTo("0");
+              });
+        });
+
+    String bodies = "select convert_from(body, 'UTF8') from txsvc.unsent";
+    assertThat(jdbc.queryForList(bodies, String.class))
+        .containsExactlyInAnyOrder("outer", "outer", "another key", "no order");
+  }
+
+  @Test
+  void ownTransactionManagerRefusesAfterTheCommit() {
+    assumeTrue(
+        ClassUtils.isPresent("org.springframework.transaction.TransactionExecutionListener", null));
+
+    PlatformTransactionManager own = new DataSourceTransactionManager(jdbc.getDataSource());
+    beans.initializeBean(own, "ownTransactionManager");
+    TransactionSynchronization late =
+        new TransactionSynchronization() {
+          @Override
+          public void afterCommit() {
+            txsvc.publish("audit", "x");
+          }
+        };
+
+    assertThatThrownBy(
+            () ->
+                new TransactionTemplate(own)
+                    .executeWithoutResult(
+                        status -> TransactionSynchronizationManager.registerSynchronization(late)))
+        .hasMessageContaining("has committed already");
   }
 
   @Test

@@ -1,6 +1,7 @@
 package shop;
 
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.github.txsvc.spring.TxsvcTemplate;
 import io.micrometer.tracing.ScopedSpan;
@@ -64,12 +65,15 @@ class HeadersTest {
 
   @ParameterizedTest
   @ValueSource(strings = {"DELAY", "TIMER_DELAY_SEC", "TIMER_DELAY_MS", "TIMER_DELIVER_MS"})
-  void warnsAboutDelays(String name, CapturedOutput output) {
+  void refusesDelaysUnlessCopied(String name, CapturedOutput output) {
     txsvc.publish("orders", message(Map.of(name, 0)));
     assertThat(output).doesNotContain("has no effect");
 
-    txsvc.publish("orders", message(Map.of(name, 3)));
+    txsvc.publish("orders", message(Map.of(name, 3, "UNIQ_KEY", "AB")));
     assertThat(output).contains(name + " has no effect; pass the delay to schedule");
+
+    assertThatThrownBy(() -> txsvc.publish("orders", message(Map.of(name, 3))))
+        .hasMessageContaining(name + " has no effect; pass the delay to schedule");
   }
 
   @Test

@@ -1,9 +1,13 @@
 package io.github.txsvc.spring;
 
+import java.util.ArrayList;
 import java.util.Collections;
+import java.util.LinkedHashSet;
 import java.util.Set;
 import java.util.WeakHashMap;
+import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.jdbc.datasource.JdbcTransactionObjectSupport;
+import org.springframework.transaction.ConfigurableTransactionManager;
 import org.springframework.transaction.TransactionExecution;
 import org.springframework.transaction.TransactionExecutionListener;
 import org.springframework.transaction.support.DefaultTransactionStatus;
@@ -26,7 +30,22 @@ final class CommitMark implements TransactionSynchronization {
   }
 
   /** Gives each new transaction a mark. It needs Spring 6.1. */
-  static final class Listener implements TransactionExecutionListener {
+  static final class Listener implements TransactionExecutionListener, BeanPostProcessor {
+    /** Spring Boot gives listeners only to the transaction manager that it creates. */
+    @Override
+    public Object postProcessBeforeInitialization(Object bean, String name) {
+      if (bean instanceof ConfigurableTransactionManager) {
+        ConfigurableTransactionManager manager = (ConfigurableTransactionManager) bean;
+        Set<TransactionExecutionListener> listeners =
+            new LinkedHashSet<>(manager.getTransactionExecutionListeners());
+
+        listeners.add(this);
+        manager.setTransactionExecutionListeners(new ArrayList<>(listeners));
+      }
+
+      return bean;
+    }
+
     @Override
     public void afterBegin(TransactionExecution execution, Throwable failure) {
       if (failure != null

@@ -63,8 +63,12 @@ final class Converter {
     return new CompositeMessageConverter(Arrays.asList(bytes, new StringMessageConverter(), json));
   }
 
-  /** Converts a payload, or a Message. Without a header traceparent, it gets the given one. */
-  Converted convert(Object payload, String traceparent) {
+  /**
+   * Converts a payload, or a Message. Without a header traceparent, it gets the given one.
+   *
+   * @param scheduled whether the call has a time of its own, which replaces any header for a delay
+   */
+  Converted convert(Object payload, String traceparent, boolean scheduled) {
     Assert.notNull(payload, "txsvc: the payload must not be null");
     Assert.isTrue(!isBatch(payload), "txsvc: pass a batch of messages to publishAll");
 
@@ -74,8 +78,8 @@ final class Converter {
 
     Headers headers = new Headers(message.getHeaders());
     Assert.isTrue(!headers.hasFlag(), "txsvc: the header FLAG is not supported");
-    for (String name : headers.delays()) {
-      LOG.warn("txsvc: the header " + name + " has no effect; pass the delay to schedule");
+    if (!scheduled) {
+      refuseDelays(headers);
     }
 
     Map<String, String> properties = headers.properties();
@@ -83,6 +87,15 @@ final class Converter {
 
     return new Converted(
         body, headers.keys(), toJson(properties), given == null ? traceparent : given);
+  }
+
+  /** A received message has such headers after a retry or a delay, so copies only get a warning. */
+  private static void refuseDelays(Headers headers) {
+    for (String name : headers.delays()) {
+      String advice = "txsvc: the header " + name + " has no effect; pass the delay to schedule";
+      Assert.isTrue(headers.wereCopied(), advice);
+      LOG.warn(advice);
+    }
   }
 
   private Message<?> encode(Object payload) {

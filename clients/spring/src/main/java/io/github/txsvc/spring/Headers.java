@@ -79,8 +79,7 @@ final class Headers {
 
   /** Returns the user properties. */
   Map<String, String> properties() {
-    boolean received =
-        headers.containsKey("rocketmq_MESSAGE_ID") || headers.containsKey("ROCKET_MQ_MESSAGE_ID");
+    boolean received = hasEnvelope();
 
     Map<String, String> properties = new HashMap<>();
     for (Map.Entry<String, Object> header : headers.entrySet()) {
@@ -96,6 +95,16 @@ final class Headers {
     }
 
     return properties;
+  }
+
+  /** Reports whether the headers were copied from a received message. */
+  boolean wereCopied() {
+    return hasEnvelope() || headers.containsKey("UNIQ_KEY");
+  }
+
+  private boolean hasEnvelope() {
+    return headers.containsKey("rocketmq_MESSAGE_ID")
+        || headers.containsKey("ROCKET_MQ_MESSAGE_ID");
   }
 
   /** Returns the names of the headers that ask for a delay. */

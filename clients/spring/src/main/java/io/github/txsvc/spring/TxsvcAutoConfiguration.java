@@ -49,9 +49,9 @@ public class TxsvcAutoConfiguration {
   @Configuration(proxyBeanMethods = false)
   @ConditionalOnClass(name = "org.springframework.transaction.TransactionExecutionListener")
   static class CommitListenerConfiguration {
-    /** Spring Boot adds this listener to the transaction manager that it creates. */
+    /** The listener adds itself to each transaction manager that is a bean. */
     @Bean
-    CommitMark.Listener txsvcCommitListener() {
+    static CommitMark.Listener txsvcCommitListener() {
       return new CommitMark.Listener();
     }
   }

@@ -59,6 +59,7 @@ public class TxsvcTemplate implements BeanFactoryAware {
               + " deliver_at => coalesce(?::timestamptz, clock_timestamp() + ?::interval)");
 
   private final Database database;
+  private final PublishedKeys keys;
   private final Converter converter;
   private volatile Supplier<String> currentSpan = () -> null;
 
@@ -74,6 +75,7 @@ public class TxsvcTemplate implements BeanFactoryAware {
             dataSource,
             "txsvc: the schema txsvc is missing or old; run txsvc migrate up",
             "txsvc: the database role may not publish; see txsvc.grant_publish");
+    this.keys = new PublishedKeys(database);
     this.converter = new Converter(converter, charset);
   }
 
@@ -165,10 +167,11 @@ public class TxsvcTemplate implements BeanFactoryAware {
     Assert.notNull(payloads, "txsvc: the messages must not be null");
     Assert.state(!database.isMysql(), "txsvc: publishing needs PostgreSQL, but this is MySQL");
 
+    boolean scheduled = sql.equals(SCHEDULE);
     String traceparent = currentSpan.get();
     List<Converted> messages = new ArrayList<>();
     for (Object payload : payloads) {
-      messages.add(converter.convert(payload, traceparent));
+      messages.add(converter.convert(payload, traceparent, scheduled));
     }
 
     String[] parts = destination.split(":", 2);
@@ -182,6 +185,7 @@ public class TxsvcTemplate implements BeanFactoryAware {
     args.add(messages.stream().map(m -> m.properties).toArray(String[]::new));
     args.add(messages.stream().map(m -> m.traceparent).toArray(String[]::new));
 
-    return database.queryUnparsed(sql, args.toArray());
+    Supplier<List<String>> query = () -> database.queryUnparsed(sql, args.toArray());
+    return scheduled ? query.get() : keys.publish(parts[0], hashKey, query);
   }
 }
