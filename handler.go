@@ -140,8 +140,14 @@ type parsingSchema struct {
 	parse func(json.RawMessage) (any, bool)
 }
 
-// Parse implements txn.Parser.
-func (p parsingSchema) Parse(payload json.RawMessage) (any, bool) { return p.parse(payload) }
+// Parse implements txn.Parser. It checks the names itself, because a handler that
+// parses with encoding/json ignores their letter case.
+func (p parsingSchema) Parse(payload json.RawMessage) (any, bool) {
+	if len(p.CheckNames(payload)) > 0 {
+		return nil, false
+	}
+	return p.parse(payload)
+}
 
 // plannerAdapter turns a Handler into a task.Planner.
 type plannerAdapter struct{ handler Handler }

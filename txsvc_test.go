@@ -155,6 +155,21 @@ func TestParsedPayloadsAreNotCheckedAgain(t *testing.T) {
 	}
 }
 
+// A handler's Parse cannot accept a name that differs from a declared one only in letter case.
+func TestParsedPayloadsHaveTheDeclaredNames(t *testing.T) {
+	schema, err := compileSchema(withSchema{emptyPlan, Schema{
+		JSON:  []byte(`{"properties": {"amount": {}}}`),
+		Parse: func(json.RawMessage) (any, bool) { return "parsed", true },
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if _, ok := schema.(txn.Parser).Parse(json.RawMessage(`{"amount": 1, "Amount": 2}`)); ok {
+		t.Error("got a parsed payload, want it left to the schema")
+	}
+}
+
 // TestSelectorsThatFail: a bug in a user's selector is answered 500 and names
 // the selector; a refusal reaches the client unchanged.
 func TestSelectorsThatFail(t *testing.T) {

@@ -2,7 +2,8 @@
 //
 // Schemas are files in one directory. Compile refuses references to other
 // places, so it never loads anything from the network. The keyword format is
-// checked. Numbers are compared exactly, however many digits they have.
+// checked. Numbers are compared exactly, however many digits they have. A name
+// that differs from a declared one only in letter case is refused.
 package payload
 
 import (
@@ -27,6 +28,7 @@ const scheme = "schema"
 type Schema struct {
 	compiled *jsonschema.Schema
 	document json.RawMessage
+	names    names
 }
 
 var _ txn.Schema = (*Schema)(nil)
@@ -53,7 +55,7 @@ func Compile(dir fs.FS, name string) (*Schema, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Schema{compiled, document}, nil
+	return &Schema{compiled: compiled, document: document, names: namesOf(compiled, compiler, files)}, nil
 }
 
 // CompileText compiles the text of a schema that does not refer to other files.
@@ -135,7 +137,7 @@ func (s *Schema) Validate(payload json.RawMessage) []txn.FieldError {
 
 	err := s.compiled.Validate(value)
 	if err == nil {
-		return nil
+		return s.CheckNames(payload)
 	}
 
 	invalid, ok := errors.AsType[*jsonschema.ValidationError](err)
